@@ -295,7 +295,9 @@ func (a *Agent) manageGroup(group uint32, r Replica) {
 			return
 		}
 		g := a.groupView(v, group, r)
-		g.Ready = a.ready(v, group, r, &g)
+		if g.needsReady() { // which takes a call to each member, and the meta group has all nodes
+			g.Ready = a.ready(v, group, r, &g)
+		}
 		action := g.Next()
 		if action.Kind == ActNone || action.Kind == ActTransfer && a.isResting(group) {
 			return

@@ -3,7 +3,6 @@ package cluster
 import (
 	"cmp"
 	"slices"
-	"strconv"
 
 	"github.com/zeebo/xxh3"
 )
@@ -166,7 +165,7 @@ func (p *movable) inZone(zone string) (n int) {
 }
 
 func (p *movable) mark(n *balanced) uint64 {
-	return xxh3.HashString(string(n.ID) + "/" + strconv.FormatUint(uint64(p.id), 10))
+	return xxh3.HashStringSeed(string(n.ID), uint64(p.id))
 }
 
 // even moves replicas from the fullest nodes to the emptiest ones while a node has more than a tenth above or below the average.

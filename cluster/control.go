@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"runtime"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -270,7 +271,11 @@ func localStatus(self NodeID, m *Meta, replicas Replicas, drives func() map[uint
 		s.Version = m.View().Document.Version
 	}
 	for group, r := range replicas() {
-		s.Replicas = append(s.Replicas, StatusOf(group, r))
+		one := StatusOf(group, r)
+		if group == MetaGroup && !slices.Contains(one.Members, MemberInfo{self, true}) && len(one.Members) > MaxReplicas {
+			one.Members = []MemberInfo{} // they are all nodes: the voters' lists are enough
+		}
+		s.Replicas = append(s.Replicas, one)
 	}
 	if drives != nil {
 		s.Drives = drives()

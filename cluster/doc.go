@@ -8,13 +8,14 @@
 // compare-and-set on the document's version. If another change came first, the document is read again, and the Op applied anew.
 //
 //	document.go, validate.go  the document, and when it holds together
+//	document_delta.go         the difference between two versions
 //	ops*.go                   what can be asked for
 //	users.go                  users of the cluster
 //	view.go                   the document with its nodes and shards by name
 //	ring.go                   where the consistent-hash ring puts replicas
 //	plan.go                   what the meta leader changes by itself
 //	membership.go             the next step of one group towards its desired replicas
-//	meta.go, control.go       the document's group, and the nodes' calls to one another
+//	meta*.go, control.go      the document's group, and the nodes' calls to one another
 //	agent.go                  the goroutines
 //	migrate*.go               slots on their way from shard to shard; remote_log.go finds the other shard's log
 //	admin_backups.go          backups that the cluster takes by itself

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
@@ -15,7 +16,7 @@ const Slots = 16384
 
 // Limits on what a document holds.
 const (
-	MaxDocument   = 8 << 20 // bytes
+	MaxDocument   = command.MaxMeta // bytes
 	MaxNodes      = 256
 	MaxShards     = 1024
 	MaxMoves      = 8192

@@ -65,6 +65,14 @@ func (v *GroupView) Next() Action {
 	return Action{}
 }
 
+// needsReady returns whether the result of Next depends on Ready.
+func (v *GroupView) needsReady() bool {
+	if _, missing := v.missing(); missing || v.Paused || len(v.Voters) == 0 {
+		return false
+	}
+	return !v.Settled() || v.Voters[0] != v.Self
+}
+
 // Settled reports whether the configuration is as desired, apart from the leader.
 func (v *GroupView) Settled() bool {
 	if len(v.Members) != len(v.Voters)+len(v.Learners) {

@@ -11,7 +11,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/lock"
@@ -76,7 +75,7 @@ func (o *MetaOptions) Validate() error {
 type Meta struct {
 	opts   MetaOptions
 	view   atomic.Pointer[View]
-	turn   chan struct{} // held by the one change that is under way here
+	queue  chan *update // for the goroutine that stores changes (meta_update.go)
 	wake   chan struct{}
 	stop   chan struct{}
 	closed sync.Once
@@ -84,7 +83,8 @@ type Meta struct {
 
 	mu struct {
 		lock.Mutex[documentLock]
-		applied uint64 // what has been looked at
+		applied uint64  // what has been looked at
+		decoded decoded // the document of the view
 		changed chan struct{}
 	}
 }
@@ -95,12 +95,13 @@ func OpenMeta(o MetaOptions) (*Meta, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	m := &Meta{opts: o, turn: make(chan struct{}, 1), wake: make(chan struct{}, 1), stop: make(chan struct{})}
+	m := &Meta{opts: o, queue: make(chan *update), wake: make(chan struct{}, 1), stop: make(chan struct{})}
 	m.mu.changed = make(chan struct{})
 	if err := m.refresh(); err != nil {
 		return nil, err
 	}
 	m.poll.Go(m.follow)
+	m.poll.Go(m.storeUpdates)
 	return m, nil
 }
 
@@ -202,14 +203,15 @@ func (m *Meta) take(stored []byte) error {
 	if old := m.view.Load(); old != nil && version <= old.Document.Version {
 		return nil
 	}
-	d, err := Decode(b)
+	next, err := m.mu.decoded.next(b)
 	if err != nil {
 		return err
 	}
-	if d.Version != version {
-		return fmt.Errorf("%w: version %d is stored as version %d", ErrDocument, d.Version, version)
+	if next.Version != version {
+		return fmt.Errorf("%w: version %d is stored as version %d", ErrDocument, next.Version, version)
 	}
-	m.view.Store(NewView(&d))
+	m.mu.decoded = next
+	m.view.Store(NewView(next.Document))
 	close(m.mu.changed)
 	m.mu.changed = make(chan struct{})
 	return nil
@@ -274,115 +276,6 @@ func (m *Meta) Views(ctx context.Context, period time.Duration) func(yield func(
 
 // Leads says whether this node leads the meta group and knows all that earlier leaders decided.
 func (m *Meta) Leads() bool { return m.opts.Group.CanRead() }
-
-// Found stores the first document. It is for the founder, whose group nobody else is in.
-func (m *Meta) Found(ctx context.Context, d Document) error {
-	d.Version = 1
-	if err := d.Validate(); err != nil {
-		return err
-	}
-	done, err := m.store(ctx, 0, &d)
-	if err == nil && !done {
-		err = refuse("the cluster has been founded already")
-	}
-	return err
-}
-
-// Update changes the document; this node has to lead the meta group. change is a pure function and may be called
-// several times. It returns the document that holds then, whether it had to be changed for that or not.
-func (m *Meta) Update(ctx context.Context, change func(Document) (Document, error)) (*Document, error) {
-	select {
-	case m.turn <- struct{}{}:
-		defer func() { <-m.turn }()
-	case <-ctx.Done():
-		return nil, context.Cause(ctx)
-	}
-	for {
-		if !m.Leads() {
-			return nil, raftfsm.ErrNotLeader
-		}
-		if err := m.refresh(); err != nil {
-			return nil, err
-		}
-		now := m.View()
-		if now == nil {
-			return nil, ErrNoDocument
-		}
-		next, changed, err := step(*now.Document, change)
-		if err != nil || !changed {
-			return now.Document, err
-		}
-		done, err := m.store(ctx, now.Document.Version, &next)
-		if err != nil {
-			return nil, err
-		}
-		if done {
-			return &next, m.refresh()
-		}
-	}
-}
-
-// store proposes a document in the place of the one that has the version, and waits. done: it is stored; if not,
-// somebody else was faster.
-func (m *Meta) store(ctx context.Context, version uint64, d *Document) (done bool, err error) {
-	text, err := d.Encode()
-	if err != nil {
-		return false, err
-	}
-	return m.propose(ctx, version, text)
-}
-
-func (m *Meta) propose(ctx context.Context, version uint64, text []byte) (done bool, err error) {
-	var stored storeReply
-	batch := &engine.Batch{Replies: &stored}
-	args := command.MetaArgs(version, text)
-	batch.AddWrite(command.Lookup(args[0]), 0, args)
-	answered := make(chan error, 1)
-	m.opts.Group.Propose(&raftfsm.Proposal{
-		Batch: batch,
-		Loop:  m.opts.Loop,
-		Done:  func(_ *raftfsm.Proposal, err error) { answered <- err },
-	})
-	select {
-	case err := <-answered:
-		if err == nil && stored.ok {
-			m.spread()
-		}
-		return err == nil && stored.ok, err
-	case <-ctx.Done():
-		return false, fmt.Errorf("%w: %w", raftfsm.ErrIndeterminate, context.Cause(ctx))
-	}
-}
-
-// barrier returns once everything that had been decided has been applied here, as the leader of the meta group. Its entry changes
-// nothing, since no document ever has that version.
-func (m *Meta) barrier(ctx context.Context) error {
-	const never = 1 << 63
-	if !m.Leads() {
-		return raftfsm.ErrNotLeader
-	}
-	_, err := m.propose(ctx, never, nil)
-	return err
-}
-
-// spread has the other nodes learn of what was committed: an entry that holds nothing goes after it at once and says so. Otherwise
-// they would learn of it with the next heartbeat, and clients that wait for a new map would wait as long.
-func (m *Meta) spread() {
-	m.opts.Group.Propose(&raftfsm.Proposal{Batch: &engine.Batch{}, Loop: m.opts.Loop, Done: func(*raftfsm.Proposal, error) {}})
-}
-
-// storeReply keeps what LARDER.META answers.
-type storeReply struct{ ok bool }
-
-func (s *storeReply) Begin(int) reply.Writer { return okWriter{reply.Discard, s} }
-func (s *storeReply) End(int)                {}
-
-type okWriter struct {
-	reply.Writer
-	to *storeReply
-}
-
-func (w okWriter) Simple(string) { w.to.ok = true }
 
 // leaderPause is how long Do waits before it looks for the leader again.
 const leaderPause = 50 * time.Millisecond
@@ -454,12 +347,14 @@ func (m *Meta) Apply(ctx context.Context, o Op) (done opDone, err error) {
 		o = m.supersede(ctx, *j)
 	case Join:
 		o = m.supersede(ctx, j)
-	case *Look, Look:
-		if err := m.barrier(ctx); err != nil {
-			return opDone{}, err
-		}
 	}
-	d, err := m.Update(ctx, o.Apply)
+	var d *Document
+	switch o.(type) {
+	case *Look, Look:
+		d, err = m.barrier(ctx)
+	default:
+		d, err = m.Update(ctx, o.Apply)
+	}
 	if err != nil {
 		return done, err
 	}

@@ -1,7 +1,9 @@
 package cluster
 
 import (
+	"cmp"
 	"slices"
+	"sync"
 	"time"
 )
 
@@ -16,7 +18,8 @@ type Planner struct {
 	ReplaceAfter time.Duration
 	// Seen is within what time a node has been heard of that is given a replica.
 	Seen time.Duration
-	// MaxMoves is how many shards' replicas are moved at the same time.
+	// MaxMoves is in how many shards' moves a node takes part at the same time, as the leader that sends or as the node that receives. As many
+	// shards move in the whole cluster, or one for each node if that is more.
 	MaxMoves int
 }
 
@@ -41,8 +44,12 @@ type Silence map[NodeID]time.Duration
 func (p *Planner) Plan(d Document, silence Silence, now int64) (Document, error) {
 	w := planning{Planner: p, d: d.Clone(), silence: silence, now: now}
 	w.nodes()
-	w.ring = NewRing(w.d.upNodes())
-	if w.ring.Len() == 0 {
+	w.upNodes = map[NodeID]bool{}
+	for _, n := range w.d.upNodes() {
+		w.upNodes[n.ID] = true
+	}
+	w.ring = sync.OnceValue(func() *Ring { return NewRing(w.d.upNodes()) })
+	if len(w.upNodes) == 0 {
 		return w.d, nil // nodes keep what they hold
 	}
 	w.voters()
@@ -60,7 +67,8 @@ type planning struct {
 	d       Document
 	silence Silence
 	now     int64
-	ring    *Ring
+	upNodes map[NodeID]bool
+	ring    func() *Ring // of those; most runs need none
 }
 
 // nodes notes the nodes that are gone or back, and forgets those whose address another one has and that hold nothing any more.
@@ -86,10 +94,7 @@ func (w *planning) nodes() {
 }
 
 // up says whether a node may have replicas.
-func (w *planning) up(id NodeID) bool {
-	n := w.d.Node(id)
-	return n != nil && n.State == NodeUp
-}
+func (w *planning) up(id NodeID) bool { return w.upNodes[id] }
 
 // isAlive returns whether a node has answered recently.
 func (w *planning) isAlive(id NodeID) bool { return w.silence[id] <= w.Seen }
@@ -107,8 +112,10 @@ func (w *planning) voters() {
 			}
 		}
 	}
-	goal := min(w.ring.Len()+len(gone), MaxMetaVoters)
-	want := w.keepReplaceable(w.ring.Fill(MetaGroup, goal, stay), gone, goal)
+	goal, want := min(len(w.upNodes)+len(gone), MaxMetaVoters), stay
+	if len(stay) < goal {
+		want = w.keepReplaceable(w.ring().Fill(MetaGroup, goal, stay), gone, goal)
+	}
 	want = want[:VotersOf(len(want))]
 	for _, id := range want {
 		if !slices.Contains(w.d.Voters, id) && !w.isAlive(id) {
@@ -186,7 +193,7 @@ func (w *planning) redirect() {
 		leaving := func(id NodeID) bool {
 			return slices.ContainsFunc(w.d.Moves, func(o Move) bool { return o.Shard == s.ID && o.From == id })
 		}
-		for _, id := range w.ring.Fill(s.ID, w.ring.Len()+len(stay), stay)[len(stay):] {
+		for _, id := range w.ring().Fill(s.ID, len(w.upNodes)+len(stay), stay)[len(stay):] {
 			if w.isAlive(id) && !leaving(id) {
 				left := Move{Shard: s.ID, From: m.To, Begun: w.now}
 				m.To, s.Replicas[at] = id, id
@@ -200,34 +207,56 @@ func (w *planning) redirect() {
 // shards plans the replicas of all shards none of whose replicas move. First come those that have a replica where
 // none should be, then those that have too few, then the others.
 func (w *planning) shards() {
-	moving := map[uint32]bool{}
-	busy := 0
+	moving, traffic := map[uint32]bool{}, traffic{nodes: map[NodeID]int{}}
 	for _, m := range w.d.Moves {
-		if !moving[m.Shard] && !w.d.ShardPaused(m.Shard) {
-			busy++
+		if !w.d.ShardPaused(m.Shard) {
+			if !moving[m.Shard] {
+				traffic.addShard(w.d.Shard(m.Shard))
+			}
+			traffic.nodes[m.To]++
 		}
 		moving[m.Shard] = true
 	}
-	if busy >= w.MaxMoves {
+	most := max(w.MaxMoves, len(w.upNodes))
+	if traffic.shards >= most {
 		return
 	}
+	hasRoom := func(id NodeID) bool { return traffic.nodes[id] < w.MaxMoves }
 	wanted := newBalance(w).run(&w.d, func(s *Shard) bool { return s.Born && !moving[s.ID] })
 	for urgency := range 3 {
 		for i := range w.d.Shards {
 			s := &w.d.Shards[i]
-			if busy >= w.MaxMoves {
+			if traffic.shards >= most {
 				return
 			}
-			if !s.Born || moving[s.ID] || w.urgency(s) != urgency {
+			if !s.Born || moving[s.ID] || w.urgency(s) != urgency || !hasRoom(sender(s)) {
 				continue
 			}
-			if w.place(s, wanted[s.ID]) {
-				busy++
+			before := *s
+			if fresh, moves := w.place(s, wanted[s.ID], hasRoom); moves {
 				moving[s.ID] = true
+				traffic.addShard(&before)
+				for _, id := range fresh {
+					traffic.nodes[id]++
+				}
 			}
 		}
 	}
 }
+
+// traffic counts the shards that move, and for each node those that it sends or receives.
+type traffic struct {
+	shards int
+	nodes  map[NodeID]int
+}
+
+func (t *traffic) addShard(s *Shard) {
+	t.shards++
+	t.nodes[sender(s)]++
+}
+
+// sender is the node that a new replica gets the shard from.
+func sender(s *Shard) NodeID { return cmp.Or(s.Leader, s.Replicas[0]) }
 
 func (w *planning) urgency(s *Shard) int {
 	switch {
@@ -239,14 +268,14 @@ func (w *planning) urgency(s *Shard) int {
 	return 2
 }
 
-// place plans one shard and says whether replicas move.
-func (w *planning) place(s *Shard, want []NodeID) bool {
+// place plans one shard. It returns whether replicas move, and the nodes that get one.
+func (w *planning) place(s *Shard, want []NodeID, hasRoom func(NodeID) bool) (fresh []NodeID, moves bool) {
 	want = w.keepReplaceable(want, s.Replicas, min(w.d.copies(), len(s.Replicas)))
 	want = inPlaceOf(s.Replicas, want)
 	gone := missingFrom(s.Replicas, want)
-	fresh := missingFrom(want, s.Replicas)
-	if len(gone)+len(fresh) == 0 || !w.all(fresh, w.isAlive) || len(w.d.Moves)+len(gone)+len(fresh) > MaxMoves {
-		return false
+	fresh = missingFrom(want, s.Replicas)
+	if len(gone)+len(fresh) == 0 || !w.all(fresh, w.isAlive) || !w.all(fresh, hasRoom) || len(w.d.Moves)+len(gone)+len(fresh) > MaxMoves {
+		return nil, false
 	}
 	s.Replicas = want
 	for i := range max(len(gone), len(fresh)) {
@@ -259,7 +288,7 @@ func (w *planning) place(s *Shard, want []NodeID) bool {
 		}
 		w.d.addMove(m)
 	}
-	return true
+	return fresh, true
 }
 
 func (w *planning) all(list []NodeID, is func(NodeID) bool) bool {
@@ -284,17 +313,25 @@ func (w *planning) leaders() {
 	for _, n := range w.d.Nodes {
 		load[n.ID] = 0
 	}
-	var free []*Shard // whose leader may change
+	free := map[NodeID][]*Shard{} // shards whose leader may change, by their voters
 	for i := range w.d.Shards {
 		s := &w.d.Shards[i]
 		load[s.Replicas[0]]++
 		if s.Born && w.d.moving(s.ID) == nil && !(s.Pinned && w.up(s.Replicas[0])) {
-			free = append(free, s)
+			for _, id := range s.Replicas[:w.d.VotersIn(s)] {
+				free[id] = append(free[id], s)
+			}
 		}
 	}
 	for {
-		improved := false
+		improved, least := false, len(w.d.Shards)
+		for id := range w.upNodes {
+			least = min(least, load[id])
+		}
 		for _, n := range w.d.Nodes {
+			if w.up(n.ID) && load[n.ID] < least+2 {
+				continue // no node leads two shards less
+			}
 			if chain := w.chain(n.ID, load, free); chain != nil {
 				improved = true
 				for _, link := range chain {
@@ -320,11 +357,11 @@ type link struct {
 
 // chain finds the shortest way to a node that leads at least two shards less; its last hand-over comes first. Of a node
 // that may not lead, any other is less.
-func (w *planning) chain(from NodeID, load map[NodeID]int, free []*Shard) []link {
+func (w *planning) chain(from NodeID, load map[NodeID]int, free map[NodeID][]*Shard) []link {
 	reached := map[NodeID]link{from: {}}
 	for queue := []NodeID{from}; len(queue) > 0; queue = queue[1:] {
 		at := queue[0]
-		for _, s := range free {
+		for _, s := range free[at] {
 			if s.Replicas[0] != at {
 				continue
 			}

@@ -320,6 +320,54 @@ func TestMovesAtATime(t *testing.T) {
 	}
 }
 
+// TestLargeClustersMoveMoreAtATime: a lost zone is replaced by many nodes at once, none of which sends or receives more than MaxMoves shards.
+func TestLargeClustersMoveMoreAtATime(t *testing.T) {
+	d := large(t, 60, 300)
+	for i := range d.Nodes {
+		if d.Nodes[i].Zone == "z1" {
+			d.Nodes[i].State = NodeGone
+		}
+	}
+	p := Planner{MaxMoves: 2}
+	p.EnsureDefaults()
+	for range 2 { // the second run counts the moves of the first
+		var err error
+		if d, err = p.Plan(d, Silence{}, 0); err != nil {
+			t.Fatal(err)
+		}
+	}
+	busy := map[NodeID]int{}
+	for _, m := range d.Moves {
+		busy[d.Shard(m.Shard).Leader]++
+		busy[m.To]++
+	}
+	if most := slices.Max(slices.Collect(maps.Values(busy))); len(d.Moves) < 20 || len(d.Moves) > 40 || most > p.MaxMoves {
+		t.Errorf("%d shards move among 40 nodes, one of which takes part in %d", len(d.Moves), most)
+	}
+}
+
+// TestSlotsAreBalanced: of 100 nodes, none holds or leads more than 1.1 times the average of slots, also after nodes have joined.
+func TestSlotsAreBalanced(t *testing.T) {
+	d := large(t, 90, 500)
+	for _, n := range nodesOf(91, 10, 3) {
+		d = must(t, d, Join{Node: n})
+	}
+	d = settle(t, d, nil)
+	held, led := map[NodeID]int{}, map[NodeID]int{}
+	for _, s := range d.Shards {
+		led[s.Replicas[0]] += CountSlots(s.Slots)
+		for _, id := range s.Replicas {
+			held[id] += CountSlots(s.Slots)
+		}
+	}
+	const limit = 1.1 * Slots / 100
+	for _, n := range d.Nodes {
+		if float64(held[n.ID]) > 3*limit || float64(led[n.ID]) > limit {
+			t.Errorf("node %s holds %d slots and leads %d", n.Client, held[n.ID], led[n.ID])
+		}
+	}
+}
+
 // TestMoveToANodeThatGoes: it gets another aim, or is taken back.
 func TestMoveToANodeThatGoes(t *testing.T) {
 	d := must(t, three(t, 1), Join{Node: aNode(4, "")}, Join{Node: aNode(5, "")})

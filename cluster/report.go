@@ -105,30 +105,35 @@ func Survey(ctx context.Context, v *View, self NodeID, local func() NodeStatus, 
 		Nodes:         []NodeReport{}, Groups: []GroupReport{}, Moves: []MoveReport{}, Migrations: []MigrationReport{},
 	}
 	said := map[NodeID]*NodeStatus{}
+	replicas := map[uint32]map[NodeID]*ReplicaStatus{} // by group
 	for i, n := range d.Nodes {
 		said[n.ID] = answers[i]
 		r.Nodes = append(r.Nodes, NodeReport{Node: n, Answers: answers[i] != nil, OneShard: answers[i] != nil && answers[i].OneShard})
 		if answers[i] != nil {
 			r.Logs = append(r.Logs, answers[i].Logs...)
 			r.Standby = append(r.Standby, answers[i].Standby...)
+			for j, one := range answers[i].Replicas {
+				if replicas[one.Group] == nil {
+					replicas[one.Group] = map[NodeID]*ReplicaStatus{}
+				}
+				replicas[one.Group][n.ID] = &answers[i].Replicas[j]
+			}
 		}
 	}
-	r.Groups = append(r.Groups, d.reportGroup(MetaGroup, said))
+	r.Groups = append(r.Groups, d.reportGroup(MetaGroup, replicas[MetaGroup]))
+	leads, holds := map[NodeID]int{}, map[NodeID]int{}
 	for _, s := range d.Shards {
-		r.Groups = append(r.Groups, d.reportGroup(s.ID, said))
-	}
-	for i := range r.Groups {
-		g := &r.Groups[i]
-		r.Settled = r.Settled && g.Settled
-		for j := range r.Nodes {
-			n := &r.Nodes[j]
-			if g.Group != MetaGroup && g.Leader == n.ID {
-				n.Leads++
-			}
-			if s := d.Shard(g.Group); s != nil && slices.Contains(s.Replicas, n.ID) {
-				n.Replicas++
-			}
+		g := d.reportGroup(s.ID, replicas[s.ID])
+		r.Groups = append(r.Groups, g)
+		leads[g.Leader]++
+		for _, id := range s.Replicas {
+			holds[id]++
 		}
+	}
+	r.Settled = r.Settled && !slices.ContainsFunc(r.Groups, func(g GroupReport) bool { return !g.Settled })
+	for i := range r.Nodes {
+		n := &r.Nodes[i]
+		n.Leads, n.Replicas = leads[n.ID], holds[n.ID]
 	}
 	for _, m := range d.Moves {
 		r.Moves = append(r.Moves, r.reportMove(m))
@@ -148,26 +153,17 @@ func Survey(ctx context.Context, v *View, self NodeID, local func() NodeStatus, 
 }
 
 // reportGroup puts together what the nodes say of a group.
-func (d *Document) reportGroup(group uint32, said map[NodeID]*NodeStatus) GroupReport {
+func (d *Document) reportGroup(group uint32, replicas map[NodeID]*ReplicaStatus) GroupReport {
 	r := GroupReport{Group: group, Slots: []Range{}, Replicas: []ReplicaReport{}}
 	if s := d.Shard(group); s != nil {
 		r.Slots, r.Pinned = append(r.Slots, s.Slots...), s.Pinned
 	}
-	replicas := map[NodeID]*ReplicaStatus{}
-	var leader, best *ReplicaStatus // best: the most recent one
-	for id, s := range said {
-		if s == nil {
-			continue
-		}
-		one := find(s.Replicas, func(r *ReplicaStatus) bool { return r.Group == group })
-		if one == nil {
-			continue
-		}
-		replicas[id] = one
+	var leader, best *ReplicaStatus // best: the most recent one that lists the members
+	for id, one := range replicas {
 		if one.Serves && (leader == nil || one.Term > leader.Term) {
 			leader, r.Leader, r.Term = one, id, one.Term
 		}
-		if best == nil || one.Committed > best.Committed {
+		if len(one.Members) > 0 && (best == nil || one.Committed > best.Committed) {
 			best = one
 		}
 	}

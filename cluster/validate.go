@@ -12,7 +12,14 @@ import (
 type faults []error
 
 func (f *faults) check(ok bool, format string, args ...any) {
-	if !ok && len(*f) < 100 {
+	if !ok {
+		f.add(format, args...)
+	}
+}
+
+// add notes a fault. Loops over all shards or slots test first and call it then, since check allocates its arguments in any case.
+func (f *faults) add(format string, args ...any) {
+	if len(*f) < 100 {
 		*f = append(*f, fmt.Errorf(format, args...))
 	}
 }
@@ -31,26 +38,30 @@ func (d *Document) Validate() error {
 	if len(f) > 0 {
 		return errors.Join(f...) // what follows goes by these bounds
 	}
-	d.validateNodes(&f)
-	d.validateShards(&f)
+	members := d.validateNodes(&f)
+	d.validateShards(&f, members)
 	d.validateMoves(&f)
 	d.validateMigrations(&f)
 	d.validateUsers(&f)
 	return errors.Join(f...)
 }
 
-func (d *Document) validateNodes(f *faults) {
+// validateNodes returns the set of all nodes.
+func (d *Document) validateNodes(f *faults) map[NodeID]bool {
 	f.check(len(d.Nodes) > 0, "there are no nodes")
-	ids := map[NodeID]bool{}
+	ids := make(map[NodeID]bool, len(d.Nodes))
 	for i := range d.Nodes {
 		n := &d.Nodes[i]
-		f.check(!ids[n.ID], "node %s is there twice", n.ID)
+		if ids[n.ID] {
+			f.add("node %s is there twice", n.ID)
+		}
 		ids[n.ID] = true
 		n.validate(f)
 	}
 	f.check(len(d.Voters)%2 == 1 && len(d.Voters) <= MaxMetaVoters,
 		"%d voters of the meta group: an odd number up to %d is needed", len(d.Voters), MaxMetaVoters)
-	d.validateMembers(f, "the meta group", d.Voters)
+	validateMembers(f, "the meta group", d.Voters, ids)
+	return ids
 }
 
 // Validate reports every fault of a node's description at once.
@@ -73,40 +84,52 @@ func (n *Node) validate(f *faults) {
 }
 
 // validateMembers checks a list of nodes.
-func (d *Document) validateMembers(f *faults, whose string, list []NodeID) {
+func validateMembers(f *faults, whose string, list []NodeID, members map[NodeID]bool) {
 	for i, id := range list {
-		f.check(d.Node(id) != nil, "%s: %.50q is no member", whose, id)
-		f.check(!slices.Contains(list[:i], id), "%s: %s is there twice", whose, id)
+		if !members[id] {
+			f.add("%s: %.50q is no member", whose, id)
+		}
+		if slices.Contains(list[:i], id) {
+			f.add("%s: %s is there twice", whose, id)
+		}
 	}
 }
 
-func (d *Document) validateShards(f *faults) {
+func (d *Document) validateShards(f *faults, members map[NodeID]bool) {
 	f.check(len(d.Shards) > 0, "there are no shards")
-	ids := map[uint32]bool{}
+	ids := make(map[uint32]bool, len(d.Shards))
 	var owners [Slots]uint32
 	for i := range d.Shards {
 		s := &d.Shards[i]
-		whose := fmt.Sprintf("shard %d", s.ID)
+		whose := "shard " + strconv.FormatUint(uint64(s.ID), 10)
 		f.check(s.ID != MetaGroup, "a shard has the number of the meta group")
-		f.check(s.ID <= d.LastShard, "%s: its number has not been drawn yet", whose)
-		f.check(!ids[s.ID], "%s is there twice", whose)
+		if s.ID > d.LastShard {
+			f.add("%s: its number has not been drawn yet", whose)
+		}
+		if ids[s.ID] {
+			f.add("%s is there twice", whose)
+		}
 		ids[s.ID] = true
-		f.check(len(s.Replicas) > 0 && len(s.Replicas) <= MaxReplicas, "%s: %d replicas, not 1 … %d", whose, len(s.Replicas), MaxReplicas)
-		d.validateMembers(f, whose, s.Replicas)
-		f.check(s.Born || slices.Contains(s.Replicas, s.Founder), "%s: its founder %.50q is none of its replicas", whose, s.Founder)
+		if len(s.Replicas) == 0 || len(s.Replicas) > MaxReplicas {
+			f.add("%s: %d replicas, not 1 … %d", whose, len(s.Replicas), MaxReplicas)
+		}
+		validateMembers(f, whose, s.Replicas, members)
+		if !s.Born && !slices.Contains(s.Replicas, s.Founder) {
+			f.add("%s: its founder %.50q is none of its replicas", whose, s.Founder)
+		}
 		validateRanges(f, whose, s.Slots)
 		for _, r := range s.Slots {
 			for slot := int(r.From); slot <= int(r.To) && slot < Slots; slot++ {
-				if owners[slot] != 0 { // asked first: the arguments of each check are allocated
-					f.check(false, "slot %d is owned by shard %d and by shard %d", slot, owners[slot], s.ID)
+				if owners[slot] != 0 {
+					f.add("slot %d is owned by shard %d and by shard %d", slot, owners[slot], s.ID)
 				}
 				owners[slot] = s.ID
 			}
 		}
 	}
-	for slot, owner := range owners {
+	for slot, owner := range &owners {
 		if owner == 0 {
-			f.check(false, "slot %d is owned by nobody", slot)
+			f.add("slot %d is owned by nobody", slot)
 		}
 	}
 }
@@ -114,8 +137,12 @@ func (d *Document) validateShards(f *faults) {
 // validateRanges checks that ranges stand in order and leave a gap between one another.
 func validateRanges(f *faults, whose string, ranges []Range) {
 	for i, r := range ranges {
-		f.check(r.From <= r.To && r.To < Slots, "%s: there are no slots %d to %d", whose, r.From, r.To)
-		f.check(i == 0 || int(r.From) > int(ranges[i-1].To)+1, "%s: the slots from %d on do not stand in order, or adjoin", whose, r.From)
+		if r.From > r.To || r.To >= Slots {
+			f.add("%s: there are no slots %d to %d", whose, r.From, r.To)
+		}
+		if i > 0 && int(r.From) <= int(ranges[i-1].To)+1 {
+			f.add("%s: the slots from %d on do not stand in order, or adjoin", whose, r.From)
+		}
 	}
 }
 
@@ -144,6 +171,9 @@ func (d *Document) validateMoves(f *faults) {
 }
 
 func (d *Document) validateMigrations(f *faults) {
+	if len(d.Migrations) == 0 {
+		return
+	}
 	ids := map[uint64]bool{}
 	var taken [Slots]uint64
 	for _, m := range d.Migrations {
@@ -163,7 +193,7 @@ func (d *Document) validateMigrations(f *faults) {
 		for _, r := range m.Slots {
 			for slot := int(r.From); slot <= int(r.To) && slot < Slots; slot++ {
 				if taken[slot] != 0 {
-					f.check(false, "slot %d is part of migration %d and of migration %d", slot, taken[slot], m.ID)
+					f.add("slot %d is part of migration %d and of migration %d", slot, taken[slot], m.ID)
 				}
 				taken[slot] = m.ID
 			}

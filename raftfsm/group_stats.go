@@ -56,6 +56,9 @@ func (g *Group) Applying() (calls uint64, under bool) {
 	return calls, calls%2 == 1
 }
 
+// Term is the latest term that this replica knows of.
+func (g *Group) Term() uint64 { return g.raft().CurrentTerm() }
+
 // LastIndex is up to where this replica has the log.
 func (g *Group) LastIndex() uint64 { return g.raft().LastIndex() }
 

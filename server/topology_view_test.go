@@ -51,7 +51,10 @@ func TestMapOfTheDocument(t *testing.T) {
 		},
 		Moves: []node.SlotMove{{Slots: []cluster.Range{{From: 100, To: 101}}, From: 2, To: 1}},
 	}
-	if !reflect.DeepEqual(got, want) {
+	if n := got.Node(fakeID(3)); n != &got.Nodes[2] || got.Node(fakeID(4)) != nil {
+		t.Errorf("the third node is found as %+v", n)
+	}
+	if got = (&node.ClusterMap{ID: got.ID, Epoch: got.Epoch, Self: got.Self, Nodes: got.Nodes, Shards: got.Shards, Moves: got.Moves}); !reflect.DeepEqual(got, want) {
 		t.Errorf("got  %+v\nwant %+v", got, want)
 	}
 }

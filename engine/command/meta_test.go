@@ -1,6 +1,7 @@
 package command
 
 import (
+	"bytes"
 	"strings"
 	"testing"
 
@@ -40,6 +41,32 @@ func TestMetaIsStoredByWhoSawTheLastVersion(t *testing.T) {
 		if string(w.out) != c.replied {
 			t.Errorf("%d %.10s: replied %q, not %q", c.expected, c.document, w.out, c.replied)
 		}
+	}
+}
+
+func TestMetaEdits(t *testing.T) {
+	s := newSpace(t)
+	const refused = "-ERR syntax error\r\n"
+	large := bytes.Repeat([]byte("x"), MaxMeta/2)
+	for _, c := range []struct {
+		args            [][]byte
+		replied, stored string
+	}{
+		{MetaEditArgs(0, []MetaEdit{{0, 0, []byte("one two")}}), "+OK\r\n", "1 one two"},
+		{MetaEditArgs(1, []MetaEdit{{4, 3, []byte(" and ")}, {0, 3, nil}}), "+OK\r\n", "2 two and one"},
+		{MetaEditArgs(1, []MetaEdit{{0, 3, nil}}), ":2\r\n", "2 two and one"},
+		{MetaEditArgs(2, []MetaEdit{{0, 3, nil}, {9, 3, nil}}), refused, "2 two and one"},
+		{MetaEditArgs(2, []MetaEdit{{-1, 1, nil}}), refused, "2 two and one"},
+		{MetaEditArgs(2, []MetaEdit{{0, 3, nil}, {0, 3, nil}})[:7], refused, "2 two and one"},
+		{MetaEditArgs(2, []MetaEdit{{0, 0, large}, {0, 1, large}}), refused, "2 two and one"},
+	} {
+		w := &respWriter{proto: 2}
+		s.write(1_000_000, 0, func(tx *keyspace.Tx) {
+			Lookup(c.args[0]).Do(tx, c.args, w)
+			if e, _ := tx.Peek(0, []byte(MetaKey)); string(e.Value) != c.stored || string(w.out) != c.replied {
+				t.Errorf("%.20q: replied %q and stored %.20q, want %q and %q", c.args, w.out, e.Value, c.replied, c.stored)
+			}
+		})
 	}
 }
 

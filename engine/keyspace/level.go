@@ -8,7 +8,8 @@ package keyspace
 //	2   scripts: random numbers are seeded, library functions and commands are charged what they cost, names of commands are those of
 //	    rename-command, SORT … BY nosort sorts sets, commands that block may be called, and acl_check_cmd looks at channels;
 //	    commands: the behaviour of Redis 7.2
-//	3   the log may have the commands and options of Redis 8 (command/levels.go), and RESTORE takes what Redis 8 has dumped
+//	3   the log may have the commands and options of Redis 8 (command/levels.go), and RESTORE takes what Redis 8 has dumped;
+//	    the meta group's log may have edits of the document in the place of whole ones
 const NewestLevel = 3
 
 // SetLevel notes the feature level of the entry that is applied, until the next Begin.

@@ -2,15 +2,15 @@ package node
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/larder-db/larder/cluster"
-	"github.com/larder-db/larder/lock"
 )
 
 // The leader of the meta group, whose members all nodes are, knows which of them do not answer. The others ask it. Where
-// nobody leads, each looks for itself.
+// nobody leads, each looks for itself, at a bounded number of nodes a second.
 
 // followerSilence is how long a follower may not answer and still counts as online.
 const followerSilence = 2 * time.Second
@@ -20,17 +20,17 @@ const hearPause = time.Second
 
 // silent says which nodes do not answer, as far as this node knows.
 func (m *Member) silent() func(cluster.NodeID) bool {
+	list := m.silentList()
+	return func(id cluster.NodeID) bool { return slices.Contains(list, id) }
+}
+
+// silentList lists those nodes. The caller must not change the list.
+func (m *Member) silentList() []cluster.NodeID {
 	list, leads := m.silentFollowers()
-	if !leads {
-		if told := m.silentNodes.Load(); told != nil {
-			list = *told
-		}
+	if asked := m.silentNodes.Load(); !leads && asked != nil {
+		return *asked
 	}
-	set := map[cluster.NodeID]bool{}
-	for _, id := range list {
-		set[id] = true
-	}
-	return func(id cluster.NodeID) bool { return set[id] }
+	return list
 }
 
 // SilentReplicas counts the replicas of a shard on nodes that do not answer, as far as this node knows.
@@ -96,7 +96,7 @@ func (m *Member) ask(ctx context.Context) []cluster.NodeID {
 			return p.Silent
 		}
 	}
-	return m.askAll(ctx, v)
+	return m.askSome(ctx, v)
 }
 
 // answers says whether a node is there and answers in time, and what.
@@ -107,22 +107,34 @@ func (m *Member) answers(ctx context.Context, v *cluster.View, id cluster.NodeID
 	return p, err == nil && p.Node == id
 }
 
-// askAll asks every node whether it is there.
-func (m *Member) askAll(ctx context.Context, v *cluster.View) (silent []cluster.NodeID) {
-	var mu lock.Leaf
+// askedAtOnce is how many nodes are asked in one round. If each asked all others, an election among 200 nodes would open 40 000 connections.
+const askedAtOnce = 8
+
+// askSome asks the next nodes in turn whether they are there. For the others, the last answer holds.
+func (m *Member) askSome(ctx context.Context, v *cluster.View) (silent []cluster.NodeID) {
+	wasSilent, nodes := m.silent(), v.Document.Nodes
+	self := slices.IndexFunc(nodes, func(n cluster.Node) bool { return string(n.ID) == m.ID.Node })
+	first := self + 1 + m.askedNodes // nodes begin at different places
+	m.askedNodes = (m.askedNodes + askedAtOnce) % len(nodes)
+	isSilent := make([]bool, len(nodes))
 	var calls sync.WaitGroup
-	for _, n := range v.Document.Nodes {
-		if string(n.ID) == m.ID.Node {
-			continue
+	for turn := range nodes {
+		switch at := (first + turn) % len(nodes); {
+		case at == self:
+		case turn < askedAtOnce:
+			calls.Go(func() {
+				_, ok := m.answers(ctx, v, nodes[at].ID)
+				isSilent[at] = !ok
+			})
+		default:
+			isSilent[at] = wasSilent(nodes[at].ID)
 		}
-		calls.Go(func() {
-			if _, ok := m.answers(ctx, v, n.ID); !ok {
-				mu.Lock()
-				defer mu.Unlock()
-				silent = append(silent, n.ID)
-			}
-		})
 	}
 	calls.Wait()
+	for at, n := range nodes {
+		if isSilent[at] {
+			silent = append(silent, n.ID)
+		}
+	}
 	return silent
 }

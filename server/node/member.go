@@ -43,7 +43,9 @@ type Member struct {
 	system      atomic.Pointer[Shard] // the replica of the meta group
 	Meta        atomic.Pointer[cluster.Meta]
 	agent       *cluster.Agent
-	silentNodes atomic.Pointer[[]cluster.NodeID]     // silent nodes (hearing.go)
+	silentNodes atomic.Pointer[[]cluster.NodeID] // silent nodes (hearing.go)
+	lastMap     atomic.Pointer[madeMap]
+	askedNodes  int                                  // how far askSome has come; only watchSilent uses it
 	joined      *cluster.View                        // as the cluster said when it took this node in
 	seeUsers    atomic.Pointer[func(*cluster.Users)] // of FollowUsers
 

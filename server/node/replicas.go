@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -199,8 +200,14 @@ func catchesUp(wanted []cluster.NodeID, servers []raft.Server) bool {
 	})
 }
 
+// reportedAtOnce is how many founded shards are reported at the same time, so that they share a version of the document.
+const reportedAtOnce = 64
+
 // reportFounded records in the document which shards this node has founded.
 func (m *Member) reportFounded(ctx context.Context, v *cluster.View) {
+	var reports sync.WaitGroup
+	defer reports.Wait()
+	room := make(chan struct{}, reportedAtOnce)
 	m.Founding.Range(func(key, _ any) bool {
 		id, _ := key.(uint32)
 		sh := m.node.Shard(id)
@@ -209,11 +216,16 @@ func (m *Member) reportFounded(ctx context.Context, v *cluster.View) {
 			m.Founding.Delete(key)
 			return true
 		}
-		if sh.Group.CanRead() && m.Endow(Shortly(ctx, 5*time.Second), sh, s) == nil {
+		room <- struct{}{}
+		reports.Go(func() {
+			defer func() { <-room }()
+			if !sh.Group.CanRead() || m.Endow(Shortly(ctx, 5*time.Second), sh, s) != nil {
+				return
+			}
 			if _, err := m.Meta.Load().Do(Shortly(ctx, 5*time.Second), cluster.SetBorn{Shard: id, Node: cluster.NodeID(m.ID.Node)}); err == nil {
 				m.Founding.Delete(key)
 			}
-		}
+		})
 		return ctx.Err() == nil
 	})
 }

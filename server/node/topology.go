@@ -33,6 +33,8 @@ type ClusterMap struct {
 	Nodes  []ClusterNode
 	Shards []ClusterShard
 	Moves  []SlotMove
+
+	places map[string]int // in Nodes, by ID; nil: Node searches
 }
 
 // ClusterNode is one node.
@@ -83,7 +85,11 @@ type ReplicaProgress struct {
 // Offset is the place in the shard's log that this node shows as its own.
 func (p *ShardProgress) Offset() int64 { return int64(max(p.Applied, p.Log)) }
 
+// Node finds a node; nil: there is none.
 func (m *ClusterMap) Node(id string) *ClusterNode {
+	if at, known := m.places[id]; known {
+		return &m.Nodes[at]
+	}
 	for i := range m.Nodes {
 		if m.Nodes[i].ID == id {
 			return &m.Nodes[i]

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -13,24 +15,53 @@ import (
 	"github.com/larder-db/larder/server/config"
 )
 
-// Map implements topology: the document, and what this node's own replicas know better.
+// Map implements topology: the document, and what this node's own replicas know better. The map is made anew only if one of them has
+// changed, since each HELLO asks for it, and it has all shards of the cluster.
 func (m *Member) Map() *ClusterMap {
 	v := m.View()
 	if v == nil {
 		d := cluster.Document{ClusterID: m.ID.Cluster, Nodes: []cluster.Node{m.self()}}
 		v = cluster.NewView(&d)
 	}
-	return MapOf(v, cluster.NodeID(m.ID.Node), Liveness{
-		Leader: func(id uint32) (cluster.NodeID, uint64) { return m.LeaderOf(v, id) },
-		Down:   m.silent(),
+	now := &madeMap{view: v, silent: m.silentList(), leaders: map[uint32]leadership{}}
+	for _, sh := range m.node.Local() {
+		leader, term := m.LeaderOf(v, sh.ID)
+		now.leaders[sh.ID] = leadership{leader, term}
+	}
+	if last := m.lastMap.Load(); last != nil && last.view == v && slices.Equal(last.silent, now.silent) && maps.Equal(last.leaders, now.leaders) {
+		return last.result
+	}
+	now.result = MapOf(v, cluster.NodeID(m.ID.Node), Liveness{
+		Leader: func(id uint32) (cluster.NodeID, uint64) {
+			if l, here := now.leaders[id]; here {
+				return l.node, l.term
+			}
+			return v.Shard(id).Leader, v.Shard(id).Term
+		},
+		Down: func(id cluster.NodeID) bool { return slices.Contains(now.silent, id) },
 	})
+	m.lastMap.Store(now)
+	return now.result
+}
+
+// madeMap is a map with all that it was made of.
+type madeMap struct {
+	view    *cluster.View
+	silent  []cluster.NodeID
+	leaders map[uint32]leadership // of the shards here
+	result  *ClusterMap
+}
+
+type leadership struct {
+	node cluster.NodeID
+	term uint64
 }
 
 // LeaderOf is the leader of a shard as this node's replica knows it, or otherwise as the document says.
 func (m *Member) LeaderOf(v *cluster.View, id uint32) (cluster.NodeID, uint64) {
 	if sh := m.node.Shard(id); sh != nil {
 		_, leader := sh.Group.Leader()
-		return cluster.NodeID(leader), sh.Group.Stats().Term
+		return cluster.NodeID(leader), sh.Group.Term()
 	}
 	if s := v.Shard(id); s != nil {
 		return s.Leader, s.Term

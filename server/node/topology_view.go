@@ -19,9 +19,10 @@ type Liveness struct {
 // MapOf is a view of the cluster's document as self tells it to clients.
 func MapOf(v *cluster.View, self cluster.NodeID, seen Liveness) *ClusterMap {
 	d := v.Document
-	m := &ClusterMap{ID: d.ClusterID, Epoch: v.Epoch(), Self: string(self)}
+	m := &ClusterMap{ID: d.ClusterID, Epoch: v.Epoch(), Self: string(self), places: make(map[string]int, len(d.Nodes))}
 	for i := range d.Nodes {
 		n := &d.Nodes[i]
+		m.places[string(n.ID)] = i
 		host, port := splitAddress(n.Client)
 		_, securePort := splitAddress(n.Secure)
 		_, peerPort := splitAddress(n.Peer)

@@ -51,7 +51,7 @@ func (d *deadlines) tell(over bool) {
 // Survey looks at the deadlines in the next stretch of the front, segments segments long, where nobody calls Due: a replica
 // that follows does not delete keys, nor does a leader while data is imported. One caller of the two at a time.
 func (ks *Keyspace) Survey(now int64, segments int) {
-	for db := range Databases {
+	for db := range min(ks.searched(), Databases) {
 		for left, timed := segments, true; timed && left > 0; left -= surveyStep {
 			timed = ks.survey(db, now)
 		}

@@ -177,7 +177,7 @@ func (ks *Keyspace) partLocked(part uint32) (sp *front.Space, slot uint16) {
 func (ks *Keyspace) eachHot(stride int, limit uint32, heat func(uint32) uint32, pace func() bool, visit func(part uint32, some []front.Heat)) bool {
 	var some []front.Heat
 	for half := range 2 * ks.UsedDatabases() {
-		for slot := 0; slot < front.Slots && ks.hasPart(half); slot += stride {
+		for slot := ks.usedSlot(half, 0, stride); slot < front.Slots; slot = ks.usedSlot(half, slot+stride, stride) {
 			part, from := uint32(half*front.Slots+slot), uint64(0)
 			some = some[:0]
 			for more := true; more; {
@@ -199,12 +199,18 @@ func (ks *Keyspace) eachHot(stride int, limit uint32, heat func(uint32) uint32, 
 	return true
 }
 
-// hasPart says whether there are any keys, or nodes, in half a database.
-func (ks *Keyspace) hasPart(half int) bool {
+// usedSlot is the first of every stride-th slot from one on that has keys, or nodes, in half a database; front.Slots or more: there is none.
+func (ks *Keyspace) usedSlot(half, slot, stride int) int {
 	ks.mu.RWMutex.RLock()
 	defer ks.mu.RUnlock()
 	sp, _ := ks.partLocked(uint32(half * front.Slots))
-	return sp.Len() > 0
+	if sp.Len() == 0 {
+		return front.Slots
+	}
+	for slot < front.Slots && sp.SlotLen(uint16(slot)) == 0 {
+		slot += stride
+	}
+	return slot
 }
 
 // hotPlace is an entry of a list, and where it was looked for.

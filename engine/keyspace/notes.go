@@ -279,14 +279,15 @@ func (tx *Tx) EvictNote(db int, key []byte) bool {
 	return there
 }
 
-// searched is how many databases may have something that is due: the hidden ones seldom have anything.
+// searched is how many databases there are, the hidden ones included, up to the last one that has deadlines.
 func (ks *Keyspace) searched() int {
 	ks.mu.RWMutex.RLock()
 	defer ks.mu.RUnlock()
-	if slices.ContainsFunc(ks.mu.dbs[Databases:], func(sp *front.Space) bool { return sp.Timed() > 0 }) {
-		return spaces
+	n := spaces
+	for n > 0 && ks.mu.dbs[n-1].Timed()+ks.mu.dbs[n-1].TimedFields() == 0 {
+		n--
 	}
-	return Databases
+	return n
 }
 
 // EachNote calls visit for every note, as Each does for keys. The value's first byte is the note's kind.

@@ -223,6 +223,7 @@ func (ks *Keyspace) stepped(step SlotStep, id uint64, ranges []SlotRange) (next 
 		*next = *t
 	}
 	next.migration = maps.Clone(next.migration)
+	isEmpty := ks.emptySlots()
 	for slot := range slotsOf(ranges) {
 		s := t.State(slot)
 		became, ok := step.become(s, next.migration[slot] == id)
@@ -232,7 +233,7 @@ func (ks *Keyspace) stepped(step SlotStep, id uint64, ranges []SlotRange) (next 
 		if !ok {
 			return nil, false, fmt.Errorf("%w: slot %d is %v", ErrSlotState, slot, s)
 		}
-		if (step == BeginImport && s == Foreign || step == Disown && s != Frozen && s != Foreign) && !ks.slotEmpty(slot) {
+		if (step == BeginImport && s == Foreign || step == Disown && s != Frozen && s != Foreign) && !isEmpty(slot) {
 			return nil, false, fmt.Errorf("%w: slot %d", ErrSlotsNotEmpty, slot)
 		}
 		imports = imports || s == Importing
@@ -361,14 +362,18 @@ func (tx *Tx) leaving(ranges []SlotRange) {
 	}
 }
 
-// slotEmpty says whether no database has a key, or a node of a large collection, in a slot.
-func (ks *Keyspace) slotEmpty(slot uint16) bool {
+// emptySlots returns a test for whether no database has a key, or a node of a large collection, in a slot. It holds until keys are added.
+// It skips empty databases, since a new shard tests nearly all slots.
+func (ks *Keyspace) emptySlots() func(slot uint16) bool {
+	var used []*front.Space
 	for _, sp := range ks.mu.dbs {
-		if sp.SlotLen(slot) > 0 || sp.Nodes.SlotLen(slot) > 0 {
-			return false
+		if sp.Len()+sp.Nodes.Len() > 0 {
+			used = append(used, sp, sp.Nodes)
 		}
 	}
-	return true
+	return func(slot uint16) bool {
+		return !slices.ContainsFunc(used, func(sp *front.Space) bool { return sp.SlotLen(slot) > 0 })
+	}
 }
 
 // slotsOf is every slot of some ranges.

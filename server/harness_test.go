@@ -89,7 +89,7 @@ func tryStartFile(t testing.TB, file, path string) (*testServer, error) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), servertest.Patience)
 	defer cancel()
-	srv, err := Start(ctx, c, slog.New(slog.DiscardHandler))
+	srv, err := StartWith(ctx, c, slog.New(slog.DiscardHandler), Options{OneOfMany: true})
 	if err != nil {
 		return nil, err
 	}

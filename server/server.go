@@ -98,6 +98,9 @@ type Options struct {
 	Exit func(status int)
 	// Late, if set, is called where a busy processor or a slow disk may hold up the server, and may sleep there. It is for simulations.
 	Late func(point node.Point)
+	// OneOfMany says that the process has other servers, too, as in tests. Then this one forces no garbage collections, which would scan the
+	// memory of all, and keeps no reserve on the disk.
+	OneOfMany bool
 }
 
 // Start opens the data folder and listens. The server runs until Wait returns.
@@ -126,7 +129,8 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 	if err := recovery.First(ctx, c, log); err != nil {
 		return nil, err
 	}
-	if srv.host.Node, err = node.OpenWith(ctx, c, log, srv.fatal, node.Options{Network: peers(o.Network), Files: o.Files, Restore: recovery.Together, Late: o.Late}); err != nil {
+	parts := node.Options{Network: peers(o.Network), Files: o.Files, Restore: recovery.Together, Late: o.Late, OneOfMany: o.OneOfMany}
+	if srv.host.Node, err = node.OpenWith(ctx, c, log, srv.fatal, parts); err != nil {
 		return nil, err
 	}
 	srv.host.Topology = srv.host.Node.Member

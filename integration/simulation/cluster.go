@@ -57,6 +57,7 @@ type Node struct {
 	lives   int         // how often it began anew, with an empty disk
 	leaves  atomic.Bool // it is being removed, and may end by itself
 	said    said
+	more    []string // arguments of its servers
 
 	up      bool     // a server runs, or is about to
 	process *process // the latest
@@ -139,7 +140,7 @@ func (n *Node) arguments() []string {
 	if n.cluster.shards > 1 {
 		args = append(args, "--cluster-enabled", "yes", "--shards", strconv.Itoa(n.cluster.shards))
 	}
-	return args
+	return append(args, n.more...)
 }
 
 // replicas is how many a shard has.
@@ -194,7 +195,7 @@ func (p *process) start(ctx context.Context) (*server.Server, error) {
 		return nil, err
 	}
 	return server.StartWith(ctx, c, slog.New(slog.NewTextHandler(&p.node.said, nil)),
-		server.Options{Network: p.host, Files: p.disk, Exit: p.exit, Late: p.node.cluster.pace.late})
+		server.Options{Network: p.host, Files: p.disk, Exit: p.exit, Late: p.node.cluster.pace.late, OneOfMany: true})
 }
 
 // exit is called where the server would end its process.

@@ -1,103 +1,219 @@
+//go:build unix
+
 package simulation
 
 import (
-	"encoding/json"
 	"fmt"
+	"maps"
+	"net/http"
 	"os"
 	"runtime"
-	"runtime/pprof"
+	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/integration/nodes"
+	"github.com/larder-db/larder/long"
 )
 
-// TestScale measures idle clusters of many nodes. LARDER_SCALE has their sizes, as nodes/shards:
+// TestScale founds a cluster in three zones, leaves it idle, adds a node, and kills a zone. It checks the balance, and logs what each step costs.
+// LARDER_SCALE has other sizes than the small one, as nodes/shards:
 //
-//	LARDER_SCALE="10/20 40/80" go test -tags lockorder -run '^TestScale$' -v -timeout 0 ./integration/simulation
+//	LARDER_SCALE="50/250 200/1000" go test -tags lockorder -run '^TestScale$' -v -timeout 0 ./integration/simulation
 func TestScale(t *testing.T) {
+	needsLocks(t)
 	sizes := strings.Fields(os.Getenv("LARDER_SCALE"))
 	if len(sizes) == 0 {
-		t.Skip("LARDER_SCALE says which clusters to measure")
+		long.Test(t, "has 12 nodes and 60 shards")
+		sizes = []string{"12/60"}
 	}
-	needsLocks(t)
 	for _, size := range sizes {
 		var count, shards int
 		if _, err := fmt.Sscanf(size, "%d/%d", &count, &shards); err != nil {
 			t.Fatalf("LARDER_SCALE: %q: %v", size, err)
 		}
 		t.Run(size, func(t *testing.T) {
-			begun := time.Now()
+			present := time.Now()
 			synctest.Test(t, func(t *testing.T) {
-				time.Sleep(time.Until(begun))
-				measureScale(t, newCluster(1, count, shards, t.TempDir()))
+				time.Sleep(time.Until(present))
+				s := &scale{t: t, Cluster: newCluster(1, count+1, shards, t.TempDir())}
+				defer s.close()
+				s.run()
 			})
-			t.Logf("%s: real time %s", size, time.Since(begun).Round(time.Second))
 		})
 	}
 }
 
-func measureScale(t *testing.T, c *Cluster) {
-	defer c.close()
-	begun := time.Now()
-	for i, n := range c.Members {
-		n.Start()
-		if i == 0 || i%8 == 0 {
-			time.Sleep(time.Second)
-		}
+const zones = 3
+
+// scale is a cluster that is measured. Its last node joins later.
+type scale struct {
+	*Cluster
+	t *testing.T
+}
+
+func (s *scale) run() {
+	s.pace.syncs, s.pace.busy, s.Net.usual = time.Millisecond, 0, time.Millisecond
+	for i, n := range s.Members {
+		n.more = []string{"--cluster-zone", fmt.Sprint("zone", i%zones), "--maxmemory", "1gb"}
 	}
-	api, end := c.Members[0].admin()
-	defer end()
-	var r cluster.Report
-	for settled := 0; settled < 3; {
-		time.Sleep(time.Second)
-		var err error
-		if r, err = api.Status(t.Context()); err == nil && r.Settled && len(r.Nodes) == len(c.Members) {
-			settled++
+	founders, last := s.Members[:len(s.Members)-1], s.Members[len(s.Members)-1]
+	s.measure("founding", func() {
+		for i, n := range founders {
+			if n.Start(); i%8 == 0 {
+				time.Sleep(time.Second)
+			}
+		}
+		s.await("all nodes have their share", isSettled(len(founders)))
+	})
+	s.checkBalance()
+	s.measure("idle", func() { time.Sleep(5 * time.Second) })
+	s.logSizes(len(founders))
+	s.measure("a node joins", func() {
+		last.Start()
+		s.await("the new node has its share", isSettled(len(s.Members)))
+	})
+	left := 0
+	for i, n := range s.Members {
+		if i%zones == 1 {
+			n.Kill()
 		} else {
-			settled = 0
-		}
-		if time.Since(begun) > 10*time.Minute {
-			t.Fatalf("it does not settle: %v, %d nodes, %d moves", err, len(r.Nodes), len(r.Moves))
+			left++
 		}
 	}
+	s.measure("a zone is lost: all shards have leaders", func() {
+		s.await("the document names leaders that run", func(d *cluster.Document) bool {
+			return !slices.ContainsFunc(d.Shards, func(sh cluster.Shard) bool { return d.Node(sh.Leader).Zone == "zone1" })
+		})
+	})
+	s.measure("all replicas are replaced", func() { s.await("the other zones have all replicas", isSettled(left)) })
+	s.checkBalance()
+	if err := s.Fault(); err != nil {
+		s.t.Error(err)
+	}
+}
+
+// isSettled returns the test for a document in which so many nodes are up, and the planner has nothing left to do.
+func isSettled(up int) func(*cluster.Document) bool {
+	return func(d *cluster.Document) bool {
+		holders := map[cluster.NodeID]bool{}
+		for _, sh := range d.Shards {
+			if !sh.Born || len(sh.Replicas) != d.ReplicationFactor || sh.Leader != sh.Replicas[0] {
+				return false
+			}
+			for _, id := range sh.Replicas {
+				holders[id] = true
+			}
+		}
+		planner := cluster.Planner{}
+		planner.EnsureDefaults()
+		if len(holders) != up || len(d.Moves) > 0 {
+			return false
+		}
+		next, err := planner.Plan(*d, nil, 0)
+		return err == nil && len(next.Moves) == 0
+	}
+}
+
+// document is the newest one; nil: the first node does not answer.
+func (s *scale) document() *cluster.Document {
+	d := new(cluster.Document)
+	if s.Members[0].call(http.MethodGet, "/v1/document", nil, d) != nil {
+		return nil
+	}
+	return d
+}
+
+func (s *scale) await(what string, is func(*cluster.Document) bool) {
+	for deadline := time.Now().Add(10 * time.Minute); ; time.Sleep(250 * time.Millisecond) {
+		d := s.document()
+		if d != nil && is(d) {
+			return
+		}
+		if time.Now().After(deadline) {
+			s.t.Fatalf("not in ten minutes: %s\n%s", what, s.Members[0].said.String())
+		}
+	}
+}
+
+// measure logs how long a step takes in simulated time, its traffic, and the processor time of all nodes.
+func (s *scale) measure(what string, step func()) {
+	version := func() uint64 {
+		if d := s.document(); d != nil {
+			return d.Version
+		}
+		return 0
+	}
+	first, begun, used := version(), time.Now(), processorTime()
+	messages, bytes := s.Net.Traffic()
+	step()
 	took := time.Since(begun)
-	least, most, all := 1<<30, 0, 0
-	for _, n := range r.Nodes {
-		least, most, all = min(least, n.Replicas), max(most, n.Replicas), all+n.Replicas
+	laterMessages, laterBytes := s.Net.Traffic()
+	nodeSeconds := took.Seconds() * float64(len(s.Members)-1)
+	s.t.Logf("%s: %.1f s, %d versions; for each node and second %.0f messages, %.1f kB, %.1f ms of processor time", what, took.Seconds(), version()-first,
+		float64(laterMessages-messages)/nodeSeconds, float64(laterBytes-bytes)/1e3/nodeSeconds, (processorTime()-used).Seconds()*1e3/nodeSeconds)
+}
+
+// processorTime is real, also in a bubble.
+func processorTime() time.Duration {
+	var usage syscall.Rusage
+	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &usage) // it fails for wrong arguments alone
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+}
+
+// checkBalance compares the slots that nodes hold and lead with the average. Shards are not split, so a node may be one shard above it.
+func (s *scale) checkBalance() {
+	d := s.document()
+	if d == nil {
+		s.t.Fatal("the first node does not answer")
 	}
-	const idle = 20
-	messages, bytes := c.Net.Traffic()
-	time.Sleep(idle * time.Second)
-	later, laterBytes := c.Net.Traffic()
-	slots, err := c.Members[0].Command("CLUSTER", "SLOTS")
-	if err != nil {
-		t.Fatal(err)
+	held, led := map[cluster.NodeID]int{}, map[cluster.NodeID]int{}
+	for _, sh := range d.Shards {
+		led[sh.Leader] += cluster.CountSlots(sh.Slots)
+		for _, id := range sh.Replicas {
+			held[id] += cluster.CountSlots(sh.Slots)
+		}
 	}
-	status, err := json.Marshal(r)
-	if err != nil {
-		t.Fatal(err)
+	oneShard, average := float64(cluster.Slots/len(d.Shards)+1), float64(cluster.Slots)/float64(len(held))
+	mostHeld, mostLed := float64(slices.Max(slices.Collect(maps.Values(held)))), float64(slices.Max(slices.Collect(maps.Values(led))))
+	s.t.Logf("the fullest of %d nodes holds %.2f and leads %.2f times the average of slots", len(held), mostHeld/average/3, mostLed/average)
+	if mostHeld > 1.1*3*average+oneShard || mostLed > 1.1*average+oneShard {
+		s.t.Error("the slots are not balanced")
 	}
-	again, err := api.Status(t.Context())
+}
+
+// logSizes logs the memory of a node, and what clients and nodes receive that grows with the cluster.
+func (s *scale) logSizes(count int) {
+	text, err := s.document().Encode()
 	if err != nil {
-		t.Fatal(err)
+		s.t.Fatal(err)
+	}
+	slots, err := s.Members[0].Command("CLUSTER", "SLOTS")
+	if err != nil {
+		s.t.Fatal(err)
 	}
 	runtime.GC()
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
-	n := len(c.Members)
-	t.Logf("%d nodes, %d shards: settled after %s, version %d (%d while idle), replicas per node %d to %d of %.1f", n, c.shards, took.Round(time.Second), r.Version, again.Version-r.Version, least, most, float64(all)/float64(n))
-	t.Logf("per node: %d goroutines, %.1f MB of heap, %.0f messages and %.1f kB a second", runtime.NumGoroutine()/n, float64(m.HeapAlloc)/1e6/float64(n),
-		float64(later-messages)/idle/float64(n), float64(laterBytes-bytes)/1e3/idle/float64(n))
-	t.Logf("status %d kB, CLUSTER SLOTS %d ranges", len(status)/1000, len(slots.Elements))
-	if file := os.Getenv("LARDER_SCALE_PROFILE"); file != "" {
-		to, err := os.Create(file)
-		if err != nil {
-			t.Fatal(err)
+	s.t.Logf("document %d kB, CLUSTER SLOTS %d kB; for each node %d goroutines and %.1f MB of heap", len(text)/1000, wireSize(slots)/1000,
+		runtime.NumGoroutine()/count, float64(m.HeapAlloc)/1e6/float64(count))
+}
+
+// wireSize is how many bytes a reply has in RESP2.
+func wireSize(r nodes.Reply) int {
+	switch r.Kind {
+	case '*':
+		size := len(fmt.Sprintf("*%d\r\n", len(r.Elements)))
+		for _, e := range r.Elements {
+			size += wireSize(e)
 		}
-		_ = pprof.Lookup("goroutine").WriteTo(to, 1)
-		_ = to.Close()
+		return size
+	case '$':
+		return len(fmt.Sprintf("$%d\r\n%s\r\n", len(r.Text), r.Text))
 	}
+	return len(r.Text) + 3
 }

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"runtime"
+	"runtime/debug"
 	"runtime/metrics"
 	"time"
 )
@@ -43,8 +44,18 @@ func (m *idleMemory) due(mapped, allocated int64) bool {
 	return true
 }
 
+// freeMemory gives the Go heap's unused memory back to the system at once.
+func (n *Node) freeMemory() {
+	if !n.options.OneOfMany {
+		debug.FreeOSMemory()
+	}
+}
+
 // returnMemory gives the Go heap's unused memory back to the system while the server is idle.
 func (n *Node) returnMemory(ctx context.Context) {
+	if n.options.OneOfMany {
+		return
+	}
 	samples := []metrics.Sample{
 		{Name: "/memory/classes/total:bytes"},
 		{Name: "/memory/classes/heap/released:bytes"},

@@ -11,7 +11,6 @@ import (
 	"net/http"
 	"path/filepath"
 	"runtime"
-	"runtime/debug"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -154,7 +153,7 @@ func OpenWith(ctx context.Context, c *config.Config, log *slog.Logger, fatal fun
 		return nil, err
 	}
 	if !slices.ContainsFunc(n.Local(), func(sh *Shard) bool { return sh.Engine.Behind() }) {
-		debug.FreeOSMemory() // what the replay has left behind
+		n.freeMemory() // what the replay has left behind
 	}
 	background, stop := context.WithCancel(context.Background())
 	n.stop = stop

@@ -161,6 +161,9 @@ func fillFile(f vfs.File, size int64) error {
 
 // openReserve makes the reserve, or what the disk has room for.
 func (n *Node) openReserve(dir string) {
+	if n.options.OneOfMany {
+		return
+	}
 	switch err := n.reserve.open(dir, n.Disk.size, n.Disk.free); {
 	case aof.IsNoSpace(err):
 		n.reserve.full.Store(true)

@@ -8,7 +8,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"runtime/debug"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -228,7 +227,7 @@ func (sh *Shard) settle(ctx context.Context) {
 			return
 		}
 	}
-	debug.FreeOSMemory() // what the log has taken up
+	sh.Node.freeMemory() // what the log has taken up
 	sh.Node.log.Info("all of the log is applied", "shard", sh.ID, "keys", sh.keyCount(), "took", time.Since(begun).Round(time.Millisecond))
 }
 

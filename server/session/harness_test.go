@@ -58,7 +58,7 @@ func startHost(t testing.TB, patience time.Duration, directives []string) *testS
 	ts := &testServer{host: NewHost(c, log, table), t: t, path: filepath.Join(folder, "s")}
 	h := ts.host
 	h.patience = patience
-	if h.Node, err = node.Open(ctx, c, log, func(err error) { t.Error(err) }); err != nil {
+	if h.Node, err = node.OpenWith(ctx, c, log, func(err error) { t.Error(err) }, node.Options{OneOfMany: true}); err != nil {
 		t.Fatal(err)
 	}
 	h.Topology = h.Node.Member

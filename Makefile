@@ -26,6 +26,15 @@ RACED = $$(for dir in $$($(GO) list -f '$(RACE_FORMAT)' ./... | sort -ur | grep 
 
 # lint has vetted all of it.
 TEST = $(GO) test -vet=off
+STATICCHECK = staticcheck=$$($(GO) tool -n staticcheck)
+DETECTOR = if command -v $$($(GO) env CC) >/dev/null; then detector=-race; else echo "no C compiler: the race detector is left out"; fi
+
+# Tests that do not depend on a real disk have their files in memory, where there are 4 GB of room and programs may run. So they wait for no syncs.
+IN_MEMORY = if [ -z "$$TMPDIR" ] && [ -w /dev/shm ] && [ "$$(df -Pk /dev/shm | awk 'NR == 2 {print $$4}')" -gt 4000000 ] && \
+	! grep -q ' /dev/shm .*noexec' /proc/mounts; then export TMPDIR=/dev/shm; fi
+
+# Compilers, linters and tests collect garbage half as often as by default. The server does so anyway.
+test test-all lint simulate: export GOGC ?= 200
 
 # Tests run in the build whose mutexes check their order (lock/lock.go), with servers of the same build; the race detector's
 # run of test-all, and all that measures, in the ordinary one.
@@ -36,7 +45,7 @@ CHECKED = -tags lockorder
 IOREDIS = if [ -z "$$LARDER_IOREDIS" ] && [ -d bin/node ]; then export LARDER_IOREDIS=$(CURDIR)/bin/node; fi
 PROCESSES = $(TEST) $(CHECKED) -count=1 -timeout 25m -artifacts -outputdir $(CURDIR)/bin
 
-.PHONY: help run build package test test-all tools lint portable checked once modules installed unit race integration bench fuzz jepsen simulate clean
+.PHONY: help run build package test test-all tools lint portable checked once processes histories modules installed unit race integration bench fuzz jepsen simulate clean
 
 help:
 	@sed -n 's/^#  \( make\)/ \1/p' Makefile
@@ -53,7 +62,10 @@ build:
 package:
 	GO="$(GO)" deploy/package.sh
 
-test: tools lint once modules installed
+# Tests on real processes wait much of their time, so two lines of them run side by side.
+test: tools
+	@begun=$$(date +%s); $(MAKE) --no-print-directory checked lint once && $(MAKE) --no-print-directory -j2 processes histories && \
+	$(MAKE) --no-print-directory installed && echo "make test passed in $$(($$(date +%s) - begun)) s"
 
 test-all: export LARDER_TEST_ALL = 1
 test-all: tools lint portable unit modules installed race integration
@@ -62,35 +74,43 @@ test-all: tools lint portable unit modules installed race integration
 tools:
 	@.ci/tools
 
+# Lint looks at the build that tests use, so that packages are compiled once. deploy/test is linted where it runs.
 lint:
 	@unformatted=$$(gofmt -l .); if [ -n "$$unformatted" ]; then echo "not gofmt'ed:"; echo "$$unformatted"; exit 1; fi
-	$(GO) vet ./...
-	$(GO) vet $(CHECKED) ./lock
-	$(GO) tool staticcheck ./...
-	staticcheck=$$($(GO) tool -n staticcheck); for module in client deploy/test; do (cd $$module && $(GO) vet ./... && $$staticcheck ./...) || exit 1; done
-	$(GO) test .
+	$(GO) vet $(CHECKED) ./...
+	$(GO) vet ./lock
+	$(STATICCHECK); $$staticcheck $(CHECKED) ./... && $$staticcheck ./lock && cd client && $(GO) vet ./... && $$staticcheck ./...
+	$(TEST) $(CHECKED) .
 
 # It compiles for macOS.
 portable:
 	GOOS=darwin GOARCH=arm64 CGO_ENABLED=0 $(GO) vet ./...
 
 # The server that tests start is built once. Without LARDER_PROGRAM each package of tests builds its own.
-once modules installed integration: export LARDER_PROGRAM = $(CURDIR)/bin/lockorder/larder
-once modules installed integration: checked
+once processes histories modules installed integration: export LARDER_PROGRAM = $(CURDIR)/bin/lockorder/larder
+once processes histories modules installed integration: checked
 
 checked:
-	$(GO) build $(CHECKED) -o bin/lockorder/ ./cmd/larder
+	$(GO) build $(CHECKED) -ldflags=-w -o bin/lockorder/ ./cmd/larder
 
-# Each package once: those with concurrency under the race detector, and so are the servers of histories. server, cluster and
-# the engine take too long for that here; test-all has them race. server's tests begin first, since they take longest. Many tests wait, so
-# more packages and tests run at a time than there are processors. lint has run the root's tests.
+# Each package once: those with concurrency under the race detector. server, cluster and the engine take too long for that here; test-all
+# has them race. server's tests begin first, since they take longest. Many tests wait, so more packages and tests run at a time than there are
+# processors. lint has run the root's tests.
 once:
-	@if command -v $$($(GO) env CC) >/dev/null; then detector=-race; else echo "no C compiler: the race detector is left out"; fi; \
+	@$(DETECTOR); $(IN_MEMORY); \
 	raced=$$(echo "$(RACED)" | grep -vxE '$(CURDIR)/(server|cluster|engine(/.*)?)'); others=$$($(GO) list -f '{{.Dir}}' ./... | grep -v -e /integration -e '^$(CURDIR)$$' | grep -vxF "$$raced" | sort -r); \
-	set -ex; $(TEST) $(CHECKED) $$detector -p 4 -timeout 25m $$raced; $(TEST) $(CHECKED) -p 3 -parallel 8 -timeout 20m $$others; \
-	$(GO) build $(CHECKED) $$detector -o bin/race-lockorder/ ./cmd/larder; \
-	LARDER_PROGRAM=$(CURDIR)/bin/race-lockorder/larder $(PROCESSES) ./integration/history; $(PROCESSES) ./integration/simulation; \
-	$(IOREDIS); $(PROCESSES) -parallel 4 ./integration ./integration/nodes
+	set -e; $(TEST) $(CHECKED) -p 4 -parallel 16 -timeout 20m $(CURDIR)/server $$(echo "$$others" | grep -vxF $(CURDIR)/server); \
+	$(TEST) $(CHECKED) $$detector -p 4 -timeout 20m $$raced
+
+# Servers as processes of their own, on the real disk.
+processes:
+	@$(IOREDIS); $(PROCESSES) -parallel 4 ./integration ./integration/nodes
+
+# Short histories on servers with the race detector, simulated ones with a new seed, and the Go client.
+histories: modules
+	@$(DETECTOR); $(GO) build $(CHECKED) $$detector -ldflags=-w -o bin/race-lockorder/ ./cmd/larder
+	@LARDER_PROGRAM=$(CURDIR)/bin/race-lockorder/larder $(PROCESSES) ./integration/history
+	@$(IN_MEMORY); $(PROCESSES) ./integration/simulation
 
 # The Go client is a module of its own. A change of the server alone does not void Go's cached results of these two modules, so they are not
 # used.
@@ -102,7 +122,7 @@ installed:
 	@if [ "$$LARDER_TEST_ALL" != 1 ] && git diff --quiet HEAD~10 -- deploy server/console; then \
 		echo "deploy/test is left out: deploy and server/console have not changed in the last ten commits"; \
 	else \
-		set -x; cd deploy/test && $(TEST) -count=1 -timeout 15m ./...; \
+		$(STATICCHECK); set -x; cd deploy/test && $(GO) vet ./... && $$staticcheck ./... && $(TEST) -count=1 -timeout 15m ./...; \
 	fi
 
 # The server's tests take longest, so they begin first.
@@ -145,7 +165,7 @@ jepsen:
 simulate:
 	@mkdir -p bin
 	$(TEST) $(CHECKED) -c -o bin/simulate.test ./integration/simulation
-	@if [ -z "$$TMPDIR" ] && [ -d /dev/shm ]; then export TMPDIR=/dev/shm; fi; first=$(SEED); first=$${first:-$$(date +%s)}; programs=; failed=0; \
+	@$(IN_MEMORY); first=$(SEED); first=$${first:-$$(date +%s)}; programs=; failed=0; \
 	for i in $$(seq 0 $$(($$(getconf _NPROCESSORS_ONLN) - 1))); do \
 		GOMAXPROCS=1 LARDER_SIMULATION_TIME=$(T) LARDER_SIMULATION_SEED=$$((first + i * 1000000000)) LARDER_HISTORY_DIR=$(CURDIR)/bin/simulate \
 			bin/simulate.test -test.run '^TestSimulate$$' -test.timeout 0 & programs="$$programs $$!"; \

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/larder-db/larder/long"
 	"github.com/larder-db/larder/race"
 )
 
@@ -13,7 +14,7 @@ func TestTwinsPutOff(t *testing.T) {
 	for seed := range uint64(4) {
 		w := newTwins(t, seed, []int{3000, 60, 800, 10}[seed])
 		w.g.short = true
-		for i := range 24 / race.Factor {
+		for i := range long.Or(24, 10) / race.Factor {
 			for range w.g.r.IntN(150) {
 				w.apply()
 			}

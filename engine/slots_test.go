@@ -95,7 +95,7 @@ func TestTwinsMoveSlots(t *testing.T) {
 	for seed := range uint64(3) {
 		w := newTwins(t, seed+100, []int{800, 60, 2000}[seed])
 		w.trip = &roundTrip{}
-		for i := range long.Or(100, 25) / race.Factor {
+		for i := range long.Or(100, 12) / race.Factor {
 			for range w.g.r.IntN(60) {
 				w.apply()
 			}

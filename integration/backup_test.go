@@ -90,6 +90,7 @@ func acknowledge(ctx context.Context, t *testing.T, client redis.Cmdable, key st
 // TestBackupUnderLoad takes a backup of three nodes that are written to, loses all of them, and begins again with the backup.
 // What was acknowledged before the backup is there, in the order in which each client wrote it, and on all nodes the same.
 func TestBackupUnderLoad(t *testing.T) {
+	long.Test(t, "writes to three nodes for seconds")
 	members := startMembers(t, 3)
 	place := filepath.Join(t.TempDir(), "place")
 	const writers = 4

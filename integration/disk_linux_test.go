@@ -38,6 +38,7 @@ func TestFullDisk(t *testing.T) {
 
 // TestCacheOnASmallDisk: a server that may let keys go never refuses a write for want of room on its disk.
 func TestCacheOnASmallDisk(t *testing.T) {
+	long.Test(t, "fills a disk")
 	t.Parallel()
 	disk := t.TempDir()
 	if err := syscall.Mount("larder-test", disk, "tmpfs", 0, "size=64m"); err != nil {

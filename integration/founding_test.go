@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/larder-db/larder/long"
 )
 
 // newFounders describes nodes that found a cluster together. All have the same addresses, but for their own ports.
@@ -82,6 +84,7 @@ func TestAFolderWithAClusterOfOne(t *testing.T) {
 
 // TestNamesOutliveAddresses: nodes that announce names find each other when all of them come back with other addresses.
 func TestNamesOutliveAddresses(t *testing.T) {
+	long.Test(t, "waits for nodes to find each other at new addresses")
 	t.Parallel()
 	if out, err := exec.Command("unshare", "--mount", "true").CombinedOutput(); err != nil {
 		t.Skipf("names cannot be made here: %v: %s", err, out)
@@ -129,6 +132,7 @@ func TestNamesOutliveAddresses(t *testing.T) {
 // TestFoundingOutOfABackup: nodes that found a cluster together begin with what restore-from names, and never without. While the backup cannot
 // be read there is no cluster; a founder that was interrupted goes on; and a cluster that exists is not restored again.
 func TestFoundingOutOfABackup(t *testing.T) {
+	long.Test(t, "waits for nodes that found a cluster twice")
 	t.Parallel()
 	place := filepath.Join(t.TempDir(), "place")
 	old := startLarder(t)

@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+
+	"github.com/larder-db/larder/long"
 )
 
 // TestFewOpenFiles has more clients come than a server with few file descriptors can take. Those that it takes are served, the
@@ -40,6 +42,7 @@ func TestFewOpenFiles(t *testing.T) {
 
 // TestLittleMemory loads more data than a server may use memory for, in small values and in some larger ones.
 func TestLittleMemory(t *testing.T) {
+	long.Test(t, "fills a server until the system refuses memory")
 	t.Parallel()
 	s := newLarder(t, t.TempDir(), "--appendfsync", "everysec")
 	bound(s, "-d 400000") // of which threads take up some, without using it

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/larder-db/larder/long"
 )
 
 // residentMB is the memory that the server takes up.
@@ -24,6 +26,7 @@ func residentMB(t testing.TB, s *server) (mb int) {
 
 // TestMemoryGoesBack: what large values took up is the system's again soon after they are deleted.
 func TestMemoryGoesBack(t *testing.T) {
+	long.Test(t, "waits until the runtime has returned memory")
 	t.Parallel()
 	s := startLarder(t)
 	before := residentMB(t, s)

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/long"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -137,6 +138,7 @@ func TestInfoKnowsReplication(t *testing.T) {
 
 // TestFollowerKnowsItsLeadersSilence takes both others away from a follower.
 func TestFollowerKnowsItsLeadersSilence(t *testing.T) {
+	long.Test(t, "waits until a leader is missed")
 	t.Parallel()
 	list := startThree(t)
 	if got := follow(t, list, "SET a 1"); got != "+OK\r\n" {

@@ -15,6 +15,7 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/long"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/servertest"
 )
@@ -488,6 +489,7 @@ func TestLearnersAreNotFailedOverTo(t *testing.T) {
 
 // TestFailoverThatFailsLeavesNoTrace: once FAILOVER has come to nothing, or was aborted, the document says again who is to lead.
 func TestFailoverThatFailsLeavesNoTrace(t *testing.T) {
+	long.Test(t, "waits for hand-overs that time out")
 	t.Parallel()
 	list := startThree(t)
 	leader := leaderOf(t, list, "a", "0")
@@ -513,6 +515,7 @@ func TestFailoverThatFailsLeavesNoTrace(t *testing.T) {
 
 // TestFailoverPassesOverTheSilent: whoever is there comes to lead, of a shard whose leader an operator has chosen, too.
 func TestFailoverPassesOverTheSilent(t *testing.T) {
+	long.Test(t, "waits until a node counts as silent")
 	t.Parallel()
 	list := startThree(t)
 	leader := leaderOf(t, list, "a", "0")

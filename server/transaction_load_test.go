@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/larder-db/larder/long"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -36,7 +37,8 @@ func TestWatchedCountersAreExact(t *testing.T) {
 	for _, policy := range watchPolicies {
 		t.Run(policy, func(t *testing.T) {
 			ts := start(t, policy, "io-threads 4")
-			const clients, additions, counters = 12, 120, 3
+			const clients, counters = 12, 3
+			additions := long.Or(120, 30)
 			var stop atomic.Bool
 			var others, group sync.WaitGroup
 			for i := range 4 {
@@ -191,7 +193,7 @@ func TestOverlappingTransactions(t *testing.T) {
 		ts := start(t, policy, "io-threads 2")
 		a, b := ts.dial(), ts.dial()
 		var both, one, none int
-		for range 300 {
+		for range long.Or(300, 100) {
 			a.Send(servertest.Pipeline("DEL x y\nWATCH x y\nMULTI\nSET x 1"))
 			b.Send(servertest.Pipeline("PING\nWATCH y x\nMULTI\nSET y 1"))
 			for range 4 {

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/larder-db/larder/long"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -64,6 +65,7 @@ func TestWhatWasHotIsLoadedAgain(t *testing.T) {
 
 // TestFailoverFindsWhatIsHotInMemory: the new leader has what was read at the old one, and little else of what was written as long ago.
 func TestFailoverFindsWhatIsHotInMemory(t *testing.T) {
+	long.Test(t, "writes three times maxmemory to three nodes")
 	t.Parallel()
 	list := startThree(t, "maxmemory 16mb")
 	const some = 1000

@@ -11,6 +11,7 @@ import (
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/long"
 	"github.com/larder-db/larder/redistest"
 )
 
@@ -101,7 +102,7 @@ func TestHashBounds(t *testing.T) {
 func TestHashesRandom(t *testing.T) {
 	o := newOracle(t)
 	r := rand.New(rand.NewPCG(7, 8))
-	for i := range 6_000 {
+	for i := range long.Or(6_000, 2_500) {
 		if i%50 == 0 {
 			o.RESP(2 + r.IntN(2))
 		}

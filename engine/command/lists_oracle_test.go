@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/larder-db/larder/long"
 )
 
 func TestListsAgainstRedis(t *testing.T) { newOracle(t).Table("lists.txt") }
@@ -127,10 +129,7 @@ func (g *listStream) command() []string {
 // them cold.
 func TestRandomListsAgainstRedis(t *testing.T) {
 	o := newOracle(t)
-	steps := 20_000
-	if testing.Short() {
-		steps = 3_000
-	}
+	steps := long.Or(20_000, 3_000)
 	for seed := range uint64(3) {
 		g := &listStream{rng: rand.New(rand.NewPCG(seed, 7)), lengths: map[string]int{}}
 		o.Flush()

@@ -4,6 +4,8 @@ import (
 	"math/rand/v2"
 	"strconv"
 	"testing"
+
+	"github.com/larder-db/larder/long"
 )
 
 func TestSortAgainstRedis(t *testing.T) { newOracle(t).Table("sort.txt") }
@@ -23,7 +25,7 @@ func TestRandomSortsAgainstRedis(t *testing.T) {
 		}
 		o.Do("SET", "t_"+n, strconv.Itoa(rng.IntN(10))+"-"+n)
 	}
-	for round := range 300 {
+	for round := range long.Or(300, 60) {
 		o.RESP(2 + round%2)
 		list := []string{"RPUSH", "l"}
 		for range rng.IntN(1 << rng.IntN(11)) {

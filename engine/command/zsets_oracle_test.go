@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/long"
 	"github.com/larder-db/larder/redistest"
 )
 
@@ -16,10 +17,7 @@ func TestZSetsAgainstRedis(t *testing.T) { newOracle(t).Table("zsets.txt") }
 // TestRandomZSetsAgainstRedis runs a long random stream, over sorted sets on both sides of the sizes at which Redis
 // changes its layout, with many equal scores and infinities among them.
 func TestRandomZSetsAgainstRedis(t *testing.T) {
-	steps := 12_000
-	if testing.Short() {
-		steps = 2_000
-	}
+	steps := long.Or(12_000, 2_500)
 	for _, version := range []int{2, 3} {
 		t.Run(fmt.Sprintf("RESP%d", version), func(t *testing.T) {
 			o := newOracle(t)

@@ -14,6 +14,7 @@ import (
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/engine/value/collection"
+	"github.com/larder-db/larder/long"
 )
 
 // object is what a key holds in the model: a list, or members with a value each.
@@ -302,7 +303,7 @@ func (w *world) upkeep() {
 
 func TestCollectionsAreTheirModel(t *testing.T) {
 	const steps = 700 / raceFactor
-	for seed := range uint64(4) {
+	for seed := range uint64(long.Or(4, 1)) {
 		w := &world{house: open(t, vfs.NewMem()), r: rand.New(rand.NewPCG(seed, 77))}
 		w.model = cloneModel(w.model)
 		w.stored = cloneModel(w.model)

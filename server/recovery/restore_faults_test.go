@@ -19,6 +19,7 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/engine/store/crashtest"
+	"github.com/larder-db/larder/long"
 	"github.com/larder-db/larder/race"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/node"
@@ -205,7 +206,7 @@ func (f *filling) on(t *testing.T, fs vfs.FS) (sum string, err error) {
 func TestErrorInALog(t *testing.T) {
 	f := newFilling(t)
 	ended := 0
-	for n := 0; ; n += race.Factor {
+	for n := 0; ; n += long.Or(1, 2) * race.Factor {
 		disk := vfs.NewCrashableMem()
 		fs, failed := crashtest.FailAt(disk, n)
 		got, err := f.on(t, fs)

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/script"
+	"github.com/larder-db/larder/long"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -45,6 +46,7 @@ func TestScriptsKeepToTheirShard(t *testing.T) {
 
 // TestTinyScriptsAreBounded: what is kept stays below the limit however short the scripts are.
 func TestTinyScriptsAreBounded(t *testing.T) {
+	long.Test(t, "fills the whole cache of scripts")
 	var x Scripts
 	var before, after runtime.MemStats
 	runtime.GC()

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -154,7 +155,11 @@ func (m *Meta) refresh() error {
 	if applied == m.mu.applied {
 		return nil
 	}
-	stored, found, err := readStored(m.opts.Engine)
+	var known []byte
+	if m.mu.decoded.Document != nil {
+		known = fmt.Appendf(nil, "%d ", m.mu.decoded.Version)
+	}
+	stored, found, err := readStored(m.opts.Engine, known)
 	if err != nil {
 		return err
 	}
@@ -167,9 +172,9 @@ func (m *Meta) refresh() error {
 	return nil
 }
 
-// readStored reads the document as it is stored, its version in front.
-func readStored(e DocumentStore) (stored []byte, found bool, err error) {
-	var text bulk
+// readStored reads the document as it is stored, its version in front. One that begins with known is not copied, and counts as not found.
+func readStored(e DocumentStore, known []byte) (stored []byte, found bool, err error) {
+	text := bulk{known: known}
 	row := command.Lookup([]byte("GET"))
 	args := [][]byte{[]byte(row.Name), []byte(command.MetaKey)}
 	if _, err := e.Detached(row, 0, args, e.Clock(), 0, &text); err != nil {
@@ -180,7 +185,7 @@ func readStored(e DocumentStore) (stored []byte, found bool, err error) {
 
 // Read reads the document of an engine that no group uses.
 func Read(e DocumentStore) (Document, error) {
-	stored, found, err := readStored(e)
+	stored, found, err := readStored(e, nil)
 	if err != nil {
 		return Document{}, err
 	}
@@ -220,12 +225,18 @@ func (m *Meta) take(stored []byte) error {
 // bulk keeps the string that GET answers.
 type bulk struct {
 	reply.Writer
+	known []byte // the beginning of a string that is not kept; nil: none
 	bytes []byte
 	found bool
 }
 
-func (b *bulk) Bulk(text []byte) { b.bytes, b.found = append([]byte(nil), text...), true }
-func (b *bulk) Null()            {}
+func (b *bulk) Bulk(text []byte) {
+	if b.known == nil || !bytes.HasPrefix(text, b.known) {
+		b.bytes, b.found = bytes.Clone(text), true
+	}
+}
+
+func (b *bulk) Null() {}
 
 // View is the document as this node knows it; nil: it has not learned of one. It may be behind what the cluster has
 // decided.

@@ -63,7 +63,7 @@ func (o *Offline) WithEngine(group uint32, front int64, random func() uint64, wo
 	n := o.node
 	e, err := engine.Open(engine.Options{
 		Store:  store.Options{Dir: filepath.Join(n.config.Load().Dir, groupFolder(group)), Cache: n.cache, Logger: n.log, Fatal: n.Fatal, HoldCompactions: true},
-		Random: random, Budget: front, Reserve: reserve(ShardOptions{system: true}), Logger: n.log,
+		Random: random, Budget: front, Reserve: n.addressSpace(ShardOptions{system: true}), Logger: n.log,
 	})
 	if err != nil {
 		return err

@@ -24,7 +24,8 @@ type Options struct {
 	Restore func(ctx context.Context, c *config.Config, id Identity, self cluster.Node, log *slog.Logger) (Identity, error)
 	// Late, if set, is called at each Point, and may sleep there.
 	Late func(Point)
-	// OneOfMany says that the process has other nodes, too. Then this one forces no garbage collections, and keeps no reserve on the disk.
+	// OneOfMany says that the process has other nodes, too. Then this one forces no garbage collections, keeps no reserve on the disk,
+	// and takes 16 GB of address space for a shard.
 	OneOfMany bool
 }
 

@@ -131,7 +131,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 		Store:   store.Options{FS: reservingFS{n.files(), &n.reserve}, Dir: filepath.Join(n.config.Load().Dir, o.folder), Cache: n.cache, Logger: n.log, Fatal: n.Fatal, HoldCompactions: true, Yield: pace},
 		Random:  o.Seed,
 		Budget:  LeastFront,
-		Reserve: reserve(o),
+		Reserve: n.addressSpace(o),
 		Logger:  n.log,
 		Pace:    pace,
 		ScriptLog: func(level int, message string) {
@@ -231,9 +231,9 @@ func (sh *Shard) settle(ctx context.Context) {
 	sh.Node.log.Info("all of the log is applied", "shard", sh.ID, "keys", sh.keyCount(), "took", time.Since(begun).Round(time.Millisecond))
 }
 
-// reserve is how much address space a shard's front may take: all of them together stay below what there is.
-func reserve(o ShardOptions) int64 {
-	if o.system {
+// addressSpace is how much of it a shard's front may take: all fronts of the process together stay below what there is.
+func (n *Node) addressSpace(o ShardOptions) int64 {
+	if o.system || n.options.OneOfMany {
 		return 1 << 34
 	}
 	return max((1<<45)/int64(max(o.shards, 32)), 1<<36)

@@ -1,0 +1,225 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/value"
+)
+
+// Diff is what a cluster has written after a moment, as far as its log is stored. A standby cluster that was promoted at that moment lacks it.
+type Diff struct {
+	Changes []Change // the oldest first
+	Gaps    []Gap    // Changes may be incomplete unless this is empty
+}
+
+// Change is the last write to a key. The log does not have replies, so a write counts even if it has changed nothing, as SET NX may.
+type Change struct {
+	Changed
+	Clock   int64  // Unix milliseconds
+	Command string // as the client has named it
+}
+
+// Changed is the object of a write.
+type Changed struct {
+	Scope Scope
+	DB    int
+	Key   string // with OneKey
+}
+
+// Scope says how much a write may have changed.
+type Scope int
+
+// The scopes of writes.
+const (
+	OneKey      Scope = iota
+	AllKeys           // FLUSHALL, FLUSHDB, SWAPDB
+	UnnamedKeys       // a script without keys among its arguments
+	Functions         // FUNCTION LOAD and the like
+)
+
+// Gap is a range of a shard's entries that is not stored.
+type Gap struct {
+	Shard    uint32
+	From, To uint64
+}
+
+// mostChanges bounds the memory of a Diff.
+const mostChanges = 1_000_000
+
+// ErrManyChanges says that a Diff would be too large.
+var ErrManyChanges = errors.New("more than a million keys differ: name some of them with --match")
+
+// Diff reads the log after a moment. If a complete mark has that time, the mark decides which entries are later, and otherwise their clocks do.
+// match is a pattern for keys; nil: any key.
+func (h *History) Diff(ctx context.Context, after time.Time, match []byte) (*Diff, error) {
+	mark, err := h.place.Complete(ctx, h.Cluster, after, after)
+	if err != nil {
+		return nil, err
+	}
+	if mark == nil {
+		mark = h.markOfBackup(after)
+	}
+	logs, err := h.place.allLogs(ctx, h.Cluster)
+	if err != nil {
+		return nil, err
+	}
+	d := differ{match: match, changes: map[Changed]Change{}}
+	if mark == nil {
+		d.since = after.UnixMilli() + 1
+	}
+	for _, shard := range slices.Sorted(maps.Keys(logs)) {
+		runs, _ := runsOf(logs[shard])
+		if err := d.addShard(ctx, h.place, shard, runs, mark); err != nil {
+			return nil, fmt.Errorf("shard %d: %w", shard, err)
+		}
+	}
+	changes := slices.SortedFunc(maps.Values(d.changes), func(a, b Change) int {
+		return cmp.Or(cmp.Compare(a.Clock, b.Clock), cmp.Compare(a.DB, b.DB), cmp.Compare(a.Key, b.Key), cmp.Compare(a.Scope, b.Scope))
+	})
+	return &Diff{Changes: changes, Gaps: d.gaps}, nil
+}
+
+// markOfBackup is the mark of the backup that was marked at a moment; nil: there is none. A standby cluster has that moment until it reaches its
+// first complete mark.
+func (h *History) markOfBackup(at time.Time) *Mark {
+	for _, b := range h.Backups {
+		if b.readable() && b.Manifest.Marked == at.UnixMilli() {
+			mark := &Mark{Time: b.Manifest.Marked, Shards: map[uint32]Position{}}
+			for _, s := range b.Manifest.Shards {
+				mark.Shards[s.ID] = s.Mark
+			}
+			return mark
+		}
+	}
+	return nil
+}
+
+// allLogs lists the stretches of each shard, also of those that were founded after the last backup.
+func (p *Place) allLogs(ctx context.Context, clusterID string) (map[uint32][]Stretch, error) {
+	folder := path.Join(clusterID, logFolder) + "/"
+	objects, err := p.bucket.objects(ctx, folder)
+	if err != nil {
+		return nil, fmt.Errorf("%s cannot be listed: %w", p.bucket.Describe(), err)
+	}
+	logs := map[uint32][]Stretch{}
+	for name, size := range objects {
+		number, base, _ := strings.Cut(strings.TrimPrefix(name, folder+"shard-"), "/")
+		shard, err := strconv.ParseUint(number, 10, 32)
+		if s, ok := parseStretch(clusterID, uint32(shard), base); ok && err == nil {
+			s.Size = size
+			logs[s.Shard] = append(logs[s.Shard], s)
+		}
+	}
+	return logs, nil
+}
+
+// differ collects the changes of entries.
+type differ struct {
+	match   []byte // nil: any key
+	since   int64  // entries with an earlier clock do not count
+	changes map[Changed]Change
+	gaps    []Gap
+}
+
+// addShard adds a shard's entries after a mark, or without one, those from d.since on.
+func (d *differ) addShard(ctx context.Context, p *Place, shard uint32, runs []run, mark *Mark) error {
+	read, known := uint64(0), mark != nil // the last entry that needs no look
+	if known {
+		if read = mark.Shards[shard].Index; read == 0 && shard < slices.Max(append(slices.Collect(maps.Keys(mark.Shards)), 0)) {
+			return nil // it was removed before the mark
+		}
+	}
+	for _, r := range runs {
+		if r.last.Index <= read || r.clock < d.since {
+			read, known = max(read, r.last.Index), true
+			continue
+		}
+		// Before the first run, entries are missing only if the run begins after the moment.
+		if r.first.Index > read && (known || r.log[0].Clock >= d.since) {
+			d.gaps = append(d.gaps, Gap{shard, read + 1, r.first.Index})
+		}
+		log := within(r.log, d.since, r.clock)
+		if len(log) > 0 {
+			read = max(read, log[0].First-1)
+		}
+		for e, err := range p.Entries(ctx, log, read, 0) {
+			if err == nil {
+				err = d.addEntry(e.Data)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		read, known = r.last.Index, true
+	}
+	return nil
+}
+
+func (d *differ) addEntry(entry []byte) error {
+	if entry == nil {
+		return nil
+	}
+	h, rest, err := engine.DecodeHeader(entry)
+	for err == nil && len(rest) > 0 && h.Clock >= d.since {
+		var db int
+		var args [][]byte
+		if db, args, rest, err = engine.NextCommand(rest, nil); err != nil {
+			break
+		}
+		switch row := command.Lookup(args[0]); {
+		case row == nil:
+			return fmt.Errorf("the log has the unknown command %.50q: use the release of the cluster, or a later one", args[0])
+		case row == command.Exec() && row.ArityOK(len(args)):
+			err = command.EachNested(args, func(c command.Nested) error {
+				d.addCommand(h.Clock, c.Row, c.DB, c.Args)
+				return nil
+			})
+		default:
+			d.addCommand(h.Clock, row.Resolve(args), db, args)
+		}
+	}
+	if err == nil && len(d.changes) > mostChanges {
+		err = ErrManyChanges
+	}
+	return err
+}
+
+// housekeeping are the commands of the log that no client has asked for. The standby expires and evicts keys by itself, and has its own slot map.
+var housekeeping = []string{"LARDER.EXPIRE", "LARDER.EVICT", "LARDER.SLOTS", "LARDER.IMPORT", "LARDER.META"}
+
+func (d *differ) addCommand(clock int64, row *command.Command, db int, args [][]byte) {
+	if row == nil || row.Flags&command.Write == 0 || slices.Contains(housekeeping, row.Name) {
+		return
+	}
+	name := strings.TrimPrefix(strings.TrimPrefix(row.Name, "LARDER."), "LIMITED.")
+	if row.Fills && row.Internal() {
+		name = "CACHE." + name
+	}
+	add := func(c Changed) { d.changes[c] = Change{c, clock, strings.ReplaceAll(name, "|", " ")} }
+	at, _ := row.KeyPositions(args, nil) // a command whose keys cannot be found has failed
+	switch {
+	case len(at) > 0:
+	case row.Flags&command.RunsScript != 0:
+		add(Changed{Scope: UnnamedKeys, DB: db})
+	case strings.HasPrefix(name, "FUNCTION"):
+		add(Changed{Scope: Functions})
+	case row.Flags&command.TouchesAll != 0:
+		add(Changed{Scope: AllKeys, DB: db})
+	}
+	for _, i := range at {
+		if d.match == nil || value.Glob(d.match, args[i]) {
+			add(Changed{DB: db, Key: string(args[i])})
+		}
+	}
+}

@@ -112,41 +112,57 @@ func (p *Place) PruneComplete(ctx context.Context, clusterID string, now, before
 var (
 	ErrLogHole   = errors.New("the log after it is not there any more")
 	ErrLogBranch = errors.New("the source has lost this entry, and went on without it")
+	// ErrLogShort passes by itself where the bucket is a copy that receives objects in another order than they were stored.
+	ErrLogShort = errors.New("the log has not arrived up to the mark")
 )
 
-// Tail reads a shard's log onwards from a position. It remembers where to look, so it belongs to one goroutine.
+// Tail reads a shard's log onwards from a position that never goes back. It remembers where to look, so it belongs to one goroutine.
 type Tail struct {
 	Place   *Place
 	Cluster string
 	Shard   uint32
-	from    uint64 // the first entry of the stretch that was read last
+	from    uint64 // the first entry of the stretch with the last position
 }
 
-// Entries finds the entries after a position up to another one. clock is the shard's clock there.
+// Entries finds the entries after a position up to another one. clock is the shard's clock there. It only lists the bucket: the entries are
+// fetched when the sequence is read.
 func (t *Tail) Entries(ctx context.Context, after Position, clock int64, to Position) (iter.Seq2[Entry, error], error) {
+	r, err := t.run(ctx, after, to)
+	if t.from > 0 && (errors.Is(err, ErrLogHole) || errors.Is(err, ErrLogShort)) { // a new leader's stretch may begin earlier
+		t.from = 0
+		r, err = t.run(ctx, after, to)
+	}
+	if err != nil {
+		return nil, err
+	}
+	s := ShardPlan{State: &Shard{ID: t.Shard, Index: after.Index, Term: after.Term, Clock: clock}, Log: r.log, Cut: Cut{Index: to.Index}}
+	if s.trim(); len(s.Log) > 0 {
+		t.from = s.Log[0].First // and no later one: the caller may fail, and ask for the same entries again
+	}
+	p := &Plan{place: t.Place}
+	return p.Entries(ctx, &s, after.Index), nil
+}
+
+// run finds the run that has both positions.
+func (t *Tail) run(ctx context.Context, after, to Position) (*run, error) {
 	log, err := t.Place.LogFrom(ctx, t.Cluster, t.Shard, t.from)
 	if err != nil {
 		return nil, err
 	}
 	runs, _ := runsOf(log)
+	why := ErrLogHole
 	for i := range runs {
 		r := &runs[i]
 		term, known := r.termAt(after.Index)
 		switch {
 		case !known:
-			continue
 		case term != after.Term:
-			return nil, fmt.Errorf("shard %d, entry %d of term %d: %w", t.Shard, after.Index, after.Term, ErrLogBranch)
-		case !r.has(to):
-			return nil, fmt.Errorf("shard %d, entry %d: %w", t.Shard, after.Index, ErrLogHole)
+			why = ErrLogBranch
+		case r.has(to):
+			return r, nil
+		case i == len(runs)-1 && r.last.Index < to.Index:
+			why = ErrLogShort
 		}
-		s := ShardPlan{State: &Shard{ID: t.Shard, Index: after.Index, Term: after.Term, Clock: clock}, Log: r.log, Cut: Cut{Index: to.Index}}
-		s.trim()
-		if len(s.Log) > 0 {
-			t.from = s.Log[len(s.Log)-1].First
-		}
-		p := &Plan{place: t.Place}
-		return p.Entries(ctx, &s, after.Index), nil
 	}
-	return nil, fmt.Errorf("shard %d, entry %d: %w", t.Shard, after.Index, ErrLogHole)
+	return nil, fmt.Errorf("shard %d, entry %d: %w", t.Shard, after.Index, why)
 }

@@ -23,6 +23,8 @@ func TestTail(t *testing.T) {
 		"grows":          {[]string{"1-5 0 2 0", "6-8 2 2 10", "+9-9 2 3 20", "+10-12 3 3 30"}, []backup.Position{{Index: 7, Term: 2}, {Index: 11, Term: 3}}, "4 5 6 7 | 8 9 10 11 |"},
 		"overlaps":       {[]string{"1-8 0 2 0", "+7-9 2 2 10"}, []backup.Position{{Index: 7, Term: 2}, {Index: 9, Term: 2}}, "4 5 6 7 | 8 9 |"},
 		"a hole":         {[]string{"1-5 0 2 0", "+7-9 2 2 10"}, []backup.Position{{Index: 5, Term: 2}, {Index: 9, Term: 2}}, "4 5 | " + backup.ErrLogHole.Error()},
+		"not there yet":  {[]string{"1-5 0 2 0"}, []backup.Position{{Index: 9, Term: 2}}, backup.ErrLogShort.Error()},
+		"begins earlier": {[]string{"1-2 0 2 0", "3-5 2 2 0", "+2-9 2 2 10"}, []backup.Position{{Index: 5, Term: 2}, {Index: 9, Term: 2}}, "4 5 | 6 7 8 9 |"},
 		"too late":       {[]string{"5-9 2 2 0"}, []backup.Position{{Index: 9, Term: 2}}, backup.ErrLogHole.Error()},
 		"lost at source": {[]string{"1-5 0 2 0", "+5-9 2 3 10"}, []backup.Position{{Index: 5, Term: 2}, {Index: 9, Term: 3}}, "4 5 | " + backup.ErrLogBranch.Error()},
 	} {
@@ -39,6 +41,9 @@ func TestTail(t *testing.T) {
 				}
 			}
 			entries, err := tail.Entries(ctx, at, 0, to)
+			if err == nil { // as after a failure to apply them
+				entries, err = tail.Entries(ctx, at, 0, to)
+			}
 			if err != nil {
 				got += errors.Unwrap(err).Error()
 				break

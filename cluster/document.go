@@ -63,6 +63,8 @@ type Document struct {
 	Users *Users `json:"users,omitempty"`
 	// Source is the ID of the cluster that this one follows as its standby; empty: none.
 	Source string `json:"source,omitempty"`
+	// Mark is where the shards of a standby cluster are to be in the logs of Source. It is never changed in place.
+	Mark *StandbyMark `json:"mark,omitempty"`
 	// Promoted is nil unless this was a standby cluster. It is never changed in place.
 	Promoted *Promotion `json:"promoted,omitempty"`
 }

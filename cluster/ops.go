@@ -66,6 +66,7 @@ var ops = map[string]func() Op{
 	"seed-users":             func() Op { return &SeedUsers{} },
 	"promote":                func() Op { return &Promote{} },
 	"follow-shards":          func() Op { return &FollowShards{} },
+	"follow-mark":            func() Op { return &FollowMark{} },
 }
 
 // Look changes nothing. Applying it returns the document with all that had been decided by then; see Meta.Latest.

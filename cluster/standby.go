@@ -2,70 +2,83 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"math"
 	"net/http"
 	"slices"
 	"sync"
 	"time"
 )
 
-// A standby cluster follows another one (server/node/standby.go). Any node promotes it to a normal cluster:
+// A standby cluster follows another one (server/node/standby.go). Its document names the mark that all shards go to, and no shard goes further
+// (standby_shards.go). Any node promotes it to a normal cluster:
 //
-//	hold      it asks all nodes to take no new marks. They answer how far the shards are that they lead
-//	promote   once all shards are at a mark, the document gets the newest of these moments
-//	end       the leaders of all shards go on to that moment, and end the following there, each by itself. Then the document has no source
+//	hold      it asks all nodes to look for a newer mark once more, and then no longer. They report the shards that they lead
+//	promote   once all shards are at the document's mark, the document gets that moment, unless its mark has changed meanwhile
+//	end       the leader of each shard ends the following. Then the document has no source
 //
-// From the second step on, the promotion comes to its end whatever happens to the node that was asked.
+// The last step needs neither the source nor the node that was asked.
 
 // Promotion is the moment at which a standby cluster became a normal one.
 type Promotion struct {
-	Moment int64 `json:"moment" doc:"Unix milliseconds: all writes up to then are there, and no later ones"`
-	// Force has the shards end the following wherever they are.
-	Force bool `json:"force,omitempty" doc:"The shards may be of different moments"`
+	Moment int64 `json:"moment" doc:"Unix milliseconds: all writes up to then are there"`
+	// Force says that the shards were between two marks.
+	Force bool `json:"force,omitempty" doc:"Some shards may have later writes, too. Otherwise none has"`
 }
 
-// StandbyShard is how far a shard of a standby cluster is, as its leader says.
+// StandbyShard is how far a shard of a standby cluster is, as its leader reports it.
 type StandbyShard struct {
 	Shard  uint32 `json:"shard"`
 	Source string `json:"source" doc:"The ID of the cluster that it follows"`
 	Moment int64  `json:"moment" doc:"It has all that the source had then, Unix milliseconds"`
 	Beyond bool   `json:"beyond,omitempty" doc:"It has some later writes, too"`
-	Ended  bool   `json:"ended,omitempty" doc:"It follows no more"`
+	Ended  bool   `json:"ended,omitempty" doc:"It follows no more, or not yet"`
 	Error  string `json:"error,omitempty" doc:"Of the last attempt to follow"`
 
-	// Marked are the shards of the source's newest mark that the node knows, and Mark is its time: the shard may be on its way there.
-	Marked []uint32 `json:"marked,omitempty"`
-	Mark   int64    `json:"mark,omitempty"`
+	Next    int64 `json:"next,omitempty" doc:"The time of the newest mark up to which the shard's log is stored"`
+	Looking bool  `json:"looking,omitempty" doc:"The last look for a newer mark before a promotion has not ended"`
 
-	Slots   []Range         `json:"slots" doc:"What it owns"`
-	Imports []StandbyImport `json:"imports,omitempty" doc:"What was on its way to it at the source"`
+	Slots   []Range         `json:"slots" doc:"The slots that it owns"`
+	Imports []StandbyImport `json:"imports,omitempty" doc:"The slots that were on their way to it at the source"`
 	LastID  uint64          `json:"last_id,omitempty" doc:"The greatest number of a migration that it knows"`
 }
 
-// Standby is what a node does for a standby cluster.
+// Standby is a node's part in a standby cluster.
 type Standby interface {
-	// Shards lists the shards that this node leads and that follow others.
+	// Shards lists the shards that this node leads, if the cluster is a standby.
 	Shards() []StandbyShard
-	// Hold has the node take no new marks for a while. Shards tells the newest one that it has.
+	// Hold has the node look for a newer mark once more, and then not for StandbyHoldsTime.
 	Hold()
 }
 
 // Promote is the Op that ends the following.
-type Promote struct{ Promotion }
+type Promote struct {
+	Promotion
+	Mark int64 `json:"mark"` // the time of the document's mark when the moment was decided
+}
 
 // Apply implements Op.
 func (o Promote) Apply(d Document) (Document, error) {
-	if d.Promoted != nil && (d.Promoted.Force || !o.Force) {
-		return d, nil
+	switch {
+	case d.Promoted != nil:
+	case d.Source == "":
+		return d, errNoStandby
+	case d.Mark.Moment() != o.Mark:
+		return d, errOtherMark
+	default:
+		d.Promoted = &o.Promotion
 	}
-	d.Promoted = &o.Promotion
 	return d, nil
 }
 
 const (
-	pathStandby      = "/v1/standby"
-	promotePatience  = 25 * time.Second // within callTime
-	promoteLook      = 100 * time.Millisecond
+	pathStandby     = "/v1/standby"
+	promotePatience = 25 * time.Second // within callTime
+	promoteLook     = 100 * time.Millisecond
+	// promoteNewer is how long a promotion waits for a newer mark once all shards are at one: the source's bucket may not answer.
+	promoteNewer = 5 * time.Second
+	// StandbyHoldsTime is how long Standby.Hold lasts.
 	StandbyHoldsTime = 5 * time.Second
 )
 
@@ -79,7 +92,7 @@ func (c control) hold(*http.Request) (any, error) {
 	return list, nil
 }
 
-// holdAll has all nodes take no new marks, and returns how far the shards are whose leaders answer.
+// holdAll calls Hold on all nodes, and returns how far the shards are whose leaders answer.
 func (a admin) holdAll(ctx context.Context, v *View) map[uint32]StandbyShard {
 	ctx, cancel := context.WithTimeout(ctx, surveyPatience)
 	defer cancel()
@@ -107,27 +120,34 @@ func (a admin) holdAll(ctx context.Context, v *View) map[uint32]StandbyShard {
 func (a admin) promote(ctx context.Context, force bool) (*Promotion, error) {
 	ctx, cancel := context.WithTimeout(ctx, promotePatience)
 	defer cancel()
+	var rest struct { // since when all shards are at a mark
+		mark  int64
+		since time.Time
+	}
 	for why := ""; ; {
 		v, err := a.view(ctx)
 		if err != nil {
 			return nil, err
 		}
-		shards := a.holdAll(ctx, v)
-		decided := v.Document.Promoted
+		d := v.Document
 		switch {
-		case v.Document.Source == "" && decided != nil:
-			if why != "" { // a cluster that follows this one begins with a backup from after the promotion
-				_, _ = a.backupStep(ctx, backupStep{}) // without backup-to there is none
-			}
-			return decided, nil
-		case v.Document.Source == "":
-			return nil, refuse("the cluster follows no other one")
-		case decided != nil && (decided.Force || !force):
-			why = fmt.Sprintf("it goes on by itself, once all shards have come to the moment%s. If follow-from is lost, --force ends it, with shards of different moments", troubleOf(shards))
+		case d.Source == "" && d.Promoted != nil:
+			return d.Promoted, nil
+		case d.Source == "":
+			return nil, errNoStandby
+		case d.Promoted != nil:
+			why = "the promotion is decided, and ends by itself once each shard has a leader"
 		default:
-			p := Promotion{Force: force}
-			if why = p.decide(v.Document, shards); why == "" {
-				if _, err := a.Meta.Do(ctx, Promote{p}); err != nil {
+			shards := a.holdAll(ctx, v)
+			o, unready := d.promotion(shards)
+			if unready != "" || rest.since.IsZero() || rest.mark != o.Mark {
+				rest.mark, rest.since = o.Mark, a.Source.Clock()
+			}
+			if why = unready; why == "" && expectsMark(d, shards) && a.Source.Clock().Sub(rest.since) < promoteNewer {
+				why = "the shards go on to a newer mark"
+			}
+			if why == "" || force {
+				if _, err := a.Meta.Do(ctx, o); err != nil && !errors.Is(err, ErrRefused) { // refused: the next turn has the new mark
 					return nil, err
 				}
 				why = "the shards are about to end the following"
@@ -141,28 +161,32 @@ func (a admin) promote(ctx context.Context, force bool) (*Promotion, error) {
 	}
 }
 
-// decide sets the moment, or says why it cannot be decided yet. No shard may have gone, or be on its way, beyond it.
-func (p *Promotion) decide(d *Document, shards map[uint32]StandbyShard) (why string) {
+// promotion is the Op that promotes the cluster now. unready says why the shards are not of one moment; then the Op has Force set, and the last
+// moment that all shards have reached.
+func (d *Document) promotion(shards map[uint32]StandbyShard) (o Promote, unready string) {
+	o.Mark = d.Mark.Moment()
+	least, most := int64(math.MaxInt64), int64(0)
 	for _, s := range d.Shards {
-		at, known := shards[s.ID]
-		if p.Moment = max(p.Moment, at.Moment, at.Mark); p.Force {
-			continue
-		}
-		switch {
-		case !known:
-			return fmt.Sprintf("nobody answers for shard %d", s.ID)
-		case at.Ended:
-			return fmt.Sprintf("shard %d has yet to begin%s. If follow-from is lost, use --force", s.ID, troubleOf(shards))
-		case at.Beyond:
-			return fmt.Sprintf("shard %d is between two marks%s. If follow-from is lost, use --force", s.ID, troubleOf(shards))
-		}
-		for _, id := range at.Marked {
-			if d.Shard(id) == nil {
-				return fmt.Sprintf("shard %d of the source is not here yet", id)
-			}
+		if at := shards[s.ID]; !d.Mark.Lacks(s.ID) {
+			least, most = min(least, at.Moment), max(most, at.Moment)
 		}
 	}
-	return ""
+	if unready = d.notAtMark(shards); unready == "" && d.FollowShards(shards) != nil {
+		unready = "the slot map is not yet that of the source"
+	}
+	if o.Moment, o.Force = most, unready != ""; o.Force {
+		o.Moment = min(least, most)
+		if d.Mark != nil {
+			o.Moment = max(o.Moment, d.Mark.Before)
+		}
+		unready += troubleOf(shards) + ". If follow-from is lost, use --force"
+	}
+	return o, unready
+}
+
+// expectsMark says whether the document may get a newer mark soon.
+func expectsMark(d *Document, shards map[uint32]StandbyShard) bool {
+	return d.NextMark(shards) != 0 || slices.ContainsFunc(d.Shards, func(s Shard) bool { return shards[s.ID].Looking })
 }
 
 func troubleOf(shards map[uint32]StandbyShard) string {
@@ -176,14 +200,14 @@ func troubleOf(shards map[uint32]StandbyShard) string {
 
 // PromoteRequest asks for a promotion.
 type PromoteRequest struct {
-	Force bool `json:"force,omitempty" doc:"Do not wait for what the shards lack: they may be of different moments"`
+	Force bool `json:"force,omitempty" doc:"Do not wait until all shards are at the same mark"`
 }
 
 func (a admin) registerStandby() {
 	register(a, http.MethodPost, "/v1/promote", "promote", "Make a normal cluster of a standby cluster",
 		func(ctx context.Context, in *body[PromoteRequest]) (*body[Promotion], error) {
 			if a.Standby == nil {
-				return nil, adminError(refuse("the cluster follows no other one"))
+				return nil, adminError(errNoStandby)
 			}
 			p, err := a.promote(ctx, in.Body.Force)
 			if err != nil {

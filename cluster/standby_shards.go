@@ -1,17 +1,101 @@
 package cluster
 
 import (
+	"fmt"
 	"maps"
+	"math"
 	"slices"
 )
 
-// The shards of a standby cluster are those of its source, with the same numbers. Their logs say which slots they own, so the slot map follows from
-// them. The node that leads the meta group brings the document to what the shards are, once all of them are at the same mark:
+// The shards of a standby cluster are those of its source, with the same numbers. The leader of the meta group takes them from mark to mark:
 //
-//	new shards      the source's next mark has them: they are founded here, and follow their log from its beginning
-//	moved slots     the map changes
-//	removed shards  the marks have them no more, and they own no slots
-//	imports         if the source was moving slots when the standby is promoted, the copies are dropped as for a canceled migration
+//	FollowMark     all shards are at the document's mark, and the logs of all are stored up to a newer one: the document gets that mark.
+//	               Shards that are new in it are founded, and follow their log from its beginning
+//	FollowShards   all shards have come to the mark: the slot map becomes what their logs say, and shards that the mark lacks are removed.
+//	               After a promotion, the copies of slots that the source was moving are dropped as for a canceled migration
+//
+// So the shards are never more than one step apart, and a shard that cannot go on stops the others too.
+
+// StandbyMark is a complete mark of the source. The first one has no shards: it stands for the backup that the standby began with.
+type StandbyMark struct {
+	Cut
+	Before int64 `json:"before" doc:"The time of the mark before, which all shards have reached"`
+}
+
+// Moment is the mark's time, Unix milliseconds; 0 for nil.
+func (m *StandbyMark) Moment() int64 {
+	if m == nil {
+		return 0
+	}
+	return m.Time
+}
+
+// Lacks says whether the source had removed a shard by the mark.
+func (m *StandbyMark) Lacks(shard uint32) bool {
+	if m == nil || len(m.Shards) == 0 {
+		return false
+	}
+	_, has := m.Shards[shard]
+	return !has
+}
+
+var (
+	errNoStandby     = refusal{"the cluster follows no other one"}
+	errOtherMark     = refusal{"the standby cluster has another mark by now"}
+	errStandbyShards = refusal{"a standby cluster has the shards and slots of its source: change them there"}
+)
+
+// FollowMark is the Op that has the shards of a standby cluster go to the next mark.
+type FollowMark struct{ StandbyMark }
+
+// Apply implements Op.
+func (o FollowMark) Apply(d Document) (_ Document, err error) {
+	switch {
+	case d.Source == "" || d.Promoted != nil:
+		return d, errNoStandby
+	case d.Mark.Moment() != o.Before || o.Time <= o.Before || len(o.Shards) == 0:
+		return d, errOtherMark
+	}
+	source, known := d.Source, d.LastShard
+	if last := slices.Max(slices.Collect(maps.Keys(o.Shards))); last > known {
+		d.Source = "" // AddShards is refused otherwise
+		if d, err = (AddShards{Count: int(last - known)}).Apply(d); err != nil {
+			return d, err
+		}
+		// The source may have founded and removed a shard between the two marks.
+		d.Shards = slices.DeleteFunc(d.Shards, func(s Shard) bool { return s.ID > known && o.Lacks(s.ID) })
+	}
+	d.Source, d.Mark = source, &o.StandbyMark
+	return d, nil
+}
+
+// notAtMark says why not all shards are at the document's mark; "": they are. shards is what their leaders report.
+func (d *Document) notAtMark(shards map[uint32]StandbyShard) string {
+	for _, s := range d.Shards {
+		switch at, known := shards[s.ID]; {
+		case d.Mark.Lacks(s.ID):
+		case !known:
+			return fmt.Sprintf("shard %d has no leader that answers", s.ID)
+		case at.Ended:
+			return fmt.Sprintf("shard %d has yet to begin", s.ID)
+		case at.Beyond || at.Moment < d.Mark.Moment():
+			return fmt.Sprintf("shard %d is between two marks", s.ID)
+		}
+	}
+	return ""
+}
+
+// NextMark is the time of the mark that the document is to get now; 0: none.
+func (d *Document) NextMark(shards map[uint32]StandbyShard) int64 {
+	next := int64(math.MaxInt64)
+	for _, s := range d.Shards {
+		next = min(next, shards[s.ID].Next)
+	}
+	if d.Promoted != nil || next <= d.Mark.Moment() || d.notAtMark(shards) != "" || d.FollowShards(shards) != nil {
+		return 0
+	}
+	return next
+}
 
 // StandbyImport is an import of slots that had not ended.
 type StandbyImport struct {
@@ -20,16 +104,15 @@ type StandbyImport struct {
 	Slots     []Range `json:"slots"`
 }
 
-// FollowShards is the Op that brings the document of a standby cluster to what its shards are.
+// FollowShards is the Op that gives the document of a standby cluster the slots that its shards own.
 type FollowShards struct {
-	Add    int                `json:"add,omitempty"`
 	Slots  map[uint32][]Range `json:"slots,omitempty"`
 	Remove []uint32           `json:"remove,omitempty"`
 	// End says that no shard follows any more. Ended are imports whose copies have to be dropped.
 	End    bool        `json:"end,omitempty"`
 	Ended  []Migration `json:"ended,omitempty"`
 	NextID uint64      `json:"next_id,omitempty"`
-	// Orphans are slots that no shard owns, after a promotion by force. Somebody has to own them before the document can change.
+	// Orphans are slots that no shard owns, after a promotion by force. They get an owner before the document changes.
 	Orphans []Orphan `json:"-"`
 }
 
@@ -42,18 +125,13 @@ type Orphan struct {
 // Apply implements Op.
 func (o FollowShards) Apply(d Document) (_ Document, err error) {
 	if d.Source == "" {
-		return d, refuse("the cluster follows no other one")
+		return d, errNoStandby
 	}
 	source := d.Source
 	d = d.Clone()
-	d.Source = "" // AddShards and RemoveShard are refused otherwise
-	if o.Add > 0 {
-		if d, err = (AddShards{Count: o.Add}).Apply(d); err != nil {
-			return d, err
-		}
-	}
+	d.Source = "" // RemoveShard is refused otherwise
 	for i := range d.Shards {
-		if slots, told := o.Slots[d.Shards[i].ID]; told {
+		if slots, changes := o.Slots[d.Shards[i].ID]; changes {
 			d.Shards[i].Slots = append([]Range{}, slots...)
 		}
 	}
@@ -64,53 +142,30 @@ func (o FollowShards) Apply(d Document) (_ Document, err error) {
 	}
 	if o.End {
 		d.Migrations = append(d.Migrations, o.Ended...)
-		d.NextID = max(d.NextID, o.NextID)
+		d.NextID, d.Mark = max(d.NextID, o.NextID), nil
 		return d, nil
 	}
 	d.Source = source
 	return d, nil
 }
 
-var errStandbyShards = refusal{"a standby cluster has the shards and slots of its source: change them there"}
-
-// FollowShards finds out what the document of a standby cluster lacks; nil: nothing, or it cannot be known yet. marked are the shards of the
-// source's newest mark, and shards is what the leaders here say.
-func (d *Document) FollowShards(marked []uint32, shards map[uint32]StandbyShard) *FollowShards {
-	o := &FollowShards{Slots: map[uint32][]Range{}}
-	for _, said := range shards { // this node may know an older mark than others
-		marked = append(marked, said.Marked...)
-	}
-	if d.Promoted == nil {
-		if last := slices.Max(append([]uint32{0}, marked...)); last > d.LastShard {
-			o.Add = int(last - d.LastShard)
-			return o
-		}
-	}
-	var moments []int64
-	ended := d.Promoted != nil
-	for i := range d.Shards {
-		s := &d.Shards[i]
-		said, known := shards[s.ID]
-		if !known || said.Beyond {
-			return nil
-		}
-		ended = ended && said.Ended
-		switch {
-		case len(said.Slots) == 0 && !slices.Contains(marked, s.ID) && d.Promoted == nil:
-			o.Remove = append(o.Remove, s.ID)
-		case said.Ended && d.Promoted == nil: // it was founded just now, and is about to follow
-			return nil
-		case !said.Ended:
-			moments = append(moments, said.Moment)
-		}
-		if !slices.Equal(said.Slots, s.Slots) {
-			o.Slots[s.ID] = said.Slots
-		}
-	}
-	if len(moments) > 0 && slices.Min(moments) != slices.Max(moments) {
+// FollowShards finds the change that the document of a standby cluster needs; nil: none, or it cannot be known yet. shards is what the leaders
+// report.
+func (d *Document) FollowShards(shards map[uint32]StandbyShard) *FollowShards {
+	promoted := d.Promoted != nil
+	if promoted && slices.ContainsFunc(d.Shards, func(s Shard) bool { return !shards[s.ID].Ended }) || !promoted && d.notAtMark(shards) != "" {
 		return nil
 	}
-	if ended {
+	o := &FollowShards{Slots: map[uint32][]Range{}}
+	for _, s := range d.Shards {
+		switch owned := shards[s.ID].Slots; {
+		case !promoted && d.Mark.Lacks(s.ID): // its log may end before it has given its slots away, but other shards own them at the mark
+			o.Slots[s.ID], o.Remove = nil, append(o.Remove, s.ID)
+		case !slices.Equal(owned, s.Slots):
+			o.Slots[s.ID] = owned
+		}
+	}
+	if promoted {
 		if o.Orphans = o.settleOwners(d, shards); len(o.Orphans) > 0 {
 			return o
 		}
@@ -181,13 +236,13 @@ func slotsWhere(is func(slot int) bool) []Range {
 	return list
 }
 
-// end adds what the source's migrations have left.
+// end adds the migrations that the source had not ended.
 func (o *FollowShards) end(d *Document, shards map[uint32]StandbyShard) {
 	o.End = true
 	for _, to := range slices.Sorted(maps.Keys(shards)) {
-		said := shards[to]
-		o.NextID = max(o.NextID, said.LastID+1)
-		for _, m := range said.Imports {
+		at := shards[to]
+		o.NextID = max(o.NextID, at.LastID+1)
+		for _, m := range at.Imports {
 			for _, from := range slices.Sorted(maps.Keys(shards)) { // the slots of a migration have one owner before it ends
 				if from != to && len(without(m.Slots, shards[from].Slots)) == 0 {
 					o.Ended = append(o.Ended, Migration{ID: m.Migration, From: from, To: to, Slots: m.Slots, State: MigrationCanceled, Attempt: m.Attempt})

@@ -1,62 +1,69 @@
 package cluster
 
 import (
+	"errors"
 	"strings"
 	"testing"
 )
 
-// TestFollowShards brings the document of a standby cluster to what its shards say, step by step.
+// TestFollowShards takes the document of a standby cluster from mark to mark, as its shards report.
 func TestFollowShards(t *testing.T) {
 	first := Node{ID: NodeID(strings.Repeat("a", 40)), Client: "127.0.0.1:1", Peer: "127.0.0.1:2", FeatureLevel: 1}
 	d, err := Found(strings.Repeat("b", 40), 1, first, 2, 1)
 	if err != nil {
 		t.Fatal(err)
 	}
-	d.Source = strings.Repeat("c", 40)
-	say := func(id uint32, moment int64, slots ...Range) StandbyShard {
-		return StandbyShard{Shard: id, Moment: moment, Slots: slots}
+	d.Source, d.Mark = strings.Repeat("c", 40), &StandbyMark{Cut{Time: 5}, 5}
+	say := func(id uint32, moment, next int64, slots ...Range) StandbyShard {
+		return StandbyShard{Shard: id, Moment: moment, Next: next, Slots: slots}
 	}
-	said := map[uint32]StandbyShard{1: say(1, 5, d.Shards[0].Slots...), 2: say(2, 5, d.Shards[1].Slots...)}
-	apply := func(what string, marked ...uint32) {
+	said := map[uint32]StandbyShard{1: say(1, 5, 7, d.Shards[0].Slots...), 2: say(2, 5, 0, d.Shards[1].Slots...)}
+	apply := func(what string) {
 		t.Helper()
-		o := d.FollowShards(marked, said)
-		if o == nil {
-			t.Fatalf("%s: nothing changes", what)
+		o := d.FollowShards(said)
+		if o == nil || d.NextMark(said) != 0 {
+			t.Fatalf("%s: nothing changes, or the next mark does not wait for it", what)
 		}
-		next, changed, err := step(d, o.Apply)
-		if err != nil || !changed {
-			t.Fatalf("%s: %+v, %v", what, o, err)
-		}
-		d = next
+		d = must(t, d, o)
 	}
-	stays := func(what string, marked ...uint32) {
+	stays := func(what string) {
 		t.Helper()
-		if o := d.FollowShards(marked, said); o != nil {
-			t.Fatalf("%s: %+v", what, o)
+		if o, next := d.FollowShards(said), d.NextMark(said); o != nil || next != 0 {
+			t.Fatalf("%s: %+v, next mark %d", what, o, next)
 		}
 	}
-	stays("all is as it should be", 1, 2)
-	apply("two new shards, the first of which is gone already", 1, 2, 4)
-	if len(d.Shards) != 4 || d.LastShard != 4 {
+	stays("the log of shard 2 reaches no newer mark")
+	said[2] = say(2, 5, 6, d.Shards[1].Slots...)
+	if next := d.NextMark(said); next != 6 {
+		t.Fatalf("the next mark is %d", next)
+	}
+	early, _ := d.promotion(said)
+	mark := FollowMark{StandbyMark{Cut{6, map[uint32]Position{1: {}, 4: {}}}, 5}} // shard 2 is removed, and so is the new shard 3
+	if d = must(t, d, mark); len(d.Shards) != 3 || d.Shard(4) == nil {
 		t.Fatalf("%+v", d.Shards)
 	}
-	said[3], said[4] = StandbyShard{Shard: 3, Ended: true}, StandbyShard{Shard: 4, Ended: true}
-	stays("the new shards do not follow yet", 1, 2, 4)
+	for _, o := range []Op{early, mark} {
+		if _, err := o.Apply(d); !errors.Is(err, ErrRefused) {
+			t.Errorf("%+v was decided before the mark changed: %v", o, err)
+		}
+	}
 	half := d.Shards[0].Slots[0].To
-	said[3], said[4] = say(3, 0), say(4, 5)
-	apply("the shard that is gone", 1, 2, 4)
-	if d.Shard(3) != nil {
-		t.Error("shard 3 is still there")
+	said[1], said[4] = say(1, 6, 7, Range{To: half - 100}), StandbyShard{Shard: 4, Ended: true}
+	stays("the new shard does not follow yet")
+	if o, unready := d.promotion(said); unready == "" || o.Promotion != (Promotion{Moment: 5, Force: true}) {
+		t.Errorf("between two marks, the promotion is %+v: %q", o, unready)
 	}
-	said[1], said[4] = say(1, 6, Range{To: half - 100}), say(4, 5)
-	stays("a slot has left shard 1, and shard 4 is not there yet", 1, 2, 4)
-	said[2], said[4] = say(2, 6, d.Shard(2).Slots...), say(4, 6, Range{From: half - 99, To: half})
-	apply("slots have moved", 1, 2, 4)
-	if s := d.Shard(4).Slots; len(s) != 1 || s[0].From != half-99 {
-		t.Errorf("shard 4 has the slots %v", s)
+	said[4] = say(4, 6, 7, Range{From: half - 99, To: Slots - 1})
+	apply("slots have moved")
+	delete(said, 2)
+	if s := d.Shard(4).Slots; len(s) != 1 || s[0].From != half-99 || d.Shard(2) != nil {
+		t.Errorf("%+v", d.Shards)
 	}
-	d.Promoted = &Promotion{Moment: 6}
-	stays("some shards still follow", 1, 2, 4)
+	o, unready := d.promotion(said)
+	if d = must(t, d, o); unready != "" || *d.Promoted != (Promotion{Moment: 6}) {
+		t.Errorf("at a mark, the promotion is %+v: %q", o, unready)
+	}
+	stays("some shards still follow")
 	for id, s := range said {
 		s.Ended, s.LastID = true, 7
 		said[id] = s
@@ -64,7 +71,7 @@ func TestFollowShards(t *testing.T) {
 	s := said[4]
 	s.Imports = []StandbyImport{{Migration: 7, Attempt: 3, Slots: []Range{{From: 5, To: 9}}}}
 	said[4] = s
-	apply("the end", 1, 2, 4)
+	apply("the end")
 	if m := d.Migration(7); d.Source != "" || d.NextID != 8 || m == nil || m.State != MigrationCanceled || m.From != 1 || m.To != 4 {
 		t.Errorf("%+v", d)
 	}
@@ -83,12 +90,12 @@ func TestForcedPromotion(t *testing.T) {
 		1: {Shard: 1, Ended: true, Slots: []Range{{From: 1, To: half}}},
 		2: {Shard: 2, Ended: true, Slots: []Range{{From: half, To: Slots - 1}}, Imports: []StandbyImport{{Migration: 7, Attempt: 2, Slots: []Range{{}}}}},
 	}
-	o := d.FollowShards(nil, said)
+	o := d.FollowShards(said)
 	if o == nil || len(o.Orphans) != 2 || o.Orphans[0].Shard != 2 || o.Orphans[0].Migration != 7 || o.Orphans[1].Shard != 1 || o.Orphans[1].Migration != 0 {
 		t.Fatalf("%+v", o)
 	}
 	said[2] = StandbyShard{Shard: 2, Ended: true, Slots: []Range{{}, {From: half, To: Slots - 1}}} // it owns slot 0 now
-	if o = d.FollowShards(nil, said); o == nil || !o.End {
+	if o = d.FollowShards(said); o == nil || !o.End {
 		t.Fatalf("%+v", o)
 	}
 	next, _, err := step(d, o.Apply)

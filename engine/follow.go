@@ -98,7 +98,7 @@ func (e *Engine) follow(index uint64, h Header, commands []byte, locked bool) er
 	if locked {
 		lock, unlock = func() {}, func() {}
 	}
-	own := func() { // for what is this cluster's business
+	own := func() { // for changes of the note, which have this cluster's index
 		e.tx.Begin(e.keys, keyspace.Writing, 0, e.keys.Clock(), h.Seed)
 		e.tx.SetIndex(index)
 		e.tx.SetLevel(h.Level)

@@ -126,11 +126,11 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 	if err := srv.fitArguments(); err != nil {
 		return nil, err
 	}
-	if err := recovery.First(ctx, c, log); err != nil {
+	options := node.Options{Network: peers(o.Network), Files: o.Files, Restore: recovery.Together, Late: o.Late, OneOfMany: o.OneOfMany}
+	if err := recovery.First(ctx, c, options, log); err != nil {
 		return nil, err
 	}
-	parts := node.Options{Network: peers(o.Network), Files: o.Files, Restore: recovery.Together, Late: o.Late, OneOfMany: o.OneOfMany}
-	if srv.host.Node, err = node.OpenWith(ctx, c, log, srv.fatal, parts); err != nil {
+	if srv.host.Node, err = node.OpenWith(ctx, c, log, srv.fatal, options); err != nil {
 		return nil, err
 	}
 	srv.host.Topology = srv.host.Node.Member

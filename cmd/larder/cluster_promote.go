@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"os"
@@ -12,7 +13,7 @@ import (
 
 type clusterPromoteCmd struct {
 	adminTarget
-	Force bool `help:"Do not wait for writes that a shard lacks. The shards may then be of different moments."`
+	Force bool `help:"Do not wait until all shards are at the same mark. Some may then have later writes than others."`
 }
 
 func (c *clusterPromoteCmd) Run() error {
@@ -20,20 +21,26 @@ func (c *clusterPromoteCmd) Run() error {
 	if err := c.call(http.MethodPost, "/v1/promote", cluster.PromoteRequest{Force: c.Force}, &p); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(os.Stdout, "the cluster takes writes. It has all that its source had at %s, and nothing later\n", backup.Moment(p.Moment))
+	later := "nothing later"
+	if p.Force {
+		later = "perhaps some later writes"
+	}
+	_, err := fmt.Fprintf(os.Stdout, "the cluster takes writes. It has all that its source had at %s, and %s\n", backup.Moment(p.Moment), later)
 	return err
 }
 
 // standbyLine is how far a standby cluster is behind its source, in a line; "": it is none.
 func standbyLine(r *cluster.Report, now time.Time) string {
-	if len(r.Standby) == 0 {
-		return ""
-	}
-	oldest := r.Standby[0]
+	var oldest cluster.StandbyShard
+	failed := ""
 	for _, s := range r.Standby {
-		if s.Moment < oldest.Moment {
+		if failed = cmp.Or(failed, s.Error); !s.Ended && (oldest.Source == "" || s.Moment < oldest.Moment) {
 			oldest = s
 		}
 	}
-	return fmt.Sprintf("standby of cluster %.8s, %s behind it%s", oldest.Source, now.Sub(time.UnixMilli(oldest.Moment)).Round(time.Second), because(oldest.Error))
+	if oldest.Source == "" {
+		return ""
+	}
+	return fmt.Sprintf("standby of cluster %.8s, with all its writes up to %s, %s ago%s", oldest.Source, backup.Moment(oldest.Moment),
+		now.Sub(time.UnixMilli(oldest.Moment)).Round(time.Second), because(failed))
 }

@@ -14,7 +14,7 @@ import (
 //
 // While a shard has this note, it changes by the source's entries alone: clients cannot write, nothing expires and nothing is evicted.
 
-// followName is the key of the note. Nobody else knows its slot: the note is lifted while the source's entries are applied, since some look whether
+// followName is the key of the note. The note is removed while the source's entries are applied, since steps of migrations check whether
 // a slot is empty.
 const followName = "larder:follow"
 

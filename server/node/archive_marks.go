@@ -8,7 +8,7 @@ import (
 )
 
 // Standby clusters follow this one from one complete mark to the next (backup/standby.go). The node that leads the meta group makes these marks
-// where logs go to backup-to: it marks the logs of all shards, waits until they are stored that far, and stores the mark. While nobody writes,
+// where logs go to backup-to: it marks the logs of all shards, waits until they are stored that far, and stores the mark. While the cluster is idle,
 // the mark before is stored again with a new time, so that standby clusters know that they lack nothing.
 
 const (
@@ -19,17 +19,17 @@ const (
 	markPrune    = time.Hour              // between deletions of old marks
 )
 
-// marking is what the node that makes complete marks remembers. A round has a goroutine of its own, since a place may not answer.
+// marking is the state of the node that makes complete marks. A round has a goroutine of its own, since a place may not answer.
 type marking struct {
 	last   backup.Mark // the one before, if this leader has made it
 	next   time.Time   // no round begins before
 	pruned time.Time
-	told   string // the last warning
+	warned string // the last warning
 }
 
 // completeMarks makes complete marks until ctx ends.
 func (m *Member) completeMarks(ctx context.Context) {
-	s, rounds := &marking{pruned: time.Now()}, make(chan struct{}, 1) // a round holds the place in it, and s
+	s, rounds := &marking{pruned: time.Now()}, make(chan struct{}, 1) // full while a round runs, which then owns s
 	for range Every(ctx, markLook, nil) {
 		select {
 		case rounds <- struct{}{}:
@@ -57,17 +57,17 @@ func (m *Member) completeMarks(ctx context.Context) {
 
 // markRound makes a mark, and now and then deletes old ones.
 func (m *Member) markRound(ctx context.Context, s *marking, interval time.Duration) {
-	s.next = time.Now().Add(interval)
+	s.next = time.Now().Add(interval - markLook/2) // or the look at the end of the interval would come just too early
 	made, err := m.completeMark(ctx, &s.last)
 	if err != nil {
 		s.next = time.Now().Add(markRest)
-		if text := oneLine(err.Error()); text != s.told && ctx.Err() == nil {
-			s.told = text
+		if text := oneLine(err.Error()); text != s.warned && ctx.Err() == nil {
+			s.warned = text
 			m.node.log.Warn("standby clusters have to wait: no complete mark is stored; it is tried again", "error", err)
 		}
 		return
 	}
-	s.last, s.told = *made, ""
+	s.last, s.warned = *made, ""
 	if time.Since(s.pruned) >= markPrune && m.pruneMarks(ctx) == nil {
 		s.pruned = time.Now()
 	}

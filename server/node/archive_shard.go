@@ -60,6 +60,7 @@ type archived struct {
 	begun   time.Time // when the step under way began; zero: there is none
 	until   time.Time // when it should have ended
 	due     time.Time // the next step
+	marked  uint64    // the entry of the last mark: the log up to there is sent at once
 
 	failures int // one after the other
 	failing  time.Time
@@ -102,7 +103,14 @@ func (a *logArchive) look(now time.Time, keep int64) (due time.Time, ok bool) {
 	if s.sending > 0 && settled > s.sending && s.later == 0 {
 		s.later = clock
 	}
-	return s.due, missing && s.begun.IsZero() && !now.Before(s.due)
+	return s.due, missing && s.begun.IsZero() && (!now.Before(s.due) || s.failures == 0 && s.last.index < s.marked && s.marked <= settled)
+}
+
+// noteMark has the log sent up to a mark without waiting for backup-log-interval. A standby cluster can use the mark only after that.
+func (a *logArchive) noteMark(index uint64) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.mu.marked = max(a.mu.marked, index)
 }
 
 // forget drops what is known: backup-to names another place, or none.

@@ -47,7 +47,7 @@ func (m *Member) restoreForAll(ctx context.Context, v *config.Values) (founds bo
 	if err := n.closeFiles(); err != nil { // a restore opens them for itself
 		return false, err
 	}
-	id, err := n.options.Restore(ctx, n.config, m.ID, m.self(), n.log)
+	id, err := n.options.Restore(ctx, n.config, n.options, m.ID, m.self(), n.log)
 	if err != nil {
 		return false, err
 	}

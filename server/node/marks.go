@@ -6,6 +6,7 @@ import (
 
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/raftfsm"
 )
 
 // markLoop stands for marks in the origin of entries.
@@ -17,7 +18,22 @@ func (m *Member) markable(id uint32) *cluster.Markable {
 	if sh == nil {
 		return nil
 	}
-	return &cluster.Markable{Group: sh.Group, Slots: sh.Engine.Keys().Slots, Loop: markLoop}
+	return &cluster.Markable{Group: markedGroup{sh.Group, sh}, Slots: sh.Engine.Keys().Slots, Loop: markLoop}
+}
+
+// markedGroup is a shard's group whose marks the archive is notified of.
+type markedGroup struct {
+	*raftfsm.Group
+	shard *Shard
+}
+
+// Mark is the group's.
+func (g markedGroup) Mark(ctx context.Context, h raftfsm.Hold, loop uint32, at func()) (index, term uint64, err error) {
+	if index, term, err = g.Group.Mark(ctx, h, loop, at); err == nil {
+		g.shard.archive.noteMark(index)
+		notify(g.shard.Node.archives.wake)
+	}
+	return index, term, err
 }
 
 // keptMarks are the marks at backup-to. It implements cluster.Marks.

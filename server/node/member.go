@@ -49,6 +49,8 @@ type Member struct {
 	joined      *cluster.View                        // as the cluster said when it took this node in
 	seeUsers    atomic.Pointer[func(*cluster.Users)] // of FollowUsers
 
+	documentFigures atomic.Pointer[DocumentFigures] // of the last INFO
+
 	Founding sync.Map // shards that this node has founded and the document does not say so yet, by number
 	Stop     context.CancelFunc
 	running  sync.WaitGroup
@@ -506,6 +508,7 @@ func (m *Member) start(known bool) (err error) {
 	m.running.Go(func() { m.backups.keep(ctx) })
 	m.running.Go(func() { m.completeMarks(ctx) })
 	m.running.Go(func() { m.followShards(ctx) })
+	m.running.Go(func() { m.watchMark(ctx) })
 	if known {
 		m.running.Go(func() { m.announce(ctx) })
 	}

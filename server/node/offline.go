@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"path/filepath"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/aof"
@@ -25,9 +26,10 @@ type Offline struct {
 	address raft.ServerAddress
 }
 
-// OpenOffline opens the folder that the configuration names. With locked set, the caller holds its lock.
-func OpenOffline(c *config.Config, log *slog.Logger, locked bool) (*Offline, error) {
+// OpenOffline opens the folder that the configuration names. With locked set, the caller holds its lock. files is Options.Files.
+func OpenOffline(c *config.Config, log *slog.Logger, locked bool, files vfs.FS) (*Offline, error) {
 	n := newNode(c, log, func(err error) { log.Error("the data folder cannot be changed", "error", err) })
+	n.options.Files = files
 	if locked {
 		n.lock = io.NopCloser(nil)
 	}
@@ -62,8 +64,8 @@ func (o *Offline) SyncLog() error { return o.node.AOF.Sync() }
 func (o *Offline) WithEngine(group uint32, front int64, random func() uint64, work func(*engine.Engine) error) error {
 	n := o.node
 	e, err := engine.Open(engine.Options{
-		Store:  store.Options{Dir: filepath.Join(n.config.Load().Dir, groupFolder(group)), Cache: n.cache, Logger: n.log, Fatal: n.Fatal, HoldCompactions: true},
 		Random: random, Budget: front, Reserve: n.addressSpace(ShardOptions{system: true}), Logger: n.log,
+		Store:  store.Options{FS: n.files(), Dir: filepath.Join(n.config.Load().Dir, groupFolder(group)), Cache: n.cache, Logger: n.log, Fatal: n.Fatal, HoldCompactions: true},
 	})
 	if err != nil {
 		return err

@@ -21,7 +21,7 @@ type Options struct {
 	// Restore restores the backup that restore-from names into the folder of a node that founds a cluster together with others. id is what
 	// the node has; the result is what the new cluster's first node has, with Restoring still set. self is the node as the document is to have it.
 	// The files are closed and the folder is locked. nil: no backup can be restored so.
-	Restore func(ctx context.Context, c *config.Config, id Identity, self cluster.Node, log *slog.Logger) (Identity, error)
+	Restore func(ctx context.Context, c *config.Config, o Options, id Identity, self cluster.Node, log *slog.Logger) (Identity, error)
 	// Late, if set, is called at each Point, and may sleep there.
 	Late func(Point)
 	// OneOfMany says that the process has other nodes, too. Then this one forces no garbage collections, keeps no reserve on the disk,

@@ -4,28 +4,30 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
+	"iter"
 	"regexp"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/larder-db/larder/backup"
+	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/lock"
 )
 
 // A standby cluster follows another one, its source, by the log that the source keeps at its backup-to. The regions have only that place in common.
-// Each shard notes how far it has come (keyspace.Followed), so the state of a shard says whether it follows, whatever the configuration says:
+// Each shard stores how far it has come (keyspace.Followed), so its state says whether it follows, whatever the configuration says:
 //
-//	look       each node reads the newest complete mark (backup/standby.go) that is at least follow-delay old
-//	advance    the leader of each shard takes the entries up to there through its own log (engine/follow.go)
+//	look       each node finds the newest complete mark (backup/standby.go) that is at least follow-delay old, and checks that the logs
+//	           of the shards that it leads are stored up to there
+//	decide     the leader of the meta group puts a mark that all shards can reach into the document (standby_shards.go)
+//	advance    the leader of each shard takes the entries up to that mark through its own log (engine/follow.go)
 //	promote    the following ends on all shards at the same mark, and clients may write (standby_promote.go)
 //
-// Until then clients read only, and keys neither expire nor are evicted here: the source's log says what becomes of them.
+// Until then clients only read, and keys neither expire nor are evicted here: the source's log deletes them.
 
 const (
 	followLook    = time.Second
@@ -35,41 +37,47 @@ const (
 	followAtOnce  = 4 // shards
 	followRoom    = 10 * time.Millisecond
 	followAnswer  = 5 * time.Minute // for the place to answer, and for the entries of a round to be applied
+	followSilence = 5 * time.Minute // without a new mark, until that is an error
 )
 
 // standby is what a node knows of the cluster that it follows.
 type standby struct {
-	steps sync.WaitGroup
-	busy  atomic.Bool
+	steps    sync.WaitGroup
+	busy     atomic.Bool
+	wake     chan struct{} // for followSource: the document has another mark, or a promotion begins
+	progress chan struct{} // for followShards: a shard here has something new to report
 
 	applying atomic.Bool            // entries that no mark bounds (standby_direct.go)
 	ending   atomic.Bool            // endFollowing runs
+	reading  atomic.Bool            // markAt waits for the place
 	failed   atomic.Pointer[string] // nil: the last round has worked
+	stalled  atomic.Bool            // that failure is errNoComplete, which needs no pause
 	place    atomic.Pointer[followedPlace]
-	tails    sync.Map // *backup.Tail by shard, each used by one goroutine at a time
+	found    atomic.Pointer[backup.Mark] // the newest complete mark that is old enough
+	direct   atomic.Pointer[backup.Mark] // the shard's position, and the last moment at which a directly followed node had nothing later
+	tails    sync.Map                    // *backup.Tail by shard, each used by one goroutine at a time
+	next     sync.Map                    // cluster.StandbyShard.Next by shard
 
 	mu struct {
 		lock.Leaf
-		mark *backup.Mark  // the newest complete one that is old enough; the shards here go there
-		held time.Duration // no later one counts until this uptime
+		heldFrom, heldUntil time.Duration // uptimes between which a promotion is under way
+		looked              time.Duration // the uptime at which the last finished round began
 	}
 }
 
-// newest is the mark that the shards here go to; nil: none yet.
-func (s *standby) newest() *backup.Mark {
+// hold says whether a promotion is under way, and whether a whole round has run since it began.
+func (s *standby) hold(now time.Duration) (held, looked bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.mu.mark
+	return now < s.mu.heldUntil, s.mu.looked >= s.mu.heldFrom
 }
 
-// take has the shards here go to a mark, unless a promotion holds them. Then it returns the one that they go to already.
-func (s *standby) take(mark *backup.Mark, now time.Duration) *backup.Mark {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if now >= s.mu.held {
-		s.mu.mark = mark
+// notify wakes the goroutine that waits for a channel with room for one.
+func notify(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
 	}
-	return s.mu.mark
 }
 
 type followedPlace struct {
@@ -96,29 +104,29 @@ func (n *Node) source() string {
 	return ""
 }
 
-// followSource begins a round after the other, until ctx ends.
+// followSource begins one round after the other, until ctx ends.
 func (n *Node) followSource(ctx context.Context) {
 	s := &n.standby
 	fails, next := 0, time.Time{}
-	endRound, promoted := context.CancelFunc(func() {}), false
-	for range Every(ctx, followLook, nil) {
+	endRound := context.CancelFunc(func() {})
+	for range Every(ctx, followLook, s.wake) {
 		source := n.source()
-		if source != "" && n.promoted() != nil { // whatever the source does: it may be lost, and a round hang
-			if !promoted {
-				endRound()
-				promoted, next = true, time.Time{}
-			}
+		if source != "" && n.promoted() != nil {
+			endRound() // the source may be lost, and the round hang
 			if s.ending.CompareAndSwap(false, true) {
 				s.steps.Go(func() {
 					defer s.ending.Store(false)
 					n.endFollowing(Shortly(ctx, followLook*10))
 				})
 			}
-		}
-		if source == "" || time.Now().Before(next) || !s.busy.CompareAndSwap(false, true) {
 			continue
 		}
-		if s.failed.Load() == nil {
+		begun := n.uptime()
+		held, looked := s.hold(begun)
+		if source == "" || time.Now().Before(next) && !held || !s.busy.CompareAndSwap(false, true) {
+			continue
+		}
+		if s.failed.Load() == nil || s.stalled.Load() {
 			fails = 0
 		} else if fails++; fails > 1 {
 			next = time.Now().Add(min(followLook<<min(fails, 10), followPause))
@@ -128,7 +136,10 @@ func (n *Node) followSource(ctx context.Context) {
 		s.steps.Go(func() {
 			defer s.busy.Store(false)
 			defer cancel()
-			err := n.followRound(round, source)
+			err := n.followRound(round, source, !held || !looked)
+			s.mu.Lock()
+			s.mu.looked = begun
+			s.mu.Unlock()
 			if round.Err() != nil && err == nil || errors.Is(err, context.Canceled) {
 				return
 			}
@@ -151,6 +162,7 @@ func (n *Node) followSource(ctx context.Context) {
 func (n *Node) noteFollowed(source string, err error) {
 	s := &n.standby
 	before := s.failed.Load()
+	s.stalled.Store(errors.Is(err, errNoComplete))
 	if err == nil {
 		if s.failed.Store(nil); before != nil {
 			n.log.Info("the standby cluster follows its source again", "source", source)
@@ -166,94 +178,95 @@ func (n *Node) noteFollowed(source string, err error) {
 // Why a standby cluster cannot follow its source.
 var (
 	errFollowWhere  = errors.New("follow-from is not set: it names the backup-to of the source")
-	errNoComplete   = errors.New("the source stores no complete marks there: it needs this release of Larder or a later one, backup-to and a backup-log-interval above 0")
-	errStandbyAnew  = errors.New("the standby cannot go on: start it anew with empty data folders; until then it has the old state")
+	errNoComplete   = errors.New("the source stores no complete marks there")
+	errStandbyAnew  = errors.New("the standby cannot go on: start a new one with empty data folders; this one keeps its state")
+	errPlaceSilent  = errors.New("follow-from does not answer")
 	errNotFollowing = errors.New("it was not applied")
 )
 
-// followRound brings the shards that this node leads to the newest complete mark.
-func (n *Node) followRound(ctx context.Context, source string) error {
+// followRound brings the shards that this node leads to the document's mark. With look set it also looks for the next one.
+func (n *Node) followRound(ctx context.Context, source string, look bool) error {
 	ctx = backup.WithRetries(ctx, &backup.Retries{Brief: true})
-	if n.endFollowing(ctx) {
-		return nil
-	}
-	if api := DirectSource(n.config.Load().Backup.FollowFrom); api != nil {
+	if api := DirectSource(n.config.Load().Backup.FollowFrom, n.options.Network); api != nil {
 		return n.followDirect(ctx, source, api)
 	}
 	place, err := n.openFollowed(ctx)
 	if err != nil {
 		return err
 	}
-	mark, err := n.nextMark(ctx, place, source)
-	if mark == nil || err != nil {
+	mark := n.Member.View().Document.Mark
+	if mark == nil {
+		return nil // the cluster was promoted just now
+	}
+	if err := n.eachLed(func(sh *Shard) error { return n.advance(ctx, sh, place, mark) }); err != nil || !look {
 		return err
 	}
-	var faults []error
+	return n.lookForMark(ctx, place, source, mark.Time)
+}
+
+// eachLed calls do for the shards that this node leads, for some at a time.
+func (n *Node) eachLed(do func(sh *Shard) error) error {
+	local := n.Local()
+	faults, room := make([]error, len(local)), make(chan struct{}, followAtOnce)
 	var working sync.WaitGroup
-	var mu lock.Leaf
-	room := make(chan struct{}, followAtOnce)
-	for _, sh := range n.Local() {
-		room <- struct{}{}
-		working.Go(func() {
-			defer func() { <-room }()
-			if err := n.advance(ctx, sh, place, mark); err != nil {
-				mu.Lock()
-				faults = append(faults, err)
-				mu.Unlock()
-			}
-		})
+	for i, sh := range local {
+		if _, leads := sh.Group.Leadership(); leads {
+			room <- struct{}{}
+			working.Go(func() {
+				defer func() { <-room }()
+				faults[i] = do(sh)
+			})
+		}
 	}
 	working.Wait()
-	n.endFollowing(ctx)
 	return errors.Join(faults...)
 }
 
-// nextMark finds the mark that the shards are to reach; nil: there is none yet.
-func (n *Node) nextMark(ctx context.Context, place *backup.Place, source string) (*backup.Mark, error) {
-	last, now := n.standby.newest(), n.uptime()
-	if p := n.promoted(); p != nil {
-		at := time.UnixMilli(p.Moment)
-		if last != nil && last.Time == p.Moment {
-			return last, nil
-		}
-		mark, err := place.Complete(ctx, source, at.Add(-time.Minute), at)
-		if mark == nil || err != nil {
-			return last, err
-		}
-		n.standby.mu.Lock()
-		n.standby.mu.mark = mark
-		n.standby.mu.Unlock()
-		return mark, nil
+// lookForMark finds the newest mark after a time, and notes it for each shard here whose log is stored up to it.
+func (n *Node) lookForMark(ctx context.Context, place *backup.Place, source string, after int64) error {
+	s, newest := &n.standby, after
+	if m := s.found.Load(); m != nil {
+		newest = max(newest, m.Time)
 	}
-	since, beyond := n.oldestMoment()
-	if last != nil {
-		since = time.UnixMilli(last.Time)
+	until := time.Now().Add(-n.config.Load().Backup.FollowDelay)
+	mark, err := place.Complete(ctx, source, time.UnixMilli(newest+1), until)
+	if err != nil {
+		return err
 	}
-	mark, err := place.Complete(ctx, source, since, time.Now().Add(-n.config.Load().Backup.FollowDelay))
-	switch {
-	case err != nil:
-		return nil, err
-	case mark == nil && last == nil && n.config.Load().Backup.FollowDelay == 0:
-		return nil, errNoComplete
-	case mark == nil:
-		return last, nil
-	case beyond: // the shard must reach some mark: the promotion waits for that
-		now = math.MaxInt64
+	if mark != nil {
+		s.found.Store(mark)
+		newest = mark.Time
 	}
-	return n.standby.take(mark, now), nil
+	if mark = s.found.Load(); mark != nil && mark.Time > after {
+		err = n.eachLed(func(sh *Shard) error {
+			at := sh.Engine.Keys().Following()
+			if next, _ := s.next.Load(sh.ID); at == nil || next == mark.Time {
+				return nil
+			}
+			if to := mark.Shards[sh.ID]; to.Index > at.Index {
+				if _, err := s.entries(ctx, place, sh.ID, at, to); err != nil {
+					return err
+				}
+			}
+			s.next.Store(sh.ID, mark.Time)
+			notify(s.progress)
+			return nil
+		})
+	}
+	if err == nil && until.Sub(time.UnixMilli(newest)) > followSilence {
+		err = fmt.Errorf("%w since %s: it is down, has no backup-log-interval, or was restored as a new cluster", errNoComplete, backup.Moment(newest))
+	}
+	return err
 }
 
-// oldestMoment is the least moment of the shards here, from which on marks matter to them. beyond says that one of them is between two marks.
-func (n *Node) oldestMoment() (oldest time.Time, beyond bool) {
-	for _, sh := range n.Local() {
-		if at := sh.Engine.Keys().Following(); at != nil && at.Moment > 0 {
-			beyond = beyond || at.Beyond
-			if t := time.UnixMilli(at.Moment); oldest.IsZero() || t.Before(oldest) {
-				oldest = t
-			}
-		}
+// entries finds a shard's entries from its position up to another one.
+func (s *standby) entries(ctx context.Context, place *backup.Place, shard uint32, at *keyspace.Followed, to backup.Position) (iter.Seq2[backup.Entry, error], error) {
+	tail, _ := s.tails.LoadOrStore(shard, &backup.Tail{Place: place, Cluster: at.Cluster, Shard: shard})
+	entries, err := tail.(*backup.Tail).Entries(ctx, backup.Position{Index: at.Index, Term: at.Term}, at.Clock, to)
+	if errors.Is(err, backup.ErrLogHole) || errors.Is(err, backup.ErrLogBranch) {
+		err = fmt.Errorf("%w: %w", err, errStandbyAnew)
 	}
-	return oldest, beyond
+	return entries, err
 }
 
 // openFollowed opens the place that follow-from names.
@@ -282,28 +295,20 @@ func (n *Node) openFollowed(ctx context.Context) (*backup.Place, error) {
 	return place, nil
 }
 
-// advance brings a shard to a mark, if this node leads it.
-func (n *Node) advance(ctx context.Context, sh *Shard, place *backup.Place, mark *backup.Mark) error {
-	_, leads := sh.Group.Leadership()
+// advance brings a shard that this node leads to a mark.
+func (n *Node) advance(ctx context.Context, sh *Shard, place *backup.Place, mark *cluster.StandbyMark) error {
 	to, known := mark.Shards[sh.ID]
-	if !leads || !known {
-		return nil // another node brings it there, or it is founded or removed soon (standby_shards.go)
+	if !known {
+		return nil // it has the state of the backup, or is removed soon
 	}
 	at := sh.Engine.Keys().Following()
 	if at == nil {
 		at = n.beginShard(ctx, sh)
 	}
-	if at == nil {
+	if at == nil || to.Index <= at.Index {
 		return nil
 	}
-	if to.Index < at.Index || to == (backup.Position{Index: at.Index, Term: at.Term}) {
-		return nil
-	}
-	found, _ := n.standby.tails.LoadOrStore(sh.ID, &backup.Tail{Place: place, Cluster: at.Cluster, Shard: sh.ID})
-	entries, err := found.(*backup.Tail).Entries(ctx, backup.Position{Index: at.Index, Term: at.Term}, at.Clock, to)
-	if errors.Is(err, backup.ErrLogHole) || errors.Is(err, backup.ErrLogBranch) {
-		err = fmt.Errorf("%w: %w", err, errStandbyAnew)
-	}
+	entries, err := n.standby.entries(ctx, place, sh.ID, at, backup.Position(to))
 	if err != nil {
 		return err
 	}
@@ -331,16 +336,17 @@ func (n *Node) advance(ctx context.Context, sh *Shard, place *backup.Place, mark
 			at, part, size = new(next), nil, 0
 		}
 	}
+	notify(n.standby.progress)
 	return nil
 }
 
 // beginShard has a shard follow its log from the beginning, if the source founded it after this cluster had begun to follow.
 func (n *Node) beginShard(ctx context.Context, sh *Shard) *keyspace.Followed {
 	v := n.Member.View()
-	if s := v.Shard(sh.ID); s == nil || !s.Born || v.Document.Source == "" || v.Document.Promoted != nil {
+	if s := v.Shard(sh.ID); s == nil || !s.Born || v.Document.Mark == nil || v.Document.Promoted != nil {
 		return nil
 	}
-	if sh.ProposeAndWait(ctx, engine.Follow(0, nil, &keyspace.Followed{Cluster: v.Document.Source})) != nil {
+	if sh.ProposeAndWait(ctx, engine.Follow(0, nil, &keyspace.Followed{Cluster: v.Document.Source, Moment: v.Document.Mark.Before})) != nil {
 		return nil // the next round tries again
 	}
 	return sh.Engine.Keys().Following()
@@ -368,31 +374,44 @@ func (sh *Shard) follow(ctx context.Context, after *keyspace.Followed, entries [
 	return nil
 }
 
-// StandbyFigures is how it is with a standby cluster, as this node knows it.
+// StandbyFigures is the state of a standby cluster, as this node knows it.
 type StandbyFigures struct {
 	Source string        // the ID of the cluster that it follows
 	Moment time.Time     // reads return the state of this moment, or a later one
-	Delay  time.Duration // it stays behind so much on purpose
+	Delay  time.Duration // follow-delay
 	Error  string        // of the last round; "": it has worked
 }
 
-// followedMoment is the last moment as of which a shard has everything, Unix milliseconds. While nobody writes to the source, only marks tell.
-func (n *Node) followedMoment(shard uint32, at *keyspace.Followed) int64 {
-	if m := n.standby.newest(); m != nil && m.Shards[shard].Index == at.Index {
-		return max(at.Moment, m.Time)
+// followedMoment is the last moment as of which a replica has all writes, Unix milliseconds. While the source is idle, marks get new times
+// without any entry.
+func (n *Node) followedMoment(sh *Shard, at *keyspace.Followed) int64 {
+	moment := at.Moment
+	if m := n.standby.direct.Load(); m != nil && m.Shards[sh.ID].Index <= at.Index {
+		moment = max(moment, m.Time)
 	}
-	return at.Moment
+	v := n.Member.View()
+	if v == nil || v.Document.Mark == nil {
+		return moment
+	}
+	m := v.Document.Mark
+	if to, known := m.Shards[sh.ID]; known && to.Index <= at.Index {
+		return max(moment, m.Time)
+	}
+	if sh.Leads() {
+		return max(moment, m.Before)
+	}
+	return moment
 }
 
 // Standby is nil for a cluster that follows no other one.
 func (n *Node) Standby() *StandbyFigures {
 	var f *StandbyFigures
-	for _, sh := range slices.Clone(n.Local()) {
+	for _, sh := range n.Local() {
 		at := sh.Engine.Keys().Following()
 		if at == nil {
 			continue
 		}
-		if t := time.UnixMilli(n.followedMoment(sh.ID, at)); f == nil {
+		if t := time.UnixMilli(n.followedMoment(sh, at)); f == nil {
 			f = &StandbyFigures{Source: at.Cluster, Moment: t}
 		} else if t.Before(f.Moment) {
 			f.Moment = t

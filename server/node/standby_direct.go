@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"net/http"
 	"os"
 	"strings"
 	"time"
@@ -13,23 +14,32 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/raftfsm/peer"
 )
 
-// A standby cluster of one shard can follow the admin API of a node instead of a bucket: follow-from larder://HOST:PORT. It lacks a second of writes
-// at most, then. Each entry ends a moment of the whole source, so there are no marks. The node keeps its log for the standby as it does for a
+// A standby cluster of one shard can follow the admin API of a node instead of a bucket: follow-from larder://HOST:PORT. It then lacks about a second
+// of writes. Each entry ends a moment of the whole source, so there are no marks. The node keeps its log for the standby as it does for a
 // backup, and no longer: a standby that was away for long has to begin anew.
 
-const directScheme = "larder://"
+const (
+	directScheme = "larder://"
+	// directIdle is how often the leader logs the shard's moment while the source is idle. The other replicas know it from the log alone.
+	directIdle = 10 * time.Second
+)
 
 // DirectSource is the admin API that follow-from names; nil: it names a place for backups. Credentials are in the environment, as for larder's
-// commands.
-func DirectSource(from string) *cluster.AdminClient {
+// commands. A network of nil is the system's.
+func DirectSource(from string, network peer.Network) *cluster.AdminClient {
 	address, is := strings.CutPrefix(from, directScheme)
 	if !is {
 		return nil
 	}
-	return &cluster.AdminClient{Address: strings.TrimSuffix(address, "/"), Token: os.Getenv("LARDER_ADMIN_TOKEN"),
+	api := &cluster.AdminClient{Address: strings.TrimSuffix(address, "/"), Token: os.Getenv("LARDER_ADMIN_TOKEN"),
 		User: os.Getenv("LARDER_ADMIN_USER"), Password: os.Getenv("LARDER_ADMIN_PASSWORD")}
+	if network != nil {
+		api.HTTP = &http.Client{Transport: &http.Transport{DialContext: network.DialContext, DisableKeepAlives: true}}
+	}
+	return api
 }
 
 // Why a node cannot be followed.
@@ -87,9 +97,10 @@ func (n *Node) followPart(ctx context.Context, sh *Shard, at *keyspace.Followed,
 	}
 	defer func() { _ = stream.Close() }() // what was read is checked
 	next, part, size := *at, []engine.Foreign{}, 0
+	first := at.Index
 	next.Beyond = false // a bucket that was followed before may have left it between two marks
 	flush := func() error {
-		if next.Index == at.Index && !at.Beyond {
+		if next.Index == at.Index && !at.Beyond && next.Moment-at.Moment < directIdle.Milliseconds() {
 			return nil
 		}
 		next.Moment = max(next.Moment, next.Clock-1) // a later write may have the same stamp
@@ -119,23 +130,25 @@ func (n *Node) followPart(ctx context.Context, sh *Shard, at *keyspace.Followed,
 		}
 		return nil
 	})
+	// A request may bring a part of the log only. One that brings nothing proves that the shard has all that there was when it began.
+	complete := err == nil && next.Index == first || errors.Is(err, errDelayed)
+	if complete {
+		next.Moment = max(next.Moment, min(begun.UnixMilli()-1, until))
+	}
 	if failed := flush(); failed != nil {
 		return failed
 	}
-	if err == nil && until == math.MaxInt64 && at.Index == next.Index { // it has all that there was when the request began
-		n.standby.take(&backup.Mark{Time: begun.UnixMilli(), Shards: map[uint32]backup.Position{sh.ID: {Index: at.Index, Term: at.Term}}}, n.uptime())
+	if complete {
+		n.standby.direct.Store(&backup.Mark{Time: next.Moment, Shards: map[uint32]backup.Position{sh.ID: {Index: next.Index, Term: next.Term}}})
 	}
 	return err
 }
 
-// apply runs do, unless a promotion holds the standby. A promotion that begins meanwhile waits for it (standbyShards).
+// apply runs do, unless a promotion holds the standby. A promotion that begins meanwhile waits for it (standbyShards.Shards).
 func (s *standby) apply(now func() time.Duration, do func() error) error {
 	s.applying.Store(true)
 	defer s.applying.Store(false)
-	s.mu.Lock()
-	held := now() < s.mu.held
-	s.mu.Unlock()
-	if held {
+	if held, _ := s.hold(now()); held {
 		return errHeld
 	}
 	return do()

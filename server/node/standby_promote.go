@@ -2,15 +2,13 @@ package node
 
 import (
 	"context"
-	"maps"
-	"slices"
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
-// standbyShards is what other nodes ask of a standby cluster's node. It implements cluster.Standby.
+// standbyShards reports on the shards of a standby cluster to other nodes. It implements cluster.Standby.
 type standbyShards struct{ node *Node }
 
 // Shards implements cluster.Standby.
@@ -19,20 +17,21 @@ func (s standbyShards) Shards() (list []cluster.StandbyShard) {
 	if source == "" {
 		return nil
 	}
-	failed, mark := s.node.standby.failed.Load(), s.node.standby.newest()
+	held, looked := s.node.standby.hold(s.node.uptime())
+	failed := s.node.standby.failed.Load()
 	for _, sh := range s.node.Local() {
 		if _, leads := sh.Group.Leadership(); !leads {
 			continue
 		}
 		keys := sh.Engine.Keys()
 		at := keys.Following()
-		one := cluster.StandbyShard{Shard: sh.ID, Source: source, Ended: at == nil,
+		one := cluster.StandbyShard{Shard: sh.ID, Source: source, Ended: at == nil, Looking: held && !looked,
 			Slots: slotsIn(keys.Slots(), keyspace.Owned, 0), Imports: importsOf(keys), LastID: keys.LastMigration()}
 		if at != nil {
-			one.Moment, one.Beyond = s.node.followedMoment(sh.ID, at), at.Beyond || s.node.standby.applying.Load()
+			one.Moment, one.Beyond = s.node.followedMoment(sh, at), at.Beyond || s.node.standby.applying.Load()
 		}
-		if mark != nil {
-			one.Mark, one.Marked = mark.Time, slices.Sorted(maps.Keys(mark.Shards))
+		if next, known := s.node.standby.next.Load(sh.ID); known {
+			one.Next = next.(int64)
 		}
 		if failed != nil {
 			one.Error = *failed
@@ -44,10 +43,14 @@ func (s standbyShards) Shards() (list []cluster.StandbyShard) {
 
 // Hold implements cluster.Standby.
 func (s standbyShards) Hold() {
-	b := &s.node.standby
+	b, now := &s.node.standby, s.node.uptime()
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.mu.held = s.node.uptime() + cluster.StandbyHoldsTime
+	if now >= b.mu.heldUntil {
+		b.mu.heldFrom = now
+		notify(b.wake)
+	}
+	b.mu.heldUntil = now + cluster.StandbyHoldsTime
 }
 
 // promoted is the moment at which the standby cluster is to become a normal one; nil: it is not.
@@ -58,30 +61,16 @@ func (n *Node) promoted() *cluster.Promotion {
 	return nil
 }
 
-// endFollowing ends the following on the shards that this node leads, if the cluster is promoted and they have come to its moment. It returns
-// whether no shard here follows any more.
-func (n *Node) endFollowing(ctx context.Context) (none bool) {
-	p := n.promoted()
-	if p == nil {
-		return false
-	}
-	none = true
-	for _, sh := range n.Local() {
+// endFollowing ends the following on the shards of a promoted cluster that this node leads. The next look finds those on which it has failed.
+func (n *Node) endFollowing(ctx context.Context) {
+	n.Each(func(sh *Shard) {
 		at := sh.Engine.Keys().Following()
-		if at == nil {
-			continue
+		if _, leads := sh.Group.Leadership(); at == nil || !leads {
+			return
 		}
-		_, leads := sh.Group.Leadership()
-		mark := n.standby.newest()
-		gone := mark != nil && mark.Time == p.Moment && mark.Shards[sh.ID].Index == 0 // the source had removed the shard by then
-		direct := DirectSource(n.config.Load().Backup.FollowFrom) != nil              // each position is a moment of the whole source
-		if leads && (p.Force || gone || direct || !at.Beyond && n.followedMoment(sh.ID, at) >= p.Moment) && sh.Use() {
-			if err := sh.ProposeAndWait(ctx, engine.Follow(at.Index, nil, nil)); err == nil {
-				n.log.Info("the shard takes writes now", "shard", sh.ID, "followed", at.Cluster)
-			}
-			sh.Unuse()
+		if sh.ProposeAndWait(ctx, engine.Follow(at.Index, nil, nil)) == nil && sh.Engine.Keys().Following() == nil {
+			n.log.Info("the shard takes writes now", "shard", sh.ID, "followed", at.Cluster)
+			notify(n.standby.progress)
 		}
-		none = none && sh.Engine.Keys().Following() == nil
-	}
-	return none
+	})
 }

@@ -2,47 +2,113 @@ package node
 
 import (
 	"context"
-	"maps"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/lock"
 )
 
-// followShards brings the document of a standby cluster to what its shards are, where this node leads the meta group.
+// followShards changes the document of a standby cluster as its shards come to marks, while this node leads the meta group.
 func (m *Member) followShards(ctx context.Context) {
-	told := ""
-	for range Every(ctx, followLook, nil) {
-		v, mark := m.View(), m.node.standby.newest()
-		if v == nil || v.Document.Source == "" || mark == nil && v.Document.Promoted == nil || !m.backups.leads() {
+	warned := ""
+	for range Every(ctx, followLook, m.node.standby.progress) {
+		v := m.View()
+		if v == nil || v.Document.Source == "" || !m.backups.leads() {
 			continue
 		}
-		var marked []uint32
-		if mark != nil {
-			marked = slices.Sorted(maps.Keys(mark.Shards))
+		brief, cancel := context.WithTimeout(ctx, 10*time.Second)
+		err := m.followStep(brief, v)
+		cancel()
+		if err != nil && err.Error() != warned && ctx.Err() == nil {
+			warned = err.Error()
+			m.node.log.Warn("a step of the standby cluster has failed", "error", err)
 		}
-		brief := Shortly(ctx, 10*time.Second)
-		o := v.Document.FollowShards(marked, m.standbyShards(brief, v))
-		if o == nil {
-			continue
+	}
+}
+
+// followStep makes the next change, if one is due.
+func (m *Member) followStep(ctx context.Context, v *cluster.View) error {
+	d, shards := v.Document, m.standbyShards(ctx, v)
+	if o := d.FollowShards(shards); o != nil && len(o.Orphans) > 0 {
+		m.adopt(ctx, o.Orphans)
+		return nil
+	} else if o != nil {
+		_, err := m.Meta.Load().Do(ctx, o)
+		if err == nil && o.End && m.backups.config().To != "" { // a standby of this cluster needs a backup from after the promotion
+			_, err = m.backups.begin(ctx)
 		}
-		if len(o.Orphans) > 0 {
-			m.adopt(brief, o.Orphans)
-			continue
+		return err
+	}
+	next := d.NextMark(shards)
+	if next == 0 {
+		return nil
+	}
+	mark, err := m.node.markAt(ctx, d.Source, next)
+	if err != nil {
+		return err
+	}
+	o := cluster.FollowMark{StandbyMark: cluster.StandbyMark{Cut: cluster.Cut{Time: next, Shards: map[uint32]cluster.Position{}}, Before: d.Mark.Moment()}}
+	for shard, at := range mark.Shards {
+		o.Shards[shard] = cluster.Position(at)
+	}
+	_, err = m.Meta.Load().Do(ctx, o)
+	return err
+}
+
+// markAt reads the source's complete mark of a time, unless this node has found that one itself.
+func (n *Node) markAt(ctx context.Context, source string, moment int64) (*backup.Mark, error) {
+	if mark := n.standby.found.Load(); mark != nil && mark.Time == moment {
+		return mark, nil
+	}
+	type answer struct {
+		mark *backup.Mark
+		err  error
+	}
+	if !n.standby.reading.CompareAndSwap(false, true) {
+		return nil, errPlaceSilent
+	}
+	done := make(chan answer, 1)
+	go func() { // a file system that is away cannot be called back, and a promotion must not wait for it
+		defer n.standby.reading.Store(false)
+		ctx := backup.WithRetries(ctx, &backup.Retries{Brief: true})
+		place, err := n.openFollowed(ctx)
+		if err != nil {
+			done <- answer{nil, err}
+			return
 		}
-		if _, err := m.Meta.Load().Do(brief, o); err != nil && err.Error() != told {
-			told = err.Error()
-			m.node.log.Warn("the slot map of the standby cluster cannot follow its source; it is tried again", "error", err)
+		mark, err := place.Complete(ctx, source, time.UnixMilli(moment), time.UnixMilli(moment))
+		if err == nil && mark == nil {
+			err = fmt.Errorf("the mark of %s: %w", backup.Moment(moment), backup.ErrNotFound)
+		}
+		done <- answer{mark, err}
+	}()
+	select {
+	case a := <-done:
+		return a.mark, a.err
+	case <-ctx.Done():
+		return nil, errPlaceSilent
+	}
+}
+
+// watchMark wakes followSource when the document has another mark, or a promotion.
+func (m *Member) watchMark(ctx context.Context) {
+	mark, promoted := int64(0), false
+	for v := range m.Meta.Load().Views(ctx, time.Hour) {
+		if d := v.Document; d.Mark.Moment() != mark || (d.Promoted != nil) != promoted {
+			mark, promoted = d.Mark.Moment(), d.Promoted != nil
+			notify(m.node.standby.wake)
 		}
 	}
 }
 
 // adopt has shards own slots that nobody owns after a promotion by force. The first steps are those that keep the slots' data; once one has worked, the
-// next look finds what is left.
+// next look finds the others.
 func (m *Member) adopt(ctx context.Context, orphans []cluster.Orphan) {
 	for _, o := range orphans {
 		replies, err := m.logOf(o.Shard).Propose(ctx, [][][]byte{command.SlotsArgs(command.SlotsOwn, o.Migration, o.Attempt, o.Slots)})

@@ -11,6 +11,7 @@ import (
 
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/node"
 )
@@ -30,7 +31,7 @@ func RestoresFirst(c *config.Config) bool {
 
 // First restores what restore-from names into a folder without data, and goes on with a restore that was interrupted. It is called before a
 // server opens its node.
-func First(ctx context.Context, c *config.Config, log *slog.Logger) error {
+func First(ctx context.Context, c *config.Config, o node.Options, log *slog.Logger) error {
 	v := c.Load()
 	if !RestoresFirst(c) {
 		if v.Backup.RestoreFrom != "" {
@@ -42,11 +43,11 @@ func First(ctx context.Context, c *config.Config, log *slog.Logger) error {
 		return nil // later, and on one of the nodes (Together)
 	}
 	ctx = withRetries(ctx, log)
-	p, err := firstPlan(ctx, c, log)
+	p, err := firstPlan(ctx, c, o.Network, log)
 	if err != nil {
 		return fmt.Errorf("%s: %w", v.Backup.FoundingName(), err)
 	}
-	if err := Restore(ctx, c, RestoreOptions{Plan: p, Out: linesToLog{log}, Starting: true}, log); err != nil {
+	if err := Restore(ctx, c, RestoreOptions{Plan: p, Out: linesToLog{log}, Starting: true, Files: o.Files}, log); err != nil {
 		return fmt.Errorf("%s: backup %s was not restored: %w", c.Load().Backup.FoundingName(), p.Backup.Name, err)
 	}
 	log.Info("the backup is restored", "backup", p.Backup.Name)
@@ -54,10 +55,10 @@ func First(ctx context.Context, c *config.Config, log *slog.Logger) error {
 }
 
 // Together is the node's Options.Restore: it restores what restore-from names on the node that founds a cluster together with others.
-func Together(ctx context.Context, c *config.Config, id node.Identity, self cluster.Node, log *slog.Logger) (node.Identity, error) {
+func Together(ctx context.Context, c *config.Config, o node.Options, id node.Identity, self cluster.Node, log *slog.Logger) (node.Identity, error) {
 	dir, before := c.Load().Dir, id
 	ctx = withRetries(ctx, log)
-	p, err := firstPlan(ctx, c, log)
+	p, err := firstPlan(ctx, c, o.Network, log)
 	if err != nil {
 		return id, fmt.Errorf("%s: %w", c.Load().Backup.FoundingName(), err)
 	}
@@ -72,7 +73,7 @@ func Together(ctx context.Context, c *config.Config, id node.Identity, self clus
 	if err != nil {
 		return id, fmt.Errorf("%s: %w", c.Load().Backup.FoundingName(), err)
 	}
-	if err := restoreAs(ctx, c, id, self, RestoreOptions{Plan: p, Out: linesToLog{log}, Starting: true}, log); err != nil {
+	if err := restoreAs(ctx, c, id, self, RestoreOptions{Plan: p, Out: linesToLog{log}, Starting: true, Files: o.Files}, log); err != nil {
 		if _, known, e := node.LoadIdentity(dir); !known && e == nil { // the backup is damaged: the folder is empty again
 			err = errors.Join(err, node.Identity{Node: before.Node}.Save(dir)) // the one that the others back
 		}
@@ -92,8 +93,8 @@ func withRetries(ctx context.Context, log *slog.Logger) context.Context {
 }
 
 // firstPlan plans a restore to the moment of restore-at, or to the newest state, and logs what it found.
-func firstPlan(ctx context.Context, c *config.Config, log *slog.Logger) (*backup.Plan, error) {
-	p, err := findFirstPlan(ctx, c)
+func firstPlan(ctx context.Context, c *config.Config, network peer.Network, log *slog.Logger) (*backup.Plan, error) {
+	p, err := findFirstPlan(ctx, c, network)
 	if err != nil {
 		return nil, err
 	}
@@ -105,7 +106,7 @@ func firstPlan(ctx context.Context, c *config.Config, log *slog.Logger) (*backup
 	return p, nil
 }
 
-func findFirstPlan(ctx context.Context, c *config.Config) (*backup.Plan, error) {
+func findFirstPlan(ctx context.Context, c *config.Config, network peer.Network) (*backup.Plan, error) {
 	v := c.Load()
 	at, clusterID := node.PlaceOf(v.Backup.Founding())
 	target := backup.Target{Now: time.Now()}
@@ -115,16 +116,13 @@ func findFirstPlan(ctx context.Context, c *config.Config) (*backup.Plan, error) 
 			return nil, fmt.Errorf("restore-at: %w", err)
 		}
 	}
-	place, err := openFirst(ctx, c, at)
+	place, err := openFirst(ctx, c, network, at)
 	if err != nil {
 		return nil, err
 	}
 	id, _, err := node.LoadIdentity(v.Dir)
 	if err != nil {
 		return nil, err
-	}
-	if v.Backup.FollowFrom != "" {
-		return firstOfStandby(ctx, c, place, clusterID, id.Restoring)
 	}
 	h, err := place.History(ctx, clusterID, id.Restoring)
 	if errors.Is(err, backup.ErrClusters) {
@@ -133,12 +131,19 @@ func findFirstPlan(ctx context.Context, c *config.Config) (*backup.Plan, error) 
 	if err != nil {
 		return nil, err
 	}
+	if v.Backup.FollowFrom != "" {
+		name, err := firstOfStandby(h, id.Restoring, time.Now().Add(-v.Backup.FollowDelay))
+		if err != nil {
+			return nil, err
+		}
+		target = backup.Target{Backup: name}
+	}
 	return PlanRestore(ctx, c, h, target)
 }
 
 // openFirst opens the place that a new cluster takes its data from.
-func openFirst(ctx context.Context, c *config.Config, at string) (*backup.Place, error) {
-	if api := node.DirectSource(at); api != nil {
+func openFirst(ctx context.Context, c *config.Config, network peer.Network, at string) (*backup.Place, error) {
+	if api := node.DirectSource(at, network); api != nil {
 		return copySource(ctx, c, api)
 	}
 	bucket, err := backup.At(at, node.RandomID)

@@ -58,7 +58,7 @@ func Recover(ctx context.Context, c *config.Config, o RecoverOptions, log *slog.
 	if !known || id.Cluster == "" || id.Restoring != "" {
 		return fmt.Errorf("%s is not the data folder of a cluster's member", c.Load().Dir)
 	}
-	n, err := node.OpenOffline(c, log, false)
+	n, err := node.OpenOffline(c, log, false, nil)
 	if err != nil {
 		return err
 	}

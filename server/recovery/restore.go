@@ -12,6 +12,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/backup"
@@ -45,6 +46,8 @@ type RestoreOptions struct {
 	Out  io.Writer
 	// Starting says that a server restores at its first start. Then the folder may have files that are no data, such as a configuration.
 	Starting bool
+	// Files has the log and the stores, as node.Options.Files does; nil: the system's files.
+	Files vfs.FS
 }
 
 // ErrNotEmpty says that a folder is not empty.
@@ -154,7 +157,7 @@ func restoreAs(ctx context.Context, c *config.Config, id node.Identity, self clu
 	if err := id.Save(dir); err != nil {
 		return err
 	}
-	n, err := node.OpenOffline(c, log, true)
+	n, err := node.OpenOffline(c, log, true, o.Files)
 	if err == nil {
 		r := &restoring{config: c, node: n, id: id, self: self, plan: o.Plan, out: o.Out}
 		err = errors.Join(r.run(ctx), n.Close(ctx))
@@ -322,7 +325,8 @@ func (r *restoring) createMetaGroup(ctx context.Context, before *cluster.Documen
 		return fmt.Errorf("the cluster's document: %w", err)
 	}
 	if r.config.Load().Backup.FollowFrom != "" {
-		d.Source = r.plan.Backup.Cluster
+		moment := momentOf(r.plan.Backup)
+		d.Source, d.Mark = r.plan.Backup.Cluster, &cluster.StandbyMark{Cut: cluster.Cut{Time: moment}, Before: moment}
 	}
 	meta, err := r.node.OpenMeta(ctx, len(r.plan.Shards), []raft.Server{{ID: raft.ServerID(r.id.Node), Address: raft.ServerAddress(r.self.Peer)}})
 	if err != nil {

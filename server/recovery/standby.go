@@ -3,6 +3,7 @@ package recovery
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -19,23 +20,34 @@ import (
 	"github.com/larder-db/larder/server/node"
 )
 
-// A standby cluster begins with the newest backup of its source, restored as any other, but without the log after it. Each shard then notes where
-// the backup has its state in the source's log, and the leaders of the new cluster apply what came after (server/node/standby.go).
+// A standby cluster begins with a backup of its source, restored as any other, but without the log after it. Each shard then stores the position
+// of the backup in the source's log, and the leaders of the new cluster apply the later entries (server/node/standby.go).
 
-// firstOfStandby plans the restore that a standby cluster begins with. restoring is the backup of an interrupted one.
-func firstOfStandby(ctx context.Context, c *config.Config, place *backup.Place, clusterID, restoring string) (*backup.Plan, error) {
-	h, err := place.History(ctx, clusterID, restoring)
-	if err != nil {
-		return nil, err
+var errSourceFollowed = errors.New("the source has no backup from after its own promotion: run larder backup now there, or wait until that has ended")
+
+// firstOfStandby names the backup that a standby cluster begins with: the newest one that is not later than until, or else the oldest. restoring is
+// the backup of an interrupted restore. Backups of a source that was itself a standby do not count, because the log after them cannot be followed.
+func firstOfStandby(h *backup.History, restoring string, until time.Time) (name string, err error) {
+	if restoring != "" {
+		return restoring, nil
 	}
-	name := restoring
 	for _, b := range h.Backups {
-		if restoring == "" && b.Whole() {
+		switch {
+		case !b.Whole():
+		case b.Manifest.Document.Source != "":
+			err = errSourceFollowed
+		case name == "" || momentOf(b) <= until.UnixMilli():
 			name = b.Name
 		}
 	}
-	return PlanRestore(ctx, c, h, backup.Target{Backup: name})
+	if name != "" {
+		return name, nil
+	}
+	return "", cmp.Or(err, fmt.Errorf("%w: none is whole", backup.ErrNoBackup))
 }
+
+// momentOf is the time up to which a backup has all writes, Unix milliseconds.
+func momentOf(b *backup.Backup) int64 { return cmp.Or(b.Manifest.Marked, b.Manifest.Begun) }
 
 // forgetFollowed has a shard forget what it followed, if the backup is one of a standby cluster: the steps of a restore are refused otherwise. The
 // caller takes a checkpoint if it has forgotten something.
@@ -54,8 +66,7 @@ func (r *restoring) beginFollowing(e *engine.Engine) (begun bool, err error) {
 		return false, nil
 	}
 	index, term, _, _, _ := e.Durable()
-	m := r.plan.Backup.Manifest
-	at := &keyspace.Followed{Cluster: r.plan.Backup.Cluster, Index: index, Term: term, Clock: e.Clock(), Moment: cmp.Or(m.Marked, m.Begun)}
+	at := &keyspace.Followed{Cluster: r.plan.Backup.Cluster, Index: index, Term: term, Clock: e.Clock(), Moment: momentOf(r.plan.Backup)}
 	return true, e.Apply(index, term, engine.Follow(0, nil, at).Seal(engine.Header{Clock: e.Clock()}), nil)
 }
 

@@ -1,0 +1,40 @@
+package cluster
+
+// Readers are the last replicas of a shard, which are there for reads. There are fewer than ReadReplicas where nodes are lacking.
+func (d *Document) Readers(s *Shard) []NodeID {
+	n := min(max(len(s.Replicas)-d.ReplicationFactor, 0), d.ReadReplicas)
+	return s.Replicas[len(s.Replicas)-n:]
+}
+
+// Imbalance is how many times its share the fullest node has. Only nodes that are up count. A share is the average number of replicas, rounded up
+// since replicas are whole, so 1 is as even as can be.
+type Imbalance struct {
+	Replicas float64 `json:"replicas" doc:"The replicas of the fullest node, divided by the average rounded up"`
+	Slots    float64 `json:"slots" doc:"The same for the slots of these replicas, as if all shards had equally many"`
+}
+
+// Imbalance measures how evenly the document spreads replicas and slots.
+func (d *Document) Imbalance() Imbalance {
+	type load struct{ replicas, slots int }
+	loads := map[NodeID]load{}
+	for _, n := range d.Nodes {
+		if n.State == NodeUp {
+			loads[n.ID] = load{}
+		}
+	}
+	var most load
+	replicas := 0
+	for _, s := range d.Shards {
+		for _, id := range s.Replicas {
+			if l, up := loads[id]; up {
+				l = load{l.replicas + 1, l.slots + CountSlots(s.Slots)}
+				loads[id], most, replicas = l, load{max(most.replicas, l.replicas), max(most.slots, l.slots)}, replicas+1
+			}
+		}
+	}
+	if replicas == 0 {
+		return Imbalance{1, 1}
+	}
+	share := float64((replicas + len(loads) - 1) / len(loads))
+	return Imbalance{Replicas: float64(most.replicas) / share, Slots: max(float64(most.slots*len(d.Shards))/(share*Slots), 1)}
+}

@@ -1,0 +1,65 @@
+package node
+
+import (
+	"slices"
+
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/raftfsm"
+)
+
+// ReplicaFigures is what INFO shows of a shard's replicas, as far as this node knows.
+type ReplicaFigures struct {
+	Silent        int    // replicas on nodes that do not answer, without those for reads
+	ReadersWanted int    // read-replicas
+	Readers       int    // replicas for reads on nodes that answer; at the leader, only those that are members of the group
+	ReaderLag     uint64 // committed entries that the slowest of these lacks; 0 unless this node leads
+}
+
+// ReplicaFigures counts the replicas of a shard that is open here.
+func (m *Member) ReplicaFigures(shard *ShardFigures) (f ReplicaFigures) {
+	v, sh := m.View(), m.node.Shard(shard.ID)
+	if v == nil || sh == nil || v.Shard(shard.ID) == nil {
+		return f
+	}
+	s := v.Shard(shard.ID)
+	silent, readers, followers := m.silent(), v.Document.Readers(s), sh.Group.Followers()
+	f.ReadersWanted = v.Document.ReadReplicas
+	for _, id := range s.Replicas {
+		at := slices.IndexFunc(followers, func(r raftfsm.Follower) bool { return cluster.NodeID(r.ID) == id })
+		switch {
+		case !slices.Contains(readers, id):
+			if silent(id) {
+				f.Silent++
+			}
+		case silent(id):
+		case len(followers) == 0:
+			f.Readers++
+		case at >= 0:
+			f.Readers++
+			f.ReaderLag = max(f.ReaderLag, shard.Raft.Committed-min(followers[at].Match, shard.Raft.Committed))
+		}
+	}
+	return f
+}
+
+// DocumentFigures is what INFO shows of the cluster's document.
+type DocumentFigures struct {
+	cluster.Imbalance
+	Bytes   int // encoded; cluster.MaxDocument is the limit
+	version uint64
+}
+
+// DocumentFigures measures the document, once for each version.
+func (m *Member) DocumentFigures() DocumentFigures {
+	v := m.View()
+	if v == nil {
+		return DocumentFigures{Imbalance: cluster.Imbalance{Replicas: 1, Slots: 1}}
+	}
+	if f := m.documentFigures.Load(); f != nil && f.version == v.Document.Version {
+		return *f
+	}
+	encoded, _ := v.Document.Encode() // it was stored, so it can be encoded
+	f := DocumentFigures{Imbalance: v.Document.Imbalance(), Bytes: len(encoded), version: v.Document.Version}
+	m.documentFigures.Store(&f)
+	return f
+}

@@ -17,6 +17,7 @@ type Report struct {
 	ReplicationFactor int               `json:"replication_factor"`
 	ReadReplicas      int               `json:"read_replicas,omitempty" doc:"Replicas of each shard that never vote, beside the others"`
 	Settled           bool              `json:"settled" doc:"Every group is as it should be, and nothing is under way"`
+	Imbalance         Imbalance         `json:"imbalance" doc:"How many times its share the fullest node has"`
 	Nodes             []NodeReport      `json:"nodes"`
 	Groups            []GroupReport     `json:"groups" doc:"The meta group, which has number 0, and the shards"`
 	Moves             []MoveReport      `json:"moves"`
@@ -52,6 +53,7 @@ type ReplicaReport struct {
 	Node    NodeID `json:"node"`
 	Role    string `json:"role" enum:"leader,voter,learner,missing" doc:"In the group's configuration"`
 	Wanted  bool   `json:"wanted" doc:"The node is to have a replica"`
+	Reads   bool   `json:"reads,omitempty" doc:"It is a replica for reads"`
 	Answers bool   `json:"answers"`
 	Applied uint64 `json:"applied"`
 	Behind  bool   `json:"behind" doc:"It applies its log, and could not take the leader's place yet"`
@@ -101,6 +103,7 @@ func Survey(ctx context.Context, v *View, self NodeID, local func() NodeStatus, 
 		ClusterID: d.ClusterID, Version: d.Version, Epoch: d.Epoch, ReplicationFactor: d.ReplicationFactor, ReadReplicas: d.ReadReplicas,
 		Settled:       len(d.Moves)+len(d.Migrations) == 0,
 		Promoted:      d.Promoted,
+		Imbalance:     d.Imbalance(),
 		BackupsReport: BackupsReport{Logs: []ArchivedLog{}},
 		Nodes:         []NodeReport{}, Groups: []GroupReport{}, Moves: []MoveReport{}, Migrations: []MigrationReport{},
 	}
@@ -155,8 +158,9 @@ func Survey(ctx context.Context, v *View, self NodeID, local func() NodeStatus, 
 // reportGroup puts together what the nodes say of a group.
 func (d *Document) reportGroup(group uint32, replicas map[NodeID]*ReplicaStatus) GroupReport {
 	r := GroupReport{Group: group, Slots: []Range{}, Replicas: []ReplicaReport{}}
+	var readers []NodeID
 	if s := d.Shard(group); s != nil {
-		r.Slots, r.Pinned = append(r.Slots, s.Slots...), s.Pinned
+		r.Slots, r.Pinned, readers = append(r.Slots, s.Slots...), s.Pinned, d.Readers(s)
 	}
 	var leader, best *ReplicaStatus // best: the most recent one that lists the members
 	for id, one := range replicas {
@@ -193,7 +197,7 @@ func (d *Document) reportGroup(group uint32, replicas map[NodeID]*ReplicaStatus)
 	}
 	slices.SortFunc(all[len(wanted):], func(a, b NodeID) int { return cmp.Compare(a, b) })
 	for _, id := range all {
-		one := ReplicaReport{Node: id, Role: "missing", Wanted: slices.Contains(wanted, id)}
+		one := ReplicaReport{Node: id, Role: "missing", Wanted: slices.Contains(wanted, id), Reads: slices.Contains(readers, id)}
 		switch votes, in := v.Members[id]; {
 		case leader != nil && id == r.Leader:
 			one.Role = "leader"

@@ -18,6 +18,31 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $value }} of the replicas of shard {{ $labels.shard }} do not answer. The next loss may stop its writes. See larder cluster status."}
+      - alert: LarderReadReplicaIsMissing
+        expr: min by (cluster, shard) (larder_shard_read_replicas) < max by (cluster, shard) (larder_shard_read_replicas_wanted)
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "Shard {{ $labels.shard }} has {{ $value }} replicas for reads, fewer than read-replicas: nodes do not answer, or there are too few. See larder cluster status."}
+      - alert: LarderReadReplicaIsBehind
+        expr: max by (cluster, shard) (larder_shard_read_replica_lag_entries) > 10000
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "A replica for reads of shard {{ $labels.shard }} lacks {{ $value }} entries of the log, and returns old values. The console's view Cluster names its node."}
+      - alert: LarderReplicasAreUneven
+        expr: max by (cluster) (larder_cluster_replica_imbalance) > 1.5
+        for: 30m
+        labels: {severity: warning}
+        annotations: {summary: "A node has {{ $value }} times its share of replicas. Run larder cluster rebalance, or add nodes to the zone that has fewest."}
+      - alert: LarderSlotsAreUneven
+        expr: max by (cluster) (larder_cluster_slot_imbalance) > 1.5 unless max by (cluster) (larder_cluster_replica_imbalance) > 1.5
+        for: 30m
+        labels: {severity: warning}
+        annotations: {summary: "A node has {{ $value }} times its share of slots, because the shards differ in size. Move slots to the smaller shards. See larder cluster status."}
+      - alert: LarderDocumentIsLarge
+        expr: max by (cluster) (larder_cluster_document_bytes) > 6 * 1024 * 1024
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The cluster's document has {{ $value }} bytes. At 8 MiB, changes that make it grow are refused. Delete users or rules that are not needed."}
       - alert: LarderDiskIsFull
         expr: larder_disk_full == 1
         for: 1m
@@ -56,7 +81,7 @@ groups:
         expr: larder_standby_late_seconds > 300
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "The standby cluster of {{ $labels.instance }} does not follow its source: if that is lost now, so are the writes of {{ $value }} seconds. INFO persistence says why."}
+        annotations: {summary: "The standby cluster of {{ $labels.instance }} does not follow its source: it is {{ $value }} seconds further behind than follow-delay. INFO persistence says why."}
       - alert: LarderCertificateEnds
         expr: larder_tls_certificate_expires_timestamp_seconds - time() < 7 * 86400
         for: 1h

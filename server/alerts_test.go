@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/long"
 	"github.com/larder-db/larder/server/metrics"
 	"github.com/larder-db/larder/server/servertest"
@@ -132,6 +133,10 @@ func provoke(t *testing.T) []alarm {
 	unsaved := scrapeUntil(t, archives, "larder_backup_late 1", "larder_backup_failed 1", "larder_backup_log_behind_seconds [1-9].*")
 
 	three := startThree(t)
+	if _, err := three[0].host.Node.Member.Meta.Load().Do(t.Context(), cluster.SetReadReplicas{Replicas: 1}); err != nil { // there is no node for it
+		t.Fatal(err)
+	}
+	unread := scrapeUntil(t, three[0], `larder_shard_read_replicas_wanted{.*,shard="1"} 1`, `larder_shard_read_replicas{.*,shard="1"} 0`)
 	three[2].end(false)
 	away := scrapeUntil(t, three[0], `larder_shard_silent_replicas{.*,shard="1"} 1`)
 	three[1].end(false)
@@ -141,6 +146,11 @@ func provoke(t *testing.T) []alarm {
 		{alert: "LarderIsDown", scrapes: []string{healthy}, later: map[string]string{"up": "1x5 0x120", "larder_": "1x5 _x120", "redis_": "1x5 _x120"}},
 		{alert: "LarderShardHasNoLeader", scrapes: []string{leaderless, healthy}},
 		{alert: "LarderReplicaIsAway", scrapes: []string{away, healthy}},
+		{alert: "LarderReadReplicaIsMissing", scrapes: []string{unread, healthy}},
+		{alert: "LarderReadReplicaIsBehind", scrapes: []string{scrape(alone, "read_replica_lag=0", "read_replica_lag=20000")}},
+		{alert: "LarderReplicasAreUneven", scrapes: []string{scrape(alone, "replica_imbalance:1.00", "replica_imbalance:2.00")}},
+		{alert: "LarderSlotsAreUneven", scrapes: []string{scrape(alone, "slot_imbalance:1.00", "slot_imbalance:2.00")}},
+		{alert: "LarderDocumentIsLarge", scrapes: []string{scrape(alone, "document_bytes:", "document_bytes:7000")}},
 		{alert: "LarderDiskIsFull", scrapes: []string{full}},
 		{alert: "LarderDiskIsNearlyFull", scrapes: []string{full}},
 		{alert: "LarderWritesAreHeld", scrapes: []string{scrape(alone, "larder_writes_held:0", "larder_writes_held:1")}},

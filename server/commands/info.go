@@ -522,9 +522,13 @@ func infoLarder(f *figures, b *infoText) {
 	infoWarmup(f, b)
 	b.int("restart_commands_msec", restart.Commands.Milliseconds())
 	b.int("restart_msec", restart.All.Milliseconds())
+	document := f.host.Node.Member.DocumentFigures()
+	b.int("document_bytes", int64(document.Bytes))
+	b.text("replica_imbalance", fmt.Sprintf("%.2f", document.Replicas))
+	b.text("slot_imbalance", fmt.Sprintf("%.2f", document.Slots))
 	b.int("shards", int64(len(f.shards)))
 	for i := range f.shards {
-		writeShard(&f.shards[i], f.host.Node.Member.SilentReplicas(f.shards[i].ID), b)
+		writeShard(&f.shards[i], f.host.Node.Member.ReplicaFigures(&f.shards[i]), b)
 	}
 }
 
@@ -541,9 +545,10 @@ func infoKeyspace(f *figures, b *infoText) {
 }
 
 // writeShard writes a shard's line of INFO.
-func writeShard(f *node.ShardFigures, silent int, b *infoText) {
-	fmt.Fprintf(b, "shard%d:state=%s,term=%d,applied_index=%d,checkpoint_index=%d,keys=%d,front_budget=%d,store_bytes=%d,log_bytes=%d,silent_replicas=%d\r\n",
-		f.ID, strings.ToLower(f.Raft.State), f.Raft.Term, f.Raft.Applied, f.Raft.Durable, f.Keys, f.Budget, f.Store.DiskBytes, f.Raft.LogBytes, silent)
+func writeShard(f *node.ShardFigures, r node.ReplicaFigures, b *infoText) {
+	fmt.Fprintf(b, "shard%d:state=%s,term=%d,applied_index=%d,checkpoint_index=%d,keys=%d,front_budget=%d,store_bytes=%d,log_bytes=%d,silent_replicas=%d,",
+		f.ID, strings.ToLower(f.Raft.State), f.Raft.Term, f.Raft.Applied, f.Raft.Durable, f.Keys, f.Budget, f.Store.DiskBytes, f.Raft.LogBytes, r.Silent)
+	fmt.Fprintf(b, "read_replicas_wanted=%d,read_replicas=%d,read_replica_lag=%d\r\n", r.ReadersWanted, r.Readers, r.ReaderLag)
 }
 
 // infoHotkeys tells how much HOTKEYS GET goes by, where it counts uses.

@@ -168,6 +168,11 @@ func (s *scrape) field(section, field, value string) {
 		}
 		s.send("larder_backup_failed", "Whether the last attempt at a backup has failed.", prometheus.GaugeValue, failed, nil)
 		return
+	case ofCluster[field] != "":
+		if n, ok := number(value); ok {
+			s.send(ofCluster[field], "The field "+field+" of INFO.", prometheus.GaugeValue, n, []label{{"cluster", s.fields["larder_cluster"]}})
+		}
+		return
 	case field == "larder_waiting_clients":
 		for what, n := range parts(value) {
 			if n, ok := number(n); ok {
@@ -258,7 +263,8 @@ func (s *scrape) shard(id, value string) {
 	}
 	s.send("larder_shard_leader", "Whether this node leads the shard.", prometheus.GaugeValue, leads, shard)
 	for part, name := range map[string]string{"keys": "larder_shard_keys", "store_bytes": "larder_shard_store_bytes", "log_bytes": "larder_shard_log_bytes",
-		"silent_replicas": "larder_shard_silent_replicas"} {
+		"silent_replicas": "larder_shard_silent_replicas", "read_replicas_wanted": "larder_shard_read_replicas_wanted", "read_replicas": "larder_shard_read_replicas",
+		"read_replica_lag": "larder_shard_read_replica_lag_entries"} {
 		if n, ok := number(of[part]); ok {
 			s.send(name, "The part "+part+" of the shard's line in INFO.", prometheus.GaugeValue, n, shard)
 		}

@@ -150,3 +150,10 @@ var larderNames = map[string]metric{
 	"cache_fetches_waited": counter("cache_fetches_waited_total"),
 	"cache_fills_refused":  counter("cache_fills_refused_total"),
 }
+
+// ofCluster are INFO's fields that all nodes of a cluster have alike. Their gauges have the label cluster, so that an alert is raised once.
+var ofCluster = map[string]string{
+	"document_bytes":    "larder_cluster_document_bytes",
+	"replica_imbalance": "larder_cluster_replica_imbalance",
+	"slot_imbalance":    "larder_cluster_slot_imbalance",
+}

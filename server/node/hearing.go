@@ -33,21 +33,6 @@ func (m *Member) silentList() []cluster.NodeID {
 	return list
 }
 
-// SilentReplicas counts the replicas of a shard on nodes that do not answer, as far as this node knows.
-func (m *Member) SilentReplicas(shard uint32) (n int) {
-	v := m.View()
-	if v == nil || v.Shard(shard) == nil {
-		return 0
-	}
-	silent := m.silent()
-	for _, id := range v.Shard(shard).Replicas {
-		if silent(id) {
-			n++
-		}
-	}
-	return n
-}
-
 // ClusterID is the number of the node's cluster.
 func (m *Member) ClusterID() string {
 	if id := m.cluster.Load(); id != nil {

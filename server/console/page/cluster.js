@@ -1,38 +1,73 @@
 // Nodes, shards and slots, and what is on its way.
 import {call} from "./api.js"
-import {html} from "./dom.js"
+import {html, useState} from "./dom.js"
 import {count, moment, plural, size, span} from "./figures.js"
+import {uneven} from "./overview.js"
 import {Fault, Outcome, Sure, Table, Waiting, useAct, useLoad} from "./parts.js"
 import {useShared} from "./shared.js"
 
 const slots = ranges => ranges.reduce((sum, r) => sum + r.to - r.from + 1, 0)
-const written = ranges => ranges.length ? ranges.map(r => r.from === r.to ? r.from : `${r.from}–${r.to}`).join(", ") : "none"
+const written = ranges => !ranges.length ? "none" : ranges.slice(0, 8).map(r => r.from === r.to ? r.from : `${r.from}–${r.to}`).join(", ") +
+  (ranges.length > 8 ? ` and ${plural(ranges.length - 8, "more range")}` : "")
 const states = {up: "up", draining: "is drained", gone: "is replaced"}
 const State = ({bad, children}) => html`<span class=${bad ? "bad" : ""}>${children}</span>`
 
-// Standby tells what a standby cluster follows, and ends that.
+const Share = ({of}) => html`<${State} bad=${of > uneven}>${of.toFixed(2)}<//>`
+const portion = 25 // rows that a table begins with
+
+// Standby shows how far a standby cluster is behind its source, and has the button that promotes it.
 function Standby({shards, changes, busy, promote}) {
   const oldest = shards.reduce((a, b) => b.moment < a.moment ? b : a)
   const failed = shards.find(s => s.error)
   return html`<p>This is a standby of cluster <code>${oldest.source.slice(0, 8)}</code>, and takes no writes.${" "}
-      <span class=${failed ? "bad" : ""}>It is ${span(Math.max(Date.now() - oldest.moment, 0))} behind.</span></p>
+      <span class=${failed ? "bad" : ""}>It has all writes up to ${moment(oldest.moment)}, ${span(Math.max(Date.now() - oldest.moment, 0))} ago.</span></p>
     ${failed && html`<p class="fault" role="alert">It does not follow its source: ${failed.error}</p>`}
     ${changes && html`<p><${Sure} label="Promote" ask="Take writes here from now on? The cluster that it follows is not stopped."
       yes="Yes, promote" busy=${busy} act=${promote} /></p>`}`
+}
+
+// Portions is a Table that draws only the first items, so that it stays quick with a thousand. Items with a greater urgency come first.
+function Portions({items, row, urgency = () => 0, ...table}) {
+  const [most, show] = useState(portion)
+  const list = items.map(item => ({item, urgency: urgency(item)})).sort((a, b) => b.urgency - a.urgency)
+  return html`<${Table} ...${table} rows=${list.slice(0, most).map(({item}) => row(item))} />
+    ${list.length > most && html`<button type="button" onClick=${() => show(most * 4)}>Show more ${table.caption.toLowerCase()}: ${
+      count(list.length - most)} are left</button>`}`
+}
+
+// readers are a shard's replicas for reads that can serve.
+const readers = g => g.replicas.filter(r => r.reads && r.answers && r.role !== "missing")
+
+// Readers compares the replicas for reads that there are with those that there should be.
+function Readers({each, shards}) {
+  const present = shards.flatMap(readers), wanted = each * shards.length
+  const lag = present.reduce((most, r) => Math.max(most, r.lag), 0)
+  return html`<p>Replicas for reads: <${State} bad=${present.length < wanted}>${count(present.length)} of ${count(wanted)}<//>.${
+    present.length > 0 && (lag ? ` The slowest is ${plural(lag, "entry", "entries")} behind.` : " None is behind.")}</p>`
 }
 
 export function Cluster() {
   const {changes, me} = useShared()
   const {value, error, reload} = useLoad(() => call("GET", "/v1/status"), [], 3000)
   const [act, state] = useAct()
+  const [sought, seek] = useState("")
   if (!value) return error ? html`<${Fault} of=${error} />` : html`<${Waiting} />`
   const does = (method, path, said) => () => act(async () => {
     await call(method, path)
     reload()
     return said
   })
+  const nodes = new Map(value.nodes.map(n => [n.id, n])), shards = value.groups.slice(1)
+  const standby = value.standby?.filter(s => !s.ended) ?? []
+  // A number finds a shard and its nodes. Other text finds nodes by address, zone or ID, and their shards.
+  const text = sought.trim(), numbered = /^\d+$/.test(text) && shards.filter(g => g.group === Number(text))
+  const foundNodes = value.nodes.filter(n => numbered ? numbered.some(g => g.replicas.some(r => r.node === n.id))
+    : n.client.includes(text) || n.zone?.includes(text) || n.id.startsWith(text))
+  const found = new Set(foundNodes.map(n => n.id))
+  const foundShards = numbered || [...shards, value.groups[0]].filter(g => !text || g.replicas.some(r => found.has(r.node)))
+  const trouble = g => !g.leader ? 3 : g.replicas.some(r => !r.answers) ? 2 : g.settled ? 0 : 1
   const node = id => {
-    const n = value.nodes.find(n => n.id === id)
+    const n = nodes.get(id)
     return n ? n.client || id.slice(0, 8) : id ? id.slice(0, 8) : "–"
   }
   const nodeRow = n => [
@@ -47,12 +82,12 @@ export function Cluster() {
         onClick=${does("POST", `/v1/nodes/${n.id}/undrain`, `${n.client} is in use again.`)}>Undrain</button>`] : [],
   ]
   const replica = r => html`<li><${State}
-    bad=${!r.answers || r.role === "missing"}>${node(r.node)}<//> <small>${r.role}${!r.answers && ", does not answer"}${
+    bad=${!r.answers || r.role === "missing"}>${node(r.node)}<//> <small>${r.reads && r.role === "learner" ? "for reads" : r.role}${!r.answers && ", does not answer"}${
     r.lag > 0 && `, ${plural(r.lag, "entry", "entries")} behind`}</small></li>`
   const shardRow = g => [
     g.group || "the cluster's own", g.group ? count(slots(g.slots)) : "", g.group ? written(g.slots) : "",
     html`<ul class="plain">${g.replicas.map(replica)}</ul>`,
-    html`<${State} bad=${!g.leader}>${!g.leader ? "no leader" : g.settled ? "as it should be" : "is changing"}<//>`,
+    html`<${State} bad=${trouble(g) > 1}>${["as it should be", "is changing", "lacks a replica", "no leader"][trouble(g)]}<//>`,
   ]
   const under = (path, x) => changes ? [html`<span class="does">
     <button type="button" disabled=${state.busy} onClick=${does("POST",
@@ -61,28 +96,34 @@ export function Cluster() {
   const change = changes ? ["Change"] : []
   return html`
     <${Fault} of=${error} /><${Outcome} of=${state} />
-    ${value.standby?.length > 0 && html`<${Standby} shards=${value.standby} changes=${changes} busy=${state.busy}
+    ${standby.length > 0 && html`<${Standby} shards=${standby} changes=${changes} busy=${state.busy}
       promote=${() => act(async () => {
         const {moment: at} = await call("POST", "/v1/promote", {})
         reload()
         return `The cluster takes writes. It has all that its source had at ${new Date(at).toISOString()}, and nothing later.`
       })} />`}
-    <h2>${plural(value.nodes.length, "node")}</h2>
-    <${Table} caption="Nodes" heads=${["Node", "State", "Leads ", "Shards ", "Release", ...change]} rows=${value.nodes.map(nodeRow)} />
-    <h2>${plural(value.groups.length - 1, "shard")}</h2>
-    <${Table} caption="Shards" heads=${["Shard", "Slots ", "Which", "Replicas", "State"]} 
-      rows=${[...value.groups.slice(1), value.groups[0]].map(shardRow)} />
+    ${(text || Math.max(nodes.size, shards.length) > portion) && html`<p class="line"><label class="grow">Find an address, a zone or a shard's number
+      <input type="search" value=${sought} autocapitalize="off" autocomplete="off" spellcheck=${false} onInput=${e => seek(e.target.value)} /></label></p>`}
+    <h2>${plural(nodes.size, "node")}</h2>
+    ${nodes.size > 1 && shards.length > 1 && html`<p>The fullest node has <${Share} of=${value.imbalance.replicas} /> times its share of replicas,
+      and <${Share} of=${value.imbalance.slots} /> times its share of slots.</p>`}
+    <${Portions} caption="Nodes" none="No node fits." heads=${["Node", "State", "Leads ", "Shards ", "Release", ...change]}
+      items=${foundNodes} row=${nodeRow} urgency=${n => !n.answers ? 2 : n.state === "up" ? 0 : 1} />
+    <h2>${plural(shards.length, "shard")}</h2>
+    ${value.read_replicas > 0 && html`<${Readers} each=${value.read_replicas} shards=${shards} />`}
+    <${Portions} caption="Shards" none="No shard fits." heads=${["Shard", "Slots ", "Which", "Replicas", "State"]}
+      items=${foundShards} row=${shardRow} urgency=${trouble} />
     <h2>Slots on their way</h2>
-    <${Table} caption="Slots on their way" none="No slots are moving." heads=${["From", "To", "Slots ", "State", "Sent ",
+    <${Portions} caption="Slots on their way" none="No slots are moving." heads=${["From", "To", "Slots ", "State", "Sent ",
       "Since", ...change]}
-      rows=${value.migrations.map(m => [`shard ${m.from}`, `shard ${m.to}`, count(slots(m.slots)),
+      items=${value.migrations} urgency=${m => m.trouble ? 1 : 0} row=${m => [`shard ${m.from}`, `shard ${m.to}`, count(slots(m.slots)),
         html`<${State} bad=${m.trouble}>${m.paused ? "paused" : m.state}${m.trouble && `: ${m.trouble}`}<//>`, size(m.sent),
           m.begun ? moment(m.begun) : "–",
-        ...under("/v1/migrations", m)])} />
+        ...under("/v1/migrations", m)]} />
     <h2>Replicas on their way</h2>
-    <${Table} caption="Replicas on their way" none="No replicas are moving." heads=${["Shard", "From", "To", "Step", "Behind ",
+    <${Portions} caption="Replicas on their way" none="No replicas are moving." heads=${["Shard", "From", "To", "Step", "Behind ",
       "Since", ...change]}
-      rows=${value.moves.map(m => [m.shard, node(m.from), node(m.to), m.step, plural(m.lag, "entry", "entries"),
+      items=${value.moves} row=${m => [m.shard, node(m.from), node(m.to), m.step, plural(m.lag, "entry", "entries"),
         m.begun ? moment(m.begun) : "–",
-        ...under("/v1/moves", m)])} />`
+        ...under("/v1/moves", m)]} />`
 }

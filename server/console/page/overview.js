@@ -6,12 +6,23 @@ import {about, count, micros, moment, plural, size, span} from "./figures.js"
 import {Bytes, Fault, Waiting, useLoad} from "./parts.js"
 import {lately, load as slowCommands, slowLately} from "./slow.js"
 
-// alarms lists what somebody should look at, as sentences.
+// uneven is the imbalance above which deploy/alerts.yml warns, too.
+export const uneven = 1.5
+
+// each is a sentence for each of a few items, or one about them all.
+const each = (items, one, many) => items.length > 3 ? [many(count(items.length))] : items.map(one)
+
+// alarms lists the troubles of the cluster, as sentences.
 export function alarms(info = {}, status = {}) {
-  const list = []
-  for (const n of status.nodes ?? []) if (!n.answers) list.push(`Node ${n.client} does not answer.`)
-  for (const g of status.groups ?? []) {
-    if (!g.leader) list.push(`${g.group ? `Shard ${g.group}` : "The cluster's own group"} has no leader.`)
+  const groups = status.groups ?? []
+  const unread = groups.filter(g => g.group && g.replicas.filter(r => r.reads && r.answers).length < (status.read_replicas ?? 0))
+  const list = [
+    ...each((status.nodes ?? []).filter(n => !n.answers), n => `Node ${n.client} does not answer.`, n => `${n} nodes do not answer.`),
+    ...each(groups.filter(g => !g.leader), g => `${g.group ? `Shard ${g.group}` : "The cluster's own group"} has no leader.`, n => `${n} shards have no leader.`),
+    ...each(unread, g => `Shard ${g.group} lacks replicas for reads.`, n => `${n} shards lack replicas for reads.`),
+  ]
+  for (const what of ["replicas", "slots"]) {
+    if (status.imbalance?.[what] > uneven) list.push(`A node has ${status.imbalance[what].toFixed(2)} times its share of ${what}.`)
   }
   const backups = status.backups
   if (backups?.late) {
@@ -21,7 +32,9 @@ export function alarms(info = {}, status = {}) {
   if (backups?.error) list.push(`The last backup failed: ${backups.error}`)
   const standby = status.standby?.find(s => s.error)
   if (standby) list.push(`This standby cluster does not follow its source: ${standby.error}`)
-  for (const l of status.logs ?? []) if (l.error) list.push(`The log of shard ${l.shard} is not stored with the backups: ${l.error}`)
+  const unstored = (status.logs ?? []).filter(l => l.error)
+  list.push(...each(unstored, l => `The log of shard ${l.shard} is not stored with the backups: ${l.error}`,
+    n => `The logs of ${n} shards are not stored with the backups: ${unstored[0].error}`))
   if (info.larder_disk_full === "1") list.push("The disk is full: writes are refused, or keys evicted.")
   if (info.larder_writes_held === "1") list.push("Writes wait for room, in memory or on the disk.")
   if (info.rdb_last_bgsave_status === "err") list.push("The last checkpoint failed: the log grows, and a restart takes longer.")

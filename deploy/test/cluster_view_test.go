@@ -1,0 +1,77 @@
+package test
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"testing"
+	"time"
+)
+
+// largeStatus is the status of a standby cluster with 200 nodes and 1000 shards, each with three voters and a replica for reads. The last five
+// nodes do not answer, and shard 900 has no leader.
+func largeStatus() map[string]any {
+	type object = map[string]any
+	id := func(n int) string { return fmt.Sprintf("%03da%036x", n%200, 0) }
+	var nodes, groups []object
+	for n := range 200 {
+		nodes = append(nodes, object{"id": id(n), "client": fmt.Sprintf("10.0.0.%d:6379", n), "zone": fmt.Sprint("zone-", n%4), "state": "up",
+			"answers": n < 195, "replicas": 20, "leads": 5, "release": "1.0"})
+	}
+	for g := range 1001 {
+		var replicas []object
+		for i, role := range []string{"leader", "voter", "voter", "learner"} {
+			replicas = append(replicas, object{"node": id(g + i), "role": role, "reads": g > 0 && i == 3, "answers": (g+i)%200 < 195, "lag": i / 3 * (g % 8)})
+		}
+		group := object{"group": g, "slots": []object{{"from": 16 * g, "to": 16*g + 15}}, "leader": id(g), "settled": true, "replicas": replicas}
+		if g == 900 {
+			delete(group, "leader")
+		}
+		groups = append(groups, group)
+	}
+	return object{"nodes": nodes, "groups": groups, "moves": []object{}, "migrations": []object{}, "read_replicas": 1, "imbalance": object{"replicas": 1, "slots": 1.75},
+		"standby": []object{{"shard": 1, "source": id(7), "moment": time.Now().Add(-time.Minute).UnixMilli()}}}
+}
+
+// TestLargeClusterIsShownInPortions: troubles come first, the rest can be found, and the overview counts what it cannot list.
+func TestLargeClusterIsShownInPortions(t *testing.T) {
+	s := start(t)
+	console := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: "127.0.0.1:" + s.admin})
+	front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/v1/status" {
+			console.ServeHTTP(w, r)
+			return
+		}
+		w.Header().Set("Content-Type", "application/json")
+		_ = json.NewEncoder(w).Encode(largeStatus()) // the browser may have gone
+	}))
+	t.Cleanup(front.Close)
+	at, err := url.Parse(front.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	b := open(t, &server{admin: at.Port()}, "overview", 1200)
+	for _, alarm := range []string{"5 nodes do not answer.", "Shard 900 has no leader.", "25 shards lack replicas for reads.", "1.75 times its share of slots"} {
+		b.sees(alarm)
+	}
+	b.picture("overview")
+	b.js(`location.hash = "cluster"`)
+	b.sees("This is a standby of cluster 007a0000")
+	b.sees("Replicas for reads: 975 of 1 000. The slowest is 7 entries behind.")
+	rows := func(table string, count int, first string) {
+		t.Helper()
+		b.until(fmt.Sprintf(`(rows => rows.length === %d && rows[0].cells[0].textContent.startsWith(%q))(document.querySelectorAll("[aria-label=%s] tbody tr"))`, count, first, table))
+	}
+	rows("Nodes", 25, "10.0.0.195:6379")
+	rows("Shards", 25, "900")
+	b.picture("first")
+	b.press("Show more nodes: 175 are left")
+	rows("Nodes", 100, "10.0.0.195:6379")
+	b.fill("Find", "417")
+	rows("Shards", 1, "417")
+	rows("Nodes", 4, "10.0.0.17:6379")
+	b.picture("found")
+}

@@ -1,0 +1,160 @@
+package simulation
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/integration/nodes"
+	"github.com/larder-db/larder/long"
+)
+
+// roles are the nodes of shard 1 that vote and that only read, as its Raft configuration has them.
+func (r *region) roles() (voters, readers []*Node) {
+	r.t.Helper()
+	report := r.report()
+	for _, replica := range report.Groups[1].Replicas {
+		at := slices.IndexFunc(report.Nodes, func(n cluster.NodeReport) bool { return n.ID == replica.Node })
+		switch n := r.Members[r.Find(report.Nodes[at].Client)]; {
+		case replica.Votes():
+			voters = append(voters, n)
+		case replica.Role == "learner" && replica.Reads:
+			readers = append(readers, n)
+		}
+	}
+	return voters, readers
+}
+
+// flat is all text of a reply.
+func flat(reply nodes.Reply) string {
+	text := reply.Text
+	for _, e := range reply.Elements {
+		text += " " + flat(e)
+	}
+	return text
+}
+
+// readsFrom waits until a node returns a value to a READONLY connection.
+func (r *region) readsFrom(n *Node, key, want string) {
+	r.t.Helper()
+	conn, err := r.Dial(n.index)
+	check(r.t, err)
+	defer func() { _ = conn.Close() }()
+	r.await(n.name()+" returns "+want, func() bool {
+		replies, err := conn.Do(commandPatience, []string{"READONLY"}, []string{"GET", key})
+		return err == nil && replies[1].Text == want
+	})
+}
+
+// newReaders starts five nodes in four zones, with one shard that has three voters and a replica for reads. One node is spare.
+func newReaders(t *testing.T, directives ...string) (r *region, voters []*Node, reader *Node) {
+	t.Helper()
+	r = newRegion(t, 5, 1)
+	zone := func(n *Node) int { return min(n.index, 3) }
+	for _, n := range r.Members {
+		n.more = append([]string{"--read-replicas", "1", "--cluster-zone", fmt.Sprint("zone-", zone(n)), "--replace-after", "3"}, directives...)
+	}
+	r.start()
+	var readers []*Node
+	r.await("each zone has a replica", func() bool {
+		voters, readers = r.roles()
+		zones := map[int]bool{}
+		for _, n := range slices.Concat(voters, readers) {
+			zones[zone(n)] = true
+		}
+		return r.report().Settled && len(voters) == 3 && len(readers) == 1 && len(zones) == 4
+	})
+	return r, voters, readers[0]
+}
+
+// TestReadReplica: clients of Redis Cluster find a replica for reads and read from it. It is no part of a majority, and it is replaced when it
+// is lost, while the voters stay.
+func TestReadReplica(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		r, voters, reader := newReaders(t, "--cluster-enabled", "yes")
+		r.must("OK", "SET", "k", "1")
+		r.readsFrom(reader, "k", "1")
+		for _, subcommand := range []string{"SLOTS", "SHARDS", "NODES"} {
+			text := flat(r.ask("CLUSTER", subcommand))
+			_, line, listed := strings.Cut(text, reader.ip)
+			if line, _, _ = strings.Cut(line, "\n"); !listed || subcommand == "NODES" && !strings.Contains(line, "slave") {
+				t.Errorf("CLUSTER %s lacks %s as a replica: %s", subcommand, reader.ip, text)
+			}
+		}
+		leader := voters[slices.IndexFunc(voters, (*Node).Leads)]
+		shows := func(part string) {
+			t.Helper()
+			r.await("INFO has "+part, func() bool { return strings.Contains(leader.info("shard1"), part) })
+		}
+		shows("silent_replicas=0,read_replicas_wanted=1,read_replicas=1,read_replica_lag=0")
+
+		// The leader and one voter are a majority of three, and would be none of four.
+		other := voters[slices.IndexFunc(voters, func(n *Node) bool { return n != leader })]
+		heal := r.ways(Weather{Cut: true}, r.between(leader.index, []int{reader.index, other.index}, true, true)...)
+		begun := time.Now()
+		if _, err := leader.Command("SET", "k", "2"); err != nil || time.Since(begun) > time.Second {
+			t.Errorf("without the reader and a voter, a write takes %v: %v", time.Since(begun), err)
+		}
+		shows("read_replica_lag=1")
+		heal()
+		r.readsFrom(reader, "k", "2")
+
+		if reader.index == 0 { // the test asks the first node
+			r.Members[0], r.Members[1] = r.Members[1], r.Members[0]
+			r.Members[0].index, r.Members[1].index = 0, 1
+		}
+		reader.Kill()
+		shows("silent_replicas=0,read_replicas_wanted=1,read_replicas=0")
+		var readers []*Node
+		r.await("another node reads", func() bool {
+			var now []*Node
+			if now, readers = r.roles(); len(now) != 3 || slices.ContainsFunc(now, func(n *Node) bool { return !slices.Contains(voters, n) }) {
+				t.Fatalf("the voters have changed: %+v", r.report().Groups[1])
+			}
+			return len(readers) == 1 && readers[0] != reader && r.report().Settled
+		})
+		r.readsFrom(readers[0], "k", "2")
+		shows("read_replicas=1")
+
+		r.call(http.MethodPut, "/v1/read-replicas", cluster.SetReadReplicas{}, nil)
+		r.await("the reader is removed", func() bool {
+			g := r.report().Groups[1]
+			if g.Voters > 3 {
+				t.Fatalf("the reader votes: %+v", g)
+			}
+			return len(g.Replicas) == 3 && g.Settled
+		})
+	})
+}
+
+// TestReadReplicaOfSentinel: clients of Sentinel find a replica for reads, and read from it. It cannot be made the leader, and it does not take
+// writes when all voters are lost.
+func TestReadReplicaOfSentinel(t *testing.T) {
+	long.Test(t, "simulates five nodes once more")
+	simulated(t, func(t *testing.T) {
+		r, voters, reader := newReaders(t)
+		r.must("OK", "SET", "k", "1")
+		r.readsFrom(reader, "k", "1")
+		if replicas := r.ask("SENTINEL", "REPLICAS", "mymaster"); len(replicas.Elements) != 3 || !strings.Contains(flat(replicas), "ip "+reader.ip+" ") {
+			t.Errorf("SENTINEL REPLICAS lacks %s: %s", reader.ip, flat(replicas))
+		}
+		for range 3 {
+			r.must("OK", "SENTINEL", "FAILOVER", "mymaster")
+			time.Sleep(2 * time.Second)
+			if _, readers := r.roles(); reader.Leads() || !slices.Equal(readers, []*Node{reader}) {
+				t.Fatalf("after a failover: %+v", r.report().Groups[1])
+			}
+		}
+		for _, n := range voters {
+			n.Kill()
+		}
+		time.Sleep(20 * time.Second)
+		if _, err := reader.Command("SET", "k", "2"); err == nil || reader.Leads() {
+			t.Errorf("without voters, the reader leads, or answers a write with %v", err)
+		}
+	})
+}

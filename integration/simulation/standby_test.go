@@ -1,0 +1,435 @@
+package simulation
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/larder-db/larder/backup"
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/long"
+)
+
+// newSource starts a cluster that keeps its log in a new folder, and waits for its first backup.
+func newSource(t *testing.T, count, shards int, directives ...string) (r *region, place string) {
+	t.Helper()
+	place = t.TempDir()
+	r = newRegion(t, count, shards, append([]string{"--backup-to", place, "--backup-log-interval", "1"}, directives...)...)
+	r.start()
+	r.awaitBackup(time.Time{})
+	return r, place
+}
+
+// awaitBackup waits for a backup that was begun at a time or later.
+func (r *region) awaitBackup(since time.Time) {
+	r.t.Helper()
+	r.await("a backup", func() bool {
+		b := r.report().Backups
+		return b != nil && b.LastOK > 0 && b.LastOK >= since.UnixMilli()
+	})
+}
+
+// moment is the time up to which all shards of a standby cluster have the writes of its source; 0: a shard does not report one.
+func (r *region) moment() int64 {
+	report := r.report()
+	if len(report.Standby) != len(report.Groups)-1 {
+		return 0
+	}
+	return slices.MinFunc(report.Standby, func(a, b cluster.StandbyShard) int { return int(a.Moment - b.Moment) }).Moment
+}
+
+// catchUp waits until a standby cluster has all that its source has now.
+func (r *region) catchUp() {
+	r.t.Helper()
+	now := time.Now().UnixMilli()
+	r.await("the standby catches up", func() bool { return r.moment() > now })
+}
+
+func (r *region) promote(force bool) (p cluster.Promotion) {
+	r.t.Helper()
+	r.call(http.MethodPost, "/v1/promote", cluster.PromoteRequest{Force: force}, &p)
+	return p
+}
+
+// diff is what larder backup diff lists: the last command by key.
+func diff(t *testing.T, dir string, after int64) (changes map[string]string, gaps []backup.Gap) {
+	t.Helper()
+	bucket, err := backup.At(dir, func() uint64 { return 0 })
+	check(t, err)
+	place, err := backup.Open(t.Context(), bucket)
+	check(t, err)
+	h, err := place.History(t.Context(), "", "")
+	check(t, err)
+	d, err := h.Diff(t.Context(), time.UnixMilli(after), nil)
+	check(t, err)
+	changes = map[string]string{}
+	for _, c := range d.Changes {
+		changes[map[backup.Scope]string{backup.OneKey: c.Key, backup.AllKeys: "all keys", backup.Functions: "functions"}[c.Scope]] = c.Command
+	}
+	return changes, d.Gaps
+}
+
+// loadWrite is one write of a load, to a key of its own.
+type loadWrite struct {
+	key            string
+	sent, answered int64 // Unix milliseconds; answered is 0 if the outcome is unknown
+}
+
+// load writes until stop is called, with commands that the log has under different names.
+func (r *region) load() (stop func() []loadWrite) {
+	var writers sync.WaitGroup
+	done := make(chan struct{})
+	lists := make([][]loadWrite, 3)
+	for i := range lists {
+		writers.Go(func() {
+			c := r.client()
+			defer c.close()
+			for n := 0; ; n++ {
+				select {
+				case <-done:
+					return
+				case <-time.After(40 * time.Millisecond):
+				}
+				w := loadWrite{key: fmt.Sprintf("w:%d:%d", n, i), sent: time.Now().UnixMilli()}
+				commands := [][]string{{"SET", w.key, "1"}, {"EVAL", "return redis.call('incr', KEYS[1])", "1", w.key}, {"SET", w.key, "1", "IFNE", "2"}}
+				if _, err := c.do(commands[i]...); err == nil {
+					w.answered = time.Now().UnixMilli()
+				}
+				lists[i] = append(lists[i], w)
+			}
+		})
+	}
+	stop = sync.OnceValue(func() []loadWrite {
+		close(done)
+		writers.Wait()
+		return slices.Concat(lists...)
+	})
+	r.t.Cleanup(func() { stop() })
+	return stop
+}
+
+// TestRegionIsLost is section 10 of docs/production.md. All nodes of a cluster are killed under load, and its standby is promoted: it lacks
+// exactly the writes after the moment of the promotion. The old cluster comes back, the diff lists exactly the keys that only it has, and it
+// becomes the standby of the new one.
+func TestRegionIsLost(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		old, oldPlace := newSource(t, 3, 2)
+		stop := old.load()
+		newPlace := t.TempDir()
+		standby := newRegion(t, 3, 2, "--follow-from", oldPlace, "--backup-to", newPlace, "--backup-log-interval", "1")
+		standby.start()
+		standby.catchUp()
+		last := old.nextMark(oldPlace)
+		time.Sleep(400 * time.Millisecond) // so that writes are lost
+		old.kill()
+		writes := stop()
+
+		begun := time.Now()
+		p := standby.promote(false)
+		if p.Force || p.Moment < last {
+			t.Fatalf("the promotion is %+v, and the source has stored a mark at %d", p, last)
+		}
+		kept, lost := standby.keys(), 0
+		for _, w := range writes {
+			if !kept[w.key] && w.answered != 0 {
+				lost++
+			}
+			if !kept[w.key] && w.answered != 0 && w.answered < p.Moment || kept[w.key] && w.sent > p.Moment {
+				t.Errorf("%+v, promoted at %d: it is there: %t", w, p.Moment, kept[w.key])
+			}
+		}
+		if lost == 0 || len(kept) == 0 {
+			t.Fatalf("%d writes are there and %d are lost: the test needs both", len(kept), lost)
+		}
+		standby.must("OK", "SET", "after", "1")
+
+		old.start()
+		old.nextMark(oldPlace) // the rest of its log is stored
+		only := old.keys()
+		maps.DeleteFunc(only, func(key string, _ bool) bool { return kept[key] })
+		changes, gaps := diff(t, oldPlace, p.Moment)
+		if got, want := slices.Sorted(maps.Keys(changes)), slices.Sorted(maps.Keys(only)); !slices.Equal(got, want) || len(want) < lost || len(gaps) > 0 {
+			t.Errorf("%d writes are lost. The diff has the gaps %v and lists\n%v\nOnly the old cluster has\n%v", lost, gaps, got, want)
+		}
+
+		standby.awaitBackup(begun)
+		old.wipe("--follow-from", newPlace)
+		old.start()
+		standby.must("OK", "SET", "later", "1")
+		old.catchUp()
+		if got, want := old.keys(), standby.keys(); !maps.Equal(got, want) || !got["after"] || !got["later"] {
+			t.Errorf("the old cluster has %d keys, and the one that it follows %d", len(got), len(want))
+		}
+		old.refuses("READONLY", "SET", "later", "2")
+	})
+}
+
+// nextMark waits until the cluster has stored a complete mark that is later than now, and returns its time.
+func (r *region) nextMark(dir string) (moment int64) {
+	r.t.Helper()
+	bucket, err := backup.At(dir, func() uint64 { return 0 })
+	check(r.t, err)
+	place, err := backup.Open(r.t.Context(), bucket)
+	check(r.t, err)
+	id, now := r.report().ClusterID, time.Now()
+	r.await("a complete mark", func() bool {
+		m, err := place.Complete(r.t.Context(), id, now, time.Now())
+		if check(r.t, err); m != nil {
+			moment = m.Time
+		}
+		return m != nil
+	})
+	return moment
+}
+
+// TestStandbyHasTheStateOfItsSource: commands that depend on chance, functions, and times to live that the source extends while the standby is
+// delayed. A promotion within follow-delay undoes a FLUSHALL.
+func TestStandbyHasTheStateOfItsSource(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		const delay = 6 * time.Second
+		source, place := newSource(t, 1, 1)
+		source.must("9", "SADD", "set", "1", "2", "3", "4", "5", "6", "7", "8", "9")
+		source.ask("SPOP", "set", "4")
+		source.must("l", "FUNCTION", "LOAD", "#!lua name=l\nredis.register_function{function_name='f', callback=function() return 7 end, flags={'no-writes'}}")
+		source.must("OK", "SET", "extended", "1", "PX", "3000")
+		source.must("OK", "SET", "short", "1", "PX", "100")
+		time.Sleep(2 * time.Second)
+		source.must("1", "PERSIST", "extended")
+		begun := time.Now()
+		source.call(http.MethodPost, "/v1/backups", nil, nil)
+		source.awaitBackup(begun)
+
+		standby := newRegion(t, 1, 1, "--follow-from", place, "--follow-delay", strconv.Itoa(int(delay.Seconds())))
+		standby.start()
+		standby.must("0", "DBSIZE") // the newest backup is too young
+		standby.catchUp()
+		if age := time.Since(time.UnixMilli(standby.moment())); age < delay || standby.info("standby_late_seconds") > "3" {
+			t.Errorf("the standby is %v behind, and %s s late", age, standby.info("standby_late_seconds"))
+		}
+		standby.must(source.ask("DEBUG", "DIGEST").Text, "DEBUG", "DIGEST")
+		standby.must("1", "GET", "extended") // its first deadline had passed here when PERSIST arrived
+		standby.must("7", "FCALL_RO", "f", "0")
+		for _, refused := range []string{"SET a 2", "FLUSHALL", "IMPORT.SET larder:import{3560} x", "FUNCTION FLUSH", "EVAL return(redis.call('del',KEYS[1])) 1 set", "BLPOP list 0"} {
+			standby.refuses("READONLY", strings.Fields(refused)...)
+		}
+		standby.must("OK", "ACL", "SETUSER", "reader", "on", "nopass")
+
+		source.must("OK", "FUNCTION", "FLUSH")
+		source.must("OK", "FLUSHALL")
+		source.nextMark(place)
+		p := standby.promote(false)
+		standby.must("5", "SCARD", "set")
+		if changes, _ := diff(t, place, p.Moment); !maps.Equal(changes, map[string]string{"all keys": "FLUSHALL", "functions": "FUNCTION FLUSH"}) {
+			t.Errorf("the diff has %v", changes)
+		}
+		if again := standby.promote(false); again != p {
+			t.Errorf("the second promotion is %+v, the first one %+v", again, p)
+		}
+		standby.must("OK", "SET", "short", "1", "PX", "1")
+		standby.await("keys expire again", func() bool { return standby.ask("DBSIZE").Text == "2" })
+	})
+}
+
+// migrate moves slots, and waits for that.
+func (r *region) migrate(from, to uint32, slots ...cluster.Range) {
+	r.t.Helper()
+	r.call(http.MethodPost, "/v1/migrations", cluster.MigrateSlots{From: from, To: to, Slots: slots}, nil)
+	r.await("the migration ends", func() bool { return len(r.report().Migrations) == 0 })
+}
+
+// slotMap is the slots by shard.
+func (r *region) slotMap() string {
+	var text strings.Builder
+	for _, g := range r.report().Groups {
+		fmt.Fprintln(&text, g.Group, g.Slots)
+	}
+	return text.String()
+}
+
+// TestStandbyFollowsShards: the source founds a shard and moves slots there. While the standby is down, it also empties a shard and removes it.
+func TestStandbyFollowsShards(t *testing.T) {
+	long.Test(t, "simulates several migrations")
+	simulated(t, func(t *testing.T) {
+		source, place := newSource(t, 1, 2)
+		standby := newRegion(t, 1, 2, "--follow-from", place)
+		standby.start()
+		same := func() {
+			t.Helper()
+			standby.catchUp()
+			standby.await("the slot map is the source's", func() bool { return standby.slotMap() == source.slotMap() })
+			if got, want := standby.keys(), source.keys(); !maps.Equal(got, want) {
+				t.Fatalf("the standby has %v, the source %v", got, want)
+			}
+			standby.must("1", "GET", "a")
+			standby.must("1", "GET", "b")
+		}
+		source.must("OK", "SET", "a", "1") // in shard 2
+		source.must("OK", "SET", "b", "1") // in shard 1
+		source.call(http.MethodPost, "/v1/shards", cluster.AddShards{Count: 1}, nil)
+		source.await("the new shard is founded", func() bool { return source.report().Settled })
+		for _, slot := range []uint16{keyspace.Slot([]byte("b")), keyspace.FollowSlot()} { // the second one has a shard's position in it
+			source.migrate(1+uint32(slot/(keyspace.SlotCount/2)), 3, cluster.Range{From: slot, To: slot})
+		}
+		same()
+
+		standby.kill()
+		source.migrate(2, 3, source.report().Groups[2].Slots...)
+		source.call(http.MethodDelete, "/v1/shards/2", nil, nil)
+		source.nextMark(place)
+		standby.start()
+		same()
+
+		p := standby.promote(false)
+		standby.must("OK", "SET", "a", "2")
+		source.must("OK", "SET", "b", "2") // in a shard that no backup has
+		source.nextMark(place)
+		if changes, gaps := diff(t, place, p.Moment); !maps.Equal(changes, map[string]string{"b": "SET"}) || len(gaps) > 0 {
+			t.Errorf("the diff has %v, and the gaps %v", changes, gaps)
+		}
+	})
+}
+
+// stretches lists the objects with the log of a shard, the oldest first.
+func stretches(t *testing.T, place string, shard int) []string {
+	t.Helper()
+	names, err := filepath.Glob(filepath.Join(place, "*", "log", fmt.Sprint("shard-", shard), "0*"))
+	if check(t, err); len(names) == 0 {
+		t.Fatalf("shard %d has no log", shard)
+	}
+	return names
+}
+
+// TestStandbyStaysAtOneMoment: the log of one shard cannot be followed, so the other shard must not run away from it. If the log has a hole, no
+// shard moves, and the promotion is exact. If an object is damaged, the shards are one mark apart, and a forced promotion names the earlier one.
+func TestStandbyStaysAtOneMoment(t *testing.T) {
+	for fault, forced := range map[string]bool{"hole": false, "damage": true} {
+		t.Run(fault, func(t *testing.T) {
+			simulated(t, func(t *testing.T) {
+				source, place := newSource(t, 1, 2)
+				standby := newRegion(t, 1, 2, "--follow-from", place)
+				standby.start()
+				both := func(value string) {
+					source.must("OK", "SET", "a", value) // in shard 2
+					source.must("OK", "SET", "b", value) // in shard 1
+				}
+				both("1")
+				standby.catchUp()
+				standby.kill()
+				before := time.Now().UnixMilli()
+				both("2")
+				source.nextMark(place)
+				names := stretches(t, place, 2)
+				both("3")
+				source.nextMark(place)
+				victim := names[len(names)-1]
+				whole, err := os.ReadFile(victim)
+				check(t, err)
+				if forced {
+					check(t, os.WriteFile(victim, make([]byte, len(whole)), 0o600))
+				} else {
+					check(t, os.Remove(victim))
+				}
+				standby.start()
+				standby.await("INFO has the reason", func() bool { return strings.Contains(standby.info("standby_last_error"), "shard") })
+				both("4")
+				source.nextMark(place)
+				time.Sleep(3 * followLook)
+				standby.must("1", "GET", "a")
+				standby.must(map[bool]string{false: "1", true: "3"}[forced], "GET", "b")
+
+				p := standby.promote(forced)
+				if p.Force != forced || p.Moment > before {
+					t.Errorf("the promotion is %+v, and shard 2 has nothing after %d", p, before)
+				}
+				if !forced {
+					if _, gaps := diff(t, place, p.Moment); len(gaps) != 1 || gaps[0].Shard != 2 {
+						t.Errorf("the diff has the gaps %v", gaps)
+					}
+				}
+				standby.must("OK", "SET", "a", "5")
+				standby.must("OK", "SET", "b", "5")
+			})
+		})
+	}
+}
+
+// followLook is how often a standby looks for a mark.
+const followLook = time.Second
+
+// TestStandbyOfRestoredSource: a restored cluster is a new one. The standby of the old one reports that it gets no marks, and a new standby
+// follows the restored one once follow-from names it.
+func TestStandbyOfRestoredSource(t *testing.T) {
+	long.Test(t, "simulates five minutes")
+	simulated(t, func(t *testing.T) {
+		source, place := newSource(t, 1, 2)
+		standby := newRegion(t, 1, 2, "--follow-from", place)
+		standby.start()
+		source.must("OK", "SET", "a", "1")
+		standby.catchUp()
+		source.wipe("--restore-from", place+"#"+source.report().ClusterID, "--backup-to", place, "--backup-log-interval", "1")
+		source.start()
+		source.awaitBackup(time.Time{})
+		source.must("OK", "SET", "b", "1")
+		id := source.report().ClusterID
+
+		time.Sleep(5 * time.Minute)
+		standby.await("INFO has the reason", func() bool { return strings.Contains(standby.info("standby_last_error"), "restored as a new cluster") })
+		standby.must("0", "EXISTS", "b")
+		standby.wipe("--follow-from", place)
+		n := standby.Members[0]
+		_, err := (&process{node: n, host: standby.Net.Host(n.ip), disk: n.disk}).start(t.Context())
+		if !errors.Is(err, backup.ErrClusters) || !strings.Contains(err.Error(), "follow-from PLACE#ID") {
+			t.Fatalf("a place with two clusters: %v", err)
+		}
+		standby.wipe("--follow-from", place+"#"+id[:8])
+		standby.start()
+		standby.catchUp()
+		standby.must("1", "GET", "a")
+		standby.must("1", "GET", "b")
+	})
+}
+
+// TestStandbyOfNode has a cluster follow a node directly, without a bucket. While the source is idle, no node of the standby counts as late.
+func TestStandbyOfNode(t *testing.T) {
+	long.Test(t, "simulates half a minute")
+	t.Setenv("LARDER_ADMIN_TOKEN", secret)
+	simulated(t, func(t *testing.T) {
+		source := newRegion(t, 1, 1)
+		source.start()
+		source.must("OK", "SET", "before", "1")
+		standby := newRegion(t, 2, 1, "--follow-from", "larder://"+source.Members[0].addr(adminPort), "--follow-delay", "2")
+		standby.Net, standby.clients = source.Net, source.clients
+		for i, n := range standby.Members {
+			n.ip = fmt.Sprint("127.2.0.", i+1)
+		}
+		standby.start()
+		standby.must("1", "GET", "before")
+		source.must("5", "SADD", "set", "1", "2", "3", "4", "5")
+		source.ask("SPOP", "set", "2")
+		time.Sleep(followLook)
+		standby.must("0", "EXISTS", "set")
+		standby.catchUp()
+		standby.must(source.ask("DEBUG", "DIGEST").Text, "DEBUG", "DIGEST")
+		standby.refuses("READONLY", "SET", "before", "2")
+		time.Sleep(15 * time.Second)
+		for _, n := range standby.Members {
+			if late, err := strconv.Atoi(n.info("standby_late_seconds")); err != nil || late > 12 {
+				t.Errorf("%s is %d s late: %v", n.name(), late, err)
+			}
+		}
+		source.kill()
+		standby.await("INFO has the reason", func() bool { return standby.info("standby_last_error") != "" })
+		standby.promote(false)
+		standby.must("OK", "SET", "after", "1")
+	})
+}

@@ -3,10 +3,6 @@ package test
 import (
 	"encoding/json"
 	"fmt"
-	"net/http"
-	"net/http/httptest"
-	"net/http/httputil"
-	"net/url"
 	"testing"
 	"time"
 )
@@ -38,22 +34,14 @@ func largeStatus() map[string]any {
 
 // TestLargeClusterIsShownInPortions: troubles come first, the rest can be found, and the overview counts what it cannot list.
 func TestLargeClusterIsShownInPortions(t *testing.T) {
-	s := start(t)
-	console := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: "127.0.0.1:" + s.admin})
-	front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path != "/v1/status" {
-			console.ServeHTTP(w, r)
-			return
-		}
-		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(largeStatus()) // the browser may have gone
-	}))
-	t.Cleanup(front.Close)
-	at, err := url.Parse(front.URL)
+	status, err := json.Marshal(largeStatus())
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := open(t, &server{admin: at.Port()}, "overview", 1200)
+	b := open(t, start(t), "users", 1200)
+	b.until(`document.querySelector("main h1")`)
+	b.js(`(real => window.fetch = (path, ...more) => path !== "/v1/status" ? real(path, ...more)
+		: Promise.resolve(Response.json(` + string(status) + `)))(fetch.bind(window)), location.hash = "overview"`)
 	for _, alarm := range []string{"5 nodes do not answer.", "Shard 900 has no leader.", "25 shards lack replicas for reads.", "1.75 times its share of slots"} {
 		b.sees(alarm)
 	}

@@ -64,7 +64,7 @@ var layers = []layer{
 	{folder: "engine/value", within: true},
 	{folder: "engine/reply"},
 	{folder: "engine", imports: []string{"engine/command", "engine/keyspace", "engine/front", "engine/store", "engine/value", "engine/reply"}},
-	{folder: "integration", imports: []string{"aof", "cluster", "engine", "server", "redistest", "spawn"}, within: true},
+	{folder: "integration", imports: []string{"aof", "backup", "cluster", "engine", "server", "redistest", "spawn"}, within: true},
 	{folder: "benchmarks", within: true},
 	{folder: "race", imports: []string{"long"}},
 	{folder: "redistest", imports: []string{"spawn"}},

@@ -177,6 +177,7 @@ func (d *differ) addEntry(entry []byte) error {
 		if db, args, rest, err = engine.NextCommand(rest, nil); err != nil {
 			break
 		}
+		command.Unrename(args)
 		switch row := command.Lookup(args[0]); {
 		case row == nil:
 			return fmt.Errorf("the log has the unknown command %.50q: use the release of the cluster, or a later one", args[0])
@@ -205,14 +206,16 @@ func (d *differ) addCommand(clock int64, row *command.Command, db int, args [][]
 	name := strings.TrimPrefix(strings.TrimPrefix(row.Name, "LARDER."), "LIMITED.")
 	if row.Fills && row.Internal() {
 		name = "CACHE." + name
+	} else if container := command.Lookup(args[0]); container != row && len(container.Sub) > 0 {
+		name = container.Name + " " + name
 	}
-	add := func(c Changed) { d.changes[c] = Change{c, clock, strings.ReplaceAll(name, "|", " ")} }
+	add := func(c Changed) { d.changes[c] = Change{c, clock, name} }
 	at, _ := row.KeyPositions(args, nil) // a command whose keys cannot be found has failed
 	switch {
 	case len(at) > 0:
 	case row.Flags&command.RunsScript != 0:
 		add(Changed{Scope: UnnamedKeys, DB: db})
-	case strings.HasPrefix(name, "FUNCTION"):
+	case row.Flags&command.Libraries != 0:
 		add(Changed{Scope: Functions})
 	case row.Flags&command.TouchesAll != 0:
 		add(Changed{Scope: AllKeys, DB: db})

@@ -174,6 +174,38 @@ func TestRegionIsLost(t *testing.T) {
 	})
 }
 
+// TestStandbyLosesNodes: under load, the nodes of a standby lose power one after the other, and then all at once. No write is applied twice or
+// left out.
+func TestStandbyLosesNodes(t *testing.T) {
+	long.Test(t, "simulates half a minute of two clusters under load")
+	simulated(t, func(t *testing.T) {
+		source, place := newSource(t, 1, 3)
+		stop := source.load()
+		standby := newRegion(t, 3, 3, "--follow-from", place, "--replace-after", "0")
+		standby.start()
+		for i := range 6 {
+			n := standby.Members[i%3]
+			time.Sleep(time.Duration(i) * 170 * time.Millisecond)
+			n.lose(50, uint64(i))
+			time.Sleep(2 * time.Second)
+			standby.start()
+		}
+		standby.kill()
+		standby.start()
+		writes := stop()
+		standby.catchUp()
+		standby.promote(false)
+		check(t, standby.AwaitSameData())
+		c := standby.client()
+		defer c.close()
+		for _, w := range writes {
+			if reply, err := c.do("GET", w.key); err != nil || reply.Text != "1" {
+				t.Fatalf("%+v: %q, %v", w, reply.Text, err)
+			}
+		}
+	})
+}
+
 // nextMark waits until the cluster has stored a complete mark that is later than now, and returns its time.
 func (r *region) nextMark(dir string) (moment int64) {
 	r.t.Helper()

@@ -324,9 +324,10 @@ func (r *restoring) createMetaGroup(ctx context.Context, before *cluster.Documen
 	if err != nil {
 		return fmt.Errorf("the cluster's document: %w", err)
 	}
-	if r.config.Load().Backup.FollowFrom != "" {
-		moment := momentOf(r.plan.Backup)
-		d.Source, d.Mark = r.plan.Backup.Cluster, &cluster.StandbyMark{Cut: cluster.Cut{Time: moment}, Before: moment}
+	if v := r.config.Load(); v.Backup.FollowFrom != "" {
+		if d, err = asStandby(d, r.plan.Backup, &v.Cluster); err != nil {
+			return err
+		}
 	}
 	meta, err := r.node.OpenMeta(ctx, len(r.plan.Shards), []raft.Server{{ID: raft.ServerID(r.id.Node), Address: raft.ServerAddress(r.self.Peer)}})
 	if err != nil {

@@ -49,6 +49,17 @@ func firstOfStandby(h *backup.History, restoring string, until time.Time) (name 
 // momentOf is the time up to which a backup has all writes, Unix milliseconds.
 func momentOf(b *backup.Backup) int64 { return cmp.Or(b.Manifest.Marked, b.Manifest.Begun) }
 
+// asStandby makes a restored document that of a standby cluster. Its numbers of replicas are its own, since it has other nodes than its source.
+func asStandby(d cluster.Document, b *backup.Backup, own *config.Cluster) (cluster.Document, error) {
+	d.Source, d.Mark = b.Cluster, &cluster.StandbyMark{Cut: cluster.Cut{Time: momentOf(b)}, Before: momentOf(b)}
+	d.ReplicationFactor = own.Replicas
+	d, err := cluster.SetReadReplicas{Replicas: own.ReadReplicas}.Apply(d)
+	if err != nil {
+		return d, fmt.Errorf("read-replicas: %w", err)
+	}
+	return d, nil
+}
+
 // forgetFollowed has a shard forget what it followed, if the backup is one of a standby cluster: the steps of a restore are refused otherwise. The
 // caller takes a checkpoint if it has forgotten something.
 func (r *restoring) forgetFollowed(e *engine.Engine) (forgotten bool, err error) {

@@ -131,8 +131,8 @@ func TestReadReplica(t *testing.T) {
 	})
 }
 
-// TestReadReplicaOfSentinel: clients of Sentinel find a replica for reads, and read from it. It cannot be made the leader, and it does not take
-// writes when all voters are lost.
+// TestReadReplicaOfSentinel: clients of Sentinel find a replica for reads, and read from it. No failover makes it the leader, a second one adds
+// no votes, and they take no writes when all voters are lost.
 func TestReadReplicaOfSentinel(t *testing.T) {
 	long.Test(t, "simulates five nodes once more")
 	simulated(t, func(t *testing.T) {
@@ -149,6 +149,12 @@ func TestReadReplicaOfSentinel(t *testing.T) {
 				t.Fatalf("after a failover: %+v", r.report().Groups[1])
 			}
 		}
+		r.call(http.MethodPut, "/v1/read-replicas", cluster.SetReadReplicas{Replicas: 2}, nil)
+		r.await("of five replicas, three vote", func() bool {
+			now, readers := r.roles()
+			voters = now
+			return len(voters) == 3 && len(readers) == 2 && slices.Contains(readers, reader) && r.report().Settled
+		})
 		for _, n := range voters {
 			n.Kill()
 		}

@@ -40,7 +40,7 @@ const (
 	followSilence = 5 * time.Minute // without a new mark, until that is an error
 )
 
-// standby is what a node knows of the cluster that it follows.
+// standby is a node's state in a standby cluster.
 type standby struct {
 	steps    sync.WaitGroup
 	busy     atomic.Bool

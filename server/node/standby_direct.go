@@ -50,7 +50,7 @@ var (
 	errDelayed       = errors.New("follow-delay is not over")
 )
 
-// followDirect applies what a node of the source has logged since the last round.
+// followDirect applies the entries that a node of the source has logged since the last round.
 func (n *Node) followDirect(ctx context.Context, source string, api *cluster.AdminClient) error {
 	sh := n.Sole()
 	if sh == nil || len(n.Member.View().Document.Shards) != 1 {
@@ -85,7 +85,7 @@ func (n *Node) followDirect(ctx context.Context, source string, api *cluster.Adm
 	}
 }
 
-// followPart applies what one request brings.
+// followPart applies the entries of one request.
 func (n *Node) followPart(ctx context.Context, sh *Shard, at *keyspace.Followed, api *cluster.AdminClient) error {
 	begun, until := time.Now(), int64(math.MaxInt64)
 	if delay := n.config.Load().Backup.FollowDelay; delay > 0 {

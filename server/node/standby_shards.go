@@ -107,7 +107,7 @@ func (m *Member) watchMark(ctx context.Context) {
 	}
 }
 
-// adopt has shards own slots that nobody owns after a promotion by force. The first steps are those that keep the slots' data; once one has worked, the
+// adopt has shards own slots that have no owner after a promotion by force. The first steps are those that keep the slots' data; once one has worked, the
 // next look finds the others.
 func (m *Member) adopt(ctx context.Context, orphans []cluster.Orphan) {
 	for _, o := range orphans {

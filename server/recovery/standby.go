@@ -60,7 +60,7 @@ func asStandby(d cluster.Document, b *backup.Backup, own *config.Cluster) (clust
 	return d, nil
 }
 
-// forgetFollowed has a shard forget what it followed, if the backup is one of a standby cluster: the steps of a restore are refused otherwise. The
+// forgetFollowed removes a shard's position in another cluster's log, if the backup is one of a standby cluster: the steps of a restore are refused otherwise. The
 // caller takes a checkpoint if it has forgotten something.
 func (r *restoring) forgetFollowed(e *engine.Engine) (forgotten bool, err error) {
 	before := e.Keys().Following()

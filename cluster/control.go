@@ -272,8 +272,8 @@ func localStatus(self NodeID, m *Meta, replicas Replicas, drives func() map[uint
 	}
 	for group, r := range replicas() {
 		one := StatusOf(group, r)
-		if group == MetaGroup && !slices.Contains(one.Members, MemberInfo{self, true}) && len(one.Members) > MaxReplicas {
-			one.Members = []MemberInfo{} // they are all nodes: the voters' lists are enough
+		if group == MetaGroup && one.Leader != "" && !slices.Contains(one.Members, MemberInfo{self, true}) && len(one.Members) > MaxReplicas {
+			one.Members = []MemberInfo{} // they are all nodes: the lists of the leader and the other voters are enough
 		}
 		s.Replicas = append(s.Replicas, one)
 	}

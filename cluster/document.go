@@ -37,7 +37,7 @@ type NodeID string
 // Document is the cluster's state. It is a value: changes are made to a copy (see Clone).
 type Document struct {
 	ClusterID string `json:"cluster_id"` // 40 hexadecimal digits
-	// Version grows by one with each change. It is what changes are compared with.
+	// Version grows by one each time changes are stored. It is what changes are compared with.
 	Version uint64 `json:"version"`
 	// Epoch grows with each change of what clients see: the slot map, the nodes, the leaders.
 	Epoch uint64 `json:"epoch"`

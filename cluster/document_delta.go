@@ -34,19 +34,22 @@ func edits(old, next []byte) []command.MetaEdit {
 	return list
 }
 
-// pieces cuts a document's bytes before each node, shard, move and migration, and yields the pieces with their offsets. Where the cuts are decides
-// how long the edits are, not whether they are right.
+// pieces cuts a document's bytes before each node, shard, move and migration, and around the users. It yields the pieces with their offsets. Where
+// the cuts are decides how long the edits are, not whether they are right.
 func pieces(text []byte) iter.Seq2[int, []byte] {
 	return func(yield func(int, []byte) bool) {
-		for at := 0; at < len(text); {
-			length := 1 + bytes.Index(text[at+1:], []byte(`{"id":`))
-			if length == 0 {
-				length = len(text) - at
+		at := 0
+		for _, end := range []int{bytes.Index(text, []byte(`,"users":`)), bytes.Index(text, []byte(`,"source":`)), len(text)} {
+			for at < end {
+				length := 1 + bytes.Index(text[at+1:end], []byte(`{"id":`))
+				if length == 0 {
+					length = end - at
+				}
+				if !yield(at, text[at:at+length]) {
+					return
+				}
+				at += length
 			}
-			if !yield(at, text[at:at+length]) {
-				return
-			}
-			at += length
 		}
 	}
 }

@@ -52,6 +52,7 @@ func edited(old, next []byte) (result []byte, length int) {
 // has changed gets the same document.
 func TestVersionsCostWhatChanges(t *testing.T) {
 	d := large(t, 60, 300)
+	d.Users = &Users{Version: 1, List: []User{{Line: append([]byte("default on "), bytes.Repeat([]byte("~keys "), 1000)...), Born: 1}}}
 	known, err := new(decoded).next(encoded(t, d))
 	if err != nil {
 		t.Fatal(err)

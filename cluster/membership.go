@@ -65,7 +65,7 @@ func (v *GroupView) Next() Action {
 	return Action{}
 }
 
-// needsReady returns whether the result of Next depends on Ready.
+// needsReady returns whether the result of Next may depend on Ready.
 func (v *GroupView) needsReady() bool {
 	if _, missing := v.missing(); missing || v.Paused || len(v.Voters) == 0 {
 		return false

@@ -77,6 +77,7 @@ type Meta struct {
 	opts   MetaOptions
 	view   atomic.Pointer[View]
 	queue  chan *update // for the goroutine that stores changes (meta_update.go)
+	urgent chan *update // likewise, for changes that end its rest
 	wake   chan struct{}
 	stop   chan struct{}
 	closed sync.Once
@@ -96,7 +97,7 @@ func OpenMeta(o MetaOptions) (*Meta, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	m := &Meta{opts: o, queue: make(chan *update), wake: make(chan struct{}, 1), stop: make(chan struct{})}
+	m := &Meta{opts: o, queue: make(chan *update), urgent: make(chan *update), wake: make(chan struct{}, 1), stop: make(chan struct{})}
 	m.mu.changed = make(chan struct{})
 	if err := m.refresh(); err != nil {
 		return nil, err
@@ -363,6 +364,8 @@ func (m *Meta) Apply(ctx context.Context, o Op) (done opDone, err error) {
 	switch o.(type) {
 	case *Look, Look:
 		d, err = m.barrier(ctx)
+	case *OwnMigration, OwnMigration, *FlipMigration, FlipMigration: // clients of frozen slots wait for these
+		d, err = m.enqueue(ctx, m.urgent, o.Apply)
 	default:
 		d, err = m.Update(ctx, o.Apply)
 	}

@@ -53,9 +53,13 @@ func (m *Meta) Found(ctx context.Context, d Document) error {
 // Update changes the document; this node has to lead the meta group. change is a pure function. Another goroutine calls it, maybe several
 // times. Update returns the document as change has left it, with the first version that contains the change.
 func (m *Meta) Update(ctx context.Context, change func(Document) (Document, error)) (*Document, error) {
+	return m.enqueue(ctx, m.queue, change)
+}
+
+func (m *Meta) enqueue(ctx context.Context, queue chan<- *update, change func(Document) (Document, error)) (*Document, error) {
 	u := &update{change: change, done: make(chan struct{})}
 	select {
-	case m.queue <- u:
+	case queue <- u:
 	case <-m.stop:
 		return nil, raftfsm.ErrClosed
 	case <-ctx.Done():
@@ -71,11 +75,17 @@ func (m *Meta) Update(ctx context.Context, change func(Document) (Document, erro
 
 // storeUpdates is the goroutine that stores changes.
 func (m *Meta) storeUpdates() {
+	queue, rested := m.queue, (<-chan time.Time)(nil) // during a rest, queue is nil
 	for {
 		var batch []*update
 		select {
-		case u := <-m.queue:
+		case u := <-queue:
 			batch = m.gather(u)
+		case u := <-m.urgent:
+			batch = m.gather(u)
+		case <-rested:
+			queue = m.queue
+			continue
 		case <-m.stop:
 			return
 		}
@@ -83,13 +93,8 @@ func (m *Meta) storeUpdates() {
 		for _, u := range batch {
 			close(u.done)
 		}
-		if stored == nil || len(stored.Nodes) <= restlessNodes {
-			continue
-		}
-		select {
-		case <-time.After(time.Duration(len(stored.Nodes)) * restPerNode):
-		case <-m.stop:
-			return
+		if stored != nil && len(stored.Nodes) > restlessNodes {
+			queue, rested = nil, time.After(time.Duration(len(stored.Nodes))*restPerNode)
 		}
 	}
 }
@@ -100,6 +105,8 @@ func (m *Meta) gather(first *update) []*update {
 	for len(batch) < maxUpdates {
 		select {
 		case u := <-m.queue:
+			batch = append(batch, u)
+		case u := <-m.urgent:
 			batch = append(batch, u)
 		default:
 			return batch

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -112,6 +113,39 @@ func TestEditsWaitForTheUpgrade(t *testing.T) {
 			_, err := n.meta.Load().Do(t.Context(), c.op)
 			if w.check(err); hasEdits() != c.edits {
 				t.Errorf("after %+v the log has edits: %t", c.op, !c.edits)
+			}
+		}
+	})
+}
+
+// TestRestBetweenVersions: in a large cluster a change waits for the rest after the one before, unless clients of frozen slots wait for it.
+func TestRestBetweenVersions(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		n := w.start(aNode(1, ""))
+		n.found(2, 1)
+		w.eventually("the shards are founded", func() bool { return n.document().Version > 0 && n.document().Shards[1].Born })
+		n.agent.Close() // it would ask the other nodes, which do not exist
+		m := n.meta.Load()
+		_, err := m.Update(t.Context(), func(d Document) (Document, error) {
+			d.Nodes = nodesOf(1, 100, 0)
+			return d, nil
+		})
+		w.check(err)
+		id := n.document().NextID
+		for _, c := range []struct {
+			op    Op
+			rests bool
+		}{
+			{MigrateSlots{From: 1, To: 2, Slots: []Range{{From: 0, To: 0}}}, true},
+			{AttemptMigration{Migration: id}, true},
+			{OwnMigration{Migration: id, Attempt: 1}, false},
+			{FlipMigration{Migration: id, Attempt: 1}, false},
+			{EndMigration{Migration: id}, true},
+		} {
+			begun := time.Now()
+			_, err := m.Apply(t.Context(), c.op)
+			if w.check(err); time.Since(begun) >= 100*restPerNode != c.rests {
+				t.Errorf("%T takes %v", c.op, time.Since(begun))
 			}
 		}
 	})

@@ -121,7 +121,7 @@ func DecodeOp(b []byte) (Op, error) {
 	return o, nil
 }
 
-// step applies a change and returns the document as it is to be stored. That document holds together, and its version
+// step applies a change and returns the document after it. That document holds together, and its version
 // is one higher. So is its epoch, if clients see a difference. If nothing is to be stored, changed is false.
 func step(d Document, change func(Document) (Document, error)) (next Document, changed bool, err error) {
 	next, err = change(d)

@@ -221,9 +221,14 @@ func (w *planning) shards() {
 	if traffic.shards >= most {
 		return
 	}
-	hasRoom := func(id NodeID) bool { return traffic.nodes[id] < w.MaxMoves }
+	held := false // a move waits for a node: less urgent ones would take the room that it needs on its other nodes
+	hasRoom := func(id NodeID) bool {
+		full := traffic.nodes[id] >= w.MaxMoves
+		held = held || full
+		return !full
+	}
 	wanted := newBalance(w).run(&w.d, func(s *Shard) bool { return s.Born && !moving[s.ID] })
-	for urgency := range 3 {
+	for urgency := 0; urgency < 3 && !held; urgency++ {
 		for i := range w.d.Shards {
 			s := &w.d.Shards[i]
 			if traffic.shards >= most {

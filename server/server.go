@@ -99,7 +99,7 @@ type Options struct {
 	// Late, if set, is called where a busy processor or a slow disk may hold up the server, and may sleep there. It is for simulations.
 	Late func(point node.Point)
 	// OneOfMany says that the process has other servers, too, as in tests. Then this one forces no garbage collections, which would scan the
-	// memory of all, and keeps no reserve on the disk.
+	// memory of all, keeps no reserve on the disk, and takes 16 GB of address space for a shard.
 	OneOfMany bool
 }
 

@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"github.com/larder-db/larder/engine/value/collection"
+	"github.com/larder-db/larder/engine/value/rdb"
 )
 
 // Growth says what a write's result is as large as, where that is not its arguments. It bounds what an entry may add to memory, since
@@ -91,11 +92,14 @@ func bitWidth(kind []byte) int64 {
 	return 64
 }
 
-// inflated is how long what DUMP has made of a value may become. A compressed string says it; of others the most is taken that can be.
+// inflated is how long what DUMP has made of a value may become. A bitmap and a compressed string say it; of others the most is taken that can be.
 func inflated(payload []byte) int64 {
 	const lzf = 0xc3
 	if len(payload) < 16 {
 		return 0
+	}
+	if n := rdb.BitmapBytes(payload); n > 0 {
+		return n
 	}
 	if payload[0] == 0 && payload[1] != lzf {
 		return 0

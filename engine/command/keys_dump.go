@@ -74,16 +74,13 @@ type restoreOptions struct {
 
 func restore(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	parse := rdb.ParseDump
-	if tx.Level() >= recountedStreams {
+	switch {
+	case tx.Level() >= laterPayloads:
+		parse = rdb.ParseAnyDump
+	case tx.Level() >= recountedStreams:
 		parse = rdb.ParseDumpRecounted
 	}
 	restoreObject(tx, args, func(payload []byte) (rdb.Object, error) {
-		if tx.Level() >= laterPayloads {
-			var err error
-			if payload, err = rdb.Portable(payload); err != nil {
-				return rdb.Object{}, err
-			}
-		}
 		o, err := parse(payload)
 		if later := o.Kind > value.Stream || o.Kind == value.Set && o.Timed != nil; err == nil && later && tx.Level() < restoredDocuments {
 			return o, rdb.ErrFormat

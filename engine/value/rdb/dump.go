@@ -40,24 +40,42 @@ func appendDump(dst []byte, o Object, version uint16) ([]byte, error) {
 	if dst, err = AppendObject(dst, o); err != nil {
 		return dst[:from], err
 	}
+	return appendFooter(dst, from, version), nil
+}
+
+// appendFooter ends the payload that begins at from.
+func appendFooter(dst []byte, from int, version uint16) []byte {
 	dst = binary.LittleEndian.AppendUint16(dst, version)
-	return binary.LittleEndian.AppendUint64(dst, checksum(dst[from:])), nil
+	return binary.LittleEndian.AppendUint64(dst, checksum(dst[from:]))
 }
 
 // ParseDump reads a payload as DUMP gives it. The object may alias the payload, and its sequences read it. Bytes between
 // the object and the footer are ignored, as in Redis. Errors wrap ErrFooter or ErrFormat.
-func ParseDump(payload []byte) (Object, error) { return parseDump(payload, false) }
+func ParseDump(payload []byte) (Object, error) { return parseDump(payload, reader{oldBacks: true}) }
 
 // ParseDumpRecounted is ParseDump for a stream that may have another number of entries than the payload says. redis-server restores
 // such a stream with the wrong length; here its length is the number of entries.
-func ParseDumpRecounted(payload []byte) (Object, error) { return parseDump(payload, true) }
+func ParseDumpRecounted(payload []byte) (Object, error) {
+	return parseDump(payload, reader{oldBacks: true, recounts: true})
+}
 
-func parseDump(payload []byte, recounts bool) (Object, error) {
+// ParseAnyDump is ParseDumpRecounted for a payload of any version (see Portable), and for the listpacks of Redis 8.8. The other two go on refusing
+// these, since logs are replayed with them.
+func ParseAnyDump(payload []byte) (Object, error) {
+	payload, err := Portable(payload)
+	if err != nil {
+		return Object{}, err
+	}
+	return parseDump(payload, reader{recounts: true})
+}
+
+// parseDump reads a payload with a reader that has its options set.
+func parseDump(payload []byte, r reader) (Object, error) {
 	body, err := withoutFooter(payload)
 	if err != nil {
 		return Object{}, err
 	}
-	r := reader{b: body, recounts: recounts}
+	r.b = body
 	typ, err := r.take(1)
 	if err != nil {
 		return Object{}, err

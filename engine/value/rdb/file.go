@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"slices"
 	"strconv"
 )
 
@@ -25,6 +26,8 @@ import (
 //	244 three lengths    a slot of a cluster, its keys, and those with a deadline
 //	243 …                what modules note about the next key: a count, and for each 4 bytes and parts as in a module's values.
 //	                     In Valkey it is a slot that is on the move
+//	242 …                a template of hashes (compact.go); not in Valkey
+//	241                  the next key is protected from eviction; not in Valkey
 //	type, string, object a key and its value
 const (
 	opcodeFunctionOld = 246 // before the release of Redis 7.0
@@ -39,7 +42,9 @@ const (
 	opcodeEnd         = 255
 	opcodeSlot        = 244
 	opcodeNotes       = 243
-	opcodeLeast       = 242 // opcodes begin here, types end before
+	opcodeTemplate    = 242
+	opcodeProtected   = 241
+	opcodeLeast       = 241 // opcodes begin here, types end before
 )
 
 var (
@@ -65,11 +70,13 @@ type Item struct {
 	More    bool // another part follows
 	left    uint64
 
+	Protected bool // from eviction, as by BLESS
+
 	Foreign string // what there is instead of a value, where none can be made of it: "stream"
 	Library []byte // the source of a library
 }
 
-// File reads an RDB file as a stream. It holds one part of a value at a time, and one string.
+// File reads an RDB file as a stream. It holds one part of a value at a time, one string, and what later keys may refer to.
 type File struct {
 	w      *window
 	valkey bool
@@ -83,6 +90,12 @@ type File struct {
 	left   uint64 // elements of it to come
 	ended  bool
 	Sealed bool // the file has had a checksum, and it was right
+
+	templates    map[uint64]template
+	templateRoom int // bytes that further templates may take up
+	compact      compactHash
+	shared       sharedStrings
+	converted    []byte // the body of a part that is given out as another type than the file has
 }
 
 // magicBytes is how long the header is.
@@ -90,7 +103,7 @@ const magicBytes = 9
 
 // NewFile reads the header.
 func NewFile(in io.Reader) (*File, error) {
-	f := &File{w: newWindow(in)}
+	f := &File{w: newWindow(in), templateRoom: maxShared}
 	magic, err := f.w.take(magicBytes)
 	if errors.Is(err, io.ErrUnexpectedEOF) {
 		return nil, ErrNoFile
@@ -144,6 +157,9 @@ func (f *File) next() error {
 		return f.part()
 	}
 	f.item = Item{DB: f.item.DB}
+	if cap(f.converted) > 4*partBytes {
+		f.converted = nil
+	}
 	for {
 		opcode, err := f.w.take(1)
 		if err != nil {
@@ -171,7 +187,14 @@ func (f *File) next() error {
 // opcode reads what is no item.
 func (f *File) opcode(opcode byte) (err error) {
 	w := f.w
+	if f.valkey && opcode <= opcodeTemplate {
+		return fmt.Errorf("%w: opcode %d of version %d", ErrUnknown, opcode, f.Version)
+	}
 	switch opcode {
+	case opcodeProtected:
+		f.item.Protected = true
+	case opcodeTemplate:
+		err = f.template()
 	case opcodeDatabase:
 		var db uint64
 		if db, err = w.number(); err == nil && db > math.MaxInt32 {
@@ -205,8 +228,6 @@ func (f *File) opcode(opcode byte) (err error) {
 		err = passNotes(w)
 	case opcodeFunctionOld:
 		return fmt.Errorf("%w: functions of a Redis 7.0 before its release", ErrUnknown)
-	default:
-		return fmt.Errorf("%w: opcode %d of version %d", ErrUnknown, opcode, f.Version)
 	}
 	return err
 }
@@ -235,6 +256,12 @@ func (f *File) value(typ byte) (err error) {
 	}
 	sh, known := shapes[f.typ]
 	switch {
+	case isCompact(typ) && !f.valkey:
+		if f.compact, err = openCompact(f.w, typ, f.templates); err != nil {
+			return err
+		}
+	case typ == typeBitmap && f.Version >= bitmapVersion && !f.valkey:
+		return f.bitmapPart()
 	case !known || f.valkey && typ > typeHashFieldsOld:
 		return fmt.Errorf("%w: type %d of version %d, of key %.100q", ErrUnknown, typ, f.Version, f.item.Key)
 	case sh.foreign != "":
@@ -243,10 +270,13 @@ func (f *File) value(typ byte) (err error) {
 			if f.module, err = f.w.number(); err != nil {
 				return err
 			}
-			if knowsModule(f.module) {
+			if f.module == sharedDocumentType {
+				return f.documentPart()
+			}
+			if slices.Contains(knownModules, f.module) {
 				return f.part()
 			}
-			name = " " + moduleName(f.module)
+			name = " " + foreignModule(f.module)
 		}
 		f.item.Foreign = sh.foreign + name
 		return sh.whole(f.w)
@@ -260,6 +290,9 @@ func (f *File) value(typ byte) (err error) {
 
 // part reads elements until there are enough, or all.
 func (f *File) part() error {
+	if isCompact(f.typ) {
+		return f.compactPart()
+	}
 	w, element, whole := f.w, shapes[f.typ].element, shapes[f.typ].whole
 	w.keep()
 	defer w.let()

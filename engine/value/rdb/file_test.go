@@ -57,7 +57,7 @@ func describe(p Part) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	dumped, err := ParseDump(p.AppendDump(nil))
+	dumped, err := ParseAnyDump(p.AppendDump(nil))
 	if err != nil {
 		return "", err
 	}
@@ -74,6 +74,9 @@ func describeObject(o Object) string {
 	switch o.Kind {
 	case value.String:
 		fmt.Fprintf(&b, " %q", o.String)
+	case value.JSON:
+		fmt.Fprintf(&b, " %s", document.AppendText(nil, o.String))
+	case value.Bloom, value.Cuckoo, value.Counts, value.Top, value.TDigest:
 	case value.Hash:
 		for f, v := range o.Fields {
 			fmt.Fprintf(&b, " %q=%q", f, v)
@@ -202,8 +205,8 @@ func TestFileIsCheckedToItsLastByte(t *testing.T) {
 
 func TestFilesOfLaterVersions(t *testing.T) {
 	for name, body := range map[string][]byte{
-		"type 28":    record(28, "new", []byte{1}),
-		"opcode 242": {242, 1},
+		"type 37": record(37, "new", []byte{1}),
+		"type 33": record(typeBitmap, "a rate limit in this version", []byte{1}),
 	} {
 		_, err := read(bytes.NewReader(sealed("REDIS0014", body)))
 		if !errors.Is(err, ErrUnknown) || !strings.Contains(err.Error(), name+" of version 14") {
@@ -412,6 +415,7 @@ func fill(t *testing.T, c *redis.Client, prefix string, n int) {
 // FuzzFile: whatever bytes come, a file ends with an error or io.EOF, and its values can be opened or are refused.
 func FuzzFile(f *testing.F) {
 	f.Add(everything())
+	f.Add(fileOfRedis812())
 	f.Add([]byte("REDIS0003\xfe\x00\x00\x01a\x01b\xff"))
 	for name, body := range malformed {
 		_ = name
@@ -439,7 +443,7 @@ func FuzzFile(f *testing.F) {
 				}
 				continue
 			}
-			p, err := ParseDump(it.Part.AppendDump(nil))
+			p, err := ParseAnyDump(it.Part.AppendDump(nil))
 			if err != nil || describeObject(o) != describeObject(p) {
 				t.Fatalf("the payload is another value: %v", err)
 			}

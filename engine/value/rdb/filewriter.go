@@ -43,7 +43,7 @@ func (f *FileWriter) Key(db int, key []byte, expire int64, o Object) error {
 	if err != nil {
 		return err
 	}
-	b, err := appendObject(f.head(db, key, expire, typ), o, f.take)
+	b, err := appendObject(f.head(&Item{DB: db, Key: key, Expire: expire}, typ), o, f.take)
 	if err != nil {
 		return err
 	}
@@ -51,16 +51,19 @@ func (f *FileWriter) Key(db int, key []byte, expire int64, o Object) error {
 }
 
 // head begins a key.
-func (f *FileWriter) head(db int, key []byte, expire int64, typ byte) []byte {
+func (f *FileWriter) head(it *Item, typ byte) []byte {
 	b := f.buf
-	if db != f.db {
-		b = appendLength(append(b, opcodeDatabase), uint64(db))
-		f.db = db
+	if it.DB != f.db {
+		b = appendLength(append(b, opcodeDatabase), uint64(it.DB))
+		f.db = it.DB
 	}
-	if expire != 0 {
-		b = binary.LittleEndian.AppendUint64(append(b, opcodeMillis), uint64(expire))
+	if it.Expire != 0 {
+		b = binary.LittleEndian.AppendUint64(append(b, opcodeMillis), uint64(it.Expire))
 	}
-	return appendString(append(b, typ), key)
+	if it.Protected {
+		b = append(b, opcodeProtected)
+	}
+	return appendString(append(b, typ), it.Key)
 }
 
 // Copy writes what another file has: a key and its value, or the next part of that, or a library.
@@ -73,7 +76,7 @@ func (f *FileWriter) Copy(it *Item) error {
 	}
 	b := f.buf
 	if !it.Further {
-		b = f.head(it.DB, it.Key, it.Expire, it.Part.typ)
+		b = f.head(it, it.Part.typ)
 		if it.Part.typ == typeModule {
 			b = appendLength(b, it.Part.module)
 		}

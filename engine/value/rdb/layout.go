@@ -37,10 +37,10 @@ var layouts = map[byte]layout{
 	typeZSetZiplist:   {kind: value.ZSet, open: openPacked(newZiplist), score: fromText},
 	typeHashZiplist:   {kind: value.Hash, open: openPacked(newZiplist)},
 	typeListZiplists:  {kind: value.List, open: openNodes(false)},
-	typeHashListpack:  {kind: value.Hash, open: openPacked(newListpack)},
-	typeZSetListpack:  {kind: value.ZSet, open: openPacked(newListpack), score: fromText},
+	typeHashListpack:  {kind: value.Hash, open: openListpack},
+	typeZSetListpack:  {kind: value.ZSet, open: openListpack, score: fromText},
 	typeListListpacks: {kind: value.List, open: openNodes(true)},
-	typeSetListpack:   {kind: value.Set, open: openPacked(newListpack)},
+	typeSetListpack:   {kind: value.Set, open: openListpack},
 
 	typeHashFieldsOld:   {kind: value.Hash, open: openCountedFields(false)},
 	typeListpackOld:     {kind: value.Hash, open: openPackedFields(false)},

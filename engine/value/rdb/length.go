@@ -21,6 +21,7 @@ type reader struct {
 	b        []byte
 	unpacked uint64 // bytes that compressed strings have unpacked to so far
 	recounts bool   // a stream may have other entries than it says
+	oldBacks bool   // listpacks must have the lengths that appendBackLength writes
 }
 
 // take splits off the next n bytes.

@@ -3,16 +3,10 @@ package rdb
 import (
 	"fmt"
 	"slices"
-
-	"github.com/larder-db/larder/engine/value"
-	"github.com/larder-db/larder/engine/value/document"
 )
 
-// A module's value is the number of its type, parts that are marked with what they are, and an end. Redis stores a JSON document so, as a text, and
+// A module's value is the number of its type, parts that are marked with what they are, and an end. Redis stores JSON documents so, and
 // filters and sketches.
-
-// documentType is the number of documents: "ReJSON-RL", version 3.
-var documentType = moduleNumber9("ReJSON-RL", 3)
 
 // moduleNumber9 is the number that moduleName reads.
 func moduleNumber9(name string, version uint64) (n uint64) {
@@ -26,14 +20,18 @@ func moduleNumber9(name string, version uint64) (n uint64) {
 	return n<<10 | version
 }
 
-// knowsModule says whether a value can be made of what a module has written.
-func knowsModule(number uint64) bool {
-	return slices.Contains([]uint64{documentType, filterType, countsType, topType, seededTopType, cuckooType, tdigestType}, number)
+// knownModules are the numbers of the types of which a value can be made.
+var knownModules = []uint64{
+	documentType, binaryDocumentType, sharedDocumentType, filterType, countsType, sizedCountsType, seededCountsType, topType, seededTopType,
+	cuckooType, tdigestType,
 }
 
-func appendDocument(dst, tree []byte) []byte {
-	dst = appendLength(appendLength(dst, documentType), moduleString)
-	return appendLength(appendString(dst, document.AppendText(nil, tree)), moduleEnd)
+// foreignModule names a type of which no value can be made, with its version if other versions can be read.
+func foreignModule(number uint64) string {
+	if slices.ContainsFunc(knownModules, func(known uint64) bool { return known>>10 == number>>10 }) {
+		return fmt.Sprintf("%s in version %d", moduleName(number), number&1023)
+	}
+	return moduleName(number)
 }
 
 // module reads a module's value.
@@ -43,12 +41,12 @@ func (r *reader) module() (Object, error) {
 		return Object{}, err
 	}
 	switch number {
-	case documentType:
-		return r.document()
+	case documentType, binaryDocumentType, sharedDocumentType:
+		return r.document(number)
 	case filterType:
 		return r.filter()
-	case countsType:
-		return r.counts()
+	case countsType, sizedCountsType, seededCountsType:
+		return r.counts(number)
 	case cuckooType:
 		return r.cuckoo()
 	case tdigestType:
@@ -56,26 +54,7 @@ func (r *reader) module() (Object, error) {
 	case topType, seededTopType:
 		return r.top(number)
 	}
-	return Object{}, fmt.Errorf("%w: a value of the module %s", ErrFormat, moduleName(number))
-}
-
-func (r *reader) document() (Object, error) {
-	mark, err := r.numeral()
-	if err != nil || mark != moduleString {
-		return Object{}, fmt.Errorf("%w: a document without a text", ErrFormat)
-	}
-	text, err := r.str()
-	if err != nil {
-		return Object{}, err
-	}
-	if mark, err = r.numeral(); err != nil || mark != moduleEnd {
-		return Object{}, fmt.Errorf("%w: a document has more than a text", ErrFormat)
-	}
-	tree, err := document.Parse(nil, text)
-	if err != nil {
-		return Object{}, fmt.Errorf("%w: %w", ErrFormat, err)
-	}
-	return Object{Kind: value.JSON, String: tree}, nil
+	return Object{}, fmt.Errorf("%w: a value of the module %s", ErrFormat, foreignModule(number))
 }
 
 // numeral reads a number in the form of a length.

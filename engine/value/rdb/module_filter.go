@@ -14,8 +14,16 @@ import (
 // filterType is the number of Bloom filters: "MBbloom--", version 4.
 var filterType = moduleNumber9("MBbloom--", 4)
 
-// countsType is the number of count-min sketches: "CMSk-TYPE", version 0.
-var countsType = moduleNumber9("CMSk-TYPE", 0)
+// countsType is the number of count-min sketches: "CMSk-TYPE", version 0. Version 1, of Redis 8.12, has the size of a cell before the cells.
+// Version 2 also has a seed for the hashes after them.
+var (
+	countsType       = moduleNumber9("CMSk-TYPE", 0)
+	sizedCountsType  = moduleNumber9("CMSk-TYPE", 1)
+	seededCountsType = moduleNumber9("CMSk-TYPE", 2)
+)
+
+// cellBytes is the size of the cells of Larder's sketches.
+const cellBytes = 4
 
 func appendCounts(dst, sketch []byte) ([]byte, error) {
 	k, err := countmin.Open((*bloom.Bytes)(&sketch))
@@ -31,14 +39,26 @@ func appendCounts(dst, sketch []byte) ([]byte, error) {
 }
 
 // counts reads a count-min sketch.
-func (r *reader) counts() (Object, error) {
+func (r *reader) counts(number uint64) (Object, error) {
 	in := parts{reader: r}
-	width, depth, sum, cells := in.unsigned(), in.unsigned(), in.unsigned(), in.text()
+	width, depth, sum, each := in.unsigned(), in.unsigned(), in.unsigned(), uint64(cellBytes)
+	if number != countsType {
+		each = in.unsigned()
+	}
+	cells := in.text()
+	if number == seededCountsType {
+		if seed := in.unsigned(); in.err == nil && seed != 0 {
+			in.err = fmt.Errorf("%w: a count-min sketch with a seed of its own", ErrFormat)
+		}
+	}
+	if in.err == nil && (each > 8 || bits.OnesCount64(each) != 1) {
+		in.err = fmt.Errorf("%w: a count-min sketch with cells of %d bytes", ErrFormat, each)
+	}
 	in.mark(moduleEnd)
 	if in.err != nil {
 		return Object{}, in.err
 	}
-	if over, size := bits.Mul64(width, depth); over != 0 || sum > math.MaxInt64 || size > countmin.MostBytes || size*4 != uint64(len(cells)) {
+	if over, size := bits.Mul64(width, depth); over != 0 || sum > math.MaxInt64 || size > countmin.MostBytes || size*each != uint64(len(cells)) {
 		return Object{}, fmt.Errorf("%w: a count-min sketch of %d × %d cells in %d bytes", ErrFormat, width, depth, len(cells))
 	}
 	var whole bloom.Bytes
@@ -46,7 +66,13 @@ func (r *reader) counts() (Object, error) {
 	if err != nil {
 		return Object{}, fmt.Errorf("%w: %w", ErrFormat, err)
 	}
-	copy(k.Cells(), cells)
+	for to := k.Cells(); len(cells) > 0; to, cells = to[cellBytes:], cells[each:] {
+		count := littleEndian(cells[:each])
+		if count > math.MaxUint32 {
+			return Object{}, fmt.Errorf("%w: a count-min sketch with a count of %d; at most %d is possible", ErrFormat, count, uint32(math.MaxUint32))
+		}
+		binary.LittleEndian.PutUint32(to, uint32(count))
+	}
 	return Object{Kind: value.Counts, String: whole}, nil
 }
 

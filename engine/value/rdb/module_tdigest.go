@@ -55,15 +55,18 @@ func (r *reader) tdigest() (Object, error) {
 	joined, unjoined, joins := in.unsigned(), in.unsigned(), in.unsigned()
 	in.double()
 	in.double()
+	var nodes []tdigest.Node
+	if joined == 0 && unjoined == 1 && least == greatest { // Redis does not join a single value, and saves only nodes that are joined
+		nodes, unjoined = append(nodes, tdigest.Node{Mean: least, Weight: 1}), 0
+	}
 	if in.err == nil && (compression > tdigest.MostCompression || joined > 6*tdigest.MostCompression+10 || unjoined != 0) {
 		in.err = fmt.Errorf("%w: a t-digest of %d and %d nodes, with a compression of %g; at most %d is possible",
 			ErrFormat, joined, unjoined, compression, tdigest.MostCompression)
 	}
-	var nodes []tdigest.Node
 	for i := uint64(0); i < joined && in.err == nil; i++ {
 		nodes = append(nodes, tdigest.Node{Mean: in.double()})
 	}
-	for i := range nodes {
+	for i := range min(joined, uint64(len(nodes))) {
 		weight := in.double()
 		if in.err == nil && !(weight >= 1 && weight <= 1<<62) {
 			in.err = fmt.Errorf("%w: a node of a t-digest with %g values", ErrFormat, weight)

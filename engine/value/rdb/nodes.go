@@ -54,7 +54,7 @@ func (n *nodes) open() (s []byte, plain bool, err error) {
 		return s, true, err
 	}
 	if n.marked {
-		n.node, err = newListpack(s)
+		n.node, err = n.r.listpack(s)
 	} else {
 		n.node, err = newZiplist(s)
 	}

@@ -86,6 +86,18 @@ type listpack struct{ packed }
 
 const listpackHeader = 6
 
+// listpack opens a listpack that r has read.
+func (r *reader) listpack(b []byte) (*listpack, error) {
+	p, err := newListpack(b)
+	if err == nil {
+		p.r.oldBacks = r.oldBacks
+	}
+	return p, err
+}
+
+// openListpack is a collection in one listpack.
+func openListpack(r *reader) (sequence, error) { return openPacked(r.listpack)(r) }
+
 func newListpack(b []byte) (*listpack, error) {
 	if len(b) <= listpackHeader || uint64(binary.LittleEndian.Uint32(b)) != uint64(len(b)) || b[len(b)-1] != packedEnd {
 		return nil, damaged("wrong frame of a listpack")
@@ -111,6 +123,10 @@ func (p *listpack) next() (s []byte, more bool, err error) {
 	}
 	var want [5]byte
 	back := appendBackLength(want[:0], len(before)-len(p.r.b))
+	if len(back) > 2 && back[0] == 0 && !p.r.oldBacks && len(p.r.b) > 0 && p.r.b[0] != 0 { // Redis 8.8 leaves out the byte that is not needed
+		back = back[1:]
+		back[0] &^= 0x80
+	}
 	got, err := p.r.take(uint64(len(back)))
 	if err != nil {
 		return nil, false, err
@@ -158,7 +174,7 @@ func (p *listpack) entry() ([]byte, error) {
 	return nil, damaged("unknown entry of a listpack")
 }
 
-// appendBackLength appends an entry's length in the form that can be read backwards. The bounds are Redis's, which
+// appendBackLength appends an entry's length in the form that can be read backwards. The bounds are those of Redis before 8.8, which
 // give the greatest lengths of two to four bytes one byte more than they need.
 func appendBackLength(dst []byte, n int) []byte {
 	size := 1

@@ -20,11 +20,12 @@
 //
 // Collections are a count and that many strings (a hash: pairs of them; a sorted set: a string and a score), or packed into one string
 // or several, in the layouts that packed.go lists. All that Redis 2.6 to 7.2 wrote is read, hashes and sets whose parts have
-// deadlines (timed.go), and streams of Redis 8.8. Of later versions' payloads, Portable makes some that ParseDump takes. The output is what
+// deadlines (timed.go), streams of Redis 8.8, compact hashes (compact.go), bitmaps (bitmap.go), and the values of some modules (module.go). Of later
+// versions' payloads, Portable makes some that ParseDump takes. The output is what
 // Redis 7.0 would write for the same content, but for such hashes and for collections that it would pack.
 //
 // Invariants: nothing is allocated on the word of a length. The payload must contain the announced length, and a compressed string is
-// measured before it is unpacked. An object is read to its end and found to be sound before a first element of it is given out; then
+// measured before it is unpacked. Only a bitmap is as long as it says, up to MaxString. An object is read to its end and found to be sound before a first element of it is given out; then
 // its elements are read again, one at a time, so that it is never in memory as a whole.
 package rdb
 
@@ -52,6 +53,8 @@ const (
 	MaxString = 512 << 20
 	// maxUnpacked is how many bytes the compressed strings of one payload may unpack to together.
 	maxUnpacked = 2 * MaxString
+	// maxShared is how many bytes a file's templates of hashes may take up in memory, and the strings that its documents share.
+	maxShared = 2 * MaxString
 )
 
 var (
@@ -96,8 +99,19 @@ const (
 	typeStream4 = 26 // of Redis 8.6; this one and what follows are read in files alone, and in payloads by way of Portable
 	typeStream5 = 27 // of Redis 8.8
 
+	typeArray = 28 // of Redis 8.8; no value can be made of it
+
+	typeCompactPacked    = 29 // these four, of Redis 8.10, are described in compact.go
+	typeCompactPackedRef = 30
+	typeCompactPlain     = 31
+	typeCompactPlainRef  = 32
+
+	typeBitmap = 33 // of Redis 8.12: see bitmap.go
+
 	typeSetPacked  = 34 // of Redis 8.12, as the next one: see timed.go
 	typeSetMembers = 35
+
+	typeRateLimit = 36 // no value can be made of it
 
 	// typeValkeyFields stands for typeHashFieldsOld in what Valkey has written. No file has the number.
 	typeValkeyFields = 240

@@ -1,7 +1,6 @@
 package rdb
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 )
@@ -46,6 +45,8 @@ var shapes = map[byte]shape{
 	typeStream5:       {whole: passStream(5)},
 
 	typeModule:          {foreign: "value of module", whole: passModule}, // its number is read before
+	typeArray:           {foreign: "array", whole: passArray},
+	typeRateLimit:       {foreign: "rate limit", whole: passNumbers(1)},
 	typeHashFieldsOld:   {whole: passHashFields(0)},
 	typeListpackOld:     {whole: (*window).passString},
 	typeHashFields:      {whole: passHashFields(8)},
@@ -129,6 +130,29 @@ func passNode(w *window) error {
 		return err
 	}
 	return w.passString()
+}
+
+// passArray goes over an array: a count, whether the place of the next insertion follows, and elements, each after its index and a tag.
+func passArray(w *window) error {
+	const tagInteger, tagFloat = 1, 2
+	n, err := w.number()
+	if err == nil {
+		err = passCounted(passNumbers(1))(w)
+	}
+	for ; n > 0 && err == nil; n-- {
+		var tag uint64
+		if _, err = w.number(); err == nil {
+			tag, err = w.number()
+		}
+		switch {
+		case err != nil:
+		case tag == tagInteger || tag == tagFloat:
+			err = w.pass(8)
+		default:
+			err = w.passString()
+		}
+	}
+	return err
 }
 
 // passHashFields goes over a least deadline of so many bytes, and fields with a deadline before each.
@@ -267,8 +291,7 @@ func (p Part) AppendDump(dst []byte) []byte {
 	case p.typ >= typeHashListpack:
 		version = Version
 	}
-	dst = binary.LittleEndian.AppendUint16(dst, version)
-	return binary.LittleEndian.AppendUint64(dst, checksum(dst[from:]))
+	return appendFooter(dst, from, version)
 }
 
 // miscounts says that a stream has other entries than it says, as Redis has left some that were trimmed. Released servers refuse to RESTORE those.

@@ -175,7 +175,7 @@ func (r *reader) streamNode(visit func(id value.EntryID, fields [][]byte) (bool,
 	if err != nil || len(head.b) > 0 {
 		return damaged("the ID of a stream's node")
 	}
-	p, err := newListpack(packed)
+	p, err := r.listpack(packed)
 	if err != nil {
 		return err
 	}

@@ -120,7 +120,7 @@ func openPackedFields(withLeast bool) func(r *reader) (sequence, error) {
 		if err != nil {
 			return nil, err
 		}
-		p, err := newListpack(b)
+		p, err := r.listpack(b)
 		return &packedFields{listpack: p}, err
 	}
 }

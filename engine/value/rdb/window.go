@@ -30,6 +30,9 @@ func newWindow(in io.Reader) *window {
 	return &window{in: in, buf: make([]byte, windowBytes), sum: ^uint64(0)}
 }
 
+// windowOver is a window on bytes in memory, which it does not change.
+func windowOver(b []byte) *window { return &window{buf: b, end: len(b)} }
+
 // offset is how many bytes have been read.
 func (w *window) offset() uint64 { return w.before + uint64(w.at) }
 
@@ -48,6 +51,9 @@ func (w *window) let() { w.keeps = false }
 
 // more reads on. Places in buf change.
 func (w *window) more() error {
+	if w.in == nil {
+		return io.ErrUnexpectedEOF
+	}
 	w.checksum()
 	from := w.at
 	if w.keeps {

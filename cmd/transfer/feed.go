@@ -251,6 +251,9 @@ func (f *feed) command(next *stretch) error {
 // data takes a command about data.
 func (f *feed) data(next *stretch, args [][]byte) error {
 	next.at = f.offset()
+	if args = withoutStorageHints(args); args == nil {
+		return nil
+	}
 	row := command.Lookup(args[0])
 	keyless, err := f.checkSlots(next, row, args)
 	if err != nil {

@@ -53,7 +53,7 @@ func (l *loader) key(it *rdb.Item) error {
 		}
 		return nil
 	}
-	if it.Part.IsString() {
+	if it.Part.IsString() && !it.Protected {
 		return l.str(it)
 	}
 	if it.Part.IsEmpty() {
@@ -70,10 +70,13 @@ func (l *loader) key(it *rdb.Item) error {
 			return l.timed(it, o)
 		}
 	}
-	if !it.More {
+	if !it.More && !it.Protected {
 		return l.to.Send(it.DB, l.restore(it, it.Expire)...)
 	}
-	return l.begin(it)
+	if err := l.begin(it); err != nil || l.skips || it.More {
+		return err
+	}
+	return l.end(it) // BLESS has to wait for the answer: the key may have been there, and then stays as it is
 }
 
 // restore is the command for what is in payload.
@@ -145,9 +148,13 @@ func (l *loader) further(it *rdb.Item) error {
 	return partly(it, err)
 }
 
-// end gives a key its time to live. All of it is there.
+// end gives a key its protection from eviction and its time to live. All of it is there.
 func (l *loader) end(it *rdb.Item) (err error) {
-	if it.Expire != 0 {
+	if it.Protected {
+		bless := [][]byte{[]byte("BLESS"), []byte("SET"), it.Key, []byte("NO-EVICT")}
+		err = l.to.AskAll(it.DB, it.Key, [][][]byte{bless}, func(ServerError) bool { return false })
+	}
+	if it.Expire != 0 && err == nil {
 		_, _, err = l.to.Ask(it.DB, true, []byte("PEXPIREAT"), it.Key, strconv.AppendInt(nil, it.Expire, 10))
 	}
 	l.taken()

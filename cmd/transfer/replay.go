@@ -298,6 +298,9 @@ func (r *replay) command(args [][]byte) error {
 }
 
 func (r *replay) do(args [][]byte) error {
+	if args = withoutStorageHints(args); args == nil {
+		return nil
+	}
 	row := command.Lookup(args[0])
 	args, unknown := restorable(row, args)
 	if unknown == nil && row != nil && row.Resolve(args).Flags&command.Write != 0 && !row.BySHA() {

@@ -1,0 +1,73 @@
+package transfer
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/larder-db/larder/engine/value/rdb"
+)
+
+// TestStorageHints: commands of Redis 8.8 to 8.12 that say how to store a value are followed, and replayed, without that.
+func TestStorageHints(t *testing.T) {
+	stream := log("BITCONVERT b", "SETBIT b 7 1", "bitroarop OR c b", "CMS.INITBYDIM s 10 2 cell_size 1", "JSON.SET FPHA $ [0.5] FPHA FP16 NX")
+	f := cutFeed(strings.NewReader(stream), 0, nil, 0, false)
+	var s stretch
+	for range 5 {
+		if err := f.command(&s); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if want := log("SETBIT b 7 1", "BITOP OR c b", "CMS.INITBYDIM s 10 2", "JSON.SET FPHA $ [0.5] NX"); string(s.bytes) != want {
+		t.Errorf("the server is sent %q, want %q", s.bytes, want)
+	}
+	if keys, left, _, err := replayed(t, stream); err != nil || len(keys) != 4 || len(left) != 0 {
+		t.Errorf("a log brings %d keys, and lacks %d, %v", len(keys), len(left), err)
+	}
+}
+
+// commandList is a server that lists the commands that it gets, and has the key "old".
+type commandList []string
+
+func (l *commandList) Send(_ int, args ...[]byte) error {
+	*l = append(*l, fmt.Sprintf("%s %s", args[0], args[1]))
+	return nil
+}
+
+func (l *commandList) Ask(db int, _ bool, args ...[]byte) (r reply, was bool, err error) {
+	if string(args[0]) != "EXISTS" {
+		return r, false, l.Send(db, args...)
+	}
+	if string(args[1]) == "old" {
+		r.n = 1
+	}
+	return r, false, nil
+}
+
+func (l *commandList) AskAll(_ int, _ []byte, calls [][][]byte, _ func(ServerError) bool) error {
+	for _, args := range calls {
+		*l = append(*l, string(bytes.Join(args, []byte(" "))))
+	}
+	return nil
+}
+
+// TestProtectedKeys: a key that Redis 8.12 protects from eviction is protected after the import, unless the server keeps its own key.
+func TestProtectedKeys(t *testing.T) {
+	const protected, deadline = "\xf1", "\xfc\x00\x00\x00\x00\x00\x01\x00\x00"
+	f, err := rdb.NewFile(strings.NewReader("REDIS0017" + deadline + protected + "\x00\x03new\x01v" + "\x00\x05plain\x01v" + protected + "\x00\x03old\x01v" +
+		"\xff\x00\x00\x00\x00\x00\x00\x00\x00"))
+	var got commandList
+	l := &loader{to: &got, existing: Keep, now: func() int64 { return 1 }, exists: func([]byte) {}, taken: func() {}}
+	for err == nil {
+		var it *rdb.Item
+		if it, err = f.Next(); err == nil {
+			err = l.item(it)
+		}
+	}
+	if want := []string{"RESTORE new", "BLESS SET new NO-EVICT", "PEXPIREAT new", "SET plain"}; err != io.EOF || !slices.Equal(got, want) {
+		t.Errorf("the server is sent %q, want %q: %v", got, want, err)
+	}
+}

@@ -168,6 +168,34 @@ func TestRecordingIsExact(t *testing.T) {
 	}
 }
 
+// TestRecordingOfFilters: a large filter is sent whole only when it is created.
+func TestRecordingOfFilters(t *testing.T) {
+	x := newCopying(t)
+	for _, c := range []struct{ command, sent string }{
+		{"BF.ADD small a", "RESTORE"},
+		{"BF.ADD small b", "RESTORE"},
+		{"BF.INSERT large CAPACITY 1000000 ITEMS a", "RESTORE"},
+		{"BF.ADD large b", "BF.ADD"},
+		{"BF.MADD large b c", "BF.MADD"},
+		{"CF.RESERVE cuckoo 10000", "RESTORE"},
+		{"CF.INSERT cuckoo ITEMS a b", "CF.INSERT"},
+		{"CF.DEL cuckoo a", "CF.DEL"},
+		{"CMS.INITBYDIM sketch 2000 5", "RESTORE"},
+		{"CMS.INCRBY sketch a 3", "CMS.INCRBY"},
+		{"PEXPIRE large 10", "PEXPIREAT"},
+	} {
+		if sent := x.do(1_000_000, strings.Fields(c.command)...); len(sent) != 1 || !strings.HasPrefix(sent[0], `0 ["`+c.sent+`"`) {
+			t.Errorf("%s is sent as %.100q, want %s", c.command, sent, c.sent)
+		}
+	}
+	if from, to := contents(t, x.from.Engine), contents(t, x.to.Engine); !maps.Equal(from, to) {
+		t.Errorf("the copy has %q, want %q", to, from)
+	}
+	if sent := x.do(2_000_000, "BF.ADD", "large", "d"); len(sent) != 2 || !strings.HasPrefix(sent[1], `0 ["RESTORE"`) {
+		t.Errorf("a filter in place of one that has expired is sent as %.100q", sent)
+	}
+}
+
 // TestRecordingSaysLittle: what changes a part of a large value is not told by the whole value, and what changes nothing is not told.
 func TestRecordingSaysLittle(t *testing.T) {
 	x := newCopying(t)

@@ -80,6 +80,7 @@ const (
 	thenGone                      // the command itself, and that its first key is gone if it is
 	byEntry                       // the stream's last entry
 	byLength                      // the stream's length
+	whileLarge                    // the command itself if its key held a large filter or sketch before, else byValue
 	byHandler                     // the handler has said it
 )
 
@@ -101,6 +102,8 @@ var wordings = map[string]wording{
 	"XADD": byEntry, "XTRIM": byLength, "XDEL": verbatim, "XSETID": verbatim, "XACK": verbatim,
 	"LMOVEM": byHandler, "BLMOVEM": byHandler, "ZMOVE": byHandler, "BZMOVE": byHandler, "ZMOVEMEMBER": byHandler, "XNACK": byHandler, "XCFGSET": byHandler,
 	"XREADGROUP": byHandler, "XCLAIM": byHandler, "XAUTOCLAIM": byHandler,
+	"BF.ADD": whileLarge, "BF.MADD": whileLarge, "BF.INSERT": whileLarge, "BF.LOADCHUNK": whileLarge, "CMS.INCRBY": whileLarge,
+	"CF.ADD": whileLarge, "CF.ADDNX": whileLarge, "CF.INSERT": whileLarge, "CF.INSERTNX": whileLarge, "CF.DEL": whileLarge, "CF.LOADCHUNK": whileLarge,
 }
 
 func (c *Command) wording(args [][]byte) wording {
@@ -122,6 +125,9 @@ func (r *Recording) run(c *Command, tx *keyspace.Tx, args [][]byte, w reply.Writ
 	db, libraries, how := tx.DB(), tx.Libraries(), c.wording(args)
 	if how == byMembers {
 		w = removed{w, r}
+	}
+	if how == whileLarge {
+		how = r.wordingOfFilter(db, args[1], tx.Now())
 	}
 	r.depth++
 	c.Do(tx, args, w)

@@ -72,6 +72,20 @@ func (r *Recording) tellValue(db int, key []byte) {
 	r.looked(nil)
 }
 
+// largeFilter is the size up to which a filter or sketch is sent whole after each change, bytes.
+const largeFilter = 4 << 10
+
+// wordingOfFilter is the wording of a command that is about to change a few bytes of a filter or sketch. One that creates the filter is never
+// verbatim: a Redis would choose the size by its own directives.
+func (r *Recording) wordingOfFilter(db int, key []byte, now int64) wording {
+	_, e, there := r.look(db, key)
+	r.looked(nil)
+	if there && (e.Expire == 0 || e.Expire > now) && (e.Long() || len(e.Value) > largeFilter) {
+		return verbatim
+	}
+	return byValue
+}
+
 // keptPayload is how large a buffer may be that is kept for the next value.
 const keptPayload = 64 << 10
 

@@ -115,6 +115,30 @@ func BenchmarkCollectionRead(b *testing.B) {
 	}
 }
 
+// BenchmarkFilterRead asks full Bloom filters for items that they have: one in its key's entry, and one that is stored in pieces.
+func BenchmarkFilterRead(b *testing.B) {
+	for _, items := range []int{100_000, 1_000_000} {
+		b.Run(fmt.Sprint(items), func(b *testing.B) {
+			e := openTest(b, vfs.NewMem())
+			defer e.close()
+			e.writeBench(b, &collectionBench{args: []string{"BF.RESERVE", "f", "0.001", fmt.Sprint(items)}}, 1)
+			e.writeBench(b, &collectionBench{args: []string{"BF.ADD", "f", ""}, members: []int{2}}, 100_000)
+			c := collectionBench{args: []string{"BF.EXISTS", "f", ""}, members: []int{2}}
+			row, args := lookup(c.args[0]), c.prepare()
+			r := e.NewReader()
+			r.Begin(1, 1)
+			defer r.End()
+			b.ReportAllocs()
+			for i := uint64(0); b.Loop(); i++ {
+				c.fill(args, i%100_000)
+				if outcome, err := r.Do(row, 0, args, reply.Discard); outcome != Answered || err != nil {
+					b.Fatal(outcome, err)
+				}
+			}
+		})
+	}
+}
+
 // BenchmarkCollectionMemory reports the growth of resident size per member of 16 bytes.
 func BenchmarkCollectionMemory(b *testing.B) {
 	for _, c := range benchWrites {

@@ -2,6 +2,7 @@ package command
 
 import (
 	"errors"
+	"sync"
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
@@ -20,7 +21,7 @@ var bloomCommands = []Command{
 		Group: "bloom", Since: "8.0.0", Summary: "Returns how many items were added to a Bloom filter.", Syntax: "key", Complexity: "O(1)",
 	},
 	{
-		Name: "BF.EXISTS", Arity: 3, Flags: ReadOnly | Fast, Keys: oneKey(RO), Do: mayHave(false, bfHas),
+		Name: "BF.EXISTS", Arity: 3, Flags: ReadOnly | Fast, Keys: oneKey(RO), Do: bfExists,
 		Group: "bloom", Since: "8.0.0", Summary: "Determines whether an item may be in a Bloom filter.", Syntax: "key item", Complexity: "O(K)",
 	},
 	{
@@ -42,7 +43,7 @@ var bloomCommands = []Command{
 		Group: "bloom", Since: "8.0.0", Summary: "Adds items to a Bloom filter. Creates the filter if it doesn't exist.", Syntax: "key item...", Complexity: "O(N*K)",
 	},
 	{
-		Name: "BF.MEXISTS", Arity: -3, Flags: ReadOnly, Keys: oneKey(RO), Do: mayHave(true, bfHas),
+		Name: "BF.MEXISTS", Arity: -3, Flags: ReadOnly, Keys: oneKey(RO), Do: bfMExists,
 		Group: "bloom", Since: "8.0.0", Summary: "Determines whether items may be in a Bloom filter.", Syntax: "key item...", Complexity: "O(N*K)",
 	},
 	{
@@ -208,29 +209,41 @@ func bfMAdd(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 }
 
-// mayHave makes the commands that ask a filter for an item, or for several. open returns nil where there is no filter.
-func mayHave(several bool, open func(tx *keyspace.Tx, key []byte, w reply.Writer) (has func(item []byte) bool, ok bool)) Handler {
-	return func(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-		has, ok := open(tx, args[1], w)
-		if !ok {
-			return
-		}
-		if several {
-			w.Array(len(args) - 2)
-		}
-		for _, item := range args[2:] {
-			tx.StriveMore(len(item))
-			w.Bool(has != nil && has(item))
-		}
-	}
+// askedFilter is a filter that is open for BF.EXISTS. To allocate one would cost more than the answer does, so they are used again.
+type askedFilter struct {
+	bytes  valueBytes
+	filter bloom.Filter
 }
 
-func bfHas(tx *keyspace.Tx, key []byte, w reply.Writer) (has func(item []byte) bool, ok bool) {
-	f, _, ok := lookupFilter(tx, key, w)
-	if f == nil {
-		return nil, ok
+var askedFilters = sync.Pool{New: func() any { return &askedFilter{} }}
+
+func bfExists(tx *keyspace.Tx, args [][]byte, w reply.Writer) { askFilter(tx, args, w, false) }
+
+func bfMExists(tx *keyspace.Tx, args [][]byte, w reply.Writer) { askFilter(tx, args, w, true) }
+
+func askFilter(tx *keyspace.Tx, args [][]byte, w reply.Writer, several bool) {
+	a := askedFilters.Get().(*askedFilter)
+	defer func() {
+		a.bytes.text = text{}
+		askedFilters.Put(a)
+	}()
+	var ok bool
+	if a.bytes.text, ok = lookupBytes(tx, args[1], value.Bloom, w); !ok {
+		return
 	}
-	return f.Has, ok
+	if a.bytes.found {
+		if err := a.filter.Open(&a.bytes); err != nil {
+			w.Error("ERR " + err.Error())
+			return
+		}
+	}
+	if several {
+		w.Array(len(args) - 2)
+	}
+	for _, item := range args[2:] {
+		tx.StriveMore(len(item))
+		w.Bool(a.bytes.found && a.filter.Has(item))
+	}
 }
 
 func bfCard(tx *keyspace.Tx, args [][]byte, w reply.Writer) {

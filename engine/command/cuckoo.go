@@ -339,3 +339,20 @@ func cfLoadChunk(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Simple(reply.OK)
 	}
 }
+
+// mayHave makes the commands that ask a filter for an item, or for several. open returns nil where there is no filter.
+func mayHave(several bool, open func(tx *keyspace.Tx, key []byte, w reply.Writer) (has func(item []byte) bool, ok bool)) Handler {
+	return func(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
+		has, ok := open(tx, args[1], w)
+		if !ok {
+			return
+		}
+		if several {
+			w.Array(len(args) - 2)
+		}
+		for _, item := range args[2:] {
+			tx.StriveMore(len(item))
+			w.Bool(has != nil && has(item))
+		}
+	}
+}

@@ -183,34 +183,43 @@ func Check(filter []byte) error {
 
 // Open reads a filter.
 func Open(s Store) (*Filter, error) {
+	f := &Filter{}
+	if err := f.Open(s); err != nil {
+		return nil, err
+	}
+	return f, nil
+}
+
+// Open reads a filter in place of the one that f was. It allocates nothing for one of few parts.
+func (f *Filter) Open(s Store) error {
 	size := s.Size()
 	b := s.Part(0, headerSize+partHeader) // most filters have one part
 	if len(b) < headerSize+partHeader || b[0] != version {
-		return nil, errDamaged
+		return errDamaged
 	}
-	f := &Filter{Options: b[1], Growth: binary.LittleEndian.Uint32(b[4:]), Items: binary.LittleEndian.Uint64(b[12:]), store: s}
+	f.Options, f.Growth, f.Items, f.store = b[1], binary.LittleEndian.Uint32(b[4:]), binary.LittleEndian.Uint64(b[12:]), s
 	n := int(binary.LittleEndian.Uint32(b[8:]))
 	f.Parts = f.room[:0]
 	b = b[headerSize:]
 	work := uint32(0)
 	for at := headerSize; ; b = s.Part(at, at+partHeader) {
 		if len(b) < partHeader || n > mostParts {
-			return nil, errDamaged
+			return errDamaged
 		}
 		number := func(i int) uint64 { return binary.LittleEndian.Uint64(b[8*i:]) }
 		p := Part{Items: number(0), Capacity: number(1), Error: math.Float64frombits(number(2)), Bytes: number(3), Hashes: uint32(number(4)), at: at + partHeader}
 		if p.Bytes == 0 || p.Bytes > MostBytes || p.Hashes == 0 || p.Hashes > mostHashes || p.at+int(p.Bytes) > size {
-			return nil, errDamaged
+			return errDamaged
 		}
 		f.Parts = append(f.Parts, p)
 		if work += p.Hashes; work > mostWork {
-			return nil, errDamaged
+			return errDamaged
 		}
 		if at = p.at + int(p.Bytes); len(f.Parts) >= n {
 			if n == 0 || at != size {
-				return nil, errDamaged
+				return errDamaged
 			}
-			return f, nil
+			return nil
 		}
 	}
 }
@@ -227,11 +236,23 @@ func hashesOf(item []byte) hashes {
 
 // places are some of the bits that belong to an item in a part, from a hash on. They are good until the next call.
 func (f *Filter) places(h hashes, p *Part, from uint32) []uint64 {
-	list := f.hashed[:0]
-	for i := from; i < min(from+uint32(len(f.hashed)), p.Hashes); i++ {
-		list = append(list, uint64(p.at)*8+(h.a+uint64(i)*h.b)%(p.Bytes*8))
+	list := f.hashed[:min(p.Hashes-from, uint32(len(f.hashed)))]
+	first, size := uint64(p.at)*8, p.Bytes*8
+	inverse := math.MaxUint64 / size
+	x := h.a + uint64(from)*h.b
+	for i := range list {
+		list[i] = first + remainder(x, size, inverse)
+		x += h.b
 	}
 	return list
+}
+
+// remainder is x % n by Barrett's reduction, where inverse is MaxUint64 / n: a division costs as much as all else that a place needs. The quotient
+// that it estimates is too small by 1 at most.
+func remainder(x, n, inverse uint64) uint64 {
+	quotient, _ := bits.Mul64(x, inverse)
+	rest := x - quotient*n
+	return min(rest, rest-n) // which wraps around if rest < n
 }
 
 // Has says whether an item may have been added. false is certain.

@@ -21,12 +21,12 @@
 // Collections are a count and that many strings (a hash: pairs of them; a sorted set: a string and a score), or packed into one string
 // or several, in the layouts that packed.go lists. All that Redis 2.6 to 7.2 wrote is read, hashes and sets whose parts have
 // deadlines (timed.go), streams of Redis 8.8, compact hashes (compact.go), bitmaps (bitmap.go), and the values of some modules (module.go). Of later
-// versions' payloads, Portable makes some that ParseDump takes. The output is what
-// Redis 7.0 would write for the same content, but for such hashes and for collections that it would pack.
+// versions' payloads, Portable makes some that ParseDump takes. The output is what Redis 7.0 would write for the same content, but for
+// hashes with deadlines and for collections that it would pack.
 //
 // Invariants: nothing is allocated on the word of a length. The payload must contain the announced length, and a compressed string is
-// measured before it is unpacked. Only a bitmap is as long as it says, up to MaxString. An object is read to its end and found to be sound before a first element of it is given out; then
-// its elements are read again, one at a time, so that it is never in memory as a whole.
+// measured before it is unpacked. Only a bitmap is as long as it says, up to MaxString. An object is read to its end and found to be sound
+// before a first element of it is given out; then its elements are read again, one at a time, so that it is never in memory as a whole.
 package rdb
 
 import (

@@ -176,7 +176,7 @@ func (s *scanner) sendDifferences(db int, keys [][]byte) (inParts [][]byte, err 
 		}
 		var is targetKey
 		if k.payload != nil {
-			o, err := rdb.ParseDump(withVersion(k.payload))
+			o, err := rdb.ParseAnyDump(withVersion(k.payload))
 			if err != nil {
 				inParts = append(inParts, keys[i])
 				continue
@@ -218,7 +218,7 @@ func (s *scanner) readTargets(db int, keys [][]byte, found map[string]targetKey)
 		}
 		var p fingerprint
 		if r.text != nil {
-			o, err := rdb.ParseDump(r.text)
+			o, err := rdb.ParseAnyDump(r.text)
 			if err != nil {
 				t.fail(fmt.Errorf("key %.100q: %w", key, err))
 				return

@@ -326,3 +326,35 @@ func TestRestoreOfRedis8(t *testing.T) {
 		}
 	}
 }
+
+// TestRestoreTakesBothBackLengths: after an element of 16383 bytes, a listpack of Redis 7 has a length of three bytes, and one of Redis 8.8
+// or Valkey 9.1 has a length of two bytes. Entries of earlier levels refuse the short one.
+func TestRestoreTakesBothBackLengths(t *testing.T) {
+	element := strings.Repeat("y", 16383-5)
+	for _, c := range []struct {
+		back  string
+		level uint8
+		want  string
+	}{
+		{"\x00\xff\xff", 0, "+OK\r\n"},
+		{"\x00\xff\xff", 1, "+OK\r\n"},
+		{"\x7f\xff", 0, "+OK\r\n"},
+		{"\x7f\xff", 1, "-ERR Bad data format\r\n"},
+		{"\x7f\xff", 2, "-ERR Bad data format\r\n"},
+		{"\x7f\xfe", 0, "-ERR Bad data format\r\n"},
+	} {
+		entries := "\xf0\xfa\x3f\x00\x00" + element + c.back + "\x07\x01\xff"
+		size := 6 + len(entries)
+		pack := string([]byte{0x80, 0, 0, byte(size >> 8), byte(size), byte(size), byte(size >> 8), 0, 0, 2, 0}) + entries
+		for _, head := range []string{"\x12\x01\x02", "\x10"} { // a list of one node, and a hash
+			o := alone(t, 2)
+			o.space.level = c.level
+			if got := o.Ours("RESTORE", "k", "0", sealed([]byte(head+pack))); got != c.want {
+				t.Errorf("type %d with the length %q at level %d: %q", head[0], c.back, c.level, got)
+			}
+			if got := o.Ours("HGET", "k", element) + o.Ours("LINDEX", "k", "1"); c.want[0] == '+' && !strings.Contains(got, "$1\r\n7\r\n") {
+				t.Errorf("type %d with the length %q: the next element is %q", head[0], c.back, got)
+			}
+		}
+	}
+}

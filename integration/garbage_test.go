@@ -18,7 +18,7 @@ func TestBadInput(t *testing.T) {
 		"*1\r\n$4\r\nPING\r\n*1\r\n$4\r\nPI", "*1\r\n", "*0\r\n*1\r\n$4\r\nPING\r\n", "*-1\r\nPING\r\n",
 		"*1\r\n$-2\r\n", "*1\r\n$-1\r\n", "*1\r\n$x\r\n", "*1\r\n$\r\n", "*1\r\n$999999999999\r\n", "*1\r\n$536870913\r\n",
 		"*x\r\n", "*\r\n", "*99999999999\r\n", "*2147483648\r\n", "*1048576\r\n", "*1\r\n:4\r\nPING\r\n", "*1\r\nPING\r\n",
-		"*1\r\n$4\r\nPINGxx", "*1\r\n$4\r\nPINGPING\r\n", "*2\r\n$4\r\nECHO\r\n$3\r\na\x00b\r\n",
+		"*2\r\n$4\r\nECHO\r\n$3\r\na\x00b\r\n",
 		"SET k \"unbalanced\r\n", "SET k 'x'y\r\n", "ECHO \"\\x41\\n\"\r\n", "ECHO 'a\\'b'\r\n",
 		"\x01\x02\xff\xfe\r\n", strings.Repeat("x", 70_000), strings.Repeat("y", 60_000) + "\r\n",
 		"*1\r\n$" + strings.Repeat("1", 70_000), "*" + strings.Repeat("0", 70_000),
@@ -28,6 +28,12 @@ func TestBadInput(t *testing.T) {
 		ours, theirs := answersTo(t, larder, input), answersTo(t, redis, input)
 		if ours != theirs {
 			t.Errorf("%s\n  larder %s\n  redis  %s", shorten(input), shorten(ours), shorten(theirs))
+		}
+	}
+	// An argument must end with CR LF. Redis skips any two bytes.
+	for _, input := range []string{"*1\r\n$4\r\nPINGxx", "*1\r\n$4\r\nPINGPING\r\n"} {
+		if got := answersTo(t, larder, input); got != "-ERR Protocol error: invalid CRLF in request\r\n" {
+			t.Errorf("%s: %s", shorten(input), shorten(got))
 		}
 	}
 	// More arguments than the log can hold are refused at once, as up to Redis 6.2.

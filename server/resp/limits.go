@@ -54,6 +54,7 @@ const (
 	errBulkCountLine      ProtocolError = "too big bulk count string"
 	errInlineSize         ProtocolError = "too big inline request"
 	errUnbalancedQuotes   ProtocolError = "unbalanced quotes in request"
+	errLineEnd            ProtocolError = "invalid CRLF in request"
 	errUnauthMultibulk    ProtocolError = "unauthenticated multibulk length"
 	errUnauthBulk         ProtocolError = "unauthenticated bulk length"
 )

@@ -19,7 +19,8 @@
 //   - Blocks are changed or freed by Buffer and Release only, so what Next returned stays valid until then.
 //   - Whether a command is accepted depends on its bytes only, not on how they were split on arrival.
 //
-// Inline commands may hold zero bytes here (Redis waits forever after one); all else is as in Redis 7.0.
+// Inline commands may hold zero bytes here (Redis waits forever after one), and counts and arguments must end with
+// CR LF (Redis skips any two bytes); all else is as in Redis 7.0.
 package resp
 
 import (
@@ -221,6 +222,8 @@ func (p *Parser) multibulkHeader(lim *Limits) (ok bool, err error) {
 		return false, errMultibulkCountLine
 	case state == linePartial:
 		return false, nil
+	case state == lineBadEnd:
+		return false, errLineEnd
 	case state != lineNumber || n > int64(lim.MaxArgs):
 		return false, errMultibulkLength
 	case n > unauthenticatedArgs && !lim.Authenticated:
@@ -242,6 +245,8 @@ func (p *Parser) bulks(lim *Limits) (ok bool, err error) {
 				return false, nil
 			case state == lineForeign:
 				return false, expectedDollar(p.cur.b[p.r])
+			case state == lineBadEnd:
+				return false, errLineEnd
 			case state != lineNumber || n < 0 || n > int64(lim.MaxBulk):
 				return false, errBulkLength
 			case n > unauthenticatedBulk && !lim.Authenticated:
@@ -253,9 +258,12 @@ func (p *Parser) bulks(lim *Limits) (ok bool, err error) {
 		if p.w < end+2 {
 			return false, nil
 		}
+		if p.cur.b[end] != '\r' || p.cur.b[end+1] != '\n' { // the announced length is wrong
+			return false, errLineEnd
+		}
 		p.argv = append(p.argv, p.cur.b[p.r:end:end])
 		p.held += int64(p.bulk)
-		p.r = end + 2 // as in Redis, what stands for CR LF is not looked at
+		p.r = end + 2
 		p.inBulk = false
 		p.missing--
 	}
@@ -281,6 +289,7 @@ const (
 	lineNotNumber
 	lineForeign // the line does not begin with the prefix
 	lineTooLong
+	lineBadEnd // CR is not followed by LF
 )
 
 // countLine reads a line made of prefix and a number. It consumes the line only if it is what it should be.
@@ -293,7 +302,7 @@ func (p *Parser) countLine(prefix byte, lim *Limits) (n int64, state lineState) 
 			v = v*10 + int64(b[i]-'0')
 			i++
 		}
-		if i+1 < len(b) && b[i] == '\r' && i <= lim.MaxInline {
+		if i+1 < len(b) && b[i] == '\r' && b[i+1] == '\n' && i <= lim.MaxInline {
 			p.r += i + 2
 			p.scanned = 0
 			return v, lineNumber
@@ -316,6 +325,8 @@ func (p *Parser) countLine(prefix byte, lim *Limits) (n int64, state lineState) 
 		return 0, linePartial
 	case b[0] != prefix:
 		return 0, lineForeign
+	case b[i+1] != '\n':
+		return 0, lineBadEnd
 	}
 	n, ok := parseInt(b[1:i])
 	if !ok {

@@ -54,8 +54,6 @@ func TestParserCommands(t *testing.T) {
 		{`ECHO "\x4"` + "\r\n", `["ECHO" "x4"]`},
 		{"ECHO a\r\r\n", `["ECHO" "a"]`},
 		{"ECHO a\vb\r\n", `["ECHO" "a\vb"]`},
-		{"*1\r\n$4\r\nPINGxy*1\r\n$4\r\nPING\r\n", `["PING"] ["PING"]`},
-		{"*1\rX$4\rXPING\r\n", `["PING"]`},
 		{"*1\r\n$4\r\nPI", ``},
 		{"PIN", ``},
 	} {
@@ -80,6 +78,11 @@ func TestParserErrors(t *testing.T) {
 		lim  Limits
 		want string
 	}{
+		{"*2\r\n$4\r\nECHO\r\n$2\r\néé\r\n", small, "Protocol error: invalid CRLF in request"},
+		{"*1\r\n$4\r\nPING\rx", small, "Protocol error: invalid CRLF in request"},
+		{"*1\r\n$4\r\nPINGx\n", small, "Protocol error: invalid CRLF in request"},
+		{"*1\rx$4\r\nPING\r\n", small, "Protocol error: invalid CRLF in request"},
+		{"*1\r\n$4\rxPING\r\n", small, "Protocol error: invalid CRLF in request"},
 		{"*abc\r\n", small, "Protocol error: invalid multibulk length"},
 		{"*21\r\n", small, "Protocol error: invalid multibulk length"},
 		{"*\r\n", small, "Protocol error: invalid multibulk length"},
@@ -233,6 +236,9 @@ func TestLongArgumentIsLinear(t *testing.T) {
 		}
 		n := min(len(room), piece, size+2-arrived)
 		clear(room[:n])
+		for at := max(arrived, size); at < arrived+n; at++ {
+			room[at-arrived] = "\r\n"[at-size]
+		}
 		p.Wrote(n)
 		arrived += n
 	}

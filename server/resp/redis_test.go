@@ -96,7 +96,7 @@ func TestParserAgainstRedis(t *testing.T) {
 		"*1\r\nx1\r\n", "*1\r\n\r\n", "*1\r\n\n\r\n", "*1\r\n*1\r\n", "*1\r\n:1\r\n", "*1\r\n-1\r\n", "*1\r\n\xff\r\n",
 		"*1\r\n$-2\r\n", "*1\r\n$-1\r\n", "*1\r\n$\r\n", "*1\r\n$1x\r\n", "*1\r\n$01\r\n", "*1\r\n$+1\r\n",
 		"*1\r\n$536870913\r\n", "*1\r\n$99999999999999999999\r\n", "*2\r\n$4\r\nECHO\r\nx",
-		"*2\r\n$4\r\nECHO\r\nx\r\n", "*2\r\n$4\r\nECHOxx$1\r\nayyECHO b\r\n", "*1\rx$4\rxECHO\r\n",
+		"*2\r\n$4\r\nECHO\r\nx\r\n",
 		"*1" + long, "*1\r\n$1" + long, "ECHO " + long, "*" + long, long,
 		"ECHO \"x\r\n", "ECHO 'x\r\n", "ECHO \"x\"y\r\n", "ECHO 'x'y\r\n", "ECHO \"x\\\r\n", "ECHO \"\r\n", "ECHO x'\r\n",
 		`ECHO "\x41\n\r\t\b\a\q\\\""` + "\r\n", `ECHO "\x4"` + "\r\n", `ECHO "\xZZ"` + "\r\n", `ECHO '\n\'\x41'` + "\r\n",

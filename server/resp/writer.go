@@ -295,6 +295,9 @@ func (w *Writer) Verbatim(format, text string) {
 		w.Buf = redcon.AppendBulkString(w.Buf, text)
 		return
 	}
+	if len(format) != 3 { // a script may give any format, and clients expect three bytes
+		format = (format + "   ")[:3]
+	}
 	w.Buf = append(w.Buf, '=')
 	w.Buf = strconv.AppendInt(w.Buf, int64(len(format)+1+len(text)), 10)
 	w.Buf = append(w.Buf, '\r', '\n')

@@ -27,6 +27,8 @@ func TestWriterForms(t *testing.T) {
 		{"pairs", func(w *Writer) { w.Pairs(2); w.Pair() }, "*4\r\n", "*2\r\n*2\r\n"},
 		{"set", func(w *Writer) { w.Set(2) }, "*2\r\n", "~2\r\n"},
 		{"push", func(w *Writer) { w.Push(2) }, "*2\r\n", ">2\r\n"},
+		{"long format", func(w *Writer) { w.Verbatim("text", "hi") }, "$2\r\nhi\r\n", "=6\r\ntex:hi\r\n"},
+		{"short format", func(w *Writer) { w.Verbatim("t", "hi") }, "$2\r\nhi\r\n", "=6\r\nt  :hi\r\n"},
 		{"verbatim", func(w *Writer) { w.Verbatim("txt", "hi") }, "$2\r\nhi\r\n", "=6\r\ntxt:hi\r\n"},
 		{"big number", func(w *Writer) { w.BigNumber("12") }, "$2\r\n12\r\n", "(12\r\n"},
 	} {

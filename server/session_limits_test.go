@@ -43,6 +43,18 @@ func TestOutputLimit(t *testing.T) {
 	ts.dial().Must("PING", "+PONG\r\n")
 }
 
+// TestOutputLimitBeforeLogin has a client without the password send commands and never read the errors.
+func TestOutputLimitBeforeLogin(t *testing.T) {
+	t.Parallel()
+	ts := start(t, "requirepass secret")
+	anonymous, watching := ts.dial(), ts.dial()
+	anonymous.Must("PING", "-NOAUTH Authentication required.\r\n")
+	watching.Must("AUTH secret", "+OK\r\n")
+	// The replies take 34 MB, more than sockets hold. The write fails if the server closes the connection before its end.
+	_, _ = io.WriteString(anonymous.Conn, strings.Repeat("PING\n", 1_000_000))
+	servertest.Eventually(t, "the client is closed", func() bool { return strings.Count(watching.Do("CLIENT", "LIST"), " addr=") == 1 })
+}
+
 // TestSoftOutputLimit has a client leave less unread than the hard limit, for long.
 func TestSoftOutputLimit(t *testing.T) {
 	t.Parallel()

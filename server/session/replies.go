@@ -97,11 +97,18 @@ func (s *session) writeNext(reply []byte) {
 	}
 }
 
+// anonymousLimit is the output limit of clients that have not logged in. Without it, they could take the memory that all clients share for
+// unread replies.
+var anonymousLimit = config.OutputLimit{Hard: 256 << 10}
+
 // outputLimit is how much the client may leave unread. Monitors receive data without asking, as subscribers do. So if ordinary clients
 // have no limit, that of subscribers holds for them.
 func (s *session) outputLimit(v *config.Values) config.OutputLimit {
 	if s.subscribed.Node {
 		return nodeLimit
+	}
+	if !s.limits.Authenticated {
+		return anonymousLimit
 	}
 	limit := v.OutputLimits[s.outputClass()]
 	unasked := s.isMonitor || s.receivesForOthers || s.tracks != nil && s.tracks.Broadcast

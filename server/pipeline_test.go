@@ -125,8 +125,7 @@ SHUTDOWN ABORT
 FAILOVER ABORT
 `
 
-// answeredAlone are commands that Larder refuses inside of a transaction, or that would leave a hole in its reply: nobody could tell
-// where the next part begins.
+// answeredAlone are commands that Larder refuses inside of a transaction, where redis-server takes them.
 const answeredAlone = `
 CLIENT REPLY ON
 CLIENT REPLY OFF

@@ -255,6 +255,16 @@ func TestClientReply(t *testing.T) {
 	c.Want("+PONG\r\n")
 }
 
+// TestClientReplyInTransaction: EXEC's array would lack the elements that are not sent.
+func TestClientReplyInTransaction(t *testing.T) {
+	t.Parallel()
+	c := start(t).dial()
+	c.Must("MULTI", "+OK\r\n")
+	c.Must("CLIENT REPLY SKIP", "-ERR Command not allowed inside a transaction\r\n")
+	c.Must("EXEC", "-EXECABORT Transaction discarded because of previous errors.\r\n")
+	c.Must("PING", "+PONG\r\n")
+}
+
 func TestQuitBehindWrites(t *testing.T) {
 	t.Parallel()
 	ts := start(t)

@@ -147,6 +147,15 @@ Bad directive or wrong number of arguments
 	}
 }
 
+func TestAnnouncedHostHasNoSeparators(t *testing.T) {
+	for host, good := range map[string]bool{"larder-1.example": true, "fe80::1%eth0": true, "a,b": false, `"a b"`: false, `"a\nb"`: false} {
+		file := writeFile(t, t.TempDir(), "a.conf", "cluster-announce-ip "+host+"\n")
+		if _, _, err := Load(Options{Args: []string{file}, Memory: testMemory}); (err == nil) != good {
+			t.Errorf("%s: %v", host, err)
+		}
+	}
+}
+
 func TestInclude(t *testing.T) {
 	dir := t.TempDir()
 	writeFile(t, dir, "1.inc", "hz 11\nport 1\n")

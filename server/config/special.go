@@ -319,6 +319,14 @@ func checkAddresses(s string) error {
 	return nil
 }
 
+// checkHost refuses the characters that separate fields and lines in CLUSTER NODES and INFO.
+func checkHost(s string) error {
+	if strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r == ',' || r == 0x7f }) {
+		return errors.New("must not contain spaces, commas or control characters")
+	}
+	return nil
+}
+
 // checkAddress accepts host:port, or nothing.
 func checkAddress(s string) error {
 	if s == "" {

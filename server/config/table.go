@@ -149,7 +149,7 @@ var clusterTable = []Directive{
 	{Name: "cluster-zone", Default: `""`, About: "What this node shares with those that fail with it; replicas of a shard are kept in different ones.",
 		setting: at(anyText{}, func(v *Values) *string { return &v.Cluster.Zone })},
 	{Name: "cluster-announce-ip", Aliases: []string{"cluster-announce-host"}, Default: `""`, About: "Address or name under which others reach this node; empty is found out.",
-		setting: at(anyText{}, func(v *Values) *string { return &v.Cluster.AnnounceIP })},
+		setting: at(anyText{checkHost}, func(v *Values) *string { return &v.Cluster.AnnounceIP })},
 	{Name: "cluster-announce-port", Default: "0", About: "The port under which clients reach this node; 0 is port.",
 		setting: at(number[int]{0, 65535, 1}, func(v *Values) *int { return &v.Cluster.AnnouncePort })},
 	{Name: "cluster-announce-bus-port", Default: "0", About: "The port under which the other nodes reach this one; 0 is cluster-port.",

@@ -3,6 +3,7 @@ package command
 import (
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
@@ -21,13 +22,13 @@ var countMinCommands = []Command{
 		Group: "cms", Since: "8.0.0", Summary: "Returns a sketch's width and depth, and the sum of its counts.", Syntax: "key", Complexity: "O(1)",
 	},
 	{
-		Name: "CMS.INITBYDIM", Arity: 4, Flags: Write | DenyOOM | Fast, Keys: oneKey(OW | Insert), Do: cmsInitByDim, Event: "cms.init",
-		Group: "cms", Since: "8.0.0", Summary: "Creates a sketch of a width and depth.", Syntax: "key width:integer depth:integer", Complexity: "O(1)",
+		Name: "CMS.INITBYDIM", Arity: -4, Flags: Write | DenyOOM | Fast, Keys: oneKey(OW | Insert), Do: cmsInitByDim, Event: "cms.init",
+		Group: "cms", Since: "8.0.0", Summary: "Creates a sketch of a width and depth.", Syntax: "key width:integer depth:integer [CELL_SIZE cell-size:integer]", Complexity: "O(1)",
 	},
 	{
-		Name: "CMS.INITBYPROB", Arity: 4, Flags: Write | DenyOOM | Fast, Keys: oneKey(OW | Insert), Do: cmsInitByProb, Event: "cms.init",
+		Name: "CMS.INITBYPROB", Arity: -4, Flags: Write | DenyOOM | Fast, Keys: oneKey(OW | Insert), Do: cmsInitByProb, Event: "cms.init",
 		Group: "cms", Since: "8.0.0", Summary: "Creates a sketch whose counts are too high by more than a share of their sum only with a probability.",
-		Syntax: "key error:double probability:double", Complexity: "O(1)",
+		Syntax: "key error:double probability:double [CELL_SIZE cell-size:integer]", Complexity: "O(1)",
 	},
 	{
 		Name: "CMS.MERGE", Arity: -4, Flags: Write | DenyOOM | MovableKeys, Keys: slices.Concat(oneKey(RW|Update), numberedKeySpec(2, RO|Access)), Do: cmsMerge,
@@ -69,7 +70,7 @@ func cmsInitByDim(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		}
 		sizes[i] = uint64(n)
 	}
-	cmsInit(tx, args[1], sizes[0], sizes[1], w)
+	cmsInit(tx, args, sizes[0], sizes[1], w)
 }
 
 func cmsInitByProb(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
@@ -83,10 +84,35 @@ func cmsInitByProb(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		shares[i] = f
 	}
 	width, depth := countmin.Dimensions(shares[0], shares[1])
-	cmsInit(tx, args[1], width, depth, w)
+	cmsInit(tx, args, width, depth, w)
 }
 
-func cmsInit(tx *keyspace.Tx, key []byte, width, depth uint64, w reply.Writer) {
+// cellSizeArg reads [CELL_SIZE bytes] at the end of a command that creates a sketch. ok is false where an error has been answered.
+func cellSizeArg(args [][]byte, w reply.Writer) (cell uint64, ok bool) {
+	switch {
+	case len(args) == 4:
+		return countmin.UsualCell, true
+	case len(args) != 6:
+		w.Error("ERR wrong number of arguments for '" + strings.ToLower(string(args[0])) + "' command")
+		return 0, false
+	case !isWord(args[4], "CELL_SIZE"):
+		w.Error("CMS: unknown argument")
+		return 0, false
+	}
+	n, ok := value.ParseInt(args[5])
+	if !ok || !countmin.IsCell(uint64(n)) {
+		w.Error("CMS: CELL_SIZE must be 1, 2, 4 or 8")
+		return 0, false
+	}
+	return uint64(n), true
+}
+
+func cmsInit(tx *keyspace.Tx, args [][]byte, width, depth uint64, w reply.Writer) {
+	cell, ok := cellSizeArg(args, w)
+	if !ok {
+		return
+	}
+	key := args[1]
 	if _, found := tx.GetPart(tx.DB(), key); found {
 		w.Error("CMS: key already exists")
 		return
@@ -95,7 +121,7 @@ func cmsInit(tx *keyspace.Tx, key []byte, width, depth uint64, w reply.Writer) {
 	if !ok {
 		return
 	}
-	if _, err := countmin.Create(b, width, depth, 0); err != nil {
+	if _, err := countmin.Create(b, width, depth, cell, 0); err != nil {
 		w.Error("CMS: " + err.Error())
 		return
 	}
@@ -117,18 +143,14 @@ func cmsIncrBy(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		if by[i], ok = intArgOr(w, pairs[2*i+1], "CMS: Cannot parse number"); !ok {
 			return
 		}
-		if by[i] < 0 {
-			w.Error("CMS: Number cannot be negative")
-			return
-		}
 	}
 	w.Array(len(by))
 	for i, n := range by {
 		tx.StriveMore(len(pairs[2*i]) * int(k.Depth))
-		if count, ok := k.Add(pairs[2*i], n); ok {
+		if count, err := k.Add(pairs[2*i], n); err == nil {
 			w.Int(count)
 		} else {
-			w.Error("CMS: INCRBY overflow")
+			w.Error("CMS: INCRBY " + err.Error())
 		}
 	}
 }
@@ -150,13 +172,15 @@ func cmsInfo(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if !ok {
 		return
 	}
-	w.Map(3)
+	w.Map(4)
 	w.Simple("width")
 	w.Int(int64(k.Width))
 	w.Simple("depth")
 	w.Int(int64(k.Depth))
 	w.Simple("count")
 	w.Int(k.Sum)
+	w.Simple("cell_size")
+	w.Int(int64(k.Cell))
 }
 
 // errSketchGone is never answered: the keys were there.
@@ -207,6 +231,10 @@ func cmsMerge(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		}
 		if k.Width != dest.Width || k.Depth != dest.Depth {
 			w.Error("CMS: width/depth is not equal")
+			return
+		}
+		if k.Cell != dest.Cell {
+			w.Error("CMS: cell size is not equal")
 			return
 		}
 		sources[i] = countmin.Source{Open: open(rest[i]), Sum: k.Sum, Weight: weight}

@@ -2,14 +2,15 @@
 //
 // A sketch has rows of cells. An item has a cell in each row, and its count is the least of them. Its bytes are:
 //
-//	header   version, 3 of 0, rows (4 bytes), cells of a row (8), sum of all counts (8)
-//	cells    4 bytes each, row by row
+//	header   version, bytes of a cell (0 stands for 4), 2 of 0, rows (4 bytes), cells of a row (8), sum of all counts (8)
+//	cells    1, 2, 4 or 8 bytes each, row by row
 //
 // Numbers are little-endian.
 package countmin
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"math"
@@ -20,7 +21,8 @@ import (
 const (
 	version    = 1
 	headerSize = 24
-	cellSize   = 4
+	// UsualCell is the size of a cell in bytes, unless a client asks for another one.
+	UsualCell = 4
 	// MostBytes is how large a sketch may be.
 	MostBytes = 512 << 20
 	// MostRows is how many rows a sketch may have: an item is looked up in all of them. No probability needs more than 150.
@@ -30,15 +32,23 @@ const (
 var (
 	// ErrTooLarge says that a sketch would be larger than it may be.
 	ErrTooLarge = errors.New("invalid init arguments")
-	errDamaged  = errors.New("malformed count-min sketch")
+	// ErrOverflow says that a count would exceed its cell, or the sum of all counts 63 bits.
+	ErrOverflow = errors.New("overflow")
+	// ErrUnderflow says that a count would become negative.
+	ErrUnderflow = errors.New("underflow")
+	errDamaged   = errors.New("malformed count-min sketch")
 )
 
 // Sketch is a sketch that was opened.
 type Sketch struct {
 	Width, Depth uint64
+	Cell         uint64 // bytes
 	Sum          int64
 	store        value.Store
 }
+
+// IsCell reports whether cells may have n bytes.
+func IsCell(n uint64) bool { return n == 1 || n == 2 || n == 4 || n == 8 }
 
 // Dimensions are those for which counts are too high by more than a share of the sum only with the given probability.
 func Dimensions(share, probability float64) (width, depth uint64) {
@@ -50,12 +60,12 @@ func Dimensions(share, probability float64) (width, depth uint64) {
 }
 
 // Create makes an empty sketch in an empty store.
-func Create(s value.Store, width, depth uint64, sum int64) (*Sketch, error) {
-	if width == 0 || depth == 0 || depth > MostRows || width > MostBytes || depth > (MostBytes-headerSize)/cellSize/width {
+func Create(s value.Store, width, depth, cell uint64, sum int64) (*Sketch, error) {
+	if !IsCell(cell) || width == 0 || depth == 0 || depth > MostRows || width > MostBytes || depth > (MostBytes-headerSize)/cell/width {
 		return nil, ErrTooLarge
 	}
-	k := &Sketch{Width: width, Depth: depth, Sum: sum, store: s}
-	s.Write(headerSize+int(width*depth)*cellSize-1, []byte{0})
+	k := &Sketch{Width: width, Depth: depth, Cell: cell, Sum: sum, store: s}
+	s.Write(headerSize+int(width*depth*cell)-1, []byte{0})
 	k.writeHeader()
 	return k, nil
 }
@@ -63,6 +73,9 @@ func Create(s value.Store, width, depth uint64, sum int64) (*Sketch, error) {
 func (k *Sketch) writeHeader() {
 	b := make([]byte, headerSize)
 	b[0] = version
+	if k.Cell != UsualCell {
+		b[1] = byte(k.Cell)
+	}
 	binary.LittleEndian.PutUint32(b[4:], uint32(k.Depth))
 	binary.LittleEndian.PutUint64(b[8:], k.Width)
 	binary.LittleEndian.PutUint64(b[16:], uint64(k.Sum))
@@ -77,7 +90,8 @@ func Open(s value.Store) (*Sketch, error) {
 		return nil, errDamaged
 	}
 	k := &Sketch{Depth: uint64(binary.LittleEndian.Uint32(b[4:])), Width: binary.LittleEndian.Uint64(b[8:]), Sum: int64(binary.LittleEndian.Uint64(b[16:])), store: s}
-	if k.Depth == 0 || k.Depth > MostRows || k.Width == 0 || k.Width > MostBytes || k.Sum < 0 || uint64(size) != headerSize+k.Width*k.Depth*cellSize {
+	k.Cell = cmp.Or(uint64(b[1]), UsualCell)
+	if !IsCell(k.Cell) || k.Depth == 0 || k.Depth > MostRows || k.Width == 0 || k.Width > MostBytes || k.Sum < 0 || uint64(size) != headerSize+k.Width*k.Depth*k.Cell {
 		return nil, errDamaged
 	}
 	return k, nil
@@ -85,7 +99,7 @@ func Open(s value.Store) (*Sketch, error) {
 
 // at is where the cell of an item in a row begins.
 func (k *Sketch) at(item []byte, row uint64) int {
-	return headerSize + int(row*k.Width+uint64(value.Murmur2(item, uint32(row)))%k.Width)*cellSize
+	return headerSize + int(row*k.Width+uint64(value.Murmur2(item, uint32(row)))%k.Width)*int(k.Cell)
 }
 
 // places are where the cells of an item begin.
@@ -97,41 +111,68 @@ func (k *Sketch) places(item []byte) []int {
 	return list
 }
 
-func (k *Sketch) cell(at int) uint32 {
-	return binary.LittleEndian.Uint32(k.store.Part(at, at+cellSize))
+// most is the greatest count of a cell.
+func (k *Sketch) most() int64 {
+	return int64(min(uint64(math.MaxUint64)>>(64-8*k.Cell), math.MaxInt64))
 }
+
+// decode reads the cell that b begins with. A cell of 8 bytes that no command can have written counts as the greatest one.
+func (k *Sketch) decode(b []byte) int64 {
+	switch k.Cell {
+	case 1:
+		return int64(b[0])
+	case 2:
+		return int64(binary.LittleEndian.Uint16(b))
+	case 4:
+		return int64(binary.LittleEndian.Uint32(b))
+	}
+	return int64(min(binary.LittleEndian.Uint64(b), math.MaxInt64))
+}
+
+// encode appends a cell.
+func (k *Sketch) encode(dst []byte, n int64) []byte {
+	return binary.LittleEndian.AppendUint64(dst, uint64(n))[:len(dst)+int(k.Cell)]
+}
+
+func (k *Sketch) cell(at int) int64 { return k.decode(k.store.Part(at, at+int(k.Cell))) }
 
 // Count is how often an item was counted, or more.
 func (k *Sketch) Count(item []byte) int64 {
-	least := uint32(math.MaxUint32)
+	least := k.most()
 	for row := range k.Depth {
 		least = min(least, k.cell(k.at(item, row)))
 	}
-	return int64(least)
+	return least
 }
 
-// Add counts an item n times more. ok is false if a cell has no room for it: then nothing has changed.
-func (k *Sketch) Add(item []byte, n int64) (count int64, ok bool) {
-	if n > math.MaxInt64-k.Sum {
-		return 0, false
+// Add adds n, which may be negative, to the count of an item. After ErrOverflow or ErrUnderflow, nothing has changed.
+func (k *Sketch) Add(item []byte, n int64) (count int64, err error) {
+	switch {
+	case n > math.MaxInt64-k.Sum:
+		return 0, ErrOverflow
+	case k.Sum+n < 0:
+		return 0, ErrUnderflow
 	}
-	places, count := k.places(item), int64(math.MaxUint32)
+	places, count := k.places(item), k.most()
 	for _, at := range places {
-		c := k.cell(at)
-		if n > int64(math.MaxUint32-c) {
-			return 0, false
+		switch c := k.cell(at); {
+		case n > k.most()-c:
+			return 0, ErrOverflow
+		case c+n < 0:
+			return 0, ErrUnderflow
+		default:
+			count = min(count, c+n)
 		}
-		count = min(count, int64(c)+n)
 	}
 	if n == 0 {
-		return count, true
+		return count, nil
 	}
 	for _, at := range places {
-		k.store.Write(at, binary.LittleEndian.AppendUint32(nil, k.cell(at)+uint32(n)))
+		k.store.Write(at, k.encode(nil, k.cell(at)+n))
 	}
 	k.Sum += n
 	k.writeHeader()
-	return count, true
+	return count, nil
 }
 
 // mostMerged is how many cells all sources of Merge may have together.
@@ -142,7 +183,7 @@ var errMerge = errors.New("the sketches are too large to be merged at once")
 // mergedAtOnce is how many cells are merged in one step.
 const mergedAtOnce = 16 << 10
 
-// Source is a sketch of the same dimensions whose counts are multiplied.
+// Source is a sketch of the same dimensions and size of cells, whose counts are multiplied.
 type Source struct {
 	// Open opens the sketch again, since opening another ends its use.
 	Open   func() (*Sketch, error)
@@ -178,7 +219,7 @@ func Merge(open func() (*Sketch, error), sources []Source) (ok bool, err error) 
 	}
 	for _, writes := range []bool{false, true} {
 		for from := 0; from < cells; from += mergedAtOnce {
-			merged, ok, err := mergePart(sources, from, min(from+mergedAtOnce, cells))
+			merged, ok, err := k.mergePart(sources, from, min(from+mergedAtOnce, cells))
 			if err != nil || !ok {
 				return false, err
 			}
@@ -188,7 +229,7 @@ func Merge(open func() (*Sketch, error), sources []Source) (ok bool, err error) 
 			if k, err = open(); err != nil {
 				return false, err
 			}
-			if at := headerSize + from*cellSize; !bytes.Equal(k.store.Part(at, at+len(merged)), merged) {
+			if at := headerSize + from*int(k.Cell); !bytes.Equal(k.store.Part(at, at+len(merged)), merged) {
 				k.store.Write(at, merged)
 			}
 		}
@@ -198,25 +239,25 @@ func Merge(open func() (*Sketch, error), sources []Source) (ok bool, err error) 
 	return true, nil
 }
 
-func mergePart(sources []Source, from, to int) (merged []byte, ok bool, err error) {
-	sums := make([]int64, to-from)
+func (k *Sketch) mergePart(sources []Source, from, to int) (merged []byte, ok bool, err error) {
+	sums, size := make([]int64, to-from), int(k.Cell)
 	for _, s := range sources {
-		k, err := s.Open()
+		source, err := s.Open()
 		if err != nil {
 			return nil, false, err
 		}
-		part := k.store.Part(headerSize+from*cellSize, headerSize+to*cellSize)
+		part := source.store.Part(headerSize+from*size, headerSize+to*size)
 		for i := range sums {
-			if sums[i], ok = times(sums[i], int64(binary.LittleEndian.Uint32(part[i*cellSize:])), s.Weight); !ok {
+			if sums[i], ok = times(sums[i], k.decode(part[i*size:]), s.Weight); !ok {
 				return nil, false, nil
 			}
 		}
 	}
 	for _, n := range sums {
-		if n < 0 || n > math.MaxUint32 {
+		if n < 0 || n > k.most() {
 			return nil, false, nil
 		}
-		merged = binary.LittleEndian.AppendUint32(merged, uint32(n))
+		merged = k.encode(merged, n)
 	}
 	return merged, true, nil
 }

@@ -21,15 +21,15 @@ func TestDimensions(t *testing.T) {
 
 // TestErrors: no count is too low, and few are much too high.
 func TestErrors(t *testing.T) {
-	k, err := Create(&bloom.Bytes{}, 2000, 7, 0)
+	k, err := Create(&bloom.Bytes{}, 2000, 7, UsualCell, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	const items = 5000
 	sum := int64(0)
 	for i := range items {
-		if _, ok := k.Add(fmt.Append(nil, i), int64(i%10)); !ok {
-			t.Fatal("no room")
+		if _, err := k.Add(fmt.Append(nil, i), int64(i%10)); err != nil {
+			t.Fatal(err)
 		}
 		sum += int64(i % 10)
 	}

@@ -287,27 +287,36 @@ func TestFilterOfRedisBloom(t *testing.T) {
 	}
 }
 
+// TestSketchesOfRedis812: a sketch keeps the size of its cells, also when it is written again.
 func TestSketchesOfRedis812(t *testing.T) {
+	const wide, large = "0100000000000000 0200000000000000", "0100000001000000 0200000000000000"
 	for name, c := range map[string]struct {
-		body []byte
-		ok   bool
+		body  []byte
+		cells string // empty if the payload is refused
 	}{
-		"cells of 1 byte":  {moduleOf(sizedCountsType, 2, 1, 3, 1, unhex("01 02")), true},
-		"cells of 4 bytes": {moduleOf(sizedCountsType, 2, 1, 3, 4, unhex("01000000 02000000")), true},
-		"cells of 8 bytes": {moduleOf(seededCountsType, 2, 1, 3, 8, unhex("0100000000000000 0200000000000000"), 0), true},
-		"cells of 3 bytes": {moduleOf(sizedCountsType, 2, 1, 3, 3, unhex("010000 020000")), false},
-		"a large count":    {moduleOf(sizedCountsType, 2, 1, 3, 8, unhex("0100000001000000 0200000000000000")), false},
-		"a seed":           {moduleOf(seededCountsType, 2, 1, 3, 1, unhex("01 02"), 7), false},
+		"cells of 1 byte":  {moduleOf(sizedCountsType, 2, 1, 3, 1, unhex("01 02")), "01 02"},
+		"cells of 4 bytes": {moduleOf(sizedCountsType, 2, 1, 3, 4, unhex("01000000 02000000")), "01000000 02000000"},
+		"cells of 8 bytes": {moduleOf(seededCountsType, 2, 1, 3, 8, unhex(wide), 0), wide},
+		"cells of 3 bytes": {moduleOf(sizedCountsType, 2, 1, 3, 3, unhex("010000 020000")), ""},
+		"a large count":    {moduleOf(sizedCountsType, 2, 1, 3, 8, unhex(large)), large},
+		"a seed":           {moduleOf(seededCountsType, 2, 1, 3, 1, unhex("01 02"), 7), ""},
 	} {
 		o, err := ParseAnyDump(payloadOf(17, typeModule, c.body))
-		if (err == nil) != c.ok {
+		if (err == nil) != (c.cells != "") {
 			t.Errorf("%s: %v", name, err)
 		}
 		if err != nil {
 			continue
 		}
-		if k, err := countmin.Open((*bloom.Bytes)(&o.String)); err != nil || k.Sum != 3 || !bytes.Equal(k.Cells(), unhex("01000000 02000000")) {
+		if k, err := countmin.Open((*bloom.Bytes)(&o.String)); err != nil || k.Sum != 3 || !bytes.Equal(k.Cells(), unhex(c.cells)) {
 			t.Errorf("%s: %x, %v", name, o.String, err)
+		}
+		payload, err := AppendOldDump(nil, o)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if again, err := ParseAnyDump(payload); err != nil || !bytes.Equal(again.String, o.String) {
+			t.Errorf("%s, written again: %x, %v", name, again.String, err)
 		}
 	}
 }

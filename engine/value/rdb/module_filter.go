@@ -22,16 +22,17 @@ var (
 	seededCountsType = moduleNumber9("CMSk-TYPE", 2)
 )
 
-// cellBytes is the size of the cells of Larder's sketches.
-const cellBytes = 4
-
 func appendCounts(dst, sketch []byte) ([]byte, error) {
 	k, err := countmin.Open((*bloom.Bytes)(&sketch))
 	if err != nil {
 		return nil, err
 	}
-	dst = appendLength(dst, countsType)
-	for _, n := range []uint64{k.Width, k.Depth, uint64(k.Sum)} {
+	number, head := countsType, []uint64{k.Width, k.Depth, uint64(k.Sum)}
+	if k.Cell != countmin.UsualCell {
+		number, head = sizedCountsType, append(head, k.Cell)
+	}
+	dst = appendLength(dst, number)
+	for _, n := range head {
 		dst = appendLength(appendLength(dst, moduleNumber), n)
 	}
 	dst = appendString(appendLength(dst, moduleString), k.Cells())
@@ -41,9 +42,9 @@ func appendCounts(dst, sketch []byte) ([]byte, error) {
 // counts reads a count-min sketch.
 func (r *reader) counts(number uint64) (Object, error) {
 	in := parts{reader: r}
-	width, depth, sum, each := in.unsigned(), in.unsigned(), in.unsigned(), uint64(cellBytes)
+	width, depth, sum, cell := in.unsigned(), in.unsigned(), in.unsigned(), uint64(countmin.UsualCell)
 	if number != countsType {
-		each = in.unsigned()
+		cell = in.unsigned()
 	}
 	cells := in.text()
 	if number == seededCountsType {
@@ -51,28 +52,22 @@ func (r *reader) counts(number uint64) (Object, error) {
 			in.err = fmt.Errorf("%w: a count-min sketch with a seed of its own", ErrFormat)
 		}
 	}
-	if in.err == nil && (each > 8 || bits.OnesCount64(each) != 1) {
-		in.err = fmt.Errorf("%w: a count-min sketch with cells of %d bytes", ErrFormat, each)
+	if in.err == nil && !countmin.IsCell(cell) {
+		in.err = fmt.Errorf("%w: a count-min sketch with cells of %d bytes", ErrFormat, cell)
 	}
 	in.mark(moduleEnd)
 	if in.err != nil {
 		return Object{}, in.err
 	}
-	if over, size := bits.Mul64(width, depth); over != 0 || sum > math.MaxInt64 || size > countmin.MostBytes || size*each != uint64(len(cells)) {
+	if over, size := bits.Mul64(width, depth); over != 0 || sum > math.MaxInt64 || size > countmin.MostBytes || size*cell != uint64(len(cells)) {
 		return Object{}, fmt.Errorf("%w: a count-min sketch of %d × %d cells in %d bytes", ErrFormat, width, depth, len(cells))
 	}
 	var whole bloom.Bytes
-	k, err := countmin.Create(&whole, width, depth, int64(sum))
+	k, err := countmin.Create(&whole, width, depth, cell, int64(sum))
 	if err != nil {
 		return Object{}, fmt.Errorf("%w: %w", ErrFormat, err)
 	}
-	for to := k.Cells(); len(cells) > 0; to, cells = to[cellBytes:], cells[each:] {
-		count := littleEndian(cells[:each])
-		if count > math.MaxUint32 {
-			return Object{}, fmt.Errorf("%w: a count-min sketch with a count of %d; at most %d is possible", ErrFormat, count, uint32(math.MaxUint32))
-		}
-		binary.LittleEndian.PutUint32(to, uint32(count))
-	}
+	copy(k.Cells(), cells)
 	return Object{Kind: value.Counts, String: whole}, nil
 }
 

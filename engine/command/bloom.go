@@ -389,7 +389,12 @@ func bfInfo(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 	for i, fact := range facts {
 		if len(args) == 3 && isWord(args[2], fact.word) {
-			w.Array(1)
+			if reply.Is3(w) {
+				w.Map(1)
+				w.Simple(fact.name)
+			} else {
+				w.Array(1)
+			}
 			say(i)
 			return
 		}

@@ -233,6 +233,8 @@ func cfInsert(onlyNew bool) Handler {
 				w.Int(-1)
 			case err != nil:
 				w.Error(err.Error())
+			case !onlyNew:
+				w.Bool(true)
 			case added:
 				w.Int(1)
 			default:

@@ -60,7 +60,7 @@ func (g *generator) filters(k string) []string {
 func (g *generator) counts(k string) []string {
 	switch n := g.r.IntN(20); {
 	case n < 2:
-		return []string{"CMS.INITBYDIM", k, []string{"100", "90000"}[g.r.IntN(2)], "5"}
+		return []string{"CMS.INITBYDIM", k, []string{"100", "90000"}[g.r.IntN(2)], "5", "CELL_SIZE", []string{"1", "4", "4", "8"}[g.r.IntN(4)]}
 	case n < 3:
 		return []string{"DEL", k}
 	case n < 4:
@@ -147,7 +147,7 @@ func (g *generator) documents(k string) []string {
 	case n < 21:
 		return []string{"JSON.NUMINCRBY", k, path, g.number(50)}
 	case n < 22:
-		return []string{"JSON.NUMMULTBY", k, path, "1.5"}
+		return []string{[]string{"JSON.NUMMULTBY", "JSON.NUMPOWBY"}[g.r.IntN(2)], k, path, "1.5"}
 	case n < 25:
 		return []string{"JSON.ARRAPPEND", k, path, g.document(1), g.document(1)}
 	case n < 26:

@@ -85,6 +85,10 @@ var jsonCommands = []Command{
 		Group: "json", Since: "8.0.0", Summary: "Multiplies numbers by a number.", Syntax: "key path value:double", Complexity: "O(N)",
 	},
 	{
+		Name: "JSON.NUMPOWBY", Arity: 4, Flags: Write, Keys: oneKey(RW | Access | Update), Do: jsonNumber(power), Event: "json.numpowby",
+		Group: "json", Since: "8.0.0", Summary: "Raises numbers to a power.", Syntax: "key path value:double", Complexity: "O(N)",
+	},
+	{
 		Name: "JSON.OBJKEYS", Arity: -2, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: jsonObjKeys,
 		Group: "json", Since: "8.0.0", Summary: "Returns the names of the members of objects.", Syntax: "key [path]", Complexity: "O(N)",
 	},
@@ -99,7 +103,7 @@ var jsonCommands = []Command{
 	{
 		Name: "JSON.SET", Arity: -4, Flags: Write | DenyOOM, Keys: oneKey(RW | Update), Do: jsonSet, Event: "json.set",
 		Group: "json", Since: "8.0.0", Summary: "Sets values, or adds a member to objects, or stores a document.",
-		Syntax: "key path value [condition{NX|XX}]", Complexity: "O(M+N)",
+		Syntax: "key path value [condition{NX|XX}] [FPHA precision]", Complexity: "O(M+N)",
 	},
 	{
 		Name: "JSON.STRAPPEND", Arity: -3, Flags: Write | DenyOOM, Keys: oneKey(RW | Insert), Do: jsonStrAppend, Event: "json.strappend",
@@ -135,16 +139,28 @@ type selection struct {
 	text    []byte // the path
 	path    *document.Path
 	places  []int
-	work    int  // of the command's paths so far
-	changed bool // doc is to be stored
+	results []byte // of a projection: then places lie in it, not in doc
+	work    int    // of the command's paths so far
+	changed bool   // doc is to be stored
 }
 
 var rootPath = []byte{'.'}
 
 // choose looks up a document and the places of a path. ok is false if it has answered an error.
 func choose(tx *keyspace.Tx, key, path []byte, w reply.Writer) (s selection, ok bool) {
+	return chooseBy(document.ParsePath, tx, key, path, w)
+}
+
+// query is choose for the commands that take projections too.
+func query(tx *keyspace.Tx, key, path []byte, w reply.Writer) (s selection, ok bool) {
+	return chooseBy(document.ParseQuery, tx, key, path, w)
+}
+
+type pathParser func(text []byte) (*document.Path, error)
+
+func chooseBy(parse pathParser, tx *keyspace.Tx, key, path []byte, w reply.Writer) (s selection, ok bool) {
 	s = selection{tx: tx, w: w, key: key, text: path}
-	if s.path, ok = jsonPath(path, w); !ok {
+	if s.path, ok = jsonPath(parse, path, w); !ok {
 		return s, false
 	}
 	if !s.lookUp() {
@@ -161,8 +177,8 @@ func pathOr(args [][]byte, i int) []byte {
 	return rootPath
 }
 
-func jsonPath(text []byte, w reply.Writer) (*document.Path, bool) {
-	p, err := document.ParsePath(text)
+func jsonPath(parse pathParser, text []byte, w reply.Writer) (*document.Path, bool) {
+	p, err := parse(text)
 	if err != nil {
 		w.Error("ERR " + err.Error())
 	}
@@ -201,7 +217,12 @@ func (s *selection) read(e keyspace.Entry) (ok bool) {
 func (s *selection) find() (ok bool) {
 	var err error
 	before := s.work
-	if s.places, err = s.path.Find(s.doc, &s.work); err != nil {
+	if s.results = nil; s.path.IsProjection() {
+		s.results, s.places, err = s.path.Project(s.doc, &s.work)
+	} else {
+		s.places, err = s.path.Find(s.doc, &s.work)
+	}
+	if err != nil {
 		s.w.Error("ERR " + err.Error())
 	}
 	s.tx.StriveMore((s.work - before) * effortOfLooking)
@@ -209,7 +230,12 @@ func (s *selection) find() (ok bool) {
 }
 
 // at is the i-th value.
-func (s *selection) at(i int) []byte { return s.doc[s.places[i]:] }
+func (s *selection) at(i int) []byte {
+	if s.results != nil {
+		return s.results[s.places[i]:]
+	}
+	return s.doc[s.places[i]:]
+}
 
 // plainPath is the path for an error, on one line.
 func (s *selection) plainPath() string {

@@ -45,7 +45,7 @@ func jsonGet(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		rest = [][]byte{rootPath}
 	}
 	if len(rest) == 1 {
-		s, ok := choose(tx, args[1], rest[0], w)
+		s, ok := query(tx, args[1], rest[0], w)
 		switch {
 		case !ok:
 		case s.doc == nil:
@@ -92,7 +92,7 @@ func jsonGetAll(tx *keyspace.Tx, key []byte, texts [][]byte, l document.Layout, 
 	paths, old := make([]*document.Path, len(texts)), true
 	for i, text := range texts {
 		var ok bool
-		if paths[i], ok = jsonPath(text, w); !ok {
+		if paths[i], ok = jsonPath(document.ParseQuery, text, w); !ok {
 			return
 		}
 		old = old && paths[i].Old
@@ -132,7 +132,7 @@ func jsonGetAll(tx *keyspace.Tx, key []byte, texts [][]byte, l document.Layout, 
 }
 
 func jsonMGet(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	path, ok := jsonPath(args[len(args)-1], w)
+	path, ok := jsonPath(document.ParseQuery, args[len(args)-1], w)
 	if !ok {
 		return
 	}
@@ -268,7 +268,7 @@ func jsonArrIndex(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 }
 
 func jsonResp(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	s, ok := choose(tx, args[1], pathOr(args, 2), w)
+	s, ok := query(tx, args[1], pathOr(args, 2), w)
 	switch {
 	case !ok:
 	case s.doc == nil:
@@ -294,6 +294,8 @@ func writeResp(w reply.Writer, node []byte) {
 		w.Simple(string(document.AppendText(nil, node)))
 	case document.Integer:
 		w.Int(document.Int(node))
+	case document.Number:
+		w.Double(document.Float(node))
 	case document.String:
 		w.Bulk(document.Text(node))
 	case document.Array:
@@ -332,37 +334,38 @@ func jsonMemory(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 }
 
-// operation is what JSON.NUMINCRBY or JSON.NUMMULTBY calculate. Integers that would leave their range become floating point numbers.
+// operation is what JSON.NUMINCRBY, JSON.NUMMULTBY or JSON.NUMPOWBY calculate.
 type operation struct {
-	whole func(a, b int64) (int64, bool)
-	parts func(a, b float64) float64
+	whole  func(a, b int64) (int64, bool)
+	parts  func(a, b float64) float64
+	exact  bool // two integers give an integer or an error, and never a floating point number
+	effort int  // for each number, in bytes of a string
 }
 
 var (
-	plus  = operation{value.AddInts, func(a, b float64) float64 { return a + b }}
-	times = operation{multiplyInts, func(a, b float64) float64 { return a * b }}
+	plus  = operation{whole: value.AddInts, parts: func(a, b float64) float64 { return a + b }}
+	times = operation{whole: value.MultiplyInts, parts: func(a, b float64) float64 { return a * b }}
+	power = operation{whole: value.PowInts, parts: value.Pow, exact: true, effort: 512}
 )
 
-func multiplyInts(a, b int64) (int64, bool) {
-	n := a * b
-	if a != 0 && (n/a != b || a == -1 && b == math.MinInt64) {
-		return 0, false
-	}
-	return n, true
-}
-
-// on appends the result; ok is false if it is no number.
-func (o operation) on(a, b []byte) (node []byte, ok bool) {
+// on returns the result, or an error.
+func (o operation) on(a, b []byte) (node []byte, wrong string) {
 	if document.KindOf(a) == document.Integer && document.KindOf(b) == document.Integer {
 		if n, ok := o.whole(document.Int(a), document.Int(b)); ok {
-			return document.AppendInt(nil, n), true
+			return document.AppendInt(nil, n), ""
+		}
+		if o.exact {
+			return nil, "ERR numeric overflow"
 		}
 	}
 	f := o.parts(document.Float(a), document.Float(b))
-	return document.AppendFloat(nil, f), !math.IsInf(f, 0) && !math.IsNaN(f)
+	if math.IsInf(f, 0) || math.IsNaN(f) {
+		return nil, "ERR result is not a number"
+	}
+	return document.AppendFloat(nil, f), ""
 }
 
-// jsonNumber makes the two commands. They answer a JSONPath with a JSON text in RESP2, and with numbers in RESP3.
+// jsonNumber makes the three commands. They answer a JSONPath with a JSON text in RESP2, and with numbers in RESP3.
 func jsonNumber(o operation) Handler {
 	return func(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		by, ok := parseJSON(nil, args[3], w)
@@ -383,9 +386,11 @@ func jsonNumber(o operation) Handler {
 		}
 		places := slices.DeleteFunc(document.Places(s.places), func(at int) bool { return !document.IsNumeric(s.doc[at:]) })
 		results := make([][]byte, len(places))
+		tx.StriveMore(len(places) * o.effort)
 		for i, at := range places {
-			if results[i], ok = o.on(s.doc[at:], by); !ok {
-				w.Error("ERR result is not a number")
+			var wrong string
+			if results[i], wrong = o.on(s.doc[at:], by); wrong != "" {
+				w.Error(wrong)
 				return
 			}
 		}

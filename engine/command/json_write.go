@@ -9,10 +9,20 @@ import (
 	"github.com/larder-db/larder/engine/value/document"
 )
 
+// effortOfNarrowing is what a script pays for a byte of a value with the option FPHA, in bytes of a string.
+const effortOfNarrowing = 64
+
 func jsonSet(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	var onlyNew, onlyOld bool
-	for _, arg := range args[4:] {
-		switch {
+	precision := -1
+	for i := 4; i < len(args); i++ {
+		switch arg := args[i]; {
+		case isWord(arg, "FPHA") && precision < 0 && i+1 < len(args):
+			i++
+			if precision = slices.IndexFunc(document.Precisions, func(p document.Precision) bool { return isWord(args[i], p.Name) }); precision < 0 {
+				w.Error("ERR invalid FPHA type")
+				return
+			}
 		case isWord(arg, "NX") && !onlyOld && !onlyNew:
 			onlyNew = true
 		case isWord(arg, "XX") && !onlyOld && !onlyNew:
@@ -25,6 +35,13 @@ func jsonSet(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	node, ok := parseJSON(nil, args[3], w)
 	if !ok {
 		return
+	}
+	if precision >= 0 {
+		tx.StriveMore(len(node) * effortOfNarrowing)
+		if p := document.Precisions[precision]; !p.Narrow(node) {
+			w.Error("ERR value out of range for " + p.Name)
+			return
+		}
 	}
 	s, ok := choose(tx, args[1], args[2], w)
 	if !ok {
@@ -107,7 +124,7 @@ func jsonMSet(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		if !ok {
 			return
 		}
-		path, ok := jsonPath(args[i+1], w)
+		path, ok := jsonPath(document.ParsePath, args[i+1], w)
 		if !ok {
 			return
 		}
@@ -201,11 +218,18 @@ func jsonDel(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		return
 	}
 	places := document.Outermost(s.doc, document.Places(s.places))
-	if doc := s.edit(places, document.Remove); doc != nil {
-		s.store(doc)
-		tx.Tell(tx.DB(), s.key, keyspace.Event{Class: keyspace.ClassModule, Name: "json.del"})
-		w.Int(int64(len(places)))
+	doc := s.edit(places, document.Remove)
+	if doc == nil {
+		return
 	}
+	emptied := document.Len(doc) == 0
+	s.store(doc)
+	tx.Tell(tx.DB(), s.key, keyspace.Event{Class: keyspace.ClassModule, Name: "json.del"})
+	if emptied { // the key goes with the last element or member, as with other collections
+		tx.Delete(tx.DB(), s.key)
+		tx.Tell(tx.DB(), s.key, keyspace.Deleted)
+	}
+	w.Int(int64(len(places)))
 }
 
 func jsonClear(tx *keyspace.Tx, args [][]byte, w reply.Writer) {

@@ -130,6 +130,80 @@ func TestPaths(t *testing.T) {
 	}
 }
 
+// TestExpressions freezes what conditions and projections compute at the edges. The documented examples are with the tests of the commands.
+func TestExpressions(t *testing.T) {
+	doc := parsed(t, `{"n":7,"least":-9223372036854775808,"s":"äb","no":false,"a b":1,"l":[2,4,4,4,5,5,7,9],"o":{"x":1},"m":[{"t":["x","y"]},{"t":["z"]},{}]}`)
+	for text, want := range map[string]string{
+		"-$.n":                                  "[-7]",
+		"$.n - 2 - 1":                           "[4]",
+		"$.n % 4 + $.n % 2.5":                   "[5.0]",
+		"$.n % 0":                               "[]",
+		"$.n * 1e308":                           "[]",
+		"$.least - 1":                           "[-9.223372036854776e18]",
+		"$.least % -1":                          "[0]",
+		"abs($.least)":                          "[]",
+		"$.s + 1":                               "[]",
+		"$.s.length()":                          "[2]",
+		"length($.s, $.s)":                      "[]",
+		"$.l.stddev()":                          "[2.0]",
+		"$.l.max() - min($.l)":                  "[7.0]",
+		"$.m.sum()":                             "[]",
+		"$.l.index(1e300)":                      "[]",
+		"$.l.index(-1.9)":                       "[9]",
+		"$.o.keys().length()":                   "[1]",
+		"$.o.keys().append($.l[0:2], 3)":        `["x",[2,4],3]`,
+		"$.l.append($.none)":                    "[]",
+		"$.none.count()":                        "[0]",
+		"$.m[?@.t[*] == 'y'].t.first()":         `["x"]`,
+		"$.m[?@.t[*]].count()":                  "[2]",
+		"$.m[?@.t anyof ['z', 'q']].t.last()":   `["z"]`,
+		"$.m[?'t' in @.keys()].count()":         "[2]",
+		"$.m[?length(@.t) != 1].count()":        "[1]",
+		"$.m[?(@.t size 1 || !(@.t))].count()":  "[2]",
+		"$[?@ == false && $.no].count()":        "[1]",
+		"$.m[*].t[?match(@, 'x|y')].count()":    "[2]",
+		"$.m[*].t[?!search(@, $.m[1].t[0])][0]": "",
+		"$.l[?match('a', '(')].count()":         "[0]",
+		"($.n)":                                 "",
+		"$.a b":                                 "",
+	} {
+		path, err := ParseQuery([]byte(text))
+		if err != nil || path.IsProjection() != (want != "") {
+			t.Errorf("%s: %+v, %v", text, path, err)
+		} else if want != "" {
+			if array, _, err := path.Project(doc, new(int)); err != nil || string(AppendText(nil, array)) != want {
+				t.Errorf("%s is %v, %v, not %s", text, array, err, want)
+			}
+		}
+	}
+}
+
+// TestLimitsOfExpressions: a short expression cannot take much memory or time.
+func TestLimitsOfExpressions(t *testing.T) {
+	doc := parsed(t, `{"s":"`+strings.Repeat("x", 1<<20)+`","l":[`+strings.Repeat("0,", 100_000)+"0]}")
+	for _, text := range []string{
+		"concat(" + strings.Repeat("$.s,", 100) + "$.s)",
+		"$.l.append(" + strings.Repeat("$.s,", 100) + "$.s)",
+		"$.l" + strings.Repeat(".append(1)", 5000),
+		"$.l[?1 in $.l].count()",
+		"$.l[?$.l[*] > $.l[*]].count()",
+	} {
+		path, err := ParseQuery([]byte(text))
+		if err != nil {
+			t.Fatal(err)
+		}
+		work := mostWork - 2_000_000
+		if _, _, err := path.Project(doc, &work); err != ErrWork {
+			t.Errorf("%.30s: %v, after %d", text, err, work)
+		}
+	}
+	for _, open := range []string{"-", "[", "abs("} {
+		if _, err := ParsePath([]byte("$[?" + strings.Repeat(open, 10_000))); err == nil || !strings.Contains(err.Error(), "too many") {
+			t.Errorf("%s within one another: %v", open, err)
+		}
+	}
+}
+
 func TestChanges(t *testing.T) {
 	one := parsed(t, "1")
 	for _, x := range []struct {
@@ -187,6 +261,7 @@ func TestMergePatches(t *testing.T) {
 func FuzzParse(f *testing.F) {
 	for _, text := range []string{store, `[1e5,"\u00e9",{"a":{}}]`, `-0.1e-3`, `{"a":1,"a":2}`} {
 		f.Add([]byte(text), []byte("$..a"))
+		f.Add([]byte(text), []byte("$..[?-@.a * 2 in [1,'x'] || match(@, 'a')].keys().append($~).index(1)"))
 	}
 	f.Fuzz(func(t *testing.T, text, path []byte) {
 		node, err := Parse(nil, text)
@@ -205,8 +280,14 @@ func FuzzParse(f *testing.F) {
 		if json.Unmarshal(text, &a) != nil || json.Unmarshal(out, &b) != nil || !reflect.DeepEqual(a, b) {
 			t.Fatalf("%q is written as %q", text, out)
 		}
-		p, err := ParsePath(path)
+		p, err := ParseQuery(path)
 		if err != nil {
+			return
+		}
+		if p.IsProjection() {
+			if array, _, err := p.Project(node, new(int)); err == nil && !json.Valid(AppendText(nil, array)) {
+				t.Fatalf("%q computes %q", path, AppendText(nil, array))
+			}
 			return
 		}
 		places, err := p.Find(node, new(int))

@@ -3,13 +3,14 @@ package document
 import (
 	"bytes"
 	"cmp"
+	"slices"
 )
 
-// condition is what stands between ?( and ): of two others, of one, or a comparison of two operands.
+// condition is what stands between ?( and ): of two others, of one, or a comparison of two expressions.
 type condition struct {
 	op          operator
-	left, right *condition // of and, or and not, which has only left
-	a, b        operand    // of comparisons, and of exists, which has only a
+	left, right *condition  // of and, or and not, which has only left
+	a, b        *expression // of comparisons, and of exists, which has only a
 }
 
 type operator uint8
@@ -26,25 +27,28 @@ const (
 	more
 	atLeast
 	matches
+	among
+	notAmong
+	subsetOf
+	anyOf
+	noneOf
+	hasSize
+	isEmpty
 )
 
+// operators are tried in this order, so one that begins another stands after it.
 var operators = []struct {
 	text string
 	op   operator
-}{{"==", equal}, {"!=", unequal}, {"<=", atMost}, {">=", atLeast}, {"=~", matches}, {"<", less}, {">", more}}
-
-// operand is a value, or a path from the element that is looked at (@) or from the document ($).
-type operand struct {
-	literal []byte // a node; nil: it is a path
-	here    bool
-	steps   []step
-	pattern *pattern // of the literal, where it stands after =~
+}{
+	{"==", equal}, {"!=", unequal}, {"<=", atMost}, {">=", atLeast}, {"=~", matches}, {"<", less}, {">", more},
+	{"in", among}, {"nin", notAmong}, {"subsetof", subsetOf}, {"anyof", anyOf}, {"noneof", noneOf},
+	{"sizeof", hasSize}, {"size", hasSize}, {"empty", isEmpty},
 }
 
 // condition reads one with && and ||, of which && binds more tightly; nil: it is wrong.
 func (p *pathParser) condition() *condition {
-	if p.nested++; p.nested > mostTests {
-		p.fail("too many conditions within one another")
+	if !p.nest() {
 		return nil
 	}
 	inside := p.inside
@@ -72,11 +76,15 @@ func (p *pathParser) chain(word string, op operator, part func() *condition) *co
 	return nil
 }
 
+// nest counts one more level of recursion, which the caller takes back. It fails if there are too many.
+func (p *pathParser) nest() bool {
+	p.nested++
+	return p.nested <= mostTests || p.fail("too many conditions within one another")
+}
+
 func (p *pathParser) term() *condition {
-	switch p.blanks(); {
-	case p.take('!'):
-		if p.nested++; p.nested > mostTests {
-			p.fail("too many conditions within one another")
+	if p.blanks(); p.take('!') {
+		if !p.nest() {
 			return nil
 		}
 		defer func() { p.nested-- }()
@@ -84,61 +92,41 @@ func (p *pathParser) term() *condition {
 			return &condition{op: not, left: in}
 		}
 		return nil
-	case p.take('('):
-		in := p.condition()
-		if p.blanks(); in != nil && !p.take(')') {
-			p.fail("expected )")
-			return nil
-		}
-		return in
 	}
-	c := &condition{op: exists}
-	if !p.operand(&c.a) {
+	a := p.expression()
+	if a == nil {
 		return nil
 	}
 	p.blanks()
 	for _, o := range operators {
-		if !bytes.HasPrefix(p.text[p.at:], []byte(o.text)) {
-			continue
+		if bytes.HasPrefix(p.text[p.at:], []byte(o.text)) {
+			p.at += len(o.text)
+			return p.comparison(a, o.op)
 		}
-		p.at += len(o.text)
-		c.op = o.op
-		if p.blanks(); !p.operand(&c.b) {
+	}
+	if a.test != nil {
+		return a.test
+	}
+	return &condition{op: exists, a: a}
+}
+
+// comparison reads what follows an operator.
+func (p *pathParser) comparison(a *expression, op operator) *condition {
+	b := p.expression()
+	if b == nil {
+		return nil
+	}
+	if op == matches && b.isText() {
+		if b.pattern = newPattern(Text(b.literal[0])); b.pattern.re == nil {
+			p.fail("a regular expression is wrong, too large, or has syntax that is not supported")
 			return nil
 		}
-		if o.op == matches && c.b.literal != nil && KindOf(c.b.literal) == String {
-			if c.b.pattern = newPattern(Text(c.b.literal)); c.b.pattern.re == nil {
-				p.fail("a regular expression is wrong, too large, or has syntax that is not supported")
-				return nil
-			}
-		}
-		return c
 	}
-	return c
+	return &condition{op: op, a: a, b: b}
 }
 
-func (p *pathParser) operand(o *operand) bool {
-	switch {
-	case p.at == len(p.text):
-		return p.fail("a condition ends too early")
-	case p.is('@') || p.is('$'):
-		o.here = p.is('@')
-		p.at++
-		return p.steps(&o.steps)
-	case p.is('"') || p.is('\''):
-		text, ok := p.quoted()
-		o.literal = appendWord([]byte{byte(String)}, text)
-		return ok
-	}
-	in := parser{text: p.text, at: p.at, most: MostBytes}
-	if !in.value(0) {
-		return p.fail("expected a value")
-	}
-	p.at, o.literal = in.at, in.dst
-	return true
-}
-
-// meets says whether the value at a place of the document meets a condition.
+// meets says whether the value at a place of the document meets a condition. A comparison holds if it holds for any pair of the values that
+// its two sides have.
 func (f *finder) meets(c *condition, at int) bool {
 	f.work++
 	switch c.op {
@@ -149,62 +137,86 @@ func (f *finder) meets(c *condition, at int) bool {
 	case not:
 		return !f.meets(c.left, at)
 	}
-	a, ok := f.operand(&c.a, at)
-	if c.op == exists {
-		return ok
+	a := f.evaluate(c.a, at).nodes
+	if c.op == exists { // a member that is false exists, but a function that returns false does not hold
+		return len(a) > 0 && (c.a.call == nil || KindOf(a[0]) != False)
 	}
-	b, there := f.operand(&c.b, at)
-	if ok && there {
-		f.work += min(Size(a), Size(b)) / 16
+	right := f.evaluate(c.b, at)
+	b := right.nodes
+	if right.list && c.op >= among && c.op <= noneOf {
+		b = f.array(b).nodes
 	}
-	if c.op == unequal {
-		return ok != there || ok && !Equal(a, b)
-	}
-	if !ok || !there {
+	switch {
+	case len(a) == 0 && c.a.call != nil, len(b) == 0 && c.b.call != nil:
 		return false
+	case c.op == unequal && (len(a) == 0 || len(b) == 0):
+		return len(a)+len(b) > 0
+	case c.op == notAmong:
+		return !f.holdsForAny(among, a, b, nil)
 	}
-	switch c.op {
-	case equal:
-		return Equal(a, b)
+	return f.holdsForAny(c.op, a, b, c.b.pattern)
+}
+
+func (f *finder) holdsForAny(op operator, left, right [][]byte, pattern *pattern) bool {
+	for _, a := range left {
+		for _, b := range right {
+			if f.work++; f.work > mostWork {
+				return false
+			}
+			if f.holds(op, a, b, pattern) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// holds compares two nodes. pattern is b as a regular expression, if it is compiled already.
+func (f *finder) holds(op operator, a, b []byte, pattern *pattern) bool {
+	switch op {
+	case equal, unequal:
+		return f.equal(a, b) == (op == equal)
 	case matches:
 		if KindOf(a) != String || KindOf(b) != String {
 			return false
 		}
-		pattern := c.b.pattern
 		if pattern == nil {
 			pattern = f.pattern(Text(b))
 		}
 		return f.matches(pattern, Text(a))
+	case among:
+		return KindOf(b) == Array && f.contains(b, a)
+	case subsetOf, anyOf, noneOf:
+		if KindOf(a) != Array || KindOf(b) != Array {
+			return false
+		}
+		found := slices.ContainsFunc(f.elements(a), func(e []byte) bool { return f.contains(b, e) != (op == subsetOf) })
+		return found == (op == anyOf)
+	case hasSize:
+		n, ok := f.length(a)
+		return ok && IsNumeric(b) && wholePart(b) == n
+	case isEmpty:
+		n, ok := f.length(a)
+		return ok && (KindOf(b) == True && n == 0 || KindOf(b) == False && n > 0)
 	}
+	f.work += min(Size(a), Size(b)) / 16
 	order, ok := compare(a, b)
-	if !ok {
-		return false
-	}
-	switch c.op {
-	case less:
-		return order < 0
-	case atMost:
-		return order <= 0
-	case more:
-		return order > 0
-	}
-	return order >= 0
+	return ok && (order < 0 && (op == less || op == atMost) || order == 0 && (op == atMost || op == atLeast) || order > 0 && (op == more || op == atLeast))
 }
 
-// operand returns the value; ok is false if its path does not lead to exactly one.
-func (f *finder) operand(o *operand, at int) (node []byte, ok bool) {
-	if o.literal != nil {
-		return o.literal, true
-	}
-	if !o.here {
-		at = 0
-	}
-	in := finder{doc: f.doc, work: f.work}
-	in.walk(at, o.steps)
-	if f.work = in.work; len(in.places) != 1 {
-		return nil, false
-	}
-	return f.doc[in.places[0]:], true
+func (f *finder) equal(a, b []byte) bool {
+	f.work += min(Size(a), Size(b)) / 16
+	return Equal(a, b)
+}
+
+// contains reports whether an array has an element that equals the node.
+func (f *finder) contains(array, node []byte) (found bool) {
+	children(array, 0, func(_, value int) bool {
+		f.work++
+		found = f.work <= mostWork && f.equal(array[value:], node)
+		return !found && f.work <= mostWork
+	})
+	return found
 }
 
 // compare orders numbers and strings; ok is false of others.

@@ -23,6 +23,21 @@ func (p *Path) Find(doc []byte, work *int) ([]int, error) {
 	return f.places, nil
 }
 
+// Project computes the values of a projection. It returns an array of them, and their places in it. work is as for Find.
+func (p *Path) Project(doc []byte, work *int) (array []byte, places []int, err error) {
+	f := finder{doc: doc, work: *work}
+	result := f.array(f.evaluate(p.projection, 0).nodes)
+	if *work = f.work; f.work > mostWork {
+		return nil, nil, ErrWork
+	}
+	array = result.nodes[0]
+	children(array, 0, func(_, value int) bool {
+		places = append(places, value)
+		return true
+	})
+	return array, places, nil
+}
+
 type finder struct {
 	doc    []byte
 	places []int

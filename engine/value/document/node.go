@@ -3,15 +3,18 @@
 // What a change makes of a document is part of the replicated state, so nothing here may depend on a library that may change: numbers are written,
 // paths are read and duplicate names are resolved by the rules of this package, and tests freeze them.
 //
-//	node.go    the layout of the tree
-//	parse.go   JSON to a tree
-//	text.go    a tree to JSON
-//	path.go    reads JSONPath ("$.a[0]") and the older paths (".a[0]")
-//	find.go    the places that a path selects
-//	filter.go  the conditions in paths
-//	edit.go    changes of places
-//	arrays.go  changes of arrays
-//	merge.go   a document merged with another
+//	node.go        the layout of the tree
+//	parse.go       JSON to a tree
+//	text.go        a tree to JSON
+//	path.go        reads JSONPath ("$.a[0]") and the older paths (".a[0]")
+//	find.go        the places that a path selects
+//	filter.go      the conditions in paths
+//	expression.go  the values that conditions compare and projections compute
+//	functions.go   the functions and operators of expressions
+//	precision.go   arrays of numbers with fewer bits
+//	edit.go        changes of places
+//	arrays.go      changes of arrays
+//	merge.go       a document merged with another
 package document
 
 import (

@@ -2,6 +2,7 @@ package document
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"strconv"
 	"unicode/utf8"
@@ -10,8 +11,9 @@ import (
 // A Path selects places of a document. JSONPath begins with $, and selects any number of places. An older path begins with a dot or a name, and
 // commands answer with one place alone.
 type Path struct {
-	Old   bool
-	steps []step
+	Old        bool
+	steps      []step
+	projection *expression // instead of steps; see ParseQuery
 }
 
 // step selects some of a container's children.
@@ -54,8 +56,20 @@ const (
 	mostTests = 64       // conditions and parentheses within one another
 )
 
-// ParsePath reads a path.
+// ErrProjection says that a path computes values where it has to select places.
+var ErrProjection = errors.New("only JSON.GET, JSON.MGET and JSON.RESP take a path that computes values")
+
+// ParsePath reads a path that selects places.
 func ParsePath(text []byte) (*Path, error) {
+	path, err := ParseQuery(text)
+	if err == nil && path.IsProjection() {
+		return nil, ErrProjection
+	}
+	return path, err
+}
+
+// ParseQuery reads a path that may also be a projection: an expression such as "$.a + 1", which computes values.
+func ParseQuery(text []byte) (*Path, error) {
 	p := pathParser{text: text}
 	path := &Path{Old: len(text) == 0 || text[0] != '$'}
 	switch {
@@ -65,6 +79,11 @@ func ParsePath(text []byte) (*Path, error) {
 		return nil, &PathError{"the path is too long", mostPath}
 	case !utf8.Valid(text):
 		return nil, &PathError{"the path is not UTF-8", 0}
+	}
+	if computed := parseProjection(text); computed != nil {
+		return computed, nil
+	}
+	switch {
 	case !path.Old:
 		p.at = 1
 	case text[0] != '.' && text[0] != '[':
@@ -84,15 +103,34 @@ func ParsePath(text []byte) (*Path, error) {
 	return path, nil
 }
 
+// parseProjection returns nil if the text is not an expression. It may still be a path then, in which names have blanks or operators.
+func parseProjection(text []byte) *Path {
+	if !bytes.ContainsAny(text, " (~") && text[0] != '-' || bytes.IndexByte(text, '$') < 0 {
+		return nil
+	}
+	p := pathParser{text: text, inside: true}
+	switch e := p.expression(); {
+	case e == nil || p.at < len(text) || e.literal != nil || e.here:
+		return nil
+	case e.call == nil && e.test == nil:
+		return &Path{steps: e.steps}
+	default:
+		return &Path{projection: e}
+	}
+}
+
+// IsProjection says whether the path computes values. Then Project takes the place of Find.
+func (p *Path) IsProjection() bool { return p.projection != nil }
+
 // IsRoot says whether the path is the whole document.
-func (p *Path) IsRoot() bool { return len(p.steps) == 0 }
+func (p *Path) IsRoot() bool { return len(p.steps) == 0 && p.projection == nil }
 
 type pathParser struct {
 	text   []byte
 	at     int
 	nested int
 	err    error
-	inside bool // of a condition, where blanks and operators end a name
+	inside bool // of a condition or projection, where blanks and operators end a name
 }
 
 func (p *pathParser) fail(what string) bool {
@@ -126,6 +164,8 @@ func (p *pathParser) steps(list *[]step) bool {
 			if !p.bracket(list, false) {
 				return false
 			}
+		case p.inside && p.is('.') && p.functionAt(p.at+1) != "":
+			return true
 		case p.take('.'):
 			deep := p.take('.')
 			if p.is('[') {
@@ -149,7 +189,7 @@ func (p *pathParser) name(list *[]step, deep bool) bool {
 	}
 	ends := ".["
 	if p.inside {
-		ends = ".[])( \t=!<>&|,"
+		ends = ".[])( \t=!<>&|,~*"
 	}
 	n := bytes.IndexAny(p.text[p.at:], ends)
 	if n < 0 {

@@ -1,0 +1,343 @@
+package document
+
+import (
+	"math"
+	"slices"
+	"unicode/utf8"
+
+	"github.com/larder-db/larder/engine/value"
+)
+
+// A function computes a result of its arguments. The result is empty if their number or their types do not fit.
+//
+// Functions run in Apply. So they use only operations that IEEE 754 defines exactly, and round each product before they add it.
+type function func(f *finder, args []result) result
+
+var functions = map[string]function{
+	"length": length, "count": count, "value": onlyValue, "keys": keys, "concat": concat, "append": appendValues,
+	"match": matching(true, nil), "search": matching(false, nil),
+	"abs": absolute, "ceiling": rounding(math.Ceil), "floor": rounding(math.Floor),
+	"first": fixedElement(0), "last": fixedElement(-1), "index": element,
+	"min": aggregate(slices.Min), "max": aggregate(slices.Max), "sum": aggregate(sum), "avg": aggregate(mean), "stddev": aggregate(deviation),
+}
+
+func single(node []byte) result { return result{nodes: [][]byte{node}} }
+
+func integer(n int64) result { return single(AppendInt(nil, n)) }
+
+func truth(yes bool) result {
+	if yes {
+		return single([]byte{byte(True)})
+	}
+	return single([]byte{byte(False)})
+}
+
+func finite(x float64) result {
+	if math.IsInf(x, 0) || math.IsNaN(x) {
+		return result{}
+	}
+	return single(AppendFloat(nil, x))
+}
+
+// is reports whether the result is one node of a kind.
+func (r result) is(kind Kind) bool { return r.isSingle() && KindOf(r.nodes[0]) == kind }
+
+func (r result) isSingle() bool { return len(r.nodes) == 1 && !r.list }
+
+func (r result) isNumber() bool { return r.isSingle() && IsNumeric(r.nodes[0]) }
+
+// wholePart is a number without its fraction, limited to a range that is wider than any length.
+func wholePart(node []byte) int { return int(max(min(Float(node), math.MaxInt32), math.MinInt32)) }
+
+// elements lists the elements of an array.
+func (f *finder) elements(array []byte) (nodes [][]byte) {
+	if f.work += workOfNode * Len(array); f.work > mostWork {
+		return nil
+	}
+	nodes = make([][]byte, 0, Len(array))
+	Each(array, func(_, node []byte) { nodes = append(nodes, node) })
+	return nodes
+}
+
+// elementsOf lists the elements of a result that is an array or a list.
+func (f *finder) elementsOf(r result) [][]byte {
+	switch {
+	case r.list:
+		return r.nodes
+	case r.is(Array):
+		return f.elements(r.nodes[0])
+	}
+	return nil
+}
+
+// fits charges for a new value of a size, and reports whether it may be made.
+func (f *finder) fits(size int) bool {
+	if f.work += size / 8; size > MostBytes {
+		f.work += mostWork
+	}
+	return f.work <= mostWork
+}
+
+// array makes an array of nodes. The result is empty only if the work is used up.
+func (f *finder) array(nodes [][]byte) result {
+	size := headerSize
+	for _, node := range nodes {
+		size += Size(node)
+	}
+	if !f.fits(size) {
+		return result{}
+	}
+	array := begin(make([]byte, 0, size), Array)
+	for _, node := range nodes {
+		array = append(array, node[:Size(node)]...)
+	}
+	end(array, 0, len(nodes))
+	return single(array)
+}
+
+// length counts the characters of a string, or the children of a container.
+func (f *finder) length(node []byte) (n int, ok bool) {
+	switch KindOf(node) {
+	case String:
+		f.work += Len(node) / 16
+		return utf8.RuneCount(Text(node)), true
+	case Array, Object:
+		return Len(node), true
+	}
+	return 0, false
+}
+
+// arithmetic makes one of + - * / %. Two integers give an integer, except in a division and where 64 bits are too few.
+func arithmetic(sign byte) function {
+	return func(_ *finder, args []result) result {
+		if !args[0].isNumber() || !args[1].isNumber() {
+			return result{}
+		}
+		a, b := args[0].nodes[0], args[1].nodes[0]
+		if KindOf(a) == Integer && KindOf(b) == Integer {
+			if n, ok := calculateInts(sign, Int(a), Int(b)); ok {
+				return integer(n)
+			}
+		}
+		switch x, y := Float(a), Float(b); sign {
+		case '+':
+			return finite(x + y)
+		case '-':
+			return finite(x - y)
+		case '*':
+			return finite(x * y)
+		case '/':
+			return finite(x / y)
+		default:
+			return finite(math.Mod(x, y))
+		}
+	}
+}
+
+func calculateInts(sign byte, a, b int64) (n int64, ok bool) {
+	switch {
+	case sign == '+':
+		return value.AddInts(a, b)
+	case sign == '-':
+		return a - b, (a-b < a) == (b > 0)
+	case sign == '*':
+		return value.MultiplyInts(a, b)
+	case sign == '%' && b != 0:
+		return a % b, true
+	}
+	return 0, false
+}
+
+func length(f *finder, args []result) result {
+	if len(args) == 1 && args[0].list {
+		return count(f, args)
+	}
+	if len(args) == 1 && args[0].isSingle() {
+		if n, ok := f.length(args[0].nodes[0]); ok {
+			return integer(int64(n))
+		}
+	}
+	return result{}
+}
+
+func count(_ *finder, args []result) result {
+	if len(args) != 1 {
+		return result{}
+	}
+	return integer(int64(len(args[0].nodes)))
+}
+
+func onlyValue(_ *finder, args []result) result {
+	if len(args) != 1 || len(args[0].nodes) != 1 {
+		return result{}
+	}
+	return single(args[0].nodes[0])
+}
+
+// keys lists the names of the members of all objects among the nodes.
+func keys(f *finder, args []result) result {
+	if len(args) != 1 {
+		return result{}
+	}
+	names := result{list: true}
+	for _, node := range args[0].nodes {
+		if KindOf(node) != Object || f.work > mostWork {
+			continue
+		}
+		Names(node, func(name []byte) {
+			if f.work += workOfNode; f.fits(len(name)) {
+				names.nodes = append(names.nodes, AppendString(nil, name))
+			}
+		})
+	}
+	return names
+}
+
+func concat(f *finder, args []result) result {
+	texts, size := make([][]byte, len(args)), 0
+	for i, arg := range args {
+		if !arg.is(String) {
+			return result{}
+		}
+		texts[i] = Text(arg.nodes[0])
+		size += len(texts[i])
+	}
+	if len(args) == 0 || !f.fits(size) {
+		return result{}
+	}
+	return single(AppendString(nil, slices.Concat(texts...)))
+}
+
+// appendValues lists the elements of an array, or the nodes of any other result, and then the further arguments.
+func appendValues(f *finder, args []result) result {
+	if len(args) < 2 {
+		return result{}
+	}
+	nodes := args[0].nodes
+	if args[0].is(Array) {
+		nodes = f.elements(nodes[0])
+	}
+	f.work += workOfNode * len(nodes)
+	nodes = slices.Clip(nodes) // they may be a literal's
+	for _, arg := range args[1:] {
+		if arg.list || len(arg.nodes) > 1 {
+			arg = f.array(arg.nodes)
+		}
+		if len(arg.nodes) == 0 {
+			return result{}
+		}
+		nodes = append(nodes, arg.nodes[0])
+	}
+	return result{nodes: nodes, list: true}
+}
+
+// anchored is a regular expression that, if whole is set, matches only a whole string.
+func anchored(text []byte, whole bool) []byte {
+	if !whole {
+		return text
+	}
+	return slices.Concat([]byte(`\A(?:`), text, []byte(`)\z`))
+}
+
+// matching makes match and search. compiled is the pattern where it is a literal.
+func matching(whole bool, compiled *pattern) function {
+	return func(f *finder, args []result) result {
+		if len(args) != 2 || !args[0].is(String) || !args[1].is(String) {
+			return result{}
+		}
+		pattern := compiled
+		if text := Text(args[1].nodes[0]); len(text) > mostPattern {
+			return truth(false)
+		} else if pattern == nil {
+			pattern = f.pattern(anchored(text, whole))
+		}
+		return truth(f.matches(pattern, Text(args[0].nodes[0])))
+	}
+}
+
+func absolute(_ *finder, args []result) result {
+	if len(args) != 1 || !args[0].isNumber() {
+		return result{}
+	}
+	switch node := args[0].nodes[0]; {
+	case KindOf(node) == Number:
+		return finite(math.Abs(Float(node)))
+	case Float(node) >= 0:
+		return args[0]
+	case Int(node) == math.MinInt64:
+		return result{}
+	default:
+		return integer(-Int(node))
+	}
+}
+
+// rounding makes ceiling and floor, which return a number of the kind that they get.
+func rounding(round func(float64) float64) function {
+	return func(_ *finder, args []result) result {
+		switch {
+		case len(args) != 1 || !args[0].isNumber():
+			return result{}
+		case args[0].is(Number):
+			return finite(round(Float(args[0].nodes[0])))
+		}
+		return args[0]
+	}
+}
+
+func fixedElement(i int64) function {
+	index := integer(i)
+	return func(f *finder, args []result) result { return element(f, append(args, index)) }
+}
+
+// element is the element of an array at an index, which counts from the end if it is negative.
+func element(f *finder, args []result) result {
+	if len(args) != 2 || !args[1].isNumber() {
+		return result{}
+	}
+	nodes, i := f.elementsOf(args[0]), wholePart(args[1].nodes[0])
+	if i < 0 {
+		i += len(nodes)
+	}
+	if i < 0 || i >= len(nodes) {
+		return result{}
+	}
+	return single(nodes[i])
+}
+
+// aggregate makes a function of an array that has at least one number, and nothing else.
+func aggregate(of func([]float64) float64) function {
+	return func(f *finder, args []result) result {
+		if len(args) != 1 {
+			return result{}
+		}
+		var numbers []float64
+		for _, node := range f.elementsOf(args[0]) {
+			if !IsNumeric(node) {
+				return result{}
+			}
+			numbers = append(numbers, Float(node))
+		}
+		if len(numbers) == 0 {
+			return result{}
+		}
+		return finite(of(numbers))
+	}
+}
+
+func sum(numbers []float64) (total float64) {
+	for _, x := range numbers {
+		total += x
+	}
+	return total
+}
+
+func mean(numbers []float64) float64 { return sum(numbers) / float64(len(numbers)) }
+
+// deviation is the standard deviation of a population.
+func deviation(numbers []float64) float64 {
+	middle, squares := mean(numbers), 0.0
+	for _, x := range numbers {
+		squares += float64((x - middle) * (x - middle))
+	}
+	return math.Sqrt(squares / float64(len(numbers)))
+}

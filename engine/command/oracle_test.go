@@ -13,7 +13,8 @@ package command
 //	o.Select(1)                 // both sides use database 1 from here on
 //	o.PutList("k")              // k holds a list on both sides: for WRONGTYPE
 //	o.Newer("ZRANK z a WITHSCORE => *-1 | _") // what 7.0 does not know yet: our reply, in RESP2 and, if it differs, in RESP3;
-//	                            // a space is a line's end, _ a space of an error, and __ a _
+//	                            // a space is a line's end, _ a space of an error, and __ a _;
+//	                            // a line that begins with ' has Go's escapes, and may be empty
 //	o.Old("XSETID s 1-1")       // Line, with our side at feature level 1: what the log of the first releases means stays as it is in 7.0
 //	o.CompareKey("k")           // value, encoding and rough time to live of one key
 //	o.Theirs("DEBUG", …)        // redis-server alone; o.Ours(…) is our side alone
@@ -150,6 +151,8 @@ func (o *oracle) Newer(text string) {
 	for i, part := range parts {
 		if strings.HasPrefix(part, "-") || strings.HasPrefix(part, "+") {
 			parts[i] = strings.NewReplacer("__", "_", "_", " ").Replace(part)
+		} else if escaped, ok := strings.CutPrefix(part, "'"); ok {
+			parts[i] = redistest.Words(o.t, `"`+escaped+`"`)[0]
 		}
 	}
 	want = strings.Join(parts, "\r\n")

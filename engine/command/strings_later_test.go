@@ -29,6 +29,13 @@ func isLater(c *Command) bool { return c.Since >= "7.4" || c.Since < "1" }
 // TestLaterStrings compares replies with the documented ones. Lines without a reply prepare the next ones.
 func TestLaterStrings(t *testing.T) { testLater(t, "strings.txt") }
 
+// TestDocumentedExamples runs the examples of Redis's documentation. The clock begins at the moment that the example of SPEXPIRETIME shows.
+func TestDocumentedExamples(t *testing.T) {
+	for _, file := range []string{"examples_json.txt", "examples_sketches.txt", "examples_core.txt"} {
+		t.Run(file, func(t *testing.T) { testLaterAt(t, file, 1_792_684_127_589) })
+	}
+}
+
 func testLater(t *testing.T, file string) {
 	t.Helper()
 	testLaterAt(t, file, 0)
@@ -133,7 +140,9 @@ var laterEvents = []struct{ setup, command, events string }{
 	{`JSON.SET k $ {"a":[1]}`, "JSON.NUMMULTBY k $.a[0] 2", "json.nummultby k"},
 	{`JSON.SET k $ "x"`, `JSON.STRAPPEND k $ "y"`, "json.strappend k"},
 	{"JSON.SET k $ true", "JSON.TOGGLE k $", "json.toggle k"},
-	{`JSON.SET k $ {"a":[1]}`, "JSON.DEL k $.a", "json.del k"},
+	{`JSON.SET k $ {"a":[1]}`, "JSON.DEL k $.a[0]", "json.del k"},
+	{`JSON.SET k $ {"a":[1]}`, "JSON.DEL k $.a", "json.del k, del k"},
+	{`JSON.SET k $ {"a":[3]}`, "JSON.NUMPOWBY k $.a[0] 2", "json.numpowby k"},
 	{`JSON.SET k $ {"a":[1]}`, "JSON.FORGET k", "del k"},
 	{"SET l v", "CMS.INITBYDIM k 10 2", "new k, cms.init k"},
 	{"SET l v", "CMS.INITBYPROB k 0.1 0.1", "new k, cms.init k"},

@@ -11,17 +11,20 @@ import (
 	"github.com/larder-db/larder/engine/value/rdb"
 )
 
-// TestStorageHints: commands of Redis 8.8 to 8.12 that say how to store a value are followed, and replayed, without that.
+// TestStorageHints: commands of Redis 8.8 to 8.12 that say how to store a value are followed, and replayed, without that. Options
+// that change the value are passed on.
 func TestStorageHints(t *testing.T) {
-	stream := log("BITCONVERT b", "SETBIT b 7 1", "bitroarop OR c b", "CMS.INITBYDIM s 10 2 cell_size 1", "JSON.SET FPHA $ [0.5] FPHA FP16 NX")
+	stream := log("BITCONVERT b", "SETBIT b 7 1", "bitroarop OR c b", "CMS.INITBYDIM s 10 2 cell_size 1", "JSON.SET FPHA $ [0.5] FPHA FP16 NX",
+		"CMS.INCRBY s a 2 a -1", "JSON.NUMPOWBY FPHA $[0] 2")
 	f := cutFeed(strings.NewReader(stream), 0, nil, 0, false)
 	var s stretch
-	for range 5 {
+	for range 7 {
 		if err := f.command(&s); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if want := log("SETBIT b 7 1", "BITOP OR c b", "CMS.INITBYDIM s 10 2", "JSON.SET FPHA $ [0.5] NX"); string(s.bytes) != want {
+	if want := log("SETBIT b 7 1", "BITOP OR c b", "CMS.INITBYDIM s 10 2 cell_size 1", "JSON.SET FPHA $ [0.5] FPHA FP16 NX",
+		"CMS.INCRBY s a 2 a -1", "JSON.NUMPOWBY FPHA $[0] 2"); string(s.bytes) != want {
 		t.Errorf("the server is sent %q, want %q", s.bytes, want)
 	}
 	if keys, left, _, err := replayed(t, stream); err != nil || len(keys) != 4 || len(left) != 0 {

@@ -358,3 +358,15 @@ func TestRestoreTakesBothBackLengths(t *testing.T) {
 		}
 	}
 }
+
+// TestRestoreRefusesBitmapsOfEarlyVersions: the releases refuse type 33, so their logs must not restore it when they are replayed.
+func TestRestoreRefusesBitmapsOfEarlyVersions(t *testing.T) {
+	const oneByteWithoutBits = "\x21\x01\x08\x00\x00\x00\x00\x00\x00\x00\x00"
+	for _, level := range []uint8{1, 2, 3} {
+		o := alone(t, 2)
+		o.space.level = level
+		if got := o.Ours("RESTORE", "k", "0", sealed([]byte(oneByteWithoutBits))); got != "-ERR Bad data format\r\n" {
+			t.Errorf("level %d: %q", level, got)
+		}
+	}
+}

@@ -109,9 +109,6 @@ func (r *reader) object(typ byte) (Object, error) {
 	if typ == typeModule {
 		return r.module()
 	}
-	if typ == typeBitmap {
-		return r.bitmap()
-	}
 	l, ok := layouts[typ]
 	if !ok {
 		return Object{}, fmt.Errorf("%w: object type %d", ErrFormat, typ)

@@ -67,8 +67,14 @@ func portableBody(body []byte, version uint16) (_ []byte, err error) {
 			return nil, err
 		}
 		return appendFooter(body, 0, OldVersion), nil
-	case typ <= typeStream5 || typ == typeSetPacked || typ == typeSetMembers || typ == typeBitmap && version >= bitmapVersion:
+	case typ <= typeStream5 || typ == typeSetPacked || typ == typeSetMembers:
 		return convertBody(body[1:], typ)
+	case typ == typeBitmap && version >= bitmapVersion:
+		o, err := (&reader{b: body[1:]}).bitmap()
+		if err != nil {
+			return nil, err
+		}
+		return appendFooter(appendPlain([]byte{typeString}, o.String), 0, OldVersion), nil
 	}
 	return nil, fmt.Errorf("%w: object type %d of version %d", ErrUnknown, typ, version)
 }

@@ -125,7 +125,8 @@ SHUTDOWN ABORT
 FAILOVER ABORT
 `
 
-// answeredAlone are commands that Larder refuses inside of a transaction, where redis-server takes them.
+// answeredAlone are commands that Larder refuses inside of a transaction, or that would leave a hole in its reply: nobody could tell
+// where the next part begins.
 const answeredAlone = `
 CLIENT REPLY ON
 CLIENT REPLY OFF

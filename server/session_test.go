@@ -255,14 +255,18 @@ func TestClientReply(t *testing.T) {
 	c.Want("+PONG\r\n")
 }
 
-// TestClientReplyInTransaction: EXEC's array would lack the elements that are not sent.
+// TestClientReplyInTransaction: as in Redis 7.0, the command does not abort a transaction. A client without replies would not notice that.
 func TestClientReplyInTransaction(t *testing.T) {
 	t.Parallel()
 	c := start(t).dial()
 	c.Must("MULTI", "+OK\r\n")
-	c.Must("CLIENT REPLY SKIP", "-ERR Command not allowed inside a transaction\r\n")
-	c.Must("EXEC", "-EXECABORT Transaction discarded because of previous errors.\r\n")
-	c.Must("PING", "+PONG\r\n")
+	c.Must("CLIENT REPLY ON", "+QUEUED\r\n")
+	c.Must("EXEC", "*1\r\n+OK\r\n")
+	if _, err := c.Conn.Write([]byte("CLIENT REPLY OFF\r\nMULTI\r\nCLIENT REPLY SKIP\r\nSET k v\r\nEXEC\r\n")); err != nil {
+		t.Fatal(err)
+	}
+	c.Must("CLIENT REPLY ON", "+OK\r\n")
+	c.Must("GET k", "$1\r\nv\r\n")
 }
 
 func TestQuitBehindWrites(t *testing.T) {

@@ -36,7 +36,7 @@ var clientRows = []session.Row{
 			clientRow("NO-EVICT", 3, aboutClients, "7.0.0", "Exempts this connection from being closed to save memory.", clientNoEvict),
 			clientRow("NO-TOUCH", 3, aboutClient, "7.2.0", "Has reads of this connection not count as uses of keys.", clientNoTouch),
 			clientRow("PAUSE", -3, aboutClients, "2.9.50", "Has commands wait for a time.", clientPause),
-			notInTransactions(clientRow("REPLY", 3, aboutClient, "3.2.0", "Says whether replies are wanted.", clientReply)),
+			clientRow("REPLY", 3, aboutClient, "3.2.0", "Says whether replies are wanted.", clientReply),
 			clientRow("SETINFO", 4, aboutClient, "7.2.0", "Names the client's library or its version.", clientSetInfo, onAll...),
 			clientRow("SETNAME", 3, aboutClient, "2.6.9", "Names this connection.", clientSetName, onAll...),
 			clientRow("TRACKING", -3, aboutClient, "6.0.0", "Has this connection told of changes of the keys that it reads.", clientTracking),
@@ -53,12 +53,6 @@ func clientRow(name string, arity int, flags command.Flags, since, summary strin
 		Command: command.Command{Name: name, Arity: arity, Flags: flags, Group: "connection", Since: since, Summary: summary, Tips: tips},
 		Run:     run,
 	}
-}
-
-// notInTransactions has MULTI refuse a command. A command without a reply would leave EXEC's array shorter than its header says.
-func notInTransactions(row session.Row) session.Row {
-	row.Alone = true
-	return row
 }
 
 // help answers HELP of a container: lines are usages, each followed by what it does, indented.

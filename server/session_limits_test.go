@@ -55,6 +55,24 @@ func TestOutputLimitBeforeLogin(t *testing.T) {
 	servertest.Eventually(t, "the client is closed", func() bool { return strings.Count(watching.Do("CLIENT", "LIST"), " addr=") == 1 })
 }
 
+// TestOutputLimitAroundLogin: the limit before a login does not hold for the replies of a pipeline that logs in first, or out last.
+func TestOutputLimitAroundLogin(t *testing.T) {
+	t.Parallel()
+	ts := start(t, "requirepass secret")
+	writer, large := ts.dial(), strings.Repeat("x", 8<<20)
+	writer.Must("AUTH secret", "+OK\r\n")
+	writer.Do("SET", "large", large)
+	for _, login := range []string{"AUTH secret", "HELLO 2 AUTH default secret"} {
+		c := ts.dial()
+		if _, err := io.WriteString(c.Conn, login+"\r\nGET large\r\nRESET\r\nQUIT\r\n"); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := io.ReadAll(c.Conn); err != nil || !strings.HasSuffix(string(got), large+"\r\n+RESET\r\n+OK\r\n") {
+			t.Errorf("after %s the client gets %d bytes, %v", login, len(got), err)
+		}
+	}
+}
+
 // TestSoftOutputLimit has a client leave less unread than the hard limit, for long.
 func TestSoftOutputLimit(t *testing.T) {
 	t.Parallel()

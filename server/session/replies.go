@@ -107,7 +107,7 @@ func (s *session) outputLimit(v *config.Values) config.OutputLimit {
 	if s.subscribed.Node {
 		return nodeLimit
 	}
-	if !s.limits.Authenticated {
+	if !s.limits.Authenticated && !s.loggedOut {
 		return anonymousLimit
 	}
 	limit := v.OutputLimits[s.outputClass()]

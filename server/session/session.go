@@ -115,6 +115,7 @@ func (s *session) reset() {
 	s.client.replyOff, s.client.replySkip, s.client.skipNext = false, false, false
 	s.client.NoEvict, s.client.NoTouch, s.client.ImportSource, s.client.Debugs = false, false, false, false
 	if s.origin == nil {
+		s.loggedOut = s.loggedOut || s.limits.Authenticated
 		s.account = s.host.Accounts.initial
 		s.authenticated = s.host.Accounts.admitsAnyone()
 		s.limits.Authenticated = !s.mustLogIn()

@@ -10,6 +10,7 @@ import (
 // identityState says whose rights a session has.
 type identityState struct {
 	authenticated bool
+	loggedOut     bool // RESET has ended a login, whose replies may still be unread
 	account       *Account
 	login         *Login // of several sessions; nil: none
 	changesUsers  bool   // it has changed users, and waits for the answer

@@ -182,6 +182,8 @@ func TestRecordingOfFilters(t *testing.T) {
 		{"CF.DEL cuckoo a", "CF.DEL"},
 		{"CMS.INITBYDIM sketch 2000 5", "RESTORE"},
 		{"CMS.INCRBY sketch a 3", "CMS.INCRBY"},
+		{"CMS.INCRBY sketch a 4294967295 b 1", `CMS.INCRBY" "sketch" "b" "1`},
+		{"CMS.INCRBY sketch b 1 a -1", "RESTORE"},
 		{"PEXPIRE large 10", "PEXPIREAT"},
 	} {
 		if sent := x.do(1_000_000, strings.Fields(c.command)...); len(sent) != 1 || !strings.HasPrefix(sent[0], `0 ["`+c.sent+`"`) {

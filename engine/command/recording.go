@@ -39,6 +39,7 @@ type Recording struct {
 	changed []changedKey // by the command that runs, and not told yet
 	names   []byte       // of these
 	popped  [][]byte     // members that SPOP has removed
+	counted []bool       // for each item of CMS.INCRBY, whether its increment has succeeded
 	at      keyspace.Tx  // looks at what the command has left
 	payload []byte
 }
@@ -81,6 +82,7 @@ const (
 	byEntry                       // the stream's last entry
 	byLength                      // the stream's length
 	whileLarge                    // the command itself if its key held a large filter or sketch before, else byValue
+	byCounts                      // the increments of a sketch that were not refused
 	byHandler                     // the handler has said it
 )
 
@@ -129,6 +131,10 @@ func (r *Recording) run(c *Command, tx *keyspace.Tx, args [][]byte, w reply.Writ
 	if how == whileLarge {
 		how = r.wordingOfFilter(db, args[1], tx.Now())
 	}
+	if how == verbatim && c.Name == "CMS.INCRBY" {
+		how, r.counted = byCounts, r.counted[:0]
+		w = counted{w, r}
+	}
 	r.depth++
 	c.Do(tx, args, w)
 	if now := tx.Libraries(); now != libraries {
@@ -167,6 +173,8 @@ func (r *Recording) tell(how wording, db int, args [][]byte) {
 		r.tellEntry(db, args)
 	case byLength:
 		r.tellTrimmed(db, args)
+	case byCounts:
+		r.tellCounts(db, args)
 	case byHandler:
 	default:
 		r.tellValues()

@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/engine/value/rdb"
 )
@@ -84,6 +85,40 @@ func (r *Recording) wordingOfFilter(db int, key []byte, now int64) wording {
 		return verbatim
 	}
 	return byValue
+}
+
+// counted notes which increments of CMS.INCRBY have succeeded.
+type counted struct {
+	reply.Writer
+	recording *Recording
+}
+
+func (w counted) Int(n int64) {
+	w.recording.counted = append(w.recording.counted, true)
+	w.Writer.Int(n)
+}
+
+func (w counted) Error(text string) {
+	w.recording.counted = append(w.recording.counted, false)
+	w.Writer.Error(text)
+}
+
+// tellCounts sends the increments that have succeeded: Redis before 8.12 would count one that overflows up to the limit of a cell. It refuses
+// negative increments, so after one of them the whole sketch is sent.
+func (r *Recording) tellCounts(db int, args [][]byte) {
+	sent := [][]byte{args[0], args[1]}
+	for i, ok := range r.counted {
+		item, by := args[2+2*i], args[3+2*i]
+		switch {
+		case !ok:
+		case by[0] == '-':
+			r.tellValues()
+			return
+		default:
+			sent = append(sent, item, by)
+		}
+	}
+	r.effect(db, sent...)
 }
 
 // keptPayload is how large a buffer may be that is kept for the next value.

@@ -340,12 +340,13 @@ type operation struct {
 	parts  func(a, b float64) float64
 	exact  bool // two integers give an integer or an error, and never a floating point number
 	effort int  // for each number, in bytes of a string
+	most   int  // numbers that one command may change; 0: any
 }
 
 var (
 	plus  = operation{whole: value.AddInts, parts: func(a, b float64) float64 { return a + b }}
 	times = operation{whole: value.MultiplyInts, parts: func(a, b float64) float64 { return a * b }}
-	power = operation{whole: value.PowInts, parts: value.Pow, exact: true, effort: 512}
+	power = operation{whole: value.PowInts, parts: value.Pow, exact: true, effort: 512, most: 250_000}
 )
 
 // on returns the result, or an error.
@@ -385,6 +386,10 @@ func jsonNumber(o operation) Handler {
 			return
 		}
 		places := slices.DeleteFunc(document.Places(s.places), func(at int) bool { return !document.IsNumeric(s.doc[at:]) })
+		if o.most > 0 && len(places) > o.most {
+			w.Error("ERR " + document.ErrWork.Error())
+			return
+		}
 		results := make([][]byte, len(places))
 		tx.StriveMore(len(places) * o.effort)
 		for i, at := range places {

@@ -184,7 +184,11 @@ func (p *pathParser) call(args ...*expression) *expression {
 	}
 	e := &expression{call: functions[name], args: args}
 	if (name == "match" || name == "search") && len(args) == 2 && args[1].isText() {
-		e.call = matching(name == "match", newPattern(anchored(Text(args[1].literal[0]), name == "match")))
+		compiled := p.pattern(anchored(Text(args[1].literal[0]), name == "match"))
+		if compiled == nil {
+			return nil
+		}
+		e.call = matching(name == "match", compiled)
 	}
 	return e
 }

@@ -117,7 +117,10 @@ func (p *pathParser) comparison(a *expression, op operator) *condition {
 		return nil
 	}
 	if op == matches && b.isText() {
-		if b.pattern = newPattern(Text(b.literal[0])); b.pattern.re == nil {
+		if b.pattern = p.pattern(Text(b.literal[0])); b.pattern == nil {
+			return nil
+		}
+		if b.pattern.re == nil {
 			p.fail("a regular expression is wrong, too large, or has syntax that is not supported")
 			return nil
 		}

@@ -109,7 +109,7 @@ func (f *finder) length(node []byte) (n int, ok bool) {
 
 // arithmetic makes one of + - * / %. Two integers give an integer, except in a division and where 64 bits are too few.
 func arithmetic(sign byte) function {
-	return func(_ *finder, args []result) result {
+	return func(f *finder, args []result) result {
 		if !args[0].isNumber() || !args[1].isNumber() {
 			return result{}
 		}
@@ -129,6 +129,9 @@ func arithmetic(sign byte) function {
 		case '/':
 			return finite(x / y)
 		default:
+			_, high := math.Frexp(x)
+			_, low := math.Frexp(y)
+			f.work += max(high-low, 0) // math.Mod takes a step for each bit of the quotient
 			return finite(math.Mod(x, y))
 		}
 	}

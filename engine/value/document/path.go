@@ -129,6 +129,7 @@ type pathParser struct {
 	text   []byte
 	at     int
 	nested int
+	work   int // of compiling regular expressions
 	err    error
 	inside bool // of a condition or projection, where blanks and operators end a name
 }

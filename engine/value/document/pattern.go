@@ -18,6 +18,7 @@ type pattern struct {
 const (
 	mostPattern      = 1000 // bytes
 	mostInstructions = 1000
+	workOfCompiling  = 16 // for each byte and each instruction
 )
 
 func newPattern(text []byte) *pattern {
@@ -37,6 +38,19 @@ func newPattern(text []byte) *pattern {
 		p.re, _ = regexp.Compile(string(text)) // it has been parsed
 	}
 	return p
+}
+
+// work is what it took to compile the pattern, or to find it wrong, in values that a path looks at.
+func (p *pattern) work() int { return workOfCompiling * (4 + min(len(p.text), mostPattern) + p.size) }
+
+// pattern compiles a literal of a path. It returns nil if the path's literals are too large together.
+func (p *pathParser) pattern(text []byte) *pattern {
+	compiled := newPattern(text)
+	if p.work += compiled.work(); p.work > mostWork/10 {
+		p.fail("the regular expressions are too large")
+		return nil
+	}
+	return compiled
 }
 
 // isStable says whether all versions of the library read the pattern alike.
@@ -69,7 +83,7 @@ func isStable(text []byte) bool {
 func (f *finder) pattern(text []byte) *pattern {
 	if f.last == nil || !bytes.Equal(f.last.text, text) {
 		f.last = newPattern(text)
-		f.work += 1 + f.last.size
+		f.work += f.last.work()
 	}
 	return f.last
 }

@@ -1,0 +1,27 @@
+package command
+
+import (
+	"strings"
+	"testing"
+)
+
+// TestSlowJSONIsRefused: commands that would hold up the log for seconds answer an error.
+func TestSlowJSONIsRefused(t *testing.T) {
+	o := alone(t, 2)
+	array := func(elements string, n int) string { return "[" + strings.Repeat(elements+",", n-1) + elements + "]" }
+	for _, c := range []struct {
+		document string
+		command  []string
+		want     string
+	}{
+		{array("1.5", 250_001), []string{"JSON.NUMPOWBY", "k", "$[*]", "0.3"}, "too many values"},
+		{array("1.7e308", 20_000), []string{"JSON.DEL", "k", "$[?(@ % 1.3e-308 == 1)]"}, "too many values"},
+		{array(`"a{900}","b{900}"`, 1000), []string{"JSON.DEL", "k", "$[?(@ =~ @)]"}, "too many values"},
+		{"[]", []string{"JSON.DEL", "k", "$[?(" + strings.Repeat(`search(@,"a{900}")||`, 200) + "@)]"}, "too large"},
+	} {
+		o.Ours("JSON.SET", "k", "$", c.document)
+		if got := o.Ours(c.command...); got[0] != '-' || !strings.Contains(got, c.want) {
+			t.Errorf("%.60q: %.100q", c.command, got)
+		}
+	}
+}

@@ -119,7 +119,7 @@ func TestRestoreOptionsOnCollections(t *testing.T) {
 		o.Do("EXISTS", "k")
 		o.Do("RESTORE", "k", "99999999999999", payload, "ABSTTL", "IDLETIME", "1000")
 		o.CompareKey("k")
-		o.DoNear(2, "OBJECT", "IDLETIME", "k")
+		o.DoNear(nearby/1000, "OBJECT", "IDLETIME", "k")
 		o.Do("RESTORE", "k", "0", payload, "REPLACE", "FREQ", "10")
 		o.CompareKey("k")
 		o.Do("SET", "k", "x")

@@ -55,12 +55,16 @@ type oracle struct {
 	db    int
 
 	events eventOracle
-	clock  int64 // Unix milliseconds; 0: the time as it is
+	clock  int64 // Unix milliseconds; 0: began, or else the real time
+	began  int64 // without a redis-server, the time stands still at this moment
 }
 
 func (o *oracle) now() int64 {
 	if o.clock != 0 {
 		return o.clock
+	}
+	if o.began != 0 {
+		return o.began
 	}
 	return time.Now().UnixMilli()
 }

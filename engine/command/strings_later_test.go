@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
@@ -18,7 +19,7 @@ import (
 
 // alone is an oracle without redis-server, which lacks what is tested here.
 func alone(t *testing.T, proto int) *oracle {
-	o := &oracle{t: t, proto: proto, space: newSpace(t)}
+	o := &oracle{t: t, proto: proto, space: newSpace(t), began: time.Now().UnixMilli()}
 	o.space.keys.Listen(1<<16-1, &o.events)
 	return o
 }
@@ -41,7 +42,7 @@ func testLater(t *testing.T, file string) {
 	testLaterAt(t, file, 0)
 }
 
-// testLaterAt is testLater where the clock stands still; 0: it does not.
+// testLaterAt is testLater with a clock that begins at a given moment; 0: now.
 func testLaterAt(t *testing.T, file string, clock int64) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("testdata", "later", file))

@@ -156,13 +156,27 @@ func (srv *Server) endStuck(stuck string) {
 // mostStacks bounds what is read of the goroutines' stacks, bytes.
 const mostStacks = 64 << 20
 
+// stackSamples is how often in a row a goroutine must be seen at work. The server's tickers have periods that divide the watchdog's, so one of them may
+// wake its goroutine for a moment at every look.
+const stackSamples = 3
+
 // anyAtWork says whether any goroutine but the caller's runs, or waits for the system or for a time. All others wait for
 // channels, sockets or locks.
 func anyAtWork() bool {
+	for range stackSamples {
+		runtime.Gosched()
+		if !atWork(allStacks()) {
+			return false
+		}
+	}
+	return true
+}
+
+func allStacks() []byte {
 	for size := 1 << 20; ; size *= 4 {
 		buf := make([]byte, size)
 		if n := runtime.Stack(buf, true); n < size || size >= mostStacks {
-			return atWork(buf[:n])
+			return buf[:n]
 		}
 	}
 }

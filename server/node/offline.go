@@ -65,7 +65,7 @@ func (o *Offline) WithEngine(group uint32, front int64, random func() uint64, wo
 	n := o.node
 	e, err := engine.Open(engine.Options{
 		Random: random, Budget: front, Reserve: n.addressSpace(ShardOptions{system: true}), Logger: n.log,
-		Store:  store.Options{FS: n.files(), Dir: filepath.Join(n.config.Load().Dir, groupFolder(group)), Cache: n.cache, Logger: n.log, Fatal: n.Fatal, HoldCompactions: true},
+		Store: store.Options{FS: n.files(), Dir: filepath.Join(n.config.Load().Dir, groupFolder(group)), Cache: n.cache, Logger: n.log, Fatal: n.Fatal, HoldCompactions: true},
 	})
 	if err != nil {
 		return err

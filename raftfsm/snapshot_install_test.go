@@ -440,7 +440,9 @@ func TestCloseEndsAnInstall(t *testing.T) {
 }
 
 // A sender that falls silent does not keep the next one out.
-func TestSilentSenderIsGivenUp(t *testing.T) {
+func TestSilentSenderIsGivenUp(t *testing.T) { synctest.Test(t, testSilentSenderIsGivenUp) }
+
+func testSilentSenderIsGivenUp(t *testing.T) {
 	n := follower(t)
 	n.group.opts.Timeouts.Stall = 20 * time.Millisecond
 	o, _ := sent(t, 9, 50, 8)

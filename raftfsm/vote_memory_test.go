@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -162,6 +163,10 @@ func (l *lossy) behind(n *node, what string) (behind int) {
 // A and C have an entry, B does not. A ends, C loses power and the entry. B and C are a majority that lacks what was
 // acknowledged: they elect nobody until A is back, and then nothing is lost.
 func TestWhoForgotDoesNotHelpWhoNeverKnew(t *testing.T) {
+	synctest.Test(t, testWhoForgotDoesNotHelpWhoNeverKnew)
+}
+
+func testWhoForgotDoesNotHelpWhoNeverKnew(t *testing.T) {
 	l := newLossy(t)
 	l.commit("first")
 	a := leads(t, l.all)
@@ -201,7 +206,9 @@ func TestWhoForgotDoesNotHelpWhoNeverKnew(t *testing.T) {
 }
 
 // All lose power, each as much as it may. Who has most is elected once all are there, and not before.
-func TestTheLongestLogWins(t *testing.T) {
+func TestTheLongestLogWins(t *testing.T) { synctest.Test(t, testTheLongestLogWins) }
+
+func testTheLongestLogWins(t *testing.T) {
 	l := newLossy(t)
 	l.commit("one")
 	l.commit("two")

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -217,6 +218,10 @@ func (n *node) stateIs(state ...string) func() bool {
 }
 
 func TestLostLeadershipOfAnEntryThatIsCommittedLater(t *testing.T) {
+	synctest.Test(t, testLostLeadershipOfAnEntryThatIsCommittedLater)
+}
+
+func testLostLeadershipOfAnEntryThatIsCommittedLater(t *testing.T) {
 	net, leader, others, o := held(t, true)
 	if err := o.wait(t); !errors.Is(err, ErrIndeterminate) || !errors.Is(err, raft.ErrLeadershipLost) {
 		t.Fatal(err)
@@ -238,6 +243,10 @@ func TestLostLeadershipOfAnEntryThatIsCommittedLater(t *testing.T) {
 }
 
 func TestLostLeadershipOfAnEntryThatIsNeverCommitted(t *testing.T) {
+	synctest.Test(t, testLostLeadershipOfAnEntryThatIsNeverCommitted)
+}
+
+func testLostLeadershipOfAnEntryThatIsNeverCommitted(t *testing.T) {
 	net, leader, others, o := held(t, false)
 	if err := o.wait(t); !errors.Is(err, ErrIndeterminate) {
 		t.Fatal(err)

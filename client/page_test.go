@@ -18,6 +18,9 @@ func (loud) Skip(args ...any)  { panic(fmt.Sprint(args...)) }
 // OpenLarder is what the examples use instead of an address.
 func OpenLarder() *DB { return open(loud{}, commonServer(loud{}, 0).url()) }
 
+// Eventually is eventually, for the tests outside the package.
+var Eventually = eventually
+
 // OnEachServer runs the test of a program on one node, on three, and on a redis-server. failover ends the leader of the three, and nothing elsewhere.
 func OnEachServer(t *testing.T, test func(t *testing.T, connect func() *DB, failover func())) {
 	t.Helper()

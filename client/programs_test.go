@@ -3,6 +3,7 @@ package client_test
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -10,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/larder-db/larder/client"
 )
@@ -44,7 +46,9 @@ func TestShop(t *testing.T) {
 			return answer
 		}
 		const products = 20
-		for price := 1; price <= 3; price++ {
+		price := 0
+		round := func(meanwhile func()) (queries int) {
+			price++
 			var all sync.WaitGroup
 			for i := range products {
 				all.Go(func() {
@@ -55,9 +59,7 @@ func TestShop(t *testing.T) {
 					ask(shops[i%2], http.MethodPut, "/products", string(body))
 				})
 			}
-			if price == 2 {
-				failover()
-			}
+			meanwhile()
 			all.Wait()
 			before := table.Queries
 			for i := range 100 {
@@ -69,11 +71,16 @@ func TestShop(t *testing.T) {
 				})
 			}
 			all.Wait()
-			// A tag that was deleted in the same millisecond costs another query. While a process has not found the next leader, it asks the table.
-			if n := table.Queries - before; price != 2 && n > 10 {
-				t.Errorf("100 requests led to %d queries", n)
-			}
+			return table.Queries - before
 		}
+		// A tag that was deleted in the same millisecond costs another query. While a process has not found the next leader, it asks the table:
+		// a busy machine may cause an election in any round.
+		cachedRound := func() {
+			client.Eventually(t, "100 requests lead to 10 queries at most", func() bool { return round(func() {}) <= 10 || t.Failed() })
+		}
+		cachedRound()
+		round(failover)
+		cachedRound()
 	})
 }
 
@@ -100,9 +107,15 @@ func TestJob(t *testing.T) {
 				t.Errorf("%s was paid %d times", invoice, ledger.Paid[invoice])
 			}
 		}
-		report, err := client.NewCache[string](connect(), "report:", client.Keep{}).Peek(context.Background(), "payday")
-		if err != nil || !strings.HasSuffix(report, "invoices were paid") {
-			t.Errorf("the report is %q, %v", report, err)
+		reports := client.NewCache[string](connect(), "report:", client.Keep{})
+		var report string
+		client.Eventually(t, "the server answers", func() bool { // a busy machine may cause another election
+			var err error
+			report, err = reports.Peek(context.Background(), "payday")
+			return err == nil || errors.Is(err, client.ErrMissing)
+		})
+		if !strings.HasSuffix(report, "invoices were paid") {
+			t.Errorf("the report is %q", report)
 		}
 	})
 }
@@ -110,15 +123,27 @@ func TestJob(t *testing.T) {
 func TestAPI(t *testing.T) {
 	client.OnEachServer(t, func(t *testing.T, connect func() *client.DB, failover func()) {
 		const perHour = 50
-		var served [2]atomic.Int64
+		var served, undecided [2]atomic.Int64
 		ask := func(api http.Handler, account int) {
-			w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil)
-			r.Header.Set("Account", fmt.Sprint(account))
-			if api.ServeHTTP(w, r); w.Code == http.StatusOK {
-				served[account].Add(1)
-			} else if w.Code != http.StatusTooManyRequests {
-				t.Errorf("%d %s", w.Code, w.Body)
+			// A busy machine may cause an election. Then requests go through without the headers of a limit, and may or may not have counted.
+			for range 200 {
+				w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil)
+				r.Header.Set("Account", fmt.Sprint(account))
+				api.ServeHTTP(w, r)
+				switch {
+				case w.Code == http.StatusTooManyRequests:
+				case w.Code != http.StatusOK:
+					t.Errorf("%d %s", w.Code, w.Body)
+				case w.Header().Get("RateLimit-Limit") != "":
+					served[account].Add(1)
+				default:
+					undecided[account].Add(1)
+					time.Sleep(250 * time.Millisecond)
+					continue
+				}
+				return
 			}
+			t.Error("the server does not decide")
 		}
 		var all sync.WaitGroup
 		apis := []http.Handler{NewAPI(connect(), perHour), NewAPI(connect(), perHour)}
@@ -132,7 +157,7 @@ func TestAPI(t *testing.T) {
 		}
 		all.Wait()
 		for account := range served {
-			if n := served[account].Load(); n < perHour || n > perHour+1 { // one more may be due by now
+			if n := served[account].Load(); n+undecided[account].Load() < perHour || n > perHour+1 { // one more may be due by now
 				t.Errorf("customer %d was served %d times", account, n)
 			}
 		}

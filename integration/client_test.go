@@ -19,7 +19,7 @@ func TestClientLibrary(t *testing.T) {
 	s := startLarder(t)
 	for _, protocol := range []int{2, 3} {
 		t.Run(fmt.Sprintf("RESP%d", protocol), func(t *testing.T) {
-			client := redis.NewClient(&redis.Options{Addr: s.addr(), Protocol: protocol, MaxRetries: -1, ClientName: "round"})
+			client := redis.NewClient(&redis.Options{Addr: s.addr(), Protocol: protocol, MaxRetries: -1, ClientName: "round", ReadTimeout: patience})
 			defer client.Close()
 			r := &round{t: t, ctx: context.Background(), c: client}
 			r.ok(client.FlushAll(r.ctx).Err())

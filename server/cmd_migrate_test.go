@@ -149,13 +149,9 @@ func TestMigrateErrorsAreRedis(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = silent.Close() }()
-	closed, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_ = closed.Close() // so that nobody listens there
+	closed := fmt.Sprint(servertest.TCPPort(t)) // the kernel gives no other listener this port
 	port := relay(t, startRedis(t).path, nil)
-	names := strings.NewReplacer("PORT", port, "SILENT", portOf(silent), "CLOSED", portOf(closed))
+	names := strings.NewReplacer("PORT", port, "CLOSED", closed)
 	a, b := startRedis(t).dial(), start(t).dial()
 	for l := range strings.Lines(names.Replace(strings.TrimSpace(`
 MIGRATE
@@ -170,8 +166,7 @@ MIGRATE 127.0.0.1 PORT k 0 100 AUTH2 a
 MIGRATE 127.0.0.1 PORT k 0 100 KEYS a
 MIGRATE 127.0.0.1 PORT k 99 60000
 MIGRATE 127.0.0.1 PORT k 0 60000 AUTH2 a b
-MIGRATE 127.0.0.1 CLOSED k 0 100
-MIGRATE 127.0.0.1 SILENT k 0 100
+MIGRATE 127.0.0.1 CLOSED k 0 60000
 GET k
 COMMAND GETKEYS MIGRATE 127.0.0.1 PORT k 0 100 COPY
 `))) {
@@ -180,6 +175,18 @@ COMMAND GETKEYS MIGRATE 127.0.0.1 PORT k 0 100 COPY
 			t.Errorf("%s ours   %q\n theirs %q", l, got, want)
 		}
 	}
+	// On a busy machine the time-out may end while a server connects or writes, which is another error than that of reading.
+	for timeout := 100; ; timeout *= 2 {
+		words := []string{"MIGRATE", "127.0.0.1", portOf(silent), "k", "0", fmt.Sprint(timeout)}
+		got, want := b.Do(words...), a.Do(words...)
+		if got == want {
+			break
+		}
+		if timeout > 5000 {
+			t.Fatalf("%s: ours %q, theirs %q", words, got, want)
+		}
+	}
+	b.Must("GET k", a.Do("GET", "k"))
 	b.Must("MULTI", "+OK\r\n")
 	b.Must("MIGRATE 127.0.0.1 "+port+" k 0 100", "-ERR Command not allowed inside a transaction\r\n")
 }

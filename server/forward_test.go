@@ -103,6 +103,15 @@ func (c *leaderConn) gets(want string) {
 	}
 }
 
+// receivesWithin reports whether any bytes arrive in that time. It consumes none.
+func (c *leaderConn) receivesWithin(limit time.Duration) bool {
+	if c.SetReadDeadline(time.Now().Add(limit)) != nil {
+		return false
+	}
+	_, err := c.In.Peek(1)
+	return err == nil && c.SetReadDeadline(time.Now().Add(servertest.Patience)) == nil
+}
+
 // answers sends the reply of the first unanswered command.
 func (c *leaderConn) answers(raw string) {
 	c.T.Helper()
@@ -229,11 +238,21 @@ func TestForwardWaitsForALeader(t *testing.T) {
 func TestForwardedCallsWaitAnew(t *testing.T) {
 	t.Parallel()
 	ts, l := startForwarding(t)
-	const first = time.Second
-	ts.onLoop(func() { ts.host.Forwarding.Patience = first })
-	c := ts.dial()
-	c.Send(servertest.Pipeline("XREAD BLOCK 0 STREAMS s $"))
-	up := l.accept()
+	first := 250 * time.Millisecond
+	var c *servertest.Client
+	var up *leaderConn
+	for ; ; first *= 2 { // on a busy machine the call may be refused before it has its first connection
+		ts.onLoop(func() { ts.host.Forwarding.Patience = first })
+		c = ts.dial()
+		c.Send(servertest.Pipeline("XREAD BLOCK 0 STREAMS s $"))
+		if up = l.accept(); up.receivesWithin(first) {
+			break
+		}
+		if first > servertest.Patience {
+			t.Fatal("the call is not forwarded")
+		}
+		ts, l = startForwarding(t)
+	}
 	up.gets("XREAD BLOCK 0 STREAMS s $")
 	time.Sleep(first) // what the call may wait for a connection
 	ts.onLoop(func() { ts.host.Forwarding.Patience = servertest.Patience })

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/larder-db/larder/server/servertest"
 )
 
 // wanted compares what a client's function has returned.
@@ -16,7 +18,7 @@ func withTypedClients(t *testing.T, test func(t *testing.T, c *goredis.Client, p
 	ts := start(t)
 	for _, protocol := range []int{2, 3} {
 		t.Run(fmt.Sprint("RESP", protocol), func(t *testing.T) {
-			c := goredis.NewClient(&goredis.Options{Network: "unix", Addr: ts.path, Protocol: protocol})
+			c := goredis.NewClient(&goredis.Options{Network: "unix", Addr: ts.path, Protocol: protocol, ReadTimeout: servertest.Patience})
 			defer c.Close()
 			test(t, c, protocol, func(what string, got any, err error, want string) {
 				t.Helper()

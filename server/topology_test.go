@@ -116,7 +116,7 @@ func (ts *testServer) onLoop(fn func()) {
 
 // goRedis is go-redis's client of the server.
 func (ts *testServer) goRedis() *goredis.Client {
-	c := goredis.NewClient(&goredis.Options{Network: "unix", Addr: ts.path})
+	c := goredis.NewClient(&goredis.Options{Network: "unix", Addr: ts.path, ReadTimeout: servertest.Patience})
 	ts.t.Cleanup(func() { _ = c.Close() }) // it was only to ask
 	return c
 }

@@ -114,9 +114,9 @@ func TestBroadcastsKeepNamesFromUsers(t *testing.T) {
 	admin.Must("ACL SETUSER some on nopass ~mine* %R~read* +@all", "+OK\r\n")
 	c.Do("HELLO", "3", "AUTH", "some", "x")
 	c.Must("CLIENT TRACKING ON BCAST", "+OK\r\n")
-	admin.Must("MSET secret 1 mine 1 other 1", "+OK\r\n")
-	admin.Must("SET reading 1", "+OK\r\n")
-	for _, want := range []string{"mine", "reading"} {
+	for _, x := range [][2]string{{"MSET secret 1 mine 1 other 1", "mine"}, {"SET reading 1", "reading"}} {
+		write, want := x[0], x[1]
+		admin.Must(write, "+OK\r\n") // one at a time: the keys of two writes may share a message
 		if got := c.Reply(); !strings.Contains(got, want) || strings.Contains(got, "secret") || strings.Contains(got, "other") {
 			t.Errorf("%q, want %s", got, want)
 		}

@@ -14,20 +14,28 @@ import (
 
 // TestHungMaster: a master that does not answer keeps neither the pause nor its end from the others.
 func TestHungMaster(t *testing.T) {
-	hung := startMock(t, func(command string) string {
-		if command == "PING" {
-			return "+PONG\r\n"
+	var hung, well *mock
+	var paused, unpaused error
+	for limit := 100 * time.Millisecond; limit < time.Minute; limit *= 2 {
+		hung = startMock(t, func(command string) string {
+			if command == "PING" {
+				return "+PONG\r\n"
+			}
+			return ""
+		})
+		well = startMock(t, func(string) string { return "+OK\r\n" })
+		all := []pausedMaster{{conn: hung.dial(t)}, {conn: well.dial(t)}}
+		paused = (&Finish{}).holdBack(nil, all, time.Now().Add(limit))
+		unpaused = tellAll(all, time.Now().Add(limit), "CLIENT", "UNPAUSE")
+		if !strings.Contains(fmt.Sprint(paused, unpaused), "write tcp") { // on a busy machine the time may be over before a command is sent
+			break
 		}
-		return ""
-	})
-	well := startMock(t, func(string) string { return "+OK\r\n" })
-	all := []pausedMaster{{conn: hung.dial(t)}, {conn: well.dial(t)}}
-	err := (&Finish{}).holdBack(nil, all, time.Now().Add(100*time.Millisecond))
-	if !errors.Is(err, os.ErrDeadlineExceeded) || !strings.Contains(err.Error(), hung.address) {
-		t.Errorf("the pause: %v", err)
 	}
-	if err := tellAll(all, time.Now().Add(100*time.Millisecond), "CLIENT", "UNPAUSE"); !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("its end: %v", err)
+	if !errors.Is(paused, os.ErrDeadlineExceeded) || !strings.Contains(paused.Error(), hung.address) {
+		t.Errorf("the pause: %v", paused)
+	}
+	if !errors.Is(unpaused, os.ErrDeadlineExceeded) {
+		t.Errorf("its end: %v", unpaused)
 	}
 	for _, m := range []*mock{hung, well} {
 		for _, want := range []string{"PING", "CLIENT PAUSE 60000 WRITE", "CLIENT UNPAUSE"} {

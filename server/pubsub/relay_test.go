@@ -70,6 +70,9 @@ func TestRelay(t *testing.T) {
 	h := NewHub(1, 1<<20, func(int) {})
 	x, c := h.Index(0), newClient()
 	conns := startSource(t, h)
+	for !h.HasSources() {
+		time.Sleep(time.Millisecond)
+	}
 	select {
 	case <-conns:
 		t.Error("there is a connection without any subscription")

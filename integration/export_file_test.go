@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/integration/nodes"
+	"github.com/larder-db/larder/long"
 	"github.com/larder-db/larder/spawn"
 )
 
@@ -99,6 +100,7 @@ func TestExport(t *testing.T) {
 
 // TestExportOfACluster: one file has what all nodes have.
 func TestExportOfACluster(t *testing.T) {
+	long.Test(t, "fills and exports three nodes")
 	t.Parallel()
 	c := startSharded(t, nodes.Options{Count: 3}, 4)
 	const keys = 3000

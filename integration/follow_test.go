@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/larder-db/larder/long"
 	"github.com/larder-db/larder/redistest"
 )
 
@@ -106,7 +107,7 @@ func TestFollow(t *testing.T) {
 	t.Log("seed", seed)
 	manyKinds(t, old, seed)
 	from := connect(t, old)
-	from.want(t, "+OK\r\n", "DEBUG", "POPULATE", "100000", "key", "100")
+	from.want(t, "+OK\r\n", "DEBUG", "POPULATE", long.Or("100000", "20000"), "key", "100")
 	larder := startLarder(t)
 	to := connect(t, larder)
 

@@ -458,6 +458,7 @@ func TestLostMajority(t *testing.T) {
 }
 
 func TestMembersOverTLS(t *testing.T) {
+	long.Test(t, "waits for a failover")
 	t.Parallel()
 	files, _ := certified(t)
 	nodes := startMembers(t, 3, append(files, "--tls-cluster", "yes")...)

@@ -4,12 +4,14 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/long"
 )
 
@@ -24,9 +26,9 @@ func newerRelease(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	newer := bytes.Replace(text, []byte("\tFeatureLevel = 1\n"), []byte("\tFeatureLevel = 2\n"), 1)
+	newer := bytes.Replace(text, []byte("\tFeatureLevel = keyspace.NewestLevel\n"), []byte("\tFeatureLevel = keyspace.NewestLevel + 1\n"), 1)
 	if bytes.Equal(newer, text) {
-		t.Fatalf("%s does not say that the feature level is 1", source)
+		t.Fatalf("%s does not define FeatureLevel as this test expects", source)
 	}
 	dir := t.TempDir()
 	changed, overlay, program := filepath.Join(dir, "entry.go"), filepath.Join(dir, "overlay.json"), filepath.Join(dir, "larder")
@@ -39,7 +41,7 @@ func newerRelease(t *testing.T) string {
 			t.Fatal(err)
 		}
 	}
-	build := exec.Command("go", "build", "-overlay", overlay, "-o", program, "github.com/larder-db/larder/cmd/larder")
+	build := exec.Command("go", "build", "-tags", "lockorder", "-overlay", overlay, "-o", program, "github.com/larder-db/larder/cmd/larder")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("the newer larder does not build: %v\n%s", err, out)
 	}
@@ -57,7 +59,7 @@ func TestReleasesThatDoNotMatch(t *testing.T) {
 	first.start()
 	ahead := newMember(t, first)
 	ahead.program = newer
-	const above, below = "has feature level 2, node", "has feature level 1, node"
+	above, below := fmt.Sprintf("has feature level %d, node", engine.FeatureLevel+1), fmt.Sprintf("has feature level %d, node", engine.FeatureLevel)
 	if said := ahead.refused(); !strings.Contains(said, above) || !strings.Contains(said, "they do not match") {
 		t.Errorf("a node of a newer release says:\n%s", said)
 	}

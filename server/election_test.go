@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/long"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/servertest"
 )
@@ -16,6 +17,7 @@ const clusterDown = "-CLUSTERDOWN the shard has no leader\r\n"
 
 // TestLostMajorityIsTold: whoever is left says that nobody leads, and sends nobody to a leader that was.
 func TestLostMajorityIsTold(t *testing.T) {
+	long.Test(t, "waits until leaders are missed")
 	t.Setenv(heartbeat, "500ms")
 	list := startThree(t)
 	if got := follow(t, list, "SET a 1"); got != "+OK\r\n" {
@@ -91,6 +93,7 @@ func (x *elected) transfer(to int) {
 
 // TestWatchWaitsForANewLeader: who has been elected a moment ago may not know yet what is acknowledged, and WATCH waits as reads do.
 func TestWatchWaitsForANewLeader(t *testing.T) {
+	long.Test(t, "needs a leader to stay with a short heartbeat")
 	x := startElected(t)
 	waiting, watching := x.list[x.at].dial(), x.list[x.at].dial()
 	waiting.Send(servertest.Line("GET a"))
@@ -105,6 +108,7 @@ func TestWatchWaitsForANewLeader(t *testing.T) {
 
 // TestFanOutsLeaveOutWhatIsLost: commands on all that a node leads leave out the shard whose leadership it loses while they wait for it.
 func TestFanOutsLeaveOutWhatIsLost(t *testing.T) {
+	long.Test(t, "needs leaders to stay with a short heartbeat")
 	for _, question := range []struct{ command, want string }{
 		{"DBSIZE", ":0\r\n"},
 		{"KEYS *", "*0\r\n"},

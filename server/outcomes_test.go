@@ -39,6 +39,7 @@ func TestDisconnectedClient(t *testing.T) {
 
 // TestSlowClientOfReplicatedShard has a client read nothing of a lot that it asked for, and another one that goes on.
 func TestSlowClientOfReplicatedShard(t *testing.T) {
+	t.Parallel()
 	list := startThree(t, "client-output-buffer-limit normal 1mb 0 0")
 	for _, command := range []string{"SET a " + strings.Repeat("x", 4<<20), "SET leads 1"} {
 		if got := follow(t, list, command); got != "+OK\r\n" {

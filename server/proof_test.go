@@ -172,6 +172,7 @@ func askReplica(ts *testServer, key, value string) (wrong string) {
 // TestReadsAreProven has clients write at the leader and read there: what was acknowledged is read, pipelined or not, and
 // on replicas only READONLY connections read.
 func TestReadsAreProven(t *testing.T) {
+	t.Parallel()
 	list := startThree(t, "shards 2")
 	if got := follow(t, list, "SET a 0"); got != "+OK\r\n" {
 		t.Fatal(got)

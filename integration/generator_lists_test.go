@@ -44,7 +44,11 @@ func (g *generator) lists() []string {
 	case 13:
 		return []string{"LTRIM", l, g.of("0", "1", "0", g.index()), g.of("-1", "-1", "-2", g.index())}
 	case 14:
-		args := g.sometimes(2, []string{"LPOS", l, g.element()}, "RANK", g.of("1", "2", "-1", "-2", "0", g.number()))
+		rank := g.of("1", "2", "-1", "-2", "0", g.number())
+		if rank == "-9223372036854775808" { // refused since Redis 7.2
+			rank = "-9223372036854775807"
+		}
+		args := g.sometimes(2, []string{"LPOS", l, g.element()}, "RANK", rank)
 		return g.sometimes(3, g.sometimes(2, args, "COUNT", g.of("0", "2", g.number())), "MAXLEN", g.number())
 	case 15:
 		return []string{"LMOVE", l, g.collection("l"), end(), end()}

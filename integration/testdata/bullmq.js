@@ -58,7 +58,8 @@ async function family() {
   const flow = tell(new FlowProducer(common));
   const children = [1, 2, 3].map((n) => ({ name: "plain", queueName: "work", data: { n }, opts: again }));
   const { job } = await flow.add({ name: "sum", queueName: "work", data: {}, children, opts: again });
-  const events = tell(new QueueEvents("work", common));
+  // From the stream's beginning: "$" could be read after the job's last event, though the job was unfinished when waitUntilFinished looked.
+  const events = tell(new QueueEvents("work", { ...common, lastEventId: "0" }));
   assert.equal(await job.waitUntilFinished(events), 12);
 }
 
@@ -77,6 +78,7 @@ run(async () => {
   await until(() => attempts.size >= before + 100);
   adding = false;
   await Promise.all(producers);
+  console.log("all jobs are added");
 
   await until(async () => (await queue.getJobCountByTypes("completed")) === 3 * added);
   for (const job of await queue.getJobs("completed")) {
@@ -84,6 +86,7 @@ run(async () => {
     assert.ok(attempts.get(job.id) >= (job.name === "stubborn" ? 3 : 1), job.id);
   }
   assert.deepEqual(early, [], "jobs came before their time");
+  console.log("all jobs are completed");
   await family();
   await limited();
   await Promise.all(workers.map((worker) => worker.close()));

@@ -21,7 +21,7 @@ SEED  ?=
 # found, not listed.
 RACE_FORMAT = {{$$dir := .Dir}}{{range .Imports}}{{if eq . "sync" "sync/atomic" "github.com/larder-db/larder/lock"}}{{$$dir}}{{"\n"}}{{end}}{{end}}
 STARTS = go func|^[[:space:]]+go [a-zA-Z.]+\(|\.Go\(|\.Parallel\(\)
-RACED = $$(for dir in $$($(GO) list -f '$(RACE_FORMAT)' ./... | sort -ur | grep -v /integration); do \
+RACED = $$(for dir in $$($(GO) list -f '$(RACE_FORMAT)' ./... | sort -u | grep -v /integration); do \
 	if grep -qE '$(STARTS)' $$dir/*.go; then echo $$dir; fi; done)
 
 # lint has vetted all of it.

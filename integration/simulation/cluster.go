@@ -300,11 +300,11 @@ func (c *Cluster) AwaitWhole() error {
 	})
 }
 
-// AwaitSameData waits until all replicas of each shard hold the same. Nobody may write meanwhile.
-func (c *Cluster) AwaitSameData() error {
+// awaitSameData waits until the nodes' replicas of each shard hold the same. Nobody may write meanwhile.
+func awaitSameData(members []*Node) error {
 	return eventually("the replicas do not hold the same", func() error {
 		first := map[string]string{}
-		for _, n := range c.Members {
+		for _, n := range members {
 			r, err := n.Command("DEBUG", "LARDER-DIGESTS")
 			if err != nil {
 				return err

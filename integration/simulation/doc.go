@@ -15,6 +15,7 @@
 //	cluster.go   servers on that network, each with a data folder of its own
 //	faults.go    what may happen to them; links.go and leaders.go have those of the network and of the leadership
 //	moves.go     what administrators ask of a cluster with several shards
+//	backups.go   backups that are taken amid faults, and the standby that checks them
 //	run.go       one history, from its seed to the verdict
 //
 // # What a seed repeats

@@ -17,13 +17,14 @@ import (
 
 // Run is one history.
 type Run struct {
-	Seed   uint64
-	Length time.Duration // of the plan, simulated
-	Count  int           // nodes
-	Shards int           // with more than one, slots and replicas move
-	Faults []string      // names of those that may come; nil: all
-	Folder string        // for the nodes' data; it is there
-	Keep   string        // where what went wrong is kept; "": nowhere
+	Seed    uint64
+	Length  time.Duration // of the plan, simulated
+	Count   int           // nodes
+	Shards  int           // with more than one, slots and replicas move
+	Faults  []string      // names of those that may come; nil: all
+	Backups time.Duration // between two backups, beside which the logs are archived; 0: there are none
+	Folder  string        // for the nodes' data; it is there
+	Keep    string        // where what went wrong is kept; "": nowhere
 }
 
 const (
@@ -107,6 +108,9 @@ func (c *Cluster) storeFailed() bool {
 func (r *Run) run(c *Cluster, steps []history.Step) (*history.History, error) {
 	h := history.New()
 	for _, n := range c.Members {
+		if r.Backups > 0 {
+			n.more = r.backupArguments()
+		}
 		n.Start()
 	}
 	if err := c.AwaitWhole(); err != nil {
@@ -131,7 +135,10 @@ func (r *Run) run(c *Cluster, steps []history.Step) (*history.History, error) {
 		err = w.ReadAll(healPatience)
 	}
 	if err == nil {
-		err = c.AwaitSameData()
+		err = awaitSameData(c.Members)
+	}
+	if err == nil && r.Backups > 0 {
+		err = r.checkBackups(c)
 	}
 	return h, err
 }
@@ -214,7 +221,7 @@ func (r *Run) keep(out *Result, steps []history.Step, c *Cluster) error {
 }
 
 func (r *Run) describe(steps []history.Step) string {
-	lines := []string{fmt.Sprintf("seed %d, %d nodes, %d shards, %v", r.Seed, r.Count, r.Shards, r.Length)}
+	lines := []string{fmt.Sprintf("seed %d, %d nodes, %d shards, %v, backups every %v", r.Seed, r.Count, r.Shards, r.Length, r.Backups)}
 	for _, s := range steps {
 		lines = append(lines, s.String())
 	}

@@ -35,7 +35,8 @@ const planLength = 20 * time.Second // simulated
 const ordinary = "kill power failed-sync full-disk restart save-kill clock stall-disk hand-over rolling isolate one-way bridge slow clients " +
 	"kill-leader power-leader stall-disk-leader isolate-leader one-way-leader"
 
-// newRun is the history of a seed. With wide set all faults may come, and one cluster in three has several shards, and moves.
+// newRun is the history of a seed. With wide set all faults may come, and one cluster in three has several shards, and moves. One in four
+// takes backups.
 func newRun(seed uint64, wide bool) *Run {
 	r := &Run{Seed: seed, Length: planLength, Count: 3, Shards: 1, Faults: strings.Fields(ordinary)}
 	if wide {
@@ -43,6 +44,9 @@ func newRun(seed uint64, wide bool) *Run {
 	}
 	if wide && seed%3 == 0 {
 		r.Count, r.Shards = 4, 2
+	}
+	if wide && seed%4 == 0 {
+		r.Backups = []time.Duration{8 * time.Second, time.Hour}[seed/4%2] // backups meet faults, or the log has all of them
 	}
 	return r
 }

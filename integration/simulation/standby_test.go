@@ -39,14 +39,7 @@ func (r *region) awaitBackup(since time.Time) {
 	})
 }
 
-// moment is the time up to which all shards of a standby cluster have the writes of its source; 0: a shard does not report one.
-func (r *region) moment() int64 {
-	report := r.report()
-	if len(report.Standby) != len(report.Groups)-1 {
-		return 0
-	}
-	return slices.MinFunc(report.Standby, func(a, b cluster.StandbyShard) int { return int(a.Moment - b.Moment) }).Moment
-}
+func (r *region) moment() int64 { return standbyMoment(new(r.report())) }
 
 // catchUp waits until a standby cluster has all that its source has now.
 func (r *region) catchUp() {
@@ -195,7 +188,7 @@ func TestStandbyLosesNodes(t *testing.T) {
 		writes := stop()
 		standby.catchUp()
 		standby.promote(false)
-		check(t, standby.AwaitSameData())
+		check(t, awaitSameData(standby.Members))
 		c := standby.client()
 		defer c.close()
 		for _, w := range writes {

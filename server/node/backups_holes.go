@@ -3,12 +3,10 @@ package node
 import (
 	"context"
 	"errors"
-	"sync"
 	"time"
 
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster"
-	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/server/config"
 )
 
@@ -136,10 +134,7 @@ func (m *Member) logNeeds(ctx context.Context) map[uint32]uint64 {
 // numbers count.
 func (m *Member) archivedLogs(ctx context.Context) map[uint32]cluster.ArchivedLog {
 	logs := map[uint32]cluster.ArchivedLog{}
-	var mu lock.Leaf
 	add := func(list []cluster.ArchivedLog) {
-		mu.Lock()
-		defer mu.Unlock()
 		for _, l := range list {
 			before := logs[l.Shard]
 			l.Needs, l.Index, l.Behind = max(l.Needs, before.Needs), max(l.Index, before.Index), max(l.Behind, before.Behind)
@@ -151,17 +146,8 @@ func (m *Member) archivedLogs(ctx context.Context) map[uint32]cluster.ArchivedLo
 	if v == nil {
 		return logs
 	}
-	var calls sync.WaitGroup
-	for _, n := range v.Document.Nodes {
-		if string(n.ID) == m.ID.Node {
-			continue
-		}
-		calls.Go(func() {
-			if s, err := m.client.Status(ctx, n.Peer); err == nil && s.Node == n.ID {
-				add(s.Logs)
-			}
-		})
+	for _, s := range m.otherStatuses(ctx, v) {
+		add(s.Logs)
 	}
-	calls.Wait()
 	return logs
 }

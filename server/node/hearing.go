@@ -123,3 +123,21 @@ func (m *Member) askSome(ctx context.Context, v *cluster.View) (silent []cluster
 	}
 	return silent
 }
+
+// otherStatuses asks all other nodes for their status, and returns the answers that come before ctx ends.
+func (m *Member) otherStatuses(ctx context.Context, v *cluster.View) []cluster.NodeStatus {
+	answers := make([]cluster.NodeStatus, len(v.Document.Nodes))
+	var calls sync.WaitGroup
+	for i, n := range v.Document.Nodes {
+		if string(n.ID) == m.ID.Node {
+			continue
+		}
+		calls.Go(func() {
+			if s, err := m.client.Status(ctx, n.Peer); err == nil && s.Node == n.ID {
+				answers[i] = s
+			}
+		})
+	}
+	calls.Wait()
+	return slices.DeleteFunc(answers, func(s cluster.NodeStatus) bool { return s.Node == "" })
+}

@@ -4,14 +4,12 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/lock"
 )
 
 // followShards changes the document of a standby cluster as its shards come to marks, while this node leads the meta group.
@@ -125,27 +123,15 @@ func (m *Member) adopt(ctx context.Context, orphans []cluster.Orphan) {
 // standbyShards asks all nodes how far the shards are that they lead.
 func (m *Member) standbyShards(ctx context.Context, v *cluster.View) map[uint32]cluster.StandbyShard {
 	shards := map[uint32]cluster.StandbyShard{}
-	var mu lock.Leaf
 	add := func(list []cluster.StandbyShard) {
-		mu.Lock()
-		defer mu.Unlock()
 		for _, s := range list {
 			shards[s.Shard] = s
 		}
 	}
 	add(standbyShards{m.node}.Shards())
-	var calls sync.WaitGroup
-	for _, n := range v.Document.Nodes {
-		if string(n.ID) == m.ID.Node {
-			continue
-		}
-		calls.Go(func() {
-			if s, err := m.client.Status(ctx, n.Peer); err == nil && s.Node == n.ID {
-				add(s.Standby)
-			}
-		})
+	for _, s := range m.otherStatuses(ctx, v) {
+		add(s.Standby)
 	}
-	calls.Wait()
 	return shards
 }
 

@@ -12,8 +12,13 @@ import (
 type versionCmd struct{}
 
 func (versionCmd) Run() error {
-	fmt.Printf("larder %s%s (compatible with redis %s)\n", server.Version, ofCommit(), server.RedisVersion)
+	fmt.Println(releaseLine(ofCommit()))
 	return nil
+}
+
+// releaseLine begins as in earlier releases, since scripts take its second word for the version.
+func releaseLine(commit string) string {
+	return fmt.Sprintf("larder %s (compatible with redis %s)%s", server.Version, server.RedisVersion, commit)
 }
 
 // ofCommit names the commit that the program was built from, where that is known.

@@ -18,6 +18,9 @@ func TestVersionOptions(t *testing.T) {
 	if line := versionLine(); !regexp.MustCompile(`^Larder server v=\d+\.\d+\.\d+\S* redis=\d+\.\d+\.\d+ sha=[0-9a-f]{8} bits=64 go=`).MatchString(line) {
 		t.Error(line)
 	}
+	if line := releaseLine(", commit 0156cee0"); !regexp.MustCompile(`^larder [\d.]+ \(compatible with redis [\d.]+\), commit 0156cee0$`).MatchString(line) {
+		t.Error(line)
+	}
 }
 
 // TestServerShowsItsUsage: larder server --help explains itself, as redis-server does.

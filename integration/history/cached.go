@@ -99,7 +99,11 @@ func fetch(wait ...string) func(c *client, o *Op) result {
 	return func(c *client, o *Op) result {
 		r := unpadded(c.array(o, 4, append([]string{"CACHE.FETCH", o.Key, "LEASE", leaseTime}, wait...)...))
 		if r.outcome == OK && r.out[2] != "0" {
-			c.building = append(c.building, o)
+			if c.conn == nil { // it has broken right after the reply
+				o.Gone = c.left
+			} else {
+				c.building = append(c.building, o)
+			}
 			c.then = func() *Op { return c.builds(o.Key, r.out[2]) }
 		}
 		return r

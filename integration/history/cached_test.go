@@ -3,7 +3,10 @@ package history
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/larder-db/larder/integration/nodes"
 )
 
 // at is an operation that took 2 ms, from a time in milliseconds. What it was asked stands before the arrow, what it was answered behind it.
@@ -171,5 +174,26 @@ func TestLimitRules(t *testing.T) {
 		{name: "a bucket, and what comes back", ops: many(bucket, 4, 100, 1, many(bucket, 4, 160, 50, op(bucket, 312, "limit 1 → 0 0 0 0 1"))...)},
 		{name: "more than a bucket", ops: many(bucket, 8, 100, 10), want: "were let through"},
 		{name: "a bucket that holds back", ops: many(bucket, 2, 100, 10, op(bucket, 120, "limit 1 → 0 0 0 0 1")), want: "enough left"},
+	})
+}
+
+// brokenConn answers an ECHO and a CACHE.FETCH, and breaks before the next reply.
+type brokenConn struct{}
+
+func (brokenConn) Do(_ time.Duration, commands ...[]string) ([]nodes.Reply, error) {
+	return []nodes.Reply{bulk(commands[0][1]), array(simple(isMissing), none(), number(7), number(0))}, errLost
+}
+
+func (brokenConn) Close() error { return nil }
+
+// TestRightEndsWithItsConnection: also if that breaks right after the reply. Otherwise the next builder counts as a second one.
+func TestRightEndsWithItsConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &client{history: New(), conn: brokenConn{}, tokens: 3} // the fourth command stands between two ECHOs
+		time.Sleep(time.Second)
+		o := &Op{Kind: Built, Key: "k", Name: "fetch"}
+		if c.run(o); !o.taken() || o.Gone != time.Second {
+			t.Errorf("%s: the right has ended at %v", o, o.Gone)
+		}
 	})
 }

@@ -67,8 +67,9 @@ type client struct {
 	// Of clients that use what a cache offers (cached.go).
 	workload *Workload
 	rng      *rand.Rand
-	then     func() *Op // what it does next, if that follows from its last operation
-	building []*Op      // gave it the right to build values, which ends with the connection
+	then     func() *Op    // what it does next, if that follows from its last operation
+	building []*Op         // gave it the right to build values, which ends with the connection
+	left     time.Duration // when the last connection ended
 }
 
 // result is what came of an attempt.
@@ -115,8 +116,9 @@ func (c *client) attempt(o *Op) result {
 
 // leave ends the connection. The next operation makes a new one.
 func (c *client) leave() {
+	c.left = c.history.Now()
 	for _, o := range c.building {
-		o.Gone = c.history.Now()
+		o.Gone = c.left
 	}
 	c.building = nil
 	if c.conn != nil {

@@ -23,6 +23,8 @@ import (
 //     term in which the sender leads, and one of another term is dropped.
 //   - A heartbeat passes by Raft's main goroutine only if it is of the current term, and the term cannot change while it
 //     is being looked at. Otherwise the term could go back to before a vote. All others wait for the main goroutine.
+//   - Entries of a later term than their message's are refused. A deposed leader's goroutines may still send what is in its log by then,
+//     and a follower whose log is ahead of its term does not start (checkTerm).
 //   - LeaderCommitIndex is cut down to the last entry that the message vouches for. A follower takes it for all of its
 //     own log, the end of which may be an earlier leader's.
 //   - A replica that may have forgotten something is not told to stand, and its votes are marked (vote_memory.go, vote_ballot.go).
@@ -196,6 +198,9 @@ func (s *sentry) pass(rpc raft.RPC) bool {
 func (s *sentry) admit(command any) error {
 	switch m := command.(type) {
 	case *raft.AppendEntriesRequest:
+		if slices.ContainsFunc(m.Entries, func(l *raft.Log) bool { return l != nil && l.Term > m.Term }) {
+			return fmt.Errorf("%w: it is from term %d, and has entries of a later one", errStale, m.Term)
+		}
 		s.backlog.addCommitted(m.LeaderCommitIndex)
 		if last := m.PrevLogEntry + uint64(len(m.Entries)); m.LeaderCommitIndex > last {
 			m.LeaderCommitIndex = last

@@ -284,3 +284,26 @@ func TestEachStartOfRaftReadsTheTerm(t *testing.T) {
 		t.Fatal(s.fence.term.Load())
 	}
 }
+
+// TestEntriesOfALaterTermAreRefused: a deposed leader may send its successor's entries under its own term. A follower that stored them
+// would have a log of a later term than its stable store, and could not start after a crash.
+func TestEntriesOfALaterTermAreRefused(t *testing.T) {
+	n := twoMembers(t)
+	p := newTap("a")
+	n.opts.Transport = p
+	n.open()
+	defer n.close()
+	late := fromLeader(1, 1)
+	late.Entries = []*raft.Log{{Index: 2, Term: 1, Type: raft.LogNoop}, {Index: 3, Term: 2, Type: raft.LogNoop}}
+	if err := <-tell(t, p, late); !errors.Is(err, errStale) {
+		t.Errorf("entries of term 2 in a message of term 1: %v", err)
+	}
+	if err := checkTerm(&n.opts, n.group.LastIndex(), 0); err != nil {
+		t.Errorf("the replica would not start: %v", err)
+	}
+	current := fromLeader(1, 1)
+	current.Term, current.Entries = 2, late.Entries
+	if err := <-tell(t, p, current); err != nil || n.group.LastIndex() != 3 {
+		t.Errorf("the same entries from the leader of term 2: %v, the log ends at %d", err, n.group.LastIndex())
+	}
+}

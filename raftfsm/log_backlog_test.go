@@ -37,6 +37,12 @@ func testVotesWithABacklog(t *testing.T) {
 		}
 	})
 	quick := []*node{leader, others[0]}
+	takes(t, quick, "w")
+	// Writes take no simulated time, so all of them could arrive before the state machine has begun with the first one, while it counts as idle.
+	eventually(t, "the state machine is held up", func() bool {
+		_, applying := behind.group.Applying()
+		return applying
+	})
 	for range 140 * (1 + barrierSlots) {
 		takes(t, quick, "w")
 	}

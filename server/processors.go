@@ -76,7 +76,8 @@ func (t *processorLimit) look(may bool, used float64) int {
 }
 
 // SpareProcessors has the process use no more processors than it needs, until ctx is done. It changes GOMAXPROCS: it is for
-// a process that is this server and nothing else. Once it has, Go no longer follows a container's limit that changes.
+// a process that is this server and nothing else. Once it has, Go no longer follows a container's limit that changes. It must return before the
+// server stops; Options.SpareProcessors sees to that.
 func (srv *Server) SpareProcessors(ctx context.Context) {
 	t := newProcessorLimit(runtime.GOMAXPROCS(0))
 	spread := srv.host.Config.Load().IOThreads == 0

@@ -98,6 +98,8 @@ type Options struct {
 	Exit func(status int)
 	// Late, if set, is called where a busy processor or a slow disk may hold up the server, and may sleep there. It is for simulations.
 	Late func(point node.Point)
+	// SpareProcessors has the server run its method of that name, and end it before the node closes.
+	SpareProcessors bool
 	// OneOfMany says that the process has other servers, too, as in tests. Then this one forces no garbage collections, which would scan the
 	// memory of all, keeps no reserve on the disk, and takes 16 GB of address space for a shard.
 	OneOfMany bool
@@ -169,6 +171,9 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 	srv.end = stop
 	srv.running.Go(func() { srv.host.Node.Member.FollowUsers(background, srv.host.TakeUsers) })
 	srv.running.Go(func() { srv.host.RenewUsers(background) })
+	if o.SpareProcessors {
+		srv.running.Go(func() { srv.SpareProcessors(background) })
+	}
 	if !srv.host.Node.Clustered {
 		known := srv.host.Topology
 		srv.running.Go(func() { srv.followTopology(background, known) })

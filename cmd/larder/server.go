@@ -136,19 +136,12 @@ func serve(c *config.Config, log *slog.Logger, pid pidFile, m manager, l *launch
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	next := &successor{config: c, log: log}
-	srv, err := server.StartWith(ctx, c, log, server.Options{Successor: next.of})
+	srv, err := server.StartWith(ctx, c, log, server.Options{Successor: next.of, SpareProcessors: os.Getenv("GOMAXPROCS") == ""})
 	if err != nil {
 		log.Error("the server cannot start", "error", err)
 		return err
 	}
 	srv.SetSupervisor(m.name())
-	if os.Getenv("GOMAXPROCS") == "" {
-		sparing, enough := context.WithCancel(context.Background())
-		var spares sync.WaitGroup
-		spares.Go(func() { srv.SpareProcessors(sparing) })
-		defer spares.Wait()
-		defer enough()
-	}
 	if taken {
 		pid.write(log)
 	}

@@ -82,7 +82,8 @@ func newLarder(t testing.TB, directives ...string) *server {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return newServer(t, append([]string{program, "server", "--save", ""}, directives...)...)
+	// The default admin port is port + 1000, which may be another server's.
+	return newServer(t, append([]string{program, "server", "--save", "", "--admin-port", "-1"}, directives...)...)
 }
 
 func newRedis(t testing.TB) *server {
@@ -171,11 +172,11 @@ func onOwn(t *testing.T, test func(t *testing.T, s *server)) {
 var given sync.Map
 
 // freePort finds a port that nobody listens on, another one each time: whoever has the last one may be down just now. Connections that go out
-// are given higher ones.
+// are given higher ones. The tests under integration, which run at the same time, use none from 10000 to 12999.
 func freePort(t testing.TB) int {
 	t.Helper()
 	for range 100 {
-		port := 10_000 + mathrand.IntN(20_000)
+		port := 10_000 + mathrand.IntN(3_000)
 		if _, had := given.LoadOrStore(port, true); had {
 			continue
 		}

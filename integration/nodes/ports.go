@@ -13,7 +13,8 @@ import (
 // ports of their own: a program listens on the first port of each block that it uses, as long as it runs.
 //
 // A server has its administrators' port a thousand above that for clients, unless it is told another. So every other thousand is left out.
-// All are below those that systems give to connections that go out. Below the first, tests may choose by themselves.
+// All are below those that systems give to connections that go out. Below the first, tests may choose by themselves;
+// the Go client's have 10000 to 12999.
 const (
 	firstPort  = 18_000
 	blockPorts = 500

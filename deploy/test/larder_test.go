@@ -45,11 +45,11 @@ func run(m *testing.M) int {
 var given = map[int]bool{}
 
 // freePort finds a port that nobody listens on, another one each time. Connections that go out are given higher ones, so that none takes it while
-// its server is down.
+// its server is down. Every other thousand is left to the default admin ports, port + 1000.
 func freePort(t *testing.T) string {
 	t.Helper()
 	for range 100 {
-		port := 10_000 + rand.IntN(20_000)
+		port := 10_000 + 2000*rand.IntN(10) + rand.IntN(1000)
 		if given[port] {
 			continue
 		}

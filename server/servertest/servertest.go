@@ -25,11 +25,11 @@ const Patience = redistest.Patience
 var given sync.Map
 
 // TCPPort is a port that was free just now, another one each time, since the user of the last one may not listen yet. No connection
-// that goes out is given it, as systems take higher ones.
+// that goes out is given it, as systems take higher ones. Every other thousand is left to the default admin ports, port + 1000.
 func TCPPort(t testing.TB) int {
 	t.Helper()
 	for range 100 {
-		port := 10_000 + rand.IntN(20_000)
+		port := 10_000 + 2000*rand.IntN(10) + rand.IntN(1000)
 		if _, had := given.LoadOrStore(port, true); had {
 			continue
 		}

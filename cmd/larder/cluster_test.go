@@ -145,17 +145,20 @@ func TestWatchTellsACancellation(t *testing.T) {
 	}
 }
 
-// closedPort is an address at which no server answers.
+// closedPort is an address at which no server answers. It is the local end of an open connection, so no other program can begin to listen there.
 func closedPort(t *testing.T) string {
 	t.Helper()
-	free, err := net.Listen("tcp", "127.0.0.1:0")
+	other, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := free.Close(); err != nil {
+	t.Cleanup(func() { _ = other.Close() })
+	conn, err := net.Dial("tcp", other.Addr().String())
+	if err != nil {
 		t.Fatal(err)
 	}
-	return free.Addr().String()
+	t.Cleanup(func() { _ = conn.Close() })
+	return conn.LocalAddr().String()
 }
 
 // TestWaitForAServerThatStarts: larder cluster wait may be called before the server answers. An address that is none ends it at once.

@@ -39,7 +39,6 @@ func (l *Ledger) isPaid(invoice string) bool {
 func Payday(ctx context.Context, db *client.DB, ledger *Ledger, invoices []string) error {
 	reports := client.NewCache[string](db, "report:", client.Keep{})
 	return db.Mutex("payday").Do(ctx, func(ctx context.Context, token int64) error {
-		paid := 0
 		for _, invoice := range invoices {
 			if ledger.isPaid(invoice) {
 				continue
@@ -50,12 +49,9 @@ func Payday(ctx context.Context, db *client.DB, ledger *Ledger, invoices []strin
 			if err := ledger.pay(token, invoice); err != nil {
 				return err
 			}
-			paid++
 		}
-		if paid == 0 {
-			return nil
-		}
-		return reports.PutFenced(ctx, token, "payday", fmt.Sprint(paid, " invoices were paid"))
+		// Also if all were paid before: that run may have failed to store its report.
+		return reports.PutFenced(ctx, token, "payday", fmt.Sprint(len(invoices), " invoices were paid"))
 	})
 }
 

@@ -77,8 +77,8 @@ func TestAFolderWithAClusterOfOne(t *testing.T) {
 	args := later.args
 	later.args = func(port int) []string { return append(args(port), "--dir", s.dir) }
 	later.start()
-	if said := later.output.String(); !strings.Contains(said, "alone, and does not join") || !strings.Contains(said, s.dir) {
-		t.Errorf("a node that stays alone, though others are configured, says\n%s", said)
+	if !later.says("alone, and does not join") || !later.says(s.dir) {
+		t.Errorf("a node that stays alone, though others are configured, says\n%s", later.output.String())
 	}
 }
 

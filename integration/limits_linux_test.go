@@ -16,8 +16,8 @@ func TestFewOpenFiles(t *testing.T) {
 	s := newLarder(t, t.TempDir(), "--cluster-port", "-1", "--admin-port", "-1")
 	bound(s, "-n 256")
 	s.start()
-	if said := s.output.String(); !strings.Contains(said, "Current maximum open files is 256. maxclients has been reduced to 100 to compensate for low ulimit.") {
-		t.Errorf("the log does not say that there are few files:\n%s", said)
+	if !s.says("Current maximum open files is 256. maxclients has been reduced to 100 to compensate for low ulimit.") {
+		t.Errorf("the log does not say that there are few files:\n%s", s.output.String())
 	}
 	var served []*wire
 	for i := range 100 {

@@ -314,7 +314,7 @@ func TestWhatMembersRefuse(t *testing.T) {
 	if said := stranger.refused(); !strings.Contains(said, "does not prove that it shares the cluster's secret") {
 		t.Errorf("a node with a wrong secret says:\n%s", said)
 	}
-	if !strings.Contains(first.output.String(), "a peer was refused") {
+	if !first.says("a peer was refused") {
 		t.Errorf("a member does not tell of it:\n%s", first.output.String())
 	}
 
@@ -342,7 +342,7 @@ func TestWhatMembersRefuse(t *testing.T) {
 		if after := status(t, n); after.ClusterID != before.ClusterID || len(after.Nodes) != len(before.Nodes) {
 			t.Errorf("it has come to %+v from %+v", after, before)
 		}
-		if !strings.Contains(n.output.String(), "cluster-join has no effect") {
+		if !n.says("cluster-join has no effect") {
 			t.Errorf("it does not tell that it stays:\n%s", n.output.String())
 		}
 	}

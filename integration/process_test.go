@@ -106,6 +106,16 @@ func (p *process) tell(t testing.TB) {
 	}
 }
 
+// says tells whether the process says the words, now or within patience. Its output comes through a pipe, and may be later than its replies.
+func (p *process) says(words string) bool {
+	for deadline := time.Now().Add(patience); !strings.Contains(p.output.String(), words); time.Sleep(time.Millisecond) {
+		if time.Now().After(deadline) {
+			return false
+		}
+	}
+	return true
+}
+
 // kill ends the process as kill -9 does and waits until it is gone.
 func (p *process) kill() {
 	_ = p.cmd.Process.Kill() // it may have ended by itself

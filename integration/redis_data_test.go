@@ -44,8 +44,8 @@ func TestDataOfRedis(t *testing.T) {
 			old.terminate()
 
 			larder := startLarderIn(t, old.dir)
-			if said := larder.output.String(); !strings.Contains(said, "is not read") || !strings.Contains(said, "name="+name) {
-				t.Errorf("it says nothing of %s:\n%s", name, said)
+			if !larder.says("is not read") || !larder.says("name="+name) {
+				t.Errorf("it says nothing of %s:\n%s", name, larder.output.String())
 			}
 			larder.terminate()
 

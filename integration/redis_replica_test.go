@@ -177,8 +177,8 @@ func TestRedisReplicaThatDoesNotRead(t *testing.T) {
 		from.want(t, "+OK\r\n", "SET", fmt.Sprint(i), value)
 	}
 	await(t, "it is cut off", func() bool { return info(t, from, "connected_slaves") == "0" })
-	if said := larder.output.String(); !strings.Contains(said, "too far behind") {
-		t.Errorf("it says %s", said)
+	if !larder.says("too far behind") {
+		t.Errorf("it says %s", larder.output.String())
 	}
 }
 

@@ -20,8 +20,8 @@ import (
 func TestPIDFileThatCannotBeWritten(t *testing.T) {
 	t.Parallel()
 	s := startLarder(t, "--pidfile", "none/larder.pid")
-	if said := s.output.String(); !strings.Contains(said, "the pid file cannot be written") {
-		t.Errorf("no warning:\n%s", said)
+	if !s.says("the pid file cannot be written") {
+		t.Errorf("no warning:\n%s", s.output.String())
 	}
 }
 

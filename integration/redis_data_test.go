@@ -28,9 +28,17 @@ func TestDataOfRedis(t *testing.T) {
 			manyKinds(t, old, seed)
 			// When the log is read, this key's time has come before the second addition.
 			from.want(t, ":1\r\n", "INCR", "counter")
-			from.want(t, ":1\r\n", "PEXPIRE", "counter", "5000")
-			from.want(t, ":2\r\n", "INCR", "counter")
-			from.want(t, ":1\r\n", "PERSIST", "counter")
+			from.put("PEXPIRE", "counter", "5000") // in one pipeline, so that no write to a busy disk comes between them
+			from.put("INCR", "counter")
+			from.put("PERSIST", "counter")
+			if err := from.send(); err != nil {
+				t.Fatal(err)
+			}
+			for _, want := range []string{":1\r\n", ":2\r\n", ":1\r\n"} {
+				if got, err := from.reply(); err != nil || got != want {
+					t.Fatalf("the counter: %q, %v; want %q", got, err, want)
+				}
+			}
 			from.want(t, "+OK\r\n", "MULTI")
 			from.want(t, "+QUEUED\r\n", "LPUSH", "{t}a", "x", "y")
 			from.want(t, "+QUEUED\r\n", "RENAME", "{t}a", "{t}b")

@@ -553,7 +553,7 @@ func TestRedirectionsByTLS(t *testing.T) {
 		{&redis.Options{Addr: second.addr()}, first.addr()},
 		{&redis.Options{Addr: net.JoinHostPort("127.0.0.1", tlsPorts[1]), TLSConfig: secure}, net.JoinHostPort("127.0.0.1", tlsPorts[0])},
 	} {
-		c.client.MaxRetries = -1
+		c.client.MaxRetries, c.client.ReadTimeout = -1, patience
 		client := redis.NewClient(c.client)
 		defer client.Close()
 		eventually(t, "the node knows who leads", func() bool {
@@ -588,7 +588,7 @@ func TestMembersOfTLSClientsOnly(t *testing.T) {
 		return n
 	}
 	client := func(n *server) *redis.Client {
-		c := redis.NewClient(&redis.Options{Addr: n.addr(), MaxRetries: -1, TLSConfig: config})
+		c := redis.NewClient(&redis.Options{Addr: n.addr(), MaxRetries: -1, ReadTimeout: patience, TLSConfig: config})
 		t.Cleanup(func() { _ = c.Close() })
 		return c
 	}

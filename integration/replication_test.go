@@ -82,7 +82,7 @@ func TestReplicationTellsTheTruth(t *testing.T) {
 	settle(t, leader, 3)
 
 	// The leadership goes where it is told to, and all hear of it.
-	told := redis.NewSentinelClient(&redis.Options{Addr: others[1].addr()})
+	told := redis.NewSentinelClient(&redis.Options{Addr: others[1].addr(), ReadTimeout: patience})
 	defer told.Close()
 	switched := told.Subscribe(ctx, "+switch-master")
 	defer switched.Close()
@@ -101,7 +101,7 @@ func TestReplicationTellsTheTruth(t *testing.T) {
 		t.Errorf("+switch-master: %v, %v; want %s", m, err, want)
 	}
 	for _, n := range nodes {
-		s := redis.NewSentinelClient(&redis.Options{Addr: n.addr()})
+		s := redis.NewSentinelClient(&redis.Options{Addr: n.addr(), ReadTimeout: patience})
 		defer s.Close()
 		addr, err := s.GetMasterAddrByName(ctx, "mymaster").Result()
 		if err != nil || !slices.Equal(addr, []string{"127.0.0.1", port(next)}) {

@@ -79,7 +79,7 @@ func (s *Server) answers() bool {
 
 // Ping tells why a server does not answer PING as it should.
 func Ping(network, addr string) error {
-	conn, err := net.DialTimeout(network, addr, time.Second)
+	conn, err := net.DialTimeout(network, addr, 5*time.Second)
 	if err != nil {
 		return err
 	}

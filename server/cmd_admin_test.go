@@ -33,7 +33,9 @@ func compare(t *testing.T, theirs *redis, ours *testServer, lines string) {
 
 func TestAdminRepliesAreRedis(t *testing.T) {
 	t.Parallel()
-	compare(t, startRedis(t, "--enable-debug-command", "yes"), start(t, "enable-debug-command yes"), `
+	// The slow logs are off: on a busy machine any command may take 10 ms.
+	theirs := startRedis(t, "--enable-debug-command", "yes", "--slowlog-log-slower-than", "-1")
+	compare(t, theirs, start(t, "enable-debug-command yes", "slowlog-log-slower-than -1"), `
 		TIME x
 		SAVE
 		SAVE x
@@ -289,13 +291,13 @@ func TestLatencyIsWatched(t *testing.T) {
 	if d := parse(t, c.Do("LATENCY", "DOCTOR")).(string); !strings.Contains(d, "command: ") || !strings.Contains(d, "SLOWLOG") {
 		t.Errorf("DOCTOR says %q", d)
 	}
-	c.Must("CONFIG SET latency-monitor-threshold 999", "+OK\r\n") // or what follows may be noted too
+	c.Must("CONFIG SET latency-monitor-threshold 3599999", "+OK\r\n") // or what follows may be noted too
 	c.Must("LATENCY RESET command nosuch", ":1\r\n")
 	if e := latest()["command"]; e != nil {
 		t.Errorf("after RESET: %v", e)
 	}
-	ts.host.Node.Delayed(node.EventSync, time.Second)
-	if e := latest()[node.EventSync]; len(e) == 0 || e[2] != 1000 {
+	ts.host.Node.Delayed(node.EventSync, time.Hour)
+	if e := latest()[node.EventSync]; len(e) == 0 || e[2] != 3_600_000 {
 		t.Errorf("LATEST has %v", e)
 	}
 }

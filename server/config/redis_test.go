@@ -26,7 +26,8 @@ func startRedis(t *testing.T) *redis.Client {
 // clientOf is a client of a redis-server; without version 7.0 the test is skipped.
 func clientOf(t *testing.T, server *redistest.Server) *redis.Client {
 	t.Helper()
-	client := redis.NewClient(&redis.Options{Network: "unix", Addr: server.Socket, Protocol: 2, DisableIdentity: true, MaxRetries: -1})
+	client := redis.NewClient(&redis.Options{Network: "unix", Addr: server.Socket, Protocol: 2, DisableIdentity: true, MaxRetries: -1,
+		DialTimeout: redistest.Patience, ReadTimeout: redistest.Patience})
 	t.Cleanup(func() { client.Close() })
 	if info := client.Info(context.Background(), "server").Val(); !strings.Contains(info, "redis_version:7.0.") {
 		t.Skip("redis-server is not 7.0")

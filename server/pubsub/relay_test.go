@@ -10,6 +10,7 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/larder-db/larder/redistest"
@@ -65,8 +66,13 @@ func startSource(t *testing.T, h *Hub) <-chan *source {
 }
 
 // TestRelay: a subscription counts as known once the source has answered. After the connection was lost, the source is told everything.
+// Time is simulated, since the relay waits only a second for a source.
 func TestRelay(t *testing.T) {
 	t.Parallel()
+	synctest.Test(t, testRelay)
+}
+
+func testRelay(t *testing.T) {
 	h := NewHub(1, 1<<20, func(int) {})
 	x, c := h.Index(0), newClient()
 	conns := startSource(t, h)

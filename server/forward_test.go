@@ -25,7 +25,7 @@ type fakeLeader struct {
 	leads  atomic.Bool
 	leader atomic.Value // string
 	conns  chan *leaderConn
-	deaf   atomic.Bool // dialling fails
+	deaf   atomic.Bool // dialling node a fails
 }
 
 // leaderConn is one session's connection, as the leader sees it.
@@ -54,7 +54,7 @@ func (ts *testServer) forwardTo(f *session.Forwarding) {
 }
 
 func (l *fakeLeader) dial(_ context.Context, node string) (net.Conn, error) {
-	if l.deaf.Load() {
+	if node == "a" && l.deaf.Load() {
 		return nil, errors.New("nobody listens")
 	}
 	here, there := net.Pipe()
@@ -226,7 +226,6 @@ func TestForwardWaitsForALeader(t *testing.T) {
 	ts.onLoop(func() { ts.host.Forwarding.Patience = servertest.Patience })
 	l.leader.Store("")
 	c.Send(servertest.Pipeline("SET a 1"))
-	l.deaf.Store(false)
 	l.leader.Store("b")
 	up := l.accept()
 	up.gets("SET a 1")

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/larder-db/larder/server/servertest"
 )
@@ -175,9 +176,15 @@ func TestClientKill(t *testing.T) {
 		n, err := strconv.Atoi(age)
 		return err == nil && n >= 4
 	})
+	dialled := time.Now()
 	young := ts.dial()
 	young.Must("PING", "+PONG\r\n")
-	c.Must("CLIENT KILL MAXAGE 4", ":1\r\n")
+	if killed := c.Do("CLIENT", "KILL", "MAXAGE", "4"); killed == ":2\r\n" && time.Since(dialled) >= 4*time.Second {
+		young.WantEnd() // the machine has stood still, and it was old enough too
+		young = ts.dial()
+	} else if killed != ":1\r\n" {
+		t.Fatalf("CLIENT KILL MAXAGE 4: %q", killed)
+	}
 	old.WantEnd()
 	young.Must("PING", "+PONG\r\n")
 	c.Must("CLIENT KILL MAXAGE 0", "-ERR maxage should be greater than 0\r\n")

@@ -34,8 +34,14 @@ func (tx *Tx) EmptySlots(id, attempt uint64, ranges []SlotRange, most int) (n in
 	}
 	m.sealed = false
 	defer tx.ks.endImportsLocked()
+	var used []*front.Space // few of the databases, as a rule
+	for _, sp := range tx.ks.mu.dbs {
+		if sp.Len() > 0 || sp.Nodes.Len() > 0 {
+			used = append(used, sp)
+		}
+	}
 	for slot := range slotsOf(ranges) {
-		for _, sp := range tx.ks.mu.dbs {
+		for _, sp := range used {
 			n += tx.emptySlot(sp, slot, most-n, t.State(slot) == Foreign)
 			n += tx.emptySlot(sp.Nodes, slot, most-n, false)
 			if n >= most || tx.err != nil {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/larder-db/larder/long"
 	"github.com/larder-db/larder/race"
 )
 
@@ -73,7 +74,7 @@ func TestFlippedByte(t *testing.T) {
 				if offset > segmentHeaderContent && offset < segmentHeaderSize && offset%512 != 0 || offset > int(tail)+3000 && offset%512 != 0 {
 					continue // bytes that are never read, but for a sample
 				}
-				if race.Enabled && offset%16 != 4 {
+				if race.Enabled && offset%long.Or(16, 48) != 4 {
 					continue
 				}
 				data[offset] ^= 0x40
@@ -183,6 +184,9 @@ func TestUnsyncedPagesInAnyOrder(t *testing.T) {
 	}
 	found := make(map[uint64]bool)
 	for subset := range 1 << len(dirty) {
+		if !long.All() && subset%7 != 0 && subset&(subset+1) != 0 { // a sample, and the pages in their order
+			continue
+		}
 		data := slices.Clone(before[name])
 		for i, p := range dirty {
 			if subset>>i&1 == 1 {

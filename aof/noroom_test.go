@@ -40,8 +40,8 @@ func (f copiedFile) WriteAt(b []byte, at int64) (int, error) {
 	return n, errors.Join(err, syscall.ENOSPC)
 }
 
-// long is an entry with so many bytes that cannot be compressed.
-func long(index uint64, bytes int) *raft.Log {
+// longEntry is an entry with so many bytes that cannot be compressed.
+func longEntry(index uint64, bytes int) *raft.Log {
 	data := make([]byte, bytes)
 	rand.NewChaCha8([32]byte{byte(index)}).Read(data)
 	return &raft.Log{Index: index, Term: 1, Data: data}
@@ -63,16 +63,16 @@ func TestNoRoomForRecords(t *testing.T) {
 	l := mustOpen(t, opts)
 	s := l.Shard(1)
 	l.settle()
-	must(t, s.StoreLog(long(1, 100)))
+	must(t, s.StoreLog(longEntry(1, 100)))
 	full.Store(1000)
-	refused := s.StoreLogs([]*raft.Log{long(2, 100), long(3, 100), long(4, 2000)})
+	refused := s.StoreLogs([]*raft.Log{longEntry(2, 100), longEntry(3, 100), longEntry(4, 2000)})
 	if !errors.Is(refused, ErrNoRoom) || !errors.Is(refused, syscall.ENOSPC) || errors.Is(refused, ErrDead) {
 		t.Fatalf("%v", refused)
 	}
 	if last, _ := s.LastIndex(); last != 1 {
 		t.Errorf("the log has entry %d", last)
 	}
-	must(t, s.StoreLog(long(2, 100))) // as long as one that was refused: what followed that must not follow this one
+	must(t, s.StoreLog(longEntry(2, 100))) // as long as one that was refused: what followed that must not follow this one
 	must(t, l.Close())
 	full.Store(-1)
 	l = mustOpen(t, opts)
@@ -84,7 +84,7 @@ func TestNoRoomForRecords(t *testing.T) {
 	l.settle()
 	full.Store(1000)
 	makes = true
-	must(t, s.StoreLogs([]*raft.Log{long(3, 100), long(4, 2000)}))
+	must(t, s.StoreLogs([]*raft.Log{longEntry(3, 100), longEntry(4, 2000)}))
 	if last, _ := s.LastIndex(); last != 4 || len(fatal.all()) > 0 {
 		t.Errorf("the log has entry %d, fatal %v", last, fatal.all())
 	}
@@ -99,14 +99,14 @@ func TestBatchWithoutRoomForItsEnd(t *testing.T) {
 	l := mustOpen(t, opts)
 	s := l.Shard(1)
 	l.settle()
-	must(t, s.StoreLog(long(1, 100)))
+	must(t, s.StoreLog(longEntry(1, 100)))
 	full.Store(maxWrite / 2)
-	batch := []*raft.Log{long(2, 100), long(3, maxWrite)}
+	batch := []*raft.Log{longEntry(2, 100), longEntry(3, maxWrite)}
 	if err := s.StoreLogs(batch); !errors.Is(err, ErrNoRoom) || strings.Contains(err.Error(), "first part") {
 		t.Fatalf("%v", err)
 	}
 	full.Store(-1)
-	must(t, s.StoreLogs([]*raft.Log{long(2, 50)}))
+	must(t, s.StoreLogs([]*raft.Log{longEntry(2, 50)}))
 	must(t, l.Close())
 	l = mustOpen(t, opts)
 	defer func() { must(t, l.Close()) }()
@@ -124,16 +124,16 @@ func TestNoRoomForTheBeginningOfASegment(t *testing.T) {
 	l := mustOpen(t, opts)
 	s := l.Shard(1)
 	l.settle()
-	must(t, s.StoreLog(long(1, minSegmentSize/2)))
+	must(t, s.StoreLog(longEntry(1, minSegmentSize/2)))
 	l.settle()
 	full.Store(0)
 	for range 2 {
-		if err := s.StoreLog(long(2, minSegmentSize/2)); !errors.Is(err, ErrNoRoom) {
+		if err := s.StoreLog(longEntry(2, minSegmentSize/2)); !errors.Is(err, ErrNoRoom) {
 			t.Fatalf("%v", err)
 		}
 	}
 	full.Store(-1)
-	must(t, s.StoreLog(long(2, minSegmentSize/2)))
+	must(t, s.StoreLog(longEntry(2, minSegmentSize/2)))
 	full.Store(0)
 	must(t, l.Close()) // without the mark of a clean stop
 	full.Store(-1)
@@ -218,15 +218,15 @@ func TestNoRoomAtASync(t *testing.T) {
 	l := mustOpen(t, opts)
 	s := l.Shard(1)
 	l.settle()
-	must(t, s.StoreLog(long(1, 100)))
+	must(t, s.StoreLog(longEntry(1, 100)))
 	full.Store(true)
-	must(t, s.StoreLogs([]*raft.Log{long(2, 100), long(3, 5000)}))
+	must(t, s.StoreLogs([]*raft.Log{longEntry(2, 100), longEntry(3, 5000)}))
 	if len(fatal.all()) > 0 || reserve != 0 {
 		t.Fatalf("fatal %v, reserve %d", fatal.all(), reserve)
 	}
 	after := disk.CrashClone(vfs.CrashCloneCfg{})
 	full.Store(true)
-	if err := s.StoreLog(long(4, 100)); !errors.Is(err, ErrDead) || !IsNoSpace(err) || len(fatal.all()) != 1 {
+	if err := s.StoreLog(longEntry(4, 100)); !errors.Is(err, ErrDead) || !IsNoSpace(err) || len(fatal.all()) != 1 {
 		t.Errorf("without room: %v, fatal %v", err, fatal.all())
 	}
 	_ = l.Close() // it has failed

@@ -1,10 +1,13 @@
 package aof
 
 import (
+	"flag"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"pgregory.net/rapid"
+
+	"github.com/larder-db/larder/long"
 )
 
 // machine runs random operations on a log and compares its shards with their states.
@@ -119,6 +122,9 @@ func (m *machine) check(t *rapid.T) {
 }
 
 func TestAgainstModel(t *testing.T) {
+	if !long.All() {
+		must(t, flag.Set("rapid.checks", "25"))
+	}
 	rapid.Check(t, func(t *rapid.T) {
 		m := newMachine(t)
 		defer func() { ok(t, m.log.Close()) }()

@@ -18,6 +18,7 @@ import (
 	"github.com/larder-db/larder/backup/buckettest"
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/store/crashtest"
+	"github.com/larder-db/larder/long"
 	"github.com/larder-db/larder/race"
 )
 
@@ -296,6 +297,7 @@ func TestSlotsOnTheMove(t *testing.T) {
 
 // TestManifestsThatNobodyCouldRead are not stored: objects have a bound.
 func TestManifestsThatNobodyCouldRead(t *testing.T) {
+	long.Test(t, "encodes a manifest of 64 MB")
 	b := &buckettest.Memory{}
 	m, err := backup.Take(context.Background(), newSource(t), b, options())
 	if err != nil {

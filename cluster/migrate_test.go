@@ -16,6 +16,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/store"
+	"github.com/larder-db/larder/long"
 	"github.com/larder-db/larder/race"
 	"github.com/larder-db/larder/raftfsm"
 )
@@ -282,7 +283,7 @@ func TestMigrationSurvivesFailures(t *testing.T) {
 	for how := range failures {
 		t.Run(fmt.Sprint(how), func(t *testing.T) {
 			for at := 1; ; at++ {
-				if at > 20 && at < whole.asked-25 && at%(7*race.Factor) != 0 {
+				if at > 20 && at < whole.asked-25 && at%(long.Or(7, 21)*race.Factor) != 0 {
 					continue
 				}
 				fired := false

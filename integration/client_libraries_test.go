@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/larder-db/larder/long"
 )
 
 // judge is a client library that uses a server or a cluster in which the test has stored 300 keys. The library's program prints a line for each
@@ -95,6 +97,9 @@ func TestClientLibraries(t *testing.T) {
 		{"replicas", "cluster", 3, []string{"--cluster-enabled", "yes"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
+			if c.name == "replicas" {
+				long.Test(t, "runs every library on a second kind of cluster")
+			}
 			t.Parallel()
 			var addrs []string
 			if c.nodes == 1 {

@@ -206,6 +206,9 @@ func TestTablesOverTheWire(t *testing.T) {
 	}
 	for _, file := range append(files, own...) {
 		for _, version := range []int{2, 3} {
+			if version == 2 && !long.All() && !slices.Contains(own, file) {
+				continue // the tests of engine/command run these tables, too
+			}
 			t.Run(fmt.Sprintf("%s RESP%d", filepath.Base(file), version), func(t *testing.T) {
 				t.Parallel()
 				w := newTwins(t)

@@ -34,7 +34,7 @@ func TestExport(t *testing.T) {
 	larder := startLarder(t, "--databases", "128")
 	seed := uint64(time.Now().UnixNano())
 	t.Log("seed", seed)
-	manyKinds(t, larder, seed)
+	manyKinds(t, larder, seed, long.Or(manyMembers, 5000))
 	conn := connect(t, larder)
 	digest := digestOf(t, conn)
 	file := filepath.Join(t.TempDir(), "out.rdb")

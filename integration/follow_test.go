@@ -105,7 +105,7 @@ func TestFollow(t *testing.T) {
 	old := startRedis(t, "--repl-diskless-sync-delay", "0", "--repl-backlog-size", "64mb")
 	seed := uint64(time.Now().UnixNano())
 	t.Log("seed", seed)
-	manyKinds(t, old, seed)
+	manyKinds(t, old, seed, long.Or(manyMembers, 5000))
 	from := connect(t, old)
 	from.want(t, "+OK\r\n", "DEBUG", "POPULATE", long.Or("100000", "20000"), "key", "100")
 	larder := startLarder(t)

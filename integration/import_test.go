@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -19,13 +20,18 @@ import (
 	"github.com/larder-db/larder/long"
 )
 
-// manyKinds fills a server of Redis with random data of all kinds, with collections that come in parts, functions, and keys that end.
-func manyKinds(t *testing.T, s *server, seed uint64) {
+// manyMembers is so many that a collection comes in parts.
+const manyMembers = 70_000
+
+// manyKinds fills a server with random data of all kinds, with a collection of so many members of each kind, functions, and keys that end.
+func manyKinds(t *testing.T, s *server, seed uint64, members int) {
 	t.Helper()
 	conn := connect(t, s)
 	g := newGenerator(seed)
 	for range 4000 {
-		if args := g.command(); args[0] != "SELECT" && args[0] != "CONFIG" && args[0] != "QUIT" {
+		args := g.command()
+		huge := slices.Contains(args, "536870912") // as an offset of bits, it makes a string of 64 MB
+		if args[0] != "SELECT" && args[0] != "CONFIG" && args[0] != "QUIT" && (!huge || long.All()) {
 			conn.do(t, args...)
 		}
 	}
@@ -41,7 +47,7 @@ func manyKinds(t *testing.T, s *server, seed uint64) {
 
 		"stream": "redis.call('XADD', KEYS[1], i .. '-1', 'name', i, 'value', 'text' .. i * 7919 % 100003)",
 	} {
-		conn.want(t, "$-1\r\n", "EVAL", "for i = 1, 70000 do "+add+" end", "1", "large"+kind)
+		conn.want(t, "$-1\r\n", "EVAL", "for i = 1, ARGV[1] do "+add+" end", "1", "large"+kind, fmt.Sprint(members))
 		conn.want(t, ":1\r\n", "PEXPIRE", "large"+kind, "100000000")
 	}
 	conn.want(t, "$5\r\nadder\r\n", "FUNCTION", "LOAD", "#!lua name=adder\nredis.register_function('add', function(k, a) return a[1] + a[2] end)")
@@ -67,7 +73,7 @@ func TestImport(t *testing.T) {
 	old := startRedis(t, "--databases", "128", "--hash-max-listpack-entries", "64")
 	seed := uint64(time.Now().UnixNano())
 	t.Log("seed", seed)
-	manyKinds(t, old, seed)
+	manyKinds(t, old, seed, manyMembers)
 	from := connect(t, old)
 	from.want(t, "+OK\r\n", "XGROUP", "CREATE", "largestream", "readers", "0")
 	from.do(t, "XREADGROUP", "GROUP", "readers", "first", "COUNT", "1500", "STREAMS", "largestream", ">")

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/larder-db/larder/long"
 )
 
 // TestDataOfRedis: what lies in the data folder is named, and larder import brings it in.
@@ -25,7 +27,7 @@ func TestDataOfRedis(t *testing.T) {
 			}
 			seed := uint64(time.Now().UnixNano())
 			t.Log("seed", seed)
-			manyKinds(t, old, seed)
+			manyKinds(t, old, seed, long.Or(manyMembers, 5000))
 			// When the log is read, this key's time has come before the second addition.
 			from.want(t, ":1\r\n", "INCR", "counter")
 			from.put("PEXPIRE", "counter", "5000") // in one pipeline, so that no write to a busy disk comes between them

@@ -92,7 +92,7 @@ func TestRedisFollows(t *testing.T) {
 	larder, redis := startLarder(t), startRedis(t)
 	seed := uint64(time.Now().UnixNano())
 	t.Log("seed", seed)
-	manyKinds(t, larder, seed)
+	manyKinds(t, larder, seed, long.Or(manyMembers, 5000))
 	f := newFollowed(t, larder, redis, seed+1)
 	f.from.want(t, "+OK\r\n", "XGROUP", "CREATE", "events", "readers", "0", "MKSTREAM")
 	f.do(50)

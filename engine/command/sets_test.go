@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/long"
 	"github.com/larder-db/larder/redistest"
 )
 
@@ -61,7 +62,7 @@ func TestSetBounds(t *testing.T) {
 func TestSetsThatSPopLeaves(t *testing.T) {
 	o := newOracle(t)
 	for _, form := range []string{"%d", "m%d"} {
-		for _, n := range []int{6, 12, 100, 513, 700, 1200} {
+		for _, n := range long.Or([]int{6, 12, 100, 513, 700, 1200}, []int{6, 100, 513}) {
 			for _, keep := range []int{0, 1, 2, n / 7, n / 6, n/6 + 1, n / 2, n - 1, n} {
 				o.Do("DEL", "s")
 				for i := range n {
@@ -149,7 +150,7 @@ func without(a, b []string) (rest []string) {
 func TestSetsRandom(t *testing.T) {
 	o := newOracle(t)
 	r := rand.New(rand.NewPCG(9, 10))
-	for i := range 6_000 {
+	for i := range long.Or(6000, 2000) {
 		if i%50 == 0 {
 			o.RESP(2 + r.IntN(2))
 		}

@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/long"
 )
 
 // content is what the model knows of one key.
@@ -500,7 +501,7 @@ func (f fatal) Fatalf(form string, a ...any) { f.rt.Fatalf(form, a...) }
 
 // The same, in long runs with enough keys for splits.
 func TestFrontIsItsModelForLong(t *testing.T) {
-	for seed := range uint64(4) {
+	for seed := range long.Or[uint64](4, 2) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		m := newModel(t, r.IntN, []int{20, 400, 3000, 6000}[seed], []func([]byte) uint64{strongHash, weakHash, strongHash, strongHash}[seed])
 		for i := range 40000 / raceFactor {

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/long"
 	"github.com/larder-db/larder/race"
 	"github.com/larder-db/larder/redistest"
 )
@@ -252,7 +253,7 @@ func TestFunctionsTakeAnything(t *testing.T) {
 	r := startRedis(t)
 	s := NewState(r)
 	for _, name := range strings.Fields(functions) {
-		for count := range 4 {
+		for count := range long.Or(4, 3) {
 			args := []string{name, strconv.Itoa(count)}
 			t.Log(name, count)
 			want := strings.Split(r.Do("EVAL", program, "0", args[0], args[1]), "\r\n")

@@ -149,6 +149,7 @@ func (i islands) Dial(node int) (Conn, error) {
 
 // TestIslandsAreFound proves the whole of it on real processes: three servers on their own are no cluster.
 func TestIslandsAreFound(t *testing.T) {
+	long.Test(t, "runs three more servers to test the checks, as the fakes do")
 	var all islands
 	for range 3 {
 		all = append(all, nodes.Start(t, nodes.Options{Program: larder(), Count: 1}))

@@ -117,7 +117,7 @@ func TestRestoreGoesOnInItsLastSteps(t *testing.T) {
 		want[shard] = digestOf(t, s.Engine)
 	}
 	l.back()
-	for stop := 1; stop <= 3; stop++ {
+	for stop := long.Or(1, 2); stop <= 3; stop++ {
 		crashed, ended := filepath.Join(t.TempDir(), "data"), filepath.Join(t.TempDir(), "data")
 		ctx, end := context.WithCancel(t.Context())
 		done := 0
@@ -249,7 +249,7 @@ func TestCrashInALog(t *testing.T) {
 	if len(all) < 20 {
 		t.Errorf("only %d crashes", len(all))
 	}
-	for i := 0; i < len(all); i += max(3, race.Factor) { // each operation has a turn, with another part of what was not synced
+	for i := 0; i < len(all); i += max(3, race.Factor*long.Or(1, 3)) { // each operation has a turn, with another part of what was not synced
 		c := all[i]
 		if got := fill(c.FS); got != f.want {
 			t.Fatalf("%s: the digest is %s instead of %s", c.What, got, f.want)

@@ -250,7 +250,7 @@ func restoredShard(t *testing.T, dir string, shard uint32) *engine.Engine {
 // TestEveryMomentIsItsModel writes ten thousand times, under twenty leaders of whom each keeps the log. Restored to random moments
 // and entries, the data is what the writes up to there have made of it.
 func TestEveryMomentIsItsModel(t *testing.T) {
-	writes, moments, leaders := long.Or(10_000, 1500), long.Or(50, 8), long.Or(20, 3)
+	writes, moments, leaders := long.Or(10_000, 1500), long.Or(50, 4), long.Or(20, 3)
 	random := rand.New(rand.NewPCG(1, 2))
 	l := live(t, backup.OpenFolder(vfs.Default, filepath.Join(t.TempDir(), "place")), 1)
 	s, model := l.shards[1], map[string]string{}

@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/larder-db/larder/long"
 )
 
 func TestHalfCommands(t *testing.T) {
@@ -243,9 +245,9 @@ func TestPair(t *testing.T) {
 
 func TestManyConnections(t *testing.T) {
 	eachTransport(t, func(t *testing.T, h *house) {
-		total := 2000
+		total := long.Or(2000, 400)
 		if h.addr.Network() == "tcp" && t.Name() == "TestManyConnections/tls" {
-			total = 200 // handshakes are dear
+			total /= 10 // handshakes are dear
 		}
 		var workers sync.WaitGroup
 		for w := range 8 {

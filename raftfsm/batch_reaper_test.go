@@ -164,7 +164,11 @@ func TestCloseWaitsForWhatIsInFlight(t *testing.T) {
 	<-entered
 	closed := make(chan error)
 	go func() { closed <- n.group.Close(context.Background()) }()
-	<-n.group.closing
+	eventually(t, "Close refuses new proposals", func() bool {
+		n.group.inFlight.mu.Lock()
+		defer n.group.inFlight.mu.Unlock()
+		return n.group.inFlight.mu.closed
+	})
 	late := n.propose("y")
 	if err := late.wait(t); !errors.Is(err, ErrClosed) {
 		t.Fatal(err)

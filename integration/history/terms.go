@@ -16,7 +16,7 @@ type term struct {
 }
 
 const (
-	termPause = 50 * time.Millisecond
+	termPause = 200 * time.Millisecond
 	// settled is how long after a fault its consequences may be seen.
 	settled = 500 * time.Millisecond
 	// calmTime is how long clients go on once all faults are undone and they are served: what waits is judged then.

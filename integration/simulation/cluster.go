@@ -31,6 +31,9 @@ const (
 	wholePatience   = 2 * time.Minute
 	commandPatience = 10 * time.Second
 	startPause      = 500 * time.Millisecond
+
+	// segmentSize is less than log-segment-size allows. So faults meet logs that begin a new segment, and a sync is cheap: it copies the whole file.
+	segmentSize = 64 << 10
 )
 
 // Cluster is a number of servers in this process. It is a history.System.
@@ -133,7 +136,7 @@ func (n *Node) arguments() []string {
 	args := []string{"--dir", filepath.Join(n.dir, strconv.Itoa(n.lives)), "--bind", n.ip, "--port", strconv.Itoa(clientPort), "--protected-mode", "no", "--save", "",
 		"--cluster-port", strconv.Itoa(peerPort), "--cluster-secret", secret, "--replicas", strconv.Itoa(n.cluster.replicas()), "--replace-after", "5",
 		"--admin-bind", n.ip, "--admin-port", strconv.Itoa(adminPort), "--admin-token", secret, "--enable-debug-command", "yes",
-		"--maxmemory", "64mb", "--io-threads", "2", "--log-segment-size", "1mb", "--checkpoint-log-bytes", "4mb", "--appendfsync", "always"}
+		"--maxmemory", "64mb", "--io-threads", "2", "--checkpoint-log-bytes", "4mb", "--appendfsync", "always"}
 	if n.by != nil {
 		args = append(args, "--cluster-join", n.by.addr(clientPort))
 	}
@@ -194,6 +197,7 @@ func (p *process) start(ctx context.Context) (*server.Server, error) {
 	if err != nil {
 		return nil, err
 	}
+	c.Load().LogSegmentSize = segmentSize // no server reads the values yet
 	return server.StartWith(ctx, c, slog.New(slog.NewTextHandler(&p.node.said, nil)),
 		server.Options{Network: p.host, Files: p.disk, Exit: p.exit, Late: p.node.cluster.pace.late, OneOfMany: true})
 }

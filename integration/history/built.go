@@ -72,13 +72,14 @@ func (b built) after(o *Op) []built {
 		if o.Outcome == OK && o.Out[0] == "0" { // a token may end for many reasons
 			return []built{b}
 		}
-		if b.token != o.In[0] {
-			return here(o.Outcome != OK, b)
+		if b.token == o.In[0] {
+			return []built{filled(o)}
 		}
-		if o.Name == "fill-none" {
-			return []built{{state: isAbsent, value: Missing, ends: true}}
+		// A fill that got no answer may still be on its way through the log when another client gets the right to build. outdated checks its value.
+		if o.Outcome == Unknown && b.token != "" && o.Call <= b.given {
+			return []built{b, filled(o).past(b, o)}
 		}
-		return []built{{state: isFresh, value: o.In[1], ends: true, grace: len(o.In) > 3}}
+		return here(o.Outcome != OK, b)
 	case "give-up":
 		return []built{b}
 	case "invalidate":
@@ -90,6 +91,14 @@ func (b built) after(o *Op) []built {
 		return here(o.answered("OK"), built{state: isFresh, value: o.In[0]}.past(b, o))
 	}
 	return nil
+}
+
+// filled is the state that a fill stores.
+func filled(fill *Op) built {
+	if fill.Name == "fill-none" {
+		return built{state: isAbsent, value: Missing, ends: true}
+	}
+	return built{state: isFresh, value: fill.In[1], ends: true, grace: len(fill.In) > 3}
 }
 
 // past is the state after a write. What was sent before the right to build was given may have been on its way into the log then, and leaves

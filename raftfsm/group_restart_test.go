@@ -104,12 +104,14 @@ func TestSoleVoterStandsAgain(t *testing.T) {
 	n.open().ready()
 	defer n.close()
 	for range 3 {
+		term := n.group.Term()
 		full.Store(true)
 		if err := n.propose("x").wait(t); !errors.Is(err, ErrNoRoom) {
 			t.Fatalf("a refused entry ends with %v", err)
 		}
 		full.Store(false)
-		n.ready()
+		// Raft answers before it steps down, so the replica may still serve in the old term.
+		eventually(t, "it serves in a later term", func() bool { return n.group.LeaderTerm() > term })
 	}
 	takes(t, []*node{n}, "y")
 }

@@ -53,7 +53,6 @@ func TestFollowerRefusesProposals(t *testing.T) {
 
 func TestFailedStoreIsIndeterminate(t *testing.T) {
 	n := newNode(t, "a")
-	n.opts.Timeouts = timesOut
 	fail := false
 	n.log.onStore = func(logs []*raft.Log) error {
 		if fail && logs[0].Type == raft.LogCommand {

@@ -45,7 +45,6 @@ func TestChangeThatTheLogRefused(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := newNode(t, "a")
-			n.opts.Timeouts = timesOut
 			n.open().ready()
 			defer n.close()
 			room := n.fullForChanges()

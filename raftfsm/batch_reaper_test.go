@@ -100,25 +100,24 @@ func TestLateEntryIsAppliedWithoutItsBatch(t *testing.T) {
 func TestReaperLeavesWhatIsBeingApplied(t *testing.T) {
 	n := newNode(t, "a")
 	n.opts.Timeouts.Proposal = time.Millisecond
-	entered, release := make(chan struct{}, 1), make(chan struct{})
-	n.engine.onApply = func(uint64, *engine.Batch) error {
-		entered <- struct{}{}
+	withBatch, release := make(chan bool, 1), make(chan struct{})
+	n.engine.onApply = func(_ uint64, b *engine.Batch) error {
+		withBatch <- b != nil
 		<-release
 		return nil
 	}
 	n.open().ready()
 	defer n.close()
-	var o *outcome
-	for { // until one is applied before its time is up
-		o = n.propose("x")
-		<-entered
-		n.group.reapOnce(false)
-		time.Sleep(2 * time.Millisecond)
-		n.group.reapOnce(false)
-		if o.times.Load() == 0 {
-			break
-		}
+	o := n.propose("x")
+	for !<-withBatch { // until one is applied before its time is up
 		release <- struct{}{}
+		o = n.propose("x")
+	}
+	n.group.reapOnce(false)
+	time.Sleep(2 * time.Millisecond)
+	n.group.reapOnce(false)
+	if o.times.Load() != 0 {
+		t.Error("answered while it is being applied")
 	}
 	release <- struct{}{}
 	if err := o.wait(t); err != nil || len(o.replies.ints) != 1 {

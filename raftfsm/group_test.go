@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -119,7 +120,11 @@ func TestServesOnlyAfterItsBarrier(t *testing.T) {
 		return nil
 	}
 	var told []bool
-	n.opts.OnLeadership = func(leader bool) { told = append(told, leader) }
+	changed := make(chan struct{}, 1)
+	n.opts.OnLeadership = func(leader bool) {
+		told = append(told, leader)
+		wakeUp(changed)
+	}
 	n.open()
 	<-held
 	if n.group.State() != raft.Leader || n.group.CanRead() {
@@ -131,7 +136,9 @@ func TestServesOnlyAfterItsBarrier(t *testing.T) {
 		t.Fatal(err)
 	}
 	close(hold)
-	n.ready().close()
+	n.ready()
+	eventually(t, "OnLeadership is called", func() bool { return len(changed) > 0 }) // after CanRead has become true
+	n.close()
 	if !slices.Equal(told, []bool{true, false}) {
 		t.Fatal("leadership as told: ", told)
 	}
@@ -141,8 +148,12 @@ func TestServesOnlyAfterItsBarrier(t *testing.T) {
 }
 
 func TestProofOfAnEarlierTermDoesNotCount(t *testing.T) {
-	n := newNode(t, "a").open().ready()
+	n := newNode(t, "a")
+	var serves atomic.Bool
+	n.opts.OnLeadership = serves.Store
+	n.open()
 	defer n.close()
+	eventually(t, "OnLeadership is called", serves.Load) // until then the group would prove its term again
 	n.group.provenTerm.Add(^uint64(0))
 	if n.group.CanRead() {
 		t.Fatal("an earlier term's Barrier is taken for this one's")

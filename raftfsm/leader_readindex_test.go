@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -139,27 +140,36 @@ func TestAnswersFromBeforeTheQuestionProveNothing(t *testing.T) {
 	g := newTapped(t, quiet)
 	a := g.lead()
 	g.caughtUp("b")
-	onItsWay, release, asking := make(chan struct{}), make(chan struct{}), make(chan struct{}, 16)
+	onItsWay, release := make(chan struct{}), make(chan struct{})
+	proofAsks, raftAsks := make(chan struct{}, 1), make(chan struct{}, 1)
+	var sent atomic.Bool
 	g.taps["a"].set(func() {
 		g.taps["a"].appendEntry = func(to raft.ServerID, q *raft.AppendEntriesRequest, send func() error) error {
-			if to == "b" && len(q.Entries) == 0 {
-				asking <- struct{}{}
+			switch {
+			case to != "b":
+			case isHeartbeat(q) && string(q.Addr) == "a": // Raft's have the leader's progress before the address
+				wakeUp(proofAsks)
+			case isHeartbeat(q):
+				wakeUp(raftAsks)
+			case sent.Load():
+			case len(q.Entries) == 0: // Raft may still send one for the earlier entries; if it failed, the next entry would be held back
+				return send()
+			default:
+				sent.Store(true)
+				err := send()
+				close(onItsWay)
+				<-release
+				return err
 			}
-			if to != "b" || len(q.Entries) == 0 {
-				return errNoWay
-			}
-			err := send()
-			close(onItsWay)
-			<-release
-			return err
+			return errNoWay
 		}
 	})
 	o := a.propose("x")
 	<-onItsWay // b has it, and has answered
 	v, after := a.claim()
-	<-asking
+	<-proofAsks
 	asked := a.group.raft().VerifyLeader()
-	<-asking
+	<-raftAsks
 	close(release)
 	if err := asked.Error(); err != nil {
 		t.Fatal("the library has become careful: ", err)

@@ -89,7 +89,7 @@ func (f *fleet) leader(group int) (leader *node) {
 }
 
 func TestGroupsOverSockets(t *testing.T) {
-	f := newFleet(t, 3, 3, Timeouts{})
+	f := newFleet(t, 3, 3, Timeouts{Disk: time.Hour}) // a stalled leader proves nothing, even within its term
 	var all sync.WaitGroup
 	for group := range f.groups {
 		all.Go(func() {
@@ -101,9 +101,9 @@ func TestGroupsOverSockets(t *testing.T) {
 					committed[command] = true
 				}
 				v := make(verdict, 1)
-				after := leader.group.Uptime()
+				term, after := leader.group.LeaderTerm(), leader.group.Uptime()
 				leader.group.Prove(after, func(err error) { v <- err })
-				if err := <-v; err == nil && leader.group.CanRead() && leader.group.Proven() < after {
+				if err := <-v; err == nil && leader.group.Proven() < after && term != 0 && leader.group.LeaderTerm() == term {
 					t.Error("less is proven than was said")
 				}
 			}
@@ -172,7 +172,8 @@ func TestOnlyTheReplicaThatIsMeantAnswers(t *testing.T) {
 		func(raft.ServerID) raft.ServerAddress { return "" },
 		func(raft.ServerID) raft.ServerAddress { return at },
 	} {
-		n := NewNetwork(NetworkOptions{Endpoint: here, Group: 3, Address: raft.ServerAddress(here.Addr().String()), Resolve: resolve})
+		n := NewNetwork(NetworkOptions{Endpoint: here, Group: 3, Address: raft.ServerAddress(here.Addr().String()), Resolve: resolve,
+			Timeout: patience})
 		defer n.Close()
 		send := func(id raft.ServerID, at raft.ServerAddress) (errs []error) {
 			errs = append(errs, n.AppendEntries(id, at, &raft.AppendEntriesRequest{}, &raft.AppendEntriesResponse{}))

@@ -204,6 +204,8 @@ func TestSilentStrangersAreHungUpOn(t *testing.T) {
 func TestTooManyHandshakes(t *testing.T) {
 	o := options("a")
 	o.MaxHandshakes = 1
+	now := time.Now()
+	o.Clock = func() time.Time { return now } // after slowStranger the first one would have to make room
 	var said lines
 	o.Logger = slog.New(slog.NewTextHandler(&said, nil))
 	e := listen(t, o)

@@ -67,7 +67,7 @@ func TestAFloodFromOneAddressKeepsNobodyOut(t *testing.T) {
 	o := options("a")
 	o.MaxHandshakes = 4
 	e, node := listen(t, o), listen(t, options("b"))
-	e.Serve(Service{Raft, 1})
+	l := e.Serve(Service{Raft, 1})
 	away := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP("127.0.0.7")}}
 	for range 20 {
 		c, err := away.Dial("tcp", e.Addr().String())
@@ -78,7 +78,10 @@ func TestAFloodFromOneAddressKeepsNobodyOut(t *testing.T) {
 	}
 	for range 3 {
 		if _, err := dial(t, node, e, Service{Raft, 1}); err != nil {
-			t.Error(err)
+			t.Fatal(err)
+		}
+		if _, err := l.Accept(); err != nil { // until then it may count as a stranger from the node's address
+			t.Fatal(err)
 		}
 	}
 }
@@ -117,7 +120,7 @@ func TestSessionsWaitForAccept(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	a.Serve(Service{Raft, 1})
+	queue := a.Serve(Service{Raft, 1}).(*listener).queue
 	for range backlog + 10 {
 		c, err := dial(t, b, a, Service{Raft, 1})
 		if err != nil {
@@ -127,6 +130,11 @@ func TestSessionsWaitForAccept(t *testing.T) {
 			t.Fatal("not a connection of peers")
 		}
 		defer func() { _ = c.Close() }()
+	}
+	for deadline := time.Now().Add(patience); len(queue) < backlog; time.Sleep(time.Millisecond) { // Dial returns before they are queued
+		if time.Now().After(deadline) {
+			t.Fatalf("%d connections are queued", len(queue))
+		}
 	}
 	last, err := dial(t, b, a, Service{Raft, 1})
 	if err != nil {

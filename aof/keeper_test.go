@@ -133,6 +133,7 @@ func TestFiguresOfASilentDisk(t *testing.T) {
 	if err := s.StoreLog(&raft.Log{Index: 1, Term: 1, Data: []byte("first")}); err != nil {
 		t.Fatal(err)
 	}
+	l.settle() // Stats gives old figures if the keeper holds the lock for long
 	before := l.Stats()
 	answer, reached := make(chan struct{}), make(chan struct{})
 	silence.Store(&silent{reached, answer})

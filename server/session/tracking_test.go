@@ -47,13 +47,13 @@ func TestLostEchosComeLate(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "io-threads 1")
 	ts.onLoop(func() {
-		table := ts.host.Tracking
+		table, begun := ts.host.Tracking, time.Now()
 		for range mostEchos {
 			table.repeatLater([]byte("k"))
 		}
 		table.echos.list[0].at = time.Time{} // the first one is due
 		table.repeatLater([]byte("lost"))
-		if table.sendRepeats(time.Now()); len(table.boxes[0].list) > 0 {
+		if table.sendRepeats(begun.Add(toldAgain)); len(table.boxes[0].list) > 0 { // however long the above took
 			t.Error("clients are told before it is due")
 		}
 		if table.sendRepeats(time.Now().Add(2 * toldAgain)); len(table.boxes[0].list) != 1 {

@@ -155,6 +155,7 @@ func TestSaveWhileACheckpointIsUnderWay(t *testing.T) {
 	ts := start(t)
 	c := ts.dial()
 	c.Must("SET a 1", "+OK\r\n")
+	saves := infoOf(c, "rdb_saves")
 	run, err := ts.host.Node.StartCheckpoint()
 	if err != nil {
 		t.Fatal(err)
@@ -169,6 +170,8 @@ func TestSaveWhileACheckpointIsUnderWay(t *testing.T) {
 	if err := run(); err != nil {
 		t.Fatal(err)
 	}
+	// BGREWRITEAOF's worker joins the one under way, or takes one, and then takes another. Between the two, INFO shows none as scheduled or running.
+	servertest.Eventually(t, "three checkpoints are counted", func() bool { return infoOf(c, "rdb_saves") >= saves+3 })
 	servertest.Eventually(t, "the scheduled checkpoint is done", func() bool {
 		f := infoFields(c.Do("INFO", "persistence"))
 		return f["rdb_bgsave_in_progress"] == "0" && f["aof_rewrite_scheduled"] == "0"

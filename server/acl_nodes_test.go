@@ -278,6 +278,10 @@ func TestSubscribersLoseWhatTheyMayNotHear(t *testing.T) {
 		channel.WantEnd()
 		pattern.WantEnd()
 		shard.WantEnd()
+		// A connection is closed before its subscriptions end, and PUBLISH may run on another loop.
+		servertest.Eventually(t, name+": one subscriber of the channel is left", func() bool {
+			return admin.Do("PUBSUB", "NUMSUB", "a1") == "*2\r\n$2\r\na1\r\n:1\r\n"
+		})
 		admin.Must("PUBLISH a1 x", ":2\r\n")
 		if got := stays.Reply(); !strings.Contains(got, "message") {
 			t.Errorf("%s: who may still hear gets %q", name, got)

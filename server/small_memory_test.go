@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -19,8 +20,14 @@ func TestSmallMaxMemory(t *testing.T) {
 			ts := start(t, "overflow "+overflow, "maxmemory 0", "appendfsync everysec")
 			c := ts.dial()
 			value := strings.Repeat("v", 10_000)
+			noEviction := func(maxmemory string) {
+				t.Helper()
+				c.Must("CONFIG SET maxmemory "+maxmemory+" maxmemory-policy noeviction", "+OK\r\n")
+				// A job that has checked the policy before may still choose a key that is written now.
+				servertest.Eventually(t, "evictions end", func() bool { return !ts.host.Node.Sole().Runs(node.JobEvict) })
+			}
 			for _, maxmemory := range []string{"1", "1kb", "100kb", "1mb"} {
-				c.Must("CONFIG SET maxmemory 0 maxmemory-policy noeviction", "+OK\r\n")
+				noEviction("0")
 				c.Must("SET k v", "+OK\r\n")
 				c.Must("CONFIG SET maxmemory "+maxmemory, "+OK\r\n")
 				c.Must("SET k w", oom)
@@ -33,7 +40,7 @@ func TestSmallMaxMemory(t *testing.T) {
 				servertest.Eventually(t, "all keys are evicted", func() bool { return c.Do("DBSIZE") == ":0\r\n" })
 				servertest.Eventually(t, "nothing is left to evict", func() bool { return c.Do("SET", "k", "v") == oom })
 			}
-			c.Must("CONFIG SET maxmemory 4mb maxmemory-policy noeviction", "+OK\r\n")
+			noEviction("4mb")
 			n := 0
 			for ; n < 1000 && c.Do("SET", fmt.Sprint("n:", n), value) == "+OK\r\n"; n++ {
 			}

@@ -217,6 +217,27 @@ func (r *region) nextMark(dir string) (moment int64) {
 	return moment
 }
 
+// TestMarksGoOnSoonAfterAFailure: one mark that cannot be stored, as when two leaders choose the same name, holds up standbys for seconds only.
+func TestMarksGoOnSoonAfterAFailure(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		source, place := newSource(t, 1, 1)
+		source.nextMark(place)
+		folders, err := filepath.Glob(filepath.Join(place, "*", "standby"))
+		if err != nil || len(folders) != 1 {
+			t.Fatal(folders, err)
+		}
+		marks, aside := folders[0], filepath.Join(t.TempDir(), "standby")
+		check(t, errors.Join(os.Rename(marks, aside), os.WriteFile(marks, nil, 0o644)))
+		source.await("a mark fails", func() bool { return strings.Contains(source.Members[0].said.String(), "no complete mark is stored") })
+		check(t, errors.Join(os.Remove(marks), os.Rename(aside, marks)))
+		repaired := time.Now()
+		source.nextMark(place)
+		if took := time.Since(repaired); took > 5*time.Second {
+			t.Errorf("the next mark is stored after %v", took)
+		}
+	})
+}
+
 // TestStandbyHasTheStateOfItsSource: commands that depend on chance, functions, and times to live that the source extends while the standby is
 // delayed. A promotion within follow-delay undoes a FLUSHALL.
 func TestStandbyHasTheStateOfItsSource(t *testing.T) {

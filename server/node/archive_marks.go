@@ -15,14 +15,15 @@ const (
 	markLook     = time.Second
 	markStored   = 250 * time.Millisecond // between two looks at how far the logs are stored
 	markPatience = 2 * time.Minute        // for that
-	markRest     = time.Minute            // after a failure
+	markRest     = time.Minute            // after a failure at most
 	markPrune    = time.Hour              // between deletions of old marks
 )
 
 // marking is the state of the node that makes complete marks. A round has a goroutine of its own, since a place may not answer.
 type marking struct {
-	last   backup.Mark // the one before, if this leader has made it
-	next   time.Time   // no round begins before
+	last   backup.Mark   // the one before, if this leader has made it
+	next   time.Time     // no round begins before
+	rest   time.Duration // after the last round, if it failed; it doubles with each failure in a row
 	pruned time.Time
 	warned string // the last warning
 }
@@ -60,14 +61,15 @@ func (m *Member) markRound(ctx context.Context, s *marking, interval time.Durati
 	s.next = time.Now().Add(interval - markLook/2) // or the look at the end of the interval would come just too early
 	made, err := m.completeMark(ctx, &s.last)
 	if err != nil {
-		s.next = time.Now().Add(markRest)
+		s.rest = min(max(2*s.rest, markLook), markRest)
+		s.next = time.Now().Add(s.rest)
 		if text := oneLine(err.Error()); text != s.warned && ctx.Err() == nil {
 			s.warned = text
 			m.node.log.Warn("standby clusters have to wait: no complete mark is stored; it is tried again", "error", err)
 		}
 		return
 	}
-	s.last, s.warned = *made, ""
+	s.last, s.rest, s.warned = *made, 0, ""
 	if time.Since(s.pruned) >= markPrune && m.pruneMarks(ctx) == nil {
 		s.pruned = time.Now()
 	}

@@ -173,6 +173,9 @@ func (sh *Shard) evictDown(ctx context.Context, p *evictionPolicy) error {
 		if err != nil {
 			return err
 		}
+		if sh.Node.policy.Load() != p { // the list may have keys that were written under the new policy
+			break
+		}
 		sh.nothingToEvict.Store(none)
 		if len(list) == 0 || sh.proposeEviction(ctx, p.rule.Timed, list) != nil {
 			break

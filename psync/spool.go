@@ -42,14 +42,7 @@ func (s *spool) write(ctx context.Context, b []byte, patience time.Duration) err
 			s.last.end(nil)
 		}
 		s.last, s.size = next, 0
-		select {
-		case s.files <- next:
-		case <-ctx.Done():
-			err = ctx.Err()
-		case <-time.After(patience):
-			err = errFull
-		}
-		if err != nil {
+		if err := s.queue(ctx, next, patience); err != nil {
 			s.last = nil
 			return errors.Join(err, next.Close())
 		}
@@ -65,6 +58,23 @@ func (s *spool) write(ctx context.Context, b []byte, patience time.Duration) err
 		case <-ctx.Done():
 			return ctx.Err()
 		}
+	}
+}
+
+// queue passes a new file to the reader. It waits for room for so long at most.
+func (s *spool) queue(ctx context.Context, next *File, patience time.Duration) error {
+	select {
+	case s.files <- next: // first: after a pause of the process the time may be over though there is room
+		return nil
+	default:
+	}
+	select {
+	case s.files <- next:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(patience):
+		return errFull
 	}
 }
 

@@ -84,6 +84,9 @@ func (g *Group) IsSoleVoter() bool {
 // electSelfNow starts an election at a sole voter, so that a restart does not wait for the heartbeat's time-out. If it fails, that time-out starts
 // the election.
 func (g *Group) electSelfNow() {
+	if g.State() == raft.Leader { // the time-out came first, and an election would depose it
+		return
+	}
 	if err := g.sentry.startElection(g.opts.ID); err != nil {
 		g.opts.Logger.Warn("the shard's only voter waits for its election time-out", "shard", g.opts.Group, "error", err)
 	}

@@ -65,8 +65,11 @@ func (w *wire) isCut(to raft.ServerAddress) bool {
 // carry sends a message through the weather.
 func (w *wire) carry(to raft.ServerAddress, send func() error) error {
 	lost, answerLost := false, false
-	if w.net.weather != nil {
-		lost, answerLost = w.net.weather()
+	w.net.mu.Lock()
+	weather := w.net.weather
+	w.net.mu.Unlock()
+	if weather != nil {
+		lost, answerLost = weather()
 	}
 	if lost || w.isCut(to) {
 		return errNoWay

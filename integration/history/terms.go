@@ -26,16 +26,19 @@ const (
 // watchTerms asks the nodes until stop is closed, and once more.
 func (w *Workload) watchTerms(stop <-chan struct{}) {
 	conns := make([]Conn, w.System.Nodes())
-	for stopped := false; !stopped; {
-		select {
-		case <-stop:
-			stopped = true
-		case <-time.After(termPause):
-		}
+	ask := func() {
 		t := term{begun: w.History.Now(), number: w.term(conns)}
 		t.ended = w.History.Now()
 		if t.number > 0 {
 			w.History.addTerm(t)
+		}
+	}
+	ask() // nothing before the first answer counts as calm
+	for stopped := false; !stopped; ask() {
+		select {
+		case <-stop:
+			stopped = true
+		case <-time.After(termPause):
 		}
 	}
 	for _, conn := range conns {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/larder-db/larder/aof"
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/raftfsm"
 )
@@ -238,7 +239,11 @@ func (m *Member) CloseGone(ctx context.Context, v *cluster.View) {
 			continue
 		}
 		m.node.log.Info("this node is no replica of the shard any more: its copy is removed", "shard", sh.ID)
-		if err := m.remove(ctx, sh); err != nil && ctx.Err() == nil {
+		switch err := m.remove(ctx, sh); {
+		case err == nil || ctx.Err() != nil:
+		case aof.IsNoSpace(err) || errors.Is(err, aof.ErrNoRoom): // its folder is still there, so OpenAll opens it again
+			m.node.log.Warn("the disk is full: the copy is removed later", "shard", sh.ID, "error", err)
+		default:
 			m.node.Fatal(err)
 			return
 		}
@@ -262,6 +267,9 @@ func (m *Member) remove(ctx context.Context, sh *Shard) error {
 	closing, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	err := m.node.CloseShard(closing, sh)
+	if aof.IsNoSpace(err) { // the store is closed as by a crash, and to delete it makes room
+		err = nil
+	}
 	if err == nil && !m.mayDropNow(ctx, sh.ID) {
 		return nil
 	}

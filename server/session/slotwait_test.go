@@ -188,15 +188,51 @@ func (x *twoShards) holdCommands(c *servertest.Client, sh *node.Shard) (release 
 	x.t.Helper()
 	sh.Watches.Holding.Add(1)
 	c.Send(servertest.Pipeline("INCR b\nGET b\nMULTI\nINCR b\nGET b\nEXEC\nSET b 9"))
+	x.awaitOpen(sh, 4)
+	return func() { sh.Watches.Holding.Add(-1) }
+}
+
+// awaitOpen waits until a loop's open batch for the shard has so many calls.
+func (x *twoShards) awaitOpen(sh *node.Shard, calls int) {
+	x.t.Helper()
 	servertest.Eventually(x.t, "the commands are in a batch", func() bool {
 		return slices.Contains(Ask(x.host, func(l *Loop) int {
 			if ls := l.existing(sh); ls != nil && ls.open != nil {
 				return len(ls.open.pending)
 			}
 			return 0
-		}), 4)
+		}), calls)
 	})
-	return func() { sh.Watches.Holding.Add(-1) }
+}
+
+// TestScriptsRunAgainBesideOthers: scripts that a frozen slot has refused go into a batch that has fewer scripts than their first one.
+func TestScriptsRunAgainBesideOthers(t *testing.T) {
+	t.Parallel()
+	x := startTwoShards(t, "io-threads 1")
+	sh, refused, other := x.shards[0], x.dial(), x.dial()
+	const incr = "EVAL return(redis.call('incr',KEYS[1])) 1 "
+	other.Must(incr+"c", ":1\r\n") // a new script would have a batch to itself
+	release := func() {
+		sh.Watches.Holding.Add(-1)
+		sh.Node.Serving().Room()
+	}
+
+	sh.Watches.Holding.Add(1)
+	refused.Send(servertest.Pipeline(incr + "b\n" + incr + "b"))
+	x.awaitOpen(sh, 2)
+	x.step(sh, command.SlotsFreeze, "b")
+	release()
+	x.waits()
+
+	sh.Watches.Holding.Add(1)
+	other.Send(servertest.Pipeline(incr + "c"))
+	x.awaitOpen(sh, 1)
+	x.step(sh, command.SlotsThaw, "b")
+	x.awaitOpen(sh, 3)
+	release()
+	other.Want(":2\r\n")
+	refused.Want(":1\r\n")
+	refused.Want(":2\r\n")
 }
 
 // TestWaitingEnds: whoever waits in vain is told to try again.

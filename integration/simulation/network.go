@@ -67,6 +67,9 @@ func (n *Network) Set(from, to string, w Weather) {
 	before := n.weather[[2]string{from, to}]
 	n.weather[[2]string{from, to}] = w
 	for c := range n.conns {
+		if c.host.ip == to && c.peerHost == from {
+			c.in.moved.Broadcast() // the other end may be closed by now
+		}
 		if c.host.ip == from && c.peerHost == to {
 			c.out.moved.Broadcast()
 			if w.Cut && !before.Cut {

@@ -76,6 +76,19 @@ func TestNetworkCarriesBytes(t *testing.T) {
 	})
 }
 
+func TestCloseArrivesAfterACut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := NewNetwork(1)
+		here, there := connected(t, n)
+		n.Set("127.1.0.1", "127.1.0.2", Weather{Cut: true})
+		fails(t, "Close", here.Close(), nil)
+		time.AfterFunc(time.Second, func() { n.Set("127.1.0.1", "127.1.0.2", Weather{}) })
+		fails(t, "the deadline", there.SetReadDeadline(time.Now().Add(time.Minute)), nil)
+		_, err := there.Read(make([]byte, 1))
+		fails(t, "a read that waits while the cut heals", err, io.EOF)
+	})
+}
+
 func TestNetworkIsCut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := NewNetwork(1)

@@ -238,6 +238,25 @@ func TestMarksGoOnSoonAfterAFailure(t *testing.T) {
 	})
 }
 
+// TestMarksGoOnWithoutAnAnswer: a node that does not answer the question for its status holds up standbys for seconds only.
+func TestMarksGoOnWithoutAnAnswer(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		source, place := newSource(t, 3, 1)
+		for i := range 4 { // at several moments of a round
+			source.nextMark(place)
+			time.Sleep(time.Duration(i) * 250 * time.Millisecond)
+			undo := source.ways(Weather{Delay: time.Minute}, source.between(2, []int{0, 1}, true, false)...)
+			time.Sleep(1500 * time.Millisecond)
+			undo() // what was sent meanwhile stays late
+			healed := time.Now()
+			source.nextMark(place)
+			if took := time.Since(healed); took > 30*time.Second {
+				t.Fatalf("the next mark is stored after %v", took)
+			}
+		}
+	})
+}
+
 // TestStandbyHasTheStateOfItsSource: commands that depend on chance, functions, and times to live that the source extends while the standby is
 // delayed. A promotion within follow-delay undoes a FLUSHALL.
 func TestStandbyHasTheStateOfItsSource(t *testing.T) {

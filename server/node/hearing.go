@@ -124,8 +124,13 @@ func (m *Member) askSome(ctx context.Context, v *cluster.View) (silent []cluster
 	return silent
 }
 
-// otherStatuses asks all other nodes for their status, and returns the answers that come before ctx ends.
+// statusPatience is how long a node may take to send its status. One that hangs must not hold up what the others have to say.
+const statusPatience = 5 * time.Second
+
+// otherStatuses asks all other nodes for their status, and returns the answers that come within statusPatience, and before ctx ends.
 func (m *Member) otherStatuses(ctx context.Context, v *cluster.View) []cluster.NodeStatus {
+	ctx, cancel := context.WithTimeout(ctx, statusPatience)
+	defer cancel()
 	answers := make([]cluster.NodeStatus, len(v.Document.Nodes))
 	var calls sync.WaitGroup
 	for i, n := range v.Document.Nodes {

@@ -241,7 +241,7 @@ func (m *Member) CloseGone(ctx context.Context, v *cluster.View) {
 		m.node.log.Info("this node is no replica of the shard any more: its copy is removed", "shard", sh.ID)
 		switch err := m.remove(ctx, sh); {
 		case err == nil || ctx.Err() != nil:
-		case aof.IsNoSpace(err) || errors.Is(err, aof.ErrNoRoom): // its folder is still there, so OpenAll opens it again
+		case aof.IsNoSpace(err): // its folder is still there, so OpenAll opens it again
 			m.node.log.Warn("the disk is full: the copy is removed later", "shard", sh.ID, "error", err)
 		default:
 			m.node.Fatal(err)

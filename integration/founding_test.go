@@ -77,9 +77,8 @@ func TestAFolderWithAClusterOfOne(t *testing.T) {
 	args := later.args
 	later.args = func(port int) []string { return append(args(port), "--dir", s.dir) }
 	later.start()
-	if !later.says("alone, and does not join") || !later.says(s.dir) {
-		t.Errorf("a node that stays alone, though others are configured, says\n%s", later.output.String())
-	}
+	later.awaitLog(t, "alone, and does not join")
+	later.awaitLog(t, s.dir)
 }
 
 // TestNamesOutliveAddresses: nodes that announce names find each other when all of them come back with other addresses.

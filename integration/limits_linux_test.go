@@ -16,9 +16,7 @@ func TestFewOpenFiles(t *testing.T) {
 	s := newLarder(t, t.TempDir(), "--cluster-port", "-1", "--admin-port", "-1")
 	bound(s, "-n 256")
 	s.start()
-	if !s.says("Current maximum open files is 256. maxclients has been reduced to 100 to compensate for low ulimit.") {
-		t.Errorf("the log does not say that there are few files:\n%s", s.output.String())
-	}
+	s.awaitLog(t, "Current maximum open files is 256. maxclients has been reduced to 100 to compensate for low ulimit.")
 	var served []*wire
 	for i := range 100 {
 		c := connect(t, s)

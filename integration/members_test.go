@@ -314,9 +314,7 @@ func TestWhatMembersRefuse(t *testing.T) {
 	if said := stranger.refused(); !strings.Contains(said, "does not prove that it shares the cluster's secret") {
 		t.Errorf("a node with a wrong secret says:\n%s", said)
 	}
-	if !first.says("a peer was refused") {
-		t.Errorf("a member does not tell of it:\n%s", first.output.String())
-	}
+	first.awaitLog(t, "a peer was refused")
 
 	open := newMember(t, nil, "--admin-bind", "0.0.0.0")
 	if said := open.refused(); !strings.Contains(said, "needs an admin-token") {
@@ -342,9 +340,7 @@ func TestWhatMembersRefuse(t *testing.T) {
 		if after := status(t, n); after.ClusterID != before.ClusterID || len(after.Nodes) != len(before.Nodes) {
 			t.Errorf("it has come to %+v from %+v", after, before)
 		}
-		if !n.says("cluster-join has no effect") {
-			t.Errorf("it does not tell that it stays:\n%s", n.output.String())
-		}
+		n.awaitLog(t, "cluster-join has no effect")
 	}
 	settle(t, first, 3)
 

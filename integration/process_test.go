@@ -106,14 +106,10 @@ func (p *process) tell(t testing.TB) {
 	}
 }
 
-// says tells whether the process says the words, now or within patience. Its output comes through a pipe, and may be later than its replies.
-func (p *process) says(words string) bool {
-	for deadline := time.Now().Add(patience); !strings.Contains(p.output.String(), words); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			return false
-		}
-	}
-	return true
+// awaitLog waits until the running process has logged the words. Its output comes through a pipe, and may be later than its replies.
+func (p *process) awaitLog(t *testing.T, words string) {
+	t.Helper()
+	p.awaitSaid(t, words, func() { time.Sleep(time.Millisecond) })
 }
 
 // kill ends the process as kill -9 does and waits until it is gone.

@@ -54,9 +54,8 @@ func TestDataOfRedis(t *testing.T) {
 			old.terminate()
 
 			larder := startLarderIn(t, old.dir)
-			if !larder.says("is not read") || !larder.says("name="+name) {
-				t.Errorf("it says nothing of %s:\n%s", name, larder.output.String())
-			}
+			larder.awaitLog(t, "is not read")
+			larder.awaitLog(t, "name="+name)
 			larder.terminate()
 
 			larder = startLarder(t, "--databases", "128")

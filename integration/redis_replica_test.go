@@ -177,9 +177,7 @@ func TestRedisReplicaThatDoesNotRead(t *testing.T) {
 		from.want(t, "+OK\r\n", "SET", fmt.Sprint(i), value)
 	}
 	await(t, "it is cut off", func() bool { return info(t, from, "connected_slaves") == "0" })
-	if !larder.says("too far behind") {
-		t.Errorf("it says %s", larder.output.String())
-	}
+	larder.awaitLog(t, "too far behind")
 }
 
 // TestLarderIsASource: Larder follows another one as it follows a redis-server.

@@ -20,9 +20,7 @@ import (
 func TestPIDFileThatCannotBeWritten(t *testing.T) {
 	t.Parallel()
 	s := startLarder(t, "--pidfile", "none/larder.pid")
-	if !s.says("the pid file cannot be written") {
-		t.Errorf("no warning:\n%s", s.output.String())
-	}
+	s.awaitLog(t, "the pid file cannot be written")
 }
 
 // TestLogHasTheAddresses: programs such as Testcontainers wait for the first line, with a capital R, and people look for the console's address.

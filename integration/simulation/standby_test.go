@@ -217,6 +217,16 @@ func (r *region) nextMark(dir string) (moment int64) {
 	return moment
 }
 
+// nextMarkWithin is nextMark with a limit in simulated time.
+func (r *region) nextMarkWithin(dir string, limit time.Duration) {
+	r.t.Helper()
+	begun := time.Now()
+	r.nextMark(dir)
+	if took := time.Since(begun); took > limit {
+		r.t.Fatalf("the next mark is stored after %v", took)
+	}
+}
+
 // TestMarksGoOnSoonAfterAFailure: one mark that cannot be stored, as when two leaders choose the same name, holds up standbys for seconds only.
 func TestMarksGoOnSoonAfterAFailure(t *testing.T) {
 	simulated(t, func(t *testing.T) {
@@ -230,11 +240,7 @@ func TestMarksGoOnSoonAfterAFailure(t *testing.T) {
 		check(t, errors.Join(os.Rename(marks, aside), os.WriteFile(marks, nil, 0o644)))
 		source.await("a mark fails", func() bool { return strings.Contains(source.Members[0].said.String(), "no complete mark is stored") })
 		check(t, errors.Join(os.Remove(marks), os.Rename(aside, marks)))
-		repaired := time.Now()
-		source.nextMark(place)
-		if took := time.Since(repaired); took > 5*time.Second {
-			t.Errorf("the next mark is stored after %v", took)
-		}
+		source.nextMarkWithin(place, 5*time.Second)
 	})
 }
 
@@ -248,11 +254,7 @@ func TestMarksGoOnWithoutAnAnswer(t *testing.T) {
 			undo := source.ways(Weather{Delay: time.Minute}, source.between(2, []int{0, 1}, true, false)...)
 			time.Sleep(1500 * time.Millisecond)
 			undo() // what was sent meanwhile stays late
-			healed := time.Now()
-			source.nextMark(place)
-			if took := time.Since(healed); took > 30*time.Second {
-				t.Fatalf("the next mark is stored after %v", took)
-			}
+			source.nextMarkWithin(place, 30*time.Second)
 		}
 	})
 }

@@ -61,7 +61,7 @@ func (s *spool) write(ctx context.Context, b []byte, patience time.Duration) err
 	}
 }
 
-// queue passes a new file to the reader. It waits for room for so long at most.
+// queue passes a new file to the reader. If the queue stays full for longer than patience, it returns errFull.
 func (s *spool) queue(ctx context.Context, next *File, patience time.Duration) error {
 	select {
 	case s.files <- next: // first: after a pause of the process the time may be over though there is room

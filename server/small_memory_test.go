@@ -23,7 +23,7 @@ func TestSmallMaxMemory(t *testing.T) {
 			noEviction := func(maxmemory string) {
 				t.Helper()
 				c.Must("CONFIG SET maxmemory "+maxmemory+" maxmemory-policy noeviction", "+OK\r\n")
-				// A job that has checked the policy before may still choose a key that is written now.
+				// An eviction that was chosen before may still be on its way into the log, and deletes by name.
 				servertest.Eventually(t, "evictions end", func() bool { return !ts.host.Node.Sole().Runs(node.JobEvict) })
 			}
 			for _, maxmemory := range []string{"1", "1kb", "100kb", "1mb"} {

@@ -15,7 +15,7 @@ const (
 	markLook     = time.Second
 	markStored   = 250 * time.Millisecond // between two looks at how far the logs are stored
 	markPatience = 2 * time.Minute        // for that
-	markRest     = time.Minute            // after a failure at most
+	markRest     = time.Minute            // the longest pause after a failure
 	markPrune    = time.Hour              // between deletions of old marks
 )
 

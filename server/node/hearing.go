@@ -124,7 +124,7 @@ func (m *Member) askSome(ctx context.Context, v *cluster.View) (silent []cluster
 	return silent
 }
 
-// statusPatience is how long a node may take to send its status. One that hangs must not hold up what the others have to say.
+// statusPatience is the time-out of a status call, so that a node that hangs does not block the answers of the others.
 const statusPatience = 5 * time.Second
 
 // otherStatuses asks all other nodes for their status, and returns the answers that come within statusPatience, and before ctx ends.

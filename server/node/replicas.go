@@ -267,7 +267,7 @@ func (m *Member) remove(ctx context.Context, sh *Shard) error {
 	closing, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	err := m.node.CloseShard(closing, sh)
-	if aof.IsNoSpace(err) { // the store is closed as by a crash, and to delete it makes room
+	if aof.IsNoSpace(err) { // the store is left as after a crash; deleting it frees space
 		err = nil
 	}
 	if err == nil && !m.mayDropNow(ctx, sh.ID) {

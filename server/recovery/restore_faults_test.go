@@ -249,7 +249,7 @@ func TestCrashInALog(t *testing.T) {
 	if len(all) < 20 {
 		t.Errorf("only %d crashes", len(all))
 	}
-	for i := 0; i < len(all); i += max(3, race.Factor*long.Or(1, 3)) { // each operation has a turn, with another part of what was not synced
+	for i := 0; i < len(all); i += max(3, race.Factor*long.Or(1, 3)) { // a sample of the operations, and of what was not synced
 		c := all[i]
 		if got := fill(c.FS); got != f.want {
 			t.Fatalf("%s: the digest is %s instead of %s", c.What, got, f.want)

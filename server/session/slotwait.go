@@ -108,7 +108,7 @@ func (b *batch) refused(i int, r engine.Refusal) {
 	call := b.commands.Calls()[i]
 	call.Args = nil
 	c := &refusedCall{pending: n, call: call, slot: r.Slot, until: time.Now().Add(s.host.patience)}
-	c.pending.failed, c.pending.end, c.pending.took, c.pending.script = false, 0, 0, 0 // these belong to b
+	c.pending.failed, c.pending.end, c.pending.took, c.pending.script = false, 0, 0, 0 // valid only in batch b
 	if n.exec != nil {
 		c.args = n.exec.args
 	} else {

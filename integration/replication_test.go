@@ -90,9 +90,13 @@ func TestReplicationTellsTheTruth(t *testing.T) {
 		t.Fatal(err)
 	}
 	next := others[0]
-	if got := asked(t, leader, "FAILOVER", "TO", "127.0.0.1", next.port); got != "OK" {
-		t.Fatal("FAILOVER: ", got)
-	}
+	eventually(t, "FAILOVER is accepted", func() bool { // not while the follower has been silent for 2 s, as on a busy machine
+		got := asked(t, leader, "FAILOVER", "TO", "127.0.0.1", next.port)
+		if got != "OK" && !strings.Contains(got, "PORT is not a replica") && !strings.Contains(got, "requires connected replicas") {
+			t.Fatal("FAILOVER: ", got)
+		}
+		return got == "OK"
+	})
 	eventually(t, "the next leads", func() bool {
 		return leads(next, leader, others[1]) && follows(leader, next) && follows(others[1], next)
 	})

@@ -4,12 +4,15 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/servertest"
 )
@@ -21,13 +24,13 @@ func TestAllNodesHaveTheSameUsers(t *testing.T) {
 	t.Parallel()
 	list := startThree(t)
 	first := list[0].dial()
-	first.Must("ACL SETUSER alice on >pw ~* +@all", "+OK\r\n")
+	changeUsersAt(t, list, 0, first, "ACL SETUSER alice on >pw ~* +@all")
 	clients := make([]*servertest.Client, len(list))
 	for i, ts := range list {
 		clients[i] = ts.dial()
 		clients[i].Must("AUTH alice pw", "+OK\r\n") // the change was answered once all nodes had it
 	}
-	clients[2].Must("ACL SETUSER alice -get", "+OK\r\n")
+	changeUsersAt(t, list, 2, clients[2], "ACL SETUSER alice -get")
 	clients[2].Must("GET a", noCommand("get"))
 	clients[1].Must("GET a", noCommand("get"))
 	first.Must("MULTI", "+OK\r\n")
@@ -53,6 +56,35 @@ func TestAllNodesHaveTheSameUsers(t *testing.T) {
 	list[1].dial().Must("ACL DELUSER alice", ":1\r\n")
 	clients[1].WantEnd()
 	clients[2].WantEnd()
+}
+
+// changeUsersAt sends a change of users on c, a client of list[i]. The reply does not wait for a node that has been silent for 2 s, as any may be
+// on a busy machine. Only if that may have happened, changeUsersAt waits until all nodes have the change.
+func changeUsersAt(t *testing.T, list []*testServer, i int, c *servertest.Client, command string) {
+	t.Helper()
+	at := list[i].host
+	allAnswer := func() bool { // so recently that none can count as silent within the next second
+		for _, sh := range at.Node.All() {
+			if slices.ContainsFunc(sh.Group.Followers(), func(f raftfsm.Follower) bool { return f.Silent >= time.Second }) {
+				return false
+			}
+		}
+		return !slices.ContainsFunc(at.Node.Member.Map().Nodes, func(n node.ClusterNode) bool { return n.Down })
+	}
+	var begun time.Time
+	servertest.Eventually(t, "all nodes answer", func() bool {
+		begun = time.Now()
+		return allAnswer()
+	})
+	c.Must(command, "+OK\r\n")
+	if allAnswer() && time.Since(begun) < time.Second {
+		return
+	}
+	for _, ts := range list {
+		servertest.Eventually(t, "a node that was silent has the change", func() bool {
+			return reflect.DeepEqual(ts.host.Accounts.Configured(), at.Accounts.Configured())
+		})
+	}
 }
 
 // TestSettingAPasswordKeepsNobodyWaiting: without a majority the cluster is asked in vain for the password, and other directives can be set.

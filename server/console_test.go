@@ -9,11 +9,13 @@ import (
 	"net/http/cookiejar"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/server/certs/selfsigned"
+	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -424,8 +426,12 @@ func TestConsoleReachesAllKeys(t *testing.T) {
 	}
 	first, b := startWithConsole(t, lines(port, "shards 2", "replicas 1")...)
 	second, _ := startWithConsole(t, lines(servertest.TCPPort(t), fmt.Sprint("cluster-join 127.0.0.1:", port))...)
-	servertest.Eventually(t, "each node leads a shard", func() bool {
-		return len(first.host.Node.Routing.Load().Led()) == 1 && len(second.host.Node.Routing.Load().Led()) == 1
+	// Commands wait only 2 s for a leader that is elected, but does not serve yet or is not known yet.
+	servertest.Eventually(t, "each node leads a shard, and the first redirects to the second", func() bool {
+		from, to := first.host.Node.Routing.Load(), second.host.Node.Routing.Load()
+		led := to.Led()
+		return len(from.Led()) == 1 && len(led) == 1 && led[0].Group.CanRead() &&
+			slices.ContainsFunc(from.Owners, func(o node.Owner) bool { return o.Leader == to.Self && from.LeaderOf(&o) == to.Self })
 	})
 	b.logIn("default", "")
 	b.wants(http.StatusOK, `"clustered":true`, "GET", "/console/api/me", "")

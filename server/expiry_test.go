@@ -12,7 +12,8 @@ import (
 // TestExpiredAreFoundAtOnce: two searches find all keys whose time has come.
 func TestExpiredAreFoundAtOnce(t *testing.T) {
 	t.Parallel()
-	ts := start(t, "enable-debug-command yes")
+	// DEBUG does not stop a round of active expiry that has begun. Import mode keeps such a round from searching and deleting.
+	ts := start(t, "enable-debug-command yes", "import-mode yes")
 	c := ts.dial()
 	c.Must("DEBUG SET-ACTIVE-EXPIRE 0", "+OK\r\n")
 	const keys = 1500

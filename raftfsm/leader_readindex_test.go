@@ -4,6 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -19,6 +20,7 @@ type tapped struct {
 
 func newTapped(t *testing.T, times Timeouts) *tapped {
 	g := &tapped{t: t, nodes: map[string]*node{}, taps: map[string]*tap{}}
+	start := time.Now() // of the test, whose time may be simulated
 	servers := []raft.Server{{ID: "a", Address: "a"}, {ID: "b", Address: "b"}, {ID: "c", Address: "c"},
 		{ID: "n", Address: "n", Suffrage: raft.Nonvoter}}
 	for _, s := range servers {
@@ -33,7 +35,7 @@ func newTapped(t *testing.T, times Timeouts) *tapped {
 		n.opts.Bootstrap = servers
 		n.opts.Timeouts = times
 		n.opts.Transport = g.taps[string(s.ID)]
-		n.opts.Uptime = func() time.Duration { return time.Since(processStart) }
+		n.opts.Uptime = func() time.Duration { return time.Since(start) }
 		g.nodes[string(s.ID)] = n.open()
 	}
 	t.Cleanup(func() {
@@ -60,8 +62,6 @@ func (p *tap) refuse(until chan struct{}) {
 		}
 	}
 }
-
-var processStart = time.Now()
 
 // lead has a stand and win.
 func (g *tapped) lead() *node {
@@ -220,6 +220,10 @@ func TestProofTimesOut(t *testing.T) {
 
 // A voter that was cut off asks for pre-votes in vain: its term stays, so that it deposes nobody when it is back.
 func TestAVoterThatComesBackDeposesNobody(t *testing.T) {
+	synctest.Test(t, testAVoterThatComesBackDeposesNobody)
+}
+
+func testAVoterThatComesBackDeposesNobody(t *testing.T) {
 	times := timesOut
 	times.Stuck = time.Hour
 	g := newTapped(t, times)

@@ -29,6 +29,8 @@ func endpoint(t testing.TB, id string) *peer.Endpoint {
 	return e
 }
 
+var processStart = time.Now()
+
 // fleet is some nodes with some groups each, over sockets. Addresses are in no configuration: they have to be resolved.
 type fleet struct {
 	t         testing.TB

@@ -234,7 +234,9 @@ func testTheLongestLogWins(t *testing.T) {
 	l.commit("afterwards")
 }
 
-func TestDoubtOutlivesARestart(t *testing.T) {
+func TestDoubtOutlivesARestart(t *testing.T) { synctest.Test(t, testDoubtOutlivesARestart) }
+
+func testDoubtOutlivesARestart(t *testing.T) {
 	l := newLossy(t)
 	l.commit("first")
 	a := l.all[0]

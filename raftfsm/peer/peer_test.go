@@ -230,9 +230,14 @@ func TestTooManyHandshakes(t *testing.T) {
 			t.Fatal(heard, err)
 		}
 	}
-	if n := said.n.Load(); n != 1 {
+	if n := said.n.Load(); !toldOnce(int(n), now) {
 		t.Errorf("the log has %d lines about it", n)
 	}
+}
+
+// toldOnce says whether n lines about one thing are as many as Quiet allows since begun: one, and another after each quietTime.
+func toldOnce(n int, begun time.Time) bool {
+	return n >= 1 && n <= 1+int(time.Since(begun)/quietTime)
 }
 
 // lines counts the lines of a log.

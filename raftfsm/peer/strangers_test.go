@@ -121,6 +121,7 @@ func TestSessionsWaitForAccept(t *testing.T) {
 		}
 	}
 	queue := a.Serve(Service{Raft, 1}).(*listener).queue
+	begun := time.Now()
 	for range backlog + 10 {
 		c, err := dial(t, b, a, Service{Raft, 1})
 		if err != nil {
@@ -146,7 +147,7 @@ func TestSessionsWaitForAccept(t *testing.T) {
 	if err := a.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if n := bytes.Count(log.Bytes(), []byte("no room")); n != 1 {
+	if n := bytes.Count(log.Bytes(), []byte("no room")); !toldOnce(n, begun) {
 		t.Errorf("it is told %d times", n)
 	}
 }

@@ -14,10 +14,13 @@ func TestNoDescriptorsLeft(t *testing.T) {
 	for _, kind := range []string{"epoll", "portable"} {
 		t.Run(kind, func(t *testing.T) {
 			var refused, ticks atomic.Int64
+			var limited atomic.Bool
 			h := newHouse(t, kind, func(_ *house, o *Options) {
 				o.Loops = 1
 				o.TickInterval = 5 * time.Millisecond
 				o.OnTick = func(*Loop) { ticks.Add(1) }
+				// An accept reserves a descriptor before it looks for a connection, so none may be under way when the limit is set.
+				o.Full = func() bool { return !limited.Load() }
 				o.OnAcceptError = func(err error) {
 					if !errors.Is(err, unix.EMFILE) {
 						t.Error(err)
@@ -25,8 +28,9 @@ func TestNoDescriptorsLeft(t *testing.T) {
 					refused.Add(1)
 				}
 			})
-			restore := leaveOneDescriptor(t)
-			c := h.client() // takes the last one
+			c := h.client() // waits in the system's queue
+			restore := leaveNoDescriptor(t)
+			limited.Store(true)
 			waitFor(t, "several refusals", func() bool { return refused.Load() > 3 })
 			if got, most := refused.Load(), ticks.Load()+2; kind == "epoll" && got > most {
 				t.Errorf("%d attempts in %d ticks", got, most)
@@ -38,19 +42,14 @@ func TestNoDescriptorsLeft(t *testing.T) {
 	}
 }
 
-// leaveOneDescriptor makes the process run out of file descriptors after one more.
-func leaveOneDescriptor(t *testing.T) (restore func()) {
+// leaveNoDescriptor keeps the process from opening file descriptors, also if it closes some.
+func leaveNoDescriptor(t *testing.T) (restore func()) {
 	t.Helper()
 	var old unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &old); err != nil {
 		t.Fatal(err)
 	}
-	lowestFree, err := unix.Dup(0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	unix.Close(lowestFree)
-	if err := unix.Setrlimit(unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: uint64(lowestFree) + 1, Max: old.Max}); err != nil {
+	if err := unix.Setrlimit(unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: 0, Max: old.Max}); err != nil {
 		t.Fatal(err)
 	}
 	restore = func() {

@@ -20,37 +20,69 @@ import (
 type slewedClock struct {
 	source func() time.Time
 	shift  func(time.Time) time.Duration // of the wall clock only; may be nil
+	node   *NodeClock
+	own    slewing
+}
 
-	mu struct {
-		lock.Leaf
-		started bool
-		first   time.Time     // reading of the machine's clock
-		real    time.Duration // monotonic time since first, at the last reading
-		now     int64         // Unix nanoseconds
-	}
+// NodeClock is a node's wall clock, slewed like a shard's. A replica's clock starts from it. Otherwise a replica that is opened after a
+// leap would take the whole leap, and pass it on to its shard as a leader. The replicas of a node share one, and advance it. The zero
+// value starts from the wall clock at its first reading.
+type NodeClock struct{ slewing slewing }
+
+// slewing is the state of a clock that slews.
+type slewing struct {
+	mu      lock.Leaf
+	started bool
+	first   time.Time     // reading of the machine's clock
+	real    time.Duration // monotonic time since first, at the last reading
+	now     int64         // Unix nanoseconds
 }
 
 // followAtOnce is the greatest leap ahead that is not slewed.
 const followAtOnce = time.Second
 
-func newSlewedClock(source func() time.Time) *slewedClock { return &slewedClock{source: source} }
+// newSlewedClock starts a clock from the node's. shift may be nil.
+func newSlewedClock(source func() time.Time, shift func(time.Time) time.Duration, node *NodeClock) *slewedClock {
+	c := &slewedClock{source: source, shift: shift, node: node}
+	t, now := c.advanceNode()
+	c.own.advance(t, now, 0)
+	return c
+}
 
-// read returns the clock in Unix milliseconds, at least floor, and the real time since the first reading.
-func (c *slewedClock) read(floor int64) (now int64, since time.Duration) {
-	t := c.source()
-	wall := t.UnixNano()
+// machine reads the machine's clock. wall is in Unix nanoseconds.
+func (c *slewedClock) machine() (t time.Time, wall int64) {
+	t = c.source()
+	wall = t.UnixNano()
 	if c.shift != nil {
 		wall += int64(c.shift(t))
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if !c.mu.started {
-		c.mu.started, c.mu.first, c.mu.now = true, t, wall
+	return t, wall
+}
+
+// advanceNode reads the node's clock, in Unix nanoseconds. It has to be called often: a leap counts as made right after the previous reading.
+func (c *slewedClock) advanceNode() (t time.Time, now int64) {
+	t, wall := c.machine()
+	now, _ = c.node.slewing.advance(t, wall, 0)
+	return t, now
+}
+
+// read returns the clock in Unix milliseconds, at least floor, and the real time since the first reading.
+func (c *slewedClock) read(floor int64) (now int64, since time.Duration) {
+	t, wall := c.machine()
+	now, since = c.own.advance(t, wall, floor*int64(time.Millisecond))
+	return now / int64(time.Millisecond), since
+}
+
+// advance moves the clock to the moment t, and at least to floor. wall, floor and now are Unix nanoseconds.
+func (s *slewing) advance(t time.Time, wall, floor int64) (now int64, since time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.started {
+		s.started, s.first, s.now = true, t, wall
 	}
-	c.mu.now = slew(c.mu.now, wall, t.Sub(c.mu.first)-c.mu.real)
-	c.mu.real = max(c.mu.real, t.Sub(c.mu.first)) // readings of two goroutines may arrive in the wrong order
-	c.mu.now = max(c.mu.now, floor*int64(time.Millisecond))
-	return c.mu.now / int64(time.Millisecond), c.mu.real
+	s.now = max(slew(s.now, wall, t.Sub(s.first)-s.real), floor)
+	s.real = max(s.real, t.Sub(s.first)) // readings of two goroutines may arrive in the wrong order
+	return s.now, s.real
 }
 
 // slew moves the clock on by the real time that has passed, towards the wall clock. All but passed are Unix nanoseconds.

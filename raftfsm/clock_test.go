@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"pgregory.net/rapid"
@@ -53,7 +54,7 @@ func TestSlewNeverGoesBackNorTooFast(t *testing.T) {
 
 func TestClockIsNotBehindWhatWasApplied(t *testing.T) {
 	at := time.UnixMilli(1_000_000)
-	c := newSlewedClock(func() time.Time { return at })
+	c := newSlewedClock(func() time.Time { return at }, nil, new(NodeClock))
 	if now, _ := c.read(0); now != 1_000_000 {
 		t.Fatal(now)
 	}
@@ -77,5 +78,29 @@ func TestLeapRightAfterTheStart(t *testing.T) {
 	shift.Store(int64(time.Hour))
 	if ahead := n.group.Now() - n.opts.Clock().UnixMilli(); ahead > int64(time.Minute/time.Millisecond) {
 		t.Errorf("the shard's clock is %d ms ahead", ahead)
+	}
+}
+
+// TestReplicaOpenedAfterALeap: its clock agrees with that of a replica which the node had before the leap.
+func TestReplicaOpenedAfterALeap(t *testing.T) {
+	for _, leap := range []time.Duration{time.Hour, -time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			var shift atomic.Int64
+			before, after, shared := newNode(t, "a"), newNode(t, "b"), new(NodeClock)
+			for _, n := range []*node{before, after} {
+				n.opts.NodeClock, n.opts.WallShift = shared, func(time.Time) time.Duration { return time.Duration(shift.Load()) }
+				n.opts.Timeouts.Stuck = time.Second
+			}
+			before.open()
+			defer before.close()
+			time.Sleep(time.Minute)
+			shift.Store(int64(leap))
+			time.Sleep(time.Minute)
+			after.open()
+			defer after.close()
+			if apart := time.Duration(after.group.Now()-before.group.Now()) * time.Millisecond; apart.Abs() > time.Millisecond {
+				t.Errorf("after a leap of %v the clocks are %v apart", leap, apart)
+			}
+		})
 	}
 }

@@ -72,15 +72,13 @@ func Open(o Options) (*Group, error) {
 		opts:       o,
 		changes:    make(chan bool, 16),
 		inFlight:   newInFlight(o.MaxInFlight),
-		clock:      newSlewedClock(o.Clock),
+		clock:      newSlewedClock(o.Clock, o.WallShift, o.NodeClock),
 		futures:    make(chan watchedFuture, o.MaxInFlight),
 		wakeReaper: make(chan struct{}, 1),
 		handing:    make(chan struct{}, 1),
 		closing:    make(chan struct{}),
 		stop:       make(chan struct{}),
 	}
-	g.clock.shift = o.WallShift
-	g.clock.read(0) // the wall clock may leap from here on
 	g.served.changed = make(chan struct{})
 	g.gate.hand, g.gate.now = g.toRaft, o.Uptime
 	g.context, g.cancel = context.WithCancel(context.Background())

@@ -73,6 +73,8 @@ type Options struct {
 	// WallShift, if set, is how far the wall clock is ahead of Clock at a moment. It moves the wall clock without moving
 	// real time, which no time.Time can express.
 	WallShift func(time.Time) time.Duration
+	// NodeClock is where the replica's clock starts, the same for all groups of a node. If left out, it starts from the wall clock.
+	NodeClock *NodeClock
 	// Random draws the entries' seeds. It is called by several goroutines.
 	Random func() uint64
 	// Level is the feature level of new entries: one that all replicas of the group can apply. Default: the newest level of this build.
@@ -147,6 +149,9 @@ func (o *Options) EnsureDefaults() {
 	if o.Uptime == nil && o.Clock != nil {
 		clock, start := o.Clock, o.Clock()
 		o.Uptime = func() time.Duration { return clock().Sub(start) }
+	}
+	if o.NodeClock == nil {
+		o.NodeClock = new(NodeClock)
 	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)

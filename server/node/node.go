@@ -101,6 +101,7 @@ type Node struct {
 	StartHeap  int64        // on Go's heap when the data had been opened
 	Latency    LatencyMonitor
 	Wall       WallClock
+	clock      raftfsm.NodeClock
 	DiskStall  diskStall
 	Pause      pause
 }

@@ -174,6 +174,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 		Forgot:       n.AOF.MayHaveForgotten(),
 		Clock:        time.Now,
 		WallShift:    n.Wall.Offset,
+		NodeClock:    &n.clock,
 		Uptime:       n.uptime,
 		Random:       n.Random,
 		Level:        n.level,

@@ -1,0 +1,30 @@
+package simulation
+
+import (
+	"net/http"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/larder-db/larder/cluster"
+)
+
+// TestShardMovesToANodeWhoseClockHasLeapt: the new replica does not take the leap at once, so keys do not expire when it leads.
+func TestShardMovesToANodeWhoseClockHasLeapt(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		r := newRegion(t, 2, 1, "--replicas", "1")
+		first, second := r.Members[0], r.Members[1]
+		first.Start()
+		second.Start()
+		r.await("the second node has joined", func() bool {
+			report, err := second.report()
+			return err == nil && len(report.Nodes) == 2 && report.Settled
+		})
+		r.must("OK", "SET", "key", "value", "EX", "1800")
+		_, err := second.Command("DEBUG", "LARDER-CLOCK", strconv.FormatInt(time.Hour.Milliseconds(), 10))
+		check(t, err)
+		r.call(http.MethodPost, cluster.NodePath(first.addr(clientPort), "/drain"), nil, nil)
+		r.await("the second node leads", second.Leads)
+		r.must("value", "GET", "key")
+	})
+}

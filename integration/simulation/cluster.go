@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -73,6 +74,8 @@ type process struct {
 	disk  *disk
 	end   context.CancelFunc // asks it to stop
 	ended chan struct{}
+
+	lackedRoom atomic.Bool // it has ended by itself for a cause in endsWithoutRoom
 }
 
 // newCluster prepares machines with folders below dir. No server runs yet.
@@ -205,6 +208,9 @@ func (p *process) start(ctx context.Context) (*server.Server, error) {
 // exit is called where the server would end its process.
 func (p *process) exit(status int) {
 	p.host.Kill()
+	if said := p.node.said.String(); endsWithoutRoom.MatchString(said[max(strings.LastIndex(said, "the server ends"), 0):]) {
+		p.lackedRoom.Store(true)
+	}
 	if p.disk.broken() || status == server.ExitRemoved && p.node.leaves.Load() {
 		return // as it has to
 	}

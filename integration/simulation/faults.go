@@ -3,6 +3,7 @@ package simulation
 import (
 	"fmt"
 	"math/rand/v2"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -131,13 +132,24 @@ func failedSync(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
 	}
 }
 
-// fullDisk leaves a node's log and stores no room, beyond what the node keeps for that case.
+// fullDisk leaves a node's log and stores no room. Simulated nodes have no reserve, so this is a disk whose reserve is used up, too.
+// A node that ends for a cause in endsWithoutRoom is started again, as docs/operations.md tells operators to.
 func fullDisk(c *Cluster, s history.Step, _ *rand.Rand) (string, func()) {
 	n := c.Members[s.Nodes[0]]
 	disk := n.disk
 	disk.full.Store(true)
-	return "full disk of " + n.name(), disk.free
+	return "full disk of " + n.name(), func() {
+		disk.free()
+		time.Sleep(100 * time.Millisecond) // a write that has just failed may still end the node
+		if n.disk == disk && n.process.lackedRoom.Load() {
+			n.Kill()
+			n.Start()
+		}
+	}
 }
+
+// endsWithoutRoom matches the last words of a node that could not record a checkpoint, or store entries that replace others.
+var endsWithoutRoom = regexp.MustCompile(`the server ends at once.*(: mark index \d+: |entries that take the place of others).*no space left on device`)
 
 func restart(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
 	chosen, names := victims(c, s, rng)

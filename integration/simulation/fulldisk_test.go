@@ -1,18 +1,22 @@
 package simulation
 
 import (
+	"bytes"
 	"errors"
 	"io/fs"
 	"net/http"
 	"path/filepath"
+	"runtime/debug"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/integration/history"
 	"github.com/larder-db/larder/server/node"
 )
 
@@ -42,5 +46,70 @@ func TestReplicaLeavesAFullDisk(t *testing.T) {
 				return errors.Is(err, fs.ErrNotExist)
 			})
 		}
+	})
+}
+
+// TestNoRoomToRecordACheckpoint: without a reserve the node ends. It starts again with all of its data once there is room.
+func TestNoRoomToRecordACheckpoint(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		r := newRegion(t, 1, 1)
+		n, undo := r.Members[0], make(chan func(), 1)
+		var armed atomic.Bool
+		n.disk.FS = errorfs.Wrap(n.disk.FS, errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if op.Kind == errorfs.OpCreate && strings.Contains(op.Path, "marker.checkpoint") && armed.CompareAndSwap(true, false) {
+				_, free := fullDisk(r.Cluster, history.Step{Nodes: []int{0}}, nil)
+				undo <- free
+			}
+			return nil
+		}))
+		r.start()
+		r.must("OK", "SET", "key", "value")
+		armed.Store(true)
+		_, _ = n.Command("SAVE") // the node may end before it replies
+		r.await("the node has ended", n.process.lackedRoom.Load)
+		(<-undo)()
+		r.start()
+		r.must("value", "GET", "key")
+	})
+}
+
+// TestNoRoomToReplaceEntries: the disk of a deposed leader fills up just after it has truncated its log. Without a reserve it ends. It catches
+// up once there is room.
+func TestNoRoomToReplaceEntries(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		r := newRegion(t, 3, 1)
+		deposed, other, step, undo := r.Members[0], r.Members[1], history.Step{Nodes: []int{0, 1, 2}}, make(chan func(), 1)
+		var armed, truncated atomic.Bool
+		deposed.disk.FS = errorfs.Wrap(deposed.disk.FS, errorfs.InjectorFunc(func(op errorfs.Op) error {
+			switch {
+			case op.Kind != errorfs.OpFileWriteAt || !armed.Load():
+			case bytes.Contains(debug.Stack(), []byte("(*ShardLog).truncate")):
+				truncated.Store(true)
+			case truncated.Load() && armed.CompareAndSwap(true, false):
+				_, free := fullDisk(r.Cluster, step, nil)
+				undo <- free
+			}
+			return nil
+		}))
+		r.start()
+		r.must("OK", "SET", "key", "acknowledged")
+		if !deposed.Leads() {
+			t.Fatal("the first node does not lead")
+		}
+		_, heal := isolate(r.Cluster, step, nil)
+		if _, err := deposed.Command("SET", "key", "not acknowledged"); err == nil {
+			t.Fatal("an isolated leader has acknowledged a write")
+		}
+		r.await("the others take writes", func() bool {
+			_, err := other.Command("SET", "other", "value")
+			return err == nil
+		})
+		armed.Store(true)
+		heal()
+		r.await("the node has ended", deposed.process.lackedRoom.Load)
+		(<-undo)()
+		r.start()
+		check(t, awaitSameData(r.Members))
+		r.must("acknowledged", "GET", "key")
 	})
 }

@@ -362,8 +362,12 @@ func (n *testNode) want(m *Meta, s Shard) {
 			ctx, cancel := context.WithTimeout(context.Background(), patience)
 			_, err := m.Do(ctx, SetBorn{s.ID, id})
 			cancel()
-			if err != nil && !errors.Is(err, raftfsm.ErrClosed) {
-				n.w.t.Error(err)
+			select {
+			case <-m.stop: // the test has ended first
+			default:
+				if err != nil && !errors.Is(err, raftfsm.ErrClosed) {
+					n.w.t.Error(err)
+				}
 			}
 		}
 	}

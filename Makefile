@@ -45,7 +45,7 @@ CHECKED = -tags lockorder
 IOREDIS = if [ -z "$$LARDER_IOREDIS" ] && [ -d bin/node ]; then export LARDER_IOREDIS=$(CURDIR)/bin/node; fi
 PROCESSES = $(TEST) $(CHECKED) -count=1 -timeout 25m -artifacts -outputdir $(CURDIR)/bin
 
-.PHONY: help run build package test test-all tools lint portable checked once processes histories modules installed unit race integration bench fuzz jepsen simulate clean
+.PHONY: help run build package test test-all tools lint portable checked once processes histories simulated modules installed unit race integration bench fuzz jepsen simulate clean
 
 help:
 	@sed -n 's/^#  \( make\)/ \1/p' Makefile
@@ -62,9 +62,9 @@ build:
 package:
 	GO="$(GO)" deploy/package.sh
 
-# Tests on real processes wait much of their time, so two lines of them run side by side.
+# Tests on real processes wait much of their time, so two lines of them run side by side, and the simulator beside them.
 test: tools
-	@begun=$$(date +%s); $(MAKE) --no-print-directory checked lint once && $(MAKE) --no-print-directory -j2 processes histories && \
+	@begun=$$(date +%s); $(MAKE) --no-print-directory checked lint once && $(MAKE) --no-print-directory -j3 processes histories simulated && \
 	$(MAKE) --no-print-directory installed && echo "make test passed in $$(($$(date +%s) - begun)) s"
 
 test-all: export LARDER_TEST_ALL = 1
@@ -106,10 +106,13 @@ once:
 processes:
 	@$(IOREDIS); $(PROCESSES) -parallel 4 ./integration ./integration/nodes
 
-# Short histories on servers with the race detector, simulated ones with a new seed, and the Go client.
+# Short histories on servers with the race detector, and the Go client.
 histories: modules
 	@$(DETECTOR); $(GO) build $(CHECKED) $$detector -ldflags=-w -o bin/race-lockorder/ ./cmd/larder
 	@LARDER_PROGRAM=$(CURDIR)/bin/race-lockorder/larder $(PROCESSES) ./integration/history
+
+# Whole clusters in simulated time, and histories with a new seed.
+simulated:
 	@$(IN_MEMORY); $(PROCESSES) ./integration/simulation
 
 # The Go client is a module of its own. A change of the server alone does not void Go's cached results of these two modules, so they are not

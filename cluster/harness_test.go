@@ -362,12 +362,9 @@ func (n *testNode) want(m *Meta, s Shard) {
 			ctx, cancel := context.WithTimeout(context.Background(), patience)
 			_, err := m.Do(ctx, SetBorn{s.ID, id})
 			cancel()
-			select {
-			case <-m.stop: // the test has ended first
-			default:
-				if err != nil && !errors.Is(err, raftfsm.ErrClosed) {
-					n.w.t.Error(err)
-				}
+			// Once the test has ended, nodes close one after the other, and the request may fail in any way.
+			if err != nil && !errors.Is(err, raftfsm.ErrClosed) && n.w.t.Context().Err() == nil {
+				n.w.t.Error(err)
 			}
 		}
 	}

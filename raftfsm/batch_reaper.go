@@ -43,8 +43,7 @@ func (g *Group) reapOnce(stalled bool) {
 	for _, r := range g.inFlight.takeRefused() {
 		r.proposal.Done(r.proposal, r.err)
 	}
-	g.clock.advanceNode()
-	_, now := g.clock.read(0)
+	now := g.clock.tick()
 	stuck := now - g.opts.Timeouts.Stuck
 	if g.raft().State() != raft.Leader {
 		stuck = math.MaxInt64

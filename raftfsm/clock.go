@@ -24,9 +24,9 @@ type slewedClock struct {
 	own    slewing
 }
 
-// NodeClock is a node's wall clock, slewed like a shard's. A replica's clock starts from it. Otherwise a replica that is opened after a
-// leap would take the whole leap, and pass it on to its shard as a leader. The replicas of a node share one, and advance it. The zero
-// value starts from the wall clock at its first reading.
+// NodeClock is a node's wall clock, slewed like a shard's. A replica's clock starts from it, or from the wall clock if that is
+// earlier. Otherwise a replica that is opened after a leap ahead would take the whole leap, and pass it on to its shard as a leader. The
+// replicas of a node share one, and advance it. The zero value starts from the wall clock at its first reading.
 type NodeClock struct{ slewing slewing }
 
 // slewing is the state of a clock that slews.
@@ -44,8 +44,8 @@ const followAtOnce = time.Second
 // newSlewedClock starts a clock from the node's. shift may be nil.
 func newSlewedClock(source func() time.Time, shift func(time.Time) time.Duration, node *NodeClock) *slewedClock {
 	c := &slewedClock{source: source, shift: shift, node: node}
-	t, now := c.advanceNode()
-	c.own.advance(t, now, 0)
+	t, wall := c.machine()
+	c.own.advance(t, c.advanceNode(t, wall), 0)
 	return c
 }
 
@@ -59,11 +59,19 @@ func (c *slewedClock) machine() (t time.Time, wall int64) {
 	return t, wall
 }
 
-// advanceNode reads the node's clock, in Unix nanoseconds. It has to be called often: a leap counts as made right after the previous reading.
-func (c *slewedClock) advanceNode() (t time.Time, now int64) {
+// advanceNode advances the node's clock, and returns the earlier of it and the wall clock. A leap back may be the correction of a
+// clock that was ahead, and keys must not expire by that one.
+func (c *slewedClock) advanceNode(t time.Time, wall int64) int64 {
+	now, _ := c.node.slewing.advance(t, wall, 0)
+	return min(now, wall)
+}
+
+// tick advances both clocks, and returns the real time since the first reading. It has to be called often, since a leap counts as made
+// right after the previous reading. A replica that was opened while the wall clock was behind catches up with the node's clock here.
+func (c *slewedClock) tick() (since time.Duration) {
 	t, wall := c.machine()
-	now, _ = c.node.slewing.advance(t, wall, 0)
-	return t, now
+	_, since = c.own.advance(t, wall, c.advanceNode(t, wall))
+	return since
 }
 
 // read returns the clock in Unix milliseconds, at least floor, and the real time since the first reading.

@@ -81,7 +81,8 @@ func TestLeapRightAfterTheStart(t *testing.T) {
 	}
 }
 
-// TestReplicaOpenedAfterALeap: its clock agrees with that of a replica which the node had before the leap.
+// TestReplicaOpenedAfterALeap: its clock is ahead neither of the wall clock nor of a replica that the node had before the leap. The two
+// agree once the leap is undone.
 func TestReplicaOpenedAfterALeap(t *testing.T) {
 	for _, leap := range []time.Duration{time.Hour, -time.Hour} {
 		synctest.Test(t, func(t *testing.T) {
@@ -91,6 +92,11 @@ func TestReplicaOpenedAfterALeap(t *testing.T) {
 				n.opts.NodeClock, n.opts.WallShift = shared, func(time.Time) time.Duration { return time.Duration(shift.Load()) }
 				n.opts.Timeouts.Stuck = time.Second
 			}
+			want := func(when string, now int64) {
+				if off := time.Duration(after.group.Now()-now) * time.Millisecond; off.Abs() > 2*time.Second {
+					t.Errorf("after a leap of %v, %s: the clock is off by %v", leap, when, off)
+				}
+			}
 			before.open()
 			defer before.close()
 			time.Sleep(time.Minute)
@@ -98,9 +104,10 @@ func TestReplicaOpenedAfterALeap(t *testing.T) {
 			time.Sleep(time.Minute)
 			after.open()
 			defer after.close()
-			if apart := time.Duration(after.group.Now()-before.group.Now()) * time.Millisecond; apart.Abs() > time.Millisecond {
-				t.Errorf("after a leap of %v the clocks are %v apart", leap, apart)
-			}
+			want("at the start", min(before.group.Now(), time.Now().Add(leap).UnixMilli()))
+			shift.Store(0)
+			time.Sleep(10 * time.Second)
+			want("when it is undone", before.group.Now())
 		})
 	}
 }

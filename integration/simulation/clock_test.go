@@ -12,7 +12,7 @@ import (
 // TestShardMovesToANodeWhoseClockHasLeapt: the new replica does not take the leap at once, so keys do not expire when it leads.
 func TestShardMovesToANodeWhoseClockHasLeapt(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		r := newRegion(t, 2, 1, "--replicas", "1")
+		r := newRegion(t, 2, 2, "--replicas", "1")
 		first, second := r.Members[0], r.Members[1]
 		first.Start()
 		second.Start()
@@ -20,11 +20,19 @@ func TestShardMovesToANodeWhoseClockHasLeapt(t *testing.T) {
 			report, err := second.report()
 			return err == nil && len(report.Nodes) == 2 && report.Settled
 		})
-		r.must("OK", "SET", "key", "value", "EX", "1800")
+		keys := []string{"a", "b"} // one in each shard
+		for _, key := range keys {
+			r.must("OK", "SET", key, "value", "EX", "1800")
+		}
 		_, err := second.Command("DEBUG", "LARDER-CLOCK", strconv.FormatInt(time.Hour.Milliseconds(), 10))
 		check(t, err)
 		r.call(http.MethodPost, cluster.NodePath(first.addr(clientPort), "/drain"), nil, nil)
-		r.await("the second node leads", second.Leads)
-		r.must("value", "GET", "key")
+		for _, key := range keys {
+			r.await("the second node serves the key", func() bool {
+				_, err := second.Command("GET", key)
+				return err == nil
+			})
+			r.must("value", "GET", key)
+		}
 	})
 }

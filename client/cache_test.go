@@ -345,9 +345,7 @@ func TestAServerThatHangsHoldsNobodyUp(t *testing.T) {
 		db := open(t, s.within(100*time.Millisecond))
 		cache := NewCache[string](db, "", Keep{Near: 10})
 		equal(t, "v")(cache.Get(ctx, "before", gives("v")))
-		if err := s.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
-			t.Fatal(err)
-		}
+		s.pause(t)
 		equal(t, "v")(cache.Get(ctx, "k", gives("v")))
 		eventually(t, "its state is noticed", func() bool { return cache.link.phase.Load().conn == nil })
 		equal(t, "v")(cache.Get(ctx, "k", gives("v")))
@@ -361,9 +359,7 @@ func TestAServerThatHangsHoldsNobodyUp(t *testing.T) {
 			equal(t, "v")(cache.Get(ctx, "again", gives("v")))
 			return s.ask(t, "EXISTS", "again") == int64(1)
 		})
-		if err := s.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
-			t.Fatal(err)
-		}
+		s.pause(t)
 		equal(t, "v")(cache.Get(ctx, "k2", gives("v")))
 		db.Close()
 	})

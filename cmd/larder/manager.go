@@ -113,6 +113,11 @@ func (m manager) attend(ready <-chan running, ended <-chan struct{}) {
 				m.say(alive)
 			}
 		case <-ended:
+			select {
+			case <-server.stopping: // nil once it has been said
+				m.say("STOPPING=1\nSTATUS=Stopping")
+			default:
+			}
 			return
 		}
 	}

@@ -157,15 +157,15 @@ func (o *Scan) scanners() ([]*scanner, error) {
 	of.mu.Lock()
 	slots := of.mu.slots
 	of.mu.Unlock()
-	reports := &reports{to: o.Scanning, of: map[*scanner]Scanning{}}
 	var all []*scanner
 	for _, n := range of.masters() {
 		all = append(all, &scanner{
-			Scan: o, changes: newChanges(), loaded: map[string]bool{}, reports: reports, bringsFunctions: len(all) == 0, restoreSource: func() error { return nil },
+			Scan: o, changes: newChanges(), loaded: map[string]bool{}, bringsFunctions: len(all) == 0, restoreSource: func() error { return nil },
 			from: &origin{dialer: &o.Source, address: n.address, share: o.Share},
 			owns: func(key []byte) bool { return slots[keyspace.Slot(key)] == n.address },
 		})
 	}
+	reportTogether(all, o.Scanning)
 	if len(all) == 1 {
 		all[0].from.address = o.From // a lone server may announce an address that is not to be reached from here
 		all[0].owns, all[0].isOnlyMaster = func([]byte) bool { return true }, true
@@ -211,6 +211,14 @@ type reports struct {
 	of       map[*scanner]Scanning
 	step     string // that was told last
 	reported time.Time
+}
+
+// reportTogether has the scanners report their sum. One that has not reported yet counts as copying.
+func reportTogether(all []*scanner, to func(Scanning)) {
+	r := &reports{to: to, of: map[*scanner]Scanning{}}
+	for _, s := range all {
+		s.reports, r.of[s] = r, Scanning{Step: copying}
+	}
 }
 
 // tell is told how far one of them is, and passes it on about once a second, and when another step begins.

@@ -229,3 +229,17 @@ func TestKeysOf(t *testing.T) {
 		t.Errorf("%v", got)
 	}
 }
+
+// TestFollowingWaitsForAllMasters: a user who reads "following" may end the import, so no master may still be at its first batch.
+func TestFollowingWaitsForAllMasters(t *testing.T) {
+	quick, slow, step := new(scanner), new(scanner), ""
+	reportTogether([]*scanner{quick, slow}, func(sum Scanning) { step = sum.Step })
+	quick.reports.tell(quick, Scanning{Step: following})
+	if step != copying {
+		t.Errorf("before the second master has reported, the step is %q", step)
+	}
+	slow.reports.tell(slow, Scanning{Step: following})
+	if step != following {
+		t.Errorf("when both follow, the step is %q", step)
+	}
+}

@@ -346,8 +346,10 @@ func TestAServerThatHangsHoldsNobodyUp(t *testing.T) {
 		cache := NewCache[string](db, "", Keep{Near: 10})
 		equal(t, "v")(cache.Get(ctx, "before", gives("v")))
 		s.pause(t)
-		equal(t, "v")(cache.Get(ctx, "k", gives("v")))
-		eventually(t, "its state is noticed", func() bool { return cache.link.phase.Load().conn == nil })
+		eventually(t, "its state is noticed", func() bool {
+			equal(t, "v")(cache.Get(ctx, "k", gives("v")))
+			return cache.link.phase.Load().conn == nil
+		})
 		equal(t, "v")(cache.Get(ctx, "k", gives("v")))
 		hung := open(t, s.within(100*time.Millisecond))
 		equal(t, "v")(NewCache[string](hung, "", Keep{}).Get(ctx, "k", gives("v")))

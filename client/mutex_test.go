@@ -157,7 +157,10 @@ func TestALockIsLostWithTheServer(t *testing.T) {
 			t.Fatal("the holder does not notice")
 		}
 		fails(t, lock.Unlock(), ErrLost)
-		eventually(t, "the server's end is noticed", func() bool { return mutex.db.link.phase.Load().conn == nil })
+		eventually(t, "the server's end is noticed", func() bool {
+			mutex.db.link.quick(t.Context(), command{args: []string{"PING"}}) // if the lock was lost before the server, nothing has failed yet
+			return mutex.db.link.phase.Load().conn == nil
+		})
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 		defer cancel()
 		_, err = mutex.Lock(ctx)

@@ -79,7 +79,10 @@ func TestWhatIsMeasured(t *testing.T) {
 	prefix := t.Name() + ":"
 	cache := NewCache[string](db, prefix, Keep{})
 	equal(t, "v")(cache.Get(t.Context(), "k", gives("v")))
-	eventually(t, "the value is kept", func() bool { return s.ask(t, "EXISTS", prefix+"k") == int64(1) })
+	eventually(t, "the value is kept", func() bool {
+		_, building := cache.builds.Load(prefix + "k") // a Get that joins the build sends nothing
+		return !building && s.ask(t, "EXISTS", prefix+"k") == int64(1)
+	})
 	equal(t, "v")(cache.Get(t.Context(), "k", never[string](t)))
 	if _, err := cache.GetMany(t.Context(), []string{"k", "l"}, shouts); err != nil {
 		t.Error(err)

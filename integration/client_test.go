@@ -80,8 +80,11 @@ func (r *round) strings(t *testing.T) {
 	}
 	same(t, false)(c.MSetNX(ctx, "b", "3", "c", "3").Result())
 	same(t, "1")(c.GetDel(ctx, "a").Result())
+	begun := time.Now()
 	same(t, "2")(c.GetEx(ctx, "b", time.Hour).Result())
-	same(t, time.Hour)(c.TTL(ctx, "b").Result())
+	if left, err := c.TTL(ctx, "b").Result(); err != nil || left > time.Hour || left < time.Hour-time.Since(begun)-600*time.Millisecond { // it is rounded
+		t.Errorf("TTL: %v, %v", left, err)
+	}
 	same(t, true)(c.SetNX(ctx, "once", "x", time.Minute).Result())
 	lcs, err := c.LCS(ctx, &redis.LCSQuery{Key1: "s", Key2: "b"}).Result()
 	if err != nil || lcs.MatchString != "" {

@@ -73,8 +73,18 @@ func TestReplicasOfACluster(t *testing.T) {
 	replica.Must("GET last", "+QUEUED\r\n")
 	replica.Must("EXEC", "*4\r\n:-1\r\n-WRONGTYPE Operation against a key holding the wrong kind of value\r\n+PONG\r\n$1\r\nv\r\n")
 
+	begun := time.Now()
 	replica.Do("SSUBSCRIBE", "orders")
-	master.Must("SPUBLISH orders 1", ":0\r\n")
+	late := time.Since(begun) >= time.Second // then it is confirmed although the master may not know of it
+	eventually(t, "the replica's subscriber receives a message", func() bool {
+		master.Must("SPUBLISH orders 1", ":0\r\n")
+		if !late {
+			return true
+		}
+		_ = replica.SetReadDeadline(time.Now().Add(50 * time.Millisecond)) // Reply sets another one
+		_, err := replica.In.Peek(1)
+		return err == nil
+	})
 	if got := strings.Join(servertest.Elements(replica.Reply()), " "); got != "smessage orders 1" {
 		t.Errorf("the replica's subscriber heard %q", got)
 	}

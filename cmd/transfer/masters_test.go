@@ -125,17 +125,20 @@ func TestLooks(t *testing.T) {
 		t.Fatalf("%d nodes are asked, %v", len(from.nodes), err)
 	}
 	hangs.Store(true)
-	before := len(hung.heard)
+	before, most := len(hung.heard), 1
 	for range 50 {
 		if err := r.look(); err != nil {
 			t.Fatal(err)
+		}
+		if from.nodes[well.address].missed > 0 { // a busy machine has held it up, so the other one is asked again
+			most++
 		}
 	}
 	var asked []string
 	for len(hung.heard) > 0 {
 		asked = append(asked, <-hung.heard)
 	}
-	if n := len(slices.DeleteFunc(asked[before:], func(command string) bool { return command != asks })); n != 1 {
+	if n := len(slices.DeleteFunc(asked[before:], func(command string) bool { return command != asks })); n > most || from.nodes[hung.address].missed == 0 {
 		t.Errorf("who does not answer is asked %d times", n)
 	}
 }

@@ -31,9 +31,11 @@ found = keys.count { |key| replicas.get(key) == "v" } until found == keys.size
 puts "replicas #{found}"
 
 puts "subscribed"
-listener = connect.call(false)
+listener, heard = connect.call(false), false
 listener.subscribe("news") do |on|
   on.message do |_, text|
+    next if heard # the test publishes repeatedly, so more may be on their way
+    heard = true
     puts "message #{text}"
     listener.unsubscribe
   end

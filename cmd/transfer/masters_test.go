@@ -130,7 +130,7 @@ func TestLooks(t *testing.T) {
 		if err := r.look(); err != nil {
 			t.Fatal(err)
 		}
-		if from.nodes[well.address].missed > 0 { // a busy machine has held it up, so the other one is asked again
+		if from.nodes[well.address].missed > 0 { // the healthy node timed out on a busy machine, so the hung node is asked again
 			most++
 		}
 	}
@@ -139,6 +139,6 @@ func TestLooks(t *testing.T) {
 		asked = append(asked, <-hung.heard)
 	}
 	if n := len(slices.DeleteFunc(asked[before:], func(command string) bool { return command != asks })); n > most || from.nodes[hung.address].missed == 0 {
-		t.Errorf("who does not answer is asked %d times", n)
+		t.Errorf("the hung node was asked %d times (at most %d), and missed %d answers (at least 1)", n, most, from.nodes[hung.address].missed)
 	}
 }

@@ -213,7 +213,7 @@ type reports struct {
 	reported time.Time
 }
 
-// reportTogether has the scanners report their sum. One that has not reported yet counts as copying.
+// reportTogether has the scanners report their sum. A scanner that has not reported yet counts as copying.
 func reportTogether(all []*scanner, to func(Scanning)) {
 	r := &reports{to: to, of: map[*scanner]Scanning{}}
 	for _, s := range all {

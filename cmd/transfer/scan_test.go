@@ -230,7 +230,7 @@ func TestKeysOf(t *testing.T) {
 	}
 }
 
-// TestFollowingWaitsForAllMasters: a user who reads "following" may end the import, so no master may still be at its first batch.
+// TestFollowingWaitsForAllMasters: the import reports "following" only when every master is copied, since users may stop it then.
 func TestFollowingWaitsForAllMasters(t *testing.T) {
 	quick, slow, step := new(scanner), new(scanner), ""
 	reportTogether([]*scanner{quick, slow}, func(sum Scanning) { step = sum.Step })

@@ -49,7 +49,7 @@ func (d *disk) fault(op errorfs.Op) error {
 		if d.full.Load() {
 			return syscall.ENOSPC
 		}
-	case errorfs.OpFileWriteAt: // a segment that this process has made has its spare's name here: all writes fail, as with copy-on-write
+	case errorfs.OpFileWriteAt: // for a renamed segment Path is the old name, so Stat and all writes fail, as with copy-on-write
 		if d.full.Load() {
 			if info, err := d.files.Stat(op.Path); err != nil || op.Offset >= info.Size() {
 				return syscall.ENOSPC

@@ -22,7 +22,7 @@ import (
 // successor is REPLICAOF: what larder import does from outside, the node that leads does by itself. Another node may lead soon, or
 // this one be started anew. So the log has the source and the progress, and the next leader continues.
 type successor struct {
-	srv    *server.Server
+	srv    importingServer
 	config *config.Config
 	log    *slog.Logger
 	jobs   sync.WaitGroup
@@ -32,7 +32,17 @@ type successor struct {
 		ended bool
 		job   *following
 		lost  string // progress from which nobody can go on
+
+		// Calls of TakeOver. look starts no job if it overlaps with one: the job would switch import-mode on again.
+		takeOversBegun, takeOversEnded int
 	}
+}
+
+// importingServer is what a successor uses of a server.Server.
+type importingServer interface {
+	Import() (progress string, leads bool)
+	Dial() (net.Conn, error)
+	Stopping() <-chan struct{}
 }
 
 // following is a server being followed.
@@ -92,16 +102,23 @@ func (s *successor) attend() {
 
 // look sees to it that the node follows a server if it leads, and only then.
 func (s *successor) look() {
-	progress, leads := s.srv.Import()
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	if job := s.mu.job; job != nil {
+	job, takeOvers := s.mu.job, s.mu.takeOversEnded
+	s.mu.Unlock()
+	progress, leads := s.srv.Import() // read second, so that it is not older than the end of the last job
+	if job != nil {
 		if !leads {
 			job.abort()
 		}
 		return
 	}
-	if !leads || progress == "" || progress == s.mu.lost {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if progress == "" {
+		s.mu.lost = "" // a later import may have the same progress
+		return
+	}
+	if !leads || s.mu.job != nil || s.mu.takeOversBegun != takeOvers || progress == s.mu.lost {
 		return
 	}
 	stage, err := psync.ParseStage(progress)
@@ -145,7 +162,13 @@ func (s *successor) Follow(host string, port int) error {
 func (s *successor) TakeOver() error {
 	s.mu.Lock()
 	job := s.mu.job
+	s.mu.takeOversBegun++
 	s.mu.Unlock()
+	defer func() {
+		s.mu.Lock()
+		s.mu.takeOversEnded++
+		s.mu.Unlock()
+	}()
 	if job == nil {
 		return s.giveUp() // another process may be the importer
 	}

@@ -93,6 +93,10 @@ func TestEditsWaitForTheUpgrade(t *testing.T) {
 		old.FeatureLevel = 2
 		n := w.start(old)
 		n.found(1, 3)
+		w.eventually("the shard's own updates are in the log", func() bool {
+			s := n.document().Shard(1)
+			return s != nil && s.Born && s.Leader != ""
+		})
 		hasEdits := func() bool {
 			log := n.log.Shard(MetaGroup)
 			last, err := log.LastIndex()

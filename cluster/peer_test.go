@@ -6,7 +6,6 @@ import (
 	"net"
 	"net/http"
 	"testing"
-	"time"
 
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/raftfsm/peer"
@@ -34,7 +33,7 @@ func TestControlOverPeers(t *testing.T) {
 	handler := Control(ControlOptions{
 		Self: id(1), Meta: func() *Meta { return nil }, Replicas: func() map[uint32]Replica { return nil },
 	})
-	server := &http.Server{Handler: handler, ReadHeaderTimeout: time.Second}
+	server := &http.Server{Handler: handler, ReadHeaderTimeout: patience}
 	served := make(chan error, 1)
 	l := e.Serve(peer.Service{Kind: peer.Control})
 	go func() { served <- server.Serve(l) }()

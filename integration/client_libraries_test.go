@@ -105,7 +105,11 @@ func TestClientLibraries(t *testing.T) {
 			if c.nodes == 1 {
 				addrs = []string{startLarder(t).addr()}
 			} else {
-				addrs = addrsOf(startMembers(t, c.nodes, c.directives...))
+				nodes := startMembers(t, c.nodes, c.directives...)
+				if c.name == "three shards" { // a library misses the keys of a shard whose leader changes during SCAN
+					awaitSpreadLeaders(t, nodes)
+				}
+				addrs = addrsOf(nodes)
 			}
 			for _, j := range judges {
 				t.Run(j.name, func(t *testing.T) { j.judges(t, c.topology, pipeline, addrs) })

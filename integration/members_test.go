@@ -114,6 +114,23 @@ func clientOf(t testing.TB, n *server) *redis.Client {
 	return c
 }
 
+// awaitSpreadLeaders waits until every node reports that each node leads a shard. A new cluster hands shards over after it has settled.
+func awaitSpreadLeaders(t testing.TB, nodes []*server) {
+	t.Helper()
+	for _, n := range nodes {
+		client := clientOf(t, n)
+		eventually(t, "each node leads a shard", func() bool {
+			//lint:ignore SA1019 most clients ask for slots
+			slots, err := client.ClusterSlots(context.Background()).Result()
+			leaders := map[string]bool{}
+			for _, s := range slots {
+				leaders[s.Nodes[0].Addr] = true
+			}
+			return err == nil && len(leaders) == len(nodes)
+		})
+	}
+}
+
 // tell writes a key by way of a node. On a busy machine another may come to lead meanwhile: then a client tries again.
 func tell(t testing.TB, n *server, key, value string) {
 	t.Helper()

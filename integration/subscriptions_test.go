@@ -20,15 +20,7 @@ func TestSubscriptionsThroughAFailover(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*patience)
 	defer cancel()
 	// Where a leader hands a shard on, go-redis does not subscribe to its channels anew, and new clusters do so at first.
-	eventually(t, "each node leads a shard", func() bool {
-		//lint:ignore SA1019 most clients ask for slots
-		slots, err := clientOf(t, nodes[0]).ClusterSlots(ctx).Result()
-		leaders := map[string]bool{}
-		for _, s := range slots {
-			leaders[s.Nodes[0].Addr] = true
-		}
-		return err == nil && len(leaders) == len(nodes)
-	})
+	awaitSpreadLeaders(t, nodes)
 	client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrsOf(nodes), ClusterStateReloadInterval: mapAge})
 	defer client.Close()
 

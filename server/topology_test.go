@@ -540,7 +540,8 @@ func TestFailoverPassesOverTheSilent(t *testing.T) {
 func TestClusterErrorsAreRedis(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []string{"no", "yes"} {
-		theirs, ours := startRedis(t, "--cluster-enabled", mode).dial(), start(t, "cluster-enabled "+mode).dial()
+		theirs := startRedis(t, "--cluster-enabled", mode, "--cluster-port", strconv.Itoa(servertest.TCPPort(t))).dial()
+		ours := start(t, "cluster-enabled "+mode).dial()
 		for _, l := range strings.Split(strings.TrimSpace(clusterErrorLines), "\n") {
 			words := strings.Fields(l)
 			if want, got := theirs.Do(words...), ours.Do(words...); got != want {

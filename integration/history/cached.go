@@ -15,9 +15,10 @@ import (
 const (
 	cacheClients = 6
 
-	// Milliseconds: how long they wait for a lock or a value, and for how long others are kept from building one that nobody stores.
-	cachePatience = "300"
-	leaseTime     = "20000"
+	// cachePatience is how long a client waits for a lock or a value.
+	cachePatience = 300 * time.Millisecond
+	// leaseTime is for how many milliseconds others are kept from building a value that nobody stores.
+	leaseTime = "20000"
 	// longestWork bounds how long a lock is held, and how long a value takes to build.
 	longestWork = 10 * time.Millisecond
 )

@@ -90,17 +90,20 @@ func TestLockRules(t *testing.T) {
 	})
 	inVain := []*Op{lock(400, "lock-wait a 50 → 0 0 "+Missing).long(300), lock(800, "lock-wait b 50 → 0 0 "+Missing).long(300),
 		lock(1200, "lock-wait c 50 → 0 0 "+Missing).long(300)}
-	late := []*Op{lock(1000, "lock-wait z 50 → 0 9 y").long(900)}
+	var others []*Op
 	for i := range 4 {
-		late = append(late, lock(500+20*i, "lock-wait o"+string('0'+rune(i))+" 50 → "+string('1'+rune(i))+" 50 o"+string('0'+rune(i))),
+		others = append(others, lock(500+20*i, "lock-wait o"+string('0'+rune(i))+" 50 → "+string('1'+rune(i))+" 50 o"+string('0'+rune(i))),
 			lock(510+20*i, "unlock o"+string('0'+rune(i))+" → 1"))
 	}
-	late = append(late, lock(600, "lock y 500 → 9 500 y"))
+	others = append(others, lock(600, "lock y 500 → 9 500 y"))
+	late := append([]*Op{lock(650, "lock-wait z 50 → 0 9 y").long(300)}, others...)
+	delayed := append([]*Op{lock(1000, "lock-wait z 50 → 0 9 y").long(900)}, others...)
 	checkRules(t, []ruleCase{
 		{name: "all wait for a free lock", ops: inVain, want: "for what nobody has"},
 		{name: "all wait for a free lock while a node is down", ops: inVain, events: broken},
 		{name: "later ones are served first", ops: late, want: "who came later were served"},
 		{name: "later ones are served first while a node is down", ops: late, events: broken},
+		{name: "others are served while the request is on its way", ops: delayed},
 	})
 }
 

@@ -140,10 +140,11 @@ func overtaken(ops []*Op, q *quiet) (found []string) {
 		if w.Name != "lock-wait" || w.Outcome != OK || w.taken() {
 			continue
 		}
-		// Whoever comes in the first third may have been faster on its way.
-		n, last := 0, w.Call+(w.Return-w.Call)/3
+		// The request was queued for cachePatience, at some time between its call and its return. Only what all such times have in common
+		// counts. A request that was sent in the first third may have arrived earlier.
+		n, last, end := 0, max(w.Call+cachePatience/3, w.Return-cachePatience), min(w.Return, w.Call+cachePatience)
 		for _, o := range ops {
-			if o.Name == "lock-wait" && o.taken() && o.Call > last && o.Return < w.Return {
+			if o.Name == "lock-wait" && o.taken() && o.Call > last && o.Return < end {
 				n, last = n+1, o.Return
 			}
 		}

@@ -157,6 +157,39 @@ func TestNothingIsTakenForWhoHasGone(t *testing.T) {
 	producer.Must("LPOP k", "$1\r\n1\r\n")
 }
 
+// TestReaderIsShownBlockedAfterItsFirstRead: a program that sees the client blocked may add an entry, and expect the client to get it. Before
+// the first read, the client is in no queue and its $ is not resolved.
+func TestReaderIsShownBlockedAfterItsFirstRead(t *testing.T) {
+	t.Parallel()
+	ts := start(t, "io-threads 1")
+	reader, writer := ts.dial(), ts.dial()
+	places := ts.host.Workers.places
+	for range workerPlaces {
+		places <- struct{}{}
+	}
+	reader.Send(servertest.Line("XREAD BLOCK 0 STREAMS s $"))
+	flags := ""
+	servertest.Eventually(t, "the client waits for a worker", func() bool {
+		onLoop(ts, func(s *session) {
+			if s.keys != nil {
+				flags = s.flags()
+			}
+		})
+		return flags != ""
+	})
+	if c := ts.host.Totals().Clients; c.Blocked != 0 || c.Waiting["keys"] != 0 || strings.Contains(flags, "b") {
+		t.Errorf("before the first read: %d blocked, waiting %v, flags %q", c.Blocked, c.Waiting, flags)
+	}
+	for range workerPlaces {
+		<-places
+	}
+	servertest.Eventually(t, "the client is blocked", func() bool { return ts.host.Totals().Clients.Blocked == 1 })
+	writer.Must("XADD s 1-1 f v", "$3\r\n1-1\r\n")
+	if got := reader.Reply(); !strings.Contains(got, "1-1") {
+		t.Errorf("the client has %q", got)
+	}
+}
+
 // TestLooksDoNotPileUp: a client of XREAD leaves before a worker has looked.
 func TestLooksDoNotPileUp(t *testing.T) {
 	t.Parallel()

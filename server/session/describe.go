@@ -123,7 +123,7 @@ func (s *session) flags() string {
 		{s.isMonitor, 'O'},
 		{s.subscribed.Any(), 'P'},
 		{s.multi != nil || s.runningExec != nil, 'x'},
-		{s.waits.isBlocked(), 'b'},
+		{s.waits.isBlocked() && s.waits.shown().blocked, 'b'},
 		{s.tracks != nil, 't'},
 		{s.tracks != nil && s.tracks.broken, 'R'},
 		{s.tracks != nil && s.tracks.Broadcast, 'B'},

@@ -180,7 +180,7 @@ func (l *Loop) Totals() Totals {
 	c := &t.Clients
 	c.Sessions, c.Waiting = len(l.sessions), map[string]int{}
 	for _, s := range l.sessions {
-		if kind := s.waits.kind; kind != nil {
+		if kind := s.waits.shown(); kind != nil {
 			c.Waiting[kind.name]++
 			if kind.blocked {
 				c.Blocked++

@@ -64,6 +64,15 @@ type waitState struct {
 // isBlocked says whether Redis would call the client blocked.
 func (x *waitState) isBlocked() bool { return x.kind != nil && x.kind.blocked }
 
+// shown is the kind that INFO and CLIENT LIST report. A client of XREAD or XREADGROUP counts as blocked only once a read has found nothing.
+// Until then it has no place in the keys' queues, and $ stands for no ID yet.
+func (x *waitState) shown() *waitKind {
+	if x.kind == forEntries && !x.what.(*keyWait).entries.retried {
+		return forWork
+	}
+	return x.kind
+}
+
 // wait is one time that a client waits.
 type wait struct {
 	session *session

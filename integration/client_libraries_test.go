@@ -106,7 +106,7 @@ func TestClientLibraries(t *testing.T) {
 				addrs = []string{startLarder(t).addr()}
 			} else {
 				nodes := startMembers(t, c.nodes, c.directives...)
-				if c.name == "three shards" { // a library misses the keys of a shard whose leader changes during SCAN
+				if c.name == "three shards" { // each library scans once, so the masters must not change meanwhile
 					awaitSpreadLeaders(t, nodes)
 				}
 				addrs = addrsOf(nodes)

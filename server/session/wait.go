@@ -65,7 +65,7 @@ type waitState struct {
 func (x *waitState) isBlocked() bool { return x.kind != nil && x.kind.blocked }
 
 // shown is the kind that INFO and CLIENT LIST report. A client of XREAD or XREADGROUP counts as blocked only once a read has found nothing.
-// Until then it has no place in the keys' queues, and $ stands for no ID yet.
+// Until then it may not be in the queues of its keys, and $ is not resolved.
 func (x *waitState) shown() *waitKind {
 	if x.kind == forEntries && !x.what.(*keyWait).entries.retried {
 		return forWork

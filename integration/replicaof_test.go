@@ -3,6 +3,8 @@ package integration
 import (
 	"strings"
 	"testing"
+
+	"github.com/larder-db/larder/long"
 )
 
 // TestReplicaOf: the server follows a redis-server by itself, goes on with that after a kill, and takes over when it is told to.
@@ -77,4 +79,44 @@ func TestReplicaOfTheDead(t *testing.T) {
 	to.want(t, "+OK\r\n", "SET", "mine", "1")
 	to.want(t, bulk("last"), "GET", "last")
 	to.want(t, "*2\r\n"+bulk("import-mode")+bulk("no"), "CONFIG", "GET", "import-mode")
+}
+
+// startRetrying returns a connection to a server whose REPLICAOF job waits to retry a dead source.
+func startRetrying(t *testing.T) *wire {
+	t.Helper()
+	old := startRedis(t, "--repl-diskless-sync-delay", "0")
+	larder := startLarder(t)
+	to := connect(t, larder)
+	host, port, _ := strings.Cut(old.addr(), ":")
+	to.want(t, "+OK\r\n", "REPLICAOF", host, port)
+	awaitWord(t, connect(t, old), to, "last")
+	old.kill()
+	larder.kill()
+	larder.start()
+	larder.awaitLog(t, "the other server is not followed")
+	return connect(t, larder)
+}
+
+// TestReplicaOfIsGivenUpBetweenRetries: the next retry finds an empty server. It begins no new import there, and keys expire again.
+func TestReplicaOfIsGivenUpBetweenRetries(t *testing.T) {
+	long.Test(t, "waits for a retry of REPLICAOF")
+	t.Parallel()
+	to := startRetrying(t)
+	to.want(t, "*2\r\n"+bulk("import-mode")+bulk("yes"), "CONFIG", "GET", "import-mode")
+	to.want(t, "+OK\r\n", "FLUSHALL")
+	eventually(t, "import-mode is off", func() bool {
+		return to.do(t, "CONFIG", "GET", "import-mode") == "*2\r\n"+bulk("import-mode")+bulk("no")
+	})
+	to.want(t, "+OK\r\n", "SET", "mine", "1")
+}
+
+// TestReplicaOfReplacesAnImportThatWasGivenUp: the first job has not noticed the FLUSHALL yet.
+func TestReplicaOfReplacesAnImportThatWasGivenUp(t *testing.T) {
+	t.Parallel()
+	other := startRedis(t, "--repl-diskless-sync-delay", "0")
+	host, port, _ := strings.Cut(other.addr(), ":")
+	to := startRetrying(t)
+	to.want(t, "+OK\r\n", "FLUSHALL")
+	to.want(t, "+OK\r\n", "REPLICAOF", host, port)
+	awaitWord(t, connect(t, other), to, "next")
 }

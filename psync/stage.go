@@ -40,6 +40,9 @@ func (s *Stage) String() string {
 // ErrStage is the error of a stage that this release cannot have written.
 var ErrStage = errors.New("the server has noted an import of another release of larder: go on with that one, or end it by CONFIG SET import-mode no")
 
+// ImportGivenUp is the reply to CLIENT IMPORT-SOURCE ON between CONFIG SET import-mode no and the deletion of the import's stage.
+const ImportGivenUp = "ERR Server is not in import mode: the import was given up"
+
 // ParseStage reads what String has written.
 func ParseStage(text string) (*Stage, error) {
 	words := strings.SplitN(text, " ", 5)

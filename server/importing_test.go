@@ -79,3 +79,19 @@ func TestOnlyImportersWrite(t *testing.T) {
 	shows("role:master")
 	other.Must("SET k w", "+OK\r\n")
 }
+
+// TestImportersLearnOfAGiveUp: until its progress is deleted, an import that was given up looks like one that a restart has interrupted.
+func TestImportersLearnOfAGiveUp(t *testing.T) {
+	t.Parallel()
+	ts := start(t, "import-mode yes")
+	c, name := ts.dial(), keyspace.ProgressName(0)
+	ts.host.Node.ExpireOff.Store(true) // delays the deletion
+	c.Must("CLIENT IMPORT-SOURCE ON", "+OK\r\n")
+	c.Must("IMPORT.SET "+name+" half", "+OK\r\n")
+	c.Must("CONFIG SET import-mode no", "+OK\r\n")
+	c.Must("CLIENT IMPORT-SOURCE ON", "-ERR Server is not in import mode: the import was given up\r\n")
+
+	ts.host.Node.ExpireOff.Store(false)
+	servertest.Eventually(t, "the progress is deleted", func() bool { return c.Do("IMPORT.GET", name) == "$-1\r\n" })
+	c.Must("CLIENT IMPORT-SOURCE ON", "-ERR Server is not in import mode\r\n")
+}

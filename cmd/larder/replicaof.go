@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/larder-db/larder/cmd/transfer"
@@ -54,6 +55,10 @@ type following struct {
 	begun   chan struct{}      // closed once the source's data is on its way, or the client has an error
 	done    chan struct{}
 	err     error // once done is closed
+
+	// stored is set once the server has stored progress of this import. From then on the job only resumes, and missing progress means that
+	// the import was given up.
+	stored atomic.Bool
 }
 
 func (f *following) hasBegun() bool {
@@ -135,6 +140,9 @@ const redisScheme = "redis://"
 // Follow implements session.Successor.
 func (s *successor) Follow(host string, port int) error {
 	address := net.JoinHostPort(host, strconv.Itoa(port))
+	if err := s.endGivenUp(); err != nil {
+		return err
+	}
 	s.mu.Lock()
 	job := s.mu.job
 	switch {
@@ -156,6 +164,32 @@ func (s *successor) Follow(host string, port int) error {
 		job.begin()
 	}
 	return nil
+}
+
+// isGivenUp reports whether CONFIG SET import-mode no or FLUSHALL has deleted the job's progress.
+func (s *successor) isGivenUp(job *following) bool {
+	if !job.stored.Load() {
+		return false
+	}
+	progress, _ := s.srv.Import()
+	return progress == ""
+}
+
+// endGivenUp ends a job that has not noticed yet that its import was given up.
+func (s *successor) endGivenUp() error {
+	s.mu.Lock()
+	job := s.mu.job
+	s.mu.Unlock()
+	if job == nil || !s.isGivenUp(job) {
+		return nil
+	}
+	job.abort()
+	select {
+	case <-job.done:
+		return nil
+	case <-time.After(takeOverTime):
+		return fmt.Errorf("the import from %s was given up, but has not ended yet: try again", job.address)
+	}
 }
 
 // TakeOver implements session.Successor.
@@ -203,6 +237,7 @@ func (s *successor) beginLocked(address string, asked bool) *following {
 	job := &following{address: address, finish: end, abort: func() { leave(); end() }, begun: make(chan struct{}), done: make(chan struct{})}
 	job.begin = sync.OnceFunc(func() { close(job.begun) })
 	if !asked {
+		job.stored.Store(true)
 		job.begin()
 	}
 	if s.mu.ended {
@@ -230,6 +265,7 @@ func (s *successor) beginLocked(address string, asked bool) *following {
 func (s *successor) follow(job *following, finish, abort context.Context) error {
 	comes := sync.OnceFunc(func() {
 		s.log.Info("another server is followed", "source", job.address)
+		job.stored.Store(true)
 		job.begin()
 	})
 	for {
@@ -243,7 +279,8 @@ func (s *successor) follow(job *following, finish, abort context.Context) error 
 					}
 				},
 			},
-			From: job.address, Source: transfer.Dialer{User: v.MasterUser, Password: v.MasterAuth}, Spool: ".", Within: true, Stays: job.hasBegun,
+			From: job.address, Source: transfer.Dialer{User: v.MasterUser, Password: v.MasterAuth}, Spool: ".",
+			Within: true, Resumes: job.stored.Load(), Stays: job.hasBegun,
 			Following: func(transfer.Behind) { comes() },
 		}.Run(finish, abort)
 		switch {
@@ -260,12 +297,16 @@ func (s *successor) follow(job *following, finish, abort context.Context) error 
 			err = fmt.Errorf("%w; larder import --by scan %s copies it key by key", err, redisScheme+job.address)
 		}
 		s.log.Warn("the other server is not followed", "source", job.address, "error", err)
+		if progress, _ := s.srv.Import(); progress == "" {
+			if job.stored.Load() && s.config.Load().ImportMode { // FLUSHALL has given the import up, and no key would expire any more
+				err = errors.Join(err, transfer.GiveUp(s.target(), thisServer))
+			}
+			return err
+		}
 		if !job.hasBegun() || !transfer.MayGoOn(err) || finish.Err() != nil {
 			return err
 		}
-		if progress, _ := s.srv.Import(); progress == "" { // somebody has given the import up
-			return err
-		}
+		job.stored.Store(true)
 		select {
 		case <-time.After(followAgain):
 		case <-finish.Done():

@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/larder-db/larder/psync"
 )
 
 // Dialer says how to connect to servers.
@@ -133,6 +135,9 @@ func (c *conn) beImporter() error {
 	var refused ServerError
 	if !errors.As(err, &refused) || remedyFor(refused) != final {
 		return err
+	}
+	if refused == psync.ImportGivenUp { // the stage is about to be deleted, and import-mode yes would cancel that
+		return fmt.Errorf("%w: %w", errNotImporting, err)
 	}
 	s, lost := c.stage()
 	if lost != nil && (!errors.As(lost, &refused) || remedyFor(refused) != final) { // in a cluster, other nodes will tell this one

@@ -23,6 +23,8 @@ type Follow struct {
 	Command string // what the source calls PSYNC; empty: that
 	Room    int64  // bytes of commands that wait there at most; 0: a default
 	Within  bool   // the server does it by itself, and so goes on with it by itself
+	// Resumes, with Within, only continues an import that the server has stored. It never begins one, so it cannot undo a give-up.
+	Resumes bool
 	// Stays, with Within, says whether that holds though nothing has come yet. That is so once the caller has had a success.
 	Stays func() bool
 	// Following, where it is set, is told each second how far behind the server is.
@@ -119,12 +121,13 @@ func (o Follow) Run(finish, abort context.Context) (done *Followed, err error) {
 	if err != nil {
 		return nil, refusal(err)
 	}
-	if err := f.asked.setImportMode(true); err != nil {
-		var refused ServerError
-		if f.before == nil && (!errors.As(err, &refused) || f.asked.isCluster()) { // it may be on somewhere
-			err = errors.Join(err, f.asked.setImportMode(false))
-		}
-		return nil, refusal(fmt.Errorf("%w: without it, keys would end there that the source still changes", err))
+	if o.Resumes {
+		err = f.resumeImportMode()
+	} else {
+		err = f.beginImportMode()
+	}
+	if err != nil {
+		return nil, refusal(err)
 	}
 	defer func() {
 		switch {
@@ -183,6 +186,31 @@ func (o Follow) Run(finish, abort context.Context) (done *Followed, err error) {
 		return nil, err
 	}
 	return f.follow(abort, goesOn)
+}
+
+// beginImportMode switches import-mode on. If that fails for a new import, no node keeps the mode.
+func (f *follower) beginImportMode() error {
+	err := f.asked.setImportMode(true)
+	if err == nil {
+		return nil
+	}
+	var refused ServerError
+	if f.before == nil && (!errors.As(err, &refused) || f.asked.isCluster()) { // it may be on somewhere
+		err = errors.Join(err, f.asked.setImportMode(false))
+	}
+	return fmt.Errorf("%w: without it, keys would end there that the source still changes", err)
+}
+
+// resumeImportMode switches import-mode on if a restart has reset it, and fails if the import was given up. Both happen in beImporter.
+func (f *follower) resumeImportMode() error {
+	c, err := f.importing.dial(f.asked.addressOf(0))
+	switch {
+	case err == nil:
+		_ = c.Close()
+	case !mayPass(err):
+		return err
+	}
+	return nil // after a temporary error, the next connection tries again
 }
 
 // asError gives an error the kind of another one, and keeps its text.
@@ -266,6 +294,9 @@ func (f *follower) mayFill() error {
 	before, err := f.asked.stage()
 	if err != nil {
 		return err
+	}
+	if before == nil && f.Resumes {
+		return errTaken
 	}
 	f.before, f.changes = before, before != nil
 	if before != nil && !before.Copies() {

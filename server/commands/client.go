@@ -10,6 +10,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/psync"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session"
 )
@@ -203,11 +204,14 @@ func clientNoTouch(c session.Client, args [][]byte, w *resp.Writer) {
 
 // clientImportSource says whether the client brings another server's data. Only to begin with it needs import-mode, as in Valkey.
 func clientImportSource(c session.Client, args [][]byte, w *resp.Writer) {
-	if !c.Host().Config.Load().ImportMode && !resp.IsWord(args[2], "OFF") {
+	switch {
+	case c.Host().Config.Load().ImportMode || resp.IsWord(args[2], "OFF"):
+		onOff(args[2], &c.Traits().ImportSource, w)
+	case c.Host().Node.ImportGivenUp():
+		w.Error(psync.ImportGivenUp)
+	default:
 		w.Error("ERR Server is not in import mode")
-		return
 	}
-	onOff(args[2], &c.Traits().ImportSource, w)
 }
 
 // clientReply changes what becomes of replies, its own included.

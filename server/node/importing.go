@@ -26,6 +26,14 @@ func (n *Node) watchImports() {
 	n.config.OnSet(func(v *config.Values) { n.importsEnd.Store(!v.ImportMode) }, "import-mode")
 }
 
+// ImportGivenUp reports whether CONFIG SET import-mode no has ended an import whose progress is not deleted yet.
+func (n *Node) ImportGivenUp() (givenUp bool) {
+	if n.importsEnd.Load() {
+		n.Each(func(sh *Shard) { givenUp = givenUp || sh.Engine.Keys().ShownProgress() != "" })
+	}
+	return givenUp
+}
+
 // KeepsDue says whether the shard's keys are to stay though their time has come. For all but importers they count as absent. On a full disk
 // the log has no room for deletions.
 func (sh *Shard) KeepsDue() bool {

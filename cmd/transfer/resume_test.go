@@ -1,0 +1,75 @@
+package transfer
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/larder-db/larder/psync"
+)
+
+const importModeOn = "CONFIG SET import-mode yes"
+
+// startTarget is a server without import-mode. It has a stage unless that is empty, and refuses importers with the given error.
+func startTarget(t *testing.T, stage, refusal string) *mock {
+	t.Helper()
+	return startMock(t, func(command string) string {
+		switch {
+		case command == "CLUSTER SLOTS":
+			return "-ERR This instance has cluster support disabled\r\n"
+		case command == "CLIENT IMPORT-SOURCE ON":
+			return "-" + refusal + "\r\n"
+		case strings.HasPrefix(command, "IMPORT.GET") && stage == "":
+			return "$-1\r\n"
+		case strings.HasPrefix(command, "IMPORT.GET"):
+			return fmt.Sprintf("$%d\r\n%s\r\n", len(stage), stage)
+		}
+		return "+OK\r\n"
+	})
+}
+
+// TestResumingNeverUndoesAGiveUp: CONFIG SET import-mode no arrives just before the server retries or resumes a REPLICAOF.
+func TestResumingNeverUndoesAGiveUp(t *testing.T) {
+	source := startMock(t, func(string) string { return "-LOADING Redis is loading the dataset in memory\r\n" })
+	path := "redis://" + source.address
+	copying := Stage{Source: path + WithinMark, Alone: true}
+	following := copying
+	following.History = strings.Repeat("a", 40)
+	for _, c := range []struct {
+		name, stage string
+		want        error
+	}{
+		{"the stage is deleted", "", errTaken},
+		{"the stage of a copy is about to be deleted", copying.String(), errNotImporting},
+		{"the stage of a stream is about to be deleted", following.String(), errNotImporting},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			target := startTarget(t, c.stage, psync.ImportGivenUp)
+			_, err := Follow{
+				Import: Import{Path: path, To: target.address, Existing: Refuse},
+				From:   source.address, Spool: t.TempDir(), Within: true, Resumes: true, Stays: func() bool { return true },
+			}.Run(t.Context(), t.Context())
+			if !errors.Is(err, c.want) {
+				t.Errorf("got %v, want %v", err, c.want)
+			}
+			if target.heardOf(importModeOn) {
+				t.Error("import-mode was switched on again")
+			}
+		})
+	}
+}
+
+// TestImportersRestoreTheModeOnlyAfterARestart: in both cases the server has a stage, and import-mode is off.
+func TestImportersRestoreTheModeOnlyAfterARestart(t *testing.T) {
+	stage := Stage{Source: "redis://old:6379"}
+	for refusal, restores := range map[string]bool{"ERR Server is not in import mode": true, psync.ImportGivenUp: false} {
+		target := startTarget(t, stage.String(), refusal)
+		if err := target.dial(t).beImporter(); err == nil {
+			t.Errorf("%s: the refusal was not reported", refusal)
+		}
+		if got := target.heardOf(importModeOn); got != restores {
+			t.Errorf("%s: import-mode switched on: %t, want %t", refusal, got, restores)
+		}
+	}
+}

@@ -199,6 +199,9 @@ func (r *restoring) run(ctx context.Context) error {
 			return err
 		}
 	}
+	if err := ctx.Err(); err != nil { // the last step may finish before it notices an interrupt
+		return err
+	}
 	return r.createMetaGroup(ctx, document)
 }
 

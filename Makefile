@@ -136,7 +136,7 @@ race:
 	@if [ -z "$$CI" ] && ! command -v $$($(GO) env CC) >/dev/null; then \
 		echo "no C compiler: the race detector's run is left out"; \
 	else \
-		set -ex; CGO_ENABLED=1 $(TEST) -race -timeout 25m $(RACED); \
+		raced=$(RACED); set -ex; CGO_ENABLED=1 $(TEST) -race -timeout 25m $$raced; \
 		CGO_ENABLED=1 $(GO) build -race -o bin/race/ ./cmd/larder; export LARDER_PROGRAM=$(CURDIR)/bin/race/larder; \
 		LARDER_STEPS=10000 $(TEST) -count=1 -timeout 20m \
 			-run 'KillUnderLoad|Random|ClientLibrary|Stops' ./integration; \

@@ -54,13 +54,14 @@ func (g *generator) queueOf(x string) []string {
 	return g.queue(x, "group"+g.number(2), "consumer"+g.number(5))
 }
 
-// TestTwinsOfLatestTypes is TestTwinsMoveSlots with the latest types alone. In make test-all it draws a million commands.
+// TestTwinsOfLatestTypes is TestTwinsMoveSlots with the latest types alone. In make test-all it draws a million commands,
+// and fewer under the race detector.
 func TestTwinsOfLatestTypes(t *testing.T) {
 	const seeds = 10
 	for seed := range uint64(seeds) {
 		w := newTwins(t, seed+300, 100)
 		w.trip, w.g.latest = &roundTrip{}, true
-		for i := 0; w.g.drawn < long.Or(1_000_000, 5_000/race.Factor)/seeds; i++ {
+		for i := 0; w.g.drawn < long.Or(1_000_000, 5_000)/race.Factor/seeds; i++ {
 			for range w.g.r.IntN(long.Or(200, 40)) {
 				w.apply()
 			}

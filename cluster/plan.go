@@ -99,7 +99,8 @@ func (w *planning) up(id NodeID) bool { return w.upNodes[id] }
 // isAlive returns whether a node has answered recently.
 func (w *planning) isAlive(id NodeID) bool { return w.silence[id] <= w.Seen }
 
-// voters chooses the voters of the meta group: present voters stay. A drained node gives up its vote even if there is no successor.
+// voters chooses the voters of the meta group: present voters stay, unless most are in one zone. A drained node gives up its vote even if there
+// is no successor.
 func (w *planning) voters() {
 	var stay, gone []NodeID
 	for _, id := range w.d.Voters {
@@ -116,7 +117,7 @@ func (w *planning) voters() {
 	if len(stay) < goal {
 		want = w.keepReplaceable(w.ring().Fill(MetaGroup, goal, stay), gone, goal)
 	}
-	want = want[:VotersOf(len(want))]
+	want = w.spreadVoters(want[:VotersOf(len(want))])
 	for _, id := range want {
 		if !slices.Contains(w.d.Voters, id) && !w.isAlive(id) {
 			return

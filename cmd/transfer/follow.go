@@ -23,7 +23,7 @@ type Follow struct {
 	Command string // what the source calls PSYNC; empty: that
 	Room    int64  // bytes of commands that wait there at most; 0: a default
 	Within  bool   // the server does it by itself, and so goes on with it by itself
-	// Resumes, with Within, only continues an import that the server has stored. It never begins one, so it cannot undo a give-up.
+	// Resumes, with Within, only continues an import that the server has stored. It never begins one.
 	Resumes bool
 	// Stays, with Within, says whether that holds though nothing has come yet. That is so once the caller has had a success.
 	Stays func() bool

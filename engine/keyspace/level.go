@@ -10,7 +10,8 @@ package keyspace
 //	    commands: the behaviour of Redis 7.2
 //	3   the log may have the commands and options of Redis 8 (command/levels.go), and RESTORE takes what Redis 8 has dumped;
 //	    the meta group's log may have edits of the document in the place of whole ones
-const NewestLevel = 3
+//	4   commands have limits on their memory and CPU time (docs/limits.md); see command/levels.go
+const NewestLevel = 4
 
 // SetLevel notes the feature level of the entry that is applied, until the next Begin.
 func (tx *Tx) SetLevel(level uint8) { tx.level = level }

@@ -12,6 +12,8 @@ import (
 	"log/slog"
 	"sync/atomic"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
@@ -27,6 +29,10 @@ type Options struct {
 	Logger  *slog.Logger
 	Pace    func() // called between the bounded steps of a checkpoint; nil: none
 
+	// SpillDir is the directory of the temporary files for data beyond the budget. The default is the store's directory, if that is on the
+	// operating system's file system.
+	SpillDir string
+
 	// ScriptLog, if set, is told what scripts give to redis.log, at the levels of package script.
 	ScriptLog func(level int, message string)
 }
@@ -35,6 +41,9 @@ type Options struct {
 func (o *Options) EnsureDefaults() {
 	if o.Logger == nil {
 		o.Logger = slog.Default()
+	}
+	if o.SpillDir == "" && (o.Store.FS == nil || o.Store.FS == vfs.Default) {
+		o.SpillDir = o.Store.Dir
 	}
 }
 
@@ -73,7 +82,7 @@ func Open(o Options) (*Engine, error) {
 	if err != nil {
 		return nil, err
 	}
-	ks, err := keyspace.Open(keyspace.Options{Store: s, Random: o.Random, Budget: o.Budget, Reserve: o.Reserve, ScriptLog: o.ScriptLog})
+	ks, err := keyspace.Open(keyspace.Options{Store: s, Random: o.Random, Budget: o.Budget, Reserve: o.Reserve, SpillDir: o.SpillDir, ScriptLog: o.ScriptLog})
 	if err != nil {
 		return nil, errors.Join(err, s.Close())
 	}

@@ -6,6 +6,7 @@ import (
 	"hash/fnv"
 	"io"
 	"log/slog"
+	"os"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -56,7 +57,7 @@ type testEngine struct {
 func tryOpen(fs vfs.FS) (*Engine, error) {
 	return Open(Options{
 		Store:  store.Options{FS: fs, Dir: "db", Logger: quiet(), TableSize: 64 << 10},
-		Random: func() uint64 { return 42 }, Reserve: 8 << 30, Logger: quiet(),
+		Random: func() uint64 { return 42 }, Reserve: 8 << 30, Logger: quiet(), SpillDir: os.TempDir(),
 	})
 }
 

@@ -3,6 +3,7 @@ package front
 import (
 	"errors"
 	"fmt"
+	"os"
 	"sync/atomic"
 	"unsafe"
 )
@@ -23,6 +24,8 @@ import (
 type arena struct {
 	mem   []byte
 	base  unsafe.Pointer
+	spill spillZone            // the blocks beyond the memory limit (spill.go)
+	file  *os.File             // backs the pages of a spill's arena; nil: they are anonymous memory
 	top   int64                // bytes of the reservation handed out so far
 	open  int64                // bytes of it that may be touched
 	free  [maxRangeBits]ranges // address ranges given back, by the logarithm of their size
@@ -30,8 +33,9 @@ type arena struct {
 	slabs []slab               // by address / slabUnit; the entry of a slab's first unit counts
 	class []class
 
-	live     int64        // bytes in blocks in use, as rounded to their class
-	resident atomic.Int64 // bytes that the system has given us, as far as we know: slabs by touched blocks, large blocks by pages
+	freedBytes int64        // of the ranges in freed
+	live       int64        // bytes in blocks in use, as rounded to their class, spilled ones included
+	resident   atomic.Int64 // bytes that the system has given us, as far as we know: slabs by touched blocks, large blocks by pages
 }
 
 type ranges []int64
@@ -119,21 +123,37 @@ func index(sizes []int32) []uint8 {
 	return out
 }
 
-func newArena(reservation int64) (*arena, error) {
-	var mem []byte
-	var err error
+// newArena reserves address space for an arena. With a directory, it reserves half as much again for blocks that are spilled to a file
+// there.
+func newArena(reservation int64, spillDir string) (*arena, error) {
 	for n := reservation; ; n /= 2 {
-		if mem, err = reserve(n); err == nil {
-			break
+		total := n
+		if spillDir != "" {
+			n &^= slabUnit - 1
+			total = n + n/2&^(slabUnit-1)
 		}
-		if n <= 1<<30 {
+		mem, err := reserve(total)
+		if err != nil && n > 1<<30 {
+			continue
+		}
+		if err != nil {
 			return nil, err
 		}
+		a := newZone(mem[:n], nil)
+		if spillDir != "" {
+			a.spill.first, a.spill.space, a.spill.dir = Ref(n>>3), mem[n:], spillDir
+		}
+		if err := a.extend(a.top); err != nil {
+			return nil, errors.Join(err, a.close())
+		}
+		return a, nil
 	}
-	a := &arena{mem: mem, base: unsafe.Pointer(unsafe.SliceData(mem)), top: slabUnit} // offset 0 is never a block
-	if err := a.extend(a.top); err != nil {
-		return nil, errors.Join(err, a.close())
-	}
+}
+
+// newZone returns an arena without blocks over reserved address space.
+func newZone(mem []byte, file *os.File) *arena {
+	a := &arena{mem: mem, base: unsafe.Pointer(unsafe.SliceData(mem)), file: file, top: slabUnit} // offset 0 is never a block
+	a.spill.first = noSpill
 	a.slabs = make([]slab, 1)
 	a.class = make([]class, len(classSizes))
 	for i := 1; i < len(classSizes); i++ {
@@ -143,13 +163,16 @@ func newArena(reservation int64) (*arena, error) {
 		}
 		a.class[i] = class{size: n, per: unit / n, room: -1, units: unit / slabUnit}
 	}
-	return a, nil
+	return a
 }
 
 func (a *arena) close() error {
-	mem := a.mem
-	a.mem, a.base = nil, nil
-	return unreserve(mem)
+	err := unreserve(a.mem[:cap(a.mem)])
+	if a.spill.file != nil {
+		err = errors.Join(err, a.spill.file.Close())
+	}
+	a.mem, a.base, a.spill.arena, a.spill.file = nil, nil, nil, nil
+	return err
 }
 
 func (a *arena) ptr(r Ref) unsafe.Pointer { return unsafe.Add(a.base, uintptr(r)<<3) }
@@ -166,19 +189,30 @@ func blockSize(n int) int {
 	return (n + pageSize - 1) &^ (pageSize - 1)
 }
 
-// alloc returns a block of at least n bytes. Its contents are undefined, for a large block zero beyond what an
-// earlier owner of the pages left.
+// alloc returns a block of at least n bytes. Its contents are undefined.
 func (a *arena) alloc(n int) (Ref, error) {
+	if n <= maxSmall {
+		if c := &a.class[classIndex[(n+7)>>3]]; c.room >= 0 {
+			return a.takeBlock(c), nil
+		}
+	}
+	return a.allocGrowing(n)
+}
+
+// allocFresh returns a large block, or the first block of a new slab.
+func (a *arena) allocFresh(n int) (Ref, error) {
 	if n > maxSmall {
 		return a.allocLarge(n)
 	}
 	ci := int(classIndex[(n+7)>>3])
-	c := &a.class[ci]
-	if c.room < 0 {
-		if err := a.addSlab(ci); err != nil {
-			return 0, err
-		}
+	if err := a.addSlab(ci); err != nil {
+		return 0, err
 	}
+	return a.takeBlock(&a.class[ci]), nil
+}
+
+// takeBlock returns a block of a class that has a slab with room.
+func (a *arena) takeBlock(c *class) Ref {
 	si := c.room
 	s := &a.slabs[si]
 	base := Ref(int64(si) * slabUnit >> 3)
@@ -197,11 +231,15 @@ func (a *arena) alloc(n int) (Ref, error) {
 		a.unlist(si)
 	}
 	a.live += int64(c.size)
-	return r, nil
+	return r
 }
 
 // release gives a block back.
 func (a *arena) release(r Ref) {
+	if r >= a.spill.first {
+		a.releaseSpilled(r)
+		return
+	}
 	si := int32(int64(r) << 3 / slabUnit)
 	s := &a.slabs[si]
 	for s.class == noSlab { // inside a slab of several units
@@ -236,7 +274,7 @@ func (a *arena) addSlab(ci int) error {
 	}
 	si := int32(at / slabUnit)
 	a.slabs[si] = slab{class: int16(ci), next: -1, prev: -1}
-	if c.slabs++; c.slabs > manySlabs {
+	if c.slabs++; c.slabs > manySlabs && a.file == nil {
 		populate(a.mem[at : at+int64(c.units)*slabUnit])
 	}
 	a.list(si)
@@ -286,7 +324,7 @@ func rangeBits(n int64) int {
 	return b
 }
 
-// takeRange returns the offset of an address range of at least n bytes whose pages read as zero.
+// takeRange returns the offset of an address range of at least n bytes. Its pages read as zero, unless they are a file's.
 func (a *arena) takeRange(n int64) (int64, error) {
 	b := rangeBits(n)
 	if b >= maxRangeBits {
@@ -301,6 +339,7 @@ func (a *arena) takeRange(n int64) (int64, error) {
 	if l := len(a.freed[b]); l > 0 { // else what is written over and over would take up more and more
 		at := a.freed[b][l-1]
 		a.freed[b] = a.freed[b][:l-1]
+		a.freedBytes -= size
 		if discard(a.mem[at:at+size]) == nil {
 			return at, nil
 		}
@@ -327,8 +366,16 @@ func (a *arena) extend(to int64) error {
 	if to <= a.open {
 		return nil
 	}
-	end := min((to+extension-1)&^(extension-1), int64(len(a.mem)))
-	if err := allow(a.mem[a.open:end]); err != nil {
+	step := int64(extension)
+	if a.file != nil && to < extension { // most spills are small
+		step = extension / 16
+	}
+	end := min((to+step-1)&^(step-1), int64(len(a.mem)))
+	if a.file != nil {
+		if err := a.extendFile(a.open, end); err != nil {
+			return err
+		}
+	} else if err := allow(a.mem[a.open:end]); err != nil {
 		return fmt.Errorf("front: the system gives no more memory for data than %d bytes: %w", a.open, err)
 	}
 	a.open = end
@@ -337,7 +384,12 @@ func (a *arena) extend(to int64) error {
 
 func (a *arena) giveRange(at, n int64) {
 	b := rangeBits(n)
+	if a.file != nil {
+		a.free[b] = append(a.free[b], at)
+		return
+	}
 	a.freed[b] = append(a.freed[b], at)
+	a.freedBytes += 1 << b
 }
 
 func (a *arena) allocLarge(n int) (Ref, error) {
@@ -364,6 +416,9 @@ func (a *arena) releaseLarge(si int32) {
 // resizeLarge makes a large block n bytes long in place, if its address range allows: what is cut off is given back
 // to the system, what is added reads as zero.
 func (a *arena) resizeLarge(r Ref, n int) bool {
+	if r >= a.spill.first {
+		return false
+	}
 	si := int64(r) << 3 / slabUnit
 	s := &a.slabs[si]
 	if s.class != largeBlock || n <= maxSmall || rangeBits(int64(s.pages)*pageSize) != rangeBits(int64(n)) {

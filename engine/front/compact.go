@@ -13,7 +13,7 @@ const sampleSlabs = 512
 // Wasteful says whether resident memory is so far above live bytes that Compact should run.
 func (f *Front) Wasteful() bool {
 	a := f.arena
-	return a.resident.Load()-a.live > a.live/12+1<<20
+	return a.resident.Load()+f.Spilled()-a.live > a.live/12+1<<20
 }
 
 // Compact moves about most blocks and says whether it found anything to do.

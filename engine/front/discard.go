@@ -29,9 +29,28 @@ func (f *Front) Freed() (list []Freed) {
 			last := len(a.freed[b]) - 1
 			list = append(list, Freed{a.freed[b][last], size})
 			a.freed[b] = a.freed[b][:last]
+			a.freedBytes -= size
 		}
 	}
 	return list
+}
+
+// discardOne gives the pages of one freed range back at once, and reports whether there was such a range.
+func (a *arena) discardOne() bool {
+	for b := len(a.freed) - 1; b >= 0 && a.freedBytes > 0; b-- {
+		last := len(a.freed[b]) - 1
+		if last < 0 {
+			continue
+		}
+		at, size := a.freed[b][last], int64(1)<<b
+		a.freed[b] = a.freed[b][:last]
+		a.freedBytes -= size
+		if discard(a.mem[at:at+size]) == nil {
+			a.free[b] = append(a.free[b], at)
+		}
+		return true
+	}
+	return false
 }
 
 // Discard gives pages back to the system, without any lock of the front's owner. It returns the ranges that may be used again: one that

@@ -87,7 +87,14 @@ func EntryBytes(key, val int, expire int64) int64 {
 // cellShare is an entry's share of its segment's table, bytes.
 const cellShare = 11
 
-func (a *arena) meta(r Ref) uint32       { return atomic.LoadUint32((*uint32)(a.ptr(r))) }
+// meta returns a block's first word. Every access to an entry begins with it.
+func (a *arena) meta(r Ref) uint32 {
+	if r >= a.spill.first {
+		a.accessed(r)
+	}
+	return atomic.LoadUint32((*uint32)(unsafe.Add(a.base, r<<3)))
+}
+
 func (a *arena) setMeta(r Ref, m uint32) { atomic.StoreUint32((*uint32)(a.ptr(r)), m) }
 func (a *arena) recency(r Ref) *uint32   { return (*uint32)(unsafe.Add(a.ptr(r), 4)) }
 func tagOf(m uint32) Tag                 { return Tag(m >> tagShift & 3) }

@@ -35,6 +35,9 @@ type Options struct {
 	Reserve int64                   // address space to reserve, bytes; default 1 TiB
 	Hash    func(key []byte) uint64 // the position's hash, 48 bits; required
 	Slot    func(key []byte) uint16 // the key's slot; required
+
+	// SpillDir is the directory of the temporary file for entries beyond the limit (SetLimit). Without it, all entries stay in memory.
+	SpillDir string
 }
 
 // Front is the memory front of one shard.
@@ -106,7 +109,7 @@ func New(o Options) (*Front, error) {
 	if o.Reserve == 0 {
 		o.Reserve = 1 << 40
 	}
-	a, err := newArena(o.Reserve)
+	a, err := newArena(o.Reserve, o.SpillDir)
 	if err != nil {
 		return nil, err
 	}
@@ -474,6 +477,7 @@ type Stats struct {
 	Freeing    int64 // keys that they had
 	Freed      int64 // keys of those that have been freed
 	Tombstones int64 // bytes of entries that say of a key that it is absent
+	Spilled    int64 // bytes of Live that are in the temporary file
 }
 
 // Stats returns the front's figures.
@@ -493,6 +497,7 @@ func (f *Front) Stats() Stats {
 		Freeing:    freeing,
 		Freed:      f.freed,
 		Tombstones: f.tombstones,
+		Spilled:    f.Spilled(),
 	}
 }
 

@@ -332,7 +332,7 @@ func TestCompactionEndsBesideAWalk(t *testing.T) {
 
 // Blocks of all sizes never overlap and keep their bytes while they are taken, resized and given back.
 func TestArenaBlocksKeepTheirBytes(t *testing.T) {
-	a, err := newArena(4 << 30)
+	a, err := newArena(4<<30, "")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -427,7 +427,7 @@ func checkAccounts(t testing.TB, f *Front) {
 	if got.Entries != entries || got.DirtyKeys != keys || got.DirtyBytes != dirty || got.Live != live || got.Tombstones != tombstones {
 		t.Fatalf("Stats %+v, counted entries %d, dirty keys %d, dirty bytes %d, live %d", got, entries, keys, dirty, live)
 	}
-	if got.Resident < got.Live {
+	if got.Resident+got.Spilled < got.Live {
 		t.Fatalf("resident %d below live %d", got.Resident, got.Live)
 	}
 }

@@ -4,6 +4,8 @@ package front
 
 import (
 	"fmt"
+	"os"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -24,5 +26,36 @@ func allow(b []byte) error { return unix.Mprotect(b, unix.PROT_READ|unix.PROT_WR
 // unreserve gives the whole reservation back.
 func unreserve(b []byte) error { return unix.Munmap(b) }
 
-// discard gives the pages of b back to the system; they read as zero afterwards. b starts and ends at page bounds.
+// discard gives the pages of b back to the system; they read as zero afterwards, unless they are a file's. b starts and ends at page bounds.
 func discard(b []byte) error { return unix.Madvise(b, unix.MADV_DONTNEED) }
+
+// mapFile makes b, a part of a reservation, a shared mapping of a file from an offset on. Readahead is off: with it, one access can map
+// megabytes.
+func mapFile(b []byte, f *os.File, offset int64) error {
+	at := unsafe.Pointer(unsafe.SliceData(b))
+	if _, err := unix.MmapPtr(int(f.Fd()), offset, at, uintptr(len(b)), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED|unix.MAP_FIXED); err != nil {
+		return fmt.Errorf("front: map the file of spilled data: %w", err)
+	}
+	return unix.Madvise(b, unix.MADV_RANDOM)
+}
+
+// unmapFile makes b reserved address space again.
+func unmapFile(b []byte) error {
+	if len(b) == 0 {
+		return nil
+	}
+	const flags = unix.MAP_PRIVATE | unix.MAP_ANON | unix.MAP_NORESERVE | unix.MAP_FIXED
+	_, err := unix.MmapPtr(-1, 0, unsafe.Pointer(unsafe.SliceData(b)), uintptr(len(b)), unix.PROT_NONE, flags)
+	return err
+}
+
+// writeZeros allocates a range of a file on file systems that have no call for that.
+func writeZeros(f *os.File, offset, n int64) error {
+	zeros := make([]byte, slabUnit)
+	for end := offset + n; offset < end; offset += slabUnit {
+		if _, err := f.WriteAt(zeros, offset); err != nil {
+			return err
+		}
+	}
+	return nil
+}

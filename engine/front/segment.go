@@ -70,6 +70,9 @@ func (f *Front) cells(s *segment) []cell {
 
 // find returns the cell index of key, or -1.
 func (f *Front) find(s *segment, hash uint64, key []byte) int {
+	if s.table >= f.arena.spill.first {
+		f.arena.accessed(s.table)
+	}
 	fp := s.fingerprint(hash)
 	cells := f.cells(s)
 	for i := home(fp, s.homes); i < len(cells); i++ {

@@ -357,14 +357,36 @@ func (tx *Tx) grow(l *front.Loc, n int, enc value.Encoding, use uint32) ([]byte,
 // readingNodes is how many nodes a read may look at on an event loop, under the shared lock: a megabyte of them.
 const readingNodes = 256
 
-// findNode looks a node up; live says that it is there.
+// findNode looks a node up and makes it resident; live reports whether it exists.
 func (h *home) findNode(id uint32) (l *front.Loc, node []byte, live bool) {
-	ks := h.tx.ks
-	l = &h.tx.node(ks.mu.dbs[h.db].Nodes, h.slot, front.NodeHash(h.collection, id)).loc
+	l = h.locate(id)
 	if !l.Known() && !h.loadNode(l) {
 		return l, nil, false
 	}
-	node, live = ks.front.Value(l)
+	node, live = h.tx.ks.front.Value(l)
+	return l, node, live
+}
+
+func (h *home) locate(id uint32) *front.Loc {
+	return &h.tx.node(h.tx.ks.mu.dbs[h.db].Nodes, h.slot, front.NodeHash(h.collection, id)).loc
+}
+
+// readNode is findNode for a node that is only read, which need not become resident.
+func (h *home) readNode(id uint32) (l *front.Loc, node []byte, live bool) {
+	tx := h.tx
+	switch l = h.locate(id); {
+	case l.Known():
+	case !l.Final() && tx.mayWait() && tx.ks.full():
+		node, err := tx.passNode(l)
+		if err != nil {
+			tx.fail(err)
+			return l, nil, false
+		}
+		return l, node, node != nil
+	case !h.loadNode(l):
+		return l, nil, false
+	}
+	node, live = tx.ks.front.Value(l)
 	return l, node, live
 }
 
@@ -402,14 +424,16 @@ func (h *home) Node(id uint32) []byte {
 	if h.tx.nodesRead > tryingNodes && h.tx.mode == Trying {
 		panic(trialOver{}) // recovered in try
 	}
-	l, node, live := h.findNode(id)
+	l, node, live := h.readNode(id)
 	if !live {
 		if !h.tx.cold {
 			h.tx.fail(errNodeGone)
 		}
 		return nil
 	}
-	h.tx.ks.front.Touch(l, h.tx.fresh())
+	if l.Known() {
+		h.tx.ks.front.Touch(l, h.tx.fresh())
+	}
 	h.tx.effort += effortOfNode + len(node)
 	return node
 }
@@ -492,7 +516,7 @@ func (h *home) HasNode(id uint32) bool {
 		}
 		return node != nil
 	}
-	_, _, live := h.findNode(id)
+	_, _, live := h.readNode(id)
 	return live
 }
 

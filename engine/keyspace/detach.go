@@ -37,6 +37,7 @@ func (ks *Keyspace) detach(keys []Key, all bool, db int, now int64, seed uint64,
 	} else if due, err = ks.copyKeys(tx, keys, past); err != nil || due && !past {
 		return due, err
 	}
+	tx.declared = len(tx.copies)
 	run(tx)
 	return tx.due && !past, tx.err
 }

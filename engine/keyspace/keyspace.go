@@ -16,6 +16,7 @@
 //	progress.go    how far an import from a server in use is
 //	recency.go     how uses of keys are noted
 //	memory.go      what data takes up; all of it in memory
+//	bounds.go      the memory of one entry
 //	hot.go         what was used most, to load it again after a start
 //	evict.go       which keys are to be evicted
 //	slots.go       which slots the shard owns, and how that changes
@@ -81,6 +82,9 @@ type Options struct {
 	Reserve int64         // address space for the front; 0: its default
 	Workers int           // cold keys fetched at a time; default 8
 
+	// SpillDir is the directory of the temporary files for data beyond the budget. Without it, one entry may take any amount of memory.
+	SpillDir string
+
 	// ScriptLog, if set, is told what scripts give to redis.log, at the levels of package script.
 	ScriptLog func(level int, message string)
 }
@@ -90,6 +94,8 @@ type Keyspace struct {
 	store  *store.Store
 	front  *front.Front // guarded by mu
 	budget atomic.Int64
+
+	spillDir string
 
 	scriptLog func(level int, message string) // nil: nobody reads it
 
@@ -147,18 +153,18 @@ func Open(o Options) (*Keyspace, error) {
 	if o.Workers == 0 {
 		o.Workers = 8
 	}
-	ks := &Keyspace{store: o.Store, scriptLog: o.ScriptLog}
-	ks.budget.Store(o.Budget)
+	ks := &Keyspace{store: o.Store, scriptLog: o.ScriptLog, spillDir: o.SpillDir}
 	ks.fills.init(o.Workers)
 	m, ok := o.Store.Meta()
 	if !ok {
 		ks.mu.seed = o.Random()
 	}
-	f, err := front.New(front.Options{Reserve: o.Reserve, Hash: ks.hash, Slot: Slot})
+	f, err := front.New(front.Options{Reserve: o.Reserve, Hash: ks.hash, Slot: Slot, SpillDir: o.SpillDir})
 	if err != nil {
 		return nil, err
 	}
 	ks.front = f
+	ks.SetBudget(o.Budget)
 	if err = ks.rebuild(m, ok); err == nil && !ok {
 		err = ks.found()
 	}
@@ -249,7 +255,10 @@ func (ks *Keyspace) Close() error {
 func (ks *Keyspace) Clock() int64 { return ks.clock.Load() }
 
 // SetBudget changes the bytes that the front may hold; 0: no bound.
-func (ks *Keyspace) SetBudget(n int64) { ks.budget.Store(n) }
+func (ks *Keyspace) SetBudget(n int64) {
+	ks.budget.Store(n)
+	ks.front.SetLimit(spillLimit(n))
+}
 
 // Reload drops the front, reads the state of the last checkpoint, and has again apply what came after it, all under
 // the exclusive lock.

@@ -69,15 +69,17 @@ type Tx struct {
 	nested bool // see Nested
 	called bool // see Called
 
-	copies []copied // Detached: the declared keys, and others that were met
-	copyAt map[string]int
-	view   *view  // Detached: all keys, for walks
-	whole  *whole // Detached: all keys, by name
-	stop   func() error
+	copies   []copied // Detached: the declared keys, and others that were met
+	copyAt   map[string]int
+	declared int    // Detached: how many of the copies are those of declared keys
+	view     *view  // Detached: all keys, for walks
+	whole    *whole // Detached: all keys, by name
+	stop     func() error
 
 	wouldChange bool
 	opened      opened // collections, for reuse
 	nodes       *nodeCache
+	passed      *passedNodes
 	last        lastFound
 	ahead       *ahead
 
@@ -136,6 +138,9 @@ func (tx *Tx) Again(mode Mode, db int) {
 	tx.mode, tx.db, tx.cold, tx.due, tx.counted = mode, db, false, false, 0
 	tx.wouldChange, tx.nested, tx.called, tx.patience = false, false, false, 0
 	tx.opened.reset()
+	if (mode == Writing || mode == Riding) && tx.ks.full() {
+		tx.ks.makeRoomLocked()
+	}
 	tx.nodesRead, tx.lookups = 0, lookups{}
 	tx.telling.groups = anyPart
 	tx.telling.change, tx.telling.replaces, tx.telling.misses, tx.telling.missed = untouched, false, false, nil

@@ -2,6 +2,7 @@ package keyspace
 
 import (
 	"bytes"
+	"math"
 
 	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/engine/store"
@@ -20,6 +21,7 @@ const (
 // over its budget, and compacts. Freed memory goes back to the system, without the lock. It says whether more is to be done at once.
 func (ks *Keyspace) Upkeep() (more bool) {
 	freed, more := ks.upkeep()
+	more = ks.drainSpill() || more
 	if len(freed) == 0 {
 		return more
 	}
@@ -45,6 +47,26 @@ func (ks *Keyspace) upkeep() (freed []front.Freed, more bool) {
 		more = f.Compact(compactStep) || more
 	}
 	return f.Freed(), more
+}
+
+// drainSpill moves some spilled entries back to memory, once eviction has made room for them. It reports whether more can be moved.
+func (ks *Keyspace) drainSpill() (more bool) {
+	if !ks.front.HasSpill() {
+		return false
+	}
+	ks.mu.RWMutex.Lock()
+	maxResident := hardLimit(ks.budget.Load())
+	if ks.full() {
+		maxResident = 0
+	} else if maxResident == 0 {
+		maxResident = math.MaxInt64
+	}
+	more, empty := ks.front.Drain(compactStep, maxResident)
+	ks.mu.Unlock()
+	if empty != nil {
+		_ = empty.Close() // the contents are no longer needed
+	}
+	return more
 }
 
 // overBudget is how many bytes the front should lose, and what ranks the entries that may go.
@@ -89,7 +111,7 @@ const (
 
 // Pressure compares the front's memory with its budget.
 func (ks *Keyspace) Pressure() Pressure {
-	budget, n := ks.budget.Load(), ks.front.Resident()
+	budget, n := ks.budget.Load(), ks.front.Resident()+ks.front.Spilled()
 	easy := budget
 	if ks.memory.whole.Load() {
 		easy = patient(budget)
@@ -97,7 +119,7 @@ func (ks *Keyspace) Pressure() Pressure {
 	switch {
 	case budget == 0 || n <= easy:
 		return Easy
-	case n <= budget+budget/4:
+	case n <= hardLimit(budget):
 		return Over
 	}
 	return Hard

@@ -55,3 +55,11 @@ func (n *Node) files() vfs.FS {
 	}
 	return vfs.Default
 }
+
+// spillDir returns the directory of the temporary files for data beyond maxmemory. A simulated file system has none.
+func (n *Node) spillDir() string {
+	if n.options.Files != nil {
+		return ""
+	}
+	return n.config.Load().Dir
+}

@@ -128,12 +128,13 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 	}()
 	pace := n.newHurriedPace() // one for both: a checkpoint calls both in turn
 	sh.Engine, err = engine.Open(engine.Options{
-		Store:   store.Options{FS: reservingFS{n.files(), &n.reserve}, Dir: filepath.Join(n.config.Load().Dir, o.folder), Cache: n.cache, Logger: n.log, Fatal: n.Fatal, HoldCompactions: true, Yield: pace},
-		Random:  o.Seed,
-		Budget:  LeastFront,
-		Reserve: n.addressSpace(o),
-		Logger:  n.log,
-		Pace:    pace,
+		Store:    store.Options{FS: reservingFS{n.files(), &n.reserve}, Dir: filepath.Join(n.config.Load().Dir, o.folder), Cache: n.cache, Logger: n.log, Fatal: n.Fatal, HoldCompactions: true, Yield: pace},
+		Random:   o.Seed,
+		Budget:   LeastFront,
+		Reserve:  n.addressSpace(o),
+		SpillDir: n.spillDir(),
+		Logger:   n.log,
+		Pace:     pace,
 		ScriptLog: func(level int, message string) {
 			n.log.Log(context.Background(), scriptLevels[min(level, len(scriptLevels)-1)], "a script says", "message", message)
 		},

@@ -82,6 +82,7 @@ func addStats(a, b keyspace.Stats) keyspace.Stats {
 	a.DirtyBytes += b.DirtyBytes
 	a.Live += b.Live
 	a.Resident += b.Resident
+	a.Spilled += b.Spilled
 	a.Segments += b.Segments
 	a.Doomed += b.Doomed
 	a.Tombstones += b.Tombstones

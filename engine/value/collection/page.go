@@ -191,6 +191,9 @@ func CheckNode(b []byte) error {
 	return page(b).check()
 }
 
+// IsPage reports whether a node that has passed CheckNode is an inner node of a tree.
+func IsPage(b []byte) bool { return b[0] != leafLevel && b[0] < entryLevel }
+
 // insert enters a child after child i-1, 0 < i. The page's first old bytes are valid, and it has been made as much longer as
 // the child takes up.
 func (p page) insert(old, i int, c child) {

@@ -1,0 +1,235 @@
+package front
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"slices"
+	"sync/atomic"
+
+	"github.com/larder-db/larder/engine/internal/scratch"
+)
+
+// Dirty entries must stay in the front until a checkpoint, which comes only after the log entry that made them. One entry can make any
+// amount of them. So once the arena has reached its limit, new blocks are spilled: they come from a second arena at the end of the same
+// reservation, whose pages are a shared mapping of a temporary file. A spilled block is addressed like any other.
+//
+// The system can write such pages to the file, does not count them against "ulimit -d", and keeps their contents when they are unmapped.
+// They count as resident while they are mapped, so accesses are counted, and the pages are unmapped whenever spillWindow bytes of them
+// have accumulated. The file is never synced: a replay of the log makes the same entries again.
+//
+// Drain moves the blocks back as memory becomes free, and the file is closed with its last block.
+type spillZone struct {
+	*arena     // nil while no block is spilled
+	first  Ref // the first Ref of the spill's part of the reservation; greater than any Ref if there is no such part
+	space  []byte
+	dir    string
+	file   *os.File
+	limit  atomic.Int64 // bytes of memory beyond which blocks are spilled; 0: none
+	size   atomic.Int64 // bytes of the file in use; it needs no lock
+	isOpen atomic.Bool
+	retry  int // allocations to go before the file is tried again after a failure
+
+	accesses atomic.Int64 // since the pages were last unmapped
+	baseline atomic.Int64 // the process's mapped file pages at that time, in bytes
+	drained  int          // the slab at which Drain continues
+}
+
+const (
+	noSpill = Ref(math.MaxUint64)
+
+	spillWindow   = 8 << 20  // bytes of the file that may be mapped
+	accessBytes   = 64 << 10 // the system may map so much for one access
+	checkInterval = 64       // accesses between two checks of the mapped size
+	retryInterval = 4096
+)
+
+var errNoSpill = errors.New("front: no file for spilled data")
+
+// SetLimit sets how many bytes of memory the front takes before it spills new entries to a file; 0: it spills only if the system refuses
+// memory. It needs no lock.
+func (f *Front) SetLimit(bytes int64) { f.arena.spill.limit.Store(bytes) }
+
+// Spilled returns the size of the spilled entries in bytes. It needs no lock.
+func (f *Front) Spilled() int64 { return f.arena.spill.size.Load() }
+
+// HasSpill reports whether the front has a file for spilled entries, which Drain has yet to close. It needs no lock.
+func (f *Front) HasSpill() bool { return f.arena.spill.isOpen.Load() }
+
+// mayGrow reports whether the arena may take n more bytes of memory. To stay within the limit, it first returns freed pages.
+func (a *arena) mayGrow(n int64) bool {
+	limit := a.spill.limit.Load()
+	if limit == 0 || a.spill.first == noSpill {
+		return true
+	}
+	for a.resident.Load()+a.freedBytes+n > limit {
+		if !a.discardOne() {
+			return false
+		}
+	}
+	return true
+}
+
+// allocGrowing returns a block for which no slab in memory has room.
+func (a *arena) allocGrowing(n int) (Ref, error) {
+	if a.mayGrow(int64(n)) {
+		r, err := a.allocFresh(n)
+		if err != nil {
+			if r, spillErr := a.allocSpilled(n); spillErr == nil {
+				return r, nil
+			}
+		}
+		return r, err
+	}
+	if r, err := a.allocSpilled(n); err == nil {
+		return r, nil
+	}
+	return a.allocFresh(n) // the disk is full: to exceed the limit is better than to fail a committed entry
+}
+
+func (a *arena) allocSpilled(n int) (r Ref, err error) {
+	s := &a.spill
+	if s.first == noSpill || s.retry > 0 {
+		s.retry--
+		return 0, errNoSpill
+	}
+	if s.arena == nil {
+		err = s.open()
+	}
+	if err == nil {
+		r, err = s.alloc(n)
+	}
+	if err != nil {
+		s.retry = retryInterval
+		return 0, err
+	}
+	a.live += int64(blockSize(n))
+	s.size.Store(s.live)
+	s.count(n)
+	return s.first + r, nil
+}
+
+func (a *arena) releaseSpilled(r Ref) {
+	s := &a.spill
+	s.count(0)
+	before := s.live
+	s.release(r - s.first)
+	a.live -= before - s.live
+	s.size.Store(s.live)
+}
+
+func (s *spillZone) open() (err error) {
+	if s.file, err = scratch.Create(s.dir); err != nil {
+		return err
+	}
+	s.arena = newZone(s.space, s.file)
+	s.isOpen.Store(true)
+	s.accesses.Store(0)
+	s.baseline.Store(mappedFileBytes())
+	return nil
+}
+
+// closeIfEmpty unmaps the file of a spill without blocks and returns it. Closing a large file takes long, so the caller does that without
+// a lock.
+func (s *spillZone) closeIfEmpty() *os.File {
+	if s.arena == nil || s.live > 0 || unmapFile(s.space[:s.arena.open]) != nil {
+		return nil
+	}
+	file := s.file
+	s.isOpen.Store(false)
+	s.arena, s.file, s.drained = nil, nil, 0
+	return file
+}
+
+// extendFile makes a range of the arena accessible as the same range of its file. The disk space is allocated first, because a full disk
+// could otherwise be reported only by a signal.
+func (a *arena) extendFile(from, to int64) error {
+	if err := allocateFile(a.file, from, to-from); err != nil {
+		return fmt.Errorf("front: extend the file of spilled data to %d bytes: %w", to, err)
+	}
+	return mapFile(a.mem[from:to], a.file, from)
+}
+
+// accessed counts an access to a spilled block. The shared lock is enough.
+//
+//go:noinline
+func (a *arena) accessed(r Ref) {
+	n := 0
+	if m := atomic.LoadUint32((*uint32)(a.ptr(r))); m&longBit != 0 && whatOf(m) == whatEntry {
+		_, key, val := a.shape(r, m)
+		n = key + val
+	}
+	a.spill.count(n)
+}
+
+// count notes an access to n bytes, and unmaps the pages if too many are mapped.
+func (s *spillZone) count(n int) {
+	weight := int64(1 + n/accessBytes)
+	total := s.accesses.Add(weight)
+	if total/checkInterval == (total-weight)/checkInterval {
+		return
+	}
+	mapped := mappedFileBytes()
+	if mapped < s.baseline.Load() { // another front has unmapped its pages
+		s.baseline.Store(mapped)
+	}
+	if mapped-s.baseline.Load() > spillWindow || mapped == 0 && total*pageSize > spillWindow {
+		s.unmapPages()
+	}
+}
+
+// unmapPages takes the file's pages out of the process's resident set. Their contents stay, so other goroutines may be reading them.
+func (s *spillZone) unmapPages() {
+	_ = discard(s.space[:s.arena.open]) // on failure the pages stay resident
+	s.accesses.Store(0)
+	s.baseline.Store(mappedFileBytes())
+}
+
+// Drain visits about maxBlocks spilled blocks and moves them back to memory, as far as that stays below maxResident bytes. It reports
+// whether it should be called again at once. If the spill has become empty, Drain returns its file, which the caller closes.
+func (f *Front) Drain(maxBlocks int, maxResident int64) (more bool, empty *os.File) {
+	a := f.arena
+	s := &a.spill
+	if s.arena == nil {
+		return false, nil
+	}
+	if slices.ContainsFunc(f.walks, func(w *Walk) bool { return w.held > 0 }) {
+		maxResident = 0 // blocks that a walk has put aside cannot be moved
+	}
+	for ; s.live > 0 && a.resident.Load() < maxResident && s.drained < len(s.slabs); s.drained++ {
+		if maxBlocks <= 0 {
+			return true, nil
+		}
+		maxBlocks -= 1 + f.drainSlab(s.drained)
+	}
+	if s.drained >= len(s.slabs) {
+		s.drained = 0
+	}
+	if s.accesses.Load() > 0 {
+		s.unmapPages()
+	}
+	return false, s.closeIfEmpty()
+}
+
+// drainSlab moves the blocks of a spilled slab and returns the cost, in small blocks.
+func (f *Front) drainSlab(si int) (cost int) {
+	a := f.arena
+	s := &a.spill
+	first := s.first + Ref(int64(si)*slabUnit>>3)
+	switch x := s.slabs[si]; x.class {
+	case noSlab:
+	case largeBlock:
+		f.move(first, a.blockLen(first))
+		return int(x.pages)
+	default:
+		size := int(s.class[x.class].size)
+		for i := 0; i < int(x.carved) && s.slabs[si].class == x.class; i++ {
+			if r := first + Ref(i*size>>3); whatOf(a.meta(r)) != 0 {
+				f.move(r, size)
+				cost += 1 + size/pageSize
+			}
+		}
+	}
+	return cost
+}

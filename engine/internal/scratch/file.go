@@ -1,0 +1,90 @@
+// Package scratch holds the temporary data of a command in bounded memory. Data beyond the bound goes to files that have no name and are
+// never synced: the system reclaims them when they are closed or the process ends, and a replay of the command creates them again.
+//
+// The contents and the order of a List or a Set never depend on the bound, so Apply may use them. If a file cannot be created or written,
+// as on a full disk, the data stays in memory: a committed entry must not fail on one replica only.
+package scratch
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+)
+
+// Space specifies where temporary data goes. The zero value keeps all data in memory.
+type Space struct {
+	Dir       string // directory of the files; "": none are created
+	MaxMemory int    // bytes that one List or Set keeps in memory
+	Err       *error // receives the first error of reading a file; the command's result is then incomplete
+}
+
+func (s Space) exceeds(size int) bool { return s.Dir != "" && size > s.MaxMemory }
+
+func (s Space) fail(err error) {
+	if *s.Err == nil {
+		*s.Err = fmt.Errorf("read a temporary file in %s: %w", s.Dir, err)
+	}
+}
+
+// Create returns an empty file without a name in the file system of dir.
+func Create(dir string) (*os.File, error) {
+	if f, err := createUnnamed(dir); err == nil {
+		return f, nil
+	}
+	f, err := os.CreateTemp(dir, "scratch-*.tmp")
+	if err != nil {
+		return nil, err
+	}
+	if err := os.Remove(f.Name()); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
+}
+
+// tape is an append-only sequence of bytes: a file, followed in memory by the bytes that could not be written to the file.
+type tape struct {
+	file     *os.File // nil: it could not be created
+	fileSize int64
+	tail     []byte
+}
+
+func newTape(dir string) *tape {
+	f, _ := Create(dir)
+	return &tape{file: f}
+}
+
+func (t *tape) size() int64 { return t.fileSize + int64(len(t.tail)) }
+
+// Write implements io.Writer. It never fails.
+func (t *tape) Write(p []byte) (int, error) {
+	n := 0
+	if t.file != nil && len(t.tail) == 0 {
+		n, _ = t.file.WriteAt(p, t.fileSize)
+		t.fileSize += int64(n)
+	}
+	t.tail = append(t.tail, p[n:]...)
+	return len(p), nil
+}
+
+// ReadAt implements io.ReaderAt.
+func (t *tape) ReadAt(p []byte, offset int64) (n int, err error) {
+	if offset < t.fileSize {
+		if n, err = t.file.ReadAt(p[:min(int64(len(p)), t.fileSize-offset)], offset); err != nil {
+			return n, err
+		}
+	}
+	if n < len(p) {
+		n += copy(p[n:], t.tail[min(offset+int64(n)-t.fileSize, int64(len(t.tail))):])
+	}
+	if n < len(p) {
+		return n, io.EOF
+	}
+	return n, nil
+}
+
+func (t *tape) close() {
+	if t != nil && t.file != nil {
+		_ = t.file.Close() // the contents are no longer needed
+	}
+}

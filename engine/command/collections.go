@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/larder-db/larder/engine/internal/scratch"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
@@ -62,13 +63,13 @@ func sample(tx *keyspace.Tx, k, n int, visit func(place int)) {
 	}
 	// Robert Floyd's algorithm (Communications of the ACM 30, 1987): a place that is taken already stands for the last
 	// one of its round, which no earlier round could draw.
-	taken := make(map[int]struct{}, k)
+	taken := make(map[int]uint64, min(k, n/64+1)) // one bit for each place
 	for last := n - k; last < n; last++ {
 		place := draw(tx, last+1)
-		if _, again := taken[place]; again {
+		if taken[place/64]>>(place%64)&1 != 0 {
 			place = last
 		}
-		taken[place] = struct{}{}
+		taken[place/64] |= 1 << (place % 64)
 		visit(place)
 	}
 }
@@ -76,13 +77,13 @@ func sample(tx *keyspace.Tx, k, n int, visit func(place int)) {
 // intSetCount is up to how many integers Redis holds in a set that is ordered by number.
 const intSetCount = 512
 
-// replySet answers with the gathered members of a set that was calculated. Redis builds such a set anew, so that a few
+// replySet answers with the members of a set that was calculated. Redis builds such a set anew, so that a few
 // integers come in the order of numbers.
-func (l *keyList) replySet(w reply.Writer) {
-	w.Set(len(l.ends))
-	numbers, ok := l.numbers()
+func replySet(members *scratch.List, w reply.Writer) {
+	w.Set(members.Len())
+	numbers, ok := asIntSet(members)
 	if !ok {
-		for m := range l.all {
+		for m := range members.Values() {
 			w.Bulk(m)
 		}
 		return
@@ -94,12 +95,12 @@ func (l *keyList) replySet(w reply.Writer) {
 	}
 }
 
-// numbers is what was gathered, if that is a few integers and nothing else.
-func (l *keyList) numbers() (numbers []int64, ok bool) {
-	if len(l.ends) > intSetCount {
+// asIntSet returns the members as numbers, if they are a few integers and nothing else.
+func asIntSet(members *scratch.List) (numbers []int64, ok bool) {
+	if members.Len() > intSetCount {
 		return nil, false
 	}
-	for m := range l.all {
+	for m := range members.Values() {
 		n, isInt := value.ParseInt(m)
 		if !isInt {
 			return nil, false

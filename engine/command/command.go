@@ -149,6 +149,7 @@ func (c *Command) Run(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	} else {
 		c.Do(tx, args, w)
 	}
+	tx.EndCommand()
 	if c.event.Class != 0 {
 		tx.TellChange(args[1], c.event)
 	}
@@ -169,6 +170,7 @@ func (c *Command) Answer(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		tx.TellMisses(true)
 	}
 	c.Do(tx, args, w)
+	tx.EndCommand()
 }
 
 // holdsBack says whether the handler of a row that is Tried has come to a change that it may not make yet.

@@ -1,10 +1,11 @@
 package command
 
 import (
-	"bytes"
-	"cmp"
-	"slices"
+	"encoding/binary"
+	"iter"
+	"math"
 
+	"github.com/larder-db/larder/engine/internal/scratch"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
@@ -118,7 +119,6 @@ type geoQuery struct {
 type foundPlace struct {
 	member   []byte
 	score    float64
-	at       geo.Point
 	distance float64 // metres
 }
 
@@ -135,8 +135,8 @@ func searchPlaces(tx *keyspace.Tx, args [][]byte, f geoForm, w reply.Writer) {
 		q.answerNothing(tx, w)
 		return
 	}
-	list := q.find(z)
-	tx.StriveFor(2 * len(list))
+	list := q.find(tx, z)
+	tx.StriveFor(2 * q.resultLen(list))
 	if q.destination != nil {
 		q.storeFound(tx, list, w)
 		return
@@ -149,13 +149,18 @@ func (q *geoQuery) answerNothing(tx *keyspace.Tx, w reply.Writer) {
 		w.Array(0)
 		return
 	}
-	q.storeFound(tx, nil, w)
+	q.storeFound(tx, tx.Scratch().List(), w)
 }
 
-// find looks through the cells around the shape.
-func (q *geoQuery) find(z *collection.ZSet) (list []foundPlace) {
-	var members scoredList // which are only lent
-	enough := func() bool { return q.any && int64(len(list)) >= q.count }
+// find searches the cells around the shape, and returns the members within it in the order asked for. A record is the score (8 bytes),
+// the distance (8) and the member.
+func (q *geoQuery) find(tx *keyspace.Tx, z *collection.ZSet) *scratch.List {
+	list := tx.Scratch().List()
+	if q.order != 0 {
+		list = tx.Scratch().Sorted(scratch.Stable)
+	}
+	enough := func() bool { return q.any && int64(list.Len()) >= q.count }
+	var head [16]byte
 	for _, r := range q.shape.Ranges() {
 		if enough() {
 			break
@@ -165,37 +170,56 @@ func (q *geoQuery) find(z *collection.ZSet) (list []foundPlace) {
 			if score >= r.To {
 				break
 			}
-			at := geo.At(score)
-			distance, within := q.shape.Distance(at)
+			distance, within := q.shape.Distance(geo.At(score))
 			if !within {
 				continue
 			}
-			members.add(m, score)
-			list = append(list, foundPlace{members.list[len(list)].member, score, at, distance})
+			key := sortKeyOf(distance)
+			if q.order < 0 {
+				key = ^key
+			}
+			binary.LittleEndian.PutUint64(head[:], math.Float64bits(score))
+			binary.LittleEndian.PutUint64(head[8:], math.Float64bits(distance))
+			list.Add(key, head[:], m)
 			if enough() {
 				break
 			}
 		}
 	}
-	if q.order != 0 {
-		slices.SortStableFunc(list, func(a, b foundPlace) int { return q.order * cmp.Compare(a.distance, b.distance) })
-	}
-	if q.count > 0 && int64(len(list)) > q.count {
-		list = list[:q.count]
-	}
 	return list
 }
 
-func (q *geoQuery) reply(list []foundPlace, w reply.Writer) {
+// resultLen returns how many of the members that were found COUNT leaves.
+func (q *geoQuery) resultLen(list *scratch.List) int {
+	if q.count > 0 {
+		return int(min(q.count, int64(list.Len())))
+	}
+	return list.Len()
+}
+
+// result yields those members.
+func (q *geoQuery) result(list *scratch.List) iter.Seq[foundPlace] {
+	return func(yield func(foundPlace) bool) {
+		left := q.resultLen(list)
+		for b := range list.Values() {
+			score, distance := binary.LittleEndian.Uint64(b), binary.LittleEndian.Uint64(b[8:])
+			left--
+			if !yield(foundPlace{b[16:], math.Float64frombits(score), math.Float64frombits(distance)}) || left == 0 {
+				return
+			}
+		}
+	}
+}
+
+func (q *geoQuery) reply(list *scratch.List, w reply.Writer) {
 	parts := 1
 	for _, with := range []bool{q.withDist, q.withHash, q.withCoord} {
 		if with {
 			parts++
 		}
 	}
-	w.Array(len(list))
-	for i := range list {
-		x := &list[i]
+	w.Array(q.resultLen(list))
+	for x := range q.result(list) {
 		if parts > 1 {
 			w.Array(parts)
 		}
@@ -207,26 +231,24 @@ func (q *geoQuery) reply(list []foundPlace, w reply.Writer) {
 			w.Int(int64(x.score))
 		}
 		if q.withCoord {
-			replyPoint(w, x.at)
+			replyPoint(w, geo.At(x.score))
 		}
 	}
 }
 
-func (q *geoQuery) storeFound(tx *keyspace.Tx, list []foundPlace, w reply.Writer) {
-	members := make([]scoredMember, len(list))
-	for i, x := range list {
-		members[i] = scoredMember{x.member, x.score}
+func (q *geoQuery) storeFound(tx *keyspace.Tx, list *scratch.List, w reply.Writer) {
+	members := newListByScore(tx)
+	for x := range q.result(list) {
 		if q.storeDist {
-			members[i].score = x.distance / q.unit
+			x.score = x.distance / q.unit
 		}
+		members.add(x.member, x.score)
 	}
-	slices.SortFunc(members, func(a, b scoredMember) int {
-		return cmp.Or(cmp.Compare(a.score, b.score), bytes.Compare(a.member, b.member))
-	})
+	list.Close()
 	event := eventGeoRadius
 	if q.search {
 		event = eventGeoSearch
 	}
 	storeZSet(tx, q.destination, members, event)
-	w.Int(int64(len(members)))
+	w.Int(int64(members.Len()))
 }

@@ -119,14 +119,12 @@ func (d *fieldDraw) next() (field, val []byte) {
 // distinct draws n fields, none twice: at most a quarter of them, so that few come again. There is an end to it since a trial may find one and
 // the same place, what is cold.
 func (d *fieldDraw) distinct(n int, take func(field, val []byte)) {
-	taken := make(map[string]struct{}, n)
-	for i := 0; len(taken) < n && i < mostVain*n; i++ {
-		field, val := d.next()
-		if _, again := taken[string(field)]; again {
-			continue
+	taken := d.tx.Scratch().Set(n)
+	for i, left := 0, n; left > 0 && i < mostVain*n; i++ {
+		if field, val := d.next(); taken.Add(field) {
+			take(field, val)
+			left--
 		}
-		taken[string(field)] = struct{}{}
-		take(field, val)
 	}
 }
 

@@ -76,6 +76,7 @@ func twoKeys(source, destination KeyUse) []KeySpec {
 func del(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	var n int64
 	for _, key := range args[1:] {
+		tx.Recycle()
 		if tx.Delete(tx.DB(), key) {
 			tx.Tell(tx.DB(), key, keyspace.Deleted)
 			n++
@@ -87,6 +88,7 @@ func del(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 func exists(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	var n int64
 	for _, key := range args[1:] {
+		tx.Recycle()
 		if _, ok := tx.Peek(tx.DB(), key); ok {
 			n++
 		}
@@ -97,6 +99,7 @@ func exists(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 func touch(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	var n int64
 	for _, key := range args[1:] {
+		tx.Recycle()
 		if _, ok := tx.Get(tx.DB(), key); ok {
 			n++
 		}

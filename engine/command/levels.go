@@ -38,4 +38,6 @@ const (
 	moreBitOps = 3
 	// laterCommands: the log may have commands of the generation firstLater, and scripts see them.
 	laterCommands = 3
+	// hashOrderProbes: in scripts too, ZINTER, ZDIFF and their kin read their first source in the order of its hashes, which changes the effort.
+	hashOrderProbes = 4
 )

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 
+	"github.com/larder-db/larder/engine/internal/scratch"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
@@ -84,70 +85,71 @@ func lMoveM(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.NullArray()
 		return
 	}
-	block := o.taken(s)
-	left := s.Len() - len(block)
+	block := o.taken(tx, s)
+	left := s.Len() - block.Len()
 	if bytes.Equal(source, destination) {
-		o.moveWithin(s, block)
+		o.moveWithin(tx, s, block)
 		tx.Touched(tx.DB(), source)
 	} else {
 		d, ok := openList(tx, destination, w)
 		if !ok {
 			return
 		}
-		o.from.drop(s, len(block))
-		o.put(d, block)
-		tellMovedElements(tx, source, destination, o.from, o.to, block)
+		o.from.drop(s, block.Len())
+		tellMovedElements(tx, source, destination, o.from, o.to, o.put(tx, d, block))
 	}
 	tellMoved(tx, source, destination, o.from, o.to, left == 0 && !bytes.Equal(source, destination))
-	w.Array(len(block))
-	for _, v := range block {
+	w.Array(block.Len())
+	for v := range block.Values() {
 		w.Bulk(v)
 	}
 }
 
 // taken copies the elements that will be moved, in the order that they will have.
-func (o *moveOptions) taken(s *collection.List) [][]byte {
-	block := make([][]byte, 0, min(o.count, int64(s.Len())))
+func (o *moveOptions) taken(tx *keyspace.Tx, s *collection.List) *scratch.List {
+	block, n := tx.Scratch().List(), int(min(o.count, int64(s.Len())))
 	elements := s.From(0)
 	if o.from == rightEnd {
 		elements = s.Backward(s.Len() - 1)
 	}
 	for _, v := range elements {
-		if block = append(block, bytes.Clone(v)); len(block) == cap(block) {
+		block.Add(0, v)
+		if block.Len() == n {
 			break
 		}
 	}
 	if o.bulk && o.from == rightEnd || !o.bulk && o.to == leftEnd {
-		slices.Reverse(block)
+		defer block.Close()
+		return reversed(tx, block)
 	}
 	return block
 }
 
-// put adds elements, which keep their order, at the end where they belong.
-func (o *moveOptions) put(d *collection.List, block [][]byte) {
+// put adds elements, which keep their order, at the end where they belong. It returns them in the order in which it has pushed them.
+func (o *moveOptions) put(tx *keyspace.Tx, d *collection.List, block *scratch.List) *scratch.List {
+	push := d.Append
 	if o.to == leftEnd {
-		for _, v := range slices.Backward(block) {
-			d.Prepend(v)
-		}
-		return
+		push, block = d.Prepend, reversed(tx, block)
 	}
-	for _, v := range block {
-		d.Append(v)
+	for v := range block.Values() {
+		push(v)
 	}
+	return block
 }
 
 // moveWithin moves elements within a list, which is never empty meanwhile: its key would lose its time to live.
-func (o *moveOptions) moveWithin(s *collection.List, block [][]byte) {
-	if o.from != o.to && len(block) < s.Len() {
-		o.from.drop(s, len(block))
-		o.put(s, block)
+func (o *moveOptions) moveWithin(tx *keyspace.Tx, s *collection.List, block *scratch.List) {
+	if o.from != o.to && block.Len() < s.Len() {
+		o.from.drop(s, block.Len())
+		o.put(tx, s, block)
 		return
 	}
-	first := 0
+	i := 0
 	if o.to == rightEnd {
-		first = s.Len() - len(block)
+		i = s.Len() - block.Len()
 	}
-	for i, v := range block {
-		s.Set(first+i, v)
+	for v := range block.Values() {
+		s.Set(i, v)
+		i++
 	}
 }

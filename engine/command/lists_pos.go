@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"math"
 
+	"github.com/larder-db/larder/engine/internal/scratch"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value/collection"
@@ -62,25 +63,25 @@ func lPos(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if !ok {
 		return
 	}
-	var places []int
+	places := scratch.NewArray[int](tx.Scratch())
 	if l.Len() > 0 {
-		places = o.places(l, args[2])
+		o.find(l, args[2], &places)
 	}
 	switch {
 	case o.counted:
-		w.Array(len(places))
-		for _, i := range places {
+		w.Array(places.Len())
+		for i := range places.All() {
 			w.Int(int64(i))
 		}
-	case len(places) == 0:
+	case places.Len() == 0:
 		w.Null()
 	default:
-		w.Int(int64(places[0]))
+		w.Int(int64(places.At(0)))
 	}
 }
 
-// places are those of the matches that the options ask for, in the order of the search. The list has elements.
-func (o *posOptions) places(l *collection.List, v []byte) (places []int) {
+// find adds the places of the matches that the options ask for, in the order of the search. The list has elements.
+func (o *posOptions) find(l *collection.List, v []byte, places *scratch.Array[int]) {
 	elements := l.From(0)
 	if o.reverse {
 		elements = l.Backward(l.Len() - 1)
@@ -90,7 +91,7 @@ func (o *posOptions) places(l *collection.List, v []byte) (places []int) {
 		if bytes.Equal(e, v) {
 			if skip > 0 {
 				skip--
-			} else if places = append(places, i); int64(len(places)) == o.count {
+			} else if places.Add(i); int64(places.Len()) == o.count {
 				break
 			}
 		}
@@ -98,5 +99,4 @@ func (o *posOptions) places(l *collection.List, v []byte) (places []int) {
 			break
 		}
 	}
-	return places
 }

@@ -2,7 +2,9 @@ package command
 
 import (
 	"bytes"
+	"iter"
 
+	"github.com/larder-db/larder/engine/internal/scratch"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value/collection"
@@ -177,9 +179,9 @@ func lRem(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		return
 	}
 	if most >= 0 {
-		w.Int(removeFirst(l, args[3], most))
+		w.Int(removeFirst(tx, l, args[3], most))
 	} else {
-		w.Int(removeLast(l, args[3], -most)) // the lowest integer negates to itself: no bound, as none could be reached
+		w.Int(removeLast(tx, l, args[3], -most)) // the lowest integer negates to itself: no bound, as none could be reached
 	}
 }
 
@@ -187,45 +189,47 @@ func lRem(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 type elementRun struct{ from, to int }
 
 // removeFirst removes the first most elements (0: all) that equal v and counts them.
-func removeFirst(l *collection.List, v []byte, most int64) (n int64) {
-	var runs []elementRun
-	for i, e := range l.From(0) {
-		if !bytes.Equal(e, v) {
-			continue
-		}
-		if k := len(runs) - 1; k >= 0 && runs[k].to == i {
-			runs[k].to++
-		} else {
-			runs = append(runs, elementRun{i, i + 1})
-		}
-		if n++; n == most {
-			break
-		}
-	}
-	for k := len(runs) - 1; k >= 0; k-- { // from the end: the places before stay what they are
-		l.RemoveRange(runs[k].from, runs[k].to)
+func removeFirst(tx *keyspace.Tx, l *collection.List, v []byte, most int64) int64 {
+	runs, n := findRuns(tx, l.From(0), v, most)
+	for k := runs.Len() - 1; k >= 0; k-- { // from the end: the places before stay what they are
+		r := runs.At(k)
+		l.RemoveRange(r.from, r.to)
 	}
 	return n
 }
 
 // removeLast removes the last most elements (below 0: all) that equal v and counts them.
-func removeLast(l *collection.List, v []byte, most int64) (n int64) {
-	var runs []elementRun
-	for i, e := range l.Backward(l.Len() - 1) {
-		if !bytes.Equal(e, v) {
-			continue
-		}
-		if k := len(runs) - 1; k >= 0 && runs[k].from == i+1 {
-			runs[k].from--
-		} else {
-			runs = append(runs, elementRun{i, i + 1})
-		}
-		if n++; n == most {
-			break
-		}
-	}
-	for _, r := range runs {
+func removeLast(tx *keyspace.Tx, l *collection.List, v []byte, most int64) int64 {
+	runs, n := findRuns(tx, l.Backward(l.Len()-1), v, most)
+	for r := range runs.All() {
 		l.RemoveRange(r.from, r.to)
 	}
 	return n
+}
+
+// findRuns returns the runs of the first limit elements (0 or below: all) that equal v, in the order of the walk, and counts the elements.
+func findRuns(tx *keyspace.Tx, elements iter.Seq2[int, []byte], v []byte, limit int64) (runs scratch.Array[elementRun], n int64) {
+	runs = scratch.NewArray[elementRun](tx.Scratch())
+	var last elementRun
+	for i, e := range elements {
+		if !bytes.Equal(e, v) {
+			continue
+		}
+		if n > 0 && (i == last.to || i+1 == last.from) {
+			last = elementRun{min(last.from, i), max(last.to, i+1)}
+		} else {
+			if n > 0 {
+				runs.Add(last)
+			}
+			last = elementRun{i, i + 1}
+		}
+		n++
+		if n == limit {
+			break
+		}
+	}
+	if n > 0 {
+		runs.Add(last)
+	}
+	return runs, n
 }

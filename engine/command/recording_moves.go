@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 
+	"github.com/larder-db/larder/engine/internal/scratch"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
@@ -16,40 +17,48 @@ func movesWithin(name string, args [][]byte) bool {
 	return (name == "LMOVEM" || name == "BLMOVEM") && bytes.Equal(args[1], args[2])
 }
 
-// tellMovedElements tells what LMOVEM has moved to another list: elements in their new order.
-func tellMovedElements(tx *keyspace.Tx, source, destination []byte, from, to listEnd, elements [][]byte) {
+// tellMovedElements records that LMOVEM has pushed elements, in this order, to another list.
+func tellMovedElements(tx *keyspace.Tx, source, destination []byte, from, to listEnd, pushed *scratch.List) {
 	r := recordingOf(tx)
-	if r == nil || len(elements) == 0 || bytes.Equal(source, destination) {
+	if r == nil || pushed.Len() == 0 || bytes.Equal(source, destination) {
 		return
 	}
-	pop, push := []byte("LPOP"), []byte("RPUSH")
+	pop, push := []byte("LPOP"), [][]byte{[]byte("RPUSH"), destination}
 	if from == rightEnd {
 		pop = []byte("RPOP")
 	}
 	if to == leftEnd {
-		push = []byte("LPUSH")
-		elements = slices.Clone(elements)
-		slices.Reverse(elements)
+		push[0] = []byte("LPUSH")
 	}
-	r.effect(tx.DB(), pop, source, decimal(int64(len(elements))))
-	for some := range slices.Chunk(elements, membersAtOnce) {
-		r.effect(tx.DB(), slices.Concat([][]byte{push, destination}, some)...)
+	r.effect(tx.DB(), pop, source, decimal(pushed.Len()))
+	left := pushed.Len()
+	for v := range pushed.Values() {
+		push = append(push, bytes.Clone(v))
+		left--
+		if left == 0 || len(push) == 2+membersAtOnce {
+			r.effect(tx.DB(), push...)
+			push = push[:2]
+		}
 	}
 }
 
 // tellMovedMembers tells what ZMOVE and its kin have moved from one sorted set to another.
-func tellMovedMembers(tx *keyspace.Tx, source, destination []byte, moved []scoredMember) {
+func tellMovedMembers(tx *keyspace.Tx, source, destination []byte, moved scoredList) {
 	r := recordingOf(tx)
 	if r == nil {
 		return
 	}
-	for some := range slices.Chunk(moved, membersAtOnce) {
-		remove, add := [][]byte{[]byte("ZREM"), source}, [][]byte{[]byte("ZADD"), destination}
-		for _, m := range some {
-			remove, add = append(remove, m.member), append(add, reply.AppendDouble(nil, m.score), m.member)
+	remove, add := [][]byte{[]byte("ZREM"), source}, [][]byte{[]byte("ZADD"), destination}
+	left := moved.Len()
+	for m, score := range moved.all() {
+		m = bytes.Clone(m)
+		remove, add = append(remove, m), append(add, reply.AppendDouble(nil, score), m)
+		left--
+		if left == 0 || len(remove) == 2+membersAtOnce {
+			r.effect(tx.DB(), remove...)
+			r.effect(tx.DB(), add...)
+			remove, add = remove[:2], add[:2]
 		}
-		r.effect(tx.DB(), remove...)
-		r.effect(tx.DB(), add...)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/larder-db/larder/engine/internal/scratch"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value/collection"
@@ -41,22 +42,21 @@ func sUnion(tx *keyspace.Tx, args [][]byte, w reply.Writer) { replyCalculated(tx
 
 func sDiff(tx *keyspace.Tx, args [][]byte, w reply.Writer) { replyCalculated(tx, args, difference, w) }
 
-func replyCalculated(tx *keyspace.Tx, args [][]byte, calculate func([]*collection.Set) keyList, w reply.Writer) {
+func replyCalculated(tx *keyspace.Tx, args [][]byte, calculate func(*keyspace.Tx, []*collection.Set) *scratch.List, w reply.Writer) {
 	if sets, ok := openSets(tx, args[1:], w); ok {
-		members := calculate(sets)
-		members.replySet(w)
+		replySet(calculate(tx, sets), w)
 	}
 }
 
 func sInterStore(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if sets, ok := openSets(tx, args[2:], w); ok {
-		storeSet(tx, args[1], intersection(sets), eventSInterStore, w)
+		storeSet(tx, args[1], intersection(tx, sets), eventSInterStore, w)
 	}
 }
 
 func sUnionStore(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if sets, ok := openSets(tx, args[2:], w); ok {
-		storeSet(tx, args[1], union(sets), eventSUnionStore, w)
+		storeSet(tx, args[1], union(tx, sets), eventSUnionStore, w)
 	}
 }
 
@@ -67,36 +67,45 @@ func sDiffStore(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if !ok {
 		return
 	}
-	var members, others keyList
-	inOthers, subtracts := othersOf(sets)
+	members, others := tx.Scratch().List(), tx.Scratch().List()
+	inOthers, subtracts := othersOf(tx, sets)
 	for m := range sets[0].All() {
 		if !inOthers(m) {
-			members.add(m)
+			members.Add(0, m)
 		} else if subtracts {
-			others.add(m)
+			others.Add(0, m)
 		}
 	}
 	s := storeSet(tx, args[1], members, eventSDiffStore, w)
 	if s.Len() == 0 {
 		return
 	}
-	for m := range others.all {
+	for m := range others.Values() {
 		s.Add(m)
 	}
-	for m := range others.all {
+	for m := range others.Values() {
 		s.Remove(m)
 	}
 }
 
 // storeSet puts members under key, in place of what was there, and answers with their number. No set that was opened
 // before may be used after it.
-func storeSet(tx *keyspace.Tx, key []byte, members keyList, e keyspace.Event, w reply.Writer) *collection.Set {
+func storeSet(tx *keyspace.Tx, key []byte, members *scratch.List, e keyspace.Event, w reply.Writer) *collection.Set {
 	there := tx.Clear(tx.DB(), key)
 	s := tx.Set(tx.DB(), key)
-	s.Fill(len(members.ends), members.all)
-	tellStored(tx, key, e, len(members.ends) > 0, there)
-	w.Int(int64(len(members.ends)))
+	s.Fill(members.Len(), members.Values())
+	tellStored(tx, key, e, members.Len() > 0, there)
+	w.Int(int64(members.Len()))
 	return s
+}
+
+// collect copies a sequence into a list.
+func collect(tx *keyspace.Tx, all iter.Seq[[]byte]) *scratch.List {
+	list := tx.Scratch().List()
+	for b := range all {
+		list.Add(0, b)
+	}
+	return list
 }
 
 // anyEmpty says whether one of the sets has no members.
@@ -110,32 +119,30 @@ func anyEmpty(sets []*collection.Set) bool {
 }
 
 // intersection is the members that all of the sets have.
-func intersection(sets []*collection.Set) (members keyList) {
-	if sets = differentSets(sets); !anyEmpty(sets) {
-		for m := range collection.Intersect(sets) {
-			members.add(m)
-		}
+func intersection(tx *keyspace.Tx, sets []*collection.Set) *scratch.List {
+	if sets = differentSets(sets); anyEmpty(sets) {
+		return tx.Scratch().List()
 	}
-	return members
+	return collect(tx, collection.Intersect(sets))
 }
 
 // united goes through the members that any of the sets has, each once, in the order in which they appear.
-func united(sets []*collection.Set) iter.Seq[[]byte] {
+func united(tx *keyspace.Tx, sets []*collection.Set) iter.Seq[[]byte] {
 	return func(yield func(m []byte) bool) {
 		sets := differentSets(sets)
-		seen := map[string]struct{}{} // in the sets between the first, which can be asked, and the last, which nothing follows
+		capacity := 0
+		tx.Uncounted(func() {
+			for i := 1; i < len(sets)-1; i++ {
+				capacity += sets[i].Len()
+			}
+		})
+		seen := tx.Scratch().Set(capacity) // in the sets between the first, which can be asked, and the last, which nothing follows
 		for i, s := range sets {
 			for m := range s.All() {
-				if i > 0 {
-					if sets[0].Has(m) {
-						continue
-					}
-					if _, again := seen[string(m)]; again {
-						continue
-					}
-					if i < len(sets)-1 {
-						seen[string(m)] = struct{}{}
-					}
+				switch {
+				case i == 0:
+				case sets[0].Has(m), i < len(sets)-1 && !seen.Add(m), i == len(sets)-1 && seen.Has(m):
+					continue
 				}
 				if !yield(m) {
 					return
@@ -146,19 +153,17 @@ func united(sets []*collection.Set) iter.Seq[[]byte] {
 }
 
 // union is the members that any of the sets has.
-func union(sets []*collection.Set) (members keyList) {
-	for m := range united(sets) {
-		members.add(m)
-	}
-	return members
+func union(tx *keyspace.Tx, sets []*collection.Set) *scratch.List {
+	return collect(tx, united(tx, sets))
 }
 
 // difference is the members of the first set that no other has, in the first one's order.
-func difference(sets []*collection.Set) (members keyList) {
-	inOthers, _ := othersOf(sets)
+func difference(tx *keyspace.Tx, sets []*collection.Set) *scratch.List {
+	members := tx.Scratch().List()
+	inOthers, _ := othersOf(tx, sets)
 	for m := range sets[0].All() {
 		if !inOthers(m) {
-			members.add(m)
+			members.Add(0, m)
 		}
 	}
 	return members
@@ -167,9 +172,10 @@ func difference(sets []*collection.Set) (members keyList) {
 // othersOf says how to tell whether another set than the first has one of the first's members. To ask every set costs
 // the first one's size for each of them, at worst; to subtract them beforehand costs the size of all. Redis chooses by
 // the same measure.
-func othersOf(sets []*collection.Set) (has func(m []byte) bool, subtracts bool) {
+func othersOf(tx *keyspace.Tx, sets []*collection.Set) (has func(m []byte) bool, subtracts bool) {
 	var others []*collection.Set
-	asking, subtracting := sets[0].Len(), sets[0].Len()
+	size := sets[0].Len()
+	asking, subtracting := size, sets[0].Len()
 	for _, s := range sets[1:] {
 		if s.Len() > 0 {
 			others = append(others, s)
@@ -183,16 +189,13 @@ func othersOf(sets []*collection.Set) (has func(m []byte) bool, subtracts bool) 
 			return slices.ContainsFunc(others, func(s *collection.Set) bool { return s.Has(m) })
 		}, false
 	}
-	subtracted := map[string]struct{}{}
+	subtracted := tx.Scratch().Set(size)
 	for _, s := range others {
 		for m := range s.All() {
 			if sets[0].Has(m) {
-				subtracted[string(m)] = struct{}{}
+				subtracted.Add(m)
 			}
 		}
 	}
-	return func(m []byte) bool {
-		_, ok := subtracted[string(m)]
-		return ok
-	}, true
+	return subtracted.Has, true
 }

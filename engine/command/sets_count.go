@@ -80,7 +80,7 @@ func sDiffCard(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		return
 	}
 	var count int64
-	inOthers, _ := othersOf(c.sets)
+	inOthers, _ := othersOf(tx, c.sets)
 	for m := range c.sets[0].All() {
 		if !inOthers(m) {
 			if count++; count == c.limit {
@@ -99,7 +99,7 @@ func sUnionCard(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Int(c.estimate())
 	default:
 		var count int64
-		for range united(c.sets) {
+		for range united(tx, c.sets) {
 			if count++; count == c.limit {
 				break
 			}

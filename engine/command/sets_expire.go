@@ -93,10 +93,10 @@ func openEndingSet(tx *keyspace.Tx, key []byte, w reply.Writer) (endingParts, bo
 // SetDeadline implements endingParts. A large set that has had no deadlines is put together anew for the first one.
 func (s *endingSet) SetDeadline(m []byte, at int64) {
 	if at != 0 && !s.MayEnd() {
-		all := union([]*collection.Set{s.Set})
+		all := collect(s.tx, s.All())
 		s.Set = refill(s.tx, s.key, func(set *collection.Set) {
-			set.FillUntil(len(all.ends), func(yield func(value.Field) bool) {
-				for member := range all.all {
+			set.FillUntil(all.Len(), func(yield func(value.Field) bool) {
+				for member := range all.Values() {
 					end := int64(0)
 					if bytes.Equal(member, m) {
 						end = at

@@ -31,8 +31,7 @@ func sPop(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	case count < 0:
 		popOne(tx, s, w)
 	case count >= size:
-		all := union([]*collection.Set{s})
-		all.replySet(w)
+		replySet(collect(tx, s.All()), w)
 		tx.Delete(tx.DB(), args[1])
 	case s.Timed() != nil:
 		popTimed(tx, s, int(count), w)
@@ -65,14 +64,14 @@ func drawMember(tx *keyspace.Tx, s *collection.Set) []byte {
 
 // popTimed removes and answers with count members of a set in which some have deadlines.
 func popTimed(tx *keyspace.Tx, s *collection.Set, count int, w reply.Writer) {
-	var popped keyList
+	popped := tx.Scratch().List()
 	at := s.Timed().Places()
 	sample(tx, count, s.Len(), func(place int) {
 		m, _ := at(place)
-		popped.add(m)
+		popped.Add(0, m)
 	})
 	w.Set(count)
-	for m := range popped.all {
+	for m := range popped.Values() {
 		w.Bulk(m)
 		s.Remove(m)
 	}
@@ -83,17 +82,17 @@ func popTimed(tx *keyspace.Tx, s *collection.Set, count int, w reply.Writer) {
 func popMost(tx *keyspace.Tx, key []byte, s *collection.Set, keep int, w reply.Writer) {
 	left := s.Len()
 	w.Set(left - keep)
-	var kept keyList
+	kept := tx.Scratch().List()
 	for m := range s.All() {
 		if draw(tx, left) < keep {
-			kept.add(m)
+			kept.Add(0, m)
 			keep--
 		} else {
 			w.Bulk(m)
 		}
 		left--
 	}
-	refill(tx, key, func(s *collection.Set) { s.Fill(len(kept.ends), kept.all) })
+	refill(tx, key, func(s *collection.Set) { s.Fill(kept.Len(), kept.Values()) })
 }
 
 // refill stores a set anew in its place. The key keeps its time to live and its protection from eviction.

@@ -2,9 +2,10 @@ package command
 
 import (
 	"bytes"
-	"cmp"
-	"slices"
+	"encoding/binary"
+	"iter"
 
+	"github.com/larder-db/larder/engine/internal/scratch"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
@@ -94,7 +95,7 @@ func sortKey(tx *keyspace.Tx, args [][]byte, w reply.Writer, mayStore bool) {
 	if !ok {
 		return
 	}
-	s := sorting{sortOptions: o}
+	s := sorting{sortOptions: o, items: tx.Scratch().List()}
 	kind := tx.Kind(tx.DB(), args[1])
 	if kind == value.Set && s.keep && (o.store != nil || tx.Called() && tx.Level() >= 2) {
 		s.keep, s.alpha, s.by = false, true, nil // what is stored, and what a script does, may not depend on how the set is kept
@@ -104,7 +105,7 @@ func sortKey(tx *keyspace.Tx, args [][]byte, w reply.Writer, mayStore bool) {
 		w.Error(reply.WrongType)
 	case !s.keep && !s.sort(tx):
 		w.Error("ERR One or more scores can't be converted into double")
-	case s.bytes.full():
+	case s.full():
 		w.Error(sortTooLarge)
 	case o.store != nil:
 		s.storeResult(tx, w)
@@ -113,26 +114,35 @@ func sortKey(tx *keyspace.Tx, args [][]byte, w reply.Writer, mayStore bool) {
 	}
 }
 
-// mostSorted is what the copies that one SORT works on may take up, in bytes. A constant: what Apply does may not depend
-// on configuration.
-const mostSorted = 1 << 30
+// maxSortBytes bounds the copies that one SORT makes, each counted with sortOverhead. It is a constant because Apply may not depend on
+// configuration.
+const (
+	maxSortBytes = 1 << 30
+	sortOverhead = 64
+)
 
 const sortTooLarge = "ERR SORT would need more than 1 GB of memory"
 
 // sorting is one run of SORT. It works on copies: keys that BY and GET look up may have to be loaded or deleted.
 type sorting struct {
 	sortOptions
-	items []sortItem
-	bytes byteHeap
-	key   []byte // the last one that a pattern made
+	items    *scratch.List // the elements; after sort, records (see openSortRecord)
+	sorted   bool
+	from, to int    // after sort: the items that LIMIT leaves
+	copied   int    // bytes
+	key      []byte // the last one that a pattern made
 }
 
-// sortItem is an element with what it is sorted by.
-type sortItem struct {
-	element []byte
-	score   float64
-	text    []byte // with ALPHA; nil: BY finds nothing
-	place   int    // decides between equals
+// countCopy counts a copy against maxSortBytes.
+func (s *sorting) countCopy(b []byte) { s.copied += len(b) + sortOverhead }
+
+// full reports whether the copies exceed maxSortBytes.
+func (s *sorting) full() bool { return s.copied > maxSortBytes }
+
+// openSortRecord splits a sorted item: the element's length (4 bytes), the element, and with ALPHA and BY the text by which it is sorted.
+func openSortRecord(b []byte) (element, text []byte) {
+	end := 4 + int(binary.LittleEndian.Uint32(b))
+	return b[4:end], b[end:]
 }
 
 // load copies the elements of the list, set or sorted set under key; false: it holds another kind. Of an order that is
@@ -151,7 +161,7 @@ func (s *sorting) load(tx *keyspace.Tx, key []byte, kind value.Kind) bool {
 			elements = l.Backward(l.Len() - 1 - from)
 		}
 		for _, v := range elements {
-			if s.add(v) == to-from || s.bytes.full() {
+			if s.add(v) == to-from || s.full() {
 				break
 			}
 		}
@@ -166,7 +176,7 @@ func (s *sorting) load(tx *keyspace.Tx, key []byte, kind value.Kind) bool {
 			members = z.Backward(z.Len() - 1 - from)
 		}
 		for m := range members {
-			if s.add(m) == to-from || s.bytes.full() {
+			if s.add(m) == to-from || s.full() {
 				break
 			}
 		}
@@ -175,7 +185,7 @@ func (s *sorting) load(tx *keyspace.Tx, key []byte, kind value.Kind) bool {
 		from, to := s.window(set.Len())
 		i := 0
 		for m := range set.All() {
-			if i == to || s.bytes.full() {
+			if i == to || s.full() {
 				break
 			}
 			if i >= from {
@@ -189,12 +199,11 @@ func (s *sorting) load(tx *keyspace.Tx, key []byte, kind value.Kind) bool {
 	return true
 }
 
-// window is the places, in the order of the walk, of those of n elements that have to be loaded, and makes room for them.
+// window is the places, in the order of the walk, of those of n elements that have to be loaded.
 func (s *sorting) window(n int) (from, to int) {
 	if from, to = 0, n; s.keep {
 		from, to = s.limit(n)
 	}
-	s.items = make([]sortItem, 0, min(to-from, 1<<16))
 	return from, to
 }
 
@@ -211,77 +220,114 @@ func (s *sorting) limit(n int) (from, to int) {
 }
 
 func (s *sorting) add(element []byte) (n int) {
-	s.items = append(s.items, sortItem{element: s.bytes.clone(element), place: len(s.items)})
-	return len(s.items)
+	s.countCopy(element)
+	s.items.Add(0, element)
+	return s.items.Len()
 }
 
-// sort puts the items in order and drops those that LIMIT leaves out; false: a score is no number. It stops where the
-// copies become too large, or a cold key makes all in vain.
+// sort puts the items in order; false: a score is no number. It stops where the copies become too large, or a cold key makes all in vain.
 func (s *sorting) sort(tx *keyspace.Tx) bool {
-	for i := range s.items {
-		if s.bytes.full() || tx.Cold() {
+	elements := s.items
+	defer elements.Close()
+	s.items, s.sorted = tx.Scratch().Sorted(s.compare), true
+	var length [4]byte
+	for element := range elements.Values() {
+		if s.full() || tx.Cold() {
 			return true
 		}
-		item := &s.items[i]
-		by, found := item.element, true
+		by, found := element, true
 		if s.by != nil {
-			by, found = s.lookup(tx, s.by, item.element)
+			by, found = s.lookup(tx, s.by, element)
 		}
-		switch {
-		case !found: // the score is 0
-		case s.alpha && s.by != nil:
-			item.text = s.bytes.clone(by)
-		case s.alpha:
-			item.text = item.element
-		default:
-			var ok bool
-			if item.score, ok = sortScore(by); !ok {
-				return false
-			}
+		key, ok := s.sortKey(by, found)
+		if !ok {
+			return false
 		}
+		if found && s.alpha && s.by != nil {
+			s.countCopy(by)
+		} else {
+			by = nil
+		}
+		binary.LittleEndian.PutUint32(length[:], uint32(len(element)))
+		s.items.Add(key, length[:], element, by)
 	}
-	tx.StriveFor(len(s.items))
-	slices.SortFunc(s.items, s.compare)
-	from, to := s.limit(len(s.items))
-	s.items = s.items[from:to]
+	tx.StriveFor(s.items.Len())
+	s.from, s.to = s.limit(s.items.Len())
 	return true
 }
 
-func (s *sorting) compare(a, b sortItem) int {
-	var c int
+// sortKey returns the key of an item that is sorted by this value: its score, or the beginning of its text. A missing value has the score 0,
+// and comes before all texts. ok is false if a score is no number.
+func (s *sorting) sortKey(by []byte, found bool) (key uint64, ok bool) {
 	switch {
+	case !s.alpha && !found:
+		key = sortKeyOf(0)
 	case !s.alpha:
-		if c = cmp.Compare(a.score, b.score); c == 0 {
-			c = bytes.Compare(a.element, b.element)
+		score, ok := sortScore(by)
+		if !ok {
+			return 0, false
 		}
-	case a.text == nil || b.text == nil:
-		c = cmp.Compare(presence(a.text), presence(b.text))
-	case s.store != nil:
-		c = bytes.Compare(a.text, b.text)
-	default:
-		c = bytes.Compare(untilNUL(a.text), untilNUL(b.text)) // Redis compares C strings here, and only here
+		key = sortKeyOf(score)
+	case found:
+		prefix := [8]byte{1}
+		copy(prefix[1:], s.comparable(by[:min(len(by), len(prefix))]))
+		key = binary.BigEndian.Uint64(prefix[:])
 	}
 	if s.desc {
-		c = -c
+		key = ^key
 	}
-	return cmp.Or(c, cmp.Compare(a.place, b.place))
+	return key, true
 }
 
-func presence(b []byte) int {
-	if b == nil {
-		return 0
+// comparable returns the part of a text that ALPHA compares. Redis compares C strings for a reply, and only there.
+func (s *sorting) comparable(text []byte) []byte {
+	if s.store != nil {
+		return text
 	}
-	return 1
+	return untilNUL(text)
+}
+
+// compare orders two records with equal keys.
+func (s *sorting) compare(a, b []byte) int {
+	x, xText := openSortRecord(a)
+	y, yText := openSortRecord(b)
+	if s.alpha && s.by != nil {
+		x, y = xText, yText
+	}
+	if s.alpha {
+		x, y = s.comparable(x), s.comparable(y)
+	}
+	if s.desc {
+		x, y = y, x
+	}
+	return bytes.Compare(x, y)
+}
+
+// result returns the elements that LIMIT leaves, in order, and their number.
+func (s *sorting) result() (elements iter.Seq[[]byte], n int) {
+	if !s.sorted {
+		return s.items.Values(), s.items.Len()
+	}
+	return func(yield func([]byte) bool) {
+		i := 0
+		for record := range s.items.Values() {
+			element, _ := openSortRecord(record)
+			if i >= s.to || i >= s.from && !yield(element) {
+				return
+			}
+			i++
+		}
+	}, s.to - s.from
 }
 
 // answer writes the result.
 func (s *sorting) answer(tx *keyspace.Tx, w reply.Writer) {
-	w.Array(len(s.items) * max(1, len(s.get)))
-	for i := range s.items {
+	elements, n := s.result()
+	w.Array(n * max(1, len(s.get)))
+	for element := range elements {
 		if tx.Cold() {
 			return
 		}
-		element := s.items[i].element
 		if len(s.get) == 0 {
 			w.Bulk(element)
 		}
@@ -298,46 +344,26 @@ func (s *sorting) answer(tx *keyspace.Tx, w reply.Writer) {
 // storeResult makes the destination a list of the result, removes it if that is empty, and answers with the number of elements. Values
 // that GET does not find are empty strings there.
 func (s *sorting) storeResult(tx *keyspace.Tx, w reply.Writer) {
-	var result [][]byte
-	for i := range s.items {
-		element := s.items[i].element
-		if len(s.get) == 0 {
-			result = append(result, element)
+	result, n := s.result()
+	if len(s.get) > 0 {
+		values := tx.Scratch().List()
+		for element := range result {
+			for j := range s.get {
+				v, _ := s.lookup(tx, &s.get[j], element)
+				s.countCopy(v)
+				if !s.full() {
+					values.Add(0, v)
+				}
+			}
+			if s.full() {
+				w.Error(sortTooLarge)
+				return
+			}
 		}
-		for j := range s.get {
-			v, _ := s.lookup(tx, &s.get[j], element)
-			result = append(result, s.bytes.clone(v))
-		}
-		if s.bytes.full() {
-			w.Error(sortTooLarge)
-			return
-		}
+		result, n = values.Values(), values.Len()
 	}
 	there := tx.Clear(tx.DB(), s.store) // behind the last look: BY and GET may have read it
-	tx.List(tx.DB(), s.store).Fill(slices.Values(result))
-	tellStored(tx, s.store, eventSortStore, len(result) > 0, there)
-	w.Int(int64(len(result)))
+	tx.List(tx.DB(), s.store).Fill(result)
+	tellStored(tx, s.store, eventSortStore, n > 0, there)
+	w.Int(int64(n))
 }
-
-// byteHeap holds copies of byte slices that go all at once.
-type byteHeap struct {
-	free []byte
-	next int // bytes of the next block
-	used int // bytes, those for keeping the slices included
-}
-
-// clone copies b; the copy is never nil.
-func (h *byteHeap) clone(b []byte) []byte {
-	h.used += len(b) + 64
-	if len(b) > len(h.free) || h.free == nil {
-		h.next = min(max(2*h.next, 512), 64<<10)
-		h.free = make([]byte, max(h.next, len(b)))
-	}
-	n := copy(h.free, b)
-	c := h.free[:n:n]
-	h.free = h.free[n:]
-	return c
-}
-
-// full says whether there is as much as one SORT may take up.
-func (h *byteHeap) full() bool { return h.used > mostSorted }

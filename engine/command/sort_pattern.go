@@ -41,6 +41,7 @@ func (s *sorting) lookup(tx *keyspace.Tx, p *sortPattern, element []byte) (v []b
 		return nil, false
 	}
 	tx.StriveFor(1)
+	tx.Recycle()
 	s.key = append(append(append(s.key[:0], p.before...), element...), p.behind...)
 	if p.field == nil {
 		e, found := tx.Get(tx.DB(), s.key)

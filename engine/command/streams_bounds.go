@@ -3,6 +3,7 @@ package command
 import (
 	"math"
 
+	"github.com/larder-db/larder/engine/internal/scratch"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
@@ -91,29 +92,28 @@ func (r *streamRead) bound(p *streamPart) {
 	if !p.found || r.bounds.bytes == 0 && r.bounds.entries < 0 {
 		return
 	}
-	p.found = len(r.newIDs(p)) > 0
+	p.found = r.newIDs(p, func(value.EntryID) {}) > 0
 }
 
-// newIDs are the IDs of the entries that are returned of the stream's span, which then ends with them.
-func (r *streamRead) newIDs(p *streamPart) (ids []value.EntryID) {
+// newIDs visits and counts the IDs of the entries that are returned of the stream's span, which then ends with them.
+func (r *streamRead) newIDs(p *streamPart, visit func(value.EntryID)) (n int64) {
 	left := r.most
 	if left >= 0 {
-		left -= int64(len(p.claimed))
+		left -= int64(p.claimed.Len())
 	}
 	if p.span == (idSpan{}) || left == 0 || r.bounds.met() {
 		p.span = idSpan{}
-		return nil
+		return 0
 	}
 	for e := range p.s.From(p.span.from) {
-		ids = append(ids, e.ID)
-		if r.bounds.take(e); int64(len(ids)) == left || r.bounds.met() {
+		visit(e.ID)
+		p.span.to = e.ID
+		n++
+		if r.bounds.take(e); n == left || r.bounds.met() {
 			break
 		}
 	}
-	if len(ids) > 0 {
-		p.span.to = ids[len(ids)-1]
-	}
-	return ids
+	return n
 }
 
 // eachPending visits what is pending in a group, and still in the stream, until visit returns false: first what has been pending for longest.
@@ -165,12 +165,13 @@ func (r *streamRead) findIdle(tx *keyspace.Tx, p *streamPart) {
 	}
 	tx.StoresLater()
 	p.s.Order(p.g)
+	p.claimed = scratch.NewArray[collection.Pending](tx.Scratch())
 	r.eachPending(p, tx.Now(), func(x collection.Pending) bool {
-		if r.idleIn(x, tx.Now()) > 0 || int64(len(p.claimed)) == r.most || r.bounds.met() {
+		if r.idleIn(x, tx.Now()) > 0 || int64(p.claimed.Len()) == r.most || r.bounds.met() {
 			return false
 		}
 		x, _ = p.s.Pending(p.g, x.ID)
-		p.claimed = append(p.claimed, x)
+		p.claimed.Add(x)
 		for e := range p.s.From(x.ID) {
 			r.bounds.take(e)
 			break
@@ -181,7 +182,7 @@ func (r *streamRead) findIdle(tx *keyspace.Tx, p *streamPart) {
 
 // claim gives the consumer what findIdle has found.
 func (r *streamRead) claim(tx *keyspace.Tx, p *streamPart, c collection.Consumer, told *delivery) {
-	for _, x := range p.claimed {
+	for x := range p.claimed.All() {
 		x.Time, x.Count = tx.Now(), oneMore(x.Count)
 		p.s.Deliver(p.g, c, x)
 		told.gives(x)
@@ -194,8 +195,8 @@ func (r *streamRead) replyClaimed(tx *keyspace.Tx, p *streamPart, w reply.Writer
 	if p.span != (idSpan{}) {
 		n = p.span.count(p.s)
 	}
-	w.Array(len(p.claimed) + n)
-	for _, x := range p.claimed {
+	w.Array(p.claimed.Len() + n)
+	for x := range p.claimed.All() {
 		for e := range p.s.From(x.ID) {
 			replyClaimedEntry(e, tx.Now()-max(x.Time, 0), int64(x.Count), w)
 			break

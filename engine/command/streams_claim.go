@@ -3,6 +3,7 @@ package command
 import (
 	"math"
 
+	"github.com/larder-db/larder/engine/internal/scratch"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
@@ -23,7 +24,7 @@ type claim struct {
 	count  int64  // of deliveries that it is to have; < 0: one more, unless justID is set
 	justID bool
 
-	taken     []value.EntryID
+	taken     scratch.Array[value.EntryID]
 	delivered delivery
 }
 
@@ -44,7 +45,7 @@ func (x *claim) take(p collection.Pending, isNew bool) bool {
 	}
 	x.s.Deliver(x.g, x.c, p)
 	x.delivered.gives(p)
-	x.taken = append(x.taken, p.ID)
+	x.taken.Add(p.ID)
 	return true
 }
 
@@ -65,7 +66,7 @@ func (x *claim) end(moved bool) {
 		x.delivered.reads = !there
 	}
 	x.delivered.tell(x.g, moved)
-	if len(x.taken) > 0 {
+	if x.taken.Len() > 0 {
 		x.c.Active = x.tx.Now()
 		x.s.SetConsumer(x.g, x.name, x.c)
 	}
@@ -73,8 +74,8 @@ func (x *claim) end(moved bool) {
 
 // reply answers with what was taken.
 func (x *claim) reply(w reply.Writer) {
-	w.Array(len(x.taken))
-	for _, id := range x.taken {
+	w.Array(x.taken.Len())
+	for id := range x.taken.All() {
 		if x.justID {
 			replyID(id, w)
 			continue
@@ -173,7 +174,7 @@ const (
 )
 
 func xAutoClaim(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	x := claim{tx: tx, key: args[1], name: args[3], time: tx.Now(), count: -1}
+	x := claim{tx: tx, key: args[1], name: args[3], time: tx.Now(), count: -1, taken: scratch.NewArray[value.EntryID](tx.Scratch())}
 	var ok bool
 	if x.idle, ok = intArgOr(w, args[4], "ERR Invalid min-idle-time argument for XAUTOCLAIM"); !ok {
 		return
@@ -212,15 +213,16 @@ func xAutoClaim(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	w.Array(3)
 	replyID(next, w)
 	x.reply(w)
-	w.Array(len(gone))
-	for _, id := range gone {
+	w.Array(gone.Len())
+	for id := range gone.All() {
 		replyID(id, w)
 	}
 }
 
 // sweep takes up to most pending entries from an ID on. Those that are gone from the stream are pending no more, and count. It returns
 // them, and where to go on; 0-0: it has come to the end.
-func (x *claim) sweep(from value.EntryID, most int64) (gone []value.EntryID, next value.EntryID) {
+func (x *claim) sweep(from value.EntryID, most int64) (gone scratch.Array[value.EntryID], next value.EntryID) {
+	gone = scratch.NewArray[value.EntryID](x.tx.Scratch())
 	for attempts := most * claimAttempts; ; attempts-- {
 		p, ok := firstPending(x.s, x.g, from)
 		if !ok {
@@ -231,7 +233,7 @@ func (x *claim) sweep(from value.EntryID, most int64) (gone []value.EntryID, nex
 		}
 		if !x.s.Has(p.ID) {
 			x.drop(p.ID)
-			gone = append(gone, p.ID)
+			gone.Add(p.ID)
 			most--
 		} else if x.take(p, false) {
 			most--

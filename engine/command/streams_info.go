@@ -3,6 +3,7 @@ package command
 import (
 	"iter"
 
+	"github.com/larder-db/larder/engine/internal/scratch"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
@@ -244,9 +245,9 @@ func replyGroups(tx *keyspace.Tx, s *collection.Stream, most int64, w reply.Writ
 			w.Int(int64(released))
 		}
 		w.BulkString("pending")
-		pending := upTo(s.PendingFrom(g.Group, value.EntryID{}), most)
-		w.Array(len(pending))
-		for _, p := range pending {
+		pending := upTo(tx, s.PendingFrom(g.Group, value.EntryID{}), most)
+		w.Array(pending.Len())
+		for p := range pending.All() {
 			w.Array(4)
 			replyID(p.ID, w)
 			w.Bulk(s.Holder(g.Group, p))
@@ -257,12 +258,12 @@ func replyGroups(tx *keyspace.Tx, s *collection.Stream, most int64, w reply.Writ
 		consumers := consumersOf(s, g.Group)
 		w.Array(len(consumers))
 		for _, c := range consumers {
-			replyConsumer(s, g.Group, c, most, w)
+			replyConsumer(tx, s, g.Group, c, most, w)
 		}
 	}
 }
 
-func replyConsumer(s *collection.Stream, g collection.Group, c namedConsumer, most int64, w reply.Writer) {
+func replyConsumer(tx *keyspace.Tx, s *collection.Stream, g collection.Group, c namedConsumer, most int64, w reply.Writer) {
 	w.Map(5)
 	w.BulkString("name")
 	w.Bulk(c.name)
@@ -273,9 +274,9 @@ func replyConsumer(s *collection.Stream, g collection.Group, c namedConsumer, mo
 	w.BulkString("pel-count")
 	w.Int(int64(s.HeldCount(g, c.Consumer)))
 	w.BulkString("pending")
-	ids := heldBy(s, g, c.Consumer, value.EntryID{}, most)
-	w.Array(len(ids))
-	for _, id := range ids {
+	ids := heldBy(tx, s, g, c.Consumer, value.EntryID{}, most)
+	w.Array(ids.Len())
+	for id := range ids.All() {
 		p, _ := s.Pending(g, id)
 		w.Array(3)
 		replyID(id, w)
@@ -285,9 +286,11 @@ func replyConsumer(s *collection.Stream, g collection.Group, c namedConsumer, mo
 }
 
 // upTo is the first elements of a sequence, at most so many; most < 0: all.
-func upTo[T any](all iter.Seq[T], most int64) (list []T) {
+func upTo[T any](tx *keyspace.Tx, all iter.Seq[T], most int64) scratch.Array[T] {
+	list := scratch.NewArray[T](tx.Scratch())
 	for x := range all {
-		if list = append(list, x); int64(len(list)) == most {
+		list.Add(x)
+		if int64(list.Len()) == most {
 			break
 		}
 	}

@@ -3,6 +3,7 @@ package command
 import (
 	"strconv"
 
+	"github.com/larder-db/larder/engine/internal/scratch"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
@@ -86,8 +87,8 @@ func xPending(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		return
 	}
 	found := q.find(tx, s, g)
-	w.Array(len(found))
-	for _, p := range found {
+	w.Array(found.Len())
+	for p := range found.All() {
 		w.Array(4)
 		replyID(p.ID, w)
 		w.Bulk(s.Holder(g, p))
@@ -100,13 +101,14 @@ func xPending(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 }
 
-func (q *pendingQuery) find(tx *keyspace.Tx, s *collection.Stream, g collection.Group) (found []collection.Pending) {
+func (q *pendingQuery) find(tx *keyspace.Tx, s *collection.Stream, g collection.Group) (found scratch.Array[collection.Pending]) {
+	found = scratch.NewArray[collection.Pending](tx.Scratch())
 	take := func(p collection.Pending) bool {
-		if p.ID.Compare(q.span.to) > 0 || int64(len(found)) >= q.most {
+		if p.ID.Compare(q.span.to) > 0 || int64(found.Len()) >= q.most {
 			return false
 		}
 		if q.idle == 0 || tx.Now()-p.Time >= q.idle {
-			found = append(found, p)
+			found.Add(p)
 		}
 		return true
 	}
@@ -120,31 +122,32 @@ func (q *pendingQuery) find(tx *keyspace.Tx, s *collection.Stream, g collection.
 	}
 	c, ok := s.Consumer(g, q.consumer)
 	if !ok {
-		return nil
+		return found
 	}
 	const step = 100
 	for from, left := q.span.from, s.HeldCount(g, c); left >= 0; left -= step {
-		ids := heldBy(s, g, c, from, step)
-		for _, id := range ids {
+		ids := heldBy(tx, s, g, c, from, step)
+		for id := range ids.All() {
 			if p, ok := s.Pending(g, id); ok && !take(p) {
 				return found
 			}
 		}
-		if len(ids) < step {
+		if ids.Len() < step {
 			return found
 		}
-		from, _ = ids[step-1].Next()
+		from, _ = ids.At(step - 1).Next()
 	}
 	return found
 }
 
 // heldBy is the IDs of up to most entries that are pending for a consumer, from one on; most < 0: of all.
-func heldBy(s *collection.Stream, g collection.Group, c collection.Consumer, from value.EntryID, most int64) (ids []value.EntryID) {
+func heldBy(tx *keyspace.Tx, s *collection.Stream, g collection.Group, c collection.Consumer, from value.EntryID, most int64) scratch.Array[value.EntryID] {
+	ids := scratch.NewArray[value.EntryID](tx.Scratch())
 	for id := range s.HeldFrom(g, c, from) {
-		if most >= 0 && int64(len(ids)) >= most {
+		if most >= 0 && int64(ids.Len()) >= most {
 			break
 		}
-		ids = append(ids, id)
+		ids.Add(id)
 	}
 	return ids
 }

@@ -4,6 +4,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/larder-db/larder/engine/internal/scratch"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
@@ -125,8 +126,8 @@ type streamPart struct {
 	g       collection.Group
 	after   value.EntryID
 	news    bool // what the group has not read yet
-	history []historic
-	claimed []collection.Pending // entries that were pending for long, as they were before
+	history scratch.Array[historic]
+	claimed scratch.Array[collection.Pending] // entries that were pending for long, as they were before
 	span    idSpan
 	found   bool
 }
@@ -250,8 +251,8 @@ func (p *streamPart) reply(most int64, w reply.Writer) {
 		p.span.reply(p.s, false, most, w)
 		return
 	}
-	w.Array(len(p.history))
-	for _, h := range p.history {
+	w.Array(p.history.Len())
+	for h := range p.history.All() {
 		if h.gone {
 			w.Array(2)
 			replyID(h.id, w)
@@ -278,7 +279,7 @@ func (r *streamRead) deliver(tx *keyspace.Tx, p *streamPart) {
 		p.look()
 		r.findIdle(tx, p)
 	}
-	p.found = p.found || !p.news || len(p.claimed) > 0
+	p.found = p.found || !p.news || p.claimed.Len() > 0
 	known := p.found
 	if !known {
 		_, known = p.s.Consumer(p.g, r.consumer)
@@ -288,7 +289,7 @@ func (r *streamRead) deliver(tx *keyspace.Tx, p *streamPart) {
 	told.reads = true
 	if !p.news {
 		p.recall(tx, c, r.bounds.atMost(r.most), &told)
-		r.bounds.passed(len(p.history))
+		r.bounds.passed(p.history.Len())
 		return
 	}
 	if !p.found {
@@ -298,12 +299,12 @@ func (r *streamRead) deliver(tx *keyspace.Tx, p *streamPart) {
 		return
 	}
 	r.claim(tx, p, c, &told)
-	ids := r.newIDs(p)
-	if len(ids) == 0 && len(p.claimed) == 0 {
+	ids := scratch.NewArray[value.EntryID](tx.Scratch())
+	if r.newIDs(p, ids.Add) == 0 && p.claimed.Len() == 0 {
 		return // they are cold, and nothing of this counts
 	}
 	progress := progressOf(tx, p.s)
-	for _, id := range ids {
+	for id := range ids.All() {
 		progress.read(&p.g, id)
 		if !r.noAck {
 			pending := collection.Pending{ID: id, Time: tx.Now(), Count: 1}
@@ -311,11 +312,11 @@ func (r *streamRead) deliver(tx *keyspace.Tx, p *streamPart) {
 			told.gives(pending)
 		}
 	}
-	if len(ids) > 0 {
+	if ids.Len() > 0 {
 		p.s.SetGroup(r.group, p.g)
 	}
-	told.tell(p.g, len(ids) > 0)
-	if (!r.noAck || len(p.claimed) > 0) && c.Active != tx.Now() {
+	told.tell(p.g, ids.Len() > 0)
+	if (!r.noAck || p.claimed.Len() > 0) && c.Active != tx.Now() {
 		c.Active = tx.Now()
 		p.s.SetConsumer(p.g, r.consumer, c)
 	}
@@ -327,9 +328,11 @@ func (p *streamPart) recall(tx *keyspace.Tx, c collection.Consumer, most int64, 
 	if !ok {
 		return
 	}
-	for _, id := range heldBy(p.s, p.g, c, from, most) {
+	p.history = scratch.NewArray[historic](tx.Scratch())
+	ids := heldBy(tx, p.s, p.g, c, from, most)
+	for id := range ids.All() {
 		gone := !p.s.Has(id)
-		p.history = append(p.history, historic{id, gone})
+		p.history.Add(historic{id, gone})
 		if pending, ok := p.s.Pending(p.g, id); ok && !gone {
 			pending.Time = tx.Now()
 			pending.Count = oneMore(pending.Count)

@@ -64,6 +64,7 @@ type zAlgebra struct {
 	sources   []zSource
 	combine   combination
 	aggregate aggregation
+	anyOrder  bool // the sources may be read in any order: no script of an earlier release counts the effort
 	// withScores and limit are what the reply needs.
 	withScores bool
 	limit      int64 // of ZINTERCARD; 0: none
@@ -95,20 +96,20 @@ func replyCombined(tx *keyspace.Tx, args [][]byte, combine combination, w reply.
 	if !ok {
 		return
 	}
-	members := a.members()
-	tx.StriveFor(len(members))
+	members := a.members(tx)
+	tx.StriveFor(members.Len())
 	if a.withScores {
-		w.Pairs(len(members))
+		w.Pairs(members.Len())
 	} else {
-		w.Array(len(members))
+		w.Array(members.Len())
 	}
-	for i := range members {
+	for m, score := range members.all() {
 		if a.withScores {
 			w.Pair()
-			w.Bulk(members[i].member)
-			w.Double(members[i].score)
+			w.Bulk(m)
+			w.Double(score)
 		} else {
-			w.Bulk(members[i].member)
+			w.Bulk(m)
 		}
 	}
 }
@@ -118,10 +119,10 @@ func storeCombined(tx *keyspace.Tx, args [][]byte, combine combination, w reply.
 	if !ok {
 		return
 	}
-	members := a.members()
-	tx.StriveFor(len(members))
+	members := a.members(tx)
+	tx.StriveFor(members.Len())
 	storeZSet(tx, args[1], members, eventZStore[combine])
-	w.Int(int64(len(members)))
+	w.Int(int64(members.Len()))
 }
 
 func zInterCard(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
@@ -150,7 +151,7 @@ func (f zAlgebraForm) parse(tx *keyspace.Tx, args [][]byte, w reply.Writer) (a z
 		w.Error(reply.Syntax)
 		return a, false
 	}
-	a.combine = f.combine
+	a.combine, a.anyOrder = f.combine, !tx.Called() || tx.Level() >= hashOrderProbes
 	for _, key := range rest[:n] {
 		source, ok := openZSource(tx, key, w)
 		if !ok {

@@ -7,6 +7,8 @@ import (
 	"math"
 	"slices"
 
+	"github.com/zeebo/xxh3"
+
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
@@ -47,63 +49,9 @@ func zeroIfNaN(f float64) float64 {
 	return f
 }
 
-// scoredMember is a member with its score.
-type scoredMember struct {
-	member []byte
-	score  float64
-}
-
-// scoredList gathers members that are only lent.
-type scoredList struct {
-	bytes []byte // of all members, in their order
-	list  []scoredMember
-}
-
-func (l *scoredList) add(m []byte, score float64) {
-	at := len(l.bytes)
-	l.bytes = append(l.bytes, m...)
-	l.list = append(l.list, scoredMember{l.bytes[at:len(l.bytes):len(l.bytes)], score})
-}
-
-// copy is a list without the bytes of members that are not in it any more.
-func (l *scoredList) copy() (c scoredList) {
-	size := 0
-	for _, x := range l.list {
-		size += len(x.member)
-	}
-	c.bytes, c.list = make([]byte, 0, size), make([]scoredMember, 0, len(l.list))
-	for _, x := range l.list {
-		c.add(x.member, x.score)
-	}
-	return c
-}
-
-// storeZSet makes members, which come in order, the sorted set under key, in place of what was there. None at all
-// remove the key.
-func storeZSet(tx *keyspace.Tx, key []byte, members []scoredMember, e keyspace.Event) {
-	there := tx.Clear(tx.DB(), key)
-	z := tx.ZSet(tx.DB(), key)
-	z.Fill(len(members), func(yield func([]byte, float64) bool) {
-		for i := range members {
-			if !yield(members[i].member, members[i].score) {
-				return
-			}
-		}
-	})
-	tellStored(tx, key, e, len(members) > 0, there)
-	if z.Large() {
-		return
-	}
-	for i := range members {
-		if members[i].score == 0 { // which may be -0
-			setScore(z, members[i].member, members[i].score)
-		}
-	}
-}
-
-// members is the combined set, in order.
-func (a *zAlgebra) members() []scoredMember {
-	var found scoredList
+// members returns the combined set, in order.
+func (a *zAlgebra) members(tx *keyspace.Tx) scoredList {
+	found := newListByScore(tx)
 	switch a.combine {
 	case zRemaining:
 		a.eachRemaining(found.add)
@@ -113,18 +61,9 @@ func (a *zAlgebra) members() []scoredMember {
 			return true
 		})
 	default:
-		a.gatherUnited(&found)
+		a.eachUnited(tx, found.add)
 	}
-	slices.SortFunc(found.list, func(x, y scoredMember) int {
-		switch {
-		case x.score < y.score:
-			return -1
-		case x.score > y.score:
-			return 1
-		}
-		return bytes.Compare(x.member, y.member)
-	})
-	return found.list
+	return found
 }
 
 // countCommon is how many members all sources have, counted up to the limit.
@@ -145,7 +84,7 @@ func (a *zAlgebra) smallestFirst() {
 // eachRemaining visits the members that only the first source has.
 func (a *zAlgebra) eachRemaining(visit func(m []byte, score float64)) {
 	first, others := &a.sources[0], a.sources[1:]
-	for m, score := range first.all() {
+	for m, score := range a.probes(first) {
 		has := func(s zSource) bool {
 			_, ok := s.score(m)
 			return ok
@@ -161,7 +100,7 @@ func (a *zAlgebra) eachCommon(visit func(m []byte, score float64) bool) {
 	a.smallestFirst()
 	first, others := &a.sources[0], a.sources[1:]
 members:
-	for m, score := range first.all() {
+	for m, score := range a.probes(first) {
 		combined := zeroIfNaN(score * first.weight)
 		for i := range others {
 			score, ok := others[i].score(m)
@@ -176,45 +115,65 @@ members:
 	}
 }
 
-// gatherUnited gathers the members that any source has.
-func (a *zAlgebra) gatherUnited(found *scoredList) {
+// probes yields the members of a source that are to be looked up in the others.
+func (a *zAlgebra) probes(s *zSource) iter.Seq2[[]byte, float64] {
+	if a.anyOrder && s.sorted != nil && !s.ones && s.sorted.Large() {
+		return s.sorted.ByHash()
+	}
+	return s.all()
+}
+
+// eachUnited visits the members that any source has.
+func (a *zAlgebra) eachUnited(tx *keyspace.Tx, visit func(m []byte, score float64)) {
 	a.smallestFirst()
-	most := a.sources[len(a.sources)-1].size * mostGathered
+	largest := &a.sources[len(a.sources)-1]
+	if len(a.sources) == 1 || a.sources[len(a.sources)-2].size == 0 {
+		for m, score := range largest.all() {
+			visit(m, zeroIfNaN(score*largest.weight))
+		}
+		return
+	}
+	found, limit := newListByMember(tx), largest.size*maxRepeats
 	for i := range a.sources {
 		s := &a.sources[i]
-		if len(found.list)+s.size > most { // one large set may be there thousands of times
-			a.unite(found)
-			*found = found.copy()
-			most = max(most, len(found.list)*mostGathered)
+		if found.Len()+s.size > limit { // one large set may be named thousands of times
+			united := newListByMember(tx)
+			a.unite(found, united.add)
+			found, limit = united, max(limit, united.Len()*maxRepeats)
 		}
 		for m, score := range s.all() {
 			found.add(m, zeroIfNaN(score*s.weight))
 		}
 	}
-	if a.sources[len(a.sources)-1].size != len(found.list) { // else the other sources are empty
-		a.unite(found)
-	}
+	a.unite(found, visit)
 }
 
-// mostGathered is how many times as many members as the largest source or the union has are gathered before those that are the same are united.
-const mostGathered = 8
+// maxRepeats bounds the members that a union gathers before it unites the equal ones, as a multiple of the largest source or the result.
+const maxRepeats = 4
 
-// unite makes one of members that are the same.
-func (a *zAlgebra) unite(found *scoredList) {
-	text := string(found.bytes) // one string for all, of which the index takes parts
-	index := make(map[string]int, len(found.list))
-	united := found.list[:0]
-	for _, x := range found.list {
-		m := text[:len(x.member)]
-		text = text[len(x.member):]
-		if at, again := index[m]; again {
-			united[at].score = a.aggregate.of(united[at].score, x.score)
+// newListByMember returns a list that yields equal members together, in the order of insertion.
+func newListByMember(tx *keyspace.Tx) scoredList {
+	return scoredList{tx.Scratch().Sorted(compareMembers), func(m []byte, _ float64) uint64 { return xxh3.Hash(m) }}
+}
+
+// unite visits each member of a list by member once, with the aggregate of its scores, and closes the list.
+func (a *zAlgebra) unite(found scoredList, visit func(m []byte, score float64)) {
+	defer found.Close()
+	var last scoredMember
+	started := false
+	for m, score := range found.all() {
+		if started && bytes.Equal(m, last.member) {
+			last.score = a.aggregate.of(last.score, score)
 			continue
 		}
-		index[m] = len(united)
-		united = append(united, x)
+		if started {
+			visit(last.member, last.score)
+		}
+		last, started = scoredMember{append(last.member[:0], m...), score}, true
 	}
-	found.list = united
+	if started {
+		visit(last.member, last.score)
+	}
 }
 
 // all are the source's members with their scores, not weighted.

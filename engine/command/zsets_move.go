@@ -58,16 +58,16 @@ func openMove(tx *keyspace.Tx, args [][]byte, w reply.Writer) (from, to *collect
 }
 
 // replyMoved answers with the members that were moved.
-func replyMoved(moved []scoredMember, w reply.Writer) {
-	if len(moved) == 0 {
+func replyMoved(moved scoredList, w reply.Writer) {
+	if moved.Len() == 0 {
 		w.NullArray()
 		return
 	}
-	w.Array(len(moved))
-	for _, m := range moved {
+	w.Array(moved.Len())
+	for m, score := range moved.all() {
 		w.Array(2)
-		w.Bulk(m.member)
-		w.Double(m.score)
+		w.Bulk(m)
+		w.Double(score)
 	}
 }
 
@@ -109,23 +109,24 @@ func zMove(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		last = first + int(min(count, int64(max(last-first, 0))))
 		event = eventZRem
 	}
-	moved := make([]scoredMember, 0, max(last-first, 0))
+	moved := newListInOrder(tx)
 	if first < last {
 		for m, score := range source.From(first) {
-			if moved = append(moved, scoredMember{bytes.Clone(m), score}); len(moved) == last-first {
+			moved.add(m, score)
+			if moved.Len() == last-first {
 				break
 			}
 		}
 		source.RemoveRange(first, last)
 		tx.TellChange(args[1], event)
-		for _, m := range moved {
-			destination.Set(m.member, m.score)
+		for m, score := range moved.all() {
+			destination.Set(m, score)
 		}
 		tx.TellChange(args[2], eventZAdd)
 		tellMovedMembers(tx, args[1], args[2], moved)
 	}
 	if highest {
-		slices.Reverse(moved)
+		moved.List = reversed(tx, moved.List)
 	}
 	replyMoved(moved, w)
 }
@@ -179,7 +180,7 @@ func zMoveMember(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if !ok {
 		return
 	}
-	var moved []scoredMember
+	moved := newListInOrder(tx)
 	taken := map[string]bool{}
 	for _, m := range x.members {
 		score, there := source.Score(m)
@@ -192,14 +193,14 @@ func zMoveMember(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			}
 		}
 		taken[string(m)] = true
-		moved = append(moved, scoredMember{m, score})
+		moved.add(m, score)
 	}
-	for _, m := range moved {
-		source.Remove(m.member)
+	for m := range moved.all() {
+		source.Remove(m)
 	}
 	tx.TellChange(args[1], eventZRem)
-	for _, m := range moved {
-		destination.Set(m.member, m.score)
+	for m, score := range moved.all() {
+		destination.Set(m, score)
 	}
 	tx.TellChange(args[2], eventZAdd)
 	tellMovedMembers(tx, args[1], args[2], moved)

@@ -269,7 +269,7 @@ func zRangeStore(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		return
 	}
 	from, to := q.ranks(z)
-	var found scoredList
+	found := newListInOrder(tx)
 	if left := to - from; left > 0 {
 		for m, score := range z.From(from) {
 			found.add(m, score)
@@ -278,6 +278,6 @@ func zRangeStore(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			}
 		}
 	}
-	storeZSet(tx, args[1], found.list, eventZRangeStore)
-	w.Int(int64(len(found.list)))
+	storeZSet(tx, args[1], found, eventZRangeStore)
+	w.Int(int64(found.Len()))
 }

@@ -126,13 +126,23 @@ const (
 	maxScratch = 64 << 20
 )
 
-// Scratch returns the space for a command's intermediate results.
+// Scratch returns the space for a command's intermediate results, which are valid until EndCommand.
 func (tx *Tx) Scratch() scratch.Space {
 	size := int64(maxScratch)
 	if budget := tx.ks.budget.Load(); budget > 0 {
 		size = min(max(budget/32, minScratch), maxScratch)
 	}
-	return scratch.Space{Dir: tx.ks.spillDir, MaxMemory: int(size), Err: &tx.err}
+	if tx.scratch == nil {
+		tx.scratch = &scratch.Owner{Fail: tx.fail}
+	}
+	return scratch.Space{Dir: tx.ks.spillDir, MaxMemory: int(size), Owner: tx.scratch}
+}
+
+// EndCommand closes the temporary files of a command whose handler has returned.
+func (tx *Tx) EndCommand() {
+	if tx.scratch != nil {
+		tx.scratch.Close()
+	}
 }
 
 // Scratch is the space in which the collection sorts its elements.

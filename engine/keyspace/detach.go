@@ -44,6 +44,7 @@ func (ks *Keyspace) detach(keys []Key, all bool, db int, now int64, seed uint64,
 
 // letGo closes the views of a detached transaction.
 func (tx *Tx) letGo() (err error) {
+	tx.EndCommand()
 	if tx.view != nil {
 		err = tx.view.close()
 	}

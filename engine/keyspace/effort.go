@@ -18,6 +18,14 @@ func (tx *Tx) Effort() (n int) {
 // Strive notes effort that shows neither in values nor in nodes.
 func (tx *Tx) Strive(bytes int) { tx.effort += bytes }
 
+// Uncounted calls read without counting its effort. It is for reads that earlier releases did not do in the same command: the budget of a
+// logged script must end at the same point in every release.
+func (tx *Tx) Uncounted(read func()) {
+	effort := tx.effort
+	read()
+	tx.effort = effort
+}
+
 // StriveMore is Strive for what the first releases did not count: entries of level 1 count it neither.
 func (tx *Tx) StriveMore(bytes int) {
 	if tx.level >= 2 {

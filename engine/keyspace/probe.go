@@ -68,6 +68,7 @@ func (ks *Keyspace) try(tx *Tx, db int, stamp int64, run func(tx *Tx)) error {
 	ks.mu.RWMutex.RLock()
 	defer ks.mu.RUnlock()
 	tx.Begin(ks, Trying, db, max(stamp, ks.clock.Load()), 0)
+	defer tx.EndCommand()
 	defer func() {
 		if x := recover(); x != nil {
 			if _, over := x.(trialOver); !over {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 
 	"github.com/larder-db/larder/engine/front"
+	"github.com/larder-db/larder/engine/internal/scratch"
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/engine/value/collection"
@@ -80,6 +81,7 @@ type Tx struct {
 	opened      opened // collections, for reuse
 	nodes       *nodeCache
 	passed      *passedNodes
+	scratch     *scratch.Owner
 	last        lastFound
 	ahead       *ahead
 

@@ -1,7 +1,7 @@
 // Package scratch holds the temporary data of a command in bounded memory. Data beyond the bound goes to files that have no name and are
 // never synced: the system reclaims them when they are closed or the process ends, and a replay of the command creates them again.
 //
-// The contents and the order of a List or a Set never depend on the bound, so Apply may use them. If a file cannot be created or written,
+// The contents and the order of a List, an Array or a Set never depend on the bound, so Apply may use them. If a file cannot be created or written,
 // as on a full disk, the data stays in memory: a committed entry must not fail on one replica only.
 package scratch
 
@@ -15,16 +15,38 @@ import (
 // Space specifies where temporary data goes. The zero value keeps all data in memory.
 type Space struct {
 	Dir       string // directory of the files; "": none are created
-	MaxMemory int    // bytes that one List or Set keeps in memory
-	Err       *error // receives the first error of reading a file; the command's result is then incomplete
+	MaxMemory int    // bytes that one List, Array or Set keeps in memory
+	Owner     *Owner // required if Dir is set
+}
+
+// Owner tracks the files of one command, and its errors.
+type Owner struct {
+	Fail  func(error) // is called if a file cannot be read; the command's result is then incomplete
+	files []*os.File
+}
+
+// Close closes all files. The lists, arrays and sets that had any are invalid afterwards.
+func (o *Owner) Close() {
+	for _, f := range o.files {
+		_ = f.Close() // the contents are no longer needed
+	}
+	o.files = nil
 }
 
 func (s Space) exceeds(size int) bool { return s.Dir != "" && size > s.MaxMemory }
 
 func (s Space) fail(err error) {
-	if *s.Err == nil {
-		*s.Err = fmt.Errorf("read a temporary file in %s: %w", s.Dir, err)
+	s.Owner.Fail(fmt.Errorf("read a temporary file in %s: %w", s.Dir, err))
+}
+
+// create returns a new file, or nil if none can be created.
+func (s Space) create() *os.File {
+	f, err := Create(s.Dir)
+	if err != nil {
+		return nil
 	}
+	s.Owner.files = append(s.Owner.files, f)
+	return f
 }
 
 // Create returns an empty file without a name in the file system of dir.
@@ -49,10 +71,7 @@ type tape struct {
 	tail     []byte
 }
 
-func newTape(dir string) *tape {
-	f, _ := Create(dir)
-	return &tape{file: f}
-}
+func (s Space) newTape() *tape { return &tape{file: s.create()} }
 
 func (t *tape) size() int64 { return t.fileSize + int64(len(t.tail)) }
 

@@ -88,12 +88,10 @@ func (l *List) Values() iter.Seq[[]byte] {
 	}
 }
 
-// Close releases the list's memory and file. The list is empty afterwards. Closing a nil list does nothing.
+// Close releases the list's memory and file before the end of the command. The list is empty afterwards.
 func (l *List) Close() {
-	if l != nil {
-		l.tape.close()
-		*l = List{space: l.space, compare: l.compare}
-	}
+	l.tape.close()
+	*l = List{space: l.space, compare: l.compare}
 }
 
 func (l *List) sort() {
@@ -122,7 +120,7 @@ func (l *List) flush() {
 		return
 	}
 	if l.tape == nil {
-		l.tape = newTape(l.space.Dir)
+		l.tape = l.space.newTape()
 	}
 	l.sort()
 	start := l.tape.size()

@@ -55,7 +55,7 @@ func (c *cursor) next() (bool, error) {
 func (l *List) reduceRuns() error {
 	fanIn := max(2, 2*l.space.MaxMemory/(readBuffer+l.maxRecord))
 	for len(l.runs) > fanIn {
-		out := newTape(l.space.Dir)
+		out := l.space.newTape()
 		w := bufio.NewWriterSize(out, writeBuffer)
 		var merged []run
 		for group := range slices.Chunk(l.runs, fanIn) {

@@ -15,10 +15,16 @@ import (
 func spaces(t *testing.T) map[string]Space {
 	return map[string]Space{
 		"memory":      {},
-		"one pass":    {Dir: t.TempDir(), MaxMemory: 64 << 10, Err: new(error)},
-		"many passes": {Dir: t.TempDir(), MaxMemory: 1 << 10, Err: new(error)},
-		"no files":    {Dir: filepath.Join(t.TempDir(), "missing"), MaxMemory: 1 << 10, Err: new(error)},
+		"one pass":    {Dir: t.TempDir(), MaxMemory: 64 << 10, Owner: newOwner(t)},
+		"many passes": {Dir: t.TempDir(), MaxMemory: 1 << 10, Owner: newOwner(t)},
+		"no files":    {Dir: filepath.Join(t.TempDir(), "missing"), MaxMemory: 1 << 10, Owner: newOwner(t)},
 	}
+}
+
+func newOwner(t *testing.T) *Owner {
+	o := &Owner{Fail: func(err error) { t.Error(err) }}
+	t.Cleanup(o.Close)
+	return o
 }
 
 type pair struct {
@@ -65,7 +71,7 @@ func TestListOrderDoesNotDependOnMemory(t *testing.T) {
 }
 
 func TestListSurvivesFailedWrite(t *testing.T) {
-	space := Space{Dir: t.TempDir(), MaxMemory: 256, Err: new(error)}
+	space := Space{Dir: t.TempDir(), MaxMemory: 256, Owner: newOwner(t)}
 	l := space.Sorted(Stable)
 	defer l.Close()
 	var want []pair
@@ -76,18 +82,20 @@ func TestListSurvivesFailedWrite(t *testing.T) {
 		l.Add(200-i, []byte("record"))
 		want = append(want, pair{i + 1, "record"})
 	}
-	if got := read(l); !slices.Equal(got, want) || *space.Err != nil {
-		t.Errorf("got %v and error %v, want %v", got, *space.Err, want)
+	if got := read(l); !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }
 
 func TestListReportsFailedRead(t *testing.T) {
-	space := Space{Dir: t.TempDir(), MaxMemory: 16, Err: new(error)}
+	space := Space{Dir: t.TempDir(), MaxMemory: 16, Owner: newOwner(t)}
+	var err error
+	space.Owner.Fail = func(e error) { err = e }
 	l := space.List()
 	l.Add(1, []byte("record"))
 	l.tape.close()
-	if got := read(l); len(got) > 0 || *space.Err == nil {
-		t.Errorf("got %v and error %v, want only an error", got, *space.Err)
+	if got := read(l); len(got) > 0 || err == nil {
+		t.Errorf("got %v and error %v, want only an error", got, err)
 	}
 }
 
@@ -106,6 +114,21 @@ func TestSetIsItsModel(t *testing.T) {
 			model[m] = true
 			s.readOnly = s.readOnly || i == 6000 // as after a failed write
 		}
-		s.Close()
+	}
+}
+
+func TestArrayIsItsModel(t *testing.T) {
+	for name, space := range spaces(t) {
+		a, model := NewArray[[3]int](space), [][3]int(nil)
+		for i := range 7000 {
+			a.Add([3]int{i, -i, 1})
+			model = append(model, [3]int{i, -i, 1})
+			if got := a.At(i / 2); got != model[i/2] {
+				t.Fatalf("%s: At(%d) = %v, want %v", name, i/2, got, model[i/2])
+			}
+		}
+		if got := slices.Collect(a.All()); !slices.Equal(got, model) {
+			t.Errorf("%s: %d values differ from the %d that were added", name, len(got), len(model))
+		}
 	}
 }

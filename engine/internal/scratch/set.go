@@ -52,7 +52,7 @@ func (s *Set) Add(m []byte) bool {
 		return false
 	}
 	if s.file == nil && !s.readOnly && s.space.exceeds(s.size+len(m)) {
-		s.file, _ = Create(s.space.Dir)
+		s.file = s.space.create()
 		s.readOnly = s.file == nil
 	}
 	if s.file != nil {
@@ -72,13 +72,6 @@ func (s *Set) Add(m []byte) bool {
 	s.members[string(m)] = struct{}{}
 	s.size += len(m) + memberOverhead
 	return true
-}
-
-// Close releases the set's file.
-func (s *Set) Close() {
-	if s.file != nil {
-		_ = s.file.Close() // the contents are no longer needed
-	}
 }
 
 func digestOf(m []byte) digest {

@@ -2,11 +2,21 @@ package collection
 
 import (
 	"bytes"
-	"slices"
+	"encoding/binary"
+
+	"github.com/larder-db/larder/engine/internal/scratch"
 )
 
 // fillMax is how full a leaf or a page is built, bytes: what comes later finds some room.
 const fillMax = leafMax * 7 / 8
+
+// scratch returns the space for the intermediate results of a build. A Home without one keeps them in memory.
+func (c *core) scratch() scratch.Space {
+	if h, ok := c.home.(interface{ Scratch() scratch.Space }); ok {
+		return h.Scratch()
+	}
+	return scratch.Space{}
+}
 
 // builder makes a run of elements that come in its order: leaf by leaf, and in the end the pages above them. That costs a
 // fraction of inserting each.
@@ -14,10 +24,23 @@ type builder struct {
 	t      tree
 	leaf   []byte // the elements of the leaf that is being filled, back to back
 	ends   []int
-	big    bool   // it holds one big element
-	last   []byte // the last element of the leaf before
-	leaves []child
+	big    bool          // it holds one big element
+	last   []byte        // the last element of the leaf before
+	leaves *scratch.List // see addChild; nil: there are none yet
 	count  int
+}
+
+// addChild appends a node to the list of one level's nodes. The record's key is the major of the node's lower bound. Its bytes are the
+// node's number (4 bytes), its count (8) and the rest of the bound.
+func addChild(level *scratch.List, c child) {
+	var head [4 + 8]byte
+	binary.LittleEndian.PutUint32(head[:], c.id)
+	binary.LittleEndian.PutUint64(head[4:], uint64(c.count))
+	level.Add(c.low.major, head[:], c.low.rest)
+}
+
+func readChild(major uint64, b []byte) child {
+	return child{binary.LittleEndian.Uint32(b), int(binary.LittleEndian.Uint64(b[4:])), bound{major, bytes.Clone(b[4+8:])}}
 }
 
 // add puts an element after all others. e is only lent.
@@ -40,7 +63,9 @@ const buildPasses = 4
 func (b *builder) flush() {
 	n := len(b.ends)
 	low := bound{}
-	if len(b.leaves) > 0 {
+	if b.leaves == nil {
+		b.leaves = b.t.scratch().List()
+	} else {
 		low = b.t.boundBetween(b.t.shape, b.last, b.leaf[:b.ends[0]])
 	}
 	id, node := b.t.newNode(1 + chunkHeader + startSize*n + len(b.leaf))
@@ -56,36 +81,41 @@ func (b *builder) flush() {
 		from = end
 	}
 	copy(c[c.data():], b.leaf)
-	b.leaves = append(b.leaves, child{id, n, low})
+	addChild(b.leaves, child{id, n, low})
 	b.leaf, b.ends = b.leaf[:0], b.ends[:0]
 }
 
 // finish enters the run into the root. One without elements is an empty leaf.
 func (b *builder) finish() {
 	b.t.home.Passed(b.count * buildPasses)
-	if len(b.ends) > 0 || len(b.leaves) == 0 {
+	if len(b.ends) > 0 || b.leaves == nil {
 		b.flush()
 	}
 	level := b.leaves
 	height := uint8(1)
-	for ; len(level) > 1; height++ {
+	for ; level.Len() > 1; height++ {
 		level = b.pages(level, int(height))
 	}
-	b.t.root.roots[b.t.run], b.t.root.heights[b.t.run] = level[0].id, height
+	for major, top := range level.All() {
+		b.t.root.roots[b.t.run], b.t.root.heights[b.t.run] = readChild(major, top).id, height
+	}
 }
 
 // pages makes the pages above nodes of one level.
-func (b *builder) pages(below []child, level int) (above []child) {
+func (b *builder) pages(below *scratch.List, level int) *scratch.List {
+	defer below.Close()
+	above := b.t.scratch().List()
 	p := &openPage{level: level}
 	size := pageHeader
 	var low bound
 	write := func() {
 		id, node := b.t.newNode(p.size())
 		p.write(page(node))
-		above = append(above, child{id, p.total(), low})
+		addChild(above, child{id, p.total(), low})
 		p.counts, p.ids, p.bounds, size = p.counts[:0], p.ids[:0], p.bounds[:0], pageHeader
 	}
-	for _, c := range below {
+	for major, record := range below.All() {
+		c := readChild(major, record)
 		room := childSize + len(c.low.rest)
 		if len(p.ids) >= leastChildren && size+room > fillMax {
 			write()
@@ -100,51 +130,25 @@ func (b *builder) pages(below []child, level int) (above []child) {
 	return above
 }
 
-// gathered are elements with their hashes, to be put into the order of a large collection.
+// gathered sorts elements into the order of a large collection's run by hash.
 type gathered struct {
 	h    *hashed
-	list []hashedElem
+	list *scratch.List
 }
 
-type hashedElem struct {
-	hash uint64
-	e    []byte
+func (h *hashed) gather() gathered {
+	shape := h.shape
+	return gathered{h, h.scratch().Sorted(func(a, b []byte) int { return bytes.Compare(shape.keyOf(a), shape.keyOf(b)) })}
 }
 
-// add notes an element, which is kept.
-func (g *gathered) add(e []byte) {
-	g.list = append(g.list, hashedElem{g.h.home.Hash(g.h.shape.keyOf(e)), e})
-}
+// add copies an element.
+func (g *gathered) add(e []byte) { g.list.Add(g.h.home.Hash(g.h.shape.keyOf(e)), e) }
 
-// build makes them, none of which has another's field or member, the run.
+// build makes the elements, none of which has another's field or member, the run.
 func (g *gathered) build() {
-	slices.SortFunc(g.list, func(x, y hashedElem) int {
-		switch {
-		case x.hash < y.hash:
-			return -1
-		case x.hash > y.hash:
-			return 1
-		}
-		return bytes.Compare(g.h.shape.keyOf(x.e), g.h.shape.keyOf(y.e))
-	})
 	b := builder{t: g.h.tree()}
-	for i := range g.list {
-		b.add(g.list[i].e)
+	for _, e := range g.list.All() {
+		b.add(e)
 	}
 	b.finish()
-}
-
-// lent holds copies of elements that are only lent, many to a block.
-type lent struct{ free []byte }
-
-const lentBlock = 64 << 10
-
-// room is n bytes, to be appended to.
-func (l *lent) room(n int) []byte {
-	if n > cap(l.free) {
-		l.free = make([]byte, 0, max(n, lentBlock))
-	}
-	b := l.free[:0:n]
-	l.free = l.free[n:n]
-	return b
 }

@@ -471,20 +471,25 @@ func (h *Hash) Approach(most int) (n int) {
 
 // buildDeadlines makes the run of deadlines for the elements of a hash that has just been built.
 func (g *gathered) buildDeadlines() {
-	var planned [][]byte
-	for i := range g.list {
-		if at := deadlineOf(g.list[i].e); at != 0 {
-			planned = append(planned, appendPlanned(nil, at, pairs.keyOf(g.list[i].e)))
+	planned := g.h.scratch().Sorted(bytes.Compare)
+	for _, e := range g.list.All() {
+		if at := deadlineOf(e); at != 0 {
+			planned.Add(uint64(at), pairs.keyOf(e))
 		}
 	}
-	if len(planned) == 0 {
+	if planned.Len() == 0 {
 		return
 	}
-	slices.SortFunc(planned, bytes.Compare)
 	b := builder{t: tree{core: &g.h.core, run: runDeadlines, shape: scored}}
-	for _, e := range planned {
+	var e []byte
+	first := int64(0)
+	for at, field := range planned.All() {
+		if b.count == 0 {
+			first = int64(at)
+		}
+		e = appendPlanned(e[:0], int64(at), field)
 		b.add(e)
 	}
 	b.finish()
-	g.h.root.due = int64(scoreOf(planned[0]))
+	g.h.root.due = first
 }

@@ -1,7 +1,6 @@
 package collection
 
 import (
-	"encoding/binary"
 	"iter"
 	"sort"
 
@@ -41,20 +40,20 @@ func (h *Hash) Set(field, val []byte) (added bool) {
 
 // Fill stores n fields with their values and deadlines, none twice, in a hash that does not exist. Those that have ended are left out.
 func (h *Hash) Fill(n int, all iter.Seq[value.Field]) {
-	g := gathered{h: &h.hashed}
-	var copies lent
+	g := h.gather()
 	for f := range all {
 		switch {
 		case h.home.Over(f.Deadline):
 		case n > SmallFields:
-			g.add(appendTimedPair(copies.room(binary.MaxVarintLen64+1+deadlineSize+len(f.Name)+len(f.Value)), f.Name, f.Value, f.Deadline))
+			h.elem = appendTimedPair(h.elem[:0], f.Name, f.Value, f.Deadline)
+			g.add(h.elem)
 		case f.Deadline == 0:
 			h.Set(f.Name, f.Value)
 		default:
 			h.SetUntil(f.Name, f.Value, f.Deadline)
 		}
 	}
-	if len(g.list) > 0 {
+	if g.list.Len() > 0 {
 		h.buildAll(&g)
 	}
 }

@@ -102,7 +102,7 @@ func (h *hashed) putLarge(key, e []byte) (added bool) {
 
 // grow makes a large collection of the elements of a small one.
 func (h *hashed) grow(elems [][]byte) {
-	g := gathered{h: h}
+	g := h.gather()
 	for _, e := range elems {
 		g.add(e)
 	}
@@ -113,7 +113,7 @@ func (h *hashed) grow(elems [][]byte) {
 func (h *hashed) buildAll(g *gathered) {
 	h.enlarge()
 	g.build()
-	h.root.count = len(g.list)
+	h.root.count = g.list.Len()
 	if h.shape == pairs {
 		g.buildDeadlines()
 	}

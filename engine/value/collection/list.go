@@ -1,6 +1,7 @@
 package collection
 
 import (
+	"bytes"
 	"iter"
 
 	"github.com/larder-db/larder/engine/value"
@@ -101,12 +102,11 @@ func (l *List) finish(b *builder) {
 // Fill puts elements into a list that does not exist.
 func (l *List) Fill(all iter.Seq[[]byte]) {
 	var first [][]byte // as long as they make a small one
-	var copies lent
 	var b *builder
 	size := chunkHeader
 	for e := range all {
 		if size += chunkRoom(len(e)); b == nil && size <= smallList {
-			first = append(first, append(copies.room(len(e)), e...))
+			first = append(first, bytes.Clone(e))
 			continue
 		}
 		if b == nil {

@@ -104,10 +104,9 @@ func (s *Set) Fill(n int, all iter.Seq[[]byte]) {
 		}
 		return
 	}
-	g := gathered{h: &s.hashed}
-	var copies lent
+	g := s.gather()
 	for m := range all {
-		g.add(append(copies.room(len(m)), m...))
+		g.add(m)
 	}
 	s.buildAll(&g)
 }

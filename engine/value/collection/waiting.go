@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"math"
 
+	"github.com/larder-db/larder/engine/internal/scratch"
 	"github.com/larder-db/larder/engine/value"
 )
 
@@ -49,11 +50,11 @@ func (s *Stream) Order(g Group) {
 		return
 	}
 	before := s.root
-	var all []Pending
+	all := scratch.NewArray[Pending](s.scratch())
 	for p := range s.PendingFrom(g, value.EntryID{}) {
-		all = append(all, p)
+		all.Add(p)
 	}
-	for _, p := range all {
+	for p := range all.All() {
 		s.putGrouped(majorIn(g.number, sectionTimes), timeKey(p))
 	}
 	s.putGrouped(majorIn(g.number, sectionTimed), nil)

@@ -2,12 +2,11 @@ package collection
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/binary"
 	"iter"
 	"math"
-	"slices"
 
+	"github.com/larder-db/larder/engine/internal/scratch"
 	"github.com/larder-db/larder/engine/value"
 )
 
@@ -162,24 +161,46 @@ func (z *ZSet) setSmall(small chunk, m []byte, score float64, added *bool) bool 
 }
 
 func (z *ZSet) growScored(elems [][]byte) {
-	g := gathered{h: &z.hashed}
+	runs := z.newRuns()
 	for _, e := range elems {
-		g.add(appendScorePair(nil, scored.keyOf(e), unsortable(scoreOf(e))))
+		runs.add(scored.keyOf(e), unsortable(scoreOf(e)))
 	}
 	z.enlarge()
-	z.buildBoth(elems, &g)
+	runs.build()
 }
 
-// buildBoth makes the runs, of which there are none, out of elements in order and the pairs that find their scores.
-func (z *ZSet) buildBoth(elems [][]byte, g *gathered) {
-	b := builder{t: z.scores()}
-	for _, e := range elems {
+// zsetRuns sorts members for both runs of a large sorted set.
+type zsetRuns struct {
+	z       *ZSet
+	byScore *scratch.List
+	byHash  gathered
+	elem    []byte
+}
+
+func (z *ZSet) newRuns() zsetRuns {
+	byMember := func(a, b []byte) int { return bytes.Compare(scored.keyOf(a), scored.keyOf(b)) }
+	return zsetRuns{z: z, byScore: z.scratch().Sorted(byMember), byHash: z.gather()}
+}
+
+// add copies a member.
+func (r *zsetRuns) add(m []byte, score float64) {
+	r.elem = appendScored(r.elem[:0], score, m)
+	r.byScore.Add(level(sortable(score)), r.elem)
+	r.elem = appendScorePair(r.elem[:0], m, score)
+	r.byHash.add(r.elem)
+}
+
+// build makes both runs of a sorted set that has none.
+func (r *zsetRuns) build() {
+	b := builder{t: r.z.scores()}
+	for _, e := range r.byScore.All() {
 		b.add(e)
 	}
 	b.finish()
-	g.build()
-	z.root.count = len(elems)
-	z.saveRoot()
+	r.byScore.Close()
+	r.byHash.build()
+	r.z.root.count = b.count
+	r.z.saveRoot()
 }
 
 // Fill gives n members, none of which comes twice, their scores, in a sorted set that does not exist.
@@ -190,25 +211,12 @@ func (z *ZSet) Fill(n int, all iter.Seq2[[]byte, float64]) {
 		}
 		return
 	}
-	g := gathered{h: &z.hashed}
-	var elems [][]byte
-	var copies lent
+	runs := z.newRuns()
 	for m, score := range all {
-		elems = append(elems, appendScored(copies.room(scoreSize+len(m)), score, m))
-		g.add(appendScorePair(copies.room(binary.MaxVarintLen64+len(m)+scoreSize), m, score))
-	}
-	if !slices.IsSortedFunc(elems, byScore) {
-		slices.SortFunc(elems, byScore)
+		runs.add(m, score)
 	}
 	z.enlarge()
-	z.buildBoth(elems, &g)
-}
-
-func byScore(a, b []byte) int {
-	if o := cmp.Compare(level(scoreOf(a)), level(scoreOf(b))); o != 0 {
-		return o
-	}
-	return bytes.Compare(scored.keyOf(a), scored.keyOf(b))
+	runs.build()
 }
 
 // Remove removes a member and says whether it was there. With the last member the key goes.
@@ -300,6 +308,14 @@ func (z *ZSet) below(major uint64, m []byte) int {
 // From are members and scores in order, beginning with the one of a rank.
 func (z *ZSet) From(rank int) iter.Seq2[[]byte, float64] { return z.iterate(rank, 1) }
 
+// ByHash yields the members and scores of a large sorted set in the order of the members' hashes. Looking them up in that order in other
+// large collections reads each leaf once.
+func (z *ZSet) ByHash() iter.Seq2[[]byte, float64] {
+	return func(yield func([]byte, float64) bool) {
+		z.each(func(e []byte) bool { return yield(pairs.keyOf(e), pairScore(e)) })
+	}
+}
+
 // Backward are members and scores in reverse order, beginning with the one of a rank.
 func (z *ZSet) Backward(rank int) iter.Seq2[[]byte, float64] { return z.iterate(rank, -1) }
 
@@ -356,22 +372,18 @@ func (z *ZSet) keepFewMembers(from, to int) bool {
 		return false
 	}
 	nodes, size := z.root.nodes, z.root.size
-	g := gathered{h: &z.hashed}
-	var elems [][]byte
-	var copies lent
+	runs := z.newRuns()
 	for _, s := range [...]span{{0, from}, {to, z.root.count}} {
 		z.ordered(t, s.from, 1, func(i int, e []byte) bool {
 			if i == s.to {
 				return false
 			}
-			m, score := scored.keyOf(e), unsortable(scoreOf(e))
-			elems = append(elems, append(copies.room(len(e)), e...))
-			g.add(appendScorePair(copies.room(binary.MaxVarintLen64+len(m)+scoreSize), m, score))
+			runs.add(scored.keyOf(e), unsortable(scoreOf(e)))
 			return true
 		})
 	}
 	z.root = root{collection: z.home.Renew(nil)}
-	z.buildBoth(elems, &g)
+	runs.build()
 	z.home.Unread(int(nodes-z.root.nodes), size-z.root.size)
 	return true
 }

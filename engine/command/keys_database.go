@@ -60,9 +60,7 @@ func flushAll(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if !flushArgs(args, w) {
 		return
 	}
-	for db := range tx.Databases() {
-		tx.Flush(db)
-	}
+	tx.FlushAll()
 	w.Simple(reply.OK)
 }
 

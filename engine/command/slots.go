@@ -72,6 +72,7 @@ var slotErrors = []struct {
 	{keyspace.ErrSlotsNotEmpty, "LARDERNOTEMPTY"},
 	{keyspace.ErrSpoiled, "LARDERSPOILED"},
 	{keyspace.ErrUnremoved, "LARDERUNREMOVED"},
+	{keyspace.ErrRelocating, "LARDERRELOCATING"},
 	{keyspace.ErrGap, "LARDERGAP"},
 	{keyspace.ErrSeed, "LARDERSEED"},
 	{keyspace.ErrImport, "LARDERIMPORT"},

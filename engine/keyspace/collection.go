@@ -167,8 +167,9 @@ type home struct {
 	db         int
 	key        []byte
 	kind       value.Kind
-	slot       uint16 // of key, once it was found
-	collection uint64 // under which its nodes stand
+	slot       uint16    // of key, once it was found
+	collection uint64    // under which its nodes stand
+	at         placement // of its nodes
 	copied     *copied
 	lives      bool // it was there when it was opened, or made since: while a hash changes, it is not asked whether all its fields have ended
 }
@@ -192,8 +193,7 @@ func (h *home) Root() ([]byte, value.Encoding) {
 		if !c.ok {
 			return nil, 0
 		}
-		h.slot = Slot(h.key)
-		h.copied = c
+		h.copied, h.at.slot = c, c.slot
 		b, enc = c.entry.Value, c.entry.Enc
 	} else if l, _, e, v := h.tx.again(h.db, h.key); l != nil {
 		h.slot = l.Slot
@@ -208,6 +208,9 @@ func (h *home) Root() ([]byte, value.Encoding) {
 	h.lives = true
 	if enc == value.Large {
 		h.collection = collection.Number(b)
+		if ks := h.tx.ks; h.tx.mode != Detached {
+			h.at = ks.mu.placements.of(ks.mu.dbs[h.db], h.slot, h.key)
+		}
 	}
 	h.tx.effort += len(b)
 	return b, enc
@@ -368,7 +371,7 @@ func (h *home) findNode(id uint32) (l *front.Loc, node []byte, live bool) {
 }
 
 func (h *home) locate(id uint32) *front.Loc {
-	return &h.tx.node(h.tx.ks.mu.dbs[h.db].Nodes, h.slot, front.NodeHash(h.collection, id)).loc
+	return &h.tx.node(h.at.nodes, h.at.slot, front.NodeHash(h.collection, id)).loc
 }
 
 // readNode is findNode for a node that is only read, which need not become resident.
@@ -410,7 +413,7 @@ func (h *home) loadNode(l *front.Loc) bool {
 func (h *home) Node(id uint32) []byte {
 	if h.tx.mode == Detached {
 		hash := front.NodeHash(h.collection, id)
-		node, err := h.copied.nodes.node(h.slot, hash, front.AppendNodeKey(nil, h.slot, hash))
+		node, err := h.copied.nodes.node(h.at.slot, hash, front.AppendNodeKey(nil, h.at.slot, hash))
 		if err != nil {
 			h.tx.fail(err)
 			return nil
@@ -490,7 +493,7 @@ func (h *home) NewCollection() uint64 {
 		return maxCollection
 	}
 	h.tx.ks.mu.collections++
-	h.collection = h.tx.ks.mu.collections
+	h.collection, h.at = h.tx.ks.mu.collections, placement{h.tx.ks.mu.dbs[h.db].Nodes, Slot(h.key)}
 	return h.collection
 }
 
@@ -499,7 +502,7 @@ func (h *home) AddNode(id uint32, n int) []byte {
 	h.tx.changes()
 	h.exportNode(id)
 	ks := h.tx.ks
-	l := h.tx.node(ks.mu.dbs[h.db].Nodes, h.slot, front.NodeHash(h.collection, id)).loc
+	l := *h.locate(id)
 	if err := ks.front.Put(&l, front.Item{Value: emptyValue}, h.tx.fresh()); err != nil {
 		return h.failed(err, n)
 	}
@@ -510,7 +513,7 @@ func (h *home) AddNode(id uint32, n int) []byte {
 func (h *home) HasNode(id uint32) bool {
 	if h.tx.mode == Detached {
 		hash := front.NodeHash(h.collection, id)
-		node, err := h.copied.nodes.node(h.slot, hash, front.AppendNodeKey(nil, h.slot, hash))
+		node, err := h.copied.nodes.node(h.at.slot, hash, front.AppendNodeKey(nil, h.at.slot, hash))
 		if err != nil && !errors.Is(err, errNodeGone) {
 			h.tx.fail(err)
 		}
@@ -525,9 +528,8 @@ func (h *home) RemoveNode(id uint32) {
 	h.tx.effort += effortOfNode
 	h.tx.Touched(h.db, h.key)
 	h.exportNode(id)
-	f, sp := h.tx.ks.front, h.tx.ks.mu.dbs[h.db].Nodes
-	l := h.tx.node(sp, h.slot, front.NodeHash(h.collection, id)).loc
-	live := sp.SlotLen(h.slot) > 0
+	f, l := h.tx.ks.front, *h.locate(id)
+	live := h.at.nodes.SlotLen(h.at.slot) > 0
 	if l.Known() {
 		_, live = f.Value(&l)
 	} else {
@@ -550,12 +552,10 @@ func (h *home) RemoveNode(id uint32) {
 // Renew implements collection.Home.
 func (h *home) Renew(keep []uint32) uint64 {
 	h.tx.Touched(h.db, h.key)
-	old := h.collection
+	old := *h
 	number := h.NewCollection()
 	for _, id := range keep {
-		h.collection = old
-		node := bytes.Clone(h.Node(id))
-		h.collection = number
+		node := bytes.Clone(old.Node(id))
 		if node == nil {
 			return number // the transaction knows why
 		}
@@ -604,7 +604,8 @@ func (tx *Tx) Copy(fromDB int, from []byte, toDB int, to []byte, expire int64) {
 	}
 }
 
-// Move is Copy with the source's own time to live, and removes the source. Within a slot, nodes stay where they are.
+// Move is Copy with the source's own time to live, and removes the source. The nodes of a large collection stay where they are, if they may
+// (placement.go).
 func (tx *Tx) Move(fromDB int, from []byte, toDB int, to []byte) {
 	tx.changes()
 	l, it, live := tx.find(fromDB, from)
@@ -617,7 +618,7 @@ func (tx *Tx) Move(fromDB int, from []byte, toDB int, to []byte) {
 			tx.ks.front.Touch(&l, use)
 		}
 	}()
-	if it.Enc != value.Large || fromDB != toDB || l.Slot != Slot(to) {
+	if it.Enc != value.Large || !tx.keepsNodes(&l, it.Value, toDB, to) {
 		tx.Copy(fromDB, from, toDB, to, it.Expire)
 		tx.Delete(fromDB, from)
 		return
@@ -625,9 +626,14 @@ func (tx *Tx) Move(fromDB int, from []byte, toDB int, to []byte) {
 	e := entryOf(it)
 	e.Value = bytes.Clone(e.Value)
 	tx.Touched(fromDB, from)
+	at := tx.ks.takePlacementLocked(&l)
 	if err := tx.ks.front.Remove(&l, tx.fresh()); err != nil { // without its nodes
 		tx.fail(err)
 	}
+	if tx.level >= displacingLevel {
+		tx.forget(fromDB, &l)
+	}
 	tx.Delete(toDB, to)
 	tx.Put(toDB, to, e)
+	tx.ks.setPlacementLocked(tx.ks.mu.dbs[toDB], Slot(to), to, at)
 }

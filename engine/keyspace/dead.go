@@ -40,9 +40,9 @@ func (ks *Keyspace) abandonLocked(l *front.Loc) {
 		return
 	}
 	number, nodes, _ := collection.Nodes(it.Value)
-	sp := l.Space.Nodes
-	ks.front.Forget(sp, l.Slot, nodes)
-	d := deadCollection{sp, l.Slot, number}
+	at := ks.takePlacementLocked(l)
+	ks.front.Forget(at.nodes, at.slot, nodes)
+	d := deadCollection{at.nodes, at.slot, number}
 	ks.mu.dead[d.id()] = struct{}{}
 	ks.exportGone(d)
 	ks.mu.toDrop = append(ks.mu.toDrop, d)

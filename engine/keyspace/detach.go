@@ -137,7 +137,9 @@ func (ks *Keyspace) copyNow(tx *Tx, keys []Key) error {
 		c := copied{Key: k, entry: e, ok: ok}
 		if e.Enc == value.Large {
 			var err error
-			if c.nodes, err = ks.newNodeViewLocked(ks.mu.dbs[k.DB].Nodes); err != nil {
+			at := ks.mu.placements.of(ks.mu.dbs[k.DB], Slot(k.Key), k.Key)
+			c.slot = at.slot
+			if c.nodes, err = ks.newNodeViewLocked(at.nodes); err != nil {
 				return err
 			}
 		}
@@ -250,9 +252,9 @@ func (ks *Keyspace) storedIn(sp *front.Space, slot uint16) uint32 {
 }
 
 // detachedOver is a detached transaction over one key as a view has it.
-func (ks *Keyspace) detachedOver(db int, k Key, e Entry, nodes *nodeView) *Tx {
+func (ks *Keyspace) detachedOver(db int, k Key, e Entry, nodes *nodeView, slot uint16) *Tx {
 	tx := &Tx{}
 	tx.Begin(ks, Detached, db, 0, 0) // with the clock at 0 nothing is due
-	tx.copies = []copied{{Key: k, entry: e, ok: true, nodes: nodes}}
+	tx.copies = []copied{{Key: k, entry: e, ok: true, nodes: nodes, slot: slot}}
 	return tx
 }

@@ -17,6 +17,7 @@
 //	recency.go     how uses of keys are noted
 //	memory.go      what data takes up; all of it in memory
 //	bounds.go      the memory of one entry
+//	placement.go   large collections whose nodes are not beside their keys
 //	hot.go         what was used most, to load it again after a start
 //	evict.go       which keys are to be evicted
 //	slots.go       which slots the shard owns, and how that changes
@@ -112,6 +113,8 @@ type Keyspace struct {
 		toFree      []deadCollection          // and what is still to be freed in the front
 		freed       int64                     // how many have been freed there
 
+		placements placements // of the collections that RENAME and MOVE have displaced
+
 		migrations []migration // that the shard takes part in or did, by number
 		forgotten  uint64      // the greatest number of a migration that is not remembered any more
 		emptying   emptying
@@ -185,7 +188,7 @@ func (ks *Keyspace) found() error {
 
 // rebuild enters the name spaces that a checkpoint recorded into an empty front.
 func (ks *Keyspace) rebuild(m store.Meta, ok bool) error {
-	ks.mu.dropped, ks.mu.toDrop, ks.mu.toFree = nil, nil, nil
+	ks.mu.dropped, ks.mu.toDrop, ks.mu.toFree, ks.mu.placements = nil, nil, nil, nil
 	ks.mu.dead = map[collectionID]struct{}{}
 	ks.mu.migrations, ks.mu.forgotten, ks.mu.emptying = nil, 0, emptying{}
 	if ok {
@@ -338,6 +341,7 @@ var ErrViewed = errors.New("a long read is under way")
 //	slots       see slots_state.go
 //	libraries   see libraries.go
 //	scripts     see scripts.go
+//	placements  see placement.go
 //
 // Version 1 had no large collections, version 2 no states of slots. Version 3 has the first databases, and is still written where
 // no others were used and there are neither libraries nor scripts; version 4 has none of these, and is written where there are none.
@@ -345,15 +349,16 @@ var ErrViewed = errors.New("a long read is under way")
 // hashes some of whose fields have deadlines: it says whether there have been streams, and each database has the number of such hashes
 // after that of its keys with a time to live. Version 8 is written once there are notes, or locks have had tokens: it has the last token,
 // and may have the hidden databases, whose numbers are beyond the others. Version 9 is written once there have been JSON documents, filters or
-// sketches: it has the highest kind.
+// sketches: it has the highest kind. Version 10 is written while large collections are displaced: it has their placements.
 const (
-	stateVersion          = 9
-	stateWithoutDocuments = 8
-	stateWithoutNotes     = 7
-	stateWithoutFields    = 6
-	stateWithoutStreams   = 5
-	stateWithoutLibraries = 4
-	stateOfFirstBases     = 3
+	stateVersion           = 10
+	stateWithoutPlacements = 9
+	stateWithoutDocuments  = 8
+	stateWithoutNotes      = 7
+	stateWithoutFields     = 6
+	stateWithoutStreams    = 5
+	stateWithoutLibraries  = 4
+	stateOfFirstBases      = 3
 )
 
 // turn is the part of the state that is read when a checkpoint begins, under the lock.
@@ -371,6 +376,7 @@ type turn struct {
 
 	collections uint64
 	token       uint64
+	placements  placements
 
 	slots      *SlotTable
 	migrations []migration
@@ -385,7 +391,7 @@ func (ks *Keyspace) turnLocked() turn {
 	t := turn{seed: ks.mu.seed, clock: ks.clock.Load(), next: ks.mu.next, dbs: ks.mu.dbs, collections: ks.mu.collections}
 	t.slots, t.migrations, t.forgotten = ks.Slots(), cloneMigrations(ks.mu.migrations), ks.mu.forgotten
 	t.used, t.libraries, t.scripts = FirstDatabases, ks.Libraries(), ks.scripts.Load().list()
-	t.streams, t.newest, t.token = ks.mu.streams, ks.mu.newest, ks.mu.token
+	t.streams, t.newest, t.token, t.placements = ks.mu.streams, ks.mu.newest, ks.mu.token, ks.mu.placements
 	for db, sp := range t.dbs {
 		t.timed[db], t.fields[db] = sp.Timed(), sp.TimedFields()
 		t.allFields += t.fields[db]
@@ -403,8 +409,10 @@ func (ks *Keyspace) turnLocked() turn {
 func (t *turn) encode(spaces []*front.Space, counts [][]uint32) []byte {
 	b := []byte{stateOfFirstBases}
 	switch {
-	case t.newest > value.Stream:
+	case len(t.placements) > 0:
 		b[0] = stateVersion
+	case t.newest > value.Stream:
+		b[0] = stateWithoutPlacements
 	case t.token > 0 || t.used > Databases:
 		b[0] = stateWithoutDocuments
 	case t.allFields > 0:
@@ -453,6 +461,9 @@ func (t *turn) encode(spaces []*front.Space, counts [][]uint32) []byte {
 	b = t.appendSlots(b)
 	if b[0] >= stateWithoutStreams {
 		b = appendScripts(t.libraries.append(b), t.scripts)
+	}
+	if b[0] > stateWithoutPlacements {
+		b = t.placements.append(b)
 	}
 	return b
 }
@@ -588,6 +599,9 @@ func (ks *Keyspace) decodeState(b []byte) error {
 	}
 	ks.libraries.Store(libraries)
 	ks.scripts.Store(scripts)
+	if b[0] > stateWithoutPlacements {
+		return ks.decodePlacements(r)
+	}
 	return nil
 }
 

@@ -121,11 +121,11 @@ func (ks *Keyspace) anyLarge(keys []Key, cold bool) bool {
 	defer ks.mu.RUnlock()
 	for _, k := range keys {
 		sp := ks.mu.dbs[k.DB]
-		if sp.Nodes.Len() == 0 {
+		if sp.Nodes.Len() == 0 && len(ks.mu.placements) == 0 {
 			continue
 		}
 		slot, hash := ks.front.Place(sp, k.Key)
-		if cold && sp.Nodes.Complete(slot) {
+		if at := ks.mu.placements.of(sp, slot, k.Key); cold && at.nodes.Complete(at.slot) {
 			continue
 		}
 		if l := ks.front.Find(sp, slot, hash, k.Key); l.Known() && ks.front.Item(&l).Enc == value.Large {

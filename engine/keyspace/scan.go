@@ -431,10 +431,10 @@ func (ks *Keyspace) each(first int, begin func(), visit func(tx *Tx, db int, key
 	dbs := slices.Clone(ks.mu.dbs[first : first+Databases])
 	sorted := slices.SortedFunc(slices.Values(dbs), func(a, b *front.Space) int { return int(a.Number) - int(b.Number) })
 	v, err := ks.newViewLocked(sorted, true)
-	nodes := map[uint32]*nodeView{}
+	nodes, placed := map[*front.Space]*nodeView{}, ks.mu.placements
 	for _, sp := range sorted {
 		if err == nil && sp.Nodes.Len() > 0 {
-			nodes[sp.Number], err = ks.newNodeViewLocked(sp.Nodes)
+			nodes[sp.Nodes], err = ks.newNodeViewLocked(sp.Nodes)
 		}
 	}
 	if begin != nil && err == nil {
@@ -468,7 +468,8 @@ func (ks *Keyspace) each(first int, begin func(), visit func(tx *Tx, db int, key
 				continue
 			}
 			db := byNumber[s.position.Namespace]
-			tx := ks.detachedOver(db, Key{db, s.key}, s.entry, nodes[s.position.Namespace])
+			at := placed.of(dbs[db], s.position.Slot, s.key)
+			tx := ks.detachedOver(db, Key{db, s.key}, s.entry, nodes[at.nodes], at.slot)
 			if err := visit(tx, db, s.key, s.entry); err != nil {
 				return err
 			}

@@ -189,6 +189,9 @@ func (step SlotStep) become(s SlotState, same bool) (SlotState, bool) {
 func (tx *Tx) StepSlots(step SlotStep, id, attempt uint64, ranges []SlotRange) error {
 	tx.changes()
 	m, err := tx.ks.attemptLocked(id, attempt)
+	if err == nil && id != 0 && tx.relocateSome() {
+		err = ErrRelocating
+	}
 	if err != nil || step == Announce {
 		return err
 	}

@@ -493,6 +493,9 @@ func (tx *Tx) Flush(db int) int64 {
 	if db == progressDB {
 		tx.flushProgress()
 	}
+	if n > 0 {
+		tx.separate(tx.ks.mu.dbs[db])
+	}
 	tx.ks.renewSpace(db)
 	tx.ks.renewSpace(notesOf(db))
 	return n
@@ -547,6 +550,7 @@ type copied struct {
 	entry Entry
 	ok    bool
 	nodes *nodeView
+	slot  uint16 // of the nodes
 }
 
 func (tx *Tx) copyOf(db int, key []byte) (Entry, bool) {

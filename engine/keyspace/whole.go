@@ -14,11 +14,12 @@ import (
 // whole is all databases as they were at one moment, for scripts, which may ask for any key. Writers put aside what they change; the
 // store's part is a pinned snapshot.
 type whole struct {
-	ks    *Keyspace
-	dbs   [spaces]*front.Space // nil: it was empty
-	walk  *front.Walk
-	store *store.View
-	slots *SlotTable
+	ks     *Keyspace
+	placed placements
+	dbs    [spaces]*front.Space // nil: it was empty
+	walk   *front.Walk
+	store  *store.View
+	slots  *SlotTable
 }
 
 // DetachWhole runs a read on the caller's goroutine without holding the lock while it runs, over all databases as of one moment.
@@ -44,6 +45,7 @@ func (ks *Keyspace) pinWhole() (*whole, error) {
 		return nil, err
 	}
 	w := &whole{ks: ks, store: sv, slots: ks.Slots()}
+	w.placed = ks.mu.placements
 	var spaces []*front.Space
 	for db, sp := range ks.mu.dbs {
 		if sp.Len()+sp.Nodes.Len() > 0 {
@@ -77,7 +79,9 @@ func (w *whole) copy(tx *Tx, db int, key []byte) (*copied, error) {
 		c.entry = Entry{}
 	}
 	if c.ok && e.Enc == value.Large {
-		c.nodes = &nodeView{ks: w.ks, space: w.dbs[db].Nodes, walk: w.walk, store: w.store, fills: viewFills, shared: true}
+		at := w.placed.of(w.dbs[db], Slot(key), key)
+		c.slot = at.slot
+		c.nodes = &nodeView{ks: w.ks, space: at.nodes, walk: w.walk, store: w.store, fills: viewFills, shared: true}
 	}
 	tx.copies = append(tx.copies, c)
 	if last := len(tx.copies) - 1; tx.fieldsDue(c.entry.Kind, c.entry.Enc, c.entry.Value) && tx.hashOver(db, key) {

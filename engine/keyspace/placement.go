@@ -1,0 +1,252 @@
+package keyspace
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/larder-db/larder/engine/front"
+	"github.com/larder-db/larder/engine/store"
+	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/engine/value/collection"
+)
+
+// The nodes of a large collection are normally stored in the database and slot of its key. RENAME and MOVE take constant time by moving
+// only the root. The collection is then displaced, and a table in the replicated state records where its nodes are.
+//
+// Two operations treat a range of nodes as a whole, so they first relocate the displaced collections, which costs as much as a COPY:
+// FLUSHDB relocates those whose nodes are in the flushed database, and a slot migration relocates all. A shard that has taken part in a
+// migration displaces no collection. Such a shard belongs to a sharded cluster, where RENAME across slots is refused.
+
+// placement is where the nodes of a large collection are stored.
+type placement struct {
+	nodes *front.Space
+	slot  uint16
+}
+
+// displacedKey names the key of a displaced collection. Namespace numbers, unlike database numbers, are not affected by SWAPDB.
+type displacedKey struct {
+	space uint32
+	key   string
+}
+
+// placements is the table of displaced collections. A table is never modified, so views and checkpoints may keep it without the lock.
+type placements map[displacedKey]placement
+
+const (
+	// displacingLevel is the feature level from which RENAME and MOVE displace collections.
+	displacingLevel = 4
+
+	// A collection is copied instead if it is smaller than minDisplacedBytes, if its new key is longer than maxDisplacedKey bytes, or if
+	// maxDisplaced collections are displaced already. The table is part of every checkpoint.
+	minDisplacedBytes = 1 << 20
+	maxDisplacedKey   = 1 << 10
+	maxDisplaced      = 4096
+
+	// relocateBytes is the size of the collections after which a step of a migration stops relocating.
+	relocateBytes = 64 << 20
+	relocateStep  = 64 // nodes that are read at a time
+)
+
+// ErrRelocating reports that a step of a migration has to be retried, because large keys that were renamed are still outside their slots.
+var ErrRelocating = errors.New("large keys that were renamed are being copied into their slots")
+
+// of returns where the nodes of the large collection under a key are stored.
+func (t placements) of(keys *front.Space, slot uint16, key []byte) placement {
+	if len(t) > 0 {
+		if p, displaced := t[displacedKey{keys.Number, string(key)}]; displaced {
+			return p
+		}
+	}
+	return placement{keys.Nodes, slot}
+}
+
+// sortedKeys returns the table's keys in an order that is the same on all replicas.
+func (t placements) sortedKeys() []displacedKey {
+	return slices.SortedFunc(maps.Keys(t), func(a, b displacedKey) int { return cmp.Or(cmp.Compare(a.space, b.space), cmp.Compare(a.key, b.key)) })
+}
+
+// setPlacementLocked records where the nodes of the large collection under a key are stored.
+func (ks *Keyspace) setPlacementLocked(keys *front.Space, slot uint16, key []byte, p placement) {
+	if ks.mu.placements.of(keys, slot, key) == p {
+		return
+	}
+	next := make(placements, len(ks.mu.placements)+1)
+	maps.Copy(next, ks.mu.placements)
+	if k := (displacedKey{keys.Number, string(key)}); p == (placement{keys.Nodes, slot}) {
+		delete(next, k)
+	} else {
+		next[k] = p
+	}
+	ks.mu.placements = next
+}
+
+// takePlacementLocked returns the placement of the large collection at l, whose root is about to be removed, and forgets it.
+func (ks *Keyspace) takePlacementLocked(l *front.Loc) placement {
+	p := ks.mu.placements.of(l.Space, l.Slot, l.Key)
+	ks.setPlacementLocked(l.Space, l.Slot, l.Key, placement{l.Space.Nodes, l.Slot})
+	return p
+}
+
+// keepsNodes reports whether the large collection at l, which has this root, may get another key without its nodes.
+func (tx *Tx) keepsNodes(l *front.Loc, root []byte, toDB int, to []byte) bool {
+	ks := tx.ks
+	if ks.mu.placements.of(l.Space, l.Slot, l.Key) == (placement{ks.mu.dbs[toDB].Nodes, Slot(to)}) {
+		return true
+	}
+	_, _, size := collection.Nodes(root)
+	_, displaced := ks.mu.placements[displacedKey{l.Space.Number, string(l.Key)}]
+	return tx.level >= displacingLevel && size >= minDisplacedBytes && len(to) <= maxDisplacedKey &&
+		(displaced || len(ks.mu.placements) < maxDisplaced) && ks.Slots() == nil && len(ks.mu.migrations) == 0
+}
+
+// findDisplaced loads the root of a displaced collection, even if its TTL has expired.
+func (tx *Tx) findDisplaced(k displacedKey) (l front.Loc, ok bool) {
+	ks, key := tx.ks, []byte(k.key)
+	l = ks.front.Find(ks.spaceLocked(k.space), Slot(key), ks.hash(key), key)
+	if tx.known(&l); tx.err != nil {
+		return l, false
+	}
+	if !l.Known() || ks.front.Item(&l).Enc != value.Large {
+		tx.fail(fmt.Errorf("%w: the key %q has no large collection", ErrState, key))
+		return l, false
+	}
+	return l, true
+}
+
+// spaceLocked returns the namespace of keys with this number, or nil.
+func (ks *Keyspace) spaceLocked(number uint32) *front.Space {
+	for _, sp := range ks.mu.dbs {
+		if sp.Number == number {
+			return sp
+		}
+	}
+	return nil
+}
+
+// relocate copies the nodes of a displaced collection to the slot of its key, and returns their size. Clients see no change.
+func (tx *Tx) relocate(k displacedKey) (size int64) {
+	ks := tx.ks
+	l, ok := tx.findDisplaced(k)
+	if !ok {
+		return 0
+	}
+	if ks.mu.collections == maxCollection {
+		tx.fail(errNumbersUsedUp)
+		return 0
+	}
+	ks.mu.collections++
+	it := ks.front.Item(&l)
+	number, _, size := collection.Nodes(it.Value)
+	it.Value = collection.WithNumber(it.Value, ks.mu.collections)
+	tx.copyNodes(ks.mu.placements[k], number, placement{l.Space.Nodes, l.Slot}, ks.mu.collections)
+	if l, ok = tx.findDisplaced(k); !ok {
+		return 0
+	}
+	ks.abandonLocked(&l)
+	if err := ks.front.Put(&l, it, ks.front.Recency(&l)); err != nil {
+		tx.fail(err)
+	}
+	return size
+}
+
+// copyNodes copies all nodes of one collection to another that has none.
+func (tx *Tx) copyNodes(from placement, fromNumber uint64, to placement, toNumber uint64) {
+	f, end := tx.ks.front, (fromNumber+1)<<value.NodeBits
+	for hash := fromNumber << value.NodeBits; tx.err == nil; {
+		list, next, err := tx.stretchOf(func() *front.Space { return from.nodes }, from.slot, hash, relocateStep, relocateStep, true)
+		if err != nil {
+			tx.fail(err)
+			return
+		}
+		for _, s := range list {
+			if s.gone || s.position.Slot != from.slot || s.position.Hash >= end {
+				continue
+			}
+			copyHash := toNumber<<value.NodeBits | s.position.Hash&(1<<value.NodeBits-1)
+			l := f.Find(to.nodes, to.slot, copyHash, front.AppendNodeKey(nil, to.slot, copyHash))
+			if err := f.Put(&l, front.Item{Value: s.entry.Value}, tx.fresh()); err != nil {
+				tx.fail(err)
+			}
+		}
+		if next.Slot != from.slot || next.Hash >= end {
+			return
+		}
+		hash = next.Hash
+	}
+}
+
+// relocateSome relocates displaced collections up to about relocateBytes, and reports whether any are left.
+func (tx *Tx) relocateSome() (more bool) {
+	size := int64(0)
+	for _, k := range tx.ks.mu.placements.sortedKeys() {
+		if size >= relocateBytes || tx.err != nil {
+			return true
+		}
+		size += tx.relocate(k)
+	}
+	return false
+}
+
+// separate ends all displacements that involve a namespace which is about to be dropped. The collections of its keys are deleted, and
+// the collections of other keys are relocated out of it.
+func (tx *Tx) separate(keys *front.Space) {
+	table := tx.ks.mu.placements
+	for _, k := range table.sortedKeys() {
+		if k.space == keys.Number {
+			tx.abandonDisplaced(k)
+		} else if table[k].nodes == keys.Nodes {
+			tx.relocate(k)
+		}
+	}
+}
+
+// abandonDisplaced deletes the nodes of a displaced collection whose key is about to be flushed.
+func (tx *Tx) abandonDisplaced(k displacedKey) {
+	if l, ok := tx.findDisplaced(k); ok {
+		tx.ks.abandonLocked(&l)
+	}
+}
+
+// FlushAll removes every key of every database.
+func (tx *Tx) FlushAll() {
+	tx.changes()
+	for _, k := range tx.ks.mu.placements.sortedKeys() { // so that none is relocated first
+		tx.abandonDisplaced(k)
+	}
+	for db := range Databases {
+		tx.Flush(db)
+	}
+}
+
+// append encodes the table for a checkpoint, as uvarints: the number of entries, then for each the namespace of its key, the key's length
+// and bytes, the namespace of keys that its nodes belong to, and their slot.
+func (t placements) append(b []byte) []byte {
+	b = binary.AppendUvarint(b, uint64(len(t)))
+	for _, k := range t.sortedKeys() {
+		b = appendBytes(binary.AppendUvarint(b, uint64(k.space)), []byte(k.key))
+		b = appendNumbers(b, uint64(t[k].nodes.Number&^store.Nodes), uint64(t[k].slot))
+	}
+	return b
+}
+
+// decodePlacements reads the table that append has written. The namespaces have been read.
+func (ks *Keyspace) decodePlacements(state *stateReader) error {
+	r := sentReader{state.b, true}
+	table := placements{}
+	for n := r.number(); n > 0 && r.ok; n-- {
+		keys, key := ks.spaceLocked(uint32(r.number())), r.bytes()
+		owner, slot := ks.spaceLocked(uint32(r.number())), r.slot()
+		if r.ok = r.ok && keys != nil && owner != nil; r.ok {
+			table[displacedKey{keys.Number, string(key)}] = placement{owner.Nodes, slot}
+		}
+	}
+	if !r.ok {
+		return fmt.Errorf("%w: bad placements of large collections", ErrState)
+	}
+	ks.mu.placements, state.b = table, r.b
+	return nil
+}

@@ -40,6 +40,10 @@ test test-all lint simulate: export GOGC ?= 200
 # run of test-all, and all that measures, in the ordinary one.
 CHECKED = -tags lockorder
 
+# Redis 8.8 and Valkey 9.1 are optional: .ci/tools installs them where micromamba is there, and tests skip what needs a missing one.
+export LARDER_REDIS8 ?= $(CURDIR)/bin/redis8/bin/redis-server
+export LARDER_VALKEY ?= $(CURDIR)/bin/valkey/bin/valkey-server
+
 # ioredis is a library that tests use: .ci/tools installs it in bin/node where it can. What a process was doing when its test
 # failed is kept in bin/_artifacts.
 IOREDIS = if [ -z "$$LARDER_IOREDIS" ] && [ -d bin/node ]; then export LARDER_IOREDIS=$(CURDIR)/bin/node; fi

@@ -28,7 +28,7 @@ type layer struct {
 }
 
 // layers is docs/architecture.md's picture of who may import whom; the first folder that fits a package counts. Nothing
-// may import integration, benchmarks or cmd; all may import lock.
+// may import integration, benchmarks or cmd; all may import lock and internal/textfile.
 var layers = []layer{
 	{folder: "cmd", imports: []string{"server", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine", "psync", "client"}, within: true},
 	{folder: "server/commands", imports: []string{"server/acl", "server/session", "server/pubsub", "server/node", "server/waiting", "server/hotkeys", "server/config", "server/resp", "server/servertest", "cluster", "raftfsm", "engine", "psync"}},
@@ -185,7 +185,7 @@ func TestImportsRunDownward(t *testing.T) {
 		from := path.Dir(s.path)
 		for _, imported := range s.imports(t) {
 			to, ours := strings.CutPrefix(imported, module+"/")
-			if !ours || to == "lock" || s.isTest && from == to || mayImport(from, to) {
+			if !ours || to == "lock" || to == "internal/textfile" || s.isTest && from == to || mayImport(from, to) {
 				continue
 			}
 			if s.isTest && slices.Contains(forTests, to) {

@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"filippo.io/age"
+
+	"github.com/larder-db/larder/internal/textfile"
 )
 
 // Objects with data, which are parts and stretches of the log, can be encrypted, each as one file of age (age-encryption.org/v1). The
@@ -43,7 +45,7 @@ func publicKeys(texts []string) (found []age.Recipient, err error) {
 		case strings.HasPrefix(text, "AGE-SECRET-KEY-"):
 			return nil, errors.New("a backup is encrypted for public keys, age1…; this is a private one, which should not be known here")
 		case !strings.HasPrefix(text, "age1"):
-			file, err := os.ReadFile(text)
+			file, err := textfile.ReadKeys(text)
 			if err != nil {
 				return nil, fmt.Errorf("%.100q is neither a public key, age1…, nor a file with some: %w", text, err)
 			}
@@ -70,7 +72,7 @@ func (p *Place) Unlock(file string) error {
 	if file == "" {
 		return nil
 	}
-	text, err := os.ReadFile(file)
+	text, err := textfile.ReadKeys(file)
 	if err != nil {
 		return fmt.Errorf("the private keys cannot be read: %w", err)
 	}

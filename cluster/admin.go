@@ -199,7 +199,7 @@ type SetReplicas struct {
 	OneVoter *bool `json:"one_voter,omitempty" doc:"false: refuse two replicas, of which the second has no vote and cannot take the place of the first"`
 }
 
-// setReplicas refuses two replicas if the caller asks for that check, as the command line does: only odd numbers of voters bear one more loss
+// setReplicas refuses two replicas if the caller asks for that check: only odd numbers of voters bear one more loss
 // than the number below. Calls of programs that know nothing of the check are taken as they are.
 func (a admin) setReplicas(ctx context.Context, in *body[SetReplicas]) (*body[Accepted], error) {
 	if n := in.Body.Replicas; n > 1 && VotersOf(n) == 1 && in.Body.OneVoter != nil && !*in.Body.OneVoter {

@@ -212,7 +212,7 @@ func (r *round) server(t *testing.T) {
 	same(t, "echo")(c.Echo(ctx, "echo").Result())
 	same(t, "round")(c.ClientGetName(ctx).Result())
 	info, err := c.Info(ctx, "server").Result()
-	if err != nil || !strings.Contains(info, "redis_version:7.2.4") || !strings.Contains(info, "larder_version:") {
+	if err != nil || !strings.Contains(info, "redis_version:7.4.0") || !strings.Contains(info, "larder_version:") {
 		t.Errorf("INFO: %s, %v", info, err)
 	}
 	commands, err := c.Command(ctx).Result()

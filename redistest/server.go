@@ -29,19 +29,29 @@ type Server struct {
 // say otherwise. Without a redis-server the test is skipped; under CI=true it fails.
 func Start(t testing.TB, directives ...string) *Server {
 	t.Helper()
+	return startProgram(t, spawn.Program(t, "redis-server"), directives)
+}
+
+func startProgram(t testing.TB, program string, directives []string) *Server {
+	t.Helper()
 	folder, err := os.MkdirTemp("", "redis") // the path of a socket must be short, and those of test folders need not be
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(folder) }) // left over at worst
 	socket := filepath.Join(folder, "s")
-	return StartAs(t, socket, append([]string{"--port", "0", "--unixsocket", socket, "--save", "", "--dir", folder}, directives...)...)
+	return launch(t, program, socket, append([]string{"--port", "0", "--unixsocket", socket, "--save", "", "--dir", folder}, directives...))
 }
 
 // StartAs starts a redis-server with exactly these arguments, which have it listen on the socket.
 func StartAs(t testing.TB, socket string, args ...string) *Server {
 	t.Helper()
-	cmd := exec.Command(spawn.Program(t, "redis-server"), args...)
+	return launch(t, spawn.Program(t, "redis-server"), socket, args)
+}
+
+func launch(t testing.TB, program, socket string, args []string) *Server {
+	t.Helper()
+	cmd := exec.Command(program, args...)
 	cmd.Env = append(os.Environ(), "LC_ALL=C") // SORT's order of texts
 	var said bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &said, &said

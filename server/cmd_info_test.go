@@ -31,8 +31,10 @@ func infoHeads(reply string) (heads []string) {
 	return heads
 }
 
-// newer are the fields that came after redis-server 7.0, up to 7.2.
+// newer are the fields that came after redis-server 7.0, up to 7.4, and the lines of built-in modules.
 var newer = strings.Fields(`
+	module pubsub_clients watching_clients total_watched_keys allocator_muzzy mem_overhead_db_hashtable_rehashing expired_subkeys evicted_scripts
+	client_query_buffer_limit_disconnections client_output_buffer_limit_disconnections
 	listener0 total_blocking_keys total_blocking_keys_on_nokey
 	eventloop_cycles eventloop_duration_sum eventloop_duration_cmd_sum instantaneous_eventloop_cycles_per_sec
 	instantaneous_eventloop_duration_usec acl_access_denied_auth acl_access_denied_cmd acl_access_denied_key acl_access_denied_channel`)

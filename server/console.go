@@ -35,10 +35,14 @@ func (srv *Server) closeConsole() {
 // needs no password.
 func (srv *Server) admitDefault() {
 	judge := func(changes bool) *cluster.Refusal {
+		if srv.host.Config.Load().Cluster.AdminTrustLoopback {
+			return nil // cluster.Access has refused other machines and browsers
+		}
 		u := srv.host.NewLogin().User()
 		if u == nil {
 			return &cluster.Refusal{Status: http.StatusUnauthorized, Why: "the user default has a password: call as a user (LARDER_ADMIN_USER and " +
-				"LARDER_ADMIN_PASSWORD for larder's commands), or run larder as root or the server's own user"}
+				"LARDER_ADMIN_PASSWORD for larder's commands), or run larder as root or the server's own user. " +
+				"To let every program on this machine call without credentials, set admin-trust-loopback yes"}
 		}
 		if why := srv.host.ForbidsAdmin(u, changes); why != "" {
 			return &cluster.Refusal{Status: http.StatusForbidden, Why: why}

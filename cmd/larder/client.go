@@ -5,9 +5,9 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"os"
 
 	"github.com/larder-db/larder/cmd/transfer"
+	"github.com/larder-db/larder/internal/textfile"
 )
 
 // login says how to connect to a server as its clients do. The flags are redis-cli's.
@@ -48,7 +48,7 @@ func (l *encryption) settings() (*tls.Config, error) {
 func (l *encryption) certificates() (*tls.Config, error) {
 	c := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: l.SNI, InsecureSkipVerify: l.Insecure}
 	if l.CACert != "" {
-		pem, err := os.ReadFile(l.CACert)
+		pem, err := textfile.ReadKeys(l.CACert)
 		if err != nil {
 			return nil, err
 		}
@@ -58,13 +58,26 @@ func (l *encryption) certificates() (*tls.Config, error) {
 		}
 	}
 	if l.Cert != "" {
-		if _, err := tls.LoadX509KeyPair(l.Cert, l.Key); err != nil {
+		if _, err := loadKeyPair(l.Cert, l.Key); err != nil {
 			return nil, fmt.Errorf("the certificate to show: %w", err)
 		}
 		c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { // it may be renewed while an import follows its source
-			own, err := tls.LoadX509KeyPair(l.Cert, l.Key)
+			own, err := loadKeyPair(l.Cert, l.Key)
 			return &own, err
 		}
 	}
 	return c, nil
+}
+
+// loadKeyPair is tls.LoadX509KeyPair for files in any of the encodings that the server accepts.
+func loadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
+	cert, err := textfile.ReadKeys(certFile)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	key, err := textfile.ReadKeys(keyFile)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(cert, key)
 }

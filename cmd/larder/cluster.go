@@ -63,7 +63,7 @@ func (t adminTarget) client() (*cluster.AdminClient, error) {
 		defer cancel()
 		var own []tls.Certificate
 		if t.Cert != "" {
-			cert, err := tls.LoadX509KeyPair(t.Cert, t.Key)
+			cert, err := loadKeyPair(t.Cert, t.Key)
 			if err != nil {
 				return nil, fmt.Errorf("the certificate to show: %w", err)
 			}

@@ -37,11 +37,19 @@ func (c *clusterRemoveCmd) Run() error {
 type clusterReplicasCmd struct {
 	adminTarget
 	Count    int  `arg:"" help:"Replicas of each shard, where there are enough nodes."`
-	OneVoter bool `help:"Take 2, although the second replica has no vote and cannot take the place of the first."`
+	OneVoter bool `help:"Do not warn that of 2 replicas only one votes."`
 }
 
 func (c *clusterReplicasCmd) Run() error {
-	return c.call(http.MethodPut, "/v1/replication-factor", cluster.SetReplicas{Replicas: c.Count, OneVoter: &c.OneVoter}, nil)
+	// The request has no one_voter field, which older servers refuse.
+	if err := c.call(http.MethodPut, "/v1/replication-factor", cluster.SetReplicas{Replicas: c.Count}, nil); err != nil {
+		return err
+	}
+	if c.Count > 1 && cluster.VotersOf(c.Count) == 1 && !c.OneVoter {
+		fmt.Fprintf(os.Stderr, "larder: warning: %d replicas have one voter: if its node is lost, the shard stops without a failover, "+
+			"and its last writes may be lost. Use 3 replicas\n", c.Count)
+	}
+	return nil
 }
 
 type clusterReadersCmd struct {

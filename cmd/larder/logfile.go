@@ -95,10 +95,14 @@ func openLog(v *config.Values, level slog.Leveler) (*slog.Logger, *logFile, erro
 		out = file
 	}
 	o := &slog.HandlerOptions{Level: level}
+	var handler slog.Handler = slog.NewTextHandler(out, o)
 	if v.LogFormat == config.LogJSON {
-		return slog.New(slog.NewJSONHandler(out, o)), file, nil
+		handler = slog.NewJSONHandler(out, o)
 	}
-	return slog.New(slog.NewTextHandler(out, o)), file, nil
+	if v.Syslog.Enabled {
+		handler = withSyslog(handler, v.Syslog, syslogSockets, o)
+	}
+	return slog.New(handler), file, nil
 }
 
 func slogLevel(l config.LogLevel) slog.Level {

@@ -68,7 +68,7 @@ func (t *Table) In(category string) (names []string, ok bool) {
 			names = append(names, c.Name)
 		}
 	}
-	return names, bit != 0
+	return names, bit != 0 || slices.Contains(absentCategories, strings.ToLower(category))
 }
 
 // bits is a set of commands by id.

@@ -5,6 +5,7 @@
 // all of it.
 //
 //	commands.go  the commands that rules can name, and their categories
+//	absent.go    commands and categories of Redis that Larder lacks
 //	selector.go  rules, one after the other
 //	scope.go     patterns of keys and channels
 //	verdict.go   what rights say of a command

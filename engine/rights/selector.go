@@ -17,6 +17,8 @@ var (
 	ErrAllChannels = errors.New("Adding a pattern after the * pattern (or the 'allchannels' flag) is not valid and does not have any effect. Try 'resetchannels' to start with an empty list of channels")
 )
 
+var errDatabases = errors.New("Larder cannot restrict a user to some databases: use key patterns, or deny SELECT")
+
 // Selector is what rules say of commands, keys and channels. It is changed by Apply alone.
 type Selector struct {
 	scope
@@ -68,8 +70,15 @@ func (s *Selector) Apply(rule string) error {
 	case "nocommands", "-@all":
 		s.setAll(false)
 		return nil
+	case "alldbs": // Valkey writes this for every user
+		return nil
+	case "resetdbs":
+		return errDatabases
 	case "":
 		return ErrSyntax
+	}
+	if strings.HasPrefix(strings.ToLower(rule), "db=") {
+		return errDatabases
 	}
 	switch rule[0] {
 	case '~', '%':
@@ -95,6 +104,9 @@ func (s *Selector) setAll(on bool) {
 
 // applyCommand applies a rule about commands. name is what it names, in lower case.
 func (s *Selector) applyCommand(name string, allow bool) error {
+	if s.applyAbsent(name, allow) {
+		return nil
+	}
 	if category, ok := strings.CutPrefix(name, "@"); ok {
 		bit := categoryBit(category)
 		if bit == 0 {

@@ -18,8 +18,23 @@ const MaxUsers = 4096
 const maxFaults = 20
 
 // Read makes the user of a line that String has written.
-func (r Rules) Read(name, line string) (*User, error) {
-	rules, open := Merge(strings.Fields(line))
+func (r Rules) Read(name, line string) (*User, error) { return r.readWords(name, splitWords(line)) }
+
+// ReadDirective makes the user of a user directive. A quoted word is one rule, such as a password with spaces. If that gives no
+// valid user, it is several rules.
+func (r Rules) ReadDirective(name string, words []string) (*User, error) {
+	u, err := r.readWords(name, words)
+	if err == nil {
+		return u, nil
+	}
+	if u, looseErr := r.readWords(name, strings.Fields(strings.Join(words, " "))); looseErr == nil {
+		return u, nil
+	}
+	return nil, err
+}
+
+func (r Rules) readWords(name string, words []string) (*User, error) {
+	rules, open := Merge(words)
 	if open != "" {
 		return nil, &RuleError{open, errors.New("Unmatched parenthesis in selector definition")}
 	}
@@ -34,7 +49,7 @@ func (r Rules) ReadKept(name, line string) *User {
 		return u
 	}
 	u = r.New(name)
-	rules, _ := Merge(strings.Fields(line))
+	rules, _ := Merge(splitWords(line))
 	for _, rule := range rules {
 		next, err := r.Apply(u, []string{rule})
 		switch {
@@ -47,14 +62,14 @@ func (r Rules) ReadKept(name, line string) *User {
 	return u
 }
 
-// ReadFile reads the users of a file's text, whose name is for messages. The error names the lines that are at fault. Blank lines are
-// passed over; comments are faults, since ACL SAVE would lose them.
+// ReadFile reads the users of a file's text, whose name is for messages. The error names the lines that are at fault. Blank lines and
+// comments are skipped.
 func (r Rules) ReadFile(name, text string) ([]*User, error) {
 	var users []*User
 	var faults []string
 	for i, line := range strings.Split(text, "\n") {
-		words := strings.Fields(line)
-		if len(words) == 0 || len(faults) >= maxFaults {
+		words := r.wordsOfLine(line)
+		if len(words) == 0 || words[0][0] == '#' || len(faults) >= maxFaults {
 			continue
 		}
 		fault := func(format string, args ...any) {
@@ -72,7 +87,7 @@ func (r Rules) ReadFile(name, text string) ([]*User, error) {
 			fault("Duplicate user '%s' found", words[1])
 			continue
 		}
-		u, err := r.Read(words[1], strings.Join(words[2:], " "))
+		u, err := r.readWords(words[1], words[2:])
 		var wrong *RuleError
 		switch {
 		case errors.As(err, &wrong):
@@ -89,9 +104,32 @@ func (r Rules) ReadFile(name, text string) ([]*User, error) {
 	return users, nil
 }
 
+// splitWords splits at ASCII white space only: passwords and patterns may contain any other kind of space.
+func splitWords(line string) []string {
+	return strings.FieldsFunc(line, func(r rune) bool { return r == ' ' || r >= '\t' && r <= '\r' })
+}
+
+// wordsOfLine splits a line of a file as Redis does. If that gives no valid user, other kinds of space separate words too, as in
+// text that was pasted from a web page.
+func (r Rules) wordsOfLine(line string) []string {
+	words, loose := splitWords(line), strings.Fields(line)
+	if slices.Equal(words, loose) {
+		return words
+	}
+	if len(words) > 2 && words[0] == "user" {
+		if _, err := r.readWords(words[1], words[2:]); err == nil {
+			return words
+		}
+	}
+	return loose
+}
+
+// Redacted returns the reason, and the rule unless it may be a password. It is for rules from files, whose errors are logged.
+func (e *RuleError) Redacted() string { return reasonFor(e) }
+
 // reasonFor says what is wrong with a rule, and which it is unless it may be a password.
 func reasonFor(e *RuleError) string {
-	if strings.IndexByte("><", e.Rule[0]) >= 0 || errors.Is(e, rights.ErrSyntax) && !strings.ContainsAny(e.Rule[:1], "~%&+-(") {
+	if e.Rule == "" || strings.ContainsAny(e.Rule, "><") || errors.Is(e, rights.ErrSyntax) && !strings.ContainsAny(e.Rule[:1], "~%&+-(") {
 		return e.Reason.Error()
 	}
 	return fmt.Sprintf("%s: '%.100s'", e.Reason, e.Rule)

@@ -153,7 +153,7 @@ func (r Rules) apply(u *User, rule string) error {
 		return u.applyPassword(rule)
 	case rule[0] == '(' && rule[len(rule)-1] == ')':
 		s := rights.NewSelector(r.Commands, r.AllChannels)
-		for _, inner := range strings.Fields(rule[1 : len(rule)-1]) {
+		for _, inner := range splitWords(rule[1 : len(rule)-1]) {
 			if strings.HasSuffix(inner, ")") { // read again, the selector would end here
 				return rights.ErrSyntax
 			}

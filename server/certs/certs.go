@@ -15,6 +15,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/larder-db/larder/internal/textfile"
 	"github.com/larder-db/larder/server/config"
 )
 
@@ -105,7 +106,7 @@ func clientCAs(t config.TLS) (*x509.CertPool, error) {
 	}
 	pool, found := x509.NewCertPool(), false
 	for _, f := range files {
-		pem, err := os.ReadFile(f)
+		pem, err := textfile.ReadKeys(f)
 		if err != nil {
 			return nil, fmt.Errorf("a CA certificate cannot be read: %w", err)
 		}

@@ -15,8 +15,8 @@ import (
 	"errors"
 	"fmt"
 	"hash"
-	"os"
 
+	"github.com/larder-db/larder/internal/textfile"
 	"github.com/larder-db/larder/server/config"
 )
 
@@ -31,11 +31,11 @@ func Own(t config.TLS) (tls.Certificate, error) {
 
 func own(t config.TLS) (tls.Certificate, error) {
 	var cert tls.Certificate
-	certPEM, err := os.ReadFile(t.CertFile)
+	certPEM, err := textfile.ReadKeys(t.CertFile)
 	if err != nil {
 		return cert, err
 	}
-	keyPEM, err := os.ReadFile(t.KeyFile)
+	keyPEM, err := textfile.ReadKeys(t.KeyFile)
 	if err != nil {
 		return cert, err
 	}

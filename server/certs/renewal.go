@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/larder-db/larder/internal/textfile"
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/server/config"
 )
@@ -112,7 +113,7 @@ func (s *Settings) Expires() time.Time {
 func authorities(t config.TLS) (list []*x509.Certificate) {
 	files, _ := authorityFiles(t) // they have just been read
 	for _, name := range files {
-		rest, _ := os.ReadFile(name)
+		rest, _ := textfile.ReadKeys(name)
 		for {
 			var block *pem.Block
 			if block, rest = pem.Decode(rest); block == nil {

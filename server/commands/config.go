@@ -107,6 +107,9 @@ func (p *Process) resetStat(c session.Client, _ [][]byte, _ *resp.Writer) {
 // resetStats forgets what the server has counted beside its loops.
 func (p *Process) resetStats(h *session.Host) {
 	h.Errors.Reset()
+	h.QueryLimitDisconnects.Store(0)
+	h.OutputLimitDisconnects.Store(0)
+	h.Scripts.Evicted.Store(0)
 	h.Node.Expired.Store(0)
 	h.Node.ResetEvictions()
 	p.Accepted.Store(0)

@@ -182,7 +182,7 @@ func greet(c session.Client, w *resp.Writer) {
 	w.BulkString("server")
 	w.BulkString("redis")
 	w.BulkString("version")
-	w.BulkString(RedisVersion)
+	w.BulkString(c.Host().Config.Load().RedisVersion)
 	w.BulkString("proto")
 	w.Int(proto)
 	w.BulkString("id")
@@ -192,7 +192,7 @@ func greet(c session.Client, w *resp.Writer) {
 	w.BulkString("role")
 	w.BulkString(roleOf(c.Host()))
 	w.BulkString("modules")
-	w.Array(0)
+	writeModules(w)
 }
 
 const badName = "ERR Client names cannot contain spaces, newlines or special characters."

@@ -21,8 +21,8 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// RedisVersion is the version of Redis whose behaviour clients may expect.
-const RedisVersion = "7.2.4"
+// RedisVersion is the version of Redis whose behaviour clients may expect, and the default of announce-redis-version.
+const RedisVersion = "7.4.0"
 
 func (p *Process) infoRows() []session.Row {
 	return []session.Row{
@@ -38,7 +38,7 @@ type infoSection struct {
 	write func(f *figures, b *infoText)
 }
 
-// infoSections are in the order in which they are shown. Every field that redis-server 7.2 has is there, 0 where Larder has no such
+// infoSections are in the order in which they are shown. Every field that redis-server 7.4 has is there, 0 where Larder has no such
 // thing: dashboards and alarms read them. Fields that Redis does not have begin with "larder_".
 var infoSections = []infoSection{
 	{name: "Server", write: infoServer},
@@ -48,7 +48,7 @@ var infoSections = []infoSection{
 	{name: "Stats", write: infoStats},
 	{name: "Replication", write: infoReplication},
 	{name: "CPU", write: infoCPU},
-	{name: "Modules", write: func(*figures, *infoText) {}},
+	{name: "Modules", write: infoModules},
 	{name: "Commandstats", extra: true, write: infoCommandStats},
 	{name: "Errorstats", write: infoErrorStats},
 	{name: "Latencystats", extra: true, write: infoLatencyStats},
@@ -187,7 +187,7 @@ func infoServer(f *figures, b *infoText) {
 	if err != nil {
 		path = os.Args[0]
 	}
-	b.text("redis_version", RedisVersion)
+	b.text("redis_version", f.config.RedisVersion)
 	commit, changed := node.Commit()
 	b.text("redis_git_sha1", cmp.Or(commit, "00000000"))
 	b.flag("redis_git_dirty", changed)
@@ -279,7 +279,10 @@ func infoClients(f *figures, b *infoText) {
 		c, k := sh.Watches.Figures()
 		clients, keys, awaited = clients+c, keys+k, awaited+sh.Waiters.Figures()
 	}
+	b.int("pubsub_clients", int64(c.Subscribers))
+	b.int("watching_clients", int64(clients))
 	b.int("clients_in_timeout_table", int64(c.Timed))
+	b.int("total_watched_keys", int64(keys))
 	b.int("total_blocking_keys", int64(awaited))
 	b.int("total_blocking_keys_on_nokey", 0)
 	var waiting []string
@@ -305,6 +308,7 @@ func infoMemory(f *figures, b *infoText) {
 	b.int("allocator_allocated", m.Used)
 	b.int("allocator_active", fromSystem)
 	b.int("allocator_resident", m.RSS)
+	b.int("allocator_muzzy", 0)
 	if total, err := config.MachineMemory(os.DirFS("/")); err == nil {
 		b.size("total_system_memory", total)
 	}
@@ -327,6 +331,7 @@ func infoMemory(f *figures, b *infoText) {
 	b.int("mem_cluster_links", 0)
 	b.int("mem_aof_buffer", 0) // entries are written as they are
 	b.text("mem_allocator", "larder-front")
+	b.int("mem_overhead_db_hashtable_rehashing", 0)
 	b.int("active_defrag_running", 0)
 	b.int("lazyfree_pending_objects", m.Keys.Freeing)
 	b.int("lazyfreed_objects", m.Keys.Freed)

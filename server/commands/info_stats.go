@@ -57,6 +57,8 @@ func infoStats(f *figures, b *infoText) {
 	b.int("total_writes_processed", int64(net.Writes))
 	b.int("io_threaded_reads_processed", int64(f.loops.OtherReads)) // by loops but for the first
 	b.int("io_threaded_writes_processed", int64(f.loops.OtherWrites))
+	b.int("client_query_buffer_limit_disconnections", srv.QueryLimitDisconnects.Load())
+	b.int("client_output_buffer_limit_disconnections", srv.OutputLimitDisconnects.Load())
 	b.int("reply_buffer_shrinks", 0) // buffers for replies have one size
 	b.int("reply_buffer_expands", 0)
 	infoLoops(f, b)
@@ -76,6 +78,7 @@ func infoKeysGone(f *figures, b *infoText) {
 	b.int("expire_cycle_cpu_milliseconds", time.Duration(n.Expiry.Spent.Load()).Milliseconds())
 	b.int("evicted_keys", n.Evicted.Load())
 	b.int("evicted_clients", f.host.Evicted.Load())
+	b.int("evicted_scripts", f.host.Scripts.Evicted.Load())
 	b.int("total_eviction_exceeded_time", total.Milliseconds())
 	b.int("current_eviction_exceeded_time", current.Milliseconds())
 }

@@ -105,7 +105,7 @@ func TestAllFaultsAtOnce(t *testing.T) {
 	dir := t.TempDir()
 	inner := writeFile(t, dir, "inner.conf", "\nhz x\n")
 	file := writeFile(t, dir, "a.conf", "port x\ninclude "+inner+"\nrequirepass secret word\nrequirepass \"secret\n"+
-		"loadmodule a.so\nreplicaof h 1\ncluster-join here\ninclude "+dir+"/none.conf\nsyslog-enabled yes\nmin-replicas-to-write 1\n")
+		"loadmodule a.so\nreplicaof h 1\ncluster-join here\ninclude "+dir+"/none.conf\ntls-auth-clients-user CN\nmin-replicas-to-write 1\n")
 	_, _, err := Load(Options{Version: "1.2", Args: []string{file, "--foo", "bar"}, Memory: testMemory})
 	want := `*** FATAL CONFIG FILE ERROR (Larder 1.2) ***
 Reading the configuration file, at line 1
@@ -122,7 +122,7 @@ Reading the configuration file, at line 4
 Unbalanced quotes in configuration line
 Reading the configuration file, at line 5
 >>> 'loadmodule a.so'
-Larder loads no modules
+Larder loads no modules, and only those for JSON and Bloom filters are built in: remove the line if no application uses this module
 Reading the configuration file, at line 6
 >>> 'replicaof h 1'
 a start does not follow another server: send REPLICAOF once it is up
@@ -133,8 +133,8 @@ Reading the configuration file, at line 8
 >>> 'include DIR/none.conf'
 can't open config file 'DIR/none.conf': no such file or directory
 Reading the configuration file, at line 9
->>> 'syslog-enabled yes'
-Larder does not write to syslog: its service manager can
+>>> 'tls-auth-clients-user CN'
+a client's certificate does not select a user in Larder: set 'off', and have clients send AUTH
 Reading the configuration file, at line 10
 >>> 'min-replicas-to-write 1'
 Larder has no replicas of this kind to wait for: only 0

@@ -1,18 +1,6 @@
 package config
 
-import (
-	"bytes"
-	"encoding/binary"
-	"errors"
-	"os"
-	"strings"
-	"unicode/utf16"
-)
-
-var (
-	errUTF32   = errors.New("it is in UTF-32: save it as UTF-8")
-	errNotText = errors.New("its encoding cannot be told, it is neither UTF-8 nor UTF-16: save it as UTF-8")
-)
+import "os"
 
 // ReadText reads a file that people write, whatever program has saved it.
 func ReadText(path string) (string, error) {
@@ -22,64 +10,4 @@ func ReadText(path string) (string, error) {
 	}
 	defer f.Close()
 	return readBounded(f)
-}
-
-// decodeText makes text of a file's bytes: UTF-8 or UTF-16, with a byte-order mark or without. Bytes of older encodings
-// stay as they are, since Redis takes them so. A file whose only line ends are carriage returns gets newlines.
-func decodeText(b []byte) (text string, err error) {
-	switch {
-	case bytes.HasPrefix(b, []byte("\xff\xfe\x00\x00")), bytes.HasPrefix(b, []byte("\x00\x00\xfe\xff")):
-		return "", errUTF32
-	case bytes.HasPrefix(b, []byte("\xef\xbb\xbf")):
-		b = b[3:]
-	case bytes.HasPrefix(b, []byte("\xff\xfe")):
-		return decodeUTF16(b[2:], binary.LittleEndian)
-	case bytes.HasPrefix(b, []byte("\xfe\xff")):
-		return decodeUTF16(b[2:], binary.BigEndian)
-	}
-	if order := unmarkedUTF16(b); order != nil {
-		return decodeUTF16(b, order)
-	}
-	return endLines(string(b))
-}
-
-func decodeUTF16(b []byte, order binary.ByteOrder) (text string, err error) {
-	if len(b)%2 != 0 {
-		return "", errNotText
-	}
-	units := make([]uint16, len(b)/2)
-	for i := range units {
-		units[i] = order.Uint16(b[2*i:])
-	}
-	return endLines(string(utf16.Decode(units)))
-}
-
-// unmarkedUTF16 is the byte order of UTF-16 without a mark: of directives, which are ASCII, every other byte is zero.
-func unmarkedUTF16(b []byte) binary.ByteOrder {
-	var zeros [2]int // at even places, at odd ones
-	for i, c := range b {
-		if c == 0 {
-			zeros[i%2]++
-		}
-	}
-	most := len(b) / 4
-	switch {
-	case len(b)%2 != 0:
-	case zeros[1] > most && zeros[0] <= zeros[1]/8:
-		return binary.LittleEndian
-	case zeros[0] > most && zeros[1] <= zeros[0]/8:
-		return binary.BigEndian
-	}
-	return nil
-}
-
-// endLines refuses what is no text, and gives it the line ends that the loader knows.
-func endLines(text string) (string, error) {
-	if strings.ContainsRune(text, 0) {
-		return "", errNotText
-	}
-	if !strings.Contains(text, "\n") {
-		text = strings.ReplaceAll(text, "\r", "\n")
-	}
-	return strings.ReplaceAll(text, "\n\ufeff", "\n"), nil // marks inside are of files that were joined
 }

@@ -21,6 +21,9 @@ func (l *loader) environment(variables []string) {
 	}
 	for _, variable := range slices.Sorted(maps.Keys(values)) {
 		l.variable(variable, values[variable])
+		if d := Lookup(directiveName(variable)); d != nil && d.Flags&Sensitive != 0 && values[variable] == "" && values[variable+"_FILE"] == "" {
+			l.warn(Fault{Source: environment}, d.Name, variable+" is empty, so it sets no secret")
+		}
 	}
 	for name := range l.seen { // a directive that may stand several times does not add to these
 		l.seen[name] = name == "maxmemory"
@@ -29,11 +32,16 @@ func (l *loader) environment(variables []string) {
 
 func (l *loader) variable(variable, value string) {
 	at := Fault{Source: environment, Text: variable}
-	name := strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(variable, EnvironmentPrefix), "_", "-"))
+	name := directiveName(variable)
 	if of, ok := strings.CutSuffix(name, "-file"); ok && Lookup(name) == nil && Lookup(of) != nil {
 		text, err := ReadText(value)
 		if err != nil {
 			at.Reason = "can't open the file '" + value + "': " + err.Error()
+			l.fault(at)
+			return
+		}
+		if strings.TrimSpace(text) == "" { // a secret that was not mounted or not generated
+			at.Reason = "the file '" + value + "' is empty: write the value of " + of + " into it, or unset the variable"
 			l.fault(at)
 			return
 		}
@@ -49,4 +57,8 @@ func (l *loader) variable(variable, value string) {
 		}
 	}
 	l.directive(at, name, args, 0)
+}
+
+func directiveName(variable string) string {
+	return strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(variable, EnvironmentPrefix), "_", "-"))
 }

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/larder-db/larder/internal/textfile"
 )
 
 // Options say where a configuration comes from.
@@ -156,7 +158,7 @@ func readBounded(r io.Reader) (string, error) {
 	if len(b) > maxLoadBytes {
 		return "", errTooMuch
 	}
-	return decodeText(b)
+	return textfile.Decode(b)
 }
 
 // load reads a text line by line. Faults do not stop it: all of them are worth telling at once.
@@ -173,13 +175,12 @@ func (l *loader) load(source, text string, depth int) {
 		if line == "" || line[0] == '#' {
 			continue
 		}
-		at := Fault{Source: source, Line: number, Text: line}
+		at := Fault{Source: source, Line: number, Text: line} // fault removes secrets from the text
 		if source == commandLine {
 			at.Line = 0
 		}
 		args, err := SplitArgs(line)
 		if err != nil {
-			at.Text = redact(line, "")
 			at.Reason = err.Error()
 			l.fault(at)
 			continue
@@ -187,23 +188,11 @@ func (l *loader) load(source, text string, depth int) {
 		if len(args) == 0 {
 			continue
 		}
-		at.Text = redact(line, args[0])
 		if source != commandLine && !utf8.ValidString(line) {
 			l.warn(at, strings.ToLower(args[0]), "the line is not in UTF-8: its bytes are taken as they stand")
 		}
 		l.directive(at, strings.ToLower(args[0]), args[1:], depth)
 	}
-}
-
-// redact keeps secrets out of error messages.
-func redact(line, name string) string {
-	if name == "" {
-		name, _, _ = strings.Cut(line, " ")
-	}
-	if d := Lookup(strings.Trim(name, `"'`)); d != nil && d.Flags&Sensitive != 0 {
-		return d.Name + " (hidden)"
-	}
-	return line
 }
 
 func (l *loader) directive(at Fault, name string, args []string, depth int) {
@@ -216,7 +205,18 @@ func (l *loader) directive(at Fault, name string, args []string, depth int) {
 		l.include(at, args[0], depth)
 		return
 	}
+	if name == "loadmodule" && len(args) > 0 {
+		l.loadModule(at, args[0], args[1:])
+		return
+	}
+	if name == "maxmemory-policy" && len(args) == 1 {
+		args = []string{l.nearestPolicy(at, args[0])}
+	}
 	d := Lookup(name)
+	if reason := moduleSetting(name); d == nil && reason != "" {
+		l.warn(at, name, "no effect: "+reason)
+		return
+	}
 	if d == nil {
 		at.Reason = errBadDirective.Error()
 		l.fault(at)
@@ -243,6 +243,16 @@ func (l *loader) directive(at Fault, name string, args []string, depth int) {
 	if reason := d.idle(l.values); reason != "" {
 		l.warn(at, d.Name, reason)
 	}
+}
+
+// nearestPolicy replaces the eviction policies by time of modification, which Larder lacks, with those by time of use.
+func (l *loader) nearestPolicy(at Fault, policy string) string {
+	scope, ok := strings.CutSuffix(strings.ToLower(policy), "-lrm")
+	if !ok || scope != "allkeys" && scope != "volatile" {
+		return policy
+	}
+	l.warn(at, "maxmemory-policy", "Larder does not record when a key was modified: it uses "+scope+"-lru")
+	return scope + "-lru"
 }
 
 // include loads the files that a pattern names, in order of name. A pattern that names none is no fault, a missing
@@ -286,6 +296,10 @@ func (l *loader) fault(f Fault) {
 	if len(l.faults) >= maxFaults {
 		l.dropped++
 		return
+	}
+	if f.Source != environment { // there the text is the name of a variable
+		f.Reason += invisibleSpaceHint(f.Text)
+		f.Text = redact(f.Text)
 	}
 	if len(f.Text) > maxFaultText {
 		f.Text = f.Text[:maxFaultText] + "..."

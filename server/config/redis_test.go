@@ -38,7 +38,8 @@ func clientOf(t *testing.T, server *redistest.Server) *redis.Client {
 // larderDiffers are the shared directives whose value differs on purpose, or by the way redis-server was started.
 var larderDiffers = []string{"appendfsync", "appendonly", "bind", "dir", "io-threads", "maxmemory", "port", "save", "unixsocket"}
 
-var larderOnly = []string{"admin-bind", "admin-port", "admin-token", "audit-commands", "audit-log", "backup-bandwidth", "backup-encrypt-to", "backup-interval",
+var larderOnly = []string{"admin-trust-loopback", "announce-redis-version", "script-max-memory", "script-max-steps",
+	"admin-bind", "admin-port", "admin-token", "audit-commands", "audit-log", "backup-bandwidth", "backup-encrypt-to", "backup-interval",
 	"backup-log-interval", "backup-retention", "backup-to", "follow-delay", "follow-from", "read-replicas", "restore-at", "restore-from", "checkpoint-interval", "checkpoint-log-bytes", "cluster-announce-host", "cluster-expect", "cluster-join",
 	"cluster-secret", "cluster-zone", "io-uring", "log-format", "log-segment-size", "maxdisk", "metrics-port", "overflow", "replace-after", "replicas", "sentinel-master-name", "shards"}
 
@@ -51,7 +52,17 @@ var laterNames = strings.Fields(`active-defrag-cycle-us aof-rewrite-cpulist avai
 	hotkeys-sampling-percentage hotkeys-top-k hotkeys-window-seconds import-mode locale-collate log-timestamp-format
 	max-new-connections-per-cycle max-new-tls-connections-per-cycle prefetch-batch-max-size primaryauth primaryuser rdb-version-check
 	rdma-bind rdma-completion-vector rdma-port rdma-rx-size repl-rdb-channel replica-full-sync-buffer-limit server-cpulist
-	set-max-listpack-entries set-max-listpack-value tcp-keepalive-probes unixsocketgroup`)
+	set-max-listpack-entries set-max-listpack-value tcp-keepalive-probes unixsocketgroup
+	aof-load-corrupt-tail-max-size array-slice-size array-sparse-kmax array-sparse-kmin bf-error-rate bf-expansion-factor bf-initial-size
+	cf-bucket-size cf-expansion-factor cf-initial-size cf-max-expansions cf-max-iterations cluster-announce-client-port
+	cluster-announce-client-tls-port cluster-compatibility-sample-ratio cluster-config-save-behavior cluster-databases
+	cluster-manual-failover-timeout cluster-message-gossip-perc cluster-ping-interval cluster-slot-migration-handoff-max-lag-bytes
+	cluster-slot-migration-log-max-len cluster-slot-migration-max-archived-tasks cluster-slot-migration-sync-buffer-drain-timeout
+	cluster-slot-migration-write-pause-timeout hash-seed io-threads-always-active key-memory-histograms lazyexpire-nested-arbitrary-keys
+	lookahead lua-enable-deprecated-api lua-enable-insecure-api min-io-threads-avoid-copy-reply min-string-size-avoid-copy-reply
+	min-string-size-avoid-copy-reply-threaded mptcp repl-mptcp slot-migration-max-failover-repl-bytes slowlog-entry-max-argc
+	slowlog-entry-max-string-len stream-idmp-duration stream-idmp-maxsize tls-auth-clients-user tls-auto-reload-interval
+	vset-force-single-threaded-execution`)
 
 // notRedis70 says whether redis-server 7.0 lacks a directive.
 func notRedis70(name string) bool {
@@ -314,7 +325,7 @@ stop-writes-on-bgsave-error no
 func TestFaultsMatchRedis(t *testing.T) {
 	path := spawn.Program(t, "redis-server")
 	for _, text := range []string{
-		"port 1\n\nfoo bar\n", "port abc\n", "port\n", "port 1 2\n", "maxmemory abc\n", "save 1\n", "requirepass2 \"abc\n",
+		"port 1\n\nfoo bar\n", "port abc\n", "port\n", "port 1 2\n", "maxmemory abc\n", "save 1\n", "nosuch \"abc\n",
 		"rename-command GET\n", "client-output-buffer-limit normal 1 2\n", "client-output-buffer-limit normal a 2 3\n",
 		"include\n", "appendonly maybe\n", "maxmemory-policy x\n", "notify-keyspace-events x y\n", "loglevel\n",
 		"oom-score-adj-values 1\n", "unixsocketperm 999\n", "logfile \"\" x\n", "# x\n\t\n port  x \r\n",

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -219,6 +220,9 @@ func (shutdownOptions) parse(_ ShutdownOptions, in input) (ShutdownOptions, erro
 		return o, shutdownWords.errNone()
 	}
 	for _, arg := range in.args {
+		if strings.EqualFold(arg, "safe") || strings.EqualFold(arg, "failover") {
+			continue // options of Valkey: a Larder node always transfers its leaderships before it stops
+		}
 		word, err := shutdownWords.parse("", input{args: []string{arg}})
 		if err != nil {
 			return ShutdownOptions{}, err
@@ -335,6 +339,15 @@ func checkAddress(s string) error {
 	host, port, err := net.SplitHostPort(s)
 	if n, bad := strconv.ParseUint(port, 10, 16); err != nil || host == "" || bad != nil || n == 0 {
 		return errors.New("must be HOST:PORT")
+	}
+	return nil
+}
+
+var versionForm = regexp.MustCompile(`^\d{1,3}\.\d{1,3}\.\d{1,3}$`)
+
+func checkVersion(s string) error {
+	if !versionForm.MatchString(s) {
+		return errors.New("argument must be a version of three numbers, such as 7.2.4")
 	}
 	return nil
 }

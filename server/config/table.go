@@ -48,6 +48,8 @@ var networkTable = []Directive{
 		setting: at(number[int]{0, 128, 1}, func(v *Values) *int { return &v.IOThreads })},
 	{Name: "io-uring", Default: "yes", About: "Make the system calls of many clients together, where the system has io_uring and allows it.",
 		setting: at(yesNo{}, func(v *Values) *bool { return &v.IOUring })},
+	{Name: "announce-redis-version", Flags: Mutable, Default: "7.4.0", About: "Version of Redis that INFO and HELLO report. Clients enable features by it; commands work the same with any value.",
+		setting: at(anyText{checkVersion}, func(v *Values) *string { return &v.RedisVersion })},
 }
 
 var tlsTable = []Directive{
@@ -172,6 +174,8 @@ var clusterTable = []Directive{
 		setting: at(anyText{}, func(v *Values) *string { return &v.Cluster.AdminBind })},
 	{Name: "admin-token", Flags: Sensitive, Default: `""`, About: "Token that the administrators' HTTP API asks for. Without one, calls without a password have the rights of the user default.",
 		setting: at(anyText{}, func(v *Values) *string { return &v.Cluster.AdminToken })},
+	{Name: "admin-trust-loopback", Flags: Mutable | Protected, Default: "no", About: "yes: without an admin-token, calls from this machine need no credentials and may do everything, including reading all data.",
+		setting: at(yesNo{}, func(v *Values) *bool { return &v.Cluster.AdminTrustLoopback })},
 }
 
 var encodingTable = []Directive{
@@ -219,6 +223,12 @@ var runTable = []Directive{
 		setting: at(anyText{}, func(v *Values) *string { return &v.LogFile })},
 	{Name: "log-format", Default: "text", About: "Form of the log: text or json.",
 		setting: at(logFormatKind, func(v *Values) *LogFormat { return &v.LogFormat })},
+	{Name: "syslog-enabled", Default: "no", About: "Also send the log to the syslog daemon of this machine.",
+		setting: at(yesNo{}, func(v *Values) *bool { return &v.Syslog.Enabled })},
+	{Name: "syslog-ident", Default: "redis", About: "Program name in syslog messages.",
+		setting: at(anyText{}, func(v *Values) *string { return &v.Syslog.Ident })},
+	{Name: "syslog-facility", Default: "local0", About: "Facility of syslog messages: user, or local0 to local7.",
+		setting: at(facilityKind, func(v *Values) *int { return &v.Syslog.Facility })},
 	{Name: "audit-log", Default: `""`, About: "File that says who did what, a line of JSON each; stdout, or empty for none.",
 		setting: at(anyText{}, func(v *Values) *string { return &v.AuditLog })},
 	{Name: "audit-commands", Default: `"@admin @dangerous"`, About: "The commands in audit-log, as in the rules of users: categories, names, and - before what is left out.",
@@ -241,6 +251,10 @@ var runTable = []Directive{
 		setting: at(number[int64]{-1, math.MaxInt64, 1}, func(v *Values) *int64 { return &v.SlowlogLogSlowerThan })},
 	{Name: "slowlog-max-len", Aliases: []string{"commandlog-slow-execution-max-len"}, Flags: Mutable, Default: "128", About: "Slow commands that are remembered.",
 		setting: at(number[int64]{0, math.MaxInt64, 1}, func(v *Values) *int64 { return &v.SlowlogMaxLen })},
+	{Name: "slowlog-entry-max-argc", Flags: Mutable, Default: "32", About: "Arguments that the slow log keeps of a command, at most 1024 whatever the value.",
+		setting: at(number[int]{2, maxInt, 1}, func(v *Values) *int { return &v.SlowlogMaxArgs })},
+	{Name: "slowlog-entry-max-string-len", Flags: Mutable, Default: "128", About: "Bytes that the slow log keeps of an argument, at most 16384 whatever the value.",
+		setting: at(number[int64]{1, math.MaxInt64, 1}, func(v *Values) *int64 { return &v.SlowlogMaxArgBytes })},
 	{Name: "hotkeys-top-k", Flags: Mutable, Default: "0", About: "Keys that HOTKEYS GET lists: those that are used most; 0 counts none.",
 		setting: at(number[int]{0, 1000, 1}, func(v *Values) *int { return &v.HotkeysTopK })},
 	{Name: "hotkeys-sampling-percentage", Flags: Mutable, Default: "1", About: "Commands in a hundred that are counted for it.",

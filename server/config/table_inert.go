@@ -5,6 +5,7 @@ package config
 import (
 	"errors"
 	"math"
+	"strconv"
 	"strings"
 )
 
@@ -17,7 +18,10 @@ type inertRow struct {
 	aliases []string
 }
 
-const noScripts = "scripts end by a budget of their own"
+const (
+	noScripts      = "scripts end by a budget of their own"
+	filterDefaults = "the defaults of filters are fixed: pass other values to BF.RESERVE or CF.RESERVE"
+)
 
 // inertTable groups the rows by the reason that makes them needless.
 var inertTable = []struct {
@@ -73,6 +77,7 @@ var inertTable = []struct {
 		{"rdb-save-incremental-fsync", "yes", Mutable, bools, nil},
 		{"rdb-version-check", "strict", Mutable, text(words("strict", "relaxed")), nil},
 		{"sanitize-dump-payload", "no", Mutable, text(words("no", "yes", "clients")), nil},
+		{"aof-load-corrupt-tail-max-size", "0", Mutable, size, nil},
 	}},
 	{"the service manager and the system see to it", []inertRow{
 		{"always-show-logo", "no", 0, bools, nil},
@@ -95,19 +100,21 @@ var inertTable = []struct {
 		{"prefetch-batch-max-size", "16", Mutable, upTo(128), nil},
 		{"tcp-keepalive-probes", "3", Mutable, positive, nil},
 		{"availability-zone", `""`, Mutable, anyWord, nil},
+		{"lookahead", "16", Mutable, positive, nil},
+		{"events-per-io-thread", "2", FileOnly, anyWord, nil},
+		{"io-threads-always-active", "no", Mutable, bools, nil},
+		{"min-io-threads-avoid-copy-reply", "7", Mutable, count, nil},
+		{"min-string-size-avoid-copy-reply", "16384", Mutable, count, nil},
+		{"min-string-size-avoid-copy-reply-threaded", "65536", Mutable, count, nil},
+		{"mptcp", "no", 0, bools, nil},
 	}},
 	{"Larder compares texts by their bytes, whatever the locale", []inertRow{
 		{"locale-collate", `""`, Mutable, anyWord, nil},
 	}},
-	{"Larder calls itself redis_version 7.2.4 in any case", []inertRow{
+	{"Larder always announces itself as Redis; see announce-redis-version", []inertRow{
 		{"extended-redis-compatibility", "no", Mutable, bools, nil},
 	}},
-	{"Larder logs to standard output or to logfile", []inertRow{
-		{"syslog-enabled", "no", 0, text(only[bool]{kind: yesNo{}, value: "no",
-			reason: "Larder does not write to syslog: its service manager can"}), nil},
-		{"syslog-ident", "redis", 0, anyWord, nil},
-		{"syslog-facility", "local0", 0, text(words("user", "local0", "local1", "local2", "local3", "local4",
-			"local5", "local6", "local7")), nil},
+	{"the form of Larder's log depends on log-format alone", []inertRow{
 		{"hide-user-data-from-log", "no", Mutable, bools, nil},
 		{"log-timestamp-format", "legacy", Mutable, text(words("legacy", "iso8601", "milliseconds")), nil},
 	}},
@@ -129,8 +136,7 @@ var inertTable = []struct {
 		{"lua-replicate-commands", "yes", FileOnly, anyWord, nil},
 	}},
 	{"Larder loads no modules", []inertRow{
-		{"enable-module-command", "no", 0, text(only[string]{kind: words("no", "yes", "local"), value: "no",
-			reason: "Larder loads no modules: only 'no'"}), nil},
+		{"enable-module-command", "no", 0, text(words("no", "yes", "local")), nil},
 	}},
 	{"Larder's TLS needs no such setting", []inertRow{
 		{"tls-session-cache-size", "20480", Mutable, count, nil},
@@ -140,6 +146,49 @@ var inertTable = []struct {
 		{"tls-client-key-file", `""`, Mutable, anyWord, nil},
 		{"tls-client-key-file-pass", `""`, Mutable | Sensitive, anyWord, nil},
 		{"tls-replication", "no", Mutable, bools, nil},
+		{"tls-auto-reload-interval", "0", Mutable, count, nil},
+	}},
+	{"a client's certificate does not select a user", []inertRow{
+		{"tls-auth-clients-user", "off", Mutable, text(only[string]{kind: words("CN", "URI", "off"), value: "off",
+			reason: "a client's certificate does not select a user in Larder: set 'off', and have clients send AUTH"}), nil},
+	}},
+	{filterDefaults, []inertRow{
+		{"bf-error-rate", "0.01", Mutable, text(anyText{checkErrorRate}), nil},
+		{"bf-initial-size", "100", Mutable, between(1, 1<<30), nil},
+		{"bf-expansion-factor", "2", Mutable, upTo(32768), nil},
+		{"cf-bucket-size", "2", Mutable, between(1, 255), nil},
+		{"cf-initial-size", "1024", Mutable, between(1, 1<<30), nil},
+		{"cf-max-iterations", "20", Mutable, between(1, 65535), nil},
+		{"cf-expansion-factor", "1", Mutable, upTo(32768), nil},
+		{"cf-max-expansions", "32", Mutable, between(1, 65536), nil},
+	}},
+	{"the defaults of streams are fixed: pass other values to XCFGSET", []inertRow{
+		{"stream-idmp-duration", "100", Mutable, between(1, 86400), nil},
+		{"stream-idmp-maxsize", "100", Mutable, between(1, 10000), nil},
+	}},
+	{"Larder has no arrays, vector sets or histograms of key sizes", []inertRow{
+		{"array-slice-size", "4096", Mutable, between(256, 65536), nil},
+		{"array-sparse-kmax", "10", Mutable, upTo(256), nil},
+		{"array-sparse-kmin", "5", Mutable, upTo(256), nil},
+		{"vset-force-single-threaded-execution", "no", Mutable, bools, nil},
+		{"key-memory-histograms", "no", Mutable, bools, nil},
+	}},
+	{"all replicas must compute the same results, so this is fixed", []inertRow{
+		{"hash-seed", `""`, 0, anyWord, nil},
+		{"lazyexpire-nested-arbitrary-keys", "yes", Mutable, bools, nil},
+		{"lua-enable-deprecated-api", "no", 0, bools, []string{"lua-enable-insecure-api"}},
+	}},
+	{"Larder's cluster mode has database 0 only", []inertRow{
+		{"cluster-databases", "1", 0, positive, nil},
+	}},
+	{"this is a debugging aid for the code of Redis or Valkey", []inertRow{
+		{"debug-context", `""`, FileOnly, anyWord, nil},
+		{"enable-debug-assert", "no", FileOnly, bools, nil},
+		{"key-load-delay", "0", FileOnly, signed, nil},
+		{"rdb-key-save-delay", "0", FileOnly, signed, nil},
+		{"loading-process-events-interval-bytes", "524288", FileOnly, byteCount, nil},
+		{"use-exit-on-panic", "no", FileOnly, bools, nil},
+		{"watchdog-period", "0", FileOnly, count, nil},
 	}},
 	{"Larder does not replicate as Redis does", replicationRows},
 	{"Larder's cluster needs no such setting", clusterRows},
@@ -153,7 +202,7 @@ var replicationRows = []inertRow{
 	{"repl-backlog-size", "1048576", Mutable, text(memory{1, math.MaxInt64}), nil},
 	{"repl-backlog-ttl", "3600", Mutable, size, nil},
 	{"repl-disable-tcp-nodelay", "no", Mutable, bools, nil},
-	{"repl-diskless-load", "disabled", Mutable, text(newer[string]{words("disabled", "on-empty-db", "swapdb"), words("flush-before-load")}), nil},
+	{"repl-diskless-load", "disabled", Mutable, text(newer[string]{words("disabled", "on-empty-db", "swapdb"), words("flush-before-load", "flushdb")}), nil},
 	{"repl-diskless-sync", "yes", Mutable, bools, nil},
 	{"repl-diskless-sync-delay", "5", Mutable, count, nil},
 	{"repl-diskless-sync-max-replicas", "0", Mutable, count, nil},
@@ -171,6 +220,7 @@ var replicationRows = []inertRow{
 	{"replica-read-only", "yes", Mutable, bools, []string{"slave-read-only"}},
 	{"replica-serve-stale-data", "yes", Mutable, bools, []string{"slave-serve-stale-data"}},
 	{"propagation-error-behavior", "ignore", Mutable, text(words("ignore", "panic", "panic-on-replicas")), nil},
+	{"repl-mptcp", "no", 0, bools, nil},
 }
 
 var clusterRows = []inertRow{
@@ -191,7 +241,20 @@ var clusterRows = []inertRow{
 	{"cluster-replica-no-failover", "no", Mutable, bools, []string{"cluster-slave-no-failover"}},
 	{"cluster-replica-validity-factor", "10", Mutable, count, []string{"cluster-slave-validity-factor"}},
 	{"cluster-require-full-coverage", "yes", Mutable, bools, nil},
-	{"cluster-slot-stats-enabled", "no", Mutable, bools, nil},
+	{"cluster-slot-stats-enabled", "no", Mutable, text(textList{checkSlotStats}), nil},
+	{"cluster-announce-client-port", "0", Mutable, upTo(65535), nil},
+	{"cluster-announce-client-tls-port", "0", Mutable, upTo(65535), nil},
+	{"cluster-compatibility-sample-ratio", "0", Mutable, upTo(100), nil},
+	{"cluster-config-save-behavior", "sync", Mutable, text(words("sync", "best-effort")), nil},
+	{"cluster-manual-failover-timeout", "5000", Mutable, positive, nil},
+	{"cluster-message-gossip-perc", "10", Mutable, between(1, 100), nil},
+	{"cluster-ping-interval", "0", Mutable, size, nil},
+	{"cluster-slot-migration-handoff-max-lag-bytes", "1048576", Mutable, byteCount, nil},
+	{"cluster-slot-migration-log-max-len", "1000", Mutable, size, nil},
+	{"cluster-slot-migration-max-archived-tasks", "32", Mutable, positive, nil},
+	{"cluster-slot-migration-sync-buffer-drain-timeout", "60000", Mutable, size, nil},
+	{"cluster-slot-migration-write-pause-timeout", "10000", Mutable, size, nil},
+	{"slot-migration-max-failover-repl-bytes", "0", Mutable, anyWord, nil},
 }
 
 // otherDefaults are what some release of Redis or Valkey says in its own redis.conf where that is not 7.0's default.
@@ -222,12 +285,13 @@ var (
 	fromMinusOne = text(number[int64]{-1, math.MaxInt64, 1})
 )
 
-func upTo(high int64) textKind { return text(number[int64]{0, high, 1}) }
+func upTo(high int64) textKind { return between(0, high) }
+
+func between(low, high int64) textKind { return text(number[int64]{low, high, 1}) }
 
 // refused are directives that a file may not contain at all, with the reason.
 var refused = map[string]string{
-	"loadmodule": "Larder loads no modules",
-	"sentinel":   "Larder is not a Sentinel",
+	"sentinel": "Larder is not a Sentinel",
 }
 
 // noMaster is replicaof: only "no one" can be asked for.
@@ -251,6 +315,23 @@ func (noMaster) show(string) string { return "" }
 func checkFileName(s string) error {
 	if strings.ContainsRune(s, '/') {
 		return errors.New("dbfilename can't be a path, just a filename")
+	}
+	return nil
+}
+
+func checkErrorRate(s string) error {
+	if rate, err := strconv.ParseFloat(s, 64); err != nil || !(rate > 0 && rate < 1) {
+		return errors.New("argument must be a number between 0 and 1")
+	}
+	return nil
+}
+
+func checkSlotStats(args []string) error {
+	kinds := words("no", "yes", "cpu", "net", "mem")
+	for _, arg := range args {
+		if _, err := kinds.parse("", input{args: []string{arg}}); err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -63,7 +63,7 @@ func repeatsPassword(u User, requirePass string) bool {
 	said := map[string]bool{}
 	for _, rule := range u.Rules {
 		switch lower := strings.ToLower(rule); lower {
-		case "sanitize-payload", "skip-sanitize-payload":
+		case "sanitize-payload", "skip-sanitize-payload", "alldbs":
 		case "allkeys":
 			said["~*"] = true
 		case "allchannels":

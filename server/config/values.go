@@ -26,6 +26,7 @@ type Values struct {
 	OutputLimits           [numClasses]OutputLimit // by ClientClass
 	IOThreads              int                     // event loops; 0: one per core
 	IOUring                bool
+	RedisVersion           string // announced in INFO and HELLO
 	TLS                    TLS
 
 	// Rights.
@@ -80,6 +81,7 @@ type Values struct {
 	LogLevel                  LogLevel
 	LogFile                   string // "" is standard output
 	LogFormat                 LogFormat
+	Syslog                    Syslog
 	AuditLog                  string // "": there is none
 	AuditCommands             string
 	PIDFile                   string
@@ -91,6 +93,8 @@ type Values struct {
 	ShutdownOnSigint          ShutdownOptions
 	SlowlogLogSlowerThan      int64 // microseconds; -1: never, 0: all
 	SlowlogMaxLen             int64
+	SlowlogMaxArgs            int
+	SlowlogMaxArgBytes        int64
 	HotkeysTopK               int // 0: off
 	HotkeysSamplingPercentage int
 	HotkeysWindow             time.Duration
@@ -103,6 +107,13 @@ type Values struct {
 
 	// inert holds the directives without effect, by name, as CONFIG GET shows them.
 	inert map[string]string
+}
+
+// Syslog holds the syslog-* directives.
+type Syslog struct {
+	Enabled  bool
+	Ident    string
+	Facility int // the code of RFC 3164
 }
 
 // TLS is what the tls-* directives say.
@@ -140,6 +151,7 @@ type Cluster struct {
 	AdminPort          int // 0: Values.Port + 1000; -1: none
 	AdminBind          string
 	AdminToken         string
+	AdminTrustLoopback bool
 	SentinelMasterName string
 }
 
@@ -241,6 +253,9 @@ var (
 	}
 	logFormatKind = newer[LogFormat]{choice[LogFormat]{{"text", LogText}, {"json", LogJSON}},
 		choice[LogFormat]{{"legacy", LogText}, {"logfmt", LogText}}}
+	facilityKind = choice[int]{
+		{"user", 1}, {"local0", 16}, {"local1", 17}, {"local2", 18}, {"local3", 19}, {"local4", 20}, {"local5", 21}, {"local6", 22}, {"local7", 23},
+	}
 	tlsAuthKind = choice[TLSAuth]{{"no", TLSAuthNo}, {"yes", TLSAuthYes}, {"optional", TLSAuthOptional}}
 )
 

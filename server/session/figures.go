@@ -118,6 +118,7 @@ type Totals struct {
 // clientTotals is what clients take up and wait for.
 type clientTotals struct {
 	Sessions, Blocked, Timed int
+	Subscribers              int            // connections with subscriptions
 	Importers                int            // connections that import another server's data
 	Memory                   int            // bytes
 	Waiting                  map[string]int // for what, by name
@@ -165,6 +166,7 @@ func (t *Totals) add(l *Totals) {
 	c.Blocked += d.Blocked
 	c.Timed += d.Timed
 	c.Importers += d.Importers
+	c.Subscribers += d.Subscribers
 	c.Memory += d.Memory
 	for name, n := range d.Waiting {
 		c.Waiting[name] += n
@@ -188,6 +190,9 @@ func (l *Loop) Totals() Totals {
 		}
 		if !s.waits.until.IsZero() {
 			c.Timed++
+		}
+		if s.subscribed.Any() && !s.subscribed.Node {
+			c.Subscribers++
 		}
 		if s.client.ImportSource {
 			c.Importers++

@@ -35,6 +35,9 @@ type Host struct {
 	Accounts   *Accounts
 	Successor  Successor // nil: there is none; set before there are clients
 
+	QueryLimitDisconnects  atomic.Int64 // clients closed because of client-query-buffer-limit
+	OutputLimitDisconnects atomic.Int64 // clients closed because they left too many replies unread
+
 	Evicted      atomic.Int64  // clients that were closed since memory for unread replies was short
 	ReadPatience time.Duration // how long a client may read nothing then; set before there are clients
 

@@ -30,6 +30,9 @@ func (s *session) protocolError(err error) {
 }
 
 func protocolReply(err error) []byte {
+	if err == resp.ErrQueryBufferLimit {
+		s.host.QueryLimitDisconnects.Add(1)
+	}
 	if _, ok := err.(resp.ProtocolError); ok {
 		return []byte("-ERR " + err.Error() + "\r\n")
 	}
@@ -155,6 +158,7 @@ func (s *session) closeSlow(limit int64) {
 	if s.conn.Closing() {
 		return
 	}
+	s.host.OutputLimitDisconnects.Add(1)
 	s.host.Log.Warn("closing a client that reads its replies too slowly", "client", s.conn.ID(), "addr", s.peer(), "unread_bytes", s.conn.OutputBuffered(), "limit_bytes", limit)
 	s.conn.Close()
 }

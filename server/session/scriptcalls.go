@@ -73,7 +73,7 @@ func (c *scriptCalls) noteSlow(args [][]byte, took time.Duration) {
 	if most := c.host.Slow.most(c.host); len(c.slow) >= 2*max(most, 1) {
 		c.slow = append(c.slow[:0], c.slow[len(c.slow)-most:]...)
 	}
-	c.slow = append(c.slow, SlowEntry{At: time.Now(), Took: took, Args: slowArgsOf(args), Addr: "?:0"}) // as redis-server has it
+	c.slow = append(c.slow, SlowEntry{At: time.Now(), Took: took, Args: slowArgsOf(args, c.host.Config.Load()), Addr: "?:0"}) // as redis-server has it
 }
 
 func (c *scriptCalls) show(db int, e *Entry, args [][]byte) {

@@ -12,6 +12,8 @@ import (
 // Scripts are the sources that EVALSHA knows by their hashes: those that this node has been given by EVAL or SCRIPT LOAD. As in Redis they
 // are each node's own and end with the process, and clients send a script again where it is not known. The log always has the source.
 type Scripts struct {
+	Evicted atomic.Int64 // scripts that were dropped because of maxScripts
+
 	era atomic.Int64 // grows whenever the next connection may lead to a leader that has none of them
 	mu  struct {
 		lock.Leaf
@@ -53,6 +55,7 @@ func (x *Scripts) Load(p *script.Program) {
 		old, _ := x.mu.recent.Remove(x.mu.recent.Back()).(*knownScript)
 		delete(x.mu.byHash, old.hash)
 		x.mu.bytes -= old.size()
+		x.Evicted.Add(1)
 	}
 }
 

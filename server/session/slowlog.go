@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/server/config"
 )
 
 // SlowLog remembers commands that took long (slowlog-log-slower-than, slowlog-max-len). timing.go decides which time counts. The
@@ -27,11 +28,11 @@ type SlowEntry struct {
 	Addr, Name string   // the client's
 }
 
-// Bounds of what an entry keeps of a command, as in Redis.
+// Limits that hold whatever slowlog-entry-max-argc, slowlog-entry-max-string-len and slowlog-max-len say.
 const (
-	slowArgs     = 32
-	slowArgBytes = 128
-	slowMost     = 1 << 16 // entries, whatever slowlog-max-len says
+	maxSlowArgs     = 1 << 10
+	maxSlowArgBytes = 16 << 10
+	slowMost        = 1 << 16 // entries
 )
 
 // isSlow says whether a duration is one for the slow log.
@@ -42,7 +43,7 @@ func (h *Host) isSlow(took time.Duration) bool {
 
 // note remembers a command of s. It runs on the session's loop.
 func (l *SlowLog) note(s *session, c *Entry, args [][]byte, took time.Duration) {
-	e := SlowEntry{At: time.Now(), Took: took, Args: slowArgsOf(redact(c, args)), Addr: s.peer(), Name: s.client.Name}
+	e := SlowEntry{At: time.Now(), Took: took, Args: slowArgsOf(redact(c, args), s.host.Config.Load()), Addr: s.peer(), Name: s.client.Name}
 	l.add(e, s.host)
 }
 
@@ -78,7 +79,8 @@ func redact(e *Entry, args [][]byte) [][]byte {
 }
 
 // slowArgsOf shortens a command to what is kept of it.
-func slowArgsOf(args [][]byte) []string {
+func slowArgsOf(args [][]byte, v *config.Values) []string {
+	slowArgs, slowArgBytes := min(v.SlowlogMaxArgs, maxSlowArgs), int(min(v.SlowlogMaxArgBytes, maxSlowArgBytes))
 	var out []string
 	for i, a := range args {
 		if i == slowArgs-1 && len(args) > slowArgs {

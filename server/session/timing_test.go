@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/larder-db/larder/server/config"
 )
 
 func TestClassesOfDurations(t *testing.T) {
@@ -38,11 +40,12 @@ func TestSlowLogShortensCommands(t *testing.T) {
 	for range 40 {
 		args = append(args, []byte(strings.Repeat("x", 200)))
 	}
-	got := slowArgsOf(args)
+	v := &config.Values{SlowlogMaxArgs: 32, SlowlogMaxArgBytes: 128}
+	got := slowArgsOf(args, v)
 	if len(got) != 32 || got[31] != "... (9 more arguments)" || got[0] != strings.Repeat("x", 128)+"... (72 more bytes)" {
 		t.Errorf("got %d arguments, %q … %q", len(got), got[0], got[len(got)-1])
 	}
-	if got := slowArgsOf(args[:32]); len(got) != 32 || got[31] != got[0] {
+	if got := slowArgsOf(args[:32], v); len(got) != 32 || got[31] != got[0] {
 		t.Errorf("32 arguments: the last is %q", got[31])
 	}
 }

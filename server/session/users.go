@@ -142,8 +142,11 @@ func (h *Host) configuredUsers(list []config.User) (users []*acl.User, err error
 		err := acl.CheckName(u.Name)
 		if err == nil {
 			var made *acl.User
-			made, err = h.Rules().Read(u.Name, strings.Join(u.Rules, " "))
+			made, err = h.Rules().ReadDirective(u.Name, u.Rules)
 			users = append(users, made)
+		}
+		if wrong, ok := errors.AsType[*acl.RuleError](err); ok {
+			err = errors.New(wrong.Redacted())
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%s: user %.100s: %w", u.At, u.Name, err)

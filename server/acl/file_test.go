@@ -1,0 +1,40 @@
+package acl
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/larder-db/larder/engine/rights"
+)
+
+func TestFilesOfOtherServers(t *testing.T) {
+	r := Rules{Commands: rights.NewTable(commands())}
+	password := "#" + hashOf([]byte("a\u00a0b"))
+	for text, want := range map[string]string{
+		"# staff\n  #more\nuser a on\n":             "on resetchannels -@all",
+		"user a +@all -@array -@search -ft.search":  "off resetchannels +@all -@array -@search -ft.search",
+		"user a +@timeseries +TS.ADD +vadd +arop|x": "off resetchannels -@all +@timeseries +ts.add +vadd +arop|x",
+		"user a alldbs +get":                        "off resetchannels -@all +get",
+		"user a on >a\u00a0b ~k\u3000*":             "on " + password + " ~k\u3000* resetchannels -@all",
+		"user\u00a0a on\u00a0+get":                  "on resetchannels -@all +get",
+		"user a +@all -sett":                        "",
+		"user a +@all -@aray":                       "",
+		"user a db=1":                               "",
+		"user a +get>Hunter2":                       "",
+	} {
+		users, err := r.ReadFile("users.acl", text)
+		switch {
+		case want == "":
+			if err == nil || strings.Contains(err.Error(), "Hunter2") {
+				t.Errorf("%q: %v; want an error without a password", text, err)
+			}
+		case err != nil || len(users) != 1:
+			t.Errorf("%q: %v %v", text, users, err)
+		case users[0].String() != want || r.ReadKept("a", want).String() != want:
+			t.Errorf("%q: got %q, and read again %q; want %q", text, users[0], r.ReadKept("a", want), want)
+		}
+	}
+	if u, err := r.ReadDirective("a", []string{"on", ">two words"}); err != nil || !u.MayLogIn([]byte("two words")) {
+		t.Errorf("a quoted password: %v %v", u, err)
+	}
+}

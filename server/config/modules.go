@@ -1,0 +1,40 @@
+package config
+
+import (
+	"path"
+	"slices"
+	"strings"
+)
+
+// builtInModules are the file names of Redis's and Valkey's modules whose commands Larder has, without "lib" and the extension.
+var builtInModules = []string{"rejson", "redisjson", "json", "valkey_json", "valkeyjson", "redisbloom", "rebloom", "valkey_bloom", "valkeybloom", "valkeylua"}
+
+// loadModule handles a loadmodule line. The file is never opened. A module that is not built in stops the start, because
+// applications would otherwise fail at their first command of that module.
+func (l *loader) loadModule(at Fault, file string, args []string) {
+	name, _, _ := strings.Cut(strings.ToLower(path.Base(file)), ".")
+	name = strings.ReplaceAll(strings.TrimPrefix(name, "lib"), "-", "_")
+	switch {
+	case !slices.Contains(builtInModules, name):
+		at.Reason = "Larder loads no modules, and only those for JSON and Bloom filters are built in: remove the line if no application uses this module"
+		l.fault(at)
+	case len(args) > 0:
+		l.warn(at, "loadmodule", "no effect: the module is built in, and takes no arguments")
+	}
+}
+
+// moduleSetting returns why a directive that belongs to a module has no effect, or "" if the name has no module's prefix.
+// Such directives are not in the table: they change with every release of their module.
+func moduleSetting(name string) string {
+	switch {
+	case strings.HasPrefix(name, "search-"), strings.HasPrefix(name, "search."):
+		return "Larder has no search commands"
+	case strings.HasPrefix(name, "ts-"):
+		return "Larder has no time series"
+	case strings.HasPrefix(name, "bf."):
+		return filterDefaults
+	case strings.HasPrefix(name, "json."):
+		return "the limits of JSON documents are fixed"
+	}
+	return ""
+}

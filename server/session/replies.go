@@ -16,6 +16,9 @@ type held struct {
 }
 
 func (s *session) protocolError(err error) {
+	if err == resp.ErrQueryBufferLimit {
+		s.host.QueryLimitDisconnects.Add(1)
+	}
 	s.loop.endRead()
 	if s.unfinished() > 0 {
 		// Replies of what came before go first; nothing after can be understood.
@@ -30,9 +33,6 @@ func (s *session) protocolError(err error) {
 }
 
 func protocolReply(err error) []byte {
-	if err == resp.ErrQueryBufferLimit {
-		s.host.QueryLimitDisconnects.Add(1)
-	}
 	if _, ok := err.(resp.ProtocolError); ok {
 		return []byte("-ERR " + err.Error() + "\r\n")
 	}

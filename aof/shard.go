@@ -132,6 +132,7 @@ func (s *ShardLog) BytesBelow(index uint64) (bytes int64) {
 type buffers struct {
 	bytes  []byte
 	places []place
+	mapped []byte // backs bytes; nil: they are in the heap
 }
 
 // standInType is the type that a stand-in reads as.
@@ -143,6 +144,7 @@ const maxPooled = 2 * maxWrite
 var pool = sync.Pool{New: func() any { return new(buffers) }}
 
 func (b *buffers) free() {
+	b.unmap()
 	if cap(b.bytes) > maxPooled {
 		b.bytes = nil
 	}
@@ -252,6 +254,7 @@ func (s *ShardLog) writeEntries(logs []*raft.Log, b *buffers) error {
 	used := segments[:0] // the segment of each write; hardly ever more than one
 	for i := 0; i < len(logs); {
 		b.bytes = b.bytes[:0]
+		b.reserve(encodedBound(logs[i]))
 		from := len(b.places)
 		for i < len(logs) && (len(b.bytes) == 0 || len(b.bytes)+encodedBound(logs[i]) <= maxWrite) {
 			start := len(b.bytes)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
@@ -132,11 +133,25 @@ func isImporters(b []byte) bool {
 	return db&importerDB != 0
 }
 
+// longArgument is the length from which copying an argument costs more than measuring the command.
+const longArgument = 64 << 10
+
+// encodedBound returns the most bytes that the arguments occupy in an entry.
+func encodedBound(args [][]byte) (n int) {
+	for _, a := range args {
+		n += binary.MaxVarintLen32 + len(a)
+	}
+	return n
+}
+
 // appendCommand adds one command to b.
 func appendCommand(b []byte, db int, args [][]byte) []byte {
 	b = binary.AppendUvarint(b, uint64(db))
 	b = binary.AppendUvarint(b, uint64(len(args)))
-	for _, a := range args {
+	for i, a := range args {
+		if len(a) > longArgument && cap(b)-len(b) < len(a) {
+			b = slices.Grow(b, encodedBound(args[i:])) // the following arguments must not cause another copy
+		}
 		b = binary.AppendUvarint(b, uint64(len(a)))
 		b = append(b, a...)
 	}

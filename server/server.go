@@ -221,7 +221,7 @@ func (srv *Server) watchConfig() {
 	srv.host.Config.OnChange(func(_, new *config.Values) error {
 		srv.host.ApplyLimits(new)
 		return nil
-	}, "proto-max-bulk-len", "client-query-buffer-limit")
+	}, "proto-max-bulk-len", "client-query-buffer-limit", "max-reply-spill", "maxmemory", "maxmemory-clients")
 	srv.host.Config.OnChange(func(_, new *config.Values) error {
 		srv.host.SetEvents(new.NotifyKeyspaceEvents)
 		return nil
@@ -265,6 +265,7 @@ func (srv *Server) listen(v *config.Values) error {
 	}
 	srv.host.Net, err = transport.New(transport.Options{
 		Network:       srv.network,
+		Spool:         srv.host.Spool,
 		OnSingleCalls: together,
 		Loops:         srv.host.Node.Threads,
 		NewHandler:    srv.host.NewSession,

@@ -107,12 +107,14 @@ func blessScan(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			return
 		}
 	}
-	var noted, found keyList
+	var noted keyList
+	found := reply.NewList(w)
+	defer found.Close()
 	next := tx.ScanNotes(tx.DB(), cursor, int(min(count, 1<<20)), noted.add)
 	for key := range noted.all {
 		if _, there := tx.Peek(tx.DB(), key); there && tx.IsKept(tx.DB(), key) {
-			found.add(key)
+			found.Add(key)
 		}
 	}
-	found.replyScan(w, next)
+	replyScan(&found, next, w)
 }

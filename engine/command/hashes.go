@@ -255,9 +255,10 @@ func hScan(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if !ok {
 		return
 	}
-	var found keyList
+	found := reply.NewList(w)
+	defer found.Close()
 	if h.Len() == 0 { // Redis does not look at the options then
-		found.replyScan(w, 0)
+		replyScan(&found, 0, w)
 		return
 	}
 	o, ok := parseScanOptions(tx, w, args[3:], ofFields)
@@ -268,14 +269,14 @@ func hScan(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	next := match.walk(cursor, o.count, func(cursor uint64, count int) uint64 {
 		return h.Scan(cursor, count, func(field, val []byte) {
 			if match.has(field) {
-				found.add(field)
+				found.Add(field)
 				if !o.noValues {
-					found.add(val)
+					found.Add(val)
 				}
 			}
 		})
 	})
 	if !match.fails(w) {
-		found.replyScan(w, next)
+		replyScan(&found, next, w)
 	}
 }

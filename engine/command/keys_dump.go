@@ -40,12 +40,41 @@ func dump(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Null()
 		return
 	}
+	if out, ok := w.(reply.Spooler); ok && e.Enc == value.Large {
+		if err := dumpLarge(tx, args[1], e, out); err != nil {
+			w.Error("ERR " + err.Error())
+		}
+		return
+	}
 	payload, err := rdb.AppendDump(nil, objectUnder(tx, tx.DB(), args[1], e))
 	if err != nil {
 		w.Error("ERR " + err.Error())
 		return
 	}
 	w.Bulk(payload)
+}
+
+// maxCompressedDump is the length up to which DUMP joins a long string in order to compress it, in bytes.
+const maxCompressedDump = 8 << 20
+
+// dumpLarge writes the payload of a large value without building it in the heap.
+func dumpLarge(tx *keyspace.Tx, key []byte, e keyspace.Entry, w reply.Spooler) error {
+	payload, size := w.NewSection(), 0
+	defer payload.Reset()
+	write := func(part []byte) {
+		size += len(part)
+		payload.Raw(part)
+	}
+	if e.Kind == value.String && tx.LongString(tx.DB(), key).Len() > maxCompressedDump {
+		s := tx.LongString(tx.DB(), key)
+		rdb.WriteStringDump(s.Len(), s.Range(0, s.Len()), write)
+	} else if err := rdb.WriteDump(objectUnder(tx, tx.DB(), key, e), write); err != nil {
+		return err
+	}
+	w.BeginBulk(size)
+	payload.Flush()
+	w.EndBulk()
+	return nil
 }
 
 // Packed is a read of one key, as DUMP is one, that hands over what another server needs for RESTORE: the payload, and when the key

@@ -70,11 +70,17 @@ func (l *keyList) reply(w reply.Writer) {
 	}
 }
 
+// replyList answers with an array of the list's elements.
+func replyList(found *reply.List, w reply.Writer) {
+	w.Array(found.Len())
+	found.Flush()
+}
+
 // replyScan answers a step of SCAN or its kin: the cursor to go on from, and what was found.
-func (l *keyList) replyScan(w reply.Writer, next uint64) {
+func replyScan(found *reply.List, next uint64, w reply.Writer) {
 	w.Array(2)
 	w.BulkString(strconv.FormatUint(next, 10))
-	l.reply(w)
+	replyList(found, w)
 }
 
 // keyPattern is a compiled MATCH: nil takes every key, the empty one among them, which no pattern but * itself does.
@@ -92,11 +98,12 @@ func newKeyPattern(arg []byte) keyPattern {
 
 func keys(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	match := newMatching(tx, newKeyPattern(args[1]))
-	var found keyList
+	found := reply.NewList(w)
+	defer found.Close()
 	for cursor := uint64(0); ; {
 		cursor = tx.Scan(tx.DB(), cursor, keysStep, func(key []byte, _ keyspace.Entry) {
 			if match.has(key) {
-				found.add(key)
+				found.Add(key)
 			}
 		})
 		if cursor == 0 || match.done() {
@@ -104,7 +111,7 @@ func keys(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		}
 	}
 	if !match.fails(w) {
-		found.reply(w)
+		replyList(&found, w)
 	}
 }
 
@@ -127,17 +134,18 @@ func scan(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if !ok {
 		return
 	}
-	var found keyList
+	found := reply.NewList(w)
+	defer found.Close()
 	match := newMatching(tx, o.pattern)
 	next := match.walk(cursor, o.count, func(cursor uint64, count int) uint64 {
 		return tx.Scan(tx.DB(), cursor, count, func(key []byte, e keyspace.Entry) {
 			if match.has(key) && (o.kind == nil || bytes.EqualFold(o.kind, []byte(e.Kind.String()))) {
-				found.add(key)
+				found.Add(key)
 			}
 		})
 	})
 	if !match.fails(w) {
-		found.replyScan(w, next)
+		replyScan(&found, next, w)
 	}
 }
 

@@ -34,6 +34,8 @@ const (
 	longLives = 3
 	// skippedEntries: a group that reads beyond deleted entries has read those, too, and none has read more than there were, as since Redis 8.0.
 	skippedEntries = 3
+	// boundedPops: SPOP copies the members that remain only if they are few.
+	boundedPops = 4
 	// moreBitOps: BITOP knows DIFF, DIFF1, ANDOR and ONE.
 	moreBitOps = 3
 	// laterCommands: the log may have commands of the generation firstLater, and scripts see them.

@@ -238,9 +238,10 @@ func sScan(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if !ok {
 		return
 	}
-	var found keyList
+	found := reply.NewList(w)
+	defer found.Close()
 	if s.Len() == 0 { // Redis does not look at the options then
-		found.replyScan(w, 0)
+		replyScan(&found, 0, w)
 		return
 	}
 	o, ok := parseScanOptions(tx, w, args[3:], ofMembers)
@@ -251,11 +252,11 @@ func sScan(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	next := match.walk(cursor, o.count, func(cursor uint64, count int) uint64 {
 		return s.Scan(cursor, count, func(m []byte) {
 			if match.has(m) {
-				found.add(m)
+				found.Add(m)
 			}
 		})
 	})
 	if !match.fails(w) {
-		found.replyScan(w, next)
+		replyScan(&found, next, w)
 	}
 }

@@ -30,12 +30,18 @@ func sPop(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Null()
 	case count < 0:
 		popOne(tx, s, w)
+	case count >= size && size > intSetCount: // too many to be sorted as integers
+		w.Set(int(size))
+		for m := range s.All() {
+			w.Bulk(m)
+		}
+		tx.Delete(tx.DB(), args[1])
 	case count >= size:
 		replySet(collect(tx, s.All()), w)
 		tx.Delete(tx.DB(), args[1])
 	case s.Timed() != nil:
 		popTimed(tx, s, int(count), w)
-	case count/5 >= size-count:
+	case count/5 >= size-count && (size-count <= maxRefilled || tx.Level() < boundedPops):
 		popMost(tx, args[1], s, int(size-count), w)
 	default:
 		w.Set(int(count))
@@ -44,6 +50,9 @@ func sPop(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		}
 	}
 }
+
+// maxRefilled is the number of remaining members up to which SPOP builds the set again instead of removing the others.
+const maxRefilled = 1024
 
 // popOne removes a member and answers with it.
 func popOne(tx *keyspace.Tx, s *collection.Set, w reply.Writer) {

@@ -157,11 +157,11 @@ func wholeString(tx *keyspace.Tx, key []byte, e keyspace.Entry, found bool, w re
 
 // replyString answers with the string under key, or the absent value. found and ok are lookupString's.
 func replyString(tx *keyspace.Tx, key []byte, w reply.Writer) (found, ok bool) {
-	e, found, ok := lookupString(tx, key, w)
+	e, found, ok := lookupToReply(tx, key, w)
 	switch {
 	case !ok:
 	case found:
-		w.Bulk(e.Value)
+		replyValue(tx, key, e, w)
 	default:
 		w.Null()
 	}
@@ -200,7 +200,7 @@ func get(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	case e.Kind != value.String:
 		w.Error(reply.WrongType)
 	default:
-		w.Bulk(tx.Whole(tx.DB(), args[1], e))
+		replyEntryString(tx, args[1], e, w)
 	}
 }
 
@@ -238,11 +238,11 @@ func setWithOptions(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		}
 	}
 	if o.get {
-		if old, found, ok = lookupString(tx, args[1], w); !ok {
+		if old, found, ok = lookupToReply(tx, args[1], w); !ok {
 			return
 		}
 		if found {
-			w.Bulk(old.Value)
+			replyValue(tx, args[1], old, w)
 		} else {
 			w.Null()
 		}
@@ -309,7 +309,7 @@ func getEx(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Error(reply.Syntax)
 		return
 	}
-	e, found, ok := lookupString(tx, args[1], w)
+	e, found, ok := lookupToReply(tx, args[1], w)
 	if !ok {
 		return
 	}
@@ -323,7 +323,7 @@ func getEx(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			return
 		}
 	}
-	w.Bulk(e.Value)
+	replyValue(tx, args[1], e, w)
 	switch {
 	case o.persist:
 		if e.Expire != 0 {
@@ -347,10 +347,11 @@ func mGet(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	w.Array(len(args) - 1)
 	for _, key := range args[1:] {
 		if e, found := tx.Get(tx.DB(), key); found && e.Kind == value.String {
-			w.Bulk(tx.Whole(tx.DB(), key, e))
+			replyEntryString(tx, key, e, w)
 		} else {
 			w.Null()
 		}
+		tx.Recycle()
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/engine/value/collection"
 )
 
 // fits says whether a string may have part at an offset; if it would be too long, the error has been answered.
@@ -59,6 +60,10 @@ func getRange(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	first, last, ok = clampRange(first, last, int64(t.size()))
 	if !ok {
 		w.BulkString("")
+		return
+	}
+	if t.long != nil && last-first >= collection.LargeString && takesPieces(w) {
+		replyPieces(tx, t.long, int(first), int(last+1), w)
 		return
 	}
 	w.Bulk(t.part(int(first), int(last+1)))

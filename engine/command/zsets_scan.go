@@ -18,9 +18,10 @@ func zScan(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if !ok {
 		return
 	}
-	var found keyList
+	found := reply.NewList(w)
+	defer found.Close()
 	if z.Len() == 0 { // Redis does not look at the options then
-		found.replyScan(w, 0)
+		replyScan(&found, 0, w)
 		return
 	}
 	o, ok := parseScanOptions(tx, w, args[3:], ofScored)
@@ -35,14 +36,14 @@ func zScan(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			if !match.has(m) {
 				return
 			}
-			found.add(m)
+			found.Add(m)
 			if !o.noValues {
-				found.add(appendScore(digits[:0], score, large, tx.Level()))
+				found.Add(appendScore(digits[:0], score, large, tx.Level()))
 			}
 		})
 	})
 	if !match.fails(w) {
-		found.replyScan(w, next)
+		replyScan(&found, next, w)
 	}
 }
 

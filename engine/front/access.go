@@ -120,7 +120,7 @@ func (f *Front) Put(l *Loc, it Item, clock uint32) error {
 func (f *Front) swap(l *Loc, old uint32, size int, r Ref, n int) {
 	f.count(size, tagOf(old), -1)
 	f.count(n, f.cur, 1)
-	f.giveUp(l, old)
+	f.giveUp(l, old, true)
 	f.setCell(l, r)
 	f.markDirty(l.seg)
 }
@@ -134,7 +134,7 @@ func (f *Front) setCell(l *Loc, r Ref) {
 
 // add enters a key that has no entry.
 func (f *Front) add(l *Loc, it Item, tag Tag, clock uint32) error {
-	f.keepAbsence(l)
+	f.keepAbsence(l, tag)
 	n, _ := blockBytes(len(l.Key), len(it.Value), it.Expire)
 	r, err := f.arena.alloc(n)
 	if err != nil {
@@ -271,7 +271,7 @@ func (f *Front) dropEntry(l *Loc) {
 	f.count(size, tagOf(old), -1)
 	f.countTombstone(whatOf(old) == whatTombstone, size, -1)
 	f.entries--
-	f.giveUp(l, old)
+	f.giveUp(l, old, false)
 	f.removeCell(l.seg, int(l.cell))
 	l.slot.epoch++
 	l.cell, l.ref = -1, 0

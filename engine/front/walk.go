@@ -36,6 +36,7 @@ type Walk struct {
 	held   int64 // bytes of blocks in kept
 	done   bool
 	refs   []found
+	scope  viewScope
 
 	settling bool
 	slot     uint16
@@ -78,6 +79,9 @@ func (f *Front) BeginView(spaces []*Space) *Walk { return f.newWalk(Clean, space
 
 // BeginCheckpoint turns the dirty epoch and starts a walk over what was dirty before. One at a time.
 func (f *Front) BeginCheckpoint() *Walk {
+	for _, view := range f.walks {
+		view.scope.cleanIsStored = false
+	}
 	w := f.newWalk(f.cur, f.Spaces())
 	f.cur = 3 - f.cur
 	for _, sp := range w.spaces {
@@ -367,7 +371,7 @@ func (w *Walk) wants(l *Loc, m uint32) bool {
 	if w.old != Clean {
 		return tagOf(m) == w.old && !w.passed(l)
 	}
-	return !w.passed(l) && w.covers(l.Space) && !w.has(l)
+	return w.needsVersion(l)
 }
 
 // passed says whether the walk has read l's position.
@@ -384,11 +388,18 @@ func (w *Walk) has(l *Loc) bool {
 	return ok
 }
 
-// giveUp releases the block at l, whose meta is m, or hands it to the walks that need it.
-func (f *Front) giveUp(l *Loc, m uint32) {
+// giveUp releases the block at l, whose meta is m, or hands it to the walks that need it. replaced is false if the entry
+// leaves the front.
+func (f *Front) giveUp(l *Loc, m uint32, replaced bool) {
 	taken := false
 	for _, w := range f.walks {
 		if !w.wants(l, m) {
+			continue
+		}
+		if w.findsInStore(tagOf(m)) {
+			if replaced {
+				w.save(kept{pos: w.position(l), key: bytes.Clone(l.Key)})
+			}
 			continue
 		}
 		r := l.ref
@@ -404,18 +415,18 @@ func (f *Front) giveUp(l *Loc, m uint32) {
 		}
 		taken = true
 		w.held += int64(blockSize(f.arena.blockLen(r)))
-		w.kept.Set(kept{pos: w.position(l), key: f.arena.key(r), ref: r})
+		w.save(kept{pos: w.position(l), key: f.arena.key(r), ref: r})
 	}
 	if !taken {
 		f.arena.release(l.ref)
 	}
 }
 
-// keepAbsence tells the views that have not passed l that the front had no entry there.
-func (f *Front) keepAbsence(l *Loc) {
+// keepAbsence tells the views that have not passed l that the front had no entry there before one with this tag.
+func (f *Front) keepAbsence(l *Loc, tag Tag) {
 	for _, w := range f.walks {
-		if w.old == Clean && !w.passed(l) && w.covers(l.Space) && !w.has(l) {
-			w.kept.Set(kept{pos: w.position(l), key: bytes.Clone(l.Key)})
+		if w.old == Clean && !w.findsInStore(tag) && w.needsVersion(l) {
+			w.save(kept{pos: w.position(l), key: bytes.Clone(l.Key)})
 		}
 	}
 }

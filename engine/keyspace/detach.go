@@ -3,6 +3,7 @@ package keyspace
 import (
 	"bytes"
 	"errors"
+	"slices"
 
 	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/engine/store"
@@ -27,19 +28,75 @@ func (ks *Keyspace) detach(keys []Key, all bool, db int, now int64, seed uint64,
 	tx := &Tx{}
 	tx.Begin(ks, Detached, db, now, seed)
 	defer func() { err = errors.Join(err, tx.letGo()) }()
+	small := false
 	if all {
-		ks.mu.Lock()
-		tx.view, err = ks.newViewLocked([]*front.Space{ks.mu.dbs[db]}, false)
-		ks.mu.Unlock()
-		if err != nil {
-			return false, err
-		}
-	} else if due, err = ks.copyKeys(tx, keys, past); err != nil || due && !past {
+		tx.view, err = ks.newKeyView(db)
+	} else if small, err = ks.warmSmall(keys); small {
+		due, err = ks.copyKeys(tx, keys, past)
+	} else if err == nil {
+		tx.whole, err = ks.pinWhole(true)
+	}
+	if err != nil || due && !past {
 		return due, err
 	}
 	tx.declared = len(tx.copies)
 	run(tx)
 	return tx.due && !past, tx.err
+}
+
+// ErrViewLimit reports that a read over a view has failed, because writers have changed too many keys while it ran.
+var ErrViewLimit = front.ErrViewLimit
+
+// Writers keep a record of about 100 bytes in the heap for each key that they change during a view of all keys. The number of records is
+// limited in proportion to the budget.
+const (
+	minViewChanges      = 1 << 18
+	budgetPerViewChange = 512 // bytes
+)
+
+// maxViewChanges returns the number of keys that may change during a view; 0 means any number.
+func (ks *Keyspace) maxViewChanges() int {
+	budget := ks.budget.Load()
+	if budget == 0 {
+		return 0
+	}
+	return int(max(budget/budgetPerViewChange, minViewChanges))
+}
+
+// newKeyView pins the keys of a database, without their values.
+func (ks *Keyspace) newKeyView(db int) (*view, error) {
+	ks.mu.Lock()
+	defer ks.mu.Unlock()
+	sv, err := ks.store.View()
+	if err != nil {
+		return nil, err
+	}
+	walk := ks.front.BeginSparseView([]*front.Space{ks.mu.dbs[db]}, ks.maxViewChanges())
+	return &view{ks: ks, walk: walk, store: sv, slots: ks.Slots()}, nil
+}
+
+const (
+	// maxCopiedBytes bounds the values that a detached read copies in advance. Beyond it, the read takes them from a view one by one.
+	maxCopiedBytes = 4 << 20
+	// warmStep is the number of keys that are fetched before their size is checked, and the number of keys that may have a view each.
+	warmStep = 16
+)
+
+// warmSmall fetches the cold keys as long as the values are small enough to be copied in advance, and reports whether they are.
+func (ks *Keyspace) warmSmall(keys []Key) (small bool, err error) {
+	if len(keys) <= 1 {
+		return true, nil
+	}
+	size := 0
+	for step := range slices.Chunk(keys, warmStep) {
+		if err := ks.Warm(step); err != nil {
+			return false, err
+		}
+		if size += ks.Bytes(step); size > maxCopiedBytes || len(keys) > warmStep && ks.AnyLarge(step) {
+			return false, nil
+		}
+	}
+	return true, nil
 }
 
 // letGo closes the views of a detached transaction.
@@ -52,6 +109,9 @@ func (tx *Tx) letGo() (err error) {
 		if v := tx.copies[i].nodes; v != nil {
 			err = errors.Join(err, v.close())
 		}
+	}
+	if tx.whole != nil {
+		err = errors.Join(err, tx.whole.close())
 	}
 	tx.copies, tx.copyAt = nil, nil
 	return err
@@ -139,7 +199,7 @@ func (ks *Keyspace) copyNow(tx *Tx, keys []Key) error {
 			var err error
 			at := ks.mu.placements.of(ks.mu.dbs[k.DB], Slot(k.Key), k.Key)
 			c.slot = at.slot
-			if c.nodes, err = ks.newNodeViewLocked(at.nodes); err != nil {
+			if c.nodes, err = ks.newCollectionViewLocked(at.nodes, collection.Number(e.Value)); err != nil {
 				return err
 			}
 		}
@@ -156,7 +216,7 @@ type nodeView struct {
 	space *front.Space
 	walk  *front.Walk
 	store *store.View
-	cache [16]cachedNode
+	cache [16]cachedNode // the last one is for nodes beyond maxSmallNode
 	next  int
 	fills int // how many more cold nodes are brought into the front
 
@@ -174,12 +234,29 @@ type cachedNode struct {
 // is hot.
 const viewFills = 64
 
+// A leaf is as large as its largest element. A view caches one node beyond maxSmallNode, and brings none beyond maxFilledNode into the
+// front. Both are in bytes.
+const (
+	maxSmallNode  = 8 << 10
+	maxFilledNode = 64 << 10
+)
+
+// newNodeViewLocked pins all nodes of a database.
 func (ks *Keyspace) newNodeViewLocked(sp *front.Space) (*nodeView, error) {
 	sv, err := ks.store.View()
 	if err != nil {
 		return nil, err
 	}
-	return &nodeView{ks: ks, space: sp, walk: ks.front.BeginView([]*front.Space{sp}), store: sv, fills: viewFills}, nil
+	return &nodeView{ks: ks, space: sp, walk: ks.front.BeginSparseView([]*front.Space{sp}, 0), store: sv, fills: viewFills}, nil
+}
+
+// newCollectionViewLocked pins the nodes of one collection.
+func (ks *Keyspace) newCollectionViewLocked(sp *front.Space, number uint64) (*nodeView, error) {
+	sv, err := ks.store.View()
+	if err != nil {
+		return nil, err
+	}
+	return &nodeView{ks: ks, space: sp, walk: ks.front.BeginCollectionView(sp, number), store: sv, fills: viewFills}, nil
 }
 
 // node is a copy of a node; it stays as it is.
@@ -206,8 +283,11 @@ func (v *nodeView) node(slot uint16, hash uint64, key []byte) ([]byte, error) {
 			return nil, err
 		}
 	}
-	v.cache[v.next] = cachedNode{slot, hash, node}
-	v.next = (v.next + 1) % len(v.cache)
+	index := len(v.cache) - 1
+	if len(node) <= maxSmallNode {
+		index, v.next = v.next, (v.next+1)%index
+	}
+	v.cache[index] = cachedNode{slot, hash, node}
 	return node, nil
 }
 
@@ -227,7 +307,7 @@ func (v *nodeView) stored(slot uint16, hash uint64, key []byte) ([]byte, error) 
 	if err != nil {
 		return nil, err
 	}
-	if v.fills > 0 {
+	if v.fills > 0 && len(it.Value) <= maxFilledNode {
 		v.fills--
 		v.ks.start(v.space, key, v.ks.storedIn(v.space, slot))
 	}

@@ -20,6 +20,8 @@ type whole struct {
 	walk   *front.Walk
 	store  *store.View
 	slots  *SlotTable
+
+	reportsDue bool // an expired key makes the transaction Due, in addition to being absent
 }
 
 // DetachWhole runs a read on the caller's goroutine without holding the lock while it runs, over all databases as of one moment.
@@ -29,22 +31,22 @@ func (ks *Keyspace) DetachWhole(db int, now int64, seed uint64, stop func() erro
 	tx := &Tx{}
 	tx.Begin(ks, Detached, db, now, seed)
 	tx.stop = stop
-	if tx.whole, err = ks.pinWhole(); err != nil {
+	if tx.whole, err = ks.pinWhole(false); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, tx.letGo(), tx.whole.close()) }()
+	defer func() { err = errors.Join(err, tx.letGo()) }()
 	run(tx)
 	return tx.err
 }
 
-func (ks *Keyspace) pinWhole() (*whole, error) {
+func (ks *Keyspace) pinWhole(reportsDue bool) (*whole, error) {
 	ks.mu.Lock()
 	defer ks.mu.Unlock()
 	sv, err := ks.store.View()
 	if err != nil {
 		return nil, err
 	}
-	w := &whole{ks: ks, store: sv, slots: ks.Slots()}
+	w := &whole{ks: ks, store: sv, slots: ks.Slots(), reportsDue: reportsDue}
 	w.placed = ks.mu.placements
 	var spaces []*front.Space
 	for db, sp := range ks.mu.dbs {
@@ -54,7 +56,7 @@ func (ks *Keyspace) pinWhole() (*whole, error) {
 		}
 	}
 	slices.SortFunc(spaces, func(a, b *front.Space) int { return cmp.Compare(a.Number, b.Number) })
-	w.walk = ks.front.BeginView(spaces)
+	w.walk = ks.front.BeginSparseView(spaces, ks.maxViewChanges())
 	return w, nil
 }
 
@@ -77,6 +79,7 @@ func (w *whole) copy(tx *Tx, db int, key []byte) (*copied, error) {
 	c := copied{Key: Key{db, bytes.Clone(key)}, entry: e, ok: e.Kind != value.None && !(e.Expire != 0 && tx.by > e.Expire)}
 	if !c.ok {
 		c.entry = Entry{}
+		tx.due = tx.due || w.reportsDue && e.Kind != value.None
 	}
 	if c.ok && e.Enc == value.Large {
 		at := w.placed.of(w.dbs[db], Slot(key), key)

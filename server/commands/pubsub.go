@@ -1,7 +1,6 @@
 package commands
 
 import (
-	"bytes"
 	"fmt"
 	"strings"
 
@@ -105,7 +104,8 @@ func subscribe(c session.Client, args [][]byte, w *resp.Writer) {
 		confirm(w, word, name, kind, subscribed)
 	}
 	if h := c.Host().Messages; h.HasSources() { // the client is told when it will miss nothing
-		reply := &resp.Writer{RESP3: w.RESP3, Buf: bytes.Clone(w.Buf)}
+		reply := &resp.Writer{RESP3: w.RESP3}
+		reply.Append(w.Output())
 		end := c.Begin(nil)
 		known := func() { end(reply, func() {}) }
 		if !h.WhenKnown(known) {

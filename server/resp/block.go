@@ -6,10 +6,12 @@ import (
 )
 
 // A block is a piece of memory that bytes are read into. Blocks up to maxPooled bytes have sizes that are powers
-// of two and are recycled; longer ones (made for one long argument) are left to the garbage collector.
+// of two and are recycled; longer ones (made for one long argument) are unmapped, or left to the garbage collector.
 type block struct {
 	b    []byte   // always of full length: what is used of it is the parser's business
 	argv [][]byte // room for argument slices, lent to the parser together with its first block
+
+	mapped bool // b is outside the Go heap
 }
 
 const (
@@ -40,6 +42,10 @@ func newBlock(size int) *block {
 
 // free gives the block back. Nothing may refer to its bytes any more.
 func (k *block) free() {
+	if k.mapped {
+		k.unmap()
+		return
+	}
 	if len(k.b) > maxPooled {
 		return
 	}

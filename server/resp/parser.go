@@ -31,6 +31,9 @@ import (
 // Parser splits the bytes of one connection into commands. The zero value is ready; a parser at rest holds no
 // buffer. It is not safe for concurrent use.
 type Parser struct {
+	// OffHeap keeps long arguments outside the Go heap, so that their memory is freed at once. The owner must call Reset in the end.
+	OffHeap bool
+
 	cur     *block
 	r, w    int // cur.b[r:w] is the token under way and what is after it
 	scanned int // cur.b[r:r+scanned] is known to hold no end of line
@@ -122,7 +125,7 @@ func (p *Parser) Reset() {
 	if p.cur != nil {
 		p.cur.free()
 	}
-	*p = Parser{}
+	*p = Parser{OffHeap: p.OffHeap}
 }
 
 // forget drops the arguments of returned commands and the blocks that held only those.
@@ -161,7 +164,7 @@ func (p *Parser) roomFor(n, need int) int {
 // move takes the token to a new block of at least size bytes. The old one is freed unless keep says that arguments
 // of the command under way lie in it.
 func (p *Parser) move(size int, keep bool) {
-	next := newBlock(size)
+	next := p.newBlock(size)
 	n := copy(next.b, p.cur.b[p.r:p.w])
 	if keep {
 		p.spent = append(p.spent, p.cur)

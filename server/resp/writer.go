@@ -8,17 +8,22 @@ import (
 	"github.com/tidwall/redcon"
 
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/server/internal/spool"
 )
 
 // Writer appends replies to Buf. It implements reply.Writer for both protocol versions: in RESP2, shapes that it does
 // not have take the form that Redis 7.0 gives them.
 //
-// Byte slices are copied. The owner may take, replace or cut Buf at any time between two replies.
+// Byte slices are copied. Without a Spool, the owner may take, replace or cut Buf at any time between two replies.
 type Writer struct {
 	Buf []byte
 	// RESP3 selects the protocol version.
 	RESP3 bool
+	// Spool, if set, takes the output whenever Buf grows long. Buf then holds only the end of the output, and the owner uses EndReply,
+	// Output, Truncate and Reset.
+	Spool *spool.Pool
 
+	spooling
 	errors       int
 	errorCode    string
 	hits, misses int
@@ -40,7 +45,7 @@ type Calls interface {
 
 // Offer is what a command has said of a value that the client may be given the right to build.
 type Offer struct {
-	At      int   // where in Buf the token stands, and a time behind it
+	At      int   // where in the output the token stands, and a time behind it
 	Missing bool  // there is no value
 	Left    int64 // for how many milliseconds there is one
 	Ends    int64 // when the key's time is over, Unix milliseconds; 0: there is no key
@@ -113,7 +118,7 @@ func (w *Writer) TakeDenied() (list []Denied) {
 
 // MayBuild implements reply.Builder: it keeps the offer.
 func (w *Writer) MayBuild(missing bool, left, ends int64) {
-	w.offer, w.offered = Offer{len(w.Buf), missing, left, ends}, true
+	w.offer, w.offered = Offer{w.Len(), missing, left, ends}, true
 }
 
 // TakeOffer returns what MayBuild has kept since it was called last.
@@ -154,10 +159,19 @@ func (w *Writer) TakeMessages() (list []Message) {
 }
 
 // Bulk implements reply.Writer.
-func (w *Writer) Bulk(b []byte) { w.Buf = redcon.AppendBulk(w.Buf, b) }
+func (w *Writer) Bulk(b []byte) {
+	if w.overflows(len(b)) {
+		w.spillBulk(b)
+		return
+	}
+	w.Buf = redcon.AppendBulk(w.Buf, b)
+}
 
 // BulkString implements reply.Writer.
-func (w *Writer) BulkString(s string) { w.Buf = redcon.AppendBulkString(w.Buf, s) }
+func (w *Writer) BulkString(s string) {
+	w.limitBuf()
+	w.Buf = redcon.AppendBulkString(w.Buf, s)
+}
 
 // Simple implements reply.Writer.
 func (w *Writer) Simple(s string) { w.Buf = redcon.AppendString(w.Buf, s) }
@@ -183,7 +197,10 @@ func errorCode(msg string) string {
 }
 
 // Int implements reply.Writer.
-func (w *Writer) Int(n int64) { w.Buf = redcon.AppendInt(w.Buf, n) }
+func (w *Writer) Int(n int64) {
+	w.limitBuf()
+	w.Buf = redcon.AppendInt(w.Buf, n)
+}
 
 // Double implements reply.Writer, with the fewest digits that say which number it is.
 func (w *Writer) Double(f float64) {
@@ -196,6 +213,7 @@ func (w *Writer) Is3() bool { return w.RESP3 }
 
 // Decimal implements reply.Decimals.
 func (w *Writer) Decimal(digits []byte) {
+	w.limitBuf()
 	if !w.RESP3 {
 		w.Buf = redcon.AppendBulk(w.Buf, digits)
 		return

@@ -70,7 +70,7 @@ const (
 
 func newBatch(l *Loop) *batch {
 	b := &batch{loop: l, calls: scriptCalls{host: l.host}}
-	b.out.Calls = &b.calls
+	b.out.Calls, b.out.Spool = &b.calls, l.host.Spool
 	b.commands.Replies = b
 	b.proposal = raftfsm.Proposal{Batch: &b.commands, Loop: uint32(l.id), Done: b.done}
 	b.complete = func() { b.of.completed(b) }
@@ -106,16 +106,20 @@ func (b *batch) End(i int) {
 		b.measure(i, true)
 	}
 	if b.pending[i].ride != nil {
-		b.pending[i].end, b.lapped = len(b.out.Buf), node.Monotonic()
+		b.pending[i].end, b.lapped = b.out.Len(), node.Monotonic()
 		return
 	}
 	if !b.onLoop && b.of.shard.Writer.Load() != 0 {
 		b.of.shard.Writer.Store(0)
 	}
-	if x := b.pending[i].exec; x != nil {
+	x := b.pending[i].exec
+	if x != nil {
 		x.out.finish()
 	}
-	b.pending[i].end = len(b.out.Buf)
+	if !b.loop.host.endReply(&b.out) && x != nil {
+		x.replyLost = true
+	}
+	b.pending[i].end = b.out.Len()
 	if list := b.out.TakeMessages(); len(list) > 0 {
 		b.messages = append(b.messages, scriptMessages{i, list})
 	}
@@ -174,13 +178,13 @@ func (b *batch) answerSessions() {
 				reply = ErrorReply(b.err)
 			}
 			if n.exec != nil {
-				n.exec.answered(n.number, reply, true)
+				n.exec.answered(n.number, encoded(reply), true)
 				continue
 			}
-			n.session.answered(n.number, n.slot, reply)
+			n.session.answered(n.number, n.slot, encoded(reply))
 			continue
 		}
-		reply := b.out.Buf[start:n.end]
+		reply := b.out.Output().Slice(start, n.end)
 		start = n.end
 		b.publish(i)
 		if len(b.denials) > 0 && b.denials[0].call == i {
@@ -202,7 +206,7 @@ func (b *batch) answerSessions() {
 		}
 		if n.entry != l.host.expireEntry && n.exec == nil {
 			n.session.recordDuration(n.entry, b.argsIfSlow(i), n.took)
-			b.countKeys(i, len(reply))
+			b.countKeys(i, reply.Len())
 		}
 		if n.exec != nil {
 			n.session.recordDuration(n.entry, nil, n.took) // its commands may be slow
@@ -210,10 +214,10 @@ func (b *batch) answerSessions() {
 			continue
 		}
 		if n.entry == l.host.expireEntry {
-			l.host.Node.Expired.Add(integerReply(reply))
+			l.host.Node.Expired.Add(integerReply(reply.Prefix(maxHeaderLine)))
 		}
 		if n.silent {
-			reply = nil
+			reply = resp.Reply{}
 		}
 		n.session.answered(n.number, n.slot, reply)
 	}
@@ -226,7 +230,7 @@ func (b *batch) place() position {
 
 // dropReplies drops the replies so far, because all calls run again.
 func (b *batch) dropReplies() {
-	b.out.Buf = b.out.Buf[:0]
+	b.out.Reset()
 	b.out.TakeLookups()
 	b.calls.reset()
 	b.denials = nil
@@ -348,7 +352,7 @@ func (b *batch) reset() {
 	b.err, b.of, b.args, b.messages, b.denials, b.leased, b.voids = nil, nil, nil, nil, nil, false, false
 	b.out.TakeLookups()
 	b.calls.reset()
-	if b.out.Buf = b.out.Buf[:0]; cap(b.out.Buf) > keepBytes {
+	if b.out.Reset(); cap(b.out.Buf) > keepBytes {
 		b.out.Buf = nil
 	}
 }

@@ -50,7 +50,7 @@ func (s *session) newKeyWait(e *Entry, args [][]byte) *keyWait {
 	if s.spare = nil; x == nil {
 		x = &keyWait{}
 	}
-	*x = keyWait{session: s, entry: e, args: x.args[:0], bytes: x.bytes[:0], reply: resp.Writer{Buf: x.reply.Buf[:0], RESP3: s.resp3}}
+	*x = keyWait{session: s, entry: e, args: x.args[:0], bytes: x.bytes[:0], reply: resp.Writer{Buf: x.reply.Buf[:0], RESP3: s.resp3, Spool: s.host.Spool}}
 	n := 0
 	for _, a := range args {
 		n += len(a)
@@ -239,7 +239,7 @@ func (x *keyWait) runAgain() {
 
 // Reply implements node.WaitingClient.
 func (x *keyWait) Reply() reply.Writer {
-	x.reply.Buf = x.reply.Buf[:0]
+	x.reply.Reset()
 	x.reply.ResetErrors()
 	return &x.reply
 }
@@ -271,6 +271,7 @@ func (x *keyWait) ended(how waiting.Ending) {
 	case s.refusesForwarded(how.Err):
 		x.wait.reply(func(_ *session, _ any, w *resp.Writer) { w.Buf = append(w.Buf, refusal...) })
 	case how.Err != nil:
+		x.reply.Reset()
 		x.reply.Buf = ErrorReply(how.Err)
 		x.wait.reply(x.write)
 	case how.Taken:
@@ -294,11 +295,7 @@ func (x *keyWait) ended(how waiting.Ending) {
 
 // write writes the reply that came with the element.
 func (x *keyWait) write(_ *session, _ any, w *resp.Writer) {
-	if b := x.reply.Buf; b[0] == '-' {
-		w.Error(string(b[1 : len(b)-2]))
-	} else {
-		w.Buf = append(w.Buf, b...)
-	}
+	x.session.host.moveReply(w, &x.reply)
 }
 
 // leadershipLost ends a wait since this node does not lead the shard any more. In a cluster the command runs again, and its client is redirected

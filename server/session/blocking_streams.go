@@ -93,7 +93,7 @@ func (x *keyWait) readEntries() {
 	if x.entries.retried && x.entries.tracked && s.tracks != nil { // the change that came has taken the note away
 		s.noteKeys(x.entry, x.args)
 	}
-	found := &entryReply{Writer: &resp.Writer{RESP3: s.resp3}}
+	found := &entryReply{Writer: s.host.newWriter(s.resp3)}
 	places := s.host.Workers.places
 	if x.Group != "" {
 		places = s.host.Workers.entries
@@ -313,11 +313,7 @@ func (x *keyWait) answer(found *entryReply, err error) {
 		if found.wrote {
 			s.wrote.note(position{x.shard.ID, x.shard.Engine.AppliedIndex()})
 		}
-		if found.Errors() > 0 {
-			w.Error(string(found.Buf[1 : len(found.Buf)-2]))
-		} else {
-			w.Buf = append(w.Buf, found.Buf...)
-		}
+		s.host.moveReply(w, found.Writer)
 	}
 	s.recordDuration(x.entry, x.args, found.took)
 	s.served(x.entry, w)

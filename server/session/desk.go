@@ -32,8 +32,11 @@ func (d nodeSessions) Room() {
 	}
 }
 
-// Unread implements sessions.
-func (d nodeSessions) Unread() int64 { return d[0].host.Net.Unread() }
+// Unread implements sessions. It omits the spool's own part of maxmemory.
+func (d nodeSessions) Unread() int64 {
+	h := d[0].host
+	return h.Net.UnreadInHeap() + max(h.Spool.InMemory()-spoolReserve(h.Config.Load()), 0)
+}
 
 // Mapped implements sessions.
 func (d nodeSessions) Mapped() int64 { return d[0].host.Net.Mapped() }

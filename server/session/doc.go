@@ -10,6 +10,7 @@
 //	read.go, proof.go     reads, and when this node may answer them
 //	batch.go, loopshard.go, loop.go   what arrives in a turn of the loop becomes one entry of the log
 //	replies.go, early.go  replies leave in the order of the commands
+//	spooling.go, unread.go    large replies, and replies that clients have not read
 //	transaction.go, lane.go   MULTI, EXEC and WATCH
 //	fanout.go    commands on all shards that this node leads
 //	wait.go      the one way to wait; says how to add a kind

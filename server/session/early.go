@@ -1,11 +1,13 @@
 package session
 
+import "github.com/larder-db/larder/server/resp"
+
 // early is the reply of a call that was answered before an earlier one, of another shard.
 type early struct {
 	used   bool
 	number uint64 // of the call, as in pendingReply
 	slot   int    // likewise
-	bytes  []byte
+	reply  resp.Reply
 }
 
 // earlyReplies are a session's, each at the place of its number in a ring: of a client that pipelines over two shards there may
@@ -44,15 +46,15 @@ func (x *earlyReplies) grow(apart uint64) {
 }
 
 // take takes the reply of a call out, if it is there.
-func (x *earlyReplies) take(number uint64) (reply []byte, ok bool) {
+func (x *earlyReplies) take(number uint64) (reply resp.Reply, ok bool) {
 	if x.count == 0 {
-		return nil, false
+		return reply, false
 	}
 	e := &x.ring[x.at(number)]
 	if !e.used || e.number != number {
-		return nil, false
+		return reply, false
 	}
-	reply = e.bytes
+	reply = e.reply
 	*e = early{}
 	if x.count--; x.count == 0 {
 		x.ring = nil

@@ -29,7 +29,7 @@ func TestEarlyRepliesAreTakenInOrder(t *testing.T) {
 			i := random.IntN(len(open))
 			number := open[i]
 			open = append(open[:i], open[i+1:]...)
-			e := early{number: number, slot: random.IntN(5), bytes: fmt.Append(nil, number)}
+			e := early{number: number, slot: random.IntN(5), reply: encoded(fmt.Append(nil, number))}
 			if number != finished {
 				x.add(e, finished)
 				model[number] = e
@@ -37,8 +37,8 @@ func TestEarlyRepliesAreTakenInOrder(t *testing.T) {
 				for finished++; ; finished++ {
 					want, there := model[finished]
 					got, ok := x.take(finished)
-					if ok != there || string(got) != string(want.bytes) {
-						t.Fatalf("call %d: got %q, %t, want %q", finished, got, ok, want.bytes)
+					if ok != there || string(got.Bytes) != string(want.reply.Bytes) {
+						t.Fatalf("call %d: got %q, %t, want %q", finished, got.Bytes, ok, want.reply.Bytes)
 					}
 					if !ok {
 						break

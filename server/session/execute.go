@@ -149,6 +149,7 @@ func (s *session) serve(e *Entry, args [][]byte) bool {
 
 // served counts what became of a command that is done and sends its reply.
 func (s *session) served(e *Entry, w *resp.Writer) {
+	s.host.endReply(w)
 	s.loop.countCalls(w.Calls)
 	if w.Errors() > 0 {
 		s.loop.stats[e.ID].Failed++
@@ -156,7 +157,7 @@ func (s *session) served(e *Entry, w *resp.Writer) {
 	}
 	if e.Own != nil && e.Own.Confirms {
 		s.client.skipNext = false
-		s.queueReply(w.Buf)
+		s.queueReply(w.Output())
 		s.checkOutput()
 		return
 	}

@@ -3,6 +3,8 @@ package session
 import (
 	"bytes"
 	"context"
+	"fmt"
+	"io"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -146,31 +148,38 @@ func (f *fanned) whileSteady(w *resp.Writer, do func(h holders) bool) (ok bool) 
 // read runs the command on one shard, whose use the caller has. Where it fails, it answers so and returns nil.
 func (f *fanned) read(sh *node.Shard, args [][]byte, w *resp.Writer) []byte {
 	part := &resp.Writer{RESP3: f.resp3}
+	if !f.readInto(part, sh, args, w) {
+		return nil
+	}
+	return part.Buf
+}
+
+// readInto is read with a writer for the shard's reply. It reports whether the command succeeded.
+func (f *fanned) readInto(part *resp.Writer, sh *node.Shard, args [][]byte, w *resp.Writer) bool {
 	now, err := keyspace.Moment(sh.Group.Now(), f.imports), error(nil)
 	if f.past != nil {
 		err = sh.Engine.DetachedPast(f.row, f.db, args, now, sh.Node.Random(), part)
 	} else {
 		if f.leaderLost = !sh.WaitProven(); f.leaderLost {
 			w.Error(NoLeader.Error())
-			return nil
+			return false
 		}
 		_, err = sh.Engine.Detached(f.row, f.db, args, now, sh.Node.Random(), part)
 	}
 	if err != nil {
-		f.host.Log.Error("a read met data that cannot be read", "command", f.row.Name, "shard", sh.ID, "error", err)
-		w.Error(Unreadable)
-		return nil
+		w.Error(f.host.readFailure(f.row.Name, fmt.Errorf("shard %d: %w", sh.ID, err)))
+		return false
 	}
-	if part.Errors() > 0 {
-		fail(w, part.Buf)
-		return nil
+	if f.host.endReply(part); part.Errors() > 0 {
+		fail(w, part.Output().Prefix(part.Len()))
+		return false
 	}
-	return part.Buf
+	return true
 }
 
 // dropReply removes what was written of a reply.
 func dropReply(w *resp.Writer) {
-	w.Buf = w.Buf[:0]
+	w.Reset()
 	w.ResetErrors()
 }
 
@@ -196,45 +205,62 @@ func (f *fanned) sum(args [][]byte, w *resp.Writer) {
 }
 
 func (f *fanned) concatenate(args [][]byte, w *resp.Writer) {
-	var all [][]byte
+	keys := w.NewSection()
+	defer keys.Reset()
 	total := 0
 	ok := f.whileSteady(w, func(h holders) bool {
-		all, total = nil, 0
+		keys.Reset()
+		total = 0
 		ok := true
 		h.each(func(sh *node.Shard) bool {
-			part := f.read(sh, args, w)
-			if ok = part != nil; ok {
-				n, elements := openArray(part)
-				if twice := h.doubled(sh); len(twice) > 0 {
-					n, elements = omitSlots(n, elements, twice)
-				}
-				total += n
-				all = append(all, elements)
+			part := f.host.newWriter(f.resp3)
+			defer part.Reset()
+			if ok = f.readInto(part, sh, args, w); !ok {
+				return false
 			}
+			n, err := copyKeys(keys, part.Output(), h.doubled(sh))
+			if ok = err == nil; !ok {
+				w.Error("ERR " + err.Error())
+			}
+			total += n
 			return ok
 		})
 		return ok
 	})
-	if !ok {
-		return
-	}
-	w.Array(total)
-	for _, elements := range all {
-		w.Buf = append(w.Buf, elements...)
+	if ok {
+		w.Array(total)
+		keys.Flush()
 	}
 }
 
-// omitSlots removes the keys of the given slots.
-func omitSlots(n int, elements []byte, slots map[uint16]bool) (left int, kept []byte) {
-	for range n {
-		size, rest := openArray(elements)
-		key := rest[:size]
-		if elements = rest[size+2:]; !slots[keyspace.Slot(key)] {
-			kept = appendBulk(kept, key)
-			left++
-		}
+// copyKeys copies the elements of an array of keys, except the keys of the omitted slots, and returns their number.
+func copyKeys(to reply.Section, array resp.Reply, omitted map[uint16]bool) (n int, err error) {
+	head := array.Prefix(maxHeaderLine)
+	if !bytes.Contains(head, []byte("\r\n")) {
+		return 0, io.ErrUnexpectedEOF
 	}
-	return left, kept
+	n, rest := openArray(head)
+	elements := array.Slice(len(head)-len(rest), array.Len())
+	if len(omitted) == 0 {
+		return n, elements.Each(to.Raw)
+	}
+	var pending []byte // begins with an element, which may be incomplete
+	err = elements.Each(func(data []byte) {
+		pending = append(pending, data...)
+		for bytes.IndexByte(pending, '\n') >= 0 {
+			size, rest := openArray(pending)
+			if len(rest) < size+2 {
+				return
+			}
+			if key := rest[:size]; omitted[keyspace.Slot(key)] {
+				n--
+			} else {
+				to.Bulk(key)
+			}
+			pending = rest[size+2:]
+		}
+	})
+	return n, err
 }
 
 // openArray reads the head of an array's reply.

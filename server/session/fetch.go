@@ -67,7 +67,7 @@ func (s *session) leaveLeases() {
 // command has to wait and be given again.
 func (s *session) fetched(ls *loopShard, slot int, e *Entry, args [][]byte, w *resp.Writer) bool {
 	s.coldFetches = 0
-	s.loop.figures.fetched.count(w.Buf)
+	s.loop.figures.fetched.count(w.Output().Prefix(maxHeaderLine))
 	offer, offered := w.TakeOffer()
 	if !offered {
 		s.answeredAtOnce(ls, e, args, w)
@@ -106,7 +106,7 @@ func (s *session) fetched(ls *loopShard, slot int, e *Entry, args [][]byte, w *r
 	if offer.Missing {
 		offer.Left = left.Milliseconds()
 	}
-	w.Buf = w.Buf[:offer.At]
+	w.Truncate(min(offer.At, w.Len())) // the output is shorter if the spool was full
 	w.Int(int64(token))
 	w.Int(offer.Left)
 	s.answeredAtOnce(ls, e, args, w)
@@ -224,7 +224,7 @@ func (s *session) awaitLock(e *Entry, args [][]byte) bool {
 	s.coldFetches = 0
 	own := &resp.Writer{}
 	own.Bulk(args[2])
-	if bytes.HasSuffix(w.Buf, own.Buf) {
+	if out := w.Output(); bytes.Equal(out.Slice(max(out.Len()-own.Len(), 0), out.Len()).Prefix(own.Len()), own.Buf) {
 		return s.write(e, args)
 	}
 	return s.awaitKeys(e, args)
@@ -240,7 +240,7 @@ func (x *keyWait) lockTaken(w *resp.Writer) {
 		if err == nil && outcome == engine.Answered {
 			return
 		}
-		w.Buf = w.Buf[:0]
+		w.Reset()
 		w.ResetErrors()
 	}
 	lockUnknown(w)

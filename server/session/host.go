@@ -9,6 +9,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/hotkeys"
+	"github.com/larder-db/larder/server/internal/spool"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/pubsub"
 	"github.com/larder-db/larder/server/transport"
@@ -23,6 +24,7 @@ type Host struct {
 	Topology   node.Topology
 	Table      *Table
 	Net        *transport.Server
+	Spool      *spool.Pool // keeps large and unread replies
 	Workers    *Workers
 	Forwarding *Forwarding // nil: every command is for this node
 	Errors     ErrorCounts
@@ -39,6 +41,7 @@ type Host struct {
 	OutputLimitDisconnects atomic.Int64 // clients closed because they left too many replies unread
 
 	Evicted      atomic.Int64  // clients that were closed since memory for unread replies was short
+	LostReplies  atomic.Int64  // replies that were replaced by an error since the spool was full
 	ReadPatience time.Duration // how long a client may read nothing then; set before there are clients
 
 	audit       *Audit        // nil: nothing is written down; set before there are clients
@@ -55,6 +58,8 @@ type Host struct {
 // NewHost is a host without clients. Its node is set before Open.
 func NewHost(c *config.Config, log *slog.Logger, table *Table) *Host {
 	h := &Host{Started: time.Now(), Config: c, Log: log, Table: table, Workers: NewWorkers(), patience: patience, ReadPatience: readPatience}
+	h.Spool = spool.NewPool(c.Load().Dir)
+	h.limitSpool(c.Load())
 	h.Accounts = newAccounts(table, c.Load().RequirePass)
 	h.expireRow = command.Lookup([]byte(node.ExpireCommand))
 	h.expireEntry = table.byRow[h.expireRow]
@@ -84,7 +89,7 @@ func (h *Host) Open(net *transport.Server) {
 		l.run, l.grown, l.withoutLeader = make([]parsedCommand, 0, keyspace.Window), map[string]int64{}, map[uint32]withoutLeader{}
 		l.stats, l.hotKeys = make([]CommandStat, len(h.Table.Names)), hotkeys.NewCounter(&h.HotKeys, tl.Now)
 		l.subscribers, l.easyUnread, l.monitors = h.Messages.Index(i), turnOutput, map[*session]struct{}{}
-		l.scripts.host, l.out.Calls = h, &l.scripts
+		l.scripts.host, l.out.Calls, l.out.Spool = h, &l.scripts, h.Spool
 		l.deliverMessages = l.subscribers.Hear
 		l.invalidate, l.resumeSessions = l.sendInvalidations, l.nextShare
 		h.loops = append(h.loops, l)
@@ -102,10 +107,12 @@ func (h *Host) Close() {
 		h.Forwarding.close()
 	}
 	h.Workers.Close()
+	h.Spool.Close()
 }
 
 // ApplyLimits has all sessions go by a changed configuration.
 func (h *Host) ApplyLimits(v *config.Values) {
+	h.limitSpool(v)
 	for _, l := range h.loops {
 		l.transport.Post(func() {
 			for _, s := range l.sessions {

@@ -80,6 +80,7 @@ type loopOutput struct {
 	deliverMessages func() // delivers messages to them; made once
 	invalidate      func() // likewise, the keys that clients should keep no longer
 	ticks           int
+	spoolTicks      int
 
 	turn           uint64     // how many there were
 	easyUnread     int        // what a client may have unread before more is asked, bytes
@@ -186,6 +187,7 @@ func (l *Loop) tick() {
 	if l.id == 0 {
 		l.host.HotKeys.Session() // which may be over
 		l.host.Tracking.checkLeaders()
+		l.maintainSpool()
 	}
 	for _, ls := range l.shards {
 		if ls != nil {

@@ -39,7 +39,7 @@ func (s subscriber) Deliver(head, body []byte) {
 	case s.isAnswering() || len(s.late) > 0:
 		s.deliverLater(slices.Concat(head, body))
 	case s.unfinished() > 0 || len(s.held) > 0: // of earlier messages, some may still be held
-		s.queueOwned(slices.Concat(head, body))
+		s.queueOwned(encoded(slices.Concat(head, body)))
 	case len(body) < sharedMessage:
 		s.conn.Write(head)
 		s.conn.Write(body)
@@ -98,7 +98,7 @@ func (s *session) deliverDelayed() {
 		return
 	}
 	for _, b := range s.late {
-		s.queueReply(b)
+		s.queueReply(encoded(b))
 	}
 	s.late, s.lateBytes = nil, 0
 }

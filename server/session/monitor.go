@@ -201,7 +201,7 @@ func (s *session) hearLines(lines []byte, lost bool) {
 	case lost:
 		s.closeSlow(maxUnderway)
 	case s.runningExec == nil:
-		s.queueReply(lines)
+		s.queueReply(encoded(lines))
 		s.checkMessages()
 	case s.lateBytes > mostHeld: // a reply that is being put together takes too long
 		s.closeSlow(mostHeld)

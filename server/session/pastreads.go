@@ -1,14 +1,12 @@
 package session
 
 import (
-	"bytes"
 	"errors"
 
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/resp"
 )
 
 // A replica answers the reads of a READONLY connection from the data that it has. For a command with keys, route finds the replica of
@@ -46,9 +44,9 @@ func (s *session) execAtReplica(ls *loopShard, e *Entry) bool {
 	}
 	s.loop.endRead()
 	sh, db, imports := ls.shard, s.db, s.imports()
-	w := &resp.Writer{RESP3: s.resp3}
+	w := s.host.newWriter(s.resp3)
 	var err error
-	s.work(func() {
+	s.workInto(w, func() {
 		if !sh.Use() {
 			err = errClosing
 			return
@@ -71,8 +69,7 @@ func (s *session) execAtReplica(ls *loopShard, e *Entry) bool {
 		case errors.As(err, &refusal):
 			err = TryAgain
 		default:
-			s.host.Log.Error("a transaction met data that cannot be read", "error", err)
-			err = DenialText(Unreadable)
+			err = DenialText(s.host.readFailure(e.Name, err))
 		}
 		w := s.writer()
 		w.Error(err.Error())
@@ -84,7 +81,9 @@ func (s *session) execAtReplica(ls *loopShard, e *Entry) bool {
 // readAll takes the replies of the data commands, which are all written. The session sends them next, with those of the server's commands.
 func (x *execution) readAll() {
 	x.out.finish()
-	x.reply = bytes.Clone(x.out.Buf[x.out.start:])
+	x.replyLost = !x.session.host.endReply(x.out.Writer)
+	x.reply = x.out.Output().Slice(x.out.start, x.out.Len()).Clone()
+	x.out.Reset()
 	for i := range x.steps {
 		if step := &x.steps[i]; step.data {
 			step.count(x.session)

@@ -48,7 +48,7 @@ func (s *session) publishes(e *Entry, args [][]byte) bool {
 // size is what the reply, or the command, takes.
 func (h *held) size() int {
 	if h.call == nil {
-		return len(h.bytes)
+		return h.reply.Len()
 	}
 	size := heldCallSize
 	for _, a := range h.call.args {
@@ -64,7 +64,8 @@ func (s *session) runHeld(c *heldCall) {
 	c.entry.Own.Run(Client{s}, c.args, w)
 	s.recordDuration(c.entry, c.args, node.Monotonic()-begun)
 	if !c.silent {
-		s.conn.Write(w.Buf)
+		s.host.endReply(w)
+		s.send(w.Output())
 	}
 }
 
@@ -75,6 +76,7 @@ func (s *session) keepMessages() {
 		if h.call != nil {
 			kept = append(kept, h)
 		}
+		h.reply.Release()
 	}
 	if s.held = kept; len(kept) == 0 {
 		s.early, s.heldBytes = earlyReplies{}, 0

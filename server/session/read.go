@@ -14,6 +14,18 @@ import (
 
 const Unreadable = "ERR the data cannot be read from disk: see the server's log"
 
+// tooManyChanges answers a read over a view for which writers would have to save too many old versions.
+const tooManyChanges = "ERR too many keys were changed while the command was reading: use SCAN or smaller requests, or raise maxmemory"
+
+// readFailure returns the error reply for a read that has failed on a worker, and logs unreadable data.
+func (h *Host) readFailure(command string, err error) string {
+	if errors.Is(err, keyspace.ErrViewLimit) {
+		return tooManyChanges
+	}
+	h.Log.Error("a read met data that cannot be read", "command", command, "error", err)
+	return Unreadable
+}
+
 // mostDueFetches is how often a CACHE.FETCH has the log delete its key. Where that has no room for it, the answer goes by the clock here.
 const mostDueFetches = 2
 
@@ -96,7 +108,7 @@ func (s *session) answeredAtOnce(ls *loopShard, e *Entry, args [][]byte, w *resp
 	s.loop.stats[e.ID].Calls++
 	took := s.loop.lap()
 	s.recordDuration(e, args, took)
-	s.countKeys(s.db, e, args, took, len(w.Buf))
+	s.countKeys(s.db, e, args, took, w.Len())
 	s.loop.countLookups(ls.reader.Lookups())
 	s.host.publishMisses(ls.reader.Missed())
 	s.served(e, w)
@@ -210,11 +222,11 @@ func (s *session) detach(ls *loopShard, slot int, e *Entry, args [][]byte) {
 	var due bool
 	var err error
 	var took time.Duration
-	w := &resp.Writer{RESP3: resp3}
+	w := s.host.newWriter(resp3)
 	settled := s.settled
 	s.settled = false
 	past, imports := !sh.Leads() || sh.KeepsDue(), s.imports() // where nobody deletes what is due, it is left out
-	s.work(func() {
+	s.workInto(w, func() {
 		if !sh.Use() {
 			err = errClosing
 			return
@@ -247,8 +259,7 @@ func (s *session) detach(ls *loopShard, slot int, e *Entry, args [][]byte) {
 			}
 		case err != nil:
 			// The rest of the data is served on; a write that needs what cannot be read ends the process.
-			s.host.Log.Error("a read met data that cannot be read", "command", e.Name, "error", err)
-			s.reject(e, Unreadable)
+			s.reject(e, s.host.readFailure(e.Name, err))
 		case due && sh.Ctx.Err() != nil: // the loop has dropped the shard, and nobody would propose the deletion
 			s.takeAgain(args)
 		case due:
@@ -256,17 +267,18 @@ func (s *session) detach(ls *loopShard, slot int, e *Entry, args [][]byte) {
 				s.takeAgain(args)
 			}
 		default:
+			s.host.endReply(w)
 			if w.Errors() > 0 {
 				s.loop.stats[e.ID].Failed++
 				s.host.Errors.count(w.ErrorCode())
 			}
 			s.loop.addLookups(w)
-			s.countKeys(db, e, args, took, len(w.Buf))
+			s.countKeys(db, e, args, took, w.Len())
 			if s.silent() {
 				s.client.skipNext = false
 				return
 			}
-			s.conn.WriteOwned(w.Buf)
+			s.send(w.Output())
 			s.checkOutput()
 		}
 	})

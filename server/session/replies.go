@@ -1,7 +1,6 @@
 package session
 
 import (
-	"bytes"
 	"time"
 
 	"github.com/larder-db/larder/server/config"
@@ -11,8 +10,8 @@ import (
 // held is a reply that is ready and waits for those of earlier calls.
 type held struct {
 	after uint64 // session.finished at which its turn comes
-	bytes []byte
-	call  *heldCall // instead of bytes: a command that is still to run
+	reply resp.Reply
+	call  *heldCall // instead of a reply: a command that is still to run
 }
 
 func (s *session) protocolError(err error) {
@@ -24,7 +23,7 @@ func (s *session) protocolError(err error) {
 		// Replies of what came before go first; nothing after can be understood.
 		s.ended = true
 		s.conn.PauseReading()
-		s.queueReply(protocolReply(err))
+		s.queueReply(encoded(protocolReply(err)))
 		s.conn.Parser.Reset()
 		return
 	}
@@ -40,32 +39,32 @@ func protocolReply(err error) []byte {
 }
 
 // queueReply keeps a finished reply until all earlier calls are answered.
-func (s *session) queueReply(reply []byte) {
+func (s *session) queueReply(reply resp.Reply) {
 	if s.unfinished() == 0 {
-		s.conn.Write(reply)
+		s.send(reply)
 		return
 	}
-	if len(reply) == 0 {
+	if reply.Len() == 0 {
 		return // CLIENT REPLY OFF: nothing has to keep its place
 	}
-	s.queueOwned(bytes.Clone(reply))
+	s.queueOwned(reply.Clone())
 }
 
 // queueOwned is queueReply for a buffer that the session takes over.
-func (s *session) queueOwned(b []byte) {
-	s.held = append(s.held, held{after: s.issued, bytes: b})
-	s.heldBytes += len(b)
+func (s *session) queueOwned(reply resp.Reply) {
+	s.held = append(s.held, held{after: s.issued, reply: reply})
+	s.heldBytes += reply.Len()
 }
 
 // answered takes the reply of an unfinished call. Those of one shard come in order; where another shard was sooner, its
 // replies wait. Of a session that is closed, and of nobody's, no call is counted, unless messages wait for it.
-func (s *session) answered(number uint64, slot int, reply []byte) {
+func (s *session) answered(number uint64, slot int, reply resp.Reply) {
 	if s.closed && len(s.held) == 0 {
 		return
 	}
 	if number != s.finished {
-		s.early.add(early{number: number, slot: slot, bytes: bytes.Clone(reply)}, s.finished)
-		s.heldBytes += len(reply)
+		s.early.add(early{number: number, slot: slot, reply: reply.Clone()}, s.finished)
+		s.heldBytes += reply.Len()
 		return
 	}
 	s.writeNext(reply)
@@ -74,17 +73,18 @@ func (s *session) answered(number uint64, slot int, reply []byte) {
 		if !ok {
 			break
 		}
-		s.heldBytes -= len(next)
+		s.heldBytes -= next.Len()
 		s.writeNext(next)
+		next.Release()
 	}
 	s.checkOutput()
 }
 
 // writeNext writes the reply of the oldest unfinished call, and those that were held for it.
-func (s *session) writeNext(reply []byte) {
+func (s *session) writeNext(reply resp.Reply) {
 	s.finished++
 	s.lastReply = s.loop.transport.Now()
-	s.conn.Write(reply)
+	s.send(reply)
 	for len(s.held) > 0 && s.held[0].after <= s.finished {
 		h := s.held[0]
 		s.held = s.held[1:]
@@ -93,7 +93,8 @@ func (s *session) writeNext(reply []byte) {
 			s.runHeld(h.call)
 			continue
 		}
-		s.conn.Write(h.bytes)
+		s.send(h.reply)
+		h.reply.Release()
 	}
 	if len(s.held) == 0 {
 		s.held = nil
@@ -177,7 +178,8 @@ func (s *session) writer() *resp.Writer {
 	if cap(w.Buf) > keepBytes {
 		w.Buf = nil
 	}
-	w.Buf, w.RESP3 = w.Buf[:0], s.resp3
+	w.Reset()
+	w.RESP3 = s.resp3
 	w.ResetErrors()
 	w.TakeDenied()
 	w.TakeOffer()
@@ -185,13 +187,14 @@ func (s *session) writer() *resp.Writer {
 	return w
 }
 
-// finish sends the reply that w holds, once all earlier calls are answered.
+// finish sends the reply that w holds, once all earlier calls are answered, and empties w.
 func (s *session) finish(w *resp.Writer) {
 	if s.client.replyOff || s.client.skipNext {
 		s.client.skipNext = false
-		w.Buf = w.Buf[:0]
+		w.Reset()
 	}
-	s.queueReply(w.Buf)
+	s.queueReply(w.Output())
+	w.Reset()
 	s.checkOutput()
 }
 

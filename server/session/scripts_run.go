@@ -73,7 +73,7 @@ func (s *session) script(e *Entry, args [][]byte) bool {
 	s.loop.stats[e.ID].Calls++
 	took := s.loop.lap()
 	s.recordDuration(e, args, took)
-	s.countKeys(s.db, e, args, took, len(w.Buf))
+	s.countKeys(s.db, e, args, took, w.Len())
 	s.loop.countLookups(ls.reader.Lookups())
 	s.host.publishMisses(ls.reader.Missed())
 	s.noteScript(w.TakeDenied())
@@ -122,7 +122,8 @@ func (s *session) detachScript(ls *loopShard, e *Entry, typed [][]byte, p *scrip
 	var took time.Duration
 	w, resp3, host := new(resp.Writer), s.resp3, s.host
 	s.workLong(running, func(goesOn func() error) {
-		*w = resp.Writer{RESP3: resp3, Calls: &scriptCalls{host: host}}
+		w.Reset()
+		*w = resp.Writer{RESP3: resp3, Spool: host.Spool, Calls: &scriptCalls{host: host}}
 		if !sh.Use() {
 			err = errClosing
 			return
@@ -153,11 +154,10 @@ func (s *session) detachScript(ls *loopShard, e *Entry, typed [][]byte, p *scrip
 				s.takeAgain(typed)
 			}
 		case err != nil:
-			s.host.Log.Error("a script met data that cannot be read", "error", err)
-			s.reject(e, Unreadable)
+			s.reject(e, s.host.readFailure(e.Name, err))
 		default:
 			s.recordDuration(e, typed, took)
-			s.countKeys(db, e, typed, took, len(w.Buf))
+			s.countKeys(db, e, typed, took, w.Len())
 			s.loop.addLookups(w)
 			s.noteScript(w.TakeDenied())
 			s.served(e, w)

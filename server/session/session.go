@@ -159,6 +159,7 @@ func (s *session) Closed(c *transport.Conn, err error) {
 	s.closed = true
 	if s.runningExec != nil {
 		s.runningExec.publishRest()
+		s.runningExec.reply.Release()
 	}
 	s.waiting, s.runningExec, s.refused = nil, nil, nil
 	s.keepMessages()

@@ -98,11 +98,11 @@ func (b *batch) refused(i int, r engine.Refusal) {
 	if n.exec != nil && n.exec.watcher != nil { // a watched key may be another shard's by now
 		w := resp.Writer{RESP3: n.resp3}
 		w.NullArray()
-		n.exec.answered(n.number, w.Buf, true)
+		n.exec.answered(n.number, w.Output(), true)
 		return
 	}
 	if s.closed || s == b.loop.discard {
-		s.answered(n.number, noSlot, nil)
+		s.answered(n.number, noSlot, resp.Reply{})
 		return
 	}
 	call := b.commands.Calls()[i]
@@ -155,10 +155,10 @@ func (c *refusedCall) answer(why error) {
 		w.Buf = nil
 	}
 	if c.pending.exec != nil {
-		c.pending.exec.answered(c.pending.number, w.Buf, true)
+		c.pending.exec.answered(c.pending.number, w.Output(), true)
 		return
 	}
-	s.answered(c.pending.number, noSlot, w.Buf)
+	s.answered(c.pending.number, noSlot, w.Output())
 }
 
 // runRefused runs the session's refused calls once more, in their order, as far as they may. Calls that came after them and are still

@@ -1,7 +1,6 @@
 package session
 
 import (
-	"bytes"
 	"strings"
 	"time"
 
@@ -162,10 +161,11 @@ type execution struct {
 	attempts  int  // how often entries in flight have held it up
 	exclusive bool // it holds up all other writes
 
-	out    partsWriter
-	reply  []byte // while it is put together: the data commands' replies
-	next   int    // the step that comes next
-	header bool   // the reply has begun
+	out       partsWriter
+	replyLost bool       // the spool had no room for the data commands' replies
+	reply     resp.Reply // while it is put together: the data commands' replies
+	next      int        // the step that comes next
+	header    bool       // the reply has begun
 }
 
 // step is one command of an execution.
@@ -415,7 +415,8 @@ type partsWriter struct {
 
 // begin gives the writer of the reply.
 func (x *execution) begin(w *resp.Writer) *partsWriter {
-	x.out.Writer, x.out.start, x.out.at, x.out.lapped = w, len(w.Buf), -1, node.Monotonic()
+	x.out.Writer, x.out.start, x.out.at, x.out.lapped = w, w.Len(), -1, node.Monotonic()
+	x.replyLost = false
 	return &x.out
 }
 
@@ -425,7 +426,7 @@ func (p *partsWriter) Part(int) {
 	for p.at++; !p.x.steps[p.at].data; p.at++ {
 	}
 	s := &p.x.steps[p.at]
-	s.from = len(p.Buf) - p.start
+	s.from = p.Len() - p.start
 	p.RESP3 = s.resp3
 }
 
@@ -435,7 +436,7 @@ func (p *partsWriter) finish() {
 		return
 	}
 	s := &p.x.steps[p.at]
-	s.to = len(p.Buf) - p.start
+	s.to = p.Len() - p.start
 	now := node.Monotonic()
 	s.took = now - p.lapped
 	p.lapped = now
@@ -449,7 +450,7 @@ func (p *partsWriter) finish() {
 func (x *execution) ran() bool { return x.out.at >= 0 }
 
 // answered takes the data commands' reply, or the error that became of them.
-func (x *execution) answered(number uint64, reply []byte, failed bool) {
+func (x *execution) answered(number uint64, reply resp.Reply, failed bool) {
 	s := x.session
 	if x.ran() && !failed {
 		for i := range x.steps {
@@ -460,7 +461,7 @@ func (x *execution) answered(number uint64, reply []byte, failed bool) {
 	}
 	shown := reply
 	if x.silent {
-		shown = nil
+		shown = resp.Reply{}
 	}
 	if !x.serverSteps {
 		s.answered(number, x.slot, shown)
@@ -471,12 +472,12 @@ func (x *execution) answered(number uint64, reply []byte, failed bool) {
 		s.answered(number, x.slot, shown)
 		return
 	}
-	s.answered(number, x.slot, nil)
+	s.answered(number, x.slot, resp.Reply{})
 	if s.closed {
 		x.publishRest()
 		return
 	}
-	x.reply = bytes.Clone(reply)
+	x.reply = reply.Clone()
 	s.runningExec = x
 }
 
@@ -488,7 +489,7 @@ func (p *step) count(s *session) {
 		stat.Failed++
 	}
 	s.recordDuration(p.entry, p.args, p.took)
-	s.countKeys(p.db, p.entry, p.args, p.took, p.to-p.from)
+	s.countKeys(p.db, p.entry, p.args, p.took, max(p.to-p.from, 0))
 }
 
 // runServerSteps takes the next step of the transaction whose reply is being put together.
@@ -498,10 +499,11 @@ func (s *session) runServerSteps() {
 		x.header = true
 		w := s.writer()
 		w.Array(len(x.steps))
-		s.writeReplyPart(w.Buf)
+		s.writeReplyPart(w.Output())
 	}
 	if x.next == len(x.steps) {
 		s.runningExec = nil
+		x.reply.Release()
 		s.client.lastCommand = x.entry
 		s.endCaching(x.entry) // a CLIENT CACHING among the steps was about those behind it
 		if s.client.replySkip {
@@ -513,7 +515,11 @@ func (s *session) runServerSteps() {
 	step := &x.steps[x.next]
 	x.next++
 	if step.data || step.sent {
-		s.writeReplyPart(x.reply[step.from:step.to])
+		if x.replyLost { // the reply is one error, which stands for each data command
+			s.writeReplyPart(x.reply)
+		} else {
+			s.writeReplyPart(x.reply.Slice(step.from, step.to))
+		}
 		return
 	}
 	s.loop.stats[step.entry.ID].Calls++
@@ -529,9 +535,9 @@ func (s *session) runServerSteps() {
 }
 
 // writeReplyPart sends a part of the reply that is being put together.
-func (s *session) writeReplyPart(b []byte) {
+func (s *session) writeReplyPart(part resp.Reply) {
 	if !s.runningExec.silent && !s.client.replyOff {
-		s.conn.Write(b)
+		s.send(part)
 		s.checkOutput()
 	}
 }

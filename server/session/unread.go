@@ -17,7 +17,8 @@ import (
 //     its connection is closed, since a client that sends all first would never read. Messages cannot be held back: they close it at once.
 //     CLIENT NO-EVICT exempts a client from both.
 //
-// Unread replies count towards maxmemory: the fronts get less (node.divide).
+// Beyond the first 256 KiB of each client, unread replies are in the spool (spooling.go), which has its own part of maxmemory and
+// overflows to disk. The first 256 KiB are in the heap, and reduce the fronts' budget (node.divide).
 
 const (
 	turnOutput  = 1 << 20  // what a client is given in a turn, before the rest waits for the next
@@ -32,6 +33,8 @@ const (
 
 	// readPatience is how long a client that is held back may read nothing.
 	readPatience = 5 * time.Second
+	// spillPatienceFactor multiplies that time for a client whose surplus is on disk, while there is room for it.
+	spillPatienceFactor = 12
 )
 
 // unreadState is what a session notes of its client's unread replies.
@@ -62,6 +65,9 @@ func unreadBound(v *config.Values, machine int64) int64 {
 
 // unreadRoom is how much one client may have unread now.
 func (h *Host) unreadRoom() int {
+	if h.spillIsShort() {
+		return leastUnread
+	}
 	free := unreadBound(h.Config.Load(), h.Config.Memory()) - h.Net.Unread()
 	return int(max(unreadShare*free, leastUnread))
 }
@@ -126,13 +132,17 @@ func (l *Loop) lookAtUnread(now time.Time) {
 
 func (s *session) lookAtUnread(room int, now time.Time) {
 	u, unread := &s.unread, s.conn.OutputBuffered()
+	patience := s.host.ReadPatience
+	if room > leastUnread && s.host.Spool.OnDisk() > 0 {
+		patience *= spillPatienceFactor
+	}
 	switch {
 	case unread <= room || s.client.NoEvict:
 		u.since = time.Time{}
 		return
 	case u.since.IsZero() || unread < u.seen:
 		u.since = now
-	case now.Sub(u.since) > s.host.ReadPatience:
+	case now.Sub(u.since) > patience:
 		s.host.Log.Warn("closing a client that does not read its replies, while memory for replies is short: it should read while it sends, or maxmemory-clients be larger",
 			"client", s.conn.ID(), "addr", s.peer(), "unread_bytes", unread)
 		s.host.Evicted.Add(1)

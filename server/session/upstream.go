@@ -1,7 +1,6 @@
 package session
 
 import (
-	"bytes"
 	"errors"
 	"math/rand/v2"
 	"slices"
@@ -70,9 +69,9 @@ type forwardedCall struct {
 	exec           *execution // the transaction, where a part of it runs here
 	parts          []int      // the steps of exec that were sent
 	scripts        calledScripts
-	reply          []byte    // what has come of a reply that is wanted whole
-	decidedReply   []byte    // the reply, if it was decided here
-	until          time.Time // until when it may wait for a link; zero: it has not begun to wait, or was sent
+	reply          *resp.Writer // what has come of a reply that is wanted whole
+	decidedReply   []byte       // the reply, if it was decided here
+	until          time.Time    // until when it may wait for a link; zero: it has not begun to wait, or was sent
 }
 
 // args is the call's command, which the request has in its own bytes.
@@ -261,7 +260,12 @@ func (u *upstream) send(c *forwardedCall) {
 		c.skippedReplies++
 	}
 	u.loadScripts(c)
-	u.out = append(u.out, c.request...)
+	if len(c.request) > keepBytes { // the link makes its own copy
+		u.flush()
+		u.link.send(c.request)
+	} else {
+		u.out = append(u.out, c.request...)
+	}
 	if c.exec != nil {
 		u.state = clientState{} // it may have changed it
 	}
@@ -352,14 +356,23 @@ func (u *upstream) piece(b []byte, last bool) {
 		}
 		return
 	}
-	whole := c.exec != nil || len(c.reply) > 0 || b[0] == refusal[0] && !u.partial
+	reply := encoded(b)
+	whole := c.exec != nil || c.reply != nil || b[0] == refusal[0] && !u.partial
 	if whole {
-		c.reply = append(c.reply, b...)
+		if c.reply == nil {
+			c.reply = u.session.host.newWriter(false)
+		}
+		collected := c.reply
+		collected.Raw(b)
 		if !last {
 			return
 		}
-		b = c.reply
-		switch string(b) {
+		defer collected.Reset()
+		if !u.session.host.endReply(collected) && c.exec != nil {
+			c.exec.replyLost = true
+		}
+		reply = collected.Output()
+		switch string(reply.Prefix(len(refusal) + len(leftReply))) {
 		case refusal:
 			c.fate, c.reply, u.refused = upRefused, nil, true
 			return
@@ -377,7 +390,7 @@ func (u *upstream) piece(b []byte, last bool) {
 	u.session.host.Scripts.markLoaded(c.scripts.given, u.era)
 	u.answerDecided()
 	u.partial = !last
-	if c.watch && last && b[0] == '+' {
+	if c.watch && last && string(reply.Prefix(1)) == "+" {
 		u.watchesKeys = true
 	}
 	switch {
@@ -387,7 +400,7 @@ func (u *upstream) piece(b []byte, last bool) {
 			u.session.checkOutput()
 		}
 	default:
-		u.answer(u.shift(), b)
+		u.answer(u.shift(), reply)
 	}
 }
 
@@ -398,12 +411,12 @@ func (c *forwardedCall) decide(reply []byte) { c.fate, c.decidedReply = upDecide
 func (u *upstream) answerDecided() {
 	for len(u.calls) > 0 && u.calls[0].fate == upDecided {
 		c := u.shift()
-		u.answer(c, c.decidedReply)
+		u.answer(c, encoded(c.decidedReply))
 	}
 }
 
 // answer gives the client the reply, or the rest of it, of the call that was first.
-func (u *upstream) answer(c *forwardedCall, reply []byte) {
+func (u *upstream) answer(c *forwardedCall, reply resp.Reply) {
 	s := u.session
 	if u.bytes -= len(c.request); len(u.calls) == 0 {
 		u.calls = nil
@@ -414,42 +427,52 @@ func (u *upstream) answer(c *forwardedCall, reply []byte) {
 	if c.hidden || s.closed {
 		return
 	}
-	if len(reply) > 0 && reply[0] == '-' {
+	if string(reply.Prefix(1)) == "-" {
 		s.loop.stats[c.entry.ID].Failed++
 	}
 	if c.exec != nil {
 		s.unblock()
 		if s.splitReply(c, reply) {
-			s.answered(s.finished, noSlot, nil)
+			s.answered(s.finished, noSlot, resp.Reply{})
 			return
 		}
 	}
 	if c.silent {
-		reply = nil
+		reply = resp.Reply{}
 	}
 	s.answered(s.finished, noSlot, reply)
 }
 
 // splitReply takes the reply of a transaction apart, for the commands that are run here to come between. It returns false
 // if there is nothing to be run.
-func (s *session) splitReply(c *forwardedCall, reply []byte) bool {
-	header := strconv.AppendInt([]byte("*"), int64(len(c.parts)), 10)
-	at := len(header) + len("\r\n")
-	if !bytes.HasPrefix(reply, header) || len(reply) < at {
+func (s *session) splitReply(c *forwardedCall, reply resp.Reply) bool {
+	if !c.exec.replyLost && !c.locateParts(reply) {
 		return false
 	}
-	for _, i := range c.parts {
-		length, ok := resp.ReplyLength(reply[at:])
-		if !ok {
-			return false
-		}
-		step := &c.exec.steps[i]
-		step.from, step.to = at, at+length
-		at += length
-	}
-	c.exec.reply = reply
+	c.exec.reply = reply.Clone()
 	s.runningExec = c.exec
 	return true
+}
+
+// locateParts notes where the reply of each forwarded command stands. It reports whether reply is an array of those replies.
+func (c *forwardedCall) locateParts(reply resp.Reply) bool {
+	header := "*" + strconv.Itoa(len(c.parts)) + "\r\n"
+	if string(reply.Prefix(len(header))) != header {
+		return false
+	}
+	var scanner resp.ReplyScanner
+	var ends []int
+	parts, from, offset := c.parts, len(header), len(header)
+	err := reply.Slice(offset, reply.Len()).Each(func(data []byte) {
+		ends, _ = scanner.Feed(data, ends[:0]) // after an error no further reply ends
+		for _, end := range ends[:min(len(ends), len(parts))] {
+			step := &c.exec.steps[parts[0]]
+			step.from, step.to = from, offset+end
+			parts, from = parts[1:], step.to
+		}
+		offset += len(data)
+	})
+	return err == nil && len(parts) == 0
 }
 
 // reconnect opens another link after a refusal: all that was sent is answered or refused.

@@ -18,6 +18,18 @@ func (s *session) work(do, finish func()) {
 	})
 }
 
+// workInto is work for a job that writes its reply to out. It empties out afterwards, also if the client has gone.
+func (s *session) workInto(out *resp.Writer, do, finish func()) {
+	w := s.block(forWork, nil)
+	s.host.Workers.Run(func() {
+		do()
+		s.loop.transport.Post(func() {
+			w.answer(finish)
+			out.Reset()
+		})
+	})
+}
+
 // replyLate is what finish does for one of the server's own commands that had the session wait: answer writes the reply.
 func (s *session) replyLate(e *Entry, answer func(w *resp.Writer)) {
 	s.recordDuration(e, nil, node.Monotonic()-s.begun)
@@ -85,9 +97,9 @@ func (s *session) slowly(args [][]byte, do func(args [][]byte, w *resp.Writer)) 
 func (s *session) slowlyThen(args [][]byte, do func(args [][]byte, w *resp.Writer), then func()) {
 	e := s.client.lastCommand
 	args = resp.CloneArgs(args)
-	w := &resp.Writer{RESP3: s.resp3}
+	w := s.host.newWriter(s.resp3)
 	var took time.Duration
-	s.work(func() {
+	s.workInto(w, func() {
 		begun := node.Monotonic()
 		do(args, w)
 		took = node.Monotonic() - begun

@@ -5,6 +5,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/larder-db/larder/server/internal/spool"
 	"github.com/larder-db/larder/server/resp"
 )
 
@@ -132,6 +133,22 @@ func (c *Conn) WriteOwned(p []byte) {
 	}
 	c.touch()
 	c.out.pushOwned(p)
+}
+
+// WriteSpooled appends the bytes of b to the output, without a copy if they are many. The caller keeps its references to b.
+func (c *Conn) WriteSpooled(b *spool.Buffer) {
+	if c.closed {
+		return
+	}
+	if b.Len() < minSharedSpool {
+		if err := b.Each(c.Write); err != nil {
+			c.fail(err)
+		}
+		return
+	}
+	c.touch()
+	c.out.seal()
+	c.out.push(chunk{spooled: b.Clone(), from: fromOwner})
 }
 
 // OutputBuffered returns how many bytes of output the peer has not taken yet (client-output-buffer-limit).

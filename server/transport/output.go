@@ -9,6 +9,8 @@ const (
 	tailLimit = 64 << 10
 	// smallOwned is the length below which copying beats keeping a buffer of its own.
 	smallOwned = 4 << 10
+	// minSharedSpool is the length below which spooled bytes are copied: a reference pins whole blocks, and needs a write of its own.
+	minSharedSpool = 64 << 10
 )
 
 var outPool = sync.Pool{New: func() any { return new([outChunk]byte) }}

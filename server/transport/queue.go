@@ -3,53 +3,69 @@ package transport
 import (
 	"sync/atomic"
 
-	"golang.org/x/sys/unix"
+	"github.com/larder-db/larder/server/internal/spool"
 )
 
 // A queue is output that the peer has not taken yet. Pieces that came turn by turn are put together, so that many short ones take up
-// little more than their bytes. A long queue is kept in memory that is mapped for it, outside of Go's heap: it costs the garbage
-// collector nothing, and goes back to the system as soon as it is written.
+// little more than their bytes. A long queue is kept in the spool, outside of Go's heap.
 type queue struct {
 	chunks []chunk
 	bytes  int // in chunks, without what was written
 	memory *queueMemory
 }
 
-// queueMemory is the memory of all queues of a server, bytes.
-type queueMemory struct{ all, mapped atomic.Int64 }
+// queueMemory is the memory of all queues of a server.
+type queueMemory struct {
+	heap  atomic.Int64 // bytes
+	spool *spool.Pool
+}
 
 // count adds a chunk, or with sign -1 takes it away.
 func (m *queueMemory) count(k *chunk, sign int64) {
-	size := sign * int64(cap(k.b))
-	m.all.Add(size)
-	if k.from == fromSystem {
-		m.mapped.Add(size)
-	}
+	m.heap.Add(sign * int64(cap(k.b)))
 }
 
-// A chunk is a piece of output of which b[off:] has still to be written.
+// A chunk is a piece of output of which b[off:], or all of spooled, has still to be written.
 type chunk struct {
-	b    []byte
-	off  int
-	from origin
+	b       []byte
+	off     int
+	spooled *spool.Buffer
+	from    origin
+}
+
+// unwritten returns the number of bytes that are still to be written.
+func (k *chunk) unwritten() int { return len(k.b) - k.off + k.spooled.Len() }
+
+// advance notes that n more bytes have been written.
+func (k *chunk) advance(n int) {
+	if k.spooled != nil {
+		k.spooled.Discard(n)
+		return
+	}
+	k.off += n
+}
+
+// peek calls use with the next bytes to write, which are valid during the call.
+func (k *chunk) peek(use func(data []byte)) error {
+	if k.spooled != nil {
+		return k.spooled.Peek(use)
+	}
+	use(k.b[k.off:])
+	return nil
 }
 
 // origin says where a chunk's memory came from, and so where it goes.
 type origin uint8
 
 const (
-	fromHeap   origin = iota
-	fromPool          // outPool
-	fromOwner         // the caller's of WriteOwned, which others may read: nothing is appended to it
-	fromSystem        // mapped
+	fromHeap  origin = iota
+	fromPool         // outPool
+	fromOwner        // the caller's of WriteOwned or WriteSpooled, which others may read: nothing is appended to it
+	fromSpool        // spooled by the queue itself
 )
 
-const (
-	// mappedFrom is the length from which on a queue grows by mapped chunks.
-	mappedFrom = 256 << 10
-	// mappedChunk is their size.
-	mappedChunk = 256 << 10
-)
+// spooledFrom is the length from which on a queue grows in the spool.
+const spooledFrom = 256 << 10
 
 // originOf says where a buffer that began in outPool is by now.
 func originOf(b []byte) origin {
@@ -61,8 +77,12 @@ func originOf(b []byte) origin {
 
 // push takes a chunk, none of which was written.
 func (q *queue) push(k chunk) {
-	b := k.b
-	if n := len(q.chunks); n > 0 && k.from != fromOwner {
+	if k.from == fromOwner || k.from == fromSpool {
+		q.add(k)
+		return
+	}
+	b, n := k.b, len(q.chunks)
+	if n > 0 {
 		if last := &q.chunks[n-1]; last.from != fromOwner && cap(last.b)-len(last.b) >= len(b) {
 			last.b = append(last.b, b...)
 			q.bytes += len(b)
@@ -70,40 +90,45 @@ func (q *queue) push(k chunk) {
 			return
 		}
 	}
-	if q.bytes < mappedFrom || k.from == fromOwner || k.from == fromSystem {
-		q.add(k)
+	if q.bytes >= spooledFrom && q.appendToSpool(b) {
+		k.recycle()
 		return
 	}
-	for len(b) > 0 {
-		room, from := mapMemory()
-		n := min(len(b), cap(room))
-		q.add(chunk{b: append(room, b[:n]...), from: from})
-		b = b[n:]
+	q.add(k) // if the spool is full, the owner's limits on unread output still apply
+}
+
+// appendToSpool appends all of b to the queue, or nothing, and reports which.
+func (q *queue) appendToSpool(b []byte) bool {
+	buffer := q.chunks[len(q.chunks)-1].spooled
+	extends := q.chunks[len(q.chunks)-1].from == fromSpool
+	if !extends {
+		buffer = q.memory.spool.NewBuffer()
 	}
-	k.recycle()
+	before := buffer.Len()
+	if _, err := buffer.Write(b); err != nil {
+		buffer.Truncate(before)
+		return false
+	}
+	if extends {
+		q.bytes += len(b)
+	} else {
+		q.add(chunk{spooled: buffer, from: fromSpool})
+	}
+	return true
 }
 
 func (q *queue) add(k chunk) {
 	q.chunks = append(q.chunks, k)
-	q.bytes += len(k.b)
+	q.bytes += k.unwritten()
 	q.memory.count(&k, 1)
-}
-
-// mapMemory returns an empty chunk's buffer.
-func mapMemory() (room []byte, from origin) {
-	b, err := unix.Mmap(-1, 0, mappedChunk, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANON)
-	if err != nil { // there are too many mappings, for one
-		return make([]byte, 0, mappedChunk), fromHeap
-	}
-	return b[:0], fromSystem
 }
 
 // take removes the first n bytes, which have been written.
 func (q *queue) take(n int) {
 	q.bytes -= n
 	i := 0
-	for i < len(q.chunks) && n >= len(q.chunks[i].b)-q.chunks[i].off {
-		n -= len(q.chunks[i].b) - q.chunks[i].off
+	for i < len(q.chunks) && n >= q.chunks[i].unwritten() {
+		n -= q.chunks[i].unwritten()
 		q.free(&q.chunks[i])
 		i++
 	}
@@ -111,7 +136,7 @@ func (q *queue) take(n int) {
 	clear(q.chunks[rest:])
 	q.chunks = q.chunks[:rest]
 	if n > 0 {
-		q.chunks[0].off += n
+		q.chunks[0].advance(n)
 	}
 }
 
@@ -146,11 +171,9 @@ func (q *queue) free(k *chunk) {
 
 // recycle gives memory back that was not counted, or is not any more.
 func (k *chunk) recycle() {
-	switch k.from {
-	case fromPool:
+	if k.from == fromPool {
 		outPool.Put((*[outChunk]byte)(k.b[:outChunk]))
-	case fromSystem:
-		_ = unix.Munmap(k.b[:cap(k.b)]) // it is mapped
 	}
+	k.spooled.Release()
 	*k = chunk{}
 }

@@ -63,6 +63,7 @@ func New(opts Options) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{opts: opts, idle: make(chan struct{}, 1), stop: make(chan struct{}), stopAccepting: make(chan struct{}), lookout: make(chan struct{}, 1)}
+	s.unread.spool = opts.Spool
 	s.SetKeepAlive(opts.KeepAlive)
 	for id := range opts.Loops {
 		l, err := newLoop(id, s)
@@ -89,10 +90,13 @@ func (s *Server) Connections() int { return int(s.alive.Load()) }
 func (s *Server) Strangers() int { return int(s.alive.Load() - s.trusted.Load()) }
 
 // Unread returns how much memory the output takes up that peers have not taken yet, bytes. Any goroutine may call it.
-func (s *Server) Unread() int64 { return s.unread.all.Load() }
+func (s *Server) Unread() int64 { return s.unread.heap.Load() + s.Mapped() }
+
+// UnreadInHeap returns how much of that memory is in Go's heap, bytes. Any goroutine may call it.
+func (s *Server) UnreadInHeap() int64 { return s.unread.heap.Load() }
 
 // Mapped returns how much of that memory is outside of Go's heap, bytes. Any goroutine may call it.
-func (s *Server) Mapped() int64 { return s.unread.mapped.Load() }
+func (s *Server) Mapped() int64 { return s.unread.spool.InMemory() }
 
 // SetKeepAlive changes Options.KeepAlive for connections to come. Any goroutine may call it.
 func (s *Server) SetKeepAlive(d time.Duration) { s.keepAlive.Store(int64(d)) }
@@ -221,6 +225,7 @@ func (s *Server) newConn(remote, local net.Addr, trusted bool) *Conn {
 	s.alive.Add(1)
 	c := &Conn{id: s.lastID.Add(1), loop: best, remote: remote, local: local, trusted: trusted}
 	c.out.memory = &s.unread
+	c.Parser.OffHeap = true // takeDown resets it
 	return c
 }
 

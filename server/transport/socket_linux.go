@@ -156,7 +156,13 @@ func (s *socket) flush(out *output) error {
 	}
 	out.seal()
 	for written := 0; out.bytes > 0 && written < maxFlush; {
-		n, errno := s.writeChunks(out.chunks)
+		var n int
+		var errno unix.Errno
+		if first := out.chunks[0].spooled; first == nil {
+			n, errno = s.writeChunks(out.chunks)
+		} else if err := first.Peek(func(data []byte) { n, errno = writeNonblock(s.sysfd, data) }); err != nil {
+			return fmt.Errorf("transport: %w", err)
+		}
 		if errno != 0 && errno != unix.EINTR {
 			return blocked(errno)
 		}
@@ -175,6 +181,7 @@ func blocked(errno unix.Errno) error {
 	return fmt.Errorf("transport: write: %w", errno)
 }
 
+// writeChunks writes the chunks before the first spooled one.
 func (s *socket) writeChunks(chunks []chunk) (n int, errno unix.Errno) {
 	if len(chunks) == 1 {
 		b := chunks[0].b[chunks[0].off:]
@@ -184,6 +191,9 @@ func (s *socket) writeChunks(chunks []chunk) (n int, errno unix.Errno) {
 	vector := array[:0]
 	for size := 0; len(vector) < min(len(chunks), maxVector) && size < maxFlush; {
 		k := &chunks[len(vector)]
+		if k.spooled != nil {
+			break
+		}
 		vector = append(vector, k.b[k.off:])
 		size += len(k.b) - k.off
 	}

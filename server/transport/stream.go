@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -239,12 +240,14 @@ func (st *stream) write() {
 }
 
 func (st *stream) writeChunk(k *chunk) error {
-	for k.off < len(k.b) {
-		n, err := st.conn.Write(k.b[k.off:min(len(k.b), k.off+maxWrite)])
-		if err != nil {
+	for k.unwritten() > 0 {
+		var n int
+		var writeErr error
+		readErr := k.peek(func(data []byte) { n, writeErr = st.conn.Write(data[:min(len(data), maxWrite)]) })
+		if err := cmp.Or(readErr, writeErr); err != nil {
 			return err
 		}
-		k.off += n
+		k.advance(n)
 		st.c.loop.traffic.written.bytes.Add(uint64(n))
 		st.c.loop.traffic.written.pieces.Add(1)
 		st.mu.Lock()

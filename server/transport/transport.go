@@ -35,6 +35,8 @@ import (
 	"errors"
 	"runtime"
 	"time"
+
+	"github.com/larder-db/larder/server/internal/spool"
 )
 
 // Handler is one connection's session. All methods are called on the connection's loop, never concurrently.
@@ -100,6 +102,8 @@ type Options struct {
 	HandshakeTimeout time.Duration
 	// Network is what connections go through; nil: the system's.
 	Network Network
+	// Spool keeps the output of peers that read slowly. Default: a pool that uses memory only.
+	Spool *spool.Pool
 	// Portable serves plain connections with goroutines too, as on systems without epoll.
 	Portable bool
 	// OnSingleCalls, if set, has a loop make the reads and writes of a turn together, where the system has io_uring and allows it. It
@@ -114,6 +118,9 @@ type Options struct {
 func (o *Options) EnsureDefaults() {
 	if o.Loops == 0 {
 		o.Loops = runtime.GOMAXPROCS(0)
+	}
+	if o.Spool == nil {
+		o.Spool = spool.NewPool("")
 	}
 	if o.TickInterval == 0 {
 		o.TickInterval = 100 * time.Millisecond

@@ -29,18 +29,23 @@ func appendDump(dst []byte, o Object, version uint16) ([]byte, error) {
 	if err != nil {
 		return dst, err
 	}
-	switch typ {
-	case typeStream2:
-		version = max(version, Version)
-	case typeHashFields, typeSetMembers:
-		version = TimedVersion
-	}
 	from := len(dst)
 	dst = append(dst, typ)
 	if dst, err = AppendObject(dst, o); err != nil {
 		return dst[:from], err
 	}
-	return appendFooter(dst, from, version), nil
+	return appendFooter(dst, from, payloadVersion(typ, version)), nil
+}
+
+// payloadVersion raises a version to the first one that has the type.
+func payloadVersion(typ byte, version uint16) uint16 {
+	switch typ {
+	case typeStream2:
+		return max(version, Version)
+	case typeHashFields, typeSetMembers:
+		return TimedVersion
+	}
+	return version
 }
 
 // appendFooter ends the payload that begins at from.

@@ -1,0 +1,54 @@
+package front
+
+import (
+	"errors"
+
+	"github.com/larder-db/larder/engine/value"
+)
+
+// ErrViewLimit reports that more entries have changed during a view than its limit allows.
+var ErrViewLimit = errors.New("too many keys have changed during the read")
+
+// viewScope reduces the old versions that writers save for a view.
+type viewScope struct {
+	// cleanIsStored: every clean entry equals its record in the reader's snapshot of the store. That holds until a checkpoint begins.
+	// The view then needs no copy of a clean entry, so fills and evictions cost it nothing.
+	cleanIsStored bool
+	oneCollection bool   // the view covers only the nodes of
+	collection    uint64 // this collection
+	maxKept       int    // limit of the saved versions and absences; 0: none
+}
+
+// BeginSparseView is BeginView for a reader that needs only the values of entries, and has taken its snapshot of the store under the same
+// lock. The view may omit clean entries. It fails with ErrViewLimit once more than maxChanged entries have changed; 0 means no limit.
+func (f *Front) BeginSparseView(spaces []*Space, maxChanged int) *Walk {
+	w := f.BeginView(spaces)
+	w.scope = viewScope{cleanIsStored: !f.checkpointing(), maxKept: maxChanged}
+	return w
+}
+
+// BeginCollectionView is BeginSparseView for the nodes of one collection, whose number bounds the saved versions.
+func (f *Front) BeginCollectionView(nodes *Space, collection uint64) *Walk {
+	w := f.BeginSparseView([]*Space{nodes}, 0)
+	w.scope.oneCollection, w.scope.collection = true, collection
+	return w
+}
+
+// needsVersion reports whether a view has yet to save the state of the key at l before it changes.
+func (w *Walk) needsVersion(l *Loc) bool {
+	if w.failed != nil || w.scope.oneCollection && l.Hash>>value.NodeBits != w.scope.collection {
+		return false
+	}
+	return !w.passed(l) && w.covers(l.Space) && !w.has(l)
+}
+
+// findsInStore reports whether a view's reader finds an entry with this tag in its snapshot of the store.
+func (w *Walk) findsInStore(tag Tag) bool { return w.scope.cleanIsStored && tag == Clean }
+
+// save records an old version, or an absence.
+func (w *Walk) save(k kept) {
+	w.kept.Set(k)
+	if limit := w.scope.maxKept; limit > 0 && w.kept.Len() > limit {
+		w.failed = ErrViewLimit
+	}
+}

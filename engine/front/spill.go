@@ -21,15 +21,16 @@ import (
 //
 // Drain moves the blocks back as memory becomes free, and the file is closed with its last block.
 type spillZone struct {
-	*arena     // nil while no block is spilled
-	first  Ref // the first Ref of the spill's part of the reservation; greater than any Ref if there is no such part
-	space  []byte
-	dir    string
-	file   *os.File
-	limit  atomic.Int64 // bytes of memory beyond which blocks are spilled; 0: none
-	size   atomic.Int64 // bytes of the file in use; it needs no lock
-	isOpen atomic.Bool
-	retry  int // allocations to go before the file is tried again after a failure
+	*arena         // nil while no block is spilled
+	first      Ref // the first Ref of the spill's part of the reservation; greater than any Ref if there is no such part
+	space      []byte
+	dir        string
+	file       *os.File
+	limit      atomic.Int64 // bytes of memory beyond which blocks are spilled; 0: none
+	entryLimit int64        // a lower limit for the current log entry; 0: none
+	size       atomic.Int64 // bytes of the file in use; it needs no lock
+	isOpen     atomic.Bool
+	retry      int // allocations to go before the file is tried again after a failure
 
 	accesses atomic.Int64 // since the pages were last unmapped
 	baseline atomic.Int64 // the process's mapped file pages at that time, in bytes
@@ -51,6 +52,9 @@ var errNoSpill = errors.New("front: no file for spilled data")
 // memory. It needs no lock.
 func (f *Front) SetLimit(bytes int64) { f.arena.spill.limit.Store(bytes) }
 
+// SetEntryLimit lowers the limit for one log entry; 0 restores it. It needs the exclusive lock.
+func (f *Front) SetEntryLimit(bytes int64) { f.arena.spill.entryLimit = bytes }
+
 // Spilled returns the size of the spilled entries in bytes. It needs no lock.
 func (f *Front) Spilled() int64 { return f.arena.spill.size.Load() }
 
@@ -62,6 +66,9 @@ func (a *arena) mayGrow(n int64) bool {
 	limit := a.spill.limit.Load()
 	if limit == 0 || a.spill.first == noSpill {
 		return true
+	}
+	if a.spill.entryLimit > 0 {
+		limit = min(limit, a.spill.entryLimit)
 	}
 	for a.resident.Load()+a.freedBytes+n > limit {
 		if !a.discardOne() {

@@ -21,6 +21,15 @@ func hardLimit(budget int64) int64 { return budget + budget/4 }
 // spillLimit is the size of the front from which new entries are spilled.
 func spillLimit(budget int64) int64 { return hardLimit(budget) + budget/16 }
 
+// entryLimit is the size of the front from which one entry spills. The room up to spillLimit is for ordinary writes that a checkpoint has
+// not caught up with, so an entry that is large by itself spills earlier.
+func entryLimit(budget, resident int64) int64 {
+	return max(budget, resident) + max(budget/16, minEntryGrowth)
+}
+
+// minEntryGrowth is more than a batch of ordinary writes adds to the front, in bytes.
+const minEntryGrowth = 4 << 20
+
 // excess returns by how many bytes the front exceeds the size from which it no longer grows for the sake of caching. The lock is held.
 func (ks *Keyspace) excess() int64 {
 	budget := ks.budget.Load()

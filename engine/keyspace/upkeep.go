@@ -314,7 +314,10 @@ func (ks *Keyspace) stillDue(k store.DueKey, key []byte, stored int64) (db int, 
 }
 
 // Lock takes the exclusive lock, for an entry whose keys are settled.
-func (ks *Keyspace) Lock() { ks.mu.RWMutex.Lock() }
+func (ks *Keyspace) Lock() {
+	ks.mu.RWMutex.Lock()
+	ks.front.SetEntryLimit(entryLimit(ks.budget.Load(), ks.front.Resident()))
+}
 
 // Advance moves the state's clock to an entry's stamp, if that is ahead, and returns the time that the entry's
 // commands see. The exclusive lock is held.
@@ -329,6 +332,7 @@ func (ks *Keyspace) Advance(stamp int64) (now int64) {
 
 // Unlock gives the exclusive lock back.
 func (ks *Keyspace) Unlock() {
+	ks.front.SetEntryLimit(0)
 	ks.noteMemoryLocked()
 	ks.mu.Unlock()
 }

@@ -158,6 +158,7 @@ func (l *Log) makeRoomLocked(need int64, how room) error {
 		case l.mu.syncing:
 			l.changed.Wait()
 		case l.mu.next != nil:
+			l.mu.lean = false
 			if err := l.turnLocked(); err != nil {
 				return err
 			}

@@ -84,7 +84,7 @@
 //
 // # Goroutines
 //
-// The keeper (keeper.go) prepares the next segment ahead of need and retires those that nobody needs. The
-// ticker (ticker.go) syncs once a second under EverySec and writes vouchers. Both are started by Open and
-// waited for by Close. Appends and syncs run on the goroutines of the callers.
+// The keeper (keeper.go) prepares the next segment ahead of need and retires those that nobody needs. It also
+// replaces large files by small ones on request (shrink.go). The ticker (ticker.go) syncs once a second under EverySec
+// and writes vouchers. Both are started by Open and waited for by Close. Appends and syncs run on the goroutines of the callers.
 package aof

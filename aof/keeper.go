@@ -43,10 +43,13 @@ func (l *Log) keep() {
 		case l.mu.retire && !(l.hurry.Load() && l.shouldPrepareLocked()):
 			l.mu.keeping = true
 			l.retireLocked()
+		case l.mu.shrink:
+			l.mu.keeping = true
+			l.shrinkLocked()
 		case l.shouldPrepareLocked():
 			l.mu.keeping = true
 			seq := l.currentLocked().seq + 1
-			l.mu.prepareErr = l.prepareLocked(seq, l.opts.SegmentSize)
+			l.mu.prepareErr = l.prepareLocked(seq, l.segmentSize.Load())
 			if l.mu.prepareErr != nil && !l.mu.closing && !warned {
 				l.opts.Logger.Warn("the log cannot prepare its next segment; when the current one is full, writes will be refused. "+
 					"Free space on the disk; this is tried again every second", "folder", l.opts.Dir, "error", l.mu.prepareErr)
@@ -65,13 +68,18 @@ func (l *Log) shouldPrepareLocked() bool { return l.mu.next == nil && l.mu.prepa
 
 // prepareLocked sets next to a new segment with this number. The lock is released meanwhile.
 func (l *Log) prepareLocked(seq uint32, size int64) error {
-	if seq == 0 {
-		return errors.New("the log has used up its segment numbers")
-	}
 	sp := spare{name: spareName(seq)}
 	if n := len(l.mu.spares); n > 0 {
 		sp = l.mu.spares[n-1]
 		l.mu.spares = l.mu.spares[:n-1]
+	}
+	return l.prepareFromLocked(seq, sp, size)
+}
+
+// prepareFromLocked is prepareLocked with a given file, which is created if it is not open.
+func (l *Log) prepareFromLocked(seq uint32, sp spare, size int64) error {
+	if seq == 0 {
+		return errors.New("the log has used up its segment numbers")
 	}
 	l.mu.Unlock()
 	s, named, err := l.prepare(seq, sp, size)
@@ -156,6 +164,9 @@ func (l *Log) betweenSteps(filled int64) {
 		l.retireLocked()
 	}
 	rests := l.restsLocked(filled)
+	if l.mu.shrink || l.mu.shrinking { // a caller of Shrink waits
+		rests = 0
+	}
 	l.mu.Unlock()
 	for ; rests > 0 && l.opts.Rest != nil && !l.hurry.Load(); rests-- {
 		l.opts.Rest()
@@ -174,7 +185,12 @@ func (l *Log) restsLocked(filled int64) int64 {
 // retireLocked drops the segments from the front that hold no live entry. It first makes the log's
 // new start last (L5). The lock is released meanwhile.
 func (l *Log) retireLocked() {
-	l.mu.retire = false
+	l.mu.retire, l.mu.retiring = false, true
+	defer func() {
+		l.mu.retiring = false
+		l.mu.retirements++
+		l.changed.Broadcast()
+	}()
 	last := len(l.mu.segments) - 1
 	k := 0
 	for k < last && l.mu.segments[k].live == 0 {
@@ -200,6 +216,9 @@ func (l *Log) retireLocked() {
 		return
 	}
 	keep := max(0, maxSpares-len(l.mu.spares))
+	if l.mu.lean {
+		keep = 0
+	}
 	l.mu.Unlock()
 	var spares []spare
 	for _, s := range dead {
@@ -227,7 +246,7 @@ func (l *Log) takeAway(s *segment, keep bool) (spare, error) {
 	s.file = nil
 	s.pin.Unlock()
 	size := max(s.size, s.end)
-	if keep && size <= 2*l.opts.SegmentSize {
+	if keep && size <= 2*l.segmentSize.Load() {
 		sp := spare{name: spareName(s.seq), file: file, size: size}
 		if err := l.opts.FS.Rename(s.path, l.opts.FS.PathJoin(l.opts.Dir, sp.name)); err != nil {
 			return spare{}, errors.Join(fmt.Errorf("setting %s aside: %w", s.path, err), file.Close())

@@ -29,6 +29,8 @@ type Log struct {
 	background sync.WaitGroup
 	// hurry tells the keeper to stop filling the next segment: somebody waits for it.
 	hurry atomic.Bool
+	// segmentSize starts as Options.SegmentSize; see SetSegmentSize.
+	segmentSize atomic.Int64
 	// policyChange serializes SetPolicy and ClearForgotten.
 	policyChange lock.Mutex[policyLock]
 
@@ -58,6 +60,12 @@ type Log struct {
 		prepareErr error
 		retireErr  error
 
+		retiring    bool   // retireLocked is running
+		retirements uint64 // finished calls of retireLocked
+		shrink      bool   // Shrink was called
+		shrinking   bool   // shrinkLocked is running
+		lean        bool   // no spare files are kept: no segment has filled up since Shrink
+
 		writes, syncs   uint64
 		lastSync        time.Duration
 		syncTime        time.Duration
@@ -79,6 +87,7 @@ func Open(opts Options) (*Log, error) {
 		return nil, fmt.Errorf("options of the log: %w", err)
 	}
 	l := &Log{opts: opts, stop: make(chan struct{}), fatal: func(error) {}}
+	l.segmentSize.Store(opts.SegmentSize)
 	l.changed.L, l.work.L = &l.mu, &l.mu
 	l.shards.byID = make(map[uint64]*ShardLog)
 	if err := l.open(); err != nil {

@@ -74,10 +74,14 @@ func (s *ShardLog) Behind(index uint64, bytes int64) uint64 {
 	}
 	end := int(min(index, e.lastIndex()) - e.first)
 	segments := slices.Sorted(maps.Keys(e.shares)) // their numbers have gaps
+	starts := make([]int64, len(segments)+1)
+	for n, seq := range segments {
+		starts[n+1] = starts[n] + max(e.shares[seq].segment.size, s.log.segmentSize.Load())
+	}
 	stands := func(i int) int64 {
 		p := e.places.at(i)
 		n, _ := slices.BinarySearch(segments, p.segment)
-		return int64(n)*s.log.opts.SegmentSize + p.offset()
+		return starts[n] + p.offset()
 	}
 	to := stands(end) - bytes
 	return e.first + uint64(sort.Search(end, func(i int) bool { return stands(i) >= to }))

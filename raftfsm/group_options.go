@@ -97,6 +97,8 @@ type Options struct {
 	KeepBytes int64
 	// PinBytes is how much of it stays for a follower that catches up after a snapshot. Default 4 GiB.
 	PinBytes int64
+	// RetainLimits, if set, returns upper limits for KeepBytes and PinBytes, which may change while the group runs.
+	RetainLimits func() (keep, pin int64)
 	// DialSnapshot connects to the replica that is to be sent a snapshot; nil: this node sends none.
 	DialSnapshot SnapshotDialer
 	// ReadAhead bounds the bytes of entries that a replay at start reads ahead of what is applied.

@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"fmt"
+	"math"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
@@ -155,17 +156,28 @@ func (p *logPins) lowest() (index uint64, ok bool) {
 	return index, ok
 }
 
-// keepFrom is the first entry to be kept when the log may be cut below the checkpoint at index.
-func (g *Group) keepFrom(index uint64) uint64 {
+// retention returns the current values of Options.KeepBytes and Options.PinBytes.
+func (g *Group) retention() (keepBytes, pinBytes int64) {
+	if g.opts.RetainLimits == nil {
+		return g.opts.KeepBytes, g.opts.PinBytes
+	}
+	keepBytes, pinBytes = g.opts.RetainLimits()
+	return min(keepBytes, g.opts.KeepBytes), min(pinBytes, g.opts.PinBytes)
+}
+
+// keepFrom is the first entry to be kept when the log may be cut below the checkpoint at index. At most maxKeep bytes are kept for
+// followers that lag.
+func (g *Group) keepFrom(index uint64, maxKeep int64) uint64 {
+	keepBytes, pinBytes := g.retention()
 	if g.raft().State() != raft.Leader {
 		g.pins.forget()
 	}
 	keep := index
 	if !g.isAlone() {
-		keep = min(keep, g.opts.Log.Behind(index, g.opts.KeepBytes))
+		keep = min(keep, g.opts.Log.Behind(index, min(keepBytes, maxKeep)))
 	}
 	if pinned, ok := g.pins.lowest(); ok && pinned < keep {
-		bound := g.opts.Log.Behind(index, g.opts.PinBytes)
+		bound := g.opts.Log.Behind(index, pinBytes)
 		if pinned < bound {
 			g.opts.Logger.Warn("the log is not kept any longer for a follower that catches up slowly", "shard", g.opts.Group,
 				"from", pinned, "cut-below", bound)
@@ -176,26 +188,31 @@ func (g *Group) keepFrom(index uint64) uint64 {
 		keep = min(keep, max(p.from, g.opts.Log.Behind(index, p.bytes)))
 	}
 	if from, ok := g.loans.lowest(g.opts.Uptime()); ok && from < keep {
-		keep = min(keep, max(from, g.opts.Log.Behind(index, g.opts.PinBytes)))
+		keep = min(keep, max(from, g.opts.Log.Behind(index, pinBytes)))
 	}
 	return keep
 }
 
 // cutLog cuts the log below an index at or below the checkpoint's, as far as nobody needs it.
 func (g *Group) cutLog(below, durable uint64) error {
-	err := g.opts.Log.CutBelow(min(below, g.keepFrom(durable)))
+	err := g.opts.Log.CutBelow(min(below, g.keepFrom(durable, math.MaxInt64)))
 	g.countKept()
 	return err
 }
 
 // CutLog cuts the log below the last checkpoint as far as nobody needs it. A checkpoint does that too; here it has the log
 // carry forward what a quiet shard keeps, so that old files can go.
-func (g *Group) CutLog() error {
+func (g *Group) CutLog() error { return g.CutLogTo(math.MaxInt64) }
+
+// CutLogTo is CutLog, but keeps at most maxKeep bytes for followers that lag. The entries that a snapshot, a backup or the archive
+// needs stay.
+func (g *Group) CutLogTo(maxKeep int64) error {
 	durable, _, _, _, ok := g.opts.Engine.Durable()
 	if !ok {
 		return nil
 	}
-	if err := g.cutLog(durable, durable); err != nil {
+	defer g.countKept()
+	if err := g.opts.Log.CutBelow(g.keepFrom(durable, maxKeep)); err != nil {
 		return fmt.Errorf("shard %d: %w", g.opts.Group, err)
 	}
 	return nil
@@ -212,14 +229,15 @@ func (g *Group) LogSinceCheckpoint() int64 { return max(0, g.opts.Log.Bytes()-g.
 // LogKept is how much of the node's log may be kept for this group's other members, an archive or a backup, bytes. More than that,
 // and than what comes after the last checkpoint, is not meant to stay.
 func (g *Group) LogKept() (bytes int64) {
+	keepBytes, pinBytes := g.retention()
 	if _, pinned := g.pins.lowest(); pinned {
-		bytes = max(g.opts.PinBytes, g.opts.KeepBytes)
+		bytes = max(pinBytes, keepBytes)
 	} else if !g.isAlone() {
-		bytes = g.opts.KeepBytes
+		bytes = keepBytes
 	}
 	durable, _, _, _, _ := g.opts.Engine.Durable()
 	if from, ok := g.loans.lowest(g.opts.Uptime()); ok && from < durable {
-		bytes = max(bytes, g.opts.PinBytes)
+		bytes = max(bytes, pinBytes)
 	}
 	if p, ok := g.unarchived(); ok && p.from < durable {
 		bytes = max(bytes, p.bytes)

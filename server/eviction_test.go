@@ -430,7 +430,7 @@ func TestDiskBound(t *testing.T) {
 		for range 200 {
 			if reply := set(n); reply == "+OK\r\n" {
 				n++
-			} else if reply != oom {
+			} else {
 				t.Fatalf("%q", reply)
 			}
 		}
@@ -440,7 +440,7 @@ func TestDiskBound(t *testing.T) {
 	c.Must("CONFIG SET maxmemory-policy noeviction", "+OK\r\n")
 	gone := infoOf(c, "evicted_keys")
 	for i := n + 1; ; i++ {
-		if reply := set(i); reply == oom {
+		if reply := set(i); reply == outOfDisk {
 			break
 		} else if reply != "+OK\r\n" || i > 40_000 {
 			t.Fatalf("SET %d: %q", i, reply)

@@ -36,6 +36,8 @@ const (
 	skippedEntries = 3
 	// boundedPops: SPOP copies the members that remain only if they are few.
 	boundedPops = 4
+	// namedDiskLimit: the error that a script gets for a write beyond maxdisk names maxdisk.
+	namedDiskLimit = 4
 	// moreBitOps: BITOP knows DIFF, DIFF1, ANDOR and ONE.
 	moreBitOps = 3
 	// laterCommands: the log may have commands of the generation firstLater, and scripts see them.

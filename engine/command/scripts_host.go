@@ -182,6 +182,9 @@ func (r *runner) refuses(row *Command, args [][]byte) string {
 	case !r.wrote && row.Flags&Write != 0 && r.options&NoSaving != 0:
 		return Misconf
 	case !r.wrote && row.Flags&DenyOOM != 0 && r.options&NoRoom != 0:
+		if r.options&NoDisk != 0 && r.tx.Level() >= namedDiskLimit {
+			return OutOfDisk
+		}
 		return OutOfMemory
 	}
 	if r.options&InCluster != 0 {

@@ -31,7 +31,12 @@ const (
 	Keeps
 	// ByHash: the hash of a script that the state has is in the source's place.
 	ByHash
+	// NoDisk accompanies NoRoom if the cause is maxdisk. It changes only the text of the error.
+	NoDisk
 )
+
+// OutOfDisk answers commands that add data when maxdisk is reached. It has the code of OutOfMemory, which clients know.
+const OutOfDisk = "OOM command not allowed when used disk space > 'maxdisk'. Delete keys, raise maxdisk, or set a maxmemory-policy that evicts."
 
 // The words of redis-server for what options refuse.
 const (
@@ -60,6 +65,8 @@ func (o ScriptOptions) refuses(f script.Flags, readOnly bool) string {
 		return misconfForScript
 	case writes && readOnly:
 		return writesInReadOnly
+	case writes && f&script.AllowOOM == 0 && o&NoDisk != 0:
+		return OutOfDisk
 	case writes && f&script.AllowOOM == 0 && o&NoRoom != 0:
 		return noRoomForScript
 	}

@@ -12,6 +12,13 @@ type Metrics struct {
 	TableCache     int   // tables held open
 	FilterHits     int64 // reads that a bloom filter saved
 	FilterMisses   int64
+
+	// TransientBytes is the part of DiskBytes that is freed without further work: the output of running compactions, and obsolete files.
+	TransientBytes int64
+	// GarbageBytes estimates the part of DiskBytes that Reclaim would free. It lags behind checkpoints.
+	GarbageBytes int64
+	// OldestView identifies the oldest open view, which keeps deleted records on disk. It is 0 if no view is open.
+	OldestView uint64
 }
 
 // Metrics reports the store's figures.
@@ -30,6 +37,11 @@ func (s *Store) Metrics() Metrics {
 		TableCache:     int(p.FileCache.TableCount),
 		FilterHits:     p.Filter.Hits,
 		FilterMisses:   p.Filter.Misses,
+	}
+	m.TransientBytes = p.Compact.InProgressBytes + int64(p.Table.Local.ObsoleteSize+p.Table.Local.ZombieSize)
+	m.GarbageBytes = int64(p.Table.Garbage.PointDeletionsBytesEstimate + p.Table.Garbage.RangeDeletionsBytesEstimate)
+	if p.Snapshots.Count > 0 {
+		m.OldestView = uint64(p.Snapshots.EarliestSeqNum)
 	}
 	for _, level := range p.Levels {
 		m.Tables += int(level.TablesCount)

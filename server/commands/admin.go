@@ -37,6 +37,8 @@ func (p *Process) adminRows() []session.Row {
 			Summary: "Takes a checkpoint in the background."}, Run: bgSave},
 		{Command: command.Command{Name: "BGREWRITEAOF", Arity: 1, Flags: adminRow | command.NoAsyncLoading, Group: "server", Since: "1.0.0",
 			Summary: "Shortens the log: takes a checkpoint in the background."}, Run: bgRewriteAOF},
+		{Command: command.Command{Name: "COMPACT", Arity: 1, Flags: adminRow | command.NoAsyncLoading, Group: "server", Since: "0.4.0",
+			Summary: "Frees the disk space of deleted data and of the log in the background.", Tips: onAll}, Run: compact},
 		{Command: command.Command{Name: "SHUTDOWN", Arity: -1, Flags: watching | command.NoMulti | command.AllowBusy, Group: "server", Since: "1.0.0",
 			Summary: "Ends the server, by default after a checkpoint."}, Run: p.shutdown},
 		{Command: command.Command{Name: "MONITOR", Arity: 1, Flags: watching, Group: "server", Since: "1.0.0",
@@ -159,6 +161,11 @@ func bgRewriteAOF(c session.Client, _ [][]byte, w *resp.Writer) {
 		})
 	}
 	w.Simple("Background append only file rewriting scheduled")
+}
+
+func compact(c session.Client, _ [][]byte, w *resp.Writer) {
+	c.Host().Node.StartCompaction()
+	w.Simple("Background compaction started")
 }
 
 // shutdownFlags are SHUTDOWN's options.

@@ -417,6 +417,7 @@ func infoPersistence(f *figures, b *infoText) {
 	left, of := n.DiskRoom()
 	b.int("larder_disk_left", left)
 	b.int("larder_disk_size", of)
+	b.flag("larder_compact_in_progress", n.Compacting())
 	behind, failed := n.ArchiveFigures()
 	b.int("backup_log_behind_seconds", behind)
 	b.text("backup_log_last_error", failed)

@@ -20,6 +20,7 @@ type checkpoints struct {
 	mu struct {
 		lock.Leaf
 		running   int       // calls of checkpoint that wait for one
+		requested bool      // one of them is for SAVE, BGSAVE or BGREWRITEAOF
 		last      time.Time // the last that succeeded, or the start
 		lastTook  time.Duration
 		lastBegun time.Time
@@ -43,12 +44,8 @@ const (
 // passed, or a segment of the log is kept by this shard alone.
 func (n *Node) keepCheckpoints(ctx context.Context) {
 	for range Every(ctx, checkpointLook, n.checkNow) {
-		hurry := false
-		kept := int64(0)
-		for _, sh := range n.All() {
-			kept += sh.Group.LogKept()
-		}
-		pinned := n.AOF.Pinned(n.pinnedLog(n.config.Load()) + kept)
+		hurry := n.Disk.overSince.Load() != 0 && !n.Disk.Full.Load() // writes wait for a compaction
+		pinned := n.pinningShards()
 		for _, sh := range n.All() {
 			sh.setBrake()
 			if sh.isUnchanged() {
@@ -58,8 +55,9 @@ func (n *Node) keepCheckpoints(ctx context.Context) {
 			if !sh.Runs(jobCheckpoint) && sh.checkpointDue(time.Now(), slices.Contains(pinned, uint64(sh.ID))) {
 				sh.start(jobCheckpoint, func(context.Context) {
 					// The error is kept for LASTSAVE and INFO, and logged.
-					_ = sh.checkpoint()
-					sh.unpin()
+					if sh.checkpoint() == nil {
+						sh.unpin()
+					}
 				})
 			}
 		}
@@ -90,16 +88,6 @@ type lastCheck struct {
 
 // pinnedFactor is how many times checkpoint-log-bytes of files may be kept for a quiet shard's last entries.
 const pinnedFactor = 4
-
-// unpin has the log carry the last entries of a quiet shard forward, so that older files can go.
-func (sh *Shard) unpin() {
-	if !slices.Contains(sh.Node.AOF.Pinned(sh.Node.pinnedLog(sh.Node.config.Load())+sh.Group.LogKept()), uint64(sh.ID)) {
-		return
-	}
-	if err := sh.Group.CutLog(); err != nil {
-		sh.Node.log.Warn("old log segments cannot be let go yet", "shard", sh.ID, "error", err)
-	}
-}
 
 // wantCheckpoint wakes keepCheckpoints.
 func (n *Node) wantCheckpoint() {
@@ -169,32 +157,48 @@ func (sh *Shard) hurriesCheckpoints() bool {
 // errSaving reports that a checkpoint is under way.
 var errSaving = errors.New("a checkpoint is under way")
 
-// begin notes that a checkpoint begins; unless join is set, it is refused while there is one.
-func (c *checkpoints) begin(now time.Time, join bool) error {
+// begin records that a checkpoint begins. One that a client has requested is refused while another requested one is running.
+func (c *checkpoints) begin(now time.Time, requested bool) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.mu.running > 0 && !join {
+	if c.mu.requested && requested {
 		return errSaving
 	}
 	c.mu.running++
+	c.mu.requested = c.mu.requested || requested
 	c.mu.lastBegun = now
 	return nil
 }
 
-// abandon takes begin back.
+// abandon takes back the begin of a requested checkpoint.
 func (c *checkpoints) abandon() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.running--
+	c.mu.requested = false
 }
 
+// checkpointKind is the reason for a checkpoint.
+type checkpointKind int
+
+const (
+	anyCheckpoint       checkpointKind = iota // one that is already running is good enough
+	freshCheckpoint                           // it must contain all entries that have been applied
+	requestedCheckpoint                       // a fresh one, for a client
+)
+
 // checkpoint takes a checkpoint, or waits for the one under way.
-func (sh *Shard) checkpoint() error {
+func (sh *Shard) checkpoint() error { return sh.beginAndRunCheckpoint(anyCheckpoint) }
+
+// freshCheckpoint takes a checkpoint that contains all entries that have been applied.
+func (sh *Shard) freshCheckpoint() error { return sh.beginAndRunCheckpoint(freshCheckpoint) }
+
+func (sh *Shard) beginAndRunCheckpoint(kind checkpointKind) error {
 	begun := time.Now()
-	if err := sh.Checkpoints.begin(begun, true); err != nil {
+	if err := sh.Checkpoints.begin(begun, false); err != nil {
 		return err
 	}
-	return sh.runCheckpoint(begun)
+	return sh.runCheckpoint(begun, kind)
 }
 
 // Checkpoint takes one of every shard.
@@ -208,12 +212,13 @@ func (n *Node) checkpointing() bool {
 	return slices.ContainsFunc(n.Local(), func(sh *Shard) bool { return sh.Engine.Keys().Checkpointing() })
 }
 
-// StartCheckpoint begins a checkpoint of every shard, which run then takes, unless one is under way.
+// StartCheckpoint begins a checkpoint of every shard, which run then takes. It fails until the run of an earlier call has ended.
+// If an automatic checkpoint is in progress, run waits for it and takes another.
 func (n *Node) StartCheckpoint() (run func() error, err error) {
 	begun := time.Now()
 	local := n.Local()
 	for i, sh := range local {
-		if err := sh.Checkpoints.begin(begun, false); err != nil {
+		if err := sh.Checkpoints.begin(begun, true); err != nil {
 			for _, other := range local[:i] {
 				other.Checkpoints.abandon()
 			}
@@ -226,22 +231,29 @@ func (n *Node) StartCheckpoint() (run func() error, err error) {
 				sh.Checkpoints.abandon()
 				continue
 			}
-			err = errors.Join(err, sh.runCheckpoint(begun))
+			err = errors.Join(err, sh.runCheckpoint(begun, requestedCheckpoint))
 			sh.Unuse()
 		}
 		return err
 	}, nil
 }
 
-func (sh *Shard) runCheckpoint(begun time.Time) error {
+func (sh *Shard) runCheckpoint(begun time.Time, kind checkpointKind) error {
 	n, c := sh.Node, &sh.Checkpoints
 	if err := sh.Engine.Settle(); err != nil { // or else Apply would rest for as long
 		n.Fatal(err)
 	}
 	writes := sh.Engine.AppliedIndex()
 	err := sh.Group.Checkpoint()
+	durable, _, _, _, _ := sh.Engine.Durable()
+	if err == nil && durable < writes && kind != anyCheckpoint { // the call has joined an older checkpoint
+		err = sh.Group.Checkpoint()
+		durable, _, _, _, _ = sh.Engine.Durable()
+	}
+	writes = min(writes, durable)
 	c.mu.Lock()
 	c.mu.running--
+	c.mu.requested = c.mu.requested && kind != requestedCheckpoint
 	if !errors.Is(err, raftfsm.ErrBehind) {
 		c.mu.lastErr = err
 		c.mu.failures++

@@ -1,10 +1,12 @@
 package node
 
 import (
+	"math"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/server/config"
 )
 
@@ -15,10 +17,18 @@ type disk struct {
 	size          int64                 // of the file system at the start, bytes; 0: not known
 	free          func() (int64, error) // bytes that may still be written
 	bound         atomic.Int64          // 0: none
-	Full          atomic.Bool           // the bound is reached
-	needsRefusals atomic.Bool           // it is exceeded by so much that writes are refused
+	Full          atomic.Bool           // writes are refused because the bound is reached
+	crowded       atomic.Bool           // usage is above the high mark
+	overSince     atomic.Int64          // uptime since which usage is above the bound; 0: it is not
+	exhausted     atomic.Bool           // a whole round has left usage above the high mark
 	evictionsFail atomic.Bool           // the last rounds of evictions gave no space back
+	excessLog     atomic.Int64          // bytes by which the last round left the log above its share of the bound
+	wake          chan struct{}         // wakes evictForDisk
 	room          diskRoom
+
+	compactNow           chan struct{} // wakes reclaimDisk
+	compactionsRequested atomic.Int64  // calls of StartCompaction
+	compactionsDone      atomic.Int64  // of these, the finished ones
 }
 
 // measureDisk finds out about the disk below a folder.
@@ -44,32 +54,61 @@ func FreeOnDisk(folder string) int64 {
 	return int64(u.AvailBytes)
 }
 
-// On a small disk the log is smaller than configured: its files, with those kept to be used again, would leave no room for data.
+// On a small disk, or with a small maxdisk, the log is smaller than configured: its files would leave no room for data. These
+// constants are divisors of the smaller of the two sizes.
 const (
-	segmentPart = 64 // of the disk that a file of the log takes up at most
-	replayPart  = 16 // of the disk that entries since the last checkpoint do
-	pinnedPart  = 8  // of the disk that files do which a quiet shard's last entries keep
-	leastLog    = 1 << 20
+	segmentPart = 64 // for a file of the log
+	replayPart  = 16 // for the entries since the last checkpoint
+	pinnedPart  = 8  // for the files that a quiet shard's last entries keep
+	retainPart  = 16 // of maxdisk, for entries that followers may still need
+	maxLogPart  = 4  // of the bound, for the whole log, and for the entries that follow a snapshot or backup in progress
+
+	leastLog       = 1 << 20
+	minLogSegment  = 256 << 10
+	minStoreTable  = 1 << 20
+	storeTablePart = 64 // of maxdisk, for a table of a store: a compaction needs room for several
 )
 
-func (n *Node) logPart(wanted, part int64) int64 {
-	if n.Disk.size == 0 {
-		return wanted
+// logPart limits a configured size of the log to a part of the disk and of maxdisk, but not to less than floor.
+func (n *Node) logPart(v *config.Values, wanted, part, floor int64) int64 {
+	for _, size := range []int64{n.Disk.size, v.MaxDisk} {
+		if size > 0 {
+			wanted = min(wanted, max(size/part&^4095, floor))
+		}
 	}
-	return min(wanted, max(n.Disk.size/part, leastLog))
+	return wanted
 }
 
 // segmentSize is log-segment-size, as far as the disk allows.
-func (n *Node) segmentSize(v *config.Values) int64 { return n.logPart(v.LogSegmentSize, segmentPart) }
+func (n *Node) segmentSize(v *config.Values) int64 {
+	return n.logPart(v, v.LogSegmentSize, segmentPart, minLogSegment)
+}
 
 // checkpointLog is checkpoint-log-bytes, as far as the disk allows.
 func (n *Node) checkpointLog(v *config.Values) int64 {
-	return n.logPart(v.CheckpointLogBytes, replayPart)
+	return n.logPart(v, v.CheckpointLogBytes, replayPart, leastLog)
 }
 
 // pinnedLog is how many bytes of files may be kept for a quiet shard's last entries.
 func (n *Node) pinnedLog(v *config.Values) int64 {
-	return n.logPart(pinnedFactor*v.CheckpointLogBytes, pinnedPart)
+	return n.logPart(v, pinnedFactor*v.CheckpointLogBytes, pinnedPart, leastLog)
+}
+
+// retainLimits implements raftfsm.Options.RetainLimits.
+func (n *Node) retainLimits() (keep, pin int64) {
+	bound := n.config.Load().MaxDisk
+	if bound == 0 {
+		return math.MaxInt64, math.MaxInt64
+	}
+	return max(bound/retainPart, leastLog), max(bound/maxLogPart, leastLog)
+}
+
+// tableSize returns store.Options.TableSize.
+func tableSize(v *config.Values) int64 {
+	if v.MaxDisk == 0 {
+		return store.DefaultTableSize
+	}
+	return min(max(v.MaxDisk/storeTablePart, minStoreTable), store.DefaultTableSize)
 }
 
 // diskBound is the size that data and log may reach on the disk, when they take up so much; 0: any.

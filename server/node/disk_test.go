@@ -3,7 +3,9 @@ package node
 import (
 	"errors"
 	"testing"
+	"time"
 
+	"github.com/larder-db/larder/aof"
 	"github.com/larder-db/larder/server/config"
 )
 
@@ -32,5 +34,24 @@ func TestDiskBoundByItself(t *testing.T) {
 	n.Disk.free, v.MaxMemoryPolicy = func() (int64, error) { return 0, errors.New("not known") }, config.AllKeysLRU
 	if got := n.diskBound(v, gb); got != 0 {
 		t.Errorf("an unknown disk: %d", got)
+	}
+}
+
+func TestIdleLogShrinksOnce(t *testing.T) {
+	const segment = 64 << 20
+	a := logActivity{}
+	log := aof.Stats{Written: 400 << 20, Bytes: 6 * segment}
+	if a.isIdle(time.Minute, log.Written) || a.isIdle(time.Minute+idleLogTime/2, log.Written) {
+		t.Error("the log is idle right after writes")
+	}
+	if !a.isIdle(time.Minute+idleLogTime, log.Written+100) || !a.shouldShrink(log, segment) {
+		t.Error("a large log with a trickle of writes is not shrunk")
+	}
+	a.shrunkAt = log.Written
+	if a.shouldShrink(log, segment) {
+		t.Error("a log that could not be shrunk is shrunk again without further writes")
+	}
+	if a.shouldShrink(aof.Stats{Written: 2 * log.Written, Bytes: segment + smallSegment}, segment) {
+		t.Error("a log of the size of a new one is shrunk")
 	}
 }

@@ -3,148 +3,217 @@ package node
 import (
 	"context"
 	"time"
-
-	"github.com/larder-db/larder/server/config"
 )
 
-// Evictions for the disk's bound come in rounds, since what a deleted key took up on the disk comes back only with a checkpoint
-// and the compactions after it. The first round is a checkpoint alone, which cuts the log. If that is not enough, as many keys
-// go as bring the store's size below the low mark, by its average per key, and the store is compacted.
+// When disk usage passes the high mark, the node makes room in rounds. A round tries the steps in the order of their cost to
+// clients, and stops as soon as usage is below the high mark:
+//
+//  1. Checkpoint, and truncate the log.
+//  2. Compact the stores that may contain garbage.
+//  3. If the policy allows it, evict enough keys to reach the low mark, then checkpoint and compact again.
+//
+// Writes continue during a round until usage reaches the bound, and wait from there on. They are refused only if rounds cannot
+// make room.
 
 const (
-	mostRest   = time.Second // between two looks at the disk
-	leastRest  = 50 * time.Millisecond
-	fillRate   = 1 << 30 // bytes per second by which the disk may fill
-	vainRounds = 3       // one after the other that gave nothing back: writes are refused then, and the next round is not due yet
-	vainRest   = 10 * time.Second
-	mostShare  = 0.5 // of the keys that a round evicts: what they took up is an estimate
+	maxFutileRounds = 3                // consecutive rounds that free nothing; then writes beyond the bound are refused
+	futileBackoff   = 10 * time.Second // between further rounds
+	maxDiskHold     = 10 * time.Second // for which writes wait for a compaction if no key can be evicted
+	maxEvictedShare = 0.5              // of the keys in one round, because their size on disk is an estimate
 )
 
-// diskLow is the size on disk that a round of evictions aims at.
-func diskLow(bound int64) int64 { return bound - bound/8 }
+// diskHigh is the usage at which the node starts to make room.
+func diskHigh(bound int64) int64 { return bound - bound/16 }
 
-// diskSlack is how far beyond the bound writes are taken while keys are evicted.
-func diskSlack(bound int64) int64 { return bound / 16 }
+// diskLow is the usage that evictions aim at.
+func diskLow(bound int64) int64 { return bound - 3*(bound/16) }
 
-func (n *Node) diskUsage() int64 { return n.storeUsage() + n.AOF.Stats().Bytes }
+// diskStep is the amount of garbage, or of writes that may have created garbage, that justifies a compaction at once.
+func diskStep(bound int64) int64 { return bound / 32 }
 
-// storeUsage is the size of the shards' stores on disk.
-func (n *Node) storeUsage() (total int64) {
-	n.Each(func(sh *Shard) { total += sh.Engine.Store().DiskUsage() })
-	return total
-}
-
-// noteDisk compares the size on disk with its bound.
-func (n *Node) noteDisk(v *config.Values) (full bool) {
-	used := n.diskUsage()
-	bound := n.diskBound(v, used)
-	n.Disk.room.note(&n.Disk, v, used, bound)
-	full = bound > 0 && used > bound
-	n.Disk.bound.Store(bound)
-	n.Disk.Full.Store(full)
-	n.Disk.needsRefusals.Store(full && used > bound+diskSlack(bound))
-	return full
-}
-
-// outOfDisk says whether a write that needs room is to be refused: nothing can be evicted to make some on the disk.
+// outOfDisk reports whether writes that add data are refused because the disk's bound is reached.
 func (sh *Shard) outOfDisk() bool {
-	n := sh.Node
-	if !n.Disk.Full.Load() {
+	d := &sh.Node.Disk
+	if !d.crowded.Load() {
 		return false
 	}
-	return !sh.mayEvict() || sh.nothingToEvictOnDisk.Load() || n.Disk.needsRefusals.Load() && n.Disk.evictionsFail.Load()
+	if sh.mayEvict() && !sh.nothingToEvictOnDisk.Load() {
+		return d.overSince.Load() != 0 && d.evictionsFail.Load()
+	}
+	since := time.Duration(d.overSince.Load())
+	return d.exhausted.Load() || since != 0 && sh.Node.uptime()-since > maxDiskHold
 }
 
-// holdsForDisk says whether batches are to wait until evictions have given back space on the disk.
+// holdsForDisk reports whether batches must wait until a round has made room on the disk.
 func (sh *Shard) holdsForDisk() bool {
 	n := sh.Node
-	if !n.Disk.needsRefusals.Load() || sh.outOfDisk() {
+	if n.Disk.overSince.Load() == 0 || sh.outOfDisk() {
 		return false
 	}
 	n.loopsHeld.Store(true)
 	return true
 }
 
-// evictForDisk keeps the size on disk within its bound where a policy says what may go.
+// evictForDisk runs rounds while disk usage is above the high mark.
 func (n *Node) evictForDisk(ctx context.Context) {
-	look := time.NewTimer(0)
-	defer look.Stop()
-	for vain := 0; ; {
-		select {
-		case <-ctx.Done():
-			return
-		case <-look.C:
+	d := &n.Disk
+	futile, retryAt := 0, time.Duration(0)
+	for range Every(ctx, maxDiskPoll, d.wake) {
+		n.Each((*Shard).freePinnedGarbage)
+		if !d.crowded.Load() {
+			futile, retryAt = 0, 0
+			d.evictionsFail.Store(false)
+			continue
 		}
-		v, p := n.config.Load(), n.policy.Load()
-		if !n.noteDisk(v) || !p.evicts {
-			vain = 0
-		} else {
-			before := n.diskUsage()
-			n.evictRound(ctx, v, p)
-			if vain++; !n.noteDisk(v) || n.diskUsage() < before {
-				vain = 0
-			}
+		if n.uptime() < retryAt {
+			continue
 		}
-		n.Disk.evictionsFail.Store(vain >= vainRounds)
-		look.Reset(n.diskRest(vain))
+		before, written := n.chargedUsage(), n.AOF.Stats().Written
+		evicted, err := n.makeRoom(ctx)
+		after := n.noteDisk(n.config.Load())
+		// Writes during the round hide the space that it freed, and may have created more garbage.
+		conclusive := n.AOF.Stats().Written-written <= diskStep(d.bound.Load())
+		if conclusive && d.crowded.Load() {
+			d.exhausted.Store(true)
+			n.noteDisk(n.config.Load())
+		}
+		switch {
+		case after < before:
+			futile = 0
+		case err != nil || evicted && conclusive:
+			futile++
+		}
+		d.evictionsFail.Store(futile >= maxFutileRounds)
+		if futile >= maxFutileRounds {
+			retryAt = n.uptime() + futileBackoff
+		} else if conclusive && !evicted {
+			retryAt = n.uptime() + maxDiskPoll/2
+		}
 	}
 }
 
-// diskRest is how long the disk need not be looked at.
-func (n *Node) diskRest(vain int) time.Duration {
-	bound := n.Disk.bound.Load()
-	switch {
-	case vain >= vainRounds:
-		return vainRest
-	case bound == 0:
-		return mostRest
+// makeRoom runs one round, and reports whether it evicted keys. An error is that of a checkpoint, and has been logged.
+func (n *Node) makeRoom(ctx context.Context) (evicted bool, err error) {
+	bound, log := n.Disk.bound.Load(), n.AOF.Stats()
+	if err := n.truncateLog(log.Bytes > bound/maxLogPart, false); err != nil {
+		return false, err
 	}
-	left := float64(bound-n.diskUsage()) / fillRate
-	return min(max(time.Duration(left*float64(time.Second)), leastRest), mostRest)
-}
-
-// evictRound brings the size on disk down to the low mark, as far as that can be.
-func (n *Node) evictRound(ctx context.Context, v *config.Values, p *evictionPolicy) {
-	if n.Checkpoint() != nil || !n.noteDisk(v) { // a failure is told where checkpoints are kept
-		return
+	written := func() int64 { return n.AOF.Stats().Written - log.Written }
+	n.Disk.excessLog.Store(max(n.AOF.Stats().Bytes-written()-bound/maxLogPart, 0))
+	if n.chargedUsage() <= diskHigh(bound) {
+		return false, nil
 	}
-	share := float64(n.diskUsage()-diskLow(n.Disk.bound.Load())) / float64(n.storeUsage()+1)
 	n.Each(func(sh *Shard) {
-		if err := sh.evictShare(ctx, p, min(share, mostShare)); err != nil && ctx.Err() == nil && sh.Ctx.Err() == nil {
-			n.Fatal(err)
+		if sh.compactionIsDue(bound) {
+			sh.compactForRoom()
 		}
 	})
+	used, p := n.chargedUsage(), n.policy.Load()
+	if !p.evicts || bound != n.Disk.bound.Load() || used-written() <= diskHigh(bound) && n.compactedSince(log.Written) {
+		return false, nil
+	}
+	share := min(float64(used-diskLow(bound))/float64(n.storeUsage()+1), maxEvictedShare)
+	n.Each(func(sh *Shard) {
+		count, err := sh.evictShare(ctx, p, share)
+		if err != nil && ctx.Err() == nil && sh.Ctx.Err() == nil {
+			n.Fatal(err)
+		}
+		evicted = evicted || count > 0
+	})
+	return evicted, nil
 }
 
-// evictShare evicts the part of the keys that has to go and has the store give back what they took up. A follower evicts
-// nothing by itself: it gives back what keys took up that its leader evicted.
-func (sh *Shard) evictShare(ctx context.Context, p *evictionPolicy, share float64) error {
-	total, gone := sh.keyCount(), int64(0)
-	most := min(total, int64(float64(total)*share)+1)
-	if sh.reclaims {
-		most = 0 // no more keys go before the space of those that are gone has come back
+// compactedSince reports whether a round has compacted a store since the log had the given position.
+func (n *Node) compactedSince(position int64) (compacted bool) {
+	for _, sh := range n.Local() {
+		compacted = compacted || sh.compaction.logPosition >= position
 	}
-	for gone < most && ctx.Err() == nil && sh.Ctx.Err() == nil && sh.Group.CanRead() && sh.Node.policy.Load() == p && sh.mayEvict() {
-		list, none, err := sh.diskVictims.Choose(p.rule, 1<<62, int(min(most-gone, EvictMost)))
+	return compacted
+}
+
+// roomCompaction describes the last compaction that a round ran on a shard. It belongs to evictForDisk.
+type roomCompaction struct {
+	index       uint64        // of the checkpoint that it covered
+	logPosition int64         // aof.Stats.Written at its start
+	restedAt    time.Duration // uptime from which another one is affordable, however little it may free
+	bytesPerKey float64       // of the store afterwards
+	view        uint64        // store.Metrics.OldestView, if that view kept evicted keys on disk
+}
+
+// compactionIsDue reports whether the store may contain garbage that a round should remove before it evicts keys or refuses writes.
+func (sh *Shard) compactionIsDue(bound int64) bool {
+	n, last, m := sh.Node, &sh.compaction, sh.Engine.Store().Metrics()
+	if last.view != 0 {
+		return false
+	}
+	if index, _, _, _, _ := sh.Engine.Durable(); index == last.index {
+		return false
+	}
+	step := diskStep(bound) / int64(max(len(n.Local()), 1))
+	if m.GarbageBytes >= step {
+		return true
+	}
+	// A store that has only grown in proportion to its keys has no garbage, and the evictions end with a compaction anyway.
+	expected := int64(last.bytesPerKey * float64(sh.Engine.Keys().Stored()))
+	if sh.mayEvict() && sh.Group.CanRead() && !sh.nothingToEvictOnDisk.Load() {
+		return m.DiskBytes-m.TransientBytes-expected >= step
+	}
+	return n.AOF.Stats().Written-last.logPosition >= diskStep(bound) || n.uptime() >= last.restedAt
+}
+
+// freePinnedGarbage compacts the store once the view that kept evicted keys on disk is closed.
+func (sh *Shard) freePinnedGarbage() {
+	if view := sh.compaction.view; view != 0 && view != sh.Engine.Store().Metrics().OldestView && sh.freshCheckpoint() == nil {
+		sh.compactForRoom()
+	}
+}
+
+// compactForRoom compacts the store for a round.
+func (sh *Shard) compactForRoom() {
+	n, store := sh.Node, sh.Engine.Store()
+	next := roomCompaction{logPosition: n.AOF.Stats().Written}
+	next.index, _, _, _, _ = sh.Engine.Durable()
+	began := n.uptime()
+	if !sh.reclaim() {
+		return
+	}
+	m := store.Metrics()
+	next.restedAt = n.uptime() + reclaimRestFactor*(n.uptime()-began)
+	next.bytesPerKey = float64(m.DiskBytes-m.TransientBytes) / float64(max(sh.Engine.Keys().Stored(), 1))
+	if view := sh.compaction.view; view != 0 && view == m.OldestView {
+		next.view = view
+	} else {
+		sh.pinnedGarbage.Store(0)
+	}
+	sh.compaction = next
+}
+
+// evictShare evicts a share of the shard's keys, frees their space, and returns their number. A follower evicts nothing.
+func (sh *Shard) evictShare(ctx context.Context, p *evictionPolicy, share float64) (evicted int64, err error) {
+	total, size, view := sh.keyCount(), sh.storeUsage(), sh.Engine.Store().Metrics().OldestView
+	want := min(total, int64(float64(total)*share)+1)
+	if want == 0 {
+		sh.nothingToEvictOnDisk.Store(true)
+	}
+	for evicted < want && ctx.Err() == nil && sh.Ctx.Err() == nil && sh.Group.CanRead() && sh.Node.policy.Load() == p && sh.mayEvict() {
+		list, none, err := sh.diskVictims.Choose(p.rule, 1<<62, int(min(want-evicted, EvictMost)))
 		if err != nil {
-			return err
+			return evicted, err
 		}
-		sh.nothingToEvictOnDisk.Store(none && gone == 0)
+		sh.nothingToEvictOnDisk.Store(none && evicted == 0)
 		if len(list) == 0 || sh.proposeEviction(ctx, p.rule.Timed, list) != nil {
 			break
 		}
-		gone += int64(len(list))
+		evicted += int64(len(list))
 	}
-	sh.reclaims = sh.reclaims || gone > 0 || !sh.Group.CanRead()
-	if !sh.reclaims || sh.checkpoint() != nil {
-		return nil
+	if evicted == 0 || sh.freshCheckpoint() != nil {
+		return evicted, nil
 	}
-	if err := sh.Engine.Store().Reclaim(ctx); err != nil {
-		if ctx.Err() == nil && sh.Ctx.Err() == nil {
-			sh.Node.log.Warn("the space of evicted keys does not come back yet: it will be tried again", "shard", sh.ID, "error", err)
-		}
-		return nil
+	// A view that stays open, such as that of a backup, keeps the evicted keys on disk. No further keys are evicted for that space.
+	sh.compaction.view = view
+	sh.compactForRoom()
+	if sh.compaction.view != 0 {
+		sh.pinnedGarbage.Add(int64(float64(size) * float64(evicted) / float64(total)))
 	}
-	sh.reclaims = false
-	return nil
+	return evicted, nil
 }

@@ -119,6 +119,7 @@ func LogPolicy(f config.Fsync) aof.SyncPolicy {
 
 func newNode(c *config.Config, log *slog.Logger, fatal func(error)) *Node {
 	n := &Node{config: c, log: log, Fatal: fatal, Threads: eventLoops(c.Load()), Clustered: c.Load().Cluster.Enabled, checkNow: make(chan struct{}, 1), evictNow: make(chan struct{}, 1)}
+	n.Disk.wake, n.Disk.compactNow = make(chan struct{}, 1), make(chan struct{}, 1)
 	n.archives.wake, n.archives.sending = make(chan struct{}, 1), new(atomic.Int32)
 	n.standby.wake, n.standby.progress = make(chan struct{}, 1), make(chan struct{}, 1)
 	n.pacer.Rate, n.pacer.Clock = func() int64 { return c.Load().Backup.Bandwidth }, time.Now
@@ -164,7 +165,9 @@ func OpenWith(ctx context.Context, c *config.Config, log *slog.Logger, fatal fun
 	n.joined.Go(func() { n.returnMemory(background) })
 	n.joined.Go(func() { n.expireKeys(background) })
 	n.joined.Go(func() { n.evictData(background) })
+	n.joined.Go(func() { n.watchDisk(background) })
 	n.joined.Go(func() { n.evictForDisk(background) })
+	n.joined.Go(func() { n.reclaimDisk(background) })
 	n.joined.Go(func() { n.keepWhole(background) })
 	n.joined.Go(func() { n.archiveLogs(background) })
 	n.joined.Go(func() { n.keepHot(background) })

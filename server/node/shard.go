@@ -71,7 +71,9 @@ type Shard struct {
 	nothingToEvictOnDisk atomic.Bool // the same, as the disk's evictions found
 	victims              *keyspace.Victims
 	diskVictims          *keyspace.Victims
-	reclaims             bool // the store has still to give back what evicted keys took up; evictForDisk's own
+	compaction           roomCompaction
+	pinnedGarbage        atomic.Int64 // estimated bytes of evicted keys that an open view keeps on disk
+	garbageBackoff       garbageBackoff
 }
 
 // Watcher is a client that watches keys of a shard.
@@ -128,16 +130,14 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 	}()
 	pace := n.newHurriedPace() // one for both: a checkpoint calls both in turn
 	sh.Engine, err = engine.Open(engine.Options{
-		Store:    store.Options{FS: reservingFS{n.files(), &n.reserve}, Dir: filepath.Join(n.config.Load().Dir, o.folder), Cache: n.cache, Logger: n.log, Fatal: n.Fatal, HoldCompactions: true, Yield: pace},
-		Random:   o.Seed,
-		Budget:   LeastFront,
-		Reserve:  n.addressSpace(o),
-		SpillDir: n.spillDir(),
-		Logger:   n.log,
-		Pace:     pace,
-		ScriptLog: func(level int, message string) {
-			n.log.Log(context.Background(), scriptLevels[min(level, len(scriptLevels)-1)], "a script says", "message", message)
-		},
+		Store:     store.Options{FS: reservingFS{n.files(), &n.reserve}, Dir: filepath.Join(n.config.Load().Dir, o.folder), Cache: n.cache, Logger: n.log, Fatal: n.Fatal, HoldCompactions: true, Yield: pace, TableSize: tableSize(n.config.Load())},
+		Random:    o.Seed,
+		Budget:    LeastFront,
+		Reserve:   n.addressSpace(o),
+		SpillDir:  n.spillDir(),
+		Logger:    n.log,
+		Pace:      pace,
+		ScriptLog: n.logScript,
 	})
 	if err != nil {
 		return nil, err
@@ -170,6 +170,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 		DialSnapshot: o.snapshots,
 		MaxEntry:     MostEntry,
 		MaxInFlight:  min(1000, max(120, 4*n.Threads+100)), // what all loops may have, and jobs that propose by themselves
+		RetainLimits: n.retainLimits,
 		Sync:         n.AOF.Sync,
 		DiskFull:     n.reserve.full.Load,
 		Forgot:       n.AOF.MayHaveForgotten(),
@@ -204,6 +205,11 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 	n.events.begin(sh)
 	n.list(func(list []*Shard) []*Shard { return append(list, sh) })
 	return sh, nil
+}
+
+// logScript logs a message of redis.log.
+func (n *Node) logScript(level int, message string) {
+	n.log.Log(context.Background(), scriptLevels[min(level, len(scriptLevels)-1)], "a script says", "message", message)
 }
 
 // scriptLevels are the levels of redis.log, from 0 on.
@@ -359,8 +365,11 @@ func (sh *Shard) HoldWrites() bool {
 
 // Refuse says why a write cannot be taken now, or "".
 func (sh *Shard) Refuse(row *command.Command) string {
-	if row.Flags&command.DenyOOM != 0 && (sh.outOfMemory() || sh.outOfDisk()) {
+	if row.Flags&command.DenyOOM != 0 && sh.outOfMemory() {
 		return command.OutOfMemory
+	}
+	if row.Flags&command.DenyOOM != 0 && sh.outOfDisk() {
+		return command.OutOfDisk
 	}
 	if sh.savesNothing() || sh.Node.reserve.full.Load() && (row.Flags&command.DenyOOM != 0 || sh.Node.config.Load().StopWritesOnBgsaveError) {
 		return command.Misconf
@@ -377,8 +386,10 @@ func (sh *Shard) savesNothing() bool {
 
 // ScriptOptions are what a script has to be told of the shard.
 func (sh *Shard) ScriptOptions() (o command.ScriptOptions) {
-	if sh.outOfMemory() || sh.outOfDisk() {
+	if sh.outOfMemory() {
 		o |= command.NoRoom
+	} else if sh.outOfDisk() {
+		o |= command.NoRoom | command.NoDisk
 	}
 	if sh.savesNothing() || sh.Node.reserve.full.Load() {
 		o |= command.NoSaving

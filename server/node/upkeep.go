@@ -37,7 +37,6 @@ func (n *Node) keepMemory(ctx context.Context) {
 				sh.Engine.Keys().Measure()
 			})
 			n.divide(n.Local())
-			n.noteDisk(n.config.Load())
 			n.noteRoom()
 			n.NoteDatabases()
 			continue

@@ -1,0 +1,221 @@
+package server
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/server/servertest"
+)
+
+const outOfDisk = "-" + command.OutOfDisk + "\r\n"
+
+// diskValue is the size of the values that setRandom writes.
+const diskValue = 4000
+
+// setRandom sets the keys k:from to k:to-1 to incompressible values. It stops after the first pipeline with an error, and returns that error.
+func setRandom(c *servertest.Client, from, to int) (refusal string) {
+	c.T.Helper()
+	random, value := rand.NewChaCha8([32]byte{byte(from), byte(from >> 8), byte(from >> 16)}), make([]byte, diskValue)
+	for from < to && refusal == "" {
+		var b strings.Builder
+		count := min(to-from, 32)
+		for i := range count {
+			_, _ = random.Read(value) // it never fails
+			b.WriteString(servertest.Encode("SET", fmt.Sprint("k:", from+i), string(value)))
+		}
+		c.Send(b.String())
+		for range count {
+			if reply := c.Reply(); reply != "+OK\r\n" {
+				refusal = reply
+			}
+		}
+		from += count
+	}
+	return refusal
+}
+
+func liveBytes(c *servertest.Client) int64 { return integerOf(c.Do("DBSIZE")) * diskValue }
+
+func bytesOnDisk(c *servertest.Client) int64 {
+	return infoOf(c, "store_bytes_on_disk") + infoOf(c, "log_bytes_on_disk")
+}
+
+// startWithMaxDisk starts a server whose log has the default sizes.
+func startWithMaxDisk(t *testing.T, maxdisk int64, directives ...string) *testServer {
+	return start(t, append([]string{fmt.Sprint("maxdisk ", maxdisk), "log-segment-size 64mb", "appendfsync everysec"}, directives...)...)
+}
+
+// testCacheStaysFull writes four times maxdisk.
+func testCacheStaysFull(t *testing.T, maxdisk int64, maxmemory string) {
+	c := startWithMaxDisk(t, maxdisk, "maxmemory-policy allkeys-lru", "maxmemory "+maxmemory).dial()
+	step, least, largest := int(maxdisk/diskValue/16), maxdisk, int64(0)
+	for i := range 4 * 16 {
+		if refusal := setRandom(c, i*step, (i+1)*step); refusal != "" {
+			t.Fatalf("after %d/16 of maxdisk: %q", i, refusal)
+		}
+		if i >= 16 {
+			least = min(least, liveBytes(c))
+		}
+		largest = max(largest, bytesOnDisk(c))
+	}
+	t.Logf("live data: at least %d%% of maxdisk; files: at most %d%%", 100*least/maxdisk, 100*largest/maxdisk)
+	if least < maxdisk/2 {
+		t.Errorf("live data fell to %d bytes, want at least half of %d", least, maxdisk)
+	}
+	servertest.Eventually(t, "the files are within maxdisk", func() bool { return bytesOnDisk(c) <= maxdisk })
+}
+
+func TestCacheStaysFull(t *testing.T) {
+	t.Parallel()
+	testCacheStaysFull(t, 24<<20, "16mb")
+}
+
+func TestLargeCacheStaysFull(t *testing.T) {
+	long.Test(t, "writes 2 GB")
+	testCacheStaysFull(t, 512<<20, "256mb")
+}
+
+func TestMaxDiskWithoutEviction(t *testing.T) {
+	t.Parallel()
+	const maxdisk = 24 << 20
+	const keys = maxdisk / diskValue
+	c := startWithMaxDisk(t, maxdisk).dial()
+	for range 3 {
+		if refusal := setRandom(c, 0, keys/2); refusal != "" {
+			t.Fatalf("overwriting half of maxdisk: %q", refusal)
+		}
+	}
+	for next := keys / 2; ; next += 32 {
+		refusal := setRandom(c, next, next+32)
+		if refusal == outOfDisk {
+			break
+		}
+		if refusal != "" || next > 2*keys {
+			t.Fatalf("key %d: %q, want %q", next, refusal, outOfDisk)
+		}
+	}
+	if live := liveBytes(c); live < maxdisk*2/3 {
+		t.Errorf("writes are refused at %d bytes of data, want at least two thirds of %d", live, maxdisk)
+	}
+	c.Must("CONFIG SET maxdisk 16mb", "+OK\r\n") // so that a smaller log cannot make room
+	servertest.Eventually(t, "the disk is full", func() bool { return setRandom(c, 0, 1) == outOfDisk && infoOf(c, "larder_disk_full") == 1 })
+	for _, script := range []string{"", "#!lua\n"} {
+		if reply := c.Do("EVAL", script+"return redis.call('SET', 'a', 1)", "0"); !strings.Contains(reply, "'maxdisk'") {
+			t.Errorf("a script gets %q, want an error that names maxdisk", reply)
+		}
+	}
+	del := []string{"DEL"}
+	for i := range keys * 2 / 3 {
+		del = append(del, fmt.Sprint("k:", i))
+	}
+	c.Do(del...)
+	servertest.Eventually(t, "deletions make room", func() bool { return setRandom(c, 0, 1) == "" })
+}
+
+// The log already has large segments when maxdisk is set.
+func TestLoweredMaxDiskShrinksTheLog(t *testing.T) {
+	t.Parallel()
+	c := start(t, "log-segment-size 16mb", "appendfsync everysec", "maxmemory-policy allkeys-lru").dial()
+	const keys = 1000
+	setRandom(c, 0, keys)
+	c.Must("CONFIG SET maxdisk 12mb", "+OK\r\n")
+	servertest.Eventually(t, "the log shrinks", func() bool { return infoOf(c, "log_bytes_on_disk") <= 3<<20 })
+	c.Must("DBSIZE", fmt.Sprintf(":%d\r\n", keys))
+}
+
+// An open view keeps evicted keys on disk, as a backup does.
+func TestOpenViewDoesNotEmptyTheCache(t *testing.T) {
+	t.Parallel()
+	const maxdisk = 16 << 20
+	const keys = maxdisk / diskValue
+	ts := startWithMaxDisk(t, maxdisk, "maxmemory-policy allkeys-lru")
+	c := ts.dial()
+	setRandom(c, 0, keys*2/3)
+	c.Must("SAVE", "+OK\r\n")
+	view, err := ts.host.Node.Sole().Engine.Store().View()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer view.Close()
+	if refusal := setRandom(c, keys*2/3, 2*keys); refusal != "" {
+		t.Fatal(refusal)
+	}
+	if live := liveBytes(c); live < maxdisk/3 {
+		t.Errorf("%d bytes of data are left, want at least a third of %d", live, maxdisk)
+	}
+	if err := view.Close(); err != nil {
+		t.Fatal(err)
+	}
+	servertest.Eventually(t, "the files are within maxdisk", func() bool { return bytesOnDisk(c) <= maxdisk })
+}
+
+func TestSpaceReturnsAfterDeletions(t *testing.T) {
+	t.Parallel()
+	c := start(t, "appendfsync everysec").dial()
+	const keys = 5000
+	setRandom(c, 0, keys)
+	c.Must("SAVE", "+OK\r\n")
+	del := []string{"DEL"}
+	for i := range keys - 100 {
+		del = append(del, fmt.Sprint("k:", i))
+	}
+	c.Do(del...)
+	servertest.Eventually(t, "the store shrinks", func() bool { return infoOf(c, "store_bytes_on_disk") < 2<<20 })
+}
+
+func TestCompact(t *testing.T) {
+	t.Parallel()
+	c := start(t, "appendfsync everysec", "log-segment-size 2mb").dial()
+	const keys = 800 // too few for an automatic compaction
+	for range 3 {
+		setRandom(c, 0, keys)
+		c.Must("SAVE", "+OK\r\n")
+	}
+	c.Must("COMPACT", "+Background compaction started\r\n")
+	servertest.Eventually(t, "the compaction ends", func() bool { return infoOf(c, "larder_compact_in_progress") == 0 })
+	if size := infoOf(c, "log_bytes_on_disk"); size > 3<<20 {
+		t.Errorf("the log has %d bytes, want at most one segment and 1 MiB", size)
+	}
+	servertest.Eventually(t, "the store shrinks", func() bool { return infoOf(c, "store_bytes_on_disk") < keys*diskValue*5/4 })
+	c.Must("DBSIZE", fmt.Sprintf(":%d\r\n", keys))
+}
+
+func TestSaveWaitsForAutomaticCheckpoints(t *testing.T) {
+	t.Parallel()
+	ts := start(t, "appendfsync everysec")
+	c := ts.dial()
+	stop, done := make(chan struct{}), make(chan error)
+	go func() {
+		for {
+			select {
+			case <-stop:
+				done <- nil
+				return
+			default:
+			}
+			if err := ts.host.Node.Checkpoint(); err != nil {
+				<-stop
+				done <- err
+				return
+			}
+		}
+	}()
+	defer func() {
+		close(stop)
+		if err := <-done; err != nil {
+			t.Error(err)
+		}
+	}()
+	for i := range 10 {
+		setRandom(c, 50*i, 50*i+50)
+		applied := infoOf(c, "raft_applied_index")
+		c.Must("SAVE", "+OK\r\n")
+		if saved := infoOf(c, "larder_checkpoint_index"); saved < applied {
+			t.Fatalf("SAVE returned with a checkpoint at index %d, want at least %d", saved, applied)
+		}
+	}
+}

@@ -1,0 +1,198 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/larder-db/larder/aof"
+	"github.com/larder-db/larder/raftfsm"
+)
+
+// Far below its bound, too, a node returns disk space: it compacts stores that are largely garbage, and shrinks an idle log.
+
+const (
+	minGarbage        = 4 << 20 // bytes for which a store is compacted
+	reclaimRestFactor = 4       // after a compaction, the next one that is not urgent waits this many times as long
+	minReclaimBackoff = 2 * time.Second
+	maxReclaimBackoff = 10 * time.Minute
+
+	idleLogTime  = 15 * time.Second // a log that grows by less than idleLogBytes in this time is idle
+	idleLogBytes = 64 << 10
+	smallSegment = 1 << 20 // the size of the segment that aof.Log.Shrink continues in
+
+	// carriedLog is how much of a quiet shard's log stays for its followers when the rest must go. The log can carry that much forward.
+	carriedLog = 512 << 10
+)
+
+// StartCompaction has the node checkpoint, shrink its log and compact all its stores in the background.
+func (n *Node) StartCompaction() {
+	n.Disk.compactionsRequested.Add(1)
+	select {
+	case n.Disk.compactNow <- struct{}{}:
+	default:
+	}
+}
+
+// Compacting reports whether work that StartCompaction requested is unfinished.
+func (n *Node) Compacting() bool {
+	return n.Disk.compactionsDone.Load() != n.Disk.compactionsRequested.Load()
+}
+
+// reclaimDisk returns unused disk space, automatically and on request.
+func (n *Node) reclaimDisk(ctx context.Context) {
+	activity := logActivity{since: n.uptime(), shrunkAt: -smallSegment}
+	for range Every(ctx, time.Second, n.Disk.compactNow) {
+		if requested := n.Disk.compactionsRequested.Load(); requested != n.Disk.compactionsDone.Load() {
+			n.compactAll()
+			n.Disk.compactionsDone.Store(requested)
+			continue
+		}
+		log := n.AOF.Stats()
+		idle := activity.isIdle(n.uptime(), log.Written)
+		if idle && activity.shouldShrink(log, n.segmentSize(n.config.Load())) && n.truncateLog(true, false) == nil {
+			activity.shrunkAt = log.Written
+		}
+		n.Each(func(sh *Shard) { sh.reclaimGarbage(idle) })
+	}
+}
+
+// compactAll does the work that StartCompaction requests.
+func (n *Node) compactAll() {
+	began, before := n.uptime(), n.diskUsage()
+	ok := n.truncateLog(true, true) == nil
+	n.Each(func(sh *Shard) { ok = sh.reclaim() && ok })
+	n.log.Info("the requested compaction has ended", "complete", ok, "bytes_before", before, "bytes_after", n.diskUsage(),
+		"took", (n.uptime() - began).Round(time.Millisecond))
+}
+
+// logActivity detects an idle log.
+type logActivity struct {
+	since    time.Duration // uptime at which the log had position
+	position int64         // aof.Stats.Written
+	shrunkAt int64         // position at the last shrink
+}
+
+func (a *logActivity) isIdle(now time.Duration, position int64) bool {
+	if position-a.position >= idleLogBytes {
+		a.since, a.position = now, position
+	}
+	return now-a.since >= idleLogTime
+}
+
+// shouldShrink reports whether the log has been used since the last shrink, and is larger than a new one.
+func (a *logActivity) shouldShrink(log aof.Stats, segmentSize int64) bool {
+	return log.Written-a.shrunkAt >= smallSegment/2 && log.Bytes > segmentSize+4*smallSegment
+}
+
+// truncateLog checkpoints all shards and retires the log segments that are obsolete then. With shrink it also removes the files that
+// the log keeps for reuse. With dropRetained it keeps hardly any entries for followers that lag. Errors have been logged.
+func (n *Node) truncateLog(shrink, dropRetained bool) (err error) {
+	each := func(visit func(sh *Shard)) {
+		for _, sh := range n.All() {
+			if sh.Use() {
+				visit(sh)
+				sh.Unuse()
+			}
+		}
+	}
+	each(func(sh *Shard) {
+		if durable, _, _, _, ok := sh.Engine.Durable(); ok && durable >= sh.Engine.AppliedIndex() {
+			return
+		}
+		if e := sh.freshCheckpoint(); !errors.Is(e, raftfsm.ErrBehind) {
+			err = errors.Join(err, e)
+		}
+	})
+	if shrink {
+		n.AOF.Shrink()
+	}
+	maxKeep := int64(math.MaxInt64)
+	if dropRetained {
+		maxKeep = carriedLog
+	}
+	each(func(sh *Shard) { sh.cutLog(maxKeep) })
+	n.AOF.WaitRetired()
+	return err
+}
+
+// cutLog truncates the shard's log below its checkpoint, and carries a short rest forward so that old segments can be retired.
+func (sh *Shard) cutLog(maxKeep int64) {
+	if err := sh.Group.CutLogTo(maxKeep); err != nil {
+		sh.Node.log.Warn("old log segments cannot be removed yet", "shard", sh.ID, "error", err)
+	}
+}
+
+// pinningShards returns the shards whose oldest entries keep more log segments than the configuration allows.
+func (n *Node) pinningShards() []uint64 {
+	v, kept := n.config.Load(), int64(0)
+	for _, sh := range n.All() {
+		kept += sh.Group.LogKept()
+	}
+	if v.MaxDisk > 0 { // the shards' retained entries are interleaved, and usually share their segments
+		keep, _ := n.retainLimits()
+		largest := int64(0)
+		for _, sh := range n.All() {
+			largest = max(largest, sh.Group.LogKept())
+		}
+		kept = min(kept, largest+keep)
+	}
+	return n.AOF.Pinned(n.pinnedLog(v) + kept)
+}
+
+// unpin frees the old segments that a quiet shard keeps. It follows a checkpoint. If the entries that are retained for followers are
+// too many to be carried forward, most are dropped: they would keep all later segments on disk.
+func (sh *Shard) unpin() {
+	for _, maxKeep := range []int64{math.MaxInt64, carriedLog} {
+		if slices.Contains(sh.Node.pinningShards(), uint64(sh.ID)) {
+			sh.cutLog(maxKeep)
+		}
+	}
+}
+
+// garbageBackoff spaces a shard's automatic compactions. It belongs to reclaimDisk.
+type garbageBackoff struct {
+	until time.Duration // uptime
+	delay time.Duration
+}
+
+// reclaimGarbage compacts the store if half of it is garbage, or a quarter on an idle node.
+func (sh *Shard) reclaimGarbage(idle bool) {
+	n, b := sh.Node, &sh.garbageBackoff
+	if n.uptime() < b.until || sh.compactsLater.Load() {
+		return
+	}
+	m := sh.Engine.Store().Metrics()
+	size := m.DiskBytes - m.TransientBytes
+	if stored := sh.Engine.Keys().Stored(); size >= 4*minGarbage && sh.keyCount() < stored/2 {
+		// The store learns of deletions only through a checkpoint, which logs its errors.
+		_ = sh.checkpoint()
+		b.until = n.uptime() + minReclaimBackoff
+		return
+	}
+	part := int64(2)
+	if idle {
+		part = 4
+	}
+	if m.GarbageBytes < max(size/part, minGarbage) {
+		return
+	}
+	began := n.uptime()
+	sh.reclaim()
+	if after := sh.Engine.Store().Metrics(); size-(after.DiskBytes-after.TransientBytes) >= m.GarbageBytes/4 {
+		b.delay = 0
+	}
+	b.delay = min(max(2*b.delay, minReclaimBackoff), maxReclaimBackoff)
+	b.until = n.uptime() + max(b.delay, reclaimRestFactor*(n.uptime()-began))
+}
+
+// reclaim compacts the shard's store, and reports whether the compaction was completed.
+func (sh *Shard) reclaim() bool {
+	err := sh.Engine.Store().Reclaim(sh.Ctx)
+	if err != nil && sh.Ctx.Err() == nil {
+		sh.Node.log.Warn("the space of deleted keys could not be freed", "shard", sh.ID, "error", err)
+	}
+	return err == nil
+}

@@ -1,0 +1,92 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"github.com/larder-db/larder/server/config"
+)
+
+const (
+	minDiskPoll = 20 * time.Millisecond
+	maxDiskPoll = time.Second
+	maxFillRate = 1 << 30 // bytes per second by which disk usage is assumed to grow between two polls
+)
+
+// storeUsage returns the size of the shard's store, without space that is freed as soon as a compaction or a view ends.
+func (sh *Shard) storeUsage() int64 {
+	m := sh.Engine.Store().Metrics()
+	return max(m.DiskBytes-m.TransientBytes-sh.pinnedGarbage.Load(), 0)
+}
+
+// storeUsage returns the sum of Shard.storeUsage.
+func (n *Node) storeUsage() (total int64) {
+	n.Each(func(sh *Shard) { total += sh.storeUsage() })
+	return total
+}
+
+func (n *Node) diskUsage() int64 { return n.storeUsage() + n.AOF.Stats().Bytes }
+
+// chargedUsage returns the usage that counts against the bound. Log files that the last round could not truncate count only up to
+// their share of the bound: no key is evicted, and no write refused, for the rest.
+func (n *Node) chargedUsage() int64 {
+	log := n.AOF.Stats().Bytes
+	excess := min(n.Disk.excessLog.Load(), max(log-n.Disk.bound.Load()/maxLogPart, 0))
+	return n.storeUsage() + log - excess
+}
+
+// watchDisk polls disk usage, more often the closer it is to the bound.
+func (n *Node) watchDisk(ctx context.Context) {
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-timer.C:
+		}
+		v := n.config.Load()
+		n.AOF.SetSegmentSize(n.segmentSize(v))
+		used := n.noteDisk(v)
+		wait := maxDiskPoll
+		if bound := n.Disk.bound.Load(); bound > 0 {
+			seconds := min(float64(diskHigh(bound)-used)/maxFillRate, maxDiskPoll.Seconds())
+			wait = max(time.Duration(seconds*float64(time.Second)), minDiskPoll)
+		}
+		timer.Reset(wait)
+	}
+}
+
+// noteDisk compares disk usage with its bound, starts a round if necessary, and returns chargedUsage.
+func (n *Node) noteDisk(v *config.Values) (used int64) {
+	d := &n.Disk
+	used = n.chargedUsage()
+	bound := n.diskBound(v, used)
+	d.bound.Store(bound)
+	crowded, over := bound > 0 && used > diskHigh(bound), bound > 0 && used > bound
+	d.crowded.Store(crowded)
+	if over {
+		d.overSince.CompareAndSwap(0, int64(max(n.uptime(), 1)))
+	} else {
+		d.overSince.Store(0)
+	}
+	if crowded {
+		select {
+		case d.wake <- struct{}{}:
+		default:
+		}
+	} else {
+		d.exhausted.Store(false)
+	}
+	refusing := d.exhausted.Load() && v.MaxMemoryPolicy == config.NoEviction
+	for _, sh := range n.Local() {
+		refusing = refusing || sh.outOfDisk()
+	}
+	d.Full.Store(refusing)
+	if refusing {
+		d.room.note(d, v, bound, bound)
+	} else {
+		d.room.note(d, v, used, bound)
+	}
+	return used
+}

@@ -11,6 +11,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -20,6 +21,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -34,6 +36,8 @@ type bench struct {
 	rounds int
 	sizes  sizes
 	report report
+
+	diskOptions diskOptions
 }
 
 // sizes is how much is measured.
@@ -91,6 +95,7 @@ var measurements = []measurement{
 	{"failover", (*bench).failover},
 	{"catchup", (*bench).catchup},
 	{"migration", (*bench).migration},
+	{"disk", (*bench).disk}, // last, because it takes hours and runs only if it is named
 }
 
 func main() {
@@ -109,26 +114,37 @@ func run() error {
 	for _, m := range measurements {
 		names = append(names, m.name)
 	}
-	rounds := flag.Int("rounds", 0, "interleaved rounds of which the median counts; default 5, or 1 with -quick")
+	rounds := flag.Int("rounds", 0, "interleaved rounds of which the median counts; default 5, 3 for disk, or 1 with -quick")
 	quick := flag.Bool("quick", false, "one round with small sizes: shows that it works, measures little")
 	only := flag.String("only", "", "comma-separated parts to run, of "+strings.Join(names, ", "))
 	jsonFile := flag.String("json", "", "file that gets the results as JSON")
 	folder := flag.String("dir", "", "folder for the data, on the disk to measure; default: the system's for temporary files")
-	limit := flag.Duration("limit", 50*time.Minute, "after this long everything is ended")
+	limit := flag.Duration("limit", 0, "after this long everything is ended; default 50m, or 4h with -only disk")
 	program := flag.String("larder", "", "larder's binary; default: built from the sources here")
+	var disk diskOptions
+	disk.register()
 	flag.Parse()
+	if err := disk.complete(*quick, *rounds); err != nil {
+		return err
+	}
+	if slices.Contains(strings.Split(*only, ","), "disk") {
+		*limit = cmp.Or(*limit, 4*time.Hour)
+	}
 
 	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer cancel()
-	ctx, cancel = context.WithTimeout(ctx, *limit)
+	ctx, cancel = context.WithTimeout(ctx, cmp.Or(*limit, 50*time.Minute))
 	defer cancel()
 
-	b := &bench{ctx: ctx, rounds: 5, sizes: fullSizes, larder: *program}
+	b := &bench{ctx: ctx, rounds: 5, sizes: fullSizes, larder: *program, diskOptions: disk}
 	if *quick {
 		b.rounds, b.sizes = 1, quickSizes
 	}
 	if *rounds > 0 {
 		b.rounds = *rounds
+	}
+	if *only == "disk" {
+		b.rounds = disk.rounds
 	}
 	chosen, err := choose(*only)
 	if err != nil {
@@ -158,10 +174,10 @@ func run() error {
 	return nil
 }
 
-// choose picks the measurements that were named; none means all.
+// choose picks the measurements that were named; none means all but the disk benchmark.
 func choose(only string) ([]measurement, error) {
 	if only == "" {
-		return measurements, nil
+		return measurements[:len(measurements)-1], nil
 	}
 	var chosen []measurement
 	for _, name := range strings.Split(only, ",") {

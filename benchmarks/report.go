@@ -14,6 +14,8 @@ type report struct {
 	Machine string   `json:"machine"`
 	Rows    []row    `json:"rows"`
 	Notes   []string `json:"notes"`
+
+	Disk *diskReport `json:"disk,omitempty"`
 }
 
 // row is one line: a figure of larder's, redis-server's where there is one, and what is asked for.
@@ -91,9 +93,16 @@ func (w row) line() string {
 }
 
 func (r *report) print(w io.Writer) {
-	fmt.Fprintf(w, "%s\n\n| work | larder | redis-server | ratio | floor | |\n|---|---|---|---|---|---|\n", r.Machine)
+	fmt.Fprintf(w, "%s\n", r.Machine)
+	if len(r.Rows) > 0 {
+		fmt.Fprint(w, "\n| work | larder | redis-server | ratio | floor | |\n|---|---|---|---|---|---|\n")
+	}
 	for _, row := range r.Rows {
 		fmt.Fprintln(w, row.line())
+	}
+	if r.Disk != nil {
+		fmt.Fprintln(w)
+		r.Disk.print(w)
 	}
 	for _, note := range r.Notes {
 		fmt.Fprintf(w, "\n%s\n", note)

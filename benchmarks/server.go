@@ -228,8 +228,11 @@ func (s *server) processorTime() (time.Duration, error) {
 }
 
 // rest waits until none of the servers is busy any more with what it does behind the clients' backs.
-func (b *bench) rest(servers ...*server) error {
-	deadline := time.Now().Add(time.Minute)
+func (b *bench) rest(servers ...*server) error { return b.restFor(time.Minute, servers...) }
+
+// restFor is rest with a timeout, after which it returns nil.
+func (b *bench) restFor(timeout time.Duration, servers ...*server) error {
+	deadline := time.Now().Add(timeout)
 	for quiet := 0; quiet < 3 && time.Now().Before(deadline); {
 		before, err := totalTime(servers)
 		if err != nil {

@@ -1,0 +1,246 @@
+package main
+
+import (
+	"bufio"
+	"bytes"
+	"fmt"
+	"io/fs"
+	"math"
+	"math/rand/v2"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+)
+
+// workload is a stream of GETs and SETs. Every GET must find its value.
+type workload struct {
+	keys        int
+	valueSize   int
+	connections int
+	pipeline    int
+	writeShare  float64
+	zipf        bool          // keys are drawn with Zipf's exponent 0.99 instead of uniformly
+	sequential  bool          // keys are used in order, from firstKey on
+	firstKey    int           // only if sequential
+	requests    int           // in all; 0: the workload runs for duration
+	duration    time.Duration // only if requests is 0
+	rate        float64       // requests per second; 0: as fast as the server replies
+	dropCache   bool          // the server's files are dropped from the page cache, at the start and every half second
+}
+
+// outcome is the result of a workload at the client.
+type outcome struct {
+	requests  int
+	elapsed   time.Duration
+	latencies []time.Duration // of whole pipelines, sorted
+}
+
+func (o outcome) rate() float64 { return float64(o.requests) / o.elapsed.Seconds() }
+func (o outcome) p99() float64  { return percentile(o.latencies, 99) }
+
+// zipfKey maps a uniform number in [0, 1) to one of n keys, by the inverse of the continuous distribution. A multiplication by a prime
+// scatters the popular keys, which would otherwise be neighbors in a store that is sorted by key.
+func zipfKey(uniform float64, n int) int {
+	const power = 1 - 0.99
+	low, high := math.Pow(0.5, power), math.Pow(float64(n)+0.5, power)
+	rank := min(int(math.Pow(low+uniform*(high-low), 1/power)-0.5), n-1)
+	return rank * 2_147_483_647 % n
+}
+
+// drive runs a workload against a server.
+func (b *bench) drive(s *server, w workload) (o outcome, err error) {
+	conns, err := b.connect(s, w.connections)
+	defer conns.close()
+	if err != nil {
+		return o, err
+	}
+	var claimed, done atomic.Int64
+	latencies := make([][]time.Duration, w.connections)
+	began := time.Now()
+	err = conns.all(func(i int, c *talker) error {
+		d := driver{workload: w, conn: c, in: bufio.NewReaderSize(c.Conn, 64<<10), value: make([]byte, (w.valueSize+7)&^7),
+			random: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))}
+		for {
+			first := int(claimed.Add(int64(w.pipeline))) - w.pipeline
+			count := w.pipeline
+			if w.requests > 0 {
+				count = min(count, w.requests-first)
+			}
+			if w.rate > 0 {
+				time.Sleep(time.Until(began.Add(time.Duration(float64(first) / w.rate * float64(time.Second)))))
+			}
+			if count <= 0 || w.requests == 0 && time.Since(began) >= w.duration {
+				return nil
+			}
+			latency, err := d.exchange(first, count)
+			if err != nil {
+				return err
+			}
+			latencies[i] = append(latencies[i], latency)
+			done.Add(int64(count))
+		}
+	})
+	o = outcome{requests: int(done.Load()), elapsed: time.Since(began), latencies: slices.Concat(latencies...)}
+	slices.Sort(o.latencies)
+	return o, err
+}
+
+// driver is one connection of a workload.
+type driver struct {
+	workload
+	conn       *talker
+	in         *bufio.Reader
+	random     *rand.Rand
+	value, out []byte
+}
+
+// exchange sends a pipeline of count requests, of which the first has the given number in the workload, and checks the replies.
+func (d *driver) exchange(first, count int) (latency time.Duration, err error) {
+	d.out = d.out[:0]
+	key := []byte("key:000000000000")
+	for i := range count {
+		var n int
+		switch {
+		case d.sequential:
+			n = d.firstKey + first + i
+		case d.zipf:
+			n = zipfKey(d.random.Float64(), d.keys)
+		default:
+			n = d.random.IntN(d.keys)
+		}
+		for at := len(key) - 1; key[at] != ':'; at, n = at-1, n/10 {
+			key[at] = '0' + byte(n%10)
+		}
+		if d.random.Float64() < d.writeShare {
+			randomise(d.random, d.value)
+			d.out = appendCommand(d.out, []byte("SET"), key, d.value[:d.valueSize])
+		} else {
+			d.out = appendCommand(d.out, []byte("GET"), key)
+		}
+	}
+	sent := time.Now()
+	if _, err := d.conn.Write(d.out); err != nil {
+		return 0, err
+	}
+	var buffer [24]byte
+	valueHead := append(strconv.AppendInt(append(buffer[:0], '$'), int64(d.valueSize), 10), "\r\n"...)
+	for range count {
+		line, err := d.in.ReadSlice('\n')
+		switch {
+		case err != nil || string(line) == "+OK\r\n":
+		case bytes.Equal(line, valueHead):
+			_, err = d.in.Discard(d.valueSize + 2)
+		default:
+			err = fmt.Errorf("answered %.120q", line)
+		}
+		if err != nil {
+			return 0, err
+		}
+	}
+	return time.Since(sent), nil
+}
+
+// measure runs a workload and records it with the server's costs.
+func (d *diskSession) measure(name string, w workload) (s diskSample, err error) {
+	stop := func() {}
+	var dropErr error
+	if w.dropCache {
+		if err := dropPageCache(d.server.dir, true); err != nil {
+			return s, err
+		}
+		stop = every(500*time.Millisecond, func() { dropErr = dropPageCache(d.server.dir, false) })
+	}
+	cpuBefore, writtenBefore, err := d.server.costs()
+	if err != nil {
+		stop()
+		return s, err
+	}
+	peakRSS := watchResident(d.server)
+	o, err := d.drive(d.server, w)
+	s.RSSMB = float64(peakRSS()) / (1 << 20)
+	stop()
+	if err != nil {
+		return s, fmt.Errorf("%s: %w", name, err)
+	}
+	if dropErr != nil {
+		return s, dropErr
+	}
+	cpu, written, err := d.server.costs()
+	if err != nil {
+		return s, err
+	}
+	data, log := directoryUse(d.server.dir)
+	s.Rate, s.P99Millis = o.rate(), o.p99()
+	s.CPUMicros = float64((cpu - cpuBefore).Microseconds()) / float64(o.requests)
+	s.WrittenPerRequest = float64(written-writtenBefore) / float64(o.requests)
+	s.DiskMB, s.LogMB = float64(data)/(1<<20), float64(log)/(1<<20)
+	d.report.Disk.addSample(name, d.engine.name, s)
+	return s, nil
+}
+
+func (d *diskSession) figure(name string, value float64, t target) {
+	d.report.Disk.addFigure(name, d.engine.name, value, t)
+}
+
+// costs returns the CPU time of the process, and the bytes that it has written to files.
+func (s *server) costs() (cpu time.Duration, written int64, err error) {
+	if cpu, err = s.processorTime(); err != nil {
+		return 0, 0, err
+	}
+	field, err := s.proc("io", "write_bytes")
+	if err != nil {
+		return 0, 0, err
+	}
+	written, err = strconv.ParseInt(field, 10, 64)
+	return cpu, written, err
+}
+
+// eachFile visits the regular files below dir. Files that the server removes during the walk are skipped.
+func eachFile(dir string, visit func(path string, size int64)) {
+	_ = filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
+		if err == nil && entry.Type().IsRegular() {
+			if info, err := entry.Info(); err == nil {
+				visit(path, info.Size())
+			}
+		}
+		return nil
+	})
+}
+
+// directoryUse returns the size of a server's files: the write-ahead log, and all others.
+func directoryUse(dir string) (data, log int64) {
+	eachFile(dir, func(path string, size int64) {
+		if strings.HasSuffix(path, ".log") || filepath.Base(filepath.Dir(path)) == "log" {
+			log += size
+		} else {
+			data += size
+		}
+	})
+	return data, log
+}
+
+// every calls do periodically on another goroutine. The returned function ends the calls and waits for the last one.
+func every(period time.Duration, do func()) (stop func()) {
+	stopped, done := make(chan struct{}), make(chan struct{})
+	go func() {
+		defer close(done)
+		ticker := time.NewTicker(period)
+		defer ticker.Stop()
+		for {
+			select {
+			case <-stopped:
+				do()
+				return
+			case <-ticker.C:
+				do()
+			}
+		}
+	}()
+	return func() {
+		close(stopped)
+		<-done
+	}
+}

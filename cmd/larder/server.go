@@ -10,7 +10,6 @@ import (
 	"math"
 	"os"
 	"os/signal"
-	"runtime/debug"
 	"sync"
 	"syscall"
 	"time"
@@ -119,7 +118,7 @@ func serve(c *config.Config, log *slog.Logger, pid pidFile, m manager, l *launch
 	if v.DisableTHP {
 		disableHugePages()
 	}
-	tuneMemory(server.HeapLimit(v.MaxMemory.Bytes, c.Memory()))
+	tuneMemory(v.MaxMemory.Bytes, server.HeapLimit(v.MaxMemory.Bytes, c.Memory()))
 	ready, ended := make(chan running, 1), make(chan struct{})
 	var attending sync.WaitGroup
 	attending.Go(func() { m.attend(ready, ended) })
@@ -186,14 +185,4 @@ func obeySignals(c *config.Config, started <-chan *server.Server, tidy func(), l
 			srv.Stop(!o.NoSave)
 		}
 	}()
-}
-
-// tuneMemory keeps the Go heap small beside the data, which lives outside it.
-func tuneMemory(limit int64) {
-	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(200)
-	}
-	if limit > 0 && os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(limit)
-	}
 }

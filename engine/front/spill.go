@@ -40,9 +40,9 @@ type spillZone struct {
 const (
 	noSpill = Ref(math.MaxUint64)
 
-	spillWindow   = 8 << 20  // bytes of the file that may be mapped
+	spillWindow   = 4 << 20  // bytes of the file that may be mapped
 	accessBytes   = 64 << 10 // the system may map so much for one access
-	checkInterval = 64       // accesses between two checks of the mapped size
+	checkInterval = 32       // accesses between two checks of the mapped size
 	retryInterval = 4096
 )
 

@@ -56,7 +56,7 @@ type testEngine struct {
 
 func tryOpen(fs vfs.FS) (*Engine, error) {
 	return Open(Options{
-		Store:  store.Options{FS: fs, Dir: "db", Logger: quiet(), TableSize: 64 << 10},
+		Store:  store.Options{FS: fs, Dir: "db", Logger: quiet(), TableSize: 64 << 10, MinValueSize: 32, ValueFileSize: 1 << 20},
 		Random: func() uint64 { return 42 }, Reserve: 8 << 30, Logger: quiet(), SpillDir: os.TempDir(),
 	})
 }

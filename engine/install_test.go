@@ -22,7 +22,7 @@ func two(t *testing.T) (ahead, behind *testEngine, fs vfs.FS) {
 	ahead.do("SET", "later", "x") // not in the checkpoint
 	fs = vfs.NewMem()
 	e, err := Open(Options{
-		Store:  store.Options{FS: fs, Dir: "db", Logger: quiet(), TableSize: 64 << 10},
+		Store:  store.Options{FS: fs, Dir: "db", Logger: quiet(), TableSize: 64 << 10, MinValueSize: 32, ValueFileSize: 1 << 20},
 		Random: func() uint64 { return 43 }, Reserve: 8 << 30, Logger: quiet(),
 	})
 	if err != nil {

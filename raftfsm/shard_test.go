@@ -34,7 +34,7 @@ var drawn atomic.Uint64
 
 func openFiles(fs vfs.FS, fatal func(error)) (*files, error) {
 	e, err := engine.Open(engine.Options{
-		Store:   store.Options{FS: fs, Dir: "shard", TableSize: 16 << 10},
+		Store:   store.Options{FS: fs, Dir: "shard", TableSize: 16 << 10, MinValueSize: 32},
 		Random:  func() uint64 { return drawn.Add(1) },
 		Reserve: 8 << 30,
 	})

@@ -103,6 +103,8 @@ type Options struct {
 	// OneOfMany says that the process has other servers, too, as in tests. Then this one forces no garbage collections, which would scan the
 	// memory of all, keeps no reserve on the disk, and takes 16 GB of address space for a shard.
 	OneOfMany bool
+	// SmallFiles makes the stores use value files of a few KiB, for nearly all values. It is for simulations.
+	SmallFiles bool
 }
 
 // Start opens the data folder and listens. The server runs until Wait returns.
@@ -128,7 +130,7 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 	if err := srv.fitArguments(); err != nil {
 		return nil, err
 	}
-	options := node.Options{Network: peers(o.Network), Files: o.Files, Restore: recovery.Together, Late: o.Late, OneOfMany: o.OneOfMany}
+	options := node.Options{Network: peers(o.Network), Files: o.Files, Restore: recovery.Together, Late: o.Late, OneOfMany: o.OneOfMany, SmallFiles: o.SmallFiles}
 	if err := recovery.First(ctx, c, options, log); err != nil {
 		return nil, err
 	}

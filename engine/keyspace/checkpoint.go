@@ -69,7 +69,10 @@ func (c *Checkpoint) Commit(index, term uint64, configuration []byte, configurat
 
 // Interrupt makes a Commit that is under way, or comes later, fail within one step of its walk. A Commit that is past its
 // walk succeeds. It may be called by any goroutine.
-func (c *Checkpoint) Interrupt() { c.interrupted.Store(true) }
+func (c *Checkpoint) Interrupt() {
+	c.interrupted.Store(true)
+	c.ks.store.InterruptCollection()
+}
 
 // Cancel gives the dirty epoch back. After Commit it does nothing.
 func (c *Checkpoint) Cancel() {

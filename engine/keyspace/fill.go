@@ -372,7 +372,7 @@ func (ks *Keyspace) enterLoadedLocked(sp *front.Space, slot uint16, x *loadedSlo
 //	head    1 byte   kind of value (bits 0–3), encoding (4–5), with a time to live (6)
 //	expire  8 bytes  little-endian Unix milliseconds, only with a time to live
 //	value   the rest
-const expireFlag = 1 << 6
+const expireFlag = store.LongHead
 
 func appendRecord(b []byte, it front.Item) []byte {
 	head := byte(it.Kind) | byte(it.Enc)<<4

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 )
 
@@ -13,8 +14,8 @@ var errCheckpointOver = errors.New("store: the checkpoint is over")
 // Checkpoint builds the tables of one change of the store. Drops come first, then Set and Delete in the order of
 // (position, key), then Commit or Abort. An error of any method is final: Abort is what is left. It belongs to one goroutine.
 type Checkpoint struct {
-	store   *Store
-	tables  tables
+	change
+	changed int64 // about how many keys it sets or deletes
 	due     []dueRecord
 	trim    bool
 	trimTo  int64
@@ -63,9 +64,7 @@ func (s *Store) NewCheckpoint() (*Checkpoint, error) {
 	}); err != nil {
 		return nil, err
 	}
-	c := &Checkpoint{store: s, tables: tables{
-		fs: s.fs, dir: s.ingestDir, size: uint64(s.options.TableSize), options: s.writerOptions,
-	}}
+	c := &Checkpoint{change: s.newChange(s.ingestDir)}
 	if err := s.fs.MkdirAll(s.ingestDir, 0o755); err != nil {
 		c.end()
 		return nil, fmt.Errorf("store: %w", err)
@@ -90,6 +89,24 @@ func (c *Checkpoint) drop(r Range) {
 		c.err = errors.New("store: a drop after the first record of a checkpoint")
 	}
 	c.tables.drops.add(r)
+	c.changed += c.store.estimateKeys(r)
+}
+
+// estimateKeys returns about how many keys of a range point to value files, erring on the high side.
+func (s *Store) estimateKeys(r Range) int64 {
+	if len(s.values.current.Load().files) <= minSurveyFiles || s.usable() != nil {
+		return 0 // every checkpoint has all files surveyed
+	}
+	size, err := s.tableBytes(r)
+	if err != nil {
+		return math.MaxInt32
+	}
+	return int64(size / pointerRecordSize)
+}
+
+func (s *Store) tableBytes(r Range) (size uint64, err error) {
+	defer s.recovered("read", &err)
+	return s.db.EstimateDiskUsage(r.from, r.to)
 }
 
 // TrimDue removes the index records with a deadline <= until that earlier checkpoints wrote; those of this one stay.
@@ -111,7 +128,8 @@ func (c *Checkpoint) Set(p Position, key, value []byte, expire int64) error {
 			hashHigh: uint16(p.Hash >> 32), hashLow: uint32(p.Hash)})
 	}
 	c.stored = appendRecordKey(c.stored[:0], p, key)
-	return c.note(c.tables.set(c.stored, value))
+	c.store.checkpointedBytes.Add(int64(len(key) + len(value)))
+	return c.note(c.set(c.stored, value))
 }
 
 // Delete removes a key's record, if there is one.
@@ -134,6 +152,7 @@ func (c *Checkpoint) begin(p Position) error {
 		return c.note(fmt.Errorf("store: hash %x has too many bits for name space %x", p.Hash, p.Namespace))
 	}
 	c.start()
+	c.changed++
 	return nil
 }
 
@@ -180,16 +199,22 @@ func (c *Checkpoint) commit(m Meta) error {
 	if err := c.writeDue(); err != nil {
 		return err
 	}
-	if err := c.tables.set(metaKey, appendMeta(nil, m)); err != nil {
+	if err := c.finishValues(); err != nil {
 		return err
 	}
-	if err := c.tables.finish(); err != nil {
+	if err := s.lockCommits(context.Background(), true); err != nil {
 		return err
 	}
-	if err := s.ingest(c.tables.paths); err != nil {
+	defer s.unlockCommits()
+	kept, valueBytes := s.values.current.Load().files, c.values.written
+	if err := c.finishTables(m, kept); err != nil {
 		return err
 	}
-	c.tables.paths = nil // they are Pebble's now
+	if err := c.apply(kept, s.ingest); err != nil {
+		return err
+	}
+	s.collector.checkpointBytes.Store(valueBytes)
+	s.noteChanges(c.changed)
 	return s.committed(m)
 }
 
@@ -211,12 +236,12 @@ func (c *Checkpoint) writeDue() error {
 	return nil
 }
 
-// Abort removes the tables. After Commit it does nothing, so it may be deferred.
+// Abort removes the files. After Commit it does nothing, so it may be deferred.
 func (c *Checkpoint) Abort() error {
 	if c.over {
 		return nil
 	}
-	err := c.tables.discard()
+	err := c.discard()
 	c.end()
 	return err
 }
@@ -225,9 +250,5 @@ func (c *Checkpoint) end() {
 	c.over = true
 	c.due = nil
 	_ = c.store.hold(func(h *holds) error { h.checkpoint = false; return nil })
-}
-
-// ingest hands the tables to Pebble: one version edit, so all of them or none, and they hold the meta record.
-func (s *Store) ingest(paths []string) error {
-	return s.await("ingest", func() error { return s.db.Ingest(context.Background(), paths) })
+	c.store.wakeCollector() // also after a failure: the disk may be full
 }

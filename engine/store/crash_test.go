@@ -15,11 +15,12 @@ import (
 	"github.com/larder-db/larder/race"
 )
 
-// workload makes checkpoints of all kinds, closing and opening the store in between. It keeps what must be there.
+// workload makes checkpoints of all kinds, collecting garbage and reopening the store in between. It keeps what must be there.
 type workload struct {
 	mu     sync.Mutex
 	now    progress
 	states map[uint64][]string // what the store holds after each checkpoint
+	copied int64               // bytes that garbage collection has copied
 }
 
 // progress says how far a workload is.
@@ -36,11 +37,19 @@ func (w *workload) progress() progress {
 
 const workloadCheckpoints = 6
 
+// workloadValue is long enough for a value file for every third key.
+func workloadValue(i uint64, k int) []byte {
+	if k%3 == 0 {
+		return noise(k, i, 100)
+	}
+	return fmt.Appendf(nil, "%d:%040d", i, k)
+}
+
 func (w *workload) build(c *Checkpoint, i uint64) error {
 	var errs []error
 	put := func(ns uint32, slot uint16, n int, expire int64) {
 		for k := range n {
-			errs = append(errs, c.Set(Position{ns, slot, uint64(k)}, fmt.Append(nil, "k", k), fmt.Appendf(nil, "%d:%040d", i, k), expire))
+			errs = append(errs, c.Set(Position{ns, slot, uint64(k)}, fmt.Append(nil, "k", k), workloadValue(i, k), expire))
 		}
 	}
 	switch i % 3 {
@@ -65,7 +74,7 @@ func (w *workload) build(c *Checkpoint, i uint64) error {
 // run goes on until something fails.
 func (w *workload) run(t *testing.T, fs vfs.FS) error {
 	for i := uint64(1); i <= workloadCheckpoints; {
-		s, err := Open(Options{FS: fs, Dir: "shard", Logger: quiet(), TableSize: 4 << 10})
+		s, err := Open(smallOptions(fs))
 		if err != nil {
 			return err
 		}
@@ -83,6 +92,10 @@ func (w *workload) run(t *testing.T, fs vfs.FS) error {
 			}
 			w.mu.Unlock()
 			i++
+		}
+		if err == nil {
+			err = s.CollectGarbage(context.Background(), 0)
+			w.copied += s.Metrics().CollectedBytes
 		}
 		if err = errors.Join(err, s.Close()); err != nil {
 			return err
@@ -104,7 +117,7 @@ func (w *workload) replace(s *Store, i uint64) error {
 	for slot := uint16(3); slot < 6 && err == nil; slot++ {
 		for k := 0; k < 60 && err == nil; k++ {
 			key := appendRecordKey(nil, Position{2, slot, uint64(k)}, fmt.Append(nil, "k", k))
-			err = r.Add(key, fmt.Appendf(nil, "replaced %d:%040d", i, k))
+			err = r.Add(key, workloadValue(i, k))
 		}
 	}
 	if err == nil {
@@ -166,7 +179,9 @@ func state(t testing.TB, s *Store) []string {
 // recover opens what a crash left and compares it with the checkpoints that are allowed.
 func (w *workload) recover(t *testing.T, fs *vfs.MemFS, committed, begun uint64, what string) {
 	t.Helper()
-	s, err := Open(Options{FS: fs, Dir: "shard", Logger: quiet(), TableSize: 4 << 10})
+	o := smallOptions(fs)
+	o.HoldCompactions = true // no file is created while the directory is checked
+	s, err := Open(o)
 	if err != nil {
 		t.Fatalf("%s: %v", what, err)
 	}
@@ -177,10 +192,13 @@ func (w *workload) recover(t *testing.T, fs *vfs.MemFS, committed, begun uint64,
 	if got := state(t, s); ok && !slices.Equal(got, w.states[m.Index]) || !ok && len(got) != 1 {
 		t.Fatalf("%s: not the state of checkpoint %d", what, m.Index)
 	}
-	for _, folder := range []string{ingestFolder, stagingFolder} {
+	for _, folder := range []string{ingestFolder, stagingFolder, collectFolder} {
 		if left, err := fs.List("shard/" + folder); err == nil && len(left) > 0 {
 			t.Fatalf("%s: left behind: %v", what, left)
 		}
+	}
+	if names := valueFileNames(t, fs); len(names) != s.Metrics().ValueFiles {
+		t.Fatalf("%s: %d value files are listed, %v are there", what, s.Metrics().ValueFiles, names)
 	}
 	closeStore(t, s)
 }
@@ -190,6 +208,9 @@ func reference(t *testing.T) *workload {
 	w := &workload{states: map[uint64][]string{}}
 	if err := w.run(t, vfs.NewMem()); err != nil {
 		t.Fatal(err)
+	}
+	if w.copied == 0 {
+		t.Fatal("garbage collection has copied no value")
 	}
 	return w
 }

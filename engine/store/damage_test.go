@@ -21,6 +21,9 @@ func damaged(t *testing.T) (files map[string][]byte, want []string) {
 	if err := w.run(t, fs); err != nil {
 		t.Fatal(err)
 	}
+	if len(valueFileNames(t, fs)) == 0 {
+		t.Fatal("the store has no value file")
+	}
 	return fileBytes(t, fs), w.states[workloadCheckpoints]
 }
 
@@ -49,8 +52,8 @@ func fileBytes(t *testing.T, fs vfs.FS) map[string][]byte {
 	return files
 }
 
-// reopened puts files into a new file system, opens the store there and reads all of it.
-func reopened(t *testing.T, files map[string][]byte) (state []string, left []string, err error) {
+// memFSWith returns a new file system with these files in the store's directory.
+func memFSWith(t *testing.T, files map[string][]byte) vfs.FS {
 	t.Helper()
 	fs := vfs.NewMem()
 	if err := fs.MkdirAll("shard", 0o755); err != nil {
@@ -66,8 +69,15 @@ func reopened(t *testing.T, files map[string][]byte) (state []string, left []str
 		}
 		f.Close()
 	}
+	return fs
+}
+
+// reopened puts files into a new file system, opens the store there and reads all of it.
+func reopened(t *testing.T, files map[string][]byte) (state []string, left []string, err error) {
+	t.Helper()
+	fs := memFSWith(t, files)
 	defer func() { left, _ = fs.List("shard") }()
-	s, err := Open(Options{FS: fs, Dir: "shard", Logger: quiet(), TableSize: 4 << 10})
+	s, err := Open(smallOptions(fs))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -121,7 +131,7 @@ func verdict(t *testing.T, what, name string, state, want []string, err error) (
 		return false
 	case err == nil:
 		t.Errorf("%s: silently another state", what)
-	case strings.HasSuffix(name, ".sst") &&
+	case IsDataFile(name) &&
 		!(errors.Is(err, ErrCorrupt) && strings.Contains(err.Error(), strings.TrimSuffix(name, ".sst")) && strings.Contains(err.Error(), advice)):
 		t.Errorf("%s: %v", what, err)
 	}
@@ -140,7 +150,7 @@ func TestFlippedBytes(t *testing.T) {
 				reports++
 			}
 		}
-		if strings.HasSuffix(name, ".sst") && reports == 0 {
+		if IsDataFile(name) && reports == 0 {
 			t.Errorf("%s: no flipped byte was noticed", name)
 		}
 	}
@@ -152,7 +162,9 @@ func TestTruncatedAndMissingFiles(t *testing.T) {
 		without := mapWith(files, name, nil)
 		delete(without, name)
 		state, _, err := reopened(t, without)
-		verdict(t, name+" missing", name, state, want, err)
+		if !verdict(t, name+" missing", name, state, want, err) && IsDataFile(name) {
+			t.Errorf("%s missing: not noticed", name)
+		}
 		for _, length := range []int{0, len(data) / 4, len(data) / 2, len(data) - 9, len(data) - 1} {
 			if length < 0 || len(data) == 0 {
 				continue
@@ -160,7 +172,7 @@ func TestTruncatedAndMissingFiles(t *testing.T) {
 			cut := mapWith(files, name, data[:length])
 			state, _, err := reopened(t, cut)
 			noticed := verdict(t, fmt.Sprintf("%s cut to %d of %d", name, length, len(data)), name, state, want, err)
-			if strings.HasSuffix(name, ".sst") && !noticed {
+			if IsDataFile(name) && !noticed {
 				t.Errorf("%s cut to %d bytes: not noticed", name, length)
 			}
 		}
@@ -176,7 +188,7 @@ func TestLostManifest(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i := range uint64(3) {
-		checkpoint(t, s, i+1, func(c *Checkpoint) { setMany(t, c, uint32(i), 0, 20, "v") })
+		checkpoint(t, s, i+1, func(c *Checkpoint) { setMany(t, c, uint32(i), 0, 20, strings.Repeat("v", 200)) })
 	}
 	files := fileBytes(t, fs) // as after a crash: Close adds nothing
 	want := state(t, s)
@@ -197,7 +209,7 @@ func TestLostManifest(t *testing.T) {
 			lost++
 		}
 		for name := range files {
-			if !slices.Contains(left, name) && (strings.HasSuffix(name, ".sst") || name == manifest) {
+			if !slices.Contains(left, name) && (IsDataFile(name) || name == manifest) {
 				t.Fatalf("MANIFEST cut to %d bytes: %s was removed", length, name)
 			}
 		}

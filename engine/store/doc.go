@@ -1,10 +1,15 @@
-// Package store is a shard's sorted levels: the whole shard, exactly as it was at one log index A, in a Pebble instance.
+// Package store is a shard's sorted levels: the whole shard, exactly as it was at one log index A, in a Pebble instance and its value files.
+// DESIGN.md gives the reasons for the design.
 //
 // Invariants:
 //
 //   - The store changes only by a Checkpoint: one atomic ingestion of sorted tables, which hold A itself (the meta
 //     record); or as a whole, by a Replacement: the same, with all that was there before excised in the same version edit.
 //     There is no write-ahead log, and the memtable stays empty.
+//   - Large values are in immutable value files (value_format.go), and the tables have pointers to them. The meta record lists
+//     these files. They are synced before the ingestion that lists them, and removed only after one that does not, when no
+//     reader needs them (value_files.go). Callers never see a pointer.
+//   - Garbage collection (collector.go) moves values by ingestions of its own, which change no key's value and keep A.
 //   - After a crash at any point the store is that of some completed checkpoint or replacement, and of the last one whose
 //     Commit returned nil, or a later one.
 //   - Damage is reported with the file's name; it is never skipped, and never taken for an older or an empty store.
@@ -40,5 +45,5 @@
 //   - Three million keys cost 4 MB of resident memory and a full block cache of 8 MiB; opening them takes 5 ms.
 //   - One compaction at a time, which lets others run between blocks.
 //
-// Goroutines are Pebble's own; Close waits for them.
+// Goroutines are Pebble's own and the collector's; Close waits for them.
 package store

@@ -155,4 +155,8 @@ func calledByStore() bool {
 	}
 }
 
+func isNoSpace(err error) bool {
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+}
+
 func isNotExist(err error) bool { return errors.Is(err, fs.ErrNotExist) }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -33,7 +34,10 @@ type files struct {
 	yield func()               // called before each write of a table, and each read of a compaction
 	fatal func(message string) // does not return
 	over  func() error         // why nothing may be written any more, or nil
-	mu    struct {
+
+	written atomic.Int64 // bytes, since Open
+
+	mu struct {
 		lock.Leaf
 		checked bool     // Open has decided
 		keep    bool     // what it decided: nothing is removed, ever
@@ -132,7 +136,9 @@ func (f writtenFile) Write(p []byte) (int, error) {
 		return 0, err
 	}
 	f.files.yield()
-	return f.File.Write(p)
+	n, err := f.File.Write(p)
+	f.files.written.Add(int64(n))
+	return n, err
 }
 
 type compactedFile struct {

@@ -16,13 +16,27 @@ type Meta struct {
 // Layout of the meta record; integers are uvarints:
 //
 //	version  1 byte
+//	in version 2, the list of value files: its length in bytes; for each file its number, bytes of records, bytes of the footer, records
 //	index, term, configuration index
 //	configuration: length, bytes
 //	state: the rest
-const metaVersion = 1
+//
+// A store without value files has version 1. Releases that know no value files refuse version 2.
+const (
+	metaVersion           = 1
+	metaVersionValueFiles = 2
+)
 
-func appendMeta(b []byte, m Meta) []byte {
-	b = append(b, metaVersion)
+func appendMeta(b []byte, m Meta, files ...*valueFile) []byte {
+	if len(files) == 0 {
+		b = append(b, metaVersion)
+	} else {
+		var list []byte
+		for _, f := range files {
+			list = appendUvarints(list, f.number, f.dataSize, f.footerSize, f.records)
+		}
+		b = append(appendUvarints(append(b, metaVersionValueFiles), uint64(len(list))), list...)
+	}
 	b = binary.AppendUvarint(b, m.Index)
 	b = binary.AppendUvarint(b, m.Term)
 	b = binary.AppendUvarint(b, m.ConfigurationIndex)
@@ -31,15 +45,43 @@ func appendMeta(b []byte, m Meta) []byte {
 	return append(b, m.State...)
 }
 
+// splitMeta checks the version of a meta record, and returns its list of value files and the fields after the list.
+func splitMeta(b []byte) (list, fields []byte, err error) {
+	switch {
+	case len(b) == 0:
+		return nil, nil, fmt.Errorf("%w: the meta record is empty", ErrCorrupt)
+	case b[0] == metaVersion:
+		return nil, b[1:], nil
+	case b[0] != metaVersionValueFiles:
+		return nil, nil, fmt.Errorf("store: meta record of version %d, this build knows %d: run the release that wrote it", b[0], metaVersionValueFiles)
+	}
+	var length uint64
+	b, ok := readUvarints(b[1:], &length)
+	if !ok || length > uint64(len(b)) {
+		return nil, nil, fmt.Errorf("%w: the meta record ends early", ErrCorrupt)
+	}
+	return b[:length], b[length:], nil
+}
+
+// decodeValueFiles returns the value files that a meta record lists.
+func decodeValueFiles(b []byte) (files []*valueFile, err error) {
+	list, _, err := splitMeta(b)
+	for len(list) > 0 {
+		f, ok := new(valueFile), false
+		list, ok = readUvarints(list, &f.number, &f.dataSize, &f.footerSize, &f.records)
+		if !ok || f.dataSize == 0 || len(files) > 0 && f.number <= files[len(files)-1].number {
+			return nil, fmt.Errorf("%w: the meta record has a malformed list of value files", ErrCorrupt)
+		}
+		files = append(files, f)
+	}
+	return files, err
+}
+
 // decodeMeta copies out of b.
 func decodeMeta(b []byte) (m Meta, err error) {
-	if len(b) == 0 {
-		return m, fmt.Errorf("%w: the meta record is empty", ErrCorrupt)
+	if _, b, err = splitMeta(b); err != nil {
+		return m, err
 	}
-	if b[0] != metaVersion {
-		return m, fmt.Errorf("store: meta record of version %d, this build knows %d: run the release that wrote it", b[0], metaVersion)
-	}
-	b = b[1:]
 	var length uint64
 	for _, field := range []*uint64{&m.Index, &m.Term, &m.ConfigurationIndex, &length} {
 		v, n := binary.Uvarint(b)

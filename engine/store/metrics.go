@@ -2,7 +2,7 @@ package store
 
 // Metrics are for operators; reading them takes a lock of Pebble's for some microseconds.
 type Metrics struct {
-	DiskBytes      int64 // tables, MANIFEST and all
+	DiskBytes      int64 // tables, value files, MANIFEST and all
 	Tables         int
 	Sublevels      int   // of level 0: what a lookup has to ask one after the other
 	CompactionDebt int64 // bytes that compactions have still to rewrite
@@ -19,6 +19,20 @@ type Metrics struct {
 	GarbageBytes int64
 	// OldestView identifies the oldest open view, which keeps deleted records on disk. It is 0 if no view is open.
 	OldestView uint64
+
+	ValueFiles        int
+	ValueBytes        int64 // of the value files that keys point to, garbage included
+	ValueGarbageBytes int64 // estimated part of ValueBytes that garbage collection can free; it is updated shortly after each checkpoint
+	ObsoleteBytes     int64 // part of DiskBytes in value files that are removed as soon as no view or read needs them
+	LiveBytes         int64 // the current tables and value files without GarbageBytes
+	PendingBytes      int64 // of value files that are not committed yet; not part of DiskBytes
+	Collections       int64 // passes of garbage collection since Open
+	Collecting        bool  // the collector is estimating or collecting garbage
+
+	// Totals since Open. BytesWritten over CheckpointedBytes is the store's write amplification.
+	BytesWritten      int64 // to all files
+	CheckpointedBytes int64 // of the keys and values that checkpoints have set
+	CollectedBytes    int64 // part of BytesWritten that garbage collection wrote to value files
 }
 
 // Metrics reports the store's figures.
@@ -45,8 +59,26 @@ func (s *Store) Metrics() Metrics {
 	}
 	for _, level := range p.Levels {
 		m.Tables += int(level.TablesCount)
+		m.LiveBytes += level.TablesSize
 	}
+	s.addValueMetrics(&m)
 	return m
+}
+
+func (s *Store) addValueMetrics(m *Metrics) {
+	set, onDisk := s.values.current.Load(), s.values.diskBytes.Load()
+	m.DiskBytes += onDisk
+	m.ValueFiles, m.ValueBytes = len(set.files), set.bytes
+	m.ValueGarbageBytes, _ = set.garbage()
+	m.GarbageBytes += m.ValueGarbageBytes
+	m.ObsoleteBytes = max(onDisk-set.bytes, 0)
+	m.LiveBytes = max(m.LiveBytes+m.ValueBytes-m.GarbageBytes, 0)
+	m.PendingBytes = s.values.pendingBytes.Load()
+	m.TransientBytes += m.ObsoleteBytes
+	m.Collections, m.Collecting = s.collector.passes.Load(), s.collector.isActive()
+	m.BytesWritten = s.fs.written.Load()
+	m.CheckpointedBytes = s.checkpointedBytes.Load()
+	m.CollectedBytes = s.collector.copiedBytes.Load()
 }
 
 // Sublevels is the number of sublevels of level 0.

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -37,11 +38,11 @@ type pinned struct {
 	want []string
 }
 
-// TestModel runs random checkpoints, reopenings and views against maps.
+// TestModel runs random checkpoints, garbage collections, reopenings and views against maps.
 func TestModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		fs := vfs.NewMem()
-		options := Options{FS: fs, Dir: "shard", Logger: quiet(), TableSize: 4 << 10}
+		options := smallOptions(fs)
 		s, err := Open(options)
 		check(t, err)
 		m := model{map[string]string{}, map[DueKey]bool{}}
@@ -67,6 +68,9 @@ func TestModel(t *testing.T) {
 				index++
 				check(t, c.Commit(Meta{Index: index}))
 				m = next
+			},
+			"collect": func(t *rapid.T) {
+				check(t, s.CollectGarbage(context.Background(), 0))
 			},
 			"reopen": func(t *rapid.T) {
 				closeViews()

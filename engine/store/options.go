@@ -15,6 +15,9 @@ const (
 	DefaultTableSize = 32 << 20
 	DefaultCacheSize = 8 << 20
 	DefaultTables    = 512
+
+	DefaultMinValueSize  = 256
+	DefaultValueFileSize = 64 << 20
 )
 
 // Options says where a store is and what it may use.
@@ -33,9 +36,13 @@ type Options struct {
 	Fatal func(error)
 	// TableSize is the length at which a checkpoint starts its next table, bytes.
 	TableSize int64
+	// MinValueSize is the length from which a value is stored in a value file instead of a table, in bytes.
+	MinValueSize int
+	// ValueFileSize is the length at which a large store starts its next value file, in bytes. Small stores use as little as 1/32 of it.
+	ValueFileSize int64
 	// MaxSublevels is how many sublevels of level 0 make the store Busy.
 	MaxSublevels int
-	// HoldCompactions keeps compactions from running until AllowCompactions: a start that replays the log has better uses
+	// HoldCompactions keeps compactions and garbage collection from running until AllowCompactions: a start that replays the log has better uses
 	// for the processor.
 	HoldCompactions bool
 	// Yield is called every few dozen microseconds by compactions and checkpoints, to let other goroutines run. Default:
@@ -60,6 +67,12 @@ func (o *Options) EnsureDefaults() {
 	if o.TableSize == 0 {
 		o.TableSize = DefaultTableSize
 	}
+	if o.MinValueSize == 0 {
+		o.MinValueSize = DefaultMinValueSize
+	}
+	if o.ValueFileSize == 0 {
+		o.ValueFileSize = DefaultValueFileSize
+	}
 	if o.MaxSublevels == 0 {
 		o.MaxSublevels = 12
 	}
@@ -74,26 +87,38 @@ func (o *Options) Validate() error {
 	if o.TableSize < 4<<10 {
 		errs = append(errs, fmt.Errorf("store: TableSize is %d bytes, at least 4096 are needed", o.TableSize))
 	}
+	if o.MinValueSize < 0 {
+		errs = append(errs, fmt.Errorf("store: MinValueSize is %d bytes, it must not be negative", o.MinValueSize))
+	}
+	if o.ValueFileSize != 0 && o.ValueFileSize < 4<<10 {
+		errs = append(errs, fmt.Errorf("store: ValueFileSize is %d bytes, at least 4096 are needed", o.ValueFileSize))
+	}
 	if o.MaxSublevels < 1 {
 		errs = append(errs, fmt.Errorf("store: MaxSublevels is %d, at least 1 is needed", o.MaxSublevels))
 	}
 	return errors.Join(errs...)
 }
 
-// Cache is what the stores of a node share: blocks, whose memory is outside the Go heap, and open tables.
+// Cache is what the stores of a node share: blocks, whose memory is outside the Go heap, and open files.
 type Cache struct {
 	blocks *pebble.Cache
 	tables *pebble.FileCache
+	values *handleCache
 }
 
-// NewCache makes a cache of that many bytes of blocks and so many open tables, DefaultTables unless they are given. Those that are in use at the moment may be more.
+// NewCache makes a cache of that many bytes of blocks and so many open files, DefaultTables unless they are given: half for tables, half for
+// value files. Those that are in use at the moment may be more.
 // Close it after the stores that use it.
 func NewCache(bytes int64, tables ...int) *Cache {
 	open := DefaultTables
 	if len(tables) > 0 {
 		open = tables[0]
 	}
-	return &Cache{blocks: pebble.NewCache(bytes), tables: pebble.NewFileCache(tableShards, open)}
+	return &Cache{
+		blocks: pebble.NewCache(bytes),
+		tables: pebble.NewFileCache(tableShards, max(open-open/2, tableShards)),
+		values: &handleCache{capacity: max(open/2, 1)},
+	}
 }
 
 // Close gives up the owner's hold on the memory.

@@ -28,7 +28,7 @@ var errStop = errors.New("stop")
 func (s *Store) LoadSlot(ns uint32, slot uint16, max int, fn func(hash uint64, key, value []byte) error) (complete bool, err error) {
 	from := appendSlot(nil, ns, slot)
 	n := 0
-	err = s.walk(s.db, Range{from: from, to: upperBound(from)}, func(stored, value []byte) error {
+	err = s.walk(nil, Range{from: from, to: upperBound(from)}, func(stored, value []byte) error {
 		if n == max {
 			return errStop
 		}
@@ -44,7 +44,7 @@ func (s *Store) LoadSlot(ns uint32, slot uint16, max int, fn func(hash uint64, k
 // KeyAt hands all records at a position to fn: one, none, or several if hashes collide. As in LoadSlot.
 func (s *Store) KeyAt(p Position, fn func(key, value []byte) error) error {
 	from := appendPosition(nil, p)
-	return s.walk(s.db, Range{from: from, to: upperBound(from)}, func(stored, value []byte) error {
+	return s.walk(nil, Range{from: from, to: upperBound(from)}, func(stored, value []byte) error {
 		return fn(keyOf(stored), value)
 	})
 }
@@ -56,26 +56,29 @@ func (s *Store) KeysAt(list []Position, fn func(i int, key, value []byte) error)
 		return err
 	}
 	defer s.recovered("read", &err)
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{kindKeys}, UpperBound: []byte{kindKeys + 1}})
+	r, err := s.newReader(nil, &pebble.IterOptions{LowerBound: []byte{kindKeys}, UpperBound: []byte{kindKeys + 1}})
 	if err != nil {
-		return s.explain("read", err)
+		return err
 	}
-	var from []byte
+	defer r.close(&err)
+	b := newReadBuffers()
+	defer b.recycle()
 	for i, p := range list {
-		from = appendPosition(from[:0], p)
-		for ok := it.SeekGE(from); ok && bytes.HasPrefix(it.Key(), from); ok = it.Next() {
-			value, err := it.ValueAndErr()
+		b.stored = appendPosition(b.stored[:0], p)
+		for ok := r.it.SeekGE(b.stored); ok && bytes.HasPrefix(r.it.Key(), b.stored); ok = r.it.Next() {
+			value, err := r.value(b)
 			if err != nil {
-				_ = it.Close() // it would repeat the error that ended the walk
-				return s.explain("read", err)
+				return err
 			}
-			if err := fn(i, keyOf(it.Key()), value); err != nil {
-				_ = it.Close() // fn's error is the one that counts
+			if err := fn(i, keyOf(r.it.Key()), value); err != nil {
 				return err
 			}
 		}
+		if err := r.it.Error(); err != nil { // the next seek would clear it
+			return s.explain("read", err)
+		}
 	}
-	return s.explain("read", it.Close())
+	return nil
 }
 
 // Due returns up to max records of the deadline index in order: those with a deadline <= until that come after
@@ -89,7 +92,7 @@ func (s *Store) Due(until int64, after DueKey, max int) ([]DueKey, error) {
 	if max <= 0 || bytes.Compare(r.from, r.to) >= 0 {
 		return keys, nil
 	}
-	err := s.walk(s.db, r, func(stored, _ []byte) error {
+	err := s.walk(nil, r, func(stored, _ []byte) error {
 		k, err := decodeDue(stored)
 		if err != nil {
 			return err
@@ -105,29 +108,31 @@ func (s *Store) Due(until int64, after DueKey, max int) ([]DueKey, error) {
 	return keys, nil
 }
 
-// walk hands the records of a range to fn. An error of fn is returned as it is.
-func (s *Store) walk(r pebble.Reader, bounds Range, fn func(stored, value []byte) error) (err error) {
+// walk hands the records of a range to fn: those of the view, or of the store if view is nil. An error of fn is returned as it is.
+func (s *Store) walk(view *View, bounds Range, fn func(stored, value []byte) error) (err error) {
 	if err := s.usable(); err != nil {
 		return err
 	}
 	defer s.recovered("read", &err)
-	it, err := r.NewIter(&pebble.IterOptions{LowerBound: bounds.from, UpperBound: bounds.to})
+	r, err := s.newReader(view, &pebble.IterOptions{LowerBound: bounds.from, UpperBound: bounds.to})
 	if err != nil {
-		return s.explain("read", err)
+		return err
 	}
-	for ok := it.First(); ok; ok = it.Next() {
-		value, err := it.ValueAndErr()
-		if err == nil && it.Key()[0] == kindKeys && !wellFormed(it.Key()) {
-			err = fmt.Errorf("%w: %w: record key %x", ErrCorrupt, errKey, it.Key())
+	defer r.close(&err)
+	b := newReadBuffers()
+	defer b.recycle()
+	for ok := r.it.First(); ok; ok = r.it.Next() {
+		stored := r.it.Key()
+		if stored[0] == kindKeys && !wellFormed(stored) {
+			return fmt.Errorf("%w: %w: record key %x", ErrCorrupt, errKey, stored)
 		}
+		value, err := r.value(b)
 		if err != nil {
-			_ = it.Close() // it would repeat the error that ended the walk
-			return s.explain("read", err)
+			return err
 		}
-		if err := fn(it.Key(), value); err != nil {
-			_ = it.Close() // fn's error is the one that counts
+		if err := fn(stored, value); err != nil {
 			return err
 		}
 	}
-	return s.explain("read", it.Close())
+	return nil
 }

@@ -9,11 +9,14 @@ import (
 // reclaimTables is how many tables of the lowest level Reclaim rewrites at a time: so much room it needs on the disk.
 const reclaimTables = 4
 
-// Reclaim rewrites what deletions have left behind, so that the space of records that are gone comes back, part by part.
+// Reclaim rewrites what deletions have left behind in value files and tables, so that the space of records that are gone comes back, part by part.
 // It takes as long as reading and writing the whole store, shares the turn with the other compactions, and ends early with
 // ctx.
 func (s *Store) Reclaim(ctx context.Context) error {
 	if err := s.usable(); err != nil {
+		return err
+	}
+	if err := s.CollectGarbage(ctx, 0); err != nil {
 		return err
 	}
 	cuts, err := s.cuts()

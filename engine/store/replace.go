@@ -20,8 +20,7 @@ var ErrReplacing = errors.New("store: it is about to be replaced")
 //
 //	Add …, Finish, Shut, Commit; or Abort at any point
 type Replacement struct {
-	store    *Store
-	tables   tables
+	change
 	meta     Meta
 	finished bool
 	over     bool
@@ -41,9 +40,8 @@ func (s *Store) NewReplacement() (*Replacement, error) {
 	}); err != nil {
 		return nil, err
 	}
-	r := &Replacement{store: s, tables: tables{
-		fs: s.fs, dir: s.stagingDir, size: uint64(s.options.TableSize), options: s.writerOptions,
-	}}
+	r := &Replacement{change: s.newChange(s.stagingDir)}
+	r.values.base = 0
 	if err := s.fs.MkdirAll(s.stagingDir, 0o755); err != nil {
 		r.end()
 		return nil, fmt.Errorf("store: %w", err)
@@ -59,7 +57,7 @@ func (r *Replacement) Add(stored, value []byte) error {
 	if err := checkRecord(stored, value); err != nil {
 		return err
 	}
-	return r.tables.set(stored, value)
+	return r.set(stored, value)
 }
 
 // checkRecord refuses what can not be a record of a store.
@@ -83,10 +81,10 @@ func (r *Replacement) Finish(m Meta) error {
 	if r.over || r.finished {
 		return errors.New("store: the replacement is finished")
 	}
-	if err := r.tables.set(metaKey, appendMeta(nil, m)); err != nil {
+	if err := r.finishValues(); err != nil {
 		return err
 	}
-	if err := r.tables.finish(); err != nil {
+	if err := r.finishTables(m, nil); err != nil {
 		return err
 	}
 	r.meta, r.finished = m, true
@@ -97,9 +95,33 @@ func (r *Replacement) Finish(m Meta) error {
 func (r *Replacement) Meta() Meta { return r.meta }
 
 // Shut has new views refused and waits until those that are open have been closed: what is replaced would vanish from
-// under them. If it fails, views are let in again.
+// under them. If it fails, views are let in again. It also suspends garbage collection, so that Commit need not wait for a pass.
 func (r *Replacement) Shut(ctx context.Context) error {
 	s := r.store
+	err := s.shutViews(ctx)
+	if err == nil {
+		s.InterruptCollection()
+		if err = s.lockCommits(ctx, true); err == nil {
+			s.unlockCommits()
+			return nil
+		}
+	}
+	_ = s.hold(func(h *holds) error { h.shut, h.viewsClosed = false, nil; return nil })
+	s.wakeCollector()
+	return err
+}
+
+// refuseIfShut returns ErrReplacing between a replacement's Shut and its end.
+func (s *Store) refuseIfShut() error {
+	return s.hold(func(h *holds) error {
+		if h.shut {
+			return ErrReplacing
+		}
+		return nil
+	})
+}
+
+func (s *Store) shutViews(ctx context.Context) error {
 	for {
 		var closed chan struct{}
 		_ = s.hold(func(h *holds) error {
@@ -116,7 +138,6 @@ func (r *Replacement) Shut(ctx context.Context) error {
 		select {
 		case <-closed:
 		case <-ctx.Done():
-			_ = s.hold(func(h *holds) error { h.shut, h.viewsClosed = false, nil; return nil })
 			return fmt.Errorf("store: wait for the open views: %w", context.Cause(ctx))
 		}
 	}
@@ -157,22 +178,27 @@ func (r *Replacement) commit() error {
 		return err
 	}
 	everything := pebble.KeyRange{Start: []byte{0}, End: []byte{kindAbove}}
-	if err := s.await("replace", func() error {
-		_, err := s.db.IngestAndExcise(context.Background(), r.tables.paths, nil, nil, everything)
+	if err := s.lockCommits(context.Background(), true); err != nil {
 		return err
+	}
+	defer s.unlockCommits()
+	if err := r.apply(nil, func(paths []string) error {
+		return s.await("replace", func() error {
+			_, err := s.db.IngestAndExcise(context.Background(), paths, nil, nil, everything)
+			return err
+		})
 	}); err != nil {
 		return err
 	}
-	r.tables.paths = nil // they are Pebble's now
 	return s.committed(r.meta)
 }
 
-// Abort removes the tables. After Commit it does nothing, so it may be deferred.
+// Abort removes the files. After Commit it does nothing, so it may be deferred.
 func (r *Replacement) Abort() error {
 	if r.over {
 		return nil
 	}
-	err := r.tables.discard()
+	err := r.discard()
 	r.end()
 	return err
 }
@@ -180,4 +206,5 @@ func (r *Replacement) Abort() error {
 func (r *Replacement) end() {
 	r.over = true
 	_ = r.store.hold(func(h *holds) error { h.replacement, h.shut = false, false; return nil })
+	r.store.wakeCollector()
 }

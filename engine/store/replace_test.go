@@ -33,7 +33,7 @@ func stage(t *testing.T, to, s *Store) *Replacement {
 
 // twoStores has a source at index 9 and a target at index 3 whose contents overlap, are beside each other, and differ.
 func twoStores(t *testing.T) (source, target *Store, fs vfs.FS) {
-	source = open(t, vfs.NewMem())
+	source = openWith(t, smallOptions(vfs.NewMem()))
 	checkpoint(t, source, 9, func(c *Checkpoint) {
 		setMany(t, c, 1, 4, 100, "source")
 		setMany(t, c, 3, 1, 100, "source")
@@ -41,7 +41,7 @@ func twoStores(t *testing.T) (source, target *Store, fs vfs.FS) {
 		set(t, c, Position{Namespace: 3 | Nodes, Slot: 2, Hash: 1 << 60}, "", "node", 0)
 	})
 	fs = vfs.NewMem()
-	target = open(t, fs)
+	target = openWith(t, smallOptions(fs))
 	for i := uint64(1); i <= 3; i++ {
 		checkpoint(t, target, i, func(c *Checkpoint) {
 			setMany(t, c, 0, uint16(i), 100, "target")

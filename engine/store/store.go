@@ -1,6 +1,7 @@
 package store
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strconv"
@@ -16,6 +17,9 @@ import (
 // ingestFolder holds the tables of the checkpoint that is being built. It must be on the store's file system: an
 // ingestion links.
 const ingestFolder = "ingest"
+
+// collectFolder holds the tables of the garbage collection that is running.
+const collectFolder = "collect"
 
 // floorMarker names the index below which the store can not be, once a checkpoint has said so. It is no second truth,
 // only a check: a MANIFEST that lost its tail looks like an older store.
@@ -33,10 +37,15 @@ type Store struct {
 	stagingDir    string
 	floor         *atomicfs.Marker
 	compactions   compactions
+	values        valueFiles
+	collector     collector
+	commitLock    chan struct{} // see lockCommits
 	meta          atomic.Pointer[Meta]
 	failed        atomic.Pointer[errFailed]
 	failing       chan struct{} // closed once failed is set
 	closed        atomic.Bool
+
+	checkpointedBytes atomic.Int64 // of the keys and values that checkpoints have set
 
 	mu struct {
 		lock.Leaf
@@ -66,7 +75,8 @@ func Open(o Options) (_ *Store, err error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	s := &Store{options: o, failing: make(chan struct{})}
+	s := &Store{options: o, failing: make(chan struct{}), commitLock: make(chan struct{}, 1)}
+	s.collector.ctx, s.collector.cancel = context.WithCancel(context.Background())
 	s.ingestDir, s.stagingDir = o.FS.PathJoin(o.Dir, ingestFolder), o.FS.PathJoin(o.Dir, stagingFolder)
 	s.fs = newFiles(o.FS, s.fatal, s.failure, o.Yield)
 	s.compactions.yield = o.Yield
@@ -75,6 +85,7 @@ func Open(o Options) (_ *Store, err error) {
 		s.ownCache = NewCache(DefaultCacheSize, DefaultTables)
 		cache = s.ownCache
 	}
+	s.values.handles = cache.values
 	defer func() {
 		if err != nil {
 			s.abandon()
@@ -90,31 +101,37 @@ func Open(o Options) (_ *Store, err error) {
 	settings.EnsureDefaults()
 	s.writerOptions = settings.MakeWriterOptions(0, formatVersion.MaxTableFormat())
 	s.writerOptions.DisableValueBlocks = true
-	if err := s.check(); err != nil {
+	var files []*valueFile
+	if err := s.check(&files); err != nil {
+		return nil, err
+	}
+	leftovers, err := s.openValueFiles(files)
+	if err != nil {
 		return nil, err
 	}
 	if err := s.fs.decide(false); err != nil {
 		return nil, s.explain("open", err)
 	}
-	for _, dir := range []string{s.ingestDir, s.stagingDir} {
-		if err := o.FS.RemoveAll(dir); err != nil && !isNotExist(err) {
+	for _, path := range append(leftovers, s.ingestDir, s.stagingDir, o.FS.PathJoin(o.Dir, collectFolder)) {
+		if err := o.FS.RemoveAll(path); err != nil && !isNotExist(err) {
 			return nil, fmt.Errorf("store: open: %w", err)
 		}
 	}
+	s.collector.surveyCredit.Store(int64(len(files)))
 	if !s.options.HoldCompactions {
-		s.compactions.allow()
+		s.AllowCompactions()
 	}
 	return s, nil
 }
 
-// check reads the meta record and compares it with the floor.
-func (s *Store) check() error {
+// check reads the meta record, with its value files, and compares it with the floor.
+func (s *Store) check(files *[]*valueFile) error {
 	marker, value, err := atomicfs.LocateMarker(s.fs, s.options.Dir, floorMarker)
 	if err != nil {
 		return s.explain("open", err)
 	}
 	s.floor = marker
-	meta, ok, err := s.readMeta(s.db)
+	meta, ok, err := s.readMeta(s.db, files)
 	if err != nil {
 		return err
 	}
@@ -139,6 +156,7 @@ func (s *Store) check() error {
 
 // abandon gives everything back after a failed Open. Nothing is removed from the folder.
 func (s *Store) abandon() {
+	s.stopCollector()
 	_ = s.fs.decide(true) // it keeps everything: there is nothing that can fail
 	if s.db != nil {
 		_ = s.await("close", s.db.Close) // the error that made us give up is the one that counts
@@ -154,8 +172,8 @@ func (s *Store) abandon() {
 	}
 }
 
-// readMeta reads the meta record as r sees it.
-func (s *Store) readMeta(r pebble.Reader) (m Meta, ok bool, err error) {
+// readMeta reads the meta record as r sees it, and its list of value files unless files is nil.
+func (s *Store) readMeta(r pebble.Reader, files *[]*valueFile) (m Meta, ok bool, err error) {
 	b, closer, err := r.Get(metaKey)
 	if errors.Is(err, pebble.ErrNotFound) {
 		return Meta{}, false, nil
@@ -164,7 +182,10 @@ func (s *Store) readMeta(r pebble.Reader) (m Meta, ok bool, err error) {
 		return Meta{}, false, s.explain("read", err)
 	}
 	defer closer.Close()
-	if m, err = decodeMeta(b); err != nil {
+	if m, err = decodeMeta(b); err == nil && files != nil {
+		*files, err = decodeValueFiles(b)
+	}
+	if err != nil {
 		return Meta{}, false, fmt.Errorf("store: %s: %w", s.options.Dir, err)
 	}
 	return m, true, nil
@@ -203,9 +224,12 @@ func (s *Store) Close() (err error) {
 	}); err != nil {
 		return err
 	}
+	s.stopCollector()
 	if !s.closed.CompareAndSwap(false, true) {
 		return nil
 	}
+	_ = s.removeObsolete() // the next Open removes the files that are left
+	s.closeValueFiles()
 	err = s.await("close", s.db.Close)
 	if s.failed.Load() != nil {
 		return err
@@ -220,4 +244,7 @@ func (s *Store) Close() (err error) {
 }
 
 // AllowCompactions ends what Options.HoldCompactions began.
-func (s *Store) AllowCompactions() { s.compactions.allow() }
+func (s *Store) AllowCompactions() {
+	s.compactions.allow()
+	s.allowCollector()
+}

@@ -13,6 +13,7 @@ import (
 type View struct {
 	store    *Store
 	snapshot *pebble.Snapshot
+	files    *fileSet // the value files that the snapshot points to
 	meta     Meta
 	hasMeta  bool
 	close    sync.Once
@@ -39,9 +40,31 @@ func (s *Store) View() (v *View, err error) {
 		}
 	}()
 	defer s.recovered("read", &err)
-	v.snapshot = s.db.NewSnapshot()
-	v.meta, v.hasMeta, err = s.readMeta(v.snapshot)
+	for { // as in newReader
+		v.files = s.values.acquire()
+		v.snapshot = s.db.NewSnapshot()
+		if s.values.current.Load() == v.files {
+			break
+		}
+		err := v.unpin()
+		v.snapshot, v.files = nil, nil
+		if err != nil {
+			return v, err
+		}
+	}
+	v.meta, v.hasMeta, err = s.readMeta(v.snapshot, nil)
 	return v, err
+}
+
+// unpin releases the snapshot and its value files.
+func (v *View) unpin() (err error) {
+	if v.snapshot != nil {
+		err = v.snapshot.Close()
+	}
+	if v.files != nil {
+		v.files.release()
+	}
+	return err
 }
 
 // Meta is that of the last checkpoint the view contains.
@@ -49,7 +72,7 @@ func (v *View) Meta() (m Meta, ok bool) { return v.meta, v.hasMeta }
 
 // Get is Store.Get in the view.
 func (v *View) Get(p Position, key, buf []byte) (value []byte, found bool, err error) {
-	return v.store.get(v.snapshot, p, key, buf)
+	return v.store.get(v, p, key, buf)
 }
 
 // Iter walks the keys' records of a range: All(), InNamespace(ns), InSlot(ns, slot), each with .From(p) if wanted.
@@ -58,27 +81,24 @@ func (v *View) Iter(r Range) (it *Iter, err error) {
 		return nil, err
 	}
 	defer v.store.recovered("read", &err)
-	i, err := v.snapshot.NewIter(&pebble.IterOptions{LowerBound: r.from, UpperBound: r.to})
+	reader, err := v.store.newReader(v, &pebble.IterOptions{LowerBound: r.from, UpperBound: r.to})
 	if err != nil {
-		return nil, v.store.explain("read", err)
+		return nil, err
 	}
-	return &Iter{store: v.store, it: i}, nil
+	return &Iter{store: v.store, reader: reader}, nil
 }
 
 // Records hands everything to fn in the store's order, but the meta record: stored key and value, valid during the call
 // only. Replacement.Add takes them. An error of fn ends the walk and is returned.
 func (v *View) Records(fn func(stored, value []byte) error) error {
-	return v.store.walk(v.snapshot, Range{from: []byte{kindKeys}, to: metaKey}, fn)
+	return v.store.walk(v, Range{from: []byte{kindKeys}, to: metaKey}, fn)
 }
 
 // Close lets the view go; its iterators must have been closed. Closing twice does nothing.
 func (v *View) Close() (err error) {
 	v.close.Do(func() {
 		defer v.store.recovered("close a view", &err)
-		if v.snapshot != nil {
-			err = v.snapshot.Close()
-		}
-		err = errors.Join(err, v.store.hold(func(h *holds) error {
+		err = errors.Join(v.unpin(), v.store.hold(func(h *holds) error {
 			if h.views--; h.views == 0 && h.viewsClosed != nil {
 				close(h.viewsClosed)
 				h.viewsClosed = nil
@@ -96,8 +116,9 @@ func (v *View) Close() (err error) {
 //
 // It belongs to one goroutine.
 type Iter struct {
-	store   *Store
-	it      *pebble.Iterator
+	store *Store
+	reader
+	buffers readBuffers
 	started bool
 	done    bool
 	err     error
@@ -129,8 +150,13 @@ func (it *Iter) Key() []byte { return keyOf(it.it.Key()) }
 // Value is the value, read when asked for, valid until the next call of Next.
 func (it *Iter) Value() (value []byte, err error) {
 	defer it.store.recovered("read", &err)
-	value, err = it.it.ValueAndErr()
-	return value, it.store.explain("read", err)
+	return it.value(&it.buffers)
+}
+
+// Head is the head of the value, valid until the next call of Next. It reads no value file.
+func (it *Iter) Head() (head Head, err error) {
+	defer it.store.recovered("read", &err)
+	return it.head()
 }
 
 // Close ends the walk and returns what went wrong in it. Closing twice does nothing.
@@ -139,10 +165,8 @@ func (it *Iter) Close() (err error) {
 		return nil
 	}
 	defer it.store.recovered("read", &err)
-	i := it.it
-	it.it, it.done = nil, true
-	if closeErr := it.store.explain("read", i.Close()); it.err == nil {
-		it.err = closeErr
-	}
+	r := it.reader
+	it.reader, it.done = reader{}, true
+	r.close(&it.err)
 	return it.err
 }

@@ -202,7 +202,7 @@ func (p *process) start(ctx context.Context) (*server.Server, error) {
 	}
 	c.Load().LogSegmentSize = segmentSize // no server reads the values yet
 	return server.StartWith(ctx, c, slog.New(slog.NewTextHandler(&p.node.said, nil)),
-		server.Options{Network: p.host, Files: p.disk, Exit: p.exit, Late: p.node.cluster.pace.late, OneOfMany: true})
+		server.Options{Network: p.host, Files: p.disk, Exit: p.exit, Late: p.node.cluster.pace.late, OneOfMany: true, SmallFiles: true})
 }
 
 // exit is called where the server would end its process.

@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/config"
 )
@@ -27,6 +28,16 @@ type Options struct {
 	// OneOfMany says that the process has other nodes, too. Then this one forces no garbage collections, keeps no reserve on the disk,
 	// and takes 16 GB of address space for a shard.
 	OneOfMany bool
+	// SmallFiles makes the stores use value files of a few KiB, for nearly all values. It is for simulations.
+	SmallFiles bool
+}
+
+// sizeFiles applies SmallFiles to the options of a store.
+func (n *Node) sizeFiles(o store.Options) store.Options {
+	if n.options.SmallFiles {
+		o.MinValueSize, o.ValueFileSize = 2, 64<<10
+	}
+	return o
 }
 
 // Point is where a server may be held up.

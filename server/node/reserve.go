@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/aof"
+	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/lock"
 )
 
@@ -207,7 +208,7 @@ func (n *Node) DiskFull() bool { return n.Disk.Full.Load() || n.reserve.lacks() 
 // lacks returns whether something could not be written for want of room.
 func (r *diskReserve) lacks() bool { return r.full.Load() || r.denied.Load() }
 
-// reservingFS is a store's file system: all but tables may use the reserve.
+// reservingFS is a store's file system: all but tables and value files may use the reserve.
 type reservingFS struct {
 	vfs.FS
 	reserve *diskReserve
@@ -218,7 +219,7 @@ func (fs reservingFS) Unwrap() vfs.FS { return fs.FS }
 
 // Create implements vfs.FS.
 func (fs reservingFS) Create(name string, category vfs.DiskWriteCategory) (f vfs.File, err error) {
-	if filepath.Ext(name) == ".sst" {
+	if store.IsDataFile(name) {
 		f, err := fs.FS.Create(name, category)
 		return tableFile{f, fs.reserve}, err
 	}

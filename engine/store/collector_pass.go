@@ -1,0 +1,247 @@
+package store
+
+import (
+	"bytes"
+	"cmp"
+	"container/heap"
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"slices"
+)
+
+// collect copies the live records of the victims to new value files, and replaces the victims with those in one ingestion. It returns
+// the bytes that this frees: none if it was interrupted or has found a damaged file. The caller holds the commit lock, so no key
+// changes between the check that its record is live and the ingestion of its new pointer.
+func (s *Store) collect(ctx context.Context, victims []*valueFile) (freed int64, err error) {
+	freed, err = s.runPass(ctx, victims)
+	if isNoSpace(err) && len(victims) > 1 { // the best victim alone needs the least room
+		freed, err = s.runPass(ctx, victims[:1])
+	}
+	if errors.Is(err, errCollectionInterrupted) {
+		return 0, nil
+	}
+	var damage *victimDamage
+	if errors.As(err, &damage) {
+		damage.file.damaged.Store(true)
+		s.reportDamage(damage.file, damage.error)
+		return 0, nil
+	}
+	if err != nil {
+		return 0, err
+	}
+	return freed, s.removeObsolete()
+}
+
+// victimDamage is the error of a pass that found one of its value files damaged.
+type victimDamage struct {
+	error
+	file *valueFile
+}
+
+// pass is one run of collect.
+type pass struct {
+	change
+	ctx        context.Context
+	interrupts int64 // the collector's count when the pass began
+}
+
+func (s *Store) runPass(ctx context.Context, victims []*valueFile) (freed int64, err error) {
+	interrupts := s.collector.interrupts.Load()
+	if err := cmp.Or(s.usable(), s.refuseIfShut()); err != nil {
+		return 0, err
+	}
+	dir := s.options.FS.PathJoin(s.options.Dir, collectFolder)
+	if err := s.fs.MkdirAll(dir, 0o755); err != nil {
+		return 0, fmt.Errorf("store: %w", err)
+	}
+	p := &pass{change: s.newChange(dir), ctx: ctx, interrupts: interrupts}
+	p.values.yield = s.yieldInCollection
+	defer func() { err = errors.Join(err, p.discard()) }()
+	if err := s.copyLiveRecords(p, victims); err != nil {
+		return 0, err
+	}
+	kept := slices.DeleteFunc(slices.Clone(s.values.current.Load().files), func(f *valueFile) bool { return slices.Contains(victims, f) })
+	m, _ := s.Meta()
+	if err := p.finishValues(); err != nil {
+		return 0, err
+	}
+	if err := p.finishTables(m, kept); err != nil {
+		return 0, err
+	}
+	copied := p.values.written
+	if err := p.apply(kept, s.ingest); err != nil {
+		return 0, err
+	}
+	s.collector.passes.Add(1)
+	s.collector.copiedBytes.Add(copied)
+	for _, f := range victims {
+		freed += f.size()
+	}
+	return freed - copied, nil
+}
+
+// copyLiveRecords merges the victims in the order of their keys, so that lookups, new pointers and new records are all sequential.
+func (s *Store) copyLiveRecords(p *pass, victims []*valueFile) (err error) {
+	defer s.recovered("collect garbage", &err)
+	r, err := s.newReader(nil, lookupOptions)
+	if err != nil {
+		return err
+	}
+	defer r.close(&err)
+	var scanners scannerHeap
+	for _, f := range victims {
+		scanner := &valueScanner{store: s, file: f}
+		if err := scanner.next(); err != nil {
+			return err
+		}
+		scanners = append(scanners, scanner)
+	}
+	heap.Init(&scanners)
+	for n := 0; len(scanners) > 0; n++ {
+		if n%lookupsPerYield == 0 {
+			s.yieldInCollection()
+		}
+		scanner := scanners[0]
+		if err := p.copyIfLive(r, scanner); err != nil {
+			return err
+		}
+		if scanner.atEnd() {
+			heap.Pop(&scanners)
+			continue
+		}
+		if err := scanner.next(); err != nil {
+			return err
+		}
+		heap.Fix(&scanners, 0)
+	}
+	return nil
+}
+
+// copyIfLive consumes the scanner's record. The checksum of a dead record is verified too: a damaged key makes a live one look dead.
+func (p *pass) copyIfLive(r reader, scanner *valueScanner) error {
+	if p.store.collector.interrupts.Load() != p.interrupts {
+		return errCollectionInterrupted
+	}
+	if err := p.ctx.Err(); err != nil {
+		return err
+	}
+	stored := scanner.key()
+	old, live, err := r.pointsTo(stored, scanner.file, scanner.offset)
+	if err != nil {
+		return err
+	}
+	if !live {
+		return scanner.copyRecord(func([]byte) error { return nil })
+	}
+	raw, err := p.values.beginRecord(stored, old)
+	if err != nil {
+		return err
+	}
+	if err := scanner.copyRecord(p.values.write); err != nil {
+		return err
+	}
+	return p.tables.set(stored, raw)
+}
+
+// valueScanner reads the records of a value file in order. It holds a record's key, but never a whole value.
+type valueScanner struct {
+	store *Store
+	file  *valueFile
+
+	offset uint64 // of the current record
+	header recordHeader
+	start  []byte // the current record up to its payload
+
+	buffer   []byte
+	unread   []byte // the end of buffer
+	position uint64 // the file offset of unread
+}
+
+func (sc *valueScanner) key() []byte { return sc.start[sc.header.size:] }
+
+func (sc *valueScanner) atEnd() bool { return sc.position == sc.file.dataSize }
+
+// next reads the header and the key of the next record. The previous one has been consumed by copyRecord.
+func (sc *valueScanner) next() (err error) {
+	sc.offset = sc.position
+	left := sc.file.dataSize - sc.position
+	if uint64(len(sc.unread)) < min(maxRecordHeaderSize, left) {
+		if err := sc.refill(); err != nil {
+			return err
+		}
+	}
+	if sc.header, err = decodeRecordHeader(sc.unread, left); err != nil {
+		return sc.corrupt(err)
+	}
+	sc.start = sc.start[:0]
+	return sc.read(sc.header.size+sc.header.keySize, func(part []byte) error {
+		sc.start = append(sc.start, part...)
+		return nil
+	})
+}
+
+// copyRecord passes the bytes of the current record to write, in parts, and then verifies its checksum.
+func (sc *valueScanner) copyRecord(write func(part []byte) error) error {
+	if err := write(sc.start); err != nil {
+		return err
+	}
+	checksum := crc32.Checksum(sc.start[checksumSize:], castagnoli)
+	if err := sc.read(sc.header.payloadSize, func(part []byte) error {
+		checksum = crc32.Update(checksum, castagnoli, part)
+		return write(part)
+	}); err != nil {
+		return err
+	}
+	if checksum != sc.header.checksum {
+		return sc.corrupt(errChecksum)
+	}
+	return nil
+}
+
+// read passes the next size bytes of the file to fn, in parts.
+func (sc *valueScanner) read(size uint64, fn func(part []byte) error) error {
+	for size > 0 {
+		if len(sc.unread) == 0 {
+			if err := sc.refill(); err != nil {
+				return err
+			}
+		}
+		n := min(size, uint64(len(sc.unread)))
+		if err := fn(sc.unread[:n]); err != nil {
+			return err
+		}
+		sc.unread, sc.position, size = sc.unread[n:], sc.position+n, size-n
+	}
+	return nil
+}
+
+func (sc *valueScanner) refill() error {
+	sc.store.yieldInCollection()
+	sc.buffer = resize(sc.buffer, min(valueBufferSize, sc.file.dataSize-sc.position))
+	sc.unread = sc.buffer
+	err := sc.store.readAt(sc.file, sc.buffer, sc.position)
+	if errors.Is(err, ErrCorrupt) {
+		return &victimDamage{err, sc.file}
+	}
+	return err
+}
+
+func (sc *valueScanner) corrupt(cause error) error {
+	return &victimDamage{sc.file.corrupt(sc.offset, cause), sc.file}
+}
+
+// scannerHeap has the scanner with the smallest key first. It implements heap.Interface.
+type scannerHeap []*valueScanner
+
+func (h scannerHeap) Len() int           { return len(h) }
+func (h scannerHeap) Less(i, j int) bool { return bytes.Compare(h[i].key(), h[j].key()) < 0 }
+func (h scannerHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
+func (h *scannerHeap) Push(x any)        { *h = append(*h, x.(*valueScanner)) }
+
+func (h *scannerHeap) Pop() any {
+	last := (*h)[len(*h)-1]
+	*h = (*h)[:len(*h)-1]
+	return last
+}

@@ -1,0 +1,101 @@
+package store
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+)
+
+// change is the new tables and value files of a checkpoint, a replacement or a garbage collection.
+type change struct {
+	store  *Store
+	tables tables
+	values valueWriter
+}
+
+// newChange returns a change whose tables are built in dir.
+func (s *Store) newChange(dir string) change {
+	return change{
+		store:  s,
+		tables: tables{fs: s.fs, dir: dir, size: uint64(s.options.TableSize), options: s.writerOptions},
+		values: valueWriter{store: s, yield: s.options.Yield, base: s.values.current.Load().bytes},
+	}
+}
+
+// set writes a key's record, and moves a large value to a value file.
+func (c *change) set(stored, value []byte) error {
+	raw, err := c.values.add(stored, value)
+	if err != nil {
+		return err
+	}
+	return c.tables.set(stored, raw)
+}
+
+// finishValues makes the value files durable, names included.
+func (c *change) finishValues() error {
+	s := c.store
+	if err := c.values.finish(); err != nil || len(c.values.files) == 0 {
+		return err
+	}
+	return s.await("sync", func() error { return s.fs.syncFolder(s.options.Dir) })
+}
+
+// finishTables writes the meta record and makes the tables durable. The record lists the change's value files, and those in kept.
+func (c *change) finishTables(m Meta, kept []*valueFile) error {
+	if err := c.tables.set(metaKey, appendMeta(nil, m, joinFiles(kept, c.values.files)...)); err != nil {
+		return err
+	}
+	return c.tables.finish()
+}
+
+// apply makes a finished change the state of the store, by one call of ingest. Value files that are neither the change's nor in kept
+// become obsolete. The caller holds the commit lock.
+func (c *change) apply(kept []*valueFile, ingest func(paths []string) error) error {
+	s := c.store
+	before, added := s.values.current.Load().files, c.values.disown()
+	s.publish(joinFiles(before, added))
+	if err := ingest(c.tables.paths); err != nil {
+		if s.failure() == nil {
+			s.publish(before)
+		}
+		return err
+	}
+	c.tables.paths = nil // they are Pebble's now
+	s.publish(joinFiles(kept, added))
+	return nil
+}
+
+// discard removes the files that were not applied.
+func (c *change) discard() error { return errors.Join(c.tables.discard(), c.values.discard()) }
+
+func joinFiles(a, b []*valueFile) []*valueFile {
+	files := slices.Concat(a, b)
+	slices.SortFunc(files, func(f, g *valueFile) int { return cmp.Compare(f.number, g.number) })
+	return files
+}
+
+// lockCommits takes the commit lock, which serializes changes of the tables and of the set of value files. Waiters get it in order of
+// arrival. An urgent waiter makes a garbage collection that holds the lock run unthrottled.
+func (s *Store) lockCommits(ctx context.Context, urgent bool) error {
+	if urgent {
+		s.collector.urgentWaiters.Add(1)
+		defer s.collector.urgentWaiters.Add(-1)
+	}
+	select {
+	case s.commitLock <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	case <-s.failing:
+		return fmt.Errorf("store: %w", s.failure())
+	}
+}
+
+func (s *Store) unlockCommits() { <-s.commitLock }
+
+// ingest hands the tables to Pebble: one version edit, so all of them or none, and they hold the meta record.
+func (s *Store) ingest(paths []string) error {
+	return s.await("ingest", func() error { return s.db.Ingest(context.Background(), paths) })
+}

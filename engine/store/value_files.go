@@ -1,0 +1,229 @@
+package store
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/larder-db/larder/lock"
+)
+
+// valueFile describes a complete value file.
+type valueFile struct {
+	number     uint64
+	dataSize   uint64 // bytes of all records
+	footerSize uint64
+	records    uint64
+	path       string
+
+	sets    atomic.Int32  // file sets that contain the file; it is removed when the last one is released
+	garbage atomic.Uint64 // estimated bytes of records that no key points to
+	damaged atomic.Bool   // garbage collection cannot read the file, and skips it
+	handle  *handle       // guarded by the lock of the handle cache; nil if the file is not open
+}
+
+func (f *valueFile) size() int64 { return int64(f.dataSize + f.footerSize) }
+
+// corrupt returns the error that reports damage in the file.
+func (f *valueFile) corrupt(offset uint64, cause error) error {
+	return fmt.Errorf("store: %w: %s: offset %d: %w; %s", ErrCorrupt, f.path, offset, cause, advice)
+}
+
+// fileSet is an immutable list of value files, none of which is removed while the set is referenced.
+type fileSet struct {
+	store *Store
+	files []*valueFile // by number
+	bytes int64
+	refs  atomic.Int64
+}
+
+func (set *fileSet) find(number uint64) *valueFile {
+	i, ok := slices.BinarySearchFunc(set.files, number, func(f *valueFile, n uint64) int { return cmp.Compare(f.number, n) })
+	if !ok {
+		return nil
+	}
+	return set.files[i]
+}
+
+// release drops a reference. It does no I/O: the collector removes the files that become obsolete.
+func (set *fileSet) release() {
+	if set.refs.Add(-1) > 0 {
+		return
+	}
+	var obsolete []*valueFile
+	for _, f := range set.files {
+		if f.sets.Add(-1) == 0 {
+			obsolete = append(obsolete, f)
+		}
+	}
+	if len(obsolete) > 0 {
+		set.store.values.addObsolete(obsolete)
+		set.store.wakeCollector()
+	}
+}
+
+// valueFiles tracks the value files of a store.
+type valueFiles struct {
+	current    atomic.Pointer[fileSet] // holds one reference
+	lastNumber atomic.Uint64
+	handles    *handleCache
+
+	diskBytes    atomic.Int64 // of all files that have been in a set and are not removed yet
+	pendingBytes atomic.Int64 // of files that are not committed yet
+
+	mu struct {
+		lock.Leaf
+		obsolete []*valueFile
+	}
+}
+
+func (v *valueFiles) addObsolete(files []*valueFile) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.mu.obsolete = append(v.mu.obsolete, files...)
+}
+
+// acquire returns the current set, which the caller must release.
+func (v *valueFiles) acquire() *fileSet {
+	for {
+		set := v.current.Load()
+		if refs := set.refs.Load(); refs > 0 && set.refs.CompareAndSwap(refs, refs+1) {
+			return set
+		}
+	}
+}
+
+// publish makes files, which are sorted by number, the current set. The caller holds the commit lock.
+func (s *Store) publish(files []*valueFile) {
+	set := &fileSet{store: s, files: files}
+	set.refs.Store(1)
+	for _, f := range files {
+		if f.sets.Add(1) == 1 {
+			s.values.diskBytes.Add(f.size())
+		}
+		set.bytes += f.size()
+	}
+	if old := s.values.current.Swap(set); old != nil {
+		old.release()
+	}
+}
+
+// reader is a Pebble iterator, and the value files that its pointers can refer to.
+type reader struct {
+	it    *pebble.Iterator
+	files *fileSet
+}
+
+// newReader opens a reader of the view, or of the store's current state if view is nil.
+//
+// A commit publishes its new files before it changes the tables, and retires old files afterwards. So a set that was current both before
+// and after the iterator was opened contains every file that the iterator can point to.
+func (s *Store) newReader(view *View, options *pebble.IterOptions) (reader, error) {
+	if view != nil {
+		it, err := view.snapshot.NewIter(options)
+		if err != nil {
+			return reader{}, s.explain("read", err)
+		}
+		view.files.refs.Add(1)
+		return reader{it, view.files}, nil
+	}
+	for {
+		r := reader{files: s.values.acquire()}
+		var err error
+		if r.it, err = s.db.NewIter(options); err != nil {
+			r.files.release()
+			return reader{}, s.explain("read", err)
+		}
+		if s.values.current.Load() == r.files {
+			return r, nil
+		}
+		if r.close(&err); err != nil {
+			return reader{}, err
+		}
+	}
+}
+
+// close closes the reader, and stores the iterator's error in *err unless that holds an earlier one.
+func (r reader) close(err *error) {
+	defer r.files.release()
+	if closeErr := r.it.Close(); *err == nil {
+		*err = r.files.store.explain("read", closeErr)
+	}
+}
+
+// openValueFiles checks that the files which the meta record lists are there, and publishes them. It returns the paths of all other
+// value files, which a crash has left behind.
+func (s *Store) openValueFiles(files []*valueFile) (orphans []string, err error) {
+	fs, dir := s.options.FS, s.options.Dir
+	for _, f := range files {
+		f.path = fs.PathJoin(dir, valueFileName(f.number))
+		info, err := fs.Stat(f.path)
+		switch {
+		case isNotExist(err):
+			return nil, fmt.Errorf("store: open: %w: %s is missing; %s", ErrCorrupt, f.path, advice)
+		case err != nil:
+			return nil, fmt.Errorf("store: open: %w", err)
+		case info.Size() != f.size():
+			return nil, fmt.Errorf("store: open: %w: %s has %d bytes instead of %d; %s", ErrCorrupt, f.path, info.Size(), f.size(), advice)
+		}
+	}
+	s.publish(files)
+	names, err := fs.List(dir)
+	if err != nil {
+		return nil, fmt.Errorf("store: open: %w", err)
+	}
+	for _, name := range names {
+		number, ok := parseValueFileName(name)
+		if !ok {
+			continue
+		}
+		s.values.lastNumber.Store(max(number, s.values.lastNumber.Load()))
+		if s.values.current.Load().find(number) == nil {
+			orphans = append(orphans, fs.PathJoin(dir, name))
+		}
+	}
+	return orphans, nil
+}
+
+// removeObsolete removes the value files that no set contains any more. A file that cannot be removed is retried by the next call.
+func (s *Store) removeObsolete() (err error) {
+	if s.failure() != nil {
+		return nil // the MANIFEST on disk may still need them
+	}
+	v := &s.values
+	v.mu.Lock()
+	files := v.mu.obsolete
+	v.mu.obsolete = nil
+	v.mu.Unlock()
+	for _, f := range files {
+		v.handles.evict(f)
+		if removeErr := s.options.FS.Remove(f.path); removeErr != nil && !isNotExist(removeErr) {
+			err = errors.Join(err, fmt.Errorf("store: remove an obsolete value file: %w", removeErr))
+			v.addObsolete([]*valueFile{f})
+			continue
+		}
+		v.diskBytes.Add(-f.size())
+	}
+	return err
+}
+
+// closeValueFiles closes the handles of the store's files. No reader is open.
+func (s *Store) closeValueFiles() {
+	v := &s.values
+	v.mu.Lock()
+	files := slices.Concat(v.mu.obsolete, v.current.Load().files)
+	v.mu.Unlock()
+	for _, f := range files {
+		v.handles.evict(f)
+	}
+}
+
+// valueFileSize is the size at which a writer starts the next file, if the store has total bytes of value files. Small stores have
+// small files, because garbage collection frees whole files and needs room for their live values.
+func (s *Store) valueFileSize(total int64) int64 {
+	return min(max(total/16, s.options.ValueFileSize/32), s.options.ValueFileSize)
+}

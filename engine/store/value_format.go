@@ -1,0 +1,190 @@
+package store
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"path/filepath"
+	"strconv"
+	"strings"
+)
+
+// A value file is immutable. It holds records in the order of their stored keys, and then a footer. Integers are uvarints, except for
+// checksums, which are CRC-32C in 4 little-endian bytes.
+//
+//	record   checksum of the rest, codec(1), key length, payload length, stored key, payload
+//	footer   for each sample: weight, record offset, key length, stored key; then the checksum, seeded with the file's number
+//
+// A record does not depend on its position, so garbage collection copies it unchanged. In the tables, a pointer replaces the value:
+//
+//	pointer  0xff, file number, record offset, record length, value length, the head of the value
+//
+// A value that begins with 0xff always goes to a value file, so the first byte distinguishes pointers from inline values. No release
+// has stored such a value inline.
+const pointerTag = 0xff
+
+// The codecs of payloads.
+const (
+	codecNone   = 0
+	codecSnappy = 1
+)
+
+const (
+	checksumSize        = 4
+	maxRecordHeaderSize = checksumSize + 1 + 2*binary.MaxVarintLen64
+	valueFileExtension  = ".val"
+)
+
+// The head of a value is its first byte and, if that has the bit LongHead, the eight bytes after it. It is kept in the pointer, and can be
+// read without access to the value file.
+const (
+	LongHead    = 1 << 6
+	MaxHeadSize = 9
+)
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+var (
+	errPointer  = errors.New("malformed value pointer")
+	errRecord   = errors.New("malformed record")
+	errChecksum = errors.New("checksum mismatch")
+)
+
+// IsDataFile reports whether a file of a store is a table or a value file. A failure to write one is harmless: the store stays as it was.
+func IsDataFile(name string) bool {
+	extension := filepath.Ext(name)
+	return extension == ".sst" || extension == valueFileExtension
+}
+
+func valueFileName(number uint64) string { return fmt.Sprintf("%06d%s", number, valueFileExtension) }
+
+func parseValueFileName(name string) (number uint64, ok bool) {
+	digits, ok := strings.CutSuffix(name, valueFileExtension)
+	if !ok {
+		return 0, false
+	}
+	number, err := strconv.ParseUint(digits, 10, 63)
+	return number, err == nil && name == valueFileName(number)
+}
+
+func headOf(value []byte) []byte {
+	size := 1
+	if len(value) > 0 && value[0]&LongHead != 0 {
+		size = MaxHeadSize
+	}
+	return value[:min(size, len(value))]
+}
+
+// pointer locates a value in a value file.
+type pointer struct {
+	file       uint64
+	offset     uint64
+	recordSize uint64
+	valueSize  uint64
+	head       []byte
+}
+
+func isPointer(raw []byte) bool { return len(raw) > 0 && raw[0] == pointerTag }
+
+func appendPointer(b []byte, p pointer) []byte {
+	b = appendUvarints(append(b, pointerTag), p.file, p.offset, p.recordSize, p.valueSize)
+	return append(b, p.head...)
+}
+
+// decodePointer returns a pointer whose head aliases raw.
+func decodePointer(raw []byte) (p pointer, err error) {
+	head, ok := readUvarints(raw[1:], &p.file, &p.offset, &p.recordSize, &p.valueSize)
+	if !ok || len(head) > MaxHeadSize || uint64(len(head)) > p.valueSize {
+		return pointer{}, errPointer
+	}
+	p.head = head
+	return p, nil
+}
+
+// recordHeader is the part of a record before its key.
+type recordHeader struct {
+	checksum    uint32
+	codec       byte
+	size        uint64 // of the header itself
+	keySize     uint64
+	payloadSize uint64
+}
+
+func (h recordHeader) recordSize() uint64 { return h.size + h.keySize + h.payloadSize }
+
+// appendRecordStart appends everything of a record but its payload.
+func appendRecordStart(b []byte, codec byte, stored, payload []byte) []byte {
+	start := len(b)
+	b = appendUvarints(append(b, 0, 0, 0, 0, codec), uint64(len(stored)), uint64(len(payload)))
+	b = append(b, stored...)
+	checksum := crc32.Update(crc32.Checksum(b[start+checksumSize:], castagnoli), castagnoli, payload)
+	binary.LittleEndian.PutUint32(b[start:], checksum)
+	return b
+}
+
+// decodeRecordHeader decodes the header at the start of b, of a record that has at most maxSize bytes.
+func decodeRecordHeader(b []byte, maxSize uint64) (h recordHeader, err error) {
+	if len(b) <= checksumSize {
+		return h, errRecord
+	}
+	h.checksum, h.codec = binary.LittleEndian.Uint32(b), b[checksumSize]
+	rest, ok := readUvarints(b[checksumSize+1:], &h.keySize, &h.payloadSize)
+	h.size = uint64(len(b) - len(rest))
+	if !ok || h.codec > codecSnappy || h.keySize > maxSize || h.payloadSize > maxSize || h.recordSize() > maxSize {
+		return recordHeader{}, errRecord
+	}
+	return h, nil
+}
+
+// sample is a record that stands for weight equal shares of its file's bytes.
+type sample struct {
+	weight uint64
+	offset uint64
+	stored []byte
+}
+
+func appendFooter(b []byte, number uint64, samples []sample) []byte {
+	start := len(b)
+	for _, s := range samples {
+		b = append(appendUvarints(b, s.weight, s.offset, uint64(len(s.stored))), s.stored...)
+	}
+	return binary.LittleEndian.AppendUint32(b, crc32.Update(uint32(number), castagnoli, b[start:]))
+}
+
+// decodeFooter returns samples whose keys alias b.
+func decodeFooter(b []byte, number uint64) (samples []sample, err error) {
+	end := len(b) - checksumSize
+	if end < 0 || binary.LittleEndian.Uint32(b[end:]) != crc32.Update(uint32(number), castagnoli, b[:end]) {
+		return nil, errChecksum
+	}
+	for b = b[:end]; len(b) > 0; {
+		var s sample
+		var keySize uint64
+		rest, ok := readUvarints(b, &s.weight, &s.offset, &keySize)
+		if !ok || keySize > uint64(len(rest)) {
+			return nil, errRecord
+		}
+		s.stored, b = rest[:keySize], rest[keySize:]
+		samples = append(samples, s)
+	}
+	return samples, nil
+}
+
+func appendUvarints(b []byte, values ...uint64) []byte {
+	for _, v := range values {
+		b = binary.AppendUvarint(b, v)
+	}
+	return b
+}
+
+func readUvarints(b []byte, fields ...*uint64) (rest []byte, ok bool) {
+	for _, field := range fields {
+		v, n := binary.Uvarint(b)
+		if n <= 0 {
+			return nil, false
+		}
+		*field, b = v, b[n:]
+	}
+	return b, true
+}

@@ -1,0 +1,193 @@
+package store
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"slices"
+	"sync"
+
+	"github.com/klauspost/compress/s2"
+)
+
+// maxPooledBuffer is the largest buffer that is kept for later reads, in bytes.
+const maxPooledBuffer = 128 << 10
+
+// readBuffers are the memory of one reader. A value that was read into them is valid until the next read.
+type readBuffers struct {
+	stored []byte // the key of a lookup
+	record []byte
+	value  []byte // decompressed
+}
+
+var readBufferPool = sync.Pool{New: func() any { return new(readBuffers) }}
+
+func newReadBuffers() *readBuffers { return readBufferPool.Get().(*readBuffers) }
+
+func (b *readBuffers) oversized() bool {
+	return max(cap(b.stored), cap(b.record), cap(b.value)) > maxPooledBuffer
+}
+
+func (b *readBuffers) recycle() {
+	if !b.oversized() {
+		readBufferPool.Put(b)
+	}
+}
+
+func resize(b []byte, size uint64) []byte { return slices.Grow(b[:0], int(size))[:size] }
+
+// location is a pointer together with its file.
+type location struct {
+	pointer
+	valueFile *valueFile
+}
+
+// locate decodes a pointer and checks it against the set.
+func (set *fileSet) locate(raw []byte) (location, error) {
+	s := set.store
+	p, err := decodePointer(raw)
+	if err != nil {
+		return location{}, fmt.Errorf("store: read: %w: %s: %w; %s", ErrCorrupt, s.options.Dir, err, advice)
+	}
+	f := set.find(p.file)
+	if f == nil {
+		return location{}, fmt.Errorf("store: read: %w: %s is missing; %s",
+			ErrCorrupt, s.options.FS.PathJoin(s.options.Dir, valueFileName(p.file)), advice)
+	}
+	if p.offset > f.dataSize || p.recordSize > f.dataSize-p.offset {
+		return location{}, f.corrupt(p.offset, errPointer)
+	}
+	return location{p, f}, nil
+}
+
+// rawValue returns the inline value or the pointer at the iterator's position.
+func (r reader) rawValue() ([]byte, error) {
+	raw, err := r.it.ValueAndErr()
+	return raw, r.files.store.explain("read", err)
+}
+
+// value returns the value at the iterator's position.
+func (r reader) value(b *readBuffers) ([]byte, error) {
+	raw, err := r.rawValue()
+	if err != nil || !isPointer(raw) {
+		return raw, err
+	}
+	at, err := r.files.locate(raw)
+	if err != nil {
+		return nil, err
+	}
+	return r.files.store.readValue(at, r.it.Key(), b)
+}
+
+// Head describes a value without its contents.
+type Head struct {
+	Bytes []byte // the start of the value: at least its head (see LongHead), and all of it if the value is inline
+	Size  int    // of the whole value
+}
+
+// Complete reports whether Bytes is the whole value.
+func (h Head) Complete() bool { return len(h.Bytes) == h.Size }
+
+// head returns the head of the value at the iterator's position.
+func (r reader) head() (Head, error) {
+	raw, err := r.rawValue()
+	if err != nil || !isPointer(raw) {
+		return Head{raw, len(raw)}, err
+	}
+	at, err := r.files.locate(raw)
+	return Head{at.head, int(at.valueSize)}, err
+}
+
+// readValue reads the value of a stored key from its file.
+func (s *Store) readValue(at location, stored []byte, b *readBuffers) ([]byte, error) {
+	b.record = resize(b.record, at.recordSize)
+	if err := s.readAt(at.valueFile, b.record, at.offset); err != nil {
+		return nil, err
+	}
+	return b.decodeValue(at, stored)
+}
+
+// readCachedValue is readValue if the record is in the page cache, or if the system cannot report whether it is. Otherwise it starts the
+// read from disk and returns without waiting, with ok false.
+func (s *Store) readCachedValue(at location, stored []byte, b *readBuffers) (value []byte, ok bool, err error) {
+	h, err := s.openHandle(at.valueFile)
+	if err != nil {
+		return nil, false, err
+	}
+	defer h.release()
+	if at.recordSize <= maxPooledBuffer && !h.blocking.Load() {
+		b.record = resize(b.record, at.recordSize)
+		complete, supported := readNoWait(h.file, b.record, int64(at.offset))
+		if complete {
+			value, err = b.decodeValue(at, stored)
+			return value, true, err
+		}
+		if supported {
+			_ = h.file.Prefetch(int64(at.offset), int64(at.recordSize)) // only a hint: the later read reports errors
+			return nil, false, nil
+		}
+		h.blocking.Store(true)
+	}
+	value, err = s.readValue(at, stored, b)
+	return value, true, err
+}
+
+func (s *Store) openHandle(f *valueFile) (*handle, error) {
+	h, err := s.values.handles.open(s.options.FS, f)
+	switch {
+	case isNotExist(err):
+		return nil, fmt.Errorf("store: read: %w: %s is missing; %s", ErrCorrupt, f.path, advice)
+	case err != nil:
+		return nil, fmt.Errorf("store: read %s: %w", f.path, err)
+	}
+	return h, nil
+}
+
+// readAt fills p from a value file.
+func (s *Store) readAt(f *valueFile, p []byte, offset uint64) error {
+	h, err := s.openHandle(f)
+	if err != nil {
+		return err
+	}
+	defer h.release()
+	n, err := h.file.ReadAt(p, int64(offset))
+	switch {
+	case n == len(p):
+		return nil
+	case err == nil || errors.Is(err, io.EOF):
+		return f.corrupt(offset, io.ErrUnexpectedEOF)
+	}
+	return fmt.Errorf("store: read %s: %w", f.path, err)
+}
+
+// decodeValue verifies the record in b.record, and returns its value.
+func (b *readBuffers) decodeValue(at location, stored []byte) (value []byte, err error) {
+	record := b.record
+	if len(record) < checksumSize || binary.LittleEndian.Uint32(record) != crc32.Checksum(record[checksumSize:], castagnoli) {
+		return nil, at.valueFile.corrupt(at.offset, errChecksum)
+	}
+	h, err := decodeRecordHeader(record, at.recordSize)
+	if err != nil || h.recordSize() != at.recordSize {
+		return nil, at.valueFile.corrupt(at.offset, errRecord)
+	}
+	if !bytes.Equal(record[h.size:h.size+h.keySize], stored) {
+		return nil, at.valueFile.corrupt(at.offset, errors.New("the record belongs to another key"))
+	}
+	value = record[h.size+h.keySize:]
+	if h.codec == codecSnappy {
+		if size, err := s2.DecodedLen(value); err != nil || size > maxCompressedValue {
+			return nil, at.valueFile.corrupt(at.offset, errRecord)
+		}
+		if b.value, err = s2.Decode(b.value[:cap(b.value)], value); err != nil {
+			return nil, at.valueFile.corrupt(at.offset, err)
+		}
+		value = b.value
+	}
+	if uint64(len(value)) != at.valueSize {
+		return nil, at.valueFile.corrupt(at.offset, errRecord)
+	}
+	return value, nil
+}

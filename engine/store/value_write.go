@@ -1,0 +1,182 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/klauspost/compress/s2"
+)
+
+const (
+	valueBufferSize = 64 << 10 // bytes that a value file is written and scanned in
+
+	// maxCompressedValue is the size of the largest value that is compressed. Compression needs a second copy in memory.
+	maxCompressedValue = 4 << 20
+)
+
+// valueWriter writes records, in the order of their keys, to as many value files as they need. It owns the files until they are
+// committed.
+type valueWriter struct {
+	store *Store
+	yield func()
+	base  int64 // bytes of the other value files that the store will have
+
+	files   []*valueFile
+	file    vfs.File // the last of files, while it is open
+	sampler sampler
+	written int64
+	buffer  []byte // not written to file yet
+
+	start, compressed, pointer []byte
+}
+
+// separates reports whether a value goes to a value file. The key is stored a second time there, so a long key needs a longer value.
+func (s *Store) separates(stored, value []byte) bool {
+	return len(value) >= s.options.MinValueSize && len(stored) <= max(len(value), DefaultMinValueSize) || isPointer(value)
+}
+
+// add returns the bytes that the tables store for a value: the value itself, or a pointer that is valid until the next call.
+func (w *valueWriter) add(stored, value []byte) ([]byte, error) {
+	if !w.store.separates(stored, value) {
+		return value, nil
+	}
+	codec, payload := w.compress(value)
+	w.start = appendRecordStart(w.start[:0], codec, stored, payload)
+	p := pointer{recordSize: uint64(len(w.start) + len(payload)), valueSize: uint64(len(value)), head: headOf(value)}
+	raw, err := w.beginRecord(stored, p)
+	if err == nil {
+		err = w.write(w.start)
+	}
+	if err == nil {
+		err = w.write(payload)
+	}
+	return raw, err
+}
+
+// compress compresses a value if that saves an eighth of it.
+func (w *valueWriter) compress(value []byte) (codec byte, payload []byte) {
+	if len(value) > maxCompressedValue {
+		return codecNone, value
+	}
+	w.compressed = s2.EncodeSnappy(w.compressed[:cap(w.compressed)], value)
+	if len(w.compressed) > len(value)-len(value)/8 {
+		return codecNone, value
+	}
+	return codecSnappy, w.compressed
+}
+
+// beginRecord assigns a file and an offset to the record that p describes, and returns the encoded pointer. The caller then writes the
+// record's bytes.
+func (w *valueWriter) beginRecord(stored []byte, p pointer) ([]byte, error) {
+	if w.file != nil && int64(w.last().dataSize) >= w.store.valueFileSize(w.base+w.written) {
+		if err := w.finish(); err != nil {
+			return nil, err
+		}
+	}
+	if w.file == nil {
+		if err := w.create(); err != nil {
+			return nil, err
+		}
+	}
+	f := w.last()
+	p.file, p.offset = f.number, f.dataSize
+	w.sampler.add(stored, p.offset, p.recordSize)
+	f.dataSize += p.recordSize
+	f.records++
+	w.pointer = appendPointer(w.pointer[:0], p)
+	return w.pointer, nil
+}
+
+func (w *valueWriter) last() *valueFile { return w.files[len(w.files)-1] }
+
+func (w *valueWriter) create() error {
+	s := w.store
+	f := &valueFile{number: s.values.lastNumber.Add(1)}
+	f.path = s.options.FS.PathJoin(s.options.Dir, valueFileName(f.number))
+	file, err := s.options.FS.Create(f.path, vfs.WriteCategoryUnspecified)
+	if err != nil {
+		return fmt.Errorf("store: create a value file: %w", err)
+	}
+	w.files = append(w.files, f)
+	w.file = vfs.NewSyncingFile(file, vfs.SyncingFileOptions{BytesPerSync: bytesPerSync})
+	w.sampler = newSampler(f.number)
+	if w.buffer == nil {
+		w.buffer = make([]byte, 0, valueBufferSize)
+	}
+	return nil
+}
+
+func (w *valueWriter) write(p []byte) error {
+	for len(p) > 0 {
+		n := min(len(p), cap(w.buffer)-len(w.buffer))
+		w.buffer, p = append(w.buffer, p[:n]...), p[n:]
+		if len(w.buffer) == cap(w.buffer) {
+			if err := w.flush(); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (w *valueWriter) flush() error {
+	s := w.store
+	if err := s.failure(); err != nil {
+		return fmt.Errorf("store: %w", err)
+	}
+	w.yield()
+	n, err := w.file.Write(w.buffer)
+	w.buffer = w.buffer[:0]
+	w.written += int64(n)
+	s.values.pendingBytes.Add(int64(n))
+	s.fs.written.Add(int64(n))
+	if err != nil {
+		return fmt.Errorf("store: write %s: %w", w.last().path, err)
+	}
+	return nil
+}
+
+// finish completes and syncs the open file, if there is one.
+func (w *valueWriter) finish() error {
+	if w.file == nil {
+		return nil
+	}
+	f := w.last()
+	footer := appendFooter(nil, f.number, w.sampler.result())
+	f.footerSize = uint64(len(footer))
+	if err := w.write(footer); err != nil {
+		return err
+	}
+	if err := w.flush(); err != nil {
+		return err
+	}
+	file := w.file
+	w.file = nil
+	if err := errors.Join(file.Sync(), file.Close()); err != nil {
+		return fmt.Errorf("store: write %s: %w", f.path, err)
+	}
+	return nil
+}
+
+// disown makes the caller responsible for the files.
+func (w *valueWriter) disown() []*valueFile {
+	files := w.files
+	w.store.values.pendingBytes.Add(-w.written)
+	w.files, w.written = nil, 0
+	return files
+}
+
+// discard removes the files that the writer still owns.
+func (w *valueWriter) discard() (err error) {
+	if w.file != nil {
+		_ = w.file.Close() // the file is removed
+		w.file = nil
+	}
+	for _, f := range w.disown() {
+		if removeErr := w.store.options.FS.Remove(f.path); removeErr != nil && !isNotExist(removeErr) && err == nil {
+			err = fmt.Errorf("store: remove an uncommitted value file: %w", removeErr)
+		}
+	}
+	return err
+}

@@ -1,13 +1,6 @@
 package command
 
-import (
-	"strings"
-
-	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/engine/reply"
-	"github.com/larder-db/larder/engine/value"
-	"github.com/larder-db/larder/engine/value/document"
-)
+import "github.com/larder-db/larder/engine/value/document"
 
 // Commands on JSON documents. A path that begins with $ selects any number of places, and the reply has an element for each. An older path stands
 // for one place, and a command that finds none answers with an error or null.
@@ -30,7 +23,7 @@ var jsonCommands = []Command{
 	},
 	{
 		Name: "JSON.ARRPOP", Arity: -2, Flags: Write, Keys: oneKey(RW | Access | Delete), Do: jsonArrPop, Event: "json.arrpop",
-		Group: "json", Since: "8.0.0", Summary: "Removes an element of arrays and returns it.", Syntax: "key [element(path [index:integer])]", Complexity: "O(N)",
+		Group: "json", Since: "8.0.0", Summary: "Removes an element of arrays and returns it.", Syntax: "key [FORMAT format{STRINGS|EXPAND1|EXPAND}] [element(path [index:integer])]", Complexity: "O(N)",
 	},
 	{
 		Name: "JSON.ARRTRIM", Arity: 5, Flags: Write, Keys: oneKey(RW | Delete), Do: jsonArrTrim, Event: "json.arrtrim",
@@ -61,7 +54,7 @@ var jsonCommands = []Command{
 	{
 		Name: "JSON.GET", Arity: -2, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: jsonGet,
 		Group: "json", Since: "8.0.0", Summary: "Returns values as JSON.",
-		Syntax: "key [INDENT indent] [NEWLINE newline] [SPACE space] [path...]", Complexity: "O(N)",
+		Syntax: "key [INDENT indent] [NEWLINE newline] [SPACE space] [FORMAT format{STRING|EXPAND1|EXPAND}] [path...]", Complexity: "O(N)",
 	},
 	{
 		Name: "JSON.MERGE", Arity: 4, Flags: Write | DenyOOM, Keys: oneKey(RW | Update), Do: jsonMerge, Event: "json.merge",
@@ -103,7 +96,7 @@ var jsonCommands = []Command{
 	{
 		Name: "JSON.SET", Arity: -4, Flags: Write | DenyOOM, Keys: oneKey(RW | Update), Do: jsonSet, Event: "json.set",
 		Group: "json", Since: "8.0.0", Summary: "Sets values, or adds a member to objects, or stores a document.",
-		Syntax: "key path value [condition{NX|XX}] [FPHA precision]", Complexity: "O(M+N)",
+		Syntax: "key path value [condition{NX|XX}] [FPHA precision] [FORMAT format{JSON|STRING}]", Complexity: "O(M+N)",
 	},
 	{
 		Name: "JSON.STRAPPEND", Arity: -3, Flags: Write | DenyOOM, Keys: oneKey(RW | Insert), Do: jsonStrAppend, Event: "json.strappend",
@@ -121,194 +114,4 @@ var jsonCommands = []Command{
 		Name: "JSON.TYPE", Arity: -2, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: jsonType,
 		Group: "json", Since: "8.0.0", Summary: "Returns the types of values.", Syntax: "key [path]", Complexity: "O(N)",
 	},
-}
-
-// effortOfLooking is what a script pays for a value that a path looks at, in bytes of a string.
-const effortOfLooking = 8
-
-// noDocument answers a command on a key that is not there.
-const noDocument = "ERR could not perform this operation on a key that doesn't exist"
-
-// selection is what a path selects in the document of a key.
-type selection struct {
-	tx      *keyspace.Tx
-	w       reply.Writer
-	key     []byte
-	entry   keyspace.Entry
-	doc     []byte // nil: the key is not there
-	text    []byte // the path
-	path    *document.Path
-	places  []int
-	results []byte // of a projection: then places lie in it, not in doc
-	work    int    // of the command's paths so far
-	changed bool   // doc is to be stored
-}
-
-var rootPath = []byte{'.'}
-
-// choose looks up a document and the places of a path. ok is false if it has answered an error.
-func choose(tx *keyspace.Tx, key, path []byte, w reply.Writer) (s selection, ok bool) {
-	return chooseBy(document.ParsePath, tx, key, path, w)
-}
-
-// query is choose for the commands that take projections too.
-func query(tx *keyspace.Tx, key, path []byte, w reply.Writer) (s selection, ok bool) {
-	return chooseBy(document.ParseQuery, tx, key, path, w)
-}
-
-type pathParser func(text []byte) (*document.Path, error)
-
-func chooseBy(parse pathParser, tx *keyspace.Tx, key, path []byte, w reply.Writer) (s selection, ok bool) {
-	s = selection{tx: tx, w: w, key: key, text: path}
-	if s.path, ok = jsonPath(parse, path, w); !ok {
-		return s, false
-	}
-	if !s.lookUp() {
-		return s, false
-	}
-	return s, s.doc == nil || s.find()
-}
-
-// pathOr is the argument at i, or the whole document.
-func pathOr(args [][]byte, i int) []byte {
-	if len(args) > i {
-		return args[i]
-	}
-	return rootPath
-}
-
-func jsonPath(parse pathParser, text []byte, w reply.Writer) (*document.Path, bool) {
-	p, err := parse(text)
-	if err != nil {
-		w.Error("ERR " + err.Error())
-	}
-	return p, err == nil
-}
-
-func (s *selection) lookUp() (ok bool) {
-	e, found := s.tx.Get(s.tx.DB(), s.key)
-	if !found {
-		return true
-	}
-	if e.Kind != value.JSON {
-		s.w.Error(reply.WrongType)
-		return false
-	}
-	s.entry = e
-	return s.read(e)
-}
-
-// read reads the document of an entry. It is checked here if it is stored in pieces; others are checked when they are read from the disk.
-func (s *selection) read(e keyspace.Entry) (ok bool) {
-	doc := s.tx.Whole(s.tx.DB(), s.key, e)
-	if doc == nil {
-		return false // this is an event loop, and a worker does it
-	}
-	if e.Long() {
-		if err := document.Check(doc); err != nil {
-			s.w.Error("ERR " + err.Error())
-			return false
-		}
-	}
-	s.doc = doc
-	return true
-}
-
-func (s *selection) find() (ok bool) {
-	var err error
-	before := s.work
-	if s.results = nil; s.path.IsProjection() {
-		s.results, s.places, err = s.path.Project(s.doc, &s.work)
-	} else {
-		s.places, err = s.path.Find(s.doc, &s.work)
-	}
-	if err != nil {
-		s.w.Error("ERR " + err.Error())
-	}
-	s.tx.StriveMore((s.work - before) * effortOfLooking)
-	return err == nil
-}
-
-// at is the i-th value.
-func (s *selection) at(i int) []byte {
-	if s.results != nil {
-		return s.results[s.places[i]:]
-	}
-	return s.doc[s.places[i]:]
-}
-
-// plainPath is the path for an error, on one line.
-func (s *selection) plainPath() string {
-	return strings.Map(func(r rune) rune {
-		if r < ' ' {
-			return ' '
-		}
-		return r
-	}, strings.ToValidUTF8(string(s.text[:min(len(s.text), 200)]), "?"))
-}
-
-// missing answers that the path selects nothing, or, with what, nothing that fits.
-func (s *selection) missing(what string) {
-	if what != "" {
-		what = " or " + what
-	}
-	s.w.Error("ERR Path '" + s.plainPath() + "' does not exist" + what)
-}
-
-// store puts a changed document in the place of the old one.
-func (s *selection) store(doc []byte) {
-	s.tx.Put(s.tx.DB(), s.key, keyspace.Entry{Kind: value.JSON, Value: doc, Expire: s.entry.Expire})
-}
-
-// edit returns the document with changed places, which are sorted; nil: it has answered an error. s.doc may be the stored bytes themselves, so it
-// must not be read once the new document is stored.
-func (s *selection) edit(places []int, change document.Change) []byte {
-	doc, err := document.Edit(s.doc, places, change)
-	if err != nil {
-		s.w.Error("ERR " + err.Error())
-		return nil
-	}
-	return doc
-}
-
-// parse reads a value that a client has given.
-func parseJSON(dst, text []byte, w reply.Writer) ([]byte, bool) {
-	node, err := document.Parse(dst, text)
-	if err != nil {
-		w.Error("ERR " + err.Error())
-	}
-	return node, err == nil
-}
-
-// each answers with an element for each place of a JSONPath, or with that of the last place where what fits. An older path without one is an error.
-func (s *selection) each(fits func(node []byte) bool, what string, answer func(i int)) {
-	if !s.path.Old {
-		s.w.Array(len(s.places))
-		for i := range s.places {
-			if fits(s.at(i)) {
-				answer(i)
-			} else {
-				s.w.Null()
-			}
-		}
-		return
-	}
-	for i := len(s.places) - 1; i >= 0; i-- {
-		if fits(s.at(i)) {
-			answer(i)
-			return
-		}
-	}
-	s.missing(what)
-}
-
-// first leaves the first place of an older path, which is the one that is read.
-func (s *selection) first() {
-	if s.path.Old {
-		s.places = s.places[:min(len(s.places), 1)]
-	}
-}
-
-func isKind(kind document.Kind) func([]byte) bool {
-	return func(node []byte) bool { return document.KindOf(node) == kind }
 }

@@ -42,6 +42,10 @@ const (
 	moreBitOps = 3
 	// laterCommands: the log may have commands of the generation firstLater, and scripts see them.
 	laterCommands = 3
+	// boundedValues: JSON commands, filters, sketches, BITOP and LCS limit their CPU time and memory, and long values are read and changed piece by piece.
+	boundedValues = 4
+	// exactModules: commands on JSON documents, filters and sketches accept the arguments that Redis 8.8 accepts, and reply as it does.
+	exactModules = 4
 	// hashOrderProbes: in scripts too, ZINTER, ZDIFF and their kin read their first source in the order of its hashes, which changes the effort.
 	hashOrderProbes = 4
 )

@@ -131,6 +131,52 @@ func (s *String) AppendTo(b []byte, from, to int) []byte {
 	return b
 }
 
+// Piece returns the piece that contains an offset, and the offset of its first byte. The piece is nil if it was never written or cannot be had, and lacks
+// the zeros at its end. The caller has called Len since the last change of the key.
+func (s *String) Piece(at int) (start int, piece []byte) {
+	id := uint32(at / pieceSize)
+	if s.home.HasNode(id) {
+		if b := s.home.Node(id); len(b) > 0 {
+			piece = b[1:]
+		}
+	}
+	return int(id) * pieceSize, piece
+}
+
+// PieceSize is the length of the pieces of a String, in bytes.
+const PieceSize = pieceSize
+
+// Move copies n bytes within the string, which becomes longer if need be. The ranges may overlap.
+func (s *String) Move(to, from, n int) {
+	buffer := make([]byte, 0, min(n, 4*pieceSize))
+	for done := 0; done < n; done += len(buffer) {
+		size := min(n-done, cap(buffer))
+		at := done
+		if to > from {
+			at = n - done - size
+		}
+		buffer = s.AppendTo(buffer[:0], from+at, from+at+size)
+		s.Write(to+at, buffer)
+	}
+}
+
+// Truncate shortens the string to n bytes. Every byte of the string must have been written: the pieces that go are not read.
+func (s *String) Truncate(n int) {
+	if _, large := s.look(); !large || n >= s.root.count {
+		return
+	}
+	for start := n - n%pieceSize; start < s.root.count; start += pieceSize {
+		id, size := uint32(start/pieceSize), 1+min(pieceSize, s.root.count-start)
+		if start < n {
+			s.resizeNode(id, size, 1+n-start)
+		} else {
+			s.removeNode(id, size)
+		}
+	}
+	s.root.count = n
+	s.saveRoot()
+}
+
 // copyPieces copies all pieces to a string of the same length.
 func copyPieces(source, destination Home, length int) {
 	for id := range uint32((length + pieceSize - 1) / pieceSize) {

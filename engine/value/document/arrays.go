@@ -35,16 +35,7 @@ func Element(node []byte, i int) []byte {
 
 // Index is where the array has an equal value first, from <= i < to; -1: nowhere.
 func Index(node, value []byte, from, to int) int {
-	i, found := 0, -1
-	children(node, 0, func(_, at int) bool {
-		if i >= from && i < to && KindOf(node[at:]) == KindOf(value) && Equal(node[at:], value) {
-			found = i
-			return false
-		}
-		i++
-		return i < to
-	})
-	return found
+	return Open(node, &Budget{Legacy: true}).Index(0, value, from, to)
 }
 
 // Names calls yield with the names of an object's members.

@@ -8,14 +8,22 @@ import (
 // ErrTooLarge says that a change would make a document larger than it may be, or deeper.
 var ErrTooLarge = errors.New("the document would be too large or too deep")
 
+// ErrTooDeep reports that a change would make a document deeper than it may be. The legacy rules report ErrTooLarge instead.
+var ErrTooDeep = errors.New("recursion limit exceeded")
+
 // Change changes the node that dst has from a place on, up to its end, and returns dst. If keep is false, the node is removed.
 type Change func(i int, dst []byte, from int) (_ []byte, keep bool)
 
 // Edit copies a document and changes the given places, each once. A place within another one is changed first. i is the number of a place in the
 // sorted list of all; Places makes such a list. Without a node left, the result is empty.
 func Edit(doc []byte, places []int, change Change) ([]byte, error) {
-	e := editor{doc: doc, places: places, change: change}
-	out, keep := e.copy(make([]byte, 0, len(doc)+len(doc)/8+64), 0, 0)
+	e := editor{doc: doc, places: places, change: change, depth: depth}
+	return e.run(0)
+}
+
+// run edits a node that so many containers are around.
+func (e *editor) run(level int) ([]byte, error) {
+	out, keep := e.copy(make([]byte, 0, len(e.doc)+len(e.doc)/8+64), 0, level)
 	if !keep {
 		return nil, nil
 	}
@@ -26,19 +34,15 @@ func Edit(doc []byte, places []int, change Change) ([]byte, error) {
 }
 
 // Places sorts places and leaves out those that are there twice.
-func Places(found []int) []int { return slices.Compact(slices.Sorted(slices.Values(found))) }
+func Places(found []int) []int {
+	places := slices.Clone(found)
+	slices.Sort(places)
+	return slices.Compact(places)
+}
 
 // Outermost leaves out the sorted places that lie within others.
 func Outermost(doc []byte, places []int) []int {
-	var list []int
-	last := 0
-	for _, at := range places {
-		if at >= last {
-			list = append(list, at)
-			last = at + Size(doc[at:])
-		}
-	}
-	return list
+	return Open(doc, &Budget{Legacy: true}).Outermost(slices.Clone(places))
 }
 
 type editor struct {
@@ -46,7 +50,9 @@ type editor struct {
 	places []int
 	next   int
 	change Change
+	depth  func(changed []byte) int // of a node that has been changed, as far as it is new
 
+	tooDeep  bool
 	tooLarge bool // or too deep: then the rest is not copied
 }
 
@@ -101,7 +107,8 @@ func (e *editor) copy(dst []byte, at, level int) ([]byte, bool) {
 		return dst, true
 	}
 	dst, keep := e.change(mine, dst, from)
-	e.tooLarge = e.tooLarge || keep && level+depth(dst[from:]) > MostDepth
+	e.tooDeep = keep && level+e.depth(dst[from:]) > MostDepth
+	e.tooLarge = e.tooDeep
 	return dst, keep
 }
 

@@ -198,7 +198,7 @@ func (f *finder) evaluate(e *expression, at int) result {
 	switch {
 	case e.literal != nil:
 		return result{nodes: e.literal}
-	case f.work > mostWork:
+	case f.Work > mostWork:
 		return result{}
 	case e.test != nil:
 		return truth(f.meets(e.test, at))
@@ -207,24 +207,63 @@ func (f *finder) evaluate(e *expression, at int) result {
 		for i, arg := range e.args {
 			args[i] = f.evaluate(arg, at)
 		}
-		if f.work += workOfCall + len(args); f.work > mostWork {
+		if f.Work += workOfCall + len(args); f.Work > mostWork {
 			return result{}
 		}
 		return e.call(f, args)
 	}
 	if !e.here {
-		at = 0
+		return f.fromRoot(e)
 	}
-	in := finder{doc: f.doc, work: f.work}
-	in.walk(at, e.steps)
-	if f.work = in.work + workOfNode*max(len(in.places)-1, 0); f.work > mostWork {
+	return f.operands(at, e.steps)
+}
+
+// operands returns the nodes that steps select from an offset on.
+func (f *finder) operands(at int, steps []step) result {
+	places, last := f.places, f.last
+	f.places, f.last = nil, nil
+	f.walk(at, steps)
+	found := f.places
+	f.places, f.last = places, last
+	if f.Work += workOfNode * max(len(found)-1, 0); f.Work > mostWork || !f.Hold(sliceSize*len(found)) {
 		return result{}
 	}
-	nodes := make([][]byte, len(in.places))
-	for i, place := range in.places {
-		nodes[i] = f.doc[place:]
+	nodes := make([][]byte, len(found))
+	for i, place := range found {
+		nodes[i] = f.operand(place)
 	}
 	return result{nodes: nodes}
+}
+
+// cachedResult is the result of a path that begins with $, and the work that it took.
+type cachedResult struct {
+	result
+	work int
+}
+
+// maxCached is how much memory a cachedResult may take, in bytes.
+const maxCached = 1 << 10
+
+// fromRoot evaluates a path that begins with $. A condition has the same result for every value, so the path is followed once if that result is small.
+func (f *finder) fromRoot(e *expression) result {
+	cached, ok := f.fromRoots[e]
+	switch {
+	case ok && !f.Legacy:
+		f.Work++
+		return cached.result
+	case ok && f.Work+cached.work <= mostWork: // the legacy rules count the work each time
+		f.Work += cached.work
+		return cached.result
+	}
+	work, memory := f.Work, f.memory
+	r := f.operands(0, e.steps)
+	if f.memory-memory <= maxCached && sliceSize*len(r.nodes) <= maxCached && f.Work <= mostWork {
+		if f.fromRoots == nil {
+			f.fromRoots = map[*expression]cachedResult{}
+		}
+		f.fromRoots[e] = cachedResult{r, f.Work - work}
+	}
+	return r
 }
 
 // The work of expressions, in values that a path looks at. It bounds their memory too.

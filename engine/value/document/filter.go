@@ -128,10 +128,18 @@ func (p *pathParser) comparison(a *expression, op operator) *condition {
 	return &condition{op: op, a: a, b: b}
 }
 
+// passes is meets for the condition of a step. The operands are garbage afterwards.
+func (f *finder) passes(c *condition, at int) bool {
+	memory := f.memory
+	passed := f.meets(c, at)
+	f.memory = memory
+	return passed
+}
+
 // meets says whether the value at a place of the document meets a condition. A comparison holds if it holds for any pair of the values that
 // its two sides have.
 func (f *finder) meets(c *condition, at int) bool {
-	f.work++
+	f.Work++
 	switch c.op {
 	case and:
 		return f.meets(c.left, at) && f.meets(c.right, at)
@@ -163,7 +171,7 @@ func (f *finder) meets(c *condition, at int) bool {
 func (f *finder) holdsForAny(op operator, left, right [][]byte, pattern *pattern) bool {
 	for _, a := range left {
 		for _, b := range right {
-			if f.work++; f.work > mostWork {
+			if f.Work++; f.Work > mostWork {
 				return false
 			}
 			if f.holds(op, a, b, pattern) {
@@ -202,68 +210,93 @@ func (f *finder) holds(op operator, a, b []byte, pattern *pattern) bool {
 		n, ok := f.length(a)
 		return ok && (KindOf(b) == True && n == 0 || KindOf(b) == False && n > 0)
 	}
-	f.work += min(Size(a), Size(b)) / 16
-	order, ok := compare(a, b)
+	f.Work += min(Size(a), Size(b)) / 16
+	order, ok := f.compare(a, b)
 	return ok && (order < 0 && (op == less || op == atMost) || order == 0 && (op == atMost || op == atLeast) || order > 0 && (op == more || op == atLeast))
 }
 
 func (f *finder) equal(a, b []byte) bool {
-	f.work += min(Size(a), Size(b)) / 16
-	return Equal(a, b)
+	f.Work += min(Size(a), Size(b)) / 16
+	if isContainer(KindOf(a)) {
+		if KindOf(a) != KindOf(b) || Len(a) != Len(b) {
+			return false
+		}
+		memory := f.memory
+		a, b = f.load(a), f.load(b)
+		f.memory = memory
+	}
+	return f.Budget.equal(a, b)
 }
 
 // contains reports whether an array has an element that equals the node.
 func (f *finder) contains(array, node []byte) (found bool) {
-	children(array, 0, func(_, value int) bool {
-		f.work++
-		found = f.work <= mostWork && f.equal(array[value:], node)
-		return !found && f.work <= mostWork
+	f.each(array, func(_, element []byte) bool {
+		f.Work++
+		found = f.Work <= mostWork && f.equal(element, node)
+		return !found && f.Work <= mostWork
 	})
 	return found
 }
 
 // compare orders numbers and strings; ok is false of others.
-func compare(a, b []byte) (order int, ok bool) {
-	x, y := KindOf(a), KindOf(b)
+func (b *Budget) compare(x, y []byte) (order int, ok bool) {
 	switch {
-	case x == Integer && y == Integer:
-		return cmp.Compare(Int(a), Int(b)), true
-	case IsNumeric(a) && IsNumeric(b):
-		return cmp.Compare(Float(a), Float(b)), true
-	case x == String && y == String:
-		return bytes.Compare(Text(a), Text(b)), true
+	case KindOf(x) == Integer && KindOf(y) == Integer:
+		return cmp.Compare(Int(x), Int(y)), true
+	case IsInteger(x) && IsInteger(y) && !b.Legacy: // every Large is greater than every Integer
+		return cmp.Or(cmp.Compare(KindOf(x), KindOf(y)), cmp.Compare(bitsOf(x), bitsOf(y))), true
+	case IsNumeric(x) && IsNumeric(y):
+		return cmp.Compare(Float(x), Float(y)), true
+	case KindOf(x) == String && KindOf(y) == String:
+		return bytes.Compare(Text(x), Text(y)), true
 	}
 	return 0, false
 }
 
 // Equal says whether two nodes are the same value: numbers by what they amount to, objects whatever the order of their members.
-func Equal(a, b []byte) bool {
-	if order, ok := compare(a, b); ok {
+func Equal(a, b []byte) bool { return (&Budget{Legacy: true}).equal(a, b) }
+
+// equal is Equal within a budget.
+func (b *Budget) equal(x, y []byte) bool {
+	if KindOf(x) == String && KindOf(y) == String {
+		return Len(x) == Len(y) && b.Spend(Len(x)/256) && bytes.Equal(Text(x), Text(y))
+	}
+	if order, ok := b.compare(x, y); ok {
 		return order == 0
 	}
-	if KindOf(a) != KindOf(b) {
+	if KindOf(x) != KindOf(y) {
 		return false
 	}
-	if !isContainer(KindOf(a)) {
+	if !isContainer(KindOf(x)) {
 		return true
 	}
-	if Len(a) != Len(b) {
+	if Size(x) != Size(y) || Len(x) != Len(y) { // all kinds of numbers have the same size
 		return false
 	}
-	same := true
-	if KindOf(a) == Array {
-		other := headerSize
-		children(a, 0, func(_, value int) bool {
-			same = Equal(a[value:], b[other:])
-			other += Size(b[other:])
+	same, next, compared := true, headerSize, 0
+	if KindOf(x) == Array {
+		children(x, 0, func(_, value int) bool {
+			same = b.equal(x[value:], y[next:])
+			next += Size(y[next:])
+			compared++
 			return same
 		})
-		return same
+		return b.Spend(compared/4) && same
 	}
-	members := membersOf(b, 0)
-	children(a, 0, func(name, value int) bool {
-		other := members.find(word(a[name:]))
-		same = other >= 0 && Equal(a[value:], b[other:])
+	var index nameIndex // of y, once its members turn out to be in another order
+	children(x, 0, func(name, value int) bool {
+		text, other := word(x[name:]), next
+		if index.slots == nil && bytes.Equal(text, word(y[next:])) {
+			next += wordSize(y[next:])
+			next += Size(y[next:])
+		} else {
+			if index.slots == nil {
+				b.Spend(Len(y) + Size(y)/256)
+				index = indexNames(y)
+			}
+			other = int(index.slots[index.slot(text)])
+		}
+		same = other != 0 && b.Spend(1+len(text)/256) && b.equal(x[value:], y[other+wordSize(y[other:]):])
 		return same
 	})
 	return same

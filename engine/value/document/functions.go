@@ -51,31 +51,39 @@ func wholePart(node []byte) int { return int(max(min(Float(node), math.MaxInt32)
 
 // elements lists the elements of an array.
 func (f *finder) elements(array []byte) (nodes [][]byte) {
-	if f.work += workOfNode * Len(array); f.work > mostWork {
+	if f.Work += workOfNode * Len(array); f.Work > mostWork || !f.Hold(sliceSize*Len(array)) {
 		return nil
 	}
 	nodes = make([][]byte, 0, Len(array))
-	Each(array, func(_, node []byte) { nodes = append(nodes, node) })
+	f.each(array, func(_, node []byte) bool {
+		nodes = append(nodes, node)
+		return !isStub(array) || f.Hold(len(node))
+	})
 	return nodes
 }
 
-// elementsOf lists the elements of a result that is an array or a list.
-func (f *finder) elementsOf(r result) [][]byte {
+// eachElement calls yield with the elements of a result that is an array or a list, until yield returns false.
+func (f *finder) eachElement(r result, yield func(node []byte) bool) {
 	switch {
 	case r.list:
-		return r.nodes
+		for _, node := range r.nodes {
+			if !yield(node) {
+				return
+			}
+		}
 	case r.is(Array):
-		return f.elements(r.nodes[0])
+		if f.Work += workOfNode * Len(r.nodes[0]); f.Work <= mostWork {
+			f.each(r.nodes[0], func(_, node []byte) bool { return yield(node) })
+		}
 	}
-	return nil
 }
 
 // fits charges for a new value of a size, and reports whether it may be made.
 func (f *finder) fits(size int) bool {
-	if f.work += size / 8; size > MostBytes {
-		f.work += mostWork
+	if f.Work += size / 8; size > MostBytes {
+		f.Work += mostWork
 	}
-	return f.work <= mostWork
+	return f.Work <= mostWork && f.Hold(size)
 }
 
 // array makes an array of nodes. The result is empty only if the work is used up.
@@ -89,9 +97,20 @@ func (f *finder) array(nodes [][]byte) result {
 	}
 	array := begin(make([]byte, 0, size), Array)
 	for _, node := range nodes {
-		array = append(array, node[:Size(node)]...)
+		if isStub(node) {
+			at := stubOffset(node)
+			f.tree.parts(at, at+Size(node), func(part []byte) { array = append(array, part...) })
+		} else {
+			array = append(array, node[:Size(node)]...)
+		}
 	}
 	end(array, 0, len(nodes))
+	if f.tree.flat == nil {
+		if _, ok := check(array, math.MaxInt); !ok {
+			f.fail(errDamaged)
+			return result{}
+		}
+	}
 	return single(array)
 }
 
@@ -99,7 +118,7 @@ func (f *finder) array(nodes [][]byte) result {
 func (f *finder) length(node []byte) (n int, ok bool) {
 	switch KindOf(node) {
 	case String:
-		f.work += Len(node) / 16
+		f.Work += Len(node) / 16
 		return utf8.RuneCount(Text(node)), true
 	case Array, Object:
 		return Len(node), true
@@ -131,10 +150,19 @@ func arithmetic(sign byte) function {
 		default:
 			_, high := math.Frexp(x)
 			_, low := math.Frexp(y)
-			f.work += max(high-low, 0) // math.Mod takes a step for each bit of the quotient
+			f.Work += max(high-low, 0) // math.Mod takes a step for each bit of the quotient
+			f.Spend(max(high-low, 0) * slowness(y))
 			return finite(math.Mod(x, y))
 		}
 	}
+}
+
+// slowness is the further work of an operation on a number. CPUs calculate slowly with subnormal numbers.
+func slowness(x float64) int {
+	if math.Abs(x) < 0x1p-1022 {
+		return 3
+	}
+	return 0
 }
 
 func calculateInts(sign byte, a, b int64) (n int64, ok bool) {
@@ -184,13 +212,14 @@ func keys(f *finder, args []result) result {
 	}
 	names := result{list: true}
 	for _, node := range args[0].nodes {
-		if KindOf(node) != Object || f.work > mostWork {
+		if KindOf(node) != Object || f.Work > mostWork {
 			continue
 		}
-		Names(node, func(name []byte) {
-			if f.work += workOfNode; f.fits(len(name)) {
+		f.each(node, func(name, _ []byte) bool {
+			if f.Work += workOfNode; f.fits(len(name)) && f.Hold(sliceSize) {
 				names.nodes = append(names.nodes, AppendString(nil, name))
 			}
+			return true
 		})
 	}
 	return names
@@ -220,7 +249,8 @@ func appendValues(f *finder, args []result) result {
 	if args[0].is(Array) {
 		nodes = f.elements(nodes[0])
 	}
-	f.work += workOfNode * len(nodes)
+	f.Work += workOfNode * len(nodes)
+	f.Hold(sliceSize * len(nodes))
 	nodes = slices.Clip(nodes) // they may be a literal's
 	for _, arg := range args[1:] {
 		if arg.list || len(arg.nodes) > 1 {
@@ -297,14 +327,23 @@ func element(f *finder, args []result) result {
 	if len(args) != 2 || !args[1].isNumber() {
 		return result{}
 	}
-	nodes, i := f.elementsOf(args[0]), wholePart(args[1].nodes[0])
-	if i < 0 {
-		i += len(nodes)
+	i, found := wholePart(args[1].nodes[0]), result{}
+	if i < 0 && args[0].is(Array) {
+		i += Len(args[0].nodes[0])
+	} else if i < 0 {
+		i += len(args[0].nodes)
 	}
-	if i < 0 || i >= len(nodes) {
-		return result{}
+	f.eachElement(args[0], func(node []byte) bool {
+		if i == 0 {
+			found = single(node)
+		}
+		i--
+		return i >= 0
+	})
+	if len(found.nodes) > 0 && f.tree.flat == nil {
+		f.Hold(min(len(found.nodes[0]), Size(found.nodes[0])))
 	}
-	return single(nodes[i])
+	return found
 }
 
 // aggregate makes a function of an array that has at least one number, and nothing else.
@@ -314,12 +353,14 @@ func aggregate(of func([]float64) float64) function {
 			return result{}
 		}
 		var numbers []float64
-		for _, node := range f.elementsOf(args[0]) {
-			if !IsNumeric(node) {
-				return result{}
+		f.eachElement(args[0], func(node []byte) bool {
+			if !IsNumeric(node) || !f.Hold(8) {
+				numbers = nil
+				return false
 			}
 			numbers = append(numbers, Float(node))
-		}
+			return true
+		})
 		if len(numbers) == 0 {
 			return result{}
 		}

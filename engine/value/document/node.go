@@ -4,15 +4,22 @@
 // paths are read and duplicate names are resolved by the rules of this package, and tests freeze them.
 //
 //	node.go        the layout of the tree
+//	tree.go        access to a tree that is stored in pieces
+//	budget.go      the limits on a command's CPU time and memory
 //	parse.go       JSON to a tree
+//	decimal.go     numbers that strconv reads slowly
 //	text.go        a tree to JSON
+//	printer.go     a tree to JSON, part by part
 //	path.go        reads JSONPath ("$.a[0]") and the older paths (".a[0]")
 //	find.go        the places that a path selects
 //	filter.go      the conditions in paths
 //	expression.go  the values that conditions compare and projections compute
+//	operand.go     the nodes that expressions work on
 //	functions.go   the functions and operators of expressions
 //	precision.go   arrays of numbers with fewer bits
-//	edit.go        changes of places
+//	operation.go   the changes that commands make
+//	splice.go      changes of a tree in pieces
+//	edit.go        changes of a tree in memory
 //	arrays.go      changes of arrays
 //	merge.go       a document merged with another
 package document
@@ -22,6 +29,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"math"
+	"math/big"
 )
 
 // A node is a byte for its kind, and then:
@@ -85,7 +93,8 @@ func Size(b []byte) int {
 // Len is how many elements or members a container has, and how many bytes a string.
 func Len(b []byte) int {
 	if KindOf(b) == String {
-		return len(Text(b))
+		n, _ := binary.Uvarint(b[1:])
+		return int(n)
 	}
 	return int(binary.LittleEndian.Uint32(b[5:]))
 }
@@ -126,6 +135,25 @@ func Float(b []byte) float64 {
 
 // IsNumeric says whether the node is a number.
 func IsNumeric(b []byte) bool { return KindOf(b) >= Integer && KindOf(b) <= Number }
+
+// IsInteger reports whether the node is an Integer or a Large.
+func IsInteger(b []byte) bool { return KindOf(b) == Integer || KindOf(b) == Large }
+
+// BigInt returns what an Integer or a Large holds.
+func BigInt(b []byte) *big.Int {
+	if KindOf(b) == Large {
+		return new(big.Int).SetUint64(bitsOf(b))
+	}
+	return big.NewInt(Int(b))
+}
+
+// AppendBigInt appends an integer. ok is false if it fits in neither an Integer nor a Large.
+func AppendBigInt(dst []byte, n *big.Int) (_ []byte, ok bool) {
+	if n.IsInt64() {
+		return AppendInt(dst, n.Int64()), true
+	}
+	return appendBits(dst, Large, n.Uint64()), n.IsUint64()
+}
 
 func appendBits(dst []byte, k Kind, bits uint64) []byte {
 	return binary.LittleEndian.AppendUint64(append(dst, byte(k)), bits)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf16"
@@ -22,7 +23,7 @@ func (e *SyntaxError) Error() string {
 
 // Parse appends the tree of a JSON text to dst.
 func Parse(dst, text []byte) ([]byte, error) {
-	p := parser{text: text, dst: dst, most: len(dst) + MostBytes}
+	p := parser{text: text, dst: slices.Grow(dst, min(len(text), MostBytes)), most: len(dst) + MostBytes}
 	if !p.value(MostDepth) {
 		return dst, p.failed()
 	}
@@ -43,6 +44,8 @@ type parser struct {
 	dst  []byte
 	most int
 	what string
+
+	decimal *decimalParser
 }
 
 func (p *parser) failed() error {
@@ -430,8 +433,8 @@ func (p *parser) number() bool {
 			return true
 		}
 	}
-	f, err := strconv.ParseFloat(text, 64)
-	if err != nil || math.IsInf(f, 0) {
+	f, ok := p.float(text)
+	if !ok {
 		return p.fail("number out of range")
 	}
 	p.dst = appendBits(p.dst, Number, math.Float64bits(f))

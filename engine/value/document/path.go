@@ -60,8 +60,11 @@ const (
 var ErrProjection = errors.New("only JSON.GET, JSON.MGET and JSON.RESP take a path that computes values")
 
 // ParsePath reads a path that selects places.
-func ParsePath(text []byte) (*Path, error) {
-	path, err := ParseQuery(text)
+func ParsePath(text []byte) (*Path, error) { return (&Budget{Legacy: true}).ParsePath(text) }
+
+// ParsePath is the function ParsePath within a budget.
+func (b *Budget) ParsePath(text []byte) (*Path, error) {
+	path, err := b.ParseQuery(text)
 	if err == nil && path.IsProjection() {
 		return nil, ErrProjection
 	}
@@ -69,8 +72,11 @@ func ParsePath(text []byte) (*Path, error) {
 }
 
 // ParseQuery reads a path that may also be a projection: an expression such as "$.a + 1", which computes values.
-func ParseQuery(text []byte) (*Path, error) {
-	p := pathParser{text: text}
+func ParseQuery(text []byte) (*Path, error) { return (&Budget{Legacy: true}).ParseQuery(text) }
+
+// ParseQuery is the function ParseQuery within a budget.
+func (b *Budget) ParseQuery(text []byte) (*Path, error) {
+	p := pathParser{text: text, budget: b}
 	path := &Path{Old: len(text) == 0 || text[0] != '$'}
 	switch {
 	case len(text) == 0:
@@ -80,8 +86,11 @@ func ParseQuery(text []byte) (*Path, error) {
 	case !utf8.Valid(text):
 		return nil, &PathError{"the path is not UTF-8", 0}
 	}
-	if computed := parseProjection(text); computed != nil {
+	if computed := parseProjection(text, b); computed != nil {
 		return computed, nil
+	}
+	if !b.Legacy && len(text) > 1 && text[1] != '.' && text[1] != '[' { // a name such as $ref
+		path.Old = true
 	}
 	switch {
 	case !path.Old:
@@ -104,11 +113,11 @@ func ParseQuery(text []byte) (*Path, error) {
 }
 
 // parseProjection returns nil if the text is not an expression. It may still be a path then, in which names have blanks or operators.
-func parseProjection(text []byte) *Path {
+func parseProjection(text []byte, b *Budget) *Path {
 	if !bytes.ContainsAny(text, " (~") && text[0] != '-' || bytes.IndexByte(text, '$') < 0 {
 		return nil
 	}
-	p := pathParser{text: text, inside: true}
+	p := pathParser{text: text, budget: b, inside: true}
 	switch e := p.expression(); {
 	case e == nil || p.at < len(text) || e.literal != nil || e.here:
 		return nil
@@ -127,6 +136,7 @@ func (p *Path) IsRoot() bool { return len(p.steps) == 0 && p.projection == nil }
 
 type pathParser struct {
 	text   []byte
+	budget *Budget
 	at     int
 	nested int
 	work   int // of compiling regular expressions

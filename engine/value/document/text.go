@@ -74,9 +74,10 @@ func (l Layout) End(dst []byte, level int) []byte {
 }
 
 // AppendQuoted appends a string as JSON, with no more escapes than JSON requires.
-func AppendQuoted(dst, text []byte) []byte {
+func AppendQuoted(dst, text []byte) []byte { return append(appendEscaped(append(dst, '"'), text), '"') }
+
+func appendEscaped(dst, text []byte) []byte {
 	const digits = "0123456789abcdef"
-	dst = append(dst, '"')
 	from := 0
 	for i, c := range text {
 		if c >= ' ' && c != '"' && c != '\\' {
@@ -90,7 +91,7 @@ func AppendQuoted(dst, text []byte) []byte {
 			dst = append(dst, '\\', 'u', '0', '0', digits[c>>4], digits[c&15])
 		}
 	}
-	return append(append(dst, text[from:]...), '"')
+	return append(dst, text[from:]...)
 }
 
 // appendNumber writes the shortest digits that lead back to the number: 1.0, 0.00001, 1.5e20.

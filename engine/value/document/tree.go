@@ -1,0 +1,400 @@
+package document
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"iter"
+	"sort"
+)
+
+// A Source is a stored document that is not contiguous in memory.
+type Source interface {
+	// Len returns the size of the document in bytes.
+	Len() int
+	// Piece returns the piece that contains an offset, and the offset of the piece's first byte. The piece stays valid until the document is
+	// changed. It is nil if it cannot be read.
+	Piece(at int) (start int, piece []byte)
+}
+
+// A Tree gives access to a document by the offsets of its nodes, and reads only the pieces that are needed. A Tree that Edit has returned is a list
+// of spans of the stored document and of new bytes; nothing is stored before Commit.
+//
+// A document in pieces is not validated when it is loaded, so a Tree checks the nodes that it reads.
+// After a failure, which the Budget reports, every node reads as null.
+type Tree struct {
+	budget *Budget
+	size   int
+	flat   []byte // the whole document, if it is contiguous and valid; otherwise nil
+
+	base         []byte // the stored document, unless source has it
+	source       Source
+	spans        []span // nil: the document is the stored one
+	buffers      [][]byte
+	avoidsCopies bool
+	detached     bool // base is not the stored document
+
+	window window     // the bytes that were read last
+	recent *[8]window // pieces of source
+	oldest int        // index into recent
+}
+
+// A span is a part of an edited document. It ends where the next one starts.
+type span struct {
+	start  int32 // offset in the edited document
+	buffer int32 // index into Tree.buffers, or stored
+	from   int32 // offset in the buffer
+}
+
+const stored = -1
+
+type window struct {
+	start int
+	bytes []byte
+}
+
+const (
+	// maxHead is the size of the longest node header, or length of a name.
+	maxHead = 1 + binary.MaxVarintLen64
+	// workOfPiece is the work of fetching a piece.
+	workOfPiece = 64
+)
+
+var (
+	errUnreadable = errors.New("a part of the document cannot be read")
+	nullHead      [maxHead]byte
+)
+
+// Open returns the Tree of a valid document in memory.
+func Open(doc []byte, budget *Budget) *Tree {
+	return &Tree{budget: budget, size: len(doc), flat: doc, base: doc, window: window{0, doc}}
+}
+
+// New is Open for a document that is not the stored one.
+func New(doc []byte, budget *Budget) *Tree {
+	t := Open(doc, budget)
+	t.detached = true
+	return t
+}
+
+// OpenPieces returns the Tree of a document in pieces.
+func OpenPieces(source Source, budget *Budget) *Tree {
+	t := &Tree{budget: budget, size: source.Len(), source: source, recent: new([8]window)}
+	if t.size > MostBytes || t.nodeSize(0) != t.size {
+		budget.fail(errDamaged)
+	}
+	return t
+}
+
+// Size returns the size of the document in bytes.
+func (t *Tree) Size() int { return t.size }
+
+// seek makes the window contain an offset, and reports whether that was possible.
+func (t *Tree) seek(at int) bool {
+	if uint(at-t.window.start) < uint(len(t.window.bytes)) {
+		return true
+	}
+	if at < 0 || at >= t.size {
+		t.budget.fail(errDamaged)
+		return false
+	}
+	if t.spans == nil {
+		t.window = t.storedWindow(at)
+		return t.window.bytes != nil
+	}
+	i := t.spanAt(at)
+	s := t.spans[i]
+	start, from, n := int(s.start), int(s.from), t.spanEnd(i)-int(s.start)
+	if s.buffer != stored {
+		t.window = window{start, t.buffers[s.buffer][from : from+n]}
+		return true
+	}
+	w := t.storedWindow(from + at - start)
+	if w.bytes == nil {
+		return false
+	}
+	first, last := max(w.start, from), min(w.start+len(w.bytes), from+n)
+	t.window = window{start + first - from, w.bytes[first-w.start : last-w.start]}
+	return true
+}
+
+// spanAt returns the index of the span that contains an offset.
+func (t *Tree) spanAt(at int) int {
+	return sort.Search(len(t.spans), func(i int) bool { return int(t.spans[i].start) > at }) - 1
+}
+
+func (t *Tree) spanEnd(i int) int {
+	if i+1 == len(t.spans) {
+		return t.size
+	}
+	return int(t.spans[i+1].start)
+}
+
+// storedWindow returns the bytes around an offset of the stored document, or none after a failure.
+func (t *Tree) storedWindow(at int) window {
+	if t.source == nil {
+		return window{0, t.base}
+	}
+	for _, w := range t.recent {
+		if uint(at-w.start) < uint(len(w.bytes)) {
+			return w
+		}
+	}
+	if !t.budget.Spend(workOfPiece) {
+		return window{}
+	}
+	var w window
+	if w.start, w.bytes = t.source.Piece(at); uint(at-w.start) >= uint(len(w.bytes)) {
+		t.budget.fail(errUnreadable)
+		return window{}
+	}
+	t.recent[t.oldest] = w
+	t.oldest = (t.oldest + 1) % len(t.recent)
+	return w
+}
+
+// parts calls yield with the bytes from <= i < to, part by part.
+func (t *Tree) parts(from, to int, yield func(part []byte)) {
+	for from < to && t.seek(from) {
+		part := t.window.bytes[from-t.window.start:]
+		part = part[:min(len(part), to-from)]
+		yield(part)
+		from += len(part)
+	}
+}
+
+// bytes returns the bytes from <= i < to, which must not be changed. After a failure, the missing ones are zero.
+func (t *Tree) bytes(from, to int) []byte {
+	if from < to && t.seek(from) && to-t.window.start <= len(t.window.bytes) {
+		return t.window.bytes[from-t.window.start : to-t.window.start]
+	}
+	t.budget.Spend((to - from) / 256)
+	b := make([]byte, 0, to-from)
+	t.parts(from, to, func(part []byte) { b = append(b, part...) })
+	return b[:cap(b)]
+}
+
+// Bytes returns the whole document, which must not be changed.
+func (t *Tree) Bytes() []byte { return t.bytes(0, t.size) }
+
+// peek returns at least maxHead bytes from an offset on.
+func (t *Tree) peek(at int) []byte {
+	if i := at - t.window.start; i >= 0 && i+maxHead <= len(t.window.bytes) {
+		return t.window.bytes[i:]
+	}
+	if !t.seek(at) {
+		return nullHead[:]
+	}
+	if rest := t.window.bytes[at-t.window.start:]; len(rest) >= maxHead {
+		return rest
+	}
+	b := make([]byte, 0, maxHead)
+	t.parts(at, min(at+maxHead, t.size), func(part []byte) { b = append(b, part...) })
+	return b[:maxHead]
+}
+
+// Head returns the beginning of the node at an offset: enough for KindOf, Size, Len, and the value of a number.
+func (t *Tree) Head(at int) []byte {
+	if t.flat != nil {
+		return t.flat[at:]
+	}
+	head := t.peek(at)
+	if n := Size(head); KindOf(head) > Object || n < 1 || n > t.size-at {
+		t.budget.fail(errDamaged)
+		return nullHead[:]
+	}
+	return head
+}
+
+func (t *Tree) nodeSize(at int) int { return Size(t.Head(at)) }
+
+// Node returns the whole node at an offset, which must not be changed. It may be a copy.
+func (t *Tree) Node(at int) []byte {
+	if t.flat != nil {
+		return t.flat[at : at+Size(t.flat[at:])]
+	}
+	node := t.bytes(at, at+t.nodeSize(at))
+	if isContainer(KindOf(node)) {
+		t.budget.Spend(len(node) / 16)
+	}
+	if Check(node) != nil {
+		t.budget.fail(errDamaged)
+		return nullHead[:]
+	}
+	return node
+}
+
+// children is the function children for a Tree.
+func (t *Tree) children(at int, yield func(name, value int) bool) {
+	if t.flat != nil {
+		children(t.flat, at, yield)
+		return
+	}
+	head := t.Head(at)
+	object, last := KindOf(head) == Object, at+Size(head)
+	for p := at + headerSize; p < last; {
+		name := -1
+		if object {
+			name = p
+			p += wordSize(t.peek(p))
+		}
+		next := p + t.nodeSize(p)
+		if p <= name || next > last {
+			t.budget.fail(errDamaged)
+		}
+		if t.budget.Work > mostWork || !yield(name, p) {
+			return
+		}
+		p = next
+	}
+}
+
+// name returns the name of a member, given the offsets of the name and of the value.
+func (t *Tree) name(name, value int) []byte {
+	if t.flat != nil {
+		return word(t.flat[name:])
+	}
+	_, width := binary.Uvarint(t.peek(name))
+	return t.bytes(min(name+max(width, 0), value), value)
+}
+
+// Text returns the bytes of the String at an offset, part by part.
+func (t *Tree) Text(at int) iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		head, more := t.Head(at), true
+		t.parts(at+Size(head)-Len(head), at+Size(head), func(part []byte) { more = more && yield(part) })
+	}
+}
+
+// Each calls yield with each element of the array at an offset, or each member of the object: its name, or nil, and the offset of its value.
+func (t *Tree) Each(at int, yield func(name []byte, value int)) {
+	t.children(at, func(name, value int) bool {
+		if name < 0 {
+			yield(nil, value)
+		} else {
+			yield(t.name(name, value), value)
+		}
+		return true
+	})
+}
+
+// member returns the offset of the value of an object's member, or -1.
+func (t *Tree) member(at int, wanted []byte) int {
+	if t.flat != nil {
+		return memberOf(t.flat, at, wanted)
+	}
+	found := -1
+	t.children(at, func(name, value int) bool {
+		if n := value - name - len(wanted); n > 0 && n < maxHead && bytes.Equal(t.name(name, value), wanted) {
+			found = value
+		}
+		return found < 0
+	})
+	return found
+}
+
+// Element returns the offset of the i-th element of the array at an offset. For i equal to the array's length, it returns the array's end.
+func (t *Tree) Element(at, i int) int {
+	if t.flat != nil {
+		return nth(t.flat, at, i)
+	}
+	head := t.Head(at)
+	last := at + Size(head)
+	if i >= Len(head) {
+		return last
+	}
+	p := at + headerSize
+	for ; i > 0 && p < last; i-- {
+		p += t.nodeSize(p)
+	}
+	return min(p, last)
+}
+
+// Index returns the index of the first element of the array at an offset that equals a node, from <= i < to, or -1.
+func (t *Tree) Index(at int, node []byte, from, to int) int {
+	if from >= to {
+		return -1
+	}
+	i, found := 0, -1
+	t.children(at, func(_, value int) bool {
+		if i >= from && t.equals(value, node) {
+			found = i
+			return false
+		}
+		i++
+		return i < to && (i%4 != 0 || t.budget.Spend(1))
+	})
+	return found
+}
+
+// equals reports whether the node at an offset has the kind and the value of another node.
+func (t *Tree) equals(at int, node []byte) bool {
+	head, kind := t.Head(at), KindOf(node)
+	switch {
+	case KindOf(head) != kind:
+		return false
+	case kind < String:
+		return t.budget.equal(head, node)
+	case Len(head) != Len(node):
+		return false
+	}
+	return Size(head) == Size(node) && t.budget.equal(t.Node(at), node) // all kinds of numbers have the same size
+}
+
+// Outermost leaves out the sorted offsets that lie within others. It reuses the slice.
+func (t *Tree) Outermost(places []int) []int {
+	list, last := places[:0], 0
+	for _, at := range places {
+		if at >= last {
+			list = append(list, at)
+			last = at + t.nodeSize(at)
+		}
+	}
+	return list
+}
+
+// A Store is the stored document that Commit changes.
+type Store interface {
+	// Move copies n bytes within the document. The ranges may overlap, and the document may grow.
+	Move(to, from, n int)
+	// Write overwrites bytes. The document may grow.
+	Write(at int, part []byte)
+	// Truncate drops the bytes from an offset on, if there are any.
+	Truncate(size int)
+}
+
+// Commit turns the stored document into the edited one, in place. It writes only bytes that have changed or moved. Neither t nor the Trees that it
+// was made from may be used afterwards.
+func (t *Tree) Commit(s Store) {
+	// Stored spans keep their order, so in this order none overwrites another that has yet to move.
+	for i, x := range t.spans {
+		if x.buffer == stored && x.start < x.from {
+			s.Move(int(x.start), int(x.from), t.spanEnd(i)-int(x.start))
+		}
+	}
+	for i := len(t.spans) - 1; i >= 0; i-- {
+		if x := t.spans[i]; x.buffer == stored && x.start > x.from {
+			s.Move(int(x.start), int(x.from), t.spanEnd(i)-int(x.start))
+		}
+	}
+	for i, x := range t.spans {
+		if x.buffer != stored {
+			s.Write(int(x.start), t.buffers[x.buffer][x.from:][:t.spanEnd(i)-int(x.start)])
+		}
+	}
+	s.Truncate(t.size)
+}
+
+// CanCommit reports whether t consists of spans of the stored document. Other documents are stored whole.
+func (t *Tree) CanCommit() bool { return t.spans != nil && !t.detached }
+
+// HasSpans reports whether t is the result of an Edit that has not copied the document.
+func (t *Tree) HasSpans() bool { return t.spans != nil }
+
+// AvoidCopies keeps Edit from copying the document, unless it is small.
+func (t *Tree) AvoidCopies() { t.avoidsCopies = t.size > 1<<10 }
+
+// Rebase makes an edited Tree read the stored document through another Tree, which was opened later.
+func (t *Tree) Rebase(reopened *Tree) {
+	t.base, t.source, t.recent, t.window = reopened.base, reopened.source, reopened.recent, window{}
+}

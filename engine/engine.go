@@ -57,6 +57,7 @@ type Engine struct {
 	saved   workCounter // of what runner has done, what the last checkpoint contains
 	runner              // Apply's
 	backlog backlog
+	running running
 }
 
 // runner runs commands of the log. What it keeps is used again.
@@ -178,6 +179,8 @@ func (e *Engine) Apply(index, term uint64, entry []byte, b *Batch) error {
 	if b == nil && e.keys.Following() == nil && e.mayPutOff(index) && e.putOff(index, term, h, rest) {
 		return nil
 	}
+	e.running.begin(index, rest, b)
+	defer e.running.end()
 	if err := errors.Join(e.settleFor(rest, b), e.warmFor(h.Clock, rest, b)); err != nil {
 		return fmt.Errorf("entry %d of term %d: %w", index, term, err)
 	}
@@ -255,6 +258,7 @@ func (e *Engine) replay(rest []byte) (err error) {
 			if err := e.do(&e.next[i], reply.Discard); err != nil {
 				return err
 			}
+			e.running.call.Add(1)
 		}
 	}
 	return nil
@@ -294,6 +298,7 @@ func (e *Engine) run(rest []byte, b *Batch) (err error) {
 		e.tx.Approach()
 		for j := range e.next {
 			e.refusal = nil
+			e.running.call.Store(int32(i))
 			err = e.do(&e.next[j], b.Replies.Begin(i))
 			if e.refusal != nil {
 				b.refuse(i, *e.refusal)

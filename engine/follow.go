@@ -116,6 +116,7 @@ func (e *Engine) follow(index uint64, h Header, commands []byte, locked bool) er
 			break
 		}
 		h, rest, err := DecodeHeader(x.Data)
+		e.running.begin(index, rest, nil)
 		if err == nil && !locked {
 			err = errors.Join(e.settleFor(rest, nil), e.warmFor(h.Clock, rest, nil))
 		}
@@ -124,6 +125,7 @@ func (e *Engine) follow(index uint64, h Header, commands []byte, locked bool) er
 			err = e.runEntry(logged{index, x.Index, x.Term, true}, e.keys.Advance(h.Clock), h, rest, nil)
 			unlock()
 		}
+		e.running.end()
 		if err != nil {
 			return fmt.Errorf("entry %d, with entry %d of the source: %w", index, x.Index, err)
 		}

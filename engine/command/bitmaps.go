@@ -1,8 +1,6 @@
 package command
 
 import (
-	"slices"
-
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
@@ -179,23 +177,23 @@ func bitCount(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if strict && !b.parse(w, args[2:], false) {
 		return
 	}
-	e, found, ok := lookupString(tx, args[1], w)
+	t, ok := lookupToScan(tx, args[1], w)
 	if !ok {
 		return
 	}
-	if !found {
+	if !t.found {
 		w.Int(0)
 		return
 	}
 	if !strict && !b.parse(w, args[2:], true) {
 		return
 	}
-	from, to, ok := bitRange(b.first, b.last, b.inBits, len(e.Value))
+	from, to, ok := bitRange(b.first, b.last, b.inBits, t.size())
 	if !ok || backwards(b.first, b.last) {
 		w.Int(0)
 		return
 	}
-	w.Int(value.CountBits(e.Value, from, to))
+	w.Int(t.countBits(from, to))
 }
 
 func bitPos(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
@@ -212,7 +210,8 @@ func bitPos(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if strict && !b.parse(w, args[3:], false) {
 		return
 	}
-	e, found, ok := lookupStringPart(tx, args[1], w)
+	e, found := tx.GetPart(tx.DB(), args[1])
+	t, ok := textOf(tx, args[1], e, found, w)
 	if !ok {
 		return
 	}
@@ -223,72 +222,19 @@ func bitPos(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if !strict && !b.parse(w, args[3:], false) {
 		return
 	}
-	from, to, ok := bitRange(b.first, b.last, b.inBits, len(e.Value))
+	from, to, ok := bitRange(b.first, b.last, b.inBits, t.size())
 	if !ok {
 		w.Int(-1)
 		return
 	}
-	at := value.FindBit(e.Value, bit == 1, from, to)
+	at := t.findBit(bit == 1, from, to)
 	seen := to
 	if at >= 0 {
 		seen = uint64(at)
 	}
 	tx.StriveMore(int(seen-from) / 8)
 	if at < 0 && bit == 0 && len(args) < 5 {
-		at = int64(len(e.Value)) * 8 // no end was given: zeros follow
+		at = int64(t.size()) * 8 // no end was given: zeros follow
 	}
 	w.Int(at)
-}
-
-// bitOps are the names of BITOP's operations.
-var bitOps = [...]string{
-	value.BitAnd: "AND", value.BitOr: "OR", value.BitXor: "XOR", value.BitNot: "NOT",
-	value.BitDiff: "DIFF", value.BitDiff1: "DIFF1", value.BitAndOr: "ANDOR", value.BitOne: "ONE",
-}
-
-func bitOp(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	at := slices.IndexFunc(bitOps[:], func(name string) bool { return isWord(args[1], name) })
-	op := value.BitOp(max(at, 0))
-	if at < 0 || op >= value.BitDiff && tx.Level() < moreBitOps {
-		w.Error(reply.Syntax)
-		return
-	}
-	if op == value.BitNot && len(args) != 4 {
-		w.Error("ERR BITOP NOT must be called with a single source key.")
-		return
-	}
-	if op >= value.BitDiff && op < value.BitOne && len(args) < 5 {
-		w.Error("ERR BITOP " + bitOps[op] + " must be called with at least two source keys.")
-		return
-	}
-	var again repeats
-	switch op {
-	case value.BitXor:
-		again = undoingRepeatsOf(tx, args[3:])
-	case value.BitOne:
-		again = twiceOf(tx, args[3:])
-	case value.BitDiff, value.BitDiff1, value.BitAndOr:
-		again = repeatsOf(tx, args[4:])
-	default:
-		again = repeatsOf(tx, args[3:])
-	}
-	fold := value.BitFold{Op: op}
-	for i, key := range args[3:] {
-		if first := i == 0 && op >= value.BitDiff && op < value.BitOne; !first && again.skips(tx, key) {
-			continue
-		}
-		e, _, ok := lookupString(tx, key, w)
-		if !ok {
-			return
-		}
-		fold.Add(e.Value) // at once: looking the next key up may delete one that is due
-	}
-	there, result := false, fold.Result()
-	if len(result) == 0 {
-		there = tx.Delete(tx.DB(), args[2])
-	} else {
-		tx.Put(tx.DB(), args[2], keyspace.Entry{Kind: value.String, Enc: value.Raw, Value: result})
-	}
-	tellStored(tx, args[2], eventSet, len(result) > 0, there)
-	w.Int(int64(len(result)))
 }

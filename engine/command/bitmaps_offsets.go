@@ -40,32 +40,36 @@ func bitOffsets(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			return
 		}
 	}
-	e, _, ok := lookupString(tx, args[1], w)
+	t, ok := lookupToScan(tx, args[1], w)
 	if !ok {
 		return
 	}
-	from, to, ok := bitRange(b.first, b.last, b.inBits, len(e.Value))
+	from, to, ok := bitRange(b.first, b.last, b.inBits, t.size())
 	if !ok || backwards(b.first, b.last) || limit == 0 {
 		w.Array(0)
 		return
 	}
 	var found []uint64
-	for at := int64(0); ; from = uint64(at) + 1 {
-		if n := int64(len(found)); n == limit {
-			if b.inBits || found[n-1]%8 == 7 {
+	for p := range t.bitParts(from, to) {
+		for first := p.first; p.offset+first <= to && first <= p.last; {
+			at := value.FindBit(p.bytes, bit, first, min(p.last, to-p.offset))
+			if at < 0 {
 				break
 			}
-			to, limit = min(to, found[n-1]|7), -1 // the rest of the byte
+			first = uint64(at) + 1
+			found = append(found, p.offset+uint64(at))
+			if len(found) > mostOffsets {
+				w.Error(fmt.Sprintf("ERR there are more than %d offsets: use a LIMIT up to that", mostOffsets))
+				return
+			}
+			if int64(len(found)) == limit && b.inBits {
+				to = p.offset + uint64(at)
+			} else if int64(len(found)) == limit {
+				to = min(to, (p.offset+uint64(at))|7) // the rest of the byte
+			}
 		}
-		if from > to {
+		if p.offset+p.last >= to {
 			break
-		}
-		if at = value.FindBit(e.Value, bit, from, to); at < 0 {
-			break
-		}
-		if found = append(found, uint64(at)); len(found) > mostOffsets {
-			w.Error(fmt.Sprintf("ERR there are more than %d offsets: use a LIMIT up to that", mostOffsets))
-			return
 		}
 	}
 	tx.StriveMore(len(found))

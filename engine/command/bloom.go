@@ -81,6 +81,7 @@ type wish struct {
 	capacity int64
 	growth   int64
 	options  byte
+	existing bool // NOCREATE
 }
 
 var usualFilter = wish{rate: 0.01, capacity: 100, growth: 2}
@@ -181,17 +182,23 @@ func addItems(tx *keyspace.Tx, f *bloom.Filter, items [][]byte, w reply.Writer) 
 	}
 }
 
-// filterFor opens the filter under a key, or creates one.
-func filterFor(tx *keyspace.Tx, key []byte, wanted wish, w reply.Writer) (*bloom.Filter, bool) {
+// filterFor opens the filter under a key, or creates one, for a command that adds so many items.
+func filterFor(tx *keyspace.Tx, key []byte, wanted wish, items int, w reply.Writer) (*bloom.Filter, bool) {
 	f, b, ok := lookupFilter(tx, key, w)
-	if ok && f == nil {
+	switch {
+	case !ok:
+	case f != nil:
+		return f, withinSteps(tx, items*f.Steps(), w)
+	case wanted.existing:
+		w.Error(filterMissing)
+	case withinSteps(tx, items*bloom.StepsFor(wanted.rate), w):
 		return wanted.create(b, w)
 	}
-	return f, ok
+	return nil, false
 }
 
 func bfAdd(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	f, ok := filterFor(tx, args[1], usualFilter, w)
+	f, ok := filterFor(tx, args[1], usualFilter, 1, w)
 	if !ok {
 		return
 	}
@@ -204,7 +211,7 @@ func bfAdd(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 }
 
 func bfMAdd(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	if f, ok := filterFor(tx, args[1], usualFilter, w); ok {
+	if f, ok := filterFor(tx, args[1], usualFilter, len(args)-2, w); ok {
 		addItems(tx, f, args[2:], w)
 	}
 }
@@ -234,6 +241,9 @@ func askFilter(tx *keyspace.Tx, args [][]byte, w reply.Writer, several bool) {
 	if a.bytes.found {
 		if err := a.filter.Open(&a.bytes); err != nil {
 			w.Error("ERR " + err.Error())
+			return
+		}
+		if several && !withinSteps(tx, (len(args)-2)*a.filter.Steps(), w) {
 			return
 		}
 	}
@@ -298,13 +308,13 @@ func bfReserve(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 }
 
 func bfInsert(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	wanted, only, shaped := usualFilter, false, false
+	wanted, shaped := usualFilter, false
 	i := 2
 	for ; i < len(args) && !isWord(args[i], "ITEMS"); i++ {
 		var read func([]byte, reply.Writer) bool
 		switch {
 		case isWord(args[i], "NOCREATE"):
-			only = true
+			wanted.existing = true
 			continue
 		case isWord(args[i], "NONSCALING"):
 			wanted.options = bloom.NonScaling
@@ -330,24 +340,13 @@ func bfInsert(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Error("ERR wrong number of arguments for 'bf.insert' command")
 		return
 	}
-	if only && shaped {
+	if wanted.existing && shaped {
 		w.Error("ERR NOCREATE goes with neither CAPACITY nor ERROR, which are for a new filter")
 		return
 	}
-	f, b, ok := lookupFilter(tx, args[1], w)
-	if !ok {
-		return
+	if f, ok := filterFor(tx, args[1], wanted, len(args)-i-1, w); ok {
+		addItems(tx, f, args[i+1:], w)
 	}
-	if f == nil {
-		if only {
-			w.Error("ERR not found")
-			return
-		}
-		if f, ok = wanted.create(b, w); !ok {
-			return
-		}
-	}
-	addItems(tx, f, args[i+1:], w)
 }
 
 // Sizes of RedisBloom's structures, for BF.INFO.

@@ -2,6 +2,7 @@ package command
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -144,6 +145,9 @@ func cmsIncrBy(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			return
 		}
 	}
+	if !withinSteps(tx, hashingSteps(pairs, 2, int(k.Depth)), w) {
+		return
+	}
 	w.Array(len(by))
 	for i, n := range by {
 		tx.StriveMore(len(pairs[2*i]) * int(k.Depth))
@@ -157,7 +161,7 @@ func cmsIncrBy(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 
 func cmsQuery(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	k, ok := lookupSketch(tx, args[1], w)
-	if !ok {
+	if !ok || !withinSteps(tx, hashingSteps(args[2:], 1, int(k.Depth)), w) {
 		return
 	}
 	w.Array(len(args) - 2)
@@ -182,6 +186,9 @@ func cmsInfo(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	w.Simple("cell_size")
 	w.Int(int64(k.Cell))
 }
+
+// maxMergedCells limits the cells that the sources of CMS.MERGE have together.
+const maxMergedCells = 500_000_000
 
 // errSketchGone is never answered: the keys were there.
 var errSketchGone = errors.New("a sketch is gone")
@@ -210,6 +217,7 @@ func cmsMerge(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 	open := func(key []byte) func() (*countmin.Sketch, error) {
 		return func() (*countmin.Sketch, error) {
+			tx.Recycle()
 			b, ok := lookupValue(tx, key, value.Counts, w)
 			if !ok || !b.found {
 				return nil, errSketchGone
@@ -238,6 +246,11 @@ func cmsMerge(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			return
 		}
 		sources[i] = countmin.Source{Open: open(rest[i]), Sum: k.Sum, Weight: weight}
+		tx.Recycle()
+	}
+	if enforcesLimits(tx) && uint64(n)*dest.Width*dest.Depth > maxMergedCells {
+		w.Error(fmt.Sprintf("CMS: the sketches are too large to be merged at once: the limit is %d million cells", maxMergedCells/1_000_000))
+		return
 	}
 	ok, err := countmin.Merge(open(args[1]), sources)
 	switch {

@@ -160,18 +160,24 @@ next:
 	}
 }
 
-// cuckooFor opens the filter under a key, or creates one.
-func cuckooFor(tx *keyspace.Tx, key []byte, capacity int64, w reply.Writer) (*cuckoo.Filter, bool) {
+// cuckooFor opens the filter under a key, or creates one, for a command that adds so many items.
+func cuckooFor(tx *keyspace.Tx, key []byte, capacity int64, creates bool, items int, w reply.Writer) (*cuckoo.Filter, bool) {
 	f, b, ok := lookupCuckoo(tx, key, w)
-	if ok && f == nil {
+	switch {
+	case !ok:
+	case f != nil:
+		return f, withinSteps(tx, items*f.Steps(), w)
+	case !creates:
+		w.Error(filterMissing)
+	case withinSteps(tx, items*(2+cuckooIterations), w):
 		return createCuckoo(b, cuckoo.ShapeFor(uint64(capacity), cuckooBucket, cuckooIterations, cuckooExpansion), w)
 	}
-	return f, ok
+	return nil, false
 }
 
 func cfAdd(onlyNew bool) Handler {
 	return func(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-		f, ok := cuckooFor(tx, args[1], cuckooCapacity, w)
+		f, ok := cuckooFor(tx, args[1], cuckooCapacity, true, 1, w)
 		if !ok {
 			return
 		}
@@ -215,13 +221,7 @@ func cfInsert(onlyNew bool) Handler {
 			w.Error("ERR wrong number of arguments for '" + name + "' command")
 			return
 		}
-		var f *cuckoo.Filter
-		var ok bool
-		if creates {
-			f, ok = cuckooFor(tx, args[1], capacity, w)
-		} else {
-			f, ok = existingCuckoo(tx, args[1], filterMissing, w)
-		}
+		f, ok := cuckooFor(tx, args[1], capacity, creates, len(args)-i-1, w)
 		if !ok {
 			return
 		}
@@ -269,11 +269,35 @@ func cfDel(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 }
 
+const (
+	// maxCompactedInMemory is the size up to which CF.COMPACT works on a copy of the filter, in bytes.
+	maxCompactedInMemory = 32 << 20
+	// stepsPerColdBucket is the cost of a bucket of a larger filter, which may have to be read from the disk.
+	stepsPerColdBucket = 50
+)
+
 func cfCompact(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	if f, ok := existingCuckoo(tx, args[1], "Cuckoo filter was not found", w); ok {
-		f.Compact(true)
-		w.Simple(reply.OK)
+	f, ok := existingCuckoo(tx, args[1], "Cuckoo filter was not found", w)
+	if !ok {
+		return
 	}
+	inPlace, steps := tx.Level() >= boundedValues && f.Size() > maxCompactedInMemory, 0
+	if enforcesLimits(tx) {
+		steps = f.CompactionSteps()
+	}
+	if inPlace {
+		steps *= stepsPerColdBucket
+	}
+	switch {
+	case steps > maxSketchSteps:
+		w.Error(fmt.Sprintf("ERR compacting this filter needs more than %d million steps: its later parts have too many items", maxSketchSteps/1_000_000))
+		return
+	case inPlace:
+		f.CompactInPlace()
+	default:
+		f.Compact(true)
+	}
+	w.Simple(reply.OK)
 }
 
 func cfInfo(tx *keyspace.Tx, args [][]byte, w reply.Writer) {

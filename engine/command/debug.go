@@ -79,11 +79,27 @@ func (d *Digest) mixValue(tx *keyspace.Tx, db int, key []byte, e keyspace.Entry)
 			d.xorPair(m, appendPrinted(text[:0], score))
 		}
 	default:
-		d.mix(tx.Whole(db, key, e))
+		d.mixBytes(tx, db, key, e)
 	}
 	if e.Expire != 0 {
 		d.xor([]byte(expiringMark))
 	}
+}
+
+// mixBytes is mix for a value that may be stored in pieces.
+func (d *Digest) mixBytes(tx *keyspace.Tx, db int, key []byte, e keyspace.Entry) {
+	if !e.Long() {
+		d.mix(e.Value)
+		return
+	}
+	h, s := sha1.New(), tx.LongString(db, key)
+	for part := range s.Range(0, s.Len()) {
+		h.Write(part)
+	}
+	for i, c := range h.Sum(nil) {
+		d[i] ^= c
+	}
+	*d = sha1.Sum(d[:])
 }
 
 // expiringMark stands for a time to live, whatever it is.

@@ -46,9 +46,13 @@ const damagedHyperLogLog = "INVALIDOBJ Corrupted HLL object detected"
 
 // lookupHyperLogLog is lookupString for a HyperLogLog.
 func lookupHyperLogLog(tx *keyspace.Tx, key []byte, w reply.Writer) (b []byte, found, ok bool) {
-	e, found, ok := lookupString(tx, key, w)
+	e, found, ok := lookupShortString(tx, key, w)
 	if ok && found && !hll.Is(e.Value) {
 		w.Error("WRONGTYPE Key is not a valid HyperLogLog string value.")
+		return nil, false, false
+	}
+	if ok && e.Long() && tx.Level() >= boundedValues { // it has more runs than there are registers
+		w.Error(damagedHyperLogLog)
 		return nil, false, false
 	}
 	return e.Value, found, ok

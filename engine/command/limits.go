@@ -115,7 +115,7 @@ func tokensArg(arg []byte) (n int64, ok bool) {
 // decideLimits answers a request on the limits that a key counts, and stores what it counts then. ok is false where the error has been
 // answered, or nothing may be changed here.
 func decideLimits(tx *keyspace.Tx, key []byte, r limiter.Request, w reply.Writer) (v limiter.Verdict, ok bool) {
-	e, found, ok := lookupString(tx, key, w)
+	e, found, ok := lookupShortString(tx, key, w)
 	if !ok {
 		return v, false
 	}

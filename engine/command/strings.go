@@ -140,12 +140,6 @@ func lookupString(tx *keyspace.Tx, key []byte, w reply.Writer) (e keyspace.Entry
 	return wholeString(tx, key, e, found, w)
 }
 
-// lookupStringPart is lookupString for a command that may look at a part of the string alone. It notes the effort itself.
-func lookupStringPart(tx *keyspace.Tx, key []byte, w reply.Writer) (e keyspace.Entry, found, ok bool) {
-	e, found = tx.GetPart(tx.DB(), key)
-	return wholeString(tx, key, e, found, w)
-}
-
 func wholeString(tx *keyspace.Tx, key []byte, e keyspace.Entry, found bool, w reply.Writer) (_ keyspace.Entry, _, ok bool) {
 	if found && e.Kind != value.String {
 		w.Error(reply.WrongType)

@@ -103,7 +103,7 @@ func incrEx(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			return
 		}
 	}
-	old, found, ok := lookupString(tx, args[1], w)
+	old, found, ok := lookupShortString(tx, args[1], w)
 	if !ok {
 		return
 	}

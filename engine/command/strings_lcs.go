@@ -1,6 +1,8 @@
 package command
 
 import (
+	"fmt"
+
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
@@ -32,10 +34,7 @@ func lcs(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Error("ERR If you want both the length and indexes, please just use IDX.")
 		return
 	}
-	a.Value, b.Value = tx.Whole(tx.DB(), args[1], a), tx.Whole(tx.DB(), args[2], b)
-	// Redis's table has four bytes for each cell; ours is far smaller, but the limit bounds the time as well.
-	if int64(len(a.Value)+1)*int64(len(b.Value)+1)*4 > MaxString {
-		w.Error("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len")
+	if !joinForLCS(tx, args[1], args[2], &a, &b, w) {
 		return
 	}
 	tx.Strive(len(a.Value) * len(b.Value) * bytesPerCell)
@@ -47,6 +46,35 @@ func lcs(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	default:
 		w.Bulk(value.FindLCS(a.Value, b.Value).Sequence())
 	}
+}
+
+// maxLCSString limits each string of LCS, in bytes, unless the other one is empty.
+const maxLCSString = 16 << 20
+
+// joinForLCS reads two strings into their entries, unless they are too long: then it answers the error and returns false.
+func joinForLCS(tx *keyspace.Tx, keyA, keyB []byte, a, b *keyspace.Entry, w reply.Writer) bool {
+	length := func(key []byte, e *keyspace.Entry) int64 {
+		if e.Long() && !joinsForScript(tx) {
+			return int64(tx.LongString(tx.DB(), key).Len())
+		}
+		e.Value = tx.Whole(tx.DB(), key, *e)
+		return int64(len(e.Value))
+	}
+	n, m := length(keyA, a), length(keyB, b)
+	switch {
+	case (n+1)*(m+1)*4 > MaxString: // Redis's table has four bytes for each cell; ours is far smaller, but the limit bounds the time as well
+		w.Error("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len")
+		return false
+	case joinsForScript(tx):
+	case n == 0 || m == 0:
+		a.Value, b.Value = nil, nil
+	case max(n, m) > maxLCSString:
+		w.Error(fmt.Sprintf("ERR LCS takes strings of up to %d MB", maxLCSString>>20))
+		return false
+	default:
+		a.Value, b.Value = tx.Whole(tx.DB(), keyA, *a), tx.Whole(tx.DB(), keyB, *b)
+	}
+	return true
 }
 
 func parseLCSOptions(args [][]byte, w reply.Writer) (o lcsOptions, ok bool) {

@@ -39,7 +39,7 @@ func decrBy(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 
 // addInteger adds to the integer under key (none counts as 0), which keeps its time to live.
 func addInteger(tx *keyspace.Tx, key []byte, by int64, w reply.Writer) {
-	e, found, ok := lookupString(tx, key, w)
+	e, found, ok := lookupShortString(tx, key, w)
 	if !ok {
 		return
 	}
@@ -62,7 +62,7 @@ func addInteger(tx *keyspace.Tx, key []byte, by int64, w reply.Writer) {
 
 // incrByFloat calculates as x87 does and keeps the time to live.
 func incrByFloat(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	e, found, ok := lookupString(tx, args[1], w)
+	e, found, ok := lookupShortString(tx, args[1], w)
 	if !ok {
 		return
 	}

@@ -164,6 +164,15 @@ func tdigestReset(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 }
 
+// maxNewNodes is how many unmerged nodes a t-digest may have. Only a compression above 2,700 has room for more.
+const maxNewNodes = 16 << 10
+
+func limitNewNodes(tx *keyspace.Tx, d *tdigest.Digest) {
+	if tx.Level() >= boundedValues {
+		d.MaxNew = maxNewNodes
+	}
+}
+
 func tdigestAdd(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	d, ok := lookupDigest(tx, args[1], w)
 	if !ok {
@@ -183,6 +192,7 @@ func tdigestAdd(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		nodes[i] = tdigest.Node{Mean: v, Weight: 1}
 	}
 	tx.StriveMore(len(nodes) * effortOfSorting)
+	limitNewNodes(tx, d)
 	if err := d.Add(nodes); err != nil {
 		w.Error("ERR T-Digest: " + err.Error())
 		return

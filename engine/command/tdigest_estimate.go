@@ -222,6 +222,7 @@ func tdigestMerge(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		if i == 0 || !to.found || override {
 			most = max(most, d.Compression)
 		}
+		tx.Recycle()
 	}
 	tx.StriveMore(nodes * effortOfSorting)
 	if compression == 0 {
@@ -229,6 +230,7 @@ func tdigestMerge(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 	var whole bloom.Bytes
 	result := tdigest.Create(&whole, compression)
+	limitNewNodes(tx, result)
 	for _, key := range keys {
 		d, ok := lookupDigest(tx, key, w)
 		if !ok {
@@ -238,6 +240,7 @@ func tdigestMerge(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			w.Error("ERR T-Digest: " + err.Error())
 			return
 		}
+		tx.Recycle()
 	}
 	tx.Put(tx.DB(), args[1], keyspace.Entry{Kind: value.TDigest, Enc: value.Raw, Value: whole})
 	w.Simple("OK")

@@ -1,6 +1,8 @@
 package command
 
 import (
+	"fmt"
+
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
@@ -44,21 +46,32 @@ var topCommands = []Command{
 
 // lookupTop opens the list under a key. ok is false where an error has been answered.
 func lookupTop(tx *keyspace.Tx, key []byte, w reply.Writer) (*topk.Top, bool) {
+	t, _, ok := openTop(tx, key, true, w)
+	return t, ok
+}
+
+// openTop is lookupTop, which reads the k items only if they are wanted.
+func openTop(tx *keyspace.Tx, key []byte, withItems bool, w reply.Writer) (t *topk.Top, k uint32, ok bool) {
 	b, ok := lookupValue(tx, key, value.Top, w)
 	if !ok {
-		return nil, false
+		return nil, 0, false
 	}
 	if !b.found {
 		w.Error("TopK: key does not exist")
-		return nil, false
+		return nil, 0, false
 	}
-	t, err := topk.Open(b)
+	var err error
+	if withItems {
+		t, err = topk.Open(b)
+	} else {
+		t, k, err = topk.OpenHeader(b)
+	}
 	if err != nil {
 		w.Error("TopK: " + err.Error())
-		return nil, false
+		return nil, 0, false
 	}
 	tx.StriveMore(len(t.Heap) * effortOfLooking)
-	return t, true
+	return t, max(k, uint32(len(t.Heap))), true
 }
 
 func topReserve(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
@@ -100,6 +113,31 @@ func topReserve(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	w.Simple(reply.OK)
 }
 
+const (
+	// slotsPerStep is how many listed items are compared with a new one in a step.
+	slotsPerStep = 64
+	// maxTopBytes limits the size of the listed items, which every command reads.
+	maxTopBytes = 16 << 20
+)
+
+// topSteps returns the steps for looking up every stride-th item.
+func topSteps(t *topk.Top, items [][]byte, stride int) int {
+	return hashingSteps(items, stride, int(t.Depth)) + len(items)/stride*(len(t.Heap)/slotsPerStep)
+}
+
+// topTakes reports whether every stride-th item may be added, which may lower so many counts in each row. Otherwise it answers the error.
+func topTakes(tx *keyspace.Tx, t *topk.Top, items [][]byte, stride, wear int, w reply.Writer) bool {
+	total, longest := 0, 0
+	for i := 0; i < len(items); i += stride {
+		total, longest = total+len(items[i]), max(longest, len(items[i]))
+	}
+	if enforcesLimits(tx) && t.HeapBytes()+min(total, longest*len(t.Heap)) > maxTopBytes {
+		w.Error(fmt.Sprintf("TopK: the listed items may have %d MB together", maxTopBytes>>20))
+		return false
+	}
+	return withinSteps(tx, topSteps(t, items, stride)+wear*int(t.Depth), w)
+}
+
 // topCounts counts an item, and answers with the one that has left the list.
 func topCounts(tx *keyspace.Tx, t *topk.Top, item []byte, n uint32, w reply.Writer) {
 	tx.StriveMore(len(item)*int(t.Depth) + len(t.Heap)*effortOfLooking)
@@ -115,7 +153,7 @@ func topCounts(tx *keyspace.Tx, t *topk.Top, item []byte, n uint32, w reply.Writ
 
 func topAdd(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	t, ok := lookupTop(tx, args[1], w)
-	if !ok {
+	if !ok || !topTakes(tx, t, args[2:], 1, 0, w) {
 		return
 	}
 	w.Array(len(args) - 2)
@@ -138,7 +176,7 @@ func topIncrBy(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if !ok {
 		return
 	}
-	by := make([]uint32, len(pairs)/2)
+	by, wear := make([]uint32, len(pairs)/2), 0
 	for i := range by {
 		n, ok := value.ParseInt(pairs[2*i+1])
 		if !ok || n < 0 || n > mostIncrement {
@@ -146,6 +184,10 @@ func topIncrBy(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			return
 		}
 		by[i] = uint32(n)
+		wear += t.WearSteps(by[i])
+	}
+	if !topTakes(tx, t, pairs, 2, wear, w) {
+		return
 	}
 	w.Array(len(by))
 	for i, n := range by {
@@ -164,7 +206,7 @@ func topCount(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 
 func topEach(tx *keyspace.Tx, args [][]byte, w reply.Writer, answer func(t *topk.Top, item []byte)) {
 	t, ok := lookupTop(tx, args[1], w)
-	if !ok {
+	if !ok || !withinSteps(tx, topSteps(t, args[2:], 1), w) {
 		return
 	}
 	w.Array(len(args) - 2)
@@ -199,13 +241,13 @@ func topList(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 }
 
 func topInfo(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	t, ok := lookupTop(tx, args[1], w)
+	t, k, ok := openTop(tx, args[1], tx.Level() < boundedValues, w)
 	if !ok {
 		return
 	}
 	w.Map(4)
 	w.Simple("k")
-	w.Int(int64(len(t.Heap)))
+	w.Int(int64(k))
 	w.Simple("width")
 	w.Int(int64(t.Width))
 	w.Simple("depth")

@@ -85,7 +85,7 @@ func (tx *Tx) Lengthen(db int, key []byte) *collection.String {
 	if !e.Long() {
 		e.Value = bytes.Clone(e.Value)
 		tx.putLong(&l, db, key, e)
-		tx.forget(db, &l)
+		tx.storedAnew(db, &l, live && tx.level >= 4) // earlier levels drop the key's protection from eviction
 	}
 	return tx.LongString(db, key)
 }

@@ -22,6 +22,7 @@ type BitFold struct {
 	Op BitOp
 
 	begun bool
+	spare []byte // memory for acc
 	acc   []byte // of the first string for the operations that treat it unlike the others, else the result so far
 	other []byte // the others' bits; of BitOne: those that several strings have
 }
@@ -29,10 +30,16 @@ type BitFold struct {
 // Add takes the next string, which is only read.
 func (f *BitFold) Add(s []byte) {
 	switch {
+	case !f.begun:
+		f.begun, f.acc = true, append(f.spare, s...)
+		if f.acc == nil {
+			f.acc = []byte{}
+		}
+		if f.Op == BitNot {
+			invert(f.acc)
+		}
 	case f.Op < BitDiff:
 		f.acc = f.Op.Fold(f.acc, s)
-	case !f.begun:
-		f.begun, f.acc = true, append([]byte{}, s...)
 	case f.Op == BitOne:
 		both := append([]byte{}, s...)
 		both = BitAnd.Fold(both, f.acc)
@@ -42,6 +49,9 @@ func (f *BitFold) Add(s []byte) {
 		f.other = BitOr.Fold(f.other, s)
 	}
 }
+
+// Reset prepares for other strings, and keeps the memory of the result.
+func (f *BitFold) Reset() { *f = BitFold{Op: f.Op, spare: f.acc[:0]} }
 
 // Result is what the strings give. It is as long as the longest of them. Add must not follow.
 func (f *BitFold) Result() []byte {

@@ -46,7 +46,7 @@ type Shard struct {
 	Writer  atomic.Uint64 // the client whose command Apply runs now, while clients track keys; 0: another node's, or nobody's
 
 	incoming net.Listener   // of snapshots; nil: none come
-	serving  sync.WaitGroup // of snapshots
+	serving  sync.WaitGroup // goroutines that serve snapshots and log slow entries
 
 	Ctx  context.Context // ends when the shard is about to close
 	stop context.CancelFunc
@@ -155,6 +155,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("last index of the log of shard %d: %w", sh.ID, err), sh.Engine.Close())
 	}
+	sh.serving.Go(func() { logSlowEntries(sh.Ctx, n.log, uint32(sh.ID), sh.Engine.Running) }) // before the replay begins
 	timeouts, opening := raftfsm.Timeouts{Heartbeat: testHeartbeat()}, n.Random()
 	if o.system {
 		timeouts.Commit = metaCommit

@@ -314,3 +314,12 @@ func (f *Filter) Capacity() (n uint64) {
 	}
 	return n
 }
+
+// Steps estimates how many bits are accessed to add an item: a lookup in a part that lacks the item ends after about two.
+func (f *Filter) Steps() int { return 2*len(f.Parts) + int(f.Parts[len(f.Parts)-1].Hashes) }
+
+// StepsFor is Steps for a new filter with an error rate.
+func StepsFor(rate float64) int {
+	p, _ := newPart(1, rate)
+	return 3 + int(p.Hashes)
+}

@@ -14,6 +14,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"math"
+	"slices"
 
 	"github.com/larder-db/larder/engine/value"
 )
@@ -194,7 +195,7 @@ type Source struct {
 // times is a sum with a product. ok is false where 64 bits are too few.
 func times(sum, a, b int64) (int64, bool) {
 	product := a * b
-	if a != 0 && (product/a != b || a == -1 && b == math.MinInt64) {
+	if (a != int64(int32(a)) || b != int64(int32(b))) && a != 0 && (product/a != b || a == -1 && b == math.MinInt64) {
 		return 0, false
 	}
 	total := sum + product
@@ -217,9 +218,10 @@ func Merge(open func() (*Sketch, error), sources []Source) (ok bool, err error) 
 	if len(sources) > mostMerged/cells {
 		return false, errMerge
 	}
+	m := merger{sums: make([]int64, min(cells, mergedAtOnce))}
 	for _, writes := range []bool{false, true} {
 		for from := 0; from < cells; from += mergedAtOnce {
-			merged, ok, err := k.mergePart(sources, from, min(from+mergedAtOnce, cells))
+			merged, ok, err := m.mergePart(k, sources, from, min(from+mergedAtOnce, cells))
 			if err != nil || !ok {
 				return false, err
 			}
@@ -239,22 +241,46 @@ func Merge(open func() (*Sketch, error), sources []Source) (ok bool, err error) 
 	return true, nil
 }
 
-func (k *Sketch) mergePart(sources []Source, from, to int) (merged []byte, ok bool, err error) {
-	sums, size := make([]int64, to-from), int(k.Cell)
+// merger has the buffers of Merge.
+type merger struct {
+	sums   []int64
+	merged []byte
+}
+
+func isZero(b []byte) bool { return bytes.Count(b, []byte{0}) == len(b) }
+
+// mergePart returns the merged cells from <= i < to, which are good until the next call.
+func (m *merger) mergePart(k *Sketch, sources []Source, from, to int) (merged []byte, ok bool, err error) {
+	sums, size, empty := m.sums[:to-from], int(k.Cell), true
 	for _, s := range sources {
 		source, err := s.Open()
 		if err != nil {
 			return nil, false, err
 		}
 		part := source.store.Part(headerSize+from*size, headerSize+to*size)
+		if isZero(part) {
+			continue
+		}
+		if empty {
+			empty = false
+			clear(sums)
+		}
 		for i := range sums {
 			if sums[i], ok = times(sums[i], k.decode(part[i*size:]), s.Weight); !ok {
 				return nil, false, nil
 			}
 		}
 	}
+	merged = slices.Grow(m.merged[:0], len(sums)*size+8)
+	m.merged = merged
+	if empty {
+		merged = merged[:len(sums)*size]
+		clear(merged)
+		return merged, true, nil
+	}
+	most := k.most()
 	for _, n := range sums {
-		if n < 0 || n > k.most() {
+		if n < 0 || n > most {
 			return nil, false, nil
 		}
 		merged = k.encode(merged, n)

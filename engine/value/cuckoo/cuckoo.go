@@ -299,17 +299,7 @@ func (f *Filter) Compact(all bool) {
 		whole = append(whole, f.store.Part(len(whole), min(len(whole)+compactedAtOnce, f.end()))...)
 	}
 	c := &Filter{Shape: f.Shape, Parts: f.Parts, store: &whole}
-	for i := len(c.Parts) - 1; i > 0; i-- {
-		if !c.empty(i) {
-			if !all {
-				break
-			}
-			continue
-		}
-		if i == len(c.Parts)-1 {
-			c.Parts = c.Parts[:i]
-		}
-	}
+	c.emptyParts(all)
 	for from := headerSize; from < len(whole); from += compactedAtOnce {
 		to := min(from+compactedAtOnce, len(whole))
 		if !bytes.Equal(f.store.Part(from, to), whole[from:to]) {
@@ -320,29 +310,83 @@ func (f *Filter) Compact(all bool) {
 	f.save()
 }
 
+// CompactInPlace is Compact(true) without a copy of the filter.
+func (f *Filter) CompactInPlace() {
+	f.emptyParts(true)
+	f.Removed = 0
+	f.save()
+}
+
+func (f *Filter) emptyParts(all bool) {
+	for i := len(f.Parts) - 1; i > 0; i-- {
+		switch emptied := f.empty(i); {
+		case !emptied && !all:
+			return
+		case emptied && i == len(f.Parts)-1:
+			f.Parts = f.Parts[:i]
+		}
+	}
+}
+
+// blocks calls yield with the bytes of the i-th part, block by block, and their offset in the part.
+func (f *Filter) blocks(i int, yield func(offset int, block []byte)) {
+	p := &f.Parts[i]
+	for offset, size := 0, int(p.Buckets)*int(f.BucketSize); offset < size; offset += compactedAtOnce {
+		yield(offset, f.store.Part(p.at+offset, p.at+min(offset+compactedAtOnce, size)))
+	}
+}
+
 // empty moves the fingerprints of a part to earlier ones. ok is false if some have found no room.
 func (f *Filter) empty(i int) (ok bool) {
-	p := &f.Parts[i]
 	ok = true
-	b := f.store.Part(p.at, p.at+int(p.Buckets)*int(f.BucketSize))
-places:
-	for at, print := range b {
-		if print == 0 {
-			continue
+	var prints []byte
+	f.blocks(i, func(offset int, block []byte) {
+		if bytes.Count(block, []byte{0}) == len(block) {
+			return
 		}
-		bucket := uint64(at / int(f.BucketSize))
-		m := mark{print, bucket, other(print, bucket)}
-		for earlier := range i {
-			if free := f.findIn(&f.Parts[earlier], m, 0); free >= 0 {
-				f.store.Write(free, []byte{print})
-				b[at] = 0
-				continue places
+		prints = append(prints[:0], block...)
+		moved := false
+		for at, print := range prints {
+			switch {
+			case print == 0:
+			case f.moveBefore(i, uint64((offset+at)/int(f.BucketSize)), print):
+				prints[at], moved = 0, true
+			default:
+				ok = false
 			}
 		}
-		ok = false
-	}
+		if moved {
+			f.store.Write(f.Parts[i].at+offset, prints)
+		}
+	})
 	return ok
 }
+
+// moveBefore stores a fingerprint from a bucket of the i-th part in an earlier part, and reports whether there was room.
+func (f *Filter) moveBefore(i int, bucket uint64, print byte) bool {
+	m := mark{print, bucket, other(print, bucket)}
+	for earlier := range i {
+		if free := f.findIn(&f.Parts[earlier], m, 0); free >= 0 {
+			f.store.Write(free, []byte{print})
+			return true
+		}
+	}
+	return false
+}
+
+// CompactionSteps returns how many buckets a compaction may have to look at.
+func (f *Filter) CompactionSteps() (steps int) {
+	for i := 1; i < len(f.Parts); i++ {
+		f.blocks(i, func(_ int, block []byte) { steps += 2 * i * (len(block) - bytes.Count(block, []byte{0})) })
+	}
+	return steps
+}
+
+// Steps returns how many buckets adding an item may have to look at.
+func (f *Filter) Steps() int { return 2*len(f.Parts) + min(int(f.Iterations), mostMoves) }
+
+// Size returns the size of the filter in bytes.
+func (f *Filter) Size() int { return f.end() }
 
 // memory is a Store whose Part aliases it.
 type memory []byte

@@ -49,7 +49,9 @@ type Digest struct {
 	JoinedWeight, NewWeight int64  // values
 	Joins                   uint64 // how often new nodes were joined
 	Min, Max                float64
-	store                   value.Store
+	// MaxNew limits the new nodes, which every question has to sort; 0: only the capacity does. It is not stored.
+	MaxNew uint32
+	store  value.Store
 }
 
 // Create makes an empty sketch in a store, or empties the one that is there.
@@ -110,15 +112,24 @@ func (d *Digest) Add(nodes []Node) error {
 		sum += n.Weight
 	}
 	for len(nodes) > 0 {
-		if d.nodes() >= d.Capacity()-1 {
+		if d.room() <= 0 {
 			d.join()
 		}
-		some := nodes[:min(len(nodes), d.Capacity()-1-d.nodes())]
+		some := nodes[:min(len(nodes), d.room())]
 		d.append(some)
 		nodes = nodes[len(some):]
 	}
 	d.save()
 	return nil
+}
+
+// room returns how many nodes can be added before the next join.
+func (d *Digest) room() int {
+	room := d.Capacity() - 1 - d.nodes()
+	if d.MaxNew > 0 {
+		room = min(room, int(d.MaxNew)-int(d.New))
+	}
+	return room
 }
 
 func (d *Digest) append(nodes []Node) {

@@ -72,7 +72,7 @@ func (t *Top) heapAt() int { return headerSize + int(t.Width)*int(t.Depth)*cellS
 
 // save writes the header and the heap.
 func (t *Top) save() {
-	var heap []byte
+	heap := make([]byte, 0, max(t.heapBytes, slotSize*len(t.Heap)))
 	for _, s := range t.Heap {
 		heap = binary.LittleEndian.AppendUint32(binary.LittleEndian.AppendUint32(heap, s.Print), s.Count)
 		heap = append(binary.LittleEndian.AppendUint32(heap, uint32(len(s.Item))), s.Item...)
@@ -91,44 +91,65 @@ func (t *Top) save() {
 
 // Open reads a list.
 func Open(s value.Store) (*Top, error) {
+	t, k, err := OpenHeader(s)
+	if err == nil {
+		err = t.readHeap(k)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return t, nil
+}
+
+// OpenHeader reads the dimensions of a list of k items. It leaves Heap empty.
+func OpenHeader(s value.Store) (t *Top, k uint32, err error) {
 	size := s.Size()
 	b := s.Part(0, headerSize)
 	if len(b) < headerSize || b[0] != version {
-		return nil, errDamaged
+		return nil, 0, errDamaged
 	}
 	number := func(i int) uint32 { return binary.LittleEndian.Uint32(b[4*i:]) }
 	k, heapBytes := number(1), binary.LittleEndian.Uint64(b[24:])
-	t := &Top{Width: number(2), Depth: number(3), Decay: math.Float64frombits(binary.LittleEndian.Uint64(b[16:])), store: s}
+	t = &Top{Width: number(2), Depth: number(3), Decay: math.Float64frombits(binary.LittleEndian.Uint64(b[16:])), store: s}
 	if k == 0 || k > MostItems || t.Width == 0 || t.Depth == 0 || t.Depth > MostRows || uint64(t.Width)*uint64(t.Depth) > MostBytes/cellSize || heapBytes > MostBytes ||
 		uint64(t.heapAt())+heapBytes > uint64(size) || !(t.Decay > 0 && t.Decay <= 1) {
-		return nil, errDamaged
+		return nil, 0, errDamaged
 	}
 	t.heapBytes = int(heapBytes)
-	heap := bytes.Clone(s.Part(t.heapAt(), t.heapAt()+t.heapBytes))
+	return t, k, nil
+}
+
+func (t *Top) readHeap(k uint32) error {
+	heap := bytes.Clone(t.store.Part(t.heapAt(), t.heapAt()+t.heapBytes))
 	t.Heap = make([]Slot, 0, k)
 	for range k {
 		if len(heap) < slotSize {
-			return nil, errDamaged
+			return errDamaged
 		}
 		slot := Slot{Print: binary.LittleEndian.Uint32(heap), Count: binary.LittleEndian.Uint32(heap[4:])}
 		n := binary.LittleEndian.Uint32(heap[8:])
 		if heap = heap[slotSize:]; uint64(n) > uint64(len(heap)) {
-			return nil, errDamaged
+			return errDamaged
 		}
 		slot.Item, heap = heap[:n:n], heap[n:]
 		t.Heap = append(t.Heap, slot)
 	}
 	if len(heap) > 0 {
-		return nil, errDamaged
+		return errDamaged
 	}
-	return t, nil
+	return nil
 }
 
 func fingerprint(item []byte) uint32 { return value.Murmur2(item, fingerprintSeed) }
 
 // find is the place of an item in the heap, or -1.
 func (t *Top) find(item []byte, print uint32) int {
-	return slices.IndexFunc(t.Heap, func(s Slot) bool { return s.Print == print && !s.free() && bytes.Equal(s.Item, item) })
+	for i := range t.Heap {
+		if s := &t.Heap[i]; s.Print == print && !s.free() && bytes.Equal(s.Item, item) {
+			return i
+		}
+	}
+	return -1
 }
 
 func (s *Slot) free() bool { return s.Count == 0 && s.Print == 0 && len(s.Item) == 0 }
@@ -170,6 +191,13 @@ func power(x float64, n uint32) float64 {
 // wear lets another item come n times to a cell with a count. Each time the count falls by one, with a chance that is smaller the higher the
 // count is. left is how many times remain when it has reached 0. Instead of drawing for each time, it draws how many pass until the count falls.
 func (t *Top) wear(count, n uint32, random func() uint64) (rest, left uint32) {
+	switch {
+	case t.Decay < 1:
+	case n < count:
+		return count - n, 0
+	default:
+		return 0, n - count + 1
+	}
 	for n > 0 {
 		if chance := power(t.Decay, count); chance < 1 {
 			never := value.Ln(1 - chance)
@@ -189,6 +217,18 @@ func (t *Top) wear(count, n uint32, random func() uint64) (rest, left uint32) {
 	}
 	return count, 0
 }
+
+// WearSteps estimates how often wear may lower the count of one cell when an item comes n times. A count c falls with the chance decay^c, so one far above
+// 1 / (1 - decay) hardly falls at all.
+func (t *Top) WearSteps(n uint32) int {
+	if t.Decay == 1 {
+		return 0
+	}
+	return int(min(float64(n), 16/(1-t.Decay)))
+}
+
+// HeapBytes returns the size of the listed items, with their counts.
+func (t *Top) HeapBytes() int { return t.heapBytes }
 
 // Add lets an item come n times. It returns the item that has left the list for it, or nil. Save has to follow, once for all items.
 func (t *Top) Add(item []byte, n uint32, random func() uint64) (expelled []byte, err error) {

@@ -1,0 +1,34 @@
+package command
+
+import (
+	"fmt"
+
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/engine/reply"
+)
+
+// maxSketchSteps limits the CPU time of one command on a filter or sketch. A step is about one access to a cell or bucket, or hashing bytesPerHashStep bytes.
+const (
+	maxSketchSteps   = 50_000_000
+	bytesPerHashStep = 128
+)
+
+// enforcesLimits reports whether a command that would take too long is refused. An importer's command has been executed by the source, and must be applied.
+func enforcesLimits(tx *keyspace.Tx) bool { return tx.Level() >= boundedValues && !tx.Importer() }
+
+// withinSteps reports whether a command may take so many steps. Otherwise it answers the error.
+func withinSteps(tx *keyspace.Tx, steps int, w reply.Writer) bool {
+	if steps > maxSketchSteps && enforcesLimits(tx) {
+		w.Error(fmt.Sprintf("ERR the command needs more than %d million steps on this filter or sketch: send fewer items at once", maxSketchSteps/1_000_000))
+		return false
+	}
+	return true
+}
+
+// hashingSteps returns the steps for hashing every stride-th item once for each of so many rows.
+func hashingSteps(items [][]byte, stride, rows int) (steps int) {
+	for i := 0; i < len(items); i += stride {
+		steps += rows * (1 + len(items[i])/bytesPerHashStep)
+	}
+	return steps
+}

@@ -57,15 +57,16 @@ type bitPart struct {
 
 // bitParts returns the parts that have the bits from first to last.
 func (t *text) bitParts(first, last uint64) iter.Seq[bitPart] {
+	tx, whole, long := t.tx, t.whole, t.long // t stays on the stack
 	return func(yield func(bitPart) bool) {
-		if t.long == nil {
-			yield(bitPart{t.whole, first, last, 0})
+		if long == nil {
+			yield(bitPart{whole, first, last, 0})
 			return
 		}
 		offset := first &^ 7
-		for part := range t.long.Range(int(first>>3), int(last>>3)+1) {
+		for part := range long.Range(int(first>>3), int(last>>3)+1) {
 			end := offset + uint64(len(part))*8
-			if t.tx.Cold() || !yield(bitPart{part, max(first, offset) - offset, min(last, end-1) - offset, offset}) {
+			if tx.Cold() || !yield(bitPart{part, max(first, offset) - offset, min(last, end-1) - offset, offset}) {
 				return
 			}
 			offset = end
@@ -74,7 +75,11 @@ func (t *text) bitParts(first, last uint64) iter.Seq[bitPart] {
 }
 
 // countBits returns the number of ones among the bits from first to last.
-func (t *text) countBits(first, last uint64) (n int64) {
+func (t *text) countBits(first, last uint64) int64 {
+	if t.long == nil {
+		return value.CountBits(t.whole, first, last)
+	}
+	n := int64(0)
 	for p := range t.bitParts(first, last) {
 		n += value.CountBits(p.bytes, p.first, p.last)
 	}
@@ -83,6 +88,9 @@ func (t *text) countBits(first, last uint64) (n int64) {
 
 // findBit returns the first bit from first to last that is one (on) or zero, or -1.
 func (t *text) findBit(on bool, first, last uint64) int64 {
+	if t.long == nil {
+		return value.FindBit(t.whole, on, first, last)
+	}
 	for p := range t.bitParts(first, last) {
 		if at := value.FindBit(p.bytes, on, p.first, p.last); at >= 0 {
 			return int64(p.offset) + at

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync/atomic"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -32,6 +33,9 @@ type Options struct {
 	// SpillDir is the directory of the temporary files for data beyond the budget. The default is the store's directory, if that is on the
 	// operating system's file system.
 	SpillDir string
+
+	// Clock is keyspace.Options.Clock.
+	Clock func() time.Duration
 
 	// ScriptLog, if set, is told what scripts give to redis.log, at the levels of package script.
 	ScriptLog func(level int, message string)
@@ -83,7 +87,7 @@ func Open(o Options) (*Engine, error) {
 	if err != nil {
 		return nil, err
 	}
-	ks, err := keyspace.Open(keyspace.Options{Store: s, Random: o.Random, Budget: o.Budget, Reserve: o.Reserve, SpillDir: o.SpillDir, ScriptLog: o.ScriptLog})
+	ks, err := keyspace.Open(keyspace.Options{Store: s, Random: o.Random, Budget: o.Budget, Reserve: o.Reserve, SpillDir: o.SpillDir, ScriptLog: o.ScriptLog, Clock: o.Clock})
 	if err != nil {
 		return nil, errors.Join(err, s.Close())
 	}

@@ -102,6 +102,20 @@ func (r *Reader) behind(row *command.Command, db int, args [][]byte) bool {
 	return r.engine.keys.Behind(r.declare.keys)
 }
 
+// CollectCold adds the cold keys that a read names to a set. If there are none, it adds the first cold nodes that a read of a few elements
+// needs. It is called between Begin and End.
+func (r *Reader) CollectCold(set *keyspace.ColdSet, row *command.Command, db int, args [][]byte) {
+	before := set.Len()
+	r.declare.keys = r.declare.add(r.declare.keys[:0], row, db, args)
+	r.engine.keys.CollectCold(set, r.declare.keys)
+	row = row.Resolve(args)
+	if set.Len() > before || row.Flags&(command.Fast|command.Write) != command.Fast || !r.engine.keys.HasColdNodes(r.declare.keys) {
+		return
+	}
+	r.tx.Again(keyspace.Reading, db)
+	r.tx.CollectMisses(set, func() { row.Do(&r.tx, args, reply.Discard) })
+}
+
 // Refusal says why the read that was NotOwned was not run.
 func (r *Reader) Refusal() Refusal { return r.refusal }
 

@@ -3,7 +3,6 @@ package keyspace
 import (
 	"bytes"
 	"errors"
-	"slices"
 
 	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/engine/store"
@@ -78,8 +77,8 @@ func (ks *Keyspace) newKeyView(db int) (*view, error) {
 const (
 	// maxCopiedBytes bounds the values that a detached read copies in advance. Beyond it, the read takes them from a view one by one.
 	maxCopiedBytes = 4 << 20
-	// warmStep is the number of keys that are fetched before their size is checked, and the number of keys that may have a view each.
-	warmStep = 16
+	// maxKeyViews is the number of keys up to which each large value gets a view of its own.
+	maxKeyViews = 16
 )
 
 // warmSmall fetches the cold keys as long as the values are small enough to be copied in advance, and reports whether they are.
@@ -88,11 +87,13 @@ func (ks *Keyspace) warmSmall(keys []Key) (small bool, err error) {
 		return true, nil
 	}
 	size := 0
-	for step := range slices.Chunk(keys, warmStep) {
+	for rest := keys; len(rest) > 0; {
+		step := rest[:min(len(rest), ks.FetchWindow())]
+		rest = rest[len(step):]
 		if err := ks.Warm(step); err != nil {
 			return false, err
 		}
-		if size += ks.Bytes(step); size > maxCopiedBytes || len(keys) > warmStep && ks.AnyLarge(step) {
+		if size += ks.Bytes(step); size > maxCopiedBytes || len(keys) > maxKeyViews && ks.AnyLarge(step) {
 			return false, nil
 		}
 	}
@@ -309,7 +310,7 @@ func (v *nodeView) stored(slot uint16, hash uint64, key []byte) ([]byte, error) 
 	}
 	if v.fills > 0 && len(it.Value) <= maxFilledNode {
 		v.fills--
-		v.ks.start(v.space, key, v.ks.storedIn(v.space, slot))
+		v.ks.prefetchNode(v.space, key)
 	}
 	return it.Value, nil
 }
@@ -324,11 +325,13 @@ func (v *nodeView) close() error {
 	return v.store.Close()
 }
 
-// storedIn is how many records the store has of a slot.
-func (ks *Keyspace) storedIn(sp *front.Space, slot uint16) uint32 {
+// prefetchNode starts the fill of a node and does not wait for it.
+func (ks *Keyspace) prefetchNode(sp *front.Space, key []byte) {
+	var set ColdSet
 	ks.mu.RWMutex.RLock()
-	defer ks.mu.RUnlock()
-	return sp.Stored(slot)
+	ks.addIfColdLocked(&set, sp, key)
+	ks.mu.RUnlock()
+	ks.StartFetch(&set, nil)
 }
 
 // detachedOver is a detached transaction over one key as a view has it.

@@ -1,19 +1,16 @@
 package keyspace
 
 import (
-	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
 	"sync"
-	"sync/atomic"
 
 	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/engine/value/collection"
-	"github.com/larder-db/larder/lock"
 )
 
 // A fill brings a cold key from the store into the front. It may never overwrite news, nor enter what has become old
@@ -34,82 +31,6 @@ const (
 	attempts  = 8
 )
 
-// fills are the fetches under way. One fetch serves all commands that wait for the same slot or key.
-type fills struct {
-	mu struct {
-		lock.Leaf
-		under  map[fillKey]*fill
-		closed bool
-	}
-	places chan struct{} // a token for each fetch at a time
-	asked  atomic.Int64  // how often somebody wanted one
-	joined sync.WaitGroup
-}
-
-type fillKey struct {
-	space *front.Space
-	slot  uint16
-	hash  uint64 // 0 for a whole slot
-	whole bool
-}
-
-type fill struct {
-	done chan struct{}
-	err  error
-}
-
-var errClosed = errors.New("the key space is closed")
-
-func (f *fills) init(workers int) {
-	f.mu.under = map[fillKey]*fill{}
-	f.places = make(chan struct{}, workers)
-}
-
-func (f *fills) close() {
-	f.mu.Lock()
-	f.mu.closed = true
-	f.mu.Unlock()
-	f.joined.Wait()
-}
-
-// start begins the fetch of a key, or joins the one under way.
-func (ks *Keyspace) start(sp *front.Space, key []byte, stored uint32) *fill {
-	slot, hash := ks.front.Place(sp, key)
-	k := fillKey{space: sp, slot: slot}
-	if k.whole = ks.roomForSlot(stored); !k.whole {
-		k.hash = hash
-	}
-	f := &ks.fills
-	f.asked.Add(1)
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if have := f.mu.under[k]; have != nil {
-		return have
-	}
-	x := &fill{done: make(chan struct{})}
-	if f.mu.closed {
-		x.err = errClosed
-		close(x.done)
-		return x
-	}
-	f.mu.under[k] = x
-	key = bytes.Clone(key)
-	f.joined.Go(func() {
-		f.places <- struct{}{}
-		if k.whole {
-			x.err = ks.fetchSlot(sp, k.slot, key)
-		} else {
-			x.err = ks.fetchKey(sp, key)
-		}
-		<-f.places
-		f.mu.Lock()
-		delete(f.mu.under, k)
-		f.mu.Unlock()
-		close(x.done)
-	})
-	return x
-}
-
 // roomForSlot says whether a slot is to be loaded whole. Where not all data fits, its other keys would only push out hotter ones.
 func (ks *Keyspace) roomForSlot(stored uint32) bool {
 	return stored <= SlotFill && !ks.memory.scarce.Load() && ks.HasRoom()
@@ -119,23 +40,6 @@ func (ks *Keyspace) roomForSlot(stored uint32) bool {
 func (ks *Keyspace) HasRoom() bool {
 	budget := ks.budget.Load()
 	return budget == 0 || ks.front.Resident() < budget-budget/8
-}
-
-// coldLocked collects the fetches for those keys that only the store may have.
-func (ks *Keyspace) coldLocked(keys []Key, wait []*fill) []*fill {
-	f := ks.front
-	for _, k := range keys {
-		slot, hash := Slot(k.Key), ks.hash(k.Key)
-		for i, sp := range [...]*front.Space{ks.mu.dbs[k.DB], ks.mu.dbs[notesOf(k.DB)]} {
-			if i > 0 && sp.SlotLen(slot) == 0 { // there are no notes, as nearly always
-				break
-			}
-			if l := f.Find(sp, slot, hash, k.Key); !l.Known() && !l.Final() {
-				wait = append(wait, ks.start(sp, k.Key, sp.Stored(slot)))
-			}
-		}
-	}
-	return wait
 }
 
 // mostFills bounds the fetches that one caller starts at a time: a command may name a million cold keys.
@@ -150,9 +54,11 @@ func (ks *Keyspace) Prefetch(keys []Key) {
 	if ks.front.AllComplete() {
 		return
 	}
+	var set ColdSet
 	ks.mu.RWMutex.RLock()
-	defer ks.mu.RUnlock()
-	ks.coldLocked(keys[:min(len(keys), mostFills)], nil)
+	ks.CollectCold(&set, keys[:min(len(keys), mostFills)])
+	ks.mu.RUnlock()
+	ks.StartFetch(&set, nil)
 }
 
 // Warm fetches those of the keys that only the store has, and waits. They may be dropped again at any time. The backlog of their slots
@@ -178,20 +84,19 @@ func (ks *Keyspace) Fetch(keys []Key) error {
 }
 
 func (ks *Keyspace) warm(keys []Key) error {
-	var wait []*fill
-	for range attempts {
+	var set ColdSet
+	for try, previous := 0, 0; try < attempts; try++ {
 		ks.mu.RWMutex.RLock()
-		wait = ks.coldLocked(keys, wait[:0])
+		ks.CollectCold(&set, keys)
 		ks.mu.RUnlock()
-		for _, f := range wait {
-			<-f.done
-			if f.err != nil {
-				return f.err
-			}
+		cold := set.Len()
+		if cold == 0 || try > 0 && cold > previous/2+1 { // none are left, or the keys evict each other
+			break
 		}
-		if len(wait) == 0 {
-			return nil
+		if err := ks.fetchAndWait(&set); err != nil {
+			return err
 		}
+		previous = cold
 	}
 	return nil
 }
@@ -317,6 +222,7 @@ func (ks *Keyspace) fetchSlot(sp *front.Space, slot uint16, key []byte) error {
 		epoch := sp.Epoch(slot)
 		ks.mu.RUnlock()
 		x.bytes, x.keys = x.bytes[:0], x.keys[:0]
+		begun := ks.fills.now()
 		complete, err := ks.store.LoadSlot(sp.Number, slot, SlotFill, func(hash uint64, key, record []byte) error {
 			if len(x.bytes)+len(key)+len(record) > slotBytes {
 				return errSlotTooBig
@@ -324,6 +230,7 @@ func (ks *Keyspace) fetchSlot(sp *front.Space, slot uint16, key []byte) error {
 			x.add(hash, key, record)
 			return nil
 		})
+		ks.fills.observe(1, len(x.bytes), ks.fills.now()-begun)
 		if err != nil || !complete { // too big, or damaged somewhere: the one key may do
 			return ks.fetchKey(sp, key)
 		}

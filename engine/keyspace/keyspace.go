@@ -7,7 +7,7 @@
 // eviction, freeing) takes it for bounded steps only.
 //
 //	tx.go          what a command sees
-//	fill.go        cold keys: from the store into the front
+//	fill*.go       cold keys: from the store into the front, in batches
 //	checkpoint.go  from the front into the store
 //	scan.go        walking keys in the order of positions
 //	upkeep.go      dropping, compaction, freeing; what is due
@@ -53,6 +53,7 @@ import (
 	"fmt"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/zeebo/xxh3"
 
@@ -81,7 +82,10 @@ type Options struct {
 	Random  func() uint64 // draws the hash seed of a new key space; required
 	Budget  int64         // bytes that the front may hold; 0: no bound
 	Reserve int64         // address space for the front; 0: its default
-	Workers int           // cold keys fetched at a time; default 8
+	Workers int           // goroutines that fetch cold keys at a time; default DefaultFillWorkers
+
+	// Clock is a monotonic clock that times cold reads, in order to size their batches. It affects no result. Optional.
+	Clock func() time.Duration
 
 	// SpillDir is the directory of the temporary files for data beyond the budget. Without it, one entry may take any amount of memory.
 	SpillDir string
@@ -154,10 +158,10 @@ type Keyspace struct {
 // Open makes the key space from what the store holds.
 func Open(o Options) (*Keyspace, error) {
 	if o.Workers == 0 {
-		o.Workers = 8
+		o.Workers = DefaultFillWorkers
 	}
 	ks := &Keyspace{store: o.Store, scriptLog: o.ScriptLog, spillDir: o.SpillDir}
-	ks.fills.init(o.Workers)
+	ks.fills.init(o.Workers, o.Clock)
 	m, ok := o.Store.Meta()
 	if !ok {
 		ks.mu.seed = o.Random()

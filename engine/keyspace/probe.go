@@ -35,6 +35,9 @@ func (tx *Tx) changes() {
 // miss notes what a transaction that may not wait needs.
 func (tx *Tx) miss(sp *front.Space, key []byte) {
 	tx.cold = true
+	if tx.collected != nil && tx.collected.Len() < mostFills {
+		tx.ks.addIfColdLocked(tx.collected, sp, key)
+	}
 	if tx.mode == Trying {
 		if tx.missing = append(tx.missing, missed{sp, bytes.Clone(key)}); len(tx.missing) >= mostFills {
 			panic(trialOver{}) // recovered in try
@@ -82,18 +85,13 @@ func (ks *Keyspace) try(tx *Tx, db int, stamp int64, run func(tx *Tx)) error {
 
 // fetch brings entries into the front and waits for them.
 func (ks *Keyspace) fetch(list []missed) error {
-	var wait []*fill
+	var set ColdSet
+	ks.mu.RWMutex.RLock()
 	for _, m := range list[:min(len(list), mostFills)] {
-		slot, _ := ks.front.Place(m.space, m.key)
-		wait = append(wait, ks.start(m.space, m.key, ks.storedIn(m.space, slot)))
+		ks.addIfColdLocked(&set, m.space, m.key)
 	}
-	for _, f := range wait {
-		<-f.done
-		if f.err != nil {
-			return f.err
-		}
-	}
-	return nil
+	ks.mu.RUnlock()
+	return ks.fetchAndWait(&set)
 }
 
 // AnyCold says whether one of the keys holds a large collection whose nodes may be cold.
@@ -116,9 +114,16 @@ func (ks *Keyspace) Bytes(keys []Key) (n int) {
 	return n
 }
 
+// HasColdNodes is AnyCold for a caller that holds the shared lock.
+func (ks *Keyspace) HasColdNodes(keys []Key) bool { return ks.anyLargeLocked(keys, true) }
+
 func (ks *Keyspace) anyLarge(keys []Key, cold bool) bool {
 	ks.mu.RWMutex.RLock()
 	defer ks.mu.RUnlock()
+	return ks.anyLargeLocked(keys, cold)
+}
+
+func (ks *Keyspace) anyLargeLocked(keys []Key, cold bool) bool {
 	for _, k := range keys {
 		sp := ks.mu.dbs[k.DB]
 		if sp.Nodes.Len() == 0 && len(ks.mu.placements) == 0 {

@@ -88,7 +88,8 @@ type Tx struct {
 	telling telling
 	note    []byte // room for one
 
-	missing []missed // Trying
+	missing   []missed // Trying
+	collected *ColdSet // Reading: see CollectMisses
 
 	nodesRead int // by the command under way
 	worked    int // see Work

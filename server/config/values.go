@@ -23,6 +23,7 @@ type Values struct {
 	MaxClients             int64
 	ProtoMaxBulkLen        int64
 	ClientQueryBufferLimit int64
+	DiskReadThreads        int
 	MaxReplySpill          int64
 	OutputLimits           [numClasses]OutputLimit // by ClientClass
 	IOThreads              int                     // event loops; 0: one per core

@@ -118,6 +118,7 @@ func (n *Node) divide(shards []*Shard) {
 		keys := sh.Engine.Keys()
 		keys.SetBudget(list[i])
 		keys.SetWhole(p.whole)
+		keys.SetFillWorkers(n.config.Load().DiskReadThreads)
 		keys.CountUses(p.rule.Prefer == keyspace.LeastFrequent, p.uses)
 		m := &memoryMarks{}
 		if p.small {

@@ -137,6 +137,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 		SpillDir:  n.spillDir(),
 		Logger:    n.log,
 		Pace:      pace,
+		Clock:     Monotonic,
 		ScriptLog: n.logScript,
 	})
 	if err != nil {

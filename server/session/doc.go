@@ -8,6 +8,7 @@
 //	session.go, take.go   one client: bytes, and commands one after the other
 //	execute.go, route.go  where a command is run
 //	read.go, proof.go     reads, and when this node may answer them
+//	coldreads.go          reads of keys that only the store has
 //	batch.go, loopshard.go, loop.go   what arrives in a turn of the loop becomes one entry of the log
 //	replies.go, early.go  replies leave in the order of the commands
 //	spooling.go, unread.go    large replies, and replies that clients have not read

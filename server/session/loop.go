@@ -140,6 +140,7 @@ func (l *Loop) turnEnd() {
 			ls.askProof()
 			ls.sealLane()
 			ls.seal()
+			ls.fetchCold()
 		}
 	}
 	l.passLines()

@@ -6,6 +6,7 @@ import (
 
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/node"
 )
@@ -25,6 +26,9 @@ type loopShard struct {
 	growthStalled bool   // a session waits until fewer scripts that grow memory are in flight
 	stalled       []wait // for room in a batch
 	lane          lane
+
+	cold         keyspace.ColdSet // to be fetched for the reads of this turn
+	awaitingCold []wait           // sessions that wait for those keys
 
 	proven        time.Duration // up to when it is proven that this node led, by the group's uptime
 	awaitingProof []wait        // sessions for which a proof has yet to be asked
@@ -160,8 +164,8 @@ func (ls *loopShard) dropped() {
 	}
 	ls.wakeStalled()
 	ls.emptyLane()
-	parked := ls.awaitingProof
-	ls.awaitingProof = nil
+	parked := append(ls.awaitingProof, ls.awaitingCold...)
+	ls.awaitingProof, ls.awaitingCold = nil, nil
 	endAll(parked)
 	ls.loop.leaveShard(ls.shard)
 }

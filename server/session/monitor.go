@@ -58,6 +58,7 @@ func (s *session) run(e *Entry, args [][]byte) (done bool) {
 	}
 	if done {
 		s.commands++
+		s.coldRounds = 0
 	}
 	return done
 }

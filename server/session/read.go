@@ -78,6 +78,9 @@ func (s *session) read(ls *loopShard, slot int, e *Entry, args [][]byte) bool {
 			s.fetchCold(ls, slot, e, args)
 			return true
 		}
+		if s.awaitCold(ls, e.Row, args) {
+			return false
+		}
 		s.loop.stats[e.ID].Calls++
 		s.detach(ls, slot, e, args)
 		return true

@@ -51,6 +51,9 @@ func (s *session) script(e *Entry, args [][]byte) bool {
 	}
 	switch outcome {
 	case engine.Cold:
+		if s.awaitCold(ls, e.Row, args) {
+			return false
+		}
 		s.loop.stats[e.ID].Calls++
 		s.detachScript(ls, e, args, p, logged, asLogged)
 		return true

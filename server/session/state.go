@@ -48,6 +48,7 @@ type blockState struct {
 	settled     bool          // what its next read waited for is deleted
 	leasing     []*node.Shard // where it may have the right to build values
 	dueFetches  int           // how often the key of its next read was due
+	coldRounds  int           // how often its next command has waited for a fetch
 	coldFetches int           // how often its next CACHE.FETCH or CACHE.LOCK has met a cold key
 }
 

@@ -23,6 +23,7 @@ func (s *session) take() {
 			}
 			if !s.run(s.find(args[0]), args) {
 				s.waiting = slices.Insert(s.waiting, 0, args)
+				s.lookAhead()
 				return
 			}
 			s.settled = false // whatever became of the read that waited
@@ -63,6 +64,7 @@ func (s *session) take() {
 				for _, c := range run[i:] {
 					s.waiting = append(s.waiting, resp.CloneArgs(c.args)) // the parser's are gone when Data returns
 				}
+				s.lookAhead()
 				return
 			}
 		}

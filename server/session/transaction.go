@@ -368,6 +368,9 @@ func (s *session) execAtOnce(ls *loopShard, e *Entry) bool {
 	if reads && s.unfinished() == 0 && !ls.shard.Leads() {
 		return s.redirect(e, m.slot, s.servedElsewhere(m.slot))
 	}
+	if reads && s.unfinished() == 0 && s.awaitColdTransaction(ls) { // otherwise the transaction needs an entry, and Apply waits for the disk
+		return false
+	}
 	grows := m.growth(ls, s.db)
 	if !ls.takesGrowth(grows) {
 		ls.seal()

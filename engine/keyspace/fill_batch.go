@@ -1,0 +1,215 @@
+package keyspace
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+
+	"github.com/larder-db/larder/engine/front"
+	"github.com/larder-db/larder/engine/store"
+)
+
+// ColdSet collects keys and nodes that only the store may have, for StartFetch. The zero value is empty.
+type ColdSet struct {
+	entries []coldEntry
+	keys    []byte // the keys of the last entries
+}
+
+// coldEntry is a key or a node that is to be filled.
+type coldEntry struct {
+	space *front.Space
+	key   []byte
+	hash  uint64
+	slot  uint16
+	whole bool // its whole slot is to be filled
+}
+
+func (e *coldEntry) fillKey() fillKey {
+	if e.whole {
+		return fillKey{space: e.space, slot: e.slot, whole: true}
+	}
+	return fillKey{space: e.space, slot: e.slot, hash: e.hash}
+}
+
+// Len returns the number of entries, including duplicates.
+func (s *ColdSet) Len() int { return len(s.entries) }
+
+// Truncate removes all but the first n entries.
+func (s *ColdSet) Truncate(n int) { s.entries = s.entries[:n] }
+
+// coldSetKeys is the number of keys for which a set allocates room at a time.
+const coldSetKeys = 16
+
+// addColdLocked adds a copy of the key at l to a set. The shared lock is held.
+func (ks *Keyspace) addColdLocked(set *ColdSet, l *front.Loc) {
+	if set.entries == nil {
+		set.entries = make([]coldEntry, 0, coldSetKeys)
+	}
+	if cap(set.keys)-len(set.keys) < len(l.Key) {
+		set.keys = make([]byte, 0, max(len(l.Key), min(len(l.Key), 256)*coldSetKeys))
+	}
+	from := len(set.keys)
+	set.keys = append(set.keys, l.Key...)
+	set.entries = append(set.entries, coldEntry{space: l.Space, key: set.keys[from:], hash: l.Hash, slot: l.Slot, whole: ks.roomForSlot(l.Space.Stored(l.Slot))})
+}
+
+// addIfColdLocked adds a key or a node to a set if only the store may have it. The shared lock is held.
+func (ks *Keyspace) addIfColdLocked(set *ColdSet, sp *front.Space, key []byte) {
+	slot, hash := ks.front.Place(sp, key)
+	if l := ks.front.Find(sp, slot, hash, key); !l.Known() && !l.Final() {
+		ks.addColdLocked(set, &l)
+	}
+}
+
+// CollectCold adds those of the keys that only the store may have to a set, and their notes likewise. The shared lock is held.
+func (ks *Keyspace) CollectCold(set *ColdSet, keys []Key) {
+	for _, k := range keys {
+		slot, hash := Slot(k.Key), ks.hash(k.Key)
+		for i, sp := range [...]*front.Space{ks.mu.dbs[k.DB], ks.mu.dbs[notesOf(k.DB)]} {
+			if i > 0 && sp.SlotLen(slot) == 0 { // there are no notes, as nearly always
+				break
+			}
+			if l := ks.front.Find(sp, slot, hash, k.Key); !l.Known() && !l.Final() {
+				ks.addColdLocked(set, &l)
+			}
+		}
+	}
+}
+
+// CollectMisses runs a read for the sake of the cold nodes that it meets, which it adds to a set. It does not count as a use of any key.
+// The transaction is Reading.
+func (tx *Tx) CollectMisses(set *ColdSet, run func()) {
+	noTouch := tx.noTouch
+	tx.collected, tx.noTouch = set, true
+	run()
+	tx.collected, tx.noTouch = nil, noTouch
+}
+
+// fillBuffers are a worker's buffers for one batch.
+type fillBuffers struct {
+	reads   []fillRead
+	lookups []store.Lookup // one for each read
+	records []byte
+}
+
+// fillRead is the lookup of one entry in the store.
+type fillRead struct {
+	*coldEntry
+	epoch    uint32 // of the slot, before the lookup
+	found    bool
+	from, to int // of the record in fillBuffers.records
+}
+
+// maxBatchBytes is the size of the records at which a batch is interrupted, in order to insert them.
+const maxBatchBytes = 256 << 10
+
+var errBatchFull = errors.New("the batch's buffer is full")
+
+// fillBatch fills the entries of a batch. After an error, some of them may still be cold.
+func (ks *Keyspace) fillBatch(entries []coldEntry, b *fillBuffers) (err error) {
+	if first := &entries[0]; first.whole && ks.HasRoom() {
+		return ks.fetchSlot(first.space, first.slot, first.key)
+	}
+	b.reads = b.reads[:0]
+	for i := range entries {
+		b.reads = append(b.reads, fillRead{coldEntry: &entries[i]})
+	}
+	for try := 0; try < attempts && len(b.reads) > 0 && err == nil; {
+		ks.prepareReads(b)
+		err = ks.readRecords(b)
+		complete := err == nil
+		if errors.Is(err, errBatchFull) {
+			err = nil
+		}
+		before := len(b.reads)
+		if err = cmp.Or(ks.insertRecords(b, complete), err); len(b.reads) == before {
+			try++
+		}
+	}
+	clear(b.reads[:cap(b.reads)])
+	clear(b.lookups[:cap(b.lookups)])
+	if cap(b.records) > 2*maxBatchBytes {
+		b.records = nil
+	}
+	return err
+}
+
+// prepareReads notes the epochs of the slots.
+func (ks *Keyspace) prepareReads(b *fillBuffers) {
+	b.lookups, b.records = b.lookups[:0], b.records[:0]
+	ks.mu.RWMutex.RLock()
+	defer ks.mu.RUnlock()
+	for i := range b.reads {
+		r := &b.reads[i]
+		r.epoch, r.found = r.space.Epoch(r.slot), false
+		b.lookups = append(b.lookups, store.Lookup{Position: store.Position{Namespace: r.space.Number, Slot: r.slot, Hash: r.hash}, Key: r.key})
+	}
+}
+
+// readRecords copies the records from the store, until the buffer is full.
+func (ks *Keyspace) readRecords(b *fillBuffers) error {
+	begun, found := ks.fills.now(), 0
+	err := ks.store.GetBatch(b.lookups, func(i int, record []byte) error {
+		r := &b.reads[i]
+		r.found, r.from = true, len(b.records)
+		b.records = append(b.records, record...)
+		r.to = len(b.records)
+		if found++; len(b.records) >= maxBatchBytes && found < len(b.lookups) {
+			return errBatchFull
+		}
+		return nil
+	})
+	if err == nil {
+		found = len(b.lookups)
+	}
+	ks.fills.observe(max(found, 1), len(b.records), ks.fills.now()-begun)
+	return err
+}
+
+// insertRecords enters the results into the front, and removes their reads. Reads remain if their slot's epoch has changed, or if they
+// have found nothing and the lookups were not complete.
+func (ks *Keyspace) insertRecords(b *fillBuffers, complete bool) (err error) {
+	ks.mu.RWMutex.Lock()
+	defer ks.Unlock()
+	b.reads = slices.DeleteFunc(b.reads, func(r fillRead) bool {
+		if r.space.Dead() {
+			return true
+		}
+		l := ks.front.Find(r.space, r.slot, r.hash, r.key)
+		if l.Known() {
+			return true
+		}
+		if !r.found && !complete || r.space.Epoch(r.slot) != r.epoch {
+			return false
+		}
+		var record []byte
+		if r.found {
+			record = b.records[r.from:r.to]
+		}
+		err = cmp.Or(err, ks.enterLocked(&l, record, r.found))
+		return true
+	})
+	if ks.excess() > maxWindowBytes { // fills outrun Upkeep
+		ks.makeRoomLocked()
+	}
+	return err
+}
+
+// fetchAndWait fills the entries of a set, and empties it. Only these entries can cause an error.
+func (ks *Keyspace) fetchAndWait(set *ColdSet) error {
+	if set.Len() == 0 {
+		return nil
+	}
+	own := slices.Clone(set.entries) // StartFetch overwrites them
+	result := make(chan error, 1)
+	ks.StartFetch(set, func(err error) { result <- err })
+	if err := <-result; err == nil || errors.Is(err, errClosed) {
+		return err
+	}
+	for _, e := range own {
+		if err := ks.fetchKey(e.space, e.key); err != nil {
+			return err
+		}
+	}
+	return nil
+}

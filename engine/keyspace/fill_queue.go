@@ -1,0 +1,273 @@
+package keyspace
+
+import (
+	"cmp"
+	"errors"
+	"runtime"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/larder-db/larder/engine/front"
+	"github.com/larder-db/larder/lock"
+)
+
+// Fills run in batches on a pool of workers. A batch costs one goroutine switch, one iterator, and one acquisition of the exclusive lock.
+// Two moving averages shape the batches:
+//
+//   - The time per key. Reads from the page cache are bound by the CPU: they go in large batches to at most one worker per CPU. Reads from
+//     the disk go in small batches to many workers, so that the disk's queue stays full.
+//   - The size of a record, which limits the workers and the look-ahead of sessions, so that the values in flight take little memory.
+
+const (
+	// DefaultFillWorkers is the default of Options.Workers.
+	DefaultFillWorkers = 64
+	maxIdleFillWorkers = 4
+
+	maxBatchKeys = 64
+	// batchDuration is the time that a batch should take.
+	batchDuration = 500 * time.Microsecond
+	// minDiskLatency is the time per key from which reads are presumed to wait for the disk.
+	minDiskLatency = 40 * time.Microsecond
+	// maxBytesInFlight bounds the records that all workers read at a time, unless there are only minFillWorkers.
+	maxBytesInFlight = 4 << 20
+	minFillWorkers   = 2
+
+	// Bounds of the keys that one client should have fetched ahead.
+	maxWindowKeys  = 256
+	maxWindowBytes = 1 << 20
+	// initialRecordSize is presumed until a record has been read.
+	initialRecordSize = 16 << 10
+)
+
+var errClosed = errors.New("the key space is closed")
+
+// fills schedules the fills. One fill serves all callers that wait for the same key or slot.
+type fills struct {
+	mu struct {
+		lock.Leaf
+		wake     sync.Cond // idle workers wait for the queue
+		inFlight map[fillKey]*fillBatch
+		queue    []*fillBatch
+		active   int // workers that are not idle
+		idle     int
+		closed   bool
+	}
+	clock      func() time.Duration // nil: all reads count as fast
+	maxWorkers atomic.Int64
+	keyLatency atomic.Int64 // moving average, time.Duration
+	recordSize atomic.Int64 // moving average, bytes
+	asked      atomic.Int64 // how often a caller has wanted a fill
+
+	joined  sync.WaitGroup // batches
+	workers sync.WaitGroup
+}
+
+// fillKey identifies a fill.
+type fillKey struct {
+	space *front.Space
+	slot  uint16
+	whole bool
+	hash  uint64 // 0 for a whole slot
+}
+
+// fillBatch is a worker's job: some keys, or one whole slot.
+type fillBatch struct {
+	entries []coldEntry // sorted by position
+	waiters []*fillWaiter
+}
+
+// fillWaiter is a caller that waits for several batches. The mutex of fills guards its fields.
+type fillWaiter struct {
+	batches int
+	err     error
+	done    func(err error)
+}
+
+// waitFor adds a batch. A nil waiter waits for nothing.
+func (w *fillWaiter) waitFor(b *fillBatch) {
+	if n := len(b.waiters); w != nil && (n == 0 || b.waiters[n-1] != w) {
+		b.waiters = append(b.waiters, w)
+		w.batches++
+	}
+}
+
+func (f *fills) init(workers int, clock func() time.Duration) {
+	f.mu.wake.L = &f.mu
+	f.mu.inFlight = map[fillKey]*fillBatch{}
+	f.clock = clock
+	f.maxWorkers.Store(int64(workers))
+	f.recordSize.Store(initialRecordSize)
+}
+
+// close waits for the fills that have been started, and stops the workers.
+func (f *fills) close() {
+	f.mu.Lock()
+	f.mu.closed = true
+	f.mu.active += f.mu.idle
+	f.mu.idle = 0
+	f.mu.wake.Broadcast()
+	f.mu.Unlock()
+	f.workers.Wait()
+}
+
+func (f *fills) now() time.Duration {
+	if f.clock == nil {
+		return 0
+	}
+	return f.clock()
+}
+
+// observe adds a batch to the moving averages. Concurrent updates may overwrite each other.
+func (f *fills) observe(keys, bytes int, elapsed time.Duration) {
+	latency := f.keyLatency.Load()
+	sample := min(int64(elapsed)/int64(keys), 4*max(latency, int64(minDiskLatency))) // a descheduled worker is no slow disk
+	f.keyLatency.Store(latency + (sample-latency)/16)
+	size, sample := f.recordSize.Load(), int64(bytes/keys)
+	f.recordSize.Store(max(size+(sample-size)/4, sample, 1))
+}
+
+// batchKeys returns the number of keys per batch.
+func (f *fills) batchKeys() int {
+	return int(max(min(int64(batchDuration)/max(f.keyLatency.Load(), 1), maxWindowBytes/f.recordSize.Load(), maxBatchKeys), 1))
+}
+
+// workerLimit returns the number of workers that may be active.
+func (f *fills) workerLimit() int {
+	limit := min(f.maxWorkers.Load(), max(maxBytesInFlight/f.recordSize.Load(), minFillWorkers))
+	if f.keyLatency.Load() < int64(minDiskLatency) {
+		limit = min(limit, int64(max(runtime.GOMAXPROCS(0), minFillWorkers)))
+	}
+	return int(limit)
+}
+
+// SetFillWorkers changes Options.Workers.
+func (ks *Keyspace) SetFillWorkers(n int) { ks.fills.maxWorkers.Store(int64(max(n, 1))) }
+
+// FetchWindow returns the number of keys that one client should have fetched ahead of their use.
+func (ks *Keyspace) FetchWindow() int {
+	return int(min(max(maxWindowBytes/ks.fills.recordSize.Load(), 1), maxWindowKeys))
+}
+
+// StartFetch brings the entries of a set into the front, and empties the set. It does not block. done, unless nil, is called when all
+// fills have ended, on any goroutine. Its error may be that of another key in the same batch. Entries can be cold again by then.
+func (ks *Keyspace) StartFetch(set *ColdSet, done func(err error)) {
+	entries := set.entries
+	*set = ColdSet{}
+	slices.SortFunc(entries, func(a, b coldEntry) int {
+		return cmp.Or(cmp.Compare(a.space.Number, b.space.Number), cmp.Compare(a.slot, b.slot), cmp.Compare(a.hash, b.hash))
+	})
+	var w *fillWaiter
+	if done != nil {
+		w = &fillWaiter{done: done}
+	}
+	if queued, err := ks.enqueueFills(entries, w); !queued && done != nil {
+		done(err)
+	}
+}
+
+// enqueueFills divides the entries that are not in flight into batches. queued reports whether there is a batch to wait for.
+func (ks *Keyspace) enqueueFills(entries []coldEntry, w *fillWaiter) (queued bool, err error) {
+	f := &ks.fills
+	if len(entries) == 0 {
+		return false, nil
+	}
+	f.asked.Add(int64(len(entries)))
+	batchKeys, limit := f.batchKeys(), f.workerLimit()
+	batches := (len(entries) + batchKeys - 1) / batchKeys
+	batchKeys = (len(entries) + batches - 1) / batches // batches of equal size
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.mu.closed {
+		return false, errClosed
+	}
+	var open *fillBatch
+	kept := 0
+	for _, e := range entries {
+		b := f.mu.inFlight[e.fillKey()]
+		if b == nil {
+			if open == nil || len(open.entries) == batchKeys || e.whole || open.entries[0].whole {
+				open = &fillBatch{entries: entries[kept:kept]}
+				f.joined.Add(1)
+				f.mu.queue = append(f.mu.queue, open)
+				ks.addFillWorkerLocked(limit)
+			}
+			b, open.entries = open, append(open.entries, e) // in place: kept is not beyond e
+			f.mu.inFlight[e.fillKey()] = b
+			kept++
+		}
+		w.waitFor(b)
+	}
+	return true, nil
+}
+
+// addFillWorkerLocked wakes or starts a worker, unless the limit is reached.
+func (ks *Keyspace) addFillWorkerLocked(limit int) {
+	f := &ks.fills
+	if f.mu.active >= limit {
+		return
+	}
+	if f.mu.active++; f.mu.idle > 0 {
+		f.mu.idle--
+		f.mu.wake.Signal()
+		return
+	}
+	f.workers.Go(ks.runFillWorker)
+}
+
+func (ks *Keyspace) runFillWorker() {
+	f := &ks.fills
+	var buffers fillBuffers
+	for {
+		b := ks.nextFillBatch()
+		if b == nil {
+			return
+		}
+		if f.finish(b, ks.fillBatch(b.entries, &buffers)) {
+			runtime.Gosched() // the waiters are ready on this CPU, and the next batch would delay them
+		}
+	}
+}
+
+// nextFillBatch waits for a batch. It returns nil if the worker is to exit.
+func (ks *Keyspace) nextFillBatch() *fillBatch {
+	f := &ks.fills
+	limit := f.workerLimit()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for len(f.mu.queue) == 0 || f.mu.active > limit {
+		if f.mu.active--; f.mu.closed || f.mu.idle >= maxIdleFillWorkers {
+			return nil
+		}
+		f.mu.idle++
+		f.mu.wake.Wait() // the waker counts the worker as active
+		limit = f.workerLimit()
+	}
+	b := f.mu.queue[0]
+	f.mu.queue[0], f.mu.queue = nil, f.mu.queue[1:]
+	if len(f.mu.queue) > 0 { // the limit may have risen
+		ks.addFillWorkerLocked(limit)
+	}
+	return b
+}
+
+// finish notifies the waiters of a batch, and reports whether more batches are queued.
+func (f *fills) finish(b *fillBatch, err error) (more bool) {
+	f.mu.Lock()
+	for i := range b.entries {
+		delete(f.mu.inFlight, b.entries[i].fillKey())
+	}
+	ready := slices.DeleteFunc(b.waiters, func(w *fillWaiter) bool {
+		w.err = cmp.Or(w.err, err)
+		w.batches--
+		return w.batches > 0
+	})
+	more = len(f.mu.queue) > 0
+	f.mu.Unlock()
+	for _, w := range ready {
+		w.done(w.err)
+	}
+	f.joined.Done()
+	return more
+}

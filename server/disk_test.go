@@ -63,6 +63,10 @@ func testCacheStaysFull(t *testing.T, maxdisk int64, maxmemory string) {
 		largest = max(largest, bytesOnDisk(c))
 	}
 	t.Logf("live data: at least %d%% of maxdisk; files: at most %d%%", 100*least/maxdisk, 100*largest/maxdisk)
+	newest := 2 * step
+	if got := countPresent(c, "k", 4*16*step-newest, 4*16*step); got < newest*9/10 {
+		t.Errorf("only %d of the newest %d keys are left", got, newest)
+	}
 	if least < maxdisk/2 {
 		t.Errorf("live data fell to %d bytes, want at least half of %d", least, maxdisk)
 	}
@@ -218,4 +222,41 @@ func TestSaveWaitsForAutomaticCheckpoints(t *testing.T) {
 			t.Fatalf("SAVE returned with a checkpoint at index %d, want at least %d", saved, applied)
 		}
 	}
+}
+
+func TestBlockCacheShare(t *testing.T) {
+	t.Parallel()
+	c := start(t, "maxmemory 512mb").dial()
+	total := func() int64 { return infoOf(c, "larder_front_budget") + infoOf(c, "larder_cache_budget") }
+	before, cache := total(), infoOf(c, "larder_cache_budget")
+	c.Must("CONFIG SET overflow no", "+OK\r\n")
+	if got := infoOf(c, "larder_cache_budget"); got > 4<<20 || total() != before {
+		t.Errorf("overflow no: the block cache has %d of %d bytes, want at most 4 MiB of %d", got, total(), before)
+	}
+	c.Must("CONFIG SET overflow yes", "+OK\r\n")
+	if got := infoOf(c, "larder_cache_budget"); got != cache || total() != before {
+		t.Errorf("overflow yes: the block cache has %d of %d bytes, want %d of %d", got, total(), cache, before)
+	}
+}
+
+func TestBlockCacheGrowsUnderColdReads(t *testing.T) {
+	long.Test(t, "reads for several seconds")
+	const keys = 150_000
+	c := start(t, "maxmemory 32mb", "appendfsync everysec").dial()
+	before := infoOf(c, "larder_cache_budget")
+	for from := 0; from < keys; from += 100 {
+		var b strings.Builder
+		for i := from; i < from+100; i++ {
+			value := make([]byte, 400)
+			_, _ = rand.NewChaCha8([32]byte{byte(i), byte(i >> 8), byte(i >> 16)}).Read(value) // it never fails
+			b.WriteString(servertest.Encode("SET", fmt.Sprint("k:", i), string(value)))
+		}
+		c.Send(b.String())
+		c.Want(strings.Repeat("+OK\r\n", 100))
+	}
+	servertest.Eventually(t, "the block cache grows", func() bool {
+		from := rand.IntN(keys - 1000)
+		countPresent(c, "k", from, from+1000)
+		return infoOf(c, "larder_cache_budget") > before
+	})
 }

@@ -71,5 +71,8 @@ func Where(ctx context.Context, address string, own ...tls.Certificate) (peer, a
 // HeapLimit is how large Go's heap may become with this maxmemory, on a machine with so much memory; 0: there is no limit.
 func HeapLimit(maxmemory, machine int64) int64 { return node.HeapLimit(maxmemory, machine) }
 
+// HeapGrowth returns by how many bytes the Go heap may currently exceed HeapLimit, because memory for data has moved there.
+func HeapGrowth() int64 { return node.HeapGrowth() }
+
 // MakeFolder makes a data folder that outlives a loss of power.
 func MakeFolder(path string) error { return node.MakeFolder(path) }

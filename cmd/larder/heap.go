@@ -5,6 +5,8 @@ import (
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
+
+	"github.com/larder-db/larder/server"
 )
 
 // tuneMemory keeps the Go heap small beside the data, which lives outside it. The runtime collects garbage as often as it takes to stay
@@ -18,7 +20,7 @@ func tuneMemory(maxmemory, maxLimit int64) {
 	}
 	var adjust func(struct{})
 	adjust = func(struct{}) {
-		debug.SetMemoryLimit(min(heapTarget(maxmemory, runtimeInUse()), maxLimit))
+		debug.SetMemoryLimit(min(heapTarget(maxmemory, runtimeInUse()), maxLimit+server.HeapGrowth()))
 		runtime.AddCleanup(new([32]byte), adjust, struct{}{}) // runs after the next collection
 	}
 	adjust(struct{}{})

@@ -1,19 +1,43 @@
 package front
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
-// evictHand goes round over the segments.
+// evictHand goes round over the segments, and drops the clean entries that rank above a threshold. The threshold is common to all segments: a
+// segment may have a single entry, which is the hottest of the front. It is set from a sample so that a round drops a part of the
+// entries, and is renewed several times per round.
 type evictHand struct {
-	next  int
-	idle  int // segments passed since one had anything to drop
-	ranks []uint32
+	next int
+	idle int // segments passed since one had anything to drop
+
+	threshold uint32  // a recency word, because ranks change with the clock
+	dropsAll  bool    // the sample had no clean entry, so there is no threshold
+	tieShare  float64 // of the entries that rank the same as the threshold, the share that is dropped
+	tieCredit float64
+	validFor  int64 // entries that the hand may pass before the threshold is renewed
+
+	sampleAt int // the segment that was sampled last
+	sample   []rankedUse
 }
+
+type rankedUse struct{ rank, use uint32 }
+
+const (
+	droppedPart       = 4 // a round drops one in so many clean entries
+	sampleSize        = 128
+	maxSampleEntries  = 1024      // that are examined for a sample, dirty ones included
+	maxSampleSegments = 1 << 15   // likewise, empty ones included
+	maxThresholdUses  = 4096      // entries
+	sampleStride      = 1<<31 - 1 // between segments; a prime, so that all are visited
+)
 
 // emptySegments is how many segments without entries the hand passes as cheaply as it looks at one with entries.
 const emptySegments = 64
 
-// Evict drops clean entries until about want bytes are free, of each segment that it comes to those of the highest rank,
-// and looks at no more than segments of them. rank judges recency words; nil: only tombstones go, all of them. It
+// Evict drops clean entries of high rank until about want bytes are free,
+// and looks at no more than the given number of segments. rank judges recency words; nil: only tombstones go, all of them. It
 // returns the bytes freed. Dropping is local: nothing is lost, since a clean entry equals its stored form (E2).
 func (f *Front) Evict(want int64, segments int, rank func(use uint32) uint32) (freed int64) {
 	before := f.arena.live
@@ -40,15 +64,22 @@ func (f *Front) Evict(want int64, segments int, rank func(use uint32) uint32) (f
 // Evictable says whether Evict may find more to drop: it has not gone round in vain.
 func (f *Front) Evictable() bool { return f.hand.idle <= len(f.segments) }
 
-// evictFrom drops the quarter of a segment's clean entries that ranks highest.
+// evictFrom drops the clean entries of a segment that rank above the threshold.
 func (f *Front) evictFrom(si int32, rank func(use uint32) uint32) {
-	seg := &f.segments[si]
-	if seg.table == 0 || f.spaces[seg.space] == nil || f.spaces[seg.space].dead {
+	seg, h := &f.segments[si], &f.hand
+	if !f.isEvictable(seg) {
 		return
 	}
-	most, limit := f.evictLimit(seg, rank)
+	var limit uint32
+	if rank != nil {
+		if h.validFor <= 0 {
+			f.renewThreshold(rank)
+		}
+		h.validFor -= int64(seg.n)
+		limit = rank(h.threshold)
+	}
 	sp := f.spaces[seg.space]
-	for i := cellsOf(seg.homes) - 1; i >= 0 && most > 0; i-- {
+	for i := cellsOf(seg.homes) - 1; i >= 0; i-- {
 		if seg.table == 0 || i >= cellsOf(seg.homes) {
 			return // the table became smaller: the rest next time
 		}
@@ -57,38 +88,89 @@ func (f *Front) evictFrom(si int32, rank func(use uint32) uint32) {
 			continue
 		}
 		r := cellRef(c)
-		m := f.arena.meta(r)
-		if tagOf(m) != Clean || rank == nil && whatOf(m) != whatTombstone || rank != nil && rank(*f.arena.recency(r)) < limit {
+		m, use := f.arena.meta(r), *f.arena.recency(r)
+		if tagOf(m) != Clean || rank == nil && whatOf(m) != whatTombstone || rank != nil && !h.drops(rank(use), limit) {
 			continue
 		}
 		key := f.arena.key(r)
 		l := Loc{Space: sp, Slot: seg.slot, Hash: f.hash(sp, key), Key: key, slot: sp.slotFor(seg.slot), seg: si, cell: int32(i), ref: r}
 		if whatOf(m) == whatEntry {
 			f.setComplete(sp, l.slot, false)
+			f.history.add(&l, use, rank)
 		}
 		f.dropEntry(&l)
-		most--
 	}
 }
 
-// evictLimit is how many entries of a segment are to go, and from what rank on.
-func (f *Front) evictLimit(seg *segment, rank func(use uint32) uint32) (most int, limit uint32) {
-	if rank == nil {
-		return int(seg.n), 0
+func (f *Front) isEvictable(seg *segment) bool {
+	return seg.table != 0 && f.spaces[seg.space] != nil && !f.spaces[seg.space].dead
+}
+
+// drops reports whether an entry of the given rank is dropped. limit is the rank of the threshold.
+func (h *evictHand) drops(rank, limit uint32) bool {
+	if h.dropsAll || rank != limit {
+		return h.dropsAll || rank > limit
 	}
-	ranks := f.hand.ranks[:0]
-	for _, c := range f.cells(seg) {
-		if c != 0 && tagOf(f.arena.meta(cellRef(c))) == Clean {
-			ranks = append(ranks, rank(*f.arena.recency(cellRef(c))))
+	h.tieCredit += h.tieShare
+	if h.tieCredit < 1 {
+		return false
+	}
+	h.tieCredit--
+	return true
+}
+
+// renewThreshold sets the threshold from a new sample.
+func (f *Front) renewThreshold(rank func(use uint32) uint32) {
+	h := &f.hand
+	f.sampleClean(rank)
+	h.validFor = min(f.entries/droppedPart+1, maxThresholdUses)
+	if h.dropsAll = len(h.sample) == 0; h.dropsAll {
+		return
+	}
+	slices.SortFunc(h.sample, func(a, b rankedUse) int { return cmp.Compare(b.rank, a.rank) })
+	want := len(h.sample)/droppedPart + 1
+	last := h.sample[want-1]
+	above, ties := 0, 0
+	for _, s := range h.sample {
+		if s.rank > last.rank {
+			above++
+		} else if s.rank == last.rank {
+			ties++
 		}
 	}
-	f.hand.ranks = ranks
-	if len(ranks) == 0 {
-		return 0, 0
+	h.threshold, h.tieShare = last.use, float64(want-above)/float64(ties)
+}
+
+// sampleClean samples the clean entries of the whole front: about two of each segment that it visits.
+func (f *Front) sampleClean(rank func(use uint32) uint32) {
+	h := &f.hand
+	h.sample = h.sample[:0]
+	every := max(int(f.entries)/max(len(f.segments)-len(f.unused), sampleSize)/2, 1)
+	passed, examined := 0, 0
+	for range min(len(f.segments), maxSampleSegments) {
+		h.sampleAt = (h.sampleAt + sampleStride) % len(f.segments)
+		seg := &f.segments[h.sampleAt]
+		if !f.isEvictable(seg) {
+			continue
+		}
+		for _, c := range f.cells(seg) {
+			if c == 0 {
+				continue
+			}
+			passed++
+			if passed%every != 0 {
+				continue
+			}
+			examined++
+			if r := cellRef(c); tagOf(f.arena.meta(r)) == Clean {
+				use := *f.arena.recency(r)
+				h.sample = append(h.sample, rankedUse{rank(use), use})
+			}
+		}
+		if len(h.sample) >= sampleSize || examined >= maxSampleEntries {
+			return
+		}
 	}
-	slices.Sort(ranks)
-	most = len(ranks)/4 + 1
-	return most, ranks[len(ranks)-most]
 }
 
 // Free gives memory of dropped name spaces back, about most entries a call, and says whether more is left to do.

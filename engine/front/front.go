@@ -60,6 +60,7 @@ type Front struct {
 	tombstones int64        // bytes
 	incomplete atomic.Int64 // slots of live name spaces with stored keys that have no entry
 	hand       evictHand
+	history    history
 	discards   discards
 	emptying   int32 // slab being emptied, -1: none
 	emptied    int   // blocks of it that were looked at

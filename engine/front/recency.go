@@ -31,6 +31,17 @@ func WithFrequency(now uint32, frequency uint8) uint32 { return now<<secondsShif
 // Idle is how long ago the last use was at now, seconds; 194 days at most.
 func Idle(use, now uint32) uint32 { return (now - use>>secondsShift) & secondsMask }
 
+// Reused is the recency word of an entry that was used again in a later second: its counter is above that of a new entry.
+func Reused(use uint32) uint32 { return use&^mostFrequency | max(use&mostFrequency, NewFrequency+1) }
+
+// WeightedIdle is the idle time in 64ths of a second for an entry that was used in one second only, as by a scan. Each step of its
+// counter above that makes an entry age four times more slowly, for up to three steps. So a scan displaces other scans' entries first, and
+// entries that are no longer used still leave in the end.
+func WeightedIdle(use, now uint32) uint32 {
+	steps := min(max(use&mostFrequency, NewFrequency)-NewFrequency, 3)
+	return (Idle(use, now) + 1) << (6 - 2*steps)
+}
+
 // LFU says how the counter of uses grows and falls. The formulas are those of redis.conf's lfu-log-factor and
 // lfu-decay-time.
 type LFU struct {

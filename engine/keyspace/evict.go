@@ -376,13 +376,6 @@ func (v *Victims) nextDBOf() int {
 	return v.nextDB()
 }
 
-// storedRecord is a key that the store has, without its value.
-type storedRecord struct {
-	key    []byte
-	expire int64
-	bytes  int64 // that it would take up in the front
-}
-
 // storedFrom reads a few records of a database from a random position on.
 func (v *Victims) storedFrom(db int) (list []storedRecord, err error) {
 	v.ks.mu.RLock()
@@ -392,31 +385,5 @@ func (v *Victims) storedFrom(db int) (list []storedRecord, err error) {
 		at.Slot, _ = sp.SlotAt(int64(v.random() % uint64(n)))
 	}
 	v.ks.mu.RUnlock()
-	view, err := v.ks.store.View()
-	if err != nil {
-		return nil, err
-	}
-	defer func() {
-		if cerr := view.Close(); err == nil {
-			err = cerr
-		}
-	}()
-	it, err := view.Iter(store.InNamespace(sp.Number).From(at))
-	if err != nil {
-		return nil, err
-	}
-	for len(list) < coldRun && it.Next() {
-		record, err := it.Value()
-		if err != nil {
-			_ = it.Close() // it would repeat the error
-			return nil, err
-		}
-		item, err := decodeRecord(record)
-		if err != nil {
-			_ = it.Close() // the record's fault is the one that counts
-			return nil, err
-		}
-		list = append(list, storedRecord{bytes.Clone(it.Key()), item.Expire, front.EntryBytes(len(it.Key()), len(item.Value), item.Expire) + nodeBytes(item)})
-	}
-	return list, it.Close()
+	return v.ks.readStoredKeys(at, coldRun)
 }

@@ -116,7 +116,7 @@ func (ks *Keyspace) loadLocked(l *front.Loc) error {
 
 // enterLocked makes what the store has of a key an entry of the front.
 func (ks *Keyspace) enterLocked(l *front.Loc, record []byte, found bool) error {
-	return ks.enterUsedLocked(l, record, found, front.FreshUse(ks.usage.clock.Load()))
+	return ks.enterUsedLocked(l, record, found, ks.filledUse(l))
 }
 
 // enterUsedLocked is enterLocked for an entry with this recency word.

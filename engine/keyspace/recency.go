@@ -13,6 +13,8 @@ type usage struct {
 	lfu    atomic.Bool   // uses are counted
 	factor atomic.Uint32
 	decay  atomic.Uint32 // minutes
+
+	hasHistory atomic.Bool // SetHistoryLimit has turned the front's history on
 }
 
 // SetRecencyClock sets the local clock by which uses of keys are noted, seconds since any full minute. It never goes back:
@@ -38,7 +40,7 @@ func (u *usage) counting() front.LFU {
 func (u *usage) rank() func(use uint32) uint32 {
 	now := u.clock.Load()
 	if !u.lfu.Load() {
-		return func(use uint32) uint32 { return front.Idle(use, now) }
+		return func(use uint32) uint32 { return front.WeightedIdle(use, now) }
 	}
 	p := u.counting()
 	return func(use uint32) uint32 { return (255-uint32(p.Frequency(use, now)))<<24 | front.Idle(use, now) }
@@ -59,8 +61,8 @@ func (tx *Tx) touch(l *front.Loc) {
 func (tx *Tx) used(l *front.Loc, use uint32) uint32 {
 	u := &tx.ks.usage
 	now := u.clock.Load()
-	p := inSeconds
-	if u.lfu.Load() {
+	p, lfu := inSeconds, u.lfu.Load()
+	if lfu {
 		if tx.counted == l.Hash { // a command's uses of a key are one
 			return use
 		}
@@ -73,7 +75,36 @@ func (tx *Tx) used(l *front.Loc, use uint32) uint32 {
 		u.last.Store(now)
 	}
 	tx.chance += 0x9e3779b97f4a7c15
-	return p.Used(use, now, mix(tx.chance))
+	use = p.Used(use, now, mix(tx.chance))
+	if !lfu {
+		use = front.Reused(use) // however far the counter has decayed
+	}
+	return use
+}
+
+// filledUse is the recency word of a key that is read from the store. Under an LFU policy, its counter continues.
+func (ks *Keyspace) filledUse(l *front.Loc) uint32 {
+	u := &ks.usage
+	now := u.clock.Load()
+	if u.lfu.Load() {
+		if use, ok := ks.front.PastUse(l); ok {
+			return front.WithFrequency(now, max(u.counting().Frequency(use, now), front.NewFrequency))
+		}
+	}
+	return front.FreshUse(now)
+}
+
+// SetHistoryLimit lets the key space use up to maxBytes of the Go heap to remember the use of keys that leave the front, for a Sweep.
+// It returns the memory that is in use for that. With 0, nothing is remembered.
+func (ks *Keyspace) SetHistoryLimit(maxBytes int64) (used int64) {
+	if maxBytes == 0 && !ks.usage.hasHistory.Load() {
+		return 0
+	}
+	ks.mu.RWMutex.Lock()
+	defer ks.mu.Unlock()
+	ks.usage.hasHistory.Store(maxBytes > 0)
+	ks.front.SetHistorySize(min(maxBytes, (ks.Stored()+1)*front.HistoryBytesPerKey))
+	return ks.front.HistoryBytes()
 }
 
 // counters is how the counters of uses stand, whatever the policy goes by: see inSeconds.

@@ -104,6 +104,8 @@ type Cache struct {
 	blocks *pebble.Cache
 	tables *pebble.FileCache
 	values *handleCache
+
+	releaseUnused func() // ends the reservation by which SetSize limits the blocks
 }
 
 // NewCache makes a cache of that many bytes of blocks and so many open files, DefaultTables unless they are given: half for tables, half for

@@ -12,11 +12,14 @@ const reclaimTables = 4
 // Reclaim rewrites what deletions have left behind in value files and tables, so that the space of records that are gone comes back, part by part.
 // It takes as long as reading and writing the whole store, shares the turn with the other compactions, and ends early with
 // ctx.
-func (s *Store) Reclaim(ctx context.Context) error {
+func (s *Store) Reclaim(ctx context.Context) error { return s.ReclaimTo(ctx, 0) }
+
+// ReclaimTo is Reclaim, but leaves up to the given share of garbage in value files. The last garbage costs the most copying.
+func (s *Store) ReclaimTo(ctx context.Context, garbageShare float64) error {
 	if err := s.usable(); err != nil {
 		return err
 	}
-	if err := s.CollectGarbage(ctx, 0); err != nil {
+	if err := s.CollectGarbage(ctx, garbageShare); err != nil {
 		return err
 	}
 	cuts, err := s.cuts()

@@ -86,6 +86,7 @@ func (r reader) value(b *readBuffers) ([]byte, error) {
 type Head struct {
 	Bytes []byte // the start of the value: at least its head (see LongHead), and all of it if the value is inline
 	Size  int    // of the whole value
+	File  uint64 // the number of the value file, which rises with the time of writing; 0 if the value is inline
 }
 
 // Complete reports whether Bytes is the whole value.
@@ -95,10 +96,10 @@ func (h Head) Complete() bool { return len(h.Bytes) == h.Size }
 func (r reader) head() (Head, error) {
 	raw, err := r.rawValue()
 	if err != nil || !isPointer(raw) {
-		return Head{raw, len(raw)}, err
+		return Head{Bytes: raw, Size: len(raw)}, err
 	}
 	at, err := r.files.locate(raw)
-	return Head{at.head, int(at.valueSize)}, err
+	return Head{at.head, int(at.valueSize), at.file}, err
 }
 
 // readValue reads the value of a stored key from its file.

@@ -341,6 +341,7 @@ func infoMemory(f *figures, b *infoText) {
 	b.int("larder_front_live", m.Keys.Live)
 	b.int("larder_front_dirty", m.Keys.DirtyBytes)
 	b.int("larder_cache", m.Cache)
+	b.int("larder_cache_budget", f.host.Node.CacheSize())
 	b.int("larder_go_heap", m.Heap)
 	b.int("larder_go_runtime", m.Runtime)
 }

@@ -120,6 +120,7 @@ var larderNames = map[string]metric{
 	"larder_front_dirty":          gauge("front_dirty_bytes"),
 	"larder_front_budget":         gauge("front_budget_bytes"),
 	"larder_cache":                gauge("store_cache_bytes"),
+	"larder_cache_budget":         gauge("store_cache_budget_bytes"),
 	"front_has_cold_keys":         gauge("has_cold_keys"),
 	"larder_checkpoint_last_msec": gauge("checkpoint_last_seconds").in(millis),
 	"larder_writes_held":          gauge("writes_held"),

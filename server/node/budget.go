@@ -34,7 +34,7 @@ func smallMarks(data int64) *memoryMarks {
 	return &memoryMarks{data, data - min(margin(data), data/8)}
 }
 
-// Budgets divide maxmemory between the fronts and the stores' block cache. Where the process may use little memory, all else has
+// Budgets divide maxmemory between the fronts and the stores' block cache, as at the start. Where the process may use little memory, all else has
 // its part of that first; machine is how much it may use, 0 if nobody knows.
 func Budgets(maxmemory, machine int64) (front, cache int64) {
 	if maxmemory == 0 {
@@ -60,6 +60,9 @@ func HeapLimit(maxmemory, machine int64) int64 {
 	}
 	return limit
 }
+
+// historyPart is the part of a shard's share that may remember the use of keys that have left memory.
+const historyPart = 12
 
 // FloorPart is what part of an equal share a shard has at least.
 const FloorPart = 4
@@ -108,15 +111,23 @@ func (n *Node) divide(shards []*Shard) {
 	}
 	list := make([]int64, len(shards))
 	if p.budget > 0 {
-		list = Shares(max(p.budget-n.Serving().Unread(), min(p.budget, LeastFront)), used)
+		list = Shares(max(n.frontBudget(p)-n.Serving().Unread(), LeastFront), used)
 	}
 	var small []int64
 	if p.small {
 		small = Shares(p.data, used)
 	}
+	history := int64(0)
+	defer func() { n.historyBytes.Store(history) }()
 	for i, sh := range shards {
 		keys := sh.Engine.Keys()
-		keys.SetBudget(list[i])
+		historyLimit := int64(0)
+		if p.remembersUse() {
+			historyLimit = list[i] / historyPart
+		}
+		historyBytes := keys.SetHistoryLimit(historyLimit)
+		history += historyBytes
+		keys.SetBudget(list[i] - min(historyBytes, list[i]/4))
 		keys.SetWhole(p.whole)
 		keys.SetFillWorkers(n.config.Load().DiskReadThreads)
 		keys.CountUses(p.rule.Prefer == keyspace.LeastFrequent, p.uses)

@@ -15,6 +15,7 @@ import (
 
 const (
 	minGarbage        = 4 << 20 // bytes for which a store is compacted
+	automaticGarbage  = 0.15    // share of garbage that such a compaction leaves in value files
 	reclaimRestFactor = 4       // after a compaction, the next one that is not urgent waits this many times as long
 	minReclaimBackoff = 2 * time.Second
 	maxReclaimBackoff = 10 * time.Minute
@@ -63,7 +64,7 @@ func (n *Node) reclaimDisk(ctx context.Context) {
 func (n *Node) compactAll() {
 	began, before := n.uptime(), n.diskUsage()
 	ok := n.truncateLog(true, true) == nil
-	n.Each(func(sh *Shard) { ok = sh.reclaim() && ok })
+	n.Each(func(sh *Shard) { ok = sh.reclaim(0) && ok })
 	n.log.Info("the requested compaction has ended", "complete", ok, "bytes_before", before, "bytes_after", n.diskUsage(),
 		"took", (n.uptime() - began).Round(time.Millisecond))
 }
@@ -180,7 +181,7 @@ func (sh *Shard) reclaimGarbage(idle bool) {
 		return
 	}
 	began := n.uptime()
-	sh.reclaim()
+	sh.reclaim(automaticGarbage)
 	if after := sh.Engine.Store().Metrics(); size-(after.DiskBytes-after.TransientBytes) >= m.GarbageBytes/4 {
 		b.delay = 0
 	}
@@ -188,9 +189,9 @@ func (sh *Shard) reclaimGarbage(idle bool) {
 	b.until = n.uptime() + max(b.delay, reclaimRestFactor*(n.uptime()-began))
 }
 
-// reclaim compacts the shard's store, and reports whether the compaction was completed.
-func (sh *Shard) reclaim() bool {
-	err := sh.Engine.Store().Reclaim(sh.Ctx)
+// reclaim compacts the shard's store down to a share of garbage in value files, and reports whether the compaction was completed.
+func (sh *Shard) reclaim(garbageShare float64) bool {
+	err := sh.Engine.Store().ReclaimTo(sh.Ctx, garbageShare)
 	if err != nil && sh.Ctx.Err() == nil {
 		sh.Node.log.Warn("the space of deleted keys could not be freed", "shard", sh.ID, "error", err)
 	}

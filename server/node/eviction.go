@@ -29,6 +29,7 @@ type evictionPolicy struct {
 	rule   keyspace.EvictionRule
 	uses   front.LFU // how uses are counted, where that is what the rule goes by
 	budget int64     // bytes for all fronts; 0: no bound
+	cache  int64     // bytes for the block cache, before it adapts (budget_cache.go)
 	small  bool      // maxmemory is less than a front needs,
 	data   int64     // and bounds the data at so many bytes
 }
@@ -44,6 +45,11 @@ const (
 	evictLook = 10 * time.Millisecond
 	EvictMost = 512 // keys of an entry
 )
+
+// remembersUse reports whether keys on disk are evicted by their use, which must then be remembered when they leave memory.
+func (p *evictionPolicy) remembersUse() bool {
+	return p.evicts && !p.whole && (p.rule.Prefer == keyspace.LeastRecent || p.rule.Prefer == keyspace.LeastFrequent)
+}
 
 // margin is how far below a bound evictions begin.
 func margin(bound int64) int64 { return min(max(bound/32, 64<<10), 8<<20) }
@@ -67,8 +73,10 @@ func (n *Node) SetEviction(v *config.Values) {
 	if p.data, p.small = smallData(v.MaxMemory.Bytes); p.small {
 		p.whole = true
 	}
-	p.budget, _ = Budgets(v.MaxMemory.Bytes, n.config.Memory())
-	n.policy.Store(p)
+	p.budget, p.cache = Budgets(v.MaxMemory.Bytes, n.config.Memory())
+	if old := n.policy.Swap(p); old == nil || old.budget != p.budget || old.baseCache() != p.baseCache() {
+		n.resizeCache(func(int64) int64 { return p.baseCache() })
+	}
 	n.divide(n.Local())
 	for _, sh := range n.Local() {
 		sh.nothingToEvict.Store(false)

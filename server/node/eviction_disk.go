@@ -3,6 +3,8 @@ package node
 import (
 	"context"
 	"time"
+
+	"github.com/larder-db/larder/engine/keyspace"
 )
 
 // When disk usage passes the high mark, the node makes room in rounds. A round tries the steps in the order of their cost to
@@ -140,6 +142,15 @@ type roomCompaction struct {
 	view        uint64        // store.Metrics.OldestView, if that view kept evicted keys on disk
 }
 
+// toleratedGarbage returns the share of garbage that a round leaves in value files. A cache rather evicts a few more keys than copy
+// nearly full files.
+func (sh *Shard) toleratedGarbage() float64 {
+	if sh.mayEvict() && !sh.nothingToEvictOnDisk.Load() {
+		return 1.0 / 16
+	}
+	return 1.0 / 64
+}
+
 // compactionIsDue reports whether the store may contain garbage that a round should remove before it evicts keys or refuses writes.
 func (sh *Shard) compactionIsDue(bound int64) bool {
 	n, last, m := sh.Node, &sh.compaction, sh.Engine.Store().Metrics()
@@ -150,7 +161,7 @@ func (sh *Shard) compactionIsDue(bound int64) bool {
 		return false
 	}
 	step := diskStep(bound) / int64(max(len(n.Local()), 1))
-	if m.GarbageBytes >= step {
+	if m.GarbageBytes-min(m.ValueGarbageBytes, int64(sh.toleratedGarbage()*float64(m.ValueBytes))) >= step {
 		return true
 	}
 	// A store that has only grown in proportion to its keys has no garbage, and the evictions end with a compaction anyway.
@@ -174,7 +185,7 @@ func (sh *Shard) compactForRoom() {
 	next := roomCompaction{logPosition: n.AOF.Stats().Written}
 	next.index, _, _, _, _ = sh.Engine.Durable()
 	began := n.uptime()
-	if !sh.reclaim() {
+	if !sh.reclaim(sh.toleratedGarbage()) {
 		return
 	}
 	m := store.Metrics()
@@ -190,30 +201,58 @@ func (sh *Shard) compactForRoom() {
 
 // evictShare evicts a share of the shard's keys, frees their space, and returns their number. A follower evicts nothing.
 func (sh *Shard) evictShare(ctx context.Context, p *evictionPolicy, share float64) (evicted int64, err error) {
-	total, size, view := sh.keyCount(), sh.storeUsage(), sh.Engine.Store().Metrics().OldestView
+	total, m := sh.keyCount(), sh.Engine.Store().Metrics()
+	tableBytes := max(sh.storeUsage()-m.ValueBytes, 0)
 	want := min(total, int64(float64(total)*share)+1)
 	if want == 0 {
 		sh.nothingToEvictOnDisk.Store(true)
+		return 0, nil
 	}
-	for evicted < want && ctx.Err() == nil && sh.Ctx.Err() == nil && sh.Group.CanRead() && sh.Node.policy.Load() == p && sh.mayEvict() {
-		list, none, err := sh.diskVictims.Choose(p.rule, 1<<62, int(min(want-evicted, EvictMost)))
-		if err != nil {
-			return evicted, err
-		}
-		sh.nothingToEvictOnDisk.Store(none && evicted == 0)
-		if len(list) == 0 || sh.proposeEviction(ctx, p.rule.Timed, list) != nil {
+	if !sh.Group.CanRead() || !sh.mayEvict() {
+		return 0, nil
+	}
+	next, err := sh.diskVictimSource(p.rule, share, want)
+	for more := err == nil; more && ctx.Err() == nil && sh.Ctx.Err() == nil && sh.Group.CanRead() && sh.Node.policy.Load() == p && sh.mayEvict(); {
+		var list []keyspace.Key
+		if list, more, err = next(); err != nil || len(list) > 0 && sh.proposeEviction(ctx, p.rule.Timed, list) != nil {
 			break
 		}
 		evicted += int64(len(list))
 	}
+	if err != nil {
+		return evicted, err
+	}
 	if evicted == 0 || sh.freshCheckpoint() != nil {
 		return evicted, nil
 	}
-	// A view that stays open, such as that of a backup, keeps the evicted keys on disk. No further keys are evicted for that space.
-	sh.compaction.view = view
+	// A view that stays open, such as that of a backup, keeps the evicted keys in the tables. No further keys are evicted for that space.
+	sh.compaction.view = m.OldestView
 	sh.compactForRoom()
 	if sh.compaction.view != 0 {
-		sh.pinnedGarbage.Add(int64(float64(size) * float64(evicted) / float64(total)))
+		sh.pinnedGarbage.Add(int64(float64(tableBytes) * float64(evicted) / float64(total)))
 	}
 	return evicted, nil
+}
+
+// diskVictimSource returns a function that yields the keys to evict in batches: a share of the stored bytes if the policy goes by use, and
+// count keys otherwise.
+func (sh *Shard) diskVictimSource(rule keyspace.EvictionRule, share float64, count int64) (next func() (keys []keyspace.Key, more bool, err error), err error) {
+	sweep, err := sh.diskVictims.NewSweep(rule, share)
+	chosen := int64(0)
+	return func() (keys []keyspace.Key, more bool, err error) {
+		if sweep != nil {
+			keys, more, err = sweep.Next(EvictMost)
+			chosen += int64(len(keys))
+			if chosen > 0 {
+				sh.nothingToEvictOnDisk.Store(false)
+			} else if !more { // only keys that are not stored yet may be left
+				sweep, more = nil, true
+			}
+			return keys, more, err
+		}
+		keys, none, err := sh.diskVictims.Choose(rule, 1<<62, int(min(count-chosen, EvictMost)))
+		sh.nothingToEvictOnDisk.Store(none && chosen == 0)
+		chosen += int64(len(keys))
+		return keys, len(keys) > 0 && chosen < count, err
+	}, err
 }

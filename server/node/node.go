@@ -78,6 +78,9 @@ type Node struct {
 	stop   context.CancelFunc
 	joined sync.WaitGroup
 
+	cacheShare   cacheShare
+	historyBytes atomic.Int64 // that the shards use to remember the use of cold keys
+
 	policy     atomic.Pointer[evictionPolicy]
 	checkNow   chan struct{} // wakes keepCheckpoints
 	evictNow   chan struct{} // wakes evictData
@@ -162,6 +165,7 @@ func OpenWith(ctx context.Context, c *config.Config, log *slog.Logger, fatal fun
 	n.stop = stop
 	n.joined.Go(func() { n.keepCheckpoints(background) })
 	n.joined.Go(func() { n.keepMemory(background) })
+	n.joined.Go(func() { n.adaptCache(background) })
 	n.joined.Go(func() { n.returnMemory(background) })
 	n.joined.Go(func() { n.expireKeys(background) })
 	n.joined.Go(func() { n.evictData(background) })
@@ -206,10 +210,9 @@ func (n *Node) openFiles() (err error) {
 	if n.stable, err = n.openStable(v.Dir); err != nil {
 		return err
 	}
-	_, cache := Budgets(v.MaxMemory.Bytes, n.config.Memory())
 	limit, _ := FileLimit(0)
 	n.Tables = TableFiles(limit, v.MaxClients)
-	n.cache = store.NewCache(cache, int(n.Tables))
+	n.openCache(v.MaxMemory.Bytes)
 	return nil
 }
 

@@ -72,7 +72,7 @@ type Shard struct {
 	victims              *keyspace.Victims
 	diskVictims          *keyspace.Victims
 	compaction           roomCompaction
-	pinnedGarbage        atomic.Int64 // estimated bytes of evicted keys that an open view keeps on disk
+	pinnedGarbage        atomic.Int64 // estimated bytes of evicted keys that an open view keeps in tables
 	garbageBackoff       garbageBackoff
 }
 

@@ -1,0 +1,22 @@
+package store
+
+// SetSize makes the block cache hold at most the given number of bytes. It cannot grow beyond the size that it was made with. Calls
+// must not be concurrent.
+func (c *Cache) SetSize(bytes int64) {
+	if c.releaseUnused != nil {
+		c.releaseUnused() // first, because two reservations together would empty the cache
+	}
+	c.releaseUnused = c.blocks.Reserve(int(max(c.blocks.MaxSize()-bytes, 0)))
+}
+
+// CacheMetrics describes the block cache.
+type CacheMetrics struct {
+	Bytes        int64
+	Hits, Misses int64 // lookups of blocks since the cache was made
+}
+
+// Metrics returns the metrics of the block cache.
+func (c *Cache) Metrics() CacheMetrics {
+	m := c.blocks.Metrics()
+	return CacheMetrics{m.Size, m.Hits, m.Misses}
+}

@@ -47,7 +47,7 @@ groups:
         expr: larder_disk_full == 1
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "{{ $labels.instance }} has no room on its disk: writes are refused, or keys evicted."}
+        annotations: {summary: "{{ $labels.instance }} has no room on its disk: writes that add data are refused."}
       - alert: LarderDiskIsNearlyFull
         expr: larder_disk_left_bytes / (larder_disk_size_bytes > 0) < 0.1
         for: 5m

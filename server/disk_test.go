@@ -3,6 +3,7 @@ package server
 import (
 	"fmt"
 	"math/rand/v2"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -259,4 +260,32 @@ func TestBlockCacheGrowsUnderColdReads(t *testing.T) {
 		countPresent(c, "k", from, from+1000)
 		return infoOf(c, "larder_cache_budget") > before
 	})
+}
+
+func TestDiskTierInInfo(t *testing.T) {
+	t.Parallel()
+	c := start(t, "maxmemory 16mb", "appendfsync everysec").dial()
+	const keys = 6000
+	setRandom(c, 0, keys)
+	c.Must("SAVE", "+OK\r\n")
+	servertest.Eventually(t, "most keys are cold", func() bool { return infoOf(c, "front_entries") < keys/2 })
+	c.Must("CONFIG RESETSTAT", "+OK\r\n")
+	for i := range keys / 10 {
+		c.Do("GET", fmt.Sprint("k:", 10*i))
+	}
+	fields := infoFields(c.Do("INFO", "everything"))
+	for name, bounds := range map[string][2]float64{
+		"key_accesses": {keys / 10, keys / 10}, "memory_hit_ratio": {0, 0.7}, "cold_key_reads": {keys / 40, keys / 5}, "cold_read_p99_usec": {1, 1e9},
+		"store_live_bytes": {keys * diskValue, keys * diskValue * 1.1}, "store_garbage_bytes": {0, keys * diskValue / 10}, "store_write_amplification": {1, 2},
+	} {
+		if got, err := strconv.ParseFloat(fields[name], 64); err != nil || got < bounds[0] || got > bounds[1] {
+			t.Errorf("%s is %q, want %v to %v", name, fields[name], bounds[0], bounds[1])
+		}
+	}
+	c.Must("SET new 1", "+OK\r\n") // dirty, so it stays in memory
+	c.Must("CONFIG RESETSTAT", "+OK\r\n")
+	c.Do("GET", "new")
+	if ratio := infoFields(c.Do("INFO", "everything"))["memory_hit_ratio"]; ratio != "1.0000" {
+		t.Errorf("memory_hit_ratio is %s after a read from memory, want 1.0000", ratio)
+	}
 }

@@ -53,6 +53,7 @@ type fills struct {
 		active   int // workers that are not idle
 		idle     int
 		closed   bool
+		stats    ColdReadStats
 	}
 	clock      func() time.Duration // nil: all reads count as fast
 	maxWorkers atomic.Int64
@@ -74,8 +75,9 @@ type fillKey struct {
 
 // fillBatch is a worker's job: some keys, or one whole slot.
 type fillBatch struct {
-	entries []coldEntry // sorted by position
-	waiters []*fillWaiter
+	entries  []coldEntry // sorted by position
+	waiters  []*fillWaiter
+	queuedAt time.Duration // by fills.clock
 }
 
 // fillWaiter is a caller that waits for several batches. The mutex of fills guards its fields.
@@ -188,7 +190,7 @@ func (ks *Keyspace) enqueueFills(entries []coldEntry, w *fillWaiter) (queued boo
 		b := f.mu.inFlight[e.fillKey()]
 		if b == nil {
 			if open == nil || len(open.entries) == batchKeys || e.whole || open.entries[0].whole {
-				open = &fillBatch{entries: entries[kept:kept]}
+				open = &fillBatch{entries: entries[kept:kept], queuedAt: f.now()}
 				f.joined.Add(1)
 				f.mu.queue = append(f.mu.queue, open)
 				ks.addFillWorkerLocked(limit)
@@ -254,7 +256,9 @@ func (ks *Keyspace) nextFillBatch() *fillBatch {
 
 // finish notifies the waiters of a batch, and reports whether more batches are queued.
 func (f *fills) finish(b *fillBatch, err error) (more bool) {
+	latency := f.now() - b.queuedAt
 	f.mu.Lock()
+	f.mu.stats.record(b.entries, latency)
 	for i := range b.entries {
 		delete(f.mu.inFlight, b.entries[i].fillKey())
 	}

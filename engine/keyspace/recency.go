@@ -94,6 +94,9 @@ func (ks *Keyspace) filledUse(l *front.Loc) uint32 {
 	return front.FreshUse(now)
 }
 
+// minHistoryKeys is added to the number of keys that a history is sized for. It covers rounding, and growth until the next checkpoint.
+const minHistoryKeys = 8192
+
 // SetHistoryLimit lets the key space use up to maxBytes of the Go heap to remember the use of keys that leave the front, for a Sweep.
 // It returns the memory that is in use for that. With 0, nothing is remembered.
 func (ks *Keyspace) SetHistoryLimit(maxBytes int64) (used int64) {
@@ -103,7 +106,7 @@ func (ks *Keyspace) SetHistoryLimit(maxBytes int64) (used int64) {
 	ks.mu.RWMutex.Lock()
 	defer ks.mu.Unlock()
 	ks.usage.hasHistory.Store(maxBytes > 0)
-	ks.front.SetHistorySize(min(maxBytes, (ks.Stored()+1)*front.HistoryBytesPerKey))
+	ks.front.SetHistorySize(min(maxBytes, (ks.Stored()+minHistoryKeys)*front.HistoryBytesPerKey))
 	return ks.front.HistoryBytes()
 }
 

@@ -4,6 +4,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session"
 )
@@ -112,6 +113,7 @@ func (p *Process) resetStats(h *session.Host) {
 	h.Scripts.Evicted.Store(0)
 	h.Node.Expired.Store(0)
 	h.Node.ResetEvictions()
+	h.Node.Each(func(sh *node.Shard) { sh.Engine.Keys().ResetColdReads() })
 	p.Accepted.Store(0)
 	p.Refused.Store(0)
 	for i := range h.Accounts.Denied {

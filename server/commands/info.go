@@ -507,6 +507,7 @@ func infoLarder(f *figures, b *infoText) {
 	b.int("store_compaction_debt", store.CompactionDebt)
 	b.int("store_compactions", store.Compactions)
 	b.flag("store_compacting", store.Compacting)
+	infoDiskTier(f, b, &store)
 	b.int("cache_fetched_fresh", int64(f.loops.Fetched.Fresh))
 	b.int("cache_fetched_stale", int64(f.loops.Fetched.Stale))
 	b.int("cache_fetched_absent", int64(f.loops.Fetched.Absent))

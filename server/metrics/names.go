@@ -146,6 +146,17 @@ var larderNames = map[string]metric{
 	"standby_age_seconds":       gauge("standby_age_seconds"),
 	"standby_late_seconds":      gauge("standby_late_seconds"),
 
+	"key_accesses":             counter("key_accesses_total"),
+	"cold_key_reads":           counter("cold_key_reads_total"),
+	"cold_reads":               counter("cold_reads_total"),
+	"cold_read_usec":           counter("cold_read_seconds_total").in(micros),
+	"cold_read_p50_usec":       gauge("cold_read_p50_seconds").in(micros),
+	"cold_read_p99_usec":       gauge("cold_read_p99_seconds").in(micros),
+	"store_live_bytes":         gauge("store_live_bytes"),
+	"store_garbage_bytes":      gauge("store_garbage_bytes"),
+	"store_checkpointed_bytes": counter("store_checkpointed_bytes_total"),
+	"store_written_bytes":      counter("store_written_bytes_total"),
+
 	"cache_building":       gauge("cache_building"),
 	"cache_leases_given":   counter("cache_leases_given_total"),
 	"cache_fetches_waited": counter("cache_fetches_waited_total"),

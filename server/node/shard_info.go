@@ -16,6 +16,8 @@ type ShardFigures struct {
 	Keys    int64
 	Budget  int64
 	restart replayCost
+
+	ColdReads keyspace.ColdReadStats
 }
 
 // replayCost is how long a restart would apply commands again, without and with the cold data that they touch.
@@ -24,6 +26,7 @@ type replayCost struct{ Commands, All time.Duration }
 func (n *Node) ShardFigures() (list []ShardFigures) {
 	n.Each(func(sh *Shard) {
 		f := ShardFigures{ID: sh.ID, Raft: sh.Group.Stats(), Store: sh.Engine.Store().Metrics(), Keys: sh.keyCount(), Budget: sh.Engine.Keys().Stats().Budget}
+		f.ColdReads = sh.Engine.Keys().ColdReads()
 		f.restart.Commands, f.restart.All = sh.Engine.ReplayCost()
 		list = append(list, f)
 	})
@@ -54,6 +57,11 @@ func SumStores(list []ShardFigures) (sum store.Metrics, restart replayCost) {
 		m := &list[i].Store
 		sum.DiskBytes += m.DiskBytes
 		sum.Tables += m.Tables
+		sum.ValueFiles += m.ValueFiles
+		sum.LiveBytes += m.LiveBytes
+		sum.GarbageBytes += m.GarbageBytes
+		sum.CheckpointedBytes += m.CheckpointedBytes
+		sum.BytesWritten += m.BytesWritten
 		sum.Sublevels = max(sum.Sublevels, m.Sublevels)
 		sum.CompactionDebt += m.CompactionDebt
 		sum.Compactions += m.Compactions

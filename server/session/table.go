@@ -89,6 +89,16 @@ type Table struct {
 	renames string // what scripts have to know of new names, as rights.WithRenames takes it
 }
 
+// WriteCalls returns the number of calls of write commands in statistics that are indexed by Entry.ID.
+func (t *Table) WriteCalls(stats []CommandStat) (calls uint64) {
+	for row, e := range t.byRow {
+		if row.Flags&command.Write != 0 {
+			calls += stats[e.ID].Calls
+		}
+	}
+	return calls
+}
+
 // NewTable makes the table of the engine's commands, the sessions' own, and those of families. thresholds is what OBJECT ENCODING goes by.
 func NewTable(renames func(name string) (string, bool), thresholds func() command.Thresholds, families ...[]Row) *Table {
 	t := &Table{byName: map[string]*Entry{}, byOld: map[string]*Entry{}, byRow: map[*command.Command]*Entry{}}

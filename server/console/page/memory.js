@@ -2,7 +2,7 @@
 import {info, Refused} from "./api.js"
 import {Big} from "./big.js"
 import {html} from "./dom.js"
-import {size} from "./figures.js"
+import {micros, size} from "./figures.js"
 import {onEach} from "./nodes.js"
 import {Fault, Table, Waiting, useLoad} from "./parts.js"
 import {Prefixes} from "./prefixes.js"
@@ -31,8 +31,35 @@ function Parts() {
     rows=${value.map(p => [html`<b>${size(p.bytes)}</b>`, `${(100 * p.bytes / all).toFixed(1)}\u00a0%`, p.name])} />`
 }
 
+// diskTier combines the nodes' metrics of reads from disk and of their stores.
+async function diskTier() {
+  const replies = await onEach(false, "INFO", "everything")
+  const refused = replies.find(r => r.reply instanceof Refused)
+  if (refused) throw refused.reply
+  const nodes = replies.map(r => info(r.reply))
+  const values = name => nodes.map(n => Number(n[name] ?? 0)) // nodes of earlier releases lack the fields
+  const sum = name => values(name).reduce((all, v) => all + v, 0)
+  const percent = share => `${(100 * share).toFixed(1)}\u00a0%`
+  const [accesses, reads, stored, garbage] = ["key_accesses", "cold_reads", "store_checkpointed_bytes", "store_garbage_bytes"].map(sum)
+  return [
+    [accesses ? percent(Math.max(1 - sum("cold_key_reads") / accesses, 0)) : "–", "Key accesses served from memory"],
+    [reads ? micros(sum("cold_read_usec") / reads) : "–", "Mean latency of reads from disk"],
+    [reads ? micros(Math.max(...values("cold_read_p99_usec"))) : "–", "p99 latency of reads from disk, on the slowest node"],
+    [stored ? (sum("store_written_bytes") / stored).toFixed(1) : "–", "Write amplification, without the log"],
+    [size(sum("store_live_bytes")), "Live data on disk"],
+    [size(garbage), "Garbage on disk"],
+  ]
+}
+
+function DiskTier() {
+  const {value, error} = useLoad(diskTier, [], 10000)
+  if (!value) return error ? html`<${Fault} of=${error} />` : html`<${Waiting} />`
+  return html`<${Table} caption="Memory and disk" heads=${["Value ", "Metric"]} rows=${value.map(([v, name]) => [html`<b>${v}</b>`, name])} />`
+}
+
 export function Memory() {
   return html`<${Parts} />
+    <h2>Memory and disk</h2><${DiskTier} />
     <h2>Keys by prefix</h2><${Prefixes} />
     <h2>Big keys</h2><${Big} />`
 }

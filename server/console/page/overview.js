@@ -35,7 +35,7 @@ export function alarms(info = {}, status = {}) {
   const unstored = (status.logs ?? []).filter(l => l.error)
   list.push(...each(unstored, l => `The log of shard ${l.shard} is not stored with the backups: ${l.error}`,
     n => `The logs of ${n} shards are not stored with the backups: ${unstored[0].error}`))
-  if (info.larder_disk_full === "1") list.push("The disk is full: writes are refused, or keys evicted.")
+  if (info.larder_disk_full === "1") list.push("The disk is full: writes that add data are refused.")
   if (info.larder_writes_held === "1") list.push("Writes wait for room, in memory or on the disk.")
   if (info.rdb_last_bgsave_status === "err") list.push("The last checkpoint failed: the log grows, and a restart takes longer.")
   if (info.master_link_status === "down") list.push("This node follows, and its shard has no leader.")

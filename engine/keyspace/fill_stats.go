@@ -1,0 +1,66 @@
+package keyspace
+
+import (
+	"math/bits"
+	"time"
+)
+
+// ColdReadStats counts the fills that have ended. The latency of a fill includes its wait for a worker.
+type ColdReadStats struct {
+	Keys    int64         // fills of keys
+	Reads   int64         // fills of keys and of nodes of large collections
+	Latency time.Duration // sum over Reads
+
+	// histogram has four buckets for each power of two of microseconds.
+	histogram [4 * 26]int64
+}
+
+func (s *ColdReadStats) record(entries []coldEntry, latency time.Duration) {
+	for i := range entries {
+		if !entries[i].space.OfNodes() {
+			s.Keys++
+		}
+	}
+	s.Reads += int64(len(entries))
+	s.Latency += time.Duration(len(entries)) * latency
+	micros := uint64(max(latency.Microseconds(), 0))
+	shift := max(bits.Len64(micros)-3, 0)
+	s.histogram[min(4*shift+int(micros>>shift), len(s.histogram)-1)] += int64(len(entries))
+}
+
+// Add adds the counts of another key space.
+func (s *ColdReadStats) Add(other *ColdReadStats) {
+	s.Keys += other.Keys
+	s.Reads += other.Reads
+	s.Latency += other.Latency
+	for i, n := range other.histogram {
+		s.histogram[i] += n
+	}
+}
+
+// Percentile returns the latency that p percent of the reads have stayed below, rounded up by at most a quarter. It is 0 without reads.
+func (s *ColdReadStats) Percentile(p float64) time.Duration {
+	var count int64
+	for i, n := range s.histogram {
+		count += n
+		if n > 0 && float64(count) >= p/100*float64(s.Reads) {
+			shift := max(i/4-1, 0)
+			return time.Duration((i-4*shift+1)<<shift) * time.Microsecond
+		}
+	}
+	return 0
+}
+
+// ColdReads returns the counts since the start, or since ResetColdReads.
+func (ks *Keyspace) ColdReads() ColdReadStats {
+	ks.fills.mu.Lock()
+	defer ks.fills.mu.Unlock()
+	return ks.fills.mu.stats
+}
+
+// ResetColdReads sets the counts to zero.
+func (ks *Keyspace) ResetColdReads() {
+	ks.fills.mu.Lock()
+	defer ks.fills.mu.Unlock()
+	ks.fills.mu.stats = ColdReadStats{}
+}

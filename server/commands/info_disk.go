@@ -1,0 +1,34 @@
+package commands
+
+import (
+	"fmt"
+
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/engine/store"
+)
+
+// infoDiskTier shows how often commands need the disk, and what the disk costs. stores is the sum over the shards.
+func infoDiskTier(f *figures, b *infoText, stores *store.Metrics) {
+	var cold keyspace.ColdReadStats
+	for i := range f.shards {
+		cold.Add(&f.shards[i].ColdReads)
+	}
+	accesses := int64(f.loops.Hits + f.loops.Misses + f.host.Table.WriteCalls(f.loops.Stats))
+	b.int("key_accesses", accesses)
+	b.int("cold_key_reads", cold.Keys)
+	b.text("memory_hit_ratio", fmt.Sprintf("%.4f", max(1-float64(cold.Keys)/float64(max(accesses, 1)), 0)))
+	b.int("cold_reads", cold.Reads)
+	b.int("cold_read_usec", cold.Latency.Microseconds())
+	b.int("cold_read_p50_usec", cold.Percentile(50).Microseconds())
+	b.int("cold_read_p99_usec", cold.Percentile(99).Microseconds())
+	b.int("store_value_files", int64(stores.ValueFiles))
+	b.int("store_live_bytes", stores.LiveBytes)
+	b.int("store_garbage_bytes", stores.GarbageBytes)
+	b.int("store_checkpointed_bytes", stores.CheckpointedBytes)
+	b.int("store_written_bytes", stores.BytesWritten)
+	amplification := 0.0
+	if stores.CheckpointedBytes > 0 {
+		amplification = float64(stores.BytesWritten) / float64(stores.CheckpointedBytes)
+	}
+	b.float("store_write_amplification", amplification)
+}

@@ -177,6 +177,12 @@ func TestDamageIsTold(t *testing.T) {
 				delete(objects, name)
 			}
 			err := restorable(buckettest.Of(objects))
+			if name == "larder.json" && what == "missing" { // a lifecycle rule deletes it first
+				if err != nil {
+					t.Errorf("without %s: %v", name, err)
+				}
+				continue
+			}
 			unfinished := strings.HasSuffix(name, "manifest.json") && what == "missing"
 			if err == nil || !unfinished && !strings.Contains(err.Error(), name[strings.LastIndex(name, "/")+1:]) {
 				t.Errorf("%s of %s: %v", what, name, err)

@@ -17,7 +17,8 @@ type Bucket interface {
 	Put(ctx context.Context, name string, data []byte, ifAbsent bool) error
 	// Get reads an object, or fails with ErrNotFound.
 	Get(ctx context.Context, name string) ([]byte, error)
-	// List names the objects whose names begin with prefix and come after the name after, in any order.
+	// List names the objects whose names begin with prefix and come after the name after. The objects of a directory come in
+	// ascending order, and so do its subdirectories: callers stop early.
 	List(ctx context.Context, prefix, after string) iter.Seq2[Object, error]
 	// Delete removes objects; those that are not there are no error.
 	Delete(ctx context.Context, names ...string) error

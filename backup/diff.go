@@ -21,6 +21,14 @@ import (
 type Diff struct {
 	Changes []Change // the oldest first
 	Gaps    []Gap    // Changes may be incomplete unless this is empty
+	Ends    []LogEnd // by shard; later writes are unknown
+}
+
+// LogEnd is the last stored entry of a shard's log.
+type LogEnd struct {
+	Shard uint32
+	Index uint64
+	Clock int64 // Unix milliseconds
 }
 
 // Change is the last write to a key. The log does not have replies, so a write counts even if it has changed nothing, as SET NX may.
@@ -70,7 +78,15 @@ func (h *History) Diff(ctx context.Context, after time.Time, match []byte) (*Dif
 	if mark == nil {
 		mark = h.markOfBackup(after)
 	}
-	logs, err := h.place.allLogs(ctx, h.Cluster)
+	from := map[uint32]Position{}
+	if mark != nil {
+		from = mark.Shards
+	} else if b := h.newestBackup(func(s *Shard) bool { return s.Clock <= after.UnixMilli() }); b != nil {
+		for _, s := range b.Manifest.Shards {
+			from[s.ID] = Position{Index: s.Index}
+		}
+	}
+	logs, err := h.place.allLogs(ctx, h.Cluster, from)
 	if err != nil {
 		return nil, err
 	}
@@ -78,8 +94,12 @@ func (h *History) Diff(ctx context.Context, after time.Time, match []byte) (*Dif
 	if mark == nil {
 		d.since = after.UnixMilli() + 1
 	}
+	var ends []LogEnd
 	for _, shard := range slices.Sorted(maps.Keys(logs)) {
 		runs, _ := runsOf(logs[shard])
+		if n := len(runs); n > 0 {
+			ends = append(ends, LogEnd{shard, runs[n-1].last.Index, runs[n-1].clock})
+		}
 		if err := d.addShard(ctx, h.place, shard, runs, mark); err != nil {
 			return nil, fmt.Errorf("shard %d: %w", shard, err)
 		}
@@ -87,7 +107,7 @@ func (h *History) Diff(ctx context.Context, after time.Time, match []byte) (*Dif
 	changes := slices.SortedFunc(maps.Values(d.changes), func(a, b Change) int {
 		return cmp.Or(cmp.Compare(a.Clock, b.Clock), cmp.Compare(a.DB, b.DB), cmp.Compare(a.Key, b.Key), cmp.Compare(a.Scope, b.Scope))
 	})
-	return &Diff{Changes: changes, Gaps: d.gaps}, nil
+	return &Diff{Changes: changes, Gaps: d.gaps, Ends: ends}, nil
 }
 
 // markOfBackup is the mark of the backup that was marked at a moment; nil: there is none. A standby cluster has that moment until it reaches its
@@ -105,20 +125,21 @@ func (h *History) markOfBackup(at time.Time) *Mark {
 	return nil
 }
 
-// allLogs lists the stretches of each shard, also of those that were founded after the last backup.
-func (p *Place) allLogs(ctx context.Context, clusterID string) (map[uint32][]Stretch, error) {
-	folder := path.Join(clusterID, logFolder) + "/"
-	objects, err := p.bucket.objects(ctx, folder)
+// allLogs lists the chunks of each shard from a position on, also of the shards that were founded after the last backup.
+func (p *Place) allLogs(ctx context.Context, clusterID string, from map[uint32]Position) (map[uint32][]Stretch, error) {
+	dirs, err := p.bucket.directories(ctx, path.Join(clusterID, logFolder)+"/", "shard-")
 	if err != nil {
-		return nil, fmt.Errorf("%s cannot be listed: %w", p.bucket.Describe(), err)
+		return nil, err
 	}
 	logs := map[uint32][]Stretch{}
-	for name, size := range objects {
-		number, base, _ := strings.Cut(strings.TrimPrefix(name, folder+"shard-"), "/")
-		shard, err := strconv.ParseUint(number, 10, 32)
-		if s, ok := parseStretch(clusterID, uint32(shard), base); ok && err == nil {
-			s.Size = size
-			logs[s.Shard] = append(logs[s.Shard], s)
+	for _, dir := range dirs {
+		number, err := strconv.ParseUint(strings.TrimPrefix(dir, "shard-"), 10, 32)
+		if err != nil {
+			continue
+		}
+		shard := uint32(number)
+		if logs[shard], err = p.LogSince(ctx, clusterID, shard, from[shard].Index); err != nil {
+			return nil, err
 		}
 	}
 	return logs, nil

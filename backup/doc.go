@@ -11,6 +11,8 @@
 //	<cluster>/backups/<name>/manifest.json       {"sha256": of the manifest's text, "manifest": what belongs to the backup}
 //	<cluster>/log/shard-<n>/<stretch>.log        entries of the shard's log (stretch.go)
 //	<cluster>/marks/<time>-<name>.json           a named cut through the logs of all shards (marks.go)
+//	<cluster>/standby/<time>.json                a cut whose logs are stored, with the ACL users (standby.go, users.go)
+//	<cluster>/writers/<node>/<sequence>          the claim of the data directory that writes in a node's name (writer.go)
 //
 // The cluster is its ID, of 40 hexadecimal digits. A name is the time of the backup's beginning and four digits drawn at
 // random: 20261218T033657Z-7f3a. The parts of a shard, one after the other, are one stream of package snapshot. They are cut
@@ -26,6 +28,8 @@
 //	stretch.go            the log between backups
 //	marks.go              named cuts through it
 //	history.go, plan.go   what can be restored, and how
+//	standby.go            complete marks; follower.go finds the newest one that a standby can reach
+//	listing.go            listings that start and stop where they need to
 //	search.go             reading all that there is of the log
 //	entries.go, moment.go reading the log up to a cut; moments as text
 //	seal.go               encryption

@@ -47,7 +47,8 @@ func (p *Place) Entries(ctx context.Context, log []Stretch, index uint64, clock 
 		defer cancel()
 		results := make([]chan fetchedLog, len(log))
 		begun, size := 0, int64(0)
-		var whole []byte // of an entry in pieces, so far
+		var whole []byte     // of an entry in pieces, so far
+		var previous []Entry // of the chunk before, if the current one overlaps it
 		for i := range log {
 			for ; begun < len(log) && (begun == i || begun-i < aheadCount && size+log[begun].Size <= aheadBytes); begun++ {
 				done, s := make(chan fetchedLog, 1), &log[begun]
@@ -65,6 +66,16 @@ func (p *Place) Entries(ctx context.Context, log []Stretch, index uint64, clock 
 			if r.err != nil {
 				yield(Entry{}, without(r.err, clock))
 				return
+			}
+			if previous != nil && s.Pieces == 0 {
+				if err := compareOverlap(&log[i-1], previous, r.entries); err != nil {
+					yield(Entry{}, err)
+					return
+				}
+			}
+			previous = nil
+			if s.Pieces == 0 && i+1 < len(log) && log[i+1].First <= s.Last {
+				previous = r.entries
 			}
 			if s.Pieces > 0 {
 				if whole = append(whole, r.entries[0].Data...); s.Piece < s.Pieces {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sort"
 	"strings"
+	"time"
 )
 
 // Names and manifests alone show what can be restored. An index and a term name an entry, and with it all that came before. So the log
@@ -26,6 +27,9 @@ type History struct {
 	Aside   []Aside
 	shards  map[uint32][]run // the oldest first; the end of the last is the newest entry that there is
 	place   *Place
+
+	overlaps [][2]Stretch // chunks that share entries
+	partial  bool         // the log is listed only as far as it was needed
 }
 
 // Aside is a stretch with entries that are not part of the history.
@@ -46,6 +50,16 @@ type run struct {
 // History finds what a place has of a cluster. It may be named by the beginning of its ID or by one of its backups, and has to be
 // where there are several.
 func (p *Place) History(ctx context.Context, clusterID, backup string) (*History, error) {
+	h, err := p.Catalog(ctx, clusterID, backup)
+	if err != nil {
+		return nil, err
+	}
+	return h, h.listLog(ctx, nil, nil)
+}
+
+// Catalog is History without the listing of the whole log. Plan, Diff and ListSince list the parts that they need. Spans, Holes, Proof and
+// CheckOverlaps need a History.
+func (p *Place) Catalog(ctx context.Context, clusterID, backup string) (*History, error) {
 	all, err := p.List(ctx, clusterID)
 	if err != nil {
 		return nil, err
@@ -60,38 +74,79 @@ func (p *Place) History(ctx context.Context, clusterID, backup string) (*History
 	case 0:
 		return nil, fmt.Errorf("%s: %w; larder backup list shows those that there are", p.bucket.Describe(), ErrNoBackup)
 	case 1:
-		return p.historyOf(ctx, clusters[0], all)
+		return p.catalogOf(clusters[0], all), nil
 	}
 	return nil, fmt.Errorf("%s %w: choose one with --cluster: %s", p.bucket.Describe(), ErrClusters, strings.Join(clusters, ", "))
 }
 
 // Histories finds what a place has of each cluster.
 func (p *Place) Histories(ctx context.Context, clusterID string) (list []*History, err error) {
+	if list, err = p.Catalogs(ctx, clusterID); err != nil {
+		return nil, err
+	}
+	for _, h := range list {
+		if err := h.listLog(ctx, nil, nil); err != nil {
+			return nil, err
+		}
+	}
+	return list, nil
+}
+
+// Catalogs is Catalog for each cluster.
+func (p *Place) Catalogs(ctx context.Context, clusterID string) (list []*History, err error) {
 	all, err := p.List(ctx, clusterID)
 	if err != nil {
 		return nil, err
 	}
 	for i, b := range all {
-		if i > 0 && all[i-1].Cluster == b.Cluster || !strings.HasPrefix(b.Cluster, clusterID) {
-			continue
+		if i == 0 || all[i-1].Cluster != b.Cluster {
+			list = append(list, p.catalogOf(b.Cluster, all))
 		}
-		h, err := p.historyOf(ctx, b.Cluster, all)
-		if err != nil {
-			return nil, err
-		}
-		list = append(list, h)
 	}
 	return list, nil
 }
 
-func (p *Place) historyOf(ctx context.Context, clusterID string, all []*Backup) (*History, error) {
-	h := &History{Cluster: clusterID, shards: map[uint32][]run{}, place: p}
-	states, logs := map[uint32][]Shard{}, map[uint32][]Stretch{}
+func (p *Place) catalogOf(clusterID string, all []*Backup) *History {
+	h := &History{Cluster: clusterID, place: p, partial: true}
 	for _, b := range all {
-		if b.Cluster != clusterID {
-			continue
+		if b.Cluster == clusterID {
+			h.Backups = append(h.Backups, b)
 		}
-		h.Backups = append(h.Backups, b)
+	}
+	return h
+}
+
+// ListSince lists the log of a Catalog from the newest whole backup that is not later than a time, or all of it if there is no such backup.
+func (h *History) ListSince(ctx context.Context, since time.Time) error {
+	if !h.partial {
+		return nil
+	}
+	return h.listLog(ctx, h.newestBackup(func(s *Shard) bool { return s.Clock <= since.UnixMilli() }), nil)
+}
+
+// ListFrom lists the log of a Catalog from a backup on, as Resume needs it.
+func (h *History) ListFrom(ctx context.Context, backup string) error {
+	b, err := h.base(backup, (*Backup).readable)
+	if err != nil || !h.partial {
+		return err
+	}
+	return h.listLog(ctx, b, nil)
+}
+
+// newestBackup returns the newest whole backup all of whose shards fit, or nil.
+func (h *History) newestBackup(fits func(*Shard) bool) *Backup {
+	for _, b := range slices.Backward(h.Backups) {
+		if b.Whole() && !slices.ContainsFunc(b.Manifest.Shards, func(s Shard) bool { return !fits(&s) }) {
+			return b
+		}
+	}
+	return nil
+}
+
+// listLog lists the log from a backup on, up to the first chunk of each shard that isLast accepts. With a nil base it lists the whole log.
+func (h *History) listLog(ctx context.Context, base *Backup, isLast func(*Stretch) bool) error {
+	states, logs := map[uint32][]Shard{}, map[uint32][]Stretch{}
+	for _, b := range h.Backups {
 		if b.readable() {
 			for _, s := range b.Manifest.Shards {
 				states[s.ID] = append(states[s.ID], s)
@@ -100,17 +155,24 @@ func (p *Place) historyOf(ctx context.Context, clusterID string, all []*Backup) 
 			}
 		}
 	}
+	h.shards, h.Aside, h.overlaps = map[uint32][]run{}, nil, nil
 	for shard, bases := range states {
-		log, err := p.Log(ctx, clusterID, shard)
-		if err != nil {
-			return nil, err
+		var index uint64
+		if base != nil && base.Manifest.shard(shard) != nil {
+			index = base.Manifest.shard(shard).Index
 		}
+		log, err := h.place.logAround(ctx, h.Cluster, shard, index, isLast)
+		if err != nil {
+			return err
+		}
+		h.overlaps = append(h.overlaps, overlapsOf(log)...)
 		runs, aside := runsOf(append(log, logs[shard]...))
 		h.shards[shard] = place(runs, bases)
 		h.Aside = append(h.Aside, aside...)
 	}
 	slices.SortFunc(h.Aside, func(a, b Aside) int { return strings.Compare(a.Name(), b.Name()) })
-	return h, nil
+	h.partial = base != nil
+	return nil
 }
 
 // linked is a stretch; of an entry in pieces, all of them.

@@ -23,6 +23,8 @@ type Mark struct {
 	Shards map[uint32]Position `json:"shards"` // the last entry of each that belongs to the cut
 	// SHA256 is the sum of the JSON text with this field empty, 64 hexadecimal digits. PutMark sets it.
 	SHA256 string `json:"sha256"`
+
+	users []byte // markTrailer.Users
 }
 
 // Position is an entry of a shard's log.
@@ -34,7 +36,7 @@ type Position struct {
 const (
 	markFolder = "marks"
 	markSuffix = ".json"
-	maxMark    = 1 << 20 // bytes: there are at most as many shards as slots
+	maxMark    = 1<<20 + maxUserBytes // bytes: there are at most as many shards as slots
 )
 
 var isMark = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
@@ -81,7 +83,11 @@ func (m Mark) encode() (text []byte, err error) {
 	if m.SHA256, err = m.sum(); err != nil {
 		return nil, err
 	}
-	return json.Marshal(m)
+	if text, err = json.Marshal(m); err != nil || !m.HasUsers() {
+		return text, err
+	}
+	trailer, err := json.Marshal(markTrailer{m.users})
+	return slices.Concat(text, []byte("\n"), trailer), err
 }
 
 func (m Mark) sum() (string, error) {
@@ -99,6 +105,13 @@ func decodeMark(text []byte) (*Mark, error) {
 	d.DisallowUnknownFields()
 	if err := d.Decode(m); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrDamaged, err)
+	}
+	if rest := bytes.TrimSpace(text[d.InputOffset():]); len(rest) > 0 {
+		var trailer markTrailer
+		if err := json.Unmarshal(rest, &trailer); err != nil {
+			return nil, fmt.Errorf("%w: %w", ErrDamaged, err)
+		}
+		m.users = trailer.Users
 	}
 	if sum, err := m.sum(); err != nil || sum != m.SHA256 {
 		return nil, fmt.Errorf("%w: its SHA-256 is another", ErrDamaged)

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -19,8 +18,9 @@ type Place struct {
 	// Rest is called now and then by what packs a log; nil: nobody rests. Set it before the place is used.
 	Rest func()
 
-	bucket steady
-	keys   keys
+	bucket        steady
+	keys          keys
+	markerMissing bool // when the place was opened
 }
 
 func (p *Place) rest() func() {
@@ -53,7 +53,16 @@ func open(ctx context.Context, b Bucket, pause time.Duration) (*Place, error) {
 	p := &Place{bucket: steady{b, pause}}
 	text, err := p.bucket.get(ctx, markerName, nil)
 	if errors.Is(err, ErrNotFound) {
-		return nil, fmt.Errorf("%s: %w: %s is not there; look at the path", b.Describe(), ErrNoPlace, markerName)
+		// The marker is the oldest object, so a lifecycle rule deletes it first. A replica of the bucket may also receive it last.
+		ids, err := p.clusters(ctx, "")
+		if err != nil {
+			return nil, err
+		}
+		if len(ids) == 0 {
+			return nil, fmt.Errorf("%s: %w: %s is not there; look at the path", b.Describe(), ErrNoPlace, markerName)
+		}
+		p.markerMissing = true
+		return p, nil
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s cannot be read: %w", b.Describe(), err)
@@ -91,6 +100,11 @@ func create(ctx context.Context, b Bucket, encryptTo []string, pause time.Durati
 	if err != nil {
 		return nil, err
 	}
+	if p.markerMissing {
+		if err := p.bucket.put(ctx, markerName, markerText()); err != nil {
+			return nil, fmt.Errorf("%s cannot be written: %w", b.Describe(), err)
+		}
+	}
 	p.keys.public = public
 	return p, nil
 }
@@ -98,15 +112,18 @@ func create(ctx context.Context, b Bucket, encryptTo []string, pause time.Durati
 // found makes a place of an empty bucket. why is the reason for which it is none.
 func found(ctx context.Context, b Bucket, pause time.Duration, why error) (*Place, error) {
 	p := &Place{bucket: steady{b, pause}}
-	there, listed := p.bucket.objects(ctx, "")
-	if listed != nil {
-		return nil, fmt.Errorf("%s cannot be listed: %w", b.Describe(), listed)
+	first := ""
+	if err := p.bucket.scan(ctx, "", "", func(o Object) bool {
+		first = o.Name
+		return false
+	}); err != nil {
+		return nil, err
 	}
-	if _, made := there[markerName]; made { // by another node, just now
-		return open(ctx, b, pause)
-	}
-	if len(there) > 0 {
-		return nil, fmt.Errorf("%w; other things are there, %s for one: name a folder that is new", why, slices.Min(slices.Collect(maps.Keys(there))))
+	if first != "" {
+		if made, err := open(ctx, b, pause); !errors.Is(err, ErrNoPlace) { // by another node, just now
+			return made, err
+		}
+		return nil, fmt.Errorf("%w; other things are there, %s for one: name a folder that is new", why, first)
 	}
 	if err := p.bucket.put(ctx, markerName, markerText()); err != nil {
 		return nil, fmt.Errorf("%s cannot be written: %w", b.Describe(), err)
@@ -158,14 +175,15 @@ func (b *Backup) lastEnd() (name string, ended time.Time) {
 
 // List finds the backups of a cluster, the oldest first; those of all, cluster by cluster, with "".
 func (p *Place) List(ctx context.Context, clusterID string) ([]*Backup, error) {
-	prefix := clusterID
-	if isCluster.MatchString(clusterID) {
-		prefix = folderOf(clusterID, "") + "/" // and not the log, which has many objects
-	}
-	objects, err := p.bucket.objects(ctx, prefix)
+	objects, err := p.backupObjects(ctx, clusterID)
 	if err != nil {
-		return nil, fmt.Errorf("%s cannot be listed: %w", p.bucket.Describe(), err)
+		return nil, err
 	}
+	return p.backupsOf(ctx, objects)
+}
+
+// backupsOf groups listed objects into backups, and reads their manifests.
+func (p *Place) backupsOf(ctx context.Context, objects map[string]int64) ([]*Backup, error) {
 	found := map[string]*Backup{}
 	for name, size := range objects {
 		at := strings.SplitN(name, "/", 4)

@@ -49,6 +49,9 @@ type Plan struct {
 	Goal   Goal
 	Exact  bool // the shards are cut at a mark
 	place  *Place
+
+	listedToCut bool  // the listing of the log stopped at the cut
+	markTime    int64 // of the target's mark
 }
 
 // Goal is what of a plan has to stay the same when a restore goes on that was interrupted.
@@ -59,6 +62,8 @@ type Goal struct {
 	Fixed bool `json:"fixed,omitempty"`
 	// Later is by how much deadlines are moved, milliseconds.
 	Later int64 `json:"later,omitempty"`
+	// UsersAt is the time whose ACL users are restored, in Unix milliseconds. With 0 they are the backup's.
+	UsersAt int64 `json:"users_at,omitempty"`
 }
 
 // ShardPlan is a shard's part of a plan.
@@ -97,7 +102,7 @@ func (h *History) Plan(ctx context.Context, t Target) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.Goal = Goal{Target: t.String(), Cuts: map[uint32]Cut{}}
+	p.Goal = Goal{Target: t.String(), Cuts: map[uint32]Cut{}, UsersAt: p.usersAt(t)}
 	for _, s := range p.Shards {
 		p.Goal.Cuts[s.State.ID] = s.Cut
 	}
@@ -109,6 +114,26 @@ func (h *History) Plan(ctx context.Context, t Target) (*Plan, error) {
 		p.Goal.Later = max(0, t.Now.UnixMilli()-since)
 	}
 	return p, nil
+}
+
+// isBackupAlone reports whether the target is the state of a backup, without the log after it.
+func (t Target) isBackupAlone() bool {
+	return t.Backup != "" && t.At.IsZero() && t.Index == 0 && t.Mark == ""
+}
+
+// usersAt returns Goal.UsersAt.
+func (p *Plan) usersAt(t Target) int64 {
+	switch {
+	case t.isBackupAlone():
+		return 0
+	case !t.At.IsZero():
+		return t.At.UnixMilli()
+	case t.Mark != "":
+		return p.markTime
+	case t.Index > 0 || slices.ContainsFunc(p.Shards, func(s ShardPlan) bool { return !s.Newest }):
+		return p.Clock()
+	}
+	return maxMarkTime // users may have changed after the last write
 }
 
 // Resume makes the plan again of which a restore has kept the backup's name and the goal.
@@ -155,12 +180,20 @@ func (h *History) plan(ctx context.Context, t Target) (*Plan, error) {
 			return nil, err
 		}
 	}
-	if t.Backup != "" && t.At.IsZero() && t.Index == 0 && mark == nil {
+	if t.isBackupAlone() {
 		b, err := h.base(t.Backup, (*Backup).Whole)
 		if err != nil {
 			return nil, err
 		}
 		return Alone(b), nil
+	}
+	if h.partial {
+		if p, err := h.planFromNewest(ctx, t, mark); p != nil || err != nil {
+			return p, err
+		}
+		if err := h.listLog(ctx, nil, nil); err != nil { // to try the other backups, and to report the alternatives
+			return nil, err
+		}
 	}
 	var why error // the newest backup that would have to do does not
 	for _, b := range slices.Backward(h.Backups) {
@@ -185,6 +218,40 @@ func (h *History) plan(ctx context.Context, t Target) (*Plan, error) {
 		return nil, fmt.Errorf("%s: %w: none is whole, so that it takes a copy of one; backup %s: %w", h.place.bucket.Describe(), ErrNoBackup, last.Name, last.Fault)
 	}
 	return nil, fmt.Errorf("%s: %w: %w%s", t, ErrNoMoment, why, h.instead())
+}
+
+// planFromNewest plans with the newest backup before the target, and lists only the log between the two. It returns no plan if that backup does
+// not lead to the target.
+func (h *History) planFromNewest(ctx context.Context, t Target, mark *Mark) (*Plan, error) {
+	precedes := func(*Shard) bool { return true }
+	var isLast func(*Stretch) bool
+	switch {
+	case !t.At.IsZero():
+		precedes = func(s *Shard) bool { return s.Clock <= t.At.UnixMilli() }
+		isLast = func(s *Stretch) bool { return s.Clock > t.At.UnixMilli()+leadersDiffer }
+	case t.Index > 0:
+		precedes = func(s *Shard) bool { return s.Index <= t.Index }
+		isLast = func(s *Stretch) bool { return s.Last > t.Index }
+	case mark != nil:
+		precedes = func(s *Shard) bool { return s.Index <= mark.Shards[s.ID].Index }
+		isLast = func(s *Stretch) bool { return s.Last > mark.Shards[s.Shard].Index }
+	}
+	b := h.newestBackup(precedes)
+	if t.Backup != "" {
+		b, _ = h.base(t.Backup, (*Backup).Whole) // the caller reports why there is none
+	}
+	if b == nil {
+		return nil, nil
+	}
+	if err := h.listLog(ctx, b, isLast); err != nil {
+		return nil, err
+	}
+	p, err := h.from(b, t, mark)
+	if err != nil {
+		return nil, nil
+	}
+	p.listedToCut = isLast != nil
+	return p, nil
 }
 
 // maxSpans is how many spans a message tells, the newest ones.
@@ -265,6 +332,9 @@ func (h *History) from(b *Backup, t Target, mark *Mark) (*Plan, error) {
 			return nil, fmt.Errorf("shard %d: %w", s.State.ID, err)
 		}
 		s.trim()
+	}
+	if mark != nil {
+		p.markTime = mark.Time
 	}
 	p.Exact = mark != nil || b.Manifest.Marked != 0 && !slices.ContainsFunc(p.Shards, func(s ShardPlan) bool { return s.Cut.Index != s.State.Mark.Index })
 	if mark != nil && len(mark.Shards) > len(p.Shards) {
@@ -389,5 +459,20 @@ func (p *Plan) Entries(ctx context.Context, s *ShardPlan, index uint64) iter.Seq
 
 // Beyond reads all entries after the one at index that are linked with it, whatever the cut.
 func (p *Plan) Beyond(ctx context.Context, s *ShardPlan, index uint64) iter.Seq2[Entry, error] {
-	return p.place.Entries(ctx, s.rest, index, s.State.Clock)
+	if !p.listedToCut {
+		return p.place.Entries(ctx, s.rest, index, s.State.Clock)
+	}
+	log, err := p.place.LogSince(ctx, p.Backup.Cluster, s.State.ID, s.State.Index)
+	if err != nil {
+		return func(yield func(Entry, error) bool) { yield(Entry{}, err) }
+	}
+	whole := ShardPlan{State: s.State}
+	runs, _ := runsOf(append(log, s.rest...))
+	for _, r := range runs {
+		if r.has(Position{Index: s.State.Index, Term: s.State.Term}) {
+			whole.Log = r.log
+		}
+	}
+	whole.trim()
+	return p.place.Entries(ctx, whole.rest, index, s.State.Clock)
 }

@@ -68,7 +68,7 @@ func (p *Place) Prune(ctx context.Context, o PruneOptions) (done Pruned, err err
 	}
 	logs := map[uint32][]Stretch{}
 	for _, shard := range shardsOf(backups) {
-		if logs[shard], err = p.Log(ctx, o.Cluster, shard); err != nil {
+		if logs[shard], err = p.logRange(ctx, o.Cluster, shard, 0, prunableUntil(o, backups, shard)); err != nil {
 			return done, err
 		}
 	}
@@ -80,6 +80,18 @@ func (p *Place) Prune(ctx context.Context, o PruneOptions) (done Pruned, err err
 		err = p.PruneComplete(ctx, o.Cluster, o.Now, o.Now.Add(-o.Keep))
 	}
 	return done, err
+}
+
+// prunableUntil returns the end of the listing of a shard's log. Nothing is deleted after the oldest backup, or after the last one before the
+// horizon. Without such a backup of the shard, the whole log is listed.
+func prunableUntil(o PruneOptions, backups []*Backup, shard uint32) func(*Stretch) bool {
+	var index uint64
+	for _, b := range backups {
+		if b.Whole() && b.Manifest.shard(shard) != nil && (index == 0 || b.until() <= o.Now.Add(-o.Keep).UnixMilli()) {
+			index = max(index, b.Manifest.shard(shard).Index)
+		}
+	}
+	return func(s *Stretch) bool { return index > 0 && s.First > index }
 }
 
 // quiet leaves out what is still being taken: some object of it is not a day old.

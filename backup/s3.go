@@ -166,13 +166,11 @@ func (s *S3) Get(ctx context.Context, name string) ([]byte, error) {
 // List implements Bucket.
 func (s *S3) List(ctx context.Context, prefix, after string) iter.Seq2[Object, error] {
 	return func(yield func(Object, error) bool) {
-		ctx, cancel := context.WithCancel(ctx)
-		defer cancel()
 		o := minio.ListObjectsOptions{Prefix: s.prefix + prefix, Recursive: true}
 		if after != "" {
 			o.StartAfter = s.prefix + after
 		}
-		for found := range s.client.ListObjects(ctx, s.bucket, o) {
+		for found := range s.client.ListObjectsIter(ctx, s.bucket, o) {
 			name := strings.TrimPrefix(found.Key, s.prefix)
 			switch {
 			case found.Err != nil:

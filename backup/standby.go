@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"math"
 	"path"
 	"slices"
 	"time"
@@ -18,7 +19,6 @@ import (
 
 const (
 	standbyFolder = "standby"
-	minuteDigits  = len("20060102T1504")
 	allMarksStay  = 24 * time.Hour
 	completeMark  = "complete" // the name that such marks have
 )
@@ -43,77 +43,88 @@ func (p *Place) PutComplete(ctx context.Context, clusterID string, m Mark) error
 
 // Complete finds the newest complete mark that is not later than a moment; nil: there is none. Older ones than since are not looked for.
 func (p *Place) Complete(ctx context.Context, clusterID string, since, until time.Time) (*Mark, error) {
-	folder := path.Join(clusterID, standbyFolder) + "/"
-	after := ""
-	if !since.IsZero() {
-		after = completeName(clusterID, since)
-	}
-	names, err := p.completeNames(ctx, folder, after)
+	times, err := p.completeTimes(ctx, clusterID, since.UnixMilli(), until.UnixMilli(), math.MaxInt)
 	if err != nil {
 		return nil, err
 	}
-	for _, name := range slices.Backward(names) {
-		if name > completeName(clusterID, until)+markSuffix {
-			continue
-		}
-		m, err := p.readMark(ctx, name)
-		switch {
-		case errors.Is(err, ErrNotFound): // it was deleted meanwhile
-		case err != nil:
-			return nil, fmt.Errorf("%s: %w", name, err)
-		case m.Time <= until.UnixMilli():
-			return m, nil
+	for _, at := range slices.Backward(times) {
+		if m, err := p.readComplete(ctx, clusterID, at); !errors.Is(err, ErrNotFound) { // otherwise it was deleted since the listing
+			return m, err
 		}
 	}
 	return nil, nil
 }
 
-// completeNames lists the objects with complete marks, the oldest first.
-func (p *Place) completeNames(ctx context.Context, folder, after string) (names []string, err error) {
-	objects, err := p.bucket.objectsAfter(ctx, folder, after)
+// readComplete reads the complete mark of a time, in Unix milliseconds.
+func (p *Place) readComplete(ctx context.Context, clusterID string, at int64) (*Mark, error) {
+	name := completeName(clusterID, time.UnixMilli(at)) + markSuffix
+	m, err := p.readMark(ctx, name)
+	if err == nil && m.Time != at {
+		err = fmt.Errorf("%w: it is the mark of %s", ErrDamaged, Moment(m.Time))
+	}
 	if err != nil {
-		return nil, fmt.Errorf("%s cannot be listed: %w", p.bucket.Describe(), err)
+		return nil, fmt.Errorf("%s: %w", name, err)
 	}
-	for name := range objects {
-		names = append(names, name)
-	}
-	slices.Sort(names)
-	return names, nil
+	return m, nil
+}
+
+// completeTimes lists the times of the first complete marks from since to until, both included, in Unix milliseconds.
+func (p *Place) completeTimes(ctx context.Context, clusterID string, since, until int64, limit int) (times []int64, err error) {
+	first, last := completeName(clusterID, time.UnixMilli(max(since, 0))), completeName(clusterID, time.UnixMilli(max(until, since, 0)))
+	// The common prefix keeps the store from sending a full page of later marks.
+	err = p.bucket.scan(ctx, commonPrefix(first, last), first, func(o Object) bool {
+		at, err := time.Parse(clockLayout+markSuffix, path.Base(o.Name))
+		if err != nil {
+			return true
+		}
+		if at.UnixMilli() > until {
+			return false
+		}
+		times = append(times, at.UnixMilli())
+		return len(times) < limit
+	})
+	return times, err
 }
 
 // PruneComplete deletes complete marks from before a moment, if there is one, and most of those that are older than a day.
 func (p *Place) PruneComplete(ctx context.Context, clusterID string, now, before time.Time) error {
-	folder := path.Join(clusterID, standbyFolder) + "/"
-	names, err := p.completeNames(ctx, folder, "")
+	return p.PruneCompleteSince(ctx, clusterID, time.Time{}, now, before)
+}
+
+// PruneCompleteSince is PruneComplete without listing the marks that a successful run at lastRun has thinned out already.
+func (p *Place) PruneCompleteSince(ctx context.Context, clusterID string, lastRun, now, before time.Time) error {
+	young := now.Add(-allMarksStay).UnixMilli()
+	expiry := min(max(before.UnixMilli(), 0), young)
+	expired, err := p.completeTimes(ctx, clusterID, 0, expiry-1, math.MaxInt)
 	if err != nil {
 		return err
 	}
-	var gone []string
-	minute := ""
-	for _, name := range names {
-		if name >= completeName(clusterID, now.Add(-allMarksStay)) {
-			break
-		}
-		of := name[:min(len(name), len(folder)+minuteDigits)]
-		if !before.IsZero() && name < completeName(clusterID, before) || of == minute {
-			gone = append(gone, name)
-		}
-		minute = of
+	old, err := p.completeTimes(ctx, clusterID, max(expiry, lastRun.Add(-allMarksStay).Truncate(time.Minute).UnixMilli()), young-1, math.MaxInt)
+	if err != nil {
+		return err
 	}
-	for some := range slices.Chunk(gone, deletedAtOnce) {
-		if err := p.bucket.remove(ctx, some...); err != nil {
+	for i := 1; i < len(old); i++ {
+		if minute := time.Minute.Milliseconds(); old[i]/minute == old[i-1]/minute {
+			expired = append(expired, old[i])
+		}
+	}
+	for batch := range slices.Chunk(expired, deletedAtOnce) {
+		names := make([]string, len(batch))
+		for i, at := range batch {
+			names[i] = completeName(clusterID, time.UnixMilli(at)) + markSuffix
+		}
+		if err := p.bucket.remove(ctx, names...); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// Why a shard's log cannot be followed from a position.
+// Why a shard's log cannot be followed from a position. Only ErrLogBranch is final: a replica of a bucket receives objects in any order.
 var (
-	ErrLogHole   = errors.New("the log after it is not there any more")
+	ErrLogHole   = errors.New("a part of the log after it is missing")
 	ErrLogBranch = errors.New("the source has lost this entry, and went on without it")
-	// ErrLogShort passes by itself where the bucket is a copy that receives objects in another order than they were stored.
-	ErrLogShort = errors.New("the log has not arrived up to the mark")
+	ErrLogShort  = errors.New("the log has not arrived up to the mark")
 )
 
 // Tail reads a shard's log onwards from a position that never goes back. It remembers where to look, so it belongs to one goroutine.
@@ -121,48 +132,60 @@ type Tail struct {
 	Place   *Place
 	Cluster string
 	Shard   uint32
-	from    uint64 // the first entry of the stretch with the last position
+
+	listed   bool
+	listFrom uint64 // the index at which the next listing starts
 }
 
 // Entries finds the entries after a position up to another one. clock is the shard's clock there. It only lists the bucket: the entries are
 // fetched when the sequence is read.
 func (t *Tail) Entries(ctx context.Context, after Position, clock int64, to Position) (iter.Seq2[Entry, error], error) {
-	r, err := t.run(ctx, after, to)
-	if t.from > 0 && (errors.Is(err, ErrLogHole) || errors.Is(err, ErrLogShort)) { // a new leader's stretch may begin earlier
-		t.from = 0
-		r, err = t.run(ctx, after, to)
+	runs, err := t.list(ctx, after.Index, to.Index)
+	if err != nil {
+		return nil, err
 	}
+	r, err := runBetween(runs, t.Shard, after, to)
 	if err != nil {
 		return nil, err
 	}
 	s := ShardPlan{State: &Shard{ID: t.Shard, Index: after.Index, Term: after.Term, Clock: clock}, Log: r.log, Cut: Cut{Index: to.Index}}
-	if s.trim(); len(s.Log) > 0 {
-		t.from = s.Log[0].First // and no later one: the caller may fail, and ask for the same entries again
-	}
+	s.trim()
 	p := &Plan{place: t.Place}
 	return p.Entries(ctx, &s, after.Index), nil
 }
 
-// run finds the run that has both positions.
-func (t *Tail) run(ctx context.Context, after, to Position) (*run, error) {
-	log, err := t.Place.LogFrom(ctx, t.Cluster, t.Shard, t.from)
+// list returns the runs that hold the entries between two indexes.
+func (t *Tail) list(ctx context.Context, after, to uint64) ([]run, error) {
+	isLast := func(s *Stretch) bool { return s.Last >= to }
+	var log []Stretch
+	var err error
+	if t.listed {
+		log, err = t.Place.logRange(ctx, t.Cluster, t.Shard, t.listFrom, isLast)
+	} else {
+		log, err = t.Place.logAround(ctx, t.Cluster, t.Shard, after, isLast)
+	}
 	if err != nil {
 		return nil, err
 	}
+	t.listed, t.listFrom = true, max(t.listFrom, overlapStart(log, after))
 	runs, _ := runsOf(log)
-	why := ErrLogHole
+	return runs, nil
+}
+
+// runBetween finds the run that has both positions.
+func runBetween(runs []run, shard uint32, after, to Position) (*run, error) {
+	why := ErrLogShort
+	if len(runs) > 0 && runs[len(runs)-1].first.Index > after.Index {
+		why = ErrLogHole
+	}
 	for i := range runs {
-		r := &runs[i]
-		term, known := r.termAt(after.Index)
+		term, known := runs[i].termAt(after.Index)
 		switch {
-		case !known:
-		case term != after.Term:
+		case known && term > after.Term:
 			why = ErrLogBranch
-		case r.has(to):
-			return r, nil
-		case i == len(runs)-1 && r.last.Index < to.Index:
-			why = ErrLogShort
+		case known && term == after.Term && runs[i].has(to):
+			return &runs[i], nil
 		}
 	}
-	return nil, fmt.Errorf("shard %d, entry %d: %w", t.Shard, after.Index, why)
+	return nil, fmt.Errorf("shard %d, entry %d: %w", shard, after.Index, why)
 }

@@ -298,17 +298,9 @@ func (p *Place) HasLog(ctx context.Context, clusterID string, shard uint32) (the
 
 // LogFrom is Log for the stretches that begin at an entry or later.
 func (p *Place) LogFrom(ctx context.Context, clusterID string, shard uint32, first uint64) ([]Stretch, error) {
-	folder := logFolderOf(clusterID, shard) + "/"
-	objects, err := p.bucket.objectsAfter(ctx, folder, fmt.Sprintf("%s%020d", folder, first))
+	list, err := p.logRange(ctx, clusterID, shard, first, nil)
 	if err != nil {
-		return nil, fmt.Errorf("%s cannot be listed: %w", p.bucket.Describe(), err)
-	}
-	list := make([]Stretch, 0, len(objects))
-	for name, size := range objects {
-		if s, ok := parseStretch(clusterID, shard, name[len(folder):]); ok {
-			s.Size = size
-			list = append(list, s)
-		}
+		return nil, err
 	}
 	slices.SortFunc(list, func(a, b Stretch) int {
 		return cmp.Or(cmp.Compare(a.First, b.First), cmp.Compare(a.Last, b.Last), cmp.Compare(a.Term, b.Term), a.Piece-b.Piece)

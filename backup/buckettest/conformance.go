@@ -21,7 +21,6 @@ func Conforms(t *testing.T, b backup.Bucket) {
 			}
 			names = append(names, o.Name)
 		}
-		slices.Sort(names)
 		return names
 	}
 	put := func(name, text string, ifAbsent bool) error { return b.Put(ctx, name, []byte(text), ifAbsent) }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"iter"
 	"maps"
+	"slices"
 	"strings"
 
 	"github.com/larder-db/larder/backup"
@@ -119,7 +120,7 @@ func (m *Memory) Get(ctx context.Context, name string) (data []byte, err error) 
 	return data, err
 }
 
-// List implements backup.Bucket. The order is that of the map.
+// List implements backup.Bucket.
 func (m *Memory) List(ctx context.Context, prefix, after string) iter.Seq2[backup.Object, error] {
 	return func(yield func(backup.Object, error) bool) {
 		var list []backup.Object
@@ -130,6 +131,7 @@ func (m *Memory) List(ctx context.Context, prefix, after string) iter.Seq2[backu
 					list = append(list, backup.Object{Name: name, Size: int64(len(data))})
 				}
 			}
+			slices.SortFunc(list, func(a, b backup.Object) int { return strings.Compare(a.Name, b.Name) })
 			if halved = half; half {
 				list = list[:len(list)/2]
 			}

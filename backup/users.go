@@ -1,0 +1,83 @@
+package backup
+
+import (
+	"bytes"
+	"compress/gzip"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"time"
+)
+
+// ACL users are cluster metadata, which no shard's log has. So each complete mark carries all users, in a second JSON value after the mark's own:
+//
+//	{"users": base64 of the gzip of (uvarint length, line) for each user; encrypted like the log}
+//
+// Readers that do not know the second value ignore it.
+type markTrailer struct {
+	Users []byte `json:"users"`
+}
+
+// maxUserBytes bounds the users of a mark after decompression. It is more than the cluster metadata allows.
+const maxUserBytes = 4 << 20
+
+// PutCompleteWithUsers stores a complete mark together with the cluster's users, each as a cluster.User.Line.
+func (p *Place) PutCompleteWithUsers(ctx context.Context, clusterID string, m Mark, users [][]byte) (err error) {
+	var raw []byte
+	for _, line := range users {
+		raw = append(binary.AppendUvarint(raw, uint64(len(line))), line...)
+	}
+	var packed bytes.Buffer
+	w := gzip.NewWriter(&packed)
+	_, err = w.Write(raw)
+	if err := errors.Join(err, w.Close()); err != nil {
+		return err
+	}
+	if m.users, err = p.keys.sealAll(packed.Bytes()); err != nil {
+		return err
+	}
+	return p.PutComplete(ctx, clusterID, m)
+}
+
+// HasUsers reports whether the mark carries users. Marks of releases before 0.4.0 do not.
+func (m *Mark) HasUsers() bool { return len(m.users) > 0 }
+
+// UsersOf decodes the users of a mark that has some.
+func (p *Place) UsersOf(m *Mark) (users [][]byte, err error) {
+	name := "the users of the mark of " + Moment(m.Time)
+	packed, err := p.keys.open(name, m.users)
+	if err != nil {
+		return nil, err
+	}
+	var raw []byte
+	r, err := gzip.NewReader(packed)
+	if err == nil {
+		raw, err = readObject(r, maxUserBytes+1)
+	}
+	if err != nil || len(raw) > maxUserBytes {
+		return nil, errors.Join(fmt.Errorf("%w: %s cannot be unpacked", ErrDamaged, name), err)
+	}
+	for len(raw) > 0 {
+		size, rest, err := number(raw)
+		if err != nil || size > uint64(len(rest)) {
+			return nil, fmt.Errorf("%w: %s are cut off", ErrDamaged, name)
+		}
+		users, raw = append(users, rest[:size:size]), rest[size:]
+	}
+	return users, nil
+}
+
+// Users returns the users at the restored point in time. found is false if the backup's manifest has the newest known ones.
+func (p *Plan) Users(ctx context.Context) (users [][]byte, found bool, err error) {
+	since := p.Backup.Manifest.Ended
+	if p.Goal.UsersAt <= since {
+		return nil, false, nil
+	}
+	m, err := p.place.Complete(ctx, p.Backup.Cluster, time.UnixMilli(since), time.UnixMilli(p.Goal.UsersAt))
+	if err != nil || m == nil || !m.HasUsers() {
+		return nil, false, err
+	}
+	users, err = p.place.UsersOf(m)
+	return users, err == nil, err
+}

@@ -1,0 +1,118 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path"
+)
+
+// A copy of a data directory has the IDs and Raft terms of the original, so the log chunks of the two cannot be told apart. To keep one of them out,
+// a node stores a new claim before it writes here, and then periodically:
+//
+//	<cluster>/writers/<node>/<sequence>    a random token
+//
+// The node saves each claim in its data directory first. A stored claim that the directory does not know is therefore that of a copy.
+
+// Claim identifies the data directory that last wrote in a node's name.
+type Claim struct {
+	Sequence uint64 `json:"sequence"`
+	Token    string `json:"token"`
+}
+
+// ErrOtherWriter reports that a copy of a node's data directory has stored a claim.
+var ErrOtherWriter = errors.New("another copy of this node's data directory has written there, and two histories must not mix: " +
+	"set backup-to to a new directory or prefix on this cluster")
+
+func claimDir(clusterID, nodeID string) string { return path.Join(clusterID, "writers", nodeID) + "/" }
+
+func claimName(clusterID, nodeID string, sequence uint64) string {
+	return fmt.Sprintf("%s%020d", claimDir(clusterID, nodeID), sequence)
+}
+
+// CheckClaim returns ErrOtherWriter if a claim is stored that supersedes own or differs from it. A node that has made no claim passes the zero Claim.
+func (p *Place) CheckClaim(ctx context.Context, clusterID, nodeID string, own Claim) error {
+	ownName, newest := claimName(clusterID, nodeID, own.Sequence), ""
+	err := p.bucket.scan(ctx, claimDir(clusterID, nodeID), claimName(clusterID, nodeID, max(own.Sequence, 1)-1), func(o Object) bool {
+		newest = o.Name
+		return newest <= ownName
+	})
+	if err != nil || newest == "" {
+		return err
+	}
+	if newest == ownName {
+		token, err := p.bucket.get(ctx, ownName, nil)
+		if errors.Is(err, ErrNotFound) || err == nil && string(token) == own.Token {
+			return nil // if a copy has deleted the claim just now, the next check finds the copy's
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return fmt.Errorf("%s: %w", p.bucket.Describe(), ErrOtherWriter)
+}
+
+// PutClaim stores a claim, and deletes its predecessor. It returns ErrOtherWriter if a copy was faster.
+func (p *Place) PutClaim(ctx context.Context, clusterID, nodeID string, c Claim) error {
+	err := p.bucket.put(ctx, claimName(clusterID, nodeID, c.Sequence), []byte(c.Token))
+	if errors.Is(err, ErrExists) {
+		return fmt.Errorf("%s: %w", p.bucket.Describe(), ErrOtherWriter)
+	}
+	if err == nil && c.Sequence > 1 {
+		_ = p.bucket.Delete(ctx, claimName(clusterID, nodeID, c.Sequence-1)) // old claims are harmless, and deleting may be forbidden
+	}
+	return err
+}
+
+// ErrMixedLog reports that two log chunks have different entries at the same index and term.
+var ErrMixedLog = errors.New("two copies of a data directory have stored their logs under one cluster ID")
+
+// CheckOverlaps compares the log chunks that overlap within a term, of which a healthy log has few. It returns ErrMixedLog if two of them differ.
+// Chunks that are encrypted for an unknown key are skipped.
+func (h *History) CheckOverlaps(ctx context.Context) error {
+	for _, pair := range h.overlaps {
+		first, err := h.place.ReadLog(ctx, &pair[0])
+		var second []Entry
+		if err == nil {
+			second, err = h.place.ReadLog(ctx, &pair[1])
+		}
+		if err == nil {
+			err = compareOverlap(&pair[0], first, second)
+		}
+		if err != nil && !errors.Is(err, ErrLocked) {
+			return err
+		}
+	}
+	return nil
+}
+
+// overlapsOf returns the pairs of chunks that have entries of the same index and term. log is in the order of first entries.
+func overlapsOf(log []Stretch) (pairs [][2]Stretch) {
+	furthest := map[uint64]Stretch{} // by term
+	for _, s := range log {
+		if s.Pieces > 0 {
+			continue
+		}
+		before := furthest[s.Term]
+		if before.Last >= s.First {
+			pairs = append(pairs, [2]Stretch{before, s})
+		}
+		if s.Last > before.Last {
+			furthest[s.Term] = s
+		}
+	}
+	return pairs
+}
+
+// compareOverlap returns ErrMixedLog if the entries of chunk s differ from later entries with the same index and term.
+func compareOverlap(s *Stretch, entries, later []Entry) error {
+	for _, e := range later {
+		if e.Index < s.First || e.Index > s.Last || e.Term != s.Term {
+			continue
+		}
+		if string(entries[e.Index-s.First].Data) != string(e.Data) {
+			return fmt.Errorf("shard %d has two different entries %d: %w", s.Shard, e.Index, ErrMixedLog)
+		}
+	}
+	return nil
+}

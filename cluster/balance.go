@@ -10,7 +10,7 @@ import (
 // balance chooses nodes for the replicas of all shards that may move. Replicas stay where they are, but for these:
 //
 //   - those on nodes that are leaving or gone, and those that are too many
-//   - those that share a zone with another of their shard while some zone has none of it
+//   - those in a zone that has at least two more of their shard than another zone that could take them
 //   - some of nodes that have far more than the average, or far less than one that could take them
 //
 // The places depend on the document alone, and a balanced document stays as it is. So a node that joins takes its share, and nothing
@@ -38,9 +38,12 @@ type movable struct {
 }
 
 // newBalance counts what the nodes have, or will have once all moves have ended.
-func newBalance(w *planning) *balance {
-	b := &balance{byID: map[NodeID]*balanced{}, factor: w.d.copies()}
-	for _, n := range w.d.upNodes() {
+func newBalance(w *planning) *balance { return balanceOf(w, w.d.upNodes(), w.d.copies()) }
+
+// balanceOf is newBalance for some of the nodes, which are to hold factor replicas of each shard.
+func balanceOf(w *planning, nodes []Node, factor int) *balance {
+	b := &balance{byID: map[NodeID]*balanced{}, factor: factor}
+	for _, n := range nodes {
 		known := &balanced{Node: n, takes: w.isAlive(n.ID)}
 		b.nodes = append(b.nodes, known)
 		b.byID[n.ID] = known
@@ -93,12 +96,9 @@ func (b *balance) run(d *Document, free func(*Shard) bool) map[uint32][]NodeID {
 	return out
 }
 
-// add gives a shard one more replica, in a zone that has none of it if there is such a node.
+// add gives a shard one more replica, in the zone that has the fewest of it.
 func (b *balance) add(p *movable) bool {
-	n := b.least(p, func(n *balanced) bool { return p.inZone(n.Zone) == 0 })
-	if n == nil {
-		n = b.least(p, func(*balanced) bool { return true })
-	}
+	n := b.inEmptiestZone(p, len(p.nodes))
 	if n == nil {
 		return false
 	}
@@ -107,14 +107,24 @@ func (b *balance) add(p *movable) bool {
 	return true
 }
 
-// spread moves replicas that share a zone to zones that have none.
+// inEmptiestZone returns a node for another replica, from the zone with the fewest replicas of the shard, provided that these are at most limit.
+func (b *balance) inEmptiestZone(p *movable, limit int) *balanced {
+	for count := 0; count <= limit; count++ {
+		if n := b.least(p, func(n *balanced) bool { return p.inZone(n.Zone) == count }); n != nil {
+			return n
+		}
+	}
+	return nil
+}
+
+// spread evens out a shard's replicas over the zones. Then the fullest zone has as few as the nodes allow.
 func (b *balance) spread(p *movable) {
 	for {
 		from := b.leastUseful(p)
-		if from == nil || p.inZone(from.Zone) < 2 {
+		if from == nil {
 			return
 		}
-		to := b.least(p, func(n *balanced) bool { return p.inZone(n.Zone) == 0 })
+		to := b.inEmptiestZone(p, p.inZone(from.Zone)-2)
 		if to == nil {
 			return
 		}
@@ -223,7 +233,7 @@ func (b *balance) feed(order []*balanced, low float64) bool {
 	return false
 }
 
-// move moves one replica, if that makes the two more alike and leaves no shard in fewer zones.
+// move moves one replica, if that makes the two more alike and spreads no shard less evenly over the zones.
 func (b *balance) move(from, to *balanced) bool {
 	if !to.takes || from.load < to.load+2 {
 		return false
@@ -231,7 +241,7 @@ func (b *balance) move(from, to *balanced) bool {
 	var found *movable
 	var mark uint64
 	for _, p := range from.shards {
-		if slices.Contains(p.nodes, to) || to.Zone != from.Zone && p.inZone(from.Zone) < 2 && p.inZone(to.Zone) > 0 {
+		if slices.Contains(p.nodes, to) || to.Zone != from.Zone && p.inZone(to.Zone) >= p.inZone(from.Zone) {
 			continue
 		}
 		if m := p.mark(to); found == nil || m < mark {

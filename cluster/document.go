@@ -87,6 +87,8 @@ type Node struct {
 	Peer   string `json:"peer"`             // host:port for nodes
 	Admin  string `json:"admin,omitempty"`  // host:port of the admin API, if it has one
 	Zone   string `json:"zone,omitempty"`
+	// ReadsOnly is set for a node that holds read replicas. It votes in a shard only while the other nodes are too few.
+	ReadsOnly bool `json:"reads_only,omitempty"`
 	// Release is what the node runs; FeatureLevel is the highest level of log entries that it can apply.
 	Release      string    `json:"release,omitempty"`
 	FeatureLevel int       `json:"feature_level"`

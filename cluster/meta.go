@@ -369,6 +369,11 @@ func (m *Meta) Apply(ctx context.Context, o Op) (done opDone, err error) {
 	default:
 		d, err = m.Update(ctx, o.Apply)
 	}
+	if errors.Is(err, ErrRemoved) { // the node will stop and advise deleting its data, so a deposed leader must not answer
+		if _, err = m.barrier(ctx); err == nil {
+			d, err = m.Update(ctx, o.Apply)
+		}
+	}
 	if err != nil {
 		return done, err
 	}

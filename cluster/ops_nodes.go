@@ -53,9 +53,15 @@ func (o Join) Apply(d Document) (Document, error) {
 }
 
 // fits says whether the node's release can work with those of the others. A new node has the members' feature level. A
-// member may come back with a higher one, as in a rolling upgrade, but not with one below another member's, whose
-// entries it could not apply.
+// member may come back with the level that it had or a higher one, as in a rolling upgrade: the cluster has written no entries above that level.
+// Otherwise its level must not be below another member's, whose entries it could not apply.
 func (o Join) fits(d *Document, known *Node) error {
+	if old := find(d.Nodes, func(n *Node) bool { return n.ID != o.Node.ID && n.FeatureLevel < readsOnlyLevel }); old != nil && o.Node.ReadsOnly {
+		return refuse("node %s does not know read-replica-node: upgrade it first", old.Client)
+	}
+	if known != nil && known.State != NodeGone && o.Node.FeatureLevel >= known.FeatureLevel {
+		return nil
+	}
 	for _, other := range d.Nodes {
 		if other.ID == o.Node.ID || other.State == NodeGone {
 			continue

@@ -35,7 +35,7 @@ func (r *Report) Outlook() string {
 	if o.meta && len(o.stopped) == 0 {
 		b.WriteString(" The meta group has no leader: until it has, the cluster cannot be changed.")
 	}
-	return b.String()
+	return b.String() + r.zoneWarning()
 }
 
 // outlook is what a report says of losses.

@@ -44,7 +44,10 @@ type Silence map[NodeID]time.Duration
 func (p *Planner) Plan(d Document, silence Silence, now int64) (Document, error) {
 	w := planning{Planner: p, d: d.Clone(), silence: silence, now: now}
 	w.nodes()
-	w.upNodes = map[NodeID]bool{}
+	w.upNodes, w.byID = map[NodeID]bool{}, make(map[NodeID]*Node, len(w.d.Nodes))
+	for i := range w.d.Nodes {
+		w.byID[w.d.Nodes[i].ID] = &w.d.Nodes[i]
+	}
 	for _, n := range w.d.upNodes() {
 		w.upNodes[n.ID] = true
 	}
@@ -67,6 +70,7 @@ type planning struct {
 	d       Document
 	silence Silence
 	now     int64
+	byID    map[NodeID]*Node
 	upNodes map[NodeID]bool
 	ring    func() *Ring // of those; most runs need none
 }
@@ -117,7 +121,7 @@ func (w *planning) voters() {
 	if len(stay) < goal {
 		want = w.keepReplaceable(w.ring().Fill(MetaGroup, goal, stay), gone, goal)
 	}
-	want = w.spreadVoters(want[:VotersOf(len(want))])
+	want = w.spreadVoters(w.shrinkForZones(want[:VotersOf(len(want))]))
 	for _, id := range want {
 		if !slices.Contains(w.d.Voters, id) && !w.isAlive(id) {
 			return
@@ -228,7 +232,7 @@ func (w *planning) shards() {
 		held = held || full
 		return !full
 	}
-	wanted := newBalance(w).run(&w.d, func(s *Shard) bool { return s.Born && !moving[s.ID] })
+	wanted := w.wantedReplicas(func(s *Shard) bool { return s.Born && !moving[s.ID] })
 	for urgency := 0; urgency < 3 && !held; urgency++ {
 		for i := range w.d.Shards {
 			s := &w.d.Shards[i]
@@ -283,6 +287,9 @@ func (w *planning) place(s *Shard, want []NodeID, hasRoom func(NodeID) bool) (fr
 	if len(gone)+len(fresh) == 0 || !w.all(fresh, w.isAlive) || !w.all(fresh, hasRoom) || len(w.d.Moves)+len(gone)+len(fresh) > MaxMoves {
 		return nil, false
 	}
+	if !s.Pinned {
+		w.readersLast(want)
+	}
 	s.Replicas = want
 	for i := range max(len(gone), len(fresh)) {
 		m := Move{Shard: s.ID, Begun: w.now}
@@ -332,10 +339,12 @@ func (w *planning) leaders() {
 	for {
 		improved, least := false, len(w.d.Shards)
 		for id := range w.upNodes {
-			least = min(least, load[id])
+			if w.mayLead(id) {
+				least = min(least, load[id])
+			}
 		}
 		for _, n := range w.d.Nodes {
-			if w.up(n.ID) && load[n.ID] < least+2 {
+			if w.mayLead(n.ID) && load[n.ID] < least+2 {
 				continue // no node leads two shards less
 			}
 			if chain := w.chain(n.ID, load, free); chain != nil {
@@ -372,11 +381,11 @@ func (w *planning) chain(from NodeID, load map[NodeID]int, free map[NodeID][]*Sh
 				continue
 			}
 			for _, to := range s.Replicas[1:max(w.d.VotersIn(s), 1)] {
-				if _, seen := reached[to]; seen || !w.up(to) {
+				if _, seen := reached[to]; seen || !w.mayLead(to) {
 					continue
 				}
 				reached[to] = link{s, to}
-				if load[to]+2 <= load[from] || !w.up(from) && load[from] > 0 {
+				if load[to]+2 <= load[from] || !w.mayLead(from) && load[from] > 0 {
 					var out []link
 					for node := to; node != from; node = reached[node].shard.Replicas[0] {
 						out = append(out, reached[node])

@@ -1,56 +1,102 @@
 package cluster
 
-import "slices"
+import (
+	"cmp"
+	"maps"
+	"slices"
+)
 
-// promoteReaders has a replica for reads take the vote of another one, where that makes the shard safer: the other's node is leaving or gone, or
-// shares its zone with a further voter while the reader's zone has none. No data moves for that.
+// readsOnlyLevel is the feature level of the first release that knows Node.ReadsOnly.
+const readsOnlyLevel = 4
+
+// promoteReaders gives votes to replicas that have none, where that makes a shard safer. No data moves for that.
 func (w *planning) promoteReaders() {
 	for i := range w.d.Shards {
 		s := &w.d.Shards[i]
-		if w.d.ReadReplicas == 0 || !s.Born || s.Pinned || w.d.moving(s.ID) != nil {
+		voters := w.d.VotersIn(s)
+		if voters == len(s.Replicas) || !s.Born || s.Pinned || w.d.moving(s.ID) != nil {
 			continue
 		}
-		for n := w.d.VotersIn(s); ; {
-			from, to := w.unsafeVoter(s.Replicas[:n]), -1
-			if from >= 0 {
-				to = w.saferReader(s.Replicas, n, from)
-			}
-			if to < 0 {
-				break
-			}
-			s.Replicas[from], s.Replicas[to] = s.Replicas[to], s.Replicas[from]
+		for w.swapVoter(s.Replicas, voters) {
 		}
 	}
 }
 
-// unsafeVoter is the place of a voter that another should replace; -1: there is none.
-func (w *planning) unsafeVoter(voters []NodeID) int {
-	if at := slices.IndexFunc(voters, func(id NodeID) bool { return !w.up(id) }); at >= 0 {
-		return at
-	}
-	for at := len(voters) - 1; at > 0; at-- { // the first one leads
-		if w.inZone(voters, w.d.Node(voters[at]).Zone) > 1 {
-			return at
+// swapVoter exchanges one voter for a better non-voter, and reports whether there was one. Each exchange lowers the number of voters that are
+// leaving, or else of those that should only serve reads, or else evens out the zones. So repeated calls end.
+func (w *planning) swapVoter(replicas []NodeID, voters int) bool {
+	for from := voters - 1; from >= 0; from-- {
+		for to := voters; to < len(replicas); to++ {
+			if w.up(replicas[to]) && w.isAlive(replicas[to]) && w.shouldTakeVote(replicas[:voters], from, w.byID[replicas[to]]) {
+				replicas[from], replicas[to] = replicas[to], replicas[from]
+				return true
+			}
 		}
 	}
-	return -1
+	return false
 }
 
-// saferReader is the place of a reader that should vote instead of the voter at from; -1: there is none.
-func (w *planning) saferReader(replicas []NodeID, voters, from int) int {
-	return slices.IndexFunc(replicas, func(id NodeID) bool {
-		if slices.Contains(replicas[:voters], id) || !w.up(id) || !w.isAlive(id) {
-			return false
-		}
-		return !w.up(replicas[from]) || w.inZone(replicas[:voters], w.d.Node(id).Zone) == 0
-	})
+// shouldTakeVote reports whether a candidate should vote instead of the voter at an index.
+func (w *planning) shouldTakeVote(voters []NodeID, index int, candidate *Node) bool {
+	voter := w.byID[voters[index]]
+	switch {
+	case !w.up(voter.ID):
+		return w.d.ReadReplicas > 0
+	case voter.ReadsOnly != candidate.ReadsOnly:
+		return voter.ReadsOnly
+	}
+	return index > 0 && w.inZone(voters, candidate.Zone)+2 <= w.inZone(voters, voter.Zone) // the first one leads
 }
 
 func (w *planning) inZone(nodes []NodeID, zone string) (n int) {
 	for _, id := range nodes {
-		if node := w.d.Node(id); node != nil && node.Zone == zone {
+		if node := w.byID[id]; node != nil && node.Zone == zone {
 			n++
 		}
 	}
 	return n
+}
+
+// mayLead reports whether a node may be the preferred leader of a shard.
+func (w *planning) mayLead(id NodeID) bool { return w.up(id) && !w.byID[id].ReadsOnly }
+
+// wantedReplicas returns the nodes for the replicas of each free shard. Nodes that only serve reads are balanced separately: they get the read
+// replicas, and the other nodes get the rest. Each kind stands in for the other where that has too few nodes.
+func (w *planning) wantedReplicas(free func(*Shard) bool) map[uint32][]NodeID {
+	var ordinary, readers []Node
+	for _, n := range w.d.upNodes() {
+		if n.ReadsOnly {
+			readers = append(readers, n)
+		} else {
+			ordinary = append(ordinary, n)
+		}
+	}
+	if len(ordinary) == 0 || len(readers) == 0 {
+		return newBalance(w).run(&w.d, free)
+	}
+	onReaders := min(len(readers), w.d.copies()-min(len(ordinary), w.d.ReplicationFactor))
+	unpinned := func(s *Shard) bool { return free(s) && !s.Pinned }
+	wanted := balanceOf(w, ordinary, w.d.copies()-onReaders).run(&w.d, unpinned)
+	for shard, nodes := range balanceOf(w, readers, onReaders).run(&w.d, unpinned) {
+		wanted[shard] = append(wanted[shard], nodes...)
+	}
+	maps.Copy(wanted, newBalance(w).run(&w.d, func(s *Shard) bool { return free(s) && s.Pinned }))
+	return wanted
+}
+
+// readersLast moves the nodes that only serve reads behind the other running nodes, so that they do not take the vote of a replica that moves.
+func (w *planning) readersLast(replicas []NodeID) {
+	if !slices.ContainsFunc(replicas, func(id NodeID) bool { return w.byID[id].ReadsOnly }) {
+		return
+	}
+	rank := func(id NodeID) int {
+		switch {
+		case w.mayLead(id):
+			return 0
+		case w.up(id):
+			return 1
+		}
+		return 2
+	}
+	slices.SortStableFunc(replicas, func(a, b NodeID) int { return cmp.Compare(rank(a), rank(b)) })
 }

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"errors"
 	"slices"
 	"testing"
 )
@@ -37,5 +38,32 @@ func TestReadReplicas(t *testing.T) {
 	}
 	if _, err := (SetReadReplicas{5}).Apply(d); err == nil {
 		t.Error("eight replicas were accepted")
+	}
+}
+
+// TestNodesThatOnlyServeReads: such nodes hold the read replicas, in whatever order nodes join. They vote only while other nodes are missing.
+func TestNodesThatOnlyServeReads(t *testing.T) {
+	check := func(what string, d Document, wantVoting int) {
+		t.Helper()
+		for _, s := range d.Shards {
+			voters, learners := d.Desired(s.ID)
+			ordinary := func(id NodeID) bool { return !d.Node(id).ReadsOnly }
+			voting := len(slices.DeleteFunc(slices.Clone(voters), ordinary))
+			if len(voters) != 3 || len(learners) != 2 || voting != wantVoting || !ordinary(voters[0]) || wantVoting == 0 && slices.ContainsFunc(learners, ordinary) {
+				t.Errorf("%s: shard %d has the voters %.2s and the learners %.2s", what, s.ID, voters, learners)
+			}
+		}
+	}
+	for _, nodes := range []string{"abcAB", "aABbc", "aAAAaaa", "abcabDDD"} {
+		check(nodes, inZones(t, nodes, 12, 3, 2), 0)
+	}
+	d := settle(t, inZones(t, "abcAB", 12, 3, 2), Silence{id(2): 1 << 60})
+	check("a voter is gone", d, 1)
+	check("it is back", settle(t, d, Silence{id(2): 0}), 0)
+
+	reader := aNode(1, "")
+	reader.ReadsOnly, reader.FeatureLevel = true, readsOnlyLevel
+	if _, err := (Join{Node: reader}).Apply(three(t, 1)); !errors.Is(err, ErrRefused) {
+		t.Errorf("among nodes of an earlier release: %v", err)
 	}
 }

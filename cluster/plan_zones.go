@@ -1,6 +1,79 @@
 package cluster
 
-import "slices"
+import (
+	"fmt"
+	"slices"
+)
+
+// minZoneVoters is the smallest group that can survive the loss of a zone.
+const minZoneVoters = 3
+
+// canSurviveZoneLoss reports whether a number of voters can be placed on the running nodes so that no zone has their majority.
+func (w *planning) canSurviveZoneLoss(voters int) bool {
+	placed, zones := 0, map[string]int{}
+	for id := range w.upNodes {
+		if zone := w.byID[id].Zone; zones[zone] < voters/2 {
+			zones[zone]++
+			placed++
+		}
+	}
+	return placed >= voters
+}
+
+// shrinkForZones leaves three voters in the meta group if three can survive the loss of any zone and five cannot. Shards with five voters would
+// not survive that loss either, and then the meta group keeps its tolerance of two lost nodes.
+func (w *planning) shrinkForZones(voters []NodeID) []NodeID {
+	if len(voters) <= minZoneVoters || w.d.ReplicationFactor >= len(voters) || w.canSurviveZoneLoss(len(voters)) || !w.canSurviveZoneLoss(minZoneVoters) {
+		return voters
+	}
+	var kept []NodeID
+	for _, id := range voters { // present voters come first
+		if len(kept) < minZoneVoters && w.up(id) && w.inZone(kept, w.byID[id].Zone) == 0 {
+			kept = append(kept, id)
+		}
+	}
+	kept = w.ring().Fill(MetaGroup, minZoneVoters, kept)
+	if !w.all(kept, w.isAlive) {
+		return w.d.Voters // a smaller group must not depend on an unresponsive node
+	}
+	return kept
+}
+
+// zoneWarning names the groups that stop if a single zone is lost. It is empty if there are none, or if all nodes are in one zone.
+func (r *Report) zoneWarning() string {
+	zoneOf, zones := map[NodeID]string{}, map[string]bool{}
+	for _, n := range r.Nodes {
+		zoneOf[n.ID], zones[n.Zone] = n.Zone, true
+	}
+	if len(zones) < 2 {
+		return ""
+	}
+	var groups, critical []string
+	for _, g := range r.Groups {
+		votes, total := map[string]int{}, 0
+		for _, replica := range g.Replicas {
+			if replica.Votes() {
+				votes[zoneOf[replica.Node]]++
+				total++
+			}
+		}
+		for zone, n := range votes {
+			if total-n > total/2 {
+				continue
+			}
+			name := fmt.Sprintf("shard %d", g.Group)
+			if g.Group == MetaGroup {
+				name = "the meta group"
+			}
+			groups, critical = append(groups, name), append(critical, fmt.Sprintf("%q", zone))
+		}
+	}
+	if len(groups) == 0 {
+		return ""
+	}
+	slices.Sort(critical)
+	return fmt.Sprintf(" The loss of one zone can stop %s: too many voters are in %s.", joinWords(slices.Compact(groups)), joinWords(slices.Compact(critical)))
+}
 
 // spreadVoters replaces voters of a zone that has a majority of the meta group's votes, since losing that zone would stop the group. Each
 // successor comes from the zone with the fewest votes. Nothing changes while a voter is missing, or if no move would even out the votes.

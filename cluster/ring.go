@@ -43,7 +43,7 @@ func NewRing(nodes []Node) *Ring {
 func (r *Ring) Len() int { return len(r.nodes) }
 
 // Place returns the nodes for a shard's replicas, n of them or all there are, in the order of the ring from the shard's
-// point on. While there are zones without a replica, nodes of other zones are passed over.
+// point on. A node is passed over while another zone has fewer replicas, and a node to take one.
 func (r *Ring) Place(shard uint32, n int) []NodeID { return r.place(shard, n, nil) }
 
 // Fill adds nodes to those that a shard is to keep until there are n, or no more.
@@ -52,23 +52,23 @@ func (r *Ring) Fill(shard uint32, n int, keep []NodeID) []NodeID { return r.plac
 func (r *Ring) place(shard uint32, n int, keep []NodeID) []NodeID {
 	out := slices.Clone(keep)
 	order := r.order(shard)
-	zones := map[string]bool{}
-	for _, node := range order {
-		if slices.Contains(keep, node.ID) {
-			zones[node.Zone] = true
+	zones := map[string]int{}
+	order = slices.DeleteFunc(order, func(node *Node) bool {
+		kept := slices.Contains(keep, node.ID)
+		if kept {
+			zones[node.Zone]++
 		}
-	}
-	for _, apart := range []bool{true, false} {
-		for _, node := range order {
-			if len(out) >= n {
-				return out
+		return kept
+	})
+	for limit := 1; len(out) < n && len(order) > 0; limit++ {
+		order = slices.DeleteFunc(order, func(node *Node) bool {
+			if len(out) >= n || zones[node.Zone] >= limit {
+				return false
 			}
-			if slices.Contains(out, node.ID) || apart && zones[node.Zone] {
-				continue
-			}
-			zones[node.Zone] = true
+			zones[node.Zone]++
 			out = append(out, node.ID)
-		}
+			return true
+		})
 	}
 	return out
 }

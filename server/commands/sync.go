@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
@@ -109,7 +110,12 @@ func sendFile(c session.Client, before string, w *resp.Writer) {
 	closes := func() bool {
 		return slices.ContainsFunc(shards, func(sh *node.Shard) bool { return sh.Ctx.Err() != nil })
 	}
+	stopped := c.Host().Workers.Stopped()
 	sends := c.Feed(closes, func(to io.Writer) error {
+		if !n.Clustered && !awaitCurrent(shards[0], stopped) {
+			_, err := io.WriteString(to, "-"+notCurrent+"\r\n")
+			return err
+		}
 		mark := fileMark()
 		if _, err := io.WriteString(to, before+"$EOF:"+mark+"\r\n"); err != nil {
 			return err
@@ -128,6 +134,30 @@ func sendFile(c session.Client, before string, w *resp.Writer) {
 	if !sends {
 		w.Error("ERR too many clients are being sent files: try again when one of them has its own")
 	}
+}
+
+const (
+	currentTimeout = 30 * time.Second
+	currentPoll    = 20 * time.Millisecond
+	notCurrent     = "NOMASTERLINK this replica has not caught up with a leader, so the file would lack writes: ask another node, or try again"
+)
+
+// awaitCurrent waits until a replica has applied the committed log, and reports whether it has. After a restart, a replica has only its checkpoint
+// until a leader is elected.
+func awaitCurrent(sh *node.Shard, stopped <-chan struct{}) bool {
+	for deadline := time.Now().Add(currentTimeout); !sh.Group.IsCurrent(); {
+		select {
+		case <-time.After(currentPoll):
+		case <-sh.Ctx.Done():
+			return false
+		case <-stopped:
+			return false
+		}
+		if time.Now().After(deadline) {
+			return false
+		}
+	}
+	return true
 }
 
 var errSlotsMoved = errors.New("slots have moved meanwhile")

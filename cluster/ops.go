@@ -66,6 +66,7 @@ var ops = map[string]func() Op{
 	"seed-users":             func() Op { return &SeedUsers{} },
 	"promote":                func() Op { return &Promote{} },
 	"follow-shards":          func() Op { return &FollowShards{} },
+	"follow-users":           func() Op { return &FollowUsers{} },
 	"follow-mark":            func() Op { return &FollowMark{} },
 }
 

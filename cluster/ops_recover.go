@@ -49,7 +49,7 @@ func (o Recover) Apply(d Document) (Document, error) {
 func Restored(d Document, clusterID string, self Node) (Document, error) {
 	d = d.Clone()
 	self.State = NodeUp
-	d.Source, d.Mark, d.Promoted = "", nil, nil
+	d.Source, d.Mark, d.Promoted, d.Users = "", nil, nil, ownUsers(d.Users)
 	d.Nodes = append(d.Nodes, self)
 	var held []uint32
 	for _, s := range d.Shards {

@@ -1,12 +1,14 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 )
@@ -14,8 +16,8 @@ import (
 // A standby cluster follows another one (server/node/standby.go). Its document names the mark that all shards go to, and no shard goes further
 // (standby_shards.go). Any node promotes it to a normal cluster:
 //
-//	hold      it asks all nodes to look for a newer mark once more, and then no longer. They report the shards that they lead
-//	promote   once all shards are at the document's mark, the document gets that moment, unless its mark has changed meanwhile
+//	hold      it asks all nodes to search for a newer mark until one search has succeeded. They report the shards that they lead
+//	promote   once all shards are at the document's mark and no newer one is in reach, the document gets that moment, unless its mark has changed meanwhile
 //	end       the leader of each shard ends the following. Then the document has no source
 //
 // The last step needs neither the source nor the node that was asked.
@@ -37,7 +39,11 @@ type StandbyShard struct {
 	Error  string `json:"error,omitempty" doc:"Of the last attempt to follow"`
 
 	Next    int64 `json:"next,omitempty" doc:"The time of the newest mark up to which the shard's log is stored"`
-	Looking bool  `json:"looking,omitempty" doc:"The last look for a newer mark before a promotion has not ended"`
+	Looking bool  `json:"looking,omitempty" doc:"No search for a newer mark has succeeded since the promotion began"`
+	Failing bool  `json:"failing,omitempty" doc:"The last attempt to catch up for the promotion has failed"`
+
+	Unreachable string `json:"unreachable,omitempty" doc:"The newest mark, and the part of the log that is missing before it"`
+	UsersError  string `json:"users_error,omitempty" doc:"Why ACL users do not follow the source"`
 
 	Slots   []Range         `json:"slots" doc:"The slots that it owns"`
 	Imports []StandbyImport `json:"imports,omitempty" doc:"The slots that were on their way to it at the source"`
@@ -48,7 +54,7 @@ type StandbyShard struct {
 type Standby interface {
 	// Shards lists the shards that this node leads, if the cluster is a standby.
 	Shards() []StandbyShard
-	// Hold has the node look for a newer mark once more, and then not for StandbyHoldsTime.
+	// Hold has the node search for a newer mark until that succeeds once, and then no more. It lasts for StandbyHoldsTime.
 	Hold()
 }
 
@@ -67,7 +73,7 @@ func (o Promote) Apply(d Document) (Document, error) {
 	case d.Mark.Moment() != o.Mark:
 		return d, errOtherMark
 	default:
-		d.Promoted = &o.Promotion
+		d.Promoted, d.Users = &o.Promotion, ownUsers(d.Users)
 	}
 	return d, nil
 }
@@ -76,8 +82,8 @@ const (
 	pathStandby     = "/v1/standby"
 	promotePatience = 25 * time.Second // within callTime
 	promoteLook     = 100 * time.Millisecond
-	// promoteNewer is how long a promotion waits for a newer mark once all shards are at one: the source's bucket may not answer.
-	promoteNewer = 5 * time.Second
+	// promoteRetries is how long a promotion waits while the attempts to catch up fail.
+	promoteRetries = 5 * time.Second
 	// StandbyHoldsTime is how long Standby.Hold lasts.
 	StandbyHoldsTime = 5 * time.Second
 )
@@ -116,14 +122,26 @@ func (a admin) holdAll(ctx context.Context, v *View) map[uint32]StandbyShard {
 	return shards
 }
 
-// promote makes a normal cluster of a standby cluster.
-func (a admin) promote(ctx context.Context, force bool) (*Promotion, error) {
-	ctx, cancel := context.WithTimeout(ctx, promotePatience)
+// PromoteResult is the reply to a promotion.
+type PromoteResult struct {
+	Promotion
+	Warnings []string `json:"warnings,omitempty" doc:"What the standby could not take over from its source"`
+}
+
+// catchingUp ends the error of a promotion that only needs more time.
+const catchingUp = "it is still catching up: repeat the request at once, as larder cluster promote does"
+
+// IsCatchingUp reports whether a promotion has failed only because the standby needs more time than one request has.
+func IsCatchingUp(err error) bool { return err != nil && strings.HasSuffix(err.Error(), catchingUp) }
+
+// promote makes a normal cluster of a standby cluster. Without force, the standby first applies all complete marks that follow-from has.
+func (a admin) promote(ctx context.Context, force bool) (*PromoteResult, error) {
+	timeout := time.NewTimer(promotePatience)
+	defer timeout.Stop()
+	ctx, cancel := context.WithTimeout(ctx, promotePatience+surveyPatience+time.Second)
 	defer cancel()
-	var rest struct { // since when all shards are at a mark
-		mark  int64
-		since time.Time
-	}
+	var warnings []string
+	lastHealthy := a.Source.Clock()
 	for why := ""; ; {
 		v, err := a.view(ctx)
 		if err != nil {
@@ -132,7 +150,7 @@ func (a admin) promote(ctx context.Context, force bool) (*Promotion, error) {
 		d := v.Document
 		switch {
 		case d.Source == "" && d.Promoted != nil:
-			return d.Promoted, nil
+			return &PromoteResult{*d.Promoted, warnings}, nil
 		case d.Source == "":
 			return nil, errNoStandby
 		case d.Promoted != nil:
@@ -140,24 +158,31 @@ func (a admin) promote(ctx context.Context, force bool) (*Promotion, error) {
 		default:
 			shards := a.holdAll(ctx, v)
 			o, unready := d.promotion(shards)
-			if unready != "" || rest.since.IsZero() || rest.mark != o.Mark {
-				rest.mark, rest.since = o.Mark, a.Source.Clock()
-			}
-			if why = unready; why == "" && expectsMark(d, shards) && a.Source.Clock().Sub(rest.since) < promoteNewer {
-				why = "the shards go on to a newer mark"
+			if why = unready; why == "" && !d.isCaughtUp(shards) {
+				why = "follow-from may have later writes"
 			}
 			if why == "" || force {
 				if _, err := a.Meta.Do(ctx, o); err != nil && !errors.Is(err, ErrRefused) { // refused: the next turn has the new mark
 					return nil, err
 				}
-				why = "the shards are about to end the following"
+				why, warnings = "the shards are about to end the following", d.promotionWarnings(shards)
+				break
+			}
+			advice, failing := d.promotionAdvice(shards)
+			why += advice
+			if !failing {
+				lastHealthy = a.Source.Clock()
+			} else if a.Source.Clock().Sub(lastHealthy) >= promoteRetries {
+				return nil, fmt.Errorf("the cluster is not promoted: %s", why)
 			}
 		}
 		select {
 		case <-time.After(promoteLook):
+			continue
+		case <-timeout.C:
 		case <-ctx.Done():
-			return nil, fmt.Errorf("the cluster is not promoted yet: %s", why)
 		}
+		return nil, fmt.Errorf("the cluster is not promoted yet: %s", why)
 	}
 }
 
@@ -179,33 +204,58 @@ func (d *Document) promotion(shards map[uint32]StandbyShard) (o Promote, unready
 		if d.Mark != nil {
 			o.Moment = max(o.Moment, d.Mark.Before)
 		}
-		unready += troubleOf(shards) + ". If follow-from is lost, use --force"
 	}
 	return o, unready
 }
 
-// expectsMark says whether the document may get a newer mark soon.
-func expectsMark(d *Document, shards map[uint32]StandbyShard) bool {
-	return d.NextMark(shards) != 0 || slices.ContainsFunc(d.Shards, func(s Shard) bool { return shards[s.ID].Looking })
+// isCaughtUp reports whether a search since the promotion began has found no newer mark in reach. One shard's is enough, since a mark needs
+// the logs of all shards.
+func (d *Document) isCaughtUp(shards map[uint32]StandbyShard) bool {
+	return slices.ContainsFunc(d.Shards, func(s Shard) bool {
+		at, known := shards[s.ID]
+		return known && !at.Ended && !at.Looking && at.Next <= d.Mark.Moment()
+	})
 }
 
-func troubleOf(shards map[uint32]StandbyShard) string {
-	for _, s := range shards {
-		if s.Error != "" {
-			return " (" + s.Error + ")"
+// promotionAdvice returns the end of the error of a promotion that is not ready, and whether an attempt to catch up has failed.
+func (d *Document) promotionAdvice(shards map[uint32]StandbyShard) (advice string, failing bool) {
+	const force = ". Repair that and promote again, or use --force to do without the writes that the standby lacks"
+	advice = "; " + catchingUp
+	for _, s := range d.Shards {
+		switch at, known := shards[s.ID]; {
+		case at.Failing:
+			return " (" + at.Error + ")" + force, true
+		case !known && !d.Mark.Lacks(s.ID):
+			advice = force
 		}
 	}
-	return ""
+	return advice, false
+}
+
+// promotionWarnings lists what a promotion at this point leaves behind.
+func (d *Document) promotionWarnings(shards map[uint32]StandbyShard) (warnings []string) {
+	if !d.isCaughtUp(shards) {
+		warnings = append(warnings, "the standby had not caught up, so follow-from may have later writes: larder backup diff lists them")
+	}
+	for _, s := range d.Shards {
+		at := shards[s.ID]
+		for _, text := range []string{cmp.Or(at.Unreachable, at.Error), at.UsersError} {
+			if text != "" && len(warnings) < mostListed && !slices.Contains(warnings, text) {
+				warnings = append(warnings, text)
+			}
+		}
+	}
+	return warnings
 }
 
 // PromoteRequest asks for a promotion.
 type PromoteRequest struct {
-	Force bool `json:"force,omitempty" doc:"Do not wait until all shards are at the same mark"`
+	Force bool `json:"force,omitempty" doc:"Do not catch up, and do not wait until all shards are at the same mark"`
 }
 
 func (a admin) registerStandby() {
 	register(a, http.MethodPost, "/v1/promote", "promote", "Make a normal cluster of a standby cluster",
-		func(ctx context.Context, in *body[PromoteRequest]) (*body[Promotion], error) {
+		func(ctx context.Context, in *body[PromoteRequest]) (*body[PromoteResult], error) {
 			if a.Standby == nil {
 				return nil, adminError(errNoStandby)
 			}
@@ -213,6 +263,6 @@ func (a admin) registerStandby() {
 			if err != nil {
 				return nil, adminError(err)
 			}
-			return &body[Promotion]{*p}, nil
+			return &body[PromoteResult]{*p}, nil
 		})
 }

@@ -21,6 +21,8 @@ type Users struct {
 	List []User `json:"list"`
 	// FromFiles says that a node has brought them from its files. If it is alone and has none any more, they go.
 	FromFiles bool `json:"from_files,omitempty"`
+	// Followed are the names of the users that a standby cluster has from its source, in order.
+	Followed []string `json:"followed,omitempty"`
 }
 
 // User is one of them.
@@ -68,7 +70,10 @@ func (o ChangeUsers) Apply(d Document) (Document, error) {
 	if now.Version != o.Version {
 		return d, refuse("the users are at version %d, not at %d", now.Version, o.Version)
 	}
-	next := Users{Version: now.Version + 1, FromFiles: now.FromFiles}
+	if err := o.checkOwn(&now); err != nil {
+		return d, err
+	}
+	next := Users{Version: now.Version + 1, FromFiles: now.FromFiles, Followed: now.Followed}
 	next.List = slices.DeleteFunc(slices.Clone(now.List), func(u User) bool {
 		name := userName(u.Line)
 		return slices.Contains(o.Remove, name) || slices.ContainsFunc(o.Set, func(set []byte) bool { return userName(set) == name })
@@ -93,9 +98,10 @@ func (o SeedUsers) Apply(d Document) (Document, error) {
 	}
 	next := Users{Version: 1, FromFiles: o.Files}
 	if d.Users != nil {
-		next.Version = d.Users.Version + 1
+		next.Version, next.Followed = d.Users.Version+1, d.Users.Followed
+		next.List = slices.DeleteFunc(slices.Clone(d.Users.List), func(u User) bool { return !next.follows(userName(u.Line)) })
 	}
-	return d.withUsers(next, o.Users)
+	return d.withUsers(next, slices.DeleteFunc(slices.Clone(o.Users), func(line []byte) bool { return next.follows(userName(line)) }))
 }
 
 // withUsers is the document with further users, unless they are those that it has.
@@ -110,7 +116,7 @@ func (d Document) withUsers(next Users, more [][]byte) (Document, error) {
 		next.List = append(next.List, User{line, cmp.Or(born[userName(line)], next.Version)})
 	}
 	slices.SortFunc(next.List, func(a, b User) int { return strings.Compare(userName(a.Line), userName(b.Line)) })
-	if d.Users != nil && d.Users.FromFiles == next.FromFiles && slices.EqualFunc(next.List, d.Users.List, User.same) {
+	if d.Users != nil && d.Users.FromFiles == next.FromFiles && slices.Equal(next.Followed, d.Users.Followed) && slices.EqualFunc(next.List, d.Users.List, User.same) {
 		return d, nil
 	}
 	changed := d

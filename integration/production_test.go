@@ -13,67 +13,137 @@ import (
 	"github.com/larder-db/larder/spawn"
 )
 
-// TestProductionAsWritten takes certificates, configuration and commands from docs/production.md, and starts the three nodes. They have
-// loopback addresses and free ports; the backups go to a folder.
-func TestProductionAsWritten(t *testing.T) {
-	long.Test(t, "starts a cluster with the time-outs of production")
+// productionPage is docs/production.md for one region, with loopback addresses, free ports, and directories in place of buckets.
+type productionPage struct {
+	t        *testing.T
+	dir      string // has the certificates, and the buckets of both regions
+	base     string // the ports begin with it
+	text     string
+	commands []string // the blocks of steps 3, 5 and 6
+	nodes    []*server
+}
+
+func newProductionPage(t *testing.T, dir string) *productionPage {
+	t.Helper()
 	spawn.Program(t, "openssl")
 	spawn.Program(t, "redis-cli")
 	page, err := os.ReadFile(filepath.Join("..", "docs", "production.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	base, folder := freePorts(t), t.TempDir()
-	local := strings.NewReplacer(
+	base := freePorts(t)
+	p := &productionPage{t: t, dir: dir, base: base, text: strings.NewReplacer(
 		"10.0.0.", "127.0.0.", "16379", "1"+base+"1", "6379", base+"1", "6380", base+"2", "9121", base+"3",
-		"s3://bucket/larder?region=eu-central-1", filepath.Join(folder, "backups"),
-	).Replace(string(page))
-	blocks := func(language string) (all []string) {
-		for _, m := range regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllStringSubmatch(local, -1) {
-			all = append(all, m[1])
-		}
-		return all
+		"s3://bucket/larder?region=eu-central-1", filepath.Join(dir, "backups"), "s3://other-bucket/larder?region=eu-west-1", filepath.Join(dir, "other"),
+	).Replace(string(page))}
+	if p.commands = p.blocks("sh"); len(p.commands) != 3 || len(p.blocks("conf")) != 1 {
+		t.Fatalf("the page has %d blocks of commands and %d of configuration", len(p.commands), len(p.blocks("conf")))
 	}
-	run := func(script string) string {
-		cmd := exec.Command("bash", "-euo", "pipefail", "-c", script)
-		cmd.Dir = folder
-		cmd.Env = append(os.Environ(), "PATH="+filepath.Dir(larderProgram)+string(os.PathListSeparator)+os.Getenv("PATH"), "REDISCLI_AUTH=a-long-password")
-		out, err := cmd.CombinedOutput()
-		if err != nil {
-			t.Fatalf("%s\n%v: %s", script, err, out)
-		}
-		return string(out)
+	return p
+}
+
+func (p *productionPage) blocks(language string) (all []string) {
+	for _, m := range regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllStringSubmatch(p.text, -1) {
+		all = append(all, m[1])
 	}
-	commands, files := blocks("sh"), blocks("conf")
-	if len(commands) != 3 || len(files) != 1 {
-		t.Fatalf("the page has %d blocks of commands and %d of configuration", len(commands), len(files))
+	return all
+}
+
+func (p *productionPage) run(script string) string {
+	p.t.Helper()
+	cmd := exec.Command("bash", "-euo", "pipefail", "-c", script)
+	cmd.Dir = p.dir
+	cmd.Env = append(os.Environ(), "PATH="+filepath.Dir(larderProgram)+string(os.PathListSeparator)+os.Getenv("PATH"), "REDISCLI_AUTH=a-long-password")
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		p.t.Fatalf("%s\n%v: %s", script, err, out)
 	}
-	run(commands[0])
-	var nodes []*server
+	return string(out)
+}
+
+// addr is the client address of the first node.
+func (p *productionPage) addr() string { return "127.0.0.1:" + p.base + "1" }
+
+// start follows steps 4 and 5, with more lines of configuration.
+func (p *productionPage) start(more string) {
+	t := p.t
+	t.Helper()
 	for i := 1; i <= 3; i++ {
-		etc := filepath.Join(folder, fmt.Sprint("etc-", i))
-		run(fmt.Sprintf("mkdir %s; cp ca.crt %[1]s; cp node-%d.crt %[1]s/node.crt; cp node-%[2]d.key %[1]s/node.key", etc, i))
-		conf := strings.NewReplacer("announce-ip 127.0.0.1", fmt.Sprint("announce-ip 127.0.0.", i), "/etc/larder", etc, "/var/lib/larder", etc).Replace(files[0])
-		if err := os.WriteFile(etc+"/larder.conf", []byte(conf), 0o600); err != nil {
+		etc := t.TempDir()
+		p.run(fmt.Sprintf("cp ca.crt %s; cp node-%d.crt %[1]s/node.crt; cp node-%[2]d.key %[1]s/node.key", etc, i))
+		conf := strings.NewReplacer("announce-ip 127.0.0.1", fmt.Sprint("announce-ip 127.0.0.", i), "/etc/larder", etc, "/var/lib/larder", etc).Replace(p.blocks("conf")[0])
+		if err := os.WriteFile(etc+"/larder.conf", []byte(conf+more), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		address := fmt.Sprint("127.0.0.", i)
 		dir := t.TempDir()
-		nodes = append(nodes, &server{t: t, process: startProcess(t, exec.Command(larderProgram, "server", etc+"/larder.conf", "--dir", dir,
-			"--port", base+"1", "--bind", address, "--admin-bind", address)), dir: dir})
+		p.nodes = append(p.nodes, &server{t: t, process: startProcess(t, exec.Command(larderProgram, "server", etc+"/larder.conf", "--dir", dir,
+			"--port", p.base+"1", "--bind", address, "--admin-bind", address)), dir: dir})
 	}
-	member := " --addr 127.0.0.1:" + base + "1"
-	out := run(strings.NewReplacer("cluster wait", "cluster wait"+member, "cluster status", "cluster status"+member).Replace(commands[1]))
+	member := " --addr " + p.addr()
+	out := p.run(strings.NewReplacer("cluster wait", "cluster wait"+member, "cluster status", "cluster status"+member).Replace(p.commands[1]))
 	if !strings.Contains(out, "3 replicas, settled") {
 		t.Errorf("the status is\n%s", out)
 	}
-	cli := "redis-cli -h 127.0.0.%d -p " + base + "%d "
-	run(strings.ReplaceAll(commands[2], "redis-cli ", fmt.Sprintf(cli, 1, 1)))
-	shop := fmt.Sprintf(cli, 3, 2) + "--tls --cacert ca.crt --user shop --pass another-long-password --no-auth-warning "
-	if out := run(shop + "SET shop:1 apple; " + shop + "GET shop:1; " + shop + "SET other 1; " + shop + "CONFIG GET dir"); !strings.Contains(out, "apple") || strings.Count(out, "NOPERM") != 2 {
-		t.Errorf("the program's user is answered\n%s", out)
+}
+
+// addUser follows step 6.
+func (p *productionPage) addUser() {
+	p.t.Helper()
+	p.run(strings.ReplaceAll(p.commands[2], "redis-cli ", "redis-cli -h 127.0.0.1 -p "+p.base+"1 "))
+}
+
+// asShop runs commands as the user of step 6, over TLS.
+func (p *productionPage) asShop(commands ...string) (out string) {
+	p.t.Helper()
+	for _, c := range commands {
+		out += p.run("redis-cli -h 127.0.0.3 -p " + p.base + "2 --tls --cacert ca.crt --user shop --pass another-long-password --no-auth-warning " + c)
 	}
-	for _, n := range nodes {
+	return out
+}
+
+func (p *productionPage) kill() {
+	for _, n := range p.nodes {
 		n.kill()
 	}
+}
+
+// TestProductionAsWritten takes certificates, configuration and commands from docs/production.md, and starts the three nodes. They have
+// loopback addresses and free ports; the backups go to a folder.
+func TestProductionAsWritten(t *testing.T) {
+	long.Test(t, "starts a cluster with the time-outs of production")
+	p := newProductionPage(t, t.TempDir())
+	p.run(p.commands[0])
+	p.start("")
+	p.addUser()
+	if out := p.asShop("SET shop:1 apple", "GET shop:1", "SET other 1", "CONFIG GET dir"); !strings.Contains(out, "apple") || strings.Count(out, "NOPERM") != 2 {
+		t.Errorf("the program's user is answered\n%s", out)
+	}
+	p.kill()
+}
+
+// TestDisasterRecoveryAsWritten follows docs/production.md in its order. The application's user is created after the first backup, and the standby
+// is set up last. When the first region is lost, that user works on the promoted standby, with the same permissions.
+func TestDisasterRecoveryAsWritten(t *testing.T) {
+	long.Test(t, "starts two clusters with the time-outs of production")
+	first := newProductionPage(t, t.TempDir())
+	first.run(first.commands[0])
+	first.start("backup-log-interval 1\n")
+	eventually(t, "the first backup", func() bool {
+		return strings.Contains(first.run("larder backup status --from backups && echo taken || true"), "taken")
+	})
+	first.addUser()
+	first.asShop("SET shop:1 apple")
+
+	second := newProductionPage(t, first.dir)
+	_, text, _ := strings.Cut(second.text, "\n## 10. ")
+	section := regionPage{t, text}
+	second.start(section.block("follow-from"))
+	section.catchUpAt(second.addr())
+	first.kill()
+	section.printed("the cluster takes writes", section.run("larder cluster promote", "promote", "promote --addr "+second.addr()))
+	if out := second.asShop("GET shop:1", "SET shop:2 pear", "SET other 1"); !strings.HasPrefix(out, "apple\nOK\nNOPERM") {
+		t.Errorf("the application's user is answered\n%s", out)
+	}
+	second.kill()
 }

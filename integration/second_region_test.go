@@ -48,7 +48,7 @@ func (p regionPage) printed(begins, out string) string {
 	p.t.Helper()
 	pattern := regexp.QuoteMeta(p.block(begins))
 	pattern = regexp.MustCompile(`2026-\S+ \S+`).ReplaceAllLiteralString(pattern, `(\S+ \S+)`)
-	m := regexp.MustCompile(strings.NewReplacer("63a8f1ee", `\w{8}`, "4s ago", `\S+ ago`).Replace(pattern)).FindStringSubmatch(out)
+	m := regexp.MustCompile(strings.NewReplacer("63a8f1ee", `\w{8}`, "4s ago", `\S+ ago`, "entry 5120", `entry \d+`).Replace(pattern)).FindStringSubmatch(out)
 	if m == nil {
 		p.t.Fatalf("the page has\n%sand the command prints\n%s", p.block(begins), out)
 	}
@@ -58,9 +58,14 @@ func (p regionPage) printed(begins, out string) string {
 // catchUp waits until larder cluster status at a standby shows a later moment than now.
 func (p regionPage) catchUp(n *server) {
 	p.t.Helper()
+	p.catchUpAt(n.addr())
+}
+
+func (p regionPage) catchUpAt(addr string) {
+	p.t.Helper()
 	now := time.Now()
 	eventually(p.t, "the standby catches up", func() bool {
-		out := p.run("larder cluster status", "status", "status --addr "+n.addr())
+		out := p.run("larder cluster status", "status", "status --addr "+addr)
 		if !strings.Contains(out, "standby of") { // no shard has a leader just now
 			return false
 		}
@@ -125,7 +130,7 @@ func TestSecondRegionAsWritten(t *testing.T) {
 		listed = p.run("larder backup diff", "2026-12-23 08:36:59.893", moment)
 		return !strings.HasPrefix(listed, "nothing was written")
 	})
-	if p.printed("2026-", listed); strings.Count(listed, "\n") != 1 {
+	if p.printed("2026-", listed); strings.Count(listed, "\n") != 2 {
 		t.Errorf("the diff is\n%s", listed)
 	}
 	p.run("larder export", "10.0.0.1:6379", old[0].addr(), "127.0.0.1:6379", standby[0].addr())

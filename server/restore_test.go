@@ -137,7 +137,7 @@ func TestBackupsOfReleases(t *testing.T) {
 func TestRestoreGoesOn(t *testing.T) {
 	t.Parallel()
 	objects, digest := kept(t, "format1"), keptBackups["format1"]
-	const looks = 5 // operations that find the backup
+	const looks = 7 // operations that find the backup
 	for n := looks; ; n++ {
 		whole, left := filepath.Join(t.TempDir(), "data"), filepath.Join(t.TempDir(), "data")
 		fired := false

@@ -213,7 +213,7 @@ func TestEveryNodeHasOneRole(t *testing.T) {
 		for _, n := range s.Nodes[1:] {
 			replicas = append(replicas, n.ID)
 		}
-		want := map[string][]string{fakeID(1): {fakeID(4)}, fakeID(2): {fakeID(5)}, fakeID(3): nil}[master]
+		want := []string{fakeID(4), fakeID(5)}
 		if masterOf[master] != "" || !slices.Equal(replicas, want) {
 			t.Errorf("CLUSTER SLOTS from %d: master %.1s, replicas %.1s; want %.1s", s.Start, master, replicas, want)
 		}

@@ -71,7 +71,7 @@ func (c *backupCheckCmd) Run() error {
 		return err
 	}
 	for _, h := range histories {
-		err = errors.Join(err, tellLog(h))
+		err = errors.Join(err, tellLog(h), h.CheckOverlaps(ctx))
 		if c.Restore {
 			err = errors.Join(err, c.prove(ctx, h))
 		}

@@ -33,7 +33,7 @@ func (c *backupDiffCmd) Run() error {
 	if err != nil {
 		return err
 	}
-	h, err := place.History(ctx, c.Cluster, "")
+	h, err := place.Catalog(ctx, c.Cluster, "")
 	if err != nil {
 		return err
 	}
@@ -45,7 +45,19 @@ func (c *backupDiffCmd) Run() error {
 	if err != nil {
 		return err
 	}
-	return printDiff(os.Stdout, diff, c.After)
+	err = printDiff(os.Stdout, diff, c.After)
+	printLogEnds(os.Stderr, diff)
+	return err
+}
+
+// printLogEnds prints where the stored log ends, since the list cannot have later writes.
+func printLogEnds(w io.Writer, d *backup.Diff) {
+	for _, end := range d.Ends {
+		_, _ = fmt.Fprintf(w, "shard %d: the stored log ends at entry %d, of %s\n", end.Shard, end.Index, backup.Moment(end.Clock))
+	}
+	if len(d.Ends) == 0 {
+		_, _ = fmt.Fprintln(w, "no log is stored")
+	}
 }
 
 // printDiff lists the changes. It fails after that if the list may be incomplete.

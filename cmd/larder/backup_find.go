@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/engine"
@@ -80,12 +81,15 @@ func (c *backupFindCmd) Run() error {
 	if err != nil {
 		return err
 	}
-	histories, err := place.Histories(ctx, c.Cluster)
+	histories, err := place.Catalogs(ctx, c.Cluster)
 	if err != nil {
 		return err
 	}
 	f, found := c.finder(), 0
 	for _, h := range histories {
+		if err := h.ListSince(ctx, time.UnixMilli(since)); err != nil {
+			return err
+		}
 		for e, err := range h.Log(ctx, since, until) {
 			if err != nil {
 				return fmt.Errorf("cluster %.8s, shard %d: %w", h.Cluster, e.Shard, err)

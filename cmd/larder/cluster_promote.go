@@ -2,9 +2,12 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
+	"sync"
 	"time"
 
 	"github.com/larder-db/larder/backup"
@@ -13,20 +16,65 @@ import (
 
 type clusterPromoteCmd struct {
 	adminTarget
-	Force bool `help:"Do not wait until all shards are at the same mark. Some may then have later writes than others."`
+	Force   bool          `help:"Promote at once, without catching up. Writes that are stored at follow-from may be lost, and some shards may have later writes than others."`
+	Timeout time.Duration `help:"How long to wait for the standby to catch up." default:"30m"`
 }
 
+// promoteProgressInterval is how often promote prints how far the standby has caught up.
+const promoteProgressInterval = 3 * time.Second
+
 func (c *clusterPromoteCmd) Run() error {
-	var p cluster.Promotion
-	if err := c.call(http.MethodPost, "/v1/promote", cluster.PromoteRequest{Force: c.Force}, &p); err != nil {
+	stop := c.printProgress(os.Stderr)
+	p, err := c.promote()
+	stop()
+	if err != nil {
 		return err
 	}
 	later := "nothing later"
 	if p.Force {
 		later = "perhaps some later writes"
 	}
-	_, err := fmt.Fprintf(os.Stdout, "the cluster takes writes. It has all that its source had at %s, and %s\n", backup.Moment(p.Moment), later)
+	for _, warning := range p.Warnings {
+		fmt.Fprintln(os.Stderr, "warning:", warning)
+	}
+	_, err = fmt.Fprintf(os.Stdout, "the cluster takes writes. It has all that its source had at %s, and %s\n", backup.Moment(p.Moment), later)
 	return err
+}
+
+// promote repeats the request for as long as the standby is catching up.
+func (c *clusterPromoteCmd) promote() (p cluster.PromoteResult, err error) {
+	for deadline := time.Now().Add(c.Timeout); ; {
+		err = c.call(http.MethodPost, "/v1/promote", cluster.PromoteRequest{Force: c.Force}, &p)
+		if !cluster.IsCatchingUp(err) || time.Now().After(deadline) {
+			return p, err
+		}
+	}
+}
+
+// printProgress prints the standby's position periodically, until stop is called.
+func (c *clusterPromoteCmd) printProgress(w io.Writer) (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	var printer sync.WaitGroup
+	printer.Go(func() {
+		for {
+			select {
+			case <-time.After(promoteProgressInterval):
+			case <-ctx.Done():
+				return
+			}
+			client, err := c.client()
+			if err != nil {
+				continue // the promotion reports it
+			}
+			if r, err := client.Status(ctx); err == nil && r.Promoted == nil && len(r.Standby) > 0 {
+				_, _ = fmt.Fprintln(w, "catching up:", standbyLine(&r, time.Now()))
+			}
+		}
+	})
+	return func() {
+		cancel()
+		printer.Wait()
+	}
 }
 
 // standbyLine is how far a standby cluster is behind its source, in a line; "": it is none.
@@ -34,7 +82,7 @@ func standbyLine(r *cluster.Report, now time.Time) string {
 	var oldest cluster.StandbyShard
 	failed := ""
 	for _, s := range r.Standby {
-		if failed = cmp.Or(failed, s.Error); !s.Ended && (oldest.Source == "" || s.Moment < oldest.Moment) {
+		if failed = cmp.Or(failed, s.Error, s.UsersError); !s.Ended && (oldest.Source == "" || s.Moment < oldest.Moment) {
 			oldest = s
 		}
 	}

@@ -63,7 +63,7 @@ func (c *restoreCmd) Run() error {
 	if err != nil {
 		return err
 	}
-	history, err := place.History(ctx, c.Cluster, c.Backup)
+	history, err := place.Catalog(ctx, c.Cluster, c.Backup)
 	if err != nil {
 		return err
 	}

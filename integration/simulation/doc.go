@@ -16,6 +16,7 @@
 //	faults.go    what may happen to them; links.go and leaders.go have those of the network and of the leadership
 //	moves.go     what administrators ask of a cluster with several shards
 //	backups.go   backups that are taken amid faults, and the standby that checks them
+//	objectstore.go  a replicated bucket: late and reordered objects, slow and hanging requests, lifecycle deletions
 //	run.go       one history, from its seed to the verdict
 //
 // # What a seed repeats

@@ -54,7 +54,7 @@ var backupTable = []Directive{
 		setting: at(anyText{checkPlace}, func(v *Values) *string { return &v.Backup.RestoreFrom })},
 	{Name: "restore-at", Default: `""`, About: "The moment to restore, such as 2026-12-18 03:40:00; empty is the newest state.",
 		setting: at(anyText{}, func(v *Values) *string { return &v.Backup.RestoreAt })},
-	{Name: "follow-from", Flags: Mutable | Protected, Default: `""`, About: "The backup-to of another cluster, or larder://HOST:PORT of its admin API: this cluster follows it as its standby. A folder with data of a normal cluster is left as it is.",
+	{Name: "follow-from", Flags: Mutable | Protected, Default: `""`, About: "The backup-to of another cluster, or larder://HOST:PORT of its admin API: this cluster follows it as its standby. A node of a normal cluster refuses it.",
 		setting: at(anyText{checkPlace}, func(v *Values) *string { return &v.Backup.FollowFrom })},
 	{Name: "follow-delay", Flags: Mutable, Default: "0", About: "Seconds by which a standby cluster stays behind the one that it follows.",
 		setting: at(number[time.Duration]{0, maxInt, time.Second}, func(v *Values) *time.Duration { return &v.Backup.FollowDelay })},

@@ -149,6 +149,8 @@ type Cluster struct {
 	Shards             int    // of a new cluster
 	Replicas           int    // of a new cluster
 	ReadReplicas       int    // likewise
+	ReadReplicaNode    bool
+	LocalReads         bool
 	ReplaceAfter       time.Duration
 	AdminPort          int // 0: Values.Port + 1000; -1: none
 	AdminBind          string

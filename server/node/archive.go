@@ -124,15 +124,20 @@ func (n *Node) sendLog(sh *Shard, v *config.Backup) {
 		n.archives.lastWarning.Store(nil)
 		more, err = a.step(ctx, place)
 	case isWrongPlace(err):
-		text := err.Error()
-		if told := n.archives.lastWarning.Swap(&text); told == nil || *told != text {
-			n.log.Error("backup-to cannot be used: nothing is stored there", "error", err)
-		}
+		n.warnOfWrongPlace(err)
 	}
 	if sh.Ctx.Err() != nil {
 		err = nil // it closes
 	}
 	a.end(round, time.Now(), v.LogInterval, more, err, rand.Float64())
+}
+
+// warnOfWrongPlace logs an error for which isWrongPlace holds, once.
+func (n *Node) warnOfWrongPlace(err error) {
+	text := err.Error()
+	if told := n.archives.lastWarning.Swap(&text); told == nil || *told != text {
+		n.log.Error("backup-to cannot be used: nothing is stored there", "error", err)
+	}
 }
 
 // patience is how long backup-to may take for so many bytes.

@@ -21,11 +21,12 @@ const (
 
 // marking is the state of the node that makes complete marks. A round has a goroutine of its own, since a place may not answer.
 type marking struct {
-	last   backup.Mark   // the one before, if this leader has made it
-	next   time.Time     // no round begins before
-	rest   time.Duration // after the last round, if it failed; it doubles with each failure in a row
-	pruned time.Time
-	warned string // the last warning
+	last    backup.Mark   // the one before, if this leader has made it
+	next    time.Time     // no round begins before
+	rest    time.Duration // after the last round, if it failed; it doubles with each failure in a row
+	pruned  time.Time
+	thinned time.Time // when the last successful deletion of old marks began; zero: there was none
+	warned  string    // the last warning
 }
 
 // completeMarks makes complete marks until ctx ends.
@@ -70,8 +71,8 @@ func (m *Member) markRound(ctx context.Context, s *marking, interval time.Durati
 		return
 	}
 	s.last, s.rest, s.warned = *made, 0, ""
-	if time.Since(s.pruned) >= markPrune && m.pruneMarks(ctx) == nil {
-		s.pruned = time.Now()
+	if now := time.Now(); now.Sub(s.pruned) >= markPrune && m.pruneMarks(ctx, s.thinned) == nil {
+		s.pruned, s.thinned = now, now
 	}
 }
 
@@ -84,7 +85,8 @@ func (m *Member) completeMark(ctx context.Context, last *backup.Mark) (*backup.M
 		return nil, err
 	}
 	made := &backup.Mark{Time: time.Now().UnixMilli(), Shards: last.Shards}
-	if !m.isStill(ctx, last) {
+	isStill := m.isStill(ctx, last)
+	if !isStill {
 		source := m.source()
 		cut, err := source.Cut(ctx)
 		if err != nil {
@@ -94,15 +96,19 @@ func (m *Member) completeMark(ctx context.Context, last *backup.Mark) (*backup.M
 		for shard, at := range cut.Shards {
 			made.Shards[shard] = backup.Position(at)
 		}
-		if err := m.waitStored(ctx, made); err != nil {
-			return nil, err
-		}
 	}
-	return made, place.PutComplete(ctx, *m.cluster.Load(), *made)
+	users, err := m.LatestUsers(ctx) // after the mark's time, so that no earlier change is missing
+	if err == nil && !isStill {
+		err = m.waitStored(ctx, made)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return made, place.PutCompleteWithUsers(ctx, *m.cluster.Load(), *made, users.Lines())
 }
 
 // pruneMarks deletes complete marks that are not needed any more, whether backups are deleted or not.
-func (m *Member) pruneMarks(ctx context.Context) error {
+func (m *Member) pruneMarks(ctx context.Context, lastRun time.Time) error {
 	ctx, cancel := context.WithTimeout(backup.WithRetries(ctx, &backup.Retries{Brief: true}), markPatience)
 	defer cancel()
 	place, err := m.node.BackupPlace(ctx)
@@ -113,7 +119,7 @@ func (m *Member) pruneMarks(ctx context.Context) error {
 	if keep := m.node.config.Load().Backup.Retention; keep > 0 {
 		before = now.Add(-keep)
 	}
-	return place.PruneComplete(ctx, *m.cluster.Load(), now, before)
+	return place.PruneCompleteSince(ctx, *m.cluster.Load(), lastRun, now, before)
 }
 
 // isStill says whether nothing was written since a mark.

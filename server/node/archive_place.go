@@ -28,7 +28,7 @@ var errNoBucket = errors.New("it names no place for backups")
 
 // isWrongPlace says whether an error of BackupPlace stays until somebody changes something.
 func isWrongPlace(err error) bool {
-	return errors.Is(err, errNoBucket) || errors.Is(err, backup.ErrNoPlace) || errors.Is(err, backup.ErrNewer)
+	return errors.Is(err, errNoBucket) || errors.Is(err, backup.ErrNoPlace) || errors.Is(err, backup.ErrNewer) || errors.Is(err, backup.ErrOtherWriter)
 }
 
 // mostAsking is how many requests of the admin API may wait for backup-to. A folder that hangs keeps a thread for each of them.
@@ -83,6 +83,17 @@ func (n *Node) openPlace(ctx context.Context) (*openedPlace, error) {
 	bucket = n.pacer.Pace(backup.Patient(bucket))
 	place, err := backup.Create(ctx, bucket, v.EncryptTo)
 	if err != nil {
+		return nil, err
+	}
+	leave, err := n.claims.enter(ctx, v.To)
+	if err != nil {
+		return nil, err
+	}
+	defer leave()
+	if p := n.backupPlace.Load(); p.isOf(v) {
+		return p, nil
+	}
+	if err := n.claim(ctx, place); err != nil {
 		return nil, err
 	}
 	place.Rest = n.newPace(spareCost)

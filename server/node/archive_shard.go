@@ -75,10 +75,8 @@ type archivedEntry struct {
 
 const (
 	archiveBatch = 8 << 20 // bytes of entries in an object, but for one that is larger: several shards send at a time
-	// mostInStretch is more entries than an object has, so that a list of names can leave out what is older than the log.
-	mostInStretch = 1 << 20
-	archivePause  = time.Second
-	mostPause     = 30 * time.Second // between attempts
+	archivePause = time.Second
+	mostPause    = 30 * time.Second // between attempts
 )
 
 // look says whether there is something to send, and since when it is due. It has the log kept until it is sent.
@@ -188,15 +186,11 @@ func (a *logArchive) step(ctx context.Context, place *backup.Place) (more bool, 
 		if err != nil {
 			return false, err
 		}
-		list, err := place.LogFrom(listing, a.cluster, a.shard, first-min(first, mostInStretch))
-		before := len(list) > 0
-		if err == nil && !before && first > mostInStretch {
-			before, err = place.HasLog(listing, a.cluster, a.shard)
-		}
+		list, err := place.LogSince(listing, a.cluster, a.shard, first)
 		if err != nil {
 			return false, err
 		}
-		if err := a.find(s.round, term, list, before); err != nil {
+		if err := a.find(s.round, term, list, len(list) > 0); err != nil {
 			return false, err
 		}
 		s = a.state()

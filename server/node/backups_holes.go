@@ -111,7 +111,10 @@ func (b *backups) find(ctx context.Context, v *config.Backup, place *backup.Plac
 		list, err := place.List(ctx, b.cluster())
 		return list, nil, err
 	}
-	h, err := place.History(ctx, b.cluster(), "")
+	h, err := place.Catalog(ctx, b.cluster(), "")
+	if err == nil {
+		err = h.ListSince(ctx, b.clock())
+	}
 	switch {
 	case errors.Is(err, backup.ErrNoBackup):
 		return nil, nil, nil

@@ -59,6 +59,7 @@ type Member struct {
 
 	Following sync.WaitGroup // follow, which opens and closes shards
 
+	lackedMetadata bool // when the node started
 	gathering      gathering
 	migrations     migrations
 	sharedSettings sharedSettings
@@ -124,6 +125,10 @@ func (n *Node) openMember(ctx context.Context) error {
 		}
 	}
 	if err := m.openMeta(ctx, v); err != nil {
+		return err
+	}
+	m.lackedMetadata = m.View() == nil
+	if err := m.guardFollowFrom(); err != nil {
 		return err
 	}
 	if err := m.settleFirst(ctx); err != nil {
@@ -273,7 +278,7 @@ func (m *Member) self() cluster.Node {
 	}
 	admin := m.At.Admin
 	return cluster.Node{
-		ID: cluster.NodeID(m.ID.Node), Client: m.At.Client, Secure: m.At.secure, Peer: peerAddress, Admin: admin, Zone: v.Cluster.Zone,
+		ID: cluster.NodeID(m.ID.Node), Client: m.At.Client, Secure: m.At.secure, Peer: peerAddress, Admin: admin, Zone: v.Cluster.Zone, ReadsOnly: v.Cluster.ReadReplicaNode,
 		Release: Version, FeatureLevel: engine.FeatureLevel, State: cluster.NodeUp,
 	}
 }
@@ -509,6 +514,9 @@ func (m *Member) start(known bool) (err error) {
 	m.running.Go(func() { m.completeMarks(ctx) })
 	m.running.Go(func() { m.followShards(ctx) })
 	m.running.Go(func() { m.watchMark(ctx) })
+	if m.lackedMetadata {
+		m.running.Go(func() { m.checkFollowFromLater(ctx) })
+	}
 	if known {
 		m.running.Go(func() { m.announce(ctx) })
 	}

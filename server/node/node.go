@@ -74,6 +74,7 @@ type Node struct {
 	pacer       backup.Pacer // of what goes there
 	asking      atomic.Int32 // requests that wait for backup-to
 	standby     standby
+	claims      claims
 
 	stop   context.CancelFunc
 	joined sync.WaitGroup
@@ -176,6 +177,7 @@ func OpenWith(ctx context.Context, c *config.Config, log *slog.Logger, fatal fun
 	n.joined.Go(func() { n.archiveLogs(background) })
 	n.joined.Go(func() { n.keepHot(background) })
 	n.joined.Go(func() { n.followSource(background) })
+	n.joined.Go(func() { n.renewClaims(background) })
 	return n, nil
 }
 

@@ -1,5 +1,11 @@
 package node
 
+import (
+	"slices"
+
+	"github.com/larder-db/larder/cluster"
+)
+
 // Roles is the cluster as clients of Redis Cluster see it: each node is a master or the replica of one master. Their libraries
 // keep one role for an address, so a node that leads a shard is a master, and no replica of the other shards that it holds.
 type Roles struct {
@@ -47,10 +53,11 @@ func (r Roles) MasterOf(node string) string {
 	return ""
 }
 
-// Readers are the nodes that clients may read a shard from: its leader, and the leader's replicas that hold the shard and answer.
+// Readers are the nodes that clients may read a shard from: its leader, and the nodes that hold the shard, answer, and lead no shard. Such a node
+// can appear under several masters, but is a replica under each.
 func (m *ClusterMap) Readers(r Roles, s *ClusterShard) (list []*ClusterNode) {
 	for _, n := range m.Members(s) {
-		if n.ID == s.Leader || !n.Down && r.MasterOf(n.ID) == s.Leader {
+		if n.ID == s.Leader || !n.Down && r.MasterOf(n.ID) != "" {
 			list = append(list, n)
 		}
 	}
@@ -87,4 +94,18 @@ func (m *ClusterMap) Masters(r Roles) (list []ClusterMaster) {
 		list = append(list, one)
 	}
 	return list
+}
+
+// ServesLocalReads reports whether this node answers reads without READONLY: it has read-replica-local-reads, and is a read replica of the only
+// shard. A new replica forwards reads until it has received the shard.
+func (n *Node) ServesLocalReads() bool {
+	if !n.config.Load().Cluster.LocalReads {
+		return false
+	}
+	r := n.Routing.Load()
+	if r.Sole == nil || r.View == nil || r.Sole.Engine.AppliedIndex() == 0 {
+		return false
+	}
+	s := r.View.Shard(r.Sole.ID)
+	return s != nil && slices.Contains(r.View.Document.Readers(s), cluster.NodeID(n.Member.ID.Node))
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"regexp"
 	"strings"
 	"sync"
@@ -21,9 +20,10 @@ import (
 // A standby cluster follows another one, its source, by the log that the source keeps at its backup-to. The regions have only that place in common.
 // Each shard stores how far it has come (keyspace.Followed), so its state says whether it follows, whatever the configuration says:
 //
-//	look       each node finds the newest complete mark (backup/standby.go) that is at least follow-delay old, and checks that the logs
-//	           of the shards that it leads are stored up to there
-//	decide     the leader of the meta group puts a mark that all shards can reach into the document (standby_shards.go)
+//	search     each node finds the newest complete mark (backup/standby.go) that is at least follow-delay old, and up to which the logs
+//	           of the shards that it leads are stored (standby_search.go)
+//	decide     the leader of the meta group puts a mark that all shards can reach into the document (standby_shards.go),
+//	           after the mark's users (standby_users.go)
 //	advance    the leader of each shard takes the entries up to that mark through its own log (engine/follow.go)
 //	promote    the following ends on all shards at the same mark, and clients may write (standby_promote.go)
 //
@@ -49,27 +49,70 @@ type standby struct {
 
 	applying atomic.Bool            // entries that no mark bounds (standby_direct.go)
 	ending   atomic.Bool            // endFollowing runs
-	reading  atomic.Bool            // markAt waits for the place
+	reading  atomic.Bool            // fetchMark waits for the place
 	failed   atomic.Pointer[string] // nil: the last round has worked
 	stalled  atomic.Bool            // that failure is errNoComplete, which needs no pause
 	place    atomic.Pointer[followedPlace]
-	found    atomic.Pointer[backup.Mark] // the newest complete mark that is old enough
 	direct   atomic.Pointer[backup.Mark] // the shard's position, and the last moment at which a directly followed node had nothing later
-	tails    sync.Map                    // *backup.Tail by shard, each used by one goroutine at a time
-	next     sync.Map                    // cluster.StandbyShard.Next by shard
+
+	overdueRequests atomic.Int32  // standby_requests.go
+	appliedBatches  atomic.Uint64 // of the source's entries
 
 	mu struct {
 		lock.Leaf
-		heldFrom, heldUntil time.Duration // uptimes between which a promotion is under way
-		looked              time.Duration // the uptime at which the last finished round began
+		holds      uint64            // counts promotions
+		heldUntil  time.Duration     // the uptime at which the last one lapses
+		holdFailed bool              // its last round has failed
+		checked    map[uint32]uint64 // by shard: the last hold in which a search has succeeded
+
+		nextMarks    map[uint32]int64 // cluster.StandbyShard.Next by shard
+		unreachable  string           // cluster.StandbyShard.Unreachable
+		usersProblem string           // cluster.StandbyShard.UsersError
+		stalledSince time.Duration    // the uptime since which there are marks, but none in reach; 0 otherwise
 	}
 }
 
-// hold says whether a promotion is under way, and whether a whole round has run since it began.
-func (s *standby) hold(now time.Duration) (held, looked bool) {
+// hold returns the number of the promotion in progress, or 0.
+func (s *standby) hold(now time.Duration) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return now < s.mu.heldUntil, s.mu.looked >= s.mu.heldFrom
+	if now >= s.mu.heldUntil {
+		return 0
+	}
+	return s.mu.holds
+}
+
+// markChecked records that a search for these shards has succeeded during a hold.
+func (s *standby) markChecked(shards map[uint32]backup.Position, hold uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.checked = map[uint32]uint64{}
+	for shard := range shards {
+		s.mu.checked[shard] = hold
+	}
+}
+
+// isChecked reports whether a search for all these shards has succeeded during a hold.
+func (s *standby) isChecked(shards map[uint32]backup.Position, hold uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for shard := range shards {
+		if s.mu.checked[shard] != hold {
+			return false
+		}
+	}
+	return hold != 0
+}
+
+// lastError is standby_last_error.
+func (s *standby) lastError() string {
+	if text := s.failed.Load(); text != nil && s.overdueRequests.Load() == 0 {
+		return *text
+	}
+	if s.overdueRequests.Load() > 0 {
+		return errPlaceSilent.Error()
+	}
+	return ""
 }
 
 // notify wakes the goroutine that waits for a channel with room for one.
@@ -81,7 +124,7 @@ func notify(c chan<- struct{}) {
 }
 
 type followedPlace struct {
-	*backup.Place
+	*backup.Follower
 	from string
 }
 
@@ -108,7 +151,7 @@ func (n *Node) source() string {
 func (n *Node) followSource(ctx context.Context) {
 	s := &n.standby
 	fails, next := 0, time.Time{}
-	endRound := context.CancelFunc(func() {})
+	endRound, roundHold := context.CancelFunc(func() {}), uint64(0)
 	for range Every(ctx, followLook, s.wake) {
 		source := n.source()
 		if source != "" && n.promoted() != nil {
@@ -121,9 +164,11 @@ func (n *Node) followSource(ctx context.Context) {
 			}
 			continue
 		}
-		begun := n.uptime()
-		held, looked := s.hold(begun)
-		if source == "" || time.Now().Before(next) && !held || !s.busy.CompareAndSwap(false, true) {
+		hold := s.hold(n.uptime())
+		if hold != 0 && hold != roundHold {
+			endRound() // it began before the promotion, and may hang
+		}
+		if source == "" || time.Now().Before(next) && hold == 0 || !s.busy.CompareAndSwap(false, true) {
 			continue
 		}
 		if s.failed.Load() == nil || s.stalled.Load() {
@@ -132,18 +177,11 @@ func (n *Node) followSource(ctx context.Context) {
 			next = time.Now().Add(min(followLook<<min(fails, 10), followPause))
 		}
 		round, cancel := context.WithTimeout(ctx, followAnswer)
-		endRound = cancel
+		endRound, roundHold = cancel, hold
 		s.steps.Go(func() {
 			defer s.busy.Store(false)
 			defer cancel()
-			err := n.followRound(round, source, !held || !looked)
-			s.mu.Lock()
-			s.mu.looked = begun
-			s.mu.Unlock()
-			if round.Err() != nil && err == nil || errors.Is(err, context.Canceled) {
-				return
-			}
-			n.noteFollowed(source, err)
+			n.runRound(round, source, hold)
 		})
 	}
 	ended := make(chan struct{})
@@ -155,6 +193,25 @@ func (n *Node) followSource(ctx context.Context) {
 	case <-ended:
 	case <-time.After(archiveEnd): // a file system that is away cannot be called back
 		n.log.Warn("follow-from does not answer: the node stops without")
+	}
+}
+
+// runRound runs a round, and records its result.
+func (n *Node) runRound(ctx context.Context, source string, hold uint64) {
+	s := &n.standby
+	batches := s.appliedBatches.Load()
+	err := n.followRound(ctx, source, hold)
+	if errors.Is(err, errHeld) || errors.Is(ctx.Err(), context.Canceled) || ctx.Err() != nil && err == nil {
+		return
+	}
+	if ctx.Err() != nil && s.appliedBatches.Load() != batches {
+		err = nil // a long backlog takes several rounds
+	}
+	n.noteFollowed(source, err)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if hold == s.mu.holds {
+		s.mu.holdFailed = err != nil && !errors.Is(err, errNoComplete) && !errors.Is(err, errLogLate)
 	}
 }
 
@@ -179,18 +236,19 @@ func (n *Node) noteFollowed(source string, err error) {
 var (
 	errFollowWhere  = errors.New("follow-from is not set: it names the backup-to of the source")
 	errNoComplete   = errors.New("the source stores no complete marks there")
-	errStandbyAnew  = errors.New("the standby cannot go on: start a new one with empty data folders; this one keeps its state")
+	errStandbyAnew  = errors.New("the standby cannot continue: it keeps its data and can be promoted; create a new standby beside it")
 	errPlaceSilent  = errors.New("follow-from does not answer")
 	errNotFollowing = errors.New("it was not applied")
 )
 
-// followRound brings the shards that this node leads to the document's mark. With look set it also looks for the next one.
-func (n *Node) followRound(ctx context.Context, source string, look bool) error {
+// followRound brings the shards that this node leads to the document's mark, and searches for the next one. hold is the number of the promotion in
+// progress, or 0.
+func (n *Node) followRound(ctx context.Context, source string, hold uint64) error {
 	ctx = backup.WithRetries(ctx, &backup.Retries{Brief: true})
 	if api := DirectSource(n.config.Load().Backup.FollowFrom, n.options.Network); api != nil {
-		return n.followDirect(ctx, source, api)
+		return n.followDirect(ctx, source, api, hold)
 	}
-	place, err := n.openFollowed(ctx)
+	follower, err := n.openFollowed(ctx, source)
 	if err != nil {
 		return err
 	}
@@ -198,10 +256,13 @@ func (n *Node) followRound(ctx context.Context, source string, look bool) error 
 	if mark == nil {
 		return nil // the cluster was promoted just now
 	}
-	if err := n.eachLed(func(sh *Shard) error { return n.advance(ctx, sh, place, mark) }); err != nil || !look {
+	if err := n.eachLed(func(sh *Shard) error { return n.advance(ctx, sh, follower, mark) }); err != nil {
 		return err
 	}
-	return n.lookForMark(ctx, place, source, mark.Time)
+	if n.standby.isChecked(n.ledPositions(), hold) {
+		return nil // a promotion must not chase a source that is still running
+	}
+	return n.searchMark(ctx, follower, mark, hold)
 }
 
 // eachLed calls do for the shards that this node leads, for some at a time.
@@ -222,81 +283,37 @@ func (n *Node) eachLed(do func(sh *Shard) error) error {
 	return errors.Join(faults...)
 }
 
-// lookForMark finds the newest mark after a time, and notes it for each shard here whose log is stored up to it.
-func (n *Node) lookForMark(ctx context.Context, place *backup.Place, source string, after int64) error {
-	s, newest := &n.standby, after
-	if m := s.found.Load(); m != nil {
-		newest = max(newest, m.Time)
-	}
-	until := time.Now().Add(-n.config.Load().Backup.FollowDelay)
-	mark, err := place.Complete(ctx, source, time.UnixMilli(newest+1), until)
-	if err != nil {
-		return err
-	}
-	if mark != nil {
-		s.found.Store(mark)
-		newest = mark.Time
-	}
-	if mark = s.found.Load(); mark != nil && mark.Time > after {
-		err = n.eachLed(func(sh *Shard) error {
-			at := sh.Engine.Keys().Following()
-			if next, _ := s.next.Load(sh.ID); at == nil || next == mark.Time {
-				return nil
-			}
-			if to := mark.Shards[sh.ID]; to.Index > at.Index {
-				if _, err := s.entries(ctx, place, sh.ID, at, to); err != nil {
-					return err
-				}
-			}
-			s.next.Store(sh.ID, mark.Time)
-			notify(s.progress)
-			return nil
-		})
-	}
-	if err == nil && until.Sub(time.UnixMilli(newest)) > followSilence {
-		err = fmt.Errorf("%w since %s: it is down, has no backup-log-interval, or was restored as a new cluster", errNoComplete, backup.Moment(newest))
-	}
-	return err
-}
-
-// entries finds a shard's entries from its position up to another one.
-func (s *standby) entries(ctx context.Context, place *backup.Place, shard uint32, at *keyspace.Followed, to backup.Position) (iter.Seq2[backup.Entry, error], error) {
-	tail, _ := s.tails.LoadOrStore(shard, &backup.Tail{Place: place, Cluster: at.Cluster, Shard: shard})
-	entries, err := tail.(*backup.Tail).Entries(ctx, backup.Position{Index: at.Index, Term: at.Term}, at.Clock, to)
-	if errors.Is(err, backup.ErrLogHole) || errors.Is(err, backup.ErrLogBranch) {
-		err = fmt.Errorf("%w: %w", err, errStandbyAnew)
-	}
-	return entries, err
-}
-
 // openFollowed opens the place that follow-from names.
-func (n *Node) openFollowed(ctx context.Context) (*backup.Place, error) {
+func (n *Node) openFollowed(ctx context.Context, source string) (*backup.Follower, error) {
 	from := n.config.Load().Backup.FollowFrom
 	if from == "" {
 		return nil, errFollowWhere
 	}
 	if p := n.standby.place.Load(); p != nil && p.from == from {
-		return p.Place, nil
+		return p.Follower, nil
 	}
 	at, _ := PlaceOf(from)
 	bucket, err := OpenBucket(at)
 	if err != nil {
 		return nil, err
 	}
-	place, err := backup.Open(ctx, backup.Patient(bucket))
+	place, err := backup.Open(ctx, watchedBucket{bucket, n})
 	if err == nil {
 		err = place.Unlock("")
+	}
+	if err == nil {
+		err = checkHasSource(ctx, place, source)
 	}
 	if err != nil {
 		return nil, err
 	}
-	n.standby.tails.Clear()
-	n.standby.place.Store(&followedPlace{place, from})
-	return place, nil
+	follower := &backup.Follower{Place: place, Cluster: source}
+	n.standby.place.Store(&followedPlace{follower, from})
+	return follower, nil
 }
 
 // advance brings a shard that this node leads to a mark.
-func (n *Node) advance(ctx context.Context, sh *Shard, place *backup.Place, mark *cluster.StandbyMark) error {
+func (n *Node) advance(ctx context.Context, sh *Shard, follower *backup.Follower, mark *cluster.StandbyMark) error {
 	to, known := mark.Shards[sh.ID]
 	if !known {
 		return nil // it has the state of the backup, or is removed soon
@@ -308,7 +325,7 @@ func (n *Node) advance(ctx context.Context, sh *Shard, place *backup.Place, mark
 	if at == nil || to.Index <= at.Index {
 		return nil
 	}
-	entries, err := n.standby.entries(ctx, place, sh.ID, at, backup.Position(to))
+	entries, err := follower.Entries(ctx, sh.ID, backup.Position{Index: at.Index, Term: at.Term}, at.Clock, backup.Position(to))
 	if err != nil {
 		return err
 	}
@@ -371,6 +388,7 @@ func (sh *Shard) follow(ctx context.Context, after *keyspace.Followed, entries [
 	if at := sh.Engine.Keys().Following(); at == nil || at.Index < to.Index {
 		return fmt.Errorf("shard %d, entry %d of the source: %w", sh.ID, to.Index, errNotFollowing)
 	}
+	sh.Node.standby.appliedBatches.Add(1)
 	return nil
 }
 
@@ -420,9 +438,6 @@ func (n *Node) Standby() *StandbyFigures {
 	if f == nil {
 		return nil
 	}
-	f.Delay = n.config.Load().Backup.FollowDelay
-	if text := n.standby.failed.Load(); text != nil {
-		f.Error = *text
-	}
+	f.Delay, f.Error = n.config.Load().Backup.FollowDelay, n.standby.lastError()
 	return f
 }

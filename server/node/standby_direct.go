@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"net/http"
+	"net/url"
 	"os"
 	"strings"
 	"time"
@@ -25,6 +26,8 @@ const (
 	directScheme = "larder://"
 	// directIdle is how often the leader logs the shard's moment while the source is idle. The other replicas know it from the log alone.
 	directIdle = 10 * time.Second
+	// directTimeout bounds the request that shows whether the followed node is reachable.
+	directTimeout = 10 * time.Second
 )
 
 // DirectSource is the admin API that follow-from names; nil: it names a place for backups. Credentials are in the environment, as for larder's
@@ -50,8 +53,22 @@ var (
 	errDelayed       = errors.New("follow-delay is not over")
 )
 
-// followDirect applies the entries that a node of the source has logged since the last round.
-func (n *Node) followDirect(ctx context.Context, source string, api *cluster.AdminClient) error {
+// followDirect applies the entries that a node of the source has logged since the last round. During a promotion, one round catches up.
+// If the node is unreachable then, nothing is left to catch up with.
+func (n *Node) followDirect(ctx context.Context, source string, api *cluster.AdminClient, hold uint64) error {
+	shards := n.ledPositions()
+	if n.standby.isChecked(shards, hold) {
+		return errHeld
+	}
+	err := n.catchUpDirect(ctx, source, api, hold)
+	_, unreachable := errors.AsType[*url.Error](err)
+	if hold != 0 && ctx.Err() == nil && (err == nil || unreachable) {
+		n.standby.markChecked(shards, hold)
+	}
+	return err
+}
+
+func (n *Node) catchUpDirect(ctx context.Context, source string, api *cluster.AdminClient, hold uint64) error {
 	sh := n.Sole()
 	if sh == nil || len(n.Member.View().Document.Shards) != 1 {
 		return errDirectShards
@@ -59,7 +76,8 @@ func (n *Node) followDirect(ctx context.Context, source string, api *cluster.Adm
 	if _, leads := sh.Group.Leadership(); !leads || n.promoted() != nil {
 		return nil
 	}
-	d, err := api.Document(ctx)
+	begun := time.Now().UnixMilli()
+	d, err := api.Document(Shortly(ctx, directTimeout))
 	switch {
 	case err != nil:
 		return err
@@ -68,25 +86,30 @@ func (n *Node) followDirect(ctx context.Context, source string, api *cluster.Adm
 	case len(d.Shards) != 1:
 		return errDirectShards
 	}
+	users, problem := n.changeToUsers(d.Users.Lines())
+	if err := n.applyUsers(Shortly(ctx, directTimeout), users, problem); err != nil {
+		return fmt.Errorf("the users of the source: %w", err)
+	}
 	for {
 		before := sh.Engine.Keys().Following()
 		if before == nil {
 			return nil
 		}
-		err := n.followPart(ctx, sh, before, api)
+		err := n.followPart(ctx, sh, before, api, hold)
 		switch at := sh.Engine.Keys().Following(); {
-		case errors.Is(err, errHeld) || errors.Is(err, errDelayed):
+		case errors.Is(err, errDelayed):
 			return nil
 		case errors.Is(err, cluster.ErrLogGone) || errors.Is(err, backup.ErrLogBranch):
 			return fmt.Errorf("%w: %w", err, errStandbyAnew)
-		case err != nil || at == nil || at.Index == before.Index:
+		case err != nil || at == nil || at.Index == before.Index || at.Clock > begun: // a busy source never runs dry
 			return err
 		}
 	}
 }
 
 // followPart applies the entries of one request.
-func (n *Node) followPart(ctx context.Context, sh *Shard, at *keyspace.Followed, api *cluster.AdminClient) error {
+func (n *Node) followPart(ctx context.Context, sh *Shard, at *keyspace.Followed, api *cluster.AdminClient, hold uint64) error {
+	defer n.watchRequest(standbyLogOverdue)()
 	begun, until := time.Now(), int64(math.MaxInt64)
 	if delay := n.config.Load().Backup.FollowDelay; delay > 0 {
 		until = begun.Add(-delay).UnixMilli()
@@ -104,7 +127,7 @@ func (n *Node) followPart(ctx context.Context, sh *Shard, at *keyspace.Followed,
 			return nil
 		}
 		next.Moment = max(next.Moment, next.Clock-1) // a later write may have the same stamp
-		if err := n.standby.apply(n.uptime, func() error { return sh.follow(ctx, at, part, next) }); err != nil {
+		if err := n.standby.apply(n.uptime, hold, func() error { return sh.follow(ctx, at, part, next) }); err != nil {
 			return err
 		}
 		at, part, size = new(next), nil, 0
@@ -144,11 +167,11 @@ func (n *Node) followPart(ctx context.Context, sh *Shard, at *keyspace.Followed,
 	return err
 }
 
-// apply runs do, unless a promotion holds the standby. A promotion that begins meanwhile waits for it (standbyShards.Shards).
-func (s *standby) apply(now func() time.Duration, do func() error) error {
+// apply runs do, unless a promotion has begun since the round did. A promotion that begins meanwhile waits for it (standbyShards.Shards).
+func (s *standby) apply(now func() time.Duration, roundHold uint64, do func() error) error {
 	s.applying.Store(true)
 	defer s.applying.Store(false)
-	if held, _ := s.hold(now()); held {
+	if hold := s.hold(now()); hold != 0 && hold != roundHold {
 		return errHeld
 	}
 	return do()

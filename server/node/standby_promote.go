@@ -17,28 +17,32 @@ func (s standbyShards) Shards() (list []cluster.StandbyShard) {
 	if source == "" {
 		return nil
 	}
-	held, looked := s.node.standby.hold(s.node.uptime())
-	failed := s.node.standby.failed.Load()
+	hold := s.node.standby.hold(s.node.uptime())
 	for _, sh := range s.node.Local() {
 		if _, leads := sh.Group.Leadership(); !leads {
 			continue
 		}
 		keys := sh.Engine.Keys()
 		at := keys.Following()
-		one := cluster.StandbyShard{Shard: sh.ID, Source: source, Ended: at == nil, Looking: held && !looked,
+		one := cluster.StandbyShard{Shard: sh.ID, Source: source, Ended: at == nil,
 			Slots: slotsIn(keys.Slots(), keyspace.Owned, 0), Imports: importsOf(keys), LastID: keys.LastMigration()}
-		if at != nil {
+		s.node.standby.describeSearch(&one, hold) // first: once a search is complete, the position no longer changes by itself
+		if at = keys.Following(); at != nil {
 			one.Moment, one.Beyond = s.node.followedMoment(sh, at), at.Beyond || s.node.standby.applying.Load()
-		}
-		if next, known := s.node.standby.next.Load(sh.ID); known {
-			one.Next = next.(int64)
-		}
-		if failed != nil {
-			one.Error = *failed
 		}
 		list = append(list, one)
 	}
 	return list
+}
+
+// describeSearch adds the results of the last round to a shard's report.
+func (s *standby) describeSearch(shard *cluster.StandbyShard, hold uint64) {
+	shard.Error = s.lastError()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	shard.Next, shard.Unreachable, shard.UsersError = s.mu.nextMarks[shard.Shard], s.mu.unreachable, s.mu.usersProblem
+	shard.Looking = hold != 0 && s.mu.checked[shard.Shard] != hold
+	shard.Failing = hold != 0 && shard.Error != "" && (s.mu.holdFailed || s.overdueRequests.Load() > 0)
 }
 
 // Hold implements cluster.Standby.
@@ -47,7 +51,8 @@ func (s standbyShards) Hold() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if now >= b.mu.heldUntil {
-		b.mu.heldFrom = now
+		b.mu.holds++
+		b.mu.holdFailed = false
 		notify(b.wake)
 	}
 	b.mu.heldUntil = now + cluster.StandbyHoldsTime

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
@@ -20,9 +19,7 @@ func (m *Member) followShards(ctx context.Context) {
 		if v == nil || v.Document.Source == "" || !m.backups.leads() {
 			continue
 		}
-		brief, cancel := context.WithTimeout(ctx, 10*time.Second)
-		err := m.followStep(brief, v)
-		cancel()
+		err := m.followStep(ctx, v)
 		if err != nil && err.Error() != warned && ctx.Err() == nil {
 			warned = err.Error()
 			m.node.log.Warn("a step of the standby cluster has failed", "error", err)
@@ -31,7 +28,9 @@ func (m *Member) followShards(ctx context.Context) {
 }
 
 // followStep makes the next change, if one is due.
-func (m *Member) followStep(ctx context.Context, v *cluster.View) error {
+func (m *Member) followStep(background context.Context, v *cluster.View) error {
+	ctx, cancel := context.WithTimeout(background, 10*time.Second)
+	defer cancel()
 	d, shards := v.Document, m.standbyShards(ctx, v)
 	if o := d.FollowShards(shards); o != nil && len(o.Orphans) > 0 {
 		m.adopt(ctx, o.Orphans)
@@ -47,51 +46,50 @@ func (m *Member) followStep(ctx context.Context, v *cluster.View) error {
 	if next == 0 {
 		return nil
 	}
-	mark, err := m.node.markAt(ctx, d.Source, next)
-	if err != nil {
+	follower, mark := m.node.cachedMark(next)
+	if mark == nil {
+		m.node.fetchMark(background, d.Source, next)
+		return nil
+	}
+	users, problem := m.node.usersChange(follower, mark)
+	if err := m.node.applyUsers(ctx, users, problem); err != nil {
 		return err
 	}
 	o := cluster.FollowMark{StandbyMark: cluster.StandbyMark{Cut: cluster.Cut{Time: next, Shards: map[uint32]cluster.Position{}}, Before: d.Mark.Moment()}}
 	for shard, at := range mark.Shards {
 		o.Shards[shard] = cluster.Position(at)
 	}
-	_, err = m.Meta.Load().Do(ctx, o)
+	_, err := m.Meta.Load().Do(ctx, o)
 	return err
 }
 
-// markAt reads the source's complete mark of a time, unless this node has found that one itself.
-func (n *Node) markAt(ctx context.Context, source string, moment int64) (*backup.Mark, error) {
-	if mark := n.standby.found.Load(); mark != nil && mark.Time == moment {
-		return mark, nil
+// cachedMark returns the source's complete mark of a time if this node has read it, and otherwise nil.
+func (n *Node) cachedMark(moment int64) (*backup.Follower, *backup.Mark) {
+	p := n.standby.place.Load()
+	if p == nil {
+		return nil, nil
 	}
-	type answer struct {
-		mark *backup.Mark
-		err  error
-	}
+	return p.Follower, p.CachedMark(moment)
+}
+
+// fetchMark reads a mark for cachedMark in the background, since a promotion by force must not wait for an unreachable file system.
+func (n *Node) fetchMark(ctx context.Context, source string, moment int64) {
 	if !n.standby.reading.CompareAndSwap(false, true) {
-		return nil, errPlaceSilent
+		return
 	}
-	done := make(chan answer, 1)
-	go func() { // a file system that is away cannot be called back, and a promotion must not wait for it
+	go func() {
 		defer n.standby.reading.Store(false)
 		ctx := backup.WithRetries(ctx, &backup.Retries{Brief: true})
-		place, err := n.openFollowed(ctx)
-		if err != nil {
-			done <- answer{nil, err}
-			return
+		follower, err := n.openFollowed(ctx, source)
+		if err == nil {
+			_, err = follower.Mark(ctx, moment)
 		}
-		mark, err := place.Complete(ctx, source, time.UnixMilli(moment), time.UnixMilli(moment))
-		if err == nil && mark == nil {
-			err = fmt.Errorf("the mark of %s: %w", backup.Moment(moment), backup.ErrNotFound)
+		if err == nil {
+			notify(n.standby.progress)
+		} else if ctx.Err() == nil {
+			n.noteFollowed(source, err)
 		}
-		done <- answer{mark, err}
 	}()
-	select {
-	case a := <-done:
-		return a.mark, a.err
-	case <-ctx.Done():
-		return nil, errPlaceSilent
-	}
 }
 
 // watchMark wakes followSource when the document has another mark, or a promotion.

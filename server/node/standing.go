@@ -46,12 +46,23 @@ func (m *Member) removed(ctx context.Context, strangers *peer.Quiet) bool {
 			m.node.Fatal(errors.Unwrap(err)) // what the member says
 			return true
 		}
-		if (errors.Is(err, peer.ErrOtherCluster) || errors.Is(err, cluster.ErrRefused)) && strangers.May(address) {
-			m.node.log.Error("a node that was a member does not count this one as one; if the cluster was recovered from the loss of its majority there, "+
-				"what this node holds is not part of it: empty its data folder, and have it join anew", "addr", address, "error", err)
+		if advice := standingAdvice(err); advice != "" && strangers.May(address) {
+			m.node.log.Error(advice, "addr", address, "error", err)
 		}
 	}
 	return false
+}
+
+// standingAdvice explains why a member has rejected this node, or returns "" for other errors. Neither cause proves that the node's data is obsolete.
+func standingAdvice(err error) string {
+	switch {
+	case errors.Is(err, peer.ErrOtherCluster):
+		return "a node of another cluster answers at a member's address: the address was reused, or the cluster was recovered or restored without this node. " +
+			"Keep this node's data until larder cluster status at that address shows which"
+	case errors.Is(err, cluster.ErrRefused):
+		return "the cluster refuses this node's addresses or release; the node keeps its data and asks again"
+	}
+	return ""
 }
 
 // known are the peer addresses of the others, by the document. As long as there is none, the meta group's

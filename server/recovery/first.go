@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -124,7 +125,7 @@ func findFirstPlan(ctx context.Context, c *config.Config, network peer.Network) 
 	if err != nil {
 		return nil, err
 	}
-	h, err := place.History(ctx, clusterID, id.Restoring)
+	h, err := place.Catalog(ctx, clusterID, id.Restoring)
 	if errors.Is(err, backup.ErrClusters) {
 		err = fmt.Errorf("%w; here write %s PLACE#ID", err, v.Backup.FoundingName())
 	}
@@ -146,7 +147,11 @@ func openFirst(ctx context.Context, c *config.Config, network peer.Network, at s
 	if api := node.DirectSource(at, network); api != nil {
 		return copySource(ctx, c, api)
 	}
-	bucket, err := backup.At(at, node.RandomID)
+	open := node.OpenBucket
+	if !strings.Contains(at, "://") && !filepath.IsAbs(at) { // a relative path is accepted here
+		open = func(dir string) (backup.Bucket, error) { return backup.At(dir, node.RandomID) }
+	}
+	bucket, err := open(at)
 	if err != nil {
 		return nil, err
 	}

@@ -184,7 +184,7 @@ func (r *recovery) printPlan() error {
 	}
 	p("\nTHIS MAY LOSE ACKNOWLEDGED WRITES: all that the other voters of a shard have acknowledged behind the entry at which it ends here.\n")
 	p("If another node survives, look there as well, and recover the one whose shards end at the higher term, then at the higher entry.\n")
-	p("The nodes of the old cluster cannot take part in the new one: empty their folders before they are started again.\n")
+	p("The nodes of the old cluster cannot take part in the new one, and can join it only with empty folders. Keep their data until you have checked the new cluster's.\n")
 	return t.Flush()
 }
 

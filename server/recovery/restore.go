@@ -34,7 +34,7 @@ import (
 //  3. Slots that were moving between shards get one owner (restore_slots.go), and deadlines are moved if that is asked for
 //     (restore_deadlines.go).
 //  4. The log of each shard begins with a configuration in which this node is the only voter.
-//  5. The meta group is created. Its document has the backup's shards, slots and users.
+//  5. The meta group is created. Its document has the backup's shards and slots, and the users of the restored point in time.
 //  6. The mark is removed.
 //
 // If the process ends before the last step, no server starts on the folder. The same command, or the next start with restore-from, finishes the
@@ -69,6 +69,9 @@ func PlanRestore(ctx context.Context, c *config.Config, h *backup.History, t bac
 	}
 	if goal.Target != t.String() {
 		return nil, begunOtherwise(c.Load().Dir, id.Restoring, goal.Target)
+	}
+	if err := h.ListFrom(ctx, id.Restoring); err != nil {
+		return nil, err
 	}
 	return h.Resume(id.Restoring, goal)
 }
@@ -327,6 +330,9 @@ func (r *restoring) createMetaGroup(ctx context.Context, before *cluster.Documen
 	if err != nil {
 		return fmt.Errorf("the cluster's document: %w", err)
 	}
+	if d, err = r.withRestoredUsers(ctx, d); err != nil {
+		return err
+	}
 	if v := r.config.Load(); v.Backup.FollowFrom != "" {
 		if d, err = asStandby(d, r.plan.Backup, &v.Cluster); err != nil {
 			return err
@@ -340,6 +346,19 @@ func (r *restoring) createMetaGroup(ctx context.Context, before *cluster.Documen
 		return fmt.Errorf("the cluster's document: %w", err)
 	}
 	return nil
+}
+
+// withRestoredUsers gives the document the users of the restored point in time, which may differ from the backup's.
+func (r *restoring) withRestoredUsers(ctx context.Context, d cluster.Document) (cluster.Document, error) {
+	lines, found, err := r.plan.Users(ctx)
+	if errors.Is(err, backup.ErrDamaged) { // the data matters more
+		_, _ = fmt.Fprintf(r.out, "warning: the ACL users are those of the backup, without later changes: %v\n", err)
+		return d, nil
+	}
+	if !found {
+		return d, err
+	}
+	return d.WithUsers(lines)
 }
 
 // restoreFactor: restored data needs up to about twice the backup's size, because the store compresses less.

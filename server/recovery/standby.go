@@ -57,7 +57,9 @@ func asStandby(d cluster.Document, b *backup.Backup, own *config.Cluster) (clust
 	if err != nil {
 		return d, fmt.Errorf("read-replicas: %w", err)
 	}
-	return d, nil
+	users := cluster.FollowUsers{Users: d.Users.Lines()}
+	d.Users = nil // whether they came from the source's files does not matter here
+	return users.Apply(d)
 }
 
 // forgetFollowed removes a shard's position in another cluster's log, if the backup is one of a standby cluster: the steps of a restore are refused otherwise. The

@@ -86,6 +86,9 @@ func (s *session) fetched(ls *loopShard, slot int, e *Entry, args [][]byte, w *r
 	if ask.Term == 0 { // it may not know yet all that earlier leaders have committed
 		return s.awaitProof(ls)
 	}
+	if sh.Engine.Keys().Importing() && !s.imports() { // a standby, or an import: CACHE.FILL would be refused
+		ask.Lease = 0
+	}
 	var x *buildWait
 	if offer.Missing && f.Wait > 0 {
 		x = &buildWait{session: s, shard: sh, waitAt: f.WaitAt, until: time.Now().Add(time.Duration(f.Wait) * time.Millisecond)}

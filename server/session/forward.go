@@ -104,7 +104,7 @@ func (s *session) runsAtLeader() bool {
 
 // readsHere says whether this node's own replica answers a command: a read of a READONLY connection, which may see the past.
 func (s *session) readsHere(e *Entry, args [][]byte) bool {
-	return s.readOnly && e.Own == nil && (e.Row.IsRead() || s.isReadOnlyScript(e.Row, args)) && s.host.Node.Routing.Load().Sole != nil
+	return s.mayReadStale() && e.Own == nil && (e.Row.IsRead() || s.isReadOnlyScript(e.Row, args)) && s.host.Node.Routing.Load().Sole != nil
 }
 
 // stopForwarding has this node run the session's commands again.

@@ -21,7 +21,7 @@ func (s *session) tryRead(ls *loopShard, row *command.Command, args [][]byte) (w
 	ls.reader.SetNoTouch(s.client.NoTouch && row.Name != "TOUCH")
 	ls.reader.SetImporter(s.imports())
 	w = s.writer()
-	if !s.readOnly || ls.shard.Leads() {
+	if ls.shard.Leads() || !s.mayReadStale() {
 		if outcome, err = ls.reader.Do(row, s.db, args, w); err != nil || outcome != engine.Due || !ls.shard.KeepsDue() {
 			return w, outcome, err
 		}

@@ -13,9 +13,36 @@ import (
 // their shard. This file has the others: transactions of reads, which client libraries send to learn a key's value and its time to live at
 // one moment, and commands that name no key.
 
+// mayReadStale reports whether a replica may answer the session's reads.
+func (s *session) mayReadStale() bool { return s.readOnly || s.readsLocally() }
+
+// readsLocally reports whether read-replica-local-reads applies to the session. Reads after WATCH go to the leader, or EXEC could act on a value
+// that was stale before the WATCH.
+func (s *session) readsLocally() bool {
+	return s.host.Node.ServesLocalReads() && s.origin == nil && !s.up.watches()
+}
+
+// execsLocally reports whether read-replica-local-reads applies to the session's transaction.
+func (s *session) execsLocally() bool {
+	return !s.multi.server && s.readsLocally() && s.mayReadReplica()
+}
+
+// execOnStandby runs a transaction of reads on a standby cluster. It cannot go through a batch, whose clock is that of the source's last entry.
+func (s *session) execOnStandby(ls *loopShard, e *Entry) bool {
+	if s.unfinished() > 0 {
+		return false
+	}
+	if ls.shard.Leads() || !s.mayReadReplica() {
+		if ready, done := s.ready(ls, s.multi.slot, e); !ready {
+			return done
+		}
+	}
+	return s.execAtReplica(ls, e)
+}
+
 // mayReadReplica returns whether a replica may run the session's transaction.
 func (s *session) mayReadReplica() bool {
-	return s.readOnly && s.watcher == nil && s.multi.flags&command.Write == 0
+	return s.mayReadStale() && s.watcher == nil && s.multi.flags&command.Write == 0
 }
 
 // execAtReplica runs the transaction on a replica, at once where its keys are in memory, and otherwise on a worker.
@@ -24,8 +51,11 @@ func (s *session) execAtReplica(ls *loopShard, e *Entry) bool {
 		return false
 	}
 	long := s.multi.flags&command.LongRead != 0
+	watcher := s.watcher
+	s.watcher = nil // the transaction needs no guard for the log: finishRead checks the watched keys
 	x := s.newExecution(e)
 	s.discard()
+	s.watcher = watcher
 	s.loop.stats[e.ID].Calls++
 	s.client.skipNext = false
 	if !long {
@@ -38,7 +68,7 @@ func (s *session) execAtReplica(ls *loopShard, e *Entry) bool {
 			return s.failRead(e, err)
 		}
 		if outcome == engine.Answered {
-			x.readAll()
+			x.finishRead()
 			return true
 		}
 	}
@@ -62,7 +92,7 @@ func (s *session) execAtReplica(ls *loopShard, e *Entry) bool {
 		var refusal engine.Refusal
 		switch {
 		case err == nil:
-			x.readAll()
+			x.finishRead()
 			return
 		case errors.Is(err, errClosing):
 			err = s.servedElsewhere(x.slot)
@@ -71,11 +101,29 @@ func (s *session) execAtReplica(ls *loopShard, e *Entry) bool {
 		default:
 			err = DenialText(s.host.readFailure(e.Name, err))
 		}
+		s.unwatch()
 		w := s.writer()
 		w.Error(err.Error())
 		s.served(e, w)
 	})
 	return true
+}
+
+// finishRead ends a transaction of reads. Watched keys are checked after the reads, so that no change before or during them is missed.
+func (x *execution) finishRead() {
+	s := x.session
+	if s.watcher != nil {
+		s.loop.endRead()
+		touched := s.watcher.Spoilt(true)
+		s.unwatch()
+		if touched {
+			w := s.writer()
+			w.NullArray()
+			s.served(x.entry, w)
+			return
+		}
+	}
+	x.readAll()
 }
 
 // readAll takes the replies of the data commands, which are all written. The session sends them next, with those of the server's commands.

@@ -57,7 +57,7 @@ func (s *session) read(ls *loopShard, slot int, e *Entry, args [][]byte) bool {
 		return s.ride(ls, slot, e, e.Row, args)
 	}
 	s.riding = 0
-	if !s.readOnly || ls.shard.Leads() {
+	if ls.shard.Leads() || !s.mayReadStale() {
 		if ready, done := s.ready(ls, slot, e); !ready {
 			return done
 		}

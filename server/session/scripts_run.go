@@ -39,7 +39,7 @@ func (s *session) script(e *Entry, args [][]byte) bool {
 	if s.unfinished() > 0 {
 		return s.ride(ls, slot, e, logged, asLogged)
 	}
-	if !s.readOnly || ls.shard.Leads() {
+	if ls.shard.Leads() || !s.mayReadStale() {
 		if ready, done := s.ready(ls, slot, e); !ready {
 			return done
 		}

@@ -251,7 +251,7 @@ func execCommand(s *session, e *Entry, _ [][]byte) bool {
 		s.loop.endRead()
 		return s.postpone()
 	}
-	if m.leader || s.up.watches() {
+	if m.leader && !s.execsLocally() || s.up.watches() {
 		forward, wait := s.forwarded()
 		if wait {
 			return false
@@ -295,6 +295,8 @@ func execCommand(s *session, e *Entry, _ [][]byte) bool {
 		s.loop.stats[e.ID].Calls++
 		s.client.skipNext = false
 		s.runningExec = x
+	case m.flags&command.Write == 0 && ls.shard.Engine.Keys().Following() != nil:
+		return s.execOnStandby(ls, e)
 	case s.watcher != nil:
 		x := s.newExecution(e)
 		s.multi = nil

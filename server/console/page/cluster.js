@@ -98,9 +98,10 @@ export function Cluster() {
     <${Fault} of=${error} /><${Outcome} of=${state} />
     ${standby.length > 0 && html`<${Standby} shards=${standby} changes=${changes} busy=${state.busy}
       promote=${() => act(async () => {
-        const {moment: at} = await call("POST", "/v1/promote", {})
+        const {moment: at, warnings = []} = await call("POST", "/v1/promote", {})
         reload()
-        return `The cluster takes writes. It has all that its source had at ${new Date(at).toISOString()}, and nothing later.`
+        return `The cluster takes writes. It has all that its source had at ${new Date(at).toISOString()}, and nothing later.` +
+          warnings.map(text => ` Warning: ${text}.`).join("")
       })} />`}
     ${(text || Math.max(nodes.size, shards.length) > portion) && html`<p class="line"><label class="grow">Find an address, a zone or a shard's number
       <input type="search" value=${sought} autocapitalize="off" autocomplete="off" spellcheck=${false} onInput=${e => seek(e.target.value)} /></label></p>`}

@@ -1,0 +1,89 @@
+package cluster
+
+import (
+	"slices"
+)
+
+// A standby cluster has the users of its source, and may have users of its own with other names. Users.Followed tells them apart.
+
+// followedUsersLevel is the feature level of the first release that knows Users.Followed.
+const followedUsersLevel = 4
+
+// Lines returns the line of each user. u may be nil.
+func (u *Users) Lines() (lines [][]byte) {
+	if u == nil {
+		return nil
+	}
+	for _, user := range u.List {
+		lines = append(lines, user.Line)
+	}
+	return lines
+}
+
+// FollowUsers is the Op that gives a standby cluster the current users of its source. They replace the standby's own users of the same names.
+type FollowUsers struct {
+	Users [][]byte `json:"users"`
+}
+
+// Apply implements Op.
+func (o FollowUsers) Apply(d Document) (Document, error) {
+	if d.Source == "" || d.Promoted != nil {
+		return d, errNoStandby
+	}
+	if d.Users == nil && len(o.Users) == 0 {
+		return d, nil
+	}
+	if old := find(d.Nodes, func(n *Node) bool { return n.FeatureLevel < followedUsersLevel }); old != nil {
+		return d, refuse("node %s has an earlier release: upgrade it", old.Client)
+	}
+	next := Users{Version: 1}
+	for _, line := range o.Users {
+		next.Followed = append(next.Followed, userName(line))
+	}
+	slices.Sort(next.Followed)
+	if d.Users != nil {
+		next.Version, next.FromFiles = d.Users.Version+1, d.Users.FromFiles
+		next.List = slices.DeleteFunc(slices.Clone(d.Users.List), func(u User) bool {
+			return d.Users.follows(userName(u.Line)) || next.follows(userName(u.Line))
+		})
+	}
+	return d.withUsers(next, o.Users)
+}
+
+func (u *Users) follows(name string) bool {
+	_, found := slices.BinarySearch(u.Followed, name)
+	return found
+}
+
+// checkOwn refuses a change of a user who follows the source, since the next mark would undo it.
+func (o ChangeUsers) checkOwn(u *Users) error {
+	names := slices.Clone(o.Remove)
+	for _, line := range o.Set {
+		names = append(names, userName(line))
+	}
+	if i := slices.IndexFunc(names, u.follows); i >= 0 {
+		return refuse("user %.100q follows the source of this standby cluster: change it there", names[i])
+	}
+	return nil
+}
+
+// ownUsers returns the users with none marked as following a source.
+func ownUsers(u *Users) *Users {
+	if u == nil || u.Followed == nil {
+		return u
+	}
+	own := *u
+	own.Followed = nil
+	return &own
+}
+
+// WithUsers returns the document with exactly these users.
+func (d Document) WithUsers(lines [][]byte) (Document, error) {
+	next := Users{Version: 1}
+	if d.Users != nil {
+		next.Version, next.FromFiles = d.Users.Version+1, d.Users.FromFiles
+	} else if len(lines) == 0 {
+		return d, nil
+	}
+	return d.withUsers(next, lines)
+}

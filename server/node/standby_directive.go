@@ -1,0 +1,71 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/server/config"
+)
+
+// Only a new cluster can become a standby. A node that ignored follow-from would accept writes while its operator takes it for a standby, so it
+// refuses the directive. The exception is a promoted standby whose configuration still names its former source.
+
+// followFromFile is the file in the data directory that has the follow-from with which the node was last a standby.
+const followFromFile = "follow-from"
+
+// guardFollowFrom checks follow-from now, and whenever it changes.
+func (m *Member) guardFollowFrom() error {
+	m.node.config.OnChange(func(_, v *config.Values) error { return m.checkFollowFrom(v, m.View()) }, "follow-from")
+	if view := m.View(); view != nil {
+		return m.checkFollowFrom(m.node.config.Load(), view)
+	}
+	return nil
+}
+
+// checkFollowFromLater is for a node that has started without the cluster metadata.
+func (m *Member) checkFollowFromLater(ctx context.Context) {
+	for view := range m.Meta.Load().Views(ctx, time.Hour) {
+		if err := m.checkFollowFrom(m.node.config.Load(), view); err != nil {
+			m.node.Fatal(err)
+		}
+		return
+	}
+}
+
+// checkFollowFrom returns an error if follow-from is set but would have no effect.
+func (m *Member) checkFollowFrom(v *config.Values, view *cluster.View) error {
+	from := v.Backup.FollowFrom
+	if from == "" {
+		return nil
+	}
+	if view == nil {
+		return cluster.ErrNoDocument
+	}
+	path := filepath.Join(v.Dir, followFromFile)
+	recorded, err := os.ReadFile(path)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	const remedy = "remove follow-from to keep serving this data, or start all nodes with new data directories to create a standby"
+	switch d := view.Document; {
+	case d.Source != "":
+	case d.Promoted == nil:
+		return fmt.Errorf("follow-from is set, but %s belongs to cluster %.8s, which is not a standby: %s", v.Dir, d.ClusterID, remedy)
+	case len(recorded) > 0 && string(recorded) != from: // without a record, the node joined after the promotion or had an earlier release
+		return fmt.Errorf("follow-from is set, but %s belongs to a cluster that followed %s and was promoted: %s", v.Dir, recorded, remedy)
+	default:
+		m.node.log.Warn("follow-from has no effect, because this cluster was promoted and accepts writes: remove the directive")
+	}
+	if string(recorded) != from {
+		if err := config.ReplaceFile(path, from); err != nil { // a full disk must not prevent a start
+			m.node.log.Warn("follow-from cannot be recorded in the data directory", "error", err)
+		}
+	}
+	return nil
+}

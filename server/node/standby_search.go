@@ -1,0 +1,116 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"time"
+
+	"github.com/larder-db/larder/backup"
+	"github.com/larder-db/larder/cluster"
+)
+
+// standbyGapGrace is how long the log may be missing before a mark until that is reported. A replica of a bucket receives objects in any order.
+const standbyGapGrace = 30 * time.Second
+
+// errLogLate wraps the reason why marks have been out of reach for standbyGapGrace.
+var errLogLate = errors.New("the standby waits for objects that follow-from does not have")
+
+// searchMark finds the newest mark after current up to which the logs of the shards led here are stored. In a round of a promotion it also
+// records that nothing else in the bucket has later writes.
+func (n *Node) searchMark(ctx context.Context, follower *backup.Follower, current *cluster.StandbyMark, hold uint64) error {
+	s := &n.standby
+	until := time.Now().Add(-n.config.Load().Backup.FollowDelay)
+	search := backup.Search{After: current.Time, Until: until.UnixMilli(), Positions: n.ledPositions(), LastShard: n.Member.View().Document.LastShard}
+	found, err := follower.Search(ctx, search)
+	if err != nil {
+		return err
+	}
+	reached := backup.Mark{Time: current.Time, Shards: maps.Clone(search.Positions)} // the first mark names no shards
+	for shard, at := range current.Shards {
+		reached.Shards[shard] = backup.Position(at)
+	}
+	if found.Reachable != 0 {
+		mark, err := follower.Mark(ctx, found.Reachable)
+		if err != nil {
+			return err
+		}
+		reached = *mark
+		_, err = n.usersChange(follower, mark)
+		s.noteUsers(err)
+	}
+	stalledFor := s.recordSearch(search, found, n.uptime())
+	if hold != 0 && !found.More {
+		if err := checkNothingLater(ctx, follower, found, reached, search.Until); err != nil {
+			return err
+		}
+		s.markChecked(search.Positions, hold)
+	}
+	switch newest := max(found.Newest, current.Time); {
+	case found.Reachable == 0 && errors.Is(found.Missing, backup.ErrLogBranch):
+		return fmt.Errorf("%w: %w: %w", errLogLate, found.Missing, errStandbyAnew)
+	case stalledFor >= standbyGapGrace:
+		return fmt.Errorf("%w: %w; if the bucket is a replica they may still arrive, and otherwise a new standby is needed", errLogLate, found.Missing)
+	case found.Missing == nil && !found.More && until.Sub(time.UnixMilli(newest)) > followSilence:
+		return fmt.Errorf("%w since %s: it is down, has no backup-log-interval, or was restored as a new cluster", errNoComplete, backup.Moment(newest))
+	}
+	return nil
+}
+
+// checkNothingLater returns an error unless it is certain that the bucket has no complete writes after a mark.
+func checkNothingLater(ctx context.Context, follower *backup.Follower, found backup.Found, reached backup.Mark, until int64) error {
+	if errors.Is(found.Missing, backup.ErrDamaged) {
+		return found.Missing
+	}
+	if found.Newest == 0 { // an unmounted directory looks like an idle source
+		if err := checkHasSource(ctx, follower.Place, follower.Cluster); err != nil {
+			return err
+		}
+	}
+	return follower.CheckBackups(ctx, reached, until, found.Missing != nil)
+}
+
+func checkHasSource(ctx context.Context, place *backup.Place, source string) error {
+	found, err := place.HasCluster(ctx, source)
+	if err == nil && !found {
+		err = fmt.Errorf("follow-from has nothing of cluster %.8s: check the path, and that its file system is mounted", source)
+	}
+	return err
+}
+
+// ledPositions returns how far the shards that this node leads have followed the source.
+func (n *Node) ledPositions() map[uint32]backup.Position {
+	positions := map[uint32]backup.Position{}
+	for _, sh := range n.Local() {
+		at := sh.Engine.Keys().Following()
+		if _, leads := sh.Group.Leadership(); leads && at != nil {
+			positions[sh.ID] = backup.Position{Index: at.Index, Term: at.Term}
+		}
+	}
+	return positions
+}
+
+// recordSearch stores the result of a search, and returns for how long there have been marks but none in reach.
+func (s *standby) recordSearch(search backup.Search, found backup.Found, now time.Duration) (stalledFor time.Duration) {
+	if found.Reachable != 0 {
+		defer notify(s.progress)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.nextMarks, s.mu.unreachable = map[uint32]int64{}, ""
+	for shard := range search.Positions {
+		s.mu.nextMarks[shard] = found.Reachable
+	}
+	if found.Missing != nil {
+		s.mu.unreachable = fmt.Sprintf("follow-from has a mark of %s that cannot be reached: %v", backup.Moment(found.Newest), found.Missing)
+	}
+	if found.Missing == nil || found.Reachable != 0 {
+		s.mu.stalledSince = 0
+		return 0
+	}
+	if s.mu.stalledSince == 0 {
+		s.mu.stalledSince = now
+	}
+	return now - s.mu.stalledSince
+}

@@ -67,7 +67,7 @@ func TestTypedCountMinSketches(t *testing.T) {
 		counts, err := c.CMSIncrBy(ctx, key, "a", 3, "b", 4).Result()
 		want("CMSIncrBy", counts, err, "[3 4]")
 		info, err := c.CMSInfo(ctx, key).Result()
-		want("CMSInfo", info, err, "{2000 7 7 4}")
+		want("CMSInfo", info, err, "{2000 7 7 0}")
 		payload, err := c.Dump(ctx, key).Result()
 		if err != nil {
 			t.Fatal(err)

@@ -241,8 +241,8 @@ func (h *worker) try(address string, slot uint16, s *stretch, is, next *Stage) (
 	}
 	*is = *next
 	for i, one := range r.list {
-		if one.refused != "" && one.refused != noSuchKey {
-			return fmt.Errorf("%w: %s: %w", errDiffers, s.name(h.sent[i]), one.refused)
+		if refused := one.divergence(); refused != "" {
+			return fmt.Errorf("%w: %s: %w", errDiffers, s.name(h.sent[i]), refused)
 		}
 	}
 	return nil

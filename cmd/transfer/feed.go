@@ -101,6 +101,7 @@ type feed struct {
 	calls    int
 	skips    bool // what Larder does not have is left out, and noted in foreign
 	foreign  map[string]*unsupported
+	defaults func() filterDefaults
 
 	db      int
 	inMulti bool
@@ -134,7 +135,7 @@ func newFeed(link *psync.Link, db int, skips bool) *feed {
 
 func cutFeed(stream io.Reader, start uint64, arrived func(uint64) (time.Time, bool), db int, skips bool) *feed {
 	f := &feed{received: &countingReader{Reader: stream}, start: start, arrived: arrived, db: db, skips: skips, foreign: map[string]*unsupported{},
-		bytes: stretchBytes, calls: stretchCalls}
+		bytes: stretchBytes, calls: stretchCalls, defaults: func() filterDefaults { return nil }}
 	f.in = bufio.NewReaderSize(f.received, ioBytes)
 	f.changed = sync.NewCond(&f.mu)
 	return f
@@ -252,6 +253,9 @@ func (f *feed) command(next *stretch) error {
 func (f *feed) data(next *stretch, args [][]byte) error {
 	next.at = f.offset()
 	if args = withoutStorageHints(args); args == nil {
+		return nil
+	}
+	if args = explicitModuleCommand(args, f.defaults); args == nil {
 		return nil
 	}
 	row := command.Lookup(args[0])

@@ -301,6 +301,9 @@ func (r *replay) do(args [][]byte) error {
 	if args = withoutStorageHints(args); args == nil {
 		return nil
 	}
+	if args = explicitModuleCommand(args, func() filterDefaults { return nil }); args == nil {
+		return nil
+	}
 	row := command.Lookup(args[0])
 	args, unknown := restorable(row, args)
 	if unknown == nil && row != nil && row.Resolve(args).Flags&command.Write != 0 && !row.BySHA() {
@@ -408,9 +411,7 @@ func (r *replay) End(i int) {
 			return
 		}
 	}
-	why := strings.TrimSpace(string(r.out.Buf[1:]))
-	if why == "ERR no such key" { // a BITFIELD that made a key of zeros is not in the log of Redis 7.0, which goes on here as well
-		return
+	if why := encodedDivergence(r.out.Buf); why != "" {
+		r.err = fmt.Errorf("%.100q cannot be replayed: %s", args, why)
 	}
-	r.err = fmt.Errorf("%.100q cannot be replayed: %s", args, why)
 }

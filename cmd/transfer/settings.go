@@ -3,6 +3,7 @@ package transfer
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -45,6 +46,9 @@ func CopySettings(source *Dialer, from string, target *Dialer, to string) (*Sett
 	}
 	if err == nil {
 		err = s.compare(old, here)
+	}
+	if err == nil {
+		s.compareFilterDefaults(readFilterDefaults(source, from))
 	}
 	return s, err
 }
@@ -208,6 +212,15 @@ func (s *Settings) compare(old, here *conn) error {
 		s.warn("%s is %q at the source, and %q here: CONFIG SET %[1]s %[2]q", name, there, own)
 	}
 	return nil
+}
+
+// compareFilterDefaults warns of directives on which applications may rely for the sizes of new filters.
+func (s *Settings) compareFilterDefaults(source filterDefaults) {
+	for _, name := range slices.Sorted(maps.Keys(stockFilterDefaults)) {
+		if there, own := source[name], stockFilterDefaults[name]; there != "" && there != own {
+			s.warn("%s is %s at the source, and always %s here: have applications create their filters with %s.RESERVE", name, there, own, strings.ToUpper(name[:2]))
+		}
+	}
 }
 
 func number(text string) int {

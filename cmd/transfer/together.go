@@ -16,10 +16,11 @@ func (f *follower) appliers() (all []*applier, err error) {
 			return nil, err
 		}
 	}
+	defaults := sync.OnceValue(func() filterDefaults { return readFilterDefaults(&f.Source, f.From) })
 	learns := make(chan struct{}, 1)
 	for _, m := range f.masters {
 		cut := newFeed(m.link, m.stage.DB, f.SkipUnsupported)
-		cut.of = m
+		cut.of, cut.defaults = m, defaults
 		a := &applier{feed: cut, link: m.link, history: m.link.History, stage: m.stage, of: m}
 		if offsets == nil {
 			a.worker = newHand(f.asked, &f.importing, nil)

@@ -4,11 +4,14 @@ import (
 	"slices"
 
 	"github.com/larder-db/larder/engine/rights"
+	"github.com/larder-db/larder/engine/value/document"
 )
 
-// UseOf is what a full command does with the keys of one of its specifications. For two commands that hangs on their options.
+// UseOf is what a full command does with the keys of one of its specifications. For some commands that depends on their arguments.
 func (c *Command) UseOf(k *KeySpec, args [][]byte) KeyUse {
 	switch {
+	case c.writesJSON() && c.hasConditions(args):
+		return k.Use | Access
 	case k.Use&VariableFlags == 0:
 		return k.Use
 	case c.Name == "SET" && !slices.ContainsFunc(args[min(3, len(args)):], func(arg []byte) bool { return isWord(arg, "GET") }):
@@ -17,6 +20,32 @@ func (c *Command) UseOf(k *KeySpec, args [][]byte) KeyUse {
 		return RO | Access
 	}
 	return k.Use &^ VariableFlags
+}
+
+func (c *Command) writesJSON() bool { return c.Flags&Write != 0 && c.Group == "json" }
+
+// hasConditions reports whether a JSON write has a path with a condition. Its reply then depends on the document's values.
+func (c *Command) hasConditions(args [][]byte) bool {
+	for i := 2; i < len(args); i += 3 {
+		if document.MayHaveCondition(args[i]) {
+			return true
+		}
+		if c.Name != "JSON.MSET" {
+			break
+		}
+	}
+	return false
+}
+
+// legacyAccess changes the result of KeyAccess to that of entries below exactModules.
+func (c *Command) legacyAccess(keys []rights.Key) {
+	for i := range keys {
+		if c.writesJSON() {
+			keys[i].Access = c.Keys[0].Use.access()
+		} else if c.Name == "TDIGEST.ADD" {
+			keys[i].Access |= rights.Read
+		}
+	}
 }
 
 // onlyGets says whether the operations of BITFIELD change nothing. Unknown words count as changes, as in Redis.
@@ -47,7 +76,7 @@ func (u KeyUse) access() (a rights.Access) {
 
 // OneKey says that the command always names one key, at position 1, and what it does with it.
 func (c *Command) OneKey() (access rights.Access, ok bool) {
-	if len(c.Keys) != 1 || !c.Keys[0].isOne() || c.Keys[0].Use&VariableFlags != 0 {
+	if len(c.Keys) != 1 || !c.Keys[0].isOne() || c.Keys[0].Use&VariableFlags != 0 || c.writesJSON() {
 		return 0, false
 	}
 	return c.Keys[0].Use.access(), true

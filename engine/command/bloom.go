@@ -21,6 +21,10 @@ var bloomCommands = []Command{
 		Group: "bloom", Since: "8.0.0", Summary: "Returns how many items were added to a Bloom filter.", Syntax: "key", Complexity: "O(1)",
 	},
 	{
+		Name: "BF.DEBUG", Arity: 2, Flags: ReadOnly | Fast, Keys: oneKey(RO), Do: bfDebug,
+		Group: "bloom", Since: "8.0.0", Summary: "Describes the parts of a Bloom filter.", Syntax: "key", Complexity: "O(1)",
+	},
+	{
 		Name: "BF.EXISTS", Arity: 3, Flags: ReadOnly | Fast, Keys: oneKey(RO), Do: bfExists,
 		Group: "bloom", Since: "8.0.0", Summary: "Determines whether an item may be in a Bloom filter.", Syntax: "key item", Complexity: "O(K)",
 	},
@@ -138,8 +142,14 @@ func existingFilter(tx *keyspace.Tx, key []byte, w reply.Writer) (*bloom.Filter,
 	return f, f != nil
 }
 
+// maxErrorRate is the highest error rate of a new filter. Redis lowers a higher one to it.
+const maxErrorRate = 0.25
+
 // create makes the filter that a command has asked for.
 func (f *wish) create(b *valueBytes, w reply.Writer) (*bloom.Filter, bool) {
+	if b.tx.Level() >= exactModules {
+		f.rate = min(f.rate, maxErrorRate)
+	}
 	made, err := bloom.Create(b, uint64(f.capacity), f.rate, uint32(f.growth), f.options)
 	if err != nil {
 		w.Error("ERR " + err.Error())
@@ -340,7 +350,7 @@ func bfInsert(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Error("ERR wrong number of arguments for 'bf.insert' command")
 		return
 	}
-	if wanted.existing && shaped {
+	if wanted.existing && shaped && tx.Level() < exactModules {
 		w.Error("ERR NOCREATE goes with neither CAPACITY nor ERROR, which are for a new filter")
 		return
 	}
@@ -402,23 +412,26 @@ func bfInfo(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 }
 
 func bfScanDump(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	f, ok := existingFilter(tx, args[1], w)
-	if !ok {
+	f, b, ok := lookupFilter(tx, args[1], w)
+	if ok && f == nil {
+		w.Error(filterMissing)
+	}
+	if f == nil {
 		return
 	}
 	at, ok := intArgOr(w, args[2], "ERR Second argument must be numeric")
 	if !ok {
 		return
 	}
-	next, chunk := int64(1), []byte(nil)
-	if at == 0 {
-		chunk = f.Header()
-	} else {
-		next, chunk = f.Chunk(at)
-	}
 	w.Array(2)
+	if at == 0 {
+		w.Int(1)
+		w.Bulk(f.Header())
+		return
+	}
+	next, from, to := f.ChunkRange(at)
 	w.Int(next)
-	w.Bulk(chunk)
+	b.reply(from, to, w)
 }
 
 func bfLoadChunk(tx *keyspace.Tx, args [][]byte, w reply.Writer) {

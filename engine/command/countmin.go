@@ -176,15 +176,22 @@ func cmsInfo(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if !ok {
 		return
 	}
-	w.Map(4)
+	withCell := k.Cell != countmin.UsualCell || tx.Level() < exactModules // some clients accept only the three fields of Redis 8.8
+	if withCell {
+		w.Map(4)
+	} else {
+		w.Map(3)
+	}
 	w.Simple("width")
 	w.Int(int64(k.Width))
 	w.Simple("depth")
 	w.Int(int64(k.Depth))
 	w.Simple("count")
 	w.Int(k.Sum)
-	w.Simple("cell_size")
-	w.Int(int64(k.Cell))
+	if withCell {
+		w.Simple("cell_size")
+		w.Int(int64(k.Cell))
+	}
 }
 
 // maxMergedCells limits the cells that the sources of CMS.MERGE have together.

@@ -30,6 +30,10 @@ var cuckooCommands = []Command{
 		Group: "cuckoo", Since: "8.0.0", Summary: "Returns how often an item may have been added to a cuckoo filter.", Syntax: "key item", Complexity: "O(K)",
 	},
 	{
+		Name: "CF.DEBUG", Arity: 2, Flags: ReadOnly | Fast, Keys: oneKey(RO), Do: cfDebug,
+		Group: "cuckoo", Since: "8.0.0", Summary: "Describes a cuckoo filter in one line.", Syntax: "key", Complexity: "O(1)",
+	},
+	{
 		Name: "CF.DEL", Arity: 3, Flags: Write | Fast, Keys: oneKey(RW | Delete), Do: cfDel, Event: "cf.del",
 		Group: "cuckoo", Since: "8.0.0", Summary: "Removes an item from a cuckoo filter, once.", Syntax: "key item", Complexity: "O(K)",
 	},
@@ -111,40 +115,56 @@ func createCuckoo(b *valueBytes, shape cuckoo.Shape, w reply.Writer) (*cuckoo.Fi
 	return f, err == nil
 }
 
+// cuckooOptions describe the filter that a command creates.
+type cuckooOptions struct {
+	capacity, bucketSize, iterations, expansion int64
+	noCreate                                    bool
+}
+
+var usualCuckoo = cuckooOptions{capacity: cuckooCapacity, bucketSize: cuckooBucket, iterations: cuckooIterations, expansion: cuckooExpansion}
+
+const smallCuckoo = "Capacity must be at least (BucketSize * 2)"
+
+// parseShape reads BUCKETSIZE, MAXITERATIONS or EXPANSION with its number. Otherwise it answers the error and returns false.
+func (o *cuckooOptions) parseShape(word, number []byte, w reply.Writer) (ok bool) {
+	for _, option := range []struct {
+		name     string
+		n        *int64
+		from, to int64
+	}{{"BUCKETSIZE", &o.bucketSize, 1, 255}, {"MAXITERATIONS", &o.iterations, 1, 65535}, {"EXPANSION", &o.expansion, 0, 32768}} {
+		if !isWord(word, option.name) {
+			continue
+		}
+		if *option.n, ok = intArgOr(w, number, "Couldn't parse "+option.name); ok && (*option.n < option.from || *option.n > option.to) {
+			w.Error(fmt.Sprintf("%s: value must be an integer between %d and %d, inclusive.", option.name, option.from, option.to))
+			return false
+		}
+		return ok
+	}
+	w.Error(reply.Syntax)
+	return false
+}
+
+func (o *cuckooOptions) shape() cuckoo.Shape {
+	return cuckoo.ShapeFor(uint64(o.capacity), uint16(o.bucketSize), uint16(o.iterations), uint16(o.expansion))
+}
+
 func cfReserve(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if len(args)%2 == 0 {
 		w.Error("ERR wrong number of arguments for 'cf.reserve' command")
 		return
 	}
-	capacity, ok := intArgOr(w, args[2], "Bad capacity")
-	if !ok {
+	o, ok := usualCuckoo, false
+	if o.capacity, ok = intArgOr(w, args[2], "Bad capacity"); !ok {
 		return
 	}
-	options := []struct {
-		name        string
-		n, from, to int64
-	}{{"BUCKETSIZE", cuckooBucket, 1, 255}, {"MAXITERATIONS", cuckooIterations, 1, 65535}, {"EXPANSION", cuckooExpansion, 0, 32768}}
-next:
 	for i := 3; i < len(args); i += 2 {
-		for j := range options {
-			o := &options[j]
-			if !isWord(args[i], o.name) {
-				continue
-			}
-			if o.n, ok = intArgOr(w, args[i+1], "Couldn't parse "+o.name); !ok {
-				return
-			}
-			if o.n < o.from || o.n > o.to {
-				w.Error(fmt.Sprintf("%s: value must be an integer between %d and %d, inclusive.", o.name, o.from, o.to))
-				return
-			}
-			continue next
+		if !o.parseShape(args[i], args[i+1], w) {
+			return
 		}
-		w.Error(reply.Syntax)
-		return
 	}
-	if capacity < 2*options[0].n {
-		w.Error("Capacity must be at least (BucketSize * 2)")
+	if o.capacity < 2*o.bucketSize {
+		w.Error(smallCuckoo)
 		return
 	}
 	f, b, ok := lookupCuckoo(tx, args[1], w)
@@ -155,40 +175,83 @@ next:
 		w.Error("ERR item exists")
 		return
 	}
-	if _, ok := createCuckoo(b, cuckoo.ShapeFor(uint64(capacity), uint16(options[0].n), uint16(options[1].n), uint16(options[2].n)), w); ok {
+	if _, ok := createCuckoo(b, o.shape(), w); ok {
 		w.Simple(reply.OK)
 	}
 }
 
+// followsSource reports whether the command has to do what an import's source has done, where Larder's own clients get other results.
+func followsSource(tx *keyspace.Tx) bool { return tx.Importer() && tx.Level() >= exactModules }
+
 // cuckooFor opens the filter under a key, or creates one, for a command that adds so many items.
-func cuckooFor(tx *keyspace.Tx, key []byte, capacity int64, creates bool, items int, w reply.Writer) (*cuckoo.Filter, bool) {
+func cuckooFor(tx *keyspace.Tx, key []byte, o cuckooOptions, items int, w reply.Writer) (*cuckoo.Filter, bool) {
 	f, b, ok := lookupCuckoo(tx, key, w)
 	switch {
 	case !ok:
 	case f != nil:
-		return f, withinSteps(tx, items*f.Steps(), w)
-	case !creates:
+		ok = withinSteps(tx, items*f.Steps(), w)
+	case o.noCreate:
 		w.Error(filterMissing)
+		return nil, false
 	case withinSteps(tx, items*(2+cuckooIterations), w):
-		return createCuckoo(b, cuckoo.ShapeFor(uint64(capacity), cuckooBucket, cuckooIterations, cuckooExpansion), w)
+		f, ok = createCuckoo(b, o.shape(), w)
+	default:
+		return nil, false
 	}
-	return nil, false
+	if ok {
+		f.AllIterations = followsSource(tx)
+	}
+	return f, ok
 }
+
+// maxExpansions is the error of a filter that would grow, but has all its parts or bytes.
+const maxExpansions = "Maximum expansions reached"
 
 func cfAdd(onlyNew bool) Handler {
 	return func(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-		f, ok := cuckooFor(tx, args[1], cuckooCapacity, true, 1, w)
+		f, ok := cuckooFor(tx, args[1], usualCuckoo, 1, w)
 		if !ok {
 			return
 		}
 		tx.StriveMore(len(args[2]))
-		added, err := f.Add(args[2], onlyNew)
-		if err != nil {
+		switch added, err := f.Add(args[2], onlyNew); {
+		case errors.Is(err, cuckoo.ErrFull) && f.Expansion > 0 && tx.Level() >= exactModules:
+			w.Error(maxExpansions)
+		case err != nil:
 			w.Error(err.Error())
-			return
+		default:
+			w.Bool(added)
 		}
-		w.Bool(added)
 	}
+}
+
+// parseInsert reads the arguments of CF.INSERT and returns the items, if there are any. An importer may also give the options of CF.RESERVE, since its
+// source may have other defaults. ok is false where an error has been answered.
+func (o *cuckooOptions) parseInsert(tx *keyspace.Tx, args [][]byte, w reply.Writer) (items [][]byte, ok bool) {
+	for ; len(args) > 0 && !isWord(args[0], "ITEMS"); args = args[1:] {
+		switch {
+		case isWord(args[0], "NOCREATE"):
+			o.noCreate = true
+			continue
+		case isWord(args[0], "CAPACITY") && len(args) > 1:
+			if o.capacity, ok = intArgOr(w, args[1], "Bad capacity"); !ok {
+				return nil, false
+			}
+			if o.capacity < 2*cuckooBucket && (o.capacity < 2 || !followsSource(tx)) {
+				w.Error(smallCuckoo)
+				return nil, false
+			}
+		case followsSource(tx) && len(args) > 1:
+			if !o.parseShape(args[0], args[1], w) {
+				return nil, false
+			}
+		default:
+			w.Error("Unknown argument received")
+			return nil, false
+		}
+		args = args[1:]
+	}
+	return args[min(1, len(args)):], true
 }
 
 func cfInsert(onlyNew bool) Handler {
@@ -197,38 +260,25 @@ func cfInsert(onlyNew bool) Handler {
 		name = "cf.insertnx"
 	}
 	return func(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-		capacity, creates, i := int64(cuckooCapacity), true, 2
-		for ; i < len(args) && !isWord(args[i], "ITEMS"); i++ {
-			switch {
-			case isWord(args[i], "NOCREATE"):
-				creates = false
-			case isWord(args[i], "CAPACITY") && i+1 < len(args):
-				i++
-				var ok bool
-				if capacity, ok = intArgOr(w, args[i], "Bad capacity"); !ok {
-					return
-				}
-				if capacity < 2*cuckooBucket {
-					w.Error("Capacity must be at least (BucketSize * 2)")
-					return
-				}
-			default:
-				w.Error("Unknown argument received")
-				return
-			}
-		}
-		if i+1 >= len(args) {
-			w.Error("ERR wrong number of arguments for '" + name + "' command")
-			return
-		}
-		f, ok := cuckooFor(tx, args[1], capacity, creates, len(args)-i-1, w)
+		o := usualCuckoo
+		items, ok := o.parseInsert(tx, args[2:], w)
 		if !ok {
 			return
 		}
-		w.Array(len(args) - i - 1)
-		for _, item := range args[i+1:] {
+		if len(items) == 0 {
+			w.Error("ERR wrong number of arguments for '" + name + "' command")
+			return
+		}
+		f, ok := cuckooFor(tx, args[1], o, len(items), w)
+		if !ok {
+			return
+		}
+		w.Array(len(items))
+		for _, item := range items {
 			tx.StriveMore(len(item))
 			switch added, err := f.Add(item, onlyNew); {
+			case errors.Is(err, cuckoo.ErrFull) && f.Expansion > 0 && followsSource(tx): // the source's filter has grown
+				w.Error("ERR the cuckoo filter cannot grow further; the source may have a larger cf-initial-size or cf-max-expansions")
 			case errors.Is(err, cuckoo.ErrFull):
 				w.Int(-1)
 			case err != nil:
@@ -329,19 +379,22 @@ func cfScanDump(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if !ok {
 		return
 	}
-	f, ok := existingCuckoo(tx, args[1], filterMissing, w)
-	if !ok {
+	f, b, ok := lookupCuckoo(tx, args[1], w)
+	if ok && f == nil {
+		w.Error(filterMissing)
+	}
+	if f == nil {
 		return
 	}
-	next, chunk := int64(1), []byte(nil)
-	if at == 0 && f.Items > 0 {
-		chunk = f.Header()
-	} else {
-		next, chunk = f.Chunk(at)
-	}
 	w.Array(2)
+	if at == 0 && f.Items > 0 {
+		w.Int(1)
+		w.Bulk(f.Header())
+		return
+	}
+	next, from, to := f.ChunkRange(at)
 	w.Int(next)
-	w.Bulk(chunk) // at the end an empty one: some clients take null for an error
+	b.reply(from, to, w) // at the end an empty one: some clients take null for an error
 }
 
 func cfLoadChunk(tx *keyspace.Tx, args [][]byte, w reply.Writer) {

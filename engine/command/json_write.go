@@ -146,7 +146,7 @@ func (d *pendingDocument) fitsStored() bool {
 // setPending sets the path in the pending document. ok is false where the command has been answered.
 func (d *pendingDocument) setPending(node []byte) (ok bool) {
 	exact := d.tx.Level() >= exactModules
-	if exact && d.tx.Importer() && !d.fitsStored() && d.budget.Err() == nil { // Redis has skipped this value, and set the others
+	if followsSource(d.tx) && !d.fitsStored() && d.budget.Err() == nil { // Redis has skipped this value, and set the others
 		return true
 	}
 	d.places = nil
@@ -244,6 +244,8 @@ func jsonMerge(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	s, ok := choose(tx, args[1], args[2], w)
 	switch {
 	case !ok:
+	case followsSource(tx) && (len(s.places) == 0 || document.KindOf(patch) == document.Null): // Redis stores these nulls
+		s.answerSet(s.set(patch, false, false))
 	case len(s.places) > 0:
 		s.answerSet(s.editOrError(s.fitting(anyNode), document.Merging(s.budget, patch)))
 	default: // a missing value becomes the patch, without its nulls

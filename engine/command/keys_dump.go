@@ -7,6 +7,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/engine/value/document"
 	"github.com/larder-db/larder/engine/value/rdb"
 )
 
@@ -65,16 +66,34 @@ func dumpLarge(tx *keyspace.Tx, key []byte, e keyspace.Entry, w reply.Spooler) e
 		size += len(part)
 		payload.Raw(part)
 	}
-	if e.Kind == value.String && tx.LongString(tx.DB(), key).Len() > maxCompressedDump {
+	var err error
+	switch streams := e.Long() && e.Kind != value.TDigest && tx.LongString(tx.DB(), key).Len() > maxCompressedDump; {
+	case !streams:
+		err = rdb.WriteDump(objectUnder(tx, tx.DB(), key, e), write)
+	case e.Kind == value.String:
 		s := tx.LongString(tx.DB(), key)
 		rdb.WriteStringDump(s.Len(), s.Range(0, s.Len()), write)
-	} else if err := rdb.WriteDump(objectUnder(tx, tx.DB(), key, e), write); err != nil {
+	default:
+		err = dumpModule(tx, key, e.Kind, write)
+	}
+	if err != nil {
 		return err
 	}
 	w.BeginBulk(size)
 	payload.Flush()
 	w.EndBulk()
 	return nil
+}
+
+// dumpModule writes the payload of a JSON document, filter or sketch that is stored in pieces.
+func dumpModule(tx *keyspace.Tx, key []byte, kind value.Kind, write func(part []byte)) error {
+	s := tx.LongString(tx.DB(), key)
+	if kind != value.JSON {
+		return rdb.WriteSketchDump(kind, &valueBytes{text: text{tx: tx, kind: kind, key: key, long: s, found: true}}, write)
+	}
+	var budget document.Budget
+	budget.Unlimit()
+	return errors.Join(rdb.WriteDocumentDump(document.OpenPieces(s, &budget), write), budget.Err())
 }
 
 // Packed is a read of one key, as DUMP is one, that hands over what another server needs for RESTORE: the payload, and when the key

@@ -10,7 +10,6 @@ import (
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/value/collection"
-	"github.com/larder-db/larder/redistest"
 )
 
 // longDocument is a JSON text whose tree has about size bytes, nearly all of them in $.rows.
@@ -26,7 +25,7 @@ func longDocument(size int) string {
 // join and store whole. They grow and shrink across the size at which they are cut into pieces.
 func TestLongDocumentsInPlace(t *testing.T) {
 	lines := strings.Split(`JSON.GET k $.n $.last $.rows[-1].id
-		JSON.GET k INDENT " " $.rows[?(@.id>$.rows[-1].id-2)]
+		JSON.GET k INDENT __ $.rows[?(@.id>$.rows[-1].id-2)]
 		JSON.MGET k k $.list
 		JSON.RESP k $.rows[7]
 		JSON.OBJKEYS k $.rows[500:502]
@@ -35,15 +34,15 @@ func TestLongDocumentsInPlace(t *testing.T) {
 		JSON.NUMINCRBY k $..id 1
 		JSON.NUMMULTBY k .n 2
 		JSON.TOGGLE k $.rows[::100].on
-		JSON.STRAPPEND k $.s '"`+strings.Repeat("y", 20_000)+`"'
-		JSON.SET k $.s '"b"'
+		JSON.STRAPPEND k $.s "`+strings.Repeat("y", 20_000)+`"
+		JSON.SET k $.s "b"
 		JSON.SET k $.rows[3].more {}
 		JSON.SET k $.rows[::9].tags [[],4]
 		JSON.MSET k $.last.a {} k $.last.a.b 1 k $.list [4,5]
-		JSON.MERGE k $ '{"last":{"a":null,"b":{"c":null}},"m":1}'
-		JSON.MERGE k $.rows[*] '{"more":null,"seen":1}'
+		JSON.MERGE k $ {"last":{"a":null,"b":{"c":null}},"m":1}
+		JSON.MERGE k $.rows[*] {"more":null,"seen":1}
 		JSON.MERGE k $..seen null
-		JSON.ARRAPPEND k $.last.log '"`+strings.Repeat("z", 30_000)+`"'
+		JSON.ARRAPPEND k $.last.log "`+strings.Repeat("z", 30_000)+`"
 		JSON.ARRAPPEND k $.rows[1]..* 1
 		JSON.ARRINSERT k $.list 0 0 0
 		JSON.ARRPOP k $.rows 2
@@ -55,7 +54,7 @@ func TestLongDocumentsInPlace(t *testing.T) {
 	joined.space.level = 3
 	r := rand.New(rand.NewPCG(1, 1))
 	for i := range 200 {
-		args := redistest.Words(t, lines[r.IntN(len(lines))])
+		args := strings.Fields(lines[r.IntN(len(lines))])
 		switch {
 		case i%100 == 0:
 			args = []string{"JSON.SET", "k", "$", longDocument(collection.LargeString + 20_000)}
@@ -67,7 +66,7 @@ func TestLongDocumentsInPlace(t *testing.T) {
 			args = []string{"PTTL", "k"}
 			inPlace.space.chill()
 		}
-		if got, want := inPlace.Ours(args...), joined.Ours(args...); got != want || fmt.Sprint(inPlace.events.ours) != fmt.Sprint(joined.events.ours) {
+		if got, want := inPlace.Ours(args...), joined.Ours(args...); got != want || got[0] == '-' && args[2] != "$..seen" || fmt.Sprint(inPlace.events.ours) != fmt.Sprint(joined.events.ours) {
 			t.Fatalf("%s: got %s and %v, want %s and %v", quoteArgs(args), shorten(got), inPlace.events.ours, shorten(want), joined.events.ours)
 		}
 	}
@@ -92,8 +91,11 @@ func TestLongValuesAreNotJoined(t *testing.T) {
 	run := func(line string) (effort int, allocated uint64) {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
-		o.Ours(redistest.Words(t, line)...)
+		got := o.Ours(strings.Fields(line)...)
 		runtime.ReadMemStats(&after)
+		if got[0] == '-' && strings.Fields(line)[1] != "s" { // s is neither a number nor a HyperLogLog
+			t.Errorf("%s: %s", line, got)
+		}
 		return o.space.tx.Effort(), after.TotalAlloc - before.TotalAlloc
 	}
 	for line := range strings.Lines(`BITCOUNT s 5000000 5000009
@@ -113,9 +115,9 @@ func TestLongValuesAreNotJoined(t *testing.T) {
 		JSON.ARRLEN j $.rows
 		JSON.GET j $.rows.length()
 		JSON.NUMINCRBY j $.n 1
-		JSON.SET j $.s '"b"'
+		JSON.SET j $.s "b"
 		JSON.MSET j $.n 5 j $.last.a 1
-		JSON.MERGE j $ '{"last":{"b":1}}'
+		JSON.MERGE j $ {"last":{"b":1}}
 		JSON.ARRAPPEND j $.rows 1
 		JSON.DEL j $.last.a
 		BF.ADD bf a
@@ -131,7 +133,7 @@ func TestLongValuesAreNotJoined(t *testing.T) {
 		BITOP XOR s s t short
 		LCS s missing
 		JSON.GET j $..nothing
-		JSON.SET j $.s '"longer"'
+		JSON.SET j $.s "longer"
 		JSON.DEL j $.rows[?(@.id==7)]
 		JSON.ARRTRIM j $.rows 1 -1`) {
 		if _, allocated := run(line); allocated > size/4 {

@@ -41,6 +41,8 @@ func newRunner(tx *keyspace.Tx, o scriptSetting, f script.Flags, readOnly bool, 
 	r := &runner{tx: tx, db: tx.DB(), mode: tx.Mode(), limits: o.limits, slot: -1, hasClient: w != reply.Discard}
 	if r.options, r.sees = o.split(); tx.Level() < laterCommands {
 		r.sees = min(r.sees, firstLater-1)
+	} else if tx.Level() < exactModules {
+		r.sees = min(r.sees, firstLater)
 	}
 	r.messages, _ = w.(reply.Publisher)
 	r.denials, _ = w.(reply.Denials)

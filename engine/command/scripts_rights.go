@@ -55,6 +55,9 @@ func (r *runner) judge(row *Command, args [][]byte) (denied rights.Denial, objec
 	if row.ArityOK(len(args)) {
 		call.Keys = row.KeyAccess(args, nil)
 	}
+	if r.tx.Level() < exactModules {
+		row.legacyAccess(call.Keys)
+	}
 	if len(args) > 1 {
 		switch row.Name {
 		case "PUBLISH", "SPUBLISH":

@@ -31,6 +31,7 @@ var generations = [][]string{
 		"JSON.FORGET", "JSON.GET", "JSON.MERGE", "JSON.MGET", "JSON.MSET", "JSON.NUMINCRBY", "JSON.NUMMULTBY", "JSON.NUMPOWBY", "JSON.OBJKEYS", "JSON.OBJLEN", "JSON.RESP",
 		"JSON.SET", "JSON.STRAPPEND", "JSON.STRLEN", "JSON.TOGGLE", "JSON.TYPE",
 	},
+	5: {"BF.DEBUG", "CF.DEBUG"},
 }
 
 // firstLater is the first generation that the releases before feature level laterCommands lack. They would stop at such a command in the log.
@@ -39,7 +40,10 @@ const firstLater = 4
 
 // Level is the feature level that all nodes need before the command may stand in the log.
 func (c *Command) Level() uint8 {
-	if c.generation >= firstLater {
+	switch {
+	case c.generation > firstLater:
+		return exactModules
+	case c.generation == firstLater:
 		return laterCommands
 	}
 	return 1

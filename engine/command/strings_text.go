@@ -112,3 +112,15 @@ func (b *valueBytes) Part(from, to int) []byte {
 
 // Write implements bloom.Store and countmin.Store.
 func (b *valueBytes) Write(at int, part []byte) { b.write(at, part) }
+
+// reply answers with the bytes from <= i < to.
+func (b *valueBytes) reply(from, to int, w reply.Writer) {
+	switch {
+	case from == to:
+		w.Bulk(nil)
+	case b.long != nil && takesPieces(w):
+		replyPieces(b.tx, b.long, from, to, w)
+	default:
+		w.Bulk(b.Part(from, to))
+	}
+}

@@ -14,7 +14,7 @@ import (
 // Commands on t-digests, with the replies and errors of RedisBloom.
 var tdigestCommands = []Command{
 	{
-		Name: "TDIGEST.ADD", Arity: -3, Flags: Write | DenyOOM, Keys: oneKey(RW | Access | Insert), Do: tdigestAdd, Event: "tdigest.add",
+		Name: "TDIGEST.ADD", Arity: -3, Flags: Write | DenyOOM, Keys: oneKey(RW | Insert), Do: tdigestAdd, Event: "tdigest.add",
 		Group: "tdigest", Since: "8.0.0", Summary: "Adds values to a t-digest.", Syntax: "key value:double...", Complexity: "O(N)",
 	},
 	{

@@ -13,7 +13,7 @@ var absentCategories = []string{"array", "search", "timeseries"}
 var absentCommands = strings.Fields(`
 	arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop arring arscan arseek arset
 	vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim
-	backup bf.debug cf.debug bf.load client|capa clusterscan sflush trimslots xidmprecord
+	backup bf.load client|capa clusterscan sflush trimslots xidmprecord
 	cluster|cancelslotmigrations cluster|flushslot cluster|getslotmigrations cluster|migrateslots cluster|migration cluster|slot-stats cluster|syncslots
 	commandlog commandlog|get commandlog|help commandlog|len commandlog|reset`)
 

@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -110,10 +111,8 @@ const metaCommit = 50 * time.Millisecond
 func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 	n.Opening.Lock()
 	defer n.Opening.Unlock()
-	for _, other := range n.Local() {
-		if other.ID == o.ID {
-			return nil, fmt.Errorf("shard %d is open already", o.ID)
-		}
+	if slices.ContainsFunc(n.Local(), func(other *Shard) bool { return other.ID == o.ID }) {
+		return nil, fmt.Errorf("shard %d is open already", o.ID)
 	}
 	if o.folder == "" {
 		o.folder = ShardFolder(o.ID)

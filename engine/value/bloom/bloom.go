@@ -302,9 +302,12 @@ func (f *Filter) Add(item []byte) (added bool, err error) {
 }
 
 // Bits are those of the i-th part.
-func (f *Filter) Bits(i int) []byte {
+func (f *Filter) Bits(i int) []byte { return f.store.Part(f.BitsRange(i)) }
+
+// BitsRange returns the offsets of Bits in the store.
+func (f *Filter) BitsRange(i int) (from, to int) {
 	p := &f.Parts[i]
-	return f.store.Part(p.at, p.at+int(p.Bytes))
+	return p.at, p.at + int(p.Bytes)
 }
 
 // Capacity is for how many items the filter's parts were made.

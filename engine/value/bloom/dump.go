@@ -50,18 +50,27 @@ func (f *Filter) Header() []byte {
 
 // Chunk returns the bits that follow a number, and the next number; 0: there are no more.
 func (f *Filter) Chunk(number int64) (next int64, chunk []byte) {
-	if number < 1 {
+	next, from, to := f.ChunkRange(number)
+	if next == 0 {
 		return 0, nil
 	}
-	from := uint64(number - 1)
-	for _, p := range f.Parts {
-		if from < p.Bytes {
-			to := min(from+chunkBytes, p.Bytes)
-			return number + int64(to-from), f.store.Part(p.at+int(from), p.at+int(to))
-		}
-		from -= p.Bytes
+	return next, f.store.Part(from, to)
+}
+
+// ChunkRange is Chunk, which returns the chunk's offsets in the store.
+func (f *Filter) ChunkRange(number int64) (next int64, from, to int) {
+	if number < 1 {
+		return 0, 0, 0
 	}
-	return 0, nil
+	skipped := uint64(number - 1)
+	for _, p := range f.Parts {
+		if skipped < p.Bytes {
+			n := min(chunkBytes, p.Bytes-skipped)
+			return number + int64(n), p.at + int(skipped), p.at + int(skipped+n)
+		}
+		skipped -= p.Bytes
+	}
+	return 0, 0, 0
 }
 
 // Load makes a filter without bits of a first chunk, in an empty store.

@@ -289,4 +289,7 @@ func (m *merger) mergePart(k *Sketch, sources []Source, from, to int) (merged []
 }
 
 // Cells are the bytes of all cells.
-func (k *Sketch) Cells() []byte { return k.store.Part(headerSize, k.store.Size()) }
+func (k *Sketch) Cells() []byte { return k.store.Part(k.CellsRange()) }
+
+// CellsRange returns the offsets of Cells in the store.
+func (k *Sketch) CellsRange() (from, to int) { return headerSize, k.store.Size() }

@@ -50,6 +50,9 @@ type Filter struct {
 	Items, Removed uint64
 	Parts          []Part
 	store          value.Store
+
+	// AllIterations lifts the limit on the moves for one item. It is not stored.
+	AllIterations bool
 }
 
 // Part is one of a filter's parts.
@@ -236,13 +239,20 @@ func (f *Filter) added() error {
 // mostMoves is how many fingerprints make room for one at most, whatever the filter was created with.
 const mostMoves = 500
 
+func (f *Filter) moves() int {
+	if f.AllIterations {
+		return int(f.Iterations)
+	}
+	return min(int(f.Iterations), mostMoves)
+}
+
 // displace makes room in the last part by moving fingerprints to their other buckets. It writes only if there is room after some moves.
 func (f *Filter) displace(m mark) (ok bool) {
 	p := &f.Parts[len(f.Parts)-1]
 	print, size, at := m.print, int(f.BucketSize), m.here%p.Buckets
 	moved := map[int]byte{} // what places are to have
 	var order []int
-	for victim := range min(int(f.Iterations), mostMoves) {
+	for victim := range f.moves() {
 		place := f.bucket(p, at) + victim%size
 		was, again := moved[place]
 		if !again {
@@ -383,7 +393,7 @@ func (f *Filter) CompactionSteps() (steps int) {
 }
 
 // Steps returns how many buckets adding an item may have to look at.
-func (f *Filter) Steps() int { return 2*len(f.Parts) + min(int(f.Iterations), mostMoves) }
+func (f *Filter) Steps() int { return 2*len(f.Parts) + f.moves() }
 
 // Size returns the size of the filter in bytes.
 func (f *Filter) Size() int { return f.end() }

@@ -40,11 +40,19 @@ func Load(s value.Store, header []byte) error {
 
 // Chunk returns the buckets that follow a number, and the next number; 0: there are no more. A chunk ends where a part does.
 func (f *Filter) Chunk(number int64) (next int64, chunk []byte) {
-	if number < 1 || number > int64(f.end()-headerSize) {
+	next, from, to := f.ChunkRange(number)
+	if next == 0 {
 		return 0, nil
 	}
-	from := headerSize + int(number-1)
-	to := f.end()
+	return next, f.store.Part(from, to)
+}
+
+// ChunkRange is Chunk, which returns the chunk's offsets in the store.
+func (f *Filter) ChunkRange(number int64) (next int64, from, to int) {
+	if number < 1 || number > int64(f.end()-headerSize) {
+		return 0, 0, 0
+	}
+	from, to = headerSize+int(number-1), f.end()
 	for _, p := range f.Parts {
 		if p.at > from {
 			to = p.at
@@ -52,7 +60,7 @@ func (f *Filter) Chunk(number int64) (next int64, chunk []byte) {
 		}
 	}
 	to = min(to, from+chunkBytes)
-	return number + int64(to-from), f.store.Part(from, to)
+	return number + int64(to-from), from, to
 }
 
 // LoadBuckets writes a chunk of buckets, whose number is that of its end.
@@ -65,7 +73,10 @@ func (f *Filter) LoadBuckets(number int64, chunk []byte) error {
 }
 
 // Bytes are the buckets of the i-th part.
-func (f *Filter) Bytes(i int) []byte {
+func (f *Filter) Bytes(i int) []byte { return f.store.Part(f.BytesRange(i)) }
+
+// BytesRange returns the offsets of Bytes in the store.
+func (f *Filter) BytesRange(i int) (from, to int) {
 	p := &f.Parts[i]
-	return f.store.Part(p.at, p.at+int(p.Buckets)*int(f.BucketSize))
+	return p.at, p.at + int(p.Buckets)*int(f.BucketSize)
 }

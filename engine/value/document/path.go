@@ -128,6 +128,19 @@ func parseProjection(text []byte, b *Budget) *Path {
 	}
 }
 
+// MayHaveCondition reports whether a path has the beginning of a condition, without parsing it. That may also be part of a quoted name.
+func MayHaveCondition(text []byte) bool {
+	for {
+		var found bool
+		if _, text, found = bytes.Cut(text, []byte("[")); !found {
+			return false
+		}
+		if text = bytes.TrimLeft(text, " \t"); bytes.HasPrefix(text, []byte("?")) {
+			return true
+		}
+	}
+}
+
 // IsProjection says whether the path computes values. Then Project takes the place of Find.
 func (p *Path) IsProjection() bool { return p.projection != nil }
 

@@ -12,8 +12,8 @@ import (
 // cuckooType is the number of cuckoo filters: "MBbloomCF", version 4.
 var cuckooType = moduleNumber9("MBbloomCF", 4)
 
-func appendCuckoo(dst, filter []byte) ([]byte, error) {
-	f, err := cuckoo.Open((*bloom.Bytes)(&filter))
+func appendCuckoo(dst []byte, s sketchSource) ([]byte, error) {
+	f, err := cuckoo.Open(s)
 	if err != nil {
 		return nil, err
 	}
@@ -24,7 +24,8 @@ func appendCuckoo(dst, filter []byte) ([]byte, error) {
 	}
 	for i, p := range f.Parts {
 		number(p.Buckets)
-		dst = appendString(appendLength(dst, moduleString), f.Bytes(i))
+		from, to := f.BytesRange(i)
+		dst = s.appendBytes(dst, from, to)
 	}
 	return appendLength(dst, moduleEnd), nil
 }

@@ -22,8 +22,8 @@ var (
 	seededCountsType = moduleNumber9("CMSk-TYPE", 2)
 )
 
-func appendCounts(dst, sketch []byte) ([]byte, error) {
-	k, err := countmin.Open((*bloom.Bytes)(&sketch))
+func appendCounts(dst []byte, s sketchSource) ([]byte, error) {
+	k, err := countmin.Open(s)
 	if err != nil {
 		return nil, err
 	}
@@ -35,7 +35,8 @@ func appendCounts(dst, sketch []byte) ([]byte, error) {
 	for _, n := range head {
 		dst = appendLength(appendLength(dst, moduleNumber), n)
 	}
-	dst = appendString(appendLength(dst, moduleString), k.Cells())
+	from, to := k.CellsRange()
+	dst = s.appendBytes(dst, from, to)
 	return appendLength(dst, moduleEnd), nil
 }
 
@@ -71,8 +72,8 @@ func (r *reader) counts(number uint64) (Object, error) {
 	return Object{Kind: value.Counts, String: whole}, nil
 }
 
-func appendFilter(dst, filter []byte) ([]byte, error) {
-	f, err := bloom.Open((*bloom.Bytes)(&filter))
+func appendFilter(dst []byte, s sketchSource) ([]byte, error) {
+	f, err := bloom.Open(s)
 	if err != nil {
 		return nil, err
 	}
@@ -92,7 +93,8 @@ func appendFilter(dst, filter []byte) ([]byte, error) {
 		double(p.BitsEach())
 		number(p.Bytes * 8)
 		number(0) // log2 of the bits, where they are a power of two
-		dst = appendString(appendLength(dst, moduleString), f.Bits(i))
+		from, to := f.BitsRange(i)
+		dst = s.appendBytes(dst, from, to)
 		number(p.Items)
 	}
 	return appendLength(dst, moduleEnd), nil

@@ -20,8 +20,8 @@ var (
 // topSlot is the size of an item's fixed part in a heap: fingerprint, length (4 bytes each), 8 of a pointer, count, 4 of padding.
 const topSlot = 24
 
-func appendTop(dst, list []byte) ([]byte, error) {
-	t, err := topk.Open((*bloom.Bytes)(&list))
+func appendTop(dst []byte, source sketchSource) ([]byte, error) {
+	t, err := topk.Open(source)
 	if err != nil {
 		return nil, err
 	}
@@ -30,7 +30,8 @@ func appendTop(dst, list []byte) ([]byte, error) {
 		dst = appendLength(appendLength(dst, moduleNumber), n)
 	}
 	dst = binary.LittleEndian.AppendUint64(appendLength(dst, moduleDouble), math.Float64bits(t.Decay))
-	dst = appendString(appendLength(dst, moduleString), t.Cells())
+	from, to := t.CellsRange()
+	dst = source.appendBytes(dst, from, to)
 	heap := make([]byte, topSlot*len(t.Heap))
 	for i, s := range t.Heap {
 		b := heap[topSlot*i:]

@@ -52,19 +52,19 @@ func appendObject(dst []byte, o Object, spill func(dst []byte) ([]byte, error)) 
 		return appendDocument(dst, o.String), nil
 	}
 	if o.Kind == value.Bloom {
-		return appendFilter(dst, o.String)
+		return appendFilter(dst, sketchInMemory(o.String))
 	}
 	if o.Kind == value.Cuckoo {
-		return appendCuckoo(dst, o.String)
+		return appendCuckoo(dst, sketchInMemory(o.String))
 	}
 	if o.Kind == value.TDigest {
 		return appendTDigest(dst, o.String)
 	}
 	if o.Kind == value.Top {
-		return appendTop(dst, o.String)
+		return appendTop(dst, sketchInMemory(o.String))
 	}
 	if o.Kind == value.Counts {
-		return appendCounts(dst, o.String)
+		return appendCounts(dst, sketchInMemory(o.String))
 	}
 	if o.Kind == value.Stream {
 		return appendStream(dst, o.Len, o.Stream, spill)

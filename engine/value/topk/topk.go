@@ -312,7 +312,10 @@ func (t *Top) List() []Slot {
 }
 
 // Cells are the bytes of all cells.
-func (t *Top) Cells() []byte { return t.store.Part(headerSize, t.heapAt()) }
+func (t *Top) Cells() []byte { return t.store.Part(t.CellsRange()) }
+
+// CellsRange returns the offsets of Cells in the store.
+func (t *Top) CellsRange() (from, to int) { return headerSize, t.heapAt() }
 
 // Restore makes a list of its cells and its heap.
 func Restore(s value.Store, width, depth uint32, decay float64, cells []byte, heap []Slot) error {

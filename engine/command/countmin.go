@@ -194,8 +194,11 @@ func cmsInfo(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 }
 
-// maxMergedCells limits the cells that the sources of CMS.MERGE have together.
-const maxMergedCells = 500_000_000
+const (
+	// maxMergedCells limits the cells that the sources of CMS.MERGE have together.
+	maxMergedCells = 500_000_000
+	cellsPerStep   = maxMergedCells / maxSketchSteps
+)
 
 // errSketchGone is never answered: the keys were there.
 var errSketchGone = errors.New("a sketch is gone")
@@ -259,6 +262,7 @@ func cmsMerge(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Error(fmt.Sprintf("CMS: the sketches are too large to be merged at once: the limit is %d million cells", maxMergedCells/1_000_000))
 		return
 	}
+	chargeSteps(tx, int(n)*int(dest.Width*dest.Depth)/cellsPerStep)
 	ok, err := countmin.Merge(open(args[1]), sources)
 	switch {
 	case err != nil:

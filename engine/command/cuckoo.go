@@ -347,6 +347,7 @@ func cfCompact(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	default:
 		f.Compact(true)
 	}
+	chargeSteps(tx, steps)
 	w.Simple(reply.OK)
 }
 

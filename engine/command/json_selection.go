@@ -73,8 +73,16 @@ func (s *selection) succeeded(err error) bool {
 	return err == nil
 }
 
-// charge makes a script pay for the work since the budget stood at before.
-func (s *selection) charge(before int) { s.tx.StriveMore((s.budget.Work - before) * effortOfLooking) }
+// charge counts the work since the budget stood at before toward a script's budget, and toward the replay time that triggers a checkpoint.
+func (s *selection) charge(before int) {
+	work := s.budget.Work - before
+	s.tx.Work(work / stepsPerShortCommand)
+	if s.budget.Legacy {
+		s.tx.StriveMore(work * effortOfLooking)
+	} else {
+		s.tx.Strive(work * bytesPerStep)
+	}
+}
 
 func (s *selection) parsePath(parse pathParser, text []byte) (ok bool) {
 	defer s.charge(s.budget.Work)

@@ -22,7 +22,19 @@ func withinSteps(tx *keyspace.Tx, steps int, w reply.Writer) bool {
 		w.Error(fmt.Sprintf("ERR the command needs more than %d million steps on this filter or sketch: send fewer items at once", maxSketchSteps/1_000_000))
 		return false
 	}
+	chargeSteps(tx, steps)
 	return true
+}
+
+// stepsPerShortCommand is how many steps on a sketch, or units of JSON work, take as long as a SET.
+const stepsPerShortCommand = 12
+
+// chargeSteps counts steps toward a script's budget, and toward the replay time that triggers a checkpoint.
+func chargeSteps(tx *keyspace.Tx, steps int) {
+	tx.Work(steps / stepsPerShortCommand)
+	if tx.Level() >= boundedValues {
+		tx.Strive(steps * bytesPerStep)
+	}
 }
 
 // hashingSteps returns the steps for hashing every stride-th item once for each of so many rows.

@@ -86,3 +86,17 @@ func TestDigestsKeepFewNewNodes(t *testing.T) {
 		}
 	}
 }
+
+// TestScriptsPayForSketchWork checks that a script cannot repeat a slow command for the price of its arguments.
+func TestScriptsPayForSketchWork(t *testing.T) {
+	o := alone(t, 2)
+	o.Ours("TOPK.RESERVE", "top", "1", "1", "4", "0.9999")
+	o.Ours("CMS.INITBYDIM", "cms", "5000000", "1")
+	o.Ours("JSON.SET", "j", "$", "["+strings.Repeat("0,", 2000)+"0]")
+	for _, line := range []string{"TOPK.INCRBY top a 100000", "CMS.MERGE cms 1 cms", `JSON.DEL j "$[?(1 in $)]"`} {
+		o.Ours(redistest.Words(t, line)...)
+		if got, want := o.space.tx.Effort()/bytesPerStep, 100_000; got < want {
+			t.Errorf("%s costs %d steps, want at least %d", line, got, want)
+		}
+	}
+}

@@ -538,6 +538,12 @@ func testMembersKeepSomeLog(t *testing.T) {
 	if got := leader.disk.index - firstOf(leader); got < 6 || got > 12 {
 		t.Fatalf("%d entries are kept", got)
 	}
+	if err := leader.group.CutLogTo(300); err != nil {
+		t.Fatal(err)
+	}
+	if got := leader.disk.index - firstOf(leader); got < 1 || got > 4 {
+		t.Fatalf("%d entries are kept in 300 bytes", got)
+	}
 }
 
 // A replica that is alone keeps the entry at its checkpoint and nothing below.

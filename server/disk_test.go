@@ -3,6 +3,7 @@ package server
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -253,7 +254,9 @@ func TestBlockCacheGrowsUnderColdReads(t *testing.T) {
 			b.WriteString(servertest.Encode("SET", fmt.Sprint("k:", i), string(value)))
 		}
 		c.Send(b.String())
-		c.Want(strings.Repeat("+OK\r\n", 100))
+		for range 100 {
+			c.Want("+OK\r\n")
+		}
 	}
 	servertest.Eventually(t, "the block cache grows", func() bool {
 		from := rand.IntN(keys - 1000)
@@ -287,5 +290,72 @@ func TestDiskTierInInfo(t *testing.T) {
 	c.Do("GET", "new")
 	if ratio := infoFields(c.Do("INFO", "everything"))["memory_hit_ratio"]; ratio != "1.0000" {
 		t.Errorf("memory_hit_ratio is %s after a read from memory, want 1.0000", ratio)
+	}
+}
+
+// clusterWriter sets keys in a cluster, and follows redirections.
+type clusterWriter struct {
+	t       *testing.T
+	clients []*servertest.Client
+	random  *rand.ChaCha8
+}
+
+func newClusterWriter(t *testing.T, nodes []*testServer) *clusterWriter {
+	w := &clusterWriter{t: t, random: rand.NewChaCha8([32]byte{})}
+	for _, ts := range nodes {
+		w.clients = append(w.clients, ts.dial())
+	}
+	return w
+}
+
+func (w *clusterWriter) set(key string, size int) {
+	value := make([]byte, size)
+	_, _ = w.random.Read(value) // it never fails
+	servertest.Eventually(w.t, "a leader takes the write", func() bool {
+		return slices.ContainsFunc(w.clients, func(c *servertest.Client) bool {
+			reply := c.Do("SET", key, string(value))
+			if strings.HasPrefix(reply, "-OOM") {
+				w.t.Fatalf("%s: %q", key, reply)
+			}
+			return reply == "+OK\r\n"
+		})
+	})
+}
+
+// A shard that has become quiet keeps entries for its followers, more than the log can carry forward.
+func TestQuietShardDoesNotPinTheLog(t *testing.T) {
+	long.Test(t, "writes 100 MB to three nodes")
+	nodes := startThree(t, "shards 2", "maxdisk 64mb", "appendfsync everysec")
+	w := newClusterWriter(t, nodes)
+	for range 60 {
+		w.set("a", 50_000)
+	}
+	for range 2000 {
+		w.set("b", 50_000) // in the other shard
+	}
+	for i, c := range w.clients {
+		servertest.Eventually(t, fmt.Sprint("the log of node ", i, " is small"), func() bool { return infoOf(c, "log_bytes_on_disk") < 24<<20 })
+	}
+}
+
+func TestReplicatedCacheStaysFull(t *testing.T) {
+	long.Test(t, "writes 200 MB to three nodes")
+	const maxdisk, size = 64 << 20, 20_000
+	nodes := startThree(t, "shards 3", fmt.Sprint("maxdisk ", maxdisk), "maxmemory-policy allkeys-lru", "appendfsync everysec")
+	w := newClusterWriter(t, nodes)
+	least, largest := int64(maxdisk), int64(0)
+	for i := range 3 * maxdisk / size {
+		w.set(fmt.Sprint("k:", i), size)
+		if i > maxdisk/size && i%100 == 0 {
+			least = min(least, nodes[0].host.Node.Memory().Total*size)
+			largest = max(largest, bytesOnDisk(w.clients[i/100%3]))
+		}
+	}
+	t.Logf("live data: at least %d%% of maxdisk; files: at most %d%%", 100*least/maxdisk, 100*largest/maxdisk)
+	if least < maxdisk/2 {
+		t.Errorf("live data fell to %d bytes, want at least half of %d", least, maxdisk)
+	}
+	for _, c := range w.clients {
+		servertest.Eventually(t, "the files are within maxdisk", func() bool { return bytesOnDisk(c) <= maxdisk })
 	}
 }

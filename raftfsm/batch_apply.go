@@ -185,7 +185,7 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 		return nil, fmt.Errorf("begin a checkpoint: %w", err)
 	}
 	durable, _, _, _, _ := f.engine.Durable()
-	return &begunCheckpoint{checkpoint: c, sync: f.sync, durable: durable, applied: f.applied}, nil
+	return &begunCheckpoint{checkpoint: c, gate: f.checkpoints, sync: f.sync, durable: durable, applied: f.applied}, nil
 }
 
 // Restore is never called: the store is the state, and a snapshot from another node replaces the store beneath a stopped

@@ -8,6 +8,7 @@ import (
 	"log"
 	"log/slog"
 	"net"
+	"strings"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -73,6 +74,9 @@ var ordinary = map[string]bool{
 // harmless says that an error is part of the course of things. Examples are a checkpoint that had nothing to do, a
 // replica that is about to be opened, and a connection that has ended.
 func harmless(err error) bool {
+	if strings.Contains(err.Error(), errHalting.Error()) { // Raft passes on only the text of a checkpoint's error
+		return true
+	}
 	var ended *net.OpError
 	return errors.Is(err, raft.ErrNothingNewToSnapshot) || errors.Is(err, peer.ErrUnknownService) || errors.Is(err, peer.ErrNotMember) ||
 		errors.Is(err, raft.ErrTransportShutdown) || errors.Is(err, net.ErrClosed) || errors.As(err, &ended) && ended.Op == "read" && !ended.Timeout()

@@ -23,6 +23,7 @@ import (
 // begunCheckpoint is an epoch that was turned.
 type begunCheckpoint struct {
 	checkpoint Checkpoint
+	gate       *checkpointGate
 	sync       func() error
 	durable    uint64 // A when it was turned
 	applied    uint64 // index of the last entry in it
@@ -43,7 +44,11 @@ func (b *begunCheckpoint) Persist(to raft.SnapshotSink) error {
 	if err := b.sync(); err != nil {
 		return fmt.Errorf("sync the log through index %d: %w", at.index, err)
 	}
-	return b.checkpoint.Commit(at.index, at.term, raft.EncodeConfiguration(at.configuration), at.configurationIndex)
+	err := b.checkpoint.Commit(at.index, at.term, raft.EncodeConfiguration(at.configuration), at.configurationIndex)
+	if err != nil && b.gate.closed() {
+		return fmt.Errorf("%w: %w", errHalting, err)
+	}
+	return err
 }
 
 // Release gives the epoch back unless it was committed.
@@ -141,6 +146,9 @@ func (g *Group) Checkpoint() error {
 	return c.err
 }
 
+// StopCheckpoints aborts the checkpoint in progress and refuses later ones, with ErrBehind. It is for a group that is about to be closed.
+func (g *Group) StopCheckpoints() { g.running.Load().checkpoints.shut() }
+
 // joinCheckpoint returns the checkpoint under way, or one that the caller is to take.
 func (g *Group) joinCheckpoint() (c *sharedCheckpoint, ours bool) {
 	g.checkpoint.Lock()
@@ -171,7 +179,7 @@ func (g *Group) takeCheckpoint() error {
 				continue
 			}
 		}
-		if strings.HasPrefix(err.Error(), raftBehind) || i.context.Err() != nil && g.context.Err() == nil { // about to be replaced
+		if strings.HasPrefix(err.Error(), raftBehind) || i.checkpoints.closed() && g.context.Err() == nil || i.context.Err() != nil && g.context.Err() == nil { // about to be replaced
 			err = fmt.Errorf("%w: %w", ErrBehind, err)
 		}
 		return fmt.Errorf("checkpoint of shard %d: %w", g.opts.Group, err)

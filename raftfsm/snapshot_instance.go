@@ -145,6 +145,12 @@ func (c *checkpointGate) shut() {
 	}
 }
 
+func (c *checkpointGate) closed() bool {
+	c.Lock()
+	defer c.Unlock()
+	return c.isShut
+}
+
 // lentTransport is the sentry as one instance has it. It sends snapshots our way (snapshot_send.go), and sees how far a follower has
 // come that was sent one.
 type lentTransport struct {

@@ -97,7 +97,7 @@ func (s *Store) withReader(view *View, fn func(reader, *readBuffers) error) (err
 		return err
 	}
 	defer s.recovered("read", &err)
-	r, err := s.newReader(view, lookupOptions)
+	r, err := s.newLookupReader(view)
 	if err != nil {
 		return err
 	}

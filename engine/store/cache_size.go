@@ -3,6 +3,7 @@ package store
 // SetSize makes the block cache hold at most the given number of bytes. It cannot grow beyond the size that it was made with. Calls
 // must not be concurrent.
 func (c *Cache) SetSize(bytes int64) {
+	c.size.Store(min(bytes, c.blocks.MaxSize()))
 	if c.releaseUnused != nil {
 		c.releaseUnused() // first, because two reservations together would empty the cache
 	}

@@ -53,7 +53,7 @@ type collector struct {
 
 	mu struct {
 		lock.Leaf
-		allowed bool // between AllowCompactions and Close
+		allowed bool // AllowCompactions has been called
 		active  bool // the goroutine runs
 		woken   bool // something has changed since its last round began
 	}
@@ -62,7 +62,7 @@ type collector struct {
 func (s *Store) allowCollector() {
 	c := &s.collector
 	c.mu.Lock()
-	c.mu.allowed = c.ctx.Err() == nil
+	c.mu.allowed = true
 	c.mu.Unlock()
 	s.wakeCollector()
 }
@@ -70,9 +70,8 @@ func (s *Store) allowCollector() {
 // stopCollector aborts the collector's work, and waits for its goroutine.
 func (s *Store) stopCollector() {
 	c := &s.collector
-	c.mu.Lock()
+	c.mu.Lock() // no goroutine starts after it
 	c.cancel()
-	c.mu.allowed = false
 	c.mu.Unlock()
 	c.running.Wait()
 }
@@ -82,7 +81,7 @@ func (s *Store) wakeCollector() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.woken = true
-	if c.mu.allowed && !c.mu.active && s.values.diskBytes.Load() > 0 {
+	if c.mu.allowed && c.ctx.Err() == nil && !c.mu.active && s.values.diskBytes.Load() > 0 {
 		c.mu.active = true
 		c.running.Go(s.runCollector)
 	}
@@ -95,7 +94,7 @@ func (s *Store) InterruptCollection() { s.collector.interrupts.Add(1) }
 func (c *collector) nextRound(more bool) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.mu.active = c.mu.allowed && (more || c.mu.woken)
+	c.mu.active = c.ctx.Err() == nil && (more || c.mu.woken)
 	c.mu.woken = false
 	return c.mu.active
 }

@@ -85,11 +85,12 @@ func (s *Store) runPass(ctx context.Context, victims []*valueFile) (freed int64,
 // copyLiveRecords merges the victims in the order of their keys, so that lookups, new pointers and new records are all sequential.
 func (s *Store) copyLiveRecords(p *pass, victims []*valueFile) (err error) {
 	defer s.recovered("collect garbage", &err)
-	r, err := s.newReader(nil, lookupOptions)
+	r, err := s.newLookupReader(nil)
 	if err != nil {
 		return err
 	}
 	defer r.close(&err)
+	r.unfiltered = true // the keys are so dense that each block is read anyway
 	var scanners scannerHeap
 	for _, f := range victims {
 		scanner := &valueScanner{store: s, file: f}

@@ -8,35 +8,48 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// compactions is Pebble's compaction scheduler: one compaction at a time, and none before Open is through, for an Open
-// that fails late frees what a compaction uses. It needs no goroutine and no clock: a compaction that was refused is
+// compactions is Pebble's compaction scheduler: as many compactions at a time as Pebble's backlog calls for, and none before Open is
+// through, for an Open that fails late frees what a compaction uses. It needs no goroutine and no clock: a compaction that was refused is
 // remembered by Pebble and asked for when there is room.
 type compactions struct {
 	db    pebble.DBForCompaction // set before all other calls
 	yield func()                 // likewise
 	mu    struct {
 		lock.Leaf
-		open    bool // between allow and Unregister
-		running bool
-		refused bool // somebody was turned away while grant looked for work
-		grants  sync.WaitGroup
+		open     bool // between allow and Unregister
+		stopped  bool // allow has no effect any more
+		running  int
+		refusals int // calls of TrySchedule that were turned away
+		grants   sync.WaitGroup
 	}
 }
 
 // allow ends the wait for Open.
 func (c *compactions) allow() {
 	c.mu.Lock()
-	c.mu.open = true
+	c.mu.open = !c.mu.stopped
 	c.mu.Unlock()
 	c.grant()
 }
 
-// grant starts a compaction that waits, if there is room.
+// stop lets no further compaction start.
+func (c *compactions) stop() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mu.open, c.mu.stopped = false, true
+}
+
+func (c *compactions) hasRoomLocked() bool {
+	return c.mu.open && c.mu.running < max(c.db.GetAllowedWithoutPermission(), 1)
+}
+
+// grant starts the compactions that wait, as far as there is room.
 func (c *compactions) grant() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for c.mu.open && !c.mu.running {
-		c.mu.running, c.mu.refused = true, false
+	for c.hasRoomLocked() {
+		refusals := c.mu.refusals
+		c.mu.running++
 		c.mu.grants.Add(1)
 		c.mu.Unlock() // Pebble's locks come before ours
 		waiting, _ := c.db.GetWaitingCompaction()
@@ -44,10 +57,10 @@ func (c *compactions) grant() {
 		c.mu.Lock()
 		c.mu.grants.Done()
 		if started {
-			return
+			continue
 		}
-		c.mu.running = false
-		if !c.mu.refused {
+		c.mu.running--
+		if c.mu.refusals == refusals {
 			return
 		}
 	}
@@ -68,15 +81,15 @@ func (c *compactions) Unregister() {
 func (c *compactions) TrySchedule() (bool, pebble.CompactionGrantHandle) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.mu.open || c.mu.running {
-		c.mu.refused = true
+	if !c.hasRoomLocked() {
+		c.mu.refusals++
 		return false, nil
 	}
-	c.mu.running = true
+	c.mu.running++
 	return true, c
 }
 
-// UpdateGetAllowedWithoutPermission does nothing: one is what is allowed.
+// UpdateGetAllowedWithoutPermission does nothing: Pebble calls TrySchedule after each ingestion and compaction anyway.
 func (c *compactions) UpdateGetAllowedWithoutPermission() {}
 
 // Started, MeasureCPU, CumulativeStats and Done hear of a compaction that runs.
@@ -91,7 +104,7 @@ func (c *compactions) CumulativeStats(pebble.CompactionGrantHandleStats) { c.yie
 // Done ends a compaction.
 func (c *compactions) Done() {
 	c.mu.Lock()
-	c.mu.running = false
+	c.mu.running--
 	c.mu.Unlock()
 	c.grant()
 }

@@ -43,7 +43,7 @@
 //     iterator per lookup costs 0.5 µs of it; one that is kept would also keep replaced tables on disk.
 //   - Views are plain snapshots: eventually-file-only ones keep whole tables.
 //   - Three million keys cost 4 MB of resident memory and a full block cache of 8 MiB; opening them takes 5 ms.
-//   - One compaction at a time, which lets others run between blocks.
+//   - One compaction at a time, and more only when a backlog builds up. Each lets others run between blocks.
 //
 // Goroutines are Pebble's own and the collector's; Close waits for them.
 package store

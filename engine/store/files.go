@@ -35,7 +35,8 @@ type files struct {
 	fatal func(message string) // does not return
 	over  func() error         // why nothing may be written any more, or nil
 
-	written atomic.Int64 // bytes, since Open
+	written          atomic.Int64 // bytes, since Open
+	abortCompactions atomic.Bool  // reads and writes of compactions fail
 
 	mu struct {
 		lock.Leaf
@@ -80,6 +81,11 @@ func (f *files) Remove(name string) error {
 	return f.FS.Remove(name)
 }
 
+// compactionCategory is the category under which Pebble creates the output of compactions.
+const compactionCategory vfs.DiskWriteCategory = "pebble-compaction"
+
+var errCompactionAborted = errors.New("the store is closing")
+
 // manifestMarker begins the names of the files that say which MANIFEST is the current one.
 const manifestMarker = "marker.manifest."
 
@@ -94,7 +100,7 @@ func (f *files) Create(name string, category vfs.DiskWriteCategory) (vfs.File, e
 	if err != nil {
 		return nil, err
 	}
-	return writtenFile{file, f}, nil
+	return writtenFile{file, f, category == compactionCategory}, nil
 }
 
 // Open opens a file. Sequential reads are those of compactions, see Store.pebbleOptions.
@@ -103,7 +109,7 @@ func (f *files) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	if err != nil || !slices.Contains(opts, vfs.SequentialReadsOption) {
 		return file, err
 	}
-	return compactedFile{file, f.yield}, nil
+	return compactedFile{file, f}, nil
 }
 
 func (f *files) syncFolder(name string) error {
@@ -128,12 +134,16 @@ func (f *files) Unwrap() vfs.FS { return f.FS }
 
 type writtenFile struct {
 	vfs.File
-	files *files
+	files      *files
+	compaction bool // a compaction writes it
 }
 
 func (f writtenFile) Write(p []byte) (int, error) {
 	if err := f.files.over(); err != nil {
 		return 0, err
+	}
+	if f.compaction && f.files.abortCompactions.Load() {
+		return 0, errCompactionAborted
 	}
 	f.files.yield()
 	n, err := f.File.Write(p)
@@ -143,11 +153,14 @@ func (f writtenFile) Write(p []byte) (int, error) {
 
 type compactedFile struct {
 	vfs.File
-	yield func()
+	files *files
 }
 
 func (f compactedFile) ReadAt(p []byte, offset int64) (int, error) {
-	f.yield()
+	if f.files.abortCompactions.Load() {
+		return 0, errCompactionAborted
+	}
+	f.files.yield()
 	return f.File.ReadAt(p, offset)
 }
 

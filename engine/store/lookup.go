@@ -6,11 +6,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// lookupOptions ask the filters of the last level too: most keys are there, and so most keys that are not are told by it.
-var lookupOptions = &pebble.IterOptions{UseL6Filters: true}
-
 // Get looks a key up and appends its value to buf. A key that is not there costs no read of a data block, but for one
-// in a hundred: filters are asked first.
+// in a hundred: filters are asked first, if they fit into the cache.
 func (s *Store) Get(p Position, key, buf []byte) (value []byte, found bool, err error) {
 	return s.get(nil, p, key, buf)
 }
@@ -22,7 +19,7 @@ func (s *Store) get(view *View, p Position, key, buf []byte) (value []byte, foun
 		return buf, false, err
 	}
 	defer s.recovered("read", &err)
-	r, err := s.newReader(view, lookupOptions)
+	r, err := s.newLookupReader(view)
 	if err != nil {
 		return buf, false, err
 	}
@@ -44,7 +41,17 @@ func (s *Store) get(view *View, p Position, key, buf []byte) (value []byte, foun
 
 // seek moves the iterator to a stored key, and reports whether the key exists.
 func (r reader) seek(stored []byte) (found bool, err error) {
-	if r.it.SeekPrefixGE(stored) {
+	var valid bool
+	if r.unfiltered {
+		// The limit keeps the seek from walking over the deleted keys that follow.
+		b := newReadBuffers()
+		b.stored = append(append(b.stored[:0], stored...), 0)
+		valid = r.it.SeekGEWithLimit(stored, b.stored) == pebble.IterValid
+		b.recycle()
+	} else {
+		valid = r.it.SeekPrefixGE(stored)
+	}
+	if valid {
 		return bytes.Equal(r.it.Key(), stored), nil
 	}
 	return false, r.files.store.explain("read", r.it.Error())

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"runtime"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -12,7 +13,7 @@ import (
 
 // Defaults of Options.
 const (
-	DefaultTableSize = 32 << 20
+	DefaultTableSize = 16 << 20
 	DefaultCacheSize = 8 << 20
 	DefaultTables    = 512
 
@@ -101,11 +102,23 @@ func (o *Options) Validate() error {
 
 // Cache is what the stores of a node share: blocks, whose memory is outside the Go heap, and open files.
 type Cache struct {
-	blocks *pebble.Cache
-	tables *pebble.FileCache
-	values *handleCache
+	blocks  *pebble.Cache
+	tables  *pebble.FileCache
+	values  *handleCache
+	size    atomic.Int64 // bytes of blocks that it may hold
+	shards  int64        // of blocks
+	filters filterSizes  // of all its stores
 
 	releaseUnused func() // ends the reservation by which SetSize limits the blocks
+}
+
+// blockCacheShards returns the number of shards that Pebble divides a block cache into.
+func blockCacheShards(bytes int64) int64 {
+	shards := int64(4 * runtime.GOMAXPROCS(0))
+	if bytes/shards < 4<<20 {
+		return 4
+	}
+	return shards
 }
 
 // NewCache makes a cache of that many bytes of blocks and so many open files, DefaultTables unless they are given: half for tables, half for
@@ -116,11 +129,14 @@ func NewCache(bytes int64, tables ...int) *Cache {
 	if len(tables) > 0 {
 		open = tables[0]
 	}
-	return &Cache{
+	c := &Cache{
+		shards: blockCacheShards(bytes),
 		blocks: pebble.NewCache(bytes),
 		tables: pebble.NewFileCache(tableShards, max(open-open/2, tableShards)),
 		values: &handleCache{capacity: max(open/2, 1)},
 	}
+	c.size.Store(bytes)
+	return c
 }
 
 // Close gives up the owner's hold on the memory.

@@ -1,7 +1,9 @@
 package store
 
 import (
+	"errors"
 	"math"
+	"runtime"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
@@ -16,7 +18,18 @@ const (
 	blockSize     = 4 << 10
 	filterBits    = 10
 	tableShards   = 2 // of the cache of open tables
+
+	// Level 0 is compacted when it has so many sublevels or tables. Each compaction rewrites the whole level below, and the tables of a
+	// checkpoint are small when its values are in value files.
+	l0Sublevels = 4
+	l0Tables    = 4
 )
+
+// maxCompactions is the number of compactions that a store runs at a time when it is far behind.
+func maxCompactions() int { return min(max(runtime.GOMAXPROCS(0)/2, 1), maxConcurrentCompactions) }
+
+// maxConcurrentCompactions bounds the files that the compactions of one store have open for writing.
+const maxConcurrentCompactions = 4
 
 // compression of all blocks.
 var compression = sstable.SnappyCompression
@@ -31,16 +44,19 @@ func (s *Store) pebbleOptions(cache *Cache) *pebble.Options {
 		EventListener:               s.events(),
 		FormatMajorVersion:          formatVersion,
 		DisableWAL:                  true,
-		MemTableSize:                256 << 10, // never written to
+		MemTableSize:                16 << 10, // never written to, but Pebble takes it off the block cache
 		MemTableStopWritesThreshold: 2,
 		FileCache:                   cache.tables,
-		L0CompactionThreshold:       2,
+		L0CompactionThreshold:       2 * l0Sublevels,
+		L0CompactionFileThreshold:   l0Tables,
 		L0StopWritesThreshold:       math.MaxInt32, // there are no writes to stop; Busy is the gate
-		LBaseMaxBytes:               64 << 20,
+		LBaseMaxBytes:               s.options.TableSize,
 		MaxManifestFileSize:         1 << 20,
-		CompactionConcurrencyRange:  func() (int, int) { return 1, 1 },
+		CompactionConcurrencyRange:  func() (int, int) { return 1, maxCompactions() },
 	}
 	o.Experimental.CompactionScheduler = &s.compactions
+	o.Experimental.L0CompactionConcurrency = l0Sublevels + 1                    // one more compaction for so many sublevels,
+	o.Experimental.CompactionDebtConcurrency = uint64(16 * s.options.TableSize) // or bytes of debt
 	o.Local.ReadaheadConfig = objstorageprovider.NewReadaheadConfig()
 	// A long sequential read reads ahead by calls of its own. So a file that is opened for sequential reads is opened by a compaction,
 	// and may wait: see files.Open.
@@ -53,7 +69,7 @@ func (s *Store) pebbleOptions(cache *Cache) *pebble.Options {
 	for i := range o.Levels {
 		o.Levels[i] = pebble.LevelOptions{
 			BlockSize:      blockSize,
-			IndexBlockSize: 32 << 10,
+			IndexBlockSize: blockSize,
 			FilterPolicy:   bloom.FilterPolicy(filterBits),
 			Compression:    func() *sstable.CompressionProfile { return compression },
 		}
@@ -74,7 +90,13 @@ func valuesInPlace([]byte) (policy pebble.SpanPolicy, end []byte, err error) {
 func (s *Store) events() *pebble.EventListener {
 	log := s.options.Logger.With("folder", s.options.Dir)
 	return &pebble.EventListener{
+		TableIngested:    func(pebble.TableIngestInfo) { s.tablesChanged.Store(true) },
+		CompactionEnd:    func(pebble.CompactionInfo) { s.tablesChanged.Store(true) },
+		TableStatsLoaded: func(pebble.TableStatsInfo) { s.tablesChanged.Store(true) },
 		BackgroundError: func(err error) {
+			if errors.Is(err, errCompactionAborted) {
+				return
+			}
 			log.Error("compaction failed, it will be tried again", "error", s.explain("compact", err))
 		},
 		DataCorruption: func(info pebble.DataCorruptionInfo) {

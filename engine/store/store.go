@@ -31,6 +31,7 @@ type Store struct {
 	options       Options
 	fs            *files
 	db            *pebble.DB
+	cache         *Cache
 	ownCache      *Cache
 	writerOptions sstable.WriterOptions
 	ingestDir     string
@@ -44,6 +45,10 @@ type Store struct {
 	failed        atomic.Pointer[errFailed]
 	failing       chan struct{} // closed once failed is set
 	closed        atomic.Bool
+
+	filters        filterSizes
+	largestFilters filterSizes
+	tablesChanged  atomic.Bool // since filters was measured
 
 	checkpointedBytes atomic.Int64 // of the keys and values that checkpoints have set
 
@@ -85,7 +90,8 @@ func Open(o Options) (_ *Store, err error) {
 		s.ownCache = NewCache(DefaultCacheSize, DefaultTables)
 		cache = s.ownCache
 	}
-	s.values.handles = cache.values
+	s.cache, s.values.handles = cache, cache.values
+	s.tablesChanged.Store(true)
 	defer func() {
 		if err != nil {
 			s.abandon()
@@ -224,10 +230,12 @@ func (s *Store) Close() (err error) {
 	}); err != nil {
 		return err
 	}
+	s.StopBackground()
 	s.stopCollector()
 	if !s.closed.CompareAndSwap(false, true) {
 		return nil
 	}
+	s.setFilterSizes(0, 0)
 	_ = s.removeObsolete() // the next Open removes the files that are left
 	s.closeValueFiles()
 	err = s.await("close", s.db.Close)
@@ -241,6 +249,14 @@ func (s *Store) Close() (err error) {
 		s.ownCache.Close()
 	}
 	return err
+}
+
+// StopBackground aborts compactions and garbage collection for good, and does not wait for them. Reads and checkpoints still work. It
+// leaves the CPU and the disk to the last checkpoint before Close.
+func (s *Store) StopBackground() {
+	s.collector.cancel()
+	s.compactions.stop()
+	s.fs.abortCompactions.Store(true)
 }
 
 // AllowCompactions ends what Options.HoldCompactions began.

@@ -114,8 +114,9 @@ func (s *Store) publish(files []*valueFile) {
 
 // reader is a Pebble iterator, and the value files that its pointers can refer to.
 type reader struct {
-	it    *pebble.Iterator
-	files *fileSet
+	it         *pebble.Iterator
+	files      *fileSet
+	unfiltered bool // seek does not consult Bloom filters
 }
 
 // newReader opens a reader of the view, or of the store's current state if view is nil.
@@ -129,7 +130,7 @@ func (s *Store) newReader(view *View, options *pebble.IterOptions) (reader, erro
 			return reader{}, s.explain("read", err)
 		}
 		view.files.refs.Add(1)
-		return reader{it, view.files}, nil
+		return reader{it: it, files: view.files}, nil
 	}
 	for {
 		r := reader{files: s.values.acquire()}

@@ -58,7 +58,7 @@ func (s *Store) estimateGarbage(f *valueFile) (err error) {
 		return err
 	}
 	defer s.recovered("estimate garbage", &err)
-	r, err := s.newReader(nil, lookupOptions)
+	r, err := s.newLookupReader(nil)
 	if err != nil {
 		return err
 	}

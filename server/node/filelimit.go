@@ -16,6 +16,12 @@ const (
 	WebFiles    = 32 // connections to the metrics port, the admin API and the console, together
 )
 
+// Where the system allows more, tables and value files also get a part of the rest, so that a large store need not reopen them for each read.
+const (
+	extraTablesPart = 4
+	maxExtraTables  = 15 << 10
+)
+
 // LoneFiles is what a node with one shard and no other nodes needs beside tables and clients: that of the cluster counts too.
 const LoneFiles = NodeFiles + 2*StoreFiles + Refusals + WebFiles
 
@@ -28,7 +34,8 @@ func FileLimit(wanted int64) (limit int64, err error) {
 	return int64(l), err
 }
 
-// TableFiles is how many tables of its stores a node may keep open beside so many clients.
+// TableFiles is how many tables and value files of its stores a node may keep open beside so many clients.
 func TableFiles(limit, maxclients int64) int64 {
-	return min(max(limit-LoneFiles-maxclients, LeastTables), MostTables)
+	spare := limit - LoneFiles - maxclients
+	return min(max(spare, LeastTables), MostTables) + min(max(spare-MostTables, 0)/extraTablesPart, maxExtraTables)
 }

@@ -340,14 +340,16 @@ var began = time.Now()
 func (n *Node) uptime() time.Duration { return time.Since(began) }
 
 // Close stops the background and the shards. With save set, a checkpoint of each is taken first, so that the next start
-// has nothing to replay.
+// has nothing to replay, unless that takes longer than maxStopCheckpoint.
 func (n *Node) Close(ctx context.Context, save bool) (err error) {
 	if n.stop != nil {
 		n.stop()
 		for _, sh := range n.Local() {
 			sh.stop()
 		}
+		defer n.limitStop(save).Stop()
 		n.joined.Wait()
+		n.hurry.Store(true)
 		n.noteHotNow()
 	}
 	if save {

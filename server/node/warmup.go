@@ -27,7 +27,7 @@ const (
 	hotMagic  = "larder hot keys 1\n"
 	hotSum    = 4
 	hotEvery  = time.Minute
-	hotLast   = 5 * time.Second // what lists may take at the end
+	hotLast   = 2 * time.Second // what lists may take at the end
 	hotPart   = 0.25            // of a front's entries
 	hotMost   = 4 << 20         // entries of all shards together: 32 MB
 	hotBytes  = 1 << 30         // of a file that is read: no list is nearly as long

@@ -281,7 +281,7 @@ func (b *backlog) fetch(slots []uint16) error {
 		}
 	}
 	ks.RUnlock()
-	return ks.Fetch(keys)
+	return ks.FetchHeads(keys) // most commands overwrite; the others load a large value in place
 }
 
 // firstKeys names a key of each slot's commands. The shared lock is held.

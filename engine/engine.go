@@ -74,6 +74,7 @@ type runner struct {
 	refusal *Refusal // why do did not run its last command; nil: it did
 	stands  bool     // by: the shard follows another cluster, and the entry is not one of that cluster's
 	declare declared
+	needs   needs
 }
 
 // Open opens or makes the shard in its folder.
@@ -377,22 +378,6 @@ type declared struct {
 	args [][]byte
 }
 
-// of collects the declared keys of an entry's commands. Bytes alias the entry.
-func (d *declared) of(commands []byte) []keyspace.Key {
-	d.keys = d.keys[:0]
-	for len(commands) > 0 {
-		var db int
-		var err error
-		if db, d.args, commands, err = NextCommand(commands, d.args[:0]); err != nil || db >= keyspace.Databases {
-			return d.keys // Apply reports it
-		}
-		if row := command.Lookup(d.args[0]); row != nil {
-			d.keys = d.add(d.keys, row, db, d.args)
-		}
-	}
-	return d.keys
-}
-
 func (d *declared) add(keys []keyspace.Key, row *command.Command, db int, args [][]byte) []keyspace.Key {
 	row = row.Resolve(args)
 	if !row.ArityOK(len(args)) {
@@ -423,15 +408,16 @@ func (e *Engine) warmFor(stamp int64, commands []byte, b *Batch) error {
 	if e.keys.AllWarm() {
 		return nil
 	}
-	keys := e.declare.of(commands)
+	e.needs.ofEntry(commands)
 	if b != nil {
 		for i := range b.calls {
 			if c := &b.calls[i]; c.Local && c.DB < keyspace.Databases {
-				keys = e.declare.add(keys, c.Row, c.DB, c.Args)
+				e.needs.add(c.Row, c.DB, c.Args)
 			}
 		}
 	}
-	if err := e.keys.Warm(keys); err != nil || !e.keys.AnyCold(keys) {
+	keys := e.needs.values
+	if err := errors.Join(e.keys.Warm(keys), e.keys.WarmHeads(e.needs.heads)); err != nil || !e.keys.AnyCold(keys) {
 		return err
 	}
 	return e.warmNodes(stamp, commands)
@@ -490,9 +476,15 @@ func (e *Engine) Warm(entry []byte, step func()) {
 	if err != nil {
 		return
 	}
-	keys := e.declare.of(commands)
-	for i := range keys {
-		if e.keys.Warm(keys[i:i+1]) != nil {
+	e.needs.ofEntry(commands)
+	for i := range e.needs.values {
+		if e.keys.Warm(e.needs.values[i:i+1]) != nil {
+			return
+		}
+		step()
+	}
+	for i := range e.needs.heads {
+		if e.keys.WarmHeads(e.needs.heads[i:i+1]) != nil {
 			return
 		}
 		step()
@@ -505,7 +497,9 @@ func (e *Engine) Prefetch(entry []byte) {
 		return
 	}
 	if _, commands, err := DecodeHeader(entry); err == nil {
-		var d declared
-		e.keys.Prefetch(d.of(commands))
+		var n needs
+		n.ofEntry(commands)
+		e.keys.Prefetch(n.values)
+		e.keys.PrefetchHeads(n.heads)
 	}
 }

@@ -14,6 +14,7 @@ type Reader struct {
 	engine  *Engine
 	tx      keyspace.Tx
 	declare declared
+	needs   needs
 	refusal Refusal
 }
 
@@ -106,10 +107,12 @@ func (r *Reader) behind(row *command.Command, db int, args [][]byte) bool {
 // needs. It is called between Begin and End.
 func (r *Reader) CollectCold(set *keyspace.ColdSet, row *command.Command, db int, args [][]byte) {
 	before := set.Len()
-	r.declare.keys = r.declare.add(r.declare.keys[:0], row, db, args)
-	r.engine.keys.CollectCold(set, r.declare.keys)
+	r.needs.reset()
+	r.needs.add(row, db, args)
+	r.engine.keys.CollectCold(set, r.needs.values)
+	r.engine.keys.CollectColdHeads(set, r.needs.heads)
 	row = row.Resolve(args)
-	if set.Len() > before || row.Flags&(command.Fast|command.Write) != command.Fast || !r.engine.keys.HasColdNodes(r.declare.keys) {
+	if set.Len() > before || row.Flags&(command.Fast|command.Write) != command.Fast || !r.engine.keys.HasColdNodes(r.needs.values) {
 		return
 	}
 	r.tx.Again(keyspace.Reading, db)

@@ -33,7 +33,7 @@ func evict(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		if !tx.Owns(key) {
 			continue
 		}
-		if e, found := tx.Peek(tx.DB(), key); !found || timed && e.Expire == 0 {
+		if e, found := tx.PeekHead(tx.DB(), key); !found || timed && e.Expire == 0 {
 			if !found {
 				tx.EvictNote(tx.DB(), key)
 			}

@@ -205,7 +205,7 @@ func pExpireTime(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 
 // replyDeadline answers when key ends: -2 if there is no such key, -1 if it never does. Seconds are rounded.
 func replyDeadline(tx *keyspace.Tx, key []byte, w reply.Writer, unit expiryUnit) {
-	e, found := tx.Peek(tx.DB(), key)
+	e, found := tx.PeekHead(tx.DB(), key)
 	switch {
 	case !found:
 		w.Int(-2)

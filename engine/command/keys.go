@@ -89,7 +89,7 @@ func exists(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	var n int64
 	for _, key := range args[1:] {
 		tx.Recycle()
-		if _, ok := tx.Peek(tx.DB(), key); ok {
+		if _, ok := tx.PeekHead(tx.DB(), key); ok {
 			n++
 		}
 	}
@@ -108,7 +108,7 @@ func touch(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 }
 
 func typeOf(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	e, _ := tx.Peek(tx.DB(), args[1]) // the zero kind is "none"
+	e, _ := tx.PeekHead(tx.DB(), args[1]) // the zero kind is "none"
 	w.Simple(e.Kind.String())
 }
 

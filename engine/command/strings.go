@@ -241,7 +241,7 @@ func setWithOptions(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			w.Null()
 		}
 	} else if o.onlyNew || o.onlyOld || o.keepTTL {
-		old, found = tx.Get(tx.DB(), args[1])
+		old, found = tx.GetHead(tx.DB(), args[1])
 	}
 	if !met || o.onlyNew && found || o.onlyOld && !found {
 		if !o.get {
@@ -259,7 +259,7 @@ func setWithOptions(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 }
 
 func setNX(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	if _, found := tx.Get(tx.DB(), args[1]); found {
+	if _, found := tx.GetHead(tx.DB(), args[1]); found {
 		w.Int(0)
 		return
 	}
@@ -364,7 +364,7 @@ func mSetNX(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		return
 	}
 	for i := 1; i < len(args); i += 2 {
-		if _, found := tx.Get(tx.DB(), args[i]); found {
+		if _, found := tx.GetHead(tx.DB(), args[i]); found {
 			w.Int(0)
 			return
 		}

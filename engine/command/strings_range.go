@@ -35,8 +35,14 @@ func clampRange(first, last, n int64) (_, _ int64, ok bool) {
 func backwards(first, last int64) bool { return first < 0 && last < 0 && first > last }
 
 func strLen(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	if t, ok := lookupText(tx, args[1], w); ok {
-		w.Int(int64(t.size()))
+	e, size, found := tx.GetSize(tx.DB(), args[1])
+	switch {
+	case found && e.Kind != value.String:
+		w.Error(reply.WrongType)
+	case e.Long():
+		w.Int(int64(tx.LongString(tx.DB(), args[1]).Len()))
+	default:
+		w.Int(int64(size))
 	}
 }
 

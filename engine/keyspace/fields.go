@@ -102,6 +102,9 @@ func (tx *Tx) findPlain(db int, key []byte) (l front.Loc, it front.Item, live bo
 
 // Expire removes a key whose time has come, or fields of a hash. Some may be left where an entry removes many: see StillDue.
 func (tx *Tx) Expire(db int, key []byte) {
+	if tx.skipExpiredValue(db, key) {
+		return
+	}
 	l, it, live := tx.find(db, key)
 	tx.expireNote(db, &l)
 	if !live || !tx.fieldsDue(it.Kind, it.Enc, it.Value) || tx.fieldsRemoved >= fieldsAtOnce {

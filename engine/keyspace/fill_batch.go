@@ -22,13 +22,14 @@ type coldEntry struct {
 	hash  uint64
 	slot  uint16
 	whole bool // its whole slot is to be filled
+	head  bool // a stub is enough
 }
 
 func (e *coldEntry) fillKey() fillKey {
 	if e.whole {
 		return fillKey{space: e.space, slot: e.slot, whole: true}
 	}
-	return fillKey{space: e.space, slot: e.slot, hash: e.hash}
+	return fillKey{space: e.space, slot: e.slot, hash: e.hash, head: e.head}
 }
 
 // Len returns the number of entries, including duplicates.
@@ -114,6 +115,7 @@ func (ks *Keyspace) fillBatch(entries []coldEntry, b *fillBuffers) (err error) {
 	for i := range entries {
 		b.reads = append(b.reads, fillRead{coldEntry: &entries[i]})
 	}
+	err = ks.fillHeads(b)
 	for try := 0; try < attempts && len(b.reads) > 0 && err == nil; {
 		ks.prepareReads(b)
 		err = ks.readRecords(b)
@@ -207,6 +209,9 @@ func (ks *Keyspace) fetchAndWait(set *ColdSet) error {
 		return err
 	}
 	for _, e := range own {
+		if e.head { // the transaction reads the head in place
+			continue
+		}
 		if err := ks.fetchKey(e.space, e.key); err != nil {
 			return err
 		}

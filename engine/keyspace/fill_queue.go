@@ -70,6 +70,7 @@ type fillKey struct {
 	space *front.Space
 	slot  uint16
 	whole bool
+	head  bool
 	hash  uint64 // 0 for a whole slot
 }
 
@@ -123,11 +124,15 @@ func (f *fills) now() time.Duration {
 
 // observe adds a batch to the moving averages. Concurrent updates may overwrite each other.
 func (f *fills) observe(keys, bytes int, elapsed time.Duration) {
+	f.observeLatency(keys, elapsed)
+	size, sample := f.recordSize.Load(), int64(bytes/keys)
+	f.recordSize.Store(max(size+(sample-size)/4, sample, 1))
+}
+
+func (f *fills) observeLatency(keys int, elapsed time.Duration) {
 	latency := f.keyLatency.Load()
 	sample := min(int64(elapsed)/int64(keys), 4*max(latency, int64(minDiskLatency))) // a descheduled worker is no slow disk
 	f.keyLatency.Store(latency + (sample-latency)/16)
-	size, sample := f.recordSize.Load(), int64(bytes/keys)
-	f.recordSize.Store(max(size+(sample-size)/4, sample, 1))
 }
 
 // batchKeys returns the number of keys per batch.

@@ -146,6 +146,7 @@ type Keyspace struct {
 	usage   usage
 	memory  memory
 	fills   fills
+	stubs   stubTable
 	hub     hub
 	due     dueScan
 	saving  saving
@@ -314,6 +315,7 @@ func (ks *Keyspace) beginAnew(before, after func() error) error {
 	ks.due.reset() // keys whose deletion is to be applied again are there again
 	ks.clock.Store(0)
 	ks.loseExports()
+	ks.stubs = stubTable{}
 	ks.front.Clear()
 	if err := ks.rebuild(m, ok); err != nil {
 		return err

@@ -281,7 +281,11 @@ func (m *merger) merge(most int, values bool) (out []scanned, err error) {
 
 // stored is a copy of the store's record.
 func (m *merger) stored(values bool) (s scanned, err error) {
-	record, err := m.it.Value()
+	head, err := m.it.Head()
+	record := head.Bytes
+	if err == nil && values && !head.Complete() {
+		record, err = m.it.Value()
+	}
 	if err != nil {
 		return s, err
 	}

@@ -382,6 +382,7 @@ func (tx *Tx) remove(db int, l *front.Loc) {
 func (tx *Tx) Put(db int, key []byte, e Entry) {
 	tx.changes()
 	tx.effort += effortOfWriting * len(e.Value)
+	tx.skipValue(db, key)
 	l, _, live := tx.find(db, key)
 	tx.Touched(db, key)
 	if live {
@@ -455,6 +456,7 @@ func (tx *Tx) SetExpire(db int, key []byte, at int64) bool {
 
 // Delete removes key and says whether it was there.
 func (tx *Tx) Delete(db int, key []byte) bool {
+	tx.skipValue(db, key)
 	l, _, live := tx.find(db, key)
 	if !live {
 		tx.forget(db, &l)

@@ -264,12 +264,12 @@ func (ks *Keyspace) dueStored(now int64, most int) (keys []Key, err error) {
 		if !d.found {
 			d.trim = max(d.trim, k.At-1)
 		}
-		err := ks.store.KeyAt(k.Position, func(key, record []byte) error {
-			it, err := decodeRecord(record)
+		err := ks.store.HeadsAt(k.Position, func(key []byte, head store.Head) error {
+			due, err := ks.storedDue(k.Position, key, head)
 			if err != nil {
 				return err
 			}
-			db, live := ks.stillDue(k, key, it.Due())
+			db, live := ks.stillDue(k, key, due)
 			if live {
 				d.found = true
 				if ks.Slots().State(k.Slot) == Owned {
@@ -292,6 +292,21 @@ func (ks *Keyspace) dueStored(now int64, most int) (keys []Key, err error) {
 	}
 	ks.due.advance(d, resets)
 	return keys, nil
+}
+
+// storedDue returns the first deadline of a stored key, or 0 if the key is gone. It reads the value only if the head is not enough.
+func (ks *Keyspace) storedDue(p store.Position, key []byte, head store.Head) (due int64, err error) {
+	if s, ok := stubOf(head); ok {
+		return s.expire, nil
+	}
+	record, found := head.Bytes, true
+	if !head.Complete() {
+		if record, found, err = ks.store.Get(p, key, nil); !found || err != nil {
+			return 0, err
+		}
+	}
+	it, err := decodeRecord(record)
+	return it.Due(), err
 }
 
 // stillDue says whether key, which the store has with deadline stored at an index record's position, still has that

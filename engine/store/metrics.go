@@ -81,6 +81,9 @@ func (s *Store) addValueMetrics(m *Metrics) {
 	m.CollectedBytes = s.collector.copiedBytes.Load()
 }
 
+// HasValueFiles reports whether any value may be in a value file. It takes no lock.
+func (s *Store) HasValueFiles() bool { return len(s.values.current.Load().files) > 0 }
+
 // Sublevels is the number of sublevels of level 0.
 func (s *Store) Sublevels() int { return s.Metrics().Sublevels }
 

@@ -49,6 +49,30 @@ func (s *Store) KeyAt(p Position, fn func(key, value []byte) error) error {
 	})
 }
 
+// HeadsAt is KeyAt for the heads of values. It reads no value file.
+func (s *Store) HeadsAt(p Position, fn func(key []byte, head Head) error) (err error) {
+	if err := s.usable(); err != nil {
+		return err
+	}
+	defer s.recovered("read", &err)
+	from := appendPosition(nil, p)
+	r, err := s.newReader(nil, &pebble.IterOptions{LowerBound: from, UpperBound: upperBound(from)})
+	if err != nil {
+		return err
+	}
+	defer r.close(&err)
+	for ok := r.it.First(); ok; ok = r.it.Next() {
+		head, err := r.head()
+		if err == nil {
+			err = fn(keyOf(r.it.Key()), head)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // KeysAt hands the records at positions to fn, in order; the positions ascend. i is the position's index. All records are from one
 // moment. Each position costs less than a call of KeyAt does, the less the closer they are.
 func (s *Store) KeysAt(list []Position, fn func(i int, key, value []byte) error) (err error) {

@@ -1,0 +1,238 @@
+package keyspace
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+
+	"github.com/larder-db/larder/engine/front"
+	"github.com/larder-db/larder/engine/store"
+	"github.com/larder-db/larder/engine/value"
+)
+
+// Commands that replace or delete a key, or ask only for its type, TTL or length, do not need a cold key's value. If the value is in a value
+// file, they use a stub, which is made from the head that the store's tables keep.
+//
+// Stubs are not entries of the front, so no other code meets them. A stub is valid under the same condition as the result of a fill: the
+// front has no entry for the key, and the slot's epoch has not changed since the store was read.
+
+// stub describes a cold key without its value.
+type stub struct {
+	key    []byte
+	expire int64
+	size   int // of the value
+	epoch  uint32
+	kind   value.Kind
+	enc    value.Encoding
+}
+
+func (s *stub) item() front.Item {
+	return front.Item{Kind: s.kind, Enc: s.enc, Expire: s.expire, Value: emptyValue}
+}
+
+// stubOf makes a stub from the head of a record. ok is false if the record has to be loaded: because the head is all of it anyway, or
+// because the value refers to nodes or has deadlines of its own.
+func stubOf(head store.Head) (s stub, ok bool) {
+	it, err := decodeRecord(head.Bytes)
+	if err != nil || head.Complete() {
+		return s, false
+	}
+	s = stub{expire: it.Expire, size: head.Size - (len(head.Bytes) - len(it.Value)), kind: it.Kind, enc: it.Enc}
+	return s, s.enc != value.Large && !value.HasDeadlines(s.kind, s.enc, s.size)
+}
+
+// stubTable holds the recent stubs in two generations. The key space's lock guards it. It is emptied when the state is replaced, since
+// epochs then start again.
+type stubTable struct {
+	current, previous map[store.Position]stub
+	weight            int // of the stubs that have been added to current
+}
+
+// Bounds of the weight of one generation. A stub weighs 1, and takes about stubBytes; one with a long key weighs more.
+const (
+	minStubs      = 256
+	maxStubs      = 4096
+	stubBytes     = 128
+	budgetPerStub = 16 << 10
+)
+
+func (ks *Keyspace) stubLimit() int {
+	budget := ks.budget.Load()
+	if budget == 0 {
+		return maxStubs
+	}
+	return int(min(max(budget/budgetPerStub, minStubs), maxStubs))
+}
+
+func storePosition(l *front.Loc) store.Position {
+	return store.Position{Namespace: l.Space.Number, Slot: l.Slot, Hash: l.Hash}
+}
+
+// addStubLocked records the stub of the key at l, which has no entry. The exclusive lock is held.
+func (ks *Keyspace) addStubLocked(l *front.Loc, s stub) {
+	t := &ks.stubs
+	if t.current == nil || t.weight >= ks.stubLimit() {
+		t.current, t.previous, t.weight = t.previous, t.current, 0
+		clear(t.current)
+		if t.current == nil {
+			t.current = map[store.Position]stub{}
+		}
+	}
+	s.key, s.epoch = bytes.Clone(l.Key), l.Space.Epoch(l.Slot)
+	t.current[storePosition(l)] = s
+	t.weight += 1 + len(s.key)/stubBytes
+}
+
+// findStubLocked returns the valid stub of the key at l, which has no entry. The shared lock is held.
+func (ks *Keyspace) findStubLocked(l *front.Loc) (s stub, ok bool) {
+	if s, ok = ks.stubs.current[storePosition(l)]; !ok {
+		s, ok = ks.stubs.previous[storePosition(l)]
+	}
+	return s, ok && s.epoch == l.Space.Epoch(l.Slot) && bytes.Equal(s.key, l.Key)
+}
+
+// CollectColdHeads is CollectCold for commands that do not need the values of the keys.
+func (ks *Keyspace) CollectColdHeads(set *ColdSet, keys []Key) {
+	from := set.Len()
+	ks.CollectCold(set, keys)
+	if set.Len() == from || !ks.store.HasValueFiles() {
+		return
+	}
+	kept := set.entries[:from]
+	for _, e := range set.entries[from:] {
+		if slices.Contains(ks.mu.dbs[:Databases], e.space) { // notes are loaded whole
+			if _, ok := ks.findStubLocked(&front.Loc{Space: e.space, Slot: e.slot, Hash: e.hash, Key: e.key}); ok {
+				continue
+			}
+			e.head, e.whole = true, false
+		}
+		kept = append(kept, e)
+	}
+	set.entries = kept
+}
+
+// PrefetchHeads is Prefetch for commands that do not need the values of the keys.
+func (ks *Keyspace) PrefetchHeads(keys []Key) {
+	if len(keys) == 0 || ks.front.AllComplete() {
+		return
+	}
+	var set ColdSet
+	ks.mu.RWMutex.RLock()
+	ks.CollectColdHeads(&set, keys[:min(len(keys), mostFills, ks.stubLimit())])
+	ks.mu.RUnlock()
+	ks.StartFetch(&set, nil)
+}
+
+// WarmHeads is Warm for commands that do not need the values of the keys.
+func (ks *Keyspace) WarmHeads(keys []Key) error {
+	if err := ks.settle(keys); err != nil {
+		return err
+	}
+	return ks.FetchHeads(keys)
+}
+
+// FetchHeads is Fetch for commands that do not need the values of the keys. It makes one attempt: a transaction reads a head in place if its
+// stub has become invalid.
+func (ks *Keyspace) FetchHeads(keys []Key) error {
+	if ks.front.AllComplete() {
+		return nil
+	}
+	if !ks.store.HasValueFiles() {
+		return ks.Fetch(keys)
+	}
+	for some := range slices.Chunk(keys, mostFills) {
+		var set ColdSet
+		ks.mu.RWMutex.RLock()
+		ks.CollectColdHeads(&set, some)
+		ks.mu.RUnlock()
+		if err := ks.fetchAndWait(&set); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// fillHeads makes stubs for the reads of a batch that ask only for heads, and removes those reads. It fills their keys if they are absent or
+// inline. The other reads remain.
+func (ks *Keyspace) fillHeads(b *fillBuffers) error {
+	if !slices.ContainsFunc(b.reads, func(r fillRead) bool { return r.head }) {
+		return nil
+	}
+	var others []fillRead
+	b.reads = slices.DeleteFunc(b.reads, func(r fillRead) bool {
+		if !r.head {
+			others = append(others, r)
+		}
+		return !r.head
+	})
+	ks.prepareReads(b)
+	sizes := make([]int, len(b.reads))
+	begun := ks.fills.now()
+	if err := ks.store.GetHeads(b.lookups, func(i int, head store.Head) error {
+		if len(b.records) >= maxBatchBytes { // inline values of an earlier release
+			head.Bytes = nil
+		}
+		r := &b.reads[i]
+		r.found, r.from, sizes[i] = true, len(b.records), head.Size
+		b.records = append(b.records, head.Bytes...)
+		r.to = len(b.records)
+		return nil
+	}); err != nil {
+		return err
+	}
+	ks.fills.observeLatency(len(b.reads), ks.fills.now()-begun)
+	err := ks.insertHeads(b, sizes)
+	b.reads = append(b.reads, others...)
+	return err
+}
+
+// insertHeads is insertRecords for heads. Reads remain if their records have to be loaded.
+func (ks *Keyspace) insertHeads(b *fillBuffers, sizes []int) (err error) {
+	ks.mu.RWMutex.Lock()
+	defer ks.Unlock()
+	remaining := b.reads[:0]
+	for i, r := range b.reads {
+		if r.space.Dead() || r.space.Epoch(r.slot) != r.epoch {
+			continue
+		}
+		l := ks.front.Find(r.space, r.slot, r.hash, r.key)
+		if l.Known() {
+			continue
+		}
+		var head store.Head
+		if r.found {
+			head = store.Head{Bytes: b.records[r.from:r.to], Size: sizes[i]}
+		}
+		if s, ok := stubOf(head); ok {
+			ks.addStubLocked(&l, s)
+		} else if head.Complete() {
+			err = cmp.Or(err, ks.enterLocked(&l, head.Bytes, r.found))
+		} else {
+			remaining = append(remaining, r)
+		}
+	}
+	b.reads = remaining
+	if ks.excess() > maxWindowBytes { // fills outrun Upkeep
+		ks.makeRoomLocked()
+	}
+	return err
+}
+
+// loadHeadLocked is loadLocked without a read of a value file. If the key's value is in one, it adds a stub or does nothing.
+func (ks *Keyspace) loadHeadLocked(l *front.Loc) error {
+	found := false
+	lookup := store.Lookup{Position: storePosition(l), Key: l.Key}
+	err := ks.store.GetHeads([]store.Lookup{lookup}, func(_ int, head store.Head) error {
+		found = true
+		if s, ok := stubOf(head); ok {
+			ks.addStubLocked(l, s)
+		} else if head.Complete() {
+			return ks.enterLocked(l, head.Bytes, true)
+		}
+		return nil
+	})
+	if err != nil || found {
+		return err
+	}
+	return ks.enterLocked(l, nil, false)
+}

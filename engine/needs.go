@@ -1,0 +1,46 @@
+package engine
+
+import (
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/keyspace"
+)
+
+// needs collects the keys that commands name, divided by how much of a cold key has to be fetched. Bytes alias the commands.
+type needs struct {
+	values []keyspace.Key
+	heads  []keyspace.Key // of blind commands
+	finder declared
+}
+
+func (n *needs) reset() { n.values, n.heads = n.values[:0], n.heads[:0] }
+
+// ofEntry replaces the keys with those of an entry's commands.
+func (n *needs) ofEntry(commands []byte) {
+	n.reset()
+	for d := &n.finder; len(commands) > 0; {
+		var db int
+		var err error
+		if db, d.args, commands, err = NextCommand(commands, d.args[:0]); err != nil || db >= keyspace.Databases {
+			return // Apply reports it
+		}
+		if row := command.Lookup(d.args[0]); row != nil {
+			n.add(row, db, d.args)
+		}
+	}
+}
+
+func (n *needs) add(row *command.Command, db int, args [][]byte) {
+	switch {
+	case row == command.Exec() && row.ArityOK(len(args)):
+		_ = command.EachNested(args, func(c command.Nested) error { // Apply reports the error
+			if c.Row != nil && c.Row != row {
+				n.add(c.Row, c.DB, c.Args)
+			}
+			return nil
+		})
+	case row.Blind(args):
+		n.heads = n.finder.add(n.heads, row, db, args)
+	default:
+		n.values = n.finder.add(n.values, row, db, args)
+	}
+}

@@ -103,9 +103,13 @@ func (n *Node) ServesLocalReads() bool {
 		return false
 	}
 	r := n.Routing.Load()
-	if r.Sole == nil || r.View == nil || r.Sole.Engine.AppliedIndex() == 0 {
+	return r.Sole != nil && r.Sole.Engine.AppliedIndex() > 0 && r.Sole.isReadReplica(r.View)
+}
+
+// isReadReplica reports whether a view, which may be nil, has this replica as one for reads.
+func (sh *Shard) isReadReplica(v *cluster.View) bool {
+	if v == nil || v.Shard(sh.ID) == nil {
 		return false
 	}
-	s := r.View.Shard(r.Sole.ID)
-	return s != nil && slices.Contains(r.View.Document.Readers(s), cluster.NodeID(n.Member.ID.Node))
+	return slices.Contains(v.Document.Readers(v.Shard(sh.ID)), cluster.NodeID(sh.Node.Member.ID.Node))
 }

@@ -220,7 +220,21 @@ func (sh *Shard) Unready() string {
 		return ""
 	}
 	s := sh.Group.Stats()
+	if sh.isReadReplica(sh.Node.Member.View()) {
+		return unreadyReader(&s)
+	}
 	return unready(&s, sh.Node.Member.ID.Node)
+}
+
+// unreadyReader judges a read replica, which is not waiting for a vote.
+func unreadyReader(s *raftfsm.Stats) string {
+	switch {
+	case s.Leader == "":
+		return "has no leader"
+	case s.Behind:
+		return "has not applied its log yet"
+	}
+	return ""
 }
 
 // unready judges a replica that does not serve as the leader.

@@ -45,6 +45,7 @@ func TestLargeClusterIsShownInPortions(t *testing.T) {
 	for _, alarm := range []string{"5 nodes do not answer.", "Shard 900 has no leader.", "25 shards lack replicas for reads.", "1.75 times its share of slots"} {
 		b.sees(alarm)
 	}
+	b.sees("This is a standby of cluster 007a0000")
 	b.picture("overview")
 	b.js(`location.hash = "cluster"`)
 	b.sees("This is a standby of cluster 007a0000")

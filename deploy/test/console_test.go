@@ -146,6 +146,30 @@ func TestMemoryByPrefix(t *testing.T) {
 	b.picture("sample")
 }
 
+// TestMemoryByPrefixCountsLargeKeys: one list holds half of this database's memory, and as much again is in another database.
+func TestMemoryByPrefixCountsLargeKeys(t *testing.T) {
+	s := start(t)
+	element := strings.Repeat("x", 1000)
+	var commands [][]string
+	for i := range 10_000 {
+		commands = append(commands, []string{"SET", fmt.Sprint("page:", i), element[:150]})
+	}
+	for _, db := range []string{"0", "1", "1"} {
+		commands = append(commands, []string{"SELECT", db}, append([]string{"RPUSH", "queue:jobs"}, slices.Repeat([]string{element}, 2000)...))
+	}
+	s.do(commands...)
+	b := open(t, s, "memory", 1200)
+	b.sees("1 collection measured one by one.")
+	shares := ask[map[string]float64](b, `Object.fromEntries([...document.querySelectorAll("[aria-label='Memory by prefix'] tbody tr")]
+		.map(r => [r.cells[3].textContent.split(":")[0], parseFloat(r.cells[1].textContent)]))`)
+	for name, want := range map[string]float64{"queue": 25, "page": 25, "Not explained": 50} {
+		if got := shares[name]; got < want-8 || got > want+8 {
+			t.Errorf("%s has %v %%, want about %v: %v", name, got, want, shares)
+		}
+	}
+	b.picture("large")
+}
+
 // TestClientsAreSortedAndTheirNamesAreText: the list has each client's fields, a click on a head sorts it, and a name with markup is only shown.
 func TestClientsAreSortedAndTheirNamesAreText(t *testing.T) {
 	s := start(t)

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"sync"
 	"time"
+
+	"github.com/larder-db/larder/server/session"
 )
 
 // line is a client's connection within this process, or to another node. One request has it at a time.
@@ -59,7 +61,7 @@ func (l *line) within(ctx context.Context, do func() error) error {
 }
 
 // name is the client's in CLIENT LIST.
-const name = "console"
+const name = session.ConsoleName
 
 // greet chooses the protocol, and logs in if it is given how. The error is the server's answer, if it has one.
 func (l *line) greet(how ...string) error {

@@ -35,6 +35,12 @@ const (
 	slowMost        = 1 << 16 // entries
 )
 
+// ConsoleName is the client name of the console's connections. It also reaches the leader with forwarded commands.
+const ConsoleName = "console"
+
+// consoleScans are the commands with which the console browses and measures keys. They would push the applications' commands out of the slow log.
+var consoleScans = map[string]bool{"scan": true, "hscan": true, "sscan": true, "randomkey": true, "dbsize": true, "memory|usage": true}
+
 // isSlow says whether a duration is one for the slow log.
 func (h *Host) isSlow(took time.Duration) bool {
 	least := h.Config.Load().SlowlogLogSlowerThan
@@ -43,6 +49,9 @@ func (h *Host) isSlow(took time.Duration) bool {
 
 // note remembers a command of s. It runs on the session's loop.
 func (l *SlowLog) note(s *session, c *Entry, args [][]byte, took time.Duration) {
+	if s.client.Name == ConsoleName && consoleScans[c.Name] {
+		return
+	}
 	e := SlowEntry{At: time.Now(), Took: took, Args: slowArgsOf(redact(c, args), s.host.Config.Load()), Addr: s.peer(), Name: s.client.Name}
 	l.add(e, s.host)
 }

@@ -82,7 +82,10 @@ export function Overview() {
   // The history has all nodes. It begins some seconds after the start: until then this node's figures have to do.
   const now = i && {commands: Number(i.instantaneous_ops_per_sec), keys: keysIn(i), clients: Number(i.connected_clients), memory: Number(i.used_memory)}
   const last = name => history.value?.series[name]?.at(-1) ?? now?.[name]
+  const source = status.value?.standby?.find(s => !s.ended)?.source ?? i?.standby_of
   return html`
+    ${source && html`<p role="status"><b>This is a standby of cluster <code>${source.slice(0, 8)}</code>, and takes no writes.</b>${" "}
+      <a href="#cluster">How far it is behind</a></p>`}
     ${wrong.length > 0 && html`<ul class="alarms" role="alert">${wrong.map(w => html`<li>${w}</li>`)}</ul>`}
     ${known && !wrong.length && html`<p class="well" role="status">Nothing is wrong.</p>`}
     ${figures.error && html`<p class="quiet">Some figures are missing: ${reason(figures.error)}.</p>`}

@@ -1,5 +1,6 @@
 // How much memory the keys of each prefix take up, estimated from a sample: a database may have more keys than anybody wants to wait for.
-import {Refused, run} from "./api.js"
+// A sample would miss the few keys that hold much of the memory, so collections are also searched for by type, and each one found counts once.
+import {info, Refused, run} from "./api.js"
 import {html, useEffect, useRef} from "./dom.js"
 import {about, count, plural, size} from "./figures.js"
 import {Database} from "./keys.js"
@@ -11,6 +12,11 @@ import {names, portions} from "./walk.js"
 const sample = 2000    // keys that are looked at
 const patience = 10000 // milliseconds after which no more are asked for
 const lines = 50       // prefixes that are shown
+
+const collections = ["list", "stream", "zset", "set", "hash"] // usually the rarest first
+const maxPerType = 5000 // collections of one type that are measured
+const outlierShare = 0.05 // of the sample's bytes, from which a sampled key is not taken as typical
+const maxOutliers = 3     // more such keys are typical after all
 
 // replies runs commands, and throws the first error.
 async function replies(commands, db, node) {
@@ -38,15 +44,55 @@ async function draw(db, node, has, wanted, goes) {
   return keys.map(k => ({...k, stands: has / drawn}))
 }
 
+// searchCollections measures collections for a limited time, or until the view is closed.
+async function searchCollections(db, open) {
+  const end = Date.now() + patience
+  const goes = () => open.current && Date.now() < end
+  const found = new Map()
+  for (const type of collections) {
+    const limit = found.size + maxPerType
+    for await (const some of names("*", db, type)) {
+      for (const part of portions(some.slice(0, limit - found.size))) {
+        if (goes()) for (const k of await measure(part, db)) found.set(k.key, k)
+      }
+      if (!goes()) return found
+      if (found.size >= limit) break
+    }
+  }
+  return found
+}
+
+// combine counts each measured key once, and extrapolates the other sampled keys. Outliers of the sample count once too.
+function combine(sampled, measured) {
+  const others = sampled.filter(k => !measured.has(k.key))
+  const bytes = others.reduce((sum, k) => sum + k.size, 0)
+  const outliers = new Map(others.filter(k => k.size > outlierShare * bytes).map(k => [k.key, k]))
+  const once = outliers.size <= maxOutliers ? new Map([...measured, ...outliers]) : measured
+  return [...[...once.values()].map(k => ({...k, stands: 1})), ...sampled.filter(k => !once.has(k.key))]
+}
+
+// bytesInMemory returns the memory of one copy of all keys. A node of a cluster also holds shards that it does not lead.
+async function bytesInMemory(leaders) {
+  let bytes = 0
+  for (const {id, leads, replicas} of leaders) {
+    const [reply] = await run([["INFO", "memory"]], 0, id)
+    if (reply instanceof Refused) return 0
+    bytes += Number(info(reply).larder_front_live) * (replicas ? Math.min(leads / replicas, 1) : 1)
+  }
+  return bytes
+}
+
 // look measures all keys of a small database, and a sample of a larger one. It ends early when the view is closed.
 async function look(db, open) {
   const end = Date.now() + patience
   const goes = () => open.current && Date.now() < end
-  const list = await Promise.all((await nodes(true)).map(async ({id}) => ({id, has: Number((await replies([["DBSIZE"]], db, id))[0])})))
+  const leaders = await nodes(true)
+  const list = await Promise.all(leaders.map(async ({id}) => ({id, has: Number((await replies([["DBSIZE"]], db, id))[0])})))
   const all = list.reduce((sum, n) => sum + n.has, 0)
   if (all > sample) {
     const drawn = await Promise.all(list.filter(n => n.has).map(n => draw(db, n.id, n.has, Math.ceil(sample * n.has / all), goes)))
-    return {all, keys: drawn.flat()}
+    const sampled = drawn.flat(), measured = await searchCollections(db, open)
+    return {all, sampled: sampled.length, measured: measured.size, keys: combine(sampled, measured), inMemory: await bytesInMemory(leaders)}
   }
   const seen = new Set()
   for await (const some of names("*", db)) {
@@ -77,17 +123,22 @@ function Sample({db}) {
     return () => { open.current = false }
   }, [])
   const groups = found ? byPrefix(found.keys) : []
-  const total = groups.reduce((sum, g) => sum + g.bytes, 0)
+  const explained = groups.reduce((sum, g) => sum + g.bytes, 0)
+  const total = Math.max(explained, found?.inMemory ?? 0)
+  const row = (bytes, keys, name) => [html`<b>${size(bytes)}</b>`, `${(100 * bytes / total).toFixed(1)}\u00a0%`, keys, name]
+  const rows = groups.slice(0, lines).map(g => row(g.bytes, about(Math.round(g.keys)), g.prefix ? html`<${Bytes} of=${g.prefix} />` : "none"))
+  if (total > explained) rows.push(row(total - explained, "–", html`<i>Not explained: large keys that were missed, and other databases</i>`))
 
   return html`<div class="line"><${Database} /><button type="button" class="main" disabled=${busy} onClick=${() => act(() => look(db, open))}>Take
       another sample</button><span class="quiet" role="status">${busy ? "Looking at some keys…" : !found ? ""
         : found.whole ? `All ${plural(found.all, "key")} of the database.`
-        : `Estimated from a sample: ${count(found.keys.length)} of ${plural(found.all, "key")}, picked at random.`}</span></div>
+        : `Estimated from a sample: ${count(found.sampled)} of ${plural(found.all, "key")}, picked at random. ${
+          plural(found.measured, "collection")} measured one by one.`}</span></div>
     <${Fault} of=${error} />
     ${groups.length > 0 && html`<${Table} caption="Memory by prefix" heads=${["Memory ", "Share ", "Keys ", "Prefix"]}
-      rows=${groups.slice(0, lines).map(g => [html`<b>${size(g.bytes)}</b>`, `${(100 * g.bytes / total).toFixed(1)}\u00a0%`, about(Math.round(g.keys)),
-        g.prefix ? html`<${Bytes} of=${g.prefix} />` : "none"])} />`}
-    ${groups.length > lines && html`<p class="quiet">and ${plural(groups.length - lines, "smaller prefix", "smaller prefixes")}</p>`}`
+      rows=${rows} />`}
+    ${groups.length > lines && html`<p class="quiet">and ${plural(groups.length - lines, "smaller prefix", "smaller prefixes")}</p>`}
+    ${found && !found.whole && html`<p class="quiet">Sizes include data that is only on disk. The search for big keys below looks at every key.</p>`}`
 }
 
 export function Prefixes() {

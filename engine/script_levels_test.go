@@ -136,3 +136,30 @@ func TestReadsBehindScriptsAreWhole(t *testing.T) {
 		t.Error("a read that follows a script may stop before its end")
 	}
 }
+
+// TestScriptBudgetTravelsWithTheEntry: only entries of level 4 run under the budget in their options, or may call WAIT.
+func TestScriptBudgetTravelsWithTheEntry(t *testing.T) {
+	e := openTest(t, vfs.NewMem())
+	defer e.close()
+	logged := func(source string, steps int64) []string {
+		_, args := command.LoggedScript(command.Lookup([]byte("EVAL")), byteArgs("EVAL", source, "0"), nil, 0, "")
+		return words(command.WithScriptBudget(args, steps, 1<<20))
+	}
+	short, long := logged("for i = 1, 2e6 do end return 1", 1e6), logged("for i = 1, 6e7 do end return 1", 1e9)
+	large, wait := logged("return #('x'):rep(2e6)", 1e6), logged("return redis.call('WAIT', 0, 0)", 1e6)
+	for _, c := range []struct {
+		command            []string
+		atLevel3, atLevel4 string
+	}{
+		{short, ":1", "budget of steps (see script-max-steps)"},
+		{long, "budget of steps script:", ":1"},
+		{large, ":2000000", "budget of memory"},
+		{wait, "not allowed from script", ":0"},
+	} {
+		for level, want := range map[uint8]string{3: c.atLevel3, 4: c.atLevel4} {
+			if got := e.doAt(level, 0, c.command...); !strings.Contains(got, want) {
+				t.Errorf("level %d, %q: %s, want %s", level, c.command, got, want)
+			}
+		}
+	}
+}

@@ -15,7 +15,11 @@ func heard(t *testing.T, dial func() *servertest.Client, mask string, do func(c 
 	c, subscriber := dial(), dial()
 	c.Must("FLUSHALL", "+OK\r\n")
 	c.Must("CONFIG SET notify-keyspace-events "+mask, "+OK\r\n")
-	subscriber.Do("PSUBSCRIBE", "__key*")
+	pattern := "__key*"
+	if strings.ContainsAny(mask, "STIV") {
+		pattern = "__*"
+	}
+	subscriber.Do("PSUBSCRIBE", pattern)
 	do(c)
 	c.Do("PUBLISH", last, "")
 	var all strings.Builder
@@ -108,4 +112,30 @@ func firstDifference(got, want string) string {
 		}
 	}
 	return fmt.Sprintf("%d lines instead of %d", len(a), len(b))
+}
+
+// TestOverwritesAndSubkeys needs no peer. It includes the expiry of some fields of a hash, and of its last ones.
+func TestOverwritesAndSubkeys(t *testing.T) {
+	t.Parallel()
+	ts := start(t, "notify-keyspace-events EochT")
+	c, subscriber := ts.dial(), ts.dial()
+	subscriber.Do("SUBSCRIBE", "__keyevent@0__:overwritten")
+	subscriber.Do("SUBSCRIBE", "__keyevent@0__:type_changed")
+	subscriber.Do("SUBSCRIBE", "__subkeyevent@0__:hexpired")
+	want := func(channel, message string) {
+		t.Helper()
+		subscriber.Want(servertest.Encode("message", channel, message))
+	}
+	c.Do("RPUSH", "k", "a")
+	c.Do("SET", "k", "v")
+	want("__keyevent@0__:overwritten", "k")
+	want("__keyevent@0__:type_changed", "k")
+	c.Do("HSET", "h", "a", "1", "bb", "2", "c", "3")
+	c.Do("HPEXPIRE", "h", "1", "FIELDS", "1", "a")
+	want("__subkeyevent@0__:hexpired", "1:h|1:a")
+	c.Do("HPEXPIRE", "h", "1", "FIELDS", "2", "bb", "c")
+	want("__subkeyevent@0__:hexpired", "1:h|2:bb,1:c")
+	if got := infoFields(c.Do("INFO", "stats"))["expired_subkeys"]; got != "3" {
+		t.Errorf("expired_subkeys is %q, want 3", got)
+	}
 }

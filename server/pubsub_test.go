@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -49,6 +50,13 @@ func TestSubscriptionsInTransactions(t *testing.T) {
 	}
 }
 
+var ownMessagesThenCount = regexp.MustCompile(`((?:>\d\r\n\$\d\r\n[ps]?message\r\n(?:\$\d+\r\n.*\r\n)+)+)(:\d+\r\n)`)
+
+// replyBeforeOwnMessages turns the output of Redis 7.0 into that of 7.2, where a publisher gets its reply before its own message.
+func replyBeforeOwnMessages(output string) string {
+	return ownMessagesThenCount.ReplaceAllString(output, "$2$1")
+}
+
 // TestPubSubIsRedis compares all that one connection is told, its own messages included.
 func TestPubSubIsRedis(t *testing.T) {
 	t.Parallel()
@@ -75,7 +83,7 @@ func TestPubSubIsRedis(t *testing.T) {
 				}
 				return string(all)
 			}
-			if got, want := answer(ours.dial()), answer(theirs.dial()); got != want {
+			if got, want := answer(ours.dial()), replyBeforeOwnMessages(answer(theirs.dial())); got != want {
 				t.Errorf("RESP%s, %q:\n ours   %q\n theirs %q", proto, commands, got, want)
 			}
 		}
@@ -104,7 +112,7 @@ func TestShardChannelsHaveSlots(t *testing.T) {
 			b.Do("HELLO", proto)
 			a.Send(servertest.Pipeline(commands))
 			b.Send(servertest.Pipeline(commands))
-			if got, want := hearAll(a, "token"), hearAll(b, "token"); got != want {
+			if got, want := hearAll(a, "token"), replyBeforeOwnMessages(hearAll(b, "token")); got != want {
 				t.Errorf("RESP%s, %q:\n ours   %q\n theirs %q", proto, commands, got, want)
 			}
 		}

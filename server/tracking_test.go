@@ -122,3 +122,35 @@ func TestBroadcastsKeepNamesFromUsers(t *testing.T) {
 		}
 	}
 }
+
+// TestScriptsTrackWhatTheyRead covers each way that a script runs: on the loop, on a worker, in the log, in a transaction, and forwarded.
+func TestScriptsTrackWhatTheyRead(t *testing.T) {
+	t.Parallel()
+	nodes := startThree(t, "cluster-enabled no")
+	writer := nodes[0].dial()
+	const read = "redis.call('GET', ARGV[1]) "
+	for n, ts := range nodes {
+		for i, way := range []struct {
+			source string
+			multi  bool
+		}{
+			{read, false}, {read + "for i = 1, 1e5 do end", false}, {read + "redis.call('SET', 'other', 1)", false}, {read, true},
+		} {
+			key := fmt.Sprintf("k%d.%d", n, i)
+			c := ts.dial()
+			c.Do("HELLO", "3")
+			c.Must("CLIENT TRACKING ON", "+OK\r\n")
+			if way.multi {
+				c.Do("MULTI")
+			}
+			c.Do("EVAL", way.source, "0", key)
+			if way.multi {
+				c.Do("EXEC")
+			}
+			writer.Must("SET other 2", "+OK\r\n") // the script has only written it
+			writer.Must("SET "+key+" 1", "+OK\r\n")
+			c.Want(">2\r\n$10\r\ninvalidate\r\n" + servertest.Encode(key))
+			_ = c.Close()
+		}
+	}
+}

@@ -144,6 +144,9 @@ func (c *Command) Run(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if c.misses {
 		tx.TellMisses(true)
 	}
+	if tx.WantsOverwrites() {
+		c.noteOverwrites(tx, args)
+	}
 	if r := recordingOf(tx); r != nil {
 		r.run(c, tx, args, w)
 	} else {

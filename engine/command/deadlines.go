@@ -65,9 +65,11 @@ func (p *partCommands) expire(tx *keyspace.Tx, args [][]byte, w reply.Writer, un
 			w.Int(conditionNotMet)
 		case over:
 			deleted = h.Delete(field)
+			tx.AddSubkey(field)
 			w.Int(fieldDeleted)
 		default:
 			h.SetDeadline(field, until)
+			tx.AddSubkey(field)
 			changed = true
 			w.Int(deadlineSet)
 		}
@@ -192,6 +194,7 @@ func (p *partCommands) persist(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	changed := false
 	h := p.each(tx, args, w, func(h endingParts, field []byte, _ int64) int64 {
 		h.SetDeadline(field, 0)
+		tx.AddSubkey(field)
 		changed = true
 		return deadlineRemoved
 	})

@@ -2,8 +2,10 @@ package command
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/engine/value"
 )
 
 // Most commands on one key have one event, which is a column of their row: Command.Run tells it if the key has changed. The
@@ -104,5 +106,33 @@ func tellStored(tx *keyspace.Tx, key []byte, e keyspace.Event, stored, there boo
 		tx.Tell(tx.DB(), key, e)
 	case there:
 		tx.Tell(tx.DB(), key, keyspace.Deleted)
+	}
+}
+
+// noteOverwrites records the types of the keys whose values the command may replace.
+func (c *Command) noteOverwrites(tx *keyspace.Tx, args [][]byte) {
+	if c.Flags&Write == 0 || c.Flags&RunsScript != 0 || c == execRow {
+		return
+	}
+	if strings.TrimPrefix(c.Name, internal) == "COPY" {
+		db := int64(tx.DB())
+		for _, i := range Lookup([]byte("COPY")).databaseArgs(args) {
+			db, _ = value.ParseInt(args[i])
+		}
+		if db >= 0 && db < keyspace.Databases {
+			tx.MayOverwrite(int(db), args[2])
+		}
+		return
+	}
+	positions, _ := c.KeyPositions(args, nil) // the handler reports invalid arguments
+	for _, i := range positions {
+		tx.MayOverwrite(tx.DB(), args[i])
+	}
+}
+
+// addFieldsOfPairs records the fields of field-value pairs for the command's next event.
+func addFieldsOfPairs(tx *keyspace.Tx, pairs [][]byte) {
+	for i := 0; i < len(pairs); i += 2 {
+		tx.AddSubkey(pairs[i])
 	}
 }

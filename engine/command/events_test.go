@@ -40,7 +40,7 @@ func (o *oracle) listen(redis *redistest.Client) {
 		}
 	}
 	e.told = map[string]bool{}
-	o.space.keys.Listen(1<<16-1, e)
+	o.space.keys.Listen(^(keyspace.ClassOverwritten | keyspace.ClassTypeChanged), e)
 }
 
 // Happened implements keyspace.Listener.

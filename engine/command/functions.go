@@ -108,9 +108,9 @@ func callFunction(tx *keyspace.Tx, args [][]byte, o scriptSetting, readOnly bool
 	if len(keys) > 0 {
 		r.slot = int(keyspace.Slot(keys[0]))
 	}
-	err := r.state.RunFunction(script.LibraryOf(library.Source).Proto, f.Name, keys, rest, limitsOf(tx, r.readOnly), w)
+	err := r.state.RunFunction(script.LibraryOf(library.Source).Proto, f.Name, keys, rest, r.limitsOf(), w)
 	if r.end(err) {
-		w.Error("ERR " + err.Error() + " script: " + f.Name)
+		w.Error(r.stoppedError(err, f.Name))
 	}
 }
 
@@ -151,7 +151,7 @@ func functionDelete(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 func functionFlush(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	switch {
 	case len(args) > 3:
-		w.Error("ERR unknown subcommand or wrong number of arguments for 'FLUSH'. Try FUNCTION HELP.")
+		w.Error(wrongSubcommand("FUNCTION", args[1]))
 	case len(args) == 3 && !isWord(args[2], "SYNC") && !isWord(args[2], "ASYNC"):
 		w.Error("ERR FUNCTION FLUSH only supports SYNC|ASYNC option")
 	default:

@@ -58,7 +58,7 @@ func (l *loader) load(source []byte) (name, wrong string) {
 // functionRestore adds all libraries of a payload, or none.
 func functionRestore(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if len(args) > 4 {
-		w.Error("ERR unknown subcommand or wrong number of arguments for 'RESTORE'. Try FUNCTION HELP.")
+		w.Error(wrongSubcommand("FUNCTION", args[1]))
 		return
 	}
 	all, replace := tx.Libraries(), false

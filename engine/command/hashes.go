@@ -123,6 +123,7 @@ func storeFields(tx *keyspace.Tx, args [][]byte, w reply.Writer, command string)
 			added++
 		}
 	}
+	addFieldsOfPairs(tx, args[2:])
 	return added, true
 }
 
@@ -136,6 +137,7 @@ func hSetNX(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		return
 	}
 	h.Set(args[2], args[3])
+	tx.AddSubkey(args[2])
 	w.Int(1)
 }
 
@@ -173,6 +175,7 @@ func hDel(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	var n int64
 	for _, field := range args[2:] {
 		if h.Delete(field) {
+			tx.AddSubkey(field)
 			n++
 		}
 	}

@@ -42,6 +42,7 @@ func hImportPairs(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	for i := 0; i < len(pairs); i += 2 {
 		h.Set(pairs[i], pairs[i+1])
 	}
+	addFieldsOfPairs(tx, pairs)
 	tx.Tell(tx.DB(), args[2], eventHSet)
 	w.Simple(reply.OK)
 }

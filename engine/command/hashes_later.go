@@ -43,7 +43,10 @@ func hGetDel(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	deleted := false
 	for _, field := range fields {
 		replyField(h, field, w)
-		deleted = h.Delete(field) || deleted
+		if h.Delete(field) {
+			deleted = true
+			tx.AddSubkey(field)
+		}
 	}
 	hashFields.tell(tx, args[1], h, deleted, false, keyspace.Event{})
 }
@@ -161,8 +164,10 @@ func hGetEx(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		case !found || o.persist && old == 0:
 		case over:
 			deleted = h.Delete(field)
+			tx.AddSubkey(field)
 		default:
 			h.SetDeadline(field, until)
+			tx.AddSubkey(field)
 			changed = true
 		}
 	}
@@ -197,7 +202,9 @@ func hSetEx(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			h.Set(field, val)
 		}
 	}
+	addFieldsOfPairs(tx, o.fields)
 	tx.Tell(tx.DB(), args[1], eventHSet)
+	addFieldsOfPairs(tx, o.fields) // for the event of their TTL
 	for i := 0; over && i < len(o.fields); i += 2 {
 		h.Delete(o.fields[i])
 	}

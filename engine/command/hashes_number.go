@@ -30,6 +30,7 @@ func hIncrBy(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 	var digits [value.MaxIntDigits]byte
 	h.Update(args[2], strconv.AppendInt(digits[:0], n, 10))
+	tx.AddSubkey(args[2])
 	w.Int(n)
 }
 
@@ -64,5 +65,6 @@ func hIncrByFloat(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 	text := sum.AppendHuman(nil)
 	h.Update(args[2], text)
+	tx.AddSubkey(args[2])
 	w.Bulk(text)
 }

@@ -46,6 +46,14 @@ const (
 	boundedValues = 4
 	// exactModules: commands on JSON documents, filters and sketches accept the arguments that Redis 8.8 accepts, and reply as it does.
 	exactModules = 4
+	// loggedBudgets: a script runs under the budget in its options, and its memory limit counts only the memory that it still holds.
+	loggedBudgets = 4
+	// scriptsMayWait: scripts may call WAIT and WAITAOF.
+	scriptsMayWait = 4
+	// unbalancedStreams: XREAD and XREADGROUP have the errors of Redis 8 for a missing ID. Scripts can read error texts.
+	unbalancedStreams = 4
+	// redis8Checks: XDELEX, XACKDEL, XCFGSET, XNACK and INCREX make the checks of Redis 8.8, in its order.
+	redis8Checks = 4
 	// hashOrderProbes: in scripts too, ZINTER, ZDIFF and their kin read their first source in the order of its hashes, which changes the effort.
 	hashOrderProbes = 4
 )

@@ -3,7 +3,6 @@ package command
 import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
-	"github.com/larder-db/larder/engine/script"
 	"github.com/larder-db/larder/engine/value"
 )
 
@@ -75,35 +74,6 @@ func ReadingScript(row *Command) *Command {
 	return Lookup([]byte(row.Name + "_RO"))
 }
 
-// The limits of a script in time and memory. A step is worth some nanoseconds, and a call of redis.call many.
-var scriptBudget = script.Budget{Steps: 50_000_000, Bytes: 256 << 20}
-
-var (
-	// trialBudget is for finding out what is cold.
-	trialBudget = script.Budget{Steps: 100_000, Bytes: 4 << 20}
-	// quickBudget is for scripts that run on an event loop. With more to do, a worker runs them.
-	quickBudget = script.Budget{Steps: 20_000, Bytes: 1 << 20}
-	// longBudget is for scripts that change nothing and that SCRIPT KILL can end: nobody waits for them but their client.
-	longBudget = script.Budget{Steps: 100 * scriptBudget.Steps, Bytes: scriptBudget.Bytes}
-)
-
-// limitsOf is what a script may use where it runs, and what its random numbers begin with.
-func limitsOf(tx *keyspace.Tx, readOnly bool) script.Limits {
-	l := script.Limits{Budget: scriptBudget, Poll: tx.Stop()}
-	switch {
-	case tx.Mode() == keyspace.Trying:
-		l.Budget = trialBudget
-	case tx.Mode() == keyspace.Reading:
-		l.Budget = quickBudget
-	case readOnly && tx.Stop() != nil:
-		l.Budget = longBudget
-	}
-	if tx.Level() >= 2 {
-		l.Measured, l.Seed = true, int32(tx.Rand())
-	}
-	return l
-}
-
 func eval(tx *keyspace.Tx, args [][]byte, o scriptSetting, w reply.Writer) {
 	runScript(tx, args, o, false, w)
 }
@@ -135,12 +105,12 @@ func runScript(tx *keyspace.Tx, args [][]byte, o scriptSetting, readOnly bool, w
 	if len(keys) > 0 {
 		r.slot = int(keyspace.Slot(keys[0]))
 	}
-	err := r.state.Run(p.Proto, p.Hash, keys, rest, limitsOf(tx, r.readOnly), w)
+	err := r.state.Run(p.Proto, p.Hash, keys, rest, r.limitsOf(), w)
 	if r.mode == keyspace.Writing && r.hasClient {
 		p.Ran(r.wrote || r.published)
 	}
 	if r.end(err) {
-		w.Error("ERR " + err.Error() + " script: " + p.Hash)
+		w.Error(r.stoppedError(err, p.Hash))
 	}
 }
 

@@ -2,6 +2,7 @@ package command
 
 import (
 	"errors"
+	"math"
 	"strconv"
 	"strings"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/rights"
 	"github.com/larder-db/larder/engine/script"
+	"github.com/larder-db/larder/engine/value"
 )
 
 // runner runs scripts, one at a time, each inside the transaction of its entry. It implements script.Host.
@@ -31,14 +33,17 @@ type runner struct {
 	calls     reply.Calls     // is told of each call; nil: nobody is
 	ran       bool            // the latest call was not refused
 	logs      []logged
-	left      bool // the script is over, since it has to run somewhere else
+	budget    script.Budget // from the entry; zero: it has none
+	reclaims  bool          // see script.Limits
+	written   int           // bytes of the arguments of write commands
+	left      bool          // the script is over, since it has to run somewhere else
 }
 
 func newRunner(tx *keyspace.Tx, o scriptSetting, f script.Flags, readOnly bool, w reply.Writer) *runner {
 	if f&script.AllowOOM != 0 {
 		o.ScriptOptions &^= NoRoom
 	}
-	r := &runner{tx: tx, db: tx.DB(), mode: tx.Mode(), limits: o.limits, slot: -1, hasClient: w != reply.Discard}
+	r := &runner{tx: tx, db: tx.DB(), mode: tx.Mode(), limits: o.limits, budget: o.budget, slot: -1, hasClient: w != reply.Discard}
 	if r.options, r.sees = o.split(); tx.Level() < laterCommands {
 		r.sees = min(r.sees, firstLater-1)
 	} else if tx.Level() < exactModules {
@@ -87,6 +92,9 @@ const (
 	bytesPerStep = 64
 )
 
+// retainedOverhead is the memory of a message or log line that waits for the end of its script, besides its text, in bytes.
+const retainedOverhead = 128
+
 // Call implements script.Host.
 func (r *runner) Call(args [][]byte, to reply.Writer) {
 	if r.calls == nil {
@@ -107,7 +115,10 @@ func (r *runner) call(args [][]byte, to reply.Writer) {
 	for _, a := range args {
 		size += len(a)
 	}
-	r.state.Spend(stepsPerCall+size/bytesPerStep, size)
+	r.state.Spend(stepsPerCall+size/bytesPerStep, 0)
+	if !r.reclaims {
+		r.state.Spend(0, size)
+	}
 	args, ok := r.originally(args)
 	if !ok {
 		to.Error(unknownInScript)
@@ -129,6 +140,7 @@ func (r *runner) call(args [][]byte, to reply.Writer) {
 			r.tx.SetWouldChange()
 			r.leave()
 		}
+		r.chargeWrite(size)
 		r.wrote = true
 		r.state.Hold()
 	}
@@ -220,12 +232,12 @@ func (r *runner) wrongSlot(row *Command, args [][]byte) string {
 }
 
 // ownCommands are those that are not about keys and that scripts may call, with their arities. Others of the server's are refused.
-var ownCommands = map[string]int{"PING": -1, "ECHO": 2, "SELECT": 2, "TIME": 1, "PUBLISH": 3, "SPUBLISH": 3}
+var ownCommands = map[string]int{"PING": -1, "ECHO": 2, "SELECT": 2, "TIME": 1, "PUBLISH": 3, "SPUBLISH": 3, "WAIT": 3, "WAITAOF": 4}
 
 // callOwn runs a command that is not about keys.
 func (r *runner) callOwn(args [][]byte, to reply.Writer) {
 	for name, arity := range ownCommands {
-		if !isWord(args[0], name) {
+		if !isWord(args[0], name) || strings.HasPrefix(name, "WAIT") && r.tx.Level() < scriptsMayWait {
 			continue
 		}
 		row := Command{Name: name, Arity: arity}
@@ -283,6 +295,8 @@ func (r *runner) answerOwn(name string, args [][]byte, to reply.Writer) {
 		to.BulkString(strconv.FormatInt(now%1000*1000, 10))
 	case "PUBLISH", "SPUBLISH":
 		r.publish(name == "SPUBLISH", args, to)
+	case "WAIT", "WAITAOF":
+		answerWait(args, r.tx.Now(), to)
 	case "SELECT":
 		if r.options&InCluster != 0 {
 			to.Error("ERR SELECT is not allowed in cluster mode")
@@ -292,6 +306,39 @@ func (r *runner) answerOwn(name string, args [][]byte, to reply.Writer) {
 			r.db = db
 			to.Simple(reply.OK)
 		}
+	}
+}
+
+// answerWait runs WAIT and WAITAOF. A script cannot block, and all replicas must see the same reply, so every count is 0.
+func answerWait(args [][]byte, now int64, to reply.Writer) {
+	counts := args[1 : len(args)-1]
+	for i, arg := range counts {
+		n, ok := value.ParseInt(arg)
+		switch {
+		case len(counts) == 2 && i == 1 && (!ok || n < 0):
+			to.Error("ERR value is out of range, must be positive")
+			return
+		case !ok:
+			to.Error(reply.NotInteger)
+			return
+		case len(counts) == 2 && i == 0 && n != 0 && n != 1:
+			to.Error("ERR value is out of range, value must between 0 and 1")
+			return
+		}
+	}
+	switch timeout, ok := value.ParseInt(args[len(args)-1]); {
+	case !ok:
+		to.Error("ERR timeout is not an integer or out of range")
+	case timeout < 0:
+		to.Error("ERR timeout is negative")
+	case timeout > math.MaxInt64-now:
+		to.Error("ERR timeout is out of range")
+	case len(counts) == 1:
+		to.Int(0)
+	default:
+		to.Array(2)
+		to.Int(0)
+		to.Int(0)
 	}
 }
 
@@ -310,6 +357,9 @@ func (r *runner) publish(shard bool, args [][]byte, to reply.Writer) {
 		r.tx.SetWouldChange()
 		r.leave()
 	}
+	if r.reclaims {
+		r.state.Retain(retainedOverhead + len(args[1]) + len(args[2]))
+	}
 	r.published = true
 	if r.messages != nil {
 		r.messages.Publish(shard, args[1], args[2])
@@ -325,7 +375,10 @@ type logged struct {
 
 // Log implements script.Host.
 func (r *runner) Log(level int, message string) {
-	r.state.Spend(stepsPerCall+len(message)/bytesPerStep, len(message))
+	r.state.Spend(stepsPerCall+len(message)/bytesPerStep, 0)
+	if r.state.Retain(len(message)); r.reclaims {
+		r.state.Retain(retainedOverhead)
+	}
 	if r.hasClient {
 		r.logs = append(r.logs, logged{level, message})
 	}

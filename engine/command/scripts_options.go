@@ -77,6 +77,7 @@ func (o ScriptOptions) refuses(f script.Flags, readOnly bool) string {
 type scriptSetting struct {
 	ScriptOptions
 	limits *rights.Limits // what its user may do; nil: everything
+	budget script.Budget  // zero: the entry has none
 }
 
 // scriptHandler runs a script or a function.
@@ -87,13 +88,13 @@ func (h scriptHandler) plain(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 }
 
 func (h scriptHandler) withOptions(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	o, _ := value.ParseInt(args[1])
-	h(tx, args[1:], scriptSetting{ScriptOptions: ScriptOptions(o)}, w)
+	h(tx, args[1:], parseSetting(tx, args[1]), w)
 }
 
 func (h scriptHandler) withLimits(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	o, _ := value.ParseInt(args[1])
-	h(tx, args[2:], scriptSetting{ScriptOptions(o), rights.ReadLimits(args[2])}, w)
+	o := parseSetting(tx, args[1])
+	o.limits = rights.ReadLimits(args[2])
+	h(tx, args[2:], o, w)
 }
 
 // limited is the prefix of the rows for scripts of users with limited rights. After the options, these have the user's limits.
@@ -215,7 +216,7 @@ func WithSource(row *Command, args [][]byte, find func(hash []byte) *script.Prog
 		return args
 	}
 	args = slices.Clone(args)
-	args[1] = strconv.AppendUint(nil, uint64(ScriptOptions(o)&^ByHash|Keeps), 10)
+	args[1] = strconv.AppendInt(nil, o&^int64(ByHash)|int64(Keeps), 10)
 	args[head+1] = []byte(p.Source())
 	return args
 }

@@ -45,6 +45,7 @@ type streamRead struct {
 	claims          bool // CLAIM was given
 	idle            int64
 	later           bool // an option was given that came with entries of level 3
+	oldErrors       bool // the entry is from before level unbalancedStreams
 	keys, ids       [][]byte
 }
 
@@ -98,7 +99,14 @@ func (r *streamRead) parse(args [][]byte, w reply.Writer) (ok bool) {
 
 func (r *streamRead) streams(list [][]byte, w reply.Writer) bool {
 	if len(list)%2 != 0 {
-		w.Error("ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified.")
+		switch {
+		case r.oldErrors:
+			w.Error("ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified.")
+		case r.grouped:
+			w.Error("ERR Unbalanced 'xreadgroup' list of streams: for each stream key an ID or '>' must be specified.")
+		default:
+			w.Error("ERR Unbalanced 'xread' list of streams: for each stream key an ID, '+', or '$' must be specified.")
+		}
 		return false
 	}
 	if r.grouped && !r.named {
@@ -183,7 +191,7 @@ func xRead(tx *keyspace.Tx, args [][]byte, w reply.Writer)      { readStreams(tx
 func xReadGroup(tx *keyspace.Tx, args [][]byte, w reply.Writer) { readStreams(tx, args, true, w) }
 
 func readStreams(tx *keyspace.Tx, args [][]byte, grouped bool, w reply.Writer) {
-	r := streamRead{grouped: grouped}
+	r := streamRead{grouped: grouped, oldErrors: tx.Level() < unbalancedStreams}
 	if !r.parse(args, w) {
 		return
 	}

@@ -50,6 +50,8 @@ type references struct {
 	s      *collection.Stream
 	groups []namedGroup
 	read   value.EntryID // up to here all groups have read
+
+	keepsMissing bool // ACKED reports an ID that a group refers to as kept, even if there is no such entry
 }
 
 func referencesOf(s *collection.Stream) references {
@@ -94,7 +96,7 @@ func (r *references) remove(id value.EntryID, p refPolicy) int64 {
 	switch {
 	case p == dropRefs:
 		r.drop(id)
-	case p == noRefs && r.s.Has(id) && r.has(id):
+	case p == noRefs && (r.keepsMissing || r.s.Has(id)) && r.has(id):
 		return entryKept
 	}
 	if r.s.Delete(id) {
@@ -159,6 +161,7 @@ func xDelEx(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		return
 	}
 	refs, removed := referencesOf(s), false
+	refs.keepsMissing = tx.Level() >= redis8Checks
 	w.Array(len(ids))
 	for _, id := range ids {
 		became := refs.remove(id, policy)
@@ -192,6 +195,7 @@ func xAckDel(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		return
 	}
 	refs, removed := referencesOf(s), false
+	refs.keepsMissing = tx.Level() >= redis8Checks
 	w.Array(len(ids))
 	for _, id := range ids {
 		if !s.Acknowledge(g, id) {

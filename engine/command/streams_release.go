@@ -2,6 +2,7 @@ package command
 
 import (
 	"math"
+	"strings"
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
@@ -24,6 +25,12 @@ var streamReleaseCommands = []Command{
 }
 
 func xCfgSet(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
+	strict := tx.Level() >= redis8Checks
+	if strict {
+		if _, ok := openForInfo(tx, args[1], w); !ok {
+			return
+		}
+	}
 	if len(args) == 2 {
 		w.Error("ERR At least one parameter must be specified")
 		return
@@ -31,6 +38,9 @@ func xCfgSet(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	seconds, most, ok := int64(0), int64(0), true
 	for rest := args[2:]; len(rest) > 0; rest = rest[2:] {
 		switch {
+		case strict && len(rest) > 1 && (seconds > 0 && isWord(rest[0], "IDMP-DURATION") || most > 0 && isWord(rest[0], "IDMP-MAXSIZE")):
+			w.Error("ERR " + strings.ToUpper(string(rest[0])) + " specified multiple times")
+			return
 		case len(rest) > 1 && isWord(rest[0], "IDMP-DURATION"):
 			if seconds, ok = intArg(w, rest[1]); ok && (seconds < 1 || seconds > 86400) {
 				w.Error("ERR IDMP-DURATION must be between 1 and 86400 seconds")
@@ -74,6 +84,8 @@ type releasing struct {
 	fatal  bool  // nobody can process them
 	count  int64 // of deliveries; < 0: not given
 	force  bool  // entries may become pending
+
+	redis8 bool // the entry has level redis8Checks: IDS may be repeated, and the IDs are parsed last
 }
 
 // parse reads what follows the group; where that is wrong, it answers the error and returns false.
@@ -83,6 +95,7 @@ func (x *releasing) parse(args [][]byte, w reply.Writer) (ok bool) {
 		w.Error("ERR mode must be SILENT, FAIL, or FATAL")
 		return false
 	}
+	var texts [][]byte
 	for args = args[1:]; len(args) > 0; {
 		switch {
 		case isWord(args[0], "FORCE"):
@@ -96,37 +109,50 @@ func (x *releasing) parse(args [][]byte, w reply.Writer) (ok bool) {
 				return false
 			}
 			args = args[2:]
-		case isWord(args[0], "IDS") && len(args) > 1 && x.ids == nil:
-			n, ok := atLeastArg(w, args[1], 1, "ERR numids must be a positive integer")
+		case isWord(args[0], "IDS") && len(args) > 1 && (texts == nil || x.redis8):
+			const badCount = "ERR numids must be a positive integer"
+			n, ok := atLeastArg(w, args[1], 1, badCount)
 			if !ok {
+				return false
+			}
+			if x.redis8 && n > math.MaxInt32 {
+				w.Error(badCount)
 				return false
 			}
 			if n > int64(len(args)-2) {
 				w.Error("ERR number of IDs doesn't match numids")
 				return false
 			}
-			if x.ids, ok = idArgs(w, args[2:2+n]); !ok {
-				return false
+			texts, args = args[2:2+n], args[2+n:]
+			if !x.redis8 {
+				if _, ok := idArgs(w, texts); !ok {
+					return false
+				}
 			}
-			args = args[2+n:]
 		default:
 			w.Error("ERR Unrecognized XNACK option '" + quoted(args[0]) + "'")
 			return false
 		}
 	}
-	if x.ids == nil {
+	switch {
+	case texts != nil:
+		x.ids, ok = idArgs(w, texts)
+		return ok
+	case x.redis8:
+		w.Error("ERR syntax error, expected IDS keyword")
+	default:
 		w.Error(reply.Syntax)
 	}
-	return x.ids != nil
+	return false
 }
 
 func xNack(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	var x releasing
-	if !x.parse(args[3:], w) {
+	x := releasing{redis8: tx.Level() >= redis8Checks}
+	if !x.redis8 && !x.parse(args[3:], w) {
 		return
 	}
 	s, g, ok := openGroup(tx, args[1], args[2], w)
-	if !ok {
+	if !ok || x.redis8 && !x.parse(args[3:], w) {
 		return
 	}
 	tx.StoresLater()

@@ -86,6 +86,11 @@ type sum struct {
 func incrEx(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	o, ok := parseIncrEx(args[2:])
 	if !ok {
+		increment := incrExOptions{byInt: o.byInt, byFloat: o.byFloat} // Redis checks it before the later options
+		if _, wrong := increment.adder(); wrong != "" && tx.Level() >= redis8Checks {
+			w.Error(wrong)
+			return
+		}
 		w.Error(reply.Syntax)
 		return
 	}

@@ -20,7 +20,7 @@ import (
 // alone is an oracle without redis-server, which lacks what is tested here.
 func alone(t *testing.T, proto int) *oracle {
 	o := &oracle{t: t, proto: proto, space: newSpace(t), began: time.Now().UnixMilli()}
-	o.space.keys.Listen(1<<16-1, &o.events)
+	o.space.keys.Listen(^(keyspace.ClassOverwritten | keyspace.ClassTypeChanged), &o.events)
 	return o
 }
 

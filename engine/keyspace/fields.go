@@ -71,6 +71,9 @@ func (tx *Tx) fieldsDue(kind value.Kind, enc value.Encoding, v []byte) bool {
 // findHash is find for a hash some of whose fields have ended: with the last one the key goes.
 func (tx *Tx) findHash(db int, key []byte) (l front.Loc, it front.Item, live bool) {
 	over := tx.hashOver(db, key)
+	if over && tx.mode == Writing {
+		tx.allFieldsExpired(db, key)
+	}
 	l, it, live = tx.findPlain(db, key)
 	switch {
 	case !live:
@@ -118,7 +121,11 @@ func (tx *Tx) Expire(db int, key []byte) {
 		return
 	}
 	tx.removing = true
-	tx.fieldsRemoved += h.Expire(fieldsAtOnce-tx.fieldsRemoved, tx.fieldEnds(db, key, kind))
+	removed := h.Expire(fieldsAtOnce-tx.fieldsRemoved, tx.fieldEnds(db, key, kind))
+	tx.fieldsRemoved += removed
+	if kind == value.Hash {
+		tx.ks.hub.expiredFields.Add(int64(removed))
+	}
 	tx.removing = false
 	tx.expiredFields(db, key, kind, false)
 }
@@ -138,16 +145,21 @@ func (tx *Tx) ending(db int, key []byte, kind value.Kind) ending {
 	return tx.Hash(db, key)
 }
 
-// fieldEnds tells a recorder of each field that is removed; nil: there is none.
+// fieldEnds returns the function that reports each removed field to the recorder and to listeners; nil: there are none.
 func (tx *Tx) fieldEnds(db int, key []byte, kind value.Kind) func(field []byte) {
-	r := tx.telling.recorder
-	if r == nil {
+	r, subkeys := tx.telling.recorder, kind == value.Hash && tx.telling.classes&ClassSubkeys != 0
+	if r == nil && !subkeys {
 		return nil
 	}
 	return func(field []byte) {
-		if kind == value.Set {
+		if subkeys {
+			tx.fieldExpired(db, key, field)
+		}
+		switch {
+		case r == nil:
+		case kind == value.Set:
 			r.MemberEnded(db, key, field)
-		} else {
+		default:
 			r.FieldEnded(db, key, field)
 		}
 	}

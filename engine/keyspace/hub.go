@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"slices"
 	"sync/atomic"
+
+	"github.com/larder-db/larder/engine/value"
 )
 
 // Class is a kind of event; several are or-ed. The letters are those of Redis's notify-keyspace-events.
@@ -11,18 +13,21 @@ type Class uint16
 
 // The classes.
 const (
-	ClassGeneric Class = 1 << iota // g: whatever the key holds, such as del and expire
-	ClassString                    // $
-	ClassList                      // l
-	ClassSet                       // s
-	ClassHash                      // h
-	ClassZSet                      // z
-	ClassExpired                   // x: a key was removed because its time had come
-	ClassEvicted                   // e: a key was removed to make room
-	ClassStream                    // t
-	ClassMiss                      // m: a read found no key; what Apply does not run, it does not tell
-	ClassNew                       // n: a key that was not there is about to hold something
-	ClassModule                    // d: JSON documents, filters and sketches, which are of modules in Redis
+	ClassGeneric     Class = 1 << iota // g: whatever the key holds, such as del and expire
+	ClassString                        // $
+	ClassList                          // l
+	ClassSet                           // s
+	ClassHash                          // h
+	ClassZSet                          // z
+	ClassExpired                       // x: a key was removed because its time had come
+	ClassEvicted                       // e: a key was removed to make room
+	ClassStream                        // t
+	ClassMiss                          // m: a read found no key; what Apply does not run, it does not tell
+	ClassNew                           // n: a key that was not there is about to hold something
+	ClassModule                        // d: JSON documents, filters and sketches, which are of modules in Redis
+	ClassOverwritten                   // o: the whole value of a key was replaced
+	ClassTypeChanged                   // c: by a value of another type
+	ClassSubkeys                       // S, T, I, V: no events of its own; see SubkeyListener
 )
 
 // Event is what became of a key, in Redis's words.
@@ -49,7 +54,10 @@ type Listener interface {
 }
 
 // hub has the observers of changes.
-type hub struct{ audience atomic.Pointer[audience] }
+type hub struct {
+	audience      atomic.Pointer[audience]
+	expiredFields atomic.Int64 // see ExpiredFieldCount
+}
 
 // audience is the list of observers. It is replaced, never changed; without members there is none.
 type audience struct {
@@ -139,6 +147,10 @@ type telling struct {
 	misses   bool      // keys that the command does not find are told
 	notes    bool      // by the runner of the read: it is no part of an entry
 	missed   []Key
+
+	subkeys       [][]byte                 // see AddSubkey
+	expiredFields [][]byte                 // see fieldExpired
+	oldKinds      map[storedKey]value.Kind // see MayOverwrite
 }
 
 // part is what a command changes of a stream.
@@ -175,8 +187,23 @@ func (t *telling) begin(ks *Keyspace, mode Mode) {
 
 // Tell tells an event of a key.
 func (tx *Tx) Tell(db int, key []byte, e Event) {
-	if tx.telling.classes&e.Class != 0 {
+	if tx.telling.classes != 0 {
+		tx.tellWithDetail(db, key, e)
+	}
+}
+
+func (tx *Tx) tellWithDetail(db int, key []byte, e Event) {
+	if tx.WantsOverwrites() {
+		tx.tellReplacing(db, key, e)
+	} else {
 		tx.tell(db, key, e)
+	}
+	switch {
+	case e == ExpiredFields:
+		tx.flushExpiredFields(db, key)
+	case e.Class == ClassHash:
+		tx.tellSubkeys(db, key, e, tx.telling.subkeys)
+		tx.telling.subkeys = nil
 	}
 }
 

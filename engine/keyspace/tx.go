@@ -147,6 +147,9 @@ func (tx *Tx) Again(mode Mode, db int) {
 	tx.nodesRead, tx.lookups = 0, lookups{}
 	tx.telling.groups = anyPart
 	tx.telling.change, tx.telling.replaces, tx.telling.misses, tx.telling.missed = untouched, false, false, nil
+	if tx.telling.classes != 0 {
+		tx.telling.subkeys, tx.telling.expiredFields, tx.telling.oldKinds = nil, nil, nil
+	}
 	if tx.whole != nil && len(tx.copies) > fewWhole {
 		tx.copies, tx.copyAt = nil, nil
 	}

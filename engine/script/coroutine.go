@@ -116,7 +116,7 @@ func coroutineResume(c call) int {
 func coroutineWrap(c call) int {
 	coroutineCreate(c)
 	co := c.stack[c.base-1].thread()
-	return c.give(c.state.nativeValue(func(c call) int {
+	return c.give(holding(c.state.nativeValue(func(c call) int {
 		given, failure := c.resume(co, c.stack[c.base:c.base+c.n])
 		if failure != nil {
 			v := failure.value
@@ -128,7 +128,7 @@ func coroutineWrap(c call) int {
 		c.ensure(c.base + len(given))
 		copy(c.stack[c.base-1:], given)
 		return len(given)
-	}))
+	}), threadValue(co)))
 }
 
 func coroutineStatus(c call) int {

@@ -196,7 +196,7 @@ func (d *jsonDecoder) string() {
 		case '"':
 			d.token = jsonText
 			if b == nil {
-				d.value = text(d.s[start:d.at])
+				d.value = d.c.state.substring(d.s[start:d.at])
 			} else {
 				d.c.state.charge(len(b) + d.at - start)
 				d.value = alias(append(b, d.s[start:d.at]...))

@@ -10,7 +10,7 @@ type library []struct {
 
 var baseLibrary = library{
 	{"assert", baseAssert}, {"collectgarbage", baseCollect}, {"error", baseError}, {"gcinfo", baseGCInfo},
-	{"getmetatable", baseGetMetatable}, {"ipairs", baseIpairs}, {"load", baseLoad}, {"loadstring", baseLoadString}, {"next", baseNext},
+	{"getmetatable", baseGetMetatable}, {"ipairs", baseIpairs}, {"load", building(baseLoad)}, {"loadstring", baseLoadString}, {"next", baseNext},
 	{"pairs", basePairs}, {"pcall", basePcall}, {"rawequal", baseRawEqual}, {"rawget", baseRawGet}, {"rawset", baseRawSet},
 	{"select", baseSelect}, {"setmetatable", baseSetMetatable}, {"tonumber", baseToNumber},
 	{"tostring", baseToString}, {"type", baseType}, {"unpack", baseUnpack}, {"xpcall", baseXpcall},

@@ -26,8 +26,8 @@ var defaultJSON = jsonOptions{
 func (s *State) openJSON(o *jsonOptions) *table {
 	t := s.newTable(0, 0)
 	s.install(t, library{
-		{"encode", func(c call) int { return jsonEncode(c, o) }},
-		{"decode", func(c call) int { return jsonDecode(c, o) }},
+		{"encode", building(func(c call) int { return jsonEncode(c, o) })},
+		{"decode", building(func(c call) int { return jsonDecode(c, o) })},
 		{"encode_sparse_array", o.setSparse},
 		{"encode_max_depth", func(c call) int { return c.setInt(&o.encodeDepth, 0, 1, math.MaxInt32) }},
 		{"decode_max_depth", func(c call) int { return c.setInt(&o.decodeDepth, 0, 1, math.MaxInt32) }},

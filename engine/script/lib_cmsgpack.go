@@ -7,8 +7,8 @@ import (
 )
 
 var cmsgpackLibrary = library{
-	{"pack", cmsgpackPack}, {"unpack", cmsgpackUnpack}, {"unpack_one", cmsgpackUnpackOne},
-	{"unpack_limit", cmsgpackUnpackLimit},
+	{"pack", building(cmsgpackPack)}, {"unpack", building(cmsgpackUnpack)}, {"unpack_one", building(cmsgpackUnpackOne)},
+	{"unpack_limit", building(cmsgpackUnpackLimit)},
 }
 
 // maxPackDepth is how deep tables are packed: those below are nil.
@@ -207,7 +207,7 @@ func (u *unpacker) value(used int) Value {
 	case code < 0xa0:
 		return u.list(int(code&15), used)
 	case code < 0xc0:
-		return text(u.take(int(code & 31)))
+		return u.c.state.substring(u.take(int(code & 31)))
 	case code >= 0xe0:
 		return integer(int(int8(code)))
 	}
@@ -228,7 +228,7 @@ func (u *unpacker) value(used int) Value {
 		size := 1 << (code - 0xd0)
 		return number(float64(int64(u.unsigned(size)<<(64-8*size)) >> (64 - 8*size)))
 	case 0xd9, 0xda, 0xdb:
-		return text(u.take(int(u.unsigned(1 << (code - 0xd9)))))
+		return u.c.state.substring(u.take(int(u.unsigned(1 << (code - 0xd9)))))
 	case 0xdc, 0xdd:
 		return u.list(int(u.unsigned(2<<(code-0xdc))), used)
 	case 0xde, 0xdf:

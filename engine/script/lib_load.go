@@ -8,7 +8,7 @@ const compileBytes = 100
 // load compiles a source inside a script. Errors of the source give nil and a message.
 func (c call) load(source, name string) int {
 	s := c.state
-	s.charge(compileBytes * len(source))
+	s.Retain(compileBytes * len(source))
 	s.work(len(source))
 	p, err := compileSource(source, strings.Clone(name), s.nested)
 	if err != nil {

@@ -6,8 +6,8 @@ import (
 )
 
 var stringLibrary = library{
-	{"byte", stringByte}, {"char", stringChar}, {"dump", stringDump}, {"find", stringFind}, {"format", stringFormat},
-	{"gfind", stringGmatch}, {"gmatch", stringGmatch}, {"gsub", stringGsub}, {"len", stringLen}, {"lower", stringLower}, {"match", stringMatch},
+	{"byte", stringByte}, {"char", stringChar}, {"dump", stringDump}, {"find", stringFind}, {"format", building(stringFormat)},
+	{"gfind", stringGmatch}, {"gmatch", stringGmatch}, {"gsub", building(stringGsub)}, {"len", stringLen}, {"lower", stringLower}, {"match", stringMatch},
 	{"rep", stringRep}, {"reverse", stringReverse}, {"sub", stringSub}, {"upper", stringUpper},
 }
 
@@ -28,7 +28,7 @@ func stringSub(c call) int {
 	if from > to {
 		return c.give(text(""))
 	}
-	return c.give(text(s.str()[from-1 : to]))
+	return c.give(c.state.substring(s.str()[from-1 : to]))
 }
 
 func stringByte(c call) int {
@@ -162,7 +162,7 @@ func (c call) search(find bool) int {
 func stringGmatch(c call) int {
 	s, p := c.textArg(0), c.textArg(1)
 	from := 0
-	return c.give(c.state.nativeValue(func(c call) int {
+	return c.give(holding(c.state.nativeValue(func(c call) int {
 		m := matcher{c: c, s: s.str(), p: cText(p.str())}
 		for ; from <= len(m.s); from++ {
 			if end := m.try(from); end >= 0 {
@@ -174,7 +174,7 @@ func stringGmatch(c call) int {
 			}
 		}
 		return 0
-	}))
+	}), s, p))
 }
 
 func stringGsub(c call) int {
@@ -233,7 +233,7 @@ func (m *matcher) replace(b *bytes.Buffer, with Value, from, end int) {
 		c.stack[at] = with
 		n := m.give(from, end, at+1, true)
 		c.top = at + 1 + n
-		if c.callBack(at, n) > 0 {
+		if c.callBackBuilding(at, n) > 0 {
 			v = c.stack[at]
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-var structLibrary = library{{"pack", structPack}, {"unpack", structUnpack}, {"size", structSize}}
+var structLibrary = library{{"pack", building(structPack)}, {"unpack", building(structUnpack)}, {"size", structSize}}
 
 // layout reads the format of the struct library, an option at a time.
 type layout struct {
@@ -204,13 +204,13 @@ func structUnpack(c call) int {
 				out = out[:len(out)-1]
 				l.within(data, at, size)
 			}
-			out = append(out, text(data[at:at+size]))
+			out = append(out, c.state.substring(data[at:at+size]))
 		case 's':
 			size = strings.IndexByte(data[at:], 0)
 			if size < 0 {
 				c.fail("unfinished string in data")
 			}
-			out = append(out, text(data[at:at+size]))
+			out = append(out, c.state.substring(data[at:at+size]))
 			size++
 		default:
 			l.control()

@@ -3,7 +3,7 @@ package script
 import "strconv"
 
 var tableLibrary = library{
-	{"concat", tableConcat}, {"foreach", tableForeach}, {"foreachi", tableForeachi}, {"getn", tableGetn},
+	{"concat", building(tableConcat)}, {"foreach", tableForeach}, {"foreachi", tableForeachi}, {"getn", tableGetn},
 	{"maxn", tableMaxn}, {"insert", tableInsert}, {"remove", tableRemove}, {"setn", tableSetn}, {"sort", tableSort},
 }
 

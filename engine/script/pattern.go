@@ -352,7 +352,7 @@ func (m *matcher) capture(i, from, end int) Value {
 		if i > 0 {
 			m.c.fail("invalid capture index")
 		}
-		return text(m.s[from:end])
+		return m.c.state.substring(m.s[from:end])
 	}
 	found := m.captures[i]
 	switch found.length {
@@ -361,7 +361,7 @@ func (m *matcher) capture(i, from, end int) Value {
 	case position:
 		return integer(found.start + 1)
 	}
-	return text(m.s[found.start : found.start+found.length])
+	return m.c.state.substring(m.s[found.start : found.start+found.length])
 }
 
 // give puts all captures at a place of the stack and returns how many there are. Without any it can be the whole match.

@@ -2,10 +2,16 @@ package script
 
 // pool hands out small pieces of blocks. No value of a script outlives its run, so the first block serves every script
 // anew, and most need no other: they leave nothing for the garbage collector.
-type pool[T any] struct{ first, rest []T }
+type pool[T any] struct {
+	first, rest []T
+	bypassed    bool // each piece is an allocation of its own
+}
 
 func (p *pool[T]) take(n, block int) []T {
 	if len(p.rest) < n {
+		if p.bypassed {
+			return make([]T, n)
+		}
 		p.rest = make([]T, block)
 	}
 	taken := p.rest[:n:n]
@@ -26,8 +32,11 @@ func (p *pool[T]) reset() {
 		used -= len(p.rest)
 	}
 	clear(p.first[:used])
-	p.rest = p.first
+	p.rest, p.bypassed = p.first, false
 }
+
+// bypass stops handing out pieces of blocks until the next reset.
+func (p *pool[T]) bypass() { p.rest, p.bypassed = nil, true }
 
 // How many pieces a block has, and which pieces are too large for one.
 const (

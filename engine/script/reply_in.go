@@ -41,7 +41,8 @@ func (r *in) reset(resp3 bool) {
 // hasRoom says whether so many bytes more may be allocated, and ends the script otherwise: after a Hold, later.
 func (r *in) hasRoom(n int) bool {
 	if n > r.s.bytes {
-		r.s.halt(&BudgetError{"bytes"})
+		r.s.charge(n)
+		r.s.bytes += n // the allocation itself is charged later
 	}
 	return r.s.late == nil
 }
@@ -93,6 +94,9 @@ func (r *in) begin(shape shape, name Value, n int) {
 	}
 	r.s.extra(extraReply)
 	t := r.s.newTable(0, 0)
+	if n > shortArray && r.s.memory.reclaims {
+		t = &table{id: t.id} // a table of the pool would keep its elements in memory until the script ends
+	}
 	v := tableValue(t)
 	if !name.isNil() {
 		outer := r.s.newTable(0, 0)

@@ -2,6 +2,7 @@ package script
 
 import (
 	"errors"
+	"runtime"
 	"strconv"
 
 	"github.com/larder-db/larder/engine/reply"
@@ -20,6 +21,8 @@ type Limits struct {
 	// Measured has library functions take the steps that their work is worth. Without it they take those of the first releases, which were
 	// too few: so a script of an old log ends where it ended then.
 	Measured bool
+	// Reclaims makes Budget.Bytes a limit of the memory that the script holds at a time (memory.go).
+	Reclaims bool
 	// Poll is asked now and then whether to go on; nil is yes. It is for scripts outside of the log alone.
 	Poll func() error
 }
@@ -69,6 +72,7 @@ func (s *State) run(label string, limits Limits, to reply.Writer, body func(t *t
 		answerError(to, failure.value.table(), s.errorText(failure.value.table(), label))
 		return nil
 	}
+	s.memory.buildStart = s.allocated() // the reply stays until the end
 	s.writeReply(s.result, to)
 	return nil
 }
@@ -79,7 +83,8 @@ func (s *State) begin(limits Limits) {
 	s.poll = nil
 	s.refill()
 	s.poll = limits.Poll
-	s.budget, s.bytes = limits.Budget, limits.Budget.Bytes
+	s.budget = limits.Budget
+	s.beginMemory(limits)
 	s.json, s.result, s.main.room = defaultJSON, Value{}, firstRoom
 	s.serial, s.random, s.resp3, s.nested = firstSerial, newRandom(limits.Seed), false, 0
 }
@@ -100,12 +105,16 @@ func (s *State) end() {
 	s.result, s.entry = Value{}, function{}
 	s.globals, s.registered = s.ofScripts, nil
 	s.reply.reset(false)
+	clear(s.reply.open[:cap(s.reply.open)])
 	s.texts.reset()
 	s.values.reset()
 	s.nodes.reset()
 	s.tables.reset()
 	s.keys.forget()
 	s.argv.forget()
+	if s.memory.collectedAt > 0 {
+		runtime.GC() // otherwise the next collection is paced by the memory that the script held
+	}
 }
 
 const (

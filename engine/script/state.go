@@ -50,6 +50,8 @@ type State struct {
 	late    error  // why the script ends when the host returns
 
 	measured bool // see Limits
+	granted  int  // bytes that the script was allowed to allocate so far
+	memory   memory
 }
 
 // install puts functions into a table.
@@ -68,7 +70,7 @@ func (s *State) nativeValue(f native) Value {
 }
 
 // allocated is how many bytes the script has allocated so far.
-func (s *State) allocated() int { return s.budget.Bytes - s.bytes }
+func (s *State) allocated() int { return s.granted - s.bytes }
 
 // NewState makes a State with all of the library.
 func NewState(host Host) *State {
@@ -173,7 +175,7 @@ func (s *State) openLibrary(name string, functions library) *table {
 // Budget is the limit of one script. Its units are counted the same way on every machine.
 type Budget struct {
 	Steps int // loops, calls, and the work that library functions do
-	Bytes int // of all that it allocates, whether still in use or not
+	Bytes int // of all that it allocates, whether still in use or not; but see Limits.Reclaims
 }
 
 // portion is how many steps are done between two questions to the host.
@@ -306,7 +308,7 @@ func (s *State) refill() {
 // charge takes n bytes.
 func (s *State) charge(n int) {
 	if s.bytes -= n; s.bytes < 0 {
-		s.halt(&BudgetError{"bytes"})
+		s.overdrawn(n)
 	}
 }
 

@@ -18,6 +18,7 @@ type table struct {
 	free     int // free places are below this one
 	cursor   int // the node that next came to last: a hint
 	readonly bool
+	mark     uint16 // see memory.epoch
 	id       uint32
 }
 

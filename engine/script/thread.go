@@ -14,6 +14,7 @@ type thread struct {
 	room   int // frames that are paid for
 	top    int // the end of open results, or where a function of the library may put what it needs
 	id     uint32
+	mark   uint16 // see memory.epoch
 
 	status  status
 	body    Value // what a coroutine begins with

@@ -207,6 +207,7 @@ type function struct {
 	native   native
 	captured []*cell
 	id       uint32
+	mark     uint16 // see memory.epoch
 }
 
 // native is a function of the library. It returns how many results it has put where c.give puts them.

@@ -234,6 +234,14 @@ func keysOf(t *session.Table, args [][]byte, w *resp.Writer) (at []int, use []co
 		w.Error("ERR Invalid number of arguments specified for command")
 		return nil, nil, false
 	}
+	if e.Name == "migrate" { // its key specs also match the empty placeholder before KEYS
+		if t, wrong := parseTransfer(args); wrong == "" && len(t.keys) > 0 && &t.keys[0] != &args[3] {
+			for i := len(args) - len(t.keys); i < len(args); i++ {
+				at, use = append(at, i), append(use, e.Row.Keys[0].Use)
+			}
+			return at, use, true
+		}
+	}
 	for i := range e.Row.Keys {
 		one := command.Command{Keys: e.Row.Keys[i : i+1]}
 		list, err := one.KeyPositions(args, nil)

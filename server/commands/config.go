@@ -112,6 +112,9 @@ func (p *Process) resetStats(h *session.Host) {
 	h.OutputLimitDisconnects.Store(0)
 	h.Scripts.Evicted.Store(0)
 	h.Node.Expired.Store(0)
+	for _, sh := range h.Node.Local() {
+		sh.Engine.Keys().ExpiredFieldCount(true)
+	}
 	h.Node.ResetEvictions()
 	h.Node.Each(func(sh *node.Shard) { sh.Engine.Keys().ResetColdReads() })
 	p.Accepted.Store(0)

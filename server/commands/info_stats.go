@@ -72,6 +72,11 @@ func infoStats(f *figures, b *infoText) {
 func infoKeysGone(f *figures, b *infoText) {
 	n, keys := f.host.Node, &f.memory.Keys
 	total, current := n.ExceededTime()
+	fields := int64(0)
+	for _, sh := range n.Local() {
+		fields += sh.Engine.Keys().ExpiredFieldCount(false)
+	}
+	b.int("expired_subkeys", fields)
 	b.int("expired_keys", n.Expired.Load())
 	b.float("expired_stale_perc", 100*ratio(keys.Stale, keys.Looked))
 	b.int("expired_time_cap_reached_count", n.Expiry.Capped.Load())

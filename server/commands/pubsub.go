@@ -55,6 +55,7 @@ func subscriptionRow(name string, arity int, since, summary string, run func(ses
 
 func publishRow(name, since, summary string, kind pubsub.Kind) session.Row {
 	row := pubsubRow(name, 3, publishes, since, summary, func(c session.Client, args [][]byte, w *resp.Writer) {
+		defer c.Confirming()() // a message to the publisher itself follows the reply
 		w.Int(int64(c.Publish(kind, args[1], args[2])))
 	})
 	row.Publishes, row.AtLeader = true, true

@@ -148,6 +148,7 @@ func TestSetMatchesRedis(t *testing.T) {
 		want, got := "OK", "OK"
 		if err := client.Do(context.Background(), args...).Err(); err != nil {
 			want = strings.Replace(err.Error(), "notice, warning", "notice, warning, nothing", 1) // loglevel has nothing since 7.2
+			want = strings.Replace(want, "KEtmdn", "KEtmdnocaSTIV", 1)                            // classes of 8.8
 		}
 		if err := c.Set(pairs, true); err != nil {
 			got = err.Error()

@@ -135,22 +135,32 @@ func (outputLimits) file(v [numClasses]OutputLimit) []string {
 type NotifyClass uint32
 
 const (
-	NotifyKeyspace NotifyClass = 1 << iota // K: publish on __keyspace@<db>__
-	NotifyKeyevent                         // E: publish on __keyevent@<db>__
-	NotifyGeneric                          // g
-	NotifyString                           // $
-	NotifyList                             // l
-	NotifySet                              // s
-	NotifyHash                             // h
-	NotifyZset                             // z
-	NotifyExpired                          // x
-	NotifyEvicted                          // e
-	NotifyStream                           // t
-	NotifyModule                           // d
-	NotifyNew                              // n
-	NotifyKeyMiss                          // m
+	NotifyKeyspace         NotifyClass = 1 << iota // K: publish on __keyspace@<db>__
+	NotifyKeyevent                                 // E: publish on __keyevent@<db>__
+	NotifyGeneric                                  // g
+	NotifyString                                   // $
+	NotifyList                                     // l
+	NotifySet                                      // s
+	NotifyHash                                     // h
+	NotifyZset                                     // z
+	NotifyExpired                                  // x
+	NotifyEvicted                                  // e
+	NotifyStream                                   // t
+	NotifyModule                                   // d
+	NotifyNew                                      // n
+	NotifyKeyMiss                                  // m
+	NotifyOverwritten                              // o
+	NotifyTypeChanged                              // c
+	NotifyArray                                    // a: accepted; Larder has no arrays
+	NotifySubkeyspace                              // S: publish on __subkeyspace@<db>__
+	NotifySubkeyevent                              // T: publish on __subkeyevent@<db>__
+	NotifySubkeyspaceItem                          // I: publish on __subkeyspaceitem@<db>__
+	NotifySubkeyspaceEvent                         // V: publish on __subkeyspaceevent@<db>__
 
-	// NotifyAll is A: everything but new keys and misses.
+	// NotifySubkeys are the channels that name the fields of hashes.
+	NotifySubkeys = NotifySubkeyspace | NotifySubkeyevent | NotifySubkeyspaceItem | NotifySubkeyspaceEvent
+
+	// NotifyAll is A: everything but new keys, overwrites and misses.
 	NotifyAll = NotifyGeneric | NotifyString | NotifyList | NotifySet | NotifyHash | NotifyZset | NotifyExpired |
 		NotifyEvicted | NotifyStream | NotifyModule
 )
@@ -161,7 +171,9 @@ var notifyLetters = []struct {
 }{
 	{'g', NotifyGeneric}, {'$', NotifyString}, {'l', NotifyList}, {'s', NotifySet}, {'h', NotifyHash},
 	{'z', NotifyZset}, {'x', NotifyExpired}, {'e', NotifyEvicted}, {'t', NotifyStream}, {'d', NotifyModule},
-	{'n', NotifyNew}, {'K', NotifyKeyspace}, {'E', NotifyKeyevent}, {'m', NotifyKeyMiss}, {'A', NotifyAll},
+	{'a', NotifyArray}, {'n', NotifyNew}, {'o', NotifyOverwritten}, {'c', NotifyTypeChanged},
+	{'K', NotifyKeyspace}, {'E', NotifyKeyevent}, {'m', NotifyKeyMiss},
+	{'S', NotifySubkeyspace}, {'T', NotifySubkeyevent}, {'I', NotifySubkeyspaceItem}, {'V', NotifySubkeyspaceEvent}, {'A', NotifyAll},
 }
 
 type notifyClasses struct{}
@@ -176,7 +188,7 @@ next:
 				continue next
 			}
 		}
-		return 0, errors.New("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")
+		return 0, errors.New("Invalid event class character. Use 'Ag$lshzxeKEtmdnocaSTIV'.")
 	}
 	return classes, nil
 }
@@ -184,7 +196,7 @@ next:
 // show is what CONFIG GET answers: redis-server 7.0 leaves out n beside A.
 func (k notifyClasses) show(v NotifyClass) string {
 	if v&NotifyAll == NotifyAll {
-		v &^= NotifyNew
+		v &^= NotifyNew | NotifyArray
 	}
 	return k.letters(v)
 }

@@ -19,7 +19,7 @@ type inertRow struct {
 }
 
 const (
-	noScripts      = "scripts end by a budget of their own"
+	noScripts      = "scripts end by script-max-steps"
 	filterDefaults = "the defaults of filters are fixed: pass other values to BF.RESERVE or CF.RESERVE"
 )
 

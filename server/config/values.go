@@ -104,6 +104,8 @@ type Values struct {
 	LatencyTracking           bool
 	LatencyPercentiles        []string // numbers from 0 to 100
 	BusyReplyThreshold        int64    // milliseconds
+	ScriptMaxSteps            int64
+	ScriptMaxMemory           int64 // 0: see ScriptMemory
 	TrackingTableMaxKeys      int64
 	NotifyKeyspaceEvents      NotifyClass
 
@@ -161,6 +163,18 @@ type Cluster struct {
 
 // Text is a directive's value in the form of CONFIG GET.
 func (v *Values) Text(name string) string { return byName[name].setting.get(v) }
+
+// ScriptMemory returns how many bytes a script may hold at a time.
+func (v *Values) ScriptMemory() int64 {
+	const base, limit = 16 * mib, 256 * mib
+	switch {
+	case v.ScriptMaxMemory > 0:
+		return v.ScriptMaxMemory
+	case v.MaxMemory.Bytes == 0:
+		return limit
+	}
+	return min(base+v.MaxMemory.Bytes/8, limit)
+}
 
 func (v *Values) clone() *Values {
 	c := *v

@@ -96,3 +96,10 @@ func (l leaderEvents) Happened(db int, key []byte, e keyspace.Event) {
 		l.to.Happened(db, key, e)
 	}
 }
+
+// SubkeysChanged implements keyspace.SubkeyListener.
+func (l leaderEvents) SubkeysChanged(db int, key []byte, e keyspace.Event, subkeys [][]byte) {
+	if to, ok := l.to.(keyspace.SubkeyListener); ok && l.shard.Group.CanRead() {
+		to.SubkeysChanged(db, key, e, subkeys)
+	}
+}

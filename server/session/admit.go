@@ -11,6 +11,9 @@ import (
 // admit checks whether the client may run a command now. It returns the command, e or one of its subcommands, with the arguments that are to be
 // run. It returns no entry if the command ends here: then done says whether it was answered or queued (MULTI), or has to be given again.
 func (s *session) admit(e *Entry, args [][]byte) (_ *Entry, _ [][]byte, done bool) {
+	if s.origin != nil && s.origin.known && string(args[0]) == readsCommand {
+		return nil, nil, s.serveReads(args)
+	}
 	if s.origin != nil && s.handleIntroduction(args) {
 		return nil, nil, true
 	}

@@ -57,6 +57,7 @@ type pendingReply struct {
 	script  int32 // its place in batch.scripts, from 1 on; 0: it has none
 	end     int   // where the reply ends in out
 	took    time.Duration
+	reads   *scriptReads  // nil: the keys that its scripts read are not tracked
 	exec    *execution    // the transaction that the call is, or nil
 	ride    *waiting.Ride // what the call takes for a client that is blocked, or nil
 }
@@ -85,7 +86,7 @@ func (b *batch) Begin(i int) reply.Writer {
 	if x := b.pending[i].ride; x != nil {
 		return x.Reply()
 	}
-	b.out.RESP3 = b.pending[i].resp3
+	b.out.RESP3, b.calls.reads = b.pending[i].resp3, b.pending[i].reads
 	b.out.ResetErrors()
 	b.out.TakeDenied() // of a read that could not be answered at once
 	if i == 0 {

@@ -103,7 +103,7 @@ func (c Client) Subscriptions() (*pubsub.Subscriptions, *pubsub.Index) {
 }
 
 // Publish sends a message to all subscribers of a channel, or a shard channel, and says how many they are. If the client is one of them, it
-// has the message before the reply, as in Redis 7.0.
+// is sent the message at once, or after the reply within Confirming.
 func (c Client) Publish(kind pubsub.Kind, channel, text []byte) (receivers int) {
 	receivers = c.s.host.Messages.Publish(kind, channel, text)
 	c.s.deliverPublished()

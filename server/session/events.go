@@ -1,6 +1,8 @@
 package session
 
 import (
+	"bytes"
+	"fmt"
 	"strconv"
 
 	"github.com/larder-db/larder/engine/keyspace"
@@ -21,6 +23,7 @@ var eventClasses = []struct {
 	{config.NotifySet, keyspace.ClassSet}, {config.NotifyHash, keyspace.ClassHash}, {config.NotifyZset, keyspace.ClassZSet},
 	{config.NotifyExpired, keyspace.ClassExpired}, {config.NotifyEvicted, keyspace.ClassEvicted}, {config.NotifyStream, keyspace.ClassStream},
 	{config.NotifyModule, keyspace.ClassModule}, {config.NotifyNew, keyspace.ClassNew}, {config.NotifyKeyMiss, keyspace.ClassMiss},
+	{config.NotifyOverwritten, keyspace.ClassOverwritten}, {config.NotifyTypeChanged, keyspace.ClassTypeChanged}, {config.NotifySubkeys, keyspace.ClassSubkeys},
 }
 
 // SetEvents has the events published that notify-keyspace-events names.
@@ -31,7 +34,7 @@ func (h *Host) SetEvents(asked config.NotifyClass) {
 			classes |= c.class
 		}
 	}
-	if asked&(config.NotifyKeyspace|config.NotifyKeyevent) == 0 {
+	if asked&(config.NotifyKeyspace|config.NotifyKeyevent|config.NotifySubkeys) == 0 {
 		classes = 0
 	}
 	h.events.Store(uint32(asked))
@@ -52,6 +55,35 @@ func (h *Host) Happened(db int, key []byte, e keyspace.Event) {
 	if asked&config.NotifyKeyevent != 0 {
 		channel := append(strconv.AppendInt(append(room[:0], "__keyevent@"...), int64(db), 10), "__:"...)
 		h.publishEvent(append(channel, e.Name...), key)
+	}
+}
+
+// SubkeysChanged implements keyspace.SubkeyListener. A name that may contain the separator is preceded by its length.
+func (h *Host) SubkeysChanged(db int, key []byte, e keyspace.Event, subkeys [][]byte) {
+	if !h.Messages.Anybody() {
+		return
+	}
+	asked := config.NotifyClass(h.events.Load())
+	var list []byte
+	for i, subkey := range subkeys {
+		if i > 0 {
+			list = append(list, ',')
+		}
+		list = fmt.Appendf(list, "%d:%s", len(subkey), subkey)
+	}
+	if asked&config.NotifySubkeyspace != 0 {
+		h.publishEvent(fmt.Appendf(nil, "__subkeyspace@%d__:%s", db, key), fmt.Appendf(nil, "%s|%s", e.Name, list))
+	}
+	if asked&config.NotifySubkeyevent != 0 {
+		h.publishEvent(fmt.Appendf(nil, "__subkeyevent@%d__:%s", db, e.Name), fmt.Appendf(nil, "%d:%s|%s", len(key), key, list))
+	}
+	if asked&config.NotifySubkeyspaceItem != 0 && !bytes.ContainsRune(key, '\n') { // the channel would be ambiguous
+		for _, subkey := range subkeys {
+			h.publishEvent(fmt.Appendf(nil, "__subkeyspaceitem@%d__:%s\n%s", db, key, subkey), []byte(e.Name))
+		}
+	}
+	if asked&config.NotifySubkeyspaceEvent != 0 {
+		h.publishEvent(fmt.Appendf(nil, "__subkeyspaceevent@%d__:%s|%s", db, e.Name, key), list)
 	}
 }
 

@@ -217,7 +217,7 @@ func (s *session) writeScript(e *Entry, args [][]byte, p *script.Program) bool {
 
 func (s *session) expect(b *batch, slot int, e *Entry) {
 	s.loop.stats[e.ID].Calls++
-	b.pending = append(b.pending, pendingReply{session: s, number: s.issued, slot: slot, entry: e, resp3: s.resp3, silent: s.silent()})
+	b.pending = append(b.pending, pendingReply{session: s, number: s.issued, slot: slot, entry: e, resp3: s.resp3, silent: s.silent(), reads: s.scriptReads})
 	s.client.skipNext = false
 	s.issued++
 }

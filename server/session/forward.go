@@ -130,7 +130,7 @@ func (s *session) forward(e *Entry, args [][]byte) bool {
 	c := &forwardedCall{entry: e, write: writes(e), watch: watch}
 	c.request = appendCommand(nil, s.host.Table.original(e, args))
 	c.scripts.note(s, e, args)
-	s.up.add(c)
+	s.up.addTracked(c)
 	return true
 }
 
@@ -165,7 +165,7 @@ func (s *session) forwardExec(e *Entry) bool {
 	}
 	s.multi = nil
 	u.watchesKeys = false
-	u.add(c)
+	u.addTracked(c)
 	return true
 }
 

@@ -67,6 +67,11 @@ func (s *session) runHeld(c *heldCall) {
 		s.host.endReply(w)
 		s.send(w.Output())
 	}
+	late := s.late // the client may be a subscriber itself; messages that are held stay first
+	s.late, s.lateBytes = nil, 0
+	for _, message := range late {
+		subscriber{s}.Deliver(nil, message)
+	}
 }
 
 // keepMessages leaves of what is held the messages alone: the client has gone, but what it has published is still to be sent.

@@ -13,6 +13,8 @@ import (
 type scriptCalls struct {
 	host      *Host
 	begun     time.Duration // of the call under way
+	reads     *scriptReads  // of the running call; nil: its keys are not tracked
+	viewTime  time.Duration // see scriptReads.add
 	stats     map[*Entry]*CommandStat
 	codes     []string // of errors
 	slow      []SlowEntry
@@ -55,6 +57,9 @@ func (c *scriptCalls) Called(db int, args [][]byte, ran bool, failure string) {
 		stat.Rejected++
 		return
 	}
+	if c.reads != nil {
+		c.reads.add(c.host.Tracking, e.Row, args, c.viewTime)
+	}
 	stat.Calls++
 	stat.record(took)
 	if failure != "" {
@@ -90,7 +95,7 @@ func (c *scriptCalls) show(db int, e *Entry, args [][]byte) {
 // reset forgets the calls of scripts that begin anew.
 func (c *scriptCalls) reset() {
 	if len(c.stats)+len(c.codes) > 0 {
-		*c = scriptCalls{host: c.host}
+		*c = scriptCalls{host: c.host, reads: c.reads}
 	}
 }
 

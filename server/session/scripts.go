@@ -118,7 +118,9 @@ func (s *session) scripted(ls *loopShard, row *command.Command, args [][]byte, p
 	if s.inCluster() {
 		o |= command.InCluster
 	}
-	return command.LoggedScript(row, args, p, o, s.scriptLimits())
+	row, args = command.LoggedScript(row, args, p, o, s.scriptLimits())
+	v := s.host.Config.Load()
+	return row, command.WithScriptBudget(args, v.ScriptMaxSteps, v.ScriptMemory())
 }
 
 // briefly says whether an entry that a client's hash leads to has the hash, too, since the shard's state keeps the script, or is to have

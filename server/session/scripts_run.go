@@ -45,7 +45,9 @@ func (s *session) script(e *Entry, args [][]byte) bool {
 		}
 	}
 	s.loop.beginRead(ls)
+	s.loop.scripts.reads = s.scriptReads
 	w, outcome, err := s.tryRead(ls, logged, asLogged)
+	s.loop.scripts.reads = nil
 	if err != nil {
 		return s.failRead(e, err)
 	}
@@ -124,20 +126,23 @@ func (s *session) detachScript(ls *loopShard, e *Entry, typed [][]byte, p *scrip
 	var err error
 	var took time.Duration
 	w, resp3, host := new(resp.Writer), s.resp3, s.host
-	s.workLong(running, func(goesOn func() error) {
+	v, reads := host.Config.Load(), s.scriptReads
+	s.workLong(running, func(goesOn func() error, memoryShare int64) (needsMemory bool) {
 		w.Reset()
-		*w = resp.Writer{RESP3: resp3, Spool: host.Spool, Calls: &scriptCalls{host: host}}
+		*w = resp.Writer{RESP3: resp3, Spool: host.Spool, Calls: &scriptCalls{host: host, reads: reads, viewTime: node.Monotonic()}}
 		if !sh.Use() {
 			err = errClosing
-			return
+			return false
 		}
 		defer sh.Unuse()
+		args := command.WithScriptBudget(args, v.ScriptMaxSteps, v.ScriptMemory()/memoryShare)
 		begun := node.Monotonic()
 		changes, err = sh.Engine.DetachedScript(row, db, args, keyspace.Moment(sh.Group.Now(), imports), sh.Node.Random(), goesOn, w)
 		took = node.Monotonic() - begun
 		if sh.Ctx.Err() != nil {
 			err = errClosing
 		}
+		return command.ExceededScriptMemory(w.Buf)
 	}, func() {
 		s.running = nil
 		var refusal engine.Refusal
@@ -171,8 +176,9 @@ func (s *session) detachScript(ls *loopShard, e *Entry, typed [][]byte, p *scrip
 // shortScript is how often a script asks whether to go on before it counts as long: each time it has taken ten thousand steps.
 const shortScript = 100
 
-// workLong is work for a script. run is called once more, in one of the places for long scripts, if the script turns out to be one.
-func (s *session) workLong(running *RunningScript, run func(goesOn func() error), finish func()) {
+// workLong runs a script on a worker. A script that turns out to be long or large is restarted in a smaller pool of workers, where it gets
+// a larger share of script-max-memory. So concurrent scripts together hold a small multiple of that limit.
+func (s *session) workLong(running *RunningScript, run func(goesOn func() error, memoryShare int64) (needsMemory bool), finish func()) {
 	w, workers := s.block(forWork, nil), s.host.Workers
 	done := func() {
 		s.host.Running.finish(running)
@@ -180,19 +186,25 @@ func (s *session) workLong(running *RunningScript, run func(goesOn func() error)
 	}
 	workers.Run(func() {
 		asked := 0
-		run(func() error {
+		needsMemory := run(func() error {
 			if asked++; asked > shortScript {
 				return script.ErrElsewhere
 			}
 			return running.interrupted()
-		})
-		if asked <= shortScript {
+		}, workerPlaces)
+		if asked <= shortScript && !needsMemory {
 			done()
 			return
 		}
 		workers.runAt(workers.scripts, nil, func() {
-			run(running.interrupted)
-			done()
+			if !run(running.interrupted, scriptPlaces) {
+				done()
+				return
+			}
+			workers.runAt(workers.largeScript, nil, func() {
+				run(running.interrupted, 1)
+				done()
+			})
 		})
 	})
 }

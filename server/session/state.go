@@ -66,8 +66,9 @@ type messageState struct {
 	confirming        bool     // a subscription's reply is being put together
 	late              [][]byte // sent after the reply that is being put together
 	lateBytes         int
-	tracks            *tracks // since CLIENT TRACKING; nil: it does not track
-	receivesForOthers bool    // it receives the invalidations of other clients
+	tracks            *tracks      // since CLIENT TRACKING; nil: it does not track
+	scriptReads       *scriptReads // of the command being dispatched; nil: its scripts are not tracked
+	receivesForOthers bool         // it receives the invalidations of other clients
 }
 
 // outputState is about the replies that a client has not read.

@@ -31,6 +31,8 @@ type Tracking struct {
 		lock.Leaf
 		keys map[string][]trackingClient
 	}
+	changeTimes changeTimes
+
 	boxes []trackingBox   // by loop
 	alone map[uint32]bool // shards without a leader; the first loop's
 
@@ -195,6 +197,7 @@ func (t *Tracking) removeLocked(keys map[string][]trackingClient, key string, li
 
 // changed invalidates a key that a client has changed. by is the client's number; 0: it is not connected here.
 func (t *Tracking) changed(key []byte, by uint64) (told bool) {
+	t.changeTimes.record(key)
 	s := &t.stripes[t.stripe(key)]
 	s.Lock()
 	list, known := s.keys[string(key)]

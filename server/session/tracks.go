@@ -90,7 +90,7 @@ func (s *session) untrack() {
 			}
 		})
 	}
-	s.tracks = nil
+	s.tracks, s.scriptReads = nil, nil
 	s.host.Tracking.leave()
 }
 
@@ -101,6 +101,7 @@ func (t *tracks) next() bool {
 
 // note notes the keys that a command is about to read, if they are to be tracked.
 func (s *session) note(e *Entry, args [][]byte) {
+	s.scriptReads = nil
 	if e.Row.Name != execName {
 		if s.tracks.next() {
 			s.noteKeys(e, args)
@@ -127,12 +128,16 @@ func (s *session) noteKeys(e *Entry, args [][]byte) {
 	if e.Own != nil || e.Row.Flags&(command.ReadOnly|command.RunsScript) == 0 {
 		return
 	}
+	if e.Row.Flags&command.RunsScript != 0 {
+		s.trackScript(e, args)
+		return
+	}
 	places, whole := s.loop.keys.of(e.Row, args)
 	if !whole {
 		return
 	}
 	me := s.trackingClient()
-	me.stays = s.unfinished() > 0 || s.multi != nil || e.Row.Flags&command.RunsScript != 0 // a change of its own may come before the read
+	me.stays = s.unfinished() > 0 || s.multi != nil // a change of its own may come before the read
 	for _, i := range places {
 		s.host.Tracking.note(args[i], me)
 	}

@@ -404,7 +404,7 @@ func (s *session) execAtOnce(ls *loopShard, e *Entry) bool {
 // ride notes that the call that was added to b last is x's.
 func (x *execution) ride(b *batch, slot int) {
 	s := x.session
-	b.pending = append(b.pending, pendingReply{session: s, number: s.issued, slot: slot, entry: x.entry, resp3: x.resp3, silent: x.silent, exec: x})
+	b.pending = append(b.pending, pendingReply{session: s, number: s.issued, slot: slot, entry: x.entry, resp3: x.resp3, silent: x.silent, exec: x, reads: s.scriptReads})
 	s.client.skipNext = false
 	s.issued++
 }

@@ -69,6 +69,8 @@ type forwardedCall struct {
 	exec           *execution // the transaction, where a part of it runs here
 	parts          []int      // the steps of exec that were sent
 	scripts        calledScripts
+	reportsReads   bool         // the leader is to collect the keys that its scripts read
+	onReply        func([]byte) // takes the reply of a hidden call; nil: it is dropped
 	reply          *resp.Writer // what has come of a reply that is wanted whole
 	decidedReply   []byte       // the reply, if it was decided here
 	until          time.Time    // until when it may wait for a link; zero: it has not begun to wait, or was sent
@@ -260,6 +262,10 @@ func (u *upstream) send(c *forwardedCall) {
 		c.skippedReplies++
 	}
 	u.loadScripts(c)
+	if c.reportsReads {
+		u.out = appendCommand(u.out, [][]byte{[]byte(readsCommand), []byte("BEGIN")})
+		c.skippedReplies++
+	}
 	if len(c.request) > keepBytes { // the link makes its own copy
 		u.flush()
 		u.link.send(c.request)
@@ -357,7 +363,7 @@ func (u *upstream) piece(b []byte, last bool) {
 		return
 	}
 	reply := encoded(b)
-	whole := c.exec != nil || c.reply != nil || b[0] == refusal[0] && !u.partial
+	whole := c.exec != nil || c.onReply != nil || c.reply != nil || b[0] == refusal[0] && !u.partial
 	if whole {
 		if c.reply == nil {
 			c.reply = u.session.host.newWriter(false)
@@ -423,6 +429,9 @@ func (u *upstream) answer(c *forwardedCall, reply resp.Reply) {
 	}
 	if c.watch {
 		u.pendingWatches--
+	}
+	if c.onReply != nil && !s.closed {
+		c.onReply(reply.Prefix(reply.Len()))
 	}
 	if c.hidden || s.closed {
 		return

@@ -5,13 +5,14 @@ import "sync"
 // Workers run what may wait for the disk or take long, away from the event loops. Jobs that wait for other nodes or for clients have
 // places of their own, so that nobody else waits for these.
 type Workers struct {
-	places  chan struct{}
-	entries chan struct{} // for jobs that wait for an entry of the log
-	feeds   chan struct{} // for long replies, whose clients may read slowly
-	follows chan struct{} // for replicas of Redis
-	scripts chan struct{} // for scripts that turn out to be long
-	joined  sync.WaitGroup
-	stopped chan struct{} // closed when the server ends: jobs of many steps stop at the next
+	places      chan struct{}
+	entries     chan struct{} // for jobs that wait for an entry of the log
+	feeds       chan struct{} // for long replies, whose clients may read slowly
+	follows     chan struct{} // for replicas of Redis
+	scripts     chan struct{} // for scripts that turn out to be long
+	largeScript chan struct{} // for the one script that may use all of script-max-memory
+	joined      sync.WaitGroup
+	stopped     chan struct{} // closed when the server ends: jobs of many steps stop at the next
 }
 
 // workerPlaces is how many jobs run at a time; the others wait.
@@ -28,7 +29,8 @@ const scriptPlaces = 8
 
 func NewWorkers() *Workers {
 	return &Workers{places: make(chan struct{}, workerPlaces), entries: make(chan struct{}, workerPlaces), feeds: make(chan struct{}, feedPlaces),
-		follows: make(chan struct{}, followPlaces), scripts: make(chan struct{}, scriptPlaces), stopped: make(chan struct{})}
+		follows: make(chan struct{}, followPlaces), scripts: make(chan struct{}, scriptPlaces), largeScript: make(chan struct{}, 1),
+		stopped: make(chan struct{})}
 }
 
 func (w *Workers) Run(job func()) { w.runAt(w.places, nil, job) }

@@ -198,11 +198,13 @@ func filterFor(tx *keyspace.Tx, key []byte, wanted wish, items int, w reply.Writ
 	switch {
 	case !ok:
 	case f != nil:
-		return f, withinSteps(tx, items*f.Steps(), w)
+		return f, withinSteps(tx, items*f.Steps(), f.Size(), w)
 	case wanted.existing:
 		w.Error(filterMissing)
-	case withinSteps(tx, items*bloom.StepsFor(wanted.rate), w):
-		return wanted.create(b, w)
+	default:
+		if steps, size := bloom.Estimate(uint64(wanted.capacity), wanted.rate); withinSteps(tx, items*steps, size, w) {
+			return wanted.create(b, w)
+		}
 	}
 	return nil, false
 }
@@ -253,7 +255,7 @@ func askFilter(tx *keyspace.Tx, args [][]byte, w reply.Writer, several bool) {
 			w.Error("ERR " + err.Error())
 			return
 		}
-		if several && !withinSteps(tx, (len(args)-2)*a.filter.Steps(), w) {
+		if several && !withinSteps(tx, (len(args)-2)*a.filter.Steps(), a.filter.Size(), w) {
 			return
 		}
 	}

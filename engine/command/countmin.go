@@ -145,7 +145,7 @@ func cmsIncrBy(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			return
 		}
 	}
-	if !withinSteps(tx, hashingSteps(pairs, 2, int(k.Depth)), w) {
+	if !withinSteps(tx, hashingSteps(pairs, 2, int(k.Depth)), int(k.Width*k.Depth*k.Cell), w) {
 		return
 	}
 	w.Array(len(by))
@@ -161,7 +161,7 @@ func cmsIncrBy(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 
 func cmsQuery(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	k, ok := lookupSketch(tx, args[1], w)
-	if !ok || !withinSteps(tx, hashingSteps(args[2:], 1, int(k.Depth)), w) {
+	if !ok || !withinSteps(tx, hashingSteps(args[2:], 1, int(k.Depth)), int(k.Width*k.Depth*k.Cell), w) {
 		return
 	}
 	w.Array(len(args) - 2)

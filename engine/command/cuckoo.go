@@ -189,11 +189,11 @@ func cuckooFor(tx *keyspace.Tx, key []byte, o cuckooOptions, items int, w reply.
 	switch {
 	case !ok:
 	case f != nil:
-		ok = withinSteps(tx, items*f.Steps(), w)
+		ok = withinSteps(tx, items*f.Steps(), f.Size(), w)
 	case o.noCreate:
 		w.Error(filterMissing)
 		return nil, false
-	case withinSteps(tx, items*(2+cuckooIterations), w):
+	case withinSteps(tx, items*(2+cuckooIterations), int(o.capacity), w):
 		f, ok = createCuckoo(b, o.shape(), w)
 	default:
 		return nil, false

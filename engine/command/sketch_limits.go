@@ -16,8 +16,17 @@ const (
 // enforcesLimits reports whether a command that would take too long is refused. An importer's command has been executed by the source, and must be applied.
 func enforcesLimits(tx *keyspace.Tx) bool { return tx.Level() >= boundedValues && !tx.Importer() }
 
-// withinSteps reports whether a command may take so many steps. Otherwise it answers the error.
-func withinSteps(tx *keyspace.Tx, steps int, w reply.Writer) bool {
+// Each step on a filter or sketch of more than largeSketch bytes counts largeSketchFactor times: it misses the CPU's caches, and may have to read the disk.
+const (
+	largeSketch       = 32 << 20
+	largeSketchFactor = 10
+)
+
+// withinSteps reports whether a command may take so many steps on a value of a size. Otherwise it answers the error.
+func withinSteps(tx *keyspace.Tx, steps, size int, w reply.Writer) bool {
+	if size > largeSketch {
+		steps *= largeSketchFactor
+	}
 	if steps > maxSketchSteps && enforcesLimits(tx) {
 		w.Error(fmt.Sprintf("ERR the command needs more than %d million steps on this filter or sketch: send fewer items at once", maxSketchSteps/1_000_000))
 		return false

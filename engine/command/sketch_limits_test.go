@@ -26,18 +26,19 @@ func TestSlowCommandsAreRefused(t *testing.T) {
 	many := func(n int, words ...string) string { return " " + strings.Join(slices.Repeat(words, n), " ") }
 	zeros := "[0" + strings.Repeat(",0", 2100) + "]"
 	for line, want := range map[string]string{
-		"BF.INSERT new ERROR 1e-300 ITEMS" + many(60_000, "a"): "50 million steps",
-		"CF.INSERT cf ITEMS" + many(100_000, "a"):              "50 million steps",
-		"CMS.INCRBY cms" + many(200_000, "a", "1"):             "50 million steps",
-		"CMS.QUERY cms" + many(200_000, "a"):                   "50 million steps",
-		"CMS.MERGE wide 6" + many(6, "wide"):                   "500 million cells",
-		"TOPK.ADD top" + many(40_000, "a"):                     "50 million steps",
-		"TOPK.QUERY top" + many(40_000, "a"):                   "50 million steps",
-		"TOPK.INCRBY slow a 100000 b 100000":                   "50 million steps",
-		"TOPK.ADD top " + strings.Repeat("a", maxTopBytes):     "16 MB",
-		"BITOP OR new " + strings.Join(bitmaps, " "):           "16 GB",
+		"BF.INSERT new ERROR 1e-300 ITEMS" + many(60_000, "a"):        "50 million steps",
+		"CF.INSERT new CAPACITY 100000000 ITEMS" + many(230_000, "a"): "50 million steps",
+		"CF.INSERT cf ITEMS" + many(100_000, "a"):                     "50 million steps",
+		"CMS.INCRBY cms" + many(200_000, "a", "1"):                    "50 million steps",
+		"CMS.QUERY cms" + many(200_000, "a"):                          "50 million steps",
+		"CMS.MERGE wide 6" + many(6, "wide"):                          "500 million cells",
+		"TOPK.ADD top" + many(40_000, "a"):                            "50 million steps",
+		"TOPK.QUERY top" + many(40_000, "a"):                          "50 million steps",
+		"TOPK.INCRBY slow a 100000 b 100000":                          "50 million steps",
+		"TOPK.ADD top " + strings.Repeat("a", maxTopBytes):            "16 MB",
+		"BITOP OR new " + strings.Join(bitmaps, " "):                  "16 GB",
 		"LCS one lcs": "16 MB",
-		"JSON.NUMINCRBY j $" + zeros + zeros + " 1": "32 MB",
+		"JSON.NUMINCRBY j $" + zeros + zeros + " 1": "16 MB",
 	} {
 		if got := o.Ours(strings.Fields(line)...); got[0] != '-' || !strings.Contains(got, want) || len(o.events.ours) > 0 {
 			t.Errorf("%.40s: got %.100q and the events %v, want an error with %q", line, got, o.events.ours, want)

@@ -135,7 +135,7 @@ func topTakes(tx *keyspace.Tx, t *topk.Top, items [][]byte, stride, wear int, w 
 		w.Error(fmt.Sprintf("TopK: the listed items may have %d MB together", maxTopBytes>>20))
 		return false
 	}
-	return withinSteps(tx, topSteps(t, items, stride)+wear*int(t.Depth), w)
+	return withinSteps(tx, topSteps(t, items, stride)+wear*int(t.Depth), t.CellBytes(), w)
 }
 
 // topCounts counts an item, and answers with the one that has left the list.
@@ -206,7 +206,7 @@ func topCount(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 
 func topEach(tx *keyspace.Tx, args [][]byte, w reply.Writer, answer func(t *topk.Top, item []byte)) {
 	t, ok := lookupTop(tx, args[1], w)
-	if !ok || !withinSteps(tx, topSteps(t, args[2:], 1), w) {
+	if !ok || !withinSteps(tx, topSteps(t, args[2:], 1), t.CellBytes(), w) {
 		return
 	}
 	w.Array(len(args) - 2)

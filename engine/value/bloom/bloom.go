@@ -321,8 +321,14 @@ func (f *Filter) Capacity() (n uint64) {
 // Steps estimates how many bits are accessed to add an item: a lookup in a part that lacks the item ends after about two.
 func (f *Filter) Steps() int { return 2*len(f.Parts) + int(f.Parts[len(f.Parts)-1].Hashes) }
 
-// StepsFor is Steps for a new filter with an error rate.
-func StepsFor(rate float64) int {
-	p, _ := newPart(1, rate)
-	return 3 + int(p.Hashes)
+// Size returns the size of the filter in bytes.
+func (f *Filter) Size() int {
+	last := &f.Parts[len(f.Parts)-1]
+	return last.at + int(last.Bytes)
+}
+
+// Estimate returns about what Steps and Size would be for a new filter.
+func Estimate(capacity uint64, rate float64) (steps, size int) {
+	p, _ := newPart(capacity, rate) // Create refuses a part that is too large
+	return 3 + int(p.Hashes), int(p.Bytes)
 }

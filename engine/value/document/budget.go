@@ -10,7 +10,7 @@ const mostWork = 20_000_000
 
 // maxMemory limits the working memory of a command, in bytes: lists of selected values, operands of conditions, and pending changes.
 // The command's own arguments do not count.
-const maxMemory = 32 << 20
+const maxMemory = 16 << 20
 
 var (
 	// ErrWork reports that a command would have to look at too many values.

@@ -16,6 +16,7 @@ func (t *Tree) Edit(places []int, op Operation) (*Tree, error) {
 		return New(doc, t.budget), err
 	}
 	s := splicer{tree: t, op: &op, places: places, allowance: op.allowance}
+	s.splices = make([]splice, 0, min(len(places), maxMemory/spliceMemory)+4)
 	s.node(0, 0, false)
 	if err := t.budget.Err(); err != nil {
 		return nil, err

@@ -227,6 +227,9 @@ func (t *Top) WearSteps(n uint32) int {
 	return int(min(float64(n), 16/(1-t.Decay)))
 }
 
+// CellBytes returns the size of the cells.
+func (t *Top) CellBytes() int { return t.heapAt() - headerSize }
+
 // HeapBytes returns the size of the listed items, with their counts.
 func (t *Top) HeapBytes() int { return t.heapBytes }
 

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// maxSpares is how many files are kept to be used again, besides the one that is prepared.
+	// maxSpares is how many files are kept to be used again, besides the one that is prepared, unless SetSpares asks for more.
 	maxSpares = 2
 	// firstFill is how much of a new segment is filled with zeros at least, in bytes; the first segment after Open
 	// has no more.
@@ -215,7 +215,7 @@ func (l *Log) retireLocked() {
 		l.mu.retireErr = errors.Join(errs...)
 		return
 	}
-	keep := max(0, maxSpares-len(l.mu.spares))
+	keep := max(0, max(maxSpares, int(l.wantSpares.Load()))-len(l.mu.spares))
 	if l.mu.lean {
 		keep = 0
 	}

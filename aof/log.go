@@ -31,6 +31,7 @@ type Log struct {
 	hurry atomic.Bool
 	// segmentSize starts as Options.SegmentSize; see SetSegmentSize.
 	segmentSize atomic.Int64
+	wantSpares  atomic.Int64 // see SetSpares
 	// policyChange serializes SetPolicy and ClearForgotten.
 	policyChange lock.Mutex[policyLock]
 

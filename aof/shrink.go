@@ -11,6 +11,10 @@ func (l *Log) SetSegmentSize(size int64) {
 	l.segmentSize.Store(min(max(size-size%alignment, minSegmentSize), maxSegmentSize))
 }
 
+// SetSpares makes the log keep up to n retired files for reuse, if that is more than the default. A new file is filled with zeros first, so
+// a log whose checkpoints retire more files than it keeps writes everything twice.
+func (l *Log) SetSpares(n int) { l.wantSpares.Store(int64(n)) }
+
 // Shrink frees the disk space that the log holds for future entries: it continues in a small segment, and keeps no spare files
 // until that segment is full. A segment is still prepared ahead, so the log is then as small as a new one, plus the segments with live
 // entries. To free those too, cut the shards' logs after Shrink returns: that carries their last entries into the small segment.

@@ -89,6 +89,14 @@ func (n *Node) checkpointLog(v *config.Values) int64 {
 	return n.logPart(v, v.CheckpointLogBytes, replayPart, leastLog)
 }
 
+// logSpares returns the argument for aof.Log.SetSpares: the segments that one checkpoint retires, if they are smaller than configured.
+func (n *Node) logSpares(v *config.Values) int {
+	if size := n.segmentSize(v); size < v.LogSegmentSize {
+		return int(n.checkpointLog(v)/size) + 1
+	}
+	return 0
+}
+
 // pinnedLog is how many bytes of files may be kept for a quiet shard's last entries.
 func (n *Node) pinnedLog(v *config.Values) int64 {
 	return n.logPart(v, pinnedFactor*v.CheckpointLogBytes, pinnedPart, leastLog)

@@ -47,6 +47,7 @@ func (n *Node) watchDisk(ctx context.Context) {
 		}
 		v := n.config.Load()
 		n.AOF.SetSegmentSize(n.segmentSize(v))
+		n.AOF.SetSpares(n.logSpares(v))
 		used := n.noteDisk(v)
 		wait := maxDiskPoll
 		if bound := n.Disk.bound.Load(); bound > 0 {

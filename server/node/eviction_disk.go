@@ -94,7 +94,7 @@ func (n *Node) evictForDisk(ctx context.Context) {
 	}
 }
 
-// makeRoom runs one round, and reports whether it evicted keys. An error is that of a checkpoint, and has been logged.
+// makeRoom runs one round, and reports whether it evicted keys. An error has been logged.
 func (n *Node) makeRoom(ctx context.Context) (evicted bool, err error) {
 	bound, log := n.Disk.bound.Load(), n.AOF.Stats()
 	if err := n.truncateLog(log.Bytes > bound/maxLogPart, false); err != nil {
@@ -116,13 +116,14 @@ func (n *Node) makeRoom(ctx context.Context) (evicted bool, err error) {
 	}
 	share := min(float64(used-diskLow(bound))/float64(n.storeUsage()+1), maxEvictedShare)
 	n.Each(func(sh *Shard) {
-		count, err := sh.evictShare(ctx, p, share)
-		if err != nil && ctx.Err() == nil && sh.Ctx.Err() == nil {
-			n.Fatal(err)
+		count, readErr := sh.evictShare(ctx, p, share)
+		if readErr != nil && ctx.Err() == nil && sh.Ctx.Err() == nil {
+			n.log.Error("keys to evict could not be read from the store", "shard", sh.ID, "error", readErr)
+			err = readErr
 		}
 		evicted = evicted || count > 0
 	})
-	return evicted, nil
+	return evicted, err
 }
 
 // compactedSince reports whether a round has compacted a store since the log had the given position.
@@ -211,19 +212,16 @@ func (sh *Shard) evictShare(ctx context.Context, p *evictionPolicy, share float6
 	if !sh.Group.CanRead() || !sh.mayEvict() {
 		return 0, nil
 	}
-	next, err := sh.diskVictimSource(p.rule, share, want)
-	for more := err == nil; more && ctx.Err() == nil && sh.Ctx.Err() == nil && sh.Group.CanRead() && sh.Node.policy.Load() == p && sh.mayEvict(); {
+	next := sh.diskVictimSource(p.rule, share, want)
+	for more := true; more && ctx.Err() == nil && sh.Ctx.Err() == nil && sh.Group.CanRead() && sh.Node.policy.Load() == p && sh.mayEvict(); {
 		var list []keyspace.Key
 		if list, more, err = next(); err != nil || len(list) > 0 && sh.proposeEviction(ctx, p.rule.Timed, list) != nil {
 			break
 		}
 		evicted += int64(len(list))
 	}
-	if err != nil {
-		return evicted, err
-	}
 	if evicted == 0 || sh.freshCheckpoint() != nil {
-		return evicted, nil
+		return evicted, err
 	}
 	// A view that stays open, such as that of a backup, keeps the evicted keys in the tables. No further keys are evicted for that space.
 	sh.compaction.view = m.OldestView
@@ -231,28 +229,34 @@ func (sh *Shard) evictShare(ctx context.Context, p *evictionPolicy, share float6
 	if sh.compaction.view != 0 {
 		sh.pinnedGarbage.Add(int64(float64(tableBytes) * float64(evicted) / float64(total)))
 	}
-	return evicted, nil
+	return evicted, err
 }
 
 // diskVictimSource returns a function that yields the keys to evict in batches: a share of the stored bytes if the policy goes by use, and
 // count keys otherwise.
-func (sh *Shard) diskVictimSource(rule keyspace.EvictionRule, share float64, count int64) (next func() (keys []keyspace.Key, more bool, err error), err error) {
-	sweep, err := sh.diskVictims.NewSweep(rule, share)
+func (sh *Shard) diskVictimSource(rule keyspace.EvictionRule, share float64, count int64) func() (keys []keyspace.Key, more bool, err error) {
+	sweep, sweepErr := sh.diskVictims.NewSweep(rule, share)
 	chosen := int64(0)
 	return func() (keys []keyspace.Key, more bool, err error) {
 		if sweep != nil {
-			keys, more, err = sweep.Next(EvictMost)
+			keys, more, sweepErr = sweep.Next(EvictMost)
+		}
+		if sweepErr != nil { // a sweep cannot pass a damaged block, but samples can
+			sh.Node.log.Error("the store could not be swept; keys are evicted by samples", "shard", sh.ID, "error", sweepErr)
+			sweep, sweepErr = nil, nil
+		}
+		if sweep != nil {
 			chosen += int64(len(keys))
 			if chosen > 0 {
 				sh.nothingToEvictOnDisk.Store(false)
 			} else if !more { // only keys that are not stored yet may be left
 				sweep, more = nil, true
 			}
-			return keys, more, err
+			return keys, more, nil
 		}
 		keys, none, err := sh.diskVictims.Choose(rule, 1<<62, int(min(count-chosen, EvictMost)))
 		sh.nothingToEvictOnDisk.Store(none && chosen == 0)
 		chosen += int64(len(keys))
 		return keys, len(keys) > 0 && chosen < count, err
-	}, err
+	}
 }

@@ -166,6 +166,9 @@ func TestReplyBeyondSpillLimit(t *testing.T) {
 	c.Send(servertest.Line("MULTI") + servertest.Line("GET string") + servertest.Line("SELECT 0") + servertest.Line("EXEC"))
 	wantReplies(c, "+OK\r\n", queuedReply, queuedReply, "*2\r\n"+lost+"+OK\r\n")
 	awaitEmptySpool(t, ts)
+	if got := infoFields(c.Do("INFO", "stats"))["larder_lost_replies"]; got != "3" {
+		t.Errorf("larder_lost_replies is %q, want 3", got)
+	}
 	c.Must("CONFIG SET max-reply-spill 1gb", "+OK\r\n")
 	wantLarge(t, "GET", c.Do("GET", "string"), servertest.Bulk(d.text))
 }

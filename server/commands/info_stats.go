@@ -83,6 +83,8 @@ func infoKeysGone(f *figures, b *infoText) {
 	b.int("expire_cycle_cpu_milliseconds", time.Duration(n.Expiry.Spent.Load()).Milliseconds())
 	b.int("evicted_keys", n.Evicted.Load())
 	b.int("evicted_clients", f.host.Evicted.Load())
+	b.int("larder_spilled_reply_bytes", f.host.Spool.OnDisk())
+	b.int("larder_lost_replies", f.host.LostReplies.Load())
 	b.int("evicted_scripts", f.host.Scripts.Evicted.Load())
 	b.int("total_eviction_exceeded_time", total.Milliseconds())
 	b.int("current_eviction_exceeded_time", current.Milliseconds())

@@ -2,6 +2,9 @@ package transport
 
 import "github.com/larder-db/larder/lock"
 
-type serverLock struct{} // Server.mu
+type (
+	serverLock struct{} // Server.mu
+	streamLock struct{} // stream.mu, under which the queue takes and releases blocks of the spool
+)
 
-var _ = lock.Order(serverLock{})
+var _ = lock.Order(serverLock{}, streamLock{})

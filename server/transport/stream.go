@@ -47,7 +47,7 @@ type stream struct {
 	settleFn  func()
 
 	mu struct {
-		lock.Leaf
+		lock.Mutex[streamLock]
 		wake   sync.Cond // the writer waits for the queue, or for closed
 		queue  queue
 		unsent int  // bytes not yet written, those in the writer's hands included

@@ -115,9 +115,9 @@ histories: modules
 	@$(DETECTOR); $(GO) build $(CHECKED) $$detector -ldflags=-w -o bin/race-lockorder/ ./cmd/larder
 	@LARDER_PROGRAM=$(CURDIR)/bin/race-lockorder/larder $(PROCESSES) ./integration/history
 
-# Whole clusters in simulated time, and histories with a new seed.
+# Whole clusters in simulated time, and histories with a new seed; every command on values larger than memory.
 simulated:
-	@$(IN_MEMORY); $(PROCESSES) ./integration/simulation
+	@$(IN_MEMORY); $(PROCESSES) ./integration/simulation ./integration/bounds
 
 # The Go client is a module of its own. A change of the server alone does not void Go's cached results of these two modules, so they are not
 # used.
@@ -148,7 +148,7 @@ race:
 	fi
 
 integration:
-	$(IOREDIS); $(PROCESSES) ./integration/...
+	$(IOREDIS); $(PROCESSES) -timeout 90m ./integration/...
 
 bench:
 	$(GO) run ./benchmarks $(BENCH)

@@ -102,19 +102,31 @@ func cacheFetch(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			return
 		}
 	}
-	c, ok := tx.Cached(tx.DB(), args[1])
+	lookup := tx.Cached
+	if takesPieces(w) {
+		lookup = tx.CachedInPieces
+	}
+	c, ok := lookup(tx.DB(), args[1])
 	if !ok {
 		w.Error(reply.WrongType)
 		return
+	}
+	var long *collection.String
+	if c.Long {
+		long = tx.LongString(tx.DB(), args[1])
+		c.Value = long.AppendTo(nil, 0, min(len(f.Not), long.Len()))
 	}
 	if f.refuses(c) {
 		c = keyspace.Cached{Ends: c.Ends}
 	}
 	w.Array(4)
 	w.Simple(cacheStates[c.State])
-	if c.State == keyspace.IsFresh || c.State == keyspace.IsStale {
+	switch {
+	case c.Long:
+		replyPieces(tx, long, 0, long.Len(), w)
+	case c.State == keyspace.IsFresh || c.State == keyspace.IsStale:
 		w.Bulk(c.Value)
-	} else {
+	default:
 		w.Null()
 	}
 	if b, builds := w.(reply.Builder); builds && !tx.Nested() && (c.Early || c.State == keyspace.IsStale || c.State == keyspace.Missing) {

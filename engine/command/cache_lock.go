@@ -77,17 +77,21 @@ func cacheLock(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		return
 	}
 	db, key, owner := tx.DB(), args[1], args[2]
-	e, found, ok := lookupString(tx, key, w)
+	e, found, ok := lookupToReply(tx, key, w)
 	if !ok {
 		return
 	}
 	own := found && bytes.Equal(e.Value, owner)
+	if e.Long() && takesPieces(w) {
+		holder := text{tx: tx, kind: value.String, key: key, found: true, long: tx.LongString(db, key)}
+		own = holder.equals(owner)
+	}
 	token := uint64(0)
 	if own {
 		token = tx.Note(db, key).Token
 	}
 	if until == 0 || found && !own {
-		replyLock(tx, token, e, found, w)
+		replyLock(tx, key, token, e, found, w)
 		return
 	}
 	if holdsBack(tx) {
@@ -103,11 +107,11 @@ func cacheLock(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		token = tx.NewToken()
 		tx.SetNote(db, key, keyspace.Note{Kind: keyspace.Locked, Token: token})
 	}
-	replyLock(tx, token, keyspace.Entry{Value: owner, Expire: until}, true, w)
+	replyLock(tx, key, token, keyspace.Entry{Value: owner, Expire: until}, true, w)
 }
 
 // replyLock answers the token, for how long the lock is taken (-1: for ever), and its holder.
-func replyLock(tx *keyspace.Tx, token uint64, e keyspace.Entry, found bool, w reply.Writer) {
+func replyLock(tx *keyspace.Tx, key []byte, token uint64, e keyspace.Entry, found bool, w reply.Writer) {
 	w.Array(3)
 	w.Int(int64(token))
 	switch {
@@ -120,7 +124,7 @@ func replyLock(tx *keyspace.Tx, token uint64, e keyspace.Entry, found bool, w re
 	default:
 		w.Int(max(e.Expire-tx.Now(), 0)) // for an importer it may be over
 	}
-	w.Bulk(e.Value)
+	replyValue(tx, key, e, w)
 }
 
 // AskLock is the CACHE.LOCK that only asks for the holder of the lock in args.

@@ -45,7 +45,11 @@ func (ks *Keyspace) Measure() {
 		entry = s.Live / s.Entries
 	}
 	budget := ks.budget.Load()
-	ks.memory.scarce.Store(budget > 0 && withSlack(entry*all) > budget)
+	size := entry * all
+	if entry == 0 && all > 0 && budget > 0 { // too few entries are in memory to tell
+		size = ks.store.Metrics().LiveBytes
+	}
+	ks.memory.scarce.Store(budget > 0 && withSlack(size) > budget)
 }
 
 // Fits says whether all data fits into the budget, as far as anybody knows by now. Without a budget it does if it did before.

@@ -328,15 +328,23 @@ type Cached struct {
 	Left  int64 // milliseconds for which it is so; -1: for ever
 	Ends  int64 // IsFresh: when the key's time is over, Unix milliseconds; 0: never
 	Early bool  // somebody should build the value anew by now
+	Long  bool  // the value is stored in pieces and is not in Value; only CachedInPieces sets it
 }
 
 // Cached is what a cache has of a key. ok is false where the key holds something else than a string. The past is told of a key whose time is
 // over as well; where that is no answer, such a key is due, as it is for all reads: else a DEL that was on its way would still count it.
-func (tx *Tx) Cached(db int, key []byte) (c Cached, ok bool) {
+func (tx *Tx) Cached(db int, key []byte) (c Cached, ok bool) { return tx.cached(db, key, true) }
+
+// CachedInPieces is Cached for a caller that reads a long value with LongString.
+func (tx *Tx) CachedInPieces(db int, key []byte) (c Cached, ok bool) {
+	return tx.cached(db, key, false)
+}
+
+func (tx *Tx) cached(db int, key []byte, join bool) (c Cached, ok bool) {
 	if tx.mode == Detached {
 		e, found := tx.copyOf(db, key)
 		if found {
-			return tx.freshCached(db, key, e)
+			return tx.freshCached(db, key, e, join)
 		}
 		return tx.notCached(tx.Note(db, key)), true
 	}
@@ -357,7 +365,7 @@ func (tx *Tx) Cached(db int, key []byte) (c Cached, ok bool) {
 		if !tx.noTouch {
 			tx.touch(&l)
 		}
-		return tx.freshCached(db, key, entryOf(it))
+		return tx.freshCached(db, key, entryOf(it), join)
 	}
 	tx.due = tx.due || tx.mode == Reading
 	if it.Kind != value.String || it.Enc == value.Large {
@@ -369,7 +377,7 @@ func (tx *Tx) Cached(db int, key []byte) (c Cached, ok bool) {
 	return c, true
 }
 
-func (tx *Tx) freshCached(db int, key []byte, e Entry) (c Cached, ok bool) {
+func (tx *Tx) freshCached(db int, key []byte, e Entry, join bool) (c Cached, ok bool) {
 	if e.Kind != value.String {
 		return c, false
 	}
@@ -378,7 +386,9 @@ func (tx *Tx) freshCached(db int, key []byte, e Entry) (c Cached, ok bool) {
 		c.Left = max(e.Expire-tx.now, 0) // for an importer it may be over
 		c.Early = c.Left < tx.Note(db, key).Early
 	}
-	c.Value = tx.Whole(db, key, e)
+	if c.Long = e.Long() && !join; !c.Long {
+		c.Value = tx.Whole(db, key, e)
+	}
 	tx.effort += len(e.Value)
 	return c, true
 }

@@ -323,7 +323,7 @@ const (
 	// maxCompactedInMemory is the size up to which CF.COMPACT works on a copy of the filter, in bytes.
 	maxCompactedInMemory = 32 << 20
 	// stepsPerColdBucket is the cost of a bucket of a larger filter, which may have to be read from the disk.
-	stepsPerColdBucket = 50
+	stepsPerColdBucket = 20
 )
 
 func cfCompact(tx *keyspace.Tx, args [][]byte, w reply.Writer) {

@@ -5,27 +5,32 @@ import (
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/engine/value/collection"
 )
 
 // maxSketchSteps limits the CPU time of one command on a filter or sketch. A step is about one access to a cell or bucket, or hashing bytesPerHashStep bytes.
 const (
-	maxSketchSteps   = 50_000_000
+	maxSketchSteps   = 20_000_000
 	bytesPerHashStep = 128
 )
 
 // enforcesLimits reports whether a command that would take too long is refused. An importer's command has been executed by the source, and must be applied.
 func enforcesLimits(tx *keyspace.Tx) bool { return tx.Level() >= boundedValues && !tx.Importer() }
 
-// Each step on a filter or sketch of more than largeSketch bytes counts largeSketchFactor times: it misses the CPU's caches, and may have to read the disk.
+// A step counts several times on a value that is stored in pieces, and more often on one beyond largeSketch bytes, which may have to be read from the disk.
 const (
+	longSketchFactor  = 3
 	largeSketch       = 32 << 20
 	largeSketchFactor = 10
 )
 
 // withinSteps reports whether a command may take so many steps on a value of a size. Otherwise it answers the error.
 func withinSteps(tx *keyspace.Tx, steps, size int, w reply.Writer) bool {
-	if size > largeSketch {
+	switch {
+	case size > largeSketch:
 		steps *= largeSketchFactor
+	case size > collection.LargeString:
+		steps *= longSketchFactor
 	}
 	if steps > maxSketchSteps && enforcesLimits(tx) {
 		w.Error(fmt.Sprintf("ERR the command needs more than %d million steps on this filter or sketch: send fewer items at once", maxSketchSteps/1_000_000))
@@ -36,7 +41,7 @@ func withinSteps(tx *keyspace.Tx, steps, size int, w reply.Writer) bool {
 }
 
 // stepsPerShortCommand is how many steps on a sketch, or units of JSON work, take as long as a SET.
-const stepsPerShortCommand = 12
+const stepsPerShortCommand = 6
 
 // chargeSteps counts steps toward a script's budget, and toward the replay time that triggers a checkpoint.
 func chargeSteps(tx *keyspace.Tx, steps int) {

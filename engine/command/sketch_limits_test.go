@@ -1,11 +1,14 @@
 package command
 
 import (
+	"bytes"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/redistest"
 )
 
@@ -26,15 +29,15 @@ func TestSlowCommandsAreRefused(t *testing.T) {
 	many := func(n int, words ...string) string { return " " + strings.Join(slices.Repeat(words, n), " ") }
 	zeros := "[0" + strings.Repeat(",0", 2100) + "]"
 	for line, want := range map[string]string{
-		"BF.INSERT new ERROR 1e-300 ITEMS" + many(60_000, "a"):        "50 million steps",
-		"CF.INSERT new CAPACITY 100000000 ITEMS" + many(230_000, "a"): "50 million steps",
-		"CF.INSERT cf ITEMS" + many(100_000, "a"):                     "50 million steps",
-		"CMS.INCRBY cms" + many(200_000, "a", "1"):                    "50 million steps",
-		"CMS.QUERY cms" + many(200_000, "a"):                          "50 million steps",
+		"BF.INSERT new ERROR 1e-300 ITEMS" + many(60_000, "a"):        "20 million steps",
+		"CF.INSERT new CAPACITY 100000000 ITEMS" + many(100_000, "a"): "20 million steps",
+		"CF.INSERT cf ITEMS" + many(100_000, "a"):                     "20 million steps",
+		"CMS.INCRBY cms" + many(80_000, "a", "1"):                     "20 million steps",
+		"CMS.QUERY cms" + many(80_000, "a"):                           "20 million steps",
 		"CMS.MERGE wide 6" + many(6, "wide"):                          "500 million cells",
-		"TOPK.ADD top" + many(40_000, "a"):                            "50 million steps",
-		"TOPK.QUERY top" + many(40_000, "a"):                          "50 million steps",
-		"TOPK.INCRBY slow a 100000 b 100000":                          "50 million steps",
+		"TOPK.ADD top" + many(40_000, "a"):                            "20 million steps",
+		"TOPK.QUERY top" + many(40_000, "a"):                          "20 million steps",
+		"TOPK.INCRBY slow a 100000 b 100000":                          "20 million steps",
 		"TOPK.ADD top " + strings.Repeat("a", maxTopBytes):            "16 MB",
 		"BITOP OR new " + strings.Join(bitmaps, " "):                  "16 GB",
 		"LCS one lcs": "16 MB",
@@ -98,6 +101,29 @@ func TestScriptsPayForSketchWork(t *testing.T) {
 		o.Ours(redistest.Words(t, line)...)
 		if got, want := o.space.tx.Effort()/bytesPerStep, 100_000; got < want {
 			t.Errorf("%s costs %d steps, want at least %d", line, got, want)
+		}
+	}
+}
+
+// TestWorkersDoNotCopyPiecesForLookups checks that a read with too many lookups for an event loop has the same reply on a worker, at a small cost for each.
+func TestWorkersDoNotCopyPiecesForLookups(t *testing.T) {
+	const n = 2000
+	o := alone(t, 2)
+	fillLongValues(o, 1200_000)
+	var items, pairs string
+	for i := range n {
+		items += " " + strconv.Itoa(i/2+i%2*n)
+		pairs += " " + strconv.Itoa(i) + " 1"
+	}
+	for key, lines := range map[string][2]string{"bf": {"BF.MADD bf" + pairs, "BF.MEXISTS bf" + items}, "cms": {"CMS.INCRBY cms" + pairs, "CMS.QUERY cms" + items}} {
+		o.Ours(strings.Fields(lines[0])...)
+		want, args, w := o.Ours(strings.Fields(lines[1])...), bytes.Fields([]byte(lines[1])), &respWriter{proto: 2}
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		o.space.detached(o.now(), 0, []keyspace.Key{{Key: []byte(key)}}, false, func(tx *keyspace.Tx) { Lookup(args[0]).Run(tx, args, w) })
+		runtime.ReadMemStats(&after)
+		if allocated := after.TotalAlloc - before.TotalAlloc; string(w.out) != want || allocated > n<<10 {
+			t.Errorf("%s: allocated %d bytes for %s, want %s", args[0], allocated, shorten(string(w.out)), shorten(want))
 		}
 	}
 }

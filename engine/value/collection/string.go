@@ -4,7 +4,27 @@ import "iter"
 
 // String is a string that is too long for its key's entry: pieces of equal length, each a node under its own place. A piece
 // that was never written is no node, and all zero; so is what a piece lacks at its end.
-type String struct{ core }
+type String struct {
+	core
+	peeked [maxPeeked]byte
+}
+
+// A Peeker is a Home for which a few bytes of a node may be cheaper than the node.
+type Peeker interface {
+	// PeekNode fills dst with the bytes of a node from an offset on, and with zeros beyond its end. It returns false if the caller has to use Node instead.
+	PeekNode(dst []byte, id uint32, offset int) bool
+}
+
+// maxPeeked is the length up to which a range is read by PeekNode.
+const maxPeeked = 256
+
+// peek returns n bytes of a piece, which are valid until the next call, or nil if the piece has to be read.
+func (s *String) peek(id uint32, at, n int) []byte {
+	if p, ok := s.home.(Peeker); ok && n <= maxPeeked && p.PeekNode(s.peeked[:n], id, 1+at) {
+		return s.peeked[:n]
+	}
+	return nil
+}
 
 const (
 	// LargeString is from which length on a string is stored in pieces, bytes.
@@ -68,15 +88,15 @@ func (s *String) piece(id uint32, n int) []byte {
 	return b[1:]
 }
 
-// Range are the bytes from <= i < to, part by part; to is at most Len. The string must not be changed meanwhile.
+// Range are the bytes from <= i < to, part by part; to is at most Len. A part is valid until the next one. The string must not be changed meanwhile.
 func (s *String) Range(from, to int) iter.Seq[[]byte] {
 	return func(yield func(part []byte) bool) {
 		s.look()
 		for from < to {
 			id, at := uint32(from/pieceSize), from%pieceSize
 			n := min(to-from, pieceSize-at)
-			var piece []byte
-			if s.home.HasNode(id) {
+			piece := s.peek(id, at, n)
+			if piece == nil && s.home.HasNode(id) {
 				if b := s.home.Node(id); len(b) > 1+at {
 					piece = b[1+at:]
 				}
@@ -98,6 +118,12 @@ func (s *String) HasBits(places []uint64) bool {
 	s.look()
 	for _, x := range places {
 		id, at := uint32(x>>3/pieceSize), int(x>>3%pieceSize)
+		if b := s.peek(id, at, 1); b != nil {
+			if b[0]>>(x&7)&1 == 0 {
+				return false
+			}
+			continue
+		}
 		if !s.home.HasNode(id) {
 			return false
 		}

@@ -371,7 +371,7 @@ func (e *Engine) settleFor(commands []byte, b *Batch) error {
 			return nil // Apply reports it
 		}
 		row := command.Lookup(e.args[0])
-		all = row != nil && !row.Resolve(e.args).NamesAll(e.args)
+		all = row != nil && (!row.Resolve(e.args).NamesAll(e.args) || mayDisplace(row, e.args) && e.keys.AnyDisplaced())
 	}
 	if b != nil {
 		all = all || slices.ContainsFunc(b.calls, func(c Call) bool { return c.Local && !c.Row.Resolve(c.Args).NamesAll(c.Args) })
@@ -383,4 +383,17 @@ func (e *Engine) settleFor(commands []byte, b *Batch) error {
 		e.backlog.allowed.Store(nil)
 	}
 	return e.backlog.settleAll()
+}
+
+// mayDisplace reports whether a command may displace a large collection. Whether it does depends on how many are displaced, which a
+// postponed deletion in any slot may change.
+func mayDisplace(row *command.Command, args [][]byte) (may bool) {
+	if row != command.Exec() {
+		return slices.Contains([]string{"RENAME", "RENAMENX", "MOVE", "LARDER.MOVE"}, row.Name)
+	}
+	_ = command.EachNested(args, func(c command.Nested) error { // Apply reports the error
+		may = may || c.Row != nil && c.Row != row && mayDisplace(c.Row, c.Args)
+		return nil
+	})
+	return may
 }

@@ -417,7 +417,7 @@ func (e *Engine) warmFor(stamp int64, commands []byte, b *Batch) error {
 		}
 	}
 	keys := e.needs.values
-	if err := errors.Join(e.keys.Warm(keys), e.keys.WarmHeads(e.needs.heads)); err != nil || !e.keys.AnyCold(keys) {
+	if err := errors.Join(e.keys.Warm(keys), e.keys.WarmHeads(e.needs.heads)); err != nil || !e.keys.AnyCold(keys) && !e.keys.AnyCold(e.needs.heads) {
 		return err
 	}
 	return e.warmNodes(stamp, commands)

@@ -45,3 +45,18 @@ func TestEntriesKeepTheirLevel(t *testing.T) {
 		t.Errorf("commands that were put off see level %d", got)
 	}
 }
+
+func TestLongBitOpKeepsProtectionAtEveryLevel(t *testing.T) {
+	for _, level := range []uint8{3, FeatureLevel} {
+		s := newShard(t, "shard")
+		s.atLevel(level, 1, 0, "SET", "d", "x")
+		s.atLevel(level, 1, 0, "BLESS", "SET", "d", "NO-EVICT")
+		want := s.atLevel(level, 1, 0, "BLESS", "GET", "d")
+		s.atLevel(level, 1, 0, "SETRANGE", "s", "2000000", "x")
+		s.atLevel(level, 1, 0, "BITOP", "OR", "d", "s")
+		if got := s.atLevel(level, 1, 0, "BLESS", "GET", "d"); got != want {
+			t.Errorf("level %d: BLESS GET = %q after BITOP, want %q", level, got, want)
+		}
+		s.close()
+	}
+}

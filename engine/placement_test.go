@@ -149,3 +149,22 @@ func compareDetachedReads(t *testing.T, s, model *shard, clock int64) {
 		}
 	}
 }
+
+func TestRenameSeesPostponedDeletions(t *testing.T) {
+	s := newShard(t, "shard")
+	defer s.close()
+	s.atLevel(0, 1, 0, largeValue(0, "a")...)
+	s.atLevel(0, 1, 0, "RENAME", "a", "b")
+	s.atLevel(0, 1, 0, largeValue(0, "c")...)
+	s.PutOff(s.index+2, 99)
+	for i, words := range [][]string{{"DEL", "b"}, {"RENAME", "c", "d"}} {
+		var b Batch
+		addTo(&b, 0, byteArgs(words...))
+		if err := s.Apply(s.AppliedIndex()+1, 1, b.Seal(Header{Clock: 1}), nil); err != nil {
+			t.Fatal(err)
+		}
+		if got, want := s.Behind(), i == 0; got != want {
+			t.Errorf("after %q, Behind() = %v, want %v", words, got, want)
+		}
+	}
+}

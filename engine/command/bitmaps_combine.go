@@ -98,7 +98,7 @@ func combineLong(tx *keyspace.Tx, op value.BitOp, destination []byte, sources []
 	} else {
 		tx.Put(db, destination, keyspace.Entry{Kind: value.String, Enc: value.Raw})
 	}
-	tx.Lengthen(db, destination).Write(size, nil)
+	tx.LengthenNew(db, destination).Write(size, nil)
 	// Scripts are charged for the pieces that exist, so entries below boundedValues write them all, as Put does.
 	sparse := tx.Level() >= boundedValues
 	var zeros [collection.PieceSize]byte

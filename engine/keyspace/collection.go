@@ -72,6 +72,13 @@ func (tx *Tx) putLong(l *front.Loc, db int, key []byte, e Entry) {
 // Lengthen stores the string under key in pieces from now on, which may become longer at small cost; an empty one if there
 // is none.
 func (tx *Tx) Lengthen(db int, key []byte) *collection.String {
+	return tx.lengthen(db, key, tx.level >= 4) // earlier levels drop the key's protection from eviction
+}
+
+// LengthenNew is Lengthen for a command that replaces the value, as Put does: the key keeps its protection from eviction at every level.
+func (tx *Tx) LengthenNew(db int, key []byte) *collection.String { return tx.lengthen(db, key, true) }
+
+func (tx *Tx) lengthen(db int, key []byte, keepsProtection bool) *collection.String {
 	tx.changes()
 	l, it, live := tx.find(db, key)
 	var e Entry
@@ -85,7 +92,7 @@ func (tx *Tx) Lengthen(db int, key []byte) *collection.String {
 	if !e.Long() {
 		e.Value = bytes.Clone(e.Value)
 		tx.putLong(&l, db, key, e)
-		tx.storedAnew(db, &l, live && tx.level >= 4) // earlier levels drop the key's protection from eviction
+		tx.storedAnew(db, &l, live && keepsProtection)
 	}
 	return tx.LongString(db, key)
 }

@@ -54,7 +54,7 @@ func (tx *Tx) flushExpiredFields(db int, key []byte) {
 func (tx *Tx) allFieldsExpired(db int, key []byte) {
 	var side Tx
 	side.Begin(tx.ks, Riding, db, 0, 0) // with the clock at 0 no field has ended
-	if e, ok := side.Peek(db, key); ok && e.Kind == value.Hash {
+	if e, ok := side.PeekHead(db, key); ok && e.Kind == value.Hash {
 		h := side.Hash(db, key)
 		tx.ks.hub.expiredFields.Add(int64(h.Len()))
 		if tx.telling.classes&ClassSubkeys != 0 {

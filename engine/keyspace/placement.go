@@ -91,6 +91,13 @@ func (ks *Keyspace) takePlacementLocked(l *front.Loc) placement {
 	return p
 }
 
+// AnyDisplaced reports whether any large collection is displaced, without applying the backlog.
+func (ks *Keyspace) AnyDisplaced() bool {
+	ks.mu.RWMutex.RLock()
+	defer ks.mu.RUnlock()
+	return len(ks.mu.placements) > 0
+}
+
 // keepsNodes reports whether the large collection at l, which has this root, may get another key without its nodes.
 func (tx *Tx) keepsNodes(l *front.Loc, root []byte, toDB int, to []byte) bool {
 	ks := tx.ks

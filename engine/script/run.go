@@ -102,7 +102,7 @@ func (s *State) end() {
 		s.args, s.digits = nil, nil
 	}
 	t.frames, t.top, t.handler = t.frames[:0], 0, nil
-	s.result, s.entry = Value{}, function{}
+	s.result, s.entry, s.wanted = Value{}, function{}, wanted{}
 	s.globals, s.registered = s.ofScripts, nil
 	s.reply.reset(false)
 	clear(s.reply.open[:cap(s.reply.open)])

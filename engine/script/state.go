@@ -99,6 +99,8 @@ func NewState(host Host) *State {
 	s.values.begin(valueBlock)
 	s.nodes.begin(nodeBlock)
 	s.tables.begin(tableBlock)
+	s.keys.forget() // a new State must count the same memory as a reused one
+	s.argv.forget()
 	return s
 }
 

@@ -10,8 +10,8 @@ import (
 	"github.com/larder-db/larder/engine/value/rdb"
 )
 
-// Growth says what a write's result is as large as, where that is not its arguments. It bounds what an entry may add to memory, since
-// memory is looked at between entries alone.
+// Growth describes the size of a write's result where that is not the size of its arguments. Sessions use the estimate to hold back
+// further writes. The bound on an entry's memory does not depend on it (keyspace/bounds.go).
 type Growth uint8
 
 const (

@@ -337,6 +337,7 @@ func infoMemory(f *figures, b *infoText) {
 	b.int("lazyfreed_objects", m.Keys.Freed)
 	b.int("larder_front_budget", m.Keys.Budget)
 	b.int("larder_front_data", m.Data)
+	b.int("larder_front_spilled", m.Keys.Spilled)
 	b.int("larder_front_resident", m.Front)
 	b.int("larder_front_live", m.Keys.Live)
 	b.int("larder_front_dirty", m.Keys.DirtyBytes)

@@ -140,7 +140,16 @@ func (n *Node) pinningShards() []uint64 {
 		}
 		kept = min(kept, largest+keep)
 	}
-	return n.AOF.Pinned(n.pinnedLog(v) + kept)
+	pinned := n.AOF.Pinned(n.pinnedLog(v) + kept)
+	if m := n.Member; v.MaxDisk == 0 && m != nil && m.system.Load() != nil {
+		// The meta group is nearly always quiet, and its checkpoints are cheap. If it pinned as many segments as a shard may, more would
+		// be retired at once than the log reuses, and their successors would have to be filled with zeros.
+		id := uint64(m.system.Load().ID)
+		if !slices.Contains(pinned, id) && slices.Contains(n.AOF.Pinned(max(n.checkpointLog(v), 2*n.segmentSize(v))+kept), id) {
+			pinned = append(pinned, id)
+		}
+	}
+	return pinned
 }
 
 // unpin frees the old segments that a quiet shard keeps. It follows a checkpoint. If the entries that are retained for followers are

@@ -1,0 +1,17 @@
+package server
+
+import (
+	"testing"
+
+	"github.com/larder-db/larder/server/servertest"
+)
+
+// The meta group keeps no more log than a checkpoint of a shard covers, so segments are retired in steps that the log can reuse.
+func TestMetaGroupDoesNotPinTheLog(t *testing.T) {
+	t.Parallel()
+	const logBytes = 14 << 20 // less than a quiet shard may pin
+	c := start(t, "log-segment-size 1mb", "checkpoint-log-bytes 4mb", "appendfsync no").dial()
+	setRandom(c, 0, logBytes/diskValue)
+	c.Must("SAVE", "+OK\r\n")
+	servertest.Eventually(t, "old segments are retired", func() bool { return infoOf(c, "log_bytes_on_disk") < 10<<20 })
+}

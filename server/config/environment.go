@@ -46,6 +46,9 @@ func (l *loader) variable(variable, value string) {
 			return
 		}
 		name, value = of, strings.TrimRight(text, "\r\n")
+		if Lookup(of).Flags&(Sensitive|FileOnly) == Sensitive && (value != strings.TrimSpace(value) || strings.Contains(value, "\n")) {
+			l.warn(at, of, "the file of "+variable+" has several lines, or spaces around its text: they are part of the secret")
+		}
 	}
 	args := []string{value}
 	if d := Lookup(name); d == nil || d.Flags&Sensitive == 0 || d.Flags&FileOnly != 0 { // a password may have spaces and quotes

@@ -20,7 +20,7 @@ import (
 //
 // Beside each is the listing of all keys that it must be opened with. Both files never change. A release whose data older
 // ones cannot open is a new format: it gets a folder of its own here, written by its own binary (-released), and a line in
-// docs/operations.md.
+// docs/upgrading.md.
 var formats = []string{"format1", "format6"}
 
 var released = flag.String("released", "", "write the data of the last format anew with this binary of a release")

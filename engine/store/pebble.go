@@ -13,7 +13,7 @@ import (
 
 const (
 	// formatVersion is named, not the newest, so that a newer Pebble converts nothing by itself: there is no way back. It is
-	// raised one release after the first that can read the next one, and docs/operations.md lists it.
+	// raised one release after the first that can read the next one, and docs/upgrading.md lists it.
 	formatVersion = pebble.FormatValueSeparation
 	blockSize     = 4 << 10
 	filterBits    = 10

@@ -119,23 +119,30 @@ func (f *Front) move(r Ref, size int) bool {
 		a.release(r)
 		return true
 	}
-	key := a.key(r)
+	l, found := f.locate(r)
+	if !found {
+		return false
+	}
+	to, err := a.alloc(size)
+	if err != nil {
+		return false
+	}
+	copy(a.bytes(to, size), a.bytes(r, size))
+	f.setCell(&l, to)
+	a.release(r)
+	return true
+}
+
+// locate finds the entry whose block is r. There is none if a walk has put the block aside.
+func (f *Front) locate(r Ref) (l Loc, found bool) {
+	key := f.arena.key(r)
 	for _, sp := range f.spaces {
 		if sp == nil || sp.nodes && !isNodeKey(key) {
 			continue
 		}
-		l := f.Find(sp, f.slotOf(sp, key), f.hash(sp, key), key)
-		if l.ref != r || !l.Known() {
-			continue
+		if l = f.Find(sp, f.slotOf(sp, key), f.hash(sp, key), key); l.ref == r && l.Known() {
+			return l, true
 		}
-		to, err := a.alloc(size)
-		if err != nil {
-			return false
-		}
-		copy(a.bytes(to, size), a.bytes(r, size))
-		f.setCell(&l, to)
-		a.release(r)
-		return true
 	}
-	return false
+	return l, false
 }

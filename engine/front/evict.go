@@ -38,7 +38,7 @@ const emptySegments = 64
 
 // Evict drops clean entries of high rank until about want bytes are free,
 // and looks at no more than the given number of segments. rank judges recency words; nil: only tombstones go, all of them. It
-// returns the bytes freed. Dropping is local: nothing is lost, since a clean entry equals its stored form (E2).
+// returns the bytes freed. Dropping is local: nothing is lost, since a clean entry equals its stored form (E2). Spilled entries are left to Drain.
 func (f *Front) Evict(want int64, segments int, rank func(use uint32) uint32) (freed int64) {
 	before := f.arena.live
 	for steps := segments * emptySegments; steps > 0 && before-f.arena.live < want && len(f.segments) > 0; {
@@ -84,7 +84,7 @@ func (f *Front) evictFrom(si int32, rank func(use uint32) uint32) {
 			return // the table became smaller: the rest next time
 		}
 		c := f.cells(seg)[i]
-		if c == 0 {
+		if c == 0 || f.arena.isSpilled(cellRef(c)) {
 			continue
 		}
 		r := cellRef(c)
@@ -154,7 +154,7 @@ func (f *Front) sampleClean(rank func(use uint32) uint32) {
 			continue
 		}
 		for _, c := range f.cells(seg) {
-			if c == 0 {
+			if c == 0 || f.arena.isSpilled(cellRef(c)) {
 				continue
 			}
 			passed++

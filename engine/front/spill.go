@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math"
 	"os"
-	"slices"
 	"sync/atomic"
 
 	"github.com/larder-db/larder/engine/internal/scratch"
@@ -19,7 +18,8 @@ import (
 // They count as resident while they are mapped, so accesses are counted, and the pages are unmapped whenever spillWindow bytes of them
 // have accumulated. The file is never synced: a replay of the log makes the same entries again.
 //
-// Drain moves the blocks back as memory becomes free, and the file is closed with its last block.
+// Random access to spilled blocks costs a page fault each, so eviction ignores them. Drain goes through the file in order after each
+// checkpoint, and moves the blocks back or drops them. The file is closed with its last block.
 type spillZone struct {
 	*arena         // nil while no block is spilled
 	first      Ref // the first Ref of the spill's part of the reservation; greater than any Ref if there is no such part
@@ -32,9 +32,10 @@ type spillZone struct {
 	isOpen     atomic.Bool
 	retry      int // allocations to go before the file is tried again after a failure
 
-	accesses atomic.Int64 // since the pages were last unmapped
-	baseline atomic.Int64 // the process's mapped file pages at that time, in bytes
-	drained  int          // the slab at which Drain continues
+	accesses  atomic.Int64 // since the pages were last unmapped
+	baseline  atomic.Int64 // the process's mapped file pages at that time, in bytes
+	drained   int          // the slab at which Drain continues; 0: no pass is in progress
+	needsPass bool         // blocks were spilled or have become clean since the last pass began
 }
 
 const (
@@ -60,6 +61,8 @@ func (f *Front) Spilled() int64 { return f.arena.spill.size.Load() }
 
 // HasSpill reports whether the front has a file for spilled entries, which Drain has yet to close. It needs no lock.
 func (f *Front) HasSpill() bool { return f.arena.spill.isOpen.Load() }
+
+func (a *arena) isSpilled(r Ref) bool { return r >= a.spill.first }
 
 // mayGrow reports whether the arena may take n more bytes of memory. To stay within the limit, it first returns freed pages.
 func (a *arena) mayGrow(n int64) bool {
@@ -113,6 +116,7 @@ func (a *arena) allocSpilled(n int) (r Ref, err error) {
 	}
 	a.live += int64(blockSize(n))
 	s.size.Store(s.live)
+	s.needsPass = true
 	s.count(n)
 	return s.first + r, nil
 }
@@ -193,50 +197,63 @@ func (s *spillZone) unmapPages() {
 	s.baseline.Store(mappedFileBytes())
 }
 
-// Drain visits about maxBlocks spilled blocks and moves them back to memory, as far as that stays below maxResident bytes. It reports
-// whether it should be called again at once. If the spill has become empty, Drain returns its file, which the caller closes.
+// Drain visits about maxBlocks spilled blocks. It moves entries back to memory as long as that stays below maxResident bytes, and drops
+// the clean ones among the others. It reports whether it should be called again at once. If the spill has become empty, Drain returns its
+// file, which the caller closes.
 func (f *Front) Drain(maxBlocks int, maxResident int64) (more bool, empty *os.File) {
-	a := f.arena
-	s := &a.spill
+	s := &f.arena.spill
 	if s.arena == nil {
 		return false, nil
 	}
-	if slices.ContainsFunc(f.walks, func(w *Walk) bool { return w.held > 0 }) {
-		maxResident = 0 // blocks that a walk has put aside cannot be moved
+	if s.drained == 0 && s.needsPass && !f.checkpointing() {
+		s.drained, s.needsPass = 1, false // the first slab is never used
 	}
-	for ; s.live > 0 && a.resident.Load() < maxResident && s.drained < len(s.slabs); s.drained++ {
+	for ; s.drained > 0 && s.drained < len(s.slabs) && s.live > 0; s.drained++ {
 		if maxBlocks <= 0 {
 			return true, nil
 		}
-		maxBlocks -= 1 + f.drainSlab(s.drained)
+		maxBlocks -= 1 + f.drainSlab(s.drained, maxResident)
 	}
-	if s.drained >= len(s.slabs) {
-		s.drained = 0
-	}
+	s.drained = 0
 	if s.accesses.Load() > 0 {
 		s.unmapPages()
 	}
 	return false, s.closeIfEmpty()
 }
 
-// drainSlab moves the blocks of a spilled slab and returns the cost, in small blocks.
-func (f *Front) drainSlab(si int) (cost int) {
+// drainSlab drains the blocks of a spilled slab and returns the cost, in small blocks.
+func (f *Front) drainSlab(si int, maxResident int64) (cost int) {
 	a := f.arena
 	s := &a.spill
 	first := s.first + Ref(int64(si)*slabUnit>>3)
 	switch x := s.slabs[si]; x.class {
 	case noSlab:
 	case largeBlock:
-		f.move(first, a.blockLen(first))
+		f.drainBlock(first, a.blockLen(first), maxResident)
 		return int(x.pages)
 	default:
 		size := int(s.class[x.class].size)
 		for i := 0; i < int(x.carved) && s.slabs[si].class == x.class; i++ {
-			if r := first + Ref(i*size>>3); whatOf(a.meta(r)) != 0 {
-				f.move(r, size)
-				cost += 1 + size/pageSize
-			}
+			f.drainBlock(first+Ref(i*size>>3), size, maxResident)
+			cost += 1 + size/pageSize
 		}
 	}
 	return cost
+}
+
+func (f *Front) drainBlock(r Ref, size int, maxResident int64) {
+	switch m := f.arena.meta(r); {
+	case whatOf(m) == 0:
+	case whatOf(m) == whatTable || f.arena.resident.Load() < maxResident:
+		f.move(r, size)
+	case tagOf(m) == Clean:
+		l, found := f.locate(r)
+		if !found || l.Space.dead {
+			return
+		}
+		if whatOf(m) == whatEntry {
+			f.setComplete(l.Space, l.slot, false)
+		}
+		f.dropEntry(&l)
+	}
 }

@@ -57,6 +57,15 @@ func TestSpillingFrontIsItsModel(t *testing.T) {
 	if spilled < 5 {
 		t.Fatalf("entries were spilled at only %d checks", spilled)
 	}
+	m.f.SetLimit(0)
+	m.begin(&m.views) // its end asks for a pass
+	for m.checkpoint != nil {
+		m.stepCheckpoint()
+	}
+	for len(m.views) > 0 {
+		m.stepView(0)
+	}
+	drain(t, m.f, math.MaxInt64)
 	m.finish()
 }
 

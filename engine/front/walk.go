@@ -254,6 +254,7 @@ func (w *Walk) End() {
 		return true
 	})
 	w.kept, w.held = nil, 0
+	f.arena.spill.needsPass = true // a checkpoint has made entries clean
 }
 
 // Settle goes through a checkpoint's name spaces after its walk, a bounded step for each call under the exclusive

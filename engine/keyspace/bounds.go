@@ -72,8 +72,8 @@ func (ks *Keyspace) makeRoomLocked() {
 	if !ks.full() || f.Live()-f.DirtyBytes() < ks.budget.Load()/2 { // the few clean entries are those in use
 		return
 	}
-	_, rank := ks.overBudget()
-	want := min(ks.excess()+minEvictAtOnce, maxEvictAtOnce)
+	over, rank := ks.overBudget()
+	want := min(over, ks.excess()+minEvictAtOnce, maxEvictAtOnce)
 	for vain := 0; want > 0 && vain < maxVainRounds; {
 		freed := f.Evict(want, evictStep, rank)
 		ks.evicted.Add(freed)

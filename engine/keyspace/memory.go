@@ -12,12 +12,13 @@ import (
 
 // memory is what is known of the front's memory without a lock, as of the last entry or step of upkeep.
 type memory struct {
-	whole   atomic.Bool // all data is to be in memory
-	used    atomic.Int64
-	freeing atomic.Bool
-	entry   atomic.Int64 // what an entry took up on average before the start; 0: unknown
-	scarce  atomic.Bool  // all data would not fit into the budget
-	anew    atomic.Uint64
+	whole        atomic.Bool // all data is to be in memory
+	used         atomic.Int64
+	freeing      atomic.Bool
+	spilledDirty atomic.Int64 // at most so many spilled bytes wait for a checkpoint
+	entry        atomic.Int64 // what an entry took up on average before the start; 0: unknown
+	scarce       atomic.Bool  // all data would not fit into the budget
+	anew         atomic.Uint64
 }
 
 // Anew is how often the front was emptied, by Reload or Replace.
@@ -26,6 +27,9 @@ func (ks *Keyspace) Anew() uint64 { return ks.memory.anew.Load() }
 // noteMemoryLocked is called before the exclusive lock is given back.
 func (ks *Keyspace) noteMemoryLocked() {
 	ks.memory.used.Store(withSlack(ks.front.Live() - ks.front.Returning()))
+	if spilled := ks.front.Spilled(); spilled > 0 || ks.memory.spilledDirty.Load() > 0 {
+		ks.memory.spilledDirty.Store(min(spilled, ks.front.DirtyBytes()))
+	}
 	ks.memory.freeing.Store(ks.front.Doomed() || len(ks.mu.toFree) > 0)
 }
 

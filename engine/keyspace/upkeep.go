@@ -49,17 +49,15 @@ func (ks *Keyspace) upkeep() (freed []front.Freed, more bool) {
 	return f.Freed(), more
 }
 
-// drainSpill moves some spilled entries back to memory, once eviction has made room for them. It reports whether more can be moved.
+// drainSpill moves some spilled entries back to memory or drops them. It reports whether there is more to do.
 func (ks *Keyspace) drainSpill() (more bool) {
 	if !ks.front.HasSpill() {
 		return false
 	}
 	ks.mu.RWMutex.Lock()
-	maxResident := hardLimit(ks.budget.Load())
-	if ks.full() {
-		maxResident = 0
-	} else if maxResident == 0 {
-		maxResident = math.MaxInt64
+	maxResident := int64(math.MaxInt64)
+	if budget := ks.budget.Load(); budget > 0 {
+		maxResident = budget - budget/8 // below the size that eviction keeps, so that spilled entries do not push out others
 	}
 	more, empty := ks.front.Drain(compactStep, maxResident)
 	ks.mu.Unlock()
@@ -75,7 +73,7 @@ func (ks *Keyspace) overBudget() (over int64, rank func(use uint32) uint32) {
 	if budget == 0 {
 		return 0, nil
 	}
-	live := withSlack(ks.front.Stats().Live)
+	live := withSlack(ks.front.Live() - ks.front.Spilled())
 	if live <= budget {
 		return 0, nil
 	}
@@ -84,7 +82,7 @@ func (ks *Keyspace) overBudget() (over int64, rank func(use uint32) uint32) {
 	}
 	// Memory that is about to be freed is no reason to drop data: the entries that may go are those that have not changed for long,
 	// which may be the most used, and then they would be evicted for being cold. If there is too much of it, writers wait.
-	if used := withSlack(ks.front.Live() - ks.front.Returning()); used > patient(budget) {
+	if used := withSlack(ks.front.Live() - ks.front.Spilled() - ks.front.Returning()); used > patient(budget) {
 		return used - patient(budget), ks.usage.rank()
 	}
 	return live - budget, nil // tombstones
@@ -111,7 +109,7 @@ const (
 
 // Pressure compares the front's memory with its budget.
 func (ks *Keyspace) Pressure() Pressure {
-	budget, n := ks.budget.Load(), ks.front.Resident()+ks.front.Spilled()
+	budget, n := ks.budget.Load(), ks.front.Resident()+ks.memory.spilledDirty.Load()
 	easy := budget
 	if ks.memory.whole.Load() {
 		easy = patient(budget)

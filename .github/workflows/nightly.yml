@@ -1,0 +1,48 @@
+name: Nightly
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  test-all:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    container:
+      image: golang:1.26-bookworm # Debian 12 has the redis-server 7.0 that tests compare with.
+      options: --init --privileged # Tests mount file systems and create network interfaces.
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # The Makefile compares with earlier commits.
+          persist-credentials: false
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: make test-all
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: test-all
+          path: bin/_artifacts
+          if-no-files-found: ignore
+
+  simulate:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v5
+        with:
+          go-version: "1.26"
+      - run: make simulate T=2h
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: simulate
+          path: bin/simulate
+          if-no-files-found: ignore

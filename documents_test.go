@@ -59,3 +59,24 @@ func headings(text string) map[string]bool {
 	}
 	return found
 }
+
+// TestVersionsAgree checks that the chart and the changelog name the server's version.
+func TestVersionsAgree(t *testing.T) {
+	find := func(file, pattern string) string {
+		match := regexp.MustCompile(`(?m)` + pattern).FindStringSubmatch(document(t, file))
+		if match == nil {
+			t.Fatalf("%s has no line that matches %s", file, pattern)
+		}
+		return match[1]
+	}
+	want := find("server/node/version.go", `^const Version = "(.*)"$`)
+	for _, c := range []struct{ file, pattern string }{
+		{"deploy/chart/Chart.yaml", `^version: (.*)$`},
+		{"deploy/chart/Chart.yaml", `^appVersion: (.*)$`},
+		{"CHANGELOG.md", `^## (\S+)`},
+	} {
+		if got := find(c.file, c.pattern); got != want {
+			t.Errorf("%s has version %s in %s, want %s", c.file, got, c.pattern, want)
+		}
+	}
+}

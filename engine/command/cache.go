@@ -17,18 +17,18 @@ import (
 var cacheCommands = []Command{
 	{
 		Name: "CACHE.FETCH", Arity: -2, Flags: ReadOnly | Fast | Blocking, Keys: oneKey(RO | Access), Do: cacheFetch, Builds: true,
-		Group: "cache", Since: "0.1.0", Summary: "Returns a value, or the right to build it.",
+		Group: "cache", Since: "0.2.0", Summary: "Returns a value, or the right to build it.",
 		Syntax: "key [LEASE milliseconds:integer] [WAIT milliseconds:integer] [FRESH] [NOT prefix]", Complexity: "O(1)",
 		Tips: []string{"nondeterministic_output"},
 	},
 	{
 		Name: "CACHE.FILL", Arity: -4, Flags: Write | DenyOOM | Fast, Keys: oneKey(OW | Update), Do: cacheFill, Fills: true,
-		Group: "cache", Since: "0.1.0", Summary: "Stores a value that was built, or that there is none.",
+		Group: "cache", Since: "0.2.0", Summary: "Stores a value that was built, or that there is none.",
 		Syntax: "key token:integer milliseconds:integer [built(value [GRACE milliseconds:integer])]", Complexity: "O(1)",
 	},
 	{
 		Name: internal + "FILL", Arity: -4, Flags: Write | DenyOOM, Keys: oneKey(OW | Update), Do: leasedFill, Fills: true,
-		Group: "cache", Since: "0.1.0", Summary: "Is CACHE.FILL for a client that had the right to build the value.",
+		Group: "cache", Since: "0.2.0", Summary: "Is CACHE.FILL for a client that had the right to build the value.",
 	},
 }
 

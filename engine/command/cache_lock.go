@@ -15,7 +15,7 @@ var lockCommands = []Command{
 	{
 		Name: "CACHE.LOCK", Arity: -4, Flags: Write | DenyOOM | Fast | Blocking, Keys: oneKey(RW | Access | Update), Do: cacheLock, Tried: true,
 		blocks: &blocking{pop: "CACHE.LOCK", kind: value.String, form: asLock, gone: true, asks: waitsForLock, read: readLock},
-		Group:  "cache", Since: "0.1.0", Summary: "Takes a lock for some time, or keeps it for longer.",
+		Group:  "cache", Since: "0.2.0", Summary: "Takes a lock for some time, or keeps it for longer.",
 		Syntax: "key owner milliseconds:integer [WAIT milliseconds:integer]", Complexity: "O(1)",
 	},
 }

@@ -13,11 +13,11 @@ import (
 var importCommands = []Command{
 	{
 		Name: "IMPORT.GET", Arity: 2, Flags: ReadOnly | Fast | NoScript, Keys: oneKey(RO | Access), Do: importGet,
-		Group: "server", Since: "0.1.0", Summary: "Returns what an importer has noted.", Syntax: "key", Complexity: "O(1)", Extra: "dangerous",
+		Group: "server", Since: "0.2.0", Summary: "Returns what an importer has noted.", Syntax: "key", Complexity: "O(1)", Extra: "dangerous",
 	},
 	{
 		Name: "IMPORT.SET", Arity: 3, Flags: Write | Fast | NoScript, Keys: oneKey(OW | Update), Do: importSet,
-		Group: "server", Since: "0.1.0", Summary: "Notes how far an import is. An empty text says that it is over.",
+		Group: "server", Since: "0.2.0", Summary: "Notes how far an import is. An empty text says that it is over.",
 		Syntax: "key progress", Complexity: "O(1)", Extra: "dangerous",
 	},
 }

@@ -15,14 +15,14 @@ import (
 var limitCommands = []Command{
 	{
 		Name: "CACHE.LIMIT", Arity: -6, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Access | Update), Do: cacheLimit, Tried: true,
-		Group: "cache", Since: "0.1.0", Summary: "Takes tokens under up to eight limits, all or none.",
+		Group: "cache", Since: "0.2.0", Summary: "Takes tokens under up to eight limits, all or none.",
 		Syntax: "key tokens:integer limit{bucket(BUCKET count:integer milliseconds burst:integer)|window(WINDOW count:integer milliseconds)|" +
 			"fixed(FIXED count:integer milliseconds)}... [FORCE]",
 		Complexity: "O(N)",
 	},
 	{
 		Name: "CL.THROTTLE", Arity: -5, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Access | Update), Do: clThrottle, Tried: true,
-		Group: "cache", Since: "0.1.0", Summary: "Takes tokens from a bucket that refills steadily.",
+		Group: "cache", Since: "0.2.0", Summary: "Takes tokens from a bucket that refills steadily.",
 		Syntax: "key max-burst:integer count:integer seconds [tokens:integer]", Complexity: "O(1)",
 	},
 }

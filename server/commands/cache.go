@@ -12,7 +12,7 @@ import (
 )
 
 var cacheRows = []session.Row{
-	{Command: command.Command{Name: "CACHE.LIST", Arity: -2, Flags: command.Admin | command.NoScript | command.Tells, Group: "cache", Since: "0.1.0",
+	{Command: command.Command{Name: "CACHE.LIST", Arity: -2, Flags: command.Admin | command.NoScript | command.Tells, Group: "cache", Since: "0.2.0",
 		Summary: "Lists who has which lock, which values are being built, or which limits refuse requests."}, Run: cacheList, AtLeader: true},
 }
 

@@ -1,16 +1,26 @@
 package node
 
-import "runtime/debug"
+import (
+	"regexp"
+	"runtime/debug"
+)
 
 // Version is the release.
-const Version = "0.1.0"
+const Version = "0.4.0"
 
-// Commit is the beginning of the commit that the program was built from, and whether files had been changed since. Without a checkout at the
-// build there is none.
+// Commit is the beginning of the commit that the program was built from, and whether files had been changed since. After "go install" it comes
+// from the module's pseudo-version. It is empty for other builds without a checkout.
 func Commit() (id string, changed bool) {
 	info, _ := debug.ReadBuildInfo()
 	if info == nil {
 		return "", false
+	}
+	return commitOf(info)
+}
+
+func commitOf(info *debug.BuildInfo) (id string, changed bool) {
+	if match := regexp.MustCompile(`[-.]\d{14}-([0-9a-f]{8})[0-9a-f]{4}$`).FindStringSubmatch(info.Main.Version); match != nil {
+		id = match[1]
 	}
 	for _, s := range info.Settings {
 		switch s.Key {

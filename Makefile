@@ -3,6 +3,7 @@
 #   make run         build, and serve on port 6379 with the data in ./data
 #   make build       bin/larder
 #   make package     bin/larder_VERSION_ARCH.deb, for Debian and Ubuntu
+#   make release     bin/release: archives for Linux and macOS, Debian packages, and checksums
 #   make test        before each push: lint, and every package once, without the tests that take long
 #   make test-all    before a release: every test in full length, with and without the race detector
 #   make bench       the benchmark table, beside redis-server (BENCH="-quick" and so on)
@@ -49,7 +50,7 @@ export LARDER_VALKEY ?= $(CURDIR)/bin/valkey/bin/valkey-server
 IOREDIS = if [ -z "$$LARDER_IOREDIS" ] && [ -d bin/node ]; then export LARDER_IOREDIS=$(CURDIR)/bin/node; fi
 PROCESSES = $(TEST) $(CHECKED) -count=1 -timeout 25m -artifacts -outputdir $(CURDIR)/bin
 
-.PHONY: help run build package test test-all tools lint portable checked once processes histories simulated modules installed unit race integration bench fuzz jepsen simulate clean
+.PHONY: help run build package release test test-all tools lint portable checked once processes histories simulated modules installed unit race integration bench fuzz jepsen simulate clean
 
 help:
 	@sed -n 's/^#  \( make\)/ \1/p' Makefile
@@ -65,6 +66,9 @@ build:
 
 package:
 	GO="$(GO)" deploy/package.sh
+
+release:
+	GO="$(GO)" deploy/release.sh
 
 # Tests on real processes wait much of their time, so two lines of them run side by side, and the simulator beside them.
 test: tools

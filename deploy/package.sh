@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Makes a Debian package in bin, or in $OUT: the program, its unit, its configuration, which upgrades keep, and a user of its own. $PROGRAM
-# is a program that is built already.
+# is a program that is built already, from this tree and for $GOARCH.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 go=${GO:-go}
@@ -14,18 +14,13 @@ if [ -n "${PROGRAM:-}" ]; then
 else
   CGO_ENABLED=0 $go build -trimpath -ldflags='-s -w' -o "$root/usr/bin/larder" ./cmd/larder
 fi
-version=$("$root/usr/bin/larder" version | sed -n 's/^larder \([0-9][^ ]*\).*/\1/p')
+version=$(sed -n 's/^const Version = "\(.*\)"$/\1/p' server/node/version.go)
 sed '1d' deploy/larder.service >"$root/usr/lib/systemd/system/larder.service"
 sed 's/^# bind .*/bind 127.0.0.1 -::1/' deploy/larder.conf >"$root/etc/larder/larder.conf"
 chmod 640 "$root/etc/larder/larder.conf"
-{
-  cat LICENSE
-  for licence in server/console/page/vendor/*.LICENSE.txt; do # what the program has of others in the console's page
-    name=${licence##*/}
-    printf '\n%s, part of the console:\n\n' "${name%.LICENSE.txt}"
-    cat "$licence"
-  done
-} > "$root/usr/share/doc/larder/copyright"
+deploy/licences.sh >"$root/usr/share/doc/larder/copyright"
+install -d "$root/usr/share/larder"
+install -m 644 deploy/alerts.yml deploy/grafana.json "$root/usr/share/larder"
 echo /etc/larder/larder.conf >"$root/DEBIAN/conffiles"
 cat >"$root/DEBIAN/control" <<END
 Package: larder

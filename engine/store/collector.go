@@ -17,9 +17,9 @@ import (
 const (
 	// targetGarbage is the share in all files above which the collector runs. Under uniformly random overwrites, its victims then
 	// have about as much garbage as live data.
-	targetGarbage = 0.27
+	targetGarbage = 0.26
 	// maxGarbage is the share in all files above which checkpoints wait for the collector to keep up with them.
-	maxGarbage = 0.31
+	maxGarbage = 0.28
 	// cheapGarbage is the share in one file at which the file is collected in any case.
 	cheapGarbage = 0.875
 )

@@ -23,6 +23,8 @@ const (
 	// checkpoint are small when its values are in value files.
 	l0Sublevels = 4
 	l0Tables    = 4
+	// maxBaseLevel is the size of that level, in bytes.
+	maxBaseLevel = 4 << 20
 )
 
 // maxCompactions is the number of compactions that a store runs at a time when it is far behind.
@@ -50,7 +52,7 @@ func (s *Store) pebbleOptions(cache *Cache) *pebble.Options {
 		L0CompactionThreshold:       2 * l0Sublevels,
 		L0CompactionFileThreshold:   l0Tables,
 		L0StopWritesThreshold:       math.MaxInt32, // there are no writes to stop; Busy is the gate
-		LBaseMaxBytes:               s.options.TableSize,
+		LBaseMaxBytes:               min(s.options.TableSize, maxBaseLevel),
 		MaxManifestFileSize:         1 << 20,
 		CompactionConcurrencyRange:  func() (int, int) { return 1, maxCompactions() },
 	}

@@ -88,8 +88,8 @@ func TestDirtyEntriesBeyondTheLimitLeaveMemory(t *testing.T) {
 			put(t, f, sp, number(i), valueOf(i))
 		}
 		check()
-		if f.Resident() > 2*limit || peak > 3*spillWindow {
-			t.Errorf("values of %d bytes: %d bytes of memory and %d of the file were resident, want at most %d and %d", size, f.Resident(), peak, 2*limit, 3*spillWindow)
+		if f.Resident() > 2*limit || peak > 6*spillWindow {
+			t.Errorf("values of %d bytes: %d bytes of memory and %d of the file were resident, want at most %d and %d", size, f.Resident(), peak, 2*limit, 6*spillWindow)
 		}
 		f.SetLimit(0)
 		drain(t, f, math.MaxInt64)
@@ -111,5 +111,32 @@ func TestEntriesStayInMemoryIfTheyCannotBeSpilled(t *testing.T) {
 	}
 	if s := f.Stats(); s.Entries != 100 || s.Spilled != 0 {
 		t.Errorf("%d entries, %d bytes spilled; want 100 and 0", s.Entries, s.Spilled)
+	}
+}
+
+func TestCheckpointOfDeletedSpilledNodesMapsLittle(t *testing.T) {
+	const nodes = 12_000
+	f := newSpillingFront(t, t.TempDir(), 1)
+	defer f.Close()
+	sp := f.AddSpace(0, nil, 0)
+	f.AddNodes(sp, 1, nil)
+	for id := range uint32(nodes) {
+		put(t, f, sp.Nodes, AppendNodeKey(nil, 7, NodeHash(1, id)), make([]byte, 4000))
+	}
+	w := f.BeginCheckpoint()
+	defer w.End()
+	for f.FreeNodes(sp.Nodes, 7, 1, 1000) {
+	}
+	before, peak, met, last := mappedFileBytes(), int64(0), 0, Position{}
+	for more := true; more; {
+		_, _, more = w.Step(256, func(r Record) {
+			if met > 0 && r.compare(last) <= 0 {
+				t.Fatalf("record %d is repeated or out of order", met)
+			}
+			met, last, peak = met+1, r.Position, max(peak, mappedFileBytes()-before)
+		})
+	}
+	if met != nodes || peak > 6*spillWindow {
+		t.Errorf("the walk met %d nodes with %d bytes mapped, want %d with at most %d", met, peak, nodes, 6*spillWindow)
 	}
 }

@@ -182,10 +182,13 @@ func (w *Walk) gather(sp *Space, si int32, end Position, budget *int, emit func(
 		}
 	}
 	if w.kept != nil {
-		w.refs = w.appendKept(w.refs, end)
+		w.refs, end = w.appendKept(w.refs, end)
 	}
 	less := func(a, b found) int {
-		if c := cmp.Or(cmp.Compare(a.hash, b.hash), bytes.Compare(a.key, b.key)); c != 0 || a.kept == b.kept {
+		if a.hash != b.hash { // without reading the keys, which may be spilled
+			return cmp.Compare(a.hash, b.hash)
+		}
+		if c := bytes.Compare(a.key, b.key); c != 0 || a.kept == b.kept {
 			return c
 		} else if a.kept {
 			return -1
@@ -211,16 +214,26 @@ func (w *Walk) gather(sp *Space, si int32, end Position, budget *int, emit func(
 	return n, end
 }
 
-// appendKept adds what was put aside between the cursor and end.
-func (w *Walk) appendKept(refs []found, end Position) []found {
+// maxKeptPerStep bounds the old versions that one step sorts. A deleted collection leaves all of its nodes in one range.
+const maxKeptPerStep = 1024
+
+// appendKept adds the old versions between the cursor and end. If there are too many, it returns an earlier end, and only the entries
+// before that.
+func (w *Walk) appendKept(refs []found, end Position) ([]found, Position) {
+	live := len(refs)
 	w.kept.Ascend(kept{pos: w.cursor}, func(k kept) bool {
 		if k.pos.compare(end) >= 0 {
+			return false
+		}
+		if len(refs)-live >= maxKeptPerStep && k.pos.Hash != refs[len(refs)-1].hash {
+			end = k.pos
+			refs = slices.DeleteFunc(refs, func(r found) bool { return r.hash >= end.Hash })
 			return false
 		}
 		refs = append(refs, found{hash: k.pos.Hash, key: k.key, ref: k.ref, kept: true})
 		return true
 	})
-	return refs
+	return refs, end
 }
 
 // Lookup finds an entry as it was when the walk, which nobody steps, began. known is false where the front had none; the

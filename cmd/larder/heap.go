@@ -29,7 +29,7 @@ func tuneMemory(maxmemory, maxLimit int64) {
 // heapTarget returns the soft limit for a runtime that has inUse bytes of live objects, stacks and metadata. It is the runtime's share of
 // the bound on the resident size, unless that leaves too little room for garbage: the collector would then run all the time.
 func heapTarget(maxmemory, inUse int64) int64 {
-	return max(maxmemory/8+36<<20, inUse+inUse/2)
+	return max(maxmemory/8+26<<20, inUse+inUse/2)
 }
 
 func runtimeInUse() (bytes int64) {

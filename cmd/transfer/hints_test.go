@@ -23,7 +23,7 @@ func TestStorageHints(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if want := log("SETBIT b 7 1", "BITOP OR c b", "CMS.INITBYDIM s 10 2 cell_size 1", "JSON.SET FPHA $ [0.5] FPHA FP16 NX",
+	if want := log("SETBIT b 7 1", "BITOP OR c b", "CMS.INITBYDIM s 10 2 cell_size 1", "JSON.SET FPHA $ [0.5] NX FPHA FP16",
 		"CMS.INCRBY s a 2 a -1", "JSON.NUMPOWBY FPHA $[0] 2"); string(s.bytes) != want {
 		t.Errorf("the server is sent %q, want %q", s.bytes, want)
 	}

@@ -25,7 +25,7 @@ func (f *Front) Hot(sp *Space, slotNo uint16, from uint64, limit uint32, rank fu
 	}
 	begun := len(out)
 	for _, c := range f.cells(&f.segments[si]) {
-		if c == 0 {
+		if c == 0 || f.arena.isSpilled(cellRef(c)) {
 			continue
 		}
 		r := cellRef(c)

@@ -55,11 +55,12 @@ type fills struct {
 		closed   bool
 		stats    ColdReadStats
 	}
-	clock      func() time.Duration // nil: all reads count as fast
-	maxWorkers atomic.Int64
-	keyLatency atomic.Int64 // moving average, time.Duration
-	recordSize atomic.Int64 // moving average, bytes
-	asked      atomic.Int64 // how often a caller has wanted a fill
+	clock         func() time.Duration // nil: all reads count as fast
+	maxWorkers    atomic.Int64
+	keyLatency    atomic.Int64 // moving average, time.Duration
+	budgetWorkers atomic.Int64 // the bound that the budget puts on workers; 0: none
+	recordSize    atomic.Int64 // moving average, bytes
+	asked         atomic.Int64 // how often a caller has wanted a fill
 
 	joined  sync.WaitGroup // batches
 	workers sync.WaitGroup
@@ -140,9 +141,21 @@ func (f *fills) batchKeys() int {
 	return int(max(min(int64(batchDuration)/max(f.keyLatency.Load(), 1), maxWindowBytes/f.recordSize.Load(), maxBatchKeys), 1))
 }
 
+// setBudget bounds the workers by memory. A record's size is unknown until it has been read, so all of them may meet large ones at once.
+func (f *fills) setBudget(budget int64) {
+	const budgetPerWorker, minWorkers = 8 << 20, 6
+	if budget > 0 {
+		budget = max(budget/budgetPerWorker, minWorkers)
+	}
+	f.budgetWorkers.Store(budget)
+}
+
 // workerLimit returns the number of workers that may be active.
 func (f *fills) workerLimit() int {
 	limit := min(f.maxWorkers.Load(), max(maxBytesInFlight/f.recordSize.Load(), minFillWorkers))
+	if n := f.budgetWorkers.Load(); n > 0 {
+		limit = min(limit, n)
+	}
 	if f.keyLatency.Load() < int64(minDiskLatency) {
 		limit = min(limit, int64(max(runtime.GOMAXPROCS(0), minFillWorkers)))
 	}

@@ -266,6 +266,7 @@ func (ks *Keyspace) Clock() int64 { return ks.clock.Load() }
 func (ks *Keyspace) SetBudget(n int64) {
 	ks.budget.Store(n)
 	ks.front.SetLimit(spillLimit(n))
+	ks.fills.setBudget(n)
 }
 
 // Reload drops the front, reads the state of the last checkpoint, and has again apply what came after it, all under

@@ -124,6 +124,6 @@ func fill(key string, size int) iter.Seq[[]string] {
 }
 
 const (
-	maxDocument    = 15 << 20
+	maxDocument    = 8 << 20 // below proto-max-bulk-len under "ulimit -d"
 	maxCompression = 100_000
 )

@@ -53,7 +53,8 @@ func startServer(t *testing.T, dataLimit string, directives ...string) *server {
 	t.Cleanup(func() {
 		s.kill()
 		if text, _ := os.ReadFile(s.log); t.Failed() {
-			t.Logf("the end of the log of the server on port %d:\n%s", s.port, text[max(len(text)-4000, 0):])
+			log, _, _ := strings.Cut(string(text), "\ngoroutine ") // without the stacks of a crash
+			t.Logf("the end of the log of the server on port %d:\n%s", s.port, log[max(len(log)-4000, 0):])
 		}
 	})
 	s.start()

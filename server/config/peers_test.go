@@ -59,7 +59,7 @@ func TestModuleDirectives(t *testing.T) {
 	for line, want := range map[string]string{
 		"loadmodule /usr/lib/redis/modules/rejson.so":     "accepted",
 		"loadmodule ./modules/redisbloom/redisbloom.so":   "accepted",
-		"loadmodule /opt/valkey/libvalkey_bloom.so":       "accepted",
+		"loadmodule /usr/lib/valkey/libvalkey_bloom.so":   "accepted",
 		"loadmodule redisbloom.so ERROR_RATE 0.001":       "warning",
 		"loadmodule /usr/lib/redis/modules/redisearch.so": "refused",
 		"loadmodule":                   "refused",

@@ -109,7 +109,7 @@ func (p *productionPage) kill() {
 }
 
 // TestProductionAsWritten takes certificates, configuration and commands from docs/production.md, and starts the three nodes. They have
-// loopback addresses and free ports; the backups go to a folder.
+// loopback addresses and free ports; the backups go to a directory.
 func TestProductionAsWritten(t *testing.T) {
 	long.Test(t, "starts a cluster with the time-outs of production")
 	p := newProductionPage(t, t.TempDir())

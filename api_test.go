@@ -124,7 +124,7 @@ func (a api) brokenBy(next api) []string {
 // isPublic reports whether the package in dir is covered by the compatibility promise.
 func isPublic(dir string) bool {
 	parts := strings.Split(dir, "/")
-	return !slices.Contains([]string{".", "long", "race", "spawn", "integration", "benchmarks"}, parts[0]) &&
+	return !slices.Contains([]string{".", "integration", "benchmarks"}, parts[0]) &&
 		!slices.ContainsFunc(parts, func(p string) bool { return p == "internal" || strings.HasSuffix(p, "test") })
 }
 

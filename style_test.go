@@ -36,7 +36,7 @@ var layers = []layer{
 	{folder: "server/audit"},
 	{folder: "server/session", imports: []string{"server/acl", "server/audit", "server/pubsub", "server/node", "server/waiting", "server/hotkeys", "server/config", "server/internal/spool", "server/transport", "server/resp", "server/servertest", "cluster", "raftfsm", "engine"}},
 	{folder: "server/pubsub", imports: []string{"server/resp", "engine/value"}},
-	{folder: "server/servertest", imports: []string{"server/node", "raftfsm", "redistest"}}, // for tests alone
+	{folder: "server/servertest", imports: []string{"server/node", "raftfsm", "internal/test"}}, // for tests alone
 	{folder: "server/hotkeys", imports: []string{"engine"}},
 	{folder: "server/waiting", imports: []string{"raftfsm", "engine"}},
 	{folder: "server/node", imports: []string{"server/waiting", "server/certs", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
@@ -66,14 +66,13 @@ var layers = []layer{
 	{folder: "engine/internal"},
 	{folder: "engine/reply"},
 	{folder: "engine", imports: []string{"engine/command", "engine/keyspace", "engine/front", "engine/store", "engine/value", "engine/reply"}},
-	{folder: "integration", imports: []string{"aof", "backup", "cluster", "engine", "server", "redistest", "spawn"}, within: true},
+	{folder: "integration", imports: []string{"aof", "backup", "cluster", "engine", "server", "internal/test"}, within: true},
 	{folder: "benchmarks", within: true},
-	{folder: "race", imports: []string{"long"}},
-	{folder: "redistest", imports: []string{"spawn"}},
+	{folder: "internal/test", within: true},
 }
 
 // forTests are packages that import nothing of the product, and that every test may import.
-var forTests = []string{"long", "race", "redistest", "spawn"}
+var forTests = []string{"internal/test/long", "internal/test/race", "internal/test/redistest", "internal/test/spawn"}
 
 // timeless are the folders whose clocks and random numbers are handed in, so that a replay does what the first run did.
 var timeless = []string{"engine", "aof", "raftfsm", "snapshot", "cluster", "backup"}

@@ -13,7 +13,7 @@ import (
 
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/backup/buckettest"
-	"github.com/larder-db/larder/race"
+	"github.com/larder-db/larder/internal/test/race"
 )
 
 // past is a cluster of one or two shards whose log and backups are at a place, and what truly happened.

@@ -19,7 +19,7 @@ import (
 
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/backup/buckettest"
-	"github.com/larder-db/larder/race"
+	"github.com/larder-db/larder/internal/test/race"
 )
 
 // objectStore is one store in this process, which can be made to fail.

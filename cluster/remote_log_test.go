@@ -12,7 +12,7 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/race"
+	"github.com/larder-db/larder/internal/test/race"
 	"github.com/larder-db/larder/raftfsm"
 )
 

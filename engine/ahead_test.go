@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/command"
-	"github.com/larder-db/larder/race"
+	"github.com/larder-db/larder/internal/test/race"
 )
 
 // run draws reads that a client could send at once.

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/larder-db/larder/long"
-	"github.com/larder-db/larder/race"
+	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/race"
 )
 
 // E6, E8: what a start puts off changes nothing that anybody can see, whoever asks first.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/store/crashtest"
-	"github.com/larder-db/larder/long"
-	"github.com/larder-db/larder/race"
+	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/race"
 )
 
 func lookup(name string) *command.Command { return command.Lookup([]byte(name)) }

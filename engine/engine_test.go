@@ -16,7 +16,7 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/engine/value"
-	"github.com/larder-db/larder/race"
+	"github.com/larder-db/larder/internal/test/race"
 )
 
 // script records replies as text, one line for each part.

@@ -7,8 +7,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/long"
-	"github.com/larder-db/larder/race"
+	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/race"
 )
 
 // TestStandbyIsItsSource: a shard that applies another one's entries has the same state, although the entries have other indexes, terms and clocks

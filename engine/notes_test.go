@@ -11,7 +11,7 @@ import (
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/value"
-	"github.com/larder-db/larder/race"
+	"github.com/larder-db/larder/internal/test/race"
 )
 
 // TestNotesAreNotSeen: to all other commands a value of CACHE.FILL is one of SET with a time to live, and one that is over, or absent, is

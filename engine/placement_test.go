@@ -8,8 +8,8 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/long"
-	"github.com/larder-db/larder/race"
+	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/race"
 )
 
 // largeValue returns a command that creates a value of about 1.2 MB.

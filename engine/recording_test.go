@@ -16,7 +16,7 @@ import (
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/engine/value/collection"
 	"github.com/larder-db/larder/engine/value/rdb"
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // copying applies entries to one engine, and to another what a Recording makes of them. As in a replica of Redis, nothing ends by itself there.

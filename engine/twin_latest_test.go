@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/larder-db/larder/long"
-	"github.com/larder-db/larder/race"
+	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/race"
 )
 
 // latestTypes draws a command on one of the types and deadlines that no Redis 7 has.

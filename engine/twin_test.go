@@ -18,8 +18,8 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	lua "github.com/larder-db/larder/engine/script"
-	"github.com/larder-db/larder/long"
-	"github.com/larder-db/larder/race"
+	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/race"
 )
 
 // generator makes entries of random commands.

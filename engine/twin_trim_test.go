@@ -3,7 +3,7 @@ package engine
 import (
 	"testing"
 
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // addMuch makes a list, a stream and a sorted set so long that what is trimmed is not read.

@@ -12,7 +12,7 @@ import (
 	"github.com/hibiken/asynq"
 	"github.com/redis/go-redis/v9"
 
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // office is a program that gives tasks to asynq and does them.

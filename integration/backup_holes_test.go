@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // TestHoleInTheLogHeals: the place is away for longer than a node keeps its log. Once it is there again, a backup is taken without anybody

@@ -12,7 +12,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // pairWriters write pairs of keys over the shards of a cluster, the second key of a pair once the first is acknowledged.

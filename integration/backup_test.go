@@ -19,8 +19,8 @@ import (
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
 	"github.com/redis/go-redis/v9"
 
-	"github.com/larder-db/larder/long"
-	"github.com/larder-db/larder/spawn"
+	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/spawn"
 )
 
 // TestBackupAsWritten runs docs/backup.md.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // judge is a client library that uses a server or a cluster in which the test has stored 300 keys. The library's program prints a line for each

@@ -12,8 +12,8 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/reply"
-	"github.com/larder-db/larder/long"
-	"github.com/larder-db/larder/redistest"
+	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/redistest"
 )
 
 // The same commands go to a real redis-server and to larder, each in its own pipeline, and the bytes of the replies

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // TestFullDisk writes until the disk is full. From then on writes may be refused or the process may end, but what was

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/integration/nodes"
-	"github.com/larder-db/larder/long"
-	"github.com/larder-db/larder/spawn"
+	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/spawn"
 )
 
 // loadedBy has a redis-server load a file, and connects to it.

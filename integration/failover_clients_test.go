@@ -14,7 +14,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/rueidis"
 
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // keeper is a client library that finds its way through failovers by itself.

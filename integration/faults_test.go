@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 func TestSecondServerOnTheSameFolderIsRefused(t *testing.T) {

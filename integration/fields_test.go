@@ -4,7 +4,7 @@ import (
 	"context"
 	"testing"
 
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // ownView is what a node has of a key itself, which may be behind; an error is an answer too.

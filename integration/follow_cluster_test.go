@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/long"
-	"github.com/larder-db/larder/redistest"
+	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/redistest"
 )
 
 // redisCluster is servers of a Redis Cluster, whose first ones are its masters.

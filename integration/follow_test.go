@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/long"
-	"github.com/larder-db/larder/redistest"
+	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/redistest"
 )
 
 // changes keep a server busy with random commands of all kinds, and with some that are wrong if they are done twice, not at all, or too late.

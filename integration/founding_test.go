@@ -11,7 +11,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // newFounders describes nodes that found a cluster together. All have the same addresses, but for their own ports.

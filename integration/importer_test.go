@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/integration/nodes"
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // TestImportsOnAllNodes: import-mode is set at one node, and an importer works through a follower, whose leader may not have heard of the mode

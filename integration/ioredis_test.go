@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/larder-db/larder/spawn"
+	"github.com/larder-db/larder/internal/test/spawn"
 )
 
 // ofIoredis is ioredis in a process of its own, as a client of a cluster or of Sentinel. It is not there everywhere, and no

@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // changesFiles says whether a thread is about to do something that may change a file.

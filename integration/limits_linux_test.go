@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // TestFewOpenFiles has more clients come than a server with few file descriptors can take. Those that it takes are served, the

@@ -7,7 +7,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // TestManyShards: three nodes with 64 shards each, whose leaders are spread over them. Whichever node is lost, all shards are

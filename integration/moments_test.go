@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // TestMomentsOfLostLeaders writes numbers one after the other, while leaders are killed and the place for the log is away for a time. At

@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/long"
-	"github.com/larder-db/larder/spawn"
+	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/spawn"
 )
 
 // docsPatience bounds what a page tells the reader to do.

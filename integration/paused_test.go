@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/integration/nodes"
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // TestPausedLeader stops a leader in the middle of writes (SIGSTOP), as a machine that is frozen or swaps would. Another

@@ -17,9 +17,9 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/integration/nodes"
+	"github.com/larder-db/larder/internal/test/redistest"
+	"github.com/larder-db/larder/internal/test/spawn"
 	"github.com/larder-db/larder/lock"
-	"github.com/larder-db/larder/redistest"
-	"github.com/larder-db/larder/spawn"
 )
 
 // patience bounds every wait for a process. It is long because machines that run tests are slow at times; nothing is

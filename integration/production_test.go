@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/long"
-	"github.com/larder-db/larder/spawn"
+	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/spawn"
 )
 
 // productionPage is docs/production.md for one region, with loopback addresses, free ports, and directories in place of buckets.

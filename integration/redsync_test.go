@@ -13,7 +13,7 @@ import (
 	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
 	"github.com/redis/go-redis/v9"
 
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // locker is a program that takes locks with redsync: one pool for the whole cluster, since any node speaks for all.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // TestReplicaOf: the server follows a redis-server by itself, goes on with that after a kill, and takes over when it is told to.

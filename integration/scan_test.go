@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/long"
-	"github.com/larder-db/larder/redistest"
+	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/redistest"
 )
 
 // startService stands before a redis-server as services do: it answers some commands otherwise, by scripts that have the arguments. What they

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // regionPage is section 10 of docs/production.md, with folders in place of its buckets.

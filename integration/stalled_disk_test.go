@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/integration/nodes"
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // TestLeaderWhoseDiskStalls: the log's disk stops answering under a leader whose process and network are well. It gives way,

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/redistest"
+	"github.com/larder-db/larder/internal/test/redistest"
 )
 
 // TestPIDFileThatCannotBeWritten: the stock redis.conf names one in /var/run, which is root's.

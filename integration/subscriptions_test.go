@@ -8,7 +8,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // TestSubscriptionsThroughAFailover: programs that have subscribed with go-redis in a cluster go on to hear what is published when a

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/redistest"
-	"github.com/larder-db/larder/spawn"
+	"github.com/larder-db/larder/internal/test/redistest"
+	"github.com/larder-db/larder/internal/test/spawn"
 )
 
 // runTool runs a program to its end and returns what it wrote, standard error included.

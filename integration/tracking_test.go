@@ -8,7 +8,7 @@ import (
 
 	"github.com/redis/rueidis"
 
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // TestKeptValuesFollowTheData has clients keep what they have read, at each node, while another one writes, the leader is killed and comes

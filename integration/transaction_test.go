@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // TestKillKeepsTransactionsWhole: a transaction that was acknowledged is there after kill -9, one that was not is there whole

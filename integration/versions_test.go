@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine"
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // newerRelease builds a larder that differs from the one under test in its feature level alone, which is one higher.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/redistest"
+	"github.com/larder-db/larder/internal/test/redistest"
 )
 
 // wire is a connection that shows replies as the bytes that arrived.

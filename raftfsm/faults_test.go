@@ -20,8 +20,8 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/internal/test/race"
 	"github.com/larder-db/larder/lock"
-	"github.com/larder-db/larder/race"
 )
 
 var errInjected = errors.New("injected")

@@ -21,7 +21,7 @@ import (
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/engine/store/crashtest"
 	"github.com/larder-db/larder/engine/value"
-	"github.com/larder-db/larder/race"
+	"github.com/larder-db/larder/internal/test/race"
 )
 
 // files are a replica's real engine and real log on one disk.

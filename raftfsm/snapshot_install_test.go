@@ -15,7 +15,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/race"
+	"github.com/larder-db/larder/internal/test/race"
 )
 
 // shortLog keeps next to nothing of the log below a checkpoint.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/servertest"

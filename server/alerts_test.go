@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/cluster"
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/metrics"
 	"github.com/larder-db/larder/server/servertest"
 )

@@ -14,7 +14,7 @@ import (
 
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/backup/buckettest"
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/servertest"
 )

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/command"
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/servertest"
 )
 

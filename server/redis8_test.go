@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/long"
-	"github.com/larder-db/larder/redistest"
+	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/redistest"
 )
 
 // newerCommands are templates of the commands and options that Redis 7.0 lacks, and of commands that set up and show their state. {a|b}

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/redistest"
+	"github.com/larder-db/larder/internal/test/redistest"
 	"github.com/larder-db/larder/server/servertest"
 )
 

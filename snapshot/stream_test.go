@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/race"
+	"github.com/larder-db/larder/internal/test/race"
 )
 
 type record struct{ key, value string }

@@ -13,7 +13,7 @@ import (
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
-	"github.com/larder-db/larder/redistest"
+	"github.com/larder-db/larder/internal/test/redistest"
 )
 
 // eventOracle compares the events of keys: every oracle has redis-server publish its own, and listens to ours. A message of

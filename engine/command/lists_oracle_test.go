@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 func TestListsAgainstRedis(t *testing.T) { newOracle(t).Table("lists.txt") }

@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/long"
-	"github.com/larder-db/larder/redistest"
+	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/redistest"
 )
 
 func TestSetsTable(t *testing.T) { newOracle(t).Table("sets.txt") }

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/redistest"
+	"github.com/larder-db/larder/internal/test/redistest"
 )
 
 // TestSlowCommandsAreRefused checks that a command beyond a limit gets an error that names the limit, and changes nothing.

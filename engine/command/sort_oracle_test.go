@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 func TestSortAgainstRedis(t *testing.T) { newOracle(t).Table("sort.txt") }

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/long"
-	"github.com/larder-db/larder/redistest"
+	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/redistest"
 )
 
 func TestStreamsAgainstRedis(t *testing.T) { newOracle(t).Table("streams.txt") }

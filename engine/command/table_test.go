@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/rights"
-	"github.com/larder-db/larder/redistest"
+	"github.com/larder-db/larder/internal/test/redistest"
 )
 
 func TestTableIsSound(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/larder-db/larder/engine/value"
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // content is what the model knows of one key.

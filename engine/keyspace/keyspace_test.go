@@ -19,7 +19,7 @@ import (
 
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/engine/value"
-	"github.com/larder-db/larder/race"
+	"github.com/larder-db/larder/internal/test/race"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -13,9 +13,9 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/reply"
-	"github.com/larder-db/larder/long"
-	"github.com/larder-db/larder/race"
-	"github.com/larder-db/larder/redistest"
+	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/race"
+	"github.com/larder-db/larder/internal/test/redistest"
 )
 
 // redis is a connection to a redis-server 7.0 that lives as long as the test. It is the judge of what scripts do, and

@@ -10,7 +10,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/engine/value/rdb"
-	"github.com/larder-db/larder/redistest"
+	"github.com/larder-db/larder/internal/test/redistest"
 )
 
 // testCase is a command that runs on cold data, once or repeatedly in one pipeline.

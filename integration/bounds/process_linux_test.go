@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/integration/nodes"
-	"github.com/larder-db/larder/redistest"
-	"github.com/larder-db/larder/spawn"
+	"github.com/larder-db/larder/internal/test/redistest"
+	"github.com/larder-db/larder/internal/test/spawn"
 )
 
 // timeout bounds every wait. One command may take a minute on a busy machine.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/integration/nodes"
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // Every test here is a way to fail that other systems of this kind were found to have. Those that are plans of faults

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/integration/nodes"
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // larder builds the program under test, once, for the tests that need it.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/integration/nodes"
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // partition is a cluster whose leader is cut off from the others while something is done to its members. Its faults are steps

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/integration/nodes"
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 const (

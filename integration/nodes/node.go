@@ -13,8 +13,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/larder-db/larder/internal/test/spawn"
 	"github.com/larder-db/larder/lock"
-	"github.com/larder-db/larder/spawn"
 )
 
 // Node is one server of a cluster: a process that comes and goes over a folder that stays. Its methods may be called by

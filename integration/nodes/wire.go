@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/larder-db/larder/redistest"
+	"github.com/larder-db/larder/internal/test/redistest"
 )
 
 // Reply is one reply of a server.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/integration/nodes"
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // roles are the nodes of shard 1 that vote and that only read, as its Raft configuration has them.

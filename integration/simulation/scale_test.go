@@ -17,7 +17,7 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/integration/nodes"
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // TestScale founds a cluster in three zones, leaves it idle, adds a node, and kills a zone. It checks the balance, and logs what each step costs.

@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/lock"
-	"github.com/larder-db/larder/long"
 )
 
 // TestMain has simulated time go on while a server's goroutine waits for a lock, such as that of a log whose disk does not answer.

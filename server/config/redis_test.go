@@ -13,8 +13,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/larder-db/larder/redistest"
-	"github.com/larder-db/larder/spawn"
+	"github.com/larder-db/larder/internal/test/redistest"
+	"github.com/larder-db/larder/internal/test/spawn"
 )
 
 // startRedis runs a real redis-server for the test; without one the test is skipped.

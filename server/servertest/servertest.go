@@ -13,8 +13,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/larder-db/larder/internal/test/redistest"
 	"github.com/larder-db/larder/raftfsm"
-	"github.com/larder-db/larder/redistest"
 	"github.com/larder-db/larder/server/node"
 )
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/script"
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/servertest"
 )
 

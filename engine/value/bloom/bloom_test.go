@@ -6,7 +6,7 @@ import (
 	"math"
 	"testing"
 
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // TestSizes freezes how large filters are: replicas have to agree on it, and RedisBloom has the same.

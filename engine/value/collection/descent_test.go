@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/value"
-	"github.com/larder-db/larder/race"
+	"github.com/larder-db/larder/internal/test/race"
 )
 
 // descend goes down to a member's leaf; nil if there is none.

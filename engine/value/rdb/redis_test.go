@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/value"
-	"github.com/larder-db/larder/redistest"
+	"github.com/larder-db/larder/internal/test/redistest"
 	"github.com/redis/go-redis/v9"
 )
 

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/spawn"
+	"github.com/larder-db/larder/internal/test/spawn"
 )
 
 // Patience bounds waits for what must happen; no test passes by waiting so long.

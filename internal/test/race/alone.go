@@ -3,7 +3,7 @@ package race
 import (
 	"testing"
 
-	"github.com/larder-db/larder/long"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // Alone is the first step of a test that has only one goroutine work at a time. The race detector would find nothing in it, so

@@ -8,7 +8,7 @@
 #   make test-all    before a release: every test in full length, with and without the race detector
 #   make bench       the benchmark table, beside redis-server (BENCH="-quick" and so on)
 #   make fuzz T=60s  every fuzz target in turn, for that long each
-#   make jepsen T=30m SEED=7   faults of all kinds and moves for that long; what clients saw is checked (docs/consistency.md)
+#   make jepsen T=30m SEED=7   faults of all kinds and moves for that long; what clients saw is checked (docs/guarantees.md)
 #   make simulate T=8h SEED=7  the same in simulated time, without processes: thousands of histories in a night
 
 GO    ?= go

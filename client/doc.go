@@ -1,5 +1,5 @@
 // Package client is for programs that use Larder as their cache: values that are built once when many want them, rate limits, and
-// locks with fences. On Redis and Valkey it does the same, with the exceptions that docs/client.md lists.
+// locks with fences. On Redis and Valkey it does the same, with the exceptions that docs/go-client.md lists.
 //
 // A DB stands for a server or a cluster, and all else is made with it: Cache, Limiter, Mutex. All of it may be used by any number of
 // goroutines at the same time.

@@ -13,7 +13,7 @@ import (
 	"github.com/larder-db/larder/client"
 )
 
-// The examples are those of docs/client.md, which a test compares with them.
+// The examples are those of docs/go-client.md, which a test compares with them.
 
 type User struct{ Name string }
 

@@ -45,7 +45,7 @@ func OnEachServer(t *testing.T, test func(t *testing.T, connect func() *DB, fail
 
 // TestPageShowsTheExamples: all Go code of the page stands in the examples, which run.
 func TestPageShowsTheExamples(t *testing.T) {
-	page, err := os.ReadFile("../docs/client.md")
+	page, err := os.ReadFile("../docs/go-client.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -47,7 +47,7 @@ var commandGroups = [][2]string{
 	{"sentinel", "Sentinel"},
 }
 
-// commandNote says in a few words where a command differs from Redis, and which section of docs/differences.md says more.
+// commandNote says in a few words where a command differs from Redis, and which section of docs/compatibility.md says more.
 type commandNote struct {
 	section string // as in a link; empty: there is no more to say
 	text    string
@@ -225,7 +225,7 @@ func writeCommandRows(b *strings.Builder, commands map[string]any, used map[stri
 		about := dictionary(commands[name])
 		note := differences[name]
 		if note.section != "" {
-			note.text = fmt.Sprintf("[%s](differences.md#%s)", note.text, note.section)
+			note.text = fmt.Sprintf("[%s](compatibility.md#%s)", note.text, note.section)
 		}
 		shown := strings.ToUpper(strings.ReplaceAll(name, "|", " "))
 		fmt.Fprintf(b, "| `%s` | %s | %s | %s |\n", shown, about["since"], about["summary"], note.text)
@@ -236,7 +236,7 @@ func writeCommandRows(b *strings.Builder, commands map[string]any, used map[stri
 // TestDifferencesHaveTheirSections follows the links of the notes.
 func TestDifferencesHaveTheirSections(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile("../docs/differences.md")
+	text, err := os.ReadFile("../docs/compatibility.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -246,7 +246,7 @@ func TestDifferencesHaveTheirSections(t *testing.T) {
 	}
 	for name, note := range differences {
 		if !sections[note.section] {
-			t.Errorf("%s: docs/differences.md has no section %q", name, note.section)
+			t.Errorf("%s: docs/compatibility.md has no section %q", name, note.section)
 		}
 	}
 }

@@ -11,31 +11,32 @@ import (
 	"github.com/larder-db/larder/engine"
 )
 
-// fsm is what Raft applies committed entries to. All methods but StoreConfiguration run on Raft's FSM goroutine, so it
-// needs no lock.
+// fsm applies committed entries to the engine and completes the proposals that this replica made. All methods except
+// StoreConfiguration run on Raft's FSM goroutine, so it needs no lock.
 type fsm struct {
-	engine     Engine
-	group      uint32
-	node       uint64
+	engine Engine
+	group  uint32
+	// Options.Opening, which identifies the entries that this Group proposed
+	opening    uint64
 	inFlight   *inFlight
 	gate       *gate
-	landed     func(engine.Footprint) // called for each of our own entries once it is applied
-	sync       func() error
+	onFinished func(engine.Footprint) // called after applying each entry that this Group proposed
+	syncLog    func() error
 	fatal      func(error)
 	afterEntry func() // called after each entry
 
-	applied uint64 // entries up to here are in the state already
-	replay  uint64 // entries up to here were in the log at open: StoreLogs did not see them
-	broken  bool   // an Apply failed: nothing more is applied
+	appliedIndex uint64 // entries up to this index are already in the state
+	lastAtOpen   uint64 // last log index at open; StoreLogs did not prefetch entries up to it
+	applyFailed  bool   // Engine.Apply failed, so no further entry is applied
 
 	checkpoints *checkpointGate
-	pace        *applyPacer // nil: entries are applied as fast as can be
+	pacer       *applyPacer // nil if entries are applied without throttling
 
-	responses []any    // all nil; one slice for all batches
-	numbers   []uint64 // what number found out of the entries that are being applied
+	responses       []any    // all nil; reused as the result of every ApplyBatch
+	proposalNumbers []uint64 // result of findOwnProposals for the entries being applied
 
-	configured atomic.Pointer[configured]
-	calls      atomic.Uint64 // how often Raft's FSM goroutine has come here, and left: odd while it is here
+	latestConfig atomic.Pointer[committedConfig]
+	callCount    atomic.Uint64 // incremented on entry to and exit from ApplyBatch and Snapshot; odd during a call
 }
 
 var (
@@ -46,48 +47,48 @@ var (
 func newFSM(o *Options, f *inFlight, g *gate, lastAtOpen uint64) *fsm {
 	durable, _, _, _, _ := o.Engine.Durable()
 	return &fsm{
-		engine:     o.Engine,
-		group:      o.Group,
-		node:       o.Opening,
-		inFlight:   f,
-		gate:       g,
-		sync:       o.Sync,
-		fatal:      o.Fatal,
-		afterEntry: func() {},
-		landed:     func(engine.Footprint) {},
-		applied:    max(durable, o.Engine.AppliedIndex()),
-		replay:     lastAtOpen,
+		engine:       o.Engine,
+		group:        o.Group,
+		opening:      o.Opening,
+		inFlight:     f,
+		gate:         g,
+		syncLog:      o.Sync,
+		fatal:        o.Fatal,
+		afterEntry:   func() {},
+		onFinished:   func(engine.Footprint) {},
+		appliedIndex: max(durable, o.Engine.AppliedIndex()),
+		lastAtOpen:   lastAtOpen,
 
 		checkpoints: &checkpointGate{},
 	}
 }
 
-// ApplyBatch applies committed entries in their order. Configuration entries arrive here too; they are Raft's own
-// business, and reach the store with the next checkpoint.
+// ApplyBatch applies committed entries in order. Configuration entries are only recorded; they reach the store with the
+// next checkpoint.
 func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
-	f.calls.Add(1)
-	defer f.calls.Add(1)
+	f.callCount.Add(1)
+	defer f.callCount.Add(1)
 	for _, l := range logs {
-		if l.Type == raft.LogCommand && l.Index > f.applied && l.Index <= f.replay {
-			f.engine.Prefetch(l.Data) // look ahead: the fills of the whole batch run while its first entries are applied
+		if l.Type == raft.LogCommand && l.Index > f.appliedIndex && l.Index <= f.lastAtOpen {
+			f.engine.Prefetch(l.Data) // overlap the store reads of the whole batch with applying its first entries
 		}
 	}
-	if own := f.number(logs); own > 0 {
-		f.gate.arrived(own) // the next round is stored while this one is applied
+	if own := f.findOwnProposals(logs); own > 0 {
+		f.gate.noteCommitted(own) // let the next round be stored while this one is applied
 	}
 	for i, l := range logs {
 		switch l.Type {
 		case raft.LogCommand:
-			if f.pace.paced() {
-				f.pace.apply(func() {
-					f.engine.Warm(l.Data, f.pace.step)
-					f.apply(l, f.numbers[i])
+			if f.pacer.isActive() {
+				f.pacer.apply(func() {
+					f.engine.Warm(l.Data, f.pacer.step)
+					f.apply(l, f.proposalNumbers[i])
 				})
 			} else {
-				f.apply(l, f.numbers[i])
+				f.apply(l, f.proposalNumbers[i])
 			}
 		case raft.LogConfiguration:
-			f.configure(l)
+			f.recordConfiguration(l)
 		}
 	}
 	if len(f.responses) < len(logs) {
@@ -96,59 +97,62 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	return f.responses[:len(logs)]
 }
 
-// number finds out which proposals of ours the entries are, and counts those that are any.
-func (f *fsm) number(logs []*raft.Log) (own int) {
-	f.numbers = f.numbers[:0]
+// findOwnProposals fills proposalNumbers with the proposal number of each entry, and returns how many of the entries
+// this Group proposed.
+func (f *fsm) findOwnProposals(logs []*raft.Log) (own int) {
+	f.proposalNumbers = f.proposalNumbers[:0]
 	for _, l := range logs {
-		number := f.proposalOf(l)
-		if f.numbers = append(f.numbers, number); number != 0 {
+		number := f.proposalNumber(l)
+		if f.proposalNumbers = append(f.proposalNumbers, number); number != 0 {
 			own++
 		}
 	}
 	return own
 }
 
-// proposalOf is the number of the proposal that the entry was; 0: this start of this node did not propose it.
-func (f *fsm) proposalOf(l *raft.Log) uint64 {
+// proposalNumber returns the number under which the entry was proposed, or 0 if this Group did not propose it.
+func (f *fsm) proposalNumber(l *raft.Log) uint64 {
 	if l.Type != raft.LogCommand {
 		return 0
 	}
 	h, _, err := engine.DecodeHeader(l.Data)
-	if err != nil || h.Origin.Node != f.node || h.Origin.Group != f.group {
-		return 0 // the engine reports an error
+	if err != nil || h.Origin.Node != f.opening || h.Origin.Group != f.group {
+		return 0 // Engine.Apply reports a malformed header
 	}
 	return h.Origin.Batch
 }
 
 // Apply applies one entry.
 func (f *fsm) Apply(l *raft.Log) any {
-	f.apply(l, f.proposalOf(l))
+	f.apply(l, f.proposalNumber(l))
 	return nil
 }
 
-// StoreConfiguration has nothing to do: see ApplyBatch. Raft passes configurations on only if the method is there.
+// StoreConfiguration does nothing; ApplyBatch handles configurations. The method exists because Raft passes
+// configuration entries only to an FSM that has it.
 func (f *fsm) StoreConfiguration(uint64, raft.Configuration) {}
 
-// apply applies an entry, which was our proposal of that number, if it is not 0.
+// apply runs an entry on the engine unless it was already applied. If number identifies a proposal in flight, the
+// proposal receives the replies and is completed. An engine error is fatal.
 func (f *fsm) apply(l *raft.Log, number uint64) {
-	if l.Index <= f.applied {
+	if l.Index <= f.appliedIndex {
 		return
 	}
 	p, touches, own := f.inFlight.take(number)
 	var err error
-	if !f.broken {
+	if !f.applyFailed {
 		if err = f.engine.Apply(l.Index, l.Term, l.Data, batchOf(p)); err != nil {
-			f.broken = true
+			f.applyFailed = true
 			f.fatal(applyError(f.group, l, err))
 		}
 	}
-	if f.broken {
-		err = fmt.Errorf("%w: this replica has stopped applying", ErrIndeterminate)
+	if f.applyFailed {
+		err = fmt.Errorf("%w: this replica has stopped applying entries", ErrIndeterminate)
 	} else {
-		f.applied = l.Index
+		f.appliedIndex = l.Index
 	}
 	if own {
-		f.landed(touches)
+		f.onFinished(touches)
 	}
 	if p != nil {
 		p.index, p.term = l.Index, l.Term
@@ -164,7 +168,7 @@ func batchOf(p *Proposal) *engine.Batch {
 	return p.Batch
 }
 
-// applyError says what an operator can do about an entry that could not be applied.
+// applyError wraps an error from Engine.Apply with the entry's position and, if there is one, the remedy.
 func applyError(group uint32, l *raft.Log, err error) error {
 	if errors.Is(err, engine.ErrFeatureLevel) {
 		return fmt.Errorf("shard %d, entry %d: a newer release wrote this entry; install that release (or a later one) "+
@@ -173,23 +177,23 @@ func applyError(group uint32, l *raft.Log, err error) error {
 	return fmt.Errorf("shard %d: apply entry %d of term %d: %w", group, l.Index, l.Term, err)
 }
 
-// Snapshot begins a checkpoint. Apply is at rest meanwhile.
+// Snapshot begins a checkpoint. Raft applies no entries during the call.
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
-	f.calls.Add(1)
-	defer f.calls.Add(1)
-	if f.broken {
-		return nil, fmt.Errorf("shard %d has stopped applying", f.group)
+	f.callCount.Add(1)
+	defer f.callCount.Add(1)
+	if f.applyFailed {
+		return nil, fmt.Errorf("shard %d has stopped applying entries", f.group)
 	}
-	c, err := f.checkpoints.enter(f.engine.BeginCheckpoint)
+	c, err := f.checkpoints.begin(f.engine.BeginCheckpoint)
 	if err != nil {
 		return nil, fmt.Errorf("begin a checkpoint: %w", err)
 	}
 	durable, _, _, _, _ := f.engine.Durable()
-	return &begunCheckpoint{checkpoint: c, gate: f.checkpoints, sync: f.sync, durable: durable, applied: f.applied}, nil
+	return &pendingCheckpoint{checkpoint: c, gate: f.checkpoints, syncLog: f.syncLog, durableIndex: durable, appliedIndex: f.appliedIndex}, nil
 }
 
-// Restore is never called: the store is the state, and a snapshot from another node replaces the store beneath a stopped
-// Raft.
+// Restore always fails, and Raft is not expected to call it: the store is the state, and a snapshot from another node
+// replaces the store while Raft is stopped.
 func (f *fsm) Restore(from io.ReadCloser) error {
 	return errors.Join(errors.New("the shard's state does not come from Raft snapshots"), from.Close())
 }

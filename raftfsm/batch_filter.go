@@ -7,41 +7,42 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// filter says whether an entry in flight may change a key. It is a counting filter over what the batches in flight may
-// touch. A batch is in it from before it goes to Raft until after it is applied, or will not be.
+// keyFilter reports whether an entry in flight may change a key. It is a counting filter over the footprints of the
+// batches in flight. A batch is added before it goes to Raft, and removed once it is applied or has failed.
 //
-// Only transactions with watched keys ask. While nobody watches, a batch costs one count: it is taken for one that may
-// touch everything. So are those that are still in flight when the first WATCH comes.
-type filter struct {
-	on atomic.Bool
+// Only transactions with watched keys query the filter. While no client watches a key, footprints are not computed and
+// every batch counts as touching all keys. That includes the batches still in flight when the first WATCH arrives.
+type keyFilter struct {
+	enabled atomic.Bool
 
 	mu struct {
 		lock.Leaf
-		cells []uint32 // how often each cell is touched; made at the first use
-		blind int      // batches that may touch everything
+		cells     []uint32 // number of references to each cell; allocated on first use
+		wildcards int      // number of batches that may touch any key
 	}
 }
 
-// of is a batch's footprint, as far as anybody wants to know.
-func (f *filter) of(b *engine.Batch) engine.Footprint {
-	if !f.on.Load() {
+// footprint returns the batch's footprint, or one that covers all keys while the filter is disabled.
+func (f *keyFilter) footprint(b *engine.Batch) engine.Footprint {
+	if !f.enabled.Load() {
 		return engine.Footprint{All: true}
 	}
 	return b.Footprint()
 }
 
-func (f *filter) add(p engine.Footprint) { f.count(p, 1) }
+func (f *keyFilter) add(p engine.Footprint) { f.adjust(p, 1) }
 
-func (f *filter) remove(p engine.Footprint) { f.count(p, -1) }
+func (f *keyFilter) remove(p engine.Footprint) { f.adjust(p, -1) }
 
-func (f *filter) count(p engine.Footprint, n int) {
+// adjust adds n to the counter of every cell in the footprint.
+func (f *keyFilter) adjust(p engine.Footprint, n int) {
 	if !p.All && len(p.Cells) == 0 {
 		return
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if p.All {
-		f.mu.blind += n
+		f.mu.wildcards += n
 		return
 	}
 	if f.mu.cells == nil {
@@ -52,11 +53,11 @@ func (f *filter) count(p engine.Footprint, n int) {
 	}
 }
 
-// touches says whether something in flight may touch one of the cells.
-func (f *filter) touches(cells []uint16) bool {
+// mayTouch reports whether a batch in flight may touch one of the cells.
+func (f *keyFilter) mayTouch(cells []uint16) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.mu.blind > 0 {
+	if f.mu.wildcards > 0 {
 		return true
 	}
 	if f.mu.cells == nil {
@@ -70,75 +71,79 @@ func (f *filter) touches(cells []uint16) bool {
 	return false
 }
 
-// SetWatched says whether ProposeAdmitted may be called from now on. While it is set, each batch's keys are noted.
-func (g *Group) SetWatched(on bool) { g.filter.on.Store(on) }
+// SetWatched turns tracking of the keys of proposed batches on or off. It must be on while ProposeAdmitted is in use.
+func (g *Group) SetWatched(on bool) { g.filter.enabled.Store(on) }
 
-// Admission is what ProposeAdmitted lets its caller see: what is in flight does not become more while it lasts.
+// Admission lets the callback of ProposeAdmitted check commands for conflicts with the batches in flight. No other
+// batch can be proposed while the callback runs.
 type Admission struct {
-	filter *filter
-	own    engine.Footprint
-	cells  map[uint16]bool // own's
+	filter *keyFilter
+	// combined footprint of the commands admitted so far
+	admitted      engine.Footprint
+	admittedCells map[uint16]bool // admitted.Cells as a set
 
-	// Term is the term of this node's leadership; 0 if it does not lead, or may not know yet all that earlier leaders
-	// have committed.
+	// Term is the term in which this node leads. It is 0 if the node does not lead, or may not have applied everything
+	// that earlier leaders committed.
 	Term uint64
 }
 
-// Free says that no entry in flight, and nothing that was admitted before, can touch one of the cells. Earlier entries that touched
-// them are applied.
+// Free reports whether neither an entry in flight nor a previously admitted command can touch one of the cells. If so,
+// all earlier entries that touched them have been applied.
 func (a *Admission) Free(cells []uint16) bool {
-	if a.own.All || a.filter.touches(cells) {
+	if a.admitted.All || a.filter.mayTouch(cells) {
 		return false
 	}
 	for _, c := range cells {
-		if a.cells[c] {
+		if a.admittedCells[c] {
 			return false
 		}
 	}
 	return true
 }
 
-// Admit notes what a command that is added to the batch may touch.
+// Admit records the footprint of a command that is added to the batch.
 func (a *Admission) Admit(p engine.Footprint) {
-	if a.own.All = a.own.All || p.All; a.own.All {
-		a.own.Cells = nil
+	if a.admitted.All = a.admitted.All || p.All; a.admitted.All {
+		a.admitted.Cells = nil
 		return
 	}
-	a.own.Cells = append(a.own.Cells, p.Cells...)
-	if a.cells == nil {
-		a.cells = map[uint16]bool{}
+	a.admitted.Cells = append(a.admitted.Cells, p.Cells...)
+	if a.admittedCells == nil {
+		a.admittedCells = map[uint16]bool{}
 	}
 	for _, c := range p.Cells {
-		a.cells[c] = true
+		a.admittedCells[c] = true
 	}
 }
 
-// ProposeAdmitted is Propose for a batch of commands that depend on certain keys being as they are. While nobody else can
-// propose anything, fill puts into the batch what may go, and says with false that there is nothing. It must not wait,
-// nor call the group. Such a batch can not be recalled.
+// ProposeAdmitted is Propose for a batch whose commands require certain keys to be unchanged. It calls fill while all
+// other proposals are blocked. fill adds the admissible commands to the batch, and returns false if there are none; it
+// must not block or call the group. ProposeAdmitted returns the result of fill, and proposes the batch only if that is
+// true. Such a batch must not be recalled.
 func (g *Group) ProposeAdmitted(p *Proposal, fill func(a *Admission) bool) bool {
-	g.order.Lock()
-	defer g.order.Unlock()
+	g.proposeMu.Lock()
+	defer g.proposeMu.Unlock()
 	a := Admission{filter: &g.filter, Term: g.LeaderTerm()}
 	if !fill(&a) {
 		return false
 	}
-	g.propose(p, a.own)
+	g.propose(p, a.admitted)
 	return true
 }
 
-// LeaderTerm is the term for which CanRead is true, or 0.
+// LeaderTerm returns the current term if CanRead is true, and 0 otherwise.
 func (g *Group) LeaderTerm() uint64 {
-	if term := g.provenTerm.Load(); g.CanRead() && term == g.provenTerm.Load() {
+	if term := g.barrierTerm.Load(); g.CanRead() && term == g.barrierTerm.Load() {
 		return term
 	}
 	return 0
 }
 
-// landed is called when a batch is applied, or will not be.
-func (g *Group) landed(p engine.Footprint) {
+// batchFinished removes the footprint of a batch that was applied, recalled or failed from the filter, and calls
+// Options.OnLanded if the filter is enabled.
+func (g *Group) batchFinished(p engine.Footprint) {
 	g.filter.remove(p)
-	if g.filter.on.Load() {
+	if g.filter.enabled.Load() {
 		g.opts.OnLanded()
 	}
 }

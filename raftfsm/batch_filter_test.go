@@ -7,10 +7,10 @@ import (
 )
 
 func TestFilterCounts(t *testing.T) {
-	var f filter
+	var f keyFilter
 	is := func(want bool, cells ...uint16) {
 		t.Helper()
-		if got := f.touches(cells); got != want {
+		if got := f.mayTouch(cells); got != want {
 			t.Fatalf("touches(%v) = %v", cells, got)
 		}
 	}
@@ -36,24 +36,24 @@ func TestFilterCounts(t *testing.T) {
 
 // A batch that went while nobody watched may touch everything, for as long as it is in flight.
 func TestFilterIsBlindWhileOff(t *testing.T) {
-	var f filter
+	var f keyFilter
 	var b engine.Batch
-	before := f.of(&b)
+	before := f.footprint(&b)
 	f.add(before)
-	f.on.Store(true)
-	after := f.of(&b)
+	f.enabled.Store(true)
+	after := f.footprint(&b)
 	f.add(after)
-	if !f.touches([]uint16{1}) {
+	if !f.mayTouch([]uint16{1}) {
 		t.Fatal("what went before is not seen")
 	}
 	f.remove(before)
-	if f.touches([]uint16{1}) {
+	if f.mayTouch([]uint16{1}) {
 		t.Fatal("an empty batch touches something")
 	}
 }
 
 func TestAdmission(t *testing.T) {
-	var f filter
+	var f keyFilter
 	f.add(engine.Footprint{Cells: []uint16{1}})
 	a := Admission{filter: &f}
 	if a.Free([]uint16{2, 1}) || !a.Free([]uint16{2}) {
@@ -64,7 +64,7 @@ func TestAdmission(t *testing.T) {
 		t.Fatal("what was admitted before is not asked")
 	}
 	a.Admit(engine.Footprint{All: true})
-	if a.Free([]uint16{4}) || a.Free(nil) || a.own.Cells != nil || !a.own.All {
+	if a.Free([]uint16{4}) || a.Free(nil) || a.admitted.Cells != nil || !a.admitted.All {
 		t.Fatal("something that touches everything was admitted before")
 	}
 }

@@ -8,214 +8,224 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// gate lets batches go to Raft in rounds. While the entries of one round are being stored and have not reached the FSM, those that
-// come wait. They go together as soon as the round has. Raft's main goroutine picks at random between a commit that is ready and a
-// batch that has come. Without rounds it would store (and sync) the new batch first half of the time. Committed entries would then
-// wait for a sync that they do not need.
+// gate submits batches to Raft in rounds. Batches that arrive before the current round has reached the FSM are queued,
+// and are submitted together as soon as it has.
 //
-// If the followers are far away, a write would wait for the round before it, and then for its own. So rounds are pipelined there: another one
-// begins while earlier ones are under way (batch_latency.go).
+// Raft's main goroutine chooses at random between a pending commit and a new batch. Without rounds it would store and
+// sync the new batch first half of the time, and committed entries would wait for a sync that they do not need.
 //
-// Batches are handed on in the order in which they passed, under the lock.
+// With distant followers a write would wait for the previous round and then for its own. In that case rounds are
+// pipelined: a new one starts while earlier ones are in flight (batch_latency.go).
+//
+// Batches are submitted in queue order, with the lock held.
 type gate struct {
-	hand func(sealed) // it must not wait, nor call the gate
-	now  func() time.Duration
+	submit func(sealedBatch) // passes a batch to Raft; must not block or call the gate
+	now    func() time.Duration
 
-	pipelines atomic.Bool // the commit latency is so long that rounds are pipelined
+	pipelining atomic.Bool // the commit latency is high enough to pipeline rounds
 
 	mu struct {
 		lock.Mutex[gateLock]
-		out         int // entries that were handed on and have not reached the FSM
-		storing     int // those of them that the leader's own log does not have yet
-		latency     commitLatency
-		next        []sealed // the batches of the next round
-		waking      bool     // a timer runs that looks whether the next round may begin
-		stuck       bool     // nothing has moved since the reaper looked last
-		handingOver bool     // the leadership is on its way to another replica
-		held        uint64   // the mark for which new batches wait (log_mark.go); 0: none
+		outstanding  int // submitted entries that have not reached the FSM
+		unstored     int // outstanding entries that are not yet in the leader's log
+		latency      commitLatency
+		queued       []sealedBatch // the batches of the next round
+		timerArmed   bool          // a timer is pending that will try to start the next round
+		noProgress   bool          // nothing has advanced since the last resetIfStuck
+		transferring bool          // a leadership transfer blocks new rounds
+		holdNumber   uint64        // the Hold that blocks new rounds (log_mark.go), or 0
 	}
 }
 
-// sealed is a batch that is ready for Raft.
-type sealed struct {
-	number uint64
-	entry  []byte
-	first  bool // it goes before all that wait
+// sealedBatch is an encoded entry that is ready for Raft, with its proposal number.
+type sealedBatch struct {
+	number    uint64
+	entry     []byte
+	jumpQueue bool // goes to the front of the queue
 }
 
-// pass hands a batch on, or keeps it for the next round.
-func (g *gate) pass(s sealed) {
+// enqueue queues a batch and starts a round if possible.
+func (g *gate) enqueue(s sealedBatch) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	at := len(g.mu.next)
-	if s.first {
+	at := len(g.mu.queued)
+	if s.jumpQueue {
 		at = 0
 	}
-	g.mu.next = slices.Insert(g.mu.next, at, s)
-	g.tryNextLocked()
+	g.mu.queued = slices.Insert(g.mu.queued, at, s)
+	g.tryStartRoundLocked()
 }
 
-// tryNextLocked begins the next round if it may begin, and otherwise has a timer look again where that is needed.
-func (g *gate) tryNextLocked() {
-	if g.mayGoLocked() {
-		g.nextLocked()
+// tryStartRoundLocked starts the next round if it may start now. Otherwise it arms the pipelining timer, if one is
+// needed.
+func (g *gate) tryStartRoundLocked() {
+	if g.canStartRoundLocked() {
+		g.startRoundLocked()
 	} else {
-		g.wakeLocked()
+		g.armTimerLocked()
 	}
 }
 
-// mayGoLocked says whether a round may begin.
-func (g *gate) mayGoLocked() bool {
-	return !g.waitsLocked() && (g.mu.out <= 0 || g.mu.storing <= 0 && g.mu.latency.allowsNext(g.now()))
+// canStartRoundLocked reports whether a round may start: the gate is not blocked, and either no round is in flight or
+// pipelining permits another.
+func (g *gate) canStartRoundLocked() bool {
+	return !g.isBlockedLocked() && (g.mu.outstanding <= 0 || g.mu.unstored <= 0 && g.mu.latency.allowsNext(g.now()))
 }
 
-// goLocked counts the entries of a round that begins.
-func (g *gate) goLocked(n int) {
-	g.mu.out += n
-	g.mu.storing += n
-	g.mu.stuck = false
-	g.mu.latency.begin(n)
+// countRoundLocked accounts for a new round of n entries.
+func (g *gate) countRoundLocked(n int) {
+	g.mu.outstanding += n
+	g.mu.unstored += n
+	g.mu.noProgress = false
+	g.mu.latency.noteSubmitted(n)
 }
 
-// stored notes that n entries are in the leader's log.
-func (g *gate) stored(n int) {
+// noteStored records that n more entries are in the leader's log.
+func (g *gate) noteStored(n int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.mu.storing = max(0, g.mu.storing-n)
-	g.mu.latency.store(n, g.now())
-	g.wakeLocked()
+	g.mu.unstored = max(0, g.mu.unstored-n)
+	g.mu.latency.noteStored(n, g.now())
+	g.armTimerLocked()
 }
 
-// wakeLocked has a timer begin the next round beside the one under way, where rounds are pipelined.
-func (g *gate) wakeLocked() {
-	if g.mu.waking || !g.pipelines.Load() || g.mu.storing > 0 || len(g.mu.next) == 0 || g.waitsLocked() {
+// armTimerLocked schedules an attempt to start the next pipelined round. It does nothing unless rounds are pipelined,
+// batches are queued and the latest round is in the leader's log.
+func (g *gate) armTimerLocked() {
+	if g.mu.timerArmed || !g.pipelining.Load() || g.mu.unstored > 0 || len(g.mu.queued) == 0 || g.isBlockedLocked() {
 		return
 	}
-	g.mu.waking = true
-	time.AfterFunc(g.mu.latency.stored+g.mu.latency.interval()-g.now(), func() {
+	g.mu.timerArmed = true
+	time.AfterFunc(g.mu.latency.lastStoredAt+g.mu.latency.interval()-g.now(), func() {
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		g.mu.waking = false
-		g.tryNextLocked()
+		g.mu.timerArmed = false
+		g.tryStartRoundLocked()
 	})
 }
 
-// Pipelines says whether a batch may be proposed while an earlier one is under way, because commits take long.
-func (g *Group) Pipelines() bool { return g.gate.pipelines.Load() }
+// Pipelines reports whether commits are slow enough that a batch may be proposed while an earlier one is in flight.
+func (g *Group) Pipelines() bool { return g.gate.pipelining.Load() }
 
-// recall takes a batch back that waits for the next round; false if it has gone already.
+// recall removes a batch from the queue. It returns false if the batch is not queued, for example because it was
+// submitted.
 func (g *gate) recall(number uint64) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for i := len(g.mu.next) - 1; i >= 0; i-- {
-		if g.mu.next[i].number == number {
-			g.mu.next = slices.Delete(g.mu.next, i, i+1)
+	for i := len(g.mu.queued) - 1; i >= 0; i-- {
+		if g.mu.queued[i].number == number {
+			g.mu.queued = slices.Delete(g.mu.queued, i, i+1)
 			return true
 		}
 	}
 	return false
 }
 
-// arrived notes that n entries have reached the FSM. With the last one of a round the next round goes.
-func (g *gate) arrived(n int) {
+// noteCommitted records that n entries have reached the FSM, and starts the next round if possible.
+func (g *gate) noteCommitted(n int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.mu.out = max(0, g.mu.out-n)
-	g.mu.stuck = false
-	g.mu.latency.end(n, g.now())
-	g.pipelines.Store(g.mu.latency.shortest >= pipelined)
-	g.tryNextLocked()
+	g.mu.outstanding = max(0, g.mu.outstanding-n)
+	g.mu.noProgress = false
+	g.mu.latency.noteCommitted(n, g.now())
+	g.pipelining.Store(g.mu.latency.minLatency >= minPipelineLatency)
+	g.tryStartRoundLocked()
 }
 
-// open lets everything go: Raft may never bring the round under way to the FSM.
-func (g *gate) open() {
+// reset forgets the rounds in flight and submits the queued batches, unless the gate is blocked. It is used when Raft
+// may never deliver the outstanding entries to the FSM.
+func (g *gate) reset() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.mu.out, g.mu.storing = 0, 0
-	g.mu.latency.forget()
-	g.nextLocked()
+	g.mu.outstanding, g.mu.unstored = 0, 0
+	g.mu.latency.reset()
+	g.startRoundLocked()
 }
 
-// openIfStuck is open if nothing has moved since it was called last.
-func (g *gate) openIfStuck() {
+// resetIfStuck forgets the rounds in flight and submits the queued batches if nothing has advanced since the previous
+// call.
+func (g *gate) resetIfStuck() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if len(g.mu.next) == 0 || !g.mu.stuck || g.waitsLocked() { // a goroutine that waits until the gate is empty must not resume
-		g.mu.stuck = true
+	// a blocked gate must not appear drained to a goroutine that waits for that
+	if len(g.mu.queued) == 0 || !g.mu.noProgress || g.isBlockedLocked() {
+		g.mu.noProgress = true
 		return
 	}
-	g.mu.out, g.mu.storing = 0, 0
-	g.nextLocked()
+	g.mu.outstanding, g.mu.unstored = 0, 0
+	g.startRoundLocked()
 }
 
-// hold has everything that comes wait until release.
-func (g *gate) hold() {
+// beginTransfer blocks new rounds until endTransfer.
+func (g *gate) beginTransfer() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.mu.handingOver = true
+	g.mu.transferring = true
 }
 
-// isEmpty says whether all that was handed on has reached the FSM.
-func (g *gate) isEmpty() bool {
+// isDrained reports whether all submitted entries have reached the FSM.
+func (g *gate) isDrained() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.mu.out <= 0
+	return g.mu.outstanding <= 0
 }
 
-// release ends hold.
-func (g *gate) release() {
+// endTransfer undoes beginTransfer and submits the queued batches.
+func (g *gate) endTransfer() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.mu.handingOver = false
-	g.nextLocked()
+	g.mu.transferring = false
+	g.startRoundLocked()
 }
 
-// holdBy has everything that comes wait until letGo is called with the same number; false: another one holds it.
-func (g *gate) holdBy(hold uint64) bool {
+// acquireHold blocks new rounds until releaseHold is called with the same number. It returns false if another hold is
+// active.
+func (g *gate) acquireHold(hold uint64) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.mu.held != 0 {
+	if g.mu.holdNumber != 0 {
 		return false
 	}
-	g.mu.held = hold
+	g.mu.holdNumber = hold
 	return true
 }
 
-// isHeldBy says whether everything has waited since holdBy.
+// isHeldBy reports whether the given hold is still active.
 func (g *gate) isHeldBy(hold uint64) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.mu.held == hold
+	return g.mu.holdNumber == hold
 }
 
-// letGo ends holdBy; false: it had ended.
-func (g *gate) letGo(hold uint64) bool {
+// releaseHold ends the given hold and starts the next round if possible. It returns false if the hold had already
+// ended.
+func (g *gate) releaseHold(hold uint64) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.mu.held != hold {
+	if g.mu.holdNumber != hold {
 		return false
 	}
-	g.mu.held = 0
-	g.tryNextLocked()
+	g.mu.holdNumber = 0
+	g.tryStartRoundLocked()
 	return true
 }
 
-// waitsLocked says whether no round may begin.
-func (g *gate) waitsLocked() bool { return g.mu.handingOver || g.mu.held != 0 }
+// isBlockedLocked reports whether a leadership transfer or a hold blocks new rounds.
+func (g *gate) isBlockedLocked() bool { return g.mu.transferring || g.mu.holdNumber != 0 }
 
-// nextLocked starts the next round.
-func (g *gate) nextLocked() {
-	if g.waitsLocked() {
+// startRoundLocked submits all queued batches as one round, unless the gate is blocked.
+func (g *gate) startRoundLocked() {
+	if g.isBlockedLocked() {
 		return
 	}
-	round := g.mu.next
+	round := g.mu.queued
 	if len(round) == 0 {
 		return
 	}
-	g.goLocked(len(round))
+	g.countRoundLocked(len(round))
 	for _, s := range round {
-		g.hand(s)
+		g.submit(s)
 	}
 	clear(round)
-	g.mu.next = round[:0]
+	g.mu.queued = round[:0]
 }

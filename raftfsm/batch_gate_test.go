@@ -6,15 +6,15 @@ import (
 	"time"
 )
 
-func newGate(hand func(sealed)) *gate {
+func newGate(hand func(sealedBatch)) *gate {
 	start := time.Now()
-	return &gate{hand: hand, now: func() time.Duration { return time.Since(start) }}
+	return &gate{submit: hand, now: func() time.Duration { return time.Since(start) }}
 }
 
 // TestGate: batches go in rounds; one that waits can be taken back, one that has gone can not.
 func TestGate(t *testing.T) {
 	var gone []uint64
-	g := newGate(func(s sealed) { gone = append(gone, s.number) })
+	g := newGate(func(s sealedBatch) { gone = append(gone, s.number) })
 	want := func(numbers ...uint64) {
 		t.Helper()
 		if !slices.Equal(gone, numbers) {
@@ -22,7 +22,7 @@ func TestGate(t *testing.T) {
 		}
 	}
 	for n := range uint64(4) {
-		g.pass(sealed{number: n})
+		g.enqueue(sealedBatch{number: n})
 	}
 	want(0)
 	if g.recall(0) {
@@ -31,16 +31,16 @@ func TestGate(t *testing.T) {
 	if !g.recall(2) || g.recall(2) {
 		t.Fatal("a batch that waits is taken back once")
 	}
-	g.arrived(1)
+	g.noteCommitted(1)
 	want(0, 1, 3)
-	g.pass(sealed{number: 2})
-	g.arrived(1)
+	g.enqueue(sealedBatch{number: 2})
+	g.noteCommitted(1)
 	want(0, 1, 3)
-	g.arrived(1)
+	g.noteCommitted(1)
 	want(0, 1, 3, 2)
-	g.pass(sealed{number: 5})
-	g.openIfStuck()
+	g.enqueue(sealedBatch{number: 5})
+	g.resetIfStuck()
 	want(0, 1, 3, 2)
-	g.openIfStuck()
+	g.resetIfStuck()
 	want(0, 1, 3, 2, 5)
 }

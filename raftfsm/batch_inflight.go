@@ -13,42 +13,43 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// inFlight is the register of what was handed to Raft, by number. It has every proposal that has not been applied or
-// answered, and every one that was answered while Raft may still hold it in its queue. It is locked three times per
+// inFlight is the registry of pending proposals, keyed by proposal number. It holds every proposal that is neither
+// applied nor failed, including those that timed out but may still be in Raft's queue. It is locked three times per
 // batch, never per command.
 type inFlight struct {
+	// maximum number of registered proposals
 	limit int
-	empty chan struct{} // closed once the register is closed and nothing is in flight
+	empty chan struct{} // closed once the registry is closed and nothing is in flight
 
 	mu struct {
 		lock.Leaf
-		last     uint64 // number of the last proposal
-		byNumber map[uint64]handed
-		barriers int // and changes of members, under way
-		refused  []refusal
-		closed   bool
-		paused   bool          // an install is under way
-		idle     chan struct{} // closed while paused once nothing is in flight, then nil
-		finished bool          // nobody answers the refused any more
+		lastNumber      uint64 // number of the most recent proposal
+		byNumber        map[uint64]pendingProposal
+		barriers        int // barriers and configuration changes in flight
+		refused         []refusal
+		closed          bool
+		paused          bool          // Raft is being restarted, for example to install a snapshot
+		idle            chan struct{} // while paused: closed and set to nil once nothing is in flight
+		refusalsStopped bool          // refused proposals are no longer collected
 	}
 }
 
-// handed is a proposal in Raft's hands.
-type handed struct {
-	proposal *Proposal        // nil once it was answered
-	touches  engine.Footprint // as the filter has it
-	future   raft.ApplyFuture // nil while raft.Apply is being called
-	since    time.Duration    // when it was proposed, on the clock's real time
-	asked    bool             // whether the asker has the future
+// pendingProposal is the registry's record of a proposal.
+type pendingProposal struct {
+	proposal   *Proposal        // nil once expire has returned it
+	footprint  engine.Footprint // as added to the keyFilter
+	future     raft.ApplyFuture // nil until raft.Apply has returned
+	proposedAt time.Duration    // in the monotonic time of slewedClock
+	watched    bool             // the future was sent to awaitFutures
 }
 
-// refusal is a proposal that never reached Raft.
+// refusal is a proposal that was rejected before it reached Raft, with the error to report.
 type refusal struct {
 	proposal *Proposal
 	err      error
 }
 
-// watchedFuture is a future of Raft whose result decides what the client is answered.
+// watchedFuture is the Raft future of a slow proposal. Its result determines the error that the proposer receives.
 type watchedFuture struct {
 	number uint64
 	future raft.ApplyFuture
@@ -56,12 +57,13 @@ type watchedFuture struct {
 
 func newInFlight(limit int) *inFlight {
 	f := &inFlight{limit: limit, empty: make(chan struct{})}
-	f.mu.byNumber = make(map[uint64]handed, limit)
+	f.mu.byNumber = make(map[uint64]pendingProposal, limit)
 	return f
 }
 
-// add registers a proposal and returns its number, which is never 0.
-func (f *inFlight) add(p *Proposal, touches engine.Footprint, since time.Duration) (number uint64, err error) {
+// add registers a proposal and returns its number, which is never 0. It fails if the registry is closed, paused or
+// full.
+func (f *inFlight) add(p *Proposal, footprint engine.Footprint, proposedAt time.Duration) (number uint64, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.mu.closed {
@@ -73,30 +75,31 @@ func (f *inFlight) add(p *Proposal, touches engine.Footprint, since time.Duratio
 	if len(f.mu.byNumber) >= f.limit {
 		return 0, ErrBusy
 	}
-	f.mu.last++
-	f.mu.byNumber[f.mu.last] = handed{proposal: p, touches: touches, since: since}
-	return f.mu.last, nil
+	f.mu.lastNumber++
+	f.mu.byNumber[f.mu.lastNumber] = pendingProposal{proposal: p, footprint: footprint, proposedAt: proposedAt}
+	return f.mu.lastNumber, nil
 }
 
-// refuse leaves a proposal to the reaper, to be answered with err. It returns false if there is no reaper any more.
+// refuse queues a proposal for the reaper to fail with err. After stopRefusals it returns false, and the caller must
+// complete the proposal.
 func (f *inFlight) refuse(p *Proposal, err error) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.mu.finished {
+	if f.mu.refusalsStopped {
 		return false
 	}
 	f.mu.refused = append(f.mu.refused, refusal{p, err})
 	return true
 }
 
-// finish says that the refused are taken for the last time.
-func (f *inFlight) finish() {
+// stopRefusals makes later calls of refuse fail. It precedes the final takeRefused.
+func (f *inFlight) stopRefusals() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.mu.finished = true
+	f.mu.refusalsStopped = true
 }
 
-// takeRefused empties the list of the refused.
+// takeRefused removes and returns the refused proposals.
 func (f *inFlight) takeRefused() []refusal {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -105,8 +108,8 @@ func (f *inFlight) takeRefused() []refusal {
 	return r
 }
 
-// handedOver notes the future of a proposal, if it has not been applied already.
-func (f *inFlight) handedOver(number uint64, future raft.ApplyFuture) {
+// setFuture records a proposal's future, if the proposal is still registered.
+func (f *inFlight) setFuture(number uint64, future raft.ApplyFuture) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if h, ok := f.mu.byNumber[number]; ok {
@@ -115,30 +118,32 @@ func (f *inFlight) handedOver(number uint64, future raft.ApplyFuture) {
 	}
 }
 
-// take removes a proposal. The caller has to take its footprint out of the filter once the entry is applied, or will not be. If there
-// is none of that number, ok is false. The proposal is nil if it has been answered; otherwise the caller has to call Done.
-func (f *inFlight) take(number uint64) (_ *Proposal, touches engine.Footprint, ok bool) {
-	if number == 0 { // no proposal has it
-		return nil, touches, false
+// take unregisters a proposal; ok is false if the number is unknown. The caller must remove the footprint from the
+// filter once the entry is applied or has failed, and must call Done unless the returned proposal is nil, which means
+// that it has expired.
+func (f *inFlight) take(number uint64) (_ *Proposal, footprint engine.Footprint, ok bool) {
+	if number == 0 { // 0 is never assigned
+		return nil, footprint, false
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	h, ok := f.mu.byNumber[number]
 	if !ok {
-		return nil, touches, false
+		return nil, footprint, false
 	}
 	delete(f.mu.byNumber, number)
-	f.noteEmptyLocked()
-	return h.proposal, h.touches, true
+	f.signalIfEmptyLocked()
+	return h.proposal, h.footprint, true
 }
 
-// expire returns the proposals made before the given time, to be answered; they stay registered, since Raft has them.
+// expire returns the uncompleted proposals made before the given time; the caller must call Done on them. Their numbers
+// stay registered, because Raft may still hold the entries.
 func (f *inFlight) expire(before time.Duration) []*Proposal {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var expired []*Proposal
 	for number, h := range f.mu.byNumber {
-		if h.proposal != nil && h.since < before {
+		if h.proposal != nil && h.proposedAt < before {
 			expired = append(expired, h.proposal)
 			h.proposal = nil
 			f.mu.byNumber[number] = h
@@ -147,22 +152,23 @@ func (f *inFlight) expire(before time.Duration) []*Proposal {
 	return expired
 }
 
-// ask passes the futures of proposals made before the given time to the asker, oldest first, each once.
-func (f *inFlight) ask(before time.Duration, asker chan<- watchedFuture) {
+// watchFutures sends the futures of proposals made before the given time to the channel, oldest first and each only
+// once. It stops when the channel is full.
+func (f *inFlight) watchFutures(before time.Duration, futures chan<- watchedFuture) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var stuck []watchedFuture
 	for number, h := range f.mu.byNumber {
-		if !h.asked && h.future != nil && h.since < before {
+		if !h.watched && h.future != nil && h.proposedAt < before {
 			stuck = append(stuck, watchedFuture{number, h.future})
 		}
 	}
 	slices.SortFunc(stuck, func(a, b watchedFuture) int { return cmp.Compare(a.number, b.number) })
 	for _, q := range stuck {
 		select {
-		case asker <- q:
+		case futures <- q:
 			h := f.mu.byNumber[q.number]
-			h.asked = true
+			h.watched = true
 			f.mu.byNumber[q.number] = h
 		default:
 			return
@@ -170,8 +176,9 @@ func (f *inFlight) ask(before time.Duration, asker chan<- watchedFuture) {
 	}
 }
 
-// hold counts a barrier or a change of members as in flight until release. It returns false if the register is closed or paused.
-func (f *inFlight) hold() bool {
+// beginBarrier counts a barrier or a configuration change as in flight until endBarrier. It returns false if the
+// registry is closed or paused.
+func (f *inFlight) beginBarrier() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.mu.closed || f.mu.paused {
@@ -181,29 +188,29 @@ func (f *inFlight) hold() bool {
 	return true
 }
 
-func (f *inFlight) release() {
+func (f *inFlight) endBarrier() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.mu.barriers--
-	f.noteEmptyLocked()
+	f.signalIfEmptyLocked()
 }
 
-// close refuses what comes from now on.
+// close rejects all further proposals and barriers.
 func (f *inFlight) close() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.mu.closed = true
-	f.noteEmptyLocked()
+	f.signalIfEmptyLocked()
 }
 
-// pause refuses what comes from now on as a replica that does not lead does, until resume. idle is closed once nothing is in
-// flight.
+// pause rejects new barriers and proposals, the latter with ErrNotLeader, until resume. The returned channel is closed
+// once nothing is in flight.
 func (f *inFlight) pause() (idle <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	c := make(chan struct{})
 	f.mu.paused, f.mu.idle = true, c
-	f.noteEmptyLocked()
+	f.signalIfEmptyLocked()
 	return c
 }
 
@@ -213,7 +220,8 @@ func (f *inFlight) resume() {
 	f.mu.paused, f.mu.idle = false, nil
 }
 
-func (f *inFlight) noteEmptyLocked() {
+// signalIfEmptyLocked wakes the callers of pause and waitEmpty if nothing is in flight.
+func (f *inFlight) signalIfEmptyLocked() {
 	if len(f.mu.byNumber) > 0 || f.mu.barriers > 0 {
 		return
 	}
@@ -231,7 +239,7 @@ func (f *inFlight) noteEmptyLocked() {
 	}
 }
 
-// waitEmpty waits, after close, until Raft has answered everything. Answered proposals count even if ctx has ended.
+// waitEmpty waits, after close, until nothing is in flight. It fails only if ctx ends while something still is.
 func (f *inFlight) waitEmpty(ctx context.Context) error {
 	select {
 	case <-f.empty:
@@ -243,7 +251,7 @@ func (f *inFlight) waitEmpty(ctx context.Context) error {
 	if len(f.mu.byNumber)+f.mu.barriers == 0 {
 		return nil
 	}
-	return fmt.Errorf("%d batches and %d barriers or changes of members in flight: %w", len(f.mu.byNumber), f.mu.barriers, context.Cause(ctx))
+	return fmt.Errorf("%d batches and %d barriers or configuration changes in flight: %w", len(f.mu.byNumber), f.mu.barriers, context.Cause(ctx))
 }
 
 func (f *inFlight) len() int {

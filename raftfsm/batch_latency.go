@@ -5,64 +5,70 @@ import (
 	"time"
 )
 
-// commitLatency measures how long entries take from the moment when the leader's log has them until they reach the FSM. For a sole voter that is
-// no time. Otherwise the network and the followers' disks decide.
+// commitLatency samples the time from when an entry is in the leader's log until it reaches the FSM, one round at a
+// time. For a sole voter that time is near zero; otherwise the network and the followers' disks determine it.
 type commitLatency struct {
-	sent, inLog, arrived uint64 // entries
+	submitted, inLog, committed uint64 // cumulative numbers of entries
 
-	stored   time.Duration // when the leader's log had the newest round
-	last     uint64        // the last entry of the round that is being measured; 0: none is
-	began    time.Duration // when the leader's log had it
-	shortest time.Duration // of recent rounds: a busy processor makes some rounds slow, and distance makes all of them slow
-	next     time.Duration // the shortest of those measured since shortest was set
-	measured int
+	lastStoredAt time.Duration // when the latest round reached the leader's log
+	sampleEnd    uint64        // value of submitted at the end of the sampled round; 0 if there is none
+	sampleStart  time.Duration // when the sampled round reached the leader's log, or notStored
+	minLatency   time.Duration // over recent samples: CPU load slows some rounds, but distance slows all
+	windowMin    time.Duration // minimum in the current window of samples
+	// number of samples in the current window
+	windowSamples int
 }
 
 const (
-	// pipelined is the shortest latency from which on rounds are pipelined. On a machine whose processors are all busy, some rounds take less.
-	pipelined = 1500 * time.Microsecond
-	// maxRounds is about how many rounds may be under way then.
+	// minPipelineLatency is the minimum commit latency at which rounds are pipelined. With nearby followers some rounds
+	// are faster than this even when all CPUs are busy.
+	minPipelineLatency = 1500 * time.Microsecond
+	// maxRounds is the approximate number of pipelined rounds in flight.
 	maxRounds = 4
-	// shortest is set after firstRounds, and may grow after every moreRounds.
-	firstRounds, moreRounds = 64, 1024
-	unstored                = time.Duration(math.MinInt64)
+	// minLatency is first set after firstWindow samples. It can rise only at the end of each later window of
+	// sampleWindow samples.
+	firstWindow, sampleWindow = 64, 1024
+	notStored                 = time.Duration(math.MinInt64)
 )
 
-func (l *commitLatency) begin(n int) {
-	if l.sent += uint64(n); l.last == 0 {
-		l.last, l.began = l.sent, unstored
+// noteSubmitted counts a round of n entries, and samples it unless another round is being sampled.
+func (l *commitLatency) noteSubmitted(n int) {
+	if l.submitted += uint64(n); l.sampleEnd == 0 {
+		l.sampleEnd, l.sampleStart = l.submitted, notStored
 	}
 }
 
-func (l *commitLatency) store(n int, now time.Duration) {
-	l.stored = now
-	if l.inLog = min(l.inLog+uint64(n), l.sent); l.last != 0 && l.began == unstored && l.inLog >= l.last {
-		l.began = now
+// noteStored counts n entries that reached the leader's log. The sample starts once the whole sampled round has.
+func (l *commitLatency) noteStored(n int, now time.Duration) {
+	l.lastStoredAt = now
+	if l.inLog = min(l.inLog+uint64(n), l.submitted); l.sampleEnd != 0 && l.sampleStart == notStored && l.inLog >= l.sampleEnd {
+		l.sampleStart = now
 	}
 }
 
-func (l *commitLatency) end(n int, now time.Duration) {
-	if l.arrived = min(l.arrived+uint64(n), l.sent); l.last == 0 || l.arrived < l.last || l.began == unstored {
+// noteCommitted counts n entries that reached the FSM. Once the whole sampled round has, it updates minLatency.
+func (l *commitLatency) noteCommitted(n int, now time.Duration) {
+	if l.committed = min(l.committed+uint64(n), l.submitted); l.sampleEnd == 0 || l.committed < l.sampleEnd || l.sampleStart == notStored {
 		return
 	}
-	l.last = 0
-	if l.measured == 0 {
-		l.next = math.MaxInt64
+	l.sampleEnd = 0
+	if l.windowSamples == 0 {
+		l.windowMin = math.MaxInt64
 	}
-	l.next = min(l.next, now-l.began)
-	l.shortest = min(l.shortest, l.next)
-	if l.measured++; l.measured == moreRounds || l.measured == firstRounds && l.shortest == 0 {
-		l.shortest, l.measured = l.next, 0
+	l.windowMin = min(l.windowMin, now-l.sampleStart)
+	l.minLatency = min(l.minLatency, l.windowMin)
+	if l.windowSamples++; l.windowSamples == sampleWindow || l.windowSamples == firstWindow && l.minLatency == 0 {
+		l.minLatency, l.windowSamples = l.windowMin, 0
 	}
 }
 
-// forget gives up the measurement: Raft may never bring the entries under way to the FSM.
-func (l *commitLatency) forget() { l.inLog, l.arrived, l.last = l.sent, l.sent, 0 }
+// reset abandons the current sample, because Raft may never deliver the entries in flight to the FSM.
+func (l *commitLatency) reset() { l.inLog, l.committed, l.sampleEnd = l.submitted, l.submitted, 0 }
 
-// interval is how long after a round was stored the next one may begin, if rounds are pipelined.
-func (l *commitLatency) interval() time.Duration { return l.shortest / maxRounds }
+// interval returns the minimum time between storing a round and starting the next when rounds are pipelined.
+func (l *commitLatency) interval() time.Duration { return l.minLatency / maxRounds }
 
-// allowsNext says whether the next round may begin while the newest one is under way.
+// allowsNext reports whether another round may start while the latest one is in flight.
 func (l *commitLatency) allowsNext(now time.Duration) bool {
-	return l.shortest >= pipelined && now-l.stored >= l.interval()
+	return l.minLatency >= minPipelineLatency && now-l.lastStoredAt >= l.interval()
 }

@@ -22,37 +22,37 @@ func TestPipelining(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var gone []uint64
-				g := newGate(func(s sealed) { gone = append(gone, s.number) })
-				for range 2 * firstRounds {
-					g.pass(sealed{})
+				g := newGate(func(s sealedBatch) { gone = append(gone, s.number) })
+				for range 2 * firstWindow {
+					g.enqueue(sealedBatch{})
 					time.Sleep(test.sync)
-					g.stored(1)
+					g.noteStored(1)
 					time.Sleep(test.trip)
-					g.arrived(1)
+					g.noteCommitted(1)
 				}
 				gone = nil
-				g.pass(sealed{number: 1})
-				g.pass(sealed{number: 2})
+				g.enqueue(sealedBatch{number: 1})
+				g.enqueue(sealedBatch{number: 2})
 				time.Sleep(test.trip)
 				synctest.Wait()
 				if !slices.Equal(gone, []uint64{1}) {
 					t.Fatalf("%v went while the leader stored the first", gone)
 				}
-				g.stored(1)
+				g.noteStored(1)
 				time.Sleep(test.trip/maxRounds + 1)
 				synctest.Wait()
 				if len(gone) != test.gone {
 					t.Fatalf("%v went while the first was on its way, want %d", gone, test.gone)
 				}
-				g.pass(sealed{number: 3})
-				g.stored(1)
+				g.enqueue(sealedBatch{number: 3})
+				g.noteStored(1)
 				time.Sleep(test.trip/maxRounds + 1)
 				synctest.Wait()
 				if len(gone) != test.later {
 					t.Fatalf("%v went after the second was stored, want %d", gone, test.later)
 				}
 				for range 3 {
-					g.arrived(1)
+					g.noteCommitted(1)
 				}
 				if !slices.Equal(gone, []uint64{1, 2, 3}) {
 					t.Fatalf("gone in the end: %v", gone)
@@ -67,34 +67,34 @@ func TestOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var gone []uint64
 		now := time.Duration(0)
-		g := newGate(func(s sealed) { gone = append(gone, s.number) })
+		g := newGate(func(s sealedBatch) { gone = append(gone, s.number) })
 		g.now = func() time.Duration { return now }
-		for range 2 * firstRounds {
-			g.pass(sealed{})
-			g.stored(1)
+		for range 2 * firstWindow {
+			g.enqueue(sealedBatch{})
+			g.noteStored(1)
 			now += 10 * time.Millisecond
-			g.arrived(1)
+			g.noteCommitted(1)
 		}
 		gone = nil
-		g.pass(sealed{number: 1})
-		g.stored(1)
-		g.pass(sealed{number: 2})
+		g.enqueue(sealedBatch{number: 1})
+		g.noteStored(1)
+		g.enqueue(sealedBatch{number: 2})
 		now += 10 * time.Millisecond // the gate's timer has not run yet
-		g.pass(sealed{number: 3})
+		g.enqueue(sealedBatch{number: 3})
 		if !slices.Equal(gone, []uint64{1, 2, 3}) {
 			t.Errorf("gone: %v", gone)
 		}
-		g.stored(2)
-		if !g.holdBy(7) {
+		g.noteStored(2)
+		if !g.acquireHold(7) {
 			t.Fatal("it is held")
 		}
-		g.pass(sealed{number: 4})
-		g.pass(sealed{number: 5, first: true})
-		if !g.letGo(7) {
+		g.enqueue(sealedBatch{number: 4})
+		g.enqueue(sealedBatch{number: 5, jumpQueue: true})
+		if !g.releaseHold(7) {
 			t.Fatal("it was held")
 		}
 		now += 10 * time.Millisecond
-		g.pass(sealed{number: 6})
+		g.enqueue(sealedBatch{number: 6})
 		if !slices.Equal(gone, []uint64{1, 2, 3, 5, 4, 6}) {
 			t.Errorf("gone: %v", gone)
 		}
@@ -105,30 +105,30 @@ func TestOrder(t *testing.T) {
 // TestReaperAndLongCommits: the reaper looks several times while a round is under way, and neither spoils the measurement nor misleads a handover.
 func TestReaperAndLongCommits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := newGate(func(sealed) {})
-		for range 2 * firstRounds {
-			g.pass(sealed{})
-			g.stored(1)
-			g.pass(sealed{})
+		g := newGate(func(sealedBatch) {})
+		for range 2 * firstWindow {
+			g.enqueue(sealedBatch{})
+			g.noteStored(1)
+			g.enqueue(sealedBatch{})
 			for range 4 {
 				time.Sleep(20 * time.Millisecond)
-				g.openIfStuck()
+				g.resetIfStuck()
 			}
-			g.arrived(1)
-			g.stored(1)
+			g.noteCommitted(1)
+			g.noteStored(1)
 			time.Sleep(80 * time.Millisecond)
-			g.arrived(1)
+			g.noteCommitted(1)
 		}
-		if !g.pipelines.Load() || g.mu.latency.shortest < 50*time.Millisecond {
-			t.Errorf("commits take %v", g.mu.latency.shortest)
+		if !g.pipelining.Load() || g.mu.latency.minLatency < 50*time.Millisecond {
+			t.Errorf("commits take %v", g.mu.latency.minLatency)
 		}
-		g.pass(sealed{})
-		g.hold()
-		g.pass(sealed{})
+		g.enqueue(sealedBatch{})
+		g.beginTransfer()
+		g.enqueue(sealedBatch{})
 		for range 3 {
-			g.openIfStuck()
+			g.resetIfStuck()
 		}
-		if g.isEmpty() {
+		if g.isDrained() {
 			t.Error("the gate forgets what is under way while the leadership is handed over")
 		}
 		time.Sleep(time.Minute)
@@ -139,26 +139,26 @@ func TestReaperAndLongCommits(t *testing.T) {
 func TestBusyProcessorIsNoDistance(t *testing.T) {
 	var w commitLatency
 	now := time.Duration(0)
-	for i := range 5 * moreRounds {
-		w.begin(1)
-		w.store(1, now)
+	for i := range 5 * sampleWindow {
+		w.noteSubmitted(1)
+		w.noteStored(1, now)
 		took := 10 * time.Millisecond
 		if i%50 == 0 {
 			took = time.Millisecond
 		}
 		now += took
-		w.end(1, now)
-		if i > firstRounds && w.shortest != time.Millisecond {
-			t.Fatalf("after %d rounds the shortest latency is %v", i+1, w.shortest)
+		w.noteCommitted(1, now)
+		if i > firstWindow && w.minLatency != time.Millisecond {
+			t.Fatalf("after %d rounds the shortest latency is %v", i+1, w.minLatency)
 		}
 	}
-	for range 2 * moreRounds { // a follower has moved
-		w.begin(1)
-		w.store(1, now)
+	for range 2 * sampleWindow { // a follower has moved
+		w.noteSubmitted(1)
+		w.noteStored(1, now)
 		now += 3 * time.Millisecond
-		w.end(1, now)
+		w.noteCommitted(1, now)
 	}
-	if w.shortest != 3*time.Millisecond {
-		t.Fatalf("the shortest latency is %v", w.shortest)
+	if w.minLatency != 3*time.Millisecond {
+		t.Fatalf("the shortest latency is %v", w.minLatency)
 	}
 }

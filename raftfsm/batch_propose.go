@@ -6,57 +6,58 @@ import (
 	"github.com/larder-db/larder/engine"
 )
 
-// Proposal is a batch on its way through the log. The caller owns and pools it; between Propose and Done it is the
-// group's.
+// Proposal is a request to append a batch to the log and apply it. The caller allocates it and may reuse it, but the
+// group owns it between Propose and Done.
 type Proposal struct {
-	// Batch is what is proposed. It may be empty: then it is a barrier that costs an entry.
+	// Batch holds the commands. An empty batch still takes an entry, and acts as a barrier.
 	Batch *engine.Batch
-	// Loop names the event loop, for the entry's origin.
+	// Loop identifies the proposing event loop in the entry's origin.
 	Loop uint32
-	// Done is called exactly once. The goroutine that applies calls it with nil, right after the replies are complete;
-	// another one calls it with an error. It is never called from within Propose, unless the group is closed. It must
-	// not wait for the group, and after it the group uses neither the proposal nor its Replies any more. After
-	// ErrIndeterminate, though, Raft may still read the entry's bytes: drop the batch then, do not Reset it for its next
-	// use.
+	// Done is called exactly once: with nil by the FSM goroutine as soon as the replies are complete, or with an error,
+	// usually by another goroutine. Propose itself calls it only if the group is closed. Done must not block on the
+	// group. Afterwards the group uses neither the proposal nor its Replies. After ErrIndeterminate, however, Raft may
+	// still read the entry's bytes, so the batch must be dropped rather than Reset and reused.
 	Done func(p *Proposal, err error)
 
-	number uint64 // while it is the group's; 0: it was refused
-	first  bool   // it goes before all that wait in the gate
-	index  uint64 // of its entry, once that is applied
-	term   uint64 // likewise
+	number    uint64 // key in the inFlight registry; 0 if the proposal was refused
+	jumpQueue bool   // goes to the front of the gate's queue
+	index     uint64 // of the entry; set once it is applied
+	term      uint64 // of the entry; set once it is applied
 }
 
-// Propose stamps the batch's entry, registers it and hands it to Raft. It never waits. This is the only place that
-// calls raft.Apply.
+// Propose stamps the batch's entry with the clock and a random seed, registers it and queues it for Raft. It does not
+// wait for the result, which is passed to p.Done.
 func (g *Group) Propose(p *Proposal) {
-	f := g.filter.of(p.Batch)
-	g.order.Lock()
-	defer g.order.Unlock()
+	f := g.filter.footprint(p.Batch)
+	g.proposeMu.Lock()
+	defer g.proposeMu.Unlock()
 	g.propose(p, f)
 }
 
-// ProposeJudged is Propose for a batch some of whose commands depend on what was proposed before it. judge may change them in place while
-// nobody else can propose anything. It must not wait, nor call the group. term is LeaderTerm.
+// ProposeJudged is Propose for a batch with commands that depend on earlier proposals. It first calls judge with
+// LeaderTerm while all other proposals are blocked. judge may modify the commands in place, and must not block or call
+// the group.
 func (g *Group) ProposeJudged(p *Proposal, judge func(term uint64)) {
-	f := g.filter.of(p.Batch)
-	g.order.Lock()
-	defer g.order.Unlock()
+	f := g.filter.footprint(p.Batch)
+	g.proposeMu.Lock()
+	defer g.proposeMu.Unlock()
 	judge(g.LeaderTerm())
 	g.propose(p, f)
 }
 
-// propose is called with order held, so that batches go to Raft in the order in which the filter learns of them.
+// propose registers, seals and queues a batch, or arranges for it to fail. The caller holds proposeMu, so that batches
+// reach Raft in the order in which they enter the filter.
 func (g *Group) propose(p *Proposal, f engine.Footprint) {
 	now, since := g.clock.read(g.opts.Engine.Clock())
 	number, err := uint64(0), ErrNotLeader
 	switch {
-	case p.Batch.EntrySize() > g.opts.MaxEntry: // Raft gives up its leadership when the log refuses an entry
+	case p.Batch.EntrySize() > g.opts.MaxEntry: // Raft would step down if the log rejected the entry
 		err = ErrTooLarge
 	case g.State() == raft.Leader:
 		number, err = g.inFlight.add(p, f, since)
 	}
 	if err != nil {
-		p.number = 0 // it may have one of another group, or of an earlier opening, which Recall would find here
+		p.number = 0 // a stale number from another Group could make Recall match the wrong batch
 		if !g.inFlight.refuse(p, err) {
 			p.Done(p, ErrClosed)
 		}
@@ -71,30 +72,31 @@ func (g *Group) propose(p *Proposal, f engine.Footprint) {
 		Origin: engine.Origin{Node: g.opts.Opening, Loop: p.Loop, Group: g.opts.Group, Batch: number},
 	})
 	p.number = number
-	g.gate.pass(sealed{number, entry, p.first}) // from here on p may be done already, and in use again
+	g.gate.enqueue(sealedBatch{number, entry, p.jumpQueue}) // from here on p may already be done and reused
 }
 
-// Recall takes a proposal back that still waits for the round before it. Then the batch belongs to the caller again, which may add to
-// it and propose it anew, and Done is not called for it. It returns false if the proposal has gone to Raft or is done. Only the
-// proposer may call this, and only before Done. So commands that arrive during a sync go with the next one, in one entry.
+// Recall withdraws a proposal that is still queued for the next round. On success Done is not called, and the caller
+// owns the batch again and may extend it and propose it again. This lets commands that arrive during a sync share one
+// entry in the next. Recall returns false if the proposal was already submitted to Raft or completed. Only the proposer
+// may call it, and only before Done.
 func (g *Group) Recall(p *Proposal) bool {
 	if !g.gate.recall(p.number) {
 		return false
 	}
 	taken, f, ok := g.inFlight.take(p.number)
 	if ok {
-		g.landed(f)
+		g.batchFinished(f)
 	}
 	return taken != nil
 }
 
-// toRaft is the gate's way out.
-func (g *Group) toRaft(s sealed) {
+// submitToRaft passes a batch from the gate to Raft and records its future. It is the only caller of raft.Apply.
+func (g *Group) submitToRaft(s sealedBatch) {
 	future := g.raft().Apply(s.entry, 0)
-	g.inFlight.handedOver(s.number, future)
+	g.inFlight.setFuture(s.number, future)
 }
 
-// wakeUp fills a channel of one place.
+// wakeUp signals a channel of capacity one without blocking.
 func wakeUp(c chan struct{}) {
 	select {
 	case c <- struct{}{}:

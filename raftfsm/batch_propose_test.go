@@ -24,7 +24,7 @@ func TestRefusedProposalIsNoOther(t *testing.T) {
 		p.Batch.AddWrite(row, 0, [][]byte{[]byte(command)})
 		n.group.Propose(p)
 	}
-	second.group.gate.hold()
+	second.group.gate.beginTransfer()
 	waits := second.propose("waits")
 	for p.number != waits.p.number {
 		propose(first, "x")
@@ -40,7 +40,7 @@ func TestRefusedProposalIsNoOther(t *testing.T) {
 	if err := <-done; !errors.Is(err, ErrTooLarge) {
 		t.Errorf("it ends with %v", err)
 	}
-	second.group.gate.release()
+	second.group.gate.endTransfer()
 	if err := waits.wait(t); err != nil {
 		t.Errorf("the one that waits ends with %v", err)
 	}

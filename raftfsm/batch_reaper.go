@@ -8,14 +8,15 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// idleLooks is how many times longer the reaper sleeps while nothing is in flight: many idle shards should cost little.
-const idleLooks = 4
+// idleReapFactor multiplies the reaper's interval while nothing is in flight, to keep idle shards cheap.
+const idleReapFactor = 4
 
-// reap answers what the FSM does not: proposals that were refused, those whose entry Raft has given up, and those that
-// take too long. In the normal case it has nothing to do, and nothing wakes it for a batch.
-func (g *Group) reap() {
-	often := max(g.opts.Timeouts.Stuck/2, time.Millisecond)
-	timer := time.NewTimer(often)
+// runReaper periodically fails the proposals that the FSM will not complete: those that were refused, that Raft
+// dropped, or that timed out. It also checks for disk stalls and for the end of suspected log loss. Successful batches
+// never wake it. It runs until the group stops.
+func (g *Group) runReaper() {
+	interval := max(g.opts.Timeouts.Stuck/2, time.Millisecond)
+	timer := time.NewTimer(interval)
 	defer timer.Stop()
 	stalled := false
 	for {
@@ -25,21 +26,24 @@ func (g *Group) reap() {
 		case <-g.stop:
 			return
 		}
-		stalled = g.lookAtDisk(stalled)
-		g.settleMemory()
+		stalled = g.checkDiskStall(stalled)
+		g.recheckSuspicion()
 		g.reapOnce(stalled)
-		if stalled || g.inFlight.len() > 0 || g.proof.isAwaited() {
-			timer.Reset(often)
+		if stalled || g.inFlight.len() > 0 || g.confirmer.hasWaiters() {
+			timer.Reset(interval)
 		} else {
-			timer.Reset(idleLooks * often)
+			timer.Reset(idleReapFactor * interval)
 		}
 	}
 }
 
+// reapOnce unblocks a stuck gate, retries and expires leadership confirmations, fails refused and timed-out proposals,
+// and passes the futures of slow ones to awaitFutures. If the disk is stalled, it fails all pending proposals and
+// confirmations.
 func (g *Group) reapOnce(stalled bool) {
-	g.gate.openIfStuck()
-	g.proof.askAllVoters()
-	g.proof.expire(g.opts.Uptime() - g.opts.Timeouts.Proof)
+	g.gate.resetIfStuck()
+	g.confirmer.probeAllIfSlow()
+	g.confirmer.expire(g.opts.Uptime() - g.opts.Timeouts.Proof)
 	for _, r := range g.inFlight.takeRefused() {
 		r.proposal.Done(r.proposal, r.err)
 	}
@@ -48,7 +52,7 @@ func (g *Group) reapOnce(stalled bool) {
 	if g.raft().State() != raft.Leader {
 		stuck = math.MaxInt64
 	}
-	g.inFlight.ask(stuck, g.futures)
+	g.inFlight.watchFutures(stuck, g.futures)
 	before := now - g.opts.Timeouts.Proposal
 	err := fmt.Errorf("%w: not committed within %v", ErrIndeterminate, g.opts.Timeouts.Proposal)
 	if stalled {
@@ -56,26 +60,26 @@ func (g *Group) reapOnce(stalled bool) {
 	}
 	expired := g.inFlight.expire(before)
 	if stalled {
-		g.proof.leadershipMayHaveChanged()
+		g.confirmer.leadershipMayHaveChanged()
 	}
 	for _, p := range expired {
 		p.Done(p, err)
 	}
 }
 
-// askFutures waits for the answers of Raft that the reaper wants to know, one after the other. Raft answers in about the
-// order in which it was asked.
-func (g *Group) askFutures() {
+// awaitFutures waits for the futures that the reaper sends it, and fails each proposal that the FSM has not completed
+// by the time its future resolves. Waiting for one at a time suffices, because Raft resolves them roughly in order.
+func (g *Group) awaitFutures() {
 	for {
 		select {
 		case q := <-g.futures:
-			err := g.answer(q.future)
+			err := g.awaitFuture(q.future)
 			if err != nil {
-				g.gate.open()
+				g.gate.reset()
 			}
 			p, f, ok := g.inFlight.take(q.number)
 			if ok {
-				g.landed(f)
+				g.batchFinished(f)
 			}
 			if p != nil {
 				p.Done(p, proposalError(err))
@@ -86,9 +90,10 @@ func (g *Group) askFutures() {
 	}
 }
 
-// answerAll answers whatever is left, once Raft has stopped.
-func (g *Group) answerAll(err error) {
-	g.inFlight.finish()
+// failRemaining fails all pending proposals with err, and all refused ones with their own errors. Raft must have
+// stopped.
+func (g *Group) failRemaining(err error) {
+	g.inFlight.stopRefusals()
 	for _, p := range g.inFlight.expire(math.MaxInt64) {
 		p.Done(p, err)
 	}

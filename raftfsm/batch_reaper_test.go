@@ -284,7 +284,7 @@ func TestClosingLate(t *testing.T) {
 		}
 	}
 	f := newInFlight(1)
-	f.hold()
+	f.beginBarrier()
 	f.close()
 	if err := f.waitEmpty(late); err == nil {
 		t.Error("a barrier is under way, and nobody says so")

@@ -6,51 +6,51 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// slewedClock is the shard's clock: entries are stamped with it, and reads judge times to live by it. It never goes
-// back. While the machine runs undisturbed it is the wall clock. When the wall clock leaps, it slews:
+// slewedClock is the shard's clock. Entries are stamped with it, and reads check TTLs against it. It never goes
+// backward. Normally it equals the wall clock; when the wall clock jumps, it slews:
 //
-//   - ahead by up to a second: it follows at once.
-//   - ahead by more: it runs at one and a half times real time until it has caught up. So an hour's leap does not let
-//     an hour's times to live end in one moment.
-//   - back, or behind an applied stamp (an earlier leader's clock was fast): it runs at half of real time until the wall
-//     clock has caught up. So time never stands still for a time to live.
+//   - After a forward jump of up to a second, it follows immediately.
+//   - After a larger forward jump, it runs at 1.5 times real time until it has caught up, so that a jump of an hour
+//     does not expire an hour's worth of keys at once.
+//   - After a backward jump, or when an applied timestamp is ahead (an earlier leader's clock was fast), it runs at
+//     half of real time until the wall clock has caught up, so that TTLs keep counting down.
 //
-// Real time is the monotonic reading of the clock that is handed in; where there is none, leaps cannot be told from
-// time that passed.
+// Real time is the monotonic reading of the source. Without one, jumps cannot be distinguished from elapsed time.
 type slewedClock struct {
 	source func() time.Time
-	shift  func(time.Time) time.Duration // of the wall clock only; may be nil
+	shift  func(time.Time) time.Duration // offset of the wall clock, not of real time; may be nil
 	node   *NodeClock
-	own    slewing
+	state  slewState
 }
 
-// NodeClock is a node's wall clock, slewed like a shard's. A replica's clock starts from it, or from the wall clock if that is
-// earlier. Otherwise a replica that is opened after a leap ahead would take the whole leap, and pass it on to its shard as a leader. The
-// replicas of a node share one, and advance it. The zero value starts from the wall clock at its first reading.
-type NodeClock struct{ slewing slewing }
+// NodeClock is a node's wall clock, slewed like a shard's clock. The node's replicas share and advance it. A replica's
+// clock starts at the earlier of the NodeClock and the wall clock. Otherwise a replica opened after a forward jump
+// would take the whole jump at once, and impose it on its shard as leader. The zero value starts at the wall clock on
+// first use.
+type NodeClock struct{ state slewState }
 
-// slewing is the state of a clock that slews.
-type slewing struct {
-	mu      lock.Leaf
-	started bool
-	first   time.Time     // reading of the machine's clock
-	real    time.Duration // monotonic time since first, at the last reading
-	now     int64         // Unix nanoseconds
+// slewState is the state of a slewed clock.
+type slewState struct {
+	mu           lock.Leaf
+	started      bool
+	firstReading time.Time     // first reading of the system clock
+	elapsed      time.Duration // monotonic time from firstReading to the latest reading
+	now          int64         // Unix nanoseconds
 }
 
-// followAtOnce is the greatest leap ahead that is not slewed.
-const followAtOnce = time.Second
+// maxUnslewedJump is the largest forward jump that the clock follows immediately.
+const maxUnslewedJump = time.Second
 
-// newSlewedClock starts a clock from the node's. shift may be nil.
+// newSlewedClock returns a clock that starts at the earlier of the node's clock and the wall clock. shift may be nil.
 func newSlewedClock(source func() time.Time, shift func(time.Time) time.Duration, node *NodeClock) *slewedClock {
 	c := &slewedClock{source: source, shift: shift, node: node}
-	t, wall := c.machine()
-	c.own.advance(t, c.advanceNode(t, wall), 0)
+	t, wall := c.readSource()
+	c.state.advance(t, c.advanceNode(t, wall), 0)
 	return c
 }
 
-// machine reads the machine's clock. wall is in Unix nanoseconds.
-func (c *slewedClock) machine() (t time.Time, wall int64) {
+// readSource returns the system time, and the shifted wall clock in Unix nanoseconds.
+func (c *slewedClock) readSource() (t time.Time, wall int64) {
 	t = c.source()
 	wall = t.UnixNano()
 	if c.shift != nil {
@@ -59,45 +59,49 @@ func (c *slewedClock) machine() (t time.Time, wall int64) {
 	return t, wall
 }
 
-// advanceNode advances the node's clock, and returns the earlier of it and the wall clock. A leap back may be the correction of a
-// clock that was ahead, and keys must not expire by that one.
+// advanceNode advances the node's clock and returns the earlier of it and the wall clock. A backward jump may correct a
+// clock that was ahead, and keys must not expire by the uncorrected time.
 func (c *slewedClock) advanceNode(t time.Time, wall int64) int64 {
-	now, _ := c.node.slewing.advance(t, wall, 0)
+	now, _ := c.node.state.advance(t, wall, 0)
 	return min(now, wall)
 }
 
-// tick advances both clocks, and returns the real time since the first reading. It has to be called often, since a leap counts as made
-// right after the previous reading. A replica that was opened while the wall clock was behind catches up with the node's clock here.
+// tick advances the shard's and the node's clock, and returns the monotonic time since the first reading. It must be
+// called often, because a jump is assumed to have happened right after the previous reading. It also lets a replica
+// that was opened while the wall clock was behind catch up with the node's clock.
 func (c *slewedClock) tick() (since time.Duration) {
-	t, wall := c.machine()
-	_, since = c.own.advance(t, wall, c.advanceNode(t, wall))
+	t, wall := c.readSource()
+	_, since = c.state.advance(t, wall, c.advanceNode(t, wall))
 	return since
 }
 
-// read returns the clock in Unix milliseconds, at least floor, and the real time since the first reading.
+// read advances the clock to at least floor and returns it, both in Unix milliseconds, along with the monotonic time
+// since the first reading.
 func (c *slewedClock) read(floor int64) (now int64, since time.Duration) {
-	t, wall := c.machine()
-	now, since = c.own.advance(t, wall, floor*int64(time.Millisecond))
+	t, wall := c.readSource()
+	now, since = c.state.advance(t, wall, floor*int64(time.Millisecond))
 	return now / int64(time.Millisecond), since
 }
 
-// advance moves the clock to the moment t, and at least to floor. wall, floor and now are Unix nanoseconds.
-func (s *slewing) advance(t time.Time, wall, floor int64) (now int64, since time.Duration) {
+// advance slews the clock for the time elapsed until reading t, and raises it to at least floor. It returns the new
+// value and the monotonic time since the first reading. wall, floor and now are Unix nanoseconds.
+func (s *slewState) advance(t time.Time, wall, floor int64) (now int64, since time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.started {
-		s.started, s.first, s.now = true, t, wall
+		s.started, s.firstReading, s.now = true, t, wall
 	}
-	s.now = max(slew(s.now, wall, t.Sub(s.first)-s.real), floor)
-	s.real = max(s.real, t.Sub(s.first)) // readings of two goroutines may arrive in the wrong order
-	return s.now, s.real
+	s.now = max(slew(s.now, wall, t.Sub(s.firstReading)-s.elapsed), floor)
+	s.elapsed = max(s.elapsed, t.Sub(s.firstReading)) // concurrent readings may arrive out of order
+	return s.now, s.elapsed
 }
 
-// slew moves the clock on by the real time that has passed, towards the wall clock. All but passed are Unix nanoseconds.
+// slew returns the value of a clock that read now, after passed has elapsed and the wall clock reads wall. See
+// slewedClock for the rules. now, wall and the result are Unix nanoseconds.
 func slew(now, wall int64, passed time.Duration) int64 {
 	passed = max(passed, 0)
 	switch ahead := wall - now - int64(passed); {
-	case ahead > int64(followAtOnce):
+	case ahead > int64(maxUnslewedJump):
 		return min(wall, now+int64(passed)+int64(passed)/2)
 	case ahead >= 0:
 		return wall

@@ -41,7 +41,7 @@ func TestSlewNeverGoesBackNorTooFast(t *testing.T) {
 			passed := time.Duration(rapid.Int64Range(0, 1<<35).Draw(t, "passed"))
 			wall += int64(passed) + rapid.SampledFrom([]int64{0, 0, 0, -1 << 40, 1 << 40, 1 << 20}).Draw(t, "leap")
 			next := slew(now, wall, passed)
-			if next < now || next-now > int64(passed)+max(int64(passed)/2, int64(followAtOnce)) {
+			if next < now || next-now > int64(passed)+max(int64(passed)/2, int64(maxUnslewedJump)) {
 				t.Fatalf("from %d to %d in %d", now, next, passed)
 			}
 			if next > wall && next-now > int64(passed)/2+1 {

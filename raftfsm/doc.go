@@ -1,45 +1,47 @@
-// Package raftfsm makes one shard of the data a Raft group over the stock hashicorp/raft. Its files are grouped by prefix:
+// Package raftfsm replicates one shard as a Raft group, using an unmodified hashicorp/raft. Its files are grouped by
+// prefix:
 //
-//	group     the group itself: opening, configuration, recovery
-//	batch     a batch on its way: proposed, in flight, applied, answered
-//	log       the log as Raft reads and writes it, and how long entries are kept
-//	leader    leadership: its proof for reads, and handing it over
-//	vote      what a replica must remember of its term and votes, and what it does if it may have forgotten
+//	group     opening, membership changes and recovery of the group
+//	batch     proposing, tracking, applying and completing batches
+//	log       Raft's view of the log, and log retention
+//	leader    leadership confirmation for reads, and leadership transfer
+//	vote      persistent terms and votes, and voting after possible log loss
 //	net       messages between replicas
-//	snapshot  checkpoints, and sending them to followers that need them
+//	snapshot  checkpoints, and sending them to followers as snapshots
 //
-// A batch goes through it like this:
+// A batch takes this path:
 //
-//	event loop      Propose: stamp the entry, register the batch under its number, raft.Apply (the one call site)
-//	raft, main      StoreLogs (logStore): start the fills of the entry's keys, write and sync
-//	raft, FSM       ApplyBatch (fsm): take the batch from the register by its number, Engine.Apply writes the replies
-//	raft, FSM       Proposal.Done: the batch is the event loop's again
+//	event loop      Propose: stamp the entry, register the batch under its number, raft.Apply (the only call site)
+//	raft, main      logStore.StoreLogs: start prefetching the entry's keys, write and sync
+//	raft, FSM       fsm.ApplyBatch: take the batch from the registry; Engine.Apply writes the replies
+//	raft, FSM       Proposal.Done: return the batch to the event loop
 //
 // Invariants:
 //
-//   - A batch is in the register from Propose until it is taken out, and Done is called. The FSM does that before
-//     it applies the entry, or the reaper with an error. So Done is called once, and an entry that is applied after the
-//     reaper has answered finds no batch and is applied without replies.
-//   - Propose never waits. A batch that was handed to Raft and may still be in Raft's queue counts as in flight, and
-//     fewer than that queue holds are let in.
-//   - The store is the state. Raft's snapshot store only lists the store's last checkpoint, and Raft never restores from
-//     it. Entries at or below that checkpoint are never applied again, and the log keeps the entry at it.
-//   - A follower that needs more than the log has is sent that checkpoint (snapshot_send.go) on a connection of its own. Its store is
-//     replaced, and its log emptied, between two instances of the stock library (snapshot_install.go, snapshot_instance.go); the group, its
-//     register and its transport stay. The leader's log keeps the entries that the follower needs next (log_retain.go).
-//   - A checkpoint carries exactly the index, the term and the configuration that Raft gave to SnapshotStore.Create. The
-//     log is on stable storage up to there before it is committed.
+//   - A batch stays in the inFlight registry from Propose until either the FSM takes it, before applying its entry, or
+//     the reaper takes it to fail it. Only the taker calls Done, so Done is called once. An entry that commits after
+//     the reaper has failed its batch is applied without replies.
+//   - Propose never waits for Raft. A batch that may still be in Raft's queue counts as in flight, and the limit on
+//     batches in flight is below the capacity of that queue.
+//   - The store is the state. Raft's snapshot store only lists the store's last checkpoint, whose index is called A,
+//     and Raft never restores from it. Entries at or below A are never applied again, and the log keeps the entry at A.
+//   - A follower that needs entries which the log no longer has is sent that checkpoint on a separate connection
+//     (snapshot_send.go). The follower stops its Raft instance, replaces its store, empties its log and starts a new
+//     instance (snapshot_install.go, snapshot_instance.go); the Group, its registry and its transport persist. The
+//     leader retains the entries that the follower needs next (log_retain.go).
+//   - A checkpoint records exactly the index, term and configuration that Raft passed to SnapshotStore.Create. The log
+//     is synced up to that index before the checkpoint is committed.
 //
-// The sentry (net_sentry.go) stands between Raft and its transport, which is a Loopback or a Network. Reads wait for a
-// proof of leadership (leader_proof.go), which comes from what the sentry sees of the traffic.
+// The sentry (net_sentry.go) sits between Raft and its transport, which is a Loopback or a Network. Reads wait for a
+// leadership confirmation (leader_proof.go), which is derived from the traffic that the sentry observes.
 //
-// Goroutines of a group, besides Raft's own and the stock transport's:
+// A group runs these goroutines in addition to those of Raft and its transport:
 //
-//	leader.go         watchLeadership; prove, for each new leadership; electSelfNow
-//	leader_proof.go   ask, for each voter that is being asked
-//	batch_reaper.go   reap, askFutures
-//	net_sentry.go     receive; one for each vote that has to be marked
-//	net_pipeline.go   relay, for each pipeline
+//	leader.go          watchLeadership; commitBarrier, for each term as leader; electSelfNow
+//	leader_proof.go    probe, for each voter that is being probed
+//	batch_reaper.go    runReaper, awaitFutures
+//	net_sentry.go      receiveLoop; one for each vote response that must be marked suspect
+//	net_pipeline.go    relayResponses, for each pipeline
 //
-// Close waits for all of them, and for goroutines that serve snapshots.
+// Close waits for all of them, and for the goroutines that receive snapshots.
 package raftfsm

@@ -13,14 +13,14 @@ import (
 func TestVotesWaitForTheGroup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var asked atomic.Int32
-		s := newSentry(newTap("a"), &proof{})
-		s.memory = &memory{}
-		s.ballots.others = func() int {
+		s := newSentry(newTap("a"), &confirmer{})
+		s.lossGuard = &lossGuard{}
+		s.ballots.otherVoters = func() int {
 			asked.Add(1)
 			return 1
 		}
 		i := &instance{ready: make(chan struct{}), context: t.Context()}
-		l := &lentTransport{sentry: s, instance: i}
+		l := &instanceTransport{sentry: s, instance: i}
 		go func() { _ = l.RequestVote("b", "b", &raft.RequestVoteRequest{}, &raft.RequestVoteResponse{}) }()
 		go func() { _ = l.RequestPreVote("b", "b", &raft.RequestPreVoteRequest{}, &raft.RequestPreVoteResponse{}) }()
 		synctest.Wait()

@@ -9,34 +9,36 @@ import (
 	"github.com/larder-db/larder/aof"
 )
 
-// The errors of a proposal. Only ErrIndeterminate leaves open whether the batch was, or will be, applied; after each of the others it
-// is certain that it never is.
+// Errors passed to Proposal.Done. After ErrIndeterminate the batch may or may not be applied; after any other error it
+// never is.
 var (
-	// ErrNotLeader says that this node does not lead the group: redirect or forward.
+	// ErrNotLeader means that this node does not lead the group. The caller should redirect or forward the request.
 	ErrNotLeader = errors.New("not the leader of the shard")
-	// ErrBusy says that more batches are in flight than Raft's queue takes.
+	// ErrBusy means that the limit on batches in flight has been reached.
 	ErrBusy = errors.New("too many batches in flight")
-	// ErrClosed says that the group is being closed.
+	// ErrClosed means that the group is closing or closed.
 	ErrClosed = errors.New("the shard's group is closed")
-	// ErrIndeterminate says that the batch may or may not have been, or yet be, applied.
+	// ErrIndeterminate means that the batch may have been applied, or may be applied later.
 	ErrIndeterminate = errors.New("outcome unknown")
 )
 
-// ErrBehind says that a checkpoint cannot be taken yet: the log has a change of members that this replica has not come to.
+// ErrBehind means that a checkpoint cannot be taken now: the replica has not yet applied a configuration change in its
+// log, or its Raft instance is about to stop.
 var ErrBehind = errors.New("the replica has to catch up first")
 
-// ErrNoRoom says that the batch could not be stored, for want of room on the disk, and so never is applied.
+// ErrNoRoom means that the batch could not be stored because the disk is full. It is never applied.
 var ErrNoRoom = errors.New("no room on the disk")
 
-// ErrTooLarge says that the batch is larger than an entry of the log may be, and so never is applied.
+// ErrTooLarge means that the batch exceeds the maximum size of a log entry. It is never applied.
 var ErrTooLarge = aof.ErrTooLarge
 
-// MaxEntry bounds a batch's entry, bytes: no log takes more.
+// MaxEntry is the size in bytes of the largest entry that the log accepts.
 const MaxEntry = aof.MaxEntrySize
 
 var errStalled = errors.New("the disk does not answer")
 
-// proposalError maps the error of a Raft future to what a proposer may conclude from it.
+// proposalError maps the result of the Raft future of a proposal that the FSM did not complete to the error for
+// Proposal.Done.
 func proposalError(err error) error {
 	switch {
 	case err == nil:
@@ -44,7 +46,7 @@ func proposalError(err error) error {
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress),
 		errors.Is(err, raft.ErrEnqueueTimeout):
 		return ErrNotLeader
-	case errors.Is(err, aof.ErrNoRoom): // none of it was written, and what is not in the log here is sent to nobody
+	case errors.Is(err, aof.ErrNoRoom): // nothing was written, and a leader replicates only entries in its own log
 		return fmt.Errorf("%w: %w", ErrNoRoom, err)
 	case errors.Is(err, ErrTooLarge): // likewise
 		return err

@@ -19,7 +19,7 @@ func FuzzStable(f *testing.F) {
 			if sound {
 				must(t, g.write(name, contents))
 			} else {
-				must(t, m.put(g.key(name), contents))
+				must(t, m.put(g.recordKey(name), contents))
 			}
 		}
 		_, err := g.Get(keyCandidate)

@@ -12,119 +12,119 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// Group is this node's replica of one shard. Its methods may be called by any goroutine.
+// Group is this node's replica of one shard. It is safe for concurrent use.
 type Group struct {
-	opts     Options
-	running  atomic.Pointer[instance] // never nil
-	changes  chan bool                // of leadership, from Raft
-	pins     logPins
-	archive  atomic.Pointer[archivePin]
-	loans    loans
-	kept     atomic.Int64 // bytes of the log below the last checkpoint
-	inFlight *inFlight
-	gate     gate
-	clock    *slewedClock
-	filter   filter
-	order    lock.Mutex[orderLock] // held while a batch is registered and passes the gate
-	sentry   *sentry
-	stable   raft.StableStore // as Raft sees it
-	proof    *proof
-	memory   *memory
-	disk     disk
+	opts          Options
+	running       atomic.Pointer[instance] // the current Raft instance; never nil once Open has returned
+	leaderChanges chan bool                // Raft's NotifyCh; any value makes watchLeadership check again
+	pins          logPins
+	archive       atomic.Pointer[archivePin]
+	backupPins    backupPins
+	retainedBytes atomic.Int64 // bytes of log below the last checkpoint
+	inFlight      *inFlight
+	gate          gate
+	clock         *slewedClock
+	filter        keyFilter
+	proposeMu     lock.Mutex[proposeLock] // held while a batch is registered and queued in the gate
+	sentry        *sentry
+	stable        raft.StableStore // Options.Stable with the wrappers that Raft uses
+	confirmer     *confirmer
+	lossGuard     *lossGuard
+	disk          diskMonitor
 
-	// provenTerm is the term whose Barrier has been applied here; 0 before the first.
-	provenTerm atomic.Uint64
-	futures    chan watchedFuture // from the reaper to the asker
-	wakeReaper chan struct{}
-	closing    chan struct{} // closed first: nothing is proposed any more
-	stop       chan struct{} // closed once Raft has stopped
-	goroutines sync.WaitGroup
-	context    context.Context // ends with closing
-	cancel     context.CancelFunc
-	receiving  receiving
-	reach      reach
-	exports    exports
-	swap       lock.Mutex[swapLock] // held while the running instance is replaced, and by Close
-	visitors   sync.WaitGroup       // goroutines that serve snapshots or hand the leadership on
-	holds      holds
-	handing    chan struct{} // holds one while the leadership is handed on, or the chosen successor may still stand for election
-	closeOnce  sync.Once
-	closeErr   error
+	// barrierTerm is the latest term in which this replica, as leader, has applied a Barrier; 0 before the first.
+	barrierTerm  atomic.Uint64
+	futures      chan watchedFuture // from runReaper to awaitFutures
+	wakeReaper   chan struct{}
+	closing      chan struct{} // closed when Close begins
+	stop         chan struct{} // closed once Raft has stopped
+	goroutines   sync.WaitGroup
+	context      context.Context // cancelled when Close begins
+	cancel       context.CancelFunc
+	receiveSlot  receiveSlot
+	reachability reachability
+	exports      exportCanceler
+	restartMu    lock.Mutex[restartLock] // held while the running instance is replaced, and by Close
+	tasks        sync.WaitGroup          // goroutines that receive snapshots, transfer leadership, restart Raft or prefetch the log
+	holds        holdState
+	transferSlot chan struct{} // semaphore; held during a leadership transfer and until its TimeoutNow returns
+	closeOnce    sync.Once
+	closeErr     error
 
 	checkpoint struct {
 		lock.Leaf
 		running *sharedCheckpoint
 	}
-	served struct {
+	serving struct {
 		lock.Leaf
 		changed chan struct{} // closed and replaced whenever CanRead may have changed
 	}
 }
 
-// Open brings the replica up: it reconciles log and store (group_open.go), bootstraps a new group, starts Raft, and makes a
-// sole voter stand at once. It does not wait for a leader: see WaitReady.
+// Open starts the replica. It reconciles the log with the store (group_open.go), bootstraps the group if it is new, and
+// starts Raft. A sole voter starts an election immediately. Open does not wait for a leader; see WaitReady.
 func Open(o Options) (*Group, error) {
 	o.EnsureDefaults()
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
 	g := &Group{
-		opts:       o,
-		changes:    make(chan bool, 16),
-		inFlight:   newInFlight(o.MaxInFlight),
-		clock:      newSlewedClock(o.Clock, o.WallShift, o.NodeClock),
-		futures:    make(chan watchedFuture, o.MaxInFlight),
-		wakeReaper: make(chan struct{}, 1),
-		handing:    make(chan struct{}, 1),
-		closing:    make(chan struct{}),
-		stop:       make(chan struct{}),
+		opts:          o,
+		leaderChanges: make(chan bool, 16),
+		inFlight:      newInFlight(o.MaxInFlight),
+		clock:         newSlewedClock(o.Clock, o.WallShift, o.NodeClock),
+		futures:       make(chan watchedFuture, o.MaxInFlight),
+		wakeReaper:    make(chan struct{}, 1),
+		transferSlot:  make(chan struct{}, 1),
+		closing:       make(chan struct{}),
+		stop:          make(chan struct{}),
 	}
-	g.served.changed = make(chan struct{})
-	g.gate.hand, g.gate.now = g.toRaft, o.Uptime
+	g.serving.changed = make(chan struct{})
+	g.gate.submit, g.gate.now = g.submitToRaft, o.Uptime
 	g.context, g.cancel = context.WithCancel(context.Background())
-	g.proof = newProof(g)
-	g.disk.now, g.disk.bound = o.Uptime, o.Timeouts.Disk
-	g.sentry = newSentry(o.Transport, g.proof)
-	g.stable = fencedStable{fatalStable{watchedStable{o.Stable, &g.disk}, o.Fatal}, &g.sentry.fence}
-	g.memory = newMemory(g, &g.sentry.fence)
-	g.sentry.begin(g)
+	g.confirmer = newConfirmer(g)
+	g.disk.now, g.disk.timeout = o.Uptime, o.Timeouts.Disk
+	g.sentry = newSentry(o.Transport, g.confirmer)
+	g.stable = fencedStable{fatalStable{monitoredStable{o.Stable, &g.disk}, o.Fatal}, &g.sentry.fence}
+	g.lossGuard = newLossGuard(g, &g.sentry.fence)
+	g.sentry.start(g)
 	err := error(nil)
 	if o.TakeOver {
 		err = takeOver(&g.opts)
 	}
 	if err == nil {
-		err = g.start(false, nil)
+		err = g.startInstance(false, nil)
 	}
 	if err != nil {
 		_ = g.sentry.close()
 		return nil, fmt.Errorf("shard %d: %w", o.Group, err)
 	}
-	g.goroutines.Go(func() { g.watchLeadership(g.changes) })
-	g.goroutines.Go(g.reap)
-	g.goroutines.Go(g.askFutures)
+	g.goroutines.Go(func() { g.watchLeadership(g.leaderChanges) })
+	g.goroutines.Go(g.runReaper)
+	g.goroutines.Go(g.awaitFutures)
 	sole := g.IsSoleVoter()
-	g.memory.announce(sole)
+	g.lossGuard.logStartupLoss(sole)
 	if sole {
-		g.memory.end("it is the only voter")
+		g.lossGuard.clearSuspicion("it is the only voter")
 		g.goroutines.Go(g.electSelfNow)
 	}
 	return g, nil
 }
 
-// Now is the shard's clock, Unix milliseconds: what an entry would be stamped with now. It never goes back, is never
-// behind an applied entry's stamp, and follows the wall clock without its leaps (clock.go).
+// Now returns the shard's clock in Unix milliseconds: the timestamp that an entry proposed now would get. It never goes
+// backward, is never behind an applied entry's timestamp, and smooths out jumps of the wall clock (clock.go).
 func (g *Group) Now() int64 {
 	now, _ := g.clock.read(g.opts.Engine.Clock())
 	return now
 }
 
-// MaxInFlight is how many batches, over all loops, may be proposed and not done.
+// MaxInFlight returns the maximum number of batches in flight, across all event loops.
 func (g *Group) MaxInFlight() int { return g.opts.MaxInFlight }
 
-// WaitReady waits until CanRead.
+// WaitReady blocks until CanRead is true. It fails if the group closes or ctx ends first.
 func (g *Group) WaitReady(ctx context.Context) error {
 	for {
-		changed := g.servedChanged()
+		changed := g.servingChanged()
 		if g.CanRead() {
 			return nil
 		}
@@ -138,10 +138,10 @@ func (g *Group) WaitReady(ctx context.Context) error {
 	}
 }
 
-// Close stops the group. It refuses new proposals, and waits until Raft has answered those in flight: a leader without
-// a quorum gives up after its lease. Then it stops Raft and its transport, answers what is left with ErrIndeterminate
-// and joins every goroutine. It takes no checkpoint. If ctx ends before Raft has answered, Close goes on without it
-// and says so.
+// Close stops the group. It rejects new proposals and waits for Raft to resolve those in flight; a leader without a
+// quorum fails them when its lease expires. It then stops Raft and the transport, fails the remaining proposals with
+// ErrIndeterminate, and waits for all goroutines. It takes no checkpoint. If ctx ends while proposals are in flight,
+// Close still shuts down, and returns an error.
 func (g *Group) Close(ctx context.Context) error {
 	g.closeOnce.Do(func() { g.closeErr = g.close(ctx) })
 	return g.closeErr
@@ -150,9 +150,9 @@ func (g *Group) Close(ctx context.Context) error {
 func (g *Group) close(ctx context.Context) error {
 	close(g.closing)
 	g.cancel()
-	defer g.visitors.Wait()
-	g.swap.Lock() // an install under way has given up, or is through
-	defer g.swap.Unlock()
+	defer g.tasks.Wait()
+	g.restartMu.Lock() // wait for a snapshot install to finish or abort
+	defer g.restartMu.Unlock()
 	g.inFlight.close()
 	wakeUp(g.wakeReaper)
 	drained := g.inFlight.waitEmpty(ctx)
@@ -161,17 +161,17 @@ func (g *Group) close(ctx context.Context) error {
 		err = fmt.Errorf("shard %d: closed before Raft answered every proposal: %w", g.opts.Group, drained)
 	}
 	i := g.running.Load()
-	g.proof.close()
+	g.confirmer.close()
 	stopped := i.stop()
-	if e := g.sentry.close(); e != nil { // what Raft waits for from others ends
+	if e := g.sentry.close(); e != nil { // fails the RPCs that Raft is waiting for
 		err = errors.Join(err, fmt.Errorf("shard %d: close the transport: %w", g.opts.Group, e))
 	}
 	if e := stopped.Error(); e != nil {
 		err = errors.Join(err, fmt.Errorf("shard %d: stop Raft: %w", g.opts.Group, e))
 	}
-	g.proof.wait()
+	g.confirmer.wait()
 	close(g.stop)
-	g.answerAll(fmt.Errorf("%w: %w", ErrIndeterminate, ErrClosed))
+	g.failRemaining(fmt.Errorf("%w: %w", ErrIndeterminate, ErrClosed))
 	g.goroutines.Wait()
 	return err
 }

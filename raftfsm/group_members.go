@@ -8,39 +8,38 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Why a change of the group's configuration is refused: nothing has been proposed then.
+// Reasons for rejecting a configuration change before it is proposed.
 var (
-	// ErrLastVoter says that the group would be left without a voter.
+	// ErrLastVoter means that the change would leave the group without a voter.
 	ErrLastVoter = errors.New("it is the group's last voter")
-	// ErrOwnPlace says that the leader would give up its own vote: it hands the leadership on first.
+	// ErrOwnPlace means that the leader would demote or remove itself. It must transfer leadership first.
 	ErrOwnPlace = errors.New("it leads the group")
-	// ErrNoMember says that the configuration does not have the replica.
-	ErrNoMember = errors.New("it is no replica of the group")
-	// ErrConfigurationChanged says that the configuration is another one by now than the change was meant for.
-	ErrConfigurationChanged = errors.New("the group's configuration has changed meanwhile")
+	// ErrNoMember means that the replica is not in the configuration.
+	ErrNoMember = errors.New("it is not a member of the group")
+	// ErrConfigurationChanged means that the configuration on which the change was based is no longer the latest.
+	ErrConfigurationChanged = errors.New("the group's configuration was changed concurrently")
 )
 
-// configured is a committed configuration and the index of its entry.
-type configured struct {
+// committedConfig is a committed configuration and the index of its entry.
+type committedConfig struct {
 	servers []raft.Server
 	index   uint64
 }
 
-// configure notes a committed configuration.
-func (f *fsm) configure(l *raft.Log) {
+// recordConfiguration remembers a committed configuration entry. A malformed entry is fatal.
+func (f *fsm) recordConfiguration(l *raft.Log) {
 	c, err := decodeConfiguration(l.Data)
 	if err != nil {
 		f.fatal(fmt.Errorf("shard %d: entry %d: %w", f.group, l.Index, err))
 		return
 	}
-	f.configured.Store(&configured{c.Servers, l.Index})
+	f.latestConfig.Store(&committedConfig{c.Servers, l.Index})
 }
 
-// Configuration is the latest committed configuration that has arrived here, and its index; 0 if there is none yet. The
-// stock library would tell the servers of the latest one, but not its index, without which nobody can say which
-// configuration a change is meant for.
+// Configuration returns the latest committed configuration known to this replica and its index, which is 0 if there is
+// none. Raft's GetConfiguration omits the index, which callers need to make a change conditional.
 func (g *Group) Configuration() (servers []raft.Server, index uint64) {
-	if c := g.running.Load().fsm.configured.Load(); c != nil {
+	if c := g.running.Load().fsm.latestConfig.Load(); c != nil {
 		servers, index = c.servers, c.index
 	}
 	_, _, encoded, stored, ok := g.opts.Engine.Durable()
@@ -49,51 +48,52 @@ func (g *Group) Configuration() (servers []raft.Server, index uint64) {
 	}
 	c, err := decodeConfiguration(encoded)
 	if err != nil {
-		return servers, index // the checkpoint was checked when the group was opened
+		return servers, index // the checkpoint was validated when the group was opened
 	}
 	return c.Servers, stored
 }
 
-// The methods that follow change the configuration that has the given index (0: whichever is the latest), and wait until
-// that is committed. If the leadership is lost before, the change may still come to be. They belong to the leader.
+// The following methods must be called on the leader. They change the configuration with the given index (0 means the
+// latest) and wait for the change to commit. If leadership is lost first, the change may still take effect.
 
-// AddNonvoter has a replica learn; of one that is there it changes the address.
+// AddNonvoter adds a learner, or updates the address of an existing replica.
 func (g *Group) AddNonvoter(id raft.ServerID, address raft.ServerAddress, index uint64) error {
-	return g.configure("add", id, func(r *raft.Raft) raft.Future { return r.AddNonvoter(id, address, index, 0) })
+	return g.changeConfiguration("add", id, func(r *raft.Raft) raft.Future { return r.AddNonvoter(id, address, index, 0) })
 }
 
-// AddVoter gives a replica the vote. Another entry follows the change: the library sends the change before the vote counts,
-// and forgets what the replica acknowledges sooner. Where that one is needed, the change would be committed only with the next
-// entry, which may never come, since nothing else of the group changes meanwhile.
+// AddVoter makes a replica a voter, and appends a barrier after the change. Raft replicates the change before it counts
+// the new voter, and discards any acknowledgement that the replica sends earlier. If the quorum needs that
+// acknowledgement, the change commits only with the next entry, which an idle group might never append.
 func (g *Group) AddVoter(id raft.ServerID, address raft.ServerAddress, index uint64) error {
-	return g.configure("promote", id, func(r *raft.Raft) raft.Future {
-		change := r.AddVoter(id, address, index, 0) // Raft's main goroutine has it, and takes nothing else before the vote counts
+	return g.changeConfiguration("promote", id, func(r *raft.Raft) raft.Future {
+		change := r.AddVoter(id, address, index, 0) // Raft's main goroutine counts the new voter before it takes the barrier
 		r.Barrier(0)
 		return change
 	})
 }
 
-// DemoteVoter takes the vote from a replica, which goes on learning.
+// DemoteVoter turns a voter into a learner.
 func (g *Group) DemoteVoter(id raft.ServerID, index uint64) error {
-	index, err := g.mayLose(id, index)
+	index, err := g.checkRemovable(id, index)
 	if err != nil {
 		return fmt.Errorf("shard %d: demote %s: %w", g.opts.Group, id, err)
 	}
-	return g.configure("demote", id, func(r *raft.Raft) raft.Future { return r.DemoteVoter(id, index, 0) })
+	return g.changeConfiguration("demote", id, func(r *raft.Raft) raft.Future { return r.DemoteVoter(id, index, 0) })
 }
 
-// RemoveServer takes a replica out of the group.
+// RemoveServer removes a replica from the group.
 func (g *Group) RemoveServer(id raft.ServerID, index uint64) error {
-	index, err := g.mayLose(id, index)
+	index, err := g.checkRemovable(id, index)
 	if err != nil {
 		return fmt.Errorf("shard %d: remove %s: %w", g.opts.Group, id, err)
 	}
-	return g.configure("remove", id, func(r *raft.Raft) raft.Future { return r.RemoveServer(id, index, 0) })
+	return g.changeConfiguration("remove", id, func(r *raft.Raft) raft.Future { return r.RemoveServer(id, index, 0) })
 }
 
-// mayLose says whether a replica may lose the vote, and by which configuration: the check holds for that one alone.
-func (g *Group) mayLose(id raft.ServerID, index uint64) (uint64, error) {
-	if _, ok := g.leads(); !ok {
+// checkRemovable returns an error unless this replica leads and may demote or remove the given member. It returns the
+// index of the configuration that it checked, on which the change must be conditional.
+func (g *Group) checkRemovable(id raft.ServerID, index uint64) (uint64, error) {
+	if _, ok := g.leadingTerm(); !ok {
 		return 0, ErrNotLeader
 	}
 	servers, latest := g.Configuration()
@@ -120,12 +120,13 @@ func (g *Group) mayLose(id raft.ServerID, index uint64) (uint64, error) {
 	return latest, nil
 }
 
-// configure proposes a change of members and waits for Raft's answer. Close and restart wait for it, too, as for batches.
-func (g *Group) configure(what string, id raft.ServerID, change func(*raft.Raft) raft.Future) error {
+// changeConfiguration proposes a configuration change and waits for the result. The change counts as in flight, so
+// Close and restart wait for it too. action names the change in errors.
+func (g *Group) changeConfiguration(action string, id raft.ServerID, change func(*raft.Raft) raft.Future) error {
 	err := ErrNotLeader
-	if g.inFlight.hold() {
-		err = g.answer(change(g.raft()))
-		g.inFlight.release()
+	if g.inFlight.beginBarrier() {
+		err = g.awaitFuture(change(g.raft()))
+		g.inFlight.endBarrier()
 	}
 	if err == nil {
 		return nil
@@ -136,15 +137,15 @@ func (g *Group) configure(what string, id raft.ServerID, change func(*raft.Raft)
 	if errors.Is(err, raft.ErrRaftShutdown) {
 		err = fmt.Errorf("%w: %w", ErrIndeterminate, ErrClosed)
 	}
-	return fmt.Errorf("shard %d: %s %s: %w", g.opts.Group, what, id, err)
+	return fmt.Errorf("shard %d: %s %s: %w", g.opts.Group, action, id, err)
 }
 
-// Follower is what a leader knows of another replica.
+// Follower is the leader's view of another replica.
 type Follower struct {
 	raft.Server
-	Match  uint64        // it has the log up to here, as safe as appendfsync says
-	Silent time.Duration // since the newest message was sent that it answered
+	Match  uint64        // last index that it acknowledged; as durable as appendfsync makes it
+	Silent time.Duration // age of the latest message that it acknowledged
 }
 
-// Followers lists the other replicas; empty if this one does not lead.
-func (g *Group) Followers() []Follower { return g.proof.followers() }
+// Followers returns the other replicas, or nil if this replica does not lead.
+func (g *Group) Followers() []Follower { return g.confirmer.followers() }

@@ -7,26 +7,28 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Raft's names in the stable store.
+// Keys that Raft uses in the stable store.
 var (
 	keyCurrentTerm = []byte("CurrentTerm")
 	keyVoteTerm    = []byte("LastVoteTerm")
 	keyCandidate   = []byte("LastVoteCand")
 )
 
-// reconcile makes the log continue the store, and refuses to start where that would lose what was acknowledged.
+// reconcile makes the log continue from the store's checkpoint at index A. It fails if starting would lose acknowledged
+// writes.
 //
-//	log                                    store at A             then
-//	begins above 1                         none                   refused: the store is gone
-//	begins above A+1                       A                      refused: what lies between is gone
-//	ends below A                           A                      the log restarts at A with a stand-in
-//	has another term at A                  A                      the log is dropped, restarts at A
-//	otherwise                              A or none              replay from A+1
+//	log                      checkpoint   action
+//	begins above 1           none         fail: the store was lost
+//	begins above A+1         A            fail: the entries in between were lost
+//	ends below A             A            reset the log to a placeholder entry at A
+//	has another term at A    A            reset the log to a placeholder entry at A
+//	otherwise                A or none    replay from A+1
 //
-// The second but last is a follower's log with a suffix that never was committed, under a snapshot that was installed
-// over it. In the last but two something is lost that this replica may have promised, if it was not an install that was
-// interrupted; lost says so. Likewise if there is nothing at all and no group is to be founded.
-func reconcile(o *Options) (lost string, err error) {
+// The fourth case is a follower that installed a snapshot over an uncommitted log suffix. In the third case, unless a
+// snapshot install was interrupted, the replica may have lost entries that it acknowledged. The same holds if log and
+// store are empty and no group is being bootstrapped. In these two cases lossReason describes the loss; otherwise it is
+// empty.
+func reconcile(o *Options) (lossReason string, err error) {
 	first, err := o.Log.FirstIndex()
 	if err != nil {
 		return "", fmt.Errorf("first index of the log: %w", err)
@@ -38,37 +40,38 @@ func reconcile(o *Options) (lost string, err error) {
 	index, term, encoded, _, ok := o.Engine.Durable()
 	if !ok {
 		if first > 1 {
-			return "", fmt.Errorf("the log begins at entry %d but the store has no checkpoint: the store's folder was "+
-				"removed or replaced; restore it, or the whole data folder, from a backup", first)
+			return "", fmt.Errorf("the log begins at entry %d but the store has no checkpoint: the store's directory was "+
+				"removed or replaced; restore it, or the whole data directory, from a backup", first)
 		}
 		if last == 0 && len(o.Bootstrap) == 0 {
-			lost = nothingYet
+			lossReason = reasonEmpty
 		}
-		return lost, checkTerm(o, last, 0)
+		return lossReason, checkTerm(o, last, 0)
 	}
 	if _, err := decodeConfiguration(encoded); err != nil {
 		return "", fmt.Errorf("the store's checkpoint at %d: %w", index, err)
 	}
 	if last < index {
-		return fmt.Sprintf("its log ended at %d, before its checkpoint at %d", last, index), restartLog(o, index, term)
+		return fmt.Sprintf("its log ended at %d, before its checkpoint at %d", last, index), resetLog(o, index, term)
 	}
 	if first > index+1 {
 		return "", fmt.Errorf("the log begins at entry %d but the store's checkpoint is at %d: the entries between are "+
-			"missing, the store is older than the log; restore the whole data folder from a backup", first, index)
+			"missing, the store is older than the log; restore the whole data directory from a backup", first, index)
 	}
 	var at raft.Log
 	switch err := o.Log.GetLog(index, &at); {
 	case err == nil && at.Term != term:
-		o.Logger.Warn("the log disagrees with the store's checkpoint: it is dropped", "shard", o.Group,
+		o.Logger.Warn("the log conflicts with the store's checkpoint; discarding the log", "shard", o.Group,
 			"checkpoint", index, "term", term, "term-in-log", at.Term)
-		return "", restartLog(o, index, term)
+		return "", resetLog(o, index, term)
 	case err != nil && (first <= index || !errors.Is(err, raft.ErrLogNotFound)):
 		return "", fmt.Errorf("entry %d of the log, at the store's checkpoint: %w", index, err)
 	}
 	return "", checkTerm(o, last, term)
 }
 
-func restartLog(o *Options, index, term uint64) error {
+// resetLog replaces the log with a placeholder entry at the checkpoint, syncs it, and calls checkTerm.
+func resetLog(o *Options, index, term uint64) error {
 	if err := o.Log.Reset(index, term); err != nil {
 		return fmt.Errorf("restart the log at the store's checkpoint at %d: %w", index, err)
 	}
@@ -78,7 +81,8 @@ func restartLog(o *Options, index, term uint64) error {
 	return checkTerm(o, index, term)
 }
 
-// checkTerm refuses a stable store that has forgotten a term: the replica could vote twice in it.
+// checkTerm fails if the stable store's term is below term or below the term of the log entry at index last. Such a
+// replica could vote twice in one term.
 func checkTerm(o *Options, last, term uint64) error {
 	if last > 0 {
 		var l raft.Log
@@ -93,14 +97,14 @@ func checkTerm(o *Options, last, term uint64) error {
 	}
 	if current < term {
 		return fmt.Errorf("the stable store is in term %d but log and store are in term %d: its file was removed or "+
-			"replaced by an older one; restore it, or the whole data folder, from a backup", current, term)
+			"replaced by an older one; restore it, or the whole data directory, from a backup", current, term)
 	}
 	return nil
 }
 
-// bootstrap gives a new group its first configuration. The library does it in two steps, the term first and then the
-// first entry, and refuses to try again after a crash between them. Such a term is taken back. That is safe because
-// nobody can have voted without a configuration.
+// bootstrap writes the first configuration of a new group. It does nothing if the replica joins a group or already has
+// state. Raft writes the term and then the first entry, and refuses to bootstrap again after a crash between the two,
+// so the term is reset first. That is safe because a replica without a configuration cannot have voted.
 func bootstrap(o *Options, config *raft.Config, log *logStore, snapshots raft.SnapshotStore) error {
 	_, _, _, _, durable := o.Engine.Durable()
 	if len(o.Bootstrap) == 0 || durable || log.lastAtOpen > 0 {
@@ -116,10 +120,10 @@ func bootstrap(o *Options, config *raft.Config, log *logStore, snapshots raft.Sn
 	}
 	if term > 1 || voted > 0 {
 		return fmt.Errorf("the stable store is in term %d but log and store are empty: their files were removed; "+
-			"restore the whole data folder from a backup, or remove all of it to begin anew", term)
+			"restore the whole data directory from a backup, or remove all of it to start over", term)
 	}
 	if err := o.Stable.SetUint64(keyCurrentTerm, 0); err != nil {
-		return fmt.Errorf("take back the term: %w", err)
+		return fmt.Errorf("reset the term: %w", err)
 	}
 	err = raft.BootstrapCluster(config, log, o.Stable, snapshots, o.Transport, raft.Configuration{Servers: o.Bootstrap})
 	if err != nil {
@@ -131,7 +135,7 @@ func bootstrap(o *Options, config *raft.Config, log *logStore, snapshots raft.Sn
 	return nil
 }
 
-// stableUint64 reads a number, 0 if it was never written.
+// stableUint64 reads a number from the stable store. A missing key reads as 0.
 func stableUint64(s raft.StableStore, key []byte) (uint64, error) {
 	v, err := s.GetUint64(key)
 	if err != nil && err.Error() != errNotFound.Error() {

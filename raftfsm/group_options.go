@@ -11,42 +11,46 @@ import (
 	"github.com/larder-db/larder/engine"
 )
 
-// Timeouts are the same for all groups of a node. They cannot be changed while a group runs.
+// Timeouts configures a group's timing. It cannot be changed while the group runs.
 type Timeouts struct {
-	// Heartbeat is how long a follower waits for its leader before it stands.
+	// Heartbeat is how long a follower waits for its leader before it starts an election.
 	Heartbeat time.Duration
-	// Beat is for how long no heartbeat follows a message that the follower has answered; negative: each is sent.
+	// Beat is how long heartbeats are skipped after a message that the follower acknowledged. If negative, none are
+	// skipped.
 	Beat time.Duration
-	// Election is how long a candidate waits for votes before it stands again.
+	// Election is how long a candidate waits for votes before it starts another election.
 	Election time.Duration
-	// Lease is how long a leader without contact to a quorum goes on.
+	// Lease is how long a leader continues without contact to a quorum.
 	Lease time.Duration
-	// Commit is after what time without entries followers are told of the commit index, once or twice that.
+	// Commit is the idle time after which the leader sends followers the commit index. Raft waits one to two times this
+	// long.
 	Commit time.Duration
-	// Stuck is from what age on the reaper asks Raft what became of a proposal.
+	// Stuck is the age at which the reaper starts to wait on a proposal's Raft future.
 	Stuck time.Duration
-	// Proposal is from what age on a proposal is answered with ErrIndeterminate, whatever becomes of it.
+	// Proposal is the age at which a proposal fails with ErrIndeterminate, even if it commits later.
 	Proposal time.Duration
-	// Drain is how long an install waits for what is under way: proposals, then long reads.
+	// Drain is how long a snapshot install waits for proposals in flight and then for long reads.
 	Drain time.Duration
-	// Stall is after what time without progress a snapshot is not sent on. It is longer than Drain.
+	// Stall is how long a snapshot transfer may make no progress before it is aborted. It must exceed Drain.
 	Stall time.Duration
-	// Proof is how long Prove waits for a quorum. A leader that has none gives up after its lease.
+	// Proof is how long Prove waits for a quorum. A leader without one steps down earlier, when its lease expires.
 	Proof time.Duration
-	// Disk is how long Raft may wait for the log or the stable store until this replica counts as stalled: leader_disk.go.
+	// Disk is how long a write to the log or the stable store may take before the replica counts as stalled
+	// (leader_disk.go).
 	Disk time.Duration
 }
 
-// Options are what a group is opened with.
+// Options configures a Group.
 type Options struct {
-	// ID names this replica in the group's configuration.
+	// ID identifies this replica in the group's configuration.
 	ID raft.ServerID
 	// Group is the shard's number.
 	Group uint32
-	// Opening is drawn at random each time the group is opened. A replica may go and come back while the process runs, and then be sent
-	// what it proposed before: that must not be taken for what it proposes now.
+	// Opening is a random number, drawn for each call of Open, that tags the entries which this Group proposes. A
+	// replica may be removed and added again within one process. It then receives its own earlier entries, and must not
+	// mistake them for current proposals.
 	Opening uint64
-	// Bootstrap is the first configuration of a new group; nil if the group exists and this replica joins it. It is
+	// Bootstrap is the first configuration of a new group, or nil if this replica joins an existing group. It is
 	// ignored once there is a log or a checkpoint.
 	Bootstrap []raft.Server
 	// TakeOver makes this replica the group's only voter (group_recover.go).
@@ -56,81 +60,91 @@ type Options struct {
 	Log       Log
 	Stable    raft.StableStore
 	Transport Transport
-	// Forgot says that the log may lack entries which this replica has promised to have: vote_memory.go.
+	// Forgot indicates that the log may have lost entries that this replica acknowledged (vote_memory.go).
 	Forgot bool
-	// Sync returns once everything that was appended to the log is on stable storage.
+	// Sync blocks until everything appended to the log is on stable storage.
 	Sync func() error
 
-	// DiskFull, if set, returns whether the disk is full. A leader is expected to propose nothing then; a follower refuses what its leader
-	// sends, and catches up later.
+	// DiskFull, if set, reports whether the disk is full. While it is, a follower rejects command entries and catches
+	// up later. On a leader, the caller is expected to stop proposing.
 	DiskFull func() bool
 
 	// Clock is the wall clock, with a monotonic reading if it has one.
 	Clock func() time.Time
-	// Uptime is monotonic time since some moment, the same for all groups of a node. If left out, it is the time since
-	// the group was opened, by Clock.
+	// Uptime returns monotonic time since an origin that all groups of the node share. The default is the time since
+	// Open, by Clock.
 	Uptime func() time.Duration
-	// WallShift, if set, is how far the wall clock is ahead of Clock at a moment. It moves the wall clock without moving
-	// real time, which no time.Time can express.
+	// WallShift, if set, returns how far the wall clock is ahead of Clock at the given time. It lets the wall clock
+	// jump without affecting monotonic time, which a time.Time cannot express.
 	WallShift func(time.Time) time.Duration
-	// NodeClock is where the replica's clock starts, the same for all groups of a node. If left out, it starts from the wall clock.
+	// NodeClock provides the initial value of the replica's clock, and is shared by all groups of the node. The default
+	// starts at the wall clock.
 	NodeClock *NodeClock
-	// Random draws the entries' seeds. It is called by several goroutines.
+	// Random returns seeds for entries. It must be safe for concurrent use.
 	Random func() uint64
-	// Level is the feature level of new entries: one that all replicas of the group can apply. Default: the newest level of this build.
+	// Level returns the feature level for new entries, which all replicas must be able to apply. The default is this
+	// build's newest level.
 	Level func() uint8
-	// Fatal ends the process: this replica can no longer follow. If it returns, nothing more is applied.
+	// Fatal is called when the replica cannot continue, and should end the process. If it returns after a failed Apply,
+	// no further entry is applied.
 	Fatal func(error)
-	// OnLeadership, if set, is told of each change of CanRead, one call after the other. It must not wait for the group.
+	// OnLeadership, if set, is called sequentially for each change of CanRead. It must not block on the group.
 	OnLeadership func(leader bool)
 
-	// OnLanded, if set, is told while SetWatched is on that a batch has been applied, or will not be. It must not wait.
+	// OnLanded, if set, is called whenever a batch is applied, recalled or failed by Raft while SetWatched is on. It
+	// must not block.
 	OnLanded func()
-	// OnApplied, if set, is told after each entry that is applied, by the goroutine that applies. It may call Propose, and must not wait.
+	// OnApplied, if set, is called on the FSM goroutine after each applied entry. It may call Propose, and must not
+	// block.
 	OnApplied func()
 
 	Timeouts Timeouts
-	// MaxInFlight bounds the batches in flight over all loops, 1 … 1000.
+	// MaxInFlight limits the batches in flight across all event loops. It must be between 1 and 1000.
 	MaxInFlight int
-	// KeepBytes is how much of the log stays below a checkpoint if the group has other members, for followers that lag a
-	// little. Default 256 MiB.
+	// KeepBytes is how much log is retained below a checkpoint for lagging followers, if the group has other members.
+	// The default is 256 MiB.
 	KeepBytes int64
-	// PinBytes is how much of it stays for a follower that catches up after a snapshot. Default 4 GiB.
+	// PinBytes is how much log may be retained below a checkpoint for a backup, or for a follower that catches up after
+	// a snapshot. The default is 4 GiB.
 	PinBytes int64
 	// RetainLimits, if set, returns upper limits for KeepBytes and PinBytes, which may change while the group runs.
 	RetainLimits func() (keep, pin int64)
-	// DialSnapshot connects to the replica that is to be sent a snapshot; nil: this node sends none.
+	// DialSnapshot connects to a replica that needs a snapshot. If nil, this node cannot send snapshots.
 	DialSnapshot SnapshotDialer
-	// ReadAhead bounds the bytes of entries that a replay at start reads ahead of what is applied.
+	// ReadAhead limits the bytes of entries that log replay has read but not yet applied.
 	ReadAhead int64
-	// MaxEntry bounds a batch's entry, bytes. Default and most is what the log takes.
+	// MaxEntry limits the size of a batch's entry in bytes. The default and maximum is the constant MaxEntry.
 	MaxEntry int
 	Logger   *slog.Logger
 }
 
-// barrierSlots is the room in Raft's queue beside the batches in flight: for one barrier, and the barrier of an earlier
-// leadership that has not left the queue yet.
+// barrierSlots is the capacity of Raft's queue beyond MaxInFlight. It leaves room for a barrier, and for one from an
+// earlier term that is still queued.
 const barrierSlots = 8
 
-// defaultHeartbeat, by which the other time-outs go, is what most of a failover takes: a follower waits once to twice as
-// long until it stands. Heartbeats go past the disk every tenth to fifth of it, but for a fifth of it after another message
-// was answered (net_sentry.go). So a follower hears something every 160 ms at least. A busy machine may hold it up for another
-// 240 ms before a leader that is well is deposed. The library's second makes clients wait for seconds.
+// defaultHeartbeat dominates the failover time, because a follower waits one to two times this long before it starts an
+// election. Raft's default of one second would make clients wait for seconds. Several other timeouts are derived from
+// it.
 //
-// The lease is as long as it may be, the heartbeat's time-out. Reads do not go by it, they are proven; it only makes a
-// leader without a quorum give up. Were it shorter, a leader would give up for pauses that its followers do not notice.
+// Raft sends heartbeats, which need no disk access, every tenth to fifth of this timeout. The sentry skips them for a
+// fifth of it after another acknowledged message (net_sentry.go). A follower therefore gets a message at least every
+// 160 ms, and a busy machine can add 240 ms of delay before a healthy leader is deposed.
+//
+// The lease has its maximum value, the heartbeat timeout. Reads rely on leadership confirmations, not on the lease,
+// which only makes a leader without a quorum step down. With a shorter lease a leader would step down after pauses that
+// its followers do not notice.
 const defaultHeartbeat = 400 * time.Millisecond
 
-// defaultCommit is how far the last write of many may be behind on replicas. The next entry tells followers of it at once.
-// Only where none follows are they told by a message of its own, which idle shards send forever.
+// defaultCommit determines how long followers may take to apply the last write of a burst. Normally the next entry
+// carries the commit index. Without one Raft sends a separate message, which idle shards repeat forever.
 const defaultCommit = 200 * time.Millisecond
 
-// defaultDisk is after how many heartbeat time-outs a disk counts as stalled. Disks that work pause for some hundred
-// milliseconds at times. A leader whose disk does not answer for this long falls silent. It is deposed one to two heartbeat
-// time-outs later, by default 1.2 to 1.6 s after its disk has stopped.
-const defaultDisk = 2
+// defaultDiskHeartbeats is the default of Timeouts.Disk in heartbeat timeouts. Healthy disks sometimes pause for a few
+// hundred milliseconds. A leader whose disk is unresponsive for this long stops sending, and is deposed one to two
+// heartbeat timeouts later: by default 1.2 to 1.6 s after the disk stalled.
+const defaultDiskHeartbeats = 2
 
-// EnsureDefaults fills in what was left out.
+// EnsureDefaults sets unset options to their defaults.
 func (o *Options) EnsureDefaults() {
 	orDefault(&o.Timeouts.Heartbeat, defaultHeartbeat)
 	orDefault(&o.Timeouts.Beat, o.Timeouts.Heartbeat/5)
@@ -142,7 +156,7 @@ func (o *Options) EnsureDefaults() {
 	orDefault(&o.Timeouts.Drain, 20*time.Second)
 	orDefault(&o.Timeouts.Stall, 2*o.Timeouts.Drain)
 	orDefault(&o.Timeouts.Proof, 5*o.Timeouts.Heartbeat)
-	orDefault(&o.Timeouts.Disk, defaultDisk*o.Timeouts.Heartbeat)
+	orDefault(&o.Timeouts.Disk, defaultDiskHeartbeats*o.Timeouts.Heartbeat)
 	orDefault(&o.MaxInFlight, 120)
 	orDefault(&o.MaxEntry, MaxEntry)
 	orDefault(&o.ReadAhead, 32<<20)
@@ -172,18 +186,19 @@ func (o *Options) EnsureDefaults() {
 	}
 }
 
+// orDefault sets *v to d if it is zero.
 func orDefault[T time.Duration | int | int64](v *T, d T) {
 	if *v == 0 {
 		*v = d
 	}
 }
 
-// Validate reports every fault at once.
+// Validate returns an error that lists every invalid option.
 func (o *Options) Validate() error {
-	var faults []error
-	need := func(ok bool, what string) {
+	var errs []error
+	need := func(ok bool, problem string) {
 		if !ok {
-			faults = append(faults, fmt.Errorf("raftfsm options: %s", what))
+			errs = append(errs, fmt.Errorf("raftfsm options: %s", problem))
 		}
 	}
 	need(o.ID != "", "ID is empty")
@@ -196,29 +211,29 @@ func (o *Options) Validate() error {
 	need(o.Random != nil, "no Random")
 	need(o.Fatal != nil, "no Fatal")
 	need(o.MaxInFlight > 0 && o.MaxInFlight <= 1000, "MaxInFlight is not within 1 … 1000")
-	need(o.MaxEntry > 0 && o.MaxEntry <= MaxEntry, "MaxEntry is not within 1 … what the log takes")
+	need(o.MaxEntry > 0 && o.MaxEntry <= MaxEntry, "MaxEntry is not between 1 and the log's maximum entry size")
 	need(o.Timeouts.Stuck > 0 && o.Timeouts.Proposal > 0 && o.Timeouts.Proof > 0 && o.Timeouts.Disk > 0,
-		"a time-out is negative")
+		"a timeout is negative")
 	if o.ID != "" {
 		if err := raft.ValidateConfig(o.raftConfig()); err != nil {
-			faults = append(faults, fmt.Errorf("raftfsm options: %w", err))
+			errs = append(errs, fmt.Errorf("raftfsm options: %w", err))
 		}
 	}
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }
 
-// outOfReach keeps Raft from taking snapshots on its own: all checkpoints are asked for.
-const outOfReach = 1 << 62
+// neverSnapshot is a snapshot interval and threshold that Raft never reaches, so that all checkpoints are explicit.
+const neverSnapshot = 1 << 62
 
-// raftConfig is the stock library's configuration.
+// raftConfig returns the configuration for hashicorp/raft.
 //
-// BatchApplyCh is true: the queue between the event loops and Raft's main goroutine is buffered. Unbuffered, a loop that proposes
-// would wait while the main goroutine syncs an earlier batch, some 0.15 ms each time. Buffered, it goes on, and the batches that
-// gathered meanwhile are stored and synced as one. The library warns that a proposal's time-out then does not cover the time in the
-// queue. None is set here.
+// BatchApplyCh buffers the queue between the event loops and Raft's main goroutine. Without it, a proposing loop would
+// block while the main goroutine syncs an earlier batch. With it, the loop continues, and the batches that accumulate
+// are stored and synced together. Raft warns that a proposal's timeout then excludes the time in the queue, but no such
+// timeout is used here.
 //
-// MaxAppendEntries is also the queue's size and what Raft allocates for each commit (8 bytes each), so it is no larger
-// than what may be in flight requires.
+// MaxAppendEntries also sets the queue's capacity and the size of an allocation per commit (8 bytes per slot), so it is
+// no larger than MaxInFlight requires.
 func (o *Options) raftConfig() *raft.Config {
 	c := raft.DefaultConfig()
 	c.LocalID = o.ID
@@ -229,9 +244,9 @@ func (o *Options) raftConfig() *raft.Config {
 	c.BatchApplyCh = true
 	c.MaxAppendEntries = o.MaxInFlight + barrierSlots
 	c.ShutdownOnRemove = false
-	c.TrailingLogs = 0 // what is kept below a checkpoint is ours to say: log_retain.go
-	c.SnapshotInterval = outOfReach
-	c.SnapshotThreshold = outOfReach
+	c.TrailingLogs = 0 // retention below a checkpoint is decided in log_retain.go
+	c.SnapshotInterval = neverSnapshot
+	c.SnapshotThreshold = neverSnapshot
 	c.NoSnapshotRestoreOnStart = true
 	c.NoLegacyTelemetry = true
 	c.Logger = newRaftLogger(o.Logger.With("shard", o.Group))

@@ -7,24 +7,26 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A group that has lost the majority of its voters for good can only go on by decree. One replica is made its only voter, whatever the
-// others may have acknowledged since it heard of them last. The decree is an entry of the log: a configuration after all that this
-// replica has, in a term above all that it knows of. So a crash in between leaves the group as it was or as it is to be. The caller
-// has to see to it that the other voters do not go on beside it: terms do not tell the two groups apart (server/node/recover.go does).
+// A group that has permanently lost a majority of its voters can continue only by force: one replica becomes the sole
+// voter, and any writes that it has not received are lost. The takeover is a configuration entry appended to the
+// replica's log, in a term above any that the replica has seen, so a crash leaves either the old or the new
+// configuration. The caller must ensure that the other voters do not continue as a separate group, because terms do not
+// distinguish the two (see package server/recovery).
 
-// ErrNothingHeld says that a replica has neither log nor checkpoint: it never learned anything.
+// ErrNothingHeld means that a replica has neither a log nor a checkpoint.
 var ErrNothingHeld = errors.New("the replica holds nothing")
 
-// Remains is what a replica has, and knows of its group.
+// Remains describes the persistent state of a closed replica.
 type Remains struct {
-	Durable   uint64 // A, the index of the last checkpoint; 0: none
+	Durable   uint64 // A, the index of the last checkpoint; 0 if there is none
 	LastIndex uint64
 	LastTerm  uint64 // of the entry at LastIndex
-	Term      uint64 // of the replica
-	Servers   []raft.Server
+	Term      uint64 // current term in the stable store
+	// the latest configuration, committed or not
+	Servers []raft.Server
 }
 
-// Voters counts those of the latest configuration.
+// Voters returns the number of voters in the latest configuration.
 func (r *Remains) Voters() (n int) {
 	for _, s := range r.Servers {
 		if s.Suffrage == raft.Voter {
@@ -34,12 +36,12 @@ func (r *Remains) Voters() (n int) {
 	return n
 }
 
-// IsSoleVoter says whether the replica with this name is the only voter already.
+// IsSoleVoter reports whether the given replica is a voter and the only member.
 func (r *Remains) IsSoleVoter(id raft.ServerID) bool {
 	return len(r.Servers) == 1 && r.Servers[0].ID == id && r.Servers[0].Suffrage == raft.Voter
 }
 
-// Inspect reads what a closed replica has. It changes nothing.
+// Inspect reads the state of a closed replica without changing it. It returns ErrNothingHeld if the replica is empty.
 func Inspect(e Engine, log Log, stable raft.StableStore) (r Remains, err error) {
 	index, term, encoded, _, ok := e.Durable()
 	if ok {
@@ -85,14 +87,14 @@ func Inspect(e Engine, log Log, stable raft.StableStore) (r Remains, err error) 
 	return r, err
 }
 
-// takeOver makes this replica its group's only voter before it starts.
+// takeOver makes this replica the only member and voter of its group. It must be called before Raft starts.
 func takeOver(o *Options) error {
 	lost, err := reconcile(o)
 	if err != nil {
 		return err
 	}
-	if lost != "" { // the log is whole again when the group starts, and nobody else has what is missing
-		o.Logger.Warn("what was acknowledged last may be missing", "shard", o.Group, "because", lost)
+	if lost != "" { // warn now: the next reconcile finds a consistent log, and no replica can supply the entries
+		o.Logger.Warn("the most recently acknowledged writes may be missing", "shard", o.Group, "because", lost)
 	}
 	r, err := Inspect(o.Engine, o.Log, o.Stable)
 	if err != nil || r.IsSoleVoter(o.ID) {
@@ -117,8 +119,8 @@ func takeOver(o *Options) error {
 	return nil
 }
 
-// Adopt has a closed replica without a log go on after the checkpoint in its store, which was another group's. Called again, it
-// changes nothing.
+// Adopt prepares a closed replica with no log to continue from a checkpoint that another group wrote. It raises the
+// term to the checkpoint's and starts the log at the checkpoint's index. It is idempotent.
 func Adopt(e Engine, log Log, stable raft.StableStore, sync func() error) error {
 	index, term, _, _, ok := e.Durable()
 	if !ok {

@@ -7,19 +7,20 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// restart stops Raft once it has answered what is in flight, and calls between. Then it starts Raft anew on what log and store
-// hold, at the pace that between returns. Meanwhile proposals are refused as by a replica that does not lead. The caller holds
-// swap. An error says that nothing has been done, or that the node is to end.
+// restart drains the proposals in flight, stops Raft, calls between, and starts a new Raft instance from the log and
+// the store. The new instance applies entries with the pacer that between returns, if any. During the restart proposals
+// fail with ErrNotLeader. The caller holds restartMu. An error means either that between was not called, or that the
+// new instance failed to start, which is fatal.
 func (g *Group) restart(ctx context.Context, between func(old *instance) *applyPacer) error {
 	idle := g.inFlight.pause()
 	defer func() {
 		g.inFlight.resume()
 		select {
-		case g.changes <- false: // have leadership looked at again
+		case g.leaderChanges <- false: // make watchLeadership check again
 		default:
 		}
 	}()
-	g.gate.open()
+	g.gate.reset()
 	wakeUp(g.wakeReaper)
 	select {
 	case <-idle:
@@ -30,36 +31,39 @@ func (g *Group) restart(ctx context.Context, between func(old *instance) *applyP
 	if err := old.stop().Error(); err != nil {
 		return fmt.Errorf("stop Raft: %w", err)
 	}
-	if err := g.start(old.fsm.broken, between(old)); err != nil {
-		err = fmt.Errorf("shard %d: go on with another Raft instance: %w", g.opts.Group, err)
+	if err := g.startInstance(old.fsm.applyFailed, between(old)); err != nil {
+		err = fmt.Errorf("shard %d: restart Raft: %w", g.opts.Group, err)
 		g.opts.Fatal(err)
 		return err
 	}
 	return nil
 }
 
-// A leader goes by a change of members as soon as it proposes it. The stock library keeps to it even if the log refuses the
-// entry, for want of room on the disk say. It gives up the leadership, and goes by a configuration that no log has, in later
-// terms too. A sole voter would wait for good for the vote of a node that never joined. So Raft is started anew, by what the
-// log holds. Until then this replica takes no checkpoint, which might hold the change, and asks nobody for a vote.
+// A leader adopts a configuration change as soon as it proposes it. If the log rejects the entry, for example because
+// the disk is full, hashicorp/raft steps down but keeps the configuration, even in later terms, although no log
+// contains it. A sole voter would then wait forever for the vote of a node that never joined. So Raft is restarted from
+// the log. Until then the replica requests no votes and takes no checkpoint, which might record the change.
 
-// changeRefused is called by Raft's main goroutine when the log has refused a change of members to an instance.
-func (g *Group) changeRefused(i *instance) {
+// onConfigRejected is called on Raft's main goroutine when the log rejects a configuration entry. If the instance
+// leads, it disables the instance and schedules a restart.
+func (g *Group) onConfigRejected(i *instance) {
 	if g.running.Load() != i || i.raft.State() != raft.Leader {
-		return // a follower goes by what it has stored
+		return // a follower adopts only configurations that it has stored
 	}
 	i.cancel()
-	i.checkpoints.shut()
-	g.visitors.Go(func() { g.forget(i) }) // Close waits for visitors once Raft has stopped
+	i.checkpoints.close()
+	g.tasks.Go(func() { g.replaceInstance(i) }) // Close waits for tasks after Raft has stopped
 }
 
-// forget has the group go on with another instance than this one.
-func (g *Group) forget(i *instance) {
-	g.swap.Lock()
-	defer g.swap.Unlock()
+// replaceInstance restarts Raft to discard a rejected configuration, unless the group is closing or i was already
+// replaced.
+func (g *Group) replaceInstance(i *instance) {
+	g.restartMu.Lock()
+	defer g.restartMu.Unlock()
 	if g.context.Err() != nil || g.running.Load() != i {
 		return
 	}
-	g.opts.Logger.Warn("the log has refused a change of members: Raft is started anew without it", "shard", g.opts.Group)
-	_ = g.restart(g.context, func(*instance) *applyPacer { return nil }) // if it fails, the group is being closed, or the node ends
+	g.opts.Logger.Warn("the log rejected a configuration change; restarting Raft without it", "shard", g.opts.Group)
+	// on failure the group is closing or the process is exiting
+	_ = g.restart(g.context, func(*instance) *applyPacer { return nil })
 }

@@ -6,26 +6,26 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Stats is the group's state for operators.
+// Stats describes the state of a replica for operators.
 type Stats struct {
 	State    string // Follower, Candidate, Leader or Shutdown
 	LeaderID raft.ServerID
 	Leader   raft.ServerAddress // empty if no leader is known
 	Servers  []raft.Server      // the latest configuration, which may not be committed yet
 
-	Heard     time.Time // when a follower last heard from a leader; zero if it never did
+	Heard     time.Time // a follower's last contact with a leader; zero if there was none
 	Term      uint64
 	LastIndex uint64 // of the log
 	Committed uint64
-	Applied   uint64 // by the engine; Raft's own count runs ahead
+	Applied   uint64 // by the engine; Raft's own applied index runs ahead
 	Durable   uint64 // A, the index of the last checkpoint; 0 if there is none
 	InFlight  int    // batches
 	LogBytes  int64
-	Behind    bool // it does not lead, and has not applied yet what was committed a moment ago
-	Doubtful  bool // it may lack entries that it has promised to have, and its vote counts only beside everybody's
+	Behind    bool // the negation of Group.IsCurrent
+	Doubtful  bool // see Group.MayHaveForgotten
 }
 
-// Stats takes a look at the group.
+// Stats returns the replica's current state.
 func (g *Group) Stats() Stats {
 	address, id := g.Leader()
 	durable, _, _, _, _ := g.opts.Engine.Durable()
@@ -50,19 +50,20 @@ func (g *Group) Stats() Stats {
 	return s
 }
 
-// Applying says whether entries are being applied here, or a checkpoint begun. Calls is another number each time.
-func (g *Group) Applying() (calls uint64, under bool) {
-	calls = g.running.Load().fsm.calls.Load()
+// Applying reports, as its second result, whether the FSM goroutine is applying entries or beginning a checkpoint.
+// calls changes whenever it starts or finishes doing so.
+func (g *Group) Applying() (calls uint64, active bool) {
+	calls = g.running.Load().fsm.callCount.Load()
 	return calls, calls%2 == 1
 }
 
-// Term is the latest term that this replica knows of.
+// Term returns the latest term that this replica has seen.
 func (g *Group) Term() uint64 { return g.raft().CurrentTerm() }
 
-// LastIndex is up to where this replica has the log.
+// LastIndex returns the index of the last entry in this replica's log.
 func (g *Group) LastIndex() uint64 { return g.raft().LastIndex() }
 
-// State is whether this replica leads, follows, stands or has stopped. A leader that is stalled is none.
+// State returns the replica's Raft state. A leader whose disk is stalled is reported as a follower.
 func (g *Group) State() raft.RaftState {
 	s := g.raft().State()
 	if s == raft.Leader && g.stalled() {
@@ -71,13 +72,13 @@ func (g *Group) State() raft.RaftState {
 	return s
 }
 
-// Leader is the known leader, both empty if there is none. If this replica is stalled, it is the one that has sent something
-// meanwhile.
+// Leader returns the known leader, or empty values if there is none. While the disk is stalled, it returns only a
+// leader of a later term from which a message has arrived.
 func (g *Group) Leader() (raft.ServerAddress, raft.ServerID) {
 	if !g.stalled() {
 		return g.raft().LeaderWithID()
 	}
-	if n := g.sentry.successor.Load(); n != nil && n.term > g.raft().CurrentTerm() {
+	if n := g.sentry.newLeader.Load(); n != nil && n.term > g.raft().CurrentTerm() {
 		return n.address, n.id
 	}
 	return "", ""

@@ -154,7 +154,7 @@ func TestProofOfAnEarlierTermDoesNotCount(t *testing.T) {
 	n.open()
 	defer n.close()
 	eventually(t, "OnLeadership is called", serves.Load) // until then the group would prove its term again
-	n.group.provenTerm.Add(^uint64(0))
+	n.group.barrierTerm.Add(^uint64(0))
 	if n.group.CanRead() {
 		t.Fatal("an earlier term's Barrier is taken for this one's")
 	}

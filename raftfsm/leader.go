@@ -7,21 +7,22 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// CanRead says whether this node leads and a Barrier of its own term has been applied here: only then does the state
-// hold every entry that earlier leaders committed. That it still leads at this moment is not proven by it: see Prove.
+// CanRead reports whether this node leads and has applied a Barrier in its current term. Only then does its state
+// contain every entry that earlier leaders committed. CanRead does not confirm that the node is still the leader; see
+// Prove.
 func (g *Group) CanRead() bool {
-	_, ok := g.serves()
+	_, ok := g.servingTerm()
 	return ok
 }
 
-// serves is CanRead, and the term.
-func (g *Group) serves() (term uint64, ok bool) {
-	term, ok = g.leads()
-	return term, ok && g.provenTerm.Load() == term
+// servingTerm returns the current term and whether CanRead is true.
+func (g *Group) servingTerm() (term uint64, ok bool) {
+	term, ok = g.leadingTerm()
+	return term, ok && g.barrierTerm.Load() == term
 }
 
-// leads returns the term in which this replica leads.
-func (g *Group) leads() (term uint64, ok bool) {
+// leadingTerm returns the term in which this replica leads. ok is false if it does not lead or its disk is stalled.
+func (g *Group) leadingTerm() (term uint64, ok bool) {
 	for {
 		r := g.raft()
 		term = r.CurrentTerm()
@@ -34,40 +35,41 @@ func (g *Group) leads() (term uint64, ok bool) {
 	}
 }
 
-// Uptime is the monotonic time that Proven and Prove go by.
+// Uptime returns the monotonic time that Proven and Prove use.
 func (g *Group) Uptime() time.Duration { return g.opts.Uptime() }
 
-// Proven is up to which moment it is proven that this replica led: a read that arrived by then may be answered from its
-// state as it is now. It is negative if this replica does not serve. A replica that is a quorum by itself proves all.
-func (g *Group) Proven() time.Duration { return g.proof.proven() }
+// Proven returns the Uptime up to which this replica's leadership is confirmed. A read that arrived by then may be
+// served from the current state. The result is negative if CanRead is false, and the current time if the replica is the
+// only voter.
+func (g *Group) Proven() time.Duration { return g.confirmer.confirmedUntil() }
 
-// ServesAlone says that this replica serves and is a quorum by itself, so that its leadership is always proven: it is a quick form of
-// Proven, for every command. It may say no where Proven would say yes.
+// ServesAlone reports whether CanRead is true and this replica is the only voter, so that its leadership needs no
+// confirmation. It is a fast path for Proven, cheap enough for every command, and may return false negatives.
 func (g *Group) ServesAlone() bool {
-	alone := g.proof.alone.Load()
+	alone := g.confirmer.soleVoterTerm.Load()
 	if alone == 0 {
-		return g.Proven() >= 0 && g.proof.alone.Load() != 0
+		return g.Proven() >= 0 && g.confirmer.soleVoterTerm.Load() != 0
 	}
-	term, ok := g.serves()
+	term, ok := g.servingTerm()
 	return ok && term == alone
 }
 
-// Prove calls done once: with nil as soon as Proven has come to the time after. If that will not be, it calls done with ErrBusy,
-// ErrClosed, ErrNotLeader or, after the time-out Proof, ErrUnproven. It may call it before it returns or from any goroutine, and done
-// must not wait. Calls at the same time share the messages that it takes.
-func (g *Group) Prove(after time.Duration, done func(error)) { g.proof.prove(after, done) }
+// Prove requests a leadership confirmation and calls done exactly once: with nil as soon as Proven reaches after, or
+// with ErrBusy, ErrClosed, ErrNotLeader or, after Timeouts.Proof, ErrUnproven. done may be called before Prove returns
+// or from any goroutine, and must not block. Concurrent calls share heartbeats.
+func (g *Group) Prove(after time.Duration, done func(error)) { g.confirmer.confirm(after, done) }
 
-// Votes says whether the latest configuration has this replica as a voter.
+// Votes reports whether this replica is a voter in the latest configuration.
 func (g *Group) Votes() bool {
-	f := g.raft().GetConfiguration() // a copy that is at hand: the future is answered already
+	f := g.raft().GetConfiguration() // does not block: the future is already resolved
 	return f.Error() == nil && slices.ContainsFunc(f.Configuration().Servers, func(s raft.Server) bool {
 		return s.ID == g.opts.ID && s.Suffrage == raft.Voter
 	})
 }
 
-// IsSoleVoter says whether the latest configuration has this replica as its only voter.
+// IsSoleVoter reports whether this replica is the only voter in the latest configuration.
 func (g *Group) IsSoleVoter() bool {
-	f := g.raft().GetConfiguration() // a copy that is at hand: the future is answered already
+	f := g.raft().GetConfiguration() // does not block: the future is already resolved
 	if f.Error() != nil {
 		return false
 	}
@@ -81,50 +83,51 @@ func (g *Group) IsSoleVoter() bool {
 	return self && voters == 1
 }
 
-// electSelfNow starts an election at a sole voter, so that a restart does not wait for the heartbeat's time-out. If it fails, that time-out starts
-// the election.
+// electSelfNow starts an election on a sole voter, so that startup does not wait for the heartbeat timeout. If it
+// fails, that timeout starts the election.
 func (g *Group) electSelfNow() {
-	if g.State() == raft.Leader { // the time-out came first, and an election would depose it
+	if g.State() == raft.Leader { // the timeout fired first, and another election would depose this leader
 		return
 	}
 	if err := g.sentry.startElection(g.opts.ID); err != nil {
-		g.opts.Logger.Warn("the shard's only voter waits for its election time-out", "shard", g.opts.Group, "error", err)
+		g.opts.Logger.Warn("the shard's only voter could not start an election; waiting for the election timeout", "shard", g.opts.Group, "error", err)
 	}
 }
 
-// reelectSelf does the same for a sole voter that has lost the leadership: Raft gives it up when the log refuses an entry, on a full disk
-// for example. No client is to wait for an election time-out then.
+// reelectSelf starts an election if this replica is a sole voter that has stepped down, so that clients need not wait
+// for a timeout. Raft steps down when the log rejects an entry, for example on a full disk.
 func (g *Group) reelectSelf() {
 	if g.running.Load().context.Err() == nil && g.State() == raft.Follower && g.IsSoleVoter() {
 		g.electSelfNow()
 	}
 }
 
-// watchLeadership proves each new leadership with a Barrier and tells of the changes. Raft's main goroutine waits until
-// it has taken a change from the channel, so it takes them at once: the Barrier is waited for elsewhere.
+// watchLeadership reacts to leadership changes until the group stops. It commits a Barrier in each term in which this
+// replica leads, calls Options.OnLeadership, and re-elects a sole voter. Raft's main goroutine blocks on sending to
+// changes, so all waiting is done in other goroutines.
 func (g *Group) watchLeadership(changes <-chan bool) {
-	serving, proving, lost, standing := false, false, false, false
-	proofs, stood := make(chan uint64, 1), make(chan struct{}, 1)
-	var again <-chan time.Time
+	serving, barrierPending, lost, electing := false, false, false, false
+	barrierDone, electionDone := make(chan uint64, 1), make(chan struct{}, 1)
+	var retry <-chan time.Time
 	for {
 		select {
 		case leads := <-changes:
-			g.gate.open()
+			g.gate.reset()
 			wakeUp(g.wakeReaper)
-			g.proof.leadershipMayHaveChanged()
+			g.confirmer.leadershipMayHaveChanged()
 			lost = lost || !leads
-		case <-stood:
-			standing = false
-		case term := <-proofs:
-			proving = false
+		case <-electionDone:
+			electing = false
+		case term := <-barrierDone:
+			barrierPending = false
 			if term != 0 {
-				g.provenTerm.Store(term)
-				g.proof.settle()
+				g.barrierTerm.Store(term)
+				g.confirmer.completeConfirmed()
 			} else {
-				again = time.After(proofPause)
+				retry = time.After(barrierRetryDelay)
 			}
-		case <-again:
-			again = nil
+		case <-retry:
+			retry = nil
 		case <-g.stop:
 			if serving {
 				g.opts.OnLeadership(false)
@@ -135,44 +138,47 @@ func (g *Group) watchLeadership(changes <-chan bool) {
 			serving = now
 			g.opts.OnLeadership(now)
 		}
-		g.tellServed()
-		if lost && !standing {
-			lost, standing = false, true
+		g.notifyServingChanged()
+		if lost && !electing {
+			lost, electing = false, true
 			g.goroutines.Go(func() {
 				g.reelectSelf()
-				stood <- struct{}{}
+				electionDone <- struct{}{}
 			})
 		}
-		if !serving && !proving && again == nil && g.State() == raft.Leader && g.inFlight.hold() {
-			proving = true
-			g.goroutines.Go(func() { proofs <- g.prove() })
+		if !serving && !barrierPending && retry == nil && g.State() == raft.Leader && g.inFlight.beginBarrier() {
+			barrierPending = true
+			g.goroutines.Go(func() { barrierDone <- g.commitBarrier() })
 		}
 	}
 }
 
-// proofPause keeps a leader whose Barriers fail at once (it is handing its leadership on) from trying without rest.
-const proofPause = 10 * time.Millisecond
+// barrierRetryDelay keeps a leader whose Barriers fail immediately, as during a leadership transfer, from retrying in a
+// busy loop.
+const barrierRetryDelay = 10 * time.Millisecond
 
-// prove has a Barrier applied and returns the term it belongs to, or 0. Terms only grow, so a Barrier between two looks
-// at the same term was proposed and committed in it.
-func (g *Group) prove() uint64 {
-	defer g.inFlight.release()
+// commitBarrier waits for a Barrier to be applied and returns its term, or 0 on failure. Terms only increase, so if the
+// term is the same before and after, the Barrier was proposed and committed in it. The caller has called beginBarrier.
+func (g *Group) commitBarrier() uint64 {
+	defer g.inFlight.endBarrier()
 	before := g.raft().CurrentTerm()
-	if g.answer(g.raft().Barrier(0)) != nil || g.raft().CurrentTerm() != before {
+	if g.awaitFuture(g.raft().Barrier(0)) != nil || g.raft().CurrentTerm() != before {
 		return 0
 	}
 	return before
 }
 
-func (g *Group) servedChanged() <-chan struct{} {
-	g.served.Lock()
-	defer g.served.Unlock()
-	return g.served.changed
+// servingChanged returns a channel that is closed the next time CanRead may have changed.
+func (g *Group) servingChanged() <-chan struct{} {
+	g.serving.Lock()
+	defer g.serving.Unlock()
+	return g.serving.changed
 }
 
-func (g *Group) tellServed() {
-	g.served.Lock()
-	defer g.served.Unlock()
-	close(g.served.changed)
-	g.served.changed = make(chan struct{})
+// notifyServingChanged wakes all goroutines that wait on servingChanged.
+func (g *Group) notifyServingChanged() {
+	g.serving.Lock()
+	defer g.serving.Unlock()
+	close(g.serving.changed)
+	g.serving.changed = make(chan struct{})
 }

@@ -10,117 +10,119 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// disk knows for how long Raft's main goroutine has waited for the log or for the stable store. While it waits longer than
-// Timeouts.Disk, this replica is stalled. The goroutines that send heartbeats do not need the disk, so its followers would
-// keep to a leader that can do nothing. A stalled leader
+// diskMonitor tracks how long Raft has been waiting for writes to the log and the stable store. While a write takes
+// longer than Timeouts.Disk, the replica is stalled. Raft's heartbeats do not need the disk, so followers would
+// otherwise keep a leader that cannot make progress. A stalled leader:
 //
-//	sends nothing, so that its followers elect another
-//	serves no reads, and refuses proposals as a replica that does not lead does
-//	answers what was proposed with ErrIndeterminate: it may be on the disk
+//   - sends nothing, so that its followers elect another leader;
+//   - serves no reads, and rejects proposals with ErrNotLeader;
+//   - fails pending proposals with ErrIndeterminate, because they may be on disk.
 //
-// When the disk is back Raft's main goroutine finds that there is another leader, or goes on as the one it still is. A sole
-// voter is never stalled: there is nobody else.
-type disk struct {
+// When the disk recovers, Raft either discovers the new leader or continues to lead. A sole voter never counts as
+// stalled, since no other replica could take over.
+type diskMonitor struct {
 	now         func() time.Duration
-	bound       time.Duration
-	log, stable underWay
+	timeout     time.Duration
+	log, stable pendingWrites
 }
 
-// underWay is what of a kind is under way: writes to the stable store overlap, where one is a heartbeat's.
-type underWay struct {
-	mu    lock.Leaf
-	began []time.Duration // what is large later than it was
+// pendingWrites tracks the writes in progress to one store. Writes to the stable store can overlap, because handling a
+// heartbeat may cause one.
+type pendingWrites struct {
+	mu         lock.Leaf
+	startTimes []time.Duration // each postponed by an allowance for the write's size
 
-	// first is the least of began and one nanosecond, 0 if there is none. It changes under mu and is read without it: every
-	// read of a client asks for it.
-	first atomic.Int64
+	// earliest is the minimum of startTimes plus one nanosecond, or 0 if there is no write. It is written under mu but
+	// read without it, because every client read checks it.
+	earliest atomic.Int64
 }
 
-func (u *underWay) begin(at time.Duration) {
+func (u *pendingWrites) begin(at time.Duration) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.began = append(u.began, at)
-	u.noteFirstLocked()
+	u.startTimes = append(u.startTimes, at)
+	u.updateEarliestLocked()
 }
 
-func (u *underWay) end(at time.Duration) {
+func (u *pendingWrites) end(at time.Duration) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	i := slices.Index(u.began, at)
-	u.began = slices.Delete(u.began, i, i+1)
-	u.noteFirstLocked()
+	i := slices.Index(u.startTimes, at)
+	u.startTimes = slices.Delete(u.startTimes, i, i+1)
+	u.updateEarliestLocked()
 }
 
-func (u *underWay) noteFirstLocked() {
+func (u *pendingWrites) updateEarliestLocked() {
 	first := int64(0)
-	if len(u.began) > 0 {
-		first = int64(slices.Min(u.began)) + 1
+	if len(u.startTimes) > 0 {
+		first = int64(slices.Min(u.startTimes)) + 1
 	}
-	u.first.Store(first)
+	u.earliest.Store(first)
 }
 
-// oldest is when what has been under way longest was begun; false: nothing is.
-func (u *underWay) oldest() (at time.Duration, ok bool) {
-	first := u.first.Load()
+// oldest returns the earliest start time of a write in progress. ok is false if there is none.
+func (u *pendingWrites) oldest() (at time.Duration, ok bool) {
+	first := u.earliest.Load()
 	return time.Duration(first - 1), first != 0
 }
 
-// diskPace is what a disk that works writes at least, bytes per second: what is large may take longer.
-const diskPace = 16 << 20
+// minDiskRate is the lowest write rate of a healthy disk, in bytes per second. Large writes get extra time at this
+// rate.
+const minDiskRate = 16 << 20
 
-// during has do under way.
-func (d *disk) during(of *underWay, bytes int, do func() error) error {
-	at := d.now() + time.Duration(bytes)*time.Second/diskPace
-	of.begin(at)
-	defer of.end(at)
+// track calls do, and records it as a pending write of the given size while it runs.
+func (d *diskMonitor) track(writes *pendingWrites, bytes int, do func() error) error {
+	at := d.now() + time.Duration(bytes)*time.Second/minDiskRate
+	writes.begin(at)
+	defer writes.end(at)
 	return do()
 }
 
-// stalls says whether the disk keeps Raft waiting for too long.
-func (d *disk) stalls() bool {
-	return d.log.stalls(d) || d.stable.stalls(d)
+// isStalled reports whether a write to the log or the stable store has exceeded the timeout.
+func (d *diskMonitor) isStalled() bool {
+	return d.log.isStalled(d) || d.stable.isStalled(d)
 }
 
-func (u *underWay) stalls(d *disk) bool {
+func (u *pendingWrites) isStalled(d *diskMonitor) bool {
 	at, ok := u.oldest()
-	return ok && d.now()-at > d.bound
+	return ok && d.now()-at > d.timeout
 }
 
-// watchedStable tells the disk about writes.
-type watchedStable struct {
+// monitoredStable is a stable store whose writes are tracked by a diskMonitor.
+type monitoredStable struct {
 	raft.StableStore
-	disk *disk
+	disk *diskMonitor
 }
 
 // Set writes a value.
-func (s watchedStable) Set(key, value []byte) error {
-	return s.disk.during(&s.disk.stable, len(value), func() error { return s.StableStore.Set(key, value) })
+func (s monitoredStable) Set(key, value []byte) error {
+	return s.disk.track(&s.disk.stable, len(value), func() error { return s.StableStore.Set(key, value) })
 }
 
 // SetUint64 writes a number.
-func (s watchedStable) SetUint64(key []byte, v uint64) error {
-	return s.disk.during(&s.disk.stable, 0, func() error { return s.StableStore.SetUint64(key, v) })
+func (s monitoredStable) SetUint64(key []byte, v uint64) error {
+	return s.disk.track(&s.disk.stable, 0, func() error { return s.StableStore.SetUint64(key, v) })
 }
 
-// stalled says whether this replica waits for its disk and others could lead instead.
-func (g *Group) stalled() bool { return g.disk.stalls() && !g.IsSoleVoter() }
+// stalled reports whether the disk is stalled and this replica is not the only voter.
+func (g *Group) stalled() bool { return g.disk.isStalled() && !g.IsSoleVoter() }
 
-// lookAtDisk is the reaper's part in a stall: it answers what hangs, and has leadership looked at when the stall begins and
-// ends.
-func (g *Group) lookAtDisk(was bool) (is bool) {
-	is = g.stalled()
-	if is && !was {
-		g.opts.Logger.Error("the disk does not answer: this replica does not lead until it does", "shard", g.opts.Group,
+// checkDiskStall reports whether the replica is stalled. If that differs from the previous result, it logs the change
+// and wakes watchLeadership.
+func (g *Group) checkDiskStall(wasStalled bool) (stalled bool) {
+	stalled = g.stalled()
+	if stalled && !wasStalled {
+		g.opts.Logger.Error("the disk does not answer: this replica cannot lead until it does", "shard", g.opts.Group,
 			"longer-than", g.opts.Timeouts.Disk)
 	}
-	if was && !is {
+	if wasStalled && !stalled {
 		g.opts.Logger.Warn("the disk answers again", "shard", g.opts.Group)
 	}
-	if is != was {
+	if stalled != wasStalled {
 		select {
-		case g.changes <- false:
-		default: // somebody is about to look
+		case g.leaderChanges <- false:
+		default: // a notification is already pending
 		}
 	}
-	return is
+	return stalled
 }

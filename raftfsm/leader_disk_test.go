@@ -47,9 +47,9 @@ func (s jammedStable) SetUint64(key []byte, v uint64) error {
 
 func TestDiskStallsBeyondTheBound(t *testing.T) {
 	now := time.Duration(0)
-	d := &disk{now: func() time.Duration { return now }, bound: time.Second}
+	d := &diskMonitor{now: func() time.Duration { return now }, timeout: time.Second}
 	for _, c := range []struct {
-		of     *underWay
+		of     *pendingWrites
 		bytes  int
 		passed time.Duration
 		want   bool
@@ -57,16 +57,16 @@ func TestDiskStallsBeyondTheBound(t *testing.T) {
 		{&d.log, 0, time.Second, false},
 		{&d.log, 0, time.Second + 1, true},
 		{&d.stable, 0, time.Second + 1, true},
-		{&d.log, 2 * diskPace, 3 * time.Second, false},
-		{&d.log, 2 * diskPace, 3*time.Second + 1, true},
+		{&d.log, 2 * minDiskRate, 3 * time.Second, false},
+		{&d.log, 2 * minDiskRate, 3*time.Second + 1, true},
 	} {
 		now = 0
 		got := false
-		if err := d.during(c.of, c.bytes, func() error { now = c.passed; got = d.stalls(); return errNoWay }); !errors.Is(err, errNoWay) {
+		if err := d.track(c.of, c.bytes, func() error { now = c.passed; got = d.isStalled(); return errNoWay }); !errors.Is(err, errNoWay) {
 			t.Fatal(err)
 		}
-		if got != c.want || d.stalls() {
-			t.Errorf("%+v: %v, afterwards %v", c, got, d.stalls())
+		if got != c.want || d.isStalled() {
+			t.Errorf("%+v: %v, afterwards %v", c, got, d.isStalled())
 		}
 	}
 }
@@ -74,21 +74,21 @@ func TestDiskStallsBeyondTheBound(t *testing.T) {
 // TestOverlappingWritesAreEachLookedAt: one that comes and goes hides none that hangs.
 func TestOverlappingWritesAreEachLookedAt(t *testing.T) {
 	now := time.Duration(0)
-	d := &disk{now: func() time.Duration { return now }, bound: time.Second}
-	_ = d.during(&d.stable, 0, func() error {
+	d := &diskMonitor{now: func() time.Duration { return now }, timeout: time.Second}
+	_ = d.track(&d.stable, 0, func() error {
 		now = 900 * time.Millisecond
-		_ = d.during(&d.stable, 0, func() error {
-			if now = time.Second + 1; !d.stalls() {
+		_ = d.track(&d.stable, 0, func() error {
+			if now = time.Second + 1; !d.isStalled() {
 				t.Error("a later write hides the one that hangs")
 			}
 			return nil
 		})
-		if !d.stalls() {
+		if !d.isStalled() {
 			t.Error("a write that has ended hides the one that hangs")
 		}
 		return nil
 	})
-	if d.stalls() {
+	if d.isStalled() {
 		t.Error("nothing is under way")
 	}
 }
@@ -181,8 +181,8 @@ func TestASoleVoterWaitsForItsDisk(t *testing.T) {
 	defer n.close()
 	release := j.begin()
 	o := n.propose("slow")
-	eventually(t, "the disk stalls", n.group.disk.stalls)
-	n.group.reapOnce(n.group.lookAtDisk(false))
+	eventually(t, "the disk stalls", n.group.disk.isStalled)
+	n.group.reapOnce(n.group.checkDiskStall(false))
 	if !n.group.CanRead() || n.group.State() != raft.Leader || o.times.Load() != 0 {
 		t.Fatal("a sole voter gives up")
 	}

@@ -12,43 +12,44 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// The leadership is handed on in our own way. The stock library refuses every proposal from the start of a transfer until the
-// goroutine that replicates to the follower has answered. That goroutine may be waiting for a follower that is away, or be
-// sending it a snapshot. If the leadership is lost meanwhile it never answers, and the library then refuses everything in all
-// later terms, too. So it is never asked for a transfer. Instead
+// This file implements leadership transfer without Raft's LeadershipTransfer. That call rejects all proposals until the
+// goroutine that replicates to the target responds, and the goroutine may be waiting for an unreachable follower or
+// sending a snapshot. If leadership is lost during the wait, it never responds, and Raft rejects proposals in all later
+// terms too. The steps here are:
 //
-//	the follower has to be a voter that answers now, is sent no snapshot, and lacks few entries: clients notice nothing of the wait
-//	batches wait in the gate, those under way are committed, and the follower gets them
-//	it is told to stand, and is elected, since it has the whole log
-//	the batches go on: Raft refuses them, for they are another leader's now, or takes them if nothing has come of it
+//  1. Wait until the target is a responsive voter that is not receiving a snapshot and lacks few entries. Clients are
+//     unaffected.
+//  2. Block new batches in the gate, and wait until those in flight are committed and the target has them.
+//  3. Send TimeoutNow. The target wins the election because it has the whole log.
+//  4. Unblock the gate. Raft rejects the queued batches if leadership has moved, and accepts them otherwise.
 //
-// Batches wait for no longer than two election time-outs, whatever the follower does.
+// Batches are blocked for at most two election timeouts, whatever the target does.
 
 var (
-	// ErrNotReady says that a replica cannot be handed the leadership for now: it does not answer, or has to catch up first.
+	// ErrNotReady means that a replica cannot take over leadership now, because it is unresponsive or has to catch up.
 	ErrNotReady = errors.New("the replica does not answer or has to catch up first")
-	// ErrNoVote says that a replica learns, and so cannot lead.
+	// ErrNoVote means that the replica is a learner and cannot lead.
 	ErrNoVote = errors.New("the replica has no vote")
 
-	errHandingOver = errors.New("the leadership is being handed on already")
-	errNotElected  = errors.New("the replica was not elected")
+	errTransferInProgress = errors.New("another leadership transfer is in progress")
+	errNotElected         = errors.New("the replica was not elected")
 )
 
-// handOverLook is how often a hand-over looks how far it is.
-const handOverLook = time.Millisecond
+// transferPollInterval is how often a leadership transfer checks its progress.
+const transferPollInterval = time.Millisecond
 
-// TransferLeadership hands the leadership on to a voter. It returns nil once that one leads. While another hand-over may yet come
-// to something it waits for its end, for an election time-out at most.
+// TransferLeadership transfers leadership to the given voter, and returns nil once that voter leads. It first waits up
+// to one election timeout for an earlier transfer to finish.
 func (g *Group) TransferLeadership(id raft.ServerID, address raft.ServerAddress) error {
-	if err := g.handOver(id, address); err != nil {
-		return fmt.Errorf("shard %d: hand the leadership on to %s: %w", g.opts.Group, id, err)
+	if err := g.transferLeadership(id, address); err != nil {
+		return fmt.Errorf("shard %d: transfer leadership to %s: %w", g.opts.Group, id, err)
 	}
 	return nil
 }
 
-// TransferToFurthest hands the leadership on to the voter that has most of the log, or else to the next one that answers.
+// TransferToFurthest transfers leadership to the first of Successors that is ready. It returns ErrNotReady if none is.
 func (g *Group) TransferToFurthest() error {
-	err := fmt.Errorf("shard %d: hand the leadership on: %w", g.opts.Group, ErrNotReady)
+	err := fmt.Errorf("shard %d: transfer leadership: %w", g.opts.Group, ErrNotReady)
 	for _, f := range g.Successors() {
 		if err = g.TransferLeadership(f.ID, f.Address); !errors.Is(err, ErrNotReady) {
 			return err
@@ -57,17 +58,17 @@ func (g *Group) TransferToFurthest() error {
 	return err
 }
 
-// Successors are the voters that may be handed the leadership: they answer, and are sent no snapshot. Those that have most of
-// the log come first. There are none if this replica does not lead.
+// Successors returns the voters that could take over leadership, longest log first: those that are responsive and are
+// neither receiving a snapshot nor catching up after one. It is empty if this replica does not lead.
 func (g *Group) Successors() []Follower {
 	list := slices.DeleteFunc(g.Followers(), func(f Follower) bool {
-		return g.mayLead(&f) != nil || f.Silent >= g.opts.Timeouts.Heartbeat
+		return g.checkEligible(&f) != nil || f.Silent >= g.opts.Timeouts.Heartbeat
 	})
 	slices.SortStableFunc(list, func(a, b Follower) int { return cmp.Compare(b.Match, a.Match) })
 	return list
 }
 
-// Furthest is the first of the Successors; nil: there is none.
+// Furthest returns the first of Successors, or nil if there is none.
 func (g *Group) Furthest() *Follower {
 	if list := g.Successors(); len(list) > 0 {
 		return &list[0]
@@ -75,107 +76,111 @@ func (g *Group) Furthest() *Follower {
 	return nil
 }
 
-// mayLead says whether a follower could lead once it has the rest of the log.
-func (g *Group) mayLead(f *Follower) error {
+// checkEligible returns an error if the follower is a learner, or is receiving a snapshot or catching up after one.
+func (g *Group) checkEligible(f *Follower) error {
 	switch {
 	case f.Suffrage != raft.Voter:
 		return ErrNoVote
-	case g.pins.catchesUp(f.ID):
+	case g.pins.isRecovering(f.ID):
 		return ErrNotReady
 	}
 	return nil
 }
 
-// successor is a follower that may be handed the leadership, and how many entries of the log it lacks.
-func (g *Group) successor(id raft.ServerID) (f Follower, lacks uint64, err error) {
+// transferTarget returns the given follower and the number of entries that it lacks, or an error if leadership cannot
+// be transferred to it.
+func (g *Group) transferTarget(id raft.ServerID) (f Follower, lacks uint64, err error) {
 	list := g.Followers()
 	i := slices.IndexFunc(list, func(f Follower) bool { return f.ID == id })
 	if i < 0 {
-		if _, leads := g.leads(); !leads {
+		if _, leads := g.leadingTerm(); !leads {
 			return f, 0, ErrNotLeader
 		}
 		return f, 0, ErrNoMember
 	}
 	last := g.LastIndex()
-	return list[i], last - min(list[i].Match, last), g.mayLead(&list[i])
+	return list[i], last - min(list[i].Match, last), g.checkEligible(&list[i])
 }
 
-func (g *Group) handOver(id raft.ServerID, address raft.ServerAddress) error {
-	if !g.visit() {
+// transferLeadership runs the steps described at the top of this file.
+func (g *Group) transferLeadership(id raft.ServerID, address raft.ServerAddress) error {
+	if !g.beginTask() {
 		return ErrClosed
 	}
-	defer g.visitors.Done()
-	ctx, cancel := context.WithTimeoutCause(g.context, g.opts.Timeouts.Election, errHandingOver)
+	defer g.tasks.Done()
+	ctx, cancel := context.WithTimeoutCause(g.context, g.opts.Timeouts.Election, errTransferInProgress)
 	defer cancel()
 	select {
-	case g.handing <- struct{}{}:
+	case g.transferSlot <- struct{}{}:
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	var told sync.WaitGroup // until the follower has answered, nobody else is told to stand
-	defer g.visitors.Go(func() {
-		told.Wait()
-		<-g.handing
+	var pendingRPC sync.WaitGroup // no other transfer may start until TimeoutNow has returned
+	defer g.tasks.Go(func() {
+		pendingRPC.Wait()
+		<-g.transferSlot
 	})
-	if err := g.awaitLevel(id); err != nil {
+	if err := g.awaitCaughtUp(id); err != nil {
 		return err
 	}
-	if err := g.haveStand(id, address, &told); err != nil {
+	if err := g.triggerElection(id, address, &pendingRPC); err != nil {
 		return err
 	}
-	return g.await(errNotElected, func() (bool, error) {
+	return g.pollUntil(errNotElected, func() (bool, error) {
 		_, leader := g.Leader()
 		if leader != "" && leader != id {
-			return false, fmt.Errorf("%w, but %s", errNotElected, leader)
+			return false, fmt.Errorf("%w: %s won the election", errNotElected, leader)
 		}
 		return leader == id, nil
 	})
 }
 
-// awaitLevel waits until a follower has answered something that it is sent from now on, and lacks few entries.
-func (g *Group) awaitLevel(id raft.ServerID) error {
+// awaitCaughtUp waits until the follower has acknowledged a message sent after the call began, and lacks at most
+// maxCaughtUpLag entries.
+func (g *Group) awaitCaughtUp(id raft.ServerID) error {
 	since := g.opts.Uptime()
-	return g.await(ErrNotReady, func() (bool, error) {
-		f, lacks, err := g.successor(id)
+	return g.pollUntil(ErrNotReady, func() (bool, error) {
+		f, lacks, err := g.transferTarget(id)
 		if err != nil {
 			return false, err
 		}
-		term, _ := g.leads()
-		if !g.proof.heardOf(id, term, since) {
-			g.proof.sendHeartbeat(f.Server, term)
+		term, _ := g.leadingTerm()
+		if !g.confirmer.ackedSince(id, term, since) {
+			g.confirmer.sendHeartbeat(f.Server, term)
 			return false, nil
 		}
-		return lacks <= caughtUp, nil
+		return lacks <= maxCaughtUpLag, nil
 	})
 }
 
-// haveStand has a follower stand, and returns once this replica leads no more.
-func (g *Group) haveStand(id raft.ServerID, address raft.ServerAddress, told *sync.WaitGroup) error {
-	term, _ := g.leads()
-	g.gate.hold()
+// triggerElection blocks new batches, waits until the follower has the whole log, sends it TimeoutNow, and waits until
+// this replica's term as leader ends. The RPC is added to the wait group and may outlive the call.
+func (g *Group) triggerElection(id raft.ServerID, address raft.ServerAddress, pendingRPC *sync.WaitGroup) error {
+	term, _ := g.leadingTerm()
+	g.gate.beginTransfer()
 	defer func() {
-		g.gate.release()
+		g.gate.endTransfer()
 		wakeUp(g.wakeReaper)
 	}()
-	err := g.await(ErrNotReady, func() (bool, error) {
-		_, lacks, err := g.successor(id)
-		return lacks == 0 && g.gate.isEmpty(), err
+	err := g.pollUntil(ErrNotReady, func() (bool, error) {
+		_, lacks, err := g.transferTarget(id)
+		return lacks == 0 && g.gate.isDrained(), err
 	})
 	if err != nil {
 		return err
 	}
 	answer := make(chan error, 1)
-	told.Go(func() {
+	pendingRPC.Go(func() {
 		header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(g.opts.ID)}
 		answer <- g.sentry.TimeoutNow(id, address, &raft.TimeoutNowRequest{RPCHeader: header}, &raft.TimeoutNowResponse{})
 	})
-	return g.await(errNotElected, func() (bool, error) {
-		if now, leads := g.leads(); !leads || now != term {
+	return g.pollUntil(errNotElected, func() (bool, error) {
+		if now, leads := g.leadingTerm(); !leads || now != term {
 			return true, nil
 		}
 		select {
 		case err := <-answer:
-			if err != nil && !errors.Is(err, ErrNotLeader) { // it refuses (log_backlog.go, vote_memory.go), or has gone
+			if err != nil && !errors.Is(err, ErrNotLeader) { // the follower refused (log_backlog.go, vote_memory.go) or is unreachable
 				err = fmt.Errorf("%w: %w", ErrNotReady, err)
 			}
 			return false, err
@@ -185,18 +190,18 @@ func (g *Group) haveStand(id raft.ServerID, address raft.ServerAddress, told *sy
 	})
 }
 
-// await looks until something is so, or an error says that it will not be. After an election time-out it returns late.
-func (g *Group) await(late error, is func() (bool, error)) error {
-	ctx, cancel := context.WithTimeoutCause(g.context, g.opts.Timeouts.Election, late)
+// pollUntil polls cond until it returns true or an error. After one election timeout it returns timeoutErr.
+func (g *Group) pollUntil(timeoutErr error, cond func() (bool, error)) error {
+	ctx, cancel := context.WithTimeoutCause(g.context, g.opts.Timeouts.Election, timeoutErr)
 	defer cancel()
-	look := time.NewTicker(handOverLook)
-	defer look.Stop()
+	ticker := time.NewTicker(transferPollInterval)
+	defer ticker.Stop()
 	for {
-		if ok, err := is(); ok || err != nil {
+		if ok, err := cond(); ok || err != nil {
 			return err
 		}
 		select {
-		case <-look.C:
+		case <-ticker.C:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}

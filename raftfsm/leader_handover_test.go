@@ -165,7 +165,7 @@ func testHandOverToOneThatHangs(t *testing.T) {
 		}
 	}
 	takes(t, append(others[:2:2], leader), "meanwhile")
-	if err := leader.handTo(others[1]); leader.group.CanRead() && !errors.Is(err, errHandingOver) {
+	if err := leader.handTo(others[1]); leader.group.CanRead() && !errors.Is(err, errTransferInProgress) {
 		t.Errorf("another hand-over ends with %v", err)
 	}
 	if n := len(told); n != 1 {

@@ -14,60 +14,63 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// ErrUnproven says that a leader could not prove within the time that is set for it that it still leads.
+// ErrUnproven means that the leader could not confirm its leadership within Timeouts.Proof.
 var ErrUnproven = errors.New("the shard's leader does not reach a quorum")
 
-// proof knows how far a leader's leadership is proven. A voter that answers a message of term T with success is in term T
-// when it does. So at the time when the message was sent, no later leader had been elected with its vote. Let that be so
-// for a quorum of the voters with messages that were sent at t or later. Then everything that was acknowledged before t is
-// the work of this leader or of its predecessors. A read that arrived by t may be answered from this replica's state (read
+// confirmer tracks the time up to which this replica's leadership is confirmed, for linearizable reads (Raft's read
 // index).
 //
-// The stock library's VerifyLeader goes by answers alone. It counts those of replicas without a vote, and those to what
-// was sent before it was asked.
+// A voter that acknowledges a message of term T is still in term T, so it had not voted for a later leader when the
+// message was sent. If a quorum has acknowledged messages sent at time t or later, every write acknowledged before t
+// was committed by this leader or its predecessors. A read that arrived by t may then be served from this replica's
+// state.
 //
-// Which replicas vote is read anew after every answer, before Raft sees the answer. So what is remembered is at most one
-// change behind. The next change needs that one to be committed, which takes an answer, unless this replica is a quorum by
-// itself. And the quorums of neighbouring configurations overlap.
-type proof struct {
+// Raft's VerifyLeader is not sufficient: it also counts responses from learners, and responses to messages sent before
+// the call.
+//
+// The cached set of voters is invalidated after every acknowledgement, before Raft sees it. The cache is therefore at
+// most one configuration change behind, because the next change requires the previous one to commit, which takes an
+// acknowledgement unless this replica is the only voter. That is safe because the quorums of consecutive configurations
+// overlap.
+type confirmer struct {
 	self raft.ServerID
 	now  func() time.Duration
-	// leads returns the term in which this replica leads; false if it does not.
-	leads func() (term uint64, ok bool)
-	// serves is leads, and a Barrier of the term has been applied.
-	serves func() (term uint64, ok bool)
-	// configuration is the latest, committed or not.
+	// leadingTerm is Group.leadingTerm.
+	leadingTerm func() (term uint64, ok bool)
+	// servingTerm is Group.servingTerm.
+	servingTerm func() (term uint64, ok bool)
+	// configuration returns the latest configuration, committed or not.
 	configuration func() raft.Configuration
-	// send sends one heartbeat and waits for the answer.
+	// send sends one heartbeat and waits for the response.
 	send func(to raft.Server, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error
-	// pause is how long a voter that did not answer is left alone.
-	pause time.Duration
+	// retryDelay is how long a voter is not probed after a failed probe.
+	retryDelay time.Duration
 
-	term  atomic.Uint64 // mu.term, for a quick check that nothing has changed
-	alone atomic.Uint64 // the term in which this replica is known to be a quorum by itself; 0: it is not
-	mu    struct {
-		lock.Mutex[proofLock]
-		term      uint64                     // what follows belongs to it
-		heartbeat *raft.AppendEntriesRequest // as Raft sends it; nil until it has sent something
-		contacts  map[raft.ServerID]*voterContact
-		voters    []raft.Server // without this replica
-		votes     bool          // this replica is a voter
-		current   bool          // voters and votes need not be read anew
-		waiters   []waiter
-		closed    bool
+	term          atomic.Uint64 // the term of mu.heartbeat, for a check without the lock
+	soleVoterTerm atomic.Uint64 // the term in which this replica is known to be the only voter, or 0
+	mu            struct {
+		lock.Mutex[confirmerLock]
+		term        uint64                     // the term to which heartbeat and contacts belong
+		heartbeat   *raft.AppendEntriesRequest // template for probes; nil until Raft sends a message in this term
+		contacts    map[raft.ServerID]*voterContact
+		voters      []raft.Server // excluding this replica
+		selfVotes   bool          // this replica is a voter
+		votersValid bool          // voters and selfVotes are up to date
+		waiters     []waiter
+		closed      bool
 	}
 	goroutines sync.WaitGroup
 }
 
-func newProof(g *Group) *proof {
-	return &proof{
-		self:   g.opts.ID,
-		now:    g.opts.Uptime,
-		leads:  g.leads,
-		serves: g.serves,
-		pause:  restOfTheDeaf,
+func newConfirmer(g *Group) *confirmer {
+	return &confirmer{
+		self:        g.opts.ID,
+		now:         g.opts.Uptime,
+		leadingTerm: g.leadingTerm,
+		servingTerm: g.servingTerm,
+		retryDelay:  probeRetryDelay,
 		configuration: func() raft.Configuration {
-			return g.raft().GetConfiguration().Configuration() // a copy that is at hand: the future is answered already
+			return g.raft().GetConfiguration().Configuration() // does not block: the future is already resolved
 		},
 		send: func(to raft.Server, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error {
 			return g.opts.Transport.AppendEntries(to.ID, to.Address, q, a)
@@ -75,33 +78,34 @@ func newProof(g *Group) *proof {
 	}
 }
 
-// voterContact records when a replica was asked and has answered, during one leadership.
+// voterContact records the leader's exchanges with one replica during one term.
 type voterContact struct {
-	sent  time.Duration // when the newest message went off that was answered with success; never before the first
-	busy  bool          // a heartbeat of ours is under way,
-	again bool          // and another one has to follow it
-	asked time.Duration // when it was sent
-	rest  time.Duration // none is sent before
-	match uint64        // entries up to here are as safe there as appendfsync says
+	lastAckedSend time.Duration // send time of the latest acknowledged message; initially unconfirmed
+	probing       bool          // a probe is in flight
+	probeAgain    bool          // another probe must follow the one in flight
+	probeSentAt   time.Duration // send time of the probe in flight
+	retryAt       time.Duration // no probe is sent before this time
+	matchIndex    uint64        // last acknowledged index; as durable as appendfsync makes it
 }
 
-// waiter wants a quorum's send times to be at or after a moment.
+// waiter is a pending call of Prove. It completes once leadership is confirmed up to the time after.
 type waiter struct {
-	after time.Duration
-	since time.Duration
-	done  func(error)
+	after     time.Duration
+	createdAt time.Duration
+	done      func(error)
 }
 
 const (
-	unproven = time.Duration(math.MinInt64)
-	// maxWaiters bounds the waiting calls; each event loop makes a few at most.
+	unconfirmed = time.Duration(math.MinInt64)
+	// maxWaiters limits the pending calls of Prove. Each event loop has only a few.
 	maxWaiters = 10_000
-	// restOfTheDeaf keeps a voter that is down from being dialled for every read. Raft's heartbeats go on meanwhile.
-	restOfTheDeaf = 50 * time.Millisecond
+	// probeRetryDelay keeps an unreachable voter from being dialed for every read. Raft's own heartbeats continue.
+	probeRetryDelay = 50 * time.Millisecond
 )
 
-// sends notes that Raft is about to send q, so that it leads in q's term.
-func (p *proof) sends(q *raft.AppendEntriesRequest) {
+// noteSend records that Raft is about to send q. The first message of a term resets the state and becomes the template
+// for probes.
+func (p *confirmer) noteSend(q *raft.AppendEntriesRequest) {
 	if p.term.Load() == q.Term {
 		return
 	}
@@ -110,33 +114,35 @@ func (p *proof) sends(q *raft.AppendEntriesRequest) {
 	if q.Term < p.mu.term {
 		return
 	}
-	p.beginLocked(q.Term)
+	p.beginTermLocked(q.Term)
 	p.mu.heartbeat = &raft.AppendEntriesRequest{RPCHeader: q.RPCHeader, Term: q.Term}
 	p.term.Store(q.Term)
 }
 
-// beginLocked forgets what was proven in an earlier term.
-func (p *proof) beginLocked(term uint64) {
+// beginTermLocked discards the state of an earlier term.
+func (p *confirmer) beginTermLocked(term uint64) {
 	if p.mu.term == term {
 		return
 	}
 	p.mu.term = term
 	p.mu.heartbeat = nil
 	p.mu.contacts = make(map[raft.ServerID]*voterContact)
-	p.doubtLocked()
+	p.invalidateVotersLocked()
 }
 
-func (p *proof) contactLocked(id raft.ServerID) *voterContact {
+// contactLocked returns the record for a replica, and creates it if necessary.
+func (p *confirmer) contactLocked(id raft.ServerID) *voterContact {
 	c := p.mu.contacts[id]
 	if c == nil {
-		c = &voterContact{sent: unproven}
+		c = &voterContact{lastAckedSend: unconfirmed}
 		p.mu.contacts[id] = c
 	}
 	return c
 }
 
-// answered notes an answer to what was sent at the given time.
-func (p *proof) answered(id raft.ServerID, sent time.Duration, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) {
+// noteResponse records a successful response to a message sent at the given time in the current term, and completes the
+// waiters that it satisfies. Other responses are ignored.
+func (p *confirmer) noteResponse(id raft.ServerID, sent time.Duration, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) {
 	if !a.Success || a.Term != q.Term {
 		return
 	}
@@ -146,63 +152,64 @@ func (p *proof) answered(id raft.ServerID, sent time.Duration, q *raft.AppendEnt
 		return
 	}
 	c := p.contactLocked(id)
-	c.sent = max(c.sent, sent)
-	c.match = max(c.match, q.PrevLogEntry+uint64(len(q.Entries)))
-	p.doubtLocked()
-	ready := p.settledLocked()
+	c.lastAckedSend = max(c.lastAckedSend, sent)
+	c.matchIndex = max(c.matchIndex, q.PrevLogEntry+uint64(len(q.Entries)))
+	p.invalidateVotersLocked()
+	ready := p.takeConfirmedLocked()
 	p.mu.Unlock()
-	answer(ready, nil)
+	completeWaiters(ready, nil)
 }
 
-// acknowledged is up to where a replica has acknowledged the log in a term.
-func (p *proof) acknowledged(id raft.ServerID, term uint64) uint64 {
+// matchIndex returns the last index that a replica has acknowledged in the given term, or 0.
+func (p *confirmer) matchIndex(id raft.ServerID, term uint64) uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if c := p.mu.contacts[id]; c != nil && p.mu.term == term {
-		return c.match
+		return c.matchIndex
 	}
 	return 0
 }
 
-// isAwaited says whether somebody waits for a proof.
-func (p *proof) isAwaited() bool {
+// hasWaiters reports whether a call of Prove is pending.
+func (p *confirmer) hasWaiters() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return len(p.mu.waiters) > 0
 }
 
-// heardOf says whether a replica has answered something that was sent in this term at the moment or later.
-func (p *proof) heardOf(id raft.ServerID, term uint64, since time.Duration) bool {
+// ackedSince reports whether a replica has acknowledged a message sent in the given term at or after since.
+func (p *confirmer) ackedSince(id raft.ServerID, term uint64, since time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	c := p.mu.contacts[id]
-	return c != nil && p.mu.term == term && c.sent >= since
+	return c != nil && p.mu.term == term && c.lastAckedSend >= since
 }
 
-// settle answers the calls that need not wait any longer.
-func (p *proof) settle() {
+// completeConfirmed completes the waiters for which leadership is confirmed.
+func (p *confirmer) completeConfirmed() {
 	p.mu.Lock()
-	ready := p.settledLocked()
+	ready := p.takeConfirmedLocked()
 	p.mu.Unlock()
-	answer(ready, nil)
+	completeWaiters(ready, nil)
 }
 
-func (p *proof) settledLocked() []waiter {
+// takeConfirmedLocked removes and returns the waiters for which leadership is confirmed.
+func (p *confirmer) takeConfirmedLocked() []waiter {
 	if len(p.mu.waiters) == 0 {
 		return nil
 	}
-	term, ok := p.serves()
+	term, ok := p.servingTerm()
 	if !ok {
 		return nil
 	}
-	proven := p.provenLocked(term)
-	return p.takeLocked(func(w waiter) bool { return w.after <= proven })
+	proven := p.confirmedUntilLocked(term)
+	return p.takeWaitersLocked(func(w waiter) bool { return w.after <= proven })
 }
 
-// takeLocked removes and returns the waiters that are meant.
-func (p *proof) takeLocked(meant func(waiter) bool) (taken []waiter) {
+// takeWaitersLocked removes and returns the waiters that match.
+func (p *confirmer) takeWaitersLocked(match func(waiter) bool) (taken []waiter) {
 	p.mu.waiters = slices.DeleteFunc(p.mu.waiters, func(w waiter) bool {
-		if !meant(w) {
+		if !match(w) {
 			return false
 		}
 		taken = append(taken, w)
@@ -211,44 +218,45 @@ func (p *proof) takeLocked(meant func(waiter) bool) (taken []waiter) {
 	return taken
 }
 
-func answer(waiters []waiter, err error) {
+func completeWaiters(waiters []waiter, err error) {
 	for _, w := range waiters {
 		w.done(err)
 	}
 }
 
-// provenLocked returns up to which moment leadership in the term is proven.
-func (p *proof) provenLocked(term uint64) time.Duration {
+// confirmedUntilLocked returns the latest time t such that a quorum has acknowledged messages sent in the given term at
+// or after t, or unconfirmed if there is no such time.
+func (p *confirmer) confirmedUntilLocked(term uint64) time.Duration {
 	if term < p.mu.term {
-		return unproven
+		return unconfirmed
 	}
-	p.beginLocked(term)
-	p.readVotersLocked()
-	if p.mu.votes && len(p.mu.voters) == 0 {
+	p.beginTermLocked(term)
+	p.refreshVotersLocked()
+	if p.mu.selfVotes && len(p.mu.voters) == 0 {
 		return p.now()
 	}
 	var room [9]time.Duration
 	sent := room[:0]
-	if p.mu.votes {
+	if p.mu.selfVotes {
 		sent = append(sent, math.MaxInt64)
 	}
 	for _, v := range p.mu.voters {
-		at := unproven
+		at := unconfirmed
 		if c := p.mu.contacts[v.ID]; c != nil {
-			at = c.sent
+			at = c.lastAckedSend
 		}
 		sent = append(sent, at)
 	}
 	if len(sent) == 0 {
-		return unproven
+		return unconfirmed
 	}
 	slices.Sort(sent)
 	return sent[(len(sent)-1)/2]
 }
 
-// followers tells of every other replica of the configuration, if this one leads.
-func (p *proof) followers() (list []Follower) {
-	term, ok := p.leads()
+// followers returns the state of every other replica in the configuration, or nil if this replica does not lead.
+func (p *confirmer) followers() (list []Follower) {
+	term, ok := p.leadingTerm()
 	if !ok {
 		return nil
 	}
@@ -260,9 +268,9 @@ func (p *proof) followers() (list []Follower) {
 		}
 		f := Follower{Server: s, Silent: math.MaxInt64}
 		if c := p.mu.contacts[s.ID]; c != nil && p.mu.term == term {
-			f.Match = c.match
-			if c.sent != unproven {
-				f.Silent = p.now() - c.sent
+			f.Match = c.matchIndex
+			if c.lastAckedSend != unconfirmed {
+				f.Silent = p.now() - c.lastAckedSend
 			}
 		}
 		list = append(list, f)
@@ -270,89 +278,92 @@ func (p *proof) followers() (list []Follower) {
 	return list
 }
 
-func (p *proof) readVotersLocked() {
-	if p.mu.current {
+// refreshVotersLocked reloads the cached voters from the configuration if they were invalidated.
+func (p *confirmer) refreshVotersLocked() {
+	if p.mu.votersValid {
 		return
 	}
-	p.mu.votes, p.mu.voters = false, p.mu.voters[:0]
+	p.mu.selfVotes, p.mu.voters = false, p.mu.voters[:0]
 	for _, s := range p.configuration().Servers {
 		switch {
 		case s.Suffrage != raft.Voter:
 		case s.ID == p.self:
-			p.mu.votes = true
+			p.mu.selfVotes = true
 		default:
 			p.mu.voters = append(p.mu.voters, s)
 		}
 	}
-	p.mu.current = true
-	if p.mu.votes && len(p.mu.voters) == 0 {
-		p.alone.Store(p.mu.term)
+	p.mu.votersValid = true
+	if p.mu.selfVotes && len(p.mu.voters) == 0 {
+		p.soleVoterTerm.Store(p.mu.term)
 	}
 }
 
-// doubtLocked has the voters be read anew.
-func (p *proof) doubtLocked() {
-	p.mu.current = false
-	p.alone.Store(0)
+// invalidateVotersLocked marks the cached voters as stale.
+func (p *confirmer) invalidateVotersLocked() {
+	p.mu.votersValid = false
+	p.soleVoterTerm.Store(0)
 }
 
-// proven is provenLocked for callers without the lock; unproven if this replica does not serve.
-func (p *proof) proven() time.Duration {
-	term, ok := p.serves()
+// confirmedUntil implements Group.Proven.
+func (p *confirmer) confirmedUntil() time.Duration {
+	term, ok := p.servingTerm()
 	if !ok {
-		return unproven
+		return unconfirmed
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.provenLocked(term)
+	return p.confirmedUntilLocked(term)
 }
 
-// prove calls done once: see Group.Prove.
-func (p *proof) prove(after time.Duration, done func(error)) {
+// confirm implements Group.Prove.
+func (p *confirmer) confirm(after time.Duration, done func(error)) {
 	p.mu.Lock()
-	err, settled := p.proveLocked(after, done)
+	err, known := p.confirmLocked(after, done)
 	p.mu.Unlock()
-	if settled {
+	if known {
 		done(err)
 	}
 }
 
-func (p *proof) proveLocked(after time.Duration, done func(error)) (err error, settled bool) {
+// confirmLocked returns the result of a confirmation if it is already known. Otherwise it registers done as a waiter,
+// sends probes and returns false.
+func (p *confirmer) confirmLocked(after time.Duration, done func(error)) (err error, known bool) {
 	if p.mu.closed {
 		return ErrClosed, true
 	}
-	// Called under the lock, so that leadershipLost does not miss a call that comes after its sweep.
-	term, ok := p.leads()
+	// Check under the lock, so that no waiter is added after leadershipMayHaveChanged has failed the others.
+	term, ok := p.leadingTerm()
 	if !ok {
 		return ErrNotLeader, true
 	}
-	if t, ok := p.serves(); ok && p.provenLocked(t) >= after {
+	if t, ok := p.servingTerm(); ok && p.confirmedUntilLocked(t) >= after {
 		return nil, true
 	}
 	if len(p.mu.waiters) >= maxWaiters {
 		return ErrBusy, true
 	}
-	p.mu.waiters = append(p.mu.waiters, waiter{after: after, since: p.now(), done: done})
-	p.askLocked(term, false)
+	p.mu.waiters = append(p.mu.waiters, waiter{after: after, createdAt: p.now(), done: done})
+	p.probeVotersLocked(term, false)
 	return nil, false
 }
 
-// askLocked sends Raft's heartbeat to as many voters as are needed, those that answered last, at once or after the one
-// that is under way. With all set it asks everybody.
-func (p *proof) askLocked(term uint64, all bool) {
+// probeVotersLocked sends a heartbeat to enough voters for a quorum, or to every voter if all is set. It prefers voters
+// that have not failed recently. A voter with a probe in flight gets another when that one returns.
+func (p *confirmer) probeVotersLocked(term uint64, all bool) {
 	if p.mu.heartbeat == nil || p.mu.term != term {
-		return // Raft will begin by itself
+		return // Raft is about to send its first messages of the term
 	}
-	p.readVotersLocked()
+	p.refreshVotersLocked()
 	need := len(p.mu.voters)
 	if !all {
-		if need = (len(p.mu.voters) + 2) / 2; p.mu.votes {
+		if need = (len(p.mu.voters) + 2) / 2; p.mu.selfVotes {
 			need = (len(p.mu.voters) + 1) / 2
 		}
 	}
 	now := p.now()
 	slices.SortStableFunc(p.mu.voters, func(a, b raft.Server) int {
-		return cmp.Compare(p.contactLocked(a.ID).rest, p.contactLocked(b.ID).rest)
+		return cmp.Compare(p.contactLocked(a.ID).retryAt, p.contactLocked(b.ID).retryAt)
 	})
 	for _, v := range p.mu.voters {
 		if need == 0 {
@@ -360,105 +371,109 @@ func (p *proof) askLocked(term uint64, all bool) {
 		}
 		c := p.contactLocked(v.ID)
 		switch {
-		case c.busy:
-			if c.again = true; c.asked > now-impatient { // else it may be that it never answers
+		case c.probing:
+			if c.probeAgain = true; c.probeSentAt > now-slowProbeThreshold { // an older probe may never be answered
 				need--
 			}
-		case now >= c.rest:
-			c.busy, c.asked = true, now
+		case now >= c.retryAt:
+			c.probing, c.probeSentAt = true, now
 			need--
 			q := p.mu.heartbeat
-			p.goroutines.Go(func() { p.ask(v, c, q) })
+			p.goroutines.Go(func() { p.probe(v, c, q) })
 		}
 	}
 }
 
-// sendHeartbeat sends one replica a heartbeat at once, unless one is under way or the replica has just failed to answer.
-func (p *proof) sendHeartbeat(to raft.Server, term uint64) {
+// sendHeartbeat probes one replica, unless a probe is in flight or one failed recently.
+func (p *confirmer) sendHeartbeat(to raft.Server, term uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.mu.closed || p.mu.heartbeat == nil || p.mu.term != term {
 		return
 	}
-	if c, now := p.contactLocked(to.ID), p.now(); !c.busy && now >= c.rest {
-		c.busy, c.asked = true, now
+	if c, now := p.contactLocked(to.ID), p.now(); !c.probing && now >= c.retryAt {
+		c.probing, c.probeSentAt = true, now
 		q := p.mu.heartbeat
-		p.goroutines.Go(func() { p.ask(to, c, q) })
+		p.goroutines.Go(func() { p.probe(to, c, q) })
 	}
 }
 
-// impatient is how long calls wait before all voters are asked.
-const impatient = 20 * time.Millisecond
+// slowProbeThreshold is how long a confirmation waits for the chosen voters before other voters are probed too.
+const slowProbeThreshold = 20 * time.Millisecond
 
-// askAllVoters asks all voters if some calls have waited for long: one of the voters that were asked does not answer.
-func (p *proof) askAllVoters() {
+// probeAllIfSlow probes all voters if the oldest waiter has waited for slowProbeThreshold, which suggests that a probed
+// voter is unresponsive.
+func (p *confirmer) probeAllIfSlow() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.mu.waiters) == 0 || p.mu.waiters[0].since > p.now()-impatient {
+	if len(p.mu.waiters) == 0 || p.mu.waiters[0].createdAt > p.now()-slowProbeThreshold {
 		return
 	}
-	if term, ok := p.leads(); ok {
-		p.askLocked(term, true)
+	if term, ok := p.leadingTerm(); ok {
+		p.probeVotersLocked(term, true)
 	}
 }
 
-// ask sends heartbeats to one voter as long as somebody wants another.
-func (p *proof) ask(to raft.Server, c *voterContact, q *raft.AppendEntriesRequest) {
+// probe sends a heartbeat to one replica, and repeats it for as long as further probes are requested.
+func (p *confirmer) probe(to raft.Server, c *voterContact, q *raft.AppendEntriesRequest) {
 	for {
 		sent := p.now()
 		var a raft.AppendEntriesResponse
 		err := p.send(to, q, &a)
 		if err == nil {
-			p.answered(to.ID, sent, q, &a)
+			p.noteResponse(to.ID, sent, q, &a)
 		}
-		if !p.askAgain(c, q.Term, err) {
+		if !p.finishProbe(c, q.Term, err) {
 			return
 		}
 	}
 }
 
-func (p *proof) askAgain(c *voterContact, term uint64, err error) bool {
+// finishProbe records the end of a probe and reports whether to send another. After an error it backs off from this
+// replica and probes all other voters.
+func (p *confirmer) finishProbe(c *voterContact, term uint64, err error) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err != nil {
-		c.rest = p.now() + p.pause
-		p.askLocked(term, true)
+		c.retryAt = p.now() + p.retryDelay
+		p.probeVotersLocked(term, true)
 	}
-	again := c.again && err == nil && p.mu.term == term && !p.mu.closed && len(p.mu.waiters) > 0
-	c.again = false
-	if c.busy = again; again {
-		c.asked = p.now()
+	again := c.probeAgain && err == nil && p.mu.term == term && !p.mu.closed && len(p.mu.waiters) > 0
+	c.probeAgain = false
+	if c.probing = again; again {
+		c.probeSentAt = p.now()
 	}
 	return again
 }
 
-// leadershipMayHaveChanged answers everybody if this replica does not lead.
-func (p *proof) leadershipMayHaveChanged() {
+// leadershipMayHaveChanged fails all waiters with ErrNotLeader if this replica does not lead.
+func (p *confirmer) leadershipMayHaveChanged() {
 	p.mu.Lock()
 	var all []waiter
-	if _, ok := p.leads(); !ok {
+	if _, ok := p.leadingTerm(); !ok {
 		all, p.mu.waiters = p.mu.waiters, nil
 	}
 	p.mu.Unlock()
-	answer(all, ErrNotLeader)
+	completeWaiters(all, ErrNotLeader)
 }
 
-// expire answers the calls that have waited since the given moment or longer.
-func (p *proof) expire(since time.Duration) {
+// expire fails the waiters registered at or before the given time with ErrUnproven.
+func (p *confirmer) expire(since time.Duration) {
 	p.mu.Lock()
-	late := p.takeLocked(func(w waiter) bool { return w.since <= since })
+	late := p.takeWaitersLocked(func(w waiter) bool { return w.createdAt <= since })
 	p.mu.Unlock()
-	answer(late, ErrUnproven)
+	completeWaiters(late, ErrUnproven)
 }
 
-// close answers everybody. The transport has to be closed before wait is called.
-func (p *proof) close() {
+// close fails all current and future waiters with ErrClosed.
+func (p *confirmer) close() {
 	p.mu.Lock()
 	p.mu.closed = true
 	all := p.mu.waiters
 	p.mu.waiters = nil
 	p.mu.Unlock()
-	answer(all, ErrClosed)
+	completeWaiters(all, ErrClosed)
 }
 
-func (p *proof) wait() { p.goroutines.Wait() }
+// wait waits for all probes to end. The transport must be closed first.
+func (p *confirmer) wait() { p.goroutines.Wait() }

@@ -11,9 +11,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// court is a proof without a Raft: time, leadership and answers are what the test says.
+// court is a confirmer without a Raft: time, leadership and answers are what the test says.
 type court struct {
-	*proof
+	*confirmer
 	t      *testing.T
 	clock  atomic.Int64
 	term   atomic.Uint64 // 0: does not lead
@@ -32,14 +32,14 @@ type ask struct {
 
 func newCourt(t *testing.T, servers ...raft.Server) *court {
 	c := &court{t: t, asked: make(chan ask, 16)}
-	c.proof = &proof{
+	c.confirmer = &confirmer{
 		self: "self",
 		now:  func() time.Duration { return time.Duration(c.clock.Load()) },
-		leads: func() (uint64, bool) {
+		leadingTerm: func() (uint64, bool) {
 			term := c.term.Load()
 			return term, term != 0
 		},
-		serves: func() (uint64, bool) {
+		servingTerm: func() (uint64, bool) {
 			term := c.term.Load()
 			return term, term != 0 && c.ready.Load()
 		},
@@ -54,7 +54,7 @@ func newCourt(t *testing.T, servers ...raft.Server) *court {
 			*a = raft.AppendEntriesResponse{Term: q.Term, Success: true}
 			return <-w.answer
 		},
-		pause: 50,
+		retryDelay: 50,
 	}
 	c.configure(servers...)
 	c.ready.Store(true)
@@ -93,8 +93,8 @@ func (c *court) at(moment int64) *court {
 // exchange is a message of the term and its answer.
 func (c *court) exchange(id raft.ServerID, sent time.Duration, term uint64) {
 	q := &raft.AppendEntriesRequest{Term: term}
-	c.sends(q)
-	c.answered(id, sent, q, &raft.AppendEntriesResponse{Term: term, Success: true})
+	c.noteSend(q)
+	c.noteResponse(id, sent, q, &raft.AppendEntriesResponse{Term: term, Success: true})
 }
 
 // verdict is where what Prove says arrives.
@@ -102,7 +102,7 @@ type verdict chan error
 
 func (c *court) claim(after time.Duration) verdict {
 	v := make(verdict, 2)
-	c.prove(after, func(err error) { v <- err })
+	c.confirm(after, func(err error) { v <- err })
 	return v
 }
 
@@ -141,18 +141,18 @@ func TestQuorumOfSendTimes(t *testing.T) {
 		want    time.Duration
 	}{
 		{"alone", append(all(0), voter("self")), nil, 1000},
-		{"two, none answered", append(all(1), voter("self")), nil, unproven},
+		{"two, none answered", append(all(1), voter("self")), nil, unconfirmed},
 		{"two", append(all(1), voter("self")), []time.Duration{10}, 10},
-		{"three, none answered", append(all(2), voter("self")), nil, unproven},
+		{"three, none answered", append(all(2), voter("self")), nil, unconfirmed},
 		{"three, one answered", append(all(2), voter("self")), []time.Duration{10}, 10},
 		{"three", append(all(2), voter("self")), []time.Duration{10, 20}, 20},
-		{"four, one answered", append(all(3), voter("self")), []time.Duration{10}, unproven},
+		{"four, one answered", append(all(3), voter("self")), []time.Duration{10}, unconfirmed},
 		{"four", append(all(3), voter("self")), []time.Duration{10, 30, 20}, 20},
 		{"five", append(all(4), voter("self")), []time.Duration{40, 10, 30, 20}, 30},
 		{"three others", all(3), []time.Duration{40, 10, 30}, 30},
 		{"one other", all(1), []time.Duration{40}, 40},
 		{"eleven", append(all(10), voter("self")), []time.Duration{1, 2, 3, 4, 5, 6, 7, 8, 9, 10}, 6},
-		{"nobody", all(0), nil, unproven},
+		{"nobody", all(0), nil, unconfirmed},
 	} {
 		p := newCourt(t, c.servers...).at(1000)
 		for i, sent := range c.sent {
@@ -161,7 +161,7 @@ func TestQuorumOfSendTimes(t *testing.T) {
 		for _, learner := range []raft.ServerID{"x", "y", "z", "stranger"} {
 			p.exchange(learner, 999, 3)
 		}
-		if got := p.proven(); got != c.want {
+		if got := p.confirmedUntil(); got != c.want {
 			t.Errorf("%s: %d, not %d", c.name, got, c.want)
 		}
 	}
@@ -170,36 +170,36 @@ func TestQuorumOfSendTimes(t *testing.T) {
 func TestOnlyAnswersOfTheTermCount(t *testing.T) {
 	c := newCourt(t, voter("self"), voter("a"), voter("b")).at(100)
 	c.exchange("a", 50, 2) // an earlier leadership
-	if got := c.proven(); got != unproven {
+	if got := c.confirmedUntil(); got != unconfirmed {
 		t.Fatal(got)
 	}
 	q := &raft.AppendEntriesRequest{Term: 3}
-	c.sends(q)
-	c.answered("a", 60, q, &raft.AppendEntriesResponse{Term: 3})
-	c.answered("a", 60, q, &raft.AppendEntriesResponse{Term: 4, Success: true})
-	if got := c.proven(); got != unproven {
+	c.noteSend(q)
+	c.noteResponse("a", 60, q, &raft.AppendEntriesResponse{Term: 3})
+	c.noteResponse("a", 60, q, &raft.AppendEntriesResponse{Term: 4, Success: true})
+	if got := c.confirmedUntil(); got != unconfirmed {
 		t.Fatal(got)
 	}
 	c.exchange("a", 60, 3)
 	c.exchange("a", 40, 3) // answers come in any order
 	c.exchange("b", 99, 2)
-	if got := c.proven(); got != 60 {
+	if got := c.confirmedUntil(); got != 60 {
 		t.Fatal(got)
 	}
 	c.term.Store(4)
-	if got := c.proven(); got != unproven {
+	if got := c.confirmedUntil(); got != unconfirmed {
 		t.Fatal(got)
 	}
 	c.exchange("b", 98, 3)
-	if got := c.proven(); got != unproven {
+	if got := c.confirmedUntil(); got != unconfirmed {
 		t.Fatal(got)
 	}
 	c.exchange("b", 99, 4)
-	if got := c.proven(); got != 99 {
+	if got := c.confirmedUntil(); got != 99 {
 		t.Fatal(got)
 	}
 	c.ready.Store(false)
-	if got := c.proven(); got != unproven {
+	if got := c.confirmedUntil(); got != unconfirmed {
 		t.Fatal(got)
 	}
 }
@@ -207,22 +207,22 @@ func TestOnlyAnswersOfTheTermCount(t *testing.T) {
 // A change of the voters counts from the next answer on: before it is seen, no second change can be under way.
 func TestVotersAreReadAnew(t *testing.T) {
 	c := newCourt(t, voter("self")).at(100)
-	if c.proven() != 100 {
+	if c.confirmedUntil() != 100 {
 		t.Fatal("alone")
 	}
 	c.configure(voter("self"), nonvoter("a"))
 	c.exchange("a", 10, 3)
-	if c.proven() != 100 {
+	if c.confirmedUntil() != 100 {
 		t.Fatal("alone with a learner")
 	}
 	c.configure(voter("self"), voter("a"))
 	c.exchange("a", 20, 3)
-	if got := c.proven(); got != 20 {
+	if got := c.confirmedUntil(); got != 20 {
 		t.Fatal(got)
 	}
 	c.configure(voter("self"), voter("a"), voter("b"), voter("c"))
 	c.exchange("a", 30, 3)
-	if got := c.proven(); got != unproven {
+	if got := c.confirmedUntil(); got != unconfirmed {
 		t.Fatal(got)
 	}
 }
@@ -241,7 +241,7 @@ func TestProveAnswers(t *testing.T) {
 	c.exchange("a", 200, 3)
 	later.isOpen(t) // the Barrier is missing
 	c.ready.Store(true)
-	c.settle()
+	c.completeConfirmed()
 	later.is(t, nil)
 
 	lost := c.claim(300)
@@ -253,7 +253,7 @@ func TestProveAnswers(t *testing.T) {
 	c.leadershipMayHaveChanged()
 	lost.is(t, ErrNotLeader)
 	c.claim(300).is(t, ErrNotLeader)
-	if c.proven() >= 0 {
+	if c.confirmedUntil() >= 0 {
 		t.Fatal("proven without leading")
 	}
 
@@ -271,7 +271,7 @@ func TestProveAnswers(t *testing.T) {
 func TestTooManyWaiters(t *testing.T) {
 	c := newCourt(t, voter("self"), voter("a"), voter("b"))
 	for range maxWaiters {
-		c.prove(1, func(error) {})
+		c.confirm(1, func(error) {})
 	}
 	c.claim(1).is(t, ErrBusy)
 }
@@ -281,7 +281,7 @@ func TestRoundsAreShared(t *testing.T) {
 	c := newCourt(t, voter("self"), voter("a"), voter("b"), nonvoter("x")).at(10)
 	sent := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ID: []byte("self"), Addr: []byte("here")}, Term: 3,
 		PrevLogEntry: 7, PrevLogTerm: 2, LeaderCommitIndex: 6, Entries: []*raft.Log{{}}}
-	c.sends(sent)
+	c.noteSend(sent)
 	one := c.claim(10)
 	first := <-c.asked // one answer makes a quorum, so one voter is asked
 	if first.to != "a" {
@@ -319,22 +319,22 @@ func TestRoundsAreShared(t *testing.T) {
 // TestVotersThatHangAreNotWaitedFor: if who was asked fails, or takes its time, the others are asked.
 func TestVotersThatHangAreNotWaitedFor(t *testing.T) {
 	c := newCourt(t, voter("self"), voter("a"), voter("b")).at(10)
-	c.sends(&raft.AppendEntriesRequest{Term: 3})
+	c.noteSend(&raft.AppendEntriesRequest{Term: 3})
 	one := c.claim(10)
 	a := <-c.asked
-	c.askAllVoters()
+	c.probeAllIfSlow()
 	if len(c.asked) != 0 {
 		t.Fatal("everybody is asked at once")
 	}
-	c.at(10 + int64(impatient))
-	c.askAllVoters()
+	c.at(10 + int64(slowProbeThreshold))
+	c.probeAllIfSlow()
 	b := <-c.asked
 	if a.to != "a" || b.to != "b" {
 		t.Fatal(a.to, b.to)
 	}
 	b.answer <- nil
 	one.is(t, nil)
-	two := c.at(10 + 2*int64(impatient)).claim(10 + 2*impatient) // a has not answered yet: b is asked
+	two := c.at(10 + 2*int64(slowProbeThreshold)).claim(10 + 2*slowProbeThreshold) // a has not answered yet: b is asked
 	if b = <-c.asked; b.to != "b" {
 		t.Fatal(b.to)
 	}
@@ -348,7 +348,7 @@ func TestVotersThatHangAreNotWaitedFor(t *testing.T) {
 // A voter that does not answer is left alone for a while, and Raft's own messages to it count.
 func TestVotersThatFailAreLeftAlone(t *testing.T) {
 	c := newCourt(t, voter("self"), voter("a")).at(10)
-	c.sends(&raft.AppendEntriesRequest{Term: 3})
+	c.noteSend(&raft.AppendEntriesRequest{Term: 3})
 	one := c.claim(10)
 	(<-c.asked).answer <- errNoWay
 	c.wait()
@@ -392,7 +392,7 @@ func (r *rail) Close() error                       { r.closed.Store(true); retur
 func TestPipelinedAnswersCountFromTheirSending(t *testing.T) {
 	c := newCourt(t, voter("self"), voter("a"))
 	inner := &rail{answers: make(chan raft.AppendFuture)}
-	p := newNotedPipeline(inner, c.proof, &disk{}, "a")
+	p := newObservedPipeline(inner, c.confirmer, &diskMonitor{}, "a")
 	var futures []raft.AppendFuture
 	for i := range 4 {
 		f, err := p.at(c, int64(10*i)).AppendEntries(&raft.AppendEntriesRequest{Term: 3}, &raft.AppendEntriesResponse{Term: 3, Success: i != 2})
@@ -410,7 +410,7 @@ func TestPipelinedAnswersCountFromTheirSending(t *testing.T) {
 		if got := <-p.Consumer(); got != futures[i] {
 			t.Fatal("the answers come in another order")
 		}
-		if got := c.proven(); got != want {
+		if got := c.confirmedUntil(); got != want {
 			t.Fatalf("after answer %d: %v", i, got)
 		}
 	}
@@ -422,7 +422,7 @@ func TestPipelinedAnswersCountFromTheirSending(t *testing.T) {
 	}
 }
 
-func (n *notedPipeline) at(c *court, moment int64) *notedPipeline {
+func (n *observedPipeline) at(c *court, moment int64) *observedPipeline {
 	c.at(moment)
 	return n
 }

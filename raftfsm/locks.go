@@ -3,14 +3,14 @@ package raftfsm
 import "github.com/larder-db/larder/lock"
 
 type (
-	swapLock       struct{} // Group.swap
+	restartLock    struct{} // Group.restartMu
 	checkpointLock struct{} // checkpointGate
 	holdsLock      struct{} // Group.holds
-	orderLock      struct{} // Group.order
+	proposeLock    struct{} // Group.proposeMu
 	gateLock       struct{} // gate.mu
-	proofLock      struct{} // proof.mu
+	confirmerLock  struct{} // confirmer.mu
 	fenceLock      struct{} // termFence.mu
 	stableLock     struct{} // groupStable.mu
 )
 
-var _ = lock.Order(swapLock{}, checkpointLock{}, holdsLock{}, orderLock{}, gateLock{}, proofLock{}, fenceLock{}, stableLock{})
+var _ = lock.Order(restartLock{}, checkpointLock{}, holdsLock{}, proposeLock{}, gateLock{}, confirmerLock{}, fenceLock{}, stableLock{})

@@ -6,49 +6,51 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// The leader's log may be kept elsewhere, too: that is an archive. The group gives out what has been applied, and keeps what
-// the archive lacks (log_retain.go).
+// An archive is a continuous copy of the leader's log in backup storage. The group provides the applied entries, and
+// retains those that are not archived yet (log_retain.go).
 
-// archivePin is from where on the log is kept for an archive.
+// archivePin describes the part of the log that is retained for the archive.
 type archivePin struct {
-	from  uint64 // the last entry that is there; 0: nobody knows yet
-	bytes int64  // kept below a checkpoint at most
+	fromIndex uint64 // the last archived index; 0 if it is not known yet
+	maxBytes  int64  // limit on the log retained below a checkpoint
 }
 
-// KeepForArchive has the log kept while this replica leads: the entry at index, the last one that the archive has, and all
-// after it. 0 keeps everything, for as long as that is not known. At most so many bytes stay below a checkpoint.
+// KeepForArchive retains the entry at index, the last archived one, and all later entries while this replica leads.
+// Index 0 retains everything, for use until the archive's position is known. At most bytes of log are retained below a
+// checkpoint.
 func (g *Group) KeepForArchive(index uint64, bytes int64) {
 	if p := g.archive.Load(); p == nil || *p != (archivePin{index, bytes}) {
 		g.archive.Store(&archivePin{index, bytes})
 	}
 }
 
-// KeepNoneForArchive ends what KeepForArchive began.
+// KeepNoneForArchive cancels KeepForArchive.
 func (g *Group) KeepNoneForArchive() { g.archive.Store(nil) }
 
-// unarchived is the pin, if this replica is the one to keep it. A replica that is alone is, before it leads, too: it may take a
-// checkpoint by then.
-func (g *Group) unarchived() (p archivePin, ok bool) {
+// activeArchivePin returns the archive's pin if there is one and this replica must honor it. That is the case on the
+// leader, and on the group's only member, which may take a checkpoint before it is elected.
+func (g *Group) activeArchivePin() (p archivePin, ok bool) {
 	pin := g.archive.Load()
-	if pin == nil || g.raft().State() != raft.Leader && !g.isAlone() {
+	if pin == nil || g.raft().State() != raft.Leader && !g.isOnlyMember() {
 		return p, false
 	}
 	return *pin, true
 }
 
-// Leadership is the term in which this replica leads and serves; ok is false if it does not.
-func (g *Group) Leadership() (term uint64, ok bool) { return g.serves() }
+// Leadership returns the term in which this replica leads. ok equals CanRead.
+func (g *Group) Leadership() (term uint64, ok bool) { return g.servingTerm() }
 
-// Settled is an entry up to which all have been applied. Later entries may have been, too, but have no commands.
+// Settled returns an index up to which all entries are applied. Later entries without commands may have been processed
+// too.
 func (g *Group) Settled() uint64 {
 	durable, _, _, _, _ := g.opts.Engine.Durable()
 	return max(durable, g.opts.Engine.AppliedIndex())
 }
 
-// FirstIndex is the first index that this replica has in its log. Of the first entry it may have only the term.
+// FirstIndex returns the first index in this replica's log. That entry may be a placeholder that has only a term.
 func (g *Group) FirstIndex() (uint64, error) { return g.opts.Log.FirstIndex() }
 
-// TermAt is the term of an entry of the log, or raft.ErrLogNotFound.
+// TermAt returns the term of the log entry at index, or raft.ErrLogNotFound.
 func (g *Group) TermAt(index uint64) (uint64, error) {
 	var l raft.Log
 	err := error(nil)
@@ -60,10 +62,10 @@ func (g *Group) TermAt(index uint64) (uint64, error) {
 	return l.Term, err
 }
 
-// ReadSettled reads the entries after the one at index, up to Settled: as many as have so many bytes together, but one at
-// least if there is one. Before is the term of the entry at index, which has to be in the log; otherwise the error is
-// raft.ErrLogNotFound. After each entry it calls rest.
-func (g *Group) ReadSettled(index uint64, bytes int, rest func()) (before uint64, entries []raft.Log, err error) {
+// ReadSettled returns the entries after index, up to Settled. Their total size is at most bytes, except that the first
+// is returned whatever its size. before is the term of the entry at index; if the log no longer has that entry, the
+// error is raft.ErrLogNotFound. throttle is called after each entry.
+func (g *Group) ReadSettled(index uint64, bytes int, throttle func()) (before uint64, entries []raft.Log, err error) {
 	if index > 0 {
 		if before, err = g.TermAt(index); err != nil {
 			return 0, nil, err
@@ -79,12 +81,12 @@ func (g *Group) ReadSettled(index uint64, bytes int, rest func()) (before uint64
 			break
 		}
 		entries = append(entries, l)
-		rest()
+		throttle()
 	}
-	// A snapshot that was installed meanwhile leaves an entry that only stands for another one. It is the log's first.
+	// A concurrent snapshot install leaves a placeholder as the log's first entry, which must not be returned as data.
 	first, err := g.FirstIndex()
 	if err == nil && first > max(index, 1) {
-		err = fmt.Errorf("%w: it begins at entry %d by now", raft.ErrLogNotFound, first)
+		err = fmt.Errorf("%w: the log now begins at entry %d", raft.ErrLogNotFound, first)
 	}
 	if err != nil {
 		return 0, nil, err

@@ -11,158 +11,171 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// backlog is what a follower has to apply yet.
+// backlog tracks how far a follower is behind in applying committed entries, and limits how many of them Raft queues at
+// once.
 //
-// The stock library hands everything that is committed to the FSM at once, on its main goroutine. It waits there while 128 batches are
-// queued, and while too much is read ahead (log_readahead.go). So a replica that replayed a long log after a start, or applied at a pace after an
-// install, gave no vote and stored no entry until that was over: if the leader was lost then, nobody could be elected. Here such a follower is
-// told of commits in steps:
+// Raft's main goroutine passes all committed entries to the FSM in one go. It blocks while 128 batches are queued, and
+// while too much is read ahead (log_readahead.go). A replica that replays a long log at startup, or is throttled after
+// a snapshot install, would neither vote nor store entries until it was done, so the loss of the leader could leave the
+// group unable to elect another. Such a follower therefore learns of commits in steps:
 //
-//	limit     cuts the leader's commit index down to what may be queued without waiting; the rest is held back
-//	again     repeats the leader's message with the next step once most of the last one is applied
+//	limitCommitIndex  lowers the commit index of a message to what Raft can queue without blocking
+//	repeatHeld        repeats the leader's message with the next step once most of the previous step is applied
 //
-// A lower commit index is always allowed: the leader might have sent its message earlier.
+// Lowering the commit index is always safe, since the leader could have sent the message earlier.
 //
-// A replica that holds something back could not serve if it led. So it refuses to be handed the leadership, and lets others stand first.
+// A replica that is holding back commits could not serve as leader. It rejects leadership transfers and lets other
+// replicas campaign first.
 type backlog struct {
-	opts   *Options
-	uptime func() time.Duration
-	raft   func() *instance // nil before Raft runs
+	opts    *Options
+	uptime  func() time.Duration
+	running func() *instance // returns nil before Raft has started
 
-	lastMessage atomic.Int64 // when the leader sent something last, by uptime
-	behind      atomic.Bool  // something is held back
-	current     atomic.Bool  // what IsCurrent says of a follower
+	lastMessage atomic.Int64 // uptime of the latest message from a leader
+	holdingBack atomic.Bool  // commits are being held back
+	isCurrent   atomic.Bool  // the result of IsCurrent on a follower
 
-	// The fields below belong to the goroutine that receives.
-	of          *instance                  // that given belongs to
-	given       uint64                     // the highest commit index that Raft was given
-	heldMessage *raft.AppendEntriesRequest // without entries: the message to repeat; nil: nothing is held back
-	heldCommit  uint64                     // its commit index
+	// The following fields are used only by sentry.receiveLoop.
+	stepInstance   *instance                  // the instance to which releasedCommit applies
+	releasedCommit uint64                     // the highest commit index passed to Raft
+	heldMessage    *raft.AppendEntriesRequest // the message to repeat, without entries; nil if nothing is held back
+	heldCommit     uint64                     // the original commit index of heldMessage
 
 	mu struct {
 		lock.Leaf
-		idle  fsmLook
-		round round
+		activity fsmActivity
+		sample   lagSample
 	}
 }
 
-// round is the time from hearing of a commit until everything up to there is applied.
-type round struct {
-	until uint64 // 0: none has begun
-	began time.Duration
+// lagSample measures the time from learning of a commit index until all entries up to it are applied.
+type lagSample struct {
+	target    uint64 // the commit index; 0 if no sample is in progress
+	startedAt time.Duration
 }
 
-// fsmLook is a look at the FSM's goroutine.
-type fsmLook struct {
+// fsmActivity records when the FSM goroutine was last seen to be active.
+type fsmActivity struct {
+	// fsm.callCount
 	calls uint64
-	since time.Duration // it has had so many calls from then on
+	since time.Duration // when that value was first seen
 }
 
 const (
-	// queuedEntries may wait for the FSM without a step: as many batches at most, of the 128 that the library queues.
-	queuedEntries = 120
-	// stepBatches, full ones, and stepBytes bound a step. fewEntries may be left of the last one when the next begins.
-	stepBatches = 32
-	stepBytes   = 8 << 20
-	fewEntries  = 64
-	// backlogLook is how often it is looked whether the next step can begin.
-	backlogLook = 5 * time.Millisecond
-	// fsmIdle is after what time without a call the FSM counts as idle.
-	fsmIdle = 2 * time.Millisecond
+	// maxUnsteppedLag is how many committed entries may be unapplied before commits are released in steps. They form at
+	// most as many batches, and Raft queues 128.
+	maxUnsteppedLag = 120
+	// A step is limited to maxStepBatches full batches and maxStepBytes. The next step may begin when at most
+	// stepLowWater entries of the previous one are unapplied.
+	maxStepBatches = 32
+	maxStepBytes   = 8 << 20
+	stepLowWater   = 64
+	// backlogPollInterval is how often the follower checks whether the next step can begin.
+	backlogPollInterval = 5 * time.Millisecond
+	// fsmIdleAfter is how long the FSM must go without a call to count as idle.
+	fsmIdleAfter = 2 * time.Millisecond
 
-	// A replica is current once it has applied within currentWithin what it heard to be committed, and no more after staleAfter.
+	// A replica becomes current when it applies a commit index within currentWithin of learning of it, and stops being
+	// current when that takes longer than staleAfter.
 	currentWithin = time.Second
 	staleAfter    = 10 * time.Second
 
-	// yieldFor is how many heartbeat time-outs a replica with a backlog lets others stand first, but no longer than yieldMost.
-	yieldFor  = 10
-	yieldMost = 5 * time.Second
+	// A replica with a backlog lets others campaign first for yieldHeartbeats heartbeat timeouts, but at most for
+	// maxYield.
+	yieldHeartbeats = 10
+	maxYield        = 5 * time.Second
 )
 
-var errBacklog = errors.New("the replica has to apply much of its log first")
+var errBacklog = errors.New("the replica has a backlog of entries to apply")
 
-// spanner is a log that tells how many of its entries have so many bytes.
+// spanner is an optional interface of a Log that can measure a range of entries without reading them.
 type spanner interface {
-	// Span returns the last of the entries after an index that are no more than so many, and have no more than so many bytes, but for one that
-	// is larger by itself. Without any it is the index.
+	// Span returns the last index of the longest run of entries following after that stays within both limits. A single
+	// entry may exceed the byte limit. If no entry follows, Span returns after.
 	Span(after uint64, entries int, bytes int64) uint64
 }
 
-func (b *backlog) span(after uint64) uint64 {
+// stepEnd returns the last index of a step that begins after the given index.
+func (b *backlog) stepEnd(after uint64) uint64 {
 	if s, ok := b.opts.Log.(spanner); ok {
-		return s.Span(after, stepBatches*(b.opts.MaxInFlight+barrierSlots), stepBytes)
+		return s.Span(after, maxStepBatches*(b.opts.MaxInFlight+barrierSlots), maxStepBytes)
 	}
-	return after + fewEntries
+	return after + stepLowWater
 }
 
-// addCommitted records the commit index that a leader has sent. A replica that has received none for an election time-out may lack many entries.
-func (b *backlog) addCommitted(committed uint64) {
+// noteLeaderMessage records the arrival of a leader's message and its commit index, which is 0 for a heartbeat. After a
+// silence of a heartbeat timeout the replica may lack many entries, so it stops being current.
+func (b *backlog) noteLeaderMessage(committed uint64) {
 	now := b.uptime()
 	if silent := now - time.Duration(b.lastMessage.Swap(int64(now))); silent >= b.opts.Timeouts.Heartbeat {
-		b.current.Store(false)
+		b.isCurrent.Store(false)
 	}
 	if committed > 0 {
-		b.look(now, committed)
+		b.sampleLag(now, committed)
 	}
 }
 
-// look ends a round whose entries are applied, and begins another one if more is committed.
-func (b *backlog) look(now time.Duration, committed uint64) {
-	i := b.raft()
+// sampleLag updates isCurrent from the lag sample in progress. If that sample is complete or there is none, it starts a
+// new one for the given commit index.
+func (b *backlog) sampleLag(now time.Duration, committed uint64) {
+	i := b.running()
 	if i == nil {
 		return
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	r := &b.mu.round
-	switch took := now - r.began; {
-	case r.until == 0:
-	case !b.appliedLocked(i, r.until, now):
+	r := &b.mu.sample
+	switch took := now - r.startedAt; {
+	case r.target == 0:
+	case !b.isAppliedLocked(i, r.target, now):
 		if took > staleAfter {
-			b.current.Store(false)
+			b.isCurrent.Store(false)
 		}
 		return
 	case took <= currentWithin:
-		b.current.Store(true)
+		b.isCurrent.Store(true)
 	}
-	*r = round{committed, now}
+	*r = lagSample{committed, now}
 }
 
-// appliedLocked says whether everything up to an entry is applied. The engine counts commands alone. So if others come last, the FSM has to
-// be idle although Raft has handed them over.
-func (b *backlog) appliedLocked(i *instance, index uint64, now time.Duration) bool {
+// isAppliedLocked reports whether all entries up to index are applied. The engine's applied index counts only commands,
+// so trailing entries of other types count as applied once Raft has dispatched them and the FSM is idle.
+func (b *backlog) isAppliedLocked(i *instance, index uint64, now time.Duration) bool {
 	if i.raft.AppliedIndex() < index {
 		return false
 	}
-	return b.opts.Engine.AppliedIndex() >= index || b.idleLocked(i, now)
+	return b.opts.Engine.AppliedIndex() >= index || b.isFSMIdleLocked(i, now)
 }
 
-func (b *backlog) idleLocked(i *instance, now time.Duration) bool {
-	calls := i.fsm.calls.Load()
-	if l := &b.mu.idle; calls != l.calls || calls%2 == 1 {
-		*l = fsmLook{calls, now}
+// isFSMIdleLocked samples the FSM's activity and reports whether it has had no call for fsmIdleAfter.
+func (b *backlog) isFSMIdleLocked(i *instance, now time.Duration) bool {
+	calls := i.fsm.callCount.Load()
+	if l := &b.mu.activity; calls != l.calls || calls%2 == 1 {
+		*l = fsmActivity{calls, now}
 		return false
 	}
-	return now-b.mu.idle.since >= fsmIdle
+	return now-b.mu.activity.since >= fsmIdleAfter
 }
 
-// limit cuts down the commit index of a leader's message.
-func (b *backlog) limit(m *raft.AppendEntriesRequest) {
-	committed, i := m.LeaderCommitIndex, b.raft()
-	if i == nil || b.heldMessage == nil && committed <= b.opts.Engine.AppliedIndex()+queuedEntries {
+// limitCommitIndex lowers the commit index of a leader's message to the end of the current step if the follower is far
+// behind. It then saves a copy of the message for repeatHeld.
+func (b *backlog) limitCommitIndex(m *raft.AppendEntriesRequest) {
+	committed, i := m.LeaderCommitIndex, b.running()
+	if i == nil || b.heldMessage == nil && committed <= b.opts.Engine.AppliedIndex()+maxUnsteppedLag {
 		return
 	}
-	if b.of != i {
-		b.of, b.given = i, 0
+	if b.stepInstance != i {
+		b.stepInstance, b.releasedCommit = i, 0
 	}
-	if b.heldMessage != nil && committed < b.heldCommit { // a heartbeat, or a message that was sent earlier
-		m.LeaderCommitIndex = min(committed, b.given)
+	if b.heldMessage != nil && committed < b.heldCommit { // a heartbeat or a reordered message
+		m.LeaderCommitIndex = min(committed, b.releasedCommit)
 		return
 	}
-	to, begins := b.step(i)
-	if to >= committed || begins && to >= m.PrevLogEntry { // what comes with the message is not in the log yet
-		b.given = max(to, committed)
-		b.release()
+	to, begins := b.advanceStep(i)
+	// stepEnd cannot see the message's own entries, which are not in the log yet
+	if to >= committed || begins && to >= m.PrevLogEntry {
+		b.releasedCommit = max(to, committed)
+		b.clearHeld()
 		return
 	}
 	m.LeaderCommitIndex = to
@@ -174,81 +187,89 @@ func (b *backlog) limit(m *raft.AppendEntriesRequest) {
 	if n := len(m.Entries); n > 0 {
 		b.heldMessage.PrevLogEntry, b.heldMessage.PrevLogTerm = m.Entries[n-1].Index, m.Entries[n-1].Term
 	}
-	b.behind.Store(true)
+	b.holdingBack.Store(true)
 }
 
-func (b *backlog) release() {
+// clearHeld records that no commits are held back.
+func (b *backlog) clearHeld() {
 	b.heldMessage = nil
-	b.behind.Store(false)
+	b.holdingBack.Store(false)
 }
 
-// step is up to where Raft may be told of commits now. begins is false if the last step has to be applied first.
-func (b *backlog) step(i *instance) (to uint64, begins bool) {
+// advanceStep returns the highest commit index that Raft may be given now, and whether that begins a new step. A new
+// step begins only when most of the previous one is applied.
+func (b *backlog) advanceStep(i *instance) (to uint64, begins bool) {
 	handed, applied := i.raft.AppliedIndex(), b.opts.Engine.AppliedIndex()
 	b.mu.Lock()
-	idle := b.idleLocked(i, b.uptime())
+	idle := b.isFSMIdleLocked(i, b.uptime())
 	b.mu.Unlock()
-	b.given = max(b.given, handed)
-	if !idle && (b.given > applied+fewEntries || b.given > b.span(applied)) {
-		return b.given, false
+	b.releasedCommit = max(b.releasedCommit, handed)
+	if !idle && (b.releasedCommit > applied+stepLowWater || b.releasedCommit > b.stepEnd(applied)) {
+		return b.releasedCommit, false
 	}
-	b.given = b.span(b.given)
-	return b.given, true
+	b.releasedCommit = b.stepEnd(b.releasedCommit)
+	return b.releasedCommit, true
 }
 
-// next is what Raft is to be told of by itself, while so many messages wait for it; nil: nothing.
-func (b *backlog) next(waiting int) *raft.AppendEntriesRequest {
-	if until := b.roundUntil(); until > 0 {
-		b.look(b.uptime(), until)
+// poll updates the lag sample and returns a message that releases the next step to Raft, or nil. It returns nil
+// whenever waiting, the number of messages already queued for Raft, is positive.
+func (b *backlog) poll(waiting int) *raft.AppendEntriesRequest {
+	if until := b.sampleTarget(); until > 0 {
+		b.sampleLag(b.uptime(), until)
 	}
 	if waiting > 0 {
 		return nil
 	}
-	return b.again()
+	return b.repeatHeld()
 }
 
-func (b *backlog) roundUntil() uint64 {
+// sampleTarget returns the commit index of the lag sample in progress, or 0.
+func (b *backlog) sampleTarget() uint64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.mu.round.until
+	return b.mu.sample.target
 }
 
-// again returns the held message with the next step, if there is one. A message says that its leader is there, so none is repeated if the
-// leader itself has sent nothing for half of the time after which followers stand.
-func (b *backlog) again() (m *raft.AppendEntriesRequest) {
+// repeatHeld returns a copy of the held message with the commit index of the next step, or nil if no step is due. Raft
+// treats any message as a sign of life from the leader, so none is repeated once the leader has been silent for half a
+// heartbeat timeout.
+func (b *backlog) repeatHeld() (m *raft.AppendEntriesRequest) {
 	if b.heldMessage == nil {
 		return nil
 	}
-	i := b.raft()
-	if i == nil || i != b.of || b.uptime()-time.Duration(b.lastMessage.Load()) > b.opts.Timeouts.Heartbeat/2 {
+	i := b.running()
+	if i == nil || i != b.stepInstance || b.uptime()-time.Duration(b.lastMessage.Load()) > b.opts.Timeouts.Heartbeat/2 {
 		return nil
 	}
-	to, begins := b.step(i)
+	to, begins := b.advanceStep(i)
 	if !begins && to < b.heldCommit {
 		return nil
 	}
 	next := *b.heldMessage
 	next.LeaderCommitIndex = min(to, b.heldCommit)
 	if to >= b.heldCommit {
-		b.release()
+		b.clearHeld()
 	}
 	return &next
 }
 
-// waits says whether there is something to look at without a message.
-func (b *backlog) waits() bool {
-	return (b.heldMessage != nil || !b.current.Load()) && b.uptime()-time.Duration(b.lastMessage.Load()) < b.opts.Timeouts.Heartbeat
+// needsPoll reports whether poll should run on a timer: commits are held back or the replica is not current, and a
+// leader was heard from recently.
+func (b *backlog) needsPoll() bool {
+	return (b.heldMessage != nil || !b.isCurrent.Load()) && b.uptime()-time.Duration(b.lastMessage.Load()) < b.opts.Timeouts.Heartbeat
 }
 
-// yields says whether others should lead: this replica has a backlog, and had a leader a short while ago.
-func (b *backlog) yields() bool {
-	return b.behind.Load() && b.uptime()-time.Duration(b.lastMessage.Load()) < min(yieldFor*b.opts.Timeouts.Heartbeat, yieldMost)
+// shouldYield reports whether this replica should let others campaign first, because it has a backlog and recently had
+// a leader.
+func (b *backlog) shouldYield() bool {
+	return b.holdingBack.Load() && b.uptime()-time.Duration(b.lastMessage.Load()) < min(yieldHeartbeats*b.opts.Timeouts.Heartbeat, maxYield)
 }
 
-// IsCurrent says whether this replica could take the leader's place at once: it leads, or has applied what was committed until a moment ago.
+// IsCurrent reports whether this replica could serve as leader without delay: it already does, or it has applied all
+// but the most recent commits.
 func (g *Group) IsCurrent() bool {
 	if g.CanRead() {
 		return true
 	}
-	return g.sentry.backlog.current.Load()
+	return g.sentry.backlog.isCurrent.Load()
 }

@@ -46,7 +46,7 @@ func testVotesWithABacklog(t *testing.T) {
 	for range 140 * (1 + barrierSlots) {
 		takes(t, quick, "w")
 	}
-	eventually(t, "the backlog is held back", behind.group.sentry.backlog.behind.Load)
+	eventually(t, "the backlog is held back", behind.group.sentry.backlog.holdingBack.Load)
 	leader = leads(t, quick)
 	if err := leader.handTo(behind); !errors.Is(err, ErrNotReady) {
 		t.Errorf("a replica with a backlog is handed the leadership: %v", err)
@@ -72,7 +72,7 @@ func testVotesWithABacklog(t *testing.T) {
 func TestABacklogYields(t *testing.T) {
 	now := time.Hour
 	o := &Options{}
-	b := backlog{opts: o, uptime: func() time.Duration { return now }, raft: func() *instance { return nil }}
+	b := backlog{opts: o, uptime: func() time.Duration { return now }, running: func() *instance { return nil }}
 	for _, c := range []struct {
 		heartbeat     time.Duration
 		behind, heard bool
@@ -84,16 +84,16 @@ func TestABacklogYields(t *testing.T) {
 		{defaultHeartbeat, true, true, 0, true},
 		{defaultHeartbeat, true, true, 9 * defaultHeartbeat, true},
 		{defaultHeartbeat, true, true, 10 * defaultHeartbeat, false},
-		{time.Second, true, true, yieldMost, false},
+		{time.Second, true, true, maxYield, false},
 	} {
 		o.Timeouts.Heartbeat = c.heartbeat
-		b.behind.Store(c.behind)
+		b.holdingBack.Store(c.behind)
 		b.lastMessage.Store(0)
 		if c.heard {
-			b.addCommitted(0)
+			b.noteLeaderMessage(0)
 		}
 		now += c.later
-		if b.yields() != c.want {
+		if b.shouldYield() != c.want {
 			t.Errorf("%+v: it is otherwise", c)
 		}
 	}

@@ -8,66 +8,71 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// A program that takes a backup has a shard's state first, and asks for the log after it later. It may be hours until the other
-// shards' states are stored. So the log is kept from an export's last entry on, and for LendTime after the export was closed. Each
-// request for the log keeps the rest for as long again, up to Options.PinBytes below a checkpoint.
+// A backup client first copies a shard's checkpoint and later requests the log after it, possibly after hours spent on
+// other shards. The log is therefore retained from an export's last entry while the export is open, and for LendTime
+// after it is closed. Each request for the log retains the remainder for another LendTime. At most Options.PinBytes are
+// retained below a checkpoint.
 
-// LendTime is how long the log is kept after a request for a part of it.
+// LendTime is how long the log is retained after a backup has requested part of it.
 const LendTime = 5 * time.Minute
 
-// maxLoans bounds what is remembered of requests.
-const maxLoans = 64
+// maxLogLeases limits the number of leases that are tracked separately.
+const maxLogLeases = 64
 
-// loans say from where on the log is kept for backups.
-type loans struct {
+// backupPins tracks the log positions that backups in progress still need.
+type backupPins struct {
 	lock.Leaf
-	open map[*Export]uint64 // by the last entry in it
-	list []loan             // neither begins nor ends before the one in front of it
+	exports map[*Export]uint64 // the last index of each open export
+	leases  []logLease         // in ascending order of both index and expiry
 }
 
-type loan struct {
-	from  uint64
-	until time.Duration // by Options.Uptime
+// logLease retains the log from an index until it expires.
+type logLease struct {
+	fromIndex uint64
+	expiresAt time.Duration // in Options.Uptime
 }
 
-func (l *loans) set(x *Export, index uint64) {
+// pinExport retains the log from index until unpinExport.
+func (l *backupPins) pinExport(x *Export, index uint64) {
 	l.Lock()
 	defer l.Unlock()
-	if l.open == nil {
-		l.open = map[*Export]uint64{}
+	if l.exports == nil {
+		l.exports = map[*Export]uint64{}
 	}
-	l.open[x] = index
+	l.exports[x] = index
 }
 
-func (l *loans) close(x *Export) {
+func (l *backupPins) unpinExport(x *Export) {
 	l.Lock()
 	defer l.Unlock()
-	delete(l.open, x)
+	delete(l.exports, x)
 }
 
-// add keeps the log from an entry on until some time.
-func (l *loans) add(now time.Duration, one loan) {
+// addLease adds a lease, and drops those that have expired or that the new one covers.
+func (l *backupPins) addLease(now time.Duration, lease logLease) {
 	l.Lock()
 	defer l.Unlock()
-	l.list = slices.DeleteFunc(l.list, func(o loan) bool { return o.until <= now || o.from >= one.from && o.until <= one.until })
-	if len(l.list) == maxLoans { // two that are next to each other become one, which lasts longer
-		l.list[1].from = l.list[0].from
-		l.list = slices.Delete(l.list, 0, 1)
+	l.leases = slices.DeleteFunc(l.leases, func(o logLease) bool {
+		return o.expiresAt <= now || o.fromIndex >= lease.fromIndex && o.expiresAt <= lease.expiresAt
+	})
+	if len(l.leases) == maxLogLeases { // merge the two oldest, keeping the lower index and the later expiry
+		l.leases[1].fromIndex = l.leases[0].fromIndex
+		l.leases = slices.Delete(l.leases, 0, 1)
 	}
-	l.list = append(l.list, one)
+	l.leases = append(l.leases, lease)
 }
 
-// lowest is from where on the log is kept; ok is false if that is nowhere.
-func (l *loans) lowest(now time.Duration) (index uint64, ok bool) {
+// lowest returns the lowest index that an open export or an unexpired lease retains. ok is false if there is none.
+func (l *backupPins) lowest(now time.Duration) (index uint64, ok bool) {
 	l.Lock()
 	defer l.Unlock()
-	for _, o := range l.list {
-		if o.until > now && (!ok || o.from < index) {
-			index, ok = o.from, true
+	for _, o := range l.leases {
+		if o.expiresAt > now && (!ok || o.fromIndex < index) {
+			index, ok = o.fromIndex, true
 		}
 	}
-	if len(l.open) > 0 {
-		first := slices.Min(slices.Collect(maps.Values(l.open)))
+	if len(l.exports) > 0 {
+		first := slices.Min(slices.Collect(maps.Values(l.exports)))
 		if !ok || first < index {
 			index, ok = first, true
 		}
@@ -75,8 +80,8 @@ func (l *loans) lowest(now time.Duration) (index uint64, ok bool) {
 	return index, ok
 }
 
-// LendLog keeps the log for LendTime from now on: the entry at index and all after it.
+// LendLog retains the entry at index and all later entries for the next LendTime.
 func (g *Group) LendLog(index uint64) {
 	now := g.opts.Uptime()
-	g.loans.add(now, loan{index, now + LendTime})
+	g.backupPins.addLease(now, logLease{index, now + LendTime})
 }

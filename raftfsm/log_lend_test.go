@@ -7,7 +7,7 @@ import (
 
 // TestLoans: the log is kept from the lowest entry that somebody may still ask for, however often they ask.
 func TestLoans(t *testing.T) {
-	l := &loans{}
+	l := &backupPins{}
 	want := func(now time.Duration, index uint64, ok bool) {
 		t.Helper()
 		if at, is := l.lowest(now); at != index || is != ok {
@@ -16,22 +16,22 @@ func TestLoans(t *testing.T) {
 	}
 	want(0, 0, false)
 	x := &Export{}
-	l.set(x, 0)
+	l.pinExport(x, 0)
 	want(0, 0, true)
-	l.set(x, 7)
-	l.add(1, loan{9, 10})
+	l.pinExport(x, 7)
+	l.addLease(1, logLease{9, 10})
 	want(1, 7, true)
-	l.close(x)
+	l.unpinExport(x)
 	want(1, 9, true)
-	l.add(2, loan{20, 12})
+	l.addLease(2, logLease{20, 12})
 	want(2, 9, true)
 	want(11, 20, true)
 	want(12, 0, false)
-	for i := range time.Duration(10 * maxLoans) {
-		l.add(12+i, loan{30 + uint64(i), 1000 + i})
+	for i := range time.Duration(10 * maxLogLeases) {
+		l.addLease(12+i, logLease{30 + uint64(i), 1000 + i})
 	}
-	if len(l.list) > maxLoans {
-		t.Errorf("%d loans are remembered", len(l.list))
+	if len(l.leases) > maxLogLeases {
+		t.Errorf("%d loans are remembered", len(l.leases))
 	}
 	want(999, 30, true)
 }

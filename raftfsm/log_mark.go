@@ -10,83 +10,87 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// A cut through the logs of several groups is exact if it has no write without those that were acknowledged before that one was
-// sent. It is made in two steps:
+// A restore point is a consistent cut through the logs of several groups: if it includes a write, it includes every
+// write that was acknowledged before that one was sent. It is created in two phases:
 //
-//	Hold   on each group: batches that come wait in the gate
-//	Mark   on each, once all hold: an entry without commands goes before those that wait, and these go on after it
+//	Hold   on every group: new batches wait in the gate
+//	Mark   on every group, once all are held: an empty marker entry goes ahead of the waiting batches, which then resume
 //
-// At the moment between the steps nobody's write enters a log. All writes that were acknowledged by then are in the log before the
-// mark. Writes after the mark were waiting at that moment, or were sent later. So the entries up to the marks are such a cut.
+// Between the phases no write enters any log. Every write acknowledged by then precedes its group's marker, and every
+// write after a marker was still waiting then or was sent later. The entries up to the markers therefore form a
+// consistent cut.
 //
-// A leader may have been deposed and not know it, while another one takes writes. Its mark is then never committed, since
-// it was proposed after the other's election. So a mark counts if its entry has the term of the hold, and was proposed while the
-// hold lasted. Nobody waits for that commit: the hold is over as soon as Raft has the mark.
+// A leader may be deposed without knowing it while a new leader accepts writes. Its marker then never commits, because
+// it was proposed after the new leader's election. A marker is thus valid if it was proposed during the hold and its
+// entry has the hold's term. Writes do not wait for the marker to commit: the hold ends as soon as the marker is
+// proposed.
 //
-// A hold ends by itself, even if the node that asked for it is gone.
+// A hold expires automatically, in case the node that requested it fails.
 
-// MaxHold bounds a hold.
+// MaxHold is the maximum duration of a hold.
 const MaxHold = time.Second
 
 var (
-	// ErrHeld says that the group is being held for another mark.
-	ErrHeld = errors.New("another mark is being made")
-	// ErrHoldLost says that writes went on before the mark, or that another replica has led since.
-	ErrHoldLost = errors.New("the shard did not hold its writes until the mark")
+	// ErrHeld means that the group is already held for another restore point.
+	ErrHeld = errors.New("another restore point is being created")
+	// ErrHoldLost means that the hold ended or the leader changed before the marker entry was appended.
+	ErrHoldLost = errors.New("the shard resumed writes before the restore point was recorded")
 )
 
-// Hold is a time in which a leader takes no writes into its log.
+// Hold identifies a period during which a leader appends no writes to its log.
 type Hold struct {
-	Number uint64 `json:"number"` // of this start of the group; 0: there is none
-	Term   uint64 `json:"term"`   // of the leadership
+	Number uint64 `json:"number"` // unique within one Group; 0 means no hold
+	Term   uint64 `json:"term"`   // the leader's term
 }
 
-// holds is what a group knows of its last hold.
-type holds struct {
+// holdState is a group's most recent hold and the timer that ends it.
+type holdState struct {
 	lock.Mutex[holdsLock]
-	last Hold
-	end  *time.Timer
+	last   Hold
+	expiry *time.Timer
 }
 
-// Hold has all writes wait until Mark or Release is called with what it returns, and no longer than d. Only a leader holds.
+// Hold blocks writes until the result is passed to Mark or Release, or until d has passed. It fails unless CanRead is
+// true and no other hold is active.
 func (g *Group) Hold(d time.Duration) (Hold, error) {
 	if d <= 0 || d > MaxHold {
 		return Hold{}, fmt.Errorf("shard %d: writes cannot be held for %v", g.opts.Group, d)
 	}
-	term, ok := g.serves()
+	term, ok := g.servingTerm()
 	if !ok {
 		return Hold{}, ErrNotLeader
 	}
 	g.holds.Lock()
 	defer g.holds.Unlock()
 	h := Hold{g.holds.last.Number + 1, term}
-	if !g.gate.holdBy(h.Number) {
+	if !g.gate.acquireHold(h.Number) {
 		return Hold{}, ErrHeld
 	}
 	g.holds.last = h
-	g.holds.end = time.AfterFunc(d, func() { g.Release(h) })
+	g.holds.expiry = time.AfterFunc(d, func() { g.Release(h) })
 	return h, nil
 }
 
-// Release ends a hold, if it has not ended.
+// Release ends a hold. It does nothing if the hold has already ended.
 func (g *Group) Release(h Hold) {
-	if h.Number != 0 && g.gate.letGo(h.Number) {
+	if h.Number != 0 && g.gate.releaseHold(h.Number) {
 		wakeUp(g.wakeReaper)
 	}
 }
 
-// Mark puts an entry without commands into the log, ends the hold, and waits until the entry is applied. It returns the entry's
-// index and term. Right after the entry, and before the next one is applied, at is called, which must not wait. A group that is
-// marked alone needs no hold. After an error there is no mark, the hold has ended or is about to, and at may be called yet.
-func (g *Group) Mark(ctx context.Context, h Hold, loop uint32, at func()) (index, term uint64, err error) {
+// Mark appends the empty marker entry of a restore point, ends the hold, waits until the entry is applied, and returns
+// its index and term. onApplied is called right after the entry is applied and before the next one; it must not block.
+// A restore point for a single group may use the zero Hold. After an error the restore point is invalid, the hold has
+// ended or will expire, and onApplied may still be called.
+func (g *Group) Mark(ctx context.Context, h Hold, loop uint32, onApplied func()) (index, term uint64, err error) {
 	applied := make(chan error, 1)
-	p := &Proposal{Batch: &engine.Batch{}, Loop: loop, first: h.Number != 0, Done: func(_ *Proposal, err error) {
+	p := &Proposal{Batch: &engine.Batch{}, Loop: loop, jumpQueue: h.Number != 0, Done: func(_ *Proposal, err error) {
 		if err == nil {
-			at()
+			onApplied()
 		}
 		applied <- err
 	}}
-	if err := g.proposeMark(p, h); err != nil {
+	if err := g.proposeMarker(p, h); err != nil {
 		return 0, 0, err
 	}
 	select {
@@ -100,19 +104,21 @@ func (g *Group) Mark(ctx context.Context, h Hold, loop uint32, at func()) (index
 	return p.index, p.term, err
 }
 
-// proposeMark proposes a mark while the hold lasts, and ends that.
-func (g *Group) proposeMark(p *Proposal, h Hold) error {
+// proposeMarker proposes the marker entry and ends the hold, if there is one. It returns ErrHoldLost if the hold ended
+// earlier.
+func (g *Group) proposeMarker(p *Proposal, h Hold) error {
 	if h.Number == 0 {
 		g.Propose(p)
 		return nil
 	}
 	g.holds.Lock()
 	defer g.holds.Unlock()
-	if g.holds.last != h || !g.holds.end.Stop() || !g.gate.isHeldBy(h.Number) { // once the timer is stopped, nothing but Release ends it
+	// once the timer is stopped, only Release can end the hold
+	if g.holds.last != h || !g.holds.expiry.Stop() || !g.gate.isHeldBy(h.Number) {
 		return ErrHoldLost
 	}
 	g.Propose(p)
-	if !g.gate.letGo(h.Number) { // and so there may be writes before the mark that came too late
+	if !g.gate.releaseHold(h.Number) { // released concurrently, so later writes may precede the marker
 		return ErrHoldLost
 	}
 	return nil

@@ -14,22 +14,22 @@ import (
 // TestGateHeldForAMark: what comes waits, and the mark goes before it.
 func TestGateHeldForAMark(t *testing.T) {
 	var gone []uint64
-	g := newGate(func(s sealed) { gone = append(gone, s.number) })
-	g.pass(sealed{number: 1})
-	if !g.holdBy(5) || g.holdBy(6) || !g.isHeldBy(5) {
+	g := newGate(func(s sealedBatch) { gone = append(gone, s.number) })
+	g.enqueue(sealedBatch{number: 1})
+	if !g.acquireHold(5) || g.acquireHold(6) || !g.isHeldBy(5) {
 		t.Fatal("one holds, and no other")
 	}
-	g.pass(sealed{number: 2})
-	g.arrived(1)
-	g.open()
-	g.openIfStuck()
-	g.openIfStuck()
-	g.pass(sealed{number: 3})
-	g.pass(sealed{number: 4, first: true})
+	g.enqueue(sealedBatch{number: 2})
+	g.noteCommitted(1)
+	g.reset()
+	g.resetIfStuck()
+	g.resetIfStuck()
+	g.enqueue(sealedBatch{number: 3})
+	g.enqueue(sealedBatch{number: 4, jumpQueue: true})
 	if !slices.Equal(gone, []uint64{1}) {
 		t.Fatalf("gone while it is held: %v", gone)
 	}
-	if g.letGo(6) || !g.letGo(5) || g.letGo(5) {
+	if g.releaseHold(6) || !g.releaseHold(5) || g.releaseHold(5) {
 		t.Error("who holds lets go, once")
 	}
 	if !slices.Equal(gone, []uint64{1, 4, 2, 3}) {

@@ -9,62 +9,62 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// readAhead bounds what a replay holds in memory. At start Raft's main goroutine reads the whole tail of the log and
-// queues it for the FSM, thousands of entries deep. Here it waits while more than a bound of what it has read is
-// not applied yet.
+// readAhead limits the memory that log replay uses. At startup Raft's main goroutine reads the whole tail of the log
+// and queues thousands of entries for the FSM. readAhead blocks it while too many bytes are read but not applied.
 type readAhead struct {
-	limit   int64       // bytes
-	last    uint64      // entries up to here were in the log at open
-	running atomic.Bool // the FSM runs: before, Raft looks through the tail for configurations, and nothing is applied
+	limit      int64       // bytes
+	lastAtOpen uint64      // last log index at open; later entries are not limited
+	running    atomic.Bool // the FSM has started; before that, Raft only scans the tail for configurations
 
 	mu struct {
 		lock.Leaf
-		read  []readEntry
-		bytes int64
+		unapplied []readEntry
+		bytes     int64
 	}
 }
 
+// readEntry is the index and size of an entry that was read but not yet applied.
 type readEntry struct {
 	index uint64
 	bytes int64
 }
 
 const (
-	readAheadWait = time.Millisecond
-	readAheadIdle = 5 // looks without progress after which the reader goes on: what the FSM waits for may be the batch being read
+	readAheadPollInterval = time.Millisecond
+	maxIdlePolls          = 5 // polls without progress before the reader continues: the FSM may need the batch being read
 )
 
-// add counts an entry that was read, and waits for the FSM if too much is ahead of it.
+// add accounts for an entry that was read, and blocks while the limit is exceeded and the FSM is making progress.
 func (r *readAhead) add(l *raft.Log, applied func() uint64) {
-	if !r.running.Load() || l.Index > r.last || l.Index <= applied() {
+	if !r.running.Load() || l.Index > r.lastAtOpen || l.Index <= applied() {
 		return
 	}
 	r.mu.Lock()
-	r.mu.read = append(r.mu.read, readEntry{l.Index, int64(len(l.Data))})
+	r.mu.unapplied = append(r.mu.unapplied, readEntry{l.Index, int64(len(l.Data))})
 	r.mu.bytes += int64(len(l.Data))
 	r.mu.Unlock()
 	before := applied()
-	for idle := 0; idle < readAheadIdle; idle++ {
+	for idle := 0; idle < maxIdlePolls; idle++ {
 		now := applied()
-		if r.settle(now) <= r.limit {
+		if r.dropApplied(now) <= r.limit {
 			return
 		}
 		if now != before {
 			before, idle = now, 0
 		}
-		time.Sleep(readAheadWait)
+		time.Sleep(readAheadPollInterval)
 	}
 }
 
-// settle forgets what has been applied and returns how many bytes are ahead.
-func (r *readAhead) settle(applied uint64) int64 {
+// dropApplied forgets the entries up to applied and returns the size of the remaining ones.
+func (r *readAhead) dropApplied(applied uint64) int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	n := 0
-	for n < len(r.mu.read) && r.mu.read[n].index <= applied {
-		r.mu.bytes -= r.mu.read[n].bytes
+	for n < len(r.mu.unapplied) && r.mu.unapplied[n].index <= applied {
+		r.mu.bytes -= r.mu.unapplied[n].bytes
 		n++
 	}
-	r.mu.read = r.mu.read[n:]
+	r.mu.unapplied = r.mu.unapplied[n:]
 	return r.mu.bytes
 }

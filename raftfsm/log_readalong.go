@@ -6,43 +6,46 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// readAlong shares the reading of a replayed log between two processors. Raft's main goroutine asks for one entry after the other,
-// and most of the work is decoding them. So while it reads a stretch by itself, another goroutine reads the stretch after that.
-type readAlong struct {
-	last uint64                                // entries up to here were in the log at open
-	read func(index uint64, l *raft.Log) error // an entry from the log
-	run  func(read func())                     // on a goroutine that somebody waits for; nil: none is read ahead
+// replayPrefetcher spreads log replay over two CPUs. Raft's main goroutine reads entries one by one, and most of the
+// cost is decoding. While it reads one chunk of entries itself, another goroutine reads the next chunk.
+type replayPrefetcher struct {
+	lastAtOpen uint64                                // last log index at open
+	read       func(index uint64, l *raft.Log) error // reads an entry from the log
+	spawn      func(read func())                     // starts a goroutine that the group waits for; nil disables prefetching
 
 	mu struct {
 		lock.Leaf
-		next *stretch
+		chunk *prefetchedChunk
 	}
 }
 
 const (
-	stretchEntries = 32
-	stretchBytes   = 4 << 20 // at which a stretch ends early
+	chunkEntries  = 32
+	maxChunkBytes = 4 << 20 // a chunk ends early at this size
 )
 
-// stretch is some entries that are read ahead. If it ends early, the goroutine that needs the rest reads it, and sees the error.
-type stretch struct {
+// prefetchedChunk is a run of entries read in the background. If it ends early, the caller of get reads the remaining
+// entries itself and sees any error.
+type prefetchedChunk struct {
 	first uint64
 	logs  []raft.Log
-	done  chan struct{}
+	// closed once logs is complete
+	done chan struct{}
 }
 
-// get finds an entry that was read ahead; false: the caller reads it. Several may ask at once, as for followers that lag: one of them is
-// given the entry.
-func (r *readAlong) get(index uint64, l *raft.Log) bool {
-	if r.run == nil || index+stretchEntries > r.last {
+// get moves a prefetched entry into l, or returns false if the caller must read it. If index is neither in nor just
+// before the current chunk, get starts prefetching a new one. Concurrent calls are allowed, as for lagging followers,
+// but only one of them receives a given entry.
+func (r *replayPrefetcher) get(index uint64, l *raft.Log) bool {
+	if r.spawn == nil || index+chunkEntries > r.lastAtOpen {
 		return false
 	}
 	r.mu.Lock()
-	s := r.mu.next
-	if s == nil || index+stretchEntries < s.first || index >= s.first+stretchEntries {
-		s = &stretch{first: index + stretchEntries, done: make(chan struct{})}
-		r.mu.next = s
-		r.run(func() { r.fill(s) })
+	s := r.mu.chunk
+	if s == nil || index+chunkEntries < s.first || index >= s.first+chunkEntries {
+		s = &prefetchedChunk{first: index + chunkEntries, done: make(chan struct{})}
+		r.mu.chunk = s
+		r.spawn(func() { r.readChunk(s) })
 	}
 	r.mu.Unlock()
 	if index < s.first {
@@ -52,24 +55,25 @@ func (r *readAlong) get(index uint64, l *raft.Log) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	i := index - s.first
-	if r.mu.next != s || i >= uint64(len(s.logs)) { // the log has lost entries meanwhile, or somebody else reads elsewhere
+	if r.mu.chunk != s || i >= uint64(len(s.logs)) { // the chunk was discarded or replaced, or ended early
 		return false
 	}
 	*l, s.logs[i] = s.logs[i], raft.Log{}
 	return l.Index == index
 }
 
-// forget drops what was read ahead: the log has lost entries.
-func (r *readAlong) forget() {
+// invalidate discards the prefetched entries. It is called when entries are deleted from the log.
+func (r *replayPrefetcher) invalidate() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.mu.next = nil
+	r.mu.chunk = nil
 }
 
-func (r *readAlong) fill(s *stretch) {
+// readChunk reads the chunk's entries, stopping at the first error, and closes its done channel.
+func (r *replayPrefetcher) readChunk(s *prefetchedChunk) {
 	defer close(s.done)
 	bytes := 0
-	for i := s.first; i < s.first+stretchEntries && i <= r.last && bytes < stretchBytes; i++ {
+	for i := s.first; i < s.first+chunkEntries && i <= r.lastAtOpen && bytes < maxChunkBytes; i++ {
 		var l raft.Log
 		if r.read(i, &l) != nil {
 			return

@@ -12,7 +12,7 @@ import (
 func TestReadAlong(t *testing.T) {
 	var running sync.WaitGroup
 	term, ahead := uint64(1), 0
-	r := readAlong{last: 1000, run: running.Go, read: func(index uint64, l *raft.Log) error {
+	r := replayPrefetcher{lastAtOpen: 1000, spawn: running.Go, read: func(index uint64, l *raft.Log) error {
 		if index == 700 {
 			return errors.New("damaged")
 		}
@@ -23,7 +23,7 @@ func TestReadAlong(t *testing.T) {
 		if i == 500 {
 			running.Wait()
 			term = 2
-			r.forget()
+			r.invalidate()
 		}
 		var l raft.Log
 		switch found := r.get(i, &l); {
@@ -44,7 +44,7 @@ func TestReadAlong(t *testing.T) {
 func TestReadAlongForSeveral(t *testing.T) {
 	const last = 2000
 	var reading, asking sync.WaitGroup
-	r := &readAlong{last: last, run: reading.Go, read: func(index uint64, l *raft.Log) error {
+	r := &replayPrefetcher{lastAtOpen: last, spawn: reading.Go, read: func(index uint64, l *raft.Log) error {
 		*l = raft.Log{Index: index, Term: index, Data: []byte("entry")}
 		return nil
 	}}

@@ -9,44 +9,44 @@ import (
 )
 
 const (
-	recentEntries = 16
-	recentBytes   = 16 << 10 // of an entry that is kept
+	cachedEntries       = 16
+	maxCachedEntryBytes = 16 << 10 // larger entries are not cached
 )
 
-// recent is the log's newest short entries. Raft stores an entry, and asks for it again at once. A leader does so once
-// for each follower, and as often for the entry before it, and a follower in order to apply it. It is safe for
-// concurrent use.
-type recent struct {
-	wanted atomic.Bool // somebody asks: the leader of a lone replica never does
-	mu     lock.Leaf
-	ring   [recentEntries]raft.Log // an entry's place is its index modulo the length; 0: none
+// entryCache holds the newest small entries of the log, which Raft reads back right after storing them. A leader reads
+// each entry and its predecessor once per follower, and a follower reads it to apply it. It is safe for concurrent use.
+type entryCache struct {
+	enabled atomic.Bool // set by the first get; a leader without followers never reads entries back
+	mu      lock.Leaf
+	ring    [cachedEntries]raft.Log // indexed by log index modulo the length; Index 0 marks an empty slot
 }
 
-// add keeps copies of entries that have been stored: their data is the caller's.
-func (r *recent) add(logs []*raft.Log) {
-	if !r.wanted.Load() {
+// add caches entries that were stored. It copies them, because the caller owns their data.
+func (r *entryCache) add(logs []*raft.Log) {
+	if !r.enabled.Load() {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, l := range logs[max(0, len(logs)-recentEntries):] {
-		at := &r.ring[l.Index%recentEntries]
-		if *at = (raft.Log{}); len(l.Data)+len(l.Extensions) <= recentBytes {
+	for _, l := range logs[max(0, len(logs)-cachedEntries):] {
+		at := &r.ring[l.Index%cachedEntries]
+		if *at = (raft.Log{}); len(l.Data)+len(l.Extensions) <= maxCachedEntryBytes {
 			*at = *l
 			at.Data, at.Extensions = clone(l.Data), clone(l.Extensions)
 		}
 	}
 }
 
-// clone copies bytes.
+// clone returns a copy of b, or nil if b is empty.
 func clone(b []byte) []byte { return append([]byte(nil), b...) }
 
-// get finds an entry. Its data is shared and must not be changed.
-func (r *recent) get(index uint64, l *raft.Log) bool {
-	r.wanted.Store(true)
+// get copies a cached entry into l and reports whether it was found. The entry's data is shared and must not be
+// modified.
+func (r *entryCache) get(index uint64, l *raft.Log) bool {
+	r.enabled.Store(true)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	at := &r.ring[index%recentEntries]
+	at := &r.ring[index%cachedEntries]
 	if at.Index != index || index == 0 {
 		return false
 	}
@@ -54,8 +54,8 @@ func (r *recent) get(index uint64, l *raft.Log) bool {
 	return true
 }
 
-// forget drops all.
-func (r *recent) forget() {
+// invalidate empties the cache.
+func (r *entryCache) invalidate() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	clear(r.ring[:])

@@ -10,145 +10,152 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// How much of the log is kept below A:
+// How much log is retained below the last checkpoint:
 //
-//	the only member                nothing
-//	others are members             Options.KeepBytes, so that one that was away for a moment needs no snapshot
-//	one is being sent a snapshot   from the snapshot's A on, up to Options.PinBytes,
-//	or catching up after it       or from what it has acknowledged
-//	a backup is being taken        from its state of the shard on (log_lend.go), up to Options.PinBytes
+//	the replica is the only member       nothing
+//	the group has other members          Options.KeepBytes, so that a briefly absent follower needs no snapshot
+//	a follower is receiving a snapshot   from the snapshot's index, up to Options.PinBytes
+//	a follower is catching up after one  from its last acknowledged index, up to Options.PinBytes
+//	a backup is in progress              from the exported checkpoint (log_lend.go), up to Options.PinBytes
+//	the log is archived                  from the last archived index (log_archive.go), up to the archive's limit
 //
-// So a follower that is sent a snapshot finds the entries after it, however many checkpoints the leader takes meanwhile.
+// A follower that installs a snapshot thus finds the entries after it, however many checkpoints the leader has taken
+// since.
 
-// logPins say from where on the log is to be kept for followers.
+// logPins tracks the log positions needed by followers that receive a snapshot or catch up after one.
 type logPins struct {
-	count  atomic.Int32 // of followers that catch up
-	needed atomic.Bool  // by one of those, or by one that is being sent a snapshot
-	mu     struct {
+	numCatchingUp atomic.Int32 // len(mu.catchingUp), for checks without the lock
+	active        atomic.Bool  // a checkpoint is open or a follower is catching up
+	mu            struct {
 		lock.Leaf
-		open     map[*openCheckpoint]uint64 // being sent: A
-		catching map[raft.ServerID]uint64   // installed: the last entry that is known to be there
-		sent     map[raft.ServerID]bool     // being sent a snapshot
+		checkpoints map[*openCheckpoint]uint64 // the index of each checkpoint that is being sent
+		catchingUp  map[raft.ServerID]uint64   // the last acknowledged index of followers that installed a snapshot
+		receiving   map[raft.ServerID]bool     // followers that are being sent a snapshot
 	}
 }
 
-// caughtUp is how many entries a follower may lack and still count as caught up: those of one message.
-const caughtUp = 64
+// maxCaughtUpLag is how many entries a follower may lack and still count as caught up: about one message's worth.
+const maxCaughtUpLag = 64
 
-// open keeps the log from the index that pin returns. While pin runs all of it is kept.
-func (p *logPins) open(x *openCheckpoint, pin func() (uint64, error)) error {
-	p.set(x, 0)
+// pinCheckpoint calls pin and retains the log from the index that it returns, until unpinCheckpoint. The whole log is
+// retained while pin runs.
+func (p *logPins) pinCheckpoint(x *openCheckpoint, pin func() (uint64, error)) error {
+	p.setCheckpointIndex(x, 0)
 	index, err := pin()
 	if err != nil {
-		p.close(x)
+		p.unpinCheckpoint(x)
 		return err
 	}
-	p.set(x, index)
+	p.setCheckpointIndex(x, index)
 	return nil
 }
 
-func (p *logPins) set(x *openCheckpoint, index uint64) {
+// setCheckpointIndex retains the log from index on behalf of x.
+func (p *logPins) setCheckpointIndex(x *openCheckpoint, index uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.mu.open == nil {
-		p.mu.open = make(map[*openCheckpoint]uint64)
+	if p.mu.checkpoints == nil {
+		p.mu.checkpoints = make(map[*openCheckpoint]uint64)
 	}
-	p.mu.open[x] = index
-	p.countLocked()
+	p.mu.checkpoints[x] = index
+	p.updateCountsLocked()
 }
 
-func (p *logPins) countLocked() {
-	p.count.Store(int32(len(p.mu.catching)))
-	p.needed.Store(len(p.mu.open)+len(p.mu.catching) > 0)
+// updateCountsLocked updates the fields that are read without the lock.
+func (p *logPins) updateCountsLocked() {
+	p.numCatchingUp.Store(int32(len(p.mu.catchingUp)))
+	p.active.Store(len(p.mu.checkpoints)+len(p.mu.catchingUp) > 0)
 }
 
-// close ends what open began.
-func (p *logPins) close(x *openCheckpoint) {
+// unpinCheckpoint releases the log that was retained for x.
+func (p *logPins) unpinCheckpoint(x *openCheckpoint) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	delete(p.mu.open, x)
-	p.countLocked()
+	delete(p.mu.checkpoints, x)
+	p.updateCountsLocked()
 }
 
-// follow keeps the log for a follower that has everything up to index.
-func (p *logPins) follow(id raft.ServerID, index uint64) {
+// pinFollower retains the log from index for a follower that has installed a snapshot, until it has caught up.
+func (p *logPins) pinFollower(id raft.ServerID, index uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.mu.catching == nil {
-		p.mu.catching = make(map[raft.ServerID]uint64)
+	if p.mu.catchingUp == nil {
+		p.mu.catchingUp = make(map[raft.ServerID]uint64)
 	}
-	p.mu.catching[id] = index
-	p.countLocked()
+	p.mu.catchingUp[id] = index
+	p.updateCountsLocked()
 }
 
-// holds says whether the log is kept for a follower that catches up.
-func (p *logPins) holds(id raft.ServerID) bool {
-	if p.count.Load() == 0 {
+// isPinnedFor reports whether the log is retained for the follower to catch up after a snapshot.
+func (p *logPins) isPinnedFor(id raft.ServerID) bool {
+	if p.numCatchingUp.Load() == 0 {
 		return false
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	_, ok := p.mu.catching[id]
+	_, ok := p.mu.catchingUp[id]
 	return ok
 }
 
-// send notes that a follower is being sent a snapshot, until the function that it returns is called.
-func (p *logPins) send(id raft.ServerID) (sent func()) {
+// beginSend marks a follower as receiving a snapshot until the returned function is called.
+func (p *logPins) beginSend(id raft.ServerID) (end func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.mu.sent == nil {
-		p.mu.sent = make(map[raft.ServerID]bool)
+	if p.mu.receiving == nil {
+		p.mu.receiving = make(map[raft.ServerID]bool)
 	}
-	p.mu.sent[id] = true
+	p.mu.receiving[id] = true
 	return func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		delete(p.mu.sent, id)
+		delete(p.mu.receiving, id)
 	}
 }
 
-// catchesUp says whether a follower is being sent a snapshot, or catches up after one.
-func (p *logPins) catchesUp(id raft.ServerID) bool {
+// isRecovering reports whether a follower is receiving a snapshot or catching up after one.
+func (p *logPins) isRecovering(id raft.ServerID) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	_, behind := p.mu.catching[id]
-	return behind || p.mu.sent[id]
+	_, behind := p.mu.catchingUp[id]
+	return behind || p.mu.receiving[id]
 }
 
-// advance notes that a follower has everything up to index, at a time when so much was committed.
-func (p *logPins) advance(id raft.ServerID, index, committed uint64) {
-	if p.count.Load() == 0 {
+// advanceFollower moves a follower's pin, if it has one, to the acknowledged index. It removes the pin once the
+// follower is within maxCaughtUpLag of the commit index.
+func (p *logPins) advanceFollower(id raft.ServerID, index, committed uint64) {
+	if p.numCatchingUp.Load() == 0 {
 		return
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if _, ok := p.mu.catching[id]; !ok {
+	if _, ok := p.mu.catchingUp[id]; !ok {
 		return
 	}
-	if p.mu.catching[id] = index; index+caughtUp >= committed {
-		delete(p.mu.catching, id)
-		p.countLocked()
+	if p.mu.catchingUp[id] = index; index+maxCaughtUpLag >= committed {
+		delete(p.mu.catchingUp, id)
+		p.updateCountsLocked()
 	}
 }
 
-// forget lets the log go that is kept for followers that catch up: this node leads them no more.
-func (p *logPins) forget() {
+// unpinFollowers removes the pins of all followers that are catching up. It is called when this replica no longer
+// leads.
+func (p *logPins) unpinFollowers() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	clear(p.mu.catching)
-	p.countLocked()
+	clear(p.mu.catchingUp)
+	p.updateCountsLocked()
 }
 
-// lowest is from where on the log is to be kept; ok is false if that is nowhere.
+// lowest returns the lowest pinned index. ok is false if nothing is pinned.
 func (p *logPins) lowest() (index uint64, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, at := range p.mu.open {
+	for _, at := range p.mu.checkpoints {
 		if !ok || at < index {
 			index, ok = at, true
 		}
 	}
-	for _, at := range p.mu.catching {
+	for _, at := range p.mu.catchingUp {
 		if !ok || at < index {
 			index, ok = at, true
 		}
@@ -165,89 +172,92 @@ func (g *Group) retention() (keepBytes, pinBytes int64) {
 	return min(keepBytes, g.opts.KeepBytes), min(pinBytes, g.opts.PinBytes)
 }
 
-// keepFrom is the first entry to be kept when the log may be cut below the checkpoint at index. At most maxKeep bytes are kept for
-// followers that lag.
-func (g *Group) keepFrom(index uint64, maxKeep int64) uint64 {
+// firstRetainedIndex returns the first entry to keep when the log is truncated below the checkpoint at index. At most
+// maxKeep bytes are kept for lagging followers that have no pin. If this replica does not lead, it also drops the
+// followers' pins.
+func (g *Group) firstRetainedIndex(index uint64, maxKeep int64) uint64 {
 	keepBytes, pinBytes := g.retention()
 	if g.raft().State() != raft.Leader {
-		g.pins.forget()
+		g.pins.unpinFollowers()
 	}
 	keep := index
-	if !g.isAlone() {
+	if !g.isOnlyMember() {
 		keep = min(keep, g.opts.Log.Behind(index, min(keepBytes, maxKeep)))
 	}
 	if pinned, ok := g.pins.lowest(); ok && pinned < keep {
 		bound := g.opts.Log.Behind(index, pinBytes)
 		if pinned < bound {
-			g.opts.Logger.Warn("the log is not kept any longer for a follower that catches up slowly", "shard", g.opts.Group,
+			g.opts.Logger.Warn("a follower is catching up too slowly; truncating log entries that it still needs", "shard", g.opts.Group,
 				"from", pinned, "cut-below", bound)
 		}
 		keep = min(keep, max(pinned, bound))
 	}
-	if p, ok := g.unarchived(); ok && p.from < keep {
-		keep = min(keep, max(p.from, g.opts.Log.Behind(index, p.bytes)))
+	if p, ok := g.activeArchivePin(); ok && p.fromIndex < keep {
+		keep = min(keep, max(p.fromIndex, g.opts.Log.Behind(index, p.maxBytes)))
 	}
-	if from, ok := g.loans.lowest(g.opts.Uptime()); ok && from < keep {
+	if from, ok := g.backupPins.lowest(g.opts.Uptime()); ok && from < keep {
 		keep = min(keep, max(from, g.opts.Log.Behind(index, pinBytes)))
 	}
 	return keep
 }
 
-// cutLog cuts the log below an index at or below the checkpoint's, as far as nobody needs it.
-func (g *Group) cutLog(below, durable uint64) error {
-	err := g.opts.Log.CutBelow(min(below, g.keepFrom(durable, math.MaxInt64)))
-	g.countKept()
+// truncateLog removes the entries below the given index that need not be retained. durable is the index of the last
+// checkpoint, and below must not exceed it.
+func (g *Group) truncateLog(below, durable uint64) error {
+	err := g.opts.Log.CutBelow(min(below, g.firstRetainedIndex(durable, math.MaxInt64)))
+	g.updateRetainedBytes()
 	return err
 }
 
-// CutLog cuts the log below the last checkpoint as far as nobody needs it. A checkpoint does that too; here it has the log
-// carry forward what a quiet shard keeps, so that old files can go.
+// CutLog removes the entries below the last checkpoint that need not be retained. Every checkpoint does this too.
+// Calling it for an idle shard also lets the log copy the retained entries forward, so that old files can be deleted.
 func (g *Group) CutLog() error { return g.CutLogTo(math.MaxInt64) }
 
-// CutLogTo is CutLog, but keeps at most maxKeep bytes for followers that lag. The entries that a snapshot, a backup or the archive
-// needs stay.
+// CutLogTo is like CutLog, but keeps at most maxKeep bytes for lagging followers. Entries needed after a snapshot, by a
+// backup or by the archive are still retained.
 func (g *Group) CutLogTo(maxKeep int64) error {
 	durable, _, _, _, ok := g.opts.Engine.Durable()
 	if !ok {
 		return nil
 	}
-	defer g.countKept()
-	if err := g.opts.Log.CutBelow(g.keepFrom(durable, maxKeep)); err != nil {
+	defer g.updateRetainedBytes()
+	if err := g.opts.Log.CutBelow(g.firstRetainedIndex(durable, maxKeep)); err != nil {
 		return fmt.Errorf("shard %d: %w", g.opts.Group, err)
 	}
 	return nil
 }
 
-func (g *Group) countKept() {
+// updateRetainedBytes recomputes the size of the log below the last checkpoint.
+func (g *Group) updateRetainedBytes() {
 	durable, _, _, _, _ := g.opts.Engine.Durable()
-	g.kept.Store(g.opts.Log.BytesBelow(durable))
+	g.retainedBytes.Store(g.opts.Log.BytesBelow(durable))
 }
 
-// LogSinceCheckpoint is how many bytes of the log a restart would replay.
-func (g *Group) LogSinceCheckpoint() int64 { return max(0, g.opts.Log.Bytes()-g.kept.Load()) }
+// LogSinceCheckpoint returns how many bytes of log a restart would replay.
+func (g *Group) LogSinceCheckpoint() int64 { return max(0, g.opts.Log.Bytes()-g.retainedBytes.Load()) }
 
-// LogKept is how much of the node's log may be kept for this group's other members, an archive or a backup, bytes. More than that,
-// and than what comes after the last checkpoint, is not meant to stay.
+// LogKept returns how many bytes of log below the last checkpoint may currently be retained for other members, the
+// archive or a backup. It is a limit, not the actual size.
 func (g *Group) LogKept() (bytes int64) {
 	keepBytes, pinBytes := g.retention()
 	if _, pinned := g.pins.lowest(); pinned {
 		bytes = max(pinBytes, keepBytes)
-	} else if !g.isAlone() {
+	} else if !g.isOnlyMember() {
 		bytes = keepBytes
 	}
 	durable, _, _, _, _ := g.opts.Engine.Durable()
-	if from, ok := g.loans.lowest(g.opts.Uptime()); ok && from < durable {
+	if from, ok := g.backupPins.lowest(g.opts.Uptime()); ok && from < durable {
 		bytes = max(bytes, pinBytes)
 	}
-	if p, ok := g.unarchived(); ok && p.from < durable {
-		bytes = max(bytes, p.bytes)
+	if p, ok := g.activeArchivePin(); ok && p.fromIndex < durable {
+		bytes = max(bytes, p.maxBytes)
 	}
 	return bytes
 }
 
-// isAlone says whether the latest configuration has nobody but this replica.
-func (g *Group) isAlone() bool {
-	f := g.raft().GetConfiguration() // a copy that is at hand
+// isOnlyMember reports whether the latest configuration contains no other replica.
+func (g *Group) isOnlyMember() bool {
+	f := g.raft().GetConfiguration() // does not block
 	servers := f.Configuration().Servers
 	return f.Error() == nil && (len(servers) == 0 || len(servers) == 1 && servers[0].ID == g.opts.ID)
 }

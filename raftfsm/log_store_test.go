@@ -38,9 +38,9 @@ func brokenStore(t *testing.T) (s *logStore, l *brokenLog, fatal *error) {
 	entries(t, l.memoryLog, 1, 20, 1)
 	e := openTwin(&twinDisk{ok: true, index: 10})
 	e.applied = 15
-	s = &logStore{Log: l, engine: e, disk: &disk{now: func() time.Duration { return 0 }}, logger: slog.New(slog.DiscardHandler),
+	s = &logStore{Log: l, engine: e, disk: &diskMonitor{now: func() time.Duration { return 0 }}, logger: slog.New(slog.DiscardHandler),
 		sync: func() error { return nil }, fatal: func(err error) { *fatal = err }}
-	s.ahead.running.Store(true)
+	s.readAhead.running.Store(true)
 	return s, l, fatal
 }
 
@@ -130,7 +130,7 @@ func TestRecentEntriesAreKept(t *testing.T) {
 		return b
 	}
 	store(21, 1, "nobody asks yet")
-	if s.recent.get(21, &got) {
+	if s.cache.get(21, &got) {
 		t.Fatal("kept before somebody has asked")
 	}
 	b := store(22, 1, "first")
@@ -138,20 +138,20 @@ func TestRecentEntriesAreKept(t *testing.T) {
 	if err := s.GetLog(22, &got); err != nil || got.Index != 22 || string(got.Data) != "first" {
 		t.Fatalf("%v %+v", err, got)
 	}
-	store(23, 1, strings.Repeat("x", recentBytes+1))
-	if s.recent.get(23, &got) {
+	store(23, 1, strings.Repeat("x", maxCachedEntryBytes+1))
+	if s.cache.get(23, &got) {
 		t.Fatal("a long entry is kept")
 	}
-	for i := range uint64(recentEntries) {
+	for i := range uint64(cachedEntries) {
 		store(24+i, 1, "more")
 	}
-	if s.recent.get(22, &got) || !s.recent.get(24, &got) || s.recent.get(24+recentEntries, &got) {
+	if s.cache.get(22, &got) || !s.cache.get(24, &got) || s.cache.get(24+cachedEntries, &got) {
 		t.Fatal("not the newest are kept")
 	}
-	if err := s.DeleteRange(30, 23+recentEntries); err != nil {
+	if err := s.DeleteRange(30, 23+cachedEntries); err != nil {
 		t.Fatal(err)
 	}
-	if s.recent.get(29, &got) || s.recent.get(30, &got) {
+	if s.cache.get(29, &got) || s.cache.get(30, &got) {
 		t.Fatal("kept beyond a cut")
 	}
 	store(30, 2, "anew")
@@ -164,7 +164,7 @@ func TestRecentEntriesAreKept(t *testing.T) {
 // Entries that take the place of others are stored, since the log would have lost its end otherwise.
 func TestFollowerOnAFullDisk(t *testing.T) {
 	s, l, fatal := brokenStore(t)
-	s.full = func() bool { return true }
+	s.followerDiskFull = func() bool { return true }
 	if err := s.StoreLog(&raft.Log{Index: 21, Term: 1, Type: raft.LogCommand, Data: []byte("x")}); !errors.Is(err, aof.ErrNoRoom) {
 		t.Errorf("a command: %v", err)
 	}

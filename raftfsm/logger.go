@@ -16,23 +16,24 @@ import (
 	"github.com/larder-db/larder/raftfsm/peer"
 )
 
-// raftLogger passes Raft's messages on to slog. Messages that Raft calls information help its developers more than operators, so they
-// become debug messages. Nothing is formatted for a level that is off. While a replica is missing, Raft says so several times a
-// second: it is passed on once in a while.
+// raftLogger adapts slog to hclog for Raft. Raft's info messages are of little use to operators, so they are logged at
+// debug level. Nothing is formatted for a disabled level. Warnings and errors are rate-limited, because Raft repeats
+// them several times a second while a replica is unreachable.
 type raftLogger struct {
-	to    *slog.Logger
-	named string
-	args  []any
-	quiet *peer.Quiet
+	logger  *slog.Logger
+	name    string
+	args    []any
+	limiter *peer.Quiet
 }
 
 var _ hclog.Logger = (*raftLogger)(nil)
 
 func newRaftLogger(to *slog.Logger) *raftLogger {
-	return &raftLogger{to: to.With("component", "raft"), named: "raft", quiet: &peer.Quiet{}}
+	return &raftLogger{logger: to.With("component", "raft"), name: "raft", limiter: &peer.Quiet{}}
 }
 
-func level(l hclog.Level) slog.Level {
+// slogLevel converts a level, mapping Info to Debug.
+func slogLevel(l hclog.Level) slog.Level {
 	switch {
 	case l >= hclog.Error && l != hclog.Off:
 		return slog.LevelError
@@ -45,36 +46,40 @@ func level(l hclog.Level) slog.Level {
 	}
 }
 
-func (r *raftLogger) enabled(l hclog.Level) bool { return r.to.Enabled(context.Background(), level(l)) }
+func (r *raftLogger) enabled(l hclog.Level) bool {
+	return r.logger.Enabled(context.Background(), slogLevel(l))
+}
 
+// emit logs a message. It demotes routine warnings and harmless errors to debug level, and rate-limits the other
+// warnings and errors per message and replica.
 func (r *raftLogger) emit(l hclog.Level, msg string, args []any) {
 	if !r.enabled(l) {
 		return
 	}
-	if ordinary[msg] {
+	if routineWarnings[msg] {
 		l = hclog.Debug
 	}
 	for _, a := range args {
-		if err, ok := a.(error); ok && harmless(err) {
+		if err, ok := a.(error); ok && isHarmless(err) {
 			l = hclog.Debug
 		}
 	}
-	if l >= hclog.Warn && !r.quiet.May(msg+about(args)) {
+	if l >= hclog.Warn && !r.limiter.May(msg+replicaKey(args)) {
 		return
 	}
-	r.to.Log(context.Background(), level(l), msg, args...)
+	r.logger.Log(context.Background(), slogLevel(l), msg, args...)
 }
 
-// ordinary are Raft's warnings that a follower lacks entries: each that joins or comes back does, and is sent them.
-var ordinary = map[string]bool{
+// routineWarnings are Raft's warnings that a follower lacks entries, which is normal whenever one joins or returns.
+var routineWarnings = map[string]bool{
 	"failed to get previous log":                 true,
 	"appendEntries rejected, sending older logs": true,
 }
 
-// harmless says that an error is part of the course of things. Examples are a checkpoint that had nothing to do, a
-// replica that is about to be opened, and a connection that has ended.
-func harmless(err error) bool {
-	if strings.Contains(err.Error(), errHalting.Error()) { // Raft passes on only the text of a checkpoint's error
+// isHarmless reports whether an error occurs in normal operation, such as a checkpoint with nothing to do, a replica
+// that is not open yet, or a closed connection.
+func isHarmless(err error) bool {
+	if strings.Contains(err.Error(), errInstanceStopping.Error()) { // Raft passes on only the text of a checkpoint's error
 		return true
 	}
 	var ended *net.OpError
@@ -82,15 +87,15 @@ func harmless(err error) bool {
 		errors.Is(err, raft.ErrTransportShutdown) || errors.Is(err, net.ErrClosed) || errors.As(err, &ended) && ended.Op == "read" && !ended.Timeout()
 }
 
-// about is which replica a message is about, as Raft's messages name it.
-func about(args []any) (who string) {
+// replicaKey concatenates the values of the log attributes that identify a replica.
+func replicaKey(args []any) (key string) {
 	for i := 0; i+1 < len(args); i += 2 {
 		switch args[i] {
 		case "peer", "target", "server-id", "from", "candidate", "follower", "id":
-			who += fmt.Sprint(" ", args[i+1])
+			key += fmt.Sprint(" ", args[i+1])
 		}
 	}
-	return who
+	return key
 }
 
 // The methods of hclog.Logger.
@@ -107,18 +112,18 @@ func (r *raftLogger) IsInfo() bool                               { return r.enab
 func (r *raftLogger) IsWarn() bool                               { return r.enabled(hclog.Warn) }
 func (r *raftLogger) IsError() bool                              { return r.enabled(hclog.Error) }
 func (r *raftLogger) ImpliedArgs() []any                         { return r.args }
-func (r *raftLogger) Name() string                               { return r.named }
+func (r *raftLogger) Name() string                               { return r.name }
 func (r *raftLogger) SetLevel(hclog.Level)                       {}
 
 func (r *raftLogger) With(args ...any) hclog.Logger {
 	all := append(append([]any(nil), r.args...), args...)
-	return &raftLogger{to: r.to.With(args...), named: r.named, args: all, quiet: r.quiet}
+	return &raftLogger{logger: r.logger.With(args...), name: r.name, args: all, limiter: r.limiter}
 }
 
-func (r *raftLogger) Named(name string) hclog.Logger { return r.ResetNamed(r.named + "." + name) }
+func (r *raftLogger) Named(name string) hclog.Logger { return r.ResetNamed(r.name + "." + name) }
 
 func (r *raftLogger) ResetNamed(name string) hclog.Logger {
-	return &raftLogger{to: r.to, named: name, args: r.args, quiet: r.quiet}
+	return &raftLogger{logger: r.logger, name: name, args: r.args, limiter: r.limiter}
 }
 
 func (r *raftLogger) GetLevel() hclog.Level {
@@ -131,7 +136,7 @@ func (r *raftLogger) GetLevel() hclog.Level {
 }
 
 func (r *raftLogger) StandardLogger(*hclog.StandardLoggerOptions) *log.Logger {
-	return slog.NewLogLogger(r.to.Handler(), slog.LevelDebug)
+	return slog.NewLogLogger(r.logger.Handler(), slog.LevelDebug)
 }
 
 func (r *raftLogger) StandardWriter(o *hclog.StandardLoggerOptions) io.Writer {

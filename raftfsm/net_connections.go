@@ -17,48 +17,48 @@ import (
 	"github.com/larder-db/larder/raftfsm/peer"
 )
 
-// NetworkOptions are what a group's network transport is opened with.
+// NetworkOptions configures a Network.
 type NetworkOptions struct {
 	Endpoint *peer.Endpoint
 	Group    uint32
-	// Address is where others reach this node.
+	// Address is the address at which other nodes reach this one.
 	Address raft.ServerAddress
-	// Resolve returns a replica's address as it is known now; "" makes do with that of the group's configuration. It is
-	// called for every message. If left out, all addresses are those of the configuration.
+	// Resolve, if set, returns a replica's current address, or "" to use the address in the group's configuration. It
+	// is called for every message.
 	Resolve func(raft.ServerID) raft.ServerAddress
-	// Timeout bounds connecting, and the wait for an answer: a follower has to have stored the entries by then. Large messages get
-	// more time: net_paced.go.
+	// Timeout limits connecting and waiting for a response, including the time that a follower takes to store entries.
+	// Large messages get more time (net_paced.go).
 	Timeout time.Duration
 	Logger  *slog.Logger
 }
 
-// Network carries a group's messages over an Endpoint: the stock transport on connections that are a peer's. There is one
-// for each group; the endpoint beneath is shared.
+// Network is Raft's NetworkTransport over the connections of a peer.Endpoint. Each group has its own Network; the
+// endpoint is shared.
 //
-// A message goes to the replica that it is for, or nowhere: a node that was given another one's address does not answer for
-// that one. Votes and acknowledgements would count twice else, and a replica whose disk was wiped would vote for what it
-// was before.
+// A message is delivered only to the replica that it is meant for, never to another node that has taken over its
+// address. Otherwise votes and acknowledgements could count twice, and a node with a wiped disk could vote as its
+// former self.
 type Network struct {
 	*raft.NetworkTransport
 	resolve func(raft.ServerID) raft.ServerAddress
 	address raft.ServerAddress
-	stream  *stream
+	stream  *streamLayer
 }
 
 var _ Transport = (*Network)(nil)
 
-// pooledConns is how many idle connections to a replica are kept: for Raft's heartbeats and for our own. A pipeline has its
-// own.
+// pooledConns is the number of idle connections kept per replica: one for Raft's heartbeats and one for leadership
+// probes. A pipeline has its own connection.
 const pooledConns = 2
 
-// NewNetwork opens a transport, which is ready for what comes in: its group has to be opened soon.
+// NewNetwork returns a transport that accepts connections immediately, so its group should be opened soon afterwards.
 func NewNetwork(o NetworkOptions) *Network {
 	orDefault(&o.Timeout, 2*time.Second)
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
 	service := peer.Service{Kind: peer.Raft, Group: o.Group}
-	s := &stream{Listener: o.Endpoint.Serve(service), endpoint: o.Endpoint, service: service}
+	s := &streamLayer{Listener: o.Endpoint.Serve(service), endpoint: o.Endpoint, service: service}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	s.mu.conns = make(map[*streamConn]struct{})
 	config := &raft.NetworkTransportConfig{
@@ -75,37 +75,39 @@ func NewNetwork(o NetworkOptions) *Network {
 	}
 }
 
-// LocalAddr is where others reach this node, which is not always what it listens on.
+// LocalAddr returns this node's advertised address, which may differ from its listen address.
 func (n *Network) LocalAddr() raft.ServerAddress { return n.address }
 
-// EncodePeer is called for each message. Its result is unique to a node: a stored vote names its candidate by it.
+// EncodePeer returns the address as bytes. It is called for each message. The result must be unique to a node, because
+// a stored vote identifies its candidate by it.
 func (n *Network) EncodePeer(_ raft.ServerID, a raft.ServerAddress) []byte { return []byte(a) }
 
-// Close ends what is under way with an error, and waits until the transport has let go of every connection. The stock one
-// leaves open those that it keeps for later and those that it serves.
+// Close fails the RPCs in flight, closes all connections and waits for the transport to release them.
+// NetworkTransport.Close alone would leave pooled and inbound connections open.
 func (n *Network) Close() error {
 	err := n.NetworkTransport.Close()
 	n.CloseStreams()
-	n.stream.cut()
+	n.stream.closeConns()
 	return err
 }
 
-// PlaceAddress is an address that a replica's place in a configuration may have where another place has at already: Raft wants
-// addresses distinct.
+// PlaceAddress returns the address qualified with a replica's ID, as "host:port#id". Raft requires distinct addresses,
+// so a configuration uses this form when two replicas have the same host and port.
 func PlaceAddress(at raft.ServerAddress, id raft.ServerID) raft.ServerAddress {
-	return raft.ServerAddress(DialAddress(at)) + placeMark + raft.ServerAddress(id)
+	return raft.ServerAddress(DialAddress(at)) + idSeparator + raft.ServerAddress(id)
 }
 
-// DialAddress is where the replica with an address in a configuration is reached, "host:port".
+// DialAddress returns the "host:port" part of an address that PlaceAddress may have qualified.
 func DialAddress(at raft.ServerAddress) string {
-	address, _, _ := strings.Cut(string(at), placeMark)
+	address, _, _ := strings.Cut(string(at), idSeparator)
 	return address
 }
 
-const placeMark = "#"
+const idSeparator = "#"
 
-// placeNow is where a replica is, as it is known now, as a PlaceAddress.
-func placeNow(resolve func(raft.ServerID) raft.ServerAddress, id raft.ServerID, configured raft.ServerAddress) raft.ServerAddress {
+// resolveAddress returns a replica's current address in the form of PlaceAddress. It falls back to the configured
+// address if resolve is nil or returns "".
+func resolveAddress(resolve func(raft.ServerID) raft.ServerAddress, id raft.ServerID, configured raft.ServerAddress) raft.ServerAddress {
 	if resolve != nil {
 		if known := resolve(id); known != "" {
 			configured = known
@@ -114,45 +116,47 @@ func placeNow(resolve func(raft.ServerID) raft.ServerAddress, id raft.ServerID, 
 	return PlaceAddress(configured, id)
 }
 
-func (n *Network) to(id raft.ServerID, configured raft.ServerAddress) raft.ServerAddress {
-	return placeNow(n.resolve, id, configured)
+func (n *Network) addressOf(id raft.ServerID, configured raft.ServerAddress) raft.ServerAddress {
+	return resolveAddress(n.resolve, id, configured)
 }
 
-// AppendEntries and the other methods are those of the stock transport, which dials by address alone.
+// AppendEntries and the following methods resolve the replica's address and qualify it with its ID before they call
+// NetworkTransport, which dials by address alone.
 func (n *Network) AppendEntries(id raft.ServerID, at raft.ServerAddress, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error {
-	return n.NetworkTransport.AppendEntries(id, n.to(id, at), q, a)
+	return n.NetworkTransport.AppendEntries(id, n.addressOf(id, at), q, a)
 }
 
 func (n *Network) AppendEntriesPipeline(id raft.ServerID, at raft.ServerAddress) (raft.AppendPipeline, error) {
-	return n.NetworkTransport.AppendEntriesPipeline(id, n.to(id, at))
+	return n.NetworkTransport.AppendEntriesPipeline(id, n.addressOf(id, at))
 }
 
 func (n *Network) RequestVote(id raft.ServerID, at raft.ServerAddress, q *raft.RequestVoteRequest, a *raft.RequestVoteResponse) error {
-	return n.NetworkTransport.RequestVote(id, n.to(id, at), q, a)
+	return n.NetworkTransport.RequestVote(id, n.addressOf(id, at), q, a)
 }
 
 func (n *Network) RequestPreVote(id raft.ServerID, at raft.ServerAddress, q *raft.RequestPreVoteRequest, a *raft.RequestPreVoteResponse) error {
-	return n.NetworkTransport.RequestPreVote(id, n.to(id, at), q, a)
+	return n.NetworkTransport.RequestPreVote(id, n.addressOf(id, at), q, a)
 }
 
 func (n *Network) TimeoutNow(id raft.ServerID, at raft.ServerAddress, q *raft.TimeoutNowRequest, a *raft.TimeoutNowResponse) error {
-	return n.NetworkTransport.TimeoutNow(id, n.to(id, at), q, a)
+	return n.NetworkTransport.TimeoutNow(id, n.addressOf(id, at), q, a)
 }
 
 func (n *Network) InstallSnapshot(id raft.ServerID, at raft.ServerAddress, q *raft.InstallSnapshotRequest, a *raft.InstallSnapshotResponse,
 	data io.Reader) error {
-	return n.NetworkTransport.InstallSnapshot(id, n.to(id, at), q, a, data)
+	return n.NetworkTransport.InstallSnapshot(id, n.addressOf(id, at), q, a, data)
 }
 
-// stream is one group's service of the endpoint as the stock transport wants it, and knows every connection that the
+// streamLayer implements raft.StreamLayer on one group's service of the endpoint. It tracks every connection that the
 // transport has not closed yet.
-type stream struct {
+type streamLayer struct {
 	net.Listener
 	endpoint *peer.Endpoint
 	service  peer.Service
-	ctx      context.Context // ends with the transport
+	ctx      context.Context // cancelled when the transport closes
 	cancel   context.CancelCauseFunc
-	open     sync.WaitGroup
+	// counts the connections in mu.conns
+	openConns sync.WaitGroup
 
 	mu struct {
 		lock.Leaf
@@ -162,44 +166,46 @@ type stream struct {
 }
 
 // Accept returns the next connection.
-func (s *stream) Accept() (net.Conn, error) {
+func (s *streamLayer) Accept() (net.Conn, error) {
 	c, err := s.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	return s.keep(c)
+	return s.track(c)
 }
 
 // Dial connects to the same group of another node.
-func (s *stream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+func (s *streamLayer) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(s.ctx, timeout)
 	defer cancel()
 	c, err := dialReplica(ctx, s.endpoint, to, s.service)
 	if err != nil {
 		return nil, err
 	}
-	return s.keep(&pacedConn{Conn: c})
+	return s.track(&pacedConn{Conn: c})
 }
 
-// dialReplica connects to the replica with the address, a PlaceAddress, and to no other.
+// dialReplica connects to the replica named by an address in the form of PlaceAddress. It fails if another node
+// answers.
 func dialReplica(ctx context.Context, e *peer.Endpoint, at raft.ServerAddress, s peer.Service) (net.Conn, error) {
-	_, node, _ := strings.Cut(string(at), placeMark)
+	_, node, _ := strings.Cut(string(at), idSeparator)
 	return e.DialNode(ctx, DialAddress(at), node, s)
 }
 
-// Close is called by the stock transport. Connections stay until cut.
-func (s *stream) Close() error {
+// Close stops accepting and dialing. NetworkTransport calls it. Existing connections stay open until closeConns.
+func (s *streamLayer) Close() error {
 	s.cancel(raft.ErrTransportShutdown)
 	return s.Listener.Close()
 }
 
-func (s *stream) keep(c net.Conn) (net.Conn, error) {
+// track registers and wraps a new connection. After closeConns it closes the connection and fails.
+func (s *streamLayer) track(c net.Conn) (net.Conn, error) {
 	k := &streamConn{Conn: c, stream: s}
 	s.mu.Lock()
 	closed := s.mu.closed
 	if !closed {
 		s.mu.conns[k] = struct{}{}
-		s.open.Add(1)
+		s.openConns.Add(1)
 	}
 	s.mu.Unlock()
 	if closed {
@@ -209,8 +215,8 @@ func (s *stream) keep(c net.Conn) (net.Conn, error) {
 	return k, nil
 }
 
-// cut closes every connection beneath the transport, and waits until it has closed them too.
-func (s *stream) cut() {
+// closeConns closes all underlying connections and waits until the transport has closed its wrappers too.
+func (s *streamLayer) closeConns() {
 	s.mu.Lock()
 	s.mu.closed = true
 	conns := slices.Collect(maps.Keys(s.mu.conns))
@@ -218,23 +224,23 @@ func (s *stream) cut() {
 	for _, c := range conns {
 		_ = c.Conn.Close()
 	}
-	s.open.Wait()
+	s.openConns.Wait()
 }
 
 type streamConn struct {
 	net.Conn
-	stream *stream
+	stream *streamLayer
 	once   sync.Once
 }
 
-// Close closes the connection.
+// Close closes the connection and unregisters it.
 func (c *streamConn) Close() error {
 	err := c.Conn.Close()
 	c.once.Do(func() {
 		c.stream.mu.Lock()
 		delete(c.stream.mu.conns, c)
 		c.stream.mu.Unlock()
-		c.stream.open.Done()
+		c.stream.openConns.Done()
 	})
 	return err
 }

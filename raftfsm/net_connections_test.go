@@ -163,7 +163,7 @@ func TestOnlyTheReplicaThatIsMeantAnswers(t *testing.T) {
 		for {
 			select {
 			case rpc := <-answering.Consumer():
-				rpc.Respond(emptyAnswer(rpc.Command), nil)
+				rpc.Respond(emptyResponse(rpc.Command), nil)
 			case <-stop:
 				return
 			}
@@ -292,11 +292,11 @@ func TestNothingIsDecodedIntoAnAddress(t *testing.T) {
 	if got := string(n.EncodePeer("a", "10.0.0.1:7000")); got != "10.0.0.1:7000" {
 		t.Errorf("the address has become %s", got)
 	}
-	p := &proof{}
-	p.mu.term, p.mu.contacts = 5, map[raft.ServerID]*voterContact{"b": {sent: time.Hour}}
+	p := &confirmer{}
+	p.mu.term, p.mu.contacts = 5, map[raft.ServerID]*voterContact{"b": {lastAckedSend: time.Hour}}
 	p.now = func() time.Duration { return time.Hour }
 	s := newSentry(newTap("a"), p)
-	s.disk, s.beat = &disk{now: p.now}, time.Second
+	s.disk, s.skipWindow = &diskMonitor{now: p.now}, time.Second
 	q := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ID: []byte("a"), Addr: []byte("10.0.0.1:7000")}, Term: 5}
 	var a raft.AppendEntriesResponse
 	if err := s.AppendEntries("b", "b", q, &a); err != nil || !a.Success {
@@ -312,11 +312,11 @@ func TestBusyFollowersHearHeartbeats(t *testing.T) {
 	var l skippedHeartbeats
 	sent := 0
 	for range 100 {
-		if !l.another("b") {
+		if !l.trySkip("b") {
 			sent++
 		}
 	}
-	if sent != 100/(mostLeftOut+1) {
+	if sent != 100/(maxSkippedHeartbeats+1) {
 		t.Errorf("%d of 100 were sent", sent)
 	}
 }

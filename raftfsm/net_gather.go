@@ -7,31 +7,32 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A message costs its sender, its receiver and the receiver's disk much the same whether it holds one entry or many. A follower is
-// sent some thousand a second, each as soon as there is an entry. No write waits for the acknowledgement of a learner. So learners are
-// sent the entries of a few milliseconds at a time while a replica of the group is sent a snapshot, or catches up after one. Clients
-// get the time that this saves. One that lags is not sent all that it lacks at once either, unless there is too much of that.
+// A message costs the sender, the receiver and the receiver's disk about the same whether it carries one entry or many.
+// Raft sends entries as soon as they exist, thousands of messages per second. Commits do not wait for learners, so
+// while any replica receives a snapshot or catches up after one, messages to learners are spaced a few milliseconds
+// apart, which leaves more CPU time for clients. The delay applies to a lagging learner too, unless the log retained
+// for it nears its limit.
 
-// learnersWait is for how long entries gather then.
-const learnersWait = 3 * time.Millisecond
+// learnerBatchDelay is how long entries accumulate between two messages to a learner.
+const learnerBatchDelay = 3 * time.Millisecond
 
-// gathers says whether more entries are to gather before a replica that was just sent some is sent the next ones.
-func (t *lentTransport) gathers(id raft.ServerID, q *raft.AppendEntriesRequest) bool {
+// shouldDelay reports whether to let entries accumulate after sending q to the given replica.
+func (t *instanceTransport) shouldDelay(id raft.ServerID, q *raft.AppendEntriesRequest) bool {
 	sent := len(q.Entries)
-	if sent == 0 || !t.group.pins.needed.Load() || sent >= caughtUp && t.group.mustHurry(q.PrevLogEntry) {
+	if sent == 0 || !t.group.pins.active.Load() || sent >= maxCaughtUpLag && t.group.isCatchUpUrgent(q.PrevLogEntry) {
 		return false
 	}
-	return slices.ContainsFunc(t.group.proof.configuration().Servers, func(s raft.Server) bool {
+	return slices.ContainsFunc(t.group.confirmer.configuration().Servers, func(s raft.Server) bool {
 		return s.ID == id && s.Suffrage != raft.Voter
 	})
 }
 
-// gather waits while they do, but not for longer than the instance runs.
-func (t *lentTransport) gather(id raft.ServerID, q *raft.AppendEntriesRequest) {
-	if !t.gathers(id, q) {
+// delayLearner sleeps for learnerBatchDelay if shouldDelay is true. It returns early if the instance stops.
+func (t *instanceTransport) delayLearner(id raft.ServerID, q *raft.AppendEntriesRequest) {
+	if !t.shouldDelay(id, q) {
 		return
 	}
-	wait := time.NewTimer(learnersWait)
+	wait := time.NewTimer(learnerBatchDelay)
 	defer wait.Stop()
 	select {
 	case <-wait.C:
@@ -39,18 +40,18 @@ func (t *lentTransport) gather(id raft.ServerID, q *raft.AppendEntriesRequest) {
 	}
 }
 
-// gatheringPipeline is a pipeline to a replica that may be a learner.
-type gatheringPipeline struct {
+// delayingPipeline is a pipeline that calls delayLearner after each request.
+type delayingPipeline struct {
 	raft.AppendPipeline
-	transport *lentTransport
+	transport *instanceTransport
 	to        raft.ServerID
 }
 
-// AppendEntries sends a request and returns when the next one may follow.
-func (p gatheringPipeline) AppendEntries(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+// AppendEntries sends a request and returns when the next one may be sent.
+func (p delayingPipeline) AppendEntries(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	f, err := p.AppendPipeline.AppendEntries(q, a)
 	if err == nil {
-		p.transport.gather(p.to, q)
+		p.transport.delayLearner(p.to, q)
 	}
 	return f, err
 }

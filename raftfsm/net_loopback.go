@@ -8,14 +8,14 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Loopback is the transport of a group that has one replica and never gets another: it reaches nobody.
+// Loopback is the transport for a group that will only ever have one replica. Every attempt to send fails.
 type Loopback struct {
 	address raft.ServerAddress
 }
 
 var _ Transport = (*Loopback)(nil)
 
-// ErrUnreachable is what a Loopback answers to messages for others.
+// ErrUnreachable is returned by all methods of Loopback that would send a message.
 var ErrUnreachable = errors.New("the shard's transport reaches only this node")
 
 // NewLoopback returns a transport for one group.
@@ -26,7 +26,7 @@ func NewLoopback(address raft.ServerAddress) *Loopback {
 // Consumer never delivers anything.
 func (l *Loopback) Consumer() <-chan raft.RPC { return nil }
 
-// LocalAddr is the address that the group's configuration has for this replica.
+// LocalAddr returns this replica's address in the group's configuration.
 func (l *Loopback) LocalAddr() raft.ServerAddress { return l.address }
 
 // TimeoutNow fails.
@@ -35,12 +35,12 @@ func (l *Loopback) TimeoutNow(_ raft.ServerID, to raft.ServerAddress, _ *raft.Ti
 	return unreachable(to)
 }
 
-// EncodePeer is the address as it is.
+// EncodePeer returns the address as bytes.
 func (l *Loopback) EncodePeer(_ raft.ServerID, address raft.ServerAddress) []byte {
 	return []byte(address)
 }
 
-// DecodePeer is the address as it is.
+// DecodePeer is the inverse of EncodePeer.
 func (l *Loopback) DecodePeer(b []byte) raft.ServerAddress { return raft.ServerAddress(b) }
 
 // SetHeartbeatHandler does nothing: there are no heartbeats.

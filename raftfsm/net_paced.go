@@ -7,83 +7,86 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// pacedConn is a dialled connection beneath the stock transport, whose time-out is the same for a heartbeat and for half a
-// gigabyte. Here each message has longer, by what it takes on the slowest link and the slowest disk that count as working. The
-// transport sets a deadline before each message, for both directions or, in a pipeline, for writing. In a pipeline it sets one
-// for reading before it waits for the answer to the first message that has none.
+// pacedConn is an outbound connection that extends deadlines in proportion to message size. Raft's NetworkTransport
+// uses the same timeout for a heartbeat as for half a gigabyte. pacedConn adds the time that the message takes on the
+// slowest link and disk that count as healthy.
+//
+// Message boundaries are inferred from the deadline calls. Outside a pipeline, the transport calls SetDeadline before
+// each message. In a pipeline, it calls SetWriteDeadline before each message, and SetReadDeadline before it reads the
+// next response.
 type pacedConn struct {
 	net.Conn
 
-	mu      lock.Leaf
-	due     time.Time // of the message that is being written, were it empty
-	whole   bool      // and of its answer
-	written []int     // bytes of messages whose answers are not waited for yet; the last is being written
+	mu             lock.Leaf
+	baseDeadline   time.Time // unextended deadline of the message being written
+	coversResponse bool      // the deadline applies to the response too (not a pipeline)
+	messageSizes   []int     // sizes of messages whose responses are not yet awaited; the last is being written
 }
 
-// linkPace is what a link that works carries at least, bytes per second.
-const linkPace = 1 << 20
+// minLinkRate is the lowest throughput of a healthy link, in bytes per second.
+const minLinkRate = 1 << 20
 
-// allowance is how much longer a message of this size may take than an empty one: it travels, and is written (diskPace).
-func allowance(bytes int) time.Duration {
-	return time.Duration(bytes)*time.Second/linkPace + time.Duration(bytes)*time.Second/diskPace
+// extraTime returns the time needed to transmit and store a message of the given size at minLinkRate and minDiskRate.
+func extraTime(bytes int) time.Duration {
+	return time.Duration(bytes)*time.Second/minLinkRate + time.Duration(bytes)*time.Second/minDiskRate
 }
 
-// smallMessage is what gets no longer.
+// Messages of up to smallMessage bytes get no deadline extension.
 const smallMessage = 64 << 10
 
-// SetDeadline begins a message, and says when its answer is due.
+// SetDeadline starts a new message and sets the deadline for sending it and receiving its response.
 func (c *pacedConn) SetDeadline(t time.Time) error {
 	c.mu.Lock()
-	c.due, c.whole, c.written = t, true, []int{0}
+	c.baseDeadline, c.coversResponse, c.messageSizes = t, true, []int{0}
 	c.mu.Unlock()
 	return c.Conn.SetDeadline(t)
 }
 
-// SetWriteDeadline begins a message of a pipeline.
+// SetWriteDeadline starts a new pipelined message and sets the deadline for sending it.
 func (c *pacedConn) SetWriteDeadline(t time.Time) error {
 	c.mu.Lock()
-	if c.whole {
-		c.whole, c.written = false, nil
+	if c.coversResponse {
+		c.coversResponse, c.messageSizes = false, nil
 	}
-	c.due, c.written = t, append(c.written, 0)
+	c.baseDeadline, c.messageSizes = t, append(c.messageSizes, 0)
 	c.mu.Unlock()
 	return c.Conn.SetWriteDeadline(t)
 }
 
-// SetReadDeadline says when the answer to the pipeline's next message is due.
+// SetReadDeadline sets the deadline for the next pipelined response, extended for the size of its request.
 func (c *pacedConn) SetReadDeadline(t time.Time) error {
 	c.mu.Lock()
-	if len(c.written) > 0 {
-		if n := c.written[0]; n > smallMessage {
-			t = t.Add(allowance(n))
+	if len(c.messageSizes) > 0 {
+		if n := c.messageSizes[0]; n > smallMessage {
+			t = t.Add(extraTime(n))
 		}
-		c.written = c.written[1:]
+		c.messageSizes = c.messageSizes[1:]
 	}
 	c.mu.Unlock()
 	return c.Conn.SetReadDeadline(t)
 }
 
-// Write writes a part of the message.
+// Write extends the deadline for b and writes it as part of the current message.
 func (c *pacedConn) Write(b []byte) (int, error) {
-	if err := c.extend(len(b)); err != nil {
+	if err := c.extendDeadline(len(b)); err != nil {
 		return 0, err
 	}
 	return c.Conn.Write(b)
 }
 
-// extend moves the deadline for more of the message.
-func (c *pacedConn) extend(more int) error {
+// extendDeadline adds more bytes to the size of the current message and extends its deadline accordingly.
+func (c *pacedConn) extendDeadline(more int) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	last := len(c.written) - 1
+	last := len(c.messageSizes) - 1
 	if last < 0 {
 		return nil
 	}
-	c.written[last] += more
-	switch until := c.due.Add(allowance(c.written[last])); {
-	case c.written[last] <= smallMessage:
+	c.messageSizes[last] += more
+	switch until := c.baseDeadline.Add(extraTime(c.messageSizes[last])); {
+	case c.messageSizes[last] <= smallMessage:
 		return nil
-	case c.whole:
+	case c.coversResponse:
 		return c.Conn.SetDeadline(until)
 	default:
 		return c.Conn.SetWriteDeadline(until)

@@ -6,37 +6,37 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Raft puts up to MaxAppendEntries entries into a message, however large they are, and sends the same message again if it
-// was not answered in time. Here what it asks for is sent in parts, so that a follower which lags, or is on a slow link, is a
-// part further each time.
+// Raft puts up to MaxAppendEntries entries into a message regardless of their size, and resends the same message after
+// a timeout. This file splits large requests into parts, so that a follower that lags or has a slow link makes progress
+// with every attempt.
 
-// mostBytes is how much of entries a message holds; one entry goes alone, however large it is. It is what the log writes at
-// once.
-const mostBytes = 4 << 20
+// maxPartBytes limits the size of the entries in one message; a larger entry is sent alone. It matches the amount that
+// the log writes at once.
+const maxPartBytes = 4 << 20
 
-// partsTime is for how long parts follow each other before Raft is told how far the follower has come.
-const partsTime = time.Second
+// maxPartsDuration limits how long parts are sent before the follower's progress is reported to Raft.
+const maxPartsDuration = time.Second
 
-// entryBytes is what an entry takes in a message, about.
+// entryBytes returns the approximate size of an entry in a message.
 func entryBytes(l *raft.Log) int {
-	if l == nil { // as a peer may have sent it
+	if l == nil { // a peer may send nil entries
 		return 0
 	}
 	return len(l.Data) + len(l.Extensions)
 }
 
-func bytesOf(entries []*raft.Log) (n int) {
+func totalEntryBytes(entries []*raft.Log) (n int) {
 	for _, l := range entries {
 		n += entryBytes(l)
 	}
 	return n
 }
 
-// part is how many of the entries go into one message.
-func part(entries []*raft.Log) (n int) {
+// firstPartLen returns how many of the leading entries fit into one message. The first entry always does.
+func firstPartLen(entries []*raft.Log) (n int) {
 	bytes := 0
 	for _, l := range entries {
-		if bytes += entryBytes(l); n > 0 && bytes > mostBytes {
+		if bytes += entryBytes(l); n > 0 && bytes > maxPartBytes {
 			break
 		}
 		n++
@@ -44,15 +44,16 @@ func part(entries []*raft.Log) (n int) {
 	return n
 }
 
-// partsOf splits a request that is too large; nil: it is not. Each part is one as Raft would have made it.
-func partsOf(q *raft.AppendEntriesRequest) (parts []*raft.AppendEntriesRequest) {
+// splitRequest splits a request into valid consecutive requests that respect maxPartBytes. It returns nil if the
+// request needs no splitting.
+func splitRequest(q *raft.AppendEntriesRequest) (parts []*raft.AppendEntriesRequest) {
 	rest := q.Entries
-	if part(rest) == len(rest) {
+	if firstPartLen(rest) == len(rest) {
 		return nil
 	}
 	previous := raft.Log{Index: q.PrevLogEntry, Term: q.PrevLogTerm}
 	for len(rest) > 0 {
-		n := part(rest)
+		n := firstPartLen(rest)
 		m := *q
 		m.Entries = rest[:n:n]
 		m.PrevLogEntry, m.PrevLogTerm = previous.Index, previous.Term
@@ -61,11 +62,12 @@ func partsOf(q *raft.AppendEntriesRequest) (parts []*raft.AppendEntriesRequest) 
 	return parts
 }
 
-// sendParts sends a request in parts, each once the one before is answered, while more is to be had from it. Afterwards q has only the
-// entries that were sent and answered, and Raft goes by that.
+// sendParts sends a request, split into sequential parts if necessary. It stops after a part that fails or is rejected,
+// or when more returns false. It then trims q.Entries to the parts that got a response, from which Raft derives the
+// follower's progress. It returns an error only if the first part fails.
 func sendParts(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse, more func() bool,
 	send func(*raft.AppendEntriesRequest, *raft.AppendEntriesResponse) error) error {
-	parts := partsOf(q)
+	parts := splitRequest(q)
 	if parts == nil {
 		return send(q, a)
 	}
@@ -76,7 +78,7 @@ func sendParts(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse, more
 		if i == 0 && err != nil {
 			return err
 		}
-		if err != nil { // the next send returns it, too
+		if err != nil { // report the progress so far; Raft's next attempt will see the error
 			break
 		}
 		n += len(m.Entries)
@@ -84,6 +86,6 @@ func sendParts(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse, more
 			break
 		}
 	}
-	q.Entries = q.Entries[:n] // where the last was not taken, Raft looks at none
+	q.Entries = q.Entries[:n] // Raft ignores the entries if the last part was rejected
 	return nil
 }

@@ -32,7 +32,7 @@ func (f *laggard) take(q *raft.AppendEntriesRequest) (bool, error) {
 	if q.PrevLogEntry != f.last.Index || q.PrevLogTerm != f.last.Term || q.LeaderCommitIndex != 99 || q.Term != 3 {
 		f.t.Errorf("after %d of %d comes %+v", f.last.Index, f.last.Term, q)
 	}
-	if n := bytesOf(q.Entries); n > mostBytes && len(q.Entries) > 1 {
+	if n := totalEntryBytes(q.Entries); n > maxPartBytes && len(q.Entries) > 1 {
 		f.t.Errorf("a message of %d entries holds %d bytes", len(q.Entries), n)
 	}
 	f.counts = append(f.counts, len(q.Entries))
@@ -48,7 +48,7 @@ func (f *laggard) take(q *raft.AppendEntriesRequest) (bool, error) {
 
 func newLaggard(t *testing.T) *laggard { return &laggard{t: t, last: raft.Log{Index: 10, Term: 2}} }
 
-const half = mostBytes / 2
+const half = maxPartBytes / 2
 
 func TestMessagesAreBoundedInBytes(t *testing.T) {
 	always := func() bool { return true }
@@ -63,7 +63,7 @@ func TestMessagesAreBoundedInBytes(t *testing.T) {
 		"none":             {nil, nil, always, []int{0}, 0, false},
 		"what fits":        {[]int{half, half, 0}, nil, always, []int{3}, 3, false},
 		"more":             {[]int{half, half, 1, half, half}, nil, always, []int{2, 2, 1}, 5, false},
-		"very large":       {[]int{1, 3 * mostBytes, 1, 1}, nil, always, []int{1, 1, 2}, 4, false},
+		"very large":       {[]int{1, 3 * maxPartBytes, 1, 1}, nil, always, []int{1, 1, 2}, 4, false},
 		"the first fails":  {[]int{half, half, half}, func(int) (bool, error) { return false, errNoWay }, always, []int{2}, 3, true},
 		"the second fails": {[]int{half, half, half}, failsAt(1), always, []int{2, 1}, 2, false},
 		"not forever":      {[]int{half, half, half}, nil, func() bool { return false }, []int{2}, 2, false},
@@ -117,8 +117,8 @@ func TestLaggardsAreSentParts(t *testing.T) {
 	i.context, i.cancel = context.WithCancel(context.Background())
 	defer i.cancel()
 	close(i.ready)
-	l := &lentTransport{sentry: newSentry(hears{n.opts.Transport, f}, n.group.proof), group: n.group, instance: i}
-	l.sentry.begin(n.group)
+	l := &instanceTransport{sentry: newSentry(hears{n.opts.Transport, f}, n.group.confirmer), group: n.group, instance: i}
+	l.sentry.start(n.group)
 	defer func() { _ = l.sentry.close() }()
 	q := request(half, half, half, half, half, half)
 	if err := l.AppendEntries("b", "b", q, &raft.AppendEntriesResponse{}); err != nil {
@@ -159,7 +159,7 @@ func (r *railTo) AppendEntries(q *raft.AppendEntriesRequest, a *raft.AppendEntri
 func TestPipelinesSendParts(t *testing.T) {
 	c := newCourt(t, voter("self"), voter("a"))
 	inner := &railTo{rail: rail{answers: make(chan raft.AppendFuture)}, follower: newLaggard(t)}
-	p := newNotedPipeline(inner, c.proof, &disk{}, "a")
+	p := newObservedPipeline(inner, c.confirmer, &diskMonitor{}, "a")
 	defer func() { _ = p.Close() }()
 	q := request(half, half, half, half, 1)
 	if _, err := p.AppendEntries(q, &raft.AppendEntriesResponse{}); err != nil || len(q.Entries) != 5 {
@@ -188,13 +188,13 @@ func TestPipelinesSendParts(t *testing.T) {
 // TestMessagesThatWaitAreBoundedInBytes: one that is larger by itself is let in all the same.
 func TestMessagesThatWaitAreBoundedInBytes(t *testing.T) {
 	_, p := guarded(t)
-	large := &raft.AppendEntriesRequest{Term: 5, PrevLogEntry: 1, Entries: []*raft.Log{{Index: 2, Data: make([]byte, mostWaitingBytes+1)}}}
+	large := &raft.AppendEntriesRequest{Term: 5, PrevLogEntry: 1, Entries: []*raft.Log{{Index: 2, Data: make([]byte, maxQueuedRPCBytes+1)}}}
 	errs := make(chan error, 2)
 	for range 2 {
 		done := tell(t, p, large)
 		go func() { errs <- <-done }()
 	}
-	if err := <-errs; err == nil || err.Error() != errOverrun.Error() {
+	if err := <-errs; err == nil || err.Error() != errQueueFull.Error() {
 		t.Fatal(err)
 	}
 }

@@ -8,49 +8,49 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// notedPipeline is a pipeline whose answers are noted for the proof of leadership, with the times of their requests.
-// Answers come in the order of the requests.
-type notedPipeline struct {
-	inner raft.AppendPipeline
-	proof *proof
-	disk  *disk
-	to    raft.ServerID
+// observedPipeline is a pipeline that reports each response to the confirmer, along with the send time of its request.
+// It relies on responses arriving in request order.
+type observedPipeline struct {
+	inner     raft.AppendPipeline
+	confirmer *confirmer
+	disk      *diskMonitor
+	to        raft.ServerID
 
-	over       atomic.Bool // Raft takes no more answers: one was not of success
-	sent       chan time.Duration
-	answers    chan raft.AppendFuture
+	failed     atomic.Bool // a request failed, after which Raft reads no more responses
+	sendTimes  chan time.Duration
+	responses  chan raft.AppendFuture
 	stop       chan struct{}
 	once       sync.Once
 	goroutines sync.WaitGroup
 }
 
-// pipelineDepth is more than a transport has in flight.
+// pipelineDepth exceeds the number of requests that a transport keeps in flight.
 const pipelineDepth = 64
 
-func newNotedPipeline(inner raft.AppendPipeline, p *proof, d *disk, to raft.ServerID) *notedPipeline {
-	n := &notedPipeline{
-		inner:   inner,
-		proof:   p,
-		disk:    d,
-		to:      to,
-		sent:    make(chan time.Duration, pipelineDepth),
-		answers: make(chan raft.AppendFuture, pipelineDepth),
-		stop:    make(chan struct{}),
+func newObservedPipeline(inner raft.AppendPipeline, p *confirmer, d *diskMonitor, to raft.ServerID) *observedPipeline {
+	n := &observedPipeline{
+		inner:     inner,
+		confirmer: p,
+		disk:      d,
+		to:        to,
+		sendTimes: make(chan time.Duration, pipelineDepth),
+		responses: make(chan raft.AppendFuture, pipelineDepth),
+		stop:      make(chan struct{}),
 	}
-	n.goroutines.Go(n.relay)
+	n.goroutines.Go(n.relayResponses)
 	return n
 }
 
-// AppendEntries sends a request, in parts if it is large. Raft hears of each part's answer as of a request's, and knows by q's
-// entries how far it has come. After an error it gives the pipeline up, so a time too many does not matter.
-func (n *notedPipeline) AppendEntries(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) (f raft.AppendFuture, err error) {
-	parts := partsOf(q)
+// AppendEntries sends a request, split into parts if it is large. Raft receives a response for each part. If only some
+// parts are sent, q.Entries is trimmed to them, which tells Raft where to continue.
+func (n *observedPipeline) AppendEntries(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) (f raft.AppendFuture, err error) {
+	parts := splitRequest(q)
 	if parts == nil {
 		return n.send(q, a)
 	}
-	since, sent := n.proof.now(), 0
+	since, sent := n.confirmer.now(), 0
 	for i, m := range parts {
-		if i > 0 && (n.over.Load() || n.proof.now()-since >= partsTime) {
+		if i > 0 && (n.failed.Load() || n.confirmer.now()-since >= maxPartsDuration) {
 			break
 		}
 		if f, err = n.send(m, new(raft.AppendEntriesResponse)); err != nil {
@@ -62,32 +62,35 @@ func (n *notedPipeline) AppendEntries(q *raft.AppendEntriesRequest, a *raft.Appe
 	return f, nil
 }
 
-func (n *notedPipeline) send(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
-	if n.disk.stalls() {
+// send records the send time and sends one request. It fails while the disk is stalled. Raft abandons the pipeline
+// after an error, so a leftover send time is harmless.
+func (n *observedPipeline) send(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+	if n.disk.isStalled() {
 		return nil, errStalled
 	}
-	n.proof.sends(q)
+	n.confirmer.noteSend(q)
 	select {
-	case n.sent <- n.proof.now():
+	case n.sendTimes <- n.confirmer.now():
 	case <-n.stop:
 		return nil, raft.ErrPipelineShutdown
 	}
 	return n.inner.AppendEntries(q, a)
 }
 
-func (n *notedPipeline) relay() {
+// relayResponses reports each response to the confirmer and forwards it to Raft, until the pipeline is closed.
+func (n *observedPipeline) relayResponses() {
 	for {
 		select {
 		case f := <-n.inner.Consumer():
-			sent := <-n.sent
+			sent := <-n.sendTimes
 			if f.Error() == nil {
-				n.proof.answered(n.to, sent, f.Request(), f.Response())
+				n.confirmer.noteResponse(n.to, sent, f.Request(), f.Response())
 			}
 			if !f.Response().Success {
-				n.over.Store(true)
+				n.failed.Store(true)
 			}
 			select {
-			case n.answers <- f:
+			case n.responses <- f:
 			case <-n.stop:
 				return
 			}
@@ -97,11 +100,11 @@ func (n *notedPipeline) relay() {
 	}
 }
 
-// Consumer is where Raft takes the answers from.
-func (n *notedPipeline) Consumer() <-chan raft.AppendFuture { return n.answers }
+// Consumer returns the channel from which Raft reads responses.
+func (n *observedPipeline) Consumer() <-chan raft.AppendFuture { return n.responses }
 
-// Close closes the pipeline beneath.
-func (n *notedPipeline) Close() error {
+// Close closes the underlying pipeline and waits for relayResponses to exit.
+func (n *observedPipeline) Close() error {
 	n.once.Do(func() { close(n.stop) })
 	err := n.inner.Close()
 	n.goroutines.Wait()

@@ -8,48 +8,49 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// reach has entries for a follower that does not answer wait until it does. Raft would send them again and again, and pause
-// longer after each failure, in the end for ten seconds. So a node that comes back would lack what its group writes for as
-// long as it was away. The group would tolerate no further loss meanwhile. Heartbeats go on without such pauses, so it is
-// they that say when to send again.
-type reach struct {
+// reachability lets replication to an unreachable follower wait until the follower responds again. Raft would instead
+// retry with a backoff that grows to ten seconds, so a returning node could lack recent entries for as long as it had
+// been absent, and the group would tolerate no further failure during that time. Heartbeats have no such backoff, so
+// their responses signal when to retry.
+type reachability struct {
 	mu struct {
 		lock.Leaf
-		silent map[raft.ServerID]chan struct{} // closed when the follower answers
+		waiters map[raft.ServerID]chan struct{} // closed when the follower next responds
 	}
 }
 
-// holdEntries bounds the wait: Raft counts a failure then, and looks whether it is still to send to this follower.
-const holdEntries = time.Minute
+// maxReachableWait limits the wait. Raft then counts a failure and checks whether it should still replicate to the
+// follower.
+const maxReachableWait = time.Minute
 
-// next is closed once the follower has answered something from now on.
-func (r *reach) next(id raft.ServerID) <-chan struct{} {
+// nextResponse returns a channel that is closed when the follower next responds.
+func (r *reachability) nextResponse(id raft.ServerID) <-chan struct{} {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	c := r.mu.silent[id]
+	c := r.mu.waiters[id]
 	if c == nil {
-		if r.mu.silent == nil {
-			r.mu.silent = map[raft.ServerID]chan struct{}{}
+		if r.mu.waiters == nil {
+			r.mu.waiters = map[raft.ServerID]chan struct{}{}
 		}
 		c = make(chan struct{})
-		r.mu.silent[id] = c
+		r.mu.waiters[id] = c
 	}
 	return c
 }
 
-// answers says that the follower has answered.
-func (r *reach) answers(id raft.ServerID) {
+// noteResponse wakes the goroutines that wait for a response from the follower.
+func (r *reachability) noteResponse(id raft.ServerID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if c := r.mu.silent[id]; c != nil {
+	if c := r.mu.waiters[id]; c != nil {
 		close(c)
-		delete(r.mu.silent, id)
+		delete(r.mu.waiters, id)
 	}
 }
 
-// hold waits until the follower answers, the instance stops or the bound is reached.
-func (i *instance) hold(answered <-chan struct{}) {
-	bound := time.NewTimer(holdEntries)
+// awaitReachable blocks until the channel is closed, the instance stops or maxReachableWait has passed.
+func (i *instance) awaitReachable(answered <-chan struct{}) {
+	bound := time.NewTimer(maxReachableWait)
 	defer bound.Stop()
 	select {
 	case <-answered:

@@ -29,8 +29,8 @@ func TestEntriesWaitForTheFollower(t *testing.T) {
 	i := &instance{ready: make(chan struct{})}
 	i.context, i.cancel = context.WithCancel(context.Background())
 	close(i.ready)
-	transport := &lentTransport{sentry: newSentry(d, n.group.proof), group: n.group, instance: i}
-	transport.sentry.begin(n.group)
+	transport := &instanceTransport{sentry: newSentry(d, n.group.confirmer), group: n.group, instance: i}
+	transport.sentry.start(n.group)
 	defer func() { _ = transport.sentry.close() }()
 	send := func(q *raft.AppendEntriesRequest) <-chan error {
 		done := make(chan error, 1)
@@ -48,7 +48,7 @@ func TestEntriesWaitForTheFollower(t *testing.T) {
 		t.Error("it did not wait")
 	default:
 	}
-	n.group.reach.answers("b")
+	n.group.reachability.noteResponse("b")
 	if err := <-done; !errors.Is(err, errNoWay) {
 		t.Error(err)
 	}

@@ -16,39 +16,42 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// sentry stands between Raft and its transport, in both directions. It notes the messages that it sends for the proof of leadership
-// (leader_proof.go). In messages that it receives it checks what the stock library does not:
+// sentry wraps Raft's transport in both directions. It reports outgoing messages and their responses to the confirmer
+// (leader_proof.go), and applies checks to incoming messages that hashicorp/raft lacks:
 //
-//   - TimeoutNow makes a replica stand without a pre-vote, and others vote although they have a leader. So it names the
-//     term in which the sender leads, and one of another term is dropped.
-//   - A heartbeat passes by Raft's main goroutine only if it is of the current term, and the term cannot change while it
-//     is being looked at. Otherwise the term could go back to before a vote. All others wait for the main goroutine.
-//   - Entries of a later term than their message's are refused. A deposed leader's goroutines may still send what is in its log by then,
-//     and a follower whose log is ahead of its term does not start (checkTerm).
-//   - LeaderCommitIndex is cut down to the last entry that the message vouches for. A follower takes it for all of its
-//     own log, the end of which may be an earlier leader's.
-//   - A replica that may have forgotten something is not told to stand, and its votes are marked (vote_memory.go, vote_ballot.go).
-//   - A replica that has much to apply hears of commits in steps, so that Raft goes on voting and storing (log_backlog.go).
+//   - TimeoutNow makes a replica campaign without a pre-vote, and makes others vote although they have a leader. The
+//     request therefore carries the sender's term, and is rejected in any other term.
+//   - A heartbeat bypasses Raft's main goroutine only if it has the current term, which cannot change while the
+//     heartbeat is handled. Otherwise it could set the term back to before a vote. All other heartbeats go through the
+//     main goroutine.
+//   - Entries with a later term than their message are rejected. A deposed leader's goroutines may still send newer
+//     entries from its log, and a follower whose log is ahead of its term refuses to start (checkTerm).
+//   - LeaderCommitIndex is capped at the last entry that the message verifies. A follower would otherwise apply it to
+//     its whole log, whose tail may come from an earlier leader.
+//   - A replica that may have lost entries rejects TimeoutNow, and its votes are marked suspect (vote_memory.go,
+//     vote_ballot.go).
+//   - A replica with many entries to apply learns of commits in steps, so that Raft can still vote and store entries
+//     (log_backlog.go).
 //
-// A heartbeat is left out if the follower has just answered something else: most of what idle shards would cost.
+// The sentry skips a heartbeat if the follower has just acknowledged another message, which removes most of the cost of
+// idle shards. While the disk is stalled, it sends neither entries nor heartbeats (leader_disk.go).
 //
-// While the disk stalls it sends nothing that is a leader's (leader_disk.go).
-//
-// It stays when Raft is started anew beneath a group, so it has no Close that Raft could find.
+// The sentry outlives Raft restarts, so it must not have a Close method, which Raft would call.
 type sentry struct {
-	inner Transport
-	proof *proof
-	fence termFence
-	inbox chan raft.RPC
+	inner     Transport
+	confirmer *confirmer
+	fence     termFence
+	inbox     chan raft.RPC
 
-	memory    *memory // nil before begin
-	disk      *disk
-	beat      time.Duration
-	last      func() uint64 // the end of this replica's log
-	skipped   skippedHeartbeats
-	ballots   ballots
-	backlog   backlog
-	successor atomic.Pointer[leaderNews]
+	lossGuard *lossGuard // nil before start
+	disk      *diskMonitor
+	// Timeouts.Beat
+	skipWindow time.Duration
+	lastIndex  func() uint64 // returns the last index of this replica's log
+	skipped    skippedHeartbeats
+	ballots    ballots
+	backlog    backlog
+	newLeader  atomic.Pointer[observedLeader]
 
 	stop       chan struct{}
 	goroutines sync.WaitGroup
@@ -57,59 +60,60 @@ type sentry struct {
 var _ Transport = (*sentry)(nil)
 
 var (
-	errStale     = errors.New("the message is of another term")
-	errForgetful = errors.New("the replica may have forgotten entries, and does not stand")
+	errStale     = errors.New("the message is from another term")
+	errSuspect   = errors.New("the replica may have lost entries and cannot start an election")
 	errStopped   = errors.New("the replica is being stopped")
-	errOverrun   = errors.New("the replica has too many messages to look at")
+	errQueueFull = errors.New("the replica has too many queued messages")
 )
 
-// mostWaiting is how many messages wait for Raft at most, and mostWaitingBytes what they hold, but for one that is larger by itself. A
-// peer that has given up on one dials anew and sends another.
+// maxQueuedRPCs and maxQueuedRPCBytes limit the incoming messages that wait for Raft; a single message may exceed the
+// byte limit. The queue needs a limit because a peer whose request times out reconnects and sends another.
 const (
-	mostWaiting      = 64
-	mostWaitingBytes = 64 << 20
+	maxQueuedRPCs     = 64
+	maxQueuedRPCBytes = 64 << 20
 )
 
-// leaderNews is a leader that Raft does not know of yet.
-type leaderNews struct {
+// observedLeader is the sender of a message with a later term, which Raft may not have processed yet.
+type observedLeader struct {
 	term    uint64
 	id      raft.ServerID
 	address raft.ServerAddress
 }
 
-// begin gives the sentry what belongs to the group, before anything goes out or comes in.
-func (s *sentry) begin(g *Group) {
-	s.memory, s.disk = g.memory, &g.disk
-	s.last = func() uint64 {
-		index, _ := g.memory.last()
+// start connects the sentry to its group and starts receiveLoop. It must be called before any message is sent or
+// received.
+func (s *sentry) start(g *Group) {
+	s.lossGuard, s.disk = g.lossGuard, &g.disk
+	s.lastIndex = func() uint64 {
+		index, _ := g.lossGuard.lastIndex()
 		return index
 	}
-	s.ballots.others = func() (n int) {
-		for _, server := range g.proof.configuration().Servers {
+	s.ballots.otherVoters = func() (n int) {
+		for _, server := range g.confirmer.configuration().Servers {
 			if server.Suffrage == raft.Voter && server.ID != g.opts.ID {
 				n++
 			}
 		}
 		return n
 	}
-	s.beat = g.opts.Timeouts.Beat
-	s.backlog.opts, s.backlog.uptime, s.backlog.raft = &g.opts, g.opts.Uptime, g.running.Load
-	s.ballots.wait, s.ballots.stop = g.opts.Timeouts.Election, s.stop
-	s.ballots.won = func() {
-		g.opts.Logger.Error("voters of this shard have lost power together, and may have lost what was acknowledged last; "+
-			"all of them are here, and the one with the longest log is elected", "shard", g.opts.Group, "log-ends-at", s.last())
+	s.skipWindow = g.opts.Timeouts.Beat
+	s.backlog.opts, s.backlog.uptime, s.backlog.running = &g.opts, g.opts.Uptime, g.running.Load
+	s.ballots.timeout, s.ballots.stop = g.opts.Timeouts.Election, s.stop
+	s.ballots.onUnanimous = func() {
+		g.opts.Logger.Error("voters of this shard have lost power together and may have lost the most recently acknowledged writes; "+
+			"all voters are present, so the one with the longest log is elected", "shard", g.opts.Group, "log-ends-at", s.lastIndex())
 	}
-	s.goroutines.Go(s.receive)
+	s.goroutines.Go(s.receiveLoop)
 }
 
-// newSentry returns one to which begin is to be called.
-func newSentry(inner Transport, p *proof) *sentry {
-	s := &sentry{inner: inner, proof: p, inbox: make(chan raft.RPC), stop: make(chan struct{})}
-	s.backlog = backlog{opts: &Options{}, raft: func() *instance { return nil }, uptime: func() time.Duration { return 0 }}
+// newSentry returns a sentry that is ready for start.
+func newSentry(inner Transport, p *confirmer) *sentry {
+	s := &sentry{inner: inner, confirmer: p, inbox: make(chan raft.RPC), stop: make(chan struct{})}
+	s.backlog = backlog{opts: &Options{}, running: func() *instance { return nil }, uptime: func() time.Duration { return 0 }}
 	return s
 }
 
-// close closes the transport beneath too.
+// close closes the underlying transport and waits for the sentry's goroutines.
 func (s *sentry) close() error {
 	close(s.stop)
 	var err error
@@ -120,18 +124,19 @@ func (s *sentry) close() error {
 	return err
 }
 
-// receive checks what comes in while what came before may wait for Raft.
-func (s *sentry) receive() {
+// receiveLoop checks incoming messages and queues them for Raft, so that it keeps receiving while Raft is busy. It also
+// polls the backlog and injects the messages that release its steps. It runs until close.
+func (s *sentry) receiveLoop() {
 	var waiting []raft.RPC
-	var sizes []int // copies, since the sender may reuse a message once it is answered
-	bytes := 0      // of all of them
-	look := time.NewTimer(backlogLook)
-	defer look.Stop()
-	looks := true // the timer runs
+	var sizes []int // recorded separately, since the sender may reuse a message after the response
+	bytes := 0      // the sum of sizes
+	pollTimer := time.NewTimer(backlogPollInterval)
+	defer pollTimer.Stop()
+	timerArmed := true // the timer is armed
 	for {
-		if !looks && s.backlog.waits() {
-			look.Reset(backlogLook)
-			looks = true
+		if !timerArmed && s.backlog.needsPoll() {
+			pollTimer.Reset(backlogPollInterval)
+			timerArmed = true
 		}
 		var inbox chan<- raft.RPC
 		var next raft.RPC
@@ -140,19 +145,19 @@ func (s *sentry) receive() {
 		}
 		select {
 		case rpc := <-s.inner.Consumer():
-			n, err := bytesIn(rpc), error(errOverrun)
-			if len(waiting) < mostWaiting && (bytes == 0 || bytes+n <= mostWaitingBytes) {
-				err = s.admit(rpc.Command)
+			n, err := rpcBytes(rpc), error(errQueueFull)
+			if len(waiting) < maxQueuedRPCs && (bytes == 0 || bytes+n <= maxQueuedRPCBytes) {
+				err = s.checkIncoming(rpc.Command)
 			}
 			if err != nil {
-				rpc.Respond(emptyAnswer(rpc.Command), err)
+				rpc.Respond(emptyResponse(rpc.Command), err)
 				continue
 			}
 			bytes += n
-			waiting, sizes = append(waiting, s.marked(rpc)), append(sizes, n)
-		case <-look.C:
-			looks = false
-			if m := s.backlog.next(len(waiting)); m != nil {
+			waiting, sizes = append(waiting, s.markIfSuspect(rpc)), append(sizes, n)
+		case <-pollTimer.C:
+			timerArmed = false
+			if m := s.backlog.poll(len(waiting)); m != nil {
 				waiting, sizes = append(waiting, raft.RPC{Command: m, RespChan: make(chan raft.RPCResponse, 1)}), append(sizes, 0)
 			}
 		case inbox <- next:
@@ -160,84 +165,89 @@ func (s *sentry) receive() {
 			waiting, sizes = slices.Delete(waiting, 0, 1), slices.Delete(sizes, 0, 1)
 		case <-s.stop:
 			for _, rpc := range waiting {
-				rpc.Respond(emptyAnswer(rpc.Command), errStopped)
+				rpc.Respond(emptyResponse(rpc.Command), errStopped)
 			}
 			return
 		}
 	}
 }
 
-// bytesIn is what a message holds.
-func bytesIn(rpc raft.RPC) int {
+// rpcBytes returns the size of the entries in a message.
+func rpcBytes(rpc raft.RPC) int {
 	if m, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
-		return bytesOf(m.Entries)
+		return totalEntryBytes(m.Entries)
 	}
 	return 0
 }
 
-// emptyAnswer is what goes beside an error: a transport in memory looks at it before it looks at the error.
-func emptyAnswer(command any) any {
+// emptyResponse returns the response value to send along with an error. Raft's in-memory transport inspects the value
+// before the error.
+func emptyResponse(command any) any {
 	if _, ok := command.(*raft.AppendEntriesRequest); ok {
 		return &raft.AppendEntriesResponse{}
 	}
 	return nil
 }
 
-// pass waits until Raft takes the message; false if it is being stopped, which then is the answer.
-func (s *sentry) pass(rpc raft.RPC) bool {
+// deliver blocks until Raft takes the message. If the sentry closes first, it responds with errStopped and returns
+// false.
+func (s *sentry) deliver(rpc raft.RPC) bool {
 	select {
 	case s.inbox <- rpc:
 		return true
 	case <-s.stop:
-		rpc.Respond(emptyAnswer(rpc.Command), errStopped)
+		rpc.Respond(emptyResponse(rpc.Command), errStopped)
 		return false
 	}
 }
 
-// admit changes or refuses what Raft should not see as it is.
-func (s *sentry) admit(command any) error {
+// checkIncoming applies the checks listed on sentry to a request. It may modify the request, and returns an error if
+// Raft must not see it.
+func (s *sentry) checkIncoming(command any) error {
 	switch m := command.(type) {
 	case *raft.AppendEntriesRequest:
 		if slices.ContainsFunc(m.Entries, func(l *raft.Log) bool { return l != nil && l.Term > m.Term }) {
-			return fmt.Errorf("%w: it is from term %d, and has entries of a later one", errStale, m.Term)
+			return fmt.Errorf("%w: it is from term %d but has entries from a later term", errStale, m.Term)
 		}
-		s.backlog.addCommitted(m.LeaderCommitIndex)
+		s.backlog.noteLeaderMessage(m.LeaderCommitIndex)
 		if last := m.PrevLogEntry + uint64(len(m.Entries)); m.LeaderCommitIndex > last {
 			m.LeaderCommitIndex = last
 		}
-		s.notice(m)
-		s.backlog.limit(m)
+		s.observeLeader(m)
+		s.backlog.limitCommitIndex(m)
 	case *raft.TimeoutNowRequest:
 		term, ok := decodeTerm(m.Addr)
 		if current := s.fence.term.Load(); !ok || term != current {
 			return fmt.Errorf("%w: it is from term %d, this is term %d", errStale, term, current)
 		}
-		if s.memory.doubt.Load() {
-			return errForgetful
+		if s.lossGuard.suspect.Load() {
+			return errSuspect
 		}
-		if s.backlog.behind.Load() {
+		if s.backlog.holdingBack.Load() {
 			return errBacklog
 		}
 	}
 	return nil
 }
 
-// notice sees what a leader sends before Raft does.
-func (s *sentry) notice(m *raft.AppendEntriesRequest) {
-	s.memory.addLeaderState(m)
-	if known := s.successor.Load(); m.Term > s.fence.term.Load() && (known == nil || known.term < m.Term) {
-		s.successor.Store(&leaderNews{m.Term, raft.ServerID(m.ID), s.inner.DecodePeer(m.Addr)})
+// observeLeader passes a leader's message to the lossGuard, which strips the progress prefix from its address, and
+// remembers the sender if its term is new.
+func (s *sentry) observeLeader(m *raft.AppendEntriesRequest) {
+	s.lossGuard.observeLeader(m)
+	if known := s.newLeader.Load(); m.Term > s.fence.term.Load() && (known == nil || known.term < m.Term) {
+		s.newLeader.Store(&observedLeader{m.Term, raft.ServerID(m.ID), s.inner.DecodePeer(m.Addr)})
 	}
 }
 
-// marked has the answer to a request for a vote be marked, if this replica may have forgotten something.
-func (s *sentry) marked(rpc raft.RPC) raft.RPC {
+// markIfSuspect returns rpc, arranging for its response to be marked suspect if it is a vote or pre-vote request and
+// this replica may have lost entries.
+func (s *sentry) markIfSuspect(rpc raft.RPC) raft.RPC {
 	switch rpc.Command.(type) {
 	case *raft.RequestVoteRequest, *raft.RequestPreVoteRequest:
 	default:
 		return rpc
 	}
-	if !s.memory.doubt.Load() {
+	if !s.lossGuard.suspect.Load() {
 		return rpc
 	}
 	answer, asker := make(chan raft.RPCResponse, 1), rpc
@@ -245,7 +255,7 @@ func (s *sentry) marked(rpc raft.RPC) raft.RPC {
 	s.goroutines.Go(func() {
 		select {
 		case a := <-answer:
-			asker.Respond(markDoubtful(a.Response), a.Error)
+			asker.Respond(markSuspect(a.Response), a.Error)
 		case <-s.stop:
 			asker.Respond(nil, errStopped)
 		}
@@ -253,29 +263,30 @@ func (s *sentry) marked(rpc raft.RPC) raft.RPC {
 	return rpc
 }
 
-// SetHeartbeatHandler is told by each start of Raft.
+// SetHeartbeatHandler installs Raft's fast path for heartbeats, restricted to those of the current term. Each Raft
+// instance calls it when it starts.
 func (s *sentry) SetHeartbeatHandler(handle func(raft.RPC)) {
 	s.inner.SetHeartbeatHandler(func(rpc raft.RPC) {
 		m, ok := rpc.Command.(*raft.AppendEntriesRequest)
 		if ok {
-			s.notice(m)
-			s.backlog.addCommitted(0)
+			s.observeLeader(m)
+			s.backlog.noteLeaderMessage(0)
 		}
-		if !ok || !s.fence.within(m.Term, func() { handle(rpc) }) {
-			s.pass(rpc)
+		if !ok || !s.fence.runInTerm(m.Term, func() { handle(rpc) }) {
+			s.deliver(rpc)
 			return
 		}
-		if len(rpc.RespChan) == 0 { // Raft has been stopped: nobody else will answer
-			rpc.Respond(emptyAnswer(rpc.Command), errStopped)
+		if len(rpc.RespChan) == 0 { // Raft has stopped and will not respond
+			rpc.Respond(emptyResponse(rpc.Command), errStopped)
 		}
 	})
 }
 
-// startElection delivers a TimeoutNow to this replica itself, and waits until Raft has taken it.
+// startElection delivers a TimeoutNow to the local Raft instance and waits for its response.
 func (s *sentry) startElection(self raft.ServerID) error {
 	answer := make(chan raft.RPCResponse, 1)
 	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self)}
-	if !s.pass(raft.RPC{Command: &raft.TimeoutNowRequest{RPCHeader: header}, RespChan: answer}) {
+	if !s.deliver(raft.RPC{Command: &raft.TimeoutNowRequest{RPCHeader: header}, RespChan: answer}) {
 		return errStopped
 	}
 	select {
@@ -286,9 +297,9 @@ func (s *sentry) startElection(self raft.ServerID) error {
 	}
 }
 
-// TimeoutNow adds the term in which this replica leads.
+// TimeoutNow sends the request with this leader's term in the address field. It fails if this replica does not lead.
 func (s *sentry) TimeoutNow(id raft.ServerID, to raft.ServerAddress, q *raft.TimeoutNowRequest, a *raft.TimeoutNowResponse) error {
-	term, leads := s.proof.leads()
+	term, leads := s.confirmer.leadingTerm()
 	if !leads {
 		return ErrNotLeader
 	}
@@ -297,109 +308,115 @@ func (s *sentry) TimeoutNow(id raft.ServerID, to raft.ServerAddress, q *raft.Tim
 	return s.inner.TimeoutNow(id, to, &m, a)
 }
 
-// termMark tells a term from an address, which is what the field is for.
-var termMark = []byte{0, 't'}
+// termPrefix distinguishes an encoded term from a real address in RPCHeader.Addr.
+var termPrefix = []byte{0, 't'}
 
 func encodeTerm(term uint64) []byte {
-	return binary.BigEndian.AppendUint64(bytes.Clone(termMark), term)
+	return binary.BigEndian.AppendUint64(bytes.Clone(termPrefix), term)
 }
 
 func decodeTerm(b []byte) (uint64, bool) {
-	b, ok := bytes.CutPrefix(b, termMark)
+	b, ok := bytes.CutPrefix(b, termPrefix)
 	if !ok || len(b) != 8 {
 		return 0, false
 	}
 	return binary.BigEndian.Uint64(b), true
 }
 
-// skippedHeartbeats counts the heartbeats that were skipped in a row. Now and then one goes out all the same: what only heartbeats carry
-// (vote_memory.go) has to arrive at a follower that is always busy, too.
+// skippedHeartbeats counts skipped heartbeats per follower. Some must be sent even to a follower that is always busy,
+// because only heartbeats carry leaderProgress (vote_memory.go).
 type skippedHeartbeats struct {
-	mu lock.Leaf
-	of map[raft.ServerID]int
+	mu     lock.Leaf
+	counts map[raft.ServerID]int
 }
 
-const mostLeftOut = 3
+const maxSkippedHeartbeats = 3
 
-// another says whether one more may be left out.
-func (l *skippedHeartbeats) another(id raft.ServerID) bool {
+// trySkip reports whether another heartbeat to the follower may be skipped, and counts it. After maxSkippedHeartbeats
+// it returns false once and resets the count.
+func (l *skippedHeartbeats) trySkip(id raft.ServerID) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.of[id] == mostLeftOut {
-		delete(l.of, id)
+	if l.counts[id] == maxSkippedHeartbeats {
+		delete(l.counts, id)
 		return false
 	}
-	if l.of == nil {
-		l.of = make(map[raft.ServerID]int)
+	if l.counts == nil {
+		l.counts = make(map[raft.ServerID]int)
 	}
-	l.of[id]++
+	l.counts[id]++
 	return true
 }
 
-// AppendEntries sends entries or a heartbeat and waits for the answer.
+// AppendEntries sends entries or a heartbeat, waits for the response and reports it to the confirmer. A heartbeat is
+// either extended with leaderProgress, or skipped and answered locally. The call fails while the disk is stalled.
 func (s *sentry) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest,
 	a *raft.AppendEntriesResponse) error {
-	if s.disk.stalls() {
+	if s.disk.isStalled() {
 		return errStalled
 	}
-	s.proof.sends(q)
+	s.confirmer.noteSend(q)
 	if isHeartbeat(q) {
-		if s.proof.heardOf(id, q.Term, s.proof.now()-s.beat) && s.skipped.another(id) {
-			// Not the request's header: Raft uses both again, and the next answer would be decoded into its bytes.
+		if s.confirmer.ackedSince(id, q.Term, s.confirmer.now()-s.skipWindow) && s.skipped.trySkip(id) {
+			// Do not share the request's header: Raft reuses both values, and would decode the next response into its
+			// bytes.
 			*a = raft.AppendEntriesResponse{RPCHeader: raft.RPCHeader{ProtocolVersion: q.ProtocolVersion}, Term: q.Term, Success: true}
 			return nil
 		}
 		m := *q
-		m.Addr = progress{s.last(), s.proof.acknowledged(id, q.Term)}.before(q.Addr)
+		m.Addr = leaderProgress{s.lastIndex(), s.confirmer.matchIndex(id, q.Term)}.prependTo(q.Addr)
 		q = &m
 	}
-	sent := s.proof.now()
+	sent := s.confirmer.now()
 	err := s.inner.AppendEntries(id, to, q, a)
 	if err == nil {
-		s.proof.answered(id, sent, q, a)
+		s.confirmer.noteResponse(id, sent, q, a)
 	}
 	return err
 }
 
-// AppendEntriesPipeline sends entries without waiting for the answers.
+// AppendEntriesPipeline opens a pipeline whose responses are reported to the confirmer.
 func (s *sentry) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress) (raft.AppendPipeline, error) {
 	inner, err := s.inner.AppendEntriesPipeline(id, to)
 	if err != nil {
 		return nil, err
 	}
-	return newNotedPipeline(inner, s.proof, s.disk, id), nil
+	return newObservedPipeline(inner, s.confirmer, s.disk, id), nil
 }
 
-// Consumer is where Raft takes its messages from.
+// Consumer returns the channel from which Raft reads checked messages.
 func (s *sentry) Consumer() <-chan raft.RPC { return s.inbox }
 
-// LocalAddr is this replica's address.
+// LocalAddr returns this replica's address.
 func (s *sentry) LocalAddr() raft.ServerAddress { return s.inner.LocalAddr() }
 
-// RequestVote asks for a vote, which may count only if all give theirs.
+// RequestVote requests a vote. If the voter or this replica may have lost entries, the vote is granted only in a
+// unanimous election.
 func (s *sentry) RequestVote(id raft.ServerID, to raft.ServerAddress, q *raft.RequestVoteRequest, a *raft.RequestVoteResponse) error {
 	b := s.ballots.join(&s.ballots.mu.votes, q.Term, id)
-	return s.askVote(b, &a.RPCHeader, &a.Granted, func() error { return s.inner.RequestVote(id, to, q, a) })
+	return s.collectVote(b, &a.RPCHeader, &a.Granted, func() error { return s.inner.RequestVote(id, to, q, a) })
 }
 
-// askVote asks for a vote of a round, and has it count or not. The answer is in header and granted once ask returns.
-func (s *sentry) askVote(b *ballot, header *raft.RPCHeader, granted *bool, ask func() error) error {
-	doubtful := s.memory.doubt.Load()
-	err := ask()
-	doubtful = doubtful || s.memory.doubt.Load() || isDoubtful(*header)
-	*granted = s.ballots.settle(b, err == nil && *granted, doubtful)
+// collectVote calls send, which fills in header and granted, and records the vote in the ballot. It clears granted if
+// the vote does not count.
+func (s *sentry) collectVote(b *ballot, header *raft.RPCHeader, granted *bool, send func() error) error {
+	suspect := s.lossGuard.suspect.Load()
+	err := send()
+	suspect = suspect || s.lossGuard.suspect.Load() || isSuspect(*header)
+	*granted = s.ballots.recordVote(b, err == nil && *granted, suspect)
 	return err
 }
 
-// RequestPreVote asks whether a vote would be given. Without the method Raft leaves pre-votes out.
+// RequestPreVote is like RequestVote for a pre-vote; Raft uses pre-votes only if the transport has this method. While
+// this replica should yield to others, it reports a refusal without sending anything.
 func (s *sentry) RequestPreVote(id raft.ServerID, to raft.ServerAddress, q *raft.RequestPreVoteRequest,
 	a *raft.RequestPreVoteResponse) error {
-	if s.backlog.yields() {
+	if s.backlog.shouldYield() {
 		a.RPCHeader, a.Term = q.RPCHeader, q.Term // not granted
 		return nil
 	}
 	b := s.ballots.join(&s.ballots.mu.preVotes, q.Term, id)
-	return s.askVote(b, &a.RPCHeader, &a.Granted, func() error { return s.inner.RequestPreVote(id, to, q, a) })
+	return s.collectVote(b, &a.RPCHeader, &a.Granted, func() error { return s.inner.RequestPreVote(id, to, q, a) })
 }
 
 // InstallSnapshot sends a snapshot.
@@ -408,22 +425,23 @@ func (s *sentry) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, q *raf
 	return s.inner.InstallSnapshot(id, to, q, a, data)
 }
 
-// EncodePeer is the address as messages carry it.
+// EncodePeer encodes an address with the underlying transport.
 func (s *sentry) EncodePeer(id raft.ServerID, a raft.ServerAddress) []byte {
 	return s.inner.EncodePeer(id, a)
 }
 
-// DecodePeer is the opposite.
+// DecodePeer is the inverse of EncodePeer.
 func (s *sentry) DecodePeer(b []byte) raft.ServerAddress { return s.inner.DecodePeer(b) }
 
-// termFence knows the term that is on stable storage, which is ahead of the one Raft goes by for a moment.
+// termFence holds the term that is on stable storage, which can briefly be ahead of Raft's in-memory term.
 type termFence struct {
-	mu   lock.Mutex[fenceLock] // held while the term changes, and while a heartbeat is looked at beside the main goroutine
+	mu   lock.Mutex[fenceLock] // held while the term changes, and while a heartbeat is handled on the fast path
 	term atomic.Uint64
 }
 
-// within calls f if term is the current one, and keeps it current meanwhile; false if it is another.
-func (f *termFence) within(term uint64, do func()) bool {
+// runInTerm calls do if term is the current term, and keeps the term from changing during the call. It reports whether
+// it called do.
+func (f *termFence) runInTerm(term uint64, do func()) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.term.Load() != term {
@@ -433,13 +451,13 @@ func (f *termFence) within(term uint64, do func()) bool {
 	return true
 }
 
-// fencedStable is the stable store as Raft sees it.
+// fencedStable is a stable store that keeps a termFence in sync with the stored term.
 type fencedStable struct {
 	raft.StableStore
 	fence *termFence
 }
 
-// GetUint64 is how each start of Raft learns its term.
+// GetUint64 reads a number. Reading the current term, which each Raft instance does at startup, also updates the fence.
 func (s fencedStable) GetUint64(key []byte) (uint64, error) {
 	v, err := s.StableStore.GetUint64(key)
 	if bytes.Equal(key, keyCurrentTerm) {
@@ -450,7 +468,8 @@ func (s fencedStable) GetUint64(key []byte) (uint64, error) {
 	return v, err
 }
 
-// SetUint64 writes a number. A term that is current already needs no write; it may come from within a heartbeat.
+// SetUint64 writes a number. The current term is written under the fence's lock and may not decrease. An unchanged term
+// returns before locking, because the call may come from a heartbeat that holds the lock.
 func (s fencedStable) SetUint64(key []byte, v uint64) error {
 	if !bytes.Equal(key, keyCurrentTerm) {
 		return s.StableStore.SetUint64(key, v)

@@ -90,9 +90,9 @@ func (p *tap) TimeoutNow(id raft.ServerID, to raft.ServerAddress, q *raft.Timeou
 // guarded is a sentry without a Raft, in term 5, whose inbox the test reads.
 func guarded(t *testing.T) (*sentry, *tap) {
 	p := newTap("a")
-	s := newSentry(p, &proof{})
-	s.memory = &memory{fence: &s.fence, last: func() (uint64, bool) { return 0, false }}
-	s.goroutines.Go(s.receive)
+	s := newSentry(p, &confirmer{})
+	s.lossGuard = &lossGuard{fence: &s.fence, lastIndex: func() (uint64, bool) { return 0, false }}
+	s.goroutines.Go(s.receiveLoop)
 	t.Cleanup(func() {
 		if err := s.close(); err != nil {
 			t.Error(err)
@@ -125,21 +125,21 @@ func tell(t *testing.T, to *tap, command any) chan error {
 // them again.
 func TestMessagesThatWaitAreBounded(t *testing.T) {
 	s, p := guarded(t)
-	refused := make(chan error, 2*mostWaiting)
-	for range 2 * mostWaiting {
+	refused := make(chan error, 2*maxQueuedRPCs)
+	for range 2 * maxQueuedRPCs {
 		done := tell(t, p, &raft.AppendEntriesRequest{Term: 5, PrevLogEntry: 1})
 		go func() { refused <- <-done }()
 	}
-	for range mostWaiting {
-		if err := <-refused; !errors.Is(err, errOverrun) {
+	for range maxQueuedRPCs {
+		if err := <-refused; !errors.Is(err, errQueueFull) {
 			t.Fatal(err)
 		}
 	}
-	for range mostWaiting {
+	for range maxQueuedRPCs {
 		rpc := <-s.Consumer()
 		rpc.Respond(&raft.AppendEntriesResponse{}, nil)
 	}
-	for range mostWaiting {
+	for range maxQueuedRPCs {
 		if err := <-refused; err != nil {
 			t.Fatal(err)
 		}
@@ -168,7 +168,7 @@ func TestOnlyLeadersTellOthersToStand(t *testing.T) {
 	var sent *raft.TimeoutNowRequest
 	p.timeoutNow = func(q *raft.TimeoutNowRequest) { sent = q }
 	leads := false
-	s := newSentry(p, &proof{leads: func() (uint64, bool) { return 9, leads }})
+	s := newSentry(p, &confirmer{leadingTerm: func() (uint64, bool) { return 9, leads }})
 	defer func() { _ = s.close() }()
 	if err := s.TimeoutNow("b", "b", &raft.TimeoutNowRequest{}, nil); !errors.Is(err, ErrNotLeader) || sent != nil {
 		t.Fatal(err, sent)
@@ -280,7 +280,7 @@ func TestEachStartOfRaftReadsTheTerm(t *testing.T) {
 	if _, err := (fencedStable{disk, &s.fence}).GetUint64(keyCurrentTerm); err != nil {
 		t.Fatal(err)
 	}
-	if !s.fence.within(8, func() {}) || s.fence.within(5, func() {}) {
+	if !s.fence.runInTerm(8, func() {}) || s.fence.runInTerm(5, func() {}) {
 		t.Fatal(s.fence.term.Load())
 	}
 }

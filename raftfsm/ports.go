@@ -9,80 +9,85 @@ import (
 	"github.com/larder-db/larder/engine"
 )
 
-// Engine is the shard's state machine. Apply and BeginCheckpoint are called by one goroutine; the others by any.
+// Engine is the shard's state machine. Apply and BeginCheckpoint are called from one goroutine; the other methods may
+// be called from any.
 type Engine interface {
-	// Apply runs the entry at index. b is the proposer's batch, to whose Replies the answers go, or nil. An error means
-	// that this replica can no longer follow: the process has to end. Apply is the one to refuse an entry that is damaged
-	// or of a newer release.
+	// Apply executes the entry at index. If b, the proposer's batch, is not nil, the replies go to b.Replies. Apply
+	// must reject an entry that is corrupt or from a newer release. Any error is fatal for the process.
 	Apply(index, term uint64, entry []byte, b *engine.Batch) error
-	// Prefetch starts the fills of the entry's declared keys and returns at once. It does not retain the bytes.
+	// Prefetch starts loading the entry's declared keys into the front and returns immediately. It does not retain
+	// entry.
 	Prefetch(entry []byte)
-	// Warm fills the entry's declared keys, one after the other, and calls step after each. The caller of Apply calls it first.
+	// Warm loads the entry's declared keys one at a time, and calls step after each. It is called before Apply, on the
+	// same goroutine.
 	Warm(entry []byte, step func())
-	// AppliedIndex is the index of the last entry that was applied, or that of the checkpoint the engine opened with.
+	// AppliedIndex returns the index of the last applied entry, or of the checkpoint with which the engine was opened.
 	AppliedIndex() uint64
-	// Durable is what the last completed checkpoint recorded; ok is false if there is none.
+	// Durable returns the Raft position and configuration of the last completed checkpoint. ok is false if there is
+	// none.
 	Durable() (index, term uint64, configuration []byte, configurationIndex uint64, ok bool)
-	// BeginCheckpoint turns the dirty epoch, in microseconds.
+	// BeginCheckpoint captures the current dirty entries for a checkpoint and starts a new dirty epoch. It takes
+	// microseconds.
 	BeginCheckpoint() (Checkpoint, error)
-	// Clock is the greatest stamp applied so far, Unix milliseconds.
+	// Clock returns the highest timestamp applied so far, in Unix milliseconds.
 	Clock() int64
-	// PinCheckpoint holds the last completed checkpoint as it is, to be sent.
+	// PinCheckpoint keeps the last completed checkpoint readable, so that it can be sent.
 	PinCheckpoint() (PinnedCheckpoint, error)
-	// Stage reads another replica's checkpoint, all of it, checks it and keeps it aside. If it fails nothing is left.
+	// Stage reads and verifies another replica's checkpoint, and stores it without installing it. On failure it leaves
+	// nothing behind.
 	Stage(from io.Reader) (StagedCheckpoint, error)
 }
 
-// PinnedCheckpoint is a completed checkpoint that is held while others follow.
+// PinnedCheckpoint is a completed checkpoint that stays readable until Close, even after later checkpoints.
 type PinnedCheckpoint interface {
-	// At is what Engine.Durable says of it.
+	// At returns the checkpoint's position and configuration, as Engine.Durable does.
 	At() (index, term uint64, configuration []byte, configurationIndex uint64)
-	// Write writes what Stage reads.
+	// Write serializes the checkpoint in the format that Engine.Stage reads.
 	Write(to io.Writer) error
-	// WriteCompact writes it in less room, for backups. Stage reads that as well.
+	// WriteCompact is like Write, but produces a smaller stream for backups. Engine.Stage reads both.
 	WriteCompact(to io.Writer) error
 	Close() error
 }
 
-// StagedCheckpoint is a checkpoint that another replica has sent.
+// StagedCheckpoint is a checkpoint that was received from another replica and is not installed yet.
 type StagedCheckpoint interface {
 	At() (index, term uint64)
-	// Install puts it in the place of all that the engine holds, in one step that is durable when it returns. Apply and
-	// checkpoints are at rest; long reads are waited for until ctx ends. If it fails and Durable is as before, nothing has
-	// changed.
+	// Install atomically and durably replaces the engine's state with the checkpoint. No Apply or checkpoint may be in
+	// progress. It waits for long reads until ctx ends. If it fails and Engine.Durable is unchanged, so is the state.
 	Install(ctx context.Context) error
-	// Discard removes it. After Install it does nothing.
+	// Discard deletes the staged data. After Install it does nothing.
 	Discard() error
 }
 
-// Checkpoint is a turned epoch: what was dirty when it was begun.
+// Checkpoint is a checkpoint in progress. It covers the entries of the front that were dirty when it began.
 type Checkpoint interface {
-	// Commit writes the epoch and makes it, the index, its term and the configuration durable in one atomic step.
+	// Commit writes those entries, and makes them durable atomically with the index, term and configuration.
 	Commit(index, term uint64, configuration []byte, configurationIndex uint64) error
-	// Interrupt makes a Commit that is under way fail soon, unless it is nearly done. It may be called at any time.
+	// Interrupt makes a running Commit fail soon, unless it is nearly done. It may be called at any time.
 	Interrupt()
-	// Cancel gives the epoch back as dirty. It may be called again, and does nothing after Commit succeeded.
+	// Cancel marks the entries dirty again. It is idempotent, and does nothing after a successful Commit.
 	Cancel()
 }
 
-// Log is the shard's part of the node's log: a monotonic log store (no gaps) that copies what it stores.
+// Log is the shard's part of the node's log. It has no gaps, and copies the entries that it stores.
 type Log interface {
 	raft.LogStore
 	// CutBelow removes entries below index; the entry at index stays.
 	CutBelow(index uint64) error
-	// Reset drops every entry and leaves a stand-in of that term at index. GetLog finds it, and the next entry that
-	// can be stored is index+1.
+	// Reset deletes all entries and leaves a placeholder entry with the given index and term. GetLog returns the
+	// placeholder, and the next entry to be stored must be index+1.
 	Reset(index, term uint64) error
-	// Bytes is about how much the entries take on disk.
+	// Bytes returns the approximate size of the entries on disk.
 	Bytes() int64
-	// BytesBelow is how many of them entries below index take.
+	// BytesBelow returns the approximate size of the entries below index.
 	BytesBelow(index uint64) int64
-	// Behind is the first entry from which on the log is up to about so many bytes long until index, and never beyond index.
+	// Behind returns the lowest index such that the entries from there to index take at most about bytes. The result
+	// never exceeds index.
 	Behind(index uint64, bytes int64) uint64
 }
 
-// Transport carries the group's messages to other replicas. The group closes it if it has a method Close() error; what
-// is under way then must end with an error.
+// Transport carries the group's messages to other replicas. If it implements io.Closer, the group closes it, which must
+// fail all RPCs in flight.
 type Transport interface {
 	raft.Transport
 	raft.WithPreVote

@@ -8,15 +8,15 @@ import (
 	"github.com/larder-db/larder/snapshot"
 )
 
-// shardEngine gives an engine the shape that a group asks for.
+// shardEngine adapts an engine.Engine to the Engine interface.
 type shardEngine struct {
 	*engine.Engine
 	cluster string
 	shard   uint32
 }
 
-// ForEngine is an engine as a group takes it. Cluster and shard are what its snapshots are known by; snapshots of another
-// cluster or shard are refused.
+// ForEngine adapts e for use by a Group. Its snapshots are labeled with cluster and shard, and it rejects snapshots
+// with other labels.
 func ForEngine(e *engine.Engine, cluster string, shard uint32) Engine {
 	return shardEngine{Engine: e, cluster: cluster, shard: shard}
 }
@@ -39,6 +39,7 @@ func (e shardEngine) Stage(from io.Reader) (StagedCheckpoint, error) {
 	return stagedSnapshot{s}, nil
 }
 
+// pinnedSnapshot adapts a snapshot.Pinned to PinnedCheckpoint.
 type pinnedSnapshot struct{ pinned *snapshot.Pinned }
 
 func (p pinnedSnapshot) At() (index, term uint64, configuration []byte, configurationIndex uint64) {
@@ -58,6 +59,7 @@ func (p pinnedSnapshot) WriteCompact(to io.Writer) error {
 
 func (p pinnedSnapshot) Close() error { return p.pinned.Close() }
 
+// stagedSnapshot adapts a snapshot.Staged to StagedCheckpoint.
 type stagedSnapshot struct{ staged *snapshot.Staged }
 
 func (s stagedSnapshot) At() (index, term uint64) {

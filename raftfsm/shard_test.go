@@ -174,13 +174,13 @@ func TestCrashAtEveryStepOfAnInstall(t *testing.T) {
 	if err := o.write(here); err != nil {
 		t.Fatal(err)
 	}
-	if v, err := readJudgement(here); err != nil || v.kind != judgedTake {
+	if v, err := readOfferReply(here); err != nil || v.kind != replySend {
 		t.Fatal(v, err)
 	}
 	if err := pinned.Write(here); err != nil {
 		t.Fatal(err)
 	}
-	if v, err := readJudgement(here); err != nil || v.kind != judgedHave {
+	if v, err := readOfferReply(here); err != nil || v.kind != replyHave {
 		t.Fatal(v, err)
 	}
 	phase.Store(2)

@@ -8,53 +8,53 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A checkpoint in Raft's hands goes through these steps (runSnapshots and takeSnapshot of the library):
+// Raft drives a checkpoint through its snapshot interfaces (see runSnapshots and takeSnapshot in hashicorp/raft):
 //
-//	FSM.Snapshot            the epoch is turned, with Apply at rest
-//	SnapshotStore.Create    index, term and configuration become known: checkpointSink
-//	FSMSnapshot.Persist     the log is synced, then the epoch is committed with them
+//	FSM.Snapshot            captures the dirty entries, while Apply is not running
+//	SnapshotStore.Create    records the index, term and configuration in a checkpointSink
+//	FSMSnapshot.Persist     syncs the log, then commits the checkpoint with those values
 //	Sink.Close              or Cancel, after a failed Persist
-//	LogStore.DeleteRange    the log is cut below A (log_store.go)
-//	FSMSnapshot.Release     always, if Snapshot succeeded: without Persist, the epoch is given back
+//	LogStore.DeleteRange    truncates the log below the checkpoint (log_store.go)
+//	FSMSnapshot.Release     always follows a successful Snapshot; cancels an uncommitted checkpoint
 //
-// Create itself does not look for the epoch. The library also calls it for a snapshot that another node streams in, and
-// that may fall between the first two steps of ours.
+// Create does not touch the checkpoint in progress, because Raft also calls it for an incoming InstallSnapshot request,
+// which may arrive between the first two steps.
 
-// begunCheckpoint is an epoch that was turned.
-type begunCheckpoint struct {
-	checkpoint Checkpoint
-	gate       *checkpointGate
-	sync       func() error
-	durable    uint64 // A when it was turned
-	applied    uint64 // index of the last entry in it
+// pendingCheckpoint is a checkpoint that has begun but is not committed. It implements raft.FSMSnapshot.
+type pendingCheckpoint struct {
+	checkpoint   Checkpoint
+	gate         *checkpointGate
+	syncLog      func() error
+	durableIndex uint64 // index of the previous checkpoint
+	appliedIndex uint64 // index of the last entry that it includes
 }
 
-// Persist makes the epoch durable at what the sink was created with.
-func (b *begunCheckpoint) Persist(to raft.SnapshotSink) error {
+// Persist syncs the log and commits the checkpoint with the index, term and configuration of the sink.
+func (b *pendingCheckpoint) Persist(to raft.SnapshotSink) error {
 	at, ok := to.(*checkpointSink)
 	if !ok {
 		return fmt.Errorf("a checkpoint cannot be written to a %T", to)
 	}
-	if at.index < b.applied {
-		return fmt.Errorf("a checkpoint at index %d would hold entry %d", at.index, b.applied)
+	if at.index < b.appliedIndex {
+		return fmt.Errorf("a checkpoint at index %d would hold entry %d", at.index, b.appliedIndex)
 	}
-	if at.index <= b.durable {
-		return nil // nothing was committed since: Release gives back an epoch in which nothing is dirty
+	if at.index <= b.durableIndex {
+		return nil // nothing was committed since the previous checkpoint; Release cancels this empty one
 	}
-	if err := b.sync(); err != nil {
+	if err := b.syncLog(); err != nil {
 		return fmt.Errorf("sync the log through index %d: %w", at.index, err)
 	}
 	err := b.checkpoint.Commit(at.index, at.term, raft.EncodeConfiguration(at.configuration), at.configurationIndex)
-	if err != nil && b.gate.closed() {
-		return fmt.Errorf("%w: %w", errHalting, err)
+	if err != nil && b.gate.isClosed() {
+		return fmt.Errorf("%w: %w", errInstanceStopping, err)
 	}
 	return err
 }
 
-// Release gives the epoch back unless it was committed.
-func (b *begunCheckpoint) Release() { b.checkpoint.Cancel() }
+// Release cancels the checkpoint unless it was committed.
+func (b *pendingCheckpoint) Release() { b.checkpoint.Cancel() }
 
-// snapshotStore shows Raft the store's last checkpoint. It holds nothing of its own.
+// snapshotStore presents the store's last checkpoint to Raft as a snapshot. It stores nothing itself.
 type snapshotStore struct {
 	engine Engine
 	pins   *logPins
@@ -62,7 +62,7 @@ type snapshotStore struct {
 
 var _ raft.SnapshotStore = (*snapshotStore)(nil)
 
-// Create returns a sink that only says where the checkpoint stands.
+// Create returns a sink that only records the checkpoint's position and configuration.
 func (s *snapshotStore) Create(_ raft.SnapshotVersion, index, term uint64, configuration raft.Configuration,
 	configurationIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
 	return &checkpointSink{index, term, configuration, configurationIndex}, nil
@@ -81,7 +81,7 @@ func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
 	return []*raft.SnapshotMeta{meta}, nil
 }
 
-// snapshotMeta describes a checkpoint in Raft's way.
+// snapshotMeta returns Raft's metadata for a checkpoint with the given encoded configuration.
 func snapshotMeta(index, term uint64, encoded []byte, configurationIndex uint64) (*raft.SnapshotMeta, error) {
 	configuration, err := decodeConfiguration(encoded)
 	if err != nil {
@@ -99,7 +99,7 @@ func snapshotMeta(index, term uint64, encoded []byte, configurationIndex uint64)
 
 func checkpointID(term, index uint64) string { return fmt.Sprintf("%d-%d", term, index) }
 
-// decodeConfiguration is the library's, which panics at bytes that are no configuration.
+// decodeConfiguration is raft.DecodeConfiguration, but returns an error for malformed input instead of panicking.
 func decodeConfiguration(b []byte) (c raft.Configuration, err error) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -109,14 +109,14 @@ func decodeConfiguration(b []byte) (c raft.Configuration, err error) {
 	return raft.DecodeConfiguration(b), nil
 }
 
-// checkpointSink is where a checkpoint stands.
+// checkpointSink is a raft.SnapshotSink that carries a checkpoint's position and configuration, and accepts no data.
 type checkpointSink struct {
 	index, term        uint64
 	configuration      raft.Configuration
 	configurationIndex uint64
 }
 
-// Write refuses a snapshot that another node streams in the stock library's way.
+// Write always fails, which rejects snapshots sent with Raft's own InstallSnapshot RPC.
 func (s *checkpointSink) Write([]byte) (int, error) {
 	return 0, errors.New("a shard's state is not installed through Raft's snapshot store")
 }
@@ -125,14 +125,14 @@ func (s *checkpointSink) Close() error  { return nil }
 func (s *checkpointSink) Cancel() error { return nil }
 func (s *checkpointSink) ID() string    { return checkpointID(s.term, s.index) }
 
-// sharedCheckpoint is one that several callers wait for.
+// sharedCheckpoint is the result of a checkpoint that concurrent callers wait for.
 type sharedCheckpoint struct {
 	done chan struct{}
 	err  error
 }
 
-// Checkpoint brings the store up to date and cuts the log below it. That there was nothing to do is success. A call that
-// finds one under way waits for that one, which need not hold what was applied since it began.
+// Checkpoint writes the applied state to the store and truncates the log below it. It succeeds if there is nothing to
+// write. If a checkpoint is already in progress, the call waits for that one, which may not include the latest entries.
 func (g *Group) Checkpoint() error {
 	c, ours := g.joinCheckpoint()
 	if ours {
@@ -147,9 +147,10 @@ func (g *Group) Checkpoint() error {
 }
 
 // StopCheckpoints aborts the checkpoint in progress and refuses later ones, with ErrBehind. It is for a group that is about to be closed.
-func (g *Group) StopCheckpoints() { g.running.Load().checkpoints.shut() }
+func (g *Group) StopCheckpoints() { g.running.Load().checkpoints.close() }
 
-// joinCheckpoint returns the checkpoint under way, or one that the caller is to take.
+// joinCheckpoint returns the checkpoint in progress. If there is none, it registers a new one and returns true, and the
+// caller must take it.
 func (g *Group) joinCheckpoint() (c *sharedCheckpoint, ours bool) {
 	g.checkpoint.Lock()
 	defer g.checkpoint.Unlock()
@@ -160,10 +161,11 @@ func (g *Group) joinCheckpoint() (c *sharedCheckpoint, ours bool) {
 	return g.checkpoint.running, true
 }
 
-// raftBehind begins the stock library's words for ErrBehind, for which it has no error of its own.
-const raftBehind = "cannot take snapshot now, wait until the configuration entry"
+// raftBehindPrefix starts the text of Raft's equivalent of ErrBehind, for which Raft exports no error value.
+const raftBehindPrefix = "cannot take snapshot now, wait until the configuration entry"
 
-// takeCheckpoint has Raft take one. If an install comes in between, the next instance is asked.
+// takeCheckpoint makes Raft take a checkpoint and waits for it. If Raft is restarted concurrently, it retries on the
+// new instance.
 func (g *Group) takeCheckpoint() error {
 	for {
 		i := g.running.Load()
@@ -172,14 +174,15 @@ func (g *Group) takeCheckpoint() error {
 			return nil
 		}
 		if i.context.Err() != nil {
-			g.swap.Lock() // the install is over
+			g.restartMu.Lock() // wait for the restart to finish
 			replaced := g.running.Load() != i
-			g.swap.Unlock()
+			g.restartMu.Unlock()
 			if replaced {
 				continue
 			}
 		}
-		if strings.HasPrefix(err.Error(), raftBehind) || i.checkpoints.closed() && g.context.Err() == nil || i.context.Err() != nil && g.context.Err() == nil { // about to be replaced
+		// the instance is about to be replaced
+		if strings.HasPrefix(err.Error(), raftBehindPrefix) || i.checkpoints.isClosed() && g.context.Err() == nil || i.context.Err() != nil && g.context.Err() == nil {
 			err = fmt.Errorf("%w: %w", ErrBehind, err)
 		}
 		return fmt.Errorf("checkpoint of shard %d: %w", g.opts.Group, err)

@@ -140,7 +140,7 @@ func TestConcurrentCheckpointsAreOne(t *testing.T) {
 func TestStreamedSnapshotIsRefused(t *testing.T) {
 	e := openTwin(&twinDisk{})
 	f := newFSM(&Options{Engine: e, Sync: func() error { return nil }}, newInFlight(1), newGate(nil), 0)
-	f.applied = 10
+	f.appliedIndex = 10
 	begun, err := f.Snapshot()
 	if err != nil {
 		t.Fatal(err)
@@ -181,7 +181,7 @@ func TestStreamedSnapshotIsRefused(t *testing.T) {
 func TestCheckpointIndexMustCoverWhatWasApplied(t *testing.T) {
 	e := openTwin(&twinDisk{})
 	f := newFSM(&Options{Engine: e, Sync: func() error { return nil }}, newInFlight(1), newGate(nil), 0)
-	f.applied = 10
+	f.appliedIndex = 10
 	begun, err := f.Snapshot()
 	if err != nil {
 		t.Fatal(err)
@@ -235,7 +235,7 @@ func TestStoreLogsStartsTheFillsFirst(t *testing.T) {
 	log := newMemoryLog()
 	log.events = e.events
 	e.onPrefetch = func(entry []byte) { e.events.add("prefetch " + string(entry)) }
-	s := &logStore{Log: log, engine: e, disk: &disk{now: func() time.Duration { return 0 }},
+	s := &logStore{Log: log, engine: e, disk: &diskMonitor{now: func() time.Duration { return 0 }},
 		sync: func() error { e.events.add("sync"); return nil }}
 	logs := []*raft.Log{
 		{Index: 1, Data: []byte("a")},

@@ -11,15 +11,15 @@ import (
 	"github.com/larder-db/larder/raftfsm/peer"
 )
 
-// DialSnapshots is a SnapshotDialer over an endpoint. Resolve is that of NetworkOptions.
+// DialSnapshots returns a SnapshotDialer that connects through e. resolve works like NetworkOptions.Resolve.
 func DialSnapshots(e *peer.Endpoint, group uint32, resolve func(raft.ServerID) raft.ServerAddress) SnapshotDialer {
 	return func(ctx context.Context, id raft.ServerID, address raft.ServerAddress) (io.ReadWriteCloser, error) {
-		return dialReplica(ctx, e, placeNow(resolve, id, address), peer.Service{Kind: peer.Snapshot, Group: group})
+		return dialReplica(ctx, e, resolveAddress(resolve, id, address), peer.Service{Kind: peer.Snapshot, Group: group})
 	}
 }
 
-// ServeSnapshots takes the snapshots that arrive at a listener, an endpoint's for the group's Snapshot service, until it is
-// closed, and waits for those under way, which Close ends.
+// ServeSnapshots calls ServeSnapshot for each connection accepted from l, the endpoint's listener for the group's
+// Snapshot service. It returns once l is closed and all transfers have ended. Closing the group aborts them.
 func (g *Group) ServeSnapshots(l net.Listener) {
 	var serving sync.WaitGroup
 	defer serving.Wait()

@@ -33,13 +33,13 @@ func TestSnapshotsTravelBetweenEndpoints(t *testing.T) {
 	if err := o.write(conn); err != nil {
 		t.Fatal(err)
 	}
-	if v, err := readJudgement(conn); err != nil || v.kind != judgedTake {
+	if v, err := readOfferReply(conn); err != nil || v.kind != replySend {
 		t.Fatal(v, err)
 	}
 	if _, err := conn.Write(stream); err != nil {
 		t.Fatal(err)
 	}
-	if v, err := readJudgement(conn); err != nil || v.kind != judgedHave || v.index != 50 {
+	if v, err := readOfferReply(conn); err != nil || v.kind != replyHave || v.index != 50 {
 		t.Fatal(v, err)
 	}
 	if err := l.Close(); err != nil {

@@ -8,91 +8,95 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// Export is the shard's last checkpoint, pinned while it is written to a receiver that is no replica, such as a backup.
+// Export is the shard's last checkpoint, pinned so that it can be written to a destination other than a replica, such
+// as a backup.
 type Export struct {
 	group   *Group
 	pinned  PinnedCheckpoint
-	context context.Context // ends when the store is to be replaced
+	context context.Context // cancelled when a snapshot is about to replace the store
 }
 
-// exports is what ends the exports that are open: a snapshot from a leader cannot be installed while one is.
-type exports struct {
+// exportCanceler aborts the open exports, which would otherwise prevent the installation of a snapshot.
+type exportCanceler struct {
 	lock.Leaf
 	context context.Context
-	end     context.CancelCauseFunc
+	cancel  context.CancelCauseFunc
 }
 
-var errExportReplaced = errors.New("a newer state takes the place of the shard's")
+var errExportReplaced = errors.New("the shard's state is being replaced by a snapshot")
 
-// current is the context of exports that begin now.
-func (x *exports) current() context.Context {
+// currentContext returns the context for a new export.
+func (x *exportCanceler) currentContext() context.Context {
 	x.Lock()
 	defer x.Unlock()
 	if x.context == nil {
-		x.context, x.end = context.WithCancelCause(context.Background())
+		x.context, x.cancel = context.WithCancelCause(context.Background())
 	}
 	return x.context
 }
 
-// stop ends those that are open.
-func (x *exports) stop() {
+// cancelAll cancels the contexts of all open exports. Later exports are not affected.
+func (x *exportCanceler) cancelAll() {
 	x.Lock()
 	defer x.Unlock()
-	if x.end != nil {
-		x.end(errExportReplaced)
-		x.context, x.end = nil, nil
+	if x.cancel != nil {
+		x.cancel(errExportReplaced)
+		x.context, x.cancel = nil, nil
 	}
 }
 
-// Export holds the last checkpoint until it is closed, and the log from its last entry on. The group must not be closed before.
+// Export pins the last checkpoint, and the log from its last entry on, until the result is closed. The result must be
+// closed before the group.
 func (g *Group) Export() (*Export, error) {
-	x := &Export{group: g, context: g.exports.current()}
-	g.loans.set(x, 0) // all of the log, until it is known what is pinned
+	x := &Export{group: g, context: g.exports.currentContext()}
+	g.backupPins.pinExport(x, 0) // retain the whole log until the checkpoint's index is known
 	var err error
 	if x.pinned, err = g.opts.Engine.PinCheckpoint(); err != nil {
-		g.loans.close(x)
+		g.backupPins.unpinExport(x)
 		return nil, err
 	}
-	g.loans.set(x, x.Index())
+	g.backupPins.pinExport(x, x.Index())
 	return x, nil
 }
 
-// Index is that of the last entry in it.
+// Index returns the index of the last entry that the checkpoint includes.
 func (x *Export) Index() uint64 {
 	index, _, _, _ := x.pinned.At()
 	return index
 }
 
-// Write writes all of it, in the form of package snapshot, with rests like those of a snapshot for a follower. It ends with
-// ctx, but not within a call of w.
+// Write writes the checkpoint in the compact format of package snapshot, throttled like a snapshot for a follower. It
+// fails when ctx ends or the store is about to be replaced, but does not interrupt a blocked write to w.
 func (x *Export) Write(ctx context.Context, w io.Writer) error {
-	p := &sendPacer{pacer: x.group.newPacer(), hurry: func() bool { return false }}
+	p := &sendPacer{pacer: x.group.newPacer(), checkUrgent: func() bool { return false }}
 	p.begin()
 	return x.pinned.WriteCompact(exportWriter{ctx, x.context, w, p})
 }
 
-// WhenReplaced has f called once another state takes the place of the group's, until stop is called.
+// WhenReplaced arranges for f to be called when a snapshot is about to replace the group's state. Calling stop cancels
+// that, as with context.AfterFunc.
 func (x *Export) WhenReplaced(f func()) (stop func() bool) { return context.AfterFunc(x.context, f) }
 
-// Close lets the checkpoint go. The log after it stays for a while (log_lend.go).
+// Close unpins the checkpoint. The log after it is retained for another LendTime.
 func (x *Export) Close() error {
 	x.group.LendLog(x.Index())
-	x.group.loans.close(x)
+	x.group.backupPins.unpinExport(x)
 	return x.pinned.Close()
 }
 
+// exportWriter is a throttled writer that fails once the caller's or the export's context has ended.
 type exportWriter struct {
-	asked, lent context.Context
-	to          io.Writer
-	pace        *sendPacer
+	callerCtx, exportCtx context.Context
+	to                   io.Writer
+	pacer                *sendPacer
 }
 
-// Write writes a frame and rests.
+// Write writes one frame and then throttles.
 func (w exportWriter) Write(b []byte) (int, error) {
-	for _, ctx := range []context.Context{w.asked, w.lent} {
+	for _, ctx := range []context.Context{w.callerCtx, w.exportCtx} {
 		if ctx.Err() != nil {
 			return 0, context.Cause(ctx)
 		}
 	}
-	return w.pace.frame(b, w.to.Write)
+	return w.pacer.writeFrame(b, w.to.Write)
 }

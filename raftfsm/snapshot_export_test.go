@@ -20,7 +20,7 @@ func TestInstallEndsExports(t *testing.T) {
 		t.Fatal(err)
 	}
 	o, stream := sent(t, 9, 50, 8)
-	if got := kinds(exchange(t, n, o, stream)); !slices.Equal(got, []byte{judgedTake, judgedHave}) {
+	if got := kinds(exchange(t, n, o, stream)); !slices.Equal(got, []byte{replySend, replyHave}) {
 		t.Fatal(got)
 	}
 	if err := old.Write(context.Background(), io.Discard); !errors.Is(err, errExportReplaced) {

@@ -11,45 +11,46 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// A snapshot that a leader sends is read and checked in full, beside the store, while this replica goes on. Then
+// A follower receives and verifies a whole snapshot next to its store while it keeps running. It then:
 //
-//	proposals are refused, and those under way answered
-//	Raft is stopped; a checkpoint under way is interrupted (group_restart.go)
-//	it is judged again: the term, and whether its entries have come another way meanwhile
-//	a higher term is written down
-//	the store is replaced, in one step; the log is emptied but for the stand-in at A (reconcile)
-//	Raft is started anew
+//  1. rejects new proposals and drains those in flight;
+//  2. stops Raft, interrupting any checkpoint in progress (group_restart.go);
+//  3. evaluates the offer again, since the term may have changed or the entries may have arrived by replication;
+//  4. persists the leader's term if it is higher;
+//  5. replaces the store atomically, and resets the log to a placeholder entry at the snapshot's index (reconcile);
+//  6. starts a new Raft instance.
 //
-// A crash leaves the old store and log, or the new store, whose log the next start empties. The stock library's own way never
-// resets what it takes for the log's end. A follower with a longer tail that was not committed could never be installed.
+// A crash leaves either the old store and log, or the new store, whose log is reset at the next start. Raft's own
+// InstallSnapshot is not used because it never resets Raft's cached last log index, so a follower with a longer
+// uncommitted tail could never complete an install.
 
-// errBusy says that another snapshot is being installed.
-var errBusy = errors.New("another snapshot is being installed")
+var errInstallInProgress = errors.New("another snapshot is being installed")
 
-// receiving is the snapshot that is being received, if there is one.
-type receiving struct {
+// receiveSlot ensures that a replica receives only one snapshot at a time.
+type receiveSlot struct {
 	lock.Leaf
-	term uint64 // of its sender
-	end  func()
-	done chan struct{} // nil if there is none
+	term  uint64        // the term of the current sender
+	abort func()        // aborts the current transfer
+	done  chan struct{} // closed when the current transfer ends; nil if there is none
 }
 
-// enter lets one in at a time. A leader of a higher term has the one before it ended.
-func (r *receiving) enter(term uint64, end func()) (leave func(), ok bool) {
+// acquire takes the slot until release is called. If a sender with a lower term holds it, acquire aborts that transfer
+// and waits for it to end; if any other sender does, ok is false. abort must abort the caller's own transfer.
+func (r *receiveSlot) acquire(term uint64, abort func()) (release func(), ok bool) {
 	r.Lock()
 	defer r.Unlock()
 	for r.done != nil {
 		if term <= r.term {
 			return nil, false
 		}
-		r.end()
+		r.abort()
 		done := r.done
 		r.Unlock()
 		<-done
 		r.Lock()
 	}
 	done := make(chan struct{})
-	r.term, r.end, r.done = term, end, done
+	r.term, r.abort, r.done = term, abort, done
 	return func() {
 		r.Lock()
 		defer r.Unlock()
@@ -58,56 +59,58 @@ func (r *receiving) enter(term uint64, end func()) (leave func(), ok bool) {
 	}, true
 }
 
-// ServeSnapshot is the receiver's end of a connection that a SnapshotDialer made: it installs what it is sent, and closes the
-// connection. Close ends it.
+// ServeSnapshot handles the receiving end of a connection from a SnapshotDialer. It receives and installs the snapshot,
+// logs any failure and closes the connection. Closing the group aborts it.
 func (g *Group) ServeSnapshot(conn io.ReadWriteCloser) {
 	defer conn.Close()
-	if !g.visit() {
+	if !g.beginTask() {
 		return
 	}
-	defer g.visitors.Done()
+	defer g.tasks.Done()
 	ctx, cancel := context.WithCancelCause(g.context)
 	defer cancel(nil)
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	watch := newStallWatch(g.opts.Timeouts.Stall, cancel)
-	defer watch.end()
+	defer watch.stop()
 	o, err := readOffer(conn)
 	if err == nil {
-		err = g.receive(ctx, conn, o, watch)
+		err = g.receiveSnapshot(ctx, conn, o, watch)
 	}
 	if err != nil {
 		if cause := context.Cause(ctx); cause != nil {
 			err = errors.Join(cause, err)
 		}
-		g.opts.Logger.Warn("a snapshot was not received", "shard", g.opts.Group, "index", o.index, "error", err)
+		g.opts.Logger.Warn("failed to receive a snapshot", "shard", g.opts.Group, "index", o.index, "error", err)
 	}
 }
 
-// visit counts a goroutine that is not the group's own but that Close waits for. It returns false if the group is closed.
-func (g *Group) visit() bool {
-	g.swap.Lock()
-	defer g.swap.Unlock()
+// beginTask registers the calling goroutine as one that Close waits for; the caller must then call tasks.Done. It
+// returns false if the group is closing.
+func (g *Group) beginTask() bool {
+	g.restartMu.Lock()
+	defer g.restartMu.Unlock()
 	if g.context.Err() != nil {
 		return false
 	}
-	g.visitors.Add(1)
+	g.tasks.Add(1)
 	return true
 }
 
-// receive answers an offer. An error means that the sender hears no judgement: it may still be writing.
-func (g *Group) receive(ctx context.Context, conn io.ReadWriteCloser, o offer, watch *stallWatch) error {
+// receiveSnapshot replies to an offer and, if the snapshot is needed, stages and installs it and replies with the
+// result. If staging fails it sends no reply, because the sender may still be writing.
+func (g *Group) receiveSnapshot(ctx context.Context, conn io.ReadWriteCloser, o offer, watch *stallWatch) error {
 	if o.shard != g.opts.Group {
-		v := failed(fmt.Errorf("a snapshot of shard %d came to shard %d", o.shard, g.opts.Group))
+		v := failedReply(fmt.Errorf("a snapshot of shard %d came to shard %d", o.shard, g.opts.Group))
 		return v.write(conn)
 	}
-	leave, ok := g.receiving.enter(o.term, func() { _ = conn.Close() })
+	release, ok := g.receiveSlot.acquire(o.term, func() { _ = conn.Close() })
 	if !ok {
-		v := failed(errBusy)
+		v := failedReply(errInstallInProgress)
 		return v.write(conn)
 	}
-	defer leave()
-	v := g.judge(o)
-	if err := v.write(conn); err != nil || v.kind != judgedTake {
+	defer release()
+	v := g.evaluateOffer(o)
+	if err := v.write(conn); err != nil || v.kind != replySend {
 		return err
 	}
 	staged, err := g.opts.Engine.Stage(&watchedReader{conn, watch})
@@ -115,102 +118,105 @@ func (g *Group) receive(ctx context.Context, conn io.ReadWriteCloser, o offer, w
 		return err
 	}
 	if index, term := staged.At(); index != o.index || term != o.termAtIndex {
-		err := fmt.Errorf("the snapshot stands at %d of term %d, %d of term %d was offered", index, term, o.index, o.termAtIndex)
+		err := fmt.Errorf("the snapshot is at index %d, term %d, but index %d, term %d was offered", index, term, o.index, o.termAtIndex)
 		return errors.Join(err, staged.Discard())
 	}
-	watch.end() // from here on nothing depends on the sender
-	v = g.install(ctx, o, staged)
+	watch.stop() // the remaining steps do not depend on the sender
+	v = g.installSnapshot(ctx, o, staged)
 	err = staged.Discard()
-	if v.kind == judgedFailed {
+	if v.kind == replyFailed {
 		err = errors.Join(errors.New(v.reason), err)
 	}
 	return errors.Join(err, v.write(conn))
 }
 
-// watchedReader tells a watch that something has moved.
+// watchedReader reports each read as progress to a stallWatch.
 type watchedReader struct {
 	from  io.Reader
 	watch *stallWatch
 }
 
-// Read reads.
+// Read implements io.Reader.
 func (r *watchedReader) Read(b []byte) (int, error) {
 	n, err := r.from.Read(b)
-	r.watch.progress()
+	r.watch.noteProgress()
 	return n, err
 }
 
-// judge says what an offered snapshot is good for, by the term that is written down, the store and the log.
-func (g *Group) judge(o offer) judgement {
+// evaluateOffer compares an offer with the persisted term, the store and the log. The reply rejects a stale sender,
+// states that this replica already has the entries, or requests the snapshot.
+func (g *Group) evaluateOffer(o offer) offerReply {
 	term, err := stableUint64(g.opts.Stable, keyCurrentTerm)
 	if err != nil {
-		return failed(err)
+		return failedReply(err)
 	}
 	if o.term < term {
-		return judgement{kind: judgedRefuse, term: term}
+		return offerReply{kind: replyStaleTerm, term: term}
 	}
 	if durable, _, _, _, ok := g.opts.Engine.Durable(); ok && durable >= o.index {
-		return judgement{kind: judgedHave, term: o.term, index: durable}
+		return offerReply{kind: replyHave, term: o.term, index: durable}
 	}
 	var at raft.Log
 	switch err := g.opts.Log.GetLog(o.index, &at); {
 	case err == nil && at.Term == o.termAtIndex:
-		return judgement{kind: judgedHave, term: o.term, index: o.index}
+		return offerReply{kind: replyHave, term: o.term, index: o.index}
 	case err != nil && !errors.Is(err, raft.ErrLogNotFound):
-		return failed(err)
+		return failedReply(err)
 	}
-	return judgement{kind: judgedTake, term: o.term, index: o.index}
+	return offerReply{kind: replySend, term: o.term, index: o.index}
 }
 
-// install puts a staged snapshot in the place of this replica's state.
-func (g *Group) install(ctx context.Context, o offer, staged StagedCheckpoint) judgement {
-	g.swap.Lock()
-	defer g.swap.Unlock()
+// installSnapshot aborts open exports and restarts Raft, replacing the store with the staged snapshot while Raft is
+// stopped. It returns the reply for the sender.
+func (g *Group) installSnapshot(ctx context.Context, o offer, staged StagedCheckpoint) offerReply {
+	g.restartMu.Lock()
+	defer g.restartMu.Unlock()
 	if g.context.Err() != nil {
-		return failed(ErrClosed)
+		return failedReply(ErrClosed)
 	}
 	ctx, cancel := context.WithTimeout(ctx, g.opts.Timeouts.Drain)
 	defer cancel()
-	g.exports.stop()
-	var v judgement
+	g.exports.cancelAll()
+	var v offerReply
 	err := g.restart(ctx, func(old *instance) (pace *applyPacer) {
-		if v = g.replace(ctx, old, o, staged); v.kind == judgedHave {
-			pace = g.paceApplying()
+		if v = g.replaceStore(ctx, old, o, staged); v.kind == replyHave {
+			pace = g.newApplyPacer()
 		}
 		return pace
 	})
 	if err != nil {
-		return failed(err)
+		return failedReply(err)
 	}
 	return v
 }
 
-// replace is called with Raft at rest.
-func (g *Group) replace(ctx context.Context, old *instance, o offer, staged StagedCheckpoint) judgement {
-	if old.fsm.broken {
-		return failed(errors.New("this replica has stopped applying"))
+// replaceStore evaluates the offer again, persists its term, and installs the staged snapshot if it is still needed.
+// Raft must be stopped.
+func (g *Group) replaceStore(ctx context.Context, old *instance, o offer, staged StagedCheckpoint) offerReply {
+	if old.fsm.applyFailed {
+		return failedReply(errors.New("this replica has stopped applying entries"))
 	}
-	v := g.judge(o)
-	if v.kind == judgedRefuse || v.kind == judgedFailed {
+	v := g.evaluateOffer(o)
+	if v.kind == replyStaleTerm || v.kind == replyFailed {
 		return v
 	}
 	if err := g.raiseTerm(o.term); err != nil {
-		return failed(err)
+		return failedReply(err)
 	}
-	if v.kind == judgedHave {
+	if v.kind == replyHave {
 		return v
 	}
 	if err := staged.Install(ctx); err != nil {
 		if durable, _, _, _, _ := g.opts.Engine.Durable(); durable == o.index {
 			g.opts.Fatal(fmt.Errorf("shard %d: a snapshot is in the store but cannot be used: %w", g.opts.Group, err))
 		}
-		return failed(err)
+		return failedReply(err)
 	}
 	g.opts.Logger.Info("a snapshot has been installed", "shard", g.opts.Group, "index", o.index, "term", o.termAtIndex)
-	return judgement{kind: judgedHave, term: o.term, index: o.index}
+	return offerReply{kind: replyHave, term: o.term, index: o.index}
 }
 
-// raiseTerm writes a leader's term down if it is higher than this replica's.
+// raiseTerm persists term if it is higher than this replica's term.
 func (g *Group) raiseTerm(term uint64) error {
 	current, err := stableUint64(g.opts.Stable, keyCurrentTerm)
 	if err != nil || current >= term {

@@ -203,7 +203,7 @@ func sent(t testing.TB, term, index, termAtIndex uint64) (offered offer, stream 
 }
 
 // exchange speaks the sender's part with what is given, and returns all judgements.
-func exchange(t testing.TB, n *node, o offer, stream []byte) (judgements []judgement) {
+func exchange(t testing.TB, n *node, o offer, stream []byte) (judgements []offerReply) {
 	t.Helper()
 	here, there := net.Pipe()
 	served := make(chan struct{})
@@ -213,24 +213,24 @@ func exchange(t testing.TB, n *node, o offer, stream []byte) (judgements []judge
 	if err := o.write(here); err != nil {
 		t.Fatal(err)
 	}
-	v, err := readJudgement(here)
+	v, err := readOfferReply(here)
 	if err != nil {
 		t.Fatal(err)
 	}
 	judgements = append(judgements, v)
-	if v.kind != judgedTake {
+	if v.kind != replySend {
 		return judgements
 	}
 	if _, err := here.Write(stream); err != nil {
 		return judgements
 	}
-	if v, err = readJudgement(here); err == nil {
+	if v, err = readOfferReply(here); err == nil {
 		judgements = append(judgements, v)
 	}
 	return judgements
 }
 
-func kinds(judgements []judgement) (k []byte) {
+func kinds(judgements []offerReply) (k []byte) {
 	for _, v := range judgements {
 		k = append(k, v.kind)
 	}
@@ -251,7 +251,7 @@ func TestCutStreamChangesNothing(t *testing.T) {
 		if err := o.write(here); err != nil {
 			t.Fatal(err)
 		}
-		if v, err := readJudgement(here); err != nil || v.kind != judgedTake {
+		if v, err := readOfferReply(here); err != nil || v.kind != replySend {
 			t.Fatal(v, err)
 		}
 		if _, err := here.Write(stream[:at]); err != nil {
@@ -269,7 +269,7 @@ func TestCutStreamChangesNothing(t *testing.T) {
 	if !slices.Equal(n.engine.commands(), before) || firstOf(n) != first || end != last || n.group.raft() != raftBefore {
 		t.Fatal("a cut stream has changed something")
 	}
-	if got := kinds(exchange(t, n, o, stream)); !slices.Equal(got, []byte{judgedTake, judgedHave}) {
+	if got := kinds(exchange(t, n, o, stream)); !slices.Equal(got, []byte{replySend, replyHave}) {
 		t.Fatal(got)
 	}
 	if got := n.engine.commands(); len(got) != 100 || got[99] != "sent 99" || n.engine.AppliedIndex() != 50 {
@@ -288,12 +288,12 @@ func TestInstallJudgesTermAndLog(t *testing.T) {
 	}
 	for _, c := range []struct {
 		offer offer
-		want  judgement
+		want  offerReply
 	}{
-		{offer{7, term - 1, 50, 1}, judgement{kind: judgedRefuse, term: term}},
-		{offer{7, 9, 2, 8}, judgement{kind: judgedHave, term: 9, index: n.disk.index}},
-		{offer{7, 9, last, l.Term}, judgement{kind: judgedHave, term: 9, index: last}},
-		{offer{8, 9, 50, 8}, judgement{kind: judgedFailed}},
+		{offer{7, term - 1, 50, 1}, offerReply{kind: replyStaleTerm, term: term}},
+		{offer{7, 9, 2, 8}, offerReply{kind: replyHave, term: 9, index: n.disk.index}},
+		{offer{7, 9, last, l.Term}, offerReply{kind: replyHave, term: 9, index: last}},
+		{offer{8, 9, 50, 8}, offerReply{kind: replyFailed}},
 	} {
 		got := exchange(t, n, c.offer, nil)
 		if got[0].reason = ""; len(got) != 1 || got[0] != c.want {
@@ -301,13 +301,13 @@ func TestInstallJudgesTermAndLog(t *testing.T) {
 		}
 	}
 	// What was offered and what comes must be the same.
-	if got := kinds(exchange(t, n, offer{7, 9, 49, 8}, stream)); !slices.Equal(got, []byte{judgedTake}) {
+	if got := kinds(exchange(t, n, offer{7, 9, 49, 8}, stream)); !slices.Equal(got, []byte{replySend}) {
 		t.Fatal(got)
 	}
 	if n.engine.installed() > 0 {
 		t.Fatal("installed")
 	}
-	if got := kinds(exchange(t, n, o, stream)); !slices.Equal(got, []byte{judgedTake, judgedHave}) {
+	if got := kinds(exchange(t, n, o, stream)); !slices.Equal(got, []byte{replySend, replyHave}) {
 		t.Fatal(got)
 	}
 	// The leader's term is written down, the log is the stand-in alone, and Raft goes on from it.
@@ -322,7 +322,7 @@ func TestInstallJudgesTermAndLog(t *testing.T) {
 	if s.State != "Follower" || s.Term != 9 || s.LastIndex != 50 || s.Durable != 50 || len(s.Servers) != 2 {
 		t.Fatalf("%+v", s)
 	}
-	if got := exchange(t, n, o, nil); got[0].kind != judgedHave || got[0].index != 50 {
+	if got := exchange(t, n, o, nil); got[0].kind != replyHave || got[0].index != 50 {
 		t.Fatalf("%+v", got)
 	}
 }
@@ -378,7 +378,7 @@ func TestFailedInstallGoesOnAsBefore(t *testing.T) {
 	before := n.engine.commands()
 	o, stream := sent(t, 9, 50, 8)
 	got := exchange(t, n, o, stream)
-	if len(got) != 2 || got[1].kind != judgedFailed || !strings.Contains(got[1].reason, "full disk") {
+	if len(got) != 2 || got[1].kind != replyFailed || !strings.Contains(got[1].reason, "full disk") {
 		t.Fatalf("%+v", got)
 	}
 	last, _ := n.log.LastIndex()
@@ -386,7 +386,7 @@ func TestFailedInstallGoesOnAsBefore(t *testing.T) {
 		t.Fatal("a failed install has changed something")
 	}
 	n.engine.onInstall = nil
-	if got := kinds(exchange(t, n, o, stream)); !slices.Equal(got, []byte{judgedTake, judgedHave}) {
+	if got := kinds(exchange(t, n, o, stream)); !slices.Equal(got, []byte{replySend, replyHave}) {
 		t.Fatal(got)
 	}
 }
@@ -401,14 +401,14 @@ func TestHigherTermEndsAnInstall(t *testing.T) {
 	if err := o.write(here); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := readJudgement(here); err != nil {
+	if _, err := readOfferReply(here); err != nil {
 		t.Fatal(err)
 	}
-	if got := exchange(t, n, o, stream); got[0].kind != judgedFailed || got[0].reason != errBusy.Error() {
+	if got := exchange(t, n, o, stream); got[0].kind != replyFailed || got[0].reason != errInstallInProgress.Error() {
 		t.Fatalf("%+v", got)
 	}
 	o.term++
-	if got := kinds(exchange(t, n, o, stream)); !slices.Equal(got, []byte{judgedTake, judgedHave}) {
+	if got := kinds(exchange(t, n, o, stream)); !slices.Equal(got, []byte{replySend, replyHave}) {
 		t.Fatal(got)
 	}
 	<-served
@@ -425,7 +425,7 @@ func TestCloseEndsAnInstall(t *testing.T) {
 	if err := o.write(here); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := readJudgement(here); err != nil {
+	if _, err := readOfferReply(here); err != nil {
 		t.Fatal(err)
 	}
 	n.close()
@@ -453,7 +453,7 @@ func testSilentSenderIsGivenUp(t *testing.T) {
 	if err := o.write(here); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := readJudgement(here); err != nil {
+	if _, err := readOfferReply(here); err != nil {
 		t.Fatal(err)
 	}
 	<-served
@@ -461,22 +461,22 @@ func testSilentSenderIsGivenUp(t *testing.T) {
 
 func TestLogIsKeptForFollowers(t *testing.T) {
 	var p logPins
-	p.follow("b", 10)
-	p.follow("c", 20)
-	if at, ok := p.lowest(); !ok || at != 10 || !p.holds("b") || p.holds("d") {
+	p.pinFollower("b", 10)
+	p.pinFollower("c", 20)
+	if at, ok := p.lowest(); !ok || at != 10 || !p.isPinnedFor("b") || p.isPinnedFor("d") {
 		t.Fatal(at, ok)
 	}
-	p.advance("b", 500, 500+caughtUp+1)
-	p.advance("d", 1, 1)
+	p.advanceFollower("b", 500, 500+maxCaughtUpLag+1)
+	p.advanceFollower("d", 1, 1)
 	if at, _ := p.lowest(); at != 20 {
 		t.Fatal(at)
 	}
-	p.advance("c", 900, 900+caughtUp)
-	if at, ok := p.lowest(); !ok || at != 500 || p.holds("c") {
+	p.advanceFollower("c", 900, 900+maxCaughtUpLag)
+	if at, ok := p.lowest(); !ok || at != 500 || p.isPinnedFor("c") {
 		t.Fatal(at, ok)
 	}
 	x := &openCheckpoint{}
-	err := p.open(x, func() (uint64, error) {
+	err := p.pinCheckpoint(x, func() (uint64, error) {
 		if at, ok := p.lowest(); !ok || at != 0 {
 			t.Fatal("cut while a checkpoint is being pinned: ", at)
 		}
@@ -485,12 +485,12 @@ func TestLogIsKeptForFollowers(t *testing.T) {
 	if at, _ := p.lowest(); err != nil || at != 300 {
 		t.Fatal(at, err)
 	}
-	p.close(x)
-	p.forget()
-	if at, ok := p.lowest(); ok || p.holds("b") {
+	p.unpinCheckpoint(x)
+	p.unpinFollowers()
+	if at, ok := p.lowest(); ok || p.isPinnedFor("b") {
 		t.Fatal(at)
 	}
-	if err := p.open(x, func() (uint64, error) { return 0, errNoWay }); err == nil {
+	if err := p.pinCheckpoint(x, func() (uint64, error) { return 0, errNoWay }); err == nil {
 		t.Fatal("opened")
 	}
 	if at, ok := p.lowest(); ok {
@@ -522,7 +522,7 @@ func testMembersKeepSomeLog(t *testing.T) {
 		}
 	}
 	leader = leads(t, all)
-	leader.group.pins.follow("nobody", 1)
+	leader.group.pins.pinFollower("nobody", 1)
 	for i := range 50 {
 		commit(t, []*node{leader}, fmt.Sprintf("%0100d", i))
 	}
@@ -531,7 +531,7 @@ func testMembersKeepSomeLog(t *testing.T) {
 	if got := leader.disk.index - firstOf(leader); got < 18 || got > 30 || leader.group.LogKept() != 3000 {
 		t.Fatalf("%d entries are kept for one who catches up", got)
 	}
-	leader.group.pins.forget()
+	leader.group.pins.unpinFollowers()
 	if err := leader.group.CutLog(); err != nil {
 		t.Fatal(err)
 	}

@@ -12,22 +12,22 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// instance is one run of the stock library. An install needs Raft to let go of log and store, and Raft knows no other
-// way than to stop. The group then goes on with another instance, and keeps everything else.
+// instance is one run of hashicorp/raft. Installing a snapshot requires Raft to release the log and the store, which it
+// does only by shutting down. The Group then continues with a new instance and keeps all its other state.
 type instance struct {
 	raft        *raft.Raft
 	fsm         *fsm
 	checkpoints *checkpointGate
-	ready       chan struct{}   // closed once the group goes by it
-	context     context.Context // ends when the instance is about to stop
+	ready       chan struct{}   // closed once Group.running points to this instance
+	context     context.Context // cancelled when the instance is about to stop
 	cancel      context.CancelFunc
 }
 
-// start reconciles log and store and starts an instance on them. The one before has stopped; if it had failed to apply an
-// entry, this one applies nothing either. Pace, if there is one, is that of what it applies.
-func (g *Group) start(broken bool, pace *applyPacer) error {
+// startInstance reconciles the log with the store and starts a Raft instance on them. The previous instance must have
+// stopped. If applyFailed is set, the new instance applies no entries either. A non-nil pacer throttles applying.
+func (g *Group) startInstance(applyFailed bool, pacer *applyPacer) error {
 	o := &g.opts
-	lost, err := reconcile(o)
+	lossReason, err := reconcile(o)
 	if err != nil {
 		return err
 	}
@@ -35,36 +35,36 @@ func (g *Group) start(broken bool, pace *applyPacer) error {
 	if err != nil {
 		return err
 	}
-	store.ahead.limit = o.ReadAhead
-	store.along.run = g.visitors.Go
-	store.cut = g.cutLog
-	store.pace = pace
+	store.readAhead.limit = o.ReadAhead
+	store.prefetcher.spawn = g.tasks.Go
+	store.truncatePrefix = g.truncateLog
+	store.pacer = pacer
 	i := &instance{checkpoints: &checkpointGate{}, ready: make(chan struct{})}
 	if o.DiskFull != nil {
-		store.full = func() bool {
+		store.followerDiskFull = func() bool {
 			running := g.running.Load()
 			return o.DiskFull() && running != nil && running.raft.State() != raft.Leader
 		}
 	}
-	store.stored = g.gate.stored
-	store.changeRefused = func() { g.changeRefused(i) }
+	store.onStored = g.gate.noteStored
+	store.onConfigRejected = func() { g.onConfigRejected(i) }
 	i.context, i.cancel = context.WithCancel(context.Background())
-	if pace != nil {
-		pace.stopped = func() bool { return i.context.Err() != nil }
+	if pacer != nil {
+		pacer.stopped = func() bool { return i.context.Err() != nil }
 	}
-	transport := &lentTransport{sentry: g.sentry, group: g, instance: i, store: store}
+	transport := &instanceTransport{sentry: g.sentry, group: g, instance: i, store: store}
 	i.fsm = newFSM(o, g.inFlight, &g.gate, store.lastAtOpen)
-	i.fsm.landed, i.fsm.afterEntry = g.landed, o.OnApplied
-	i.fsm.broken = broken
-	i.fsm.pace = pace
+	i.fsm.onFinished, i.fsm.afterEntry = g.batchFinished, o.OnApplied
+	i.fsm.applyFailed = applyFailed
+	i.fsm.pacer = pacer
 	i.fsm.checkpoints = i.checkpoints
 
-	if err := g.recall(lost); err != nil {
+	if err := g.detectLogLoss(lossReason); err != nil {
 		i.cancel()
 		return err
 	}
 	config := o.raftConfig()
-	config.NotifyCh = g.changes
+	config.NotifyCh = g.leaderChanges
 	snapshots := &snapshotStore{engine: o.Engine, pins: &g.pins}
 	if err := bootstrap(o, config, store, snapshots); err != nil {
 		i.cancel()
@@ -76,22 +76,23 @@ func (g *Group) start(broken bool, pace *applyPacer) error {
 		return fmt.Errorf("start Raft: %w", err)
 	}
 	g.running.Store(i)
-	g.countKept()
+	g.updateRetainedBytes()
 	close(i.ready)
 	return nil
 }
 
-// stop begins to stop the instance; the answer comes when all that it did has ended. A checkpoint under way is interrupted,
-// and so are snapshots that it sends.
+// stop begins to shut the instance down, and interrupts its checkpoint and outgoing snapshots. The future resolves when
+// the shutdown is complete.
 func (i *instance) stop() raft.Future {
 	i.cancel()
-	i.checkpoints.shut()
+	i.checkpoints.close()
 	return i.raft.Shutdown()
 }
 
-// answer waits for Raft's answer, or until the group has stopped. When Raft stops, it leaves what waits for its FSM without an
-// answer. Its futures have a field for a channel that ends the wait, but Raft sets it for snapshots alone.
-func (g *Group) answer(f raft.Future) error {
+// awaitFuture waits for a Raft future, or until the group has stopped. At shutdown Raft never resolves the futures that
+// are queued for the FSM. Its futures have a ShutdownCh field that ends the wait, but Raft sets it only for snapshots,
+// so it is set here by reflection.
+func (g *Group) awaitFuture(f raft.Future) error {
 	if p := reflect.ValueOf(f); p.Kind() == reflect.Pointer {
 		if end := p.Elem().FieldByName("ShutdownCh"); end.IsValid() {
 			end.Set(reflect.ValueOf(g.stop))
@@ -100,33 +101,34 @@ func (g *Group) answer(f raft.Future) error {
 	return f.Error()
 }
 
-// awaitReady waits until the group goes by the instance, and fails if that is about to stop.
+// awaitReady waits until the instance is the group's current one. It fails if the instance is about to stop.
 func (i *instance) awaitReady() error {
 	<-i.ready
 	if i.context.Err() != nil {
-		return errHalting
+		return errInstanceStopping
 	}
 	return nil
 }
 
-// raft is the stock library's present instance. It may have stopped: then its methods say so.
+// raft returns the current Raft instance. It may have been shut down, in which case its methods report that.
 func (g *Group) raft() *raft.Raft { return g.running.Load().raft }
 
-// checkpointGate knows the checkpoint that is under way.
+// checkpointGate tracks an instance's checkpoint in progress, so that stopping the instance can interrupt it and
+// prevent new ones.
 type checkpointGate struct {
 	lock.Mutex[checkpointLock]
-	isShut  bool
+	closed  bool
 	current Checkpoint
 }
 
-var errHalting = errors.New("the shard's Raft instance is being stopped")
+var errInstanceStopping = errors.New("the shard's Raft instance is being stopped")
 
-// enter begins a checkpoint.
-func (c *checkpointGate) enter(begin func() (Checkpoint, error)) (Checkpoint, error) {
+// begin starts a checkpoint with the given function and tracks it. It fails if the gate is closed.
+func (c *checkpointGate) begin(begin func() (Checkpoint, error)) (Checkpoint, error) {
 	c.Lock()
 	defer c.Unlock()
-	if c.isShut {
-		return nil, errHalting
+	if c.closed {
+		return nil, errInstanceStopping
 	}
 	begun, err := begin()
 	if err == nil {
@@ -135,47 +137,49 @@ func (c *checkpointGate) enter(begin func() (Checkpoint, error)) (Checkpoint, er
 	return begun, err
 }
 
-// shut interrupts the checkpoint under way and lets no other begin. Interrupting one that is over does nothing.
-func (c *checkpointGate) shut() {
+// close interrupts the checkpoint in progress and rejects later ones. Interrupting a finished checkpoint has no effect.
+func (c *checkpointGate) close() {
 	c.Lock()
 	defer c.Unlock()
-	c.isShut = true
+	c.closed = true
 	if c.current != nil {
 		c.current.Interrupt()
 	}
 }
 
-func (c *checkpointGate) closed() bool {
+func (c *checkpointGate) isClosed() bool {
 	c.Lock()
 	defer c.Unlock()
-	return c.isShut
+	return c.closed
 }
 
-// lentTransport is the sentry as one instance has it. It sends snapshots our way (snapshot_send.go), and sees how far a follower has
-// come that was sent one.
-type lentTransport struct {
+// instanceTransport is the transport of one Raft instance. It wraps the group's sentry, sends snapshots with Larder's
+// own protocol (snapshot_send.go), and tracks the progress of followers that catch up after one.
+type instanceTransport struct {
 	*sentry
 	group    *Group
 	instance *instance
 	store    *logStore
 }
 
-// SetHeartbeatHandler is what Raft does last before it begins to run: from here on it needs whole entries.
-func (t *lentTransport) SetHeartbeatHandler(handle func(raft.RPC)) {
-	t.store.ahead.running.Store(true)
+// SetHeartbeatHandler also enables full reads of log entries. Raft calls it after its startup scan of the log, just
+// before it starts running.
+func (t *instanceTransport) SetHeartbeatHandler(handle func(raft.RPC)) {
+	t.store.readAhead.running.Store(true)
 	t.sentry.SetHeartbeatHandler(handle)
 }
 
-// RequestVote asks for a vote, once the group goes by the instance: which votes count depends on the members.
-func (t *lentTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, q *raft.RequestVoteRequest, a *raft.RequestVoteResponse) error {
+// RequestVote waits until the instance is current and then requests a vote. The wait is needed because counting votes
+// depends on the instance's configuration.
+func (t *instanceTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, q *raft.RequestVoteRequest, a *raft.RequestVoteResponse) error {
 	if err := t.instance.awaitReady(); err != nil {
 		return err
 	}
 	return t.sentry.RequestVote(id, to, q, a)
 }
 
-// RequestPreVote does the same for a pre-vote.
-func (t *lentTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, q *raft.RequestPreVoteRequest,
+// RequestPreVote is like RequestVote for a pre-vote.
+func (t *instanceTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, q *raft.RequestPreVoteRequest,
 	a *raft.RequestPreVoteResponse) error {
 	if err := t.instance.awaitReady(); err != nil {
 		return err
@@ -183,50 +187,51 @@ func (t *lentTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, 
 	return t.sentry.RequestPreVote(id, to, q, a)
 }
 
-// AppendEntries notes what a follower has that the log is kept for. Where entries do not arrive, it returns when there is
-// something to be had from trying again.
-func (t *lentTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest,
+// AppendEntries sends a request, in parts if it is large, and advances the follower's log pin. If a request other than
+// a heartbeat fails, it delays the error until the follower is reachable again (net_reach.go). It may also delay after
+// sending to a learner (net_gather.go).
+func (t *instanceTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest,
 	a *raft.AppendEntriesResponse) error {
 	<-t.instance.ready
-	answered := t.group.reach.next(id)
-	since := t.proof.now()
-	err := sendParts(q, a, func() bool { return t.instance.context.Err() == nil && t.proof.now()-since < partsTime },
+	answered := t.group.reachability.nextResponse(id)
+	since := t.confirmer.now()
+	err := sendParts(q, a, func() bool { return t.instance.context.Err() == nil && t.confirmer.now()-since < maxPartsDuration },
 		func(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error {
 			return t.sentry.AppendEntries(id, to, q, a)
 		})
 	if err == nil {
-		t.group.reach.answers(id)
-	} else if q.PrevLogEntry > 0 || len(q.Entries) > 0 { // it is no heartbeat
-		t.instance.hold(answered)
+		t.group.reachability.noteResponse(id)
+	} else if q.PrevLogEntry > 0 || len(q.Entries) > 0 { // not a heartbeat
+		t.instance.awaitReachable(answered)
 	}
 	if err == nil && a.Success && q.PrevLogEntry+uint64(len(q.Entries)) > 0 {
-		t.group.pins.advance(id, q.PrevLogEntry+uint64(len(q.Entries)), q.LeaderCommitIndex)
+		t.group.pins.advanceFollower(id, q.PrevLogEntry+uint64(len(q.Entries)), q.LeaderCommitIndex)
 	}
 	if err == nil {
-		t.gather(id, q)
+		t.delayLearner(id, q)
 	}
 	return err
 }
 
-// AppendEntriesPipeline is refused while the log is kept for the follower. The answers of a pipeline would have to pass
-// through another goroutine to be seen, for as long as it lasts.
-func (t *lentTransport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress) (raft.AppendPipeline, error) {
-	if t.group.pins.holds(id) {
+// AppendEntriesPipeline opens a pipeline, unless the log is pinned for the follower. Only AppendEntries advances the
+// pin: observing pipelined responses would take an extra goroutine for the pipeline's lifetime.
+func (t *instanceTransport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress) (raft.AppendPipeline, error) {
+	if t.group.pins.isPinnedFor(id) {
 		return nil, raft.ErrPipelineReplicationNotSupported
 	}
 	p, err := t.sentry.AppendEntriesPipeline(id, to)
 	if err != nil {
 		return nil, err
 	}
-	return gatheringPipeline{p, t, id}, nil
+	return delayingPipeline{p, t, id}, nil
 }
 
-// InstallSnapshot sends the follower what was opened.
-func (t *lentTransport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, q *raft.InstallSnapshotRequest,
+// InstallSnapshot sends the follower the checkpoint that snapshotStore.Open returned.
+func (t *instanceTransport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, q *raft.InstallSnapshotRequest,
 	a *raft.InstallSnapshotResponse, opened io.Reader) error {
 	x, ok := opened.(*openCheckpoint)
 	if !ok {
-		return fmt.Errorf("a %T is no checkpoint of this shard", opened)
+		return fmt.Errorf("a %T is not a checkpoint of this shard", opened)
 	}
-	return t.group.send(t.instance, id, to, q, a, x)
+	return t.group.sendSnapshot(t.instance, id, to, q, a, x)
 }

@@ -7,22 +7,23 @@ import (
 	"io"
 )
 
-// The protocol between sender and receiver of a snapshot, on a connection of its own; integers are little-endian.
+// The snapshot protocol runs on its own connection. Sizes are in bytes, and integers are little-endian.
 //
-//	sender    offer     version 1 byte, 1; shard 4, term 8 (the sender's), index 8, index's term 8
-//	receiver  judgement   kind 1, term 8, index 8, text: length 2, bytes
-//	sender    snapshot  package snapshot, if the judgement is take
-//	receiver  judgement
+//	sender    offer     version (1) = 1, shard (4), sender's term (8), index (8), term at index (8)
+//	receiver  reply     kind (1), term (8), index (8), reason length (2), reason
+//	sender    snapshot  in the format of package snapshot; only after replySend
+//	receiver  reply     the result of the install
 //
-// Both close the connection at any error: then nothing has changed, or all of it has and the next offer is answered with have.
+// Either side closes the connection on any error. The snapshot is then either not installed at all, or fully installed,
+// in which case the next offer gets replyHave.
 
 const (
-	offerVersion = 1
-	offerSize    = 1 + 4 + 8 + 8 + 8
-	maxReason    = 1 << 10
+	offerVersion   = 1
+	offerSize      = 1 + 4 + 8 + 8 + 8
+	maxReasonBytes = 1 << 10
 )
 
-// offer is what a leader could send.
+// offer describes the snapshot that a leader proposes to send.
 type offer struct {
 	shard       uint32
 	term        uint64 // the leader's
@@ -55,26 +56,26 @@ func readOffer(r io.Reader) (o offer, err error) {
 	return o, nil
 }
 
-// Kinds of judgements.
+// Kinds of offerReply.
 const (
-	judgedTake   = 1 // send it
-	judgedHave   = 2 // everything up to index is here
-	judgedRefuse = 3 // the sender's term is over: term
-	judgedFailed = 4 // try again later: reason
+	replySend      = 1 // send the snapshot
+	replyHave      = 2 // the receiver has everything up to index
+	replyStaleTerm = 3 // the sender's term is stale; see term
+	replyFailed    = 4 // try again later; see reason
 )
 
-// judgement is a receiver's answer.
-type judgement struct {
+// offerReply is the receiver's reply to an offer or a snapshot.
+type offerReply struct {
 	kind   byte
 	term   uint64 // the receiver's
-	index  uint64 // for have: it holds the leader's log up to here
+	index  uint64 // for replyHave: the receiver matches the leader's log up to this index
 	reason string
 }
 
-func failed(err error) judgement { return judgement{kind: judgedFailed, reason: err.Error()} }
+func failedReply(err error) offerReply { return offerReply{kind: replyFailed, reason: err.Error()} }
 
-func (v *judgement) write(w io.Writer) error {
-	reason := v.reason[:min(len(v.reason), maxReason)]
+func (v *offerReply) write(w io.Writer) error {
+	reason := v.reason[:min(len(v.reason), maxReasonBytes)]
 	b := []byte{v.kind}
 	b = binary.LittleEndian.AppendUint64(b, v.term)
 	b = binary.LittleEndian.AppendUint64(b, v.index)
@@ -83,18 +84,18 @@ func (v *judgement) write(w io.Writer) error {
 	return err
 }
 
-func readJudgement(r io.Reader) (v judgement, err error) {
+func readOfferReply(r io.Reader) (v offerReply, err error) {
 	var b [1 + 8 + 8 + 2]byte
 	if _, err := io.ReadFull(r, b[:]); err != nil {
 		return v, err
 	}
 	reason := make([]byte, binary.LittleEndian.Uint16(b[17:]))
-	if len(reason) > maxReason {
-		return v, errors.New("a judgement on a snapshot gives too long a reason")
+	if len(reason) > maxReasonBytes {
+		return v, errors.New("the reason in a snapshot reply is too long")
 	}
 	if _, err := io.ReadFull(r, reason); err != nil {
 		return v, err
 	}
-	v = judgement{kind: b[0], term: binary.LittleEndian.Uint64(b[1:]), index: binary.LittleEndian.Uint64(b[9:]), reason: string(reason)}
+	v = offerReply{kind: b[0], term: binary.LittleEndian.Uint64(b[1:]), index: binary.LittleEndian.Uint64(b[9:]), reason: string(reason)}
 	return v, nil
 }

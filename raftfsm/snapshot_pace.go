@@ -5,124 +5,130 @@ import (
 	"time"
 )
 
-// To catch up, a follower needs long work beside clients, on machines whose cores may all be busy. The leader reads, packs and sends a
-// snapshot, which the follower unpacks and writes. Then the entries after it bring nearly all of the store into the follower's memory,
-// as they touch it. Up to a point it is not urgent. So it is done in steps of about a millisecond or less: a frame of the snapshot, or
-// a slot that an entry's key is in. After each step comes a rest, several times as long as the step took. Other work has the core
-// meanwhile, and the disk sees no bursts. The receiver of a snapshot is paced by its sender.
+// Catching up a follower is long-running work that competes with clients for CPUs. The leader reads, compresses and
+// sends a snapshot, and the follower decompresses and writes it. The entries after the snapshot then load nearly the
+// whole store into the follower's memory as they touch it. This work is rarely urgent, so it is done in steps of at
+// most about a millisecond: one frame of the snapshot, or one slot that an entry touches. After each step the worker
+// sleeps several times as long as the step took, which frees the CPU and smooths disk I/O. The sender's pace also
+// throttles the receiver.
 //
-// Rests end where the group would pay for them. A snapshot never comes at less than leastRate for them. It comes as fast as
-// it can once the log that is kept for the follower has used up a quarter of what may be kept. Under a load that fills the
-// log faster than rests allow for, the follower has the other three quarters to recover in. A follower rests for
-// longestRests after an install, and not at all once it leads or is to stop.
+// Throttling stops where it would harm the group. It never slows a snapshot below minSnapshotRate. A snapshot is sent
+// at full speed once the log retained for the follower reaches a quarter of its limit, which leaves the other three
+// quarters for catching up under heavy load. A follower throttles applying for at most maxApplyThrottle after an
+// install, and not at all once it leads or is stopping.
 const (
-	restTimes    = 4                     // times what a step took
-	shortestRest = time.Millisecond      // shorter ones are put together
-	longestRest  = 20 * time.Millisecond // after one step
-	leastRate    = 12 << 20              // bytes of a snapshot a second
-	hurryPart    = 4                     // of what may be kept of the log
-	hurryLook    = 1 << 20               // bytes of a snapshot between looks at the log
-	longestRests = 30 * time.Second      // after an install
+	sleepFactor       = 4                     // sleep time as a multiple of a step's duration
+	minSleep          = time.Millisecond      // shorter sleeps are accumulated
+	maxSleep          = 20 * time.Millisecond // per step
+	minSnapshotRate   = 12 << 20              // bytes per second
+	urgentDivisor     = 4                     // throttling stops when the retained log exceeds PinBytes divided by this
+	urgencyCheckBytes = 1 << 20               // snapshot bytes between checks of the retained log
+	maxApplyThrottle  = 30 * time.Second      // after an install
 )
 
-// pacer rests after steps of work.
+// pacer throttles work by sleeping between its steps.
 type pacer struct {
-	now   func() time.Duration
-	sleep func(time.Duration)
-	begun time.Duration // the step under way
-	owed  time.Duration // rest that is due; below 0: it overslept
+	now       func() time.Duration
+	sleep     func(time.Duration)
+	stepStart time.Duration // start time of the current step
+	sleepDebt time.Duration // accumulated sleep time; negative after oversleeping
 }
 
-// begin begins the first step.
-func (p *pacer) begin() { p.begun = p.now() }
+// begin marks the start of a step.
+func (p *pacer) begin() { p.stepStart = p.now() }
 
-// rest ends a step, of which only the first part was work, rests for no longer than most, and begins the next one.
-func (p *pacer) rest(work, most time.Duration) {
-	p.owed += max(0, min(restTimes*work, most))
-	p.begun = p.now()
-	if p.owed < shortestRest {
+// throttle ends a step that did the given amount of work and starts the next. It adds sleepFactor times work, but at
+// most limit, to the sleep debt, and sleeps once the debt reaches minSleep.
+func (p *pacer) throttle(work, limit time.Duration) {
+	p.sleepDebt += max(0, min(sleepFactor*work, limit))
+	p.stepStart = p.now()
+	if p.sleepDebt < minSleep {
 		return
 	}
-	p.sleep(p.owed)
+	p.sleep(p.sleepDebt)
 	woken := p.now()
-	p.owed = max(p.owed-(woken-p.begun), -longestRest)
-	p.begun = woken
+	p.sleepDebt = max(p.sleepDebt-(woken-p.stepStart), -maxSleep)
+	p.stepStart = woken
 }
 
-// sendPacer rests after the frames of a snapshot.
+// sendPacer throttles the frames of a snapshot.
 type sendPacer struct {
 	pacer
-	hurry   func() bool // the log grows too long for the follower
-	hurries bool
-	looked  int // bytes since hurry was asked
+	checkUrgent func() bool // reports whether the log retained for the follower is growing too large
+	// the latest result of checkUrgent
+	urgent         bool
+	uncheckedBytes int // bytes written since checkUrgent was called
 }
 
-// frame writes a frame whose making was the step under way. The time of the write does not count as work, since it depends on the
-// follower.
-func (p *sendPacer) frame(b []byte, write func([]byte) (int, error)) (int, error) {
-	work := p.now() - p.begun
+// writeFrame writes a frame and then throttles in proportion to the time it took to produce the frame. The write itself
+// does not count as work, because its duration depends on the receiver.
+func (p *sendPacer) writeFrame(b []byte, write func([]byte) (int, error)) (int, error) {
+	work := p.now() - p.stepStart
 	n, err := write(b)
-	if p.looked += n; p.looked >= hurryLook {
-		p.looked, p.hurries = 0, p.hurry()
+	if p.uncheckedBytes += n; p.uncheckedBytes >= urgencyCheckBytes {
+		p.uncheckedBytes, p.urgent = 0, p.checkUrgent()
 	}
-	if err != nil || p.hurries {
+	if err != nil || p.urgent {
 		p.begin()
 		return n, err
 	}
-	took := p.now() - p.begun
-	p.rest(work, min(time.Duration(n)*time.Second/leastRate-took, longestRest))
+	took := p.now() - p.stepStart
+	p.throttle(work, min(time.Duration(n)*time.Second/minSnapshotRate-took, maxSleep))
 	return n, nil
 }
 
-// applyPacer rests after each step of applying entries, on a follower, after a snapshot that it has installed.
+// applyPacer throttles applying entries on a follower that has just installed a snapshot.
 type applyPacer struct {
 	pacer
-	leads   func() bool
-	stopped func() bool // what applies is to stop
-	until   time.Duration
-	over    atomic.Bool
+	isLeader func() bool
+	stopped  func() bool // reports whether the Raft instance is stopping
+	// when throttling ends
+	deadline time.Duration
+	finished atomic.Bool
 }
 
-// paced says whether entries are applied with rests. Then nothing is fetched ahead for them: those fetches would run side by
-// side, and as fast as entries arrive.
-func (p *applyPacer) paced() bool { return p != nil && !p.over.Load() }
+// isActive reports whether applying is throttled; p may be nil. Keys are not prefetched while it is, because prefetches
+// would run concurrently and as fast as entries arrive.
+func (p *applyPacer) isActive() bool { return p != nil && !p.finished.Load() }
 
-// apply applies one entry, in steps.
+// apply calls do, which applies one entry and may call step, and then throttles.
 func (p *applyPacer) apply(do func()) {
 	p.begin()
 	do()
 	p.step()
 }
 
-// step ends a step.
+// step ends a step and throttles. It ends throttling for good once the deadline has passed, or the replica leads or is
+// stopping.
 func (p *applyPacer) step() {
 	now := p.now()
-	if !p.paced() || now >= p.until || p.leads() || p.stopped() {
-		p.over.Store(true)
+	if !p.isActive() || now >= p.deadline || p.isLeader() || p.stopped() {
+		p.finished.Store(true)
 		return
 	}
-	p.rest(now-p.begun, longestRest)
+	p.throttle(now-p.stepStart, maxSleep)
 }
 
-// newPacer returns a pacer by the node's clock.
+// newPacer returns a pacer that uses Options.Uptime.
 func (g *Group) newPacer() pacer { return pacer{now: g.opts.Uptime, sleep: time.Sleep} }
 
-// paceSending returns the pacer of a snapshot at an index.
-func (g *Group) paceSending(index uint64) *sendPacer {
-	p := &sendPacer{pacer: g.newPacer(), hurry: func() bool { return g.mustHurry(index) }}
+// newSendPacer returns a pacer for sending the snapshot at index.
+func (g *Group) newSendPacer(index uint64) *sendPacer {
+	p := &sendPacer{pacer: g.newPacer(), checkUrgent: func() bool { return g.isCatchUpUrgent(index) }}
 	p.begin()
 	return p
 }
 
-// mustHurry says whether so much of the log is kept for a follower that has everything up to index that it may soon be too much.
-func (g *Group) mustHurry(index uint64) bool {
+// isCatchUpUrgent reports whether the log after index exceeds a quarter of Options.PinBytes, so that a follower at
+// index risks losing entries that it needs.
+func (g *Group) isCatchUpUrgent(index uint64) bool {
 	last, err := g.opts.Log.LastIndex()
-	return err != nil || g.opts.Log.Behind(last, g.opts.PinBytes/hurryPart) > index
+	return err != nil || g.opts.Log.Behind(last, g.opts.PinBytes/urgentDivisor) > index
 }
 
-// paceApplying returns the pacer of what is applied after an install.
-func (g *Group) paceApplying() *applyPacer {
-	p := &applyPacer{pacer: g.newPacer(), leads: func() bool { _, leads := g.leads(); return leads }}
-	p.until = p.now() + longestRests
+// newApplyPacer returns a pacer for the entries applied after a snapshot install.
+func (g *Group) newApplyPacer() *applyPacer {
+	p := &applyPacer{pacer: g.newPacer(), isLeader: func() bool { _, leads := g.leadingTerm(); return leads }}
+	p.deadline = p.now() + maxApplyThrottle
 	return p
 }

@@ -10,25 +10,26 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A follower that needs entries which the log has no more is sent the store's last checkpoint. The stock library notices
-// (sendLatestSnapshot), opens a checkpoint through SnapshotStore.Open, and calls the transport, on the goroutine that replicates to
-// that follower. Open pins the present checkpoint, and the log after it; the transport's call carries it over a connection of our own.
-// When it returns, the library goes on after the index that SnapshotStore.Open told it.
+// A follower that needs entries which the log no longer has is sent the store's last checkpoint. Raft detects this
+// (sendLatestSnapshot), and calls SnapshotStore.Open and then Transport.InstallSnapshot on the follower's replication
+// goroutine. Open pins the checkpoint and the log after it, and InstallSnapshot sends the checkpoint over a separate
+// connection. Raft then resumes replication after the index in the metadata that Open returned.
 
-// SnapshotDialer connects to a replica of this group, where ServeSnapshot has the other end. If ctx ends, it returns.
+// SnapshotDialer connects to another replica of the group, which passes its end of the connection to ServeSnapshot. It
+// must return when ctx ends.
 type SnapshotDialer func(ctx context.Context, id raft.ServerID, address raft.ServerAddress) (io.ReadWriteCloser, error)
 
-// openCheckpoint is a checkpoint that is held for one follower.
+// openCheckpoint is a checkpoint that is pinned for sending to one follower.
 type openCheckpoint struct {
 	pinned PinnedCheckpoint
-	meta   *raft.SnapshotMeta // Raft's: read again when the call has returned
+	meta   *raft.SnapshotMeta // shared with Raft, which reads it again after InstallSnapshot returns
 	pins   *logPins
 }
 
-// Open pins the last checkpoint, whatever id says, and the log after it.
+// Open pins the last checkpoint and the log after it. It ignores the requested ID.
 func (s *snapshotStore) Open(string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	x := &openCheckpoint{pins: s.pins}
-	err := s.pins.open(x, func() (_ uint64, err error) {
+	err := s.pins.pinCheckpoint(x, func() (_ uint64, err error) {
 		if x.pinned, err = s.engine.PinCheckpoint(); err != nil {
 			return 0, err
 		}
@@ -44,50 +45,50 @@ func (s *snapshotStore) Open(string) (*raft.SnapshotMeta, io.ReadCloser, error) 
 	return x.meta, x, nil
 }
 
-// Read is not how a checkpoint travels.
+// Read always fails. It exists only because SnapshotStore.Open must return an io.ReadCloser.
 func (x *openCheckpoint) Read([]byte) (int, error) {
 	return 0, errors.New("a checkpoint is not read through Raft's snapshot store")
 }
 
-// Close lets checkpoint and log go.
+// Close unpins the checkpoint and the log.
 func (x *openCheckpoint) Close() error {
-	x.pins.close(x)
+	x.pins.unpinCheckpoint(x)
 	return x.pinned.Close()
 }
 
-// errDeposed says that a snapshot is not sent on because this node leads no more.
-var errDeposed = errors.New("this node does not lead the shard any more")
+// errDeposed aborts a snapshot transfer when this node loses leadership.
+var errDeposed = errors.New("this node no longer leads the shard")
 
-// send brings a checkpoint to a follower and waits until it is installed there, in the manner of the stock transport's
-// InstallSnapshot.
-func (g *Group) send(i *instance, id raft.ServerID, to raft.ServerAddress, q *raft.InstallSnapshotRequest,
+// sendSnapshot sends a checkpoint to a follower, waits until it is installed, and fills in the response as
+// Transport.InstallSnapshot would.
+func (g *Group) sendSnapshot(i *instance, id raft.ServerID, to raft.ServerAddress, q *raft.InstallSnapshotRequest,
 	a *raft.InstallSnapshotResponse, x *openCheckpoint) error {
 	if g.opts.DialSnapshot == nil {
 		return errors.New("this node cannot send snapshots")
 	}
 	log := g.opts.Logger.With("shard", g.opts.Group, "follower", id, "index", x.meta.Index)
 	log.Info("the follower needs a snapshot")
-	defer g.pins.send(id)()
+	defer g.pins.beginSend(id)()
 	ctx, cancel := context.WithCancelCause(i.context)
 	defer cancel(nil)
 	watch := newStallWatch(g.opts.Timeouts.Stall, cancel)
-	defer watch.end()
+	defer watch.stop()
 	conn, err := g.opts.DialSnapshot(ctx, id, to)
 	if err != nil {
 		return fmt.Errorf("reach the follower: %w", err)
 	}
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	defer conn.Close()
-	w := &leadersWriter{to: conn, watch: watch, pace: g.paceSending(x.meta.Index), leads: func() bool {
+	w := &snapshotWriter{to: conn, watch: watch, pacer: g.newSendPacer(x.meta.Index), isLeader: func() bool {
 		return i.raft.State() == raft.Leader && i.raft.CurrentTerm() == q.Term
 	}}
 	o := offer{shard: g.opts.Group, term: q.Term, index: x.meta.Index, termAtIndex: x.meta.Term}
-	v, err := g.deliver(conn, w, o, x)
+	v, err := g.runSendProtocol(conn, w, o, x)
 	if cause := context.Cause(ctx); err != nil && cause != nil {
 		err = errors.Join(cause, err)
 	}
 	if err == nil {
-		err = g.settle(v, q, a, x, id)
+		err = g.handleOfferReply(v, q, a, x, id)
 	}
 	if err != nil {
 		log.Warn("the snapshot was not installed", "error", err)
@@ -97,78 +98,80 @@ func (g *Group) send(i *instance, id raft.ServerID, to raft.ServerAddress, q *ra
 	return nil
 }
 
-// deliver speaks the sender's part and returns the last judgement.
-func (g *Group) deliver(conn io.Reader, w *leadersWriter, o offer, x *openCheckpoint) (v judgement, err error) {
+// runSendProtocol sends the offer and, if the follower requests it, the snapshot. It returns the follower's last reply.
+func (g *Group) runSendProtocol(conn io.Reader, w *snapshotWriter, o offer, x *openCheckpoint) (v offerReply, err error) {
 	if err := o.write(w); err != nil {
 		return v, fmt.Errorf("offer a snapshot: %w", err)
 	}
-	if v, err = readJudgement(conn); err != nil || v.kind != judgedTake {
+	if v, err = readOfferReply(conn); err != nil || v.kind != replySend {
 		return v, err
 	}
-	w.pace.begin()
+	w.pacer.begin()
 	if err := x.pinned.Write(w); err != nil {
 		return v, fmt.Errorf("send a snapshot: %w", err)
 	}
-	w.watch.progress()
-	if v, err = readJudgement(conn); err == nil && v.kind == judgedTake {
+	w.watch.noteProgress()
+	if v, err = readOfferReply(conn); err == nil && v.kind == replySend {
 		err = errors.New("the follower asks for the snapshot twice")
 	}
 	return v, err
 }
 
-// settle tells Raft what has become of it.
-func (g *Group) settle(v judgement, q *raft.InstallSnapshotRequest, a *raft.InstallSnapshotResponse, x *openCheckpoint,
+// handleOfferReply translates the follower's last reply into Raft's response or an error. On success it pins the log
+// for the follower.
+func (g *Group) handleOfferReply(v offerReply, q *raft.InstallSnapshotRequest, a *raft.InstallSnapshotResponse, x *openCheckpoint,
 	id raft.ServerID) error {
 	a.Term = max(q.Term, v.term)
 	switch v.kind {
-	case judgedHave:
-		// The follower may be further, by a checkpoint of its own, and its log may begin there: Raft has to go on from that.
+	case replyHave:
+		// The follower's own checkpoint may be newer, and its log may begin there, so Raft must continue from that
+		// index.
 		if v.index > x.meta.Index && v.index <= g.raft().LastIndex() {
 			x.meta.Index = v.index
 		}
 		a.Success = a.Term == q.Term
-		g.pins.follow(id, x.meta.Index)
+		g.pins.pinFollower(id, x.meta.Index)
 		return nil
-	case judgedRefuse:
+	case replyStaleTerm:
 		if v.term > q.Term {
 			return nil
 		}
 		return fmt.Errorf("the follower refused term %d in term %d", q.Term, v.term)
-	case judgedFailed:
+	case replyFailed:
 		return fmt.Errorf("the follower could not install it: %s", v.reason)
 	}
-	return fmt.Errorf("the follower answered with %d", v.kind)
+	return fmt.Errorf("the follower sent a reply of unknown kind %d", v.kind)
 }
 
-// leadersWriter fails when this node no longer leads, and rests after each write.
-type leadersWriter struct {
-	to    io.Writer
-	watch *stallWatch
-	pace  *sendPacer
-	leads func() bool
+// snapshotWriter is a throttled writer that fails once this node no longer leads.
+type snapshotWriter struct {
+	to       io.Writer
+	watch    *stallWatch
+	pacer    *sendPacer
+	isLeader func() bool
 }
 
-// Write writes, and tells the watch.
-func (w *leadersWriter) Write(b []byte) (int, error) {
-	if !w.leads() {
+// Write writes one frame, throttles, and reports progress to the stallWatch.
+func (w *snapshotWriter) Write(b []byte) (int, error) {
+	if !w.isLeader() {
 		return 0, errDeposed
 	}
-	n, err := w.pace.frame(b, w.to.Write)
-	w.watch.progress()
+	n, err := w.pacer.writeFrame(b, w.to.Write)
+	w.watch.noteProgress()
 	return n, err
 }
 
-// stallWatch cancels when nothing moves for too long.
+// stallWatch cancels a context when no progress is reported within a timeout.
 type stallWatch struct {
-	timer *time.Timer
-	after time.Duration
+	timer   *time.Timer
+	timeout time.Duration
 }
 
-func newStallWatch(after time.Duration, cancel context.CancelCauseFunc) *stallWatch {
-	return &stallWatch{after: after, timer: time.AfterFunc(after, func() {
-		cancel(fmt.Errorf("nothing has moved for %v", after))
+func newStallWatch(timeout time.Duration, cancel context.CancelCauseFunc) *stallWatch {
+	return &stallWatch{timeout: timeout, timer: time.AfterFunc(timeout, func() {
+		cancel(fmt.Errorf("no progress for %v", timeout))
 	})}
 }
 
-func (w *stallWatch) progress() { w.timer.Reset(w.after) }
-func (w *stallWatch) end()      { w.timer.Stop() }
+func (w *stallWatch) noteProgress() { w.timer.Reset(w.timeout) }
+func (w *stallWatch) stop()         { w.timer.Stop() }

@@ -9,39 +9,42 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// A voter that may have forgotten something (vote_memory.go) still says how it would vote, and says that it may have. Such a vote
-// counts only if every voter gives one, and so do all votes for a candidate that may itself have forgotten something. Then
-// no voter's log is longer than the candidate's, and what any of them still has is not lost. So after a loss of power that
-// hit a whole group, the longest log wins, once all voters are there. An ordinary majority does not wait for the others.
+// A voter that may have lost entries (vote_memory.go) still responds to vote requests, but marks its response as
+// suspect. A suspect vote counts only if all voters grant their votes, and the same holds for every vote for a suspect
+// candidate. In a unanimous election no voter's log is ahead of the candidate's, so no surviving entry is lost. After a
+// power loss that hits the whole group, the longest log therefore wins once all voters are back. A majority of ordinary
+// votes does not wait for the other voters.
 
-// doubtMark in the header of an answer says that the voter may have forgotten something.
-var doubtMark = []byte{0, 'd'}
+// suspectMarker, in the Addr field of a vote response, indicates that the voter may have lost entries.
+var suspectMarker = []byte{0, 'd'}
 
-func isDoubtful(h raft.RPCHeader) bool { return bytes.Equal(h.Addr, doubtMark) }
+func isSuspect(h raft.RPCHeader) bool { return bytes.Equal(h.Addr, suspectMarker) }
 
-// markDoubtful marks the answer to a vote's request.
-func markDoubtful(answer any) any {
-	switch a := answer.(type) {
+// markSuspect returns a copy of a vote or pre-vote response that carries suspectMarker. Other values are returned
+// unchanged.
+func markSuspect(response any) any {
+	switch a := response.(type) {
 	case *raft.RequestVoteResponse:
 		m := *a
-		m.Addr = doubtMark
+		m.Addr = suspectMarker
 		return &m
 	case *raft.RequestPreVoteResponse:
 		m := *a
-		m.Addr = doubtMark
+		m.Addr = suspectMarker
 		return &m
 	}
-	return answer
+	return response
 }
 
-// ballots are a candidate's present round of pre-votes and its present round of votes.
+// ballots tracks a candidate's current round of pre-votes and its current round of votes.
 type ballots struct {
-	others func() int // voters beside this replica
-	// wait bounds how long a vote that is given waits for the others.
-	wait time.Duration
-	stop <-chan struct{}
-	// won is told when votes count because everybody has given one.
-	won func()
+	otherVoters func() int // returns the number of voters other than this replica
+	// timeout limits how long a suspect vote waits for the other votes.
+	timeout time.Duration
+	stop    <-chan struct{}
+	// onUnanimous is called once per round in which suspect votes, not pre-votes, count because the election is
+	// unanimous.
+	onUnanimous func()
 
 	mu struct {
 		lock.Leaf
@@ -49,19 +52,21 @@ type ballots struct {
 	}
 }
 
-// ballot is one round.
+// ballot is one round of votes or pre-votes.
 type ballot struct {
-	term    uint64
-	asked   map[raft.ServerID]bool
-	missing int           // votes that have not been given
-	decided chan struct{} // closed when they all have, or one was refused
-	all     bool          // they all have
-	told    bool
+	term      uint64
+	asked     map[raft.ServerID]bool
+	missing   int           // votes not granted yet
+	decided   chan struct{} // closed once all votes are granted, one is refused, or a new round begins
+	unanimous bool          // all votes were granted
+	// onUnanimous was called
+	reported bool
 }
 
-// join has a voter be asked in the present round, or in a new one.
+// join records that a voter is being asked, and returns the round to which the request belongs. It replaces *round with
+// a new round if the term differs or the voter was already asked.
 func (b *ballots) join(round **ballot, term uint64, id raft.ServerID) *ballot {
-	others := b.others()
+	others := b.otherVoters()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	r := *round
@@ -76,17 +81,19 @@ func (b *ballots) join(round **ballot, term uint64, id raft.ServerID) *ballot {
 	return r
 }
 
-func (r *ballot) decideLocked(all bool) {
+// decideLocked sets the outcome of the round, unless it is already decided.
+func (r *ballot) decideLocked(unanimous bool) {
 	select {
 	case <-r.decided:
 	default:
-		r.all = all
+		r.unanimous = unanimous
 		close(r.decided)
 	}
 }
 
-// settle says whether a vote counts. One that does only if all are given waits for them.
-func (b *ballots) settle(r *ballot, granted, doubtful bool) bool {
+// recordVote records a response and reports whether the vote counts. A granted suspect vote counts only in a unanimous
+// election, so the call then blocks until the round is decided or times out.
+func (b *ballots) recordVote(r *ballot, granted, suspect bool) bool {
 	b.mu.Lock()
 	if !granted {
 		r.decideLocked(false)
@@ -94,10 +101,10 @@ func (b *ballots) settle(r *ballot, granted, doubtful bool) bool {
 		r.decideLocked(true)
 	}
 	b.mu.Unlock()
-	if !granted || !doubtful {
+	if !granted || !suspect {
 		return granted
 	}
-	late := time.NewTimer(b.wait)
+	late := time.NewTimer(b.timeout)
 	defer late.Stop()
 	select {
 	case <-r.decided:
@@ -108,9 +115,9 @@ func (b *ballots) settle(r *ballot, granted, doubtful bool) bool {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if r.all && r == b.mu.votes && !r.told {
-		r.told = true
-		b.won()
+	if r.unanimous && r == b.mu.votes && !r.reported {
+		r.reported = true
+		b.onUnanimous()
 	}
-	return r.all
+	return r.unanimous
 }

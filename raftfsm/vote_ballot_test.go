@@ -23,11 +23,11 @@ func TestDoubtfulVotesCountOnlyTogether(t *testing.T) {
 		"one refuses, some know what they have": {[]vote{yes, perhaps, yes, no}, 2, false},
 	} {
 		won := 0
-		b := &ballots{others: func() int { return len(c.votes) }, wait: time.Hour, stop: stop, won: func() { won++ }}
+		b := &ballots{otherVoters: func() int { return len(c.votes) }, timeout: time.Hour, stop: stop, onUnanimous: func() { won++ }}
 		counted := make(chan bool)
 		for i, v := range c.votes {
 			r := b.join(&b.mu.votes, 5, [...]raft.ServerID{"a", "b", "c", "d"}[i])
-			go func() { counted <- b.settle(r, v.granted, v.doubtful) }()
+			go func() { counted <- b.recordVote(r, v.granted, v.doubtful) }()
 		}
 		count := 0
 		for range c.votes {
@@ -43,10 +43,10 @@ func TestDoubtfulVotesCountOnlyTogether(t *testing.T) {
 
 func TestANewRoundEndsTheOneBefore(t *testing.T) {
 	stop := make(chan struct{})
-	b := &ballots{others: func() int { return 2 }, wait: time.Hour, stop: stop, won: func() {}}
+	b := &ballots{otherVoters: func() int { return 2 }, timeout: time.Hour, stop: stop, onUnanimous: func() {}}
 	first := b.join(&b.mu.votes, 5, "a")
 	counted := make(chan bool, 1)
-	go func() { counted <- b.settle(first, true, true) }()
+	go func() { counted <- b.recordVote(first, true, true) }()
 	second := b.join(&b.mu.votes, 5, "a") // it is asked again
 	if <-counted || second == first {
 		t.Fatal("a vote of an earlier round counts")
@@ -55,7 +55,7 @@ func TestANewRoundEndsTheOneBefore(t *testing.T) {
 		t.Fatal("rounds are mixed up")
 	}
 	third := b.mu.votes
-	go func() { counted <- b.settle(third, true, true) }()
+	go func() { counted <- b.recordVote(third, true, true) }()
 	close(stop)
 	if <-counted {
 		t.Fatal("a vote counts that waits for another")

@@ -11,82 +11,85 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// memory knows whether this replica may lack entries that it has told a leader it has. With its vote a candidate could win
-// that lacks them too, and what was acknowledged would be gone. It may be so
+// lossGuard tracks whether this replica is suspect, meaning that it may have lost entries that it acknowledged to a
+// leader. Its vote could then elect a candidate that lacks those entries too, which would lose acknowledged writes. A
+// replica becomes suspect:
 //
-//	after a loss of power while the log was not synced before entries were acknowledged (Options.Forgot)
-//	if the log ends before the store's checkpoint, up to which it was synced
-//	if log and store are empty and the group is not new: a new replica has no vote yet
-//	if a leader says that more was acknowledged to it than there is
+//   - after a power loss, if entries were acknowledged before they were synced (Options.Forgot);
+//   - if its log ends before the store's checkpoint, up to which the log was synced;
+//   - if its log and store are empty and it is not bootstrapping the group (a new replica is not yet a voter anyway);
+//   - if a leader reports an acknowledged index beyond the end of its log.
 //
-// Such a replica follows, but gives its vote and stands only where all voters agree (vote_ballot.go), and is not told to stand. It
-// is over once everything is committed here that was in a leader's log when that leader said so: nothing that this replica
-// had promised can come after that. Heartbeats carry the figure. It is taken from the second one that the leader sent: that was
-// begun after the first one was answered, and so after this replica's start. The stable store remembers the state, since a
-// restart need not show any more what gave rise to it.
-type memory struct {
-	fence     *termFence
-	committed func() uint64
-	last      func() (index uint64, ok bool) // of this replica's log; false while it is not known
-	note      func(doubt bool) error         // on stable storage
-	log       func(what string, args ...any)
+// A suspect replica replicates normally, but rejects TimeoutNow, and can vote or win only in a unanimous election
+// (vote_ballot.go). The suspicion ends once its commit index reaches a last log index that a leader has reported, since
+// it cannot have acknowledged anything beyond that. The index is taken from the leader's second heartbeat, which was
+// built after the first was answered, and thus after this replica started. The suspicion is persisted in the stable
+// store, because its cause may no longer be detectable after a restart.
+type lossGuard struct {
+	fence       *termFence
+	commitIndex func() uint64
+	lastIndex   func() (index uint64, ok bool) // of this replica's log; ok is false before Raft has started
+	persist     func(suspect bool) error       // writes the suspect flag to the stable store
+	warn        func(msg string, args ...any)
 
-	lost  string // what the start has found, before others know of this replica
-	doubt atomic.Bool
-	quiet atomic.Bool // nobody was told
-	mu    struct {
+	startupReason string // why the replica was suspect at startup, or ""
+	suspect       atomic.Bool
+	unlogged      atomic.Bool // the suspicion was not logged, so its end is not logged either
+	mu            struct {
 		lock.Leaf
-		leader     string // whose heartbeats were heard
+		leader     string // the sender of the counted heartbeats
 		term       uint64
-		heartbeats int    // in its term
-		target     uint64 // committed up to here, this replica has all that it promised; 0: not known yet
+		heartbeats int    // received from leader in term
+		target     uint64 // the commit index at which the suspicion ends; 0 if not known yet
 	}
 }
 
-var keyForgot = []byte("MayHaveForgotten")
+var keySuspect = []byte("MayHaveForgotten")
 
-// progress is what a leader's heartbeat tells beside the library's own: the end of its log, and up to where this follower
-// has acknowledged it in this term.
-type progress struct{ last, acknowledged uint64 }
+// leaderProgress is extra data in a leader's heartbeat: the last index of the leader's log, and the last index that
+// this follower has acknowledged in the current term.
+type leaderProgress struct{ lastIndex, matchIndex uint64 }
 
-// progressMark tells an address with figures before it from one without.
-var progressMark = []byte{0, 'p'}
+// progressPrefix marks an RPCHeader.Addr that starts with an encoded leaderProgress.
+var progressPrefix = []byte{0, 'p'}
 
-// before is the figures, with the sender's address after them.
-func (p progress) before(address []byte) []byte {
-	b := binary.BigEndian.AppendUint64(bytes.Clone(progressMark), p.last)
-	b = binary.BigEndian.AppendUint64(b, p.acknowledged)
+// prependTo returns progressPrefix, both indexes as big-endian 64-bit integers, and then address.
+func (p leaderProgress) prependTo(address []byte) []byte {
+	b := binary.BigEndian.AppendUint64(bytes.Clone(progressPrefix), p.lastIndex)
+	b = binary.BigEndian.AppendUint64(b, p.matchIndex)
 	return append(b, address...)
 }
 
-func decodeProgress(b []byte) (p progress, address []byte, ok bool) {
-	b, ok = bytes.CutPrefix(b, progressMark)
+// decodeProgress is the inverse of prependTo. ok is false if b does not start with an encoded leaderProgress.
+func decodeProgress(b []byte) (p leaderProgress, address []byte, ok bool) {
+	b, ok = bytes.CutPrefix(b, progressPrefix)
 	if !ok || len(b) < 16 {
 		return p, nil, false
 	}
-	return progress{binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:])}, b[16:], true
+	return leaderProgress{binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:])}, b[16:], true
 }
 
-// isHeartbeat tells the library's heartbeats from its other messages.
+// isHeartbeat reports whether q is one of Raft's heartbeats.
 func isHeartbeat(q *raft.AppendEntriesRequest) bool {
 	return len(q.Entries) == 0 && q.PrevLogEntry == 0 && q.LeaderCommitIndex == 0
 }
 
-// addLeaderState reads the leader's progress from a message.
-func (r *memory) addLeaderState(m *raft.AppendEntriesRequest) {
+// observeLeader strips the leaderProgress, if any, from the address in a leader's message. It uses the progress to
+// detect lost entries and to set the catch-up target, and clears the suspicion if the target is reached.
+func (r *lossGuard) observeLeader(m *raft.AppendEntriesRequest) {
 	p, address, ok := decodeProgress(m.Addr)
 	if !ok {
-		r.lookAgain()
+		r.clearIfCaughtUp()
 		return
 	}
 	m.Addr = address
 	if m.Term < r.fence.term.Load() {
 		return
 	}
-	if own, ok := r.last(); ok && own < p.acknowledged && !r.doubt.Load() {
-		r.begin(fmt.Sprintf("it has acknowledged entries up to %d to its leader, and its log ends at %d: the end of the log was lost or removed", p.acknowledged, own))
+	if own, ok := r.lastIndex(); ok && own < p.matchIndex && !r.suspect.Load() {
+		r.beginSuspicion(fmt.Sprintf("it has acknowledged entries up to %d to its leader, and its log ends at %d: the end of the log was lost or removed", p.matchIndex, own))
 	}
-	if !r.doubt.Load() {
+	if !r.suspect.Load() {
 		return
 	}
 	r.mu.Lock()
@@ -94,137 +97,141 @@ func (r *memory) addLeaderState(m *raft.AppendEntriesRequest) {
 		r.mu.term, r.mu.leader, r.mu.heartbeats = m.Term, string(m.ID), 0
 	}
 	if r.mu.heartbeats++; r.mu.heartbeats == 2 {
-		r.mu.target = max(p.last, p.acknowledged)
+		r.mu.target = max(p.lastIndex, p.matchIndex)
 	}
 	r.mu.Unlock()
-	r.lookAgain()
+	r.clearIfCaughtUp()
 }
 
-const doubtful = "this replica may have forgotten entries that it had promised to keep: it neither votes nor stands until it has caught up"
+const suspectWarning = "this replica may have forgotten entries that it acknowledged: it does not vote or start elections until it has caught up"
 
-// begin has the replica doubt itself.
-func (r *memory) begin(why string) {
+// beginSuspicion marks the running replica as suspect, logs the reason and persists the state.
+func (r *lossGuard) beginSuspicion(why string) {
 	r.mu.Lock()
 	r.mu.heartbeats, r.mu.target = 0, 0
 	r.mu.Unlock()
-	r.doubt.Store(true)
-	r.quiet.Store(false)
-	r.log(doubtful, "because", why)
-	_ = r.note(true) // a stable store that fails has ended the process
+	r.suspect.Store(true)
+	r.unlogged.Store(false)
+	r.warn(suspectWarning, "because", why)
+	_ = r.persist(true) // a failed write to the stable store is fatal
 }
 
-// beginAtStart does the same before Raft runs. Its consequence for the user is not known until then: announce logs it.
-func (r *memory) beginAtStart(why string) {
-	r.lost = why
-	r.doubt.Store(true)
-	r.quiet.Store(true)
-	_ = r.note(true)
+// beginSuspicionAtStart marks the replica as suspect before Raft starts. The consequence depends on the configuration,
+// which is not known yet, so logging is left to logStartupLoss.
+func (r *lossGuard) beginSuspicionAtStart(why string) {
+	r.startupReason = why
+	r.suspect.Store(true)
+	r.unlogged.Store(true)
+	_ = r.persist(true)
 }
 
-// announce says what the start has found. A sole voter has nobody to get back from what is missing; of a loss of power the
-// node tells its user once for all shards.
-func (r *memory) announce(sole bool) {
+// logStartupLoss warns about a possible loss found at startup. A sole voter cannot recover the entries from another
+// replica, so its warning is about missing writes. Nothing is logged for an empty replica, or for a sole voter's power
+// loss, which the node reports once for all shards.
+func (r *lossGuard) logStartupLoss(sole bool) {
 	switch {
-	case r.lost == "" || r.lost == nothingYet || sole && r.lost == lostPower:
+	case r.startupReason == "" || r.startupReason == reasonEmpty || sole && r.startupReason == reasonPowerLoss:
 	case sole:
-		r.log("acknowledged writes may be missing", "because", r.lost)
-	case r.doubt.Load():
-		r.quiet.Store(false)
-		r.log(doubtful, "because", r.lost)
+		r.warn("acknowledged writes may be missing", "because", r.startupReason)
+	case r.suspect.Load():
+		r.unlogged.Store(false)
+		r.warn(suspectWarning, "because", r.startupReason)
 	}
 }
 
-// lookAgain ends the doubt if it can.
-func (r *memory) lookAgain() {
-	if !r.doubt.Load() {
+// clearIfCaughtUp ends the suspicion if the commit index has reached the target.
+func (r *lossGuard) clearIfCaughtUp() {
+	if !r.suspect.Load() {
 		return
 	}
 	r.mu.Lock()
 	target := r.mu.target
 	r.mu.Unlock()
-	if target != 0 && r.committed() >= target {
-		r.end("it has caught up with a leader")
+	if target != 0 && r.commitIndex() >= target {
+		r.clearSuspicion("it has caught up with a leader")
 	}
 }
 
-// end ends the doubt.
-func (r *memory) end(why string) {
-	if !r.doubt.CompareAndSwap(true, false) {
+// clearSuspicion ends the suspicion, if any, and persists that.
+func (r *lossGuard) clearSuspicion(why string) {
+	if !r.suspect.CompareAndSwap(true, false) {
 		return
 	}
-	_ = r.note(false)
-	if !r.quiet.Load() {
-		r.log("this replica votes and stands again", "because", why)
+	_ = r.persist(false)
+	if !r.unlogged.Load() {
+		r.warn("this replica takes part in elections again", "because", why)
 	}
 }
 
-// MayHaveForgotten says that this replica may lack entries which it has promised to have, and has no vote until it has
-// caught up with a leader.
-func (g *Group) MayHaveForgotten() bool { return g.memory.doubt.Load() }
+// MayHaveForgotten reports whether this replica may have lost entries that it acknowledged. Until it has caught up with
+// a leader, its vote counts only in a unanimous election.
+func (g *Group) MayHaveForgotten() bool { return g.lossGuard.suspect.Load() }
 
-func newMemory(g *Group, fence *termFence) *memory {
-	return &memory{
+func newLossGuard(g *Group, fence *termFence) *lossGuard {
+	return &lossGuard{
 		fence: fence,
-		committed: func() uint64 {
+		commitIndex: func() uint64 {
 			if i := g.running.Load(); i != nil {
 				return i.raft.CommitIndex()
 			}
 			return 0
 		},
-		last: func() (uint64, bool) {
+		lastIndex: func() (uint64, bool) {
 			if i := g.running.Load(); i != nil {
 				return i.raft.LastIndex(), true
 			}
 			return 0, false
 		},
-		note: func(doubt bool) error {
+		persist: func(suspect bool) error {
 			v := uint64(0)
-			if doubt {
+			if suspect {
 				v = 1
 			}
-			return g.stable.SetUint64(keyForgot, v)
+			return g.stable.SetUint64(keySuspect, v)
 		},
-		log: func(what string, args ...any) {
-			g.opts.Logger.Warn(what, append([]any{"shard", g.opts.Group}, args...)...)
+		warn: func(msg string, args ...any) {
+			g.opts.Logger.Warn(msg, append([]any{"shard", g.opts.Group}, args...)...)
 		},
 	}
 }
 
-// nothingYet is why a replica that is empty doubts itself: no reason to alarm anybody.
-const nothingYet = "it has neither a log nor a checkpoint"
+// reasonEmpty is the reason why an empty replica is suspect. That is normal for a new replica, and is not logged.
+const reasonEmpty = "it has neither a log nor a checkpoint"
 
-const lostPower = "the machine was started anew after a stop that was not in order, and entries were acknowledged before they were synced"
+const reasonPowerLoss = "the machine restarted after an unclean shutdown, and entries were acknowledged before they were synced"
 
-// recall says when the group is opened whether this replica may have forgotten something. lost is what reconcile found.
-func (g *Group) recall(lost string) error {
-	if g.running.Load() != nil { // after an install the log ends before the checkpoint as it should
+// detectLogLoss marks the replica as suspect if reconcile returned a lossReason, Options.Forgot is set, or the stable
+// store records an earlier suspicion. It does nothing when Raft is restarted within an open group.
+func (g *Group) detectLogLoss(lossReason string) error {
+	if g.running.Load() != nil { // after a snapshot install the log is expected to end before the checkpoint
 		return nil
 	}
-	before, err := stableUint64(g.stable, keyForgot)
+	before, err := stableUint64(g.stable, keySuspect)
 	if err != nil {
 		return err
 	}
 	switch {
-	case lost != "":
+	case lossReason != "":
 	case g.opts.Forgot:
-		lost = lostPower
+		lossReason = reasonPowerLoss
 	case before != 0:
-		lost = "it was so before its last stop"
+		lossReason = "it had not caught up before its last shutdown"
 	default:
 		return nil
 	}
-	g.memory.beginAtStart(lost)
+	g.lossGuard.beginSuspicionAtStart(lossReason)
 	return nil
 }
 
-// settleMemory ends the doubt of a replica that leads: it was elected by all, or is the only voter.
-func (g *Group) settleMemory() {
-	if !g.memory.doubt.Load() {
+// recheckSuspicion ends the suspicion if the replica has caught up or serves as leader. A suspect leader was elected
+// unanimously or is the only voter.
+func (g *Group) recheckSuspicion() {
+	if !g.lossGuard.suspect.Load() {
 		return
 	}
 	if g.CanRead() {
-		g.memory.end("it leads")
+		g.lossGuard.clearSuspicion("it leads")
 		return
 	}
-	g.memory.lookAgain()
+	g.lossGuard.clearIfCaughtUp()
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// remembering is a replica's memory whose log and commit index the test sets.
+// remembering is a lossGuard whose log and commit index the test sets.
 type remembering struct {
-	memory
+	lossGuard
 	fence               termFence
 	lastIndex, commited uint64
 	notes               []bool
@@ -24,30 +24,30 @@ type remembering struct {
 func newRemembering(term, last uint64) *remembering {
 	r := &remembering{lastIndex: last}
 	r.fence.term.Store(term)
-	r.memory = memory{
-		fence:     &r.fence,
-		committed: func() uint64 { return r.commited },
-		last:      func() (uint64, bool) { return r.lastIndex, true },
-		note:      func(doubt bool) error { r.notes = append(r.notes, doubt); return nil },
-		log:       func(string, ...any) {},
+	r.lossGuard = lossGuard{
+		fence:       &r.fence,
+		commitIndex: func() uint64 { return r.commited },
+		lastIndex:   func() (uint64, bool) { return r.lastIndex, true },
+		persist:     func(doubt bool) error { r.notes = append(r.notes, doubt); return nil },
+		warn:        func(string, ...any) {},
 	}
 	return r
 }
 
 func (r *remembering) heartbeat(from string, term, last, acknowledged uint64) *raft.AppendEntriesRequest {
 	m := &raft.AppendEntriesRequest{Term: term,
-		RPCHeader: raft.RPCHeader{ID: []byte(from), Addr: progress{last, acknowledged}.before([]byte("address"))}}
-	r.addLeaderState(m)
+		RPCHeader: raft.RPCHeader{ID: []byte(from), Addr: leaderProgress{last, acknowledged}.prependTo([]byte("address"))}}
+	r.observeLeader(m)
 	return m
 }
 
 func TestDoubtEndsBehindTheLeadersLog(t *testing.T) {
 	r := newRemembering(5, 10)
-	r.begin("a test")
+	r.beginSuspicion("a test")
 	r.commited = 100
 	step := func(want bool, what string) {
 		t.Helper()
-		if r.doubt.Load() != want {
+		if r.suspect.Load() != want {
 			t.Fatal(what)
 		}
 	}
@@ -64,10 +64,10 @@ func TestDoubtEndsBehindTheLeadersLog(t *testing.T) {
 	r.heartbeat("b", 6, 30, 0)
 	r.heartbeat("b", 6, 10, 0)
 	step(true, "the figure of the second heartbeat counts")
-	r.addLeaderState(&raft.AppendEntriesRequest{Term: 6, RPCHeader: raft.RPCHeader{Addr: []byte("address")}})
+	r.observeLeader(&raft.AppendEntriesRequest{Term: 6, RPCHeader: raft.RPCHeader{Addr: []byte("address")}})
 	step(true, "not everything is there")
 	r.commited = 30
-	r.addLeaderState(&raft.AppendEntriesRequest{Term: 6, RPCHeader: raft.RPCHeader{Addr: []byte("address")}})
+	r.observeLeader(&raft.AppendEntriesRequest{Term: 6, RPCHeader: raft.RPCHeader{Addr: []byte("address")}})
 	step(false, "everything is there")
 	if !slices.Equal(r.notes, []bool{true, false}) {
 		t.Fatal(r.notes)
@@ -77,20 +77,20 @@ func TestDoubtEndsBehindTheLeadersLog(t *testing.T) {
 func TestWhatWasAcknowledgedAndIsGoneIsNoticed(t *testing.T) {
 	r := newRemembering(5, 10)
 	r.heartbeat("a", 5, 20, 10)
-	if r.doubt.Load() {
+	if r.suspect.Load() {
 		t.Fatal("all that was acknowledged is there")
 	}
 	r.heartbeat("a", 4, 20, 11)
-	if r.doubt.Load() {
+	if r.suspect.Load() {
 		t.Fatal("that was another term")
 	}
 	r.heartbeat("a", 5, 20, 11)
-	if !r.doubt.Load() {
+	if !r.suspect.Load() {
 		t.Fatal("an entry is gone")
 	}
 	r.commited = 20
 	r.heartbeat("a", 5, 20, 11)
-	if r.doubt.Load() {
+	if r.suspect.Load() {
 		t.Fatal("it has caught up")
 	}
 }
@@ -251,7 +251,7 @@ func testDoubtOutlivesARestart(t *testing.T) {
 	if !a.group.MayHaveForgotten() {
 		t.Fatal("it has forgotten that it may have forgotten")
 	}
-	if err := a.group.sentry.admit(&raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{Addr: encodeTerm(a.group.raft().CurrentTerm())}}); !errors.Is(err, errForgetful) {
+	if err := a.group.sentry.checkIncoming(&raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{Addr: encodeTerm(a.group.raft().CurrentTerm())}}); !errors.Is(err, errSuspect) {
 		t.Fatal(err)
 	}
 	l.net.heal()

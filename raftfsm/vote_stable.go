@@ -12,54 +12,55 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// The stable store holds what a replica must not forget: its term and its vote. One store serves all groups of a node.
+// The stable store persists each replica's term and vote. All groups of a node share one store.
 //
-// A record's key is the group as 4 bytes, big-endian, then the name; its value is a CRC-32C (4 bytes, little-endian) over
-// key and contents, then the contents. Numbers are 8 bytes, little-endian. A vote is one record, "vote": the term, then
-// the candidate. The stock library writes them as two, term first, and reads a candidate that stands beside a newer term
-// as that term's vote. After a crash between the two, the candidate of an earlier term would be granted the vote of this
-// one. So the term is kept in memory until the candidate comes, and both are written at once.
+// A record's key is the group number (4 bytes, big-endian) followed by the name. Its value is a CRC-32C of key and
+// contents (4 bytes, little-endian) followed by the contents. Numbers are 8 bytes, little-endian.
+//
+// A vote is a single record named "vote", which holds the term and then the candidate. Raft writes the two separately,
+// term first. After a crash between the writes, it would take the candidate of an earlier term for its vote in the new
+// term. The term is therefore buffered until the candidate arrives, and both are written together.
 
-// ErrStable is wrapped by every error about a stable store that is damaged.
+// ErrStable is wrapped by every error that reports a corrupt stable store.
 var ErrStable = errors.New("damaged stable store")
 
-// errNotFound must read like this: the library compares the text.
+// errNotFound must have exactly this text, because Raft compares it.
 var errNotFound = errors.New("not found")
 
-// keyVote is the name of the record that holds both of a vote's parts.
+// keyVote names the record that holds a vote's term and candidate.
 var keyVote = []byte("vote")
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// records is where a stable store keeps its records. A put is on stable storage when it returns.
-type records interface {
-	get(key []byte) ([]byte, error) // a copy, or errNotFound
+// recordStore is the key-value storage beneath a stable store. A put is durable when it returns.
+type recordStore interface {
+	get(key []byte) ([]byte, error) // returns a copy, or errNotFound
 	put(key, value []byte) error
 }
 
 // groupStable is one group's part of a stable store.
 type groupStable struct {
-	records records
+	records recordStore
 	prefix  [4]byte
 
 	mu struct {
 		lock.Mutex[stableLock]
-		voteTerm    uint64 // waits for its candidate
+		voteTerm    uint64 // buffered until the candidate is written
 		hasVoteTerm bool
-		numbers     map[string]uint64 // as stored, so that what does not change is not written again
+		numbers     map[string]uint64 // cache of stored numbers, used to skip redundant writes
 	}
 }
 
 var _ raft.StableStore = (*groupStable)(nil)
 
-func newGroupStable(r records, group uint32) *groupStable {
+func newGroupStable(r recordStore, group uint32) *groupStable {
 	s := &groupStable{records: r}
 	binary.BigEndian.PutUint32(s.prefix[:], group)
 	s.mu.numbers = make(map[string]uint64)
 	return s
 }
 
-// Set writes a value; that of a vote's candidate completes the vote.
+// Set writes a value. Setting a vote's candidate writes the whole vote, including the buffered term.
 func (s *groupStable) Set(key, value []byte) error {
 	if !slices.Equal(key, keyCandidate) {
 		return s.write(key, value)
@@ -73,16 +74,16 @@ func (s *groupStable) Set(key, value []byte) error {
 	return s.write(keyVote, append(binary.LittleEndian.AppendUint64(nil, s.mu.voteTerm), value...))
 }
 
-// Get reads a value; the error's text is "not found" if there is none.
+// Get reads a value, or returns errNotFound.
 func (s *groupStable) Get(key []byte) ([]byte, error) {
 	if !slices.Equal(key, keyCandidate) {
 		return s.read(key)
 	}
-	_, candidate, err := s.vote()
+	_, candidate, err := s.readVote()
 	return candidate, err
 }
 
-// SetUint64 writes a number; a vote's term is written together with its candidate.
+// SetUint64 writes a number unless it is unchanged. A vote's term is only buffered until Set writes the candidate.
 func (s *groupStable) SetUint64(key []byte, v uint64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -101,10 +102,10 @@ func (s *groupStable) SetUint64(key []byte, v uint64) error {
 	return nil
 }
 
-// GetUint64 reads a number; the error's text is "not found" if there is none.
+// GetUint64 reads a number, or returns errNotFound.
 func (s *groupStable) GetUint64(key []byte) (uint64, error) {
 	if slices.Equal(key, keyVoteTerm) {
-		term, _, err := s.vote()
+		term, _, err := s.readVote()
 		return term, err
 	}
 	s.mu.Lock()
@@ -114,14 +115,14 @@ func (s *groupStable) GetUint64(key []byte) (uint64, error) {
 		return 0, err
 	}
 	if len(b) != 8 {
-		return 0, fmt.Errorf("%w: %s is no number", ErrStable, key)
+		return 0, fmt.Errorf("%w: %s is not a number", ErrStable, key)
 	}
 	v := binary.LittleEndian.Uint64(b)
 	s.mu.numbers[string(key)] = v
 	return v, nil
 }
 
-func (s *groupStable) vote() (term uint64, candidate []byte, err error) {
+func (s *groupStable) readVote() (term uint64, candidate []byte, err error) {
 	b, err := s.read(keyVote)
 	if err != nil {
 		return 0, nil, err
@@ -132,12 +133,14 @@ func (s *groupStable) vote() (term uint64, candidate []byte, err error) {
 	return binary.LittleEndian.Uint64(b), b[8:], nil
 }
 
-func (s *groupStable) key(name []byte) []byte {
+// recordKey returns name with the group's prefix.
+func (s *groupStable) recordKey(name []byte) []byte {
 	return append(s.prefix[:len(s.prefix):len(s.prefix)], name...)
 }
 
+// write durably stores contents under name, with a checksum.
 func (s *groupStable) write(name, contents []byte) error {
-	key := s.key(name)
+	key := s.recordKey(name)
 	value := binary.LittleEndian.AppendUint32(nil, checksum(key, contents))
 	if err := s.records.put(key, append(value, contents...)); err != nil {
 		return fmt.Errorf("write %s to the stable store: %w", name, err)
@@ -145,8 +148,9 @@ func (s *groupStable) write(name, contents []byte) error {
 	return nil
 }
 
+// read returns the contents stored under name after verifying their checksum, or errNotFound.
 func (s *groupStable) read(name []byte) ([]byte, error) {
-	key := s.key(name)
+	key := s.recordKey(name)
 	value, err := s.records.get(key)
 	if err == errNotFound {
 		return nil, err
@@ -164,7 +168,7 @@ func checksum(key, contents []byte) uint32 {
 	return crc32.Update(crc32.Checksum(key, castagnoli), castagnoli, contents)
 }
 
-// MemoryStable is a stable store that is gone with the process: the twin of StableFile.
+// MemoryStable is an in-memory counterpart of StableFile.
 type MemoryStable struct {
 	mu struct {
 		lock.Leaf
@@ -172,14 +176,14 @@ type MemoryStable struct {
 	}
 }
 
-// NewMemoryStable returns an empty one.
+// NewMemoryStable returns an empty MemoryStable.
 func NewMemoryStable() *MemoryStable {
 	m := &MemoryStable{}
 	m.mu.records = make(map[string][]byte)
 	return m
 }
 
-// Group is one group's part, to be asked for once per start of the group.
+// Group returns the given group's part of the store. Call it once each time the group is opened.
 func (m *MemoryStable) Group(id uint32) raft.StableStore { return newGroupStable(m, id) }
 
 func (m *MemoryStable) get(key []byte) ([]byte, error) {
@@ -199,25 +203,28 @@ func (m *MemoryStable) put(key, value []byte) error {
 	return nil
 }
 
-// fatalStable ends the process when a write to the stable store fails. Raft would panic, and a term or a vote that is not
-// written must not be acted upon.
+// fatalStable is a stable store that treats a failed write as fatal. Raft would panic, and a replica must not act on a
+// term or vote that was not persisted.
 type fatalStable struct {
 	raft.StableStore
 	fatal func(error)
 }
 
-func (l fatalStable) failed(err error) error {
+// fatalOnError calls fatal if err is not nil, and returns err with advice for the operator.
+func (l fatalStable) fatalOnError(err error) error {
 	if err != nil {
-		err = fmt.Errorf("terms and votes cannot be written; if the file is damaged, restore the folder from a backup or a replica: %w", err)
+		err = fmt.Errorf("terms and votes cannot be written; if the file is damaged, restore the data directory from a backup or a replica: %w", err)
 		l.fatal(err)
 	}
 	return err
 }
 
 // Set writes a value.
-func (l fatalStable) Set(key, value []byte) error { return l.failed(l.StableStore.Set(key, value)) }
+func (l fatalStable) Set(key, value []byte) error {
+	return l.fatalOnError(l.StableStore.Set(key, value))
+}
 
 // SetUint64 writes a number.
 func (l fatalStable) SetUint64(key []byte, value uint64) error {
-	return l.failed(l.StableStore.SetUint64(key, value))
+	return l.fatalOnError(l.StableStore.SetUint64(key, value))
 }

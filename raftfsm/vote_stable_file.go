@@ -14,25 +14,26 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// StableFile is the stable store of a node: one file, synced with each write.
+// StableFile is a node's stable store: one bbolt file, synced on every write.
 type StableFile struct {
 	path string
 	bolt *raftboltdb.BoltStore
 	try  func(write func() error) error
 }
 
-// lockWait is how long another process may hold the file before the open fails.
-const lockWait = 200 * time.Millisecond
+// fileLockTimeout is how long OpenStable waits for another process to release the file.
+const fileLockTimeout = 200 * time.Millisecond
 
-// OpenStable opens the file, or creates it. A second process that has it open, and a file that is damaged, are errors. If try is given,
-// it runs all that writes to the file, and may repeat it when the disk is full: bbolt takes back a transaction that it cannot write.
+// OpenStable opens or creates the file. It fails if the file is corrupt or another process has it open. If try is
+// given, every write to the file runs through it. try may repeat a write that failed on a full disk, since bbolt rolls
+// back a transaction that it cannot write.
 func OpenStable(path string, try ...func(write func() error) error) (*StableFile, error) {
 	f := &StableFile{path: path, try: func(write func() error) error { return write() }}
 	if len(try) > 0 {
 		f.try = try[0]
 	}
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
-		if err := f.try(func() error { return makeStable(path) }); err != nil {
+		if err := f.try(func() error { return createStableFile(path) }); err != nil {
 			return nil, fmt.Errorf("create %s: %w", path, err)
 		}
 	}
@@ -46,43 +47,43 @@ func OpenStable(path string, try ...func(write func() error) error) (*StableFile
 	return f, nil
 }
 
-// makeStable creates the file under another name, so that it has its own only once it is whole and on stable storage. bbolt
-// cannot open one whose making was interrupted.
-func makeStable(path string) error {
-	unfinished := path + ".new"
-	if err := os.Remove(unfinished); err != nil && !errors.Is(err, fs.ErrNotExist) {
+// createStableFile creates the file under a temporary name and renames it once it is complete and durable, because
+// bbolt cannot open a partially created file.
+func createStableFile(path string) error {
+	tmpPath := path + ".new"
+	if err := os.Remove(tmpPath); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	bolt, err := openBolt(unfinished)
+	bolt, err := openBolt(tmpPath)
 	if err == nil {
 		err = bolt.Close()
 	}
 	if err == nil {
-		err = os.Rename(unfinished, path)
+		err = os.Rename(tmpPath, path)
 	}
 	if err != nil {
-		_ = os.Remove(unfinished) // it may hold the last room on the disk
+		_ = os.Remove(tmpPath) // it may occupy the last free space on the disk
 		return err
 	}
-	folder, err := os.Open(filepath.Dir(path))
+	dir, err := os.Open(filepath.Dir(path))
 	if err != nil {
 		return err
 	}
-	return errors.Join(folder.Sync(), folder.Close())
+	return errors.Join(dir.Sync(), dir.Close())
 }
 
 func openBolt(path string) (bolt *raftboltdb.BoltStore, err error) {
-	err = guard(func() (err error) {
-		bolt, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: &bbolt.Options{Timeout: lockWait}})
+	err = catchCorruption(func() (err error) {
+		bolt, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: &bbolt.Options{Timeout: fileLockTimeout}})
 		return err
 	})
 	return bolt, err
 }
 
-// Group is one group's part, to be asked for once per start of the group.
+// Group returns the given group's part of the store. Call it once each time the group is opened.
 func (f *StableFile) Group(id uint32) raft.StableStore { return newGroupStable(f, id) }
 
-// Close gives the file back.
+// Close closes the file and releases its lock.
 func (f *StableFile) Close() error {
 	if err := f.bolt.Close(); err != nil {
 		return fmt.Errorf("close %s: %w", f.path, err)
@@ -91,7 +92,7 @@ func (f *StableFile) Close() error {
 }
 
 func (f *StableFile) get(key []byte) (value []byte, err error) {
-	err = guard(func() (err error) {
+	err = catchCorruption(func() (err error) {
 		value, err = f.bolt.Get(key)
 		return err
 	})
@@ -102,15 +103,15 @@ func (f *StableFile) get(key []byte) (value []byte, err error) {
 }
 
 func (f *StableFile) put(key, value []byte) error {
-	if err := f.try(func() error { return guard(func() error { return f.bolt.Set(key, value) }) }); err != nil {
+	if err := f.try(func() error { return catchCorruption(func() error { return f.bolt.Set(key, value) }) }); err != nil {
 		return fmt.Errorf("write to %s: %w", f.path, err)
 	}
 	return nil
 }
 
-// guard turns what a damaged file does to bbolt into an error. bbolt panics at pages that make no sense. Since it maps
-// the file, a page that is missing is a memory fault.
-func guard(do func() error) (err error) {
+// catchCorruption calls do, and converts a panic or memory fault into an error that wraps ErrStable. bbolt panics on
+// invalid pages, and a page missing from its memory-mapped file causes a fault.
+func catchCorruption(do func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if r := recover(); r != nil {

@@ -153,7 +153,7 @@ func TestStableFileReportsDamage(t *testing.T) {
 			return false
 		}
 		defer func() {
-			_ = guard(f.Close)
+			_ = catchCorruption(f.Close)
 			must(t, os.Remove(bad))
 		}()
 		g := f.Group(1)
@@ -181,7 +181,7 @@ func TestStableFileReportsDamage(t *testing.T) {
 		check("flipped value", at, flipped)
 	}
 	g := newGroupStable(NewMemoryStable(), 1)
-	must(t, g.records.put(g.key(keyCurrentTerm), []byte{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12}))
+	must(t, g.records.put(g.recordKey(keyCurrentTerm), []byte{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12}))
 	if _, err := g.GetUint64(keyCurrentTerm); !errors.Is(err, ErrStable) {
 		t.Fatal(err)
 	}

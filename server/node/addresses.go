@@ -10,22 +10,23 @@ import (
 	"github.com/larder-db/larder/server/config"
 )
 
-// Distances of the default ports from the clients' port.
+// Offsets of the default cluster and admin ports from the client port.
 const (
 	clusterPortOffset = 10000
 	adminPortOffset   = 1000
 )
 
-// addresses are where a node listens for others and how they are told to reach it.
+// addresses holds the addresses that a node listens on and those that it announces, all as host:port.
 type addresses struct {
-	PeerBind []string // host:port; none: the port for peers stays closed
-	Admin    string   // host:port; "": nowhere
-	Client   string   // as announced
-	secure   string   // for clients with TLS, as announced, where client is for those without; "": there is none
-	Peer     string   // as announced; "": the node cannot have others
+	PeerBind []string // listen addresses of the cluster port; empty if the port stays closed
+	Admin    string   // listen address of the admin API; "" if it is disabled
+	Client   string   // announced client address
+	secure   string   // announced TLS client address; set only if the node has both a plain and a TLS port
+	Peer     string   // announced cluster address; "" if the node has no cluster port
 }
 
-// derivedPort is a port that may be given as 0, an offset from another, or -1, none; 0 is returned for none.
+// derivedPort resolves a port directive: a positive value is used as is, 0 means base+offset, and -1 disables the port.
+// It returns 0 if the port is disabled or cannot be derived.
 func derivedPort(given, base, offset int) int {
 	switch {
 	case given > 0:
@@ -36,8 +37,8 @@ func derivedPort(given, base, offset int) int {
 	return base + offset
 }
 
-// AddressesOf works out a node's addresses. toMember is the local address of a connection to a member of the cluster, or
-// "": what others reach this node by, unless the configuration says it.
+// AddressesOf derives a node's addresses from its configuration. toMember is the local address of a connection to a
+// cluster member, or "". Its host is announced unless the configuration overrides it.
 func AddressesOf(v *config.Values, toMember string) addresses {
 	c := &v.Cluster
 	port := derivedPort(c.Port, v.Port, clusterPortOffset)
@@ -61,7 +62,7 @@ func AddressesOf(v *config.Values, toMember string) addresses {
 		return a
 	}
 	for _, b := range peerHosts(v) {
-		if !isGuarded(c) {
+		if !authenticatesPeers(c) {
 			break
 		}
 		a.PeerBind = append(a.PeerBind, net.JoinHostPort(b, strconv.Itoa(port)))
@@ -74,11 +75,11 @@ func AddressesOf(v *config.Values, toMember string) addresses {
 	return a
 }
 
-// isGuarded reports whether the port for other nodes may be open: connections need the secret or a certificate. A peer may do all that
-// a node can, without a password, so without either the port is closed even to this machine.
-func isGuarded(c *config.Cluster) bool { return c.Secret != "" || c.TLS }
+// authenticatesPeers reports whether peers must present the cluster secret or a certificate. Otherwise the cluster port
+// stays closed, even on loopback, because a peer has full control without any password.
+func authenticatesPeers(c *config.Cluster) bool { return c.Secret != "" || c.TLS }
 
-// MayHavePeers says what is wrong with how the peers' port is guarded, where the configuration asks for it.
+// MayHavePeers returns an error if the configuration needs a cluster port but does not authenticate peers adequately.
 func MayHavePeers(v *config.Values) error {
 	c, asked := &v.Cluster, ""
 	switch {
@@ -100,23 +101,24 @@ func MayHavePeers(v *config.Values) error {
 		"all that a node can", asked)
 }
 
-// errNoPeers is for a node that has others and cannot reach them.
+// errNoPeers is returned when a member of a multi-node cluster starts without a cluster port.
 var errNoPeers = errors.New("this node is one of several and has no cluster port: it needs cluster-secret (or tls-cluster), " +
 	"and cluster-port where port is 0")
 
-// peerHosts are the hosts to listen on for peers: those for clients, or loopback alone where the port is closed.
+// peerHosts returns the hosts to bind the cluster port to: the client bind addresses, or only loopback addresses if
+// peers are not authenticated. The result is never empty.
 func peerHosts(v *config.Values) (hosts []string) {
 	for _, b := range v.Bind {
 		switch b = strings.TrimPrefix(b, "-"); {
 		case b == "*":
 			hosts = append(hosts, "0.0.0.0")
 		case b == "::*":
-			continue // the peers' port is one of IPv4 unless an address of IPv6 is given
+			continue // the cluster port uses IPv6 only for an explicit IPv6 address
 		default:
 			hosts = append(hosts, b)
 		}
 	}
-	if isGuarded(&v.Cluster) && len(hosts) > 0 {
+	if authenticatesPeers(&v.Cluster) && len(hosts) > 0 {
 		return hosts
 	}
 	var local []string
@@ -131,12 +133,12 @@ func peerHosts(v *config.Values) (hosts []string) {
 	return local
 }
 
-// announcedHost is the host that others are told.
+// announcedHost returns the host that the node announces to clients and peers. See AddressesOf for toMember.
 func announcedHost(v *config.Values, toMember string) string {
 	if v.Cluster.AnnounceIP != "" {
 		return v.Cluster.AnnounceIP
 	}
-	if !isGuarded(&v.Cluster) {
+	if !authenticatesPeers(&v.Cluster) {
 		return peerHosts(v)[0]
 	}
 	if host, _, err := net.SplitHostPort(toMember); err == nil && listensOn(v, host) {
@@ -147,13 +149,13 @@ func announcedHost(v *config.Values, toMember string) string {
 			return b
 		}
 	}
-	if ip := outwardAddress(); ip != "" {
+	if ip := firstUnicastAddress(); ip != "" {
 		return ip
 	}
 	return "127.0.0.1"
 }
 
-// listensOn reports whether peers that dial that address of this machine reach the node.
+// listensOn reports whether the cluster port is bound to host, directly or through a wildcard address.
 func listensOn(v *config.Values, host string) bool {
 	for _, b := range peerHosts(v) {
 		if ip := net.ParseIP(b); b == host || ip != nil && ip.IsUnspecified() {
@@ -163,8 +165,8 @@ func listensOn(v *config.Values, host string) bool {
 	return false
 }
 
-// outwardAddress is the first address of this machine that is not loopback.
-func outwardAddress() string {
+// firstUnicastAddress returns this machine's first global unicast IPv4 address, or "" if it has none.
+func firstUnicastAddress() string {
 	list, err := net.InterfaceAddrs()
 	if err != nil {
 		return ""

@@ -36,7 +36,7 @@ type claimGate struct {
 	busy chan struct{}
 }
 
-// enter waits until no other claim at a location is in flight.
+// enter waits until no other claim at the location is in flight. The caller calls leave when its own claim is done.
 func (c *claims) enter(ctx context.Context, to string) (leave func(), err error) {
 	gate := c.gate.Load()
 	for gate == nil || gate.to != to {
@@ -51,6 +51,7 @@ func (c *claims) enter(ctx context.Context, to string) (leave func(), err error)
 	}
 }
 
+// loadClaim reads the saved claim. It returns the zero Claim if the file does not exist.
 func loadClaim(path string) (c backup.Claim, err error) {
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -83,7 +84,7 @@ func (c *claims) advance(path string) (backup.Claim, error) {
 
 // claim checks that no copy of the data directory has written to a location, and stores a new claim. The caller has entered the location's gate.
 func (n *Node) claim(ctx context.Context, place *backup.Place) error {
-	path, clusterID, nodeID := filepath.Join(n.config.Load().Dir, claimFile), *n.Member.cluster.Load(), n.Member.ID.Node
+	path, clusterID, nodeID := filepath.Join(n.config.Load().Dir, claimFile), *n.Member.clusterID.Load(), n.Member.ID.Node
 	ctx = backup.WithRetries(ctx, &backup.Retries{Brief: true}) // other writers wait at the gate
 	last, err := loadClaim(path)
 	if err == nil {
@@ -113,7 +114,7 @@ func (n *Node) renewClaims(ctx context.Context) {
 			go func() {
 				defer func() { <-running }()
 				if err := n.renewClaim(ctx); errors.Is(err, backup.ErrOtherWriter) {
-					n.warnOfWrongPlace(err)
+					n.reportUnusableLocation(err)
 				}
 			}()
 		default:
@@ -121,16 +122,17 @@ func (n *Node) renewClaims(ctx context.Context) {
 	}
 	select {
 	case running <- struct{}{}:
-	case <-time.After(archiveEnd): // I/O on an unreachable file system cannot be cancelled
+	case <-time.After(remoteStopTimeout): // I/O on an unreachable file system cannot be cancelled
 	}
 }
 
+// renewClaim stores a new claim at backup-to, opening the location first if necessary.
 func (n *Node) renewClaim(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(backup.WithRetries(ctx, &backup.Retries{Brief: true}), claimInterval)
 	defer cancel()
-	p := n.backupPlace.Load()
-	if !p.isOf(&n.config.Load().Backup) {
-		_, err := n.openPlace(ctx)
+	p := n.backupLocation.Load()
+	if !p.matches(&n.config.Load().Backup) {
+		_, err := n.openBackupLocation(ctx)
 		return err
 	}
 	leave, err := n.claims.enter(ctx, p.to)
@@ -140,7 +142,7 @@ func (n *Node) renewClaim(ctx context.Context) error {
 	defer leave()
 	err = n.claim(ctx, p.Place)
 	if errors.Is(err, backup.ErrOtherWriter) {
-		n.backupPlace.CompareAndSwap(p, nil) // all writers open the location again, and get the error
+		n.backupLocation.CompareAndSwap(p, nil) // all writers open the location again, and get the error
 	}
 	return err
 }

@@ -7,32 +7,35 @@ import (
 	"github.com/larder-db/larder/backup"
 )
 
-// Standby clusters follow this one from one complete mark to the next (backup/standby.go). The node that leads the meta group makes these marks
-// where logs go to backup-to: it marks the logs of all shards, waits until they are stored that far, and stores the mark. While the cluster is idle,
-// the mark before is stored again with a new time, so that standby clusters know that they lack nothing.
+// Standby clusters follow this cluster from one complete restore point to the next (backup/standby.go). If log
+// archiving is enabled, the meta group's leader creates these restore points: it records a position in the log of every
+// shard, waits until all logs are archived up to there, and stores the restore point. While the cluster is idle, the
+// previous restore point is stored again with a new timestamp, so that standby clusters know they are up to date.
 
 const (
-	markLook     = time.Second
-	markStored   = 250 * time.Millisecond // between two looks at how far the logs are stored
-	markPatience = 2 * time.Minute        // for that
-	markRest     = time.Minute            // the longest pause after a failure
-	markPrune    = time.Hour              // between deletions of old marks
+	restorePointPollInterval  = time.Second
+	archivedPollInterval      = 250 * time.Millisecond // between checks of how far the logs are archived
+	restorePointTimeout       = 2 * time.Minute        // for creating a restore point, and for pruning
+	maxRestorePointBackoff    = time.Minute            // longest delay after a failure
+	restorePointPruneInterval = time.Hour              // between deletions of old restore points
 )
 
-// marking is the state of the node that makes complete marks. A round has a goroutine of its own, since a place may not answer.
-type marking struct {
-	last    backup.Mark   // the one before, if this leader has made it
-	next    time.Time     // no round begins before
-	rest    time.Duration // after the last round, if it failed; it doubles with each failure in a row
-	pruned  time.Time
-	thinned time.Time // when the last successful deletion of old marks began; zero: there was none
-	warned  string    // the last warning
+// restorePointState is the state of the loop that creates complete restore points. Each round runs on its own
+// goroutine, because the backup location may hang.
+type restorePointState struct {
+	last      backup.Mark   // the previous restore point, if it was created during this leadership
+	nextRound time.Time     // no round starts before this time
+	backoff   time.Duration // delay after a failed round; doubles with each consecutive failure
+	// when old restore points were last pruned, or the loop started
+	pruneTimerStart time.Time
+	lastPrune       time.Time // start of the last successful pruning; zero if there was none
+	lastWarning     string    // suppresses repeated warnings
 }
 
-// completeMarks makes complete marks until ctx ends.
-func (m *Member) completeMarks(ctx context.Context) {
-	s, rounds := &marking{pruned: time.Now()}, make(chan struct{}, 1) // full while a round runs, which then owns s
-	for range Every(ctx, markLook, nil) {
+// createRestorePoints creates complete restore points while this node leads the meta group, until ctx ends.
+func (m *Member) createRestorePoints(ctx context.Context) {
+	s, rounds := &restorePointState{pruneTimerStart: time.Now()}, make(chan struct{}, 1) // rounds is full while a round runs and owns s
+	for range Every(ctx, restorePointPollInterval, nil) {
 		select {
 		case rounds <- struct{}{}:
 		default:
@@ -40,11 +43,11 @@ func (m *Member) completeMarks(ctx context.Context) {
 		}
 		v := &m.node.config.Load().Backup
 		switch leads := m.backups.leads(); {
-		case !keepsLogs(v) || !leads:
+		case !archivingEnabled(v) || !leads:
 			s.last = backup.Mark{}
-		case !time.Now().Before(s.next):
+		case !time.Now().Before(s.nextRound):
 			go func() {
-				m.markRound(ctx, s, v.LogInterval)
+				m.runRestorePointRound(ctx, s, v.LogInterval)
 				<-rounds
 			}()
 			continue
@@ -53,41 +56,43 @@ func (m *Member) completeMarks(ctx context.Context) {
 	}
 	select {
 	case rounds <- struct{}{}:
-	case <-time.After(archiveEnd): // a file system that is away cannot be called back
+	case <-time.After(remoteStopTimeout): // I/O on an unreachable file system cannot be cancelled
 	}
 }
 
-// markRound makes a mark, and now and then deletes old ones.
-func (m *Member) markRound(ctx context.Context, s *marking, interval time.Duration) {
-	s.next = time.Now().Add(interval - markLook/2) // or the look at the end of the interval would come just too early
-	made, err := m.completeMark(ctx, &s.last)
+// runRestorePointRound creates one restore point, schedules the next round, and occasionally prunes old restore points.
+func (m *Member) runRestorePointRound(ctx context.Context, s *restorePointState, interval time.Duration) {
+	// Allow half a poll of slack, or the poll at the end of the interval would come just too early.
+	s.nextRound = time.Now().Add(interval - restorePointPollInterval/2)
+	made, err := m.createRestorePoint(ctx, &s.last)
 	if err != nil {
-		s.rest = min(max(2*s.rest, markLook), markRest)
-		s.next = time.Now().Add(s.rest)
-		if text := oneLine(err.Error()); text != s.warned && ctx.Err() == nil {
-			s.warned = text
+		s.backoff = min(max(2*s.backoff, restorePointPollInterval), maxRestorePointBackoff)
+		s.nextRound = time.Now().Add(s.backoff)
+		if text := oneLine(err.Error()); text != s.lastWarning && ctx.Err() == nil {
+			s.lastWarning = text
 			m.node.log.Warn("standby clusters have to wait: no complete mark is stored; it is tried again", "error", err)
 		}
 		return
 	}
-	s.last, s.rest, s.warned = *made, 0, ""
-	if now := time.Now(); now.Sub(s.pruned) >= markPrune && m.pruneMarks(ctx, s.thinned) == nil {
-		s.pruned, s.thinned = now, now
+	s.last, s.backoff, s.lastWarning = *made, 0, ""
+	if now := time.Now(); now.Sub(s.pruneTimerStart) >= restorePointPruneInterval && m.pruneRestorePoints(ctx, s.lastPrune) == nil {
+		s.pruneTimerStart, s.lastPrune = now, now
 	}
 }
 
-// completeMark makes and stores a mark. last is the one before, if this node has made it.
-func (m *Member) completeMark(ctx context.Context, last *backup.Mark) (*backup.Mark, error) {
-	ctx, cancel := context.WithTimeout(backup.WithRetries(ctx, &backup.Retries{Brief: true}), markPatience)
+// createRestorePoint creates and stores a complete restore point. last is the previous one that this node created, or
+// the zero Mark.
+func (m *Member) createRestorePoint(ctx context.Context, last *backup.Mark) (*backup.Mark, error) {
+	ctx, cancel := context.WithTimeout(backup.WithRetries(ctx, &backup.Retries{Brief: true}), restorePointTimeout)
 	defer cancel()
 	place, err := m.node.BackupPlace(ctx)
 	if err != nil {
 		return nil, err
 	}
 	made := &backup.Mark{Time: time.Now().UnixMilli(), Shards: last.Shards}
-	isStill := m.isStill(ctx, last)
-	if !isStill {
-		source := m.source()
+	idle := m.isIdleSince(ctx, last)
+	if !idle {
+		source := m.backupSource()
 		cut, err := source.Cut(ctx)
 		if err != nil {
 			return nil, err
@@ -97,19 +102,20 @@ func (m *Member) completeMark(ctx context.Context, last *backup.Mark) (*backup.M
 			made.Shards[shard] = backup.Position(at)
 		}
 	}
-	users, err := m.LatestUsers(ctx) // after the mark's time, so that no earlier change is missing
-	if err == nil && !isStill {
-		err = m.waitStored(ctx, made)
+	users, err := m.LatestUsers(ctx) // read after the timestamp is taken, so that no earlier change is missing
+	if err == nil && !idle {
+		err = m.waitArchived(ctx, made)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return made, place.PutCompleteWithUsers(ctx, *m.cluster.Load(), *made, users.Lines())
+	return made, place.PutCompleteWithUsers(ctx, *m.clusterID.Load(), *made, users.Lines())
 }
 
-// pruneMarks deletes complete marks that are not needed any more, whether backups are deleted or not.
-func (m *Member) pruneMarks(ctx context.Context, lastRun time.Time) error {
-	ctx, cancel := context.WithTimeout(backup.WithRetries(ctx, &backup.Retries{Brief: true}), markPatience)
+// pruneRestorePoints deletes obsolete complete restore points, even if backups are kept forever. lastRun is the start
+// of the previous successful call, or zero.
+func (m *Member) pruneRestorePoints(ctx context.Context, lastRun time.Time) error {
+	ctx, cancel := context.WithTimeout(backup.WithRetries(ctx, &backup.Retries{Brief: true}), restorePointTimeout)
 	defer cancel()
 	place, err := m.node.BackupPlace(ctx)
 	if err != nil {
@@ -119,12 +125,12 @@ func (m *Member) pruneMarks(ctx context.Context, lastRun time.Time) error {
 	if keep := m.node.config.Load().Backup.Retention; keep > 0 {
 		before = now.Add(-keep)
 	}
-	return place.PruneCompleteSince(ctx, *m.cluster.Load(), lastRun, now, before)
+	return place.PruneCompleteSince(ctx, *m.clusterID.Load(), lastRun, now, before)
 }
 
-// isStill says whether nothing was written since a mark.
-func (m *Member) isStill(ctx context.Context, last *backup.Mark) bool {
-	logs := m.archivedLogs(ctx)
+// isIdleSince reports whether no shard has been written to since the restore point.
+func (m *Member) isIdleSince(ctx context.Context, last *backup.Mark) bool {
+	logs := m.collectArchivedLogs(ctx)
 	if len(last.Shards) == 0 || len(logs) != len(last.Shards) {
 		return false
 	}
@@ -136,10 +142,10 @@ func (m *Member) isStill(ctx context.Context, last *backup.Mark) bool {
 	return true
 }
 
-// waitStored waits until the logs of all shards are stored up to a mark.
-func (m *Member) waitStored(ctx context.Context, mark *backup.Mark) error {
-	for range Every(ctx, markStored, nil) {
-		logs, stored := m.archivedLogs(ctx), 0
+// waitArchived waits until the logs of all shards are archived up to the restore point.
+func (m *Member) waitArchived(ctx context.Context, mark *backup.Mark) error {
+	for range Every(ctx, archivedPollInterval, nil) {
+		logs, stored := m.collectArchivedLogs(ctx), 0
 		for shard, at := range mark.Shards {
 			if l, known := logs[shard]; known && l.Index >= at.Index {
 				stored++

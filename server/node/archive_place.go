@@ -12,8 +12,8 @@ import (
 	"github.com/larder-db/larder/server/config"
 )
 
-// OpenBucket finds the bucket that backup-to names; tests have others. A server runs in its data folder, where a relative path
-// would lead: such a backup would be lost with the data.
+// OpenBucket opens the bucket for a backup location. Tests replace it. Relative paths are rejected: the server's
+// working directory is its data directory, so such a backup would be lost together with the data.
 var OpenBucket = func(place string) (backup.Bucket, error) {
 	if !strings.Contains(place, "://") && !filepath.IsAbs(place) {
 		return nil, fmt.Errorf("%.200q does not begin at the root: name the whole path", place)
@@ -21,66 +21,70 @@ var OpenBucket = func(place string) (backup.Bucket, error) {
 	return backup.At(place, RandomID)
 }
 
-// ErrNoBackupTo says that the cluster keeps no backups by itself.
+// ErrNoBackupTo is returned when an operation needs a backup location and none is configured.
 var ErrNoBackupTo = errors.New("backup-to is not set")
 
 var errNoBucket = errors.New("it names no place for backups")
 
-// isWrongPlace says whether an error of BackupPlace stays until somebody changes something.
-func isWrongPlace(err error) bool {
+// isUnusableLocation reports whether an error from BackupPlace is permanent until an operator intervenes.
+func isUnusableLocation(err error) bool {
 	return errors.Is(err, errNoBucket) || errors.Is(err, backup.ErrNoPlace) || errors.Is(err, backup.ErrNewer) || errors.Is(err, backup.ErrOtherWriter)
 }
 
-// mostAsking is how many requests of the admin API may wait for backup-to. A folder that hangs keeps a thread for each of them.
-const mostAsking = 8
+// maxLocationRequests limits the admin API requests that wait for backup-to. On a hung file system each one blocks a
+// thread.
+const maxLocationRequests = 8
 
-var errPlaceBusy = errors.New("other requests wait for backup-to already: try it again later")
+var errLocationBusy = errors.New("other requests wait for backup-to already: try it again later")
 
-// asksPlace is called before a client's request to backup-to, and done after it. Calls with the context that it returns fail soon if
-// the place does not answer.
-func (n *Node) asksPlace(ctx context.Context) (brief context.Context, done func(), err error) {
-	if n.asking.Add(1) > mostAsking {
-		n.asking.Add(-1)
-		return nil, nil, errPlaceBusy
+// beginLocationRequest admits an admin API request that accesses backup-to, or returns errLocationBusy. Calls that use
+// the returned context retry only briefly. The caller calls done when the request ends.
+func (n *Node) beginLocationRequest(ctx context.Context) (brief context.Context, done func(), err error) {
+	if n.locationRequests.Add(1) > maxLocationRequests {
+		n.locationRequests.Add(-1)
+		return nil, nil, errLocationBusy
 	}
-	return backup.WithRetries(ctx, &backup.Retries{Brief: true}), func() { n.asking.Add(-1) }, nil
+	return backup.WithRetries(ctx, &backup.Retries{Brief: true}), func() { n.locationRequests.Add(-1) }, nil
 }
 
-// openedPlace is backup-to as it was opened.
-type openedPlace struct {
+// openedLocation is an open backup location, with the directives that it was opened with.
+type openedLocation struct {
 	*backup.Place
 	bucket    backup.Bucket
 	to        string
 	encryptTo []string
 }
 
-func (p *openedPlace) isOf(v *config.Backup) bool {
+// matches reports whether p was opened with the backup-to and encryption recipients of v. p may be nil.
+func (p *openedLocation) matches(v *config.Backup) bool {
 	return p != nil && p.to == v.To && slices.Equal(p.encryptTo, v.EncryptTo)
 }
 
-// BackupPlace is where this node keeps backups and logs. An empty bucket is made a place for them. It stays open until the
-// directives name another. It may be called by any goroutine, and takes as long as the bucket does.
+// BackupPlace returns the backup location that backup-to names, initializing it if the bucket is empty. The location
+// stays open until the directives change. BackupPlace is safe for concurrent use, and blocks for as long as the bucket
+// does.
 func (n *Node) BackupPlace(ctx context.Context) (*backup.Place, error) {
-	p, err := n.openPlace(ctx)
+	p, err := n.openBackupLocation(ctx)
 	if err != nil {
 		return nil, err
 	}
 	return p.Place, nil
 }
 
-func (n *Node) openPlace(ctx context.Context) (*openedPlace, error) {
+// openBackupLocation returns the cached backup location, or opens the configured one and stores a claim there.
+func (n *Node) openBackupLocation(ctx context.Context) (*openedLocation, error) {
 	v := &n.config.Load().Backup
 	if v.To == "" {
 		return nil, ErrNoBackupTo
 	}
-	if p := n.backupPlace.Load(); p.isOf(v) {
+	if p := n.backupLocation.Load(); p.matches(v) {
 		return p, nil
 	}
 	bucket, err := OpenBucket(v.To)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errNoBucket, err)
 	}
-	bucket = n.pacer.Pace(backup.Patient(bucket))
+	bucket = n.backupPacer.Pace(backup.Patient(bucket))
 	place, err := backup.Create(ctx, bucket, v.EncryptTo)
 	if err != nil {
 		return nil, err
@@ -90,20 +94,20 @@ func (n *Node) openPlace(ctx context.Context) (*openedPlace, error) {
 		return nil, err
 	}
 	defer leave()
-	if p := n.backupPlace.Load(); p.isOf(v) {
+	if p := n.backupLocation.Load(); p.matches(v) {
 		return p, nil
 	}
 	if err := n.claim(ctx, place); err != nil {
 		return nil, err
 	}
-	place.Rest = n.newPace(spareCost)
-	p := &openedPlace{place, bucket, v.To, v.EncryptTo}
+	place.Rest = n.newPace(lowPriorityCost)
+	p := &openedLocation{place, bucket, v.To, v.EncryptTo}
 	for {
-		old := n.backupPlace.Load()
-		if old.isOf(v) { // somebody else was faster
+		old := n.backupLocation.Load()
+		if old.matches(v) { // another goroutine opened it first
 			return old, nil
 		}
-		if n.backupPlace.CompareAndSwap(old, p) {
+		if n.backupLocation.CompareAndSwap(old, p) {
 			return p, nil
 		}
 	}

@@ -17,7 +17,7 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// archivable is a shard's log as its group gives it out (raftfsm/log_archive.go).
+// archivable is the part of raftfsm.Group that log archiving uses (raftfsm/log_archive.go).
 type archivable interface {
 	Leadership() (term uint64, ok bool)
 	Settled() uint64
@@ -29,158 +29,165 @@ type archivable interface {
 	Now() int64
 }
 
-// logArchive has a shard's log go to backup-to while this node leads the shard. One goroutine at a time sends, an object with
-// each step. Two leaders may send the same entries: they are the same.
+// logArchive uploads a shard's log to backup-to while this node leads the shard. Uploads run one at a time, and each
+// stores one log chunk. If two leaders upload the same range, its entries are identical, so no lock is needed between
+// nodes.
 type logArchive struct {
 	log     archivable
 	cluster string
 	shard   uint32
 	logger  *slog.Logger
-	rest    func()                            // called after each entry that is read
-	use     func() (unuse func(), ok bool)    // keeps the shard open while its log is read, never while the place is waited for
-	patient func(bytes int) (d time.Duration) // how long the place may take for so many bytes
+	pace    func()                            // called after each entry is read
+	use     func() (unuse func(), ok bool)    // keeps the shard open while its log is read, but not during uploads
+	timeout func(bytes int) (d time.Duration) // returns the timeout for an upload of that size
 
 	mu struct {
 		lock.Leaf
-		archived
-		warnedOfHole time.Time // when the log warned of a hole
+		archiveState
+		lastGapWarning time.Time // when a gap in the archived log was last logged
 	}
 }
 
-// archived is what a leader knows of its log at backup-to.
-type archived struct {
-	round uint64 // another one for each place that backup-to names
-	term  uint64 // of the leadership that has found out what is there; 0: none has
-	last  archivedEntry
-	needs uint64 // ArchivedLog.Needs
+// archiveState is a leader's knowledge of its archived log, and its upload schedule.
+type archiveState struct {
+	generation     uint64 // incremented whenever the backup location changes
+	term           uint64 // leadership term in which last was determined; 0 if it must be determined again
+	last           archivedEntry
+	minBackupIndex uint64 // ArchivedLog.Needs
 
-	waits   int64     // when the first write came that is not there, by the shard's clock; 0: none waits
-	sending uint64    // up to this entry, 0: nothing is on its way
-	later   int64     // like waits, for what comes after sending
-	begun   time.Time // when the step under way began; zero: there is none
-	until   time.Time // when it should have ended
-	due     time.Time // the next step
-	marked  uint64    // the entry of the last mark: the log up to there is sent at once
+	pendingSince      int64     // shard clock of the oldest unarchived write; 0 if there is none
+	uploadingIndex    uint64    // last index of the upload in flight; 0 if there is none
+	nextPendingSince  int64     // like pendingSince, for the entries after uploadingIndex
+	uploadStart       time.Time // start of the upload in flight; zero if there is none
+	uploadDeadline    time.Time // when that upload becomes overdue
+	nextUpload        time.Time // when the next upload may start
+	restorePointIndex uint64    // index of the latest restore point; entries up to it are uploaded at once
 
-	failures int // one after the other
-	failing  time.Time
-	err      error // of the last step
+	failures int // consecutive failed uploads
+	// start of the first of them
+	failingSince time.Time
+	err          error // result of the last upload
 }
 
-// archivedEntry is the last entry that is at the place, with the shard's clock then.
+// archivedEntry identifies the last archived entry. clock is the shard's clock at that entry, or 0 if unknown.
 type archivedEntry struct {
 	index, term uint64
 	clock       int64
 }
 
 const (
-	archiveBatch = 8 << 20 // bytes of entries in an object, but for one that is larger: several shards send at a time
-	archivePause = time.Second
-	mostPause    = 30 * time.Second // between attempts
+	maxChunkBytes    = 8 << 20 // bytes of entries per chunk, unless one entry is larger; small because shards upload concurrently
+	minUploadBackoff = time.Second
+	maxUploadBackoff = 30 * time.Second
 )
 
-// look says whether there is something to send, and since when it is due. It has the log kept until it is sent.
-func (a *logArchive) look(now time.Time, keep int64) (due time.Time, ok bool) {
+// poll reports whether an upload should start now, and when it became due. It also tells the log to retain up to keep
+// bytes of unarchived entries.
+func (a *logArchive) poll(now time.Time, keep int64) (due time.Time, ok bool) {
 	term, leads := a.log.Leadership()
 	settled, clock := a.log.Settled(), a.log.Now()
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	s := &a.mu.archived
+	s := &a.mu.archiveState
 	a.log.KeepForArchive(s.last.index, keep)
 	if !leads {
-		s.waits, s.later, s.err, s.failures = 0, 0, nil, 0
+		s.pendingSince, s.nextPendingSince, s.err, s.failures = 0, 0, nil, 0
 		return due, false
 	}
 	missing := settled > s.last.index || s.term != term && settled > 0
 	switch {
 	case !missing:
-		s.waits = 0
-	case s.waits == 0:
-		s.waits = clock
+		s.pendingSince = 0
+	case s.pendingSince == 0:
+		s.pendingSince = clock
 	}
-	if s.sending > 0 && settled > s.sending && s.later == 0 {
-		s.later = clock
+	if s.uploadingIndex > 0 && settled > s.uploadingIndex && s.nextPendingSince == 0 {
+		s.nextPendingSince = clock
 	}
-	return s.due, missing && s.begun.IsZero() && (!now.Before(s.due) || s.failures == 0 && s.last.index < s.marked && s.marked <= settled)
+	return s.nextUpload, missing && s.uploadStart.IsZero() && (!now.Before(s.nextUpload) || s.failures == 0 && s.last.index < s.restorePointIndex && s.restorePointIndex <= settled)
 }
 
-// noteMark has the log sent up to a mark without waiting for backup-log-interval. A standby cluster can use the mark only after that.
-func (a *logArchive) noteMark(index uint64) {
+// noteRestorePoint schedules the log up to index for upload without waiting for backup-log-interval. A standby cluster
+// cannot use a restore point until its entries are archived.
+func (a *logArchive) noteRestorePoint(index uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.mu.marked = max(a.mu.marked, index)
+	a.mu.restorePointIndex = max(a.mu.restorePointIndex, index)
 }
 
-// forget drops what is known: backup-to names another place, or none.
-func (a *logArchive) forget() {
+// reset discards the state because the backup location has changed or was removed.
+func (a *logArchive) reset() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.mu.archived = archived{round: a.mu.round + 1} // a step that is still under way at the other place does not hold up this one
+	a.mu.archiveState = archiveState{generation: a.mu.generation + 1} // an upload in flight to the old location must not block the new one
 }
 
-// begin notes that a step begins.
-func (a *logArchive) begin(now time.Time) {
+// beginUpload records the start of an upload.
+func (a *logArchive) beginUpload(now time.Time) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.mu.begun, a.mu.until = now, now.Add(2*a.patient(0))
+	a.mu.uploadStart, a.mu.uploadDeadline = now, now.Add(2*a.timeout(0))
 }
 
-// end notes how a step has ended. The next one is due at once if more was there when it read the log.
-func (a *logArchive) end(round uint64, now time.Time, interval time.Duration, more bool, err error, jitter float64) {
+// endUpload records the result of an upload and schedules the next one: at once if more entries were waiting, with
+// exponential backoff after an error, and otherwise after interval. jitter is a random number in [0, 1). Results from
+// an earlier generation are ignored.
+func (a *logArchive) endUpload(generation uint64, now time.Time, interval time.Duration, more bool, err error, jitter float64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	s := &a.mu.archived
-	if s.round != round {
+	s := &a.mu.archiveState
+	if s.generation != generation {
 		return
 	}
-	begun, sent := s.begun, s.sending > 0
-	s.begun, s.sending = time.Time{}, 0
+	begun, sent := s.uploadStart, s.uploadingIndex > 0
+	s.uploadStart, s.uploadingIndex = time.Time{}, 0
 	if s.err = err; err != nil {
 		if s.failures == 0 {
-			s.failing = begun
+			s.failingSince = begun
 		}
-		pause := min(archivePause<<min(s.failures, 10), mostPause)
+		pause := min(minUploadBackoff<<min(s.failures, 10), maxUploadBackoff)
 		s.failures++
-		s.later = 0
-		s.due = now.Add(time.Duration(float64(pause) * (0.75 + jitter/2)))
+		s.nextPendingSince = 0
+		s.nextUpload = now.Add(time.Duration(float64(pause) * (0.75 + jitter/2)))
 		return
 	}
 	s.failures = 0
 	if sent {
-		s.waits, s.later = s.later, 0
+		s.pendingSince, s.nextPendingSince = s.nextPendingSince, 0
 	}
-	if s.due = begun.Add(interval); more {
-		s.due = now
+	if s.nextUpload = begun.Add(interval); more {
+		s.nextUpload = now
 	}
 }
 
-// state is what is known.
-func (a *logArchive) state() archived {
+// state returns a copy of the current state.
+func (a *logArchive) state() archiveState {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.mu.archived
+	return a.mu.archiveState
 }
 
-// change changes what is known, unless backup-to names another place by now.
-func (a *logArchive) change(round uint64, to func(s *archived)) {
+// update modifies the state, unless the backup location has changed since the given generation.
+func (a *logArchive) update(generation uint64, modify func(s *archiveState)) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.mu.round == round {
-		to(&a.mu.archived)
+	if a.mu.generation == generation {
+		modify(&a.mu.archiveState)
 	}
 }
 
-var errShardCloses = errors.New("the shard is about to close")
+var errShardClosing = errors.New("the shard is about to close")
 
-// step sends the entries after the last one that is at the place, as one object. More says that others follow already.
-func (a *logArchive) step(ctx context.Context, place *backup.Place) (more bool, err error) {
+// upload stores the entries that follow the last archived one as one log chunk. The first call in a term lists the
+// backup location to find that entry. more reports whether another upload should follow at once.
+func (a *logArchive) upload(ctx context.Context, place *backup.Place) (more bool, err error) {
 	term, leads := a.log.Leadership()
 	if !leads {
 		return false, nil
 	}
 	s := a.state()
 	if s.term != term {
-		listing, cancel := context.WithTimeout(ctx, a.patient(0))
+		listing, cancel := context.WithTimeout(ctx, a.timeout(0))
 		defer cancel()
 		first, err := a.log.FirstIndex()
 		if err != nil {
@@ -190,12 +197,12 @@ func (a *logArchive) step(ctx context.Context, place *backup.Place) (more bool, 
 		if err != nil {
 			return false, err
 		}
-		if err := a.find(s.round, term, list, len(list) > 0); err != nil {
+		if err := a.findResumePoint(s.generation, term, list, len(list) > 0); err != nil {
 			return false, err
 		}
 		s = a.state()
 	}
-	about, entries, more, err := a.read(&s)
+	chunk, entries, more, err := a.readChunk(&s)
 	if err != nil || len(entries) == 0 {
 		return more, err
 	}
@@ -203,34 +210,35 @@ func (a *logArchive) step(ctx context.Context, place *backup.Place) (more bool, 
 	for _, e := range entries {
 		size += len(e.Data)
 	}
-	patience := a.patient(size)
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	timeout := a.timeout(size)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	a.change(s.round, func(s *archived) { s.until = time.Now().Add(patience) })
-	if _, err = place.PutLog(ctx, about, entries); err != nil {
+	a.update(s.generation, func(s *archiveState) { s.uploadDeadline = time.Now().Add(timeout) })
+	if _, err = place.PutLog(ctx, chunk, entries); err != nil {
 		return false, err
 	}
 	last := entries[len(entries)-1]
-	a.change(s.round, func(s *archived) { s.last = archivedEntry{last.Index, last.Term, about.Clock} })
+	a.update(s.generation, func(s *archiveState) { s.last = archivedEntry{last.Index, last.Term, chunk.Clock} })
 	return more, nil
 }
 
-// find looks where the log goes on from what is at the place: after the newest entry that both have. An index alone says nothing,
-// since a cluster that lost its last writes gives their indexes to others.
-// before says that something older may be there, too.
-func (a *logArchive) find(round, term uint64, list []backup.Stretch, before bool) error {
+// findResumePoint sets the last archived entry to the newest entry that is both in the local log and in the listed
+// chunks. It compares terms as well as indexes, because a cluster that has lost its last writes reuses their indexes.
+// If there is no common entry, archiving restarts at the oldest local entry; hasOlder reports whether the location holds
+// older entries, so that this leaves a gap.
+func (a *logArchive) findResumePoint(generation, term uint64, list []backup.Stretch, hasOlder bool) error {
 	unuse, ok := a.use()
 	if !ok {
-		return errShardCloses
+		return errShardClosing
 	}
 	defer unuse()
-	list = wholeStretches(list)
+	list = completeChunks(list)
 	slices.SortFunc(list, func(a, b backup.Stretch) int { return cmp.Or(cmp.Compare(b.Term, a.Term), cmp.Compare(b.Last, a.Last)) })
-	last := uint64(0) // entry of the log that has the stretch's term
+	last := uint64(0) // index of the last local entry with the chunk's term
 	for i, s := range list {
 		if i == 0 || s.Term != list[i-1].Term {
 			var err error
-			if last, err = a.lastOfTerm(s.Term); err != nil {
+			if last, err = a.lastIndexOfTerm(s.Term); err != nil {
 				return err
 			}
 		}
@@ -241,14 +249,14 @@ func (a *logArchive) find(round, term uint64, list []backup.Stretch, before bool
 		if common.index == s.Last {
 			common.clock = s.Clock
 		}
-		a.change(round, func(known *archived) { known.term, known.last = term, common })
+		a.update(generation, func(known *archiveState) { known.term, known.last = term, common })
 		return nil
 	}
-	return a.beginAnew(round, term, before)
+	return a.resumeAtOldestEntry(generation, term, hasOlder)
 }
 
-// lastOfTerm is the last entry of the log that has a term; 0: there is none.
-func (a *logArchive) lastOfTerm(term uint64) (uint64, error) {
+// lastIndexOfTerm returns the index of the last applied entry that has the term, or 0 if there is none.
+func (a *logArchive) lastIndexOfTerm(term uint64) (uint64, error) {
 	first, err := a.log.FirstIndex()
 	if err != nil {
 		return 0, err
@@ -268,8 +276,8 @@ func (a *logArchive) lastOfTerm(term uint64) (uint64, error) {
 	return last, nil
 }
 
-// wholeStretches leaves out pieces of entries that are not there as a whole.
-func wholeStretches(list []backup.Stretch) []backup.Stretch {
+// completeChunks returns list without the pieces of large entries that were only partly uploaded.
+func completeChunks(list []backup.Stretch) []backup.Stretch {
 	of := func(s backup.Stretch) backup.Stretch {
 		s.Piece, s.Size = 0, 0
 		return s
@@ -283,9 +291,10 @@ func wholeStretches(list []backup.Stretch) []backup.Stretch {
 	return slices.DeleteFunc(slices.Clone(list), func(s backup.Stretch) bool { return pieces[of(s)] != s.Pieces })
 }
 
-// beginAnew continues with the oldest entry that the log still has: earlier ones are missing at the place. The term of the log's first
-// entry may be unknown, so the second one is the first that is sent.
-func (a *logArchive) beginAnew(round, term uint64, hole bool) error {
+// resumeAtOldestEntry restarts archiving at the oldest entry still in the log, because earlier entries are neither
+// there nor archived. In a truncated log the term before the first entry may be unknown, so the upload starts with the
+// second entry. gap reports whether this leaves a gap after entries that were archived earlier.
+func (a *logArchive) resumeAtOldestEntry(generation, term uint64, gap bool) error {
 	first, err := a.log.FirstIndex()
 	if err != nil {
 		return err
@@ -297,11 +306,11 @@ func (a *logArchive) beginAnew(round, term uint64, hole bool) error {
 			return err
 		}
 	}
-	known, warn := a.state(), a.warns(hole)
-	a.change(round, func(s *archived) { s.term, s.last, s.needs = term, last, last.index })
+	known, warn := a.state(), a.shouldWarnOfGap(gap)
+	a.update(generation, func(s *archiveState) { s.term, s.last, s.minBackupIndex = term, last, last.index })
 	switch {
-	case hole && !warn: // a place that is too slow for what is written makes one after the other
-	case hole:
+	case gap && !warn: // a location that cannot keep up with the writes causes one gap after another
+	case gap:
 		from := "the last stretch that is there"
 		if known.last.clock > 0 {
 			from = time.UnixMilli(known.last.clock).UTC().Format(time.DateTime)
@@ -314,42 +323,44 @@ func (a *logArchive) beginAnew(round, term uint64, hole bool) error {
 	return nil
 }
 
-// warns says whether the log is to tell of a hole, which it does now and then.
-func (a *logArchive) warns(hole bool) bool {
+// shouldWarnOfGap reports whether there is a gap that should be logged now. It rate-limits the warnings.
+func (a *logArchive) shouldWarnOfGap(gap bool) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if !hole || time.Since(a.mu.warnedOfHole) < archiveSilence {
+	if !gap || time.Since(a.mu.lastGapWarning) < archiveWarnDelay {
 		return false
 	}
-	a.mu.warnedOfHole = time.Now()
+	a.mu.lastGapWarning = time.Now()
 	return true
 }
 
-// read reads what follows the last entry that is at the place.
-func (a *logArchive) read(s *archived) (about backup.Stretch, entries []backup.Entry, more bool, err error) {
+// readChunk reads the entries for the next log chunk, which all have the same term, and returns them with the chunk's
+// description. It returns no entries if leadership was lost or the resume point has to change. more reports whether the
+// caller should try again at once.
+func (a *logArchive) readChunk(s *archiveState) (chunk backup.Stretch, entries []backup.Entry, more bool, err error) {
 	unuse, ok := a.use()
 	if !ok {
-		return about, nil, false, errShardCloses
+		return chunk, nil, false, errShardClosing
 	}
 	defer unuse()
 	settled := a.log.Settled()
-	before, logs, err := a.log.ReadSettled(s.last.index, archiveBatch, a.rest)
-	if term, leads := a.log.Leadership(); !leads || term != s.term { // another state may have taken the place of this one's
-		return about, nil, false, nil
+	before, logs, err := a.log.ReadSettled(s.last.index, maxChunkBytes, a.pace)
+	if term, leads := a.log.Leadership(); !leads || term != s.term { // a snapshot may have replaced the log
+		return chunk, nil, false, nil
 	}
 	switch {
 	case errors.Is(err, raft.ErrLogNotFound):
-		return about, nil, true, a.beginAnew(s.round, s.term, true)
+		return chunk, nil, true, a.resumeAtOldestEntry(s.generation, s.term, true)
 	case err != nil:
-		return about, nil, false, fmt.Errorf("the log cannot be read: %w", err)
+		return chunk, nil, false, fmt.Errorf("the log cannot be read: %w", err)
 	case before != s.last.term:
-		a.change(s.round, func(s *archived) { s.term = 0 }) // it is looked for again
-		return about, nil, true, nil
+		a.update(s.generation, func(s *archiveState) { s.term = 0 }) // find the resume point again
+		return chunk, nil, true, nil
 	case len(logs) == 0:
-		return about, nil, false, nil
+		return chunk, nil, false, nil
 	}
-	about = backup.Stretch{Cluster: a.cluster, Shard: a.shard, Before: before, Clock: s.last.clock}
-	first, later := int64(0), int64(0) // stamps
+	chunk = backup.Stretch{Cluster: a.cluster, Shard: a.shard, Before: before, Clock: s.last.clock}
+	first, later := int64(0), int64(0) // first timestamps in the chunk and after it
 	for _, l := range logs {
 		stamp := int64(0)
 		if l.Type == raft.LogCommand {
@@ -357,7 +368,7 @@ func (a *logArchive) read(s *archived) (about backup.Stretch, entries []backup.E
 				stamp = h.Clock
 			}
 		}
-		if l.Term != logs[0].Term { // a stretch has one
+		if l.Term != logs[0].Term { // a chunk has a single term
 			later = cmp.Or(later, stamp)
 			continue
 		}
@@ -366,23 +377,23 @@ func (a *logArchive) read(s *archived) (about backup.Stretch, entries []backup.E
 			e.Data = l.Data
 		}
 		entries = append(entries, e)
-		first, about.Clock = cmp.Or(first, stamp), max(about.Clock, stamp)
+		first, chunk.Clock = cmp.Or(first, stamp), max(chunk.Clock, stamp)
 	}
 	switch {
-	case about.Clock > 0:
+	case chunk.Clock > 0:
 	case later > 0:
-		about.Clock = later - 1
+		chunk.Clock = later - 1
 	default:
-		about.Clock = a.log.Now()
+		chunk.Clock = a.log.Now()
 	}
 	last := entries[len(entries)-1].Index
 	more = last < settled
-	a.change(s.round, func(s *archived) {
-		s.sending, s.later = last, 0
-		s.waits = cmp.Or(first, s.waits)
+	a.update(s.generation, func(s *archiveState) {
+		s.uploadingIndex, s.nextPendingSince = last, 0
+		s.pendingSince = cmp.Or(first, s.pendingSince)
 		if more {
-			s.later = about.Clock
+			s.nextPendingSince = chunk.Clock
 		}
 	})
-	return about, entries, more, nil
+	return chunk, entries, more, nil
 }

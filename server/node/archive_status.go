@@ -7,20 +7,20 @@ import (
 	"time"
 )
 
-// ArchivedLog is how far the log of a shard that this node leads has come to backup-to.
+// ArchivedLog is the archiving status of a shard that this node leads.
 type ArchivedLog struct {
 	Shard   uint32
-	Index   uint64        // the last entry there; 0: none is known
-	Time    time.Time     // of that entry, by the shard's clock; zero: not known
-	Behind  time.Duration // the age of the oldest write that is not there; 0: all are there
-	Needs   uint64        // a restore from this log needs a backup at this entry or a later one; 0: none is known to be missing
-	Error   string        // of the last attempt; "": there was none
-	Failing time.Time     // since when no attempt has worked; zero: the last one did
+	Index   uint64        // last archived entry; 0 if unknown
+	Time    time.Time     // shard clock at that entry; zero if unknown
+	Behind  time.Duration // age of the oldest unarchived write; 0 if all writes are archived
+	Needs   uint64        // because of a gap, a restore needs a backup at or after this index; 0 if no gap is known
+	Error   string        // error of the last upload, or ""
+	Failing time.Time     // since when all uploads have failed; zero if the last one succeeded
 }
 
-// ArchivedLogs lists the shards that this node leads; nil: no logs go to backup-to.
+// ArchivedLogs returns the archiving status of the shards that this node leads, or nil if archiving is disabled.
 func (n *Node) ArchivedLogs() []ArchivedLog {
-	if !keepsLogs(&n.config.Load().Backup) {
+	if !archivingEnabled(&n.config.Load().Backup) {
 		return nil
 	}
 	list := []ArchivedLog{}
@@ -33,48 +33,48 @@ func (n *Node) ArchivedLogs() []ArchivedLog {
 	return list
 }
 
-// status is false if this node does not lead the shard.
+// status returns the shard's archiving status. ok is false if this node does not lead the shard.
 func (a *logArchive) status(now time.Time) (l ArchivedLog, ok bool) {
 	if _, leads := a.log.Leadership(); !leads {
 		return l, false
 	}
 	s := a.state()
-	l = ArchivedLog{Shard: a.shard, Index: s.last.index, Needs: s.needs}
+	l = ArchivedLog{Shard: a.shard, Index: s.last.index, Needs: s.minBackupIndex}
 	if s.last.clock > 0 {
 		l.Time = time.UnixMilli(s.last.clock)
 	}
 	switch {
-	case s.waits > 0:
-		l.Behind = max(time.Duration(a.log.Now()-s.waits)*time.Millisecond, time.Millisecond)
-	case a.log.Settled() > s.last.index: // since a moment ago
+	case s.pendingSince > 0:
+		l.Behind = max(time.Duration(a.log.Now()-s.pendingSince)*time.Millisecond, time.Millisecond)
+	case a.log.Settled() > s.last.index: // written since the last poll
 		l.Behind = time.Millisecond
 	}
 	switch {
 	case s.err != nil:
-		l.Error, l.Failing = oneLine(s.err.Error()), s.failing
-	case !s.begun.IsZero() && now.After(s.until):
-		l.Error, l.Failing = fmt.Sprintf("no answer since %s", s.begun.UTC().Format(time.DateTime)), s.begun
+		l.Error, l.Failing = oneLine(s.err.Error()), s.failingSince
+	case !s.uploadStart.IsZero() && now.After(s.uploadDeadline):
+		l.Error, l.Failing = fmt.Sprintf("no answer since %s", s.uploadStart.UTC().Format(time.DateTime)), s.uploadStart
 	}
 	return l, true
 }
 
-// oneLine is a text as INFO can show it.
+// oneLine replaces line breaks and other control characters with "; ", so that text fits into an INFO field.
 func oneLine(text string) string {
 	return strings.Join(strings.FieldsFunc(text, func(r rune) bool { return r < ' ' }), "; ")
 }
 
-// seconds is Behind, rounded up: 0 says that all is there.
-func (l *ArchivedLog) seconds() int64 { return int64((l.Behind + time.Second - 1) / time.Second) }
+// lagSeconds returns Behind in seconds, rounded up so that 0 means fully archived.
+func (l *ArchivedLog) lagSeconds() int64 { return int64((l.Behind + time.Second - 1) / time.Second) }
 
-// ArchiveFigures is what INFO shows of all shards: the age of the oldest write that is not at backup-to, -1 if no logs go there,
-// and the last error.
+// ArchiveFigures summarizes ArchivedLogs for INFO. It returns the age in seconds of the oldest unarchived write, or -1
+// if archiving is disabled, and the error of a shard whose last upload failed.
 func (n *Node) ArchiveFigures() (behind int64, failed string) {
 	list := n.ArchivedLogs()
 	if list == nil {
 		return -1, ""
 	}
 	for _, l := range list {
-		behind = max(behind, l.seconds())
+		behind = max(behind, l.lagSeconds())
 		if l.Error != "" {
 			failed = l.Error
 		}
@@ -83,14 +83,15 @@ func (n *Node) ArchiveFigures() (behind int64, failed string) {
 }
 
 const (
-	archiveSilence = time.Minute // without anything stored, until the log warns,
-	archiveAgain   = time.Hour   // and until it does again
+	archiveWarnDelay    = time.Minute // how long uploads must fail before the first warning
+	archiveWarnInterval = time.Hour   // between further warnings
 )
 
-// archiveAlarm warns when logs cannot be stored for a while.
+// archiveAlarm logs a warning when uploads have been failing for a while.
 type archiveAlarm struct{ lastWarning time.Time }
 
-func (a *archiveAlarm) look(log *slog.Logger, now time.Time, list []ArchivedLog) {
+// check warns about the shard that has been failing longest, if a warning is due, and logs when uploads recover.
+func (a *archiveAlarm) check(log *slog.Logger, now time.Time, list []ArchivedLog) {
 	var worst ArchivedLog
 	for _, l := range list {
 		if !l.Failing.IsZero() && (worst.Failing.IsZero() || l.Failing.Before(worst.Failing)) {
@@ -103,7 +104,7 @@ func (a *archiveAlarm) look(log *slog.Logger, now time.Time, list []ArchivedLog)
 			a.lastWarning = time.Time{}
 			log.Info("logs are stored at backup-to again")
 		}
-	case now.Sub(worst.Failing) >= archiveSilence && (a.lastWarning.IsZero() || now.Sub(a.lastWarning) >= archiveAgain):
+	case now.Sub(worst.Failing) >= archiveWarnDelay && (a.lastWarning.IsZero() || now.Sub(a.lastWarning) >= archiveWarnInterval):
 		a.lastWarning = now
 		log.Warn("writes are not stored at backup-to: if all nodes are lost now, so are they", "shard", worst.Shard,
 			"since", worst.Failing.UTC().Format(time.DateTime), "error", worst.Error)

@@ -80,22 +80,22 @@ func (l *replicaLog) elect(term uint64) {
 const testCluster = "0123456789012345678901234567890123456789"
 
 func archiveOf(l *replicaLog) *logArchive {
-	return &logArchive{log: l, cluster: testCluster, shard: 3, logger: slog.New(slog.DiscardHandler), rest: func() {},
-		patient: func(int) time.Duration { return time.Hour }, use: func() (func(), bool) { return func() {}, true }}
+	return &logArchive{log: l, cluster: testCluster, shard: 3, logger: slog.New(slog.DiscardHandler), pace: func() {},
+		timeout: func(int) time.Duration { return time.Hour }, use: func() (func(), bool) { return func() {}, true }}
 }
 
 // run does all steps that are due at a moment, and says whether all of the log is there.
 func (a *logArchive) run(t *testing.T, place *backup.Place) bool {
 	t.Helper()
 	for now := time.Now(); ; {
-		if _, ok := a.look(now, 1<<20); !ok {
+		if _, ok := a.poll(now, 1<<20); !ok {
 			s := a.state()
 			return s.err == nil && s.last.index == a.log.Settled()
 		}
-		a.begin(now)
-		round := a.state().round
-		more, err := a.step(context.Background(), place)
-		a.end(round, now, 10*time.Second, more, err, 0.5)
+		a.beginUpload(now)
+		round := a.state().generation
+		more, err := a.upload(context.Background(), place)
+		a.endUpload(round, now, 10*time.Second, more, err, 0.5)
 	}
 }
 
@@ -149,7 +149,7 @@ func TestArchiveIsTheLog(t *testing.T) {
 					case dice < 60:
 						l.append(1 + random.IntN(100))
 					case dice == 60 && random.IntN(4) == 0:
-						l.append(archiveBatch + random.IntN(archiveBatch))
+						l.append(maxChunkBytes + random.IntN(maxChunkBytes))
 					case dice < 65: // the others know nothing of what this one has sent since they led
 						leader = leaders[random.IntN(len(leaders))]
 						l.elect(l.term + 1)
@@ -228,7 +228,7 @@ func TestArchiveWithAHole(t *testing.T) {
 				t.Fatal("it does not go on")
 			}
 			l.holds(t, place, l.first+1)
-			if needs := leader.state().needs; needs != l.first || !strings.Contains(said.String(), "next backup") {
+			if needs := leader.state().minBackupIndex; needs != l.first || !strings.Contains(said.String(), "next backup") {
 				t.Errorf("a restore needs a backup from %d on, and it said %d: %s", l.first, needs, said.String())
 			}
 			for range 10 {
@@ -306,7 +306,7 @@ func TestHowFarTheArchiveIs(t *testing.T) {
 		if a.run(t, place); look().Behind != 0 || look().Error != "" {
 			t.Errorf("%+v", look())
 		}
-		a.begin(time.Now())
+		a.beginUpload(time.Now())
 		time.Sleep(3 * time.Hour)
 		if s := look(); !strings.Contains(s.Error, "no answer") {
 			t.Errorf("%+v", s)
@@ -341,7 +341,7 @@ func TestArchiveAlarm(t *testing.T) {
 		if c.failing > 0 {
 			list[1].Failing = now.Add(-c.failing)
 		}
-		if a.look(log, now, list); !strings.Contains(said.String(), c.want) || (c.want == "") != (said.Len() == 0) {
+		if a.check(log, now, list); !strings.Contains(said.String(), c.want) || (c.want == "") != (said.Len() == 0) {
 			t.Errorf("after %v it says %q, not %q", c.after, said.String(), c.want)
 		}
 	}

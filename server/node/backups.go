@@ -18,51 +18,52 @@ import (
 	"github.com/larder-db/larder/server/config"
 )
 
-// The node that leads the meta group takes the cluster's backups. It looks each second:
+// The meta group's leader takes the cluster's backups. Once a second it checks for these conditions:
 //
-//	due       the newest whole backup at the place was begun backup-interval ago; another leader's counts, too
-//	broken    the log at the place has a hole after that backup (backups_holes.go)
-//	put off   slots are on the move between shards, which no backup can have
-//	failed    it is tried again after a pause, which grows
-//	late      by a quarter of the interval: the log warns, then each hour
+//	due        the newest complete backup, by any leader, started at least backup-interval ago
+//	gap        the archived log has a gap after that backup (backups_gaps.go)
+//	postponed  slots are migrating between shards, which a backup cannot capture
+//	failed     the backup is retried with exponential backoff
+//	late       it is overdue by a quarter of the interval; a warning is logged hourly
 //
-// A round may take long, so it has a goroutine of its own, and a place that does not answer delays no warning. A round looks at the
-// place, takes a backup if that is due, and deletes what is no longer needed. It ends when the node no longer leads.
+// A round lists the backup location, takes a backup if one is due, and prunes obsolete data. It runs on its own
+// goroutine, so that a slow or unreachable location does not delay the warnings, and is cancelled when the node loses
+// leadership.
 
 const (
-	backupsLook   = time.Second
-	backupRetry   = 5 * time.Second // after the first failure; it doubles, up to
-	backupRest    = 5 * time.Minute
-	backupPutOff  = 30 * time.Second // while slots move
-	backupTidy    = 24 * time.Hour   // between deletions, if no backup is taken,
-	backupRoom    = time.Hour        // or if they fail, for want of room perhaps
-	backupAlarm   = time.Hour        // between warnings
-	backupEnd     = 2 * time.Second  // for a round to end when the node stops
-	backupStart   = 10 * time.Second // for a backup that was asked for to have its name
-	backupPart    = 16 << 20         // bytes of a part at most: it is held in memory
-	backupPartMin = 1 << 20
-	backupBurst   = 4 // seconds of backup-bandwidth that one part may take
+	backupPollInterval     = time.Second
+	minBackupBackoff       = 5 * time.Second // after the first failure; doubles with each further one
+	maxBackupBackoff       = 5 * time.Minute
+	backupPostponeDelay    = 30 * time.Second // retry delay while slots are migrating
+	pruneInterval          = 24 * time.Hour   // between prunings if no backup is taken
+	pruneIntervalOnFailure = time.Hour        // between prunings while backups fail, perhaps because the location is full
+	backupWarnInterval     = time.Hour        // between warnings that the backup is late
+	backupStopTimeout      = 2 * time.Second  // how long a stopping node waits for a round
+	backupStartTimeout     = 10 * time.Second // how long a request waits for its backup to get a name
+	maxBackupPartBytes     = 16 << 20         // a part is held in memory
+	minBackupPartBytes     = 1 << 20
+	backupPartSeconds      = 4 // seconds of backup-bandwidth that one part may use
 )
 
-// backupPorts is what backups need of the node.
-type backupPorts struct {
-	config  func() *config.Backup
-	leads   func() bool // the meta group
-	cluster func() string
-	place   func(ctx context.Context) (*backup.Place, backup.Bucket, error)
-	source  func() backup.Source
-	needs   func(ctx context.Context) map[uint32]uint64 // logNeeds.needs, as the leaders of the shards know it
-	clock   func() time.Time
-	random  func() uint64
-	log     *slog.Logger
+// backupDeps holds the dependencies of the backup scheduler, so that tests can replace them.
+type backupDeps struct {
+	config       func() *config.Backup
+	leads        func() bool // reports whether this node leads the meta group
+	clusterID    func() string
+	openLocation func(ctx context.Context) (*backup.Place, backup.Bucket, error)
+	source       func() backup.Source
+	collectGaps  func(ctx context.Context) map[uint32]uint64 // collects logGaps.minIndexes from the shard leaders
+	clock        func() time.Time
+	random       func() uint64
+	log          *slog.Logger
 }
 
-// backups is what this node does for the cluster's backups.
+// backups schedules and takes the cluster's backups while this node leads the meta group.
 type backups struct {
-	backupPorts
-	wake   chan struct{}
-	rounds sync.WaitGroup
-	stored atomic.Int64 // bytes of the backup that is being taken
+	backupDeps
+	wake        chan struct{}
+	rounds      sync.WaitGroup
+	storedBytes atomic.Int64 // bytes uploaded for the backup in progress
 
 	mu struct {
 		lock.Leaf
@@ -70,51 +71,53 @@ type backups struct {
 	}
 }
 
-// backupState is what a leader knows. It begins anew with each leadership and each place.
+// backupState is the scheduler's state. It is reset whenever leadership or the backup location changes.
 type backupState struct {
-	to        string
-	since     time.Time  // it leads, and knows the place
-	hasListed bool       // the backups at the place were listed
-	holes     logNeeds   // of the log there
-	last      string     // the newest whole backup that is known
-	lastOK    time.Time  // when that was begun; zero: none is known
-	asked     *backupAsk // somebody wants one now; nil: nobody does
-	rests     time.Time  // no round begins before
-	fails     int        // in a row
-	err       string     // of the last round
-	tidied    time.Time
-	warned    time.Time
-	end       context.CancelCauseFunc // of the round that is under way; nil: none is
-	taking    *cluster.BackupProgress // the backup of that round
+	// backup-to; "" if this node is not in charge of backups
+	location    string
+	since       time.Time // when the state was reset, or the newest backup was deleted
+	hasListed   bool      // the backups at the location have been listed
+	gaps        logGaps
+	lastName    string         // name of the newest known complete backup
+	lastStart   time.Time      // start time of that backup; zero if there is none
+	request     *backupRequest // pending request for an immediate backup, or nil
+	retryAt     time.Time      // no scheduled round starts before this time
+	failures    int            // consecutive failed rounds
+	err         string         // error of the last round
+	lastPrune   time.Time
+	lastWarning time.Time
+	cancelRound context.CancelCauseFunc // cancels the running round; nil if there is none
+	progress    *cluster.BackupProgress // the backup in progress, or nil
 }
 
-// backupAsk is answered once a backup has its name, or the attempt has failed.
-type backupAsk struct {
+// backupRequest is a request for an immediate backup. done is closed when the backup has a name or the attempt has
+// failed.
+type backupRequest struct {
 	done chan struct{}
 	name string
 	err  error
 }
 
-// answer replies to all that have asked for a backup. The lock is held.
-func (s *backupState) answer(name string, err error) {
-	if s.asked != nil {
-		s.asked.name, s.asked.err = name, err
-		close(s.asked.done)
-		s.asked = nil
+// answerRequest completes the pending backup request, if any. The caller holds backups.mu.
+func (s *backupState) answerRequest(name string, err error) {
+	if s.request != nil {
+		s.request.name, s.request.err = name, err
+		close(s.request.done)
+		s.request = nil
 	}
 }
 
-func newBackups(p backupPorts) *backups {
-	return &backups{backupPorts: p, wake: make(chan struct{}, 1)}
+func newBackups(p backupDeps) *backups {
+	return &backups{backupDeps: p, wake: make(chan struct{}, 1)}
 }
 
-// keep looks until ctx ends.
-func (b *backups) keep(ctx context.Context) {
-	for range Every(ctx, backupsLook, b.wake) {
-		b.look(ctx)
+// run runs the scheduler until ctx ends.
+func (b *backups) run(ctx context.Context) {
+	for range Every(ctx, backupPollInterval, b.wake) {
+		b.poll(ctx)
 	}
 	b.mu.Lock()
-	b.drop(context.Canceled)
+	b.resetLocked(context.Canceled)
 	b.mu.Unlock()
 	ended := make(chan struct{})
 	go func() {
@@ -123,84 +126,86 @@ func (b *backups) keep(ctx context.Context) {
 	}()
 	select {
 	case <-ended:
-	case <-time.After(backupEnd): // a file system that is away cannot be called back
+	case <-time.After(backupStopTimeout): // I/O on an unreachable file system cannot be cancelled
 		b.log.Warn("backup-to does not answer: the node stops without", "to", b.config().To)
 	}
 }
 
-var errLeadsNoMore = errors.New("another node leads the meta group now, and goes on with backups")
+var errLostLeadership = errors.New("another node leads the meta group now, and goes on with backups")
 
-// drop ends the round that is under way, if there is one, and forgets all. The lock is held.
-func (b *backups) drop(why error) {
-	if b.mu.end != nil {
-		b.mu.end(why)
+// resetLocked cancels the running round with the given cause, fails the pending request, and clears the state.
+func (b *backups) resetLocked(why error) {
+	if b.mu.cancelRound != nil {
+		b.mu.cancelRound(why)
 	}
-	b.mu.answer("", raftfsm.ErrNotLeader)
+	b.mu.answerRequest("", raftfsm.ErrNotLeader)
 	b.mu.backupState = backupState{}
 }
 
-// look begins a round if there is something to do.
-func (b *backups) look(ctx context.Context) {
+// poll starts a round if there is work to do, and warns if the backup is late.
+func (b *backups) poll(ctx context.Context) {
 	v, now, leads := b.config(), b.clock(), b.leads()
-	if late := b.lookAt(ctx, v, now, leads && v.To != ""); late != nil {
-		b.log.Warn("the cluster's backup is late", "to", late.to, "last", late.last, "begun", late.lastOK, "error", late.err)
+	if late := b.schedule(ctx, v, now, leads && v.To != ""); late != nil {
+		b.log.Warn("the cluster's backup is late", "to", late.location, "last", late.lastName, "begun", late.lastStart, "error", late.err)
 	}
 }
 
-// lookAt returns what there is to warn of; nil: nothing.
-func (b *backups) lookAt(ctx context.Context, v *config.Backup, now time.Time, mine bool) (late *backupState) {
+// schedule starts a round and a query for log gaps, if they are due. inCharge reports whether this node is in charge of
+// backups. If a warning about a late backup is due, schedule returns a copy of the state, and otherwise nil.
+func (b *backups) schedule(ctx context.Context, v *config.Backup, now time.Time, inCharge bool) (late *backupState) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	s := &b.mu.backupState
-	if s.to != "" && (!mine || s.to != v.To) {
-		b.drop(errLeadsNoMore)
+	if s.location != "" && (!inCharge || s.location != v.To) {
+		b.resetLocked(errLostLeadership)
 	}
-	if !mine {
+	if !inCharge {
 		return nil
 	}
-	if s.to == "" {
-		s.to, s.since, s.tidied = v.To, now, now
+	if s.location == "" {
+		s.location, s.since, s.lastPrune = v.To, now, now
 	}
-	if s.isLate(v, now) && now.Sub(s.warned) >= backupAlarm {
-		s.warned = now
+	if s.isLate(v, now) && now.Sub(s.lastWarning) >= backupWarnInterval {
+		s.lastWarning = now
 		copied := *s
 		late = &copied
 	}
-	if s.holes.look(v, now) {
-		since, backups := s.since, s.holes.backups
-		b.rounds.Go(func() { b.askNeeds(ctx, since, backups) })
+	if s.gaps.startQuery(v, now) {
+		since, backups := s.since, s.gaps.backups
+		b.rounds.Go(func() { b.queryGaps(ctx, since, backups) })
 	}
-	if s.end != nil || s.asked == nil && (now.Before(s.rests) || s.hasListed && !s.isDue(v, now) && !s.isUntidy(v, now)) {
+	if s.cancelRound != nil || s.request == nil && (now.Before(s.retryAt) || s.hasListed && !s.isDue(v, now) && !s.isPruneDue(v, now)) {
 		return late
 	}
 	round, end := context.WithCancelCause(ctx)
-	s.end = end
+	s.cancelRound = end
 	b.rounds.Go(func() {
 		defer end(nil)
-		b.round(round, *v)
+		b.runRound(round, *v)
 	})
 	return late
 }
 
-// isDue says whether a backup should be begun, as far as is known.
+// isDue reports whether a backup should start, because of backup-interval or a gap in the archived log.
 func (s *backupState) isDue(v *config.Backup, now time.Time) bool {
-	return v.Interval > 0 && (s.lastOK.IsZero() || now.Sub(s.lastOK) >= v.Interval || s.holes.areToHeal(now))
+	return v.Interval > 0 && (s.lastStart.IsZero() || now.Sub(s.lastStart) >= v.Interval || s.gaps.needBackup(now))
 }
 
-func (s *backupState) isUntidy(v *config.Backup, now time.Time) bool {
-	return v.Retention > 0 && now.Sub(s.tidied) >= backupTidy
+func (s *backupState) isPruneDue(v *config.Backup, now time.Time) bool {
+	return v.Retention > 0 && now.Sub(s.lastPrune) >= pruneInterval
 }
 
-// isLate says whether a backup is overdue by a quarter of the interval.
+// isLate reports whether a backup is overdue by a quarter of the interval.
 func (s *backupState) isLate(v *config.Backup, now time.Time) bool {
-	from := s.lastOK
+	from := s.lastStart
 	if from.IsZero() {
-		from = s.since.Add(-v.Interval) // the first one was due at once
+		from = s.since.Add(-v.Interval) // the first backup was due immediately
 	}
 	return v.Interval > 0 && now.Sub(from) >= v.Interval+v.Interval/4
 }
 
-// update changes the state, unless the round is one of an earlier leadership or place.
+// update calls change under the lock and returns true, unless the round's context has been cancelled. The state may
+// then belong to a later leadership or location.
 func (b *backups) update(ctx context.Context, change func(s *backupState)) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -211,9 +216,9 @@ func (b *backups) update(ctx context.Context, change func(s *backupState)) bool 
 	return true
 }
 
-// round does what is due, and notes how that went.
-func (b *backups) round(ctx context.Context, v config.Backup) {
-	err := b.work(backup.WithRetries(ctx, &backup.Retries{
+// runRound runs one round, records its result, and schedules a retry if it failed.
+func (b *backups) runRound(ctx context.Context, v config.Backup) {
+	err := b.backUpAndPrune(backup.WithRetries(ctx, &backup.Retries{
 		Random: rand.Float64,
 		Report: func(r backup.Retry) {
 			b.log.Warn("the cluster's backup waits for its place", "to", v.To, "error", r.Err, "pause", r.Pause, "patience", r.Patience)
@@ -221,62 +226,64 @@ func (b *backups) round(ctx context.Context, v config.Backup) {
 		},
 	}), &v)
 	now := b.clock()
-	told := ""
+	previousErr := ""
 	if !b.update(ctx, func(s *backupState) {
-		told = s.err
-		s.end, s.taking = nil, nil
-		if err != nil { // otherwise the next round answers those that asked meanwhile
-			s.answer("", err)
+		previousErr = s.err
+		s.cancelRound, s.progress = nil, nil
+		if err != nil { // on success, the next round serves requests that arrived during this one
+			s.answerRequest("", err)
 		}
 		switch {
 		case err == nil:
-			s.fails, s.err = 0, ""
+			s.failures, s.err = 0, ""
 		case errors.Is(err, backup.ErrMoving):
-			s.rests = now.Add(backupPutOff)
+			s.retryAt = now.Add(backupPostponeDelay)
 		default:
-			s.rests = now.Add(min(backupRetry<<min(s.fails, 10), backupRest))
-			s.fails, s.err = s.fails+1, oneLine(err.Error())
+			s.retryAt = now.Add(min(minBackupBackoff<<min(s.failures, 10), maxBackupBackoff))
+			s.failures, s.err = s.failures+1, oneLine(err.Error())
 		}
 	}) {
-		return // the cause is known where the context was ended
+		return // the code that cancelled the round knows the cause
 	}
 	switch {
 	case err == nil:
 	case errors.Is(err, backup.ErrMoving):
 		b.log.Info("the backup is put off: slots are moving between shards")
-	case oneLine(err.Error()) != told:
+	case oneLine(err.Error()) != previousErr:
 		b.log.Warn("the cluster's backups fail; they are tried again", "to", v.To, "error", err)
 	}
 }
 
-func (b *backups) work(ctx context.Context, v *config.Backup) error {
-	place, bucket, err := b.place(ctx)
+// backUpAndPrune does the work of a round: it lists the existing backups, takes one if it is due or requested, and
+// prunes.
+func (b *backups) backUpAndPrune(ctx context.Context, v *config.Backup) error {
+	place, bucket, err := b.openLocation(ctx)
 	if err != nil {
 		return err
 	}
-	list, needs, err := b.find(ctx, v, place)
+	list, needs, err := b.listBackups(ctx, v, place)
 	if err != nil {
 		return err
 	}
 	take, tidy, room, now := false, false, false, b.clock()
 	if !b.update(ctx, func(s *backupState) {
-		s.hasListed, s.last, s.lastOK = true, "", time.Time{}
+		s.hasListed, s.lastName, s.lastStart = true, "", time.Time{}
 		for _, found := range list {
 			if found.Whole() {
-				s.last, s.lastOK = found.Name, found.Manifest.Time()
-				s.holes.begin(found.Manifest)
+				s.lastName, s.lastStart = found.Name, found.Manifest.Time()
+				s.gaps.setBackup(found.Manifest)
 			}
 		}
-		s.holes.add(needs)
-		if s.lastOK.After(now) { // the clocks do not agree
-			s.lastOK = now
+		s.gaps.add(needs)
+		if s.lastStart.After(now) { // clock skew between nodes
+			s.lastStart = now
 		}
-		take, tidy, room = s.asked != nil || s.isDue(v, now), s.isUntidy(v, now), now.Sub(s.tidied) >= backupRoom
+		take, tidy, room = s.request != nil || s.isDue(v, now), s.isPruneDue(v, now), now.Sub(s.lastPrune) >= pruneIntervalOnFailure
 	}) {
 		return context.Cause(ctx)
 	}
 	if take {
-		if err = b.take(ctx, v, bucket); ctx.Err() != nil {
+		if err = b.takeBackup(ctx, v, bucket); ctx.Err() != nil {
 			return err
 		}
 		tidy = tidy || err == nil || room && !errors.Is(err, backup.ErrMoving)
@@ -287,51 +294,52 @@ func (b *backups) work(ctx context.Context, v *config.Backup) error {
 	return errors.Join(err, b.prune(ctx, v, place))
 }
 
-// prune deletes what is no longer needed.
+// prune deletes the data that backup-retention no longer requires.
 func (b *backups) prune(ctx context.Context, v *config.Backup, place *backup.Place) error {
-	done, err := place.Prune(ctx, backup.PruneOptions{Cluster: b.cluster(), Keep: v.Retention, Now: b.clock()})
+	done, err := place.Prune(ctx, backup.PruneOptions{Cluster: b.clusterID(), Keep: v.Retention, Now: b.clock()})
 	if len(done.Backups)+len(done.Parts) > 0 {
 		b.log.Info("old backups end", "ended", len(done.Backups), "deleted", len(done.Parts), "bytes", done.Bytes)
 	}
 	if err == nil {
-		b.update(ctx, func(s *backupState) { s.tidied = b.clock() })
+		b.update(ctx, func(s *backupState) { s.lastPrune = b.clock() })
 	}
 	return err
 }
 
-// partSize is how large parts are: smaller ones where each would take long.
+// partSize returns the size of a backup's parts in bytes. Parts are smaller if backup-bandwidth is low.
 func partSize(v *config.Backup) int {
 	if v.Bandwidth == 0 {
-		return backupPart
+		return maxBackupPartBytes
 	}
-	return int(min(max(min(v.Bandwidth, backupPart)*backupBurst, backupPartMin), backupPart))
+	return int(min(max(min(v.Bandwidth, maxBackupPartBytes)*backupPartSeconds, minBackupPartBytes), maxBackupPartBytes))
 }
 
-func (b *backups) take(ctx context.Context, v *config.Backup, to backup.Bucket) error {
+// takeBackup takes a backup into the bucket, and publishes its progress in the state.
+func (b *backups) takeBackup(ctx context.Context, v *config.Backup, to backup.Bucket) error {
 	begun := b.clock()
-	b.stored.Store(0)
-	m, err := backup.Take(ctx, b.source(), countedBucket{to, &b.stored}, backup.Options{
+	b.storedBytes.Store(0)
+	m, err := backup.Take(ctx, b.source(), countedBucket{to, &b.storedBytes}, backup.Options{
 		Release: Version, Clock: b.clock, Random: b.random, EncryptTo: v.EncryptTo, PartSize: partSize(v),
 		Begins: func(name string, shards int) {
 			b.update(ctx, func(s *backupState) {
-				s.taking = &cluster.BackupProgress{Name: name, Begun: begun.UnixMilli(), Shards: shards}
-				s.answer(name, nil)
+				s.progress = &cluster.BackupProgress{Name: name, Begun: begun.UnixMilli(), Shards: shards}
+				s.answerRequest(name, nil)
 			})
 		},
-		Told: func(*backup.Shard) { b.update(ctx, func(s *backupState) { s.taking.Done++ }) },
+		Told: func(*backup.Shard) { b.update(ctx, func(s *backupState) { s.progress.Done++ }) },
 	})
 	if err != nil {
 		return err
 	}
 	b.log.Info("a backup is taken", "backup", m.Name, "keys", m.Keys(), "bytes", m.Size(), "took", b.clock().Sub(begun).Round(time.Millisecond))
 	b.update(ctx, func(s *backupState) {
-		s.last, s.lastOK, s.taking = m.Name, m.Time(), nil
-		s.holes.heal(m, b.clock())
+		s.lastName, s.lastStart, s.progress = m.Name, m.Time(), nil
+		s.gaps.noteBackupTaken(m, b.clock())
 	})
 	return nil
 }
 
-// countedBucket counts what is stored.
+// countedBucket is a bucket that counts the bytes successfully stored in it.
 type countedBucket struct {
 	backup.Bucket
 	stored *atomic.Int64
@@ -346,29 +354,30 @@ func (c countedBucket) Put(ctx context.Context, name string, data []byte, ifAbse
 	return err
 }
 
-// status is what this node knows as the leader of the meta group; nil: it does not lead, or there are no backups.
+// status returns the scheduler's status, or nil if this node does not lead the meta group or backup-to is not set.
 func (b *backups) status() *cluster.BackupStatus {
 	v, now := b.config(), b.clock()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	s := &b.mu.backupState
-	if s.to == "" {
+	if s.location == "" {
 		return nil
 	}
-	out := &cluster.BackupStatus{To: s.to, Last: s.last, Late: s.isLate(v, now), Error: s.err}
-	if !s.lastOK.IsZero() {
-		out.LastOK = s.lastOK.UnixMilli()
+	out := &cluster.BackupStatus{To: s.location, Last: s.lastName, Late: s.isLate(v, now), Error: s.err}
+	if !s.lastStart.IsZero() {
+		out.LastOK = s.lastStart.UnixMilli()
 	}
-	if s.taking != nil {
-		running := *s.taking
-		running.Bytes = b.stored.Load()
+	if s.progress != nil {
+		running := *s.progress
+		running.Bytes = b.storedBytes.Load()
 		out.Running = &running
 	}
 	return out
 }
 
-// begin has a backup taken at once, and names it once it has begun.
-func (b *backups) begin(ctx context.Context) (string, error) {
+// requestBackup requests an immediate backup and returns its name once it has started. If a backup is already in
+// progress, it returns that one's name.
+func (b *backups) requestBackup(ctx context.Context) (string, error) {
 	switch {
 	case b.config().To == "":
 		return "", cluster.ErrNoBackups
@@ -377,25 +386,25 @@ func (b *backups) begin(ctx context.Context) (string, error) {
 	}
 	b.mu.Lock()
 	s := &b.mu.backupState
-	if s.to == "" { // it leads since a moment ago
+	if s.location == "" { // the scheduler has not noticed the new leadership yet
 		b.mu.Unlock()
 		b.wakeUp()
 		return "", raftfsm.ErrNotLeader
 	}
-	if s.taking != nil {
+	if s.progress != nil {
 		defer b.mu.Unlock()
-		return s.taking.Name, nil
+		return s.progress.Name, nil
 	}
-	if s.asked == nil {
-		s.asked = &backupAsk{done: make(chan struct{})}
+	if s.request == nil {
+		s.request = &backupRequest{done: make(chan struct{})}
 	}
-	ask := s.asked
+	ask := s.request
 	b.mu.Unlock()
 	b.wakeUp()
 	select {
 	case <-ask.done:
 		return ask.name, ask.err
-	case <-time.After(backupStart):
+	case <-time.After(backupStartTimeout):
 		return "", errors.New("the backup begins once backup-to answers; see backup-status")
 	case <-ctx.Done():
 		return "", context.Cause(ctx)
@@ -409,9 +418,9 @@ func (b *backups) wakeUp() {
 	}
 }
 
-var errEnded = errors.New("the backup was ended by request")
+var errBackupAborted = errors.New("the backup was ended by request")
 
-// remove ends the backup that is being taken, or deletes another.
+// remove aborts the named backup if it is in progress, and otherwise deletes it.
 func (b *backups) remove(ctx context.Context, name string) error {
 	switch {
 	case b.config().To == "":
@@ -422,11 +431,11 @@ func (b *backups) remove(ctx context.Context, name string) error {
 	if b.abort(name) {
 		return nil
 	}
-	place, _, err := b.place(ctx)
+	place, _, err := b.openLocation(ctx)
 	if err != nil {
 		return err
 	}
-	list, err := place.List(ctx, b.cluster())
+	list, err := place.List(ctx, b.clusterID())
 	if err != nil {
 		return err
 	}
@@ -435,37 +444,38 @@ func (b *backups) remove(ctx context.Context, name string) error {
 			continue
 		}
 		err := found.Remove(ctx)
-		b.forget(name) // whatever became of its parts: it may be no backup any more
+		b.forgetBackup(name) // even a failed deletion may have invalidated the backup
 		return err
 	}
 	return fmt.Errorf("%.50q: %w", name, backup.ErrNoBackup)
 }
 
-// forget has the next round find out which is the newest backup, if it was this one.
-func (b *backups) forget(name string) {
+// forgetBackup makes the next round determine the newest backup again, if the named one was the newest.
+func (b *backups) forgetBackup(name string) {
 	now := b.clock()
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if s := &b.mu.backupState; s.last == name {
-		s.hasListed, s.last, s.lastOK, s.since = false, "", time.Time{}, now
+	if s := &b.mu.backupState; s.lastName == name {
+		s.hasListed, s.lastName, s.lastStart, s.since = false, "", time.Time{}, now
 	}
 }
 
-// abort ends the backup that is being taken, if that is its name. The next one begins in an hour, or when somebody asks.
+// abort cancels the named backup and reports whether it was in progress. The next backup starts in an hour, or on
+// request.
 func (b *backups) abort(name string) bool {
 	now := b.clock()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	s := &b.mu.backupState
-	if s.taking == nil || s.taking.Name != name {
+	if s.progress == nil || s.progress.Name != name {
 		return false
 	}
-	s.end(errEnded)
-	s.end, s.taking, s.err, s.rests = nil, nil, errEnded.Error(), now.Add(backupAlarm)
+	s.cancelRound(errBackupAborted)
+	s.cancelRound, s.progress, s.err, s.retryAt = nil, nil, errBackupAborted.Error(), now.Add(backupWarnInterval)
 	return true
 }
 
-// pacedSource has the background's rests between the frames that it reads.
+// pacedSource is a backup source whose snapshots are read at the pace of background work.
 type pacedSource struct {
 	backup.Source
 	pace func()
@@ -480,6 +490,7 @@ func (s pacedSource) Snapshot(ctx context.Context, shard uint32) (io.ReadCloser,
 	return pacedReader{from, s.pace}, nil
 }
 
+// pacedReader calls pace before each read.
 type pacedReader struct {
 	io.ReadCloser
 	pace func()

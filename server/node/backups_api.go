@@ -9,36 +9,37 @@ import (
 	"github.com/larder-db/larder/server/config"
 )
 
-// newBackups has the backups work with this node.
+// newBackups returns a backup scheduler that is wired to this node.
 func (m *Member) newBackups() *backups {
 	n := m.node
-	return newBackups(backupPorts{
+	return newBackups(backupDeps{
 		config: func() *config.Backup { return &n.config.Load().Backup },
 		leads: func() bool {
 			meta := m.Meta.Load()
 			return meta != nil && meta.Leads()
 		},
-		cluster: func() string { return *m.cluster.Load() },
-		place: func(ctx context.Context) (*backup.Place, backup.Bucket, error) {
-			p, err := n.openPlace(ctx)
+		clusterID: func() string { return *m.clusterID.Load() },
+		openLocation: func(ctx context.Context) (*backup.Place, backup.Bucket, error) {
+			p, err := n.openBackupLocation(ctx)
 			if err != nil {
 				return nil, nil, err
 			}
 			return p.Place, p.bucket, nil
 		},
 		source: func() backup.Source {
-			s := m.source()
-			return pacedSource{&s, n.newPace(spareCost)}
+			s := m.backupSource()
+			return pacedSource{&s, n.newPace(lowPriorityCost)}
 		},
-		needs: m.logNeeds, clock: time.Now, random: n.Random, log: n.log,
+		collectGaps: m.collectLogGaps, clock: time.Now, random: n.Random, log: n.log,
 	})
 }
 
-// keptBackups is what other nodes and the admin API ask for. It implements cluster.Backups.
-type keptBackups struct{ member *Member }
+// backupService implements cluster.Backups for the control and admin APIs.
+type backupService struct{ member *Member }
 
-// Status implements cluster.Backups: as the leader of the meta group knows it, or has told.
-func (k keptBackups) Status() *cluster.BackupStatus {
+// Status implements cluster.Backups. Nodes other than the meta group's leader return the status that they last received
+// from it.
+func (k backupService) Status() *cluster.BackupStatus {
 	if k.member.backups.leads() {
 		return k.member.backups.status()
 	}
@@ -46,21 +47,21 @@ func (k keptBackups) Status() *cluster.BackupStatus {
 }
 
 // List implements cluster.Backups.
-func (k keptBackups) List(ctx context.Context) ([]cluster.BackupReport, error) {
+func (k backupService) List(ctx context.Context) ([]cluster.BackupReport, error) {
 	b := k.member.backups
 	if b.config().To == "" {
 		return nil, cluster.ErrNoBackups
 	}
-	ctx, done, err := k.member.node.asksPlace(ctx)
+	ctx, done, err := k.member.node.beginLocationRequest(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer done()
-	place, _, err := b.place(ctx)
+	place, _, err := b.openLocation(ctx)
 	if err != nil {
 		return nil, err
 	}
-	found, err := place.List(ctx, b.cluster())
+	found, err := place.List(ctx, b.clusterID())
 	if err != nil {
 		return nil, err
 	}
@@ -82,11 +83,13 @@ func (k keptBackups) List(ctx context.Context) ([]cluster.BackupReport, error) {
 }
 
 // Begin implements cluster.Backups.
-func (k keptBackups) Begin(ctx context.Context) (string, error) { return k.member.backups.begin(ctx) }
+func (k backupService) Begin(ctx context.Context) (string, error) {
+	return k.member.backups.requestBackup(ctx)
+}
 
 // Remove implements cluster.Backups.
-func (k keptBackups) Remove(ctx context.Context, name string) error {
-	ctx, done, err := k.member.node.asksPlace(ctx)
+func (k backupService) Remove(ctx context.Context, name string) error {
+	ctx, done, err := k.member.node.beginLocationRequest(ctx)
 	if err != nil {
 		return err
 	}
@@ -95,9 +98,9 @@ func (k keptBackups) Remove(ctx context.Context, name string) error {
 }
 
 // Logs implements cluster.Backups.
-func (k keptBackups) Logs() (list []cluster.ArchivedLog) {
+func (k backupService) Logs() (list []cluster.ArchivedLog) {
 	for _, l := range k.member.node.ArchivedLogs() {
-		out := cluster.ArchivedLog{Shard: l.Shard, Index: l.Index, Needs: l.Needs, Behind: l.seconds(), Error: l.Error}
+		out := cluster.ArchivedLog{Shard: l.Shard, Index: l.Index, Needs: l.Needs, Behind: l.lagSeconds(), Error: l.Error}
 		if !l.Time.IsZero() {
 			out.Time = l.Time.UnixMilli()
 		}
@@ -106,16 +109,16 @@ func (k keptBackups) Logs() (list []cluster.ArchivedLog) {
 	return list
 }
 
-// BackupIsLate says whether the cluster's next backup is overdue, as far as this node knows.
+// BackupIsLate reports whether the cluster's next backup is overdue, as far as this node knows.
 func (n *Node) BackupIsLate() bool {
-	s := keptBackups{n.Member}.Status()
+	s := backupService{n.Member}.Status()
 	return s != nil && s.Late
 }
 
-// BackupFigures is what INFO shows: the age of the last whole backup in seconds, -1 if none is known; what is wrong, and whether one
-// is being taken.
+// BackupFigures returns the backup fields of INFO: the age of the last complete backup in seconds (-1 if none is
+// known), the last error, and whether a backup is in progress.
 func (n *Node) BackupFigures() (age int64, failed string, taking bool) {
-	s := keptBackups{n.Member}.Status()
+	s := backupService{n.Member}.Status()
 	if s == nil {
 		return -1, "", false
 	}

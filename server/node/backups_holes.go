@@ -10,108 +10,114 @@ import (
 	"github.com/larder-db/larder/server/config"
 )
 
-// The log at backup-to gets a hole if the place is away for longer than the nodes keep theirs, or if another node comes to lead a
-// shard meanwhile. Entries after the hole are useless until there is a later backup, so one is taken at once.
+// The archived log gets a gap if the backup location is unreachable for longer than the nodes retain their logs, or if
+// a shard's leader changes during the outage. Entries after a gap are useless without a later backup, so one is taken
+// at once.
 //
-// The leaders of the shards know of holes that they have met, and are asked again and again. Those that an earlier leader has met are
-// seen in the names of what is there, when a node begins to lead the meta group.
+// The meta group's leader polls the shard leaders for the gaps that they have caused. When it takes over, it detects
+// gaps left by earlier leaders from the object names at the backup location.
 
 const (
-	backupHoles = 15 * time.Second // between two questions for holes
-	backupHeal  = time.Hour        // between two backups because of them: a place that is too slow makes one hole after the other
+	gapQueryInterval  = 15 * time.Second
+	gapBackupInterval = time.Hour // between backups caused by gaps; a slow location causes one gap after another
 )
 
-// logNeeds says from where on the logs at backup-to are whole, and whether the newest backup is later.
-type logNeeds struct {
-	needs  map[uint32]uint64 // by shard: a restore to the newest state has to begin at this entry or a later one
-	bases  map[uint32]uint64 // by shard: the entry at which the newest whole backup has its state
-	asked  time.Time
-	healed time.Time
+// logGaps tracks gaps in the archived logs, and whether the newest backup covers them.
+type logGaps struct {
+	minIndexes    map[uint32]uint64 // by shard: the lowest index from which the archived log has no gaps
+	backupIndexes map[uint32]uint64 // by shard: the index of the newest complete backup
+	lastQuery     time.Time
+	// when a backup was last taken while there was a gap
+	lastRepair time.Time
 
-	backups int // taken in this leadership
+	backups int // backups taken during this leadership
 }
 
-// look says whether the leaders of the shards are to be asked now.
-func (l *logNeeds) look(v *config.Backup, now time.Time) bool {
-	if !keepsLogs(v) || v.Interval == 0 || now.Sub(l.asked) < backupHoles {
+// startQuery reports whether the shard leaders should be queried for gaps now, and if so records the time.
+func (l *logGaps) startQuery(v *config.Backup, now time.Time) bool {
+	if !archivingEnabled(v) || v.Interval == 0 || now.Sub(l.lastQuery) < gapQueryInterval {
 		return false
 	}
-	l.asked = now
+	l.lastQuery = now
 	return true
 }
 
-// add notes what somebody has found.
-func (l *logNeeds) add(needs map[uint32]uint64) {
-	if l.needs == nil {
-		l.needs = map[uint32]uint64{}
+// add merges reported gaps, keeping the highest index of each shard.
+func (l *logGaps) add(needs map[uint32]uint64) {
+	if l.minIndexes == nil {
+		l.minIndexes = map[uint32]uint64{}
 	}
 	for shard, from := range needs {
-		l.needs[shard] = max(l.needs[shard], from)
+		l.minIndexes[shard] = max(l.minIndexes[shard], from)
 	}
 }
 
-// begin notes what the newest whole backup has.
-func (l *logNeeds) begin(m *backup.Manifest) {
-	l.bases = map[uint32]uint64{}
+// setBackup records the shard indexes of the newest complete backup.
+func (l *logGaps) setBackup(m *backup.Manifest) {
+	l.backupIndexes = map[uint32]uint64{}
 	for _, s := range m.Shards {
-		l.bases[s.ID] = s.Index
+		l.backupIndexes[s.ID] = s.Index
 	}
 }
 
-// heal notes that a backup was taken. Holes that it does not cover are found again.
-func (l *logNeeds) heal(m *backup.Manifest, now time.Time) {
-	if l.isBroken() {
-		l.healed = now
+// noteBackupTaken records a new backup and clears the known gaps. The next query reports those that the backup does not
+// cover.
+func (l *logGaps) noteBackupTaken(m *backup.Manifest, now time.Time) {
+	if l.hasUncoveredGap() {
+		l.lastRepair = now
 	}
-	l.needs = nil
+	l.minIndexes = nil
 	l.backups++
-	l.begin(m)
+	l.setBackup(m)
 }
 
-func (l *logNeeds) isBroken() bool {
-	for shard, from := range l.needs {
-		if from > l.bases[shard] {
+// hasUncoveredGap reports whether some shard's archived log has a gap after the newest backup.
+func (l *logGaps) hasUncoveredGap() bool {
+	for shard, from := range l.minIndexes {
+		if from > l.backupIndexes[shard] {
 			return true
 		}
 	}
 	return false
 }
 
-// areToHeal says whether a backup is to be taken because of a hole.
-func (l *logNeeds) areToHeal(now time.Time) bool {
-	return l.isBroken() && (l.healed.IsZero() || now.Sub(l.healed) >= backupHeal)
+// needBackup reports whether a backup should be taken now because of a gap.
+func (l *logGaps) needBackup(now time.Time) bool {
+	return l.hasUncoveredGap() && (l.lastRepair.IsZero() || now.Sub(l.lastRepair) >= gapBackupInterval)
 }
 
-// askNeeds asks the leaders of all shards for holes, in the leadership that began at a time, and after so many backups. The answer
-// counts only if there was no other backup meanwhile, which may be later than the holes.
-func (b *backups) askNeeds(ctx context.Context, since time.Time, backups int) {
-	ctx, cancel := context.WithTimeout(ctx, backupHoles)
+// queryGaps asks all shard leaders for gaps, and wakes the scheduler if it learns of an uncovered one. since and
+// backups are the state's values when the query was started. The result is discarded if the state has been reset, or if
+// another backup has been taken, which may cover the gaps.
+func (b *backups) queryGaps(ctx context.Context, since time.Time, backups int) {
+	ctx, cancel := context.WithTimeout(ctx, gapQueryInterval)
 	defer cancel()
-	needs := b.needs(ctx)
+	needs := b.collectGaps(ctx)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	s := &b.mu.backupState
-	if s.to == "" || !s.since.Equal(since) || s.holes.backups != backups {
+	if s.location == "" || !s.since.Equal(since) || s.gaps.backups != backups {
 		return
 	}
-	before := s.holes.isBroken()
-	s.holes.add(needs)
-	if s.hasListed && !before && s.holes.isBroken() {
-		b.log.Info("the log at backup-to has a hole: the next backup does not wait for its time", "to", s.to)
+	before := s.gaps.hasUncoveredGap()
+	s.gaps.add(needs)
+	if s.hasListed && !before && s.gaps.hasUncoveredGap() {
+		b.log.Info("the log at backup-to has a hole: the next backup does not wait for its time", "to", s.location)
 		b.wakeUp()
 	}
 }
 
-// find lists the cluster's backups. The first time it looks at the log, too.
-func (b *backups) find(ctx context.Context, v *config.Backup, place *backup.Place) ([]*backup.Backup, map[uint32]uint64, error) {
+// listBackups lists the cluster's backups. The first call after a reset also scans the archived log, and returns its
+// gaps in the form of logGaps.minIndexes.
+func (b *backups) listBackups(ctx context.Context, v *config.Backup, place *backup.Place) ([]*backup.Backup, map[uint32]uint64, error) {
 	b.mu.Lock()
-	looked := b.mu.hasListed
+	listed := b.mu.hasListed
 	b.mu.Unlock()
-	if looked || !keepsLogs(v) {
-		list, err := place.List(ctx, b.cluster())
+	if listed || !archivingEnabled(v) {
+		list, err := place.List(ctx, b.clusterID())
 		return list, nil, err
 	}
-	h, err := place.Catalog(ctx, b.cluster(), "")
+	h, err := place.Catalog(ctx, b.clusterID(), "")
 	if err == nil {
 		err = h.ListSince(ctx, b.clock())
 	}
@@ -124,18 +130,18 @@ func (b *backups) find(ctx context.Context, v *config.Backup, place *backup.Plac
 	return h.Backups, h.Needs(), nil
 }
 
-// logNeeds asks the nodes that lead shards from where on the logs at backup-to are whole.
-func (m *Member) logNeeds(ctx context.Context) map[uint32]uint64 {
+// collectLogGaps asks the shard leaders for the lowest index from which each archived log has no gaps.
+func (m *Member) collectLogGaps(ctx context.Context) map[uint32]uint64 {
 	needs := map[uint32]uint64{}
-	for shard, l := range m.archivedLogs(ctx) {
+	for shard, l := range m.collectArchivedLogs(ctx) {
 		needs[shard] = l.Needs
 	}
 	return needs
 }
 
-// archivedLogs asks the nodes that lead shards how far the logs at backup-to are. Of two nodes that both think they lead a shard, the greater
-// numbers count.
-func (m *Member) archivedLogs(ctx context.Context) map[uint32]cluster.ArchivedLog {
+// collectArchivedLogs asks all nodes for the archiving status of the shards that they lead. If two nodes claim the same
+// shard, the higher values win.
+func (m *Member) collectArchivedLogs(ctx context.Context) map[uint32]cluster.ArchivedLog {
 	logs := map[uint32]cluster.ArchivedLog{}
 	add := func(list []cluster.ArchivedLog) {
 		for _, l := range list {
@@ -144,12 +150,12 @@ func (m *Member) archivedLogs(ctx context.Context) map[uint32]cluster.ArchivedLo
 			logs[l.Shard] = l
 		}
 	}
-	add(keptBackups{m}.Logs())
+	add(backupService{m}.Logs())
 	v := m.View()
 	if v == nil {
 		return logs
 	}
-	for _, s := range m.otherStatuses(ctx, v) {
+	for _, s := range m.collectStatuses(ctx, v) {
 		add(s.Logs)
 	}
 	return logs

@@ -103,16 +103,16 @@ var errAway = errors.New("the place is away")
 
 // leader is a node that begins to lead.
 func (w *backupWorld) leader() *backups {
-	return newBackups(backupPorts{
-		config: func() *config.Backup { return &w.conf }, leads: w.leads.Load, cluster: func() string { return w.doc.ClusterID },
-		place: func(ctx context.Context) (*backup.Place, backup.Bucket, error) {
+	return newBackups(backupDeps{
+		config: func() *config.Backup { return &w.conf }, leads: w.leads.Load, clusterID: func() string { return w.doc.ClusterID },
+		openLocation: func(ctx context.Context) (*backup.Place, backup.Bucket, error) {
 			if w.away.Load() {
 				return nil, nil, errAway
 			}
 			p, err := backup.Create(ctx, w.bucket, nil)
 			return p, w.bucket, err
 		},
-		source: func() backup.Source { return w }, needs: func(context.Context) map[uint32]uint64 { return w.needs }, clock: func() time.Time { return w.now },
+		source: func() backup.Source { return w }, collectGaps: func(context.Context) map[uint32]uint64 { return w.needs }, clock: func() time.Time { return w.now },
 		random: func() uint64 { w.drawn++; return w.drawn }, log: slog.New(slog.NewTextHandler(&w.log, nil)),
 	})
 }
@@ -121,7 +121,7 @@ func (w *backupWorld) leader() *backups {
 func (w *backupWorld) after(d time.Duration, b *backups, want int) {
 	w.t.Helper()
 	w.now = w.now.Add(d)
-	b.look(w.t.Context())
+	b.poll(w.t.Context())
 	b.rounds.Wait()
 	if n := w.count(); n != want {
 		w.t.Fatalf("%s: %d backups, want %d; %+v\n%s", w.now.Format(time.DateTime), n, want, b.status(), w.log.String())
@@ -157,7 +157,7 @@ func TestBackupsAreTakenWhenDue(t *testing.T) {
 	if s := other.status(); s != nil {
 		t.Errorf("a follower says %+v", s)
 	}
-	if _, err := other.begin(t.Context()); !errors.Is(err, raftfsm.ErrNotLeader) {
+	if _, err := other.requestBackup(t.Context()); !errors.Is(err, raftfsm.ErrNotLeader) {
 		t.Errorf("a follower begins a backup: %v", err)
 	}
 }
@@ -172,10 +172,10 @@ func TestBackupsFail(t *testing.T) {
 	rounds, fails := 0, 0
 	for range 10 * 3600 {
 		w.now = w.now.Add(time.Second)
-		b.look(t.Context())
+		b.poll(t.Context())
 		b.rounds.Wait()
-		if b.mu.fails != fails {
-			rounds, fails = rounds+1, b.mu.fails
+		if b.mu.failures != fails {
+			rounds, fails = rounds+1, b.mu.failures
 		}
 	}
 	s := b.status()
@@ -202,7 +202,7 @@ func TestBackupsWaitForSlots(t *testing.T) {
 	}
 	w.doc.Migrations = nil
 	w.after(time.Second, b, 0)
-	w.after(backupPutOff, b, 1)
+	w.after(backupPostponeDelay, b, 1)
 }
 
 // TestBackupsOnRequest has one taken and one ended while the node looks by itself.
@@ -210,17 +210,17 @@ func TestBackupsOnRequest(t *testing.T) {
 	w := newBackupWorld(t)
 	w.conf.Interval = 0
 	b := w.leader()
-	b.look(t.Context())
+	b.poll(t.Context())
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		b.keep(ctx)
+		b.run(ctx)
 	}()
 	w.hold = make(chan struct{})
-	first, err := b.begin(t.Context())
+	first, err := b.requestBackup(t.Context())
 	w.must(err)
-	again, err := b.begin(t.Context())
+	again, err := b.requestBackup(t.Context())
 	if s := b.status(); err != nil || again != first || s.Running == nil || s.Running.Shards != 1 {
 		t.Errorf("%s and %s, %v, %+v", first, again, err, s)
 	}
@@ -231,7 +231,7 @@ func TestBackupsOnRequest(t *testing.T) {
 	if err := b.remove(t.Context(), first); !errors.Is(err, backup.ErrNoBackup) {
 		t.Errorf("one that is not there: %v", err)
 	}
-	second, err := b.begin(t.Context())
+	second, err := b.requestBackup(t.Context())
 	w.must(err)
 	close(w.hold)
 	for b.status().Last != second {
@@ -259,7 +259,7 @@ func TestBackupHealsTheLog(t *testing.T) {
 	w.after(time.Minute, b, 1)
 	w.after(time.Second, b, 1)
 	w.needs = map[uint32]uint64{1: 9}
-	w.after(backupHoles, b, 1) // now it knows
+	w.after(gapQueryInterval, b, 1) // now it knows
 	w.after(time.Second, b, 2)
 	if !strings.Contains(w.log.String(), "has a hole") {
 		t.Error(w.log.String())

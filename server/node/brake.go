@@ -7,75 +7,78 @@ import (
 	"github.com/larder-db/larder/engine"
 )
 
-// Clients can write faster than checkpoints store it. A start applies again what no checkpoint contains, so writes are slowed before that takes
-// long: the more there is, the more. They never stand still for it.
+// Clients can write faster than checkpoints can store the data. A restart replays everything after the last checkpoint,
+// so writes are throttled as the estimated replay time grows. They are slowed down, but never stopped.
 const (
-	hurriedReplay = 3 * replayBound // from here on checkpoints do not rest,
-	brakedReplay  = 5 * replayBound // from here on writes are slowed,
-	longestReplay = 8 * replayBound // and here they go at their slowest
+	urgentReplayTime   = 3 * targetReplayTime // checkpoints run unpaced above this replay time
+	throttleReplayTime = 5 * targetReplayTime // writes are throttled above this one
+	maxReplayTime      = 8 * targetReplayTime // the throttle is at its strongest by this one
 
-	// Work that is let through in a time, of which clients together can hardly bring as much as mostPace.
-	mostPace  = 1.0
-	leastPace = 0.1
-	mostOwed  = time.Second      // for so long writes may have to wait for those before them
-	brakeWait = time.Millisecond // at least, before batches that are held are looked at again
+	// Write rates are in seconds of estimated apply cost per second. Clients can hardly reach maxWriteRate.
+	maxWriteRate     = 1.0
+	minWriteRate     = 0.1
+	maxThrottleDebt  = time.Second      // longest time that writes wait to pay for earlier ones
+	minThrottleDelay = time.Millisecond // shortest delay before held batches are retried
 )
 
-// brake slows a shard's writes.
-type brake struct {
-	pace   atomic.Pointer[pace] // nil: they need not wait
-	spent  atomic.Int64         // what clients' writes were expected to cost, time.Duration
-	waking atomic.Bool
+// writeThrottle slows down a shard's writes while checkpoints lag.
+type writeThrottle struct {
+	limit atomic.Pointer[rateLimit] // nil if writes are not throttled
+	spent atomic.Int64              // total estimated apply cost of throttled writes, as a time.Duration
+	// a timer will wake the event loops
+	wakeScheduled atomic.Bool
 }
 
-// pace lets work through from a moment on.
-type pace struct {
+// rateLimit admits work at a fixed rate from a starting time.
+type rateLimit struct {
 	from  time.Duration // uptime
-	spent time.Duration // by then, and paid for
-	share float64
+	spent time.Duration // value of writeThrottle.spent that was paid for at that time
+	// seconds of apply cost per second
+	rate float64
 }
 
-// overspent returns by how much the work exceeds its share of time.
-func (p *pace) overspent(spent, now time.Duration) time.Duration {
-	return spent - p.spent - time.Duration(p.share*float64(now-p.from))
+// overspent returns by how much the total cost spent exceeds the cost that the limit allows until now.
+func (p *rateLimit) overspent(spent, now time.Duration) time.Duration {
+	return spent - p.spent - time.Duration(p.rate*float64(now-p.from))
 }
 
-// setBrake has writes wait, or not, by how long a start would take now. Where checkpoints fail, or none can begin since the log is still
-// being applied, waiting would not help.
-func (sh *Shard) setBrake() {
-	b, old := &sh.brake, sh.brake.pace.Load()
+// updateThrottle sets or removes the write rate limit according to the estimated replay time. There is no limit while
+// checkpoints fail or the log is still being replayed, because throttling would not help.
+func (sh *Shard) updateThrottle() {
+	b, old := &sh.throttle, sh.throttle.limit.Load()
 	replay, _ := sh.Engine.ReplayCost()
-	if replay < brakedReplay || sh.Checkpoints.Failing.Load() || sh.Engine.Behind() {
+	if replay < throttleReplayTime || sh.Checkpoints.Failing.Load() || sh.Engine.Behind() {
 		if old != nil {
-			b.pace.Store(nil)
+			b.limit.Store(nil)
 			sh.Node.resumeProposals()
 		}
 		return
 	}
 	now, spent := sh.Node.uptime(), time.Duration(b.spent.Load())
-	p := &pace{now, spent, brakedShare(replay)}
-	if old != nil { // what is owed stays
-		p.spent -= min(max(old.overspent(spent, now), 0), time.Duration(p.share*float64(mostOwed)))
+	p := &rateLimit{now, spent, throttledRate(replay)}
+	if old != nil { // carry the debt over
+		p.spent -= min(max(old.overspent(spent, now), 0), time.Duration(p.rate*float64(maxThrottleDebt)))
 	}
-	b.pace.Store(p)
+	b.limit.Store(p)
 }
 
-// brakedShare is what is let through where a start would take so long.
-func brakedShare(replay time.Duration) float64 {
-	return max(mostPace*float64(longestReplay-replay)/float64(longestReplay-brakedReplay), leastPace)
+// throttledRate returns the write rate for an estimated replay time.
+func throttledRate(replay time.Duration) float64 {
+	return max(maxWriteRate*float64(maxReplayTime-replay)/float64(maxReplayTime-throttleReplayTime), minWriteRate)
 }
 
-// Spend notes that clients' writes are proposed: so many commands, in an entry of so many bytes.
+// Spend charges a proposed entry, given its number of client commands and its size, to the shard's write throttle.
 func (sh *Shard) Spend(commands, bytes int) {
-	if sh.brake.pace.Load() != nil {
-		sh.brake.spent.Add(int64(engine.ApplyCost(commands, bytes)))
+	if sh.throttle.limit.Load() != nil {
+		sh.throttle.spent.Add(int64(engine.ApplyCost(commands, bytes)))
 	}
 }
 
-// isBraked returns whether batches have to wait because checkpoints lag. The event loops are woken as soon as they may continue.
-func (sh *Shard) isBraked() bool {
-	b := &sh.brake
-	p := b.pace.Load()
+// isThrottled reports whether batches must wait because checkpoints lag. If so, it arranges for the event loops to be
+// woken when they may continue.
+func (sh *Shard) isThrottled() bool {
+	b := &sh.throttle
+	p := b.limit.Load()
 	if p == nil {
 		return false
 	}
@@ -84,9 +87,9 @@ func (sh *Shard) isBraked() bool {
 		return false
 	}
 	sh.Node.loopsHeld.Store(true)
-	if !b.waking.Swap(true) {
-		time.AfterFunc(min(max(time.Duration(float64(over)/p.share), brakeWait), checkpointLook), func() {
-			b.waking.Store(false)
+	if !b.wakeScheduled.Swap(true) {
+		time.AfterFunc(min(max(time.Duration(float64(over)/p.rate), minThrottleDelay), checkpointPollInterval), func() {
+			b.wakeScheduled.Store(false)
 			sh.Node.resumeProposals()
 		})
 	}

@@ -14,7 +14,7 @@ import (
 
 // roomHeard counts how often loops are told that there is room.
 type roomHeard struct {
-	nobodyServed
+	noSessions
 	times atomic.Int64
 }
 
@@ -35,17 +35,17 @@ func TestBrake(t *testing.T) {
 	heard := &roomHeard{}
 	sh := &Shard{Node: &Node{}, Engine: e}
 	sh.Node.Serve(heard)
-	sh.setBrake()
+	sh.updateThrottle()
 	sh.Spend(1e9, 0)
-	if sh.isBraked() {
+	if sh.isThrottled() {
 		t.Error("a start would take a moment, and writes wait")
 	}
-	sh.brake.pace.Store(&pace{from: sh.Node.uptime(), share: 1e-6})
-	if sh.isBraked() {
+	sh.throttle.limit.Store(&rateLimit{from: sh.Node.uptime(), rate: 1e-6})
+	if sh.isThrottled() {
 		t.Error("nothing is written, and writes wait")
 	}
 	sh.Spend(1000, 1000)
-	if !sh.isBraked() {
+	if !sh.isThrottled() {
 		t.Error("far more is written than may be, and writes go on")
 	}
 	for end := time.Now().Add(time.Minute); heard.times.Load() == 0; time.Sleep(time.Millisecond) {
@@ -53,12 +53,12 @@ func TestBrake(t *testing.T) {
 			t.Fatal("no loop was woken")
 		}
 	}
-	sh.brake.pace.Store(&pace{share: mostPace})
-	if sh.isBraked() {
+	sh.throttle.limit.Store(&rateLimit{rate: maxWriteRate})
+	if sh.isThrottled() {
 		t.Error("there was time enough, and writes wait")
 	}
-	sh.setBrake()
-	if sh.brake.pace.Load() != nil {
+	sh.updateThrottle()
+	if sh.throttle.limit.Load() != nil {
 		t.Error("a start would take a moment, and writes are slowed")
 	}
 }
@@ -66,14 +66,14 @@ func TestBrake(t *testing.T) {
 // TestBrakedShare: the further checkpoints are behind, the slower writes are, but they always go on.
 func TestBrakedShare(t *testing.T) {
 	last := 2.0
-	for replay := time.Duration(brakedReplay); replay < 2*longestReplay; replay += time.Second / 4 {
-		share := brakedShare(replay)
-		if share > last || share < leastPace || share > mostPace {
+	for replay := time.Duration(throttleReplayTime); replay < 2*maxReplayTime; replay += time.Second / 4 {
+		share := throttledRate(replay)
+		if share > last || share < minWriteRate || share > maxWriteRate {
 			t.Errorf("%v: %v, before %v", replay, share, last)
 		}
 		last = share
 	}
-	if last != leastPace {
+	if last != minWriteRate {
 		t.Errorf("%v is let through at the end", last)
 	}
 }

@@ -2,40 +2,44 @@ package node
 
 import "github.com/larder-db/larder/engine/keyspace"
 
-// maxmemory is one budget for all shards of the node. Each has what it uses and an equal part of what is free. Where
-// nothing is free, shards have in proportion to what they use, and none less than a floor. The division is made anew when
-// shards open or close, when the configuration changes, and now and then (keepMemory).
+// maxmemory is one budget for all shards of the node. Each shard gets the memory that it uses plus an equal part of the
+// free memory. If none is free, shares are proportional to usage, subject to a floor. The budget is divided again when
+// a shard opens or closes, when the configuration changes, and once a second (manageMemory).
 
-// LeastFront is the least that a front is given, bytes.
+// LeastFront is the minimum budget of the fronts, in bytes.
 const LeastFront = 8 << 20
 
-// memoryMarks are a shard's bound for data in memory, in bytes, and the mark down to which evictions go. A bound of 0 is none.
-type memoryMarks struct{ bound, low int64 }
+// memoryLimits holds a shard's limit for data in memory and the low watermark at which eviction starts, in bytes. A
+// bound of 0 means no limit, and a negative one that no data fits.
+type memoryLimits struct{ bound, low int64 }
 
 const (
-	LeastHeap   = 20 << 20 // for Go's heap
-	otherMemory = 20 << 20 // for the program itself, stacks, and what the system keeps for the process
+	LeastHeap   = 20 << 20 // minimum size of the Go heap, in bytes
+	otherMemory = 20 << 20 // allowance for the binary, stacks and kernel overhead
 )
 
-// emptyServer is what redis-server takes up without data, bytes.
-const emptyServer = 1 << 20
+// emptyRedisBytes is the memory that redis-server uses without any data.
+const emptyRedisBytes = 1 << 20
 
-// smallData is how much data fits into a maxmemory that is less than a front needs; small is false for any other. No server works with so
-// little, but applications' tests play "out of memory" with it. So it bounds the data as in redis-server, with overflow yes too.
-func smallData(maxmemory int64) (data int64, small bool) {
-	return max(maxmemory-emptyServer, 0), maxmemory > 0 && maxmemory < LeastFront
+// tinyDataLimit reports whether maxmemory is set but below LeastFront, and returns how many bytes of data it then
+// allows. No server can run in so little memory, but application tests use such values to provoke out-of-memory errors.
+// They therefore limit the data as in redis-server, even with overflow yes.
+func tinyDataLimit(maxmemory int64) (data int64, small bool) {
+	return max(maxmemory-emptyRedisBytes, 0), maxmemory > 0 && maxmemory < LeastFront
 }
 
-// smallMarks are the marks of a shard that may have so much data; without room for any, an empty one is beyond them.
-func smallMarks(data int64) *memoryMarks {
+// tinyLimits returns the limits of a shard that may hold data bytes under a tiny maxmemory. If data is 0, even an empty
+// shard exceeds them.
+func tinyLimits(data int64) *memoryLimits {
 	if data == 0 {
-		return &memoryMarks{-1, -1}
+		return &memoryLimits{-1, -1}
 	}
-	return &memoryMarks{data, data - min(margin(data), data/8)}
+	return &memoryLimits{data, data - min(evictionMargin(data), data/8)}
 }
 
-// Budgets divide maxmemory between the fronts and the stores' block cache, as at the start. Where the process may use little memory, all else has
-// its part of that first; machine is how much it may use, 0 if nobody knows.
+// Budgets returns the initial split of maxmemory between the fronts and the block cache, in bytes. machine is the
+// memory available to the process, or 0 if unknown. If it is scarce, the fronts shrink to leave room for the Go heap
+// and other overhead.
 func Budgets(maxmemory, machine int64) (front, cache int64) {
 	if maxmemory == 0 {
 		return 0, 64 << 20
@@ -48,7 +52,8 @@ func Budgets(maxmemory, machine int64) (front, cache int64) {
 	return max(front, LeastFront), cache
 }
 
-// HeapLimit is how many bytes Go's runtime should use at most; 0: no matter. The data lives outside its heap.
+// HeapLimit returns the memory limit for the Go runtime in bytes, or 0 for no limit. The data is stored outside the Go
+// heap.
 func HeapLimit(maxmemory, machine int64) int64 {
 	if maxmemory == 0 {
 		return 0
@@ -61,13 +66,13 @@ func HeapLimit(maxmemory, machine int64) int64 {
 	return limit
 }
 
-// historyPart is the part of a shard's share that may remember the use of keys that have left memory.
-const historyPart = 12
+// Up to 1/historyDivisor of a shard's share holds the access history of cold keys.
+const historyDivisor = 12
 
-// FloorPart is what part of an equal share a shard has at least.
+// FloorPart sets the floor of Shares: a shard gets at least 1/FloorPart of an equal share.
 const FloorPart = 4
 
-// Shares divide a budget among shards that use so much.
+// Shares divides a budget among shards, given the bytes that each one uses. used must not be empty.
 func Shares(budget int64, used []int64) []int64 {
 	all, n := int64(0), int64(len(used))
 	for _, u := range used {
@@ -99,8 +104,8 @@ func Shares(budget int64, used []int64) []int64 {
 	return list
 }
 
-// divide gives the shards their shares and has them go by the configuration.
-func (n *Node) divide(shards []*Shard) {
+// divideMemory assigns each shard its share of the memory budget, and applies the memory and eviction directives to it.
+func (n *Node) divideMemory(shards []*Shard) {
 	if len(shards) == 0 {
 		return
 	}
@@ -114,29 +119,29 @@ func (n *Node) divide(shards []*Shard) {
 		list = Shares(max(n.frontBudget(p)-n.Serving().Unread(), LeastFront), used)
 	}
 	var small []int64
-	if p.small {
-		small = Shares(p.data, used)
+	if p.tiny {
+		small = Shares(p.tinyLimit, used)
 	}
 	history := int64(0)
 	defer func() { n.historyBytes.Store(history) }()
 	for i, sh := range shards {
 		keys := sh.Engine.Keys()
 		historyLimit := int64(0)
-		if p.remembersUse() {
-			historyLimit = list[i] / historyPart
+		if p.needsAccessHistory() {
+			historyLimit = list[i] / historyDivisor
 		}
 		historyBytes := keys.SetHistoryLimit(historyLimit)
 		history += historyBytes
 		keys.SetBudget(list[i] - min(historyBytes, list[i]/4))
-		keys.SetWhole(p.whole)
+		keys.SetWhole(p.allInMemory)
 		keys.SetFillWorkers(n.config.Load().DiskReadThreads)
-		keys.CountUses(p.rule.Prefer == keyspace.LeastFrequent, p.uses)
-		m := &memoryMarks{}
-		if p.small {
-			m = smallMarks(small[i])
-		} else if p.whole && p.budget > 0 {
-			m.bound, m.low = list[i], list[i]-margin(list[i])
+		keys.CountUses(p.rule.Prefer == keyspace.LeastFrequent, p.lfu)
+		m := &memoryLimits{}
+		if p.tiny {
+			m = tinyLimits(small[i])
+		} else if p.allInMemory && p.budget > 0 {
+			m.bound, m.low = list[i], list[i]-evictionMargin(list[i])
 		}
-		sh.marks.Store(m)
+		sh.limits.Store(m)
 	}
 }

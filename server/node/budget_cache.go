@@ -9,27 +9,29 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// The fronts and the stores' block cache share one budget. The cache starts with the part that Budgets gives it. It takes more, a step per
-// second, while it is full and lookups miss it, up to the size at which a byte is worth more in the front (usefulCache).
+// The fronts and the stores' block cache share one budget. The cache starts at the size that Budgets returns. While it
+// is full and lookups miss, it grows by one step per second, up to the size at which the memory is worth more in the
+// front (usefulCacheSize).
 
 const (
-	minCache     = 4 << 20
-	maxCachePart = 2  // of the budget
-	cacheSteps   = 16 // that make up the budget
+	minCache        = 4 << 20
+	maxCacheDivisor = 2  // the cache takes at most this fraction of the budget
+	cacheSteps      = 16 // the cache grows by 1/cacheSteps of the budget at a time
 	// minCacheMisses is the number of misses per second from which the cache grows.
 	minCacheMisses = 100
 	// indexBytesPerKey is the size of a key's share of Bloom filters and index blocks.
 	indexBytesPerKey = 3
 )
 
-// cacheShare is the state of the block cache's size.
+// cacheShare tracks the size of the block cache.
 type cacheShare struct {
-	capacity int64        // that the cache was made with
+	capacity int64        // upper limit, fixed when the cache is created
 	size     atomic.Int64 // bytes that the cache may use now
 	mu       lock.Leaf    // serializes changes of the size
 }
 
-// heapGrowth is the sum over the nodes of the process of the bytes on the Go heap that were taken from the fronts' budget.
+// heapGrowth is the number of bytes that have moved from the fronts' budget to the Go heap, summed over all nodes in
+// the process.
 var heapGrowth atomic.Int64
 
 // HeapGrowth returns by how many bytes the Go heap may currently exceed HeapLimit, because the fronts use that much less.
@@ -42,26 +44,28 @@ type storedData struct {
 	totalBytes int64 // in tables and value files
 }
 
-// usefulCache returns the size up to which the block cache saves more reads than the same memory in the front. Every cold lookup needs
-// filters and indexes, so they always fit. Data blocks are worth caching only if they hold mostly keys and pointers to value files, so that
-// a byte covers many more keys than in the front, and if a good part of them fits: keys are ordered by hash, so no block is hotter than another.
-func usefulCache(budget int64, d storedData) int64 {
+// usefulCacheSize returns the size up to which the block cache saves more reads than the same memory would in the
+// front. Every cold lookup needs filters and indexes, so they are always included. Data blocks are included only if
+// they hold mostly keys and pointers to value files, so that a byte covers many more keys than in the front, and if a
+// large part of them fits: keys are ordered by hash, so no block is hotter than another.
+func usefulCacheSize(budget int64, d storedData) int64 {
 	useful := d.records * indexBytesPerKey
 	if d.totalBytes >= 4*d.tableBytes && d.tableBytes <= 2*budget {
 		useful += d.tableBytes + d.tableBytes/4 // blocks are cached uncompressed
 	}
-	return min(useful, budget/maxCachePart, budget-LeastFront)
+	return min(useful, budget/maxCacheDivisor, budget-LeastFront)
 }
 
-// baseCache returns the least size of the block cache. With overflow no, hardly anything is read from the stores.
-func (p *evictionPolicy) baseCache() int64 {
-	if p.whole && p.budget > 0 {
+// baseCacheSize returns the minimum size of the block cache. It is small with overflow no, where the stores are rarely
+// read.
+func (p *evictionPolicy) baseCacheSize() int64 {
+	if p.allInMemory && p.budget > 0 {
 		return min(max(p.cache/16, minCache), p.cache)
 	}
 	return p.cache
 }
 
-// frontBudget returns the bytes for all fronts; 0: no bound.
+// frontBudget returns the current budget of all fronts in bytes, or 0 for no limit.
 func (n *Node) frontBudget(p *evictionPolicy) int64 {
 	if p.budget == 0 {
 		return 0
@@ -72,10 +76,10 @@ func (n *Node) frontBudget(p *evictionPolicy) int64 {
 	return p.budget
 }
 
-// openCache makes the block cache, with room to grow.
+// openCache creates the block cache, with capacity to grow.
 func (n *Node) openCache(maxmemory int64) {
 	front, cache := Budgets(maxmemory, n.config.Memory())
-	n.cacheShare.capacity = max((front+cache)/maxCachePart, cache)
+	n.cacheShare.capacity = max((front+cache)/maxCacheDivisor, cache)
 	n.cache = store.NewCache(n.cacheShare.capacity, int(n.Tables))
 	n.cache.SetSize(cache)
 	n.cacheShare.size.Store(cache)
@@ -95,22 +99,23 @@ func (n *Node) resizeCache(next func(size int64) int64) {
 // CacheSize returns the bytes that the block cache may use now.
 func (n *Node) CacheSize() int64 { return n.cacheShare.size.Load() }
 
-// adaptCache moves memory between the fronts and the block cache. The fronts adapt with the next call of divide.
+// adaptCache moves memory between the fronts and the block cache until ctx ends. The fronts adapt at the next call of
+// divideMemory.
 func (n *Node) adaptCache(ctx context.Context) {
 	var misses, growth int64
 	defer func() { heapGrowth.Add(-growth) }()
 	for range Every(ctx, time.Second, nil) {
 		p, m := n.policy.Load(), n.cache.Metrics()
-		limit := p.baseCache()
-		if !p.whole && p.budget > 0 {
-			limit = max(limit, usefulCache(p.budget+p.cache, n.storedData()))
+		limit := p.baseCacheSize()
+		if !p.allInMemory && p.budget > 0 {
+			limit = max(limit, usefulCacheSize(p.budget+p.cache, n.storedData()))
 		}
 		n.resizeCache(func(size int64) int64 {
 			// Pebble reserves a part of the cache for each store, so a full cache is smaller than its size.
 			if m.Misses-misses >= minCacheMisses && m.Bytes >= size/2 {
 				size += (p.budget + p.cache) / cacheSteps
 			}
-			return max(min(size, limit), p.baseCache())
+			return max(min(size, limit), p.baseCacheSize())
 		})
 		misses = m.Misses
 		onHeap := n.historyBytes.Load()

@@ -17,7 +17,7 @@ func TestUsefulCache(t *testing.T) {
 		{"a billion keys", 16384 * mb, storedData{1000 * mb, 100_000 * mb, 100_000 * mb}, 3000 * mb},
 		{"the front keeps its minimum", 12 * mb, storedData{25 * mb, 1000 * mb, 1000 * mb}, 4 * mb},
 	} {
-		if got := usefulCache(c.budget, c.data); got != c.want {
+		if got := usefulCacheSize(c.budget, c.data); got != c.want {
 			t.Errorf("%s: %d MB, want %d", c.name, got/mb, c.want/mb)
 		}
 	}

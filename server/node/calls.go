@@ -8,14 +8,14 @@ import (
 	"github.com/larder-db/larder/cluster"
 )
 
-// Console is what people in front of a browser see of the server, at the administrators' port.
+// Console is the web console, which is served on the admin port.
 type Console interface {
 	http.Handler
-	// MayCall is that of cluster.AdminOptions.Users.
+	// MayCall authenticates and authorizes an admin API request; see cluster.Access.Users.
 	MayCall(r *http.Request, changes bool) (known bool, refusal *cluster.Refusal)
 }
 
-// withConsole is the administrators' port: their API, and the console while there is one.
+// withConsole returns the handler of the admin port. It routes console paths to the Console and all others to api.
 func (n *Node) withConsole(api http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if path := r.URL.Path; path != "/" && path != "/console" && !strings.HasPrefix(path, "/console/") {
@@ -28,40 +28,41 @@ func (n *Node) withConsole(api http.Handler) http.Handler {
 	})
 }
 
-// mayCall has the console authenticate a call. Without a console there are no users.
-func (n *Node) mayCall(r *http.Request, changes bool) (known bool, refusal *cluster.Refusal) {
+// authorizeUser delegates the authorization of an admin API request to the console. Without a console no user is known.
+func (n *Node) authorizeUser(r *http.Request, changes bool) (known bool, refusal *cluster.Refusal) {
 	if c := n.Console.Load(); c != nil {
 		return (*c).MayCall(r, changes)
 	}
 	return false, nil
 }
 
-// defaultMayCall judges a call without credentials: it has the rights of the user default.
-func (n *Node) defaultMayCall(changes bool) *cluster.Refusal {
+// authorizeDefault authorizes a request without credentials, which has the permissions of the default user. It returns
+// nil if the request is allowed.
+func (n *Node) authorizeDefault(changes bool) *cluster.Refusal {
 	if judge := n.DefaultMayCall.Load(); judge != nil {
 		return (*judge)(changes)
 	}
 	return &cluster.Refusal{Status: http.StatusServiceUnavailable, Why: "the server is starting, and does not know its users yet"}
 }
 
-// newToken draws the token of a cluster.TokenFile.
+// newToken generates a random token for a cluster.TokenFile.
 func newToken() string { return rand.Text() }
 
-// auditCalls is a handler of the administrators' API that reports each call to AdminCalled.
+// auditCalls wraps the admin API's handler so that each request is reported to AdminCalled.
 func (n *Node) auditCalls(handler http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		told := n.AdminCalled.Load()
-		if told == nil {
+		report := n.AdminCalled.Load()
+		if report == nil {
 			handler.ServeHTTP(w, r)
 			return
 		}
 		s := &statusWriter{ResponseWriter: w, status: http.StatusOK}
 		handler.ServeHTTP(s, r)
-		(*told)(r, s.status)
+		(*report)(r, s.status)
 	})
 }
 
-// statusWriter remembers the status that is answered.
+// statusWriter records the status code of an HTTP response.
 type statusWriter struct {
 	http.ResponseWriter
 	status int
@@ -73,5 +74,5 @@ func (w *statusWriter) WriteHeader(status int) {
 	w.ResponseWriter.WriteHeader(status)
 }
 
-// Unwrap is for http.ResponseController.
+// Unwrap returns the underlying writer, for http.ResponseController.
 func (w *statusWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }

@@ -13,98 +13,104 @@ import (
 	"github.com/larder-db/larder/server/config"
 )
 
-// checkpoints is what is known of the shard's checkpoints.
+// checkpoints tracks the status of a shard's checkpoints.
 type checkpoints struct {
-	Failing atomic.Bool // the last one failed
+	Failing atomic.Bool // the last checkpoint failed
 
 	mu struct {
 		lock.Leaf
-		running   int       // calls of checkpoint that wait for one
-		requested bool      // one of them is for SAVE, BGSAVE or BGREWRITEAOF
-		last      time.Time // the last that succeeded, or the start
+		running   int       // number of callers that are waiting for a checkpoint
+		requested bool      // one of them is SAVE, BGSAVE or BGREWRITEAOF
+		last      time.Time // end of the last successful checkpoint, or when the shard was opened
 		lastTook  time.Duration
 		lastBegun time.Time
 		lastErr   error
-		writes    uint64 // applied index at the last one
-		count     int64  // that succeeded
-		failures  int64  // since the last that succeeded
+		lastIndex uint64 // index that the last successful checkpoint covers
+		count     int64  // successful checkpoints
+		failures  int64  // failures since the last success
 	}
 }
 
 const (
-	checkpointLook = 100 * time.Millisecond
-	retryFailed    = 5 * time.Second
-	replayBound    = 900 * time.Millisecond  // how long a restart may take to apply commands again
-	replayColdly   = 1500 * time.Millisecond // the same with the cold data that they touch,
-	replayAtLeast  = 400 * time.Millisecond  // but not so that checkpoints follow one another for it
-	dirtyDefault   = 512 << 20               // dirty bytes that call for a checkpoint where maxmemory is no bound
+	checkpointPollInterval = 100 * time.Millisecond
+	checkpointRetryDelay   = 5 * time.Second
+	// A checkpoint is due when a restart would need more than targetReplayTime to replay commands, or more than
+	// targetColdReplayTime including the cold reads that they cause. The second rule applies only above minReplayTime,
+	// so that checkpoints do not run back to back.
+	targetReplayTime     = 900 * time.Millisecond
+	targetColdReplayTime = 1500 * time.Millisecond
+	minReplayTime        = 400 * time.Millisecond
+	defaultDirtyLimit    = 512 << 20 // dirty bytes that trigger a checkpoint if maxmemory is not set
 )
 
-// keepCheckpoints takes a checkpoint of a shard when one is due. That is when much is dirty, the log is long, time has
-// passed, or a segment of the log is kept by this shard alone.
-func (n *Node) keepCheckpoints(ctx context.Context) {
-	for range Every(ctx, checkpointLook, n.checkNow) {
-		hurry := n.Disk.overSince.Load() != 0 && !n.Disk.Full.Load() // writes wait for a compaction
+// scheduleCheckpoints starts the checkpoints that are due (see checkpointDue), and updates the write throttles and the
+// pace of background work, until ctx ends.
+func (n *Node) scheduleCheckpoints(ctx context.Context) {
+	for range Every(ctx, checkpointPollInterval, n.checkNow) {
+		hurry := n.Disk.overSince.Load() != 0 && !n.Disk.Full.Load() // writes are waiting for a compaction
 		pinned := n.pinningShards()
 		for _, sh := range n.All() {
-			sh.setBrake()
-			if sh.isUnchanged() {
+			sh.updateThrottle()
+			if sh.skipIdleCheck() {
 				continue
 			}
-			hurry = hurry || sh.Engine.Keys().Pressure() != keyspace.Easy || sh.Engine.Store().Busy() || sh.hurriesCheckpoints()
+			hurry = hurry || sh.Engine.Keys().Pressure() != keyspace.Easy || sh.Engine.Store().Busy() || sh.checkpointIsUrgent()
 			if !sh.Runs(jobCheckpoint) && sh.checkpointDue(time.Now(), slices.Contains(pinned, uint64(sh.ID))) {
-				sh.start(jobCheckpoint, func(context.Context) {
-					// The error is kept for LASTSAVE and INFO, and logged.
+				sh.startJob(jobCheckpoint, func(context.Context) {
+					// runCheckpoint logs the error and records it for LASTSAVE and INFO.
 					if sh.checkpoint() == nil {
-						sh.unpin()
+						sh.unpinSegments()
 					}
 				})
 			}
 		}
-		n.hurry.Store(hurry)
+		n.urgent.Store(hurry)
 	}
 }
 
-// isUnchanged returns whether nothing was applied since the last check, so that this one can be skipped. Now and then it returns false anyway.
-func (sh *Shard) isUnchanged() bool {
+// skipIdleCheck reports whether scheduleCheckpoints can skip the shard, because it has applied nothing since the last
+// poll and is not short of memory. It records the poll.
+func (sh *Shard) skipIdleCheck() bool {
 	l := &sh.lastCheck
 	applied := sh.Engine.AppliedIndex()
 	if applied != l.applied || sh.Engine.Keys().Pressure() != keyspace.Easy {
 		l.applied, l.skipped = applied, 0
 		return false
 	}
-	l.skipped = (l.skipped + 1) % quietLooks
+	l.skipped = (l.skipped + 1) % idleCheckPeriod
 	return l.skipped != 0
 }
 
-// quietLooks is how many looks at a quiet shard are one.
-const quietLooks = 5
+// An idle shard is still checked on every idleCheckPeriod-th poll.
+const idleCheckPeriod = 5
 
-// lastCheck is the state of a shard when keepCheckpoints last checked it.
+// lastCheck is the state of a shard when scheduleCheckpoints last polled it.
 type lastCheck struct {
 	applied uint64
 	skipped int
 }
 
-// pinnedFactor is how many times checkpoint-log-bytes of files may be kept for a quiet shard's last entries.
+// A quiet shard's last entries may keep pinnedFactor times checkpoint-log-bytes of log segments on disk.
 const pinnedFactor = 4
 
-// wantCheckpoint wakes keepCheckpoints.
-func (n *Node) wantCheckpoint() {
+// wakeCheckpointer wakes scheduleCheckpoints.
+func (n *Node) wakeCheckpointer() {
 	select {
 	case n.checkNow <- struct{}{}:
 	default:
 	}
 }
 
-// checkpointDue says whether a checkpoint is to be taken; pinned: files of the log are kept for this shard alone.
+// checkpointDue reports whether the shard needs a checkpoint: because the last one failed, too much data is dirty, the
+// log is long or slow to replay, or enough time has passed. pinned reports whether the shard's old entries keep too
+// many log segments on disk, which is also a reason.
 func (sh *Shard) checkpointDue(now time.Time, pinned bool) bool {
 	v := sh.Node.config.Load()
 	c := &sh.Checkpoints
 	c.mu.Lock()
-	last, begun, failed, writes := c.mu.last, c.mu.lastBegun, c.mu.lastErr != nil, c.mu.writes
+	last, begun, failed, writes := c.mu.last, c.mu.lastBegun, c.mu.lastErr != nil, c.mu.lastIndex
 	c.mu.Unlock()
-	if failed && now.Sub(begun) < retryFailed || sh.Engine.Behind() {
+	if failed && now.Sub(begun) < checkpointRetryDelay || sh.Engine.Behind() {
 		return false
 	}
 	if failed {
@@ -115,7 +121,7 @@ func (sh *Shard) checkpointDue(now time.Time, pinned bool) bool {
 	if sh.Engine.Store().Busy() && keys.Pressure() != keyspace.Hard {
 		return false
 	}
-	limit := int64(dirtyDefault)
+	limit := int64(defaultDirtyLimit)
 	if s.Budget > 0 {
 		limit = s.Budget / 4
 	}
@@ -123,9 +129,10 @@ func (sh *Shard) checkpointDue(now time.Time, pinned bool) bool {
 	switch {
 	case s.DirtyBytes > limit:
 	case keys.Pressure() != keyspace.Easy && s.DirtyBytes > limit/4:
-	case sh.Node.policy.Load().whole && s.Budget > 0 && s.Tombstones > limit/4: // of evicted keys: it takes them away
+	// a checkpoint frees the tombstones of evicted keys
+	case sh.Node.policy.Load().allInMemory && s.Budget > 0 && s.Tombstones > limit/4:
 	case sh.replayTooLong():
-	case applied > writes && sh.Group.LogSinceCheckpoint() > sh.Node.checkpointLog(v):
+	case applied > writes && sh.Group.LogSinceCheckpoint() > sh.Node.checkpointLogBytes(v):
 	case saveDue(v.Save, s.DirtyKeys, now.Sub(last)):
 	case applied > writes && v.CheckpointInterval > 0 && now.Sub(last) > v.CheckpointInterval:
 	case pinned:
@@ -135,34 +142,36 @@ func (sh *Shard) checkpointDue(now time.Time, pinned bool) bool {
 	return true
 }
 
-// saveDue says whether one of the save lines calls for a checkpoint: so many keys changed, so long since the last one.
+// saveDue reports whether a save directive calls for a checkpoint, given the number of changed keys and the time since
+// the last checkpoint.
 func saveDue(points []config.SavePoint, changed int64, since time.Duration) bool {
 	return slices.ContainsFunc(points, func(p config.SavePoint) bool {
 		return changed >= p.Changes && since >= time.Duration(p.Seconds)*time.Second
 	})
 }
 
-// replayTooLong says whether a restart would replay for too long.
+// replayTooLong reports whether a restart would exceed the target replay time.
 func (sh *Shard) replayTooLong() bool {
 	commands, all := sh.Engine.ReplayCost()
-	return commands > replayBound || commands > replayAtLeast && all > replayColdly
+	return commands > targetReplayTime || commands > minReplayTime && all > targetColdReplayTime
 }
 
-// hurriesCheckpoints says whether writes have outrun checkpoints so far that these must not rest any more.
-func (sh *Shard) hurriesCheckpoints() bool {
+// checkpointIsUrgent reports whether writes have outrun checkpoints so far that checkpoints must run unpaced.
+func (sh *Shard) checkpointIsUrgent() bool {
 	commands, _ := sh.Engine.ReplayCost()
-	return commands > hurriedReplay
+	return commands > urgentReplayTime
 }
 
-// errSaving reports that a checkpoint is under way.
-var errSaving = errors.New("a checkpoint is under way")
+// errCheckpointInProgress is returned when a client requests a checkpoint while another requested one is running.
+var errCheckpointInProgress = errors.New("a checkpoint is under way")
 
-// begin records that a checkpoint begins. One that a client has requested is refused while another requested one is running.
+// begin records the start of a checkpoint. requested is true if a client asked for it; only one such checkpoint may run
+// at a time.
 func (c *checkpoints) begin(now time.Time, requested bool) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.mu.requested && requested {
-		return errSaving
+		return errCheckpointInProgress
 	}
 	c.mu.running++
 	c.mu.requested = c.mu.requested || requested
@@ -170,7 +179,7 @@ func (c *checkpoints) begin(now time.Time, requested bool) error {
 	return nil
 }
 
-// abandon takes back the begin of a requested checkpoint.
+// abandon undoes begin for a requested checkpoint that will not run.
 func (c *checkpoints) abandon() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -178,16 +187,16 @@ func (c *checkpoints) abandon() {
 	c.mu.requested = false
 }
 
-// checkpointKind is the reason for a checkpoint.
+// checkpointKind specifies the requirements on a checkpoint.
 type checkpointKind int
 
 const (
-	anyCheckpoint       checkpointKind = iota // one that is already running is good enough
-	freshCheckpoint                           // it must contain all entries that have been applied
-	requestedCheckpoint                       // a fresh one, for a client
+	anyCheckpoint       checkpointKind = iota // joining a running checkpoint is sufficient
+	freshCheckpoint                           // must contain all entries applied so far
+	requestedCheckpoint                       // a fresh checkpoint that a client requested
 )
 
-// checkpoint takes a checkpoint, or waits for the one under way.
+// checkpoint takes a checkpoint, or waits for the one in progress.
 func (sh *Shard) checkpoint() error { return sh.beginAndRunCheckpoint(anyCheckpoint) }
 
 // freshCheckpoint takes a checkpoint that contains all entries that have been applied.
@@ -201,19 +210,20 @@ func (sh *Shard) beginAndRunCheckpoint(kind checkpointKind) error {
 	return sh.runCheckpoint(begun, kind)
 }
 
-// Checkpoint takes one of every shard.
+// Checkpoint checkpoints every shard and waits for the results.
 func (n *Node) Checkpoint() (err error) {
 	n.Each(func(sh *Shard) { err = errors.Join(err, sh.checkpoint()) })
 	return err
 }
 
-// checkpointing says whether a checkpoint of a shard is under way.
+// checkpointing reports whether any shard has a checkpoint in progress.
 func (n *Node) checkpointing() bool {
 	return slices.ContainsFunc(n.Local(), func(sh *Shard) bool { return sh.Engine.Keys().Checkpointing() })
 }
 
-// StartCheckpoint begins a checkpoint of every shard, which run then takes. It fails until the run of an earlier call has ended.
-// If an automatic checkpoint is in progress, run waits for it and takes another.
+// StartCheckpoint reserves a client-requested checkpoint of every shard, and returns the function that takes them. It
+// fails until the run function of the previous call has returned. If an automatic checkpoint is in progress, run waits
+// for it and takes another.
 func (n *Node) StartCheckpoint() (run func() error, err error) {
 	begun := time.Now()
 	local := n.Local()
@@ -238,15 +248,16 @@ func (n *Node) StartCheckpoint() (run func() error, err error) {
 	}, nil
 }
 
+// runCheckpoint takes a checkpoint for which checkpoints.begin has been called, and records and logs the result.
 func (sh *Shard) runCheckpoint(begun time.Time, kind checkpointKind) error {
 	n, c := sh.Node, &sh.Checkpoints
-	if err := sh.Engine.Settle(); err != nil { // or else Apply would rest for as long
+	if err := sh.Engine.Settle(); err != nil { // otherwise the checkpoint would block Apply while the backlog is applied
 		n.Fatal(err)
 	}
 	writes := sh.Engine.AppliedIndex()
 	err := sh.Group.Checkpoint()
 	durable, _, _, _, _ := sh.Engine.Durable()
-	if err == nil && durable < writes && kind != anyCheckpoint { // the call has joined an older checkpoint
+	if err == nil && durable < writes && kind != anyCheckpoint { // the call joined an older checkpoint
 		err = sh.Group.Checkpoint()
 		durable, _, _, _, _ = sh.Engine.Durable()
 	}
@@ -260,14 +271,14 @@ func (sh *Shard) runCheckpoint(begun time.Time, kind checkpointKind) error {
 	}
 	c.mu.lastTook = time.Since(begun)
 	if err == nil {
-		c.mu.last, c.mu.writes = time.Now(), writes
+		c.mu.last, c.mu.lastIndex = time.Now(), writes
 		c.mu.count++
 		c.mu.failures = 0
 	}
 	took := c.mu.lastTook
 	c.mu.Unlock()
 	n.Delayed(EventCheckpoint, took)
-	if errors.Is(err, raftfsm.ErrBehind) { // nothing is wrong, and it will be tried again
+	if errors.Is(err, raftfsm.ErrBehind) { // not a failure; the checkpoint is retried later
 		n.log.Debug("checkpoint put off", "shard", sh.ID, "error", err)
 		return err
 	}
@@ -282,16 +293,17 @@ func (sh *Shard) runCheckpoint(begun time.Time, kind checkpointKind) error {
 	return err
 }
 
-// checkpointFigures is what INFO shows of the shards' checkpoints: one that is under way, the oldest of the last ones, and
-// how the last of each ended.
-type checkpointFigures struct {
+// checkpointStats aggregates the checkpoint status of all shards for INFO. Times are the oldest of any shard, Took and
+// Failures the maximum, and Count the sum.
+type checkpointStats struct {
 	Running, Failed bool
 	Begun, Last     time.Time
 	Took            time.Duration
 	Count, Failures int64
 }
 
-func (n *Node) CheckpointFigures() (f checkpointFigures) {
+// CheckpointFigures returns the aggregated checkpoint status of the node's shards.
+func (n *Node) CheckpointFigures() (f checkpointStats) {
 	for _, sh := range n.Local() {
 		c := &sh.Checkpoints
 		c.mu.Lock()

@@ -2,8 +2,8 @@ package node
 
 import "time"
 
-// clockStart is where readings of the clock count from.
+// clockStart is the zero point of Monotonic.
 var clockStart = time.Now()
 
-// Monotonic is the monotonic clock. It costs half of what time.Now does.
+// Monotonic returns the time since the process started. It costs half as much as time.Now.
 func Monotonic() time.Duration { return time.Since(clockStart) }

@@ -1,7 +1,7 @@
 package node
 
-// NoteDatabases says once if keys are in databases that clients of this node cannot select: they were written with another
-// configuration, or through another node. Nothing is lost, and INFO shows them.
+// NoteDatabases logs a warning, once, if there are keys in databases that clients of this node cannot select. Such keys
+// were written under another configuration or through another node. They are not lost, and INFO shows them.
 func (n *Node) NoteDatabases() {
 	databases := n.config.Load().Databases
 	for _, sh := range n.Local() {

@@ -10,96 +10,97 @@ import (
 	"github.com/larder-db/larder/server/config"
 )
 
-// disk is what the node knows of the disk that its data is on. Data has a bound there: maxdisk, or, where there is none but a
-// policy that lets keys go, a share of what the file system has for Larder. That is what it takes up and what is free, so
-// other programs' files count as well.
+// disk holds the state of the node's disk space management. Disk usage is bounded by maxdisk. Without maxdisk but with
+// an eviction policy, it is bounded by a share of the space available to Larder. That is its own usage plus the free
+// space, so the files of other programs count too.
 type disk struct {
-	size          int64                 // of the file system at the start, bytes; 0: not known
-	free          func() (int64, error) // bytes that may still be written
-	bound         atomic.Int64          // 0: none
+	size          int64                 // size of the file system at startup, in bytes; 0 if unknown
+	free          func() (int64, error) // returns the free bytes
+	bound         atomic.Int64          // in bytes; 0 if there is none
 	Full          atomic.Bool           // writes are refused because the bound is reached
-	crowded       atomic.Bool           // usage is above the high mark
-	overSince     atomic.Int64          // uptime since which usage is above the bound; 0: it is not
-	exhausted     atomic.Bool           // a whole round has left usage above the high mark
-	evictionsFail atomic.Bool           // the last rounds of evictions gave no space back
+	aboveHigh     atomic.Bool           // usage is above the high watermark
+	overSince     atomic.Int64          // uptime at which usage exceeded the bound; 0 if it is within the bound
+	exhausted     atomic.Bool           // a complete round left usage above the high watermark
+	evictionsFail atomic.Bool           // recent eviction rounds freed no space
 	excessLog     atomic.Int64          // bytes by which the last round left the log above its share of the bound
 	wake          chan struct{}         // wakes evictForDisk
 	room          diskRoom
 
 	compactNow           chan struct{} // wakes reclaimDisk
-	compactionsRequested atomic.Int64  // calls of StartCompaction
-	compactionsDone      atomic.Int64  // of these, the finished ones
+	compactionsRequested atomic.Int64  // number of StartCompaction calls
+	compactionsDone      atomic.Int64  // how many of them have been served
 }
 
-// measureDisk finds out about the disk below a folder.
-func (n *Node) measureDisk(folder string) {
+// measureDisk determines the size of the file system that holds a directory, and sets up disk.free.
+func (n *Node) measureDisk(dir string) {
 	n.Disk.free = func() (int64, error) {
-		u, err := vfs.Default.GetDiskUsage(folder)
+		u, err := vfs.Default.GetDiskUsage(dir)
 		return int64(u.AvailBytes), err
 	}
-	u, err := vfs.Default.GetDiskUsage(folder)
+	u, err := vfs.Default.GetDiskUsage(dir)
 	if err != nil {
-		n.log.Warn("the size of the disk is not known: without maxdisk nothing is evicted for it", "dir", folder, "error", err)
+		n.log.Warn("the size of the disk is not known: without maxdisk nothing is evicted for it", "dir", dir, "error", err)
 		return
 	}
 	n.Disk.size = int64(u.TotalBytes)
 }
 
-// FreeOnDisk is how many bytes may be written below a folder; below 0: not known.
-func FreeOnDisk(folder string) int64 {
-	u, err := vfs.Default.GetDiskUsage(folder)
+// FreeOnDisk returns the free bytes on the file system that holds a directory, or -1 if they are unknown.
+func FreeOnDisk(dir string) int64 {
+	u, err := vfs.Default.GetDiskUsage(dir)
 	if err != nil {
 		return -1
 	}
 	return int64(u.AvailBytes)
 }
 
-// On a small disk, or with a small maxdisk, the log is smaller than configured: its files would leave no room for data. These
-// constants are divisors of the smaller of the two sizes.
+// On a small disk, or with a small maxdisk, the log is smaller than configured, because it would leave no room for
+// data. Unless noted, the divisors apply to the smaller of the two sizes.
 const (
-	segmentPart = 64 // for a file of the log
-	replayPart  = 16 // for the entries since the last checkpoint
-	pinnedPart  = 8  // for the files that a quiet shard's last entries keep
-	retainPart  = 16 // of maxdisk, for entries that followers may still need
-	maxLogPart  = 4  // of the bound, for the whole log, and for the entries that follow a snapshot or backup in progress
+	segmentDivisor     = 64 // for one log segment
+	replayLogDivisor   = 16 // for the entries since the last checkpoint
+	pinnedLogDivisor   = 8  // for the segments that a quiet shard's last entries keep on disk
+	retainedLogDivisor = 16 // of maxdisk, for entries that followers may still need
+	maxLogDivisor      = 4  // of the bound, for the whole log, and for the entries that follow a snapshot or backup in progress
 
-	leastLog       = 1 << 20
-	minLogSegment  = 256 << 10
-	minStoreTable  = 1 << 20
-	storeTablePart = 64 // of maxdisk, for a table of a store: a compaction needs room for several
+	minLogBytes       = 1 << 20
+	minLogSegment     = 256 << 10
+	minStoreTable     = 1 << 20
+	storeTableDivisor = 64 // of maxdisk, for one table of a store; a compaction needs room for several
 )
 
-// logPart limits a configured size of the log to a part of the disk and of maxdisk, but not to less than floor.
-func (n *Node) logPart(v *config.Values, wanted, part, floor int64) int64 {
+// capLogSize caps the configured size wanted at 1/divisor of the disk size and of maxdisk. The cap is at least floor.
+func (n *Node) capLogSize(v *config.Values, wanted, divisor, floor int64) int64 {
 	for _, size := range []int64{n.Disk.size, v.MaxDisk} {
 		if size > 0 {
-			wanted = min(wanted, max(size/part&^4095, floor))
+			wanted = min(wanted, max(size/divisor&^4095, floor))
 		}
 	}
 	return wanted
 }
 
-// segmentSize is log-segment-size, as far as the disk allows.
+// segmentSize returns log-segment-size, capped for small disks.
 func (n *Node) segmentSize(v *config.Values) int64 {
-	return n.logPart(v, v.LogSegmentSize, segmentPart, minLogSegment)
+	return n.capLogSize(v, v.LogSegmentSize, segmentDivisor, minLogSegment)
 }
 
-// checkpointLog is checkpoint-log-bytes, as far as the disk allows.
-func (n *Node) checkpointLog(v *config.Values) int64 {
-	return n.logPart(v, v.CheckpointLogBytes, replayPart, leastLog)
+// checkpointLogBytes returns checkpoint-log-bytes, capped for small disks.
+func (n *Node) checkpointLogBytes(v *config.Values) int64 {
+	return n.capLogSize(v, v.CheckpointLogBytes, replayLogDivisor, minLogBytes)
 }
 
-// logSpares returns the argument for aof.Log.SetSpares: the segments that one checkpoint retires, if they are smaller than configured.
+// logSpares returns the argument for aof.Log.SetSpares. If the segment size is capped, this is the number of segments
+// that one checkpoint retires, and otherwise 0.
 func (n *Node) logSpares(v *config.Values) int {
 	if size := n.segmentSize(v); size < v.LogSegmentSize {
-		return int(n.checkpointLog(v)/size) + 1
+		return int(n.checkpointLogBytes(v)/size) + 1
 	}
 	return 0
 }
 
-// pinnedLog is how many bytes of files may be kept for a quiet shard's last entries.
-func (n *Node) pinnedLog(v *config.Values) int64 {
-	return n.logPart(v, pinnedFactor*v.CheckpointLogBytes, pinnedPart, leastLog)
+// pinnedLogLimit returns how many bytes of log segments a quiet shard's last entries may keep on disk.
+func (n *Node) pinnedLogLimit(v *config.Values) int64 {
+	return n.capLogSize(v, pinnedFactor*v.CheckpointLogBytes, pinnedLogDivisor, minLogBytes)
 }
 
 // retainLimits implements raftfsm.Options.RetainLimits.
@@ -108,7 +109,7 @@ func (n *Node) retainLimits() (keep, pin int64) {
 	if bound == 0 {
 		return math.MaxInt64, math.MaxInt64
 	}
-	return max(bound/retainPart, leastLog), max(bound/maxLogPart, leastLog)
+	return max(bound/retainedLogDivisor, minLogBytes), max(bound/maxLogDivisor, minLogBytes)
 }
 
 // tableSize returns store.Options.TableSize.
@@ -116,24 +117,24 @@ func tableSize(v *config.Values) int64 {
 	if v.MaxDisk == 0 {
 		return store.DefaultTableSize
 	}
-	return min(max(v.MaxDisk/storeTablePart, minStoreTable), store.DefaultTableSize)
+	return min(max(v.MaxDisk/storeTableDivisor, minStoreTable), store.DefaultTableSize)
 }
 
-// diskBound is the size that data and log may reach on the disk, when they take up so much; 0: any.
+// diskBound returns the limit for the stores and the log in bytes, given their current usage, or 0 for no limit.
 func (n *Node) diskBound(v *config.Values, used int64) int64 {
 	if v.MaxDisk > 0 || v.MaxMemoryPolicy == config.NoEviction {
 		return v.MaxDisk
 	}
 	free, err := n.Disk.free()
 	if err != nil {
-		return 0 // measureDisk has told
+		return 0 // measureDisk has logged the error
 	}
-	return shareOfDisk(used+free, compactionRoom+2*n.checkpointLog(v))
+	return shareOfDisk(used+free, compactionRoom+2*n.checkpointLogBytes(v))
 }
 
-// compactionRoom is what compactions need: they write anew before they remove.
+// compactionRoom is the space set aside for compactions, which write their output before they delete their input.
 const compactionRoom = 512 << 20
 
-// shareOfDisk is the part of the room on a disk that data and log may take up: seven eighths less what is needed to work,
-// and at least half.
+// shareOfDisk returns how much of room the stores and the log may use: seven eighths minus the working space need, but
+// at least half.
 func shareOfDisk(room, need int64) int64 { return room - room/8 - min(3*room/8, need) }

@@ -11,24 +11,26 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 )
 
-// Far below its bound, too, a node returns disk space: it compacts stores that are largely garbage, and shrinks an idle log.
+// A node reclaims disk space even when it is far below its bound: it compacts stores that hold much garbage, and
+// shrinks an idle log.
 
 const (
-	minGarbage        = 4 << 20 // bytes for which a store is compacted
-	automaticGarbage  = 0.15    // share of garbage that such a compaction leaves in value files
-	reclaimRestFactor = 4       // after a compaction, the next one that is not urgent waits this many times as long
-	minReclaimBackoff = 2 * time.Second
-	maxReclaimBackoff = 10 * time.Minute
+	minGarbage         = 4 << 20 // bytes of garbage below which a store is not compacted automatically
+	automaticGarbage   = 0.15    // share of garbage that an automatic compaction leaves in value files
+	reclaimDelayFactor = 4       // after a compaction, a non-urgent one waits this multiple of its duration
+	minReclaimBackoff  = 2 * time.Second
+	maxReclaimBackoff  = 10 * time.Minute
 
 	idleLogTime  = 15 * time.Second // a log that grows by less than idleLogBytes in this time is idle
 	idleLogBytes = 64 << 10
-	smallSegment = 1 << 20 // the size of the segment that aof.Log.Shrink continues in
+	smallSegment = 1 << 20 // size of the segment that aof.Log.Shrink switches to
 
-	// carriedLog is how much of a quiet shard's log stays for its followers when the rest must go. The log can carry that much forward.
-	carriedLog = 512 << 10
+	// carriedLogBytes is how much of a quiet shard's log is kept for followers when the rest is dropped. The log can
+	// copy that much forward into a new segment.
+	carriedLogBytes = 512 << 10
 )
 
-// StartCompaction has the node checkpoint, shrink its log and compact all its stores in the background.
+// StartCompaction requests that the node checkpoint, shrink its log and compact all its stores in the background.
 func (n *Node) StartCompaction() {
 	n.Disk.compactionsRequested.Add(1)
 	select {
@@ -42,7 +44,7 @@ func (n *Node) Compacting() bool {
 	return n.Disk.compactionsDone.Load() != n.Disk.compactionsRequested.Load()
 }
 
-// reclaimDisk returns unused disk space, automatically and on request.
+// reclaimDisk frees unused disk space, automatically and on request, until ctx ends.
 func (n *Node) reclaimDisk(ctx context.Context) {
 	activity := logActivity{since: n.uptime(), shrunkAt: -smallSegment}
 	for range Every(ctx, time.Second, n.Disk.compactNow) {
@@ -71,11 +73,12 @@ func (n *Node) compactAll() {
 
 // logActivity detects an idle log.
 type logActivity struct {
-	since    time.Duration // uptime at which the log had position
+	since    time.Duration // uptime at which position was recorded
 	position int64         // aof.Stats.Written
 	shrunkAt int64         // position at the last shrink
 }
 
+// isIdle records the log's write position, and reports whether it has barely moved for idleLogTime.
 func (a *logActivity) isIdle(now time.Duration, position int64) bool {
 	if position-a.position >= idleLogBytes {
 		a.since, a.position = now, position
@@ -88,8 +91,9 @@ func (a *logActivity) shouldShrink(log aof.Stats, segmentSize int64) bool {
 	return log.Written-a.shrunkAt >= smallSegment/2 && log.Bytes > segmentSize+4*smallSegment
 }
 
-// truncateLog checkpoints all shards and retires the log segments that are obsolete then. With shrink it also removes the files that
-// the log keeps for reuse. With dropRetained it keeps hardly any entries for followers that lag. Errors have been logged.
+// truncateLog checkpoints all shards and retires the log segments that become obsolete. With shrink it also removes the
+// files that the log keeps for reuse. With dropRetained it keeps at most carriedLogBytes for lagging followers.
+// Returned errors have already been logged.
 func (n *Node) truncateLog(shrink, dropRetained bool) (err error) {
 	each := func(visit func(sh *Shard)) {
 		for _, sh := range n.All() {
@@ -112,14 +116,15 @@ func (n *Node) truncateLog(shrink, dropRetained bool) (err error) {
 	}
 	maxKeep := int64(math.MaxInt64)
 	if dropRetained {
-		maxKeep = carriedLog
+		maxKeep = carriedLogBytes
 	}
 	each(func(sh *Shard) { sh.cutLog(maxKeep) })
 	n.AOF.WaitRetired()
 	return err
 }
 
-// cutLog truncates the shard's log below its checkpoint, and carries a short rest forward so that old segments can be retired.
+// cutLog truncates the shard's log below its checkpoint, retaining at most maxKeep bytes for followers. A short
+// remainder is copied forward so that old segments can be retired.
 func (sh *Shard) cutLog(maxKeep int64) {
 	if err := sh.Group.CutLogTo(maxKeep); err != nil {
 		sh.Node.log.Warn("old log segments cannot be removed yet", "shard", sh.ID, "error", err)
@@ -140,29 +145,30 @@ func (n *Node) pinningShards() []uint64 {
 		}
 		kept = min(kept, largest+keep)
 	}
-	pinned := n.AOF.Pinned(n.pinnedLog(v) + kept)
-	if m := n.Member; v.MaxDisk == 0 && m != nil && m.system.Load() != nil {
+	pinned := n.AOF.Pinned(n.pinnedLogLimit(v) + kept)
+	if m := n.Member; v.MaxDisk == 0 && m != nil && m.metaShard.Load() != nil {
 		// The meta group is nearly always quiet, and its checkpoints are cheap. If it pinned as many segments as a shard may, more would
 		// be retired at once than the log reuses, and their successors would have to be filled with zeros.
-		id := uint64(m.system.Load().ID)
-		if !slices.Contains(pinned, id) && slices.Contains(n.AOF.Pinned(max(n.checkpointLog(v), 2*n.segmentSize(v))+kept), id) {
+		id := uint64(m.metaShard.Load().ID)
+		if !slices.Contains(pinned, id) && slices.Contains(n.AOF.Pinned(max(n.checkpointLogBytes(v), 2*n.segmentSize(v))+kept), id) {
 			pinned = append(pinned, id)
 		}
 	}
 	return pinned
 }
 
-// unpin frees the old segments that a quiet shard keeps. It follows a checkpoint. If the entries that are retained for followers are
-// too many to be carried forward, most are dropped: they would keep all later segments on disk.
-func (sh *Shard) unpin() {
-	for _, maxKeep := range []int64{math.MaxInt64, carriedLog} {
+// unpinSegments releases the old log segments that a quiet shard keeps on disk. It is called after a checkpoint. If too
+// many entries are retained for followers to be copied forward, most of them are dropped, because they would keep all
+// later segments on disk.
+func (sh *Shard) unpinSegments() {
+	for _, maxKeep := range []int64{math.MaxInt64, carriedLogBytes} {
 		if slices.Contains(sh.Node.pinningShards(), uint64(sh.ID)) {
 			sh.cutLog(maxKeep)
 		}
 	}
 }
 
-// garbageBackoff spaces a shard's automatic compactions. It belongs to reclaimDisk.
+// garbageBackoff spaces out a shard's automatic compactions. Only reclaimDisk uses it.
 type garbageBackoff struct {
 	until time.Duration // uptime
 	delay time.Duration
@@ -171,7 +177,7 @@ type garbageBackoff struct {
 // reclaimGarbage compacts the store if half of it is garbage, or a quarter on an idle node.
 func (sh *Shard) reclaimGarbage(idle bool) {
 	n, b := sh.Node, &sh.garbageBackoff
-	if n.uptime() < b.until || sh.compactsLater.Load() {
+	if n.uptime() < b.until || sh.compactionsHeld.Load() {
 		return
 	}
 	m := sh.Engine.Store().Metrics()
@@ -195,7 +201,7 @@ func (sh *Shard) reclaimGarbage(idle bool) {
 		b.delay = 0
 	}
 	b.delay = min(max(2*b.delay, minReclaimBackoff), maxReclaimBackoff)
-	b.until = n.uptime() + max(b.delay, reclaimRestFactor*(n.uptime()-began))
+	b.until = n.uptime() + max(b.delay, reclaimDelayFactor*(n.uptime()-began))
 }
 
 // reclaim compacts the shard's store down to a share of garbage in value files, and reports whether the compaction was completed.

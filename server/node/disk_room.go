@@ -6,19 +6,20 @@ import (
 	"github.com/larder-db/larder/server/config"
 )
 
-// diskRoom is how much more the node may write, for alarms that are to come before the disk is full. Where evictions keep data within its bound, that
-// bound is no reason for an alarm.
+// diskRoom tracks how much more the node can write, so that alerts can fire before the disk is full. A bound that
+// evictions maintain is no reason for an alert, and is ignored.
 type diskRoom struct {
 	left, total atomic.Int64 // bytes; total is 0 while it is unknown
 }
 
-// note takes the size on disk and its bound. They are those of the file system, or of maxdisk where that comes first and nothing is evicted.
-func (r *diskRoom) note(d *disk, v *config.Values, used, bound int64) {
+// update recomputes the remaining space from the current usage and bound. It uses the file system's free space, or the
+// distance to maxdisk if that is smaller and the policy is noeviction.
+func (r *diskRoom) update(d *disk, v *config.Values, used, bound int64) {
 	left, of := int64(0), d.size
 	if of > 0 {
 		free, err := d.free()
 		if err != nil {
-			return // measureDisk has told
+			return // measureDisk has logged the error
 		}
 		left = free
 	}
@@ -29,5 +30,5 @@ func (r *diskRoom) note(d *disk, v *config.Values, used, bound int64) {
 	r.total.Store(of)
 }
 
-// DiskRoom is how many bytes may still be written, and of how many; 0: not known.
+// DiskRoom returns the bytes that can still be written, and the capacity that they are part of. of is 0 if unknown.
 func (n *Node) DiskRoom() (left, of int64) { return n.Disk.room.left.Load(), n.Disk.room.total.Load() }

@@ -8,34 +8,35 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// diskStall is what DEBUG LARDER-DISK does to a node's disk. For a while, what is written to the log and to the stable file
-// does not come to an end, as on a disk that has stopped answering. Nothing fails, and nothing that is on the disk is lost.
+// diskStall implements DEBUG LARDER-DISK, which simulates an unresponsive disk. Writes to the log and to Raft's stable
+// store block for a while. No write fails, and no data is lost.
 type diskStall struct {
-	until atomic.Int64 // since began; 0: there has been none
+	until atomic.Int64 // uptime at which the stall ends; 0 if there has been none
 	delay func(Point)  // Options.Late
 }
 
-// stallPause is how soon a writer notices that the stall is over.
-const stallPause = 5 * time.Millisecond
+// stallPollInterval is how often a blocked writer checks whether the stall has ended.
+const stallPollInterval = 5 * time.Millisecond
 
-// pass waits while the disk stands still.
-func (j *diskStall) pass() {
-	for until := j.until.Load(); until > 0 && time.Duration(until) > time.Since(began); until = j.until.Load() {
-		time.Sleep(stallPause)
+// wait blocks while the disk is stalled.
+func (j *diskStall) wait() {
+	for until := j.until.Load(); until > 0 && time.Duration(until) > time.Since(processStart); until = j.until.Load() {
+		time.Sleep(stallPollInterval)
 	}
 }
 
-func (j *diskStall) passVote() {
+// waitBeforeVote calls the PointVote hook, and then blocks while the disk is stalled.
+func (j *diskStall) waitBeforeVote() {
 	if j.delay != nil {
 		j.delay(PointVote)
 	}
-	j.pass()
+	j.wait()
 }
 
-// Set jams the disk for so long; 0 ends it.
-func (j *diskStall) Set(d time.Duration) { j.until.Store(int64(time.Since(began) + d)) }
+// Set stalls the disk for d. A duration of 0 ends the stall.
+func (j *diskStall) Set(d time.Duration) { j.until.Store(int64(time.Since(processStart) + d)) }
 
-// stallingFS is the log's file system.
+// stallingFS wraps the log's file system so that writes obey a diskStall.
 type stallingFS struct {
 	vfs.FS
 	stall *diskStall
@@ -44,7 +45,7 @@ type stallingFS struct {
 // Unwrap implements vfs.FS.
 func (fs stallingFS) Unwrap() vfs.FS { return fs.FS }
 
-// OpenReadWrite implements vfs.FS: it opens what the log is written to.
+// OpenReadWrite implements vfs.FS. The log opens the segments that it writes with this method.
 func (fs stallingFS) OpenReadWrite(name string, category vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
 	f, err := fs.FS.OpenReadWrite(name, category, opts...)
 	if err != nil {
@@ -53,7 +54,7 @@ func (fs stallingFS) OpenReadWrite(name string, category vfs.DiskWriteCategory, 
 	return stallingFile{f, fs.stall}, nil
 }
 
-// stallingFile is a file of the log.
+// stallingFile is a log segment whose writes and syncs obey a diskStall.
 type stallingFile struct {
 	vfs.File
 	stall *diskStall
@@ -61,23 +62,23 @@ type stallingFile struct {
 
 // WriteAt implements vfs.File.
 func (f stallingFile) WriteAt(b []byte, offset int64) (int, error) {
-	f.stall.pass()
+	f.stall.wait()
 	return f.File.WriteAt(b, offset)
 }
 
 // Sync implements vfs.File.
 func (f stallingFile) Sync() error {
-	f.stall.pass()
+	f.stall.wait()
 	return f.File.Sync()
 }
 
 // SyncData implements vfs.File.
 func (f stallingFile) SyncData() error {
-	f.stall.pass()
+	f.stall.wait()
 	return f.File.SyncData()
 }
 
-// stallingStable is a group's stable store.
+// stallingStable is a Raft stable store whose writes obey a diskStall.
 type stallingStable struct {
 	raft.StableStore
 	stall *diskStall
@@ -85,12 +86,12 @@ type stallingStable struct {
 
 // Set implements raft.StableStore.
 func (s stallingStable) Set(key, value []byte) error {
-	s.stall.passVote()
+	s.stall.waitBeforeVote()
 	return s.StableStore.Set(key, value)
 }
 
 // SetUint64 implements raft.StableStore.
 func (s stallingStable) SetUint64(key []byte, v uint64) error {
-	s.stall.passVote()
+	s.stall.waitBeforeVote()
 	return s.StableStore.SetUint64(key, v)
 }

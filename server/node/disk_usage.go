@@ -25,13 +25,14 @@ func (n *Node) storeUsage() (total int64) {
 	return total
 }
 
+// diskUsage returns the bytes that the stores and the log occupy.
 func (n *Node) diskUsage() int64 { return n.storeUsage() + n.AOF.Stats().Bytes }
 
 // chargedUsage returns the usage that counts against the bound. Log files that the last round could not truncate count only up to
 // their share of the bound: no key is evicted, and no write refused, for the rest.
 func (n *Node) chargedUsage() int64 {
 	log := n.AOF.Stats().Bytes
-	excess := min(n.Disk.excessLog.Load(), max(log-n.Disk.bound.Load()/maxLogPart, 0))
+	excess := min(n.Disk.excessLog.Load(), max(log-n.Disk.bound.Load()/maxLogDivisor, 0))
 	return n.storeUsage() + log - excess
 }
 
@@ -48,7 +49,7 @@ func (n *Node) watchDisk(ctx context.Context) {
 		v := n.config.Load()
 		n.AOF.SetSegmentSize(n.segmentSize(v))
 		n.AOF.SetSpares(n.logSpares(v))
-		used := n.noteDisk(v)
+		used := n.checkDiskUsage(v)
 		wait := maxDiskPoll
 		if bound := n.Disk.bound.Load(); bound > 0 {
 			seconds := min(float64(diskHigh(bound)-used)/maxFillRate, maxDiskPoll.Seconds())
@@ -58,14 +59,15 @@ func (n *Node) watchDisk(ctx context.Context) {
 	}
 }
 
-// noteDisk compares disk usage with its bound, starts a round if necessary, and returns chargedUsage.
-func (n *Node) noteDisk(v *config.Values) (used int64) {
+// checkDiskUsage compares disk usage with its bound, updates the flags in Node.Disk, and wakes evictForDisk if
+// necessary. It returns chargedUsage.
+func (n *Node) checkDiskUsage(v *config.Values) (used int64) {
 	d := &n.Disk
 	used = n.chargedUsage()
 	bound := n.diskBound(v, used)
 	d.bound.Store(bound)
 	crowded, over := bound > 0 && used > diskHigh(bound), bound > 0 && used > bound
-	d.crowded.Store(crowded)
+	d.aboveHigh.Store(crowded)
 	if over {
 		d.overSince.CompareAndSwap(0, int64(max(n.uptime(), 1)))
 	} else {
@@ -85,9 +87,9 @@ func (n *Node) noteDisk(v *config.Values) (used int64) {
 	}
 	d.Full.Store(refusing)
 	if refusing {
-		d.room.note(d, v, bound, bound)
+		d.room.update(d, v, bound, bound)
 	} else {
-		d.room.note(d, v, used, bound)
+		d.room.update(d, v, used, bound)
 	}
 	return used
 }

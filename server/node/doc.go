@@ -1,18 +1,21 @@
-// Package node is what a process keeps on disk, and its part in the cluster. It knows neither sessions nor the Redis protocol. The
-// server passes in a Sessions, through which the node reaches them.
+// Package node manages a process's data directory, its shard replicas and its membership in the cluster. It knows
+// nothing about client sessions or the Redis protocol; it reaches sessions only through the Sessions interface. Its
+// files are grouped by prefix:
 //
-//	node.go      the data folder: log, stable store, and what all shards share
-//	shard.go     one shard: it opens and closes while the node runs
-//	routing.go   which shard runs a command, by its slot
-//	upkeep.go, checkpoints.go, brake.go, eviction.go, eviction_disk.go   what the background does for shards
-//	warmup.go, warmup_follow.go   what was hot is in memory again soon after a start, or a failover
-//	budget.go, memory.go, disk.go, filelimit.go   how memory, disk and files are divided, and what is used of them
-//	member.go, replicas.go, standing.go, hearing.go   the node as part of its cluster: joining, open replicas, silent nodes
-//	migrations.go   slots on their way to other shards
-//	topology.go, topology_member.go, topology_view.go   the cluster as this node knows it
-//	export.go    snapshots for backups
-//	offline.go   the data folder while no server runs on it, for package recovery
-//	backups.go, backups_api.go   the backups that the cluster takes by itself
-//	latency.go   what took long, for LATENCY
-//	disk_stall.go, wallclock.go   faults that tests bring about
+//	node        opening and closing the node, and the state that all shards share
+//	datadir     the data directory: creation, node identity, deletion, offline access
+//	shard       one replica, which opens and closes while the node runs
+//	routing     which shard runs a command, by slot
+//	background  periodic work for all shards, including key expiry, and its CPU budget
+//	checkpoint  when checkpoints are taken, and write throttling when they lag
+//	memory      the maxmemory budget, the block cache and eviction
+//	disk        the disk bound, reclaiming space, and surviving a full disk
+//	warmup      reloading hot keys after a restart, and preloading them on followers
+//	member      cluster membership: bootstrap, joining, replicas, liveness, migrations, users
+//	topology    the cluster as clients see it, and leadership transfers
+//	admin       HTTP plumbing of the admin port
+//	backups     scheduled backups, the snapshots for them, and named restore points
+//	archive     uploading logs and complete restore points to the backup location
+//	standby     following another cluster, and promotion
+//	clock       the monotonic clock, and a wall clock that tests can shift
 package node

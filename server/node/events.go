@@ -5,21 +5,22 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// events passes the events of keys to a listener, for shards that this node leads.
+// events attaches the node's keyspace event listener and key observers to every open shard.
 type events struct {
 	mu struct {
 		lock.Leaf
 		classes keyspace.Class
 		to      keyspace.Listener
-		shards  map[*Shard]func() // ends being told; nil: nobody is
+		shards  map[*Shard]func() // all open shards, each with the function that removes its listener, or nil
 
-		observer func(sh *Shard) keyspace.Observer // nil: none
+		observer func(sh *Shard) keyspace.Observer // creates a shard's observer; may be nil
+		// the functions that remove the observers
 		observed map[*Shard]func()
 	}
 }
 
-// TellEvents makes l the only listener for events of the given classes; without classes there is none. Followers and the replay at a
-// start cause no events.
+// TellEvents makes l the only listener for keyspace events of the given classes. If classes is 0, the listener is
+// removed. Only shards that this node leads emit events, and the replay at startup emits none.
 func (n *Node) TellEvents(classes keyspace.Class, l keyspace.Listener) {
 	x := &n.events
 	x.mu.Lock()
@@ -30,7 +31,8 @@ func (n *Node) TellEvents(classes keyspace.Class, l keyspace.Listener) {
 	}
 }
 
-// ObserveShards has an observer of its own told of the changes of each shard's keys, on followers too; nil: nobody.
+// ObserveShards calls observer for each current and future shard, and notifies the result of changes to that shard's
+// keys, on followers too. It replaces the previous observers; nil removes them.
 func (n *Node) ObserveShards(observer func(sh *Shard) keyspace.Observer) {
 	x := &n.events
 	x.mu.Lock()
@@ -41,6 +43,7 @@ func (n *Node) ObserveShards(observer func(sh *Shard) keyspace.Observer) {
 	}
 }
 
+// observeLocked replaces the shard's observer with one from the current factory.
 func (x *events) observeLocked(sh *Shard) {
 	if stop := x.mu.observed[sh]; stop != nil {
 		stop()
@@ -54,8 +57,8 @@ func (x *events) observeLocked(sh *Shard) {
 	}
 }
 
-// begin has a shard tell its events.
-func (x *events) begin(sh *Shard) {
+// addShard attaches the listener and an observer to a newly opened shard.
+func (x *events) addShard(sh *Shard) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.mu.shards == nil {
@@ -66,14 +69,15 @@ func (x *events) begin(sh *Shard) {
 	x.observeLocked(sh)
 }
 
-// end forgets a shard that is about to close.
-func (x *events) end(sh *Shard) {
+// removeShard forgets a shard that is about to close.
+func (x *events) removeShard(sh *Shard) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	delete(x.mu.shards, sh)
 	delete(x.mu.observed, sh)
 }
 
+// listenLocked replaces the shard's listener with the current one.
 func (x *events) listenLocked(sh *Shard) {
 	if stop := x.mu.shards[sh]; stop != nil {
 		stop()
@@ -84,7 +88,7 @@ func (x *events) listenLocked(sh *Shard) {
 	}
 }
 
-// leaderEvents passes on what happens while this node leads.
+// leaderEvents forwards a shard's keyspace events only while this node leads the shard.
 type leaderEvents struct {
 	shard *Shard
 	to    keyspace.Listener

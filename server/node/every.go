@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// Every is for loops that look whether there is something to do. It yields after each period, and at once when wake has
-// something, until ctx ends. wake may be nil.
+// Every returns an iterator for polling loops. It yields once per period, and immediately when it receives from wake,
+// until ctx ends. wake may be nil.
 //
-//	for range Every(ctx, evictLook, n.wantRoom) {
+//	for range Every(ctx, evictPollInterval, n.evictNow) {
 func Every(ctx context.Context, period time.Duration, wake <-chan struct{}) func(yield func() bool) {
 	return func(yield func() bool) {
 		ticker := time.NewTicker(period)

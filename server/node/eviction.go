@@ -16,45 +16,46 @@ import (
 	"github.com/larder-db/larder/server/config"
 )
 
-// Eviction of data. With overflow no, maxmemory bounds what the data takes up in memory, and all of it is kept there; with
-// overflow yes nothing but the disk bounds it (disk.go). Beyond the bound maxmemory-policy names keys, which the leader has the
-// log delete (LARDER.EVICT); where it names none, writes that need room get the OOM error. Evictions begin a little below the
-// bound, at the low mark, so that in the steady state nobody waits. Above the bound, batches of writes are held until there is
-// room.
+// With overflow no, all data is kept in memory and maxmemory limits its size. With overflow yes, only the disk limits
+// it (disk.go). To stay within the limit, the leader chooses keys by maxmemory-policy and deletes them through the log
+// (LARDER.EVICT). If the policy yields no keys, writes that need memory get the OOM error. Eviction starts at a low
+// watermark slightly below the limit, so that no client waits in the steady state. Above the limit, write batches are
+// held until there is room.
 
-// evictionPolicy is what the configuration says, ready for use.
+// evictionPolicy is an immutable digest of the memory and eviction directives.
 type evictionPolicy struct {
-	whole  bool // overflow no
-	evicts bool // some policy other than noeviction, and no import-mode
-	rule   keyspace.EvictionRule
-	uses   front.LFU // how uses are counted, where that is what the rule goes by
-	budget int64     // bytes for all fronts; 0: no bound
-	cache  int64     // bytes for the block cache, before it adapts (budget_cache.go)
-	small  bool      // maxmemory is less than a front needs,
-	data   int64     // and bounds the data at so many bytes
+	allInMemory bool // overflow no, or a tiny maxmemory
+	evicts      bool // the policy is not noeviction, and import-mode is off
+	rule        keyspace.EvictionRule
+	lfu         front.LFU // parameters of the access counters, for the LFU policies
+	budget      int64     // bytes for all fronts; 0 for no limit
+	cache       int64     // initial bytes for the block cache (memory_cache.go)
+	tiny        bool      // maxmemory is below LeastFront
+	tinyLimit   int64     // bytes of data that such a maxmemory allows
 }
 
-// exceeded is how long data has been beyond its bound.
-type exceeded struct {
+// overLimitTimer measures how long the data has exceeded its memory limit.
+type overLimitTimer struct {
 	lock.Leaf
-	since time.Time // zero: data is within the bound
+	since time.Time // zero while the data is within the limit
 	total time.Duration
 }
 
 const (
-	evictLook = 10 * time.Millisecond
-	EvictMost = 512 // keys of an entry
+	evictPollInterval = 10 * time.Millisecond
+	EvictMost         = 512 // maximum number of keys evicted by one log entry
 )
 
-// remembersUse reports whether keys on disk are evicted by their use, which must then be remembered when they leave memory.
-func (p *evictionPolicy) remembersUse() bool {
-	return p.evicts && !p.whole && (p.rule.Prefer == keyspace.LeastRecent || p.rule.Prefer == keyspace.LeastFrequent)
+// needsAccessHistory reports whether cold keys are evicted by recency or frequency, which must then be remembered when
+// keys leave memory.
+func (p *evictionPolicy) needsAccessHistory() bool {
+	return p.evicts && !p.allInMemory && (p.rule.Prefer == keyspace.LeastRecent || p.rule.Prefer == keyspace.LeastFrequent)
 }
 
-// margin is how far below a bound evictions begin.
-func margin(bound int64) int64 { return min(max(bound/32, 64<<10), 8<<20) }
+// evictionMargin returns how far below a limit eviction starts.
+func evictionMargin(bound int64) int64 { return min(max(bound/32, 64<<10), 8<<20) }
 
-// evictionRules are the choices of the policies.
+// evictionRules maps each maxmemory-policy except noeviction to its rule for choosing keys.
 var evictionRules = map[config.Policy]keyspace.EvictionRule{
 	config.AllKeysLRU:     {Prefer: keyspace.LeastRecent},
 	config.AllKeysLFU:     {Prefer: keyspace.LeastFrequent},
@@ -65,35 +66,37 @@ var evictionRules = map[config.Policy]keyspace.EvictionRule{
 	config.VolatileTTL:    {Prefer: keyspace.SoonestDue, Timed: true},
 }
 
-// SetEviction has the node go by what the configuration says of eviction.
+// SetEviction applies the memory and eviction directives in v to the node and all its shards.
 func (n *Node) SetEviction(v *config.Values) {
 	rule, evicts := evictionRules[v.MaxMemoryPolicy]
 	rule.Samples = v.MaxMemorySamples
-	p := &evictionPolicy{whole: !v.Overflow, evicts: evicts && !v.ImportMode, rule: rule, uses: front.LFU{LogFactor: uint32(v.LFULogFactor), DecayMinutes: uint32(v.LFUDecayTime)}}
-	if p.data, p.small = smallData(v.MaxMemory.Bytes); p.small {
-		p.whole = true
+	p := &evictionPolicy{allInMemory: !v.Overflow, evicts: evicts && !v.ImportMode, rule: rule, lfu: front.LFU{LogFactor: uint32(v.LFULogFactor), DecayMinutes: uint32(v.LFUDecayTime)}}
+	if p.tinyLimit, p.tiny = tinyDataLimit(v.MaxMemory.Bytes); p.tiny {
+		p.allInMemory = true
 	}
 	p.budget, p.cache = Budgets(v.MaxMemory.Bytes, n.config.Memory())
-	if old := n.policy.Swap(p); old == nil || old.budget != p.budget || old.baseCache() != p.baseCache() {
-		n.resizeCache(func(int64) int64 { return p.baseCache() })
+	if old := n.policy.Swap(p); old == nil || old.budget != p.budget || old.baseCacheSize() != p.baseCacheSize() {
+		n.resizeCache(func(int64) int64 { return p.baseCacheSize() })
 	}
-	n.divide(n.Local())
+	n.divideMemory(n.Local())
 	for _, sh := range n.Local() {
 		sh.nothingToEvict.Store(false)
 		sh.nothingToEvictOnDisk.Store(false)
 	}
-	n.wantEviction()
+	n.wakeEvictor()
 }
 
-func (n *Node) wantEviction() {
+// wakeEvictor wakes evictForMemory.
+func (n *Node) wakeEvictor() {
 	select {
 	case n.evictNow <- struct{}{}:
 	default:
 	}
 }
 
-// isBeyond returns whether the shard's data in memory exceeds a mark. If some data could not be loaded for lack of memory, the low mark counts.
-func (sh *Shard) isBeyond(m *memoryMarks, mark int64) bool {
+// exceeds reports whether the shard's data in memory exceeds mark. If some data could not be loaded for lack of memory,
+// exceeding the low watermark is sufficient.
+func (sh *Shard) exceeds(m *memoryLimits, mark int64) bool {
 	if m.bound == 0 {
 		return false
 	}
@@ -102,77 +105,80 @@ func (sh *Shard) isBeyond(m *memoryMarks, mark int64) bool {
 	return used > mark || used > m.low && !keys.AllWarm()
 }
 
-// beyondBound says whether the shard's data in memory is beyond its bound.
-func (sh *Shard) beyondBound() bool {
-	m := sh.marks.Load()
-	return sh.isBeyond(m, m.bound)
+// overMemoryLimit reports whether the shard's data in memory exceeds its limit.
+func (sh *Shard) overMemoryLimit() bool {
+	m := sh.limits.Load()
+	return sh.exceeds(m, m.bound)
 }
 
-// BeyondLow says the same of the low mark.
+// BeyondLow reports whether the shard's data in memory exceeds the low watermark, at which eviction starts.
 func (sh *Shard) BeyondLow() bool {
-	m := sh.marks.Load()
-	return sh.isBeyond(m, m.low)
+	m := sh.limits.Load()
+	return sh.exceeds(m, m.low)
 }
 
-// mayEvict says whether keys of the shard may go to make room.
+// mayEvict reports whether the policy allows eviction and no import into the shard is in progress.
 func (sh *Shard) mayEvict() bool {
 	return sh.Node.policy.Load().evicts && !sh.Engine.Keys().Importing()
 }
 
-// outOfMemory says whether a write that needs room is to be refused: nothing can be evicted to make it.
+// outOfMemory reports whether writes that need memory must be refused, because the shard is over its limit and nothing
+// can be freed.
 func (sh *Shard) outOfMemory() bool {
-	if sh.marks.Load().bound < 0 { // no data fits, whatever is evicted
+	if sh.limits.Load().bound < 0 { // no data fits, even after eviction
 		return true
 	}
-	return sh.beyondBound() && (!sh.mayEvict() || sh.nothingToEvict.Load()) && !sh.Engine.Keys().Freeing()
+	return sh.overMemoryLimit() && (!sh.mayEvict() || sh.nothingToEvict.Load()) && !sh.Engine.Keys().Freeing()
 }
 
-// holdsForRoom says whether batches are to wait until evictions, or the freeing of what was flushed, have made room.
-func (sh *Shard) holdsForRoom() bool {
+// holdsForMemory reports whether batches must wait until eviction, or the freeing of flushed data, has made room. It
+// wakes the evictor if necessary.
+func (sh *Shard) holdsForMemory() bool {
 	n := sh.Node
 	if !sh.BeyondLow() {
 		return false
 	}
-	n.wantEviction()
-	if !sh.beyondBound() || !sh.Engine.Keys().Freeing() && (!sh.mayEvict() || sh.nothingToEvict.Load()) {
+	n.wakeEvictor()
+	if !sh.overMemoryLimit() || !sh.Engine.Keys().Freeing() && (!sh.mayEvict() || sh.nothingToEvict.Load()) {
 		return false
 	}
 	n.loopsHeld.Store(true)
 	return true
 }
 
-// resumeProposals lets the event loops propose the batches that had to wait.
+// resumeProposals wakes the event loops if any of them is holding back batches.
 func (n *Node) resumeProposals() {
 	if n.loopsHeld.Swap(false) {
 		n.Serving().Room()
 	}
 }
 
-// evictData keeps the data in memory within its bound.
-func (n *Node) evictData(ctx context.Context) {
-	for range Every(ctx, evictLook, n.evictNow) {
+// evictForMemory starts eviction jobs for shards above their low watermark, until ctx ends.
+func (n *Node) evictForMemory(ctx context.Context) {
+	for range Every(ctx, evictPollInterval, n.evictNow) {
 		p, beyond := n.policy.Load(), false
 		for _, sh := range n.Local() {
-			beyond = beyond || sh.beyondBound()
+			beyond = beyond || sh.overMemoryLimit()
 			if sh.mayEvict() && sh.BeyondLow() {
-				sh.start(JobEvict, func(ctx context.Context) {
-					if err := sh.evictDown(ctx, p); err != nil {
+				sh.startJob(JobEvict, func(ctx context.Context) {
+					if err := sh.evictToLowWatermark(ctx, p); err != nil {
 						n.Fatal(err)
 					}
 					n.resumeProposals()
 				})
 			}
 		}
-		n.noteExceeded(beyond)
+		n.trackOverLimit(beyond)
 		n.resumeProposals()
 	}
 }
 
-// evictDown evicts until the data is a little below the low mark, or no key is found that may go.
-func (sh *Shard) evictDown(ctx context.Context, p *evictionPolicy) error {
+// evictToLowWatermark evicts keys until the data is slightly below the low watermark or no evictable key is found. It
+// stops early if leadership is lost or the policy changes.
+func (sh *Shard) evictToLowWatermark(ctx context.Context, p *evictionPolicy) error {
 	keys := sh.Engine.Keys()
 	for ctx.Err() == nil && sh.Group.CanRead() && !keys.Freeing() && sh.Node.policy.Load() == p && sh.mayEvict() {
-		m := sh.marks.Load()
+		m := sh.limits.Load()
 		want := keys.Used() - (m.low - (m.bound-m.low)/4)
 		if want <= 0 || m.bound == 0 {
 			break
@@ -181,23 +187,24 @@ func (sh *Shard) evictDown(ctx context.Context, p *evictionPolicy) error {
 		if err != nil {
 			return err
 		}
-		if sh.Node.policy.Load() != p { // the list may have keys that were written under the new policy
+		if sh.Node.policy.Load() != p { // the list may contain keys that were written under the new policy
 			break
 		}
 		sh.nothingToEvict.Store(none)
 		if len(list) == 0 || sh.proposeEviction(ctx, p.rule.Timed, list) != nil {
 			break
 		}
-		if !sh.beyondBound() {
+		if !sh.overMemoryLimit() {
 			sh.Node.resumeProposals()
 		}
 	}
 	return nil
 }
 
-// proposeEviction deletes keys by name through the log and waits until that is applied.
+// proposeEviction deletes keys through the log and waits until the entry is applied. timed is true for the volatile
+// policies, which evict only keys that have a TTL.
 func (sh *Shard) proposeEviction(ctx context.Context, timed bool, keys []keyspace.Key) (err error) {
-	var removed expiryReplies
+	var removed removedKeyCounter
 	b := &engine.Batch{Replies: &removed}
 	args := map[int][][]byte{}
 	for _, k := range keys {
@@ -214,7 +221,8 @@ func (sh *Shard) proposeEviction(ctx context.Context, timed bool, keys []keyspac
 	return err
 }
 
-// ProposeAndWait takes a batch of the background's own through the log.
+// ProposeAndWait proposes a batch on behalf of background work and waits for its outcome. It waits even if ctx ends,
+// and then also returns the context's error.
 func (sh *Shard) ProposeAndWait(ctx context.Context, b *engine.Batch) error {
 	done := make(chan error, 1)
 	sh.Group.Propose(&raftfsm.Proposal{Batch: b, Loop: backgroundLoop, Done: func(_ *raftfsm.Proposal, err error) { done <- err }})
@@ -226,23 +234,23 @@ func (sh *Shard) ProposeAndWait(ctx context.Context, b *engine.Batch) error {
 	}
 }
 
-// noteExceeded counts the time in which data is beyond its bound.
-func (n *Node) noteExceeded(is bool) {
-	e := &n.exceeded
+// trackOverLimit records whether the data currently exceeds its memory limit, for ExceededTime.
+func (n *Node) trackOverLimit(over bool) {
+	e := &n.overLimit
 	e.Lock()
 	defer e.Unlock()
 	switch {
-	case is && e.since.IsZero():
+	case over && e.since.IsZero():
 		e.since = time.Now()
-	case !is && !e.since.IsZero():
+	case !over && !e.since.IsZero():
 		e.total += time.Since(e.since)
 		e.since = time.Time{}
 	}
 }
 
-// ExceededTime is how long data has been beyond its bound, in all and without a break until now.
+// ExceededTime returns how long the data has exceeded its memory limit, in total and in the current episode.
 func (n *Node) ExceededTime() (total, current time.Duration) {
-	e := &n.exceeded
+	e := &n.overLimit
 	e.Lock()
 	defer e.Unlock()
 	if !e.since.IsZero() {
@@ -251,10 +259,10 @@ func (n *Node) ExceededTime() (total, current time.Duration) {
 	return e.total + current, current
 }
 
-// ResetEvictions has the figures begin anew.
+// ResetEvictions resets the eviction statistics.
 func (n *Node) ResetEvictions() {
 	n.Evicted.Store(0)
-	e := &n.exceeded
+	e := &n.overLimit
 	e.Lock()
 	defer e.Unlock()
 	e.total = 0
@@ -263,44 +271,47 @@ func (n *Node) ResetEvictions() {
 	}
 }
 
-const loadLook = 100 * time.Millisecond
+const loadPollInterval = 100 * time.Millisecond
 
-// keepWhole loads what is in the store alone where all data is to be in memory, as far as it fits.
-func (n *Node) keepWhole(ctx context.Context) {
-	for range Every(ctx, loadLook, nil) {
+// keepAllInMemory loads cold data, as far as it fits, whenever the policy requires all data to be in memory. It runs
+// until ctx ends.
+func (n *Node) keepAllInMemory(ctx context.Context) {
+	for range Every(ctx, loadPollInterval, nil) {
 		for _, sh := range n.Local() {
-			if n.policy.Load().whole && !sh.Engine.Keys().AllWarm() && !sh.Engine.Behind() {
-				sh.start(JobLoad, sh.loadWhole)
+			if n.policy.Load().allInMemory && !sh.Engine.Keys().AllWarm() && !sh.Engine.Behind() {
+				sh.startJob(JobLoad, sh.loadAll)
 			}
 		}
 	}
 }
 
-// loadWhole loads what is in the shard's store alone, as far as it fits.
-func (sh *Shard) loadWhole(ctx context.Context) {
-	sh.loadWhile(ctx, sh.Node.newHurriedPace, func() bool { return sh.Node.policy.Load().whole && !sh.BeyondLow() })
+// loadAll loads the shard's cold data into memory, up to the low watermark.
+func (sh *Shard) loadAll(ctx context.Context) {
+	sh.loadWhile(ctx, sh.Node.newUrgentPace, func() bool { return sh.Node.policy.Load().allInMemory && !sh.BeyondLow() })
 }
 
-// mostLoaders is how many goroutines load a shard's data at a time. Only one at a time enters data into the front.
-const mostLoaders = 4
+// maxLoaders limits the goroutines that load a shard's data concurrently. Their insertions into the front are
+// serialized.
+const maxLoaders = 4
 
-// loadWhile loads what is in the shard's store alone, slot by slot, as long as more says so.
+// loadWhile loads the shard's cold data slot by slot, on several goroutines, while more returns true. newPace creates
+// each goroutine's pacing function.
 func (sh *Shard) loadWhile(ctx context.Context, newPace func() func(), more func() bool) {
 	var loaders sync.WaitGroup
-	of := min(runtime.GOMAXPROCS(0), mostLoaders)
-	for i := range of {
-		loaders.Go(func() { sh.loadPart(ctx, i, of, newPace(), more) })
+	stride := min(runtime.GOMAXPROCS(0), maxLoaders)
+	for i := range stride {
+		loaders.Go(func() { sh.loadSlots(ctx, i, stride, newPace(), more) })
 	}
 	loaders.Wait()
 }
 
-// loadPart is one of several loaders.
-func (sh *Shard) loadPart(ctx context.Context, first, of int, pace func(), more func() bool) {
+// loadSlots is one goroutine of loadWhile. It loads the slots first, first+stride, and so on.
+func (sh *Shard) loadSlots(ctx context.Context, first, stride int, pace func(), more func() bool) {
 	keys := sh.Engine.Keys()
 	for db := range keyspace.Databases {
 		for at, ok := first, true; ok && ctx.Err() == nil && !keys.AllWarm() && more(); {
 			var err error
-			if at, ok, err = keys.LoadEvery(db, at, of, pace); err != nil {
+			if at, ok, err = keys.LoadEvery(db, at, stride, pace); err != nil {
 				sh.Node.Fatal(err)
 				return
 			}

@@ -7,36 +7,37 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
-// When disk usage passes the high mark, the node makes room in rounds. A round tries the steps in the order of their cost to
-// clients, and stops as soon as usage is below the high mark:
+// When disk usage passes the high watermark, the node makes room in rounds. A round tries these steps in the order of
+// their cost to clients, and stops as soon as usage is below the high watermark:
 //
-//  1. Checkpoint, and truncate the log.
-//  2. Compact the stores that may contain garbage.
-//  3. If the policy allows it, evict enough keys to reach the low mark, then checkpoint and compact again.
+//   1. Checkpoint, and truncate the log.
+//   2. Compact the stores that may contain garbage.
+//   3. If the policy allows it, evict enough keys to reach the low watermark, then checkpoint and compact again.
 //
-// Writes continue during a round until usage reaches the bound, and wait from there on. They are refused only if rounds cannot
+// Writes continue during a round until usage reaches the bound, and then wait. They are refused only if rounds cannot
 // make room.
 
 const (
 	maxFutileRounds = 3                // consecutive rounds that free nothing; then writes beyond the bound are refused
 	futileBackoff   = 10 * time.Second // between further rounds
-	maxDiskHold     = 10 * time.Second // for which writes wait for a compaction if no key can be evicted
+	maxDiskHold     = 10 * time.Second // how long writes wait for a compaction if no key can be evicted
 	maxEvictedShare = 0.5              // of the keys in one round, because their size on disk is an estimate
 )
 
-// diskHigh is the usage at which the node starts to make room.
+// diskHigh returns the high watermark: the usage at which the node starts to make room.
 func diskHigh(bound int64) int64 { return bound - bound/16 }
 
-// diskLow is the usage that evictions aim at.
+// diskLow returns the low watermark: the usage that evictions aim for.
 func diskLow(bound int64) int64 { return bound - 3*(bound/16) }
 
-// diskStep is the amount of garbage, or of writes that may have created garbage, that justifies a compaction at once.
-func diskStep(bound int64) int64 { return bound / 32 }
+// compactionThreshold returns the amount of garbage, or of writes that may have created garbage, that justifies an
+// immediate compaction.
+func compactionThreshold(bound int64) int64 { return bound / 32 }
 
 // outOfDisk reports whether writes that add data are refused because the disk's bound is reached.
 func (sh *Shard) outOfDisk() bool {
 	d := &sh.Node.Disk
-	if !d.crowded.Load() {
+	if !d.aboveHigh.Load() {
 		return false
 	}
 	if sh.mayEvict() && !sh.nothingToEvictOnDisk.Load() {
@@ -56,13 +57,13 @@ func (sh *Shard) holdsForDisk() bool {
 	return true
 }
 
-// evictForDisk runs rounds while disk usage is above the high mark.
+// evictForDisk runs rounds while disk usage is above the high watermark, until ctx ends.
 func (n *Node) evictForDisk(ctx context.Context) {
 	d := &n.Disk
 	futile, retryAt := 0, time.Duration(0)
 	for range Every(ctx, maxDiskPoll, d.wake) {
 		n.Each((*Shard).freePinnedGarbage)
-		if !d.crowded.Load() {
+		if !d.aboveHigh.Load() {
 			futile, retryAt = 0, 0
 			d.evictionsFail.Store(false)
 			continue
@@ -72,12 +73,12 @@ func (n *Node) evictForDisk(ctx context.Context) {
 		}
 		before, written := n.chargedUsage(), n.AOF.Stats().Written
 		evicted, err := n.makeRoom(ctx)
-		after := n.noteDisk(n.config.Load())
+		after := n.checkDiskUsage(n.config.Load())
 		// Writes during the round hide the space that it freed, and may have created more garbage.
-		conclusive := n.AOF.Stats().Written-written <= diskStep(d.bound.Load())
-		if conclusive && d.crowded.Load() {
+		conclusive := n.AOF.Stats().Written-written <= compactionThreshold(d.bound.Load())
+		if conclusive && d.aboveHigh.Load() {
 			d.exhausted.Store(true)
-			n.noteDisk(n.config.Load())
+			n.checkDiskUsage(n.config.Load())
 		}
 		switch {
 		case after < before:
@@ -94,14 +95,14 @@ func (n *Node) evictForDisk(ctx context.Context) {
 	}
 }
 
-// makeRoom runs one round, and reports whether it evicted keys. An error has been logged.
+// makeRoom runs one round, and reports whether it evicted keys. A returned error has already been logged.
 func (n *Node) makeRoom(ctx context.Context) (evicted bool, err error) {
 	bound, log := n.Disk.bound.Load(), n.AOF.Stats()
-	if err := n.truncateLog(log.Bytes > bound/maxLogPart, false); err != nil {
+	if err := n.truncateLog(log.Bytes > bound/maxLogDivisor, false); err != nil {
 		return false, err
 	}
 	written := func() int64 { return n.AOF.Stats().Written - log.Written }
-	n.Disk.excessLog.Store(max(n.AOF.Stats().Bytes-written()-bound/maxLogPart, 0))
+	n.Disk.excessLog.Store(max(n.AOF.Stats().Bytes-written()-bound/maxLogDivisor, 0))
 	if n.chargedUsage() <= diskHigh(bound) {
 		return false, nil
 	}
@@ -134,17 +135,17 @@ func (n *Node) compactedSince(position int64) (compacted bool) {
 	return compacted
 }
 
-// roomCompaction describes the last compaction that a round ran on a shard. It belongs to evictForDisk.
+// roomCompaction describes the last compaction that a round ran on a shard. Only evictForDisk uses it.
 type roomCompaction struct {
 	index       uint64        // of the checkpoint that it covered
 	logPosition int64         // aof.Stats.Written at its start
-	restedAt    time.Duration // uptime from which another one is affordable, however little it may free
+	nextAllowed time.Duration // uptime from which another one is affordable, however little it may free
 	bytesPerKey float64       // of the store afterwards
 	view        uint64        // store.Metrics.OldestView, if that view kept evicted keys on disk
 }
 
-// toleratedGarbage returns the share of garbage that a round leaves in value files. A cache rather evicts a few more keys than copy
-// nearly full files.
+// toleratedGarbage returns the share of garbage that a round leaves in value files. It is higher if keys can be
+// evicted, because evicting a few more is cheaper than rewriting nearly full files.
 func (sh *Shard) toleratedGarbage() float64 {
 	if sh.mayEvict() && !sh.nothingToEvictOnDisk.Load() {
 		return 1.0 / 16
@@ -161,7 +162,7 @@ func (sh *Shard) compactionIsDue(bound int64) bool {
 	if index, _, _, _, _ := sh.Engine.Durable(); index == last.index {
 		return false
 	}
-	step := diskStep(bound) / int64(max(len(n.Local()), 1))
+	step := compactionThreshold(bound) / int64(max(len(n.Local()), 1))
 	if m.GarbageBytes-min(m.ValueGarbageBytes, int64(sh.toleratedGarbage()*float64(m.ValueBytes))) >= step {
 		return true
 	}
@@ -170,7 +171,7 @@ func (sh *Shard) compactionIsDue(bound int64) bool {
 	if sh.mayEvict() && sh.Group.CanRead() && !sh.nothingToEvictOnDisk.Load() {
 		return m.DiskBytes-m.TransientBytes-expected >= step
 	}
-	return n.AOF.Stats().Written-last.logPosition >= diskStep(bound) || n.uptime() >= last.restedAt
+	return n.AOF.Stats().Written-last.logPosition >= compactionThreshold(bound) || n.uptime() >= last.nextAllowed
 }
 
 // freePinnedGarbage compacts the store once the view that kept evicted keys on disk is closed.
@@ -180,7 +181,7 @@ func (sh *Shard) freePinnedGarbage() {
 	}
 }
 
-// compactForRoom compacts the store for a round.
+// compactForRoom compacts the store as part of a round, and records the result in Shard.compaction.
 func (sh *Shard) compactForRoom() {
 	n, store := sh.Node, sh.Engine.Store()
 	next := roomCompaction{logPosition: n.AOF.Stats().Written}
@@ -190,7 +191,7 @@ func (sh *Shard) compactForRoom() {
 		return
 	}
 	m := store.Metrics()
-	next.restedAt = n.uptime() + reclaimRestFactor*(n.uptime()-began)
+	next.nextAllowed = n.uptime() + reclaimDelayFactor*(n.uptime()-began)
 	next.bytesPerKey = float64(m.DiskBytes-m.TransientBytes) / float64(max(sh.Engine.Keys().Stored(), 1))
 	if view := sh.compaction.view; view != 0 && view == m.OldestView {
 		next.view = view
@@ -232,8 +233,8 @@ func (sh *Shard) evictShare(ctx context.Context, p *evictionPolicy, share float6
 	return evicted, err
 }
 
-// diskVictimSource returns a function that yields the keys to evict in batches: a share of the stored bytes if the policy goes by use, and
-// count keys otherwise.
+// diskVictimSource returns a function that yields the keys to evict in batches: a share of the stored bytes under the
+// LRU and LFU policies, and otherwise count keys.
 func (sh *Shard) diskVictimSource(rule keyspace.EvictionRule, share float64, count int64) func() (keys []keyspace.Key, more bool, err error) {
 	sweep, sweepErr := sh.diskVictims.NewSweep(rule, share)
 	chosen := int64(0)
@@ -241,7 +242,7 @@ func (sh *Shard) diskVictimSource(rule keyspace.EvictionRule, share float64, cou
 		if sweep != nil {
 			keys, more, sweepErr = sweep.Next(EvictMost)
 		}
-		if sweepErr != nil { // a sweep cannot pass a damaged block, but samples can
+		if sweepErr != nil { // a sweep cannot get past a damaged block, but sampling can
 			sh.Node.log.Error("the store could not be swept; keys are evicted by samples", "shard", sh.ID, "error", sweepErr)
 			sweep, sweepErr = nil, nil
 		}
@@ -249,7 +250,7 @@ func (sh *Shard) diskVictimSource(rule keyspace.EvictionRule, share float64, cou
 			chosen += int64(len(keys))
 			if chosen > 0 {
 				sh.nothingToEvictOnDisk.Store(false)
-			} else if !more { // only keys that are not stored yet may be left
+			} else if !more { // the remaining keys may not have been checkpointed yet
 				sweep, more = nil, true
 			}
 			return keys, more, nil

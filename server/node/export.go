@@ -12,15 +12,14 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 )
 
-// maxExports bounds the checkpoints that are held for others at a time: the disk keeps what they replaced.
+// maxExports limits the snapshots that are open for export at a time. Each one keeps obsolete store files on disk.
 const maxExports = 4
 
-// exportLoop stands for backups in the origin of entries.
+// exportLoop is the pseudo event loop ID in the origin of entries that are proposed for backups.
 const exportLoop = 1<<32 - 4
 
-// openSnapshot opens a snapshot of a shard that this node leads. An entry that holds nothing goes first: once it is applied,
-// the node has led since the call and has applied all that was acknowledged before. The checkpoint is one that has the entry.
-// With hot, the list of what is hot is opened instead.
+// openSnapshot opens a snapshot of a shard that this node leads. The snapshot contains every write acknowledged before
+// the call. If hot is not nil, openSnapshot opens the shard's hot key list instead.
 func (m *Member) openSnapshot(ctx context.Context, id uint32, hot *cluster.HotQuery) (cluster.Snapshot, error) {
 	sh := m.node.Shard(id)
 	if sh == nil || !sh.Use() {
@@ -28,7 +27,7 @@ func (m *Member) openSnapshot(ctx context.Context, id uint32, hot *cluster.HotQu
 	}
 	if hot != nil {
 		defer sh.Unuse()
-		return sh.openHot(hot)
+		return sh.openHotFile(hot)
 	}
 	if m.exports.Add(1) > maxExports {
 		m.exports.Add(-1)
@@ -44,12 +43,14 @@ func (m *Member) openSnapshot(ctx context.Context, id uint32, hot *cluster.HotQu
 	return &heldSnapshot{x, sh}, nil
 }
 
+// export returns an up-to-date checkpoint for export. It first commits an empty entry, which confirms leadership and
+// that all acknowledged writes are applied, and then checkpoints until that entry is included.
 func (sh *Shard) export(ctx context.Context) (*raftfsm.Export, error) {
 	applied := make(chan error, 1)
 	sh.Group.Propose(&raftfsm.Proposal{Batch: &engine.Batch{}, Loop: exportLoop, Done: func(_ *raftfsm.Proposal, err error) { applied <- err }})
 	select {
 	case err := <-applied:
-		if errors.Is(err, raftfsm.ErrIndeterminate) { // it held nothing, and may be tried again
+		if errors.Is(err, raftfsm.ErrIndeterminate) { // the entry was empty, so a retry is safe
 			err = fmt.Errorf("%w: %v", raftfsm.ErrNotLeader, err)
 		}
 		if err != nil {
@@ -59,7 +60,7 @@ func (sh *Shard) export(ctx context.Context) (*raftfsm.Export, error) {
 		return nil, context.Cause(ctx)
 	}
 	for least := sh.Engine.AppliedIndex(); ; {
-		err := sh.checkpoint() // or the one under way, which may be older
+		err := sh.checkpoint() // may join an older checkpoint that is in progress
 		if err != nil && !errors.Is(err, raftfsm.ErrBehind) {
 			return nil, err
 		}
@@ -67,7 +68,7 @@ func (sh *Shard) export(ctx context.Context) (*raftfsm.Export, error) {
 			return sh.Group.Export()
 		}
 		select {
-		case <-time.After(joinPause / 10):
+		case <-time.After(joinRetryDelay / 10):
 		case <-sh.Ctx.Done():
 			return nil, raftfsm.ErrNotLeader
 		case <-ctx.Done():
@@ -76,7 +77,7 @@ func (sh *Shard) export(ctx context.Context) (*raftfsm.Export, error) {
 	}
 }
 
-// heldSnapshot is a checkpoint of a shard, which stays open for it.
+// heldSnapshot is an exported checkpoint. It keeps its shard open until Close.
 type heldSnapshot struct {
 	*raftfsm.Export
 	shard *Shard

@@ -4,5 +4,5 @@ package node
 
 import "math"
 
-// raiseFileLimit knows of no limit here.
+// raiseFileLimit reports no limit on this platform.
 func raiseFileLimit(uint64) (uint64, error) { return math.MaxUint64, nil }

@@ -4,8 +4,8 @@ package node
 
 import "golang.org/x/sys/unix"
 
-// raiseFileLimit raises the number of files that this process may open to wanted, or as far as it may, and returns what
-// it then is: 0 if nobody knows. The error says why it is not higher.
+// raiseFileLimit raises the limit on open files to wanted, or as far as permitted, and returns the resulting limit, or
+// 0 if it is unknown. The error explains why the limit is lower than wanted.
 func raiseFileLimit(wanted uint64) (uint64, error) {
 	var limit unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err != nil {
@@ -14,7 +14,7 @@ func raiseFileLimit(wanted uint64) (uint64, error) {
 	if limit.Cur >= wanted {
 		return limit.Cur, nil
 	}
-	raised := unix.Rlimit{Cur: wanted, Max: max(limit.Max, wanted)} // beyond the hard limit only the superuser may go
+	raised := unix.Rlimit{Cur: wanted, Max: max(limit.Max, wanted)} // only root may raise the hard limit
 	err := unix.Setrlimit(unix.RLIMIT_NOFILE, &raised)
 	if err == nil {
 		return raised.Cur, nil

@@ -15,15 +15,16 @@ import (
 	"github.com/larder-db/larder/server/config"
 )
 
-// A first start may end at any moment, for want of room or of power, and the next one has to begin where it was. So what is
-// made once is made in this order, and each file has its name only when it is whole:
+// A node's first start can be interrupted at any point by a full disk or a power loss, and the next start must resume
+// it. The following are therefore created in this order, and each file gets its final name only when it is complete:
 //
-//	the data folder, the log, raft.db, node.json, the meta group, the document, the shards
+//	data directory, log, raft.db, node.json, meta group, cluster metadata, shards
 //
-// Until node.json is there, the node has no name and has promised nothing to anybody.
+// Until node.json exists, the node has no identity and has made no promises to other nodes.
 
-// MakeFolder makes the data folder with those above it that are missing. Until it has data, its name and theirs are synced at each start, also
-// where somebody else has made them: else a loss of power could take the folder away with all that was acknowledged.
+// MakeFolder creates the data directory and any missing parents. Until the directory contains node.json, each call
+// syncs the entries of the directory and its parents, even if another program created them. Otherwise a power loss
+// could remove the directory along with acknowledged writes.
 func MakeFolder(path string) error {
 	path, err := filepath.Abs(path)
 	if err != nil {
@@ -32,16 +33,17 @@ func MakeFolder(path string) error {
 	if _, err := os.Stat(filepath.Join(path, identityFile)); err == nil {
 		return nil
 	}
-	return makeFolder(vfs.Default, path)
+	return makeDirSynced(vfs.Default, path)
 }
 
-// The log's folder has another name if the data folder has a file called log: people redirect what the server prints to it.
+// The log directory has another name if the data directory contains a file called "log", to which users often redirect
+// the server's output.
 const (
 	logName           = "log"
 	logNameBesideFile = "log.d"
 )
 
-// LogFolder returns the path of a node's log.
+// LogFolder returns the path of the log directory within the data directory dir.
 func LogFolder(on vfs.FS, dir string) string {
 	other := on.PathJoin(dir, logNameBesideFile)
 	if _, err := on.Stat(other); err == nil {
@@ -54,28 +56,29 @@ func LogFolder(on vfs.FS, dir string) string {
 	return usual
 }
 
-func makeFolder(on vfs.FS, path string) error {
-	above := on.PathDir(path)
-	if above == path {
+// makeDirSynced creates a directory and its missing parents, and syncs every parent. path must be absolute.
+func makeDirSynced(on vfs.FS, path string) error {
+	parent := on.PathDir(path)
+	if parent == path {
 		return nil
 	}
 	_, err := on.Stat(path)
-	there := !errors.Is(err, fs.ErrNotExist)
-	if err := makeFolder(on, above); err != nil {
+	existed := !errors.Is(err, fs.ErrNotExist)
+	if err := makeDirSynced(on, parent); err != nil {
 		return err
 	}
-	if err := on.MkdirAll(path, 0o750); err != nil { // which says so if it is no folder
+	if err := on.MkdirAll(path, 0o750); err != nil { // fails if path is not a directory
 		return err
 	}
-	err = syncFolder(on, above)
-	if errors.Is(err, fs.ErrPermission) || there && cannotSync(err) { // one may make a folder where one may not look
+	err = syncDir(on, parent)
+	if errors.Is(err, fs.ErrPermission) || existed && isSyncUnsupported(err) { // a parent may be writable without being readable
 		return nil
 	}
 	return err
 }
 
-// syncFolder has the names in a folder on stable storage.
-func syncFolder(on vfs.FS, path string) error {
+// syncDir syncs a directory's entries to stable storage.
+func syncDir(on vfs.FS, path string) error {
 	d, err := on.OpenDir(path)
 	if err != nil {
 		return err
@@ -83,16 +86,17 @@ func syncFolder(on vfs.FS, path string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// cannotSync says that a file system syncs no folders. One that is there may be of any kind.
-func cannotSync(err error) bool {
+// isSyncUnsupported reports whether err means that the file system cannot sync directories. Existing parent directories
+// may be on any kind of file system.
+func isSyncUnsupported(err error) bool {
 	return errors.Is(err, errors.ErrUnsupported) || errors.Is(err, syscall.EINVAL) || errors.Is(err, syscall.EROFS)
 }
 
-// openStable opens terms and votes. Earlier releases could leave a raft.db behind that was never whole: as long as the node
-// has promised nothing, it is made anew.
+// openStable opens raft.db, which stores terms and votes. Earlier releases could leave an incomplete file after an
+// interrupted first start. It is recreated if the node has neither an identity nor a log, and so has promised nothing.
 func (n *Node) openStable(dir string) (*raftfsm.StableFile, error) {
 	path := filepath.Join(dir, "raft.db")
-	f, err := raftfsm.OpenStable(path, n.reserve.try)
+	f, err := raftfsm.OpenStable(path, n.reserve.retryWithReserve)
 	if err == nil {
 		return f, nil
 	}
@@ -104,31 +108,31 @@ func (n *Node) openStable(dir string) (*raftfsm.StableFile, error) {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	return raftfsm.OpenStable(path, n.reserve.try)
+	return raftfsm.OpenStable(path, n.reserve.retryWithReserve)
 }
 
-// closeToOthers keeps other users of the machine out of a folder with data. The folder above it may be one that they can read: somebody else has made
-// it.
-func (n *Node) closeToOthers(path string) {
+// restrictPermissions removes the permissions of other users from a directory that holds data. Its parent may be
+// world-readable, because another program may have created it.
+func (n *Node) restrictPermissions(path string) {
 	if n.options.Files != nil {
 		return
 	}
-	about, err := os.Stat(path)
-	if err == nil && about.Mode().Perm()&0o007 != 0 {
-		err = os.Chmod(path, about.Mode().Perm()&^0o007)
+	info, err := os.Stat(path)
+	if err == nil && info.Mode().Perm()&0o007 != 0 {
+		err = os.Chmod(path, info.Mode().Perm()&^0o007)
 	}
 	if err != nil {
 		n.log.Warn("other users of this machine may be able to read the data", "folder", path, "error", err)
 	}
 }
 
-// IsData returns whether a node keeps its data in the file or folder of this name below the data folder.
+// IsData reports whether the named entry of a data directory belongs to the node's data.
 func IsData(name string) bool {
 	switch name {
-	case lockFile, logName, logNameBesideFile, metaFolder, reserveFolder:
+	case lockFile, logName, logNameBesideFile, metaDirName, reserveDirName:
 		return true
 	}
-	for _, prefix := range []string{"raft.db", identityFile, shardPrefix, gone} {
+	for _, prefix := range []string{"raft.db", identityFile, shardPrefix, deletedPrefix} {
 		if strings.HasPrefix(name, prefix) {
 			return true
 		}
@@ -136,7 +140,7 @@ func IsData(name string) bool {
 	return false
 }
 
-// EmptyFolder removes all data from a data folder, node.json last. The caller holds the lock.
+// EmptyFolder removes all data from a data directory, node.json last. The caller holds the directory's lock.
 func EmptyFolder(dir string) error {
 	left, err := os.ReadDir(dir)
 	if err != nil {
@@ -153,7 +157,7 @@ func EmptyFolder(dir string) error {
 	return errors.Join(os.Remove(filepath.Join(dir, identityFile)), config.SyncFolder(dir))
 }
 
-// IsStartFile returns whether a node makes the file of this name at its start, before it has data.
+// IsStartFile reports whether a starting node creates the named file before it has any data.
 func IsStartFile(name string) bool {
-	return name == lockFile || name == cluster.TokenFileName || strings.HasPrefix(name, identityFile+".") // the latter was about to become node.json
+	return name == lockFile || name == cluster.TokenFileName || strings.HasPrefix(name, identityFile+".") // a temporary node.json
 }

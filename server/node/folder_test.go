@@ -13,7 +13,7 @@ func TestFoldersOutliveALossOfPower(t *testing.T) {
 		if err := disk.MkdirAll(from, 0o750); err != nil {
 			t.Fatal(err)
 		}
-		if err := makeFolder(disk, "/srv/cache/data"); err != nil {
+		if err := makeDirSynced(disk, "/srv/cache/data"); err != nil {
 			t.Fatal(err)
 		}
 		f, err := disk.Create("/srv/cache/data/log", vfs.WriteCategoryUnspecified)

@@ -17,33 +17,36 @@ import (
 	"github.com/larder-db/larder/server/config"
 )
 
-// Nodes with empty folders found a cluster together (cluster-expect), all with the same configuration, and in any order.
+// With cluster-expect, nodes that have empty data directories and the same configuration bootstrap a cluster together.
+// They may start in any order.
 //
-//	ask     Each node calls all addresses of cluster-join. If one belongs to a cluster, it joins that, and founds none.
-//	back    Once the expected number have met, the one with the smallest ID asks the others to back it. A node backs one other at most,
-//	        and stores that first. A node that backs another one does not found a cluster itself.
-//	found   The node that all expected ones back founds the cluster, from a backup if restore-from names one (restore_together.go). The
-//	        others learn of it, and join.
+//	discover   Each node contacts all addresses in cluster-join. If one belongs to a cluster, the node joins that cluster.
+//	promise    Once the expected number of nodes have met, the one with the smallest ID asks the others to back it.
+//	           A node backs at most one other, persists that promise first, and then does not bootstrap a cluster itself.
+//	bootstrap  The node that all expected nodes back creates the cluster, from a backup if restore-from is set
+//	           (member_bootstrap_restore.go). The others discover the cluster and join it.
 //
-// A node may back another one instead as soon as the one that it backs backs somebody else. So two clusters come to be only where twice as
-// many nodes as are expected start at once and cannot reach one another. A node that has lost its disk hears of the cluster from any of the
-// others, and founds none while it reaches nobody.
+// A promise is released as soon as its recipient backs another node. Two clusters can therefore form only if twice the
+// expected number of nodes start at once and are partitioned. A node that has lost its disk learns of the existing
+// cluster from any other node, and does not bootstrap while it reaches none.
 
-// gathering is what a node knows while it waits for others.
-type gathering struct {
+// bootstrapState is the state of a node while it waits for others to bootstrap a cluster.
+type bootstrapState struct {
+	// cluster-expect; 0 if the node was already a member at startup
 	expect     int
-	restoring  atomic.Bool     // this node founds the cluster, out of a backup
-	warned     map[string]bool // of what askAddresses has warned; only the goroutine that opens the node uses it
-	unanswered []string        // errors of nodes that did not answer the last askAddresses; likewise
+	restoring  atomic.Bool     // this node is the founder and is restoring a backup
+	warned     map[string]bool // warnings that meetPeers has logged; used only by the goroutine that opens the node
+	unanswered []string        // errors from the last meetPeers; used only by that goroutine
 
 	mu struct {
 		lock.Leaf
+		// the node that has this node's promise, or ""
 		backs   cluster.NodeID
-		founded bool // or has joined: it backs nobody any more
+		decided bool // the node is creating or joining a cluster, and makes no more promises
 	}
 }
 
-// joinAddresses are those of cluster-join.
+// joinAddresses returns the addresses listed in cluster-join.
 func joinAddresses(v *config.Values) (list []string) {
 	for address := range strings.SplitSeq(v.Cluster.Join, ",") {
 		if address != "" {
@@ -53,18 +56,20 @@ func joinAddresses(v *config.Values) (list []string) {
 	return list
 }
 
-// backingFor is how long a node waits for the one that it backs, or for nodes that do not answer, before it says so again.
-const backingFor = 30 * time.Second
+// bootstrapWarnInterval is the time between warnings that a bootstrap is stuck on the backed node or on unreachable
+// nodes.
+const bootstrapWarnInterval = 30 * time.Second
 
-// gather returns when this node is to found the cluster, or when it has heard of one.
-func (m *Member) gather(ctx context.Context, v *config.Values) (founds bool, err error) {
+// electFounder runs the bootstrap protocol. It returns true when this node is to create the cluster, and false when it
+// has discovered an existing one.
+func (m *Member) electFounder(ctx context.Context, v *config.Values) (founds bool, err error) {
 	if m.Endpoint == nil {
 		return false, errors.New("cluster-expect needs a cluster port")
 	}
 	m.node.log.Info("waiting for the other nodes, to found a cluster together", "expected", v.Cluster.Expect)
-	told, warned, restores := 0, time.Now(), false
+	metCount, warned, restores := 0, time.Now(), false
 	for {
-		met, member := m.askAddresses(ctx, v, false)
+		met, member := m.meetPeers(ctx, v, false)
 		if i := slices.IndexFunc(met, func(x cluster.Meeting) bool { return x.Restoring }); i >= 0 {
 			if !restores {
 				m.node.log.Info("another node restores a backup before it founds the cluster: waiting for it", "node", met[i].Node)
@@ -73,61 +78,63 @@ func (m *Member) gather(ctx context.Context, v *config.Values) (founds bool, err
 		}
 		switch {
 		case member != "":
-			m.gathering.end()
+			m.bootstrap.finish()
 			return false, nil
-		case len(met) != told:
-			told = len(met)
-			m.node.log.Info("nodes have met", "nodes", told+1, "expected", v.Cluster.Expect)
+		case len(met) != metCount:
+			metCount = len(met)
+			m.node.log.Info("nodes have met", "nodes", metCount+1, "expected", v.Cluster.Expect)
 		}
-		if self := cluster.NodeID(m.ID.Node); len(met)+1 >= v.Cluster.Expect && m.gathering.mayFound() && !slices.ContainsFunc(met, func(x cluster.Meeting) bool { return x.Node < self }) {
-			met, member = m.askAddresses(ctx, v, true)
+		if self := cluster.NodeID(m.ID.Node); len(met)+1 >= v.Cluster.Expect && m.bootstrap.mayBootstrap() && !slices.ContainsFunc(met, func(x cluster.Meeting) bool { return x.Node < self }) {
+			met, member = m.meetPeers(ctx, v, true)
 			backed := 1
 			for _, x := range met {
 				if x.Backs == self {
 					backed++
 				}
 			}
-			if member == "" && backed >= v.Cluster.Expect && m.gathering.found() {
+			if member == "" && backed >= v.Cluster.Expect && m.bootstrap.becomeFounder() {
 				return true, nil
 			}
 		}
-		if backs := m.gathering.greeting(m).Backs; backs != "" && time.Since(warned) > backingFor {
+		if backs := m.bootstrap.greeting(m).Backs; backs != "" && time.Since(warned) > bootstrapWarnInterval {
 			warned = time.Now()
 			m.node.log.Warn("this node has promised another one to let it found the cluster, and has heard of none yet: if that node is gone for good, empty this one's data folder",
 				"node", backs)
 		}
-		if silent := m.gathering.unanswered; len(silent) > 0 && time.Since(warned) > backingFor {
+		if silent := m.bootstrap.unanswered; len(silent) > 0 && time.Since(warned) > bootstrapWarnInterval {
 			warned = time.Now()
-			m.node.log.Warn("still waiting for the other nodes, to found a cluster together", "nodes", told+1, "expected", v.Cluster.Expect, "unanswered", strings.Join(silent, "; "))
+			m.node.log.Warn("still waiting for the other nodes, to found a cluster together", "nodes", metCount+1, "expected", v.Cluster.Expect, "unanswered", strings.Join(silent, "; "))
 		}
 		select {
-		case <-time.After(joinPause):
+		case <-time.After(joinRetryDelay):
 		case <-ctx.Done():
-			return false, fmt.Errorf("%d of %d nodes have met: %w", told+1, v.Cluster.Expect, ctx.Err())
+			return false, fmt.Errorf("%d of %d nodes have met: %w", metCount+1, v.Cluster.Expect, ctx.Err())
 		}
 	}
 }
 
-// askAddresses calls all addresses. It returns those that wait as this node does, or the address of a member of a cluster.
-func (m *Member) askAddresses(ctx context.Context, v *config.Values, asks bool) (met []cluster.Meeting, member string) {
+// meetPeers contacts all addresses in cluster-join, and with wantPromise also requests each node's promise. If it finds a
+// member of an existing cluster, it returns that member's address. Otherwise it returns the nodes that are waiting with
+// a matching configuration.
+func (m *Member) meetPeers(ctx context.Context, v *config.Values, wantPromise bool) (met []cluster.Meeting, member string) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	self := m.gathering.greeting(m)
-	self.Asks = asks
+	self := m.bootstrap.greeting(m)
+	self.Asks = wantPromise
 	seen := map[cluster.NodeID]bool{self.Node: true}
-	m.gathering.unanswered = nil
-	for _, address := range m.peersOf(ctx, v) {
+	m.bootstrap.unanswered = nil
+	for _, address := range m.resolveJoinAddresses(ctx, v) {
 		other, err := m.client.Meet(ctx, address, self)
 		switch {
 		case err != nil:
-			m.gathering.unanswered = append(m.gathering.unanswered, err.Error())
+			m.bootstrap.unanswered = append(m.bootstrap.unanswered, err.Error())
 		case other.Cluster != "":
 			return nil, address
 		case other.Expect != v.Cluster.Expect && !seen[other.Node]:
-			m.gathering.warnOnce(m.node.log, "a node expects another number of nodes: cluster-expect has to be alike", "addr", address, "there", other.Expect, "here", v.Cluster.Expect)
-		case other.Restores != restoreWish(v) && !seen[other.Node]:
-			m.gathering.warnOnce(m.node.log, "a node would begin with other data: restore-from and restore-at have to be alike, and the release", "addr", address,
-				"there", other.Restores, "here", restoreWish(v))
+			m.bootstrap.warnOnce(m.node.log, "a node expects another number of nodes: cluster-expect has to be alike", "addr", address, "there", other.Expect, "here", v.Cluster.Expect)
+		case other.Restores != restoreSpec(v) && !seen[other.Node]:
+			m.bootstrap.warnOnce(m.node.log, "a node would begin with other data: restore-from and restore-at have to be alike, and the release", "addr", address,
+				"there", other.Restores, "here", restoreSpec(v))
 		case !seen[other.Node]:
 			met = append(met, other)
 		}
@@ -136,11 +143,12 @@ func (m *Member) askAddresses(ctx context.Context, v *config.Values, asks bool) 
 	return met, ""
 }
 
-// peersOf are the peer addresses of cluster-join. A name may stand for several nodes. The nodes' cluster ports are as far from their ports as
-// this one's, or the same where cluster-port gives it.
-func (m *Member) peersOf(ctx context.Context, v *config.Values) (list []string) {
+// resolveJoinAddresses returns the cluster port addresses of the nodes in cluster-join. A host name may resolve to
+// several nodes. Their cluster ports are assumed to be derived like this node's: from cluster-port if it is set, and
+// otherwise from the client port.
+func (m *Member) resolveJoinAddresses(ctx context.Context, v *config.Values) (list []string) {
 	for _, address := range joinAddresses(v) {
-		host, port, _ := net.SplitHostPort(address) // the configuration has been checked
+		host, port, _ := net.SplitHostPort(address) // validated with the configuration
 		base, _ := strconv.Atoi(port)
 		peer := strconv.Itoa(derivedPort(v.Cluster.Port, base, clusterPortOffset))
 		hosts, err := net.DefaultResolver.LookupHost(ctx, host)
@@ -154,27 +162,27 @@ func (m *Member) peersOf(ctx context.Context, v *config.Values) (list []string) 
 	return list
 }
 
-// meet answers another node's askAddresses.
-func (m *Member) meet(other cluster.Meeting) (cluster.Meeting, error) {
-	g := &m.gathering
+// handleMeet answers another node's meetPeers. It grants or releases a promise, and returns this node's greeting.
+func (m *Member) handleMeet(other cluster.Meeting) (cluster.Meeting, error) {
+	g := &m.bootstrap
 	if other.Asks {
-		if err := g.back(m, other.Node); err != nil {
+		if err := g.promise(m, other.Node); err != nil {
 			return cluster.Meeting{}, err
 		}
 	} else if other.Backs != "" && other.Cluster == "" {
-		g.release(other.Node)
+		g.releasePromise(other.Node)
 	}
 	answer := g.greeting(m)
 	if answer.Cluster == "" && answer.Expect > 0 {
-		answer.Restores, answer.Restoring = restoreWish(m.node.config.Load()), g.restoring.Load()
+		answer.Restores, answer.Restoring = restoreSpec(m.node.config.Load()), g.restoring.Load()
 	}
 	return answer, nil
 }
 
-// warnOnce logs what stays as it is until somebody changes it.
-func (g *gathering) warnOnce(log *slog.Logger, message string, args ...any) {
+// warnOnce logs a warning unless the same one has been logged before.
+func (g *bootstrapState) warnOnce(log *slog.Logger, message string, args ...any) {
 	text := fmt.Sprint(message, args)
-	if g.warned[text] || len(g.warned) >= mostWarned {
+	if g.warned[text] || len(g.warned) >= maxDistinctWarnings {
 		return
 	}
 	if g.warned == nil {
@@ -184,25 +192,26 @@ func (g *gathering) warnOnce(log *slog.Logger, message string, args ...any) {
 	log.Warn(message, args...)
 }
 
-// mostWarned bounds the warnings that are kept: their words come from the peers.
-const mostWarned = 100
+// maxDistinctWarnings limits the warnings that warnOnce remembers, because peers control their text.
+const maxDistinctWarnings = 100
 
-// greeting is what this node tells the others of itself.
-func (g *gathering) greeting(m *Member) cluster.Meeting {
+// greeting returns the description of this node that it sends to other bootstrapping nodes.
+func (g *bootstrapState) greeting(m *Member) cluster.Meeting {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	c := cluster.Meeting{Node: cluster.NodeID(m.ID.Node), Expect: g.expect, Backs: g.mu.backs}
-	if id := m.cluster.Load(); id != nil {
+	if id := m.clusterID.Load(); id != nil {
 		c.Cluster = *id
 	}
 	return c
 }
 
-// back promises another node not to found a cluster, if this one has not promised that to a third. The promise is on the disk first.
-func (g *gathering) back(m *Member, other cluster.NodeID) error {
+// promise backs another node as the founder, if that node has a smaller ID and this node is still free to do so. The
+// promise is persisted before it takes effect.
+func (g *bootstrapState) promise(m *Member, other cluster.NodeID) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.mu.founded || g.expect == 0 || g.mu.backs != "" || other >= cluster.NodeID(m.ID.Node) {
+	if g.mu.decided || g.expect == 0 || g.mu.backs != "" || other >= cluster.NodeID(m.ID.Node) {
 		return nil
 	}
 	id := m.ID
@@ -214,8 +223,9 @@ func (g *gathering) back(m *Member, other cluster.NodeID) error {
 	return nil
 }
 
-// release takes a promise back that was given to a node which backs another one: it will not found a cluster.
-func (g *gathering) release(other cluster.NodeID) {
+// releasePromise withdraws the promise to other, if there is one. That node backs a third one, so it will not create a
+// cluster.
+func (g *bootstrapState) releasePromise(other cluster.NodeID) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.mu.backs == other {
@@ -223,23 +233,25 @@ func (g *gathering) release(other cluster.NodeID) {
 	}
 }
 
-func (g *gathering) mayFound() bool {
+// mayBootstrap reports whether this node backs no other node.
+func (g *bootstrapState) mayBootstrap() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.mu.backs == ""
 }
 
-// found says that this node founds the cluster: from here on it backs nobody.
-func (g *gathering) found() bool {
+// becomeFounder commits this node to creating the cluster, after which it makes no promises. It returns false if the
+// node already backs another one.
+func (g *bootstrapState) becomeFounder() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.mu.founded = g.mu.backs == ""
-	return g.mu.founded
+	g.mu.decided = g.mu.backs == ""
+	return g.mu.decided
 }
 
-// end says that this node has heard of a cluster: it backs nobody any more.
-func (g *gathering) end() {
+// finish stops the node from making promises, because it is about to join or restore a cluster.
+func (g *bootstrapState) finish() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.mu.founded = true
+	g.mu.decided = true
 }

@@ -10,15 +10,16 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// gone precedes the name of a folder that is being deleted. Half a store would keep the node from starting, so the folder loses its
-// name first, and what a crash leaves of it is deleted at the next start.
-const gone = "gone-"
+// deletedPrefix marks a directory that is being deleted. A partly deleted store would keep the node from starting, so
+// the directory is renamed first, and the next start deletes any remains of a crash.
+const deletedPrefix = "gone-"
 
-// deleteFolder deletes a folder below the data folder, with remove, which may take long and may be interrupted.
-func deleteFolder(on vfs.FS, path string, remove func(path string) error) error {
+// deleteDir renames a subdirectory of the data directory and then deletes it with remove, which may be slow and may be
+// interrupted. A missing directory is not an error.
+func deleteDir(on vfs.FS, path string, remove func(path string) error) error {
 	dir, name := filepath.Split(path)
-	aside := filepath.Join(dir, gone+name)
-	if err := remove(aside); err != nil { // left by an earlier time
+	aside := filepath.Join(dir, deletedPrefix+name)
+	if err := remove(aside); err != nil { // remains of an earlier deletion
 		return err
 	}
 	if err := on.Rename(path, aside); errors.Is(err, fs.ErrNotExist) {
@@ -26,20 +27,21 @@ func deleteFolder(on vfs.FS, path string, remove func(path string) error) error 
 	} else if err != nil {
 		return err
 	}
-	if err := syncFolder(on, dir); err != nil {
+	if err := syncDir(on, dir); err != nil {
 		return err
 	}
 	return remove(aside)
 }
 
-// clearGone deletes what is left of folders that were being deleted. Folders that cannot be deleted stay, and only take room.
-func (n *Node) clearGone(dir string) error {
-	folders, err := n.folders(dir)
+// finishDeletions removes the remains of shard directories whose deletion was interrupted. A failure to remove one is
+// only logged, since it merely wastes space.
+func (n *Node) finishDeletions(dir string) error {
+	dirs, err := n.listSubdirs(dir)
 	if err != nil {
 		return fmt.Errorf("the data folder cannot be read: %w", err)
 	}
-	for _, name := range folders {
-		if !strings.HasPrefix(name, gone+shardPrefix) {
+	for _, name := range dirs {
+		if !strings.HasPrefix(name, deletedPrefix+shardPrefix) {
 			continue
 		}
 		if err := n.files().RemoveAll(filepath.Join(dir, name)); err != nil {
@@ -49,13 +51,13 @@ func (n *Node) clearGone(dir string) error {
 	return nil
 }
 
-// folders lists the folders in a folder.
-func (n *Node) folders(dir string) (folders []string, err error) {
+// listSubdirs returns the names of the directories in dir.
+func (n *Node) listSubdirs(dir string) (dirs []string, err error) {
 	names, err := n.files().List(dir)
 	for _, name := range names {
 		if info, err := n.files().Stat(filepath.Join(dir, name)); err == nil && info.IsDir() {
-			folders = append(folders, name)
+			dirs = append(dirs, name)
 		}
 	}
-	return folders, err
+	return dirs, err
 }

@@ -30,7 +30,7 @@ func TestDeletedFoldersLoseTheirNameFirst(t *testing.T) {
 			}
 		}
 		left := steps
-		err := deleteFolder(vfs.Default, path, func(path string) error {
+		err := deleteDir(vfs.Default, path, func(path string) error {
 			entries, err := os.ReadDir(path)
 			if errors.Is(err, fs.ErrNotExist) {
 				return nil
@@ -55,7 +55,7 @@ func TestDeletedFoldersLoseTheirNameFirst(t *testing.T) {
 			t.Errorf("after %d steps half a folder has its name", steps)
 		}
 		n := &Node{log: slog.New(slog.DiscardHandler)}
-		if err := n.clearGone(dir); err != nil {
+		if err := n.finishDeletions(dir); err != nil {
 			t.Fatal(err)
 		}
 		entries, err := os.ReadDir(dir)
@@ -69,13 +69,13 @@ func TestDeletedFoldersLoseTheirNameFirst(t *testing.T) {
 func TestFolderIsDeletedAgain(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, ShardFolder(7))
-	for _, folder := range []string{path, filepath.Join(dir, gone+ShardFolder(7), "more")} {
+	for _, folder := range []string{path, filepath.Join(dir, deletedPrefix+ShardFolder(7), "more")} {
 		if err := os.MkdirAll(folder, 0o700); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for range 2 { // the second time there is nothing
-		if err := deleteFolder(vfs.Default, path, os.RemoveAll); err != nil {
+		if err := deleteDir(vfs.Default, path, os.RemoveAll); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -9,106 +9,111 @@ import (
 	"github.com/larder-db/larder/cluster"
 )
 
-// The leader of the meta group, whose members all nodes are, knows which of them do not answer. The others ask it. Where
-// nobody leads, each looks for itself, at a bounded number of nodes a second.
+// Every node is a member of the meta group, so that group's leader knows which nodes are unresponsive. The other nodes
+// ask it once a second. While there is no leader, each node probes a bounded number of nodes per second itself.
 
-// followerSilence is how long a follower may not answer and still counts as online.
-const followerSilence = 2 * time.Second
+// unresponsiveAfter is how long a node may fail to answer before it counts as unresponsive.
+const unresponsiveAfter = 2 * time.Second
 
-// hearPause is how often a node asks for the silent nodes.
-const hearPause = time.Second
+// livenessPollInterval is how often a node refreshes its list of unresponsive nodes.
+const livenessPollInterval = time.Second
 
-// silent says which nodes do not answer, as far as this node knows.
-func (m *Member) silent() func(cluster.NodeID) bool {
-	list := m.silentList()
+// unresponsiveFilter returns a predicate that reports whether a node is in the current list of unresponsive nodes.
+func (m *Member) unresponsiveFilter() func(cluster.NodeID) bool {
+	list := m.unresponsiveNodes()
 	return func(id cluster.NodeID) bool { return slices.Contains(list, id) }
 }
 
-// silentList lists those nodes. The caller must not change the list.
-func (m *Member) silentList() []cluster.NodeID {
-	list, leads := m.silentFollowers()
-	if asked := m.silentNodes.Load(); !leads && asked != nil {
+// unresponsiveNodes returns the nodes that are unresponsive as far as this node knows. The caller must not modify the
+// list.
+func (m *Member) unresponsiveNodes() []cluster.NodeID {
+	list, leads := m.unresponsiveFollowers()
+	if asked := m.lastUnresponsive.Load(); !leads && asked != nil {
 		return *asked
 	}
 	return list
 }
 
-// ClusterID is the number of the node's cluster.
+// ClusterID returns the ID of the node's cluster, or "" if it has not joined one yet.
 func (m *Member) ClusterID() string {
-	if id := m.cluster.Load(); id != nil {
+	if id := m.clusterID.Load(); id != nil {
 		return *id
 	}
 	return ""
 }
 
-// silentFollowers lists the nodes that do not answer this one, if it leads the meta group.
-func (m *Member) silentFollowers() (list []cluster.NodeID, leads bool) {
-	system := m.system.Load()
+// unresponsiveFollowers returns the unresponsive followers of the meta group. leads is false if this node is not its
+// leader.
+func (m *Member) unresponsiveFollowers() (list []cluster.NodeID, leads bool) {
+	system := m.metaShard.Load()
 	if system == nil || !system.Group.CanRead() {
 		return nil, false
 	}
 	for _, f := range system.Group.Followers() {
-		if f.Silent >= followerSilence {
+		if f.Silent >= unresponsiveAfter {
 			list = append(list, cluster.NodeID(f.ID))
 		}
 	}
 	return list, true
 }
 
-// watchSilent keeps the list of silent nodes up to date.
-func (m *Member) watchSilent(ctx context.Context) {
-	m.askSilent(ctx)
-	for range Every(ctx, hearPause, m.sharedSettings.spread) {
-		m.askSilent(ctx)
+// watchLiveness keeps the list of unresponsive nodes up to date until ctx ends. Its pings also spread shared settings.
+func (m *Member) watchLiveness(ctx context.Context) {
+	m.refreshUnresponsive(ctx)
+	for range Every(ctx, livenessPollInterval, m.sharedSettings.changed) {
+		m.refreshUnresponsive(ctx)
 	}
 }
 
-func (m *Member) askSilent(ctx context.Context) {
-	list := m.ask(ctx)
-	m.silentNodes.Store(&list)
+func (m *Member) refreshUnresponsive(ctx context.Context) {
+	list := m.queryUnresponsive(ctx)
+	m.lastUnresponsive.Store(&list)
 }
 
-// ask returns the silent nodes. The leader of the meta group knows them, and others ask it.
-func (m *Member) ask(ctx context.Context) []cluster.NodeID {
+// queryUnresponsive gets the unresponsive nodes, and the backup status, from the meta group's leader. If the leader is
+// unreachable, it probes nodes directly. On the leader itself it returns nil.
+func (m *Member) queryUnresponsive(ctx context.Context) []cluster.NodeID {
 	v := m.View()
-	if _, leads := m.silentFollowers(); leads || v == nil {
+	if _, leads := m.unresponsiveFollowers(); leads || v == nil {
 		return nil
 	}
-	_, id := m.system.Load().Group.Leader()
+	_, id := m.metaShard.Load().Group.Leader()
 	if leader := cluster.NodeID(id); leader != "" && string(leader) != m.ID.Node {
-		if p, ok := m.answers(ctx, v, leader); ok && p.Leads {
+		if p, ok := m.ping(ctx, v, leader); ok && p.Leads {
 			m.backupStatus.Store(p.Backups)
 			return p.Silent
 		}
 	}
-	return m.askSome(ctx, v)
+	return m.probeNodes(ctx, v)
 }
 
-// answers says whether a node is there and answers in time, and what.
-func (m *Member) answers(ctx context.Context, v *cluster.View, id cluster.NodeID) (cluster.Pong, bool) {
-	ctx, cancel := context.WithTimeout(ctx, followerSilence)
+// ping exchanges shared settings with a node. It returns the reply, and whether the expected node answered in time.
+func (m *Member) ping(ctx context.Context, v *cluster.View, id cluster.NodeID) (cluster.Pong, bool) {
+	ctx, cancel := context.WithTimeout(ctx, unresponsiveAfter)
 	defer cancel()
 	p, err := m.exchangeSettings(ctx, v.Address(id))
 	return p, err == nil && p.Node == id
 }
 
-// askedAtOnce is how many nodes are asked in one round. If each asked all others, an election among 200 nodes would open 40 000 connections.
-const askedAtOnce = 8
+// probesPerRound is how many nodes probeNodes pings per call. If every node pinged all others, an election among 200
+// nodes would open 40 000 connections.
+const probesPerRound = 8
 
-// askSome asks the next nodes in turn whether they are there. For the others, the last answer holds.
-func (m *Member) askSome(ctx context.Context, v *cluster.View) (silent []cluster.NodeID) {
-	wasSilent, nodes := m.silent(), v.Document.Nodes
+// probeNodes pings the next probesPerRound nodes in round-robin order, and returns all unresponsive nodes. The nodes
+// that it does not ping keep their previous status.
+func (m *Member) probeNodes(ctx context.Context, v *cluster.View) (silent []cluster.NodeID) {
+	wasSilent, nodes := m.unresponsiveFilter(), v.Document.Nodes
 	self := slices.IndexFunc(nodes, func(n cluster.Node) bool { return string(n.ID) == m.ID.Node })
-	first := self + 1 + m.askedNodes // nodes begin at different places
-	m.askedNodes = (m.askedNodes + askedAtOnce) % len(nodes)
+	first := self + 1 + m.probeOffset // each node starts at a different offset
+	m.probeOffset = (m.probeOffset + probesPerRound) % len(nodes)
 	isSilent := make([]bool, len(nodes))
 	var calls sync.WaitGroup
 	for turn := range nodes {
 		switch at := (first + turn) % len(nodes); {
 		case at == self:
-		case turn < askedAtOnce:
+		case turn < probesPerRound:
 			calls.Go(func() {
-				_, ok := m.answers(ctx, v, nodes[at].ID)
+				_, ok := m.ping(ctx, v, nodes[at].ID)
 				isSilent[at] = !ok
 			})
 		default:
@@ -124,12 +129,13 @@ func (m *Member) askSome(ctx context.Context, v *cluster.View) (silent []cluster
 	return silent
 }
 
-// statusPatience is the time-out of a status call, so that a node that hangs does not block the answers of the others.
-const statusPatience = 5 * time.Second
+// statusTimeout bounds a status request, so that one hung node does not hold up the replies of the others.
+const statusTimeout = 5 * time.Second
 
-// otherStatuses asks all other nodes for their status, and returns the answers that come within statusPatience, and before ctx ends.
-func (m *Member) otherStatuses(ctx context.Context, v *cluster.View) []cluster.NodeStatus {
-	ctx, cancel := context.WithTimeout(ctx, statusPatience)
+// collectStatuses requests the status of all other nodes concurrently, and returns the replies that arrive within
+// statusTimeout and before ctx ends.
+func (m *Member) collectStatuses(ctx context.Context, v *cluster.View) []cluster.NodeStatus {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	answers := make([]cluster.NodeStatus, len(v.Document.Nodes))
 	var calls sync.WaitGroup

@@ -14,33 +14,35 @@ import (
 	"github.com/larder-db/larder/server/config"
 )
 
-// Identity is this node's name, for as long as its folder exists. A node with a wiped folder gets a new name, so that no other
-// node relies on its earlier votes.
+// Identity is the content of node.json. It identifies the node for the lifetime of its data directory. A node with a
+// wiped directory gets a new ID, so that no other node relies on its earlier votes.
 type Identity struct {
 	Node    string `json:"node"`              // 40 hexadecimal digits
-	Cluster string `json:"cluster,omitempty"` // likewise; "" while it is about to join
-	Seed    uint64 `json:"seed,omitempty"`    // of the keys' hashes, the same in all of the cluster
-	Founder bool   `json:"founder,omitempty"` // it began the cluster
-	// Members are the peer addresses of the others at the time when this node joined: it calls them until it knows newer ones.
+	Cluster string `json:"cluster,omitempty"` // 40 hexadecimal digits; "" until the node has joined
+	Seed    uint64 `json:"seed,omitempty"`    // key hash seed, the same throughout the cluster
+	Founder bool   `json:"founder,omitempty"` // this node created the cluster
+	// Members are the cluster addresses of the other nodes when this node joined. They are used until it learns newer
+	// ones.
 	Members []string `json:"members,omitempty"`
-	// Backs is the node that this one has promised to let found the cluster (gather.go).
+	// Backs is the node that this node has promised to accept as the founder (member_bootstrap.go).
 	Backs string `json:"backs,omitempty"`
-	// Recovering says that this node is being made the only one of a new cluster (recover.go), and is neither yet.
+	// Recovering is set while package recovery turns this node into the only member of a new cluster.
 	Recovering bool `json:"recovering,omitempty"`
-	// Restoring is the backup that is being restored into the folder (restore.go): no server starts on it.
+	// Restoring names the backup that is being restored into the data directory. No server can serve the data until it
+	// is cleared.
 	Restoring string `json:"restoring,omitempty"`
-	// Goal is to what state. Without it is the backup's own.
+	// Goal is the target state of that restore. If it is nil, the target is the state of the backup itself.
 	Goal *backup.Goal `json:"goal,omitempty"`
 }
 
 const identityFile = "node.json"
 
-// RandomHex is a number of 40 hexadecimal digits.
+// RandomHex returns a random ID of 40 hexadecimal digits.
 func RandomHex() string {
 	return fmt.Sprintf("%016x%016x%08x", RandomID(), RandomID(), uint32(RandomID()))
 }
 
-// LoadIdentity reads this node's identity; ok is false in a new folder.
+// LoadIdentity reads node.json from a data directory. ok is false if the file does not exist.
 func LoadIdentity(dir string) (id Identity, ok bool, err error) {
 	path := filepath.Join(dir, identityFile)
 	b, err := os.ReadFile(path)
@@ -72,7 +74,7 @@ func isHex40(s string) bool {
 	return true
 }
 
-// Save writes it; when it returns nil, it is on stable storage.
+// Save atomically and durably writes node.json in a data directory.
 func (id Identity) Save(dir string) error {
 	b, err := json.MarshalIndent(id, "", "  ")
 	if err == nil {
@@ -84,4 +86,5 @@ func (id Identity) Save(dir string) error {
 	return nil
 }
 
+// RandomID returns a random 64-bit number.
 func RandomID() uint64 { return rand.Uint64() }

@@ -8,51 +8,52 @@ import (
 	"time"
 )
 
-// Go's runtime keeps what its heap once needed, for minutes after large values were written, read or deleted. So once the server
-// allocates next to nothing, unused memory goes back to the system. Two garbage collections, one after the other, tell the runtime how
-// little is in use. Its own scavenger returns the rest within seconds, in small steps. To have it all returned at once
-// (debug.FreeOSMemory) would occupy a processor for as long as that takes, and delay all goroutines that need the world to stop.
+// The Go runtime holds on to heap memory for minutes after large values were written, read or deleted. Once the server
+// hardly allocates any more, the node therefore forces two garbage collections, which show the runtime how little is in
+// use. The runtime's scavenger then returns the rest to the OS within seconds, in small steps. Returning it all at once
+// with debug.FreeOSMemory would occupy a CPU for the whole time, and delay every goroutine that needs to stop the
+// world.
 
 const (
-	idleLook  = time.Second
-	idleLooks = 3        // one after the other at which the server is idle, before memory is given back
-	idlePart  = 64       // it is idle while less than this part of its memory is allocated between two looks
-	idleLeast = 64 << 20 // bytes of the runtime's that are not worth a collection
+	idlePollInterval = time.Second
+	minIdlePolls     = 3        // consecutive idle polls before memory is returned
+	idleAllocDivisor = 64       // a poll is idle if less than this fraction of the mapped memory was allocated
+	minMappedBytes   = 64 << 20 // below this many mapped bytes, a collection is not worthwhile
 )
 
-// idleMemory decides when unused memory goes back.
+// idleMemory decides when to return unused heap memory to the OS.
 type idleMemory struct {
-	allocated int64 // since the process began, at the last look, bytes
-	returned  int64 // the same when memory was given back last
-	idle      int   // looks one after the other
+	allocated int64 // cumulative bytes allocated, at the last poll
+	returned  int64 // cumulative bytes allocated when memory was last returned
+	idlePolls int   // consecutive idle polls
 }
 
-// due says whether memory is to be given back now. The runtime has mapped so many bytes, and has allocated so many
-// since the process began. It is due once for each time that much was allocated, so a live heap costs no more than it would
-// while the server is busy.
+// due records a poll and reports whether memory should be returned now. mapped is the runtime's current memory and
+// allocated its cumulative allocations, in bytes. due returns true at most once per mapped/2 bytes allocated, so that a
+// large live heap is collected no more often than on a busy server.
 func (m *idleMemory) due(mapped, allocated int64) bool {
-	if allocated-m.allocated < mapped/idlePart {
-		m.idle++
+	if allocated-m.allocated < mapped/idleAllocDivisor {
+		m.idlePolls++
 	} else {
-		m.idle = 0
+		m.idlePolls = 0
 	}
 	m.allocated = allocated
-	if m.idle < idleLooks || mapped < idleLeast || allocated-m.returned < mapped/2 {
+	if m.idlePolls < minIdlePolls || mapped < minMappedBytes || allocated-m.returned < mapped/2 {
 		return false
 	}
 	m.returned = allocated
 	return true
 }
 
-// freeMemory gives the Go heap's unused memory back to the system at once.
+// freeMemory returns unused Go heap memory to the OS immediately, unless the process hosts several nodes.
 func (n *Node) freeMemory() {
 	if !n.options.OneOfMany {
 		debug.FreeOSMemory()
 	}
 }
 
-// returnMemory gives the Go heap's unused memory back to the system while the server is idle.
-func (n *Node) returnMemory(ctx context.Context) {
+// returnIdleMemory returns unused Go heap memory to the OS whenever the server becomes idle, until ctx ends.
+func (n *Node) returnIdleMemory(ctx context.Context) {
 	if n.options.OneOfMany {
 		return
 	}
@@ -62,7 +63,7 @@ func (n *Node) returnMemory(ctx context.Context) {
 		{Name: "/gc/heap/allocs:bytes"},
 	}
 	var m idleMemory
-	for range Every(ctx, idleLook, nil) {
+	for range Every(ctx, idlePollInterval, nil) {
 		metrics.Read(samples)
 		if m.due(int64(samples[0].Value.Uint64()-samples[1].Value.Uint64()), int64(samples[2].Value.Uint64())) {
 			runtime.GC()

@@ -8,47 +8,51 @@ import (
 	"github.com/larder-db/larder/server/config"
 )
 
-// While another server's data is brought here (import-mode), keys whose time has come stay: the next command of its importer may still
-// be for them. Keys that expire at the source arrive as DEL. Nothing is evicted either, since the source would not know.
+// While data is imported from another server (import-mode), expired keys are not deleted, because the importer's next
+// command may still refer to them. Keys that expire at the source arrive as DEL. Nothing is evicted either, since the
+// source would not know about it.
 //
-// CONFIG SET of import-mode holds on all nodes, but others hear of it up to two seconds later (shared_settings.go). By then a shard that one of them
-// leads may have got an importer's commands. So each replica also goes by the log: for a while after such a command, nothing is removed.
+// CONFIG SET import-mode applies to all nodes, but takes up to two seconds to reach them (member_settings.go). A shard
+// led by another node may receive the importer's commands before that. Each replica therefore also suspends expiry for
+// a while after it applies such a command.
 //
-// An importer that stores its progress (IMPORT.SET) may be away for long, and all nodes may have been restarted meanwhile, with other
-// values in their files. Until it ends the import, nothing expires. CONFIG SET import-mode no ends the import for it. That deletes the
-// progress before any key, so no importer continues with data that lacks some.
+// An importer that stores its progress (IMPORT.SET) may be disconnected for a long time, during which all nodes may
+// restart with other values in their configuration files. Nothing expires until that importer ends the import, or
+// CONFIG SET import-mode no cancels it. Cancelling deletes the stored progress before any key expires, so that no
+// importer resumes on incomplete data.
 
-// importRest is that while, in milliseconds of the shard's clock.
-const importRest = 3000
+// importGraceMillis is how long expiry stays suspended after an importer's command, by the shard's clock.
+const importGraceMillis = 3000
 
-// watchImports notes what CONFIG SET says of imports, be it what held before.
+// watchImports records every CONFIG SET of import-mode, even one that does not change the value.
 func (n *Node) watchImports() {
-	n.config.OnSet(func(v *config.Values) { n.importsEnd.Store(!v.ImportMode) }, "import-mode")
+	n.config.OnSet(func(v *config.Values) { n.importsCancelled.Store(!v.ImportMode) }, "import-mode")
 }
 
-// ImportGivenUp reports whether CONFIG SET import-mode no has ended an import whose progress is not deleted yet.
+// ImportGivenUp reports whether CONFIG SET import-mode no has cancelled an import whose progress has not been deleted
+// yet.
 func (n *Node) ImportGivenUp() (givenUp bool) {
-	if n.importsEnd.Load() {
+	if n.importsCancelled.Load() {
 		n.Each(func(sh *Shard) { givenUp = givenUp || sh.Engine.Keys().ShownProgress() != "" })
 	}
 	return givenUp
 }
 
-// KeepsDue says whether the shard's keys are to stay though their time has come. For all but importers they count as absent. On a full disk
-// the log has no room for deletions.
+// KeepsDue reports whether the deletion of expired keys is suspended, either for an import or because a full disk
+// leaves no room in the log. Such keys are still invisible to all clients except importers.
 func (sh *Shard) KeepsDue() bool {
 	keys := sh.Engine.Keys()
-	return sh.Node.reserve.full.Load() || sh.Node.config.Load().ImportMode || keys.Importing() || sh.Group.Now()-keys.Imported() < importRest
+	return sh.Node.reserve.full.Load() || sh.Node.config.Load().ImportMode || keys.Importing() || sh.Group.Now()-keys.Imported() < importGraceMillis
 }
 
-// endImports removes what importers have noted.
-func (sh *Shard) endImports(ctx context.Context) {
+// deleteImportProgress deletes the progress records of all importers from the shard.
+func (sh *Shard) deleteImportProgress(ctx context.Context) {
 	row := command.Lookup([]byte("IMPORT.SET"))
-	b := &engine.Batch{Replies: new(expiryReplies)}
+	b := &engine.Batch{Replies: new(removedKeyCounter)}
 	for _, name := range sh.Engine.Keys().ImportsUnderWay() {
 		b.AddWrite(row, 0, [][]byte{[]byte(row.Name), name, {}})
 	}
-	if sh.Node.importsEnd.Load() { // another one may have begun
-		_ = sh.ProposeAndWait(ctx, b) // the next look finds what is left
+	if sh.Node.importsCancelled.Load() { // a new import may have started
+		_ = sh.ProposeAndWait(ctx, b) // the next poll retries
 	}
 }

@@ -8,19 +8,19 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// Events whose delays LATENCY tells of. Those that Redis has go by its names.
+// Names of the events that LATENCY reports. Events that also exist in Redis have the same name.
 const (
 	EventCommand     = "command"
 	EventFastCommand = "fast-command"
-	EventExpireCycle = "expire-cycle"     // keys whose time has come, until the log has deleted them
-	EventSync        = "aof-fsync-always" // a sync of the log, whatever appendfsync is
-	EventCheckpoint  = "checkpoint"       // from its beginning until it is durable; clients do not wait meanwhile
+	EventExpireCycle = "expire-cycle"     // from the search for expired keys until their deletion is applied
+	EventSync        = "aof-fsync-always" // a sync of the log, regardless of appendfsync
+	EventCheckpoint  = "checkpoint"       // from its start until it is durable; clients do not wait for it
 )
 
-// LatencySamples is how many delays are kept of an event, at most one per second.
+// LatencySamples is the number of samples kept per event, at most one per second.
 const LatencySamples = 160
 
-// LatencyMonitor remembers delays of at least latency-monitor-threshold.
+// LatencyMonitor records the events that took at least latency-monitor-threshold. It is safe for concurrent use.
 type LatencyMonitor struct {
 	mu struct {
 		lock.Leaf
@@ -28,25 +28,26 @@ type LatencyMonitor struct {
 	}
 }
 
-// Delays are those of one event.
+// Delays is the latency history of one event.
 type Delays struct {
 	Samples []Delay // oldest first
 	Longest int64   // milliseconds, since the last reset
 }
 
+// Delay is one latency sample.
 type Delay struct {
 	At     int64 // Unix seconds
 	Millis int64
 }
 
-// Delayed notes that an event took so long, if that is worth noting.
+// Delayed records an event's duration if it reaches latency-monitor-threshold.
 func (n *Node) Delayed(event string, took time.Duration) {
 	if least := n.config.Load().LatencyMonitorThreshold; least > 0 && took.Milliseconds() >= least {
 		n.Latency.Note(event, time.Now().Unix(), took.Milliseconds())
 	}
 }
 
-// Note remembers a delay; of several in one second, the longest.
+// Note records a sample at a Unix time in seconds. Of several samples in the same second, it keeps the longest.
 func (m *LatencyMonitor) Note(event string, at, millis int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -69,7 +70,7 @@ func (m *LatencyMonitor) Note(event string, at, millis int64) {
 	d.Samples = append(d.Samples, Delay{at, millis})
 }
 
-// Of copies the delays of an event; there are none if it has no samples.
+// Of returns a copy of an event's history, which is empty if the event has no samples.
 func (m *LatencyMonitor) Of(event string) Delays {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -80,14 +81,14 @@ func (m *LatencyMonitor) Of(event string) Delays {
 	return Delays{slices.Clone(d.Samples), d.Longest}
 }
 
-// Events lists the events of which there are delays.
+// Events returns the sorted names of the events that have samples.
 func (m *LatencyMonitor) Events() []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return slices.Sorted(maps.Keys(m.mu.events))
 }
 
-// Reset forgets an event's delays.
+// Reset deletes an event's history, and reports whether there was one.
 func (m *LatencyMonitor) Reset(event string) (known bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

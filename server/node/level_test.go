@@ -30,11 +30,11 @@ func TestEntriesHaveALevelThatAllNodesKnow(t *testing.T) {
 		if c.nodes != nil {
 			n.Routing.Store(&Routing{View: cluster.NewView(&cluster.Document{Nodes: c.nodes})})
 		}
-		if got := n.level(); got != c.want {
+		if got := n.featureLevel(); got != c.want {
 			t.Errorf("%s: entries have level %d, want %d", c.name, got, c.want)
 		}
 		for name, want := range map[string]bool{"SADD": true, "HSETEX": true, "BF.ADD": c.nodes == nil || c.want >= 3, "SADDEX": c.nodes == nil || c.want >= 3} {
-			if got := n.allKnow(command.Lookup([]byte(name))); got != want {
+			if got := n.allNodesSupport(command.Lookup([]byte(name))); got != want {
 				t.Errorf("%s: all nodes know %s: %v", c.name, name, got)
 			}
 		}

@@ -3,8 +3,8 @@ package node
 import "github.com/larder-db/larder/lock"
 
 type (
-	openingLock struct{} // node.opening
-	usesLock    struct{} // shard.uses
+	openingLock struct{} // Node.Opening
+	usesLock    struct{} // Shard.uses
 )
 
 var _ = lock.Order(openingLock{}, usesLock{})

@@ -6,9 +6,9 @@ import (
 	"github.com/larder-db/larder/server/config"
 )
 
-// warnOfLoss says after a loss of power what a node without others has lost: with others it gets everything back from them,
-// and its replicas say so (raftfsm/vote_memory.go).
-func (n *Node) warnOfLoss() {
+// warnOfLostWrites warns after a power loss that acknowledged writes may be missing, if this node is the only voter of
+// all its groups. Other replicas recover the writes from their peers, and log that themselves (raftfsm/vote_memory.go).
+func (n *Node) warnOfLostWrites() {
 	if !n.AOF.MayHaveForgotten() || slices.ContainsFunc(n.All(), func(sh *Shard) bool { return !sh.Group.IsSoleVoter() }) {
 		return
 	}

@@ -9,75 +9,76 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 )
 
-// markLoop stands for marks in the origin of entries.
-const markLoop = 1<<32 - 5
+// restorePointLoop is the pseudo event loop ID in the origin of entries that are proposed for restore points.
+const restorePointLoop = 1<<32 - 5
 
-// markable is this node's replica of a shard; nil: there is none.
+// markable returns this node's replica of a shard for creating restore points, or nil if the shard is not open here.
 func (m *Member) markable(id uint32) *cluster.Markable {
 	sh := m.node.Shard(id)
 	if sh == nil {
 		return nil
 	}
-	return &cluster.Markable{Group: markedGroup{sh.Group, sh}, Slots: sh.Engine.Keys().Slots, Loop: markLoop}
+	return &cluster.Markable{Group: archivingGroup{sh.Group, sh}, Slots: sh.Engine.Keys().Slots, Loop: restorePointLoop}
 }
 
-// markedGroup is a shard's group whose marks the archive is notified of.
-type markedGroup struct {
+// archivingGroup wraps a shard's Raft group so that a restore point triggers an immediate log upload.
+type archivingGroup struct {
 	*raftfsm.Group
 	shard *Shard
 }
 
-// Mark is the group's.
-func (g markedGroup) Mark(ctx context.Context, h raftfsm.Hold, loop uint32, at func()) (index, term uint64, err error) {
+// Mark calls raftfsm.Group.Mark, and schedules the log up to the resulting entry for upload.
+func (g archivingGroup) Mark(ctx context.Context, h raftfsm.Hold, loop uint32, at func()) (index, term uint64, err error) {
 	if index, term, err = g.Group.Mark(ctx, h, loop, at); err == nil {
-		g.shard.archive.noteMark(index)
+		g.shard.archive.noteRestorePoint(index)
 		notify(g.shard.Node.archives.wake)
 	}
 	return index, term, err
 }
 
-// keptMarks are the marks at backup-to. It implements cluster.Marks.
-type keptMarks struct{ *Member }
+// restorePointService implements cluster.Marks. It stores named restore points at backup-to.
+type restorePointService struct{ *Member }
 
-// Why no mark can be kept.
+// Reasons why a restore point cannot be stored.
 var (
-	errMarkNowhere = errors.New("a mark is restored with the cluster's log, which is not kept: set backup-to")
-	errMarkWithout = errors.New("a mark is restored with the cluster's log, which is not kept: backup-log-interval is 0")
+	errRestorePointNeedsLocation = errors.New("a mark is restored with the cluster's log, which is not kept: set backup-to")
+	errRestorePointNeedsArchive  = errors.New("a mark is restored with the cluster's log, which is not kept: backup-log-interval is 0")
 )
 
 // Takes implements cluster.Marks.
-func (k keptMarks) Takes(ctx context.Context, name string) error {
+func (k restorePointService) Takes(ctx context.Context, name string) error {
 	if err := backup.CheckMarkName(name); err != nil {
 		return err
 	}
 	if k.node.config.Load().Backup.LogInterval == 0 {
-		return errMarkWithout
+		return errRestorePointNeedsArchive
 	}
-	ctx, done, err := k.node.asksPlace(ctx)
+	ctx, done, err := k.node.beginLocationRequest(ctx)
 	if err != nil {
 		return err
 	}
 	defer done()
-	_, err = k.place(ctx)
+	_, err = k.location(ctx)
 	return err
 }
 
-func (k keptMarks) place(ctx context.Context) (*backup.Place, error) {
+// location opens the backup location, with a specific error if backup-to is not set.
+func (k restorePointService) location(ctx context.Context) (*backup.Place, error) {
 	place, err := k.node.BackupPlace(ctx)
 	if errors.Is(err, ErrNoBackupTo) {
-		err = errMarkNowhere
+		err = errRestorePointNeedsLocation
 	}
 	return place, err
 }
 
 // Keep implements cluster.Marks.
-func (k keptMarks) Keep(ctx context.Context, m cluster.NamedCut) error {
-	ctx, done, err := k.node.asksPlace(ctx)
+func (k restorePointService) Keep(ctx context.Context, m cluster.NamedCut) error {
+	ctx, done, err := k.node.beginLocationRequest(ctx)
 	if err != nil {
 		return err
 	}
 	defer done()
-	place, err := k.place(ctx)
+	place, err := k.location(ctx)
 	if err != nil {
 		return err
 	}
@@ -85,21 +86,21 @@ func (k keptMarks) Keep(ctx context.Context, m cluster.NamedCut) error {
 	for shard, at := range m.Shards {
 		kept.Shards[shard] = backup.Position(at)
 	}
-	return place.PutMark(ctx, *k.cluster.Load(), kept)
+	return place.PutMark(ctx, *k.clusterID.Load(), kept)
 }
 
 // List implements cluster.Marks.
-func (k keptMarks) List(ctx context.Context) ([]cluster.NamedCut, error) {
-	ctx, done, err := k.node.asksPlace(ctx)
+func (k restorePointService) List(ctx context.Context) ([]cluster.NamedCut, error) {
+	ctx, done, err := k.node.beginLocationRequest(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer done()
-	place, err := k.place(ctx)
+	place, err := k.location(ctx)
 	if err != nil {
 		return nil, err
 	}
-	marks, err := place.Marks(ctx, *k.cluster.Load())
+	marks, err := place.Marks(ctx, *k.clusterID.Load())
 	list := []cluster.NamedCut{}
 	for _, m := range marks {
 		cut := cluster.Cut{Time: m.Time, Shards: map[uint32]cluster.Position{}}

@@ -28,64 +28,65 @@ import (
 	"github.com/larder-db/larder/server/config"
 )
 
-// Member is this node as part of its cluster: its identity, its connections to the others, and its replica of the meta group. That
-// group's document says which shards are to be open here (replicas.go).
+// Member is this node's membership in its cluster: its identity, its connections to other nodes, and its replica of the
+// meta group. The cluster metadata in that group determines which shards are open here (member_replicas.go).
 type Member struct {
-	node        *Node
-	ID          Identity
-	cluster     atomic.Pointer[string] // id.Cluster, for other goroutines
-	At          addresses
-	Endpoint    *peer.Endpoint // nil: the node can have no others
-	control     *http.Server
-	admin       *http.Server
-	tokenFile   *cluster.TokenFile // nil: there is none
-	client      *cluster.Client
-	system      atomic.Pointer[Shard] // the replica of the meta group
-	Meta        atomic.Pointer[cluster.Meta]
-	agent       *cluster.Agent
-	silentNodes atomic.Pointer[[]cluster.NodeID] // silent nodes (hearing.go)
-	lastMap     atomic.Pointer[madeMap]
-	askedNodes  int                                  // how far askSome has come; only watchSilent uses it
-	joined      *cluster.View                        // as the cluster said when it took this node in
-	seeUsers    atomic.Pointer[func(*cluster.Users)] // of FollowUsers
+	node             *Node
+	ID               Identity
+	clusterID        atomic.Pointer[string] // copy of ID.Cluster for concurrent readers
+	At               addresses
+	Endpoint         *peer.Endpoint // the cluster port; nil if it is closed
+	control          *http.Server
+	admin            *http.Server
+	tokenFile        *cluster.TokenFile // nil if there is none
+	client           *cluster.Client
+	metaShard        atomic.Pointer[Shard] // this node's replica of the meta group
+	Meta             atomic.Pointer[cluster.Meta]
+	agent            *cluster.Agent
+	lastUnresponsive atomic.Pointer[[]cluster.NodeID] // result of the last liveness poll (member_liveness.go)
+	lastMap          atomic.Pointer[cachedMap]
+	probeOffset      int                                  // round-robin position of probeNodes; only watchLiveness uses it
+	joinView         *cluster.View                        // metadata received when the node joined; nil if it did not join in this run
+	onUsers          atomic.Pointer[func(*cluster.Users)] // the callback of FollowUsers
 
-	documentFigures atomic.Pointer[DocumentFigures] // of the last INFO
+	documentFigures atomic.Pointer[DocumentFigures] // cached result of DocumentFigures
 
-	Founding sync.Map // shards that this node has founded and the document does not say so yet, by number
-	Stop     context.CancelFunc
-	running  sync.WaitGroup
+	Founding sync.Map // set of IDs of shards bootstrapped here that the metadata does not list as born yet
+	// stops the background goroutines
+	Stop    context.CancelFunc
+	running sync.WaitGroup
 
-	endCertificates context.CancelFunc // their renewal
+	stopCertReload context.CancelFunc // stops the reloading of certificates
 
-	Following sync.WaitGroup // follow, which opens and closes shards
+	Following sync.WaitGroup // the goroutines that open and close shards and update the routing
 
-	lackedMetadata bool // when the node started
-	gathering      gathering
+	lackedMetadata bool // the node started without cluster metadata
+	bootstrap      bootstrapState
 	migrations     migrations
 	sharedSettings sharedSettings
-	exports        atomic.Int32 // snapshots that are open for others
+	exports        atomic.Int32 // number of snapshots open for export
 	backups        *backups
-	backupStatus   atomic.Pointer[cluster.BackupStatus] // by the leader of the meta group; nil: there are no backups
+	backupStatus   atomic.Pointer[cluster.BackupStatus] // last status from the meta group's leader; nil without backups
 }
 
-// loops of this node that are none of the server's event loops, in the origin of entries.
+// Pseudo event loop IDs in the origin of entries that are not proposed by an event loop.
 const (
 	metaLoop      = 1<<32 - 2
 	MigrationLoop = 1<<32 - 3
 )
 
-// joinPause is how long a node waits before it asks again to be taken in.
-const joinPause = 500 * time.Millisecond
+// joinRetryDelay is the delay between attempts to join a cluster.
+const joinRetryDelay = 500 * time.Millisecond
 
-// documentPatience is how long a starting member waits for the document before it takes clients, since it could not redirect them
-// without. It is longer than an election takes.
-const documentPatience = 3 * time.Second
+// metadataTimeout is how long a starting member waits for the cluster metadata, which it needs to redirect clients,
+// before it serves without. It is longer than an election takes.
+const metadataTimeout = 3 * time.Second
 
-// maxStrangers is after how many vain proofs of the secret it gives up.
-const maxStrangers = 5
+// maxSecretFailures is the number of failed authentications with the cluster secret after which join gives up.
+const maxSecretFailures = 5
 
-// openMember has the node join its cluster, or found one, and opens the meta group. When it returns, the shards are open that the
-// document as known here assigns to this node.
+// openMember bootstraps, joins or rejoins the cluster, and opens the meta group. When it returns, the shards that the
+// local copy of the metadata assigns to this node are open.
 func (n *Node) openMember(ctx context.Context) error {
 	m := &Member{node: n}
 	m.migrations.member = m
@@ -95,32 +96,32 @@ func (n *Node) openMember(ctx context.Context) error {
 	if err := MayHavePeers(v); err != nil {
 		return err
 	}
-	known, err := m.identify(v)
+	known, err := m.initIdentity(v)
 	if err != nil {
 		return err
 	}
 	clusterID, isNew := m.ID.Cluster, m.ID.Cluster == "" || m.ID.Restoring != ""
 	if isNew {
-		clusterID = "" // a cluster that is being restored is not founded yet
+		clusterID = "" // a cluster that is being restored does not exist yet
 	}
-	m.cluster.Store(&clusterID)
+	m.clusterID.Store(&clusterID)
 	m.At = AddressesOf(v, "")
 	if isNew {
 		m.At = AddressesOf(v, n.localAddress(append(joinAddresses(v), "")[0]))
-		m.gathering.expect, m.gathering.mu.backs = v.Cluster.Expect, cluster.NodeID(m.ID.Backs)
+		m.bootstrap.expect, m.bootstrap.mu.backs = v.Cluster.Expect, cluster.NodeID(m.ID.Backs)
 	}
 	m.watchSettings()
 	if err := n.Certificates.Load(v); err != nil {
 		return err
 	}
 	keeping, end := context.WithCancel(context.Background())
-	m.endCertificates = end
+	m.stopCertReload = end
 	m.running.Go(func() { n.Certificates.Keep(keeping, n.log) })
 	if err := m.listen(v); err != nil {
 		return err
 	}
 	if isNew {
-		if err := m.enter(ctx, v); err != nil {
+		if err := m.bootstrapOrJoin(ctx, v); err != nil {
 			return err
 		}
 	}
@@ -131,7 +132,7 @@ func (n *Node) openMember(ctx context.Context) error {
 	if err := m.guardFollowFrom(); err != nil {
 		return err
 	}
-	if err := m.settleFirst(ctx); err != nil {
+	if err := m.openInitialReplicas(ctx); err != nil {
 		return err
 	}
 	if known && !isNew {
@@ -140,27 +141,28 @@ func (n *Node) openMember(ctx context.Context) error {
 	return m.start(known)
 }
 
-// enter has a node that is new found a cluster together with others, or join one.
-func (m *Member) enter(ctx context.Context, v *config.Values) (err error) {
+// bootstrapOrJoin makes a new node a cluster member: it either becomes the founder under cluster-expect, or joins.
+func (m *Member) bootstrapOrJoin(ctx context.Context, v *config.Values) (err error) {
 	founds := m.ID.Restoring != ""
 	if v.Cluster.Expect > 0 && !founds {
-		if founds, err = m.gather(ctx, v); err != nil {
+		if founds, err = m.electFounder(ctx, v); err != nil {
 			return err
 		}
 	}
 	if founds && v.Backup.Founding() != "" {
-		if founds, err = m.restoreForAll(ctx, v); err != nil || founds {
+		if founds, err = m.bootstrapFromBackup(ctx, v); err != nil || founds {
 			return err
 		}
 	}
 	if founds {
-		return m.found(v)
+		return m.createClusterIdentity(v)
 	}
 	return m.join(ctx, v)
 }
 
-// identify reads or draws this node's identity. known says that it was decided at an earlier start.
-func (m *Member) identify(v *config.Values) (known bool, err error) {
+// initIdentity loads this node's identity or generates a new one, and checks it against the configuration. A new node
+// without cluster-join also gets a new cluster ID. known reports whether the identity existed before.
+func (m *Member) initIdentity(v *config.Values) (known bool, err error) {
 	if m.ID, known, err = LoadIdentity(v.Dir); err != nil {
 		return known, err
 	}
@@ -188,23 +190,23 @@ func (m *Member) identify(v *config.Values) (known bool, err error) {
 	}
 	m.ID = Identity{Node: RandomHex()}
 	if !joins {
-		return known, m.found(v)
+		return known, m.createClusterIdentity(v)
 	}
 	return known, m.ID.Save(v.Dir)
 }
 
-// found makes this node the first one of a new cluster.
-func (m *Member) found(v *config.Values) error {
+// createClusterIdentity generates the ID and hash seed of a new cluster, and persists this node as its founder.
+func (m *Member) createClusterIdentity(v *config.Values) error {
 	m.ID.Cluster, m.ID.Seed, m.ID.Founder, m.ID.Backs = RandomHex(), rand.Uint64(), true, ""
 	if err := m.ID.Save(v.Dir); err != nil {
 		return err
 	}
 	id := m.ID.Cluster
-	m.cluster.Store(&id)
+	m.clusterID.Store(&id)
 	return nil
 }
 
-// localAddress is the address from which this machine reaches another, or "" if it does not.
+// localAddress returns the local address that this machine would use to reach to, or "" if there is no route.
 func (n *Node) localAddress(to string) string {
 	if to == "" {
 		return ""
@@ -217,7 +219,7 @@ func (n *Node) localAddress(to string) string {
 	return c.LocalAddr().String()
 }
 
-// listen opens the port for other nodes and serves the control API on it.
+// listen opens the cluster port, if there is one, and serves the control API on it. It also creates the control client.
 func (m *Member) listen(v *config.Values) error {
 	if len(m.At.PeerBind) > 0 {
 		hosts, port := splitBinds(m.At.PeerBind)
@@ -229,7 +231,7 @@ func (m *Member) listen(v *config.Values) error {
 		m.Endpoint, err = peer.Listen(peer.Options{
 			Bind: hosts, Port: port, Secret: v.Cluster.Secret, TLS: secure,
 			NodeID:    func() string { return m.ID.Node },
-			ClusterID: func() string { return *m.cluster.Load() },
+			ClusterID: func() string { return *m.clusterID.Load() },
 			Logger:    m.node.log,
 			Network:   m.node.options.Network,
 		})
@@ -248,8 +250,8 @@ func (m *Member) listen(v *config.Values) error {
 		return nil
 	}
 	m.control = &http.Server{Handler: cluster.Control(cluster.ControlOptions{
-		Self: cluster.NodeID(m.ID.Node), Meta: m.Meta.Load, Replicas: m.replicas, Log: m.localLog, Drives: m.drives, OneShard: !m.node.Clustered, Silent: m.silentFollowers, Hear: m.mergeSettings,
-		Snapshots: m.openSnapshot, Markable: m.markable, Backups: keptBackups{m}, Standby: standbyShards{m.node}, Meet: m.meet, TakeUsers: m.takeLatestUsers,
+		Self: cluster.NodeID(m.ID.Node), Meta: m.Meta.Load, Replicas: m.replicas, Log: m.localLog, Drives: m.migrationStatus, OneShard: !m.node.Clustered, Silent: m.unresponsiveFollowers, Hear: m.mergeSettings,
+		Snapshots: m.openSnapshot, Markable: m.markable, Backups: backupService{m}, Standby: standbyService{m.node}, Meet: m.handleMeet, TakeUsers: m.loadLatestUsers,
 	}), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute}
 	on := m.Endpoint.Serve(peer.Service{Kind: peer.Control})
 	m.running.Go(func() {
@@ -260,16 +262,17 @@ func (m *Member) listen(v *config.Values) error {
 	return nil
 }
 
+// splitBinds splits host:port addresses that share one port into their hosts and that port.
 func splitBinds(list []string) (hosts []string, port int) {
 	for _, a := range list {
-		host, p, _ := net.SplitHostPort(a) // made by JoinHostPort
+		host, p, _ := net.SplitHostPort(a) // produced by JoinHostPort
 		hosts = append(hosts, host)
 		port, _ = strconv.Atoi(p)
 	}
 	return hosts, port
 }
 
-// self is this node as the document has it.
+// self returns the entry that this node should have in the cluster metadata.
 func (m *Member) self() cluster.Node {
 	v := m.node.config.Load()
 	peerAddress := m.At.Peer
@@ -283,47 +286,48 @@ func (m *Member) self() cluster.Node {
 	}
 }
 
-// join asks until the cluster has taken this node in, or refuses.
+// join tries the addresses in cluster-join in turn until the cluster admits this node, refuses it, or ctx ends.
 func (m *Member) join(ctx context.Context, v *config.Values) error {
 	if m.Endpoint == nil {
 		return errors.New("a node without a cluster port cannot join a cluster")
 	}
-	told := ""
+	lastErr := ""
 	members := joinAddresses(v)
-	for strangers, tries := 0, 0; ; tries++ {
+	for secretFailures, tries := 0, 0; ; tries++ {
 		member := members[tries%len(members)]
 		d, err := m.joinOnce(ctx, v, member)
 		if err == nil {
-			m.ID.Cluster, m.ID.Seed, m.ID.Backs = d.ClusterID, d.Seed, "" // what the endpoint says of this node stays as it is
-			m.cluster.Store(&d.ClusterID)
-			m.joined = cluster.NewView(&d)
-			m.ID.Members = m.known(m.joined)
+			m.ID.Cluster, m.ID.Seed, m.ID.Backs = d.ClusterID, d.Seed, "" // ID.Node is left alone: the endpoint reads it
+			m.clusterID.Store(&d.ClusterID)
+			m.joinView = cluster.NewView(&d)
+			m.ID.Members = m.peerAddresses(m.joinView)
 			m.node.log.Info("joined the cluster", "cluster", d.ClusterID, "node", m.ID.Node, "nodes", len(d.Nodes))
 			return m.ID.Save(v.Dir)
 		}
 		if errors.Is(err, peer.ErrSecret) {
-			strangers++ // a member that is about to end looks the same, for a moment
+			secretFailures++ // a member that is shutting down can briefly cause this error too
 		}
-		if errors.Is(err, cluster.ErrRefused) || errors.Is(err, peer.ErrVersion) || errors.Is(err, peer.ErrOtherCluster) || strangers == maxStrangers {
+		if errors.Is(err, cluster.ErrRefused) || errors.Is(err, peer.ErrVersion) || errors.Is(err, peer.ErrOtherCluster) || secretFailures == maxSecretFailures {
 			return fmt.Errorf("cannot join the cluster of %s: %w", member, err)
 		}
-		if err.Error() != told {
-			told = err.Error()
+		if err.Error() != lastErr {
+			lastErr = err.Error()
 			m.node.log.Warn("waiting to join the cluster", "member", member, "error", err)
 		}
 		select {
-		case <-time.After(joinPause):
+		case <-time.After(joinRetryDelay):
 		case <-ctx.Done():
 			return fmt.Errorf("cannot join the cluster of %s: %w", v.Cluster.Join, err)
 		}
 	}
 }
 
+// joinOnce makes one attempt to join through the member at a client address, and returns the cluster metadata.
 func (m *Member) joinOnce(ctx context.Context, v *config.Values, member string) (cluster.Document, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	if v.Cluster.Expect > 0 { // the members' ports for clients may not be open yet
-		if _, address := m.askAddresses(ctx, v, false); address != "" {
+	if v.Cluster.Expect > 0 { // the members' client ports may not be open yet
+		if _, address := m.meetPeers(ctx, v, false); address != "" {
 			return m.client.Join(ctx, address, "", m.self())
 		}
 	}
@@ -335,7 +339,7 @@ func (m *Member) joinOnce(ctx context.Context, v *config.Values, member string) 
 		}
 		own = append(own, cert)
 	}
-	address, _, err := whereOn(ctx, m.node.network(), member, own...)
+	address, _, err := discoverAddresses(ctx, m.node.network(), member, own...)
 	if err == nil && address == "" {
 		err = errors.New("it has no cluster port: it needs cluster-secret, the same as here")
 	}
@@ -345,20 +349,21 @@ func (m *Member) joinOnce(ctx context.Context, v *config.Values, member string) 
 	return m.client.Join(ctx, address, "", m.self())
 }
 
-// openMeta opens this node's replica of the meta group and follows the document. A founder writes the first one.
+// openMeta opens this node's replica of the meta group and starts tracking the cluster metadata. On a founder's first
+// start it also writes the initial metadata.
 func (m *Member) openMeta(ctx context.Context, v *config.Values) error {
 	var first []raft.Server
 	if m.ID.Founder {
 		first = []raft.Server{{ID: raft.ServerID(m.ID.Node), Address: raft.ServerAddress(m.self().Peer)}}
 	}
-	o := ShardOptions{ID: cluster.MetaGroup, folder: metaFolder, system: true, Self: raft.ServerID(m.ID.Node), Bootstrap: first, Seed: m.Seed}
-	m.connect(&o)
+	o := ShardOptions{ID: cluster.MetaGroup, dirName: metaDirName, isMeta: true, Self: raft.ServerID(m.ID.Node), Bootstrap: first, Seed: m.Seed}
+	m.attachTransport(&o)
 	sh, err := m.node.OpenShard(o)
 	if err != nil {
-		o.disconnect()
+		o.closeTransport()
 		return err
 	}
-	m.system.Store(sh)
+	m.metaShard.Store(sh)
 	sh.Engine.Store().AllowCompactions()
 	meta, err := cluster.OpenMeta(cluster.MetaOptions{
 		Self: cluster.NodeID(m.ID.Node), Group: sh.Group, Engine: sh.Engine, Client: m.client, Loop: metaLoop, Logger: m.node.log,
@@ -367,13 +372,13 @@ func (m *Member) openMeta(ctx context.Context, v *config.Values) error {
 		return err
 	}
 	m.Meta.Store(meta)
-	sh.Engine.Keys().Observe(documentChanges{meta})
+	sh.Engine.Keys().Observe(metadataObserver{meta})
 	if m.Endpoint == nil && len(sh.Group.Stats().Servers) > 1 {
 		return errNoPeers
 	}
-	if !sh.Group.IsSoleVoter() { // the others say what this node has missed
-		if m.joined == nil {
-			_, _ = meta.Wait(Shortly(ctx, documentPatience), func(*cluster.View) bool { return true }) // it serves without, too
+	if !sh.Group.IsSoleVoter() { // the other members supply the updates that this node has missed
+		if m.joinView == nil {
+			_, _ = meta.Wait(Shortly(ctx, metadataTimeout), func(*cluster.View) bool { return true }) // serve even after a timeout
 		}
 		return nil
 	}
@@ -381,10 +386,10 @@ func (m *Member) openMeta(ctx context.Context, v *config.Values) error {
 		return err
 	}
 	if _, err := meta.Wait(Shortly(ctx, 20*time.Millisecond), func(*cluster.View) bool { return true }); err == nil {
-		return nil // it was in the log
+		return nil // the metadata was in the log
 	}
 	if !m.ID.Founder {
-		return nil // it is about to arrive
+		return nil // the metadata will arrive shortly
 	}
 	d, err := cluster.Found(m.ID.Cluster, m.ID.Seed, m.self(), v.Cluster.Shards, v.Cluster.Replicas)
 	if err != nil {
@@ -402,24 +407,26 @@ func (m *Member) openMeta(ctx context.Context, v *config.Values) error {
 	return err
 }
 
-// documentChanges tells the document's follower of what is applied to it. It implements keyspace.Observer.
-type documentChanges struct{ meta *cluster.Meta }
+// metadataObserver implements keyspace.Observer. It notifies cluster.Meta when a key of the meta group changes.
+type metadataObserver struct{ meta *cluster.Meta }
 
-func (c documentChanges) Touched(int, []byte)              { c.meta.Poke() }
-func (c documentChanges) Reaped(int, []byte)               {}
-func (c documentChanges) Flushing(int, keyspace.Look)      {}
-func (c documentChanges) Swapping(int, int, keyspace.Look) {}
+func (c metadataObserver) Touched(int, []byte)              { c.meta.Poke() }
+func (c metadataObserver) Reaped(int, []byte)               {}
+func (c metadataObserver) Flushing(int, keyspace.Look)      {}
+func (c metadataObserver) Swapping(int, int, keyspace.Look) {}
 
-// Shortly is ctx for a moment; it needs no cancel, since it ends by itself at once.
+// Shortly returns a context that times out after d, which should be short. It releases its resources when it ends, so
+// the caller need not cancel it.
 func Shortly(ctx context.Context, d time.Duration) context.Context {
 	short, cancel := context.WithTimeout(ctx, d)
 	context.AfterFunc(short, cancel)
 	return short
 }
 
+// Seed returns the cluster's key hash seed.
 func (m *Member) Seed() uint64 { return m.ID.Seed }
 
-// Traffic is what passed between this node and others.
+// Traffic returns the counters of the traffic on the cluster port.
 func (m *Member) Traffic() peer.Traffic {
 	if m.Endpoint == nil {
 		return peer.Traffic{}
@@ -427,28 +434,29 @@ func (m *Member) Traffic() peer.Traffic {
 	return m.Endpoint.Traffic()
 }
 
+// ResetTraffic resets the counters that Traffic returns.
 func (m *Member) ResetTraffic() {
 	if m.Endpoint != nil {
 		m.Endpoint.ResetTraffic()
 	}
 }
 
-// connect gives a shard its ways to the other nodes.
-func (m *Member) connect(o *ShardOptions) {
+// attachTransport sets the Raft transport and the snapshot connections in a shard's options.
+func (m *Member) attachTransport(o *ShardOptions) {
 	address := raft.ServerAddress(m.self().Peer)
 	if m.Endpoint == nil {
 		o.Transport = raftfsm.NewLoopback(address)
 		return
 	}
 	o.Transport = raftfsm.NewNetwork(raftfsm.NetworkOptions{
-		Endpoint: m.Endpoint, Group: o.ID, Address: address, Resolve: m.resolve, Logger: m.node.log,
+		Endpoint: m.Endpoint, Group: o.ID, Address: address, Resolve: m.resolveAddress, Logger: m.node.log,
 	})
-	o.snapshots = raftfsm.DialSnapshots(m.Endpoint, o.ID, m.resolve)
+	o.snapshots = raftfsm.DialSnapshots(m.Endpoint, o.ID, m.resolveAddress)
 	o.incoming = m.Endpoint.Serve(peer.Service{Kind: peer.Snapshot, Group: o.ID})
 }
 
-// disconnect undoes connect, for a shard that was not opened. The transport may have been closed already.
-func (o *ShardOptions) disconnect() {
+// closeTransport undoes attachTransport for a shard that failed to open. The transport may already be closed.
+func (o *ShardOptions) closeTransport() {
 	if c, ok := o.Transport.(io.Closer); ok {
 		_ = c.Close()
 	}
@@ -457,28 +465,28 @@ func (o *ShardOptions) disconnect() {
 	}
 }
 
-// resolve is where a node is, by the document.
-func (m *Member) resolve(id raft.ServerID) raft.ServerAddress {
+// resolveAddress returns a node's cluster address from the metadata, or "" if it is unknown.
+func (m *Member) resolveAddress(id raft.ServerID) raft.ServerAddress {
 	if v := m.View(); v != nil {
 		return raft.ServerAddress(v.Address(cluster.NodeID(id)))
 	}
 	return ""
 }
 
-// View is the document as this node knows it; nil: not at all.
+// View returns this node's copy of the cluster metadata, or nil if it has none yet.
 func (m *Member) View() *cluster.View {
 	if meta := m.Meta.Load(); meta != nil {
 		if v := meta.View(); v != nil {
 			return v
 		}
 	}
-	return m.joined
+	return m.joinView
 }
 
-// replicas lists what is open here, for the others and for the agent.
+// replicas returns the Raft groups that are open here, including the meta group, by ID.
 func (m *Member) replicas() map[uint32]cluster.Replica {
 	list := map[uint32]cluster.Replica{}
-	if system := m.system.Load(); system != nil {
+	if system := m.metaShard.Load(); system != nil {
 		list[cluster.MetaGroup] = system.Group
 	}
 	for _, sh := range m.node.Local() {
@@ -487,7 +495,8 @@ func (m *Member) replicas() map[uint32]cluster.Replica {
 	return list
 }
 
-// start begins what goes on in the background.
+// start starts the cluster agent, the admin API and the member's background goroutines. known reports whether the node
+// had an identity before this start, in which case its addresses may have changed.
 func (m *Member) start(known bool) (err error) {
 	meta := m.Meta.Load()
 	m.agent, err = cluster.StartAgent(cluster.AgentOptions{
@@ -503,17 +512,17 @@ func (m *Member) start(known bool) (err error) {
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	m.Stop = stop
-	m.Following.Go(func() { m.follow(ctx) })
-	m.Following.Go(func() { m.route(ctx) })
+	m.Following.Go(func() { m.reconcileReplicas(ctx) })
+	m.Following.Go(func() { m.watchRouting(ctx) })
 	if m.Endpoint != nil {
-		m.running.Go(func() { m.askStanding(ctx) })
-		m.running.Go(func() { m.watchSilent(ctx) })
+		m.running.Go(func() { m.watchForRemoval(ctx) })
+		m.running.Go(func() { m.watchLiveness(ctx) })
 	}
-	m.running.Go(func() { m.migrate(ctx) })
-	m.running.Go(func() { m.backups.keep(ctx) })
-	m.running.Go(func() { m.completeMarks(ctx) })
-	m.running.Go(func() { m.followShards(ctx) })
-	m.running.Go(func() { m.watchMark(ctx) })
+	m.running.Go(func() { m.driveMigrations(ctx) })
+	m.running.Go(func() { m.backups.run(ctx) })
+	m.running.Go(func() { m.createRestorePoints(ctx) })
+	m.running.Go(func() { m.coordinateStandby(ctx) })
+	m.running.Go(func() { m.watchStandbyTarget(ctx) })
 	if m.lackedMetadata {
 		m.running.Go(func() { m.checkFollowFromLater(ctx) })
 	}
@@ -523,8 +532,8 @@ func (m *Member) start(known bool) (err error) {
 	return nil
 }
 
-// warnIfAlone warns if the configuration names other nodes, but the data folder belongs to a cluster without any. A server that was started
-// once before it was configured, as packages do, founds such a cluster.
+// warnIfAlone warns if the configuration names other nodes but the data directory belongs to a single-node cluster.
+// This happens when a server is started before it is configured, as package managers do.
 func (m *Member) warnIfAlone() {
 	v, view := m.node.config.Load(), m.View()
 	if v.Cluster.Join != "" && v.Cluster.Expect != 1 && view != nil && len(view.Document.Nodes) == 1 {
@@ -533,7 +542,8 @@ func (m *Member) warnIfAlone() {
 	}
 }
 
-// openAdmin serves the administrators' API and the console. Where nobody asked for its port, a node does without if it is taken.
+// openAdmin serves the admin API and the console. If the port is unavailable and was not configured explicitly, the
+// node runs without them.
 func (m *Member) openAdmin() error {
 	v := m.node.config.Load()
 	if m.At.Admin == "" {
@@ -551,12 +561,13 @@ func (m *Member) openAdmin() error {
 		m.At.Admin = ""
 		return nil
 	}
-	if m.tokenFile, err = cluster.WriteTokenFile(v.Dir, m.At.Admin, newToken()); err != nil { // a full disk is no reason not to serve
+	// a full disk must not prevent a start
+	if m.tokenFile, err = cluster.WriteTokenFile(v.Dir, m.At.Admin, newToken()); err != nil {
 		m.node.log.Warn("the file for calls of the admin API without a password cannot be written: they need a user or the admin-token", "error", err)
 	}
 	handler, err := cluster.Admin(cluster.AdminOptions{
-		Source: m.source(), Drives: m.drives, OneShard: !m.node.Clustered, Marks: keptMarks{m}, Backups: keptBackups{m}, Standby: standbyShards{m.node}, Release: Version,
-		Access: cluster.Access{Token: v.Cluster.AdminToken, File: m.tokenFile, Users: m.node.mayCall, Default: m.node.defaultMayCall},
+		Source: m.backupSource(), Drives: m.migrationStatus, OneShard: !m.node.Clustered, Marks: restorePointService{m}, Backups: backupService{m}, Standby: standbyService{m.node}, Release: Version,
+		Access: cluster.Access{Token: v.Cluster.AdminToken, File: m.tokenFile, Users: m.node.authorizeUser, Default: m.node.authorizeDefault},
 	})
 	if err != nil {
 		return errors.Join(err, on.Close())
@@ -572,8 +583,8 @@ func (m *Member) openAdmin() error {
 	return nil
 }
 
-// source is the cluster as backups take it from here.
-func (m *Member) source() cluster.Source {
+// backupSource returns the access to the cluster's shards and metadata that backups read from.
+func (m *Member) backupSource() cluster.Source {
 	return cluster.Source{Self: cluster.NodeID(m.ID.Node), Meta: m.Meta.Load(), Client: m.client, Replicas: m.replicas, Snapshots: m.openSnapshot, Markable: m.markable, Clock: time.Now}
 }
 
@@ -582,11 +593,12 @@ func isLoopback(host string) bool {
 	return host == "localhost" || ip != nil && ip.IsLoopback()
 }
 
-// announce tells the cluster where this node is now, if the document says something else. A refusal need not last: the
-// member that has the address may have moved and not told yet, or be gone soon.
+// announce updates this node's entry in the cluster metadata if its addresses, release or other attributes have
+// changed. It retries after a refusal, because the member that is listed with the same address may be about to announce
+// a new one, or to be removed.
 func (m *Member) announce(ctx context.Context) {
 	meta := m.Meta.Load()
-	told := ""
+	lastErr := ""
 	for ctx.Err() == nil {
 		v := meta.View()
 		self := m.self()
@@ -602,25 +614,25 @@ func (m *Member) announce(ctx context.Context) {
 				m.node.Fatal(err)
 				return
 			}
-			if errors.Is(err, cluster.ErrRefused) && err.Error() != told {
-				told = err.Error()
+			if errors.Is(err, cluster.ErrRefused) && err.Error() != lastErr {
+				lastErr = err.Error()
 				m.node.log.Error("the cluster does not take this node's addresses or release; it is asked again", "error", err)
 			}
 		}
 		select {
-		case <-time.After(joinPause):
+		case <-time.After(joinRetryDelay):
 		case <-ctx.Done():
 		}
 	}
 }
 
-// close ends everything that is the member's own; the shards are the node's.
+// close stops the member's goroutines and HTTP servers. The Node closes the shards.
 func (m *Member) close() {
 	if m.Stop != nil {
 		m.Stop()
 	}
-	if m.endCertificates != nil {
-		m.endCertificates()
+	if m.stopCertReload != nil {
+		m.stopCertReload()
 	}
 	if m.agent != nil {
 		m.agent.Close()
@@ -630,11 +642,11 @@ func (m *Member) close() {
 	}
 	for _, api := range []*http.Server{m.control, m.admin} {
 		if api != nil {
-			_ = api.Close() // it only ends connections
+			_ = api.Close() // only closes connections
 		}
 	}
 	if m.tokenFile != nil {
-		_ = m.tokenFile.Remove() // its token admits nobody any more
+		_ = m.tokenFile.Remove() // a leftover token is no longer valid
 	}
 	m.Following.Wait()
 	m.running.Wait()
@@ -643,7 +655,7 @@ func (m *Member) close() {
 	}
 }
 
-// closeEndpoint is the last step, once all groups are closed.
+// closeEndpoint closes the cluster port. It is called last, after all Raft groups are closed.
 func (m *Member) closeEndpoint() error {
 	if m.Endpoint == nil {
 		return nil
@@ -651,34 +663,34 @@ func (m *Member) closeEndpoint() error {
 	return m.Endpoint.Close()
 }
 
-// FolderOf is where a shard's store is.
+// FolderOf returns the path of a shard's store directory.
 func (m *Member) FolderOf(id uint32) string {
 	return filepath.Join(m.node.config.Load().Dir, ShardFolder(id))
 }
 
 const shardPrefix = "shard-"
 
-// ShardFolder is the name of the folder that has a shard's store.
+// ShardFolder returns the name of a shard's store directory.
 func ShardFolder(id uint32) string { return shardPrefix + strconv.FormatUint(uint64(id), 10) }
 
-// metaFolder has the store of the meta group.
-const metaFolder = "meta"
+// metaDirName is the name of the meta group's store directory.
+const metaDirName = "meta"
 
-// groupFolder is the name of the folder that has a group's store.
-func groupFolder(id uint32) string {
+// groupDirName returns the name of the store directory of a shard or the meta group.
+func groupDirName(id uint32) string {
 	if id == cluster.MetaGroup {
-		return metaFolder
+		return metaDirName
 	}
 	return ShardFolder(id)
 }
 
-// shardFolders lists the shards that have a folder here.
-func (n *Node) shardFolders() (ids []uint32, err error) {
-	folders, err := n.folders(n.config.Load().Dir)
+// storedShardIDs returns the sorted IDs of the shards that have a store directory here.
+func (n *Node) storedShardIDs() (ids []uint32, err error) {
+	dirs, err := n.listSubdirs(n.config.Load().Dir)
 	if err != nil {
 		return nil, fmt.Errorf("the data folder cannot be read: %w", err)
 	}
-	for _, name := range folders {
+	for _, name := range dirs {
 		if number, ok := strings.CutPrefix(name, shardPrefix); ok {
 			if id, err := strconv.ParseUint(number, 10, 32); err == nil && id > 0 {
 				ids = append(ids, uint32(id))

@@ -7,12 +7,12 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 )
 
-// ReplicaFigures is what INFO shows of a shard's replicas, as far as this node knows.
+// ReplicaFigures holds the INFO metrics about a shard's replicas, as far as this node knows them.
 type ReplicaFigures struct {
-	Silent        int    // replicas on nodes that do not answer, without those for reads
-	ReadersWanted int    // read-replicas
-	Readers       int    // replicas for reads on nodes that answer; at the leader, only those that are members of the group
-	ReaderLag     uint64 // committed entries that the slowest of these lacks; 0 unless this node leads
+	Silent        int    // replicas on unresponsive nodes, excluding read replicas
+	ReadersWanted int    // configured number of read replicas
+	Readers       int    // read replicas on responsive nodes; the leader counts only members of the Raft group
+	ReaderLag     uint64 // committed entries that the slowest of them lacks; 0 unless this node leads
 }
 
 // ReplicaFigures counts the replicas of a shard that is open here.
@@ -22,7 +22,7 @@ func (m *Member) ReplicaFigures(shard *ShardFigures) (f ReplicaFigures) {
 		return f
 	}
 	s := v.Shard(shard.ID)
-	silent, readers, followers := m.silent(), v.Document.Readers(s), sh.Group.Followers()
+	silent, readers, followers := m.unresponsiveFilter(), v.Document.Readers(s), sh.Group.Followers()
 	f.ReadersWanted = v.Document.ReadReplicas
 	for _, id := range s.Replicas {
 		at := slices.IndexFunc(followers, func(r raftfsm.Follower) bool { return cluster.NodeID(r.ID) == id })
@@ -42,14 +42,14 @@ func (m *Member) ReplicaFigures(shard *ShardFigures) (f ReplicaFigures) {
 	return f
 }
 
-// DocumentFigures is what INFO shows of the cluster's document.
+// DocumentFigures holds the INFO metrics about the cluster metadata.
 type DocumentFigures struct {
 	cluster.Imbalance
-	Bytes   int // encoded; cluster.MaxDocument is the limit
+	Bytes   int // encoded size; cluster.MaxDocument is the limit
 	version uint64
 }
 
-// DocumentFigures measures the document, once for each version.
+// DocumentFigures returns the metrics of the current cluster metadata. They are computed once per version.
 func (m *Member) DocumentFigures() DocumentFigures {
 	v := m.View()
 	if v == nil {

@@ -9,25 +9,25 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
-// MemoryFigures says where memory goes, bytes.
+// MemoryFigures is a breakdown of the node's memory usage. Sizes are in bytes.
 type MemoryFigures struct {
 	Keys    keyspace.Stats
-	Front   int64           // what the system gave for the front
-	Cache   int64           // the store's block cache
-	Heap    int64           // objects on Go's heap
-	Runtime int64           // what Go's runtime has from the system and not given back
-	Used    int64           // front, cache, heap, and replies that wait for clients
-	Peak    int64           // the most that used was when somebody looked
+	Front   int64           // resident memory of the fronts
+	Cache   int64           // the stores' block cache
+	Heap    int64           // objects on the Go heap
+	Runtime int64           // memory that the Go runtime has mapped and not released
+	Used    int64           // fronts, block cache, heap, and off-heap replies that clients have not read
+	Peak    int64           // highest value of Used in any call of Memory
 	RSS     int64           // the whole process
-	Dataset int64           // keys and values in the front
-	Data    int64           // the same with what is lost between them, without what the next checkpoint gives back
-	Total   int64           // live keys
-	Saving  keyspace.Saving // of all shards together
-	Startup int64           // what was on Go's heap when the data had been opened
-	Clients int64           // clients with their buffers, on Go's heap; only where it is asked for
+	Dataset int64           // keys and values in the fronts
+	Data    int64           // Dataset plus fragmentation, minus the memory that the next checkpoint frees
+	Total   int64           // number of live keys
+	Saving  keyspace.Saving // checkpoint progress of all shards
+	Startup int64           // size of the Go heap after the data was opened
+	Clients int64           // client sessions and their buffers; filled in by callers that need it
 }
 
-// Memory takes the figures. It may wait a little for locks.
+// Memory returns the current memory usage. It may wait briefly for locks.
 func (n *Node) Memory() MemoryFigures {
 	m := MemoryFigures{Startup: n.StartHeap}
 	n.Each(func(sh *Shard) {
@@ -35,7 +35,7 @@ func (n *Node) Memory() MemoryFigures {
 		m.Keys = addStats(m.Keys, keys.Stats())
 		m.Data += keys.Used()
 		m.Saving = addSaving(m.Saving, keys.Saving())
-		m.Cache = sh.Engine.Store().Metrics().CacheBytes // one for all
+		m.Cache = sh.Engine.Store().Metrics().CacheBytes // shared by all stores
 	})
 	m.Heap, m.Runtime = GoMemory()
 	m.Front, m.Dataset = m.Keys.Resident, m.Keys.Live
@@ -52,7 +52,7 @@ func (n *Node) Memory() MemoryFigures {
 	return m
 }
 
-// GoMemory is what objects on Go's heap take up, and what Go's runtime has from the system.
+// GoMemory returns the bytes of objects on the Go heap, and the bytes that the Go runtime has mapped and not released.
 func GoMemory() (heap, runtime int64) {
 	samples := []metrics.Sample{
 		{Name: "/memory/classes/heap/objects:bytes"},
@@ -63,7 +63,7 @@ func GoMemory() (heap, runtime int64) {
 	return int64(samples[0].Value.Uint64()), int64(samples[1].Value.Uint64() - samples[2].Value.Uint64())
 }
 
-// addSaving adds up how far two checkpoints are: that of one that is over does not count beside one that is under way.
+// addSaving sums the progress of two checkpoints. A finished checkpoint is ignored if the other one is still running.
 func addSaving(a, b keyspace.Saving) keyspace.Saving {
 	switch {
 	case a.Running && !b.Running:
@@ -74,7 +74,7 @@ func addSaving(a, b keyspace.Saving) keyspace.Saving {
 	return keyspace.Saving{Running: a.Running, Done: a.Done + b.Done, Total: a.Total + b.Total, Aside: a.Aside + b.Aside, Most: a.Most + b.Most}
 }
 
-// residentSize is the memory that the process takes up, 0 where the system does not tell.
+// residentSize returns the process's RSS in bytes, or 0 if the OS does not report it.
 func residentSize() int64 {
 	text, err := os.ReadFile("/proc/self/statm")
 	if err != nil {

@@ -16,133 +16,137 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// The node that leads a migration's source drives it (cluster/migrate.go). That node may change: each leader reads the document and
-// continues the migrations of its shards.
+// The leader of a migration's source shard drives the migration (cluster/migrate.go). Leadership can change, so every
+// node watches the cluster metadata and resumes the migrations out of the shards that it leads.
 
 const (
-	migrationLook  = 100 * time.Millisecond // how often the node looks whether there is something to take up, besides changes
-	migrationPause = 300 * time.Millisecond // after something went wrong
-	mostCopying    = 4                      // migrations that one node copies at a time
-	targetPatience = 5 * time.Second        // for the leader of a target
+	migrationPollInterval = 100 * time.Millisecond // between checks for work, in addition to metadata changes
+	migrationRetryDelay   = 300 * time.Millisecond // after an error
+	maxConcurrentCopies   = 4                      // migrations that one node copies concurrently
+	targetLeaderTimeout   = 5 * time.Second        // how long to look for the target shard's leader
 )
 
-// migrations is what this node drives.
+// migrations tracks the migrations that this node drives.
 type migrations struct {
-	member *Member
-	drives sync.WaitGroup
+	member  *Member
+	running sync.WaitGroup
 
 	mu struct {
 		lock.Leaf
-		driven  map[uint64]*cluster.Migrator
+		// by migration ID
+		drivers map[uint64]*cluster.Migrator
+		// how many of them were started in the copying state
 		copying int
-		rests   map[uint64]pausedMigration
+		// by migration ID
+		stopped map[uint64]pausedMigration
 	}
 }
 
-// pausedMigration says when a migration continues.
+// pausedMigration records why a migration's driver stopped, and when it may restart.
 type pausedMigration struct {
-	until  time.Time
-	paused bool   // and not before somebody has it go on
-	term   uint64 // of leadership, for paused: another leader may have frozen slots meanwhile
-	from   uint32 // the source
-	why    string // what went wrong
+	until   time.Time
+	paused  bool   // an operator paused the migration, and it waits to be resumed
+	term    uint64 // the pause applies only in this term: another leader may have frozen slots since
+	from    uint32 // source shard
+	lastErr string // error text; "" if paused
 }
 
-// migrate takes up migrations until ctx ends, and waits for those under way.
-func (m *Member) migrate(ctx context.Context) {
+// driveMigrations starts migration drivers until ctx ends, and then waits for them.
+func (m *Member) driveMigrations(ctx context.Context) {
 	g := &m.migrations
-	defer g.drives.Wait()
-	for v := range m.Meta.Load().Views(ctx, migrationLook) {
-		g.takeUp(ctx, v)
+	defer g.running.Wait()
+	for v := range m.Meta.Load().Views(ctx, migrationPollInterval) {
+		g.startDrivers(ctx, v)
 	}
 }
 
-// takeUp begins to drive what nobody here drives yet.
-func (g *migrations) takeUp(ctx context.Context, v *cluster.View) {
-	g.forget(v)
+// startDrivers starts a driver for each migration whose source this node leads and that has none yet.
+func (g *migrations) startDrivers(ctx context.Context, v *cluster.View) {
+	g.forgetFinished(v)
 	for i := range v.Document.Migrations {
 		one := &v.Document.Migrations[i]
 		sh := g.member.node.Shard(one.From)
 		if sh == nil || !sh.Group.CanRead() {
 			continue
 		}
-		driver := g.begin(sh, one)
+		driver := g.newDriver(sh, one)
 		if driver == nil {
 			continue
 		}
-		g.drives.Go(func() {
-			if !sh.Use() { // it is about to close
-				g.end(one, 0, nil)
+		g.running.Go(func() {
+			if !sh.Use() { // the shard is closing
+				g.finishDriver(one, 0, nil)
 				return
 			}
 			defer sh.Unuse()
 			term := sh.Group.LeaderTerm()
-			g.end(one, term, g.drive(ctx, sh, driver, one.ID))
+			g.finishDriver(one, term, g.runDriver(ctx, sh, driver, one.ID))
 		})
 	}
 }
 
-// forget drops what is kept of migrations that are over.
-func (g *migrations) forget(v *cluster.View) {
+// forgetFinished drops the retry state of migrations that are no longer in the metadata.
+func (g *migrations) forgetFinished(v *cluster.View) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for id := range g.mu.rests {
+	for id := range g.mu.stopped {
 		if v.Document.Migration(id) == nil {
-			delete(g.mu.rests, id)
+			delete(g.mu.stopped, id)
 		}
 	}
 }
 
-// begin makes the driver of a migration, or returns nil: there is one, it rests, or others are to be copied first.
-func (g *migrations) begin(sh *Shard, one *cluster.Migration) *cluster.Migrator {
+// newDriver creates and registers a migration's driver. It returns nil if the migration already has one, is paused or
+// waiting for a retry, or would exceed maxConcurrentCopies.
+func (g *migrations) newDriver(sh *Shard, one *cluster.Migration) *cluster.Migrator {
 	term := sh.Group.LeaderTerm()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	copies := one.State == cluster.MigrationCopying
-	r := g.mu.rests[one.ID]
-	rests := time.Now().Before(r.until) || r.paused && one.Paused && r.term == term
-	if g.mu.driven[one.ID] != nil || rests || copies && g.mu.copying == mostCopying {
+	r := g.mu.stopped[one.ID]
+	delayed := time.Now().Before(r.until) || r.paused && one.Paused && r.term == term
+	if g.mu.drivers[one.ID] != nil || delayed || copies && g.mu.copying == maxConcurrentCopies {
 		return nil
 	}
 	m := g.member
 	driver := cluster.NewMigrator(cluster.MigratorOptions{
 		Document: m.Meta.Load(), Source: cluster.GroupLog{Group: sh.Group, Loop: MigrationLoop},
-		Export: sh.Engine.SlotExport, Seed: sh.Engine.Keys().Seed, Target: m.logOf, Busy: m.node.checkpointing, Logger: m.node.log,
+		Export: sh.Engine.SlotExport, Seed: sh.Engine.Keys().Seed, Target: m.leaderLog, Busy: m.node.checkpointing, Logger: m.node.log,
 	})
-	if g.mu.driven == nil {
-		g.mu.driven, g.mu.rests = map[uint64]*cluster.Migrator{}, map[uint64]pausedMigration{}
+	if g.mu.drivers == nil {
+		g.mu.drivers, g.mu.stopped = map[uint64]*cluster.Migrator{}, map[uint64]pausedMigration{}
 	}
-	g.mu.driven[one.ID] = driver
+	g.mu.drivers[one.ID] = driver
 	if copies {
 		g.mu.copying++
 	}
 	return driver
 }
 
-// end notes that a driver has ended.
-func (g *migrations) end(begun *cluster.Migration, term uint64, err error) {
+// finishDriver unregisters a driver. If the driver failed or was paused, it delays the restart.
+func (g *migrations) finishDriver(begun *cluster.Migration, term uint64, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	delete(g.mu.driven, begun.ID)
+	delete(g.mu.drivers, begun.ID)
 	if begun.State == cluster.MigrationCopying {
 		g.mu.copying--
 	}
 	if err != nil {
-		r := pausedMigration{until: time.Now().Add(migrationPause), paused: errors.Is(err, cluster.ErrPaused), term: term, from: begun.From}
+		r := pausedMigration{until: time.Now().Add(migrationRetryDelay), paused: errors.Is(err, cluster.ErrPaused), term: term, from: begun.From}
 		if !r.paused {
-			r.why = strings.ToValidUTF8(err.Error(), "")
+			r.lastErr = strings.ToValidUTF8(err.Error(), "")
 		}
-		g.mu.rests[begun.ID] = r
+		g.mu.stopped[begun.ID] = r
 	}
 }
 
-// drive runs a driver as long as this node leads the source.
-func (g *migrations) drive(ctx context.Context, sh *Shard, driver *cluster.Migrator, id uint64) error {
+// runDriver runs a driver until it finishes or this node no longer leads the source shard.
+func (g *migrations) runDriver(ctx context.Context, sh *Shard, driver *cluster.Migrator, id uint64) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	defer context.AfterFunc(sh.Ctx, stop)()
-	go func() { // ends with ctx, which ends with drive
-		for range Every(ctx, migrationLook, nil) {
+	go func() { // exits when runDriver returns and cancels ctx
+		for range Every(ctx, migrationPollInterval, nil) {
 			if !sh.Group.CanRead() {
 				stop()
 			}
@@ -160,16 +164,16 @@ func (g *migrations) drive(ctx context.Context, sh *Shard, driver *cluster.Migra
 	return err
 }
 
-// drives is what this node does for migrations away from the shards that it leads.
-func (m *Member) drives() map[uint64]cluster.Drive {
+// migrationStatus returns the progress and the last error of the migrations that this node drives, by ID.
+func (m *Member) migrationStatus() map[uint64]cluster.Drive {
 	g := &m.migrations
 	g.mu.Lock()
-	driven, rests := maps.Clone(g.mu.driven), maps.Clone(g.mu.rests)
+	driven, stopped := maps.Clone(g.mu.drivers), maps.Clone(g.mu.stopped)
 	g.mu.Unlock()
 	list := make(map[uint64]cluster.Drive, len(driven))
-	for id, r := range rests {
-		if sh := m.node.Shard(r.from); sh != nil && sh.Group.CanRead() && r.why != "" {
-			list[id] = cluster.Drive{Trouble: r.why}
+	for id, r := range stopped {
+		if sh := m.node.Shard(r.from); sh != nil && sh.Group.CanRead() && r.lastErr != "" {
+			list[id] = cluster.Drive{Trouble: r.lastErr}
 		}
 	}
 	for id, driver := range driven {
@@ -178,9 +182,9 @@ func (m *Member) drives() map[uint64]cluster.Drive {
 	return list
 }
 
-// logOf is the log of a shard, wherever its leader is.
-func (m *Member) logOf(id uint32) cluster.ShardLog {
-	return cluster.RemoteLog{Shard: id, Client: m.client, View: m.View, Local: m.localLog, Patience: targetPatience,
+// leaderLog returns a handle for proposing to a shard, on whichever node leads it.
+func (m *Member) leaderLog(id uint32) cluster.ShardLog {
+	return cluster.RemoteLog{Shard: id, Client: m.client, View: m.View, Local: m.localLog, Patience: targetLeaderTimeout,
 		Leader: func(id uint32) cluster.NodeID {
 			if sh := m.node.Shard(id); sh != nil {
 				_, leader := sh.Group.Leader()
@@ -190,7 +194,7 @@ func (m *Member) logOf(id uint32) cluster.ShardLog {
 		}}
 }
 
-// localLog is the log of a shard that this node leads, else nil.
+// localLog returns a handle for proposing to a shard if this node leads it, and otherwise nil.
 func (m *Member) localLog(id uint32) cluster.ShardLog {
 	if sh := m.node.Shard(id); sh != nil && sh.Group.State() == raft.Leader {
 		return cluster.GroupLog{Group: sh.Group, Loop: MigrationLoop, Brake: func(commands [][][]byte) error { return m.Brake(sh, commands) }}
@@ -198,8 +202,8 @@ func (m *Member) localLog(id uint32) cluster.ShardLog {
 	return nil
 }
 
-// Brake says why a shard cannot take commands of a migration now. Records are held and refused as clients' writes are, and a shard
-// takes slots only while it has all its replicas.
+// Brake returns an error if a shard cannot accept a migration's commands now. Imported records are subject to the same
+// backpressure and refusals as client writes, and a shard starts importing slots only while it has all its voters.
 func (m *Member) Brake(sh *Shard, commands [][][]byte) error {
 	for _, args := range commands {
 		if command.Imports(args) {
@@ -230,8 +234,8 @@ func (m *Member) Brake(sh *Shard, commands [][][]byte) error {
 	return nil
 }
 
-// Endow makes a shard that this node has founded own what the document says, and nothing else. It is done before anybody
-// knows that the shard is born, and may be done twice.
+// Endow makes a newly bootstrapped shard disown all slots that the metadata s does not assign to it. It is called
+// before the shard is reported as born, and is idempotent.
 func (m *Member) Endow(ctx context.Context, sh *Shard, s *cluster.Shard) error {
 	foreign := s.Foreign()
 	if len(foreign) == 0 {

@@ -28,89 +28,90 @@ import (
 	"github.com/larder-db/larder/server/config"
 )
 
-// Node is what this process keeps on disk: the log, the stable store, and its shards, which open and close while it runs (shard.go).
-// This file has what all shards share.
+// Node owns a data directory: the shared log, Raft's stable store, and the shard replicas, which open and close while
+// it runs (shard.go). It also holds the state that all shards share.
 //
-//	dir/LOCK       held while the process runs
-//	dir/log/       the log of all shards
-//	dir/raft.db    terms and votes of all shards
-//	dir/node.json  the identity of this node
-//	dir/admin.token admits the server's own user to the admin API
-//	dir/reserve/   room for the case that the disk is full (reserve.go)
-//	dir/meta/      the store of the meta group
-//	dir/shard-<n>/ the store of shard n
-//	dir/gone-…/    what is left of a store that is being deleted
+//	dir/LOCK         locked while the process runs
+//	dir/log/         the log of all shards
+//	dir/raft.db      terms and votes of all shards
+//	dir/node.json    the identity of this node
+//	dir/admin.token  gives the server's OS user access to the admin API
+//	dir/reserve/     space that is released when the disk is full (disk_reserve.go)
+//	dir/meta/        the store of the meta group
+//	dir/shard-<n>/   the store of shard n
+//	dir/gone-…/      the remains of a store that is being deleted
 type Node struct {
-	config  *config.Config
-	log     *slog.Logger
+	config *config.Config
+	log    *slog.Logger
+	// reports an error that must terminate the process
 	Fatal   func(error)
 	options Options
 
-	lock      io.Closer
+	dirLock   io.Closer
 	AOF       *aof.Log
 	stable    *raftfsm.StableFile
 	cache     *store.Cache
-	Tables    int64 // of the stores that it keeps open
-	Threads   int   // event loops
-	Clustered bool  // slots decide which shard runs a command, and clients are redirected
-	front     atomic.Pointer[Sessions]
-	Shards    atomic.Pointer[[]*Shard] // those that are open, by number, but for the meta group's; the list is replaced, never changed
+	Tables    int64 // limit on the stores' open tables and value files
+	Threads   int   // number of event loops
+	Clustered bool  // cluster mode: commands are routed by slot, and clients are redirected
+	sessions  atomic.Pointer[Sessions]
+	Shards    atomic.Pointer[[]*Shard] // open shards except the meta group, sorted by ID; copy-on-write
 	Routing   atomic.Pointer[Routing]
 	Opening   lock.Mutex[openingLock] // held while a shard opens or closes
 	events    events
 
 	Member       *Member
 	Certificates certs.Settings
-	AdminCalled  atomic.Pointer[func(r *http.Request, status int)] // is told of each call of the admin API; nil: nobody is
+	AdminCalled  atomic.Pointer[func(r *http.Request, status int)] // called after each admin API request, if set
 
-	Console atomic.Pointer[Console] // nil: there is none
+	Console atomic.Pointer[Console] // nil while the server is starting or stopping
 	// DefaultMayCall is cluster.Access.Default; nil until the users are known.
 	DefaultMayCall atomic.Pointer[func(changes bool) *cluster.Refusal]
 
-	WarnedDatabases atomic.Bool // noteDatabases has warned
+	WarnedDatabases atomic.Bool // NoteDatabases has logged its warning
 
-	backupPlace atomic.Pointer[openedPlace] // nil: it has not been opened
-	archives    archives
-	pacer       backup.Pacer // of what goes there
-	asking      atomic.Int32 // requests that wait for backup-to
-	standby     standby
-	claims      claims
+	backupLocation   atomic.Pointer[openedLocation] // nil until the location is opened
+	archives         archives
+	backupPacer      backup.Pacer // enforces backup-bandwidth
+	locationRequests atomic.Int32 // admin API requests that are waiting for backup-to
+	standby          standby
+	claims           claims
 
-	stop   context.CancelFunc
-	joined sync.WaitGroup
+	stop       context.CancelFunc
+	background sync.WaitGroup
 
 	cacheShare   cacheShare
-	historyBytes atomic.Int64 // that the shards use to remember the use of cold keys
+	historyBytes atomic.Int64 // memory used for the access history of cold keys
 
-	policy     atomic.Pointer[evictionPolicy]
-	checkNow   chan struct{} // wakes keepCheckpoints
-	evictNow   chan struct{} // wakes evictData
-	Scheduled  atomic.Bool   // BGREWRITEAOF waits for the checkpoint under way
-	ExpireOff  atomic.Bool   // DEBUG SET-ACTIVE-EXPIRE 0
-	importsEnd atomic.Bool   // CONFIG SET import-mode no came since the start, and no yes after it
-	Replicated atomic.Bool   // some shard here has another replica
-	Peers      atomic.Int32  // other nodes of the cluster
-	paces      paceBudget    // of background work
-	Moving     atomic.Bool   // slots or replicas are on their way between nodes: it rests longer
-	hurry      atomic.Bool   // it may not rest: memory is short, or compactions are behind
-	loopsHeld  atomic.Bool   // an event loop waits for memory
-	Disk       disk
-	reserve    diskReserve // of the disk
-	warnedFull bool        // noteRoom has logged that the disk is full
-	Expiry     expiry
-	Expired    atomic.Int64 // keys that were removed because their time had come
-	Evicted    atomic.Int64 // keys
-	exceeded   exceeded
-	memoryPeak atomic.Int64 // the most that memory() has seen in use
-	StartHeap  int64        // on Go's heap when the data had been opened
-	Latency    LatencyMonitor
-	Wall       WallClock
-	clock      raftfsm.NodeClock
-	DiskStall  diskStall
-	Pause      pause
+	policy           atomic.Pointer[evictionPolicy]
+	checkNow         chan struct{} // wakes scheduleCheckpoints
+	evictNow         chan struct{} // wakes evictForMemory
+	Scheduled        atomic.Bool   // a BGREWRITEAOF is waiting for the running checkpoint
+	ExpireOff        atomic.Bool   // DEBUG SET-ACTIVE-EXPIRE 0
+	importsCancelled atomic.Bool   // the last CONFIG SET of import-mode since startup was "no"
+	Replicated       atomic.Bool   // some local shard has another replica
+	Peers            atomic.Int32  // number of other nodes in the cluster
+	cpuBudget        cpuBudget     // shared by all background work
+	Moving           atomic.Bool   // slots or replicas are moving between nodes, so background work slows down
+	urgent           atomic.Bool   // memory is short or compactions lag, so urgent work runs unpaced
+	loopsHeld        atomic.Bool   // an event loop is holding back a batch; see resumeProposals
+	Disk             disk
+	reserve          diskReserve
+	warnedFull       bool // checkDiskFull has logged that the disk is full
+	Expiry           expiryStats
+	Expired          atomic.Int64 // number of keys deleted by active expiry
+	Evicted          atomic.Int64 // number of keys evicted
+	overLimit        overLimitTimer
+	memoryPeak       atomic.Int64 // highest usage that Memory has seen
+	StartHeap        int64        // size of the Go heap after the data was opened
+	Latency          LatencyMonitor
+	Wall             WallClock
+	clock            raftfsm.NodeClock
+	DiskStall        diskStall
+	Pause            clientPause
 }
 
-// LogPolicy is the log's name for the configured appendfsync.
+// LogPolicy converts an appendfsync value to the log's sync policy.
 func LogPolicy(f config.Fsync) aof.SyncPolicy {
 	switch f {
 	case config.FsyncEverySec:
@@ -122,19 +123,21 @@ func LogPolicy(f config.Fsync) aof.SyncPolicy {
 }
 
 func newNode(c *config.Config, log *slog.Logger, fatal func(error)) *Node {
-	n := &Node{config: c, log: log, Fatal: fatal, Threads: eventLoops(c.Load()), Clustered: c.Load().Cluster.Enabled, checkNow: make(chan struct{}, 1), evictNow: make(chan struct{}, 1)}
+	n := &Node{config: c, log: log, Fatal: fatal, Threads: eventLoopCount(c.Load()), Clustered: c.Load().Cluster.Enabled, checkNow: make(chan struct{}, 1), evictNow: make(chan struct{}, 1)}
 	n.Disk.wake, n.Disk.compactNow = make(chan struct{}, 1), make(chan struct{}, 1)
-	n.archives.wake, n.archives.sending = make(chan struct{}, 1), new(atomic.Int32)
+	n.archives.wake, n.archives.inFlight = make(chan struct{}, 1), new(atomic.Int32)
 	n.standby.wake, n.standby.progress = make(chan struct{}, 1), make(chan struct{}, 1)
-	n.pacer.Rate, n.pacer.Clock = func() int64 { return c.Load().Backup.Bandwidth }, time.Now
+	n.backupPacer.Rate, n.backupPacer.Clock = func() int64 { return c.Load().Backup.Bandwidth }, time.Now
 	n.Shards.Store(&[]*Shard{})
-	n.Serve(nobodyServed{})
+	n.Serve(noSessions{})
 	n.SetRouting(soleRouting(nil))
 	n.watchImports()
 	return n
 }
 
-// Open opens everything and waits until the shard can be read and written.
+// Open opens the data directory, bootstraps or joins the cluster, and starts the background work. It waits until the
+// shards whose only voter is this node can serve reads and writes. fatal is called for errors that must terminate the
+// process.
 func Open(ctx context.Context, c *config.Config, log *slog.Logger, fatal func(error)) (*Node, error) {
 	return OpenWith(ctx, c, log, fatal, Options{})
 }
@@ -155,60 +158,61 @@ func OpenWith(ctx context.Context, c *config.Config, log *slog.Logger, fatal fun
 	if err := n.openMember(ctx); err != nil {
 		return nil, err
 	}
-	n.warnOfLoss()
-	if err := n.AOF.ClearForgotten(); err != nil { // each replica has noted it for itself
+	n.warnOfLostWrites()
+	if err := n.AOF.ClearForgotten(); err != nil { // each replica has recorded the possible loss by now
 		return nil, err
 	}
 	if !slices.ContainsFunc(n.Local(), func(sh *Shard) bool { return sh.Engine.Behind() }) {
-		n.freeMemory() // what the replay has left behind
+		n.freeMemory() // garbage from the replay
 	}
 	background, stop := context.WithCancel(context.Background())
 	n.stop = stop
-	n.joined.Go(func() { n.keepCheckpoints(background) })
-	n.joined.Go(func() { n.keepMemory(background) })
-	n.joined.Go(func() { n.adaptCache(background) })
-	n.joined.Go(func() { n.returnMemory(background) })
-	n.joined.Go(func() { n.expireKeys(background) })
-	n.joined.Go(func() { n.evictData(background) })
-	n.joined.Go(func() { n.watchDisk(background) })
-	n.joined.Go(func() { n.evictForDisk(background) })
-	n.joined.Go(func() { n.reclaimDisk(background) })
-	n.joined.Go(func() { n.keepWhole(background) })
-	n.joined.Go(func() { n.archiveLogs(background) })
-	n.joined.Go(func() { n.keepHot(background) })
-	n.joined.Go(func() { n.followSource(background) })
-	n.joined.Go(func() { n.renewClaims(background) })
+	n.background.Go(func() { n.scheduleCheckpoints(background) })
+	n.background.Go(func() { n.manageMemory(background) })
+	n.background.Go(func() { n.adaptCache(background) })
+	n.background.Go(func() { n.returnIdleMemory(background) })
+	n.background.Go(func() { n.expireKeys(background) })
+	n.background.Go(func() { n.evictForMemory(background) })
+	n.background.Go(func() { n.watchDisk(background) })
+	n.background.Go(func() { n.evictForDisk(background) })
+	n.background.Go(func() { n.reclaimDisk(background) })
+	n.background.Go(func() { n.keepAllInMemory(background) })
+	n.background.Go(func() { n.archiveLogs(background) })
+	n.background.Go(func() { n.saveHotListsPeriodically(background) })
+	n.background.Go(func() { n.followSource(background) })
+	n.background.Go(func() { n.renewClaims(background) })
 	return n, nil
 }
 
-// openFiles opens what all shards share.
+// openFiles creates and locks the data directory, and opens the resources that all shards share: the disk reserve, the
+// log, raft.db and the block cache.
 func (n *Node) openFiles() (err error) {
 	v := n.config.Load()
 	if err := MakeFolder(v.Dir); err != nil {
 		return fmt.Errorf("the data folder cannot be made: %w", err)
 	}
 	if n.options.Files != nil {
-		if err := makeFolder(n.options.Files, v.Dir); err != nil {
+		if err := makeDirSynced(n.options.Files, v.Dir); err != nil {
 			return err
 		}
 	}
 	n.measureDisk(v.Dir)
-	if n.lock == nil {
-		if n.lock, err = LockFolder(v.Dir); err != nil {
+	if n.dirLock == nil {
+		if n.dirLock, err = LockFolder(v.Dir); err != nil {
 			return err
 		}
 	}
-	if err = n.clearGone(v.Dir); err != nil {
+	if err = n.finishDeletions(v.Dir); err != nil {
 		return err
 	}
 	n.openReserve(v.Dir)
-	logFolder := LogFolder(n.files(), v.Dir)
-	n.AOF, err = aof.Open(aof.Options{NoRoom: n.reserve.release, FS: stallingFS{n.files(), &n.DiskStall}, Dir: logFolder, Policy: LogPolicy(v.AppendFsync), SegmentSize: n.segmentSize(v), Logger: n.log, Fatal: n.Fatal,
-		Synced: func(took time.Duration) { n.Delayed(EventSync, took) }, Rest: func() { time.Sleep(fillRest) }})
+	logDir := LogFolder(n.files(), v.Dir)
+	n.AOF, err = aof.Open(aof.Options{NoRoom: n.reserve.release, FS: stallingFS{n.files(), &n.DiskStall}, Dir: logDir, Policy: LogPolicy(v.AppendFsync), SegmentSize: n.segmentSize(v), Logger: n.log, Fatal: n.Fatal,
+		Synced: func(took time.Duration) { n.Delayed(EventSync, took) }, Rest: func() { time.Sleep(segmentFillDelay) }})
 	if err != nil {
 		return err
 	}
-	n.closeToOthers(logFolder)
+	n.restrictPermissions(logDir)
 	if n.stable, err = n.openStable(v.Dir); err != nil {
 		return err
 	}
@@ -218,7 +222,7 @@ func (n *Node) openFiles() (err error) {
 	return nil
 }
 
-// closeFiles closes what openFiles has opened, but for the folder's lock. No shard is open.
+// closeFiles closes the resources of openFiles, but keeps the directory lock. No shard may be open.
 func (n *Node) closeFiles() (err error) {
 	if n.cache != nil {
 		n.cache.Close()
@@ -233,7 +237,7 @@ func (n *Node) closeFiles() (err error) {
 	return err
 }
 
-// LockFolder keeps other processes from a data folder until the lock is closed.
+// LockFolder locks a data directory against other processes. Closing the result releases the lock.
 func LockFolder(dir string) (io.Closer, error) {
 	lock, err := vfs.Default.Lock(filepath.Join(dir, lockFile))
 	if err != nil {
@@ -242,13 +246,13 @@ func LockFolder(dir string) (io.Closer, error) {
 	return lock, nil
 }
 
-// lockFile is below the data folder.
+// lockFile is the name of the lock file in the data directory.
 const lockFile = "LOCK"
 
-// Local lists the shards that are open here, by number.
+// Local returns the open shards sorted by ID, without the meta group. The caller must not modify the slice.
 func (n *Node) Local() []*Shard { return *n.Shards.Load() }
 
-// Shard finds a shard that is open here; nil: it is not.
+// Shard returns the open shard with the given ID, or nil.
 func (n *Node) Shard(id uint32) *Shard {
 	for _, sh := range n.Local() {
 		if sh.ID == id {
@@ -258,15 +262,16 @@ func (n *Node) Shard(id uint32) *Shard {
 	return nil
 }
 
-// All lists the shards that are open here, the meta group's included.
+// All returns the open shards including the meta group.
 func (n *Node) All() []*Shard {
-	if m := n.Member; m != nil && m.system.Load() != nil {
-		return append(slices.Clone(n.Local()), m.system.Load())
+	if m := n.Member; m != nil && m.metaShard.Load() != nil {
+		return append(slices.Clone(n.Local()), m.metaShard.Load())
 	}
 	return n.Local()
 }
 
-// Each calls visit for every shard that is open, which does not close meanwhile.
+// Each calls visit for every shard in Local, and keeps the shard open during the call. It skips shards that are
+// closing.
 func (n *Node) Each(visit func(sh *Shard)) {
 	for _, sh := range n.Local() {
 		if sh.Use() {
@@ -276,7 +281,7 @@ func (n *Node) Each(visit func(sh *Shard)) {
 	}
 }
 
-// Sole is the node's only shard, or nil.
+// Sole returns the only open shard, or nil if there is not exactly one.
 func (n *Node) Sole() *Shard {
 	if local := n.Local(); len(local) == 1 {
 		return local[0]
@@ -284,15 +289,15 @@ func (n *Node) Sole() *Shard {
 	return nil
 }
 
-// list replaces the list of open shards by what change makes of a copy.
-func (n *Node) list(change func(list []*Shard) []*Shard) {
+// updateShards replaces the list of open shards with the result of applying change to a copy. The caller holds Opening.
+func (n *Node) updateShards(change func(list []*Shard) []*Shard) {
 	list := change(slices.Clone(n.Local()))
 	slices.SortFunc(list, func(a, b *Shard) int { return cmp.Compare(a.ID, b.ID) })
 	n.Shards.Store(&list)
 }
 
-// freePlace is the least place in the loops' lists that no open shard has.
-func (n *Node) freePlace() int {
+// unusedShardIndex returns the lowest Shard.Place that no open shard has.
+func (n *Node) unusedShardIndex() int {
 	place := 0
 	for slices.ContainsFunc(n.Local(), func(sh *Shard) bool { return sh.Place == place }) {
 		place++
@@ -300,57 +305,59 @@ func (n *Node) freePlace() int {
 	return place
 }
 
-// Sessions is the part that serves clients, as far as the node needs it.
+// Sessions is the node's interface to the layer that serves clients.
 type Sessions interface {
-	// Forget has everybody drop what they keep for a shard that is about to close, and returns once they have.
+	// Forget makes all event loops drop their state for a shard that is about to close, and waits until they have.
 	Forget(sh *Shard)
-	// Room says that writes which were held back for want of room may go on.
+	// Room notifies the event loops that writes held back by Shard.HoldWrites may be retried.
 	Room()
-	// Wake has the transactions looked at again that wait for a shard's watched keys (shard.lanes).
+	// Wake makes the event loops retry the transactions that wait for a shard's watched keys; see Shard.Lanes.
 	Wake(sh *Shard)
-	// Idle says whether no client is being served.
+	// Idle reports whether no client is being served.
 	Idle() bool
-	// Unread is how much memory the replies take up that clients have not read yet, bytes.
+	// Unread returns the bytes of memory held by replies that clients have not read yet.
 	Unread() int64
-	// Mapped is how much of that memory is outside of Go's heap, bytes.
+	// Mapped returns how many of those bytes are outside the Go heap.
 	Mapped() int64
 }
 
-// nobodyServed is there until somebody serves clients.
-type nobodyServed struct{}
+// noSessions is the no-op Sessions that a node uses until the server calls Serve.
+type noSessions struct{}
 
-func (nobodyServed) Forget(*Shard) {}
-func (nobodyServed) Room()         {}
-func (nobodyServed) Wake(*Shard)   {}
-func (nobodyServed) Idle() bool    { return true }
-func (nobodyServed) Unread() int64 { return 0 }
-func (nobodyServed) Mapped() int64 { return 0 }
+func (noSessions) Forget(*Shard) {}
+func (noSessions) Room()         {}
+func (noSessions) Wake(*Shard)   {}
+func (noSessions) Idle() bool    { return true }
+func (noSessions) Unread() int64 { return 0 }
+func (noSessions) Mapped() int64 { return 0 }
 
-// Serve sets the part that serves clients.
-func (n *Node) Serve(s Sessions) { n.front.Store(&s) }
+// Serve sets the layer that serves clients.
+func (n *Node) Serve(s Sessions) { n.sessions.Store(&s) }
 
-func (n *Node) Serving() Sessions { return *n.front.Load() }
+// Serving returns the Sessions that was last passed to Serve. It is never nil.
+func (n *Node) Serving() Sessions { return *n.sessions.Load() }
 
+// Random returns a random number. It is the random source that the node passes to lower layers.
 func (n *Node) Random() uint64 { return rand.Uint64() }
 
-// began is what uptime counts from.
-var began = time.Now()
+// processStart is the zero point of uptime.
+var processStart = time.Now()
 
-// uptime is the monotonic time by which leadership is proven.
-func (n *Node) uptime() time.Duration { return time.Since(began) }
+// uptime returns the monotonic time since the process started. Leadership confirmations use this clock.
+func (n *Node) uptime() time.Duration { return time.Since(processStart) }
 
-// Close stops the background and the shards. With save set, a checkpoint of each is taken first, so that the next start
-// has nothing to replay, unless that takes longer than maxStopCheckpoint.
+// Close stops the background work, transfers leaderships, and closes the shards and files. If save is true, it first
+// checkpoints each shard so that the next start has nothing to replay, unless that takes longer than maxStopCheckpoint.
 func (n *Node) Close(ctx context.Context, save bool) (err error) {
 	if n.stop != nil {
 		n.stop()
 		for _, sh := range n.Local() {
 			sh.stop()
 		}
-		defer n.limitStop(save).Stop()
-		n.joined.Wait()
-		n.hurry.Store(true)
-		n.noteHotNow()
+		defer n.abortStoreWork(save).Stop()
+		n.background.Wait()
+		n.urgent.Store(true)
+		n.saveHotListsAtStop()
 	}
 	if save {
 		n.Each(func(sh *Shard) {
@@ -358,7 +365,7 @@ func (n *Node) Close(ctx context.Context, save bool) (err error) {
 			if errors.Is(e, raftfsm.ErrBehind) {
 				n.log.Info("stopping without a checkpoint: the next start replays the log", "shard", sh.ID, "error", e)
 				e = nil
-			} else if e != nil && n.reserve.lacks() {
+			} else if e != nil && n.reserve.outOfSpace() {
 				n.log.Warn("stopping without a checkpoint, for which the disk has no room: the next start replays the log", "shard", sh.ID, "error", e)
 				e = nil
 			}
@@ -369,60 +376,62 @@ func (n *Node) Close(ctx context.Context, save bool) (err error) {
 		n.Member.close()
 		n.HandOver()
 	}
-	ctx, cancel := leastTime(ctx, leastClose)
+	ctx, cancel := withMinTimeout(ctx, minCloseTimeout)
 	defer cancel()
 	for _, sh := range n.Local() {
 		err = errors.Join(err, n.CloseShard(ctx, sh))
 	}
 	if n.Member != nil {
-		if system := n.Member.system.Load(); system != nil {
+		if system := n.Member.metaShard.Load(); system != nil {
 			err = errors.Join(err, n.CloseShard(ctx, system))
 		}
 		err = errors.Join(err, n.Member.closeEndpoint())
 	}
 	err = errors.Join(err, n.closeFiles())
-	if n.lock != nil {
-		err = errors.Join(err, n.lock.Close())
+	if n.dirLock != nil {
+		err = errors.Join(err, n.dirLock.Close())
 	}
 	return err
 }
 
-// leastClose is how long Raft has for its last answers, however long checkpoints and handing over have taken: a leader that reaches nobody
-// gives up what it has proposed after its lease.
-const leastClose = 3 * time.Second
+// minCloseTimeout is the time that Raft gets to resolve proposals in flight, no matter how long checkpoints and
+// leadership transfers have taken. A leader that reaches no follower fails its proposals when its lease expires.
+const minCloseTimeout = 3 * time.Second
 
-// leastTime is ctx with at least so much time left.
-func leastTime(ctx context.Context, least time.Duration) (context.Context, context.CancelFunc) {
+// withMinTimeout returns a context derived from ctx that has at least the given time left. If the deadline has to be
+// extended, the result ignores the cancellation of ctx.
+func withMinTimeout(ctx context.Context, least time.Duration) (context.Context, context.CancelFunc) {
 	if until, ends := ctx.Deadline(); !ends || time.Until(until) >= least {
 		return context.WithCancel(ctx)
 	}
 	return context.WithTimeout(context.WithoutCancel(ctx), least)
 }
 
-// HandOver has other nodes lead what this one leads, which is about to stop: they need not find out by its silence. That its
-// agent and control API are closed keeps them from handing it back.
+// HandOver transfers all of this node's leaderships to other nodes before it stops, which spares them an election
+// timeout. The agent and the control API must be closed first, so that leadership is not transferred back.
 func (n *Node) HandOver() {
-	var under sync.WaitGroup
+	var transfers sync.WaitGroup
 	for _, sh := range n.All() {
 		if sh.Group.CanRead() && len(sh.Group.Followers()) > 0 {
-			under.Go(func() {
+			transfers.Go(func() {
 				if err := sh.Group.TransferToFurthest(); err != nil {
 					n.log.Warn("nobody else leads the shard yet", "shard", sh.ID, "error", err)
 				}
 			})
 		}
 	}
-	under.Wait()
+	transfers.Wait()
 }
 
-// Reload drops the fronts and rebuilds them from store and log; see shard.reload.
+// Reload drops the fronts of all shards and rebuilds them from the stores and the log. After an error the state is
+// unusable.
 func (n *Node) Reload() (err error) {
 	n.Each(func(sh *Shard) { err = errors.Join(err, sh.reload()) })
 	return err
 }
 
-// eventLoops is how many event loops there are.
-func eventLoops(v *config.Values) int {
+// eventLoopCount returns the number of event loops: io-threads, or one per CPU if that is 0.
+func eventLoopCount(v *config.Values) int {
 	if v.IOThreads == 0 {
 		return runtime.GOMAXPROCS(0)
 	}

@@ -12,54 +12,55 @@ import (
 	"github.com/larder-db/larder/server/config"
 )
 
-// Options are what a node may be opened with beside its configuration.
+// Options holds the dependencies and test hooks of a node that are not part of its configuration.
 type Options struct {
-	// Network is where the node listens, and dials other nodes; nil: the system's.
+	// Network is used to listen and to dial other nodes. If it is nil, the OS network is used.
 	Network peer.Network
-	// Files has the log and the stores, below the data folder's path; nil: the system's files. Terms and votes, the node's name and
-	// the reserve are always among those.
+	// Files is the file system of the log and the stores. If it is nil, the OS file system is used. raft.db, node.json
+	// and the disk reserve are always on the OS file system.
 	Files vfs.FS
-	// Restore restores the backup that restore-from names into the folder of a node that founds a cluster together with others. id is what
-	// the node has; the result is what the new cluster's first node has, with Restoring still set. self is the node as the document is to have it.
-	// The files are closed and the folder is locked. nil: no backup can be restored so.
+	// Restore restores the backup that restore-from names into the founder's data directory during a bootstrap with
+	// cluster-expect. id is the node's current identity, and self its entry for the cluster metadata. Restore returns
+	// the identity of the new cluster's first node, with Restoring still set. It is called with the directory locked
+	// and the node's files closed. If it is nil, such a bootstrap fails.
 	Restore func(ctx context.Context, c *config.Config, o Options, id Identity, self cluster.Node, log *slog.Logger) (Identity, error)
-	// Late, if set, is called at each Point, and may sleep there.
+	// Late, if set, is called at each Point. Tests sleep in it to inject delays.
 	Late func(Point)
-	// OneOfMany says that the process has other nodes, too. Then this one forces no garbage collections, keeps no reserve on the disk,
-	// and takes 16 GB of address space for a shard.
+	// OneOfMany indicates that the process hosts several nodes. The node then forces no garbage collections, keeps no
+	// disk reserve, and reserves only 16 GB of address space per shard.
 	OneOfMany bool
 	// SmallFiles makes the stores use value files of a few KiB, for nearly all values. It is for simulations.
 	SmallFiles bool
 }
 
-// sizeFiles applies SmallFiles to the options of a store.
-func (n *Node) sizeFiles(o store.Options) store.Options {
+// applySmallFiles applies Options.SmallFiles to the options of a store.
+func (n *Node) applySmallFiles(o store.Options) store.Options {
 	if n.options.SmallFiles {
 		o.MinValueSize, o.ValueFileSize = 2, 64<<10
 	}
 	return o
 }
 
-// Point is where a server may be held up.
+// Point identifies a place in the server's code at which Options.Late can inject a delay.
 type Point string
 
 const (
-	PointTurn Point = "turn" // the turn of an event loop ends
+	PointTurn Point = "turn" // the end of an event loop iteration
 	PointVote Point = "vote" // a term or a vote is about to be synced
 )
 
-// system is the system's network.
-var system peer.Network = new(peer.System)
+// osNetwork is the real network.
+var osNetwork peer.Network = new(peer.System)
 
-// network is what connections go through that are none between cluster ports.
+// network returns the network for connections that do not go through the cluster port.
 func (n *Node) network() peer.Network {
 	if n.options.Network != nil {
 		return n.options.Network
 	}
-	return system
+	return osNetwork
 }
 
-// files has the log and the stores.
+// files returns the file system of the log and the stores.
 func (n *Node) files() vfs.FS {
 	if n.options.Files != nil {
 		return n.options.Files
@@ -67,7 +68,7 @@ func (n *Node) files() vfs.FS {
 	return vfs.Default
 }
 
-// spillDir returns the directory of the temporary files for data beyond maxmemory. A simulated file system has none.
+// spillDir returns the directory for temporary files that hold data beyond maxmemory, or "" on a simulated file system.
 func (n *Node) spillDir() string {
 	if n.options.Files != nil {
 		return ""

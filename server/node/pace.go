@@ -6,63 +6,66 @@ import (
 	"time"
 )
 
-// Background work rests now and then: a goroutine that only yields goes on being runnable, and then Go's scheduler looks for
-// ready sockets no sooner than after 10 ms. All of a node's background work has one budget of processor time, however many do
-// some at once: clients would wait for what two checkpoints, a backup and the archive of the log take together. While slots or
-// replicas move, which every node applies much for, the budget is smaller.
+// Background work sleeps at short intervals. Yielding is not enough: the goroutine stays runnable, and the Go scheduler
+// then polls sockets only every 10 ms. All background work of a node shares one CPU budget, because clients would
+// otherwise suffer the combined load of, say, two checkpoints, a backup and log archiving. The budget is smaller while
+// slots or replicas move, which gives every node extra entries to apply.
 const (
-	workSpell   = 200 * time.Microsecond // of work between rests
-	restSpell   = 50 * time.Microsecond  // the shortest rest
-	longestWork = time.Millisecond       // what passes without a look counts as so much at most: it may have been a wait
-	longestRest = 20 * time.Millisecond
+	workSlice      = 200 * time.Microsecond // work between two sleeps
+	minPaceSleep   = 50 * time.Microsecond
+	maxChargedWork = time.Millisecond // longer intervals between calls are capped, since they may include waits
+	maxPaceSleep   = 20 * time.Millisecond
 
-	// Time that work takes up of one half of the processors.
-	usualCost  = 1.25
-	spareCost  = 3 // of what nobody waits for
+	// Cost factors. Work with cost c may use 1/c of half the CPUs, or of one CPU on a machine with fewer than two.
+	normalCost      = 1.25
+	lowPriorityCost = 3 // for work that no client waits for
+	// for all work while Node.Moving is set
 	movingCost = 6
 )
 
-// paceBudget is what all background work of a node has together.
-type paceBudget struct {
-	paid atomic.Int64 // uptime until which the budget is used up
+// cpuBudget is the CPU budget that all background work of a node shares.
+type cpuBudget struct {
+	usedUntil atomic.Int64 // uptime until which the budget is used up
 }
 
-// take takes so much work from the budget, and returns how long to rest for it.
-func (b *paceBudget) take(now, work time.Duration, cost float64, processors int) time.Duration {
-	cost *= 2 / float64(max(processors, 2))
+// charge charges work, weighted by cost, to the budget, and returns how long the caller must sleep.
+func (b *cpuBudget) charge(now, work time.Duration, cost float64, cpus int) time.Duration {
+	cost *= 2 / float64(max(cpus, 2))
 	for {
-		old := b.paid.Load()
+		old := b.usedUntil.Load()
 		until := max(time.Duration(old), now-work) + time.Duration(cost*float64(work))
-		until = min(until, now+longestRest)
-		if b.paid.CompareAndSwap(old, int64(until)) {
-			return max(until-now, restSpell)
+		until = min(until, now+maxPaceSleep)
+		if b.usedUntil.CompareAndSwap(old, int64(until)) {
+			return max(until-now, minPaceSleep)
 		}
 	}
 }
 
-// newPace returns what a piece of background work calls every few dozen microseconds: the rests that it is to make.
-func (n *Node) newPace(usual float64) func() {
-	var rested atomic.Int64 // uptime
+// newPace returns a pacing function for one background task with the given cost factor. The task calls it every few
+// dozen microseconds, and it sleeps as needed to stay within the node's CPU budget.
+func (n *Node) newPace(baseCost float64) func() {
+	var lastWake atomic.Int64 // uptime at the end of the last sleep
 	return func() {
 		now := n.uptime()
-		work := now - time.Duration(rested.Load())
-		if work < workSpell {
+		work := now - time.Duration(lastWake.Load())
+		if work < workSlice {
 			return
 		}
-		cost := usual
+		cost := baseCost
 		if n.Moving.Load() {
 			cost = movingCost
 		}
-		time.Sleep(n.paces.take(now, min(work, longestWork), cost, runtime.GOMAXPROCS(0)))
-		rested.Store(int64(n.uptime()))
+		time.Sleep(n.cpuBudget.charge(now, min(work, maxChargedWork), cost, runtime.GOMAXPROCS(0)))
+		lastWake.Store(int64(n.uptime()))
 	}
 }
 
-// newHurriedPace is newPace for what frees memory, or catches up with compactions: it does not rest while clients wait for that.
-func (n *Node) newHurriedPace() func() {
-	pace := n.newPace(usualCost)
+// newUrgentPace is like newPace, for work that frees memory or catches up on compactions. It only yields while clients
+// are waiting for such work (Node.urgent).
+func (n *Node) newUrgentPace() func() {
+	pace := n.newPace(normalCost)
 	return func() {
-		if n.hurry.Load() {
+		if n.urgent.Load() {
 			runtime.Gosched()
 			return
 		}
@@ -70,10 +73,10 @@ func (n *Node) newHurriedPace() func() {
 	}
 }
 
-// newSparePace is newPace for work that helps clients later: it does not rest while no client is served. Yielding is enough then,
-// since event loops wait for the system and not for Go's scheduler.
-func (n *Node) newSparePace() func() {
-	pace := n.newPace(usualCost)
+// newIdleAwarePace is like newPace, for work that benefits clients later. It only yields while no client is being
+// served. That is sufficient then, because idle event loops wait in the kernel and not in the Go scheduler.
+func (n *Node) newIdleAwarePace() func() {
+	pace := n.newPace(normalCost)
 	return func() {
 		if n.Serving().Idle() {
 			runtime.Gosched()

@@ -11,16 +11,16 @@ func TestTheBackgroundSharesItsBudget(t *testing.T) {
 		workers, processors int
 		cost, want          float64 // processors in use
 	}{
-		{1, 2, usualCost, 0.8},
-		{2, 2, usualCost, 0.8},
-		{5, 2, usualCost, 0.8},
-		{5, 1, usualCost, 0.8},
-		{1, 8, usualCost, 0.8}, // each has its shortest rest
-		{20, 8, usualCost, 3.2},
+		{1, 2, normalCost, 0.8},
+		{2, 2, normalCost, 0.8},
+		{5, 2, normalCost, 0.8},
+		{5, 1, normalCost, 0.8},
+		{1, 8, normalCost, 0.8}, // each has its shortest rest
+		{20, 8, normalCost, 3.2},
 		{1, 2, movingCost, 1. / movingCost},
 		{5, 2, movingCost, 1. / movingCost},
 	} {
-		var b paceBudget
+		var b cpuBudget
 		const end = 10 * time.Second
 		free := make([]time.Duration, c.workers) // when each works on
 		for i := range free {
@@ -34,13 +34,13 @@ func TestTheBackgroundSharesItsBudget(t *testing.T) {
 					next = i
 				}
 			}
-			now := free[next] + workSpell
+			now := free[next] + workSlice
 			if now > end {
 				break
 			}
-			worked += workSpell
-			rest := b.take(now, workSpell, c.cost, c.processors)
-			if rest < restSpell || rest > longestRest {
+			worked += workSlice
+			rest := b.charge(now, workSlice, c.cost, c.processors)
+			if rest < minPaceSleep || rest > maxPaceSleep {
 				t.Fatalf("a rest of %v", rest)
 			}
 			free[next] = now + rest

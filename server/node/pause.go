@@ -8,16 +8,16 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// The commands that CLIENT PAUSE holds back; the greater value includes the lesser.
+// Modes of CLIENT PAUSE. A higher mode includes the lower ones.
 const (
 	pausedNothing int32 = iota
-	PausedWrites        // and keys whose time has come stay
+	PausedWrites        // also suspends active expiry
 	PausedAll
 )
 
-// pause is CLIENT PAUSE's doing. Commands that have to wait stay with their sessions.
-type pause struct {
-	what atomic.Int32 // looked at for every command
+// clientPause is the state of CLIENT PAUSE. Paused commands stay queued in their sessions.
+type clientPause struct {
+	mode atomic.Int32 // read for every command
 
 	mu struct {
 		lock.Leaf
@@ -26,9 +26,9 @@ type pause struct {
 	}
 }
 
-// Holds says whether a command has to wait.
-func (p *pause) Holds(row *command.Command) bool {
-	switch p.what.Load() {
+// Holds reports whether the command is paused.
+func (p *clientPause) Holds(row *command.Command) bool {
+	switch p.mode.Load() {
 	case pausedNothing:
 		return false
 	case PausedWrites:
@@ -37,18 +37,19 @@ func (p *pause) Holds(row *command.Command) bool {
 	return true
 }
 
-// HoldsAll says whether commands that change nothing have to wait too.
-func (p *pause) HoldsAll() bool { return p.what.Load() == PausedAll }
+// HoldsAll reports whether read-only commands are paused too.
+func (p *clientPause) HoldsAll() bool { return p.mode.Load() == PausedAll }
 
-// Extend pauses for a time, after which it calls ended. Of two pauses, the wider and the longer count.
-func (p *pause) Extend(what int32, length time.Duration, ended func()) {
+// Extend pauses commands in the given mode for length, and then calls ended. If a pause is already active, the higher
+// mode and the later deadline apply.
+func (p *clientPause) Extend(mode int32, length time.Duration, ended func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
-	if p.what.Load() == pausedNothing {
+	if p.mode.Load() == pausedNothing {
 		p.mu.until = now
 	}
-	p.what.Store(max(p.what.Load(), what))
+	p.mode.Store(max(p.mode.Load(), mode))
 	if until := now.Add(length); until.After(p.mu.until) {
 		p.mu.until = until
 	}
@@ -56,28 +57,28 @@ func (p *pause) Extend(what int32, length time.Duration, ended func()) {
 		p.mu.timer.Stop()
 	}
 	p.mu.timer = time.AfterFunc(p.mu.until.Sub(now), func() {
-		if p.endLate() {
-			ended() // another pause may have begun by now; then the commands go on waiting
+		if p.endIfExpired() {
+			ended() // if another pause has started by now, the commands keep waiting
 		}
 	})
 }
 
-// endLate ends the pause, unless it was extended while its timer went off.
-func (p *pause) endLate() (ended bool) {
+// endIfExpired ends the pause and returns true, unless it was extended while its timer fired.
+func (p *clientPause) endIfExpired() (ended bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if time.Now().Before(p.mu.until) {
 		return false
 	}
-	p.what.Store(pausedNothing)
+	p.mode.Store(pausedNothing)
 	return true
 }
 
 // End ends the pause. The caller then wakes the waiting sessions.
-func (p *pause) End() {
+func (p *clientPause) End() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.what.Store(pausedNothing)
+	p.mode.Store(pausedNothing)
 	if p.mu.timer != nil {
 		p.mu.timer.Stop()
 	}

@@ -16,21 +16,21 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 )
 
-// Which shards are open on this node follows the document. A shard is opened that lists this node, or that has a folder
-// here. One that does not list it any more is closed and removed once its group has let this node go. A group that has
-// not may still count on what this node has.
+// The cluster metadata determines which shards are open on this node. A shard is opened if the metadata lists this node
+// as a replica, or if it has a store directory here. A replica that is no longer listed is closed and deleted only
+// after it has left its Raft group, because until then the group may depend on its data.
 
-// replicaLook is how often the node looks whether what it has to give up has been let go.
-const replicaLook = time.Second
+// replicaPollInterval is how often the node checks whether its obsolete replicas have left their Raft groups.
+const replicaPollInterval = time.Second
 
-// settleFirst opens the shards that this node knows it has. It waits for those whose only voter it is, since no other node can serve
-// them; the leaders of the others are learned in the background. The document does not say which those are: at a start it may be as
-// old as the shard.
-func (m *Member) settleFirst(ctx context.Context) error {
+// openInitialReplicas opens this node's shards at startup. It waits for those whose only voter is this node, since no
+// other node can serve them; the others find their leaders in the background. It asks each Raft group who its voters
+// are, because the local metadata may be outdated at startup.
+func (m *Member) openInitialReplicas(ctx context.Context) error {
 	v := m.View()
-	defer m.reroute()
-	if v == nil { // a member that has not learned the document yet
-		if err := m.openFolders(nil); err != nil {
+	defer m.updateRouting()
+	if v == nil { // the node has not received the metadata yet
+		if err := m.openStoredShards(nil); err != nil {
 			return err
 		}
 	} else if err := m.OpenAll(ctx, v); err != nil {
@@ -48,7 +48,8 @@ func (m *Member) settleFirst(ctx context.Context) error {
 	return nil
 }
 
-// OpenAll opens what the document asks for and what has a folder here.
+// OpenAll opens the shards that v assigns to this node and those that have a store directory here. Before it bootstraps
+// a new shard, it confirms with the meta group that this is still required.
 func (m *Member) OpenAll(ctx context.Context, v *cluster.View) error {
 	for i := range v.Document.Shards {
 		s := &v.Document.Shards[i]
@@ -56,28 +57,28 @@ func (m *Member) OpenAll(ctx context.Context, v *cluster.View) error {
 			continue
 		}
 		now := v
-		if m.foundsShard(v.Shard(s.ID)) {
-			if now = m.currentView(ctx); now == nil || !m.hasReplica(now.Shard(s.ID)) {
-				continue // it is looked at again
+		if m.mustBootstrap(v.Shard(s.ID)) {
+			if now = m.latestView(ctx); now == nil || !m.hasReplica(now.Shard(s.ID)) {
+				continue // retried at the next poll
 			}
 		}
 		if err := m.openReplica(now, s.ID); err != nil {
 			return err
 		}
 	}
-	return m.openFolders(v)
+	return m.openStoredShards(v)
 }
 
-// foundingPatience is how long a node waits to be told that a shard really is to be founded.
-const foundingPatience = 500 * time.Millisecond
+// latestViewTimeout is how long latestView waits for a meta group that has other voters.
+const latestViewTimeout = 500 * time.Millisecond
 
-// currentView returns the document as the meta group has it now, which may be newer than this node's copy; nil if it cannot be read soon. The meta
-// group's only voter waits until its own log is applied.
-func (m *Member) currentView(ctx context.Context) *cluster.View {
+// latestView returns the current cluster metadata, which may be newer than this node's copy, or nil if it cannot be
+// read in time. If this node is the meta group's only voter, it waits until its own log is applied.
+func (m *Member) latestView(ctx context.Context) *cluster.View {
 	for {
-		sole, asking := m.system.Load().Group.IsSoleVoter(), ctx
+		sole, asking := m.metaShard.Load().Group.IsSoleVoter(), ctx
 		if !sole {
-			asking = Shortly(ctx, foundingPatience)
+			asking = Shortly(ctx, latestViewTimeout)
 		}
 		latest, err := m.Meta.Load().Latest(asking)
 		switch {
@@ -87,33 +88,34 @@ func (m *Member) currentView(ctx context.Context) *cluster.View {
 			return nil
 		}
 		select {
-		case <-time.After(surePause):
+		case <-time.After(shortRetryDelay):
 		case <-ctx.Done():
 		}
 	}
 }
 
-// surePause is how long a node waits before it asks itself again.
-const surePause = 50 * time.Millisecond
+// shortRetryDelay is the delay before retrying a request that is expected to succeed soon.
+const shortRetryDelay = 50 * time.Millisecond
 
-// hasReplica returns whether the document assigns this node a replica of the shard.
+// hasReplica reports whether the metadata assigns this node a replica of the shard. s may be nil.
 func (m *Member) hasReplica(s *cluster.Shard) bool {
 	return s != nil && slices.Contains(s.Replicas, cluster.NodeID(m.ID.Node))
 }
 
-// foundsShard returns whether this node has to found the shard's group.
-func (m *Member) foundsShard(s *cluster.Shard) bool {
+// mustBootstrap reports whether this node has to bootstrap the shard's Raft group. s may be nil.
+func (m *Member) mustBootstrap(s *cluster.Shard) bool {
 	return s != nil && !s.Born && s.Founder == cluster.NodeID(m.ID.Node)
 }
 
-// openFolders opens the shards that have a folder here. A shard that this node has yet to found has none.
-func (m *Member) openFolders(v *cluster.View) error {
-	ids, err := m.node.shardFolders()
+// openStoredShards opens the shards that have a store directory here, except those that this node has yet to bootstrap.
+// v may be nil.
+func (m *Member) openStoredShards(v *cluster.View) error {
+	ids, err := m.node.storedShardIDs()
 	if err != nil {
 		return err
 	}
 	for _, id := range ids {
-		if m.node.Shard(id) != nil || v != nil && m.foundsShard(v.Shard(id)) {
+		if m.node.Shard(id) != nil || v != nil && m.mustBootstrap(v.Shard(id)) {
 			continue
 		}
 		if err := m.openReplica(v, id); err != nil {
@@ -123,38 +125,39 @@ func (m *Member) openFolders(v *cluster.View) error {
 	return nil
 }
 
-// openReplica opens a shard. The founder of one that is not born yet begins its group; v may be nil.
+// openReplica opens a shard, and bootstraps its Raft group if v names this node as the founder of an unborn shard. v
+// may be nil.
 func (m *Member) openReplica(v *cluster.View, id uint32) error {
 	o := ShardOptions{ID: id, Self: raft.ServerID(m.ID.Node), Seed: m.Seed}
-	m.connect(&o)
+	m.attachTransport(&o)
 	if v != nil {
-		o.shards = len(v.Document.Shards)
-		if m.foundsShard(v.Shard(id)) {
+		o.shardCount = len(v.Document.Shards)
+		if m.mustBootstrap(v.Shard(id)) {
 			o.Bootstrap = []raft.Server{{ID: o.Self, Address: raft.ServerAddress(m.self().Peer)}}
 			m.Founding.Store(id, true)
 		}
 	}
 	sh, err := m.node.OpenShard(o)
 	if err != nil {
-		o.disconnect()
+		o.closeTransport()
 		return fmt.Errorf("shard %d cannot be opened: %w", id, err)
 	}
-	if m.agent != nil { // at a start, settleFirst sees to it
+	if m.agent != nil { // at startup, openInitialReplicas does this
 		sh.Engine.Store().AllowCompactions()
 	}
 	return nil
 }
 
-// reroute has commands run by the newest document, and by what is open here.
-func (m *Member) reroute() { m.node.reroute(m.View, cluster.NodeID(m.ID.Node)) }
+// updateRouting rebuilds the routing from the newest metadata and the open shards.
+func (m *Member) updateRouting() { m.node.updateRouting(m.View, cluster.NodeID(m.ID.Node)) }
 
-// route has commands run by the document as it changes. Clients wait for that, so it does not wait for shards to open or to be
-// removed.
-func (m *Member) route(ctx context.Context) {
+// watchRouting updates the routing whenever the metadata changes, until ctx ends. Clients depend on prompt updates, so
+// it is separate from reconcileReplicas, which can block while shards open or are deleted.
+func (m *Member) watchRouting(ctx context.Context) {
 	meta := m.Meta.Load()
 	for ctx.Err() == nil {
 		changed := meta.Changed()
-		m.reroute()
+		m.updateRouting()
 		select {
 		case <-ctx.Done():
 		case <-changed:
@@ -162,30 +165,31 @@ func (m *Member) route(ctx context.Context) {
 	}
 }
 
-// follow opens and closes shards as the document changes, and tells the cluster what has come of it.
-func (m *Member) follow(ctx context.Context) {
-	told := ""
-	for v := range m.Meta.Load().Views(ctx, replicaLook) {
-		// A shard that cannot be opened does not end the others. Its other replicas go on, and it is tried again.
-		if err := m.OpenAll(ctx, v); err != nil && err.Error() != told {
-			told = err.Error()
+// reconcileReplicas opens and removes replicas to match the metadata, and reports newly bootstrapped shards, until ctx
+// ends.
+func (m *Member) reconcileReplicas(ctx context.Context) {
+	lastErr := ""
+	for v := range m.Meta.Load().Views(ctx, replicaPollInterval) {
+		// A shard that fails to open is not fatal. Its other replicas keep serving, and the next poll retries.
+		if err := m.OpenAll(ctx, v); err != nil && err.Error() != lastErr {
+			lastErr = err.Error()
 			m.node.log.Error("a replica cannot be opened; it is tried again and again", "error", err)
 		}
-		m.reroute()
-		m.noteReplicas(v)
-		m.reportFounded(ctx, v)
+		m.updateRouting()
+		m.updateReplicaFlags(v)
+		m.reportBorn(ctx, v)
 		m.CloseGone(ctx, v)
 	}
 }
 
-// noteReplicas has the node know whether its shards have other replicas, and whether one of those, or slots, are on their way.
-func (m *Member) noteReplicas(v *cluster.View) {
+// updateReplicaFlags recomputes Node.Moving, Node.Replicated and Node.Peers.
+func (m *Member) updateReplicaFlags(v *cluster.View) {
 	moving := slices.ContainsFunc(v.Document.Migrations, func(m cluster.Migration) bool { return !m.Paused })
 	replicated := false
 	for _, sh := range m.node.Local() {
 		wanted, _ := v.Document.Desired(sh.ID)
 		servers, _ := sh.Group.Configuration()
-		moving = moving || catchesUp(wanted, servers)
+		moving = moving || hasCatchingUpVoter(wanted, servers)
 		replicated = replicated || len(servers) > 1
 	}
 	m.node.Moving.Store(moving)
@@ -193,22 +197,24 @@ func (m *Member) noteReplicas(v *cluster.View) {
 	m.node.Peers.Store(int32(max(len(v.Document.Nodes)-1, 0)))
 }
 
-// catchesUp reports whether a future voter of a group is a member without a vote, which receives everything. So does a replica that
-// does not know any member yet. In other groups, a node that is no member may never become one.
-func catchesUp(wanted []cluster.NodeID, servers []raft.Server) bool {
+// hasCatchingUpVoter reports whether a wanted voter is still a non-voting member of the group, and hence receiving its
+// data. That includes a local replica that knows no members yet. A wanted node that is not a member does not count,
+// because it may never become one.
+func hasCatchingUpVoter(wanted []cluster.NodeID, servers []raft.Server) bool {
 	return len(servers) == 0 && len(wanted) > 0 || slices.ContainsFunc(servers, func(s raft.Server) bool {
 		return s.Suffrage != raft.Voter && slices.Contains(wanted, cluster.NodeID(s.ID))
 	})
 }
 
-// reportedAtOnce is how many founded shards are reported at the same time, so that they share a version of the document.
-const reportedAtOnce = 64
+// maxConcurrentBornReports is how many shards reportBorn reports concurrently, so that they share one metadata update.
+const maxConcurrentBornReports = 64
 
-// reportFounded records in the document which shards this node has founded.
-func (m *Member) reportFounded(ctx context.Context, v *cluster.View) {
+// reportBorn initializes the slots of the shards that this node has bootstrapped, and marks them as born in the
+// metadata.
+func (m *Member) reportBorn(ctx context.Context, v *cluster.View) {
 	var reports sync.WaitGroup
 	defer reports.Wait()
-	room := make(chan struct{}, reportedAtOnce)
+	room := make(chan struct{}, maxConcurrentBornReports)
 	m.Founding.Range(func(key, _ any) bool {
 		id, _ := key.(uint32)
 		sh := m.node.Shard(id)
@@ -231,17 +237,17 @@ func (m *Member) reportFounded(ctx context.Context, v *cluster.View) {
 	})
 }
 
-// CloseGone removes the replicas that the cluster does not count on any more. That a document at hand says so is not enough:
-// after a start, a node meets all that it has been through again.
+// CloseGone closes and deletes the replicas that the cluster no longer needs. It confirms each removal with the meta
+// group, because a restarted node replays old versions of the metadata, so v may be outdated.
 func (m *Member) CloseGone(ctx context.Context, v *cluster.View) {
 	for _, sh := range m.node.Local() {
-		if !m.mayDrop(v, sh.ID) || !m.mayDropNow(ctx, sh.ID) {
+		if !m.mayDrop(v, sh.ID) || !m.confirmDrop(ctx, sh.ID) {
 			continue
 		}
 		m.node.log.Info("this node is no replica of the shard any more: its copy is removed", "shard", sh.ID)
-		switch err := m.remove(ctx, sh); {
+		switch err := m.removeReplica(ctx, sh); {
 		case err == nil || ctx.Err() != nil:
-		case aof.IsNoSpace(err): // its folder is still there, so OpenAll opens it again
+		case aof.IsNoSpace(err): // the directory still exists, so OpenAll reopens the shard
 			m.node.log.Warn("the disk is full: the copy is removed later", "shard", sh.ID, "error", err)
 		default:
 			m.node.Fatal(err)
@@ -250,39 +256,41 @@ func (m *Member) CloseGone(ctx context.Context, v *cluster.View) {
 	}
 }
 
+// mayDrop reports whether v allows this node to delete its replica of a shard.
 func (m *Member) mayDrop(v *cluster.View, id uint32) bool {
 	return v.Document.MayDrop(id, cluster.NodeID(m.ID.Node))
 }
 
-// mayDropNow asks the cluster. If it does not answer, the copy stays.
-func (m *Member) mayDropNow(ctx context.Context, id uint32) bool {
+// confirmDrop is like mayDrop, but reads the latest metadata from the meta group. It returns false if that fails.
+func (m *Member) confirmDrop(ctx context.Context, id uint32) bool {
 	latest, err := m.Meta.Load().Latest(Shortly(ctx, 5*time.Second))
 	return err == nil && m.mayDrop(latest, id)
 }
 
-// remove closes a shard and deletes what it has on disk. If the cluster changes its mind before it is closed, it is opened
-// again, with all that it may have promised meanwhile. The log goes first: a store without a log is one that was stopped, a
-// log without a store would be damage. Terms and votes stay, since they were promised.
-func (m *Member) remove(ctx context.Context, sh *Shard) error {
+// removeReplica closes a shard and deletes its log and store. If the cluster needs the replica again by the time it is
+// closed, nothing is deleted, and it is later reopened with all entries that it has acknowledged. The log is deleted
+// first: a store without a log is a valid state, but a log without its store would be corrupt. The term and vote are
+// kept, because other replicas rely on them.
+func (m *Member) removeReplica(ctx context.Context, sh *Shard) error {
 	closing, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	err := m.node.CloseShard(closing, sh)
 	if aof.IsNoSpace(err) { // the store is left as after a crash; deleting it frees space
 		err = nil
 	}
-	if err == nil && !m.mayDropNow(ctx, sh.ID) {
+	if err == nil && !m.confirmDrop(ctx, sh.ID) {
 		return nil
 	}
-	first, e := sh.part.FirstIndex()
+	first, e := sh.raftLog.FirstIndex()
 	err = errors.Join(err, e)
-	last, e := sh.part.LastIndex()
+	last, e := sh.raftLog.LastIndex()
 	if err = errors.Join(err, e); err == nil && first > 0 {
-		if err = sh.part.DeleteRange(first, last); err == nil {
+		if err = sh.raftLog.DeleteRange(first, last); err == nil {
 			err = m.node.AOF.Sync()
 		}
 	}
 	if err == nil {
-		err = errors.Join(deleteFolder(m.node.files(), m.FolderOf(sh.ID), m.node.files().RemoveAll), os.RemoveAll(m.node.hotFile(sh.ID)))
+		err = errors.Join(deleteDir(m.node.files(), m.FolderOf(sh.ID), m.node.files().RemoveAll), os.RemoveAll(m.node.hotFilePath(sh.ID)))
 	}
 	if err != nil {
 		return fmt.Errorf("shard %d cannot be removed: %w", sh.ID, err)
@@ -290,7 +298,7 @@ func (m *Member) remove(ctx context.Context, sh *Shard) error {
 	return nil
 }
 
-// MovesAsLeader says whether slots or replicas are on their way while this node leads a shard.
+// MovesAsLeader reports whether slots or replicas are moving while this node leads some shard.
 func (n *Node) MovesAsLeader() bool {
 	return n.Moving.Load() && slices.ContainsFunc(n.Local(), func(sh *Shard) bool { return sh.Group.CanRead() })
 }

@@ -18,55 +18,56 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// diskReserve is room on the disk that is kept in files without contents, for writes that must not fail: those to the log, to raft.db and to a
-// store's MANIFEST, and those of a start. When such a write finds the disk full, one file is removed and the write is repeated. From then
-// on clients' writes are refused, until all files are there again. Tables of a store get nothing of it: a checkpoint without room fails
-// and is tried again, and the log has its contents meanwhile.
+// diskReserve holds disk space in placeholder files for writes that must not fail: those to the log, raft.db and a
+// store's MANIFEST, and those needed to start. When such a write finds the disk full, one file is deleted and the write
+// is retried. Client writes are then refused until all files have been recreated. Store tables cannot use the reserve:
+// a checkpoint that runs out of space fails and is retried, and the log still has its data.
 type diskReserve struct {
-	folder string
-	part   int64                 // bytes of a file; 0: nothing is kept
-	free   func() (int64, error) // bytes that may still be written to the disk
-	full   atomic.Bool           // a write has found the disk full, and the reserve is not whole again
-	denied atomic.Bool           // a table of a store had no room
-	files  lock.Leaf             // held while files are removed or made
+	dir              string
+	fileSize         int64                 // bytes per file; 0 if there is no reserve
+	free             func() (int64, error) // returns the free bytes on the disk
+	full             atomic.Bool           // a write found the disk full, and the reserve has not been refilled
+	tableWriteFailed atomic.Bool           // a write to a table or value file found the disk full
+	filesMu          lock.Leaf             // held while files are deleted or created
 }
 
-// reserveFolder is below the data folder.
-const reserveFolder = "reserve"
+// reserveDirName is the name of the reserve's directory in the data directory.
+const reserveDirName = "reserve"
 
 const (
-	reserveParts = 64 // each is smaller than what a start would take if it found it free
-	reserveShare = 32 // of the disk that the reserve takes up at most
-	mostReserve  = 64 << 20
-	spareRoom    = 1 << 20 // bytes that have to be free beside the reserve before writes are taken again
+	reserveFileCount = 64 // each is smaller than the space that a start would consume if it were free
+	reserveDivisor   = 32 // the reserve takes at most this fraction of the disk
+	maxReserveBytes  = 64 << 20
+	minFreeBytes     = 1 << 20 // bytes that must be free besides the reserve before writes are accepted again
 )
 
-// open makes the reserve of a data folder on a disk of so many bytes; 0: its size is not known.
+// open creates the reserve in a data directory. disk is the size of the file system in bytes, or 0 if unknown.
 func (r *diskReserve) open(dir string, disk int64, free func() (int64, error)) error {
-	r.folder, r.free, r.part = filepath.Join(dir, reserveFolder), free, mostReserve/reserveParts
+	r.dir, r.free, r.fileSize = filepath.Join(dir, reserveDirName), free, maxReserveBytes/reserveFileCount
 	if disk > 0 {
-		r.part = min(r.part, disk/reserveShare/reserveParts)
+		r.fileSize = min(r.fileSize, disk/reserveDivisor/reserveFileCount)
 	}
-	return r.restore()
+	return r.refill()
 }
 
-func (r *diskReserve) file(i int) string { return filepath.Join(r.folder, strconv.Itoa(i)) }
+func (r *diskReserve) filePath(i int) string { return filepath.Join(r.dir, strconv.Itoa(i)) }
 
-// release gives a file's room back to the disk, and returns false if there is none left. Writes are refused from here on.
+// release marks the disk as full, which refuses client writes, and deletes one reserve file. It returns false if none
+// is left.
 func (r *diskReserve) release() bool {
 	r.full.Store(true)
-	r.files.Lock()
-	defer r.files.Unlock()
-	for i := reserveParts - 1; i >= 0 && r.part > 0; i-- {
-		if os.Remove(r.file(i)) == nil {
+	r.filesMu.Lock()
+	defer r.filesMu.Unlock()
+	for i := reserveFileCount - 1; i >= 0 && r.fileSize > 0; i-- {
+		if os.Remove(r.filePath(i)) == nil {
 			return true
 		}
 	}
 	return false
 }
 
-// try repeats what fails because the disk is full, as long as the reserve has room for it.
-func (r *diskReserve) try(do func() error) error {
+// retryWithReserve calls do. As long as do fails for lack of space, it releases a reserve file and calls do again.
+func (r *diskReserve) retryWithReserve(do func() error) error {
 	for {
 		if err := do(); !aof.IsNoSpace(err) || !r.release() {
 			return err
@@ -74,58 +75,59 @@ func (r *diskReserve) try(do func() error) error {
 	}
 }
 
-// restore makes the files that are missing, and with them some to spare. The error says why there is no room for them.
-func (r *diskReserve) restore() error {
-	r.files.Lock()
-	defer r.files.Unlock()
-	if r.part == 0 {
+// refill recreates the missing reserve files. It returns an error if they do not fit, or leave less than minFreeBytes
+// free.
+func (r *diskReserve) refill() error {
+	r.filesMu.Lock()
+	defer r.filesMu.Unlock()
+	if r.fileSize == 0 {
 		return nil
 	}
-	if err := os.Mkdir(r.folder, 0o750); err != nil && !errors.Is(err, fs.ErrExist) {
+	if err := os.Mkdir(r.dir, 0o750); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	for i := range reserveParts {
-		if _, err := os.Stat(r.file(i)); err == nil {
+	for i := range reserveFileCount {
+		if _, err := os.Stat(r.filePath(i)); err == nil {
 			continue
 		} else if !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
-		if err := r.room(r.part); err != nil {
+		if err := r.checkFree(r.fileSize); err != nil {
 			return err
 		}
-		if err := occupy(r.file(i), r.part); err != nil {
+		if err := allocateFile(r.filePath(i), r.fileSize); err != nil {
 			return err
 		}
 	}
-	spare := min(spareRoom, r.part*reserveParts)
-	if err := r.room(spare); err != nil || !r.full.Load() {
+	spare := min(minFreeBytes, r.fileSize*reserveFileCount)
+	if err := r.checkFree(spare); err != nil || !r.full.Load() {
 		return err
 	}
-	probe := filepath.Join(r.folder, "spare") // a quota does not show in what is free
-	err := occupy(probe, spare)
+	probe := filepath.Join(r.dir, "spare") // free space does not reflect quotas
+	err := allocateFile(probe, spare)
 	if err == nil {
 		err = os.Remove(probe)
 	}
 	return err
 }
 
-// room returns an error if the disk is known to have fewer bytes free.
-func (r *diskReserve) room(bytes int64) error {
+// checkFree returns ENOSPC if the disk is known to have fewer than bytes free.
+func (r *diskReserve) checkFree(bytes int64) error {
 	if free, err := r.free(); err == nil && free < bytes {
 		return syscall.ENOSPC
 	}
 	return nil
 }
 
-// occupy makes a file that takes up so much room on the disk. If it fails there is no file.
-func occupy(name string, size int64) (err error) {
+// allocateFile creates a file that occupies size bytes on disk. It leaves no file behind on failure.
+func allocateFile(name string, size int64) (err error) {
 	unfinished := name + ".new"
 	f, err := vfs.Default.Create(unfinished, vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return err
 	}
 	err = f.Preallocate(0, size)
-	if !aof.IsNoSpace(err) && (err != nil || !occupies(unfinished, size)) { // the file system reserves nothing
+	if !aof.IsNoSpace(err) && (err != nil || !isAllocated(unfinished, size)) { // the file system does not support preallocation
 		err = fillFile(f, size)
 	}
 	if err = errors.Join(err, f.Close()); err == nil {
@@ -137,8 +139,8 @@ func occupy(name string, size int64) (err error) {
 	return err
 }
 
-// occupies returns whether the file has its blocks.
-func occupies(name string, size int64) bool {
+// isAllocated reports whether at least size bytes of disk blocks are allocated to the file.
+func isAllocated(name string, size int64) bool {
 	info, err := os.Stat(name)
 	if err != nil {
 		return false
@@ -147,12 +149,12 @@ func occupies(name string, size int64) bool {
 	return ok && s.Blocks*512 >= size
 }
 
-// fillFile writes bytes that no file system can compress.
+// fillFile writes size incompressible bytes to f and syncs it.
 func fillFile(f vfs.File, size int64) error {
 	block := make([]byte, 64<<10)
 	random := rand.NewChaCha8([32]byte{})
 	for at := int64(0); at < size; at += int64(len(block)) {
-		_, _ = random.Read(block) // it never fails
+		_, _ = random.Read(block) // never fails
 		if _, err := f.Write(block[:min(size-at, int64(len(block)))]); err != nil {
 			return err
 		}
@@ -160,7 +162,7 @@ func fillFile(f vfs.File, size int64) error {
 	return f.Sync()
 }
 
-// openReserve makes the reserve, or what the disk has room for.
+// openReserve creates as much of the disk reserve as fits. If it does not all fit, the node starts with writes refused.
 func (n *Node) openReserve(dir string) {
 	if n.options.OneOfMany {
 		return
@@ -171,26 +173,28 @@ func (n *Node) openReserve(dir string) {
 		n.warnedFull = true
 		n.log.Error(diskIsFull, "dir", dir, "error", err)
 	case err != nil:
-		n.log.Warn("no room is kept on the disk for the case that it is full", "dir", n.reserve.folder, "error", err)
+		n.log.Warn("no room is kept on the disk for the case that it is full", "dir", n.reserve.dir, "error", err)
 	}
 }
 
 const diskIsFull = "the disk is full: writes are refused, and reads are served. Free space, and writes are taken again by themselves"
 
-// leastLogRoom is the part of a log file that has to be left for writes when no further file can be made.
-const leastLogRoom = 8
+// If no new log segment can be created, the disk counts as full once less than 1/minLogRoomDivisor of a segment is
+// left.
+const minLogRoomDivisor = 8
 
-// noteRoom finds out whether the disk is full. It is called each second.
-func (n *Node) noteRoom() {
+// checkDiskFull detects a full disk, refills the reserve once there is space again, and logs both transitions. It is
+// called once a second.
+func (n *Node) checkDiskFull() {
 	r, log := &n.reserve, n.AOF.Stats()
-	if aof.IsNoSpace(log.PrepareErr) && log.Room < n.segmentSize(n.config.Load())/leastLogRoom {
+	if aof.IsNoSpace(log.PrepareErr) && log.Room < n.segmentSize(n.config.Load())/minLogRoomDivisor {
 		r.full.Store(true)
 	}
-	if r.full.Load() && log.PrepareErr == nil && r.restore() == nil {
+	if r.full.Load() && log.PrepareErr == nil && r.refill() == nil {
 		r.full.Store(false)
 	}
 	if !slices.ContainsFunc(n.All(), func(sh *Shard) bool { return sh.Checkpoints.Failing.Load() }) {
-		r.denied.Store(false)
+		r.tableWriteFailed.Store(false)
 	}
 	if full := r.full.Load(); full != n.warnedFull {
 		n.warnedFull = full
@@ -202,13 +206,14 @@ func (n *Node) noteRoom() {
 	}
 }
 
-// DiskFull returns whether data has reached its bound on the disk, or the disk has no room.
-func (n *Node) DiskFull() bool { return n.Disk.Full.Load() || n.reserve.lacks() }
+// DiskFull reports whether the data has reached its disk bound or the file system is full.
+func (n *Node) DiskFull() bool { return n.Disk.Full.Load() || n.reserve.outOfSpace() }
 
-// lacks returns whether something could not be written for want of room.
-func (r *diskReserve) lacks() bool { return r.full.Load() || r.denied.Load() }
+// outOfSpace reports whether a write has failed for lack of space, and the node has not recovered from that yet.
+func (r *diskReserve) outOfSpace() bool { return r.full.Load() || r.tableWriteFailed.Load() }
 
-// reservingFS is a store's file system: all but tables and value files may use the reserve.
+// reservingFS wraps a store's file system so that all operations may use the reserve, except writes to tables and value
+// files.
 type reservingFS struct {
 	vfs.FS
 	reserve *diskReserve
@@ -223,7 +228,7 @@ func (fs reservingFS) Create(name string, category vfs.DiskWriteCategory) (f vfs
 		f, err := fs.FS.Create(name, category)
 		return tableFile{f, fs.reserve}, err
 	}
-	err = fs.reserve.try(func() (err error) { f, err = fs.FS.Create(name, category); return err })
+	err = fs.reserve.retryWithReserve(func() (err error) { f, err = fs.FS.Create(name, category); return err })
 	if err != nil {
 		return nil, err
 	}
@@ -232,30 +237,30 @@ func (fs reservingFS) Create(name string, category vfs.DiskWriteCategory) (f vfs
 
 // Link implements vfs.FS.
 func (fs reservingFS) Link(from, to string) error {
-	return fs.reserve.try(func() error { return fs.FS.Link(from, to) })
+	return fs.reserve.retryWithReserve(func() error { return fs.FS.Link(from, to) })
 }
 
 // Rename implements vfs.FS.
 func (fs reservingFS) Rename(from, to string) error {
-	return fs.reserve.try(func() error { return fs.FS.Rename(from, to) })
+	return fs.reserve.retryWithReserve(func() error { return fs.FS.Rename(from, to) })
 }
 
 // Remove implements vfs.FS.
 func (fs reservingFS) Remove(name string) error {
-	return fs.reserve.try(func() error { return fs.FS.Remove(name) })
+	return fs.reserve.retryWithReserve(func() error { return fs.FS.Remove(name) })
 }
 
 // RemoveAll implements vfs.FS.
 func (fs reservingFS) RemoveAll(name string) error {
-	return fs.reserve.try(func() error { return fs.FS.RemoveAll(name) })
+	return fs.reserve.retryWithReserve(func() error { return fs.FS.RemoveAll(name) })
 }
 
 // MkdirAll implements vfs.FS.
 func (fs reservingFS) MkdirAll(name string, perm os.FileMode) error {
-	return fs.reserve.try(func() error { return fs.FS.MkdirAll(name, perm) })
+	return fs.reserve.retryWithReserve(func() error { return fs.FS.MkdirAll(name, perm) })
 }
 
-// tableFile is a table, which gets nothing of the reserve.
+// tableFile is a table or value file. It cannot use the reserve, and only records that a write found the disk full.
 type tableFile struct {
 	vfs.File
 	reserve *diskReserve
@@ -265,12 +270,13 @@ type tableFile struct {
 func (f tableFile) Write(b []byte) (int, error) {
 	n, err := f.File.Write(b)
 	if aof.IsNoSpace(err) {
-		f.reserve.denied.Store(true)
+		f.reserve.tableWriteFailed.Store(true)
 	}
 	return n, err
 }
 
-// reservingFile is a file that may use the reserve. A sync that has failed is not repeated: the system may have dropped what was written.
+// reservingFile is a file whose writes may use the reserve. A failed sync is not retried, because the kernel may have
+// dropped the dirty pages.
 type reservingFile struct {
 	vfs.File
 	reserve *diskReserve
@@ -278,7 +284,7 @@ type reservingFile struct {
 
 // Write implements vfs.File.
 func (f reservingFile) Write(b []byte) (written int, err error) {
-	err = f.reserve.try(func() error {
+	err = f.reserve.retryWithReserve(func() error {
 		n, err := f.File.Write(b[written:])
 		written += n
 		return err

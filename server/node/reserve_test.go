@@ -19,42 +19,42 @@ func TestReserve(t *testing.T) {
 			t.Fatal(err)
 		}
 		parts := func() int {
-			files, err := os.ReadDir(r.folder)
+			files, err := os.ReadDir(r.dir)
 			if err != nil {
 				t.Fatal(err)
 			}
 			return len(files)
 		}
-		if parts() != reserveParts || !occupies(r.file(0), r.part) {
-			t.Fatalf("%d files; the first has its blocks: %t", parts(), occupies(r.file(0), r.part))
+		if parts() != reserveFileCount || !isAllocated(r.filePath(0), r.fileSize) {
+			t.Fatalf("%d files; the first has its blocks: %t", parts(), isAllocated(r.filePath(0), r.fileSize))
 		}
-		if err := r.try(func() error { return syscall.EIO }); err != syscall.EIO || r.full.Load() || parts() != reserveParts {
+		if err := r.retryWithReserve(func() error { return syscall.EIO }); err != syscall.EIO || r.full.Load() || parts() != reserveFileCount {
 			t.Errorf("%v counts as a full disk", err)
 		}
 		tries := 0
-		err := r.try(func() error {
+		err := r.retryWithReserve(func() error {
 			if tries++; tries < 4 {
 				return &os.PathError{Op: "write", Path: "x", Err: full}
 			}
 			return nil
 		})
-		if err != nil || !r.full.Load() || parts() != reserveParts-3 {
+		if err != nil || !r.full.Load() || parts() != reserveFileCount-3 {
 			t.Errorf("after three failures: %v, full %t, %d files", err, r.full.Load(), parts())
 		}
-		free = r.part // for one more, and nothing to spare
-		if err := r.restore(); err != nil && !errors.Is(err, syscall.ENOSPC) {
+		free = r.fileSize // for one more, and nothing to spare
+		if err := r.refill(); err != nil && !errors.Is(err, syscall.ENOSPC) {
 			t.Error(err)
 		}
 		free = 0
-		if err := r.restore(); !errors.Is(err, syscall.ENOSPC) {
+		if err := r.refill(); !errors.Is(err, syscall.ENOSPC) {
 			t.Errorf("restored without room: %v", err)
 		}
 		tries = 0
-		if err := r.try(func() error { tries++; return fmt.Errorf("write: %w", full) }); !errors.Is(err, full) || parts() != 0 || tries == 0 {
+		if err := r.retryWithReserve(func() error { tries++; return fmt.Errorf("write: %w", full) }); !errors.Is(err, full) || parts() != 0 || tries == 0 {
 			t.Errorf("without end: %v after %d tries, %d files", err, tries, parts())
 		}
 		free = 1 << 30
-		if err := r.restore(); err != nil || parts() != reserveParts {
+		if err := r.refill(); err != nil || parts() != reserveFileCount {
 			t.Errorf("with room again: %v, %d files", err, parts())
 		}
 	}

@@ -6,17 +6,18 @@ import (
 	"github.com/larder-db/larder/cluster"
 )
 
-// Roles is the cluster as clients of Redis Cluster see it: each node is a master or the replica of one master. Their libraries
-// keep one role for an address, so a node that leads a shard is a master, and no replica of the other shards that it holds.
+// Roles presents the cluster in the model of Redis Cluster, in which each node is either a master or the replica of one
+// master. Client libraries keep one role per address, so a node that leads any shard is a master, and is not shown as a
+// replica of the other shards that it holds.
 type Roles struct {
-	shards map[string]*ClusterShard // by node: the first shard that it leads, or else one that it holds
+	shards map[string]*ClusterShard // by node ID: the first shard that the node leads, or else one that it holds
 }
 
-// Shard is the shard that decides a node's role; nil: the node holds none.
+// Shard returns the shard that determines a node's role, or nil if the node holds none.
 func (r Roles) Shard(node string) *ClusterShard { return r.shards[node] }
 
-// Roles gives each node its role. A node that leads nothing becomes a replica of the leader that has the fewest so far, among the
-// leaders of the shards that it holds: so all nodes come to the same result, and reads are spread.
+// Roles assigns a role to each node. A node that leads no shard becomes a replica of one of its shards' leaders: the
+// one with the fewest replicas so far. This spreads reads, and gives the same result on every node.
 func (m *ClusterMap) Roles() Roles {
 	r := Roles{shards: make(map[string]*ClusterShard, len(m.Nodes))}
 	for i := range m.Shards {
@@ -45,7 +46,7 @@ func (m *ClusterMap) Roles() Roles {
 	return r
 }
 
-// MasterOf is the node that a node is a replica of; empty: it is a master itself.
+// MasterOf returns the ID of a node's master, or "" if the node is a master itself or no master is known.
 func (r Roles) MasterOf(node string) string {
 	if s := r.shards[node]; s != nil && s.Leader != node {
 		return s.Leader
@@ -53,8 +54,8 @@ func (r Roles) MasterOf(node string) string {
 	return ""
 }
 
-// Readers are the nodes that clients may read a shard from: its leader, and the nodes that hold the shard, answer, and lead no shard. Such a node
-// can appear under several masters, but is a replica under each.
+// Readers returns the nodes that clients may read a shard from: its leader, and its responsive replicas on nodes that
+// lead no shard. Such a node can appear under several masters, but always as a replica.
 func (m *ClusterMap) Readers(r Roles, s *ClusterShard) (list []*ClusterNode) {
 	for _, n := range m.Members(s) {
 		if n.ID == s.Leader || !n.Down && r.MasterOf(n.ID) != "" {
@@ -64,13 +65,14 @@ func (m *ClusterMap) Readers(r Roles, s *ClusterShard) (list []*ClusterNode) {
 	return list
 }
 
-// ClusterMaster is a master as clients see it.
+// ClusterMaster is a master node as clients see it.
 type ClusterMaster struct {
-	Shards []*ClusterShard // that it leads
+	Shards []*ClusterShard // the shards that it leads
 	Nodes  []*ClusterNode  // the master first, then its replicas
 }
 
-// Masters are the nodes that lead, in the order of their first shards. A shard without a known leader stands alone.
+// Masters returns the nodes that lead shards, ordered by their first shard. A shard without a known leader gets an
+// entry of its own, without nodes.
 func (m *ClusterMap) Masters(r Roles) (list []ClusterMaster) {
 	at := map[string]int{}
 	for i := range m.Shards {
@@ -96,8 +98,8 @@ func (m *ClusterMap) Masters(r Roles) (list []ClusterMaster) {
 	return list
 }
 
-// ServesLocalReads reports whether this node answers reads without READONLY: it has read-replica-local-reads, and is a read replica of the only
-// shard. A new replica forwards reads until it has received the shard.
+// ServesLocalReads reports whether this node serves reads locally without READONLY: read-replica-local-reads is on, and
+// the node is a read replica of the only shard. A new replica forwards reads until it has received the shard's data.
 func (n *Node) ServesLocalReads() bool {
 	if !n.config.Load().Cluster.LocalReads {
 		return false
@@ -106,7 +108,7 @@ func (n *Node) ServesLocalReads() bool {
 	return r.Sole != nil && r.Sole.Engine.AppliedIndex() > 0 && r.Sole.isReadReplica(r.View)
 }
 
-// isReadReplica reports whether a view, which may be nil, has this replica as one for reads.
+// isReadReplica reports whether v lists this replica as a read replica. v may be nil.
 func (sh *Shard) isReadReplica(v *cluster.View) bool {
 	if v == nil || v.Shard(sh.ID) == nil {
 		return false

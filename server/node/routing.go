@@ -12,36 +12,37 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 )
 
-// Routing says where commands are run. One is never changed: the node swaps it for another. Sessions look at it anew for
-// every command, so a shard that is in no routing any more gets no command.
+// Routing maps slots to the shards that run their commands. It is immutable; the node replaces it atomically. Sessions
+// load it for every command, so a shard that has been removed from the routing receives no more commands.
 type Routing struct {
-	Sole      *Shard // of all slots, where clients are not redirected; nil: slots decide
+	Sole      *Shard // the shard that serves all slots outside cluster mode; if nil, Slots decides
 	Owners    []Owner
-	Slots     [cluster.Slots]uint16   // place in owners; the first is nobody
-	clients   map[raft.ServerID]Reach // where clients reach the nodes
-	Self      Reach                   // and this one
+	Slots     [cluster.Slots]uint16   // index into Owners; Nobody for an unassigned slot
+	clients   map[raft.ServerID]Reach // client addresses of all nodes
+	Self      Reach                   // client addresses of this node
 	Importers []ImportingShard
 
-	View *cluster.View // what it was made of
+	View *cluster.View // the metadata that the routing was built from
+	// the value of Node.Shards that it was built from
 	List *[]*Shard
 }
 
-// Owner is a shard as routing sees it.
+// Owner is a shard's entry in a Routing.
 type Owner struct {
 	Shard  uint32
-	Local  *Shard // the replica here, or nil
-	Leader Reach  // the node that led it when last heard of; zero: nobody has been heard of
+	Local  *Shard // the local replica, or nil
+	Leader Reach  // the last known leader; zero if none is known
 }
 
-// Reach is where clients reach a node, host:port.
+// Reach holds a node's client addresses, as host:port.
 type Reach struct {
 	Plain  string
-	secure string // with TLS, if it is elsewhere
+	secure string // the TLS address, if it differs from Plain
 }
 
 func reachOf(n *cluster.Node) Reach { return Reach{n.Client, n.Secure} }
 
-// By is the address for a client that has come with TLS, or without.
+// By returns the address for a client that connects with TLS if secure is true, and otherwise without.
 func (a Reach) By(secure bool) string {
 	if secure && a.secure != "" {
 		return a.secure
@@ -49,18 +50,18 @@ func (a Reach) By(secure bool) string {
 	return a.Plain
 }
 
-// Nobody is the place among owners that has no shard.
+// Nobody is the index of the placeholder in Routing.Owners that unassigned slots refer to.
 const Nobody = 0
 
-// soleRouting has one shard run everything.
+// soleRouting returns a routing that sends all commands to sh, which may be nil.
 func soleRouting(sh *Shard) *Routing { return &Routing{Sole: sh, Owners: make([]Owner, 1)} }
 
-// reroute has commands run by the document's map, as far as there is one, and by what is open here. It may be called while
-// shards open and close. A routing that was made of what is not so any more is not put in the place of a newer one.
-func (n *Node) reroute(view func() *cluster.View, self cluster.NodeID) {
+// updateRouting rebuilds the routing from the metadata that view returns, which may be nil, and the open shards. It may
+// run concurrently with shards opening and closing: a routing built from outdated inputs never replaces a newer one.
+func (n *Node) updateRouting(view func() *cluster.View, self cluster.NodeID) {
 	for {
 		now := n.Routing.Load()
-		v, list := view(), n.Shards.Load() // in this order: a shard leaves the list before it leaves the routing
+		v, list := view(), n.Shards.Load() // load after the routing: a shard leaves the list before it leaves the routing
 		if now.View == v && now.List == list {
 			return
 		}
@@ -80,25 +81,26 @@ func (n *Node) reroute(view func() *cluster.View, self cluster.NodeID) {
 	}
 }
 
-// level is the feature level at which this node writes entries: the highest one that all nodes of the cluster can apply. While the node
-// does not know the others, it is the lowest one.
-func (n *Node) level() uint8 {
+// featureLevel returns the feature level at which this node writes entries: the highest one that all nodes of the
+// cluster can apply. It is 1 until the node has the cluster metadata.
+func (n *Node) featureLevel() uint8 {
 	if r := n.Routing.Load(); r != nil && r.View != nil && r.View.Level > 0 {
 		return uint8(min(r.View.Level, engine.FeatureLevel))
 	}
 	return 1
 }
 
-// allKnow says whether all nodes of the cluster can apply a command. Those of an earlier release would stop at it.
-func (n *Node) allKnow(row *command.Command) bool {
+// allNodesSupport reports whether all nodes of the cluster can apply a command. A node with an older release would stop
+// at an unknown one.
+func (n *Node) allNodesSupport(row *command.Command) bool {
 	if row.Level() <= 1 {
 		return true
 	}
 	r := n.Routing.Load()
-	return r == nil || r.View == nil || n.level() >= row.Level()
+	return r == nil || r.View == nil || n.featureLevel() >= row.Level()
 }
 
-// ViewRouting is the cluster's slot map, with the shards that are open here.
+// ViewRouting builds a cluster mode routing from the metadata and the open shards.
 func ViewRouting(v *cluster.View, local []*Shard, self cluster.NodeID) *Routing {
 	r := &Routing{Owners: make([]Owner, 1, len(v.Document.Shards)+1), clients: make(map[raft.ServerID]Reach, len(v.Document.Nodes))}
 	for i := range v.Document.Nodes {
@@ -134,7 +136,7 @@ func ViewRouting(v *cluster.View, local []*Shard, self cluster.NodeID) *Routing 
 	return r
 }
 
-// Without is the routing without a shard that is about to close.
+// Without returns a copy of the routing that does not refer to a shard that is about to close.
 func (r *Routing) Without(sh *Shard) *Routing {
 	next := *r
 	if next.Sole == sh {
@@ -150,8 +152,8 @@ func (r *Routing) Without(sh *Shard) *Routing {
 	return &next
 }
 
-// LeaderOf is where clients reach the leader of a shard that this node does not lead; zero: it is not known. A voter here that
-// has lost the leader knows better than the document, which names that one until there is another.
+// LeaderOf returns the addresses to redirect a shard's clients to, or zero if the leader is unknown or is this node. A
+// local voter that has lost its leader overrides the metadata, which names the old leader until a new one is elected.
 func (r *Routing) LeaderOf(o *Owner) Reach {
 	address := o.Leader
 	if o.Local != nil {
@@ -168,7 +170,7 @@ func (r *Routing) LeaderOf(o *Owner) Reach {
 	return address
 }
 
-// Led lists the shards here that this node leads.
+// Led returns the shards in Owners that this node leads.
 func (r *Routing) Led() (list []*Shard) {
 	for i := range r.Owners {
 		if sh := r.Owners[i].Local; sh != nil && sh.Leads() {
@@ -178,10 +180,10 @@ func (r *Routing) Led() (list []*Shard) {
 	return list
 }
 
-// SetRouting has commands run where r says.
+// SetRouting replaces the node's routing.
 func (n *Node) SetRouting(r *Routing) { n.Routing.Store(r) }
 
-// unroute keeps commands from a shard that is about to close.
+// unroute removes a shard that is about to close from the routing.
 func (n *Node) unroute(sh *Shard) {
 	for {
 		r := n.Routing.Load()
@@ -191,17 +193,17 @@ func (n *Node) unroute(sh *Shard) {
 	}
 }
 
-// Leads says whether this node leads the shard, as far as it knows.
+// Leads reports whether this replica believes that it is the leader. The leadership is not confirmed.
 func (sh *Shard) Leads() bool { return sh.Group.State() == raft.Leader }
 
-// ImportingShard is a shard here to which slots are on their way: where it owns them already, it answers for them, whatever the
-// map here says.
+// ImportingShard is a local shard that is the target of a migration. It serves the slots that it already owns, even if
+// the local metadata still assigns them to the source.
 type ImportingShard struct {
 	Slots []cluster.Range
 	Shard *Shard
 }
 
-// Taken is the shard here that owns a slot which the map gives to another one; nil: none does.
+// Taken returns the locally led shard that has taken ownership of a slot in a migration still in progress, or nil.
 func (r *Routing) Taken(slot int) *Shard {
 	for i := range r.Importers {
 		t := &r.Importers[i]
@@ -214,20 +216,20 @@ func (r *Routing) Taken(slot int) *Shard {
 	return nil
 }
 
-// Unready says why clients of the shard should not be sent to this replica; "": they may be.
+// Unready returns the reason why clients should not be sent to this replica, or "" if it is ready.
 func (sh *Shard) Unready() string {
 	if sh.Group.CanRead() {
 		return ""
 	}
 	s := sh.Group.Stats()
 	if sh.isReadReplica(sh.Node.Member.View()) {
-		return unreadyReader(&s)
+		return readReplicaUnreadyReason(&s)
 	}
-	return unready(&s, sh.Node.Member.ID.Node)
+	return followerUnreadyReason(&s, sh.Node.Member.ID.Node)
 }
 
-// unreadyReader judges a read replica, which is not waiting for a vote.
-func unreadyReader(s *raftfsm.Stats) string {
+// readReplicaUnreadyReason implements Unready for a read replica, which does not need a vote to be ready.
+func readReplicaUnreadyReason(s *raftfsm.Stats) string {
 	switch {
 	case s.Leader == "":
 		return "has no leader"
@@ -237,8 +239,8 @@ func unreadyReader(s *raftfsm.Stats) string {
 	return ""
 }
 
-// unready judges a replica that does not serve as the leader.
-func unready(s *raftfsm.Stats, self string) string {
+// followerUnreadyReason implements Unready for a replica that should be a voter and is not serving as the leader.
+func followerUnreadyReason(s *raftfsm.Stats, self string) string {
 	switch {
 	case s.Leader == "":
 		return "has no leader"

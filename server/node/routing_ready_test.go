@@ -23,7 +23,7 @@ func TestFollowersThatAreNotReady(t *testing.T) {
 		{"a", raftfsm.Stats{Leader: "x", Servers: servers, Behind: true}, "has not applied its log yet"},
 		{"a", raftfsm.Stats{Leader: "x", Servers: servers}, ""},
 	} {
-		if got := unready(&c.stats, c.self); got != c.want {
+		if got := followerUnreadyReason(&c.stats, c.self); got != c.want {
 			t.Errorf("%s of %+v: %q, want %q", c.self, c.stats, got, c.want)
 		}
 	}

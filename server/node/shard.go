@@ -25,51 +25,52 @@ import (
 	"github.com/larder-db/larder/server/waiting"
 )
 
-// Shard is this node's replica of one shard. It opens and closes while the server runs:
+// Shard is this node's replica of one shard. It can open and close while the server runs.
 //
-//	open    loops and background find it in the node's list and keep what they need for it (loopShard, jobs)
-//	closed  it is out of the list, every loop has dropped what it kept, and nobody uses it any more; only then the group
-//	        is closed, which answers what is in flight, and after that the engine
+// While it is open, event loops and background work find it in the node's list, and keep their own state for it.
+// CloseShard removes it from the list, makes every event loop drop that state, and waits for all other users. Only then
+// does it close the Raft group, which resolves the proposals in flight, and finally the engine.
 //
-// A loop needs no leave to use a shard, since it drops it by itself; all others take one for as long (use).
+// Event loops may access a shard freely, because they drop it themselves. All other goroutines bracket their access
+// with Use and Unuse.
 type Shard struct {
 	Node  *Node
 	ID    uint32
-	Place int // in the loops' lists; no other open shard has it
+	Place int // index in the event loops' per-shard lists; unique among open shards
 
 	Engine  *engine.Engine
 	Group   *raftfsm.Group
-	part    *aof.ShardLog
+	raftLog *aof.ShardLog
 	Watches *waiting.Watches
 	Waiters *waiting.Waiters
 	Leases  *waiting.Leases
-	Lanes   []atomic.Bool // by loop: a transaction may wait there (sessions.Wake)
-	Writer  atomic.Uint64 // the client whose command Apply runs now, while clients track keys; 0: another node's, or nobody's
+	Lanes   []atomic.Bool // by event loop: whether a transaction may be waiting there; see Sessions.Wake
+	Writer  atomic.Uint64 // ID of the local client whose command is being applied, for client tracking; otherwise 0
 
-	incoming net.Listener   // of snapshots; nil: none come
+	incoming net.Listener   // accepts incoming snapshots; may be nil
 	serving  sync.WaitGroup // goroutines that serve snapshots and log slow entries
 
-	Ctx  context.Context // ends when the shard is about to close
+	Ctx  context.Context // cancelled when the shard starts to close
 	stop context.CancelFunc
 	uses struct {
 		lock.RWMutex[usesLock]      // held shared by users of the shard, exclusive to close it
-		over                   bool // nobody uses it any more
+		closed                 bool // Use fails from now on
 	}
 	jobs [jobKinds]atomic.Bool
 
-	LockHad atomic.Uint64 // how often the watchdog's job had the key space's lock
+	LockHad atomic.Uint64 // incremented whenever the job of LockIsFree acquires the keyspace lock
 
-	archive *logArchive // the log at backup-to; nil for the meta group's
+	archive *logArchive // nil for the meta group
 
-	compactsLater        atomic.Bool // the store's compactions wait until all of the log is applied (settle)
+	compactionsHeld      atomic.Bool // compactions are held until the backlog is applied (applyBacklog)
 	Checkpoints          checkpoints
 	warmup               warmup
-	lastCheck            lastCheck   // keepCheckpoints'
-	heldForMemory        atomic.Bool // writes wait for room in memory
-	brake                brake
-	marks                atomic.Pointer[memoryMarks]
-	nothingToEvict       atomic.Bool // there is no key that the policy lets go
-	nothingToEvictOnDisk atomic.Bool // the same, as the disk's evictions found
+	lastCheck            lastCheck   // used only by scheduleCheckpoints
+	heldForMemory        atomic.Bool // writes wait until a checkpoint frees memory
+	throttle             writeThrottle
+	limits               atomic.Pointer[memoryLimits]
+	nothingToEvict       atomic.Bool // the last eviction for memory found no evictable key
+	nothingToEvictOnDisk atomic.Bool // the last eviction for disk space found no evictable key
 	victims              *keyspace.Victims
 	diskVictims          *keyspace.Victims
 	compaction           roomCompaction
@@ -83,53 +84,54 @@ type Watcher struct {
 	Shard *Shard
 }
 
-// Watch returns a client that watches nothing yet, in this term of leadership.
+// Watch returns a Watcher without keys that is valid in the given leadership term.
 func (sh *Shard) Watch(term uint64) *Watcher { return &Watcher{sh.Watches.NewWatcher(term), sh} }
 
-// Unwatch ends what the client watches.
+// Unwatch stops watching all keys.
 func (w *Watcher) Unwatch() { w.Shard.Watches.Remove(w.Watcher) }
 
-// ShardOptions say how a shard is opened.
+// ShardOptions holds the arguments of OpenShard.
 type ShardOptions struct {
-	ID        uint32
-	folder    string        // below the data folder; "": shard-<id>
-	system    bool          // it holds no clients' data: no event loop knows it, and maxmemory is not for it
-	shards    int           // of the cluster, about
-	Self      raft.ServerID // this node's name in the group
-	Bootstrap []raft.Server // the first configuration of a new group; nil: there is one, which this node joins
-	takeOver  bool          // this node is made the group's only voter
-	Transport raftfsm.Transport
-	snapshots raftfsm.SnapshotDialer // how another replica is sent this one's state; nil: none is
-	incoming  net.Listener           // of snapshots for this one, which the shard closes; nil: none come
-	Seed      func() uint64          // draws the hash seed of a new shard; nil: at random
+	ID         uint32
+	dirName    string        // store directory within the data directory; defaults to shard-<id>
+	isMeta     bool          // the meta group: hidden from event loops, and exempt from maxmemory
+	shardCount int           // approximate number of shards in the cluster
+	Self       raft.ServerID // this node's ID in the Raft group
+	Bootstrap  []raft.Server // initial configuration of a new group; nil to join an existing one
+	takeOver   bool          // make this node the group's only voter
+	Transport  raftfsm.Transport
+	snapshots  raftfsm.SnapshotDialer // connects to a replica that needs a snapshot; may be nil
+	incoming   net.Listener           // accepts incoming snapshots, and is closed with the shard; may be nil
+	Seed       func() uint64          // returns the hash seed of a new shard; random if nil
 }
 
-// metaCommit is how soon all nodes are to know what the document says: redirections go by it.
-const metaCommit = 50 * time.Millisecond
+// metaCommitTimeout is how soon the meta group's followers learn of a commit. It is short because redirections depend
+// on the metadata.
+const metaCommitTimeout = 50 * time.Millisecond
 
-// OpenShard opens a shard. It does not wait until it can be read: see waitReady.
+// OpenShard opens a replica's engine and Raft group. It does not wait until the shard can serve; see WaitReady.
 func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 	n.Opening.Lock()
 	defer n.Opening.Unlock()
 	if slices.ContainsFunc(n.Local(), func(other *Shard) bool { return other.ID == o.ID }) {
 		return nil, fmt.Errorf("shard %d is open already", o.ID)
 	}
-	if o.folder == "" {
-		o.folder = ShardFolder(o.ID)
+	if o.dirName == "" {
+		o.dirName = ShardFolder(o.ID)
 	}
 	if o.Seed == nil {
 		o.Seed = n.Random
 	}
-	sh := &Shard{Node: n, ID: o.ID, Place: n.freePlace(), part: n.AOF.Shard(uint64(o.ID)), Lanes: make([]atomic.Bool, n.Threads)}
+	sh := &Shard{Node: n, ID: o.ID, Place: n.unusedShardIndex(), raftLog: n.AOF.Shard(uint64(o.ID)), Lanes: make([]atomic.Bool, n.Threads)}
 	sh.Ctx, sh.stop = context.WithCancel(context.Background())
 	defer func() {
 		if err != nil {
 			sh.stop()
 		}
 	}()
-	pace := n.newHurriedPace() // one for both: a checkpoint calls both in turn
+	pace := n.newUrgentPace() // shared by the engine and the store, because a checkpoint calls both in turn
 	sh.Engine, err = engine.Open(engine.Options{
-		Store:     n.sizeFiles(store.Options{FS: reservingFS{n.files(), &n.reserve}, Dir: filepath.Join(n.config.Load().Dir, o.folder), Cache: n.cache, Logger: n.log, Fatal: n.Fatal, HoldCompactions: true, Yield: pace, TableSize: tableSize(n.config.Load())}),
+		Store:     n.applySmallFiles(store.Options{FS: reservingFS{n.files(), &n.reserve}, Dir: filepath.Join(n.config.Load().Dir, o.dirName), Cache: n.cache, Logger: n.log, Fatal: n.Fatal, HoldCompactions: true, Yield: pace, TableSize: tableSize(n.config.Load())}),
 		Random:    o.Seed,
 		Budget:    LeastFront,
 		Reserve:   n.addressSpace(o),
@@ -142,35 +144,35 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 	if err != nil {
 		return nil, err
 	}
-	n.closeToOthers(filepath.Join(n.config.Load().Dir, o.folder))
+	n.restrictPermissions(filepath.Join(n.config.Load().Dir, o.dirName))
 	keys := sh.Engine.Keys()
 	keys.SetRecencyClock(uint32(time.Now().Unix()))
 	sh.victims, sh.diskVictims = keys.NewVictims(n.Random), keys.NewVictims(n.Random)
 	sh.Waiters, sh.Leases = waiting.NewWaiters(keys), waiting.NewLeases(keys, n.Random, Monotonic)
 	sh.Checkpoints.mu.last = time.Now()
-	if !o.system {
-		n.divide(append(n.Local()[:len(n.Local()):len(n.Local())], sh)) // what is replayed needs room
+	if !o.isMeta {
+		n.divideMemory(append(n.Local()[:len(n.Local()):len(n.Local())], sh)) // the replay needs a memory budget
 	}
-	last, err := sh.part.LastIndex()
+	last, err := sh.raftLog.LastIndex()
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("last index of the log of shard %d: %w", sh.ID, err), sh.Engine.Close())
 	}
 	sh.serving.Go(func() { logSlowEntries(sh.Ctx, n.log, uint32(sh.ID), sh.Engine.Running) }) // before the replay begins
 	timeouts, opening := raftfsm.Timeouts{Heartbeat: testHeartbeat()}, n.Random()
-	if o.system {
-		timeouts.Commit = metaCommit
+	if o.isMeta {
+		timeouts.Commit = metaCommitTimeout
 	}
 	sh.Group, err = raftfsm.Open(raftfsm.Options{
 		ID: o.Self, Group: o.ID, Opening: opening,
 		Bootstrap:    o.Bootstrap,
 		TakeOver:     o.takeOver,
 		Engine:       raftfsm.ForEngine(sh.Engine, n.Member.ID.Cluster, o.ID),
-		Log:          sh.part,
+		Log:          sh.raftLog,
 		Stable:       stallingStable{n.stable.Group(o.ID), &n.DiskStall},
 		Transport:    o.Transport,
 		DialSnapshot: o.snapshots,
 		MaxEntry:     MostEntry,
-		MaxInFlight:  min(1000, max(120, 4*n.Threads+100)), // what all loops may have, and jobs that propose by themselves
+		MaxInFlight:  min(1000, max(120, 4*n.Threads+100)), // enough for all event loops plus background jobs
 		RetainLimits: n.retainLimits,
 		Sync:         n.AOF.Sync,
 		DiskFull:     n.reserve.full.Load,
@@ -180,7 +182,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 		NodeClock:    &n.clock,
 		Uptime:       n.uptime,
 		Random:       n.Random,
-		Level:        n.level,
+		Level:        n.featureLevel,
 		Fatal:        n.Fatal,
 		OnLanded:     sh.wakeSessions,
 		OnApplied:    sh.Waiters.Serve,
@@ -190,7 +192,9 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 	if err != nil {
 		return nil, errors.Join(err, sh.Engine.Close())
 	}
-	if !o.system && sh.Group.IsSoleVoter() { // others serve meanwhile where there are any, and a replica may be read before it is up to date
+	// Only a sole voter defers the replay. Otherwise other nodes serve in the meantime, and a replica may be read
+	// before it is up to date.
+	if !o.isMeta && sh.Group.IsSoleVoter() {
 		sh.Engine.PutOff(last, opening)
 	}
 	sh.Watches = waiting.NewWatches(sh.Ctx, keys, sh.Group)
@@ -198,26 +202,26 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 	if sh.incoming = o.incoming; sh.incoming != nil {
 		sh.serving.Go(func() { sh.Group.ServeSnapshots(sh.incoming) })
 	}
-	if o.system {
+	if o.isMeta {
 		return sh, nil
 	}
-	sh.warmup.loading.Store(true) // keepMemory begins it
-	sh.openArchive()              // before the first checkpoint, which would cut the log
-	n.events.begin(sh)
-	n.list(func(list []*Shard) []*Shard { return append(list, sh) })
+	sh.warmup.loading.Store(true) // manageMemory starts the warm-up
+	sh.openArchive()              // before the first checkpoint, which would truncate the log
+	n.events.addShard(sh)
+	n.updateShards(func(list []*Shard) []*Shard { return append(list, sh) })
 	return sh, nil
 }
 
-// logScript logs a message of redis.log.
+// logScript logs a message that a script passed to redis.log.
 func (n *Node) logScript(level int, message string) {
 	n.log.Log(context.Background(), scriptLevels[min(level, len(scriptLevels)-1)], "a script says", "message", message)
 }
 
-// scriptLevels are the levels of redis.log, from 0 on.
+// scriptLevels maps the levels of redis.log to slog levels.
 var scriptLevels = [...]slog.Level{slog.LevelDebug, slog.LevelDebug, slog.LevelInfo, slog.LevelWarn}
 
-// testHeartbeat is Raft's heartbeat time-out in servers that tests start, such as 5s. A machine that runs many tests may not run a server
-// for longer than the default, which costs a healthy leader its place. 0 is the default, for all other servers.
+// testHeartbeat returns the Raft heartbeat timeout from LARDER_TEST_HEARTBEAT, or 0 for the default. Tests raise it
+// because an overloaded machine can starve a healthy leader for longer than the default.
 func testHeartbeat() time.Duration {
 	timeout, err := time.ParseDuration(os.Getenv("LARDER_TEST_HEARTBEAT"))
 	if err != nil || timeout < 0 {
@@ -226,8 +230,9 @@ func testHeartbeat() time.Duration {
 	return timeout
 }
 
-// settle applies the entries that the start has postponed. A client that needs a slot meanwhile applies that part itself.
-func (sh *Shard) settle(ctx context.Context) {
+// applyBacklog applies the entries whose replay was deferred at startup. A client that needs a slot sooner applies that
+// slot's entries itself.
+func (sh *Shard) applyBacklog(ctx context.Context) {
 	begun := time.Now()
 	for more := true; more && ctx.Err() == nil; {
 		var err error
@@ -236,19 +241,21 @@ func (sh *Shard) settle(ctx context.Context) {
 			return
 		}
 	}
-	sh.Node.freeMemory() // what the log has taken up
+	sh.Node.freeMemory() // the memory that the backlog occupied
 	sh.Node.log.Info("all of the log is applied", "shard", sh.ID, "keys", sh.keyCount(), "took", time.Since(begun).Round(time.Millisecond))
 }
 
-// addressSpace is how much of it a shard's front may take: all fronts of the process together stay below what there is.
+// addressSpace returns how many bytes of virtual address space a shard's front may reserve, so that all fronts of the
+// process fit.
 func (n *Node) addressSpace(o ShardOptions) int64 {
-	if o.system || n.options.OneOfMany {
+	if o.isMeta || n.options.OneOfMany {
 		return 1 << 34
 	}
-	return max((1<<45)/int64(max(o.shards, 32)), 1<<36)
+	return max((1<<45)/int64(max(o.shardCount, 32)), 1<<36)
 }
 
-// WaitReady waits until the shard can be read and written here.
+// WaitReady waits until this replica can serve reads and writes. It then enables compactions, or defers that until the
+// backlog is applied.
 func (sh *Shard) WaitReady(ctx context.Context) error {
 	begun := time.Now()
 	checkpoint, _, _, _, _ := sh.Engine.Durable()
@@ -258,18 +265,19 @@ func (sh *Shard) WaitReady(ctx context.Context) error {
 	sh.Node.log.Info("the data is recovered", "shard", sh.ID, "checkpoint_index", checkpoint, "entries_replayed", sh.Engine.AppliedIndex()-checkpoint,
 		"took", time.Since(begun).Round(time.Millisecond))
 	if sh.Engine.Behind() {
-		sh.compactsLater.Store(true) // keepMemory goes on
+		sh.compactionsHeld.Store(true) // manageMemory applies the backlog
 	} else {
 		sh.Engine.Store().AllowCompactions()
 	}
 	return nil
 }
 
-// CloseShard closes a shard, which answers what is in flight. No command is sent to it any more.
+// CloseShard removes a shard from the routing, waits for its users, and closes it. Proposals in flight are completed or
+// failed.
 func (n *Node) CloseShard(ctx context.Context, sh *Shard) error {
 	n.Opening.Lock()
 	defer n.Opening.Unlock()
-	n.list(func(list []*Shard) []*Shard {
+	n.updateShards(func(list []*Shard) []*Shard {
 		for i, other := range list {
 			if other == sh {
 				return append(list[:i], list[i+1:]...)
@@ -278,40 +286,41 @@ func (n *Node) CloseShard(ctx context.Context, sh *Shard) error {
 		return list
 	})
 	n.unroute(sh)
-	n.events.end(sh)
+	n.events.removeShard(sh)
 	sh.stop()
 	n.Serving().Forget(sh)
 	sh.uses.Lock()
-	sh.uses.over = true
+	sh.uses.closed = true
 	sh.uses.Unlock()
 	if sh.incoming != nil {
-		_ = sh.incoming.Close() // it only ends a wait
+		_ = sh.incoming.Close() // only unblocks Accept
 	}
 	err := sh.Group.Close(ctx)
 	sh.serving.Wait()
 	err = errors.Join(err, sh.Engine.Close())
-	n.divide(n.Local())
+	n.divideMemory(n.Local())
 	return err
 }
 
-// Use keeps the shard open until unuse. It returns false if it is about to close.
+// Use keeps the shard open until Unuse is called. It returns false if the shard is closing.
 func (sh *Shard) Use() bool {
 	if !sh.uses.TryRLock() {
 		return false
 	}
-	if sh.uses.over {
+	if sh.uses.closed {
 		sh.uses.RUnlock()
 		return false
 	}
 	return true
 }
 
-// wakeSessions has transactions that wait looked at again.
+// wakeSessions makes the event loops retry the transactions that wait on this shard.
 func (sh *Shard) wakeSessions() { sh.Node.Serving().Wake(sh) }
 
+// Unuse ends a successful Use.
 func (sh *Shard) Unuse() { sh.uses.RUnlock() }
 
-// jobKind is what the background does for a shard, at most one job of a kind at a time.
+// jobKind identifies a type of background job. A shard runs at most one job of each kind at a time.
 type jobKind int
 
 const (
@@ -321,20 +330,20 @@ const (
 	JobEvict
 	JobLoad
 	jobLock
-	jobSettle
+	jobBacklog
 	jobHot
 	jobWarm
 	jobFollow
 	jobKinds
 )
 
-// start runs a job of the background for the shard, unless one of its kind runs. Its context ends before the shard
-// closes, which waits for it.
-func (sh *Shard) start(kind jobKind, job func(ctx context.Context)) {
+// startJob runs job on a new goroutine, unless the shard is already running a job of that kind. Closing the shard
+// cancels the job's context and waits for the job.
+func (sh *Shard) startJob(kind jobKind, job func(ctx context.Context)) {
 	if !sh.jobs[kind].CompareAndSwap(false, true) {
 		return
 	}
-	sh.Node.joined.Go(func() {
+	sh.Node.background.Go(func() {
 		defer sh.jobs[kind].Store(false)
 		if sh.Use() {
 			defer sh.Unuse()
@@ -343,10 +352,10 @@ func (sh *Shard) start(kind jobKind, job func(ctx context.Context)) {
 	})
 }
 
-// Runs says whether a job of the kind runs.
+// Runs reports whether a job of the given kind is running.
 func (sh *Shard) Runs(kind jobKind) bool { return sh.jobs[kind].Load() }
 
-// keyCount is how many keys there are in all databases.
+// keyCount returns the number of keys in all databases.
 func (sh *Shard) keyCount() (total int64) {
 	for _, keys := range sh.Engine.Keys().Stats().Keys {
 		total += keys
@@ -354,17 +363,18 @@ func (sh *Shard) keyCount() (total int64) {
 	return total
 }
 
-// HoldWrites says that batches should not be proposed now: memory is so short that writers have to wait until a
-// checkpoint makes entries droppable, or evictions have made room. Or checkpoints are far behind (brake.go).
+// HoldWrites reports whether batches must be held back instead of proposed: a checkpoint or evictions have to free
+// memory or disk space first, or checkpoints lag (checkpoint_throttle.go). The node calls Sessions.Room when they may
+// be retried.
 func (sh *Shard) HoldWrites() bool {
 	if sh.heldForMemory.Load() {
 		sh.Node.loopsHeld.Store(true)
 		return true
 	}
-	return sh.isBraked() || sh.holdsForRoom() || sh.holdsForDisk()
+	return sh.isThrottled() || sh.holdsForMemory() || sh.holdsForDisk()
 }
 
-// Refuse says why a write cannot be taken now, or "".
+// Refuse returns the error reply for a write command that cannot be accepted now, or "".
 func (sh *Shard) Refuse(row *command.Command) string {
 	if row.Flags&command.DenyOOM != 0 && sh.outOfMemory() {
 		return command.OutOfMemory
@@ -372,34 +382,35 @@ func (sh *Shard) Refuse(row *command.Command) string {
 	if row.Flags&command.DenyOOM != 0 && sh.outOfDisk() {
 		return command.OutOfDisk
 	}
-	if sh.savesNothing() || sh.Node.reserve.full.Load() && (row.Flags&command.DenyOOM != 0 || sh.Node.config.Load().StopWritesOnBgsaveError) {
+	if sh.stopsWritesForCheckpointError() || sh.Node.reserve.full.Load() && (row.Flags&command.DenyOOM != 0 || sh.Node.config.Load().StopWritesOnBgsaveError) {
 		return command.Misconf
 	}
-	if row.Flags&command.Write != 0 && !sh.Node.allKnow(row) {
+	if row.Flags&command.Write != 0 && !sh.Node.allNodesSupport(row) {
 		return "ERR not all nodes of the cluster know " + row.Name + " yet: upgrade them to this release first"
 	}
 	return ""
 }
 
-func (sh *Shard) savesNothing() bool {
+// stopsWritesForCheckpointError reports whether checkpoints are failing and stop-writes-on-bgsave-error is on.
+func (sh *Shard) stopsWritesForCheckpointError() bool {
 	return sh.Checkpoints.Failing.Load() && sh.Node.config.Load().StopWritesOnBgsaveError
 }
 
-// ScriptOptions are what a script has to be told of the shard.
+// ScriptOptions returns the flags that tell a script which writes the shard currently refuses.
 func (sh *Shard) ScriptOptions() (o command.ScriptOptions) {
 	if sh.outOfMemory() {
 		o |= command.NoRoom
 	} else if sh.outOfDisk() {
 		o |= command.NoRoom | command.NoDisk
 	}
-	if sh.savesNothing() || sh.Node.reserve.full.Load() {
+	if sh.stopsWritesForCheckpointError() || sh.Node.reserve.full.Load() {
 		o |= command.NoSaving
 	}
 	return o
 }
 
-// reload drops the front and rebuilds it from store and log. It waits for checkpoints and long reads under way. An
-// error means that the state is gone.
+// reload drops the front and rebuilds it from the store and the log. It waits for checkpoints and long reads in
+// progress. After an error the shard's state is unusable.
 func (sh *Shard) reload() error {
 	for {
 		err := sh.Engine.Reload(sh.replay)
@@ -411,10 +422,11 @@ func (sh *Shard) reload() error {
 	}
 }
 
+// replay calls apply for each command entry in the log with an index in (from, to].
 func (sh *Shard) replay(from, to uint64, apply func(index, term uint64, entry []byte) error) error {
 	var l raft.Log
 	for i := from + 1; i <= to; i++ {
-		if err := sh.part.GetLog(i, &l); err != nil {
+		if err := sh.raftLog.GetLog(i, &l); err != nil {
 			return err
 		}
 		if l.Type != raft.LogCommand {
@@ -427,11 +439,11 @@ func (sh *Shard) replay(from, to uint64, apply func(index, term uint64, entry []
 	return nil
 }
 
-// MostEntry bounds what a batch's entry takes; tests lower it.
+// MostEntry is the maximum size of a batch's log entry in bytes. Tests lower it.
 var MostEntry = raftfsm.MaxEntry
 
-// WaitProven waits until reads of the shard that arrived before may be answered. It returns false if they cannot be, since this
-// node does not lead the shard. It must not be called on a loop.
+// WaitProven waits for a leadership confirmation, after which reads that arrived before the call may be answered. It
+// returns false if this node does not lead the shard. It must not be called on an event loop.
 func (sh *Shard) WaitProven() bool {
 	if sh.Group.ServesAlone() {
 		return true
@@ -441,15 +453,16 @@ func (sh *Shard) WaitProven() bool {
 	return <-done == nil
 }
 
-// LockIsFree says whether the key space's lock can be had at once. If not, a job waits for it: others may hold it in turn at each
-// look, and then it moves all the same (lockHad).
+// LockIsFree reports whether the keyspace lock can be acquired immediately, for the watchdog. If not, it starts a job
+// that waits for the lock and increments LockHad. That shows progress even if the lock happens to be held at every
+// check.
 func (sh *Shard) LockIsFree() bool {
 	keys := sh.Engine.Keys()
 	if keys.TryRLock() {
 		keys.RUnlock()
 		return true
 	}
-	sh.start(jobLock, func(context.Context) {
+	sh.startJob(jobLock, func(context.Context) {
 		keys.RLock()
 		sh.LockHad.Add(1)
 		keys.RUnlock()

@@ -8,7 +8,7 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 )
 
-// ShardFigures is what INFO shows of a shard.
+// ShardFigures holds a shard's metrics for INFO.
 type ShardFigures struct {
 	ID      uint32
 	Raft    raftfsm.Stats
@@ -20,9 +20,11 @@ type ShardFigures struct {
 	ColdReads keyspace.ColdReadStats
 }
 
-// replayCost is how long a restart would apply commands again, without and with the cold data that they touch.
+// replayCost is the estimated replay time after a restart: of the commands alone, and including the cold reads that
+// they cause.
 type replayCost struct{ Commands, All time.Duration }
 
+// ShardFigures returns the metrics of all open shards except the meta group.
 func (n *Node) ShardFigures() (list []ShardFigures) {
 	n.Each(func(sh *Shard) {
 		f := ShardFigures{ID: sh.ID, Raft: sh.Group.Stats(), Store: sh.Engine.Store().Metrics(), Keys: sh.keyCount(), Budget: sh.Engine.Keys().Stats().Budget}
@@ -33,7 +35,8 @@ func (n *Node) ShardFigures() (list []ShardFigures) {
 	return list
 }
 
-// SumStats sums up the groups: indexes and counts added, the greatest term, and the first group's state.
+// SumStats aggregates the shards' Raft statistics. It sums indexes and counts, and takes the highest term and the first
+// shard's state.
 func SumStats(list []ShardFigures) (sum raftfsm.Stats) {
 	for i := range list {
 		r := &list[i].Raft
@@ -51,7 +54,7 @@ func SumStats(list []ShardFigures) (sum raftfsm.Stats) {
 	return sum
 }
 
-// SumStores sums up the stores, and what a restart would cost; of sublevels the most counts.
+// SumStores sums the shards' store metrics and replay costs. For sublevels it takes the maximum.
 func SumStores(list []ShardFigures) (sum store.Metrics, restart replayCost) {
 	for i := range list {
 		m := &list[i].Store
@@ -72,7 +75,8 @@ func SumStores(list []ShardFigures) (sum store.Metrics, restart replayCost) {
 	return sum, restart
 }
 
-// meanDeadline is the average of two averages, of which 0 is unknown, by how many keys they stand for.
+// meanDeadline returns the weighted mean of the average deadlines a and b, which cover ofA and ofB keys. An average of
+// 0 is unknown and ignored.
 func meanDeadline(a, ofA, b, ofB int64) int64 {
 	switch {
 	case b == 0 || ofB == 0:
@@ -83,7 +87,7 @@ func meanDeadline(a, ofA, b, ofB int64) int64 {
 	return a + int64(float64(b-a)*float64(ofB)/float64(ofA+ofB))
 }
 
-// addStats adds up the figures of two key spaces.
+// addStats returns the combined statistics of two keyspaces.
 func addStats(a, b keyspace.Stats) keyspace.Stats {
 	a.Entries += b.Entries
 	a.DirtyKeys += b.DirtyKeys

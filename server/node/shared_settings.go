@@ -11,19 +11,21 @@ import (
 	"github.com/larder-db/larder/server/config"
 )
 
-// Some directives have no use unless all nodes have the same: with other events at the next leader, a failover would silence a program
-// that has asked for them once, at its start. Without import-mode, that leader would remove keys which are still to be written. So CONFIG
-// SET of one of these holds on all nodes that are up, and on those that start later while one is. A start of all nodes goes by their files
-// again, as it does in Redis.
+// Some directives are only useful if all nodes agree on them. If a new leader had a different notify-keyspace-events, a
+// failover would silence an application that set it once at its own startup. Without import-mode, the new leader would
+// delete keys that an importer has yet to write to. CONFIG SET of these directives therefore applies to all running
+// nodes, and to nodes that start while one of those is still running. After a restart of the whole cluster the
+// configuration files apply again, as in Redis.
 //
-// The newest value wins. It spreads through the leader of the meta group, which every node calls each second (hearing.go).
+// The newest value wins. Values spread through the meta group's leader, which every node pings once a second
+// (member_liveness.go).
 
-// alikeNames are these directives.
-var alikeNames = []string{"import-mode", "notify-keyspace-events"}
+// sharedDirectives are the directives whose values spread to all nodes.
+var sharedDirectives = []string{"import-mode", "notify-keyspace-events"}
 
 // sharedSettings are the latest values that CONFIG SET has set on any node. All nodes adopt them.
 type sharedSettings struct {
-	spread    chan struct{} // has something when other nodes are to be notified at once
+	changed   chan struct{} // signalled when other nodes should be notified immediately
 	receiving bool          // the value that is being set came from another node; guarded by Config.Alone
 	mu        struct {
 		lock.Leaf
@@ -31,10 +33,10 @@ type sharedSettings struct {
 	}
 }
 
-// watchSettings records each CONFIG SET on this node.
+// watchSettings registers hooks that record each local CONFIG SET of a shared directive.
 func (m *Member) watchSettings() {
-	m.sharedSettings.spread = make(chan struct{}, 1)
-	for _, name := range alikeNames {
+	m.sharedSettings.changed = make(chan struct{}, 1)
+	for _, name := range sharedDirectives {
 		m.node.config.OnSet(func(v *config.Values) {
 			if !m.sharedSettings.receiving {
 				m.sharedSettings.set(name, v.Text(name), time.Now().UnixMilli())
@@ -43,18 +45,19 @@ func (m *Member) watchSettings() {
 	}
 }
 
-// set notes a value that a client has set, be it the one from before: another may be on its way from another node.
+// set records a value that a client has set at the Unix time now, in milliseconds. An unchanged value also gets a new
+// timestamp, so that it overrides a different value still in transit from another node.
 func (a *sharedSettings) set(name, value string, now int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.noteLocked(cluster.Setting{Name: name, Value: value, At: max(now, a.mu.settings[name].At+1)})
+	a.storeLocked(cluster.Setting{Name: name, Value: value, At: max(now, a.mu.settings[name].At+1)})
 	select {
-	case a.spread <- struct{}{}:
+	case a.changed <- struct{}{}:
 	default:
 	}
 }
 
-func (a *sharedSettings) noteLocked(s cluster.Setting) {
+func (a *sharedSettings) storeLocked(s cluster.Setting) {
 	if a.mu.settings == nil {
 		a.mu.settings = map[string]cluster.Setting{}
 	}
@@ -68,10 +71,11 @@ func (a *sharedSettings) list() []cluster.Setting {
 	return slices.Collect(maps.Values(a.mu.settings))
 }
 
-// mergeSettings takes over settings of another node that are newer than this node's, and returns all that this node has then.
-func (m *Member) mergeSettings(told []cluster.Setting) []cluster.Setting {
-	for _, s := range told {
-		if m.sharedSettings.isNewer(s) { // a slow change delays the caller only if there is something to change
+// mergeSettings adopts those settings of another node that are newer than this node's, and returns all of this node's
+// settings.
+func (m *Member) mergeSettings(received []cluster.Setting) []cluster.Setting {
+	for _, s := range received {
+		if m.sharedSettings.isNewer(s) { // avoid waiting for a slow CONFIG SET unless there is a change
 			m.adoptSetting(s)
 		}
 	}
@@ -92,7 +96,7 @@ func (m *Member) adoptSetting(s cluster.Setting) {
 	})
 }
 
-// isNewer returns whether a setting is newer than the stored one.
+// isNewer reports whether s is a shared directive and newer than the stored value. Ties go to the greater value.
 func (a *sharedSettings) isNewer(s cluster.Setting) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -101,17 +105,17 @@ func (a *sharedSettings) isNewer(s cluster.Setting) bool {
 
 func (a *sharedSettings) isNewerLocked(s cluster.Setting) bool {
 	before := a.mu.settings[s.Name]
-	return slices.Contains(alikeNames, s.Name) && (s.At > before.At || s.At == before.At && s.Value > before.Value)
+	return slices.Contains(sharedDirectives, s.Name) && (s.At > before.At || s.At == before.At && s.Value > before.Value)
 }
 
-// storeNewer stores a setting if it is newer, and returns whether it was.
+// storeNewer stores a setting if it is newer, and reports whether it was.
 func (a *sharedSettings) storeNewer(s cluster.Setting) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if !a.isNewerLocked(s) {
 		return false
 	}
-	a.noteLocked(s)
+	a.storeLocked(s)
 	return true
 }
 

@@ -9,14 +9,15 @@ import (
 )
 
 const (
-	// slowEntryTime is how long an entry may be applied before it is logged.
+	// slowEntryTime is how long applying an entry may take before a warning is logged.
 	slowEntryTime = time.Second
 	// slowEntryPollInterval is how often a shard checks which entry is being applied.
 	slowEntryPollInterval = 500 * time.Millisecond
 )
 
-// logSlowEntries logs each entry that has been applied for slowEntryTime, while it still runs, and again whenever that time has doubled. If the
-// process is killed in such an entry, the log names the command. running is engine.Engine.Running.
+// logSlowEntries logs a warning when an entry has been running for slowEntryTime, and again whenever that time has
+// doubled. If the process is killed during such an entry, the log thus names the command. running is
+// engine.Engine.Running.
 func logSlowEntries(ctx context.Context, log *slog.Logger, shard uint32, running func(known uint64) (engine.RunningEntry, bool)) {
 	var sequence uint64
 	var firstSeen time.Time

@@ -17,63 +17,69 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// A standby cluster follows another one, its source, by the log that the source keeps at its backup-to. The regions have only that place in common.
-// Each shard stores how far it has come (keyspace.Followed), so its state says whether it follows, whatever the configuration says:
+// A standby cluster follows another cluster, its source, by reading the log that the source archives at its backup-to.
+// The two clusters share nothing but that location. Each shard stores its position in the source's log
+// (keyspace.Followed), so its state, not the configuration, determines whether it follows.
 //
-//	search     each node finds the newest complete mark (backup/standby.go) that is at least follow-delay old, and up to which the logs
-//	           of the shards that it leads are stored (standby_search.go)
-//	decide     the leader of the meta group puts a mark that all shards can reach into the document (standby_shards.go),
-//	           after the mark's users (standby_users.go)
-//	advance    the leader of each shard takes the entries up to that mark through its own log (engine/follow.go)
-//	promote    the following ends on all shards at the same mark, and clients may write (standby_promote.go)
+//	search   each node finds the newest complete restore point (backup/standby.go) that is at least follow-delay old,
+//	         and up to which the logs of the shards that it leads are archived (standby_search.go)
+//	decide   the meta group's leader picks a restore point that all shards can reach, applies its users
+//	         (standby_users.go), and records it in the cluster metadata (standby_shards.go)
+//	advance  each shard's leader proposes the source's entries up to that restore point (engine/follow.go)
+//	promote  all shards stop following at the same restore point, and accept writes (standby_promote.go)
 //
-// Until then clients only read, and keys neither expire nor are evicted here: the source's log deletes them.
+// Until the promotion, clients can only read. The standby neither expires nor evicts keys; the source's log deletes
+// them.
 
 const (
-	followLook    = time.Second
-	followPause   = 30 * time.Second // after a failure, at most
-	followPart    = 4 << 20          // bytes of the source's entries that are logged together
-	followEntries = 10_000
-	followAtOnce  = 4 // shards
-	followRoom    = 10 * time.Millisecond
-	followAnswer  = 5 * time.Minute // for the place to answer, and for the entries of a round to be applied
-	followSilence = 5 * time.Minute // without a new mark, until that is an error
+	standbyPollInterval = time.Second
+	standbyMaxBackoff   = 30 * time.Second
+	standbyBatchBytes   = 4 << 20 // bytes of source entries per local log entry
+	// source entries per local log entry
+	standbyBatchEntries = 10_000
+	standbyConcurrency  = 4 // shards that advance concurrently
+	// between checks whether held writes may continue
+	standbyHeldPollInterval = 10 * time.Millisecond
+	standbyRoundTimeout     = 5 * time.Minute // covers downloading and applying the entries of a round
+	standbySourceTimeout    = 5 * time.Minute // time without a new restore point until an error is reported
 )
 
-// standby is a node's state in a standby cluster.
+// standby is a node's state in a standby cluster. The node works in rounds; see advanceAndSearch. A promotion starts
+// with a hold, which makes every node search once more and then keep its position.
 type standby struct {
-	steps    sync.WaitGroup
+	rounds sync.WaitGroup
+	// a round is running
 	busy     atomic.Bool
-	wake     chan struct{} // for followSource: the document has another mark, or a promotion begins
-	progress chan struct{} // for followShards: a shard here has something new to report
+	wake     chan struct{} // wakes followSource: the metadata has a new restore point, or a promotion begins
+	progress chan struct{} // wakes coordinateStandby: a local shard has progress to report
 
-	applying atomic.Bool            // entries that no mark bounds (standby_direct.go)
-	ending   atomic.Bool            // endFollowing runs
-	reading  atomic.Bool            // fetchMark waits for the place
-	failed   atomic.Pointer[string] // nil: the last round has worked
-	stalled  atomic.Bool            // that failure is errNoComplete, which needs no pause
-	place    atomic.Pointer[followedPlace]
-	direct   atomic.Pointer[backup.Mark] // the shard's position, and the last moment at which a directly followed node had nothing later
+	applying       atomic.Bool            // entries from a directly followed node are being applied (standby_direct.go)
+	ending         atomic.Bool            // endFollowing is running
+	fetching       atomic.Bool            // fetchRestorePoint is running
+	lastFailure    atomic.Pointer[string] // error of the last round; nil if it succeeded
+	stalled        atomic.Bool            // that error is errNoRestorePoints, which needs no backoff
+	location       atomic.Pointer[sourceLocation]
+	directCaughtUp atomic.Pointer[backup.Mark] // the last time at which a directly followed node had nothing after this position
 
-	overdueRequests atomic.Int32  // standby_requests.go
-	appliedBatches  atomic.Uint64 // of the source's entries
+	overdueRequests atomic.Int32  // see standby_requests.go
+	appliedBatches  atomic.Uint64 // number of batches of source entries applied
 
 	mu struct {
 		lock.Leaf
-		holds      uint64            // counts promotions
-		heldUntil  time.Duration     // the uptime at which the last one lapses
-		holdFailed bool              // its last round has failed
-		checked    map[uint32]uint64 // by shard: the last hold in which a search has succeeded
+		holds      uint64            // number of the latest hold
+		heldUntil  time.Duration     // uptime at which that hold expires
+		holdFailed bool              // its last round failed
+		checked    map[uint32]uint64 // by shard: the last hold during which a search succeeded
 
 		nextMarks    map[uint32]int64 // cluster.StandbyShard.Next by shard
 		unreachable  string           // cluster.StandbyShard.Unreachable
 		usersProblem string           // cluster.StandbyShard.UsersError
-		stalledSince time.Duration    // the uptime since which there are marks, but none in reach; 0 otherwise
+		stalledSince time.Duration    // uptime since which restore points exist but none is reachable; otherwise 0
 	}
 }
 
-// hold returns the number of the promotion in progress, or 0.
-func (s *standby) hold(now time.Duration) uint64 {
+// activeHold returns the number of the promotion hold that is active at the uptime now, or 0 if there is none.
+func (s *standby) activeHold(now time.Duration) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if now >= s.mu.heldUntil {
@@ -82,8 +88,8 @@ func (s *standby) hold(now time.Duration) uint64 {
 	return s.mu.holds
 }
 
-// markChecked records that a search for these shards has succeeded during a hold.
-func (s *standby) markChecked(shards map[uint32]backup.Position, hold uint64) {
+// recordChecked records that a search for these shards has succeeded during a hold.
+func (s *standby) recordChecked(shards map[uint32]backup.Position, hold uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.checked = map[uint32]uint64{}
@@ -104,18 +110,18 @@ func (s *standby) isChecked(shards map[uint32]backup.Position, hold uint64) bool
 	return hold != 0
 }
 
-// lastError is standby_last_error.
+// lastError returns the value of INFO's standby_last_error.
 func (s *standby) lastError() string {
-	if text := s.failed.Load(); text != nil && s.overdueRequests.Load() == 0 {
+	if text := s.lastFailure.Load(); text != nil && s.overdueRequests.Load() == 0 {
 		return *text
 	}
 	if s.overdueRequests.Load() > 0 {
-		return errPlaceSilent.Error()
+		return errSourceUnresponsive.Error()
 	}
 	return ""
 }
 
-// notify wakes the goroutine that waits for a channel with room for one.
+// notify signals a wake-up channel of capacity 1 without blocking.
 func notify(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
@@ -123,173 +129,177 @@ func notify(c chan<- struct{}) {
 	}
 }
 
-type followedPlace struct {
+// sourceLocation is the source's opened backup location, with the follow-from value that it was opened for.
+type sourceLocation struct {
 	*backup.Follower
 	from string
 }
 
-// placeCluster is the end of follow-from and restore-from where a place has backups of several clusters.
-var placeCluster = regexp.MustCompile(`#([0-9a-f]{1,40})$`)
+// clusterSuffix matches the suffix of follow-from and restore-from that selects one of several clusters at a backup
+// location.
+var clusterSuffix = regexp.MustCompile(`#([0-9a-f]{1,40})$`)
 
-// PlaceOf splits what follow-from or restore-from names into the place and the beginning of a cluster's ID.
+// PlaceOf splits a follow-from or restore-from value into the backup location and an optional cluster ID prefix.
 func PlaceOf(text string) (place, clusterID string) {
-	if m := placeCluster.FindStringSubmatch(text); m != nil {
+	if m := clusterSuffix.FindStringSubmatch(text); m != nil {
 		return strings.TrimSuffix(text, m[0]), m[1]
 	}
 	return text, ""
 }
 
-// source is the ID of the cluster that this one follows; "": none.
-func (n *Node) source() string {
+// sourceClusterID returns the ID of the cluster that this one follows, or "" if it is not a standby.
+func (n *Node) sourceClusterID() string {
 	if v := n.Member.View(); v != nil {
 		return v.Document.Source
 	}
 	return ""
 }
 
-// followSource begins one round after the other, until ctx ends.
+// followSource runs standby rounds one at a time, with backoff after failures, until ctx ends. After a promotion it
+// makes the local shards stop following.
 func (n *Node) followSource(ctx context.Context) {
 	s := &n.standby
 	fails, next := 0, time.Time{}
 	endRound, roundHold := context.CancelFunc(func() {}), uint64(0)
-	for range Every(ctx, followLook, s.wake) {
-		source := n.source()
-		if source != "" && n.promoted() != nil {
-			endRound() // the source may be lost, and the round hang
+	for range Every(ctx, standbyPollInterval, s.wake) {
+		source := n.sourceClusterID()
+		if source != "" && n.promotion() != nil {
+			endRound() // the source may be gone and the round hung
 			if s.ending.CompareAndSwap(false, true) {
-				s.steps.Go(func() {
+				s.rounds.Go(func() {
 					defer s.ending.Store(false)
-					n.endFollowing(Shortly(ctx, followLook*10))
+					n.endFollowing(Shortly(ctx, standbyPollInterval*10))
 				})
 			}
 			continue
 		}
-		hold := s.hold(n.uptime())
+		hold := s.activeHold(n.uptime())
 		if hold != 0 && hold != roundHold {
-			endRound() // it began before the promotion, and may hang
+			endRound() // the round started before the hold, and may be hung
 		}
 		if source == "" || time.Now().Before(next) && hold == 0 || !s.busy.CompareAndSwap(false, true) {
 			continue
 		}
-		if s.failed.Load() == nil || s.stalled.Load() {
+		if s.lastFailure.Load() == nil || s.stalled.Load() {
 			fails = 0
 		} else if fails++; fails > 1 {
-			next = time.Now().Add(min(followLook<<min(fails, 10), followPause))
+			next = time.Now().Add(min(standbyPollInterval<<min(fails, 10), standbyMaxBackoff))
 		}
-		round, cancel := context.WithTimeout(ctx, followAnswer)
+		round, cancel := context.WithTimeout(ctx, standbyRoundTimeout)
 		endRound, roundHold = cancel, hold
-		s.steps.Go(func() {
+		s.rounds.Go(func() {
 			defer s.busy.Store(false)
 			defer cancel()
-			n.runRound(round, source, hold)
+			n.runStandbyRound(round, source, hold)
 		})
 	}
 	ended := make(chan struct{})
 	go func() {
-		s.steps.Wait()
+		s.rounds.Wait()
 		close(ended)
 	}()
 	select {
 	case <-ended:
-	case <-time.After(archiveEnd): // a file system that is away cannot be called back
+	case <-time.After(remoteStopTimeout): // I/O on an unreachable file system cannot be cancelled
 		n.log.Warn("follow-from does not answer: the node stops without")
 	}
 }
 
-// runRound runs a round, and records its result.
-func (n *Node) runRound(ctx context.Context, source string, hold uint64) {
+// runStandbyRound runs one round and records its result.
+func (n *Node) runStandbyRound(ctx context.Context, source string, hold uint64) {
 	s := &n.standby
 	batches := s.appliedBatches.Load()
-	err := n.followRound(ctx, source, hold)
-	if errors.Is(err, errHeld) || errors.Is(ctx.Err(), context.Canceled) || ctx.Err() != nil && err == nil {
+	err := n.advanceAndSearch(ctx, source, hold)
+	if errors.Is(err, errPromotionHold) || errors.Is(ctx.Err(), context.Canceled) || ctx.Err() != nil && err == nil {
 		return
 	}
 	if ctx.Err() != nil && s.appliedBatches.Load() != batches {
 		err = nil // a long backlog takes several rounds
 	}
-	n.noteFollowed(source, err)
+	n.recordFollowResult(source, err)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if hold == s.mu.holds {
-		s.mu.holdFailed = err != nil && !errors.Is(err, errNoComplete) && !errors.Is(err, errLogLate)
+		s.mu.holdFailed = err != nil && !errors.Is(err, errNoRestorePoints) && !errors.Is(err, errLogLate)
 	}
 }
 
-// noteFollowed notes and logs how a round has ended.
-func (n *Node) noteFollowed(source string, err error) {
+// recordFollowResult stores the result of a round, and logs it if it differs from the previous one.
+func (n *Node) recordFollowResult(source string, err error) {
 	s := &n.standby
-	before := s.failed.Load()
-	s.stalled.Store(errors.Is(err, errNoComplete))
+	before := s.lastFailure.Load()
+	s.stalled.Store(errors.Is(err, errNoRestorePoints))
 	if err == nil {
-		if s.failed.Store(nil); before != nil {
+		if s.lastFailure.Store(nil); before != nil {
 			n.log.Info("the standby cluster follows its source again", "source", source)
 		}
 		return
 	}
 	text := oneLine(err.Error())
-	if s.failed.Store(&text); before == nil || *before != text {
+	if s.lastFailure.Store(&text); before == nil || *before != text {
 		n.log.Warn("the standby cluster does not follow its source: reads return an older state", "source", source, "error", err)
 	}
 }
 
-// Why a standby cluster cannot follow its source.
+// Reasons why a standby cluster cannot follow its source.
 var (
-	errFollowWhere  = errors.New("follow-from is not set: it names the backup-to of the source")
-	errNoComplete   = errors.New("the source stores no complete marks there")
-	errStandbyAnew  = errors.New("the standby cannot continue: it keeps its data and can be promoted; create a new standby beside it")
-	errPlaceSilent  = errors.New("follow-from does not answer")
-	errNotFollowing = errors.New("it was not applied")
+	errNoFollowFrom       = errors.New("follow-from is not set: it names the backup-to of the source")
+	errNoRestorePoints    = errors.New("the source stores no complete marks there")
+	errStandbyDiverged    = errors.New("the standby cannot continue: it keeps its data and can be promoted; create a new standby beside it")
+	errSourceUnresponsive = errors.New("follow-from does not answer")
+	errNotApplied         = errors.New("it was not applied")
 )
 
-// followRound brings the shards that this node leads to the document's mark, and searches for the next one. hold is the number of the promotion in
-// progress, or 0.
-func (n *Node) followRound(ctx context.Context, source string, hold uint64) error {
+// advanceAndSearch does the work of a round: it advances the shards that this node leads to the restore point in the
+// metadata, and searches for the next one. hold is the number of the active promotion hold, or 0.
+func (n *Node) advanceAndSearch(ctx context.Context, source string, hold uint64) error {
 	ctx = backup.WithRetries(ctx, &backup.Retries{Brief: true})
 	if api := DirectSource(n.config.Load().Backup.FollowFrom, n.options.Network); api != nil {
 		return n.followDirect(ctx, source, api, hold)
 	}
-	follower, err := n.openFollowed(ctx, source)
+	follower, err := n.openSourceLocation(ctx, source)
 	if err != nil {
 		return err
 	}
 	mark := n.Member.View().Document.Mark
 	if mark == nil {
-		return nil // the cluster was promoted just now
+		return nil // the cluster has just been promoted
 	}
-	if err := n.eachLed(func(sh *Shard) error { return n.advance(ctx, sh, follower, mark) }); err != nil {
+	if err := n.forEachLedShard(func(sh *Shard) error { return n.advanceShard(ctx, sh, follower, mark) }); err != nil {
 		return err
 	}
 	if n.standby.isChecked(n.ledPositions(), hold) {
 		return nil // a promotion must not chase a source that is still running
 	}
-	return n.searchMark(ctx, follower, mark, hold)
+	return n.searchRestorePoint(ctx, follower, mark, hold)
 }
 
-// eachLed calls do for the shards that this node leads, for some at a time.
-func (n *Node) eachLed(do func(sh *Shard) error) error {
+// forEachLedShard calls do for each shard that this node leads, up to standbyConcurrency at a time, and joins the
+// errors.
+func (n *Node) forEachLedShard(do func(sh *Shard) error) error {
 	local := n.Local()
-	faults, room := make([]error, len(local)), make(chan struct{}, followAtOnce)
+	errs, room := make([]error, len(local)), make(chan struct{}, standbyConcurrency)
 	var working sync.WaitGroup
 	for i, sh := range local {
 		if _, leads := sh.Group.Leadership(); leads {
 			room <- struct{}{}
 			working.Go(func() {
 				defer func() { <-room }()
-				faults[i] = do(sh)
+				errs[i] = do(sh)
 			})
 		}
 	}
 	working.Wait()
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }
 
-// openFollowed opens the place that follow-from names.
-func (n *Node) openFollowed(ctx context.Context, source string) (*backup.Follower, error) {
+// openSourceLocation returns a follower for the backup location that follow-from names, opening it if necessary.
+func (n *Node) openSourceLocation(ctx context.Context, source string) (*backup.Follower, error) {
 	from := n.config.Load().Backup.FollowFrom
 	if from == "" {
-		return nil, errFollowWhere
+		return nil, errNoFollowFrom
 	}
-	if p := n.standby.place.Load(); p != nil && p.from == from {
+	if p := n.standby.location.Load(); p != nil && p.from == from {
 		return p.Follower, nil
 	}
 	at, _ := PlaceOf(from)
@@ -308,19 +318,19 @@ func (n *Node) openFollowed(ctx context.Context, source string) (*backup.Followe
 		return nil, err
 	}
 	follower := &backup.Follower{Place: place, Cluster: source}
-	n.standby.place.Store(&followedPlace{follower, from})
+	n.standby.location.Store(&sourceLocation{follower, from})
 	return follower, nil
 }
 
-// advance brings a shard that this node leads to a mark.
-func (n *Node) advance(ctx context.Context, sh *Shard, follower *backup.Follower, mark *cluster.StandbyMark) error {
+// advanceShard applies the source's entries up to a restore point to a shard that this node leads.
+func (n *Node) advanceShard(ctx context.Context, sh *Shard, follower *backup.Follower, mark *cluster.StandbyMark) error {
 	to, known := mark.Shards[sh.ID]
 	if !known {
-		return nil // it has the state of the backup, or is removed soon
+		return nil // the shard is still at the backup's state, or is about to be removed
 	}
 	at := sh.Engine.Keys().Following()
 	if at == nil {
-		at = n.beginShard(ctx, sh)
+		at = n.startFollowing(ctx, sh)
 	}
 	if at == nil || to.Index <= at.Index {
 		return nil
@@ -346,8 +356,8 @@ func (n *Node) advance(ctx context.Context, sh *Shard, follower *backup.Follower
 		if e.Index == to.Index {
 			next.Moment, next.Beyond = mark.Time, false
 		}
-		if e.Index == to.Index || size >= followPart || len(part) >= followEntries {
-			if err := sh.follow(ctx, at, part, next); err != nil {
+		if e.Index == to.Index || size >= standbyBatchBytes || len(part) >= standbyBatchEntries {
+			if err := sh.applySourceEntries(ctx, at, part, next); err != nil {
 				return err
 			}
 			at, part, size = new(next), nil, 0
@@ -357,54 +367,57 @@ func (n *Node) advance(ctx context.Context, sh *Shard, follower *backup.Follower
 	return nil
 }
 
-// beginShard has a shard follow its log from the beginning, if the source founded it after this cluster had begun to follow.
-func (n *Node) beginShard(ctx context.Context, sh *Shard) *keyspace.Followed {
+// startFollowing makes a shard follow the source's log from its first entry, for a shard that the source created after
+// this standby was set up. It returns the shard's position, or nil if the shard cannot start yet.
+func (n *Node) startFollowing(ctx context.Context, sh *Shard) *keyspace.Followed {
 	v := n.Member.View()
 	if s := v.Shard(sh.ID); s == nil || !s.Born || v.Document.Mark == nil || v.Document.Promoted != nil {
 		return nil
 	}
 	if sh.ProposeAndWait(ctx, engine.Follow(0, nil, &keyspace.Followed{Cluster: v.Document.Source, Moment: v.Document.Mark.Before})) != nil {
-		return nil // the next round tries again
+		return nil // the next round retries
 	}
 	return sh.Engine.Keys().Following()
 }
 
-// follow applies entries that come after a position.
-func (sh *Shard) follow(ctx context.Context, after *keyspace.Followed, entries []engine.Foreign, to keyspace.Followed) error {
+// applySourceEntries proposes the source's entries that lead from the position after to the position to, and waits
+// until they are applied. It first waits while the shard holds back writes.
+func (sh *Shard) applySourceEntries(ctx context.Context, after *keyspace.Followed, entries []engine.Foreign, to keyspace.Followed) error {
 	for sh.HoldWrites() {
 		select {
-		case <-time.After(followRoom):
+		case <-time.After(standbyHeldPollInterval):
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
 	}
 	if !sh.Use() {
-		return nil // it closes
+		return nil // the shard is closing
 	}
 	defer sh.Unuse()
 	if err := sh.ProposeAndWait(sh.Ctx, engine.Follow(after.Index, entries, &to)); err != nil {
 		return fmt.Errorf("shard %d: %w", sh.ID, err)
 	}
 	if at := sh.Engine.Keys().Following(); at == nil || at.Index < to.Index {
-		return fmt.Errorf("shard %d, entry %d of the source: %w", sh.ID, to.Index, errNotFollowing)
+		return fmt.Errorf("shard %d, entry %d of the source: %w", sh.ID, to.Index, errNotApplied)
 	}
 	sh.Node.standby.appliedBatches.Add(1)
 	return nil
 }
 
-// StandbyFigures is the state of a standby cluster, as this node knows it.
+// StandbyFigures is the status of a standby cluster, as seen by this node.
 type StandbyFigures struct {
-	Source string        // the ID of the cluster that it follows
-	Moment time.Time     // reads return the state of this moment, or a later one
+	Source string        // ID of the source cluster
+	Moment time.Time     // reads return the source's state as of this time or later
 	Delay  time.Duration // follow-delay
-	Error  string        // of the last round; "": it has worked
+	Error  string        // error of the last round, or ""
 }
 
-// followedMoment is the last moment as of which a replica has all writes, Unix milliseconds. While the source is idle, marks get new times
-// without any entry.
-func (n *Node) followedMoment(sh *Shard, at *keyspace.Followed) int64 {
+// caughtUpTo returns the latest time, in Unix milliseconds, up to which a replica at the given position has all of the
+// source's writes. It can be later than the position's own timestamp, because an idle source creates restore points
+// without new entries.
+func (n *Node) caughtUpTo(sh *Shard, at *keyspace.Followed) int64 {
 	moment := at.Moment
-	if m := n.standby.direct.Load(); m != nil && m.Shards[sh.ID].Index <= at.Index {
+	if m := n.standby.directCaughtUp.Load(); m != nil && m.Shards[sh.ID].Index <= at.Index {
 		moment = max(moment, m.Time)
 	}
 	v := n.Member.View()
@@ -421,7 +434,7 @@ func (n *Node) followedMoment(sh *Shard, at *keyspace.Followed) int64 {
 	return moment
 }
 
-// Standby is nil for a cluster that follows no other one.
+// Standby returns the node's standby status, or nil if no local shard follows another cluster.
 func (n *Node) Standby() *StandbyFigures {
 	var f *StandbyFigures
 	for _, sh := range n.Local() {
@@ -429,7 +442,7 @@ func (n *Node) Standby() *StandbyFigures {
 		if at == nil {
 			continue
 		}
-		if t := time.UnixMilli(n.followedMoment(sh, at)); f == nil {
+		if t := time.UnixMilli(n.caughtUpTo(sh, at)); f == nil {
 			f = &StandbyFigures{Source: at.Cluster, Moment: t}
 		} else if t.Before(f.Moment) {
 			f.Moment = t

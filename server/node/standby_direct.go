@@ -18,20 +18,23 @@ import (
 	"github.com/larder-db/larder/raftfsm/peer"
 )
 
-// A standby cluster of one shard can follow the admin API of a node instead of a bucket: follow-from larder://HOST:PORT. It then lacks about a second
-// of writes. Each entry ends a moment of the whole source, so there are no marks. The node keeps its log for the standby as it does for a
-// backup, and no longer: a standby that was away for long has to begin anew.
+// A single-shard standby cluster can follow a node's admin API instead of a bucket: follow-from larder://HOST:PORT. It
+// then lags by about a second. With one shard, every entry is a consistent state of the whole source, so no restore
+// points are needed. The source retains its log for the standby only as long as it would for a backup, so a standby
+// that has been disconnected for long must be recreated.
 
 const (
 	directScheme = "larder://"
-	// directIdle is how often the leader logs the shard's moment while the source is idle. The other replicas know it from the log alone.
-	directIdle = 10 * time.Second
+	// directIdleInterval is how often the leader logs a new timestamp while the source is idle. Followers learn the
+	// timestamp only from the log.
+	directIdleInterval = 10 * time.Second
 	// directTimeout bounds the request that shows whether the followed node is reachable.
 	directTimeout = 10 * time.Second
 )
 
-// DirectSource is the admin API that follow-from names; nil: it names a place for backups. Credentials are in the environment, as for larder's
-// commands. A network of nil is the system's.
+// DirectSource returns a client for the admin API that a follow-from value names, or nil if it names a backup location.
+// Credentials come from the same environment variables as for the larder command. If network is nil, the OS network is
+// used.
 func DirectSource(from string, network peer.Network) *cluster.AdminClient {
 	address, is := strings.CutPrefix(from, directScheme)
 	if !is {
@@ -45,35 +48,37 @@ func DirectSource(from string, network peer.Network) *cluster.AdminClient {
 	return api
 }
 
-// Why a node cannot be followed.
+// Reasons why direct following fails or stops.
 var (
 	errDirectShards  = errors.New("a cluster with several shards is followed by its backup-to alone")
 	errDirectCluster = errors.New("another cluster answers at follow-from")
-	errHeld          = errors.New("a promotion has begun")
+	errPromotionHold = errors.New("a promotion has begun")
 	errDelayed       = errors.New("follow-delay is not over")
 )
 
-// followDirect applies the entries that a node of the source has logged since the last round. During a promotion, one round catches up.
-// If the node is unreachable then, nothing is left to catch up with.
+// followDirect applies the entries that the source node has logged since the last round. During a promotion hold, only
+// one round catches up. If the node is unreachable then, the shard counts as caught up.
 func (n *Node) followDirect(ctx context.Context, source string, api *cluster.AdminClient, hold uint64) error {
 	shards := n.ledPositions()
 	if n.standby.isChecked(shards, hold) {
-		return errHeld
+		return errPromotionHold
 	}
 	err := n.catchUpDirect(ctx, source, api, hold)
 	_, unreachable := errors.AsType[*url.Error](err)
 	if hold != 0 && ctx.Err() == nil && (err == nil || unreachable) {
-		n.standby.markChecked(shards, hold)
+		n.standby.recordChecked(shards, hold)
 	}
 	return err
 }
 
+// catchUpDirect checks the source's identity, copies its users, and applies its entries up to the time of the call. It
+// does nothing unless this node leads the shard.
 func (n *Node) catchUpDirect(ctx context.Context, source string, api *cluster.AdminClient, hold uint64) error {
 	sh := n.Sole()
 	if sh == nil || len(n.Member.View().Document.Shards) != 1 {
 		return errDirectShards
 	}
-	if _, leads := sh.Group.Leadership(); !leads || n.promoted() != nil {
+	if _, leads := sh.Group.Leadership(); !leads || n.promotion() != nil {
 		return nil
 	}
 	begun := time.Now().UnixMilli()
@@ -86,7 +91,7 @@ func (n *Node) catchUpDirect(ctx context.Context, source string, api *cluster.Ad
 	case len(d.Shards) != 1:
 		return errDirectShards
 	}
-	users, problem := n.changeToUsers(d.Users.Lines())
+	users, problem := n.usersOp(d.Users.Lines())
 	if err := n.applyUsers(Shortly(ctx, directTimeout), users, problem); err != nil {
 		return fmt.Errorf("the users of the source: %w", err)
 	}
@@ -95,20 +100,21 @@ func (n *Node) catchUpDirect(ctx context.Context, source string, api *cluster.Ad
 		if before == nil {
 			return nil
 		}
-		err := n.followPart(ctx, sh, before, api, hold)
+		err := n.fetchAndApply(ctx, sh, before, api, hold)
 		switch at := sh.Engine.Keys().Following(); {
 		case errors.Is(err, errDelayed):
 			return nil
 		case errors.Is(err, cluster.ErrLogGone) || errors.Is(err, backup.ErrLogBranch):
-			return fmt.Errorf("%w: %w", err, errStandbyAnew)
-		case err != nil || at == nil || at.Index == before.Index || at.Clock > begun: // a busy source never runs dry
+			return fmt.Errorf("%w: %w", err, errStandbyDiverged)
+		case err != nil || at == nil || at.Index == before.Index || at.Clock > begun: // a busy source always has more entries
 			return err
 		}
 	}
 }
 
-// followPart applies the entries of one request.
-func (n *Node) followPart(ctx context.Context, sh *Shard, at *keyspace.Followed, api *cluster.AdminClient, hold uint64) error {
+// fetchAndApply requests the source's entries after the position at, and applies those that are older than
+// follow-delay.
+func (n *Node) fetchAndApply(ctx context.Context, sh *Shard, at *keyspace.Followed, api *cluster.AdminClient, hold uint64) error {
 	defer n.watchRequest(standbyLogOverdue)()
 	begun, until := time.Now(), int64(math.MaxInt64)
 	if delay := n.config.Load().Backup.FollowDelay; delay > 0 {
@@ -118,16 +124,16 @@ func (n *Node) followPart(ctx context.Context, sh *Shard, at *keyspace.Followed,
 	if err != nil {
 		return err
 	}
-	defer func() { _ = stream.Close() }() // what was read is checked
+	defer func() { _ = stream.Close() }() // the entries have their own checks
 	next, part, size := *at, []engine.Foreign{}, 0
 	first := at.Index
-	next.Beyond = false // a bucket that was followed before may have left it between two marks
+	next.Beyond = false // following a bucket earlier may have left the shard between two restore points
 	flush := func() error {
-		if next.Index == at.Index && !at.Beyond && next.Moment-at.Moment < directIdle.Milliseconds() {
+		if next.Index == at.Index && !at.Beyond && next.Moment-at.Moment < directIdleInterval.Milliseconds() {
 			return nil
 		}
-		next.Moment = max(next.Moment, next.Clock-1) // a later write may have the same stamp
-		if err := n.standby.apply(n.uptime, hold, func() error { return sh.follow(ctx, at, part, next) }); err != nil {
+		next.Moment = max(next.Moment, next.Clock-1) // a later write may have the same timestamp
+		if err := n.standby.applyUnlessHeld(n.uptime, hold, func() error { return sh.applySourceEntries(ctx, at, part, next) }); err != nil {
 			return err
 		}
 		at, part, size = new(next), nil, 0
@@ -148,12 +154,13 @@ func (n *Node) followPart(ctx context.Context, sh *Shard, at *keyspace.Followed,
 			next.Clock = max(next.Clock, h.Clock)
 			part, size = append(part, engine.Foreign{Index: e.Index, Term: e.Term, Data: e.Data}), size+len(e.Data)
 		}
-		if next.Index, next.Term = e.Index, e.Term; size >= followPart || len(part) >= followEntries {
+		if next.Index, next.Term = e.Index, e.Term; size >= standbyBatchBytes || len(part) >= standbyBatchEntries {
 			return flush()
 		}
 		return nil
 	})
-	// A request may bring a part of the log only. One that brings nothing proves that the shard has all that there was when it began.
+	// A response may contain only part of the log. An empty one proves that the shard has all writes from before the
+	// request.
 	complete := err == nil && next.Index == first || errors.Is(err, errDelayed)
 	if complete {
 		next.Moment = max(next.Moment, min(begun.UnixMilli()-1, until))
@@ -162,17 +169,18 @@ func (n *Node) followPart(ctx context.Context, sh *Shard, at *keyspace.Followed,
 		return failed
 	}
 	if complete {
-		n.standby.direct.Store(&backup.Mark{Time: next.Moment, Shards: map[uint32]backup.Position{sh.ID: {Index: next.Index, Term: next.Term}}})
+		n.standby.directCaughtUp.Store(&backup.Mark{Time: next.Moment, Shards: map[uint32]backup.Position{sh.ID: {Index: next.Index, Term: next.Term}}})
 	}
 	return err
 }
 
-// apply runs do, unless a promotion has begun since the round did. A promotion that begins meanwhile waits for it (standbyShards.Shards).
-func (s *standby) apply(now func() time.Duration, roundHold uint64, do func() error) error {
+// applyUnlessHeld calls do, or returns errPromotionHold if a hold has begun since the round started. A promotion that
+// begins during the call waits for it; see standbyService.Shards.
+func (s *standby) applyUnlessHeld(now func() time.Duration, roundHold uint64, do func() error) error {
 	s.applying.Store(true)
 	defer s.applying.Store(false)
-	if hold := s.hold(now()); hold != 0 && hold != roundHold {
-		return errHeld
+	if hold := s.activeHold(now()); hold != 0 && hold != roundHold {
+		return errPromotionHold
 	}
 	return do()
 }

@@ -13,10 +13,12 @@ import (
 	"github.com/larder-db/larder/server/config"
 )
 
-// Only a new cluster can become a standby. A node that ignored follow-from would accept writes while its operator takes it for a standby, so it
-// refuses the directive. The exception is a promoted standby whose configuration still names its former source.
+// Only a new cluster can become a standby. A node that ignored follow-from would accept writes while its operator
+// believes it to be a standby, so it rejects the directive. The exception is a promoted standby whose configuration
+// still names its former source.
 
-// followFromFile is the file in the data directory that has the follow-from with which the node was last a standby.
+// followFromFile is the file in the data directory that records the follow-from value with which the node was last a
+// standby.
 const followFromFile = "follow-from"
 
 // guardFollowFrom checks follow-from now, and whenever it changes.
@@ -28,7 +30,8 @@ func (m *Member) guardFollowFrom() error {
 	return nil
 }
 
-// checkFollowFromLater is for a node that has started without the cluster metadata.
+// checkFollowFromLater waits for the cluster metadata on a node that started without it, and then checks follow-from. A
+// failure is fatal.
 func (m *Member) checkFollowFromLater(ctx context.Context) {
 	for view := range m.Meta.Load().Views(ctx, time.Hour) {
 		if err := m.checkFollowFrom(m.node.config.Load(), view); err != nil {
@@ -38,7 +41,8 @@ func (m *Member) checkFollowFromLater(ctx context.Context) {
 	}
 }
 
-// checkFollowFrom returns an error if follow-from is set but would have no effect.
+// checkFollowFrom returns an error if follow-from is set but would have no effect. It records an accepted value in
+// followFromFile.
 func (m *Member) checkFollowFrom(v *config.Values, view *cluster.View) error {
 	from := v.Backup.FollowFrom
 	if from == "" {

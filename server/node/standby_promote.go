@@ -8,16 +8,17 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
-// standbyShards reports on the shards of a standby cluster to other nodes. It implements cluster.Standby.
-type standbyShards struct{ node *Node }
+// standbyService implements cluster.Standby. It reports the positions of the shards that this node leads, and accepts
+// promotion holds.
+type standbyService struct{ node *Node }
 
 // Shards implements cluster.Standby.
-func (s standbyShards) Shards() (list []cluster.StandbyShard) {
-	source := s.node.source()
+func (s standbyService) Shards() (list []cluster.StandbyShard) {
+	source := s.node.sourceClusterID()
 	if source == "" {
 		return nil
 	}
-	hold := s.node.standby.hold(s.node.uptime())
+	hold := s.node.standby.activeHold(s.node.uptime())
 	for _, sh := range s.node.Local() {
 		if _, leads := sh.Group.Leadership(); !leads {
 			continue
@@ -25,10 +26,10 @@ func (s standbyShards) Shards() (list []cluster.StandbyShard) {
 		keys := sh.Engine.Keys()
 		at := keys.Following()
 		one := cluster.StandbyShard{Shard: sh.ID, Source: source, Ended: at == nil,
-			Slots: slotsIn(keys.Slots(), keyspace.Owned, 0), Imports: importsOf(keys), LastID: keys.LastMigration()}
-		s.node.standby.describeSearch(&one, hold) // first: once a search is complete, the position no longer changes by itself
+			Slots: slotsInState(keys.Slots(), keyspace.Owned, 0), Imports: unfinishedImports(keys), LastID: keys.LastMigration()}
+		s.node.standby.describeSearch(&one, hold) // before reading the position, which is stable once the search is complete
 		if at = keys.Following(); at != nil {
-			one.Moment, one.Beyond = s.node.followedMoment(sh, at), at.Beyond || s.node.standby.applying.Load()
+			one.Moment, one.Beyond = s.node.caughtUpTo(sh, at), at.Beyond || s.node.standby.applying.Load()
 		}
 		list = append(list, one)
 	}
@@ -46,7 +47,7 @@ func (s *standby) describeSearch(shard *cluster.StandbyShard, hold uint64) {
 }
 
 // Hold implements cluster.Standby.
-func (s standbyShards) Hold() {
+func (s standbyService) Hold() {
 	b, now := &s.node.standby, s.node.uptime()
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -58,15 +59,16 @@ func (s standbyShards) Hold() {
 	b.mu.heldUntil = now + cluster.StandbyHoldsTime
 }
 
-// promoted is the moment at which the standby cluster is to become a normal one; nil: it is not.
-func (n *Node) promoted() *cluster.Promotion {
+// promotion returns the promotion recorded in the cluster metadata, or nil if the cluster has not been promoted.
+func (n *Node) promotion() *cluster.Promotion {
 	if v := n.Member.View(); v != nil {
 		return v.Document.Promoted
 	}
 	return nil
 }
 
-// endFollowing ends the following on the shards of a promoted cluster that this node leads. The next look finds those on which it has failed.
+// endFollowing makes the shards that this node leads stop following, after a promotion. The next poll retries those
+// that fail.
 func (n *Node) endFollowing(ctx context.Context) {
 	n.Each(func(sh *Shard) {
 		at := sh.Engine.Keys().Following()

@@ -16,11 +16,11 @@ import (
 
 const (
 	standbyOverdue        = 15 * time.Second // for listings and small objects
-	standbyRequestTimeout = time.Minute      // likewise
+	standbyRequestTimeout = time.Minute      // cancels such a request
 	standbyLogOverdue     = 2 * time.Minute  // for a log chunk; the round's timeout cancels the request
 )
 
-// watchRequest reports a request as overdue after a while, until the returned function is called.
+// watchRequest counts a request as overdue from the given delay until done is called.
 func (n *Node) watchRequest(overdue time.Duration) (done func()) {
 	timer := time.AfterFunc(overdue, func() {
 		if n.standby.overdueRequests.Add(1) == 1 {
@@ -34,19 +34,20 @@ func (n *Node) watchRequest(overdue time.Duration) (done func()) {
 	}
 }
 
-// watchedBucket watches the requests of a standby cluster.
+// watchedBucket wraps the source's bucket to add timeouts and to report overdue requests.
 type watchedBucket struct {
 	backup.Bucket
 	node *Node
 }
 
-// beginShort starts a request that should take no longer than a round trip or a few.
+// beginShort starts watching a request that should take only a few round trips, and returns its context. The caller
+// calls done afterwards.
 func (b watchedBucket) beginShort(ctx context.Context) (_ context.Context, done func()) {
-	ctx, cancel := context.WithTimeoutCause(ctx, standbyRequestTimeout, errPlaceSilent)
+	ctx, cancel := context.WithTimeoutCause(ctx, standbyRequestTimeout, errSourceUnresponsive)
 	unwatch := b.node.watchRequest(standbyOverdue)
 	return ctx, func() {
-		if errors.Is(context.Cause(ctx), errPlaceSilent) { // keep the error visible during the retries
-			b.node.noteFollowed(b.node.source(), fmt.Errorf("%w within %s", errPlaceSilent, standbyRequestTimeout))
+		if errors.Is(context.Cause(ctx), errSourceUnresponsive) { // keep the error visible during the retries
+			b.node.recordFollowResult(b.node.sourceClusterID(), fmt.Errorf("%w within %s", errSourceUnresponsive, standbyRequestTimeout))
 		}
 		unwatch()
 		cancel()

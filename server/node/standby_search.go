@@ -11,15 +11,17 @@ import (
 	"github.com/larder-db/larder/cluster"
 )
 
-// standbyGapGrace is how long the log may be missing before a mark until that is reported. A replica of a bucket receives objects in any order.
+// standbyGapGrace is how long log chunks before a restore point may be missing until that is reported. A replicated
+// bucket receives objects in any order.
 const standbyGapGrace = 30 * time.Second
 
-// errLogLate wraps the reason why marks have been out of reach for standbyGapGrace.
+// errLogLate wraps the reason why restore points have been unreachable for standbyGapGrace.
 var errLogLate = errors.New("the standby waits for objects that follow-from does not have")
 
-// searchMark finds the newest mark after current up to which the logs of the shards led here are stored. In a round of a promotion it also
-// records that nothing else in the bucket has later writes.
-func (n *Node) searchMark(ctx context.Context, follower *backup.Follower, current *cluster.StandbyMark, hold uint64) error {
+// searchRestorePoint finds and records the newest restore point after current up to which the logs of the locally led
+// shards are archived. During a promotion hold it also verifies that the bucket has no later writes. It returns an
+// error if the source has stalled or its log has a lasting gap.
+func (n *Node) searchRestorePoint(ctx context.Context, follower *backup.Follower, current *cluster.StandbyMark, hold uint64) error {
 	s := &n.standby
 	until := time.Now().Add(-n.config.Load().Backup.FollowDelay)
 	search := backup.Search{After: current.Time, Until: until.UnixMilli(), Positions: n.ledPositions(), LastShard: n.Member.View().Document.LastShard}
@@ -27,7 +29,7 @@ func (n *Node) searchMark(ctx context.Context, follower *backup.Follower, curren
 	if err != nil {
 		return err
 	}
-	reached := backup.Mark{Time: current.Time, Shards: maps.Clone(search.Positions)} // the first mark names no shards
+	reached := backup.Mark{Time: current.Time, Shards: maps.Clone(search.Positions)} // the first restore point lists no shards
 	for shard, at := range current.Shards {
 		reached.Shards[shard] = backup.Position(at)
 	}
@@ -37,28 +39,29 @@ func (n *Node) searchMark(ctx context.Context, follower *backup.Follower, curren
 			return err
 		}
 		reached = *mark
-		_, err = n.usersChange(follower, mark)
-		s.noteUsers(err)
+		_, err = n.usersOpForRestorePoint(follower, mark)
+		s.setUsersProblem(err)
 	}
 	stalledFor := s.recordSearch(search, found, n.uptime())
 	if hold != 0 && !found.More {
 		if err := checkNothingLater(ctx, follower, found, reached, search.Until); err != nil {
 			return err
 		}
-		s.markChecked(search.Positions, hold)
+		s.recordChecked(search.Positions, hold)
 	}
 	switch newest := max(found.Newest, current.Time); {
 	case found.Reachable == 0 && errors.Is(found.Missing, backup.ErrLogBranch):
-		return fmt.Errorf("%w: %w: %w", errLogLate, found.Missing, errStandbyAnew)
+		return fmt.Errorf("%w: %w: %w", errLogLate, found.Missing, errStandbyDiverged)
 	case stalledFor >= standbyGapGrace:
 		return fmt.Errorf("%w: %w; if the bucket is a replica they may still arrive, and otherwise a new standby is needed", errLogLate, found.Missing)
-	case found.Missing == nil && !found.More && until.Sub(time.UnixMilli(newest)) > followSilence:
-		return fmt.Errorf("%w since %s: it is down, has no backup-log-interval, or was restored as a new cluster", errNoComplete, backup.Moment(newest))
+	case found.Missing == nil && !found.More && until.Sub(time.UnixMilli(newest)) > standbySourceTimeout:
+		return fmt.Errorf("%w since %s: it is down, has no backup-log-interval, or was restored as a new cluster", errNoRestorePoints, backup.Moment(newest))
 	}
 	return nil
 }
 
-// checkNothingLater returns an error unless it is certain that the bucket has no complete writes after a mark.
+// checkNothingLater returns an error unless it is certain that the bucket has no restorable writes after the restore
+// point reached.
 func checkNothingLater(ctx context.Context, follower *backup.Follower, found backup.Found, reached backup.Mark, until int64) error {
 	if errors.Is(found.Missing, backup.ErrDamaged) {
 		return found.Missing
@@ -71,6 +74,7 @@ func checkNothingLater(ctx context.Context, follower *backup.Follower, found bac
 	return follower.CheckBackups(ctx, reached, until, found.Missing != nil)
 }
 
+// checkHasSource returns an error if the backup location has no data of the source cluster.
 func checkHasSource(ctx context.Context, place *backup.Place, source string) error {
 	found, err := place.HasCluster(ctx, source)
 	if err == nil && !found {
@@ -79,7 +83,7 @@ func checkHasSource(ctx context.Context, place *backup.Place, source string) err
 	return err
 }
 
-// ledPositions returns how far the shards that this node leads have followed the source.
+// ledPositions returns the position in the source's log of each following shard that this node leads.
 func (n *Node) ledPositions() map[uint32]backup.Position {
 	positions := map[uint32]backup.Position{}
 	for _, sh := range n.Local() {
@@ -91,7 +95,8 @@ func (n *Node) ledPositions() map[uint32]backup.Position {
 	return positions
 }
 
-// recordSearch stores the result of a search, and returns for how long there have been marks but none in reach.
+// recordSearch stores the result of a search, and returns for how long restore points have existed without any being
+// reachable.
 func (s *standby) recordSearch(search backup.Search, found backup.Found, now time.Duration) (stalledFor time.Duration) {
 	if found.Reachable != 0 {
 		defer notify(s.progress)

@@ -11,15 +11,16 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
-// followShards changes the document of a standby cluster as its shards come to marks, while this node leads the meta group.
-func (m *Member) followShards(ctx context.Context) {
+// coordinateStandby updates the metadata of a standby cluster as its shards reach restore points, while this node leads
+// the meta group. It runs until ctx ends.
+func (m *Member) coordinateStandby(ctx context.Context) {
 	warned := ""
-	for range Every(ctx, followLook, m.node.standby.progress) {
+	for range Every(ctx, standbyPollInterval, m.node.standby.progress) {
 		v := m.View()
 		if v == nil || v.Document.Source == "" || !m.backups.leads() {
 			continue
 		}
-		err := m.followStep(ctx, v)
+		err := m.advanceMetadata(ctx, v)
 		if err != nil && err.Error() != warned && ctx.Err() == nil {
 			warned = err.Error()
 			m.node.log.Warn("a step of the standby cluster has failed", "error", err)
@@ -27,18 +28,19 @@ func (m *Member) followShards(ctx context.Context) {
 	}
 }
 
-// followStep makes the next change, if one is due.
-func (m *Member) followStep(background context.Context, v *cluster.View) error {
+// advanceMetadata takes the coordinator's next step, if one is due: it assigns orphaned slots, mirrors changes of the
+// source's shards, completes a promotion, or publishes the next restore point.
+func (m *Member) advanceMetadata(background context.Context, v *cluster.View) error {
 	ctx, cancel := context.WithTimeout(background, 10*time.Second)
 	defer cancel()
-	d, shards := v.Document, m.standbyShards(ctx, v)
+	d, shards := v.Document, m.collectStandbyShards(ctx, v)
 	if o := d.FollowShards(shards); o != nil && len(o.Orphans) > 0 {
-		m.adopt(ctx, o.Orphans)
+		m.adoptOrphans(ctx, o.Orphans)
 		return nil
 	} else if o != nil {
 		_, err := m.Meta.Load().Do(ctx, o)
 		if err == nil && o.End && m.backups.config().To != "" { // a standby of this cluster needs a backup from after the promotion
-			_, err = m.backups.begin(ctx)
+			_, err = m.backups.requestBackup(ctx)
 		}
 		return err
 	}
@@ -46,12 +48,12 @@ func (m *Member) followStep(background context.Context, v *cluster.View) error {
 	if next == 0 {
 		return nil
 	}
-	follower, mark := m.node.cachedMark(next)
+	follower, mark := m.node.cachedRestorePoint(next)
 	if mark == nil {
-		m.node.fetchMark(background, d.Source, next)
+		m.node.fetchRestorePoint(background, d.Source, next)
 		return nil
 	}
-	users, problem := m.node.usersChange(follower, mark)
+	users, problem := m.node.usersOpForRestorePoint(follower, mark)
 	if err := m.node.applyUsers(ctx, users, problem); err != nil {
 		return err
 	}
@@ -63,37 +65,39 @@ func (m *Member) followStep(background context.Context, v *cluster.View) error {
 	return err
 }
 
-// cachedMark returns the source's complete mark of a time if this node has read it, and otherwise nil.
-func (n *Node) cachedMark(moment int64) (*backup.Follower, *backup.Mark) {
-	p := n.standby.place.Load()
+// cachedRestorePoint returns the source's complete restore point with the given timestamp, or a nil Mark if this node
+// has not read it yet.
+func (n *Node) cachedRestorePoint(moment int64) (*backup.Follower, *backup.Mark) {
+	p := n.standby.location.Load()
 	if p == nil {
 		return nil, nil
 	}
 	return p.Follower, p.CachedMark(moment)
 }
 
-// fetchMark reads a mark for cachedMark in the background, since a promotion by force must not wait for an unreachable file system.
-func (n *Node) fetchMark(ctx context.Context, source string, moment int64) {
-	if !n.standby.reading.CompareAndSwap(false, true) {
+// fetchRestorePoint reads a restore point into the cache in the background, because a forced promotion must not wait
+// for an unreachable file system.
+func (n *Node) fetchRestorePoint(ctx context.Context, source string, moment int64) {
+	if !n.standby.fetching.CompareAndSwap(false, true) {
 		return
 	}
 	go func() {
-		defer n.standby.reading.Store(false)
+		defer n.standby.fetching.Store(false)
 		ctx := backup.WithRetries(ctx, &backup.Retries{Brief: true})
-		follower, err := n.openFollowed(ctx, source)
+		follower, err := n.openSourceLocation(ctx, source)
 		if err == nil {
 			_, err = follower.Mark(ctx, moment)
 		}
 		if err == nil {
 			notify(n.standby.progress)
 		} else if ctx.Err() == nil {
-			n.noteFollowed(source, err)
+			n.recordFollowResult(source, err)
 		}
 	}()
 }
 
-// watchMark wakes followSource when the document has another mark, or a promotion.
-func (m *Member) watchMark(ctx context.Context) {
+// watchStandbyTarget wakes followSource whenever the metadata gets a new restore point or a promotion, until ctx ends.
+func (m *Member) watchStandbyTarget(ctx context.Context) {
 	mark, promoted := int64(0), false
 	for v := range m.Meta.Load().Views(ctx, time.Hour) {
 		if d := v.Document; d.Mark.Moment() != mark || (d.Promoted != nil) != promoted {
@@ -103,11 +107,11 @@ func (m *Member) watchMark(ctx context.Context) {
 	}
 }
 
-// adopt has shards own slots that have no owner after a promotion by force. The first steps are those that keep the slots' data; once one has worked, the
-// next look finds the others.
-func (m *Member) adopt(ctx context.Context, orphans []cluster.Orphan) {
+// adoptOrphans assigns slots that have no owner after a forced promotion. It tries the candidates in order, starting
+// with those that preserve the slots' data, and stops at the first success. The next poll handles the remaining slots.
+func (m *Member) adoptOrphans(ctx context.Context, orphans []cluster.Orphan) {
 	for _, o := range orphans {
-		replies, err := m.logOf(o.Shard).Propose(ctx, [][][]byte{command.SlotsArgs(command.SlotsOwn, o.Migration, o.Attempt, o.Slots)})
+		replies, err := m.leaderLog(o.Shard).Propose(ctx, [][][]byte{command.SlotsArgs(command.SlotsOwn, o.Migration, o.Attempt, o.Slots)})
 		if err == nil {
 			err = replies[0].Err()
 		}
@@ -118,23 +122,24 @@ func (m *Member) adopt(ctx context.Context, orphans []cluster.Orphan) {
 	}
 }
 
-// standbyShards asks all nodes how far the shards are that they lead.
-func (m *Member) standbyShards(ctx context.Context, v *cluster.View) map[uint32]cluster.StandbyShard {
+// collectStandbyShards asks all nodes for the positions of the shards that they lead.
+func (m *Member) collectStandbyShards(ctx context.Context, v *cluster.View) map[uint32]cluster.StandbyShard {
 	shards := map[uint32]cluster.StandbyShard{}
 	add := func(list []cluster.StandbyShard) {
 		for _, s := range list {
 			shards[s.Shard] = s
 		}
 	}
-	add(standbyShards{m.node}.Shards())
-	for _, s := range m.otherStatuses(ctx, v) {
+	add(standbyService{m.node}.Shards())
+	for _, s := range m.collectStatuses(ctx, v) {
 		add(s.Standby)
 	}
 	return shards
 }
 
-// slotsIn lists the slots of a table that are in a state, and of one migration if it is not 0.
-func slotsIn(t *keyspace.SlotTable, state keyspace.SlotState, migration uint64) []cluster.Range {
+// slotsInState returns the slots of a table that are in the given state. If migration is not 0, it returns only that
+// migration's slots.
+func slotsInState(t *keyspace.SlotTable, state keyspace.SlotState, migration uint64) []cluster.Range {
 	list := []cluster.Range{}
 	for slot := range uint16(keyspace.SlotCount) {
 		if t.State(slot) != state || migration != 0 && t.Migration(slot) != migration {
@@ -149,8 +154,8 @@ func slotsIn(t *keyspace.SlotTable, state keyspace.SlotState, migration uint64) 
 	return list
 }
 
-// importsOf lists the imports that a shard has not ended.
-func importsOf(keys *keyspace.Keyspace) (list []cluster.StandbyImport) {
+// unfinishedImports returns the slot imports that are in progress in a keyspace.
+func unfinishedImports(keys *keyspace.Keyspace) (list []cluster.StandbyImport) {
 	t := keys.Slots()
 	if !t.Any(keyspace.Importing) {
 		return nil
@@ -158,7 +163,7 @@ func importsOf(keys *keyspace.Keyspace) (list []cluster.StandbyImport) {
 	for slot := range uint16(keyspace.SlotCount) {
 		id := t.Migration(slot)
 		if t.State(slot) == keyspace.Importing && !slices.ContainsFunc(list, func(i cluster.StandbyImport) bool { return i.Migration == id }) {
-			list = append(list, cluster.StandbyImport{Migration: id, Attempt: keys.Attempt(id), Slots: slotsIn(t, keyspace.Importing, id)})
+			list = append(list, cluster.StandbyImport{Migration: id, Attempt: keys.Attempt(id), Slots: slotsInState(t, keyspace.Importing, id)})
 		}
 	}
 	return list

@@ -8,13 +8,14 @@ import (
 	"github.com/larder-db/larder/cluster"
 )
 
-// A standby cluster takes the users of its source from each mark, before its shards advance to that mark. If that is not possible, the data follows
-// all the same, and larder cluster status and promote print a warning.
+// A standby cluster copies the source's ACL users from each restore point before its shards advance to it. If that
+// fails, the data is still replicated, and larder cluster status and promote print a warning.
 
 var errNoUsers = errors.New("the source has an earlier release, which does not store them: upgrade it")
 
-// usersChange returns the Op that gives the standby the users of a mark, or nil if it has them.
-func (n *Node) usersChange(follower *backup.Follower, mark *backup.Mark) (*cluster.FollowUsers, error) {
+// usersOpForRestorePoint returns the operation that gives the standby the users of a restore point, or nil if it
+// already has them.
+func (n *Node) usersOpForRestorePoint(follower *backup.Follower, mark *backup.Mark) (*cluster.FollowUsers, error) {
 	if !mark.HasUsers() {
 		return nil, errNoUsers
 	}
@@ -22,11 +23,11 @@ func (n *Node) usersChange(follower *backup.Follower, mark *backup.Mark) (*clust
 	if err != nil {
 		return nil, err
 	}
-	return n.changeToUsers(lines)
+	return n.usersOp(lines)
 }
 
-// changeToUsers returns the Op that gives the standby these users of its source, or nil if it has them.
-func (n *Node) changeToUsers(lines [][]byte) (*cluster.FollowUsers, error) {
+// usersOp returns the operation that gives the standby these users of its source, or nil if it already has them.
+func (n *Node) usersOp(lines [][]byte) (*cluster.FollowUsers, error) {
 	d, o := n.Member.View().Document, &cluster.FollowUsers{Users: lines}
 	next, err := o.Apply(*d)
 	if err != nil || next.Users == d.Users {
@@ -35,9 +36,10 @@ func (n *Node) changeToUsers(lines [][]byte) (*cluster.FollowUsers, error) {
 	return o, nil
 }
 
-// applyUsers applies a result of usersChange or changeToUsers. It fails only if another attempt may succeed.
+// applyUsers applies the results of usersOp or usersOpForRestorePoint: it records problem, and executes o unless it is
+// nil. It returns only errors that are worth a retry.
 func (n *Node) applyUsers(ctx context.Context, o *cluster.FollowUsers, problem error) error {
-	n.standby.noteUsers(problem)
+	n.standby.setUsersProblem(problem)
 	if o == nil {
 		return nil
 	}
@@ -45,8 +47,8 @@ func (n *Node) applyUsers(ctx context.Context, o *cluster.FollowUsers, problem e
 	return err
 }
 
-// noteUsers records why the users do not follow the source; nil means that they do.
-func (s *standby) noteUsers(problem error) {
+// setUsersProblem records why the source's users cannot be copied. nil clears the problem.
+func (s *standby) setUsersProblem(problem error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.usersProblem = ""

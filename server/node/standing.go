@@ -10,51 +10,53 @@ import (
 	"github.com/larder-db/larder/raftfsm/peer"
 )
 
-// standingLook is how often a node that hears of no leader asks whether it still is a member.
-const standingLook = 2 * time.Second
+// removalPollInterval is how often a node without a meta group leader asks whether it is still a member.
+const removalPollInterval = 2 * time.Second
 
-// askStanding has a node learn that it was removed. If it was away meanwhile, it would not hear of it: the others send it nothing, and
-// do not answer its requests for votes. So while the meta group has no leader here, or the document does not list this node, it asks
-// those that it knows of. An older document, as a new member replays it, does not list it either: only what is answered counts. By the
-// way it tells them where it is now.
-func (m *Member) askStanding(ctx context.Context) {
-	var strangers peer.Quiet
-	if m.View() == nil && m.removed(ctx, &strangers) { // it has waited for the document in vain already
+// watchForRemoval detects that this node has been removed from the cluster. A node that was down at the time is never
+// notified, because the others send it nothing and ignore its vote requests. It therefore asks the known members
+// whenever it sees no meta group leader or its metadata does not list it. Only their answer counts, since a new member
+// also replays old metadata that does not list it. The request also announces the node's current address.
+func (m *Member) watchForRemoval(ctx context.Context) {
+	var logLimit peer.Quiet
+	if m.View() == nil && m.checkRemoved(ctx, &logLimit) { // the node has already waited for the metadata in vain
 		return
 	}
-	for range Every(ctx, standingLook, nil) {
-		if m.removed(ctx, &strangers) {
+	for range Every(ctx, removalPollInterval, nil) {
+		if m.checkRemoved(ctx, &logLimit) {
 			return
 		}
 	}
 }
 
-// removed asks, if there is reason to, and ends the process if this node is no member any more. It then returns true.
-func (m *Member) removed(ctx context.Context, strangers *peer.Quiet) bool {
+// checkRemoved asks the known members whether this node is still a member, if there is reason to doubt it. If the node
+// was removed, checkRemoved reports a fatal error and returns true. logLimit rate-limits the log messages per address.
+func (m *Member) checkRemoved(ctx context.Context, logLimit *peer.Quiet) bool {
 	v := m.Meta.Load().View()
-	if _, leader := m.system.Load().Group.Leader(); leader != "" && (v == nil || v.Node(cluster.NodeID(m.ID.Node)) != nil) {
+	if _, leader := m.metaShard.Load().Group.Leader(); leader != "" && (v == nil || v.Node(cluster.NodeID(m.ID.Node)) != nil) {
 		return false
 	}
-	for _, address := range m.known(v) {
-		asking, cancel := context.WithTimeout(ctx, standingLook)
+	for _, address := range m.peerAddresses(v) {
+		asking, cancel := context.WithTimeout(ctx, removalPollInterval)
 		_, err := m.client.Join(asking, address, m.ID.Cluster, m.self())
 		cancel()
 		if err == nil {
 			break
 		}
 		if errors.Is(err, cluster.ErrRemoved) {
-			m.node.Fatal(errors.Unwrap(err)) // what the member says
+			m.node.Fatal(errors.Unwrap(err)) // the member's own message
 			return true
 		}
-		if advice := standingAdvice(err); advice != "" && strangers.May(address) {
+		if advice := rejectionAdvice(err); advice != "" && logLimit.May(address) {
 			m.node.log.Error(advice, "addr", address, "error", err)
 		}
 	}
 	return false
 }
 
-// standingAdvice explains why a member has rejected this node, or returns "" for other errors. Neither cause proves that the node's data is obsolete.
-func standingAdvice(err error) string {
+// rejectionAdvice explains why a member has rejected this node, or returns "" for other errors. Neither cause proves
+// that the node's data is obsolete.
+func rejectionAdvice(err error) string {
 	switch {
 	case errors.Is(err, peer.ErrOtherCluster):
 		return "a node of another cluster answers at a member's address: the address was reused, or the cluster was recovered or restored without this node. " +
@@ -65,9 +67,9 @@ func standingAdvice(err error) string {
 	return ""
 }
 
-// known are the peer addresses of the others, by the document. As long as there is none, the meta group's
-// configuration has them, and what the cluster said when it took this node in.
-func (m *Member) known(v *cluster.View) (list []string) {
+// peerAddresses returns the cluster addresses of the other nodes in v. If v is nil, it uses the meta group's Raft
+// configuration and the addresses that were saved when this node joined.
+func (m *Member) peerAddresses(v *cluster.View) (list []string) {
 	if v != nil {
 		for _, n := range v.Document.Nodes {
 			if n.ID != cluster.NodeID(m.ID.Node) {
@@ -76,7 +78,7 @@ func (m *Member) known(v *cluster.View) (list []string) {
 		}
 		return list
 	}
-	for _, s := range m.system.Load().Group.Stats().Servers {
+	for _, s := range m.metaShard.Load().Group.Stats().Servers {
 		if string(s.ID) != m.ID.Node {
 			list = append(list, raftfsm.DialAddress(s.Address))
 		}

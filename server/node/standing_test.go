@@ -13,7 +13,7 @@ import (
 func TestRefusalDoesNotAdviseDeletion(t *testing.T) {
 	deletion := regexp.MustCompile(`(?i)empty|delete|remove|wipe`)
 	for _, cause := range []error{cluster.ErrRefused, peer.ErrOtherCluster} {
-		if advice := standingAdvice(fmt.Errorf("join: %w", cause)); advice == "" || deletion.MatchString(advice) {
+		if advice := rejectionAdvice(fmt.Errorf("join: %w", cause)); advice == "" || deletion.MatchString(advice) {
 			t.Errorf("%v: %q", cause, advice)
 		}
 	}

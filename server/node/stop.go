@@ -2,13 +2,13 @@ package node
 
 import "time"
 
-// maxStopCheckpoint is how long a node that stops continues with checkpoints. A checkpoint only shortens the next start: the log has all
-// writes. Service managers kill a process that takes too long to stop, Docker after 10 s.
+// maxStopCheckpoint is how long a stopping node spends on checkpoints. A checkpoint only shortens the next start, since
+// the log has all writes, and service managers kill a process that is slow to stop (Docker after 10 s).
 const maxStopCheckpoint = 3 * time.Second
 
-// limitStop aborts compactions and garbage collection, and checkpoints too: at once, or after maxStopCheckpoint if save is set. The
-// caller stops the timer.
-func (n *Node) limitStop(save bool) *time.Timer {
+// abortStoreWork aborts compactions and garbage collection immediately. It returns a timer that aborts checkpoints too:
+// after maxStopCheckpoint if save is true, and otherwise at once. The caller stops the timer.
+func (n *Node) abortStoreWork(save bool) *time.Timer {
 	shards := n.Local()
 	for _, sh := range shards {
 		sh.Engine.Store().StopBackground()

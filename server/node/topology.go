@@ -13,81 +13,81 @@ import (
 	"github.com/larder-db/larder/cluster"
 )
 
-// Topology is what the commands about the cluster know of it, and may ask of it. Any goroutine may call its methods, and
-// none but Transfer blocks.
+// Topology is the view of the cluster that the cluster and replication commands use. Its methods are safe for
+// concurrent use, and only Transfer blocks.
 type Topology interface {
-	// Map is the cluster as this node knows it. It never changes: a change is another map.
+	// Map returns an immutable snapshot of the cluster as this node knows it.
 	Map() *ClusterMap
-	// Progress tells how far the replicas of a shard are. Only its leader knows of the others; elsewhere Replicas is empty.
+	// Progress returns the replication progress of a shard. Replicas is empty unless this node is its leader.
 	Progress(shard uint32) ShardProgress
-	// Transfer hands the leadership of a shard to one of its voters, with "" to the one that is furthest. It returns when
-	// that node leads, or why it does not.
+	// Transfer transfers a shard's leadership to the voter to, or to the most up-to-date voter if to is "". It returns
+	// once that node leads, or with an error.
 	Transfer(ctx context.Context, shard uint32, to string) error
 }
 
 // ClusterMap lists the nodes, the owners of slots, and the leaders.
 type ClusterMap struct {
-	ID     string // of the cluster, 40 hexadecimal digits
+	ID     string // cluster ID, 40 hexadecimal digits
 	Epoch  uint64 // grows with every change
 	Self   string // this node's ID
 	Nodes  []ClusterNode
 	Shards []ClusterShard
 	Moves  []SlotMove
 
-	places map[string]int // in Nodes, by ID; nil: Node searches
+	nodeIndexes map[string]int // index into Nodes by ID; if nil, Node searches linearly
 }
 
-// ClusterNode is one node.
+// ClusterNode describes a node in a ClusterMap.
 type ClusterNode struct {
 	ID       string // 40 hexadecimal digits
-	Host     string // where clients reach it
-	Hostname string // empty: it has none
-	Port     int    // 0: none
-	TLSPort  int    // 0: none
+	Host     string // host for clients
+	Hostname string // may be empty
+	Port     int    // 0 if there is none
+	TLSPort  int    // 0 if there is none
 	PeerPort int
-	Down     bool // it has not been heard of for a while
+	Down     bool // the node is unresponsive or gone
 }
 
-// ClusterShard is one shard.
+// ClusterShard describes a shard in a ClusterMap.
 type ClusterShard struct {
 	ID       uint32
 	Slots    []cluster.Range // in ascending order
-	Leader   string          // the node that leads, or did when last heard of; empty: nobody has been heard of
-	Led      bool            // Leader leads now, as far as this node knows
-	Term     uint64          // of the leadership
-	Replicas []string        // the nodes that hold it, the leader included
-	Voters   int             // how many of them vote, the first ones
+	Leader   string          // ID of the current or last known leader; "" if none is known
+	Led      bool            // Leader is currently leading, as far as this node knows
+	Term     uint64          // Leader's term
+	Replicas []string        // IDs of the nodes that hold the shard, including the leader
+	Voters   int             // the first Voters replicas vote
 }
 
-// SlotMove is slots on their way to another shard.
+// SlotMove describes slots that are migrating between two shards.
 type SlotMove struct {
 	Slots    []cluster.Range
 	From, To uint32
 }
 
-// ShardProgress is how far a shard's replicas are. Positions are indexes of the shard's log.
+// ShardProgress is the replication progress of a shard. Positions are indexes in the shard's log.
 type ShardProgress struct {
-	Applied  uint64 // by this node; commands alone count
-	Log      uint64 // up to where this node has the log
+	Applied  uint64 // last command entry applied by this node
+	Log      uint64 // last entry in this node's log; 0 on a sole voter
 	Replicas []ReplicaProgress
 }
 
-// ReplicaProgress is how far another node's replica is.
+// ReplicaProgress is the replication progress of a replica on another node.
 type ReplicaProgress struct {
 	Node    string
-	Held    uint64        // acknowledged up to here, as appendfsync says
-	Synced  uint64        // on stable storage up to here
-	Behind  time.Duration // since it was heard of last
+	Held    uint64        // last acknowledged entry, as durable as appendfsync makes it
+	Synced  uint64        // last entry known to be on stable storage
+	Behind  time.Duration // time since the last contact
 	Online  bool
-	Learner bool // it has no vote, and cannot lead
+	Learner bool // the replica has no vote and cannot lead
 }
 
-// Offset is the place in the shard's log that this node shows as its own.
+// Offset returns the replication offset that this node reports for itself.
 func (p *ShardProgress) Offset() int64 { return int64(max(p.Applied, p.Log)) }
 
-// Node finds a node; nil: there is none.
+// Node returns the node with the given ID, or nil.
 func (m *ClusterMap) Node(id string) *ClusterNode {
-	if at, known := m.places[id]; known {
+	if at, known := m.nodeIndexes[id]; known {
 		return &m.Nodes[at]
 	}
 	for i := range m.Nodes {
@@ -98,17 +98,17 @@ func (m *ClusterMap) Node(id string) *ClusterNode {
 	return nil
 }
 
-// ShardOf is the shard by which clients see a node (roles.go); nil: the node holds none.
+// ShardOf returns the shard that determines a node's role (topology_roles.go), or nil if the node holds none.
 func (m *ClusterMap) ShardOf(node string) *ClusterShard { return m.Roles().Shard(node) }
 
-// Own is the shard by which this node is shown, and whether the node leads it.
+// Own returns the shard that determines this node's role, and whether this node leads it.
 func (m *ClusterMap) Own() (s *ClusterShard, leads bool) {
 	s = m.ShardOf(m.Self)
 	return s, s != nil && s.Leads(m.Self)
 }
 
-// LeaderOf is the node that leads a shard, or the last known leader; empty: none is known. This node itself knows that it does not
-// lead any more.
+// LeaderOf returns the ID of a shard's current or last known leader, or "" if none is known. It never returns this node
+// unless it currently leads.
 func (m *ClusterMap) LeaderOf(s *ClusterShard) string {
 	if s.Leader == m.Self && !s.Led {
 		return ""
@@ -116,7 +116,7 @@ func (m *ClusterMap) LeaderOf(s *ClusterShard) string {
 	return s.Leader
 }
 
-// Leads says whether a node leads now, as far as is known.
+// Leads reports whether the node currently leads the shard, as far as is known.
 func (s *ClusterShard) Leads(node string) bool { return s.Led && s.Leader == node }
 
 func (s *ClusterShard) holds(node string) bool {
@@ -128,7 +128,7 @@ func (s *ClusterShard) holds(node string) bool {
 	return false
 }
 
-// Members are the nodes that hold the shard, its leader first.
+// Members returns the nodes that hold the shard, leader first.
 func (m *ClusterMap) Members(s *ClusterShard) []*ClusterNode {
 	var list []*ClusterNode
 	if n := m.Node(s.Leader); n != nil {
@@ -142,7 +142,7 @@ func (m *ClusterMap) Members(s *ClusterShard) []*ClusterNode {
 	return list
 }
 
-// countSlots is the number of slots.
+// countSlots returns the number of slots in the ranges.
 func countSlots(ranges []cluster.Range) (n int) {
 	for _, r := range ranges {
 		n += int(r.To) - int(r.From) + 1
@@ -150,7 +150,8 @@ func countSlots(ranges []cluster.Range) (n int) {
 	return n
 }
 
-// ClientPort is the port that a client of this kind of connection is told.
+// ClientPort returns the port to announce to a TLS client if secure is true, or else to a plain one. It falls back to
+// the other port if the node has only one.
 func (n *ClusterNode) ClientPort(secure bool) int {
 	if secure && n.TLSPort != 0 || n.Port == 0 {
 		return n.TLSPort
@@ -158,16 +159,18 @@ func (n *ClusterNode) ClientPort(secure bool) int {
 	return n.Port
 }
 
-// Identity is a name of 40 hexadecimal digits for a shard: the same on every node, and for as long as the cluster lives.
+// Identity returns a shard ID of 40 hexadecimal digits, which is the same on every node and stable for the cluster's
+// lifetime.
 func (m *ClusterMap) Identity(s *ClusterShard) string {
-	sum := sha1.Sum(fmt.Appendf(nil, "%s shard %d", m.ID, s.ID)) // a name, no secret
+	sum := sha1.Sum(fmt.Appendf(nil, "%s shard %d", m.ID, s.ID)) // not used for security
 	return hex.EncodeToString(sum[:])
 }
 
-// HostPort is a node's address for show.
+// HostPort formats a host and a port as an address.
 func HostPort(host string, port int) string { return net.JoinHostPort(host, strconv.Itoa(port)) }
 
-// clusterState sums the map up.
+// Sum returns the number of assigned slots, the number of slots without a live leader, and the number of nodes that
+// lead shards with slots.
 func (m *ClusterMap) Sum() (assigned, failed, leaders int) {
 	leading := map[string]bool{}
 	for i := range m.Shards {
@@ -184,7 +187,7 @@ func (m *ClusterMap) Sum() (assigned, failed, leaders int) {
 	return assigned, failed, len(leading)
 }
 
-// LeaderAddr is where the leader was last known to be; "?" and 0 if nobody is known to lead.
+// LeaderAddr returns the client address of a shard's last known leader, or "?" and 0 if none is known.
 func (m *ClusterMap) LeaderAddr(s *ClusterShard, secure bool) (host string, port int) {
 	if n := m.Node(m.LeaderOf(s)); n != nil {
 		return n.Host, n.ClientPort(secure)
@@ -192,7 +195,7 @@ func (m *ClusterMap) LeaderAddr(s *ClusterShard, secure bool) (host string, port
 	return "?", 0
 }
 
-// Others are all nodes but this one.
+// Others returns all nodes except this one.
 func (m *ClusterMap) Others() (list []*ClusterNode) {
 	for i := range m.Nodes {
 		if m.Nodes[i].ID != m.Self {
@@ -202,7 +205,7 @@ func (m *ClusterMap) Others() (list []*ClusterNode) {
 	return list
 }
 
-// Of is how far a node's replica is, as far as this node, self, knows.
+// Of returns the replication offset of a node's replica, or 0 if it is unknown. self is this node's ID.
 func (p *ShardProgress) Of(node, self string) uint64 {
 	if node == self {
 		return uint64(p.Offset())
@@ -215,7 +218,7 @@ func (p *ShardProgress) Of(node, self string) uint64 {
 	return 0
 }
 
-// Online are the replicas that are reached now and whose nodes are known.
+// Online returns the replicas that are responsive and whose nodes are in m.
 func (p *ShardProgress) Online(m *ClusterMap) (list []ReplicaProgress) {
 	for _, r := range p.Replicas {
 		if r.Online && m.Node(r.Node) != nil {
@@ -225,7 +228,7 @@ func (p *ShardProgress) Online(m *ClusterMap) (list []ReplicaProgress) {
 	return list
 }
 
-// Able are those of them that may come to lead.
+// Able returns the online replicas that can become the leader.
 func (p *ShardProgress) Able(m *ClusterMap) []ReplicaProgress {
 	return slices.DeleteFunc(p.Online(m), func(r ReplicaProgress) bool { return r.Learner })
 }

@@ -15,20 +15,20 @@ import (
 	"github.com/larder-db/larder/server/config"
 )
 
-// Map implements topology: the document, and what this node's own replicas know better. The map is made anew only if one of them has
-// changed, since each HELLO asks for it, and it has all shards of the cluster.
+// Map implements Topology. It combines the metadata with the local replicas' more recent knowledge of their leaders.
+// The result is cached until an input changes, because every HELLO needs it and it covers all shards of the cluster.
 func (m *Member) Map() *ClusterMap {
 	v := m.View()
 	if v == nil {
 		d := cluster.Document{ClusterID: m.ID.Cluster, Nodes: []cluster.Node{m.self()}}
 		v = cluster.NewView(&d)
 	}
-	now := &madeMap{view: v, silent: m.silentList(), leaders: map[uint32]leadership{}}
+	now := &cachedMap{view: v, unresponsive: m.unresponsiveNodes(), leaders: map[uint32]leadership{}}
 	for _, sh := range m.node.Local() {
 		leader, term := m.LeaderOf(v, sh.ID)
 		now.leaders[sh.ID] = leadership{leader, term}
 	}
-	if last := m.lastMap.Load(); last != nil && last.view == v && slices.Equal(last.silent, now.silent) && maps.Equal(last.leaders, now.leaders) {
+	if last := m.lastMap.Load(); last != nil && last.view == v && slices.Equal(last.unresponsive, now.unresponsive) && maps.Equal(last.leaders, now.leaders) {
 		return last.result
 	}
 	now.result = MapOf(v, cluster.NodeID(m.ID.Node), Liveness{
@@ -38,18 +38,18 @@ func (m *Member) Map() *ClusterMap {
 			}
 			return v.Shard(id).Leader, v.Shard(id).Term
 		},
-		Down: func(id cluster.NodeID) bool { return slices.Contains(now.silent, id) },
+		Down: func(id cluster.NodeID) bool { return slices.Contains(now.unresponsive, id) },
 	})
 	m.lastMap.Store(now)
 	return now.result
 }
 
-// madeMap is a map with all that it was made of.
-type madeMap struct {
-	view    *cluster.View
-	silent  []cluster.NodeID
-	leaders map[uint32]leadership // of the shards here
-	result  *ClusterMap
+// cachedMap is a ClusterMap with the inputs that it was built from.
+type cachedMap struct {
+	view         *cluster.View
+	unresponsive []cluster.NodeID
+	leaders      map[uint32]leadership // of the local shards, by ID
+	result       *ClusterMap
 }
 
 type leadership struct {
@@ -57,7 +57,7 @@ type leadership struct {
 	term uint64
 }
 
-// LeaderOf is the leader of a shard as this node's replica knows it, or otherwise as the document says.
+// LeaderOf returns a shard's leader and term according to the local replica, or according to v if there is none.
 func (m *Member) LeaderOf(v *cluster.View, id uint32) (cluster.NodeID, uint64) {
 	if sh := m.node.Shard(id); sh != nil {
 		_, leader := sh.Group.Leader()
@@ -69,20 +69,20 @@ func (m *Member) LeaderOf(v *cluster.View, id uint32) (cluster.NodeID, uint64) {
 	return "", 0
 }
 
-// Progress implements topology.
+// Progress implements Topology.
 func (m *Member) Progress(id uint32) ShardProgress {
 	sh := m.node.Shard(id)
 	if sh == nil {
 		return ShardProgress{}
 	}
 	p := ShardProgress{Applied: sh.Engine.AppliedIndex()}
-	if !sh.Group.IsSoleVoter() { // whose offset is compared with others'
+	if !sh.Group.IsSoleVoter() { // needed only for comparison with other replicas' offsets
 		p.Log = sh.Group.LastIndex()
 	}
 	always := m.node.config.Load().AppendFsync == config.FsyncAlways
 	for _, f := range sh.Group.Followers() {
-		r := ReplicaProgress{Node: string(f.ID), Held: f.Match, Behind: f.Silent, Online: f.Silent < followerSilence, Learner: f.Suffrage != raft.Voter}
-		if always { // else nobody tells when a follower has synced
+		r := ReplicaProgress{Node: string(f.ID), Held: f.Match, Behind: f.Silent, Online: f.Silent < unresponsiveAfter, Learner: f.Suffrage != raft.Voter}
+		if always { // otherwise followers do not report when they have synced
 			r.Synced = f.Match
 		}
 		p.Replicas = append(p.Replicas, r)
@@ -90,8 +90,8 @@ func (m *Member) Progress(id uint32) ShardProgress {
 	return p
 }
 
-// Transfer implements topology. The shard's leader is asked to hand over, until it has or ctx ends; another node's by way of the
-// control API.
+// Transfer implements Topology. It asks the shard's leader, through the control API if that is another node, until the
+// transfer has succeeded or ctx ends.
 func (m *Member) Transfer(ctx context.Context, id uint32, to string) error {
 	v := m.View()
 	if v == nil {
@@ -102,21 +102,21 @@ func (m *Member) Transfer(ctx context.Context, id uint32, to string) error {
 	case s == nil:
 		return fmt.Errorf("there is no shard %d", id)
 	case to != "":
-		return m.appoint(ctx, s, to, true)
-	case s.Pinned: // an operator's choice is followed by another
+		return m.appointLeader(ctx, s, to, true)
+	case s.Pinned: // an operator's preferred leader must be replaced in the metadata too
 		err := fmt.Errorf("shard %d: %w", id, raftfsm.ErrNotReady)
 		for _, to := range m.successors(v, s) {
-			if err = m.appoint(ctx, s, to, false); err == nil || ctx.Err() != nil {
+			if err = m.appointLeader(ctx, s, to, false); err == nil || ctx.Err() != nil {
 				return err
 			}
 		}
 		return err
 	}
-	return m.handOverUntil(ctx, id, "", true)
+	return m.retryTransfer(ctx, id, "", true)
 }
 
-// successors are the voters of a shard that answer, but for its leader. If that is this node, the ones that have most of the log
-// come first.
+// successors returns the responsive voters of a shard other than its leader. If this node is the leader, the most
+// up-to-date ones come first.
 func (m *Member) successors(v *cluster.View, s *cluster.Shard) (list []string) {
 	if sh := m.node.Shard(s.ID); sh != nil && sh.Group.CanRead() {
 		for _, f := range sh.Group.Successors() {
@@ -125,7 +125,7 @@ func (m *Member) successors(v *cluster.View, s *cluster.Shard) (list []string) {
 		return list
 	}
 	leader, _ := m.LeaderOf(v, s.ID)
-	silent := m.silent()
+	silent := m.unresponsiveFilter()
 	for _, id := range s.Replicas[:v.Document.VotersIn(s)] {
 		if id != leader && !silent(id) {
 			list = append(list, string(id))
@@ -134,13 +134,14 @@ func (m *Member) successors(v *cluster.View, s *cluster.Shard) (list []string) {
 	return list
 }
 
-// appoint has a node lead a shard. The document says so first, since otherwise the leader would give the shard back. If nothing
-// comes of it, the document says again what it did. So the leadership does not move when nobody thinks of it any more.
-func (m *Member) appoint(ctx context.Context, s *cluster.Shard, to string, patient bool) error {
+// appointLeader transfers a shard's leadership to the node to. It first records that node as the preferred leader,
+// because the agent would otherwise transfer leadership back. If the transfer fails, it restores the previous
+// preference, so that leadership does not move unexpectedly later. See retryTransfer for patient.
+func (m *Member) appointLeader(ctx context.Context, s *cluster.Shard, to string, patient bool) error {
 	_, err := m.Meta.Load().Do(ctx, cluster.PreferLeader{Shard: s.ID, Node: cluster.NodeID(to)})
 	refused := errors.Is(err, cluster.ErrRefused)
 	if err == nil || refused {
-		err = m.handOverUntil(ctx, s.ID, to, patient)
+		err = m.retryTransfer(ctx, s.ID, to, patient)
 	}
 	if before := s.Replicas[0]; err != nil && !refused && before != cluster.NodeID(to) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), TransferPatience)
@@ -152,14 +153,15 @@ func (m *Member) appoint(ctx context.Context, s *cluster.Shard, to string, patie
 	return err
 }
 
-// longestAskPause is how long a leader that does not hand over is left alone at most.
-const longestAskPause = time.Second
+// maxTransferBackoff is the longest delay between two transfer requests.
+const maxTransferBackoff = time.Second
 
-// handOverUntil asks the shard's leader to hand over, again and again. The other may have to catch up, and the leader, which
-// follows the document too, may be faster than it is asked. Without patience it gives up once the leader has tried.
-func (m *Member) handOverUntil(ctx context.Context, id uint32, to string, patient bool) error {
+// retryTransfer asks the shard's leader to transfer leadership until the node to leads, or any other node if to is "".
+// Retries are needed because the target may have to catch up. The leader also acts on the metadata, so it may transfer
+// before it is asked. Unless patient is true, retryTransfer gives up after the leader's first failed attempt.
+func (m *Member) retryTransfer(ctx context.Context, id uint32, to string, patient bool) error {
 	first := cluster.NodeID("")
-	for pause := surePause; ; pause = min(2*pause, longestAskPause) {
+	for pause := shortRetryDelay; ; pause = min(2*pause, maxTransferBackoff) {
 		v := m.View()
 		leader, _ := m.LeaderOf(v, id)
 		if first == "" {
@@ -168,7 +170,7 @@ func (m *Member) handOverUntil(ctx context.Context, id uint32, to string, patien
 		if leader != "" && (leader == cluster.NodeID(to) || to == "" && leader != first) {
 			return nil
 		}
-		err := m.handOver(ctx, v, m.node.Shard(id), id, to)
+		err := m.requestTransfer(ctx, v, m.node.Shard(id), id, to)
 		if err == nil || errors.Is(err, cluster.ErrRefused) || !patient && !errors.Is(err, raftfsm.ErrNotLeader) {
 			return err
 		}
@@ -180,8 +182,8 @@ func (m *Member) handOverUntil(ctx context.Context, id uint32, to string, patien
 	}
 }
 
-// handOver asks a shard's leader to hand over; sh is the replica here, or nil.
-func (m *Member) handOver(ctx context.Context, v *cluster.View, sh *Shard, id uint32, to string) error {
+// requestTransfer asks a shard's leader once to transfer leadership. sh is the local replica, or nil.
+func (m *Member) requestTransfer(ctx context.Context, v *cluster.View, sh *Shard, id uint32, to string) error {
 	if sh != nil && sh.Group.CanRead() {
 		if to == "" {
 			return sh.Group.TransferToFurthest()
@@ -202,5 +204,5 @@ func (m *Member) handOver(ctx context.Context, v *cluster.View, sh *Shard, id ui
 	return m.client.Transfer(ctx, at, id, cluster.NodeID(to))
 }
 
-// TransferPatience bounds how long a change of leader is waited for.
+// TransferPatience is the timeout of a leadership transfer.
 const TransferPatience = 10 * time.Second

@@ -8,21 +8,21 @@ import (
 	"github.com/larder-db/larder/cluster"
 )
 
-// Liveness is what this node has seen for itself of what a document only hints at.
+// Liveness supplies this node's own observations, which are more recent than the cluster metadata.
 type Liveness struct {
-	// Leader returns the node that leads a shard, and its term; "" if none is known.
+	// Leader returns a shard's current leader and its term. The node is "" if none is known.
 	Leader func(shard uint32) (node cluster.NodeID, term uint64)
-	// Down says that a node has not been heard of for a while.
+	// Down reports whether a node is unresponsive.
 	Down func(node cluster.NodeID) bool
 }
 
-// MapOf is a view of the cluster's document as self tells it to clients.
+// MapOf builds the ClusterMap that the node self presents to clients.
 func MapOf(v *cluster.View, self cluster.NodeID, seen Liveness) *ClusterMap {
 	d := v.Document
-	m := &ClusterMap{ID: d.ClusterID, Epoch: v.Epoch(), Self: string(self), places: make(map[string]int, len(d.Nodes))}
+	m := &ClusterMap{ID: d.ClusterID, Epoch: v.Epoch(), Self: string(self), nodeIndexes: make(map[string]int, len(d.Nodes))}
 	for i := range d.Nodes {
 		n := &d.Nodes[i]
-		m.places[string(n.ID)] = i
+		m.nodeIndexes[string(n.ID)] = i
 		host, port := splitAddress(n.Client)
 		_, securePort := splitAddress(n.Secure)
 		_, peerPort := splitAddress(n.Peer)
@@ -42,7 +42,8 @@ func MapOf(v *cluster.View, self cluster.NodeID, seen Liveness) *ClusterMap {
 		for _, id := range s.Replicas {
 			shown.Replicas = append(shown.Replicas, string(id))
 		}
-		if shown.Leader != "" && !slices.Contains(shown.Replicas, shown.Leader) { // it hands over before it goes
+		// a replica that is being removed leads until it has transferred leadership
+		if shown.Leader != "" && !slices.Contains(shown.Replicas, shown.Leader) {
 			shown.Replicas = append(shown.Replicas, shown.Leader)
 		}
 		m.Shards = append(m.Shards, shown)
@@ -55,7 +56,7 @@ func MapOf(v *cluster.View, self cluster.NodeID, seen Liveness) *ClusterMap {
 	return m
 }
 
-// splitAddress takes host:port apart; what is none gives no port.
+// splitAddress splits host:port. The port is 0 if it is missing or malformed.
 func splitAddress(addr string) (host string, port int) {
 	host, digits, err := net.SplitHostPort(addr)
 	if err != nil {

@@ -11,18 +11,20 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 )
 
-// Work in the background is done for all shards together. Each kind of work has one goroutine, which checks every shard in turn, and
-// starts a job for one that needs it (shard.start). An idle shard costs the look alone.
+// Each kind of background work has one goroutine for all shards. It polls every shard in turn, and starts a job for
+// those that need one (Shard.startJob). An idle shard costs only the poll.
 
 const (
-	MemoryLook = 10 * time.Millisecond
-	fillRest   = 25 * time.Millisecond // between steps of filling the log's next segment
+	// how often the node checks the fronts' memory
+	MemoryLook       = 10 * time.Millisecond
+	segmentFillDelay = 25 * time.Millisecond // between steps of zero-filling the log's next segment
 )
 
-// keepMemory drops clean entries when a front is over its budget, frees what was flushed, and compacts.
-func (n *Node) keepMemory(ctx context.Context) {
-	look := time.NewTicker(MemoryLook)
-	defer look.Stop()
+// manageMemory runs Shard.manageMemory on all shards until ctx ends. Once a second it also advances the recency clock,
+// divides the memory budget again, and checks for a full disk.
+func (n *Node) manageMemory(ctx context.Context) {
+	poll := time.NewTicker(MemoryLook)
+	defer poll.Stop()
 	second := time.NewTicker(time.Second)
 	begun := time.Now()
 	defer second.Stop()
@@ -31,21 +33,21 @@ func (n *Node) keepMemory(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-second.C:
-			now := uint32(begun.Add(time.Since(begun)).Unix()) // a jump of the wall clock does not show
+			now := uint32(begun.Add(time.Since(begun)).Unix()) // immune to jumps of the wall clock
 			n.Each(func(sh *Shard) {
 				sh.Engine.Keys().SetRecencyClock(now)
 				sh.Engine.Keys().Measure()
 			})
-			n.divide(n.Local())
-			n.noteRoom()
+			n.divideMemory(n.Local())
+			n.checkDiskFull()
 			n.NoteDatabases()
 			continue
-		case <-look.C:
+		case <-poll.C:
 		}
 		hold := false
-		n.Each(func(sh *Shard) { hold = sh.keepMemory() || hold })
-		if system := n.Member.system.Load(); system != nil && system.Use() {
-			system.keepMemory()
+		n.Each(func(sh *Shard) { hold = sh.manageMemory() || hold })
+		if system := n.Member.metaShard.Load(); system != nil && system.Use() {
+			system.manageMemory()
 			system.Unuse()
 		}
 		if !hold {
@@ -54,31 +56,33 @@ func (n *Node) keepMemory(ctx context.Context) {
 	}
 }
 
-// keepMemory does a step of the shard's upkeep, has a job do the rest if there is more, and says whether writes are held.
-func (sh *Shard) keepMemory() (hold bool) {
+// manageMemory does one step of the front's upkeep: dropping clean entries, freeing flushed data, and compacting. It
+// starts jobs for further upkeep, the startup backlog and the warm-up as needed, and reports whether writes must wait
+// for memory.
+func (sh *Shard) manageMemory() (hold bool) {
 	n, keys := sh.Node, sh.Engine.Keys()
 	if !sh.Runs(jobMemory) && keys.Upkeep() {
-		sh.start(jobMemory, func(ctx context.Context) {
-			pace := n.newHurriedPace()
+		sh.startJob(jobMemory, func(ctx context.Context) {
+			pace := n.newUrgentPace()
 			for more := true; more && ctx.Err() == nil; more = keys.Upkeep() {
 				pace()
 			}
 		})
 	}
 	switch {
-	case !sh.compactsLater.Load():
+	case !sh.compactionsHeld.Load():
 	case sh.Engine.Behind():
-		sh.start(jobSettle, sh.settle)
+		sh.startJob(jobBacklog, sh.applyBacklog)
 	default:
-		sh.compactsLater.Store(false)
+		sh.compactionsHeld.Store(false)
 		sh.Engine.Store().AllowCompactions()
 	}
 	if sh.warmup.loading.Load() && !sh.Engine.Behind() {
-		sh.start(jobWarm, sh.warmUp)
+		sh.startJob(jobWarm, sh.warmUp)
 	}
 	p := keys.Pressure()
 	if p != keyspace.Easy {
-		n.wantCheckpoint()
+		n.wakeCheckpointer()
 	}
 	hold = p == keyspace.Hard && keys.Stats().DirtyBytes > 0
 	sh.heldForMemory.Store(hold)
@@ -86,17 +90,19 @@ func (sh *Shard) keepMemory() (hold bool) {
 }
 
 const (
-	expireKeys     = 1000    // keys proposed at a time
-	expireEntries  = 20      // in a row for the same keys: others wait for them
-	expireSegments = 1 << 16 // of the front, that are looked at each time for each step of active-expire-effort
-	surveySegments = 8       // the same where no key is deleted, for INFO's average alone
-	ExpireCommand  = "LARDER.EXPIRE"
+	expireBatchKeys  = 1000    // keys per proposal
+	maxExpireRepeats = 20      // consecutive entries for the same keys, while other keys wait
+	expireSegments   = 1 << 16 // front segments scanned per search, times active-expire-effort
+	surveySegments   = 8       // segments scanned when no key may be deleted, only for INFO's average TTL
+	// the internal command that deletes expired keys
+	ExpireCommand = "LARDER.EXPIRE"
 )
 
-// expireKeys has the log delete keys whose time has come. It looks for them hz times a second.
+// expireKeys searches for expired keys hz times a second and deletes them through the log, until ctx ends. On leaders
+// it also polls blocked clients and deletes the progress of cancelled imports.
 func (n *Node) expireKeys(ctx context.Context) {
 	repeatHz(ctx, func() int { return n.config.Load().HZ }, func() {
-		if n.ExpireOff.Load() || n.Pause.what.Load() != pausedNothing {
+		if n.ExpireOff.Load() || n.Pause.mode.Load() != pausedNothing {
 			return
 		}
 		n.Each(func(sh *Shard) {
@@ -107,8 +113,8 @@ func (n *Node) expireKeys(ctx context.Context) {
 			if leads {
 				sh.Waiters.Look()
 			}
-			if leads && n.importsEnd.Load() && sh.Engine.Keys().Importing() {
-				sh.start(jobExpire, sh.endImports)
+			if leads && n.importsCancelled.Load() && sh.Engine.Keys().Importing() {
+				sh.startJob(jobExpire, sh.deleteImportProgress)
 				return
 			}
 			if !leads || sh.KeepsDue() {
@@ -124,13 +130,13 @@ func (n *Node) expireKeys(ctx context.Context) {
 			case err != nil:
 				n.Fatal(err)
 			case len(keys) > 0:
-				sh.start(jobExpire, func(ctx context.Context) { sh.expire(ctx, keys, begun) })
+				sh.startJob(jobExpire, func(ctx context.Context) { sh.deleteExpired(ctx, keys, begun) })
 			}
 		})
 	})
 }
 
-// repeatHz calls do hz times a second until ctx ends. hz may change meanwhile.
+// repeatHz calls do hz() times a second until ctx ends. The rate may change between calls.
 func repeatHz(ctx context.Context, hz func() int, do func()) {
 	rate := hz()
 	next := time.NewTicker(time.Second / time.Duration(rate))
@@ -149,29 +155,30 @@ func repeatHz(ctx context.Context, hz func() int, do func()) {
 	}
 }
 
-// expiry counts what the search for keys whose time has come costs.
-type expiry struct {
-	Spent  atomic.Int64 // time.Duration
-	Capped atomic.Int64 // searches that ended because they had found as many keys as are proposed at a time
+// expiryStats measures the cost of searching for expired keys.
+type expiryStats struct {
+	Spent  atomic.Int64 // total search time, as a time.Duration
+	Capped atomic.Int64 // searches that stopped at expireBatchKeys keys
 }
 
-// Due searches for keys whose time has come, with the effort that the configuration asks for.
+// Due searches for a batch of expired keys, with the effort that active-expire-effort specifies.
 func (sh *Shard) Due() (keys []keyspace.Key, err error) {
 	begun, x := Monotonic(), &sh.Node.Expiry
-	keys, err = sh.Engine.Keys().Due(sh.Group.Now(), expireKeys, expireSegments*sh.Node.config.Load().ActiveExpireEffort)
+	keys, err = sh.Engine.Keys().Due(sh.Group.Now(), expireBatchKeys, expireSegments*sh.Node.config.Load().ActiveExpireEffort)
 	x.Spent.Add(int64(Monotonic() - begun))
-	if len(keys) >= expireKeys {
+	if len(keys) >= expireBatchKeys {
 		x.Capped.Add(1)
 	}
 	return keys, err
 }
 
-// expire deletes keys that are due, and those that are found then. Of a hash with many fields that have ended, each entry removes a part.
-func (sh *Shard) expire(ctx context.Context, keys []keyspace.Key, begun time.Duration) {
+// deleteExpired deletes the given expired keys, and keeps searching for more as long as it finds full batches. A hash
+// with many expired fields takes several entries. begun is the Monotonic time at which the first search started.
+func (sh *Shard) deleteExpired(ctx context.Context, keys []keyspace.Key, begun time.Duration) {
 	row := command.Lookup([]byte(ExpireCommand))
-	more := len(keys) >= expireKeys // than the last search has found
+	more := len(keys) >= expireBatchKeys // the last search may have left keys behind
 	for entries := 0; ctx.Err() == nil && len(keys) > 0 && !sh.KeepsDue() && sh.proposeExpiry(ctx, row, keys) == nil; entries++ {
-		if keys = sh.Engine.Keys().StillDue(keys, sh.Engine.Clock()); len(keys) > 0 && entries < expireEntries {
+		if keys = sh.Engine.Keys().StillDue(keys, sh.Engine.Clock()); len(keys) > 0 && entries < maxExpireRepeats {
 			continue
 		}
 		if !more {
@@ -182,14 +189,15 @@ func (sh *Shard) expire(ctx context.Context, keys []keyspace.Key, begun time.Dur
 			sh.Node.Fatal(err)
 			return
 		}
-		more = len(keys) >= expireKeys
+		more = len(keys) >= expireBatchKeys
 	}
 	sh.Node.Delayed(EventExpireCycle, Monotonic()-begun)
 }
 
-// proposeExpiry deletes keys by name through the log and waits until that is applied.
+// proposeExpiry deletes expired keys through the log and waits until the entry is applied. row is the descriptor of
+// ExpireCommand.
 func (sh *Shard) proposeExpiry(ctx context.Context, row *command.Command, keys []keyspace.Key) (err error) {
-	var removed expiryReplies
+	var removed removedKeyCounter
 	b := &engine.Batch{Replies: &removed}
 	for _, k := range keys {
 		b.AddWrite(row, k.DB, [][]byte{[]byte(ExpireCommand), k.Key})
@@ -199,20 +207,20 @@ func (sh *Shard) proposeExpiry(ctx context.Context, row *command.Command, keys [
 	return err
 }
 
-// backgroundLoop stands for the background in entries' origins.
+// backgroundLoop is the pseudo event loop ID in the origin of entries that background work proposes.
 const backgroundLoop = 1 << 16
 
-// expiryReplies adds up how many keys the commands of a batch removed.
-type expiryReplies struct{ keys int64 }
+// removedKeyCounter receives the replies of a batch, and sums the numbers of keys that its commands removed.
+type removedKeyCounter struct{ keys int64 }
 
-func (e *expiryReplies) Begin(int) reply.Writer { return sum{reply.Discard, &e.keys} }
-func (e *expiryReplies) End(int)                {}
+func (e *removedKeyCounter) Begin(int) reply.Writer { return intSummer{reply.Discard, &e.keys} }
+func (e *removedKeyCounter) End(int)                {}
 
-// sum adds up the integers that it is given.
-type sum struct {
+// intSummer is a reply.Writer that adds integer replies to a total.
+type intSummer struct {
 	reply.Writer
 	to *int64
 }
 
 // Int implements reply.Writer.
-func (s sum) Int(n int64) { *s.to += n }
+func (s intSummer) Int(n int64) { *s.to += n }

@@ -25,7 +25,7 @@ func TestOneWhoIsToVoteCatchesUp(t *testing.T) {
 		{[]cluster.NodeID{"a", "b"}, nil, true},            // this is b, who has nothing yet
 		{nil, nil, false},
 	} {
-		if got := catchesUp(c.wanted, c.servers); got != c.want {
+		if got := hasCatchingUpVoter(c.wanted, c.servers); got != c.want {
 			t.Errorf("%v of %v: %v", c.wanted, c.servers, got)
 		}
 	}

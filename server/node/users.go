@@ -10,7 +10,7 @@ import (
 	"github.com/larder-db/larder/cluster"
 )
 
-// Users are the users in the cluster's document, as this node knows it; nil: none have been defined.
+// Users returns the ACL users in this node's copy of the metadata, or nil if none have been defined.
 func (m *Member) Users() *cluster.Users {
 	if v := m.View(); v != nil {
 		return v.Document.Users
@@ -18,9 +18,10 @@ func (m *Member) Users() *cluster.Users {
 	return nil
 }
 
-// FollowUsers calls see with the users whenever they have changed, until ctx ends.
+// FollowUsers calls see whenever the users change, until ctx ends. A SpreadUsers on another node also triggers a call,
+// from another goroutine.
 func (m *Member) FollowUsers(ctx context.Context, see func(*cluster.Users)) {
-	m.seeUsers.Store(&see)
+	m.onUsers.Store(&see)
 	version := uint64(0)
 	for v := range m.Meta.Load().Views(ctx, time.Minute) {
 		if u := v.Document.Users; u != nil && u.Version != version {
@@ -30,11 +31,11 @@ func (m *Member) FollowUsers(ctx context.Context, see func(*cluster.Users)) {
 	}
 }
 
-// SpreadPatience bounds how long a change of users waits for other nodes; tests have more.
+// SpreadPatience is how long SpreadUsers waits for other nodes. Tests raise it.
 var SpreadPatience = 3 * time.Second
 
-// SpreadUsers has all other nodes that answer go by the latest users, and returns once they do. A node that does not answer in time takes
-// them with the document, as soon as it reaches the others.
+// SpreadUsers makes all other responsive nodes load the latest users, and waits until they have. A node that does not
+// answer in time gets the users with its next metadata update.
 func (m *Member) SpreadUsers(ctx context.Context) {
 	v := m.View()
 	if v == nil {
@@ -42,14 +43,14 @@ func (m *Member) SpreadUsers(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, SpreadPatience)
 	defer cancel()
-	silent := m.silent()
+	silent := m.unresponsiveFilter()
 	var calls sync.WaitGroup
 	for _, n := range v.Document.Nodes {
 		if string(n.ID) == m.ID.Node || n.State == cluster.NodeGone || silent(n.ID) {
 			continue
 		}
 		calls.Go(func() {
-			if err := m.client.TakeUsers(ctx, n.Peer); err != nil { // it may be of a release that takes them with the document alone
+			if err := m.client.TakeUsers(ctx, n.Peer); err != nil { // an older release does not support the request
 				m.node.log.Debug("a node takes changed users later", "node", n.ID, "error", err)
 			}
 		})
@@ -57,11 +58,11 @@ func (m *Member) SpreadUsers(ctx context.Context) {
 	calls.Wait()
 }
 
-// takeLatestUsers is what SpreadUsers asks for.
-func (m *Member) takeLatestUsers(ctx context.Context) error {
-	see := m.seeUsers.Load()
+// loadLatestUsers handles another node's SpreadUsers: it passes the latest users to the FollowUsers callback.
+func (m *Member) loadLatestUsers(ctx context.Context) error {
+	see := m.onUsers.Load()
 	if see == nil {
-		return cluster.ErrNoDocument // it is starting, and looks by itself
+		return cluster.ErrNoDocument // the node is starting, and will load the users anyway
 	}
 	users, err := m.LatestUsers(ctx)
 	if err == nil && users != nil {
@@ -70,13 +71,14 @@ func (m *Member) takeLatestUsers(ctx context.Context) error {
 	return err
 }
 
-// usersPatience bounds how long a change of users may take.
-const usersPatience = 10 * time.Second
+// changeUsersTimeout bounds ChangeUsers.
+const changeUsersTimeout = 10 * time.Second
 
-// ChangeUsers has change say what is to be changed of the users, again if somebody else was faster, and waits until this node knows the users as
-// they are then. change may return nil: then there is nothing to do.
+// ChangeUsers applies the operation that change derives from the current users, and returns the resulting users once
+// this node has them. After a concurrent update it calls change again. change may return nil to leave the users as they
+// are.
 func (m *Member) ChangeUsers(ctx context.Context, change func(*cluster.Users) (*cluster.ChangeUsers, error)) (*cluster.Users, error) {
-	ctx, cancel := context.WithTimeout(ctx, usersPatience)
+	ctx, cancel := context.WithTimeout(ctx, changeUsersTimeout)
 	defer cancel()
 	meta := m.Meta.Load()
 	v := meta.View()
@@ -99,11 +101,11 @@ func (m *Member) ChangeUsers(ctx context.Context, change func(*cluster.Users) (*
 		if !errors.Is(err, cluster.ErrRefused) {
 			return nil, fmt.Errorf("the users cannot be changed: %w", err)
 		}
-		latest, known := meta.Latest(ctx)
-		if known != nil {
-			return nil, fmt.Errorf("the users cannot be changed: %w", known)
+		latest, latestErr := meta.Latest(ctx)
+		if latestErr != nil {
+			return nil, fmt.Errorf("the users cannot be changed: %w", latestErr)
 		}
-		if sameUsers(latest.Document.Users, now) { // it was refused for another reason
+		if sameUsers(latest.Document.Users, now) { // the refusal was not caused by a concurrent update
 			return nil, err
 		}
 		v = latest
@@ -114,13 +116,14 @@ func sameUsers(a, b *cluster.Users) bool {
 	return a == b || a != nil && b != nil && a.Version == b.Version
 }
 
-// SeedUsers gives the cluster the users of this node's files, if it is to go by them. Without files there are none. It returns false if nobody
-// could tell in time what has been decided since this node was stopped: its users may be outdated.
+// SeedUsers offers the users from this node's configuration files to the cluster; cluster.SeedUsers decides whether
+// they apply. files is false if the node has no such files. current is false if the latest metadata could not be read
+// in time, so that the node's users may be outdated.
 func (m *Member) SeedUsers(ctx context.Context, lines [][]byte, files bool) (current bool, err error) {
 	meta, v := m.Meta.Load(), m.View()
-	current = v != nil && (m.joined != nil || m.system.Load().Group.IsSoleVoter())
+	current = v != nil && (m.joinView != nil || m.metaShard.Load().Group.IsSoleVoter())
 	if !current {
-		if latest, err := meta.Latest(Shortly(ctx, documentPatience)); err == nil {
+		if latest, err := meta.Latest(Shortly(ctx, metadataTimeout)); err == nil {
 			v, current = latest, true
 		}
 	}
@@ -130,7 +133,7 @@ func (m *Member) SeedUsers(ctx context.Context, lines [][]byte, files bool) (cur
 	o := cluster.SeedUsers{Node: cluster.NodeID(m.ID.Node), Users: lines, Files: files}
 	if v != nil {
 		if next, err := o.Apply(*v.Document); err == nil && next.Users == v.Document.Users {
-			return current, nil // the usual case needs no change
+			return current, nil // usually nothing changes
 		}
 	}
 	if _, err := meta.Do(ctx, o); err != nil {
@@ -139,7 +142,8 @@ func (m *Member) SeedUsers(ctx context.Context, lines [][]byte, files bool) (cur
 	return true, nil
 }
 
-// LatestUsers are the users with all that had been decided when it was called. It looks for a leader until ctx ends.
+// LatestUsers returns the users including all changes committed before the call. It waits for a meta group leader until
+// ctx ends.
 func (m *Member) LatestUsers(ctx context.Context) (*cluster.Users, error) {
 	v, err := m.Meta.Load().Latest(ctx)
 	if err != nil {

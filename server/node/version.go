@@ -5,11 +5,12 @@ import (
 	"runtime/debug"
 )
 
-// Version is the release.
+// Version is the version of this release.
 const Version = "0.4.0"
 
-// Commit is the beginning of the commit that the program was built from, and whether files had been changed since. After "go install" it comes
-// from the module's pseudo-version. It is empty for other builds without a checkout.
+// Commit returns the abbreviated hash of the commit that the binary was built from, and whether the working tree was
+// modified. After "go install" the hash comes from the module's pseudo-version. It is empty for other builds without a
+// checkout.
 func Commit() (id string, changed bool) {
 	info, _ := debug.ReadBuildInfo()
 	if info == nil {

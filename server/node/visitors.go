@@ -7,54 +7,55 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// visitors are the connections to a port that browsers and monitoring use. There is a bound on them, since each has a file descriptor. A
-// connection beyond it takes the place of the one that has waited for a request longest, so that idle ones keep nobody out.
-type visitors struct {
+// connLimiter limits the connections to an HTTP port, since each one uses a file descriptor. A connection over the
+// limit displaces the one that has been idle longest, so that idle connections cannot lock clients out.
+type connLimiter struct {
 	lock.Leaf
-	most  int
-	count uint64 // of changes
-	open  map[net.Conn]visitor
+	limit    int
+	sequence uint64 // incremented at each state change
+	open     map[net.Conn]trackedConn
 }
 
-type visitor struct {
-	waits bool   // for a request
-	since uint64 // which change that was
+type trackedConn struct {
+	idle  bool   // waiting for a request
+	since uint64 // connLimiter.sequence at its last state change
 }
 
-// LimitVisitors bounds the connections to an HTTP server, which must not serve yet.
+// LimitVisitors limits an HTTP server to most connections. It must be called before the server starts serving.
 func LimitVisitors(api *http.Server, most int) {
-	v := &visitors{most: most, open: map[net.Conn]visitor{}}
+	v := &connLimiter{limit: most, open: map[net.Conn]trackedConn{}}
 	api.ConnState = func(c net.Conn, state http.ConnState) {
-		if leaves := v.note(c, state); leaves != nil {
-			_ = leaves.Close()
+		if victim := v.track(c, state); victim != nil {
+			_ = victim.Close()
 		}
 	}
 }
 
-// note keeps what a connection does, and returns one that has to be closed, or nil.
-func (v *visitors) note(c net.Conn, state http.ConnState) (leaves net.Conn) {
+// track records a connection's new state. If the limit is exceeded, it returns the connection to close: the one that
+// has been idle longest, or c if no other is idle. Otherwise it returns nil.
+func (v *connLimiter) track(c net.Conn, state http.ConnState) (victim net.Conn) {
 	v.Lock()
 	defer v.Unlock()
 	if _, known := v.open[c]; !known && state != http.StateNew {
-		return nil // it has been closed
+		return nil // already closed by the limiter
 	}
-	v.count++
+	v.sequence++
 	switch state {
 	case http.StateClosed, http.StateHijacked:
 		delete(v.open, c)
 		return nil
 	}
-	v.open[c] = visitor{state != http.StateActive, v.count}
-	if len(v.open) <= v.most {
+	v.open[c] = trackedConn{state != http.StateActive, v.sequence}
+	if len(v.open) <= v.limit {
 		return nil
 	}
-	leaves = c
-	oldest := v.count
+	victim = c
+	oldest := v.sequence
 	for other, is := range v.open {
-		if is.waits && is.since < oldest {
-			leaves, oldest = other, is.since
+		if is.idle && is.since < oldest {
+			victim, oldest = other, is.since
 		}
 	}
-	delete(v.open, leaves)
-	return leaves
+	delete(v.open, victim)
+	return victim
 }

@@ -11,44 +11,49 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 )
 
-// Reads touch the leader alone, so a follower has in memory what was written, not what is read. A failover would land on a cold front.
-// So each follower fetches the leader's list of what is hot in place of a list of its own, loads what it names, and drops that last. It
-// asks each minute, for long lists less often. Where the leader has none, or is of an earlier release, the follower goes by its own.
+// Reads normally go to the leader, so a follower's front holds the keys that are written, not those that are read. A
+// failover would then start with a cold front. Each follower therefore fetches the leader's hot key list, saves it in
+// place of its own, and loads the listed keys, which are then the last to be dropped. It fetches the list once a
+// minute, or less often if the list is long. If the leader has no list or runs an older release, the follower uses its
+// own.
 
 const (
-	hotRate = 64 << 10 // bytes a second that a list may take up of the network
-	hotSent = 64 << 20 // bytes of a list that is taken: hotMost entries are shorter
+	hotFetchRate       = 64 << 10 // average bytes per second that fetching lists may use
+	maxFetchedHotBytes = 64 << 20 // a list of maxHotEntries is smaller
 )
 
 // leaderHotList is the state of a follower's copy of the leader's list.
 type leaderHotList struct {
-	known string        // hotName of the one that was taken over; "": none
-	due   time.Duration // when the next one is asked for
-	anew  uint64        // Keyspace.Anew then: a state that has been installed since left nothing in memory
+	loadedID    string        // hotFileID of the list that was loaded, or ""
+	nextFetch   time.Duration // Monotonic time of the next fetch
+	frontResets uint64        // Keyspace.Anew at the time; it changes when a snapshot or a reload empties the front
 }
 
-// hotName is how a file of what is hot is told from others: by its sum.
-func hotName(file []byte) string { return hex.EncodeToString(file[max(0, len(file)-hotSum):]) }
+// hotFileID identifies the content of a hot key file by its checksum.
+func hotFileID(file []byte) string {
+	return hex.EncodeToString(file[max(0, len(file)-hotChecksumLen):])
+}
 
-// followHot goes by what the leader's clients use. It returns false if that is not known.
-func (sh *Shard) followHot(ctx context.Context, more func() bool) bool {
-	l, keys := &sh.warmup.leaders, sh.Engine.Keys()
-	if anew := keys.Anew(); anew != l.anew {
-		*l = leaderHotList{anew: anew}
+// loadLeaderHotList fetches, loads and saves the leader's hot key list if a fetch is due. It returns false if the
+// leader's list is unavailable. Loading stops when more returns false.
+func (sh *Shard) loadLeaderHotList(ctx context.Context, more func() bool) bool {
+	l, keys := &sh.warmup.leaderList, sh.Engine.Keys()
+	if resets := keys.Anew(); resets != l.frontResets {
+		*l = leaderHotList{frontResets: resets}
 	}
-	if l.known != "" && Monotonic() < l.due {
+	if l.loadedID != "" && Monotonic() < l.nextFetch {
 		return true
 	}
-	file, err := sh.fetchHot(ctx, l.known)
+	file, err := sh.fetchHotFile(ctx, l.loadedID)
 	if err != nil {
 		sh.Node.log.Debug("the leader does not tell what is hot", "shard", sh.ID, "error", err)
 		return false
 	}
 	if len(file) == 0 {
-		return l.known != ""
+		return l.loadedID != ""
 	}
 	done := false
-	list, err := hotListIn(file)
+	list, err := parseHotFile(file)
 	if err == nil {
 		sh.warmup.loaded.Store(0)
 		sh.warmup.total.Store(int64(list.Len()))
@@ -58,66 +63,68 @@ func (sh *Shard) followHot(ctx context.Context, more func() bool) bool {
 		sh.Node.log.Warn("what is hot at the leader is not loaded", "shard", sh.ID, "error", err)
 		return false
 	}
-	sh.writeHot(file)
-	if l.known = ""; done { // else it is asked for again
-		l.known, l.due = hotName(file), Monotonic()+time.Duration(len(file)/hotRate)*time.Second
+	sh.writeHotFile(file)
+	if l.loadedID = ""; done { // an incompletely loaded list is fetched again
+		l.loadedID, l.nextFetch = hotFileID(file), Monotonic()+time.Duration(len(file)/hotFetchRate)*time.Second
 	}
 	return true
 }
 
-// fetchHot asks the shard's leader for its list. It is empty if it is the one that is known, or there is none.
-func (sh *Shard) fetchHot(ctx context.Context, known string) ([]byte, error) {
+// fetchHotFile fetches the leader's hot key file. The result is empty if the leader has none, or if its hotFileID
+// equals known.
+func (sh *Shard) fetchHotFile(ctx context.Context, known string) ([]byte, error) {
 	m := sh.Node.Member
 	v := m.View()
 	_, leader := sh.Group.Leader()
 	if leader == "" || v == nil || v.Address(cluster.NodeID(leader)) == "" {
 		return nil, raftfsm.ErrNotLeader
 	}
-	ctx, cancel := context.WithTimeout(ctx, hotEvery)
+	ctx, cancel := context.WithTimeout(ctx, hotSaveInterval)
 	defer cancel()
-	var file hotBuffer
+	var file hotFileBuffer
 	err := m.client.Hot(ctx, v.Address(cluster.NodeID(leader)), sh.ID, known, &file)
 	return file.bytes, err
 }
 
-// hotBuffer takes what is no longer than a list.
-type hotBuffer struct{ bytes []byte }
+// hotFileBuffer is a buffer that rejects more than maxFetchedHotBytes.
+type hotFileBuffer struct{ bytes []byte }
 
 // Write implements io.Writer.
-func (b *hotBuffer) Write(p []byte) (int, error) {
-	if len(b.bytes)+len(p) > hotSent {
-		return 0, errNoHotList
+func (b *hotFileBuffer) Write(p []byte) (int, error) {
+	if len(b.bytes)+len(p) > maxFetchedHotBytes {
+		return 0, errBadHotList
 	}
 	b.bytes = append(b.bytes, p...)
 	return len(p), nil
 }
 
-// openHot opens the file of what is hot for a follower, if this node leads the shard.
-func (sh *Shard) openHot(q *cluster.HotQuery) (cluster.Snapshot, error) {
+// openHotFile returns the shard's hot key file for a follower, or an empty one if the follower already has it. It fails
+// unless this node leads the shard.
+func (sh *Shard) openHotFile(q *cluster.HotQuery) (cluster.Snapshot, error) {
 	if !sh.Group.CanRead() {
 		return nil, raftfsm.ErrNotLeader
 	}
-	file, err := readHot(sh.Node.hotFile(sh.ID))
+	file, err := readHotFile(sh.Node.hotFilePath(sh.ID))
 	if err != nil {
 		return nil, err
 	}
-	if hotName(file) == q.Known {
+	if hotFileID(file) == q.Known {
 		file = nil
 	}
-	return sentHot{file}, nil
+	return hotFileSnapshot{file}, nil
 }
 
-// sentHot is a file of what is hot on its way to a follower. It implements cluster.Snapshot.
-type sentHot struct{ file []byte }
+// hotFileSnapshot implements cluster.Snapshot for sending a hot key file to a follower.
+type hotFileSnapshot struct{ file []byte }
 
 // Write implements cluster.Snapshot.
-func (s sentHot) Write(_ context.Context, to io.Writer) error {
+func (s hotFileSnapshot) Write(_ context.Context, to io.Writer) error {
 	_, err := io.Copy(to, bytes.NewReader(s.file))
 	return err
 }
 
-// WhenOver implements cluster.Snapshot: it is sent to its end.
-func (sentHot) WhenOver(func()) (stop func()) { return func() {} }
+// WhenOver implements cluster.Snapshot. The file is in memory, so it never becomes invalid.
+func (hotFileSnapshot) WhenOver(func()) (stop func()) { return func() {} }
 
 // Close implements cluster.Snapshot.
-func (sentHot) Close() error { return nil }
+func (hotFileSnapshot) Close() error { return nil }

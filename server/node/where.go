@@ -12,38 +12,40 @@ import (
 	"github.com/larder-db/larder/raftfsm/peer"
 )
 
-// WhereCommand is how a node that wants to join asks a member for its cluster port: all that it knows is the clients'. The answer is
-// no secret. Peers that have not authenticated get no other one.
+// WhereCommand asks a node for the addresses of its cluster port and admin API. A joining node needs it because it
+// knows only client addresses. The reply is not secret, so the command needs no authentication.
 const WhereCommand = "LARDER.WHERE"
 
-// Where asks a node, at its address for clients, for the addresses of its cluster port and of its admin API; empty: it has none. A
-// port that does not answer is asked once more with TLS, where own is what this end shows if it has to show a certificate. The other
-// end's certificate is not checked: it is sent nothing secret, and the node at the returned addresses has to authenticate itself.
+// Where asks the node at a client address for the addresses of its cluster port and admin API. An address is empty if
+// the node has no such port. If the node does not answer in plain text, Where retries with TLS, presenting own as the
+// client certificate. The server's certificate is not verified: nothing secret is sent, and the node at the returned
+// addresses must authenticate itself.
 func Where(ctx context.Context, node string, own ...tls.Certificate) (peer, admin string, err error) {
-	return whereOn(ctx, system, node, own...)
+	return discoverAddresses(ctx, osNetwork, node, own...)
 }
 
-func whereOn(ctx context.Context, on peer.Network, node string, own ...tls.Certificate) (peer, admin string, err error) {
-	peer, admin, err = where(ctx, on, node, nil)
-	var silence silent
+// discoverAddresses is Where on a given network.
+func discoverAddresses(ctx context.Context, on peer.Network, node string, own ...tls.Certificate) (peer, admin string, err error) {
+	peer, admin, err = queryAddresses(ctx, on, node, nil)
+	var silence noRESPError
 	if !errors.As(err, &silence) {
 		return peer, admin, err
 	}
 	secure := &tls.Config{InsecureSkipVerify: true, Certificates: own, MinVersion: tls.VersionTLS12}
-	peer, admin, e := where(ctx, on, node, secure)
+	peer, admin, e := queryAddresses(ctx, on, node, secure)
 	if e != nil {
 		e = fmt.Errorf("%w; nor with TLS: %w", err, e)
 	}
 	return peer, admin, e
 }
 
-// silent is an error of a node that does not speak RESP.
-type silent struct{ error }
+// noRESPError indicates that a port did not send a valid reply, perhaps because it expects TLS.
+type noRESPError struct{ error }
 
-func (s silent) Unwrap() error { return s.error }
+func (s noRESPError) Unwrap() error { return s.error }
 
-// where asks once; secure is nil for a port without TLS.
-func where(ctx context.Context, on peer.Network, node string, secure *tls.Config) (peer, admin string, err error) {
+// queryAddresses sends WhereCommand once. secure is nil for a plain connection.
+func queryAddresses(ctx context.Context, on peer.Network, node string, secure *tls.Config) (peer, admin string, err error) {
 	c, err := on.DialContext(ctx, "tcp", node)
 	if err != nil {
 		return "", "", err
@@ -65,16 +67,16 @@ func where(ctx context.Context, on peer.Network, node string, secure *tls.Config
 	r := bufio.NewReaderSize(c, 1<<10)
 	line, err := readLine(r)
 	if err != nil {
-		return "", "", silent{fmt.Errorf("%s does not answer: %w", node, err)}
+		return "", "", noRESPError{fmt.Errorf("%s does not answer: %w", node, err)}
 	}
 	if reason, refused := strings.CutPrefix(line, "-"); refused {
 		return "", "", fmt.Errorf("%s refuses: %s", node, reason)
 	}
 	if line != "*2" {
-		return "", "", silent{fmt.Errorf("%s is no Larder server", node)}
+		return "", "", noRESPError{fmt.Errorf("%s is no Larder server", node)}
 	}
 	for _, into := range []*string{&peer, &admin} {
-		if _, err = readLine(r); err == nil { // the length; an address has no line break
+		if _, err = readLine(r); err == nil { // skip the length; an address contains no line break
 			*into, err = readLine(r)
 		}
 		if err != nil {
@@ -85,6 +87,6 @@ func where(ctx context.Context, on peer.Network, node string, secure *tls.Config
 }
 
 func readLine(r *bufio.Reader) (string, error) {
-	line, err := r.ReadSlice('\n') // no longer than the buffer
+	line, err := r.ReadSlice('\n') // bounded by the buffer size
 	return strings.TrimSuffix(string(line), "\r\n"), err
 }

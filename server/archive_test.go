@@ -186,7 +186,7 @@ func TestArchiveOfALoneNode(t *testing.T) {
 		sent(300)
 		figure("backup_log_behind_seconds", "0")
 		c.Must("CONFIG SET backup-to nowhere", "+OK\r\n")
-		figure("backup_log_last_error", "it names no place for backups: there is no such place")
+		figure("backup_log_last_error", "invalid backup location: there is no such place")
 		c.Must("SET later x", "+OK\r\n")
 		c.Must("CONFIG SET backup-to another", "+OK\r\n")
 		figure("backup_log_last_error", "")

@@ -27,7 +27,7 @@ func TestReplicaLeavesAFullDisk(t *testing.T) {
 		n := r.Members[1]
 		fill := sync.OnceFunc(func() { n.disk.full.Store(true) })
 		n.disk.FS = errorfs.Wrap(n.disk.FS, errorfs.InjectorFunc(func(errorfs.Op) error {
-			if strings.Contains(n.said.String(), "its copy is removed") {
+			if strings.Contains(n.said.String(), "deleting its copy") {
 				fill()
 			}
 			return nil

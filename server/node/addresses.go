@@ -86,8 +86,8 @@ func MayHavePeers(v *config.Values) error {
 	case c.Secret != "":
 		return nil
 	case c.TLS && v.TLS.Port != 0 && v.TLS.AuthClients != config.TLSAuthNo:
-		return errors.New("tls-cluster needs cluster-secret, too, where clients have certificates of the same authority " +
-			"(tls-auth-clients): else each of them could take part as a node")
+		return errors.New("tls-cluster needs cluster-secret too if clients have certificates from the same CA " +
+			"(tls-auth-clients): otherwise any client could join as a node")
 	case c.TLS:
 		return nil
 	case c.Join != "":
@@ -97,13 +97,13 @@ func MayHavePeers(v *config.Values) error {
 	default:
 		return nil
 	}
-	return fmt.Errorf("%s needs cluster-secret, the same on all nodes, or tls-cluster: without, whoever reaches the port could do "+
-		"all that a node can", asked)
+	return fmt.Errorf("%s needs cluster-secret, the same on all nodes, or tls-cluster: otherwise anyone who can reach the port has "+
+		"full control of the cluster", asked)
 }
 
 // errNoPeers is returned when a member of a multi-node cluster starts without a cluster port.
-var errNoPeers = errors.New("this node is one of several and has no cluster port: it needs cluster-secret (or tls-cluster), " +
-	"and cluster-port where port is 0")
+var errNoPeers = errors.New("this node belongs to a multi-node cluster but has no cluster port: it needs cluster-secret (or tls-cluster), " +
+	"and cluster-port if port is 0")
 
 // peerHosts returns the hosts to bind the cluster port to: the client bind addresses, or only loopback addresses if
 // peers are not authenticated. The result is never empty.

@@ -57,7 +57,7 @@ func (n *Node) archiveLogs(ctx context.Context) {
 	select {
 	case <-ended:
 	case <-time.After(remoteStopTimeout): // I/O on an unreachable file system cannot be cancelled
-		n.log.Warn("backup-to does not answer: the node stops without", "to", a.settings.To)
+		n.log.Warn("backup-to does not answer: the node stops without waiting for it", "to", a.settings.To)
 	}
 }
 

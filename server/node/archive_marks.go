@@ -70,7 +70,7 @@ func (m *Member) runRestorePointRound(ctx context.Context, s *restorePointState,
 		s.nextRound = time.Now().Add(s.backoff)
 		if text := oneLine(err.Error()); text != s.lastWarning && ctx.Err() == nil {
 			s.lastWarning = text
-			m.node.log.Warn("standby clusters have to wait: no complete mark is stored; it is tried again", "error", err)
+			m.node.log.Warn("cannot store a complete restore point, so standby clusters cannot advance; retrying", "error", err)
 		}
 		return
 	}

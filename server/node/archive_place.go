@@ -16,7 +16,7 @@ import (
 // working directory is its data directory, so such a backup would be lost together with the data.
 var OpenBucket = func(place string) (backup.Bucket, error) {
 	if !strings.Contains(place, "://") && !filepath.IsAbs(place) {
-		return nil, fmt.Errorf("%.200q does not begin at the root: name the whole path", place)
+		return nil, fmt.Errorf("%.200q is not an absolute path", place)
 	}
 	return backup.At(place, RandomID)
 }
@@ -24,7 +24,7 @@ var OpenBucket = func(place string) (backup.Bucket, error) {
 // ErrNoBackupTo is returned when an operation needs a backup location and none is configured.
 var ErrNoBackupTo = errors.New("backup-to is not set")
 
-var errNoBucket = errors.New("it names no place for backups")
+var errNoBucket = errors.New("invalid backup location")
 
 // isUnusableLocation reports whether an error from BackupPlace is permanent until an operator intervenes.
 func isUnusableLocation(err error) bool {
@@ -35,7 +35,7 @@ func isUnusableLocation(err error) bool {
 // thread.
 const maxLocationRequests = 8
 
-var errLocationBusy = errors.New("other requests wait for backup-to already: try it again later")
+var errLocationBusy = errors.New("too many requests are waiting for backup-to: try again later")
 
 // beginLocationRequest admits an admin API request that accesses backup-to, or returns errLocationBusy. Calls that use
 // the returned context retry only briefly. The caller calls done when the request ends.

@@ -311,14 +311,14 @@ func (a *logArchive) resumeAtOldestEntry(generation, term uint64, gap bool) erro
 	switch {
 	case gap && !warn: // a location that cannot keep up with the writes causes one gap after another
 	case gap:
-		from := "the last stretch that is there"
+		from := "the last archived log chunk"
 		if known.last.clock > 0 {
 			from = time.UnixMilli(known.last.clock).UTC().Format(time.DateTime)
 		}
-		a.logger.Warn("entries of the log went before they were stored at backup-to: no moment between these two can be restored, and later ones only after the next backup",
+		a.logger.Warn("log entries were truncated before they were archived at backup-to: no point in time in this range can be restored, and later ones only after the next backup",
 			"shard", a.shard, "from", from, "to", time.UnixMilli(a.log.Now()).UTC().Format(time.DateTime), "next_entry", last.index+1)
 	case last.index > 0:
-		a.logger.Info("the log is stored at backup-to from now on; moments can be restored after the next backup", "shard", a.shard, "next_entry", last.index+1)
+		a.logger.Info("log archiving to backup-to has started; point-in-time restores are possible after the next backup", "shard", a.shard, "next_entry", last.index+1)
 	}
 	return nil
 }

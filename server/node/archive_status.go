@@ -106,7 +106,7 @@ func (a *archiveAlarm) check(log *slog.Logger, now time.Time, list []ArchivedLog
 		}
 	case now.Sub(worst.Failing) >= archiveWarnDelay && (a.lastWarning.IsZero() || now.Sub(a.lastWarning) >= archiveWarnInterval):
 		a.lastWarning = now
-		log.Warn("writes are not stored at backup-to: if all nodes are lost now, so are they", "shard", worst.Shard,
+		log.Warn("writes are not stored at backup-to: they would be lost if all nodes failed now", "shard", worst.Shard,
 			"since", worst.Failing.UTC().Format(time.DateTime), "error", worst.Error)
 	}
 }

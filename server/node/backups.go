@@ -127,11 +127,11 @@ func (b *backups) run(ctx context.Context) {
 	select {
 	case <-ended:
 	case <-time.After(backupStopTimeout): // I/O on an unreachable file system cannot be cancelled
-		b.log.Warn("backup-to does not answer: the node stops without", "to", b.config().To)
+		b.log.Warn("backup-to does not answer: the node stops without waiting for it", "to", b.config().To)
 	}
 }
 
-var errLostLeadership = errors.New("another node leads the meta group now, and goes on with backups")
+var errLostLeadership = errors.New("another node now leads the meta group and takes over backups")
 
 // resetLocked cancels the running round with the given cause, fails the pending request, and clears the state.
 func (b *backups) resetLocked(why error) {
@@ -221,7 +221,7 @@ func (b *backups) runRound(ctx context.Context, v config.Backup) {
 	err := b.backUpAndPrune(backup.WithRetries(ctx, &backup.Retries{
 		Random: rand.Float64,
 		Report: func(r backup.Retry) {
-			b.log.Warn("the cluster's backup waits for its place", "to", v.To, "error", r.Err, "pause", r.Pause, "patience", r.Patience)
+			b.log.Warn("the backup location is unavailable; retrying", "to", v.To, "error", r.Err, "pause", r.Pause, "patience", r.Patience)
 			b.update(ctx, func(s *backupState) { s.err = oneLine(r.Err.Error()) })
 		},
 	}), &v)
@@ -248,9 +248,9 @@ func (b *backups) runRound(ctx context.Context, v config.Backup) {
 	switch {
 	case err == nil:
 	case errors.Is(err, backup.ErrMoving):
-		b.log.Info("the backup is put off: slots are moving between shards")
+		b.log.Info("the backup is postponed: slots are moving between shards")
 	case oneLine(err.Error()) != previousErr:
-		b.log.Warn("the cluster's backups fail; they are tried again", "to", v.To, "error", err)
+		b.log.Warn("the cluster's backup failed; retrying", "to", v.To, "error", err)
 	}
 }
 
@@ -298,7 +298,7 @@ func (b *backups) backUpAndPrune(ctx context.Context, v *config.Backup) error {
 func (b *backups) prune(ctx context.Context, v *config.Backup, place *backup.Place) error {
 	done, err := place.Prune(ctx, backup.PruneOptions{Cluster: b.clusterID(), Keep: v.Retention, Now: b.clock()})
 	if len(done.Backups)+len(done.Parts) > 0 {
-		b.log.Info("old backups end", "ended", len(done.Backups), "deleted", len(done.Parts), "bytes", done.Bytes)
+		b.log.Info("pruned old backups", "ended", len(done.Backups), "deleted", len(done.Parts), "bytes", done.Bytes)
 	}
 	if err == nil {
 		b.update(ctx, func(s *backupState) { s.lastPrune = b.clock() })
@@ -331,7 +331,7 @@ func (b *backups) takeBackup(ctx context.Context, v *config.Backup, to backup.Bu
 	if err != nil {
 		return err
 	}
-	b.log.Info("a backup is taken", "backup", m.Name, "keys", m.Keys(), "bytes", m.Size(), "took", b.clock().Sub(begun).Round(time.Millisecond))
+	b.log.Info("backup completed", "backup", m.Name, "keys", m.Keys(), "bytes", m.Size(), "took", b.clock().Sub(begun).Round(time.Millisecond))
 	b.update(ctx, func(s *backupState) {
 		s.lastName, s.lastStart, s.progress = m.Name, m.Time(), nil
 		s.gaps.noteBackupTaken(m, b.clock())
@@ -418,7 +418,7 @@ func (b *backups) wakeUp() {
 	}
 }
 
-var errBackupAborted = errors.New("the backup was ended by request")
+var errBackupAborted = errors.New("the backup was cancelled by request")
 
 // remove aborts the named backup if it is in progress, and otherwise deletes it.
 func (b *backups) remove(ctx context.Context, name string) error {

@@ -102,7 +102,7 @@ func (b *backups) queryGaps(ctx context.Context, since time.Time, backups int) {
 	before := s.gaps.hasUncoveredGap()
 	s.gaps.add(needs)
 	if s.hasListed && !before && s.gaps.hasUncoveredGap() {
-		b.log.Info("the log at backup-to has a hole: the next backup does not wait for its time", "to", s.location)
+		b.log.Info("the archived log at backup-to has a gap: the next backup is taken early", "to", s.location)
 		b.wakeUp()
 	}
 }

@@ -182,7 +182,7 @@ func TestBackupsFail(t *testing.T) {
 	if rounds < 20 || rounds > 130 || !s.Late || !strings.Contains(s.Error, "away") || s.LastOK == 0 {
 		t.Errorf("%d rounds in ten hours, %+v", rounds, s)
 	}
-	if late, failed := strings.Count(w.log.String(), "is late"), strings.Count(w.log.String(), "backups fail"); late < 4 || late > 5 || failed != 1 {
+	if late, failed := strings.Count(w.log.String(), "is late"), strings.Count(w.log.String(), "backup failed"); late < 4 || late > 5 || failed != 1 {
 		t.Errorf("%d warnings of being late, %d of failures", late, failed)
 	}
 	w.away.Store(false)
@@ -261,7 +261,7 @@ func TestBackupHealsTheLog(t *testing.T) {
 	w.needs = map[uint32]uint64{1: 9}
 	w.after(gapQueryInterval, b, 1) // now it knows
 	w.after(time.Second, b, 2)
-	if !strings.Contains(w.log.String(), "has a hole") {
+	if !strings.Contains(w.log.String(), "has a gap") {
 		t.Error(w.log.String())
 	}
 	for range 50 { // the new backup does not heal it either

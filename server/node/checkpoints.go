@@ -163,7 +163,7 @@ func (sh *Shard) checkpointIsUrgent() bool {
 }
 
 // errCheckpointInProgress is returned when a client requests a checkpoint while another requested one is running.
-var errCheckpointInProgress = errors.New("a checkpoint is under way")
+var errCheckpointInProgress = errors.New("a checkpoint is already in progress")
 
 // begin records the start of a checkpoint. requested is true if a client asked for it; only one such checkpoint may run
 // at a time.
@@ -279,11 +279,11 @@ func (sh *Shard) runCheckpoint(begun time.Time, kind checkpointKind) error {
 	c.mu.Unlock()
 	n.Delayed(EventCheckpoint, took)
 	if errors.Is(err, raftfsm.ErrBehind) { // not a failure; the checkpoint is retried later
-		n.log.Debug("checkpoint put off", "shard", sh.ID, "error", err)
+		n.log.Debug("checkpoint postponed", "shard", sh.ID, "error", err)
 		return err
 	}
 	if failed := c.Failing.Swap(err != nil); failed && err == nil {
-		n.log.Info("checkpoints succeed again: writes are taken", "shard", sh.ID, "index", writes, "took", took)
+		n.log.Info("checkpoints succeed again: writes are accepted", "shard", sh.ID, "index", writes, "took", took)
 	}
 	if err != nil {
 		n.log.Error("checkpoint failed: the log still holds everything, but it grows, and writes are refused until one succeeds (stop-writes-on-bgsave-error); free disk space, or see the error", "shard", sh.ID, "error", err)

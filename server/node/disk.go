@@ -39,7 +39,7 @@ func (n *Node) measureDisk(dir string) {
 	}
 	u, err := vfs.Default.GetDiskUsage(dir)
 	if err != nil {
-		n.log.Warn("the size of the disk is not known: without maxdisk nothing is evicted for it", "dir", dir, "error", err)
+		n.log.Warn("cannot determine the disk size: set maxdisk to evict keys before the disk is full", "dir", dir, "error", err)
 		return
 	}
 	n.Disk.size = int64(u.TotalBytes)

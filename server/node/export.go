@@ -32,7 +32,7 @@ func (m *Member) openSnapshot(ctx context.Context, id uint32, hot *cluster.HotQu
 	if m.exports.Add(1) > maxExports {
 		m.exports.Add(-1)
 		sh.Unuse()
-		return nil, cluster.Busy("%d snapshots are being taken from this node", maxExports)
+		return nil, cluster.Busy("%d snapshots are already being exported from this node", maxExports)
 	}
 	x, err := sh.export(ctx)
 	if err != nil {

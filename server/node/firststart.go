@@ -104,7 +104,7 @@ func (n *Node) openStable(dir string) (*raftfsm.StableFile, error) {
 	if known || unreadable != nil || len(n.AOF.Shards()) > 0 {
 		return nil, err
 	}
-	n.log.Warn("the first start was interrupted: raft.db is made anew", "error", err)
+	n.log.Warn("the first start was interrupted: recreating raft.db", "error", err)
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}

@@ -66,13 +66,13 @@ func (m *Member) electFounder(ctx context.Context, v *config.Values) (founds boo
 	if m.Endpoint == nil {
 		return false, errors.New("cluster-expect needs a cluster port")
 	}
-	m.node.log.Info("waiting for the other nodes, to found a cluster together", "expected", v.Cluster.Expect)
+	m.node.log.Info("waiting for the other nodes to bootstrap the cluster", "expected", v.Cluster.Expect)
 	metCount, warned, restores := 0, time.Now(), false
 	for {
 		met, member := m.meetPeers(ctx, v, false)
 		if i := slices.IndexFunc(met, func(x cluster.Meeting) bool { return x.Restoring }); i >= 0 {
 			if !restores {
-				m.node.log.Info("another node restores a backup before it founds the cluster: waiting for it", "node", met[i].Node)
+				m.node.log.Info("waiting for another node to restore a backup and bootstrap the cluster", "node", met[i].Node)
 			}
 			restores, warned = true, time.Now()
 		}
@@ -82,7 +82,7 @@ func (m *Member) electFounder(ctx context.Context, v *config.Values) (founds boo
 			return false, nil
 		case len(met) != metCount:
 			metCount = len(met)
-			m.node.log.Info("nodes have met", "nodes", metCount+1, "expected", v.Cluster.Expect)
+			m.node.log.Info("discovered nodes for the bootstrap", "nodes", metCount+1, "expected", v.Cluster.Expect)
 		}
 		if self := cluster.NodeID(m.ID.Node); len(met)+1 >= v.Cluster.Expect && m.bootstrap.mayBootstrap() && !slices.ContainsFunc(met, func(x cluster.Meeting) bool { return x.Node < self }) {
 			met, member = m.meetPeers(ctx, v, true)
@@ -98,17 +98,17 @@ func (m *Member) electFounder(ctx context.Context, v *config.Values) (founds boo
 		}
 		if backs := m.bootstrap.greeting(m).Backs; backs != "" && time.Since(warned) > bootstrapWarnInterval {
 			warned = time.Now()
-			m.node.log.Warn("this node has promised another one to let it found the cluster, and has heard of none yet: if that node is gone for good, empty this one's data folder",
+			m.node.log.Warn("still waiting for the elected node to bootstrap the cluster: if that node is permanently gone, empty this node's data directory",
 				"node", backs)
 		}
 		if silent := m.bootstrap.unanswered; len(silent) > 0 && time.Since(warned) > bootstrapWarnInterval {
 			warned = time.Now()
-			m.node.log.Warn("still waiting for the other nodes, to found a cluster together", "nodes", metCount+1, "expected", v.Cluster.Expect, "unanswered", strings.Join(silent, "; "))
+			m.node.log.Warn("still waiting for the other nodes to bootstrap the cluster", "nodes", metCount+1, "expected", v.Cluster.Expect, "unanswered", strings.Join(silent, "; "))
 		}
 		select {
 		case <-time.After(joinRetryDelay):
 		case <-ctx.Done():
-			return false, fmt.Errorf("%d of %d nodes have met: %w", metCount+1, v.Cluster.Expect, ctx.Err())
+			return false, fmt.Errorf("found only %d of %d expected nodes: %w", metCount+1, v.Cluster.Expect, ctx.Err())
 		}
 	}
 }
@@ -131,9 +131,9 @@ func (m *Member) meetPeers(ctx context.Context, v *config.Values, wantPromise bo
 		case other.Cluster != "":
 			return nil, address
 		case other.Expect != v.Cluster.Expect && !seen[other.Node]:
-			m.bootstrap.warnOnce(m.node.log, "a node expects another number of nodes: cluster-expect has to be alike", "addr", address, "there", other.Expect, "here", v.Cluster.Expect)
+			m.bootstrap.warnOnce(m.node.log, "a node expects a different number of nodes: cluster-expect must be the same on all nodes", "addr", address, "there", other.Expect, "here", v.Cluster.Expect)
 		case other.Restores != restoreSpec(v) && !seen[other.Node]:
-			m.bootstrap.warnOnce(m.node.log, "a node would begin with other data: restore-from and restore-at have to be alike, and the release", "addr", address,
+			m.bootstrap.warnOnce(m.node.log, "a node would start with different data: restore-from, restore-at and the release must be the same on all nodes", "addr", address,
 				"there", other.Restores, "here", restoreSpec(v))
 		case !seen[other.Node]:
 			met = append(met, other)
@@ -153,7 +153,7 @@ func (m *Member) resolveJoinAddresses(ctx context.Context, v *config.Values) (li
 		peer := strconv.Itoa(derivedPort(v.Cluster.Port, base, clusterPortOffset))
 		hosts, err := net.DefaultResolver.LookupHost(ctx, host)
 		if err != nil {
-			m.node.log.Debug("a name of cluster-join is not known yet", "name", host, "error", err)
+			m.node.log.Debug("a host name in cluster-join does not resolve yet", "name", host, "error", err)
 		}
 		for _, h := range hosts {
 			list = append(list, net.JoinHostPort(h, peer))

@@ -77,9 +77,9 @@ func (m *Member) discardRestore(v *config.Values, member string) error {
 	if m.ID.Restoring == "" && n.AOF != nil { // nothing has been restored
 		return nil
 	}
-	n.log.Warn("there is a cluster already: what this node has restored is dropped, and it joins that cluster", "member", member)
+	n.log.Warn("a cluster already exists: this node discards the restored data and joins it", "member", member)
 	if err := errors.Join(n.closeFiles(), EmptyFolder(v.Dir)); err != nil {
-		return fmt.Errorf("what was restored cannot be dropped: %w", err)
+		return fmt.Errorf("cannot discard the restored data: %w", err)
 	}
 	m.ID.Cluster, m.ID.Seed, m.ID.Founder, m.ID.Backs, m.ID.Restoring, m.ID.Goal = "", 0, false, "", "", nil
 	if err := m.ID.Save(v.Dir); err != nil {

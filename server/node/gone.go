@@ -38,14 +38,14 @@ func deleteDir(on vfs.FS, path string, remove func(path string) error) error {
 func (n *Node) finishDeletions(dir string) error {
 	dirs, err := n.listSubdirs(dir)
 	if err != nil {
-		return fmt.Errorf("the data folder cannot be read: %w", err)
+		return fmt.Errorf("the data directory cannot be read: %w", err)
 	}
 	for _, name := range dirs {
 		if !strings.HasPrefix(name, deletedPrefix+shardPrefix) {
 			continue
 		}
 		if err := n.files().RemoveAll(filepath.Join(dir, name)); err != nil {
-			n.log.Warn("what is left of a shard that was removed cannot be deleted", "error", err)
+			n.log.Warn("cannot delete the remaining files of a removed shard", "error", err)
 		}
 	}
 	return nil

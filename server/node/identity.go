@@ -50,12 +50,12 @@ func LoadIdentity(dir string) (id Identity, ok bool, err error) {
 		return id, false, nil
 	}
 	if err != nil {
-		return id, false, fmt.Errorf("who this node is cannot be read: %w", err)
+		return id, false, fmt.Errorf("cannot read the node's identity: %w", err)
 	}
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.DisallowUnknownFields()
 	if err := d.Decode(&id); err != nil || !isHex40(id.Node) || id.Cluster != "" && !isHex40(id.Cluster) {
-		return id, false, fmt.Errorf("%s does not say who this node is: it is damaged, or of another release; restore it, or the whole data folder, from a backup: %w", path, errors.Join(err, errDamagedIdentity))
+		return id, false, fmt.Errorf("%s is not a valid node identity: it is damaged or from another release; restore it, or the whole data directory, from a backup: %w", path, errors.Join(err, errDamagedIdentity))
 	}
 	return id, true, nil
 }
@@ -81,7 +81,7 @@ func (id Identity) Save(dir string) error {
 		err = config.ReplaceFile(filepath.Join(dir, identityFile), string(append(b, '\n')))
 	}
 	if err != nil {
-		return fmt.Errorf("who this node is cannot be written: %w", err)
+		return fmt.Errorf("cannot write the node's identity: %w", err)
 	}
 	return nil
 }

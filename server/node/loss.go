@@ -12,9 +12,9 @@ func (n *Node) warnOfLostWrites() {
 	if !n.AOF.MayHaveForgotten() || slices.ContainsFunc(n.All(), func(sh *Shard) bool { return !sh.Group.IsSoleVoter() }) {
 		return
 	}
-	lost := "the writes acknowledged in the last second before that may be missing"
+	lost := "writes acknowledged in the last second before the crash may be missing"
 	if n.config.Load().AppendFsync == config.FsyncNo {
-		lost = "writes acknowledged shortly before that may be missing"
+		lost = "writes acknowledged shortly before the crash may be missing"
 	}
-	n.log.Warn("the machine had stopped without notice, and writes were acknowledged before they were on the disk: " + lost)
+	n.log.Warn("the machine crashed or lost power, and appendfsync acknowledges writes before they are on disk: " + lost)
 }

@@ -41,8 +41,8 @@ type restorePointService struct{ *Member }
 
 // Reasons why a restore point cannot be stored.
 var (
-	errRestorePointNeedsLocation = errors.New("a mark is restored with the cluster's log, which is not kept: set backup-to")
-	errRestorePointNeedsArchive  = errors.New("a mark is restored with the cluster's log, which is not kept: backup-log-interval is 0")
+	errRestorePointNeedsLocation = errors.New("a restore point needs the cluster's log, which is not archived: set backup-to")
+	errRestorePointNeedsArchive  = errors.New("a restore point needs the cluster's log, which is not archived: backup-log-interval is 0")
 )
 
 // Takes implements cluster.Marks.
@@ -110,7 +110,7 @@ func (k restorePointService) List(ctx context.Context) ([]cluster.NamedCut, erro
 		list = append(list, cluster.NamedCut{Name: m.Name, Cut: cut})
 	}
 	if err != nil && len(list) > 0 {
-		k.node.log.Warn("some marks cannot be read", "error", err)
+		k.node.log.Warn("some restore points cannot be read", "error", err)
 		err = nil
 	}
 	return list, err

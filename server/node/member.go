@@ -169,24 +169,24 @@ func (m *Member) initIdentity(v *config.Values) (known bool, err error) {
 	joins := v.Cluster.Join != ""
 	switch {
 	case m.ID.Recovering:
-		return known, errors.New("a recovery of this node was begun and has not ended: run larder cluster recover again")
+		return known, errors.New("the recovery of this node was interrupted: run larder cluster recover again")
 	case m.ID.Restoring != "" && RestoresForAll(v):
 		return known, nil
 	case m.ID.Restoring != "":
-		return known, fmt.Errorf("a restore of backup %s was begun here and has not ended: run larder restore again, or remove the folder", m.ID.Restoring)
+		return known, fmt.Errorf("a restore of backup %s was interrupted: run larder restore again, or remove the data directory", m.ID.Restoring)
 	case known && m.ID.Cluster == "" && !joins:
-		return known, errors.New("this folder was about to join a cluster: give cluster-join again, or remove it")
+		return known, errors.New("this node has not finished joining a cluster: set cluster-join again, or remove the data directory")
 	case known:
 		if joins && m.ID.Cluster != "" {
-			m.node.log.Info("cluster-join has no effect: this node is a member of its cluster", "cluster", m.ID.Cluster)
+			m.node.log.Info("cluster-join has no effect: this node is already a cluster member", "cluster", m.ID.Cluster)
 		}
 		return known, nil
 	}
 	if !joins && v.Cluster.Expect > 0 {
-		return known, errors.New("cluster-expect needs cluster-join: the addresses of the nodes that found the cluster together")
+		return known, errors.New("cluster-expect needs cluster-join: the addresses of the nodes that bootstrap the cluster together")
 	}
 	if (!joins || v.Cluster.Expect > 0) && v.Cluster.Shards > 1 && !v.Cluster.Enabled {
-		return known, errors.New("more than one shard needs cluster-enabled yes: clients have to know the map")
+		return known, errors.New("more than one shard needs cluster-enabled yes: clients must route commands by slot")
 	}
 	m.ID = Identity{Node: RandomHex()}
 	if !joins {
@@ -256,7 +256,7 @@ func (m *Member) listen(v *config.Values) error {
 	on := m.Endpoint.Serve(peer.Service{Kind: peer.Control})
 	m.running.Go(func() {
 		if err := m.control.Serve(on); !errors.Is(err, http.ErrServerClosed) && !errors.Is(err, net.ErrClosed) {
-			m.node.log.Error("the control API has ended", "error", err)
+			m.node.log.Error("the control API has stopped", "error", err)
 		}
 	})
 	return nil
@@ -401,7 +401,7 @@ func (m *Member) openMeta(ctx context.Context, v *config.Values) error {
 		}
 	}
 	if err := meta.Found(ctx, d); err != nil && !errors.Is(err, cluster.ErrRefused) {
-		return fmt.Errorf("the cluster cannot be founded: %w", err)
+		return fmt.Errorf("cannot bootstrap the cluster: %w", err)
 	}
 	_, err = meta.Wait(ctx, func(*cluster.View) bool { return true })
 	return err
@@ -537,8 +537,8 @@ func (m *Member) start(known bool) (err error) {
 func (m *Member) warnIfAlone() {
 	v, view := m.node.config.Load(), m.View()
 	if v.Cluster.Join != "" && v.Cluster.Expect != 1 && view != nil && len(view.Document.Nodes) == 1 {
-		m.node.log.Warn("this node is alone, and does not join the nodes that cluster-join names: its data folder belongs to a cluster of its own. "+
-			"To have it join them, stop it, empty the folder, which deletes the data there, and start it again", "dir", v.Dir)
+		m.node.log.Warn("this node is alone, and does not join the nodes that cluster-join names: its data directory belongs to a cluster of its own. "+
+			"To join them, stop the node, empty the directory (this deletes its data), and start it again", "dir", v.Dir)
 	}
 }
 
@@ -557,13 +557,13 @@ func (m *Member) openAdmin() error {
 		if v.Cluster.AdminPort > 0 {
 			return fmt.Errorf("the admin API cannot listen: %w", err)
 		}
-		m.node.log.Warn("there is no admin API: its port cannot be opened; set admin-port, or -1 for none", "error", err)
+		m.node.log.Warn("the admin API is disabled because its port cannot be opened; set admin-port to a free port, or to -1", "error", err)
 		m.At.Admin = ""
 		return nil
 	}
 	// a full disk must not prevent a start
 	if m.tokenFile, err = cluster.WriteTokenFile(v.Dir, m.At.Admin, newToken()); err != nil {
-		m.node.log.Warn("the file for calls of the admin API without a password cannot be written: they need a user or the admin-token", "error", err)
+		m.node.log.Warn("cannot write the admin token file: admin API calls need a user or the admin-token", "error", err)
 	}
 	handler, err := cluster.Admin(cluster.AdminOptions{
 		Source: m.backupSource(), Drives: m.migrationStatus, OneShard: !m.node.Clustered, Marks: restorePointService{m}, Backups: backupService{m}, Standby: standbyService{m.node}, Release: Version,
@@ -577,7 +577,7 @@ func (m *Member) openAdmin() error {
 	m.node.log.Info("the console is open", "url", "http://"+m.At.Admin+"/")
 	m.running.Go(func() {
 		if err := m.admin.Serve(on); !errors.Is(err, http.ErrServerClosed) {
-			m.node.log.Error("the admin API has ended", "error", err)
+			m.node.log.Error("the admin API has stopped", "error", err)
 		}
 	})
 	return nil
@@ -616,7 +616,7 @@ func (m *Member) announce(ctx context.Context) {
 			}
 			if errors.Is(err, cluster.ErrRefused) && err.Error() != lastErr {
 				lastErr = err.Error()
-				m.node.log.Error("the cluster does not take this node's addresses or release; it is asked again", "error", err)
+				m.node.log.Error("the cluster refuses this node's addresses or release; retrying", "error", err)
 			}
 		}
 		select {
@@ -688,7 +688,7 @@ func groupDirName(id uint32) string {
 func (n *Node) storedShardIDs() (ids []uint32, err error) {
 	dirs, err := n.listSubdirs(n.config.Load().Dir)
 	if err != nil {
-		return nil, fmt.Errorf("the data folder cannot be read: %w", err)
+		return nil, fmt.Errorf("the data directory cannot be read: %w", err)
 	}
 	for _, name := range dirs {
 		if number, ok := strings.CutPrefix(name, shardPrefix); ok {

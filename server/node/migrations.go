@@ -156,10 +156,10 @@ func (g *migrations) runDriver(ctx context.Context, sh *Shard, driver *cluster.M
 	err := driver.Run(ctx, id)
 	switch {
 	case err == nil:
-		log.Info("a migration has come to its end", "migration", id, "sent_bytes", driver.Sent())
+		log.Info("migration finished", "migration", id, "sent_bytes", driver.Sent())
 	case errors.Is(err, cluster.ErrPaused), ctx.Err() != nil:
 	default:
-		log.Warn("a migration goes on in a moment", "error", err)
+		log.Warn("a migration step failed; retrying", "error", err)
 	}
 	return err
 }
@@ -217,7 +217,7 @@ func (m *Member) Brake(sh *Shard, commands [][][]byte) error {
 		if id, begins := command.BeginsImport(args); begins {
 			v := m.View()
 			if v == nil {
-				return cluster.Busy("the cluster's document is not known yet")
+				return cluster.Busy("the cluster metadata is not known yet")
 			}
 			servers, _ := sh.Group.Configuration()
 			voters := 0

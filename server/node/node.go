@@ -189,7 +189,7 @@ func OpenWith(ctx context.Context, c *config.Config, log *slog.Logger, fatal fun
 func (n *Node) openFiles() (err error) {
 	v := n.config.Load()
 	if err := MakeFolder(v.Dir); err != nil {
-		return fmt.Errorf("the data folder cannot be made: %w", err)
+		return fmt.Errorf("the data directory cannot be created: %w", err)
 	}
 	if n.options.Files != nil {
 		if err := makeDirSynced(n.options.Files, v.Dir); err != nil {
@@ -241,7 +241,7 @@ func (n *Node) closeFiles() (err error) {
 func LockFolder(dir string) (io.Closer, error) {
 	lock, err := vfs.Default.Lock(filepath.Join(dir, lockFile))
 	if err != nil {
-		return nil, fmt.Errorf("the data folder %s is in use by another server, or cannot be written: %w", dir, err)
+		return nil, fmt.Errorf("the data directory %s is in use by another server, or cannot be written: %w", dir, err)
 	}
 	return lock, nil
 }
@@ -415,7 +415,7 @@ func (n *Node) HandOver() {
 		if sh.Group.CanRead() && len(sh.Group.Followers()) > 0 {
 			transfers.Go(func() {
 				if err := sh.Group.TransferToFurthest(); err != nil {
-					n.log.Warn("nobody else leads the shard yet", "shard", sh.ID, "error", err)
+					n.log.Warn("cannot transfer the shard's leadership before stopping", "shard", sh.ID, "error", err)
 				}
 			})
 		}

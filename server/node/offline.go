@@ -30,7 +30,7 @@ type Offline struct {
 // OpenOffline opens the configured data directory. locked reports whether the caller already holds its lock. files has
 // the meaning of Options.Files.
 func OpenOffline(c *config.Config, log *slog.Logger, locked bool, files vfs.FS) (*Offline, error) {
-	n := newNode(c, log, func(err error) { log.Error("the data folder cannot be changed", "error", err) })
+	n := newNode(c, log, func(err error) { log.Error("the data directory cannot be changed", "error", err) })
 	n.options.Files = files
 	if locked {
 		n.dirLock = io.NopCloser(nil)

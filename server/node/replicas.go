@@ -173,7 +173,7 @@ func (m *Member) reconcileReplicas(ctx context.Context) {
 		// A shard that fails to open is not fatal. Its other replicas keep serving, and the next poll retries.
 		if err := m.OpenAll(ctx, v); err != nil && err.Error() != lastErr {
 			lastErr = err.Error()
-			m.node.log.Error("a replica cannot be opened; it is tried again and again", "error", err)
+			m.node.log.Error("a replica cannot be opened; retrying", "error", err)
 		}
 		m.updateRouting()
 		m.updateReplicaFlags(v)
@@ -244,11 +244,11 @@ func (m *Member) CloseGone(ctx context.Context, v *cluster.View) {
 		if !m.mayDrop(v, sh.ID) || !m.confirmDrop(ctx, sh.ID) {
 			continue
 		}
-		m.node.log.Info("this node is no replica of the shard any more: its copy is removed", "shard", sh.ID)
+		m.node.log.Info("this node is no longer a replica of the shard: deleting its copy", "shard", sh.ID)
 		switch err := m.removeReplica(ctx, sh); {
 		case err == nil || ctx.Err() != nil:
 		case aof.IsNoSpace(err): // the directory still exists, so OpenAll reopens the shard
-			m.node.log.Warn("the disk is full: the copy is removed later", "shard", sh.ID, "error", err)
+			m.node.log.Warn("the disk is full: the replica will be deleted later", "shard", sh.ID, "error", err)
 		default:
 			m.node.Fatal(err)
 			return

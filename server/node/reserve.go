@@ -173,11 +173,11 @@ func (n *Node) openReserve(dir string) {
 		n.warnedFull = true
 		n.log.Error(diskIsFull, "dir", dir, "error", err)
 	case err != nil:
-		n.log.Warn("no room is kept on the disk for the case that it is full", "dir", n.reserve.dir, "error", err)
+		n.log.Warn("cannot create the disk reserve that protects against a full disk", "dir", n.reserve.dir, "error", err)
 	}
 }
 
-const diskIsFull = "the disk is full: writes are refused, and reads are served. Free space, and writes are taken again by themselves"
+const diskIsFull = "the disk is full: writes are refused, and reads are served. Writes resume automatically once space is freed"
 
 // If no new log segment can be created, the disk counts as full once less than 1/minLogRoomDivisor of a segment is
 // left.
@@ -201,7 +201,7 @@ func (n *Node) checkDiskFull() {
 		if full {
 			n.log.Error(diskIsFull, "dir", n.config.Load().Dir)
 		} else {
-			n.log.Info("the disk has room again: writes are taken")
+			n.log.Info("the disk has room again: writes are accepted")
 		}
 	}
 }

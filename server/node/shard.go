@@ -214,7 +214,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 
 // logScript logs a message that a script passed to redis.log.
 func (n *Node) logScript(level int, message string) {
-	n.log.Log(context.Background(), scriptLevels[min(level, len(scriptLevels)-1)], "a script says", "message", message)
+	n.log.Log(context.Background(), scriptLevels[min(level, len(scriptLevels)-1)], "script log", "message", message)
 }
 
 // scriptLevels maps the levels of redis.log to slog levels.

@@ -201,7 +201,7 @@ func (n *Node) followSource(ctx context.Context) {
 	select {
 	case <-ended:
 	case <-time.After(remoteStopTimeout): // I/O on an unreachable file system cannot be cancelled
-		n.log.Warn("follow-from does not answer: the node stops without")
+		n.log.Warn("follow-from does not answer: the node stops without waiting for it")
 	}
 }
 
@@ -244,10 +244,10 @@ func (n *Node) recordFollowResult(source string, err error) {
 // Reasons why a standby cluster cannot follow its source.
 var (
 	errNoFollowFrom       = errors.New("follow-from is not set: it names the backup-to of the source")
-	errNoRestorePoints    = errors.New("the source stores no complete marks there")
+	errNoRestorePoints    = errors.New("the source has stored no complete restore points")
 	errStandbyDiverged    = errors.New("the standby cannot continue: it keeps its data and can be promoted; create a new standby beside it")
 	errSourceUnresponsive = errors.New("follow-from does not answer")
-	errNotApplied         = errors.New("it was not applied")
+	errNotApplied         = errors.New("the entry was not applied")
 )
 
 // advanceAndSearch does the work of a round: it advances the shards that this node leads to the restore point in the

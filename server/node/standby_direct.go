@@ -50,10 +50,10 @@ func DirectSource(from string, network peer.Network) *cluster.AdminClient {
 
 // Reasons why direct following fails or stops.
 var (
-	errDirectShards  = errors.New("a cluster with several shards is followed by its backup-to alone")
+	errDirectShards  = errors.New("a cluster with several shards can only be followed through its backup-to")
 	errDirectCluster = errors.New("another cluster answers at follow-from")
 	errPromotionHold = errors.New("a promotion has begun")
-	errDelayed       = errors.New("follow-delay is not over")
+	errDelayed       = errors.New("follow-delay has not elapsed")
 )
 
 // followDirect applies the entries that the source node has logged since the last round. During a promotion hold, only

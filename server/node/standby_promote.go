@@ -76,7 +76,7 @@ func (n *Node) endFollowing(ctx context.Context) {
 			return
 		}
 		if sh.ProposeAndWait(ctx, engine.Follow(at.Index, nil, nil)) == nil && sh.Engine.Keys().Following() == nil {
-			n.log.Info("the shard takes writes now", "shard", sh.ID, "followed", at.Cluster)
+			n.log.Info("the shard now accepts writes", "shard", sh.ID, "followed", at.Cluster)
 			notify(n.standby.progress)
 		}
 	})

@@ -78,7 +78,7 @@ func checkNothingLater(ctx context.Context, follower *backup.Follower, found bac
 func checkHasSource(ctx context.Context, place *backup.Place, source string) error {
 	found, err := place.HasCluster(ctx, source)
 	if err == nil && !found {
-		err = fmt.Errorf("follow-from has nothing of cluster %.8s: check the path, and that its file system is mounted", source)
+		err = fmt.Errorf("follow-from has no data of cluster %.8s: check the path, and that its file system is mounted", source)
 	}
 	return err
 }
@@ -108,7 +108,7 @@ func (s *standby) recordSearch(search backup.Search, found backup.Found, now tim
 		s.mu.nextMarks[shard] = found.Reachable
 	}
 	if found.Missing != nil {
-		s.mu.unreachable = fmt.Sprintf("follow-from has a mark of %s that cannot be reached: %v", backup.Moment(found.Newest), found.Missing)
+		s.mu.unreachable = fmt.Sprintf("follow-from has a restore point at %s that cannot be reached: %v", backup.Moment(found.Newest), found.Missing)
 	}
 	if found.Missing == nil || found.Reachable != 0 {
 		s.mu.stalledSince = 0

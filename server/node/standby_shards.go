@@ -116,7 +116,7 @@ func (m *Member) adoptOrphans(ctx context.Context, orphans []cluster.Orphan) {
 			err = replies[0].Err()
 		}
 		if err == nil {
-			m.node.log.Warn("slots that were on their way between shards have an owner again", "shard", o.Shard, "slots", o.Slots)
+			m.node.log.Warn("assigned an owner to slots whose migration was interrupted", "shard", o.Shard, "slots", o.Slots)
 			return
 		}
 	}

@@ -147,7 +147,7 @@ func (m *Member) appointLeader(ctx context.Context, s *cluster.Shard, to string,
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), TransferPatience)
 		defer cancel()
 		if _, undo := m.Meta.Load().Do(ctx, cluster.PreferLeader{Shard: s.ID, Node: before}); undo != nil {
-			err = errors.Join(err, fmt.Errorf("it may still come to lead: %w", undo))
+			err = errors.Join(err, fmt.Errorf("the node may still become the leader later: %w", undo))
 		}
 	}
 	return err

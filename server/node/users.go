@@ -51,7 +51,7 @@ func (m *Member) SpreadUsers(ctx context.Context) {
 		}
 		calls.Go(func() {
 			if err := m.client.TakeUsers(ctx, n.Peer); err != nil { // an older release does not support the request
-				m.node.log.Debug("a node takes changed users later", "node", n.ID, "error", err)
+				m.node.log.Debug("a node will load the changed users later", "node", n.ID, "error", err)
 			}
 		})
 	}

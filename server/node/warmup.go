@@ -118,7 +118,7 @@ func (sh *Shard) saveOwnHotList(pace func() bool) {
 func (sh *Shard) writeHotFile(file []byte) bool {
 	err := config.ReplaceFile(sh.Node.hotFilePath(sh.ID), string(file))
 	if err != nil {
-		sh.Node.log.Warn("what is hot cannot be noted: after a restart, the cache would be cold", "shard", sh.ID, "error", err)
+		sh.Node.log.Warn("cannot save the hot key list: the cache would be cold after a restart", "shard", sh.ID, "error", err)
 	}
 	return err == nil
 }
@@ -135,7 +135,7 @@ func (n *Node) saveHotListsAtStop() {
 	})
 }
 
-var errBadHotList = errors.New("it is damaged, or of another release")
+var errBadHotList = errors.New("the hot key list is damaged or from another release")
 
 // readHotFile returns the content of a hot key file, or nil if it does not exist.
 func readHotFile(path string) (file []byte, err error) {
@@ -196,8 +196,8 @@ func (sh *Shard) warmUp(ctx context.Context) {
 	}
 	switch {
 	case err != nil:
-		sh.Node.log.Warn("what was hot before the start is not loaded", "shard", sh.ID, "file", sh.Node.hotFilePath(sh.ID), "error", err)
+		sh.Node.log.Warn("cannot load the hot keys from before the restart", "shard", sh.ID, "file", sh.Node.hotFilePath(sh.ID), "error", err)
 	case list != nil:
-		sh.Node.log.Info("what was hot is loaded", "shard", sh.ID, "entries", sh.warmup.loaded.Load(), "took", time.Since(begun).Round(time.Millisecond))
+		sh.Node.log.Info("hot keys loaded", "shard", sh.ID, "entries", sh.warmup.loaded.Load(), "took", time.Since(begun).Round(time.Millisecond))
 	}
 }

@@ -46,7 +46,7 @@ func (sh *Shard) loadLeaderHotList(ctx context.Context, more func() bool) bool {
 	}
 	file, err := sh.fetchHotFile(ctx, l.loadedID)
 	if err != nil {
-		sh.Node.log.Debug("the leader does not tell what is hot", "shard", sh.ID, "error", err)
+		sh.Node.log.Debug("cannot fetch the leader's hot key list", "shard", sh.ID, "error", err)
 		return false
 	}
 	if len(file) == 0 {
@@ -60,7 +60,7 @@ func (sh *Shard) loadLeaderHotList(ctx context.Context, more func() bool) bool {
 		done, err = keys.FollowHot(list, more, func(n int) { sh.warmup.loaded.Add(int64(n)) })
 	}
 	if err != nil {
-		sh.Node.log.Warn("what is hot at the leader is not loaded", "shard", sh.ID, "error", err)
+		sh.Node.log.Warn("cannot load the leader's hot keys", "shard", sh.ID, "error", err)
 		return false
 	}
 	sh.writeHotFile(file)

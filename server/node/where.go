@@ -73,7 +73,7 @@ func queryAddresses(ctx context.Context, on peer.Network, node string, secure *t
 		return "", "", fmt.Errorf("%s refuses: %s", node, reason)
 	}
 	if line != "*2" {
-		return "", "", noRESPError{fmt.Errorf("%s is no Larder server", node)}
+		return "", "", noRESPError{fmt.Errorf("%s is not a Larder server", node)}
 	}
 	for _, into := range []*string{&peer, &admin} {
 		if _, err = readLine(r); err == nil { // skip the length; an address contains no line break

@@ -238,7 +238,9 @@ func TestMarksGoOnSoonAfterAFailure(t *testing.T) {
 		}
 		marks, aside := folders[0], filepath.Join(t.TempDir(), "standby")
 		check(t, errors.Join(os.Rename(marks, aside), os.WriteFile(marks, nil, 0o644)))
-		source.await("a mark fails", func() bool { return strings.Contains(source.Members[0].said.String(), "cannot store a complete restore point") })
+		source.await("a mark fails", func() bool {
+			return strings.Contains(source.Members[0].said.String(), "cannot store a complete restore point")
+		})
 		check(t, errors.Join(os.Remove(marks), os.Rename(aside, marks)))
 		source.nextMarkWithin(place, 5*time.Second)
 	})

@@ -51,10 +51,9 @@ type Member struct {
 
 	documentFigures atomic.Pointer[DocumentFigures] // cached result of DocumentFigures
 
-	Founding sync.Map // set of IDs of shards bootstrapped here that the metadata does not list as born yet
-	// stops the background goroutines
-	Stop    context.CancelFunc
-	running sync.WaitGroup
+	Founding sync.Map           // set of IDs of shards bootstrapped here that the metadata does not list as born yet
+	Stop     context.CancelFunc // stops the background goroutines
+	running  sync.WaitGroup
 
 	stopCertReload context.CancelFunc // stops the reloading of certificates
 

@@ -98,7 +98,7 @@ type Node struct {
 	Disk             disk
 	reserve          diskReserve
 	warnedFull       bool // checkDiskFull has logged that the disk is full
-	Expiry           expiryStats
+	Expiry           expiry
 	Expired          atomic.Int64 // number of keys deleted by active expiry
 	Evicted          atomic.Int64 // number of keys evicted
 	overLimit        overLimitTimer
@@ -108,7 +108,7 @@ type Node struct {
 	Wall             WallClock
 	clock            raftfsm.NodeClock
 	DiskStall        diskStall
-	Pause            clientPause
+	Pause            pause
 }
 
 // LogPolicy converts an appendfsync value to the log's sync policy.

@@ -192,9 +192,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 	if err != nil {
 		return nil, errors.Join(err, sh.Engine.Close())
 	}
-	// Only a sole voter defers the replay. Otherwise other nodes serve in the meantime, and a replica may be read
-	// before it is up to date.
-	if !o.isMeta && sh.Group.IsSoleVoter() {
+	if !o.isMeta && sh.Group.IsSoleVoter() { // with other replicas, peers serve during the replay, and this one may be read early
 		sh.Engine.PutOff(last, opening)
 	}
 	sh.Watches = waiting.NewWatches(sh.Ctx, keys, sh.Group)

@@ -15,7 +15,7 @@ import (
 
 const (
 	minCache        = 4 << 20
-	maxCacheDivisor = 2  // the cache takes at most this fraction of the budget
+	maxCacheDivisor = 2  // the cache takes at most 1/maxCacheDivisor of the budget
 	cacheSteps      = 16 // the cache grows by 1/cacheSteps of the budget at a time
 	// minCacheMisses is the number of misses per second from which the cache grows.
 	minCacheMisses = 100

@@ -9,7 +9,7 @@ import (
 
 // TestPauseThatBeginsAsAnotherEnds begins a pause at the moment when those who wait are told that the one before is over.
 func TestPauseThatBeginsAsAnotherEnds(t *testing.T) {
-	var p clientPause
+	var p pause
 	row := command.Lookup([]byte("GET"))
 	told := make(chan bool)
 	p.Extend(PausedAll, time.Millisecond, func() {

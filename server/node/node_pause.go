@@ -15,8 +15,8 @@ const (
 	PausedAll
 )
 
-// clientPause is the state of CLIENT PAUSE. Paused commands stay queued in their sessions.
-type clientPause struct {
+// pause is the state of CLIENT PAUSE. Paused commands stay queued in their sessions.
+type pause struct {
 	mode atomic.Int32 // read for every command
 
 	mu struct {
@@ -27,7 +27,7 @@ type clientPause struct {
 }
 
 // Holds reports whether the command is paused.
-func (p *clientPause) Holds(row *command.Command) bool {
+func (p *pause) Holds(row *command.Command) bool {
 	switch p.mode.Load() {
 	case pausedNothing:
 		return false
@@ -38,11 +38,11 @@ func (p *clientPause) Holds(row *command.Command) bool {
 }
 
 // HoldsAll reports whether read-only commands are paused too.
-func (p *clientPause) HoldsAll() bool { return p.mode.Load() == PausedAll }
+func (p *pause) HoldsAll() bool { return p.mode.Load() == PausedAll }
 
 // Extend pauses commands in the given mode for length, and then calls ended. If a pause is already active, the higher
 // mode and the later deadline apply.
-func (p *clientPause) Extend(mode int32, length time.Duration, ended func()) {
+func (p *pause) Extend(mode int32, length time.Duration, ended func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
@@ -64,7 +64,7 @@ func (p *clientPause) Extend(mode int32, length time.Duration, ended func()) {
 }
 
 // endIfExpired ends the pause and returns true, unless it was extended while its timer fired.
-func (p *clientPause) endIfExpired() (ended bool) {
+func (p *pause) endIfExpired() (ended bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if time.Now().Before(p.mu.until) {
@@ -75,7 +75,7 @@ func (p *clientPause) endIfExpired() (ended bool) {
 }
 
 // End ends the pause. The caller then wakes the waiting sessions.
-func (p *clientPause) End() {
+func (p *pause) End() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mode.Store(pausedNothing)

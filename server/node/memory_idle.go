@@ -17,7 +17,7 @@ import (
 const (
 	idlePollInterval = time.Second
 	minIdlePolls     = 3        // consecutive idle polls before memory is returned
-	idleAllocDivisor = 64       // a poll is idle if less than this fraction of the mapped memory was allocated
+	idleAllocDivisor = 64       // a poll is idle if less than 1/idleAllocDivisor of the mapped memory was allocated
 	minMappedBytes   = 64 << 20 // below this many mapped bytes, a collection is not worthwhile
 )
 

@@ -293,9 +293,9 @@ func (sh *Shard) runCheckpoint(begun time.Time, kind checkpointKind) error {
 	return err
 }
 
-// checkpointStats aggregates the checkpoint status of all shards for INFO. Times are the oldest of any shard, Took and
+// checkpointFigures aggregates the checkpoint status of all shards for INFO. Times are the oldest of any shard, Took and
 // Failures the maximum, and Count the sum.
-type checkpointStats struct {
+type checkpointFigures struct {
 	Running, Failed bool
 	Begun, Last     time.Time
 	Took            time.Duration
@@ -303,7 +303,7 @@ type checkpointStats struct {
 }
 
 // CheckpointFigures returns the aggregated checkpoint status of the node's shards.
-func (n *Node) CheckpointFigures() (f checkpointStats) {
+func (n *Node) CheckpointFigures() (f checkpointFigures) {
 	for _, sh := range n.Local() {
 		c := &sh.Checkpoints
 		c.mu.Lock()

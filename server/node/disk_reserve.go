@@ -36,7 +36,7 @@ const reserveDirName = "reserve"
 
 const (
 	reserveFileCount = 64 // each is smaller than the space that a start would consume if it were free
-	reserveDivisor   = 32 // the reserve takes at most this fraction of the disk
+	reserveDivisor   = 32 // the reserve takes at most 1/reserveDivisor of the disk
 	maxReserveBytes  = 64 << 20
 	minFreeBytes     = 1 << 20 // bytes that must be free besides the reserve before writes are accepted again
 )

@@ -155,8 +155,8 @@ func repeatHz(ctx context.Context, hz func() int, do func()) {
 	}
 }
 
-// expiryStats measures the cost of searching for expired keys.
-type expiryStats struct {
+// expiry measures the cost of searching for expired keys.
+type expiry struct {
 	Spent  atomic.Int64 // total search time, as a time.Duration
 	Capped atomic.Int64 // searches that stopped at expireBatchKeys keys
 }

@@ -163,15 +163,21 @@ func TestManyValuesGoInParts(t *testing.T) {
 	})
 }
 
-// TestOneWaitsAtTheServer: of many goroutines that want a lock, one at a time has a connection that waits.
+// TestOneWaitsAtTheServer checks that goroutines which compete for a lock hold it one at a time, and that only one of them
+// at a time blocks a connection.
 func TestOneWaitsAtTheServer(t *testing.T) {
 	simulated(t, func(t *testing.T, s *fakeServer, db *DB) {
-		held, done := 0, make(chan error)
+		var acquired, holders atomic.Int64
+		done := make(chan error)
 		for range 50 {
 			go func() {
 				done <- db.Mutex("lock").Do(t.Context(), func(ctx context.Context, token int64) error {
-					held++
-					time.Sleep(time.Millisecond)
+					acquired.Add(1)
+					if n := holders.Add(1); n != 1 {
+						t.Errorf("%d goroutines hold the lock at once", n)
+					}
+					defer holders.Add(-1)
+					time.Sleep(time.Millisecond) // in simulated time, all other goroutines run until they block
 					return ctx.Err()
 				})
 			}()
@@ -181,8 +187,8 @@ func TestOneWaitsAtTheServer(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		if held != 50 || s.most.Load() != 1 {
-			t.Errorf("%d had the lock, and %d waited at once", held, s.most.Load())
+		if acquired.Load() != 50 || s.most.Load() != 1 {
+			t.Errorf("%d goroutines acquired the lock and %d waited at once, want 50 and 1", acquired.Load(), s.most.Load())
 		}
 	})
 }

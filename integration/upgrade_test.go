@@ -1,0 +1,212 @@
+package integration
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/server/node"
+)
+
+// The last release, and the version that it reports.
+const (
+	releasedCommit  = "1cb021de"
+	releasedVersion = "0.1.0"
+)
+
+// releasedProgram returns the server binary of the last release. It skips the test if the Git history lacks that commit.
+func releasedProgram(t *testing.T) string {
+	t.Helper()
+	var stderr strings.Builder
+	build := exec.Command("../scripts/build-released.sh", releasedCommit)
+	build.Stderr = &stderr
+	out, err := build.Output()
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == 3 {
+		t.Skip(stderr.String())
+	}
+	if err != nil {
+		t.Fatalf("build %s: %v\n%s", releasedCommit, err, stderr.String())
+	}
+	return strings.TrimSpace(string(out))
+}
+
+// upgradeWriter sends numbered transactions through one node, and records which of them were acknowledged.
+type upgradeWriter struct {
+	prefix string
+	client *redis.Client
+	acked  []int        // read only after run has returned
+	count  atomic.Int64 // len(acked)
+}
+
+// upgradeValue is the value of transaction n. Many values are large enough for value files, which the release does not have.
+func upgradeValue(n int) string { return strings.Repeat(strconv.Itoa(n)+",", 1+n%200) }
+
+// run writes until ctx is cancelled. Errors are expected while a node restarts, and no transaction is retried.
+func (w *upgradeWriter) run(ctx context.Context) {
+	for n := 0; ctx.Err() == nil; n++ {
+		id := strconv.Itoa(n)
+		_, err := w.client.TxPipelined(context.Background(), func(tx redis.Pipeliner) error {
+			tx.RPush(ctx, w.prefix+"list", id)
+			tx.Incr(ctx, w.prefix+"counter")
+			tx.Set(ctx, w.prefix+id, upgradeValue(n), time.Hour)
+			tx.HSet(ctx, w.prefix+"hash", id, id)
+			tx.ZAdd(ctx, w.prefix+"zset", redis.Z{Score: float64(n), Member: id})
+			tx.XAdd(ctx, &redis.XAddArgs{Stream: w.prefix + "stream", Values: []string{"n", id}})
+			tx.Eval(ctx, "return redis.call('SADD', KEYS[1], ARGV[1])", []string{w.prefix + "set"}, id)
+			return nil
+		})
+		if err == nil {
+			w.acked = append(w.acked, n)
+			w.count.Add(1)
+		}
+		time.Sleep(2 * time.Millisecond)
+	}
+}
+
+// verify checks that every acknowledged transaction was applied, and that none was applied twice, in part or out of order.
+func (w *upgradeWriter) verify(t *testing.T, c *redis.Client) {
+	t.Helper()
+	ctx := t.Context()
+	var applied []int
+	if err := c.LRange(ctx, w.prefix+"list", 0, -1).ScanSlice(&applied); err != nil {
+		t.Fatal(err)
+	}
+	for i := 1; i < len(applied); i++ {
+		if applied[i] <= applied[i-1] {
+			t.Fatalf("%s transaction %d was applied after %d", w.prefix, applied[i], applied[i-1])
+		}
+	}
+	for _, n := range w.acked {
+		if _, found := slices.BinarySearch(applied, n); !found {
+			t.Fatalf("%s transaction %d was acknowledged and is lost", w.prefix, n)
+		}
+	}
+	for command, key := range map[string]string{"GET": "counter", "HLEN": "hash", "ZCARD": "zset", "XLEN": "stream", "SCARD": "set"} {
+		if got, err := c.Do(ctx, command, w.prefix+key).Int(); err != nil || got != len(applied) {
+			t.Errorf("%s %s%s = %d, %v; want %d", command, w.prefix, key, got, err, len(applied))
+		}
+	}
+	for _, n := range applied {
+		if got, err := c.Get(ctx, w.prefix+strconv.Itoa(n)).Result(); err != nil || got != upgradeValue(n) {
+			t.Fatalf("GET %s%d = %q, %v; want %q", w.prefix, n, got, err, upgradeValue(n))
+		}
+	}
+}
+
+// TestRollingUpgrade upgrades a three-node cluster from the last release, one node at a time, while clients write through
+// every node. In each mixed state every node leads once, so both versions replicate to and forward to each other.
+func TestRollingUpgrade(t *testing.T) {
+	long.Test(t, "builds the last release and restarts every node of a cluster")
+	released := releasedProgram(t)
+	var members []*server
+	for i := range 3 {
+		var first *server
+		if i > 0 {
+			first = members[0]
+		}
+		m := newMember(t, first, "--checkpoint-log-bytes", "1mb")
+		m.program = released
+		m.start()
+		members = append(members, m)
+	}
+	settle(t, members[0], 3)
+
+	ctx, stop := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer stop()
+	var writers []*upgradeWriter
+	for i, m := range members {
+		w := &upgradeWriter{prefix: fmt.Sprintf("writer%d:", i), client: clientOf(t, m)}
+		writers = append(writers, w)
+		running.Go(func() { w.run(ctx) })
+	}
+	awaitWrites := func() {
+		t.Helper()
+		for _, w := range writers {
+			target := w.count.Load() + 50
+			eventually(t, w.prefix+" makes progress", func() bool { return w.count.Load() >= target })
+		}
+	}
+
+	awaitWrites()
+	for i, m := range members {
+		m.terminate()
+		m.program = larderProgram
+		m.restart()
+		settle(t, m, 3)
+		awaitVersions(t, m, i+1)
+		for _, leader := range members {
+			transferLeadership(t, members, leader)
+			awaitWrites()
+		}
+	}
+	stop()
+	running.Wait()
+
+	// Each node serves the reads once, as the leader, so the data of every replica is checked.
+	for _, leader := range members {
+		transferLeadership(t, members, leader)
+		for _, w := range writers {
+			w.verify(t, clientOf(t, leader))
+		}
+	}
+	eventually(t, "all replicas have the same digest", func() bool {
+		var digests []string
+		for _, m := range members {
+			digests = append(digests, asked(t, m, "DEBUG", "LARDER-DIGESTS"))
+		}
+		return len(slices.Compact(digests)) == 1
+	})
+}
+
+// awaitVersions waits until the cluster status shows the given number of upgraded nodes, and the release on all others.
+func awaitVersions(t *testing.T, through *server, upgraded int) {
+	t.Helper()
+	eventually(t, fmt.Sprintf("%d nodes report version %s", upgraded, node.Version), func() bool {
+		var report cluster.Report
+		if err := json.Unmarshal([]byte(mustCluster(t, through, "status", "--json")), &report); err != nil {
+			t.Fatal(err)
+		}
+		versions := map[string]int{}
+		for _, n := range report.Nodes {
+			versions[n.Release]++
+		}
+		return versions[node.Version] == upgraded && versions[releasedVersion] == len(report.Nodes)-upgraded
+	})
+}
+
+// transferLeadership makes target the leader of the cluster's only shard.
+func transferLeadership(t *testing.T, members []*server, target *server) {
+	t.Helper()
+	clients := map[*server]*redis.Client{}
+	for _, m := range members {
+		clients[m] = clientOf(t, m)
+	}
+	leads := func(m *server) bool {
+		role, err := clients[m].Do(t.Context(), "ROLE").Slice()
+		return err == nil && role[0] == "master"
+	}
+	eventually(t, target.addr()+" leads", func() bool {
+		for _, m := range members {
+			if m != target && leads(m) {
+				_ = clients[m].Do(t.Context(), "FAILOVER", "TO", "127.0.0.1", target.port).Err() // retried until it has an effect
+				return false
+			}
+		}
+		return leads(target)
+	})
+}

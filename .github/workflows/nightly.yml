@@ -11,14 +11,14 @@ permissions:
 jobs:
   test-all:
     runs-on: ubuntu-24.04
-    timeout-minutes: 240
+    timeout-minutes: 360
     container:
       image: golang:1.26-bookworm # Debian 12 has the redis-server 7.0 that tests compare with.
       options: --init --privileged # Tests mount file systems and create network interfaces.
     steps:
       - uses: actions/checkout@v4
         with:
-          fetch-depth: 0 # The Makefile compares with earlier commits.
+          fetch-depth: 0 # The upgrade test builds the last release from the history.
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: make test-all

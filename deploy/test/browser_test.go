@@ -1,3 +1,5 @@
+//go:build !quick
+
 package test
 
 import (
@@ -19,9 +21,6 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 )
-
-// patience is how long something may take to appear; nothing is concluded from how long it took.
-const patience = 2 * time.Minute
 
 // tab is the console in a window of its own. It fails the test if the browser has a complaint, such as something that the policy forbids.
 type tab struct {

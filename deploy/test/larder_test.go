@@ -1,5 +1,7 @@
-// Package test tries what Larder is installed with, the Debian package and the Helm chart, and uses the console as people do, in a browser.
-// It is a module of its own, since all that needs much that Larder does not.
+// Package test checks the Debian package, the Helm chart and the container image, and drives the console in a browser.
+// It is a separate module because the server needs none of its large dependencies.
+//
+// The build tag quick leaves out the tests that need a browser or build the Debian package.
 package test
 
 import (
@@ -18,6 +20,9 @@ import (
 
 // program is Larder: LARDER_PROGRAM, or one that is built from this folder's repository.
 var program = os.Getenv("LARDER_PROGRAM")
+
+// patience is the timeout of every wait. No test asserts on how long a step took.
+const patience = 2 * time.Minute
 
 func TestMain(m *testing.M) { os.Exit(run(m)) }
 

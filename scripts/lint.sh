@@ -1,0 +1,22 @@
+#!/usr/bin/env bash
+# Runs gofmt, go vet, staticcheck and the tests of the root package, which check style, documents and the Go API.
+# It lints the lockorder build, which the tests use too, so that each package is compiled once.
+# "scripts/test-suite.sh deploy" lints deploy/test.
+set -euo pipefail
+# shellcheck source=scripts/lib.sh
+. "$(dirname "$0")/lib.sh"
+
+unformatted=$(gofmt -l .)
+if [ -n "$unformatted" ]; then
+  printf 'not formatted with gofmt:\n%s\n' "$unformatted" >&2
+  exit 1
+fi
+
+staticcheck=$("$GO" tool -n staticcheck)
+set -x
+"$GO" vet -tags lockorder ./...
+"$GO" vet ./lock
+"$staticcheck" -tags lockorder ./...
+"$staticcheck" ./lock
+(cd client && "$GO" vet ./... && "$staticcheck" ./...)
+"$GO" test -vet=off -tags lockorder .

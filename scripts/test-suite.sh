@@ -1,0 +1,153 @@
+#!/usr/bin/env bash
+# Usage: scripts/test-suite.sh SUITE
+#
+# Runs one test suite. Use it through the Makefile's test-* targets, which build the server and set the environment.
+#
+# Most suites use the lockorder build, whose mutexes check their order (see lock/lock.go). The race-* suites use the
+# production build. Timeouts apply to each package. They only exist to end a hung test, so they are generous.
+set -euo pipefail
+# shellcheck source=scripts/lib.sh
+. "$(dirname "$0")/lib.sh"
+
+module=github.com/larder-db/larder
+
+# run prints a command and runs it.
+run() {
+  echo "$*"
+  "$@"
+}
+
+# go_test skips vet, which scripts/lint.sh runs.
+go_test() { run "$GO" test -vet=off "$@"; }
+
+# integration_test runs tests that start servers. Go's test cache does not notice a changed server binary, so it is bypassed.
+# Failed tests leave the goroutine dumps of their servers in bin/_artifacts.
+integration_test() {
+  if [ -z "${LARDER_IOREDIS:-}" ] && [ -d bin/node ]; then
+    export LARDER_IOREDIS=$PWD/bin/node
+  fi
+  go_test -tags lockorder -count=1 -artifacts -outputdir "$PWD/bin" "$@"
+}
+
+# unit_packages lists all packages except the integration tests and the root package, whose tests are part of the lint.
+# The order is reversed so that the slow packages under server start early.
+unit_packages() {
+  "$GO" list ./... | grep -vE "^$module(/integration(/.*)?)?\$" | sort -r
+}
+
+# concurrent_packages lists the unit packages that use locks or atomics and that start goroutines, in code or in tests.
+concurrent_packages() {
+  local format='{{range .Imports}}{{if eq . "sync" "sync/atomic" "'$module'/lock"}}{{println $.ImportPath}}{{end}}{{end}}'
+  local package
+  "$GO" list -f "$format" ./... | sort -u | grep -v "^$module/integration" | while read -r package; do
+    if grep -qE 'go func|^[[:space:]]+go [a-zA-Z.]+\(|\.Go\(|\.Parallel\(\)' ".${package#"$module"}"/*.go; then
+      echo "$package"
+    fi
+  done
+}
+
+# race_flag prints the flag that turns the race detector on if it is available, and off otherwise.
+race_flag() {
+  if has_c_compiler; then
+    echo -race
+  else
+    echo "no C compiler: running without the race detector" >&2
+    echo -race=false
+  fi
+}
+
+# require_race_detector skips the suite if there is no C compiler. In CI the suite runs anyway, and fails.
+require_race_detector() {
+  if [ -z "${CI:-}" ] && ! has_c_compiler; then
+    echo "no C compiler: skipping the tests with the race detector"
+    exit 0
+  fi
+  export CGO_ENABLED=1
+}
+
+# use_race_server builds the server with the race detector, and makes tests start that binary.
+use_race_server() {
+  run "$GO" build -race -o bin/race/ ./cmd/larder
+  export LARDER_PROGRAM=$PWD/bin/race/larder
+}
+
+# shellcheck disable=SC2086 # Lists of import paths are split into words on purpose.
+case ${1:-} in
+packages)
+  # Each package runs once, the concurrent ones with the race detector. server, cluster and engine are too slow for that,
+  # and are left to race-unit. Many tests mostly wait, so the parallelism exceeds the number of CPUs.
+  use_memory_tmpdir
+  raced=$(concurrent_packages | grep -vxE "$module/(server|cluster|engine(/.*)?)")
+  others=$(unit_packages | grep -vxF -e "$raced" -e "$module/server")
+  go_test -tags lockorder -p 4 -parallel 16 -timeout 20m "$module/server" $others
+  go_test -tags lockorder "$(race_flag)" -p 4 -timeout 20m $raced
+  ;;
+unit)
+  packages=$(unit_packages)
+  go_test -tags lockorder -timeout 60m $packages
+  ;;
+processes)
+  integration_test -timeout 25m -parallel 4 ./integration ./integration/nodes
+  ;;
+history)
+  run "$GO" build -tags lockorder "$(race_flag)" -ldflags=-w -o bin/race-lockorder/ ./cmd/larder
+  export LARDER_PROGRAM=$PWD/bin/race-lockorder/larder
+  integration_test -timeout 25m ./integration/history
+  ;;
+simulation)
+  use_memory_tmpdir
+  integration_test -timeout 25m ./integration/simulation ./integration/bounds
+  ;;
+integration)
+  packages=$("$GO" list ./integration/... | grep -vxF "$module/integration/bounds")
+  integration_test -timeout 120m $packages
+  ;;
+bounds)
+  integration_test -timeout 180m ./integration/bounds
+  ;;
+upgrade)
+  LARDER_TEST_ALL=1 integration_test -timeout 25m -v -run '^TestRollingUpgrade' ./integration
+  ;;
+client)
+  cd client
+  go_test -count=1 -timeout 15m ./...
+  ;;
+deploy)
+  # git diff also fails if the history is too short, and then everything runs.
+  if [ "${LARDER_TEST_ALL:-}" != 1 ] && git diff --quiet HEAD~10 -- deploy server/console 2>/dev/null; then
+    echo "deploy and server/console have not changed in the last ten commits: running only the quick tests of deploy/test"
+    cd deploy/test
+    go_test -tags quick -count=1 -timeout 15m ./...
+  else
+    staticcheck=$("$GO" tool -n staticcheck)
+    cd deploy/test
+    run "$GO" vet ./...
+    run "$staticcheck" ./...
+    go_test -count=1 -timeout 30m ./...
+  fi
+  ;;
+race-unit)
+  require_race_detector
+  packages=$(concurrent_packages)
+  go_test -race -timeout 90m $packages
+  ;;
+race-processes)
+  require_race_detector
+  use_race_server
+  LARDER_STEPS=10000 go_test -count=1 -timeout 45m -run 'KillUnderLoad|Random|ClientLibrary|Stops' ./integration
+  ;;
+race-history)
+  require_race_detector
+  use_race_server
+  go_test -race -count=1 -timeout 45m -run HistoryOf ./integration/history
+  ;;
+race-client)
+  require_race_detector
+  cd client
+  go_test -race -count=1 -timeout 30m ./...
+  ;;
+*)
+  echo "$0: unknown suite '${1:-}'" >&2
+  exit 2
+  ;;
+esac

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// TestLinksLeadSomewhere follows the links of all documents to files of the tree, and to their headings.
+// TestLinksLeadSomewhere checks that every relative link in a document points to an existing file and heading.
 func TestLinksLeadSomewhere(t *testing.T) {
 	link := regexp.MustCompile(`\]\(([^()\s]+)\)`)
 	for _, name := range filesOf(t, ".md") {
@@ -23,7 +23,7 @@ func TestLinksLeadSomewhere(t *testing.T) {
 				to = path.Join(path.Dir(name), file)
 			}
 			if _, err := os.Stat(to); err != nil {
-				t.Errorf("%s links to %s, which is not there", name, match[1])
+				t.Errorf("%s links to %s, which does not exist", name, match[1])
 			} else if heading != "" && !headings(document(t, to))[heading] {
 				t.Errorf("%s links to %s, which has no such heading", name, match[1])
 			}
@@ -31,7 +31,7 @@ func TestLinksLeadSomewhere(t *testing.T) {
 	}
 }
 
-// TestReadmeListsEveryPage: a page that nobody can find is not read.
+// TestReadmeListsEveryPage checks that the README links to every page in docs.
 func TestReadmeListsEveryPage(t *testing.T) {
 	readme := document(t, "README.md")
 	for _, name := range filesOf(t, ".md") {
@@ -50,7 +50,7 @@ func document(t *testing.T, name string) string {
 	return string(text)
 }
 
-// headings are what links call a document's headings: small letters, without punctuation, with a dash for each blank.
+// headings returns the anchors of a document's headings: lower case, without punctuation, and with a dash for each space.
 func headings(text string) map[string]bool {
 	punctuation := regexp.MustCompile(`[^\pL\pN _-]`)
 	found := map[string]bool{}

@@ -1,5 +1,5 @@
-// Package larder has no code of its own: these tests keep the rules of the whole tree. They read the sources as text and
-// as syntax, never run them. A rule that is in the way is changed here, in the open, with its reason in the commit.
+// Package larder contains only tests. They enforce repository-wide rules by parsing the sources and documents, and run none
+// of the code. To relax a rule, change it here and give the reason in the commit message.
 package larder
 
 import (
@@ -20,64 +20,65 @@ import (
 
 const module = "github.com/larder-db/larder"
 
-// layer says what the packages under a folder may import of ours, besides each other when within is set.
+// layer lists the directories of this module that the packages under dir may import. If within is set, those packages may
+// also import each other.
 type layer struct {
-	folder  string
+	dir     string
 	imports []string
 	within  bool
 }
 
-// layers is docs/architecture.md's picture of who may import whom; the first folder that fits a package counts. Nothing
-// may import integration, benchmarks or cmd; all may import lock and internal/textfile.
+// layers encodes the import rules of docs/architecture.md. The first entry that matches a package applies. No other layer
+// may import integration, benchmarks or cmd. Every package may import lock and internal/textfile.
 var layers = []layer{
-	{folder: "cmd", imports: []string{"server", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine", "psync", "client"}, within: true},
-	{folder: "server/commands", imports: []string{"server/acl", "server/session", "server/pubsub", "server/node", "server/waiting", "server/hotkeys", "server/config", "server/resp", "server/servertest", "cluster", "raftfsm", "engine", "psync"}},
-	{folder: "server/console", imports: []string{"server/acl", "server/session", "server/node", "server/waiting", "server/transport", "cluster", "engine/command"}},
-	{folder: "server/audit"},
-	{folder: "server/session", imports: []string{"server/acl", "server/audit", "server/pubsub", "server/node", "server/waiting", "server/hotkeys", "server/config", "server/internal/spool", "server/transport", "server/resp", "server/servertest", "cluster", "raftfsm", "engine"}},
-	{folder: "server/pubsub", imports: []string{"server/resp", "engine/value"}},
-	{folder: "server/servertest", imports: []string{"server/node", "raftfsm", "internal/test"}}, // for tests alone
-	{folder: "server/hotkeys", imports: []string{"engine"}},
-	{folder: "server/waiting", imports: []string{"raftfsm", "engine"}},
-	{folder: "server/node", imports: []string{"server/waiting", "server/certs", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
-	{folder: "server/recovery", imports: []string{"server/node", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
-	{folder: "server/acl", imports: []string{"engine/rights"}},
-	{folder: "server/certs", imports: []string{"server/config"}, within: true},
-	{folder: "server/config", imports: []string{"server/escapes"}},
-	{folder: "server/internal/spool"},
-	{folder: "server/transport", imports: []string{"server/resp", "server/internal/spool"}},
-	{folder: "server/resp", imports: []string{"server/escapes", "server/internal/spool", "engine/reply"}},
-	{folder: "server/escapes"},
-	{folder: "server", imports: []string{"backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}, within: true},
-	{folder: "backup", imports: []string{"cluster", "snapshot", "engine"}, within: true},
-	{folder: "cluster", imports: []string{"raftfsm", "snapshot", "aof", "engine"}, within: true},
-	{folder: "raftfsm", imports: []string{"snapshot", "aof", "engine"}, within: true},
-	{folder: "snapshot", imports: []string{"aof", "engine"}, within: true},
-	{folder: "aof", within: true},
-	{folder: "psync"},
-	{folder: "client", within: true},
-	{folder: "engine/script", imports: []string{"engine/value", "engine/reply"}},
-	{folder: "engine/rights", imports: []string{"engine/value"}},
-	{folder: "engine/command", imports: []string{"engine/rights", "engine/script", "engine/keyspace", "engine/store", "engine/front", "engine/value", "engine/reply", "engine/internal"}},
-	{folder: "engine/keyspace", imports: []string{"engine/front", "engine/store", "engine/value", "engine/internal"}},
-	{folder: "engine/front", imports: []string{"engine/value", "engine/internal"}},
-	{folder: "engine/store"},
-	{folder: "engine/value", imports: []string{"engine/internal"}, within: true},
-	{folder: "engine/internal"},
-	{folder: "engine/reply"},
-	{folder: "engine", imports: []string{"engine/command", "engine/keyspace", "engine/front", "engine/store", "engine/value", "engine/reply"}},
-	{folder: "integration", imports: []string{"aof", "backup", "cluster", "engine", "server", "internal/test"}, within: true},
-	{folder: "benchmarks", within: true},
-	{folder: "internal/test", within: true},
+	{dir: "cmd", imports: []string{"server", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine", "psync", "client"}, within: true},
+	{dir: "server/commands", imports: []string{"server/acl", "server/session", "server/pubsub", "server/node", "server/waiting", "server/hotkeys", "server/config", "server/resp", "server/servertest", "cluster", "raftfsm", "engine", "psync"}},
+	{dir: "server/console", imports: []string{"server/acl", "server/session", "server/node", "server/waiting", "server/transport", "cluster", "engine/command"}},
+	{dir: "server/audit"},
+	{dir: "server/session", imports: []string{"server/acl", "server/audit", "server/pubsub", "server/node", "server/waiting", "server/hotkeys", "server/config", "server/internal/spool", "server/transport", "server/resp", "server/servertest", "cluster", "raftfsm", "engine"}},
+	{dir: "server/pubsub", imports: []string{"server/resp", "engine/value"}},
+	{dir: "server/servertest", imports: []string{"server/node", "raftfsm", "internal/test"}}, // used only by tests
+	{dir: "server/hotkeys", imports: []string{"engine"}},
+	{dir: "server/waiting", imports: []string{"raftfsm", "engine"}},
+	{dir: "server/node", imports: []string{"server/waiting", "server/certs", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
+	{dir: "server/recovery", imports: []string{"server/node", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
+	{dir: "server/acl", imports: []string{"engine/rights"}},
+	{dir: "server/certs", imports: []string{"server/config"}, within: true},
+	{dir: "server/config", imports: []string{"server/escapes"}},
+	{dir: "server/internal/spool"},
+	{dir: "server/transport", imports: []string{"server/resp", "server/internal/spool"}},
+	{dir: "server/resp", imports: []string{"server/escapes", "server/internal/spool", "engine/reply"}},
+	{dir: "server/escapes"},
+	{dir: "server", imports: []string{"backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}, within: true},
+	{dir: "backup", imports: []string{"cluster", "snapshot", "engine"}, within: true},
+	{dir: "cluster", imports: []string{"raftfsm", "snapshot", "aof", "engine"}, within: true},
+	{dir: "raftfsm", imports: []string{"snapshot", "aof", "engine"}, within: true},
+	{dir: "snapshot", imports: []string{"aof", "engine"}, within: true},
+	{dir: "aof", within: true},
+	{dir: "psync"},
+	{dir: "client", within: true},
+	{dir: "engine/script", imports: []string{"engine/value", "engine/reply"}},
+	{dir: "engine/rights", imports: []string{"engine/value"}},
+	{dir: "engine/command", imports: []string{"engine/rights", "engine/script", "engine/keyspace", "engine/store", "engine/front", "engine/value", "engine/reply", "engine/internal"}},
+	{dir: "engine/keyspace", imports: []string{"engine/front", "engine/store", "engine/value", "engine/internal"}},
+	{dir: "engine/front", imports: []string{"engine/value", "engine/internal"}},
+	{dir: "engine/store"},
+	{dir: "engine/value", imports: []string{"engine/internal"}, within: true},
+	{dir: "engine/internal"},
+	{dir: "engine/reply"},
+	{dir: "engine", imports: []string{"engine/command", "engine/keyspace", "engine/front", "engine/store", "engine/value", "engine/reply"}},
+	{dir: "integration", imports: []string{"aof", "backup", "cluster", "engine", "server", "internal/test"}, within: true},
+	{dir: "benchmarks", within: true},
+	{dir: "internal/test", within: true},
 }
 
-// forTests are packages that import nothing of the product, and that every test may import.
-var forTests = []string{"internal/test/long", "internal/test/race", "internal/test/redistest", "internal/test/spawn"}
+// testSupport lists the packages that every test may import. They import no production code.
+var testSupport = []string{"internal/test/long", "internal/test/race", "internal/test/redistest", "internal/test/spawn"}
 
-// timeless are the folders whose clocks and random numbers are handed in, so that a replay does what the first run did.
-var timeless = []string{"engine", "aof", "raftfsm", "snapshot", "cluster", "backup"}
+// deterministicDirs must have their clocks and random sources injected, so that a replay repeats the original run.
+var deterministicDirs = []string{"engine", "aof", "raftfsm", "snapshot", "cluster", "backup"}
 
-// longFunctions is how many functions have more than longFunction lines. It may only go down.
+// longFunctions is the number of functions with more than longFunction lines. It must never increase.
 const (
 	longFunction  = 100
 	longFunctions = 1
@@ -108,13 +109,13 @@ func sources(t *testing.T) []source {
 		all = append(all, source{name, text, file, fset, strings.HasSuffix(name, "_test.go")})
 	}
 	if len(all) < 50 {
-		t.Fatalf("found only %d Go files: the tests run in the wrong folder", len(all))
+		t.Fatalf("found only %d Go files: the tests run in the wrong directory", len(all))
 	}
 	return all
 }
 
-// filesOf lists the module's files whose names end as given, built and stored data left out.
-func filesOf(t *testing.T, endings ...string) []string {
+// filesOf lists the repository's files with one of the given suffixes. It skips build output, data directories and testdata.
+func filesOf(t *testing.T, suffixes ...string) []string {
 	t.Helper()
 	var names []string
 	err := fs.WalkDir(os.DirFS("."), ".", func(name string, d fs.DirEntry, err error) error {
@@ -127,8 +128,8 @@ func filesOf(t *testing.T, endings ...string) []string {
 			}
 			return nil
 		}
-		for _, ending := range endings {
-			if strings.HasSuffix(name, ending) {
+		for _, suffix := range suffixes {
+			if strings.HasSuffix(name, suffix) {
 				names = append(names, name)
 				break
 			}
@@ -143,7 +144,7 @@ func filesOf(t *testing.T, endings ...string) []string {
 
 func (s source) at(pos token.Pos) string { return s.fset.Position(pos).String() }
 
-// imports returns the paths that the file imports, by the name under which it uses them.
+// imports returns the file's import paths, keyed by their local package names.
 func (s source) imports(t *testing.T) map[string]string {
 	t.Helper()
 	byName := map[string]string{}
@@ -164,15 +165,15 @@ func (s source) imports(t *testing.T) map[string]string {
 	return byName
 }
 
-func under(name, folder string) bool { return name == folder || strings.HasPrefix(name, folder+"/") }
+func under(name, dir string) bool { return name == dir || strings.HasPrefix(name, dir+"/") }
 
-// mayImport tells whether a package in folder from may import the one in folder to.
+// mayImport reports whether the package in directory from may import the package in directory to.
 func mayImport(from, to string) bool {
 	for _, l := range layers {
-		if !under(from, l.folder) {
+		if !under(from, l.dir) {
 			continue
 		}
-		if l.within && under(to, l.folder) {
+		if l.within && under(to, l.dir) {
 			return true
 		}
 		return slices.ContainsFunc(l.imports, func(allowed string) bool { return under(to, allowed) })
@@ -188,22 +189,22 @@ func TestImportsRunDownward(t *testing.T) {
 			if !ours || to == "lock" || to == "internal/textfile" || s.isTest && from == to || mayImport(from, to) {
 				continue
 			}
-			if s.isTest && slices.Contains(forTests, to) {
+			if s.isTest && slices.Contains(testSupport, to) {
 				continue
 			}
-			// A test may build on the rooms below its own room's floor: engine's tests use all of engine.
+			// Tests under engine may import any package under engine.
 			if s.isTest && under(from, "engine") && under(to, "engine") {
 				continue
 			}
-			t.Errorf("%s imports %s, which its layer may not", s.path, to)
+			t.Errorf("%s imports %s, which its layer does not allow", s.path, to)
 		}
 	}
 }
 
-// seeded are the names of math/rand that draw from nothing global: constructors and types.
+// seeded matches the names in math/rand that do not use the global source: constructors and types.
 var seeded = regexp.MustCompile(`^(New|NewSource|NewZipf|NewPCG|NewChaCha8|Rand|Source|Source64|Zipf|PCG|ChaCha8)$`)
 
-// ambient tells whether the selected name reads the machine's clock or a global source of random numbers.
+// ambient reports whether name, in the imported package, reads the system clock or a global random source.
 func ambient(imported, name string) bool {
 	switch imported {
 	case "time":
@@ -218,12 +219,12 @@ func ambient(imported, name string) bool {
 
 func TestClocksAndChanceAreHandedIn(t *testing.T) {
 	for _, s := range sources(t) {
-		if s.isTest || !slices.ContainsFunc(timeless, func(folder string) bool { return under(s.path, folder) }) {
+		if s.isTest || !slices.ContainsFunc(deterministicDirs, func(dir string) bool { return under(s.path, dir) }) {
 			continue
 		}
 		imports := s.imports(t)
 		for _, decl := range s.file.Decls {
-			// What was not given becomes the real clock in EnsureDefaults, or the real source in its system… function.
+			// EnsureDefaults and the system… functions supply the real clock and random source as defaults.
 			f, ok := decl.(*ast.FuncDecl)
 			if ok && (f.Name.Name == "EnsureDefaults" || strings.HasPrefix(f.Name.Name, "system")) {
 				continue
@@ -242,14 +243,14 @@ func TestClocksAndChanceAreHandedIn(t *testing.T) {
 	}
 }
 
-// unchecked are the folders whose mutexes may be sync's: package lock itself, the Go client, which is a module of its own and takes one at a time,
-// and what only tests and measurements use.
+// unchecked lists the directories that may use the mutexes of package sync: package lock itself, the Go client (a separate
+// module that never nests locks), and code that only tests and benchmarks use.
 var unchecked = []string{"lock", "client", "engine/store/crashtest", "integration", "benchmarks"}
 
-// TestMutexesAreOfPackageLock: a mutex of package sync is one whose order the checked build does not see.
+// TestMutexesAreOfPackageLock rejects the mutexes of package sync, because the lockorder build cannot check their order.
 func TestMutexesAreOfPackageLock(t *testing.T) {
 	for _, s := range sources(t) {
-		if s.isTest || slices.ContainsFunc(unchecked, func(folder string) bool { return under(s.path, folder) }) {
+		if s.isTest || slices.ContainsFunc(unchecked, func(dir string) bool { return under(s.path, dir) }) {
 			continue
 		}
 		imports := s.imports(t)
@@ -260,7 +261,7 @@ func TestMutexesAreOfPackageLock(t *testing.T) {
 			}
 			pkg, ok := selector.X.(*ast.Ident)
 			if ok && imports[pkg.Name] == "sync" && (selector.Sel.Name == "Mutex" || selector.Sel.Name == "RWMutex") {
-				t.Errorf("%s: sync.%s: take lock.Leaf, or lock.%[2]s with a class in the package's order", s.at(n.Pos()), selector.Sel.Name)
+				t.Errorf("%s: sync.%s: use lock.Leaf, or lock.%[2]s with a class in the package's order", s.at(n.Pos()), selector.Sel.Name)
 			}
 			return true
 		})
@@ -294,25 +295,25 @@ func TestPackagesAreNamedForWhatTheyHold(t *testing.T) {
 	empty := regexp.MustCompile(`^(util|utils|common|helper|helpers|misc|shared|base)(_test)?$`)
 	for _, s := range sources(t) {
 		if name := s.file.Name.Name; empty.MatchString(name) {
-			t.Errorf("%s: package %s says nothing about what is in it", s.path, name)
+			t.Errorf("%s: package %s has a name that does not describe its contents", s.path, name)
 		}
 	}
 }
 
 func TestPackagesSayWhatTheyAre(t *testing.T) {
-	says := map[string]bool{}
+	documented := map[string]bool{}
 	for _, s := range sources(t) {
-		folder := path.Dir(s.path)
+		dir := path.Dir(s.path)
 		opening := "Package "
 		if s.file.Name.Name == "main" {
 			opening = ""
 		}
 		doc := s.file.Doc.Text()
-		says[folder] = says[folder] || doc != "" && strings.HasPrefix(doc, opening)
+		documented[dir] = documented[dir] || doc != "" && strings.HasPrefix(doc, opening)
 	}
-	for folder, ok := range says {
+	for dir, ok := range documented {
 		if !ok {
-			t.Errorf("%s: no file has a package comment", folder)
+			t.Errorf("%s: no file has a package comment", dir)
 		}
 	}
 }
@@ -343,8 +344,8 @@ func TestSourcesAreFormatted(t *testing.T) {
 	}
 }
 
-// TestDocumentsNameWhatExists keeps the documents true in what can be checked: the files that they name in backticks are
-// there, and so are the tests, fuzzers and benchmarks.
+// TestDocumentsNameWhatExists checks that the files, tests, fuzz targets and benchmarks that documents name in backticks
+// exist.
 func TestDocumentsNameWhatExists(t *testing.T) {
 	declared := map[string]bool{}
 	for _, s := range sources(t) {
@@ -363,12 +364,12 @@ func TestDocumentsNameWhatExists(t *testing.T) {
 		}
 		for _, match := range file.FindAllSubmatch(text, -1) {
 			if _, err := os.Stat(string(match[1])); err != nil && string(match[1]) != "redis.conf" {
-				t.Errorf("%s names %s, which is not there", name, match[1])
+				t.Errorf("%s names %s, which does not exist", name, match[1])
 			}
 		}
 		for _, match := range test.FindAllSubmatch(text, -1) {
 			if !declared[string(match[1])] {
-				t.Errorf("%s names %s, which is not there", name, match[1])
+				t.Errorf("%s names %s, which does not exist", name, match[1])
 			}
 		}
 	}

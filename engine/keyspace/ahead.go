@@ -6,66 +6,69 @@ import (
 	"github.com/larder-db/larder/engine/front"
 )
 
-// Window is how many keys a transaction expects at a time, at most.
+// Window is the maximum number of keys that Expect queues for one batched lookup.
 const Window = front.Window
 
-// ahead has the keys that the next commands will look up, found for all of them together (front.FindTogether).
+// lookahead holds the keys that the next commands are expected to look up. They are located in one batch
+// (front.FindTogether), so that their CPU cache misses overlap.
 //
-// It is a guess that cannot lead astray: what was found counts only for a key that equals the entry's own, in the same name space,
-// and only while no entry has moved. So it does not matter whether the commands that were expected are those that come, nor whether
-// their bytes are still where they were.
-type ahead struct {
-	keys  [Window]front.Loc // without Key once they are found
-	n     int
-	found bool
-	next  int    // before it, keys have been looked up
-	moves uint64 // front.Moves as of which they were found
+// A wrong prediction is harmless. A result is used only if the front entry has the requested key and namespace, and
+// only while no entry has moved. So the expected commands need not be the ones that run, and their argument buffers may
+// be reused after Approach.
+type lookahead struct {
+	keys  [Window]front.Loc // Key is cleared once the keys are resolved
+	count int
+	// Approach has located the keys
+	resolved bool
+	next     int    // index of the first key that no command has looked up yet
+	moves    uint64 // front.Moves when the keys were located
 
-	members aheadMembers
+	members memberLookahead
 }
 
-// Expect notes that a command will look key up soon; beyond Window keys it does nothing. rest are the arguments after it. The bytes have
-// to stay until Approach.
+// Expect queues a key that a command is about to look up; rest holds the command's arguments after the key. Keys beyond
+// Window are ignored. The bytes must stay valid until Approach.
 func (tx *Tx) Expect(db int, key []byte, rest [][]byte) {
-	if tx.ahead == nil {
-		tx.ahead = &ahead{}
+	if tx.lookahead == nil {
+		tx.lookahead = &lookahead{}
 	}
-	a := tx.ahead
-	if a.found {
-		a.n, a.next, a.found = 0, 0, false
+	a := tx.lookahead
+	if a.resolved {
+		a.count, a.next, a.resolved = 0, 0, false
 	}
-	if a.n < Window {
-		a.keys[a.n] = front.Loc{Space: tx.ks.mu.dbs[db], Slot: Slot(key), Hash: tx.ks.hash(key), Key: key}
-		a.members.rest[a.n] = rest
-		a.n++
+	if a.count < Window {
+		a.keys[a.count] = front.Loc{Space: tx.ks.mu.dbs[db], Slot: Slot(key), Hash: tx.ks.hash(key), Key: key}
+		a.members.args[a.count] = rest
+		a.count++
 	}
 }
 
-// Approach finds the keys that are expected.
+// Approach locates the keys queued by Expect in one batch, and prefetches the collection members that their commands
+// name.
 func (tx *Tx) Approach() {
-	a := tx.ahead
-	if a == nil || a.found {
+	a := tx.lookahead
+	if a == nil || a.resolved {
 		return
 	}
 	f := tx.ks.front
-	if a.n > 1 {
-		f.FindTogether(a.keys[:a.n])
+	if a.count > 1 {
+		f.FindTogether(a.keys[:a.count])
 	} else {
-		a.n, a.members.rest[0] = 0, nil // alone it is found as fast when it is asked for
+		a.count, a.members.args[0] = 0, nil // a single key gains nothing from batching
 	}
-	a.moves, a.found = f.Moves(), true
-	tx.approachMembers()
-	for i := range a.keys[:a.n] {
+	a.moves, a.resolved = f.Moves(), true
+	tx.prefetchLeaves()
+	for i := range a.keys[:a.count] {
 		a.keys[i].Key = nil
 	}
 }
 
-// lookUp finds a key, which the transaction may have expected.
-func (tx *Tx) lookUp(sp *front.Space, key []byte) front.Loc {
+// locateKey returns the location of a key in the front. It uses the result of Approach if that is still valid.
+func (tx *Tx) locateKey(sp *front.Space, key []byte) front.Loc {
 	f := tx.ks.front
-	if a := tx.ahead; a != nil && a.found && a.next < a.n && a.moves == f.Moves() {
-		// Commands come in the order in which they were expected, but some are refused, and some look other keys up.
-		for i, tries := a.next, 2; i < a.n && tries > 0; i++ {
+	if a := tx.lookahead; a != nil && a.resolved && a.next < a.count && a.moves == f.Moves() {
+		// Commands run in the expected order, but some are rejected and some look up other keys, so try two candidates.
+		for i, tries := a.next, 2; i < a.count && tries > 0; i++ {
 			l := &a.keys[i]
 			if !l.Known() {
 				continue

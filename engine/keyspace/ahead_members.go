@@ -6,31 +6,33 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// aheadMembers is what ahead needs for members of large collections. The leaves where they stand are found together, and stay in the
-// transaction's nodeCache. The memory that the search will read in them is fetched.
-type aheadMembers struct {
-	rest   [Window][][]byte // what follows each key in its command
-	ways   [Window]collection.Descent
-	leaves [Window]front.Loc
-	keys   [Window][front.NodeKeySize]byte // of the leaves
-	sum    uint64                          // keeps loads from being optimised away
+// memberLookahead is the part of a lookahead for members of large collections. The leaves that hold the members are
+// located in one batch and added to the transaction's nodeCache, and the bytes that each search will read are
+// prefetched into the CPU cache.
+type memberLookahead struct {
+	args     [Window][][]byte // for each key, the arguments that follow it
+	descents [Window]collection.Descent
+	leaves   [Window]front.Loc
+	leafKeys [Window][front.NodeKeySize]byte // backing storage for the Key of each leaf
+	sink     uint64                          // keeps the compiler from removing the prefetching loads
 }
 
-// memberOf is what a command on one member of a collection names, given what follows its key. Of other commands it is anything.
-func memberOf(kind value.Kind, rest [][]byte) []byte {
-	if kind == value.ZSet { // its score may come before it
+// guessMember returns the member that a single-member command names, given the arguments after its key. For other
+// commands the result is an arbitrary argument.
+func guessMember(kind value.Kind, rest [][]byte) []byte {
+	if kind == value.ZSet { // a score may precede the member
 		return rest[len(rest)-1]
 	}
 	return rest[0]
 }
 
-// approachMembers does for members what Approach does for keys, after it.
-func (tx *Tx) approachMembers() {
-	a, f := tx.ahead, tx.ks.front
+// prefetchLeaves locates the leaves that hold the expected members. Approach calls it after it has located the keys.
+func (tx *Tx) prefetchLeaves() {
+	a, f := tx.lookahead, tx.ks.front
 	m, n := &a.members, 0
-	for i := range a.keys[:a.n] {
-		k, rest := &a.keys[i], m.rest[i]
-		m.rest[i] = nil
+	for i := range a.keys[:a.count] {
+		k, rest := &a.keys[i], m.args[i]
+		m.args[i] = nil
 		if !k.Known() || len(rest) == 0 {
 			continue
 		}
@@ -38,25 +40,26 @@ func (tx *Tx) approachMembers() {
 		if it.Enc != value.Large || it.Tombstone {
 			continue
 		}
-		member := memberOf(it.Kind, rest)
-		if d, ok := collection.Descend(it.Kind, it.Enc, it.Value, member, tx.ks.hashMember(member)); ok && tx.descend(k, &d) {
+		member := guessMember(it.Kind, rest)
+		if d, ok := collection.Descend(it.Kind, it.Enc, it.Value, member, tx.ks.hashMember(member)); ok && tx.descendToLeaf(k, &d) {
 			hash := front.NodeHash(d.Collection, d.Node)
-			m.ways[n] = d
-			m.leaves[n] = front.Loc{Space: k.Space.Nodes, Slot: k.Slot, Hash: hash, Key: front.AppendNodeKey(m.keys[n][:0], k.Slot, hash)}
+			m.descents[n] = d
+			m.leaves[n] = front.Loc{Space: k.Space.Nodes, Slot: k.Slot, Hash: hash, Key: front.AppendNodeKey(m.leafKeys[n][:0], k.Slot, hash)}
 			n++
 		}
 	}
 	if n > 1 {
 		f.FindTogether(m.leaves[:n])
-		tx.approachElements(n)
+		tx.prefetchElements(n)
 	}
-	clear(m.ways[:n]) // they hold members
+	clear(m.descents[:n]) // drop the references to the commands' arguments
 }
 
-// descend goes down to the leaf, as far as the pages are in the front.
-func (tx *Tx) descend(k *front.Loc, d *collection.Descent) bool {
+// descendToLeaf advances d through the pages of the collection at k, and reports whether it reached a leaf. It reads
+// resident pages only.
+func (tx *Tx) descendToLeaf(k *front.Loc, d *collection.Descent) bool {
 	for !d.AtLeaf() {
-		l := &tx.node(k.Space.Nodes, k.Slot, front.NodeHash(d.Collection, d.Node)).loc
+		l := &tx.locateNode(k.Space.Nodes, k.Slot, front.NodeHash(d.Collection, d.Node)).loc
 		if !l.Known() {
 			return false
 		}
@@ -67,22 +70,23 @@ func (tx *Tx) descend(k *front.Loc, d *collection.Descent) bool {
 	return true
 }
 
-// approachElements fetches what is around the places in the leaves where the searches will begin.
-func (tx *Tx) approachElements(n int) {
+// prefetchElements adds the first n leaves to the node cache, and loads the CPU cache lines around the offset at which
+// each search will start.
+func (tx *Tx) prefetchElements(n int) {
 	const line = 64
-	m, f := &tx.ahead.members, tx.ks.front
+	m, f := &tx.lookahead.members, tx.ks.front
 	var at [Window]int
 	for i := range m.leaves[:n] {
 		if l := &m.leaves[i]; l.Known() {
-			tx.foundNodes().keep(f, l)
+			tx.ensureNodeCache().remember(f, l)
 			leaf, _ := f.Value(l)
-			at[i] = m.ways[i].Guess(leaf)
+			at[i] = m.descents[i].Guess(leaf)
 		}
 	}
 	for i := range m.leaves[:n] {
 		if at[i] > 0 {
 			leaf, _ := f.Value(&m.leaves[i])
-			m.sum += uint64(leaf[max(at[i]-line, 0)]) + uint64(leaf[min(at[i], len(leaf)-1)]) + uint64(leaf[min(at[i]+line, len(leaf)-1)])
+			m.sink += uint64(leaf[max(at[i]-line, 0)]) + uint64(leaf[min(at[i], len(leaf)-1)]) + uint64(leaf[min(at[i]+line, len(leaf)-1)])
 		}
 	}
 }

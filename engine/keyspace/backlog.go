@@ -6,41 +6,41 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// Backlog is the end of the log that a start has read, but not yet applied: commands that wait until somebody asks for their slot.
-// To all others the state is as if they had been applied.
+// Backlog is the tail of the log that was read at startup but has not been applied yet. Its commands are applied when
+// their slot is first accessed, so to all other code the state appears up to date.
 type Backlog interface {
-	// Holds says whether commands wait on the keys' slots. The shared lock is held.
+	// Holds reports whether commands are pending for any of the keys' slots. The caller holds the shared lock.
 	Holds(keys []Key) bool
-	// Settle applies those. It may wait for the store.
+	// Settle applies the pending commands of the keys' slots. It may block on the store.
 	Settle(keys []Key) error
-	// SettleAll applies all that there are. An error ends the process.
+	// SettleAll applies all pending commands. An error terminates the process.
 	SettleAll()
 }
 
-// stateLock is the lock of Keyspace.mu. Lock and RLock first apply the whole backlog, which may take time. Callers that handle the
-// backlog themselves, or do not depend on it, take the RWMutex beneath.
+// stateLock is the lock of Keyspace.mu. Lock and RLock first apply the whole backlog, which may be slow. Callers that
+// handle the backlog themselves, or do not depend on it, lock the embedded RWMutex directly.
 type stateLock struct {
 	lock.RWMutex[keysLock]
-	backlog atomic.Pointer[Backlog] // nil: there is none
+	backlog atomic.Pointer[Backlog] // nil if there is no backlog
 }
 
 func (l *stateLock) Lock() {
-	l.settle()
+	l.applyAllBacklog()
 	l.RWMutex.Lock()
 }
 
 func (l *stateLock) RLock() {
-	l.settle()
+	l.applyAllBacklog()
 	l.RWMutex.RLock()
 }
 
-func (l *stateLock) settle() {
+func (l *stateLock) applyAllBacklog() {
 	if b := l.backlog.Load(); b != nil {
 		(*b).SettleAll()
 	}
 }
 
-// SetBacklog says what of the log is not applied yet; nil: nothing.
+// SetBacklog registers the part of the log that has not been applied yet. Pass nil once all of it has been applied.
 func (ks *Keyspace) SetBacklog(b Backlog) {
 	if b == nil {
 		ks.mu.backlog.Store(nil)
@@ -49,28 +49,30 @@ func (ks *Keyspace) SetBacklog(b Backlog) {
 	ks.mu.backlog.Store(&b)
 }
 
-// settle has what waits on the keys' slots applied.
-func (ks *Keyspace) settle(keys []Key) error {
+// applyBacklog applies the pending commands of the keys' slots. It must be called without the lock.
+func (ks *Keyspace) applyBacklog(keys []Key) error {
 	if b := ks.mu.backlog.Load(); b != nil {
 		return (*b).Settle(keys)
 	}
 	return nil
 }
 
-// Behind says whether commands wait on the keys' slots. The shared lock is held.
+// Behind reports whether the backlog has pending commands for any of the keys' slots. The caller holds the shared lock.
 func (ks *Keyspace) Behind(keys []Key) bool {
 	b := ks.mu.backlog.Load()
 	return b != nil && (*b).Holds(keys)
 }
 
-// MayWait says whether commands on single keys may be put off, as far as the key space knows: fields of hashes that have ended are
-// removed in parts, so many for each entry. The lock is held.
+// MayWait reports whether the state allows single-key commands to be deferred to a backlog. It does not while any hash
+// field or set member has a TTL, because the number of expired fields that are removed is limited per log entry. The
+// caller holds the lock.
 func (ks *Keyspace) MayWait() bool { return !ks.timedFieldsLocked() }
 
-// Budget is how many bytes the front may hold; 0: no bound.
+// Budget returns the memory budget of the front in bytes, or 0 if it is unlimited.
 func (ks *Keyspace) Budget() int64 { return ks.budget.Load() }
 
-// HasSlot says whether the front has all keys of a slot, of those databases that are used. The shared lock is held.
+// HasSlot reports whether all keys of a slot are resident in every database that is marked in used. The caller holds
+// the shared lock.
 func (ks *Keyspace) HasSlot(slot uint16, used *[Databases]bool) bool {
 	for db, sp := range ks.mu.dbs {
 		if used[db%Databases] && !sp.Complete(slot) {

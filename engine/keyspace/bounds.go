@@ -7,22 +7,23 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// Upkeep cannot run while an entry is applied, and one entry may read or write any amount of data. Four mechanisms bound its memory. None
-// of them changes a result.
+// Upkeep cannot run while a log entry is applied, and one entry may read or write any amount of data. Four mechanisms
+// bound the entry's memory. None of them changes a result.
 //
 //   - Between commands, and in loops over keys, the transaction frees deleted data and evicts clean entries (Recycle).
-//   - A command reads the cold leaves of a large collection without adding them to a full front (passNode).
-//   - The front spills entries beyond spillLimit to a file (front/spill.go). Writes are held until a checkpoint has stored them.
+//   - A command reads the cold leaves of a large collection without adding them to a full front (readNodeBypassing).
+//   - The front spills entries beyond spillLimit to a file (front/spill.go). Further writes wait until a checkpoint has
+//     stored them.
 //   - Commands keep intermediate results in lists and sets that spill to files (Scratch).
 
-// hardLimit is the size of the front from which writers have to wait.
+// hardLimit returns the size of the front above which writers must wait.
 func hardLimit(budget int64) int64 { return budget + budget/4 }
 
-// spillLimit is the size of the front from which new entries are spilled.
+// spillLimit returns the size of the front above which new entries are spilled to a file.
 func spillLimit(budget int64) int64 { return hardLimit(budget) + budget/16 }
 
-// entryLimit is the size of the front from which one entry spills. The room up to spillLimit is for ordinary writes that a checkpoint has
-// not caught up with, so an entry that is large by itself spills earlier.
+// entryLimit returns the size of the front above which the current log entry spills. The headroom up to spillLimit is
+// reserved for ordinary writes that await a checkpoint, so a single large log entry spills earlier.
 func entryLimit(budget, resident int64) int64 {
 	return max(budget, resident) + max(budget/16, minEntryGrowth)
 }
@@ -30,88 +31,91 @@ func entryLimit(budget, resident int64) int64 {
 // minEntryGrowth is more than a batch of ordinary writes adds to the front, in bytes.
 const minEntryGrowth = 4 << 20
 
-// excess returns by how many bytes the front exceeds the size from which it no longer grows for the sake of caching. The lock is held.
-func (ks *Keyspace) excess() int64 {
+// excessBytes returns how far the front exceeds the size up to which it may cache data. The result is negative below
+// that size, and 0 without a budget. The caller holds the lock.
+func (ks *Keyspace) excessBytes() int64 {
 	budget := ks.budget.Load()
 	if budget == 0 {
 		return 0
 	}
-	return ks.front.Live() - patient(budget) - budget/16
+	return ks.front.Live() - softLimit(budget) - budget/16
 }
 
-func (ks *Keyspace) full() bool { return ks.excess() > 0 }
+// frontFull reports whether the front is too large to cache more data. The caller holds the lock.
+func (ks *Keyspace) frontFull() bool { return ks.excessBytes() > 0 }
 
 const (
-	minEvictAtOnce = 64 << 10 // bytes
-	maxEvictAtOnce = 16 << 20 // bytes; bounds the pause after maxmemory was lowered
-	maxVainRounds  = 4        // of eviction, after which the rest of the front is presumed dirty
-	maxCopies      = 64       // of keys that a detached transaction keeps in a loop over keys
+	minEvictBytes       = 64 << 10 // evicted in addition to the excess
+	maxEvictBytes       = 16 << 20 // per call; bounds the pause after maxmemory was lowered
+	maxFruitlessRounds  = 4        // eviction rounds that free nothing before the rest is presumed dirty
+	maxUndeclaredCopies = 64       // key copies that a detached transaction accumulates in a loop over keys
 )
 
-// Recycle releases the memory of the keys that the command has visited. Slices that the transaction has returned and collections that it
-// has opened are invalid afterwards. Handlers call it in loops over any number of keys.
+// Recycle releases the memory of the keys that the command has visited. It invalidates all slices that the transaction
+// has returned and all collections that it has opened. Handlers call it in loops over an unbounded number of keys.
 func (tx *Tx) Recycle() {
-	tx.opened.reset()
+	tx.pools.reset()
 	switch tx.mode {
 	case Writing, Riding:
-		if tx.ks.full() {
+		if tx.ks.frontFull() {
 			tx.ks.makeRoomLocked()
 		}
 	case Detached:
-		tx.dropUndeclared()
+		tx.dropUndeclaredCopies()
 	}
 }
 
 // makeRoomLocked frees deleted data and evicts clean entries until the front is no longer full, or little is left to evict.
 func (ks *Keyspace) makeRoomLocked() {
 	f := ks.front
-	for ks.full() && ks.freeDeadLocked(nodeStep) {
+	for ks.frontFull() && ks.freeDeadLocked(nodeStep) {
 	}
-	for ks.full() && f.Free(freeStep) {
+	for ks.frontFull() && f.Free(freeStep) {
 	}
-	if !ks.full() || f.Live()-f.DirtyBytes() < ks.budget.Load()/2 { // the few clean entries are those in use
+	if !ks.frontFull() || f.Live()-f.DirtyBytes() < ks.budget.Load()/2 { // the few clean entries are in use
 		return
 	}
 	over, rank := ks.overBudget()
-	want := min(over, ks.excess()+minEvictAtOnce, maxEvictAtOnce)
-	for vain := 0; want > 0 && vain < maxVainRounds; {
+	want := min(over, ks.excessBytes()+minEvictBytes, maxEvictBytes)
+	for fruitless := 0; want > 0 && fruitless < maxFruitlessRounds; {
 		freed := f.Evict(want, evictStep, rank)
-		ks.evicted.Add(freed)
+		ks.evictedBytes.Add(freed)
 		want -= freed
 		if freed == 0 {
-			vain++
+			fruitless++
 		}
 	}
 }
 
-// passedNodes caches the cold nodes that an entry has read past a full front. A cached node is valid as long as the front has no entry for
-// it: a changed node stays in the front until a checkpoint settles, which cannot happen during the entry.
-type passedNodes [16]struct {
+// bypassCache holds cold nodes that a log entry has read without adding them to a full front. A cached node is valid as
+// long as the front has no entry for it: a modified node stays in the front until a checkpoint completes, which cannot
+// happen during the log entry.
+type bypassCache [16]struct {
 	position store.Position
 	node     []byte
 }
 
-// maxPassedNode bounds the size of a cached node, except for the last one read.
-const maxPassedNode = 32 << 10
+// maxBypassNode is the maximum size in bytes of a node in the bypassCache. The node that was read last is exempt.
+const maxBypassNode = 32 << 10
 
-// passNode reads a cold node without adding it to the front, unless it is a page: pages are few, and every search needs them. It returns
-// nil if there is no such node.
-func (tx *Tx) passNode(l *front.Loc) ([]byte, error) {
-	if tx.passed == nil {
-		tx.passed = new(passedNodes)
+// readNodeBypassing reads a cold node from the store, or returns nil if it does not exist. A leaf goes into the
+// bypassCache instead of the front. A page is added to the front, because pages are few and every search needs them.
+func (tx *Tx) readNodeBypassing(l *front.Loc) ([]byte, error) {
+	if tx.bypassCache == nil {
+		tx.bypassCache = new(bypassCache)
 	}
 	position := store.Position{Namespace: l.Space.Number, Slot: l.Slot, Hash: l.Hash}
-	cached := &tx.passed[(l.Hash^l.Hash>>20)%uint64(len(tx.passed))]
+	cached := &tx.bypassCache[(l.Hash^l.Hash>>20)%uint64(len(tx.bypassCache))]
 	if cached.node != nil && cached.position == position {
 		return cached.node, nil
 	}
-	for i := range tx.passed {
-		if len(tx.passed[i].node) > maxPassedNode {
-			tx.passed[i].node = nil
+	for i := range tx.bypassCache {
+		if len(tx.bypassCache[i].node) > maxBypassNode {
+			tx.bypassCache[i].node = nil
 		}
 	}
 	record, found, err := tx.ks.store.Get(position, l.Key, nil)
-	if err != nil || !found || tx.ks.deadLocked(position.Namespace, l.Slot, l.Hash) {
+	if err != nil || !found || tx.ks.isDeadNodeLocked(position.Namespace, l.Slot, l.Hash) {
 		return nil, err
 	}
 	it, err := decodeRecord(record)
@@ -122,14 +126,14 @@ func (tx *Tx) passNode(l *front.Loc) ([]byte, error) {
 	case err != nil:
 		return nil, err
 	case collection.IsPage(it.Value):
-		entered := *l // l is a place in the node cache
-		return it.Value, tx.ks.enterLocked(&entered, record, true)
+		entered := *l // l points into the node cache and must not be modified
+		return it.Value, tx.ks.insertRecordLocked(&entered, record, true)
 	}
 	cached.position, cached.node = position, it.Value
 	return it.Value, nil
 }
 
-// Bounds of the memory of one scratch list or set, in bytes.
+// Limits on the memory of one scratch list or set, in bytes.
 const (
 	minScratch = 16 << 10
 	maxScratch = 64 << 20
@@ -154,22 +158,23 @@ func (tx *Tx) EndCommand() {
 	}
 }
 
-// Scratch is the space in which the collection sorts its elements.
-func (h *home) Scratch() scratch.Space { return h.tx.Scratch() }
+// Scratch returns the scratch space in which the collection sorts its elements.
+func (h *collectionHome) Scratch() scratch.Space { return h.tx.Scratch() }
 
-// dropUndeclared closes the copies of the keys that a detached transaction has met beyond its declared ones, once they are many or large.
-func (tx *Tx) dropUndeclared() {
-	met := tx.copies[min(tx.declared, len(tx.copies)):]
-	if len(met) == 0 || len(met) < maxCopies && len(met[len(met)-1].entry.Value) < maxPassedNode {
+// dropUndeclaredCopies releases a detached transaction's copies of undeclared keys, once there are many or the latest
+// one is large.
+func (tx *Tx) dropUndeclaredCopies() {
+	undeclared := tx.copies[min(tx.declaredCopies, len(tx.copies)):]
+	if len(undeclared) == 0 || len(undeclared) < maxUndeclaredCopies && len(undeclared[len(undeclared)-1].entry.Value) < maxBypassNode {
 		return
 	}
-	for i := range met {
-		if v := met[i].nodes; v != nil {
+	for i := range undeclared {
+		if v := undeclared[i].nodes; v != nil {
 			if err := v.close(); err != nil {
 				tx.fail(err)
 			}
 		}
 	}
-	clear(met)
-	tx.copies, tx.copyAt = tx.copies[:len(tx.copies)-len(met)], nil
+	clear(undeclared)
+	tx.copies, tx.copyIndexes = tx.copies[:len(tx.copies)-len(undeclared)], nil
 }

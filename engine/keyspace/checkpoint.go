@@ -10,77 +10,81 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// Checkpoint moves the store forward to the moment at which it was begun. Exactly one of Commit and Cancel ends it.
+// Checkpoint advances the store to the state at the time of BeginCheckpoint. The caller must end it with Commit or
+// Cancel.
 type Checkpoint struct {
-	ks      *Keyspace
-	walk    *front.Walk
-	turn    turn
-	dropped []uint32
-	gone    []deadCollection          // what it removes from the store
-	dead    map[collectionID]struct{} // collections whose nodes it passes over
-	trim    int64
-	over    bool
-	Pace    func() // called between bounded steps of work; nil: none
+	ks                 *Keyspace
+	walk               *front.Walk
+	state              checkpointState
+	droppedSpaces      []uint32
+	droppedCollections []deadCollection          // collections to remove from the store
+	deadCollections    map[collectionID]struct{} // deleted collections, whose nodes the walk skips
+	// the store's expiry index can be trimmed up to this time; 0 for no trimming
+	trimBound int64
+	ended     bool
+	Pace      func() // if not nil, called between bounded steps of work to throttle the checkpoint
 
 	interrupted atomic.Bool
 }
 
 const (
 	walkStep   = 256 // entries copied per step under the shared lock
-	settleStep = 256 // entries settled per step under the exclusive lock
+	settleStep = 256 // entries marked clean, or dirty again, per step under the exclusive lock
 )
 
-// ErrCheckpointing reports that a checkpoint is under way already.
-var ErrCheckpointing = errors.New("a checkpoint is under way")
+// ErrCheckpointing is returned if an operation cannot start because a checkpoint is in progress.
+var ErrCheckpointing = errors.New("a checkpoint is in progress")
 
-// ErrInterrupted is what Commit fails with after Interrupt.
+// ErrInterrupted is returned by Commit after Interrupt.
 var ErrInterrupted = errors.New("the checkpoint was interrupted")
 
-// BeginCheckpoint turns the dirty epoch: what has changed so far is the checkpoint's. It is called with Apply at rest
-// and takes microseconds.
+// BeginCheckpoint starts a new dirty epoch and returns a checkpoint of all changes made so far. It must be called
+// between log entries, and takes microseconds.
 func (ks *Keyspace) BeginCheckpoint() (*Checkpoint, error) {
 	if !ks.checkpointing.CompareAndSwap(false, true) {
 		return nil, ErrCheckpointing
 	}
 	ks.mu.Lock()
 	defer ks.mu.Unlock()
-	ks.saving.begin(ks.front.Stats().DirtyKeys)
-	c := &Checkpoint{ks: ks, walk: ks.front.BeginCheckpoint(), turn: ks.turnLocked(), dropped: ks.mu.dropped, trim: ks.due.trimmable()}
-	c.gone, c.dead = ks.mu.toDrop, maps.Clone(ks.mu.dead)
-	ks.mu.dropped, ks.mu.toDrop = nil, nil
+	ks.checkpointProgress.begin(ks.front.Stats().DirtyKeys)
+	c := &Checkpoint{ks: ks, walk: ks.front.BeginCheckpoint(), state: ks.captureStateLocked(), droppedSpaces: ks.mu.droppedSpaces, trimBound: ks.due.trimBound()}
+	c.droppedCollections, c.deadCollections = ks.mu.toDrop, maps.Clone(ks.mu.dead)
+	ks.mu.droppedSpaces, ks.mu.toDrop = nil, nil
 	return c, nil
 }
 
-// Commit writes everything and makes it durable as the state at index, in one step. If it fails, the store is what it
-// was and all that was dirty is dirty again.
+// Commit writes the changes to the store and atomically makes them durable as the state at index. If it fails, the
+// store is unchanged and the entries are dirty again.
 func (c *Checkpoint) Commit(index, term uint64, configuration []byte, configurationIndex uint64) error {
-	if c.over {
-		return errors.New("the checkpoint is over")
+	if c.ended {
+		return errors.New("the checkpoint has already ended")
 	}
 	spaces, counts := c.walk.Counts()
-	m := store.Meta{Index: index, Term: term, Configuration: configuration, ConfigurationIndex: configurationIndex, State: c.turn.encode(spaces, counts)}
+	m := store.Meta{Index: index, Term: term, Configuration: configuration, ConfigurationIndex: configurationIndex, State: c.state.encode(spaces, counts)}
 	err := c.write(m)
 	if err == nil {
-		c.ks.stored.Store(c.turn.keys)
+		c.ks.storedKeys.Store(c.state.keys)
 	}
-	c.end(err == nil)
+	c.finish(err == nil)
 	return err
 }
 
-// Interrupt makes a Commit that is under way, or comes later, fail within one step of its walk. A Commit that is past its
-// walk succeeds. It may be called by any goroutine.
+// Interrupt makes a running or future Commit fail within one step of its walk. A Commit that has finished its walk
+// still succeeds. Interrupt may be called from any goroutine.
 func (c *Checkpoint) Interrupt() {
 	c.interrupted.Store(true)
 	c.ks.store.InterruptCollection()
 }
 
-// Cancel gives the dirty epoch back. After Commit it does nothing.
+// Cancel abandons the checkpoint and marks its entries dirty again. After Commit it does nothing.
 func (c *Checkpoint) Cancel() {
-	if !c.over {
-		c.end(false)
+	if !c.ended {
+		c.finish(false)
 	}
 }
 
+// write copies the checkpoint's deletions and dirty entries to a store checkpoint, and commits that with the metadata
+// m.
 func (c *Checkpoint) write(m store.Meta) (err error) {
 	out, err := c.ks.store.NewCheckpoint()
 	if err != nil {
@@ -91,17 +95,17 @@ func (c *Checkpoint) write(m store.Meta) (err error) {
 			err = errors.Join(err, out.Abort())
 		}
 	}()
-	for _, ns := range c.dropped {
+	for _, ns := range c.droppedSpaces {
 		out.DropNamespace(ns)
 		out.DropNamespace(ns | store.Nodes)
 	}
-	for _, d := range c.gone {
+	for _, d := range c.droppedCollections {
 		out.DropRun(d.space.Number, d.slot, d.number<<value.NodeBits, (d.number+1)<<value.NodeBits)
 	}
-	if c.trim > 0 {
-		out.TrimDue(c.trim)
+	if c.trimBound > 0 {
+		out.TrimDue(c.trimBound)
 	}
-	batch := records{dead: c.dead}
+	batch := recordBatch{dead: c.deadCollections}
 	for more := true; more; {
 		if c.interrupted.Load() {
 			return ErrInterrupted
@@ -118,64 +122,67 @@ func (c *Checkpoint) write(m store.Meta) (err error) {
 		if err := batch.write(out); err != nil {
 			return err
 		}
-		c.ks.saving.wrote(len(batch.list), aside)
-		c.rest()
+		c.ks.checkpointProgress.addStep(len(batch.list), aside)
+		c.pause()
 	}
 	return out.Commit(m)
 }
 
-func (c *Checkpoint) rest() {
+func (c *Checkpoint) pause() {
 	if c.Pace != nil {
 		c.Pace()
 	}
 }
 
-// end settles the front's entries and lets the next checkpoint begin. It rests between its steps as the walk does: taking the lock
-// again and again would leave little of it to Apply. Interrupting it waits for the end.
-func (c *Checkpoint) end(durable bool) {
-	c.over = true
+// finish marks the checkpoint's entries clean if durable is set, or else dirty again, and allows the next checkpoint to
+// begin. Like the walk, it pauses between steps, because retaking the lock immediately would starve Apply. An
+// interruption only ends the pauses.
+func (c *Checkpoint) finish(durable bool) {
+	c.ended = true
 	ks := c.ks
 	for more := true; more; {
 		ks.mu.Lock()
 		if !durable {
-			ks.mu.dropped = append(c.dropped, ks.mu.dropped...)
-			ks.mu.toDrop = append(c.gone, ks.mu.toDrop...)
-			c.dropped, c.gone = nil, nil
+			ks.mu.droppedSpaces = append(c.droppedSpaces, ks.mu.droppedSpaces...)
+			ks.mu.toDrop = append(c.droppedCollections, ks.mu.toDrop...)
+			c.droppedSpaces, c.droppedCollections = nil, nil
 		}
 		more = c.walk.Settle(durable, settleStep)
 		ks.mu.Unlock()
 		if more && !c.interrupted.Load() {
-			c.rest()
+			c.pause()
 		}
 	}
 	if durable {
-		ks.bury(c.gone)
+		ks.pruneDead(c.droppedCollections)
 		ks.due.reset()
 	}
 	ks.checkpointing.Store(false)
 }
 
-// Checkpointing says whether a checkpoint is under way.
+// Checkpointing reports whether a checkpoint is in progress.
 func (ks *Keyspace) Checkpointing() bool { return ks.checkpointing.Load() }
 
-// records are copies of what one step of a walk met.
-type records struct {
+// recordBatch holds encoded copies of the entries from one step of a checkpoint's walk, so that they can be written
+// without the lock.
+type recordBatch struct {
 	list []copiedRecord
 	buf  []byte
 	dead map[collectionID]struct{}
 }
 
 type copiedRecord struct {
-	position  store.Position
-	key, end  int // in buf: the key begins at key, the record stands between it and end
-	keyLen    int
-	tombstone bool
-	expire    int64
+	position      store.Position
+	keyStart, end int // offsets in buf; the encoded record follows the key
+	keyLen        int
+	tombstone     bool
+	expire        int64
 }
 
-func (r *records) reset() { r.list, r.buf = r.list[:0], r.buf[:0] }
+func (r *recordBatch) reset() { r.list, r.buf = r.list[:0], r.buf[:0] }
 
-func (r *records) add(x front.Record) {
+// add appends a copy of x, unless x is a node of a deleted collection.
+func (r *recordBatch) add(x front.Record) {
 	if x.Space&store.Nodes != 0 && len(r.dead) > 0 {
 		if _, dead := r.dead[collectionID{x.Space, x.Slot, x.Hash >> value.NodeBits}]; dead {
 			return
@@ -188,14 +195,14 @@ func (r *records) add(x front.Record) {
 	}
 	r.list = append(r.list, copiedRecord{
 		position: store.Position{Namespace: x.Space, Slot: x.Slot, Hash: x.Hash},
-		key:      at, keyLen: len(x.Key), end: len(r.buf),
+		keyStart: at, keyLen: len(x.Key), end: len(r.buf),
 		tombstone: x.Tombstone, expire: x.Due(),
 	})
 }
 
-func (r *records) write(out *store.Checkpoint) error {
+func (r *recordBatch) write(out *store.Checkpoint) error {
 	for _, x := range r.list {
-		key, record := r.buf[x.key:x.key+x.keyLen], r.buf[x.key+x.keyLen:x.end]
+		key, record := r.buf[x.keyStart:x.keyStart+x.keyLen], r.buf[x.keyStart+x.keyLen:x.end]
 		var err error
 		if x.tombstone {
 			err = out.Delete(x.position, key)

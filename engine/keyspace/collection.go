@@ -10,14 +10,15 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// The kind that Tx.Kind returns for a key decides which of the following may be called for it: the one of its kind, or, where the key
-// does not exist (value.None), any. A collection that was opened is good until the transaction's command ends; several may be open at
-// a time, but none may be used after a Put, Delete, Swap or Flush of its key.
+// The kind that Tx.Kind returns for a key determines which method may open it: the method of that kind, or any method
+// if the key does not exist (value.None). An open collection is valid until the command ends. Several may be open at
+// once, but none may be used after a Put, Delete, Swap or Flush of its key.
 
-// Kind is the kind of value under key, value.None if there is none. It counts as a use of the key.
+// Kind returns the type of the value at key, or value.None if the key does not exist. It counts as an access of the
+// key.
 func (tx *Tx) Kind(db int, key []byte) value.Kind {
 	if tx.mode != Detached && !tx.noTouch {
-		if l, kind, _, _ := tx.again(db, key); l != nil {
+		if l, kind, _, _ := tx.findLast(db, key); l != nil {
 			tx.touch(l)
 			tx.lookups.count(l.Hash, true)
 			return kind
@@ -27,40 +28,40 @@ func (tx *Tx) Kind(db int, key []byte) value.Kind {
 	return e.Kind
 }
 
-// Hash opens the hash under key, which holds one or does not exist.
+// Hash opens the hash at key. The key must hold a hash or not exist.
 func (tx *Tx) Hash(db int, key []byte) *collection.Hash {
-	return openAt(tx, &tx.opened.hashes, db, key, value.Hash, (*collection.Hash).Open)
+	return openCollection(tx, &tx.pools.hashes, db, key, value.Hash, (*collection.Hash).Open)
 }
 
-// List opens the list under key, which holds one or does not exist.
+// List opens the list at key. The key must hold a list or not exist.
 func (tx *Tx) List(db int, key []byte) *collection.List {
-	return openAt(tx, &tx.opened.lists, db, key, value.List, (*collection.List).Open)
+	return openCollection(tx, &tx.pools.lists, db, key, value.List, (*collection.List).Open)
 }
 
-// Set opens the set under key, which holds one or does not exist.
+// Set opens the set at key. The key must hold a set or not exist.
 func (tx *Tx) Set(db int, key []byte) *collection.Set {
-	return openAt(tx, &tx.opened.sets, db, key, value.Set, (*collection.Set).Open)
+	return openCollection(tx, &tx.pools.sets, db, key, value.Set, (*collection.Set).Open)
 }
 
-// ZSet opens the sorted set under key, which holds one or does not exist.
+// ZSet opens the sorted set at key. The key must hold a sorted set or not exist.
 func (tx *Tx) ZSet(db int, key []byte) *collection.ZSet {
-	return openAt(tx, &tx.opened.zsets, db, key, value.ZSet, (*collection.ZSet).Open)
+	return openCollection(tx, &tx.pools.zsets, db, key, value.ZSet, (*collection.ZSet).Open)
 }
 
-// Stream opens the stream under key, which holds one or does not exist.
+// Stream opens the stream at key. The key must hold a stream or not exist.
 func (tx *Tx) Stream(db int, key []byte) *collection.Stream {
-	return openAt(tx, &tx.opened.streams, db, key, value.Stream, (*collection.Stream).Open)
+	return openCollection(tx, &tx.pools.streams, db, key, value.Stream, (*collection.Stream).Open)
 }
 
-// LongString opens the string under key, which is stored in pieces (see Entry.Long).
+// LongString opens the value at key, which must be stored in pieces (see Entry.Long).
 func (tx *Tx) LongString(db int, key []byte) *collection.String {
-	return openAt(tx, &tx.opened.strings, db, key, value.String, (*collection.String).Open)
+	return openCollection(tx, &tx.pools.strings, db, key, value.String, (*collection.String).Open)
 }
 
-// putLong is Put for a string that is stored in pieces. The caller has given up the old value.
-func (tx *Tx) putLong(l *front.Loc, db int, key []byte, e Entry) {
+// putLongString stores e at l in pieces. The caller has already released the nodes of the old value.
+func (tx *Tx) putLongString(l *front.Loc, db int, key []byte, e Entry) {
 	it := front.Item{Kind: e.Kind, Enc: value.Large, Expire: e.Expire, Value: collection.NoRoot}
-	if err := tx.ks.front.Put(l, it, tx.fresh()); err != nil {
+	if err := tx.ks.front.Put(l, it, tx.freshUse()); err != nil {
 		tx.fail(err)
 		return
 	}
@@ -69,17 +70,18 @@ func (tx *Tx) putLong(l *front.Loc, db int, key []byte, e Entry) {
 	s.Write(0, e.Value)
 }
 
-// Lengthen stores the string under key in pieces from now on, which may become longer at small cost; an empty one if there
-// is none.
+// Lengthen converts the string at key to storage in pieces, which is cheap to extend, and opens it. If the key does not
+// exist, it creates an empty string.
 func (tx *Tx) Lengthen(db int, key []byte) *collection.String {
-	return tx.lengthen(db, key, tx.level >= 4) // earlier levels drop the key's protection from eviction
+	return tx.lengthen(db, key, tx.level >= 4) // earlier levels drop the key's eviction protection
 }
 
-// LengthenNew is Lengthen for a command that replaces the value, as Put does: the key keeps its protection from eviction at every level.
+// LengthenNew is like Lengthen, for a command that replaces the value. As with Put, the key keeps its eviction
+// protection at every feature level.
 func (tx *Tx) LengthenNew(db int, key []byte) *collection.String { return tx.lengthen(db, key, true) }
 
 func (tx *Tx) lengthen(db int, key []byte, keepsProtection bool) *collection.String {
-	tx.changes()
+	tx.beforeWrite()
 	l, it, live := tx.find(db, key)
 	var e Entry
 	if live {
@@ -87,18 +89,18 @@ func (tx *Tx) lengthen(db int, key []byte, keepsProtection bool) *collection.Str
 	}
 	if !live {
 		e.Kind = value.String
-		tx.created(db, key)
+		tx.notifyCreated(db, key)
 	}
 	if !e.Long() {
 		e.Value = bytes.Clone(e.Value)
-		tx.putLong(&l, db, key, e)
-		tx.storedAnew(db, &l, live && keepsProtection)
+		tx.putLongString(&l, db, key, e)
+		tx.updateNoteAfterPut(db, &l, live && keepsProtection)
 	}
 	return tx.LongString(db, key)
 }
 
-// Whole is a string's bytes, be it stored in pieces or not. Where they are many and this is an event loop, a worker has to
-// do it: then the reply is not to be used.
+// Whole returns the complete bytes of the string e at key, joining its pieces if necessary. A transaction that must not
+// block does not join pieces: it returns nil and becomes Cold, so that the command is retried on a worker.
 func (tx *Tx) Whole(db int, key []byte, e Entry) []byte {
 	if !e.Long() {
 		return e.Value
@@ -113,32 +115,33 @@ func (tx *Tx) Whole(db int, key []byte, e Entry) []byte {
 	return s.AppendTo(make([]byte, 0, n), 0, n)
 }
 
-// Long says whether it is a string or document that is stored in pieces: then Value is not its bytes.
+// Long reports whether the value is a string, document, filter or sketch that is stored in pieces. If so, Value holds
+// the root rather than the contents.
 func (e *Entry) Long() bool { return e.Kind.IsWhole() && e.Enc == value.Large }
 
-// opened are the collections that a transaction has opened, kept to be used again by later commands.
-type opened struct {
-	hashes pool[collection.Hash]
-	lists  pool[collection.List]
-	sets   pool[collection.Set]
-	zsets  pool[collection.ZSet]
+// collectionPools holds the collection handles that a transaction has opened, for reuse by later commands.
+type collectionPools struct {
+	hashes collectionPool[collection.Hash]
+	lists  collectionPool[collection.List]
+	sets   collectionPool[collection.Set]
+	zsets  collectionPool[collection.ZSet]
 
-	streams pool[collection.Stream]
-	strings pool[collection.String]
+	streams collectionPool[collection.Stream]
+	strings collectionPool[collection.String]
 }
 
-type pool[T any] struct {
-	all  []*room[T]
+type collectionPool[T any] struct {
+	all  []*pooledCollection[T]
 	used int
 }
 
-// room is a collection with its home.
-type room[T any] struct {
-	home       home
+// pooledCollection is a collection handle and its home, in one allocation.
+type pooledCollection[T any] struct {
+	home       collectionHome
 	collection T
 }
 
-func (o *opened) reset() {
+func (o *collectionPools) reset() {
 	o.hashes.reset()
 	o.lists.reset()
 	o.sets.reset()
@@ -147,43 +150,48 @@ func (o *opened) reset() {
 	o.strings.reset()
 }
 
-// keepRooms is how many collections of a kind are kept for reuse: SORT may open millions.
-const keepRooms = 64
+// maxPooledCollections is the number of handles of each kind that are kept for reuse. SORT may open millions.
+const maxPooledCollections = 64
 
-func (p *pool[T]) reset() {
+func (p *collectionPool[T]) reset() {
 	p.used = 0
-	if len(p.all) > keepRooms {
-		p.all = append([]*room[T](nil), p.all[:keepRooms]...)
+	if len(p.all) > maxPooledCollections {
+		p.all = append([]*pooledCollection[T](nil), p.all[:maxPooledCollections]...)
 	}
 }
 
-func openAt[T any](tx *Tx, p *pool[T], db int, key []byte, kind value.Kind, into func(*T, collection.Home)) *T {
+// openCollection takes a handle from p and binds it to key by calling into.
+func openCollection[T any](tx *Tx, p *collectionPool[T], db int, key []byte, kind value.Kind, into func(*T, collection.Home)) *T {
 	if p.used == len(p.all) {
-		p.all = append(p.all, &room[T]{})
+		p.all = append(p.all, &pooledCollection[T]{})
 	}
 	r := p.all[p.used]
 	p.used++
-	r.home = home{tx: tx, db: db, key: key, kind: kind}
+	r.home = collectionHome{tx: tx, db: db, key: key, kind: kind}
 	into(&r.collection, &r.home)
 	return &r.collection
 }
 
-// home is a key's entry, and the nodes beside it, for the collection that lives there.
-type home struct {
-	tx         *Tx
-	db         int
-	key        []byte
-	kind       value.Kind
-	slot       uint16    // of key, once it was found
-	collection uint64    // under which its nodes stand
-	at         placement // of its nodes
-	copied     *copied
-	lives      bool // it was there when it was opened, or made since: while a hash changes, it is not asked whether all its fields have ended
+// collectionHome implements collection.Home: it gives a collection access to its key's entry and to its nodes.
+type collectionHome struct {
+	tx        *Tx
+	db        int
+	key       []byte
+	kind      value.Kind
+	slot      uint16    // the key's slot, set by the first lookup
+	number    uint64    // the collection's number, which is part of each node's key
+	placement placement // where the nodes are stored
+	// the key's copy in a detached transaction
+	keyCopy *keyCopy
+	// exists is set once the key has been found or created. Later lookups then ignore field TTLs, so that a hash does
+	// not disappear while it is being modified.
+	exists bool
 }
 
-func (h *home) find() (l front.Loc, it front.Item, live bool) {
-	if h.lives {
-		l, it, live = h.tx.findPlain(h.db, h.key)
+// find looks up the collection's key and records its slot.
+func (h *collectionHome) find() (l front.Loc, it front.Item, live bool) {
+	if h.exists {
+		l, it, live = h.tx.findIgnoringFields(h.db, h.key)
 	} else {
 		l, it, live = h.tx.find(h.db, h.key)
 	}
@@ -192,17 +200,17 @@ func (h *home) find() (l front.Loc, it front.Item, live bool) {
 }
 
 // Root implements collection.Home.
-func (h *home) Root() ([]byte, value.Encoding) {
+func (h *collectionHome) Root() ([]byte, value.Encoding) {
 	var b []byte
 	var enc value.Encoding
 	if h.tx.mode == Detached {
-		c := h.tx.copiedKey(h.db, h.key)
-		if !c.ok {
+		c := h.tx.findCopy(h.db, h.key)
+		if !c.exists {
 			return nil, 0
 		}
-		h.copied, h.at.slot = c, c.slot
+		h.keyCopy, h.placement.slot = c, c.nodeSlot
 		b, enc = c.entry.Value, c.entry.Enc
-	} else if l, _, e, v := h.tx.again(h.db, h.key); l != nil {
+	} else if l, _, e, v := h.tx.findLast(h.db, h.key); l != nil {
 		h.slot = l.Slot
 		b, enc = v, e
 	} else {
@@ -212,11 +220,11 @@ func (h *home) Root() ([]byte, value.Encoding) {
 		}
 		b, enc = it.Value, it.Enc
 	}
-	h.lives = true
+	h.exists = true
 	if enc == value.Large {
-		h.collection = collection.Number(b)
+		h.number = collection.Number(b)
 		if ks := h.tx.ks; h.tx.mode != Detached {
-			h.at = ks.mu.placements.of(ks.mu.dbs[h.db], h.slot, h.key)
+			h.placement = ks.mu.placements.lookup(ks.mu.dbs[h.db], h.slot, h.key)
 		}
 	}
 	h.tx.effort += len(b)
@@ -224,49 +232,50 @@ func (h *home) Root() ([]byte, value.Encoding) {
 }
 
 // ResizeRoot implements collection.Home.
-func (h *home) ResizeRoot(n int, enc value.Encoding) []byte {
+func (h *collectionHome) ResizeRoot(n int, enc value.Encoding) []byte {
 	h.tx.Touched(h.db, h.key)
 	if h.kind == value.Set && value.HasDeadlines(h.kind, enc, n) {
 		h.tx.StoresLater()
 	}
 	f := h.tx.ks.front
-	if l, _, _, _ := h.tx.again(h.db, h.key); l != nil {
+	if l, _, _, _ := h.tx.findLast(h.db, h.key); l != nil {
 		h.slot = l.Slot
-		b, err := h.tx.grow(l, n, enc, h.tx.written(l, true))
+		b, err := h.tx.growEntry(l, n, enc, h.tx.useAfterWrite(l, true))
 		if err != nil {
-			return h.failed(err, n)
+			return h.failWithBuffer(err, n)
 		}
 		return b
 	}
 	l, _, live := h.find()
 	if !live {
-		h.tx.created(h.db, h.key)
-		h.tx.ks.mu.streams = h.tx.ks.mu.streams || h.kind == value.Stream
-		if err := f.Put(&l, front.Item{Kind: h.kind, Enc: enc, Value: emptyValue}, h.tx.written(&l, false)); err != nil {
-			return h.failed(err, n)
+		h.tx.notifyCreated(h.db, h.key)
+		h.tx.ks.mu.hasStreams = h.tx.ks.mu.hasStreams || h.kind == value.Stream
+		if err := f.Put(&l, front.Item{Kind: h.kind, Enc: enc, Value: emptyValue}, h.tx.useAfterWrite(&l, false)); err != nil {
+			return h.failWithBuffer(err, n)
 		}
-		h.tx.forget(h.db, &l)
-		h.lives = true // its nodes come later
+		h.tx.deleteNoteOf(h.db, &l)
+		h.exists = true // the new entry has no nodes yet, so its fields cannot be checked
 		if l, _, live = h.find(); !live {
-			return h.failed(errNodeGone, n)
+			return h.failWithBuffer(errNodeMissing, n)
 		}
 	}
-	b, err := f.Grow(&l, n, enc, h.tx.written(&l, true))
+	b, err := f.Grow(&l, n, enc, h.tx.useAfterWrite(&l, true))
 	if err != nil {
-		return h.failed(err, n)
+		return h.failWithBuffer(err, n)
 	}
 	return b
 }
 
-// failed notes that memory could not be had; the process ends, but not here.
-func (h *home) failed(err error, n int) []byte {
+// failWithBuffer records err, typically an allocation failure, and returns a throwaway buffer of n bytes so that the
+// command can finish. The error terminates the process afterwards.
+func (h *collectionHome) failWithBuffer(err error, n int) []byte {
 	h.tx.fail(err)
 	return make([]byte, n)
 }
 
 // Due implements collection.Home.
-func (h *home) Due(at int64) {
-	if l, _, _, _ := h.tx.again(h.db, h.key); l != nil {
+func (h *collectionHome) Due(at int64) {
+	if l, _, _, _ := h.tx.findLast(h.db, h.key); l != nil {
 		h.tx.ks.front.Expires(l, at)
 	} else if l, _, live := h.find(); live {
 		h.tx.ks.front.Expires(&l, at)
@@ -274,101 +283,104 @@ func (h *home) Due(at int64) {
 }
 
 // Now implements collection.Home.
-func (h *home) Now() int64 { return h.tx.fieldsNow }
+func (h *collectionHome) Now() int64 { return h.tx.fieldsNow }
 
 // Over implements collection.Home.
-func (h *home) Over(deadline int64) bool { return h.tx.fieldOver(deadline) }
+func (h *collectionHome) Over(deadline int64) bool { return h.tx.checkFieldExpired(deadline) }
 
 // Drop implements collection.Home.
-func (h *home) Drop() {
-	h.tx.changes()
+func (h *collectionHome) Drop() {
+	h.tx.beforeWrite()
 	if l, _, live := h.find(); live {
 		h.tx.remove(h.db, &l)
 		h.tx.Touched(h.db, h.key)
-		h.tx.telling.change = removed
+		h.tx.notify.lastChange = keyRemoved
 	}
 }
 
-// nodeCache remembers where nodes were found, while no entry of the front moves: the path to a collection's element begins
-// with the same pages again and again.
+// nodeCache caches the locations of nodes for as long as no entry of the front moves. It pays off because every search
+// in a collection starts with the same pages.
 type nodeCache struct {
-	moves uint64 // front.Moves as of which the places are good
-	round uint64 // of the places that are good; 0: of none
-	nodes [64]foundNode
+	moves      uint64 // front.Moves when the current generation began
+	generation uint64 // only entries of this generation are valid; never 0
+	nodes      [64]nodeCacheEntry
 }
 
-type foundNode struct {
-	loc   front.Loc
-	key   [front.NodeKeySize]byte
-	round uint64
+type nodeCacheEntry struct {
+	loc        front.Loc
+	key        [front.NodeKeySize]byte
+	generation uint64
 }
 
-// place is where the cache has a node, or would have it; ok says that it is there.
-func (c *nodeCache) place(f *front.Front, sp *front.Space, slot uint16, hash uint64) (n *foundNode, ok bool) {
+// entryFor returns the cache entry that a node maps to. ok reports whether that entry holds a valid location of the
+// node.
+func (c *nodeCache) entryFor(f *front.Front, sp *front.Space, slot uint16, hash uint64) (n *nodeCacheEntry, ok bool) {
 	if moves := f.Moves(); c.moves != moves {
 		c.moves = moves
-		c.round++
+		c.generation++
 	}
 	n = &c.nodes[(hash^hash>>20)%uint64(len(c.nodes))]
-	return n, n.round == c.round && n.loc.Hash == hash && n.loc.Slot == slot && n.loc.Space == sp
+	return n, n.generation == c.generation && n.loc.Hash == hash && n.loc.Slot == slot && n.loc.Space == sp
 }
 
-// keep remembers where a node was found.
-func (c *nodeCache) keep(f *front.Front, l *front.Loc) {
-	if n, ok := c.place(f, l.Space, l.Slot, l.Hash); !ok {
+// remember caches the location of a resident node.
+func (c *nodeCache) remember(f *front.Front, l *front.Loc) {
+	if n, ok := c.entryFor(f, l.Space, l.Slot, l.Hash); !ok {
 		front.AppendNodeKey(n.key[:0], l.Slot, l.Hash)
-		n.loc, n.round = *l, c.round
+		n.loc, n.generation = *l, c.generation
 		n.loc.Key = n.key[:]
 	}
 }
 
-func (tx *Tx) foundNodes() *nodeCache {
-	if tx.nodes == nil {
-		tx.nodes = &nodeCache{round: 1}
+// ensureNodeCache returns the transaction's node cache, which it allocates on first use.
+func (tx *Tx) ensureNodeCache() *nodeCache {
+	if tx.nodeCache == nil {
+		tx.nodeCache = &nodeCache{generation: 1}
 	}
-	return tx.nodes
+	return tx.nodeCache
 }
 
-// node finds the place of a node; the front may have none.
-func (tx *Tx) node(sp *front.Space, slot uint16, hash uint64) *foundNode {
+// locateNode looks up a node in the front, through the node cache. The node need not be resident.
+func (tx *Tx) locateNode(sp *front.Space, slot uint16, hash uint64) *nodeCacheEntry {
 	f := tx.ks.front
-	n, ok := tx.foundNodes().place(f, sp, slot, hash)
+	n, ok := tx.ensureNodeCache().entryFor(f, sp, slot, hash)
 	if !ok {
 		front.AppendNodeKey(n.key[:0], slot, hash)
 		n.loc = f.Find(sp, slot, hash, n.key[:])
-		n.round = 0
+		n.generation = 0
 		if n.loc.Known() {
-			n.round = tx.nodes.round
+			n.generation = tx.nodeCache.generation
 		}
 	}
 	return n
 }
 
-// grow is front.Grow for a node's place in the cache, or the key's that was found last. That this entry moves is known
-// there; others stay.
-func (tx *Tx) grow(l *front.Loc, n int, enc value.Encoding, use uint32) ([]byte, error) {
+// growEntry calls front.Grow for a location in the node cache or in lastFound. Grow updates l and moves no other entry,
+// so growEntry keeps the transaction's cached locations valid.
+func (tx *Tx) growEntry(l *front.Loc, n int, enc value.Encoding, use uint32) ([]byte, error) {
 	f := tx.ks.front
 	before := f.Moves()
 	b, err := f.Grow(l, n, enc, use)
 	if now := f.Moves(); now != before {
-		if tx.nodes != nil && tx.nodes.moves == before {
-			tx.nodes.moves = now
+		if tx.nodeCache != nil && tx.nodeCache.moves == before {
+			tx.nodeCache.moves = now
 		}
-		if tx.last.moves == before {
-			tx.last.moves = now
+		if tx.lastFound.moves == before {
+			tx.lastFound.moves = now
 		}
-		if tx.ahead != nil && tx.ahead.moves == before && l.Space.OfNodes() { // which it has no places of
-			tx.ahead.moves = now
+		if tx.lookahead != nil && tx.lookahead.moves == before && l.Space.OfNodes() { // the lookahead holds locations of keys only
+			tx.lookahead.moves = now
 		}
 	}
 	return b, err
 }
 
-// readingNodes is how many nodes a read may look at on an event loop, under the shared lock: a megabyte of them.
-const readingNodes = 256
+// maxReadingNodes is the number of nodes, about a megabyte, that a read may visit on an event loop under the shared
+// lock.
+const maxReadingNodes = 256
 
-// findNode looks a node up and makes it resident; live reports whether it exists.
-func (h *home) findNode(id uint32) (l *front.Loc, node []byte, live bool) {
+// findNode looks up a node and makes it resident. live reports whether the node exists.
+func (h *collectionHome) findNode(id uint32) (l *front.Loc, node []byte, live bool) {
 	l = h.locate(id)
 	if !l.Known() && !h.loadNode(l) {
 		return l, nil, false
@@ -377,17 +389,18 @@ func (h *home) findNode(id uint32) (l *front.Loc, node []byte, live bool) {
 	return l, node, live
 }
 
-func (h *home) locate(id uint32) *front.Loc {
-	return &h.tx.node(h.at.nodes, h.at.slot, front.NodeHash(h.collection, id)).loc
+// locate returns the location of a node of the collection, without loading it.
+func (h *collectionHome) locate(id uint32) *front.Loc {
+	return &h.tx.locateNode(h.placement.nodes, h.placement.slot, front.NodeHash(h.number, id)).loc
 }
 
-// readNode is findNode for a node that is only read, which need not become resident.
-func (h *home) readNode(id uint32) (l *front.Loc, node []byte, live bool) {
+// readNode is like findNode for read-only access. If the front is full, the node does not become resident.
+func (h *collectionHome) readNode(id uint32) (l *front.Loc, node []byte, live bool) {
 	tx := h.tx
 	switch l = h.locate(id); {
 	case l.Known():
-	case !l.Final() && tx.mayWait() && tx.ks.full():
-		node, err := tx.passNode(l)
+	case !l.Final() && tx.mayWait() && tx.ks.frontFull():
+		node, err := tx.readNodeBypassing(l)
 		if err != nil {
 			tx.fail(err)
 			return l, nil, false
@@ -400,13 +413,14 @@ func (h *home) readNode(id uint32) (l *front.Loc, node []byte, live bool) {
 	return l, node, live
 }
 
-// loadNode makes a node resident that may be in the store alone.
-func (h *home) loadNode(l *front.Loc) bool {
+// loadNode loads a cold node into the front and reports whether it now has an entry. A transaction that must not block
+// records a miss instead.
+func (h *collectionHome) loadNode(l *front.Loc) bool {
 	if l.Final() {
 		return false
 	}
 	if !h.tx.mayWait() {
-		h.tx.miss(l.Space, l.Key)
+		h.tx.recordMiss(l.Space, l.Key)
 		return false
 	}
 	if err := h.tx.ks.loadLocked(l); err != nil {
@@ -417,111 +431,113 @@ func (h *home) loadNode(l *front.Loc) bool {
 }
 
 // Node implements collection.Home.
-func (h *home) Node(id uint32) []byte {
+func (h *collectionHome) Node(id uint32) []byte {
 	if h.tx.mode == Detached {
-		hash := front.NodeHash(h.collection, id)
-		node, err := h.copied.nodes.node(h.at.slot, hash, front.AppendNodeKey(nil, h.at.slot, hash))
+		hash := front.NodeHash(h.number, id)
+		node, err := h.keyCopy.nodes.node(h.placement.slot, hash, front.AppendNodeKey(nil, h.placement.slot, hash))
 		if err != nil {
 			h.tx.fail(err)
 			return nil
 		}
 		return node
 	}
-	if h.tx.nodesRead++; h.tx.nodesRead > readingNodes && h.tx.mode == Reading {
-		h.tx.cold = true // a worker goes on, holding no lock
+	if h.tx.nodesRead++; h.tx.nodesRead > maxReadingNodes && h.tx.mode == Reading {
+		h.tx.cold = true // retry on a worker, without the lock
 		return nil
 	}
-	if h.tx.nodesRead > tryingNodes && h.tx.mode == Trying {
-		panic(trialOver{}) // recovered in try
+	if h.tx.nodesRead > maxTrialNodes && h.tx.mode == Trying {
+		panic(trialEnd{}) // recovered in runTrial
 	}
 	l, node, live := h.readNode(id)
 	if !live {
 		if !h.tx.cold {
-			h.tx.fail(errNodeGone)
+			h.tx.fail(errNodeMissing)
 		}
 		return nil
 	}
 	if l.Known() {
-		h.tx.ks.front.Touch(l, h.tx.fresh())
+		h.tx.ks.front.Touch(l, h.tx.freshUse())
 	}
 	h.tx.effort += effortOfNode + len(node)
 	return node
 }
 
 // WriteNode implements collection.Home.
-func (h *home) WriteNode(id uint32) []byte {
+func (h *collectionHome) WriteNode(id uint32) []byte {
 	h.tx.Touched(h.db, h.key)
-	h.exportNode(id)
+	h.trackNodeChange(id)
 	l, node, live := h.findNode(id)
 	if !live {
-		return h.failed(errNodeGone, nodeRoom)
+		return h.failWithBuffer(errNodeMissing, dummyNodeSize)
 	}
-	b, err := h.tx.grow(l, len(node), value.Natural, h.tx.fresh())
+	b, err := h.tx.growEntry(l, len(node), value.Natural, h.tx.freshUse())
 	if err != nil {
-		return h.failed(err, len(node))
+		return h.failWithBuffer(err, len(node))
 	}
 	return b
 }
 
-// nodeRoom is what a node that is gone is written to: any fits.
-const nodeRoom = 8 << 10
+// dummyNodeSize is the size of the throwaway buffer that stands in for a missing node. Any node fits into it.
+const dummyNodeSize = 8 << 10
 
 // ResizeNode implements collection.Home.
-func (h *home) ResizeNode(id uint32, n int) []byte {
+func (h *collectionHome) ResizeNode(id uint32, n int) []byte {
 	h.tx.effort += effortOfNode
 	h.tx.Touched(h.db, h.key)
-	h.exportNode(id)
+	h.trackNodeChange(id)
 	l, _, live := h.findNode(id)
 	if !live {
-		return h.failed(errNodeGone, n)
+		return h.failWithBuffer(errNodeMissing, n)
 	}
-	b, err := h.tx.grow(l, n, value.Natural, h.tx.fresh())
+	b, err := h.tx.growEntry(l, n, value.Natural, h.tx.freshUse())
 	if err != nil {
-		return h.failed(err, n)
+		return h.failWithBuffer(err, n)
 	}
 	return b
 }
 
-// sparedNumbers is how many numbers of large collections are left when commands that add data are refused: others, such as
-// RENAME, may need some.
-const sparedNumbers = 1 << 32
+// reservedCollectionNumbers is the number of collection numbers that remain when commands that add data start being
+// rejected. Other commands, such as RENAME, may still need some.
+const reservedCollectionNumbers = 1 << 32
 
 var errNumbersUsedUp = errors.New("the numbers of large collections are used up")
 
-// NumbersUsedUp says that commands that add data are to be refused, since large collections hardly find a number any more.
-// The caller holds the lock.
-func (ks *Keyspace) NumbersUsedUp() bool { return ks.mu.collections > maxCollection-sparedNumbers }
+// NumbersUsedUp reports whether the numbers for large collections are nearly exhausted, in which case commands that add
+// data must be rejected. The caller holds the lock.
+func (ks *Keyspace) NumbersUsedUp() bool {
+	return ks.mu.lastCollection > maxCollection-reservedCollectionNumbers
+}
 
 // NewCollection implements collection.Home.
-func (h *home) NewCollection() uint64 {
-	h.tx.changes()
-	if h.tx.ks.mu.collections == maxCollection {
+func (h *collectionHome) NewCollection() uint64 {
+	h.tx.beforeWrite()
+	if h.tx.ks.mu.lastCollection == maxCollection {
 		h.tx.fail(errNumbersUsedUp)
 		return maxCollection
 	}
-	h.tx.ks.mu.collections++
-	h.collection, h.at = h.tx.ks.mu.collections, placement{h.tx.ks.mu.dbs[h.db].Nodes, Slot(h.key)}
-	return h.collection
+	h.tx.ks.mu.lastCollection++
+	h.number, h.placement = h.tx.ks.mu.lastCollection, placement{h.tx.ks.mu.dbs[h.db].Nodes, Slot(h.key)}
+	return h.number
 }
 
 // AddNode implements collection.Home.
-func (h *home) AddNode(id uint32, n int) []byte {
-	h.tx.changes()
-	h.exportNode(id)
+func (h *collectionHome) AddNode(id uint32, n int) []byte {
+	h.tx.beforeWrite()
+	h.trackNodeChange(id)
 	ks := h.tx.ks
 	l := *h.locate(id)
-	if err := ks.front.Put(&l, front.Item{Value: emptyValue}, h.tx.fresh()); err != nil {
-		return h.failed(err, n)
+	if err := ks.front.Put(&l, front.Item{Value: emptyValue}, h.tx.freshUse()); err != nil {
+		return h.failWithBuffer(err, n)
 	}
 	return h.ResizeNode(id, n)
 }
 
 // HasNode implements collection.Home.
-func (h *home) HasNode(id uint32) bool {
+func (h *collectionHome) HasNode(id uint32) bool {
 	if h.tx.mode == Detached {
-		hash := front.NodeHash(h.collection, id)
-		node, err := h.copied.nodes.node(h.at.slot, hash, front.AppendNodeKey(nil, h.at.slot, hash))
-		if err != nil && !errors.Is(err, errNodeGone) {
+		hash := front.NodeHash(h.number, id)
+		node, err := h.keyCopy.nodes.node(h.placement.slot, hash, front.AppendNodeKey(nil, h.placement.slot, hash))
+		if err != nil && !errors.Is(err, errNodeMissing) {
 			h.tx.fail(err)
 		}
 		return node != nil
@@ -530,13 +546,13 @@ func (h *home) HasNode(id uint32) bool {
 	return live
 }
 
-// RemoveNode implements collection.Home. Nodes that only the store has are not read.
-func (h *home) RemoveNode(id uint32) {
+// RemoveNode implements collection.Home. It does not read a cold node.
+func (h *collectionHome) RemoveNode(id uint32) {
 	h.tx.effort += effortOfNode
 	h.tx.Touched(h.db, h.key)
-	h.exportNode(id)
+	h.trackNodeChange(id)
 	f, l := h.tx.ks.front, *h.locate(id)
-	live := h.at.nodes.SlotLen(h.at.slot) > 0
+	live := h.placement.nodes.SlotLen(h.placement.slot) > 0
 	if l.Known() {
 		_, live = f.Value(&l)
 	} else {
@@ -545,11 +561,11 @@ func (h *home) RemoveNode(id uint32) {
 	var err error
 	switch {
 	case !live:
-		err = errNodeGone
+		err = errNodeMissing
 	case l.Known():
-		err = f.Remove(&l, h.tx.fresh())
+		err = f.Remove(&l, h.tx.freshUse())
 	default:
-		err = f.RemoveStored(&l, h.tx.fresh())
+		err = f.RemoveStored(&l, h.tx.freshUse())
 	}
 	if err != nil {
 		h.tx.fail(err)
@@ -557,38 +573,40 @@ func (h *home) RemoveNode(id uint32) {
 }
 
 // Renew implements collection.Home.
-func (h *home) Renew(keep []uint32) uint64 {
+func (h *collectionHome) Renew(keep []uint32) uint64 {
 	h.tx.Touched(h.db, h.key)
 	old := *h
 	number := h.NewCollection()
 	for _, id := range keep {
 		node := bytes.Clone(old.Node(id))
 		if node == nil {
-			return number // the transaction knows why
+			return number // the transaction has recorded the error
 		}
 		copy(h.AddNode(id, len(node)), node)
 	}
 	if l, _, live := h.find(); live {
-		h.tx.ks.abandonLocked(&l)
+		h.tx.ks.abandonNodesLocked(&l)
 	}
 	return number
 }
 
-// readsPerNode is how often a node was about read when it was removed with what it holds.
+// readsPerNode approximates how often a node is read when its elements are removed one by one.
 const readsPerNode = 6
 
-// Unread implements collection.Home. Scripts have the same limits as where such nodes are read: on replicas of other releases, say.
-func (h *home) Unread(nodes int, size int64) {
+// Unread implements collection.Home. It charges the effort of reading the nodes, so that scripts have the same limits
+// as on replicas that do read them, such as those of other releases.
+func (h *collectionHome) Unread(nodes int, size int64) {
 	h.tx.effort += readsPerNode * (effortOfNode*nodes + int(size))
 }
 
 // Hash implements collection.Home.
-func (h *home) Hash(member []byte) uint64 { return h.tx.ks.hashMember(member) }
+func (h *collectionHome) Hash(member []byte) uint64 { return h.tx.ks.hashMember(member) }
 
+// hashMember returns the seeded 62-bit hash that orders the members of large hashes and sets.
 func (ks *Keyspace) hashMember(member []byte) uint64 { return xxh3.HashSeed(member, ks.mu.seed) >> 2 }
 
-// Copy stores what from holds under to as well, in place of what was there, with the time to live expire (0: none). The
-// source must exist, and not be the destination.
+// Copy copies the value at from to the key to, replacing any existing value. expire is the copy's expiry time in Unix
+// milliseconds, or 0 for none. The source must exist and differ from the destination.
 func (tx *Tx) Copy(fromDB int, from []byte, toDB int, to []byte, expire int64) {
 	tx.Delete(toDB, to)
 	e, ok := tx.Get(fromDB, from)
@@ -603,29 +621,29 @@ func (tx *Tx) Copy(fromDB int, from []byte, toDB int, to []byte, expire int64) {
 	}
 	_, nodes, _ := collection.Nodes(e.Value)
 	tx.StriveMore(int(nodes) * effortOfCopying)
-	source := &home{tx: tx, db: fromDB, key: from, kind: e.Kind, slot: Slot(from)}
-	destination := &home{tx: tx, db: toDB, key: to, kind: e.Kind, slot: Slot(to)}
+	source := &collectionHome{tx: tx, db: fromDB, key: from, kind: e.Kind, slot: Slot(from)}
+	destination := &collectionHome{tx: tx, db: toDB, key: to, kind: e.Kind, slot: Slot(to)}
 	collection.CopyLarge(source, destination)
 	if expire != 0 {
 		tx.SetExpire(toDB, to, expire)
 	}
 }
 
-// Move is Copy with the source's own time to live, and removes the source. The nodes of a large collection stay where they are, if they may
-// (placement.go).
+// Move renames a key, keeping its TTL and replacing any value at the destination. If possible, the nodes of a large
+// collection stay where they are (placement.go).
 func (tx *Tx) Move(fromDB int, from []byte, toDB int, to []byte) {
-	tx.changes()
+	tx.beforeWrite()
 	l, it, live := tx.find(fromDB, from)
 	if !live {
 		return
 	}
 	use := tx.ks.front.Recency(&l)
 	defer func() {
-		if l, _, live := tx.find(toDB, to); live { // what is known of its use goes along
+		if l, _, live := tx.find(toDB, to); live { // carry over the access statistics
 			tx.ks.front.Touch(&l, use)
 		}
 	}()
-	if it.Enc != value.Large || !tx.keepsNodes(&l, it.Value, toDB, to) {
+	if it.Enc != value.Large || !tx.canKeepNodes(&l, it.Value, toDB, to) {
 		tx.Copy(fromDB, from, toDB, to, it.Expire)
 		tx.Delete(fromDB, from)
 		return
@@ -634,11 +652,11 @@ func (tx *Tx) Move(fromDB int, from []byte, toDB int, to []byte) {
 	e.Value = bytes.Clone(e.Value)
 	tx.Touched(fromDB, from)
 	at := tx.ks.takePlacementLocked(&l)
-	if err := tx.ks.front.Remove(&l, tx.fresh()); err != nil { // without its nodes
+	if err := tx.ks.front.Remove(&l, tx.freshUse()); err != nil { // remove the root only
 		tx.fail(err)
 	}
 	if tx.level >= displacingLevel {
-		tx.forget(fromDB, &l)
+		tx.deleteNoteOf(fromDB, &l)
 	}
 	tx.Delete(toDB, to)
 	tx.Put(toDB, to, e)

@@ -507,14 +507,14 @@ func TestWarmForFetchesThePath(t *testing.T) {
 	h.want("h", func() string { v, _ := h.get("h"); return v }()) // the root alone
 	change := func(tx *Tx) { tx.Hash(0, []byte("h")).Set([]byte("field77"), []byte("other")) }
 	var tx Tx
-	if err := h.try(&tx, 0, 0, change); err != nil || len(tx.missing) == 0 {
-		t.Fatalf("a trial misses %d nodes, %v", len(tx.missing), err)
+	if err := h.runTrial(&tx, 0, 0, change); err != nil || len(tx.trialMisses) == 0 {
+		t.Fatalf("a trial misses %d nodes, %v", len(tx.trialMisses), err)
 	}
 	if err := h.WarmFor(0, 0, change); err != nil {
 		t.Fatal(err)
 	}
-	if err := h.try(&tx, 0, 0, change); err != nil || len(tx.missing) != 0 {
-		t.Fatalf("after WarmFor a trial misses %d nodes, %v", len(tx.missing), err)
+	if err := h.runTrial(&tx, 0, 0, change); err != nil || len(tx.trialMisses) != 0 {
+		t.Fatalf("after WarmFor a trial misses %d nodes, %v", len(tx.trialMisses), err)
 	}
 	if s := h.Stats(); s.DirtyKeys != 0 {
 		t.Fatalf("trials have made %d entries dirty", s.DirtyKeys)

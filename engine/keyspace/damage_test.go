@@ -22,7 +22,7 @@ func TestHolesAreNoNodes(t *testing.T) {
 	h.chill()
 	h.write(func(tx *Tx) { tx.LongString(0, k).AppendTo(nil, 0, 100) }) // leaves a clean tombstone
 	_, err := h.Detach([]Key{{0, k}}, false, 0, h.now, 1, func(tx *Tx) {
-		x := &home{tx: tx, key: k, kind: value.String}
+		x := &collectionHome{tx: tx, key: k, kind: value.String}
 		if b, enc := x.Root(); b == nil || enc != value.Large {
 			t.Fatal("the string is not stored in pieces")
 		}
@@ -103,7 +103,7 @@ func TestTrialsAreBounded(t *testing.T) {
 			reached = i
 		}
 	}
-	if err := h.try(&tx, 0, 0, read); err != nil || reached == n-1 {
+	if err := h.runTrial(&tx, 0, 0, read); err != nil || reached == n-1 {
 		t.Fatalf("a trial has read all of a long list, %v", err)
 	}
 	h.checkpoint()
@@ -114,7 +114,7 @@ func TestTrialsAreBounded(t *testing.T) {
 			tx.List(0, k).At(i)
 		}
 	}
-	if err := h.try(&tx, 0, 0, misses); err != nil || len(tx.missing) > mostFills {
-		t.Fatalf("a trial notes %d nodes, %v", len(tx.missing), err)
+	if err := h.runTrial(&tx, 0, 0, misses); err != nil || len(tx.trialMisses) > maxFillsPerCall {
+		t.Fatalf("a trial notes %d nodes, %v", len(tx.trialMisses), err)
 	}
 }

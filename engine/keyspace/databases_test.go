@@ -20,8 +20,8 @@ func TestStateOfDatabases(t *testing.T) {
 		do      func(tx *Tx)
 		version byte
 	}{
-		{"none", func(*Tx) {}, stateOfFirstBases},
-		{"a first one", func(tx *Tx) { tx.Flush(3); tx.Swap(1, 2) }, stateOfFirstBases},
+		{"none", func(*Tx) {}, stateWithFirstDatabases},
+		{"a first one", func(tx *Tx) { tx.Flush(3); tx.Swap(1, 2) }, stateWithFirstDatabases},
 		{"others", func(tx *Tx) { tx.Swap(2, 40); tx.Swap(50, 51) }, stateWithoutLibraries},
 	} {
 		k.Lock()

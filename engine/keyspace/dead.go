@@ -8,33 +8,34 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// A large collection that is deleted or overwritten is gone at once: its key's entry is, and nothing leads to its nodes any more,
-// since its number is never given again. The rest is done later: to free them in the front, a bounded step at a time (freeDeadLocked),
-// and to remove them from the store, one range deletion in the next checkpoint. Until both is done the collection is in
-// Keyspace.mu.dead: a checkpoint passes over its nodes, and no fill brings one back.
+// Deleting or overwriting a large collection takes constant time. Its root is removed, and its nodes become unreachable
+// because its number is never reused. The nodes are reclaimed later: from the front in bounded steps (freeDeadLocked),
+// and from the store by one range deletion in the next checkpoint. Until both are done, the collection is listed in
+// Keyspace.mu.dead, so that checkpoints skip its nodes and fills do not load them again.
 
-// collectionID tells large collections apart. Those of one slot never have the same number; a collection that was imported
-// may have that of another slot's.
+// collectionID identifies a large collection. Numbers are unique within a slot only: an imported collection may share
+// its number with a collection of another slot.
 type collectionID struct {
-	space  uint32 // the number of the name space of nodes
+	space  uint32 // number of the node namespace
 	slot   uint16
 	number uint64
 }
 
-// deadCollection is a large collection that is gone.
+// deadCollection is a deleted large collection whose nodes have not been reclaimed yet.
 type deadCollection struct {
-	space  *front.Space // of nodes
+	space  *front.Space // the node namespace
 	slot   uint16
 	number uint64
 }
 
 func (d *deadCollection) id() collectionID { return collectionID{d.space.Number, d.slot, d.number} }
 
-// errNodeGone reports a node that should be there.
-var errNodeGone = errors.New("a node of a large collection is missing")
+// errNodeMissing indicates that a node which a collection refers to does not exist.
+var errNodeMissing = errors.New("a node of a large collection is missing")
 
-// abandonLocked gives up the nodes of the large collection at l, if there is one. The entry is about to go.
-func (ks *Keyspace) abandonLocked(l *front.Loc) {
+// abandonNodesLocked schedules the nodes of the large collection at l for removal. It does nothing for other values.
+// The caller then removes or overwrites the key's entry.
+func (ks *Keyspace) abandonNodesLocked(l *front.Loc) {
 	it := ks.front.Item(l)
 	if it.Tombstone || it.Enc != value.Large {
 		return
@@ -44,33 +45,34 @@ func (ks *Keyspace) abandonLocked(l *front.Loc) {
 	ks.front.Forget(at.nodes, at.slot, nodes)
 	d := deadCollection{at.nodes, at.slot, number}
 	ks.mu.dead[d.id()] = struct{}{}
-	ks.exportGone(d)
+	ks.trackCollectionDelete(d)
 	ks.mu.toDrop = append(ks.mu.toDrop, d)
 	ks.mu.toFree = append(ks.mu.toFree, d)
 }
 
-// freeDeadLocked frees about most nodes of collections that are gone and says whether more are left.
-func (ks *Keyspace) freeDeadLocked(most int) (more bool) {
+// freeDeadLocked frees about limit nodes of deleted collections from the front, and reports whether more remain.
+func (ks *Keyspace) freeDeadLocked(limit int) (more bool) {
 	if len(ks.mu.toFree) == 0 {
 		return false
 	}
 	d := ks.mu.toFree[0]
-	if !d.space.Dead() && ks.front.FreeNodes(d.space, d.slot, d.number, most) {
+	if !d.space.Dead() && ks.front.FreeNodes(d.space, d.slot, d.number, limit) {
 		return true
 	}
-	ks.mu.freed++
+	ks.mu.freedCollections++
 	if ks.mu.toFree = ks.mu.toFree[1:]; len(ks.mu.toFree) == 0 {
 		ks.mu.toFree = nil
 	}
 	return len(ks.mu.toFree) > 0
 }
 
-// bury forgets, after a checkpoint, the collections that neither the front nor the store has any more. gone are those
-// that the checkpoint removed from the store: a fill that has read them before is too late.
-func (ks *Keyspace) bury(gone []deadCollection) {
+// pruneDead runs after a checkpoint, and removes the collections that neither the front nor the store has any more from
+// the dead set. dropped lists the collections that the checkpoint removed from the store. In-flight fills of their
+// slots are invalidated, since they may have read the removed nodes.
+func (ks *Keyspace) pruneDead(dropped []deadCollection) {
 	ks.mu.Lock()
 	defer ks.mu.Unlock()
-	for _, d := range gone {
+	for _, d := range dropped {
 		d.space.Outdate(d.slot)
 	}
 	if len(ks.mu.dead) == 0 {
@@ -86,8 +88,8 @@ func (ks *Keyspace) bury(gone []deadCollection) {
 	ks.mu.dead = left
 }
 
-// deadLocked says whether a node belongs to a collection that is gone.
-func (ks *Keyspace) deadLocked(space uint32, slot uint16, hash uint64) bool {
+// isDeadNodeLocked reports whether a node belongs to a deleted collection.
+func (ks *Keyspace) isDeadNodeLocked(space uint32, slot uint16, hash uint64) bool {
 	if len(ks.mu.dead) == 0 {
 		return false
 	}

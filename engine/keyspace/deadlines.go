@@ -6,54 +6,56 @@ import (
 	"github.com/larder-db/larder/engine/front"
 )
 
-// deadlines are figures about a database's keys with a time to live, which the search for expired keys collects: of those in the
-// front. The running sums belong to the search; the results of a pass may be read at any time.
-type deadlines struct {
-	since  int64   // when the pass began, milliseconds
-	sum    float64 // of times to live as of then
-	timed  int64   // keys in sum
-	stale  int64   // keys whose time had come
-	passed bool    // a pass has been finished
+// ttlStats holds statistics on the resident keys of one database that have a TTL. Due and Survey collect them in passes
+// over the front, and own the running sums. The atomic fields may be read at any time.
+type ttlStats struct {
+	passStart     int64   // Unix milliseconds
+	ttlSum        float64 // sum of the TTLs, relative to passStart
+	liveKeys      int64   // keys included in ttlSum
+	expiredKeys   int64   // expired keys seen in this pass
+	passCompleted bool    // at least one pass has been completed
 
-	mean          atomic.Int64 // the average deadline, milliseconds; 0: unknown
-	expired, seen atomic.Int64 // stale keys of the last pass, and all keys that it looked at
+	meanDeadline          atomic.Int64 // Unix milliseconds; 0 if unknown
+	lastExpired, lastSeen atomic.Int64 // expired keys, and all keys with a TTL, in the last pass
 }
 
-// look adds a key.
-func (d *deadlines) look(r *front.Record, now int64) {
+// add counts a key if it has a TTL.
+func (d *ttlStats) add(r *front.Record, now int64) {
 	switch {
 	case r.Tombstone || r.Expire == 0:
 	case now > r.Expire:
-		d.stale++
+		d.expiredKeys++
 	default:
-		if d.since == 0 {
-			d.since = now
+		if d.passStart == 0 {
+			d.passStart = now
 		}
-		d.timed++
-		d.sum += float64(r.Expire - d.since)
+		d.liveKeys++
+		d.ttlSum += float64(r.Expire - d.passStart)
 	}
 }
 
-// tell makes known what the pass under way has found, at its end or while there is nothing better.
-func (d *deadlines) tell(over bool) {
-	if over || !d.passed {
-		if d.timed > 0 {
-			d.mean.Store(d.since + int64(d.sum/float64(d.timed)))
+// publish makes the running sums visible to readers: at the end of a pass, and also during the first pass. If endOfPass
+// is set, it starts a new pass.
+func (d *ttlStats) publish(endOfPass bool) {
+	if endOfPass || !d.passCompleted {
+		if d.liveKeys > 0 {
+			d.meanDeadline.Store(d.passStart + int64(d.ttlSum/float64(d.liveKeys)))
 		}
-		d.expired.Store(d.stale)
-		d.seen.Store(d.stale + d.timed)
+		d.lastExpired.Store(d.expiredKeys)
+		d.lastSeen.Store(d.expiredKeys + d.liveKeys)
 	}
-	if over {
-		d.since, d.sum, d.timed, d.stale, d.passed = 0, 0, 0, 0, true
+	if endOfPass {
+		d.passStart, d.ttlSum, d.liveKeys, d.expiredKeys, d.passCompleted = 0, 0, 0, 0, true
 	}
 }
 
-// Survey looks at the deadlines in the next stretch of the front, segments segments long, where nobody calls Due: a replica
-// that follows does not delete keys, nor does a leader while data is imported. One caller of the two at a time.
+// Survey updates the TTL statistics from about the given number of front segments per database. It takes the place of
+// Due on replicas that do not expire keys: followers, and leaders during an import. Survey and Due must not run
+// concurrently.
 func (ks *Keyspace) Survey(now int64, segments int) {
-	for db := range min(ks.searched(), Databases) {
+	for db := range min(ks.databasesWithTTL(), Databases) {
 		for left, timed := segments, true; timed && left > 0; left -= surveyStep {
-			timed = ks.survey(db, now)
+			timed = ks.surveyDB(db, now)
 		}
 	}
 }

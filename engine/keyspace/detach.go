@@ -10,50 +10,50 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// Detach runs a read on the caller's goroutine without holding the lock while it runs: over copies of its declared
-// keys, all as of one moment, or, with all set, over a view of database db. due: one of the keys, or a field of a hash, has to be
-// deleted first, and what run has found is not to be used.
+// Detach runs a read on the caller's goroutine without holding the lock during run. The read sees a consistent snapshot
+// of the given keys or, if all is set, of the keys of database db. If due is returned, an expired key or hash field
+// must be deleted first, and the result of run must be discarded.
 func (ks *Keyspace) Detach(keys []Key, all bool, db int, now int64, seed uint64, run func(tx *Tx)) (due bool, err error) {
 	return ks.detach(keys, all, db, now, seed, false, run)
 }
 
-// DetachPast is Detach where nobody can delete a key whose time has come: such keys count as absent.
+// DetachPast is like Detach for callers that cannot have expired keys deleted. It treats such keys as absent.
 func (ks *Keyspace) DetachPast(keys []Key, all bool, db int, now int64, seed uint64, run func(tx *Tx)) (err error) {
 	_, err = ks.detach(keys, all, db, now, seed, true, run)
 	return err
 }
 
-func (ks *Keyspace) detach(keys []Key, all bool, db int, now int64, seed uint64, past bool, run func(tx *Tx)) (due bool, err error) {
+func (ks *Keyspace) detach(keys []Key, all bool, db int, now int64, seed uint64, ignoreExpired bool, run func(tx *Tx)) (due bool, err error) {
 	tx := &Tx{}
 	tx.Begin(ks, Detached, db, now, seed)
-	defer func() { err = errors.Join(err, tx.letGo()) }()
+	defer func() { err = errors.Join(err, tx.closeViews()) }()
 	small := false
 	if all {
-		tx.view, err = ks.newKeyView(db)
-	} else if small, err = ks.warmSmall(keys); small {
-		due, err = ks.copyKeys(tx, keys, past)
+		tx.scanView, err = ks.newKeyView(db)
+	} else if small, err = ks.warmIfSmall(keys); small {
+		due, err = ks.copyKeys(tx, keys, ignoreExpired)
 	} else if err == nil {
-		tx.whole, err = ks.pinWhole(true)
+		tx.fullView, err = ks.newFullView(true)
 	}
-	if err != nil || due && !past {
+	if err != nil || due && !ignoreExpired {
 		return due, err
 	}
-	tx.declared = len(tx.copies)
+	tx.declaredCopies = len(tx.copies)
 	run(tx)
-	return tx.due && !past, tx.err
+	return tx.due && !ignoreExpired, tx.err
 }
 
-// ErrViewLimit reports that a read over a view has failed, because writers have changed too many keys while it ran.
+// ErrViewLimit is returned by a read over a view if writers changed too many keys while it ran.
 var ErrViewLimit = front.ErrViewLimit
 
-// Writers keep a record of about 100 bytes in the heap for each key that they change during a view of all keys. The number of records is
+// During a view of all keys, each key that a writer changes costs about 100 bytes of heap. The number of such keys is
 // limited in proportion to the budget.
 const (
 	minViewChanges      = 1 << 18
 	budgetPerViewChange = 512 // bytes
 )
 
-// maxViewChanges returns the number of keys that may change during a view; 0 means any number.
+// maxViewChanges returns the number of keys that may change during a view, or 0 for no limit.
 func (ks *Keyspace) maxViewChanges() int {
 	budget := ks.budget.Load()
 	if budget == 0 {
@@ -62,8 +62,8 @@ func (ks *Keyspace) maxViewChanges() int {
 	return int(max(budget/budgetPerViewChange, minViewChanges))
 }
 
-// newKeyView pins the keys of a database, without their values.
-func (ks *Keyspace) newKeyView(db int) (*view, error) {
+// newKeyView returns a snapshot of the keys of a database, without their values.
+func (ks *Keyspace) newKeyView(db int) (*scanView, error) {
 	ks.mu.Lock()
 	defer ks.mu.Unlock()
 	sv, err := ks.store.View()
@@ -71,7 +71,7 @@ func (ks *Keyspace) newKeyView(db int) (*view, error) {
 		return nil, err
 	}
 	walk := ks.front.BeginSparseView([]*front.Space{ks.mu.dbs[db]}, ks.maxViewChanges())
-	return &view{ks: ks, walk: walk, store: sv, slots: ks.Slots()}, nil
+	return &scanView{ks: ks, walk: walk, store: sv, slots: ks.Slots()}, nil
 }
 
 const (
@@ -81,8 +81,9 @@ const (
 	maxKeyViews = 16
 )
 
-// warmSmall fetches the cold keys as long as the values are small enough to be copied in advance, and reports whether they are.
-func (ks *Keyspace) warmSmall(keys []Key) (small bool, err error) {
+// warmIfSmall reports whether the values of the keys are small enough to be copied in advance. It loads cold keys to
+// find out, and stops once the limit is exceeded.
+func (ks *Keyspace) warmIfSmall(keys []Key) (small bool, err error) {
 	if len(keys) <= 1 {
 		return true, nil
 	}
@@ -100,106 +101,111 @@ func (ks *Keyspace) warmSmall(keys []Key) (small bool, err error) {
 	return true, nil
 }
 
-// letGo closes the views of a detached transaction.
-func (tx *Tx) letGo() (err error) {
+// closeViews releases the views, key copies and scratch files of a detached transaction.
+func (tx *Tx) closeViews() (err error) {
 	tx.EndCommand()
-	if tx.view != nil {
-		err = tx.view.close()
+	if tx.scanView != nil {
+		err = tx.scanView.close()
 	}
 	for i := range tx.copies {
 		if v := tx.copies[i].nodes; v != nil {
 			err = errors.Join(err, v.close())
 		}
 	}
-	if tx.whole != nil {
-		err = errors.Join(err, tx.whole.close())
+	if tx.fullView != nil {
+		err = errors.Join(err, tx.fullView.close())
 	}
-	tx.copies, tx.copyAt = nil, nil
+	tx.copies, tx.copyIndexes = nil, nil
 	return err
 }
 
-// copyKeys takes copies of all keys at one moment. due: one of them has to be deleted first. With past that is no reason to
-// stop: another of them may be cold.
-func (ks *Keyspace) copyKeys(tx *Tx, keys []Key, past bool) (due bool, err error) {
-	for range attempts {
+// copyKeys gives tx copies of the keys, all from the same point in time. due reports that one of them has expired and
+// must be deleted first. With ignoreExpired, an expired key does not end the retries, because another key may still be
+// cold.
+func (ks *Keyspace) copyKeys(tx *Tx, keys []Key, ignoreExpired bool) (due bool, err error) {
+	for range maxFillAttempts {
 		if err := ks.Warm(keys); err != nil {
 			return false, err
 		}
 		read := Tx{}
 		ks.mu.RWMutex.RLock()
-		read.Begin(ks, Reading, tx.db, tx.moment(), tx.chance)
-		large := tx.copyAll(&read, keys)
+		read.Begin(ks, Reading, tx.db, tx.beginTime(), tx.lfuRandState)
+		large := tx.copyFrom(&read, keys)
 		ks.mu.RUnlock()
-		if large { // nodes have to be pinned at the same moment
+		if large { // the nodes must be pinned atomically with the copies
 			break
 		}
-		if read.err != nil || read.due && !past || !read.cold {
+		if read.err != nil || read.due && !ignoreExpired || !read.cold {
 			return read.due, read.err
 		}
 	}
-	// Large collections, or memory is so short that what was fetched is gone again: nobody else may come between.
+	// There is a large collection, or memory is so scarce that fetched keys were evicted again. Both need the exclusive
+	// lock.
 	tx.copies = nil
-	return tx.dueAmong(keys), ks.copyNow(tx, keys)
+	return tx.anyExpired(keys), ks.copyExclusive(tx, keys)
 }
 
-// dueAmong says whether one of the keys has to be deleted first.
-func (tx *Tx) dueAmong(keys []Key) bool {
+// anyExpired reports whether one of the resident keys has expired and must be deleted first.
+func (tx *Tx) anyExpired(keys []Key) bool {
 	ks := tx.ks
 	ks.mu.RWMutex.RLock()
 	defer ks.mu.RUnlock()
 	read := Tx{}
-	read.Begin(ks, Reading, tx.db, tx.moment(), 0)
+	read.Begin(ks, Reading, tx.db, tx.beginTime(), 0)
 	for _, k := range keys {
 		read.Peek(k.DB, k.Key)
 	}
 	return read.due
 }
 
-// copyAll replaces the transaction's copies by those that read finds. It says whether a large collection is among them.
-func (tx *Tx) copyAll(read *Tx, keys []Key) (large bool) {
+// copyFrom replaces the transaction's copies with the keys as read sees them. It reports whether any is a large
+// collection.
+func (tx *Tx) copyFrom(read *Tx, keys []Key) (large bool) {
 	tx.copies = tx.copies[:0]
 	for _, k := range keys {
 		e, ok := read.Get(k.DB, k.Key)
 		large = large || e.Enc == value.Large
 		e.Value = bytes.Clone(e.Value)
-		tx.copies = append(tx.copies, copied{Key: k, entry: e, ok: ok})
+		tx.copies = append(tx.copies, keyCopy{Key: k, entry: e, exists: ok})
 	}
 	return large
 }
 
-// copyUndeclared adds a copy of a key that a command meets: under the shared lock, if nothing has to be loaded or pinned.
+// copyUndeclared adds a copy of a key that the command did not declare. It takes the exclusive lock only if the key
+// must be loaded or its nodes pinned.
 func (ks *Keyspace) copyUndeclared(tx *Tx, k Key) error {
-	if err := ks.settle([]Key{k}); err != nil {
+	if err := ks.applyBacklog([]Key{k}); err != nil {
 		return err
 	}
 	read := Tx{}
 	ks.mu.RWMutex.RLock()
-	read.Begin(ks, Reading, tx.db, tx.moment(), 0)
+	read.Begin(ks, Reading, tx.db, tx.beginTime(), 0)
 	e, ok := read.Peek(k.DB, k.Key)
 	e.Value = bytes.Clone(e.Value)
 	ks.mu.RUnlock()
 	if read.err != nil || read.cold || e.Enc == value.Large {
-		return ks.copyNow(tx, []Key{k})
+		return ks.copyExclusive(tx, []Key{k})
 	}
-	tx.copies = append(tx.copies, copied{Key: k, entry: e, ok: ok})
+	tx.copies = append(tx.copies, keyCopy{Key: k, entry: e, exists: ok})
 	return nil
 }
 
-// copyNow adds copies of keys, all as of one moment, with views of the nodes of large collections.
-func (ks *Keyspace) copyNow(tx *Tx, keys []Key) error {
+// copyExclusive adds copies of the keys under the exclusive lock. It loads cold keys, and opens a node view for each
+// large collection.
+func (ks *Keyspace) copyExclusive(tx *Tx, keys []Key) error {
 	ks.mu.RWMutex.Lock()
 	defer ks.mu.Unlock()
 	var read Tx
-	read.Begin(ks, Riding, tx.db, tx.moment(), 0)
-	read.fieldsNow, read.fieldsSure = tx.fieldsNow, tx.fieldsSure
+	read.Begin(ks, Riding, tx.db, tx.beginTime(), 0)
+	read.fieldsNow, read.fieldsLogClock = tx.fieldsNow, tx.fieldsLogClock
 	for _, k := range keys {
 		e, ok := read.Peek(k.DB, k.Key)
 		e.Value = bytes.Clone(e.Value)
-		c := copied{Key: k, entry: e, ok: ok}
+		c := keyCopy{Key: k, entry: e, exists: ok}
 		if e.Enc == value.Large {
 			var err error
-			at := ks.mu.placements.of(ks.mu.dbs[k.DB], Slot(k.Key), k.Key)
-			c.slot = at.slot
+			at := ks.mu.placements.lookup(ks.mu.dbs[k.DB], Slot(k.Key), k.Key)
+			c.nodeSlot = at.slot
 			if c.nodes, err = ks.newCollectionViewLocked(at.nodes, collection.Number(e.Value)); err != nil {
 				return err
 			}
@@ -210,57 +216,58 @@ func (ks *Keyspace) copyNow(tx *Tx, keys []Key) error {
 	return read.err
 }
 
-// nodeView is the nodes of a database's large collections as they were at one moment. Writers put aside what they change;
-// the store's part is a pinned snapshot. It belongs to one goroutine.
+// nodeView is a snapshot of the nodes of one database's large collections. Writers preserve the old versions of the
+// nodes that they change, and cold nodes come from a pinned snapshot of the store. It is not safe for concurrent use.
 type nodeView struct {
-	ks    *Keyspace
-	space *front.Space
-	walk  *front.Walk
-	store *store.View
-	cache [16]cachedNode // the last one is for nodes beyond maxSmallNode
-	next  int
-	fills int // how many more cold nodes are brought into the front
+	ks             *Keyspace
+	space          *front.Space
+	walk           *front.Walk
+	store          *store.View
+	cache          [16]cachedNode // the last element is reserved for nodes above maxSmallNode
+	nextCacheIndex int
+	fillsLeft      int // cold nodes that may still be loaded into the front
 
 	shared bool // walk and store belong to another view, which closes them
 }
 
-// cachedNode has its slot: of collections in two slots, one imported, the numbers may be the same.
+// cachedNode is a node in a nodeView's cache. It includes the slot, because an imported collection may share its number
+// with a collection of another slot.
 type cachedNode struct {
 	slot uint16
 	hash uint64
 	node []byte
 }
 
-// viewFills bounds what one detached read brings into the front: a walk over a whole cold collection would push out what
-// is hot.
-const viewFills = 64
+// maxViewFills limits the nodes that one detached read loads into the front. Without it, iterating over a cold
+// collection would evict hot data.
+const maxViewFills = 64
 
-// A leaf is as large as its largest element. A view caches one node beyond maxSmallNode, and brings none beyond maxFilledNode into the
-// front. Both are in bytes.
+// A leaf is at least as large as its largest element. A view caches only one node above maxSmallNode, and loads no node
+// above maxFilledNode into the front. Both are in bytes.
 const (
 	maxSmallNode  = 8 << 10
 	maxFilledNode = 64 << 10
 )
 
-// newNodeViewLocked pins all nodes of a database.
+// newNodeViewLocked returns a snapshot of all nodes in the node namespace sp.
 func (ks *Keyspace) newNodeViewLocked(sp *front.Space) (*nodeView, error) {
 	sv, err := ks.store.View()
 	if err != nil {
 		return nil, err
 	}
-	return &nodeView{ks: ks, space: sp, walk: ks.front.BeginSparseView([]*front.Space{sp}, 0), store: sv, fills: viewFills}, nil
+	return &nodeView{ks: ks, space: sp, walk: ks.front.BeginSparseView([]*front.Space{sp}, 0), store: sv, fillsLeft: maxViewFills}, nil
 }
 
-// newCollectionViewLocked pins the nodes of one collection.
+// newCollectionViewLocked returns a snapshot of the nodes of one collection.
 func (ks *Keyspace) newCollectionViewLocked(sp *front.Space, number uint64) (*nodeView, error) {
 	sv, err := ks.store.View()
 	if err != nil {
 		return nil, err
 	}
-	return &nodeView{ks: ks, space: sp, walk: ks.front.BeginCollectionView(sp, number), store: sv, fills: viewFills}, nil
+	return &nodeView{ks: ks, space: sp, walk: ks.front.BeginCollectionView(sp, number), store: sv, fillsLeft: maxViewFills}, nil
 }
 
-// node is a copy of a node; it stays as it is.
+// node returns an immutable copy of a node as of the snapshot, or errNodeMissing.
 func (v *nodeView) node(slot uint16, hash uint64, key []byte) ([]byte, error) {
 	for i := range v.cache {
 		if c := &v.cache[i]; c.node != nil && c.slot == slot && c.hash == hash {
@@ -277,29 +284,29 @@ func (v *nodeView) node(slot uint16, hash uint64, key []byte) ([]byte, error) {
 		return nil, err
 	}
 	if it.Tombstone {
-		return nil, errNodeGone
+		return nil, errNodeMissing
 	}
 	if !known {
-		if node, err = v.stored(slot, hash, key); err != nil {
+		if node, err = v.readStored(slot, hash, key); err != nil {
 			return nil, err
 		}
 	}
 	index := len(v.cache) - 1
 	if len(node) <= maxSmallNode {
-		index, v.next = v.next, (v.next+1)%index
+		index, v.nextCacheIndex = v.nextCacheIndex, (v.nextCacheIndex+1)%index
 	}
 	v.cache[index] = cachedNode{slot, hash, node}
 	return node, nil
 }
 
-// stored reads a node from the store as it was, and has it brought into the front.
-func (v *nodeView) stored(slot uint16, hash uint64, key []byte) ([]byte, error) {
+// readStored reads a node from the store snapshot. Within the view's limits, it also starts a fill of the node.
+func (v *nodeView) readStored(slot uint16, hash uint64, key []byte) ([]byte, error) {
 	record, found, err := v.store.Get(store.Position{Namespace: v.space.Number, Slot: slot, Hash: hash}, key, nil)
 	if err != nil {
 		return nil, err
 	}
 	if !found {
-		return nil, errNodeGone
+		return nil, errNodeMissing
 	}
 	it, err := decodeRecord(record)
 	if err == nil {
@@ -308,8 +315,8 @@ func (v *nodeView) stored(slot uint16, hash uint64, key []byte) ([]byte, error) 
 	if err != nil {
 		return nil, err
 	}
-	if v.fills > 0 && len(it.Value) <= maxFilledNode {
-		v.fills--
+	if v.fillsLeft > 0 && len(it.Value) <= maxFilledNode {
+		v.fillsLeft--
 		v.ks.prefetchNode(v.space, key)
 	}
 	return it.Value, nil
@@ -325,7 +332,7 @@ func (v *nodeView) close() error {
 	return v.store.Close()
 }
 
-// prefetchNode starts the fill of a node and does not wait for it.
+// prefetchNode starts loading a node into the front, without waiting.
 func (ks *Keyspace) prefetchNode(sp *front.Space, key []byte) {
 	var set ColdSet
 	ks.mu.RWMutex.RLock()
@@ -334,10 +341,11 @@ func (ks *Keyspace) prefetchNode(sp *front.Space, key []byte) {
 	ks.StartFetch(&set, nil)
 }
 
-// detachedOver is a detached transaction over one key as a view has it.
-func (ks *Keyspace) detachedOver(db int, k Key, e Entry, nodes *nodeView, slot uint16) *Tx {
+// newSingleKeyTx returns a detached transaction over one key that was read from a view. nodes and slot locate the nodes
+// of a large collection.
+func (ks *Keyspace) newSingleKeyTx(db int, k Key, e Entry, nodes *nodeView, slot uint16) *Tx {
 	tx := &Tx{}
-	tx.Begin(ks, Detached, db, 0, 0) // with the clock at 0 nothing is due
-	tx.copies = []copied{{Key: k, entry: e, ok: true, nodes: nodes, slot: slot}}
+	tx.Begin(ks, Detached, db, 0, 0) // at time 0 nothing has expired
+	tx.copies = []keyCopy{{Key: k, entry: e, exists: true, nodes: nodes, nodeSlot: slot}}
 	return tx
 }

@@ -1,53 +1,55 @@
 package keyspace
 
+// Effort is measured in bytes read. These constants give the equivalent cost of other work.
 const (
-	effortOfNode    = 512      // finding a node of a large collection is worth so many bytes that are read
-	effortOfWriting = 8        // and a byte that is written, into fresh memory
-	effortOfJoining = 4        // and a byte of a string whose pieces are put together
-	effortOfElement = 384      // and an element of a collection that a command goes through
-	effortOfCopying = 24 << 10 // and copying a node of one
+	effortOfNode    = 512      // looking up a node of a large collection
+	effortOfWriting = 8        // writing one byte to newly allocated memory
+	effortOfJoining = 4        // joining one byte of a string that is stored in pieces
+	effortOfElement = 384      // iterating over one element of a collection
+	effortOfCopying = 24 << 10 // copying one node
 )
 
-// Effort is how many bytes of values were looked at or written since it was asked last, about. It follows from the state and the
-// commands alone: what is in memory, and where, does not show. Transactions off the log may leave some out.
+// Effort returns the approximate work done since the previous call, in bytes read, and resets the counter. It depends
+// only on the state and the commands, never on which data is resident. Transactions outside Apply may undercount.
 func (tx *Tx) Effort() (n int) {
 	n, tx.effort = tx.effort, 0
 	return n
 }
 
-// Strive notes effort that shows neither in values nor in nodes.
+// Strive adds effort that is not already counted through values or nodes.
 func (tx *Tx) Strive(bytes int) { tx.effort += bytes }
 
-// Uncounted calls read without counting its effort. It is for reads that earlier releases did not do in the same command: the budget of a
-// logged script must end at the same point in every release.
+// Uncounted calls read without counting its effort. It is for reads that earlier releases did not perform in the same
+// command: a logged script must exhaust its budget at the same point in every release.
 func (tx *Tx) Uncounted(read func()) {
 	effort := tx.effort
 	read()
 	tx.effort = effort
 }
 
-// StriveMore is Strive for what the first releases did not count: entries of level 1 count it neither.
+// StriveMore is like Strive for work that the first releases did not count. It does nothing in entries of feature level
+// 1.
 func (tx *Tx) StriveMore(bytes int) {
 	if tx.level >= 2 {
 		tx.effort += bytes
 	}
 }
 
-// StriveToWrite is StriveMore for bytes that are written into fresh memory.
+// StriveToWrite calls StriveMore with the cost of writing the given number of bytes to newly allocated memory.
 func (tx *Tx) StriveToWrite(bytes int) { tx.StriveMore(bytes * effortOfWriting) }
 
-// StriveFor is StriveMore for a command that does with so many elements what takes several times as long as going through them: it sorts them,
-// looks up other keys by them, or computes distances.
+// StriveFor calls StriveMore with the cost of expensive work on the given number of elements, such as sorting them,
+// looking up other keys by them, or computing distances.
 func (tx *Tx) StriveFor(elements int) { tx.StriveMore(elements * effortOfElement * 4) }
 
-// SetPatience says how much effort a script has left for its next command. Others have no bound.
-func (tx *Tx) SetPatience(effort int) { tx.patience = effort }
+// SetPatience sets the effort that a script has left for its next command. Commands outside scripts have no limit.
+func (tx *Tx) SetPatience(effort int) { tx.effortLimit = effort }
 
-// Exhausted says whether a script's command may stop before its end: the script has no effort left, or was stopped, and does not see the
-// reply.
+// Exhausted reports whether a command called by a script may return early, because the script has exceeded its effort
+// limit or was stopped. The script never sees the reply.
 func (tx *Tx) Exhausted() bool {
-	return tx.patience > 0 && tx.effort > tx.patience || tx.stop != nil && tx.stop() != nil
+	return tx.effortLimit > 0 && tx.effort > tx.effortLimit || tx.stop != nil && tx.stop() != nil
 }
 
 // Passed implements collection.Home.
-func (h *home) Passed(n int) { h.tx.StriveMore(n * effortOfElement) }
+func (h *collectionHome) Passed(n int) { h.tx.StriveMore(n * effortOfElement) }

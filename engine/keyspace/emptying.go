@@ -6,35 +6,35 @@ import (
 	"github.com/larder-db/larder/engine/front"
 )
 
-// emptying is where a slot's first key or node stands that is still to be removed: what comes before, tombstones mostly,
-// need not be passed again. It says nothing about the state, only where to look.
-type emptying struct {
+// emptyingCursor is the position at which EmptySlots resumes within a slot, so that it does not rescan the tombstones
+// before it. It is only a hint, and not part of the replicated state.
+type emptyingCursor struct {
 	space uint32
 	slot  uint16
 	hash  uint64
 }
 
-// EmptySlots removes about most keys and nodes of slots that are foreign or, for this migration, importing. It returns how
-// many it removed: 0 when none are left. Which ones those are depends on the state alone.
+// EmptySlots removes about limit keys and nodes from slots that are foreign, or importing for migration id. It returns
+// the number removed, which is 0 once the slots are empty. Which ones it removes depends only on the replicated state.
 //
-// Large collections of a foreign slot are whole: their nodes are freed and dropped like those of any collection that is
-// deleted. Those of an importing slot may lack some, so that each is removed by itself. They are those of an earlier
-// attempt: a request that arrives late removes nothing of what is being imported.
-func (tx *Tx) EmptySlots(id, attempt uint64, ranges []SlotRange, most int) (n int, err error) {
-	tx.changes()
-	m, err := tx.ks.attemptLocked(id, attempt)
+// The large collections of a foreign slot are complete, so their nodes are reclaimed like those of any deleted
+// collection. Those of an importing slot may lack nodes, so each node is removed individually. An importing slot may
+// only be emptied of an earlier attempt's data: a delayed request must not remove anything from the current import.
+func (tx *Tx) EmptySlots(id, attempt uint64, ranges []SlotRange, limit int) (n int, err error) {
+	tx.beforeWrite()
+	m, err := tx.ks.registerAttemptLocked(id, attempt)
 	if err != nil {
 		return 0, err
 	}
 	t := tx.ks.Slots()
 	for slot := range slotsOf(ranges) {
-		if s := t.State(slot); s != Foreign && (s != Importing || t.migration[slot] != id || m.begun == attempt) {
+		if s := t.State(slot); s != Foreign && (s != Importing || t.migration[slot] != id || m.importAttempt == attempt) {
 			return 0, fmt.Errorf("%w: slot %d is %v", ErrSlotState, slot, s)
 		}
 	}
 	m.sealed = false
-	defer tx.ks.endImportsLocked()
-	var used []*front.Space // few of the databases, as a rule
+	defer tx.ks.resetImportsIfEmptyLocked()
+	var used []*front.Space // usually only a few databases are in use
 	for _, sp := range tx.ks.mu.dbs {
 		if sp.Len() > 0 || sp.Nodes.Len() > 0 {
 			used = append(used, sp)
@@ -42,9 +42,9 @@ func (tx *Tx) EmptySlots(id, attempt uint64, ranges []SlotRange, most int) (n in
 	}
 	for slot := range slotsOf(ranges) {
 		for _, sp := range used {
-			n += tx.emptySlot(sp, slot, most-n, t.State(slot) == Foreign)
-			n += tx.emptySlot(sp.Nodes, slot, most-n, false)
-			if n >= most || tx.err != nil {
+			n += tx.removeFromSlot(sp, slot, limit-n, t.State(slot) == Foreign)
+			n += tx.removeFromSlot(sp.Nodes, slot, limit-n, false)
+			if n >= limit || tx.err != nil {
 				return n, nil
 			}
 		}
@@ -52,38 +52,39 @@ func (tx *Tx) EmptySlots(id, attempt uint64, ranges []SlotRange, most int) (n in
 	return n, nil
 }
 
-// emptySlot removes up to most keys or nodes of a slot; whole: with a key its collection's nodes.
-func (tx *Tx) emptySlot(sp *front.Space, slot uint16, most int, whole bool) (n int) {
-	if sp.SlotLen(slot) == 0 { // where the last step ended stays known
+// removeFromSlot removes up to limit keys or nodes from one slot of sp, and returns the number removed. If withNodes is
+// set, removing a key also abandons the nodes of its collection.
+func (tx *Tx) removeFromSlot(sp *front.Space, slot uint16, limit int, withNodes bool) (n int) {
+	if sp.SlotLen(slot) == 0 { // leave the cursor where the last step ended
 		return 0
 	}
-	at := &tx.ks.mu.emptying
+	at := &tx.ks.mu.emptyingCursor
 	if at.space != sp.Number || at.slot != slot {
-		*at = emptying{space: sp.Number, slot: slot}
+		*at = emptyingCursor{space: sp.Number, slot: slot}
 	}
-	for n < most && sp.SlotLen(slot) > 0 && tx.err == nil {
-		some := min(most-n, int(sp.SlotLen(slot))) // a stretch goes on in the next slots, which is of no use here
-		list, to, err := tx.stretchOf(func() *front.Space { return sp }, slot, at.hash, some, some, false)
+	for n < limit && sp.SlotLen(slot) > 0 && tx.err == nil {
+		count := min(limit-n, int(sp.SlotLen(slot))) // a longer range would extend into the next slots
+		list, to, err := tx.readRange(func() *front.Space { return sp }, slot, at.hash, count, count, false)
 		if err != nil {
 			tx.fail(err)
 			return n
 		}
 		for _, s := range list {
-			if s.position.Slot != slot || n >= most {
+			if s.position.Slot != slot || n >= limit {
 				break
 			}
-			if s.gone || sp.OfNodes() && tx.ks.deadLocked(sp.Number, slot, s.position.Hash) {
+			if s.absent || sp.OfNodes() && tx.ks.isDeadNodeLocked(sp.Number, slot, s.position.Hash) {
 				continue
 			}
 			l := tx.ks.front.Find(sp, slot, s.position.Hash, s.key)
-			if tx.known(&l); tx.err == nil && whole && l.Known() {
-				tx.ks.abandonLocked(&l)
+			if tx.ensureLoaded(&l); tx.err == nil && withNodes && l.Known() {
+				tx.ks.abandonNodesLocked(&l)
 			}
 			tx.removeRaw(l)
 			n++
 			at.hash = s.position.Hash
 		}
-		if n >= most || to.Slot != slot {
+		if n >= limit || to.Slot != slot {
 			return n
 		}
 		at.hash = to.Hash

@@ -12,44 +12,46 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// Preference is which keys are evicted first.
+// Preference selects which keys are evicted first.
 type Preference int
 
 const (
-	// LeastRecent is the key that has been unused for longest.
+	// LeastRecent prefers the key that has been idle longest (LRU).
 	LeastRecent Preference = iota
-	// LeastFrequent is the key that is used least.
+	// LeastFrequent prefers the key that is accessed least often (LFU).
 	LeastFrequent
-	// AnyKey is a key at random.
+	// AnyKey chooses keys at random.
 	AnyKey
-	// SoonestDue is the key whose time to live ends first.
+	// SoonestDue prefers the key that expires first.
 	SoonestDue
 )
 
-// EvictionRule says which keys are evicted.
+// EvictionRule describes an eviction policy.
 type EvictionRule struct {
 	Prefer  Preference
-	Timed   bool // only keys with a time to live
-	Samples int  // keys of each database that are compared to choose one
+	Timed   bool // evict only keys with a TTL
+	Samples int  // keys sampled per database for each choice
 }
 
-// Victims chooses keys to evict. As in Redis the choice is by samples: those that fit best are kept in a pool, and the best of that
-// goes. The size of a chosen key is an estimate. Keys that the store alone has count as the least recently and least frequently used.
-// It belongs to one goroutine.
+// Victims chooses keys to evict. As in Redis, it samples keys, keeps the best candidates in a pool, and takes the best
+// of the pool. The size of a chosen key is an estimate. Cold keys count as the least recently and least frequently
+// used. Victims is not safe for concurrent use.
 type Victims struct {
-	sawKept bool // the search has met a key that is never evicted
-	ks      *Keyspace
-	random  func() uint64
-	rule    EvictionRule
-	pool    []victim // ascending by score
-	chosen  map[string]struct{}
-	hand    [Databases]front.Place // where the search for keys with a time to live goes on
-	db      int                    // whose turn it is to lose a key at random
-	dbs     int                    // databases up to the last one that had keys just now
-	label   []byte
+	sawProtected bool // the search met a key that is protected from eviction
+	ks           *Keyspace
+	random       func() uint64
+	rule         EvictionRule
+	pool         []victim // ascending by score
+	// keys chosen in this call, by keyName
+	chosen     map[string]struct{}
+	ttlCursors [Databases]front.Place // where the search for keys with a TTL resumes
+	currentDB  int                    // the database that was sampled last, in round-robin order
+	usedDBs    int                    // one more than the highest non-empty database
+	// buffer for setKeyName
+	keyName []byte
 }
 
-// victim is a key that may go, the sooner the higher its score.
+// victim is a candidate for eviction. Higher scores are evicted first.
 type victim struct {
 	Key
 	score uint64
@@ -57,51 +59,52 @@ type victim struct {
 }
 
 const (
-	poolSize   = 16
-	pickStep   = 16   // keys chosen before the shared lock is given back
-	sampleLook = 1024 // entries looked at in search of a few with a time to live
-	rareTimed  = 32   // from so few keys in one with a time to live on, the search goes on from where it ended
-	coldRun    = 64   // records of the store looked at from a random position on
+	evictionPoolSize = 16
+	pickStep         = 16   // keys chosen per acquisition of the shared lock
+	maxSampleScan    = 1024 // entries examined in one search for keys with a TTL
+	sparseTTLRatio   = 32   // if fewer than one in this many keys have a TTL, searches resume at a cursor
+	coldRunLength    = 64   // consecutive store records that are read from a random position
 )
 
-// NewVictims makes a chooser. random draws numbers.
+// NewVictims returns a Victims that draws random numbers from random.
 func (ks *Keyspace) NewVictims(random func() uint64) *Victims {
 	return &Victims{ks: ks, random: random, chosen: map[string]struct{}{}}
 }
 
-// Choose names keys that the rule lets go: most at most, or fewer whose going frees want bytes. None: there is none,
-// or, where barren is false, none was found yet.
-func (v *Victims) Choose(rule EvictionRule, want int64, most int) (keys []Key, barren bool, err error) {
+// Choose returns up to limit keys that the rule allows to evict, or fewer if those free want bytes. If it returns no
+// keys, exhausted reports that no key can be evicted; otherwise another call may still find some.
+func (v *Victims) Choose(rule EvictionRule, want int64, limit int) (keys []Key, exhausted bool, err error) {
 	if rule != v.rule {
 		v.rule, v.pool = rule, nil
 	}
 	clear(v.chosen)
-	v.sawKept = false
-	keys, want = v.stale(want, most)
-	if keys, want, err = v.cold(keys, want, most); err != nil {
+	v.sawProtected = false
+	keys, want = v.chooseNotes(want, limit)
+	if keys, want, err = v.chooseCold(keys, want, limit); err != nil {
 		return nil, false, err
 	}
-	for more := true; more && want > 0 && len(keys) < most; {
-		keys, want, more = v.some(keys, want, min(most, len(keys)+pickStep))
+	for more := true; more && want > 0 && len(keys) < limit; {
+		keys, want, more = v.chooseResident(keys, want, min(limit, len(keys)+pickStep))
 	}
-	if len(keys) == 0 && rule.Prefer == AnyKey { // what is left may be cold, all of it
-		if keys, _, err = v.coldRuns(keys, want, most); err != nil {
+	if len(keys) == 0 && rule.Prefer == AnyKey { // all remaining keys may be cold
+		if keys, _, err = v.chooseFromColdRuns(keys, want, limit); err != nil {
 			return nil, false, err
 		}
 	}
-	return keys, len(keys) == 0 && (v.barren() || v.sawKept), nil
+	return keys, len(keys) == 0 && (v.noCandidates() || v.sawProtected), nil
 }
 
-// stale names keys that are gone but for a note in their place: these go before all others.
-func (v *Victims) stale(want int64, most int) (keys []Key, left int64) {
+// chooseNotes chooses keys of which only a Stale or Absent note remains. They are evicted before all others. left is
+// the number of bytes still to be freed.
+func (v *Victims) chooseNotes(want int64, limit int) (keys []Key, left int64) {
 	v.ks.mu.RLock()
 	defer v.ks.mu.RUnlock()
 	f := v.ks.front
 	for db := range Databases {
-		sp := v.ks.mu.dbs[notesOf(db)]
-		for miss := 0; sp.Timed() > 0 && miss < fruitless && want > 0 && len(keys) < most; miss++ {
-			f.SampleFrom(sp, f.RandomPlace(sp, v.random(), v.random()), pickStep, sampleLook, true, func(s front.Sampled) {
-				if want > 0 && len(keys) < most && v.owned(s.Key) && v.take(Key{db, s.Key}) {
+		sp := v.ks.mu.dbs[notesDB(db)]
+		for miss := 0; sp.Timed() > 0 && miss < maxFruitlessSamples && want > 0 && len(keys) < limit; miss++ {
+			f.SampleFrom(sp, f.RandomPlace(sp, v.random(), v.random()), pickStep, maxSampleScan, true, func(s front.Sampled) {
+				if want > 0 && len(keys) < limit && v.ownsKey(s.Key) && v.markChosen(Key{db, s.Key}) {
 					keys, want, miss = append(keys, Key{db, bytes.Clone(s.Key)}), want-s.Bytes, -1
 				}
 			})
@@ -110,7 +113,7 @@ func (v *Victims) stale(want int64, most int) (keys []Key, left int64) {
 	return keys, want
 }
 
-// nodeBytes is what the nodes of a large collection take up.
+// nodeBytes returns the total size of the nodes of a large collection, or 0 for other values.
 func nodeBytes(it front.Item) int64 {
 	if it.Enc != value.Large {
 		return 0
@@ -119,27 +122,28 @@ func nodeBytes(it front.Item) int64 {
 	return size
 }
 
-// barren says whether there is no key at all that may go.
-func (v *Victims) barren() bool {
+// noCandidates reports whether no database has a key that the rule could evict.
+func (v *Victims) noCandidates() bool {
 	v.ks.mu.RLock()
 	defer v.ks.mu.RUnlock()
 	for _, sp := range v.ks.mu.dbs[:Databases] {
-		if v.candidates(sp) > 0 && v.ks.visibleLen(sp) > 0 {
+		if v.candidateCount(sp) > 0 && v.ks.visibleLen(sp) > 0 {
 			return false
 		}
 	}
 	return true
 }
 
-// owned says whether the shard owns a key's slot: no other key may be removed.
-func (v *Victims) owned(key []byte) bool {
+// ownsKey reports whether the shard owns the key's slot. No other key may be evicted.
+func (v *Victims) ownsKey(key []byte) bool {
 	t := v.ks.Slots()
 	return t == nil || t.state[Slot(key)] == Owned
 }
 
-// keptLocked says whether a key is never evicted. One whose note is not in memory may be chosen: Apply leaves it, and has its note in memory then.
-func (v *Victims) keptLocked(db int, key []byte) bool {
-	sp := v.ks.mu.dbs[notesOf(db)]
+// isProtectedLocked reports whether a resident note protects the key from eviction. A key whose note is cold may
+// therefore be chosen. Apply then keeps the key and loads the note, so the key is not chosen again.
+func (v *Victims) isProtectedLocked(db int, key []byte) bool {
+	sp := v.ks.mu.dbs[notesDB(db)]
 	if sp.Len() == 0 {
 		return false
 	}
@@ -148,26 +152,27 @@ func (v *Victims) keptLocked(db int, key []byte) bool {
 		return false
 	}
 	it := v.ks.front.Item(&l)
-	kept := !it.Tombstone && noteOf(&it).Kept
-	v.sawKept = v.sawKept || kept
+	kept := !it.Tombstone && decodeNote(&it).Kept
+	v.sawProtected = v.sawProtected || kept
 	return kept
 }
 
-// candidates is how many keys of a name space may go.
-func (v *Victims) candidates(sp *front.Space) int64 {
+// candidateCount returns the number of keys in a namespace that the rule applies to.
+func (v *Victims) candidateCount(sp *front.Space) int64 {
 	if v.rule.Timed {
 		return sp.Timed()
 	}
 	return sp.Len()
 }
 
-// some adds a few keys of the front under the shared lock; more is false if none is left to find now.
-func (v *Victims) some(keys []Key, want int64, most int) (_ []Key, left int64, more bool) {
+// chooseResident appends resident keys, under the shared lock, until there are limit keys or want bytes are covered.
+// more is false if sampling finds no further candidate.
+func (v *Victims) chooseResident(keys []Key, want int64, limit int) (_ []Key, left int64, more bool) {
 	v.ks.mu.RLock()
 	defer v.ks.mu.RUnlock()
-	v.dbs = v.ks.usedLocked()
-	for len(keys) < most && want > 0 {
-		x, ok := v.nextLocked()
+	v.usedDBs = v.ks.usedDatabasesLocked()
+	for len(keys) < limit && want > 0 {
+		x, ok := v.nextVictimLocked()
 		if !ok {
 			return keys, want, false
 		}
@@ -177,22 +182,24 @@ func (v *Victims) some(keys []Key, want int64, most int) (_ []Key, left int64, m
 	return keys, want, true
 }
 
-// fruitless is how many samples may bring nothing new before the search is given up for now.
-const fruitless = 16
+// maxFruitlessSamples is the number of consecutive samples without a new candidate after which a search gives up.
+const maxFruitlessSamples = 16
 
-func (v *Victims) nextLocked() (victim, bool) {
-	for range fruitless {
+// nextVictimLocked samples keys into the pool and takes out the best one that is still eligible. It returns false if it
+// finds none.
+func (v *Victims) nextVictimLocked() (victim, bool) {
+	for range maxFruitlessSamples {
 		if v.rule.Prefer == AnyKey {
-			v.sampleLocked(v.nextDB(), 1)
+			v.sampleLocked(v.advanceDBLocked(), 1)
 		} else {
-			for db := range v.dbs {
+			for db := range v.usedDBs {
 				v.sampleLocked(db, v.rule.Samples)
 			}
 		}
 		for n := len(v.pool); n > 0; n = len(v.pool) {
 			x := v.pool[n-1]
 			v.pool = v.pool[:n-1]
-			if v.stillLocked(x) && v.take(x.Key) {
+			if v.stillEligibleLocked(x) && v.markChosen(x.Key) {
 				return x, true
 			}
 		}
@@ -200,36 +207,36 @@ func (v *Victims) nextLocked() (victim, bool) {
 	return victim{}, false
 }
 
-// nextDB is the next database that has keys that may go.
-func (v *Victims) nextDB() int {
+// advanceDBLocked moves on to the next database that has candidates, in round-robin order, and returns it.
+func (v *Victims) advanceDBLocked() int {
 	for range Databases {
-		v.db = (v.db + 1) % Databases
-		if v.candidates(v.ks.mu.dbs[v.db]) > 0 {
+		v.currentDB = (v.currentDB + 1) % Databases
+		if v.candidateCount(v.ks.mu.dbs[v.currentDB]) > 0 {
 			break
 		}
 	}
-	return v.db
+	return v.currentDB
 }
 
-// take notes a choice; false if it was made before.
-func (v *Victims) take(k Key) bool {
-	v.name(k.DB, k.Key)
-	if _, taken := v.chosen[string(v.label)]; taken {
+// markChosen records that a key has been chosen. It returns false if the key had been chosen already.
+func (v *Victims) markChosen(k Key) bool {
+	v.setKeyName(k.DB, k.Key)
+	if _, taken := v.chosen[string(v.keyName)]; taken {
 		return false
 	}
-	v.chosen[string(v.label)] = struct{}{}
+	v.chosen[string(v.keyName)] = struct{}{}
 	return true
 }
 
-// name makes label stand for a key.
-func (v *Victims) name(db int, key []byte) {
-	v.label = append(append(v.label[:0], byte(db)), key...)
+// setKeyName encodes a database and key into v.keyName, for lookups in v.chosen.
+func (v *Victims) setKeyName(db int, key []byte) {
+	v.keyName = append(append(v.keyName[:0], byte(db)), key...)
 }
 
-// stillLocked says whether a key of the pool is there and has not become less fit to go.
-func (v *Victims) stillLocked(x victim) bool {
+// stillEligibleLocked reports whether a key from the pool still exists, may still be evicted, and has not lost score.
+func (v *Victims) stillEligibleLocked(x victim) bool {
 	f := v.ks.front
-	if v.keptLocked(x.DB, x.Key.Key) {
+	if v.isProtectedLocked(x.DB, x.Key.Key) {
 		return false
 	}
 	l := f.Find(v.ks.mu.dbs[x.DB], Slot(x.Key.Key), v.ks.hash(x.Key.Key), x.Key.Key)
@@ -240,50 +247,50 @@ func (v *Victims) stillLocked(x victim) bool {
 	return !it.Tombstone && (!v.rule.Timed || it.Expire != 0) && v.score(f.Recency(&l), it.Expire) >= x.score
 }
 
-// score is how fit a key is to go.
+// score rates a key with the given recency word and expiry time under the rule. Higher scores are evicted first.
 func (v *Victims) score(use uint32, expire int64) uint64 {
 	u := &v.ks.usage
 	switch now := u.clock.Load(); v.rule.Prefer {
 	case LeastRecent:
 		return uint64(front.Idle(use, now))
 	case LeastFrequent:
-		return math.MaxUint8 - uint64(u.counting().Frequency(use, now))
+		return math.MaxUint8 - uint64(u.lfuParams().Frequency(use, now))
 	case SoonestDue:
 		return math.MaxUint64 - uint64(expire)
 	}
 	return 0
 }
 
-// sampleLocked enters some keys of a database into the pool.
+// sampleLocked offers a sample of a database's resident keys to the pool.
 func (v *Victims) sampleLocked(db, samples int) {
 	f, sp := v.ks.front, v.ks.mu.dbs[db]
-	n := v.candidates(sp)
+	n := v.candidateCount(sp)
 	if n == 0 {
 		return
 	}
-	visit := func(s front.Sampled) { v.offer(db, s) }
-	look := samples
+	visit := func(s front.Sampled) { v.offerToPool(db, s) }
+	maxScan := samples
 	if v.rule.Timed {
-		look = sampleLook
-		if n < sp.Len()/rareTimed {
-			v.hand[db] = f.SampleFrom(sp, v.hand[db], samples, look, true, visit)
+		maxScan = maxSampleScan
+		if n < sp.Len()/sparseTTLRatio {
+			v.ttlCursors[db] = f.SampleFrom(sp, v.ttlCursors[db], samples, maxScan, true, visit)
 			return
 		}
 	}
-	f.SampleFrom(sp, f.RandomPlace(sp, v.random(), v.random()), samples, look+samples, v.rule.Timed, visit)
+	f.SampleFrom(sp, f.RandomPlace(sp, v.random(), v.random()), samples, maxScan+samples, v.rule.Timed, visit)
 }
 
-// offer puts a key into the pool if it has room or the key is fitter than another.
-func (v *Victims) offer(db int, s front.Sampled) {
-	if !v.owned(s.Key) || v.keptLocked(db, s.Key) {
+// offerToPool adds an evictable key to the pool if the pool has room, or else in place of a key with a lower score.
+func (v *Victims) offerToPool(db int, s front.Sampled) {
+	if !v.ownsKey(s.Key) || v.isProtectedLocked(db, s.Key) {
 		return
 	}
 	score := v.score(s.Use, s.Expire)
-	if len(v.pool) == poolSize && score <= v.pool[0].score {
+	if len(v.pool) == evictionPoolSize && score <= v.pool[0].score {
 		return
 	}
-	v.name(db, s.Key)
-	if _, taken := v.chosen[string(v.label)]; taken {
+	v.setKeyName(db, s.Key)
+	if _, taken := v.chosen[string(v.keyName)]; taken {
 		return
 	}
 	for _, x := range v.pool {
@@ -291,35 +298,35 @@ func (v *Victims) offer(db int, s front.Sampled) {
 			return
 		}
 	}
-	if len(v.pool) == poolSize {
+	if len(v.pool) == evictionPoolSize {
 		v.pool = slices.Delete(v.pool, 0, 1)
 	}
 	at, _ := slices.BinarySearchFunc(v.pool, score, func(x victim, score uint64) int { return cmp.Compare(x.score, score) })
 	v.pool = slices.Insert(v.pool, at, victim{Key{db, bytes.Clone(s.Key)}, score, s.Bytes + nodeBytes(s.Item)})
 }
 
-// cold adds keys that the store alone has. Where the choice is by use they go before all others, where it is random
-// their share is that of their number; where it is by time to live they are offered to the pool.
-func (v *Victims) cold(keys []Key, want int64, most int) (_ []Key, left int64, err error) {
+// chooseCold appends cold keys. Under LRU and LFU they are chosen before all resident keys. Under the random policy
+// they are chosen in proportion to their share of all keys. Under the TTL policy they are only offered to the pool.
+func (v *Victims) chooseCold(keys []Key, want int64, limit int) (_ []Key, left int64, err error) {
 	switch {
 	case v.ks.AllWarm():
 		return keys, want, nil
 	case v.rule.Prefer == SoonestDue:
-		return v.coldRun(keys, want, most)
+		return v.chooseFromColdRun(keys, want, limit)
 	case v.rule.Prefer == AnyKey:
-		most = int(float64(most) * v.coldShare())
+		limit = int(float64(limit) * v.coldShare())
 	}
-	return v.coldRuns(keys, want, most)
+	return v.chooseFromColdRuns(keys, want, limit)
 }
 
-// coldRuns adds cold keys from random positions on, until there are enough or none are found.
-func (v *Victims) coldRuns(keys []Key, want int64, most int) (_ []Key, left int64, err error) {
+// chooseFromColdRuns calls chooseFromColdRun until there are enough keys, or no more are found.
+func (v *Victims) chooseFromColdRuns(keys []Key, want int64, limit int) (_ []Key, left int64, err error) {
 	if v.ks.AllWarm() {
 		return keys, want, nil
 	}
-	for miss := 0; miss < fruitless && len(keys) < most && want > 0; miss++ {
+	for miss := 0; miss < maxFruitlessSamples && len(keys) < limit && want > 0; miss++ {
 		before := len(keys)
-		if keys, want, err = v.coldRun(keys, want, most); err != nil {
+		if keys, want, err = v.chooseFromColdRun(keys, want, limit); err != nil {
 			return nil, 0, err
 		}
 		if len(keys) > before {
@@ -329,7 +336,7 @@ func (v *Victims) coldRuns(keys []Key, want int64, most int) (_ []Key, left int6
 	return keys, want, nil
 }
 
-// coldShare is about which part of all keys is in the store alone.
+// coldShare estimates the fraction of all keys that are cold.
 func (v *Victims) coldShare() float64 {
 	v.ks.mu.RLock()
 	defer v.ks.mu.RUnlock()
@@ -343,10 +350,11 @@ func (v *Victims) coldShare() float64 {
 	return max(0, 1-float64(v.ks.front.Stats().Entries)/float64(all))
 }
 
-// coldRun adds the cold ones among the records that follow a random position.
-func (v *Victims) coldRun(keys []Key, want int64, most int) (_ []Key, left int64, err error) {
-	db := v.nextDBOf()
-	list, err := v.storedFrom(db)
+// chooseFromColdRun reads one run of store records from a random position, and appends the evictable cold keys among
+// them. Under the TTL policy it offers them to the pool instead.
+func (v *Victims) chooseFromColdRun(keys []Key, want int64, limit int) (_ []Key, left int64, err error) {
+	db := v.advanceDB()
+	list, err := v.sampleStored(db)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -354,15 +362,15 @@ func (v *Victims) coldRun(keys []Key, want int64, most int) (_ []Key, left int64
 	defer v.ks.mu.RUnlock()
 	sp := v.ks.mu.dbs[db]
 	for _, r := range list {
-		if len(keys) == most || want <= 0 {
+		if len(keys) == limit || want <= 0 {
 			break
 		}
 		l := v.ks.front.Find(sp, Slot(r.key), v.ks.hash(r.key), r.key)
 		switch {
-		case l.Known() || l.Final() || v.rule.Timed && r.expire == 0 || !v.owned(r.key) || v.keptLocked(db, r.key):
+		case l.Known() || l.Final() || v.rule.Timed && r.expire == 0 || !v.ownsKey(r.key) || v.isProtectedLocked(db, r.key):
 		case v.rule.Prefer == SoonestDue:
-			v.offer(db, front.Sampled{Key: r.key, Item: front.Item{Expire: r.expire}, Bytes: r.bytes})
-		case v.take(Key{db, r.key}):
+			v.offerToPool(db, front.Sampled{Key: r.key, Item: front.Item{Expire: r.expire}, Bytes: r.bytes})
+		case v.markChosen(Key{db, r.key}):
 			keys = append(keys, Key{db, r.key})
 			want -= r.bytes
 		}
@@ -370,20 +378,20 @@ func (v *Victims) coldRun(keys []Key, want int64, most int) (_ []Key, left int64
 	return keys, want, nil
 }
 
-func (v *Victims) nextDBOf() int {
+func (v *Victims) advanceDB() int {
 	v.ks.mu.RLock()
 	defer v.ks.mu.RUnlock()
-	return v.nextDB()
+	return v.advanceDBLocked()
 }
 
-// storedFrom reads a few records of a database from a random position on.
-func (v *Victims) storedFrom(db int) (list []storedRecord, err error) {
+// sampleStored reads up to coldRunLength consecutive keys of a database from a random position in the store.
+func (v *Victims) sampleStored(db int) (list []storedRecord, err error) {
 	v.ks.mu.RLock()
 	sp := v.ks.mu.dbs[db]
-	at := store.Position{Namespace: sp.Number, Hash: v.random() >> (64 - cursorHash)}
+	at := store.Position{Namespace: sp.Number, Hash: v.random() >> (64 - cursorHashBits)}
 	if n := sp.Len(); n > 0 {
 		at.Slot, _ = sp.SlotAt(int64(v.random() % uint64(n)))
 	}
 	v.ks.mu.RUnlock()
-	return v.ks.readStoredKeys(at, coldRun)
+	return v.ks.readStoredKeys(at, coldRunLength)
 }

@@ -12,52 +12,55 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// Sweep chooses the keys to evict from a full disk under an LRU or LFU policy. It estimates from a sample the score above which a given
-// share of the stored bytes lies, and then walks the store once and returns the keys above that score. Unlike independent samples, this
-// evicts nearly all keys of the oldest value files, which can then be removed without copying much.
+// Sweep chooses the keys to evict from a full disk under an LRU or LFU policy. From a sample, it estimates the score
+// above which a given share of the stored bytes lies. It then walks the store once and returns the keys above that
+// score. Unlike independent samples, this evicts nearly all keys of the oldest value files, which can then be removed
+// without much copying.
 //
-// A key's recency comes from its entry in the front, or from the front's history. Keys of which neither knows go first, in the order in
-// which their value files were written. A Sweep uses the Victims that made it.
+// A key's recency comes from its entry in the front, or from the front's history. Keys that are in neither are evicted
+// first, in the order in which their value files were written. A Sweep shares state with the Victims that created it.
 type Sweep struct {
-	victims *Victims
-	began   uint32 // by the recency clock
+	victims   *Victims
+	startTime uint32 // by the recency clock
 
 	threshold uint64
-	tieShare  float64 // of the keys whose score equals the threshold, the share that is chosen
+	tieShare  float64 // the fraction of keys with a score equal to threshold that is chosen
+	// accumulates tieShare; a tied key is chosen whenever it reaches 1
 	tieCredit float64
-	left      int64 // keys that may still be chosen; it limits the effect of a bad estimate
+	keysLeft  int64 // keys that may still be chosen; limits the effect of a bad estimate
 
-	db       int
-	next     store.Position // in db
+	db   int
+	next store.Position // where the walk resumes in db
+	// the value file of the most recent record that had one
 	lastFile uint64
 }
 
 const (
-	sweepSampleRuns = 64  // of coldRun records each
+	sweepSampleRuns = 64  // runs of coldRunLength records each
 	sweepStep       = 256 // records that are scored under one acquisition of the lock
 	maxSweepSteps   = 64  // per call of Next
 
-	keepScore = 0 // of keys that must not be chosen
+	keepScore = 0 // the score of keys that must not be chosen
 )
 
-// scoredRecord is a stored key with its fitness for eviction.
+// scoredRecord is a stored key with its eviction score.
 type scoredRecord struct {
 	storedRecord
 	score uint64
 }
 
-// NewSweep plans the eviction of a share of the stored bytes. It returns nil if the rule does not go by use, or if the sample has no key
-// that the rule allows to evict.
+// NewSweep plans the eviction of the given share of the stored bytes. It returns nil if the rule is neither LRU nor
+// LFU, or if the sample contains no evictable key.
 func (v *Victims) NewSweep(rule EvictionRule, share float64) (*Sweep, error) {
 	if rule.Prefer != LeastRecent && rule.Prefer != LeastFrequent {
 		return nil, nil
 	}
 	v.rule, v.pool = rule, nil
-	s := &Sweep{victims: v, began: v.ks.usage.clock.Load()}
+	s := &Sweep{victims: v, startTime: v.ks.usage.clock.Load()}
 	var sample []scoredRecord
 	for range sweepSampleRuns {
 		db := v.randomDB()
-		list, err := v.storedFrom(db)
+		list, err := v.sampleStored(db)
 		if err != nil {
 			return nil, err
 		}
@@ -81,12 +84,12 @@ func (v *Victims) NewSweep(rule EvictionRule, share float64) (*Sweep, error) {
 		chosen += s.tieShare * float64(ties)
 		want, rest = want-size, rest[ties:]
 	}
-	s.left = int64(1.5*chosen/float64(len(sample))*float64(v.ks.Stored())) + 1
+	s.keysLeft = int64(1.5*chosen/float64(len(sample))*float64(v.ks.Stored())) + 1
 	s.tieCredit = 0.5
 	return s, nil
 }
 
-// randomDB returns a database with a probability in proportion to its number of keys.
+// randomDB picks a database at random, weighted by its number of keys.
 func (v *Victims) randomDB() int {
 	v.ks.mu.RLock()
 	defer v.ks.mu.RUnlock()
@@ -104,7 +107,7 @@ func (v *Victims) randomDB() int {
 	return 0
 }
 
-// appendScored scores stored keys of a database. It leaves out those that have been deleted.
+// appendScored scores stored keys of a database and appends them to out. It skips keys that have been deleted.
 func (s *Sweep) appendScored(out []scoredRecord, db int, list []storedRecord) []scoredRecord {
 	v, f := s.victims, s.victims.ks.front
 	v.ks.mu.RLock()
@@ -126,10 +129,10 @@ func (s *Sweep) appendScored(out []scoredRecord, db int, list []storedRecord) []
 		default:
 			use, known = f.PastUse(&l)
 		}
-		// An inline value has no age. It borrows that of its neighbor in hash order, which is a random one.
+		// An inline value has no age. It borrows that of its neighbor in hash order, which is effectively a random key.
 		s.lastFile = cmp.Or(r.file, s.lastFile)
 		score := s.score(use, known, s.lastFile)
-		if v.rule.Timed && r.expire == 0 || !v.owned(r.key) || v.keptLocked(db, r.key) {
+		if v.rule.Timed && r.expire == 0 || !v.ownsKey(r.key) || v.isProtectedLocked(db, r.key) {
 			score = keepScore
 		}
 		out = append(out, scoredRecord{r, score})
@@ -137,16 +140,17 @@ func (s *Sweep) appendScored(out []scoredRecord, db int, list []storedRecord) []
 	return out
 }
 
-// score ranks a key as of the start of the sweep: by its use, and then by the age of its value file.
+// score rates a key as of the start of the sweep: first by its recency word, if known, and then by the age of its value
+// file.
 func (s *Sweep) score(use uint32, known bool, file uint64) uint64 {
 	u, rank := &s.victims.ks.usage, uint32(math.MaxUint32)
 	if known {
-		if now := u.clock.Load(); front.Idle(use, now) < now-s.began {
-			return keepScore // used during the sweep
+		if now := u.clock.Load(); front.Idle(use, now) < now-s.startTime {
+			return keepScore // accessed during the sweep
 		}
-		rank = front.Idle(use, s.began)
+		rank = front.Idle(use, s.startTime)
 		if s.victims.rule.Prefer == LeastFrequent {
-			rank |= (math.MaxUint8 - uint32(u.counting().Frequency(use, s.began))) << 24
+			rank |= (math.MaxUint8 - uint32(u.lfuParams().Frequency(use, s.startTime))) << 24
 		}
 	}
 	return uint64(rank)<<32 | (math.MaxUint32 - min(file, math.MaxUint32-1))
@@ -157,12 +161,12 @@ func (s *Sweep) score(use uint32, known bool, file uint64) uint64 {
 func (s *Sweep) Next(maxKeys int) (keys []Key, more bool, err error) {
 	v := s.victims
 	clear(v.chosen)
-	if keys, _ = v.stale(math.MaxInt64, int(min(int64(maxKeys), s.left))); len(keys) > 0 {
-		s.left -= int64(len(keys))
+	if keys, _ = v.chooseNotes(math.MaxInt64, int(min(int64(maxKeys), s.keysLeft))); len(keys) > 0 {
+		s.keysLeft -= int64(len(keys))
 	}
 	var scored []scoredRecord
 	for step := 0; step < maxSweepSteps && len(keys) < maxKeys-sweepStep/2 || step == 0; step++ {
-		if s.db == Databases || s.left <= 0 {
+		if s.db == Databases || s.keysLeft <= 0 {
 			break
 		}
 		db := s.db
@@ -172,16 +176,18 @@ func (s *Sweep) Next(maxKeys int) (keys []Key, more bool, err error) {
 		}
 		scored = s.appendScored(scored[:0], db, list)
 		for _, r := range scored {
-			if s.left > 0 && s.chooses(r.score) {
+			if s.keysLeft > 0 && s.shouldEvict(r.score) {
 				keys = append(keys, Key{db, r.key})
-				s.left--
+				s.keysLeft--
 			}
 		}
 	}
-	return keys, s.db < Databases && s.left > 0, nil
+	return keys, s.db < Databases && s.keysLeft > 0, nil
 }
 
-func (s *Sweep) chooses(score uint64) bool {
+// shouldEvict reports whether a key with this score is chosen. Of the keys exactly at the threshold, it chooses the
+// fraction tieShare.
+func (s *Sweep) shouldEvict(score uint64) bool {
 	if score != s.threshold {
 		return score > s.threshold
 	}
@@ -214,16 +220,17 @@ func (s *Sweep) nextRecords() (list []storedRecord, err error) {
 	return list[:sweepStep], nil
 }
 
-// storedRecord is a key that the store has, without its value.
+// storedRecord describes a key in the store, without its value.
 type storedRecord struct {
 	key      []byte
 	position store.Position
 	expire   int64
-	bytes    int64  // that it would take up in the front
-	file     uint64 // number of its value file; 0: the value is inline
+	bytes    int64  // the memory that it would occupy in the front
+	file     uint64 // number of its value file; 0 if the value is inline
 }
 
-// readStoredKeys reads up to maxKeys keys of a name space from a position on. It reads no values but the roots of large collections.
+// readStoredKeys reads up to maxKeys keys of a namespace, starting at from. The only values that it reads are the roots
+// of large collections.
 func (ks *Keyspace) readStoredKeys(from store.Position, maxKeys int) (list []storedRecord, err error) {
 	view, err := ks.store.View()
 	if errors.Is(err, store.ErrReplacing) {

@@ -337,7 +337,7 @@ func TestWholeKeepsCleanEntriesWhileACheckpointIsWritten(t *testing.T) {
 	for i := range n {
 		h.set(fmt.Sprint("dirty", i), value, 0)
 	}
-	if s := h.Stats(); withSlack(s.Live) <= patient(s.Budget) {
+	if s := h.Stats(); withSlack(s.Live) <= softLimit(s.Budget) {
 		t.Fatalf("%d bytes are live: the test does not put the front far over its budget", s.Live)
 	}
 	for range 1000 {

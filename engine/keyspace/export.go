@@ -12,53 +12,57 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// ErrExportLost: a whole database changed, or too much at once. The export has to begin again, and the import with it.
+// ErrExportLost is returned once an export is invalid, because a whole database changed or too many changes
+// accumulated. The export and its import must be restarted.
 var ErrExportLost = errors.New("the export of slots is out of date")
 
-// SlotExport copies slots while they are in use, record by record. A walk reads every record once, in the order of
-// positions and in bounded steps; what changes after it is noted, and read again, until no change is left that was not
-// sent. As of then, and once nothing may change any more, the records that were sent, each newer one in the place of
-// the older, are those of the slots.
+// SlotExport copies slots record by record while they are in use. A walk (Next) reads every record once, in position
+// order and in bounded steps. Records that change after the walk has passed them are tracked and read again (Changes).
+// Once the slots are frozen and no tracked change is left, the latest version of each record sent equals the contents
+// of the slots.
 //
-// Large collections are sent under numbers of the export's own, from 1 on within each slot. The target's last number so grows with
-// each import by what is in a slot, not by what the source's last number is: slots may go to and fro forever. The records of one
-// export fit one import only.
+// Large collections are renumbered for the export, starting at 1 in each slot. An import therefore raises the target's
+// collection counter by the number of collections in a slot rather than by the source's counter, so slots can move back
+// and forth indefinitely. The records of one export are valid for one import only.
 //
-// It belongs to one goroutine. Close ends it.
+// A SlotExport is not safe for concurrent use. The caller must Close it.
 type SlotExport struct {
-	ks    *Keyspace
-	slots [front.Slots]bool
-	walk  exportPlace // read so far; the walker's own
-	tx    Tx
+	ks     *Keyspace
+	slots  [front.Slots]bool
+	cursor exportPosition // where the walk resumes; private to the exporting goroutine
+	tx     Tx
 
-	libraries []*Library            // that are still to be sent: they go first
-	numbers   map[slotNumber]uint64 // of collections, as they are sent
-	last      [front.Slots]uint64   // one of each slot
+	libraries  []*Library            // not sent yet; they precede all other records
+	numbers    map[slotNumber]uint64 // maps collection numbers to the numbers that are sent
+	lastNumber [front.Slots]uint64   // the highest number sent, for each slot
 
-	// Written by Apply under the exclusive lock, or under the shared one by the export itself.
-	passed exportPlace // what changes from here on need not be noted
-	keys   map[string]struct{}
-	nodes  map[exportedNode]struct{}
-	gone   []goneCollection
-	dead   map[collectionID]struct{} // collections whose nodes are not sent
-	size   int                       // of what is noted, bytes
-	lost   bool
+	// The remaining fields are written by Apply under the exclusive lock, or by the export itself under the shared
+	// lock.
+	trackBelow         exportPosition // only changes before this position need tracking
+	changedKeys        map[string]struct{}
+	changedNodes       map[exportedNode]struct{}
+	deletedCollections []deletedCollection
+	dead               map[collectionID]struct{} // deleted collections, whose nodes are not sent
+	trackedBytes       int                       // approximate memory of the tracked changes
+	// the export is invalid; see ErrExportLost
+	lost bool
 }
 
-// exportPlace is a place in the order of the walk: each database's keys, then the nodes of its large collections.
-type exportPlace struct {
+// exportPosition is a position in the order of an export's walk: for each database its keys, then the nodes of its
+// large collections.
+type exportPosition struct {
 	space int // twice the database's number, plus one for nodes
 	slot  uint16
 	hash  uint64
 }
 
-const exportSpaces = 2 * spaces
+const exportSpaces = 2 * totalDatabases
 
-func (p exportPlace) compare(q exportPlace) int {
+func (p exportPosition) compare(q exportPosition) int {
 	return cmp.Or(cmp.Compare(p.space, q.space), cmp.Compare(p.slot, q.slot), cmp.Compare(p.hash, q.hash))
 }
 
-// slotNumber is the number of a large collection, which no other of its slot has.
+// slotNumber identifies a large collection by its slot and its number, which is unique within the slot.
 type slotNumber struct {
 	slot   uint16
 	number uint64
@@ -71,17 +75,17 @@ type exportedNode struct {
 }
 
 const (
-	exportStep  = 256      // records read at a time
-	notedKey    = 80       // bytes that a noted key takes up besides itself, about
-	notedNode   = 48       // and a node, or a collection that is gone
-	mostNoted   = 64 << 20 // bytes; with more noted, the export is lost
-	changesStep = 64       // changed records read under the lock at a time
-	mostChanged = 4 << 20  // bytes of changed records read at a time, or one record
+	exportStep       = 256      // records read per step of the walk
+	trackedKeyBytes  = 80       // approximate overhead of tracking a changed key
+	trackedNodeBytes = 48       // approximate cost of tracking a node or a deleted collection
+	maxTrackedBytes  = 64 << 20 // above this, the export becomes invalid
+	changesStep      = 64       // changed records read per acquisition of the lock
+	maxChangesBytes  = 4 << 20  // per call of Changes; a single record may exceed it
 )
 
-// ExportSlots begins to copy slots: from now on changes are noted.
+// ExportSlots starts an export of the given slots, and begins to track changes to them.
 func (ks *Keyspace) ExportSlots(ranges []SlotRange) *SlotExport {
-	x := &SlotExport{ks: ks, keys: map[string]struct{}{}, nodes: map[exportedNode]struct{}{}, dead: map[collectionID]struct{}{}, numbers: map[slotNumber]uint64{}}
+	x := &SlotExport{ks: ks, changedKeys: map[string]struct{}{}, changedNodes: map[exportedNode]struct{}{}, dead: map[collectionID]struct{}{}, numbers: map[slotNumber]uint64{}}
 	for slot := range slotsOf(ranges) {
 		x.slots[slot] = true
 	}
@@ -98,79 +102,80 @@ func (ks *Keyspace) ExportSlots(ranges []SlotRange) *SlotExport {
 	return x
 }
 
-// Close ends the noting of changes.
+// Close ends the export and stops tracking changes.
 func (x *SlotExport) Close() {
 	x.ks.mu.Lock()
 	defer x.ks.mu.Unlock()
 	x.ks.mu.exports = slices.DeleteFunc(x.ks.mu.exports, func(y *SlotExport) bool { return y == x })
-	x.lose()
+	x.invalidate()
 }
 
-// Seed is the hash seed that the order of the records goes by.
+// Seed returns the hash seed, which determines the order of records.
 func (ks *Keyspace) Seed() uint64 {
 	ks.mu.RLock()
 	defer ks.mu.RUnlock()
 	return ks.mu.seed
 }
 
-// Next reads the next records, packed into parts of about size bytes each. more is false at the end of the walk.
+// Next reads the next records of the walk, and encodes them into parts of about size bytes each. more is false at the
+// end of the walk.
 func (x *SlotExport) Next(size int) (parts [][]byte, more bool, err error) {
 	if len(x.libraries) > 0 {
 		p := packer{size: size}
-		p.add(&sent{what: sentLibrary, library: x.libraries[0]})
+		p.add(&slotRecord{kind: recordLibrary, library: x.libraries[0]})
 		x.libraries = x.libraries[1:]
 		return p.parts, true, nil
 	}
 	for len(parts) == 0 {
-		if x.walk.space == exportSpaces {
+		if x.cursor.space == exportSpaces {
 			return nil, false, nil
 		}
-		if !x.slots[x.walk.slot] {
+		if !x.slots[x.cursor.slot] {
 			x.nextSlot()
 			continue
 		}
-		if parts, err = x.step(size); err != nil {
+		if parts, err = x.exportRange(size); err != nil {
 			return nil, false, err
 		}
 	}
 	return parts, true, nil
 }
 
-// nextSlot goes on with the next slot that is copied.
+// nextSlot advances the walk to the next exported slot, or to the start of the next namespace.
 func (x *SlotExport) nextSlot() {
-	next := exportPlace{space: x.walk.space, slot: x.walk.slot}
+	next := exportPosition{space: x.cursor.space, slot: x.cursor.slot}
 	for next.slot++; next.slot < front.Slots && !x.slots[next.slot]; next.slot++ {
 	}
 	if next.slot == front.Slots {
-		next = exportPlace{space: next.space + 1}
+		next = exportPosition{space: next.space + 1}
 	}
 	x.moveTo(next)
 }
 
-// moveTo notes how far the walk has come.
-func (x *SlotExport) moveTo(p exportPlace) {
+// moveTo sets the position of the walk. Changes before p are tracked from now on.
+func (x *SlotExport) moveTo(p exportPosition) {
 	x.ks.mu.RLock()
 	defer x.ks.mu.RUnlock()
-	x.walk, x.passed = p, p
+	x.cursor, x.trackBelow = p, p
 }
 
-// step reads one stretch. While it is read, all changes of its name space are noted: the stretch is as of some moment
-// meanwhile.
-func (x *SlotExport) step(size int) (parts [][]byte, err error) {
-	db, nodes := x.walk.space/2, x.walk.space%2 == 1
-	list, to, err := x.tx.stretchOf(func() *front.Space {
-		x.passed = exportPlace{space: x.walk.space + 1}
+// exportRange reads and encodes the next range of records. The range reflects some point in time during the call, so
+// all changes to its namespace are tracked while it is read.
+func (x *SlotExport) exportRange(size int) (parts [][]byte, err error) {
+	db, nodes := x.cursor.space/2, x.cursor.space%2 == 1
+	list, to, err := x.tx.readRange(func() *front.Space {
+		x.trackBelow = exportPosition{space: x.cursor.space + 1}
 		if nodes {
 			return x.ks.mu.dbs[db].Nodes
 		}
 		return x.ks.mu.dbs[db]
-	}, x.walk.slot, x.walk.hash, exportStep, exportStep, true)
+	}, x.cursor.slot, x.cursor.hash, exportStep, exportStep, true)
 	if err != nil {
 		return nil, err
 	}
-	next := exportPlace{x.walk.space, to.Slot, to.Hash}
+	next := exportPosition{x.cursor.space, to.Slot, to.Hash}
 	if to.Slot == front.Slots {
-		next = exportPlace{space: x.walk.space + 1}
+		next = exportPosition{space: x.cursor.space + 1}
 	}
 	x.moveTo(next)
 	x.ks.mu.RLock()
@@ -180,56 +185,57 @@ func (x *SlotExport) step(size int) (parts [][]byte, err error) {
 	}
 	p := packer{size: size}
 	for i := range list {
-		if r := &list[i]; x.slots[r.position.Slot] && !r.gone {
+		if r := &list[i]; x.slots[r.position.Slot] && !r.absent {
 			x.pack(&p, db, nodes, r)
 		}
 	}
 	return p.parts, nil
 }
 
-// numberOf is the number under which a collection is sent.
-func (x *SlotExport) numberOf(slot uint16, number uint64) uint64 {
+// exportedNumber returns the number under which a collection is sent, and assigns it on first use.
+func (x *SlotExport) exportedNumber(slot uint16, number uint64) uint64 {
 	n, given := x.numbers[slotNumber{slot, number}]
 	if !given {
-		x.last[slot]++
-		n = x.last[slot]
+		x.lastNumber[slot]++
+		n = x.lastNumber[slot]
 		x.numbers[slotNumber{slot, number}] = n
 	}
 	return n
 }
 
-// hashOf is the hash of a node under the number under which its collection is sent.
-func (x *SlotExport) hashOf(slot uint16, hash uint64) uint64 {
-	return x.numberOf(slot, hash>>value.NodeBits)<<value.NodeBits | hash&(1<<value.NodeBits-1)
+// exportedHash returns the hash of a node, with its collection number replaced by the exported one.
+func (x *SlotExport) exportedHash(slot uint16, hash uint64) uint64 {
+	return x.exportedNumber(slot, hash>>value.NodeBits)<<value.NodeBits | hash&(1<<value.NodeBits-1)
 }
 
-// pack adds a record that is there, unless it is a node of a collection that is gone.
-func (x *SlotExport) pack(p *packer, db int, nodes bool, r *scanned) {
+// pack adds an existing key or node to p. It skips nodes of deleted collections.
+func (x *SlotExport) pack(p *packer, db int, nodes bool, r *scannedEntry) {
 	it := front.Item{Kind: r.entry.Kind, Enc: r.entry.Enc, Expire: r.entry.Expire, Value: r.entry.Value}
 	if nodes {
 		id := collectionID{r.position.Namespace, r.position.Slot, r.position.Hash >> value.NodeBits}
 		if _, dead := x.dead[id]; !dead {
-			p.add(&sent{what: sentNode, db: db, slot: r.position.Slot, hash: x.hashOf(r.position.Slot, r.position.Hash), item: it})
+			p.add(&slotRecord{kind: recordNode, db: db, slot: r.position.Slot, hash: x.exportedHash(r.position.Slot, r.position.Hash), item: it})
 		}
 		return
 	}
-	if it.Enc == value.Large && collection.CheckRoot(it.Value, it.Kind, it.Enc) == nil { // the target refuses what is damaged
-		it.Value = collection.WithNumber(it.Value, x.numberOf(r.position.Slot, collection.Number(it.Value)))
+	// a corrupt root is sent as it is, and the target rejects it
+	if it.Enc == value.Large && collection.CheckRoot(it.Value, it.Kind, it.Enc) == nil {
+		it.Value = collection.WithNumber(it.Value, x.exportedNumber(r.position.Slot, collection.Number(it.Value)))
 	}
-	s := sent{what: sentKey, db: db, key: r.key, item: it, idle: coldIdle}
+	s := slotRecord{kind: recordKey, db: db, key: r.key, item: it, idle: coldIdle}
 	if r.use != 0 {
 		s.idle, s.uses = front.Idle(r.use, x.ks.usage.clock.Load()), uint8(r.use)
 	}
 	p.add(&s)
 }
 
-// packer packs records into parts.
+// packer encodes records into parts of about size bytes.
 type packer struct {
 	size  int
 	parts [][]byte
 }
 
-func (p *packer) add(s *sent) {
+func (p *packer) add(s *slotRecord) {
 	n := len(p.parts)
 	if n == 0 || len(p.parts[n-1])+len(s.key)+len(s.item.Value) > p.size {
 		p.parts = append(p.parts, nil)
@@ -238,145 +244,148 @@ func (p *packer) add(s *sent) {
 	p.parts[n-1] = s.append(p.parts[n-1])
 }
 
-// Changed is how many records were noted that have to be sent again.
+// Changed returns the number of tracked changes that remain to be sent.
 func (x *SlotExport) Changed() (n int, err error) {
 	x.ks.mu.RLock()
 	defer x.ks.mu.RUnlock()
 	if x.lost {
 		return 0, ErrExportLost
 	}
-	return len(x.keys) + len(x.nodes) + len(x.gone), nil
+	return len(x.changedKeys) + len(x.changedNodes) + len(x.deletedCollections), nil
 }
 
-// Few says whether no more than most records were noted, which have no more than size bytes together, about.
-func (x *SlotExport) Few(most, size int) (few bool, err error) {
+// Few reports whether at most limit changes remain to be sent, with a total of at most about size bytes.
+func (x *SlotExport) Few(limit, size int) (few bool, err error) {
 	ks := x.ks
 	ks.mu.RLock()
 	defer ks.mu.RUnlock()
 	if x.lost {
 		return false, ErrExportLost
 	}
-	if len(x.keys)+len(x.nodes)+len(x.gone) > most {
+	if len(x.changedKeys)+len(x.changedNodes)+len(x.deletedCollections) > limit {
 		return false, nil
 	}
-	for name := range x.keys {
+	for name := range x.changedKeys {
 		if size -= x.sizeOf(changedKey(ks, name), false); size < 0 {
 			return false, nil
 		}
 	}
-	for n := range x.nodes {
-		if size -= x.sizeOf(n.changed(), true); size < 0 {
+	for n := range x.changedNodes {
+		if size -= x.sizeOf(n.record(), true); size < 0 {
 			return false, nil
 		}
 	}
 	return true, nil
 }
 
-// sizeOf is how many bytes a changed record has as the front knows it. Recent changes are seldom in the store alone.
-func (x *SlotExport) sizeOf(c changed, nodes bool) int {
+// sizeOf estimates the size of a changed record. A cold value counts as empty, but recently changed records are rarely
+// cold.
+func (x *SlotExport) sizeOf(c changedRecord, nodes bool) int {
 	sp := x.ks.mu.dbs[c.db]
 	if nodes {
 		sp = sp.Nodes
 	}
-	n := len(c.key) + notedNode
+	n := len(c.key) + trackedNodeBytes
 	if l := x.ks.front.Find(sp, c.slot, c.hash, c.key); l.Known() {
 		n += len(x.ks.front.Item(&l).Value)
 	}
 	return n
 }
 
-// Changes reads about most of the records that changed after the walk, packed like those of Next, but no more once they have
-// some megabytes; no parts: nothing has changed.
-func (x *SlotExport) Changes(most, size int) (parts [][]byte, err error) {
+// Changes reads about limit of the records that changed behind the walk, and encodes them like Next. It stops early
+// after maxChangesBytes. It returns no parts if no change remains.
+func (x *SlotExport) Changes(limit, size int) (parts [][]byte, err error) {
 	p := &packer{size: size}
-	for room := mostChanged; most > 0 && room > 0; {
-		keys, nodes, gone, bytes, err := x.take(min(most, changesStep), room)
-		n := len(keys) + len(nodes) + len(gone)
+	for bytesLeft := maxChangesBytes; limit > 0 && bytesLeft > 0; {
+		keys, nodes, deleted, bytes, err := x.takeChanges(min(limit, changesStep), bytesLeft)
+		n := len(keys) + len(nodes) + len(deleted)
 		if err != nil {
 			return nil, err
 		}
 		if n == 0 {
 			break
 		}
-		most, room = most-n, room-bytes
+		limit, bytesLeft = limit-n, bytesLeft-bytes
 		if err := x.packChanged(p, false, keys); err != nil {
 			return nil, err
 		}
 		if err := x.packChanged(p, true, nodes); err != nil {
 			return nil, err
 		}
-		for _, g := range gone {
-			p.add(&sent{what: sentGoneCollection, db: g.db, slot: g.slot, number: x.numberOf(g.slot, g.number)})
+		for _, g := range deleted {
+			p.add(&slotRecord{kind: recordDeletedCollection, db: g.db, slot: g.slot, number: x.exportedNumber(g.slot, g.number)})
 		}
 	}
 	return p.parts, nil
 }
 
-// changed is a key or a node that has to be read again.
-type changed struct {
+// changedRecord identifies a key or node that must be read again.
+type changedRecord struct {
 	db   int
 	slot uint16
 	hash uint64
 	key  []byte
 }
 
-func changedKey(ks *Keyspace, name string) changed {
+// changedKey decodes a name that dbKeyString has produced.
+func changedKey(ks *Keyspace, name string) changedRecord {
 	key := []byte(name[1:])
-	return changed{int(name[0]), Slot(key), ks.hash(key), key}
+	return changedRecord{int(name[0]), Slot(key), ks.hash(key), key}
 }
 
-func (n exportedNode) changed() changed {
-	return changed{n.db, n.slot, n.hash, front.AppendNodeKey(nil, n.slot, n.hash)}
+func (n exportedNode) record() changedRecord {
+	return changedRecord{n.db, n.slot, n.hash, front.AppendNodeKey(nil, n.slot, n.hash)}
 }
 
-// reread is a record that was read again; known: the front knew it.
-type reread struct {
-	scanned
+// rereadRecord is the current version of a changed record. known reports that the front had the answer, so the store
+// need not be read.
+type rereadRecord struct {
+	scannedEntry
 	known bool
 }
 
-// take takes up to most of the notes of each kind, or fewer whose records have about room bytes. Their order does not matter:
-// each names a record that is read as it is then.
-func (x *SlotExport) take(most, room int) (keys, nodes []changed, gone []goneCollection, size int, err error) {
+// takeChanges removes and returns up to limit tracked keys and nodes, or fewer if their records reach maxBytes, and up
+// to limit deleted collections. The order does not matter, because each record is read in its latest version.
+func (x *SlotExport) takeChanges(limit, maxBytes int) (keys, nodes []changedRecord, deleted []deletedCollection, size int, err error) {
 	x.ks.mu.Lock()
 	defer x.ks.mu.Unlock()
 	if x.lost {
 		return nil, nil, nil, 0, ErrExportLost
 	}
-	for name := range x.keys {
-		if len(keys) == most || size >= room {
+	for name := range x.changedKeys {
+		if len(keys) == limit || size >= maxBytes {
 			break
 		}
 		c := changedKey(x.ks, name)
 		keys, size = append(keys, c), size+x.sizeOf(c, false)
-		delete(x.keys, name)
-		x.size -= len(name) + notedKey
+		delete(x.changedKeys, name)
+		x.trackedBytes -= len(name) + trackedKeyBytes
 	}
-	for n := range x.nodes {
-		if len(keys)+len(nodes) >= most || size >= room {
+	for n := range x.changedNodes {
+		if len(keys)+len(nodes) >= limit || size >= maxBytes {
 			break
 		}
-		c := n.changed()
+		c := n.record()
 		nodes, size = append(nodes, c), size+x.sizeOf(c, true)
-		delete(x.nodes, n)
-		x.size -= notedNode
+		delete(x.changedNodes, n)
+		x.trackedBytes -= trackedNodeBytes
 	}
-	n := min(len(x.gone), most)
-	gone, x.gone = x.gone[:n:n], x.gone[n:]
-	return keys, nodes, gone, size, nil
+	n := min(len(x.deletedCollections), limit)
+	deleted, x.deletedCollections = x.deletedCollections[:n:n], x.deletedCollections[n:]
+	return keys, nodes, deleted, size, nil
 }
 
-// packChanged reads records as they are now, all at one moment.
-func (x *SlotExport) packChanged(p *packer, nodes bool, list []changed) error {
+// packChanged reads the current version of the listed records, all at the same point in time, and adds them to p.
+func (x *SlotExport) packChanged(p *packer, nodes bool, list []changedRecord) error {
 	if len(list) == 0 {
 		return nil
 	}
-	read := make([]reread, len(list))
+	read := make([]rereadRecord, len(list))
 	v, err := x.readChanged(nodes, list, read)
 	if v != nil {
 		for i := range read {
 			if err == nil && !read[i].known {
-				err = readStored(v, &read[i].scanned)
+				err = readStored(v, &read[i].scannedEntry)
 			}
 		}
 		err = errors.Join(err, v.Close())
@@ -390,13 +399,14 @@ func (x *SlotExport) packChanged(p *packer, nodes bool, list []changed) error {
 		return ErrExportLost
 	}
 	for i := range read {
-		x.packNow(p, nodes, list[i], &read[i].scanned)
+		x.packCurrent(p, nodes, list[i], &read[i].scannedEntry)
 	}
 	return nil
 }
 
-// readChanged copies what the front has of records, and pins the store where it lacks some.
-func (x *SlotExport) readChanged(nodes bool, list []changed, read []reread) (v *store.View, err error) {
+// readChanged copies the resident records of list into read. If any record is cold, it also returns a snapshot of the
+// store, which the caller must close.
+func (x *SlotExport) readChanged(nodes bool, list []changedRecord, read []rereadRecord) (v *store.View, err error) {
 	ks := x.ks
 	ks.mu.RLock()
 	defer ks.mu.RUnlock()
@@ -407,7 +417,7 @@ func (x *SlotExport) readChanged(nodes bool, list []changed, read []reread) (v *
 			sp = sp.Nodes
 		}
 		r := &read[i]
-		r.scanned = scanned{position: store.Position{Namespace: sp.Number, Slot: c.slot, Hash: c.hash}, key: c.key, gone: true}
+		r.scannedEntry = scannedEntry{position: store.Position{Namespace: sp.Number, Slot: c.slot, Hash: c.hash}, key: c.key, absent: true}
 		l := ks.front.Find(sp, c.slot, c.hash, c.key)
 		if r.known = l.Known() || l.Final(); !l.Known() {
 			cold = cold || !r.known
@@ -415,7 +425,7 @@ func (x *SlotExport) readChanged(nodes bool, list []changed, read []reread) (v *
 		}
 		it := ks.front.Item(&l)
 		it.Value = bytes.Clone(it.Value)
-		r.entry, r.gone, r.use = entryOf(it), it.Tombstone, ks.front.Recency(&l)
+		r.entry, r.absent, r.use = entryOf(it), it.Tombstone, ks.front.Recency(&l)
 	}
 	if cold {
 		v, err = ks.store.View()
@@ -423,94 +433,95 @@ func (x *SlotExport) readChanged(nodes bool, list []changed, read []reread) (v *
 	return v, err
 }
 
-// readStored completes a record that only the store may have.
-func readStored(v *store.View, r *scanned) error {
+// readStored fills in r from the store, if the record exists there.
+func readStored(v *store.View, r *scannedEntry) error {
 	record, found, err := v.Get(r.position, r.key, nil)
 	if err != nil || !found {
 		return err
 	}
 	it, err := decodeRecord(record)
-	r.entry, r.gone = entryOf(it), false
+	r.entry, r.absent = entryOf(it), false
 	return err
 }
 
-// packNow adds a record as it is now, or that it is gone.
-func (x *SlotExport) packNow(p *packer, nodes bool, c changed, r *scanned) {
+// packCurrent adds a changed record to p, or a deletion record if it no longer exists.
+func (x *SlotExport) packCurrent(p *packer, nodes bool, c changedRecord, r *scannedEntry) {
 	switch {
-	case !r.gone:
+	case !r.absent:
 		x.pack(p, c.db, nodes, r)
 	case nodes:
-		p.add(&sent{what: sentGoneNode, db: c.db, slot: c.slot, hash: x.hashOf(c.slot, c.hash)})
+		p.add(&slotRecord{kind: recordDeletedNode, db: c.db, slot: c.slot, hash: x.exportedHash(c.slot, c.hash)})
 	default:
-		p.add(&sent{what: sentGoneKey, db: c.db, key: c.key})
+		p.add(&slotRecord{kind: recordDeletedKey, db: c.db, key: c.key})
 	}
 }
 
-// exportTouched notes a change of a key for the exports that have read it.
-func (ks *Keyspace) exportTouched(db int, key []byte) {
+// trackKeyChange records a change of a key in every export whose walk has passed the key.
+func (ks *Keyspace) trackKeyChange(db int, key []byte) {
 	if len(ks.mu.exports) == 0 {
 		return
 	}
 	slot := Slot(key)
 	for _, x := range ks.mu.exports {
-		if !x.slots[slot] || x.lost || (exportPlace{2 * db, slot, ks.hash(key)}).compare(x.passed) >= 0 {
+		if !x.slots[slot] || x.lost || (exportPosition{2 * db, slot, ks.hash(key)}).compare(x.trackBelow) >= 0 {
 			continue
 		}
-		name := copyName(db, key)
-		if _, noted := x.keys[name]; !noted {
-			x.keys[name] = struct{}{}
-			x.grow(len(name) + notedKey)
+		name := dbKeyString(db, key)
+		if _, noted := x.changedKeys[name]; !noted {
+			x.changedKeys[name] = struct{}{}
+			x.addTrackedBytes(len(name) + trackedKeyBytes)
 		}
 	}
 }
 
-// exportNode notes a change of a node.
-func (h *home) exportNode(id uint32) {
+// trackNodeChange records a change of a node in every export whose walk has passed the node.
+func (h *collectionHome) trackNodeChange(id uint32) {
 	ks := h.tx.ks
 	if len(ks.mu.exports) == 0 {
 		return
 	}
-	n := exportedNode{h.db, h.slot, front.NodeHash(h.collection, id)}
+	n := exportedNode{h.db, h.slot, front.NodeHash(h.number, id)}
 	for _, x := range ks.mu.exports {
-		if !x.slots[n.slot] || x.lost || (exportPlace{2*n.db + 1, n.slot, n.hash}).compare(x.passed) >= 0 {
+		if !x.slots[n.slot] || x.lost || (exportPosition{2*n.db + 1, n.slot, n.hash}).compare(x.trackBelow) >= 0 {
 			continue
 		}
-		if _, noted := x.nodes[n]; !noted {
-			x.nodes[n] = struct{}{}
-			x.grow(notedNode)
+		if _, noted := x.changedNodes[n]; !noted {
+			x.changedNodes[n] = struct{}{}
+			x.addTrackedBytes(trackedNodeBytes)
 		}
 	}
 }
 
-// exportGone notes that a large collection is gone.
-func (ks *Keyspace) exportGone(d deadCollection) {
+// trackCollectionDelete records the deletion of a large collection in every export of its slot.
+func (ks *Keyspace) trackCollectionDelete(d deadCollection) {
 	for _, x := range ks.mu.exports {
 		if !x.slots[d.slot] || x.lost {
 			continue
 		}
 		x.dead[d.id()] = struct{}{}
 		db := slices.IndexFunc(ks.mu.dbs[:], func(sp *front.Space) bool { return sp.Nodes == d.space })
-		x.gone = append(x.gone, goneCollection{db, d.slot, d.number})
-		x.grow(2 * notedNode)
+		x.deletedCollections = append(x.deletedCollections, deletedCollection{db, d.slot, d.number})
+		x.addTrackedBytes(2 * trackedNodeBytes)
 	}
 }
 
-// grow counts what is noted.
-func (x *SlotExport) grow(n int) {
-	if x.size += n; x.size > mostNoted {
-		x.lose()
+// addTrackedBytes accounts for n more bytes of tracked changes, and invalidates the export above maxTrackedBytes.
+func (x *SlotExport) addTrackedBytes(n int) {
+	if x.trackedBytes += n; x.trackedBytes > maxTrackedBytes {
+		x.invalidate()
 	}
 }
 
-// lose gives the export up.
-func (x *SlotExport) lose() {
+// invalidate marks the export as lost and releases its tracked changes.
+func (x *SlotExport) invalidate() {
 	x.lost = true
-	x.keys, x.nodes, x.gone, x.dead = nil, nil, nil, nil
+	x.changedKeys, x.changedNodes, x.deletedCollections, x.dead = nil, nil, nil, nil
 }
 
-// loseExports gives all exports up: a database was flushed or swapped, or the state replaced.
-func (ks *Keyspace) loseExports() {
+// invalidateExports invalidates all exports. It is called when a database is flushed or swapped, or the state is
+// replaced.
+func (ks *Keyspace) invalidateExports() {
 	for _, x := range ks.mu.exports {
-		x.lose()
+		x.invalidate()
 	}
 }

@@ -8,47 +8,53 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// Fields of hashes whose time has come. No command sees one: a hash leaves them out by the transaction's clock, and a hash without others is
-// no key, but for walks over all keys. Members of sets behave the same way. Ended fields are removed in the background alone, by LARDER.EXPIRE, a bounded number with each entry of the log.
+// This file implements the expiry of hash fields. Set members expire in the same way.
 //
-// A field has ended for good once the log's clock is past its deadline. A read may be ahead of that clock: another leader, or an entry
-// that is under way, could then still find the field. So a read that has to know of such a field is Due, and follows an entry that names
-// the key. A hash whose fields end all the time would make entries of all its reads. Therefore, for a while after an entry that has met
-// fields which have ended, reads go by the log's clock, and may see a field for so long after its end.
+// No command sees an expired field: a hash omits such fields according to the transaction's clock. A hash whose fields
+// have all expired counts as absent, except in walks over all keys. Expired fields are only removed in the background,
+// by LARDER.EXPIRE, and each log entry removes a bounded number.
+//
+// A field has expired irrevocably once the log's clock has passed its deadline. A read may be ahead of that clock, in
+// which case another leader or an in-flight entry could still find the field. A read that depends on such a field is
+// therefore Due, and is retried after a log entry that names the key. For a hash whose fields expire continuously,
+// every read would then cause an entry. To avoid that, reads use the log's clock for fieldExpiryLag after an entry has
+// met an expired field, and may see a field for that long after its deadline.
 
 const (
-	fieldsAtOnce = 1000 // fields that one entry removes, about
-	fieldsRest   = 50   // milliseconds after an entry that meets such fields, in which reads cause no other
+	maxFieldsPerEntry = 1000 // approximate number of expired fields that one log entry removes
+	fieldExpiryLag    = 50   // milliseconds for which reads use the log's clock; see above
 )
 
-// judgeFields decides by which time the transaction sees fields of hashes, now being its own.
-func (tx *Tx) judgeFields(now int64) {
-	tx.fieldsNow, tx.fieldsSure = now, now
+// setFieldClock chooses the time against which the transaction checks field deadlines. now is the transaction's own
+// time.
+func (tx *Tx) setFieldClock(now int64) {
+	tx.fieldsNow, tx.fieldsLogClock = now, now
 	if now == 0 || tx.mode != Reading && tx.mode != Detached {
 		return
 	}
 	clock := tx.ks.clock.Load()
-	tx.fieldsSure = clock
-	if now < clock || now-tx.ks.fieldsMet.Load() < fieldsRest {
+	tx.fieldsLogClock = clock
+	if now < clock || now-tx.ks.expiredFieldSeenAt.Load() < fieldExpiryLag {
 		tx.fieldsNow = clock
 	}
 }
 
-// fieldOver reports whether a field with this deadline has expired, and notes that the caller depends on it.
-func (tx *Tx) fieldOver(deadline int64) bool {
+// checkFieldExpired reports whether a field with this deadline has expired. If it has, but not yet by the log's clock,
+// the transaction becomes Due.
+func (tx *Tx) checkFieldExpired(deadline int64) bool {
 	if deadline == 0 || tx.fieldsNow <= deadline {
 		return false
 	}
 	switch {
-	case tx.fieldsSure <= deadline:
+	case tx.fieldsLogClock <= deadline:
 		tx.due = true
-	case tx.index != 0 && tx.ks.fieldsMet.Load() != tx.now:
-		tx.ks.fieldsMet.Store(tx.now)
+	case tx.index != 0 && tx.ks.expiredFieldSeenAt.Load() != tx.now:
+		tx.ks.expiredFieldSeenAt.Store(tx.now)
 	}
 	return true
 }
 
-// TimedFields says whether there are hashes some of whose fields have deadlines.
+// TimedFields reports whether any hash field or set member has a TTL.
 func (ks *Keyspace) TimedFields() bool {
 	ks.mu.RLock()
 	defer ks.mu.RUnlock()
@@ -59,8 +65,8 @@ func (ks *Keyspace) timedFieldsLocked() bool {
 	return slices.ContainsFunc(ks.mu.dbs[:], func(sp *front.Space) bool { return sp.TimedFields() > 0 })
 }
 
-// fieldsDue says whether a field of the entry has ended.
-func (tx *Tx) fieldsDue(kind value.Kind, enc value.Encoding, v []byte) bool {
+// hasExpiredFields reports whether a value is a hash or set with at least one expired field or member.
+func (tx *Tx) hasExpiredFields(kind value.Kind, enc value.Encoding, v []byte) bool {
 	if kind != value.Hash && kind != value.Set || enc == value.Natural {
 		return false
 	}
@@ -68,92 +74,95 @@ func (tx *Tx) fieldsDue(kind value.Kind, enc value.Encoding, v []byte) bool {
 	return first != 0 && tx.fieldsNow > first
 }
 
-// findHash is find for a hash some of whose fields have ended: with the last one the key goes.
-func (tx *Tx) findHash(db int, key []byte) (l front.Loc, it front.Item, live bool) {
-	over := tx.hashOver(db, key)
-	if over && tx.mode == Writing {
-		tx.allFieldsExpired(db, key)
+// findWithExpiredFields completes find for a hash or set that has expired fields. If all of them have expired, the key
+// counts as absent, and a Writing transaction deletes it.
+func (tx *Tx) findWithExpiredFields(db int, key []byte) (l front.Loc, it front.Item, live bool) {
+	allExpired := tx.allFieldsHaveExpired(db, key)
+	if allExpired && tx.mode == Writing {
+		tx.recordAllFieldsExpired(db, key)
 	}
-	l, it, live = tx.findPlain(db, key)
+	l, it, live = tx.findIgnoringFields(db, key)
 	switch {
 	case !live:
-	case !over && !tx.cold && tx.last.is(tx.ks.front, l.Space, key):
-		tx.last.livesAt = tx.fieldsNow
-	case over && tx.mode == Writing:
+	case !allExpired && !tx.cold && tx.lastFound.matches(tx.ks.front, l.Space, key):
+		tx.lastFound.liveAt = tx.fieldsNow
+	case allExpired && tx.mode == Writing:
 		tx.remove(db, &l)
-		tx.expiredFields(db, key, it.Kind, true)
+		tx.notifyExpiredFields(db, key, it.Kind, true)
 	}
-	return l, it, live && !over
+	return l, it, live && !allExpired
 }
 
-// hashOver says whether all fields of a hash, or members of a set, have ended. How often it is called depends on what is in memory: so it does not
-// count as effort.
-func (tx *Tx) hashOver(db int, key []byte) bool {
-	defer func(was bool, effort int) { tx.plain, tx.effort = was, effort }(tx.plain, tx.effort)
-	tx.plain = true
+// allFieldsHaveExpired reports whether all fields of a hash, or all members of a set, have expired. It charges no
+// effort, because the number of calls depends on which data is resident.
+func (tx *Tx) allFieldsHaveExpired(db int, key []byte) bool {
+	defer func(was bool, effort int) { tx.ignoreFieldTTLs, tx.effort = was, effort }(tx.ignoreFieldTTLs, tx.effort)
+	tx.ignoreFieldTTLs = true
 	var h collection.Hash
-	h.Open(&home{tx: tx, db: db, key: key, kind: value.Hash})
+	h.Open(&collectionHome{tx: tx, db: db, key: key, kind: value.Hash})
 	return h.Over()
 }
 
-// findPlain is find that leaves hashes there whose fields have all ended.
-func (tx *Tx) findPlain(db int, key []byte) (l front.Loc, it front.Item, live bool) {
-	defer func(was bool) { tx.plain = was }(tx.plain)
-	tx.plain = true
+// findIgnoringFields is like find, but a hash or set whose fields have all expired still counts as existing.
+func (tx *Tx) findIgnoringFields(db int, key []byte) (l front.Loc, it front.Item, live bool) {
+	defer func(was bool) { tx.ignoreFieldTTLs = was }(tx.ignoreFieldTTLs)
+	tx.ignoreFieldTTLs = true
 	return tx.find(db, key)
 }
 
-// Expire removes a key whose time has come, or fields of a hash. Some may be left where an entry removes many: see StillDue.
+// Expire removes a key and its note if they have expired, or else the expired fields of a hash or set. Each log entry
+// removes a limited number of fields, so some may remain; see StillDue.
 func (tx *Tx) Expire(db int, key []byte) {
 	if tx.skipExpiredValue(db, key) {
 		return
 	}
 	l, it, live := tx.find(db, key)
 	tx.expireNote(db, &l)
-	if !live || !tx.fieldsDue(it.Kind, it.Enc, it.Value) || tx.fieldsRemoved >= fieldsAtOnce {
+	if !live || !tx.hasExpiredFields(it.Kind, it.Enc, it.Value) || tx.fieldsRemoved >= maxFieldsPerEntry {
 		return
 	}
 	kind := it.Kind
-	h := tx.ending(db, key, kind)
+	h := tx.openExpiring(db, key, kind)
 	if tx.mode != Writing {
-		tx.fieldsRemoved = tx.ks.fieldsToWarm // should the trial end here
+		tx.fieldsRemoved = tx.ks.fieldsToWarm // in case the trial ends inside Approach
 		tx.fieldsRemoved = h.Approach(tx.ks.fieldsToWarm)
 		return
 	}
-	tx.removing = true
-	removed := h.Expire(fieldsAtOnce-tx.fieldsRemoved, tx.fieldEnds(db, key, kind))
+	tx.expiringFields = true
+	removed := h.Expire(maxFieldsPerEntry-tx.fieldsRemoved, tx.fieldExpiryCallback(db, key, kind))
 	tx.fieldsRemoved += removed
 	if kind == value.Hash {
 		tx.ks.hub.expiredFields.Add(int64(removed))
 	}
-	tx.removing = false
-	tx.expiredFields(db, key, kind, false)
+	tx.expiringFields = false
+	tx.notifyExpiredFields(db, key, kind, false)
 }
 
-// ending is a hash or a set some of whose fields or members have deadlines.
-type ending interface {
-	Approach(most int) int
-	Expire(most int, gone func(field []byte)) int
+// expiringCollection is a hash or set whose fields or members can have TTLs.
+type expiringCollection interface {
+	Approach(limit int) int
+	Expire(limit int, removed func(field []byte)) int
 	Over() bool
 	FirstDeadline() int64
 }
 
-func (tx *Tx) ending(db int, key []byte, kind value.Kind) ending {
+func (tx *Tx) openExpiring(db int, key []byte, kind value.Kind) expiringCollection {
 	if kind == value.Set {
 		return tx.Set(db, key)
 	}
 	return tx.Hash(db, key)
 }
 
-// fieldEnds returns the function that reports each removed field to the recorder and to listeners; nil: there are none.
-func (tx *Tx) fieldEnds(db int, key []byte, kind value.Kind) func(field []byte) {
-	r, subkeys := tx.telling.recorder, kind == value.Hash && tx.telling.classes&ClassSubkeys != 0
+// fieldExpiryCallback returns a function that reports each removed field to the recorder and to subkey listeners, or
+// nil if there are neither.
+func (tx *Tx) fieldExpiryCallback(db int, key []byte, kind value.Kind) func(field []byte) {
+	r, subkeys := tx.notify.recorder, kind == value.Hash && tx.notify.classes&ClassSubkeys != 0
 	if r == nil && !subkeys {
 		return nil
 	}
 	return func(field []byte) {
 		if subkeys {
-			tx.fieldExpired(db, key, field)
+			tx.recordExpiredField(db, key, field)
 		}
 		switch {
 		case r == nil:
@@ -165,11 +174,11 @@ func (tx *Tx) fieldEnds(db int, key []byte, kind value.Kind) func(field []byte) 
 	}
 }
 
-// expiredFields tells listeners that fields of a hash, or members of a set, were removed because their time had come, and whether the key went
-// with the last one.
-func (tx *Tx) expiredFields(db int, key []byte, kind value.Kind, gone bool) {
-	tx.ks.exportTouched(db, key)
-	a := tx.telling.audience
+// notifyExpiredFields notifies exports, observers and listeners that expired fields of a hash or set were removed.
+// keyDeleted indicates that the key was removed with its last field.
+func (tx *Tx) notifyExpiredFields(db int, key []byte, kind value.Kind, keyDeleted bool) {
+	tx.ks.trackKeyChange(db, key)
+	a := tx.notify.subscribers
 	if a == nil {
 		return
 	}
@@ -181,12 +190,13 @@ func (tx *Tx) expiredFields(db int, key []byte, kind value.Kind, gone bool) {
 	} else {
 		tx.Tell(db, key, ExpiredFields)
 	}
-	if gone {
+	if keyDeleted {
 		tx.Tell(db, key, Deleted)
 	}
 }
 
-// StillDue returns those of some keys that are still due at now: of a hash with many fields that have ended, an entry removes a part.
+// StillDue returns those of the keys that are resident and still need expiry at now. One log entry removes only some of
+// the expired fields of a large hash.
 func (ks *Keyspace) StillDue(keys []Key, now int64) (left []Key) {
 	ks.mu.RLock()
 	defer ks.mu.RUnlock()

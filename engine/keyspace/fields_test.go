@@ -35,7 +35,7 @@ func (h *house) raw(key string) (n int) {
 
 // TestFieldsGoInParts: an entry removes a bounded number of fields, however many have ended, and commands on the hash remove none.
 func TestFieldsGoInParts(t *testing.T) {
-	const ending = 5*fieldsAtOnce/2 + 1
+	const ending = 5*maxFieldsPerEntry/2 + 1
 	h := open(t, vfs.NewMem())
 	defer h.close()
 	h.endingHash("a", ending)
@@ -58,7 +58,7 @@ func TestFieldsGoInParts(t *testing.T) {
 				tx.Expire(k.DB, k.Key)
 			}
 		})
-		if n := before - h.raw("a") - h.raw("b"); n == 0 || n > fieldsAtOnce {
+		if n := before - h.raw("a") - h.raw("b"); n == 0 || n > maxFieldsPerEntry {
 			t.Fatalf("one entry has removed %d fields", n)
 		}
 		if keys = h.StillDue(keys, h.now); len(keys) == 0 {
@@ -102,7 +102,7 @@ func TestCopiesHaveWhatEnded(t *testing.T) {
 func TestExpiryOfColdFieldsIsWarmed(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer h.close()
-	h.endingHash("h", 30*fieldsAtOnce)
+	h.endingHash("h", 30*maxFieldsPerEntry)
 	h.checkpoint()
 	h.chill()
 	if err := h.Warm([]Key{{0, []byte("h")}}); err != nil {
@@ -110,17 +110,17 @@ func TestExpiryOfColdFieldsIsWarmed(t *testing.T) {
 	}
 	expire := func(tx *Tx) { tx.Expire(0, []byte("h")) }
 	var tx Tx
-	if err := h.try(&tx, 0, 2001, expire); err != nil || len(tx.missing) == 0 {
-		t.Fatalf("a trial misses %d nodes, %v", len(tx.missing), err)
+	if err := h.runTrial(&tx, 0, 2001, expire); err != nil || len(tx.trialMisses) == 0 {
+		t.Fatalf("a trial misses %d nodes, %v", len(tx.trialMisses), err)
 	}
 	if err := h.WarmFor(0, 2001, expire); err != nil {
 		t.Fatal(err)
 	}
-	if err := h.try(&tx, 0, 2001, expire); err != nil || len(tx.missing) != 0 {
-		t.Fatalf("after WarmFor a trial misses %d nodes, %v", len(tx.missing), err)
+	if err := h.runTrial(&tx, 0, 2001, expire); err != nil || len(tx.trialMisses) != 0 {
+		t.Fatalf("after WarmFor a trial misses %d nodes, %v", len(tx.trialMisses), err)
 	}
-	if n := h.raw("h"); n != 1+30*fieldsAtOnce {
-		t.Fatalf("trials have removed %d fields", 1+30*fieldsAtOnce-n)
+	if n := h.raw("h"); n != 1+30*maxFieldsPerEntry {
+		t.Fatalf("trials have removed %d fields", 1+30*maxFieldsPerEntry-n)
 	}
 }
 
@@ -130,7 +130,7 @@ func TestRemovalIsWarmedByTheEntry(t *testing.T) {
 	defer h.close()
 	keys := []Key{{0, []byte("a")}, {0, []byte("b")}}
 	for _, k := range keys {
-		h.endingHash(string(k.Key), 3*fieldsAtOnce)
+		h.endingHash(string(k.Key), 3*maxFieldsPerEntry)
 	}
 	h.checkpoint()
 	h.chill()
@@ -146,11 +146,11 @@ func TestRemovalIsWarmedByTheEntry(t *testing.T) {
 			t.Fatalf("after %s, nodes are fetched for %d more fields", k.Key, h.fieldsToWarm)
 		}
 	}
-	h.fieldsToWarm = fieldsAtOnce
+	h.fieldsToWarm = maxFieldsPerEntry
 	for i, k := range keys {
 		var tx Tx
-		if err := h.try(&tx, 0, 2001, func(tx *Tx) { tx.Expire(k.DB, k.Key) }); err != nil || (len(tx.missing) > 0) != (i > 0) {
-			t.Errorf("for %s, %d nodes are missing, %v", k.Key, len(tx.missing), err)
+		if err := h.runTrial(&tx, 0, 2001, func(tx *Tx) { tx.Expire(k.DB, k.Key) }); err != nil || (len(tx.trialMisses) > 0) != (i > 0) {
+			t.Errorf("for %s, %d nodes are missing, %v", k.Key, len(tx.trialMisses), err)
 		}
 	}
 }

@@ -13,84 +13,88 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// A fill brings a cold key from the store into the front. It may never overwrite news, nor enter what has become old
-// while it was read. It notes the slot's epoch, which rises whenever an entry leaves the front, reads the store
-// without a lock, and then enters what it read only where the front still has no entry and the epoch is the same. Then
-// what it read is what the store has: had a checkpoint changed the record meanwhile, the entry that it was made from
-// would still be there, or its going would have raised the epoch. (A placeholder in the table says the same for one
-// key; the epoch says it for a whole slot, which is how most fills go, and takes no room.)
+// A fill loads a cold key from the store into the front. It must never overwrite a newer entry, or insert a record that
+// became stale while it was being read.
 //
-// Where all data fits into memory, a fill loads the key's whole slot: one contiguous range, a few pages. Then the slot is
-// complete, and a key that is not in the front is known to be absent.
+// Each slot has an epoch, which is incremented whenever one of its entries leaves the front. A fill saves the epoch and
+// reads the store without the lock. It inserts the record only if the front still has no entry for the key and the
+// epoch is unchanged. The record is then current: if a checkpoint had changed it in the meantime, the entry that the
+// checkpoint wrote would still be resident, or its eviction would have incremented the epoch. A placeholder entry would
+// give the same guarantee for one key, but the epoch covers a whole slot, as most fills do, and takes no memory.
+//
+// If all data fits into memory, a fill loads the key's whole slot, which is one contiguous range of a few pages. The
+// slot is then complete: a key without an entry in the front is known to be absent.
 
-// SlotFill is how many stored keys a slot may have to be loaded whole.
+// SlotFill is the maximum number of stored keys in a slot that is loaded whole.
 const SlotFill = 2048
 
 const (
-	slotBytes = 4 << 20 // bytes up to which it is
-	attempts  = 8
+	maxSlotFillBytes = 4 << 20 // maximum size of a slot that is loaded whole
+	maxFillAttempts  = 8
 )
 
-// roomForSlot says whether a slot is to be loaded whole. Where not all data fits, its other keys would only push out hotter ones.
-func (ks *Keyspace) roomForSlot(stored uint32) bool {
-	return stored <= SlotFill && !ks.memory.scarce.Load() && ks.HasRoom()
+// shouldFillSlot reports whether a miss should load the whole slot, given its number of stored keys. If the data does
+// not fit into memory, the slot's other keys would only evict hotter ones.
+func (ks *Keyspace) shouldFillSlot(stored uint32) bool {
+	return stored <= SlotFill && !ks.memory.exceedsBudget.Load() && ks.HasRoom()
 }
 
-// HasRoom says whether something may be loaded that nobody has asked for. It needs no lock.
+// HasRoom reports whether the front has room for data that no client has requested. It needs no lock.
 func (ks *Keyspace) HasRoom() bool {
 	budget := ks.budget.Load()
 	return budget == 0 || ks.front.Resident() < budget-budget/8
 }
 
-// mostFills bounds the fetches that one caller starts at a time: a command may name a million cold keys.
-const mostFills = 1024
+// maxFillsPerCall limits the fills that one caller starts at a time. A command may name a million cold keys.
+const maxFillsPerCall = 1024
 
-// AllWarm says whether no key can be cold at all. It needs no lock: keys become cold by eviction and by reload only, and a caller with
-// an outdated answer finds the cold key later.
+// AllWarm reports whether all keys are resident and there is no backlog. It needs no lock: keys become cold only
+// through eviction or a reload, and a caller with a stale answer detects the cold key later.
 func (ks *Keyspace) AllWarm() bool { return ks.front.AllComplete() && ks.mu.backlog.Load() == nil }
 
-// Prefetch starts the fetches of cold keys and does not wait for them.
+// Prefetch starts loading the cold keys among keys, without waiting.
 func (ks *Keyspace) Prefetch(keys []Key) {
 	if ks.front.AllComplete() {
 		return
 	}
 	var set ColdSet
 	ks.mu.RWMutex.RLock()
-	ks.CollectCold(&set, keys[:min(len(keys), mostFills)])
+	ks.CollectCold(&set, keys[:min(len(keys), maxFillsPerCall)])
 	ks.mu.RUnlock()
 	ks.StartFetch(&set, nil)
 }
 
-// Warm fetches those of the keys that only the store has, and waits. They may be dropped again at any time. The backlog of their slots
-// is applied.
+// Warm applies the backlog of the keys' slots, loads the cold keys, and waits for them. They may be evicted again at
+// any time.
 func (ks *Keyspace) Warm(keys []Key) error {
-	if err := ks.settle(keys); err != nil {
+	if err := ks.applyBacklog(keys); err != nil {
 		return err
 	}
 	return ks.Fetch(keys)
 }
 
-// Fetch is Warm for the backlog itself: nothing is applied.
+// Fetch is like Warm, but does not apply the backlog. The backlog itself uses it.
 func (ks *Keyspace) Fetch(keys []Key) error {
 	if ks.front.AllComplete() {
 		return nil
 	}
-	for some := range slices.Chunk(keys, mostFills) {
-		if err := ks.warm(some); err != nil {
+	for chunk := range slices.Chunk(keys, maxFillsPerCall) {
+		if err := ks.fetchChunk(chunk); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (ks *Keyspace) warm(keys []Key) error {
+// fetchChunk loads the cold keys among keys, and retries as long as each attempt halves their number.
+func (ks *Keyspace) fetchChunk(keys []Key) error {
 	var set ColdSet
-	for try, previous := 0, 0; try < attempts; try++ {
+	for try, previous := 0, 0; try < maxFillAttempts; try++ {
 		ks.mu.RWMutex.RLock()
 		ks.CollectCold(&set, keys)
 		ks.mu.RUnlock()
 		cold := set.Len()
-		if cold == 0 || try > 0 && cold > previous/2+1 { // none are left, or the keys evict each other
+		if cold == 0 || try > 0 && cold > previous/2+1 { // done, or the keys evict each other
 			break
 		}
 		if err := ks.fetchAndWait(&set); err != nil {
@@ -101,26 +105,27 @@ func (ks *Keyspace) warm(keys []Key) error {
 	return nil
 }
 
-// loadLocked loads one cold key while the exclusive lock is held, and finds it again.
+// loadLocked synchronously loads the cold key or node at l, and updates l. The caller holds the exclusive lock.
 func (ks *Keyspace) loadLocked(l *front.Loc) error {
 	v, found, err := ks.store.Get(store.Position{Namespace: l.Space.Number, Slot: l.Slot, Hash: l.Hash}, l.Key, nil)
 	if err != nil {
 		return err
 	}
-	if err := ks.enterLocked(l, v, found); err != nil {
+	if err := ks.insertRecordLocked(l, v, found); err != nil {
 		return err
 	}
 	*l = ks.front.Find(l.Space, l.Slot, l.Hash, l.Key)
 	return nil
 }
 
-// enterLocked makes what the store has of a key an entry of the front.
-func (ks *Keyspace) enterLocked(l *front.Loc, record []byte, found bool) error {
-	return ks.enterUsedLocked(l, record, found, ks.filledUse(l))
+// insertRecordLocked validates a store record and inserts it at l as a clean entry. If found is false, it inserts a
+// tombstone. Nodes of deleted collections are skipped.
+func (ks *Keyspace) insertRecordLocked(l *front.Loc, record []byte, found bool) error {
+	return ks.insertRecordWithUseLocked(l, record, found, ks.filledUse(l))
 }
 
-// enterUsedLocked is enterLocked for an entry with this recency word.
-func (ks *Keyspace) enterUsedLocked(l *front.Loc, record []byte, found bool, use uint32) error {
+// insertRecordWithUseLocked is insertRecordLocked with an explicit recency word.
+func (ks *Keyspace) insertRecordWithUseLocked(l *front.Loc, record []byte, found bool, use uint32) error {
 	it := front.Item{Tombstone: true}
 	if found {
 		var err error
@@ -129,7 +134,7 @@ func (ks *Keyspace) enterUsedLocked(l *front.Loc, record []byte, found bool, use
 		}
 	}
 	if l.Space.OfNodes() {
-		if ks.deadLocked(l.Space.Number, l.Slot, l.Hash) {
+		if ks.isDeadNodeLocked(l.Space.Number, l.Slot, l.Hash) {
 			return nil
 		}
 		if found {
@@ -145,10 +150,11 @@ func (ks *Keyspace) enterUsedLocked(l *front.Loc, record []byte, found bool, use
 	return ks.front.Fill(l, it, use)
 }
 
-// fetchKey fills one key.
+// fetchKey fills one key on the caller's goroutine. The key stays cold if the slot's epoch changes during every
+// attempt.
 func (ks *Keyspace) fetchKey(sp *front.Space, key []byte) error {
 	slot, hash := ks.front.Place(sp, key)
-	for range attempts {
+	for range maxFillAttempts {
 		ks.mu.RWMutex.RLock()
 		epoch := sp.Epoch(slot)
 		ks.mu.RUnlock()
@@ -156,12 +162,12 @@ func (ks *Keyspace) fetchKey(sp *front.Space, key []byte) error {
 		if err != nil {
 			return err
 		}
-		if done, err := ks.enter(sp, slot, epoch, func() error {
+		if done, err := ks.withEpoch(sp, slot, epoch, func() error {
 			l := ks.front.Find(sp, slot, hash, key)
 			if l.Known() {
 				return nil
 			}
-			return ks.enterLocked(&l, record, found)
+			return ks.insertRecordLocked(&l, record, found)
 		}); done || err != nil {
 			return err
 		}
@@ -169,8 +175,9 @@ func (ks *Keyspace) fetchKey(sp *front.Space, key []byte) error {
 	return nil
 }
 
-// enter runs fn under the exclusive lock if the slot's epoch is still the same.
-func (ks *Keyspace) enter(sp *front.Space, slot uint16, epoch uint32, fn func() error) (done bool, err error) {
+// withEpoch runs fn under the exclusive lock if the slot's epoch still equals epoch. done is false if the epoch has
+// changed and the caller should retry. If the namespace has been dropped, done is true but fn is not called.
+func (ks *Keyspace) withEpoch(sp *front.Space, slot uint16, epoch uint32, fn func() error) (done bool, err error) {
 	ks.mu.RWMutex.Lock()
 	defer ks.Unlock()
 	if sp.Dead() {
@@ -184,20 +191,20 @@ func (ks *Keyspace) enter(sp *front.Space, slot uint16, epoch uint32, fn func() 
 
 var errSlotTooBig = errors.New("the slot is too big to be loaded whole")
 
-// loadedSlot is a slot's records as the store has them, back to back.
+// loadedSlot buffers the keys and store records of a slot, back to back.
 type loadedSlot struct {
 	bytes []byte
 	keys  []slotKey
 }
 
-// slotKey says where a record's key and value end in loadedSlot.bytes.
+// slotKey holds the end offsets of one key and its record in loadedSlot.bytes.
 type slotKey struct {
-	hash     uint64
-	key, end int
+	hash              uint64
+	keyEnd, recordEnd int
 }
 
-// keepLoaded is the room that is kept for the next slot, bytes.
-const keepLoaded = 256 << 10
+// maxPooledSlotBytes is the capacity up to which a loadedSlot is reused.
+const maxPooledSlotBytes = 256 << 10
 
 var loadedPool = sync.Pool{New: func() any { return new(loadedSlot) }}
 
@@ -206,36 +213,36 @@ func (x *loadedSlot) add(hash uint64, key, record []byte) {
 	x.keys = append(x.keys, slotKey{hash, len(x.bytes) - len(record), len(x.bytes)})
 }
 
-// keep keeps the room for the next slot, unless that is much.
-func (x *loadedSlot) keep() {
-	if cap(x.bytes) <= keepLoaded {
+// release returns the buffer to the pool, unless it has grown too large.
+func (x *loadedSlot) release() {
+	if cap(x.bytes) <= maxPooledSlotBytes {
 		loadedPool.Put(x)
 	}
 }
 
-// fetchSlot fills all keys of a slot, or one key alone if the slot turns out too big.
+// fetchSlot fills all keys of a slot. If the slot is too large or has a corrupt record, it fills only the given key.
 func (ks *Keyspace) fetchSlot(sp *front.Space, slot uint16, key []byte) error {
 	x := loadedPool.Get().(*loadedSlot)
-	defer x.keep()
-	for range attempts {
+	defer x.release()
+	for range maxFillAttempts {
 		ks.mu.RWMutex.RLock()
 		epoch := sp.Epoch(slot)
 		ks.mu.RUnlock()
 		x.bytes, x.keys = x.bytes[:0], x.keys[:0]
 		begun := ks.fills.now()
 		complete, err := ks.store.LoadSlot(sp.Number, slot, SlotFill, func(hash uint64, key, record []byte) error {
-			if len(x.bytes)+len(key)+len(record) > slotBytes {
+			if len(x.bytes)+len(key)+len(record) > maxSlotFillBytes {
 				return errSlotTooBig
 			}
 			x.add(hash, key, record)
 			return nil
 		})
 		ks.fills.observe(1, len(x.bytes), ks.fills.now()-begun)
-		if err != nil || !complete { // too big, or damaged somewhere: the one key may do
+		if err != nil || !complete { // too large or corrupt; the key itself may be readable
 			return ks.fetchKey(sp, key)
 		}
-		done, err := ks.enter(sp, slot, epoch, func() error { return ks.enterSlotLocked(sp, slot, x) })
-		if err != nil { // some record of the slot is damaged: the one key may do
+		done, err := ks.withEpoch(sp, slot, epoch, func() error { return ks.insertSlotLocked(sp, slot, x) })
+		if err != nil { // a record is corrupt; the key itself may be intact
 			return ks.fetchKey(sp, key)
 		}
 		if done {
@@ -245,40 +252,40 @@ func (ks *Keyspace) fetchSlot(sp *front.Space, slot uint16, key []byte) error {
 	return nil
 }
 
-// enterSlotLocked enters all keys of a slot that have no entry yet: then it is complete.
-func (ks *Keyspace) enterSlotLocked(sp *front.Space, slot uint16, x *loadedSlot) error {
+// insertSlotLocked inserts all records of a slot that have no entry yet, and marks the slot complete.
+func (ks *Keyspace) insertSlotLocked(sp *front.Space, slot uint16, x *loadedSlot) error {
 	if err := ks.front.Reserve(sp, slot, len(x.keys)); err != nil {
 		return err
 	}
-	if err := ks.enterLoadedLocked(sp, slot, x); err != nil {
+	if err := ks.insertLoadedLocked(sp, slot, x); err != nil {
 		return err
 	}
 	ks.front.SetComplete(sp, slot)
 	return nil
 }
 
-// enterLoadedLocked enters those of a slot's records that have no entry yet.
-func (ks *Keyspace) enterLoadedLocked(sp *front.Space, slot uint16, x *loadedSlot) error {
+// insertLoadedLocked inserts the records of x that have no entry yet.
+func (ks *Keyspace) insertLoadedLocked(sp *front.Space, slot uint16, x *loadedSlot) error {
 	at := 0
 	for _, k := range x.keys {
-		key, record := x.bytes[at:k.key], x.bytes[k.key:k.end]
-		at = k.end
+		key, record := x.bytes[at:k.keyEnd], x.bytes[k.keyEnd:k.recordEnd]
+		at = k.recordEnd
 		l := ks.front.Find(sp, slot, k.hash, key)
 		if l.Known() {
 			continue
 		}
-		if err := ks.enterLocked(&l, record, true); err != nil {
+		if err := ks.insertRecordLocked(&l, record, true); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// Layout of a key's record in the store:
+// expireFlag is set in the first byte of a store record that has an expiry time. The layout of a record is:
 //
-//	head    1 byte   kind of value (bits 0–3), encoding (4–5), with a time to live (6)
-//	expire  8 bytes  little-endian Unix milliseconds, only with a time to live
-//	value   the rest
+//	head    1 byte   kind of value (bits 0–3), encoding (bits 4–5), expireFlag (bit 6)
+//	expire  8 bytes  little-endian Unix milliseconds; only with expireFlag
+//	value   the remaining bytes
 const expireFlag = store.LongHead
 
 func appendRecord(b []byte, it front.Item) []byte {
@@ -293,6 +300,7 @@ func appendRecord(b []byte, it front.Item) []byte {
 	return append(b, it.Value...)
 }
 
+// decodeRecord parses a store record. The item's Value aliases b.
 func decodeRecord(b []byte) (it front.Item, err error) {
 	if len(b) < 1 || b[0]&expireFlag != 0 && len(b) < 9 {
 		return it, fmt.Errorf("%w: a record of %d bytes", ErrState, len(b))

@@ -9,27 +9,27 @@ import (
 	"github.com/larder-db/larder/engine/store"
 )
 
-// ColdSet collects keys and nodes that only the store may have, for StartFetch. The zero value is empty.
+// ColdSet collects cold keys and nodes for StartFetch. The zero value is an empty set.
 type ColdSet struct {
 	entries []coldEntry
-	keys    []byte // the keys of the last entries
+	keys    []byte // backing storage for the keys of the most recent entries
 }
 
 // coldEntry is a key or a node that is to be filled.
 type coldEntry struct {
-	space *front.Space
-	key   []byte
-	hash  uint64
-	slot  uint16
-	whole bool // its whole slot is to be filled
-	head  bool // a stub is enough
+	space     *front.Space
+	key       []byte
+	hash      uint64
+	slot      uint16
+	wholeSlot bool // fill the whole slot
+	headOnly  bool // a stub is sufficient
 }
 
 func (e *coldEntry) fillKey() fillKey {
-	if e.whole {
-		return fillKey{space: e.space, slot: e.slot, whole: true}
+	if e.wholeSlot {
+		return fillKey{space: e.space, slot: e.slot, wholeSlot: true}
 	}
-	return fillKey{space: e.space, slot: e.slot, hash: e.hash, head: e.head}
+	return fillKey{space: e.space, slot: e.slot, hash: e.hash, headOnly: e.headOnly}
 }
 
 // Len returns the number of entries, including duplicates.
@@ -38,10 +38,10 @@ func (s *ColdSet) Len() int { return len(s.entries) }
 // Truncate removes all but the first n entries.
 func (s *ColdSet) Truncate(n int) { s.entries = s.entries[:n] }
 
-// coldSetKeys is the number of keys for which a set allocates room at a time.
+// coldSetKeys is the number of keys for which a ColdSet allocates space at a time.
 const coldSetKeys = 16
 
-// addColdLocked adds a copy of the key at l to a set. The shared lock is held.
+// addColdLocked adds a copy of the key at l to a set. The caller holds the shared lock.
 func (ks *Keyspace) addColdLocked(set *ColdSet, l *front.Loc) {
 	if set.entries == nil {
 		set.entries = make([]coldEntry, 0, coldSetKeys)
@@ -51,10 +51,10 @@ func (ks *Keyspace) addColdLocked(set *ColdSet, l *front.Loc) {
 	}
 	from := len(set.keys)
 	set.keys = append(set.keys, l.Key...)
-	set.entries = append(set.entries, coldEntry{space: l.Space, key: set.keys[from:], hash: l.Hash, slot: l.Slot, whole: ks.roomForSlot(l.Space.Stored(l.Slot))})
+	set.entries = append(set.entries, coldEntry{space: l.Space, key: set.keys[from:], hash: l.Hash, slot: l.Slot, wholeSlot: ks.shouldFillSlot(l.Space.Stored(l.Slot))})
 }
 
-// addIfColdLocked adds a key or a node to a set if only the store may have it. The shared lock is held.
+// addIfColdLocked adds a key or node to a set if it is cold. The caller holds the shared lock.
 func (ks *Keyspace) addIfColdLocked(set *ColdSet, sp *front.Space, key []byte) {
 	slot, hash := ks.front.Place(sp, key)
 	if l := ks.front.Find(sp, slot, hash, key); !l.Known() && !l.Final() {
@@ -62,12 +62,12 @@ func (ks *Keyspace) addIfColdLocked(set *ColdSet, sp *front.Space, key []byte) {
 	}
 }
 
-// CollectCold adds those of the keys that only the store may have to a set, and their notes likewise. The shared lock is held.
+// CollectCold adds the cold keys among keys to a set, and likewise their cold notes. The caller holds the shared lock.
 func (ks *Keyspace) CollectCold(set *ColdSet, keys []Key) {
 	for _, k := range keys {
 		slot, hash := Slot(k.Key), ks.hash(k.Key)
-		for i, sp := range [...]*front.Space{ks.mu.dbs[k.DB], ks.mu.dbs[notesOf(k.DB)]} {
-			if i > 0 && sp.SlotLen(slot) == 0 { // there are no notes, as nearly always
+		for i, sp := range [...]*front.Space{ks.mu.dbs[k.DB], ks.mu.dbs[notesDB(k.DB)]} {
+			if i > 0 && sp.SlotLen(slot) == 0 { // the common case: the slot has no notes
 				break
 			}
 			if l := ks.front.Find(sp, slot, hash, k.Key); !l.Known() && !l.Final() {
@@ -77,8 +77,8 @@ func (ks *Keyspace) CollectCold(set *ColdSet, keys []Key) {
 	}
 }
 
-// CollectMisses runs a read for the sake of the cold nodes that it meets, which it adds to a set. It does not count as a use of any key.
-// The transaction is Reading.
+// CollectMisses runs a read only to add the cold nodes that it needs to a set. The read does not count as an access of
+// any key. The transaction must be Reading.
 func (tx *Tx) CollectMisses(set *ColdSet, run func()) {
 	noTouch := tx.noTouch
 	tx.collected, tx.noTouch = set, true
@@ -96,19 +96,19 @@ type fillBuffers struct {
 // fillRead is the lookup of one entry in the store.
 type fillRead struct {
 	*coldEntry
-	epoch    uint32 // of the slot, before the lookup
+	epoch    uint32 // the slot's epoch before the lookup
 	found    bool
-	from, to int // of the record in fillBuffers.records
+	from, to int // offsets of the record in fillBuffers.records
 }
 
-// maxBatchBytes is the size of the records at which a batch is interrupted, in order to insert them.
+// maxBatchBytes is the total record size at which a batch stops reading and inserts the records read so far.
 const maxBatchBytes = 256 << 10
 
 var errBatchFull = errors.New("the batch's buffer is full")
 
 // fillBatch fills the entries of a batch. After an error, some of them may still be cold.
 func (ks *Keyspace) fillBatch(entries []coldEntry, b *fillBuffers) (err error) {
-	if first := &entries[0]; first.whole && ks.HasRoom() {
+	if first := &entries[0]; first.wholeSlot && ks.HasRoom() {
 		return ks.fetchSlot(first.space, first.slot, first.key)
 	}
 	b.reads = b.reads[:0]
@@ -116,7 +116,7 @@ func (ks *Keyspace) fillBatch(entries []coldEntry, b *fillBuffers) (err error) {
 		b.reads = append(b.reads, fillRead{coldEntry: &entries[i]})
 	}
 	err = ks.fillHeads(b)
-	for try := 0; try < attempts && len(b.reads) > 0 && err == nil; {
+	for try := 0; try < maxFillAttempts && len(b.reads) > 0 && err == nil; {
 		ks.prepareReads(b)
 		err = ks.readRecords(b)
 		complete := err == nil
@@ -136,7 +136,7 @@ func (ks *Keyspace) fillBatch(entries []coldEntry, b *fillBuffers) (err error) {
 	return err
 }
 
-// prepareReads notes the epochs of the slots.
+// prepareReads builds the store lookups for the pending reads, and saves the epochs of their slots.
 func (ks *Keyspace) prepareReads(b *fillBuffers) {
 	b.lookups, b.records = b.lookups[:0], b.records[:0]
 	ks.mu.RWMutex.RLock()
@@ -168,8 +168,8 @@ func (ks *Keyspace) readRecords(b *fillBuffers) error {
 	return err
 }
 
-// insertRecords enters the results into the front, and removes their reads. Reads remain if their slot's epoch has changed, or if they
-// have found nothing and the lookups were not complete.
+// insertRecords inserts the results into the front and removes their reads from b. A read stays pending if its slot's
+// epoch has changed, or if it has no result and the lookups were not complete.
 func (ks *Keyspace) insertRecords(b *fillBuffers, complete bool) (err error) {
 	ks.mu.RWMutex.Lock()
 	defer ks.Unlock()
@@ -188,16 +188,17 @@ func (ks *Keyspace) insertRecords(b *fillBuffers, complete bool) (err error) {
 		if r.found {
 			record = b.records[r.from:r.to]
 		}
-		err = cmp.Or(err, ks.enterLocked(&l, record, r.found))
+		err = cmp.Or(err, ks.insertRecordLocked(&l, record, r.found))
 		return true
 	})
-	if ks.excess() > maxWindowBytes { // fills outrun Upkeep
+	if ks.excessBytes() > maxWindowBytes { // fills are outpacing Upkeep
 		ks.makeRoomLocked()
 	}
 	return err
 }
 
-// fetchAndWait fills the entries of a set, and empties it. Only these entries can cause an error.
+// fetchAndWait fills the entries of a set, waits for them, and empties the set. If a batch fails, it retries the
+// entries individually, so that it never returns the error of another caller's key.
 func (ks *Keyspace) fetchAndWait(set *ColdSet) error {
 	if set.Len() == 0 {
 		return nil
@@ -209,7 +210,7 @@ func (ks *Keyspace) fetchAndWait(set *ColdSet) error {
 		return err
 	}
 	for _, e := range own {
-		if e.head { // the transaction reads the head in place
+		if e.headOnly { // the transaction reads the head synchronously
 			continue
 		}
 		if err := ks.fetchKey(e.space, e.key); err != nil {

@@ -13,12 +13,13 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// Fills run in batches on a pool of workers. A batch costs one goroutine switch, one iterator, and one acquisition of the exclusive lock.
-// Two moving averages shape the batches:
+// Fills run in batches on a pool of workers. A batch costs one goroutine switch, one iterator, and one acquisition of
+// the exclusive lock. Two moving averages determine the batch size and the number of workers:
 //
-//   - The time per key. Reads from the page cache are bound by the CPU: they go in large batches to at most one worker per CPU. Reads from
-//     the disk go in small batches to many workers, so that the disk's queue stays full.
-//   - The size of a record, which limits the workers and the look-ahead of sessions, so that the values in flight take little memory.
+//   - The time per key. Reads from the page cache are CPU-bound, so they go in large batches to at most one worker per
+//     CPU. Reads from the disk go in small batches to many workers, so that the disk's queue stays full.
+//   - The size of a record. It limits the workers and the read-ahead of sessions, so that the values in flight take
+//     little memory.
 
 const (
 	// DefaultFillWorkers is the default of Options.Workers.
@@ -34,20 +35,20 @@ const (
 	maxBytesInFlight = 4 << 20
 	minFillWorkers   = 2
 
-	// Bounds of the keys that one client should have fetched ahead.
+	// Limits on the read-ahead of one client.
 	maxWindowKeys  = 256
 	maxWindowBytes = 1 << 20
-	// initialRecordSize is presumed until a record has been read.
+	// initialRecordSize is the estimate before any record has been read.
 	initialRecordSize = 16 << 10
 )
 
 var errClosed = errors.New("the key space is closed")
 
-// fills schedules the fills. One fill serves all callers that wait for the same key or slot.
-type fills struct {
+// fillScheduler queues fills and runs them on workers. One fill serves all callers that wait for the same key or slot.
+type fillScheduler struct {
 	mu struct {
 		lock.Leaf
-		wake     sync.Cond // idle workers wait for the queue
+		wake     sync.Cond // signalled to wake idle workers
 		inFlight map[fillKey]*fillBatch
 		queue    []*fillBatch
 		active   int // workers that are not idle
@@ -55,41 +56,41 @@ type fills struct {
 		closed   bool
 		stats    ColdReadStats
 	}
-	clock         func() time.Duration // nil: all reads count as fast
+	clock         func() time.Duration // if nil, all reads count as fast
 	maxWorkers    atomic.Int64
 	keyLatency    atomic.Int64 // moving average, time.Duration
-	budgetWorkers atomic.Int64 // the bound that the budget puts on workers; 0: none
+	budgetWorkers atomic.Int64 // the limit on workers that follows from the budget; 0 for none
 	recordSize    atomic.Int64 // moving average, bytes
-	asked         atomic.Int64 // how often a caller has wanted a fill
+	requests      atomic.Int64 // fills requested, including duplicates
 
-	joined  sync.WaitGroup // batches
+	batches sync.WaitGroup // queued and running batches
 	workers sync.WaitGroup
 }
 
-// fillKey identifies a fill.
+// fillKey identifies a fill, for deduplication.
 type fillKey struct {
-	space *front.Space
-	slot  uint16
-	whole bool
-	head  bool
-	hash  uint64 // 0 for a whole slot
+	space     *front.Space
+	slot      uint16
+	wholeSlot bool
+	headOnly  bool
+	hash      uint64 // 0 for a whole slot
 }
 
 // fillBatch is a worker's job: some keys, or one whole slot.
 type fillBatch struct {
 	entries  []coldEntry // sorted by position
 	waiters  []*fillWaiter
-	queuedAt time.Duration // by fills.clock
+	queuedAt time.Duration // by fillScheduler.clock
 }
 
-// fillWaiter is a caller that waits for several batches. The mutex of fills guards its fields.
+// fillWaiter is a caller that waits for one or more batches. fillScheduler.mu guards its fields.
 type fillWaiter struct {
 	batches int
 	err     error
 	done    func(err error)
 }
 
-// waitFor adds a batch. A nil waiter waits for nothing.
+// waitFor registers w as a waiter of b. It does nothing if w is nil.
 func (w *fillWaiter) waitFor(b *fillBatch) {
 	if n := len(b.waiters); w != nil && (n == 0 || b.waiters[n-1] != w) {
 		b.waiters = append(b.waiters, w)
@@ -97,7 +98,7 @@ func (w *fillWaiter) waitFor(b *fillBatch) {
 	}
 }
 
-func (f *fills) init(workers int, clock func() time.Duration) {
+func (f *fillScheduler) init(workers int, clock func() time.Duration) {
 	f.mu.wake.L = &f.mu
 	f.mu.inFlight = map[fillKey]*fillBatch{}
 	f.clock = clock
@@ -106,7 +107,7 @@ func (f *fills) init(workers int, clock func() time.Duration) {
 }
 
 // close waits for the fills that have been started, and stops the workers.
-func (f *fills) close() {
+func (f *fillScheduler) close() {
 	f.mu.Lock()
 	f.mu.closed = true
 	f.mu.active += f.mu.idle
@@ -116,33 +117,35 @@ func (f *fills) close() {
 	f.workers.Wait()
 }
 
-func (f *fills) now() time.Duration {
+func (f *fillScheduler) now() time.Duration {
 	if f.clock == nil {
 		return 0
 	}
 	return f.clock()
 }
 
-// observe adds a batch to the moving averages. Concurrent updates may overwrite each other.
-func (f *fills) observe(keys, bytes int, elapsed time.Duration) {
+// observe adds a batch's latency and record size to the moving averages. Concurrent updates may overwrite each other.
+func (f *fillScheduler) observe(keys, bytes int, elapsed time.Duration) {
 	f.observeLatency(keys, elapsed)
 	size, sample := f.recordSize.Load(), int64(bytes/keys)
 	f.recordSize.Store(max(size+(sample-size)/4, sample, 1))
 }
 
-func (f *fills) observeLatency(keys int, elapsed time.Duration) {
+func (f *fillScheduler) observeLatency(keys int, elapsed time.Duration) {
 	latency := f.keyLatency.Load()
-	sample := min(int64(elapsed)/int64(keys), 4*max(latency, int64(minDiskLatency))) // a descheduled worker is no slow disk
+	// clamp outliers, such as a descheduled worker
+	sample := min(int64(elapsed)/int64(keys), 4*max(latency, int64(minDiskLatency)))
 	f.keyLatency.Store(latency + (sample-latency)/16)
 }
 
 // batchKeys returns the number of keys per batch.
-func (f *fills) batchKeys() int {
+func (f *fillScheduler) batchKeys() int {
 	return int(max(min(int64(batchDuration)/max(f.keyLatency.Load(), 1), maxWindowBytes/f.recordSize.Load(), maxBatchKeys), 1))
 }
 
-// setBudget bounds the workers by memory. A record's size is unknown until it has been read, so all of them may meet large ones at once.
-func (f *fills) setBudget(budget int64) {
+// setBudget limits the number of workers by the memory budget. A record's size is unknown until it has been read, so
+// all workers may read large records at once.
+func (f *fillScheduler) setBudget(budget int64) {
 	const budgetPerWorker, minWorkers = 8 << 20, 6
 	if budget > 0 {
 		budget = max(budget/budgetPerWorker, minWorkers)
@@ -151,7 +154,7 @@ func (f *fills) setBudget(budget int64) {
 }
 
 // workerLimit returns the number of workers that may be active.
-func (f *fills) workerLimit() int {
+func (f *fillScheduler) workerLimit() int {
 	limit := min(f.maxWorkers.Load(), max(maxBytesInFlight/f.recordSize.Load(), minFillWorkers))
 	if n := f.budgetWorkers.Load(); n > 0 {
 		limit = min(limit, n)
@@ -165,13 +168,14 @@ func (f *fills) workerLimit() int {
 // SetFillWorkers changes Options.Workers.
 func (ks *Keyspace) SetFillWorkers(n int) { ks.fills.maxWorkers.Store(int64(max(n, 1))) }
 
-// FetchWindow returns the number of keys that one client should have fetched ahead of their use.
+// FetchWindow returns the number of keys that one client should read ahead.
 func (ks *Keyspace) FetchWindow() int {
 	return int(min(max(maxWindowBytes/ks.fills.recordSize.Load(), 1), maxWindowKeys))
 }
 
-// StartFetch brings the entries of a set into the front, and empties the set. It does not block. done, unless nil, is called when all
-// fills have ended, on any goroutine. Its error may be that of another key in the same batch. Entries can be cold again by then.
+// StartFetch starts loading the entries of a set into the front, and empties the set. It does not block. If done is not
+// nil, it is called on an arbitrary goroutine when all fills have ended. Its error may belong to another key in the
+// same batch, and entries may already be cold again.
 func (ks *Keyspace) StartFetch(set *ColdSet, done func(err error)) {
 	entries := set.entries
 	*set = ColdSet{}
@@ -187,13 +191,14 @@ func (ks *Keyspace) StartFetch(set *ColdSet, done func(err error)) {
 	}
 }
 
-// enqueueFills divides the entries that are not in flight into batches. queued reports whether there is a batch to wait for.
+// enqueueFills divides the entries that are not already in flight into batches, and registers w with every batch that
+// has one of the entries. queued reports whether there is a batch to wait for.
 func (ks *Keyspace) enqueueFills(entries []coldEntry, w *fillWaiter) (queued bool, err error) {
 	f := &ks.fills
 	if len(entries) == 0 {
 		return false, nil
 	}
-	f.asked.Add(int64(len(entries)))
+	f.requests.Add(int64(len(entries)))
 	batchKeys, limit := f.batchKeys(), f.workerLimit()
 	batches := (len(entries) + batchKeys - 1) / batchKeys
 	batchKeys = (len(entries) + batches - 1) / batches // batches of equal size
@@ -207,13 +212,13 @@ func (ks *Keyspace) enqueueFills(entries []coldEntry, w *fillWaiter) (queued boo
 	for _, e := range entries {
 		b := f.mu.inFlight[e.fillKey()]
 		if b == nil {
-			if open == nil || len(open.entries) == batchKeys || e.whole || open.entries[0].whole {
+			if open == nil || len(open.entries) == batchKeys || e.wholeSlot || open.entries[0].wholeSlot {
 				open = &fillBatch{entries: entries[kept:kept], queuedAt: f.now()}
-				f.joined.Add(1)
+				f.batches.Add(1)
 				f.mu.queue = append(f.mu.queue, open)
 				ks.addFillWorkerLocked(limit)
 			}
-			b, open.entries = open, append(open.entries, e) // in place: kept is not beyond e
+			b, open.entries = open, append(open.entries, e) // compacts entries in place; kept never passes e
 			f.mu.inFlight[e.fillKey()] = b
 			kept++
 		}
@@ -245,7 +250,7 @@ func (ks *Keyspace) runFillWorker() {
 			return
 		}
 		if f.finish(b, ks.fillBatch(b.entries, &buffers)) {
-			runtime.Gosched() // the waiters are ready on this CPU, and the next batch would delay them
+			runtime.Gosched() // let the waiters run on this CPU before the next batch
 		}
 	}
 }
@@ -273,7 +278,7 @@ func (ks *Keyspace) nextFillBatch() *fillBatch {
 }
 
 // finish notifies the waiters of a batch, and reports whether more batches are queued.
-func (f *fills) finish(b *fillBatch, err error) (more bool) {
+func (f *fillScheduler) finish(b *fillBatch, err error) (more bool) {
 	latency := f.now() - b.queuedAt
 	f.mu.Lock()
 	f.mu.stats.record(b.entries, latency)
@@ -290,6 +295,6 @@ func (f *fills) finish(b *fillBatch, err error) (more bool) {
 	for _, w := range ready {
 		w.done(w.err)
 	}
-	f.joined.Done()
+	f.batches.Done()
 	return more
 }

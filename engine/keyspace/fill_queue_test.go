@@ -23,7 +23,7 @@ func (h *house) storeCold(sizes []int) (keys []Key, values []string) {
 	}
 	h.checkpoint()
 	h.reopen()
-	h.memory.scarce.Store(true)
+	h.memory.exceedsBudget.Store(true)
 	h.fills.recordSize.Store(1)
 	return keys, values
 }

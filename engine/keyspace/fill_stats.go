@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// ColdReadStats counts the fills that have ended. The latency of a fill includes its wait for a worker.
+// ColdReadStats counts completed fills. The latency of a fill includes the time spent waiting for a worker.
 type ColdReadStats struct {
 	Keys    int64         // fills of keys
 	Reads   int64         // fills of keys and of nodes of large collections
@@ -28,7 +28,7 @@ func (s *ColdReadStats) record(entries []coldEntry, latency time.Duration) {
 	s.histogram[min(4*shift+int(micros>>shift), len(s.histogram)-1)] += int64(len(entries))
 }
 
-// Add adds the counts of another key space.
+// Add adds the counts of another keyspace.
 func (s *ColdReadStats) Add(other *ColdReadStats) {
 	s.Keys += other.Keys
 	s.Reads += other.Reads
@@ -38,7 +38,8 @@ func (s *ColdReadStats) Add(other *ColdReadStats) {
 	}
 }
 
-// Percentile returns the latency that p percent of the reads have stayed below, rounded up by at most a quarter. It is 0 without reads.
+// Percentile returns the p-th percentile of the latency, rounded up by at most 25%. It returns 0 if there were no
+// reads.
 func (s *ColdReadStats) Percentile(p float64) time.Duration {
 	var count int64
 	for i, n := range s.histogram {
@@ -51,7 +52,7 @@ func (s *ColdReadStats) Percentile(p float64) time.Duration {
 	return 0
 }
 
-// ColdReads returns the counts since the start, or since ResetColdReads.
+// ColdReads returns the statistics since Open or the last ResetColdReads.
 func (ks *Keyspace) ColdReads() ColdReadStats {
 	ks.fills.mu.Lock()
 	defer ks.fills.mu.Unlock()

@@ -9,29 +9,31 @@ import (
 	"github.com/larder-db/larder/engine/store"
 )
 
-// A standby cluster applies the log of another cluster, its source. Each shard stores how far it has come in the source's log, in the same
-// entry as the source's commands. That is a note like that of an import (progress.go), so it is part of checkpoints, snapshots and digests.
+// A standby cluster applies the log of another cluster, its source. Each shard stores its position in the source's log,
+// in the same log entry as the source's commands. The position is a note, like the progress of an import (progress.go),
+// so it is part of checkpoints, snapshots and digests.
 //
-// While a shard has this note, it changes by the source's entries alone: clients cannot write, nothing expires and nothing is evicted.
+// While a shard has this note, only the source's entries change it: clients cannot write, and no key expires or is
+// evicted.
 
-// followName is the key of the note. The note is removed while the source's entries are applied, since steps of migrations check whether
-// a slot is empty.
+// followName is the key of the position note. The note is removed while the source's entries are applied, because
+// migration steps check that slots are empty.
 const followName = "larder:follow"
 
-// FollowSlot is the slot of the note.
+// FollowSlot returns the slot of the note that holds a standby's position.
 func FollowSlot() uint16 { return Slot([]byte(followName)) }
 
-// Followed is the last entry of the source's log that a shard has applied.
+// Followed is a standby shard's position: the last entry of the source's log that it has applied.
 type Followed struct {
 	Cluster string // the source's ID
 	Index   uint64
 	Term    uint64
-	Clock   int64 // of the source's shard, Unix milliseconds
-	Moment  int64 // the shard has all that the source had at this time, Unix milliseconds
-	Beyond  bool  // and some later writes: it is on its way to the next mark
+	Clock   int64 // the clock of the source's shard, Unix milliseconds
+	Moment  int64 // the shard has all writes that the source had at this time, Unix milliseconds
+	Beyond  bool  // it also has some later writes, and is between two restore points
 }
 
-// ErrFollowed reports a text that is no Followed.
+// ErrFollowed is returned by ParseFollowed for malformed input.
 var ErrFollowed = errors.New("malformed position in another cluster's log")
 
 // String returns the text that ParseFollowed reads.
@@ -39,7 +41,7 @@ func (f *Followed) String() string {
 	return fmt.Sprintf("%s %d %d %d %d %t", f.Cluster, f.Index, f.Term, f.Clock, f.Moment, f.Beyond)
 }
 
-// ParseFollowed reads what String has written.
+// ParseFollowed parses the output of Followed.String.
 func ParseFollowed(text []byte) (*Followed, error) {
 	f := &Followed{}
 	_, err := fmt.Sscanf(string(text), "%s %d %d %d %d %t", &f.Cluster, &f.Index, &f.Term, &f.Clock, &f.Moment, &f.Beyond)
@@ -49,48 +51,51 @@ func ParseFollowed(text []byte) (*Followed, error) {
 	return f, nil
 }
 
-// Following is how far the shard has come in the log of another cluster; nil: it follows none. It needs no lock.
+// Following returns the shard's position in its source's log, or nil if the shard is not a standby. It needs no lock.
 func (ks *Keyspace) Following() *Followed { return ks.following.Load() }
 
-// MayFollow says whether a shard that follows none can begin at a position. At the beginning of a log it must not have any keys.
+// MayFollow reports whether a shard that is not a standby yet may start following at f. To start at the beginning of a
+// log, it must have no keys.
 func (tx *Tx) MayFollow(f *Followed) bool {
 	return f != nil && (f.Index > 0 || !slices.ContainsFunc(tx.ks.mu.dbs[:Databases], func(sp *front.Space) bool { return sp.Len() > 0 }))
 }
 
-// SetFollowed stores how far the shard has come; nil ends the following. The exclusive lock is held.
+// SetFollowed stores the shard's position in the source's log. A nil position ends standby mode. The caller holds the
+// exclusive lock.
 func (tx *Tx) SetFollowed(f *Followed) {
-	tx.changes()
+	tx.beforeWrite()
 	if f != nil && f.Index == 0 {
-		tx.ks.clock.Store(0) // from here on it is the source's
+		tx.ks.clock.Store(0) // the source's entries set the clock from now on
 	}
-	tx.ks.mu.lifted = false
+	tx.ks.mu.followNoteLifted = false
 	if f == nil {
 		tx.removeFollowed()
 	} else {
-		l := tx.place([]byte(followName))
+		l := tx.keyLoc([]byte(followName))
 		tx.putNote(progressDB, &l, &Note{Kind: ImportedSoFar, Value: []byte(f.String())})
 	}
 	tx.ks.following.Store(f)
 }
 
-// LiftFollowed removes the note until SetFollowed stores it again. No checkpoint or reload happens in between. Following goes on as it is.
+// LiftFollowed removes the position note until SetFollowed stores it again. No checkpoint or reload happens in between,
+// and Following still returns the old position.
 func (tx *Tx) LiftFollowed() {
-	tx.changes()
-	tx.ks.mu.lifted = true
+	tx.beforeWrite()
+	tx.ks.mu.followNoteLifted = true
 	tx.removeFollowed()
 }
 
 func (tx *Tx) removeFollowed() {
-	l := tx.place([]byte(followName))
-	if at, _, there := tx.noteAt(progressDB, &l); there {
+	l := tx.keyLoc([]byte(followName))
+	if at, _, exists := tx.findNote(progressDB, &l); exists {
 		tx.removeNote(progressDB, &at)
 	}
 }
 
-// findFollowed reads the note from the store, while the front is empty.
-func (ks *Keyspace) findFollowed() error {
+// loadFollowed initializes the standby position from the store. The front must be empty.
+func (ks *Keyspace) loadFollowed() error {
 	ks.following.Store(nil)
-	name, sp := []byte(followName), ks.mu.dbs[notesOf(progressDB)]
+	name, sp := []byte(followName), ks.mu.dbs[notesDB(progressDB)]
 	if sp.SlotLen(Slot(name)) == 0 {
 		return nil
 	}
@@ -102,7 +107,7 @@ func (ks *Keyspace) findFollowed() error {
 	if err != nil {
 		return err
 	}
-	f, err := ParseFollowed(noteOf(&front.Item{Value: it.Value}).Value)
+	f, err := ParseFollowed(decodeNote(&front.Item{Value: it.Value}).Value)
 	if err == nil {
 		ks.following.Store(f)
 	}

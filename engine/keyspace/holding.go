@@ -6,27 +6,29 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// Holding describes a key's value for clients that wait for it.
+// Holding describes a key's value for clients that are blocked on the key.
 type Holding struct {
-	Kind value.Kind // value.None: the key is not there, or its time has come
-	Len  int        // elements of a list or a sorted set
+	Kind value.Kind // value.None if the key does not exist or has expired
+	Len  int        // number of elements of a list or sorted set
 }
 
-// lookers are transactions for Holdings, which thousands of clients may cause each second. They are large.
-var lookers = sync.Pool{New: func() any { return new(Tx) }}
+// holdingsTxPool recycles the transactions of Holdings. A Tx is large, and blocked clients may cause thousands of calls
+// per second.
+var holdingsTxPool = sync.Pool{New: func() any { return new(Tx) }}
 
-// Holdings calls see with what all keys hold at one moment, while nothing can change. now is the time, Unix
-// milliseconds. Without wait it returns false where a key is cold; with wait it may wait for the store.
+// Holdings calls see with the type and length of each key, while holding the lock so that nothing can change. now is
+// the current time in Unix milliseconds. If wait is set, it may block to load cold keys. Otherwise, if a key is cold or
+// has a backlog, it returns false without calling see.
 func (ks *Keyspace) Holdings(keys []Key, now int64, wait bool, see func(holdings []Holding)) (done bool, err error) {
-	mode, unlock, err := ks.hold(keys, wait)
+	mode, unlock, err := ks.lockForInspection(keys, wait)
 	if err != nil {
 		return false, err
 	}
 	defer unlock()
-	tx, _ := lookers.Get().(*Tx)
+	tx, _ := holdingsTxPool.Get().(*Tx)
 	defer func() {
 		*tx = Tx{}
-		lookers.Put(tx)
+		holdingsTxPool.Put(tx)
 	}()
 	tx.Begin(ks, mode, 0, now, 0)
 	var room [1]Holding
@@ -49,9 +51,9 @@ func (ks *Keyspace) Holdings(keys []Key, now int64, wait bool, see func(holdings
 	return true, nil
 }
 
-// hold keeps all data from changing until unlock is called, for a look at keys in a transaction of the mode. With wait
-// it first has the store bring the keys that are cold.
-func (ks *Keyspace) hold(keys []Key, wait bool) (mode Mode, unlock func(), err error) {
+// lockForInspection blocks all changes until unlock is called, and returns the mode for a transaction that reads the
+// keys. Without wait it takes the shared lock. With wait it loads the cold keys and then takes the exclusive lock.
+func (ks *Keyspace) lockForInspection(keys []Key, wait bool) (mode Mode, unlock func(), err error) {
 	if !wait {
 		ks.mu.RWMutex.RLock()
 		return Reading, ks.mu.RUnlock, nil

@@ -11,52 +11,55 @@ import (
 	"github.com/larder-db/larder/engine/store"
 )
 
-// Only the front knows which entries are used most, and a restart loses that. So a node notes the places of the entries that are used
-// most, and loads them again after a start. None of it is part of the state: a place that is gone, or has another key now, does no
-// harm.
+// Only the front knows which entries are accessed most, and a restart loses that knowledge. A node therefore saves the
+// positions of its hottest entries, and loads them again after a restart. The list is not part of the replicated state:
+// a position that is now empty, or holds another key, does no harm.
 
-// HotList is what was used most in a key space, the hottest first. Layout (little-endian, but for hashes):
+// HotList is an encoded list of the most accessed entries of a keyspace, hottest first. Integers are little-endian,
+// except for hashes:
 //
-//	seed      8 bytes  of the keys' hashes: in another key space the places mean nothing
+//	seed      8 bytes  hash seed; the positions are meaningless with another seed
 //	flags     1 byte   bit 0: all data was in memory
-//	entry     4 bytes  what an entry took up on average
-//	length    4 bytes  of all classes together, in entries
-//	classes, the hottest first:
-//	  uses    1 byte   the counter of uses of the coldest entry, see front.LFU
-//	  length  4 bytes  of what follows
-//	  for each slot of a database that has some, in order:
+//	entry     4 bytes  average size of an entry
+//	length    4 bytes  number of entries in all classes
+//	classes, hottest first:
+//	  uses    1 byte   access counter of the class's coldest entry; see front.LFU
+//	  length  4 bytes  size of the rest of the class
+//	  for each slot of each database that has entries in the class, in order:
 //	    part  4 bytes  database, 1 bit for nodes of large collections, 14 bits for the slot
-//	    count 2 bytes  of the entries
-//	    hash  6 bytes each, of nodes 8; big-endian, ascending
+//	    count 2 bytes  number of entries
+//	    hash  6 bytes per key or 8 per node; big-endian, ascending
 type HotList []byte
 
 const (
-	hotHeader   = 8 + 1 + 4 + 4
-	classHeader = 1 + 4
-	hotPart     = 4 + 2
-	hotWhole    = 1
-	hotSample   = 1 << 16 // entries by which the classes' bounds are estimated, about
-	hotLook     = 2       // segments that are looked at before the lock is given back
-	hotStep     = 256     // entries that are loaded at a time
+	hotHeaderSize      = 8 + 1 + 4 + 4
+	hotClassHeaderSize = 1 + 4
+	hotPartHeaderSize  = 4 + 2
+	hotFlagAllResident = 1
+	hotSampleSize      = 1 << 16 // approximate number of entries sampled to estimate the class boundaries
+	hotScanSegments    = 2       // segments scanned per acquisition of the lock
+	hotStep            = 256     // entries loaded per batch
 )
 
-// hotClasses are the parts of the list that the classes up to each make up.
+// hotClasses holds, for each class, the fraction of the list that it and all hotter classes make up.
 var hotClasses = [...]float64{1. / 64, 1. / 8, 1}
 
-// ErrHotList reports a list that does not belong to the key space, or is damaged.
-var ErrHotList = errors.New("no list of this key space's hot keys")
+// ErrHotList is returned for a list that is corrupt or belongs to another keyspace.
+var ErrHotList = errors.New("the hot key list is corrupt or belongs to another keyspace")
 
-// heat ranks recency words for all policies alike: by the number of uses, then by the time of the last one.
-func (u *usage) heat() func(use uint32) uint32 {
-	now, p := u.counters()
+// hotRank returns a function that ranks recency words by access count and then by idle time, regardless of the eviction
+// policy. Lower ranks are hotter.
+func (u *usageTracker) hotRank() func(use uint32) uint32 {
+	now, p := u.counterParams()
 	return func(use uint32) uint32 {
 		return (math.MaxUint8-uint32(p.Frequency(use, now)))<<24 | front.Idle(use, now)
 	}
 }
 
-// HotKeys lists the entries that are used most: about a part of what a full front would hold, but at most so many. pace is called every
-// few dozen microseconds; when it returns false, the list is given up, and nil.
-func (ks *Keyspace) HotKeys(part float64, most int, pace func() bool) HotList {
+// HotKeys lists the most accessed entries: about the given fraction of the entries that a full front would hold, but no
+// more than about limit. It calls pace every few dozen microseconds. It returns nil if pace returns false or the front
+// is empty.
+func (ks *Keyspace) HotKeys(part float64, limit int, pace func() bool) HotList {
 	s := ks.Stats()
 	if s.Entries == 0 {
 		return nil
@@ -68,21 +71,21 @@ func (ks *Keyspace) HotKeys(part float64, most int, pace func() bool) HotList {
 	if s.Budget > 0 {
 		full = min(full, s.Budget*s.Entries/max(withSlack(s.Live), 1))
 	}
-	share := min(part*float64(full), float64(most)) / float64(s.Entries)
+	share := min(part*float64(full), float64(limit)) / float64(s.Entries)
 	share = min(share, 1)
-	heat := ks.usage.heat()
+	heat := ks.usage.hotRank()
 	var sample []front.Heat
-	stride := int(min(s.Entries/hotSample+1, front.Slots/16))
-	if !ks.eachHot(stride, math.MaxUint32, heat, pace, func(_ uint32, some []front.Heat) { sample = append(sample, some...) }) || len(sample) == 0 {
+	stride := int(min(s.Entries/hotSampleSize+1, front.Slots/16))
+	if !ks.eachHot(stride, math.MaxUint32, heat, pace, func(_ uint32, batch []front.Heat) { sample = append(sample, batch...) }) || len(sample) == 0 {
 		return nil
 	}
 	slices.SortFunc(sample, func(a, b front.Heat) int { return int(int64(a.Rank) - int64(b.Rank)) })
 	classes := classify(sample, share, float64(s.Entries)/float64(len(sample)))
 	listed := 0
-	if !ks.eachHot(1, classes[len(classes)-1].limit, heat, pace, func(part uint32, some []front.Heat) {
-		for _, x := range some {
+	if !ks.eachHot(1, classes[len(classes)-1].maxRank, heat, pace, func(part uint32, batch []front.Heat) {
+		for _, x := range batch {
 			for i := range classes {
-				if c := &classes[i]; c.takes(x.Rank) {
+				if c := &classes[i]; c.admit(x.Rank) {
 					c.add(part, x.Hash)
 					listed++
 					break
@@ -94,7 +97,7 @@ func (ks *Keyspace) HotKeys(part float64, most int, pace func() bool) HotList {
 	}
 	flags := byte(0)
 	if !s.Cold {
-		flags |= hotWhole
+		flags |= hotFlagAllResident
 	}
 	ks.mu.RWMutex.RLock()
 	list := binary.LittleEndian.AppendUint64(nil, ks.mu.seed)
@@ -102,54 +105,56 @@ func (ks *Keyspace) HotKeys(part float64, most int, pace func() bool) HotList {
 	list = binary.LittleEndian.AppendUint32(append(list, flags), uint32(min(s.Live/s.Entries, math.MaxUint32)))
 	list = binary.LittleEndian.AppendUint32(list, uint32(listed))
 	for _, c := range classes {
-		list = append(list, byte(math.MaxUint8-c.limit>>24))
+		list = append(list, byte(math.MaxUint8-c.maxRank>>24))
 		list = append(binary.LittleEndian.AppendUint32(list, uint32(len(c.list))), c.list...)
 	}
 	return list
 }
 
-// hotClass is a class of a list while that is made.
+// hotClass accumulates one class of a HotList.
 type hotClass struct {
-	limit uint32 // the highest rank of an entry
-	ties  int    // how many more of that rank there is room for
-	list  []byte
-	last  uint32 // the part that was added to last, and where its count stands
-	count int
+	maxRank  uint32 // the rank of the coldest entries in the class
+	ties     int    // entries of exactly maxRank that still fit
+	list     []byte
+	lastPart uint32 // the part of the most recent entry
+	// countOffset is the offset of that part's count in list.
+	countOffset int
 }
 
-// classify finds the classes' bounds in a sample of the front, which stands for scale times as many entries. share is the part of the
-// entries to be listed.
+// classify derives the class boundaries from a sample of the front. Each sampled entry represents scale entries, and
+// share is the fraction of all entries to list.
 func classify(sample []front.Heat, share, scale float64) (classes [len(hotClasses)]hotClass) {
 	slices.SortFunc(sample, func(a, b front.Heat) int { return cmp.Compare(a.Rank, b.Rank) })
 	before := 0
 	for i, upTo := range hotClasses {
 		to := min(int(math.Ceil(share*upTo*float64(len(sample)))), len(sample))
 		c := &classes[i]
-		c.limit = sample[max(to, 1)-1].Rank
-		first, _ := slices.BinarySearchFunc(sample, c.limit, func(x front.Heat, rank uint32) int { return cmp.Compare(x.Rank, rank) })
+		c.maxRank = sample[max(to, 1)-1].Rank
+		first, _ := slices.BinarySearchFunc(sample, c.maxRank, func(x front.Heat, rank uint32) int { return cmp.Compare(x.Rank, rank) })
 		c.ties = int(math.Ceil(float64(to-max(first, before)) * scale))
 		before = to
 	}
 	return classes
 }
 
-// takes says whether an entry of that rank, which is in no hotter class, is in this one.
-func (c *hotClass) takes(rank uint32) bool {
-	if rank == c.limit && c.ties > 0 {
+// admit reports whether an entry of this rank, which no hotter class has admitted, belongs to c. Admitting an entry of
+// maxRank uses up one of the ties.
+func (c *hotClass) admit(rank uint32) bool {
+	if rank == c.maxRank && c.ties > 0 {
 		c.ties--
 		return true
 	}
-	return rank < c.limit
+	return rank < c.maxRank
 }
 
-// add adds an entry. They come in order.
+// add appends an entry. Entries must be added in order of part and hash.
 func (c *hotClass) add(part uint32, hash uint64) {
-	if len(c.list) == 0 || part != c.last || binary.LittleEndian.Uint16(c.list[c.count:]) == math.MaxUint16 {
+	if len(c.list) == 0 || part != c.lastPart || binary.LittleEndian.Uint16(c.list[c.countOffset:]) == math.MaxUint16 {
 		c.list = binary.LittleEndian.AppendUint32(c.list, part)
-		c.last, c.count = part, len(c.list)
+		c.lastPart, c.countOffset = part, len(c.list)
 		c.list = append(c.list, 0, 0)
 	}
-	binary.LittleEndian.PutUint16(c.list[c.count:], binary.LittleEndian.Uint16(c.list[c.count:])+1)
+	binary.LittleEndian.PutUint16(c.list[c.countOffset:], binary.LittleEndian.Uint16(c.list[c.countOffset:])+1)
 	if isNodes(part) {
 		c.list = binary.BigEndian.AppendUint64(c.list, hash)
 	} else {
@@ -157,11 +162,12 @@ func (c *hotClass) add(part uint32, hash uint64) {
 	}
 }
 
-// A part of a list is one slot of a database's keys, or of their nodes.
+// isNodes reports whether a part refers to nodes rather than keys. A part identifies one slot of a database's keys or
+// nodes; see HotList.
 func isNodes(part uint32) bool { return part&front.Slots != 0 }
 
-// partLocked is a part's name space and slot; nil: there is none.
-func (ks *Keyspace) partLocked(part uint32) (sp *front.Space, slot uint16) {
+// resolvePartLocked returns the namespace and slot of a part, or nil if its database is out of range.
+func (ks *Keyspace) resolvePartLocked(part uint32) (sp *front.Space, slot uint16) {
 	db := part >> 15
 	if db >= Databases {
 		return nil, 0
@@ -172,19 +178,19 @@ func (ks *Keyspace) partLocked(part uint32) (sp *front.Space, slot uint16) {
 	return sp, uint16(part % front.Slots)
 }
 
-// eachHot visits the entries of every stride-th slot that rank no higher than limit, slot by slot. It returns false if pace has
-// ended it.
-func (ks *Keyspace) eachHot(stride int, limit uint32, heat func(uint32) uint32, pace func() bool, visit func(part uint32, some []front.Heat)) bool {
-	var some []front.Heat
-	for half := range 2 * ks.UsedDatabases() {
-		for slot := ks.usedSlot(half, 0, stride); slot < front.Slots; slot = ks.usedSlot(half, slot+stride, stride) {
-			part, from := uint32(half*front.Slots+slot), uint64(0)
-			some = some[:0]
+// eachHot scans every stride-th slot, and calls visit with the slot's entries whose rank is at most limit. It returns
+// false if pace stopped the scan.
+func (ks *Keyspace) eachHot(stride int, limit uint32, heat func(uint32) uint32, pace func() bool, visit func(part uint32, batch []front.Heat)) bool {
+	var batch []front.Heat
+	for spaceIndex := range 2 * ks.UsedDatabases() {
+		for slot := ks.nextUsedSlot(spaceIndex, 0, stride); slot < front.Slots; slot = ks.nextUsedSlot(spaceIndex, slot+stride, stride) {
+			part, from := uint32(spaceIndex*front.Slots+slot), uint64(0)
+			batch = batch[:0]
 			for more := true; more; {
 				ks.mu.RWMutex.RLock()
-				sp, _ := ks.partLocked(part)
-				for range hotLook {
-					if some, from, more = ks.front.Hot(sp, uint16(slot), from, limit, heat, some); !more {
+				sp, _ := ks.resolvePartLocked(part)
+				for range hotScanSegments {
+					if batch, from, more = ks.front.Hot(sp, uint16(slot), from, limit, heat, batch); !more {
 						break
 					}
 				}
@@ -193,17 +199,18 @@ func (ks *Keyspace) eachHot(stride int, limit uint32, heat func(uint32) uint32, 
 					return false
 				}
 			}
-			visit(part, some)
+			visit(part, batch)
 		}
 	}
 	return true
 }
 
-// usedSlot is the first of every stride-th slot from one on that has keys, or nodes, in half a database; front.Slots or more: there is none.
-func (ks *Keyspace) usedSlot(half, slot, stride int) int {
+// nextUsedSlot returns the first non-empty slot among slot, slot+stride, and so on, or at least front.Slots if there is
+// none. spaceIndex is twice the database's number, plus one for nodes.
+func (ks *Keyspace) nextUsedSlot(spaceIndex, slot, stride int) int {
 	ks.mu.RWMutex.RLock()
 	defer ks.mu.RUnlock()
-	sp, _ := ks.partLocked(uint32(half * front.Slots))
+	sp, _ := ks.resolvePartLocked(uint32(spaceIndex * front.Slots))
 	if sp.Len() == 0 {
 		return front.Slots
 	}
@@ -213,84 +220,86 @@ func (ks *Keyspace) usedSlot(half, slot, stride int) int {
 	return slot
 }
 
-// hotPlace is an entry of a list, and where it was looked for.
-type hotPlace struct {
+// hotEntry is a decoded entry of a HotList. For a cold entry, touchHot fills in the namespace and epoch.
+type hotEntry struct {
 	store.Position
 	part  uint32
 	space *front.Space
-	epoch uint32 // of its slot
+	epoch uint32 // the slot's epoch before the store is read
 }
 
-// Check says whether the list is one of this key space, and has that one go by what the list tells of all data.
+// Check returns ErrHotList unless the list belongs to ks. On success it also gives ks the list's average entry size,
+// from which ks estimates whether all data fits into memory.
 func (l HotList) Check(ks *Keyspace) error {
 	ks.mu.RWMutex.RLock()
 	seed := ks.mu.seed
 	ks.mu.RUnlock()
-	if len(l) < hotHeader || binary.LittleEndian.Uint64(l) != seed {
+	if len(l) < hotHeaderSize || binary.LittleEndian.Uint64(l) != seed {
 		return ErrHotList
 	}
-	ks.memory.entry.Store(int64(binary.LittleEndian.Uint32(l[9:])))
+	ks.memory.avgEntrySize.Store(int64(binary.LittleEndian.Uint32(l[9:])))
 	ks.Measure()
 	return nil
 }
 
-// Whole says whether all data was in memory.
-func (l HotList) Whole() bool { return len(l) > 8 && l[8]&hotWhole != 0 }
+// Whole reports whether all data was in memory when the list was made.
+func (l HotList) Whole() bool { return len(l) > 8 && l[8]&hotFlagAllResident != 0 }
 
-// Len is how many entries it has.
+// Len returns the number of entries in the list.
 func (l HotList) Len() int {
-	if len(l) < hotHeader {
+	if len(l) < hotHeaderSize {
 		return 0
 	}
 	return int(binary.LittleEndian.Uint32(l[13:]))
 }
 
-// LoadHot loads what a list names, as far as there is room: more tells before each step whether to go on. Nothing that is there is
-// dropped for it. loaded hears how many entries a step has looked at.
+// LoadHot loads the entries of a list, hottest first, while the front has room and more returns true. It evicts
+// nothing. After each batch it calls loaded with the number of entries processed.
 func (ks *Keyspace) LoadHot(l HotList, more func() bool, loaded func(n int)) error {
 	if err := l.Check(ks); err != nil {
 		return err
 	}
-	return l.each(func(some []hotPlace, uses uint8) (bool, error) {
+	return l.forEachBatch(func(batch []hotEntry, uses uint8) (bool, error) {
 		if !more() || !ks.HasRoom() {
 			return false, nil
 		}
-		n := len(some)
-		_, err := ks.loadPlaces(some, uses)
+		n := len(batch)
+		_, err := ks.loadHotBatch(batch, uses)
 		loaded(n)
 		return true, err
 	})
 }
 
-// UseHot notes of what a list names, and is in the front, how much it was used. It loads nothing.
+// UseHot marks the resident entries of a list as just accessed, with at least the listed access counts. It loads
+// nothing, and stops when more returns false.
 func (ks *Keyspace) UseHot(l HotList, more func() bool) error {
 	if err := l.Check(ks); err != nil {
 		return err
 	}
-	return l.each(func(some []hotPlace, uses uint8) (bool, error) {
-		ks.usePlaces(some, uses)
+	return l.forEachBatch(func(batch []hotEntry, uses uint8) (bool, error) {
+		ks.touchHot(batch, uses)
 		return more(), nil
 	})
 }
 
-// FollowHot is LoadHot for the list of the leader, which clients use: what it names is as if it had been used here. So it is dropped
-// last, and what is missing takes the place of what is colder, up to half of the front. done is false if no room could be made for the rest
-// now, as too much waits for a checkpoint.
+// FollowHot is like LoadHot, for a follower that has received its leader's list. The listed entries count as accessed
+// locally, so they are evicted last. Missing entries displace colder ones, up to half of the budget. done is false if
+// more stopped the work, or if no room could be made because too much data awaits a checkpoint.
 func (ks *Keyspace) FollowHot(l HotList, more func() bool, loaded func(n int)) (done bool, err error) {
 	if err := ks.UseHot(l, more); err != nil {
 		return false, err
 	}
 	resident := int64(0)
 	done = true
-	err = l.each(func(some []hotPlace, uses uint8) (bool, error) {
-		if budget := ks.budget.Load(); budget > 0 && resident > budget/2 || ks.memory.whole.Load() && !ks.HasRoom() {
+	err = l.forEachBatch(func(batch []hotEntry, uses uint8) (bool, error) {
+		if budget := ks.budget.Load(); budget > 0 && resident > budget/2 || ks.memory.allInMemory.Load() && !ks.HasRoom() {
 			return false, nil
 		}
 		if done = more() && ks.makeRoom(more); !done {
 			return false, nil
 		}
-		n := len(some)
-		bytes, err := ks.loadPlaces(some, uses)
+		n := len(batch)
+		bytes, err := ks.loadHotBatch(batch, uses)
 		resident += bytes
 		loaded(n)
 		return true, err
@@ -298,10 +307,10 @@ func (ks *Keyspace) FollowHot(l HotList, more func() bool, loaded func(n int)) (
 	return done && err == nil, err
 }
 
-// makeRoom drops what is coldest while the front is over its budget. It returns false if that does not help now, or where all data is
-// to be in memory and there is none.
+// makeRoom runs Upkeep until the front is within its budget. It returns false if Upkeep makes no progress or more
+// returns false. If all data must stay in memory, it evicts nothing and reports whether there is room.
 func (ks *Keyspace) makeRoom(more func() bool) bool {
-	if ks.memory.whole.Load() {
+	if ks.memory.allInMemory.Load() {
 		return ks.HasRoom()
 	}
 	over := func() bool {
@@ -316,23 +325,23 @@ func (ks *Keyspace) makeRoom(more func() bool) bool {
 	return true
 }
 
-// each hands out the list's entries, some at a time, the hottest first, with their least number of uses, until visit returns false.
-// visit may keep the slices.
-func (l HotList) each(visit func(some []hotPlace, uses uint8) (more bool, err error)) error {
-	for rest := l[hotHeader:]; len(rest) > 0; {
-		if len(rest) < classHeader || uint64(len(rest)-classHeader) < uint64(binary.LittleEndian.Uint32(rest[1:])) {
+// forEachBatch decodes the list in batches, hottest first, and calls visit with each batch and its minimum access count
+// until visit returns false. visit may retain the slices.
+func (l HotList) forEachBatch(visit func(batch []hotEntry, uses uint8) (more bool, err error)) error {
+	for rest := l[hotHeaderSize:]; len(rest) > 0; {
+		if len(rest) < hotClassHeaderSize || uint64(len(rest)-hotClassHeaderSize) < uint64(binary.LittleEndian.Uint32(rest[1:])) {
 			return ErrHotList
 		}
 		uses, n := rest[0], int(binary.LittleEndian.Uint32(rest[1:]))
-		class := rest[classHeader : classHeader+n]
-		rest = rest[classHeader+n:]
+		class := rest[hotClassHeaderSize : hotClassHeaderSize+n]
+		rest = rest[hotClassHeaderSize+n:]
 		for len(class) > 0 {
-			var some []hotPlace
+			var batch []hotEntry
 			var err error
-			if some, class, err = nextHot(class); err != nil {
+			if batch, class, err = decodeHotBatch(class); err != nil {
 				return err
 			}
-			if more, err := visit(some, uses); err != nil || !more {
+			if more, err := visit(batch, uses); err != nil || !more {
 				return err
 			}
 		}
@@ -340,10 +349,10 @@ func (l HotList) each(visit func(some []hotPlace, uses uint8) (more bool, err er
 	return nil
 }
 
-// nextHot decodes the next entries of a class.
-func nextHot(class []byte) (some []hotPlace, rest []byte, err error) {
-	for len(class) > 0 && len(some) < hotStep {
-		if len(class) < hotPart {
+// decodeHotBatch decodes about hotStep entries from the start of a class, and returns the remaining bytes.
+func decodeHotBatch(class []byte) (batch []hotEntry, rest []byte, err error) {
+	for len(class) > 0 && len(batch) < hotStep {
+		if len(class) < hotPartHeaderSize {
 			return nil, nil, ErrHotList
 		}
 		part, n := binary.LittleEndian.Uint32(class), int(binary.LittleEndian.Uint16(class[4:]))
@@ -351,30 +360,30 @@ func nextHot(class []byte) (some []hotPlace, rest []byte, err error) {
 		if isNodes(part) {
 			size = 8
 		}
-		if class = class[hotPart:]; len(class) < n*size {
+		if class = class[hotPartHeaderSize:]; len(class) < n*size {
 			return nil, nil, ErrHotList
 		}
 		for ; n > 0; n-- {
-			x := hotPlace{part: part}
+			x := hotEntry{part: part}
 			for _, b := range class[:size] {
 				x.Hash = x.Hash<<8 | uint64(b)
 			}
 			x.Slot = uint16(part % front.Slots)
-			some, class = append(some, x), class[size:]
+			batch, class = append(batch, x), class[size:]
 		}
 	}
-	return some, class, nil
+	return batch, class, nil
 }
 
-// usePlaces notes a use of those entries that are in the front, and says what they take up. The others that may be in the store are
-// missing, in the room of some.
-func (ks *Keyspace) usePlaces(some []hotPlace, uses uint8) (missing []hotPlace, resident int64) {
-	now, p := ks.usage.counters()
-	missing = some[:0]
+// touchHot records an access of the resident entries of a batch, and returns their total size. It also returns the cold
+// entries, in the batch's backing array.
+func (ks *Keyspace) touchHot(batch []hotEntry, uses uint8) (missing []hotEntry, resident int64) {
+	now, p := ks.usage.counterParams()
+	missing = batch[:0]
 	ks.mu.RWMutex.RLock()
 	defer ks.mu.RUnlock()
-	for _, x := range some {
-		sp, slot := ks.partLocked(x.part)
+	for _, x := range batch {
+		sp, slot := ks.resolvePartLocked(x.part)
 		if sp == nil {
 			continue
 		}
@@ -391,84 +400,87 @@ func (ks *Keyspace) usePlaces(some []hotPlace, uses uint8) (missing []hotPlace, 
 	return missing, resident
 }
 
-// loadPlaces notes a use of the entries at places, and loads those that the store alone has. It says what all of them take up.
-func (ks *Keyspace) loadPlaces(some []hotPlace, uses uint8) (resident int64, err error) {
-	for range attempts {
-		missing, here := ks.usePlaces(some, uses)
+// loadHotBatch records an access of the resident entries of a batch, and loads the cold ones. It returns the total size
+// of both.
+func (ks *Keyspace) loadHotBatch(batch []hotEntry, uses uint8) (resident int64, err error) {
+	for range maxFillAttempts {
+		missing, here := ks.touchHot(batch, uses)
 		resident += here
 		if len(missing) == 0 {
 			break
 		}
-		again, entered, err := ks.readPlaces(missing, uses)
+		again, entered, err := ks.readHotBatch(missing, uses)
 		resident += entered
 		if err != nil {
 			return resident, err
 		}
-		some = again
+		batch = again
 	}
 	return resident, nil
 }
 
-// readPlaces loads entries from the store. Those whose slots have changed meanwhile are to be read again.
-func (ks *Keyspace) readPlaces(some []hotPlace, uses uint8) (again []hotPlace, entered int64, err error) {
-	slices.SortFunc(some, func(a, b hotPlace) int { return a.Compare(b.Position) })
-	list := make([]store.Position, len(some))
-	for i := range some {
-		list[i] = some[i].Position
+// readHotBatch loads entries from the store into the front. It returns the entries to retry because their slot's epoch
+// changed, and the number of bytes inserted.
+func (ks *Keyspace) readHotBatch(batch []hotEntry, uses uint8) (retry []hotEntry, inserted int64, err error) {
+	slices.SortFunc(batch, func(a, b hotEntry) int { return a.Compare(b.Position) })
+	list := make([]store.Position, len(batch))
+	for i := range batch {
+		list[i] = batch[i].Position
 	}
 	var read hotRecords
 	enter := func() error {
-		late, n, err := ks.enterPlaces(some, &read, uses)
-		again, entered = append(again, late...), entered+n
+		late, n, err := ks.insertHotRecords(batch, &read, uses)
+		retry, inserted = append(retry, late...), inserted+n
 		read.bytes, read.ends = read.bytes[:0], read.ends[:0]
 		return err
 	}
 	if err = ks.store.KeysAt(list, func(i int, key, record []byte) error {
-		if read.add(i, key, record); len(read.bytes) < mergeBytes {
+		if read.add(i, key, record); len(read.bytes) < maxMergeBytes {
 			return nil
 		}
 		return enter()
 	}); err == nil {
 		err = enter()
 	}
-	return again, entered, err
+	return retry, inserted, err
 }
 
-// hotRecords are records of the store back to back.
+// hotRecords buffers keys and store records, back to back.
 type hotRecords struct {
 	bytes []byte
 	ends  []hotRecord
 }
 
-// hotRecord says which place a record is at, and where its key and value end in hotRecords.bytes.
-type hotRecord struct{ place, key, end int }
+// hotRecord holds a record's index in the batch, and the end offsets of its key and value in hotRecords.bytes.
+type hotRecord struct{ index, key, end int }
 
-func (r *hotRecords) add(place int, key, record []byte) {
+func (r *hotRecords) add(index int, key, record []byte) {
 	r.bytes = append(append(r.bytes, key...), record...)
-	r.ends = append(r.ends, hotRecord{place, len(r.bytes) - len(record), len(r.bytes)})
+	r.ends = append(r.ends, hotRecord{index, len(r.bytes) - len(record), len(r.bytes)})
 }
 
-// enterPlaces enters what was read from the store. It guards against old news as all fills do (fill.go): what may be some is late.
-func (ks *Keyspace) enterPlaces(some []hotPlace, read *hotRecords, uses uint8) (late []hotPlace, entered int64, err error) {
+// insertHotRecords inserts records into the front, with the same epoch check as any fill (fill.go). It returns the
+// entries whose records may be stale, and the number of bytes inserted.
+func (ks *Keyspace) insertHotRecords(batch []hotEntry, read *hotRecords, uses uint8) (stale []hotEntry, inserted int64, err error) {
 	ks.mu.RWMutex.Lock()
 	defer ks.Unlock()
 	use, at := front.WithFrequency(ks.usage.clock.Load(), uses), 0
 	for _, r := range read.ends {
-		x, key, record := &some[r.place], read.bytes[at:r.key], read.bytes[r.key:r.end]
+		x, key, record := &batch[r.index], read.bytes[at:r.key], read.bytes[r.key:r.end]
 		at = r.end
-		sp, slot := ks.partLocked(x.part)
+		sp, slot := ks.resolvePartLocked(x.part)
 		if sp != x.space || sp.Epoch(slot) != x.epoch {
-			late = append(late, *x)
+			stale = append(stale, *x)
 			continue
 		}
 		l := ks.front.Find(sp, slot, x.Hash, key)
 		if l.Known() || l.Final() {
 			continue
 		}
-		if err := ks.enterUsedLocked(&l, record, true, use); err != nil {
-			return late, entered, err
+		if err := ks.insertRecordWithUseLocked(&l, record, true, use); err != nil {
+			return stale, inserted, err
 		}
-		entered += int64(len(key) + len(record))
+		inserted += int64(len(key) + len(record))
 	}
-	return late, entered, nil
+	return stale, inserted, nil
 }

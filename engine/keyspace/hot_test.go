@@ -203,9 +203,9 @@ func TestSlotsAreNotLoadedWholeWhereMemoryIsShort(t *testing.T) {
 		if err := h.LoadHot(list, goOn, func(int) {}); err != nil {
 			t.Fatal(err)
 		}
-		h.memory.entry.Store(150)
+		h.memory.avgEntrySize.Store(150)
 		h.Measure()
-		if got := !h.memory.scarce.Load(); got != c.whole {
+		if got := !h.memory.exceedsBudget.Load(); got != c.whole {
 			t.Errorf("with %d bytes: everything fits: %t", c.budget, got)
 		}
 	}
@@ -220,7 +220,7 @@ func TestFollowersFrontHasWhatTheLeadersClientsUse(t *testing.T) {
 	h.checkpoint()
 	h.chill()
 	h.SetBudget(budget)
-	h.memory.entry.Store(80)
+	h.memory.avgEntrySize.Store(80)
 	h.Measure() // not all data fits, so keys are loaded alone
 	churn := func(second uint32, to int) {
 		h.SetRecencyClock(second)
@@ -273,8 +273,8 @@ func TestWhatWasReadOfAnotherStateIsNotEntered(t *testing.T) {
 	h.set("k", "old", 0)
 	h.checkpoint()
 	h.chill()
-	place := hotPlace{part: uint32(Slot([]byte("k"))), Position: store.Position{Slot: Slot([]byte("k")), Hash: h.hash([]byte("k"))}}
-	missing, _ := h.usePlaces([]hotPlace{place}, 5)
+	place := hotEntry{part: uint32(Slot([]byte("k"))), Position: store.Position{Slot: Slot([]byte("k")), Hash: h.hash([]byte("k"))}}
+	missing, _ := h.touchHot([]hotEntry{place}, 5)
 	var read hotRecords
 	if err := h.store.KeysAt([]store.Position{missing[0].Position}, func(i int, key, record []byte) error {
 		read.add(i, key, record)
@@ -288,7 +288,7 @@ func TestWhatWasReadOfAnotherStateIsNotEntered(t *testing.T) {
 	h.set("k", "new", 0)
 	h.checkpoint()
 	h.chill()
-	if late, _, err := h.enterPlaces(missing, &read, 5); err != nil || len(late) != 1 {
+	if late, _, err := h.insertHotRecords(missing, &read, 5); err != nil || len(late) != 1 {
 		t.Fatalf("%d are to be read again: %v", len(late), err)
 	}
 	h.want("k", "new")

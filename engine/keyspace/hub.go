@@ -8,35 +8,35 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// Class is a kind of event; several are or-ed. The letters are those of Redis's notify-keyspace-events.
+// Class is a bit set of event classes. The letters are those of Redis's notify-keyspace-events.
 type Class uint16
 
-// The classes.
+// The event classes.
 const (
-	ClassGeneric     Class = 1 << iota // g: whatever the key holds, such as del and expire
+	ClassGeneric     Class = 1 << iota // g: events for any type, such as del and expire
 	ClassString                        // $
 	ClassList                          // l
 	ClassSet                           // s
 	ClassHash                          // h
 	ClassZSet                          // z
-	ClassExpired                       // x: a key was removed because its time had come
-	ClassEvicted                       // e: a key was removed to make room
+	ClassExpired                       // x: a key expired
+	ClassEvicted                       // e: a key was evicted
 	ClassStream                        // t
-	ClassMiss                          // m: a read found no key; what Apply does not run, it does not tell
-	ClassNew                           // n: a key that was not there is about to hold something
-	ClassModule                        // d: JSON documents, filters and sketches, which are of modules in Redis
+	ClassMiss                          // m: a read found no key; emitted only for reads inside Apply (see Tx.Missed)
+	ClassNew                           // n: a key is about to be created
+	ClassModule                        // d: JSON documents, filters and sketches, which are modules in Redis
 	ClassOverwritten                   // o: the whole value of a key was replaced
-	ClassTypeChanged                   // c: by a value of another type
+	ClassTypeChanged                   // c: a value was replaced by one of another type
 	ClassSubkeys                       // S, T, I, V: no events of its own; see SubkeyListener
 )
 
-// Event is what became of a key, in Redis's words.
+// Event is a keyspace event, with the name that Redis uses.
 type Event struct {
 	Class Class
 	Name  string
 }
 
-// The events that the key space tells by itself, or with those of commands.
+// The events that this package emits itself, in addition to those of commands.
 var (
 	Deleted = Event{ClassGeneric, "del"}
 	Expired = Event{ClassExpired, "expired"}
@@ -47,81 +47,82 @@ var (
 	ExpiredMembers = Event{ClassSet, "sexpired"}
 )
 
-// Listener is told events by their names, in Redis's order. The rules for an Observer hold for it too.
+// Listener receives keyspace events in the same order as in Redis. The rules for an Observer apply to it too.
 type Listener interface {
-	// Happened says what became of a key. The key's bytes are good until it returns.
+	// Happened reports an event of a key. The key's bytes are valid until it returns.
 	Happened(db int, key []byte, e Event)
 }
 
-// hub has the observers of changes.
+// hub holds the observers and listeners of a keyspace.
 type hub struct {
-	audience      atomic.Pointer[audience]
+	subscribers   atomic.Pointer[subscriberSet]
 	expiredFields atomic.Int64 // see ExpiredFieldCount
 }
 
-// audience is the list of observers. It is replaced, never changed; without members there is none.
-type audience struct {
-	members   []*member
+// subscriberSet is an immutable set of observers and listeners. The empty set is nil.
+type subscriberSet struct {
+	all       []*subscriber
 	observers []Observer
-	listeners []*member
+	listeners []*subscriber
 	recorder  Recorder
-	classes   Class // that a listener wants
+	classes   Class // union of the listeners' classes
 }
 
-// member is an observer or a listener.
-type member struct {
+// subscriber is either an observer or a listener.
+type subscriber struct {
 	observer Observer
 	listener Listener
 	classes  Class
 }
 
-// Observe notifies o of changes until stop is called. If it is called under the lock, o misses nothing of later entries. The present
-// entry may still notify o after stop. Without an o, all observers are removed, WATCH included, as programs written for earlier
-// releases expect.
+// Observe notifies o of changes until stop is called. If Observe is called under the lock, o misses no change of later
+// entries. The current entry may still notify o after stop. If o is nil, all observers are removed, including those of
+// WATCH, as applications written for earlier releases expect.
 func (ks *Keyspace) Observe(o Observer) (stop func()) {
 	if o == nil {
-		ks.hub.change(func(members []*member) []*member {
-			return slices.DeleteFunc(members, func(m *member) bool { return m.observer != nil })
+		ks.hub.updateSubscribers(func(members []*subscriber) []*subscriber {
+			return slices.DeleteFunc(members, func(m *subscriber) bool { return m.observer != nil })
 		})
 		return func() {}
 	}
-	return ks.hub.join(&member{observer: o})
+	return ks.hub.subscribe(&subscriber{observer: o})
 }
 
-// Listen has l told the events of some classes until stop is called, as Observe does. Entries that Reload applies again are
-// not told again.
+// Listen sends events of the given classes to l until stop is called, with the same guarantees as Observe. Entries that
+// Reload replays do not emit their events again.
 func (ks *Keyspace) Listen(classes Class, l Listener) (stop func()) {
-	return ks.hub.join(&member{listener: l, classes: classes})
+	return ks.hub.subscribe(&subscriber{listener: l, classes: classes})
 }
 
-func (h *hub) join(m *member) (leave func()) {
-	h.change(func(members []*member) []*member { return append(members, m) })
+func (h *hub) subscribe(m *subscriber) (leave func()) {
+	h.updateSubscribers(func(members []*subscriber) []*subscriber { return append(members, m) })
 	return func() {
-		h.change(func(members []*member) []*member {
-			return slices.DeleteFunc(members, func(x *member) bool { return x == m })
+		h.updateSubscribers(func(members []*subscriber) []*subscriber {
+			return slices.DeleteFunc(members, func(x *subscriber) bool { return x == m })
 		})
 	}
 }
 
-// change replaces the audience. It takes no lock, so that it may be called under any.
-func (h *hub) change(edit func(members []*member) []*member) {
+// updateSubscribers atomically replaces the subscribers with the result of edit, which may run more than once. It takes
+// no lock, so it may be called under any.
+func (h *hub) updateSubscribers(edit func(members []*subscriber) []*subscriber) {
 	for {
-		old := h.audience.Load()
-		var members []*member
+		old := h.subscribers.Load()
+		var members []*subscriber
 		if old != nil {
-			members = slices.Clone(old.members)
+			members = slices.Clone(old.all)
 		}
-		if h.audience.CompareAndSwap(old, newAudience(edit(members))) {
+		if h.subscribers.CompareAndSwap(old, newSubscriberSet(edit(members))) {
 			return
 		}
 	}
 }
 
-func newAudience(members []*member) *audience {
+func newSubscriberSet(members []*subscriber) *subscriberSet {
 	if len(members) == 0 {
 		return nil
 	}
-	a := &audience{members: members}
+	a := &subscriberSet{all: members}
 	for _, m := range members {
 		if m.observer != nil {
 			a.observers = append(a.observers, m.observer)
@@ -136,136 +137,142 @@ func newAudience(members []*member) *audience {
 	return a
 }
 
-// telling is what a transaction knows of its audience, and of the change that its command makes.
-type telling struct {
-	audience *audience // as of the entry's beginning; nil: nobody is told
-	recorder Recorder  // nil: there is none
-	classes  Class     // of events that are wanted
-	change   change    // of the key that the command changed last
-	groups   part      // what the command changes of a stream
-	replaces bool      // the key that is stored next was there before
-	misses   bool      // keys that the command does not find are told
-	notes    bool      // by the runner of the read: it is no part of an entry
-	missed   []Key
+// notifyState is a transaction's snapshot of the subscribers, and its record of the changes made by the current
+// command.
+type notifyState struct {
+	subscribers   *subscriberSet // as of the start of the log entry; nil if there are none
+	recorder      Recorder       // nil if there is none
+	classes       Class          // classes that some listener subscribed to
+	lastChange    keyChange      // how the command last changed a key
+	streamChange  streamChange   // see Regroups
+	replacing     bool           // the key that is stored next existed before; see Clear
+	reportMisses  bool           // see TellMisses
+	collectMisses bool           // outside Apply: collect misses in missedKeys instead of emitting them
+	missedKeys    []Key
 
-	subkeys       [][]byte                 // see AddSubkey
-	expiredFields [][]byte                 // see fieldExpired
-	oldKinds      map[storedKey]value.Kind // see MayOverwrite
+	subkeys       [][]byte             // see AddSubkey
+	expiredFields [][]byte             // see recordExpiredField
+	oldKinds      map[dbKey]value.Kind // see MayOverwrite
 }
 
-// part is what a command changes of a stream.
-type part uint8
+// streamChange describes which part of a stream a command changes.
+type streamChange uint8
 
 const (
-	anyPart part = iota
-	groups
-	groupGoes
+	changesAnything streamChange = iota
+	changesGroups
+	removesGroup
 )
 
-type change uint8
+// keyChange describes how a command changed a key.
+type keyChange uint8
 
 const (
-	untouched change = iota
-	altered
-	removed
+	keyUnchanged keyChange = iota
+	keyModified
+	keyRemoved
 )
 
-// begin loads the observers, once for each entry. Only Apply notifies them.
-func (t *telling) begin(ks *Keyspace, mode Mode) {
-	a := ks.hub.audience.Load()
+// begin takes the snapshot of the subscribers, once per log entry. Only Writing transactions notify subscribers.
+func (t *notifyState) begin(ks *Keyspace, mode Mode) {
+	a := ks.hub.subscribers.Load()
 	if mode != Writing {
-		t.notes = a != nil && a.classes&ClassMiss != 0
+		t.collectMisses = a != nil && a.classes&ClassMiss != 0
 		return
 	}
 	if a != nil {
-		t.audience = a
-		if !ks.mu.repeating {
+		t.subscribers = a
+		if !ks.mu.replaying {
 			t.classes, t.recorder = a.classes, a.recorder
 		}
 	}
 }
 
-// Tell tells an event of a key.
+// Tell emits an event of a key to the listeners that subscribed to its class.
 func (tx *Tx) Tell(db int, key []byte, e Event) {
-	if tx.telling.classes != 0 {
-		tx.tellWithDetail(db, key, e)
+	if tx.notify.classes != 0 {
+		tx.emitWithDetail(db, key, e)
 	}
 }
 
-func (tx *Tx) tellWithDetail(db int, key []byte, e Event) {
+// emitWithDetail emits e together with the overwrite and subkey notifications that belong to it.
+func (tx *Tx) emitWithDetail(db int, key []byte, e Event) {
 	if tx.WantsOverwrites() {
-		tx.tellReplacing(db, key, e)
+		tx.emitWithOverwrite(db, key, e)
 	} else {
-		tx.tell(db, key, e)
+		tx.emit(db, key, e)
 	}
 	switch {
 	case e == ExpiredFields:
 		tx.flushExpiredFields(db, key)
 	case e.Class == ClassHash:
-		tx.tellSubkeys(db, key, e, tx.telling.subkeys)
-		tx.telling.subkeys = nil
+		tx.notifySubkeys(db, key, e, tx.notify.subkeys)
+		tx.notify.subkeys = nil
 	}
 }
 
-func (tx *Tx) tell(db int, key []byte, e Event) {
-	for _, m := range tx.telling.audience.listeners {
+// emit passes e to the listeners of its class.
+func (tx *Tx) emit(db int, key []byte, e Event) {
+	for _, m := range tx.notify.subscribers.listeners {
 		if m.classes&e.Class != 0 {
 			m.listener.Happened(db, key, e)
 		}
 	}
 }
 
-// TellMisses says whether the command looks keys up as reads do from here on: those that it does not find are told.
+// TellMisses sets whether the command's following lookups emit a Missed event for absent keys, as reads do.
 func (tx *Tx) TellMisses(on bool) {
-	tx.telling.misses = on
-	tx.lookups.last = ^uint64(0) // the next look counts by itself
+	tx.notify.reportMisses = on
+	tx.lookups.lastHash = ^uint64(0) // count the next lookup even if it repeats the last key
 }
 
-// missed tells that a key was not found, once for several looks in a row.
-func (tx *Tx) missed(db int, key []byte) {
-	switch t := &tx.telling; {
-	case !t.misses:
-	case t.notes:
-		t.missed = append(t.missed, Key{db, bytes.Clone(key)})
+// notifyMiss emits or collects a Missed event, if TellMisses is on. Callers report consecutive lookups of a key only
+// once.
+func (tx *Tx) notifyMiss(db int, key []byte) {
+	switch t := &tx.notify; {
+	case !t.reportMisses:
+	case t.collectMisses:
+		t.missedKeys = append(t.missedKeys, Key{db, bytes.Clone(key)})
 	default:
 		tx.Tell(db, key, Missed)
 	}
 }
 
-// Missed are the keys that a read which is no part of an entry has not found, if a listener wants to be told of such.
-func (tx *Tx) Missed() []Key { return tx.telling.missed }
+// Missed returns the keys that a read outside Apply did not find. They are collected only if a listener subscribed to
+// ClassMiss.
+func (tx *Tx) Missed() []Key { return tx.notify.missedKeys }
 
-// TellChange tells e of a key of the selected database if the command has changed it since the last call, and that it was
-// deleted if it is gone.
+// TellChange emits e for a key of the selected database if the command has changed a key since the previous call. If
+// the change removed the key, it also emits Deleted.
 func (tx *Tx) TellChange(key []byte, e Event) {
-	if tx.telling.classes != 0 {
-		tx.tellChange(key, e)
+	if tx.notify.classes != 0 {
+		tx.emitChange(key, e)
 	}
 }
 
-func (tx *Tx) tellChange(key []byte, e Event) {
-	c := tx.telling.change
-	tx.telling.change = untouched
-	if c == untouched {
+func (tx *Tx) emitChange(key []byte, e Event) {
+	c := tx.notify.lastChange
+	tx.notify.lastChange = keyUnchanged
+	if c == keyUnchanged {
 		return
 	}
 	tx.Tell(tx.db, key, e)
-	if c == removed {
+	if c == keyRemoved {
 		tx.Tell(tx.db, key, Deleted)
 	}
 }
 
-// created tells that a key is about to hold something, unless Clear has removed what it held.
-func (tx *Tx) created(db int, key []byte) {
-	if !tx.telling.replaces {
+// notifyCreated emits Created, unless Clear has just removed the key's previous value.
+func (tx *Tx) notifyCreated(db int, key []byte) {
+	if !tx.notify.replacing {
 		tx.Tell(db, key, Created)
 	}
-	tx.telling.replaces = false
+	tx.notify.replacing = false
 }
 
-// Clear is Delete for a key that the command is about to store anew: it is changed then, not created.
+// Clear is like Delete for a key that the command is about to store again. Storing it then emits no Created event.
 func (tx *Tx) Clear(db int, key []byte) bool {
-	there := tx.Delete(db, key)
-	tx.telling.replaces = there
-	return there
+	exists := tx.Delete(db, key)
+	tx.notify.replacing = exists
+	return exists
 }

@@ -66,7 +66,7 @@ func TestEachListenerHearsWhatItAskedFor(t *testing.T) {
 	stopSecond()
 	stopAll()
 	stopAll()
-	if h.hub.audience.Load() != nil {
+	if h.hub.subscribers.Load() != nil {
 		t.Error("there is an audience without members")
 	}
 	h.set("k", "v", 0)

@@ -1,39 +1,40 @@
 package keyspace
 
-// An importer is a client that brings what another server does, while that one goes on serving. Its commands come late: when INCR comes,
-// the key that it was for may have ended by the clock here. There it had not, or else a DEL would have come. So nothing is due for an
-// importer, neither a key nor a field of a hash, and a time to live that is over already is stored like any other. For all others such keys
-// are gone: a read passes them by, and a write removes them.
+// An importer is a client that replicates another server while that server keeps serving. Its commands arrive late: by
+// the time an INCR arrives, its key may have expired by the local clock. It had not expired on the source, or a DEL
+// would have come first. So no key or hash field expires for an importer, and an expiry time in the past is stored like
+// any other. For all other clients such keys are absent: a read skips them, and a write removes them.
 //
-// That a command is an importer's stands in its entry, so all replicas do the same.
+// The log entry marks an importer's commands, so all replicas behave alike.
 
-// SetImporter says whether the commands that follow are an importer's, until the next Begin.
+// SetImporter sets whether the following commands come from an importer, until the next Begin.
 func (tx *Tx) SetImporter(on bool) {
 	if on == tx.importer {
 		return
 	}
 	tx.importer = on
 	if !on {
-		tx.judge()
+		tx.resetExpiryClock()
 		return
 	}
-	tx.by, tx.fieldsNow, tx.fieldsSure = 0, 0, 0
-	tx.last.livesAt = 0 // a hash can lose its last live field now and stay
+	tx.expiryClock, tx.fieldsNow, tx.fieldsLogClock = 0, 0, 0
+	tx.lastFound.liveAt = 0 // a hash can now lose its last unexpired field and still exist
 	if tx.index != 0 {
-		tx.ks.imported.Store(tx.now)
+		tx.ks.lastImportAt.Store(tx.now)
 	}
 }
 
-// Importer says whether the command under way is an importer's.
+// Importer reports whether the current command comes from an importer.
 func (tx *Tx) Importer() bool { return tx.importer }
 
-// judge has the transaction see keys, and fields of hashes, by its own time.
-func (tx *Tx) judge() {
-	tx.by = tx.now
-	tx.judgeFields(tx.now)
+// resetExpiryClock makes the transaction check the TTLs of keys and fields against its own time.
+func (tx *Tx) resetExpiryClock() {
+	tx.expiryClock = tx.now
+	tx.setFieldClock(tx.now)
 }
 
-// Moment is the time now for a transaction, which is an importer's or not. Whatever takes a time by which keys are judged takes it so.
+// Moment encodes the current time and the importer flag in one value, by negating the time for an importer. Begin, and
+// every other function that takes a time to check TTLs against, accepts this encoding.
 func Moment(now int64, importer bool) int64 {
 	if importer {
 		return -now
@@ -41,11 +42,12 @@ func Moment(now int64, importer bool) int64 {
 	return now
 }
 
-// moment is what a transaction that looks at keys for this one begins with.
-func (tx *Tx) moment() int64 { return Moment(tx.now, tx.importer) }
+// beginTime returns the time to pass to Begin for a helper transaction that must see the same keys as tx.
+func (tx *Tx) beginTime() int64 { return Moment(tx.now, tx.importer) }
 
-// Ends says what becomes of a time to live that ends at a moment, Unix milliseconds. over: that has come, and what should have it goes at
-// once. For an importer it stays, until a time that is never 0.
+// Ends checks an expiry time, in Unix milliseconds, that a command is about to set. over reports that the time has been
+// reached, so the key or field must be deleted instead. For an importer, over is always false and until is at least 1,
+// because 0 would mean no TTL.
 func (tx *Tx) Ends(at int64) (until int64, over bool) {
 	if tx.importer {
 		return max(at, 1), false
@@ -53,5 +55,6 @@ func (tx *Tx) Ends(at int64) (until int64, over bool) {
 	return at, at <= tx.now
 }
 
-// Imported is when an importer's command was applied last, by the log's clock, Unix milliseconds; 0: none was since the start.
-func (ks *Keyspace) Imported() int64 { return ks.imported.Load() }
+// Imported returns the log's clock, in Unix milliseconds, when an importer's command was last applied, or 0 if none has
+// been since Open.
+func (ks *Keyspace) Imported() int64 { return ks.lastImportAt.Load() }

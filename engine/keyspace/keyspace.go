@@ -1,50 +1,67 @@
-// Package keyspace is one shard's state: the store as it was at index A, and the front with what changed since.
+// Package keyspace holds the state of one shard: the store as of log index A, and the front with the changes since.
 //
 //	state = store@A ⊕ front
 //
-// It knows keys, databases and time; it does not know commands, entries or Raft. One lock guards the whole: Apply
-// holds it exclusively once per entry, readers share it, and what goes on in the background (checkpoints, fills,
-// eviction, freeing) takes it for bounded steps only.
+// The package deals with keys, databases and time, and is independent of commands, the log format and Raft. One lock
+// guards the whole state. Apply holds it exclusively for each log entry, and readers share it. Background work
+// (checkpoints, fills, eviction, freeing) takes it for bounded steps only.
 //
-//	tx.go          what a command sees
-//	fill*.go       cold keys: from the store into the front, in batches
-//	checkpoint.go  from the front into the store
-//	scan.go        walking keys in the order of positions
-//	upkeep.go      dropping, compaction, freeing; what is due
-//	fields.go      fields of hashes whose time has come
-//	notes.go       what a cache knows of a key besides its value
-//	progress.go    how far an import from a server in use is
-//	recency.go     how uses of keys are noted
-//	memory.go      what data takes up; all of it in memory
-//	bounds.go      the memory of one entry
-//	placement.go   large collections whose nodes are not beside their keys
-//	hot.go         what was used most, to load it again after a start
-//	evict.go       which keys are to be evicted
-//	slots.go       which slots the shard owns, and how that changes
+// # Terms
+//
+// A key is resident if the front has an entry for it, cold if only the store may have it, and due if it has expired but
+// has not been deleted yet. A fill loads cold keys into the front. A large collection consists of a root in its key's
+// entry and of nodes, which are entries of a separate namespace. A position (namespace, slot, hash) orders keys and
+// nodes. A recency word packs an entry's last access time and access counter. A note is metadata that is stored next to
+// a key.
+//
+// # Files
+//
+//	tx.go          transactions: a command's view of the state
+//	collection.go  access to collections and their nodes
+//	detach.go      reads on workers, over snapshots
+//	fill*.go       loading cold keys into the front, in batches
+//	stubs.go       type, TTL and size of cold keys, without their values
+//	probe.go       trial runs that find the cold nodes of a write
+//	checkpoint.go  writing the front's changes to the store
+//	scan.go        iterating over keys in position order
+//	upkeep.go      dropping clean entries, compaction, freeing; finding expired keys
+//	fields.go      expiry of hash fields and set members
+//	notes.go       notes: cache, lock and eviction metadata of keys
+//	progress.go    progress of an import from a running server
+//	recency.go     access tracking for LRU and LFU
+//	memory.go      memory accounting; loading all data
+//	bounds.go      memory limits within one log entry
+//	placement.go   large collections whose nodes are outside their key's slot
+//	hot.go         lists of the hottest entries, for warm-up after a restart
+//	evict.go       choosing keys to evict
+//	slots.go       slot ownership and the steps of a migration
 //	export.go      copying slots to another shard
-//	import.go      and from another shard
-//	libraries.go   libraries of functions, beside the keys
-//	scripts.go     scripts that the log names by their hashes
-//	observe.go     every change of a key, for WATCH and other observers
-//	hub.go         observers of changes, and listeners for events
+//	import.go      receiving slots from another shard
+//	libraries.go   function libraries
+//	scripts.go     scripts that the log refers to by hash
+//	observe.go     change notifications for WATCH and other observers
+//	hub.go         subscriptions and keyspace events
 //
-// # Listening
+// # Notifications
 //
-// Apply tells what becomes of keys while it runs, to as many as want to know. There are two ways to listen:
+// Apply notifies any number of subscribers of changes while it runs. There are two kinds:
 //
-//   - Observe is for every change of a key, whatever the command: an Observer is notified of the changes that WATCH counts.
-//   - Listen is for events by Redis's names, of the given classes: a Listener is notified in Redis's order.
+//   - An Observer, registered with Observe, is notified of every change that WATCH counts, regardless of the command.
+//   - A Listener, registered with Listen, receives the keyspace events of the given classes, with Redis's names and in
+//     Redis's order.
 //
-// A new listener implements one of these interfaces and calls the method, which returns a function to end it. It is called under the
-// exclusive lock: it changes nothing, waits for nothing, and keeps no key without copying it. It collects messages, and sends them
-// once Apply has returned. Every replica notifies, and so does a node that applies its log again after a start. So a listener that
-// speaks for the shard checks Group.CanRead when it is notified, not when it sends. No result of Apply depends on listeners.
+// Both methods return a function that unsubscribes. A subscriber is called under the exclusive lock, so it must not
+// change the state, block, or retain a key without copying it. It should collect messages and send them after Apply has
+// returned. Every replica notifies its subscribers, and so does a node that replays its log after a restart. A
+// subscriber that acts on behalf of the shard must therefore check Group.CanRead when it is notified, not when it
+// sends. No result of Apply depends on subscribers.
 //
-// An entry begins with one atomic load. While that finds nobody, a change costs no more than a comparison, and while only
-// observers are there, no event is looked at. How a command gets its event says the comment of package command.
+// Each log entry loads the subscribers with one atomic operation. Without subscribers, a change costs one comparison;
+// without listeners, no events are computed. The documentation of package command explains how a command's event is
+// determined.
 //
-// The order of locks is Keyspace.mu, then a listener's own, which is a leaf. Observe, Listen and what they return take none:
-// they may be called under either.
+// The lock order is Keyspace.mu, then a subscriber's own lock, which must be a leaf. Observe, Listen and the functions
+// that they return take no lock, and may be called under either.
 package keyspace
 
 import (
@@ -62,27 +79,27 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// Databases is the number of databases: SELECT's argument is below it. A constant, since Apply may not depend on
-// configuration, which may have clients use fewer.
+// Databases is the number of databases. It is a constant because Apply must not depend on the configuration, which may
+// restrict clients to fewer.
 const Databases = 128
 
-// spaces is how many databases there are with the hidden ones beside them, where the notes are (notes.go).
-const spaces = 2 * Databases
+// totalDatabases includes the hidden databases that hold notes (notes.go).
+const totalDatabases = 2 * Databases
 
-// FirstDatabases is how many databases there were at first, and are always in a state. Logs of that time hold commands that were
-// refused because they named others, and have to be refused again.
+// FirstDatabases is the number of databases in the first releases. Every stored state includes them. Logs of those
+// releases may contain commands that were rejected for naming a higher database, and a replay must reject them again.
 const FirstDatabases = 16
 
-// ErrState reports a stored state that cannot be read.
+// ErrState indicates that the stored state is corrupt or has an unknown version.
 var ErrState = errors.New("the stored state of the key space cannot be read")
 
-// Options say what a key space works on.
+// Options configures a Keyspace.
 type Options struct {
 	Store   *store.Store
-	Random  func() uint64 // draws the hash seed of a new key space; required
-	Budget  int64         // bytes that the front may hold; 0: no bound
-	Reserve int64         // address space for the front; 0: its default
-	Workers int           // goroutines that fetch cold keys at a time; default DefaultFillWorkers
+	Random  func() uint64 // generates the hash seed of a new keyspace; required
+	Budget  int64         // memory budget of the front in bytes; 0 for no limit
+	Reserve int64         // address space to reserve for the front; 0 for the default
+	Workers int           // maximum number of concurrent cold reads; 0 for DefaultFillWorkers
 
 	// Clock is a monotonic clock that times cold reads, in order to size their batches. It affects no result. Optional.
 	Clock func() time.Duration
@@ -90,11 +107,11 @@ type Options struct {
 	// SpillDir is the directory of the temporary files for data beyond the budget. Without it, one entry may take any amount of memory.
 	SpillDir string
 
-	// ScriptLog, if set, is told what scripts give to redis.log, at the levels of package script.
+	// ScriptLog, if set, receives the messages that scripts pass to redis.log, with the levels of package script.
 	ScriptLog func(level int, message string)
 }
 
-// Keyspace is one shard's state. Its methods may be called from any goroutine unless they say otherwise.
+// Keyspace is the state of one shard. Its methods are safe for concurrent use unless documented otherwise.
 type Keyspace struct {
 	store  *store.Store
 	front  *front.Front // guarded by mu
@@ -102,61 +119,62 @@ type Keyspace struct {
 
 	spillDir string
 
-	scriptLog func(level int, message string) // nil: nobody reads it
+	scriptLog func(level int, message string) // may be nil
 
 	mu struct {
 		stateLock
-		dbs     [spaces]*front.Space
-		next    uint32   // the next name space's number
-		dropped []uint32 // name spaces that the next checkpoint removes from the store
-		seed    uint64
+		dbs           [totalDatabases]*front.Space
+		nextSpace     uint32   // number of the next new namespace
+		droppedSpaces []uint32 // namespaces that the next checkpoint removes from the store
+		seed          uint64
 
-		collections uint64                    // number of the last large collection
-		dead        map[collectionID]struct{} // large collections that are gone, but not from front and store
-		toDrop      []deadCollection          // of these, what the next checkpoint removes from the store
-		toFree      []deadCollection          // and what is still to be freed in the front
-		freed       int64                     // how many have been freed there
+		lastCollection   uint64                    // number of the most recently created large collection
+		dead             map[collectionID]struct{} // deleted collections with nodes left in the front or store
+		toDrop           []deadCollection          // those that the next checkpoint removes from the store
+		toFree           []deadCollection          // those that remain to be freed in the front
+		freedCollections int64                     // count of those that have been freed
 
-		placements placements // of the collections that RENAME and MOVE have displaced
+		placements placements // collections that RENAME and MOVE have displaced
 
-		migrations []migration // that the shard takes part in or did, by number
-		forgotten  uint64      // the greatest number of a migration that is not remembered any more
-		emptying   emptying
-		exports    []*SlotExport
-		repeating  bool       // entries are applied again, whose events were told
-		streams    bool       // there are streams, or have been
-		newest     value.Kind // the highest kind of value that has been stored
-		scriptUses uint64
-		token      uint64 // the last one that a lock was given; 0: none was
-		lifted     bool   // an entry with another cluster's entries is applied in part (following.go)
+		migrations     []migration // current and past migrations of this shard, sorted by ID
+		lastForgotten  uint64      // highest ID that has been pruned from migrations
+		emptyingCursor emptyingCursor
+		exports        []*SlotExport
+		replaying      bool       // Reload is replaying entries whose events were already emitted
+		hasStreams     bool       // a stream has been stored at some point
+		maxKind        value.Kind // highest kind of value that has been stored
+		// scriptUses is the counter behind KeptScript.lastUse.
+		scriptUses       uint64
+		lastToken        uint64 // most recent fencing token; 0 if none has been issued
+		followNoteLifted bool   // a standby is in the middle of applying source entries (following.go)
 	}
-	slots atomic.Pointer[SlotTable] // changed under the exclusive lock; nil: all slots are owned
-	clock atomic.Int64              // greatest time stamp applied, Unix milliseconds
+	slots atomic.Pointer[SlotTable] // written under the exclusive lock; nil if all slots are owned
+	clock atomic.Int64              // highest timestamp applied, Unix milliseconds
 
-	fieldsMet    atomic.Int64           // when an entry last met fields of hashes that had ended, by its clock
-	imported     atomic.Int64           // see Imported
-	imports      atomic.Int64           // how many notes of imports there are, or more (progress.go); changed under the exclusive lock
-	progress     atomic.Pointer[string] // ShownProgress
-	following    atomic.Pointer[Followed]
-	fieldsToWarm int // for how many more the next entry's trials may fetch nodes; only for Apply
+	expiredFieldSeenAt atomic.Int64           // log time at which an entry last met an expired field
+	lastImportAt       atomic.Int64           // see Imported
+	importCount        atomic.Int64           // upper bound on the progress notes; written under the exclusive lock
+	shownProgress      atomic.Pointer[string] // see ShownProgress
+	following          atomic.Pointer[Followed]
+	fieldsToWarm       int // expired fields for which the next entry's trials may still fetch nodes; used only by Apply
 
-	libraries atomic.Pointer[Libraries]   // changed under the exclusive lock; nil: there are none
+	libraries atomic.Pointer[Libraries]   // written under the exclusive lock; nil if there are none
 	scripts   atomic.Pointer[keptScripts] // likewise
 
-	usage   usage
-	memory  memory
-	fills   fills
-	stubs   stubTable
-	hub     hub
-	due     dueScan
-	saving  saving
-	evicted atomic.Int64
-	stored  atomic.Int64
+	usage              usageTracker
+	memory             memoryState
+	fills              fillScheduler
+	stubs              stubTable
+	hub                hub
+	due                dueScan
+	checkpointProgress checkpointProgress
+	evictedBytes       atomic.Int64
+	storedKeys         atomic.Int64
 
 	checkpointing atomic.Bool
 }
 
-// Open makes the key space from what the store holds.
+// Open returns a keyspace with an empty front on top of o.Store. It initializes an empty store with a first checkpoint.
 func Open(o Options) (*Keyspace, error) {
 	if o.Workers == 0 {
 		o.Workers = DefaultFillWorkers
@@ -174,7 +192,7 @@ func Open(o Options) (*Keyspace, error) {
 	ks.front = f
 	ks.SetBudget(o.Budget)
 	if err = ks.rebuild(m, ok); err == nil && !ok {
-		err = ks.found()
+		err = ks.bootstrap()
 	}
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
@@ -182,8 +200,8 @@ func Open(o Options) (*Keyspace, error) {
 	return ks, nil
 }
 
-// found writes the first checkpoint, at index 0: it makes the hash seed durable before any position depends on it.
-func (ks *Keyspace) found() error {
+// bootstrap writes the first checkpoint, at index 0. It makes the hash seed durable before any position depends on it.
+func (ks *Keyspace) bootstrap() error {
 	c, err := ks.BeginCheckpoint()
 	if err != nil {
 		return err
@@ -191,67 +209,70 @@ func (ks *Keyspace) found() error {
 	return c.Commit(0, 0, nil, 0)
 }
 
-// rebuild enters the name spaces that a checkpoint recorded into an empty front.
+// rebuild initializes the state and the empty front from the checkpoint metadata m. If ok is false, there is no
+// checkpoint, and it creates an empty state.
 func (ks *Keyspace) rebuild(m store.Meta, ok bool) error {
-	ks.mu.dropped, ks.mu.toDrop, ks.mu.toFree, ks.mu.placements = nil, nil, nil, nil
+	ks.mu.droppedSpaces, ks.mu.toDrop, ks.mu.toFree, ks.mu.placements = nil, nil, nil, nil
 	ks.mu.dead = map[collectionID]struct{}{}
-	ks.mu.migrations, ks.mu.forgotten, ks.mu.emptying = nil, 0, emptying{}
+	ks.mu.migrations, ks.mu.lastForgotten, ks.mu.emptyingCursor = nil, 0, emptyingCursor{}
 	if ok {
 		if err := ks.decodeState(m.State); err != nil {
 			return err
 		}
-		return errors.Join(ks.findProgress(), ks.findFollowed())
+		return errors.Join(ks.loadProgress(), ks.loadFollowed())
 	}
-	ks.imports.Store(0)
+	ks.importCount.Store(0)
 	ks.following.Store(nil)
-	ks.showProgress(nil)
-	ks.mu.next, ks.mu.collections, ks.mu.streams, ks.mu.token = 0, 0, false, 0
-	ks.mu.newest = value.None
+	ks.setShownProgress(nil)
+	ks.mu.nextSpace, ks.mu.lastCollection, ks.mu.hasStreams, ks.mu.lastToken = 0, 0, false, 0
+	ks.mu.maxKind = value.None
 	ks.slots.Store(nil)
 	ks.libraries.Store(nil)
 	ks.scripts.Store(nil)
 	for db := range FirstDatabases {
 		ks.mu.dbs[db] = ks.newSpace()
 	}
-	ks.addUnused(FirstDatabases)
+	ks.addDefaultSpaces(FirstDatabases)
 	return nil
 }
 
-// unusedSpace is the number that a database beyond the first ones has for its name space until that is flushed or swapped. It is the
-// same on all replicas, though states leave out those that nobody has used.
-func unusedSpace(db int) uint32 { return store.Nodes>>1 + uint32(db) }
+// defaultSpaceNumber returns the namespace number that a database beyond FirstDatabases has until it is flushed or
+// swapped. The number is the same on all replicas, although stored states omit unused databases.
+func defaultSpaceNumber(db int) uint32 { return store.Nodes>>1 + uint32(db) }
 
-// addUnused makes the name spaces of the databases from one on, which nobody has used.
-func (ks *Keyspace) addUnused(from int) {
-	for db := from; db < spaces; db++ {
-		ks.mu.dbs[db] = ks.addSpace(unusedSpace(db), nil, 0, nil)
+// addDefaultSpaces creates empty namespaces for the unused databases, numbered from and higher.
+func (ks *Keyspace) addDefaultSpaces(from int) {
+	for db := from; db < totalDatabases; db++ {
+		ks.mu.dbs[db] = ks.addSpace(defaultSpaceNumber(db), nil, 0, nil)
 	}
 }
 
-// newSpace makes an empty name space.
+// newSpace creates an empty namespace with a new number.
 func (ks *Keyspace) newSpace() *front.Space {
-	ks.mu.next++
-	return ks.addSpace(ks.mu.next-1, nil, 0, nil)
+	ks.mu.nextSpace++
+	return ks.addSpace(ks.mu.nextSpace-1, nil, 0, nil)
 }
 
+// addSpace adds a key namespace and its node namespace to the front. stored and nodes are the per-slot counts in the
+// store, and timed is the number of keys with a TTL.
 func (ks *Keyspace) addSpace(number uint32, stored []uint32, timed int64, nodes []uint32) *front.Space {
 	sp := ks.front.AddSpace(number, stored, timed)
 	ks.front.AddNodes(sp, number|store.Nodes, nodes)
 	return sp
 }
 
-// hash is the part of a key's position that spreads it within its slot, 48 bits. It is seeded with a number of this
-// cluster's own, so that nobody can make keys that collide.
+// hash returns the 48-bit hash that orders a key within its slot. The seed is random for each cluster, so that clients
+// cannot construct colliding keys.
 func (ks *Keyspace) hash(key []byte) uint64 { return hashOf(key, ks.mu.seed) }
 
 func hashOf(key []byte, seed uint64) uint64 { return xxh3.HashSeed(key, seed) >> 16 }
 
-// Places says where keys stand in key spaces with this seed.
+// Places returns a function that computes the slot and hash of a key in a keyspace with the given seed.
 func Places(seed uint64) store.Place {
 	return func(key []byte) (uint16, uint64) { return Slot(key), hashOf(key, seed) }
 }
 
-// Close gives the front's memory back. The store stays open: it is the caller's.
+// Close waits for pending fills and releases the front's memory. The caller remains responsible for closing the store.
 func (ks *Keyspace) Close() error {
 	ks.fills.close()
 	ks.mu.Lock()
@@ -259,35 +280,35 @@ func (ks *Keyspace) Close() error {
 	return ks.front.Close()
 }
 
-// Clock is the greatest time stamp applied, Unix milliseconds.
+// Clock returns the highest timestamp applied, in Unix milliseconds.
 func (ks *Keyspace) Clock() int64 { return ks.clock.Load() }
 
-// SetBudget changes the bytes that the front may hold; 0: no bound.
+// SetBudget sets the memory budget of the front in bytes. 0 means no limit.
 func (ks *Keyspace) SetBudget(n int64) {
 	ks.budget.Store(n)
 	ks.front.SetLimit(spillLimit(n))
 	ks.fills.setBudget(n)
 }
 
-// Reload drops the front, reads the state of the last checkpoint, and has again apply what came after it, all under
-// the exclusive lock.
-func (ks *Keyspace) Reload(again func() error) error {
-	return ks.beginAnew(func() error {
-		if ks.mu.lifted {
+// Reload discards the front, restores the state of the last checkpoint, and calls replay to apply the log entries after
+// it. It holds the exclusive lock throughout.
+func (ks *Keyspace) Reload(replay func() error) error {
+	return ks.resetState(func() error {
+		if ks.mu.followNoteLifted {
 			return ErrCheckpointing
 		}
 		return nil
-	}, again)
+	}, replay)
 }
 
-// Replace has swap put another state into the store, and goes on with that one: nothing of the front stays. All of it is
-// under the exclusive lock. If swap fails, nothing has changed. CheckState has accepted the new state before: when Replace
-// fails after swap, the key space is not usable.
+// Replace calls swap to install another state in the store, then discards the front and continues with the new state.
+// It holds the exclusive lock throughout. If swap fails, nothing has changed. If Replace fails after swap, the keyspace
+// is unusable, so the caller must validate the new state with CheckState first.
 func (ks *Keyspace) Replace(swap func() error) error {
-	return ks.beginAnew(swap, func() error { return nil })
+	return ks.resetState(swap, func() error { return nil })
 }
 
-// CheckState says whether a store with this state can be opened.
+// CheckState returns an error if a store with this encoded state could not be opened.
 func CheckState(state []byte) (err error) {
 	ks := &Keyspace{}
 	if ks.front, err = front.New(front.Options{Reserve: checkReserve, Hash: ks.hash, Slot: Slot}); err != nil {
@@ -296,10 +317,12 @@ func CheckState(state []byte) (err error) {
 	return errors.Join(ks.decodeState(state), ks.front.Close())
 }
 
-// checkReserve is address space for a front that holds no entry.
+// checkReserve is the address space for a temporary front that holds no entries.
 const checkReserve = 64 << 20
 
-func (ks *Keyspace) beginAnew(before, after func() error) error {
+// resetState calls before, rebuilds the state from the store, and calls after, all under the exclusive lock. It fails
+// without changes if a checkpoint or a view is in progress, or if before fails.
+func (ks *Keyspace) resetState(before, after func() error) error {
 	if !ks.checkpointing.CompareAndSwap(false, true) {
 		return ErrCheckpointing
 	}
@@ -313,149 +336,157 @@ func (ks *Keyspace) beginAnew(before, after func() error) error {
 		return err
 	}
 	m, ok := ks.store.Meta()
-	ks.due.reset() // keys whose deletion is to be applied again are there again
+	ks.due.reset() // keys whose deletion will be replayed exist again
 	ks.clock.Store(0)
-	ks.loseExports()
+	ks.invalidateExports()
 	ks.stubs = stubTable{}
 	ks.front.Clear()
 	if err := ks.rebuild(m, ok); err != nil {
 		return err
 	}
-	defer ks.hub.replaced()
-	ks.memory.anew.Add(1)
-	ks.mu.repeating = true
-	defer func() { ks.mu.repeating = false }()
+	defer ks.hub.notifyReplaced()
+	ks.memory.resets.Add(1)
+	ks.mu.replaying = true
+	defer func() { ks.mu.replaying = false }()
 	return after()
 }
 
-// ErrViewed reports that Reload or Replace was refused because of a long read under way: nothing was changed.
-var ErrViewed = errors.New("a long read is under way")
+// ErrViewed is returned by Reload and Replace while a long-running read holds a view. Nothing has been changed.
+var ErrViewed = errors.New("a long-running read is in progress")
 
-// Layout of the state that a checkpoint carries (integers are uvarints unless said otherwise):
+// Versions of the encoded state that each checkpoint stores. Integers are uvarints unless noted:
 //
 //	version     1 byte
 //	seed        8 bytes, little-endian
 //	clock       Unix milliseconds
-//	next        number of the next name space
-//	collections number of the last large collection
-//	streams     1 if there have been any, else 0
-//	token       the last one that a lock was given
-//	newest      the highest kind of value that has been stored
-//	databases   how many follow, if more than the first ones have been used
-//	per database: name space number, keys with a time to live, then the number of keys of
-//	            each slot as pairs (slots without keys to skip, keys), ended by a skip to the last slot;
-//	            then the same for the nodes of large collections
-//	slots       see slots_state.go
-//	libraries   see libraries.go
-//	scripts     see scripts.go
-//	placements  see placement.go
+//	next        number of the next namespace
+//	collections number of the last large collection (from version 2)
+//	streams     1 if a stream has ever been stored, else 0 (from version 7)
+//	token       most recent fencing token (from version 8)
+//	newest      highest kind of value that has been stored (from version 9)
+//	databases   number of databases that follow (from version 4; FirstDatabases before)
+//	per database:
+//	            namespace number
+//	            number of keys with a TTL
+//	            number of hashes and sets with field TTLs (from version 7)
+//	            keys per slot; see appendSlotCounts
+//	            nodes per slot, in the same encoding (from version 2)
+//	slots       see slots_state.go (from version 3)
+//	libraries   see libraries.go (from version 5)
+//	scripts     see scripts.go (from version 5)
+//	placements  see placement.go (from version 10)
 //
-// Version 1 had no large collections, version 2 no states of slots. Version 3 has the first databases, and is still written where
-// no others were used and there are neither libraries nor scripts; version 4 has none of these, and is written where there are none.
-// Version 6 is version 5 once there have been streams: releases that do not know them refuse it. Version 7 is written while there are
-// hashes some of whose fields have deadlines: it says whether there have been streams, and each database has the number of such hashes
-// after that of its keys with a time to live. Version 8 is written once there are notes, or locks have had tokens: it has the last token,
-// and may have the hidden databases, whose numbers are beyond the others. Version 9 is written once there have been JSON documents, filters or
-// sketches: it has the highest kind. Version 10 is written while large collections are displaced: it has their placements.
+// A checkpoint uses the lowest version that can represent the state, so that older releases can open it where possible.
+// Versions 1 and 2 are only read. The others are written in these cases:
+//
+//	3   none of the following applies
+//	4   a database beyond FirstDatabases has been used
+//	5   there are libraries or scripts
+//	6   a stream has been stored; same layout as 5, but releases without streams reject it
+//	7   hash fields have TTLs
+//	8   there are notes, or a token has been issued; the hidden databases follow the visible ones
+//	9   a JSON document, filter or sketch has been stored
+//	10  large collections are displaced
 const (
-	stateVersion           = 10
-	stateWithoutPlacements = 9
-	stateWithoutDocuments  = 8
-	stateWithoutNotes      = 7
-	stateWithoutFields     = 6
-	stateWithoutStreams    = 5
-	stateWithoutLibraries  = 4
-	stateOfFirstBases      = 3
+	stateVersion            = 10
+	stateWithoutPlacements  = 9
+	stateWithoutDocuments   = 8
+	stateWithoutNotes       = 7
+	stateWithoutFields      = 6
+	stateWithoutStreams     = 5
+	stateWithoutLibraries   = 4
+	stateWithFirstDatabases = 3
 )
 
-// turn is the part of the state that is read when a checkpoint begins, under the lock.
-type turn struct {
-	seed  uint64
-	clock int64
-	next  uint32
-	dbs   [spaces]*front.Space
-	used  int // databases that the state has
-	timed [spaces]int64
-	keys  int64
+// checkpointState is the part of the state that BeginCheckpoint captures under the lock.
+type checkpointState struct {
+	seed        uint64
+	clock       int64
+	nextSpace   uint32
+	dbs         [totalDatabases]*front.Space
+	usedDBs     int // number of databases to encode
+	keysWithTTL [totalDatabases]int64
+	keys        int64
 
-	fields    [spaces]int64 // hashes some of whose fields have deadlines
-	allFields int64
+	keysWithFieldTTLs  [totalDatabases]int64 // hashes and sets with field TTLs, per database
+	totalWithFieldTTLs int64
 
-	collections uint64
-	token       uint64
-	placements  placements
+	lastCollection uint64
+	lastToken      uint64
+	placements     placements
 
-	slots      *SlotTable
-	migrations []migration
-	forgotten  uint64
-	libraries  *Libraries
-	scripts    []*KeptScript
-	streams    bool
-	newest     value.Kind
+	slots         *SlotTable
+	migrations    []migration
+	lastForgotten uint64
+	libraries     *Libraries
+	scripts       []*KeptScript
+	hasStreams    bool
+	maxKind       value.Kind
 }
 
-func (ks *Keyspace) turnLocked() turn {
-	t := turn{seed: ks.mu.seed, clock: ks.clock.Load(), next: ks.mu.next, dbs: ks.mu.dbs, collections: ks.mu.collections}
-	t.slots, t.migrations, t.forgotten = ks.Slots(), cloneMigrations(ks.mu.migrations), ks.mu.forgotten
-	t.used, t.libraries, t.scripts = FirstDatabases, ks.Libraries(), ks.scripts.Load().list()
-	t.streams, t.newest, t.token, t.placements = ks.mu.streams, ks.mu.newest, ks.mu.token, ks.mu.placements
+func (ks *Keyspace) captureStateLocked() checkpointState {
+	t := checkpointState{seed: ks.mu.seed, clock: ks.clock.Load(), nextSpace: ks.mu.nextSpace, dbs: ks.mu.dbs, lastCollection: ks.mu.lastCollection}
+	t.slots, t.migrations, t.lastForgotten = ks.Slots(), cloneMigrations(ks.mu.migrations), ks.mu.lastForgotten
+	t.usedDBs, t.libraries, t.scripts = FirstDatabases, ks.Libraries(), ks.scripts.Load().list()
+	t.hasStreams, t.maxKind, t.lastToken, t.placements = ks.mu.hasStreams, ks.mu.maxKind, ks.mu.lastToken, ks.mu.placements
 	for db, sp := range t.dbs {
-		t.timed[db], t.fields[db] = sp.Timed(), sp.TimedFields()
-		t.allFields += t.fields[db]
+		t.keysWithTTL[db], t.keysWithFieldTTLs[db] = sp.Timed(), sp.TimedFields()
+		t.totalWithFieldTTLs += t.keysWithFieldTTLs[db]
 		if db < Databases {
 			t.keys += sp.Len()
 		}
-		if db >= t.used && (sp.Number != unusedSpace(db) || sp.Len()+sp.Nodes.Len() > 0) {
-			t.used = db + 1
+		if db >= t.usedDBs && (sp.Number != defaultSpaceNumber(db) || sp.Len()+sp.Nodes.Len() > 0) {
+			t.usedDBs = db + 1
 		}
 	}
 	return t
 }
 
-// encode describes the state with the live keys per slot of its name spaces.
-func (t *turn) encode(spaces []*front.Space, counts [][]uint32) []byte {
-	b := []byte{stateOfFirstBases}
+// encode serializes the state in the lowest version that can represent it. counts[i] holds the number of live entries
+// per slot of spaces[i].
+func (t *checkpointState) encode(spaces []*front.Space, counts [][]uint32) []byte {
+	b := []byte{stateWithFirstDatabases}
 	switch {
 	case len(t.placements) > 0:
 		b[0] = stateVersion
-	case t.newest > value.Stream:
+	case t.maxKind > value.Stream:
 		b[0] = stateWithoutPlacements
-	case t.token > 0 || t.used > Databases:
+	case t.lastToken > 0 || t.usedDBs > Databases:
 		b[0] = stateWithoutDocuments
-	case t.allFields > 0:
+	case t.totalWithFieldTTLs > 0:
 		b[0] = stateWithoutNotes
-	case t.streams:
+	case t.hasStreams:
 		b[0] = stateWithoutFields
 	case t.libraries != nil || len(t.scripts) > 0:
 		b[0] = stateWithoutStreams
-	case t.used > FirstDatabases:
+	case t.usedDBs > FirstDatabases:
 		b[0] = stateWithoutLibraries
 	}
 	b = binary.LittleEndian.AppendUint64(b, t.seed)
 	b = binary.AppendUvarint(b, uint64(t.clock))
-	b = binary.AppendUvarint(b, uint64(t.next))
-	b = binary.AppendUvarint(b, t.collections)
+	b = binary.AppendUvarint(b, uint64(t.nextSpace))
+	b = binary.AppendUvarint(b, t.lastCollection)
 	if b[0] > stateWithoutFields {
 		streams := byte(0)
-		if t.streams {
+		if t.hasStreams {
 			streams = 1
 		}
 		b = append(b, streams)
 	}
 	if b[0] > stateWithoutNotes {
-		b = binary.AppendUvarint(b, t.token)
+		b = binary.AppendUvarint(b, t.lastToken)
 	}
 	if b[0] > stateWithoutDocuments {
-		b = append(b, byte(t.newest))
+		b = append(b, byte(t.maxKind))
 	}
-	if b[0] > stateOfFirstBases {
-		b = binary.AppendUvarint(b, uint64(t.used))
+	if b[0] > stateWithFirstDatabases {
+		b = binary.AppendUvarint(b, uint64(t.usedDBs))
 	}
-	for db, sp := range t.dbs[:t.used] {
+	for db, sp := range t.dbs[:t.usedDBs] {
 		b = binary.AppendUvarint(b, uint64(sp.Number))
-		b = binary.AppendUvarint(b, uint64(t.timed[db]))
+		b = binary.AppendUvarint(b, uint64(t.keysWithTTL[db]))
 		if b[0] > stateWithoutFields {
-			b = binary.AppendUvarint(b, uint64(t.fields[db]))
+			b = binary.AppendUvarint(b, uint64(t.keysWithFieldTTLs[db]))
 		}
 		for _, sp := range []*front.Space{sp, sp.Nodes} {
 			var slots []uint32
@@ -475,6 +506,8 @@ func (t *turn) encode(spaces []*front.Space, counts [][]uint32) []byte {
 	return b
 }
 
+// appendSlotCounts encodes the non-zero counts as pairs of (empty slots to skip, count), terminated by a skip of
+// front.Slots.
 func appendSlotCounts(b []byte, slots []uint32) []byte {
 	skip := uint64(0)
 	for _, n := range slots {
@@ -489,6 +522,7 @@ func appendSlotCounts(b []byte, slots []uint32) []byte {
 	return binary.AppendUvarint(b, front.Slots)
 }
 
+// stateReader decodes an encoded state. ok becomes false at the first malformed field.
 type stateReader struct {
 	b  []byte
 	ok bool
@@ -504,7 +538,7 @@ func (r *stateReader) uvarint() uint64 {
 	return v
 }
 
-// slotCounts reads what appendSlotCounts wrote; nil: there are no keys.
+// slotCounts decodes the output of appendSlotCounts. It returns nil if all counts are zero.
 func (r *stateReader) slotCounts() (slots []uint32) {
 	for i := uint64(0); ; i++ {
 		skip := r.uvarint()
@@ -522,7 +556,7 @@ func (r *stateReader) slotCounts() (slots []uint32) {
 	}
 }
 
-// StateSeed is the hash seed of a stored state.
+// StateSeed returns the hash seed of an encoded state.
 func StateSeed(b []byte) (uint64, error) {
 	if len(b) < 9 || b[0] == 0 || b[0] > stateVersion {
 		return 0, fmt.Errorf("%w: unknown version", ErrState)
@@ -530,6 +564,7 @@ func StateSeed(b []byte) (uint64, error) {
 	return binary.LittleEndian.Uint64(b[1:]), nil
 }
 
+// decodeState initializes the keyspace and the namespaces of its empty front from an encoded state.
 func (ks *Keyspace) decodeState(b []byte) error {
 	if len(b) < 9 || b[0] == 0 || b[0] > stateVersion {
 		return fmt.Errorf("%w: unknown version", ErrState)
@@ -538,33 +573,33 @@ func (ks *Keyspace) decodeState(b []byte) error {
 	ks.mu.seed = binary.LittleEndian.Uint64(b[1:])
 	r := &stateReader{b: b[9:], ok: true}
 	ks.clock.Store(int64(r.uvarint()))
-	ks.mu.next = uint32(r.uvarint())
+	ks.mu.nextSpace = uint32(r.uvarint())
 	if large {
-		ks.mu.collections = r.uvarint()
+		ks.mu.lastCollection = r.uvarint()
 	}
-	ks.mu.streams = b[0] > stateWithoutStreams
+	ks.mu.hasStreams = b[0] > stateWithoutStreams
 	if b[0] > stateWithoutFields {
-		ks.mu.streams = r.uvarint() > 0
+		ks.mu.hasStreams = r.uvarint() > 0
 	}
-	ks.mu.token = 0
+	ks.mu.lastToken = 0
 	if b[0] > stateWithoutNotes {
-		ks.mu.token = r.uvarint()
+		ks.mu.lastToken = r.uvarint()
 	}
-	ks.mu.newest = value.None
+	ks.mu.maxKind = value.None
 	if b[0] > stateWithoutDocuments {
 		newest := r.uvarint()
 		if newest > uint64(value.Newest) {
 			return fmt.Errorf("%w: there are values of kind %d", ErrState, newest)
 		}
-		ks.mu.newest = value.Kind(newest)
+		ks.mu.maxKind = value.Kind(newest)
 	}
 	used := uint64(FirstDatabases)
-	if b[0] > stateOfFirstBases {
-		if used = r.uvarint(); used > spaces {
+	if b[0] > stateWithFirstDatabases {
+		if used = r.uvarint(); used > totalDatabases {
 			return fmt.Errorf("%w: %d databases", ErrState, used)
 		}
 	}
-	ks.stored.Store(0)
+	ks.storedKeys.Store(0)
 	for db := range int(used) {
 		number := uint32(r.uvarint())
 		timed, fields := int64(r.uvarint()), int64(0)
@@ -582,10 +617,10 @@ func (ks *Keyspace) decodeState(b []byte) error {
 		ks.mu.dbs[db] = ks.addSpace(number, slots, timed, nodes)
 		ks.mu.dbs[db].SetTimedFields(fields)
 		if db < Databases {
-			ks.stored.Add(ks.mu.dbs[db].Len())
+			ks.storedKeys.Add(ks.mu.dbs[db].Len())
 		}
 	}
-	ks.addUnused(int(used))
+	ks.addDefaultSpaces(int(used))
 	if b[0] <= 2 {
 		ks.slots.Store(nil)
 	} else if err := ks.decodeSlots(r); err != nil {
@@ -598,7 +633,7 @@ func (ks *Keyspace) decodeState(b []byte) error {
 		if libraries, err = r.libraries(); err != nil {
 			return err
 		}
-		if len(r.b) > 0 { // the first states with libraries have no scripts
+		if len(r.b) > 0 { // the earliest states with libraries have no scripts section
 			if scripts, err = r.scripts(ks); err != nil {
 				return err
 			}
@@ -612,17 +647,17 @@ func (ks *Keyspace) decodeState(b []byte) error {
 	return nil
 }
 
-// Stored is about how many keys the store has.
-func (ks *Keyspace) Stored() int64 { return ks.stored.Load() }
+// Stored returns the approximate number of keys in the store.
+func (ks *Keyspace) Stored() int64 { return ks.storedKeys.Load() }
 
-// UsedDatabases is how many databases there are up to the last one that has keys.
+// UsedDatabases returns one more than the number of the highest non-empty database, or 0 if all are empty.
 func (ks *Keyspace) UsedDatabases() int {
 	ks.mu.RWMutex.RLock()
 	defer ks.mu.RUnlock()
-	return ks.usedLocked()
+	return ks.usedDatabasesLocked()
 }
 
-func (ks *Keyspace) usedLocked() int {
+func (ks *Keyspace) usedDatabasesLocked() int {
 	n := Databases
 	for n > 0 && ks.mu.dbs[n-1].Len() == 0 {
 		n--
@@ -630,47 +665,47 @@ func (ks *Keyspace) usedLocked() int {
 	return n
 }
 
-// Stats are figures about a key space.
+// Stats holds statistics of a keyspace.
 type Stats struct {
 	front.Stats
-	Keys    [Databases]int64 // live keys per database, without those of slots that show nowhere
-	Timed   [Databases]int64 // of these, keys with a time to live
-	Fields  [Databases]int64 // and hashes some of whose fields have deadlines
-	Due     [Databases]int64 // the average deadline of these as far as they are in memory, milliseconds; 0: unknown
-	Stale   int64            // keys whose time had come that the last pass over the front met
-	Looked  int64            // all keys with a time to live that it met
+	Keys    [Databases]int64 // live keys per database, excluding importing and foreign slots
+	Timed   [Databases]int64 // keys with a TTL
+	Fields  [Databases]int64 // hashes and sets with field TTLs
+	Due     [Databases]int64 // average expiry time of resident keys, Unix milliseconds; 0 if unknown
+	Stale   int64            // expired keys found by the last pass over the front
+	Looked  int64            // all keys with a TTL found by that pass
 	Nodes   int64            // nodes of large collections
-	Notes   int64            // beside keys, or in place of keys (notes.go)
+	Notes   int64            // see notes.go
 	Budget  int64
-	Evicted int64 // clean entries dropped from the front so far, bytes
-	Misses  int64 // how often something was asked for that only the store had
-	Cold    bool  // some keys may be in the store alone
+	Evicted int64 // total bytes of clean entries dropped from the front
+	Misses  int64 // number of requests for cold keys and nodes
+	Cold    bool  // some keys may be cold
 }
 
-// Len is how many keys a database has, without those of slots that show nowhere.
+// Len returns the number of keys in a database, excluding importing and foreign slots.
 func (ks *Keyspace) Len(db int) int64 {
 	ks.mu.RLock()
 	defer ks.mu.RUnlock()
 	return ks.visibleLen(ks.mu.dbs[db])
 }
 
-// Stats returns the key space's figures. They lack what a start has yet to apply.
+// Stats returns the keyspace's statistics. They do not include the backlog.
 func (ks *Keyspace) Stats() Stats {
 	ks.mu.RWMutex.RLock()
 	defer ks.mu.RUnlock()
-	s := Stats{Stats: ks.front.Stats(), Budget: ks.budget.Load(), Evicted: ks.evicted.Load(), Misses: ks.fills.asked.Load(), Cold: !ks.front.AllComplete()}
+	s := Stats{Stats: ks.front.Stats(), Budget: ks.budget.Load(), Evicted: ks.evictedBytes.Load(), Misses: ks.fills.requests.Load(), Cold: !ks.front.AllComplete()}
 	for _, sp := range ks.mu.dbs[Databases:] {
 		s.Notes += sp.Len()
 	}
 	for db, sp := range ks.mu.dbs[:Databases] {
 		s.Keys[db], s.Timed[db], s.Fields[db] = ks.visibleLen(sp), sp.Timed(), sp.TimedFields()
 		s.Nodes += sp.Nodes.Len()
-		d := &ks.due.deadlines[db]
-		s.Due[db] = d.mean.Load()
-		s.Stale += d.expired.Load()
-		s.Looked += d.seen.Load()
+		d := &ks.due.ttlStats[db]
+		s.Due[db] = d.meanDeadline.Load()
+		s.Stale += d.lastExpired.Load()
+		s.Looked += d.lastSeen.Load()
 	}
 	s.Freeing += int64(len(ks.mu.toFree))
-	s.Freed += ks.mu.freed
+	s.Freed += ks.mu.freedCollections
 	return s
 }

@@ -206,7 +206,7 @@ func TestFillNeverEntersOldNews(t *testing.T) {
 			<-fs.reached
 			test.change(h, first)
 			close(fs.goOn)
-			h.fills.joined.Wait()
+			h.fills.batches.Wait()
 			if err := h.Warm([]Key{{0, []byte(first)}}); err != nil {
 				t.Fatal(err)
 			}

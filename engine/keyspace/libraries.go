@@ -8,44 +8,44 @@ import (
 	"slices"
 )
 
-// A shard's libraries of functions are part of its state, beside its keys: FLUSHALL leaves them, and a checkpoint has them. They are
-// few and change seldom, so each change makes a new list, and readers of an old one may go on.
+// Function libraries are part of a shard's state: checkpoints include them, and FLUSHALL does not remove them. They are
+// few and rarely change, so each change creates a new list, and readers can keep using the old one.
 
-// Library is a library of functions. It never changes.
+// Library is a function library. It is immutable once added to a Libraries.
 type Library struct {
 	Name      string
 	Source    []byte
-	Functions []Function // in the order of their names
+	Functions []Function // sorted by name, ignoring case
 }
 
-// Function is what a library has registered under a name.
+// Function describes a function that a library has registered.
 type Function struct {
 	Name        string
 	Description string
-	Described   bool   // there is a description, though it may be empty
-	Flags       uint64 // a bit for each, whose meaning is the caller's
+	Described   bool   // a description was given, though it may be empty
+	Flags       uint64 // bit set defined by the caller
 }
 
-// Libraries are the libraries of a shard at a moment. nil is none.
+// Libraries is an immutable set of libraries. A nil pointer is the empty set.
 type Libraries struct {
-	list      []*Library // in the order of their names
-	functions []place    // in the order of their names in lower case
+	list      []*Library    // sorted by name
+	functions []functionRef // sorted by name, ignoring case
 	size      int
 }
 
-// place is where a function is.
-type place struct {
+// functionRef refers to a function of a library.
+type functionRef struct {
 	library *Library
 	index   int
 }
 
-func (p place) function() *Function { return &p.library.Functions[p.index] }
+func (p functionRef) function() *Function { return &p.library.Functions[p.index] }
 
-// MostLibraries bounds what a shard's libraries take up, bytes: their sources, and what they have registered. It is part of what the log
-// means.
+// MostLibraries is the maximum total size of a shard's libraries in bytes, counting sources and registered functions.
+// Changing it would change the result of replaying a log.
 const MostLibraries = 8 << 20
 
-// The size of a library and a function besides their texts, bytes.
+// Fixed overhead in bytes that a library and a function count toward MostLibraries.
 const (
 	libraryBytes  = 1024
 	functionBytes = 64
@@ -59,7 +59,7 @@ func (l *Library) size() int {
 	return n
 }
 
-// All is the libraries in the order of their names.
+// All returns the libraries, sorted by name.
 func (x *Libraries) All() []*Library {
 	if x == nil {
 		return nil
@@ -67,7 +67,7 @@ func (x *Libraries) All() []*Library {
 	return x.list
 }
 
-// Counts is how many libraries and functions there are, and how many bytes they count for.
+// Counts returns the number of libraries and functions, and their accounted size in bytes.
 func (x *Libraries) Counts() (libraries, functions, bytes int) {
 	if x == nil {
 		return 0, 0, 0
@@ -75,31 +75,33 @@ func (x *Libraries) Counts() (libraries, functions, bytes int) {
 	return len(x.list), len(x.functions), x.size
 }
 
-// Find is a library; nil: there is none of that name.
+// Find returns the library with the given name, or nil.
 func (x *Libraries) Find(name string) *Library {
-	if i, found := x.at(name); found {
+	if i, found := x.search(name); found {
 		return x.list[i]
 	}
 	return nil
 }
 
-func (x *Libraries) at(name string) (i int, found bool) {
+// search returns the index at which the named library is, or would be inserted.
+func (x *Libraries) search(name string) (i int, found bool) {
 	return slices.BinarySearchFunc(x.All(), name, func(l *Library, name string) int { return cmp.Compare(l.Name, name) })
 }
 
-// Function finds a function by its name, whose case does not count; nil: there is none.
+// Function returns the function with the given name, ignoring case, and its library. Both are nil if there is no such
+// function.
 func (x *Libraries) Function(name []byte) (*Library, *Function) {
 	if x == nil {
 		return nil, nil
 	}
-	i, found := slices.BinarySearchFunc(x.functions, name, func(p place, name []byte) int { return compareFold(p.function().Name, name) })
+	i, found := slices.BinarySearchFunc(x.functions, name, func(p functionRef, name []byte) int { return compareFold(p.function().Name, name) })
 	if !found {
 		return nil, nil
 	}
 	return x.functions[i].library, x.functions[i].function()
 }
 
-// compareFold compares names in lower case.
+// compareFold compares two names, ignoring ASCII case.
 func compareFold[B string | []byte](a string, b B) int {
 	for i := range min(len(a), len(b)) {
 		if c := cmp.Compare(lower(a[i]), lower(b[i])); c != 0 {
@@ -116,15 +118,15 @@ func lower(c byte) byte {
 	return c
 }
 
-// ErrLibrariesFull: there is no room for another library.
+// ErrLibrariesFull is returned if adding a library would exceed MostLibraries.
 var ErrLibrariesFull = errors.New("the libraries of functions are full")
 
-// FunctionExistsError names a function that another library has, or that a library has twice.
+// FunctionExistsError indicates that a function name is used by another library, or twice in the same library.
 type FunctionExistsError struct{ Name string }
 
 func (e *FunctionExistsError) Error() string { return "Function " + e.Name + " already exists" }
 
-// With is the libraries and one more, which takes the place of one with its name. Its functions are put in order.
+// With returns a new set that includes l in place of any library of the same name. It sorts l.Functions.
 func (x *Libraries) With(l *Library) (*Libraries, error) {
 	x = x.Without(l.Name)
 	slices.SortStableFunc(l.Functions, func(a, b Function) int { return compareFold(a.Name, b.Name) })
@@ -135,13 +137,13 @@ func (x *Libraries) With(l *Library) (*Libraries, error) {
 	if y.size > MostLibraries {
 		return nil, ErrLibrariesFull
 	}
-	at, _ := x.at(l.Name)
+	at, _ := x.search(l.Name)
 	y.list = slices.Insert(slices.Clone(x.All()), at, l)
-	var all []place
+	var all []functionRef
 	if x != nil {
 		all = x.functions
 	}
-	y.functions = make([]place, 0, len(all)+len(l.Functions))
+	y.functions = make([]functionRef, 0, len(all)+len(l.Functions))
 	for i := range l.Functions {
 		name := l.Functions[i].Name
 		for len(all) > 0 && compareFold(all[0].function().Name, name) < 0 {
@@ -150,15 +152,15 @@ func (x *Libraries) With(l *Library) (*Libraries, error) {
 		if len(all) > 0 && compareFold(all[0].function().Name, name) == 0 || i > 0 && compareFold(l.Functions[i-1].Name, name) == 0 {
 			return nil, &FunctionExistsError{name}
 		}
-		y.functions = append(y.functions, place{l, i})
+		y.functions = append(y.functions, functionRef{l, i})
 	}
 	y.functions = append(y.functions, all...)
 	return y, nil
 }
 
-// Without is the libraries but one, if it is there.
+// Without returns the set without the named library. It does not modify x.
 func (x *Libraries) Without(name string) *Libraries {
-	i, found := x.at(name)
+	i, found := x.search(name)
 	if !found {
 		return x
 	}
@@ -168,24 +170,24 @@ func (x *Libraries) Without(name string) *Libraries {
 	gone := x.list[i]
 	y := &Libraries{size: x.size - gone.size()}
 	y.list = slices.Delete(slices.Clone(x.list), i, i+1)
-	y.functions = slices.DeleteFunc(slices.Clone(x.functions), func(p place) bool { return p.library == gone })
+	y.functions = slices.DeleteFunc(slices.Clone(x.functions), func(p functionRef) bool { return p.library == gone })
 	return y
 }
 
-// Libraries are the shard's libraries as of the last entry.
+// Libraries returns the shard's libraries as of the last applied entry. It needs no lock.
 func (ks *Keyspace) Libraries() *Libraries { return ks.libraries.Load() }
 
-// Libraries are the shard's libraries.
+// Libraries returns the shard's libraries.
 func (tx *Tx) Libraries() *Libraries { return tx.ks.Libraries() }
 
-// SetLibraries puts others in their place.
+// SetLibraries replaces the shard's libraries.
 func (tx *Tx) SetLibraries(x *Libraries) {
-	tx.changes()
+	tx.beforeWrite()
 	tx.ks.libraries.Store(x)
 }
 
-// importLibrary adds a library that came with slots, unless the shard has one of its name, or of its functions' names: somebody has loaded
-// those here.
+// importLibrary adds a library that arrived with migrated slots. It skips a library that does not fit, or whose name or
+// function names are taken: libraries loaded on this shard take precedence.
 func (tx *Tx) importLibrary(l *Library) {
 	if tx.Libraries().Find(l.Name) != nil {
 		return
@@ -195,10 +197,10 @@ func (tx *Tx) importLibrary(l *Library) {
 	}
 }
 
-// Layout of the libraries' part of the state (uvarints, and texts as their length and bytes):
+// append encodes the libraries section of the state. Integers are uvarints, and strings are prefixed with their length:
 //
-//	number of libraries, then for each, in the order of their names: name, source, number of functions,
-//	then for each, likewise: name, flags, 0 or 1 and the description
+//	number of libraries, then for each, sorted by name: name, source, number of functions,
+//	then for each function, sorted by name: name, flags, and either 0, or 1 and the description
 func (x *Libraries) append(b []byte) []byte {
 	b = appendNumbers(b, uint64(len(x.All())))
 	for _, l := range x.All() {
@@ -237,7 +239,7 @@ func (r *stateReader) text() string {
 	return s
 }
 
-// libraries reads what append wrote.
+// libraries decodes the output of Libraries.append.
 func (r *stateReader) libraries() (x *Libraries, err error) {
 	for n := r.uvarint(); n > 0 && r.ok; n-- {
 		l := r.library()

@@ -137,7 +137,7 @@ func TestStateHasLibraries(t *testing.T) {
 	}
 	set(nil)
 	h.checkpoint()
-	if m, _ := h.store.Meta(); m.State[0] != stateOfFirstBases || h.Libraries() != nil {
+	if m, _ := h.store.Meta(); m.State[0] != stateWithFirstDatabases || h.Libraries() != nil {
 		t.Errorf("without libraries the state is of version %d", m.State[0])
 	}
 }

@@ -10,22 +10,22 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// memory is what is known of the front's memory without a lock, as of the last entry or step of upkeep.
-type memory struct {
-	whole        atomic.Bool // all data is to be in memory
-	used         atomic.Int64
-	freeing      atomic.Bool
-	spilledDirty atomic.Int64 // at most so many spilled bytes wait for a checkpoint
-	entry        atomic.Int64 // what an entry took up on average before the start; 0: unknown
-	scarce       atomic.Bool  // all data would not fit into the budget
-	anew         atomic.Uint64
+// memoryState publishes the front's memory use to readers without the lock, as of the last log entry or upkeep step.
+type memoryState struct {
+	allInMemory   atomic.Bool // see SetWhole
+	used          atomic.Int64
+	freeing       atomic.Bool
+	spilledDirty  atomic.Int64 // upper bound on the spilled bytes that await a checkpoint
+	avgEntrySize  atomic.Int64 // from the HotList saved before the restart; 0 if unknown
+	exceedsBudget atomic.Bool  // the whole data set would not fit into the budget
+	resets        atomic.Uint64
 }
 
-// Anew is how often the front was emptied, by Reload or Replace.
-func (ks *Keyspace) Anew() uint64 { return ks.memory.anew.Load() }
+// Anew returns the number of times that Reload or Replace has emptied the front.
+func (ks *Keyspace) Anew() uint64 { return ks.memory.resets.Load() }
 
-// noteMemoryLocked is called before the exclusive lock is given back.
-func (ks *Keyspace) noteMemoryLocked() {
+// publishMemoryLocked updates ks.memory. It is called before the exclusive lock is released.
+func (ks *Keyspace) publishMemoryLocked() {
 	ks.memory.used.Store(withSlack(ks.front.Live() - ks.front.Returning()))
 	if spilled := ks.front.Spilled(); spilled > 0 || ks.memory.spilledDirty.Load() > 0 {
 		ks.memory.spilledDirty.Store(min(spilled, ks.front.DirtyBytes()))
@@ -33,10 +33,11 @@ func (ks *Keyspace) noteMemoryLocked() {
 	ks.memory.freeing.Store(ks.front.Doomed() || len(ks.mu.toFree) > 0)
 }
 
-// knownEntries is how many entries have to be in the front for their size to stand for that of all.
-const knownEntries = 1 << 16
+// minSampleEntries is the number of resident entries from which their average size is taken as representative.
+const minSampleEntries = 1 << 16
 
-// Measure estimates whether all data would fit into the budget. Somebody calls it now and then.
+// Measure updates the estimate of whether all data would fit into the budget. The owner of the keyspace calls it
+// periodically.
 func (ks *Keyspace) Measure() {
 	ks.mu.RWMutex.RLock()
 	all, s := int64(0), ks.front.Stats()
@@ -44,36 +45,37 @@ func (ks *Keyspace) Measure() {
 		all += sp.Len() + sp.Nodes.Len()
 	}
 	ks.mu.RUnlock()
-	entry := ks.memory.entry.Load()
-	if s.Entries > 0 && s.Entries >= min(knownEntries, all) {
+	entry := ks.memory.avgEntrySize.Load()
+	if s.Entries > 0 && s.Entries >= min(minSampleEntries, all) {
 		entry = s.Live / s.Entries
 	}
 	budget := ks.budget.Load()
 	size := entry * all
-	if entry == 0 && all > 0 && budget > 0 { // too few entries are in memory to tell
+	if entry == 0 && all > 0 && budget > 0 { // too few entries are resident for an estimate
 		size = ks.store.Metrics().LiveBytes
 	}
-	ks.memory.scarce.Store(budget > 0 && withSlack(size) > budget)
+	ks.memory.exceedsBudget.Store(budget > 0 && withSlack(size) > budget)
 }
 
-// Fits says whether all data fits into the budget, as far as anybody knows by now. Without a budget it does if it did before.
+// Fits reports whether all data is estimated to fit into the budget, and the front has room to load more. Without a
+// budget it returns before, which states whether all data was in memory before the restart.
 func (ks *Keyspace) Fits(before bool) bool {
 	if ks.budget.Load() == 0 {
 		return before
 	}
 	ks.Measure()
-	return !ks.memory.scarce.Load() && ks.HasRoom()
+	return !ks.memory.exceedsBudget.Load() && ks.HasRoom()
 }
 
-// SetWhole says whether all data is to be in memory: then clean entries are dropped only where memory grows far beyond
-// the budget, and somebody calls LoadSome.
-func (ks *Keyspace) SetWhole(on bool) { ks.memory.whole.Store(on) }
+// SetWhole sets whether all data should stay in memory. If so, clean entries are dropped only well above the budget
+// (see softLimit), and the caller loads cold data with LoadSome.
+func (ks *Keyspace) SetWhole(on bool) { ks.memory.allInMemory.Store(on) }
 
-// Used is the memory that the data in the front takes up, bytes, without what the next checkpoint or the end of a long
-// read gives back.
+// Used returns the memory used by the front's data in bytes. It excludes memory that the next checkpoint or the end of
+// a long read will release.
 func (ks *Keyspace) Used() int64 { return ks.memory.used.Load() }
 
-// Room is how much more the front may hold by its budget, bytes.
+// Room returns the number of bytes left in the budget, or math.MaxInt64 if there is no budget.
 func (ks *Keyspace) Room() int64 {
 	budget := ks.budget.Load()
 	if budget == 0 {
@@ -82,16 +84,17 @@ func (ks *Keyspace) Room() int64 {
 	return max(budget-ks.Used(), 0)
 }
 
-// Live is the memory that the front's entries take up now, bytes. The caller holds the lock, or applies.
+// Live returns the current size of the front's entries in bytes. The caller holds the lock.
 func (ks *Keyspace) Live() int64 { return ks.front.Live() }
 
-// coldWeight is what a key counts whose value is in the store alone, bytes.
+// coldWeight is the size in bytes that Weigh assumes for a cold key.
 const coldWeight = 1 << 30
 
-// Weigh is the memory that the values of some keys take up together, bytes, or will once they are in memory.
+// Weigh returns the total size of the keys' values in bytes, including all nodes of large collections. A cold key's
+// size is unknown, and counts as 1 GiB.
 func (ks *Keyspace) Weigh(keys []Key) int64 { return ks.weigh(keys, coldWeight) }
 
-// InMemory is Weigh without values that only the store has.
+// InMemory is like Weigh, but cold keys count as zero.
 func (ks *Keyspace) InMemory(keys []Key) int64 { return ks.weigh(keys, 0) }
 
 func (ks *Keyspace) weigh(keys []Key, cold int64) (total int64) {
@@ -116,23 +119,25 @@ func (ks *Keyspace) weigh(keys []Key, cold int64) (total int64) {
 	return total
 }
 
-// Freeing says whether data that was flushed, or a large collection that is gone, is still to be freed.
+// Freeing reports whether the memory of flushed databases or deleted large collections remains to be freed.
 func (ks *Keyspace) Freeing() bool { return ks.memory.freeing.Load() }
 
-// loadStep is how many keys LoadSome enters under the exclusive lock at a time.
+// loadStep is the number of keys that LoadSome inserts per acquisition of the exclusive lock.
 const loadStep = 256
 
-// LoadSome loads the next slot of database db that is in part in the store alone: from 0 on its keys, from front.Slots on the nodes of
-// its large collections, then the notes. It returns where to go on; ok is false at the end. pace is called between steps. Keys whose
-// slot changed meanwhile stay cold.
+// LoadSome loads the next incomplete slot of database db, starting at the cursor from. The cursor starts at 0 and
+// covers the slots of the keys, then those of the nodes, and then those of the notes. It returns the next cursor; ok is
+// false at the end. pace is called between steps. If a slot's epoch changes during the load, its remaining keys stay
+// cold.
 func (ks *Keyspace) LoadSome(db, from int, pace func()) (next int, ok bool, err error) {
 	return ks.LoadEvery(db, from, 1, pace)
 }
 
-// LoadEvery is LoadSome for one of step loaders that share the work: they begin at 0, 1 and so on, and each has its own slots.
+// LoadEvery is like LoadSome, but visits only every step-th slot, so that step loaders starting at 0, 1 and so on can
+// share the work.
 func (ks *Keyspace) LoadEvery(db, from, step int, pace func()) (next int, ok bool, err error) {
 	ks.mu.RLock()
-	spaces := [...]*front.Space{ks.mu.dbs[db], ks.mu.dbs[db].Nodes, ks.mu.dbs[notesOf(db)]}
+	spaces := [...]*front.Space{ks.mu.dbs[db], ks.mu.dbs[db].Nodes, ks.mu.dbs[notesDB(db)]}
 	for from < len(spaces)*front.Slots && spaces[from/front.Slots].Complete(uint16(from%front.Slots)) {
 		from += step
 	}
@@ -167,20 +172,20 @@ func (ks *Keyspace) loadSlot(sp *front.Space, slot uint16, pace func()) (err err
 		}
 	}()
 	x := loadedPool.Get().(*loadedSlot)
-	defer x.keep()
+	defer x.release()
 	for first, more := true, true; more; first = false {
-		if more, err = x.next(it); err != nil {
+		if more, err = x.readNext(it); err != nil {
 			return err
 		}
-		dropped := true // enter calls nothing then
-		done, err := ks.enter(sp, slot, epoch, func() error {
+		dropped := true // withEpoch skips the function if the namespace was dropped
+		done, err := ks.withEpoch(sp, slot, epoch, func() error {
 			dropped = false
 			if first {
 				if err := ks.front.Reserve(sp, slot, int(sp.Stored(slot))); err != nil {
 					return err
 				}
 			}
-			if err := ks.enterLoadedLocked(sp, slot, x); err != nil {
+			if err := ks.insertLoadedLocked(sp, slot, x); err != nil {
 				return err
 			}
 			if !more {
@@ -196,10 +201,11 @@ func (ks *Keyspace) loadSlot(sp *front.Space, slot uint16, pace func()) (err err
 	return nil
 }
 
-// next copies the iterator's next records.
-func (x *loadedSlot) next(it *store.Iter) (more bool, err error) {
+// readNext replaces the buffer's contents with the iterator's next records. At the end, it closes the iterator and
+// returns false.
+func (x *loadedSlot) readNext(it *store.Iter) (more bool, err error) {
 	x.bytes, x.keys = x.bytes[:0], x.keys[:0]
-	for len(x.keys) < loadStep && len(x.bytes) < mergeBytes {
+	for len(x.keys) < loadStep && len(x.bytes) < maxMergeBytes {
 		if !it.Next() {
 			return false, it.Close()
 		}

@@ -10,31 +10,32 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// Beside each database is a hidden one. Under a key's own name it has the key's note, if there is one: what CACHE.FILL and CACHE.LOCK know
-// of it besides its value.
+// Each database has a hidden companion database that holds notes. A note is stored under the name of its key, and holds
+// the metadata of CACHE.FILL and CACHE.LOCK:
 //
-//	filled  beside a string: for how long its value may be served once its time is over, and when it should be built anew
-//	locked  beside a string: the token of the lock that the string is
-//	stale   in place of a key: the value that it had, and until when that may be served
-//	absent  in place of a key: until when it is known that there is nothing to store
+//	filled  next to a string: how long the value may be served after it expires, and when to refresh it
+//	locked  next to a string: the fencing token of the lock that the string represents
+//	stale   instead of a key: its last value, and until when that may be served
+//	absent  instead of a key: until when the key is known to have no value
 //
-// An import has notes of its own kind there, which are about no key (progress.go).
+// Imports use another kind of note, which belongs to no key (progress.go).
 //
-// Each of these, and a note of no other kind, may say that the key is never evicted (see Keep).
+// Any note may also protect its key from eviction, and a note may exist for that purpose alone (see Keep).
 //
-// So a key whose time is over is no key to all other commands, whatever its note says. A command that stores a key anew or removes it
-// removes the note too, but for a key that is stored anew it leaves what Keep has said. Changes of a value in place, or of its time to live,
-// leave the note.
+// Because notes are separate, an expired key is absent for all other commands, regardless of its note. Replacing or
+// deleting a key removes its note, except that a replaced key keeps its eviction protection. Changing a value in place,
+// or changing its TTL, leaves the note alone.
 //
-// To checkpoints, fills, exports and the search for what is due a note is a key like others. No listener is told of notes.
+// Checkpoints, fills, exports and the search for expired keys treat notes as ordinary keys. Subscribers are not
+// notified of notes.
 
-// notesOf is the number of the hidden database beside one.
-func notesOf(db int) int { return db + Databases }
+// notesDB returns the number of the hidden database that holds the notes of db.
+func notesDB(db int) int { return db + Databases }
 
-// NoteKind says what a note is about.
+// NoteKind is the type of a note.
 type NoteKind uint8
 
-// The kinds. Their numbers are stored.
+// The kinds of notes. Their values are part of the stored format.
 const (
 	NoNote NoteKind = iota
 	Filled
@@ -44,25 +45,25 @@ const (
 	ImportedSoFar
 )
 
-// Note is what is known of a key besides its value. Times are in milliseconds.
+// Note is metadata that is stored next to a key, or in its place. Times are in milliseconds.
 type Note struct {
 	Kind  NoteKind
-	Grace int64  // Filled: for how long the value may be served once its time is over
-	Early int64  // Filled: how long before its end it should be built anew
-	Token uint64 // Locked
-	Value []byte // Stale, ImportedSoFar; it aliases memory of the front
-	Until int64  // Stale, Absent: Unix time
-	Kept  bool   // the key is never evicted
+	Grace int64  // Filled: how long the value may be served after it expires
+	Early int64  // Filled: how long before its expiry the value should be refreshed
+	Token uint64 // Locked: the fencing token
+	Value []byte // Stale, ImportedSoFar: the contents; aliases the front's memory
+	Until int64  // Stale, Absent: when the note expires, as Unix time
+	Kept  bool   // the key is protected from eviction
 }
 
-// keptNote is added to the kind of a note that says so.
-const keptNote = 0x80
+// keptFlag is set in the kind byte of an encoded note if Kept is true.
+const keptFlag = 0x80
 
-// append writes the note as its record has it, without Until.
+// append encodes the note as the value of an entry. Until is not included; it is the entry's expiry time.
 func (n *Note) append(b []byte) []byte {
 	kind := byte(n.Kind)
 	if n.Kept {
-		kind |= keptNote
+		kind |= keptFlag
 	}
 	b = append(b, kind)
 	switch n.Kind {
@@ -74,13 +75,13 @@ func (n *Note) append(b []byte) []byte {
 	return append(b, n.Value...)
 }
 
-// noteOf reads what append has written. Anything else counts as no note.
-func noteOf(it *front.Item) (n Note) {
+// decodeNote decodes the note in an entry. It returns the zero Note if the entry is malformed.
+func decodeNote(it *front.Item) (n Note) {
 	if len(it.Value) == 0 {
 		return n
 	}
 	r := stateReader{b: it.Value[1:], ok: true}
-	n = Note{Kind: NoteKind(it.Value[0] &^ keptNote), Until: it.Expire, Kept: it.Value[0]&keptNote != 0}
+	n = Note{Kind: NoteKind(it.Value[0] &^ keptFlag), Until: it.Expire, Kept: it.Value[0]&keptFlag != 0}
 	switch n.Kind {
 	case Filled:
 		n.Grace, n.Early = int64(r.uvarint()), int64(r.uvarint())
@@ -98,15 +99,16 @@ func noteOf(it *front.Item) (n Note) {
 	return n
 }
 
-// reach makes sure that the front has the key at l, if the store has it, and says whether there is an entry.
-func (tx *Tx) reach(l *front.Loc) bool {
+// fetchEntry reports whether the front has an entry or tombstone at l, after loading it if it is cold. A transaction
+// that must not block records a miss and returns false instead.
+func (tx *Tx) fetchEntry(l *front.Loc) bool {
 	switch {
 	case l.Known():
 		return true
 	case l.Final():
 		return false
 	case !tx.mayWait():
-		tx.miss(l.Space, l.Key)
+		tx.recordMiss(l.Space, l.Key)
 		return false
 	}
 	if err := tx.ks.loadLocked(l); err != nil {
@@ -116,33 +118,33 @@ func (tx *Tx) reach(l *front.Loc) bool {
 	return l.Known()
 }
 
-// noteAt finds the note of the key at l, which need not be there.
-func (tx *Tx) noteAt(db int, l *front.Loc) (at front.Loc, it front.Item, there bool) {
-	sp := tx.ks.mu.dbs[notesOf(db)]
+// findNote looks up the note of the key at l, even if the note has expired. The key itself need not exist.
+func (tx *Tx) findNote(db int, l *front.Loc) (at front.Loc, it front.Item, found bool) {
+	sp := tx.ks.mu.dbs[notesDB(db)]
 	if sp.SlotLen(l.Slot) == 0 {
 		return at, it, false
 	}
-	if at = tx.ks.front.Find(sp, l.Slot, l.Hash, l.Key); !tx.reach(&at) {
+	if at = tx.ks.front.Find(sp, l.Slot, l.Hash, l.Key); !tx.fetchEntry(&at) {
 		return at, it, false
 	}
 	it = tx.ks.front.Item(&at)
 	return at, it, !it.Tombstone
 }
 
-// forget removes the note of the key at l, if there is one.
-func (tx *Tx) forget(db int, l *front.Loc) {
-	if at, _, there := tx.noteAt(db, l); there {
+// deleteNoteOf removes the note of the key at l, if there is one.
+func (tx *Tx) deleteNoteOf(db int, l *front.Loc) {
+	if at, _, exists := tx.findNote(db, l); exists {
 		tx.removeNote(db, &at)
 	}
 }
 
-// overwrite is forget for a key that was there, and has another value now: what Keep has said stays.
-func (tx *Tx) overwrite(db int, l *front.Loc) {
-	at, it, there := tx.noteAt(db, l)
-	if !there {
+// resetNote clears the note of a key whose value has been replaced, except for its eviction protection.
+func (tx *Tx) resetNote(db int, l *front.Loc) {
+	at, it, exists := tx.findNote(db, l)
+	if !exists {
 		return
 	}
-	switch n := noteOf(&it); {
+	switch n := decodeNote(&it); {
 	case !n.Kept:
 		tx.removeNote(db, &at)
 	case n.Kind != NoNote:
@@ -150,16 +152,16 @@ func (tx *Tx) overwrite(db int, l *front.Loc) {
 	}
 }
 
-// IsKept says whether a key is never evicted.
+// IsKept reports whether a key is protected from eviction.
 func (tx *Tx) IsKept(db int, key []byte) bool { return tx.Note(db, key).Kept }
 
-// Keep says whether a key that is there is never evicted, and returns false if that was so before.
+// Keep sets whether an existing key is protected from eviction, and reports whether that changed the setting.
 func (tx *Tx) Keep(db int, key []byte, kept bool) bool {
-	l := tx.place(key)
-	at, it, there := tx.noteAt(db, &l)
+	l := tx.keyLoc(key)
+	at, it, exists := tx.findNote(db, &l)
 	n := Note{}
-	if there {
-		n = noteOf(&it)
+	if exists {
+		n = decodeNote(&it)
 	}
 	if n.Kept == kept {
 		return false
@@ -173,69 +175,71 @@ func (tx *Tx) Keep(db int, key []byte, kept bool) bool {
 	return true
 }
 
-// ScanNotes is Scan for the keys that have notes.
+// ScanNotes is like Scan, but visits the keys that have notes.
 func (tx *Tx) ScanNotes(db int, cursor uint64, count int, visit func(key []byte)) (next uint64) {
-	return tx.Scan(notesOf(db), cursor, count, func(key []byte, _ Entry) { visit(key) })
+	return tx.Scan(notesDB(db), cursor, count, func(key []byte, _ Entry) { visit(key) })
 }
 
+// removeNote removes a note, given its location as returned by findNote.
 func (tx *Tx) removeNote(db int, at *front.Loc) {
-	tx.changes()
-	if err := tx.ks.front.Remove(at, tx.fresh()); err != nil {
+	tx.beforeWrite()
+	if err := tx.ks.front.Remove(at, tx.freshUse()); err != nil {
 		tx.fail(err)
 	}
-	tx.ks.exportTouched(notesOf(db), at.Key)
+	tx.ks.trackKeyChange(notesDB(db), at.Key)
 }
 
+// putNote stores n as the note of the key at l.
 func (tx *Tx) putNote(db int, l *front.Loc, n *Note) {
-	tx.changes()
-	tx.note = n.append(tx.note[:0])
-	at := tx.ks.front.Find(tx.ks.mu.dbs[notesOf(db)], l.Slot, l.Hash, l.Key)
-	if tx.known(&at); tx.err != nil {
+	tx.beforeWrite()
+	tx.noteBuf = n.append(tx.noteBuf[:0])
+	at := tx.ks.front.Find(tx.ks.mu.dbs[notesDB(db)], l.Slot, l.Hash, l.Key)
+	if tx.ensureLoaded(&at); tx.err != nil {
 		return
 	}
-	it := front.Item{Kind: value.String, Expire: n.Until, Value: tx.note}
-	if err := tx.ks.front.Put(&at, it, tx.fresh()); err != nil {
+	it := front.Item{Kind: value.String, Expire: n.Until, Value: tx.noteBuf}
+	if err := tx.ks.front.Put(&at, it, tx.freshUse()); err != nil {
 		tx.fail(err)
 	}
-	tx.ks.exportTouched(notesOf(db), l.Key)
+	tx.ks.trackKeyChange(notesDB(db), l.Key)
 }
 
-// place is where a key stands, for its note.
-func (tx *Tx) place(key []byte) front.Loc {
+// keyLoc returns a Loc with only the slot, hash and name of a key, which is sufficient to look up its note.
+func (tx *Tx) keyLoc(key []byte) front.Loc {
 	return front.Loc{Slot: Slot(key), Hash: tx.ks.hash(key), Key: key}
 }
 
-// Note is the note of a key, if its time is not over.
+// Note returns the note of a key, or the zero Note if there is none or it has expired.
 func (tx *Tx) Note(db int, key []byte) Note {
 	if tx.mode == Detached {
-		e, _ := tx.copyOf(notesOf(db), key)
-		return noteOf(&front.Item{Value: e.Value, Expire: e.Expire})
+		e, _ := tx.detachedEntry(notesDB(db), key)
+		return decodeNote(&front.Item{Value: e.Value, Expire: e.Expire})
 	}
-	l := tx.place(key)
-	_, it, there := tx.noteAt(db, &l)
-	if !there || it.Expire != 0 && tx.now > it.Expire {
+	l := tx.keyLoc(key)
+	_, it, exists := tx.findNote(db, &l)
+	if !exists || it.Expire != 0 && tx.now > it.Expire {
 		return Note{}
 	}
-	return noteOf(&it)
+	return decodeNote(&it)
 }
 
-// SetNote replaces the note of a key, but for what Keep has said of it.
+// SetNote replaces the note of a key. The key keeps its eviction protection, unless n stands in place of the key.
 func (tx *Tx) SetNote(db int, key []byte, n Note) {
-	l := tx.place(key)
-	if _, it, there := tx.noteAt(db, &l); there && n.Until == 0 {
-		n.Kept = noteOf(&it).Kept
+	l := tx.keyLoc(key)
+	if _, it, exists := tx.findNote(db, &l); exists && n.Until == 0 {
+		n.Kept = decodeNote(&it).Kept
 	}
 	tx.putNote(db, &l, &n)
 }
 
-// lapse removes the key at l, whose time was over at a moment. If its note allows the value to be served longer, the key becomes stale
-// instead.
-func (tx *Tx) lapse(db int, l *front.Loc, it *front.Item, over int64) {
+// expireKey removes the key at l, which expired at expiredAt. If its note grants a grace period that has not ended, the
+// value is kept in a Stale note.
+func (tx *Tx) expireKey(db int, l *front.Loc, it *front.Item, expiredAt int64) {
 	stale := Note{Kind: Stale}
 	if it.Kind == value.String && it.Enc != value.Large {
-		if _, note, there := tx.noteAt(db, l); there {
-			if n := noteOf(&note); n.Grace > 0 {
-				stale.Until = over + n.Grace
+		if _, note, exists := tx.findNote(db, l); exists {
+			if n := decodeNote(&note); n.Grace > 0 {
+				stale.Until = expiredAt + n.Grace
 			}
 		}
 	}
@@ -243,47 +247,48 @@ func (tx *Tx) lapse(db int, l *front.Loc, it *front.Item, over int64) {
 		tx.remove(db, l)
 		return
 	}
-	tx.changes()
+	tx.beforeWrite()
 	stale.Value = slices.Clone(it.Value)
 	tx.remove(db, l)
 	tx.putNote(db, l, &stale)
 }
 
-// Lapse ends a key's time now, and says whether it was there.
+// Lapse expires a key immediately, which starts any grace period. It reports whether the key existed.
 func (tx *Tx) Lapse(db int, key []byte) bool {
-	tx.changes()
+	tx.beforeWrite()
 	l, it, live := tx.find(db, key)
 	if !live {
 		return false
 	}
-	tx.lapse(db, &l, &it, tx.now)
+	tx.expireKey(db, &l, &it, tx.now)
 	tx.Touched(db, key)
-	tx.telling.change = removed
+	tx.notify.lastChange = keyRemoved
 	return true
 }
 
-// expireNote removes the note of the key at l if its time is over.
+// expireNote removes the note of the key at l if the note has expired.
 func (tx *Tx) expireNote(db int, l *front.Loc) {
-	if at, it, there := tx.noteAt(db, l); there && it.Expire != 0 && tx.now > it.Expire {
+	if at, it, exists := tx.findNote(db, l); exists && it.Expire != 0 && tx.now > it.Expire {
 		tx.removeNote(db, &at)
 	}
 }
 
-// EvictNote removes a note that stands in place of a key, and says whether there was one.
+// EvictNote removes the Stale or Absent note of a key, and reports whether there was one.
 func (tx *Tx) EvictNote(db int, key []byte) bool {
-	l := tx.place(key)
-	at, it, there := tx.noteAt(db, &l)
-	if there = there && it.Expire != 0; there {
+	l := tx.keyLoc(key)
+	at, it, exists := tx.findNote(db, &l)
+	if exists = exists && it.Expire != 0; exists {
 		tx.removeNote(db, &at)
 	}
-	return there
+	return exists
 }
 
-// searched is how many databases there are, the hidden ones included, up to the last one that has deadlines.
-func (ks *Keyspace) searched() int {
+// databasesWithTTL returns one more than the number of the highest database, including hidden ones, that has keys or
+// fields with a TTL.
+func (ks *Keyspace) databasesWithTTL() int {
 	ks.mu.RWMutex.RLock()
 	defer ks.mu.RUnlock()
-	n := spaces
+	n := totalDatabases
 	for n > 0 && ks.mu.dbs[n-1].Timed()+ks.mu.dbs[n-1].TimedFields() == 0 {
 		n--
 	}
@@ -295,73 +300,77 @@ func (ks *Keyspace) EachNote(visit func(db int, key []byte, e Entry) error) erro
 	return ks.each(Databases, nil, func(_ *Tx, db int, key []byte, e Entry) error { return visit(db, key, e) })
 }
 
-// epochOfTokens is when tokens began, the year 2025, in Unix milliseconds.
-const epochOfTokens = 1735689600000
+// tokenEpoch is the origin of fencing tokens: the start of 2025, in Unix milliseconds.
+const tokenEpoch = 1735689600000
 
-// tokensEach is how many tokens a millisecond has room for. So they fit into 53 bits until 2094.
-const tokensEach = 4096
+// tokensPerMilli is the number of tokens reserved for each millisecond. With this value, tokens fit into 53 bits until
+// 2094.
+const tokensPerMilli = 4096
 
-// NewToken is a number that is greater than all before it. It goes by the clock, so that it is greater than those of another shard that had
-// the slot before, and of data that was lost, too.
+// NewToken returns a fencing token that is greater than all previous ones. It is derived from the clock, so it also
+// exceeds the tokens of a shard that owned the slot earlier, and those in data that was lost.
 func (tx *Tx) NewToken() uint64 {
-	tx.changes()
-	now := max(tx.now-epochOfTokens, 0) * tokensEach
-	tx.ks.mu.token = max(tx.ks.mu.token+1, uint64(now))
-	return tx.ks.mu.token
+	tx.beforeWrite()
+	now := max(tx.now-tokenEpoch, 0) * tokensPerMilli
+	tx.ks.mu.lastToken = max(tx.ks.mu.lastToken+1, uint64(now))
+	return tx.ks.mu.lastToken
 }
 
-// CacheState is what a cache has to say of a key.
+// CacheState is the result of a cache lookup.
 type CacheState uint8
 
-// The states.
+// The cache states.
 const (
-	Missing     CacheState = iota // nothing is known
-	IsFresh                       // its value is there
-	IsStale                       // the value that it had may still be served
-	KnownAbsent                   // there is nothing to store
+	Missing     CacheState = iota // nothing is cached
+	IsFresh                       // the key has an unexpired value
+	IsStale                       // the value has expired, but may still be served
+	KnownAbsent                   // the absence of a value is cached
 )
 
-// Cached is what a cache has of a key.
+// Cached is the cached value of a key, with its state.
 type Cached struct {
 	State CacheState
 	Value []byte
-	Left  int64 // milliseconds for which it is so; -1: for ever
-	Ends  int64 // IsFresh: when the key's time is over, Unix milliseconds; 0: never
-	Early bool  // somebody should build the value anew by now
+	Left  int64 // milliseconds until the state ends; -1 if it never does
+	Ends  int64 // IsFresh: the expiry time in Unix milliseconds; 0 for none
+	Early bool  // the value is within its early refresh window
 	Long  bool  // the value is stored in pieces and is not in Value; only CachedInPieces sets it
 }
 
-// Cached is what a cache has of a key. ok is false where the key holds something else than a string. The past is told of a key whose time is
-// over as well; where that is no answer, such a key is due, as it is for all reads: else a DEL that was on its way would still count it.
+// Cached looks up a key and its note. ok is false if the key holds a value other than a string.
+//
+// For a key that has expired but has not been deleted yet, it returns the state that the deletion will produce. A
+// Reading transaction also becomes Due, as for any read: otherwise an in-flight DEL could still count the key.
 func (tx *Tx) Cached(db int, key []byte) (c Cached, ok bool) { return tx.cached(db, key, true) }
 
-// CachedInPieces is Cached for a caller that reads a long value with LongString.
+// CachedInPieces is like Cached, but does not join a value that is stored in pieces. The caller reads such a value with
+// LongString.
 func (tx *Tx) CachedInPieces(db int, key []byte) (c Cached, ok bool) {
 	return tx.cached(db, key, false)
 }
 
 func (tx *Tx) cached(db int, key []byte, join bool) (c Cached, ok bool) {
 	if tx.mode == Detached {
-		e, found := tx.copyOf(db, key)
+		e, found := tx.detachedEntry(db, key)
 		if found {
 			return tx.freshCached(db, key, e, join)
 		}
-		return tx.notCached(tx.Note(db, key)), true
+		return tx.cachedFromNote(tx.Note(db, key)), true
 	}
-	l := tx.lookUp(tx.ks.mu.dbs[db], key)
+	l := tx.locateKey(tx.ks.mu.dbs[db], key)
 	if tx.ks.Slots().hidden(l.Slot) {
 		return c, true
 	}
 	it := front.Item{Tombstone: true}
-	if tx.reach(&l) {
+	if tx.fetchEntry(&l) {
 		it = tx.ks.front.Item(&l)
 	}
-	over := it.Expire != 0 && tx.by > it.Expire
-	tx.lookups.count(l.Hash, !it.Tombstone && !over)
+	expired := it.Expire != 0 && tx.expiryClock > it.Expire
+	tx.lookups.count(l.Hash, !it.Tombstone && !expired)
 	switch {
 	case it.Tombstone:
-		return tx.notCached(tx.Note(db, key)), true
-	case !over:
+		return tx.cachedFromNote(tx.Note(db, key)), true
+	case !expired:
 		if !tx.noTouch {
 			tx.touch(&l)
 		}
@@ -371,19 +380,20 @@ func (tx *Tx) cached(db int, key []byte, join bool) (c Cached, ok bool) {
 	if it.Kind != value.String || it.Enc == value.Large {
 		return c, true
 	}
-	if n := tx.Note(db, key); n.Grace > 0 && tx.now <= it.Expire+n.Grace { // it would be stale if it had been removed
+	if n := tx.Note(db, key); n.Grace > 0 && tx.now <= it.Expire+n.Grace { // its deletion would leave a Stale note
 		return Cached{State: IsStale, Value: it.Value, Left: it.Expire + n.Grace - tx.now}, true
 	}
 	return c, true
 }
 
+// freshCached returns the result for an unexpired key. ok is false if e is not a string.
 func (tx *Tx) freshCached(db int, key []byte, e Entry, join bool) (c Cached, ok bool) {
 	if e.Kind != value.String {
 		return c, false
 	}
 	c = Cached{State: IsFresh, Left: -1, Ends: e.Expire}
 	if e.Expire != 0 {
-		c.Left = max(e.Expire-tx.now, 0) // for an importer it may be over
+		c.Left = max(e.Expire-tx.now, 0) // an importer can see a key past its expiry time
 		c.Early = c.Left < tx.Note(db, key).Early
 	}
 	if c.Long = e.Long() && !join; !c.Long {
@@ -393,7 +403,8 @@ func (tx *Tx) freshCached(db int, key []byte, e Entry, join bool) (c Cached, ok 
 	return c, true
 }
 
-func (tx *Tx) notCached(n Note) Cached {
+// cachedFromNote returns the result for an absent key with the note n.
+func (tx *Tx) cachedFromNote(n Note) Cached {
 	switch n.Kind {
 	case Stale:
 		return Cached{State: IsStale, Value: n.Value, Left: n.Until - tx.now}
@@ -403,36 +414,36 @@ func (tx *Tx) notCached(n Note) Cached {
 	return Cached{}
 }
 
-// Lock is a lock that somebody has.
+// Lock describes a lock that a client holds.
 type Lock struct {
 	Key
 	Owner []byte
 	Token uint64
-	Left  int64 // milliseconds; -1: it has no end
+	Left  int64 // remaining TTL in milliseconds; -1 for none
 }
 
-var errEnough = errors.New("there are enough")
+var errLimitReached = errors.New("the limit has been reached")
 
-// Locks lists locks at a time, up to most of them. It goes through all notes.
-func (ks *Keyspace) Locks(now int64, most int) (list []Lock, err error) {
+// Locks returns up to limit locks that are held at time now. It may scan all notes.
+func (ks *Keyspace) Locks(now int64, limit int) (list []Lock, err error) {
 	var keys []Key
 	err = ks.EachNote(func(db int, key []byte, e Entry) error {
-		if len(keys) >= most {
-			return errEnough
+		if len(keys) >= limit {
+			return errLimitReached
 		}
-		if n := noteOf(&front.Item{Value: e.Value}); n.Kind == Locked {
+		if n := decodeNote(&front.Item{Value: e.Value}); n.Kind == Locked {
 			k := Key{db, bytes.Clone(key)}
 			keys, list = append(keys, k), append(list, Lock{Key: k, Token: n.Token})
 		}
 		return nil
 	})
-	if err != nil && !errors.Is(err, errEnough) {
+	if err != nil && !errors.Is(err, errLimitReached) {
 		return nil, err
 	}
 	held := list[:0]
 	err = ks.DetachPast(keys, false, 0, now, 0, func(tx *Tx) {
 		for _, l := range list {
-			if e, there := tx.Peek(l.DB, l.Key.Key); there {
+			if e, exists := tx.Peek(l.DB, l.Key.Key); exists {
 				if l.Owner, l.Left = bytes.Clone(e.Value), -1; e.Expire != 0 {
 					l.Left = e.Expire - now
 				}

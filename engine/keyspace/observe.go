@@ -2,32 +2,32 @@ package keyspace
 
 import "github.com/larder-db/larder/engine/value"
 
-// Observer is told of every change of a key, as WATCH counts changes: by Apply, under the exclusive lock, before the entry
-// ends. It changes nothing and waits for nothing. Whatever a command did to a key counts, were it to write the same value
-// again.
+// Observer is notified of every change that WATCH counts, including writes that store the same value again. Apply calls
+// it under the exclusive lock, before the log entry ends. It must not change the state or block.
 type Observer interface {
-	// Touched says that a command changed or removed a key.
+	// Touched is called when a command has changed or removed a key.
 	Touched(db int, key []byte)
-	// Reaped says that a key was removed because its time had come, or fields of a hash were.
+	// Reaped is called when an expired key, or expired fields of a key, have been removed.
 	Reaped(db int, key []byte)
-	// Flushing says that db is about to lose all its keys.
+	// Flushing is called before all keys of db are removed.
 	Flushing(db int, look Look)
-	// Swapping says that a and b are about to change places.
+	// Swapping is called before databases a and b are swapped.
 	Swapping(a, b int, look Look)
 }
 
-// ReplacementObserver is an Observer that is told when a follower's keys are replaced by a leader's snapshot.
+// ReplacementObserver is an Observer that is also notified when the whole state is replaced, for example by a leader's
+// snapshot.
 type ReplacementObserver interface{ Replaced() }
 
-// SlotObserver is an Observer that is told which slots the shard is about to own no more, where others are told of a flush that only those
-// slots' keys show in.
+// SlotObserver is an Observer that is notified before the shard gives up slots. Other observers instead get a call of
+// Flushing in which only the keys of those slots appear to exist.
 type SlotObserver interface {
 	Leaving(leaves func(slot uint16) bool)
 }
 
-// replaced notifies the observers that the state was replaced.
-func (h *hub) replaced() {
-	a := h.audience.Load()
+// notifyReplaced notifies each ReplacementObserver that the state was replaced.
+func (h *hub) notifyReplaced() {
+	a := h.subscribers.Load()
 	if a == nil {
 		return
 	}
@@ -38,63 +38,66 @@ func (h *hub) replaced() {
 	}
 }
 
-// GroupObserver is an Observer that is also told what WATCH does not count: that what a stream knows of its groups and past has changed,
-// and not its entries.
+// GroupObserver is an Observer that is also notified of stream changes that WATCH does not count: changes to consumer
+// groups and other metadata, rather than to entries.
 type GroupObserver interface {
-	// Regrouped says so; gone: it has lost a group.
+	// Regrouped is called after such a change. gone indicates that a consumer group was removed.
 	Regrouped(db int, key []byte, gone bool)
 }
 
-// Recorder is an Observer that puts the log into words for a server which does not know it. Each command of an entry is run through it
-// (command.Recording). There is one at a time.
+// Recorder is an Observer that translates log entries into commands for a server that cannot read the log. Each command
+// of an entry runs through it (command.Recording). There is at most one Recorder at a time.
 type Recorder interface {
 	Observer
 	GroupObserver
-	// FieldEnded says that a field of a hash is removed because its time had come. Reaped follows the last one, and does not mean the key.
+	// FieldEnded is called for each expired hash field that is removed. The call of Reaped that follows the last field
+	// does not mean that the key was removed.
 	FieldEnded(db int, key, field []byte)
-	// MemberEnded is FieldEnded for a set.
+	// MemberEnded is like FieldEnded for a member of a set.
 	MemberEnded(db int, key, member []byte)
 }
 
-// Recorder describes the entry's effects as commands; nil: there is none. Entries that Reload applies again have none.
-func (tx *Tx) Recorder() Recorder { return tx.telling.recorder }
+// Recorder returns the subscribed Recorder. It returns nil if there is none, and for entries that Reload replays.
+func (tx *Tx) Recorder() Recorder { return tx.notify.recorder }
 
-// Look says whether a key is there; due: its time has come, and it is not removed yet.
-type Look func(db int, key []byte) (there, due bool)
+// Look reports whether a key exists, and whether it is due: expired, but not deleted yet.
+type Look func(db int, key []byte) (exists, due bool)
 
-// Touched tells that a command changed a key. Whatever changes one through the transaction tells it by itself; a handler
-// calls it where Redis counts a change although there is none.
+// Touched notifies observers and exports that a command changed a key. The transaction's write methods call it
+// automatically. A handler calls it only where Redis counts a change although nothing changed.
 func (tx *Tx) Touched(db int, key []byte) {
-	tx.changes()
-	tx.ks.exportTouched(db, key)
-	if tx.removing { // Reaped tells it
+	tx.beforeWrite()
+	tx.ks.trackKeyChange(db, key)
+	if tx.expiringFields { // observers get Reaped instead
 		return
 	}
-	tx.telling.change = altered
-	if a := tx.telling.audience; a != nil {
-		if tx.telling.groups != anyPart {
-			a.regrouped(db, key, tx.telling.groups == groupGoes)
+	tx.notify.lastChange = keyModified
+	if a := tx.notify.subscribers; a != nil {
+		if tx.notify.streamChange != changesAnything {
+			a.notifyRegrouped(db, key, tx.notify.streamChange == removesGroup)
 			return
 		}
-		a.touched(db, key)
+		a.notifyTouched(db, key)
 	}
 }
 
-// SetUnheard suppresses notifications of the transaction's changes, until the next Begin: all observers already know the state with
-// them.
-func (tx *Tx) SetUnheard() { tx.telling = telling{} }
+// SetUnheard suppresses notifications of the transaction's changes until the next Begin. It is for changes that all
+// observers already regard as applied.
+func (tx *Tx) SetUnheard() { tx.notify = notifyState{} }
 
-// StoresLater says that the command stores what releases before data format 8 do not know.
-func (tx *Tx) StoresLater() { tx.ks.mu.newest = max(tx.ks.mu.newest, value.JSON) }
+// StoresLater records that the command stores data that releases before data format 8 cannot read. It raises the
+// version of the stored state, so that those releases refuse to open it.
+func (tx *Tx) StoresLater() { tx.ks.mu.maxKind = max(tx.ks.mu.maxKind, value.JSON) }
 
-// Regroups says that the command changes no more than what a stream knows of its groups and past; gone: it removes a group.
+// Regroups declares that the command changes only the consumer groups or other metadata of a stream, which WATCH does
+// not count. gone indicates that it removes a group.
 func (tx *Tx) Regroups(gone bool) {
-	if tx.telling.groups = groups; gone {
-		tx.telling.groups = groupGoes
+	if tx.notify.streamChange = changesGroups; gone {
+		tx.notify.streamChange = removesGroup
 	}
 }
 
-func (a *audience) regrouped(db int, key []byte, gone bool) {
+func (a *subscriberSet) notifyRegrouped(db int, key []byte, gone bool) {
 	for _, o := range a.observers {
 		if g, ok := o.(GroupObserver); ok {
 			g.Regrouped(db, key, gone)
@@ -102,15 +105,16 @@ func (a *audience) regrouped(db int, key []byte, gone bool) {
 	}
 }
 
-func (a *audience) touched(db int, key []byte) {
+func (a *subscriberSet) notifyTouched(db int, key []byte) {
 	for _, o := range a.observers {
 		o.Touched(db, key)
 	}
 }
 
-func (tx *Tx) reaped(db int, key []byte) {
-	tx.ks.exportTouched(db, key)
-	if a := tx.telling.audience; a != nil {
+// notifyExpired notifies exports, observers and listeners that an expired key was removed.
+func (tx *Tx) notifyExpired(db int, key []byte) {
+	tx.ks.trackKeyChange(db, key)
+	if a := tx.notify.subscribers; a != nil {
 		for _, o := range a.observers {
 			o.Reaped(db, key)
 		}
@@ -118,70 +122,75 @@ func (tx *Tx) reaped(db int, key []byte) {
 	}
 }
 
-func (tx *Tx) flushing(db int) {
-	tx.ks.loseExports()
+// beforeFlush invalidates running exports and imports, and notifies observers that db is about to be flushed.
+func (tx *Tx) beforeFlush(db int) {
+	tx.ks.invalidateExports()
 	tx.ks.spoilImports()
-	if a := tx.telling.audience; a != nil {
+	if a := tx.notify.subscribers; a != nil {
 		for _, o := range a.observers {
-			o.Flushing(db, tx.look)
+			o.Flushing(db, tx.inspectKey)
 		}
 	}
 }
 
-func (tx *Tx) swapping(a, b int) {
-	tx.ks.loseExports()
+// beforeSwap invalidates running exports and imports, and notifies observers that a and b are about to be swapped.
+func (tx *Tx) beforeSwap(a, b int) {
+	tx.ks.invalidateExports()
 	tx.ks.spoilImports()
-	if audience := tx.telling.audience; audience != nil && a != b {
+	if audience := tx.notify.subscribers; audience != nil && a != b {
 		for _, o := range audience.observers {
-			o.Swapping(a, b, tx.look)
+			o.Swapping(a, b, tx.inspectKey)
 		}
 	}
 }
 
-// look implements Look. It removes nothing: other replicas do not look.
-func (tx *Tx) look(db int, key []byte) (there, due bool) {
+// inspectKey implements Look. It must not delete an expired key, because other replicas may have no observer that calls
+// it.
+func (tx *Tx) inspectKey(db int, key []byte) (exists, due bool) {
 	var at Tx
-	at.Begin(tx.ks, Riding, db, 0, 0) // with the clock at 0 nothing is due
-	e, there := at.Peek(db, key)
+	at.Begin(tx.ks, Riding, db, 0, 0) // at time 0 nothing has expired
+	e, exists := at.Peek(db, key)
 	if at.err != nil {
 		tx.fail(at.err)
 	}
-	return there, there && e.Expire != 0 && tx.now > e.Expire
+	return exists, exists && e.Expire != 0 && tx.now > e.Expire
 }
 
-// KeyState is what there is to know of a key that is to be observed.
+// KeyState is the expiry state of a key at the time a client starts to watch it.
 type KeyState struct {
-	Due         bool  // its time had come: that it is removed changes nothing
-	EndedFields bool  // it is a hash some of whose fields had ended: that they are removed changes nothing
-	Next        int64 // when it ends, or a field if that ends before; Unix milliseconds; 0: never
+	Due         bool  // the key has already expired, so its removal is not a change
+	EndedFields bool  // some of its fields have already expired, so their removal is not a change
+	Next        int64 // when the key or one of its fields expires next, Unix milliseconds; 0 for never
 }
 
-// States calls see with the state of all keys at one moment, judged by now, while nothing can change. Without wait it returns false where
-// a key is cold; with wait it may wait for the store.
+// States calls see with the expiry state of each key at time now, while holding the lock so that nothing can change. If
+// wait is set, it may block to load cold keys. Otherwise, if a key is cold or has a backlog, it returns false without
+// calling see.
 //
-// A read that comes later may still see a field that ended less than fieldsRest before now. So such a field has yet to end.
+// A later read may still see a field that expired less than fieldExpiryLag before now, so such a field counts as not
+// expired yet.
 func (ks *Keyspace) States(keys []Key, now int64, wait bool, see func(states []KeyState)) (done bool, err error) {
-	mode, unlock, err := ks.hold(keys, wait)
+	mode, unlock, err := ks.lockForInspection(keys, wait)
 	if err != nil {
 		return false, err
 	}
 	defer unlock()
 	var tx Tx
-	tx.Begin(ks, mode, 0, 0, 0) // with the clock at 0 nothing is due
-	tx.fieldsNow = max(now-fieldsRest, ks.clock.Load())
-	tx.fieldsSure, tx.plain = tx.fieldsNow, true
+	tx.Begin(ks, mode, 0, 0, 0) // at time 0 nothing has expired
+	tx.fieldsNow = max(now-fieldExpiryLag, ks.clock.Load())
+	tx.fieldsLogClock, tx.ignoreFieldTTLs = tx.fieldsNow, true
 	states := make([]KeyState, len(keys))
 	for i, k := range keys {
 		e, _ := tx.Peek(k.DB, k.Key)
-		if now < 0 { // for an importer nothing ends
+		if now < 0 { // nothing expires for an importer; see Moment
 			continue
 		}
 		states[i] = KeyState{Due: e.Expire != 0 && now > e.Expire, Next: e.Expire}
 		if states[i].Due {
 			states[i].Next = 0
 		}
-		if (e.Kind == value.Hash || e.Kind == value.Set) && e.due() != e.Expire {
-			tx.fieldStates(k, &e, &states[i])
+		if (e.Kind == value.Hash || e.Kind == value.Set) && e.firstDeadline() != e.Expire {
+			tx.addFieldState(k, &e, &states[i])
 		}
 	}
 	if tx.err != nil || tx.cold || ks.Behind(keys) {
@@ -191,11 +200,11 @@ func (ks *Keyspace) States(keys []Key, now int64, wait bool, see func(states []K
 	return true, nil
 }
 
-// fieldStates adds to the state of a hash what there is to know of its fields' deadlines.
-func (tx *Tx) fieldStates(k Key, e *Entry, s *KeyState) {
-	h := tx.ending(k.DB, k.Key, e.Kind)
+// addFieldState updates s with the TTLs of the fields of a hash or set.
+func (tx *Tx) addFieldState(k Key, e *Entry, s *KeyState) {
+	h := tx.openExpiring(k.DB, k.Key, e.Kind)
 	s.Due = s.Due || h.Over()
-	s.EndedFields = tx.fieldsDue(e.Kind, e.Enc, e.Value)
+	s.EndedFields = tx.hasExpiredFields(e.Kind, e.Enc, e.Value)
 	if first := h.FirstDeadline(); first != 0 && (s.Next == 0 || first < s.Next) {
 		s.Next = first
 	}

@@ -2,17 +2,17 @@ package keyspace
 
 import "github.com/larder-db/larder/engine/front"
 
-// PeekNode implements collection.Peeker. A detached transaction copies every node that it reads, which costs far more than a lookup in a filter or
-// sketch does.
-func (h *home) PeekNode(dst []byte, id uint32, offset int) bool {
+// PeekNode implements collection.Peeker. In a detached transaction, it copies only the requested bytes of a resident
+// node. Node would copy the whole node, which costs far more than a lookup in a filter or sketch.
+func (h *collectionHome) PeekNode(dst []byte, id uint32, offset int) bool {
 	if h.tx.mode != Detached {
 		return false
 	}
-	v, hash := h.copied.nodes, front.NodeHash(h.collection, id)
-	key := front.AppendNodeKey(nil, h.at.slot, hash)
+	v, hash := h.keyCopy.nodes, front.NodeHash(h.number, id)
+	key := front.AppendNodeKey(nil, h.placement.slot, hash)
 	v.ks.mu.RWMutex.RLock()
 	defer v.ks.mu.RUnlock()
-	it, known := v.walk.Lookup(v.space, h.at.slot, hash, key)
+	it, known := v.walk.Lookup(v.space, h.placement.slot, hash, key)
 	if !known || v.walk.Err() != nil {
 		return false
 	}

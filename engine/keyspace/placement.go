@@ -14,12 +14,14 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// The nodes of a large collection are normally stored in the database and slot of its key. RENAME and MOVE take constant time by moving
-// only the root. The collection is then displaced, and a table in the replicated state records where its nodes are.
+// The nodes of a large collection are normally stored in the database and slot of its key. RENAME and MOVE take
+// constant time by moving only the root. The collection is then displaced, and a table in the replicated state records
+// where its nodes are.
 //
-// Two operations treat a range of nodes as a whole, so they first relocate the displaced collections, which costs as much as a COPY:
-// FLUSHDB relocates those whose nodes are in the flushed database, and a slot migration relocates all. A shard that has taken part in a
-// migration displaces no collection. Such a shard belongs to a sharded cluster, where RENAME across slots is refused.
+// Two operations treat a range of nodes as a unit, so they first relocate displaced collections, which costs as much as
+// a COPY. FLUSHDB relocates those whose nodes are in the flushed database, and a slot migration relocates all. A shard
+// that has taken part in a migration never displaces a collection. Such a shard belongs to a sharded cluster, where
+// RENAME across slots is rejected.
 
 // placement is where the nodes of a large collection are stored.
 type placement struct {
@@ -46,16 +48,17 @@ const (
 	maxDisplacedKey   = 1 << 10
 	maxDisplaced      = 4096
 
-	// relocateBytes is the size of the collections after which a step of a migration stops relocating.
+	// relocateBytes is the amount of data after which one migration step stops relocating.
 	relocateBytes = 64 << 20
 	relocateStep  = 64 // nodes that are read at a time
 )
 
-// ErrRelocating reports that a step of a migration has to be retried, because large keys that were renamed are still outside their slots.
+// ErrRelocating is returned by a migration step that must be retried, because renamed large collections are still being
+// copied into their slots.
 var ErrRelocating = errors.New("large keys that were renamed are being copied into their slots")
 
-// of returns where the nodes of the large collection under a key are stored.
-func (t placements) of(keys *front.Space, slot uint16, key []byte) placement {
+// lookup returns where the nodes of the large collection at a key are stored.
+func (t placements) lookup(keys *front.Space, slot uint16, key []byte) placement {
 	if len(t) > 0 {
 		if p, displaced := t[displacedKey{keys.Number, string(key)}]; displaced {
 			return p
@@ -71,7 +74,7 @@ func (t placements) sortedKeys() []displacedKey {
 
 // setPlacementLocked records where the nodes of the large collection under a key are stored.
 func (ks *Keyspace) setPlacementLocked(keys *front.Space, slot uint16, key []byte, p placement) {
-	if ks.mu.placements.of(keys, slot, key) == p {
+	if ks.mu.placements.lookup(keys, slot, key) == p {
 		return
 	}
 	next := make(placements, len(ks.mu.placements)+1)
@@ -84,9 +87,10 @@ func (ks *Keyspace) setPlacementLocked(keys *front.Space, slot uint16, key []byt
 	ks.mu.placements = next
 }
 
-// takePlacementLocked returns the placement of the large collection at l, whose root is about to be removed, and forgets it.
+// takePlacementLocked returns the placement of the large collection at l, whose root is about to be removed, and
+// deletes it from the table.
 func (ks *Keyspace) takePlacementLocked(l *front.Loc) placement {
-	p := ks.mu.placements.of(l.Space, l.Slot, l.Key)
+	p := ks.mu.placements.lookup(l.Space, l.Slot, l.Key)
 	ks.setPlacementLocked(l.Space, l.Slot, l.Key, placement{l.Space.Nodes, l.Slot})
 	return p
 }
@@ -98,10 +102,11 @@ func (ks *Keyspace) AnyDisplaced() bool {
 	return len(ks.mu.placements) > 0
 }
 
-// keepsNodes reports whether the large collection at l, which has this root, may get another key without its nodes.
-func (tx *Tx) keepsNodes(l *front.Loc, root []byte, toDB int, to []byte) bool {
+// canKeepNodes reports whether the large collection at l, which has the given root, can be moved to another key without
+// copying its nodes.
+func (tx *Tx) canKeepNodes(l *front.Loc, root []byte, toDB int, to []byte) bool {
 	ks := tx.ks
-	if ks.mu.placements.of(l.Space, l.Slot, l.Key) == (placement{ks.mu.dbs[toDB].Nodes, Slot(to)}) {
+	if ks.mu.placements.lookup(l.Space, l.Slot, l.Key) == (placement{ks.mu.dbs[toDB].Nodes, Slot(to)}) {
 		return true
 	}
 	_, _, size := collection.Nodes(root)
@@ -114,7 +119,7 @@ func (tx *Tx) keepsNodes(l *front.Loc, root []byte, toDB int, to []byte) bool {
 func (tx *Tx) findDisplaced(k displacedKey) (l front.Loc, ok bool) {
 	ks, key := tx.ks, []byte(k.key)
 	l = ks.front.Find(ks.spaceLocked(k.space), Slot(key), ks.hash(key), key)
-	if tx.known(&l); tx.err != nil {
+	if tx.ensureLoaded(&l); tx.err != nil {
 		return l, false
 	}
 	if !l.Known() || ks.front.Item(&l).Enc != value.Large {
@@ -141,19 +146,19 @@ func (tx *Tx) relocate(k displacedKey) (size int64) {
 	if !ok {
 		return 0
 	}
-	if ks.mu.collections == maxCollection {
+	if ks.mu.lastCollection == maxCollection {
 		tx.fail(errNumbersUsedUp)
 		return 0
 	}
-	ks.mu.collections++
+	ks.mu.lastCollection++
 	it := ks.front.Item(&l)
 	number, _, size := collection.Nodes(it.Value)
-	it.Value = collection.WithNumber(it.Value, ks.mu.collections)
-	tx.copyNodes(ks.mu.placements[k], number, placement{l.Space.Nodes, l.Slot}, ks.mu.collections)
+	it.Value = collection.WithNumber(it.Value, ks.mu.lastCollection)
+	tx.copyNodes(ks.mu.placements[k], number, placement{l.Space.Nodes, l.Slot}, ks.mu.lastCollection)
 	if l, ok = tx.findDisplaced(k); !ok {
 		return 0
 	}
-	ks.abandonLocked(&l)
+	ks.abandonNodesLocked(&l)
 	if err := ks.front.Put(&l, it, ks.front.Recency(&l)); err != nil {
 		tx.fail(err)
 	}
@@ -164,18 +169,18 @@ func (tx *Tx) relocate(k displacedKey) (size int64) {
 func (tx *Tx) copyNodes(from placement, fromNumber uint64, to placement, toNumber uint64) {
 	f, end := tx.ks.front, (fromNumber+1)<<value.NodeBits
 	for hash := fromNumber << value.NodeBits; tx.err == nil; {
-		list, next, err := tx.stretchOf(func() *front.Space { return from.nodes }, from.slot, hash, relocateStep, relocateStep, true)
+		list, next, err := tx.readRange(func() *front.Space { return from.nodes }, from.slot, hash, relocateStep, relocateStep, true)
 		if err != nil {
 			tx.fail(err)
 			return
 		}
 		for _, s := range list {
-			if s.gone || s.position.Slot != from.slot || s.position.Hash >= end {
+			if s.absent || s.position.Slot != from.slot || s.position.Hash >= end {
 				continue
 			}
 			copyHash := toNumber<<value.NodeBits | s.position.Hash&(1<<value.NodeBits-1)
 			l := f.Find(to.nodes, to.slot, copyHash, front.AppendNodeKey(nil, to.slot, copyHash))
-			if err := f.Put(&l, front.Item{Value: s.entry.Value}, tx.fresh()); err != nil {
+			if err := f.Put(&l, front.Item{Value: s.entry.Value}, tx.freshUse()); err != nil {
 				tx.fail(err)
 			}
 		}
@@ -198,9 +203,9 @@ func (tx *Tx) relocateSome() (more bool) {
 	return false
 }
 
-// separate ends all displacements that involve a namespace which is about to be dropped. The collections of its keys are deleted, and
-// the collections of other keys are relocated out of it.
-func (tx *Tx) separate(keys *front.Space) {
+// resolveDisplaced ends all displacements that involve a namespace that is about to be dropped. It deletes the
+// displaced collections of that namespace's keys, and relocates the collections of other keys out of it.
+func (tx *Tx) resolveDisplaced(keys *front.Space) {
 	table := tx.ks.mu.placements
 	for _, k := range table.sortedKeys() {
 		if k.space == keys.Number {
@@ -214,14 +219,14 @@ func (tx *Tx) separate(keys *front.Space) {
 // abandonDisplaced deletes the nodes of a displaced collection whose key is about to be flushed.
 func (tx *Tx) abandonDisplaced(k displacedKey) {
 	if l, ok := tx.findDisplaced(k); ok {
-		tx.ks.abandonLocked(&l)
+		tx.ks.abandonNodesLocked(&l)
 	}
 }
 
 // FlushAll removes every key of every database.
 func (tx *Tx) FlushAll() {
-	tx.changes()
-	for _, k := range tx.ks.mu.placements.sortedKeys() { // so that none is relocated first
+	tx.beforeWrite()
+	for _, k := range tx.ks.mu.placements.sortedKeys() { // first, so that Flush does not relocate any
 		tx.abandonDisplaced(k)
 	}
 	for db := range Databases {
@@ -240,9 +245,9 @@ func (t placements) append(b []byte) []byte {
 	return b
 }
 
-// decodePlacements reads the table that append has written. The namespaces have been read.
+// decodePlacements decodes the output of placements.append. The namespaces must have been decoded already.
 func (ks *Keyspace) decodePlacements(state *stateReader) error {
-	r := sentReader{state.b, true}
+	r := recordReader{state.b, true}
 	table := placements{}
 	for n := r.number(); n > 0 && r.ok; n-- {
 		keys, key := ks.spaceLocked(uint32(r.number())), r.bytes()

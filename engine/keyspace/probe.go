@@ -7,74 +7,78 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// A command of an entry that is about to be applied may need nodes of large collections that are cold. Which ones, only the command
-// knows: so before the lock is taken for the entry, it is tried. A trial runs under the shared lock, up to the command's first change,
-// and notes what it misses; what is missed is fetched, and the trial repeated, until it misses nothing. Nodes that a command needs
-// after its first change are loaded in place. So are those that a trial leaves out: it is bounded, since the command may go on for
-// long over what it misses, or before it changes anything.
+// A command that is about to be applied may need cold nodes of large collections, and only running it reveals which. So
+// before Apply takes the exclusive lock, it runs the command as a trial: under the shared lock, up to its first write,
+// recording every miss. The missed nodes are fetched, and the trial is repeated until it has no misses.
+//
+// Nodes that the command needs after its first write are loaded synchronously during Apply. So are those that the trial
+// did not reach. A trial is bounded, because a command may run for a long time past its misses, or before its first
+// write.
 
-// tryingNodes is how many nodes a trial may look at.
-const tryingNodes = 16 * readingNodes
+// maxTrialNodes is the number of nodes that a trial may visit.
+const maxTrialNodes = 16 * maxReadingNodes
 
-// missed is an entry that a trial did not find in the front.
-type missed struct {
+// trialMiss is a key or node that a trial did not find in the front.
+type trialMiss struct {
 	space *front.Space
 	key   []byte
 }
 
-// trialOver ends a trial: at its first change, or where it has taken long enough.
-type trialOver struct{}
+// trialEnd is the panic value that ends a trial, at its first write or when it reaches a limit.
+type trialEnd struct{}
 
-// changes is called by whatever is about to change something.
-func (tx *Tx) changes() {
+// beforeWrite must be called before every change to the state. It ends a trial, and does nothing in other modes.
+func (tx *Tx) beforeWrite() {
 	if tx.mode == Trying {
-		panic(trialOver{}) // recovered in try
+		panic(trialEnd{}) // recovered in runTrial
 	}
 }
 
-// miss notes what a transaction that may not wait needs.
-func (tx *Tx) miss(sp *front.Space, key []byte) {
+// recordMiss marks a transaction that must not block as Cold, and records the key or node for fetching. It ends a trial
+// that has reached maxFillsPerCall misses.
+func (tx *Tx) recordMiss(sp *front.Space, key []byte) {
 	tx.cold = true
-	if tx.collected != nil && tx.collected.Len() < mostFills {
+	if tx.collected != nil && tx.collected.Len() < maxFillsPerCall {
 		tx.ks.addIfColdLocked(tx.collected, sp, key)
 	}
 	if tx.mode == Trying {
-		if tx.missing = append(tx.missing, missed{sp, bytes.Clone(key)}); len(tx.missing) >= mostFills {
-			panic(trialOver{}) // recovered in try
+		if tx.trialMisses = append(tx.trialMisses, trialMiss{sp, bytes.Clone(key)}); len(tx.trialMisses) >= maxFillsPerCall {
+			panic(trialEnd{}) // recovered in runTrial
 		}
 	}
 }
 
-// mayWait says whether the transaction may read the store in place.
+// mayWait reports whether the transaction may block on the store.
 func (tx *Tx) mayWait() bool { return tx.mode != Reading && tx.mode != Trying }
 
-// WarmFor fetches what run, a command's handler, needs before it changes anything, in an entry with this stamp.
+// WarmFor fetches the cold keys and nodes that the command handler run needs before its first write. stamp is the
+// timestamp of the command's log entry.
 func (ks *Keyspace) WarmFor(db int, stamp int64, run func(tx *Tx)) error {
 	var tx Tx
 	defer func() { ks.fieldsToWarm -= tx.fieldsRemoved }()
-	for range attempts {
-		if err := ks.try(&tx, db, stamp, run); err != nil {
+	for range maxFillAttempts {
+		if err := ks.runTrial(&tx, db, stamp, run); err != nil {
 			return err
 		}
-		if len(tx.missing) == 0 {
+		if len(tx.trialMisses) == 0 {
 			return nil
 		}
-		if err := ks.fetch(tx.missing); err != nil {
+		if err := ks.fetchMisses(tx.trialMisses); err != nil {
 			return err
 		}
 	}
-	return nil // memory is so short that what was fetched is gone again: it is loaded in place
+	return nil // fetched nodes keep being evicted; Apply loads them synchronously
 }
 
-// try runs a command under the shared lock, up to its first change.
-func (ks *Keyspace) try(tx *Tx, db int, stamp int64, run func(tx *Tx)) error {
+// runTrial runs a command under the shared lock, up to its first write.
+func (ks *Keyspace) runTrial(tx *Tx, db int, stamp int64, run func(tx *Tx)) error {
 	ks.mu.RWMutex.RLock()
 	defer ks.mu.RUnlock()
 	tx.Begin(ks, Trying, db, max(stamp, ks.clock.Load()), 0)
 	defer tx.EndCommand()
 	defer func() {
 		if x := recover(); x != nil {
-			if _, over := x.(trialOver); !over {
+			if _, over := x.(trialEnd); !over {
 				panic(x)
 			}
 		}
@@ -83,24 +87,25 @@ func (ks *Keyspace) try(tx *Tx, db int, stamp int64, run func(tx *Tx)) error {
 	return tx.err
 }
 
-// fetch brings entries into the front and waits for them.
-func (ks *Keyspace) fetch(list []missed) error {
+// fetchMisses loads the misses of a trial into the front, and waits for them.
+func (ks *Keyspace) fetchMisses(list []trialMiss) error {
 	var set ColdSet
 	ks.mu.RWMutex.RLock()
-	for _, m := range list[:min(len(list), mostFills)] {
+	for _, m := range list[:min(len(list), maxFillsPerCall)] {
 		ks.addIfColdLocked(&set, m.space, m.key)
 	}
 	ks.mu.RUnlock()
 	return ks.fetchAndWait(&set)
 }
 
-// AnyCold says whether one of the keys holds a large collection whose nodes may be cold.
+// AnyCold reports whether any of the resident keys holds a large collection whose nodes may be cold.
 func (ks *Keyspace) AnyCold(keys []Key) bool { return ks.anyLarge(keys, true) }
 
-// AnyLarge says whether one of the keys holds a large collection. One that only the store has may be left out.
+// AnyLarge reports whether any of the keys holds a large collection. Cold keys are not checked.
 func (ks *Keyspace) AnyLarge(keys []Key) bool { return ks.anyLarge(keys, false) }
 
-// Bytes is how many bytes the values of the keys have that are in the front. A large collection or string counts as its root alone.
+// Bytes returns the total size of the values of the resident keys. For a large collection or string, only the root
+// counts.
 func (ks *Keyspace) Bytes(keys []Key) (n int) {
 	ks.mu.RWMutex.RLock()
 	defer ks.mu.RUnlock()
@@ -117,20 +122,22 @@ func (ks *Keyspace) Bytes(keys []Key) (n int) {
 // HasColdNodes is AnyCold for a caller that holds the shared lock.
 func (ks *Keyspace) HasColdNodes(keys []Key) bool { return ks.anyLargeLocked(keys, true) }
 
-func (ks *Keyspace) anyLarge(keys []Key, cold bool) bool {
+func (ks *Keyspace) anyLarge(keys []Key, onlyCold bool) bool {
 	ks.mu.RWMutex.RLock()
 	defer ks.mu.RUnlock()
-	return ks.anyLargeLocked(keys, cold)
+	return ks.anyLargeLocked(keys, onlyCold)
 }
 
-func (ks *Keyspace) anyLargeLocked(keys []Key, cold bool) bool {
+// anyLargeLocked reports whether a resident key holds a large collection. If onlyCold is set, only collections whose
+// nodes may be cold count.
+func (ks *Keyspace) anyLargeLocked(keys []Key, onlyCold bool) bool {
 	for _, k := range keys {
 		sp := ks.mu.dbs[k.DB]
 		if sp.Nodes.Len() == 0 && len(ks.mu.placements) == 0 {
 			continue
 		}
 		slot, hash := ks.front.Place(sp, k.Key)
-		if at := ks.mu.placements.of(sp, slot, k.Key); cold && at.nodes.Complete(at.slot) {
+		if at := ks.mu.placements.lookup(sp, slot, k.Key); onlyCold && at.nodes.Complete(at.slot) {
 			continue
 		}
 		if l := ks.front.Find(sp, slot, hash, k.Key); l.Known() && ks.front.Item(&l).Enc == value.Large {

@@ -8,16 +8,19 @@ import (
 	"github.com/larder-db/larder/engine/store"
 )
 
-// An import from a server in use goes on for days, and it has to know after any crash what is done. So it notes in the same entry as the
-// source's commands how far it is (IMPORT.SET). That is a note like those of a cache, and thus part of checkpoints, snapshots and digests.
-// A slot has one name that such a note can have, so there are no more of them than slots, and a slot takes its own along to another shard.
+// An import from a running server can last for days, and must be able to resume after any crash. It therefore stores
+// its progress (IMPORT.SET) in the same log entry as the source's commands. The progress is a note (notes.go), so it is
+// part of checkpoints, snapshots and digests. Each slot has exactly one valid name for such a note. This bounds their
+// number, and lets a note migrate with its slot.
 //
-// While there is one the import is not over, be the importer dead and the server started anew: keys whose time has come stay (Importing).
+// While a progress note exists, the import counts as unfinished, even if the importer has died or the server has
+// restarted. Expired keys are then not deleted in the background (see Keyspace.Importing).
 
-// progressDB has the notes in its hidden database: FLUSHDB leaves them, and FLUSHALL does not.
+// progressDB is the database whose hidden database holds the progress notes. They survive a FLUSHDB of any other
+// database, but not FLUSHALL.
 const progressDB = Databases - 1
 
-// ProgressName is the name that an import's progress has in a slot.
+// ProgressName returns the name of the import progress note in a slot.
 func ProgressName(slot uint16) string { return progressNames()[slot] }
 
 var progressNames = sync.OnceValue(func() []string {
@@ -32,82 +35,85 @@ var progressNames = sync.OnceValue(func() []string {
 	return names
 })
 
-// Progress is what an import has noted under a name; nil: nothing.
+// Progress returns the import progress stored under name, or nil if there is none.
 func (tx *Tx) Progress(name []byte) []byte { return tx.Note(progressDB, name).Value }
 
-// SetProgress notes it; an empty text ends the import. Clients that watch the name in database 0 are notified.
+// SetProgress stores an import's progress under name. An empty text removes the note, which ends the import. Clients
+// that watch the name in database 0 are notified.
 func (tx *Tx) SetProgress(name, text []byte) {
-	tx.changes()
-	l := tx.place(name)
-	at, _, there := tx.noteAt(progressDB, &l)
+	tx.beforeWrite()
+	l := tx.keyLoc(name)
+	at, _, exists := tx.findNote(progressDB, &l)
 	switch {
 	case len(text) > 0:
 		tx.putNote(progressDB, &l, &Note{Kind: ImportedSoFar, Value: text})
-		if !there {
-			tx.ks.imports.Add(1)
+		if !exists {
+			tx.ks.importCount.Add(1)
 		}
-	case there:
+	case exists:
 		tx.removeNote(progressDB, &at)
-		tx.ks.imports.Add(-1)
-		tx.ks.endImportsLocked()
+		tx.ks.importCount.Add(-1)
+		tx.ks.resetImportsIfEmptyLocked()
 	}
 	if string(name) == ProgressName(0) {
-		tx.ks.showProgress(text)
+		tx.ks.setShownProgress(text)
 	}
 	tx.Touched(0, name)
 }
 
-// endImportsLocked sees to it that no import is thought to go on when nothing is noted of any. Notes that went with their slots have not
-// been counted down.
-func (ks *Keyspace) endImportsLocked() {
-	if ks.mu.dbs[notesOf(progressDB)].Len() == 0 {
-		ks.imports.Store(0)
-		ks.showProgress(nil)
+// resetImportsIfEmptyLocked resets the import count if no progress note can exist any more. The count may be too high,
+// because it is not decremented when notes migrate away with their slots.
+func (ks *Keyspace) resetImportsIfEmptyLocked() {
+	if ks.mu.dbs[notesDB(progressDB)].Len() == 0 {
+		ks.importCount.Store(0)
+		ks.setShownProgress(nil)
 	}
 }
 
-// showProgress has ShownProgress return the text.
-func (ks *Keyspace) showProgress(text []byte) {
+// setShownProgress sets the text that ShownProgress returns.
+func (ks *Keyspace) setShownProgress(text []byte) {
 	if len(text) == 0 {
-		ks.progress.Store(nil)
+		ks.shownProgress.Store(nil)
 		return
 	}
 	shown := string(text)
-	ks.progress.Store(&shown)
+	ks.shownProgress.Store(&shown)
 }
 
-// ShownProgress is what an import has noted in slot 0, for people; empty: nothing. It needs no lock.
+// ShownProgress returns the import progress stored in slot 0, for display, or "" if there is none. It needs no lock.
 func (ks *Keyspace) ShownProgress() string {
-	if shown := ks.progress.Load(); shown != nil {
+	if shown := ks.shownProgress.Load(); shown != nil {
 		return *shown
 	}
 	return ""
 }
 
-// flushProgress says that all of it is about to be gone.
+// flushProgress notifies watchers of the progress notes and resets the import count, before progressDB is flushed.
 func (tx *Tx) flushProgress() {
-	if tx.ks.imports.Load() > 0 {
-		for _, name := range tx.ks.progressLocked() {
+	if tx.ks.importCount.Load() > 0 {
+		for _, name := range tx.ks.progressNamesLocked() {
 			tx.Touched(0, name)
 		}
 	}
-	tx.ks.imports.Store(0)
-	tx.ks.showProgress(nil)
+	tx.ks.importCount.Store(0)
+	tx.ks.setShownProgress(nil)
 }
 
-// Importing says whether an import has begun and is not over, or the shard follows another cluster. It needs no lock.
-func (ks *Keyspace) Importing() bool { return ks.imports.Load() > 0 || ks.Following() != nil }
+// Importing reports whether an import is unfinished or the shard is a standby. It needs no lock.
+func (ks *Keyspace) Importing() bool { return ks.importCount.Load() > 0 || ks.Following() != nil }
 
-// ImportsUnderWay returns the names of imports with progress. Entries that a start has postponed contain none.
+// ImportsUnderWay returns the names under which import progress may be stored. It does not apply the backlog, which
+// never contains progress.
 func (ks *Keyspace) ImportsUnderWay() [][]byte {
 	ks.mu.RWMutex.RLock()
 	defer ks.mu.RUnlock()
-	return ks.progressLocked()
+	return ks.progressNamesLocked()
 }
 
-// progressLocked names what may be there: a cache may have notes in the same slots.
-func (ks *Keyspace) progressLocked() (names [][]byte) {
-	sp := ks.mu.dbs[notesOf(progressDB)]
+// progressNamesLocked returns the progress name of each slot that has notes in progressDB. Some may not exist, because
+// the slot's notes may be cache notes.
+func (ks *Keyspace) progressNamesLocked() (names [][]byte) {
+	sp := ks.mu.dbs[notesDB(progressDB)]
 	if sp.Len() == 0 {
 		return nil
 	}
@@ -119,12 +125,12 @@ func (ks *Keyspace) progressLocked() (names [][]byte) {
 	return names
 }
 
-// findProgress counts what the store has, while the front is empty.
-func (ks *Keyspace) findProgress() error {
-	ks.imports.Store(0)
-	ks.showProgress(nil)
-	sp := ks.mu.dbs[notesOf(progressDB)]
-	for _, name := range ks.progressLocked() {
+// loadProgress initializes the import count and the shown progress from the store. The front must be empty.
+func (ks *Keyspace) loadProgress() error {
+	ks.importCount.Store(0)
+	ks.setShownProgress(nil)
+	sp := ks.mu.dbs[notesDB(progressDB)]
+	for _, name := range ks.progressNamesLocked() {
 		record, found, err := ks.store.Get(store.Position{Namespace: sp.Number, Slot: Slot(name), Hash: ks.hash(name)}, name, nil)
 		if err != nil {
 			return err
@@ -136,10 +142,10 @@ func (ks *Keyspace) findProgress() error {
 		if err != nil {
 			return err
 		}
-		if n := noteOf(&it); n.Kind == ImportedSoFar {
-			ks.imports.Add(1)
+		if n := decodeNote(&it); n.Kind == ImportedSoFar {
+			ks.importCount.Add(1)
 			if string(name) == ProgressName(0) {
-				ks.showProgress(n.Value)
+				ks.setShownProgress(n.Value)
 			}
 		}
 	}

@@ -6,89 +6,92 @@ import (
 	"github.com/larder-db/larder/engine/front"
 )
 
-// usage is how uses of keys are noted. It is local: nothing that Apply does to the state depends on it.
-type usage struct {
-	clock  atomic.Uint32 // seconds
-	last   atomic.Uint32 // when some key was used last, as the clock had it
-	lfu    atomic.Bool   // uses are counted
-	factor atomic.Uint32
-	decay  atomic.Uint32 // minutes
+// usageTracker holds the clock and the parameters for tracking key accesses. It is local to the replica: no state
+// change in Apply depends on it.
+type usageTracker struct {
+	clock   atomic.Uint32 // seconds
+	lastUse atomic.Uint32 // clock value at the most recent access of any key
+	lfu     atomic.Bool   // the eviction policy is LFU
+	factor  atomic.Uint32
+	decay   atomic.Uint32 // minutes
 
 	hasHistory atomic.Bool // SetHistoryLimit has turned the front's history on
 }
 
-// SetRecencyClock sets the local clock by which uses of keys are noted, seconds since any full minute. It never goes back:
-// what was used just now would seem to be of old.
+// SetRecencyClock advances the local clock for access tracking. It counts seconds since an arbitrary whole minute. The
+// clock never goes backward, because recently accessed keys would then appear old.
 func (ks *Keyspace) SetRecencyClock(seconds uint32) {
 	for have := ks.usage.clock.Load(); seconds > have && !ks.usage.clock.CompareAndSwap(have, seconds); {
 		have = ks.usage.clock.Load()
 	}
 }
 
-// CountUses says whether uses of keys are counted, as an LFU policy needs it, and how.
+// CountUses turns LFU access counting on or off, and sets its parameters.
 func (ks *Keyspace) CountUses(on bool, p front.LFU) {
 	ks.usage.factor.Store(p.LogFactor)
 	ks.usage.decay.Store(p.DecayMinutes)
 	ks.usage.lfu.Store(on)
 }
 
-func (u *usage) counting() front.LFU {
+func (u *usageTracker) lfuParams() front.LFU {
 	return front.LFU{LogFactor: u.factor.Load(), DecayMinutes: u.decay.Load()}
 }
 
-// rank judges recency words for dropping clean entries: what is highest goes first.
-func (u *usage) rank() func(use uint32) uint32 {
+// evictionRank returns a function that ranks recency words for dropping clean entries. The highest rank is dropped
+// first.
+func (u *usageTracker) evictionRank() func(use uint32) uint32 {
 	now := u.clock.Load()
 	if !u.lfu.Load() {
 		return func(use uint32) uint32 { return front.WeightedIdle(use, now) }
 	}
-	p := u.counting()
+	p := u.lfuParams()
 	return func(use uint32) uint32 { return (255-uint32(p.Frequency(use, now)))<<24 | front.Idle(use, now) }
 }
 
-// fresh is the recency word of a new entry.
-func (tx *Tx) fresh() uint32 { return front.FreshUse(tx.ks.usage.clock.Load()) }
+// freshUse returns the recency word for a new entry.
+func (tx *Tx) freshUse() uint32 { return front.FreshUse(tx.ks.usage.clock.Load()) }
 
-// touch notes a use of the key at l. A trial uses nothing.
+// touch records an access of the key at l. Trials record nothing.
 func (tx *Tx) touch(l *front.Loc) {
 	if tx.mode == Trying {
 		return
 	}
-	tx.ks.front.Touch(l, tx.used(l, tx.ks.front.Recency(l)))
+	tx.ks.front.Touch(l, tx.nextUse(l, tx.ks.front.Recency(l)))
 }
 
-// used is the recency word of the key at l after a use; use is what it was.
-func (tx *Tx) used(l *front.Loc, use uint32) uint32 {
+// nextUse returns the recency word of the key at l after an access, given its current word.
+func (tx *Tx) nextUse(l *front.Loc, use uint32) uint32 {
 	u := &tx.ks.usage
 	now := u.clock.Load()
-	p, lfu := inSeconds, u.lfu.Load()
+	p, lfu := activeSecondsLFU, u.lfu.Load()
 	if lfu {
-		if tx.counted == l.Hash { // a command's uses of a key are one
+		if tx.countedHash == l.Hash { // a command counts each key once
 			return use
 		}
-		tx.counted = l.Hash
-		p = u.counting()
+		tx.countedHash = l.Hash
+		p = u.lfuParams()
 	} else if front.Idle(use, now) == 0 {
 		return use
 	}
-	if u.last.Load() != now {
-		u.last.Store(now)
+	if u.lastUse.Load() != now {
+		u.lastUse.Store(now)
 	}
-	tx.chance += 0x9e3779b97f4a7c15
-	use = p.Used(use, now, mix(tx.chance))
+	tx.lfuRandState += 0x9e3779b97f4a7c15
+	use = p.Used(use, now, splitmix(tx.lfuRandState))
 	if !lfu {
-		use = front.Reused(use) // however far the counter has decayed
+		use = front.Reused(use) // regardless of how far the counter has decayed
 	}
 	return use
 }
 
-// filledUse is the recency word of a key that is read from the store. Under an LFU policy, its counter continues.
+// filledUse returns the recency word for a key that is loaded from the store. Under an LFU policy, its counter is
+// restored from the front's history.
 func (ks *Keyspace) filledUse(l *front.Loc) uint32 {
 	u := &ks.usage
 	now := u.clock.Load()
 	if u.lfu.Load() {
 		if use, ok := ks.front.PastUse(l); ok {
-			return front.WithFrequency(now, max(u.counting().Frequency(use, now), front.NewFrequency))
+			return front.WithFrequency(now, max(u.lfuParams().Frequency(use, now), front.NewFrequency))
 		}
 	}
 	return front.FreshUse(now)
@@ -97,8 +100,8 @@ func (ks *Keyspace) filledUse(l *front.Loc) uint32 {
 // minHistoryKeys is added to the number of keys that a history is sized for. It covers rounding, and growth until the next checkpoint.
 const minHistoryKeys = 8192
 
-// SetHistoryLimit lets the key space use up to maxBytes of the Go heap to remember the use of keys that leave the front, for a Sweep.
-// It returns the memory that is in use for that. With 0, nothing is remembered.
+// SetHistoryLimit lets the keyspace use up to maxBytes of the Go heap to remember the recency of keys that leave the
+// front, for a Sweep. It returns the memory in use for that. A limit of 0 disables the history.
 func (ks *Keyspace) SetHistoryLimit(maxBytes int64) (used int64) {
 	if maxBytes == 0 && !ks.usage.hasHistory.Load() {
 		return 0
@@ -110,48 +113,53 @@ func (ks *Keyspace) SetHistoryLimit(maxBytes int64) (used int64) {
 	return ks.front.HistoryBytes()
 }
 
-// counters is how the counters of uses stand, whatever the policy goes by: see inSeconds.
-func (u *usage) counters() (now uint32, p front.LFU) {
+// counterParams returns the recency clock and the parameters of the access counters: the configured ones under an LFU
+// policy, and activeSecondsLFU otherwise.
+func (u *usageTracker) counterParams() (now uint32, p front.LFU) {
 	if u.lfu.Load() {
-		return u.clock.Load(), u.counting()
+		return u.clock.Load(), u.lfuParams()
 	}
-	return u.clock.Load(), inSeconds
+	return u.clock.Load(), activeSecondsLFU
 }
 
-// LastUse is when a key was last read, or changed, that had been there for a second at least, by the clock that SetRecencyClock sets.
-func (ks *Keyspace) LastUse() uint32 { return ks.usage.last.Load() }
+// LastUse returns the time of the most recent read or write of an existing key, by the clock of SetRecencyClock. Unless
+// the policy is LFU, accesses within the second in which a key was created do not count.
+func (ks *Keyspace) LastUse() uint32 { return ks.usage.lastUse.Load() }
 
-// inSeconds is how uses are counted where the policy does not go by their number: so many seconds in which there were some. That tells
-// what is hot (hot.go), and costs a key's other uses nothing.
-var inSeconds = front.LFU{LogFactor: 1, DecayMinutes: 1}
+// activeSecondsLFU configures the access counters under policies other than LFU. They then count the seconds in which a
+// key was accessed. That is sufficient to identify hot keys (hot.go), and further accesses in the same second cost
+// nothing.
+var activeSecondsLFU = front.LFU{LogFactor: 1, DecayMinutes: 1}
 
-// written is the recency word of the key at l when it gets a new value: the uses of the old value go on counting, as in Redis.
-func (tx *Tx) written(l *front.Loc, live bool) uint32 {
+// useAfterWrite returns the recency word for a new value of the key at l. As in Redis, an existing key keeps its access
+// history.
+func (tx *Tx) useAfterWrite(l *front.Loc, live bool) uint32 {
 	if !live {
-		tx.counted = l.Hash // it begins to count with the next command
-		return tx.fresh()
+		tx.countedHash = l.Hash // counting starts with the next command
+		return tx.freshUse()
 	}
 	if tx.mode == Trying {
 		return tx.ks.front.Recency(l)
 	}
-	return tx.used(l, tx.ks.front.Recency(l))
+	return tx.nextUse(l, tx.ks.front.Recency(l))
 }
 
-// mix makes a random number of a counter (the finalizer of splitmix64).
-func mix(z uint64) uint64 {
+// splitmix turns a counter into a pseudo-random number. It is the finalizer of splitmix64.
+func splitmix(z uint64) uint64 {
 	z = (z ^ z>>30) * 0xbf58476d1ce4e5b9
 	z = (z ^ z>>27) * 0x94d049bb133111eb
 	return z ^ z>>31
 }
 
-// LFUPolicy says whether the configured eviction policy counts uses; OBJECT FREQ asks.
+// LFUPolicy reports whether the eviction policy is LFU, which OBJECT FREQ requires.
 func (tx *Tx) LFUPolicy() bool { return tx.ks.usage.lfu.Load() }
 
-// Recency is what is known of a key's use: idle time in milliseconds, and the logarithmic use counter of the LFU policy (0–255).
+// Recency returns a key's idle time in milliseconds and its logarithmic LFU counter (0–255). ok is false if the key
+// does not exist.
 func (tx *Tx) Recency(db int, key []byte) (idle int64, freq uint8, ok bool) {
 	if tx.mode == Detached {
-		_, ok := tx.copyOf(db, key)
-		return 0, front.NewFrequency, ok // it was loaded just now
+		_, ok := tx.detachedEntry(db, key)
+		return 0, front.NewFrequency, ok // the key has just been loaded
 	}
 	l, _, live := tx.find(db, key)
 	if !live {
@@ -159,13 +167,13 @@ func (tx *Tx) Recency(db int, key []byte) (idle int64, freq uint8, ok bool) {
 	}
 	u := &tx.ks.usage
 	now, use := u.clock.Load(), tx.ks.front.Recency(&l)
-	return int64(front.Idle(use, now)) * 1000, u.counting().Frequency(use, now), true
+	return int64(front.Idle(use, now)) * 1000, u.lfuParams().Frequency(use, now), true
 }
 
-// SetRecency overwrites what Recency reports (RESTORE's IDLETIME and FREQ), as far as the policy goes by it. Negative:
-// leave.
+// SetRecency sets a key's LFU counter under an LFU policy, or else its idle time in milliseconds, for RESTORE's FREQ
+// and IDLETIME. Negative values are ignored.
 func (tx *Tx) SetRecency(db int, key []byte, idle int64, freq int) {
-	tx.changes()
+	tx.beforeWrite()
 	l, _, live := tx.find(db, key)
 	if !live {
 		return

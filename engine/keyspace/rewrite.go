@@ -1,10 +1,11 @@
 package keyspace
 
-// Rewrite has the side effects of Put for a value that the caller replaces in place, piece by piece. The key exists.
+// Rewrite performs the side effects of Put (notifying observers and resetting the note) for an existing key whose value
+// the caller replaces in place, piece by piece.
 func (tx *Tx) Rewrite(db int, key []byte) {
-	tx.changes()
+	tx.beforeWrite()
 	if l, _, live := tx.find(db, key); live {
 		tx.Touched(db, key)
-		tx.overwrite(db, &l)
+		tx.resetNote(db, &l)
 	}
 }

@@ -2,34 +2,34 @@ package keyspace
 
 import "sync/atomic"
 
-// Saving is how far a checkpoint is, or how far the last one came.
+// Saving is the progress of the running checkpoint, or else of the last one.
 type Saving struct {
 	Running     bool
-	Done, Total int64 // entries written, and all that had changed
-	Aside, Most int64 // old versions put aside for it, bytes: now, and at most
+	Done, Total int64 // entries written, and entries that were dirty at the start
+	Aside, Most int64 // bytes of old versions preserved for the checkpoint: current and peak
 }
 
-// saving is the same for callers without a lock.
-type saving struct{ done, total, aside, most atomic.Int64 }
+// checkpointProgress holds the counters behind Saving. They can be read without the lock.
+type checkpointProgress struct{ done, total, aside, maxAside atomic.Int64 }
 
-func (s *saving) begin(total int64) {
+func (s *checkpointProgress) begin(total int64) {
 	s.done.Store(0)
 	s.total.Store(total)
-	s.most.Store(0)
+	s.maxAside.Store(0)
 }
 
-// wrote notes a step of the walk.
-func (s *saving) wrote(entries int, aside int64) {
+// addStep records that a step of the walk wrote entries, with aside bytes of old versions preserved.
+func (s *checkpointProgress) addStep(entries int, aside int64) {
 	s.done.Add(int64(entries))
 	s.aside.Store(aside)
-	s.most.Store(max(s.most.Load(), aside))
+	s.maxAside.Store(max(s.maxAside.Load(), aside))
 }
 
-// Saving returns how far the checkpoint under way is, or how far the last one came.
+// Saving returns the progress of the running checkpoint, or else of the last one.
 func (ks *Keyspace) Saving() Saving {
-	s := Saving{Running: ks.Checkpointing(), Done: ks.saving.done.Load(), Total: ks.saving.total.Load(), Most: ks.saving.most.Load()}
+	s := Saving{Running: ks.Checkpointing(), Done: ks.checkpointProgress.done.Load(), Total: ks.checkpointProgress.total.Load(), Most: ks.checkpointProgress.maxAside.Load()}
 	if s.Running {
-		s.Aside = ks.saving.aside.Load()
+		s.Aside = ks.checkpointProgress.aside.Load()
 	}
 	return s
 }

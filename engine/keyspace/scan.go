@@ -10,51 +10,53 @@ import (
 	"github.com/larder-db/larder/engine/store"
 )
 
-// A scan's cursor is a position: slot and hash in 62 bits. It is stateless: it outlives a restart and a failover, and a
-// key that is there throughout is met exactly once. Zero is the start, and the end when it is returned.
+// A scan cursor encodes a position, slot and hash, in 62 bits. It is stateless, so it survives restarts and failovers,
+// and a key that exists throughout a scan is visited exactly once. Cursor 0 starts a scan, and is returned at its end.
 const (
-	cursorHash = 48
-	scanStep   = 512
+	cursorHashBits = 48
+	scanStep       = 512
 )
 
 func cursorOf(slot uint16, hash uint64) uint64 {
 	if slot >= front.Slots {
 		return 0
 	}
-	return uint64(slot)<<cursorHash | hash
+	return uint64(slot)<<cursorHashBits | hash
 }
 
+// positionOf decodes a cursor. ok is false if its slot is out of range.
 func positionOf(cursor uint64) (slot uint16, hash uint64, ok bool) {
-	s := cursor >> cursorHash
-	return uint16(s), cursor & (1<<cursorHash - 1), s < front.Slots
+	s := cursor >> cursorHashBits
+	return uint16(s), cursor & (1<<cursorHashBits - 1), s < front.Slots
 }
 
-// scanned is a copy of what a stretch of the order holds of one key in the front.
-type scanned struct {
+// scannedEntry is a copy of one key or node from a range of the front or the store.
+type scannedEntry struct {
 	position store.Position
 	key      []byte
 	entry    Entry
-	gone     bool
-	use      uint32 // recency word; 0: only the store has it
+	// a tombstone, or a key in a hidden slot
+	absent bool
+	use    uint32 // recency word; 0 for a cold key
 }
 
-// Scan walks the keys of db in position order from cursor (0: the start), calling visit for each until at least
-// count entries were visited and a position boundary is reached. It returns the cursor to go on from, 0 at the end.
-// A key that is due is skipped, but for a hash whose fields have all ended. visit must not call the transaction. Kind and Expire of the entry are right, its
-// Value is empty: the walk does not load values.
+// Scan visits the keys of db in position order, starting at cursor (0 for the start). It stops at the first position
+// boundary after at least count entries, and returns the cursor to resume from, or 0 at the end. Expired keys are
+// skipped, but hashes whose fields have all expired are not. Scan loads no values: the entry's Kind and Expire are set,
+// but its Value is empty. visit must not use the transaction.
 func (tx *Tx) Scan(db int, cursor uint64, count int, visit func(key []byte, e Entry)) (next uint64) {
-	if tx.view != nil {
-		return tx.view.scan(tx, count, visit)
+	if tx.scanView != nil {
+		return tx.scanView.scan(tx, count, visit)
 	}
 	slot, hash, ok := positionOf(cursor)
 	if !ok {
 		return 0
 	}
 	if tx.mode == Writing {
-		return tx.scanExactly(db, slot, hash, count, visit)
+		return tx.scanDeterministic(db, slot, hash, count, visit)
 	}
 	for n := 0; ; {
-		stretch, to, err := tx.stretch(db, slot, hash, count-n, count-n)
+		entries, to, err := tx.readVisibleRange(db, slot, hash, count-n, count-n)
 		if err != nil {
 			tx.fail(err)
 			return 0
@@ -62,8 +64,8 @@ func (tx *Tx) Scan(db int, cursor uint64, count int, visit func(key []byte, e En
 		if tx.cold {
 			return 0
 		}
-		for _, s := range stretch {
-			if !s.gone && !(s.entry.Expire != 0 && tx.by > s.entry.Expire) {
+		for _, s := range entries {
+			if !s.absent && !(s.entry.Expire != 0 && tx.expiryClock > s.entry.Expire) {
 				visit(s.key, s.entry)
 			}
 			n++
@@ -75,19 +77,20 @@ func (tx *Tx) Scan(db int, cursor uint64, count int, visit func(key []byte, e En
 	}
 }
 
-// scanExactly is Scan inside Apply, where a script may do anything with what it is told. How far a stretch goes, and which deleted
-// keys it has, is each replica's own. So only live keys count, and the cursor stands right after the last one.
-func (tx *Tx) scanExactly(db int, slot uint16, hash uint64, count int, visit func(key []byte, e Entry)) (next uint64) {
-	last, from := store.Position{Slot: front.Slots}, slot // where no key ends the walk, it goes to the last slot
+// scanDeterministic implements Scan inside Apply, where a script may write based on the result. Range boundaries and
+// tombstones differ between replicas, so only live keys count toward count, and the returned cursor directly follows
+// the last key visited.
+func (tx *Tx) scanDeterministic(db int, slot uint16, hash uint64, count int, visit func(key []byte, e Entry)) (next uint64) {
+	last, from := store.Position{Slot: front.Slots}, slot // unless a key ends the scan, it is charged up to the last slot
 	defer func() { tx.effort += effortOfSlot * int(last.Slot-from) }()
 	for n := 0; ; {
-		stretch, to, err := tx.stretch(db, slot, hash, count, count)
+		entries, to, err := tx.readVisibleRange(db, slot, hash, count, count)
 		if err != nil {
 			tx.fail(err)
 			return 0
 		}
-		for _, s := range stretch {
-			if s.gone || s.entry.Expire != 0 && tx.by > s.entry.Expire {
+		for _, s := range entries {
+			if s.absent || s.entry.Expire != 0 && tx.expiryClock > s.entry.Expire {
 				continue
 			}
 			if n >= count && s.position != last {
@@ -101,7 +104,7 @@ func (tx *Tx) scanExactly(db int, slot uint16, hash uint64, count int, visit fun
 		}
 		switch {
 		case n >= count:
-			return afterPosition(last)
+			return cursorAfter(last)
 		case to.Slot == front.Slots:
 			last.Slot = front.Slots
 			return 0
@@ -110,47 +113,50 @@ func (tx *Tx) scanExactly(db int, slot uint16, hash uint64, count int, visit fun
 	}
 }
 
-// The cost of a walk's steps, in bytes.
+// The effort of scanning one key and one slot; see Tx.Effort.
 const (
 	effortOfKey  = 256
 	effortOfSlot = 64
 )
 
-// afterPosition is the cursor from the next position on.
-func afterPosition(p store.Position) uint64 {
-	if p.Hash+1 == 1<<cursorHash {
+// cursorAfter returns the cursor of the position that follows p.
+func cursorAfter(p store.Position) uint64 {
+	if p.Hash+1 == 1<<cursorHashBits {
 		return cursorOf(p.Slot+1, 0)
 	}
 	return cursorOf(p.Slot, p.Hash+1)
 }
 
-// stretch is what stands from a position on in a database, as stretchOf says; what is in slots that show nowhere is gone.
-func (tx *Tx) stretch(db int, slot uint16, hash uint64, most, mostMerged int) (list []scanned, to front.Position, err error) {
+// readVisibleRange calls readRange for the keys of db, without values, and marks the keys of hidden slots absent.
+func (tx *Tx) readVisibleRange(db int, slot uint16, hash uint64, frontLimit, mergeLimit int) (list []scannedEntry, to front.Position, err error) {
 	var slots *SlotTable
-	list, to, err = tx.stretchOf(func() *front.Space {
+	list, to, err = tx.readRange(func() *front.Space {
 		slots = tx.ks.Slots()
 		return tx.ks.mu.dbs[db]
-	}, slot, hash, most, mostMerged, false)
-	slots.hide(list)
+	}, slot, hash, frontLimit, mergeLimit, false)
+	slots.markHidden(list)
 	return list, to, err
 }
 
-// hide makes gone what is in slots that show nowhere.
-func (t *SlotTable) hide(list []scanned) {
+// markHidden marks the entries of importing and foreign slots absent.
+func (t *SlotTable) markHidden(list []scannedEntry) {
 	if t == nil {
 		return
 	}
 	for i := range list {
 		if t.hidden(list[i].position.Slot) {
-			list[i].gone = true
+			list[i].absent = true
 		}
 	}
 }
 
-// stretchOf is what stands from a position on, of front and store together, as of one moment: a segment of the front or
-// more if that has less than most entries, and no more than about mostMerged where the store has many. A detached
-// transaction takes the lock for the front's part, where it calls space, and reads the store's without.
-func (tx *Tx) stretchOf(space func() *front.Space, slot uint16, hash uint64, most, mostMerged int, values bool) (list []scanned, to front.Position, err error) {
+// readRange returns a consistent, merged range of the front and the store, including tombstones. The range starts at
+// slot and hash, and ends before the returned position. It covers whole segments of the front until those hold
+// frontLimit entries, but is cut off after about mergeLimit entries if the store must be read.
+//
+// A detached transaction holds the lock only while it calls space and reads the front. A transaction that must not
+// block becomes Cold if the range is not fully resident.
+func (tx *Tx) readRange(space func() *front.Space, slot uint16, hash uint64, frontLimit, mergeLimit int, values bool) (list []scannedEntry, to front.Position, err error) {
 	ks := tx.ks
 	unlock := func() {}
 	if tx.mode == Detached {
@@ -160,7 +166,7 @@ func (tx *Tx) stretchOf(space func() *front.Space, slot uint16, hash uint64, mos
 	}
 	sp := space()
 	from := front.Position{Space: sp.Number, Slot: slot, Hash: hash}
-	to = ks.front.Range(sp, slot, hash, most, func(r front.Record) { list = append(list, scannedOf(r, values)) })
+	to = ks.front.Range(sp, slot, hash, frontLimit, func(r front.Record) { list = append(list, scannedOf(r, values)) })
 	if ks.completeBetween(sp, from, to) {
 		return list, to, nil
 	}
@@ -174,15 +180,15 @@ func (tx *Tx) stretchOf(space func() *front.Space, slot uint16, hash uint64, mos
 	}
 	defer v.Close()
 	unlock()
-	return mergeStore(v, list, from, to, mostMerged, values)
+	return mergeStore(v, list, from, to, mergeLimit, values)
 }
 
-func scannedOf(r front.Record, values bool) scanned {
-	s := scanned{
+func scannedOf(r front.Record, values bool) scannedEntry {
+	s := scannedEntry{
 		position: store.Position{Namespace: r.Space, Slot: r.Slot, Hash: r.Hash},
 		key:      bytes.Clone(r.Key),
 		entry:    Entry{Kind: r.Kind, Enc: r.Enc, Expire: r.Expire},
-		gone:     r.Tombstone,
+		absent:   r.Tombstone,
 		use:      r.Use,
 	}
 	if values {
@@ -191,6 +197,7 @@ func scannedOf(r front.Record, values bool) scanned {
 	return s
 }
 
+// completeBetween reports whether all slots that overlap the range [from, to) are fully resident.
 func (ks *Keyspace) completeBetween(sp *front.Space, from, to front.Position) bool {
 	for s := from.Slot; s < front.Slots && s <= to.Slot; s++ {
 		if s == to.Slot && to.Hash == 0 {
@@ -203,49 +210,52 @@ func (ks *Keyspace) completeBetween(sp *front.Space, from, to front.Position) bo
 	return true
 }
 
-// mergeStore adds to a stretch of the front what only the store has of it, and returns how far it came.
-func mergeStore(v *store.View, in []scanned, from, to front.Position, most int, values bool) ([]scanned, front.Position, error) {
+// mergeStore merges the store's records in [from, to) with in, the front's entries of that range. It returns about
+// limit entries at most, and the position at which it stopped.
+func mergeStore(v *store.View, in []scannedEntry, from, to front.Position, limit int, values bool) ([]scannedEntry, front.Position, error) {
 	m := merger{}
 	if err := m.open(v, from); err != nil {
 		return nil, to, err
 	}
 	m.front, m.to = in, to
-	out, err := m.merge(most, values)
+	out, err := m.merge(limit, values)
 	if cerr := m.it.Close(); err == nil {
 		err = cerr
 	}
 	return out, m.at, err
 }
 
-// merger joins stretches of the front with the store's records.
+// merger merges ranges of the front with the store's records.
 type merger struct {
-	it    *store.Iter
-	have  bool
-	front []scanned      // what is left of the front's stretch
-	to    front.Position // the stretch's end
-	at    front.Position // everything before has been returned
+	it        *store.Iter
+	iterValid bool
+	front     []scannedEntry // the unmerged rest of the front's range
+	to        front.Position // the end of the range
+	at        front.Position // all entries before this position have been returned
 }
 
-// mergeBytes bounds the values that one call of merge returns, but for the last.
-const mergeBytes = 1 << 20
+// maxMergeBytes limits the size of the entries that one call of merge returns. The last entry may exceed it.
+const maxMergeBytes = 1 << 20
 
+// open positions a new store iterator at from.
 func (m *merger) open(v *store.View, from front.Position) error {
 	it, err := v.Iter(store.InNamespace(from.Space).From(store.Position{Namespace: from.Space, Slot: from.Slot, Hash: from.Hash}))
 	if err != nil {
 		return err
 	}
 	m.it = it
-	m.have = it.Next()
+	m.iterValid = it.Next()
 	return nil
 }
 
-// merge returns the next entries before the stretch's end, the front's taking precedence: all of them, or, where there
-// are more than about most, those before some position, so that a slot of millions comes in bounded parts.
-func (m *merger) merge(most int, values bool) (out []scanned, err error) {
+// merge returns the next entries of the range, with the front taking precedence over the store. After limit entries or
+// maxMergeBytes, it stops at the next position boundary, so that a slot with millions of keys is returned in bounded
+// parts.
+func (m *merger) merge(limit int, values bool) (out []scannedEntry, err error) {
 	end := store.Position{Namespace: m.to.Space, Slot: m.to.Slot, Hash: m.to.Hash}
 	for size := 0; ; {
-		c := 0 // below 0: the front's is next; above: the store's; 0: both have it
-		switch stored := m.have && m.it.Position().Compare(end) < 0; {
+		c := 0 // negative: the front's entry is next; positive: the store's; 0: both have the key
+		switch stored := m.iterValid && m.it.Position().Compare(end) < 0; {
 		case !stored && len(m.front) == 0:
 			m.at = m.to
 			return out, nil
@@ -256,31 +266,31 @@ func (m *merger) merge(most int, values bool) (out []scanned, err error) {
 		default:
 			c = compareKeys(m.front[0].position, m.front[0].key, m.it.Position(), m.it.Key())
 		}
-		var s scanned
+		var s scannedEntry
 		if c <= 0 {
 			s = m.front[0]
 		} else {
 			s.position = m.it.Position()
 		}
-		if (len(out) >= most || size >= mergeBytes) && out[len(out)-1].position != s.position {
+		if (len(out) >= limit || size >= maxMergeBytes) && out[len(out)-1].position != s.position {
 			m.at = front.Position{Space: s.position.Namespace, Slot: s.position.Slot, Hash: s.position.Hash}
 			return out, nil
 		}
 		if c <= 0 {
 			m.front = m.front[1:]
-		} else if s, err = m.stored(values); err != nil {
+		} else if s, err = m.copyStored(values); err != nil {
 			return nil, err
 		}
 		if c >= 0 {
-			m.have = m.it.Next()
+			m.iterValid = m.it.Next()
 		}
 		size += len(s.key) + len(s.entry.Value)
 		out = append(out, s)
 	}
 }
 
-// stored is a copy of the store's record.
-func (m *merger) stored(values bool) (s scanned, err error) {
+// copyStored returns a copy of the store record at the iterator, with its value if values is set.
+func (m *merger) copyStored(values bool) (s scannedEntry, err error) {
 	head, err := m.it.Head()
 	record := head.Bytes
 	if err == nil && values && !head.Complete() {
@@ -293,7 +303,7 @@ func (m *merger) stored(values bool) (s scanned, err error) {
 	if err != nil {
 		return s, err
 	}
-	s = scanned{position: m.it.Position(), key: bytes.Clone(m.it.Key()), entry: Entry{Kind: it.Kind, Enc: it.Enc, Expire: it.Expire}}
+	s = scannedEntry{position: m.it.Position(), key: bytes.Clone(m.it.Key()), entry: Entry{Kind: it.Kind, Enc: it.Enc, Expire: it.Expire}}
 	if values {
 		s.entry.Value = bytes.Clone(it.Value)
 	}
@@ -307,83 +317,85 @@ func compareKeys(p store.Position, key []byte, q store.Position, other []byte) i
 	return bytes.Compare(key, other)
 }
 
-// view is all keys of some databases as they were when it was made. Writers put aside what they change before the
-// view has passed it; the store's part is a pinned snapshot.
-type view struct {
+// scanView iterates over a snapshot of the keys of some databases. Writers preserve the old versions of entries that
+// the view has not passed yet, and cold keys come from a pinned snapshot of the store.
+type scanView struct {
 	ks     *Keyspace
 	walk   *front.Walk
 	store  *store.View
 	merger merger
-	space  uint32
-	open   bool
-	values bool
-	part   bool // the stretch that the walk read last is not merged to its end
-	more   bool // the walk has more
-	done   bool
-	slots  *SlotTable
+	// the namespace of the merger's iterator
+	space      uint32
+	iterOpen   bool
+	withValues bool
+	midRange   bool // the current range of the front has not been merged completely
+	more       bool // the walk has more ranges
+	done       bool
+	slots      *SlotTable
 }
 
-// newViewLocked pins the given name spaces. The exclusive lock is held.
-func (ks *Keyspace) newViewLocked(spaces []*front.Space, values bool) (*view, error) {
+// newViewLocked returns a snapshot of the given namespaces. The caller holds the exclusive lock.
+func (ks *Keyspace) newViewLocked(spaces []*front.Space, values bool) (*scanView, error) {
 	sv, err := ks.store.View()
 	if err != nil {
 		return nil, err
 	}
-	return &view{ks: ks, walk: ks.front.BeginView(spaces), store: sv, values: values, slots: ks.Slots()}, nil
+	return &scanView{ks: ks, walk: ks.front.BeginView(spaces), store: sv, withValues: values, slots: ks.Slots()}, nil
 }
 
 // next returns the next entries, about scanStep of them; more is false at the end.
-func (v *view) next() (out []scanned, more bool, err error) {
+func (v *scanView) next() (out []scannedEntry, more bool, err error) {
 	if v.done {
 		return nil, false, nil
 	}
-	if !v.part {
-		if err := v.step(); err != nil {
+	if !v.midRange {
+		if err := v.readFrontRange(); err != nil {
 			return nil, false, err
 		}
 	}
-	if out, err = v.merger.merge(scanStep, v.values); err != nil {
+	if out, err = v.merger.merge(scanStep, v.withValues); err != nil {
 		return nil, false, err
 	}
-	v.slots.hide(out)
-	v.part = v.merger.at != v.merger.to
-	v.done = !v.part && !v.more
+	v.slots.markHidden(out)
+	v.midRange = v.merger.at != v.merger.to
+	v.done = !v.midRange && !v.more
 	return out, !v.done, nil
 }
 
-// step reads the front's next stretch.
-func (v *view) step() error {
-	var list []scanned
+// readFrontRange passes the front's next range to the merger, and reopens the store iterator if the namespace has
+// changed.
+func (v *scanView) readFrontRange() error {
+	var list []scannedEntry
 	v.ks.mu.RLock()
-	from, to, more := v.walk.Step(scanStep, func(r front.Record) { list = append(list, scannedOf(r, v.values)) })
+	from, to, more := v.walk.Step(scanStep, func(r front.Record) { list = append(list, scannedOf(r, v.withValues)) })
 	err := v.walk.Err()
 	v.ks.mu.RUnlock()
 	if err != nil {
 		return err
 	}
-	if !v.open || v.space != from.Space {
+	if !v.iterOpen || v.space != from.Space {
 		if err := v.closeIter(); err != nil {
 			return err
 		}
 		if err := v.merger.open(v.store, from); err != nil {
 			return err
 		}
-		v.open, v.space = true, from.Space
+		v.iterOpen, v.space = true, from.Space
 	}
 	v.merger.front, v.merger.to, v.more = list, to, more
 	return nil
 }
 
-func (v *view) closeIter() error {
-	if !v.open {
+func (v *scanView) closeIter() error {
+	if !v.iterOpen {
 		return nil
 	}
-	v.open = false
+	v.iterOpen = false
 	return v.merger.it.Close()
 }
 
-// close lets everything go.
-func (v *view) close() error {
+// close ends the walk and releases the store snapshot.
+func (v *scanView) close() error {
 	err := v.closeIter()
 	v.ks.mu.Lock()
 	v.walk.End()
@@ -394,8 +406,9 @@ func (v *view) close() error {
 	return err
 }
 
-// scan is Tx.Scan over a view, which goes on from where it is.
-func (v *view) scan(tx *Tx, count int, visit func([]byte, Entry)) uint64 {
+// scan implements Tx.Scan over the view. It resumes where the previous call stopped, and returns 1 if more keys remain,
+// or else 0.
+func (v *scanView) scan(tx *Tx, count int, visit func([]byte, Entry)) uint64 {
 	for n := 0; n < count; {
 		out, more, err := v.next()
 		if err != nil {
@@ -403,7 +416,7 @@ func (v *view) scan(tx *Tx, count int, visit func([]byte, Entry)) uint64 {
 			return 0
 		}
 		for _, s := range out {
-			if !s.gone && !(s.entry.Expire != 0 && tx.by > s.entry.Expire) {
+			if !s.absent && !(s.entry.Expire != 0 && tx.expiryClock > s.entry.Expire) {
 				visit(s.key, s.entry)
 			}
 		}
@@ -415,21 +428,20 @@ func (v *view) scan(tx *Tx, count int, visit func([]byte, Entry)) uint64 {
 	return 1
 }
 
-// Each calls visit for every key of every database, database by database in the order of positions, as they all
-// are at one moment. The entries are copies; through tx, a detached transaction that knows this key alone, collections
-// open. Keys that are due but not deleted yet are among them, and
-// so are fields of hashes.
+// Each calls visit for every key in a snapshot of all databases, one database at a time and in position order. The
+// entries are copies. tx is a detached transaction over the current key only, with which visit can open a collection.
+// Keys and hash fields that have expired but have not been deleted yet are included.
 func (ks *Keyspace) Each(visit func(tx *Tx, db int, key []byte, e Entry) error) (err error) {
 	return ks.each(0, nil, visit)
 }
 
-// EachSince is Each that calls begin at that moment, while nothing can change: an observer that is added then is notified of all that
-// the walk misses.
+// EachSince is like Each, but calls begin under the exclusive lock when it takes the snapshot. An observer that begin
+// adds is notified of every change that the snapshot lacks.
 func (ks *Keyspace) EachSince(begin func(), visit func(tx *Tx, db int, key []byte, e Entry) error) (err error) {
 	return ks.each(0, begin, visit)
 }
 
-// each is Each for the databases from a number on, as many as clients know.
+// each implements EachSince for the Databases databases that start at first: 0 for keys, or Databases for notes.
 func (ks *Keyspace) each(first int, begin func(), visit func(tx *Tx, db int, key []byte, e Entry) error) (err error) {
 	ks.mu.Lock()
 	dbs := slices.Clone(ks.mu.dbs[first : first+Databases])
@@ -463,17 +475,17 @@ func (ks *Keyspace) each(first int, begin func(), visit func(tx *Tx, db int, key
 		byNumber[sp.Number] = db
 	}
 	for more := true; more; {
-		var out []scanned
+		var out []scannedEntry
 		if out, more, err = v.next(); err != nil {
 			return err
 		}
 		for _, s := range out {
-			if s.gone {
+			if s.absent {
 				continue
 			}
 			db := byNumber[s.position.Namespace]
-			at := placed.of(dbs[db], s.position.Slot, s.key)
-			tx := ks.detachedOver(db, Key{db, s.key}, s.entry, nodes[at.nodes], at.slot)
+			at := placed.lookup(dbs[db], s.position.Slot, s.key)
+			tx := ks.newSingleKeyTx(db, Key{db, s.key}, s.entry, nodes[at.nodes], at.slot)
 			if err := visit(tx, db, s.key, s.entry); err != nil {
 				return err
 			}
@@ -486,27 +498,27 @@ func (ks *Keyspace) each(first int, begin func(), visit func(tx *Tx, db int, key
 }
 
 const (
-	randomTries = 100 // bound of the search for a key that is not due, as in Redis
-	randomList  = 512 // keys of a slot up to which all are listed to pick one
-	randomSome  = 64  // in a larger slot, one of so many that follow a random position is picked
+	maxRandomTries = 100 // attempts to find an unexpired key, as in Redis
+	maxRandomList  = 512 // a slot with up to this many keys is listed completely
+	randomWindow   = 64  // in a larger slot, pick among this many keys after a random position
 )
 
-// RandomKey picks a key of db. In a slot with very many keys the choice is only roughly even.
+// RandomKey returns a random key of db. In very large slots the distribution is only roughly uniform.
 func (tx *Tx) RandomKey(db int) (key []byte, ok bool) {
-	for range randomTries {
-		slot, at, count := tx.randomPlace(db)
+	for range maxRandomTries {
+		slot, at, count := tx.randomSlotIndex(db)
 		if count == 0 {
 			return nil, false
 		}
 		hash, want := uint64(0), int(count)
-		if count > randomList {
-			hash, want = tx.Rand()>>(64-cursorHash), randomSome
+		if count > maxRandomList {
+			hash, want = tx.Rand()>>(64-cursorHashBits), randomWindow
 		}
-		list, err := tx.liveFrom(db, slot, hash, want)
-		large := count > randomList
-		if missing := want - len(list); large && missing > 0 && err == nil { // the slot's order is a ring
-			var rest []scanned
-			rest, err = tx.liveFrom(db, slot, 0, missing)
+		list, err := tx.readLiveKeys(db, slot, hash, want)
+		large := count > maxRandomList
+		if missing := want - len(list); large && missing > 0 && err == nil { // wrap around to the start of the slot
+			var rest []scannedEntry
+			rest, err = tx.readLiveKeys(db, slot, 0, missing)
 			list = append(list, rest...)
 		}
 		if err != nil {
@@ -521,15 +533,16 @@ func (tx *Tx) RandomKey(db int) (key []byte, ok bool) {
 		if at >= int64(len(list)) {
 			continue
 		}
-		if s := list[at]; s.entry.Expire == 0 || tx.by <= s.entry.Expire {
+		if s := list[at]; s.entry.Expire == 0 || tx.expiryClock <= s.entry.Expire {
 			return s.key, true
 		}
 	}
 	return nil, false
 }
 
-// randomPlace picks a key by its place in its slot, which has count keys; none in an empty database.
-func (tx *Tx) randomPlace(db int) (slot uint16, at int64, count uint32) {
+// randomSlotIndex picks a random key of db. It returns the key's slot, its index within the slot, and the slot's number
+// of keys, which is 0 if the database is empty.
+func (tx *Tx) randomSlotIndex(db int) (slot uint16, at int64, count uint32) {
 	ks := tx.ks
 	if tx.mode == Detached {
 		ks.mu.RLock()
@@ -548,15 +561,15 @@ func (tx *Tx) randomPlace(db int) (slot uint16, at int64, count uint32) {
 	return slot, at, sp.SlotLen(slot)
 }
 
-// liveFrom is the first want live keys of one slot from a hash on, or as many as there are.
-func (tx *Tx) liveFrom(db int, slot uint16, hash uint64, want int) (live []scanned, err error) {
+// readLiveKeys returns up to want keys of one slot, starting at hash. It skips tombstones, but not expired keys.
+func (tx *Tx) readLiveKeys(db int, slot uint16, hash uint64, want int) (live []scannedEntry, err error) {
 	for len(live) < want {
-		list, to, err := tx.stretch(db, slot, hash, 1, want)
+		list, to, err := tx.readVisibleRange(db, slot, hash, 1, want)
 		if err != nil || tx.cold {
 			return nil, err
 		}
 		for _, s := range list {
-			if !s.gone && s.position.Slot == slot {
+			if !s.absent && s.position.Slot == slot {
 				live = append(live, s)
 			}
 		}
@@ -565,10 +578,10 @@ func (tx *Tx) liveFrom(db int, slot uint16, hash uint64, want int) (live []scann
 		}
 		hash = to.Hash
 	}
-	return live[:min(len(live), want)], nil // no more: keys after the slot's beginning would come up more often
+	return live[:min(len(live), want)], nil // extra keys would bias RandomKey toward the start of the slot
 }
 
-// CursorSlot is the slot at which a scan goes on from a cursor; after the last one where the cursor is none.
+// CursorSlot returns the slot at which a scan resumes from cursor, or SlotCount if the cursor is out of range.
 func CursorSlot(cursor uint64) int {
 	slot, _, ok := positionOf(cursor)
 	if !ok {
@@ -577,7 +590,7 @@ func CursorSlot(cursor uint64) int {
 	return int(slot)
 }
 
-// SlotCursor is the cursor from which a scan goes on at a slot; 0, the end, after the last one.
+// SlotCursor returns the cursor for the start of a slot, or 0 (the end of the scan) if slot is beyond the last one.
 func SlotCursor(slot int) uint64 {
 	if slot >= front.Slots {
 		return 0

@@ -7,30 +7,32 @@ import (
 	"sync/atomic"
 )
 
-// Clients name long scripts by their hashes, and so does the log: a script whose source an entry has is kept in the state, beside the
-// libraries, and later entries need its hash alone. A script that is kept no more goes through the log with its source again.
+// Like clients, the log refers to long scripts by their hashes. When a log entry contains a script's source, the script
+// is kept in the replicated state, so later entries need only its hash. Once a script has been evicted from the state,
+// its source goes through the log again.
 
-// KeptScript is a script whose source the state has.
+// KeptScript is a script whose source is part of the replicated state.
 type KeptScript struct {
 	Hash, Source string
 
-	logged atomic.Uint64 // the entry that had the source last; 0: that is not known here
-	used   uint64        // number of its last use; Apply's own
+	loggedIndex atomic.Uint64 // index of the last entry that contained the source; 0 if unknown
+	lastUse     uint64        // sequence number of the last use; accessed only by Apply
 }
 
-// keptScripts never changes.
+// keptScripts is an immutable set of scripts.
 type keptScripts struct {
 	byHash map[string]*KeptScript
 	size   int
 }
 
-// Bounds of what is kept. They are part of what the log means.
+// Limits on the kept scripts. Changing them would change the result of replaying a log.
 const (
-	mostKeptScripts = 1024
-	mostKeptBytes   = 4 << 20
+	maxKeptScripts = 1024
+	maxKeptBytes   = 4 << 20
 )
 
-// KeptScript is the script of a hash; nil: it is not kept. In Apply it counts as used.
+// KeptScript returns the script with the given hash, or nil if it is not kept. In a Writing transaction, it marks the
+// script as recently used.
 func (tx *Tx) KeptScript(hash []byte) *KeptScript {
 	x := tx.ks.scripts.Load()
 	if x == nil {
@@ -45,27 +47,29 @@ func (tx *Tx) KeptScript(hash []byte) *KeptScript {
 
 func (ks *Keyspace) useScript(s *KeptScript) {
 	ks.mu.scriptUses++
-	s.used = ks.mu.scriptUses
+	s.lastUse = ks.mu.scriptUses
 }
 
-// KeepScript keeps a script that the entry has, in Apply. Those go for it that were not used for longest.
+// KeepScript adds a script from the current log entry to the state, evicting the least recently used scripts if
+// necessary. It may only be called in Apply.
 func (tx *Tx) KeepScript(hash, source string) {
-	tx.changes()
+	tx.beforeWrite()
 	ks := tx.ks
 	x := ks.scripts.Load()
 	if x != nil && x.byHash[hash] != nil && x.byHash[hash].Source == source {
 		s := x.byHash[hash]
-		s.logged.Store(tx.index)
+		s.loggedIndex.Store(tx.index)
 		ks.useScript(s)
 		return
 	}
 	s := &KeptScript{Hash: hash, Source: source}
-	s.logged.Store(tx.index)
+	s.loggedIndex.Store(tx.index)
 	ks.useScript(s)
 	ks.scripts.Store(x.with(s))
 }
 
-// with is a copy that has one more.
+// with returns a copy of the set that includes s. If that exceeds a limit, the least recently used scripts are evicted
+// down to three quarters of both limits.
 func (x *keptScripts) with(s *KeptScript) *keptScripts {
 	y := &keptScripts{byHash: map[string]*KeptScript{}}
 	if x != nil {
@@ -74,11 +78,11 @@ func (x *keptScripts) with(s *KeptScript) *keptScripts {
 	y.drop(y.byHash[s.Hash])
 	y.byHash[s.Hash] = s
 	y.size += len(s.Source)
-	if len(y.byHash) <= mostKeptScripts && y.size <= mostKeptBytes {
+	if len(y.byHash) <= maxKeptScripts && y.size <= maxKeptBytes {
 		return y
 	}
 	for _, old := range y.list() {
-		if old == s || len(y.byHash) <= mostKeptScripts*3/4 && y.size <= mostKeptBytes*3/4 {
+		if old == s || len(y.byHash) <= maxKeptScripts*3/4 && y.size <= maxKeptBytes*3/4 {
 			break
 		}
 		y.drop(old)
@@ -93,28 +97,30 @@ func (x *keptScripts) drop(s *KeptScript) {
 	}
 }
 
-// list is the scripts in the order of their last use.
+// list returns the scripts, least recently used first.
 func (x *keptScripts) list() []*KeptScript {
 	if x == nil {
 		return nil
 	}
 	return slices.SortedFunc(maps.Values(x.byHash), func(a, b *KeptScript) int {
-		if a.used < b.used {
+		if a.lastUse < b.lastUse {
 			return -1
 		}
 		return 1
 	})
 }
 
-// KeepsScript says whether the state has a script, whose source an entry after the given one has, too. It needs no lock.
+// KeepsScript reports whether the state keeps a script, and a log entry with an index above after contained its source.
+// It needs no lock.
 func (ks *Keyspace) KeepsScript(hash string, after uint64) bool {
 	x := ks.scripts.Load()
-	return x != nil && x.byHash[hash] != nil && x.byHash[hash].logged.Load() > after
+	return x != nil && x.byHash[hash] != nil && x.byHash[hash].loggedIndex.Load() > after
 }
 
-// Layout of the scripts' part of the state, which ends with it (uvarints, and texts as their length and bytes):
+// appendScripts encodes the scripts section of the state. Integers are uvarints, and strings are prefixed with their
+// length:
 //
-//	number of scripts, then for each, in the order of their last use: hash, source
+//	number of scripts, then for each, least recently used first: hash, source
 func appendScripts(b []byte, list []*KeptScript) []byte {
 	b = appendNumbers(b, uint64(len(list)))
 	for _, s := range list {
@@ -123,7 +129,7 @@ func appendScripts(b []byte, list []*KeptScript) []byte {
 	return b
 }
 
-// scripts reads what appendScripts wrote.
+// scripts decodes the output of appendScripts.
 func (r *stateReader) scripts(ks *Keyspace) (x *keptScripts, err error) {
 	for n := r.uvarint(); n > 0 && r.ok; n-- {
 		s := &KeptScript{Hash: r.text(), Source: r.text()}

@@ -6,8 +6,8 @@ import (
 	"github.com/larder-db/larder/engine/front"
 )
 
-// Slot is a key's slot, as in Redis Cluster: CRC16 of the key, or of what stands between the first { and the next }
-// if that is not empty, modulo 16384.
+// Slot returns a key's slot as in Redis Cluster: the CRC16 of the key, modulo 16384. If the key has a non-empty hash
+// tag between its first { and the next }, only the tag is hashed.
 func Slot(key []byte) uint16 {
 	if open := bytes.IndexByte(key, '{'); open >= 0 {
 		if n := bytes.IndexByte(key[open+1:], '}'); n > 0 {
@@ -26,8 +26,8 @@ func Slot(key []byte) uint16 {
 	return crc % front.Slots
 }
 
-// crc16 has tables of CRC-16/XMODEM: polynomial 0x1021, no reflection. The n-th is of a byte that n zero bytes follow: the sum over
-// eight bytes is that of their own, and they need not wait for one another.
+// crc16 holds slicing-by-8 tables for CRC-16/XMODEM (polynomial 0x1021, no reflection). Table n holds the CRC of each
+// byte followed by n zero bytes, so the CRC of eight bytes is the XOR of eight independent lookups.
 var crc16 = func() (t [8][256]uint16) {
 	for i := range t[0] {
 		c := uint16(i) << 8

@@ -1,6 +1,6 @@
 package keyspace
 
-// VisitSlot visits the keys of one slot in the order of their positions until visit returns false.
+// VisitSlot visits the keys of one slot in position order, until visit returns false.
 func (tx *Tx) VisitSlot(db int, slot uint16, visit func(key []byte) bool) {
 	const step = 512
 	for cursor, more := cursorOf(slot, 0), true; more; {

@@ -9,19 +9,19 @@ import (
 	"github.com/larder-db/larder/engine/front"
 )
 
-// A shard owns slots. Which ones is part of its state, changed by entries alone, so that of two shards between which a
-// slot moves no more than one answers for it at any time: the source freezes the slot before the target owns it.
+// Slot ownership is part of a shard's replicated state, and changes only through log entries. During a migration, the
+// source freezes a slot before the target owns it, so at most one shard serves the slot at any time.
 //
-//	owned      its keys are read and written
-//	frozen     another shard is about to own it: its keys stay as they are, and nobody sees them by name
-//	importing  another shard owns it, and its keys are being copied to this one: nobody sees them at all
-//	foreign    another shard owns it: what keys there still are have no meaning, and nobody sees them
+//	owned      its keys can be read and written
+//	frozen     another shard is about to own it; its keys do not change, and cannot be accessed by name
+//	importing  another shard owns it, and its keys are being copied to this shard; they are hidden
+//	foreign    another shard owns it; any remaining keys are garbage, and are hidden
 //
-// The steps of a migration come from the leader of its source, which may be deposed without knowing it. So each step bears the
-// migration's number, and the number of the attempt, which grows with each leader that takes it up: once a shard has seen an attempt,
-// it refuses what older ones ask for.
+// The source's leader drives a migration, and may be deposed without knowing it. Each step therefore carries the
+// migration's ID and an attempt number, which increases with each leader that resumes the migration. Once a shard has
+// seen an attempt, it rejects the requests of older ones.
 
-// SlotState is what a shard has to do with a slot.
+// SlotState is a shard's ownership state for a slot.
 type SlotState uint8
 
 // The states of a slot.
@@ -42,23 +42,23 @@ func (s SlotState) String() string {
 	return [slotStates]string{"owned", "frozen", "importing", "foreign"}[s]
 }
 
-// SlotCount is how many slots there are.
+// SlotCount is the number of slots.
 const SlotCount = front.Slots
 
-// SlotRange is the slots from From to To, both included.
+// SlotRange is an inclusive range of slots.
 type SlotRange struct {
 	From uint16 `json:"from"`
 	To   uint16 `json:"to"`
 }
 
-// SlotTable is the state of all slots at a moment. It does not change.
+// SlotTable is an immutable snapshot of the states of all slots. A nil table means that all slots are owned.
 type SlotTable struct {
 	state     [front.Slots]SlotState
-	migration map[uint16]uint64 // that froze a slot or imports it; few have one
+	migration map[uint16]uint64 // for each frozen or importing slot, the ID of its migration
 	count     [slotStates]int
 }
 
-// State is a slot's state.
+// State returns the state of a slot.
 func (t *SlotTable) State(slot uint16) SlotState {
 	if t == nil {
 		return Owned
@@ -66,170 +66,175 @@ func (t *SlotTable) State(slot uint16) SlotState {
 	return t.state[slot]
 }
 
-// Any says whether a slot is in a state.
+// Any reports whether at least one slot is in state s. For a nil table it always returns false.
 func (t *SlotTable) Any(s SlotState) bool { return t != nil && t.count[s] > 0 }
 
-// hidden says whether the keys of a slot show nowhere.
+// hidden reports whether a slot is importing or foreign, so that its keys are invisible to all commands.
 func (t *SlotTable) hidden(slot uint16) bool { return t.State(slot) >= Importing }
 
-// visible says of a table's slots whether their keys are counted and listed.
+// visible reports whether the keys of a slot are counted and listed.
 func (t *SlotTable) visible(slot uint16) bool { return !t.hidden(slot) }
 
-// Slots is the state of all slots; nil: the shard owns them all. It needs no lock, and changes under the exclusive lock.
+// Slots returns the current slot table, which is nil if the shard owns all slots. It needs no lock. The table is
+// replaced only under the exclusive lock.
 func (ks *Keyspace) Slots() *SlotTable { return ks.slots.Load() }
 
-// OwnsAll says whether the shard owns every slot.
+// OwnsAll reports whether the shard owns every slot.
 func (tx *Tx) OwnsAll() bool { return tx.Slots() == nil }
 
-// Slots is the state of all slots, as the transaction sees it.
+// Slots returns the slot table as the transaction sees it.
 func (tx *Tx) Slots() *SlotTable {
-	if tx.whole != nil {
-		return tx.whole.slots
+	if tx.fullView != nil {
+		return tx.fullView.slots
 	}
 	return tx.ks.Slots()
 }
 
-// Owns says whether the shard owns the key's slot.
+// Owns reports whether the shard owns the key's slot.
 func (tx *Tx) Owns(key []byte) bool {
 	t := tx.Slots()
 	return t == nil || t.state[Slot(key)] == Owned
 }
 
-// Freezes says whether a slot is frozen: then no database may change as a whole.
+// Freezes reports whether any slot is frozen. If so, no database may be flushed or swapped.
 func (tx *Tx) Freezes() bool { return tx.ks.Slots().Any(Frozen) }
 
-// NumbersUsedUp is Keyspace.NumbersUsedUp.
+// NumbersUsedUp calls Keyspace.NumbersUsedUp.
 func (tx *Tx) NumbersUsedUp() bool { return tx.ks.NumbersUsedUp() }
 
-// migration is what a shard remembers of a migration that it takes part in.
+// migration is a shard's record of a migration that it takes part in.
 type migration struct {
 	id      uint64
-	attempt uint64 // the newest one
-	// Of the target:
-	begun     uint64 // the attempt whose import it is
-	entries   uint64 // of that import that were applied
-	offset    uint64 // is added to the numbers of large collections that come
-	spoiled   bool   // what was imported is not what the source sent any more
-	sealed    bool   // the source has sent everything
-	unremoved []goneCollection
+	attempt uint64 // the highest attempt seen
+	// The remaining fields are used only on the target.
+	importAttempt   uint64 // the attempt that began the current import
+	appliedEntries  uint64 // import entries applied so far
+	numberOffset    uint64 // added to the numbers of imported collections
+	spoiled         bool   // the imported data no longer matches what the source sent
+	sealed          bool   // the source has sent all records
+	pendingRemovals []deletedCollection
 }
 
-// goneCollection is a large collection whose nodes are still to be removed from an importing slot.
-type goneCollection struct {
+// deletedCollection identifies a large collection that was deleted during an export, and whose nodes the target must
+// remove.
+type deletedCollection struct {
 	db     int
 	slot   uint16
 	number uint64
 }
 
-// RememberedMigrations is how many migrations a shard remembers at least. One that is under way has to be among them.
+// RememberedMigrations is the minimum number of migrations that a shard remembers. Every running migration must be
+// among them.
 const RememberedMigrations = 1024
 
-// Errors of the steps of a migration.
+// Errors returned by the steps of a migration.
 var (
-	// ErrStale: a newer attempt was seen, so the caller has been deposed.
+	// ErrStale means that the shard has seen a newer attempt, so the caller has been deposed.
 	ErrStale = errors.New("a newer attempt of the migration is known")
-	// ErrSlotState: the slots are not in a state for this.
+	// ErrSlotState means that a slot's state does not allow the step.
 	ErrSlotState = errors.New("the slots are in another state")
-	// ErrSlotsNotEmpty: the slots have keys, and must have none.
+	// ErrSlotsNotEmpty means that the step requires empty slots.
 	ErrSlotsNotEmpty = errors.New("the slots have keys")
-	// ErrSpoiled: what was imported is not all that the source has: the copy has to begin again.
+	// ErrSpoiled means that the imported data is incomplete, and the copy must be restarted.
 	ErrSpoiled = errors.New("the import is not complete")
-	// ErrUnremoved: nodes of collections that are gone are still to be removed.
+	// ErrUnremoved means that nodes of deleted collections remain to be removed.
 	ErrUnremoved = errors.New("deletions are under way")
-	// ErrSeed: the source's keys have another order.
+	// ErrSeed means that the source has a different hash seed, and thus a different key order.
 	ErrSeed = errors.New("the shards have different hash seeds")
 )
 
 // SlotStep is a step of a migration.
 type SlotStep int
 
-// The steps.
+// The steps of a migration.
 const (
-	// Announce changes nothing; it makes an attempt known.
+	// Announce registers an attempt, and changes no slot.
 	Announce SlotStep = iota
-	// Freeze: owned slots become frozen.
+	// Freeze makes owned slots frozen.
 	Freeze
-	// Thaw: frozen slots are owned again.
+	// Thaw makes frozen slots owned again.
 	Thaw
-	// BeginImport: foreign slots without keys become importing. Those that are already begin anew.
+	// BeginImport makes empty foreign slots importing. For slots that are importing already, a new attempt restarts the
+	// import.
 	BeginImport
-	// Seal: the import has everything. Without it nothing is owned, so the caller need not know how far the import has come.
+	// Seal declares the import complete. Own fails without it, so the caller need not know how far the import got.
 	Seal
-	// Own: importing slots are owned.
+	// Own makes importing slots owned.
 	Own
-	// Disown: frozen slots become foreign, with their keys; importing ones only if they have none.
+	// Disown makes frozen slots foreign, even if they have keys, and importing slots foreign if they are empty.
 	Disown
 )
 
-// become says what state a slot of state s, frozen or imported by the same migration or not, gets by a step.
-func (step SlotStep) become(s SlotState, same bool) (SlotState, bool) {
+// nextState returns the state of a slot in state s after the step, and whether the step is allowed. sameMigration
+// indicates that the slot is frozen or imported by the step's own migration.
+func (step SlotStep) nextState(s SlotState, sameMigration bool) (SlotState, bool) {
 	switch {
-	case step == Freeze && (s == Owned || s == Frozen && same):
+	case step == Freeze && (s == Owned || s == Frozen && sameMigration):
 		return Frozen, true
-	case step == Thaw && (s == Owned || s == Frozen && same):
+	case step == Thaw && (s == Owned || s == Frozen && sameMigration):
 		return Owned, true
-	case step == BeginImport && (s == Foreign || s == Importing && same):
+	case step == BeginImport && (s == Foreign || s == Importing && sameMigration):
 		return Importing, true
-	case step == Seal && s == Importing && same:
+	case step == Seal && s == Importing && sameMigration:
 		return Importing, true
-	case step == Own && (s == Owned || s == Importing && same):
+	case step == Own && (s == Owned || s == Importing && sameMigration):
 		return Owned, true
-	case step == Disown && (s == Foreign || s == Frozen && same || s == Importing && same):
+	case step == Disown && (s == Foreign || s == Frozen && sameMigration || s == Importing && sameMigration):
 		return Foreign, true
 	}
 	return s, false
 }
 
-// StepSlots does a step of a migration for all of the slots, or for none. A step that was done already is done again.
-// Migration 0 stands for the founding of a shard, which no attempt fences: it may own foreign slots, and disown owned
-// ones without keys.
+// StepSlots applies a migration step to all of the slots, or to none. Steps are idempotent. Migration 0 is used to
+// bootstrap a shard: it is not fenced by attempts, and may own foreign slots and disown empty owned slots.
 //
-// The caller may not know the outcome of its last request, which may arrive late. So an attempt begins one import at most, and never
-// removes it; see EmptySlots.
+// The caller may not know the outcome of its previous request, which may still arrive late. So an attempt begins at
+// most one import, and never removes that import's data; see EmptySlots.
 func (tx *Tx) StepSlots(step SlotStep, id, attempt uint64, ranges []SlotRange) error {
-	tx.changes()
-	m, err := tx.ks.attemptLocked(id, attempt)
+	tx.beforeWrite()
+	m, err := tx.ks.registerAttemptLocked(id, attempt)
 	if err == nil && id != 0 && tx.relocateSome() {
 		err = ErrRelocating
 	}
 	if err != nil || step == Announce {
 		return err
 	}
-	next, imports, err := tx.ks.stepped(step, id, ranges)
+	next, imports, err := tx.ks.tableAfterStep(step, id, ranges)
 	switch {
 	case err != nil:
 		return err
-	case step == BeginImport && imports && m.begun == attempt:
+	case step == BeginImport && imports && m.importAttempt == attempt:
 		return nil
 	case step == BeginImport:
-		m.begun, m.entries, m.offset, m.spoiled, m.sealed, m.unremoved = attempt, 0, tx.ks.mu.collections, false, false, nil
+		m.importAttempt, m.appliedEntries, m.numberOffset, m.spoiled, m.sealed, m.pendingRemovals = attempt, 0, tx.ks.mu.lastCollection, false, false, nil
 	case (step == Own && imports || step == Seal) && m.spoiled, step == Own && imports && !m.sealed && id != 0:
 		return ErrSpoiled
-	case step == Seal && len(m.unremoved) > 0:
+	case step == Seal && len(m.pendingRemovals) > 0:
 		return ErrUnremoved
 	case step == Seal:
 		m.sealed = true
 	}
 	if step == Freeze || step == Disown {
-		tx.leaving(ranges)
+		tx.notifyLeaving(ranges)
 	}
 	tx.ks.setSlots(next)
-	tx.ks.mu.emptying = emptying{}
+	tx.ks.mu.emptyingCursor = emptyingCursor{}
 	return nil
 }
 
-// stepped is the state of all slots after a step; imports: some of the slots were importing.
-func (ks *Keyspace) stepped(step SlotStep, id uint64, ranges []SlotRange) (next *SlotTable, imports bool, err error) {
+// tableAfterStep returns the slot table that results from a step, without installing it. imports reports whether any of
+// the slots was importing.
+func (ks *Keyspace) tableAfterStep(step SlotStep, id uint64, ranges []SlotRange) (next *SlotTable, imports bool, err error) {
 	t := ks.Slots()
 	next = &SlotTable{}
 	if t != nil {
 		*next = *t
 	}
 	next.migration = maps.Clone(next.migration)
-	isEmpty := ks.emptySlots()
+	isEmpty := ks.slotEmptyFunc()
 	for slot := range slotsOf(ranges) {
 		s := t.State(slot)
-		became, ok := step.become(s, next.migration[slot] == id)
+		became, ok := step.nextState(s, next.migration[slot] == id)
 		if id == 0 && (step == Own && s == Foreign || step == Disown && s == Owned) {
 			became, ok = Foreign-s, true
 		}
@@ -246,7 +251,7 @@ func (ks *Keyspace) stepped(step SlotStep, id uint64, ranges []SlotRange) (next 
 	return next, imports, nil
 }
 
-// setMigration notes which migration has brought a slot into its state.
+// setMigration records id as the migration of a frozen or importing slot, and clears the record for other states.
 func (t *SlotTable) setMigration(slot uint16, s SlotState, id uint64) {
 	switch {
 	case id == 0 || s != Frozen && s != Importing:
@@ -258,7 +263,7 @@ func (t *SlotTable) setMigration(slot uint16, s SlotState, id uint64) {
 	}
 }
 
-// setSlots makes it the state of all slots.
+// setSlots recounts the states of t and installs it as the slot table.
 func (ks *Keyspace) setSlots(t *SlotTable) {
 	t.count = [slotStates]int{}
 	for _, s := range t.state {
@@ -268,18 +273,19 @@ func (ks *Keyspace) setSlots(t *SlotTable) {
 		t = nil
 	}
 	ks.slots.Store(t)
-	ks.front.Unsettle() // transactions remember where they found keys, and no slot hides these then
+	ks.front.Unsettle() // invalidate cached key locations, which skip the check for hidden slots
 }
 
-// attemptLocked notes an attempt of a migration, and refuses one that is older than what is known.
-func (ks *Keyspace) attemptLocked(id, attempt uint64) (*migration, error) {
+// registerAttemptLocked records an attempt and returns the migration's record, creating it if necessary. It returns
+// ErrStale if a newer attempt is known, or if the migration is too old to be remembered.
+func (ks *Keyspace) registerAttemptLocked(id, attempt uint64) (*migration, error) {
 	if id == 0 {
 		return &migration{}, nil
 	}
 	list := ks.mu.migrations
 	i, known := slices.BinarySearchFunc(list, id, func(m migration, id uint64) int { return compareNumbers(m.id, id) })
 	switch {
-	case known && attempt < list[i].attempt || !known && id <= ks.mu.forgotten:
+	case known && attempt < list[i].attempt || !known && id <= ks.mu.lastForgotten:
 		return nil, ErrStale
 	case !known:
 		ks.mu.migrations = slices.Insert(list, i, migration{id: id})
@@ -300,24 +306,24 @@ func compareNumbers(a, b uint64) int {
 	return 0
 }
 
-// forgetMigrations forgets the oldest migration that is over if there are too many, and returns how many of those before
-// keep that was.
+// forgetMigrations removes the oldest inactive migration other than keep, if there are more than RememberedMigrations.
+// It returns 1 if the removed record preceded that of keep, and otherwise 0.
 func (ks *Keyspace) forgetMigrations(keep uint64) (before int) {
 	if len(ks.mu.migrations) <= RememberedMigrations {
 		return 0
 	}
-	under := map[uint64]bool{keep: true}
+	active := map[uint64]bool{keep: true}
 	if t := ks.Slots(); t != nil {
 		for _, id := range t.migration {
-			under[id] = true
+			active[id] = true
 		}
 	}
-	i := slices.IndexFunc(ks.mu.migrations, func(m migration) bool { return !under[m.id] })
+	i := slices.IndexFunc(ks.mu.migrations, func(m migration) bool { return !active[m.id] })
 	if i < 0 {
 		return 0
 	}
 	gone := ks.mu.migrations[i].id
-	ks.mu.forgotten = max(ks.mu.forgotten, gone)
+	ks.mu.lastForgotten = max(ks.mu.lastForgotten, gone)
 	ks.mu.migrations = slices.Delete(ks.mu.migrations, i, i+1)
 	if gone < keep {
 		return 1
@@ -325,8 +331,8 @@ func (ks *Keyspace) forgetMigrations(keep uint64) (before int) {
 	return 0
 }
 
-// spoilImports is told that a whole database changed: imports under way, whose keys may have been among its own, have to
-// begin again. (To leave their keys out would mean to drop a database slot by slot.)
+// spoilImports forces all running imports to restart. It is called when a database is flushed or swapped, which may
+// affect imported keys. Sparing those keys would require dropping the database slot by slot.
 func (ks *Keyspace) spoilImports() {
 	t := ks.Slots()
 	if !t.Any(Importing) {
@@ -344,9 +350,10 @@ func (ks *Keyspace) spoilImports() {
 	}
 }
 
-// leaving notifies clients that watch keys of slots which the shard is about to give away: further changes happen elsewhere.
-func (tx *Tx) leaving(ranges []SlotRange) {
-	a := tx.telling.audience
+// notifyLeaving notifies observers that the shard is about to give up slots, since they will not see further changes to
+// those keys.
+func (tx *Tx) notifyLeaving(ranges []SlotRange) {
+	a := tx.notify.subscribers
 	if a == nil || len(a.observers) == 0 {
 		return
 	}
@@ -360,14 +367,14 @@ func (tx *Tx) leaving(ranges []SlotRange) {
 			continue
 		}
 		for db := range Databases {
-			o.Flushing(db, func(_ int, key []byte) (there, due bool) { return left[Slot(key)], false })
+			o.Flushing(db, func(_ int, key []byte) (exists, due bool) { return left[Slot(key)], false })
 		}
 	}
 }
 
-// emptySlots returns a test for whether no database has a key, or a node of a large collection, in a slot. It holds until keys are added.
-// It skips empty databases, since a new shard tests nearly all slots.
-func (ks *Keyspace) emptySlots() func(slot uint16) bool {
+// slotEmptyFunc returns a function that reports whether a slot has no keys or nodes in any database. The function is
+// valid until keys are added. It skips empty databases, because a new shard checks nearly all slots.
+func (ks *Keyspace) slotEmptyFunc() func(slot uint16) bool {
 	var used []*front.Space
 	for _, sp := range ks.mu.dbs {
 		if sp.Len()+sp.Nodes.Len() > 0 {
@@ -379,7 +386,7 @@ func (ks *Keyspace) emptySlots() func(slot uint16) bool {
 	}
 }
 
-// slotsOf is every slot of some ranges.
+// slotsOf returns an iterator over all slots of the ranges.
 func slotsOf(ranges []SlotRange) func(yield func(uint16) bool) {
 	return func(yield func(uint16) bool) {
 		for _, r := range ranges {
@@ -392,7 +399,7 @@ func slotsOf(ranges []SlotRange) func(yield func(uint16) bool) {
 	}
 }
 
-// CountInSlot is how many keys of db a slot has, those of a slot that shows nowhere not.
+// CountInSlot returns the number of keys of db in a slot, or 0 if the slot is importing or foreign.
 func (tx *Tx) CountInSlot(db int, slot uint16) int64 {
 	if tx.mode == Detached {
 		tx.ks.mu.RLock()
@@ -404,23 +411,24 @@ func (tx *Tx) CountInSlot(db int, slot uint16) int64 {
 	return int64(tx.ks.mu.dbs[db].SlotLen(slot))
 }
 
-// KeysInSlot is up to most keys of a slot of db, in the order of positions.
-func (tx *Tx) KeysInSlot(db int, slot uint16, most int) (keys [][]byte) {
-	most = min(most, int(tx.CountInSlot(db, slot)))
-	list, err := tx.liveFrom(db, slot, 0, most)
+// KeysInSlot returns up to limit unexpired keys of db in a slot, in position order.
+func (tx *Tx) KeysInSlot(db int, slot uint16, limit int) (keys [][]byte) {
+	limit = min(limit, int(tx.CountInSlot(db, slot)))
+	list, err := tx.readLiveKeys(db, slot, 0, limit)
 	if err != nil {
 		tx.fail(err)
 		return nil
 	}
 	for _, s := range list {
-		if s.entry.Expire == 0 || tx.by <= s.entry.Expire {
+		if s.entry.Expire == 0 || tx.expiryClock <= s.entry.Expire {
 			keys = append(keys, s.key)
 		}
 	}
 	return keys
 }
 
-// CountStates is how many of some slots are in each state, those that another migration froze or imports counted last.
+// CountStates counts the given slots by state. Slots that a migration other than id has frozen or is importing are
+// counted in the last element instead.
 func (tx *Tx) CountStates(id uint64, ranges []SlotRange) (n [slotStates + 1]int) {
 	t := tx.ks.Slots()
 	for slot := range slotsOf(ranges) {
@@ -433,7 +441,7 @@ func (tx *Tx) CountStates(id uint64, ranges []SlotRange) (n [slotStates + 1]int)
 	return n
 }
 
-// First is the first slot in a state; false: none is.
+// First returns the lowest slot in state s. ok is false if Any(s) is.
 func (t *SlotTable) First(s SlotState) (slot uint16, ok bool) {
 	if !t.Any(s) {
 		return 0, false

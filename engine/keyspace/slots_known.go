@@ -1,8 +1,8 @@
 package keyspace
 
-// Functions on a shard's slots for a restore: it ends migrations whose driver is gone.
+// This file has the accessors that a restore uses to finish migrations whose coordinator no longer exists.
 
-// Migration is the migration that froze a slot or imports it; 0: none does.
+// Migration returns the ID of the migration that froze a slot or is importing it, or 0 if there is none.
 func (t *SlotTable) Migration(slot uint16) uint64 {
 	if t == nil {
 		return 0
@@ -10,7 +10,7 @@ func (t *SlotTable) Migration(slot uint16) uint64 {
 	return t.migration[slot]
 }
 
-// Attempt is the newest attempt that the shard knows of a migration; 0: it knows none.
+// Attempt returns the highest attempt of a migration that the shard has seen, or 0 if it has seen none.
 func (ks *Keyspace) Attempt(migration uint64) (attempt uint64) {
 	ks.mu.RLock()
 	defer ks.mu.RUnlock()
@@ -22,25 +22,26 @@ func (ks *Keyspace) Attempt(migration uint64) (attempt uint64) {
 	return attempt
 }
 
-// HasStreams says whether there are streams, or have been.
+// HasStreams reports whether the shard has ever stored a stream.
 func (ks *Keyspace) HasStreams() bool {
 	ks.mu.RLock()
 	defer ks.mu.RUnlock()
-	return ks.mu.streams
+	return ks.mu.hasStreams
 }
 
-// LastMigration is the greatest number of a migration that the shard has seen; 0: none.
+// LastMigration returns the highest migration ID that the shard has seen, or 0 if it has seen none.
 func (ks *Keyspace) LastMigration() (id uint64) {
 	ks.mu.RLock()
 	defer ks.mu.RUnlock()
-	id = ks.mu.forgotten
+	id = ks.mu.lastForgotten
 	for _, m := range ks.mu.migrations {
 		id = max(id, m.id)
 	}
 	return id
 }
 
-// Order says in which order Each goes through the databases, by their numbers. It changes with SWAPDB and FLUSHDB only.
+// Order returns, for each database, its rank in the order in which Each visits the databases. Only SWAPDB and FLUSHDB
+// change it.
 func (ks *Keyspace) Order() (rank [Databases]int) {
 	ks.mu.RLock()
 	defer ks.mu.RUnlock()

@@ -17,36 +17,39 @@ import (
 	"github.com/larder-db/larder/engine/value/topk"
 )
 
-// A slot is copied record by record, as the front and the store have them: keys with their values or the roots of their large
-// collections, and the nodes of those, each on its own. So nothing large has to be taken apart or put together, what commands can
-// observe stays the same (E7), and of a collection of ten million only the nodes that changed are sent again. The copy is incomplete
-// until the last record is there, and clients do not see it before.
+// The kinds of records in a slot export.
 //
-// Layout of records on their way (lengths and numbers are uvarints unless said otherwise):
+// A slot is copied record by record, in the form that the front and the store use: keys with their values or roots, and
+// each node of a large collection separately. So no large value is decoded or rebuilt, everything that commands can
+// observe stays the same (invariant E7), and only the changed nodes of a large collection are sent again. The copy is
+// incomplete until its last record arrives, and is hidden from clients until then.
 //
-//	what        1 byte
-//	database   1 byte
-//	of a key:         key; idle time in seconds, uses (1 byte); its record as in the store
-//	of a gone key:    key
-//	of a node:        slot, hash, its bytes
-//	of a gone node:   slot, hash
-//	of a collection that is gone: slot, number
-//	of a library of functions: as in the state (libraries.go), as long as it is
+// Lengths and numbers are uvarints unless noted, and byte strings are prefixed with their length:
+//
+//	kind      1 byte
+//	database  1 byte
+//	then, depending on the kind:
+//	  key                 key, idle time in seconds, access counter (1 byte), store record
+//	  deleted key         key
+//	  node                slot, hash, contents
+//	  deleted node        slot, hash
+//	  deleted collection  slot, number
+//	  library             a byte string, encoded as in the state (libraries.go)
 const (
-	sentKey = 1 + iota
-	sentGoneKey
-	sentNode
-	sentGoneNode
-	sentGoneCollection
-	sentLibrary
+	recordKey = 1 + iota
+	recordDeletedKey
+	recordNode
+	recordDeletedNode
+	recordDeletedCollection
+	recordLibrary
 )
 
-// coldIdle is what is said of the last use of a key that only the store has, seconds.
+// coldIdle is the idle time in seconds that is exported for a cold key.
 const coldIdle = 30 * 24 * 3600
 
-// sent is one record on its way. Bytes are aliased.
-type sent struct {
-	what   byte
+// slotRecord is one record of a slot export. Its byte slices alias the source buffers.
+type slotRecord struct {
+	kind   byte
 	db     int
 	slot   uint16
 	key    []byte
@@ -59,22 +62,22 @@ type sent struct {
 	library *Library
 }
 
-func (s *sent) append(b []byte) []byte {
-	b = append(b, s.what, byte(s.db))
-	switch s.what {
-	case sentKey:
+func (s *slotRecord) append(b []byte) []byte {
+	b = append(b, s.kind, byte(s.db))
+	switch s.kind {
+	case recordKey:
 		b = appendBytes(b, s.key)
 		b = append(binary.AppendUvarint(b, uint64(s.idle)), s.uses)
 		b = binary.AppendUvarint(b, uint64(recordLen(s.item)))
 		return appendRecord(b, s.item)
-	case sentGoneKey:
+	case recordDeletedKey:
 		return appendBytes(b, s.key)
-	case sentNode:
+	case recordNode:
 		b = appendNumbers(b, uint64(s.slot), s.hash)
 		return appendBytes(b, s.item.Value)
-	case sentGoneNode:
+	case recordDeletedNode:
 		return appendNumbers(b, uint64(s.slot), s.hash)
-	case sentLibrary:
+	case recordLibrary:
 		return appendBytes(b, s.library.append(nil))
 	}
 	return appendNumbers(b, uint64(s.slot), s.number)
@@ -84,7 +87,7 @@ func appendBytes(b, data []byte) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(data))), data...)
 }
 
-// recordLen is how long appendRecord's bytes are.
+// recordLen returns the number of bytes that appendRecord appends for an item.
 func recordLen(it front.Item) int {
 	n := 1 + len(it.Value)
 	if it.Expire != 0 {
@@ -93,16 +96,16 @@ func recordLen(it front.Item) int {
 	return n
 }
 
-// ErrImport reports records that are none.
+// ErrImport indicates malformed records in a slot import.
 var ErrImport = errors.New("malformed records of a slot")
 
-// sentReader takes records apart.
-type sentReader struct {
+// recordReader decodes slot records. ok becomes false at the first malformed field.
+type recordReader struct {
 	b  []byte
 	ok bool
 }
 
-func (r *sentReader) byte() byte {
+func (r *recordReader) byte() byte {
 	if len(r.b) == 0 {
 		r.ok = false
 		return 0
@@ -112,7 +115,7 @@ func (r *sentReader) byte() byte {
 	return c
 }
 
-func (r *sentReader) number() uint64 {
+func (r *recordReader) number() uint64 {
 	v, n := binary.Uvarint(r.b)
 	if n <= 0 {
 		r.ok, r.b = false, nil
@@ -122,7 +125,7 @@ func (r *sentReader) number() uint64 {
 	return v
 }
 
-func (r *sentReader) bytes() []byte {
+func (r *recordReader) bytes() []byte {
 	n := r.number()
 	if n > uint64(len(r.b)) {
 		r.ok, r.b = false, nil
@@ -133,7 +136,7 @@ func (r *sentReader) bytes() []byte {
 	return b
 }
 
-func (r *sentReader) slot() uint16 {
+func (r *recordReader) slot() uint16 {
 	n := r.number()
 	if n >= front.Slots {
 		r.ok = false
@@ -142,35 +145,35 @@ func (r *sentReader) slot() uint16 {
 	return uint16(n)
 }
 
-// next takes the first record off, and makes sure that it can be stored.
-func (r *sentReader) next() (s sent, err error) {
-	s.what, s.db = r.byte(), int(r.byte())
-	switch s.what {
-	case sentKey:
+// next decodes the next record, and validates it so that it can be stored safely.
+func (r *recordReader) next() (s slotRecord, err error) {
+	s.kind, s.db = r.byte(), int(r.byte())
+	switch s.kind {
+	case recordKey:
 		s.key, s.idle, s.uses = r.bytes(), uint32(r.number()), r.byte()
 		if s.item, err = decodeRecord(r.bytes()); err == nil {
 			err = checkItem(s.item)
 		}
 		s.slot = Slot(s.key)
-	case sentGoneKey:
+	case recordDeletedKey:
 		s.key = r.bytes()
 		s.slot = Slot(s.key)
-	case sentNode:
+	case recordNode:
 		s.slot, s.hash = r.slot(), r.number()
 		s.item.Value = r.bytes()
 		err = collection.CheckNode(s.item.Value)
-	case sentGoneNode:
+	case recordDeletedNode:
 		s.slot, s.hash = r.slot(), r.number()
-	case sentGoneCollection:
+	case recordDeletedCollection:
 		s.slot, s.number = r.slot(), r.number()
-	case sentLibrary:
+	case recordLibrary:
 		l := stateReader{b: r.bytes(), ok: true}
 		s.library = l.library()
 		r.ok = r.ok && l.ok
 	default:
 		r.ok = false
 	}
-	if !r.ok || s.db >= spaces || s.hash>>store.NodeHashBits != 0 || s.number > maxCollection {
+	if !r.ok || s.db >= totalDatabases || s.hash>>store.NodeHashBits != 0 || s.number > maxCollection {
 		return s, ErrImport
 	}
 	if err != nil {
@@ -179,10 +182,10 @@ func (r *sentReader) next() (s sent, err error) {
 	return s, nil
 }
 
-// maxCollection is the greatest number of a large collection.
+// maxCollection is the highest possible number of a large collection.
 const maxCollection = 1<<(store.NodeHashBits-value.NodeBits) - 1
 
-// checkItem says whether a key can have these contents.
+// checkItem returns an error unless the item has a known kind and a well-formed value.
 func checkItem(it front.Item) error {
 	if it.Kind == value.None || it.Kind > value.Newest {
 		return fmt.Errorf("a value of kind %d", it.Kind)
@@ -190,7 +193,8 @@ func checkItem(it front.Item) error {
 	return checkValue(it)
 }
 
-// checkValue says whether a value is what its kind and encoding say, so that nothing reads beyond it.
+// checkValue returns an error unless a value is well-formed for its kind and encoding, so that later reads stay within
+// its bounds.
 func checkValue(it front.Item) error {
 	switch {
 	case it.Enc == value.Large || !it.Kind.IsWhole():

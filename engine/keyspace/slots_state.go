@@ -8,17 +8,18 @@ import (
 	"github.com/larder-db/larder/engine/front"
 )
 
-// Layout of the slots' part of the state (uvarints):
+// The slots section of the encoded state consists of uvarints:
 //
-//	runs of slots of one state: how many slots, state, migration; together all slots
-//	number of the last migration that was forgotten
-//	number of migrations, then for each: id, attempt, begun, entries, offset, flags (1: spoiled, 2: sealed),
-//	number of collections to be removed, then for each: database, slot, number
+//	runs of slots with the same state and migration, covering all slots: length, state, migration
+//	highest ID of a forgotten migration
+//	number of migrations, then for each:
+//	  id, attempt, importAttempt, appliedEntries, numberOffset, flags (1: spoiled, 2: sealed),
+//	  number of pending removals, then for each: database, slot, collection number
 //
-// States older than version 3 have none: the shard owns all slots.
+// States before version 3 lack this section, and own all slots.
 
-// appendSlots describes the state of the slots.
-func (t *turn) appendSlots(b []byte) []byte {
+// appendSlots encodes the slots section of the state.
+func (t *checkpointState) appendSlots(b []byte) []byte {
 	for from := 0; from < front.Slots; {
 		to := from + 1
 		s, id := t.slots.State(uint16(from)), t.slots.migrationOf(uint16(from))
@@ -28,7 +29,7 @@ func (t *turn) appendSlots(b []byte) []byte {
 		b = appendNumbers(b, uint64(to-from), uint64(s), id)
 		from = to
 	}
-	b = appendNumbers(b, t.forgotten, uint64(len(t.migrations)))
+	b = appendNumbers(b, t.lastForgotten, uint64(len(t.migrations)))
 	for _, m := range t.migrations {
 		flags := uint64(0)
 		if m.spoiled {
@@ -37,8 +38,8 @@ func (t *turn) appendSlots(b []byte) []byte {
 		if m.sealed {
 			flags |= 2
 		}
-		b = appendNumbers(b, m.id, m.attempt, m.begun, m.entries, m.offset, flags, uint64(len(m.unremoved)))
-		for _, g := range m.unremoved {
+		b = appendNumbers(b, m.id, m.attempt, m.importAttempt, m.appliedEntries, m.numberOffset, flags, uint64(len(m.pendingRemovals)))
+		for _, g := range m.pendingRemovals {
 			b = appendNumbers(b, uint64(g.db), uint64(g.slot), g.number)
 		}
 	}
@@ -59,16 +60,16 @@ func (t *SlotTable) migrationOf(slot uint16) uint64 {
 	return t.migration[slot]
 }
 
-// cloneMigrations copies what is remembered of migrations.
+// cloneMigrations returns a deep copy of list.
 func cloneMigrations(list []migration) []migration {
 	out := slices.Clone(list)
 	for i := range out {
-		out[i].unremoved = slices.Clone(out[i].unremoved)
+		out[i].pendingRemovals = slices.Clone(out[i].pendingRemovals)
 	}
 	return out
 }
 
-// decodeSlots reads what appendSlots wrote.
+// decodeSlots decodes the output of appendSlots, and installs the slot table and the migrations.
 func (ks *Keyspace) decodeSlots(r *stateReader) error {
 	t := &SlotTable{}
 	for from := 0; from < front.Slots; {
@@ -83,18 +84,18 @@ func (ks *Keyspace) decodeSlots(r *stateReader) error {
 		}
 	}
 	ks.setSlots(t)
-	ks.mu.forgotten = r.uvarint()
+	ks.mu.lastForgotten = r.uvarint()
 	ks.mu.migrations = nil
 	for n := r.uvarint(); n > 0; n-- {
-		m := migration{id: r.uvarint(), attempt: r.uvarint(), begun: r.uvarint(), entries: r.uvarint(), offset: r.uvarint()}
+		m := migration{id: r.uvarint(), attempt: r.uvarint(), importAttempt: r.uvarint(), appliedEntries: r.uvarint(), numberOffset: r.uvarint()}
 		flags := r.uvarint()
 		m.spoiled, m.sealed = flags&1 != 0, flags&2 != 0
 		for n := r.uvarint(); n > 0 && r.ok; n-- {
-			g := goneCollection{db: int(r.uvarint()), slot: uint16(r.uvarint()), number: r.uvarint()}
+			g := deletedCollection{db: int(r.uvarint()), slot: uint16(r.uvarint()), number: r.uvarint()}
 			if g.db < 0 || g.db >= Databases || g.slot >= front.Slots {
 				r.ok = false
 			}
-			m.unremoved = append(m.unremoved, g)
+			m.pendingRemovals = append(m.pendingRemovals, g)
 		}
 		if !r.ok {
 			break

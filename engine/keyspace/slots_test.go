@@ -33,7 +33,7 @@ func newTestSpace(t *testing.T) *testSpace {
 func (k *testSpace) encoded() []byte {
 	k.mu.RLock()
 	defer k.mu.RUnlock()
-	t := k.turnLocked()
+	t := k.captureStateLocked()
 	return t.encode(nil, nil)
 }
 
@@ -67,11 +67,11 @@ func TestSlotStateSurvivesEncoding(t *testing.T) {
 	}
 	k.mu.Lock()
 	k.mu.migrations[1].spoiled = true
-	k.mu.migrations[1].unremoved = []goneCollection{{1, 100, 9}}
-	k.mu.forgotten = 2
+	k.mu.migrations[1].pendingRemovals = []deletedCollection{{1, 100, 9}}
+	k.mu.lastForgotten = 2
 	k.mu.Unlock()
 	other := k.decoded(t, k.encoded())
-	if !reflect.DeepEqual(k.Slots(), other.Slots()) || !reflect.DeepEqual(k.mu.migrations, other.mu.migrations) || other.mu.forgotten != 2 {
+	if !reflect.DeepEqual(k.Slots(), other.Slots()) || !reflect.DeepEqual(k.mu.migrations, other.mu.migrations) || other.mu.lastForgotten != 2 {
 		t.Errorf("decoded %+v, want %+v", other.mu.migrations, k.mu.migrations)
 	}
 	old := append([]byte{2}, plain[1:len(plain)-7]...) // one run of all slots takes five bytes; no migration forgotten, none known

@@ -9,22 +9,22 @@ import (
 // StateVersion is the highest version of a stored state that this build reads.
 const StateVersion = stateVersion
 
-// StateSummary is what a stored state says of its shard.
+// StateSummary describes a shard, based on its encoded state.
 type StateSummary struct {
 	Version int
 	Seed    uint64
-	Clock   int64         // the greatest stamp that was applied, Unix milliseconds
-	Keys    map[int]int64 // by database; those without keys are left out, and so are keys of slots that show nowhere
+	Clock   int64         // highest timestamp applied, Unix milliseconds
+	Keys    map[int]int64 // key counts of the non-empty databases, excluding importing and foreign slots
 	slots   *SlotTable
 }
 
-// State is the state of a slot.
+// State returns the state of a slot.
 func (s *StateSummary) State(slot uint16) SlotState { return s.slots.State(slot) }
 
-// OnTheMove says whether slots are on their way from or to another shard.
+// OnTheMove reports whether any slot is being migrated from or to the shard.
 func (s *StateSummary) OnTheMove() bool { return s.slots.Any(Frozen) || s.slots.Any(Importing) }
 
-// SummarizeState reads a stored state. It fails where CheckState does.
+// SummarizeState decodes an encoded state. It fails in the same cases as CheckState.
 func SummarizeState(state []byte) (s StateSummary, err error) {
 	ks := &Keyspace{}
 	if ks.front, err = front.New(front.Options{Reserve: checkReserve, Hash: ks.hash, Slot: Slot}); err != nil {

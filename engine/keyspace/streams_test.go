@@ -19,7 +19,7 @@ func TestStateSaysThatThereAreStreams(t *testing.T) {
 			t.Errorf("the state is of version %d, want %d", m.State[0], want)
 		}
 	}
-	version(stateOfFirstBases)
+	version(stateWithFirstDatabases)
 	fields := [][]byte{[]byte("name"), []byte("value")}
 	h.write(func(tx *Tx) {
 		for i := range uint64(500) {

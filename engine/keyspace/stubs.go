@@ -10,11 +10,13 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// Commands that replace or delete a key, or ask only for its type, TTL or length, do not need a cold key's value. If the value is in a value
-// file, they use a stub, which is made from the head that the store's tables keep.
+// Commands that replace or delete a key, or need only its type, TTL or length, do not need a cold key's value. If the
+// value is in a value file, they use a stub instead. A stub is built from the record's head, which the store keeps in
+// its tables.
 //
-// Stubs are not entries of the front, so no other code meets them. A stub is valid under the same condition as the result of a fill: the
-// front has no entry for the key, and the slot's epoch has not changed since the store was read.
+// Stubs are not entries of the front, so no other code has to handle them. A stub is valid under the same condition as
+// the result of a fill: the front has no entry for the key, and the slot's epoch has not changed since the store was
+// read.
 
 // stub describes a cold key without its value.
 type stub struct {
@@ -26,12 +28,13 @@ type stub struct {
 	enc    value.Encoding
 }
 
+// item returns an item with the stub's type and TTL, and an empty value.
 func (s *stub) item() front.Item {
 	return front.Item{Kind: s.kind, Enc: s.enc, Expire: s.expire, Value: emptyValue}
 }
 
-// stubOf makes a stub from the head of a record. ok is false if the record has to be loaded: because the head is all of it anyway, or
-// because the value refers to nodes or has deadlines of its own.
+// stubOf builds a stub from the head of a record. ok is false if the record must be loaded instead: because the head is
+// the complete record anyway, or because the value refers to nodes or has field TTLs.
 func stubOf(head store.Head) (s stub, ok bool) {
 	it, err := decodeRecord(head.Bytes)
 	if err != nil || head.Complete() {
@@ -41,14 +44,15 @@ func stubOf(head store.Head) (s stub, ok bool) {
 	return s, s.enc != value.Large && !value.HasDeadlines(s.kind, s.enc, s.size)
 }
 
-// stubTable holds the recent stubs in two generations. The key space's lock guards it. It is emptied when the state is replaced, since
-// epochs then start again.
+// stubTable holds recent stubs in two generations, guarded by Keyspace.mu. It is cleared when the state is replaced,
+// because epochs then restart.
 type stubTable struct {
 	current, previous map[store.Position]stub
-	weight            int // of the stubs that have been added to current
+	weight            int // total weight of the stubs added to current
 }
 
-// Bounds of the weight of one generation. A stub weighs 1, and takes about stubBytes; one with a long key weighs more.
+// Limits on the weight of one generation. A stub weighs 1 and takes about stubBytes. A stub with a long key weighs
+// more.
 const (
 	minStubs      = 256
 	maxStubs      = 4096
@@ -56,6 +60,7 @@ const (
 	budgetPerStub = 16 << 10
 )
 
+// stubLimit returns the maximum weight of one generation under the current budget.
 func (ks *Keyspace) stubLimit() int {
 	budget := ks.budget.Load()
 	if budget == 0 {
@@ -68,7 +73,7 @@ func storePosition(l *front.Loc) store.Position {
 	return store.Position{Namespace: l.Space.Number, Slot: l.Slot, Hash: l.Hash}
 }
 
-// addStubLocked records the stub of the key at l, which has no entry. The exclusive lock is held.
+// addStubLocked records the stub of the cold key at l. The caller holds the exclusive lock.
 func (ks *Keyspace) addStubLocked(l *front.Loc, s stub) {
 	t := &ks.stubs
 	if t.current == nil || t.weight >= ks.stubLimit() {
@@ -83,7 +88,7 @@ func (ks *Keyspace) addStubLocked(l *front.Loc, s stub) {
 	t.weight += 1 + len(s.key)/stubBytes
 }
 
-// findStubLocked returns the valid stub of the key at l, which has no entry. The shared lock is held.
+// findStubLocked returns the stub of the cold key at l, if there is a valid one. The caller holds the shared lock.
 func (ks *Keyspace) findStubLocked(l *front.Loc) (s stub, ok bool) {
 	if s, ok = ks.stubs.current[storePosition(l)]; !ok {
 		s, ok = ks.stubs.previous[storePosition(l)]
@@ -104,7 +109,7 @@ func (ks *Keyspace) CollectColdHeads(set *ColdSet, keys []Key) {
 			if _, ok := ks.findStubLocked(&front.Loc{Space: e.space, Slot: e.slot, Hash: e.hash, Key: e.key}); ok {
 				continue
 			}
-			e.head, e.whole = true, false
+			e.headOnly, e.wholeSlot = true, false
 		}
 		kept = append(kept, e)
 	}
@@ -118,21 +123,21 @@ func (ks *Keyspace) PrefetchHeads(keys []Key) {
 	}
 	var set ColdSet
 	ks.mu.RWMutex.RLock()
-	ks.CollectColdHeads(&set, keys[:min(len(keys), mostFills, ks.stubLimit())])
+	ks.CollectColdHeads(&set, keys[:min(len(keys), maxFillsPerCall, ks.stubLimit())])
 	ks.mu.RUnlock()
 	ks.StartFetch(&set, nil)
 }
 
 // WarmHeads is Warm for commands that do not need the values of the keys.
 func (ks *Keyspace) WarmHeads(keys []Key) error {
-	if err := ks.settle(keys); err != nil {
+	if err := ks.applyBacklog(keys); err != nil {
 		return err
 	}
 	return ks.FetchHeads(keys)
 }
 
-// FetchHeads is Fetch for commands that do not need the values of the keys. It makes one attempt: a transaction reads a head in place if its
-// stub has become invalid.
+// FetchHeads is Fetch for commands that do not need the values of the keys. It makes only one attempt, because a
+// transaction reads a head synchronously if its stub has become invalid.
 func (ks *Keyspace) FetchHeads(keys []Key) error {
 	if ks.front.AllComplete() {
 		return nil
@@ -140,10 +145,10 @@ func (ks *Keyspace) FetchHeads(keys []Key) error {
 	if !ks.store.HasValueFiles() {
 		return ks.Fetch(keys)
 	}
-	for some := range slices.Chunk(keys, mostFills) {
+	for chunk := range slices.Chunk(keys, maxFillsPerCall) {
 		var set ColdSet
 		ks.mu.RWMutex.RLock()
-		ks.CollectColdHeads(&set, some)
+		ks.CollectColdHeads(&set, chunk)
 		ks.mu.RUnlock()
 		if err := ks.fetchAndWait(&set); err != nil {
 			return err
@@ -152,24 +157,24 @@ func (ks *Keyspace) FetchHeads(keys []Key) error {
 	return nil
 }
 
-// fillHeads makes stubs for the reads of a batch that ask only for heads, and removes those reads. It fills their keys if they are absent or
-// inline. The other reads remain.
+// fillHeads handles the reads of a batch that need only heads. It creates stubs, or fills the keys if they are absent
+// or inline, and removes those reads from b. All other reads stay pending.
 func (ks *Keyspace) fillHeads(b *fillBuffers) error {
-	if !slices.ContainsFunc(b.reads, func(r fillRead) bool { return r.head }) {
+	if !slices.ContainsFunc(b.reads, func(r fillRead) bool { return r.headOnly }) {
 		return nil
 	}
 	var others []fillRead
 	b.reads = slices.DeleteFunc(b.reads, func(r fillRead) bool {
-		if !r.head {
+		if !r.headOnly {
 			others = append(others, r)
 		}
-		return !r.head
+		return !r.headOnly
 	})
 	ks.prepareReads(b)
 	sizes := make([]int, len(b.reads))
 	begun := ks.fills.now()
 	if err := ks.store.GetHeads(b.lookups, func(i int, head store.Head) error {
-		if len(b.records) >= maxBatchBytes { // inline values of an earlier release
+		if len(b.records) >= maxBatchBytes { // large inline values, written by an earlier release
 			head.Bytes = nil
 		}
 		r := &b.reads[i]
@@ -186,7 +191,7 @@ func (ks *Keyspace) fillHeads(b *fillBuffers) error {
 	return err
 }
 
-// insertHeads is insertRecords for heads. Reads remain if their records have to be loaded.
+// insertHeads is insertRecords for heads. A read stays pending if its whole record must be loaded.
 func (ks *Keyspace) insertHeads(b *fillBuffers, sizes []int) (err error) {
 	ks.mu.RWMutex.Lock()
 	defer ks.Unlock()
@@ -206,19 +211,20 @@ func (ks *Keyspace) insertHeads(b *fillBuffers, sizes []int) (err error) {
 		if s, ok := stubOf(head); ok {
 			ks.addStubLocked(&l, s)
 		} else if head.Complete() {
-			err = cmp.Or(err, ks.enterLocked(&l, head.Bytes, r.found))
+			err = cmp.Or(err, ks.insertRecordLocked(&l, head.Bytes, r.found))
 		} else {
 			remaining = append(remaining, r)
 		}
 	}
 	b.reads = remaining
-	if ks.excess() > maxWindowBytes { // fills outrun Upkeep
+	if ks.excessBytes() > maxWindowBytes { // fills are outpacing Upkeep
 		ks.makeRoomLocked()
 	}
 	return err
 }
 
-// loadHeadLocked is loadLocked without a read of a value file. If the key's value is in one, it adds a stub or does nothing.
+// loadHeadLocked is like loadLocked, but never reads a value file, and does not update l. If the value is in a value
+// file, it adds a stub if possible, and otherwise does nothing.
 func (ks *Keyspace) loadHeadLocked(l *front.Loc) error {
 	found := false
 	lookup := store.Lookup{Position: storePosition(l), Key: l.Key}
@@ -227,12 +233,12 @@ func (ks *Keyspace) loadHeadLocked(l *front.Loc) error {
 		if s, ok := stubOf(head); ok {
 			ks.addStubLocked(l, s)
 		} else if head.Complete() {
-			return ks.enterLocked(l, head.Bytes, true)
+			return ks.insertRecordLocked(l, head.Bytes, true)
 		}
 		return nil
 	})
 	if err != nil || found {
 		return err
 	}
-	return ks.enterLocked(l, nil, false)
+	return ks.insertRecordLocked(l, nil, false)
 }

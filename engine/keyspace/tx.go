@@ -10,51 +10,56 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// Entry is what a transaction sees of one key. Value aliases memory of the front: it is valid until the next
-// mutating call on the transaction, and until the transaction ends.
+// Entry is a key's value and metadata, as seen by a transaction. Value aliases the front's memory: it is valid until
+// the transaction's next write, or its end.
 type Entry struct {
 	Kind   value.Kind
 	Enc    value.Encoding
 	Value  []byte
-	Expire int64 // Unix time in milliseconds; 0: none
+	Expire int64 // expiry time in Unix milliseconds; 0 for none
 }
 
-// Mode says where a transaction runs.
+// Mode determines where a transaction runs, and what it may do.
 type Mode uint8
 
 const (
-	// Reading: under the shared lock, on an event loop. It never changes anything and never waits for the store.
+	// Reading runs on an event loop, under the shared lock. It never changes the state or blocks on the store.
 	Reading Mode = iota
-	// Writing: inside Apply. A key that is due is deleted when it is met; what only the store has is loaded.
+	// Writing runs inside Apply. It deletes the expired keys that it meets, and loads cold keys synchronously.
 	Writing
-	// Riding: a read at its place inside Apply. As Writing, but it changes nothing that can be observed.
+	// Riding is a read that runs inside Apply, in order with the writes of its batch, but is not in the log. It loads
+	// cold keys like Writing, but makes no observable change.
 	Riding
-	// Detached: on a worker, over copies of its keys or a view of all of them.
+	// Detached runs on a worker without the lock, over copies of its keys or a snapshot of all keys.
 	Detached
-	// Trying: under the shared lock, up to the first change, to see what is cold (WarmFor).
+	// Trying runs a write under the shared lock, up to its first change, to find the cold data that it needs (see
+	// WarmFor).
 	Trying
 )
 
-// Tx is one command's view of the key space, for reading or for writing.
+// Tx is a command's view of the keyspace, for reading or writing.
 //
-// A writing transaction runs inside Apply, alone. Now is the entry's clock, and a key that is due at Now is absent:
-// Get deletes it. A reading transaction runs under the shared lock; it never changes anything: where it would need
-// what only the store has, or meets a key that is due, it answers "absent" and notes the fact (see Cold and Due);
-// the caller then discards the reply and runs the command again after a fill or a proposed deletion.
+// A Writing transaction runs inside Apply, with exclusive access. Now is the log entry's clock. A key that has expired
+// at Now is absent, and looking it up deletes it.
+//
+// A Reading transaction runs under the shared lock and changes nothing. If it meets a cold or expired key, it reports
+// the key as absent and sets Cold or Due. The caller then discards the reply, and retries the command after a fill or
+// after proposing the deletion.
 type Tx struct {
-	ks      *Keyspace
-	mode    Mode
-	db      int
-	now     int64
-	by      int64 // the time by which keys are judged: now, or 0 for an importer
-	rnd     uint64
-	own     uint64 // what reads that ride along draw from
-	term    uint64
-	index   uint64 // of the entry that is applied
-	level   uint8  // see Level
-	chance  uint64 // what decides whether a use is counted
-	counted uint64 // hash of the key whose use this command has counted last
-	noTouch bool   // reads do not count as uses
+	ks          *Keyspace
+	mode        Mode
+	db          int
+	now         int64
+	expiryClock int64 // TTLs of keys are checked against this time: now, or 0 for an importer
+	// see Rand
+	randState       uint64
+	ridingRandState uint64 // used instead of randState in Riding mode
+	term            uint64
+	index           uint64 // of the entry being applied
+	level           uint8  // see Level
+	lfuRandState    uint64 // generator state for the probabilistic access counters
+	countedHash     uint64 // hash of the key whose access this command counted last
+	noTouch         bool   // see SetNoTouch
 
 	importer bool // see SetImporter
 
@@ -62,258 +67,271 @@ type Tx struct {
 	due  bool
 	err  error
 
-	fieldsNow, fieldsSure int64 // by which fields of hashes are judged, and what the log knows (fields.go)
-	fieldsRemoved         int   // by the entry
-	plain                 bool  // a hash is there though all its fields have ended
-	removing              bool  // fields that have ended are removed
+	fieldsNow, fieldsLogClock int64 // the time for checking field TTLs, and the log's clock (fields.go)
+	fieldsRemoved             int   // expired fields removed by the current log entry
+	ignoreFieldTTLs           bool  // a key exists even if all its fields have expired
+	expiringFields            bool  // Expire is removing expired fields
 
 	nested bool // see Nested
 	called bool // see Called
 
-	copies   []copied // Detached: the declared keys, and others that were met
-	copyAt   map[string]int
-	declared int    // Detached: how many of the copies are those of declared keys
-	view     *view  // Detached: all keys, for walks
-	whole    *whole // Detached: all keys, by name
-	stop     func() error
+	copies []keyCopy // Detached: the declared keys, followed by others that were accessed
+	// indexes into copies; see copyIndex
+	copyIndexes    map[string]int
+	declaredCopies int       // Detached: number of copies that belong to declared keys
+	scanView       *scanView // Detached: snapshot for scans
+	fullView       *fullView // Detached: snapshot for lookups by name
+	stop           func() error
 
 	wouldChange bool
-	opened      opened // collections, for reuse
-	nodes       *nodeCache
-	passed      *passedNodes
+	pools       collectionPools // collection handles, for reuse
+	nodeCache   *nodeCache
+	bypassCache *bypassCache
 	scratch     *scratch.Owner
-	last        lastFound
-	ahead       *ahead
+	lastFound   lastFound
+	lookahead   *lookahead
 
-	telling telling
-	note    []byte // room for one
+	notify  notifyState
+	noteBuf []byte // buffer for encoding a note
 
-	missing   []missed // Trying
-	collected *ColdSet // Reading: see CollectMisses
+	trialMisses []trialMiss // Trying: the cold keys and nodes found so far
+	collected   *ColdSet    // Reading: see CollectMisses
 
-	nodesRead int // by the command under way
-	worked    int // see Work
-	effort    int // see Effort
-	patience  int // see Exhausted
-	lookups   lookups
+	nodesRead   int // by the current command
+	worked      int // see Work
+	effort      int // see Effort
+	effortLimit int // see Exhausted
+	lookups     lookupCounts
 }
 
-// lookups counts the keys that the command under way has looked up. Handlers look at a key several times in a row: that
-// counts as once.
-type lookups struct {
-	last         uint64 // the key's hash
+// lookupCounts counts the hits and misses of the current command. Handlers look up the same key several times in a row,
+// which counts as one lookup.
+type lookupCounts struct {
+	lastHash     uint64 // hash of the most recent key
 	hits, misses int
 }
 
-// count says whether the key counts as a miss.
-func (x *lookups) count(hash uint64, there bool) (missed bool) {
+// count records a lookup, and reports whether it counted as a new miss.
+func (x *lookupCounts) count(hash uint64, exists bool) (missed bool) {
 	switch {
-	case hash == x.last && x.hits+x.misses > 0:
-	case there:
+	case hash == x.lastHash && x.hits+x.misses > 0:
+	case exists:
 		x.hits++
 	default:
 		x.misses++
 		missed = true
 	}
-	x.last = hash
+	x.lastHash = hash
 	return missed
 }
 
-// Lookups is how many keys the command has looked up that were there, and that were not.
+// Lookups returns the number of keys that the current command has found, and has not found.
 func (tx *Tx) Lookups() (hits, misses int) { return tx.lookups.hits, tx.lookups.misses }
 
-// Begin makes tx ready for one command. The caller holds the lock that the mode needs.
+// Begin resets tx for a new log entry or read. now is the time in Unix milliseconds (see Moment), and seed initializes
+// Rand. The caller holds the lock that the mode requires.
 func (tx *Tx) Begin(ks *Keyspace, mode Mode, db int, now int64, seed uint64) {
 	importer := now < 0 // see Moment
 	if importer {
 		now = -now
 	}
-	*tx = Tx{ks: ks, mode: mode, db: db, now: now, level: NewestLevel, rnd: seed, own: ^seed, chance: seed, opened: tx.opened, nodes: tx.nodes, last: tx.last, ahead: tx.ahead, note: tx.note}
-	tx.opened.reset()
-	tx.last.livesAt = 0 // an importer may have come in between, even within the same millisecond
-	tx.judge()
+	*tx = Tx{ks: ks, mode: mode, db: db, now: now, level: NewestLevel, randState: seed, ridingRandState: ^seed, lfuRandState: seed, pools: tx.pools, nodeCache: tx.nodeCache, lastFound: tx.lastFound, lookahead: tx.lookahead, noteBuf: tx.noteBuf}
+	tx.pools.reset()
+	tx.lastFound.liveAt = 0 // an importer may have run in between, even within the same millisecond
+	tx.resetExpiryClock()
 	tx.SetImporter(importer)
-	tx.telling.begin(ks, mode)
+	tx.notify.begin(ks, mode)
 }
 
-// Again is Begin for the next command of the same entry or run: all but the database goes on.
+// Again prepares tx for the next command of the same log entry or read batch. It sets the mode and database and resets
+// the per-command state, but keeps the clock and the random generators. Inside Apply, it makes room if the front is
+// full.
 func (tx *Tx) Again(mode Mode, db int) {
-	tx.mode, tx.db, tx.cold, tx.due, tx.counted = mode, db, false, false, 0
-	tx.wouldChange, tx.nested, tx.called, tx.patience = false, false, false, 0
-	tx.opened.reset()
-	if (mode == Writing || mode == Riding) && tx.ks.full() {
+	tx.mode, tx.db, tx.cold, tx.due, tx.countedHash = mode, db, false, false, 0
+	tx.wouldChange, tx.nested, tx.called, tx.effortLimit = false, false, false, 0
+	tx.pools.reset()
+	if (mode == Writing || mode == Riding) && tx.ks.frontFull() {
 		tx.ks.makeRoomLocked()
 	}
-	tx.nodesRead, tx.lookups = 0, lookups{}
-	tx.telling.groups = anyPart
-	tx.telling.change, tx.telling.replaces, tx.telling.misses, tx.telling.missed = untouched, false, false, nil
-	if tx.telling.classes != 0 {
-		tx.telling.subkeys, tx.telling.expiredFields, tx.telling.oldKinds = nil, nil, nil
+	tx.nodesRead, tx.lookups = 0, lookupCounts{}
+	tx.notify.streamChange = changesAnything
+	tx.notify.lastChange, tx.notify.replacing, tx.notify.reportMisses, tx.notify.missedKeys = keyUnchanged, false, false, nil
+	if tx.notify.classes != 0 {
+		tx.notify.subkeys, tx.notify.expiredFields, tx.notify.oldKinds = nil, nil, nil
 	}
-	if tx.whole != nil && len(tx.copies) > fewWhole {
-		tx.copies, tx.copyAt = nil, nil
+	if tx.fullView != nil && len(tx.copies) > maxRetainedCopies {
+		tx.copies, tx.copyIndexes = nil, nil
 	}
 }
 
-// Cold says that the command met a key that only the store may have: its reply is not to be used.
+// Cold reports whether the command needed cold data, or gave up. If so, its reply must be discarded.
 func (tx *Tx) Cold() bool { return tx.cold }
 
-// WouldChange says that the command, a script, has come to a change that it may not make where it runs: the log has to have it, and its
-// reply is not to be used.
+// WouldChange reports whether a script has attempted a write outside the log. If so, its reply must be discarded, and
+// the script must go through the log.
 func (tx *Tx) WouldChange() bool { return tx.wouldChange }
 
-// SetWouldChange has WouldChange say so.
+// SetWouldChange makes WouldChange return true for the current command.
 func (tx *Tx) SetWouldChange() { tx.wouldChange = true }
 
-// GiveUp says that the command takes too long where it runs: a worker has to do it, and its reply is not to be used.
+// GiveUp declares that the command takes too long for an event loop. It sets Cold, so that the reply is discarded and
+// the command is retried on a worker.
 func (tx *Tx) GiveUp() { tx.cold = true }
 
-// Stop is asked now and then by commands that may run for very long whether to go on; nil: they are not.
+// Stop returns the function that long-running commands poll for cancellation, or nil if the transaction cannot be
+// cancelled. The function returns an error once the command should stop.
 func (tx *Tx) Stop() func() error { return tx.stop }
 
-// Due says that the command met a key, or a field of a hash, whose time has come and which is not deleted yet: its reply is not to be used.
+// Due reports whether the command met a key or field that has expired but has not been deleted yet. If so, its reply
+// must be discarded.
 func (tx *Tx) Due() bool { return tx.due }
 
-// Err is what went wrong below: the store could not be read, or memory could not be had. The state cannot be trusted
-// after a write that ended so.
+// Err returns the first internal error, such as a failed store read or allocation. After a write has failed in this
+// way, the state cannot be trusted.
 func (tx *Tx) Err() error { return tx.err }
 
-// Work notes that a command has taken as long as n short ones do.
+// Work records that the command has cost as much as n additional short commands.
 func (tx *Tx) Work(n int) { tx.worked += n }
 
-// Worked is what Work has noted since it was asked last.
+// Worked returns the total passed to Work since the previous call, and resets it.
 func (tx *Tx) Worked() (n int) {
 	n, tx.worked = tx.worked, 0
 	return n
 }
 
-// Log hands on what a script gives to redis.log.
+// Log passes a message from a script's redis.log to Options.ScriptLog.
 func (tx *Tx) Log(level int, message string) {
 	if log := tx.ks.scriptLog; log != nil {
 		log(level, message)
 	}
 }
 
-// SetNoTouch says whether reads do not count as uses of their keys (CLIENT NO-TOUCH), until the next Begin.
+// SetNoTouch sets whether reads leave the recency of their keys unchanged (CLIENT NO-TOUCH), until the next Begin.
 func (tx *Tx) SetNoTouch(on bool) { tx.noTouch = on }
 
-// SetTerm notes the term of the entry that is applied, until the next Begin.
+// SetTerm sets the term of the entry being applied, until the next Begin.
 func (tx *Tx) SetTerm(term uint64) { tx.term = term }
 
-// SetIndex notes the index of the entry that is applied, until the next Begin.
+// SetIndex sets the index of the entry being applied, until the next Begin.
 func (tx *Tx) SetIndex(index uint64) { tx.index = index }
 
-// Term is the term of the entry that is applied, 0 outside of Apply.
+// Term returns the term of the entry being applied, or 0 outside Apply.
 func (tx *Tx) Term() uint64 { return tx.term }
 
-// Nested says that the command is one of a transaction's or a script's: there nothing waits for a key.
+// Nested reports whether the command runs inside MULTI/EXEC or a script, where blocking commands do not block.
 func (tx *Tx) Nested() bool { return tx.nested }
 
-// SetNested has Nested say so for one command.
+// SetNested makes Nested return true for the current command.
 func (tx *Tx) SetNested() { tx.nested = true }
 
-// Called says that a script has called the command.
+// Called reports whether a script has called the command.
 func (tx *Tx) Called() bool { return tx.called }
 
-// SetCalled has Called and Nested say so for one command.
+// SetCalled makes Called and Nested return true for the current command.
 func (tx *Tx) SetCalled() { tx.nested, tx.called = true, true }
 
-// Mode is where the transaction runs.
+// Mode returns the transaction's mode.
 func (tx *Tx) Mode() Mode { return tx.mode }
 
-// Now is the transaction's time, Unix milliseconds.
+// Now returns the transaction's time in Unix milliseconds.
 func (tx *Tx) Now() int64 { return tx.now }
 
-// DB is the number of the database that the client has selected.
+// DB returns the number of the selected database.
 func (tx *Tx) DB() int { return tx.db }
 
-// Databases is how many databases there are: numbers 0 to Databases()-1 are valid for SELECT, MOVE, COPY, SWAPDB.
+// Databases returns the number of databases. The numbers 0 to Databases()-1 are valid for SELECT, MOVE, COPY and
+// SWAPDB.
 func (tx *Tx) Databases() int { return Databases }
 
-// Rand is the next number of a generator (splitmix64) seeded by the entry (for a read: by the caller). Reads that ride
-// along have one of their own: other replicas do not run them, and must draw the same for the writes after them.
+// Rand returns the next number of a splitmix64 generator, seeded by the log entry or, for a read, by the caller. Riding
+// reads use a separate generator: other replicas do not run them, and must draw the same numbers for the writes that
+// follow.
 func (tx *Tx) Rand() uint64 {
-	state := &tx.rnd
+	state := &tx.randState
 	if tx.mode == Riding {
-		state = &tx.own
+		state = &tx.ridingRandState
 	}
 	*state += 0x9e3779b97f4a7c15
-	return mix(*state)
+	return splitmix(*state)
 }
 
+// fail records err for Err, unless an earlier error has been recorded.
 func (tx *Tx) fail(err error) {
 	if tx.err == nil {
 		tx.err = err
 	}
 }
 
-// find looks a key up; live says that it is there and not due.
+// find looks up a key without counting an access. live reports whether the key exists and has not expired. A cold or
+// expired key is handled according to the transaction's Mode.
 func (tx *Tx) find(db int, key []byte) (l front.Loc, it front.Item, live bool) {
 	ks := tx.ks
 	f := ks.front
 	sp := ks.mu.dbs[db]
-	lives := tx.plain
-	if tx.last.is(f, sp, key) {
-		l = tx.last.loc
+	fieldsChecked := tx.ignoreFieldTTLs
+	if tx.lastFound.matches(f, sp, key) {
+		l = tx.lastFound.loc
 		l.Key = key
-		lives = lives || tx.last.livesAt == tx.fieldsNow
-	} else if l = tx.lookUp(sp, key); ks.Slots().hidden(l.Slot) {
-		return l, it, false // a key that was not declared
+		fieldsChecked = fieldsChecked || tx.lastFound.liveAt == tx.fieldsNow
+	} else if l = tx.locateKey(sp, key); ks.Slots().hidden(l.Slot) {
+		return l, it, false // only an undeclared key can be in a hidden slot
 	} else if l.Known() {
-		tx.last = lastFound{loc: l, moves: f.Moves()}
+		tx.lastFound = lastFound{loc: l, moves: f.Moves()}
 	}
-	if !l.Known() && !tx.reach(&l) {
+	if !l.Known() && !tx.fetchEntry(&l) {
 		return l, it, false
 	}
 	it = f.Item(&l)
 	if it.Tombstone {
 		return l, it, false
 	}
-	if it.Expire != 0 && tx.by > it.Expire {
+	if it.Expire != 0 && tx.expiryClock > it.Expire {
 		switch tx.mode {
 		case Reading:
 			tx.due = true
 		case Writing:
-			tx.lapse(db, &l, &it, it.Expire)
-			tx.reaped(db, key)
+			tx.expireKey(db, &l, &it, it.Expire)
+			tx.notifyExpired(db, key)
 		}
 		return l, it, false
 	}
-	if !lives && tx.fieldsDue(it.Kind, it.Enc, it.Value) {
-		return tx.findHash(db, key)
+	if !fieldsChecked && tx.hasExpiredFields(it.Kind, it.Enc, it.Value) {
+		return tx.findWithExpiredFields(db, key)
 	}
 	return l, it, true
 }
 
-// lastFound is the key that was found last: most commands look the same one up several times, and often the next does.
+// lastFound caches the location of the most recently found key. Most commands look up the same key several times, and
+// the next command often does too.
 type lastFound struct {
-	loc     front.Loc
-	moves   uint64 // front.Moves when it was found
-	livesAt int64  // then a hash some of whose fields had ended was still there; 0: nobody has looked
+	loc    front.Loc
+	moves  uint64 // front.Moves when the key was found
+	liveAt int64  // the fieldsNow at which the key was verified to have unexpired fields; 0 if unchecked
 }
 
-// is says whether it is the place of key.
-func (x *lastFound) is(f *front.Front, sp *front.Space, key []byte) bool {
+// matches reports whether the cached location is still valid and belongs to key.
+func (x *lastFound) matches(f *front.Front, sp *front.Space, key []byte) bool {
 	return x.moves == f.Moves() && x.loc.Space == sp && x.loc.Known() && bytes.Equal(f.Key(&x.loc), key)
 }
 
-// again is the place of a key that was found last, is live and has no time to live; nil if it is not so.
-func (tx *Tx) again(db int, key []byte) (l *front.Loc, kind value.Kind, enc value.Encoding, v []byte) {
+// findLast is the fast path of find. It returns the key's location and value if the key is the one found last, is live
+// and has no TTL. Otherwise l is nil.
+func (tx *Tx) findLast(db int, key []byte) (l *front.Loc, kind value.Kind, enc value.Encoding, v []byte) {
 	f := tx.ks.front
-	if !tx.last.is(f, tx.ks.mu.dbs[db], key) {
+	if !tx.lastFound.matches(f, tx.ks.mu.dbs[db], key) {
 		return nil, 0, 0, nil
 	}
-	l = &tx.last.loc
+	l = &tx.lastFound.loc
 	l.Key = key
 	kind, enc, v, ok := f.Plain(l)
-	if !ok || tx.last.livesAt != tx.fieldsNow && tx.fieldsDue(kind, enc, v) {
+	if !ok || tx.lastFound.liveAt != tx.fieldsNow && tx.hasExpiredFields(kind, enc, v) {
 		return nil, 0, 0, nil
 	}
 	return l, kind, enc, v
 }
 
-// due is when something of the entry ends, as front.Item says it.
-func (e *Entry) due() int64 {
+// firstDeadline returns the earliest expiry time of the key or any of its fields, or 0 if there is none.
+func (e *Entry) firstDeadline() int64 {
 	it := front.Item{Kind: e.Kind, Enc: e.Enc, Value: e.Value, Expire: e.Expire}
 	return it.Due()
 }
@@ -322,14 +340,15 @@ func entryOf(it front.Item) Entry {
 	return Entry{Kind: it.Kind, Enc: it.Enc, Value: it.Value, Expire: it.Expire}
 }
 
-// Get looks key up in database db, and counts as a use of it for recency.
+// Get looks up key in database db, and counts as an access of the key.
 func (tx *Tx) Get(db int, key []byte) (Entry, bool) {
 	e, ok := tx.get(db, key)
 	tx.effort += len(e.Value)
 	return e, ok
 }
 
-// GetPart is Get for a command that looks at a part of the value, and notes the effort itself. In entries of level 1 all of the value counts.
+// GetPart is like Get, for a command that reads only part of the value and charges the effort itself. In entries of
+// feature level 1, the whole value is still charged.
 func (tx *Tx) GetPart(db int, key []byte) (Entry, bool) {
 	e, ok := tx.get(db, key)
 	if tx.level < 2 {
@@ -340,11 +359,11 @@ func (tx *Tx) GetPart(db int, key []byte) (Entry, bool) {
 
 func (tx *Tx) get(db int, key []byte) (Entry, bool) {
 	if tx.mode == Detached {
-		return tx.copyOf(db, key)
+		return tx.detachedEntry(db, key)
 	}
 	l, it, live := tx.find(db, key)
 	if tx.lookups.count(l.Hash, live) {
-		tx.missed(db, key)
+		tx.notifyMiss(db, key)
 	}
 	if !live {
 		return Entry{}, false
@@ -355,14 +374,15 @@ func (tx *Tx) get(db int, key []byte) (Entry, bool) {
 	return entryOf(it), true
 }
 
-// Peek is Get without counting as a use (OBJECT, TTL, TYPE … where Redis does not touch).
+// Peek is like Get, but does not count as an access. It is for commands such as OBJECT, TTL and TYPE, which do not
+// update recency in Redis.
 func (tx *Tx) Peek(db int, key []byte) (Entry, bool) {
 	if tx.mode == Detached {
-		return tx.copyOf(db, key)
+		return tx.detachedEntry(db, key)
 	}
 	l, it, live := tx.find(db, key)
 	if tx.lookups.count(l.Hash, live) {
-		tx.missed(db, key)
+		tx.notifyMiss(db, key)
 	}
 	if !live {
 		return Entry{}, false
@@ -371,32 +391,32 @@ func (tx *Tx) Peek(db int, key []byte) (Entry, bool) {
 	return entryOf(it), true
 }
 
+// remove deletes the key at l with its nodes and its note. The caller notifies observers.
 func (tx *Tx) remove(db int, l *front.Loc) {
-	tx.changes()
-	tx.ks.abandonLocked(l)
-	if err := tx.ks.front.Remove(l, tx.fresh()); err != nil {
+	tx.beforeWrite()
+	tx.ks.abandonNodesLocked(l)
+	if err := tx.ks.front.Remove(l, tx.freshUse()); err != nil {
 		tx.fail(err)
 	}
-	tx.forget(db, l)
+	tx.deleteNoteOf(db, l)
 }
 
-// Put stores a whole value under key, replacing what was there, with its time to live (0: none).
-// val may alias what Get returned.
+// Put stores e at key, replacing any existing value and TTL. e.Value may alias a value that Get returned.
 func (tx *Tx) Put(db int, key []byte, e Entry) {
-	tx.changes()
+	tx.beforeWrite()
 	tx.effort += effortOfWriting * len(e.Value)
 	tx.skipValue(db, key)
 	l, _, live := tx.find(db, key)
 	tx.Touched(db, key)
 	if live {
-		tx.ks.abandonLocked(&l)
+		tx.ks.abandonNodesLocked(&l)
 	} else {
-		tx.created(db, key)
+		tx.notifyCreated(db, key)
 	}
-	tx.ks.mu.newest = max(tx.ks.mu.newest, e.Kind)
+	tx.ks.mu.maxKind = max(tx.ks.mu.maxKind, e.Kind)
 	if e.Kind.IsWhole() && e.Enc != value.Large && len(e.Value) > collection.LargeString {
-		tx.putLong(&l, db, key, e)
-		tx.storedAnew(db, &l, live)
+		tx.putLongString(&l, db, key, e)
+		tx.updateNoteAfterPut(db, &l, live)
 		return
 	}
 	v := e.Value
@@ -404,33 +424,34 @@ func (tx *Tx) Put(db int, key []byte, e Entry) {
 		v = emptyValue
 	}
 	it := front.Item{Kind: e.Kind, Enc: e.Enc, Expire: e.Expire, Value: v}
-	if err := tx.ks.front.Put(&l, it, tx.written(&l, live)); err != nil {
+	if err := tx.ks.front.Put(&l, it, tx.useAfterWrite(&l, live)); err != nil {
 		tx.fail(err)
 	}
-	tx.storedAnew(db, &l, live)
+	tx.updateNoteAfterPut(db, &l, live)
 }
 
-// storedAnew sees to the note of a key that has been stored; was says whether it was there before.
-func (tx *Tx) storedAnew(db int, l *front.Loc, was bool) {
-	if was {
-		tx.overwrite(db, l)
+// updateNoteAfterPut clears the note of a key that has just been stored. If keepProtection is set, the key's eviction
+// protection is preserved.
+func (tx *Tx) updateNoteAfterPut(db int, l *front.Loc, keepProtection bool) {
+	if keepProtection {
+		tx.resetNote(db, l)
 	} else {
-		tx.forget(db, l)
+		tx.deleteNoteOf(db, l)
 	}
 }
 
 var emptyValue = []byte{}
 
-// Grow gives write access to the string under key, resized to n bytes: kept bytes stay, new ones are zero, kind and
-// time to live stay, the encoding becomes enc. The key must exist and hold a string. The slice is valid until the
-// next call on the transaction. Cost is in proportion to the change where the memory allows it.
+// Grow resizes the string at key to n bytes, sets its encoding to enc, and returns it for writing. Existing bytes, the
+// kind and the TTL are preserved, and new bytes are zero. The key must exist and hold a string. The slice is valid
+// until the next call on the transaction. If the value can grow in place, the cost is proportional to the change.
 func (tx *Tx) Grow(db int, key []byte, n int, enc value.Encoding) []byte {
-	tx.changes()
+	tx.beforeWrite()
 	l, _, live := tx.find(db, key)
 	if !live {
-		return make([]byte, n) // not reached by a handler that has looked
+		return make([]byte, n) // unreachable if the handler has checked the key
 	}
-	b, err := tx.ks.front.Grow(&l, n, enc, tx.written(&l, true))
+	b, err := tx.ks.front.Grow(&l, n, enc, tx.useAfterWrite(&l, true))
 	if err != nil {
 		tx.fail(err)
 		return make([]byte, n)
@@ -439,9 +460,10 @@ func (tx *Tx) Grow(db int, key []byte, n int, enc value.Encoding) []byte {
 	return b
 }
 
-// SetExpire sets the time to live of an existing key (0: none) and says whether the key existed.
+// SetExpire sets the expiry time of a key in Unix milliseconds, or removes its TTL if at is 0. It reports whether the
+// key exists.
 func (tx *Tx) SetExpire(db int, key []byte, at int64) bool {
-	tx.changes()
+	tx.beforeWrite()
 	l, it, live := tx.find(db, key)
 	if !live {
 		return false
@@ -457,21 +479,21 @@ func (tx *Tx) SetExpire(db int, key []byte, at int64) bool {
 	return true
 }
 
-// Delete removes key and says whether it was there.
+// Delete removes a key and its note, and reports whether the key existed.
 func (tx *Tx) Delete(db int, key []byte) bool {
 	tx.skipValue(db, key)
 	l, _, live := tx.find(db, key)
 	if !live {
-		tx.forget(db, &l)
+		tx.deleteNoteOf(db, &l)
 		return false
 	}
 	tx.remove(db, &l)
 	tx.Touched(db, key)
-	tx.telling.change = removed
+	tx.notify.lastChange = keyRemoved
 	return true
 }
 
-// Len is the number of keys in db, those that are due but not yet deleted included, as Redis's DBSIZE counts.
+// Len returns the number of keys in db. Like Redis's DBSIZE, it includes expired keys that have not been deleted yet.
 func (tx *Tx) Len(db int) int64 {
 	if tx.mode == Detached {
 		tx.ks.mu.RLock()
@@ -480,7 +502,7 @@ func (tx *Tx) Len(db int) int64 {
 	return tx.ks.visibleLen(tx.ks.mu.dbs[db])
 }
 
-// visibleLen is the number of a name space's keys without those of slots that show nowhere.
+// visibleLen returns the number of keys in a namespace, excluding hidden slots.
 func (ks *Keyspace) visibleLen(sp *front.Space) int64 {
 	t := ks.Slots()
 	if t == nil {
@@ -491,45 +513,47 @@ func (ks *Keyspace) visibleLen(sp *front.Space) int64 {
 
 // Flush removes every key of db and returns how many there were. The memory is freed in the background.
 func (tx *Tx) Flush(db int) int64 {
-	tx.changes()
+	tx.beforeWrite()
 	n := tx.ks.mu.dbs[db].Len()
-	if n+tx.ks.mu.dbs[notesOf(db)].Len() > 0 {
-		tx.flushing(db)
+	if n+tx.ks.mu.dbs[notesDB(db)].Len() > 0 {
+		tx.beforeFlush(db)
 	}
 	if db == progressDB {
 		tx.flushProgress()
 	}
 	if n > 0 {
-		tx.separate(tx.ks.mu.dbs[db])
+		tx.resolveDisplaced(tx.ks.mu.dbs[db])
 	}
-	tx.ks.renewSpace(db)
-	tx.ks.renewSpace(notesOf(db))
+	tx.ks.replaceSpace(db)
+	tx.ks.replaceSpace(notesDB(db))
 	return n
 }
 
-// renewSpace drops what a database has. One that is empty keeps its number, and nothing has to be dropped: FLUSHALL meets many of these.
-func (ks *Keyspace) renewSpace(db int) {
+// replaceSpace drops a database's namespace and gives it a new, empty one. An empty database keeps its namespace, which
+// makes FLUSHALL cheap for unused databases.
+func (ks *Keyspace) replaceSpace(db int) {
 	sp := ks.mu.dbs[db]
 	if sp.Len() == 0 {
 		return
 	}
 	ks.front.DropSpace(sp)
-	ks.mu.dropped = append(ks.mu.dropped, sp.Number)
+	ks.mu.droppedSpaces = append(ks.mu.droppedSpaces, sp.Number)
 	ks.mu.dbs[db] = ks.newSpace()
 }
 
 // Swap exchanges the databases a and b.
 func (tx *Tx) Swap(a, b int) {
-	tx.changes()
-	tx.swapping(a, b)
+	tx.beforeWrite()
+	tx.beforeSwap(a, b)
 	dbs := &tx.ks.mu.dbs
 	dbs[a], dbs[b] = dbs[b], dbs[a]
-	if a, b = notesOf(a), notesOf(b); dbs[a].Len()+dbs[b].Len() > 0 {
+	if a, b = notesDB(a), notesDB(b); dbs[a].Len()+dbs[b].Len() > 0 {
 		dbs[a], dbs[b] = dbs[b], dbs[a]
 	}
 }
 
-// MemoryUsage is the number of bytes that key and value take up in the front, overhead included, were the key resident.
+// MemoryUsage returns the number of bytes, including overhead, that a key and its value occupy when fully resident, and
+// whether the key exists.
 func (tx *Tx) MemoryUsage(db int, key []byte) (int64, bool) {
 	e, ok := tx.Peek(db, key)
 	if !ok {
@@ -549,68 +573,71 @@ type Key struct {
 	Key []byte
 }
 
-// copied is a key of a detached transaction with its contents, none if it is absent, and, for a large collection, its nodes
-// as of the same moment.
-type copied struct {
+// keyCopy is a detached transaction's copy of a key. For a large collection, it includes a view of the nodes from the
+// same point in time.
+type keyCopy struct {
 	Key
-	entry Entry
-	ok    bool
-	nodes *nodeView
-	slot  uint16 // of the nodes
+	entry    Entry
+	exists   bool
+	nodes    *nodeView
+	nodeSlot uint16 // the slot in which the nodes are stored
 }
 
-func (tx *Tx) copyOf(db int, key []byte) (Entry, bool) {
-	c := tx.copiedKey(db, key)
-	tx.lookups.count(tx.ks.hash(key), c.ok)
-	return c.entry, c.ok
+// detachedEntry looks up a key in a detached transaction, and counts the hit or miss.
+func (tx *Tx) detachedEntry(db int, key []byte) (Entry, bool) {
+	c := tx.findCopy(db, key)
+	tx.lookups.count(tx.ks.hash(key), c.exists)
+	return c.entry, c.exists
 }
 
-// copiedKey is the copy of a key, made now if it was not declared.
-func (tx *Tx) copiedKey(db int, key []byte) *copied {
+// findCopy returns the transaction's copy of a key, and creates it if there is none yet. On an error it fails the
+// transaction and returns an absent key.
+func (tx *Tx) findCopy(db int, key []byte) *keyCopy {
 	if i, ok := tx.copyIndex(db, key); ok {
 		return &tx.copies[i]
 	}
-	if tx.whole != nil {
-		c, err := tx.whole.copy(tx, db, key)
+	if tx.fullView != nil {
+		c, err := tx.fullView.copyKey(tx, db, key)
 		if err != nil {
 			tx.fail(err)
-			return &copied{}
+			return &keyCopy{}
 		}
 		return c
 	}
 	if err := tx.ks.copyUndeclared(tx, Key{db, bytes.Clone(key)}); err != nil {
 		tx.fail(err)
-		return &copied{}
+		return &keyCopy{}
 	}
 	return &tx.copies[len(tx.copies)-1]
 }
 
-// fewCopies is how many copies are searched one by one; with more, an index is kept.
-const fewCopies = 8
+// maxLinearCopies is the number of copies that are searched linearly. Further copies are indexed in a map.
+const maxLinearCopies = 8
 
-// copyIndex finds a key among the copies.
+// copyIndex returns the index of a key in tx.copies, and whether it was found.
 func (tx *Tx) copyIndex(db int, key []byte) (int, bool) {
-	for i := range tx.copies[:min(len(tx.copies), fewCopies)] {
+	for i := range tx.copies[:min(len(tx.copies), maxLinearCopies)] {
 		if c := &tx.copies[i]; c.DB == db && bytes.Equal(c.Key.Key, key) {
 			return i, true
 		}
 	}
-	if len(tx.copies) <= fewCopies {
+	if len(tx.copies) <= maxLinearCopies {
 		return 0, false
 	}
-	if tx.copyAt == nil {
-		tx.copyAt = map[string]int{}
+	if tx.copyIndexes == nil {
+		tx.copyIndexes = map[string]int{}
 	}
-	for i := fewCopies + len(tx.copyAt); i < len(tx.copies); i++ {
-		tx.copyAt[copyName(tx.copies[i].DB, tx.copies[i].Key.Key)] = i
+	for i := maxLinearCopies + len(tx.copyIndexes); i < len(tx.copies); i++ {
+		tx.copyIndexes[dbKeyString(tx.copies[i].DB, tx.copies[i].Key.Key)] = i
 	}
-	i, ok := tx.copyAt[copyName(db, key)]
+	i, ok := tx.copyIndexes[dbKeyString(db, key)]
 	return i, ok
 }
 
-func copyName(db int, key []byte) string { return string(append([]byte{byte(db)}, key...)) }
+// dbKeyString encodes a database and key as a map key: one byte for the database, followed by the key.
+func dbKeyString(db int, key []byte) string { return string(append([]byte{byte(db)}, key...)) }
 
-// position is where a key's record stands in the store.
+// position returns the position of a key's record in the store.
 func (ks *Keyspace) position(sp *front.Space, key []byte) store.Position {
 	return store.Position{Namespace: sp.Number, Slot: Slot(key), Hash: ks.hash(key)}
 }

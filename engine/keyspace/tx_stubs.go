@@ -6,15 +6,15 @@ import "github.com/larder-db/larder/engine/front"
 func (tx *Tx) stubOf(db int, key []byte) (l front.Loc, s stub, ok bool) {
 	ks := tx.ks
 	sp := ks.mu.dbs[db]
-	if tx.last.is(ks.front, sp, key) {
+	if tx.lastFound.matches(ks.front, sp, key) {
 		return l, s, false
 	}
-	l = tx.lookUp(sp, key)
+	l = tx.locateKey(sp, key)
 	if ks.Slots().hidden(l.Slot) {
 		return l, s, false
 	}
 	if l.Known() {
-		tx.last = lastFound{loc: l, moves: ks.front.Moves()}
+		tx.lastFound = lastFound{loc: l, moves: ks.front.Moves()}
 		return l, s, false
 	}
 	if l.Final() {
@@ -26,36 +26,38 @@ func (tx *Tx) stubOf(db int, key []byte) (l front.Loc, s stub, ok bool) {
 		}
 		s, ok = ks.findStubLocked(&l)
 	}
-	// The note of an expired key may ask for its value to be kept as a stale one.
-	return l, s, ok && !(tx.mode == Writing && tx.expired(&s) && ks.mu.dbs[notesOf(db)].SlotLen(l.Slot) > 0)
+	// An expired key's note may require the value to be kept as a stale value.
+	return l, s, ok && !(tx.mode == Writing && tx.expired(&s) && ks.mu.dbs[notesDB(db)].SlotLen(l.Slot) > 0)
 }
 
-// usesStubs reports whether the transaction can meet a cold key whose value is in a value file.
+// usesStubs reports whether the transaction may encounter a cold key whose value is in a value file.
 func (tx *Tx) usesStubs() bool {
 	return tx.mode != Detached && !tx.ks.front.AllComplete() && tx.ks.store.HasValueFiles()
 }
 
-func (tx *Tx) expired(s *stub) bool { return s.expire != 0 && tx.by > s.expire }
+func (tx *Tx) expired(s *stub) bool { return s.expire != 0 && tx.expiryClock > s.expire }
 
-// skipValue is called before a key is replaced or deleted. If the key has a stub, it enters a placeholder with an empty value into the front,
-// so that the value is not loaded. The caller must replace or remove that entry before it returns. No view keeps the placeholder: a view
-// reads a key that has been filled since its start from the store.
+// skipValue is called before a key is replaced or deleted. If the key has a stub, it inserts a placeholder with an
+// empty value into the front, so that the value is not loaded. The caller must replace or remove that entry before it
+// returns. No view preserves the placeholder, because a view reads keys that were filled after its start from the
+// store.
 func (tx *Tx) skipValue(db int, key []byte) {
 	if tx.mode != Writing || !tx.usesStubs() {
 		return
 	}
 	if l, s, ok := tx.stubOf(db, key); ok {
-		tx.enterPlaceholder(&l, &s)
+		tx.insertPlaceholder(&l, &s)
 	}
 }
 
-func (tx *Tx) enterPlaceholder(l *front.Loc, s *stub) {
+func (tx *Tx) insertPlaceholder(l *front.Loc, s *stub) {
 	if err := tx.ks.front.Fill(l, s.item(), tx.ks.filledUse(l)); err != nil {
 		tx.fail(err)
 	}
 }
 
-// peekStub looks a key up by its stub. If done is false, the caller looks the key up as usual.
+// peekStub looks up a key by its stub, and returns its metadata and the size of its value. If done is false, the caller
+// looks the key up as usual.
 func (tx *Tx) peekStub(db int, key []byte) (e Entry, size int, live, done bool) {
 	if !tx.usesStubs() {
 		return e, 0, false, false
@@ -66,11 +68,11 @@ func (tx *Tx) peekStub(db int, key []byte) (e Entry, size int, live, done bool) 
 	}
 	live = !tx.expired(&s)
 	if !live && tx.mode == Writing {
-		tx.enterPlaceholder(&l, &s) // the usual lookup removes it
+		tx.insertPlaceholder(&l, &s) // the usual lookup removes it
 		return e, 0, false, false
 	}
 	if tx.lookups.count(l.Hash, live) {
-		tx.missed(db, key)
+		tx.notifyMiss(db, key)
 	}
 	if !live {
 		tx.due = tx.due || tx.mode == Reading
@@ -79,8 +81,8 @@ func (tx *Tx) peekStub(db int, key []byte) (e Entry, size int, live, done bool) 
 	return Entry{Kind: s.kind, Enc: s.enc, Expire: s.expire}, s.size, true, true
 }
 
-// PeekHead is Peek for a command that does not look at the value. The entry's Value may be nil. The effort is the same as Peek's, since it
-// must not depend on which keys are in memory.
+// PeekHead is Peek for a command that does not read the value. The entry's Value may be nil. It charges the same effort
+// as Peek, because effort must not depend on which keys are resident.
 func (tx *Tx) PeekHead(db int, key []byte) (Entry, bool) {
 	e, size, live, done := tx.peekStub(db, key)
 	if !done {
@@ -90,7 +92,7 @@ func (tx *Tx) PeekHead(db int, key []byte) (Entry, bool) {
 	return e, live
 }
 
-// GetHead is to Get as PeekHead is to Peek.
+// GetHead is Get for a command that does not read the value; see PeekHead.
 func (tx *Tx) GetHead(db int, key []byte) (Entry, bool) {
 	e, size, live, done := tx.peekStub(db, key)
 	if !done {
@@ -113,14 +115,15 @@ func (tx *Tx) GetSize(db int, key []byte) (e Entry, size int, live bool) {
 	return e, size, live
 }
 
-// skipExpiredValue is skipValue for a key that is removed only if it has expired. It reports whether the key has a stub and stays.
+// skipExpiredValue is skipValue for a key that is removed only if it has expired. It returns true if the key has a stub
+// and has not expired; in that case it has also removed an expired note.
 func (tx *Tx) skipExpiredValue(db int, key []byte) (stays bool) {
 	if tx.mode != Writing || !tx.usesStubs() {
 		return false
 	}
 	l, s, ok := tx.stubOf(db, key)
 	if ok && tx.expired(&s) {
-		tx.enterPlaceholder(&l, &s)
+		tx.insertPlaceholder(&l, &s)
 		return false
 	}
 	if ok {

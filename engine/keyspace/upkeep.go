@@ -9,18 +9,19 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// Bounds of one step of upkeep under the exclusive lock: some tens of microseconds.
+// Limits on one step of upkeep, which holds the exclusive lock for some tens of microseconds.
 const (
 	freeStep    = 512
-	nodeStep    = 64 // nodes of collections that are gone: each may be the last of its slab, which goes back to the system
+	nodeStep    = 64 // nodes of deleted collections; each may return a slab to the OS
 	evictStep   = 8  // segments
 	compactStep = 256
 )
 
-// Upkeep does one bounded step of what goes on in the background: it frees dropped name spaces, drops clean entries while the front is
-// over its budget, and compacts. Freed memory goes back to the system, without the lock. It says whether more is to be done at once.
+// Upkeep performs one bounded step of background maintenance. It frees dropped namespaces and deleted collections,
+// drops clean entries while the front is over its budget, compacts, and drains the spill file. It returns freed memory
+// to the OS without holding the lock. It reports whether it should be called again immediately.
 func (ks *Keyspace) Upkeep() (more bool) {
-	freed, more := ks.upkeep()
+	freed, more := ks.upkeepStep()
 	more = ks.drainSpill() || more
 	if len(freed) == 0 {
 		return more
@@ -32,7 +33,8 @@ func (ks *Keyspace) Upkeep() (more bool) {
 	return true
 }
 
-func (ks *Keyspace) upkeep() (freed []front.Freed, more bool) {
+// upkeepStep frees, evicts and compacts under the exclusive lock. It returns the memory that can be released to the OS.
+func (ks *Keyspace) upkeepStep() (freed []front.Freed, more bool) {
 	ks.mu.RWMutex.Lock()
 	defer ks.Unlock()
 	f := ks.front
@@ -40,7 +42,7 @@ func (ks *Keyspace) upkeep() (freed []front.Freed, more bool) {
 	more = ks.freeDeadLocked(nodeStep) || more
 	if over, rank := ks.overBudget(); over > 0 {
 		freed := f.Evict(over, evictStep, rank)
-		ks.evicted.Add(freed)
+		ks.evictedBytes.Add(freed)
 		more = more || f.Evictable()
 	}
 	if f.Wasteful() {
@@ -57,7 +59,7 @@ func (ks *Keyspace) drainSpill() (more bool) {
 	ks.mu.RWMutex.Lock()
 	maxResident := int64(math.MaxInt64)
 	if budget := ks.budget.Load(); budget > 0 {
-		maxResident = budget - budget/8 // below the size that eviction keeps, so that spilled entries do not push out others
+		maxResident = budget - budget/8 // below the eviction target, so that draining evicts nothing
 	}
 	more, empty := ks.front.Drain(compactStep, maxResident)
 	ks.mu.Unlock()
@@ -67,7 +69,8 @@ func (ks *Keyspace) drainSpill() (more bool) {
 	return more
 }
 
-// overBudget is how many bytes the front should lose, and what ranks the entries that may go.
+// overBudget returns the number of bytes to drop from the front, and the function that ranks the candidates. A nil rank
+// means that only tombstones may be dropped.
 func (ks *Keyspace) overBudget() (over int64, rank func(use uint32) uint32) {
 	budget := ks.budget.Load()
 	if budget == 0 {
@@ -77,42 +80,44 @@ func (ks *Keyspace) overBudget() (over int64, rank func(use uint32) uint32) {
 	if live <= budget {
 		return 0, nil
 	}
-	if !ks.memory.whole.Load() {
-		return live - budget, ks.usage.rank()
+	if !ks.memory.allInMemory.Load() {
+		return live - budget, ks.usage.evictionRank()
 	}
-	// Memory that is about to be freed is no reason to drop data: the entries that may go are those that have not changed for long,
-	// which may be the most used, and then they would be evicted for being cold. If there is too much of it, writers wait.
-	if used := withSlack(ks.front.Live() - ks.front.Spilled() - ks.front.Returning()); used > patient(budget) {
-		return used - patient(budget), ks.usage.rank()
+	// Memory that is about to be freed is no reason to drop data. Only clean entries can be dropped, and those may be
+	// the most accessed ones; once cold, they would be the first to be evicted. If too much memory awaits freeing,
+	// writers wait instead.
+	if used := withSlack(ks.front.Live() - ks.front.Spilled() - ks.front.Returning()); used > softLimit(budget) {
+		return used - softLimit(budget), ks.usage.evictionRank()
 	}
 	return live - budget, nil // tombstones
 }
 
-// withSlack is the memory that entries of so many bytes take up: compaction leaves a twelfth unused, see front.Wasteful.
+// withSlack returns the memory that entries of the given total size occupy. Compaction tolerates an overhead of one
+// twelfth; see front.Wasteful.
 func withSlack(live int64) int64 { return live + live/12 }
 
-// patient is how far the data in the front may grow before clean entries are dropped where all of it is to be in memory:
-// meanwhile data is evicted, or writes are refused.
-func patient(budget int64) int64 { return budget + budget/8 }
+// softLimit returns the size above which clean entries are dropped even if all data should stay in memory. Between the
+// budget and this limit, keys are evicted or writes are rejected instead.
+func softLimit(budget int64) int64 { return budget + budget/8 }
 
-// Pressure says how the front stands against its budget. It needs no lock.
+// Pressure describes the front's memory use relative to its budget.
 type Pressure int
 
 const (
-	// Easy: within the budget.
+	// Easy means that the front is within its budget.
 	Easy Pressure = iota
-	// Over: entries must go; a checkpoint is wanted if most of them are dirty.
+	// Over means that entries must be dropped, which needs a checkpoint if most of them are dirty.
 	Over
-	// Hard: so far over the budget that writers have to wait.
+	// Hard means that the front is so far over its budget that writers must wait.
 	Hard
 )
 
-// Pressure compares the front's memory with its budget.
+// Pressure compares the front's memory use with its budget. It needs no lock.
 func (ks *Keyspace) Pressure() Pressure {
 	budget, n := ks.budget.Load(), ks.front.Resident()+ks.memory.spilledDirty.Load()
 	easy := budget
-	if ks.memory.whole.Load() {
-		easy = patient(budget)
+	if ks.memory.allInMemory.Load() {
+		easy = softLimit(budget)
 	}
 	switch {
 	case budget == 0 || n <= easy:
@@ -123,42 +128,44 @@ func (ks *Keyspace) Pressure() Pressure {
 	return Hard
 }
 
-// dueScan remembers how far the search for keys whose time has come has got in the store's index, in passes from the
-// index's beginning to what is due by then.
+// dueScan holds the progress of the search for expired keys, in the front and in the store's expiry index. Each pass
+// over the index runs from its start to the time at which the pass began.
 //
-// Records up to trim belong to no key any more, and the next checkpoint removes them. That holds for the index as it
-// is: a checkpoint brings in the records of keys that were dirty, and may thereby bring one with an earlier deadline.
-// So each checkpoint ends what was known, and a search that was under way then learns nothing.
+// Index records up to trim no longer belong to any key, and the next checkpoint removes them. That holds only for the
+// current index: a checkpoint adds the records of dirty keys, which may have earlier deadlines. So each checkpoint
+// resets the progress, and a search that overlaps with it records none.
 //
-// The lock is a leaf. The search reads the store and the front without it.
+// mu is a leaf lock, and is not held while the store or the front is read.
 type dueScan struct {
 	mu struct {
 		lock.Leaf
 		known  dueProgress
-		resets uint64 // how often the index has changed
+		resets uint64 // number of times that the index has changed
 	}
-	next [spaces]int         // the slot of the front to go on with
-	hand [Databases]struct { // likewise, of a survey
+	nextSlots     [totalDatabases]int // where the search of the front resumes, per database
+	surveyCursors [Databases]struct { // where surveyDB resumes
 		slot uint16
 		hash uint64
 	}
-	deadlines [Databases]deadlines
+	ttlStats [Databases]ttlStats
 }
 
+// dueProgress is the state of a pass over the store's expiry index.
 type dueProgress struct {
-	after store.DueKey // the last record looked at in this pass; zero: none
-	until int64        // the pass goes so far
-	found bool         // it met a key that is still to be deleted
-	trim  int64        // no record up to here belongs to a key any more
+	after store.DueKey // the last record examined in this pass; zero between passes
+	until int64        // the last deadline that this pass covers
+	found bool         // this pass has met a key that still has to be deleted
+	trim  int64        // all records up to this deadline are obsolete
 }
 
-func (d *dueScan) trimmable() int64 {
+// trimBound returns the deadline up to which the next checkpoint may trim the expiry index.
+func (d *dueScan) trimBound() int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.mu.known.trim
 }
 
-// reset forgets what is known of the index, which has changed.
+// reset discards the progress after the expiry index has changed.
 func (d *dueScan) reset() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -166,14 +173,14 @@ func (d *dueScan) reset() {
 	d.mu.resets++
 }
 
-// progress is what is known of the index, and as of which of its changes.
+// progress returns the current progress, and the reset count to pass to advance.
 func (d *dueScan) progress() (known dueProgress, resets uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.mu.known, d.mu.resets
 }
 
-// advance notes how far a search has got that began after so many changes of the index.
+// advance stores a search's progress, unless the index has changed since the search obtained resets.
 func (d *dueScan) advance(known dueProgress, resets uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -182,33 +189,35 @@ func (d *dueScan) advance(known dueProgress, resets uint64) {
 	}
 }
 
-// Due looks for keys whose time has come at now, up to about most of them: in the store's index, and in the next segments of the front. The
-// leader proposes their deletion by name. One caller at a time.
-func (ks *Keyspace) Due(now int64, most, segments int) (keys []Key, err error) {
-	if keys, err = ks.dueStored(now, most); err != nil {
+// Due returns up to about limit keys that have expired at now, or that have expired fields or notes. It searches the
+// store's expiry index, and the given number of front segments per database. The leader then proposes their deletion by
+// name. Calls must not overlap.
+func (ks *Keyspace) Due(now int64, limit, segments int) (keys []Key, err error) {
+	if keys, err = ks.findDueStored(now, limit); err != nil {
 		return nil, err
 	}
-	for db := range ks.searched() {
-		for left, more := segments, true; more && left > 0 && len(keys) < most; left -= dueStep {
-			keys, more = ks.dueResident(db, now, keys)
+	for db := range ks.databasesWithTTL() {
+		for left, more := segments, true; more && left > 0 && len(keys) < limit; left -= dueStep {
+			keys, more = ks.findDueResident(db, now, keys)
 		}
 		if db < Databases {
-			ks.survey(db, now)
+			ks.surveyDB(db, now)
 		}
 	}
 	return keys, nil
 }
 
 const (
-	dueStep    = 1024 // segments that are looked at before the lock is given back; most are passed by
-	surveyStep = 8    // likewise, where all entries are looked at
+	dueStep    = 1024 // segments examined per acquisition of the lock; most are skipped quickly
+	surveyStep = 8    // the same for a survey, which reads every entry
 )
 
-// dueResident goes on with the pass over a database's part of the front; more is false if it is over.
-func (ks *Keyspace) dueResident(db int, now int64, keys []Key) (_ []Key, more bool) {
+// findDueResident continues the pass over a database's resident keys, and appends the expired ones in owned slots. more
+// is false at the end of the pass.
+func (ks *Keyspace) findDueResident(db int, now int64, keys []Key) (_ []Key, more bool) {
 	ks.mu.RWMutex.RLock()
 	defer ks.mu.RUnlock()
-	sp, next := ks.mu.dbs[db], &ks.due.next[db]
+	sp, next := ks.mu.dbs[db], &ks.due.nextSlots[db]
 	if sp.Timed()+sp.TimedFields() == 0 {
 		return keys, false
 	}
@@ -226,34 +235,36 @@ func (ks *Keyspace) dueResident(db int, now int64, keys []Key) (_ []Key, more bo
 	return keys, false
 }
 
-// survey goes on with the pass over a database's part of the front that adds up deadlines; timed is false if there are none.
-func (ks *Keyspace) survey(db int, now int64) (timed bool) {
+// surveyDB adds the next few segments of a database to its TTL statistics. It returns false if the database has no keys
+// with a TTL.
+func (ks *Keyspace) surveyDB(db int, now int64) (timed bool) {
 	ks.mu.RWMutex.RLock()
 	defer ks.mu.RUnlock()
 	sp := ks.mu.dbs[db]
 	if sp.Timed() == 0 {
 		return false
 	}
-	h, seen := &ks.due.hand[db], &ks.due.deadlines[db]
+	h, seen := &ks.due.surveyCursors[db], &ks.due.ttlStats[db]
 	for range surveyStep {
-		to := ks.front.Range(sp, h.slot, h.hash, 1, func(r front.Record) { seen.look(&r, now) })
+		to := ks.front.Range(sp, h.slot, h.hash, 1, func(r front.Record) { seen.add(&r, now) })
 		if h.slot, h.hash = to.Slot, to.Hash; to.Slot >= front.Slots {
 			h.slot, h.hash = 0, 0
-			seen.tell(true)
+			seen.publish(true)
 		}
 	}
-	seen.tell(false)
+	seen.publish(false)
 	return true
 }
 
-// dueStored goes on with the pass over the store's index.
-func (ks *Keyspace) dueStored(now int64, most int) (keys []Key, err error) {
+// findDueStored continues the pass over the store's expiry index for up to limit records, and returns the expired keys
+// in owned slots.
+func (ks *Keyspace) findDueStored(now int64, limit int) (keys []Key, err error) {
 	d, resets := ks.due.progress()
 	if d.after == (store.DueKey{}) {
-		d.until, d.found = now-1, false // a key is due after its deadline, not at it
+		d.until, d.found = now-1, false // a key expires after its deadline, not at it
 		d.after.At = d.trim
 	}
-	list, err := ks.store.Due(d.until, d.after, most)
+	list, err := ks.store.Due(d.until, d.after, limit)
 	if err != nil {
 		return nil, err
 	}
@@ -263,11 +274,11 @@ func (ks *Keyspace) dueStored(now int64, most int) (keys []Key, err error) {
 			d.trim = max(d.trim, k.At-1)
 		}
 		err := ks.store.HeadsAt(k.Position, func(key []byte, head store.Head) error {
-			due, err := ks.storedDue(k.Position, key, head)
+			due, err := ks.storedDeadline(k.Position, key, head)
 			if err != nil {
 				return err
 			}
-			db, live := ks.stillDue(k, key, due)
+			db, live := ks.hasDeadline(k, key, due)
 			if live {
 				d.found = true
 				if ks.Slots().State(k.Slot) == Owned {
@@ -276,13 +287,13 @@ func (ks *Keyspace) dueStored(now int64, most int) (keys []Key, err error) {
 			}
 			return nil
 		})
-		if err != nil { // reported, and passed by in this pass: the other keys have to end too
+		if err != nil { // skip the record for the rest of this pass, so that other keys still expire
 			d.found = true
 			ks.due.advance(d, resets)
 			return nil, err
 		}
 	}
-	if len(list) < most { // the pass is over
+	if len(list) < limit { // the pass is complete
 		if !d.found && d.until > d.trim {
 			d.trim = d.until
 		}
@@ -292,8 +303,9 @@ func (ks *Keyspace) dueStored(now int64, most int) (keys []Key, err error) {
 	return keys, nil
 }
 
-// storedDue returns the first deadline of a stored key, or 0 if the key is gone. It reads the value only if the head is not enough.
-func (ks *Keyspace) storedDue(p store.Position, key []byte, head store.Head) (due int64, err error) {
+// storedDeadline returns the first deadline of a stored key, or 0 if it has none or no longer exists. It reads the
+// value only if the head is not sufficient.
+func (ks *Keyspace) storedDeadline(p store.Position, key []byte, head store.Head) (due int64, err error) {
 	if s, ok := stubOf(head); ok {
 		return s.expire, nil
 	}
@@ -307,9 +319,9 @@ func (ks *Keyspace) storedDue(p store.Position, key []byte, head store.Head) (du
 	return it.Due(), err
 }
 
-// stillDue says whether key, which the store has with deadline stored at an index record's position, still has that
-// record's deadline.
-func (ks *Keyspace) stillDue(k store.DueKey, key []byte, stored int64) (db int, live bool) {
+// hasDeadline reports whether a key currently has the deadline of the index record k, and returns the key's database.
+// stored is the key's deadline in the store, which applies if the key is cold.
+func (ks *Keyspace) hasDeadline(k store.DueKey, key []byte, stored int64) (db int, live bool) {
 	ks.mu.RWMutex.RLock()
 	defer ks.mu.RUnlock()
 	for db, sp := range ks.mu.dbs {
@@ -326,16 +338,17 @@ func (ks *Keyspace) stillDue(k store.DueKey, key []byte, stored int64) (db int, 
 	return 0, false
 }
 
-// Lock takes the exclusive lock, for an entry whose keys are settled.
+// Lock takes the exclusive lock in order to apply a log entry, and sets the entry's memory limit. It does not apply the
+// backlog: the caller must have done so for the entry's keys.
 func (ks *Keyspace) Lock() {
 	ks.mu.RWMutex.Lock()
 	ks.front.SetEntryLimit(entryLimit(ks.budget.Load(), ks.front.Resident()))
 }
 
-// Advance moves the state's clock to an entry's stamp, if that is ahead, and returns the time that the entry's
-// commands see. The exclusive lock is held.
+// Advance moves the state's clock forward to a log entry's timestamp, if that is later, and returns the time that the
+// entry's commands see. The caller holds the exclusive lock.
 func (ks *Keyspace) Advance(stamp int64) (now int64) {
-	ks.fieldsToWarm = fieldsAtOnce
+	ks.fieldsToWarm = maxFieldsPerEntry
 	if now = ks.clock.Load(); stamp > now {
 		ks.clock.Store(stamp)
 		now = stamp
@@ -343,18 +356,19 @@ func (ks *Keyspace) Advance(stamp int64) (now int64) {
 	return now
 }
 
-// Unlock gives the exclusive lock back.
+// Unlock publishes the front's memory use and releases the exclusive lock.
 func (ks *Keyspace) Unlock() {
 	ks.front.SetEntryLimit(0)
-	ks.noteMemoryLocked()
+	ks.publishMemoryLocked()
 	ks.mu.Unlock()
 }
 
-// RLock takes the shared lock, for transactions that are Reading, and ask Behind.
+// RLock takes the shared lock for a Reading transaction. It does not apply the backlog, so the caller must check
+// Behind.
 func (ks *Keyspace) RLock() { ks.mu.RWMutex.RLock() }
 
-// TryRLock takes the shared lock if nobody has to be waited for.
+// TryRLock is like RLock, but returns false instead of blocking.
 func (ks *Keyspace) TryRLock() bool { return ks.mu.TryRLock() }
 
-// RUnlock gives the shared lock back.
+// RUnlock releases the shared lock.
 func (ks *Keyspace) RUnlock() { ks.mu.RUnlock() }

@@ -1,0 +1,125 @@
+package keyspace
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"slices"
+
+	"github.com/larder-db/larder/engine/front"
+	"github.com/larder-db/larder/engine/store"
+	"github.com/larder-db/larder/engine/value"
+)
+
+// fullView is a snapshot of all databases for lookups by name. It serves scripts, which may access any key, and reads
+// whose keys are too large to copy in advance. Writers preserve the old versions of the entries that they change, and
+// cold keys come from a pinned snapshot of the store.
+type fullView struct {
+	ks         *Keyspace
+	placements placements
+	dbs        [totalDatabases]*front.Space // nil for databases that were empty
+	walk       *front.Walk
+	store      *store.View
+	slots      *SlotTable
+
+	reportsDue bool // an expired key makes the transaction Due, in addition to being absent
+}
+
+// DetachWhole runs a read over a snapshot of all databases, on the caller's goroutine and without holding the lock
+// during run. Commands that list or count keys (KEYS, SCAN, DBSIZE, RANDOMKEY) see the current state instead. Expired
+// keys count as absent. If stop is not nil, long-running commands poll it, and stop when it returns an error.
+func (ks *Keyspace) DetachWhole(db int, now int64, seed uint64, stop func() error, run func(tx *Tx)) (err error) {
+	tx := &Tx{}
+	tx.Begin(ks, Detached, db, now, seed)
+	tx.stop = stop
+	if tx.fullView, err = ks.newFullView(false); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, tx.closeViews()) }()
+	run(tx)
+	return tx.err
+}
+
+func (ks *Keyspace) newFullView(reportsDue bool) (*fullView, error) {
+	ks.mu.Lock()
+	defer ks.mu.Unlock()
+	sv, err := ks.store.View()
+	if err != nil {
+		return nil, err
+	}
+	w := &fullView{ks: ks, store: sv, slots: ks.Slots(), reportsDue: reportsDue}
+	w.placements = ks.mu.placements
+	var spaces []*front.Space
+	for db, sp := range ks.mu.dbs {
+		if sp.Len()+sp.Nodes.Len() > 0 {
+			w.dbs[db] = sp
+			spaces = append(spaces, sp, sp.Nodes)
+		}
+	}
+	slices.SortFunc(spaces, func(a, b *front.Space) int { return cmp.Compare(a.Number, b.Number) })
+	w.walk = ks.front.BeginSparseView(spaces, ks.maxViewChanges())
+	return w, nil
+}
+
+func (w *fullView) close() error {
+	w.ks.mu.Lock()
+	w.walk.End()
+	w.ks.mu.Unlock()
+	return w.store.Close()
+}
+
+// maxRetainedCopies is the number of key copies that are kept between commands. A script may access any number of keys.
+const maxRetainedCopies = 2 * maxLinearCopies
+
+// copyKey appends a copy of a key to tx.copies and returns it. The copy is valid for the current command.
+func (w *fullView) copyKey(tx *Tx, db int, key []byte) (*keyCopy, error) {
+	e, err := w.readEntry(db, key)
+	if err != nil {
+		return nil, err
+	}
+	c := keyCopy{Key: Key{db, bytes.Clone(key)}, entry: e, exists: e.Kind != value.None && !(e.Expire != 0 && tx.expiryClock > e.Expire)}
+	if !c.exists {
+		c.entry = Entry{}
+		tx.due = tx.due || w.reportsDue && e.Kind != value.None
+	}
+	if c.exists && e.Enc == value.Large {
+		at := w.placements.lookup(w.dbs[db], Slot(key), key)
+		c.nodeSlot = at.slot
+		c.nodes = &nodeView{ks: w.ks, space: at.nodes, walk: w.walk, store: w.store, fillsLeft: maxViewFills, shared: true}
+	}
+	tx.copies = append(tx.copies, c)
+	if last := len(tx.copies) - 1; tx.hasExpiredFields(c.entry.Kind, c.entry.Enc, c.entry.Value) && tx.allFieldsHaveExpired(db, key) {
+		tx.copies[last].entry, tx.copies[last].exists = Entry{}, false
+	}
+	return &tx.copies[len(tx.copies)-1], nil
+}
+
+// readEntry returns a key's entry as of the snapshot, even if it has expired. The kind is value.None if the key did not
+// exist.
+func (w *fullView) readEntry(db int, key []byte) (Entry, error) {
+	sp, slot := w.dbs[db], Slot(key)
+	if sp == nil || w.slots.hidden(slot) {
+		return Entry{}, nil
+	}
+	ks := w.ks
+	hash := ks.hash(key)
+	ks.mu.RLock()
+	it, known := w.walk.Lookup(sp, slot, hash, key)
+	it.Value = bytes.Clone(it.Value)
+	err := w.walk.Err()
+	ks.mu.RUnlock()
+	if err != nil || it.Tombstone {
+		return Entry{}, err
+	}
+	if known {
+		return entryOf(it), nil
+	}
+	record, found, err := w.store.Get(store.Position{Namespace: sp.Number, Slot: slot, Hash: hash}, key, nil)
+	if err != nil || !found {
+		return Entry{}, err
+	}
+	if it, err = decodeRecord(record); err != nil {
+		return Entry{}, err
+	}
+	return entryOf(it), nil
+}

@@ -13,109 +13,111 @@ import (
 	"github.com/larder-db/larder/server/waiting"
 )
 
-// batch is what one loop proposes as one log entry: the commands of all connections that were ready in a turn, and
-// whose they are. While it is in flight the goroutine that applies writes the replies into out, one after the other;
-// the loop hands them to the sessions when it has come back.
+// batch is one log entry proposed by an event loop: the commands of all connections that were ready in one iteration,
+// and the session to which each belongs. While the batch is in flight, the applying goroutine appends the replies to
+// out. When it completes, the loop distributes them to the sessions.
 type batch struct {
 	proposal raftfsm.Proposal
 	commands engine.Batch
 	loop     *Loop
-	of       *loopShard // whose entry it is to be
-	pending  []pendingReply
-	args     [][][]byte // of all calls, once they were asked for
-	out      resp.Writer
-	err      error
-	lapped   time.Duration // when the last call ended
-	complete func()        // posts to the loop; made once
-	lane     bool          // it is the loop's lane's
-	onLoop   bool          // its reads are answered by the loop, beside Apply
-	messages []scriptMessages
-	denials  []scriptDenials
-	scripts  []scriptGrowth
-	calls    scriptCalls
-	grows    int64 // bytes that it may add to memory beside its entry
-	rides    bool  // some calls are for clients that are blocked
-	leased   bool  // some store values that their clients had the right to build
-	voids    bool  // some end such a right while others wait for the value
+	owner    *loopShard // the loop's state for the shard whose log gets the entry
+	// one for each call in commands
+	pending        []pendingReply
+	args           [][][]byte // decoded arguments of all calls; filled on demand
+	out            resp.Writer
+	err            error
+	lastCallEnd    time.Duration // when the previous call ended
+	onComplete     func()        // posted to the loop on completion; allocated once
+	fromLane       bool          // built by the transaction lane
+	onLoop         bool          // the loop is answering the batch's reads itself, outside Apply
+	messages       []scriptMessages
+	denials        []scriptDenials
+	scriptGrowths  []scriptGrowth
+	scriptCalls    scriptCalls
+	reservedGrowth int64 // bytes that the calls may add to memory beyond the entry's size
+	hasRides       bool  // some calls serve blocked clients; see addRides
+	hasFills       bool  // some calls store values under a cache lease
+	voidsLeases    bool  // some calls void a cache lease whose value other clients wait for
 }
 
-// scriptDenials is what a call's scripts were not allowed.
+// scriptDenials lists the ACL denials in the scripts of one call.
 type scriptDenials struct {
 	call int
 	list []resp.Denied
 }
 
-// pendingReply says whose a call is.
+// pendingReply links a call in a batch to the session that awaits its reply.
 type pendingReply struct {
-	session *session
-	number  uint64 // of the session's calls
-	slot    int    // of its keys, if slots decide
-	entry   *Entry
-	resp3   bool
-	failed  bool
-	silent  bool  // the reply is not wanted (CLIENT REPLY)
-	script  int32 // its place in batch.scripts, from 1 on; 0: it has none
-	end     int   // where the reply ends in out
-	took    time.Duration
-	reads   *scriptReads  // nil: the keys that its scripts read are not tracked
-	exec    *execution    // the transaction that the call is, or nil
-	ride    *waiting.Ride // what the call takes for a client that is blocked, or nil
+	session     *session
+	seq         uint64 // position among the session's calls
+	slot        int    // hash slot of the call's keys, or noSlot
+	entry       *Entry
+	resp3       bool
+	failed      bool
+	silent      bool  // the reply is suppressed by CLIENT REPLY
+	growthIndex int32 // 1-based index into batch.scriptGrowths, or 0
+	end         int   // offset in batch.out at which the reply ends
+	took        time.Duration
+	reads       *scriptReads  // tracks the keys that the call's scripts read, or nil
+	exec        *execution    // the transaction that the call executes, or nil
+	ride        *waiting.Ride // the blocked client that the call serves, or nil
 }
 
-// Bounds of a batch: at this size it is sealed in the middle of a turn, or sessions wait.
+// A batch that reaches either of the first two limits is sealed before the end of the event loop iteration. If it
+// cannot be proposed yet, sessions wait.
 const (
-	batchBytes = 512 << 10
-	batchCalls = 16384
-	keepBytes  = 1 << 20 // buffers beyond are not kept for the next use
+	maxBatchBytes     = 512 << 10
+	maxBatchCalls     = 16384
+	maxRetainedBuffer = 1 << 20 // larger buffers are released instead of reused
 )
 
 func newBatch(l *Loop) *batch {
-	b := &batch{loop: l, calls: scriptCalls{host: l.host}}
-	b.out.Calls, b.out.Spool = &b.calls, l.host.Spool
+	b := &batch{loop: l, scriptCalls: scriptCalls{host: l.host}}
+	b.out.Calls, b.out.Spool = &b.scriptCalls, l.host.Spool
 	b.commands.Replies = b
-	b.proposal = raftfsm.Proposal{Batch: &b.commands, Loop: uint32(l.id), Done: b.done}
-	b.complete = func() { b.of.completed(b) }
+	b.proposal = raftfsm.Proposal{Batch: &b.commands, Loop: uint32(l.id), Done: b.proposalDone}
+	b.onComplete = func() { b.owner.completeBatch(b) }
 	return b
 }
 
 // Begin implements engine.Replies.
 func (b *batch) Begin(i int) reply.Writer {
-	if len(b.scripts) > 0 {
-		b.measure(i, false)
+	if len(b.scriptGrowths) > 0 {
+		b.measureScriptGrowth(i, false)
 	}
 	if x := b.pending[i].ride; x != nil {
 		return x.Reply()
 	}
-	b.out.RESP3, b.calls.reads = b.pending[i].resp3, b.pending[i].reads
+	b.out.RESP3, b.scriptCalls.reads = b.pending[i].resp3, b.pending[i].reads
 	b.out.ResetErrors()
-	b.out.TakeDenied() // of a read that could not be answered at once
+	b.out.TakeDenied() // discard those of an earlier read that was abandoned
 	if i == 0 {
-		b.lapped = node.Monotonic()
+		b.lastCallEnd = node.Monotonic()
 	}
 	if !b.onLoop && b.loop.host.Tracking.count.Load() > 0 {
-		b.of.shard.Writer.Store(b.pending[i].session.id())
+		b.owner.shard.Writer.Store(b.pending[i].session.id())
 	}
 	if x := b.pending[i].exec; x != nil {
-		return x.begin(&b.out)
+		return x.beginReply(&b.out)
 	}
 	return &b.out
 }
 
 // End implements engine.Replies.
 func (b *batch) End(i int) {
-	if len(b.scripts) > 0 {
-		b.measure(i, true)
+	if len(b.scriptGrowths) > 0 {
+		b.measureScriptGrowth(i, true)
 	}
 	if b.pending[i].ride != nil {
-		b.pending[i].end, b.lapped = b.out.Len(), node.Monotonic()
+		b.pending[i].end, b.lastCallEnd = b.out.Len(), node.Monotonic()
 		return
 	}
-	if !b.onLoop && b.of.shard.Writer.Load() != 0 {
-		b.of.shard.Writer.Store(0)
+	if !b.onLoop && b.owner.shard.Writer.Load() != 0 {
+		b.owner.shard.Writer.Store(0)
 	}
 	x := b.pending[i].exec
 	if x != nil {
-		x.out.finish()
+		x.out.finishStep()
 	}
 	if !b.loop.host.endReply(&b.out) && x != nil {
 		x.replyLost = true
@@ -134,11 +136,11 @@ func (b *batch) End(i int) {
 		}
 	}
 	now := node.Monotonic()
-	b.pending[i].took = now - b.lapped
-	b.lapped = now
+	b.pending[i].took = now - b.lastCallEnd
+	b.lastCallEnd = now
 }
 
-// argsIfSlow are the arguments of a call that belongs in the slow log, nil of another.
+// argsIfSlow returns the arguments of call i if it was slow enough for the slow log, and nil otherwise.
 func (b *batch) argsIfSlow(i int) [][]byte {
 	if !b.loop.host.isSlow(b.pending[i].took) {
 		return nil
@@ -146,72 +148,73 @@ func (b *batch) argsIfSlow(i int) [][]byte {
 	return command.Unlogged(b.commands.Args(i))
 }
 
-// answerSessions passes each reply to its session.
+// answerSessions passes each reply of a completed batch to its session and updates the statistics. If the batch failed,
+// each call gets an error or is retried at the next leader.
 func (b *batch) answerSessions() {
 	l, start := b.loop, 0
 	if b.err == nil {
-		l.leaderFound(b.of.shard.ID)
+		l.leaderFound(b.owner.shard.ID)
 		l.countLookups(b.out.TakeLookups())
-		l.countCalls(&b.calls)
-		l.showCalled()
+		l.mergeScriptCalls(&b.scriptCalls)
+		l.flushScriptLines()
 	}
-	calls, at := b.commands.Calls(), b.place()
+	calls, at := b.commands.Calls(), b.logPosition()
 	for i := range b.pending {
 		n := &b.pending[i]
 		if n.ride != nil {
 			continue
 		}
 		if b.err != nil {
-			var why error // it certainly is not, and will not be, applied, since this node does not lead its shard any more
+			var why error // set if the call was definitely not applied because this node lost the leadership
 			if errors.Is(b.err, raftfsm.ErrNotLeader) {
-				if why = n.session.servedElsewhere(n.slot); b.retryAtNextLeader(i, why) {
+				if why = n.session.notLeaderError(n.slot); b.retryAtNextLeader(i, why) {
 					continue
 				}
 			}
 			var reply []byte
 			switch {
 			case n.silent:
-			case n.session.refusesForwarded(b.err):
-				reply = []byte(refusal)
+			case n.session.refuseOnError(b.err):
+				reply = []byte(notLeaderReply)
 			case why != nil:
 				reply = []byte("-" + why.Error() + "\r\n")
 			default:
 				reply = ErrorReply(b.err)
 			}
 			if n.exec != nil {
-				n.exec.answered(n.number, encoded(reply), true)
+				n.exec.completeCall(n.seq, encoded(reply), true)
 				continue
 			}
-			n.session.answered(n.number, n.slot, encoded(reply))
+			n.session.completeCall(n.seq, n.slot, encoded(reply))
 			continue
 		}
 		reply := b.out.Output().Slice(start, n.end)
 		start = n.end
-		b.publish(i)
+		b.publishScriptMessages(i)
 		if len(b.denials) > 0 && b.denials[0].call == i {
-			n.session.noteScript(b.denials[0].list)
+			n.session.recordScriptDenials(b.denials[0].list)
 			b.denials = b.denials[1:]
 		}
 		if n.failed {
 			if r, refused := b.commands.Refused(i); refused {
-				b.refused(i, r)
+				b.handleRefusal(i, r)
 				continue
 			}
 			l.stats[n.entry.ID].Failed++
 		}
 		if !calls[i].Local {
-			n.session.wrote.note(at)
+			n.session.lastWrites.record(at)
 		}
-		if len(n.session.refused) > 0 {
-			n.session.overtaken(n)
+		if len(n.session.refusedCalls) > 0 {
+			n.session.failOvertakenCalls(n)
 		}
 		if n.entry != l.host.expireEntry && n.exec == nil {
 			n.session.recordDuration(n.entry, b.argsIfSlow(i), n.took)
 			b.countKeys(i, reply.Len())
 		}
 		if n.exec != nil {
-			n.session.recordDuration(n.entry, nil, n.took) // its commands may be slow
-			n.exec.answered(n.number, reply, false)
+			n.session.recordDuration(n.entry, nil, n.took) // the slow log gets the transaction's commands instead
+			n.exec.completeCall(n.seq, reply, false)
 			continue
 		}
 		if n.entry == l.host.expireEntry {
@@ -220,52 +223,55 @@ func (b *batch) answerSessions() {
 		if n.silent {
 			reply = resp.Reply{}
 		}
-		n.session.answered(n.number, n.slot, reply)
+		n.session.completeCall(n.seq, n.slot, reply)
 	}
 }
 
-// place is where the shard's log holds the batch, or a little after it.
-func (b *batch) place() position {
-	return position{b.of.shard.ID, b.of.shard.Engine.AppliedIndex()}
+// logPosition returns a position in the shard's log at or shortly after the applied batch.
+func (b *batch) logPosition() logPosition {
+	return logPosition{b.owner.shard.ID, b.owner.shard.Engine.AppliedIndex()}
 }
 
-// dropReplies drops the replies so far, because all calls run again.
+// dropReplies discards the replies written so far, before all calls run again.
 func (b *batch) dropReplies() {
 	b.out.Reset()
 	b.out.TakeLookups()
-	b.calls.reset()
+	b.scriptCalls.reset()
 	b.denials = nil
 	for i := range b.pending {
 		b.pending[i].failed = false
 	}
 }
 
-// done is the proposal's Done: on the goroutine that applied, or the reaper's.
-func (b *batch) done(_ *raftfsm.Proposal, err error) {
+// proposalDone is the proposal's Done callback. It settles leases and blocked clients, and posts the batch back to its
+// loop. It runs on the applying goroutine or on raftfsm's reaper.
+func (b *batch) proposalDone(_ *raftfsm.Proposal, err error) {
 	b.err = err
-	if b.leased {
-		b.of.shard.Leases.Settled(&b.commands)
+	if b.hasFills {
+		b.owner.shard.Leases.Settled(&b.commands)
 	}
-	if b.voids {
-		b.of.shard.Leases.WakeVoided()
+	if b.voidsLeases {
+		b.owner.shard.Leases.WakeVoided()
 	}
 	b.settleRides()
-	b.loop.transport.Post(b.complete)
+	b.loop.transport.Post(b.onComplete)
 }
 
-// add appends a client's write, and voids the leases on the keys that it names. fills: the write may itself store a value by a lease.
-func (b *batch) add(c engine.Call, args [][]byte, fills bool) {
-	b.leased = b.leased || fills
-	if leases := b.of.shard.Leases; leases.Any() {
-		places, _ := b.loop.keys.of(c.Row.Resolve(args), args)
-		b.voids = leases.VoidBy(c.Row, c.DB, args, places) || b.voids
+// addWrite appends a client's write and voids the cache leases on its keys. fills is set if the write may itself store
+// a value under a lease.
+func (b *batch) addWrite(c engine.Call, args [][]byte, fills bool) {
+	b.hasFills = b.hasFills || fills
+	if leases := b.owner.shard.Leases; leases.Any() {
+		places, _ := b.loop.keyIndexes.lookup(c.Row.Resolve(args), args)
+		b.voidsLeases = leases.VoidBy(c.Row, c.DB, args, places) || b.voidsLeases
 	}
 	b.commands.Add(c, args)
 }
 
-// serve appends, for clients that are blocked on the last call's keys, the commands that take what the call adds.
-func (b *batch) serve(row *command.Command, db int, args [][]byte) {
-	waiters := b.of.shard.Waiters
+// addRides serves clients that are blocked on keys to which the given write, the last call of the batch, may add
+// elements. For each client it appends a ride: the command that takes the element, such as LPOP for BLPOP.
+func (b *batch) addRides(row *command.Command, db int, args [][]byte) {
+	waiters := b.owner.shard.Waiters
 	if !waiters.Any() {
 		return
 	}
@@ -273,12 +279,12 @@ func (b *batch) serve(row *command.Command, db int, args [][]byte) {
 	list := command.Feedings(room[:0], row, db, args)
 	for i := 0; i < len(list); i++ {
 		waiters.Feed(list[i], func(ride *waiting.Ride, row *command.Command, args [][]byte) bool {
-			if b.full() || !b.takes(inEntry(args)) {
+			if b.full() || !b.hasRoomFor(entrySize(args)) {
 				return false
 			}
 			b.commands.AddWrite(row, list[i].DB, args)
 			b.pending = append(b.pending, pendingReply{session: b.loop.discard, slot: noSlot, ride: ride})
-			b.rides = true
+			b.hasRides = true
 			if f, ok := ride.Feeds(); ok {
 				list = append(list, f)
 			}
@@ -287,9 +293,9 @@ func (b *batch) serve(row *command.Command, db int, args [][]byte) {
 	}
 }
 
-// leaveOut takes out the rides of clients that have left since: what is there stays for others.
-func (b *batch) leaveOut() {
-	if !b.rides {
+// dropAbandonedRides removes the rides of clients that have stopped waiting, so that the elements remain for others.
+func (b *batch) dropAbandonedRides() {
+	if !b.hasRides {
 		return
 	}
 	var left map[int]bool
@@ -315,12 +321,13 @@ func (b *batch) leaveOut() {
 	b.pending = kept
 }
 
-// settleRides ends the waits of blocked clients that were served, and resumes those of the others.
+// settleRides reports the outcome of each ride. Blocked clients that were served get their reply, and the others keep
+// waiting.
 func (b *batch) settleRides() {
-	if !b.rides {
+	if !b.hasRides {
 		return
 	}
-	b.rides = false
+	b.hasRides = false
 	for i := range b.pending {
 		if x := b.pending[i].ride; x != nil {
 			_, refused := b.commands.Refused(i)
@@ -330,14 +337,14 @@ func (b *batch) settleRides() {
 }
 
 func (b *batch) full() bool {
-	return b.commands.Size() >= batchBytes || len(b.pending) >= batchCalls
+	return b.commands.Size() >= maxBatchBytes || len(b.pending) >= maxBatchCalls
 }
 
-// takes says whether the batch's entry can take so many bytes more.
-func (b *batch) takes(bytes int) bool { return b.commands.EntrySize()+bytes <= node.MostEntry }
+// hasRoomFor reports whether the log entry can grow by the given number of bytes.
+func (b *batch) hasRoomFor(bytes int) bool { return b.commands.EntrySize()+bytes <= node.MostEntry }
 
-// inEntry is what a call takes of an entry, at most.
-func inEntry(args [][]byte) int {
+// entrySize returns an upper bound on the bytes that a command occupies in a log entry.
+func entrySize(args [][]byte) int {
 	bytes := 0
 	for _, a := range args {
 		bytes += len(a)
@@ -345,15 +352,15 @@ func inEntry(args [][]byte) int {
 	return engine.WriteBound(len(args), bytes)
 }
 
-// reset makes the batch ready for its next use.
+// reset clears the batch for reuse.
 func (b *batch) reset() {
-	b.commands.Reset(keepBytes)
+	b.commands.Reset(maxRetainedBuffer)
 	clear(b.pending)
 	b.pending = b.pending[:0]
-	b.err, b.of, b.args, b.messages, b.denials, b.leased, b.voids = nil, nil, nil, nil, nil, false, false
+	b.err, b.owner, b.args, b.messages, b.denials, b.hasFills, b.voidsLeases = nil, nil, nil, nil, nil, false, false
 	b.out.TakeLookups()
-	b.calls.reset()
-	if b.out.Reset(); cap(b.out.Buf) > keepBytes {
+	b.scriptCalls.reset()
+	if b.out.Reset(); cap(b.out.Buf) > maxRetainedBuffer {
 		b.out.Buf = nil
 	}
 }

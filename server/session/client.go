@@ -12,105 +12,106 @@ import (
 	"github.com/larder-db/larder/server/resp"
 )
 
-// Client is a session as the server's own commands know it. A handler runs on the event loop of its client and does not block: what may
-// wait for a disk, a lock or another server goes through Slowly, Work or Gather, and comes back to the loop.
+// Client is the view of a session that handlers of server commands get. A handler runs on its client's event loop and
+// must not block. Work that may wait for a disk, a lock or another server goes through Slowly, Work or Gather, which
+// return to the loop afterwards.
 type Client struct{ s *session }
 
-// Host is what the client shares with all others.
+// Host returns the state that all sessions share.
 func (c Client) Host() *Host { return c.s.host }
 
-// ID is the connection's number.
+// ID returns the client ID.
 func (c Client) ID() uint64 { return c.s.conn.ID() }
 
-// Addr is the client's address, as CLIENT LIST shows it.
-func (c Client) Addr() string { return c.s.peer() }
+// Addr returns the client's address as shown by CLIENT LIST.
+func (c Client) Addr() string { return c.s.clientAddr() }
 
-// LocalAddr is the address that the client has connected to.
+// LocalAddr returns the server address to which the client connected.
 func (c Client) LocalAddr() string { return addrOf(c.s.conn.LocalAddr()) }
 
-// IsLocal says whether the client is on this machine.
+// IsLocal reports whether the client connected over loopback or a Unix socket.
 func (c Client) IsLocal() bool { return IsLocal(c.s.conn.RemoteAddr()) }
 
-// IsSecure says whether the client has come with TLS.
+// IsSecure reports whether the connection uses TLS.
 func (c Client) IsSecure() bool { return c.s.conn.Secure() }
 
-// Close closes the connection.
+// Close closes the connection immediately.
 func (c Client) Close() { c.s.conn.Close() }
 
-// CloseAfterReply closes the connection when the client has been sent everything.
+// CloseAfterReply closes the connection once all pending output has been sent.
 func (c Client) CloseAfterReply() { c.s.conn.CloseAfterFlush() }
 
-// Traits are what CLIENT shows and sets.
+// Traits returns the connection's settings, which the caller may modify.
 func (c Client) Traits() *Traits { return &c.s.client }
 
-// Age is how long the client has been connected.
-func (c Client) Age() time.Duration { return c.s.loop.transport.Now().Sub(c.s.client.since) }
+// Age returns how long the client has been connected.
+func (c Client) Age() time.Duration { return c.s.loop.transport.Now().Sub(c.s.client.connectedAt) }
 
-// Describe appends the client's line of CLIENT LIST.
+// Describe appends the client's CLIENT LIST line to line.
 func (c Client) Describe(line []byte) []byte { return c.s.describe(line) }
 
-// Command is the command that is being run.
+// Command returns the running command, or the most recent one.
 func (c Client) Command() *Entry { return c.s.client.lastCommand }
 
-// IsInExec says whether the command is part of a transaction that is being run.
+// IsInExec reports whether the running command is part of an EXEC.
 func (c Client) IsInExec() bool { return c.s.runningExec != nil }
 
-// DB is the client's database.
+// DB returns the selected database.
 func (c Client) DB() int { return c.s.db }
 
-// Select changes the database to the one that a command's argument names, or says what is wrong with it.
-func (c Client) Select(arg []byte) (wrong string) {
-	n, wrong := c.s.selectable(arg)
-	if wrong == "" {
+// Select switches to the database whose index is arg. It returns an error text, or "" on success.
+func (c Client) Select(arg []byte) (errText string) {
+	n, errText := c.s.parseDBIndex(arg)
+	if errText == "" {
 		c.s.db = n
 	}
-	return wrong
+	return errText
 }
 
-// RESP3 says whether the client speaks it.
+// RESP3 reports whether the client uses RESP3.
 func (c Client) RESP3() bool { return c.s.resp3 }
 
-// SetRESP3 chooses the protocol from the next reply on.
+// SetRESP3 selects RESP3 or RESP2, starting with the next reply.
 func (c Client) SetRESP3(on bool) { c.s.resp3 = on }
 
-// SetReadOnly says whether replicas may answer the client's reads.
+// SetReadOnly sets whether replicas may answer the client's reads (READONLY).
 func (c Client) SetReadOnly(on bool) { c.s.readOnly = on }
 
-// User is whose rights the client has.
+// User returns the ACL user whose permissions apply to the client.
 func (c Client) User() *acl.User { return c.s.account.User() }
 
-// UserName is whose commands the client's are: another node's client has the name that it has there.
+// UserName returns the name of the client's user. For a forwarded client, that is the user on the forwarding node.
 func (c Client) UserName() string { return c.s.userName() }
 
-// LogIn gives the client the rights of a user whose password it has. It returns false if the password is wrong, or the user off. by is the
-// command's name, for ACL LOG.
+// LogIn authenticates the client as the named user. It returns false if the user is unknown or disabled, or the
+// password is wrong. by is the command name to record in ACL LOG.
 func (c Client) LogIn(name, password, by []byte) bool {
 	return c.s.logIn(string(name), password, string(by))
 }
 
-// MustLogIn says whether the client has to give a password before it may do more.
+// MustLogIn reports whether the client must authenticate before it can run further commands.
 func (c Client) MustLogIn() bool { return c.s.mustLogIn() }
 
-// Reset brings the connection back to how it began.
+// Reset restores the connection's initial state, for RESET.
 func (c Client) Reset() { c.s.reset() }
 
-// Monitor shows the client what all others ask for, from now on. It returns false if that is so already.
-func (c Client) Monitor() bool { return c.s.monitor() }
+// Monitor starts MONITOR for the client. It returns false if the client is already a monitor.
+func (c Client) Monitor() bool { return c.s.startMonitor() }
 
-// Subscriptions are what the client is subscribed to; Index is where they are entered.
+// Subscriptions returns the client's subscriptions and the subscriber index of its event loop.
 func (c Client) Subscriptions() (*pubsub.Subscriptions, *pubsub.Index) {
 	return &c.s.subscribed, c.s.loop.subscribers
 }
 
-// Publish sends a message to all subscribers of a channel, or a shard channel, and says how many they are. If the client is one of them, it
-// is sent the message at once, or after the reply within Confirming.
+// Publish sends a message to a channel or shard channel and returns the number of receivers. If the client is itself a
+// subscriber, it gets the message immediately, or after its reply while Confirming is in effect.
 func (c Client) Publish(kind pubsub.Kind, channel, text []byte) (receivers int) {
 	receivers = c.s.host.Messages.Publish(kind, channel, text)
 	c.s.deliverPublished()
 	return receivers
 }
 
-// Route finds the shard that runs a command here, or says why none does.
+// Route returns the local shard that serves a command. Otherwise it returns an error to reply with, such as MOVED.
 func (c Client) Route(row *command.Command, args [][]byte) (*node.Shard, error) {
 	ls, _, why := c.s.route(row, args)
 	if why != nil {
@@ -119,28 +120,34 @@ func (c Client) Route(row *command.Command, args [][]byte) (*node.Shard, error) 
 	return ls.shard, nil
 }
 
-// Slowly has do answer the command on a worker, where it may block. do gets a copy of the arguments, and may not touch the client.
-func (c Client) Slowly(args [][]byte, do func(args [][]byte, w *resp.Writer)) { c.s.slowly(args, do) }
-
-// Work runs do on a worker, and then has answer write the reply on the loop.
-func (c Client) Work(do func(), answer func(w *resp.Writer)) { c.s.workReply(do, answer) }
-
-// Begin has the client wait for a goroutine of the caller's, which is to call end once it has the reply. Before the reply goes out, then
-// runs on the loop.
-func (c Client) Begin(args [][]byte) (end func(reply *resp.Writer, then func())) {
-	return c.s.begin(args)
+// Slowly runs do on a worker, where it may block, and sends the reply that it writes. do gets a copy of args and must
+// not use the Client.
+func (c Client) Slowly(args [][]byte, do func(args [][]byte, w *resp.Writer)) {
+	c.s.replyFromWorker(args, do)
 }
 
-// Sleep has the client, and no other, wait and then answers OK.
+// Work runs do on a worker and then calls answer on the event loop to write the reply.
+func (c Client) Work(do func(), answer func(w *resp.Writer)) { c.s.runOnWorkerThenReply(do, answer) }
+
+// Begin suspends the client until the caller passes the reply to end, from any goroutine. The function then runs on the
+// event loop before the reply is sent. args must stay valid until that time.
+func (c Client) Begin(args [][]byte) (end func(reply *resp.Writer, then func())) {
+	return c.s.beginAsync(args)
+}
+
+// Sleep suspends this client alone for pause and then replies OK.
 func (c Client) Sleep(args [][]byte, pause time.Duration) { c.s.sleep(args, pause) }
 
-// Wrote has a WAIT of the client be about what a shard has applied until now.
-func (c Client) Wrote(sh *node.Shard) { c.s.wrote.note(position{sh.ID, sh.Engine.AppliedIndex()}) }
+// Wrote counts all entries that sh has applied so far as writes of the client, so that a later WAIT covers them.
+func (c Client) Wrote(sh *node.Shard) {
+	c.s.lastWrites.record(logPosition{sh.ID, sh.Engine.AppliedIndex()})
+}
 
-// Has says whether a client of that number is the loop's.
+// Has reports whether the client with the given ID belongs to the loop.
 func (l *Loop) Has(id uint64) bool { return l.sessions[id] != nil }
 
-// Clients are those of the loop, on whose goroutine the caller has to be.
+// Clients iterates over the loop's clients, omitting the pub/sub relay connections of other nodes. It must run on the
+// loop.
 func (l *Loop) Clients() iter.Seq[Client] {
 	return func(yield func(Client) bool) {
 		for _, s := range l.sessions {
@@ -151,7 +158,7 @@ func (l *Loop) Clients() iter.Seq[Client] {
 	}
 }
 
-// IsLocal says whether an address is this machine's.
+// IsLocal reports whether a is a loopback address or a non-TCP address, such as a Unix socket.
 func IsLocal(a net.Addr) bool {
 	t, ok := a.(*net.TCPAddr)
 	return !ok || t.IP.IsLoopback()

@@ -1,22 +1,35 @@
-// Package session has the clients: each has a session, which belongs to one event loop, from the bytes that arrive to commands and to
-// replies in their order. Whatever is a loop's or a session's is touched on that loop's goroutine only; other goroutines post.
+// Package session serves clients: it parses their commands, routes and runs them, and sends the replies in order. Each
+// client has a session, which belongs to one event loop. The state of a loop and of its sessions is accessed only on
+// the loop's goroutine; other goroutines post functions to it.
 //
-//	host.go      what all sessions share; the network's callbacks
-//	client.go    a session as the server's own commands know it
-//	table.go     commands by name; their rows are handed in
+// # Terms
 //
-//	session.go, take.go   one client: bytes, and commands one after the other
-//	execute.go, route.go  where a command is run
-//	read.go, proof.go     reads, and when this node may answer them
-//	coldreads.go          reads of keys that only the store has
-//	batch.go, loopshard.go, loop.go   what arrives in a turn of the loop becomes one entry of the log
-//	replies.go, early.go  replies leave in the order of the commands
-//	spooling.go, unread.go    large replies, and replies that clients have not read
-//	transaction.go, lane.go   MULTI, EXEC and WATCH
-//	fanout.go    commands on all shards that this node leads
-//	wait.go      the one way to wait; says how to add a kind
-//	slotwait.go, leaderwait.go, replicas.go, pause.go   what is waited for
-//	work.go, workers.go   what may take long runs elsewhere
-//	forward.go, upstream.go, origin.go, introduction.go   how the sessions of a node reach the leader
-//	timing.go, slowlog.go, figures.go, monitor.go   what INFO, SLOWLOG, LATENCY and MONITOR show
+//   - A data command is in the engine's table and runs against a shard. A server command (Row) runs on the event loop.
+//   - A call is a command that was added to a batch or forwarded to the leader. It is unfinished until its reply has
+//     returned.
+//   - A forwarded client is connected to another node, which sends its commands to this one.
+//   - A key is due if its TTL has passed but the log has not deleted it yet.
+//
+// Most functions that handle a command return a bool. True means that the command was consumed: it was answered, queued
+// or started. False means that it must be retried: the session keeps it, and runs it again when the wait or the
+// unfinished calls have ended.
+//
+// # Files
+//
+//	host, loop*, session*   the state of the process, of an event loop and of a client
+//	client*                 the API for handlers of server commands; per-client settings
+//	command_*               the command table; parsing, admission, routing and dispatch; commands on all shards
+//	batch*                  the commands of one event loop iteration as one log entry
+//	read*                   reads: leadership confirmation, cold keys, reads on replicas
+//	reply_*                 reply order, large replies, output limits
+//	wait*                   blocking; wait.go explains how to add a kind of wait
+//	worker_*                work that must not run on an event loop
+//	transaction*            MULTI, EXEC and WATCH
+//	script_*                the script cache; where scripts run
+//	forward*                forwarding commands from a follower to the leader
+//	acl_*                   users, permission checks, the audit log
+//	cache_*                 leases, locks and rate limits of the CACHE commands
+//	pubsub_*, tracking*     messages, keyspace notifications, client-side caching
+//	replication_*           replication to and from Redis
+//	stats_*, monitor        data for INFO, SLOWLOG, LATENCY, HOTKEYS and MONITOR
 package session

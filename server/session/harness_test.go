@@ -57,7 +57,7 @@ func startHost(t testing.TB, patience time.Duration, directives []string) *testS
 	table := NewTable(func(string) (string, bool) { return "", false }, func() command.Thresholds { return Thresholds(c.Load()) })
 	ts := &testServer{host: NewHost(c, log, table), t: t, path: filepath.Join(folder, "s")}
 	h := ts.host
-	h.patience = patience
+	h.retryTimeout = patience
 	if h.Node, err = node.OpenWith(ctx, c, log, func(err error) { t.Error(err) }, node.Options{OneOfMany: true}); err != nil {
 		t.Fatal(err)
 	}

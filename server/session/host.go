@@ -15,7 +15,7 @@ import (
 	"github.com/larder-db/larder/server/transport"
 )
 
-// Host is what the sessions of a process share: what they serve, and how they reach each other.
+// Host is the state that all sessions of a process share.
 type Host struct {
 	Started    time.Time
 	Config     *config.Config
@@ -24,9 +24,9 @@ type Host struct {
 	Topology   node.Topology
 	Table      *Table
 	Net        *transport.Server
-	Spool      *spool.Pool // keeps large and unread replies
+	Spool      *spool.Pool // holds large and unread replies
 	Workers    *Workers
-	Forwarding *Forwarding // nil: every command is for this node
+	Forwarding *Forwarding // nil if commands are never forwarded
 	Errors     ErrorCounts
 	Scripts    Scripts
 	Running    Running
@@ -35,29 +35,29 @@ type Host struct {
 	Slow       SlowLog
 	HotKeys    hotkeys.Settings
 	Accounts   *Accounts
-	Successor  Successor // nil: there is none; set before there are clients
+	Successor  Successor // may be nil; set before clients connect
 
 	QueryLimitDisconnects  atomic.Int64 // clients closed because of client-query-buffer-limit
 	OutputLimitDisconnects atomic.Int64 // clients closed because they left too many replies unread
 
-	Evicted      atomic.Int64  // clients that were closed since memory for unread replies was short
-	LostReplies  atomic.Int64  // replies that were replaced by an error since the spool was full
-	ReadPatience time.Duration // how long a client may read nothing then; set before there are clients
+	Evicted      atomic.Int64  // clients closed because memory for unread replies was short
+	LostReplies  atomic.Int64  // replies replaced by an error because the spool was full
+	ReadPatience time.Duration // how long a throttled client may read nothing; set before clients connect
 
-	audit       *Audit        // nil: nothing is written down; set before there are clients
-	patience    time.Duration // how long commands wait for a slot or a leader before clients are told
-	relay       *pubsub.Relay // nil: no messages come from other nodes
-	loops       []*Loop
-	monitors    monitors
-	events      atomic.Uint32 // notify-keyspace-events
-	always      atomic.Bool   // every write is synced before it is acknowledged
-	expireRow   *command.Command
-	expireEntry *Entry
+	audit        *Audit        // nil if auditing is off; set before clients connect
+	retryTimeout time.Duration // how long commands wait for a slot or a leader before they fail
+	relay        *pubsub.Relay // receives messages from other nodes; may be nil
+	loops        []*Loop
+	monitors     monitors
+	events       atomic.Uint32 // notify-keyspace-events
+	syncAlways   atomic.Bool   // appendfsync always
+	expireRow    *command.Command
+	expireEntry  *Entry
 }
 
-// NewHost is a host without clients. Its node is set before Open.
+// NewHost returns a Host without event loops. The caller must set Node and then call Open.
 func NewHost(c *config.Config, log *slog.Logger, table *Table) *Host {
-	h := &Host{Started: time.Now(), Config: c, Log: log, Table: table, Workers: NewWorkers(), patience: patience, ReadPatience: readPatience}
+	h := &Host{Started: time.Now(), Config: c, Log: log, Table: table, Workers: NewWorkers(), retryTimeout: defaultRetryTimeout, ReadPatience: defaultReadTimeout}
 	h.Spool = spool.NewPool(c.Load().Dir)
 	h.limitSpool(c.Load())
 	h.Accounts = newAccounts(table, c.Load().RequirePass)
@@ -68,13 +68,13 @@ func NewHost(c *config.Config, log *slog.Logger, table *Table) *Host {
 	return h
 }
 
-// SetSync says when writes are synced.
-func (h *Host) SetSync(policy config.Fsync) { h.always.Store(policy == config.FsyncAlways) }
+// SetSync applies the appendfsync policy.
+func (h *Host) SetSync(policy config.Fsync) { h.syncAlways.Store(policy == config.FsyncAlways) }
 
-// SyncsAlways says whether every write is synced before it is acknowledged.
-func (h *Host) SyncsAlways() bool { return h.always.Load() }
+// SyncsAlways reports whether every write is synced before it is acknowledged.
+func (h *Host) SyncsAlways() bool { return h.syncAlways.Load() }
 
-// Open makes the host's loops, one for each of the network's, which has not been started.
+// Open creates a Loop for each event loop of net, which must not have been started yet.
 func (h *Host) Open(net *transport.Server) {
 	h.Net = net
 	h.Messages = h.newHub(len(net.Loops()))
@@ -86,19 +86,19 @@ func (h *Host) Open(net *transport.Server) {
 			discard:   &session{host: h, inputState: inputState{closed: true}},
 			forwarded: map[*session]struct{}{},
 		}
-		l.run, l.grown, l.withoutLeader = make([]parsedCommand, 0, keyspace.Window), map[string]int64{}, map[uint32]withoutLeader{}
+		l.parsed, l.growthByScript, l.leaderless = make([]parsedCommand, 0, keyspace.Window), map[string]int64{}, map[uint32]leaderlessPeriod{}
 		l.stats, l.hotKeys = make([]CommandStat, len(h.Table.Names)), hotkeys.NewCounter(&h.HotKeys, tl.Now)
-		l.subscribers, l.easyUnread, l.monitors = h.Messages.Index(i), turnOutput, map[*session]struct{}{}
-		l.scripts.host, l.out.Calls, l.out.Spool = h, &l.scripts, h.Spool
+		l.subscribers, l.uncheckedUnread, l.monitors = h.Messages.Index(i), maxIterationOutput, map[*session]struct{}{}
+		l.scriptCalls.host, l.out.Calls, l.out.Spool = h, &l.scriptCalls, h.Spool
 		l.deliverMessages = l.subscribers.Hear
-		l.invalidate, l.resumeSessions = l.sendInvalidations, l.nextShare
+		l.invalidate, l.resumeSessions = l.sendInvalidations, l.resumeDeferred
 		h.loops = append(h.loops, l)
 	}
 	h.Node.Serve(nodeSessions(h.loops))
 	h.SetEvents(h.Config.Load().NotifyKeyspaceEvents)
 }
 
-// Close ends what sessions have begun. The loops have stopped.
+// Close stops the relay, forwarding and the workers, and closes the spool. The event loops must have stopped.
 func (h *Host) Close() {
 	if h.relay != nil {
 		h.relay.Close()
@@ -110,7 +110,7 @@ func (h *Host) Close() {
 	h.Spool.Close()
 }
 
-// ApplyLimits has all sessions go by a changed configuration.
+// ApplyLimits applies changed limits to the spool and, asynchronously, to all sessions.
 func (h *Host) ApplyLimits(v *config.Values) {
 	h.limitSpool(v)
 	for _, l := range h.loops {
@@ -122,16 +122,16 @@ func (h *Host) ApplyLimits(v *config.Values) {
 	}
 }
 
-// NewSession is the network's NewHandler.
+// NewSession creates the session for a new connection. It is the transport's NewHandler callback.
 func (h *Host) NewSession(c *transport.Conn) transport.Handler { return h.newSession(c) }
 
-// TurnEnd is the network's OnTurnEnd.
-func (h *Host) TurnEnd(l *transport.Loop) { h.loops[l.ID()].turnEnd() }
+// TurnEnd finishes an event loop iteration by proposing its batches. It is the transport's OnTurnEnd callback.
+func (h *Host) TurnEnd(l *transport.Loop) { h.loops[l.ID()].endIteration() }
 
-// Tick is the network's OnTick.
+// Tick runs a loop's periodic work. It is the transport's OnTick callback.
 func (h *Host) Tick(l *transport.Loop) { h.loops[l.ID()].tick() }
 
-// Thresholds are what OBJECT ENCODING goes by.
+// Thresholds returns the configured size limits that determine the reply of OBJECT ENCODING.
 func Thresholds(v *config.Values) command.Thresholds {
 	return command.Thresholds{
 		HashEntries: v.HashMaxListpackEntries, HashValue: v.HashMaxListpackValue,

@@ -12,7 +12,7 @@ import (
 	"github.com/larder-db/larder/server/transport"
 )
 
-// Loop is what the server keeps for each event loop. All of it belongs to the loop's goroutine.
+// Loop is the server's state for one event loop. Only the loop's goroutine may use it.
 type Loop struct {
 	host      *Host
 	transport *transport.Loop
@@ -25,87 +25,87 @@ type Loop struct {
 	loopOutput
 	loopMonitors
 
-	needsProof bool        // a shard here has more voters than one: what arrives has to be proven
-	out        resp.Writer // replies of reads and of the server's own commands
-	sessions   map[uint64]*session
-	discard    *session              // takes the replies that no client reads
-	forwarded  map[*session]struct{} // whose commands the leader runs
+	needsConfirmation bool        // a local shard has several voters, so reads need a leadership confirmation
+	out               resp.Writer // shared buffer for the replies of reads and server commands
+	sessions          map[uint64]*session
+	discard           *session              // placeholder that receives the replies to internal calls
+	forwarded         map[*session]struct{} // sessions that forward their commands to the leader
 }
 
-// loopBatches is what a loop keeps for its shards.
+// loopBatches is a loop's per-shard and batching state.
 type loopBatches struct {
-	shards  []*loopShard // by shard.place; nil: none yet
-	reading *loopShard   // whose shared lock is held, for a run of reads of one session; nil: none
-	free    []*batch
-	grown   map[string]int64 // what scripts have added to memory lately, by the script's hash, bytes; "": functions
+	shards         []*loopShard // indexed by Shard.Place; entries are created on demand
+	reading        *loopShard   // the shard whose read lock the loop holds, or nil
+	freeBatches    []*batch
+	growthByScript map[string]int64 // recent memory growth in bytes by script hash; "" for all functions
 }
 
-// loopCommand is about the command that runs.
+// loopCommand is a loop's scratch state for the current command.
 type loopCommand struct {
-	lastFound   foundName
-	keys        keyPlaces
-	run         []parsedCommand // room for the commands that a session takes together
-	next        *parsedCommand  // of them, that is run
-	call        rights.Call     // of the command whose user may not do everything
-	scripts     scriptCalls     // of the scripts that the loop runs itself
-	calledLines []byte          // lines about these calls for monitors, which follow the lines about the scripts
+	lastLookup  commandLookup
+	keyIndexes  keyIndexCache
+	parsed      []parsedCommand // buffer for the commands that a session parses together
+	current     *parsedCommand  // the element of parsed that is running, or nil
+	aclCall     rights.Call     // scratch space for permission checks
+	scriptCalls scriptCalls     // commands called by scripts that run on the loop
+	scriptLines []byte          // their MONITOR lines, which follow the line of the script
 }
 
-// loopWaits is about sessions that wait (wait.go).
+// loopWaits is a loop's state for waiting sessions (wait.go).
 type loopWaits struct {
-	waits         uint64                   // how often sessions have begun to wait
-	deadlines     deadlines                // whose wait ends by itself
-	alarm         *time.Timer              // rings for the next of them; nil: there was none yet
-	alarmAt       time.Time                // zero: it has rung
-	lastAlarm     time.Time                // when it rang last
-	polled        []polledWait             // polled every few milliseconds
-	pollScheduled bool                     // the next poll is scheduled
-	polling       bool                     // a poll runs
-	acks          *acks                    // as of one moment, for all sessions in WAIT; nil: none has asked
-	withoutLeader map[uint32]withoutLeader // by shard
+	lastWaitID    uint64                      // number of waits started; the ID of the latest
+	deadlines     deadlines                   // waits with a timeout
+	alarm         *time.Timer                 // fires at the earliest deadline; created on demand
+	alarmAt       time.Time                   // when alarm fires next; zero if it is not set
+	lastAlarm     time.Time                   // when alarm last fired
+	polled        []polledWait                // polled every few milliseconds
+	pollScheduled bool                        // the next poll is scheduled
+	polling       bool                        // pollAll is running
+	acks          *ackSnapshot                // shared by all WAIT sessions during one poll; created on demand
+	leaderless    map[uint32]leaderlessPeriod // by shard ID
 }
 
-// loopCounts is what a loop has counted.
+// loopCounts holds a loop's statistics.
 type loopCounts struct {
-	stats    []CommandStat // by entry.id
-	lapped   time.Duration // when the clock was read last for a read's duration
-	refusals refusals
-	figures  loopFigures
+	stats    []CommandStat // indexed by Entry.ID
+	lastLap  time.Duration // the last clock reading for timing reads
+	refusals limitRefusals
+	metrics  loopMetrics
 	hotKeys  hotkeys.Counter
 }
 
-// loopOutput is about the messages of sessions, and their unread replies.
+// loopOutput is a loop's state for push messages and unread replies.
 type loopOutput struct {
 	subscribers     *pubsub.Index
-	deliverMessages func() // delivers messages to them; made once
-	invalidate      func() // likewise, the keys that clients should keep no longer
+	deliverMessages func() // delivers published messages to subscribers; allocated once
+	invalidate      func() // sendInvalidations; allocated once
 	ticks           int
 	spoolTicks      int
 
-	turn           uint64     // how many there were
-	easyUnread     int        // what a client may have unread before more is asked, bytes
-	later          []*session // continue in the next turn
-	resumeSessions func()     // resumes them; made once
-	heldBack       []*session // have more unread replies than their share
+	iteration       uint64     // number of completed event loop iterations
+	uncheckedUnread int        // a client may leave this many bytes unread without further checks
+	deferred        []*session // sessions that used up their output quota of this iteration
+	resumeSessions  func()     // resumeDeferred; allocated once
+	throttled       []*session // sessions with more unread output than their share
 }
 
-// loopMonitors is about clients of MONITOR.
+// loopMonitors is a loop's state for MONITOR.
 type loopMonitors struct {
 	monitors  map[*session]struct{}
-	lines     []byte // of this turn
-	linesLost bool   // there were too many
+	lines     []byte // lines produced in this iteration
+	linesLost bool   // lines were dropped because of a size limit
 }
 
-// shardState is what the loop keeps for a shard that is open.
+// shardState returns the loop's state for an open shard, creating it if necessary.
 func (l *Loop) shardState(sh *node.Shard) *loopShard {
-	if ls := l.existing(sh); ls != nil {
+	if ls := l.findShardState(sh); ls != nil {
 		return ls
 	}
-	return l.create(sh)
+	return l.createShardState(sh)
 }
 
-// existing is what the loop keeps for a shard already, or nil.
-func (l *Loop) existing(sh *node.Shard) *loopShard {
+// findShardState returns the loop's state for a shard, or nil if there is none.
+func (l *Loop) findShardState(sh *node.Shard) *loopShard {
 	if sh.Place < len(l.shards) {
 		if ls := l.shards[sh.Place]; ls != nil && ls.shard == sh {
 			return ls
@@ -114,8 +114,7 @@ func (l *Loop) existing(sh *node.Shard) *loopShard {
 	return nil
 }
 
-// create begins to keep something for a shard.
-func (l *Loop) create(sh *node.Shard) *loopShard {
+func (l *Loop) createShardState(sh *node.Shard) *loopShard {
 	for len(l.shards) <= sh.Place {
 		l.shards = append(l.shards, nil)
 	}
@@ -124,29 +123,31 @@ func (l *Loop) create(sh *node.Shard) *loopShard {
 	return ls
 }
 
-// drop forgets a shard that is about to close. Calls that were not proposed are refused; the group answers the others.
-func (l *Loop) drop(sh *node.Shard) {
-	if ls := l.existing(sh); ls != nil {
+// dropShard removes the loop's state for a closing shard. Calls that were not proposed yet fail. The Raft group
+// completes the others.
+func (l *Loop) dropShard(sh *node.Shard) {
+	if ls := l.findShardState(sh); ls != nil {
 		l.shards[sh.Place] = nil
-		ls.dropped()
+		ls.shutDown()
 	}
 }
 
-// turnEnd is called when every ready connection was read.
-func (l *Loop) turnEnd() {
-	l.turn++
+// endIteration runs after all ready connections have been read. It starts the iteration's leadership confirmations,
+// proposals and cold key fetches, and distributes its MONITOR lines.
+func (l *Loop) endIteration() {
+	l.iteration++
 	for _, ls := range l.shards {
 		if ls != nil {
-			ls.askProof()
+			ls.requestConfirmation()
 			ls.sealLane()
 			ls.seal()
 			ls.fetchCold()
 		}
 	}
-	l.passLines()
+	l.broadcastMonitorLines()
 }
 
-// sealAll proposes what was held back.
+// sealAll tries to propose the open batch of each shard.
 func (l *Loop) sealAll() {
 	for _, ls := range l.shards {
 		if ls != nil {
@@ -155,6 +156,8 @@ func (l *Loop) sealAll() {
 	}
 }
 
+// beginRead takes the read lock of a shard, unless the loop holds it already. It first releases the lock of any other
+// shard.
 func (l *Loop) beginRead(ls *loopShard) {
 	if l.reading == ls {
 		return
@@ -162,9 +165,10 @@ func (l *Loop) beginRead(ls *loopShard) {
 	l.endRead()
 	l.reading = ls
 	ls.reader.Begin(ls.shard.Group.Now(), l.host.Node.Random())
-	l.lapped = node.Monotonic()
+	l.lastLap = node.Monotonic()
 }
 
+// endRead releases the shard read lock that the loop holds, if any.
 func (l *Loop) endRead() {
 	if l.reading != nil {
 		l.reading.reader.End()
@@ -172,36 +176,37 @@ func (l *Loop) endRead() {
 	}
 }
 
-// spareBatch is an empty batch for a shard.
-func (l *Loop) spareBatch(ls *loopShard) (b *batch) {
-	if n := len(l.free); n > 0 {
-		b, l.free = l.free[n-1], l.free[:n-1]
+// acquireBatch returns an empty batch for a shard, reusing a free one if possible.
+func (l *Loop) acquireBatch(ls *loopShard) (b *batch) {
+	if n := len(l.freeBatches); n > 0 {
+		b, l.freeBatches = l.freeBatches[n-1], l.freeBatches[:n-1]
 	} else {
 		b = newBatch(l)
 	}
-	b.of = ls
+	b.owner = ls
 	return b
 }
 
-// tick is called on each loop about every 100 ms.
+// tick runs the loop's periodic work about every 100 ms: it retries held-back batches, checks for leader and slot
+// changes, samples rates, and enforces idle timeouts and output limits.
 func (l *Loop) tick() {
 	if l.id == 0 {
-		l.host.HotKeys.Session() // which may be over
+		l.host.HotKeys.Session() // ends a session whose duration has passed
 		l.host.Tracking.checkLeaders()
 		l.maintainSpool()
 	}
 	for _, ls := range l.shards {
 		if ls != nil {
 			ls.lane.wake()
-			ls.seal() // what was held back while memory was short
+			ls.seal() // it may have been held back while memory was short
 		}
 	}
-	l.lookForLeader()
-	l.leaveSlots()
+	l.pollUpstreams()
+	l.unsubscribeMovedChannels()
 	l.checkKeyWaits()
 	l.sampleRates()
 	l.hotKeys.Turn()
-	l.lookAtUnread(l.transport.Now())
+	l.checkUnread(l.transport.Now())
 	v := l.host.Config.Load()
 	timeout := v.Timeout
 	if timeout <= 0 && v.OutputLimits[config.ClassNormal].Soft == 0 && len(l.monitors) == 0 && !l.subscribers.Any() {
@@ -209,7 +214,7 @@ func (l *Loop) tick() {
 	}
 	now := l.transport.Now()
 	for _, s := range l.sessions {
-		if timeout > 0 && s.origin == nil && !s.listens() && s.unfinished() == 0 && s.waits.kind == nil && now.Sub(s.lastActive()) > timeout {
+		if timeout > 0 && s.origin == nil && !s.isListener() && s.unfinished() == 0 && s.waits.kind == nil && now.Sub(s.lastActive()) > timeout {
 			s.conn.Close()
 		}
 		s.checkSoftOutput(s.outputLimit(v), now)

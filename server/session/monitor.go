@@ -10,27 +10,27 @@ import (
 	"github.com/larder-db/larder/engine/command"
 )
 
-// MONITOR shows the commands of this node's clients. A loop writes a line for each command, and hands the lines of a turn to all
-// loops, which send them to their monitors. So the lines of one connection are in the order of its commands. Without monitors, a
-// command costs one read of a number that does not change.
+// MONITOR shows the commands of this node's clients. Each loop formats a line per command and, at the end of an
+// iteration, passes the lines to all loops, which send them to their monitors. The lines of one connection are
+// therefore in command order. Without monitors, a command costs one atomic load of a value that does not change.
 
-// monitors is what the loops share about clients of MONITOR.
+// monitors is the MONITOR state that all loops share.
 type monitors struct {
 	count        atomic.Int64 // connections
-	pendingBytes atomic.Int64 // bytes of lines that loops have not taken yet
+	pendingBytes atomic.Int64 // bytes of lines posted to loops and not yet delivered
 }
 
 func (m *monitors) any() bool { return m.count.Load() > 0 }
 
-// IsMonitored says whether somebody watches.
+// IsMonitored reports whether any client is running MONITOR.
 func (h *Host) IsMonitored() bool { return h.monitors.any() }
 
-// maxUnderway bounds the lines on their way between loops. Beyond it lines are lost, and the monitors are disconnected, since a gap
-// would look as if nothing had happened.
-const maxUnderway = 64 << 20
+// maxPendingMonitorBytes limits the lines in transit between loops. Beyond it, lines are dropped and the monitors are
+// disconnected, because a gap would look like an absence of commands.
+const maxPendingMonitorBytes = 64 << 20
 
-// monitor begins MONITOR. Redis does not answer a client that is a monitor already.
-func (s *session) monitor() (begun bool) {
+// startMonitor makes the session a monitor. It returns false if it already is one; Redis sends no reply in that case.
+func (s *session) startMonitor() (begun bool) {
 	if s.isMonitor {
 		return false
 	}
@@ -40,7 +40,7 @@ func (s *session) monitor() (begun bool) {
 	return true
 }
 
-// endMonitor ends MONITOR.
+// endMonitor stops MONITOR, if the session is a monitor.
 func (s *session) endMonitor() {
 	if s.isMonitor {
 		s.isMonitor = false
@@ -49,85 +49,73 @@ func (s *session) endMonitor() {
 	}
 }
 
-// run takes a command: it is execute, with all that others want to know of it.
-func (s *session) run(e *Entry, args [][]byte) (done bool) {
-	if s.host.audit != nil && e != nil && s.origin == nil {
-		done = s.audited(e, args)
-	} else {
-		done = s.runShown(e, args)
-	}
-	if done {
-		s.commands++
-		s.coldRounds = 0
-	}
-	return done
-}
-
-// runShown is execute, and shows the command to the monitors.
-func (s *session) runShown(e *Entry, args [][]byte) (done bool) {
-	if s.tracks != nil {
+// runMonitored calls execute, shows the command to the monitors, and ends the effect of CLIENT CACHING.
+func (s *session) runMonitored(e *Entry, args [][]byte) (done bool) {
+	if s.tracking != nil {
 		defer func() {
 			if done {
 				s.endCaching(e)
 			}
 		}()
 	}
-	if !s.host.monitors.any() || e == nil || s.origin != nil && s.origin.addr == "" { // that is this server itself
+	// the last case is an internal client of the server
+	if !s.host.monitors.any() || e == nil || s.origin != nil && s.origin.addr == "" {
 		return s.execute(e, args)
 	}
 	called := e
 	if e.Container() && len(args) > 1 {
 		if called = s.host.Table.Sub(e, args[1]); called == nil {
-			return s.execute(e, args) // and answers that there is none
+			return s.execute(e, args) // replies that the subcommand is unknown
 		}
 	}
-	again := len(s.shown) > 0 && &s.shown[0] == &args[0]
+	again := len(s.shownArgs) > 0 && &s.shownArgs[0] == &args[0]
 	queued := s.multi != nil && (called.Own == nil || !called.Own.InMulti)
-	words := quoted(called, args) // args may be gone after execute
-	s.rejected, s.begins = false, nil
+	words := monitorArgs(called, args) // args may be invalid after execute
+	s.rejected, s.startedExec = false, nil
 	if !s.execute(e, args) {
 		return false
 	}
-	x := s.begins
-	s.begins = nil
+	x := s.startedExec
+	s.startedExec = nil
 	switch {
 	case again:
-		s.shown = nil
+		s.shownArgs = nil
 	case s.rejected || queued:
 	case x == nil:
-		s.show(s.db, words)
-		s.loop.showCalled()
+		s.showToMonitors(s.db, words)
+		s.loop.flushScriptLines()
 	default:
-		if x.words = words; !x.waits {
-			x.show(true)
+		if x.monitorArgs = words; !x.usesLane {
+			x.showToMonitors(true)
 		}
 	}
 	return true
 }
 
-// show shows a transaction to the monitors: its commands, if they run, and then EXEC.
-func (x *execution) show(runs bool) {
+// showToMonitors emits the MONITOR lines of a transaction: its commands if runs is true, and then EXEC.
+func (x *execution) showToMonitors(runs bool) {
 	s := x.session
-	if x.words == nil { // nobody watched when it came
+	if x.monitorArgs == nil { // there were no monitors when EXEC arrived
 		return
 	}
 	db := s.db
 	for i := range x.steps {
 		if step := &x.steps[i]; runs {
 			db = step.db
-			s.show(db, quoted(step.entry, step.args))
+			s.showToMonitors(db, monitorArgs(step.entry, step.args))
 		}
 	}
-	s.show(db, x.words)
+	s.showToMonitors(db, x.monitorArgs)
 }
 
-// show writes a line about a command. words is nil for those that are not shown.
-func (s *session) show(db int, words []byte) {
+// showToMonitors emits the MONITOR line for a command whose quoted arguments are words. It does nothing if words is
+// nil.
+func (s *session) showToMonitors(db int, words []byte) {
 	if words == nil {
 		return
 	}
 	now := time.Now()
-	addr := s.peer()
+	addr := s.clientAddr()
 	if s.origin == nil && isUnix(s.conn.LocalAddr()) {
 		addr = "unix:" + s.conn.LocalAddr().String()
 	}
@@ -136,8 +124,9 @@ func (s *session) show(db int, words []byte) {
 	l.lines = append(append(l.lines, words...), "\r\n"...)
 }
 
-// quoted is a command's arguments as MONITOR shows them, without passwords; nil: it is not shown, as what administers the server.
-func quoted(e *Entry, args [][]byte) []byte {
+// monitorArgs formats a command's arguments for MONITOR, with secrets redacted. It returns nil for commands that
+// MONITOR hides, such as administrative ones.
+func monitorArgs(e *Entry, args [][]byte) []byte {
 	if e.Row.Flags&(command.Admin|command.SkipMonitor) != 0 && e.Row.Flags&command.RunsScript == 0 {
 		return nil
 	}
@@ -152,7 +141,7 @@ func quoted(e *Entry, args [][]byte) []byte {
 	return b
 }
 
-// appendQuoted appends an argument in quotes, with escapes for what is not visible ASCII.
+// appendQuoted appends arg in double quotes, escaping quotes, backslashes and bytes that are not printable ASCII.
 func appendQuoted(b, arg []byte) []byte {
 	const hex = "0123456789abcdef"
 	b = append(b, '"')
@@ -169,9 +158,9 @@ func appendQuoted(b, arg []byte) []byte {
 	return append(b, '"')
 }
 
-// passLines hands the turn's lines to all loops.
-func (l *Loop) passLines() {
-	l.showCalled()
+// broadcastMonitorLines posts the MONITOR lines of this iteration to all loops.
+func (l *Loop) broadcastMonitorLines() {
+	l.flushScriptLines()
 	if len(l.lines) == 0 && !l.linesLost {
 		return
 	}
@@ -179,7 +168,7 @@ func (l *Loop) passLines() {
 	l.lines, l.linesLost = nil, false
 	m, loops := &l.host.monitors, l.host.loops
 	size := int64(len(lines) * len(loops))
-	lost := m.pendingBytes.Add(size) > maxUnderway+size || tooMany // one turn's lines may always go
+	lost := m.pendingBytes.Add(size) > maxPendingMonitorBytes+size || tooMany // the lines of a single iteration are always allowed
 	if lost {
 		m.pendingBytes.Add(-size)
 		lines, size = nil, 0
@@ -189,23 +178,23 @@ func (l *Loop) passLines() {
 		other.transport.Post(func() {
 			m.pendingBytes.Add(-each)
 			for s := range other.monitors {
-				s.hearLines(lines, lost)
+				s.sendMonitorLines(lines, lost)
 			}
 		})
 	}
 }
 
-// hearLines sends lines to the loop's monitors.
-func (s *session) hearLines(lines []byte, lost bool) {
+// sendMonitorLines sends lines to a monitor. If lines were lost, it closes the connection instead.
+func (s *session) sendMonitorLines(lines []byte, lost bool) {
 	switch {
-	case s.client.replyOff: // as in Redis, lines are replies
+	case s.client.replyOff: // as in Redis, MONITOR lines count as replies
 	case lost:
-		s.closeSlow(maxUnderway)
+		s.closeSlow(maxPendingMonitorBytes)
 	case s.runningExec == nil:
 		s.queueReply(encoded(lines))
-		s.checkMessages()
-	case s.lateBytes > mostHeld: // a reply that is being put together takes too long
-		s.closeSlow(mostHeld)
+		s.checkPushOutput()
+	case s.delayedBytes > maxHeldBytes: // too much has piled up behind an unfinished EXEC reply
+		s.closeSlow(maxHeldBytes)
 	default:
 		s.deliverLater(slices.Clone(lines))
 	}

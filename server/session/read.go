@@ -12,59 +12,64 @@ import (
 	"github.com/larder-db/larder/server/resp"
 )
 
+// Unreadable is the error text for a command whose stored data cannot be read.
 const Unreadable = "ERR the data cannot be read from disk: see the server's log"
 
-// tooManyChanges answers a read over a view for which writers would have to save too many old versions.
+// tooManyChanges is the error for a read over a view for which writers would have to save too many old versions.
 const tooManyChanges = "ERR too many keys were changed while the command was reading: use SCAN or smaller requests, or raise maxmemory"
 
-// readFailure returns the error reply for a read that has failed on a worker, and logs unreadable data.
+// readFailure returns the error text for a read that failed on a worker, and logs unreadable data.
 func (h *Host) readFailure(command string, err error) string {
 	if errors.Is(err, keyspace.ErrViewLimit) {
 		return tooManyChanges
 	}
-	h.Log.Error("a read met data that cannot be read", "command", command, "error", err)
+	h.Log.Error("read failed: stored data is unreadable", "command", command, "error", err)
 	return Unreadable
 }
 
-// mostDueFetches is how often a CACHE.FETCH has the log delete its key. Where that has no room for it, the answer goes by the clock here.
-const mostDueFetches = 2
+// maxExpiryRounds limits how often one CACHE.FETCH proposes the deletion of its expired key. If the log has no room for
+// the deletion, the command then treats the key as absent, by the local clock.
+const maxExpiryRounds = 2
 
 const (
-	// unweighedRides is how many unfinished calls a session has before its further reads that ride are weighed.
-	unweighedRides = 32
-	// mostRiding is how many bytes the values may have that they read, before further reads wait for the calls.
-	mostRiding = 8 << 20
+	// Once a session has minCallsToMeasureReads unfinished calls, the values of further reads that it adds to a batch
+	// are measured.
+	minCallsToMeasureReads = 32
+	// maxBatchedReadBytes limits the total size of those values. Beyond it, reads wait for the unfinished calls.
+	maxBatchedReadBytes = 8 << 20
 )
 
-// errClosing says that the shard that a read needs is about to close here.
-var errClosing = errors.New("the shard closes")
+// errClosing reports that the local replica of a shard is closing.
+var errClosing = errors.New("the shard is closing")
 
-// read answers a read at once where it can.
+// read runs a read command, on the loop if possible. Behind unfinished calls it joins the open batch. Cold keys are
+// fetched and expired keys deleted first, and long reads go to a worker. It returns false if the command must be
+// retried later.
 func (s *session) read(ls *loopShard, slot int, e *Entry, args [][]byte) bool {
 	long := e.Row.Flags&command.LongRead != 0
 	if s.unfinished() > 0 {
 		if long || e.Row.Flags&command.Fast == 0 && ls.reader.Bulky(e.Row, s.db, args) {
 			return false
 		}
-		if s.unfinished() < unweighedRides {
-			s.riding = 0 // a client that always has something unfinished begins anew too
+		if s.unfinished() < minCallsToMeasureReads {
+			s.batchedReadBytes = 0 // also resets the count of a client that always has unfinished calls
 		} else {
 			s.loop.endRead()
-			if s.riding += ls.reader.Bytes(e.Row, s.db, args); s.riding > mostRiding { // the replies of a batch are made all at once
+			if s.batchedReadBytes += ls.reader.Bytes(e.Row, s.db, args); s.batchedReadBytes > maxBatchedReadBytes { // a batch builds all its replies at once
 				return false
 			}
 		}
-		return s.ride(ls, slot, e, e.Row, args)
+		return s.addReadToBatch(ls, slot, e, e.Row, args)
 	}
-	s.riding = 0
+	s.batchedReadBytes = 0
 	if ls.shard.Leads() || !s.mayReadStale() {
-		if ready, done := s.ready(ls, slot, e); !ready {
+		if ready, done := s.checkLeaderRead(ls, slot, e); !ready {
 			return done
 		}
 	}
-	if long || s.settled {
+	if long || s.expiryApplied {
 		s.loop.stats[e.ID].Calls++
-		s.detach(ls, slot, e, args)
+		s.readOnWorker(ls, slot, e, args)
 		return true
 	}
 	s.loop.beginRead(ls)
@@ -75,22 +80,22 @@ func (s *session) read(ls *loopShard, slot int, e *Entry, args [][]byte) bool {
 	switch outcome {
 	case engine.Cold:
 		if e.Row.Builds {
-			s.fetchCold(ls, slot, e, args)
+			s.handleColdCacheFetch(ls, slot, e, args)
 			return true
 		}
 		if s.awaitCold(ls, e.Row, args) {
 			return false
 		}
 		s.loop.stats[e.ID].Calls++
-		s.detach(ls, slot, e, args)
+		s.readOnWorker(ls, slot, e, args)
 		return true
 	case engine.NotOwned:
 		return s.awaitSlot(e, ls.shard, ls.reader.Refusal())
 	case engine.Due:
 		if e.Row.Builds {
-			s.dueFetches++
+			s.expiryRounds++
 		}
-		if s.dueFetches <= mostDueFetches {
+		if s.expiryRounds <= maxExpiryRounds {
 			return s.readAfterExpiry(ls, slot, e, args)
 		}
 		w = s.writer()
@@ -98,35 +103,36 @@ func (s *session) read(ls *loopShard, slot int, e *Entry, args [][]byte) bool {
 			return s.failRead(e, err)
 		}
 	}
-	s.dueFetches = 0
+	s.expiryRounds = 0
 	if e.Row.Builds {
-		return s.fetched(ls, slot, e, args, w)
+		return s.finishCacheFetch(ls, slot, e, args, w)
 	}
-	s.answeredAtOnce(ls, e, args, w)
+	s.finishLoopRead(ls, e, args, w)
 	return true
 }
 
-// answeredAtOnce counts what the loop's reader has answered, and sends it.
-func (s *session) answeredAtOnce(ls *loopShard, e *Entry, args [][]byte, w *resp.Writer) {
+// finishLoopRead records the statistics of a read that the loop's reader has answered, and sends the reply.
+func (s *session) finishLoopRead(ls *loopShard, e *Entry, args [][]byte, w *resp.Writer) {
 	s.loop.stats[e.ID].Calls++
 	took := s.loop.lap()
 	s.recordDuration(e, args, took)
 	s.countKeys(s.db, e, args, took, w.Len())
 	s.loop.countLookups(ls.reader.Lookups())
 	s.host.publishMisses(ls.reader.Missed())
-	s.served(e, w)
+	s.finishCommand(e, w)
 }
 
-// try runs a write that often changes nothing as a read. Only if it would change something, or cannot be answered at once, it goes to
-// the log: a flood of refused requests costs no sync.
-func (s *session) try(e *Entry, args [][]byte) bool {
+// tryAsRead runs a write that often changes nothing, such as a rate limit check, as a read first. It goes to the log
+// only if it would change data or cannot be answered immediately, so a flood of refused requests causes no syncs. It
+// returns false if the command must be retried later.
+func (s *session) tryAsRead(e *Entry, args [][]byte) bool {
 	ls, slot, why := s.route(e.Row, args)
 	if why != nil {
 		return s.write(e, args)
 	}
 	s.loop.beginRead(ls)
 	ls.reader.SetNoTouch(s.client.NoTouch)
-	ls.reader.SetImporter(s.imports())
+	ls.reader.SetImporter(s.isImporter())
 	w := s.writer()
 	outcome, err := ls.reader.Do(e.Row, s.db, args, w)
 	switch {
@@ -135,79 +141,88 @@ func (s *session) try(e *Entry, args [][]byte) bool {
 	case outcome != engine.Answered:
 		return s.write(e, args)
 	}
-	if ready, done := s.ready(ls, slot, e); !ready { // the log needs no proof of leadership, but this answer does
+	if ready, done := s.checkLeaderRead(ls, slot, e); !ready { // unlike a logged write, this reply needs a leadership confirmation
 		return done
 	}
-	if isRefusal(e.Row, args, w.Buf) {
-		s.loop.refusals.note(s.db, args[1], s.loop.lapped)
+	if isLimitRefusal(e.Row, args, w.Buf) {
+		s.loop.refusals.record(s.db, args[1], s.loop.lastLap)
 	}
-	s.answeredAtOnce(ls, e, args, w)
+	s.finishLoopRead(ls, e, args, w)
 	return true
 }
 
-// ride puts a read into the open batch of its shard, after the connection's unfinished writes, if it can.
-func (s *session) ride(ls *loopShard, slot int, e *Entry, row *command.Command, args [][]byte) bool {
-	// Reads in a batch count as uses. Forwarded calls are answered in an order of their own: none comes between them.
-	if s.up != nil || s.client.NoTouch || !ls.shard.Leads() {
+// addReadToBatch adds a read to the shard's open batch, so that it runs after the connection's unfinished writes. The
+// read is not logged. It returns false if the read must be retried later instead.
+func (s *session) addReadToBatch(ls *loopShard, slot int, e *Entry, row *command.Command, args [][]byte) bool {
+	// Reads in a batch always touch their keys, so NO-TOUCH excludes them. Forwarded calls are answered in their own
+	// order, so no local call may come between them.
+	if s.upstream != nil || s.client.NoTouch || !ls.shard.Leads() {
 		return false
 	}
 	s.loop.endRead()
-	b := ls.batch(0)
+	b := ls.openBatch(0)
 	if b == nil {
-		return s.stall(ls)
+		return s.awaitBatchRoom(ls)
 	}
-	b.commands.Add(engine.Call{Row: row, DB: s.db, Local: true, Importer: s.imports()}, args)
-	s.expect(b, slot, e)
+	b.commands.Add(engine.Call{Row: row, DB: s.db, Local: true, Importer: s.isImporter()}, args)
+	s.expectReply(b, slot, e)
 	return true
 }
 
-// ready says whether the shard's leader, this node, may answer a read now. Where not, done is what the command's handler returns.
-func (s *session) ready(ls *loopShard, slot int, e *Entry) (ready, done bool) {
-	switch ls.readiness(s.arrived) {
-	case unproven:
-		return false, s.awaitProof(ls)
-	case notHere:
-		return false, s.redirect(e, slot, s.servedElsewhere(slot))
+// checkLeaderRead reports whether this node may answer a read as the shard's leader now. If not, it blocks the session
+// or redirects the client, and done is the result that the command's handler must return.
+func (s *session) checkLeaderRead(ls *loopShard, slot int, e *Entry) (ready, done bool) {
+	switch ls.readiness(s.arrivedAt) {
+	case unconfirmed:
+		return false, s.awaitConfirmation(ls)
+	case notLeader:
+		return false, s.redirect(e, slot, s.notLeaderError(slot))
 	}
 	s.loop.leaderFound(ls.shard.ID)
 	return true, true
 }
 
-// failRead ends the process: what Apply has made cannot be read.
+// failRead reports a fatal error, which ends the process, because state that Apply produced is unreadable. It also
+// rejects the command.
 func (s *session) failRead(e *Entry, err error) bool {
 	s.loop.endRead()
 	s.host.Node.Fatal(fmt.Errorf("the data cannot be read: %w", err))
 	return s.reject(e, "ERR the data cannot be read")
 }
 
-// readAfterExpiry has the log delete the command's keys whose time has come, and fields of hashes, and runs the read after it. A read
-// that may be long must not ride in a batch, which holds the lock: it waits for the deletion, and is given again. Then it goes by the
-// log's clock: if fields end all the time, it must not wait for each. CACHE.FETCH is given again too, since the loop grants leases.
+// readAfterExpiry proposes the deletion of the command's expired keys and hash fields, and adds the read to the same
+// batch. It returns false if the command must be retried later, which includes two cases in which only the deletion is
+// proposed:
+//
+//   - A potentially long read must not run in a batch, which holds the exclusive lock. Its retry uses the log's clock,
+//     so that it does not wait again if fields keep expiring.
+//   - CACHE.FETCH must run on the loop, which grants the leases.
 func (s *session) readAfterExpiry(ls *loopShard, slot int, e *Entry, args [][]byte) bool {
 	s.loop.endRead()
-	if inEntry(args) > node.MostEntry {
+	if entrySize(args) > node.MostEntry {
 		return s.reject(e, tooLarge)
 	}
-	b := ls.batch(inEntry(args)) // the deletion's arguments are no more
+	b := ls.openBatch(entrySize(args)) // the deletion is no larger than the command
 	if b == nil {
-		return s.stall(ls)
+		return s.awaitBatchRoom(ls)
 	}
 	if at, err := e.Row.KeyPositions(args, nil); err == nil && len(at) > 0 {
 		b.commands.AddWrite(s.host.expireRow, s.db, expireArgs(at, args))
 		long := e.Row.Flags&command.LongRead != 0 || e.Row.Flags&command.Fast == 0 && ls.reader.Bulky(e.Row, s.db, args)
 		if long || e.Row.Builds {
-			s.settled = long
-			b.pending = append(b.pending, pendingReply{session: s, number: s.issued, slot: noSlot, entry: s.host.expireEntry, silent: true})
+			s.expiryApplied = long
+			b.pending = append(b.pending, pendingReply{session: s, seq: s.issued, slot: noSlot, entry: s.host.expireEntry, silent: true})
 			s.issued++
 			return false
 		}
 		b.pending = append(b.pending, pendingReply{session: s.loop.discard, slot: noSlot, entry: s.host.expireEntry})
 	}
 	b.commands.AddRead(e.Row, s.db, args)
-	s.expect(b, slot, e)
+	s.expectReply(b, slot, e)
 	return true
 }
 
+// expireArgs returns the internal command that deletes the keys at the given argument indexes if they have expired.
 func expireArgs(at []int, args [][]byte) [][]byte {
 	out := [][]byte{[]byte(node.ExpireCommand)}
 	for _, i := range at {
@@ -216,8 +231,9 @@ func expireArgs(at []int, args [][]byte) [][]byte {
 	return out
 }
 
-// detach has a worker answer a read that may wait for the disk or take long.
-func (s *session) detach(ls *loopShard, slot int, e *Entry, args [][]byte) {
+// readOnWorker blocks the session and runs a read that may wait for the disk or take long on a worker. The read is
+// retried if its shard closes, its slot moves or its keys have expired.
+func (s *session) readOnWorker(ls *loopShard, slot int, e *Entry, args [][]byte) {
 	s.loop.endRead()
 	args = resp.CloneArgs(args)
 	db, resp3 := s.db, s.resp3
@@ -226,10 +242,10 @@ func (s *session) detach(ls *loopShard, slot int, e *Entry, args [][]byte) {
 	var err error
 	var took time.Duration
 	w := s.host.newWriter(resp3)
-	settled := s.settled
-	s.settled = false
-	past, imports := !sh.Leads() || sh.KeepsDue(), s.imports() // where nobody deletes what is due, it is left out
-	s.workInto(w, func() {
+	settled := s.expiryApplied
+	s.expiryApplied = false
+	past, imports := !sh.Leads() || sh.KeepsDue(), s.isImporter() // if expired keys are not deleted here, treat them as absent
+	s.runOnWorkerInto(w, func() {
 		if !sh.Use() {
 			err = errClosing
 			return
@@ -249,25 +265,25 @@ func (s *session) detach(ls *loopShard, slot int, e *Entry, args [][]byte) {
 	}, func() {
 		var refusal engine.Refusal
 		if due || errors.Is(err, errClosing) || errors.As(err, &refusal) {
-			s.loop.stats[e.ID].Calls-- // it is run and counted once more
+			s.loop.stats[e.ID].Calls-- // the retry counts it again
 		} else {
 			s.recordDuration(e, args, took)
 		}
 		switch {
 		case errors.Is(err, errClosing):
-			s.takeAgain(args) // another shard, or another node, has taken its place
+			s.requeue(args) // another shard or node serves the keys now
 		case errors.As(err, &refusal):
 			if !s.awaitSlot(e, sh, refusal) {
-				s.takeAgain(args)
+				s.requeue(args)
 			}
 		case err != nil:
-			// The rest of the data is served on; a write that needs what cannot be read ends the process.
+			// Other data remains available. Only a write that needs the unreadable data ends the process.
 			s.reject(e, s.host.readFailure(e.Name, err))
-		case due && sh.Ctx.Err() != nil: // the loop has dropped the shard, and nobody would propose the deletion
-			s.takeAgain(args)
+		case due && sh.Ctx.Err() != nil: // the loop has dropped the shard, so the deletion cannot be proposed
+			s.requeue(args)
 		case due:
 			if !s.readAfterExpiry(ls, slot, e, args) {
-				s.takeAgain(args)
+				s.requeue(args)
 			}
 		default:
 			s.host.endReply(w)
@@ -275,9 +291,9 @@ func (s *session) detach(ls *loopShard, slot int, e *Entry, args [][]byte) {
 				s.loop.stats[e.ID].Failed++
 				s.host.Errors.count(w.ErrorCode())
 			}
-			s.loop.addLookups(w)
+			s.loop.recordLookups(w)
 			s.countKeys(db, e, args, took, w.Len())
-			if s.silent() {
+			if s.repliesSuppressed() {
 				s.client.skipNext = false
 				return
 			}

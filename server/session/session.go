@@ -12,12 +12,12 @@ import (
 	"github.com/larder-db/larder/server/transport"
 )
 
-// session is one client's side of the conversation. It belongs to its loop.
+// session is the server's state for one client connection. Only its loop's goroutine uses it.
 //
-// Replies leave in the order of the commands. A command is finished in one of three ways: at once (reads of what is
-// in memory, the server's own commands), with its batch (writes, and reads after unfinished writes), or by a worker
-// (reads that need the store or take long). While a worker is at it, and where a command has to wait for those before
-// it, the session takes no further command: what has arrived stays in the parser, and reading is paused.
+// Replies are sent in command order. A command completes in one of three ways: immediately (reads from memory, server
+// commands), with its batch (writes, and reads behind unfinished writes), or on a worker (reads that need the store or
+// take long). While a worker runs, or a command waits for earlier ones, the session runs no further commands: the input
+// stays in the parser, and reading is paused.
 type session struct {
 	conn *transport.Conn
 	loop *Loop
@@ -27,51 +27,51 @@ type session struct {
 	resp3    bool
 	readOnly bool // READONLY: replicas may answer
 
-	// state.go has these parts. Each command uses the first ones.
-	identityState    // whose rights it has
-	inputState       // commands that have arrived
-	callState        // commands that are not answered
-	blockState       // what it waits for
+	// These parts are defined in session_state.go. The first ones are used by every command.
+	identityState    // authentication
+	inputState       // received commands
+	callState        // unanswered calls
+	blockState       // the current wait
 	transactionState // MULTI, WATCH, EXEC
 	messageState     // SUBSCRIBE, CLIENT TRACKING
-	outputState      // replies that the client has not read
+	outputState      // unread replies
 	monitorState     // MONITOR
 
-	up      *upstream      // its session at the leader; nil: this node runs its commands
-	origin  *remoteClient  // the client of another node; nil: it is this node's
-	follows chan struct{}  // a replica of Redis: closed when it has disconnected; nil: it is none
-	running *RunningScript // on a worker
-	wrote   writings       // the writes that WAIT is about
-	begun   time.Duration  // when the server's own command that runs was begun
-	client  Traits
+	upstream      *upstream      // forwards commands to the leader; nil if they run locally
+	origin        *remoteClient  // the forwarded client; nil for a direct client
+	replicaGone   chan struct{}  // non-nil for a Redis replica; closed on disconnect
+	runningScript *RunningScript // the script on a worker, or nil
+	lastWrites    writePositions // the writes that WAIT covers
+	commandStart  time.Duration  // start of the running server command
+	client        Traits
 
-	fieldsets *fieldsets // of HIMPORT PREPARE; nil: none
+	fieldsets *fieldsets // from HIMPORT PREPARE, or nil
 	limits    resp.Limits
 }
 
-// maxUnfinished bounds the calls of one connection that are in batches.
+// maxUnfinished limits the unfinished calls of one connection.
 const maxUnfinished = 65536
 
-// mostHeld is how many bytes of replies may wait for those of earlier calls before further commands wait.
-const mostHeld = 1 << 20
+// maxHeldBytes limits the replies that wait for earlier calls. Beyond it, further commands wait.
+const maxHeldBytes = 1 << 20
 
 func (h *Host) newSession(c *transport.Conn) *session {
 	l := h.loops[c.Loop().ID()]
 	v := h.Config.Load()
 	s := &session{conn: c, loop: l, host: h, limits: resp.DefaultLimits()}
-	s.limits.MaxArgs = engine.MaxArgs // what the log can hold
-	s.account = h.Accounts.initial
-	s.authenticated = h.Accounts.admitsAnyone() || c.Trusted()
+	s.limits.MaxArgs = engine.MaxArgs // the limit of a log entry
+	s.account = h.Accounts.defaultAccount
+	s.authenticated = h.Accounts.allowsAnonymous() || c.Trusted()
 	s.subscribed.Who = subscriber{s}
 	if c.Trusted() {
-		s.account = h.Accounts.trusted
+		s.account = h.Accounts.peerAccount
 		s.origin = &remoteClient{}
 	}
 	if login, ok := c.User.(*Login); ok {
 		s.joinLogin(login)
 	}
 	s.applyLimits(v)
-	s.client.since = c.Loop().Now()
+	s.client.connectedAt = c.Loop().Now()
 	l.sessions[c.ID()] = s
 	return s
 }
@@ -82,7 +82,7 @@ func (s *session) applyLimits(v *config.Values) {
 	s.limits.Authenticated = !s.mustLogIn()
 }
 
-// id is the connection's number; 0: it is nobody's.
+// id returns the client ID, or 0 for Loop.discard.
 func (s *session) id() uint64 {
 	if s.conn == nil {
 		return 0
@@ -90,8 +90,8 @@ func (s *session) id() uint64 {
 	return s.conn.ID()
 }
 
-// selectable reads SELECT's argument, or says what is wrong with it.
-func (s *session) selectable(arg []byte) (n int, wrong string) {
+// parseDBIndex parses and validates the argument of SELECT. It returns the index, or an error text.
+func (s *session) parseDBIndex(arg []byte) (n int, errText string) {
 	n, err := strconv.Atoi(string(arg))
 	switch {
 	case err != nil:
@@ -104,10 +104,10 @@ func (s *session) selectable(arg []byte) (n int, wrong string) {
 	return n, ""
 }
 
-// reset brings the session back to how it began.
+// reset restores the session's initial state, for RESET.
 func (s *session) reset() {
-	s.discard()
-	s.forgetEvents()
+	s.discardTransaction()
+	s.unsubscribeAll()
 	s.untrack()
 	s.endMonitor()
 	s.db, s.resp3, s.readOnly = 0, false, false
@@ -116,119 +116,124 @@ func (s *session) reset() {
 	s.client.NoEvict, s.client.NoTouch, s.client.ImportSource, s.client.Debugs = false, false, false, false
 	if s.origin == nil {
 		s.loggedOut = s.loggedOut || s.limits.Authenticated
-		s.account = s.host.Accounts.initial
-		s.authenticated = s.host.Accounts.admitsAnyone()
+		s.account = s.host.Accounts.defaultAccount
+		s.authenticated = s.host.Accounts.allowsAnonymous()
 		s.limits.Authenticated = !s.mustLogIn()
 	}
 }
 
-// mustLogIn reports whether the client has to send a password first. Clients that were connected before there was a password need not.
+// mustLogIn reports whether the client must authenticate first. Clients that connected before a password was set need
+// not.
 func (s *session) mustLogIn() bool {
 	return !s.authenticated && !s.host.Accounts.Default().Open()
 }
 
 // Data implements transport.Handler.
 func (s *session) Data(*transport.Conn) {
-	s.arrived = fresh
+	s.arrivedAt = justArrived
 	s.resumeCommands()
 }
 
-// EOF implements transport.EOFHandler: what was asked is still answered.
+// EOF implements transport.EOFHandler. Commands that were already received are still answered.
 func (s *session) EOF(*transport.Conn) {
-	s.ended, s.hungUp = true, true
-	s.up.hangUp()
+	s.inputEnded, s.hungUp = true, true
+	s.upstream.halfCloseIfBlocked()
 	s.resumeCommands()
 }
 
 // HungUp implements transport.HangUpHandler.
 func (s *session) HungUp(*transport.Conn) {
 	s.hungUp = true
-	s.up.hangUp()
+	s.upstream.halfCloseIfBlocked()
 	s.resumeCommands()
 }
 
-// Drained implements transport.DrainHandler. However quickly the client reads, a turn gives it no more than its part.
+// Drained implements transport.DrainHandler. A client that has used up its output quota resumes only in the next event
+// loop iteration, however quickly it reads.
 func (s *session) Drained(*transport.Conn) {
-	if !s.unread.later {
+	if !s.unread.deferred {
 		s.resumeCommands()
 	}
 }
 
-// Closed implements transport.Handler.
+// Closed implements transport.Handler. It releases all state of the session.
 func (s *session) Closed(c *transport.Conn, err error) {
 	s.closed = true
 	if s.runningExec != nil {
-		s.runningExec.publishRest()
+		s.runningExec.publishRemaining()
 		s.runningExec.reply.Release()
 	}
-	s.waiting, s.runningExec, s.refused = nil, nil, nil
-	s.keepMessages()
-	s.leaveKeys()
-	s.leaveLeases()
+	s.pendingCommands, s.runningExec, s.refusedCalls = nil, nil, nil
+	s.dropHeldReplies()
+	s.abandonKeyWait()
+	s.releaseLeases()
 	s.unblock()
-	if s.running != nil {
-		s.running.end.Store(&errGone)
+	if s.runningScript != nil {
+		s.runningScript.stopReason.Store(&errClientGone)
 	}
-	s.forgetEvents()
+	s.unsubscribeAll()
 	s.untrack()
 	s.endMonitor()
 	s.endStream()
-	if s.up != nil {
+	if s.upstream != nil {
 		s.stopForwarding()
 	}
-	if s.watcher != nil { // its transaction may wait
-		if ls := s.loop.existing(s.watcher.Shard); ls != nil {
+	if s.watcher != nil { // its transaction may be in the lane
+		if ls := s.loop.findShardState(s.watcher.Shard); ls != nil {
 			ls.lane.wake()
 		}
 	}
-	s.discard()
+	s.discardTransaction()
 	delete(s.loop.sessions, c.ID())
 }
 
-// resumeCommands takes commands until there are none, or one has to wait.
+// resumeCommands runs commands until none are left or one must wait. It then pauses or resumes reading, and closes the
+// connection if the client has finished. Reentrant calls do nothing.
 func (s *session) resumeCommands() {
-	if s.inNext || s.closed {
+	if s.resuming || s.closed {
 		return
 	}
-	s.inNext = true
+	s.resuming = true
 	s.deliverDelayed()
-	s.up.readOn()
-	s.take()
-	if s.waits.kind == nil && !s.slotUntil.IsZero() {
-		s.slotUntil = time.Time{}
+	s.upstream.resumeReading()
+	s.processInput()
+	if s.waits.kind == nil && !s.slotDeadline.IsZero() {
+		s.slotDeadline = time.Time{}
 	}
 	s.deliverDelayed()
 	s.loop.endRead()
-	s.inNext = false
-	s.conn.Parser.Release() // outside of Data nobody else does
+	s.resuming = false
+	s.conn.Parser.Release() // the transport does this only after Data
 	if s.conn.Closing() {
 		return
 	}
-	blocked := s.blocked() || len(s.waiting) > 0
-	if blocked != s.paused {
-		s.paused = blocked
+	blocked := s.mustWait() || len(s.pendingCommands) > 0
+	if blocked != s.readPaused {
+		s.readPaused = blocked
 		if blocked {
 			s.conn.PauseReading()
-		} else if !s.ended { // behind a protocol error nothing is to be read
+		} else if !s.inputEnded { // nothing is read after a protocol error
 			s.conn.ResumeReading()
 		}
 	}
 	switch {
 	case s.unfinished() > 0:
-	case s.ended && !blocked:
+	case s.inputEnded && !blocked:
 		s.conn.CloseAfterFlush()
-	case s.hungUp && s.mayClose():
+	case s.hungUp && s.cancelForClose():
 		s.closeBlocked()
 	}
 }
 
-// blocked says whether no further command may be taken now.
-func (s *session) blocked() bool {
-	if s.waits.kind != nil || len(s.refused) > 0 || s.unfinished() >= maxUnfinished || s.up.full() || s.heldBytes > mostHeld {
+// mustWait reports whether the session may not start another command now: it is blocked, has calls to retry, or has
+// reached a limit on calls or output.
+func (s *session) mustWait() bool {
+	if s.waits.kind != nil || len(s.refusedCalls) > 0 || s.unfinished() >= maxUnfinished || s.upstream.full() || s.heldBytes > maxHeldBytes {
 		return true
 	}
 	unread := s.conn.OutputBuffered()
-	return unread > s.loop.easyUnread && s.isHeldBack(unread)
+	return unread > s.loop.uncheckedUnread && s.throttleOutput(unread)
 }
 
+// unfinished returns the number of calls that were issued and not yet answered.
 func (s *session) unfinished() uint64 { return s.issued - s.finished }

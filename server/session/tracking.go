@@ -11,83 +11,86 @@ import (
 	"github.com/larder-db/larder/server/node"
 )
 
-// Clients that keep values themselves are told when these change (CLIENT TRACKING). A client's keys are noted before it reads them, on
-// the node that it is connected to, even if another one answers. Apply reports each changed key there, on leaders and followers alike.
-// A client's notification follows the replies to its earlier commands. So it never keeps a value after the message that ends it, and
-// nothing has to be sent between nodes.
+// CLIENT TRACKING notifies clients when keys that they cache change. The node to which a client is connected records
+// its keys before they are read, even if another node answers the read. Apply reports every changed key, on leaders and
+// followers alike, so no messages between nodes are needed. An invalidation follows the replies to the client's earlier
+// commands, so a client never receives an old value after its invalidation.
 //
-// The keys are in stripes, each with a lock of its own, since Apply and all loops come here. Clients to notify are put into the box of
-// their loop.
+// Apply and all loops access the keys, so they are split into stripes with one lock each. Invalidations are queued for
+// the client's loop.
 
 // Tracking records which clients cache which keys.
 type Tracking struct {
 	host  *Host
-	count atomic.Int64 // of clients that track
-	keys  atomic.Int64 // in the stripes
-	items atomic.Int64 // clients of these keys
+	count atomic.Int64 // clients with tracking on
+	keys  atomic.Int64 // keys in all stripes
+	items atomic.Int64 // pairs of a key and a client
 
-	broadcast atomic.Pointer[prefixes] // nil: nobody has asked for any
+	broadcast atomic.Pointer[prefixTable] // BCAST subscriptions; nil if there are none
 	stripes   [trackingStripes]struct {
 		lock.Leaf
 		keys map[string][]trackingClient
 	}
 	changeTimes changeTimes
 
-	boxes []trackingBox   // by loop
-	alone map[uint32]bool // shards without a leader; the first loop's
+	queues     []invalidationQueue // indexed by loop ID
+	leaderless map[uint32]bool     // by shard ID; used only by the first loop
 
-	echos struct {
+	// repeats holds the invalidations to send a second time; see repeatDelay.
+	repeats struct {
 		lock.Leaf
 		list []repeatedKey
-		// Of those for which there was no room: when clients are to be told to forget everything, and by when they would have been told of the last.
+		// If list overflows, all caches are flushed at due. last is when the latest dropped repeat would have been
+		// sent.
 		due, last time.Time
 	}
 
 	mu struct {
 		lock.Mutex[trackingLock]
-		count int // as above
+		count int // the value that Tracking.count mirrors
 	}
 }
 
 const trackingStripes = 64
 
-// trackingClient is a client of a loop.
+// trackingClient identifies a client that tracks a key or a prefix.
 type trackingClient struct {
-	id     uint64
-	loop   int32
-	noLoop bool // it is not told of its own changes
-	stays  bool // it may read the key after a change of its own: that does not take the note away
+	id                uint64
+	loop              int32
+	noLoop            bool // NOLOOP: the client is not notified of its own changes
+	keepAfterOwnWrite bool // a read may follow a pending write of its own, so that write does not end the tracking
 }
 
-// prefixes are the prefixes that clients have subscribed to, with those clients. They are replaced, never changed.
-type prefixes struct {
+// prefixTable maps BCAST prefixes to their clients. It is immutable once published.
+type prefixTable struct {
 	clients map[string][]trackingClient
+	// the distinct lengths of the prefixes, ascending
 	lengths []int
 }
 
-// trackingBox is what a loop has to tell.
-type trackingBox struct {
+// invalidationQueue holds the invalidations that one loop has yet to send.
+type invalidationQueue struct {
 	lock.Leaf
 	list []invalidation
 }
 
-// invalidation says that what clients keep is no longer so.
+// invalidation is a pending notification that a cached key has changed.
 type invalidation struct {
-	id     uint64 // of the client; 0: all
-	key    string
-	prefix string // where it is by prefix
-	broad  bool   // it is by prefix
+	id        uint64 // client ID; 0 invalidates all keys of all clients
+	key       string
+	prefix    string // the matching prefix, if broadcast is set
+	broadcast bool   // caused by a BCAST subscription
 }
 
 func newTracking(h *Host, loops int) *Tracking {
-	t := &Tracking{host: h, boxes: make([]trackingBox, loops)}
+	t := &Tracking{host: h, queues: make([]invalidationQueue, loops)}
 	for i := range t.stripes {
 		t.stripes[i].keys = map[string][]trackingClient{}
 	}
 	return t
 }
 
-// Figures are how many clients track, how many keys and clients of keys there are, and how many prefixes.
+// Figures returns the number of tracking clients, tracked keys, pairs of a key and a client, and BCAST prefixes.
 func (t *Tracking) Figures() (clients, keys, items, broad int64) {
 	if p := t.broadcast.Load(); p != nil {
 		broad = int64(len(p.clients))
@@ -95,8 +98,8 @@ func (t *Tracking) Figures() (clients, keys, items, broad int64) {
 	return t.count.Load(), t.keys.Load(), t.items.Load(), broad
 }
 
-// join counts a client that begins to track. From then on, every change of a key is told.
-func (t *Tracking) join() {
+// addClient counts a client that turns tracking on. The first one installs the shard observers.
+func (t *Tracking) addClient() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.mu.count++; t.mu.count == 1 {
@@ -105,8 +108,9 @@ func (t *Tracking) join() {
 	t.count.Store(int64(t.mu.count))
 }
 
-// leave counts it out. Its keys stay until they change, or nobody tracks any more.
-func (t *Tracking) leave() {
+// removeClient counts a client that turns tracking off. Its keys stay in the table until they change or the last client
+// leaves.
+func (t *Tracking) removeClient() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.mu.count--; t.mu.count == 0 {
@@ -129,8 +133,8 @@ func (t *Tracking) clear() {
 	}
 }
 
-// stripe is where a key stands.
-func (t *Tracking) stripe(key []byte) int {
+// stripeIndex returns the stripe of a key, by its FNV-1a hash.
+func (t *Tracking) stripeIndex(key []byte) int {
 	h := uint32(2166136261)
 	for _, c := range key {
 		h = (h ^ uint32(c)) * 16777619
@@ -138,27 +142,28 @@ func (t *Tracking) stripe(key []byte) int {
 	return int(h % trackingStripes)
 }
 
-// note has a client told of the next change of a key. Beyond the bound, another key is given up, as if it had changed.
-func (t *Tracking) note(key []byte, c trackingClient) {
-	most := t.host.Config.Load().TrackingTableMaxKeys
-	s := &t.stripes[t.stripe(key)]
+// trackKey registers c for the next change of key. Beyond tracking-table-max-keys, it evicts other keys and invalidates
+// them.
+func (t *Tracking) trackKey(key []byte, c trackingClient) {
+	maxKeys := t.host.Config.Load().TrackingTableMaxKeys
+	s := &t.stripes[t.stripeIndex(key)]
 	s.Lock()
 	list, known := s.keys[string(key)]
 	if i := slices.IndexFunc(list, func(x trackingClient) bool { return x.id == c.id }); i >= 0 {
-		c.stays = c.stays || list[i].stays
+		c.keepAfterOwnWrite = c.keepAfterOwnWrite || list[i].keepAfterOwnWrite
 		list[i] = c
 		s.Unlock()
 		return
 	}
-	var given []invalidation
+	var evicted []invalidation
 	var loops []int32
-	give := func(key string, to []trackingClient) {
+	evict := func(key string, to []trackingClient) {
 		for _, c := range to {
-			given, loops = append(given, invalidation{id: c.id, key: key}), append(loops, c.loop)
+			evicted, loops = append(evicted, invalidation{id: c.id, key: key}), append(loops, c.loop)
 		}
 	}
-	if int64(len(list)) > 2*t.count.Load()+16 { // most of them have gone
-		give(string(key), list)
+	if int64(len(list)) > 2*t.count.Load()+16 { // most of these clients have disconnected
+		evict(string(key), list)
 		t.items.Add(-int64(len(list)))
 		list = nil
 	}
@@ -167,27 +172,27 @@ func (t *Tracking) note(key []byte, c trackingClient) {
 	if !known {
 		t.keys.Add(1)
 	}
-	if !known && most > 0 {
+	if !known && maxKeys > 0 {
 		n := 0
 		for other, to := range s.keys {
-			if t.keys.Load() <= most || n == mostGiven {
+			if t.keys.Load() <= maxKeys || n == maxEvictionsPerKey {
 				break
 			}
 			if other != string(key) {
 				t.removeLocked(s.keys, other, to)
-				give(other, to)
+				evict(other, to)
 				n++
 			}
 		}
 	}
 	s.Unlock()
-	for i, x := range given {
+	for i, x := range evicted {
 		t.enqueue(int(loops[i]), x)
 	}
 }
 
-// mostGiven is how many keys are given up for a new one, after the bound has been lowered.
-const mostGiven = 10
+// maxEvictionsPerKey limits the keys evicted for one new key. It matters after the table's limit was lowered.
+const maxEvictionsPerKey = 10
 
 func (t *Tracking) removeLocked(keys map[string][]trackingClient, key string, list []trackingClient) {
 	delete(keys, key)
@@ -195,16 +200,17 @@ func (t *Tracking) removeLocked(keys map[string][]trackingClient, key string, li
 	t.items.Add(-int64(len(list)))
 }
 
-// changed invalidates a key that a client has changed. by is the client's number; 0: it is not connected here.
-func (t *Tracking) changed(key []byte, by uint64) (told bool) {
+// invalidateKey queues invalidations for the clients that track a changed key, and reports whether there were any. by
+// is the ID of the client that changed it, or 0 if that client is not connected to this node.
+func (t *Tracking) invalidateKey(key []byte, by uint64) (notified bool) {
 	t.changeTimes.record(key)
-	s := &t.stripes[t.stripe(key)]
+	s := &t.stripes[t.stripeIndex(key)]
 	s.Lock()
 	list, known := s.keys[string(key)]
 	if known {
 		t.removeLocked(s.keys, string(key), list)
 	}
-	if i := slices.IndexFunc(list, func(x trackingClient) bool { return x.id == by && x.noLoop && x.stays }); i >= 0 {
+	if i := slices.IndexFunc(list, func(x trackingClient) bool { return x.id == by && x.noLoop && x.keepAfterOwnWrite }); i >= 0 {
 		s.keys[string(key)] = []trackingClient{list[i]}
 		t.keys.Add(1)
 		t.items.Add(1)
@@ -215,10 +221,10 @@ func (t *Tracking) changed(key []byte, by uint64) (told bool) {
 			t.enqueue(int(c.loop), invalidation{id: c.id, key: string(key)})
 		}
 	}
-	told = len(list) > 0
+	notified = len(list) > 0
 	p := t.broadcast.Load()
 	if p == nil {
-		return told
+		return notified
 	}
 	for _, n := range p.lengths {
 		if n > len(key) {
@@ -226,20 +232,21 @@ func (t *Tracking) changed(key []byte, by uint64) (told bool) {
 		}
 		for _, c := range p.clients[string(key[:n])] {
 			if !c.noLoop || c.id != by {
-				t.enqueue(int(c.loop), invalidation{id: c.id, key: string(key), prefix: string(key[:n]), broad: true})
-				told = true
+				t.enqueue(int(c.loop), invalidation{id: c.id, key: string(key), prefix: string(key[:n]), broadcast: true})
+				notified = true
 			}
 		}
 	}
-	return told
+	return notified
 }
 
-// A follower may have applied a change before the leader has. A client of the follower that is told, and asks again at once, may then be
-// answered by the leader with what was before. So what a follower has told it tells once more.
+// A follower may apply a change before the leader does. A client of the follower that reacts to the invalidation
+// immediately may then get the old value from the leader. A follower therefore repeats each invalidation after
+// repeatDelay.
 
 const (
-	toldAgain = time.Second
-	mostEchos = 1 << 16 // beyond, all clients are told to forget everything
+	repeatDelay = time.Second
+	maxRepeats  = 1 << 16 // beyond this, all client caches are flushed
 )
 
 // repeatedKey is a key whose invalidation is sent a second time.
@@ -250,50 +257,51 @@ type repeatedKey struct {
 
 // repeatLater schedules the second invalidation of a key.
 func (t *Tracking) repeatLater(key []byte) {
-	t.echos.Lock()
-	defer t.echos.Unlock()
-	at := time.Now().Add(toldAgain)
-	if len(t.echos.list) < mostEchos {
-		t.echos.list = append(t.echos.list, repeatedKey{string(key), at})
+	t.repeats.Lock()
+	defer t.repeats.Unlock()
+	at := time.Now().Add(repeatDelay)
+	if len(t.repeats.list) < maxRepeats {
+		t.repeats.list = append(t.repeats.list, repeatedKey{string(key), at})
 		return
 	}
-	if t.echos.last = at; t.echos.due.IsZero() {
-		t.echos.due = at
+	if t.repeats.last = at; t.repeats.due.IsZero() {
+		t.repeats.due = at
 	}
 }
 
 // sendRepeats sends the second invalidations that are due.
 func (t *Tracking) sendRepeats(now time.Time) {
-	t.echos.Lock()
+	t.repeats.Lock()
 	n := 0
-	for n < len(t.echos.list) && now.After(t.echos.list[n].at) {
+	for n < len(t.repeats.list) && now.After(t.repeats.list[n].at) {
 		n++
 	}
-	due, lost := t.echos.list[:n], !t.echos.due.IsZero() && now.After(t.echos.due)
-	if t.echos.list = t.echos.list[n:]; lost {
-		if t.echos.due = t.echos.last; !now.Before(t.echos.last) {
-			t.echos.due = time.Time{}
+	due, lost := t.repeats.list[:n], !t.repeats.due.IsZero() && now.After(t.repeats.due)
+	if t.repeats.list = t.repeats.list[n:]; lost {
+		if t.repeats.due = t.repeats.last; !now.Before(t.repeats.last) {
+			t.repeats.due = time.Time{}
 		}
 	}
-	t.echos.Unlock()
+	t.repeats.Unlock()
 	if lost {
-		t.forgetAll()
+		t.invalidateAll()
 		return
 	}
 	for _, e := range due {
-		t.changed([]byte(e.key), 0)
+		t.invalidateKey([]byte(e.key), 0)
 	}
 }
 
-// forgetAll tells all clients that nothing which they keep is to be trusted.
-func (t *Tracking) forgetAll() {
+// invalidateAll empties the table and makes all tracking clients flush their caches.
+func (t *Tracking) invalidateAll() {
 	t.clear()
-	for loop := range t.boxes {
+	for loop := range t.queues {
 		t.enqueue(loop, invalidation{})
 	}
 }
 
-// checkLeaders invalidates all keys of all clients when a shard has lost its leader, because this node may miss changes from then on.
+// checkLeaders sends the repeats that are due, and flushes all client caches when a shard has lost its leader, because
+// this node may miss changes from then on. The first loop calls it on each tick.
 func (t *Tracking) checkLeaders() {
 	if t.count.Load() == 0 {
 		return
@@ -302,31 +310,31 @@ func (t *Tracking) checkLeaders() {
 	lost := false
 	for _, sh := range t.host.Node.Local() {
 		_, leader := sh.Group.Leader()
-		if alone := leader == ""; alone != t.alone[sh.ID] {
-			if t.alone == nil {
-				t.alone = map[uint32]bool{}
+		if alone := leader == ""; alone != t.leaderless[sh.ID] {
+			if t.leaderless == nil {
+				t.leaderless = map[uint32]bool{}
 			}
-			t.alone[sh.ID], lost = alone, lost || alone
+			t.leaderless[sh.ID], lost = alone, lost || alone
 		}
 	}
 	if lost {
-		t.forgetAll()
+		t.invalidateAll()
 	}
 }
 
-// mostUntold bounds what a loop has to tell. Beyond, its clients are told to forget everything.
-const mostUntold = 1 << 16
+// maxQueuedInvalidations limits a loop's queue. Beyond it, the loop's clients flush their whole caches.
+const maxQueuedInvalidations = 1 << 16
 
-// enqueue puts an invalidation into a loop's box.
+// enqueue adds an invalidation to a loop's queue, and wakes the loop if the queue was empty.
 func (t *Tracking) enqueue(loop int, x invalidation) {
-	b := &t.boxes[loop]
+	b := &t.queues[loop]
 	b.Lock()
 	if n := len(b.list); n > 0 && x.id == 0 && b.list[n-1].id == 0 {
 		b.Unlock()
-		return // once is enough
+		return // a flush is already queued
 	}
 	first := len(b.list) == 0
-	if len(b.list) == mostUntold {
+	if len(b.list) == maxQueuedInvalidations {
 		b.list, x = nil, invalidation{}
 	}
 	b.list = append(b.list, x)
@@ -337,8 +345,8 @@ func (t *Tracking) enqueue(loop int, x invalidation) {
 	}
 }
 
-// change replaces the prefixes.
-func (t *Tracking) change(edit func(clients map[string][]trackingClient)) {
+// updatePrefixes calls edit on a copy of the BCAST subscriptions and publishes the result.
+func (t *Tracking) updatePrefixes(edit func(clients map[string][]trackingClient)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	clients := map[string][]trackingClient{}
@@ -352,7 +360,7 @@ func (t *Tracking) change(edit func(clients map[string][]trackingClient)) {
 		t.broadcast.Store(nil)
 		return
 	}
-	p := &prefixes{clients: clients}
+	p := &prefixTable{clients: clients}
 	for prefix := range clients {
 		if !slices.Contains(p.lengths, len(prefix)) {
 			p.lengths = append(p.lengths, len(prefix))
@@ -362,7 +370,8 @@ func (t *Tracking) change(edit func(clients map[string][]trackingClient)) {
 	t.broadcast.Store(p)
 }
 
-// shardTracker is told of the changes of a shard's keys. Only Apply's goroutine comes here.
+// shardTracker is the keyspace.Observer that reports a shard's changes to Tracking. Only the applying goroutine calls
+// it.
 type shardTracker struct {
 	tracking *Tracking
 	shard    *node.Shard
@@ -370,34 +379,35 @@ type shardTracker struct {
 
 // Touched implements keyspace.Observer.
 func (x *shardTracker) Touched(_ int, key []byte) {
-	if x.tracking.changed(key, x.shard.Writer.Load()) && !x.shard.Leads() {
+	if x.tracking.invalidateKey(key, x.shard.Writer.Load()) && !x.shard.Leads() {
 		x.tracking.repeatLater(key)
 	}
 }
 
 // Reaped implements keyspace.Observer.
-func (x *shardTracker) Reaped(_ int, key []byte) { x.tracking.changed(key, 0) }
+func (x *shardTracker) Reaped(_ int, key []byte) { x.tracking.invalidateKey(key, 0) }
 
 // Flushing implements keyspace.Observer.
-func (x *shardTracker) Flushing(int, keyspace.Look) { x.tracking.forgetAll() }
+func (x *shardTracker) Flushing(int, keyspace.Look) { x.tracking.invalidateAll() }
 
 // Swapping implements keyspace.Observer.
-func (x *shardTracker) Swapping(int, int, keyspace.Look) { x.tracking.forgetAll() }
+func (x *shardTracker) Swapping(int, int, keyspace.Look) { x.tracking.invalidateAll() }
 
 // Replaced implements keyspace.ReplacementObserver.
-func (x *shardTracker) Replaced() { x.tracking.forgetAll() }
+func (x *shardTracker) Replaced() { x.tracking.invalidateAll() }
 
-// take empties a loop's box.
-func (b *trackingBox) take() (list []invalidation) {
+// take empties the queue and returns its contents.
+func (b *invalidationQueue) take() (list []invalidation) {
 	b.Lock()
 	defer b.Unlock()
 	list, b.list = b.list, nil
 	return list
 }
 
-// sendInvalidations sends the invalidations in the loop's box to its clients. Keys by prefix go together, in one message for each client and prefix.
+// sendInvalidations sends the loop's queued invalidations. BCAST keys are combined into one message per client and
+// prefix.
 func (l *Loop) sendInvalidations() {
-	list := l.host.Tracking.boxes[l.id].take()
+	list := l.host.Tracking.queues[l.id].take()
 	type group struct {
 		id     uint64
 		prefix string
@@ -409,11 +419,11 @@ func (l *Loop) sendInvalidations() {
 		switch {
 		case x.id == 0:
 			for _, s := range l.sessions {
-				if s.tracks != nil {
+				if s.tracking != nil {
 					s.sendInvalidation(nil)
 				}
 			}
-		case x.broad:
+		case x.broadcast:
 			g := group{x.id, x.prefix}
 			if len(broad[g]) == 0 {
 				order = append(order, g)
@@ -422,22 +432,22 @@ func (l *Loop) sendInvalidations() {
 				broad[g], seen[*x] = append(broad[g], x.key), true
 			}
 		default:
-			if s := l.sessions[x.id]; s != nil && s.tracks != nil {
+			if s := l.sessions[x.id]; s != nil && s.tracking != nil {
 				s.sendInvalidation([]string{x.key})
 			}
 		}
 	}
 	for _, g := range order {
-		if s := l.sessions[g.id]; s != nil && s.tracks != nil {
-			if keys := s.mayKnow(broad[g]); len(keys) > 0 {
+		if s := l.sessions[g.id]; s != nil && s.tracking != nil {
+			if keys := s.filterVisibleKeys(broad[g]); len(keys) > 0 {
 				s.sendInvalidation(keys)
 			}
 		}
 	}
 }
 
-// mayKnow are those keys of a list that the client's user may do something with. The list is changed.
-func (s *session) mayKnow(keys []string) []string {
+// filterVisibleKeys removes, in place, the keys for which the client's user has no permission at all.
+func (s *session) filterVisibleKeys(keys []string) []string {
 	u := s.account.User()
 	if u.Rights.Unlimited {
 		return keys
@@ -445,11 +455,11 @@ func (s *session) mayKnow(keys []string) []string {
 	return slices.DeleteFunc(keys, func(key string) bool { return !u.Rights.MayKnow([]byte(key)) })
 }
 
-// overlaps says whether one of two prefixes begins with the other.
+// overlaps reports whether one prefix starts with the other.
 func overlaps(a, b string) bool { return strings.HasPrefix(a, b) || strings.HasPrefix(b, a) }
 
-// overlapping finds a prefix among others that one overlaps.
-func overlapping(prefix string, others []string) (other string, found bool) {
+// findOverlap returns the first of others that overlaps prefix.
+func findOverlap(prefix string, others []string) (other string, found bool) {
 	if i := slices.IndexFunc(others, func(o string) bool { return overlaps(prefix, o) }); i >= 0 {
 		return others[i], true
 	}

@@ -26,14 +26,15 @@ import (
 // are not all known.
 const readsCommand = "LARDER.READS"
 
-// maxReportedReads limits the keys that a leader collects for one call, in bytes. Beyond it, the client's whole cache is invalidated.
+// maxReportedReads limits the keys that a leader collects for one call, in bytes. Beyond it, the client's whole cache
+// is invalidated.
 const maxReportedReads = 1 << 20
 
 // scriptReads receives the keys that the scripts of one call read. It is used by whichever goroutine runs them.
 type scriptReads struct {
-	client   trackingClient // of this node, unless collects
+	client   trackingClient // the local client; unused if collects is set
 	declared []string       // keys that a follower has tracked in advance
-	collects bool           // the client is at a follower
+	collects bool           // collect the keys for a follower instead of tracking them
 
 	mu struct {
 		lock.Leaf
@@ -42,7 +43,8 @@ type scriptReads struct {
 	}
 }
 
-// add records the keys of a command that a script has run. viewTime is when the script's view was taken; 0: it reads the current state.
+// add tracks or collects the keys of a read that a script has run. viewTime is when the script's view was taken, or 0
+// if it reads the current state.
 func (r *scriptReads) add(t *Tracking, row *command.Command, args [][]byte, viewTime time.Duration) {
 	if row.Flags&command.ReadOnly == 0 {
 		return
@@ -53,9 +55,9 @@ func (r *scriptReads) add(t *Tracking, row *command.Command, args [][]byte, view
 		case r.collects:
 			r.collect(args[i])
 		case viewTime == 0:
-			t.note(args[i], r.client)
+			t.trackKey(args[i], r.client)
 		default:
-			t.noteRead(args[i], r.client, viewTime)
+			t.trackAfterRead(args[i], r.client, viewTime)
 		}
 	}
 }
@@ -83,43 +85,47 @@ func (r *scriptReads) take() (keys map[string]struct{}, complete bool) {
 	return r.mu.keys, r.mu.bytes <= maxReportedReads
 }
 
-// changeTimes has the time of the latest change of each key, in node.Monotonic. Keys share slots, so a time may be too late, never too early.
+// changeTimes holds the time of each key's latest change, in node.Monotonic. Keys are hashed to shared cells, so a time
+// may be too late but never too early.
 type changeTimes [1 << 16]atomic.Int64
 
 var changeSeed = maphash.MakeSeed()
 
-func (c *changeTimes) of(key []byte) *atomic.Int64 {
+func (c *changeTimes) cell(key []byte) *atomic.Int64 {
 	return &c[maphash.Bytes(changeSeed, key)%uint64(len(c))]
 }
 
-// record is called before the clients of a changed key are looked up. Shards call it concurrently.
+// record sets the change time of key to now. It must be called before the key's clients are looked up, and is safe for
+// concurrent use.
 func (c *changeTimes) record(key []byte) {
-	slot, now := c.of(key), int64(node.Monotonic())
+	slot, now := c.cell(key), int64(node.Monotonic())
 	for old := slot.Load(); old < now && !slot.CompareAndSwap(old, now); {
 		old = slot.Load()
 	}
 }
 
-// noteRead tracks a key whose value the client got as of readTime or later.
-func (t *Tracking) noteRead(key []byte, c trackingClient, readTime time.Duration) {
-	t.note(key, c)
-	if changed := t.changeTimes.of(key).Load(); changed != 0 && changed >= int64(readTime) {
+// trackAfterRead tracks a key that was read as of readTime or later. If the key may have changed since then, it is
+// invalidated immediately.
+func (t *Tracking) trackAfterRead(key []byte, c trackingClient, readTime time.Duration) {
+	t.trackKey(key, c)
+	if changed := t.changeTimes.cell(key).Load(); changed != 0 && changed >= int64(readTime) {
 		t.enqueue(int(c.loop), invalidation{id: c.id, key: string(key)})
 	}
 }
 
-// trackScript prepares the tracking of a script that the client is about to run.
+// trackScript prepares to track the keys that a script will read. If the script is forwarded, its declared keys are
+// tracked in advance.
 func (s *session) trackScript(e *Entry, args [][]byte) {
 	if s.scriptReads == nil {
 		s.scriptReads = &scriptReads{client: s.trackingClient()}
-		s.scriptReads.client.stays = true // a change of its own may come before the read
+		s.scriptReads.client.keepAfterOwnWrite = true // the script may write a key before it reads it
 	}
-	if s.up == nil && !s.runsAtLeader() {
+	if s.upstream == nil && !s.runsAtLeader() {
 		return
 	}
-	positions, _ := s.loop.keys.of(e.Row, args)
+	positions, _ := s.loop.keyIndexes.lookup(e.Row, args)
 	for _, i := range positions {
-		s.host.Tracking.note(args[i], s.scriptReads.client)
+		s.host.Tracking.trackKey(args[i], s.scriptReads.client)
 		s.scriptReads.declared = append(s.scriptReads.declared, string(args[i]))
 	}
 }
@@ -129,9 +135,9 @@ func (u *upstream) addTracked(c *forwardedCall) {
 	s := u.session
 	reads := s.scriptReads
 	c.reportsReads = reads != nil
-	readTime := node.Monotonic() - toldAgain // this node may have applied a change before the leader
+	readTime := node.Monotonic() - repeatDelay // this node may have applied a change before the leader
 	u.add(c)
-	if reads == nil || s.up != u {
+	if reads == nil || s.upstream != u {
 		return
 	}
 	u.enqueue(&forwardedCall{
@@ -140,17 +146,18 @@ func (u *upstream) addTracked(c *forwardedCall) {
 	})
 }
 
-// trackReported tracks the keys in the reply to readsCommand.
+// trackReported tracks the keys in the leader's reply to readsCommand. If the list is incomplete, it flushes the
+// client's cache.
 func (s *session) trackReported(reads *scriptReads, answer []byte, readTime time.Duration) {
 	_, list := redcon.ReadNextRESP(answer)
 	switch {
-	case s.tracks == nil, bytes.HasPrefix(answer, []byte("-ERR")): // the latter: an older leader
+	case s.tracking == nil, bytes.HasPrefix(answer, []byte("-ERR")): // the latter: an older leader
 	case list.Type != redcon.Array:
 		s.sendInvalidation(nil)
 	default:
 		list.ForEach(func(key redcon.RESP) bool {
 			if !slices.Contains(reads.declared, string(key.Data)) {
-				s.host.Tracking.noteRead(key.Data, reads.client, readTime)
+				s.host.Tracking.trackAfterRead(key.Data, reads.client, readTime)
 			}
 			return true
 		})
@@ -164,7 +171,7 @@ func (s *session) serveReads(args [][]byte) bool {
 		return false
 	}
 	if s.origin.refused { // the follower repeats this call after the refused script
-		return s.refuse()
+		return s.refuseForwarded()
 	}
 	w := s.writer()
 	keys, complete := s.scriptReads.take()
@@ -182,6 +189,6 @@ func (s *session) serveReads(args [][]byte) bool {
 	default:
 		w.Null()
 	}
-	s.finish(w)
+	s.sendReply(w)
 	return true
 }

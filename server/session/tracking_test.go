@@ -14,10 +14,10 @@ func TestUntoldIsBounded(t *testing.T) {
 	ts := start(t, "io-threads 1")
 	ts.onLoop(func() { // which takes nothing out of its box meanwhile
 		table := ts.host.Tracking
-		for i := range mostUntold + 2 {
+		for i := range maxQueuedInvalidations + 2 {
 			table.enqueue(0, invalidation{id: 1, key: strconv.Itoa(i)})
 		}
-		if list := table.boxes[0].list; len(list) != 2 || list[0] != (invalidation{}) {
+		if list := table.queues[0].list; len(list) != 2 || list[0] != (invalidation{}) {
 			t.Errorf("%d are left to be told, the first one is %v", len(list), list[0])
 		}
 	})
@@ -29,13 +29,13 @@ func TestLoweredTrackingTable(t *testing.T) {
 	ts := start(t, "io-threads 1")
 	table := ts.host.Tracking
 	for i := range 5000 {
-		table.note([]byte(strconv.Itoa(i)), trackingClient{id: 1})
+		table.trackKey([]byte(strconv.Itoa(i)), trackingClient{id: 1})
 	}
 	if err := ts.host.Config.Set([]config.Pair{{Name: "tracking-table-max-keys", Value: "1000"}}, true); err != nil {
 		t.Fatal(err)
 	}
 	for i := range 1000 {
-		table.note([]byte("new"+strconv.Itoa(i)), trackingClient{id: 1})
+		table.trackKey([]byte("new"+strconv.Itoa(i)), trackingClient{id: 1})
 	}
 	if _, keys, _, _ := table.Figures(); keys > 1100 {
 		t.Errorf("there are %d keys", keys)
@@ -48,18 +48,18 @@ func TestLostEchosComeLate(t *testing.T) {
 	ts := start(t, "io-threads 1")
 	ts.onLoop(func() {
 		table, begun := ts.host.Tracking, time.Now()
-		for range mostEchos {
+		for range maxRepeats {
 			table.repeatLater([]byte("k"))
 		}
-		table.echos.list[0].at = time.Time{} // the first one is due
+		table.repeats.list[0].at = time.Time{} // the first one is due
 		table.repeatLater([]byte("lost"))
-		if table.sendRepeats(begun.Add(toldAgain)); len(table.boxes[0].list) > 0 { // however long the above took
+		if table.sendRepeats(begun.Add(repeatDelay)); len(table.queues[0].list) > 0 { // however long the above took
 			t.Error("clients are told before it is due")
 		}
-		if table.sendRepeats(time.Now().Add(2 * toldAgain)); len(table.boxes[0].list) != 1 {
+		if table.sendRepeats(time.Now().Add(2 * repeatDelay)); len(table.queues[0].list) != 1 {
 			t.Error("clients are not told")
 		}
-		if !table.echos.due.IsZero() {
+		if !table.repeats.due.IsZero() {
 			t.Error("they will be told for nothing")
 		}
 	})
@@ -70,12 +70,12 @@ func TestFewLongReplies(t *testing.T) {
 	t.Parallel()
 	w := NewWorkers()
 	free := make(chan struct{})
-	for range feedPlaces {
-		if !w.feed(func() { <-free }) {
+	for range maxFeeds {
+		if !w.tryStartFeed(func() { <-free }) {
 			t.Error("a long reply is refused")
 		}
 	}
-	if w.feed(func() {}) {
+	if w.tryStartFeed(func() {}) {
 		t.Error("there are too many long replies")
 	}
 	done := make(chan struct{})

@@ -11,59 +11,61 @@ import (
 	"github.com/larder-db/larder/server/resp"
 )
 
-// A transaction goes three ways, one after the other where it needs more than one:
+// A transaction passes through up to three stages:
 //
-//	the log    Its data commands are one command of the log (engine/command/exec.go), in the loop's open batch as any
-//	           write. If all are reads, it rides along as any read.
-//	the lane   With watched keys it may go to the log only once nothing in flight can touch them. Such transactions wait
-//	           in their loop's lane, which has batches of its own.
-//	the loop   The server's own commands (SELECT, CLIENT, INFO …) run on the loop once the data commands are done, one by
-//	           one, and their replies are put between the others' at their places. Data commands have seen to it
-//	           already that a SELECT before them counts.
+//	the lane   With watched keys, it may be proposed only when no entry in flight can modify them. Until then it waits in
+//	           its loop's lane, which builds its own batches.
+//	the log    Its data commands become one logged command (engine/command/exec.go), in a batch like any write. If all
+//	           of them are reads, they join the batch like any read.
+//	the loop   Its server commands (SELECT, CLIENT, INFO …) run one by one on the loop after the data commands, and their
+//	           replies are inserted in order. The data commands already account for a preceding SELECT.
 
-// transaction is what a client has asked for since MULTI.
+// transaction holds the commands that a client has queued since MULTI.
 type transaction struct {
-	queue       []queued
-	flags       command.Flags // of all commands
-	data        bool          // one of them is the engine's
-	leader      bool          // one of them is the leader's to answer
-	server      bool          // one of them is the server's
-	broken      bool          // a command was refused: EXEC does nothing
-	slot        int           // of all keys, if slots decide; noSlot: there are none yet
-	split       bool          // they are of several
-	args        int
+	queue       []queuedCommand
+	flags       command.Flags // the union over all commands
+	hasData     bool          // it has a data command
+	needsLeader bool          // it has a command that must run on the leader
+	hasServer   bool          // it has a server command
+	failed      bool          // a command was rejected, so EXEC aborts
+	slot        int           // hash slot of the keys, or noSlot
+	crossSlot   bool          // the keys are in several slots
+	// total arguments, including one header per command
+	args int
+	// total size of the arguments
 	bytes       int
-	checkedUser *acl.User // by whose rights the commands were queued
+	checkedUser *acl.User // the user whose permissions the queued commands passed
 }
 
-// execHead is more than the head of a transaction takes, or that of a command of it.
-const execHead = 64
+// execHeaderBytes is an upper bound on the logged header of a transaction, and on that of each of its commands.
+const execHeaderBytes = 64
 
-// inEntry is what the transaction takes of an entry at most, with one more command of so many arguments, its head included, and
-// bytes.
-func (m *transaction) inEntry(args, bytes int) int {
-	return engine.WriteBound(m.args+args+2, m.bytes+bytes+(len(m.queue)+2)*execHead)
+// entrySize returns an upper bound on the transaction's size in a log entry, after adding a command with the given
+// number of arguments (including its header) and bytes.
+func (m *transaction) entrySize(args, bytes int) int {
+	return engine.WriteBound(m.args+args+2, m.bytes+bytes+(len(m.queue)+2)*execHeaderBytes)
 }
 
-// at notes that the transaction is about a slot.
-func (m *transaction) at(slot int) {
-	m.split = m.split || m.slot != noSlot && m.slot != slot
+// addSlot records that the transaction accesses slot.
+func (m *transaction) addSlot(slot int) {
+	m.crossSlot = m.crossSlot || m.slot != noSlot && m.slot != slot
 	m.slot = slot
 }
 
-// queued is a command of a transaction.
-type queued struct {
+// queuedCommand is a command in a transaction.
+type queuedCommand struct {
 	entry    *Entry
-	original *Entry // what the client has queued; entry is another one while that is denied
+	original *Entry // the command as queued; entry differs from it while permission is denied
 	args     [][]byte
-	logged   [][]byte // of a script: as the log has it, with its source
+	logged   [][]byte // the logged form of a script, with its source, or nil
 }
 
-// maxQueuedArgs bounds the arguments of a transaction: it is one command of the log, with a head for each command and one
-// for all.
+// maxQueuedArgs limits the arguments of a transaction. It is logged as one command, with one header of its own and one
+// for each queued command.
 const maxQueuedArgs = engine.MaxArgs - 2
 
-// enqueue keeps a command for EXEC.
+// enqueue validates a command, adds it to the open transaction and replies QUEUED. It returns false if the command must
+// wait for a leader.
 func (s *session) enqueue(e *Entry, args [][]byte) bool {
 	row, m := e.Row, s.multi
 	if row.Flags&command.NoMulti != 0 || e.Own != nil && e.Own.Alone {
@@ -71,7 +73,7 @@ func (s *session) enqueue(e *Entry, args [][]byte) bool {
 	}
 	var ls *loopShard
 	if e.Own == nil && !s.runsAtLeader() {
-		shard, slot, why := s.queueable(e, args)
+		shard, slot, why := s.checkQueueable(e, args)
 		ls = shard
 		if s.awaitLeader(slot, why) {
 			return false
@@ -86,105 +88,106 @@ func (s *session) enqueue(e *Entry, args [][]byte) bool {
 		}
 		return s.deny(e, why)
 	} else if slot != noSlot {
-		m.at(slot)
+		m.addSlot(slot)
 	}
-	q := queued{entry: e, original: e, args: resp.CloneArgs(args)}
+	q := queuedCommand{entry: e, original: e, args: resp.CloneArgs(args)}
 	if row.Flags&command.RunsScript != 0 && ls != nil {
-		_, q.logged = s.scripted(ls, row, s.host.Table.logged(e, q.args), s.program(row, q.args), 0)
+		_, q.logged = s.loggedScript(ls, row, s.host.Table.loggedArgs(e, q.args), s.program(row, q.args), 0)
 		args = q.logged
 	}
 	size := 0
 	for _, a := range args {
 		size += len(a)
 	}
-	if m.args+len(args)+1 > maxQueuedArgs || m.inEntry(len(args)+1, size) > node.MostEntry || s.limits.QueryBuffer > 0 && int64(m.bytes+size) > s.limits.QueryBuffer {
+	if m.args+len(args)+1 > maxQueuedArgs || m.entrySize(len(args)+1, size) > node.MostEntry || s.limits.QueryBuffer > 0 && int64(m.bytes+size) > s.limits.QueryBuffer {
 		return s.reject(e, "ERR the transaction is too large: see client-query-buffer-limit")
 	}
 	m.args += len(args) + 1
 	m.bytes += size
 	m.flags |= row.Flags
-	m.data, m.server = m.data || e.Own == nil, m.server || e.Own != nil
-	m.leader = m.leader || e.AtLeader()
+	m.hasData, m.hasServer = m.hasData || e.Own == nil, m.hasServer || e.Own != nil
+	m.needsLeader = m.needsLeader || e.AtLeader()
 	m.queue = append(m.queue, q)
 	w := s.writer()
 	w.Simple("QUEUED")
-	s.finish(w)
+	s.sendReply(w)
 	return true
 }
 
-// queueable says why a data command cannot be part of the transaction, or nil. slot is that of its keys, if slots decide, and ls their
-// shard's.
-func (s *session) queueable(e *Entry, args [][]byte) (ls *loopShard, slot int, why error) {
+// checkQueueable routes a data command for the open transaction and records its slot. It returns the shard and the
+// slot, or the error that keeps the command from being queued.
+func (s *session) checkQueueable(e *Entry, args [][]byte) (ls *loopShard, slot int, why error) {
 	m := s.multi
-	if e.fanOut != nil && s.inCluster() && len(s.host.Node.Local()) > 1 { // a transaction is one shard's
+	if e.fanOut != nil && s.inCluster() && len(s.host.Node.Local()) > 1 { // a transaction is confined to one shard
 		return nil, noSlot, notInMulti
 	}
 	ls, slot, why = s.route(e.Row, args)
-	if why == nil && e.special && s.inCluster() {
+	if why == nil && e.differsInCluster && s.inCluster() {
 		if denied := command.DeniedInCluster(e.Row, args); denied != "" {
 			why = DenialText(denied)
 		}
 	}
 	if why != nil {
 		if s.watcher != nil && s.watcher.Spoilt(false) && isMoved(why) {
-			return nil, slot, nil // the slot went away, and EXEC will do nothing: that says it better
+			return nil, slot, nil // the slot has moved, so EXEC will abort, which is clearer than MOVED
 		}
 		return nil, slot, why
 	}
 	if slot != noSlot {
-		m.at(slot)
+		m.addSlot(slot)
 	}
 	if e.Row.Flags&command.Write != 0 {
-		if refused := s.refusesWrite(ls.shard, e.Row); refused != "" {
+		if refused := s.writeRefusal(ls.shard, e.Row); refused != "" {
 			return nil, slot, DenialText(refused)
 		}
 	}
 	return ls, slot, nil
 }
 
-// execution is a transaction from EXEC until its reply is complete.
+// execution is the state of a transaction from EXEC until its reply is complete.
 type execution struct {
 	session     *session
-	entry       *Entry // EXEC's
-	steps       []step
-	args        [][]byte // the data commands, as the log has them
-	cells       []uint16 // of the watched keys
+	entry       *Entry // the entry of EXEC
+	steps       []execStep
+	args        [][]byte // the data commands in their logged form
+	cells       []uint16 // the watched keys' cells in raftfsm's in-flight filter
 	watcher     *node.Watcher
-	slot        int  // of its keys, if slots decide
-	serverSteps bool // some of it is the server's
-	silent      bool // the reply is not wanted
+	slot        int  // hash slot of the keys, or noSlot
+	serverSteps bool // some steps are server commands
+	silent      bool // the reply is suppressed by CLIENT REPLY
 	resp3       bool
-	waits       bool   // in a lane, at first
-	leased      bool   // it stores values that its client had the right to build
-	words       []byte // EXEC's, for the monitors; nil: there are none
+	usesLane    bool   // it was queued in a lane
+	hasFills    bool   // it stores values under a cache lease
+	monitorArgs []byte // the arguments of EXEC for MONITOR; nil without monitors
 
-	attempts  int  // how often entries in flight have held it up
-	exclusive bool // it holds up all other writes
+	attempts  int  // how often entries in flight have delayed it
+	exclusive bool // it holds back all other writes
 
-	out       partsWriter
-	replyLost bool       // the spool had no room for the data commands' replies
-	reply     resp.Reply // while it is put together: the data commands' replies
-	next      int        // the step that comes next
-	header    bool       // the reply has begun
+	out        partsWriter
+	replyLost  bool       // the spool had no room for the data commands' replies
+	reply      resp.Reply // the data commands' replies, while the full reply is assembled
+	nextStep   int        // index of the next step for runServerSteps
+	headerSent bool       // the array header of the reply has been sent
 }
 
-// step is one command of an execution.
-type step struct {
-	queued
-	data     bool
-	db       int  // behind it
-	sent     bool // the leader has answered it
-	resp3    bool // the protocol of its reply
-	failed   bool
-	from, to int // data: where its reply stands
-	took     time.Duration
+// execStep is one command of an execution.
+type execStep struct {
+	queuedCommand
+	// it is a data command
+	isData    bool
+	db        int  // the selected database after this step
+	forwarded bool // it is a server command that the leader answers
+	resp3     bool // the protocol of its reply
+	failed    bool
+	from, to  int // offsets of the reply in execution.reply
+	took      time.Duration
 }
 
-// newExecution takes the session's transaction over.
+// newExecution builds an execution from the session's open transaction, and encodes the data commands for the log.
 func (s *session) newExecution(e *Entry) *execution {
 	m := s.multi
-	x := &execution{session: s, entry: e, watcher: s.watcher, slot: m.slot, serverSteps: m.server, silent: s.silent(), resp3: s.resp3}
-	x.steps = make([]step, len(m.queue))
+	x := &execution{session: s, entry: e, watcher: s.watcher, slot: m.slot, serverSteps: m.hasServer, silent: s.repliesSuppressed(), resp3: s.resp3}
+	x.steps = make([]execStep, len(m.queue))
 	x.out.x = x
 	var g command.Guard
 	if x.watcher != nil {
@@ -194,30 +197,30 @@ func (s *session) newExecution(e *Entry) *execution {
 	db, resp3, commands := s.db, s.resp3, 0
 	var data [][]byte
 	for i, q := range m.queue {
-		x.steps[i] = step{queued: q, data: q.entry.Own == nil, db: db, resp3: resp3}
+		x.steps[i] = execStep{queuedCommand: q, isData: q.entry.Own == nil, db: db, resp3: resp3}
 		switch {
-		case x.steps[i].data:
+		case x.steps[i].isData:
 			commands++
 			args := q.logged
-			if args == nil && q.entry.Row.Flags&command.RunsScript != 0 { // another node led when it was queued
+			if args == nil && q.entry.Row.Flags&command.RunsScript != 0 { // another node was the leader when it was queued
 				if ls, _ := s.execShard(); ls != nil {
-					_, args = s.scripted(ls, q.entry.Row, s.host.Table.logged(q.entry, q.args), s.program(q.entry.Row, q.args), 0)
+					_, args = s.loggedScript(ls, q.entry.Row, s.host.Table.loggedArgs(q.entry, q.args), s.program(q.entry.Row, q.args), 0)
 				}
 			}
 			if args == nil {
 				args = append([][]byte{s.host.Table.logName(q.entry)}, q.args[1:]...)
-				if q.entry.databases {
+				if q.entry.namesDatabases {
 					args = q.entry.Row.Logged(args)
 				}
 			}
 			if row := q.entry.Row; row.Fills {
 				leased := false
 				_, args, leased = row.Leased(args)
-				x.leased = x.leased || leased
+				x.hasFills = x.hasFills || leased
 			}
 			data = command.AppendNested(data, db, args)
 		case q.entry.Row.Name == "SELECT":
-			if n, err := s.selectable(q.args[1]); err == "" {
+			if n, err := s.parseDBIndex(q.args[1]); err == "" {
 				db = n
 			}
 			x.steps[i].db = db
@@ -227,32 +230,32 @@ func (s *session) newExecution(e *Entry) *execution {
 	}
 	x.args = append(command.BeginExec(g, commands), data...)
 	if s.host.monitors.any() {
-		s.begins = x
+		s.startedExec = x
 	}
 	return x
 }
 
-// execCommand runs EXEC, or returns false if it has to wait.
+// execCommand implements EXEC. It returns false if the command must be retried later.
 func execCommand(s *session, e *Entry, _ [][]byte) bool {
 	m := s.multi
 	switch {
 	case m == nil:
 		return s.answerError(e, "ERR EXEC without MULTI")
-	case m.broken:
-		s.discard()
+	case m.failed:
+		s.discardTransaction()
 		return s.answerError(e, "EXECABORT Transaction discarded because of previous errors.")
 	case m.checkedUser != s.account.User():
-		if s.judgeAgain(); m.inEntry(0, 0) > node.MostEntry {
-			s.discard()
+		if s.recheckQueuedPermissions(); m.entrySize(0, 0) > node.MostEntry {
+			s.discardTransaction()
 			return s.answerError(e, tooLarge)
 		}
 		return execCommand(s, e, nil)
 	case s.host.Node.Pause.Holds(&command.Command{Flags: m.flags}):
 		s.loop.endRead()
-		return s.postpone()
+		return s.awaitUnpause()
 	}
-	if m.leader && !s.execsLocally() || s.up.watches() {
-		forward, wait := s.forwarded()
+	if m.needsLeader && !s.execsLocally() || s.upstream.watches() {
+		forward, wait := s.decideForwarding()
 		if wait {
 			return false
 		}
@@ -261,37 +264,37 @@ func execCommand(s *session, e *Entry, _ [][]byte) bool {
 		}
 	}
 	if s.watchLost {
-		return s.doNothing(e)
+		return s.abortExec(e)
 	}
 	ls, why := s.execShard()
 	if why != nil && s.watcher != nil && s.watcher.Spoilt(false) {
-		return s.doNothing(e)
+		return s.abortExec(e)
 	}
 	if why != nil {
 		return s.redirect(e, s.multi.slot, why)
 	}
-	if m.data {
-		if r, lacks := ls.lacks(m.slot); lacks {
+	if m.hasData {
+		if r, lacks := ls.lacksSlot(m.slot); lacks {
 			return s.awaitSlot(e, ls.shard, r)
 		}
 	}
-	if m.flags&command.Write != 0 && m.data {
-		if why := s.refusesWrite(ls.shard, &command.Command{Flags: m.flags}); why != "" {
+	if m.flags&command.Write != 0 && m.hasData {
+		if why := s.writeRefusal(ls.shard, &command.Command{Flags: m.flags}); why != "" {
 			return s.reject(e, why)
 		}
 	}
-	if s.unfinished() > 0 && (m.server || s.watcher != nil) {
+	if s.unfinished() > 0 && (m.hasServer || s.watcher != nil) {
 		return false
 	}
 	s.loop.endRead()
 	switch {
-	case s.watcher != nil && s.watcher.Spoilt(!m.data):
-		return s.doNothing(e)
-	case len(m.queue) == 0: // earlier commands may be unfinished
-		return s.answerEmpty(e)
-	case !m.data:
+	case s.watcher != nil && s.watcher.Spoilt(!m.hasData):
+		return s.abortExec(e)
+	case len(m.queue) == 0: // earlier calls may still be unfinished
+		return s.answerEmptyExec(e)
+	case !m.hasData:
 		x := s.newExecution(e)
-		s.discard()
+		s.discardTransaction()
 		s.loop.stats[e.ID].Calls++
 		s.client.skipNext = false
 		s.runningExec = x
@@ -302,48 +305,50 @@ func execCommand(s *session, e *Entry, _ [][]byte) bool {
 		s.multi = nil
 		s.loop.stats[e.ID].Calls++
 		s.block(forWork, nil)
-		ls.wait(x)
+		ls.enqueueInLane(x)
 	default:
-		return s.execAtOnce(ls, e)
+		return s.execUnwatched(ls, e)
 	}
 	return true
 }
 
-// doNothing answers an EXEC that does nothing, since a watched key was touched.
-func (s *session) doNothing(e *Entry) bool {
+// abortExec discards the transaction and sends the null reply, because a watched key was modified. It always returns
+// true.
+func (s *session) abortExec(e *Entry) bool {
 	s.loop.stats[e.ID].Calls++
-	s.discard()
+	s.discardTransaction()
 	w := s.writer()
 	w.NullArray()
-	s.served(e, w)
+	s.finishCommand(e, w)
 	return true
 }
 
-// answerEmpty answers the EXEC of a transaction without commands.
-func (s *session) answerEmpty(e *Entry) bool {
+// answerEmptyExec replies to the EXEC of an empty transaction. It always returns true.
+func (s *session) answerEmptyExec(e *Entry) bool {
 	s.loop.stats[e.ID].Calls++
-	s.discard()
+	s.discardTransaction()
 	w := s.writer()
 	w.Array(0)
-	s.served(e, w)
+	s.finishCommand(e, w)
 	return true
 }
 
-// execShard is the shard that runs the transaction; nil: it has no data commands.
+// execShard returns the local shard that runs the transaction, or a routing error. Both are nil if there are no data
+// commands.
 func (s *session) execShard() (ls *loopShard, why error) {
 	m := s.multi
 	r := s.host.Node.Routing.Load()
 	switch {
-	case m.split:
+	case m.crossSlot:
 		return nil, crossSlot
-	case !m.data:
+	case !m.hasData:
 		return nil, nil
 	case r.Sole != nil:
 		return s.loop.shardState(r.Sole), nil
 	case m.slot == noSlot:
-		ls, _, why = s.anyShard(r, s.mayReadReplica())
+		ls, _, why = s.anyShard(r, s.mayExecOnReplica())
 	default:
-		ls, why = s.shardHere(r, m.slot, s.mayReadReplica())
+		ls, why = s.localShard(r, m.slot, s.mayExecOnReplica())
 	}
 	if why == nil && s.watcher != nil && s.watcher.Shard != ls.shard {
 		return nil, crossSlot
@@ -351,49 +356,51 @@ func (s *session) execShard() (ls *loopShard, why error) {
 	return ls, why
 }
 
-// answerError answers a command with an error that counts as its failure.
+// answerError replies with an error that counts as a failed call rather than a rejected one. It always returns true.
 func (s *session) answerError(e *Entry, msg string) bool {
 	s.loop.stats[e.ID].Calls++
 	w := s.writer()
 	w.Error(msg)
-	s.served(e, w)
+	s.finishCommand(e, w)
 	return true
 }
 
-// execAtOnce puts a transaction without watched keys into the loop's open batch.
-func (s *session) execAtOnce(ls *loopShard, e *Entry) bool {
+// execUnwatched adds a transaction without watched keys to the shard's open batch, or runs it on a replica. It returns
+// false if EXEC must be retried later.
+func (s *session) execUnwatched(ls *loopShard, e *Entry) bool {
 	m := s.multi
-	if s.mayReadReplica() && !ls.shard.Leads() {
+	if s.mayExecOnReplica() && !ls.shard.Leads() {
 		return s.execAtReplica(ls, e)
 	}
 	reads := m.flags&(command.Write|command.LongRead) == 0
 	if reads && s.unfinished() == 0 && !ls.shard.Leads() {
-		return s.redirect(e, m.slot, s.servedElsewhere(m.slot))
+		return s.redirect(e, m.slot, s.notLeaderError(m.slot))
 	}
-	if reads && s.unfinished() == 0 && s.awaitColdTransaction(ls) { // otherwise the transaction needs an entry, and Apply waits for the disk
+	// with cold keys it would need a log entry, and Apply would wait for the disk
+	if reads && s.unfinished() == 0 && s.awaitColdTransaction(ls) {
 		return false
 	}
-	grows := m.growth(ls, s.db)
-	if !ls.takesGrowth(grows) {
+	grows := m.estimateGrowth(ls, s.db)
+	if !ls.admitGrowth(grows) {
 		ls.seal()
-		return s.stall(ls)
+		return s.awaitBatchRoom(ls)
 	}
-	b := ls.batch(m.inEntry(0, 0))
+	b := ls.openBatch(m.entrySize(0, 0))
 	if b == nil {
-		return s.stall(ls)
+		return s.awaitBatchRoom(ls)
 	}
 	x := s.newExecution(e)
 	s.multi = nil
 	if reads {
-		b.commands.Add(engine.Call{Row: command.Exec(), DB: s.db, Local: true, Importer: s.imports()}, x.args)
+		b.commands.Add(engine.Call{Row: command.Exec(), DB: s.db, Local: true, Importer: s.isImporter()}, x.args)
 	} else {
-		b.add(engine.Call{Row: command.Exec(), DB: s.db, Importer: s.imports()}, x.args, x.leased)
+		b.addWrite(engine.Call{Row: command.Exec(), DB: s.db, Importer: s.isImporter()}, x.args, x.hasFills)
 	}
 	s.loop.stats[e.ID].Calls++
-	x.ride(b, m.slot)
-	b.grow(grows, command.Exec(), nil)
+	x.expectReply(b, m.slot)
+	b.reserveGrowth(grows, command.Exec(), nil)
 	if !reads {
-		b.serve(command.Exec(), s.db, x.args)
+		b.addRides(command.Exec(), s.db, x.args)
 	}
 	if x.serverSteps {
 		s.block(forWork, nil)
@@ -401,66 +408,68 @@ func (s *session) execAtOnce(ls *loopShard, e *Entry) bool {
 	return true
 }
 
-// ride notes that the call that was added to b last is x's.
-func (x *execution) ride(b *batch, slot int) {
+// expectReply registers x as the receiver of the reply to the call last added to b.
+func (x *execution) expectReply(b *batch, slot int) {
 	s := x.session
-	b.pending = append(b.pending, pendingReply{session: s, number: s.issued, slot: slot, entry: x.entry, resp3: x.resp3, silent: x.silent, exec: x, reads: s.scriptReads})
+	b.pending = append(b.pending, pendingReply{session: s, seq: s.issued, slot: slot, entry: x.entry, resp3: x.resp3, silent: x.silent, exec: x, reads: s.scriptReads})
 	s.client.skipNext = false
 	s.issued++
 }
 
-// partsWriter writes the reply of a transaction and notes where that of each command stands.
+// partsWriter writes the reply of a transaction and records the offsets, duration and outcome of each data command.
 type partsWriter struct {
 	*resp.Writer
-	x      *execution
-	start  int
-	at     int           // the step whose reply is being written; -1: none
-	lapped time.Duration // when it began
+	x *execution
+	// offset in Writer at which the transaction's reply starts
+	start     int
+	stepIndex int           // index of the step being written, or -1
+	stepStart time.Duration // when that step started
 }
 
-// begin gives the writer of the reply.
-func (x *execution) begin(w *resp.Writer) *partsWriter {
-	x.out.Writer, x.out.start, x.out.at, x.out.lapped = w, w.Len(), -1, node.Monotonic()
+// beginReply returns a writer that appends the transaction's reply to w.
+func (x *execution) beginReply(w *resp.Writer) *partsWriter {
+	x.out.Writer, x.out.start, x.out.stepIndex, x.out.stepStart = w, w.Len(), -1, node.Monotonic()
 	x.replyLost = false
 	return &x.out
 }
 
 // Part implements reply.Parts.
 func (p *partsWriter) Part(int) {
-	p.finish()
-	for p.at++; !p.x.steps[p.at].data; p.at++ {
+	p.finishStep()
+	for p.stepIndex++; !p.x.steps[p.stepIndex].isData; p.stepIndex++ {
 	}
-	s := &p.x.steps[p.at]
+	s := &p.x.steps[p.stepIndex]
 	s.from = p.Len() - p.start
 	p.RESP3 = s.resp3
 }
 
-// finish ends the reply of one command.
-func (p *partsWriter) finish() {
-	if p.at < 0 {
+// finishStep records the end of the current step's reply, if there is a current step.
+func (p *partsWriter) finishStep() {
+	if p.stepIndex < 0 {
 		return
 	}
-	s := &p.x.steps[p.at]
+	s := &p.x.steps[p.stepIndex]
 	s.to = p.Len() - p.start
 	now := node.Monotonic()
-	s.took = now - p.lapped
-	p.lapped = now
+	s.took = now - p.stepStart
+	p.stepStart = now
 	if s.failed = p.Errors() > 0; s.failed {
 		p.x.session.host.Errors.count(p.ErrorCode())
 	}
 	p.ResetErrors()
 }
 
-// ran says that the data commands were run: nothing was touched behind the client's back.
-func (x *execution) ran() bool { return x.out.at >= 0 }
+// ran reports whether the data commands were executed, that is, whether the transaction was not aborted.
+func (x *execution) ran() bool { return x.out.stepIndex >= 0 }
 
-// answered takes the data commands' reply, or the error that became of them.
-func (x *execution) answered(number uint64, reply resp.Reply, failed bool) {
+// completeCall accepts the reply of the data commands, or the error that replaced it if failed is set. It sends the
+// reply, or keeps it for runServerSteps if server commands remain to be run.
+func (x *execution) completeCall(seq uint64, reply resp.Reply, failed bool) {
 	s := x.session
 	if x.ran() && !failed {
 		for i := range x.steps {
-			if step := &x.steps[i]; step.data {
-				step.count(s)
+			if step := &x.steps[i]; step.isData {
+				step.recordStats(s)
 			}
 		}
 	}
@@ -469,25 +478,25 @@ func (x *execution) answered(number uint64, reply resp.Reply, failed bool) {
 		shown = resp.Reply{}
 	}
 	if !x.serverSteps {
-		s.answered(number, x.slot, shown)
+		s.completeCall(seq, x.slot, shown)
 		return
 	}
 	s.unblock()
 	if failed || !x.ran() {
-		s.answered(number, x.slot, shown)
+		s.completeCall(seq, x.slot, shown)
 		return
 	}
-	s.answered(number, x.slot, resp.Reply{})
+	s.completeCall(seq, x.slot, resp.Reply{})
 	if s.closed {
-		x.publishRest()
+		x.publishRemaining()
 		return
 	}
 	x.reply = reply.Clone()
 	s.runningExec = x
 }
 
-// count notes what became of a data command.
-func (p *step) count(s *session) {
+// recordStats adds a completed data command to the statistics.
+func (p *execStep) recordStats(s *session) {
 	stat := &s.loop.stats[p.entry.ID]
 	stat.Calls++
 	if p.failed {
@@ -497,16 +506,17 @@ func (p *step) count(s *session) {
 	s.countKeys(p.db, p.entry, p.args, p.took, max(p.to-p.from, 0))
 }
 
-// runServerSteps takes the next step of the transaction whose reply is being put together.
+// runServerSteps advances the running EXEC by one step: it sends a data command's stored reply, runs a server command,
+// or ends the transaction.
 func (s *session) runServerSteps() {
 	x := s.runningExec
-	if !x.header {
-		x.header = true
+	if !x.headerSent {
+		x.headerSent = true
 		w := s.writer()
 		w.Array(len(x.steps))
 		s.writeReplyPart(w.Output())
 	}
-	if x.next == len(x.steps) {
+	if x.nextStep == len(x.steps) {
 		s.runningExec = nil
 		x.reply.Release()
 		s.client.lastCommand = x.entry
@@ -517,9 +527,9 @@ func (s *session) runServerSteps() {
 		s.deliverDelayed()
 		return
 	}
-	step := &x.steps[x.next]
-	x.next++
-	if step.data || step.sent {
+	step := &x.steps[x.nextStep]
+	x.nextStep++
+	if step.isData || step.forwarded {
 		if x.replyLost { // the reply is one error, which stands for each data command
 			s.writeReplyPart(x.reply)
 		} else {
@@ -531,15 +541,15 @@ func (s *session) runServerSteps() {
 	s.client.lastCommand = step.entry
 	s.client.skipNext = x.silent
 	w := s.writer()
-	s.begun = node.Monotonic()
+	s.commandStart = node.Monotonic()
 	step.entry.Own.Run(Client{s}, step.args, w)
 	if s.waits.kind == nil {
-		s.recordDuration(step.entry, step.args, node.Monotonic()-s.begun)
-		s.served(step.entry, w)
+		s.recordDuration(step.entry, step.args, node.Monotonic()-s.commandStart)
+		s.finishCommand(step.entry, w)
 	}
 }
 
-// writeReplyPart sends a part of the reply that is being put together.
+// writeReplyPart sends a part of the EXEC reply, unless CLIENT REPLY suppresses it.
 func (s *session) writeReplyPart(part resp.Reply) {
 	if !s.runningExec.silent && !s.client.replyOff {
 		s.send(part)
@@ -547,7 +557,7 @@ func (s *session) writeReplyPart(part resp.Reply) {
 	}
 }
 
-// logName is a command's name in the log, whatever it was renamed to.
+// logName returns the top-level name under which a command is logged, regardless of rename-command.
 func (t *Table) logName(e *Entry) []byte {
 	if e.Row.Name == restoreAsking {
 		return []byte("restore")
@@ -556,5 +566,5 @@ func (t *Table) logName(e *Entry) []byte {
 	return []byte(name)
 }
 
-// restoreAsking does what RESTORE does, and is logged as that: nodes of the first release know no other.
+// restoreAsking is an alias of RESTORE. It is logged as RESTORE, because nodes of the first release do not know it.
 const restoreAsking = "RESTORE-ASKING"

@@ -9,86 +9,89 @@ import (
 	"github.com/larder-db/larder/server/resp"
 )
 
-// A client waits in one way, whatever it waits for. Meanwhile it takes no further command: what has arrived stays in the parser.
+// All waits of a client use one mechanism. A waiting session runs no further commands, and its input stays in the
+// parser.
 //
-//	begin   block names the kind, and returns the wait. The event that is to end it keeps that.
-//	end     wait.answer writes the reply, or wait.end calls the kind's done for it. Then the client goes on. If the handler had returned
-//	        false, the command runs again instead. A wait ends once; later calls do nothing.
-//	time    The loop ends waits whose time-out has passed, and CLIENT UNBLOCK those of others: timeout writes the reply. Commands that
-//	        run again have none.
-//	close   A closed client no longer waits. A blocked client that has closed its sending side is closed, as in Redis, since it looks the
-//	        same as one that has gone. Waits that do not count as blocked end soon by themselves, and are answered.
+//	begin     block takes the kind of wait and returns a handle, which is stored where the awaited event will find it.
+//	end       wait.answer writes a reply, or wait.end calls the kind's done function. Then the session resumes. If the handler
+//	          returned false, the command is retried instead. A wait ends once; later calls on its handle do nothing.
+//	timeout   The loop ends waits whose deadline has passed, and CLIENT UNBLOCK ends them early. The kind's timeout function
+//	          writes the reply. Waits that retry their command have none.
+//	close     A closed client stops waiting. As in Redis, a blocked client that half-closes its connection is closed, because
+//	          that looks the same as a disconnect. Waits that do not count as blocked end soon, and are answered.
 //
-// To add a kind, write its row
+// To add a kind of wait, declare it:
 //
 //	forElement = &waitKind{name: "element", blocked: true, timeout: noElement}
 //
-// and the function that begins it. It calls blockUntil with the row, and keeps the wait where the event that ends it will look. The
-// handler returns true. That event calls wait.answer with the reply. CLIENT LIST, INFO's blocked_clients, CLIENT UNBLOCK and the
-// directive timeout go by the row. Clients that are blocked on keys have a row already (blocking.go).
+// The command's handler calls blockUntil with that kind, stores the handle and returns true. The awaited event calls
+// wait.answer with the reply. CLIENT LIST, blocked_clients in INFO, CLIENT UNBLOCK and the timeout directive all use
+// the waitKind. For blocking on keys there already is one (wait_keys.go).
 
-// waitKind is a reason to wait.
+// waitKind describes one reason for which a session can wait. Its functions receive the state that was passed to block.
 type waitKind struct {
 	name string
-	// blocked: Redis calls such clients blocked.
+	// blocked is set if Redis would report the client as blocked.
 	blocked bool
-	// running: the command is being run, and what the client is sent meanwhile follows the reply.
+	// running is set if the command is still executing, so that push messages must follow its reply.
 	running bool
-	// poll, where it is set, is asked every few milliseconds whether the wait is over. what is what block was given.
-	poll func(s *session, what any, now time.Time) (over bool)
-	// done writes the reply when the wait is over; nil: the command is taken once more.
-	done func(s *session, what any, w *resp.Writer)
-	// timeout writes the reply of a command that has waited for long enough; nil: it waits for as long as it takes.
-	timeout func(s *session, what any, w *resp.Writer)
-	// leave, if set, is called before a wait ends without an answer. It returns false if the answer may be on its way: then write
-	// belongs to the event that the client waits for, and is called if none comes; nil: the client is to be closed.
-	leave func(s *session, what any, write func(s *session, what any, w *resp.Writer)) bool
+	// poll, if set, is called every few milliseconds and reports whether the wait is over.
+	poll func(s *session, state any, now time.Time) (over bool)
+	// done writes the reply when the wait is over. If it is nil, the session only resumes, which retries a pending
+	// command.
+	done func(s *session, state any, w *resp.Writer)
+	// timeout writes the reply when the deadline passes. If it is nil, the wait has no deadline and ignores CLIENT
+	// UNBLOCK.
+	timeout func(s *session, state any, w *resp.Writer)
+	// tryCancel, if set, is called before the wait is cancelled. It returns false if a result may be in flight. It must
+	// then keep write and call it if no result arrives, or close the client if write is nil.
+	tryCancel func(s *session, state any, write func(s *session, state any, w *resp.Writer)) bool
 }
 
 var (
-	forRoom  = &waitKind{name: "room"}                 // in a batch
-	forPause = &waitKind{name: "pause", blocked: true} // for the end of CLIENT PAUSE
-	forProof = &waitKind{name: "proof"}                // that this node leads
-	forWork  = &waitKind{name: "work", running: true}  // for a worker, other loops, or a transaction's place
+	forBatchRoom    = &waitKind{name: "room"}                 // for room in a batch
+	forPause        = &waitKind{name: "pause", blocked: true} // for the end of CLIENT PAUSE
+	forConfirmation = &waitKind{name: "proof"}                // for a leadership confirmation
+	forWork         = &waitKind{name: "work", running: true}  // for a worker, other loops or a transaction
 )
 
-// waitState is what a session waits for.
+// waitState is a session's current wait.
 type waitState struct {
-	kind   *waitKind // nil: it does not wait
-	number uint64    // of the loop's waits, from 1 on
-	what   any       // the kind's own
-	until  time.Time // zero: for as long as it takes
-	place  int       // in loop.deadlines, from 1 on; 0: it is not there
+	kind      *waitKind // nil if the session is not waiting
+	id        uint64    // unique within the loop, starting at 1
+	state     any       // specific to the kind
+	until     time.Time // the deadline, or zero
+	heapIndex int       // 1-based index into Loop.deadlines, or 0
 }
 
-// isBlocked says whether Redis would call the client blocked.
+// isBlocked reports whether Redis would report the client as blocked.
 func (x *waitState) isBlocked() bool { return x.kind != nil && x.kind.blocked }
 
-// shown is the kind that INFO and CLIENT LIST report. A client of XREAD or XREADGROUP counts as blocked only once a read has found nothing.
-// Until then it may not be in the queues of its keys, and $ is not resolved.
-func (x *waitState) shown() *waitKind {
-	if x.kind == forEntries && !x.what.(*keyWait).entries.retried {
+// reportedKind returns the kind that INFO and CLIENT LIST report. A client of XREAD or XREADGROUP counts as blocked
+// only after a read has found nothing. Until then it may not be registered for its keys, and $ is not resolved.
+func (x *waitState) reportedKind() *waitKind {
+	if x.kind == forStreamRead && !x.state.(*keyWait).stream.foundNothing {
 		return forWork
 	}
 	return x.kind
 }
 
-// wait is one time that a client waits.
+// wait is a handle to one wait of a session. It has no effect once that wait has ended.
 type wait struct {
 	session *session
-	number  uint64
+	id      uint64
 }
 
-// block has the session wait, until somebody ends the wait.
-func (s *session) block(k *waitKind, what any) wait { return s.blockUntil(k, what, time.Time{}) }
+// block suspends the session, without a deadline, until the returned wait is ended.
+func (s *session) block(k *waitKind, state any) wait { return s.blockUntil(k, state, time.Time{}) }
 
-// blockUntil is block with an end, unless until is zero.
-func (s *session) blockUntil(k *waitKind, what any, until time.Time) wait {
+// blockUntil is block with a deadline. A zero time means none.
+func (s *session) blockUntil(k *waitKind, state any, until time.Time) wait {
 	l := s.loop
 	s.unblock()
-	l.waits++
-	w := wait{s, l.waits}
-	s.waits = waitState{kind: k, number: w.number, what: what, until: until}
+	l.lastWaitID++
+	w := wait{s, l.lastWaitID}
+	s.waits = waitState{kind: k, id: w.id, state: state, until: until}
 	if !until.IsZero() {
 		heap.Push(&l.deadlines, s)
 		l.setAlarm()
@@ -99,25 +102,26 @@ func (s *session) blockUntil(k *waitKind, what any, until time.Time) wait {
 	return w
 }
 
-// unblock ends the session's wait, if there is one. The caller lets the session go on.
+// unblock clears the session's wait, if any. The caller must resume the session.
 func (s *session) unblock() {
-	s.forgetDeadline()
+	s.clearDeadline()
 	s.waits = waitState{}
 }
 
-// forgetDeadline has the session's wait go on for as long as it takes.
-func (s *session) forgetDeadline() {
-	if s.waits.place > 0 {
-		heap.Remove(&s.loop.deadlines, s.waits.place-1)
+// clearDeadline removes the deadline of the session's wait.
+func (s *session) clearDeadline() {
+	if s.waits.heapIndex > 0 {
+		heap.Remove(&s.loop.deadlines, s.waits.heapIndex-1)
 	}
 }
 
-func (w wait) over() bool { return w.session.waits.number != w.number }
+func (w wait) ended() bool { return w.session.waits.id != w.id }
 
-// end ends the wait, since what was waited for has come.
+// end ends the wait because the awaited event has occurred. It writes the kind's reply, if there is one, and resumes
+// the session.
 func (w wait) end() {
 	s := w.session
-	if w.over() {
+	if w.ended() {
 		return
 	}
 	if done := s.waits.kind.done; done != nil {
@@ -128,10 +132,10 @@ func (w wait) end() {
 	s.resumeCommands()
 }
 
-// answer ends the wait: finish writes the reply, and the session goes on.
+// answer ends the wait, calls finish to send the reply, and resumes the session.
 func (w wait) answer(finish func()) {
 	s := w.session
-	if w.over() {
+	if w.ended() {
 		return
 	}
 	s.unblock()
@@ -140,53 +144,55 @@ func (w wait) answer(finish func()) {
 	s.resumeCommands()
 }
 
-// reply is answer with one of the kind's functions.
-func (w wait) reply(write func(s *session, what any, w *resp.Writer)) {
-	s, what := w.session, w.session.waits.what
+// reply ends the wait with the reply that write produces, and records the command's statistics.
+func (w wait) reply(write func(s *session, state any, w *resp.Writer)) {
+	s, state := w.session, w.session.waits.state
 	w.answer(func() {
-		s.replyLate(s.client.lastCommand, func(w *resp.Writer) { write(s, what, w) })
+		s.replyAfterWait(s.client.lastCommand, func(w *resp.Writer) { write(s, state, w) })
 	})
 }
 
-// giveUp ends the session's wait, which nobody has answered, as soon as it may end.
-func (s *session) giveUp(write func(s *session, what any, w *resp.Writer)) {
+// cancelWait ends the session's wait with the reply that write produces. If a result may be in flight, that reply is
+// sent only if the result does not arrive.
+func (s *session) cancelWait(write func(s *session, state any, w *resp.Writer)) {
 	x := &s.waits
-	if x.kind.leave != nil && !x.kind.leave(s, x.what, write) {
-		s.forgetDeadline()
+	if x.kind.tryCancel != nil && !x.kind.tryCancel(s, x.state, write) {
+		s.clearDeadline()
 		return
 	}
-	wait{s, x.number}.reply(write)
+	wait{s, x.id}.reply(write)
 }
 
-// mayClose says whether a blocked client that has hung up can be closed now.
-func (s *session) mayClose() bool {
+// cancelForClose cancels the wait of a blocked client that has hung up, and reports whether the client can be closed
+// now.
+func (s *session) cancelForClose() bool {
 	x := &s.waits
-	return x.isBlocked() && (x.kind.leave == nil || x.kind.leave(s, x.what, nil))
+	return x.isBlocked() && (x.kind.tryCancel == nil || x.kind.tryCancel(s, x.state, nil))
 }
 
 // poll implements polledWait.
 func (w wait) poll(now time.Time) (done bool) {
-	if w.over() {
+	if w.ended() {
 		return true
 	}
-	if x := &w.session.waits; !x.kind.poll(w.session, x.what, now) {
+	if x := &w.session.waits; !x.kind.poll(w.session, x.state, now) {
 		return false
 	}
 	w.end()
 	return true
 }
 
-// endAll ends waits, in the order in which they were begun.
+// endAll ends the waits in list order.
 func endAll(list []wait) {
 	for _, w := range list {
 		w.end()
 	}
 }
 
-// deadlines are a loop's sessions whose waits have an end, the next one first. It implements heap.Interface.
+// deadlines is a min-heap of a loop's waits with a deadline. It implements heap.Interface.
 type deadlines []deadline
 
-// deadline has the end beside the session: to compare two of them, no session is looked at.
+// deadline stores the time next to the session, so that comparisons need not load the session.
 type deadline struct {
 	until   time.Time
 	session *session
@@ -197,13 +203,13 @@ func (d deadlines) Less(i, j int) bool { return d[i].until.Before(d[j].until) }
 
 func (d deadlines) Swap(i, j int) {
 	d[i], d[j] = d[j], d[i]
-	d[i].session.waits.place, d[j].session.waits.place = i+1, j+1
+	d[i].session.waits.heapIndex, d[j].session.waits.heapIndex = i+1, j+1
 }
 
 func (d *deadlines) Push(x any) {
 	s, _ := x.(*session)
 	*d = append(*d, deadline{s.waits.until, s})
-	s.waits.place = len(*d)
+	s.waits.heapIndex = len(*d)
 }
 
 func (d *deadlines) Pop() any {
@@ -211,28 +217,28 @@ func (d *deadlines) Pop() any {
 	s := (*d)[last].session
 	(*d)[last] = deadline{}
 	*d = (*d)[:last]
-	s.waits.place = 0
+	s.waits.heapIndex = 0
 	return s
 }
 
-// Waits that end by themselves are ended together: the alarm rings every few milliseconds at most. Of a crowd whose time has come,
-// so many are answered in a turn that others are served, and that their replies' buffers stay few.
+// Timeouts are handled in groups: the alarm fires at most once per minAlarmInterval. At most maxTimeoutsPerIteration
+// waits end in one event loop iteration, so that other clients are served and few reply buffers are in use.
 const (
-	alarmPause = 10 * time.Millisecond
-	endsEach   = 256
+	minAlarmInterval        = 10 * time.Millisecond
+	maxTimeoutsPerIteration = 256
 )
 
-// setAlarm has endLate called when the next wait's time has come.
+// setAlarm schedules endExpiredWaits for the earliest deadline.
 func (l *Loop) setAlarm() {
 	if len(l.deadlines) == 0 {
 		return
 	}
 	next := l.deadlines[0].until
-	if soonest := l.lastAlarm.Add(alarmPause); next.Before(soonest) {
+	if soonest := l.lastAlarm.Add(minAlarmInterval); next.Before(soonest) {
 		next = soonest
 	}
 	if !l.alarmAt.IsZero() && !next.Before(l.alarmAt) {
-		return // it rings before
+		return // the alarm already fires early enough
 	}
 	l.alarmAt = next
 	if l.alarm == nil {
@@ -242,34 +248,36 @@ func (l *Loop) setAlarm() {
 	l.alarm.Reset(time.Until(next))
 }
 
-// endExpiredWaits ends the waits whose time-outs have passed.
+// endExpiredWaits ends the waits whose deadlines have passed.
 func (l *Loop) endExpiredWaits() {
 	now := time.Now()
 	l.alarmAt, l.lastAlarm = time.Time{}, now
 	for n := 0; len(l.deadlines) > 0 && !now.Before(l.deadlines[0].until); n++ {
-		if n == endsEach {
+		if n == maxTimeoutsPerIteration {
 			l.transport.Post(l.endExpiredWaits)
 			return
 		}
 		s := l.deadlines[0].session
-		s.giveUp(s.waits.kind.timeout)
+		s.cancelWait(s.waits.kind.timeout)
 	}
 	l.setAlarm()
 }
 
 // polledWait is a condition that sends no notification. The loop polls it.
 type polledWait interface {
-	// poll says that there is nothing more to look after.
+	// poll checks the condition and reports whether polling can stop.
 	poll(now time.Time) (done bool)
 }
 
+// The poll interval is minPollInterval, plus the same again for every waitsPerPollStep polled waits, up to
+// maxPollInterval.
 const (
-	firstLook   = time.Millisecond // how often is looked where there is little to look after
-	looksEach   = 64               // for each so many that time is added once
-	slowestLook = 10 * time.Millisecond
+	minPollInterval  = time.Millisecond
+	waitsPerPollStep = 64
+	maxPollInterval  = 10 * time.Millisecond
 )
 
-// addPolled lets the loop poll x every few milliseconds.
+// addPolled makes the loop poll x every few milliseconds.
 func (l *Loop) addPolled(x polledWait) {
 	l.polled = append(l.polled, x)
 	l.schedulePoll()
@@ -280,7 +288,7 @@ func (l *Loop) schedulePoll() {
 		return
 	}
 	l.pollScheduled = true
-	next := min(slowestLook, firstLook*time.Duration(1+len(l.polled)/looksEach))
+	next := min(maxPollInterval, minPollInterval*time.Duration(1+len(l.polled)/waitsPerPollStep))
 	time.AfterFunc(next, func() { l.transport.Post(l.pollAll) })
 }
 
@@ -300,15 +308,15 @@ func (l *Loop) pollAll() {
 
 const unblockedByClient = "-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n"
 
-// Unblock ends another client's wait, for CLIENT UNBLOCK, as if its time had come, or with an error. It returns false if that
-// client is not blocked.
+// Unblock implements CLIENT UNBLOCK for a client of this loop. It ends the client's wait as if it had timed out, or
+// with an error. It returns false if the client is not in a wait that can be unblocked.
 func (l *Loop) Unblock(id uint64, withError bool) bool {
 	s := l.sessions[id]
 	var reply []byte
 	if withError {
 		reply = []byte(unblockedByClient)
 	}
-	if s != nil && s.up.unblock(reply) {
+	if s != nil && s.upstream.unblock(reply) {
 		return true
 	}
 	if s == nil || !s.waits.isBlocked() || s.waits.kind.timeout == nil {
@@ -318,36 +326,36 @@ func (l *Loop) Unblock(id uint64, withError bool) bool {
 	if withError {
 		write = func(_ *session, _ any, w *resp.Writer) { w.Error(unblockedByClient[1 : len(unblockedByClient)-2]) }
 	}
-	s.giveUp(write)
+	s.cancelWait(write)
 	return true
 }
 
-var sleeping = &waitKind{name: "sleep", running: true, timeout: slept}
+var forSleep = &waitKind{name: "sleep", running: true, timeout: finishSleep}
 
-// sleep has the session, and no other, wait before it answers OK.
+// sleep suspends this session alone for pause and then replies OK.
 func (s *session) sleep(args [][]byte, pause time.Duration) {
-	s.blockUntil(sleeping, resp.CloneArgs(args), time.Now().Add(pause))
+	s.blockUntil(forSleep, resp.CloneArgs(args), time.Now().Add(pause))
 }
 
-// slept also notes the command where slow ones are.
-func slept(s *session, what any, w *resp.Writer) {
-	args, _ := what.([][]byte)
-	if took := node.Monotonic() - s.begun; s.host.isSlow(took) {
-		s.host.Slow.note(s, s.client.lastCommand, args, took)
+// finishSleep writes the reply of sleep, and adds the command to the slow log if it qualifies.
+func finishSleep(s *session, state any, w *resp.Writer) {
+	args, _ := state.([][]byte)
+	if took := node.Monotonic() - s.commandStart; s.host.isSlow(took) {
+		s.host.Slow.record(s, s.client.lastCommand, args, took)
 	}
 	w.Simple(reply.OK)
 }
 
-// begin has the session wait for a goroutine of the caller's.
-func (s *session) begin(args [][]byte) (end func(reply *resp.Writer, then func())) {
-	e, begun := s.client.lastCommand, s.begun
+// beginAsync implements Client.Begin.
+func (s *session) beginAsync(args [][]byte) (end func(reply *resp.Writer, then func())) {
+	e, begun := s.client.lastCommand, s.commandStart
 	w := s.block(forWork, nil)
 	return func(reply *resp.Writer, then func()) {
 		s.loop.transport.Post(func() {
 			w.answer(func() {
 				then()
 				s.recordDuration(e, args, node.Monotonic()-begun)
-				s.served(e, reply)
+				s.finishCommand(e, reply)
 			})
 		})
 	}

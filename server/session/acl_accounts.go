@@ -1,0 +1,204 @@
+package session
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/rights"
+	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/server/acl"
+	"github.com/larder-db/larder/server/config"
+)
+
+// Accounts holds this node's current ACL users by name. They come from the cluster metadata. Unless the metadata
+// defines the default user, that user follows requirepass. A session keeps its Account and loads the user for each
+// command, so changes take effect immediately.
+type Accounts struct {
+	// Log is this node's ACL LOG.
+	Log acl.Log
+	// Denied counts denials, indexed by rights.Denial.
+	Denied [rights.DeniedChannel + 1]atomic.Int64
+
+	commands       *rights.Table
+	defaultAccount *Account // the default user
+	peerAccount    *Account // for connections from other nodes, which have already checked permissions
+	byName         atomic.Pointer[map[string]*Account]
+	// outdated is set while the users may be stale. Clients admitted without a password during that time must
+	// authenticate as soon as the default user turns out to have one.
+	outdated atomic.Bool
+
+	mu struct {
+		lock.Leaf
+		users    *cluster.Users
+		password string // requirepass
+	}
+}
+
+// Account is a stable reference to an ACL user whose rules may change. Once the user is deleted, the Account stays
+// deleted, even if a new user gets the same name.
+type Account struct {
+	user           atomic.Pointer[acl.User]
+	deleted        atomic.Bool
+	rulesLine      string // the rules that user was parsed from; guarded by Accounts.mu
+	createdVersion uint64 // distinguishes successive users of one name; guarded by Accounts.mu
+}
+
+// User returns the current state of the user. A deleted user has no permissions.
+func (a *Account) User() *acl.User { return a.user.Load() }
+
+func newAccounts(t *Table, password string) *Accounts {
+	a := &Accounts{commands: buildRuleTable(t)}
+	rules := acl.Rules{Commands: a.commands}
+	a.defaultAccount, a.peerAccount = &Account{}, &Account{}
+	a.defaultAccount.user.Store(rules.Default(password))
+	a.peerAccount.user.Store(rules.Default(""))
+	a.mu.password = password
+	a.byName.Store(&map[string]*Account{acl.DefaultName: a.defaultAccount})
+	return a
+}
+
+// buildRuleTable returns the table of commands that ACL rules refer to, and sets Entry.ruleCommand. Rules use the
+// original command names, regardless of rename-command.
+func buildRuleTable(t *Table) *rights.Table {
+	var list []*rights.Command
+	for _, e := range slices.SortedFunc(maps.Values(t.byOriginalName), func(a, b *Entry) int { return a.ID - b.ID }) {
+		e.ruleCommand = ruleCommandOf(e)
+		for _, sub := range e.subs {
+			sub.ruleCommand = ruleCommandOf(sub)
+			e.ruleCommand.Subs = append(e.ruleCommand.Subs, sub.ruleCommand)
+		}
+		list = append(list, e.ruleCommand)
+	}
+	return rights.NewTable(list)
+}
+
+func ruleCommandOf(e *Entry) *rights.Command {
+	return &rights.Command{Name: e.Name, Categories: e.Categories(), Free: e.Row.Flags&command.NoAuth != 0}
+}
+
+// Categories returns the command's ACL categories, without the leading "@". The descriptor of a server command is
+// adjusted first: its subcommands are stored elsewhere, and it never belongs to @keyspace.
+func (e *Entry) Categories() []string {
+	row := *e.Row
+	if e.Own == nil {
+		return row.Categories()
+	}
+	if e.Container() {
+		row.Sub = []command.Command{}
+	}
+	if row.Group == "generic" {
+		row.Group = ""
+	}
+	return row.Categories()
+}
+
+// Rules returns the parser for ACL rules under the current configuration.
+func (h *Host) Rules() acl.Rules {
+	return acl.Rules{Commands: h.Accounts.commands, AllChannels: h.Config.Load().ACLPubSubDefault == "allchannels"}
+}
+
+// Default returns the default user.
+func (a *Accounts) Default() *acl.User { return a.defaultAccount.User() }
+
+// allowsAnonymous reports whether new clients are authenticated without a password. They stay authenticated if a
+// password is set later.
+func (a *Accounts) allowsAnonymous() bool { return a.Default().Open() && !a.outdated.Load() }
+
+// Find returns the user with the given name, or nil.
+func (a *Accounts) Find(name string) *acl.User {
+	if account := (*a.byName.Load())[name]; account != nil {
+		return account.User()
+	}
+	return nil
+}
+
+// List returns all users, sorted by name.
+func (a *Accounts) List() []*acl.User {
+	byName := *a.byName.Load()
+	list := make([]*acl.User, 0, len(byName))
+	for _, name := range slices.Sorted(maps.Keys(byName)) {
+		list = append(list, byName[name].User())
+	}
+	return list
+}
+
+// Commands returns the table of commands that ACL rules refer to.
+func (a *Accounts) Commands() *rights.Table { return a.commands }
+
+// applyUsers installs the users of the cluster metadata and reports whether it did. It ignores a version that is not
+// newer than the installed one.
+func (a *Accounts) applyUsers(users *cluster.Users) (changed bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if users == nil || a.mu.users != nil && users.Version <= a.mu.users.Version {
+		return false
+	}
+	a.mu.users = users
+	rules := acl.Rules{Commands: a.commands} // stored rules are complete, so they do not depend on the configuration
+	before := *a.byName.Load()
+	next := map[string]*Account{acl.DefaultName: a.defaultAccount}
+	hasDefault := false
+	for _, u := range users.List {
+		name, rest, _ := strings.Cut(string(u.Line), " ")
+		account := before[name]
+		if account == nil || account != a.defaultAccount && account.createdVersion != u.Born {
+			account = &Account{createdVersion: u.Born}
+		}
+		next[name] = account
+		hasDefault = hasDefault || account == a.defaultAccount
+		if account.rulesLine == rest && rest != "" {
+			continue
+		}
+		account.rulesLine = rest
+		account.user.Store(rules.ReadKept(name, rest))
+	}
+	if !hasDefault {
+		a.defaultAccount.rulesLine = ""
+		a.defaultAccount.user.Store(rules.Default(a.mu.password))
+	}
+	a.byName.Store(&next)
+	for name, account := range before {
+		if next[name] != account {
+			account.deleted.Store(true)
+			account.user.Store(rules.New(name))
+		}
+	}
+	return true
+}
+
+// setPassword applies a new requirepass. It becomes the default user's password unless the cluster metadata defines
+// that user.
+func (a *Accounts) setPassword(password string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.mu.password = password
+	if a.defaultAccount.rulesLine == "" {
+		a.defaultAccount.user.Store(acl.Rules{Commands: a.commands}.Default(password))
+	}
+}
+
+// Configured returns the users of the cluster metadata as "user" directives. The result is empty if the metadata
+// defines no users.
+func (a *Accounts) Configured() (list []config.User) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.mu.users == nil {
+		return nil
+	}
+	for _, u := range a.mu.users.List {
+		words := strings.Fields(string(u.Line))
+		list = append(list, config.User{Name: words[0], Rules: words[1:]})
+	}
+	return list
+}
+
+// definesDefault reports whether the cluster metadata defines the default user.
+func (a *Accounts) definesDefault() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.defaultAccount.rulesLine != ""
+}

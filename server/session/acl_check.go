@@ -1,0 +1,294 @@
+package session
+
+import (
+	"time"
+
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/rights"
+	"github.com/larder-db/larder/server/acl"
+	"github.com/larder-db/larder/server/pubsub"
+	"github.com/larder-db/larder/server/resp"
+)
+
+// The node to which a client is connected checks the user's permissions before it routes a command. A leader or replica
+// that runs the command relies on that check. Only the commands that scripts call are checked where they run, against
+// the limits that accompany the script.
+
+// channelArgs specifies which arguments of a command are channels or patterns.
+type channelArgs uint8
+
+const (
+	noChannels channelArgs = iota
+	oneChannel
+	allChannels
+	allPatterns
+)
+
+// channelArgsByCommand lists the commands that need channel permissions.
+var channelArgsByCommand = map[string]channelArgs{
+	"PUBLISH": oneChannel, "SPUBLISH": oneChannel, "SUBSCRIBE": allChannels, "SSUBSCRIBE": allChannels, "PSUBSCRIBE": allPatterns,
+}
+
+// Error texts of redis-server.
+const (
+	deniedKey     = "NOPERM No permissions to access a key"
+	deniedChannel = "NOPERM No permissions to access a channel"
+)
+
+// checkPermissions returns the error text if u may not run the command, or "". It records denials in ACL LOG.
+func (s *session) checkPermissions(u *acl.User, e *Entry, args [][]byte) (why string) {
+	if e.oneKey && u.Rights.AllowsKey(e.ruleCommand, args[1], e.access) {
+		return ""
+	}
+	denied, at := s.loop.checkACL(u, e, args)
+	why, object := describeDenial(denied, u, e, args, at)
+	if denied != rights.Allowed {
+		s.recordDenial(denied, s.aclLogContext(), object, u.Name)
+	}
+	return why
+}
+
+// describeDenial turns the result of a permission check into the error text for the client ("" if allowed) and the
+// object for ACL LOG. at is the index of the denied argument.
+func describeDenial(denied rights.Denial, u *acl.User, e *Entry, args [][]byte, at int) (why, object string) {
+	switch denied {
+	case rights.Allowed:
+		return sortDenied(u, e, args), ""
+	case rights.DeniedKey:
+		return deniedKey, string(args[at])
+	case rights.DeniedChannel:
+		return deniedChannel, string(args[at])
+	}
+	return "NOPERM " + u.Denied("run", e.Name, "command"), e.Name
+}
+
+// Forbids returns the error text if u may not run the command, or "". It is for callers without a session, and records
+// nothing in ACL LOG.
+func (h *Host) Forbids(u *acl.User, args [][]byte) (why string) {
+	e := h.Table.Called(args)
+	if e == nil || !e.Row.ArityOK(len(args)) || u.Rights.Unlimited { // execution reports the error
+		return ""
+	}
+	denied, at := checkACL(&rights.Call{}, u, e, args)
+	why, _ = describeDenial(denied, u, e, args, at)
+	return why
+}
+
+// ForbidsAdmin returns the error text if u may not call the admin API, or "". changes is set if the request modifies
+// state or returns all data.
+func (h *Host) ForbidsAdmin(u *acl.User, changes bool) (why string) {
+	if changes && !(u.Rights.RunsAll("admin") && u.Rights.RunsAll("dangerous")) {
+		return "NOPERM this user needs all commands of @admin and @dangerous"
+	}
+	return h.Forbids(u, [][]byte{[]byte("CLUSTER"), []byte("NODES")})
+}
+
+// aclLogContext returns the context field of ACL LOG for the current command.
+func (s *session) aclLogContext() string {
+	if s.multi != nil || s.runningExec != nil {
+		return "multi"
+	}
+	return "toplevel"
+}
+
+// sortDenied returns the error text if the command is a SORT with patterns and u may not read all keys, or "".
+func sortDenied(u *acl.User, e *Entry, args [][]byte) string {
+	why := e.Row.DeniedToLimited(args)
+	if why != "" && u.Rights.ReadsAll(e.ruleCommand, args) {
+		return ""
+	}
+	return why
+}
+
+// checkACL checks the command, its keys and its channels against the permissions of u. at is the index of the denied
+// argument.
+func (l *Loop) checkACL(u *acl.User, e *Entry, args [][]byte) (denied rights.Denial, at int) {
+	return checkACL(&l.aclCall, u, e, args)
+}
+
+// checkACL implements Loop.checkACL, with call as scratch space.
+func checkACL(call *rights.Call, u *acl.User, e *Entry, args [][]byte) (denied rights.Denial, at int) {
+	call.Args, call.Keys, call.Channels, call.Patterns = args, e.Row.KeyAccess(args, call.Keys[:0]), [2]int{}, e.channels == allPatterns
+	switch e.channels {
+	case oneChannel:
+		call.Channels = [2]int{1, 2}
+	case allChannels, allPatterns:
+		call.Channels = [2]int{1, len(args)}
+	}
+	denied, at = u.Rights.Check(e.ruleCommand, call)
+	call.Args = nil
+	return denied, at
+}
+
+// Judge checks whether u may run a command, without running it or recording a denial. at is the index of the denied
+// argument.
+func (c Client) Judge(u *acl.User, e *Entry, args [][]byte) (denied rights.Denial, at int) {
+	return c.s.loop.checkACL(u, e, args)
+}
+
+// recheckQueuedPermissions checks the queued commands of a transaction again after the user has changed. Commands that
+// are now forbidden are replaced by an error, and the others still run.
+func (s *session) recheckQueuedPermissions() {
+	m, u := s.multi, s.account.User()
+	m.checkedUser, m.flags, m.hasData, m.needsLeader, m.hasServer = u, 0, false, false, false
+	for i := range m.queue {
+		q := &m.queue[i]
+		q.entry, q.logged = q.original, nil // the logged form of a script includes the user's old limits
+		if q.entry.Row.Flags&command.RunsScript != 0 {
+			m.bytes += len(s.scriptLimits())
+		}
+		if denied, _ := s.loop.checkACL(u, q.entry, q.args); denied != rights.Allowed {
+			q.entry = deniedStep(q.entry, deniedLater+laterReasons[denied])
+		} else if why := sortDenied(u, q.entry, q.args); why != "" {
+			q.entry = deniedStep(q.entry, why)
+		}
+		m.flags |= q.entry.Row.Flags
+		m.hasData, m.hasServer = m.hasData || q.entry.Own == nil, m.hasServer || q.entry.Own != nil
+		m.needsLeader = m.needsLeader || q.entry.AtLeader()
+	}
+}
+
+const deniedLater = "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. This command is no longer allowed for the following reason: "
+
+var laterReasons = map[rights.Denial]string{
+	rights.DeniedCommand: "no permission to execute the command or subcommand",
+	rights.DeniedKey:     "no permission to touch the specified keys",
+	rights.DeniedChannel: "no permission to access one of the channels used as arguments",
+}
+
+// deniedStep returns a stand-in for e in a transaction that only replies with the error why.
+func deniedStep(e *Entry, why string) *Entry {
+	return &Entry{
+		ID: e.ID, Name: e.Name, Row: &command.Command{Flags: command.SkipMonitor},
+		Own: &Row{Run: func(_ Client, _ [][]byte, w *resp.Writer) { w.Error(why) }},
+	}
+}
+
+// recordDenial counts a denial and adds it to ACL LOG.
+func (s *session) recordDenial(denied rights.Denial, context, object, user string) {
+	a := s.host.Accounts
+	a.Denied[denied].Add(1)
+	client := s.describe(nil)
+	a.Log.Add(acl.Entry{
+		Reason: acl.Reason(denied), Context: context, Object: object, User: user, Client: string(client[:len(client)-1]), At: time.Now(),
+	}, s.host.Config.Load().ACLLogMaxLen)
+}
+
+// recordScriptDenials records the denials that occurred in a script of the client.
+func (s *session) recordScriptDenials(list []resp.Denied) {
+	if s.closed { // ACL LOG needs the client's description
+		return
+	}
+	for _, d := range list {
+		s.recordDenial(rights.Denial(d.Denial), "lua", d.Object, s.userName())
+	}
+}
+
+// logIn authenticates the session as the named user and reports whether that succeeded. by is the command name to
+// record in ACL LOG on failure.
+func (s *session) logIn(name string, password []byte, by string) bool {
+	account, user := (*s.host.Accounts.byName.Load())[name], (*acl.User)(nil)
+	if account != nil {
+		user = account.User()
+	}
+	if user == nil || !user.MayLogIn(password) {
+		s.recordDenial(rights.DeniedLogin, s.aclLogContext(), by, name)
+		s.auditLogin(name, false)
+		return false
+	}
+	s.auditLogin(name, true)
+	s.account, s.authenticated, s.limits.Authenticated = account, true, true
+	if s.login != nil {
+		s.login.identity.Store(&loggedIn{account, user})
+	}
+	return true
+}
+
+// userName returns the name of the client's user. For a forwarded client, that is the user on the forwarding node.
+func (s *session) userName() string {
+	if s.origin == nil {
+		return s.account.User().Name
+	}
+	if s.origin.user != "" {
+		return s.origin.user
+	}
+	return acl.DefaultName
+}
+
+// scriptLimits returns the encoded restrictions on the client's scripts, or "" if there are none.
+func (s *session) scriptLimits() string {
+	if s.origin != nil {
+		return s.origin.limits
+	}
+	return s.host.Table.ScriptLimits(s.account.User())
+}
+
+// TakeUsers installs newer users from the cluster metadata and enforces them on connected clients. It must not be
+// called on a loop.
+func (h *Host) TakeUsers(users *cluster.Users) {
+	if h.Accounts.applyUsers(users) {
+		h.enforceUsers()
+	}
+}
+
+// enforceUsers closes the connections of deleted users and of subscribers that have lost access to their channels.
+// Clients that are blocked on keys which they may no longer access get an error.
+func (h *Host) enforceUsers() {
+	Ask(h, func(l *Loop) struct{} {
+		for _, s := range l.sessions {
+			s.limits.Authenticated = !s.mustLogIn()
+			if s.origin == nil && !s.changingUsers && s.mustDisconnect() {
+				s.conn.Close()
+			} else if s.origin == nil {
+				s.endForbiddenWait()
+			}
+		}
+		return struct{}{}
+	})
+}
+
+// endForbiddenWait unblocks the client with an error if it may no longer run its blocking command. An element that is
+// already in flight is still delivered.
+func (s *session) endForbiddenWait() {
+	u := s.account.User()
+	if u.Rights.Unlimited { // the common case
+		return
+	}
+	if x := s.keyWait; x != nil && s.waits.isBlocked() {
+		if why := s.checkPermissions(u, x.entry, x.args); why != "" {
+			s.cancelWait(func(_ *session, _ any, w *resp.Writer) { w.Error(why) })
+		}
+		return
+	}
+	if c := s.upstream.blockedCall(); c != nil {
+		if why := s.checkPermissions(u, c.entry, c.args()); why != "" {
+			s.upstream.unblock([]byte("-" + why + "\r\n"))
+		}
+	}
+}
+
+// mustDisconnect reports whether the session's user was deleted, or may no longer hold the session's subscriptions.
+func (s *session) mustDisconnect() bool {
+	if s.account.deleted.Load() {
+		return true
+	}
+	u := s.account.User()
+	if !s.subscribed.Any() {
+		return false
+	}
+	if s.mustLogIn() { // it was admitted while the users were outdated
+		return true
+	}
+	if u.Rights.Unlimited {
+		return false
+	}
+	for _, kind := range []pubsub.Kind{pubsub.Channel, pubsub.Pattern, pubsub.ShardChannel} {
+		for _, name := range s.subscribed.Names(kind) {
+			if !u.Rights.MayHear([]byte(name), kind == pubsub.Pattern) {
+				return true
+			}
+		}
+	}
+	return false
+}

@@ -1,0 +1,241 @@
+package session
+
+//lint:file-ignore ST1005 some messages are redis-server's, to the letter
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/server/acl"
+	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/resp"
+)
+
+// ChangeUsers modifies the cluster's ACL users. change receives all users, sorted by name, and returns the complete new
+// list in the same order. It runs on a worker, and runs again after a conflict with a concurrent change. answer writes
+// the reply once the change is in effect on this node and on all reachable nodes.
+func (c Client) ChangeUsers(change func([]*acl.User) ([]*acl.User, error), answer func(w *resp.Writer)) {
+	s := c.s
+	s.changingUsers = true
+	var err error
+	c.Work(func() { err = s.host.changeUsers(change) }, func(w *resp.Writer) {
+		s.changingUsers = false
+		if err != nil {
+			w.Error("ERR " + err.Error())
+		} else {
+			answer(w)
+		}
+		if s.mustDisconnect() {
+			s.conn.CloseAfterFlush()
+		}
+	})
+}
+
+// changeUsers commits the result of change to the cluster metadata, enforces it on this node, and notifies the other
+// nodes. It must not be called on a loop.
+func (h *Host) changeUsers(change func([]*acl.User) ([]*acl.User, error)) error {
+	taken, changed := false, false
+	users, err := h.Node.Member.ChangeUsers(context.Background(), func(now *cluster.Users) (*cluster.ChangeUsers, error) {
+		taken = h.Accounts.applyUsers(now) || taken
+		before := h.Accounts.List()
+		after, err := change(slices.Clone(before))
+		if err != nil {
+			return nil, err
+		}
+		o := diffUsers(now, before, after)
+		changed = o != nil
+		return o, nil
+	})
+	if err == nil {
+		h.Accounts.applyUsers(users)
+	}
+	if err == nil || taken { // even a failed attempt may have installed a concurrent change
+		h.enforceUsers()
+	}
+	if err == nil && changed {
+		h.Node.Member.SpreadUsers(context.Background())
+	}
+	return err
+}
+
+// diffUsers returns the metadata operation that turns before into after, or nil if nothing changes. now holds the
+// metadata's current users, which include the default user only once it has been modified.
+func diffUsers(now *cluster.Users, before, after []*acl.User) *cluster.ChangeUsers {
+	kept := map[string]string{} // the metadata's lines by user name
+	if now != nil {
+		for _, u := range now.List {
+			name, _, _ := strings.Cut(string(u.Line), " ")
+			kept[name] = string(u.Line)
+		}
+	}
+	same := map[*acl.User]bool{}
+	for _, u := range before {
+		same[u] = true
+	}
+	var o cluster.ChangeUsers
+	for _, u := range after {
+		if line := u.Name + " " + u.String(); !same[u] && kept[u.Name] != line {
+			o.Set = append(o.Set, []byte(line))
+		}
+		delete(kept, u.Name)
+	}
+	for name := range kept {
+		o.Remove = append(o.Remove, name)
+	}
+	if len(o.Set)+len(o.Remove) == 0 {
+		return nil
+	}
+	slices.Sort(o.Remove)
+	return &o
+}
+
+// SeedUsers runs at startup. It offers the users of the aclfile or the user directives to the cluster, which may adopt
+// them, and then installs the cluster's users.
+func (h *Host) SeedUsers(ctx context.Context) error {
+	v := h.Config.Load()
+	var users []*acl.User
+	var err error
+	if v.ACLFile != "" {
+		users, err = h.ReadUsers()
+	} else {
+		users, err = h.configuredUsers(v.Users)
+	}
+	if err != nil {
+		return err
+	}
+	if v.ACLFile != "" && len(users) == 0 && v.RequirePass == "" { // accepted as in Redis, where ACL SAVE fills such a file later
+		h.Log.Warn("the aclfile has no users, so it sets no password for the user default", "file", h.aclFile())
+	}
+	lines := make([][]byte, len(users))
+	for i, u := range users {
+		lines[i] = []byte(u.Name + " " + u.String())
+	}
+	current, err := h.Node.Member.SeedUsers(ctx, lines, v.ACLFile != "" || v.UserLines)
+	if err != nil {
+		return err
+	}
+	h.Accounts.applyUsers(h.Node.Member.Users())
+	if h.Accounts.outdated.Store(!current); !current {
+		h.Log.Warn("cannot get the current ACL users from a leader: using this node's saved users until one is reachable")
+	}
+	return nil
+}
+
+// RenewUsers fetches and installs the latest users if those from startup may be outdated. It retries every second until
+// it succeeds or ctx ends.
+func (h *Host) RenewUsers(ctx context.Context) {
+	for h.Accounts.outdated.Load() && ctx.Err() == nil {
+		users, err := h.Node.Member.LatestUsers(ctx)
+		if err == nil {
+			h.TakeUsers(users)
+			h.Accounts.outdated.Store(false)
+			return
+		}
+		select {
+		case <-time.After(time.Second):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// configuredUsers parses the user directives.
+func (h *Host) configuredUsers(list []config.User) (users []*acl.User, err error) {
+	for _, u := range list {
+		err := acl.CheckName(u.Name)
+		if err == nil {
+			var made *acl.User
+			made, err = h.Rules().ReadDirective(u.Name, u.Rules)
+			users = append(users, made)
+		}
+		if wrong, ok := errors.AsType[*acl.RuleError](err); ok {
+			err = errors.New(wrong.Redacted())
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%s: user %.100s: %w", u.At, u.Name, err)
+		}
+	}
+	return users, nil
+}
+
+// ReadUsers reads and parses the aclfile, without installing its users.
+func (h *Host) ReadUsers() ([]*acl.User, error) {
+	path := h.aclFile()
+	text, err := config.ReadText(path)
+	if err != nil {
+		return nil, fmt.Errorf("Error loading ACLs, opening file '%s': %w", path, err)
+	}
+	return h.Rules().ReadFile(path, text)
+}
+
+// WriteUsers replaces the aclfile with the current users.
+func (h *Host) WriteUsers() error {
+	return config.ReplaceFile(h.aclFile(), acl.WriteFile(h.Accounts.List()))
+}
+
+func (h *Host) aclFile() string {
+	v := h.Config.Load()
+	if filepath.IsAbs(v.ACLFile) {
+		return v.ACLFile
+	}
+	return filepath.Join(v.Dir, v.ACLFile)
+}
+
+// SetConfig implements CONFIG SET. If the cluster metadata defines the default user, a new requirepass becomes that
+// user's password on all nodes. The cluster is updated first, without holding up other configuration changes, because
+// that can take seconds. If the local change then fails, the user is restored.
+func (h *Host) SetConfig(pairs []config.Pair, local bool) error {
+	i := slices.IndexFunc(pairs, func(p config.Pair) bool { return strings.EqualFold(p.Name, "requirepass") })
+	if i < 0 || !h.Accounts.definesDefault() {
+		return h.Config.Set(pairs, local)
+	}
+	if err := h.Config.Check(pairs, local); err != nil {
+		return err
+	}
+	rule := "nopass"
+	if password := pairs[i].Value; password != "" {
+		rule = ">" + password
+	}
+	var before, after *acl.User
+	err := h.changeDefault(func(u *acl.User) (_ *acl.User, err error) {
+		before = u
+		after, err = h.Rules().Apply(u, []string{"resetpass", rule})
+		return after, err
+	})
+	if err != nil {
+		return &config.SetError{Name: pairs[i].Name, Reason: err}
+	}
+	if err = h.Config.Set(pairs, local); err == nil {
+		return nil
+	}
+	undo := h.changeDefault(func(u *acl.User) (*acl.User, error) {
+		if u.String() != after.String() {
+			return u, nil // a concurrent change has replaced the user
+		}
+		return before, nil
+	})
+	if undo != nil {
+		err = errors.Join(err, fmt.Errorf("undoing: %w", undo))
+	}
+	return err
+}
+
+// changeDefault is changeUsers for the default user alone.
+func (h *Host) changeDefault(change func(*acl.User) (*acl.User, error)) error {
+	return h.changeUsers(func(users []*acl.User) (_ []*acl.User, err error) {
+		i := slices.IndexFunc(users, func(u *acl.User) bool { return u.Name == acl.DefaultName })
+		users[i], err = change(users[i])
+		return users, err
+	})
+}
+
+// SetPassword applies a changed requirepass on this node.
+func (h *Host) SetPassword(v *config.Values) {
+	h.Accounts.setPassword(v.RequirePass)
+	h.ApplyLimits(v)
+}

@@ -1,0 +1,95 @@
+package session
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/server/resp"
+)
+
+// A fieldset is a named list of hash fields, local to a connection. HIMPORT PREPARE defines it, and HIMPORT SET
+// supplies the values.
+
+// maxFieldsetBytes limits the total size of a connection's fieldsets.
+const maxFieldsetBytes = 1 << 20
+
+// fieldOverhead is the memory of a field beyond its bytes.
+const fieldOverhead = 24
+
+type fieldsets struct {
+	byName map[string][][]byte
+	size   int
+}
+
+func sizeOfFieldset(name string, fields [][]byte) int {
+	size := len(name) + fieldOverhead
+	for _, f := range fields {
+		size += len(f) + fieldOverhead
+	}
+	return size
+}
+
+// Prepare defines or replaces a fieldset. It returns an error text, or "" on success.
+func (c Client) Prepare(name []byte, fields [][]byte) string {
+	sorted := slices.SortedFunc(slices.Values(fields), bytes.Compare)
+	if len(slices.CompactFunc(sorted, bytes.Equal)) < len(fields) {
+		return "ERR a fieldset has each field once"
+	}
+	s := c.s
+	if s.fieldsets == nil {
+		s.fieldsets = &fieldsets{byName: map[string][][]byte{}}
+	}
+	size := s.fieldsets.size + sizeOfFieldset(string(name), fields)
+	if old, ok := s.fieldsets.byName[string(name)]; ok {
+		size -= sizeOfFieldset(string(name), old)
+	}
+	if size > maxFieldsetBytes {
+		return "ERR the fieldsets of this connection would take more than 1 MB: see HIMPORT DISCARD"
+	}
+	s.fieldsets.byName[string(name)], s.fieldsets.size = resp.CloneArgs(fields), size
+	return ""
+}
+
+// DiscardFieldset removes a fieldset and reports whether it existed.
+func (c Client) DiscardFieldset(name []byte) bool {
+	f := c.s.fieldsets
+	if f == nil || f.byName[string(name)] == nil {
+		return false
+	}
+	f.size -= sizeOfFieldset(string(name), f.byName[string(name)])
+	delete(f.byName, string(name))
+	return true
+}
+
+// DiscardFieldsets removes all fieldsets and returns their number.
+func (c Client) DiscardFieldsets() int {
+	if c.s.fieldsets == nil {
+		return 0
+	}
+	n := len(c.s.fieldsets.byName)
+	c.s.fieldsets = nil
+	return n
+}
+
+// expandFieldset rewrites HIMPORT SET as the equivalent HIMPORT PAIRS. If the fieldset is unknown or does not match the
+// values, it replies with an error and returns nil.
+func (s *session) expandFieldset(e *Entry, args [][]byte) (*Entry, [][]byte) {
+	var fields [][]byte
+	if s.fieldsets != nil {
+		fields = s.fieldsets.byName[string(args[3])]
+	}
+	switch values := args[4:]; {
+	case fields == nil:
+		s.reject(e, command.NoFieldset)
+		return nil, nil
+	case len(fields) != len(values):
+		s.reject(e, "ERR the number of values does not match the fieldset's fields")
+		return nil, nil
+	}
+	out := append(make([][]byte, 0, 3+2*len(fields)), args[0], []byte("PAIRS"), args[2])
+	for i, f := range fields {
+		out = append(out, f, args[4+i])
+	}
+	return e.pairsEntry, out
+}

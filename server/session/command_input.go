@@ -1,0 +1,155 @@
+package session
+
+import (
+	"slices"
+
+	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/resp"
+)
+
+// processInput parses and runs commands until none are left or one must wait. Consecutive reads are parsed in small
+// groups so that their keys can be prefetched together. It never parses past a command that may change how later input
+// is interpreted.
+func (s *session) processInput() {
+	for !s.conn.Closing() && !s.mustWait() {
+		if s.runningExec != nil {
+			s.runServerSteps()
+			continue
+		}
+		if len(s.pendingCommands) > 0 {
+			args := s.pendingCommands[0]
+			if s.pendingCommands = s.pendingCommands[1:]; len(s.pendingCommands) == 0 {
+				s.pendingCommands = nil
+			}
+			if !s.runCommand(s.findCommand(args[0]), args) {
+				s.pendingCommands = slices.Insert(s.pendingCommands, 0, args)
+				s.lookAhead()
+				return
+			}
+			s.expiryApplied = false // it applied only to the read that waited
+			continue
+		}
+		run := s.loop.parsed[:0]
+		for len(run) < cap(run) {
+			args, ok, err := s.conn.Parser.Next(&s.limits)
+			if err != nil && len(run) == 0 {
+				s.handleProtocolError(err)
+				return
+			}
+			if err != nil || !ok { // the parser returns the error again after this group
+				break
+			}
+			e := s.findCommand(args[0])
+			run = append(run, parsedCommand{entry: e, args: args})
+			// the last case will wait for a leadership confirmation
+			if e == nil || !e.quickRead || s.unfinished() > 0 || s.arrivedAt == justArrived && s.loop.needsConfirmation {
+				break
+			}
+		}
+		if len(run) == 0 {
+			return
+		}
+		if len(run) > 1 {
+			s.prefetchKeys(run)
+		}
+		for i := range run {
+			c := &run[i]
+			if s.conn.Closing() {
+				return
+			}
+			s.loop.current = c
+			done := !s.mustWait() && s.runCommand(c.entry, c.args)
+			s.loop.current = nil // the parser will reuse the memory of its arguments
+			c.routing, c.shard = nil, nil
+			if !done {
+				for _, c := range run[i:] {
+					s.pendingCommands = append(s.pendingCommands, resp.CloneArgs(c.args)) // the parser's memory is valid only until Data returns
+				}
+				s.lookAhead()
+				return
+			}
+		}
+	}
+}
+
+// findCommand returns the command with the name that the client sent, or nil.
+func (s *session) findCommand(name []byte) *Entry {
+	if s.origin != nil { // other nodes send the original names
+		return s.host.Table.FindOld(name)
+	}
+	last := &s.loop.lastLookup
+	if string(name) == string(last.name[:last.length]) {
+		return last.entry
+	}
+	e := s.host.Table.Find(name)
+	if len(name) <= len(last.name) {
+		last.entry, last.length = e, copy(last.name[:], name)
+	}
+	return e
+}
+
+// commandLookup caches a loop's last command lookup. Most clients repeat the same command.
+type commandLookup struct {
+	name   [16]byte
+	length int
+	entry  *Entry // nil for an unknown name
+}
+
+// parsedCommand is a command that was parsed and has not run yet.
+type parsedCommand struct {
+	entry *Entry // nil for an unknown name
+	args  [][]byte
+
+	// The cached result of routing in cluster mode. It is valid while routing is the current table.
+	routing *node.Routing
+	shard   *loopShard
+	slot    int
+}
+
+// prefetchKeys prefetches the memory that a group of reads will access, so that their CPU cache misses overlap. It
+// covers only the shard of the first read.
+func (s *session) prefetchKeys(run []parsedCommand) {
+	if s.mustLogIn() || s.multi != nil {
+		return // the commands will be rejected or queued
+	}
+	ls := s.routeQuickRead(&run[0])
+	if ls == nil || !ls.shard.Group.CanRead() {
+		return
+	}
+	s.loop.beginRead(ls)
+	for i := range run {
+		if i == 0 || s.routeQuickRead(&run[i]) == ls {
+			ls.reader.Expect(run[i].entry.Row, s.db, run[i].args)
+		}
+	}
+	ls.reader.Approach()
+}
+
+// routeQuickRead returns the local shard that answers a quick read, and caches the route in c. It returns nil for other
+// commands and for reads that cannot run on this node.
+func (s *session) routeQuickRead(c *parsedCommand) *loopShard {
+	if c.entry == nil || !c.entry.quickRead || !c.entry.Row.ArityOK(len(c.args)) {
+		return nil // it will be rejected, or is not a quick read
+	}
+	r := s.host.Node.Routing.Load() // loaded before route, so that a concurrent change invalidates the cached route
+	s.loop.keyIndexes.invalidate()  // the parser may have reused the memory of an earlier command
+	ls, slot, why := s.route(c.entry.Row, c.args)
+	if why != nil {
+		return nil
+	}
+	if slot != noSlot {
+		c.routing, c.shard, c.slot = r, ls, slot
+	}
+	return ls
+}
+
+// requeue puts a command that had already started at the front of the session's input, to be run again.
+func (s *session) requeue(args [][]byte) {
+	s.pendingCommands = slices.Insert(s.pendingCommands, 0, args)
+	if t := s.tracking; t != nil {
+		t.caching = t.caching || t.lastCaching
+	}
+	if s.host.monitors.any() {
+		s.shownArgs = args
+	}
+}

@@ -1,0 +1,294 @@
+package session
+
+import (
+	"bytes"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/rights"
+	"github.com/larder-db/larder/server/acl"
+	"github.com/larder-db/larder/server/resp"
+)
+
+// Row is the descriptor and handler of a server command: one that concerns connections, configuration or statistics
+// rather than the keyspace.
+type Row struct {
+	command.Command
+	// Run executes the command and writes the reply. It runs on the session's loop and must not block; see Client.
+	// args[0] is the command name.
+	Run func(c Client, args [][]byte, w *resp.Writer)
+	// Anytime allows the command to run while earlier calls of the connection are unfinished. Its reply is still sent
+	// in order. Without it, the command waits for those calls.
+	Anytime bool
+	// KeysOf, if set, returns the keys that the command inspects outside the log. The command then runs after all
+	// earlier calls, and only on the leader of the keys' shard.
+	KeysOf func(args [][]byte) [][]byte
+	// Publishes marks a command that publishes a message. It runs after all earlier calls, but does not delay later
+	// commands.
+	Publishes bool
+	// Channels, if set, returns the command's shard channels. In cluster mode their slot determines which node runs it.
+	Channels func(args [][]byte) [][]byte
+	// handle, if set, is called instead of Run. It sends the reply itself, and returns false if the command must be
+	// retried later.
+	handle func(s *session, e *Entry, args [][]byte) bool
+	// Secret, if set, returns a predicate for the argument indexes that SLOWLOG and MONITOR redact.
+	Secret func(args [][]byte) func(i int) bool
+	// Denied, if set, returns an error text if the configuration forbids the command to the client, or "". MULTI does
+	// not queue a denied command either.
+	Denied func(c Client) string
+	// Changes, if set, reports whether a command with the flag command.Tells nevertheless modifies state with these
+	// arguments.
+	Changes func(args [][]byte) bool
+	// Alone rejects the command inside MULTI, although Redis allows it there.
+	Alone bool
+	// InMulti runs the command immediately inside MULTI instead of queueing it.
+	InMulti bool
+	// AtLeader makes a follower forward the command to the leader.
+	AtLeader bool
+	// Subscribed allows the command for RESP2 clients with subscriptions.
+	Subscribed bool
+	// Confirms marks the reply as a subscription confirmation, which CLIENT REPLY does not suppress.
+	Confirms bool
+	Sub      []Row
+}
+
+// Entry is a command or subcommand in a Table: a data command of the engine, or a server command.
+type Entry struct {
+	Row *command.Command
+	// nil for a data command
+	Own     *Row
+	subs    []*Entry // subcommands; MEMORY has both data and server subcommands
+	ID      int      // index into the command statistics
+	Name    string   // name in the statistics: "set", "client|list"
+	renamed bool     // clients use a different name than the log
+	// fanOut, if set, runs the command across shards in cluster mode.
+	fanOut func(f *fanOutRun, args [][]byte, w *resp.Writer)
+	// differsInCluster is set if the command behaves differently in cluster mode.
+	differsInCluster bool
+	// namesDatabases is set if the arguments can contain database indexes.
+	namesDatabases bool
+	// quickRead marks a read that the loop normally answers immediately.
+	quickRead bool
+	// pairsEntry is set for HIMPORT SET, and is the command that replaces it; see client_fieldsets.go.
+	pairsEntry *Entry
+	// ruleCommand is the command as ACL rules refer to it.
+	ruleCommand *rights.Command
+	// oneKey is set if permission checks involve only one key, at index 1. access is the permission that this key
+	// requires.
+	oneKey bool
+	access rights.Access
+	// channels specifies which arguments need channel permissions.
+	channels channelArgs
+}
+
+// Table looks up commands by name, taking rename-command into account.
+type Table struct {
+	byName         map[string]*Entry // by the name that clients use, in lower case
+	byOriginalName map[string]*Entry // by the name before rename-command, in lower case
+	byRow          map[*command.Command]*Entry
+	Names          []string // names in the statistics, indexed by Entry.ID
+
+	renames string // renamed commands for scripts, in the format of rights.WithRenames
+}
+
+// WriteCalls returns the number of calls of write commands in statistics that are indexed by Entry.ID.
+func (t *Table) WriteCalls(stats []CommandStat) (calls uint64) {
+	for row, e := range t.byRow {
+		if row.Flags&command.Write != 0 {
+			calls += stats[e.ID].Calls
+		}
+	}
+	return calls
+}
+
+// NewTable builds a table of the engine's commands, the transaction commands and the server commands in families.
+// renames returns the new name of a renamed command, which is "" if it is disabled. thresholds supplies the limits for
+// OBJECT ENCODING.
+func NewTable(renames func(name string) (string, bool), thresholds func() command.Thresholds, families ...[]Row) *Table {
+	t := &Table{byName: map[string]*Entry{}, byOriginalName: map[string]*Entry{}, byRow: map[*command.Command]*Entry{}}
+	add := func(name string, e *Entry) {
+		e.ID, e.Name = len(t.Names), name
+		t.Names = append(t.Names, name)
+		t.byRow[e.Row] = e
+		e.namesDatabases = e.Row.NamesDatabases()
+		e.channels = channelArgsByCommand[e.Row.Name]
+		e.access, e.oneKey = e.Row.OneKey()
+		if e.Own == nil {
+			e.fanOut = fanOuts[strings.ToUpper(name)]
+			e.differsInCluster = e.fanOut != nil || slices.Contains(command.OtherInCluster, e.Row.Name)
+		}
+		e.quickRead = e.Own == nil && !e.Container() && e.Row.Flags&(command.Write|command.LongRead|command.RunsScript) == 0
+	}
+	var entered []*Entry
+	enter := func(name string, e *Entry) {
+		name = strings.ToLower(name)
+		add(name, e)
+		entered = append(entered, e)
+		t.byOriginalName[name] = e
+		if to, ok := renames(name); ok {
+			t.renames = strings.TrimSpace(t.renames + " " + rights.Renamed(name, to))
+			name, e.renamed = strings.ToLower(to), true
+		}
+		e.renamed = e.renamed || e.Row.Name == restoreAsking
+		if name != "" {
+			t.byName[name] = e
+		}
+	}
+	rows := command.Table()
+	encoding := encodingRow(thresholds)
+	for i := range rows {
+		e := &Entry{Row: &rows[i]}
+		if e.Row.Internal() {
+			add(strings.ToLower(e.Row.Name), e)
+			continue
+		}
+		enter(e.Row.Name, e)
+		for j := range e.Row.Sub {
+			sub := &Entry{Row: &e.Row.Sub[j]}
+			if e.Row.Name == "OBJECT" && sub.Row.Name == encoding.Name {
+				sub.Row = encoding
+			}
+			e.subs = append(e.subs, sub)
+		}
+	}
+	for _, family := range append([][]Row{transactionRows}, families...) {
+		for i := range family {
+			c := &family[i]
+			e := t.byRow[command.Lookup([]byte(c.Name))]
+			if e == nil {
+				e = &Entry{Row: &c.Command, Own: c}
+				enter(c.Name, e)
+			}
+			for j := range c.Sub {
+				e.subs = append(e.subs, &Entry{Row: &c.Sub[j].Command, Own: &c.Sub[j]})
+			}
+		}
+	}
+	for _, e := range entered {
+		for _, sub := range e.subs {
+			sub.renamed = e.renamed // the log uses the container's original name
+			add(strings.ToLower(e.Row.Name+"|"+sub.Row.Name), sub)
+		}
+	}
+	himport := t.byOriginalName["himport"]
+	t.Sub(himport, []byte("SET")).pairsEntry = t.Sub(himport, []byte("PAIRS"))
+	return t
+}
+
+// encodingRow returns a descriptor for OBJECT ENCODING that uses the configured thresholds.
+func encodingRow(thresholds func() command.Thresholds) *command.Command {
+	row := *command.Lookup([]byte("OBJECT")).Subcommand([]byte("ENCODING"))
+	row.Do = command.ObjectEncoding(thresholds)
+	return &row
+}
+
+// Find returns the command with the given name, ignoring case, or nil.
+func (t *Table) Find(name []byte) *Entry { return lookUp(t.byName, name) }
+
+// FindOld is like Find, but uses the names from before rename-command.
+func (t *Table) FindOld(name []byte) *Entry { return lookUp(t.byOriginalName, name) }
+
+func lookUp(names map[string]*Entry, name []byte) *Entry {
+	var lower [32]byte
+	if len(name) > len(lower) {
+		return nil
+	}
+	for i, c := range name {
+		if c >= 'A' && c <= 'Z' {
+			c += 'a' - 'A'
+		}
+		lower[i] = c
+	}
+	return names[string(lower[:len(name)])]
+}
+
+// Sub returns the subcommand of e with the given name, ignoring case, or nil.
+func (t *Table) Sub(e *Entry, name []byte) *Entry {
+	for _, sub := range e.subs {
+		if resp.IsWord(name, sub.Row.Name) {
+			return sub
+		}
+	}
+	return nil
+}
+
+// All returns the top-level commands that clients can call, ordered by ID.
+func (t *Table) All() []*Entry {
+	list := slices.Collect(maps.Values(t.byName))
+	slices.SortFunc(list, func(a, b *Entry) int { return a.ID - b.ID })
+	return list
+}
+
+// Subs returns the subcommands of e.
+func (t *Table) Subs(e *Entry) []*Entry { return e.subs }
+
+// ByFullName returns the command with the given name, or the subcommand for "container|name". It returns nil if there
+// is none.
+func (t *Table) ByFullName(name []byte) *Entry {
+	name, sub, ok := bytes.Cut(name, []byte("|"))
+	e := t.Find(name)
+	if e != nil && ok {
+		return t.Sub(e, sub)
+	}
+	return e
+}
+
+// ScriptLimits returns the encoded restrictions on the scripts of u, including this node's renamed commands. It returns
+// "" if there are none.
+func (t *Table) ScriptLimits(u *acl.User) string { return rights.WithRenames(u.Limits(), t.renames) }
+
+// Original returns args with the command's name from before rename-command, which other nodes understand.
+func (t *Table) Original(args [][]byte) [][]byte {
+	if e := t.Find(args[0]); e != nil {
+		return t.withOriginalName(e, args)
+	}
+	return args
+}
+
+// withOriginalName is Original for a command whose entry is known.
+func (t *Table) withOriginalName(e *Entry, args [][]byte) [][]byte {
+	if !e.renamed {
+		return args
+	}
+	return append([][]byte{t.logName(e)}, args[1:]...)
+}
+
+// Called returns the command or subcommand that args invoke, or nil.
+func (t *Table) Called(args [][]byte) *Entry {
+	e := t.Find(args[0])
+	if e != nil && e.Container() && len(args) > 1 {
+		return t.Sub(e, args[1])
+	}
+	return e
+}
+
+// loggedArgs returns a command's arguments in the form in which they are logged.
+func (t *Table) loggedArgs(e *Entry, args [][]byte) [][]byte {
+	args = t.withOriginalName(e, args)
+	if e.namesDatabases {
+		return e.Row.Logged(args)
+	}
+	return args
+}
+
+// AtLeader reports whether the command must run on the leader.
+func (e *Entry) AtLeader() bool { return e.Own == nil || e.Own.AtLeader }
+
+// OnlyTells reports whether the command is free of side effects with these arguments: it changes neither keys, nor
+// server state, nor what other clients may do.
+func (e *Entry) OnlyTells(args [][]byte) bool {
+	switch {
+	case e.Row.Name == "HELP":
+		return true
+	case e.Own == nil:
+		return e.Row.IsRead() && !e.Row.Builds
+	case e.Own.Changes != nil && e.Own.Changes(args):
+		return false
+	}
+	return e.Row.IsRead() || e.Row.Flags&command.Tells != 0
+}
+
+// Container reports whether the command has subcommands.
+func (e *Entry) Container() bool { return len(e.subs) > 0 }

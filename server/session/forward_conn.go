@@ -1,0 +1,49 @@
+package session
+
+import (
+	"context"
+	"net"
+
+	"github.com/larder-db/larder/raftfsm/peer"
+)
+
+// peerConn is a connection between nodes that exposes its underlying connection. The transport needs that to half-close
+// it, and to detect the peer's half-close before all data is read.
+type peerConn struct{ *peer.Conn }
+
+// NetConn returns the underlying connection.
+func (c peerConn) NetConn() net.Conn { return c.Conn.Conn }
+
+// wrapPeerConn wraps a *peer.Conn in a peerConn, and returns other connections unchanged.
+func wrapPeerConn(conn net.Conn) net.Conn {
+	if p, ok := conn.(*peer.Conn); ok {
+		return peerConn{p}
+	}
+	return conn
+}
+
+// peerListener applies wrapPeerConn to the connections that it accepts.
+type peerListener struct{ net.Listener }
+
+func (l peerListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return wrapPeerConn(conn), nil
+}
+
+// dialNode connects to a node, which may be this one: if this node becomes the leader while a session has calls to
+// resend, they take the usual forwarding path.
+func (f *Forwarding) dialNode(ctx context.Context, node string) (net.Conn, error) {
+	if node != f.self {
+		conn, err := f.Dial(ctx, node)
+		return wrapPeerConn(conn), err
+	}
+	here, there, err := f.Pair()
+	if err != nil {
+		return nil, err
+	}
+	f.Adopt(there)
+	return here, nil
+}

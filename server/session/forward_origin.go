@@ -1,0 +1,100 @@
+package session
+
+import (
+	"errors"
+	"net"
+
+	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/server/pubsub"
+)
+
+// remoteClient describes the client of another node whose commands a session runs. That node has authenticated the
+// client, and has itself been authenticated as a member of the cluster.
+type remoteClient struct {
+	addr string
+	// OriginCommand or pubsub.HearCommand has been received
+	introduced bool
+	user       string // ACL user name; empty for the default user
+	limits     string // restrictions on the client's scripts
+	refused    bool   // a command was refused, so all later ones are too, which keeps their order on resending
+}
+
+// notLeaderReply tells the forwarding node that a command was definitely not run because this node is not the leader.
+// No command's reply starts like it.
+const notLeaderReply = "!9\r\nNOTLEADER\r\n"
+
+// leftReply tells the forwarding node that a blocked session is closing because the link was half-closed. The blocked
+// command had no effect, and later commands were not run. No command's reply starts like it.
+const leftReply = "!4\r\nLEFT\r\n"
+
+// closeBlocked closes a blocked session whose client has half-closed the connection.
+func (s *session) closeBlocked() {
+	if s.origin != nil {
+		s.conn.Write([]byte(leftReply))
+	}
+	s.conn.CloseAfterFlush()
+}
+
+// handlePeerCommand runs OriginCommand or pubsub.HearCommand, and reports whether it consumed the command. It
+// disconnects a peer that sends one of them malformed, or any other command before them.
+func (s *session) handlePeerCommand(args [][]byte) bool {
+	o := s.origin
+	if string(args[0]) == pubsub.HearCommand {
+		s.serveRelaySubscription(args)
+		return true
+	}
+	if string(args[0]) != OriginCommand {
+		if !o.introduced {
+			s.conn.Close()
+			return true
+		}
+		return false
+	}
+	x, ok := parseIntroduction(args)
+	if !ok {
+		s.conn.Close()
+		return true
+	}
+	o.addr, o.introduced, o.user, o.limits = x.addr, true, x.user, x.limits
+	s.client.Name, s.client.NoTouch, s.client.ImportSource = x.name, x.noTouch, x.importer
+	s.db, s.resp3 = x.db, x.resp3
+	w := s.writer()
+	w.Simple(reply.OK)
+	s.sendReply(w)
+	return true
+}
+
+// mustRefuseForwarded reports whether e is a forwarded command that needs the leader, and either this node is not the
+// leader or the session has already refused a command.
+func (s *session) mustRefuseForwarded(e *Entry) bool {
+	if s.origin == nil || !e.AtLeader() && e.Row.Name != execName {
+		return false
+	}
+	f := s.host.Forwarding // nil in cluster mode, where only this node opens such sessions
+	return s.origin.refused || f != nil && !f.Leads()
+}
+
+// refuseOnError reports whether err means that a forwarded call was definitely not applied and must get notLeaderReply.
+// If so, the session refuses all later commands too.
+func (s *session) refuseOnError(err error) bool {
+	if s.origin == nil || errors.Is(err, raftfsm.ErrIndeterminate) || !errors.Is(err, raftfsm.ErrNotLeader) && !errors.Is(err, raftfsm.ErrClosed) {
+		return false
+	}
+	s.origin.refused = true
+	return true
+}
+
+// refuseForwarded sends notLeaderReply for a forwarded command that was not run, and discards any open transaction. It
+// always returns true.
+func (s *session) refuseForwarded() bool {
+	s.origin.refused, s.rejected = true, true
+	s.discardTransaction()
+	w := s.writer()
+	w.Buf = append(w.Buf, notLeaderReply...)
+	s.sendReply(w)
+	return true
+}
+
+// ServeForwarded serves the forwarded sessions of other nodes. ln must return only connections of authenticated nodes.
+func (h *Host) ServeForwarded(ln net.Listener) error { return h.Net.ServeTrusted(peerListener{ln}) }

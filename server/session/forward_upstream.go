@@ -1,0 +1,712 @@
+package session
+
+import (
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/tidwall/redcon"
+
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/server/acl"
+	"github.com/larder-db/larder/server/resp"
+)
+
+// upstream forwards one session's calls to the leader and matches the replies to them. Only the session's loop uses it.
+type upstream struct {
+	session *session
+
+	link             *uplink // the current connection, or nil
+	node             string  // the node that was dialed last
+	connected        bool
+	refused          bool          // a call was refused, so nothing more is sent on this link
+	halfClosed       bool          // the link was half-closed
+	unblockReply     []byte        // the reply for a blocked call that unblock has cancelled, or nil
+	silentSince      time.Time     // since when the leader has been unresponsive after the client's half-close, or zero
+	wrongLeaderSince time.Time     // since when node is known not to be the leader, or zero
+	lastDial         time.Time     // when the last link was opened
+	redialDelay      time.Duration // minimum delay before the same node is dialed again
+
+	calls          []*forwardedCall // unanswered, in order
+	nextAnswer     int              // no call before this index awaits a reply
+	pendingWatches int              // number of WATCH calls in calls
+	bytes          int              // total size of the requests in calls
+	out            []byte           // encoded commands not yet passed to the link
+	partial        bool             // a part of the first call's reply has been sent to the client
+	readPaused     bool             // the link's reader waits because the client reads slowly
+
+	state         clientState     // as last sent to the leader's session
+	era           int64           // the Scripts.era of this link
+	loadedScripts map[string]bool // hashes of the scripts that loadScripts sent on this link
+	watchesKeys   bool            // the leader's session watches keys
+}
+
+// clientState is the client's state that the leader's session needs in order to run a command.
+type clientState struct {
+	db      int
+	resp3   bool
+	noTouch bool
+	user    *acl.User
+	// distinguishes a real state from the zero value
+	known bool
+
+	importer bool
+}
+
+// forwardedCall is a command, or a whole transaction, that is forwarded to the leader.
+type forwardedCall struct {
+	entry          *Entry
+	request        []byte
+	state          clientState
+	status         callStatus
+	skippedReplies int        // replies to discard before the call's own
+	write          bool       // it has side effects
+	watch          bool       // WATCH
+	watched        bool       // EXEC with watched keys
+	silent         bool       // the reply is suppressed by CLIENT REPLY
+	hidden         bool       // an internal call, whose reply the client does not get
+	exec           *execution // the transaction, if some of its steps run locally
+	parts          []int      // indexes of the transaction's steps that were sent
+	scripts        forwardedScripts
+	reportsReads   bool         // the leader must collect the keys that the call's scripts read
+	onReply        func([]byte) // receives the reply of a hidden call; may be nil
+	reply          *resp.Writer // accumulates a reply that is needed as a whole
+	decidedReply   []byte       // the reply, if status is callDecided
+	until          time.Time    // deadline for waiting for a link; zero if the call is not waiting yet
+}
+
+// args parses the call's request and returns its first command.
+func (c *forwardedCall) args() [][]byte {
+	var p resp.Parser
+	limits := resp.DefaultLimits()
+	limits.MaxBulk, limits.MaxArgs, limits.Authenticated = len(c.request), len(c.request), true
+	p.Wrote(copy(p.Buffer(len(c.request)), c.request))
+	args, _, _ := p.Next(&limits) // this node encoded it, so it is valid
+	return args
+}
+
+// callStatus is the state of a forwarded call.
+type callStatus uint8
+
+const (
+	// not sent yet, or to be resent
+	callUnsent callStatus = iota
+	// awaits the leader's reply
+	callSent
+	callRefused // the leader's session definitely did not run it
+	callDecided // this node has determined the reply
+)
+
+// Replies to calls that the leader did not answer.
+var (
+	noLeaderReply      = []byte("-CLUSTERDOWN the shard has no leader\r\n")
+	leaderLostReply    = []byte("-CLUSTERDOWN the connection to the shard's leader was lost\r\n")
+	IndeterminateReply = []byte("-INDETERMINATE the outcome of this command is not known: it may or may not have been applied\r\n")
+)
+
+var errAnotherLeads = errors.New("another node leads")
+
+// maxForwardedBytes limits the size of a session's unanswered requests. Beyond it, further commands wait.
+const maxForwardedBytes = 1 << 20
+
+func newUpstream(s *session) *upstream { return &upstream{session: s} }
+
+// appendCommand appends the RESP encoding of a command.
+func appendCommand(b []byte, args [][]byte) []byte {
+	b = redcon.AppendArray(b, len(args))
+	for _, a := range args {
+		b = redcon.AppendBulk(b, a)
+	}
+	return b
+}
+
+// full reports whether the unanswered requests exceed maxForwardedBytes. u may be nil.
+func (u *upstream) full() bool { return u != nil && u.bytes > maxForwardedBytes }
+
+// watches reports whether the leader's session watches keys, or has a WATCH pending. u may be nil.
+func (u *upstream) watches() bool {
+	return u != nil && (u.watchesKeys || u.pendingWatches > 0)
+}
+
+// add forwards a client's command and counts it as an unfinished call of the session.
+func (u *upstream) add(c *forwardedCall) {
+	s := u.session
+	s.loop.endRead()
+	s.loop.stats[c.entry.ID].Calls++
+	c.silent = s.repliesSuppressed()
+	s.client.skipNext = false
+	s.issued++
+	u.enqueue(c)
+}
+
+// enqueue appends a call with the client's current state, and sends it if the link is ready.
+func (u *upstream) enqueue(c *forwardedCall) {
+	s := u.session
+	c.state = clientState{db: s.db, resp3: s.resp3, noTouch: s.client.NoTouch, user: s.account.User(), known: true, importer: s.isImporter()}
+	u.calls = append(u.calls, c)
+	u.bytes += len(c.request)
+	if c.watch {
+		u.pendingWatches++
+	}
+	if u.link == nil {
+		u.dialLeader(s.host.Forwarding)
+	}
+	u.advanceCall(c, s.loop.transport.Now()) // only this call: tens of thousands may precede it
+	u.flush()
+	u.answerDecided()
+}
+
+// unwatch sends UNWATCH to the leader if its session watches keys.
+func (u *upstream) unwatch() {
+	if !u.watches() {
+		return
+	}
+	u.watchesKeys, u.pendingWatches = false, 0
+	for _, c := range u.calls {
+		c.watch = false
+	}
+	u.enqueue(&forwardedCall{request: appendCommand(nil, [][]byte{[]byte("UNWATCH")}), hidden: true})
+}
+
+// advanceAll opens a link if one is needed, sends the calls that can be sent, and fails those that have waited too
+// long.
+func (u *upstream) advanceAll() {
+	f := u.session.host.Forwarding
+	if u.link == nil && u.hasUnsent() {
+		u.dialLeader(f)
+	}
+	now := u.session.loop.transport.Now()
+	u.nextAnswer = 0
+	for _, c := range u.calls {
+		u.advanceCall(c, now)
+	}
+	u.flush()
+	u.answerDecided()
+}
+
+// advanceCall sends an unsent call if the link is ready, or fails it if it has waited too long.
+func (u *upstream) advanceCall(c *forwardedCall, now time.Time) {
+	switch {
+	case c.status != callUnsent:
+	case u.connected && !u.refused && !u.halfClosed && u.wrongLeaderSince.IsZero():
+		if why := u.recheckPermissions(c); why != "" {
+			c.decide([]byte("-" + why + "\r\n"))
+			return
+		}
+		u.send(c)
+	case c.until.IsZero():
+		c.until = now.Add(u.session.host.Forwarding.Patience)
+	case now.After(c.until):
+		c.decide(noLeaderReply)
+	}
+}
+
+// recheckPermissions returns the error text if the client's user may no longer run c, or "". Permissions are checked
+// when the client sends a command, and again here if the user changed while the call waited to be sent or resent.
+// Transactions are not checked again.
+func (u *upstream) recheckPermissions(c *forwardedCall) string {
+	now := u.session.account.User()
+	// the last case: the client has switched users since
+	if c.hidden || c.state.user == now || c.state.user == nil || c.state.user.Name != now.Name {
+		return ""
+	}
+	if c.state.user = now; c.exec != nil {
+		return ""
+	}
+	return u.session.checkPermissions(now, c.entry, c.args())
+}
+
+// hasUnsent reports whether a call is waiting to be sent.
+func (u *upstream) hasUnsent() bool {
+	return slices.ContainsFunc(u.calls, func(c *forwardedCall) bool { return c.status == callUnsent })
+}
+
+// dialLeader starts connecting to the leader, unless none is known or the same node was dialed too recently.
+func (u *upstream) dialLeader(f *Forwarding) {
+	now := u.session.loop.transport.Now()
+	node := f.Leader()
+	if node == "" || node == u.node && now.Sub(u.lastDial) < u.redialDelay {
+		return
+	}
+	l := u.session.loop.transport
+	u.redialDelay = redialAfter + rand.N(redialAfter)
+	u.era, u.loadedScripts = u.session.host.Scripts.era.Load()+1, nil
+	u.node, u.lastDial, u.connected, u.refused, u.wrongLeaderSince = node, now, false, false, time.Time{}
+	var k *uplink
+	k = f.openUplink(node, l.Post, uplinkEvents{
+		connected: func() { u.handleLinkEvent(k, func() { u.onConnected() }) },
+		arrived:   func(b []byte, ends []int) { u.handleLinkEvent(k, func() { u.onData(b, ends) }) },
+		lost:      func(err error) { u.handleLinkEvent(k, func() { u.linkLost(err) }) },
+	})
+	u.link = k
+}
+
+// redialAfter is the minimum delay before a node is dialed again. Jitter adds up to the same amount, because all
+// sessions lose their links together.
+const redialAfter = 50 * time.Millisecond
+
+// handleLinkEvent runs fn and resumes the session, unless k is no longer the session's link.
+func (u *upstream) handleLinkEvent(k *uplink, fn func()) {
+	if u.link != k || u.session.upstream != u {
+		return
+	}
+	fn()
+	u.session.resumeCommands()
+}
+
+func (u *upstream) onConnected() {
+	u.connected, u.state = true, clientState{}
+	u.advanceAll()
+}
+
+// send appends a call to the output, preceded by the client state and the scripts that the leader's session lacks.
+func (u *upstream) send(c *forwardedCall) {
+	c.status, c.until = callSent, time.Time{}
+	if u.state != c.state {
+		u.state = c.state
+		u.out = appendCommand(u.out, u.session.introduce(c.state))
+		c.skippedReplies++
+	}
+	u.loadScripts(c)
+	if c.reportsReads {
+		u.out = appendCommand(u.out, [][]byte{[]byte(readsCommand), []byte("BEGIN")})
+		c.skippedReplies++
+	}
+	if len(c.request) > maxRetainedBuffer { // the link makes its own copy
+		u.flush()
+		u.link.send(c.request)
+	} else {
+		u.out = append(u.out, c.request...)
+	}
+	if c.exec != nil {
+		u.state = clientState{} // the transaction may change the state of the leader's session
+	}
+}
+
+// introduce returns the OriginCommand that describes the client in state st.
+func (s *session) introduce(st clientState) [][]byte {
+	x := introduction{addr: s.clientAddr(), name: s.client.Name, db: st.db, resp3: st.resp3, noTouch: st.noTouch, limits: s.host.Table.ScriptLimits(st.user), importer: st.importer}
+	if st.user.Name != acl.DefaultName {
+		x.user = st.user.Name
+	}
+	return x.encode()
+}
+
+// flush passes the buffered output to the link.
+func (u *upstream) flush() {
+	if u.link != nil && len(u.out) > 0 {
+		u.link.send(u.out)
+	}
+	if u.out = u.out[:0]; cap(u.out) > maxRetainedBuffer {
+		u.out = nil
+	}
+}
+
+// onData processes reply bytes from the leader. ends lists the offsets in b at which replies end.
+func (u *upstream) onData(b []byte, ends []int) {
+	k, start := u.link, 0
+	u.silentSince = time.Time{}
+	for _, end := range ends {
+		if u.handleReplyPart(b[start:end], true); u.link != k {
+			return
+		}
+		start = end
+	}
+	if start < len(b) {
+		u.handleReplyPart(b[start:], false)
+	}
+	if u.link != k {
+		return
+	}
+	if u.refused && !u.awaitsReply() {
+		u.reconnect()
+		return
+	}
+	u.readPaused = true
+	u.resumeReading()
+	u.answerDecided()
+}
+
+// resumeReading lets the link's reader continue, unless the client has too much unread output. u may be nil.
+func (u *upstream) resumeReading() {
+	if u != nil && u.readPaused && u.link != nil && u.session.withinUnreadShare(u.session.conn.OutputBuffered()) {
+		u.readPaused = false
+		u.link.resumeReading()
+	}
+}
+
+// awaitsReply reports whether a sent call is still unanswered.
+func (u *upstream) awaitsReply() bool { return u.nextSentIndex() >= 0 }
+
+// nextSentIndex returns the index of the call whose reply comes next, or -1.
+func (u *upstream) nextSentIndex() int {
+	for ; u.nextAnswer < len(u.calls); u.nextAnswer++ {
+		if u.calls[u.nextAnswer].status == callSent {
+			return u.nextAnswer
+		}
+	}
+	return -1
+}
+
+// popCall removes and returns the first call.
+func (u *upstream) popCall() (c *forwardedCall) {
+	c, u.calls, u.nextAnswer = u.calls[0], u.calls[1:], max(u.nextAnswer-1, 0)
+	return c
+}
+
+// handleReplyPart processes a part of the next reply; last marks its final part. Ordinary replies are streamed to the
+// client, and the others are accumulated first.
+func (u *upstream) handleReplyPart(b []byte, last bool) {
+	at := u.nextSentIndex()
+	if at < 0 {
+		u.linkLost(errors.New("unexpected reply from the leader"))
+		return
+	}
+	c := u.calls[at]
+	if c.skippedReplies > 0 {
+		if last {
+			c.skippedReplies--
+		}
+		return
+	}
+	reply := encoded(b)
+	whole := c.exec != nil || c.onReply != nil || c.reply != nil || b[0] == notLeaderReply[0] && !u.partial
+	if whole {
+		if c.reply == nil {
+			c.reply = u.session.host.newWriter(false)
+		}
+		collected := c.reply
+		collected.Raw(b)
+		if !last {
+			return
+		}
+		defer collected.Reset()
+		if !u.session.host.endReply(collected) && c.exec != nil {
+			c.exec.replyLost = true
+		}
+		reply = collected.Output()
+		switch string(reply.Prefix(len(notLeaderReply) + len(leftReply))) {
+		case notLeaderReply:
+			c.status, c.reply, u.refused = callRefused, nil, true
+			return
+		case leftReply:
+			u.handleLeftReply(at)
+			return
+		}
+	}
+	// This call was run, so earlier refused calls cannot be resent without reordering.
+	for _, r := range u.calls[:at] {
+		if r.status == callRefused {
+			r.decide(leaderLostReply)
+		}
+	}
+	u.session.host.Scripts.markLoaded(c.scripts.loaded, u.era)
+	u.answerDecided()
+	u.partial = !last
+	if c.watch && last && string(reply.Prefix(1)) == "+" {
+		u.watchesKeys = true
+	}
+	switch {
+	case !last:
+		if !c.silent && !c.hidden {
+			u.session.conn.Write(b)
+			u.session.checkOutput()
+		}
+	default:
+		u.answer(u.popCall(), reply)
+	}
+}
+
+// decide sets the call's reply locally. It is sent once all earlier calls are answered.
+func (c *forwardedCall) decide(reply []byte) { c.status, c.decidedReply = callDecided, reply }
+
+// answerDecided answers the calls at the head of the queue whose replies were set by decide.
+func (u *upstream) answerDecided() {
+	for len(u.calls) > 0 && u.calls[0].status == callDecided {
+		c := u.popCall()
+		u.answer(c, encoded(c.decidedReply))
+	}
+}
+
+// answer completes a call that popCall has removed, and sends its reply, or the rest of it, to the client.
+func (u *upstream) answer(c *forwardedCall, reply resp.Reply) {
+	s := u.session
+	if u.bytes -= len(c.request); len(u.calls) == 0 {
+		u.calls = nil
+	}
+	if c.watch {
+		u.pendingWatches--
+	}
+	if c.onReply != nil && !s.closed {
+		c.onReply(reply.Prefix(reply.Len()))
+	}
+	if c.hidden || s.closed {
+		return
+	}
+	if string(reply.Prefix(1)) == "-" {
+		s.loop.stats[c.entry.ID].Failed++
+	}
+	if c.exec != nil {
+		s.unblock()
+		if s.splitReply(c, reply) {
+			s.completeCall(s.finished, noSlot, resp.Reply{})
+			return
+		}
+	}
+	if c.silent {
+		reply = resp.Reply{}
+	}
+	s.completeCall(s.finished, noSlot, reply)
+}
+
+// splitReply prepares the leader's EXEC reply to be interleaved with the steps that run locally. It returns false if
+// the transaction did not run, in which case the reply must be sent as is.
+func (s *session) splitReply(c *forwardedCall, reply resp.Reply) bool {
+	if !c.exec.replyLost && !c.locateParts(reply) {
+		return false
+	}
+	c.exec.reply = reply.Clone()
+	s.runningExec = c.exec
+	return true
+}
+
+// locateParts records the offsets of each forwarded step's reply. It reports whether reply is an array of exactly those
+// replies.
+func (c *forwardedCall) locateParts(reply resp.Reply) bool {
+	header := "*" + strconv.Itoa(len(c.parts)) + "\r\n"
+	if string(reply.Prefix(len(header))) != header {
+		return false
+	}
+	var scanner resp.ReplyScanner
+	var ends []int
+	parts, from, offset := c.parts, len(header), len(header)
+	err := reply.Slice(offset, reply.Len()).Each(func(data []byte) {
+		ends, _ = scanner.Feed(data, ends[:0]) // after an error, no further reply ends
+		for _, end := range ends[:min(len(ends), len(parts))] {
+			step := &c.exec.steps[parts[0]]
+			step.from, step.to = from, offset+end
+			parts, from = parts[1:], step.to
+		}
+		offset += len(data)
+	})
+	return err == nil && len(parts) == 0
+}
+
+// reconnect replaces the link after a refusal, once all sent calls are answered or refused.
+func (u *upstream) reconnect() { u.linkLost(errAnotherLeads) }
+
+// mayBlock reports whether the oldest unanswered call is a blocking command, WAIT or WAITAOF, which would explain an
+// unresponsive leader.
+func (u *upstream) mayBlock() bool {
+	for _, c := range u.calls {
+		if c.status == callSent {
+			if c.hidden {
+				return false
+			}
+			row := c.entry.Row
+			return row.Flags&command.Blocking != 0 || row.Name == "WAIT" || row.Name == "WAITAOF"
+		}
+	}
+	return false
+}
+
+// blockedCall returns the call that may be blocked at the leader, such as BLPOP, or nil. u may be nil.
+func (u *upstream) blockedCall() *forwardedCall {
+	if u == nil || u.halfClosed || !u.connected || !u.mayBlock() {
+		return nil
+	}
+	if c := u.calls[u.nextSentIndex()]; c.entry.Row.Flags&command.Blocking != 0 {
+		return c
+	}
+	return nil
+}
+
+// unblock cancels a call that may be blocked at the leader, as for CLIENT UNBLOCK, and reports whether there was one.
+// It half-closes the link. If the leader's session is indeed blocked, it sends leftReply, and the client gets reply, or
+// the timeout reply if that is nil.
+func (u *upstream) unblock(reply []byte) bool {
+	c := u.blockedCall()
+	if c == nil {
+		return false
+	}
+	if u.unblockReply = reply; reply == nil {
+		u.unblockReply = c.timeoutReply()
+	}
+	u.halfClosed = true
+	u.link.closeWrite()
+	return true
+}
+
+// handleLeftReply handles leftReply for the call at the given index. After unblock, it answers that call and resends
+// the later ones. Otherwise the client had half-closed its connection, which is now closed.
+func (u *upstream) handleLeftReply(at int) {
+	verdict := u.unblockReply
+	u.close()
+	if verdict == nil {
+		u.session.conn.CloseAfterFlush()
+		return
+	}
+	u.calls[at].reply = nil
+	u.calls[at].decide(verdict)
+	for _, c := range u.calls[at+1:] {
+		if c.status == callSent {
+			c.status, c.skippedReplies = callUnsent, c.repliesBeforeOwn()
+		}
+	}
+	u.lastDial = time.Time{} // the node is reachable, so redial immediately
+	u.advanceAll()
+}
+
+// linkLost closes the link and decides the outcome of the calls that were sent and not answered:
+//
+//	a write                    INDETERMINATE: it may have been applied, and is never repeated
+//	a read, or a refused call  resent, unless a later write may have been applied; then CLUSTERDOWN
+//	EXEC with watched keys     instead of being resent, the null reply, as if a key had been modified
+//
+// Unsent calls wait for another link (advanceCall). If the client has received a partial reply, its connection is
+// closed.
+func (u *upstream) linkLost(err error) {
+	s := u.session
+	if u.connected && !errors.Is(err, errAnotherLeads) {
+		s.host.Forwarding.log.Debug("a connection to the leader was lost", "node", u.node, "client", s.conn.ID(), "unanswered", len(u.calls), "error", err)
+	}
+	// the leader's session was blocked and closed as expected
+	closedWhileBlocked := u.halfClosed && u.unblockReply == nil && u.mayBlock() && !errors.Is(err, errAnotherLeads)
+	s.host.Scripts.era.Add(1) // the node may have restarted and lost its scripts
+	u.close()
+	if closedWhileBlocked {
+		s.conn.CloseAfterFlush()
+		return
+	}
+	if u.partial { // nothing can follow a partial reply
+		s.conn.Close()
+		return
+	}
+	now := s.loop.transport.Now()
+	mayResend := true // no later call was, or may have been, applied
+	for _, c := range slices.Backward(u.calls) {
+		unknown := c.status == callSent
+		if c.status != callSent && c.status != callRefused {
+			continue
+		}
+		mayResend = mayResend && !(unknown && c.write)
+		c.reply = nil
+		switch {
+		case unknown && c.write:
+			c.decide(IndeterminateReply)
+		case mayResend && c.watched:
+			c.decide(c.nullReply())
+		case mayResend:
+			c.status, c.skippedReplies = callUnsent, c.repliesBeforeOwn()
+			if c.until.IsZero() {
+				c.until = now.Add(s.host.Forwarding.Patience)
+			}
+		default:
+			c.decide(leaderLostReply)
+		}
+	}
+	for _, c := range u.calls {
+		if c.status == callUnsent && c.watched {
+			c.decide(c.nullReply())
+		}
+	}
+	u.advanceAll()
+}
+
+// repliesBeforeOwn returns the number of replies that precede the call's own. For a transaction, those are the replies
+// to MULTI and to the queued commands.
+func (c *forwardedCall) repliesBeforeOwn() int {
+	if c.entry != nil && c.entry.Row.Name == execName {
+		return 1 + len(c.parts)
+	}
+	return 0
+}
+
+// timeoutReply returns the encoded timeout reply of a blocking call.
+func (c *forwardedCall) timeoutReply() []byte {
+	w := &resp.Writer{RESP3: c.state.resp3}
+	switch row := c.entry.Row; {
+	case row.Builds:
+		writeBuildTimeout(nil, &buildWait{}, w)
+	case row.Tried:
+		writeUnknownLockHolder(w)
+	default:
+		return c.nullReply()
+	}
+	return w.Buf
+}
+
+// nullReply returns the encoded null array: the reply of an aborted EXEC, and the timeout reply of most blocking
+// commands.
+func (c *forwardedCall) nullReply() []byte {
+	if c.state.resp3 {
+		return []byte("_\r\n")
+	}
+	return []byte("*-1\r\n")
+}
+
+// close closes the link. Keys that were watched through it count as modified.
+func (u *upstream) close() {
+	if u.link != nil {
+		u.link.close()
+		u.link = nil
+	}
+	u.connected, u.refused, u.halfClosed, u.readPaused, u.unblockReply = false, false, false, false, nil
+	u.state, u.wrongLeaderSince, u.silentSince, u.out = clientState{}, time.Time{}, time.Time{}, u.out[:0]
+	if u.watchesKeys {
+		u.watchesKeys = false
+		u.session.watchLost = true
+	}
+}
+
+// poll drops a link to a node that is no longer the leader, passes on a client's half-close, and retries failed
+// connections. It is called on each tick and on leadership changes.
+func (u *upstream) poll() {
+	f, now := u.session.host.Forwarding, u.session.loop.transport.Now()
+	if leader := f.Leader(); u.link != nil {
+		switch {
+		case leader == u.node:
+			u.wrongLeaderSince = time.Time{}
+		case u.wrongLeaderSince.IsZero():
+			u.wrongLeaderSince = now
+		}
+		timeout := f.Drain
+		if leader == "" {
+			timeout = f.Leaderless
+		}
+		if !u.wrongLeaderSince.IsZero() && (leader != "" && !u.awaitsReply() || now.Sub(u.wrongLeaderSince) > timeout) {
+			u.linkLost(errAnotherLeads)
+		}
+	}
+	u.propagateHalfClose(now)
+	u.advanceAll()
+	u.session.resumeCommands()
+}
+
+// halfCloseIfBlocked half-closes the link if a call may be blocked at the leader, so that the leader takes no element
+// for a client that has disconnected. u may be nil.
+func (u *upstream) halfCloseIfBlocked() {
+	if u.blockedCall() != nil {
+		u.halfClosed = true
+		u.link.closeWrite()
+	}
+}
+
+// propagateHalfClose half-closes the link once the client has half-closed its connection and the leader is blocked or
+// unresponsive. Unsent calls use a new link if the leader answers the earlier ones.
+func (u *upstream) propagateHalfClose(now time.Time) {
+	switch {
+	// with readPaused, it is this node that does not read
+	case u.halfClosed || u.readPaused || !u.connected || !u.session.hungUp || !u.awaitsReply():
+		u.silentSince = time.Time{}
+	case u.blockedCall() != nil:
+		u.halfCloseIfBlocked()
+	case u.silentSince.IsZero():
+		u.silentSince = now
+	case now.Sub(u.silentSince) > halfCloseDelay:
+		u.halfClosed = true
+		u.link.closeWrite()
+	}
+}

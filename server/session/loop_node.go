@@ -1,0 +1,66 @@
+package session
+
+import (
+	"sync"
+
+	"github.com/larder-db/larder/server/node"
+)
+
+// nodeSessions gives the node access to the event loops. It implements node.Sessions.
+type nodeSessions []*Loop
+
+// Forget implements node.Sessions. It removes a closing shard from all loops and waits until that is done.
+func (d nodeSessions) Forget(sh *node.Shard) {
+	var dropped sync.WaitGroup
+	for _, l := range d {
+		dropped.Add(1)
+		if !l.transport.Post(func() {
+			defer dropped.Done()
+			l.dropShard(sh)
+		}) {
+			dropped.Done() // the loop has stopped
+		}
+	}
+	dropped.Wait()
+	d[0].host.Tracking.invalidateAll() // changes to the shard's keys are no longer reported
+}
+
+// Room implements node.Sessions. It makes all loops propose the batches that were held back.
+func (d nodeSessions) Room() {
+	for _, l := range d {
+		l.transport.Post(l.sealAll)
+	}
+}
+
+// Unread implements node.Sessions. It returns the memory of unread replies, excluding the part of maxmemory that is
+// reserved for the spool.
+func (d nodeSessions) Unread() int64 {
+	h := d[0].host
+	return h.Net.UnreadInHeap() + max(h.Spool.InMemory()-spoolReserve(h.Config.Load()), 0)
+}
+
+// Mapped implements node.Sessions. It returns the memory that the transport has mapped outside the Go heap.
+func (d nodeSessions) Mapped() int64 { return d[0].host.Net.Mapped() }
+
+// Idle implements node.Sessions. It reports whether all loops are asleep.
+func (d nodeSessions) Idle() bool {
+	for _, l := range d {
+		if !l.transport.Asleep() {
+			return false
+		}
+	}
+	return true
+}
+
+// Wake implements node.Sessions. It makes the loops recheck the transactions that wait in their lanes for sh.
+func (d nodeSessions) Wake(sh *node.Shard) {
+	for _, l := range d {
+		if sh.Lanes[l.id].Load() {
+			l.transport.Post(func() {
+				if ls := l.findShardState(sh); ls != nil {
+					ls.lane.wake()
+				}
+			})
+		}
+	}
+}

@@ -1,0 +1,195 @@
+package session
+
+import (
+	"errors"
+	"time"
+
+	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/server/node"
+)
+
+// loopShard is an event loop's state for one shard: the open batch, the batches in flight, and the sessions that wait
+// for them. Only the loop's goroutine uses it. It is created on demand and dropped before the shard closes. Batches
+// that are still in flight then complete normally.
+type loopShard struct {
+	loop  *Loop
+	shard *node.Shard
+
+	reader *engine.Reader
+	// the batch being filled, or nil
+	open           *batch
+	lastProposed   *batch // the most recently proposed batch, until it completes
+	inFlight       int    // batches proposed and not yet completed
+	reservedGrowth int64  // bytes that the open and in-flight batches may add to memory
+	growthStalled  bool   // admitGrowth has refused a command since the last batch completed
+	stalled        []wait // sessions that wait for room in a batch
+	lane           lane
+
+	cold         keyspace.ColdSet // keys to fetch for the reads of this iteration
+	awaitingCold []wait           // sessions that wait for those keys
+
+	confirmedUntil       time.Duration // group uptime up to which this node's leadership is confirmed
+	awaitingConfirmation []wait        // sessions whose confirmation has not been requested yet
+	confirmingBatch      *batch        // a read-only batch that waits for a confirmation, or nil
+
+	checkedTerm uint64 // the leadership term at the last checkKeyWaits, or termUnchecked
+}
+
+// maxPipelinedBatches is the number of batches that a loop may have in flight for a shard if entries are acknowledged
+// before they are synced, or if the group pipelines proposals. Otherwise the limit is one.
+const maxPipelinedBatches = 4
+
+func (ls *loopShard) maxInFlight() int {
+	if ls.loop.host.SyncsAlways() && !ls.shard.Group.Pipelines() {
+		return 1
+	}
+	return maxPipelinedBatches
+}
+
+// openBatch returns a batch with room for one more call of the given size, sealing a full batch first. It returns nil
+// if the full batch cannot be proposed yet.
+func (ls *loopShard) openBatch(bytes int) *batch {
+	if ls.open != nil && (ls.open.full() || !ls.open.hasRoomFor(bytes)) {
+		ls.seal()
+		if ls.open != nil {
+			return nil
+		}
+	}
+	if ls.open == nil && ls.lastProposed != nil && !ls.lastProposed.full() && ls.lastProposed.hasRoomFor(bytes) && ls.shard.Group.Recall(&ls.lastProposed.proposal) {
+		ls.open, ls.lastProposed = ls.lastProposed, nil // it had not reached Raft yet, so new calls can join it
+		ls.inFlight--
+	}
+	if ls.open == nil {
+		ls.open = ls.loop.acquireBatch(ls)
+	}
+	return ls.open
+}
+
+// seal proposes the open batch, unless too many batches are in flight or writes are held back. A batch with only reads
+// is answered without a log entry if possible.
+func (ls *loopShard) seal() {
+	b := ls.open
+	if b == nil || len(b.pending) == 0 || ls.confirmingBatch != nil || ls.inFlight >= ls.maxInFlight() || ls.shard.HoldWrites() || ls.shard.Watches.Holding.Load() > 0 {
+		return
+	}
+	if b.commands.Writes() == 0 {
+		if ls.inFlight > 0 { // these reads follow writes in flight; they wait for those and need no entry
+			return
+		}
+		ls.open = nil
+		if !ls.shard.Group.ServesAlone() {
+			ls.confirmReadBatch(b)
+			return
+		}
+		if ls.answerReads(b) {
+			return
+		}
+	}
+	ls.open = nil
+	b.dropAbandonedRides()
+	ls.propose(b)
+}
+
+// propose submits a batch to the shard's Raft group.
+func (ls *loopShard) propose(b *batch) {
+	ls.lastProposed = b
+	ls.inFlight++
+	ls.shard.Spend(b.commands.Writes(), b.commands.EntrySize())
+	if b.hasFills {
+		ls.shard.Group.ProposeJudged(&b.proposal, func(term uint64) { ls.shard.Leases.Judge(&b.commands, term) })
+		return
+	}
+	ls.shard.Group.Propose(&b.proposal)
+}
+
+// answerReads runs a read-only batch on the loop and posts its completion. It returns false, with no replies, if one of
+// the reads needs a log entry.
+func (ls *loopShard) answerReads(b *batch) bool {
+	ls.loop.beginRead(ls)
+	defer ls.loop.endRead()
+	b.onLoop = true
+	defer func() { b.onLoop = false }()
+	ls.reader.SetNoTouch(false)
+	for i, c := range b.commands.Calls() {
+		ls.reader.SetImporter(c.Importer)
+		outcome, err := ls.reader.Do(c.Row, c.DB, c.Args, b.Begin(i))
+		if err != nil || outcome != engine.Answered {
+			b.dropReplies()
+			return false
+		}
+		b.End(i)
+	}
+	ls.inFlight++ // completeBatch decrements it
+	ls.loop.transport.Post(b.onComplete)
+	return true
+}
+
+// completeBatch distributes the replies of a finished batch, resumes the waiting sessions and recycles the batch.
+func (ls *loopShard) completeBatch(b *batch) {
+	ls.inFlight--
+	ls.releaseGrowth(b)
+	if ls.lastProposed == b {
+		ls.lastProposed = nil
+	}
+	if b.fromLane {
+		b.fromLane, ls.lane.inFlight = false, false
+		ls.lane.wake()
+	}
+	b.answerSessions()
+	for i := range b.pending {
+		b.pending[i].session.resumeCommands()
+	}
+	if !errors.Is(b.err, raftfsm.ErrIndeterminate) { // otherwise Raft may still read the entry's bytes
+		b.reset()
+		ls.loop.freeBatches = append(ls.loop.freeBatches, b)
+	}
+	ls.wakeStalled()
+}
+
+// wakeStalled resumes the sessions that wait for room in a batch.
+func (ls *loopShard) wakeStalled() {
+	stalled := ls.stalled
+	ls.stalled, ls.growthStalled = nil, false
+	endAll(stalled)
+}
+
+// shutDown fails the open batch and ends all waits on the shard. It is called after the loop has dropped a closing
+// shard.
+func (ls *loopShard) shutDown() {
+	if b := ls.open; b != nil {
+		ls.open = nil
+		ls.inFlight++ // completeBatch decrements it
+		b.err = raftfsm.ErrNotLeader
+		b.settleRides()
+		ls.completeBatch(b)
+	}
+	ls.wakeStalled()
+	ls.abortLane()
+	parked := append(ls.awaitingConfirmation, ls.awaitingCold...)
+	ls.awaitingConfirmation, ls.awaitingCold = nil, nil
+	endAll(parked)
+	ls.loop.endShardWaits(ls.shard)
+}
+
+// tooLarge is the error for a command that does not fit into a log entry.
+const tooLarge = "ERR the command is too large for the log"
+
+// ErrorReply returns the encoded error reply for a proposal that failed with err or whose outcome is unknown.
+func ErrorReply(err error) []byte {
+	switch {
+	case errors.Is(err, raftfsm.ErrIndeterminate):
+		return IndeterminateReply
+	case errors.Is(err, raftfsm.ErrNotLeader):
+		return []byte("-" + NoLeader.Error() + "\r\n")
+	case errors.Is(err, raftfsm.ErrTooLarge):
+		return []byte("-" + tooLarge + "\r\n")
+	case errors.Is(err, raftfsm.ErrNoRoom):
+		return []byte("-" + command.Misconf + "\r\n")
+	case errors.Is(err, raftfsm.ErrClosed):
+		return []byte("-ERR the server is shutting down\r\n")
+	}
+	return []byte("-TRYAGAIN " + err.Error() + "\r\n")
+}

@@ -1,0 +1,139 @@
+package session
+
+import (
+	"time"
+
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/pubsub"
+	"github.com/larder-db/larder/server/resp"
+)
+
+// PUBLISH is ordered with the other commands of its connection: a subscriber that receives the message and then reads a
+// key sees the publisher's earlier writes. But PUBLISH does not stall the pipeline. If calls are unfinished, it is
+// queued like a held reply (reply_order.go) and runs when they are answered.
+
+// heldCall is a publishing command that runs once all earlier calls are answered.
+type heldCall struct {
+	entry  *Entry
+	args   [][]byte
+	silent bool // the reply is suppressed by CLIENT REPLY
+}
+
+// heldCallSize is the memory of a heldCall beyond its arguments.
+const heldCallSize = 256
+
+// forSubscribers is the kind of wait while loops are behind in delivering messages.
+var forSubscribers = &waitKind{name: "subscribers", poll: func(s *session, _ any, _ time.Time) bool { return !s.host.Messages.IsFull() }}
+
+// runPublish runs a publishing command, or queues it behind the unfinished calls. It returns false if the command must
+// be retried later.
+func (s *session) runPublish(e *Entry, args [][]byte) bool {
+	if s.host.Messages.IsFull() {
+		s.loop.endRead()
+		s.block(forSubscribers, nil)
+		return false
+	}
+	if s.unfinished() == 0 {
+		return s.runServerCommand(e, args)
+	}
+	s.loop.stats[e.ID].Calls++
+	c := &heldCall{entry: e, args: resp.CloneArgs(args), silent: s.repliesSuppressed()}
+	s.client.skipNext = false
+	h := heldReply{after: s.issued, call: c}
+	s.held = append(s.held, h)
+	s.heldBytes += h.size()
+	return true
+}
+
+// size returns the memory of the held reply or command, in bytes.
+func (h *heldReply) size() int {
+	if h.call == nil {
+		return h.reply.Len()
+	}
+	size := heldCallSize
+	for _, a := range h.call.args {
+		size += len(a)
+	}
+	return size
+}
+
+// runHeld runs a held command and sends its reply. The client may have disconnected.
+func (s *session) runHeld(c *heldCall) {
+	w := s.writer()
+	begun := node.Monotonic()
+	c.entry.Own.Run(Client{s}, c.args, w)
+	s.recordDuration(c.entry, c.args, node.Monotonic()-begun)
+	if !c.silent {
+		s.host.endReply(w)
+		s.send(w.Output())
+	}
+	late := s.delayed // the client may be a subscriber itself; messages that are already held go first
+	s.delayed, s.delayedBytes = nil, 0
+	for _, message := range late {
+		subscriber{s}.Deliver(nil, message)
+	}
+}
+
+// dropHeldReplies releases the held replies of a disconnected client. It keeps the held commands, whose messages must
+// still be published.
+func (s *session) dropHeldReplies() {
+	var kept []heldReply
+	for _, h := range s.held {
+		if h.call != nil {
+			kept = append(kept, h)
+		}
+		h.reply.Release()
+	}
+	if s.held = kept; len(kept) == 0 {
+		s.early, s.heldBytes = earlyReplies{}, 0
+	}
+}
+
+// publishRemaining publishes the remaining messages of a transaction whose client disconnected before all steps ran.
+func (x *execution) publishRemaining() {
+	for _, step := range x.steps[x.nextStep:] {
+		if own := step.entry.Own; own != nil && own.Publishes && !step.forwarded {
+			own.Run(Client{x.session}, step.args, x.session.writer())
+		}
+	}
+}
+
+// channelsRow is a descriptor for routing shard channels as if they were keys. It is read-only, so a replica may serve
+// the channels after READONLY; nodes relay the messages.
+var channelsRow = &command.Command{Name: "SSUBSCRIBE", Flags: command.ReadOnly, Keys: KeysRow.Keys}
+
+// routeChannels returns the slot of a command's shard channels, and the routing error if this node does not serve them.
+// It returns noSlot for other commands and without cluster mode.
+func (s *session) routeChannels(e *Entry, args [][]byte) (slot int, why error) {
+	if e.Own == nil || e.Own.Channels == nil || !s.inCluster() {
+		return noSlot, nil
+	}
+	channels := e.Own.Channels(args)
+	if len(channels) == 0 {
+		return noSlot, nil
+	}
+	_, slot, why = s.route(channelsRow, append([][]byte{args[0]}, channels...))
+	return slot, why
+}
+
+// scriptMessages lists the messages published by the scripts of one call.
+type scriptMessages struct {
+	call int
+	list []resp.Message
+}
+
+// publishScriptMessages publishes the messages of the scripts of call i. It runs before the call's reply is sent.
+func (b *batch) publishScriptMessages(i int) {
+	if len(b.messages) == 0 || b.messages[0].call != i {
+		return
+	}
+	for _, m := range b.messages[0].list {
+		kind := pubsub.Channel
+		if m.Shard {
+			kind = pubsub.ShardChannel
+		}
+		b.loop.host.Messages.Publish(kind, m.Channel, m.Text)
+	}
+	b.messages = b.messages[1:]
+}

@@ -1,0 +1,38 @@
+package session
+
+import (
+	"testing"
+
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/server/servertest"
+)
+
+// TestProofBehindTheEndOfAShard: a proof that arrives when the shard has closed here answers nothing from what was its state.
+func TestProofBehindTheEndOfAShard(t *testing.T) {
+	t.Parallel()
+	ts := start(t)
+	sh := servertest.OpenAnother(ts.t, ts.host.Node, 2)
+	var ls *loopShard
+	var b *batch
+	onLoop := func(do func(l *Loop)) {
+		done := make(chan struct{})
+		l := ts.host.loops[0]
+		l.transport.Post(func() { defer close(done); do(l) })
+		<-done
+	}
+	onLoop(func(l *Loop) {
+		ls = l.shardState(sh)
+		b = ls.openBatch(0)
+		b.commands.AddRead(command.Lookup([]byte("GET")), 0, [][]byte{[]byte("GET"), []byte("a")})
+		b.pending = append(b.pending, pendingReply{session: l.discard, slot: noSlot, entry: l.host.expireEntry})
+		ls.open, ls.confirmingBatch = nil, b
+	})
+	servertest.CloseAgain(ts.t, ts.host.Node, sh)
+	onLoop(func(*Loop) {
+		before := ls.inFlight
+		ls.afterReadBatchConfirmed(b, sh.Group.Uptime(), nil)
+		if b.owner != nil || ls.inFlight != before { // it was taken back at once, and is ready for its next use
+			t.Error("the reads are being answered")
+		}
+	})
+}

@@ -1,0 +1,84 @@
+package session
+
+import (
+	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/resp"
+)
+
+// All writers for replies to data commands use the host's spool. A large reply is therefore built at the speed of the
+// store, regardless of how fast the client reads, and a slow client holds no lock, view or worker.
+
+const (
+	// Spooled replies may use 1/spoolMemoryDivisor of maxmemory, but at least minSpoolMemory bytes. The fronts' budget
+	// already excludes that memory (node.Budgets). An explicit maxmemory-clients overrides both.
+	spoolMemoryDivisor = 16
+	minSpoolMemory     = 16 << 20
+	// spoolTrimTicks is the number of ticks between two calls of spool.Pool.Trim.
+	spoolTrimTicks = 10
+	// maxHeaderLine bounds the encoding of an integer, or of the header of an array.
+	maxHeaderLine = 24
+)
+
+// limitSpool sets the spool's memory and disk limits from the configuration.
+func (h *Host) limitSpool(v *config.Values) {
+	memory := totalUnreadLimit(v, h.Config.Memory())
+	if v.MaxMemory.Bytes > 0 && v.MaxMemoryClients == (config.MemorySize{}) {
+		memory = spoolReserve(v)
+	}
+	h.Spool.SetLimits(memory, v.MaxReplySpill)
+}
+
+// spoolReserve returns the memory that the spool may occupy without reducing the fronts' budget.
+func spoolReserve(v *config.Values) int64 {
+	return max(v.MaxMemory.Bytes/spoolMemoryDivisor, minSpoolMemory)
+}
+
+// maintainSpool refreshes the spool's limits and periodically trims it. The first loop calls it on each tick.
+func (l *Loop) maintainSpool() {
+	h := l.host
+	h.limitSpool(h.Config.Load()) // the machine's memory may have changed
+	if l.spoolTicks++; l.spoolTicks%spoolTrimTicks == 0 && h.Spool.NeedsTrim() {
+		h.Workers.Run(h.Spool.Trim)
+	}
+}
+
+// spillIsShort reports whether replies occupy more than half of max-reply-spill.
+func (h *Host) spillIsShort() bool { return h.Spool.OnDisk() > h.Config.Load().MaxReplySpill/2 }
+
+// newWriter returns a writer for a reply of any size.
+func (h *Host) newWriter(resp3 bool) *resp.Writer { return &resp.Writer{RESP3: resp3, Spool: h.Spool} }
+
+// endReply completes the current reply of w. It returns false if the reply did not fit into the spool and was replaced
+// by an error.
+func (h *Host) endReply(w *resp.Writer) bool {
+	err := w.EndReply()
+	if err != nil && h.LostReplies.Add(1)%lostRepliesPerWarning == 1 {
+		h.Log.Warn("a large reply was replaced by an error", "error", err, "lost_replies", h.LostReplies.Load())
+	}
+	return err == nil
+}
+
+// moveReply appends the reply of another writer to w, and empties that writer.
+func (h *Host) moveReply(w, from *resp.Writer) {
+	h.endReply(from)
+	if out := from.Output(); string(out.Prefix(1)) == "-" {
+		writeEncodedError(w, out.Prefix(out.Len()))
+	} else {
+		w.Append(out)
+	}
+	from.Reset()
+}
+
+// lostRepliesPerWarning is the number of lost replies per logged warning.
+const lostRepliesPerWarning = 100
+
+// send appends a reply to the connection's output.
+func (s *session) send(reply resp.Reply) {
+	if reply.Spooled != nil {
+		s.conn.WriteSpooled(reply.Spooled)
+	}
+	s.conn.Write(reply.Bytes)
+}
+
+// encoded wraps the RESP-encoded bytes b in a resp.Reply.
+func encoded(b []byte) resp.Reply { return resp.Reply{Bytes: b} }

@@ -1,0 +1,129 @@
+package session
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/resp"
+)
+
+// scriptCalls collects the commands that scripts call, for INFO, SLOWLOG and MONITOR on the node that replies. The
+// goroutine that runs the scripts fills it, and the client's loop merges it into the statistics with the reply.
+type scriptCalls struct {
+	host      *Host
+	begun     time.Duration // start of the current command
+	reads     *scriptReads  // tracks the keys that are read, or nil
+	viewTime  time.Duration // see scriptReads.add
+	stats     map[*Entry]*CommandStat
+	codes     []string // error codes
+	slow      []SlowEntry
+	lines     []byte // for MONITOR
+	truncated bool   // lines exceeded maxCallLines
+}
+
+const (
+	maxCallLines = 16 << 20 // bytes of MONITOR lines collected for one reply
+	maxCallCodes = 1 << 16  // error codes collected for one reply
+)
+
+// Calling implements resp.Calls.
+func (c *scriptCalls) Calling() { c.begun = node.Monotonic() }
+
+// Called implements resp.Calls.
+func (c *scriptCalls) Called(db int, args [][]byte, ran bool, failure string) {
+	took := node.Monotonic() - c.begun
+	if failure != "" && len(c.codes) < maxCallCodes {
+		c.codes = append(c.codes, resp.ErrorCodeOf(failure))
+	}
+	e := c.host.Table.FindOld(args[0])
+	if e == nil {
+		return
+	}
+	if e.Container() && len(args) > 1 {
+		if sub := c.host.Table.Sub(e, args[1]); sub != nil {
+			e = sub
+		}
+	}
+	stat := c.stats[e]
+	if stat == nil {
+		if c.stats == nil {
+			c.stats = map[*Entry]*CommandStat{}
+		}
+		stat = &CommandStat{}
+		c.stats[e] = stat
+	}
+	if !ran {
+		stat.Rejected++
+		return
+	}
+	if c.reads != nil {
+		c.reads.add(c.host.Tracking, e.Row, args, c.viewTime)
+	}
+	stat.Calls++
+	stat.record(took)
+	if failure != "" {
+		stat.Failed++
+	}
+	if c.host.isSlow(took) {
+		c.recordSlow(args, took)
+	}
+	if c.host.monitors.any() {
+		c.addMonitorLine(db, e, args)
+	}
+}
+
+// recordSlow collects a slow command. It discards old ones that would not fit into the slow log.
+func (c *scriptCalls) recordSlow(args [][]byte, took time.Duration) {
+	if most := c.host.Slow.capacity(c.host); len(c.slow) >= 2*max(most, 1) {
+		c.slow = append(c.slow[:0], c.slow[len(c.slow)-most:]...)
+	}
+	// the address that redis-server reports
+	c.slow = append(c.slow, SlowEntry{At: time.Now(), Took: took, Args: truncateSlowArgs(args, c.host.Config.Load()), Addr: "?:0"})
+}
+
+// addMonitorLine collects the MONITOR line of a command that a script has called.
+func (c *scriptCalls) addMonitorLine(db int, e *Entry, args [][]byte) {
+	if c.truncated = c.truncated || len(c.lines) > maxCallLines; c.truncated {
+		return
+	}
+	if words := monitorArgs(e, args); words != nil {
+		now := time.Now()
+		c.lines = fmt.Appendf(c.lines, "+%d.%06d [%d lua]", now.Unix(), now.Nanosecond()/1000, db)
+		c.lines = append(append(c.lines, words...), "\r\n"...)
+	}
+}
+
+// reset discards the collected commands.
+func (c *scriptCalls) reset() {
+	if len(c.stats)+len(c.codes) > 0 {
+		*c = scriptCalls{host: c.host, reads: c.reads}
+	}
+}
+
+// mergeScriptCalls adds the commands that scripts have called to the statistics and the slow log, and resets calls.
+// Their MONITOR lines are kept for flushScriptLines.
+func (l *Loop) mergeScriptCalls(calls resp.Calls) {
+	c, _ := calls.(*scriptCalls)
+	if c == nil || len(c.stats)+len(c.codes) == 0 {
+		return
+	}
+	for e, stat := range c.stats {
+		l.stats[e.ID].Add(stat)
+	}
+	for _, code := range c.codes {
+		l.host.Errors.count(code)
+	}
+	for _, e := range c.slow {
+		l.host.Slow.add(e, l.host)
+	}
+	l.scriptLines, l.linesLost = append(l.scriptLines, c.lines...), l.linesLost || c.truncated
+	c.reset()
+}
+
+// flushScriptLines appends the MONITOR lines of commands called by scripts to the loop's lines.
+func (l *Loop) flushScriptLines() {
+	if len(l.scriptLines) > 0 {
+		l.lines, l.scriptLines = append(l.lines, l.scriptLines...), nil
+	}
+}

@@ -1,0 +1,89 @@
+package session
+
+import (
+	"github.com/larder-db/larder/engine/script"
+)
+
+// Each node has its own script cache. A client whose server fails loses its connection and then loads its scripts
+// again. A client of a follower, however, does not notice a failover, so libraries that use EVALSHA in a transaction,
+// or load their scripts only once, would get NOSCRIPT.
+//
+// A node therefore caches the scripts that it forwards, and records which leader has them. Before it sends an EVALSHA
+// to a different leader, it loads the script there. Scripts removed by SCRIPT FLUSH are not resent.
+
+// forwardedScripts lists the hashes of the scripts that a forwarded call involves.
+type forwardedScripts struct {
+	byHash []string // scripts that the call runs by hash
+	loaded []string // scripts that the leader has once it has replied
+}
+
+// maxLoadedScripts limits how many scripts a session remembers having loaded at the leader. Beyond it, they are loaded
+// again.
+const maxLoadedScripts = 1000
+
+// record notes the scripts that a forwarded command runs or loads, and mirrors its effect on the local script cache.
+func (x *forwardedScripts) record(s *session, e *Entry, args [][]byte) {
+	switch {
+	case e.Own == nil && e.Row.BySHA() && len(args) > 1:
+		if known := s.host.Scripts.find(args[1]); known != nil {
+			x.byHash = append(x.byHash, known.hash)
+		}
+	case e.Own == nil && e.Row.HasSource() && len(args) > 1:
+		x.addSource(s, args[1])
+	case e.Name == "script|load":
+		x.addSource(s, args[2])
+	case e.Name == "script|flush":
+		s.host.Scripts.Flush()
+	}
+}
+
+func (x *forwardedScripts) addSource(s *session, source []byte) {
+	if p := script.ProgramOf(source); p.Wrong == "" {
+		s.host.Scripts.Load(p)
+		x.loaded = append(x.loaded, p.Hash)
+	}
+}
+
+// loadScripts sends SCRIPT LOAD for each script that c runs by hash, unless the current leader already has it.
+func (u *upstream) loadScripts(c *forwardedCall) {
+	for _, hash := range c.scripts.byHash {
+		source, era := u.session.host.Scripts.sourceAndEra(hash)
+		if source == "" || era >= u.era || u.loadedScripts[hash] {
+			continue
+		}
+		if u.loadedScripts == nil || len(u.loadedScripts) >= maxLoadedScripts {
+			u.loadedScripts = map[string]bool{}
+		}
+		u.loadedScripts[hash] = true
+		u.out = appendCommand(u.out, [][]byte{[]byte("SCRIPT"), []byte("LOAD"), []byte(source)})
+		c.skippedReplies++
+		c.scripts.loaded = append(c.scripts.loaded, hash)
+	}
+}
+
+// sourceAndEra returns the source of a cached script and the latest era whose leader has it. source is "" if the script
+// is not cached.
+func (x *Scripts) sourceAndEra(hash string) (source string, era int64) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if e := x.mu.byHash[hash]; e != nil {
+		known, _ := e.Value.(*cachedScript)
+		return known.source, known.era
+	}
+	return "", 0
+}
+
+// markLoaded records that the leader of the given era has these scripts.
+func (x *Scripts) markLoaded(hashes []string, era int64) {
+	if len(hashes) == 0 {
+		return
+	}
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	for _, hash := range hashes {
+		if e := x.mu.byHash[hash]; e != nil {
+			known, _ := e.Value.(*cachedScript)
+			known.era = max(known.era, era)
+		}
+	}
+}

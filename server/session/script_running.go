@@ -1,0 +1,93 @@
+package session
+
+import (
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/script"
+	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/server/node"
+)
+
+// Running is the set of scripts that are running on workers. SCRIPT KILL and FUNCTION KILL can stop them.
+type Running struct {
+	mu struct {
+		lock.Leaf
+		list map[*RunningScript]struct{}
+	}
+}
+
+// RunningScript is a script or function that is running on a worker.
+type RunningScript struct {
+	Function bool
+	Args     [][]byte // as sent by the client
+	Begun    time.Time
+
+	workers    *Workers
+	shard      *node.Shard
+	stopReason atomic.Pointer[error]
+}
+
+// Reasons for stopping a script. The first text is redis-server's.
+var (
+	errKilled       error = script.Error("Script killed by user with SCRIPT KILL...")
+	errClientGone         = errors.New("the client has disconnected")
+	errShuttingDown       = errors.New("the server is shutting down or the shard is closing")
+)
+
+// interrupted returns the reason why the script must stop, or nil.
+func (r *RunningScript) interrupted() error {
+	if r.workers.Ending() || r.shard.Ctx.Err() != nil {
+		return errShuttingDown
+	}
+	if why := r.stopReason.Load(); why != nil {
+		return *why
+	}
+	return nil
+}
+
+// add registers a script. It retains args.
+func (x *Running) add(h *Host, sh *node.Shard, row *command.Command, args [][]byte) *RunningScript {
+	r := &RunningScript{Function: row.ByFunction(), Args: args, Begun: time.Now(), workers: h.Workers, shard: sh}
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if x.mu.list == nil {
+		x.mu.list = map[*RunningScript]struct{}{}
+	}
+	x.mu.list[r] = struct{}{}
+	return r
+}
+
+func (x *Running) remove(r *RunningScript) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	delete(x.mu.list, r)
+}
+
+// Kill stops all running functions, or all running scripts if functions is false, and returns their number.
+func (x *Running) Kill(functions bool) (n int) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	for r := range x.mu.list {
+		if r.Function == functions {
+			r.stopReason.Store(&errKilled)
+			n++
+		}
+	}
+	return n
+}
+
+// Longest returns the longest-running function, or the longest-running script if function is false. It returns nil if
+// there is none.
+func (x *Running) Longest(function bool) (longest *RunningScript) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	for r := range x.mu.list {
+		if r.Function == function && (longest == nil || r.Begun.Before(longest.Begun)) {
+			longest = r
+		}
+	}
+	return longest
+}

@@ -1,0 +1,72 @@
+package session
+
+import (
+	"strings"
+	"time"
+
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/hotkeys"
+)
+
+// ConfigureHotKeys applies the hotkeys directives.
+func (h *Host) ConfigureHotKeys(v *config.Values) {
+	h.HotKeys.Configure(v.HotkeysTopK, float64(v.HotkeysSamplingPercentage)/100, v.HotkeysWindow)
+}
+
+// countKeys adds the keys of a completed command to the hot key counters selected by counts. reply is the size of the
+// reply in bytes.
+func (l *Loop) countKeys(counts uint32, db int, e *Entry, args [][]byte, took time.Duration, reply int) {
+	if strings.HasPrefix(e.Name, "object|") { // commands that only inspect a key do not count as uses
+		counts &^= hotkeys.Used
+	}
+	places, whole := l.keyIndexes.lookup(e.Row, args)
+	if !whole {
+		return
+	}
+	l.hotKeys.Add(counts, db, args, places, hotkeys.Cost{Time: took, Bytes: uint64(wireBytes(args) + reply)})
+}
+
+// wireBytes returns the size of a command in RESP encoding.
+func wireBytes(args [][]byte) int {
+	digits := func(n int) (d int) {
+		for d = 1; n > 9; n /= 10 {
+			d++
+		}
+		return d
+	}
+	n := 3 + digits(len(args))
+	for _, a := range args {
+		n += 5 + digits(len(a)) + len(a)
+	}
+	return n
+}
+
+// countKeys adds the keys of a completed command to the hot key counters, if any counter wants a sample.
+func (s *session) countKeys(db int, e *Entry, args [][]byte, took time.Duration, reply int) {
+	if counts := s.loop.hotKeys.Wants(); counts != 0 {
+		s.loop.countKeys(counts, db, e, args, took, reply)
+	}
+}
+
+// countKeys is like session.countKeys for call i of the batch.
+func (b *batch) countKeys(i, reply int) {
+	counts, n := b.loop.hotKeys.Wants(), &b.pending[i]
+	if counts == 0 {
+		return
+	}
+	if b.args == nil {
+		b.args = b.commands.AllArgs()
+	}
+	b.loop.keyIndexes.invalidate()
+	b.loop.countKeys(counts, b.commands.Calls()[i].DB, n.entry, command.Unlogged(b.args[i]), n.took, reply)
+}
+
+// HotKeysWindow returns the loop's last window of key counts. It must run on the loop.
+func (l *Loop) HotKeysWindow() hotkeys.Window { return l.hotKeys.LastWindow() }
+
+// ResetHotKeys clears the loop's key counts. It must run on the loop.
+func (l *Loop) ResetHotKeys() { l.hotKeys.Reset() }
+
+// HotKeysShare returns the loop's counts for a HOTKEYS session. It must run on the loop.
+func (l *Loop) HotKeysShare(s *hotkeys.Session) hotkeys.Share { return l.hotKeys.Share(s) }

@@ -1,0 +1,69 @@
+package session
+
+import (
+	"math"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/larder-db/larder/server/config"
+)
+
+func TestClassesOfDurations(t *testing.T) {
+	t.Parallel()
+	for took, want := range map[time.Duration]int64{0: 1, 1023: 1, 1024: 2, 2047: 2, 5 * time.Microsecond: 8, time.Hour: 1073741} {
+		if got := ClassEnd(bucketOf(took)); got != want {
+			t.Errorf("%v ends in the class up to %d µs, want %d", took, got, want)
+		}
+	}
+}
+
+func TestPercentiles(t *testing.T) {
+	var s CommandStat
+	for range 90 {
+		s.record(1500 * time.Nanosecond)
+	}
+	for range 10 {
+		s.record(100 * time.Microsecond)
+	}
+	for percent, want := range map[float64][2]time.Duration{
+		0: {1024, 1100}, 50: {1500, 1700}, 90: {2048, 2048}, 91: {65536, 75000}, 100: {131072, 131072},
+	} {
+		if got := s.Percentile(percent); got < want[0] || got > want[1] {
+			t.Errorf("%v of 100 within %v, want %v", percent, got, want)
+		}
+	}
+}
+
+func TestSlowLogShortensCommands(t *testing.T) {
+	var args [][]byte
+	for range 40 {
+		args = append(args, []byte(strings.Repeat("x", 200)))
+	}
+	v := &config.Values{SlowlogMaxArgs: 32, SlowlogMaxArgBytes: 128}
+	got := truncateSlowArgs(args, v)
+	if len(got) != 32 || got[31] != "... (9 more arguments)" || got[0] != strings.Repeat("x", 128)+"... (72 more bytes)" {
+		t.Errorf("got %d arguments, %q … %q", len(got), got[0], got[len(got)-1])
+	}
+	if got := truncateSlowArgs(args[:32], v); len(got) != 32 || got[31] != got[0] {
+		t.Errorf("32 arguments: the last is %q", got[31])
+	}
+}
+
+func TestRate(t *testing.T) {
+	var r rateSampler
+	if r.perSecond() != [rated]float64{} {
+		t.Error("a rate out of nothing")
+	}
+	at := time.Unix(1000, 0)
+	for i := range 40 {
+		r.sample(at.Add(time.Duration(i)*100*time.Millisecond), [rated]uint64{RatedCalls: uint64(i * 50), RatedBusy: 7})
+		if got := r.perSecond(); i > 0 && (math.Abs(got[RatedCalls]-500) > 1e-6 || got[RatedBusy] != 0) {
+			t.Fatalf("after %d samples: %v", i+1, got)
+		}
+	}
+	r.sample(at.Add(4*time.Second), [rated]uint64{})
+	if got := r.perSecond(); got != [rated]float64{} {
+		t.Errorf("after a reset: %v", got)
+	}
+}

@@ -1,0 +1,165 @@
+package session
+
+import (
+	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/raftfsm"
+)
+
+// lane queues a loop's transactions with watched keys for one shard, until no entry in flight can modify those keys.
+// Only the loop's goroutine uses it. Shard.Lanes shows other goroutines that the queue may be non-empty.
+type lane struct {
+	queue    []*execution
+	recheck  bool // something has changed since the queue was last checked
+	inFlight bool // a batch of the lane is in flight
+}
+
+// attemptsBeforeExclusive is the number of failed attempts after which all other writers wait for a transaction.
+// Otherwise a stream of writes could delay it forever.
+const attemptsBeforeExclusive = 8
+
+// enqueueInLane adds a transaction with watched keys to the lane.
+func (ls *loopShard) enqueueInLane(x *execution) {
+	x.usesLane = true
+	ls.lane.queue = append(ls.lane.queue, x)
+	ls.lane.recheck = true
+	ls.shard.Lanes[ls.loop.id].Store(true) // set before the check, so that no entry applied in between is missed
+}
+
+// wake requests a check of the queue at the end of the event loop iteration.
+func (a *lane) wake() { a.recheck = len(a.queue) > 0 }
+
+// sealLane proposes the queued transactions that can be admitted, as one batch, and aborts those whose watched keys
+// were modified.
+func (ls *loopShard) sealLane() {
+	a := &ls.lane
+	if !a.recheck || a.inFlight || ls.shard.HoldWrites() {
+		return
+	}
+	a.recheck = false
+	b := ls.loop.acquireBatch(ls)
+	var ended []*execution
+	watches := ls.shard.Watches
+	proposed := ls.shard.Group.ProposeAdmitted(&b.proposal, func(admission *raftfsm.Admission) bool {
+		left := a.queue[:0]
+		for _, x := range a.queue {
+			switch {
+			case x.session.closed:
+				ended = append(ended, x)
+			case !x.exclusive && watches.Holding.Load() > 0 || b.full() || !b.hasRoomFor(entrySize(x.args)):
+				left = append(left, x)
+			case x.admit(admission, b):
+			// read after Admission.Free, so that applied entries have marked the watcher
+			case x.watcher.Dirty.Load() || admission.Term != x.watcher.Term:
+				ended = append(ended, x)
+			default:
+				x.attempts++
+				left = append(left, x)
+			}
+		}
+		clear(a.queue[len(left):])
+		a.queue = left
+		if b.hasFills {
+			ls.shard.Leases.Judge(&b.commands, admission.Term)
+		}
+		return len(b.pending) > 0
+	})
+	ls.shard.Lanes[ls.loop.id].Store(len(a.queue) > 0)
+	for _, x := range a.queue {
+		if x.attempts >= attemptsBeforeExclusive && !x.exclusive {
+			x.exclusive = true
+			watches.Holding.Add(1)
+		}
+	}
+	resuming := make([]*session, 0, len(b.pending)+len(ended))
+	if proposed {
+		a.inFlight, b.fromLane = true, true
+		ls.inFlight++
+		for i := range b.pending {
+			x := b.pending[i].exec
+			x.showToMonitors(true)
+			x.leaveLane()
+			if !x.serverSteps {
+				x.session.unblock()
+			}
+			resuming = append(resuming, x.session)
+		}
+	} else {
+		ls.loop.freeBatches = append(ls.loop.freeBatches, b)
+	}
+	for _, x := range ended {
+		x.leaveLane()
+		x.abort()
+		resuming = append(resuming, x.session)
+	}
+	ls.loop.resumeLater(resuming)
+}
+
+// resumeLater resumes the sessions in the next event loop iteration.
+func (l *Loop) resumeLater(list []*session) {
+	if len(list) == 0 {
+		return
+	}
+	l.transport.Post(func() {
+		for _, s := range list {
+			s.resumeCommands()
+		}
+	})
+}
+
+// abortLane aborts all transactions in the lane of a closing shard.
+func (ls *loopShard) abortLane() {
+	queue := ls.lane.queue
+	ls.lane.queue = nil
+	ls.shard.Lanes[ls.loop.id].Store(false)
+	resuming := make([]*session, 0, len(queue))
+	for _, x := range queue {
+		x.leaveLane()
+		x.abort()
+		resuming = append(resuming, x.session)
+	}
+	ls.loop.resumeLater(resuming)
+}
+
+// admit adds x to b if none of its watched keys was modified or can be modified by an entry in flight. It reports
+// whether it did.
+func (x *execution) admit(admission *raftfsm.Admission, b *batch) bool {
+	if !admission.Free(x.cells) || x.watcher.Dirty.Load() || admission.Term != x.watcher.Term {
+		return false
+	}
+	b.addWrite(engine.Call{Row: command.Exec(), DB: x.session.db, Importer: x.session.isImporter()}, x.args, x.hasFills)
+	x.expectReply(b, x.slot)
+	var f engine.Footprint
+	f.Add(command.Exec(), x.args)
+	admission.Admit(f)
+	return true
+}
+
+// leaveLane unwatches the keys of x. If x was the last transaction to hold back other writers, it makes all loops
+// propose again.
+func (x *execution) leaveLane() {
+	x.session.unwatch()
+	if sh := x.watcher.Shard; x.exclusive && sh.Watches.Holding.Add(-1) == 0 {
+		for _, l := range x.session.host.loops {
+			l.transport.Post(func() {
+				if ls := l.findShardState(sh); ls != nil {
+					ls.lane.wake()
+					ls.seal()
+				}
+			})
+		}
+	}
+}
+
+// abort unblocks the session and sends the null reply of an EXEC whose watched keys were modified.
+func (x *execution) abort() {
+	s := x.session
+	s.unblock()
+	if s.closed {
+		return
+	}
+	x.showToMonitors(false)
+	w := s.writer()
+	w.NullArray()
+	s.finishCommand(x.entry, w)
+}

@@ -1,0 +1,374 @@
+package session
+
+import (
+	"math"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/waiting"
+)
+
+// A client that blocks on keys (BLPOP and similar commands) is registered with the shard's waiting.Waiters on the
+// leader, atomically with the check of its keys. A client whose keys already hold an element takes the same path and is
+// served immediately.
+//
+// The wait ends when an element arrives, on timeout, on CLIENT UNBLOCK, or when this node loses the shard's leadership.
+// If the slot moves to another shard, or in cluster mode to another leader, the command runs again with the remaining
+// timeout. Commands in transactions and scripts never block.
+
+// keyWait is the state of a session that is blocked on keys.
+type keyWait struct {
+	waiting.Waiter
+	session *session
+	entry   *Entry
+	args    [][]byte
+	bytes   []byte // backing array of args, if allocated by newKeyWait
+	shard   *node.Shard
+	term    uint64 // the leadership term in which the wait began
+	slot    int
+	until   time.Time
+	wait    wait
+
+	reply         resp.Writer
+	deferredReply func(s *session, state any, w *resp.Writer) // writes the reply if the claim in flight yields nothing
+	deferredClose bool                                        // close the client if that claim yields nothing
+	earlyEnding   *waiting.Ending                             // set if the wait ended before the session blocked
+
+	stream streamWait // for XREAD and XREADGROUP; see wait_streams.go
+}
+
+// maxSpareKeyWait limits the capacity, in arguments and in bytes, of a keyWait that is kept for reuse.
+const maxSpareKeyWait = 512
+
+// newKeyWait returns a keyWait with a copy of args. It reuses the session's previous one, so that clients which keep
+// polling an empty queue cause almost no allocation.
+func (s *session) newKeyWait(e *Entry, args [][]byte) *keyWait {
+	x := s.spareKeyWait
+	if s.spareKeyWait = nil; x == nil {
+		x = &keyWait{}
+	}
+	*x = keyWait{session: s, entry: e, args: x.args[:0], bytes: x.bytes[:0], reply: resp.Writer{Buf: x.reply.Buf[:0], RESP3: s.resp3, Spool: s.host.Spool}}
+	n := 0
+	for _, a := range args {
+		n += len(a)
+	}
+	x.args, x.bytes = slices.Grow(x.args, len(args)), slices.Grow(x.bytes, n)
+	for _, a := range args {
+		at := len(x.bytes)
+		x.bytes = append(x.bytes, a...)
+		x.args = append(x.args, x.bytes[at:len(x.bytes):len(x.bytes)])
+	}
+	return x
+}
+
+// recycleKeyWait keeps x for the session's next wait, unless it is large or belongs to a stream read. No other
+// goroutine may still refer to x.
+func (s *session) recycleKeyWait(x *keyWait) {
+	if !x.Reads && cap(x.args) <= maxSpareKeyWait && cap(x.bytes) <= maxSpareKeyWait && cap(x.reply.Buf) <= maxSpareKeyWait {
+		s.spareKeyWait = x
+	}
+}
+
+// tooManyKeys is the error for a client that would block on more than maxWatched keys.
+const tooManyKeys = "ERR too many keys to wait for"
+
+// termUnchecked is a value of loopShard.checkedTerm that matches no term, and so forces checkKeyWaits to examine all
+// waits. It is set when a wait begins in a term other than the one last checked.
+const termUnchecked = math.MaxUint64
+
+var forKeys = &waitKind{name: "keys", blocked: true, timeout: writeKeysTimeout, tryCancel: tryCancelKeyWait}
+
+// writeKeysTimeout writes the timeout reply of a command that blocks on keys.
+func writeKeysTimeout(_ *session, state any, w *resp.Writer) {
+	if x, ok := state.(*keyWait); ok && x.Wanted.Gone {
+		x.writeLockHolder(w)
+		return
+	}
+	w.NullArray()
+}
+
+// tryCancelKeyWait implements waitKind.tryCancel for clients that are blocked on keys.
+func tryCancelKeyWait(s *session, state any, write func(s *session, state any, w *resp.Writer)) bool {
+	x, _ := state.(*keyWait)
+	takes := !x.Reads || x.Group != ""
+	if takes && x.stream.reading || !x.shard.Waiters.Leave(&x.Waiter) && takes {
+		x.deferredReply, x.deferredClose = write, write == nil
+		return false
+	}
+	s.keyWait = nil
+	x.cancelStreamRead()
+	s.recycleKeyWait(x)
+	s.commandStart = node.Monotonic() // time spent blocked is not execution time
+	return true
+}
+
+// abandonKeyWait ends the wait for keys of a client that has disconnected. An element taken by a claim that was already
+// proposed is lost with the connection.
+func (s *session) abandonKeyWait() {
+	if x := s.keyWait; x != nil {
+		s.keyWait = nil
+		x.cancelStreamRead()
+		x.shard.Waiters.Leave(&x.Waiter)
+		x.wakeNextConsumer()
+	}
+}
+
+// awaitKeys starts a command that blocks on keys. It returns false if the command must be retried later.
+func (s *session) awaitKeys(e *Entry, args [][]byte) bool {
+	if s.unfinished() > 0 {
+		return false
+	}
+	ls, slot, why := s.route(e.Row, args)
+	if why != nil {
+		return s.redirect(e, slot, why)
+	}
+	if r, lacks := ls.lacksSlot(slot); lacks {
+		return s.awaitSlot(e, ls.shard, r)
+	}
+	if why := s.writeRefusal(ls.shard, e.Row); why != "" {
+		return s.reject(e, why)
+	}
+	if ready, done := s.checkLeaderRead(ls, slot, e); !ready {
+		return done
+	}
+	if entrySize(args) > node.MostEntry {
+		return s.reject(e, tooLarge)
+	}
+	term := ls.shard.Group.LeaderTerm()
+	if term == 0 { // a new leader may not have applied all entries of earlier terms yet
+		return s.awaitConfirmation(ls)
+	}
+	s.loop.endRead()
+	s.commandStart = node.Monotonic()
+	s.loop.stats[e.ID].Calls++
+	x := s.newKeyWait(e, args)
+	x.shard, x.term, x.slot = ls.shard, term, slot
+	w := s.writer()
+	var ok bool
+	if x.Wanted, ok = e.Row.Wants(x.args, w); ok && len(x.Wanted.Keys) > maxWatched {
+		ok = false
+		w.Error(tooManyKeys)
+	}
+	if !ok {
+		s.finishCommand(e, w)
+		return true
+	}
+	x.DB, x.Client = s.db, x
+	if x.Wanted.Timeout > 0 {
+		x.until = time.Now().Add(x.Wanted.Timeout)
+	}
+	s.keyWait = x
+	x.register()
+	return true
+}
+
+// register checks the keys and adds the client to their waiters, on a worker if a key is cold.
+func (x *keyWait) register() {
+	s, sh, now := x.session, x.shard, x.shard.Group.Now()
+	how, done, err := sh.Waiters.Add(&x.Waiter, now, false)
+	if done || err != nil {
+		x.afterRegistered(how, err)
+		return
+	}
+	s.runOnWorker(func() { // a key is cold
+		if err = errClosing; sh.Use() {
+			defer sh.Unuse()
+			how, _, err = sh.Waiters.Add(&x.Waiter, now, true)
+		}
+	}, func() { x.afterWorkerRegistered(how, err) })
+}
+
+// afterWorkerRegistered calls afterRegistered and then handles events that occurred while the worker ran: the waiter
+// may have been served already, or the leadership or the user's permissions may have changed.
+func (x *keyWait) afterWorkerRegistered(how waiting.Entered, err error) {
+	switch x.afterRegistered(how, err); {
+	case x.session.keyWait != x:
+	case x.earlyEnding != nil:
+		x.handleEnd(*x.earlyEnding)
+	case x.shard.Group.LeaderTerm() != x.term:
+		x.leadershipLost()
+	case x.session.origin == nil:
+		x.session.endForbiddenWait() // the user's permissions may have changed
+	}
+}
+
+// afterRegistered handles the result of Waiters.Add: it blocks the session, requeues the command, or replies with an
+// error.
+func (x *keyWait) afterRegistered(how waiting.Entered, err error) {
+	s := x.session
+	if err == nil && how == waiting.Waits {
+		x.wait = s.blockUntil(forKeys, x, x.until)
+		ls := s.loop.findShardState(x.shard)
+		if ls == nil { // the shard began to close after the worker checked the keys
+			s.loop.endShardWaits(x.shard)
+			return
+		}
+		if ls.checkedTerm != x.term {
+			ls.checkedTerm = termUnchecked
+		}
+		x.shard.Waiters.Serve()
+		return
+	}
+	s.keyWait = nil
+	if err == errClosing {
+		x.runAgain()
+		return
+	}
+	w := s.writer()
+	if err != nil {
+		s.host.Log.Error("blocking command failed: stored data is unreadable", "command", x.entry.Name, "error", err)
+		w.Error(Unreadable)
+	} else {
+		w.Error(reply.WrongType)
+	}
+	s.finishCommand(x.entry, w)
+}
+
+// runAgain requeues the command with its remaining timeout.
+func (x *keyWait) runAgain() {
+	s := x.session
+	if !x.until.IsZero() {
+		left := max(time.Until(x.until), time.Millisecond)
+		x.args[x.Wanted.TimeoutAt] = strconv.AppendFloat(nil, left.Seconds(), 'f', 3, 64)
+		if x.Reads || x.Wanted.Gone {
+			x.args[x.Wanted.TimeoutAt] = strconv.AppendInt(nil, left.Milliseconds(), 10)
+		}
+	}
+	s.loop.stats[x.entry.ID].Calls-- // the retry counts it again
+	s.requeue(x.args)
+}
+
+// Reply implements waiting.Client.
+func (x *keyWait) Reply() reply.Writer {
+	x.reply.Reset()
+	x.reply.ResetErrors()
+	return &x.reply
+}
+
+// Ended implements waiting.Client.
+func (x *keyWait) Ended(how waiting.Ending) {
+	x.session.loop.transport.Post(func() { x.handleEnd(how) })
+}
+
+// HasHungUp implements waiting.Client.
+func (x *keyWait) HasHungUp() bool { return x.session.conn.HasHungUp() }
+
+// handleEnd runs on the loop when the waiter has been removed from its keys. Depending on how, it replies, closes the
+// client, reads the streams again or requeues the command.
+func (x *keyWait) handleEnd(how waiting.Ending) {
+	s := x.session
+	if s.closed || s.keyWait != x {
+		return
+	}
+	if x.Reads && how == (waiting.Ending{}) && (x.stream.reading || x.deferredReply == nil && !x.deferredClose) {
+		x.streamChanged()
+		return
+	}
+	if x.wait.session == nil {
+		x.earlyEnding = &how
+		return
+	}
+	s.keyWait = nil
+	s.commandStart = node.Monotonic()
+	switch {
+	case s.refuseOnError(how.Err):
+		x.wait.reply(func(_ *session, _ any, w *resp.Writer) { w.Buf = append(w.Buf, notLeaderReply...) })
+	case how.Err != nil:
+		x.reply.Reset()
+		x.reply.Buf = ErrorReply(how.Err)
+		x.wait.reply(x.writeReply)
+	case how.Taken:
+		s.lastWrites.record(logPosition{x.shard.ID, x.shard.Engine.AppliedIndex()})
+		if took := node.Monotonic() - s.commandStart; s.host.isSlow(took) {
+			s.host.Slow.record(s, x.entry, x.args, took)
+		}
+		s.recycleKeyWait(x) // the commands after the reply may reuse it
+		x.wait.reply(x.writeReply)
+	case x.deferredClose:
+		s.closeBlocked()
+		x.wakeNextConsumer()
+	case x.deferredReply != nil:
+		x.wait.reply(x.deferredReply)
+		x.wakeNextConsumer()
+	default: // the slot has moved, or the claim that delayed the cancellation yielded nothing
+		x.runAgain()
+		x.wait.end()
+	}
+}
+
+// writeReply moves the reply that the claim produced to w.
+func (x *keyWait) writeReply(_ *session, _ any, w *resp.Writer) {
+	x.session.host.moveReply(w, &x.reply)
+}
+
+// leadershipLost ends the wait because this node no longer leads the shard. In cluster mode the command runs again,
+// which redirects the client to the new leader; if a claim is in flight, its outcome ends the wait. All other clients
+// get UNBLOCKED. That includes forwarded ones, because their node would resend the original command, with the full
+// timeout and with an unresolved $ in XREAD.
+func (x *keyWait) leadershipLost() {
+	if x.session.origin != nil || x.slot == noSlot {
+		x.session.cancelWait(func(_ *session, _ any, w *resp.Writer) { w.Error(unblockedByRoleChange) })
+		return
+	}
+	if x.shard.Waiters.Leave(&x.Waiter) {
+		x.handleEnd(waiting.Ending{Moved: true})
+	}
+}
+
+// checkKeyWaits ends the waits for keys that this node can no longer serve, and the cache leases of past terms. Each
+// loop calls it about every 100 ms and on leadership changes.
+func (l *Loop) checkKeyWaits() {
+	checkAll := l.host.Node.Clustered && l.ticks%slotCheckTicks == 0
+	for _, ls := range l.shards {
+		if ls == nil {
+			continue
+		}
+		if ls.shard.Leases.Any() {
+			ls.shard.Leases.EndTerm(ls.shard.Group.LeaderTerm())
+		}
+		if !ls.shard.Waiters.Any() {
+			continue
+		}
+		if term := ls.shard.Group.LeaderTerm(); term != ls.checkedTerm {
+			ls.checkedTerm, checkAll = term, true
+		}
+		ls.shard.Waiters.Serve() // retry claims that could not be proposed earlier
+	}
+	if !checkAll {
+		return
+	}
+	for _, s := range l.sessions {
+		x := s.keyWait
+		if x == nil || s.waits.kind != forKeys {
+			continue
+		}
+		if x.shard.Group.LeaderTerm() != x.term {
+			x.leadershipLost()
+		} else if x.slot != noSlot && x.shard.Engine.SlotState(uint16(x.slot)) != keyspace.Owned && x.shard.Waiters.Leave(&x.Waiter) {
+			x.handleEnd(waiting.Ending{Moved: true})
+		}
+	}
+}
+
+// endShardWaits requeues the commands that wait for keys or cache values of a closing shard, and releases the sessions'
+// cache leases in it.
+func (l *Loop) endShardWaits(sh *node.Shard) {
+	for _, s := range l.sessions {
+		if x := s.keyWait; x != nil && x.shard == sh && s.waits.kind == forKeys && sh.Waiters.Leave(&x.Waiter) {
+			x.handleEnd(waiting.Ending{Moved: true})
+		}
+		if x := s.buildWait; x != nil && x.shard == sh {
+			sh.Leases.Leave(&x.BuildWaiter)
+			x.runAgain()
+		}
+		if i := slices.Index(s.leaseShards, sh); i >= 0 {
+			s.leaseShards = slices.Delete(s.leaseShards, i, i+1)
+			sh.Leases.EndOwner(s)
+		}
+	}
+}

@@ -1,0 +1,86 @@
+package session
+
+import (
+	"time"
+
+	"github.com/larder-db/larder/engine"
+)
+
+// A shard has no known leader for a few milliseconds during a leadership transfer, and for several hundred after a
+// leader fails. In cluster mode, commands wait for the next leader as they wait for migrating slots (wait_slot.go).
+// That applies both before they run and after their batch has failed because this node lost the leadership. Afterwards
+// they run here or are redirected. Once a shard has been leaderless for too long, commands fail immediately. Without
+// cluster mode, commands wait in the forwarding path instead (forward.go).
+
+// leaderlessPeriod holds the first and the last time at which a loop found a shard without a leader.
+type leaderlessPeriod struct {
+	since time.Time
+	last  time.Time
+}
+
+// shouldAwaitLeader records that the shard is leaderless at now, and reports whether it has been so for less than
+// Host.retryTimeout. The loop has only these observations, so a longer gap between two of them starts a new period.
+func (l *Loop) shouldAwaitLeader(shard uint32, now time.Time) bool {
+	u := l.leaderless[shard]
+	if now.Sub(u.last) > l.host.retryTimeout {
+		u.since = now
+	}
+	u.last = now
+	l.leaderless[shard] = u
+	return now.Sub(u.since) < l.host.retryTimeout
+}
+
+// leaderFound records that the shard has a leader, which ends its leaderless period.
+func (l *Loop) leaderFound(shard uint32) {
+	if len(l.leaderless) > 0 {
+		delete(l.leaderless, shard)
+	}
+}
+
+// shouldAwaitLeader reports whether a command on slot whose routing failed with why should wait for a leader. If a
+// leader has appeared since the routing, the wait ends at the first poll.
+func (s *session) shouldAwaitLeader(slot int, why error) bool {
+	if slot == noSlot || why != NoLeader {
+		return false
+	}
+	r := s.host.Node.Routing.Load()
+	return s.loop.shouldAwaitLeader(r.Owners[r.Slots[slot]].Shard, time.Now())
+}
+
+// awaitLeader blocks the session if shouldAwaitLeader is true, and reports whether it did. In that case the caller must
+// return false, so that the command is retried.
+func (s *session) awaitLeader(slot int, why error) bool {
+	if !s.shouldAwaitLeader(slot, why) {
+		return false
+	}
+	s.loop.endRead()
+	s.block(forSlot, &slotWait{slot: uint16(slot)})
+	return true
+}
+
+// lacksLeader reports whether the session must keep waiting for a leader of the slot's shard.
+func (s *session) lacksLeader(slot uint16, now time.Time) bool {
+	r := s.host.Node.Routing.Load()
+	shard := r.Owners[r.Slots[slot]].Shard
+	_, why := s.localShard(r, int(slot), false)
+	switch why {
+	case NoLeader:
+		return s.loop.shouldAwaitLeader(shard, now)
+	case nil: // this node counts as the leader only once it has served a command
+	default:
+		s.loop.leaderFound(shard)
+	}
+	return false
+}
+
+// retryAtNextLeader schedules a retry of call i, which was definitely not applied because this node lost the
+// leadership. why is the call's current routing error. It returns false if the call is forwarded or should not wait for
+// a leader.
+func (b *batch) retryAtNextLeader(i int, why error) bool {
+	n := &b.pending[i]
+	if n.session.origin != nil || !n.session.shouldAwaitLeader(n.slot, why) {
+		return false
+	}
+	b.handleRefusal(i, engine.Refusal{Slot: uint16(n.slot)})
+	return true
+}

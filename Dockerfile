@@ -1,4 +1,6 @@
-# An image that takes the place of Redis's: its commands, arguments and health checks work. docker run -v data:/data -p 6379:6379 larder
+# A drop-in replacement for the Redis image: the same commands, arguments and health checks work.
+#   docker run -v data:/data -p 127.0.0.1:6379:6379 larder
+# Protected mode is off, so set LARDER_CONF_REQUIREPASS before you publish the port on other interfaces.
 FROM golang:1.26 AS build
 WORKDIR /src
 COPY go.mod go.sum ./

@@ -149,7 +149,7 @@ func TestPortableKeepsUntimedKeys(t *testing.T) {
 	}
 }
 
-// TestPortableReadLate is what docs/compatibility.md says of an export that is read after a deadline which the keys outlived.
+// TestPortableReadLate is what docs/redis-files.md says of an export that is read after a deadline which the keys outlived.
 func TestPortableReadLate(t *testing.T) {
 	x := newExporting(t)
 	b := &Batch{}

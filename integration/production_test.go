@@ -27,19 +27,25 @@ func newProductionPage(t *testing.T, dir string) *productionPage {
 	t.Helper()
 	spawn.Program(t, "openssl")
 	spawn.Program(t, "redis-cli")
-	page, err := os.ReadFile(filepath.Join("..", "docs", "production.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	base := freePorts(t)
-	p := &productionPage{t: t, dir: dir, base: base, text: strings.NewReplacer(
-		"10.0.0.", "127.0.0.", "16379", "1"+base+"1", "6379", base+"1", "6380", base+"2", "9121", base+"3",
-		"s3://bucket/larder?region=eu-central-1", filepath.Join(dir, "backups"), "s3://other-bucket/larder?region=eu-west-1", filepath.Join(dir, "other"),
-	).Replace(string(page))}
+	p := &productionPage{t: t, dir: dir, base: freePorts(t)}
+	p.text = p.readPage("production.md")
 	if p.commands = p.blocks("sh"); len(p.commands) != 3 || len(p.blocks("conf")) != 1 {
 		t.Fatalf("the page has %d blocks of commands and %d of configuration", len(p.commands), len(p.blocks("conf")))
 	}
 	return p
+}
+
+// readPage returns a page of the manual with the test's addresses, ports and directories.
+func (p *productionPage) readPage(name string) string {
+	p.t.Helper()
+	page, err := os.ReadFile(filepath.Join("..", "docs", name))
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	return strings.NewReplacer(
+		"10.0.0.", "127.0.0.", "16379", "1"+p.base+"1", "6379", p.base+"1", "6380", p.base+"2", "9121", p.base+"3",
+		"s3://bucket/larder?region=eu-central-1", filepath.Join(p.dir, "backups"), "s3://other-bucket/larder?region=eu-west-1", filepath.Join(p.dir, "other"),
+	).Replace(string(page))
 }
 
 func (p *productionPage) blocks(language string) (all []string) {
@@ -122,7 +128,7 @@ func TestProductionAsWritten(t *testing.T) {
 	p.kill()
 }
 
-// TestDisasterRecoveryAsWritten follows docs/production.md in its order. The application's user is created after the first backup, and the standby
+// TestDisasterRecoveryAsWritten follows docs/production.md and then docs/standby.md. The application's user is created after the first backup, and the standby
 // is set up last. When the first region is lost, that user works on the promoted standby, with the same permissions.
 func TestDisasterRecoveryAsWritten(t *testing.T) {
 	long.Test(t, "starts two clusters with the time-outs of production")
@@ -136,8 +142,7 @@ func TestDisasterRecoveryAsWritten(t *testing.T) {
 	first.asShop("SET shop:1 apple")
 
 	second := newProductionPage(t, first.dir)
-	_, text, _ := strings.Cut(second.text, "\n## 10. ")
-	section := regionPage{t, text}
+	section := regionPage{t, second.readPage("standby.md")}
 	second.start(section.block("follow-from"))
 	section.catchUpAt(second.addr())
 	first.kill()

@@ -15,13 +15,13 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// regionPage is section 10 of docs/production.md, with folders in place of its buckets.
+// regionPage is docs/standby.md, with folders in place of its buckets.
 type regionPage struct {
 	t    *testing.T
 	text string
 }
 
-// block is the block of the section that begins so.
+// block is the code block that starts with begins.
 func (p regionPage) block(begins string) string {
 	p.t.Helper()
 	m := regexp.MustCompile("(?s)```\n(" + regexp.QuoteMeta(begins) + ".*?)```").FindStringSubmatch(p.text)
@@ -74,17 +74,16 @@ func (p regionPage) catchUpAt(addr string) {
 	})
 }
 
-// TestSecondRegionAsWritten takes configuration and commands from section 10 of docs/production.md: a standby takes over from a cluster that is
+// TestSecondRegionAsWritten takes configuration and commands from docs/standby.md: a standby takes over from a cluster that is
 // killed, gets a key that it lacks, and is followed by the old cluster.
 func TestSecondRegionAsWritten(t *testing.T) {
 	long.Test(t, "starts three clusters, and waits for their backups and marks")
-	text, err := os.ReadFile(filepath.Join("..", "docs", "production.md"))
+	text, err := os.ReadFile(filepath.Join("..", "docs", "standby.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	first, second := t.TempDir(), t.TempDir()
-	_, section, _ := strings.Cut(string(text), "\n## 10. ")
-	p := regionPage{t, strings.NewReplacer("s3://bucket/larder?region=eu-central-1", first, "s3://other-bucket/larder?region=eu-west-1", second).Replace(section)}
+	p := regionPage{t, strings.NewReplacer("s3://bucket/larder?region=eu-central-1", first, "s3://other-bucket/larder?region=eu-west-1", second).Replace(string(text))}
 	found := func(directives ...string) []*server {
 		nodes := newFounders(t, 3, append(directives, "--backup-log-interval", "1")...)
 		startTogether(nodes)

@@ -19,7 +19,7 @@ type backupDiffCmd struct {
 // Help is shown below the options.
 func (*backupDiffCmd) Help() string {
 	return "After a standby cluster was promoted, its source may have later writes, which the new cluster lacks. This command reads them in the log at the " +
-		"source's backup-to, and lists their keys. Start the source first, if you can: it then stores the rest of its log there. See docs/production.md."
+		"source's backup-to, and lists their keys. Start the source first, if you can: it then stores the rest of its log there. See docs/standby.md."
 }
 
 func (c *backupDiffCmd) Run() error {

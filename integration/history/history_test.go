@@ -189,17 +189,17 @@ func TestEveryFault(t *testing.T) {
 	check(t, &Run{Cluster: c, Seed: 1, Length: at + time.Second, Faults: faults, Steps: steps, Clients: 8}, keepIn(t.Name()))
 }
 
-// documented checks that the faults are those of docs/guarantees.md's table, where all of them can be had.
+// documented checks that the faults are those of docs/testing.md's table, where all of them can be had.
 func documented(t *testing.T, c *nodes.Cluster, faults []Fault) {
 	t.Helper()
-	text, err := os.ReadFile("../../docs/guarantees.md")
+	text, err := os.ReadFile("../../docs/testing.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, table, found := strings.Cut(string(text), "| fault | |\n")
+	_, table, found := strings.Cut(string(text), "| fault | effect |\n")
 	table, _, _ = strings.Cut(table, "\n\n")
 	if !found {
-		t.Fatal("docs/guarantees.md has no table of faults")
+		t.Fatal("docs/testing.md has no table of faults")
 	}
 	there := map[string]bool{}
 	for _, f := range movingFaults(c) {
@@ -208,7 +208,7 @@ func documented(t *testing.T, c *nodes.Cluster, faults []Fault) {
 	for _, f := range faults {
 		there[f.Name] = true
 		if name := strings.TrimSuffix(f.Name, "-leader"); !strings.Contains(table, "`"+name+"`") {
-			t.Errorf("docs/guarantees.md does not tell of the fault %s", name)
+			t.Errorf("docs/testing.md does not tell of the fault %s", name)
 		}
 	}
 	if c.Net == nil || !c.OwnDisks() {
@@ -217,7 +217,7 @@ func documented(t *testing.T, c *nodes.Cluster, faults []Fault) {
 	for _, line := range strings.Split(table, "\n") {
 		for i, name := range strings.Split(strings.Split(line+"||", "|")[1], "`") {
 			if i%2 == 1 && !there[name] {
-				t.Errorf("docs/guarantees.md tells of the fault %s, which is not there", name)
+				t.Errorf("docs/testing.md tells of the fault %s, which is not there", name)
 			}
 		}
 	}

@@ -111,7 +111,7 @@ func (r *region) load() (stop func() []loadWrite) {
 	return stop
 }
 
-// TestRegionIsLost is section 10 of docs/production.md. All nodes of a cluster are killed under load, and its standby is promoted: it lacks
+// TestRegionIsLost follows docs/standby.md. All nodes of a cluster are killed under load, and its standby is promoted: it lacks
 // exactly the writes after the moment of the promotion. The old cluster comes back, the diff lists exactly the keys that only it has, and it
 // becomes the standby of the new one.
 func TestRegionIsLost(t *testing.T) {

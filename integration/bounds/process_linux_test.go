@@ -25,6 +25,7 @@ type server struct {
 	t       *testing.T
 	args    []string // the whole command line
 	program string
+	dir     string
 	port    int
 	log     string
 	cmd     *exec.Cmd
@@ -47,7 +48,7 @@ func startServer(t *testing.T, dataLimit string, directives ...string) *server {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	s := &server{t: t, program: program, port: freePort(t), log: filepath.Join(t.TempDir(), "log")}
+	s := &server{t: t, program: program, dir: dir, port: freePort(t), log: filepath.Join(t.TempDir(), "log")}
 	s.args = append([]string{"/bin/sh", "-c", `ulimit -d "$0" && exec "$@"`, dataLimit, program, "server", "--dir", dir, "--bind", "127.0.0.1",
 		"--port", strconv.Itoa(s.port), "--maxmemory", "64mb", "--enable-debug-command", "yes"}, directives...)
 	t.Cleanup(func() {
@@ -112,7 +113,7 @@ func (s *server) connect(t *testing.T) *client {
 			c := &client{conn, bufio.NewReaderSize(conn, 1<<16)}
 			var r summarized
 			if r, err = c.try([]string{"DBSIZE"}); err == nil && r.err == "" {
-				t.Cleanup(func() { conn.Close() })
+				s.t.Cleanup(func() { conn.Close() })
 				return c
 			}
 			conn.Close()

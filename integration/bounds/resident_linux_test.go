@@ -1,7 +1,12 @@
 package bounds
 
 import (
+	"cmp"
+	"errors"
+	"io/fs"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -9,6 +14,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -26,46 +32,90 @@ func (s *server) checkPeak(t *testing.T) {
 	}
 }
 
-// largeData keeps the keys of the cases in database 0 as fill has made them. Their originals are in database 9.
+// largeData runs a server on copies of prepared data directories, because a copy is much cheaper than creating the keys again.
 type largeData struct {
-	*client
-	created, intact map[string]bool
+	*server
+	templates map[string]string // directories, by the keys that they hold
+	current   string            // the template that the running server's data equals, if any
+	client    *client
 }
 
-func (d *largeData) prepare(t *testing.T, keys []string) {
+// Each template has small strings in database 9, as large as maxmemory together. Reading them fills the memory of a new process.
+const ballastKeys, ballastSize = 8000, 8000
+
+// use makes the server hold the given keys, as fill creates them.
+func (d *largeData) use(t *testing.T, keys []string) {
 	t.Helper()
-	for _, key := range keys {
-		if d.intact[key] {
-			continue
-		}
-		if key == "many" {
-			d.fill(t, key)
-		} else {
-			d.do(t, "SELECT 9")
-			if !d.created[key] {
-				d.fill(t, key)
-			}
-			d.do(t, "COPY "+key+" "+key+" DB 0 REPLACE")
-			d.do(t, "SELECT 0")
-		}
-		d.created[key], d.intact[key] = true, true
+	name := strings.Join(slices.Sorted(slices.Values(keys)), " ")
+	if d.templates[name] == "" {
+		d.templates[name] = d.createTemplate(t, keys)
 	}
-	d.do(t, "SAVE")
+	if d.current == d.templates[name] {
+		return
+	}
+	d.current = d.templates[name]
+	d.restartOn(t, d.current)
+	d.eachBallast(t, func(key string, _ int) []string { return []string{"GET", key} })
 }
 
-// checkIntact notes which keys a write has changed so much that they have to be copied again.
-func (d *largeData) checkIntact(t *testing.T, keys []string) {
+func (d *largeData) createTemplate(t *testing.T, keys []string) string {
 	t.Helper()
+	d.current = ""
+	d.restartOn(t, d.server.t.TempDir())
+	d.eachBallast(t, func(key string, i int) []string { return []string{"SET", key, randomText(i, ballastSize)} })
 	for _, key := range keys {
-		size, _ := strconv.Atoi(d.do(t, "MEMORY USAGE "+key))
-		d.do(t, "SELECT 9")
-		original, _ := strconv.Atoi(d.do(t, "MEMORY USAGE "+key))
-		d.do(t, "SELECT 0")
-		d.do(t, "PERSIST "+key)
-		d.intact[key] = key != "many" && key != "stream" && key != "json" && size > original-original/100 && size < original+original/100
+		d.client.fill(t, key)
 	}
-	d.do(t, "DEL dst")
-	d.must(t, []string{"SELECT", "1"}, []string{"FLUSHDB"}, []string{"SELECT", "0"})
+	d.client.do(t, "SAVE")
+	d.checkPeak(t)
+	d.kill()
+	template := d.server.t.TempDir()
+	cloneDir(t, d.dir, template)
+	return template
+}
+
+func (d *largeData) eachBallast(t *testing.T, command func(key string, i int) []string) {
+	t.Helper()
+	d.client.do(t, "SELECT 9")
+	for from := 0; from < ballastKeys; from += 100 {
+		var pipeline [][]string
+		for i := from; i < from+100; i++ {
+			pipeline = append(pipeline, command(strconv.Itoa(i), i))
+		}
+		d.client.must(t, pipeline...)
+	}
+	d.client.do(t, "SELECT 0")
+}
+
+func (d *largeData) restartOn(t *testing.T, template string) {
+	t.Helper()
+	d.kill()
+	if err := os.RemoveAll(d.dir); err != nil {
+		t.Fatal(err)
+	}
+	cloneDir(t, template, d.dir)
+	d.start()
+	d.client = d.connect(t)
+}
+
+// cloneDir copies a data directory. Tables and value files are immutable, so it links those.
+func cloneDir(t *testing.T, from, to string) {
+	t.Helper()
+	if err := filepath.WalkDir(from, func(path string, entry fs.DirEntry, err error) error {
+		target := to + strings.TrimPrefix(path, from)
+		switch {
+		case err != nil:
+			return err
+		case entry.IsDir():
+			return os.MkdirAll(target, 0o700)
+		case store.IsDataFile(path):
+			return os.Link(path, target)
+		}
+		data, err := os.ReadFile(path)
+		return errors.Join(err, os.WriteFile(target, data, 0o600))
+	}); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // TestResidentSizeOfEveryCommand runs each case on a server with "maxmemory 64mb" and values of 200 MB. The peak includes the checkpoint
@@ -73,21 +123,26 @@ func (d *largeData) checkIntact(t *testing.T, keys []string) {
 func TestResidentSizeOfEveryCommand(t *testing.T) {
 	long.Test(t, "writes tens of gigabytes")
 	s := startServer(t, "unlimited", "--appendfsync", "everysec", "--cluster-port", "-1", "--admin-port", "-1")
-	d := largeData{s.connect(t), map[string]bool{}, map[string]bool{}}
-	for _, c := range allCases(t) {
+	d := largeData{server: s, templates: map[string]string{}}
+	cases := allCases(t)
+	slices.SortStableFunc(cases, func(a, b testCase) int { // the reads of the same keys share a process
+		return cmp.Or(slices.Compare(a.keys, b.keys), cmp.Compare(a.row().Flags&command.Write, b.row().Flags&command.Write))
+	})
+	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
-			d.prepare(t, c.keys)
-			if mb := s.peakMB(t); mb > maxResidentMB {
-				t.Errorf("the server had %d MB resident while the data was created, want at most %d", mb, maxResidentMB)
+			d.use(t, c.keys)
+			writes := c.row().Flags&command.Write != 0 || c.args[0] == "EVAL"
+			if writes {
+				d.current = ""
 			}
-			r, err := d.try(slices.Repeat([][]string{c.args}, c.repeat)...)
+			r, err := d.client.try(slices.Repeat([][]string{c.args}, c.repeat)...)
 			if err != nil {
+				d.current = ""
 				t.Fatal(err)
 			}
 			c.checkError(t, r.err)
-			if c.row().Flags&command.Write != 0 {
-				d.do(t, "SAVE")
-				d.checkIntact(t, c.keys)
+			if writes {
+				d.client.do(t, "SAVE")
 			}
 			s.checkPeak(t)
 		})

@@ -98,5 +98,19 @@ func decodeEntry(r *record, log *raft.Log) error {
 	return nil
 }
 
+// decodedSize returns an upper bound of the size of the data that decodeEntry allocates for r.
+func decodedSize(r *record) int {
+	start := uint64(r.extensions)
+	if r.flags&flagAppendedAt != 0 {
+		start += 8
+	}
+	if r.flags&flagCompressed != 0 && start <= uint64(len(r.payload)) {
+		if size, err := s2.DecodedLen(r.payload[start:]); err == nil {
+			return size
+		}
+	}
+	return len(r.payload)
+}
+
 // isEntry returns whether records of the kind can be read as entries.
 func (k kind) isEntry() bool { return k == kindEntry || k == kindCarried || k == kindStandIn }

@@ -195,6 +195,35 @@ func (s *ShardLog) GetHead(index uint64, log *raft.Log) error {
 	return nil
 }
 
+// GetSmallLog is GetLog for entries with at most maxSize bytes of data. For a larger command it sets only the index,
+// the term and the type, and reports false.
+func (s *ShardLog) GetSmallLog(index uint64, maxSize int, log *raft.Log) (complete bool, err error) {
+	p, segment, ok := s.pinned(index)
+	if !ok {
+		return false, raft.ErrLogNotFound
+	}
+	defer segment.pin.RUnlock()
+	var r record
+	if p.size() > int64(maxSize) {
+		r, err = segment.readHead(p, s.id, index)
+	} else {
+		b := pool.Get().(*buffers)
+		defer b.free()
+		r, b.bytes, err = segment.read(p, s.id, index, b.bytes)
+		if err == nil && decodedSize(&r) <= maxSize {
+			return true, decodeEntryAt(segment, p, &r, log)
+		}
+	}
+	if err != nil {
+		return false, err
+	}
+	if r.kind == kindStandIn || r.raftType != byte(raft.LogCommand) {
+		return true, readEntry(segment, p, s.id, index, log)
+	}
+	*log = raft.Log{Index: r.index, Term: r.term, Type: raft.LogCommand}
+	return false, nil
+}
+
 func readEntry(segment *segment, p place, shard, index uint64, log *raft.Log) error {
 	b := pool.Get().(*buffers)
 	defer b.free()
@@ -203,10 +232,14 @@ func readEntry(segment *segment, p place, shard, index uint64, log *raft.Log) er
 	if err != nil {
 		return err
 	}
+	return decodeEntryAt(segment, p, &r, log)
+}
+
+func decodeEntryAt(segment *segment, p place, r *record, log *raft.Log) error {
 	if r.kind == kindStandIn {
 		r.raftType = standInType
 	}
-	if err := decodeEntry(&r, log); err != nil {
+	if err := decodeEntry(r, log); err != nil {
 		return segment.damage(p.offset(), err.Error())
 	}
 	return nil

@@ -18,6 +18,7 @@ type fsm struct {
 	group  uint32
 	// Options.Opening, which identifies the entries that this Group proposed
 	opening    uint64
+	load       entryLoader
 	inFlight   *inFlight
 	gate       *gate
 	onFinished func(engine.Footprint) // called after applying each entry that this Group proposed
@@ -69,7 +70,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	f.callCount.Add(1)
 	defer f.callCount.Add(1)
 	for _, l := range logs {
-		if l.Type == raft.LogCommand && l.Index > f.appliedIndex && l.Index <= f.lastAtOpen {
+		if l.Type == raft.LogCommand && l.Index > f.appliedIndex && l.Index <= f.lastAtOpen && !isPlaceholder(l) {
 			f.engine.Prefetch(l.Data) // overlap the store reads of the whole batch with applying its first entries
 		}
 	}
@@ -79,6 +80,9 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	for i, l := range logs {
 		switch l.Type {
 		case raft.LogCommand:
+			if isPlaceholder(l) {
+				l, f.proposalNumbers[i] = f.loadEntry(l)
+			}
 			if f.pacer.isActive() {
 				f.pacer.apply(func() {
 					f.engine.Warm(l.Data, f.pacer.step)
@@ -95,6 +99,27 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		f.responses = make([]any, 2*len(logs))
 	}
 	return f.responses[:len(logs)]
+}
+
+// loadEntry returns the entry for a placeholder, and its proposal number. It returns the placeholder if apply will skip
+// the entry. An unreadable entry is fatal.
+func (f *fsm) loadEntry(placeholder *raft.Log) (l *raft.Log, number uint64) {
+	if placeholder.Index <= f.appliedIndex {
+		return placeholder, 0
+	}
+	l, err := f.load(placeholder)
+	if err != nil {
+		if !f.applyFailed {
+			f.applyFailed = true
+			f.fatal(applyError(f.group, placeholder, err))
+		}
+		return placeholder, 0
+	}
+	f.engine.Prefetch(l.Data)
+	if number = f.proposalNumber(l); number != 0 {
+		f.gate.noteCommitted(1)
+	}
+	return l, number
 }
 
 // findOwnProposals fills proposalNumbers with the proposal number of each entry, and returns how many of the entries
@@ -124,7 +149,7 @@ func (f *fsm) proposalNumber(l *raft.Log) uint64 {
 
 // Apply applies one entry.
 func (f *fsm) Apply(l *raft.Log) any {
-	f.apply(l, f.proposalNumber(l))
+	f.ApplyBatch([]*raft.Log{l})
 	return nil
 }
 

@@ -13,7 +13,7 @@ import (
 // and queues thousands of entries for the FSM. readAhead blocks it while too many bytes are read but not applied.
 type readAhead struct {
 	limit      int64       // bytes
-	lastAtOpen uint64      // last log index at open; later entries are not limited
+	lastAtOpen uint64      // last log index at open; readers of later entries never block
 	running    atomic.Bool // the FSM has started; before that, Raft only scans the tail for configurations
 
 	mu struct {
@@ -34,15 +34,28 @@ const (
 	maxIdlePolls          = 5 // polls without progress before the reader continues: the FSM may need the batch being read
 )
 
-// add accounts for an entry that was read, and blocks while the limit is exceeded and the FSM is making progress.
+// isFull reports whether the entries that were read but not applied leave no room for the entry at index. Outside a
+// replay the FSM is rarely more than a few entries behind, so the limit is lower.
+func (r *readAhead) isFull(index, applied uint64) bool {
+	if index > r.lastAtOpen {
+		return r.dropApplied(applied) > r.limit/4
+	}
+	return r.dropApplied(applied) > r.limit
+}
+
+// add accounts for an entry that was read. During a replay it blocks while the limit is exceeded and the FSM is making
+// progress.
 func (r *readAhead) add(l *raft.Log, applied func() uint64) {
-	if !r.running.Load() || l.Index > r.lastAtOpen || l.Index <= applied() {
+	if !r.running.Load() || l.Index > r.lastAtOpen && len(l.Data) <= maxEagerBytes || l.Index <= applied() {
 		return
 	}
 	r.mu.Lock()
 	r.mu.unapplied = append(r.mu.unapplied, readEntry{l.Index, int64(len(l.Data))})
 	r.mu.bytes += int64(len(l.Data))
 	r.mu.Unlock()
+	if l.Index > r.lastAtOpen {
+		return
+	}
 	before := applied()
 	for idle := 0; idle < maxIdlePolls; idle++ {
 		now := applied()

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 
@@ -29,6 +30,7 @@ type logStore struct {
 	onConfigRejected func()                            // called when a configuration entry could not be stored
 	suffixDeleted    bool                              // a suffix was deleted; Raft's last index is stale until the next append
 	truncatePrefix   func(below, durable uint64) error // truncates below a checkpoint; if nil, Log.CutBelow is used
+	unreadableIndex  atomic.Uint64                     // the last entry that load could not read
 }
 
 var (
@@ -112,15 +114,22 @@ type headReader interface {
 }
 
 // GetLog reads an entry. Before the FSM starts, Raft only scans the tail for configurations, so the data of commands is
-// omitted. During replay GetLog blocks if it gets too far ahead of the FSM.
+// omitted. During replay GetLog blocks if it gets too far ahead of the FSM. A large command that is not about to be
+// applied is returned as a placeholder (log_placeholder.go).
 func (s *logStore) GetLog(index uint64, l *raft.Log) error {
 	if h, ok := s.Log.(headReader); ok && !s.readAhead.running.Load() {
 		return h.GetHead(index, l)
 	}
-	if !s.cache.get(index, l) && !(index > s.engine.AppliedIndex() && s.prefetcher.get(index, l)) {
-		if err := s.Log.GetLog(index, l); err != nil {
-			return s.handleReadError(index, err)
-		}
+	var err error
+	switch applied := s.engine.AppliedIndex(); {
+	case s.cache.get(index, l):
+	case index <= applied || s.readAhead.isFull(index, applied):
+		err = s.readOrPlaceholder(index, l)
+	case !s.prefetcher.get(index, l):
+		err = s.Log.GetLog(index, l)
+	}
+	if err != nil {
+		return s.handleReadError(index, err)
 	}
 	s.readAhead.add(l, s.engine.AppliedIndex)
 	return nil

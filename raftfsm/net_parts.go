@@ -1,6 +1,8 @@
 package raftfsm
 
 import (
+	"iter"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -32,50 +34,54 @@ func totalEntryBytes(entries []*raft.Log) (n int) {
 	return n
 }
 
-// firstPartLen returns how many of the leading entries fit into one message. The first entry always does.
-func firstPartLen(entries []*raft.Log) (n int) {
-	bytes := 0
-	for _, l := range entries {
-		if bytes += entryBytes(l); n > 0 && bytes > maxPartBytes {
-			break
-		}
-		n++
-	}
-	return n
+// needsParts reports whether a request is too large for one message, or has placeholders.
+func needsParts(q *raft.AppendEntriesRequest) bool {
+	return len(q.Entries) > 1 && totalEntryBytes(q.Entries) > maxPartBytes || slices.ContainsFunc(q.Entries, isPlaceholder)
 }
 
-// splitRequest splits a request into valid consecutive requests that respect maxPartBytes. It returns nil if the
-// request needs no splitting.
-func splitRequest(q *raft.AppendEntriesRequest) (parts []*raft.AppendEntriesRequest) {
-	rest := q.Entries
-	if firstPartLen(rest) == len(rest) {
-		return nil
+// requestParts yields valid consecutive requests that respect maxPartBytes and together have the entries of q. It loads
+// the placeholders of one part at a time, and ends after yielding an error.
+func requestParts(q *raft.AppendEntriesRequest, load entryLoader) iter.Seq2[*raft.AppendEntriesRequest, error] {
+	return func(yield func(*raft.AppendEntriesRequest, error) bool) {
+		part, bytes := new(*q), 0
+		part.Entries = nil
+		for _, l := range q.Entries {
+			if isPlaceholder(l) {
+				var err error
+				if l, err = load(l); err != nil {
+					yield(nil, err)
+					return
+				}
+			}
+			if n := len(part.Entries); n > 0 && bytes+entryBytes(l) > maxPartBytes {
+				last := part.Entries[n-1]
+				if !yield(part, nil) {
+					return
+				}
+				part, bytes = new(*q), 0
+				part.Entries, part.PrevLogEntry, part.PrevLogTerm = nil, last.Index, last.Term
+			}
+			part.Entries, bytes = append(part.Entries, l), bytes+entryBytes(l)
+		}
+		yield(part, nil)
 	}
-	previous := raft.Log{Index: q.PrevLogEntry, Term: q.PrevLogTerm}
-	for len(rest) > 0 {
-		n := firstPartLen(rest)
-		m := *q
-		m.Entries = rest[:n:n]
-		m.PrevLogEntry, m.PrevLogTerm = previous.Index, previous.Term
-		parts, rest, previous = append(parts, &m), rest[n:], *rest[n-1]
-	}
-	return parts
 }
 
 // sendParts sends a request, split into sequential parts if necessary. It stops after a part that fails or is rejected,
 // or when more returns false. It then trims q.Entries to the parts that got a response, from which Raft derives the
 // follower's progress. It returns an error only if the first part fails.
-func sendParts(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse, more func() bool,
+func sendParts(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse, load entryLoader, more func() bool,
 	send func(*raft.AppendEntriesRequest, *raft.AppendEntriesResponse) error) error {
-	parts := splitRequest(q)
-	if parts == nil {
+	if !needsParts(q) {
 		return send(q, a)
 	}
 	n := 0
-	for i, m := range parts {
+	for m, err := range requestParts(q, load) {
 		var next raft.AppendEntriesResponse
-		err := send(m, &next)
-		if i == 0 && err != nil {
+		if err == nil {
+			err = send(m, &next)
+		}
+		if n == 0 && err != nil {
 			return err
 		}
 		if err != nil { // report the progress so far; Raft's next attempt will see the error

@@ -72,7 +72,7 @@ func TestMessagesAreBoundedInBytes(t *testing.T) {
 		f.answer = c.answer
 		q := request(c.sizes...)
 		var a raft.AppendEntriesResponse
-		err := sendParts(q, &a, c.more, func(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) (err error) {
+		err := sendParts(q, &a, nil, c.more, func(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) (err error) {
 			a.Success, err = f.take(q)
 			return err
 		})
@@ -96,7 +96,7 @@ func TestARefusedPartIsTheAnswer(t *testing.T) {
 	f := newLaggard(t)
 	f.answer = func(i int) (bool, error) { return i == 0, nil }
 	var a raft.AppendEntriesResponse
-	err := sendParts(request(half, half, half), &a, func() bool { return true },
+	err := sendParts(request(half, half, half), &a, nil, func() bool { return true },
 		func(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) (err error) {
 			a.Success, err = f.take(q)
 			a.LastLog = f.last.Index
@@ -159,7 +159,7 @@ func (r *railTo) AppendEntries(q *raft.AppendEntriesRequest, a *raft.AppendEntri
 func TestPipelinesSendParts(t *testing.T) {
 	c := newCourt(t, voter("self"), voter("a"))
 	inner := &railTo{rail: rail{answers: make(chan raft.AppendFuture)}, follower: newLaggard(t)}
-	p := newObservedPipeline(inner, c.confirmer, &diskMonitor{}, "a")
+	p := newObservedPipeline(inner, c.confirmer, &diskMonitor{}, "a", nil)
 	defer func() { _ = p.Close() }()
 	q := request(half, half, half, half, 1)
 	if _, err := p.AppendEntries(q, &raft.AppendEntriesResponse{}); err != nil || len(q.Entries) != 5 {

@@ -15,6 +15,7 @@ type observedPipeline struct {
 	confirmer *confirmer
 	disk      *diskMonitor
 	to        raft.ServerID
+	load      entryLoader
 
 	failed     atomic.Bool // a request failed, after which Raft reads no more responses
 	sendTimes  chan time.Duration
@@ -27,12 +28,13 @@ type observedPipeline struct {
 // pipelineDepth exceeds the number of requests that a transport keeps in flight.
 const pipelineDepth = 64
 
-func newObservedPipeline(inner raft.AppendPipeline, p *confirmer, d *diskMonitor, to raft.ServerID) *observedPipeline {
+func newObservedPipeline(inner raft.AppendPipeline, p *confirmer, d *diskMonitor, to raft.ServerID, load entryLoader) *observedPipeline {
 	n := &observedPipeline{
 		inner:     inner,
 		confirmer: p,
 		disk:      d,
 		to:        to,
+		load:      load,
 		sendTimes: make(chan time.Duration, pipelineDepth),
 		responses: make(chan raft.AppendFuture, pipelineDepth),
 		stop:      make(chan struct{}),
@@ -44,19 +46,21 @@ func newObservedPipeline(inner raft.AppendPipeline, p *confirmer, d *diskMonitor
 // AppendEntries sends a request, split into parts if it is large. Raft receives a response for each part. If only some
 // parts are sent, q.Entries is trimmed to them, which tells Raft where to continue.
 func (n *observedPipeline) AppendEntries(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) (f raft.AppendFuture, err error) {
-	parts := splitRequest(q)
-	if parts == nil {
+	if !needsParts(q) {
 		return n.send(q, a)
 	}
 	since, sent := n.confirmer.now(), 0
-	for i, m := range parts {
-		if i > 0 && (n.failed.Load() || n.confirmer.now()-since >= maxPartsDuration) {
-			break
+	for m, err := range requestParts(q, n.load) {
+		if err == nil {
+			f, err = n.send(m, new(raft.AppendEntriesResponse))
 		}
-		if f, err = n.send(m, new(raft.AppendEntriesResponse)); err != nil {
+		if err != nil {
 			return nil, err
 		}
 		sent += len(m.Entries)
+		if n.failed.Load() || n.confirmer.now()-since >= maxPartsDuration {
+			break
+		}
 	}
 	q.Entries = q.Entries[:sent]
 	return f, nil

@@ -57,7 +57,6 @@ type sentry struct {
 	goroutines sync.WaitGroup
 }
 
-var _ Transport = (*sentry)(nil)
 
 var (
 	errStale     = errors.New("the message is from another term")
@@ -375,13 +374,13 @@ func (s *sentry) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.
 	return err
 }
 
-// AppendEntriesPipeline opens a pipeline whose responses are reported to the confirmer.
-func (s *sentry) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress) (raft.AppendPipeline, error) {
+// openPipeline opens a pipeline whose responses are reported to the confirmer.
+func (s *sentry) openPipeline(id raft.ServerID, to raft.ServerAddress, load entryLoader) (raft.AppendPipeline, error) {
 	inner, err := s.inner.AppendEntriesPipeline(id, to)
 	if err != nil {
 		return nil, err
 	}
-	return newObservedPipeline(inner, s.confirmer, s.disk, id), nil
+	return newObservedPipeline(inner, s.confirmer, s.disk, id, load), nil
 }
 
 // Consumer returns the channel from which Raft reads checked messages.

@@ -57,6 +57,7 @@ func (g *Group) startInstance(applyFailed bool, pacer *applyPacer) error {
 	i.fsm.onFinished, i.fsm.afterEntry = g.batchFinished, o.OnApplied
 	i.fsm.applyFailed = applyFailed
 	i.fsm.pacer = pacer
+	i.fsm.load = store.load
 	i.fsm.checkpoints = i.checkpoints
 
 	if err := g.detectLogLoss(lossReason); err != nil {
@@ -195,7 +196,7 @@ func (t *instanceTransport) AppendEntries(id raft.ServerID, to raft.ServerAddres
 	<-t.instance.ready
 	answered := t.group.reachability.nextResponse(id)
 	since := t.confirmer.now()
-	err := sendParts(q, a, func() bool { return t.instance.context.Err() == nil && t.confirmer.now()-since < maxPartsDuration },
+	err := sendParts(q, a, t.store.load, func() bool { return t.instance.context.Err() == nil && t.confirmer.now()-since < maxPartsDuration },
 		func(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error {
 			return t.sentry.AppendEntries(id, to, q, a)
 		})
@@ -219,7 +220,7 @@ func (t *instanceTransport) AppendEntriesPipeline(id raft.ServerID, to raft.Serv
 	if t.group.pins.isPinnedFor(id) {
 		return nil, raft.ErrPipelineReplicationNotSupported
 	}
-	p, err := t.sentry.AppendEntriesPipeline(id, to)
+	p, err := t.sentry.openPipeline(id, to, t.store.load)
 	if err != nil {
 		return nil, err
 	}

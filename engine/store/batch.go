@@ -1,6 +1,9 @@
 package store
 
-import "bytes"
+import (
+	"bytes"
+	"errors"
+)
 
 // Lookup names one record of a batch.
 type Lookup struct {
@@ -16,8 +19,9 @@ func (l Lookup) Compare(other Lookup) int {
 	return bytes.Compare(l.Key, other.Key)
 }
 
-// GetBatch looks up several keys at one point in time, and calls fn with the index and the value of each key that exists. The calls come
-// in any order, and the value is valid only during the call. The first error, of a read or of fn, ends the batch and is returned.
+// GetBatch looks up several keys, and calls fn with the index and the value of each key that exists. The calls come
+// in any order, and the value is valid only during the call. The first error, of a read or of fn, ends the batch and is returned. With a
+// location cache (SetLocationLimit), a concurrent checkpoint may be visible for only some of the keys.
 //
 // The lookups may have any order, but cost least when they are sorted by Lookup.Compare. On Linux, the values that are not in the page
 // cache are read from disk concurrently.
@@ -43,6 +47,16 @@ func (s *Store) GetHeads(lookups []Lookup, fn func(i int, head Head) error) erro
 	})
 }
 
+// batch is the state of one GetBatch.
+type batch struct {
+	store   *Store
+	lookups []Lookup
+	fn      func(i int, value []byte) error
+	buffers *readBuffers
+	started []startedRead
+	missed  []int // indexes of the lookups that need a seek
+}
+
 // startedRead is a lookup whose value is on its way from the disk to the page cache.
 type startedRead struct {
 	index int
@@ -50,45 +64,110 @@ type startedRead struct {
 }
 
 func (s *Store) getBatch(view *View, lookups []Lookup, fn func(i int, value []byte) error) error {
-	return s.withReader(view, func(r reader, b *readBuffers) error {
-		var started []startedRead
-		if err := r.seekEach(lookups, b, func(i int) error {
-			raw, err := r.rawValue()
-			if err != nil {
-				return err
-			}
-			if !isPointer(raw) {
-				return fn(i, raw)
-			}
-			at, err := r.files.locate(raw)
-			if err != nil {
-				return err
-			}
-			value, ok, err := s.readCachedValue(at, b.stored, b)
-			if err != nil {
-				return err
-			}
-			if !ok {
-				started = append(started, startedRead{i, at})
-				return nil
-			}
-			return fn(i, value)
-		}); err != nil {
+	if err := s.usable(); err != nil {
+		return err
+	}
+	b := batch{store: s, lookups: lookups, fn: fn, buffers: newReadBuffers()}
+	defer b.buffers.recycle()
+	files := s.values.acquire()
+	defer files.release()
+	useCache := view == nil && s.locations.bytes.Load() > 0
+	for i := range lookups {
+		var at location
+		cached := false
+		if useCache {
+			at, cached = files.locateCached(lookups[i].Position)
+		}
+		if !cached {
+			b.missed = append(b.missed, i)
+		} else if err := b.read(i, at, false); err != nil {
 			return err
 		}
-		for _, read := range started {
-			l := lookups[read.index]
-			b.stored = appendRecordKey(b.stored[:0], l.Position, l.Key)
-			value, err := s.readValue(read.at, b.stored, b)
+	}
+	for len(b.missed) > 0 || len(b.started) > 0 { // a started read may find another key's record
+		if err := b.finish(view); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// finish looks the missed keys up in Pebble, and waits for the reads that have been started.
+func (b *batch) finish(view *View) error {
+	if len(b.missed) == 0 {
+		return b.awaitStarted()
+	}
+	s := b.store
+	changes := s.locations.changes.Load()
+	return s.withReader(view, func(r reader, _ *readBuffers) error {
+		for _, i := range b.missed {
+			at, separated, err := b.seek(r, i)
+			if separated && err == nil {
+				if view == nil {
+					s.locations.noteRead(b.lookups[i].Position, at.pointer, changes)
+				}
+				err = b.read(i, at, false)
+			}
 			if err != nil {
 				return err
 			}
-			if err := fn(read.index, value); err != nil {
-				return err
-			}
 		}
-		return nil
+		b.missed = b.missed[:0]
+		return b.awaitStarted() // while the reader pins the files
 	})
+}
+
+// seek looks a key up in Pebble. It passes an inline value to fn, and returns the location of a value in a value file.
+func (b *batch) seek(r reader, i int) (at location, separated bool, err error) {
+	if found, err := r.seek(b.storedKey(i)); !found {
+		return at, false, err
+	}
+	raw, err := r.rawValue()
+	if err != nil {
+		return at, false, err
+	}
+	if !isPointer(raw) {
+		return at, false, b.fn(i, raw)
+	}
+	at, err = r.files.locate(raw)
+	return at, true, err
+}
+
+func (b *batch) storedKey(i int) []byte {
+	b.buffers.stored = appendRecordKey(b.buffers.stored[:0], b.lookups[i].Position, b.lookups[i].Key)
+	return b.buffers.stored
+}
+
+// read passes a value to fn. Unless wait is set, it only starts the read of a value that is not in the page cache.
+func (b *batch) read(i int, at location, wait bool) (err error) {
+	var value []byte
+	done := true
+	if wait {
+		value, err = b.store.readValue(at, b.storedKey(i), b.buffers)
+	} else {
+		value, done, err = b.store.readCachedValue(at, b.storedKey(i), b.buffers)
+	}
+	switch {
+	case at.valueSize == unknownSize && errors.Is(err, errOtherKey):
+		b.missed = append(b.missed, i)
+	case err != nil:
+		return err
+	case done:
+		return b.fn(i, value)
+	default:
+		b.started = append(b.started, startedRead{i, at})
+	}
+	return nil
+}
+
+func (b *batch) awaitStarted() error {
+	for _, r := range b.started {
+		if err := b.read(r.index, r.at, true); err != nil {
+			return err
+		}
+	}
+	b.started = b.started[:0]
+	return nil
 }
 
 // withReader calls fn with a reader for lookups in the view, or in the store if view is nil.

@@ -23,6 +23,8 @@ type Checkpoint struct {
 	over    bool
 	err     error
 	stored  []byte // buffer for the stored key
+
+	droppedSlots *slotSet // of keys, not of nodes; nil if there are none
 }
 
 // dueRecord is a DueKey in 24 bytes: a checkpoint holds one for each key with a time to live until it is committed.
@@ -65,6 +67,7 @@ func (s *Store) NewCheckpoint() (*Checkpoint, error) {
 		return nil, err
 	}
 	c := &Checkpoint{change: s.newChange(s.ingestDir)}
+	s.locations.beginChange()
 	if err := s.fs.MkdirAll(s.ingestDir, 0o755); err != nil {
 		c.end()
 		return nil, fmt.Errorf("store: %w", err)
@@ -74,14 +77,29 @@ func (s *Store) NewCheckpoint() (*Checkpoint, error) {
 
 // DropNamespace removes all that the store has in a name space. Set in the same checkpoint survives: it is as if drops
 // came first. Must come before the first Set or Delete.
-func (c *Checkpoint) DropNamespace(ns uint32) { c.drop(InNamespace(ns)) }
+func (c *Checkpoint) DropNamespace(ns uint32) {
+	c.drop(InNamespace(ns))
+	if ns&Nodes == 0 {
+		c.store.locations.removeSlots(nil)
+	}
+}
 
 // DropSlot removes all that the store has in one slot of a name space, as DropNamespace does.
-func (c *Checkpoint) DropSlot(ns uint32, slot uint16) { c.drop(InSlot(ns, slot)) }
+func (c *Checkpoint) DropSlot(ns uint32, slot uint16) { c.dropInSlot(ns, slot, InSlot(ns, slot)) }
 
 // DropRun removes what the store has between two hashes of one slot, the second excluded, as DropNamespace does.
 func (c *Checkpoint) DropRun(ns uint32, slot uint16, from, to uint64) {
-	c.drop(InRun(ns, slot, from, to))
+	c.dropInSlot(ns, slot, InRun(ns, slot, from, to))
+}
+
+func (c *Checkpoint) dropInSlot(ns uint32, slot uint16, r Range) {
+	c.drop(r)
+	if ns&Nodes == 0 {
+		if c.droppedSlots == nil {
+			c.droppedSlots = new(slotSet)
+		}
+		c.droppedSlots.add(slot)
+	}
 }
 
 func (c *Checkpoint) drop(r Range) {
@@ -129,7 +147,12 @@ func (c *Checkpoint) Set(p Position, key, value []byte, expire int64) error {
 	}
 	c.stored = appendRecordKey(c.stored[:0], p, key)
 	c.store.checkpointedBytes.Add(int64(len(key) + len(value)))
-	return c.note(c.set(c.stored, value))
+	raw, err := c.values.add(c.stored, value)
+	if err != nil {
+		return c.note(err)
+	}
+	c.store.locations.noteWrite(p, raw)
+	return c.note(c.tables.set(c.stored, raw))
 }
 
 // Delete removes a key's record, if there is one.
@@ -138,6 +161,7 @@ func (c *Checkpoint) Delete(p Position, key []byte) error {
 		return err
 	}
 	c.stored = appendRecordKey(c.stored[:0], p, key)
+	c.store.locations.noteWrite(p, nil)
 	return c.note(c.tables.remove(c.stored))
 }
 
@@ -160,6 +184,9 @@ func (c *Checkpoint) start() {
 	if !c.started {
 		c.started = true
 		c.tables.drops.settle()
+		if c.droppedSlots != nil {
+			c.store.locations.removeSlots(c.droppedSlots)
+		}
 	}
 }
 
@@ -249,6 +276,7 @@ func (c *Checkpoint) Abort() error {
 func (c *Checkpoint) end() {
 	c.over = true
 	c.due = nil
+	c.store.locations.endChange()
 	_ = c.store.hold(func(h *holds) error { h.checkpoint = false; return nil })
 	c.store.wakeCollector() // also after a failure: the disk may be full
 }

@@ -143,6 +143,7 @@ func (p *pass) copyIfLive(r reader, scanner *valueScanner) error {
 	if err := scanner.copyRecord(p.values.write); err != nil {
 		return err
 	}
+	p.store.locations.noteMove(decodePosition(stored), old, raw)
 	return p.tables.set(stored, raw)
 }
 

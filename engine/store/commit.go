@@ -24,15 +24,6 @@ func (s *Store) newChange(dir string) change {
 	}
 }
 
-// set writes a key's record, and moves a large value to a value file.
-func (c *change) set(stored, value []byte) error {
-	raw, err := c.values.add(stored, value)
-	if err != nil {
-		return err
-	}
-	return c.tables.set(stored, raw)
-}
-
 // finishValues makes the value files durable, names included.
 func (c *change) finishValues() error {
 	s := c.store
@@ -55,7 +46,7 @@ func (c *change) finishTables(m Meta, kept []*valueFile) error {
 func (c *change) apply(kept []*valueFile, ingest func(paths []string) error) error {
 	s := c.store
 	before, added := s.values.current.Load().files, c.values.disown()
-	s.publish(joinFiles(before, added))
+	s.publishSet(&fileSet{files: joinFiles(before, added), uncommitted: true})
 	if err := ingest(c.tables.paths); err != nil {
 		if s.failure() == nil {
 			s.publish(before)

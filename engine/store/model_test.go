@@ -61,6 +61,10 @@ func TestModel(t *testing.T) {
 				check(t, err)
 				next := m.clone()
 				randomCheckpoint(t, c, next)
+				if rapid.Bool().Draw(t, "collect before the commit") {
+					check(t, s.CollectGarbage(context.Background(), 0))
+				}
+				compareBatch(t, s, m)
 				if rapid.IntRange(0, 9).Draw(t, "abort") == 0 {
 					check(t, c.Abort())
 					return
@@ -71,6 +75,9 @@ func TestModel(t *testing.T) {
 			},
 			"collect": func(t *rapid.T) {
 				check(t, s.CollectGarbage(context.Background(), 0))
+			},
+			"limit locations": func(t *rapid.T) {
+				s.SetLocationLimit(rapid.SampledFrom([]int64{0, locationParts * bucketSize, 1 << 20}).Draw(t, "limit"))
 			},
 			"reopen": func(t *rapid.T) {
 				closeViews()
@@ -87,6 +94,7 @@ func TestModel(t *testing.T) {
 			},
 			"": func(t *rapid.T) {
 				compare(t, s, m)
+				compareBatch(t, s, m)
 				for _, p := range views {
 					if got := walk(t, p.view); !slices.Equal(got, p.want) {
 						t.Fatalf("a view has changed: %v, want %v", got, p.want)
@@ -95,6 +103,22 @@ func TestModel(t *testing.T) {
 			},
 		})
 	})
+}
+
+// compareBatch reads all keys that randomCheckpoint can write. Pairs of them have the same position.
+func compareBatch(t *rapid.T, s *Store, m model) {
+	var lookups []Lookup
+	for i := range 3 * 3 * 6 * 2 {
+		lookups = append(lookups, Lookup{Position{uint32(i / 36), uint16(i / 12 % 3), uint64(i / 2 % 6)}, fmt.Append(nil, "k", i%2)})
+	}
+	got := map[string]string{}
+	check(t, s.GetBatch(lookups, func(i int, value []byte) error {
+		got[string(appendRecordKey(nil, lookups[i].Position, lookups[i].Key))] = string(value)
+		return nil
+	}))
+	if !maps.Equal(got, m.records) {
+		t.Fatalf("GetBatch returned %q, want %q", got, m.records)
+	}
 }
 
 // randomCheckpoint does the same to a checkpoint and to the model.

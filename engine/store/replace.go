@@ -57,7 +57,11 @@ func (r *Replacement) Add(stored, value []byte) error {
 	if err := checkRecord(stored, value); err != nil {
 		return err
 	}
-	return r.set(stored, value)
+	raw, err := r.values.add(stored, value)
+	if err != nil {
+		return err
+	}
+	return r.tables.set(stored, raw)
 }
 
 // checkRecord refuses what can not be a record of a store.
@@ -182,6 +186,9 @@ func (r *Replacement) commit() error {
 		return err
 	}
 	defer s.unlockCommits()
+	s.locations.beginChange()
+	defer s.locations.endChange()
+	s.locations.removeSlots(nil)
 	if err := r.apply(nil, func(paths []string) error {
 		return s.await("replace", func() error {
 			_, err := s.db.IngestAndExcise(context.Background(), paths, nil, nil, everything)

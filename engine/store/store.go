@@ -39,6 +39,7 @@ type Store struct {
 	floor         *atomicfs.Marker
 	compactions   compactions
 	values        valueFiles
+	locations     locationCache
 	collector     collector
 	commitLock    chan struct{} // see lockCommits
 	meta          atomic.Pointer[Meta]

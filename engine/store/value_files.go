@@ -39,6 +39,8 @@ type fileSet struct {
 	files []*valueFile // by number
 	bytes int64
 	refs  atomic.Int64
+
+	uncommitted bool // the set includes the files of a change that may still fail
 }
 
 func (set *fileSet) find(number uint64) *valueFile {
@@ -98,10 +100,12 @@ func (v *valueFiles) acquire() *fileSet {
 }
 
 // publish makes files, which are sorted by number, the current set. The caller holds the commit lock.
-func (s *Store) publish(files []*valueFile) {
-	set := &fileSet{store: s, files: files}
+func (s *Store) publish(files []*valueFile) { s.publishSet(&fileSet{files: files}) }
+
+func (s *Store) publishSet(set *fileSet) {
+	set.store = s
 	set.refs.Store(1)
-	for _, f := range files {
+	for _, f := range set.files {
 		if f.sets.Add(1) == 1 {
 			s.values.diskBytes.Add(f.size())
 		}

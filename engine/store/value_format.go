@@ -49,6 +49,7 @@ var (
 	errPointer  = errors.New("malformed value pointer")
 	errRecord   = errors.New("malformed record")
 	errChecksum = errors.New("checksum mismatch")
+	errOtherKey = errors.New("the record belongs to another key")
 )
 
 // IsDataFile reports whether a file of a store is a table or a value file. A failure to write one is harmless: the store stays as it was.

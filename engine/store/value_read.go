@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"math"
 	"slices"
 	"sync"
 
@@ -43,6 +44,20 @@ func resize(b []byte, size uint64) []byte { return slices.Grow(b[:0], int(size))
 type location struct {
 	pointer
 	valueFile *valueFile
+}
+
+// unknownSize is the valueSize of a location that comes from the location cache.
+const unknownSize = math.MaxUint64
+
+// locateCached returns the location of a key's value if the location cache has one. The record there may be that of another key.
+func (set *fileSet) locateCached(p Position) (at location, ok bool) {
+	e := set.store.locations.get(p)
+	if e.free() || set.uncommitted {
+		return at, false
+	}
+	at.pointer = pointer{file: uint64(e.file), offset: uint64(e.offset), recordSize: e.recordSize(), valueSize: unknownSize}
+	at.valueFile = set.find(at.file)
+	return at, at.valueFile != nil
 }
 
 // locate decodes a pointer and checks it against the set.
@@ -175,7 +190,7 @@ func (b *readBuffers) decodeValue(at location, stored []byte) (value []byte, err
 		return nil, at.valueFile.corrupt(at.offset, errRecord)
 	}
 	if !bytes.Equal(record[h.size:h.size+h.keySize], stored) {
-		return nil, at.valueFile.corrupt(at.offset, errors.New("the record belongs to another key"))
+		return nil, at.valueFile.corrupt(at.offset, errOtherKey)
 	}
 	value = record[h.size+h.keySize:]
 	if h.codec == codecSnappy {
@@ -187,7 +202,7 @@ func (b *readBuffers) decodeValue(at location, stored []byte) (value []byte, err
 		}
 		value = b.value
 	}
-	if uint64(len(value)) != at.valueSize {
+	if at.valueSize != unknownSize && uint64(len(value)) != at.valueSize {
 		return nil, at.valueFile.corrupt(at.offset, errRecord)
 	}
 	return value, nil

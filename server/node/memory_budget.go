@@ -122,8 +122,8 @@ func (n *Node) divideMemory(shards []*Shard) {
 	if p.tiny {
 		small = Shares(p.tinyLimit, used)
 	}
-	history := int64(0)
-	defer func() { n.historyBytes.Store(history) }()
+	onHeap := int64(0)
+	defer func() { n.coldKeyBytes.Store(onHeap) }()
 	for i, sh := range shards {
 		keys := sh.Engine.Keys()
 		historyLimit := int64(0)
@@ -131,8 +131,9 @@ func (n *Node) divideMemory(shards []*Shard) {
 			historyLimit = list[i] / historyDivisor
 		}
 		historyBytes := keys.SetHistoryLimit(historyLimit)
-		history += historyBytes
-		keys.SetBudget(list[i] - min(historyBytes, list[i]/4))
+		locationBytes := sh.Engine.Store().SetLocationLimit(locationLimit(sh, p, list[i]))
+		onHeap += historyBytes + locationBytes
+		keys.SetBudget(list[i] - min(historyBytes, list[i]/4) - locationBytes)
 		keys.SetWhole(p.allInMemory)
 		keys.SetFillWorkers(n.config.Load().DiskReadThreads)
 		keys.CountUses(p.rule.Prefer == keyspace.LeastFrequent, p.lfu)

@@ -56,6 +56,18 @@ func usefulCacheSize(budget int64, d storedData) int64 {
 	return min(useful, budget/maxCacheDivisor, budget-LeastFront)
 }
 
+// locationLimit returns the part of a shard's budget that its store may use to cache the locations of values. A
+// location takes a small fraction of the memory of its value, and halves the cost of reading it. The cache is of little
+// use if only a few of the keys fit into it.
+func locationLimit(sh *Shard, p *evictionPolicy, budget int64) int64 {
+	const budgetDivisor, maxKeysPerLocation = 3, 4
+	keys, limit := sh.Engine.Keys(), budget/budgetDivisor
+	if p.allInMemory || keys.AllWarm() || keys.Stored()*store.LocationSize > maxKeysPerLocation*limit {
+		return 0
+	}
+	return limit
+}
+
 // baseCacheSize returns the minimum size of the block cache. It is small with overflow no, where the stores are rarely
 // read.
 func (p *evictionPolicy) baseCacheSize() int64 {
@@ -118,7 +130,7 @@ func (n *Node) adaptCache(ctx context.Context) {
 			return max(min(size, limit), p.baseCacheSize())
 		})
 		misses = m.Misses
-		onHeap := n.historyBytes.Load()
+		onHeap := n.coldKeyBytes.Load()
 		if store.CacheOnHeap {
 			onHeap += max(n.CacheSize()-p.cache, 0)
 		}

@@ -81,7 +81,7 @@ type Node struct {
 	background sync.WaitGroup
 
 	cacheShare   cacheShare
-	historyBytes atomic.Int64 // memory used for the access history of cold keys
+	coldKeyBytes atomic.Int64 // heap used for the access history and the value locations of cold keys
 
 	policy           atomic.Pointer[evictionPolicy]
 	checkNow         chan struct{} // wakes scheduleCheckpoints

@@ -93,7 +93,7 @@ func TestExport(t *testing.T) {
 
 	other := connect(t, larder)
 	other.want(t, "+OK\r\n", "REPLCONF", "listening-port", "1234")
-	if got := other.do(t, "SYNC"); !strings.HasPrefix(got, "-ERR replicas of Redis have to use PSYNC here") {
+	if got := other.do(t, "SYNC"); !strings.HasPrefix(got, "-ERR Redis replicas must use PSYNC") {
 		t.Errorf("SYNC of a replica: %q", got)
 	}
 }

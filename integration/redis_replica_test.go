@@ -110,7 +110,7 @@ func TestRedisFollows(t *testing.T) {
 	f.from.want(t, "+OK\r\n", "SWAPDB", "0", "3")
 	f.do(20)
 	f.agree()
-	if said := larder.output.String(); strings.Count(said, "a Redis begins to follow") != 1 {
+	if said := larder.output.String(); strings.Count(said, "a Redis replica has connected") != 1 {
 		t.Errorf("a lost connection costs a copy: %s", said)
 	}
 	f.from.want(t, "+OK\r\n", "FLUSHALL")

@@ -198,7 +198,7 @@ func TestSyncRefuses(t *testing.T) {
 	}
 	c.Must("REPLCONF listening-port 6380", "+OK\r\n")
 	c.Must("REPLCONF capa eof capa psync2", "+OK\r\n")
-	if got := c.Do("SYNC"); !strings.HasPrefix(got, "-ERR replicas of Redis have to use PSYNC here") {
+	if got := c.Do("SYNC"); !strings.HasPrefix(got, "-ERR Redis replicas must use PSYNC") {
 		t.Errorf("SYNC: %q", got)
 	}
 	c.Must("REPLCONF listening-port x", "-ERR value is not an integer or out of range\r\n")

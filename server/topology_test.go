@@ -301,7 +301,7 @@ func TestLeaderWithoutMajority(t *testing.T) {
 	if hello := c.Do("HELLO"); !strings.Contains(hello, "replica") {
 		t.Error(hello)
 	}
-	c.Must("CLUSTER FAILOVER", "-ERR Master is down or failed: the shard's replicas are electing another by themselves\r\n")
+	c.Must("CLUSTER FAILOVER", "-ERR Master is down or failed: the shard's replicas are electing a new leader automatically\r\n")
 }
 
 func TestKeysInSlot(t *testing.T) {

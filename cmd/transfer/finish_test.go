@@ -81,7 +81,7 @@ func TestFinishAtAFollower(t *testing.T) {
 			return "*5\r\n$5\r\nslave\r\n" + bulk(host) + ":" + port + "\r\n" + bulk("connected") + ":7\r\n"
 		}
 		leader := node(func() string { return slaveOf(source.address) }, c.leader)
-		follower := node(func() string { return slaveOf(leader.address) }, "-ERR this node follows its shard's leader and stays in step with it: ask the leader\r\n")
+		follower := node(func() string { return slaveOf(leader.address) }, "-ERR this node is a follower: ask the leader\r\n")
 		until, err := Finish{To: follower.address, Pause: true, From: source.address}.Run()
 		if c.wrong == "" && (err != nil || until.IsZero()) || c.wrong != "" && (err == nil || !strings.Contains(err.Error(), c.wrong) || !until.IsZero()) {
 			t.Errorf("until %v: %v", until, err)

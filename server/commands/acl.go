@@ -22,25 +22,26 @@ import (
 
 var aclRows = []session.Row{
 	{
-		Command: command.Command{Name: "ACL", Arity: -2, Group: "server", Since: "6.0.0", Summary: "Commands about users and their rights."},
+		Command: command.Command{Name: "ACL", Arity: -2, Group: "server", Since: "6.0.0", Summary: "Manages users and their permissions."},
 		Sub: []session.Row{
-			aclRow("CAT", -2, aboutClient|command.Tells, "6.0.0", "Lists the categories of commands, or the commands of one.", aclCat),
-			aclRow("DELUSER", -3, aboutClients, "6.0.0", "Deletes users, and closes their connections.", aclDelUser),
-			aclRow("DRYRUN", -4, aboutClients|command.Tells, "7.0.0", "Says whether a user may run a command, without running it.", aclDryRun),
-			aclRow("GENPASS", -2, aboutClient|command.Tells, "6.0.0", "Returns a random password.", aclGenPass),
-			aclRow("GETUSER", 3, aboutClients|command.Tells, "6.0.0", "Describes a user.", aclGetUser),
+			aclRow("CAT", -2, connectionFlags|command.Tells, "6.0.0", "Lists the ACL categories, or the commands in one category.", aclCat),
+			aclRow("DELUSER", -3, adminConnectionFlags, "6.0.0", "Deletes users and disconnects their clients.", aclDelUser),
+			aclRow("DRYRUN", -4, adminConnectionFlags|command.Tells, "7.0.0", "Checks whether a user may run a command, without running it.", aclDryRun),
+			aclRow("GENPASS", -2, connectionFlags|command.Tells, "6.0.0", "Generates a random password.", aclGenPass),
+			aclRow("GETUSER", 3, adminConnectionFlags|command.Tells, "6.0.0", "Returns the flags, password hashes and rules of a user.", aclGetUser),
 			aclRow("HELP", 2, command.Loading|command.Stale, "6.0.0", "Lists the subcommands.", aclHelp),
-			aclRow("LIST", 2, aboutClients|command.Tells, "6.0.0", "Lists the users as files have them.", aclList),
-			aclRow("LOAD", 2, aboutClients, "6.0.0", "Has the users be those of the aclfile.", aclLoad),
-			aclRow("LOG", -2, aboutClients|command.Tells, "6.0.0", "Tells what was denied lately.", aclLog),
-			aclRow("SAVE", 2, aboutClients, "6.0.0", "Writes the users to the aclfile.", aclSave),
-			aclRow("SETUSER", -3, aboutClients, "6.0.0", "Makes a user, or changes one.", aclSetUser),
-			aclRow("USERS", 2, aboutClients|command.Tells, "6.0.0", "Lists the names of the users.", aclUsers),
-			aclRow("WHOAMI", 2, aboutClient|command.Tells, "6.0.0", "Returns the user of this connection.", aclWhoAmI),
+			aclRow("LIST", 2, adminConnectionFlags|command.Tells, "6.0.0", "Lists all users with their rules, in ACL file format.", aclList),
+			aclRow("LOAD", 2, adminConnectionFlags, "6.0.0", "Replaces all users with those in the ACL file.", aclLoad),
+			aclRow("LOG", -2, adminConnectionFlags|command.Tells, "6.0.0", "Returns recent denied commands and failed logins, or clears that log.", aclLog),
+			aclRow("SAVE", 2, adminConnectionFlags, "6.0.0", "Writes all users to the ACL file.", aclSave),
+			aclRow("SETUSER", -3, adminConnectionFlags, "6.0.0", "Creates a user or modifies its rules.", aclSetUser),
+			aclRow("USERS", 2, adminConnectionFlags|command.Tells, "6.0.0", "Lists all user names.", aclUsers),
+			aclRow("WHOAMI", 2, connectionFlags|command.Tells, "6.0.0", "Returns the user name of this connection.", aclWhoAmI),
 		},
 	},
 }
 
+// aclRow returns the descriptor of an ACL subcommand.
 func aclRow(name string, arity int, flags command.Flags, since, summary string, run func(session.Client, [][]byte, *resp.Writer)) session.Row {
 	row := clientRow(name, arity, flags, since, summary, run)
 	row.Group = "server"
@@ -54,31 +55,31 @@ func aclRow(name string, arity int, flags command.Flags, since, summary string, 
 }
 
 func aclHelp(_ session.Client, _ [][]byte, w *resp.Writer) {
-	help(w, "ACL",
+	writeHelp(w, "ACL",
 		"CAT [<category>]",
-		"    Lists the categories of commands, or the commands of one.",
+		"    Lists the ACL categories, or the commands in one category.",
 		"DELUSER <username> [<username> ...]",
-		"    Deletes users, and closes their connections.",
+		"    Deletes users and disconnects their clients.",
 		"DRYRUN <username> <command> [<arg> ...]",
-		"    Says whether a user may run a command, without running it.",
+		"    Checks whether a user may run a command, without running it.",
 		"GENPASS [<bits>]",
-		"    Returns a random password, of 256 bits or as many as given.",
+		"    Generates a random password of the given number of bits (default: 256).",
 		"GETUSER <username>",
-		"    Describes a user.",
+		"    Returns the flags, password hashes and rules of a user.",
 		"LIST",
-		"    Lists the users as files have them.",
+		"    Lists all users with their rules, in ACL file format.",
 		"LOAD",
-		"    Has the users be those of the aclfile.",
+		"    Replaces all users with those in the ACL file.",
 		"LOG [<count> | RESET]",
-		"    Tells what was denied lately, or forgets it.",
+		"    Returns recent denied commands and failed logins, or clears that log.",
 		"SAVE",
-		"    Writes the users to the aclfile.",
+		"    Writes all users to the ACL file.",
 		"SETUSER <username> <rule> [<rule> ...]",
-		"    Makes a user, or changes one.",
+		"    Creates a user or modifies its rules.",
 		"USERS",
-		"    Lists the names of the users.",
+		"    Lists all user names.",
 		"WHOAMI",
-		"    Returns the user of this connection.")
+		"    Returns the user name of this connection.")
 }
 
 func aclWhoAmI(c session.Client, _ [][]byte, w *resp.Writer) { w.BulkString(c.User().Name) }
@@ -100,7 +101,7 @@ func aclCat(c session.Client, args [][]byte, w *resp.Writer) {
 	writeBulks(w, list)
 }
 
-// wrongSubcommand answers a subcommand with arguments that it does not have.
+// wrongSubcommand writes the error for an unknown subcommand or a wrong number of arguments.
 func wrongSubcommand(w *resp.Writer, container string, args [][]byte) {
 	w.Error(fmt.Sprintf("ERR unknown subcommand or wrong number of arguments for '%s'. Try %s HELP.", resp.Shortened(args[1], resp.ShownBytes), container))
 }
@@ -153,6 +154,7 @@ func aclGetUser(c session.Client, args [][]byte, w *resp.Writer) {
 	}
 }
 
+// writeSelector writes the commands, keys and channels fields of a selector for ACL GETUSER.
 func writeSelector(w *resp.Writer, s *rights.Selector) {
 	for _, f := range []struct {
 		name  string
@@ -191,11 +193,11 @@ func aclDryRun(c session.Client, args [][]byte, w *resp.Writer) {
 	}
 }
 
-// Passwords of GENPASS, bits.
-const usualPassword, longestPassword = 256, 4096
+// The default and the maximum length of an ACL GENPASS password, in bits.
+const defaultPasswordBits, maxPasswordBits = 256, 4096
 
 func aclGenPass(_ session.Client, args [][]byte, w *resp.Writer) {
-	bits := int64(usualPassword)
+	bits := int64(defaultPasswordBits)
 	if len(args) > 3 {
 		wrongSubcommand(w, "ACL", args)
 		return
@@ -207,20 +209,20 @@ func aclGenPass(_ session.Client, args [][]byte, w *resp.Writer) {
 			return
 		}
 	}
-	if bits <= 0 || bits > longestPassword {
-		w.Error(fmt.Sprintf("ERR ACL GENPASS argument must be the number of bits for the output password, a positive number up to %d", longestPassword))
+	if bits <= 0 || bits > maxPasswordBits {
+		w.Error(fmt.Sprintf("ERR ACL GENPASS argument must be the number of bits for the output password, a positive number up to %d", maxPasswordBits))
 		return
 	}
-	drawn := make([]byte, longestPassword/8)
-	_, _ = rand.Read(drawn) // it never fails
+	drawn := make([]byte, maxPasswordBits/8)
+	_, _ = rand.Read(drawn) // never fails
 	w.BulkString(hex.EncodeToString(drawn)[:(bits+3)/4])
 }
 
-// usualDenials is how many entries ACL LOG lists.
-const usualDenials = 10
+// defaultACLLogCount is the number of entries that ACL LOG returns by default.
+const defaultACLLogCount = 10
 
 func aclLog(c session.Client, args [][]byte, w *resp.Writer) {
-	log, most := &c.Host().Accounts.Log, int64(usualDenials)
+	log, limit := &c.Host().Accounts.Log, int64(defaultACLLogCount)
 	switch {
 	case len(args) > 3:
 		wrongSubcommand(w, "ACL", args)
@@ -231,12 +233,12 @@ func aclLog(c session.Client, args [][]byte, w *resp.Writer) {
 		return
 	case len(args) == 3:
 		var ok bool
-		if most, ok = value.ParseInt(args[2]); !ok {
+		if limit, ok = value.ParseInt(args[2]); !ok {
 			w.Error(reply.NotInteger)
 			return
 		}
 	}
-	list := log.List(most)
+	list := log.List(limit)
 	w.Array(len(list))
 	for _, e := range list {
 		w.Map(10)

@@ -11,90 +11,91 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// Flags that several of the rows share.
+// Flag combinations that several commands share.
 const (
-	adminRow  = command.Admin | command.NoScript
-	adminBusy = command.Admin | command.Loading | command.Stale
-	watching  = command.Admin | command.NoScript | command.Loading | command.Stale
+	adminFlags         = command.Admin | command.NoScript
+	adminLoadingFlags  = command.Admin | command.Loading | command.Stale
+	adminAnyStateFlags = command.Admin | command.NoScript | command.Loading | command.Stale
 )
 
-// Tips of what looks at one node.
+// Command tips for commands that cluster clients send to every node.
 var (
-	oneOfAll = []string{"nondeterministic_output", "request_policy:all_nodes", "response_policy:special"}
-	onAll    = []string{"request_policy:all_nodes", "response_policy:all_succeeded"}
+	tipsPerNode  = []string{"nondeterministic_output", "request_policy:all_nodes", "response_policy:special"}
+	tipsAllNodes = []string{"request_policy:all_nodes", "response_policy:all_succeeded"}
 )
 
-// adminRows are commands that administer the server.
+// adminRows returns the descriptors of the server administration commands.
 func (p *Process) adminRows() []session.Row {
 	return []session.Row{
 		{Command: command.Command{Name: "TIME", Arity: 1, Flags: command.Loading | command.Stale | command.Fast | command.Tells, Group: "server", Since: "2.6.0",
-			Summary: "Returns the server's time: seconds, microseconds.", Tips: []string{"nondeterministic_output"}}, Run: timeCommand, Anytime: true},
+			Summary: "Returns the server's Unix time as seconds and microseconds.", Tips: []string{"nondeterministic_output"}}, Run: timeCommand, Anytime: true},
 		{Command: command.Command{Name: "LASTSAVE", Arity: 1, Flags: command.Loading | command.Stale | command.Fast | command.Tells, Group: "server", Since: "1.0.0", Extra: "admin dangerous",
-			Summary: "Returns when the last checkpoint was completed, Unix seconds.", Tips: []string{"nondeterministic_output"}}, Run: lastSave},
-		{Command: command.Command{Name: "SAVE", Arity: 1, Flags: adminRow | command.NoAsyncLoading | command.NoMulti, Group: "server", Since: "1.0.0",
-			Summary: "Takes a checkpoint and waits for it."}, Run: save},
-		{Command: command.Command{Name: "BGSAVE", Arity: -1, Flags: adminRow | command.NoAsyncLoading, Group: "server", Since: "1.0.0",
-			Summary: "Takes a checkpoint in the background."}, Run: bgSave},
-		{Command: command.Command{Name: "BGREWRITEAOF", Arity: 1, Flags: adminRow | command.NoAsyncLoading, Group: "server", Since: "1.0.0",
-			Summary: "Shortens the log: takes a checkpoint in the background."}, Run: bgRewriteAOF},
-		{Command: command.Command{Name: "COMPACT", Arity: 1, Flags: adminRow | command.NoAsyncLoading, Group: "server", Since: "0.4.0",
-			Summary: "Frees the disk space of deleted data and of the log in the background.", Tips: onAll}, Run: compact},
-		{Command: command.Command{Name: "SHUTDOWN", Arity: -1, Flags: watching | command.NoMulti | command.AllowBusy, Group: "server", Since: "1.0.0",
-			Summary: "Ends the server, by default after a checkpoint."}, Run: p.shutdown},
-		{Command: command.Command{Name: "MONITOR", Arity: 1, Flags: watching, Group: "server", Since: "1.0.0",
-			Summary: "Shows the commands of all clients as they come."}, Run: monitor},
+			Summary: "Returns the Unix time of the last completed checkpoint.", Tips: []string{"nondeterministic_output"}}, Run: lastSave},
+		{Command: command.Command{Name: "SAVE", Arity: 1, Flags: adminFlags | command.NoAsyncLoading | command.NoMulti, Group: "server", Since: "1.0.0",
+			Summary: "Takes a checkpoint and waits for it to complete."}, Run: save},
+		{Command: command.Command{Name: "BGSAVE", Arity: -1, Flags: adminFlags | command.NoAsyncLoading, Group: "server", Since: "1.0.0",
+			Summary: "Starts a checkpoint in the background."}, Run: bgSave},
+		{Command: command.Command{Name: "BGREWRITEAOF", Arity: 1, Flags: adminFlags | command.NoAsyncLoading, Group: "server", Since: "1.0.0",
+			Summary: "Starts a checkpoint in the background, after which the log is truncated."}, Run: bgRewriteAOF},
+		{Command: command.Command{Name: "COMPACT", Arity: 1, Flags: adminFlags | command.NoAsyncLoading, Group: "server", Since: "0.4.0",
+			Summary: "Reclaims the disk space of deleted data and of the log in the background.", Tips: tipsAllNodes}, Run: compact},
+		{Command: command.Command{Name: "SHUTDOWN", Arity: -1, Flags: adminAnyStateFlags | command.NoMulti | command.AllowBusy, Group: "server", Since: "1.0.0",
+			Summary: "Stops the server, by default after taking a checkpoint."}, Run: p.shutdown},
+		{Command: command.Command{Name: "MONITOR", Arity: 1, Flags: adminAnyStateFlags, Group: "server", Since: "1.0.0",
+			Summary: "Streams the commands of this node's clients in real time."}, Run: monitor},
 		{Command: command.Command{Name: "LOLWUT", Arity: -1, Flags: command.ReadOnly | command.Fast, Group: "server", Since: "5.0.0",
-			Summary: "Names the server and its version."}, Run: lolwut, Anytime: true},
+			Summary: "Returns the server's name and version."}, Run: lolwut, Anytime: true},
 		{
-			Command: command.Command{Name: "SLOWLOG", Arity: -2, Group: "server", Since: "2.2.12", Summary: "Commands about slow commands."},
+			Command: command.Command{Name: "SLOWLOG", Arity: -2, Group: "server", Since: "2.2.12", Summary: "Inspects the slow log."},
 			Sub: []session.Row{
-				adminSub("GET", -2, adminBusy|command.Tells, "2.2.12", "Returns the newest slow commands.", slowlogGet, "request_policy:all_nodes", "nondeterministic_output"),
+				adminSub("GET", -2, adminLoadingFlags|command.Tells, "2.2.12", "Returns the most recent entries of the slow log.", slowlogGet, "request_policy:all_nodes", "nondeterministic_output"),
 				adminSub("HELP", 2, command.Loading|command.Stale, "6.2.0", "Lists the subcommands.", slowlogHelp),
-				adminSub("LEN", 2, adminBusy|command.Tells, "2.2.12", "Returns how many slow commands are remembered.", slowlogLen,
+				adminSub("LEN", 2, adminLoadingFlags|command.Tells, "2.2.12", "Returns the number of entries in the slow log.", slowlogLen,
 					"request_policy:all_nodes", "response_policy:agg_sum", "nondeterministic_output"),
-				adminSub("RESET", 2, adminBusy, "2.2.12", "Forgets the slow commands.", slowlogReset, onAll...),
+				adminSub("RESET", 2, adminLoadingFlags, "2.2.12", "Clears the slow log.", slowlogReset, tipsAllNodes...),
 			},
 		},
 		{
-			Command: command.Command{Name: "HOTKEYS", Arity: -2, Group: "server", Since: "8.6.0", Summary: "Commands about the keys that are used most."},
+			Command: command.Command{Name: "HOTKEYS", Arity: -2, Group: "server", Since: "8.6.0", Summary: "Finds the most used and most expensive keys."},
 			Sub: []session.Row{
-				adminSub("GET", 2, watching|command.Tells, "8.6.0", "Returns the keys that are used most, or cost most since HOTKEYS START.", hotkeysGet, oneOfAll...),
+				adminSub("GET", 2, adminAnyStateFlags|command.Tells, "8.6.0", "Returns the most used keys, or the most expensive ones since HOTKEYS START.", hotkeysGet, tipsPerNode...),
 				adminSub("HELP", 2, command.Loading|command.Stale, "8.6.1", "Lists the subcommands.", hotkeysHelp),
-				adminSub("RESET", 2, watching, "8.6.0", "Forgets what was counted.", hotkeysReset, onAll...),
-				adminSub("START", -2, watching, "8.6.0", "Measures what keys cost.", hotkeysStart, onAll...),
-				adminSub("STOP", 2, watching, "8.6.0", "Ends the measuring.", hotkeysStop, onAll...),
+				adminSub("RESET", 2, adminAnyStateFlags, "8.6.0", "Clears all hot key statistics.", hotkeysReset, tipsAllNodes...),
+				adminSub("START", -2, adminAnyStateFlags, "8.6.0", "Starts measuring CPU time and network traffic per key.", hotkeysStart, tipsAllNodes...),
+				adminSub("STOP", 2, adminAnyStateFlags, "8.6.0", "Stops the measurement and keeps its results.", hotkeysStop, tipsAllNodes...),
 			},
 		},
 		{
-			Command: command.Command{Name: "LATENCY", Arity: -2, Group: "server", Since: "2.8.13", Summary: "Commands about delays."},
+			Command: command.Command{Name: "LATENCY", Arity: -2, Group: "server", Since: "2.8.13", Summary: "Inspects latency spikes and command latencies."},
 			Sub: []session.Row{
-				adminSub("DOCTOR", 2, watching|command.Tells, "2.8.13", "Sums up the delays that were noted.", latencyDoctor, oneOfAll...),
-				adminSub("GRAPH", 3, watching|command.Tells, "2.8.13", "Draws the delays of an event.", latencyGraph, oneOfAll...),
+				adminSub("DOCTOR", 2, adminAnyStateFlags|command.Tells, "2.8.13", "Returns a readable report of the recorded latency spikes.", latencyDoctor, tipsPerNode...),
+				adminSub("GRAPH", 3, adminAnyStateFlags|command.Tells, "2.8.13", "Draws the latency spikes of an event as a text graph.", latencyGraph, tipsPerNode...),
 				adminSub("HELP", 2, command.Loading|command.Stale, "2.8.13", "Lists the subcommands.", latencyHelp),
-				adminSub("HISTOGRAM", -2, watching|command.Tells, "7.0.0", "Returns how many calls of commands took how long.", latencyHistogram, oneOfAll...),
-				adminSub("HISTORY", 3, watching|command.Tells, "2.8.13", "Returns the delays of an event.", latencyHistory, oneOfAll...),
-				adminSub("LATEST", 2, watching|command.Tells, "2.8.13", "Returns the last delay of each event, and the longest.", latencyLatest, oneOfAll...),
-				adminSub("RESET", -2, watching, "2.8.13", "Forgets delays and returns of how many events.", latencyReset, onAll...),
+				adminSub("HISTOGRAM", -2, adminAnyStateFlags|command.Tells, "7.0.0", "Returns cumulative latency histograms of commands.", latencyHistogram, tipsPerNode...),
+				adminSub("HISTORY", 3, adminAnyStateFlags|command.Tells, "2.8.13", "Returns the recorded latency spikes of an event.", latencyHistory, tipsPerNode...),
+				adminSub("LATEST", 2, adminAnyStateFlags|command.Tells, "2.8.13", "Returns the latest and the highest latency spike of each event.", latencyLatest, tipsPerNode...),
+				adminSub("RESET", -2, adminAnyStateFlags, "2.8.13", "Clears the latency spikes of some or all events, and returns the number of events cleared.", latencyReset, tipsAllNodes...),
 			},
 		},
 		{
-			// MEMORY USAGE is the engine's.
-			Command: command.Command{Name: "MEMORY", Arity: -2, Group: "server", Since: "4.0.0", Summary: "Commands that tell where memory goes."},
+			// MEMORY USAGE is a data command, defined by the engine.
+			Command: command.Command{Name: "MEMORY", Arity: -2, Group: "server", Since: "4.0.0", Summary: "Inspects memory usage."},
 			Sub: []session.Row{
-				adminSub("DOCTOR", 2, command.Tells, "4.0.0", "Says what is unusual about memory.", memoryDoctor, perShard...),
+				adminSub("DOCTOR", 2, command.Tells, "4.0.0", "Returns a readable report of memory problems.", memoryDoctor, tipsPerShard...),
 				adminSub("HELP", 2, command.Loading|command.Stale, "4.0.0", "Lists the subcommands.", memoryHelp),
-				adminSub("MALLOC-STATS", 2, command.Tells, "4.0.0", "Returns the allocators' figures.", memoryMallocStats, perShard...),
-				adminSub("PURGE", 2, 0, "4.0.0", "Gives unused memory back to the system.", memoryPurge,
+				adminSub("MALLOC-STATS", 2, command.Tells, "4.0.0", "Returns statistics of the memory allocators.", memoryMallocStats, tipsPerShard...),
+				adminSub("PURGE", 2, 0, "4.0.0", "Returns unused memory to the operating system.", memoryPurge,
 					"request_policy:all_shards", "response_policy:all_succeeded"),
-				adminSub("STATS", 2, command.Tells, "4.0.0", "Returns figures about memory.", memoryStats, perShard...),
+				adminSub("STATS", 2, command.Tells, "4.0.0", "Returns a breakdown of the server's memory usage.", memoryStats, tipsPerShard...),
 			},
 		},
 	}
 }
 
-var perShard = []string{"nondeterministic_output", "request_policy:all_shards", "response_policy:special"}
+// tipsPerShard are the command tips for commands that return a separate result on each shard.
+var tipsPerShard = []string{"nondeterministic_output", "request_policy:all_shards", "response_policy:special"}
 
-// adminSub is a row of a subcommand.
+// adminSub returns the descriptor of a subcommand in the "server" group.
 func adminSub(name string, arity int, flags command.Flags, since, summary string, run func(session.Client, [][]byte, *resp.Writer), tips ...string) session.Row {
 	return session.Row{
 		Command: command.Command{Name: name, Arity: arity, Flags: flags, Group: "server", Since: since, Summary: summary, Tips: tips},
@@ -140,22 +141,22 @@ func bgSave(c session.Client, args [][]byte, w *resp.Writer) {
 		w.Error(alreadySaving)
 		return
 	}
-	c.Host().Workers.Run(func() { _ = run() }) // it logs its error and keeps it for INFO
+	c.Host().Workers.Run(func() { _ = run() }) // run logs its error and records it for INFO
 	w.Simple("Background saving started")
 }
 
-// bgRewriteAOF takes a checkpoint, since that is what the log is cut after. One that is under way may have begun
-// before the client's last write: then another follows.
+// bgRewriteAOF implements BGREWRITEAOF as a checkpoint, after which the log is truncated. A checkpoint that is already
+// running may have started before the client's last write, so another one is scheduled after it.
 func bgRewriteAOF(c session.Client, _ [][]byte, w *resp.Writer) {
 	n := c.Host().Node
 	if run, err := n.StartCheckpoint(); err == nil {
-		c.Host().Workers.Run(func() { _ = run() }) // it logs its error and keeps it for INFO
+		c.Host().Workers.Run(func() { _ = run() }) // run logs its error and records it for INFO
 		w.Simple("Background append only file rewriting started")
 		return
 	}
 	if n.Scheduled.CompareAndSwap(false, true) {
 		c.Host().Workers.Run(func() {
-			_ = n.Checkpoint() // the one under way
+			_ = n.Checkpoint() // waits for the running checkpoint
 			n.Scheduled.Store(false)
 			_ = n.Checkpoint()
 		})
@@ -168,9 +169,10 @@ func compact(c session.Client, _ [][]byte, w *resp.Writer) {
 	w.Simple("Background compaction started")
 }
 
-// shutdownFlags are SHUTDOWN's options.
+// shutdownFlags holds the options of SHUTDOWN.
 type shutdownFlags struct{ save, noSave, now, force, abort bool }
 
+// parse sets the flags from args and reports whether they are valid together.
 func (f *shutdownFlags) parse(args [][]byte) bool {
 	for _, a := range args {
 		switch {
@@ -191,8 +193,8 @@ func (f *shutdownFlags) parse(args [][]byte) bool {
 	return !(f.save && f.noSave) && !(f.abort && (f.save || f.noSave || f.now || f.force))
 }
 
-// shutdown ends the server. Nothing is lost either way: a checkpoint only spares the next start the replay. There are
-// no replicas to wait for, so that NOW changes nothing, and an end that has begun cannot be aborted.
+// shutdown implements SHUTDOWN. No data is lost with or without a checkpoint, which only saves the next start from
+// replaying the log. NOW has no effect, because shutdown never waits for replicas, and a shutdown cannot be aborted.
 func (p *Process) shutdown(c session.Client, args [][]byte, w *resp.Writer) {
 	var f shutdownFlags
 	if !f.parse(args[1:]) {
@@ -203,7 +205,7 @@ func (p *Process) shutdown(c session.Client, args [][]byte, w *resp.Writer) {
 		w.Error("ERR No shutdown in progress.")
 		return
 	}
-	c.Host().Log.Info("a client asks for the end", "client", c.ID(), "addr", c.Addr())
+	c.Host().Log.Info("shutdown requested by a client", "client", c.ID(), "addr", c.Addr())
 	if f.noSave {
 		c.CloseAfterReply()
 		p.stop(false)

@@ -15,40 +15,40 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// Flags of the subcommands of CLIENT.
+// Flags of commands that concern only the calling connection, and of those that affect other clients.
 const (
-	aboutClient  = command.NoScript | command.Loading | command.Stale
-	aboutClients = command.Admin | aboutClient
+	connectionFlags      = command.NoScript | command.Loading | command.Stale
+	adminConnectionFlags = command.Admin | connectionFlags
 )
 
 var clientRows = []session.Row{
 	{
-		Command: command.Command{Name: "CLIENT", Arity: -2, Group: "connection", Since: "2.4.0", Summary: "Commands about connections."},
+		Command: command.Command{Name: "CLIENT", Arity: -2, Group: "connection", Since: "2.4.0", Summary: "Manages client connections."},
 		Sub: []session.Row{
-			clientRow("CACHING", 3, aboutClient, "6.0.0", "Says whether the next command's keys are tracked.", clientCaching),
-			clientRow("GETNAME", 2, aboutClient|command.Tells, "2.6.9", "Returns the name of this connection.", clientGetName),
-			clientRow("GETREDIR", 2, aboutClient|command.Tells, "6.0.0", "Returns the client that is told of changes instead of this one.", clientGetRedir),
+			clientRow("CACHING", 3, connectionFlags, "6.0.0", "Turns key tracking on or off for the next command.", clientCaching),
+			clientRow("GETNAME", 2, connectionFlags|command.Tells, "2.6.9", "Returns the name of this connection.", clientGetName),
+			clientRow("GETREDIR", 2, connectionFlags|command.Tells, "6.0.0", "Returns the ID of the client that receives this connection's invalidations.", clientGetRedir),
 			clientRow("HELP", 2, command.Loading|command.Stale, "5.0.0", "Lists the subcommands.", clientHelp),
-			clientRow("ID", 2, aboutClient|command.Tells, "5.0.0", "Returns the number of this connection.", clientID),
-			clientRow("IMPORT-SOURCE", 3, aboutClient, "8.1.0", "Says whether this connection brings another server's data, for which no key is due.", clientImportSource),
-			clientRow("INFO", 2, aboutClient|command.Tells, "6.2.0", "Describes this connection.", clientInfoCommand, "nondeterministic_output"),
-			clientRow("KILL", -3, aboutClients, "2.4.0", "Closes connections.", clientKill),
-			clientRow("LIST", -2, aboutClients|command.Tells, "2.4.0", "Describes all connections.", clientList, "nondeterministic_output"),
-			clientRow("NO-EVICT", 3, aboutClients, "7.0.0", "Exempts this connection from being closed to save memory.", clientNoEvict),
-			clientRow("NO-TOUCH", 3, aboutClient, "7.2.0", "Has reads of this connection not count as uses of keys.", clientNoTouch),
-			clientRow("PAUSE", -3, aboutClients, "2.9.50", "Has commands wait for a time.", clientPause),
-			clientRow("REPLY", 3, aboutClient, "3.2.0", "Says whether replies are wanted.", clientReply),
-			clientRow("SETINFO", 4, aboutClient, "7.2.0", "Names the client's library or its version.", clientSetInfo, onAll...),
-			clientRow("SETNAME", 3, aboutClient, "2.6.9", "Names this connection.", clientSetName, onAll...),
-			clientRow("TRACKING", -3, aboutClient, "6.0.0", "Has this connection told of changes of the keys that it reads.", clientTracking),
-			clientRow("TRACKINGINFO", 2, aboutClient|command.Tells, "6.2.0", "Tells what CLIENT TRACKING was asked for.", clientTrackingInfo),
-			clientRow("UNBLOCK", -3, aboutClients, "5.0.0", "Ends another connection's blocking command.", clientUnblock),
-			clientRow("UNPAUSE", 2, aboutClients, "6.2.0", "Ends CLIENT PAUSE.", clientUnpause),
+			clientRow("ID", 2, connectionFlags|command.Tells, "5.0.0", "Returns the client ID of this connection.", clientID),
+			clientRow("IMPORT-SOURCE", 3, connectionFlags, "8.1.0", "Marks this connection as an import source, for which keys do not expire.", clientImportSource),
+			clientRow("INFO", 2, connectionFlags|command.Tells, "6.2.0", "Returns details and statistics of this connection.", clientInfoCommand, "nondeterministic_output"),
+			clientRow("KILL", -3, adminConnectionFlags, "2.4.0", "Closes the connections that match an address or filters.", clientKill),
+			clientRow("LIST", -2, adminConnectionFlags|command.Tells, "2.4.0", "Lists client connections with their details and statistics.", clientList, "nondeterministic_output"),
+			clientRow("NO-EVICT", 3, adminConnectionFlags, "7.0.0", "Sets whether this connection is exempt from client eviction.", clientNoEvict),
+			clientRow("NO-TOUCH", 3, connectionFlags, "7.2.0", "Sets whether this connection's reads leave the LRU and LFU data of keys unchanged.", clientNoTouch),
+			clientRow("PAUSE", -3, adminConnectionFlags, "2.9.50", "Suspends all commands, or only writes, for a given time.", clientPause),
+			clientRow("REPLY", 3, connectionFlags, "3.2.0", "Turns replies on or off for this connection, or skips the next one.", clientReply),
+			clientRow("SETINFO", 4, connectionFlags, "7.2.0", "Sets the client library name or version of this connection.", clientSetInfo, tipsAllNodes...),
+			clientRow("SETNAME", 3, connectionFlags, "2.6.9", "Sets the name of this connection.", clientSetName, tipsAllNodes...),
+			clientRow("TRACKING", -3, connectionFlags, "6.0.0", "Turns invalidation messages for client-side caching on or off.", clientTracking),
+			clientRow("TRACKINGINFO", 2, connectionFlags|command.Tells, "6.2.0", "Returns the tracking settings of this connection.", clientTrackingInfo),
+			clientRow("UNBLOCK", -3, adminConnectionFlags, "5.0.0", "Unblocks a client that waits in a blocking command.", clientUnblock),
+			clientRow("UNPAUSE", 2, adminConnectionFlags, "6.2.0", "Resumes the clients that CLIENT PAUSE has suspended.", clientUnpause),
 		},
 	},
 }
 
-// clientRow is a row of a subcommand of CLIENT.
+// clientRow returns a descriptor in the "connection" group. Other families use it as a base and change the group.
 func clientRow(name string, arity int, flags command.Flags, since, summary string, run func(session.Client, [][]byte, *resp.Writer), tips ...string) session.Row {
 	return session.Row{
 		Command: command.Command{Name: name, Arity: arity, Flags: flags, Group: "connection", Since: since, Summary: summary, Tips: tips},
@@ -56,8 +56,8 @@ func clientRow(name string, arity int, flags command.Flags, since, summary strin
 	}
 }
 
-// help answers HELP of a container: lines are usages, each followed by what it does, indented.
-func help(w *resp.Writer, container string, lines ...string) {
+// writeHelp writes the reply of a HELP subcommand. lines holds each usage, followed by its indented description.
+func writeHelp(w *resp.Writer, container string, lines ...string) {
 	w.Array(len(lines) + 3)
 	w.Simple(container + " <subcommand> [<arg> [value] [opt] ...]. Subcommands are:")
 	for _, line := range lines {
@@ -68,55 +68,55 @@ func help(w *resp.Writer, container string, lines ...string) {
 }
 
 func clientHelp(_ session.Client, _ [][]byte, w *resp.Writer) {
-	help(w, "CLIENT",
+	writeHelp(w, "CLIENT",
 		"CACHING (YES|NO)",
-		"    Says whether the next command's keys are tracked, with OPTIN or OPTOUT.",
+		"    Turns key tracking on or off for the next command, in OPTIN or OPTOUT mode.",
 		"GETNAME",
 		"    Returns the name of this connection.",
 		"GETREDIR",
-		"    Returns the client that is told of changes instead of this one.",
+		"    Returns the ID of the client that receives this connection's invalidations.",
 		"ID",
-		"    Returns the number of this connection.",
+		"    Returns the client ID of this connection.",
 		"IMPORT-SOURCE (ON|OFF)",
-		"    Says whether this connection brings another server's data: no key is due for it. Needs import-mode.",
+		"    Marks this connection as an import source, for which keys do not expire. Requires import-mode.",
 		"INFO",
-		"    Describes this connection.",
+		"    Returns details and statistics of this connection.",
 		"KILL <ip:port>",
-		"    Closes the connection from that address.",
+		"    Closes the connection from the given address.",
 		"KILL <option> <value> [<option> <value> ...]",
-		"    Closes the connections that fit all options:",
+		"    Closes the connections that match all given filters:",
 		"    * ID <client-id>",
 		"    * ADDR <ip:port>, LADDR <ip:port>",
-		"      The peer's address, and this side's.",
+		"      The client's address, or the server address to which it connected.",
 		"    * TYPE (NORMAL|MASTER|REPLICA|PUBSUB)",
 		"    * USER <name>",
 		"    * MAXAGE <seconds>",
-		"      Connections that have been there so long.",
+		"      Connections that are at least this old.",
 		"    * SKIPME (YES|NO)",
-		"      Whether this connection is spared (default: yes).",
+		"      Whether to spare the calling connection (default: yes).",
 		"LIST [TYPE (NORMAL|MASTER|REPLICA|PUBSUB) | ID <client-id> [<client-id> ...]]",
-		"    Describes all connections, or those.",
+		"    Lists all client connections, or those with the given type or IDs.",
 		"NO-EVICT (ON|OFF)",
-		"    Exempts this connection from being closed to save memory.",
+		"    Sets whether this connection is exempt from client eviction.",
 		"NO-TOUCH (ON|OFF)",
-		"    Has reads of this connection not count as uses of keys.",
+		"    Sets whether this connection's reads leave the LRU and LFU data of keys unchanged.",
 		"PAUSE <milliseconds> [WRITE|ALL]",
-		"    Has commands wait so long: those that write, or all (default).",
+		"    Suspends writes, or all commands (default), for the given time.",
 		"REPLY (ON|OFF|SKIP)",
-		"    Says whether replies are wanted; SKIP: not the next one.",
+		"    Turns replies on or off for this connection, or skips the next one.",
 		"SETINFO (LIB-NAME|LIB-VER) <value>",
-		"    Names the client's library, or its version.",
+		"    Sets the client library name or version of this connection.",
 		"SETNAME <name>",
-		"    Names this connection.",
+		"    Sets the name of this connection.",
 		"TRACKING (ON|OFF) [REDIRECT <id>] [BCAST] [PREFIX <prefix> [...]]",
 		"         [OPTIN] [OPTOUT] [NOLOOP]",
-		"    Has this connection told of changes of the keys that it reads.",
+		"    Turns invalidation messages for client-side caching on or off.",
 		"TRACKINGINFO",
-		"    Tells what TRACKING was asked for.",
+		"    Returns the tracking settings of this connection.",
 		"UNBLOCK <client-id> [TIMEOUT|ERROR]",
-		"    Ends what a blocked connection waits for, as if its time had come (default) or with an error.",
+		"    Unblocks a blocked client, as if it had timed out (default) or with an error.",
 		"UNPAUSE",
-		"    Ends CLIENT PAUSE.")
+		"    Resumes the clients that CLIENT PAUSE has suspended.")
 }
 
 func clientID(c session.Client, _ [][]byte, w *resp.Writer) { w.Int(int64(c.ID())) }
@@ -181,8 +181,8 @@ func clientUnblock(c session.Client, args [][]byte, w *resp.Writer) {
 	})
 }
 
-// onOff reads ON or OFF into a flag.
-func onOff(arg []byte, flag *bool, w *resp.Writer) {
+// setOnOff sets flag from an ON or OFF argument and replies OK. It replies with a syntax error to any other argument.
+func setOnOff(arg []byte, flag *bool, w *resp.Writer) {
 	switch {
 	case resp.IsWord(arg, "ON"):
 		*flag = true
@@ -196,17 +196,17 @@ func onOff(arg []byte, flag *bool, w *resp.Writer) {
 }
 
 func clientNoEvict(c session.Client, args [][]byte, w *resp.Writer) {
-	onOff(args[2], &c.Traits().NoEvict, w)
+	setOnOff(args[2], &c.Traits().NoEvict, w)
 }
 func clientNoTouch(c session.Client, args [][]byte, w *resp.Writer) {
-	onOff(args[2], &c.Traits().NoTouch, w)
+	setOnOff(args[2], &c.Traits().NoTouch, w)
 }
 
-// clientImportSource says whether the client brings another server's data. Only to begin with it needs import-mode, as in Valkey.
+// clientImportSource implements CLIENT IMPORT-SOURCE. As in Valkey, only ON requires import-mode.
 func clientImportSource(c session.Client, args [][]byte, w *resp.Writer) {
 	switch {
 	case c.Host().Config.Load().ImportMode || resp.IsWord(args[2], "OFF"):
-		onOff(args[2], &c.Traits().ImportSource, w)
+		setOnOff(args[2], &c.Traits().ImportSource, w)
 	case c.Host().Node.ImportGivenUp():
 		w.Error(psync.ImportGivenUp)
 	default:
@@ -214,7 +214,7 @@ func clientImportSource(c session.Client, args [][]byte, w *resp.Writer) {
 	}
 }
 
-// clientReply changes what becomes of replies, its own included.
+// clientReply implements CLIENT REPLY, which also applies to its own reply.
 func clientReply(c session.Client, args [][]byte, w *resp.Writer) {
 	switch {
 	case resp.IsWord(args[2], "ON"):
@@ -233,13 +233,15 @@ func clientInfoCommand(c session.Client, _ [][]byte, w *resp.Writer) {
 	w.Verbatim("txt", string(c.Describe(nil)))
 }
 
-// clientTypes are the kinds of connections that CLIENT LIST and KILL tell apart. Replicas are those of Redis: Larder's own have other connections.
+// clientTypes are the values of the TYPE filter of CLIENT LIST and CLIENT KILL. "replica" matches only Redis replicas,
+// because Larder's own replicas do not use client connections.
 var clientTypes = []string{typeNormal, "slave", typeReplica, "master", typePubSub}
 
 const typeNormal, typePubSub, typeReplica = "normal", "pubsub", "replica"
 
-// clientType reads a kind of connections.
-func clientType(arg []byte, w *resp.Writer) (name string, ok bool) {
+// parseClientType returns the canonical name of a client type. If the type is unknown, it writes an error and returns
+// false.
+func parseClientType(arg []byte, w *resp.Writer) (name string, ok bool) {
 	for _, name := range clientTypes {
 		if !resp.IsWord(arg, name) {
 			continue
@@ -253,8 +255,8 @@ func clientType(arg []byte, w *resp.Writer) (name string, ok bool) {
 	return "", false
 }
 
-// kindOf is the client's kind of connections.
-func kindOf(c session.Client) string {
+// clientTypeOf returns the client's type for the TYPE filter.
+func clientTypeOf(c session.Client) string {
 	subscribed, _ := c.Subscriptions()
 	switch {
 	case c.Follows():
@@ -266,13 +268,13 @@ func kindOf(c session.Client) string {
 }
 
 func clientList(c session.Client, args [][]byte, w *resp.Writer) {
-	var kind string // empty: all
-	var ids []int64 // nil: all
+	var kind string // empty matches all types
+	var ids []int64 // nil matches all clients
 	named := map[int64]struct{}{}
 	switch {
 	case len(args) == 4 && resp.IsWord(args[2], "TYPE"):
 		var ok bool
-		if kind, ok = clientType(args[3], w); !ok {
+		if kind, ok = parseClientType(args[3], w); !ok {
 			return
 		}
 	case len(args) > 3 && resp.IsWord(args[2], "ID"):
@@ -291,9 +293,9 @@ func clientList(c session.Client, args [][]byte, w *resp.Writer) {
 	}
 	wanted := func(c session.Client) bool {
 		_, isNamed := named[int64(c.ID())]
-		return (kind == "" || kind == kindOf(c)) && (ids == nil || isNamed)
+		return (kind == "" || kind == clientTypeOf(c)) && (ids == nil || isNamed)
 	}
-	session.Gather(c, func(l *session.Loop) map[int64][]byte { return describe(l, wanted) }, func(parts []map[int64][]byte, w *resp.Writer) {
+	session.Gather(c, func(l *session.Loop) map[int64][]byte { return describeClients(l, wanted) }, func(parts []map[int64][]byte, w *resp.Writer) {
 		lines := map[int64][]byte{}
 		var order []int64
 		for _, part := range parts {
@@ -313,8 +315,8 @@ func clientList(c session.Client, args [][]byte, w *resp.Writer) {
 	})
 }
 
-// describe describes a loop's wanted clients, by ID.
-func describe(l *session.Loop, wanted func(c session.Client) bool) map[int64][]byte {
+// describeClients returns the CLIENT LIST lines of the loop's clients for which wanted is true, by client ID.
+func describeClients(l *session.Loop, wanted func(c session.Client) bool) map[int64][]byte {
 	lines := map[int64][]byte{}
 	for c := range l.Clients() {
 		if wanted(c) {
@@ -324,30 +326,30 @@ func describe(l *session.Loop, wanted func(c session.Client) bool) map[int64][]b
 	return lines
 }
 
-// killFilter says which clients CLIENT KILL closes: those that fit everything that is set.
+// killFilter selects the clients that CLIENT KILL closes: those that match all fields that are set.
 type killFilter struct {
 	addr, laddr string
 	id          uint64
 	kind        string
 	user        string
-	age         time.Duration
-	nobody      bool // an empty address is named, which no client has
+	minAge      time.Duration
+	matchesNone bool // an empty address was given, which no client has
 	skipMe      bool
 }
 
-func (k *killFilter) fits(c session.Client) bool {
-	return !k.nobody &&
+func (k *killFilter) matches(c session.Client) bool {
+	return !k.matchesNone &&
 		(k.addr == "" || k.addr == c.Addr()) &&
 		(k.laddr == "" || k.laddr == c.LocalAddr()) &&
 		(k.id == 0 || k.id == c.ID()) &&
-		(k.kind == "" || k.kind == kindOf(c)) &&
+		(k.kind == "" || k.kind == clientTypeOf(c)) &&
 		(k.user == "" || k.user == c.UserName()) &&
-		(k.age == 0 || c.Age() >= k.age)
+		(k.minAge == 0 || c.Age() >= k.minAge)
 }
 
 func clientKill(c session.Client, args [][]byte, w *resp.Writer) {
 	k := killFilter{skipMe: true}
-	single := len(args) == 3 // the old form: an address alone
+	single := len(args) == 3 // the old form, with only an address
 	if single {
 		k.skipMe = false
 		k.addr = string(args[2])
@@ -355,14 +357,14 @@ func clientKill(c session.Client, args [][]byte, w *resp.Writer) {
 		return
 	}
 	if single && k.addr == "" {
-		k.nobody = true
+		k.matchesNone = true
 	}
 	session.Gather(c, func(l *session.Loop) int64 { return k.kill(l, c) }, func(parts []int64, w *resp.Writer) {
 		killed := int64(0)
 		for _, n := range parts {
 			killed += n
 		}
-		if !k.skipMe && k.fits(c) {
+		if !k.skipMe && k.matches(c) {
 			killed++
 			c.CloseAfterReply()
 		}
@@ -377,10 +379,10 @@ func clientKill(c session.Client, args [][]byte, w *resp.Writer) {
 	})
 }
 
-// kill closes a loop's clients that fit, but not the one that asks, and returns how many there were.
+// kill closes the loop's matching clients, except asking, and returns their number.
 func (k *killFilter) kill(l *session.Loop, asking session.Client) (killed int64) {
 	for c := range l.Clients() {
-		if c != asking && k.fits(c) {
+		if c != asking && k.matches(c) {
 			c.Close()
 			killed++
 		}
@@ -388,7 +390,7 @@ func (k *killFilter) kill(l *session.Loop, asking session.Client) (killed int64)
 	return killed
 }
 
-// parse reads options and their values.
+// parse sets the filter from option-value pairs. If they are invalid, it writes an error and returns false.
 func (k *killFilter) parse(args [][]byte, users *session.Accounts, w *resp.Writer) bool {
 	for ; len(args) > 0; args = args[2:] {
 		if len(args) < 2 {
@@ -406,15 +408,15 @@ func (k *killFilter) parse(args [][]byte, users *session.Accounts, w *resp.Write
 			k.id = uint64(id)
 		case resp.IsWord(option, "TYPE"):
 			var ok bool
-			if k.kind, ok = clientType(arg, w); !ok {
+			if k.kind, ok = parseClientType(arg, w); !ok {
 				return false
 			}
 		case resp.IsWord(option, "ADDR"):
 			k.addr = string(arg)
-			k.nobody = k.nobody || len(arg) == 0
+			k.matchesNone = k.matchesNone || len(arg) == 0
 		case resp.IsWord(option, "LADDR"):
 			k.laddr = string(arg)
-			k.nobody = k.nobody || len(arg) == 0
+			k.matchesNone = k.matchesNone || len(arg) == 0
 		case resp.IsWord(option, "USER"):
 			if users.Find(string(arg)) == nil {
 				w.Error(fmt.Sprintf("ERR No such user '%s'", arg))
@@ -431,7 +433,7 @@ func (k *killFilter) parse(args [][]byte, users *session.Accounts, w *resp.Write
 				w.Error("ERR maxage should be greater than 0")
 				return false
 			}
-			k.age = time.Duration(min(seconds, math.MaxInt64/int64(time.Second))) * time.Second
+			k.minAge = time.Duration(min(seconds, math.MaxInt64/int64(time.Second))) * time.Second
 		case resp.IsWord(option, "SKIPME") && resp.IsWord(arg, "YES"):
 			k.skipMe = true
 		case resp.IsWord(option, "SKIPME") && resp.IsWord(arg, "NO"):

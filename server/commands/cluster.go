@@ -18,52 +18,53 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// Flags of the subcommands of CLUSTER.
+// Flags of the CLUSTER subcommands.
 const (
 	clusterAdmin  = command.Admin | command.Stale
 	clusterChange = clusterAdmin | command.NoAsyncLoading
 )
 
-const varies = "nondeterministic_output"
+const tipNondeterministic = "nondeterministic_output"
 
 var clusterRows = []session.Row{
 	{
-		Command: command.Command{Name: "CLUSTER", Arity: -2, Group: "cluster", Since: "3.0.0", Summary: "Commands about the cluster."},
+		Command: command.Command{Name: "CLUSTER", Arity: -2, Group: "cluster", Since: "3.0.0", Summary: "Inspects and manages the cluster."},
 		Sub: []session.Row{
-			clusterRow("ADDSLOTS", -3, clusterChange, "3.0.0", "Is larder cluster's business.", clusterElsewhere("migrate-slots")),
-			clusterRow("ADDSLOTSRANGE", -4, clusterChange, "7.0.0", "Is larder cluster's business.", clusterElsewhere("migrate-slots")),
-			clusterRow("BUMPEPOCH", 2, clusterChange, "3.0.0", "Is larder cluster's business.", clusterElsewhere("status"), varies),
-			clusterRow("COUNT-FAILURE-REPORTS", 3, clusterAdmin|command.Tells, "3.0.0", "Returns how many nodes miss a node, as far as this one knows.", clusterFailureReports, varies),
-			clusterRow("COUNTKEYSINSLOT", 3, command.Stale|command.Tells, "3.0.0", "Returns how many keys this node has in a slot.", clusterCountKeys),
-			clusterRow("DELSLOTS", -3, clusterChange, "3.0.0", "Is larder cluster's business.", clusterElsewhere("migrate-slots")),
-			clusterRow("DELSLOTSRANGE", -4, clusterChange, "7.0.0", "Is larder cluster's business.", clusterElsewhere("migrate-slots")),
-			clusterRow("FAILOVER", -2, clusterChange, "3.0.0", "Makes this node lead the shard that it follows.", clusterFailover),
-			clusterRow("FLUSHSLOTS", 2, clusterChange, "3.0.0", "Is larder cluster's business.", clusterElsewhere("migrate-slots")),
-			clusterRow("FORGET", 3, clusterChange, "3.0.0", "Is larder cluster's business.", clusterElsewhere("remove")),
-			clusterRow("GETKEYSINSLOT", 4, command.Stale|command.Tells, "3.0.0", "Returns keys that this node has in a slot.", clusterGetKeys, varies),
+			clusterRow("ADDSLOTS", -3, clusterChange, "3.0.0", "Not supported: use the larder cluster command instead.", clusterUnsupported("migrate-slots")),
+			clusterRow("ADDSLOTSRANGE", -4, clusterChange, "7.0.0", "Not supported: use the larder cluster command instead.", clusterUnsupported("migrate-slots")),
+			clusterRow("BUMPEPOCH", 2, clusterChange, "3.0.0", "Not supported: use the larder cluster command instead.", clusterUnsupported("status"), tipNondeterministic),
+			clusterRow("COUNT-FAILURE-REPORTS", 3, clusterAdmin|command.Tells, "3.0.0", "Returns 1 if this node considers the given node down, and 0 otherwise.", clusterFailureReports, tipNondeterministic),
+			clusterRow("COUNTKEYSINSLOT", 3, command.Stale|command.Tells, "3.0.0", "Returns the number of keys that this node has in a hash slot.", clusterCountKeys),
+			clusterRow("DELSLOTS", -3, clusterChange, "3.0.0", "Not supported: use the larder cluster command instead.", clusterUnsupported("migrate-slots")),
+			clusterRow("DELSLOTSRANGE", -4, clusterChange, "7.0.0", "Not supported: use the larder cluster command instead.", clusterUnsupported("migrate-slots")),
+			clusterRow("FAILOVER", -2, clusterChange, "3.0.0", "Makes this replica the leader of its shard.", clusterFailover),
+			clusterRow("FLUSHSLOTS", 2, clusterChange, "3.0.0", "Not supported: use the larder cluster command instead.", clusterUnsupported("migrate-slots")),
+			clusterRow("FORGET", 3, clusterChange, "3.0.0", "Not supported: use the larder cluster command instead.", clusterUnsupported("remove")),
+			clusterRow("GETKEYSINSLOT", 4, command.Stale|command.Tells, "3.0.0", "Lists keys that this node has in a hash slot.", clusterGetKeys, tipNondeterministic),
 			clusterRow("HELP", 2, command.Loading|command.Stale, "5.0.0", "Lists the subcommands.", clusterHelp),
-			clusterRow("INFO", 2, command.Stale|command.Tells, "3.0.0", "Returns how the cluster is.", clusterInfo, varies),
-			clusterRow("KEYSLOT", 3, command.Stale|command.Tells, "3.0.0", "Returns a key's slot.", clusterKeySlot),
-			clusterRow("LINKS", 2, command.Stale|command.Tells, "7.0.0", "Returns the connections to the other nodes.", clusterLinks, varies),
-			clusterRow("MEET", -4, clusterChange, "3.0.0", "Is larder cluster's business.", clusterElsewhere("add")),
-			clusterRow("MIGRATION", -2, clusterChange, "8.4.0", "Is larder cluster's business.", clusterElsewhere("migrate-slots")),
-			clusterRow("MYID", 2, command.Stale|command.Tells, "3.0.0", "Returns this node's ID.", clusterMyID),
-			clusterRow("MYSHARDID", 2, command.Stale|command.Tells, "7.2.0", "Returns the ID of the shard that this node leads or follows.", clusterMyShardID, varies),
-			clusterRow("NODES", 2, command.Stale|command.Tells, "3.0.0", "Describes the nodes.", clusterNodes, varies),
-			clusterRow("REPLICAS", 3, clusterAdmin|command.Tells, "5.0.0", "Describes the nodes that follow a node.", clusterReplicas, varies),
-			clusterRow("REPLICATE", 3, clusterChange, "3.0.0", "Is larder cluster's business.", clusterElsewhere("move-shard")),
-			clusterRow("RESET", -2, clusterAdmin|command.NoScript, "3.0.0", "Is larder cluster's business.", clusterElsewhere("remove")),
-			clusterRow("SAVECONFIG", 2, clusterChange, "3.0.0", "Does nothing: the map is in a log.", clusterSaveConfig),
-			clusterRow("SET-CONFIG-EPOCH", 3, clusterChange, "3.0.0", "Is larder cluster's business.", clusterElsewhere("status")),
-			clusterRow("SETSLOT", -4, clusterChange, "3.0.0", "Is larder cluster's business.", clusterElsewhere("migrate-slots")),
-			clusterRow("SHARDS", 2, command.Stale|command.Tells, "7.0.0", "Describes the shards.", clusterShards, varies),
-			clusterRow("SLAVES", 3, clusterAdmin|command.Tells, "3.0.0", "The old name of REPLICAS.", clusterReplicas, varies),
-			clusterRow("SLOTS", 2, command.Stale|command.Tells, "3.0.0", "Returns which nodes have which slots.", clusterSlots, varies),
+			clusterRow("INFO", 2, command.Stale|command.Tells, "3.0.0", "Returns the state of the cluster and its slot coverage.", clusterInfo, tipNondeterministic),
+			clusterRow("KEYSLOT", 3, command.Stale|command.Tells, "3.0.0", "Returns the hash slot of a key.", clusterKeySlot),
+			clusterRow("LINKS", 2, command.Stale|command.Tells, "7.0.0", "Lists the links between this node and the other nodes.", clusterLinks, tipNondeterministic),
+			clusterRow("MEET", -4, clusterChange, "3.0.0", "Not supported: use the larder cluster command instead.", clusterUnsupported("add")),
+			clusterRow("MIGRATION", -2, clusterChange, "8.4.0", "Not supported: use the larder cluster command instead.", clusterUnsupported("migrate-slots")),
+			clusterRow("MYID", 2, command.Stale|command.Tells, "3.0.0", "Returns the ID of this node.", clusterMyID),
+			clusterRow("MYSHARDID", 2, command.Stale|command.Tells, "7.2.0", "Returns the ID of this node's shard.", clusterMyShardID, tipNondeterministic),
+			clusterRow("NODES", 2, command.Stale|command.Tells, "3.0.0", "Lists the nodes with their addresses, roles and hash slots.", clusterNodes, tipNondeterministic),
+			clusterRow("REPLICAS", 3, clusterAdmin|command.Tells, "5.0.0", "Lists the replicas of a master.", clusterReplicas, tipNondeterministic),
+			clusterRow("REPLICATE", 3, clusterChange, "3.0.0", "Not supported: use the larder cluster command instead.", clusterUnsupported("move-shard")),
+			clusterRow("RESET", -2, clusterAdmin|command.NoScript, "3.0.0", "Not supported: use the larder cluster command instead.", clusterUnsupported("remove")),
+			clusterRow("SAVECONFIG", 2, clusterChange, "3.0.0", "Does nothing, because the cluster metadata is always persisted.", clusterSaveConfig),
+			clusterRow("SET-CONFIG-EPOCH", 3, clusterChange, "3.0.0", "Not supported: use the larder cluster command instead.", clusterUnsupported("status")),
+			clusterRow("SETSLOT", -4, clusterChange, "3.0.0", "Not supported: use the larder cluster command instead.", clusterUnsupported("migrate-slots")),
+			clusterRow("SHARDS", 2, command.Stale|command.Tells, "7.0.0", "Lists the shards with their hash slots and nodes.", clusterShards, tipNondeterministic),
+			clusterRow("SLAVES", 3, clusterAdmin|command.Tells, "3.0.0", "Is an older name for REPLICAS.", clusterReplicas, tipNondeterministic),
+			clusterRow("SLOTS", 2, command.Stale|command.Tells, "3.0.0", "Lists the hash slot ranges and the nodes that serve them.", clusterSlots, tipNondeterministic),
 		},
 	},
 }
 
-// clusterRow is a row of a subcommand of CLUSTER: all but the errors of arity need a server in cluster mode.
+// clusterRow returns the descriptor of a CLUSTER subcommand. Its handler replies with an error unless cluster mode is
+// on.
 func clusterRow(name string, arity int, flags command.Flags, since, summary string, run func(session.Client, [][]byte, *resp.Writer), tips ...string) session.Row {
 	row := clientRow(name, arity, flags, since, summary, func(c session.Client, args [][]byte, w *resp.Writer) {
 		if !c.Host().Node.Clustered {
@@ -76,43 +77,44 @@ func clusterRow(name string, arity int, flags command.Flags, since, summary stri
 	return row
 }
 
-// clusterElsewhere refuses what clients of Redis Cluster do to the map by hand.
-func clusterElsewhere(tool string) func(session.Client, [][]byte, *resp.Writer) {
+// clusterUnsupported returns a handler for subcommands that edit the topology of a Redis Cluster manually. Its error
+// refers to the given subcommand of "larder cluster".
+func clusterUnsupported(tool string) func(session.Client, [][]byte, *resp.Writer) {
 	return func(_ session.Client, args [][]byte, w *resp.Writer) {
 		w.Error("ERR CLUSTER " + strings.ToUpper(string(resp.Shortened(args[1], resp.ShownBytes))) +
-			" does not change a Larder cluster, whose map is kept by its meta group: see larder cluster " + tool)
+			" is not supported, because Larder keeps its topology in the cluster metadata: see larder cluster " + tool)
 	}
 }
 
 func clusterHelp(_ session.Client, _ [][]byte, w *resp.Writer) {
-	help(w, "CLUSTER",
+	writeHelp(w, "CLUSTER",
 		"COUNT-FAILURE-REPORTS <node-id>",
-		"    Returns how many nodes miss a node, as far as this one knows.",
+		"    Returns 1 if this node considers the given node down, and 0 otherwise.",
 		"COUNTKEYSINSLOT <slot>",
-		"    Returns how many keys this node has in a slot.",
+		"    Returns the number of keys that this node has in a hash slot.",
 		"FAILOVER [FORCE|TAKEOVER]",
-		"    Makes this node lead the shard that it follows.",
+		"    Makes this replica the leader of its shard.",
 		"GETKEYSINSLOT <slot> <count>",
-		"    Returns keys that this node has in a slot.",
+		"    Lists keys that this node has in a hash slot.",
 		"INFO",
-		"    Returns how the cluster is.",
+		"    Returns the state of the cluster and its slot coverage.",
 		"KEYSLOT <key>",
-		"    Returns a key's slot.",
+		"    Returns the hash slot of a key.",
 		"LINKS",
-		"    Returns the connections to the other nodes.",
+		"    Lists the links between this node and the other nodes.",
 		"MYID",
-		"    Returns this node's ID.",
+		"    Returns the ID of this node.",
 		"MYSHARDID",
-		"    Returns the ID of the shard that this node leads or follows.",
+		"    Returns the ID of this node's shard.",
 		"NODES",
-		"    Describes the nodes, one to a line:",
+		"    Lists the nodes, one per line:",
 		"    <id> <ip:port@peer-port> <flags> <leader> <pings> <pongs> <epoch> <link> <slot> ...",
 		"REPLICAS <node-id>",
-		"    Describes the nodes that follow a node.",
+		"    Lists the replicas of a master.",
 		"SHARDS",
-		"    Describes the shards: their slots and nodes.",
+		"    Lists the shards with their hash slots and nodes.",
 		"SLOTS",
-		"    Returns which nodes have which slots: first, last, leader, followers.")
+		"    Lists the hash slot ranges: first slot, last slot, master, replicas.")
 }
 
 func clusterKeySlot(_ session.Client, args [][]byte, w *resp.Writer) {
@@ -126,11 +128,11 @@ func clusterMyID(c session.Client, _ [][]byte, w *resp.Writer) {
 func clusterMyShardID(c session.Client, _ [][]byte, w *resp.Writer) {
 	m := c.Host().Topology.Map()
 	own, _ := m.Own()
-	if own == nil { // a node without a shard; Redis has no word for it
+	if own == nil { // Redis has no equivalent of a node without a shard
 		w.BulkString(m.Self)
 		return
 	}
-	if master := m.ShardOf(own.Leader); master != nil { // a replica has its master's
+	if master := m.ShardOf(own.Leader); master != nil { // a replica reports its master's shard ID
 		own = master
 	}
 	w.BulkString(m.Identity(own))
@@ -155,10 +157,11 @@ func unknownNode(id []byte) string {
 }
 
 func clusterInfo(c session.Client, _ [][]byte, w *resp.Writer) {
-	w.Verbatim("txt", clusterFigures(c.Host()))
+	w.Verbatim("txt", clusterInfoText(c.Host()))
 }
 
-func clusterFigures(h *session.Host) string {
+// clusterInfoText returns the text of CLUSTER INFO.
+func clusterInfoText(h *session.Host) string {
 	m := h.Topology.Map()
 	assigned, failed, leaders := m.Sum()
 	var b infoText
@@ -192,7 +195,7 @@ func clusterNodes(c session.Client, _ [][]byte, w *resp.Writer) {
 	w.Verbatim("txt", text.String())
 }
 
-// describeNode writes a node's line of CLUSTER NODES.
+// describeNode writes the CLUSTER NODES line of n, without a line break. secure selects the TLS port.
 func describeNode(m *node.ClusterMap, roles node.Roles, text *strings.Builder, n *node.ClusterNode, secure bool) {
 	own := roles.Shard(n.ID)
 	var flags []string
@@ -230,12 +233,13 @@ func describeNode(m *node.ClusterMap, roles node.Roles, text *strings.Builder, n
 		}
 	}
 	if n.ID == m.Self {
-		describeMoves(m, text, n)
+		describeMigrations(m, text, n)
 	}
 }
 
-// describeMoves writes which slots leave or come to a node, as Redis shows them of itself.
-func describeMoves(m *node.ClusterMap, text *strings.Builder, n *node.ClusterNode) {
+// describeMigrations writes the slots that are migrating from or to n, in the notation that Redis uses for its own
+// line.
+func describeMigrations(m *node.ClusterMap, text *strings.Builder, n *node.ClusterNode) {
 	leader := func(shard uint32) string {
 		for i := range m.Shards {
 			if m.Shards[i].ID == shard {
@@ -286,7 +290,7 @@ func clusterReplicas(c session.Client, args [][]byte, w *resp.Writer) {
 	}
 }
 
-// clusterSlots names the master of each range first, then the replicas that clients may read it from.
+// clusterSlots implements CLUSTER SLOTS. Each range lists its master first, followed by the replicas that serve reads.
 func clusterSlots(c session.Client, _ [][]byte, w *resp.Writer) {
 	m, secure := c.Host().Topology.Map(), c.IsSecure()
 	roles := m.Roles()
@@ -322,7 +326,8 @@ func clusterSlots(c session.Client, _ [][]byte, w *resp.Writer) {
 	}
 }
 
-// clusterShards describes a master and its replicas as one shard, as in Redis Cluster, though a master may lead several of Larder's.
+// clusterShards implements CLUSTER SHARDS. As in Redis Cluster, it reports a master and its replicas as one shard, even
+// if that master leads several Larder shards.
 func clusterShards(c session.Client, _ [][]byte, w *resp.Writer) {
 	m := c.Host().Topology.Map()
 	roles := m.Roles()
@@ -358,7 +363,7 @@ func clusterShards(c session.Client, _ [][]byte, w *resp.Writer) {
 	}
 }
 
-// writeShardNode writes a node as CLUSTER SHARDS shows it.
+// writeShardNode writes one node of a CLUSTER SHARDS reply.
 func writeShardNode(m *node.ClusterMap, w *resp.Writer, n *node.ClusterNode, role, health string, offset uint64) {
 	fields := 6
 	for _, there := range []bool{n.Port != 0, n.TLSPort != 0, n.Hostname != ""} {
@@ -393,8 +398,8 @@ func writeShardNode(m *node.ClusterMap, w *resp.Writer, n *node.ClusterNode, rol
 	w.BulkString(health)
 }
 
-// clusterLinks shows one connection to and one from each other node: that is how they look from outside, however many
-// the groups have.
+// clusterLinks implements CLUSTER LINKS. Like Redis, it reports one inbound and one outbound link for each reachable
+// node, regardless of how many connections the Raft groups use.
 func clusterLinks(c session.Client, _ [][]byte, w *resp.Writer) {
 	m := c.Host().Topology.Map()
 	var up []*node.ClusterNode
@@ -423,22 +428,23 @@ func clusterLinks(c session.Client, _ [][]byte, w *resp.Writer) {
 	}
 }
 
-// slotArg reads a slot's number.
-func slotArg(arg []byte, w *resp.Writer, wrong string) (slot uint16, ok bool) {
+// parseSlot parses a slot number. On failure it writes an error, which is rangeError for a number out of range, and
+// returns false.
+func parseSlot(arg []byte, w *resp.Writer, rangeError string) (slot uint16, ok bool) {
 	n, ok := value.ParseInt(arg)
 	switch {
 	case !ok:
 		w.Error(reply.NotInteger)
 		return 0, false
 	case n < 0 || n >= front.Slots:
-		w.Error(wrong)
+		w.Error(rangeError)
 		return 0, false
 	}
 	return uint16(n), true
 }
 
 func clusterCountKeys(c session.Client, args [][]byte, w *resp.Writer) {
-	if _, ok := slotArg(args[2], w, "ERR Invalid slot"); ok {
+	if _, ok := parseSlot(args[2], w, "ERR Invalid slot"); ok {
 		readSlot(c, command.CountKeysInSlot, args)
 	}
 }
@@ -456,17 +462,18 @@ func clusterGetKeys(c session.Client, args [][]byte, w *resp.Writer) {
 	}
 }
 
-// readSlot has a worker answer what this node has in a slot.
+// readSlot answers COUNTKEYSINSLOT or GETKEYSINSLOT on a worker, by running row on the local replica of the slot's
+// shard.
 func readSlot(c session.Client, row *command.Command, args [][]byte) {
 	n := c.Host().Node
-	slot, _ := value.ParseInt(args[2]) // it has been checked
+	slot, _ := value.ParseInt(args[2]) // validated by the caller
 	c.Slowly(args, func(args [][]byte, w *resp.Writer) {
 		r := n.Routing.Load()
 		sh := r.Sole
 		if sh == nil {
 			sh = r.Owners[r.Slots[slot]].Local
 		}
-		if sh == nil || !sh.Use() { // this node has none of them
+		if sh == nil || !sh.Use() { // this node has no keys of the slot
 			if row == command.CountKeysInSlot {
 				w.Int(0)
 			} else {
@@ -476,14 +483,14 @@ func readSlot(c session.Client, row *command.Command, args [][]byte) {
 		}
 		defer sh.Unuse()
 		if _, err := sh.Engine.Detached(row, 0, args, sh.Group.Now(), n.Random(), w); err != nil {
-			c.Host().Log.Error("a read met data that cannot be read", "command", row.Name, "error", err)
+			c.Host().Log.Error("read failed: stored data is unreadable", "command", row.Name, "error", err)
 			w.Error(session.Unreadable)
 		}
 	})
 }
 
-// clusterFailover has this node lead the shard that it follows. FORCE and TAKEOVER are for leaders that are gone: those
-// are replaced without being asked, and nothing is ever taken over without a majority.
+// clusterFailover implements CLUSTER FAILOVER by transferring the leadership of this node's shard to it. FORCE and
+// TAKEOVER are accepted and ignored: a failed leader is replaced automatically, and never without a majority.
 func clusterFailover(c session.Client, args [][]byte, w *resp.Writer) {
 	if len(args) > 3 {
 		w.Error("ERR unknown subcommand or wrong number of arguments for '" + string(resp.Shortened(args[1], resp.ShownBytes)) + "'. Try CLUSTER HELP.")
@@ -500,7 +507,7 @@ func clusterFailover(c session.Client, args [][]byte, w *resp.Writer) {
 		w.Error("ERR You should send CLUSTER FAILOVER to a replica")
 		return
 	case !own.Led:
-		w.Error("ERR Master is down or failed: the shard's replicas are electing another by themselves")
+		w.Error("ERR Master is down or failed: the shard's replicas are electing a new leader automatically")
 		return
 	}
 	var err error

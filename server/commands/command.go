@@ -11,50 +11,51 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// aboutCommands are the flags of COMMAND and its subcommands.
-const aboutCommands = command.Loading | command.Stale | command.Tells
+// introspectionFlags are the flags of COMMAND and its subcommands.
+const introspectionFlags = command.Loading | command.Stale | command.Tells
 
 var commandRows = []session.Row{
 	{
 		Command: command.Command{
-			Name: "COMMAND", Arity: -1, Flags: aboutCommands, Group: "server", Extra: "connection", Since: "2.8.13",
-			Summary: "Describes all commands.", Tips: []string{"nondeterministic_output_order"},
+			Name: "COMMAND", Arity: -1, Flags: introspectionFlags, Group: "server", Extra: "connection", Since: "2.8.13",
+			Summary: "Returns the arity, flags and key positions of all commands.", Tips: []string{"nondeterministic_output_order"},
 		},
 		Run: commandAll, Anytime: true,
 		Sub: []session.Row{
 			commandRow("COUNT", 2, "2.8.13", "Returns the number of commands.", commandCount),
-			commandRow("DOCS", -2, "7.0.0", "Returns what is documented of commands.", commandDocs, "nondeterministic_output_order"),
-			commandRow("GETKEYS", -4, "2.8.13", "Returns the keys of a full command.", commandGetKeys),
-			commandRow("GETKEYSANDFLAGS", -4, "7.0.0", "Returns the keys of a full command, and what it does with each.", commandGetKeysAndFlags),
+			commandRow("DOCS", -2, "7.0.0", "Returns the documentation of commands.", commandDocs, "nondeterministic_output_order"),
+			commandRow("GETKEYS", -4, "2.8.13", "Extracts the key names from a command and its arguments.", commandGetKeys),
+			commandRow("GETKEYSANDFLAGS", -4, "7.0.0", "Extracts the key names and their access flags from a command and its arguments.", commandGetKeysAndFlags),
 			commandRow("HELP", 2, "5.0.0", "Lists the subcommands.", commandHelp),
-			commandRow("INFO", -2, "2.8.13", "Describes commands.", commandInfo, "nondeterministic_output_order"),
-			commandRow("LIST", -2, "7.0.0", "Lists the names of commands.", commandList, "nondeterministic_output_order"),
+			commandRow("INFO", -2, "2.8.13", "Returns the arity, flags and key positions of commands.", commandInfo, "nondeterministic_output_order"),
+			commandRow("LIST", -2, "7.0.0", "Lists command names, optionally filtered.", commandList, "nondeterministic_output_order"),
 		},
 	},
 }
 
+// commandRow returns the descriptor of a COMMAND subcommand.
 func commandRow(name string, arity int, since, summary string, run func(session.Client, [][]byte, *resp.Writer), tips ...string) session.Row {
-	row := clientRow(name, arity, aboutCommands, since, summary, run, tips...)
+	row := clientRow(name, arity, introspectionFlags, since, summary, run, tips...)
 	row.Group, row.Extra, row.Anytime = "server", "connection", true
 	return row
 }
 
 func commandHelp(_ session.Client, _ [][]byte, w *resp.Writer) {
-	help(w, "COMMAND",
+	writeHelp(w, "COMMAND",
 		"(no subcommand)",
-		"    Describes all commands.",
+		"    Returns the arity, flags and key positions of all commands.",
 		"COUNT",
 		"    Returns the number of commands.",
 		"DOCS [<command-name> ...]",
-		"    Returns what is documented of those commands, or of all.",
+		"    Returns the documentation of the given commands, or of all commands.",
 		"GETKEYS <full-command>",
-		"    Returns the keys of a full command.",
+		"    Extracts the key names from a command and its arguments.",
 		"GETKEYSANDFLAGS <full-command>",
-		"    Returns the keys of a full command, and what it does with each.",
+		"    Extracts the key names and their access flags from a command and its arguments.",
 		"INFO [<command-name> ...]",
-		"    Describes those commands, or all.",
+		"    Returns the arity, flags and key positions of the given commands, or of all commands.",
 		"LIST [FILTERBY (MODULE <name>|ACLCAT <category>|PATTERN <pattern>)]",
-		"    Lists the names of commands.")
+		"    Lists command names, optionally filtered.")
 }
 
 func commandCount(c session.Client, _ [][]byte, w *resp.Writer) {
@@ -66,7 +67,7 @@ func commandAll(c session.Client, _ [][]byte, w *resp.Writer) {
 	all := t.All()
 	w.Array(len(all))
 	for _, e := range all {
-		writeInfo(t, w, e)
+		writeCommandInfo(t, w, e)
 	}
 }
 
@@ -79,25 +80,25 @@ func commandInfo(c session.Client, args [][]byte, w *resp.Writer) {
 	w.Array(len(args) - 2)
 	for _, name := range args[2:] {
 		if e := t.ByFullName(name); e != nil {
-			writeInfo(t, w, e)
+			writeCommandInfo(t, w, e)
 		} else {
 			w.Null()
 		}
 	}
 }
 
-// writeInfo describes a command in COMMAND INFO's ten fields.
-func writeInfo(t *session.Table, w *resp.Writer, e *session.Entry) {
+// writeCommandInfo writes the ten fields of COMMAND INFO for e, including its subcommands.
+func writeCommandInfo(t *session.Table, w *resp.Writer, e *session.Entry) {
 	row := e.Row
 	w.Array(10)
 	w.BulkString(e.Name)
 	w.Int(int64(row.Arity))
-	writeWords(w, row.Flags.Names(), "")
+	writeStatusSet(w, row.Flags.Names(), "")
 	first, last, step := row.KeyRange()
 	w.Int(int64(first))
 	w.Int(int64(last))
 	w.Int(int64(step))
-	writeWords(w, e.Categories(), "@")
+	writeStatusSet(w, e.Categories(), "@")
 	w.Set(len(row.Tips))
 	for _, tip := range row.Tips {
 		w.BulkString(tip)
@@ -109,18 +110,19 @@ func writeInfo(t *session.Table, w *resp.Writer, e *session.Entry) {
 	subs := t.Subs(e)
 	w.Set(len(subs))
 	for _, sub := range subs {
-		writeInfo(t, w, sub)
+		writeCommandInfo(t, w, sub)
 	}
 }
 
-func writeWords(w *resp.Writer, words []string, prefix string) {
+// writeStatusSet writes words as a set of simple strings, each with the given prefix.
+func writeStatusSet(w *resp.Writer, words []string, prefix string) {
 	w.Set(len(words))
 	for _, word := range words {
 		w.Simple(prefix + word)
 	}
 }
 
-// writeKeySpec describes where keys are found: where the search begins, and how it goes on from there.
+// writeKeySpec writes a key specification: where the search for keys begins, and how the keys are found from there.
 func writeKeySpec(w *resp.Writer, k *command.KeySpec) {
 	if k.Notes != "" {
 		w.Map(4)
@@ -130,7 +132,7 @@ func writeKeySpec(w *resp.Writer, k *command.KeySpec) {
 		w.Map(3)
 	}
 	w.BulkString("flags")
-	writeWords(w, k.Use.Names(), "")
+	writeStatusSet(w, k.Use.Names(), "")
 	if k.Unknown() {
 		w.BulkString("begin_search")
 		writeSpec(w, "unknown")
@@ -138,33 +140,34 @@ func writeKeySpec(w *resp.Writer, k *command.KeySpec) {
 		writeSpec(w, "unknown")
 		return
 	}
-	begin := max(k.First, k.Numkeys) // of keys after their number, Numkeys is the place of that
+	begin := max(k.First, k.Numkeys) // if a count precedes the keys, Numkeys is its index
 	w.BulkString("begin_search")
 	if k.Keyword != "" {
-		writeSpec(w, "keyword", field{"keyword", k.Keyword}, field{"startfrom", k.From})
+		writeSpec(w, "keyword", specField{"keyword", k.Keyword}, specField{"startfrom", k.From})
 		begin = 0
 	} else {
-		writeSpec(w, "index", field{"index", begin})
+		writeSpec(w, "index", specField{"index", begin})
 	}
 	w.BulkString("find_keys")
 	if k.Numkeys > 0 {
-		writeSpec(w, "keynum", field{"keynumidx", 0}, field{"firstkey", 1}, field{"keystep", max(k.Step, 1)})
+		writeSpec(w, "keynum", specField{"keynumidx", 0}, specField{"firstkey", 1}, specField{"keystep", max(k.Step, 1)})
 		return
 	}
 	last := k.Last
 	if last >= 0 {
 		last -= begin
 	}
-	writeSpec(w, "range", field{"lastkey", last}, field{"keystep", k.Step}, field{"limit", k.Limit})
+	writeSpec(w, "range", specField{"lastkey", last}, specField{"keystep", k.Step}, specField{"limit", k.Limit})
 }
 
-// field is a named word or number of a key specification.
-type field struct {
+// specField is a named string or int in a key specification.
+type specField struct {
 	name  string
 	value any
 }
 
-func writeSpec(w *resp.Writer, kind string, fields ...field) {
+// writeSpec writes the begin_search or find_keys part of a key specification.
+func writeSpec(w *resp.Writer, kind string, fields ...specField) {
 	w.Map(2)
 	w.BulkString("type")
 	w.BulkString(kind)
@@ -215,8 +218,9 @@ func commandList(c session.Client, args [][]byte, w *resp.Writer) {
 	}
 }
 
-// keysOf finds the keys of the full command that COMMAND GETKEYS was given, with what is done with each.
-func keysOf(t *session.Table, args [][]byte, w *resp.Writer) (at []int, use []command.KeyUse, ok bool) {
+// extractKeys returns the argument indexes and access flags of the keys in the command args, for COMMAND GETKEYS. On
+// failure it writes an error and returns false.
+func extractKeys(t *session.Table, args [][]byte, w *resp.Writer) (at []int, use []command.KeyUse, ok bool) {
 	e := t.Find(args[0])
 	if e != nil && e.Container() && len(args) > 1 {
 		if sub := t.Sub(e, args[1]); sub != nil || e.Own == nil || e.Own.Run == nil {
@@ -235,7 +239,7 @@ func keysOf(t *session.Table, args [][]byte, w *resp.Writer) (at []int, use []co
 		return nil, nil, false
 	}
 	if e.Name == "migrate" { // its key specs also match the empty placeholder before KEYS
-		if t, wrong := parseTransfer(args); wrong == "" && len(t.keys) > 0 && &t.keys[0] != &args[3] {
+		if t, wrong := parseMigrate(args); wrong == "" && len(t.keys) > 0 && &t.keys[0] != &args[3] {
 			for i := len(args) - len(t.keys); i < len(args); i++ {
 				at, use = append(at, i), append(use, e.Row.Keys[0].Use)
 			}
@@ -263,7 +267,7 @@ func keysOf(t *session.Table, args [][]byte, w *resp.Writer) (at []int, use []co
 
 func commandGetKeys(c session.Client, args [][]byte, w *resp.Writer) {
 	args = args[2:]
-	at, _, ok := keysOf(c.Host().Table, args, w)
+	at, _, ok := extractKeys(c.Host().Table, args, w)
 	if !ok {
 		return
 	}
@@ -275,7 +279,7 @@ func commandGetKeys(c session.Client, args [][]byte, w *resp.Writer) {
 
 func commandGetKeysAndFlags(c session.Client, args [][]byte, w *resp.Writer) {
 	args = args[2:]
-	at, use, ok := keysOf(c.Host().Table, args, w)
+	at, use, ok := extractKeys(c.Host().Table, args, w)
 	if !ok {
 		return
 	}
@@ -283,6 +287,6 @@ func commandGetKeysAndFlags(c session.Client, args [][]byte, w *resp.Writer) {
 	for i, position := range at {
 		w.Array(2)
 		w.Bulk(args[position])
-		writeWords(w, use[i].Names(), "")
+		writeStatusSet(w, use[i].Names(), "")
 	}
 }

@@ -9,23 +9,24 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// Commands that use files, or may wait for a lock, run on a worker.
+// configRows returns the descriptor of CONFIG. Subcommands that access files or may wait for a lock run on a worker.
 func (p *Process) configRows() []session.Row {
 	return []session.Row{
 		{
-			Command: command.Command{Name: "CONFIG", Arity: -2, Group: "server", Since: "2.0.0", Summary: "Commands about the configuration."},
+			Command: command.Command{Name: "CONFIG", Arity: -2, Group: "server", Since: "2.0.0", Summary: "Reads and changes the configuration."},
 			Sub: []session.Row{
-				configRow("GET", -3, aboutClients|command.Tells, "2.0.0", "Returns the directives whose names match the patterns.", configGet),
+				configRow("GET", -3, adminConnectionFlags|command.Tells, "2.0.0", "Returns the values of the directives that match glob patterns.", configGet),
 				configRow("HELP", 2, command.Loading|command.Stale, "5.0.0", "Lists the subcommands.", configHelp),
-				configRow("RESETSTAT", 2, aboutClients, "2.0.0", "Has INFO count from zero again.", p.resetStat),
-				configRow("REWRITE", 2, aboutClients, "2.8.0", "Brings the configuration file up to date.", configRewrite),
-				configRow("SET", -4, aboutClients, "2.0.0", "Changes directives, all or none.", configSet,
+				configRow("RESETSTAT", 2, adminConnectionFlags, "2.0.0", "Resets the statistics that INFO reports.", p.configResetStat),
+				configRow("REWRITE", 2, adminConnectionFlags, "2.8.0", "Writes the current configuration to the configuration file.", configRewrite),
+				configRow("SET", -4, adminConnectionFlags, "2.0.0", "Sets one or more directives atomically.", configSet,
 					"request_policy:all_nodes", "response_policy:all_succeeded"),
 			},
 		},
 	}
 }
 
+// configRow returns the descriptor of a CONFIG subcommand.
 func configRow(name string, arity int, flags command.Flags, since, summary string, run func(session.Client, [][]byte, *resp.Writer), tips ...string) session.Row {
 	row := clientRow(name, arity, flags, since, summary, run, tips...)
 	row.Group = "server"
@@ -33,15 +34,15 @@ func configRow(name string, arity int, flags command.Flags, since, summary strin
 }
 
 func configHelp(_ session.Client, _ [][]byte, w *resp.Writer) {
-	help(w, "CONFIG",
+	writeHelp(w, "CONFIG",
 		"GET <pattern> [<pattern> ...]",
-		"    Returns the directives whose names match, and their values.",
+		"    Returns the values of the directives that match the glob patterns.",
 		"RESETSTAT",
-		"    Has INFO count from zero again.",
+		"    Resets the statistics that INFO reports.",
 		"REWRITE",
-		"    Brings the configuration file up to date.",
+		"    Writes the current configuration to the configuration file.",
 		"SET <directive> <value> [<directive> <value> ...]",
-		"    Changes directives, all or none.")
+		"    Sets one or more directives atomically.")
 }
 
 func configGet(c session.Client, args [][]byte, w *resp.Writer) {
@@ -67,7 +68,7 @@ func configSet(c session.Client, args [][]byte, w *resp.Writer) {
 		pairs = append(pairs, config.Pair{Name: string(args[i]), Value: string(args[i+1])})
 	}
 	srv := c.Host()
-	workResult(c, func() error {
+	runAndReplyOK(c, func() error {
 		if err := srv.SetConfig(pairs, c.IsLocal()); err != nil {
 			return err
 		}
@@ -79,12 +80,11 @@ func configSet(c session.Client, args [][]byte, w *resp.Writer) {
 }
 
 func configRewrite(c session.Client, _ [][]byte, _ *resp.Writer) {
-	workResult(c, c.Host().Config.Rewrite)
+	runAndReplyOK(c, c.Host().Config.Rewrite)
 }
 
-// workResult answers the command that s is running with OK or the error, whose text is the whole reply, of what a
-// worker does.
-func workResult(c session.Client, do func() error) {
+// runAndReplyOK runs do on a worker and replies OK, or with the error's text, which must include the error code.
+func runAndReplyOK(c session.Client, do func() error) {
 	var err error
 	c.Work(func() { err = do() }, func(w *resp.Writer) {
 		if err != nil {
@@ -95,7 +95,8 @@ func workResult(c session.Client, do func() error) {
 	})
 }
 
-func (p *Process) resetStat(c session.Client, _ [][]byte, _ *resp.Writer) {
+// configResetStat implements CONFIG RESETSTAT.
+func (p *Process) configResetStat(c session.Client, _ [][]byte, _ *resp.Writer) {
 	session.Gather(c, func(l *session.Loop) struct{} {
 		l.ResetStats()
 		return struct{}{}
@@ -105,7 +106,7 @@ func (p *Process) resetStat(c session.Client, _ [][]byte, _ *resp.Writer) {
 	})
 }
 
-// resetStats forgets what the server has counted beside its loops.
+// resetStats clears the statistics that are not kept by the event loops.
 func (p *Process) resetStats(h *session.Host) {
 	h.Errors.Reset()
 	h.QueryLimitDisconnects.Store(0)

@@ -14,25 +14,25 @@ import (
 
 var connectionRows = []session.Row{
 	{Command: command.Command{Name: "PING", Arity: -1, Flags: command.Fast | command.Tells, Group: "connection", Since: "1.0.0",
-		Summary: "Answers PONG, or the message.", Tips: []string{"request_policy:all_shards", "response_policy:all_succeeded"}}, Run: ping, Anytime: true, Subscribed: true},
+		Summary: "Returns PONG, or the given message.", Tips: []string{"request_policy:all_shards", "response_policy:all_succeeded"}}, Run: ping, Anytime: true, Subscribed: true},
 	{Command: command.Command{Name: "ECHO", Arity: 2, Flags: command.Loading | command.Stale | command.Fast | command.Tells, Group: "connection", Since: "1.0.0",
-		Summary: "Answers the message."}, Run: echo, Anytime: true},
+		Summary: "Returns the given message."}, Run: echo, Anytime: true},
 	{Command: command.Command{Name: "SELECT", Arity: 2, Flags: command.Loading | command.Stale | command.Fast | command.Tells, Group: "connection", Since: "1.0.0",
-		Summary: "Changes the database of this connection."}, Run: selectDB, Anytime: true},
+		Summary: "Selects the database for this connection."}, Run: selectDB, Anytime: true},
 	{Command: command.Command{Name: "QUIT", Arity: -1, Flags: command.AllowBusy | command.NoScript | command.Loading | command.Stale | command.Fast | command.NoAuth, Group: "connection", Since: "1.0.0",
 		Summary: "Closes the connection."}, Run: quit, InMulti: true, Subscribed: true},
 	{Command: command.Command{Name: "RESET", Arity: 1, Flags: command.NoScript | command.Loading | command.Stale | command.Fast | command.NoAuth | command.AllowBusy, Group: "connection", Since: "6.2.0",
-		Summary: "Brings the connection back to how it began."}, Run: reset, InMulti: true, Subscribed: true},
+		Summary: "Resets this connection to its initial state."}, Run: reset, InMulti: true, Subscribed: true},
 	{Command: command.Command{Name: "AUTH", Arity: -2, Flags: command.NoScript | command.Loading | command.Stale | command.Fast | command.NoAuth | command.AllowBusy, Group: "connection", Since: "1.0.0",
-		Summary: "Logs the connection in."}, Run: auth, Secret: authSecret},
+		Summary: "Authenticates this connection."}, Run: auth, Secret: authSecret},
 	{Command: command.Command{Name: "HELLO", Arity: -1, Flags: command.NoScript | command.Loading | command.Stale | command.Fast | command.NoAuth | command.AllowBusy, Group: "connection", Since: "6.0.0",
-		Summary: "Chooses the protocol, logs in, names the connection."}, Run: hello, Secret: helloSecret},
+		Summary: "Selects the protocol version, optionally authenticates and names the connection, and returns server details."}, Run: hello, Secret: helloSecret},
 	{Command: command.Command{Name: "ASKING", Arity: 1, Flags: command.Fast, Group: "cluster", Since: "3.0.0", Extra: "connection",
-		Summary: "Says that the next command follows an ASK, which Larder never answers: slots move at once."}, Run: asking, Anytime: true},
+		Summary: "Has no effect, because Larder moves slots atomically and never replies with ASK."}, Run: asking, Anytime: true},
 	{Command: command.Command{Name: "READONLY", Arity: 1, Flags: command.Loading | command.Stale | command.Fast, Group: "cluster", Since: "3.0.0", Extra: "connection",
-		Summary: "Lets replicas answer reads of this connection, which may then see the past."}, Run: readOnly},
+		Summary: "Allows replicas to answer this connection's reads, possibly with stale data."}, Run: readOnly},
 	{Command: command.Command{Name: "READWRITE", Arity: 1, Flags: command.Loading | command.Stale | command.Fast, Group: "cluster", Since: "3.0.0", Extra: "connection",
-		Summary: "Ends READONLY."}, Run: readWrite},
+		Summary: "Sends this connection's reads to the leader again, undoing READONLY."}, Run: readWrite},
 }
 
 func ping(c session.Client, args [][]byte, w *resp.Writer) {
@@ -60,18 +60,19 @@ func selectDB(c session.Client, args [][]byte, w *resp.Writer) {
 	w.Simple(reply.OK)
 }
 
-func asking(c session.Client, _ [][]byte, w *resp.Writer) { ifCluster(c, w, func() {}) }
+func asking(c session.Client, _ [][]byte, w *resp.Writer) { runIfMultiNode(c, w, func() {}) }
 
 func readOnly(c session.Client, _ [][]byte, w *resp.Writer) {
-	ifCluster(c, w, func() { c.SetReadOnly(true) })
+	runIfMultiNode(c, w, func() { c.SetReadOnly(true) })
 }
 
 func readWrite(c session.Client, _ [][]byte, w *resp.Writer) {
-	ifCluster(c, w, func() { c.SetReadOnly(false) })
+	runIfMultiNode(c, w, func() { c.SetReadOnly(false) })
 }
 
-// ifCluster runs what only clients of a cluster may ask for.
-func ifCluster(c session.Client, w *resp.Writer, do func()) {
+// runIfMultiNode calls do and replies OK if cluster mode is on or there are several nodes. Otherwise it replies with an
+// error.
+func runIfMultiNode(c session.Client, w *resp.Writer, do func()) {
 	if !c.Host().Node.Clustered && len(c.Host().Topology.Map().Nodes) == 1 {
 		w.Error(session.NoCluster)
 		return
@@ -114,10 +115,10 @@ func auth(c session.Client, args [][]byte, w *resp.Writer) {
 	w.Simple(reply.OK)
 }
 
-// authSecret says that all of AUTH's arguments are secret.
+// authSecret marks all arguments of AUTH as secret.
 func authSecret([][]byte) func(i int) bool { return func(i int) bool { return i > 0 } }
 
-// helloSecret says that the user and the password are.
+// helloSecret marks the user name and the password of HELLO as secret.
 func helloSecret(args [][]byte) func(i int) bool {
 	return func(i int) bool { return resp.IsWord(args[i-1], "AUTH") || i > 1 && resp.IsWord(args[i-2], "AUTH") }
 }
@@ -169,11 +170,11 @@ func hello(c session.Client, args [][]byte, w *resp.Writer) {
 		c.SetRESP3(version == 3)
 		w.RESP3 = version == 3
 	}
-	greet(c, w)
+	writeHelloReply(c, w)
 }
 
-// greet writes HELLO's reply.
-func greet(c session.Client, w *resp.Writer) {
+// writeHelloReply writes the server and connection details that HELLO returns.
+func writeHelloReply(c session.Client, w *resp.Writer) {
 	proto := int64(2)
 	if c.RESP3() {
 		proto = 3
@@ -197,7 +198,7 @@ func greet(c session.Client, w *resp.Writer) {
 
 const badName = "ERR Client names cannot contain spaces, newlines or special characters."
 
-// validName says whether a client may be called so: visible ASCII only.
+// validName reports whether name consists only of printable ASCII characters other than space.
 func validName(name []byte) bool {
 	for _, c := range name {
 		if c < '!' || c > '~' {
@@ -207,7 +208,8 @@ func validName(name []byte) bool {
 	return true
 }
 
-// roleOf is that of the shard by which this node is shown, as HELLO has it.
+// roleOf returns this node's role for HELLO: "master" if it leads the shard that represents it or has no shard, and
+// otherwise "replica".
 func roleOf(h *session.Host) string {
 	m := h.Topology.Map()
 	if own := m.ShardOf(m.Self); own == nil || own.Leads(m.Self) {

@@ -20,12 +20,13 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// As in Redis, DEBUG is one row whose handler looks at the subcommand itself.
+// debugRows describes DEBUG and PFSELFTEST. As in Redis, DEBUG is a single command whose handler dispatches the
+// subcommands.
 var debugRows = []session.Row{
-	{Command: command.Command{Name: "DEBUG", Arity: -2, Flags: watching, Group: "server", Since: "1.0.0",
-		Summary: "For tests and for finding faults."}, Run: debugCommand, Denied: debugDenied},
+	{Command: command.Command{Name: "DEBUG", Arity: -2, Flags: adminAnyStateFlags, Group: "server", Since: "1.0.0",
+		Summary: "Provides tools for testing and troubleshooting."}, Run: debugCommand, Denied: debugDenied},
 	{Command: command.Command{Name: "PFSELFTEST", Arity: 1, Flags: command.Admin, Group: "hyperloglog", Since: "2.8.9",
-		Summary: "Checks what HyperLogLogs estimate."}, Run: hyperLogLogTest},
+		Summary: "Runs a self-test of the HyperLogLog implementation."}, Run: hyperLogLogTest},
 }
 
 func hyperLogLogTest(_ session.Client, _ [][]byte, w *resp.Writer) {
@@ -36,14 +37,14 @@ func hyperLogLogTest(_ session.Client, _ [][]byte, w *resp.Writer) {
 	w.Simple(reply.OK)
 }
 
-// debugSub is a subcommand of DEBUG; arity counts as in rows, both names included.
+// debugSub is a subcommand of DEBUG. arity is as in command.Command, and counts both names.
 type debugSub struct {
 	name  string
 	arity int
 	run   func(c session.Client, args [][]byte, w *resp.Writer)
 }
 
-// debugSubs is a function because debugHelp lists what it returns.
+// debugSubs returns the subcommands of DEBUG.
 func debugSubs() []debugSub {
 	return []debugSub{
 		{"DIGEST", 2, debugDigest},
@@ -64,6 +65,7 @@ func debugSubs() []debugSub {
 	}
 }
 
+// debugDenied returns the error text if enable-debug-command forbids DEBUG to the client, or "".
 func debugDenied(c session.Client) string {
 	if c.Host().Config.Load().EnableDebugCommand.Allows(c.IsLocal()) {
 		return ""
@@ -71,7 +73,7 @@ func debugDenied(c session.Client) string {
 	return notAllowed("DEBUG", "enable-debug-command")
 }
 
-// notAllowed words that a directive forbids a command.
+// notAllowed returns Redis's error text for a command that a directive forbids.
 func notAllowed(name, directive string) string {
 	return fmt.Sprintf(`ERR %s command not allowed. If the %s option is set to "local", you can run it from a local connection, otherwise you need to set this option in the configuration file, and then restart the server.`, name, directive)
 }
@@ -92,38 +94,38 @@ func debugUnknown(args [][]byte, w *resp.Writer) {
 }
 
 func debugHelp(_ session.Client, _ [][]byte, w *resp.Writer) {
-	help(w, "DEBUG",
+	writeHelp(w, "DEBUG",
 		"DIGEST",
-		"    Returns a fingerprint of all data.",
+		"    Returns a digest of all data.",
 		"DIGEST-VALUE <key> [<key> ...]",
-		"    Returns fingerprints of the keys' values.",
+		"    Returns a digest of each key's value.",
 		"ERROR <text>",
-		"    Answers that error.",
+		"    Replies with the given error.",
 		"LARDER-CLOCK <shift-ms> [<skew-ppm>]",
-		"    Moves the data's wall clock from the machine's and lets it run fast, or slow.",
+		"    Shifts the wall clock that the data uses, and makes it run faster or slower.",
 		"LARDER-DIGESTS",
-		"    Returns the number and the fingerprint of each shard that is here.",
+		"    Returns the ID and the digest of each shard on this node.",
 		"LARDER-DISK <milliseconds>",
-		"    Has the disk of log and votes answer nothing for so long; 0 ends it.",
+		"    Stalls disk I/O for the log and the Raft votes for the given time; 0 ends the stall.",
 		"LOADAOF",
-		"    Drops the front, goes back to the last checkpoint and replays the log.",
+		"    Drops the data in memory, returns to the last checkpoint and replays the log.",
 		"LOG <message>",
 		"    Writes the message to the server's log.",
 		"OBJECT <key>",
-		"    Tells how the key's value is held.",
+		"    Shows how the key's value is stored.",
 		"POPULATE <count> [<prefix>] [<size>]",
-		"    Creates <count> string keys named key:<number>, or with another <prefix>.",
+		"    Creates <count> string keys named <prefix>:<number> (default prefix: key).",
 		"PROTOCOL (string|integer|double|bignum|null|array|set|map|attrib|push|verbatim|true|false)",
-		"    Answers a value of that type.",
+		"    Replies with a sample value of the given type.",
 		"RELOAD [NOSAVE]",
-		"    Takes a checkpoint (not with NOSAVE), drops the front and goes on from the store.",
+		"    Takes a checkpoint (unless NOSAVE), drops the data in memory and reloads from disk.",
 		"SET-ACTIVE-EXPIRE (0|1)",
-		"    With 0, keys whose time has come stay until somebody asks for them.",
+		"    With 0, expired keys are deleted only when they are accessed.",
 		"SLEEP <seconds>",
-		"    Has this connection, and no other, wait.")
+		"    Suspends this connection for the given time. Other clients are not affected.")
 }
 
-// debugSleep has the client wait without holding up anybody else.
+// debugSleep implements DEBUG SLEEP. Unlike in Redis, it suspends only the calling client.
 func debugSleep(c session.Client, args [][]byte, w *resp.Writer) {
 	sec, err := strconv.ParseFloat(string(args[2]), 64)
 	if err != nil || !(sec > 0) {
@@ -146,8 +148,8 @@ func debugSetActiveExpire(c session.Client, args [][]byte, w *resp.Writer) {
 	w.Simple(reply.OK)
 }
 
-// look runs a read of the keys that the command names from position 2 on, on a worker.
-func look(c session.Client, args [][]byte, w *resp.Writer, do command.Handler) {
+// inspectKeys runs do on a worker as a read of the keys args[2:], and replies with its output.
+func inspectKeys(c session.Client, args [][]byte, w *resp.Writer, do command.Handler) {
 	db := c.DB()
 	row := &command.Command{Name: "DEBUG", Arity: -2, Flags: command.ReadOnly, Do: do,
 		Keys: []command.KeySpec{{First: 2, Last: -1, Step: 1, Use: command.RO}}}
@@ -162,7 +164,7 @@ func look(c session.Client, args [][]byte, w *resp.Writer, do command.Handler) {
 			return
 		}
 		defer sh.Unuse()
-		// A key that is due is about to be deleted: it is looked at with the clock that stands still before that.
+		// A key that has expired but is not deleted yet is read again at time 0, when no key has expired.
 		now, before := sh.Group.Now(), *w
 		due, err := sh.Engine.Detached(row, db, args, now, sh.Node.Random(), w)
 		if due && err == nil {
@@ -181,13 +183,13 @@ func look(c session.Client, args [][]byte, w *resp.Writer, do command.Handler) {
 }
 
 func debugObject(c session.Client, args [][]byte, w *resp.Writer) {
-	look(c, args[:3], w, func(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
+	inspectKeys(c, args[:3], w, func(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		command.DebugObject(tx, args[2], session.Thresholds(c.Host().Config.Load()), w)
 	})
 }
 
 func debugDigestValue(c session.Client, args [][]byte, w *resp.Writer) {
-	look(c, args, w, func(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
+	inspectKeys(c, args, w, func(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Array(len(args) - 2)
 		for _, key := range args[2:] {
 			var d command.Digest
@@ -199,7 +201,7 @@ func debugDigestValue(c session.Client, args [][]byte, w *resp.Writer) {
 	})
 }
 
-// addDigest adds all of the shard's data to a digest.
+// addDigest adds all keys of a shard to d.
 func addDigest(sh *node.Shard, d *command.DataDigest) error {
 	return sh.Engine.Keys().Each(func(tx *keyspace.Tx, db int, key []byte, e keyspace.Entry) error {
 		d.Add(tx, db, key, e)
@@ -207,7 +209,8 @@ func addDigest(sh *node.Shard, d *command.DataDigest) error {
 	})
 }
 
-// debugShardDigests answers the number and the digest of each shard that is open here, in turn.
+// debugShardDigests implements DEBUG LARDER-DIGESTS. It replies with the ID and the digest of each open shard,
+// alternating.
 func debugShardDigests(c session.Client, args [][]byte, _ *resp.Writer) {
 	n := c.Host().Node
 	c.Slowly(args, func(_ [][]byte, w *resp.Writer) {
@@ -245,8 +248,8 @@ func debugDigest(c session.Client, args [][]byte, _ *resp.Writer) {
 	})
 }
 
-// debugReload is Redis's "save and load again". Its other options have no meaning here: nothing can be merged with what
-// is loaded, since all of it is the same data.
+// debugReload implements DEBUG RELOAD. It rejects MERGE and NOFLUSH, because memory and disk hold the same data and
+// there is nothing to merge.
 func debugReload(c session.Client, args [][]byte, w *resp.Writer) {
 	save := true
 	for _, a := range args[2:] {
@@ -254,7 +257,7 @@ func debugReload(c session.Client, args [][]byte, w *resp.Writer) {
 		case resp.IsWord(a, "NOSAVE"):
 			save = false
 		case resp.IsWord(a, "MERGE"), resp.IsWord(a, "NOFLUSH"):
-			w.Error("ERR DEBUG RELOAD cannot keep what is in memory: only NOSAVE is supported")
+			w.Error("ERR DEBUG RELOAD cannot keep the data in memory: only NOSAVE is supported")
 			return
 		default:
 			w.Error("ERR DEBUG RELOAD only supports the MERGE, NOFLUSH and NOSAVE options.")
@@ -266,6 +269,8 @@ func debugReload(c session.Client, args [][]byte, w *resp.Writer) {
 
 func debugLoadAOF(c session.Client, args [][]byte, _ *resp.Writer) { reload(c, args, false) }
 
+// reload rebuilds the shards from the store and the log on a worker, after taking a checkpoint if save is set. A
+// failure to reload is fatal.
 func reload(c session.Client, args [][]byte, save bool) {
 	n := c.Host().Node
 	c.Slowly(args, func(_ [][]byte, w *resp.Writer) {
@@ -276,7 +281,7 @@ func reload(c session.Client, args [][]byte, save bool) {
 			}
 		}
 		if err := n.Reload(); err != nil {
-			n.Fatal(fmt.Errorf("store and log cannot be loaded again: %w", err))
+			n.Fatal(fmt.Errorf("reloading the store and the log: %w", err))
 			w.Error("ERR Error trying to load the RDB dump: " + err.Error())
 			return
 		}
@@ -284,10 +289,10 @@ func reload(c session.Client, args [][]byte, save bool) {
 	})
 }
 
-// Bounds of a piece of POPULATE: everybody waits while it is applied.
+// Limits on one chunk of DEBUG POPULATE. All clients of the shard wait while a chunk is applied.
 const (
-	populateKeys  = 1000
-	populateBytes = 1 << 20
+	maxPopulateKeys  = 1000
+	maxPopulateBytes = 1 << 20
 )
 
 func debugPopulate(c session.Client, args [][]byte, w *resp.Writer) {
@@ -315,7 +320,7 @@ func debugPopulate(c session.Client, args [][]byte, w *resp.Writer) {
 	c.Slowly(args, func(_ [][]byte, w *resp.Writer) { p.run(w) })
 }
 
-// populate writes many keys through the log, in pieces.
+// populate is one execution of DEBUG POPULATE, which writes keys through the log in chunks.
 type populate struct {
 	host        *session.Host
 	db          int
@@ -323,21 +328,21 @@ type populate struct {
 	count, size int64
 }
 
-const serverEnds = session.DenialText("ERR the server is shutting down")
+const shuttingDown = session.DenialText("ERR the server is shutting down")
 
-// run proposes piece after piece and writes OK, or the first error.
+// run proposes one chunk after the other, and writes OK or the first error.
 func (p *populate) run(w *resp.Writer) {
 	row := command.Lookup([]byte("LARDER.POPULATE"))
-	each := max(1, min(populateKeys, populateBytes/(p.size+int64(len(p.prefix))+1)))
+	each := max(1, min(maxPopulateKeys, maxPopulateBytes/(p.size+int64(len(p.prefix))+1)))
 	for start := int64(0); start < p.count; start += each {
-		if p.host.Workers.Ending() { // also where no key is this node's
-			w.Error(serverEnds.Error())
+		if p.host.Workers.Ending() { // checked here too, since a chunk may have no keys for this node
+			w.Error(shuttingDown.Error())
 			return
 		}
 		r := p.host.Node.Routing.Load()
-		for sh, b := range p.piece(r, row, start, min(each, p.count-start)) {
+		for sh, b := range p.buildChunk(r, row, start, min(each, p.count-start)) {
 			why := p.propose(row, sh, b)
-			if why == session.NoLeader && r.Sole == nil { // they are not served here any more
+			if why == session.NoLeader && r.Sole == nil { // this node no longer serves those keys
 				continue
 			}
 			if why != nil {
@@ -349,8 +354,9 @@ func (p *populate) run(w *resp.Writer) {
 	w.Simple(reply.OK)
 }
 
-// piece is what writes count keys from number start on. Where slots decide, keys that are not served here are left out.
-func (p *populate) piece(r *node.Routing, row *command.Command, start, count int64) map[*node.Shard]*engine.Batch {
+// buildChunk returns, by shard, the batches that create count keys numbered from start. In cluster mode, it omits keys
+// that this node does not serve.
+func (p *populate) buildChunk(r *node.Routing, row *command.Command, start, count int64) map[*node.Shard]*engine.Batch {
 	number := func(n int64) []byte { return strconv.AppendInt(nil, n, 10) }
 	batches := map[*node.Shard]*engine.Batch{}
 	add := func(sh *node.Shard, start, count int64) {
@@ -372,7 +378,8 @@ func (p *populate) piece(r *node.Routing, row *command.Command, start, count int
 	return batches
 }
 
-// propose takes a batch of populate's through the shard's log. An error is worded for the client.
+// propose waits until the shard accepts writes, proposes b and waits for the result. The error's text is the reply for
+// the client.
 func (p *populate) propose(row *command.Command, sh *node.Shard, b *engine.Batch) error {
 	if !sh.Use() {
 		return session.NoLeader
@@ -382,7 +389,7 @@ func (p *populate) propose(row *command.Command, sh *node.Shard, b *engine.Batch
 		time.Sleep(node.MemoryLook)
 	}
 	if p.host.Workers.Ending() {
-		return serverEnds
+		return shuttingDown
 	}
 	if why := sh.Refuse(row); why != "" {
 		return session.DenialText(why)
@@ -397,7 +404,8 @@ func (p *populate) propose(row *command.Command, sh *node.Shard, b *engine.Batch
 	return nil
 }
 
-// debugProtocol answers Redis's examples of every type, for tests of client libraries.
+// debugProtocol implements DEBUG PROTOCOL. It replies with Redis's sample value of a RESP type, for testing client
+// libraries.
 func debugProtocol(_ session.Client, args [][]byte, w *resp.Writer) {
 	switch strings.ToLower(string(args[2])) {
 	case "string":

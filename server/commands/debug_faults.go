@@ -9,13 +9,13 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// longestStall bounds DEBUG LARDER-DISK, milliseconds: so long may a stop have to wait.
-const longestStall = 60_000
+// maxDiskStall limits DEBUG LARDER-DISK, in milliseconds. A shutdown may have to wait that long.
+const maxDiskStall = 60_000
 
-// debugDisk is DEBUG LARDER-DISK milliseconds.
+// debugDisk implements DEBUG LARDER-DISK milliseconds, which stalls the I/O of the log and the Raft votes.
 func debugDisk(c session.Client, args [][]byte, w *resp.Writer) {
 	ms, err := strconv.ParseInt(string(args[2]), 10, 64)
-	if err != nil || ms < 0 || ms > longestStall {
+	if err != nil || ms < 0 || ms > maxDiskStall {
 		w.Error("ERR value is not an integer or out of range")
 		return
 	}
@@ -23,19 +23,20 @@ func debugDisk(c session.Client, args [][]byte, w *resp.Writer) {
 	w.Simple(reply.OK)
 }
 
-// Bounds of DEBUG LARDER-CLOCK: a year, and twice as fast or standing still.
+// Limits of DEBUG LARDER-CLOCK: a shift of one year, in milliseconds, and a rate between stopped and double speed, in
+// ppm.
 const (
-	longestShift = int64(365 * 24 * time.Hour / time.Millisecond)
-	greatestSkew = 1_000_000
+	maxClockShift = int64(365 * 24 * time.Hour / time.Millisecond)
+	maxClockSkew  = 1_000_000
 )
 
-// debugClock is DEBUG LARDER-CLOCK shift-ms [skew-ppm].
+// debugClock implements DEBUG LARDER-CLOCK shift-ms [skew-ppm], which shifts and skews the node's wall clock.
 func debugClock(c session.Client, args [][]byte, w *resp.Writer) {
 	if len(args) > 4 {
 		debugUnknown(args, w)
 		return
 	}
-	bounds, numbers := [2]int64{longestShift, greatestSkew}, [2]int64{}
+	bounds, numbers := [2]int64{maxClockShift, maxClockSkew}, [2]int64{}
 	for i, arg := range args[2:] {
 		n, err := strconv.ParseInt(string(arg), 10, 64)
 		if err != nil || n > bounds[i] || n < -bounds[i] {

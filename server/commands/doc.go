@@ -1,6 +1,10 @@
-// Package commands has the server's own commands: those that are not about keys. A family has a file with its rows and handlers. A
-// handler knows its client as a session.Client and runs on the client's event loop, so it does not block.
+// Package commands implements the server commands: those about connections, configuration, replication and statistics
+// rather than keys. Each family has a file with its command descriptors (session.Row) and handlers. A handler receives
+// a session.Client and runs on that client's event loop, so it must not block. It is named after its command:
+// clientKill implements CLIENT KILL.
 //
-// To add a command, write its row and its handler into the file of its family, and its syntax into docs.go. A new family is also named in
-// Process.Families. Afterwards write docs/commands.md anew: go test ./server -run TestCommandsPage -write-page
+// To add a command, put its descriptor and handler into the file of its family, and its syntax into docs.go. Add a new
+// family to Process.Families. Then regenerate docs/commands.md:
+//
+//	go test ./server -run TestCommandsPage -write-page
 package commands

@@ -7,13 +7,13 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// usage is what COMMAND DOCS says of the arguments and the work of a command of the server's own.
+// usage holds the syntax and the time complexity of a command, for COMMAND DOCS.
 type usage struct {
-	syntax     string // as command.ParseSyntax reads it
-	complexity string // empty: O(1)
+	syntax     string // in the format of command.ParseSyntax
+	complexity string // empty means O(1)
 }
 
-// usages is by full name. Commands that are not here take no arguments, and their work is O(1).
+// usages holds the usage of server commands by full name. Commands that are not listed take no arguments and are O(1).
 var usages = map[string]usage{
 	"acl|cat":                       {syntax: "[categoryname]"},
 	"acl|deluser":                   {syntax: "username...", complexity: "O(1)"},
@@ -121,7 +121,7 @@ var usages = map[string]usage{
 	"watch":                         {syntax: "key..."},
 }
 
-// usageOf is what is known of the arguments and the work of any command. A container has neither.
+// usageOf returns the usage of a data or server command. It is empty for a command that only contains subcommands.
 func usageOf(e *session.Entry) usage {
 	if e.Own == nil {
 		return usage{e.Row.Syntax, e.Row.Complexity}
@@ -147,14 +147,14 @@ func commandDocs(c session.Client, args [][]byte, w *resp.Writer) {
 	writeDocs(t, w, list)
 }
 
-// writeDocs documents commands, by name.
+// writeDocs writes the COMMAND DOCS map for the given commands, including their subcommands.
 func writeDocs(t *session.Table, w *resp.Writer, list []*session.Entry) {
 	w.Map(len(list))
 	for _, e := range list {
 		w.BulkString(e.Name)
 		u := usageOf(e)
 		arguments, err := command.ParseSyntax(u.syntax)
-		if err != nil { // a fault in a table, which a test finds
+		if err != nil { // an invalid syntax string, which the tests catch
 			arguments = nil
 		}
 		subs := t.Subs(e)
@@ -169,7 +169,7 @@ func writeDocs(t *session.Table, w *resp.Writer, list []*session.Entry) {
 	}
 }
 
-// writeArguments describes arguments in the words of COMMAND DOCS.
+// writeArguments writes the arguments field of COMMAND DOCS.
 func writeArguments(w *resp.Writer, list []command.Argument) {
 	w.Array(len(list))
 	for i := range list {
@@ -182,25 +182,27 @@ func writeArguments(w *resp.Writer, list []command.Argument) {
 		m.text("since", a.Since)
 		m.text("deprecated_since", a.Deprecated)
 		flags := a.Flags()
-		m.add("flags", len(flags) > 0, func() { writeWords(w, flags, "") })
+		m.add("flags", len(flags) > 0, func() { writeStatusSet(w, flags, "") })
 		m.add("arguments", len(a.Parts) > 0, func() { writeArguments(w, a.Parts) })
 		m.write()
 	}
 }
 
-// replyMap collects the fields of a map, whose number comes first, and leaves out those that are not there.
+// replyMap collects the fields of a map reply, so that their number can be written first.
 type replyMap struct {
 	w      reply.Writer
 	names  []string
 	values []func()
 }
 
-func (m *replyMap) add(name string, there bool, value func()) {
-	if there {
+// add adds a field if present is true. value writes the field's value.
+func (m *replyMap) add(name string, present bool, value func()) {
+	if present {
 		m.names, m.values = append(m.names, name), append(m.values, value)
 	}
 }
 
+// text adds a string field unless it is empty.
 func (m *replyMap) text(name, text string) {
 	m.add(name, text != "", func() { m.w.BulkString(text) })
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// fieldsetRows are the subcommands of HIMPORT that are about the connection. The others are the engine's.
+// fieldsetRows returns the HIMPORT subcommands that manage a connection's fieldsets. The engine defines the others.
 func fieldsetRows() []session.Row {
 	row := func(name string, arity int, flags command.Flags, syntax, summary string, run func(c session.Client, args [][]byte, w *resp.Writer)) session.Row {
 		return session.Row{
@@ -18,11 +18,11 @@ func fieldsetRows() []session.Row {
 		}
 	}
 	return []session.Row{{
-		Command: command.Command{Name: "HIMPORT", Arity: -2, Group: "hash", Since: "8.10.0", Summary: "Commands that store many hashes with the same fields."},
+		Command: command.Command{Name: "HIMPORT", Arity: -2, Group: "hash", Since: "8.10.0", Summary: "Loads many hashes that share the same field names."},
 		Sub: []session.Row{
 			row("DISCARD", 3, command.Fast, "fieldset-name", "Discards a fieldset of this connection.", discardFieldset),
 			row("DISCARDALL", 2, command.Fast, "", "Discards all fieldsets of this connection.", discardFieldsets),
-			row("PREPARE", -4, command.DenyOOM, "fieldset-name field...", "Names the fields that HIMPORT SET gives values to.", prepareFieldset),
+			row("PREPARE", -4, command.DenyOOM, "fieldset-name field...", "Defines a named list of fields for HIMPORT SET on this connection.", prepareFieldset),
 		},
 	}}
 }

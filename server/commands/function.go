@@ -8,13 +8,14 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// The engine changes and describes libraries.
+// functionRows describes the FUNCTION subcommands that run on the event loop. The engine defines those that modify or
+// list libraries.
 var functionRows = []session.Row{{
 	Command: command.Command{Name: "FUNCTION"},
 	Sub: []session.Row{
 		functionRow("HELP", command.Loading|command.Stale, "Lists the subcommands.", functionHelp),
-		functionRow("KILL", command.NoScript|command.AllowBusy, "Ends functions that run for long without a change.", functionKill, "request_policy:all_shards", "response_policy:one_succeeded"),
-		functionRow("STATS", command.NoScript|command.AllowBusy|command.Tells, "Tells of the function that runs, and how many there are.", functionStats,
+		functionRow("KILL", command.NoScript|command.AllowBusy, "Stops long-running functions that have not written any data.", functionKill, "request_policy:all_shards", "response_policy:one_succeeded"),
+		functionRow("STATS", command.NoScript|command.AllowBusy|command.Tells, "Returns the running function and the number of libraries and functions.", functionStats,
 			"nondeterministic_output", "request_policy:all_shards", "response_policy:special"),
 	},
 }}
@@ -25,7 +26,8 @@ func functionRow(name string, flags command.Flags, summary string, run func(sess
 
 func functionKill(c session.Client, _ [][]byte, w *resp.Writer) { killScripts(c, true, w) }
 
-// functionStats tells of a function that a worker runs: while another one does, everybody waits.
+// functionStats implements FUNCTION STATS. It reports only a function that runs on a worker, because clients are not
+// served while a function runs elsewhere.
 func functionStats(c session.Client, _ [][]byte, w *resp.Writer) {
 	libraries, functions, _ := c.Host().Functions()
 	w.Map(2)
@@ -55,21 +57,21 @@ func functionStats(c session.Client, _ [][]byte, w *resp.Writer) {
 }
 
 func functionHelp(_ session.Client, _ [][]byte, w *resp.Writer) {
-	help(w, "FUNCTION",
+	writeHelp(w, "FUNCTION",
 		"DELETE <library>",
 		"    Deletes a library.",
 		"DUMP",
-		"    Returns all libraries in Redis's serialized form.",
+		"    Returns all libraries as a serialized payload.",
 		"FLUSH [ASYNC|SYNC]",
 		"    Deletes all libraries.",
 		"KILL",
-		"    Ends functions that run for long without a change.",
+		"    Stops long-running functions that have not written any data.",
 		"LIST [LIBRARYNAME <pattern>] [WITHCODE]",
-		"    Tells of the libraries and their functions.",
+		"    Lists the libraries and their functions.",
 		"LOAD [REPLACE] <code>",
-		"    Adds a library.",
+		"    Loads a library.",
 		"RESTORE <payload> [FLUSH|APPEND|REPLACE]",
-		"    Adds the libraries that FUNCTION DUMP returned.",
+		"    Restores libraries from a payload of FUNCTION DUMP.",
 		"STATS",
-		"    Tells how many functions there are.")
+		"    Returns the running function and the number of libraries and functions.")
 }

@@ -15,9 +15,9 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// HOTKEYS is two commands of one name. Redis 8.6 measures between START and STOP what commands cost, and Valkey 9.2 counts uses all
-// the time, with hotkeys-top-k. After START, until RESET, GET answers as Redis does, otherwise as Valkey. Its callers see all keys, as
-// in both.
+// HOTKEYS combines two commands of the same name. Redis 8.6 measures the cost of commands per key between START and
+// STOP. Valkey 9.2 counts key accesses continuously, controlled by hotkeys-top-k. Between START and RESET, GET replies
+// as Redis does, and otherwise as Valkey does. As in both, the reply is not filtered by key permissions.
 
 const hotRunning = "ERR hotkey tracking session in progress, stop tracking first"
 
@@ -29,12 +29,12 @@ func hotkeysStart(c session.Client, args [][]byte, w *resp.Writer) {
 			return
 		}
 	}
-	s, wrong := parseHotSession(c.Host(), args[2:])
-	if wrong != "" {
-		w.Error("ERR " + wrong)
+	s, errText := parseHotSession(c.Host(), args[2:])
+	if errText != "" {
+		w.Error("ERR " + errText)
 		return
 	}
-	s.System, s.User = processorTime()
+	s.System, s.User = processCPUTime()
 	s.Begun = time.Now()
 	if !hot.Start(s) {
 		w.Error("ERR hotkey tracking session already in progress")
@@ -43,18 +43,18 @@ func hotkeysStart(c session.Client, args [][]byte, w *resp.Writer) {
 	w.Simple(reply.OK)
 }
 
-// parseHotSession reads what follows HOTKEYS START, or says what is wrong with it.
-func parseHotSession(h *session.Host, args [][]byte) (s *hotkeys.Session, wrong string) {
+// parseHotSession parses the arguments after HOTKEYS START. On failure it returns an error text without the error code.
+func parseHotSession(h *session.Host, args [][]byte) (s *hotkeys.Session, errText string) {
 	if len(args) < 2 || !resp.IsWord(args[0], "METRICS") {
 		return nil, "METRICS parameter is required"
 	}
-	metrics, ok := numberIn(args[1], 1, 2)
+	metrics, ok := parseIntInRange(args[1], 1, 2)
 	if !ok {
 		return nil, "METRICS count must be > 0 and <= 2"
 	}
 	s = &hotkeys.Session{Most: 10, Ratio: 1}
 	args = args[2:]
-	for _, a := range args[:min(metrics, len(args))] { // a later release may know more of them
+	for _, a := range args[:min(metrics, len(args))] { // unknown metrics are ignored, since later releases may add some
 		for name, on := range map[string]*bool{"CPU": &s.CPU, "NET": &s.Net} {
 			if !resp.IsWord(a, name) {
 				continue
@@ -78,39 +78,39 @@ func parseHotSession(h *session.Host, args [][]byte) (s *hotkeys.Session, wrong 
 		seconds := 0
 		switch {
 		case resp.IsWord(args[0], "COUNT"):
-			s.Most, ok = numberIn(args[1], 1, 64)
-			wrong = "COUNT must be between 1 and 64"
+			s.Most, ok = parseIntInRange(args[1], 1, 64)
+			errText = "COUNT must be between 1 and 64"
 		case resp.IsWord(args[0], "DURATION"):
-			seconds, ok = numberIn(args[1], 0, 1_000_000)
+			seconds, ok = parseIntInRange(args[1], 0, 1_000_000)
 			s.Duration = time.Duration(seconds) * time.Second
-			wrong = "DURATION must be between 0 and 1000000"
+			errText = "DURATION must be between 0 and 1000000"
 		case resp.IsWord(args[0], "SAMPLE"):
-			s.Ratio, ok = numberIn(args[1], 1, math.MaxInt32)
-			wrong = "SAMPLE ratio must be positive"
+			s.Ratio, ok = parseIntInRange(args[1], 1, math.MaxInt32)
+			errText = "SAMPLE ratio must be positive"
 		case resp.IsWord(args[0], "SLOTS"):
-			if wrong = parseHotSlots(h, s, args[1:]); wrong != "" {
-				return nil, wrong
+			if errText = parseHotSlots(h, s, args[1:]); errText != "" {
+				return nil, errText
 			}
 			args = args[len(s.Slots):]
 		default:
 			return nil, "syntax error"
 		}
 		if !ok {
-			return nil, wrong
+			return nil, errText
 		}
 	}
 	return s, ""
 }
 
-// parseHotSlots reads how many slots there are, and which.
-func parseHotSlots(h *session.Host, s *hotkeys.Session, args [][]byte) (wrong string) {
+// parseHotSlots parses the count and the slots of the SLOTS option into s. It returns an error text, or "" on success.
+func parseHotSlots(h *session.Host, s *hotkeys.Session, args [][]byte) (errText string) {
 	if !h.Node.Clustered {
 		return "SLOTS parameter cannot be used in non-cluster mode"
 	}
 	if s.Slots != nil {
 		return "SLOTS parameter already specified"
 	}
-	n, ok := numberIn(args[0], 1, front.Slots)
+	n, ok := parseIntInRange(args[0], 1, front.Slots)
 	switch {
 	case !ok:
 		return fmt.Sprintf("SLOTS count must be between 1 and %d", front.Slots)
@@ -119,7 +119,7 @@ func parseHotSlots(h *session.Host, s *hotkeys.Session, args [][]byte) (wrong st
 	}
 	own := ownSlots(h)
 	for _, a := range args[1 : n+1] {
-		slot, ok := numberIn(a, 0, front.Slots-1)
+		slot, ok := parseIntInRange(a, 0, front.Slots-1)
 		if !ok {
 			return "Invalid or out of range slot"
 		}
@@ -135,12 +135,13 @@ func parseHotSlots(h *session.Host, s *hotkeys.Session, args [][]byte) (wrong st
 	return ""
 }
 
-func numberIn(arg []byte, least, most int64) (n int, ok bool) {
+// parseIntInRange parses an integer and reports whether it is between low and high, inclusive.
+func parseIntInRange(arg []byte, low, high int64) (n int, ok bool) {
 	x, ok := value.ParseInt(arg)
-	return int(x), ok && x >= least && x <= most
+	return int(x), ok && x >= low && x <= high
 }
 
-// ownSlots are those whose keys this node answers for.
+// ownSlots returns the sorted slot ranges that this node leads, or all slots without cluster mode.
 func ownSlots(h *session.Host) (list []cluster.Range) {
 	if !h.Node.Clustered {
 		return []cluster.Range{{From: 0, To: front.Slots - 1}}
@@ -204,7 +205,8 @@ func hotkeysGet(c session.Client, _ [][]byte, _ *resp.Writer) {
 	})
 }
 
-// writeHotSession writes what a session has measured, as a map in an array: clients of a cluster put those of all nodes together.
+// writeHotSession writes the results of a measurement, merged from all loops. The map is wrapped in an array, so that
+// cluster clients can concatenate the replies of all nodes.
 func writeHotSession(h *session.Host, s *hotkeys.Session, parts []hotkeys.Share, w *resp.Writer) {
 	var cost hotkeys.SessionCost
 	var cpu, net [][]hotkeys.Count
@@ -238,7 +240,7 @@ func writeHotSession(h *session.Host, s *hotkeys.Session, parts []hotkeys.Share,
 	add("collection-start-time-unix-ms", s.Begun.UnixMilli())
 	add("collection-duration-ms", took.Milliseconds())
 	if s.CPU {
-		system, user := processorTime()
+		system, user := processCPUTime()
 		add("total-cpu-time-user-ms", int64(1000*(user-s.User)))
 		add("total-cpu-time-sys-ms", int64(1000*(system-s.System)))
 	}
@@ -275,16 +277,18 @@ func writeHotSession(h *session.Host, s *hotkeys.Session, parts []hotkeys.Share,
 	}
 }
 
-func writeHotList(w *resp.Writer, name string, list []hotkeys.Count, shown func(uint64) uint64) {
+// writeHotList writes a field with alternating keys and counts. scale converts a sampled count to the reported unit.
+func writeHotList(w *resp.Writer, name string, list []hotkeys.Count, scale func(uint64) uint64) {
 	w.BulkString(name)
 	w.Array(2 * len(list))
 	for _, k := range list {
 		w.BulkString(k.Key)
-		w.Int(int64(shown(k.Least)))
+		w.Int(int64(scale(k.Least)))
 	}
 }
 
-// writeSlotRanges writes the slots that were chosen, or all of this node's: one alone, or the first and the last of several in a row.
+// writeSlotRanges writes the selected slots or, by default, this node's slots. Each range is an array of one slot, or
+// of its first and last slot.
 func writeSlotRanges(w *resp.Writer, h *session.Host, s *hotkeys.Session) {
 	list := ownSlots(h)
 	if s.Slots != nil {
@@ -310,8 +314,8 @@ func writeSlotRanges(w *resp.Writer, h *session.Host, s *hotkeys.Session) {
 	}
 }
 
-// processorTime is what the process has used so far, seconds.
-func processorTime() (system, user float64) {
+// processCPUTime returns the CPU time that the process has used, in seconds.
+func processCPUTime() (system, user float64) {
 	for _, u := range CPUUse() {
 		switch u.Name {
 		case "used_cpu_sys":
@@ -324,13 +328,13 @@ func processorTime() (system, user float64) {
 }
 
 func hotkeysHelp(_ session.Client, _ [][]byte, w *resp.Writer) {
-	help(w, "HOTKEYS",
+	writeHelp(w, "HOTKEYS",
 		"START METRICS <count> [CPU] [NET] [COUNT <k>] [DURATION <seconds>] [SAMPLE <ratio>] [SLOTS <count> <slot> ...]",
-		"    Measures which keys cost most processor time, or most bytes, until STOP.",
+		"    Starts measuring which keys use the most CPU time or network traffic.",
 		"STOP",
-		"    Ends that. GET still tells of it.",
+		"    Stops the measurement. GET still returns its results.",
 		"GET",
-		"    Returns what was measured since START; without one, the keys that are used most (hotkeys-top-k).",
+		"    Returns the results since START or, without a measurement, the most used keys (hotkeys-top-k).",
 		"RESET",
-		"    Forgets what was measured and counted.")
+		"    Clears all hot key statistics.")
 }

@@ -13,19 +13,20 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// A node that leads while a running server's data is brought here shows itself as that server's replica, for every importer, since
-// dashboards know that form. The figures come from the importer's progress in the log, so they survive a failover.
+// While data is imported from a running server, by any importer, the leader reports itself as a replica of that server,
+// because dashboards understand that form. The values come from the import progress in the log, so they survive a
+// failover.
 
-// oldServer is the server whose data is brought here.
-type oldServer struct {
-	host   string
-	port   int
-	copies bool   // its data is still being copied
-	offset uint64 // up to which its commands are done here
+// importSource describes the server from which data is being imported.
+type importSource struct {
+	host    string
+	port    int
+	copying bool   // the initial copy is still in progress
+	offset  uint64 // the source's replication offset that has been applied
 }
 
-// oldServerOf is nil if nobody brings data.
-func oldServerOf(h *session.Host) *oldServer {
+// currentImportSource returns the source of the running import, or nil if there is none or cluster mode is on.
+func currentImportSource(h *session.Host) *importSource {
 	if h.Node.Clustered {
 		return nil
 	}
@@ -42,17 +43,17 @@ func oldServerOf(h *session.Host) *oldServer {
 		return nil
 	}
 	port, _ := strconv.Atoi(at.Port())
-	old := &oldServer{host: at.Hostname(), port: port, copies: stage.Copies()}
-	if !old.copies {
+	old := &importSource{host: at.Hostname(), port: port, copying: stage.Copies()}
+	if !old.copying {
 		old.offset = stage.Offset
 	}
 	return old
 }
 
-// role is ROLE's answer.
-func (o *oldServer) role(w *resp.Writer) {
+// writeRole writes the reply of ROLE during an import.
+func (o *importSource) writeRole(w *resp.Writer) {
 	state := "connected"
-	if o.copies {
+	if o.copying {
 		state = "sync"
 	}
 	w.Array(5)
@@ -63,8 +64,9 @@ func (o *oldServer) role(w *resp.Writer) {
 	w.Int(int64(o.offset))
 }
 
-// info writes what INFO says of a replica of Redis. The link counts as up while an importer has a connection.
-func (o *oldServer) info(f *figures, b *infoText) {
+// writeInfo writes the replica fields of INFO replication during an import. The link counts as up while an importer is
+// connected.
+func (o *importSource) writeInfo(f *infoSnapshot, b *infoText) {
 	b.text("role", "slave")
 	b.text("master_host", o.host)
 	b.int("master_port", int64(o.port))
@@ -77,7 +79,7 @@ func (o *oldServer) info(f *figures, b *infoText) {
 	b.text("master_link_status", link)
 	b.int("master_last_io_seconds_ago", silent)
 	copies := int64(0)
-	if o.copies {
+	if o.copying {
 		copies = 1
 	}
 	b.int("master_sync_in_progress", copies)
@@ -91,14 +93,15 @@ func (o *oldServer) info(f *figures, b *infoText) {
 	b.int("replica_announced", 1)
 }
 
-// replicaOf has this server take another one's place, or end that. Nodes of one shard are no replicas in that sense.
+// replicaOf implements REPLICAOF: it starts replicating from another server, or takes over from it with NO ONE. It does
+// not affect the Raft replication among Larder nodes.
 func replicaOf(c session.Client, args [][]byte, w *resp.Writer) {
 	if c.Host().Node.Clustered {
 		w.Error("ERR REPLICAOF not allowed in cluster mode.")
 		return
 	}
 	if _, leads := c.Host().Topology.Map().Own(); !leads {
-		w.Error("ERR this node follows its shard's leader and stays in step with it: ask the leader, or FAILOVER there has another lead")
+		w.Error("ERR this node is a follower: ask the leader, or use FAILOVER there to change the leader") // cmd/transfer matches "ask the leader"
 		return
 	}
 	next := c.Host().Successor
@@ -112,7 +115,7 @@ func replicaOf(c session.Client, args [][]byte, w *resp.Writer) {
 		w.Error("ERR Invalid master port")
 		return
 	case next == nil:
-		w.Error("ERR this server cannot follow another one: larder import can fill it")
+		w.Error("ERR this server cannot replicate from another one: use larder import to load the data")
 		return
 	}
 	host := string(args[1])

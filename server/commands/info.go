@@ -21,25 +21,26 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// RedisVersion is the version of Redis whose behaviour clients may expect, and the default of announce-redis-version.
+// RedisVersion is the version of Redis whose behaviour clients can expect. It is the default of announce-redis-version.
 const RedisVersion = "7.4.0"
 
 func (p *Process) infoRows() []session.Row {
 	return []session.Row{
 		{Command: command.Command{Name: "INFO", Arity: -1, Flags: command.Loading | command.Stale | command.Tells, Group: "server", Since: "1.0.0", Extra: "dangerous",
-			Summary: "Returns figures about the server.", Tips: perShard}, Run: p.info},
+			Summary: "Returns the server's status and statistics, by section.", Tips: tipsPerShard}, Run: p.info},
 	}
 }
 
-// An infoSection is a part of INFO.
+// infoSection is a section of INFO.
 type infoSection struct {
 	name  string
-	extra bool // shown only when asked for, by name, by "all" or "everything"
-	write func(f *figures, b *infoText)
+	extra bool // shown only if requested by name, or with "all" or "everything"
+	write func(f *infoSnapshot, b *infoText)
 }
 
-// infoSections are in the order in which they are shown. Every field that redis-server 7.4 has is there, 0 where Larder has no such
-// thing: dashboards and alarms read them. Fields that Redis does not have begin with "larder_".
+// infoSections lists the sections in output order. They have every field of redis-server 7.4, because dashboards and
+// alerts read them, with 0 where Larder has no equivalent. Most fields that Larder adds to Redis's sections start with
+// "larder_".
 var infoSections = []infoSection{
 	{name: "Server", write: infoServer},
 	{name: "Clients", write: infoClients},
@@ -53,20 +54,20 @@ var infoSections = []infoSection{
 	{name: "Errorstats", write: infoErrorStats},
 	{name: "Latencystats", extra: true, write: infoLatencyStats},
 	{name: "Hotkeys", extra: true, write: infoHotkeys},
-	{name: "Cluster", write: func(f *figures, b *infoText) { b.flag("cluster_enabled", f.host.Node.Clustered) }},
+	{name: "Cluster", write: func(f *infoSnapshot, b *infoText) { b.flag("cluster_enabled", f.host.Node.Clustered) }},
 	{name: "Larder", write: infoLarder},
 	{name: "Keyspace", write: infoKeyspace},
 }
 
-// figures is what INFO is made of, taken at about one moment.
-type figures struct {
+// infoSnapshot holds the data for one INFO reply, collected at about the same time.
+type infoSnapshot struct {
 	host    *session.Host
 	process *Process
 	config  *config.Values
 	now     time.Time
 	memory  node.MemoryFigures
 	shards  []node.ShardFigures
-	raft    raftfsm.Stats // all shards' together
+	raft    raftfsm.Stats // summed over all shards
 	loops   session.Totals
 	peers   peer.Traffic
 }
@@ -78,26 +79,27 @@ func (p *Process) info(c session.Client, args [][]byte, _ *resp.Writer) {
 		for i, a := range args[1:] {
 			wanted[i] = string(a)
 		}
-		w.Verbatim("txt", p.write(srv, wanted))
+		w.Verbatim("txt", p.renderInfo(srv, wanted))
 	})
 }
 
-// Figures is all that INFO tells, and in a cluster CLUSTER INFO. It must not be called on a loop.
+// Figures returns the text of INFO everything, followed by CLUSTER INFO in cluster mode. It must not be called on a
+// loop.
 func (p *Process) Figures(h *session.Host) string {
-	text := p.write(h, []string{"everything"})
+	text := p.renderInfo(h, []string{"everything"})
 	if h.Node.Clustered {
-		text += "\r\n# Cluster Info\r\n" + clusterFigures(h)
+		text += "\r\n# Cluster Info\r\n" + clusterInfoText(h)
 	}
 	return text
 }
 
-// write writes INFO's sections of the wanted names. It must not be called on a loop.
-func (p *Process) write(h *session.Host, wanted []string) string {
-	list := chooseSections(wanted)
+// renderInfo returns the text of the INFO sections named in wanted. It must not be called on a loop.
+func (p *Process) renderInfo(h *session.Host, wanted []string) string {
+	list := selectSections(wanted)
 	if len(list) == 0 {
 		return ""
 	}
-	f := &figures{host: h, process: p, config: h.Config.Load(), now: time.Now(), memory: h.Node.Memory(), shards: h.Node.ShardFigures(), loops: h.Totals()}
+	f := &infoSnapshot{host: h, process: p, config: h.Config.Load(), now: time.Now(), memory: h.Node.Memory(), shards: h.Node.ShardFigures(), loops: h.Totals()}
 	f.raft = node.SumStats(f.shards)
 	f.peers = h.Node.Member.Traffic()
 	var b infoText
@@ -111,20 +113,22 @@ func (p *Process) write(h *session.Host, wanted []string) string {
 	return b.String()
 }
 
-func chooseSections(wanted []string) []infoSection {
+// selectSections returns the sections that the arguments of INFO request, in output order.
+func selectSections(wanted []string) []infoSection {
 	if len(wanted) == 0 {
 		wanted = []string{"default"}
 	}
 	var list []infoSection
 	for _, s := range infoSections {
-		if slices.ContainsFunc(wanted, s.isMeant) {
+		if slices.ContainsFunc(wanted, s.matches) {
 			list = append(list, s)
 		}
 	}
 	return list
 }
 
-func (s infoSection) isMeant(word string) bool {
+// matches reports whether an argument of INFO selects the section.
+func (s infoSection) matches(word string) bool {
 	switch strings.ToLower(word) {
 	case "default":
 		return !s.extra
@@ -134,18 +138,19 @@ func (s infoSection) isMeant(word string) bool {
 	return false
 }
 
-// infoText collects lines.
+// infoText builds the text of INFO. Its methods append "name:value" lines.
 type infoText struct{ strings.Builder }
 
-// lineEnds are no part of a value, such as an error of another program: whatever followed would be read as another field.
-var lineEnds = strings.NewReplacer("\r", " ", "\n", " ")
+// lineBreakReplacer removes line breaks from values, such as errors from other programs. Otherwise the rest of the
+// value would be parsed as another field.
+var lineBreakReplacer = strings.NewReplacer("\r", " ", "\n", " ")
 
 func (b *infoText) text(name, value string) {
-	b.WriteString(name + ":" + lineEnds.Replace(value) + "\r\n")
+	b.WriteString(name + ":" + lineBreakReplacer.Replace(value) + "\r\n")
 }
 
-// fieldName is text of a client as part of a field's name, as Redis writes it: it cannot end the name.
-func fieldName(text string) string { return unsafeInNames.Replace(text) }
+// sanitizeFieldName replaces the characters that would end a field name, as Redis does for text that clients control.
+func sanitizeFieldName(text string) string { return unsafeInNames.Replace(text) }
 
 var unsafeInNames = strings.NewReplacer("#", "_", ":", "_", "\r", "_", "\n", "_")
 
@@ -163,13 +168,13 @@ func (b *infoText) flag(name string, on bool) {
 	b.int(name, 0)
 }
 
-// size writes a number of bytes twice, for machines and for people.
+// size writes a byte count as two fields: name with the number, and name_human with a unit.
 func (b *infoText) size(name string, n int64) {
 	b.int(name, n)
-	b.text(name+"_human", human(n))
+	b.text(name+"_human", humanSize(n))
 }
 
-// status writes how the last attempt at something ended.
+// status writes "ok" or "err".
 func (b *infoText) status(name string, ok bool) {
 	if ok {
 		b.text(name, "ok")
@@ -178,10 +183,10 @@ func (b *infoText) status(name string, ok bool) {
 	b.text(name, "err")
 }
 
-// seconds rounds a duration as INFO shows it.
+// seconds returns d in whole seconds, rounded down.
 func seconds(d time.Duration) int64 { return int64(d / time.Second) }
 
-func infoServer(f *figures, b *infoText) {
+func infoServer(f *infoSnapshot, b *infoText) {
 	up := f.now.Sub(f.host.Started)
 	path, err := os.Executable()
 	if err != nil {
@@ -199,9 +204,9 @@ func infoServer(f *figures, b *infoText) {
 	b.text("os", systemName())
 	b.int("arch_bits", 64)
 	b.text("monotonic_clock", "POSIX clock_gettime")
-	b.text("multiplexing_api", multiplexing())
+	b.text("multiplexing_api", multiplexingAPI())
 	b.text("atomicvar_api", "sync/atomic")
-	b.text("gcc_version", "0.0.0") // as redis-server says it of other compilers
+	b.text("gcc_version", "0.0.0") // as redis-server reports for other compilers
 	b.int("process_id", int64(os.Getpid()))
 	b.text("process_supervised", f.process.supervisedBy())
 	b.text("run_id", f.process.runID)
@@ -219,7 +224,7 @@ func infoServer(f *figures, b *infoText) {
 	b.int("larder_event_loops", int64(len(f.host.Net.Loops())))
 }
 
-// SetSupervisor tells INFO which service manager has started the process.
+// SetSupervisor sets the service manager that INFO reports in process_supervised.
 func (p *Process) SetSupervisor(name string) { p.supervisor.Store(&name) }
 
 func (p *Process) supervisedBy() string {
@@ -229,7 +234,7 @@ func (p *Process) supervisedBy() string {
 	return "no"
 }
 
-// infoListeners shows where clients are waited for.
+// infoListeners writes a listenerN field for each kind of client listener that is enabled.
 func infoListeners(v *config.Values, b *infoText) {
 	n := 0
 	add := func(there bool, name string, bind []string, port string) {
@@ -248,7 +253,7 @@ func infoListeners(v *config.Values, b *infoText) {
 	add(v.TLS.Port != 0, "tls", v.Bind, ",port="+strconv.Itoa(v.TLS.Port))
 }
 
-// modeOf is what kind of server Redis's clients meet here.
+// modeOf returns the server mode for INFO and HELLO: "cluster" or "standalone".
 func modeOf(h *session.Host) string {
 	if h.Node.Clustered {
 		return "cluster"
@@ -256,15 +261,15 @@ func modeOf(h *session.Host) string {
 	return "standalone"
 }
 
-// multiplexing is how plain connections are waited for.
-func multiplexing() string {
+// multiplexingAPI returns the mechanism that waits for I/O on connections without TLS.
+func multiplexingAPI() string {
 	if runtime.GOOS == "linux" {
 		return "epoll"
 	}
 	return "goroutines"
 }
 
-func infoClients(f *figures, b *infoText) {
+func infoClients(f *infoSnapshot, b *infoText) {
 	c := &f.loops.Clients
 	b.int("connected_clients", int64(c.Sessions))
 	b.int("cluster_connections", int64(f.peers.Connections))
@@ -294,7 +299,7 @@ func infoClients(f *figures, b *infoText) {
 	b.int("larder_watched_keys", int64(keys))
 }
 
-func infoMemory(f *figures, b *infoText) {
+func infoMemory(f *infoSnapshot, b *infoText) {
 	m := &f.memory
 	fromSystem := m.Front + m.Cache + m.Runtime
 	b.size("used_memory", m.Used)
@@ -319,17 +324,17 @@ func infoMemory(f *figures, b *infoText) {
 	b.int("allocator_frag_bytes", fromSystem-m.Used)
 	b.float("allocator_rss_ratio", ratio(m.RSS, fromSystem))
 	b.int("allocator_rss_bytes", m.RSS-fromSystem)
-	b.float("rss_overhead_ratio", 1) // the allocators' resident size is the process's
+	b.float("rss_overhead_ratio", 1) // the allocators' resident size is reported as that of the process
 	b.int("rss_overhead_bytes", 0)
 	b.float("mem_fragmentation_ratio", ratio(m.RSS, m.Used))
 	b.int("mem_fragmentation_bytes", m.RSS-m.Used)
 	b.int("mem_not_counted_for_evict", 0)
-	b.int("mem_replication_backlog", 0) // followers are sent entries from the log
+	b.int("mem_replication_backlog", 0) // followers get their entries from the log
 	b.int("mem_total_replication_buffers", 0)
 	b.int("mem_clients_slaves", 0)
 	b.int("mem_clients_normal", int64(f.loops.Clients.Memory))
 	b.int("mem_cluster_links", 0)
-	b.int("mem_aof_buffer", 0) // entries are written as they are
+	b.int("mem_aof_buffer", 0) // entries are written without a separate buffer
 	b.text("mem_allocator", "larder-front")
 	b.int("mem_overhead_db_hashtable_rehashing", 0)
 	b.int("active_defrag_running", 0)
@@ -347,13 +352,13 @@ func infoMemory(f *figures, b *infoText) {
 	b.int("larder_go_runtime", m.Runtime)
 }
 
-// infoScripts shows what scripts and functions take up.
-func infoScripts(f *figures, b *infoText) {
+// infoScripts writes the memory and counts of cached scripts and functions.
+func infoScripts(f *infoSnapshot, b *infoText) {
 	count, bytes := f.host.Scripts.Figures()
 	libraries, functions, source := f.host.Functions()
 	b.int("used_memory_lua", 0)
 	b.int("used_memory_vm_eval", 0)
-	b.text("used_memory_lua_human", human(0))
+	b.text("used_memory_lua_human", humanSize(0))
 	b.int("used_memory_scripts_eval", int64(bytes))
 	b.int("number_of_cached_scripts", int64(count))
 	b.int("number_of_functions", int64(functions))
@@ -364,9 +369,9 @@ func infoScripts(f *figures, b *infoText) {
 	b.size("used_memory_scripts", int64(bytes+source))
 }
 
-// infoPersistence shows checkpoints where redis-server shows its children: what one takes in memory beside the data are old
-// versions of what changes meanwhile.
-func infoPersistence(f *figures, b *infoText) {
+// infoPersistence writes the Persistence section. Checkpoints take the place of Redis's child processes, and the old
+// versions of entries that change during a checkpoint take the place of copy-on-write memory.
+func infoPersistence(f *infoSnapshot, b *infoText) {
 	n := f.host.Node
 	c := n.CheckpointFigures()
 	current, lastTook := int64(-1), int64(-1)
@@ -383,7 +388,7 @@ func infoPersistence(f *figures, b *infoText) {
 	logs := n.AOF.Stats()
 	b.int("loading", 0)
 	b.int("async_loading", 0)
-	infoSaving(f.memory.Saving, current, b)
+	infoCheckpointProgress(f.memory.Saving, current, b)
 	b.int("rdb_changes_since_last_save", f.memory.Keys.DirtyKeys)
 	b.flag("rdb_bgsave_in_progress", c.Running)
 	b.int("rdb_last_save_time", c.Last.Unix())
@@ -392,10 +397,10 @@ func infoPersistence(f *figures, b *infoText) {
 	b.int("rdb_current_bgsave_time_sec", current)
 	b.int("rdb_saves", c.Count)
 	b.int("rdb_last_cow_size", f.memory.Saving.Most)
-	b.int("rdb_last_load_keys_expired", 0) // nothing is loaded at the start
+	b.int("rdb_last_load_keys_expired", 0) // no RDB file is loaded at startup
 	b.int("rdb_last_load_keys_loaded", 0)
 	b.int("aof_enabled", 1)
-	b.int("aof_rewrite_in_progress", 0) // what shortens the log is the checkpoint, shown above
+	b.int("aof_rewrite_in_progress", 0) // the log is truncated by checkpoints, which the rdb fields report
 	b.flag("aof_rewrite_scheduled", n.Scheduled.Load())
 	b.int("aof_last_rewrite_time_sec", lastTook)
 	b.int("aof_current_rewrite_time_sec", -1)
@@ -431,7 +436,8 @@ func infoPersistence(f *figures, b *infoText) {
 	infoStandby(n.Standby(), f.now, b)
 }
 
-// infoStandby shows how far a standby cluster is behind its source; -1: the cluster is none.
+// infoStandby writes how far a standby cluster is behind its source. If s is nil, the cluster is not a standby and the
+// times are -1.
 func infoStandby(s *node.StandbyFigures, now time.Time, b *infoText) {
 	source, age, late, failed := "", int64(-1), int64(-1), ""
 	if s != nil {
@@ -444,45 +450,46 @@ func infoStandby(s *node.StandbyFigures, now time.Time, b *infoText) {
 	b.text("standby_last_error", failed)
 }
 
-// infoSaving shows how far a checkpoint is that began so many seconds ago; -1: none is under way.
-func infoSaving(s keyspace.Saving, begun int64, b *infoText) {
+// infoCheckpointProgress writes the progress of the running checkpoint. elapsed is its age in seconds, or -1 if none is
+// running.
+func infoCheckpointProgress(s keyspace.Saving, elapsed int64, b *infoText) {
 	if !s.Running {
 		s = keyspace.Saving{}
 	}
 	b.int("current_cow_peak", max(s.Most, s.Aside))
 	b.int("current_cow_size", s.Aside)
-	b.int("current_cow_size_age", max(begun, 0))
+	b.int("current_cow_size_age", max(elapsed, 0))
 	b.float("current_fork_perc", min(100*ratio(s.Done, s.Total), 100))
 	b.int("current_save_keys_processed", s.Done)
 	b.int("current_save_keys_total", s.Total)
 }
 
-func infoCPU(_ *figures, b *infoText) {
+func infoCPU(_ *infoSnapshot, b *infoText) {
 	for _, u := range CPUUse() {
 		fmt.Fprintf(b, "%s:%.6f\r\n", u.Name, u.Seconds)
 	}
-	system, user, ok := mainThreadUse()
+	system, user, ok := mainThreadCPUTime()
 	if !ok {
 		return
 	}
 	fmt.Fprintf(b, "used_cpu_sys_main_thread:%.6f\r\nused_cpu_user_main_thread:%.6f\r\n", system, user)
 }
 
-// cpuTime is processor time under INFO's name for it.
+// cpuTime is an amount of CPU time with its INFO field name.
 type cpuTime struct {
 	Name    string
 	Seconds float64
 }
 
-// infoWarmup shows how far the loading of what was hot before the start has got.
-func infoWarmup(f *figures, b *infoText) {
+// infoWarmup writes the progress of loading the entries that were hot before the restart.
+func infoWarmup(f *infoSnapshot, b *infoText) {
 	under, loaded, total := f.host.Node.Warmup()
 	b.flag("warmup_in_progress", under)
 	b.int("warmup_entries_loaded", loaded)
 	b.int("warmup_entries_total", total)
 }
 
-func infoLarder(f *figures, b *infoText) {
+func infoLarder(f *infoSnapshot, b *infoText) {
 	logs := f.host.Node.AOF.Stats()
 	store, restart := node.SumStores(f.shards)
 	b.text("raft_state", strings.ToLower(f.raft.State))
@@ -537,11 +544,11 @@ func infoLarder(f *figures, b *infoText) {
 	b.text("slot_imbalance", fmt.Sprintf("%.2f", document.Slots))
 	b.int("shards", int64(len(f.shards)))
 	for i := range f.shards {
-		writeShard(&f.shards[i], f.host.Node.Member.ReplicaFigures(&f.shards[i]), b)
+		writeShardInfo(&f.shards[i], f.host.Node.Member.ReplicaFigures(&f.shards[i]), b)
 	}
 }
 
-func infoKeyspace(f *figures, b *infoText) {
+func infoKeyspace(f *infoSnapshot, b *infoText) {
 	for db, keys := range f.memory.Keys.Keys {
 		if keys > 0 {
 			timed, left := f.memory.Keys.Timed[db], int64(0)
@@ -553,15 +560,15 @@ func infoKeyspace(f *figures, b *infoText) {
 	}
 }
 
-// writeShard writes a shard's line of INFO.
-func writeShard(f *node.ShardFigures, r node.ReplicaFigures, b *infoText) {
+// writeShardInfo writes a shard's line in the Larder section of INFO.
+func writeShardInfo(f *node.ShardFigures, r node.ReplicaFigures, b *infoText) {
 	fmt.Fprintf(b, "shard%d:state=%s,term=%d,applied_index=%d,checkpoint_index=%d,keys=%d,front_budget=%d,store_bytes=%d,log_bytes=%d,silent_replicas=%d,",
 		f.ID, strings.ToLower(f.Raft.State), f.Raft.Term, f.Raft.Applied, f.Raft.Durable, f.Keys, f.Budget, f.Store.DiskBytes, f.Raft.LogBytes, r.Silent)
 	fmt.Fprintf(b, "read_replicas_wanted=%d,read_replicas=%d,read_replica_lag=%d\r\n", r.ReadersWanted, r.Readers, r.ReaderLag)
 }
 
-// infoHotkeys tells how much HOTKEYS GET goes by, where it counts uses.
-func infoHotkeys(f *figures, b *infoText) {
+// infoHotkeys writes the sample count and the duration of the last window in which key accesses were counted.
+func infoHotkeys(f *infoSnapshot, b *infoText) {
 	var samples uint64
 	var lasted time.Duration
 	for _, w := range session.Ask(f.host, (*session.Loop).HotKeysWindow) {

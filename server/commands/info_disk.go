@@ -7,8 +7,9 @@ import (
 	"github.com/larder-db/larder/engine/store"
 )
 
-// infoDiskTier shows how often commands need the disk, and what the disk costs. stores is the sum over the shards.
-func infoDiskTier(f *figures, b *infoText, stores *store.Metrics) {
+// infoDiskTier writes the frequency and latency of cold reads, and the stores' space usage and write amplification.
+// stores is the sum over all shards.
+func infoDiskTier(f *infoSnapshot, b *infoText, stores *store.Metrics) {
 	var cold keyspace.ColdReadStats
 	for i := range f.shards {
 		cold.Add(&f.shards[i].ColdReads)

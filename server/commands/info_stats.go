@@ -12,13 +12,13 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-func infoStats(f *figures, b *infoText) {
+func infoStats(f *infoSnapshot, b *infoText) {
 	srv, net, recent := f.host, &f.loops.Traffic, &f.loops.PerSecond
 	failures, _ := srv.Errors.Counts()
 	b.int("total_connections_received", f.process.Accepted.Load())
 	b.int("total_commands_processed", int64(f.loops.Calls))
 	b.rounded("instantaneous_ops_per_sec", recent[session.RatedCalls])
-	b.int("total_net_input_bytes", int64(net.In)+f.peers.In) // as in Redis with what is replication's
+	b.int("total_net_input_bytes", int64(net.In)+f.peers.In) // includes replication traffic, as in Redis
 	b.int("total_net_output_bytes", int64(net.Out)+f.peers.Out)
 	b.int("total_net_repl_input_bytes", f.peers.In)
 	b.int("total_net_repl_output_bytes", f.peers.Out)
@@ -30,13 +30,13 @@ func infoStats(f *figures, b *infoText) {
 	b.int("sync_full", f.peers.Snapshots)
 	b.int("sync_partial_ok", 0)
 	b.int("sync_partial_err", 0)
-	infoKeysGone(f, b)
+	infoExpiryAndEviction(f, b)
 	b.int("keyspace_hits", int64(f.loops.Hits))
 	b.int("keyspace_misses", int64(f.loops.Misses))
 	b.int("pubsub_channels", int64(f.loops.Clients.Channels))
 	b.int("pubsub_patterns", int64(f.loops.Clients.Patterns))
 	b.int("pubsubshard_channels", int64(f.loops.Clients.ShardChannels))
-	b.int("latest_fork_usec", 0) // there is no fork
+	b.int("latest_fork_usec", 0) // Larder never forks
 	b.int("total_forks", 0)
 	b.int("migrate_cached_sockets", 0)
 	b.int("slave_expires_tracked_keys", 0)
@@ -52,14 +52,14 @@ func infoStats(f *figures, b *infoText) {
 	b.int("tracking_total_prefixes", prefixes)
 	b.int("unexpected_error_replies", 0)
 	b.int("total_error_replies", int64(failures))
-	b.int("dump_payload_sanitizations", int64(f.calls("restore"))) // none is taken without
+	b.int("dump_payload_sanitizations", int64(f.commandCalls("restore"))) // every payload is sanitized
 	b.int("total_reads_processed", int64(net.Reads))
 	b.int("total_writes_processed", int64(net.Writes))
-	b.int("io_threaded_reads_processed", int64(f.loops.OtherReads)) // by loops but for the first
+	b.int("io_threaded_reads_processed", int64(f.loops.OtherReads)) // by all loops except the first
 	b.int("io_threaded_writes_processed", int64(f.loops.OtherWrites))
 	b.int("client_query_buffer_limit_disconnections", srv.QueryLimitDisconnects.Load())
 	b.int("client_output_buffer_limit_disconnections", srv.OutputLimitDisconnects.Load())
-	b.int("reply_buffer_shrinks", 0) // buffers for replies have one size
+	b.int("reply_buffer_shrinks", 0) // reply buffers have a fixed size
 	b.int("reply_buffer_expands", 0)
 	infoLoops(f, b)
 	b.int("acl_access_denied_auth", srv.Accounts.Denied[rights.DeniedLogin].Load())
@@ -68,8 +68,8 @@ func infoStats(f *figures, b *infoText) {
 	b.int("acl_access_denied_channel", srv.Accounts.Denied[rights.DeniedChannel].Load())
 }
 
-// infoKeysGone shows keys that went without a client's command.
-func infoKeysGone(f *figures, b *infoText) {
+// infoExpiryAndEviction writes the counters for expired and evicted keys, and for evicted clients, replies and scripts.
+func infoExpiryAndEviction(f *infoSnapshot, b *infoText) {
 	n, keys := f.host.Node, &f.memory.Keys
 	total, current := n.ExceededTime()
 	fields := int64(0)
@@ -90,9 +90,9 @@ func infoKeysGone(f *figures, b *infoText) {
 	b.int("current_eviction_exceeded_time", current.Milliseconds())
 }
 
-// infoLoops shows what all event loops did together. Commands that change data run beside the loops, and may add up to more
-// than these were busy.
-func infoLoops(f *figures, b *infoText) {
+// infoLoops writes the event loop statistics, summed over all loops. Writes are applied outside the loops, so the
+// command time may exceed the loops' busy time.
+func infoLoops(f *infoSnapshot, b *infoText) {
 	commands := time.Duration(0)
 	for i := range f.loops.Stats {
 		commands += f.loops.Stats[i].Spent
@@ -105,34 +105,34 @@ func infoLoops(f *figures, b *infoText) {
 	b.rounded("instantaneous_eventloop_duration_usec", busy/1000/max(turns, 1))
 }
 
-// infoCommandStats shows what was called and how long it took; see timing.go.
-func infoCommandStats(f *figures, b *infoText) {
+// infoCommandStats writes the Commandstats section. See server/session/stats_timing.go for how commands are timed.
+func infoCommandStats(f *infoSnapshot, b *infoText) {
 	for id, c := range f.loops.Stats {
 		if c == (session.CommandStat{}) {
 			continue
 		}
 		fmt.Fprintf(b, "cmdstat_%s:calls=%d,usec=%d,usec_per_call=%.2f,rejected_calls=%d,failed_calls=%d\r\n",
-			fieldName(f.host.Table.Names[id]), c.Calls, c.Spent.Microseconds(), perCall(&c), c.Rejected, c.Failed)
+			sanitizeFieldName(f.host.Table.Names[id]), c.Calls, c.Spent.Microseconds(), usecPerCall(&c), c.Rejected, c.Failed)
 	}
 }
 
-// perCall is what a call took on average, microseconds.
-func perCall(c *session.CommandStat) float64 {
+// usecPerCall returns the average duration of a call in microseconds.
+func usecPerCall(c *session.CommandStat) float64 {
 	if c.Calls == 0 {
 		return 0
 	}
 	return float64(c.Spent) / 1000 / float64(c.Calls)
 }
 
-func infoErrorStats(f *figures, b *infoText) {
+func infoErrorStats(f *infoSnapshot, b *infoText) {
 	_, counts := f.host.Errors.Counts()
 	for _, code := range slices.Sorted(maps.Keys(counts)) {
-		fmt.Fprintf(b, "errorstat_%s:count=%d\r\n", fieldName(code), counts[code])
+		fmt.Fprintf(b, "errorstat_%s:count=%d\r\n", sanitizeFieldName(code), counts[code])
 	}
 }
 
-// calls is how often a command was called.
-func (f *figures) calls(name string) uint64 {
+// commandCalls returns the number of calls of the command with the given original name.
+func (f *infoSnapshot) commandCalls(name string) uint64 {
 	e := f.host.Table.FindOld([]byte(name))
 	if e == nil {
 		return 0
@@ -140,8 +140,8 @@ func (f *figures) calls(name string) uint64 {
 	return f.loops.Stats[e.ID].Calls
 }
 
-// infoLatencyStats shows for each command within what time which percentage of its calls was done.
-func infoLatencyStats(f *figures, b *infoText) {
+// infoLatencyStats writes the configured latency percentiles of each command.
+func infoLatencyStats(f *infoSnapshot, b *infoText) {
 	if !f.config.LatencyTracking {
 		return
 	}
@@ -153,12 +153,12 @@ func infoLatencyStats(f *figures, b *infoText) {
 		var list []string
 		for _, percent := range f.config.LatencyPercentiles {
 			p, err := strconv.ParseFloat(percent, 64)
-			if err != nil { // the configuration has checked it
+			if err != nil { // cannot happen: the configuration validates the value
 				continue
 			}
 			took := float64(c.Percentile(p)) / float64(time.Microsecond)
 			list = append(list, fmt.Sprintf("p%s=%.3f", strconv.FormatFloat(p, 'f', -1, 64), took))
 		}
-		b.text("latency_percentiles_usec_"+fieldName(f.host.Table.Names[id]), strings.Join(list, ","))
+		b.text("latency_percentiles_usec_"+sanitizeFieldName(f.host.Table.Names[id]), strings.Join(list, ","))
 	}
 }

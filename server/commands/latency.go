@@ -11,13 +11,13 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// advice is what LATENCY DOCTOR says about each event.
-var advice = map[string]string{
-	node.EventCommand:     "SLOWLOG GET shows which commands were slow. Large values and ranges are cheaper in parts; data that is larger than memory is read from disk.",
-	node.EventFastCommand: "Commands of bounded work are slow where the machine is busy, or the keys are cold. See SLOWLOG GET, and give the server a core of its own.",
-	node.EventExpireCycle: "Many keys come to their end at the same time: spread their times to live.",
-	node.EventSync:        "Each write waits for the disk: look for what else writes to it, or see whether appendfsync everysec is enough.",
-	node.EventCheckpoint:  "Checkpoints run in the background. Long ones mean that much has changed or that the disk is slow.",
+// latencyAdvice holds the advice of LATENCY DOCTOR for each event.
+var latencyAdvice = map[string]string{
+	node.EventCommand:     "SLOWLOG GET shows the slow commands. Read large values and ranges in parts. Data that does not fit into memory is read from disk.",
+	node.EventFastCommand: "Constant-time commands are slow when the machine is overloaded or their keys are on disk. Check SLOWLOG GET, and give the server a dedicated CPU core.",
+	node.EventExpireCycle: "Many keys expire at the same time: add some jitter to their TTLs.",
+	node.EventSync:        "Each write waits for the disk: check for other processes that write to it, or consider appendfsync everysec.",
+	node.EventCheckpoint:  "Checkpoints run in the background. Long ones indicate many changes or a slow disk.",
 }
 
 func latencyLatest(c session.Client, _ [][]byte, w *resp.Writer) {
@@ -30,7 +30,7 @@ func latencyLatest(c session.Client, _ [][]byte, w *resp.Writer) {
 	w.Array(len(events))
 	for i, event := range events {
 		last := node.Delay{}
-		if n := len(all[i].Samples); n > 0 { // else it has been reset meanwhile
+		if n := len(all[i].Samples); n > 0 { // empty after a concurrent reset
 			last = all[i].Samples[n-1]
 		}
 		w.Array(4)
@@ -76,7 +76,7 @@ func latencyGraph(c session.Client, args [][]byte, w *resp.Writer) {
 		w.Error("ERR No samples available for event '" + string(resp.Shortened(args[2], resp.ShownBytes)) + "'")
 		return
 	}
-	w.Verbatim("txt", graph(&d, event, time.Now().Unix()))
+	w.Verbatim("txt", drawLatencyGraph(&d, event, time.Now().Unix()))
 }
 
 const (
@@ -84,8 +84,9 @@ const (
 	graphColumns = 80
 )
 
-// graph draws the last delays as columns, the highest of them over all rows, with their ages below, top down.
-func graph(d *node.Delays, event string, now int64) string {
+// drawLatencyGraph returns a bar chart of the latest samples, scaled to the highest one. Each sample's age is written
+// vertically below its bar. d must not be empty, and now is in Unix seconds.
+func drawLatencyGraph(d *node.Delays, event string, now int64) string {
 	shown := d.Samples[max(0, len(d.Samples)-graphColumns):]
 	low, high := shown[0].Millis, shown[0].Millis
 	for _, s := range shown {
@@ -95,7 +96,7 @@ func graph(d *node.Delays, event string, now int64) string {
 	fmt.Fprintf(&b, "%s - high %d ms, low %d ms (all time high %d ms)\n%s\n", event, high, low, d.Longest, strings.Repeat("-", graphColumns))
 	for row := graphRows; row > 0; row-- {
 		for _, s := range shown {
-			filled := (s.Millis*graphRows + high - 1) / high // rows of this column, at least one
+			filled := (s.Millis*graphRows + high - 1) / high // height of the bar, at least 1
 			if filled >= int64(row) {
 				b.WriteByte('#')
 			} else {
@@ -107,7 +108,7 @@ func graph(d *node.Delays, event string, now int64) string {
 	ages := make([]string, len(shown))
 	deepest := 0
 	for i, s := range shown {
-		ages[i] = age(now - s.At)
+		ages[i] = formatAge(now - s.At)
 		deepest = max(deepest, len(ages[i]))
 	}
 	for row := range deepest {
@@ -124,8 +125,8 @@ func graph(d *node.Delays, event string, now int64) string {
 	return b.String()
 }
 
-// age shortens a number of seconds to its greatest unit.
-func age(seconds int64) string {
+// formatAge formats a number of seconds in its largest whole unit, such as "5m".
+func formatAge(seconds int64) string {
 	switch seconds = max(seconds, 0); {
 	case seconds < 60:
 		return fmt.Sprintf("%ds", seconds)
@@ -143,21 +144,21 @@ func latencyDoctor(c session.Client, _ [][]byte, w *resp.Writer) {
 	var b strings.Builder
 	for _, event := range m.Events() {
 		if d := m.Of(event); len(d.Samples) > 0 {
-			sumUp(&d, &b, event)
+			summarizeEvent(&d, &b, event)
 		}
 	}
 	switch {
 	case b.Len() > 0:
 	case c.Host().Config.Load().LatencyMonitorThreshold == 0:
-		b.WriteString("Delays are not watched: CONFIG SET latency-monitor-threshold <milliseconds> has those noted that are as long. SLOWLOG shows slow commands, INFO larder the slowest sync of the log.\n")
+		b.WriteString("Latency monitoring is off. Use CONFIG SET latency-monitor-threshold <milliseconds> to record delays of at least that length. SLOWLOG shows slow commands, and INFO larder shows the slowest log sync.\n")
 	default:
-		b.WriteString("No delay was noted since the start or the last LATENCY RESET.\n")
+		b.WriteString("No latency spikes were recorded since startup or the last LATENCY RESET.\n")
 	}
 	w.Verbatim("txt", b.String())
 }
 
-// sumUp writes a paragraph about an event.
-func sumUp(d *node.Delays, b *strings.Builder, event string) {
+// summarizeEvent writes the LATENCY DOCTOR paragraph for an event. d must not be empty.
+func summarizeEvent(d *node.Delays, b *strings.Builder, event string) {
 	sum, least := int64(0), d.Samples[0].Millis
 	for _, s := range d.Samples {
 		sum += s.Millis
@@ -165,10 +166,10 @@ func sumUp(d *node.Delays, b *strings.Builder, event string) {
 	}
 	n := int64(len(d.Samples))
 	fmt.Fprintf(b, "%s: %d delays, %d ms on average (%d to %d ms), over %s. %s\n",
-		event, n, sum/n, least, d.Longest, age(d.Samples[n-1].At-d.Samples[0].At), advice[event])
+		event, n, sum/n, least, d.Longest, formatAge(d.Samples[n-1].At-d.Samples[0].At), latencyAdvice[event])
 }
 
-// latencyHistogram tells of the given commands, or of all, how many calls took at most how many microseconds.
+// latencyHistogram implements LATENCY HISTOGRAM for the given commands, or for all commands that have been timed.
 func latencyHistogram(c session.Client, args [][]byte, _ *resp.Writer) {
 	t := c.Host().Table
 	var wanted []int
@@ -205,7 +206,8 @@ func latencyHistogram(c session.Client, args [][]byte, _ *resp.Writer) {
 	})
 }
 
-// writeHistogram writes the classes that hold a call, each with the number of calls up to its end.
+// writeHistogram writes a command's call count and its non-empty buckets, each as an upper bound in microseconds and a
+// cumulative count.
 func writeHistogram(c *session.CommandStat, w *resp.Writer) {
 	classes := 0
 	for _, n := range c.Histogram {
@@ -228,17 +230,17 @@ func writeHistogram(c *session.CommandStat, w *resp.Writer) {
 }
 
 func latencyHelp(_ session.Client, _ [][]byte, w *resp.Writer) {
-	help(w, "LATENCY",
+	writeHelp(w, "LATENCY",
 		"DOCTOR",
-		"    Sums up the delays that were noted.",
+		"    Returns a readable report of the recorded latency spikes.",
 		"GRAPH <event>",
-		"    Draws the delays of an event.",
+		"    Draws the latency spikes of an event as a text graph.",
 		"HISTOGRAM [<command> ...]",
-		"    Returns how many calls of commands took at most how many microseconds.",
+		"    Returns cumulative latency histograms of commands, in microseconds.",
 		"HISTORY <event>",
-		"    Returns the delays of an event: Unix seconds, milliseconds.",
+		"    Returns the latency spikes of an event, as pairs of Unix time and milliseconds.",
 		"LATEST",
-		"    Returns the last delay of each event, and the longest.",
+		"    Returns the latest and the highest latency spike of each event.",
 		"RESET [<event> ...]",
-		"    Forgets delays and returns of how many events.")
+		"    Clears the latency spikes of some or all events, and returns the number of events cleared.")
 }

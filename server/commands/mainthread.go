@@ -7,17 +7,17 @@ import (
 	"strconv"
 )
 
-// ticksPerSecond is the unit in which Linux tells programs of processor time.
+// ticksPerSecond is the unit of CPU times in Linux's /proc (USER_HZ).
 const ticksPerSecond = 100
 
-// mainThreadUse is the processor time that the process's first thread has used; ok is false where the system does not tell.
-// Event loops are not bound to it: how busy they are is in INFO's eventloop_duration_sum.
-func mainThreadUse() (system, user float64, ok bool) {
+// mainThreadCPUTime returns the CPU time of the process's main thread in seconds. ok is false if the system does not
+// provide it. Event loops are not bound to that thread; eventloop_duration_sum in INFO reports their load.
+func mainThreadCPUTime() (system, user float64, ok bool) {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/self/task/%d/stat", os.Getpid()))
 	if err != nil {
 		return 0, 0, false
 	}
-	fields := bytes.Fields(text[bytes.LastIndexByte(text, ')')+1:]) // behind the name, which may hold spaces
+	fields := bytes.Fields(text[bytes.LastIndexByte(text, ')')+1:]) // skip the name, which may contain spaces
 	if len(fields) < 13 {
 		return 0, 0, false
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// human is a size as INFO shows it to people.
-func human(n int64) string {
+// humanSize formats a byte count like the _human fields of INFO, such as "1.50M".
+func humanSize(n int64) string {
 	const unit = 1024
 	switch f := float64(n); {
 	case n < unit:
@@ -28,6 +28,7 @@ func human(n int64) string {
 	}
 }
 
+// ratio returns a/b, or 0 if b is 0.
 func ratio(a, b int64) float64 {
 	if b == 0 {
 		return 0
@@ -40,12 +41,12 @@ func memoryStats(c session.Client, args [][]byte, _ *resp.Writer) {
 	c.Slowly(args, func(_ [][]byte, w *resp.Writer) {
 		m := srv.Node.Memory()
 		m.Clients = int64(srv.Totals().Clients.Memory)
-		writeMemory(m, w)
+		writeMemoryStats(m, w)
 	})
 }
 
-// writeMemory answers MEMORY STATS.
-func writeMemory(m node.MemoryFigures, w *resp.Writer) {
+// writeMemoryStats writes the reply of MEMORY STATS.
+func writeMemoryStats(m node.MemoryFigures, w *resp.Writer) {
 	overhead, fromSystem := m.Used-m.Dataset, m.Front+m.Cache+m.Runtime
 	whole := []struct {
 		name string
@@ -80,8 +81,9 @@ func writeMemory(m node.MemoryFigures, w *resp.Writer) {
 	}
 }
 
-// wastefulFront is from what share of its live bytes on the front's resident size is worth a word.
-const wastefulFront = 1.5
+// frontFragmentationThreshold is the ratio of the front's resident size to its live bytes above which MEMORY DOCTOR
+// reports it.
+const frontFragmentationThreshold = 1.5
 
 func memoryDoctor(c session.Client, args [][]byte, _ *resp.Writer) {
 	srv := c.Host()
@@ -89,16 +91,16 @@ func memoryDoctor(c session.Client, args [][]byte, _ *resp.Writer) {
 		m, limit := srv.Node.Memory(), srv.Config.Load().MaxMemory.Bytes
 		var found []string
 		if limit > 0 && m.RSS > limit+limit/4+100<<20 {
-			found = append(found, fmt.Sprintf("* The process takes up %s, maxmemory is %s: see INFO memory for where it goes.", human(m.RSS), human(limit)))
+			found = append(found, fmt.Sprintf("* The process uses %s, but maxmemory is %s: see INFO memory for a breakdown.", humanSize(m.RSS), humanSize(limit)))
 		}
-		if m.Front > 64<<20 && ratio(m.Front, m.Keys.Live) > wastefulFront {
-			found = append(found, fmt.Sprintf("* The front holds %s for %s of live data: it is being compacted.", human(m.Front), human(m.Keys.Live)))
+		if m.Front > 64<<20 && ratio(m.Front, m.Keys.Live) > frontFragmentationThreshold {
+			found = append(found, fmt.Sprintf("* The front holds %s for %s of live data: it is being compacted.", humanSize(m.Front), humanSize(m.Keys.Live)))
 		}
 		if m.Keys.Budget > 0 && m.Keys.DirtyBytes > m.Keys.Budget/2 {
-			found = append(found, "* Most of the front is dirty and cannot be dropped: writes come faster than checkpoints, or these fail. See INFO persistence and the server's log.")
+			found = append(found, "* Most of the front is dirty and cannot be evicted: writes are outpacing checkpoints, or checkpoints are failing. See INFO persistence and the server's log.")
 		}
 		if len(found) == 0 {
-			found = []string{"Nothing is unusual about memory."}
+			found = []string{"No memory problems were found."}
 		}
 		w.Verbatim("txt", strings.Join(found, "\n")+"\n")
 	})
@@ -121,15 +123,15 @@ func memoryPurge(c session.Client, args [][]byte, _ *resp.Writer) {
 }
 
 func memoryHelp(_ session.Client, _ [][]byte, w *resp.Writer) {
-	help(w, "MEMORY",
+	writeHelp(w, "MEMORY",
 		"DOCTOR",
-		"    Says what is unusual about memory.",
+		"    Returns a readable report of memory problems.",
 		"MALLOC-STATS",
-		"    Returns the allocators' figures.",
+		"    Returns statistics of the memory allocators.",
 		"PURGE",
-		"    Gives unused memory back to the system.",
+		"    Returns unused memory to the operating system.",
 		"STATS",
-		"    Returns figures about memory.",
+		"    Returns a breakdown of the server's memory usage.",
 		"USAGE <key> [SAMPLES <count>]",
-		"    Returns the bytes that a key and its value take up.")
+		"    Returns the number of bytes that a key and its value use.")
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// MIGRATE moves keys to another server: courier.go says how.
+// migrateRows returns the descriptor of MIGRATE. See migrate_transfer.go for how keys are moved.
 func (p *Process) migrateRows() []session.Row {
 	return []session.Row{{
 		Command: command.Command{
@@ -23,28 +23,28 @@ func (p *Process) migrateRows() []session.Row {
 					Over: []command.Operands{{Word: "AUTH", Count: 1}, {Word: "AUTH2", Count: 2}}, Shown: true, Begin: 6,
 				},
 			},
-			Summary: "Moves keys to another server.", Tips: []string{"nondeterministic_output"},
+			Summary: "Moves or copies keys to another server.", Tips: []string{"nondeterministic_output"},
 		},
 		Run: p.migrate, KeysOf: migrateKeys, Secret: migrateSecret, AtLeader: true, Alone: true,
 	}}
 }
 
-// transfer is what a MIGRATE asks for.
-type transfer struct {
+// migrateOptions holds the parsed arguments of MIGRATE.
+type migrateOptions struct {
 	toHost, port  string
-	db            []byte // the target's
+	db            []byte // the target database
 	timeout       time.Duration
 	copy, replace bool
-	login         [][]byte // the target's AUTH; nil: none
+	login         [][]byte // the AUTH command for the target, or nil
 	keys          [][]byte
 }
 
-// defaultTransferTimeout is what a timeout of 0 and less stands for, as in Redis.
-const defaultTransferTimeout = time.Second
+// defaultMigrateTimeout replaces a timeout of zero or less, as in Redis.
+const defaultMigrateTimeout = time.Second
 
-// parseTransfer reads MIGRATE's arguments, or returns what is wrong with them.
-func parseTransfer(args [][]byte) (t transfer, wrong string) {
-	t = transfer{toHost: string(args[1]), port: string(args[2]), db: args[4], keys: args[3:4]}
+// parseMigrate parses the arguments of MIGRATE. On failure it returns an error text.
+func parseMigrate(args [][]byte) (t migrateOptions, errText string) {
+	t = migrateOptions{toHost: string(args[1]), port: string(args[2]), db: args[4], keys: args[3:4]}
 	for i := 6; i < len(args); i++ {
 		switch more := len(args) - i - 1; {
 		case resp.IsWord(args[i], "COPY"):
@@ -71,13 +71,13 @@ func parseTransfer(args [][]byte) (t transfer, wrong string) {
 	if _, dbOK := value.ParseInt(args[4]); !ok || !dbOK {
 		return t, reply.NotInteger
 	}
-	if t.timeout = time.Duration(min(ms, maxPause)) * time.Millisecond; ms <= 0 {
-		t.timeout = defaultTransferTimeout
+	if t.timeout = time.Duration(min(ms, maxTimeoutMillis)) * time.Millisecond; ms <= 0 {
+		t.timeout = defaultMigrateTimeout
 	}
 	return t, ""
 }
 
-// migrateSecret says which of MIGRATE's arguments are passwords, or belong to them.
+// migrateSecret marks the credentials in the AUTH and AUTH2 options of MIGRATE as secret.
 func migrateSecret(args [][]byte) func(i int) bool {
 	secret := map[int]bool{}
 	for i := 6; i < len(args); i++ {
@@ -95,21 +95,21 @@ func migrateSecret(args [][]byte) func(i int) bool {
 	return func(i int) bool { return secret[i] }
 }
 
-// migrateKeys are what this node has to answer for before keys leave it.
+// migrateKeys returns the keys of a MIGRATE command, or nil if its arguments are invalid.
 func migrateKeys(args [][]byte) [][]byte {
-	t, wrong := parseTransfer(args)
-	if wrong != "" {
+	t, errText := parseMigrate(args)
+	if errText != "" {
 		return nil
 	}
 	return t.keys
 }
 
-// migrate has a courier carry the keys. The client's next command waits meanwhile.
+// migrate implements MIGRATE. It suspends the client while a goroutine transfers the keys.
 func (p *Process) migrate(c session.Client, args [][]byte, w *resp.Writer) {
 	args = resp.CloneArgs(args)
-	t, wrong := parseTransfer(args)
-	if wrong != "" {
-		w.Error(wrong)
+	t, errText := parseMigrate(args)
+	if errText != "" {
+		w.Error(errText)
 		return
 	}
 	if len(t.keys) == 0 {
@@ -117,7 +117,7 @@ func (p *Process) migrate(c session.Client, args [][]byte, w *resp.Writer) {
 		return
 	}
 	sh, why := c.Route(session.KeysRow, append([][]byte{args[0]}, t.keys...))
-	if why != nil { // it was another when the command was let through
+	if why != nil { // the routing has changed since the command was admitted
 		w.Error(why.Error())
 		return
 	}
@@ -126,14 +126,14 @@ func (p *Process) migrate(c session.Client, args [][]byte, w *resp.Writer) {
 		return
 	}
 	out := &resp.Writer{RESP3: c.RESP3()}
-	x := &courier{transfer: t, host: c.Host(), shard: sh, from: c.DB()}
+	x := &keyMigration{migrateOptions: t, host: c.Host(), shard: sh, sourceDB: c.DB()}
 	end := c.Begin(args)
-	p.couriers.Run(func() {
-		x.carry(p.couriers.ctx)
+	p.migrations.Run(func() {
+		x.run(p.migrations.ctx)
 		switch {
 		case x.err != nil:
 			out.Error(x.err.Error())
-		case x.target == nil: // there was nothing to carry
+		case x.target == nil: // none of the keys exist
 			out.Simple(noKey)
 		default:
 			out.Simple(reply.OK)
@@ -148,7 +148,7 @@ func (p *Process) migrate(c session.Client, args [][]byte, w *resp.Writer) {
 
 const noKey = "NOKEY"
 
-// changedError says that a key stays here.
+// changedError returns the error for a key that was not deleted because it was modified during the migration.
 func changedError(key []byte) error {
 	return fmt.Errorf("ERR the key '%s' was written to while it was sent, so it stays here; the target has it as it was before", resp.Shortened(key, resp.ShownBytes))
 }

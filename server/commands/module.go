@@ -8,23 +8,23 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// builtInModules are the modules of Redis whose commands Larder has. Libraries and desktop tools look for these names, and compare the
-// versions, before they offer JSON or filters. No module can be loaded.
+// builtInModules lists the Redis modules whose commands Larder implements. Libraries and desktop tools check these
+// names and versions before they offer JSON or filters. Larder cannot load modules.
 var builtInModules = []struct {
 	name    string
 	version int64
 }{{"ReJSON", 80000}, {"bf", 80000}}
 
-const loadsModules = adminRow | command.NoAsyncLoading
+const moduleLoadFlags = adminFlags | command.NoAsyncLoading
 
 var moduleRows = []session.Row{{
-	Command: command.Command{Name: "MODULE", Arity: -2, Group: "server", Since: "4.0.0", Summary: "Commands about modules."},
+	Command: command.Command{Name: "MODULE", Arity: -2, Group: "server", Since: "4.0.0", Summary: "Lists the built-in modules."},
 	Sub: []session.Row{
 		adminSub("HELP", 2, command.Loading|command.Stale, "5.0.0", "Lists the subcommands.", moduleHelp),
-		adminSub("LIST", 2, adminRow|command.Tells, "4.0.0", "Lists the modules of Redis whose commands are built in.", moduleList, "nondeterministic_output_order"),
-		noModules("LOAD", -3, "4.0.0"),
-		noModules("LOADEX", -3, "7.0.0"),
-		noModules("UNLOAD", 3, "4.0.0"),
+		adminSub("LIST", 2, adminFlags|command.Tells, "4.0.0", "Lists the Redis modules whose commands are built in.", moduleList, "nondeterministic_output_order"),
+		unsupportedModuleRow("LOAD", -3, "4.0.0"),
+		unsupportedModuleRow("LOADEX", -3, "7.0.0"),
+		unsupportedModuleRow("UNLOAD", 3, "4.0.0"),
 	},
 }}
 
@@ -45,15 +45,16 @@ func writeModules(w *resp.Writer) {
 	}
 }
 
-func infoModules(_ *figures, b *infoText) {
+func infoModules(_ *infoSnapshot, b *infoText) {
 	for _, m := range builtInModules {
 		b.text("module", fmt.Sprintf("name=%s,ver=%d,api=1,filters=0,usedby=[],using=[],options=[]", m.name, m.version))
 	}
 }
 
-// noModules is a command that is always denied: with Redis's error under enable-module-command no, otherwise with the real cause.
-func noModules(name string, arity int, since string) session.Row {
-	c := adminSub(name, arity, loadsModules, since, "Is refused.", nil)
+// unsupportedModuleRow returns the descriptor of a MODULE subcommand that is always denied. The error is Redis's if
+// enable-module-command is "no", and otherwise states the real cause.
+func unsupportedModuleRow(name string, arity int, since string) session.Row {
+	c := adminSub(name, arity, moduleLoadFlags, since, "Not supported: Larder cannot load or unload modules.", nil)
 	c.Denied = func(c session.Client) string {
 		if c.Host().Config.Load().Text("enable-module-command") == "no" {
 			return notAllowed("MODULE", "enable-module-command")
@@ -64,7 +65,7 @@ func noModules(name string, arity int, since string) session.Row {
 }
 
 func moduleHelp(_ session.Client, _ [][]byte, w *resp.Writer) {
-	help(w, "MODULE",
+	writeHelp(w, "MODULE",
 		"LIST",
-		"    Lists the modules of Redis whose commands are built in. LOAD, LOADEX and UNLOAD are refused.")
+		"    Lists the Redis modules whose commands are built in. LOAD, LOADEX and UNLOAD are not supported.")
 }

@@ -11,17 +11,17 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// maxPause keeps the end of a pause a time.
-const maxPause = math.MaxInt64 / int64(time.Millisecond)
+// maxTimeoutMillis is the largest number of milliseconds that fits into a time.Duration.
+const maxTimeoutMillis = math.MaxInt64 / int64(time.Millisecond)
 
 func clientPause(c session.Client, args [][]byte, w *resp.Writer) {
-	what := node.PausedAll
+	mode := node.PausedAll
 	switch {
 	case len(args) > 4:
 		w.Error("ERR unknown subcommand or wrong number of arguments for '" + string(resp.Shortened(args[1], resp.ShownBytes)) + "'. Try CLIENT HELP.")
 		return
 	case len(args) == 4 && resp.IsWord(args[3], "WRITE"):
-		what = node.PausedWrites
+		mode = node.PausedWrites
 	case len(args) == 4 && !resp.IsWord(args[3], "ALL"):
 		w.Error("ERR CLIENT PAUSE mode must be WRITE or ALL")
 		return
@@ -32,10 +32,10 @@ func clientPause(c session.Client, args [][]byte, w *resp.Writer) {
 		w.Error("ERR timeout is not an integer or out of range")
 	case millis < 0:
 		w.Error("ERR timeout is negative")
-	case millis > maxPause:
+	case millis > maxTimeoutMillis:
 		w.Error("ERR timeout is out of range")
 	default:
-		c.Host().Pause(what, time.Duration(millis)*time.Millisecond)
+		c.Host().Pause(mode, time.Duration(millis)*time.Millisecond)
 		w.Simple(reply.OK)
 	}
 }

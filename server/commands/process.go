@@ -8,33 +8,36 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// Process is what the commands tell of the process that runs them, and do with it.
+// Process is the process-wide state of the server commands.
 type Process struct {
-	runID      string
-	Accepted   atomic.Int64 // connections
+	runID    string
+	Accepted atomic.Int64 // client connections accepted
+	// client connections refused
 	Refused    atomic.Int64
 	supervisor atomic.Pointer[string]
 	stop       func(save bool)
-	failover   failovers
-	couriers   *couriers
-	replicas   replicaLog // what replicas of Redis are sent
+	failover   failoverState
+	migrations *migrationPool
+	replicas   replicationBacklog // the replication stream for Redis replicas
 }
 
-// NewProcess is a process that is ended by stop.
+// NewProcess returns a Process with a random run ID. SHUTDOWN calls stop, whose argument requests a final checkpoint.
 func NewProcess(stop func(save bool)) *Process {
-	return &Process{runID: fmt.Sprintf("%016x%016x%08x", node.RandomID(), node.RandomID(), uint32(node.RandomID())), stop: stop, couriers: newCouriers()}
+	return &Process{runID: fmt.Sprintf("%016x%016x%08x", node.RandomID(), node.RandomID(), uint32(node.RandomID())), stop: stop, migrations: newMigrationPool()}
 }
 
-// Close ends what commands have begun. No command runs any more.
+// Close cancels any running FAILOVER and MIGRATE, and stops recording for Redis replicas. No command may run during or
+// after the call.
 func (p *Process) Close() {
 	if cancel := p.failover.cancel.Load(); cancel != nil {
 		(*cancel)()
 	}
-	p.couriers.close()
+	p.migrations.close()
 	p.replicas.close()
 }
 
-// Families are the rows of all commands that are the server's own, but for those that sessions have by themselves.
+// Families returns the descriptors of all server commands, except the transaction commands, which package session
+// defines.
 func (p *Process) Families() [][]session.Row {
 	return [][]session.Row{connectionRows, aclRows, p.migrateRows(), clientRows, p.configRows(), commandRows, p.adminRows(), moduleRows, p.infoRows(), fieldsetRows(), debugRows,
 		scriptRows, functionRows, cacheRows, clusterRows, p.replicationRows(), p.syncRows(), waitRows, sentinelRows, pubsubRows}

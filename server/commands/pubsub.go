@@ -10,51 +10,54 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// Channels are package pubsub's. Sentinel's clients subscribe to its events in the same way: these are channels whose names begin with a
-// sign, on which each node publishes by itself.
+// Package pubsub implements the channels. Sentinel clients subscribe to Sentinel events with the same commands: those
+// are channels whose names start with a sign, on which each node publishes locally.
 
 const (
-	subscribes = command.PubSub | command.NoScript | command.Loading | command.Stale
-	publishes  = command.PubSub | command.Loading | command.Stale | command.Fast | command.MayReplicate
-	asksPubSub = command.PubSub | command.Loading | command.Stale | command.Tells
+	subscribeFlags   = command.PubSub | command.NoScript | command.Loading | command.Stale
+	publishFlags     = command.PubSub | command.Loading | command.Stale | command.Fast | command.MayReplicate
+	pubsubQueryFlags = command.PubSub | command.Loading | command.Stale | command.Tells
 )
 
 var pubsubRows = []session.Row{
-	subscriptionRow("SUBSCRIBE", -2, "2.0.0", "Has the messages of these channels sent to this connection.", subscribe),
-	subscriptionRow("PSUBSCRIBE", -2, "2.0.0", "Has the messages of all channels whose names match sent to this connection.", subscribe),
-	subscriptionRow("UNSUBSCRIBE", -1, "2.0.0", "Ends SUBSCRIBE, of some or all channels.", unsubscribe),
-	subscriptionRow("PUNSUBSCRIBE", -1, "2.0.0", "Ends PSUBSCRIBE, of some or all patterns.", unsubscribe),
-	shardChannels(-1, subscriptionRow("SSUBSCRIBE", -2, "7.0.0", "Has the messages of these shard channels sent to this connection.", subscribeToShard)),
-	shardChannels(-1, subscriptionRow("SUNSUBSCRIBE", -1, "7.0.0", "Ends SSUBSCRIBE, of some or all shard channels.", unsubscribe)),
-	publishRow("PUBLISH", "2.0.0", "Sends a message to the subscribers of a channel.", pubsub.Channel),
-	shardChannels(0, publishRow("SPUBLISH", "7.0.0", "Sends a message to the subscribers of a shard channel.", pubsub.ShardChannel)),
+	subscriptionRow("SUBSCRIBE", -2, "2.0.0", "Subscribes to channels.", subscribe),
+	subscriptionRow("PSUBSCRIBE", -2, "2.0.0", "Subscribes to all channels that match glob patterns.", subscribe),
+	subscriptionRow("UNSUBSCRIBE", -1, "2.0.0", "Unsubscribes from the given channels, or from all channels.", unsubscribe),
+	subscriptionRow("PUNSUBSCRIBE", -1, "2.0.0", "Unsubscribes from the given patterns, or from all patterns.", unsubscribe),
+	withShardChannels(-1, subscriptionRow("SSUBSCRIBE", -2, "7.0.0", "Subscribes to shard channels.", subscribeToShard)),
+	withShardChannels(-1, subscriptionRow("SUNSUBSCRIBE", -1, "7.0.0", "Unsubscribes from the given shard channels, or from all shard channels.", unsubscribe)),
+	publishRow("PUBLISH", "2.0.0", "Publishes a message to a channel.", pubsub.Channel),
+	withShardChannels(0, publishRow("SPUBLISH", "7.0.0", "Publishes a message to a shard channel.", pubsub.ShardChannel)),
 	{
-		Command: command.Command{Name: "PUBSUB", Arity: -2, Group: "pubsub", Since: "2.8.0", Summary: "Commands about channels."},
+		Command: command.Command{Name: "PUBSUB", Arity: -2, Group: "pubsub", Since: "2.8.0", Summary: "Inspects channels and subscriptions."},
 		Sub: []session.Row{
-			pubsubRow("CHANNELS", -2, asksPubSub, "2.8.0", "Lists the channels that have subscribers.", pubsubChannels(pubsub.Channel)),
+			pubsubRow("CHANNELS", -2, pubsubQueryFlags, "2.8.0", "Lists the channels that have subscribers.", pubsubChannels(pubsub.Channel)),
 			pubsubRow("HELP", 2, command.Loading|command.Stale, "6.2.0", "Lists the subcommands.", pubsubHelp),
-			pubsubRow("NUMPAT", 2, asksPubSub, "2.8.0", "Counts the patterns that have subscribers.", pubsubNumPat),
-			pubsubRow("NUMSUB", -2, asksPubSub, "2.8.0", "Counts the subscribers of channels.", pubsubNumSub(pubsub.Channel)),
-			pubsubRow("SHARDCHANNELS", -2, asksPubSub, "7.0.0", "Lists the shard channels that have subscribers.", pubsubChannels(pubsub.ShardChannel)),
-			pubsubRow("SHARDNUMSUB", -2, asksPubSub, "7.0.0", "Counts the subscribers of shard channels.", pubsubNumSub(pubsub.ShardChannel)),
+			pubsubRow("NUMPAT", 2, pubsubQueryFlags, "2.8.0", "Returns the number of patterns that have subscribers.", pubsubNumPat),
+			pubsubRow("NUMSUB", -2, pubsubQueryFlags, "2.8.0", "Returns the number of subscribers of each given channel.", pubsubNumSub(pubsub.Channel)),
+			pubsubRow("SHARDCHANNELS", -2, pubsubQueryFlags, "7.0.0", "Lists the shard channels that have subscribers.", pubsubChannels(pubsub.ShardChannel)),
+			pubsubRow("SHARDNUMSUB", -2, pubsubQueryFlags, "7.0.0", "Returns the number of subscribers of each given shard channel.", pubsubNumSub(pubsub.ShardChannel)),
 		},
 	},
 }
 
+// pubsubRow returns a descriptor in the "pubsub" group. Commands that query subscriptions run on the leader.
 func pubsubRow(name string, arity int, flags command.Flags, since, summary string, run func(session.Client, [][]byte, *resp.Writer)) session.Row {
 	row := clientRow(name, arity, flags, since, summary, run)
-	row.Group, row.AtLeader = "pubsub", flags == asksPubSub
+	row.Group, row.AtLeader = "pubsub", flags == pubsubQueryFlags
 	return row
 }
 
+// subscriptionRow returns the descriptor of a command that subscribes or unsubscribes.
 func subscriptionRow(name string, arity int, since, summary string, run func(session.Client, [][]byte, *resp.Writer)) session.Row {
-	row := pubsubRow(name, arity, subscribes, since, summary, run)
+	row := pubsubRow(name, arity, subscribeFlags, since, summary, run)
 	row.Subscribed, row.Confirms = true, true
 	return row
 }
 
+// publishRow returns the descriptor of PUBLISH or SPUBLISH.
 func publishRow(name, since, summary string, kind pubsub.Kind) session.Row {
-	row := pubsubRow(name, 3, publishes, since, summary, func(c session.Client, args [][]byte, w *resp.Writer) {
+	row := pubsubRow(name, 3, publishFlags, since, summary, func(c session.Client, args [][]byte, w *resp.Writer) {
 		defer c.Confirming()() // a message to the publisher itself follows the reply
 		w.Int(int64(c.Publish(kind, args[1], args[2])))
 	})
@@ -62,8 +65,9 @@ func publishRow(name, since, summary string, kind pubsub.Kind) session.Row {
 	return row
 }
 
-// shardChannels says that the row's first argument is a shard channel; last is -1 if all others are, too.
-func shardChannels(last int, row session.Row) session.Row {
+// withShardChannels marks the arguments of row as shard channels, for routing: only the first if last is 0, and all of
+// them if last is -1.
+func withShardChannels(last int, row session.Row) session.Row {
 	row.Keys = []command.KeySpec{{First: 1, Last: last, Step: 1, Use: command.NotKey}}
 	if last == 0 {
 		row.Keys[0].Last = 1
@@ -77,8 +81,9 @@ func shardChannels(last int, row session.Row) session.Row {
 	return row
 }
 
-// kindOfSubscription is what a command's name says.
-func kindOfSubscription(c session.Client) (kind pubsub.Kind, word string) {
+// subscriptionKind returns the kind of subscription that the running command affects, and the command's name in lower
+// case.
+func subscriptionKind(c session.Client) (kind pubsub.Kind, word string) {
 	word = strings.ToLower(c.Command().Row.Name)
 	switch word[0] {
 	case 'p':
@@ -91,10 +96,10 @@ func kindOfSubscription(c session.Client) (kind pubsub.Kind, word string) {
 	return pubsub.Channel, word
 }
 
-// subscribe runs SUBSCRIBE, PSUBSCRIBE and SSUBSCRIBE. As in Redis they answer once for each name, in EXEC's array too: there its length is
-// too small for several names.
+// subscribe implements SUBSCRIBE, PSUBSCRIBE and SSUBSCRIBE. As in Redis, it sends one reply per name, even inside
+// EXEC, whose array length then does not cover them all.
 func subscribe(c session.Client, args [][]byte, w *resp.Writer) {
-	kind, word := kindOfSubscription(c)
+	kind, word := subscriptionKind(c)
 	subscribed, index := c.Subscriptions()
 	defer c.Confirming()()
 	for _, name := range args[1:] {
@@ -102,9 +107,9 @@ func subscribe(c session.Client, args [][]byte, w *resp.Writer) {
 			w.Error("ERR too many subscriptions")
 			return
 		}
-		confirm(w, word, name, kind, subscribed)
+		writeConfirmation(w, word, name, kind, subscribed)
 	}
-	if h := c.Host().Messages; h.HasSources() { // the client is told when it will miss nothing
+	if h := c.Host().Messages; h.HasSources() { // confirm only once the other nodes relay the messages
 		reply := &resp.Writer{RESP3: w.RESP3}
 		reply.Append(w.Output())
 		end := c.Begin(nil)
@@ -123,8 +128,9 @@ func subscribeToShard(c session.Client, args [][]byte, w *resp.Writer) {
 	subscribe(c, args, w)
 }
 
-// confirm says what the client is subscribed to now. A nil name is that of nothing.
-func confirm(w *resp.Writer, word string, name []byte, kind pubsub.Kind, subscribed *pubsub.Subscriptions) {
+// writeConfirmation writes the push reply to a subscription change, with the client's current number of subscriptions.
+// A nil name is written as null.
+func writeConfirmation(w *resp.Writer, word string, name []byte, kind pubsub.Kind, subscribed *pubsub.Subscriptions) {
 	w.Push(3)
 	w.BulkString(word)
 	if name == nil {
@@ -139,9 +145,9 @@ func confirm(w *resp.Writer, word string, name []byte, kind pubsub.Kind, subscri
 	w.Int(int64(count))
 }
 
-// unsubscribe runs UNSUBSCRIBE, PUNSUBSCRIBE and SUNSUBSCRIBE.
+// unsubscribe implements UNSUBSCRIBE, PUNSUBSCRIBE and SUNSUBSCRIBE.
 func unsubscribe(c session.Client, args [][]byte, w *resp.Writer) {
-	kind, word := kindOfSubscription(c)
+	kind, word := subscriptionKind(c)
 	names := args[1:]
 	subscribed, index := c.Subscriptions()
 	if len(names) == 0 {
@@ -149,15 +155,16 @@ func unsubscribe(c session.Client, args [][]byte, w *resp.Writer) {
 			names = append(names, []byte(name))
 		}
 		if len(names) == 0 {
-			confirm(w, word, nil, kind, subscribed)
+			writeConfirmation(w, word, nil, kind, subscribed)
 		}
 	}
 	for _, name := range names {
 		index.Unsubscribe(subscribed, kind, name)
-		confirm(w, word, name, kind, subscribed)
+		writeConfirmation(w, word, name, kind, subscribed)
 	}
 }
 
+// pubsubChannels returns the handler of PUBSUB CHANNELS or SHARDCHANNELS.
 func pubsubChannels(kind pubsub.Kind) func(session.Client, [][]byte, *resp.Writer) {
 	return func(c session.Client, args [][]byte, w *resp.Writer) {
 		if len(args) > 3 {
@@ -165,7 +172,7 @@ func pubsubChannels(kind pubsub.Kind) func(session.Client, [][]byte, *resp.Write
 			return
 		}
 		h := c.Host()
-		c.Slowly(args, func(args [][]byte, w *resp.Writer) { // there may be a million
+		c.Slowly(args, func(args [][]byte, w *resp.Writer) { // there may be a million channels
 			var pattern []byte
 			if len(args) == 3 {
 				pattern = args[2]
@@ -179,6 +186,7 @@ func pubsubChannels(kind pubsub.Kind) func(session.Client, [][]byte, *resp.Write
 	}
 }
 
+// pubsubNumSub returns the handler of PUBSUB NUMSUB or SHARDNUMSUB.
 func pubsubNumSub(kind pubsub.Kind) func(session.Client, [][]byte, *resp.Writer) {
 	return func(c session.Client, args [][]byte, w *resp.Writer) {
 		names := args[2:]
@@ -195,20 +203,20 @@ func pubsubNumPat(c session.Client, _ [][]byte, w *resp.Writer) {
 }
 
 func pubsubHelp(_ session.Client, _ [][]byte, w *resp.Writer) {
-	help(w, "PUBSUB",
+	writeHelp(w, "PUBSUB",
 		"CHANNELS [<pattern>]",
-		"    Lists the channels that have subscribers, or those that match.",
+		"    Lists the channels that have subscribers, optionally filtered by a pattern.",
 		"NUMPAT",
-		"    Counts the patterns that have subscribers.",
+		"    Returns the number of patterns that have subscribers.",
 		"NUMSUB [<channel> ...]",
-		"    Counts the subscribers of channels, without those of patterns.",
+		"    Returns the number of subscribers of each given channel, excluding pattern subscribers.",
 		"SHARDCHANNELS [<pattern>]",
-		"    Lists the shard channels that have subscribers, or those that match.",
+		"    Lists the shard channels that have subscribers, optionally filtered by a pattern.",
 		"SHARDNUMSUB [<shardchannel> ...]",
-		"    Counts the subscribers of shard channels.")
+		"    Returns the number of subscribers of each given shard channel.")
 }
 
-// pingSubscribed answers PING where RESP2 allows nothing but messages.
+// pingSubscribed writes the reply of PING for a RESP2 subscriber, which has the form of a message.
 func pingSubscribed(args [][]byte, w *resp.Writer) {
 	w.Array(2)
 	w.BulkString("pong")

@@ -20,17 +20,17 @@ import (
 func (p *Process) replicationRows() []session.Row {
 	return []session.Row{
 		{Command: command.Command{Name: "ROLE", Arity: 1, Flags: command.NoScript | command.Loading | command.Stale | command.Fast | command.Tells, Group: "server", Since: "2.8.12", Extra: "admin dangerous",
-			Summary: "Returns whether this node leads or follows, and whom."}, Run: p.role, Anytime: true},
-		{Command: command.Command{Name: "REPLICAOF", Arity: 3, Flags: adminRow | command.Stale | command.NoAsyncLoading, Group: "server", Since: "5.0.0",
-			Summary: "Brings the data of a running server here and follows it, or takes over from it."}, Run: replicaOf},
-		{Command: command.Command{Name: "SLAVEOF", Arity: 3, Flags: adminRow | command.Stale | command.NoAsyncLoading, Group: "server", Since: "1.0.0",
-			Summary: "The old name of REPLICAOF."}, Run: replicaOf},
-		{Command: command.Command{Name: "FAILOVER", Arity: -1, Flags: adminRow | command.Stale, Group: "server", Since: "6.2.0",
-			Summary: "Has another replica lead."}, Run: p.failOverCommand},
+			Summary: "Returns this node's replication role, with its master or its replicas."}, Run: p.role, Anytime: true},
+		{Command: command.Command{Name: "REPLICAOF", Arity: 3, Flags: adminFlags | command.Stale | command.NoAsyncLoading, Group: "server", Since: "5.0.0",
+			Summary: "Replicates from a running Redis server, or takes over from it with NO ONE."}, Run: replicaOf},
+		{Command: command.Command{Name: "SLAVEOF", Arity: 3, Flags: adminFlags | command.Stale | command.NoAsyncLoading, Group: "server", Since: "1.0.0",
+			Summary: "Is an older name for REPLICAOF."}, Run: replicaOf},
+		{Command: command.Command{Name: "FAILOVER", Arity: -1, Flags: adminFlags | command.Stale, Group: "server", Since: "6.2.0",
+			Summary: "Transfers the leadership to another replica."}, Run: p.failoverCommand},
 	}
 }
 
-// role answers as Redis does for a server that has one role: that of the shard by which this node is shown.
+// role implements ROLE. Redis has one role per server, so the reply describes the shard that represents this node.
 func (p *Process) role(c session.Client, _ [][]byte, w *resp.Writer) {
 	m := c.Host().Topology.Map()
 	own, leads := m.Own()
@@ -41,8 +41,8 @@ func (p *Process) role(c session.Client, _ [][]byte, w *resp.Writer) {
 		w.Array(0)
 		return
 	}
-	if old := oldServerOf(c.Host()); leads && old != nil {
-		old.role(w)
+	if old := currentImportSource(c.Host()); leads && old != nil {
+		old.writeRole(w)
 		return
 	}
 	progress := c.Host().Topology.Progress(own.ID)
@@ -64,14 +64,14 @@ func (p *Process) role(c session.Client, _ [][]byte, w *resp.Writer) {
 	online := slices.DeleteFunc(redis.list, func(r replicaState) bool { return r.state != onlineState })
 	w.Array(3)
 	w.BulkString("master")
-	w.Int(redis.shown(progress, progress.Offset()))
+	w.Int(redis.reportedOffset(progress, progress.Offset()))
 	w.Array(len(list) + len(online))
 	for _, r := range list {
 		n := m.Node(r.Node)
 		w.Array(3)
 		w.BulkString(n.Host)
 		w.BulkString(fmt.Sprint(n.ClientPort(c.IsSecure())))
-		w.BulkString(fmt.Sprint(redis.shown(progress, int64(r.Held))))
+		w.BulkString(fmt.Sprint(redis.reportedOffset(progress, int64(r.Held))))
 	}
 	for _, r := range online {
 		w.Array(3)
@@ -81,8 +81,9 @@ func (p *Process) role(c session.Client, _ [][]byte, w *resp.Writer) {
 	}
 }
 
-// leaderSilence is for how many seconds the shard's replica here has heard nothing from a leader, -1 if it never has.
-func (f *figures) leaderSilence(shard uint32) int64 {
+// secondsSinceLeaderContact returns how long ago the local replica of a shard last heard from a leader, or -1 if it
+// never has.
+func (f *infoSnapshot) secondsSinceLeaderContact(shard uint32) int64 {
 	for i := range f.shards {
 		if r := &f.shards[i].Raft; f.shards[i].ID == shard && !r.Heard.IsZero() {
 			return max(seconds(f.now.Sub(r.Heard)), 0)
@@ -91,8 +92,8 @@ func (f *figures) leaderSilence(shard uint32) int64 {
 	return -1
 }
 
-// infoReplication shows the shard by which this node is shown.
-func infoReplication(f *figures, b *infoText) {
+// infoReplication writes the Replication section, for the shard that represents this node.
+func infoReplication(f *infoSnapshot, b *infoText) {
 	srv := f.host
 	m := srv.Topology.Map()
 	own, leads := m.Own()
@@ -101,13 +102,13 @@ func infoReplication(f *figures, b *infoText) {
 	}
 	p := srv.Topology.Progress(own.ID)
 	var followers []node.ReplicaProgress
-	old := oldServerOf(srv)
+	old := currentImportSource(srv)
 	if leads {
 		followers = p.Online(m)
 	}
 	switch {
 	case leads && old != nil:
-		old.info(f, b)
+		old.writeInfo(f, b)
 	case leads:
 		b.text("role", "master")
 	default:
@@ -115,7 +116,7 @@ func infoReplication(f *figures, b *infoText) {
 		host, port := m.LeaderAddr(own, false)
 		b.text("master_host", host)
 		b.int("master_port", int64(port))
-		silent := f.leaderSilence(own.ID)
+		silent := f.secondsSinceLeaderContact(own.ID)
 		link, last := "up", max(silent, 0)
 		if !own.Led {
 			link, last = "down", -1
@@ -136,7 +137,7 @@ func infoReplication(f *figures, b *infoText) {
 	list := make([]replicaState, 0, len(followers)+len(redis.list))
 	for _, r := range followers {
 		n := m.Node(r.Node)
-		list = append(list, replicaState{n.Host, n.ClientPort(false), onlineState, redis.shown(p, int64(r.Held)), seconds(r.Behind)})
+		list = append(list, replicaState{n.Host, n.ClientPort(false), onlineState, redis.reportedOffset(p, int64(r.Held)), seconds(r.Behind)})
 	}
 	list = append(list, redis.list...)
 	b.int("connected_slaves", int64(len(list)))
@@ -150,7 +151,7 @@ func infoReplication(f *figures, b *infoText) {
 	b.text("master_failover_state", state)
 	b.text("master_replid", cmp.Or(redis.id, m.Identity(own)))
 	b.text("master_replid2", strings.Repeat("0", 40))
-	b.int("master_repl_offset", redis.shown(p, p.Offset()))
+	b.int("master_repl_offset", redis.reportedOffset(p, p.Offset()))
 	b.int("second_repl_offset", -1)
 	b.int("repl_backlog_active", 0)
 	b.int("repl_backlog_size", 0)
@@ -158,13 +159,13 @@ func infoReplication(f *figures, b *infoText) {
 	b.int("repl_backlog_histlen", 0)
 }
 
-// failovers is what FAILOVER is about to do.
-type failovers struct {
+// failoverState tracks the running FAILOVER, so that it can be reported and aborted.
+type failoverState struct {
 	running atomic.Bool
 	cancel  atomic.Pointer[context.CancelFunc]
 }
 
-// failoverOptions are FAILOVER's.
+// failoverOptions holds the options of FAILOVER.
 type failoverOptions struct {
 	host    string
 	port    int64
@@ -173,6 +174,7 @@ type failoverOptions struct {
 	timeout time.Duration
 }
 
+// parse sets the options from args. If they are invalid, it writes an error and returns false.
 func (o *failoverOptions) parse(args [][]byte, w *resp.Writer) bool {
 	for i := 0; i < len(args); i++ {
 		switch left := len(args) - i - 1; {
@@ -186,7 +188,7 @@ func (o *failoverOptions) parse(args [][]byte, w *resp.Writer) bool {
 				w.Error("ERR FAILOVER timeout must be greater than 0")
 				return false
 			}
-			o.timeout = time.Duration(min(n, maxPause)) * time.Millisecond
+			o.timeout = time.Duration(min(n, maxTimeoutMillis)) * time.Millisecond
 			i++
 		case resp.IsWord(args[i], "TO") && left >= 2 && !o.to:
 			port, ok := value.ParseInt(args[i+2])
@@ -206,9 +208,10 @@ func (o *failoverOptions) parse(args [][]byte, w *resp.Writer) bool {
 	return true
 }
 
-// failOverCommand has another replica lead, of its own choice or the client's. As in Redis it says OK at once; INFO and ROLE show
-// what becomes of it. FORCE changes nothing: a replica that lacks acknowledged writes is never made to lead.
-func (p *Process) failOverCommand(c session.Client, args [][]byte, w *resp.Writer) {
+// failoverCommand implements FAILOVER: it transfers the leadership to the given replica, or to any suitable one. As in
+// Redis, it replies OK immediately, and INFO and ROLE show the outcome. FORCE has no effect, because a replica that
+// lacks acknowledged writes never becomes the leader.
+func (p *Process) failoverCommand(c session.Client, args [][]byte, w *resp.Writer) {
 	srv := c.Host()
 	if srv.Node.Clustered {
 		w.Error("ERR FAILOVER not allowed in cluster mode. Use CLUSTER FAILOVER command instead.")
@@ -253,15 +256,15 @@ func (p *Process) failOverCommand(c session.Client, args [][]byte, w *resp.Write
 	case o.to && !there:
 		w.Error("ERR FAILOVER target HOST and PORT is not a replica.")
 	default:
-		p.failOver(srv, own.ID, target, o.timeout)
+		p.startFailover(srv, own.ID, target, o.timeout)
 		w.Simple(reply.OK)
 	}
 }
 
-// failOver begins to hand a shard's leadership over.
-func (p *Process) failOver(h *session.Host, shard uint32, to string, timeout time.Duration) {
+// startFailover starts transferring a shard's leadership in the background. An empty to selects any suitable replica.
+func (p *Process) startFailover(h *session.Host, shard uint32, to string, timeout time.Duration) {
 	if !p.failover.running.CompareAndSwap(false, true) {
-		return // another loop was quicker, and the client's wish is being met
+		return // a concurrent FAILOVER on another loop has just started
 	}
 	if timeout == 0 {
 		timeout = node.TransferPatience
@@ -272,9 +275,9 @@ func (p *Process) failOver(h *session.Host, shard uint32, to string, timeout tim
 		defer p.failover.running.Store(false)
 		defer cancel()
 		if err := h.Topology.Transfer(ctx, shard, to); err != nil {
-			h.Log.Warn("FAILOVER has come to nothing", "shard", shard, "to", to, "error", err)
+			h.Log.Warn("FAILOVER failed", "shard", shard, "to", to, "error", err)
 			return
 		}
-		h.Log.Info("FAILOVER is done", "shard", shard, "to", to)
+		h.Log.Info("FAILOVER completed", "shard", shard, "to", to)
 	})
 }

@@ -8,20 +8,21 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// EVAL and the like are the engine's. These are about the scripts that a node knows.
+// scriptRows describes SCRIPT, which manages a node's script cache. The engine defines EVAL and its variants.
 var scriptRows = []session.Row{{
-	Command: command.Command{Name: "SCRIPT", Arity: -2, Group: "scripting", Since: "2.6.0", Summary: "Commands about scripts."},
+	Command: command.Command{Name: "SCRIPT", Arity: -2, Group: "scripting", Since: "2.6.0", Summary: "Manages the script cache and running scripts."},
 	Sub: []session.Row{
-		scriptRow("DEBUG", 3, command.NoScript, "3.2.0", "Is refused: scripts are not debugged here.", scriptDebug),
-		scriptRow("EXISTS", -3, command.NoScript|command.Tells, "2.6.0", "Says which scripts are known.", scriptExists, "request_policy:all_shards", "response_policy:agg_logical_and"),
-		scriptRow("FLUSH", -2, command.NoScript, "2.6.0", "Forgets all scripts.", scriptFlush, onAll...),
+		scriptRow("DEBUG", 3, command.NoScript, "3.2.0", "Not supported: Larder has no script debugger.", scriptDebug),
+		scriptRow("EXISTS", -3, command.NoScript|command.Tells, "2.6.0", "Checks whether scripts are in the script cache.", scriptExists, "request_policy:all_shards", "response_policy:agg_logical_and"),
+		scriptRow("FLUSH", -2, command.NoScript, "2.6.0", "Empties the script cache.", scriptFlush, tipsAllNodes...),
 		scriptRow("HELP", 2, command.Loading|command.Stale, "5.0.0", "Lists the subcommands.", scriptHelp),
-		scriptRow("KILL", 2, command.NoScript|command.AllowBusy, "2.6.0", "Ends scripts that run for long without a change.", scriptKill, "request_policy:all_shards", "response_policy:one_succeeded"),
-		scriptRow("LOAD", 3, command.NoScript|command.Stale, "2.6.0", "Remembers a script for EVALSHA.", scriptLoad, onAll...),
-		scriptRow("SHOW", 3, command.NoScript|command.Tells, "8.0.0", "Returns the source of a script that is known.", scriptShow),
+		scriptRow("KILL", 2, command.NoScript|command.AllowBusy, "2.6.0", "Stops long-running scripts that have not written any data.", scriptKill, "request_policy:all_shards", "response_policy:one_succeeded"),
+		scriptRow("LOAD", 3, command.NoScript|command.Stale, "2.6.0", "Adds a script to the script cache and returns its SHA-1 hash.", scriptLoad, tipsAllNodes...),
+		scriptRow("SHOW", 3, command.NoScript|command.Tells, "8.0.0", "Returns the source of a cached script.", scriptShow),
 	},
 }}
 
+// scriptRow returns the descriptor of a SCRIPT or FUNCTION subcommand. All except HELP and DEBUG run on the leader.
 func scriptRow(name string, arity int, flags command.Flags, since, summary string, run func(session.Client, [][]byte, *resp.Writer), tips ...string) session.Row {
 	row := clientRow(name, arity, flags, since, summary, run, tips...)
 	row.Group, row.AtLeader = "scripting", name != "HELP" && name != "DEBUG"
@@ -68,7 +69,8 @@ func scriptFlush(c session.Client, args [][]byte, w *resp.Writer) {
 
 func scriptKill(c session.Client, _ [][]byte, w *resp.Writer) { killScripts(c, false, w) }
 
-// killScripts ends the scripts that workers run. Those in the log have a budget, and nobody is served until they are over.
+// killScripts stops the scripts, or the functions, that run on workers. Scripts in the log cannot be killed: they have
+// a step budget, and no client is served until they end.
 func killScripts(c session.Client, functions bool, w *resp.Writer) {
 	if c.Host().Running.Kill(functions) == 0 {
 		w.Error("NOTBUSY No scripts in execution right now.")
@@ -77,8 +79,8 @@ func killScripts(c session.Client, functions bool, w *resp.Writer) {
 	w.Simple(reply.OK)
 }
 
-// scriptDebug refuses to debug. redis-cli --ldb does not look at that, so the next EVAL is refused, too: it would change data that
-// redis-server rolls back.
+// scriptDebug implements SCRIPT DEBUG by refusing it. redis-cli --ldb ignores that error, so the next EVAL is refused
+// too: it would make changes that redis-server's debugger rolls back.
 func scriptDebug(c session.Client, args [][]byte, w *resp.Writer) {
 	switch {
 	case resp.IsWord(args[2], "NO"):
@@ -86,24 +88,24 @@ func scriptDebug(c session.Client, args [][]byte, w *resp.Writer) {
 		w.Simple(reply.OK)
 	case resp.IsWord(args[2], "YES"), resp.IsWord(args[2], "SYNC"):
 		c.Traits().Debugs = true
-		w.Error("ERR Larder does not debug scripts")
+		w.Error("ERR Larder does not support script debugging")
 	default:
 		w.Error("ERR Use SCRIPT DEBUG YES/SYNC/NO")
 	}
 }
 
 func scriptHelp(_ session.Client, _ [][]byte, w *resp.Writer) {
-	help(w, "SCRIPT",
+	writeHelp(w, "SCRIPT",
 		"DEBUG NO",
-		"    Does nothing: scripts are not debugged here.",
+		"    Does nothing. Larder has no script debugger.",
 		"EXISTS <sha1> [<sha1> ...]",
-		"    Says which scripts are known.",
+		"    Checks whether scripts are in the script cache.",
 		"FLUSH [ASYNC|SYNC]",
-		"    Forgets all scripts.",
+		"    Empties the script cache.",
 		"KILL",
-		"    Ends scripts that run for long without a change.",
+		"    Stops long-running scripts that have not written any data.",
 		"LOAD <script>",
-		"    Remembers a script for EVALSHA, and returns its hash.",
+		"    Adds a script to the script cache and returns its SHA-1 hash.",
 		"SHOW <sha1>",
-		"    Returns the source of a script.")
+		"    Returns the source of a cached script.")
 }

@@ -12,38 +12,40 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// Every node of a cluster of one shard stands for a Sentinel, so that clients made for Sentinel find the leader and follow it. They
-// find one master, named by the directive sentinel-master-name. Nothing is decided here: the shard's replicas elect.
+// Without cluster mode, every node acts as a Sentinel, so that Sentinel clients can discover the leader and follow
+// failovers. They see one master, named by sentinel-master-name. These commands play no part in elections, which use
+// Raft.
 
 var sentinelRows = []session.Row{
 	{
-		Command: command.Command{Name: "SENTINEL", Arity: -2, Flags: command.Admin, Group: "sentinel", Since: "2.8.4", Summary: "What clients of Sentinel ask."},
+		Command: command.Command{Name: "SENTINEL", Arity: -2, Flags: command.Admin, Group: "sentinel", Since: "2.8.4", Summary: "Answers the queries of Sentinel clients."},
 		Sub: []session.Row{
-			sentinelRow("CKQUORUM", 3, "2.8.4", "Says whether a leader can be elected.", sentinelCkQuorum),
-			sentinelRow("CONFIG", -3, "6.2.0", "Is not Larder's: see CONFIG.", sentinelElsewhere),
-			sentinelRow("DEBUG", -2, "7.0.0", "Is not Larder's.", sentinelElsewhere),
-			sentinelRow("FAILOVER", 3, "2.8.4", "Has another replica lead.", sentinelFailover),
-			sentinelRow("FLUSHCONFIG", 2, "2.8.4", "Does nothing: there is no file.", sentinelFlushConfig),
-			sentinelRow("GET-MASTER-ADDR-BY-NAME", 3, "2.8.4", "Returns where the leader is.", sentinelAddr),
+			sentinelRow("CKQUORUM", 3, "2.8.4", "Checks whether enough voters are reachable to elect a leader.", sentinelCkQuorum),
+			sentinelRow("CONFIG", -3, "6.2.0", "Not supported: use CONFIG instead.", sentinelUnsupported),
+			sentinelRow("DEBUG", -2, "7.0.0", "Not supported: Larder has no separate Sentinel processes.", sentinelUnsupported),
+			sentinelRow("FAILOVER", 3, "2.8.4", "Transfers the leadership to another replica.", sentinelFailover),
+			sentinelRow("FLUSHCONFIG", 2, "2.8.4", "Does nothing, because there is no Sentinel configuration file.", sentinelFlushConfig),
+			sentinelRow("GET-MASTER-ADDR-BY-NAME", 3, "2.8.4", "Returns the host and port of the master.", sentinelAddr),
 			sentinelHelpRow,
-			sentinelRow("INFO-CACHE", -3, "3.2.0", "Is not Larder's: ask the nodes for INFO.", sentinelElsewhere),
-			sentinelRow("IS-MASTER-DOWN-BY-ADDR", 6, "2.8.4", "Is not Larder's: its nodes do not vote in this way.", sentinelElsewhere),
-			sentinelRow("MASTER", 3, "2.8.4", "Describes the leader.", sentinelMaster),
-			sentinelRow("MASTERS", 2, "2.8.4", "Describes the leader, in a list.", sentinelMasters),
-			sentinelRow("MONITOR", 6, "2.8.4", "Is not Larder's.", sentinelElsewhere),
-			sentinelRow("MYID", 2, "6.2.0", "Returns this node's ID.", sentinelMyID),
-			sentinelRow("PENDING-SCRIPTS", 2, "2.8.4", "Returns an empty list.", sentinelPendingScripts),
-			sentinelRow("REMOVE", 3, "2.8.4", "Is not Larder's.", sentinelElsewhere),
-			sentinelRow("REPLICAS", 3, "5.0.0", "Describes the followers.", sentinelReplicas),
-			sentinelRow("RESET", 3, "2.8.4", "Is not Larder's.", sentinelElsewhere),
-			sentinelRow("SENTINELS", 3, "2.8.4", "Describes the other nodes, which stand for Sentinels.", sentinelSentinels),
-			sentinelRow("SET", -5, "2.8.4", "Is not Larder's.", sentinelElsewhere),
-			sentinelRow("SIMULATE-FAILURE", -3, "3.2.0", "Is not Larder's.", sentinelElsewhere),
-			sentinelRow("SLAVES", 3, "2.8.0", "The old name of REPLICAS.", sentinelReplicas),
+			sentinelRow("INFO-CACHE", -3, "3.2.0", "Not supported: send INFO to each node instead.", sentinelUnsupported),
+			sentinelRow("IS-MASTER-DOWN-BY-ADDR", 6, "2.8.4", "Not supported: Larder elects its leaders with Raft.", sentinelUnsupported),
+			sentinelRow("MASTER", 3, "2.8.4", "Returns the state of the master.", sentinelMaster),
+			sentinelRow("MASTERS", 2, "2.8.4", "Returns a list with the state of the only master.", sentinelMasters),
+			sentinelRow("MONITOR", 6, "2.8.4", "Not supported: Larder has no separate Sentinel processes.", sentinelUnsupported),
+			sentinelRow("MYID", 2, "6.2.0", "Returns the ID of this node.", sentinelMyID),
+			sentinelRow("PENDING-SCRIPTS", 2, "2.8.4", "Returns an empty list, because Larder runs no notification scripts.", sentinelPendingScripts),
+			sentinelRow("REMOVE", 3, "2.8.4", "Not supported: Larder has no separate Sentinel processes.", sentinelUnsupported),
+			sentinelRow("REPLICAS", 3, "5.0.0", "Lists the replicas and their state.", sentinelReplicas),
+			sentinelRow("RESET", 3, "2.8.4", "Not supported: Larder has no separate Sentinel processes.", sentinelUnsupported),
+			sentinelRow("SENTINELS", 3, "2.8.4", "Lists the other nodes, each of which acts as a Sentinel.", sentinelSentinels),
+			sentinelRow("SET", -5, "2.8.4", "Not supported: Larder has no separate Sentinel processes.", sentinelUnsupported),
+			sentinelRow("SIMULATE-FAILURE", -3, "3.2.0", "Not supported: Larder has no separate Sentinel processes.", sentinelUnsupported),
+			sentinelRow("SLAVES", 3, "2.8.0", "Is an older name for REPLICAS.", sentinelReplicas),
 		},
 	},
 }
 
+// sentinelRow returns the descriptor of a SENTINEL subcommand. Its handler replies with an error in cluster mode.
 func sentinelRow(name string, arity int, since, summary string, run func(session.Client, [][]byte, *resp.Writer)) session.Row {
 	row := clientRow(name, arity, command.Admin, since, summary, func(c session.Client, args [][]byte, w *resp.Writer) {
 		if c.Host().Node.Clustered {
@@ -59,28 +61,29 @@ func sentinelRow(name string, arity int, since, summary string, run func(session
 var sentinelHelpRow = session.Row{
 	Command: command.Command{Name: "HELP", Arity: 2, Flags: command.Loading | command.Stale, Group: "sentinel", Since: "6.2.0", Summary: "Lists the subcommands."},
 	Run: func(_ session.Client, _ [][]byte, w *resp.Writer) {
-		help(w, "SENTINEL",
+		writeHelp(w, "SENTINEL",
 			"CKQUORUM <master-name>",
-			"    Says whether a leader can be elected.",
+			"    Checks whether enough voters are reachable to elect a leader.",
 			"FAILOVER <master-name>",
-			"    Has another replica lead.",
+			"    Transfers the leadership to another replica.",
 			"GET-MASTER-ADDR-BY-NAME <master-name>",
-			"    Returns where the leader is.",
+			"    Returns the host and port of the master.",
 			"MASTER <master-name>",
-			"    Describes the leader.",
+			"    Returns the state of the master.",
 			"MASTERS",
-			"    Describes the leader, in a list.",
+			"    Returns a list with the state of the only master.",
 			"MYID",
-			"    Returns this node's ID.",
+			"    Returns the ID of this node.",
 			"REPLICAS <master-name>",
-			"    Describes the followers.",
+			"    Lists the replicas and their state.",
 			"SENTINELS <master-name>",
-			"    Describes the other nodes, which stand for Sentinels.")
+			"    Lists the other nodes, each of which acts as a Sentinel.")
 	},
 }
 
-func sentinelElsewhere(_ session.Client, args [][]byte, w *resp.Writer) {
-	w.Error("ERR SENTINEL " + strings.ToUpper(string(resp.Shortened(args[1], resp.ShownBytes))) + " has no meaning here: Larder's nodes elect by themselves; see larder cluster status")
+// sentinelUnsupported is the handler of subcommands that have no equivalent in Larder.
+func sentinelUnsupported(_ session.Client, args [][]byte, w *resp.Writer) {
+	w.Error("ERR SENTINEL " + strings.ToUpper(string(resp.Shortened(args[1], resp.ShownBytes))) + " is not supported, because Larder's nodes elect their leader with Raft: see larder cluster status")
 }
 
 func sentinelFlushConfig(_ session.Client, _ [][]byte, w *resp.Writer) { w.Simple(reply.OK) }
@@ -93,13 +96,13 @@ func sentinelMyID(c session.Client, _ [][]byte, w *resp.Writer) {
 
 const noSuchMaster = "ERR No such master with that name"
 
-// isMaster says whether a name is the shard's.
-func isMaster(h *session.Host, name []byte) bool {
+// isMasterName reports whether name is the configured sentinel-master-name.
+func isMasterName(h *session.Host, name []byte) bool {
 	return string(name) == h.Config.Load().Cluster.SentinelMasterName
 }
 
-// sentinelView is what this node, as a Sentinel, sees: the cluster, its one shard, and the shard's leader. ok is false where
-// nobody has been heard of yet.
+// sentinelView returns the cluster map, its only shard and that shard's last known leader. ok is false if no leader is
+// known yet.
 func sentinelView(c session.Client) (m *node.ClusterMap, shard *node.ClusterShard, leader *node.ClusterNode, ok bool) {
 	m = c.Host().Topology.Map()
 	if len(m.Shards) == 0 {
@@ -112,7 +115,7 @@ func sentinelView(c session.Client) (m *node.ClusterMap, shard *node.ClusterShar
 
 func sentinelAddr(c session.Client, args [][]byte, w *resp.Writer) {
 	_, _, leader, ok := sentinelView(c)
-	if !ok || !isMaster(c.Host(), args[2]) {
+	if !ok || !isMasterName(c.Host(), args[2]) {
 		w.NullArray()
 		return
 	}
@@ -123,7 +126,7 @@ func sentinelAddr(c session.Client, args [][]byte, w *resp.Writer) {
 
 func sentinelMaster(c session.Client, args [][]byte, w *resp.Writer) {
 	m, shard, leader, ok := sentinelView(c)
-	if !ok || !isMaster(c.Host(), args[2]) {
+	if !ok || !isMasterName(c.Host(), args[2]) {
 		w.Error(noSuchMaster)
 		return
 	}
@@ -140,20 +143,21 @@ func sentinelMasters(c session.Client, _ [][]byte, w *resp.Writer) {
 	describeMaster(c, w, m, shard, leader)
 }
 
-// traits are names and values, all strings, as Sentinel describes servers.
-type traits []string
+// sentinelFields holds alternating field names and values, which is how Sentinel describes a server.
+type sentinelFields []string
 
-func (t *traits) add(name, value string) { *t = append(*t, name, value) }
+func (t *sentinelFields) add(name, value string) { *t = append(*t, name, value) }
 
-func (t traits) write(w *resp.Writer) {
+func (t sentinelFields) write(w *resp.Writer) {
 	w.Map(len(t) / 2)
 	for _, s := range t {
 		w.BulkString(s)
 	}
 }
 
-// common is what Sentinel tells of a server, whatever it is.
-func common(c session.Client, n *node.ClusterNode, name, kind string, reached bool) (t traits) {
+// commonSentinelFields returns the fields that Sentinel reports for every kind of server. kind is "master", "slave" or
+// "sentinel".
+func commonSentinelFields(c session.Client, n *node.ClusterNode, name, kind string, reached bool) (t sentinelFields) {
 	flags, down := kind, "0"
 	if !reached {
 		flags, down = "s_down,"+kind, "1000"
@@ -175,8 +179,9 @@ func common(c session.Client, n *node.ClusterNode, name, kind string, reached bo
 	return t
 }
 
+// describeMaster writes the leader's entry for SENTINEL MASTER and MASTERS.
 func describeMaster(c session.Client, w *resp.Writer, m *node.ClusterMap, shard *node.ClusterShard, leader *node.ClusterNode) {
-	t := common(c, leader, c.Host().Config.Load().Cluster.SentinelMasterName, "master", shard.Led)
+	t := commonSentinelFields(c, leader, c.Host().Config.Load().Cluster.SentinelMasterName, "master", shard.Led)
 	t.add("info-refresh", "0")
 	t.add("role-reported", "master")
 	t.add("role-reported-time", "0")
@@ -191,7 +196,7 @@ func describeMaster(c session.Client, w *resp.Writer, m *node.ClusterMap, shard 
 
 func sentinelReplicas(c session.Client, args [][]byte, w *resp.Writer) {
 	m, shard, leader, ok := sentinelView(c)
-	if !ok || !isMaster(c.Host(), args[2]) {
+	if !ok || !isMasterName(c.Host(), args[2]) {
 		w.Error(noSuchMaster)
 		return
 	}
@@ -200,7 +205,7 @@ func sentinelReplicas(c session.Client, args [][]byte, w *resp.Writer) {
 	w.Array(len(followers))
 	for _, n := range followers {
 		port := n.ClientPort(c.IsSecure())
-		t := common(c, n, node.HostPort(n.Host, port), "slave", !n.Down)
+		t := commonSentinelFields(c, n, node.HostPort(n.Host, port), "slave", !n.Down)
 		link := "ok"
 		if n.Down || !shard.Led {
 			link = "err"
@@ -221,14 +226,14 @@ func sentinelReplicas(c session.Client, args [][]byte, w *resp.Writer) {
 
 func sentinelSentinels(c session.Client, args [][]byte, w *resp.Writer) {
 	m, _, _, ok := sentinelView(c)
-	if !ok || !isMaster(c.Host(), args[2]) {
+	if !ok || !isMasterName(c.Host(), args[2]) {
 		w.Error(noSuchMaster)
 		return
 	}
 	others := m.Others()
 	w.Array(len(others))
 	for _, n := range others {
-		t := common(c, n, n.ID, "sentinel", !n.Down)
+		t := commonSentinelFields(c, n, n.ID, "sentinel", !n.Down)
 		t.add("last-hello-message", "0")
 		t.add("voted-leader", "?")
 		t.add("voted-leader-epoch", "0")
@@ -236,10 +241,10 @@ func sentinelSentinels(c session.Client, args [][]byte, w *resp.Writer) {
 	}
 }
 
-// sentinelCkQuorum counts the voters.
+// sentinelCkQuorum implements SENTINEL CKQUORUM: it checks whether a majority of the shard's voters is reachable.
 func sentinelCkQuorum(c session.Client, args [][]byte, w *resp.Writer) {
 	m, shard, _, ok := sentinelView(c)
-	if !ok || !isMaster(c.Host(), args[2]) {
+	if !ok || !isMasterName(c.Host(), args[2]) {
 		w.Error(noSuchMaster)
 		return
 	}
@@ -260,10 +265,10 @@ func sentinelFailover(c session.Client, args [][]byte, w *resp.Writer) {
 	srv := c.Host()
 	_, shard, _, ok := sentinelView(c)
 	switch {
-	case !ok || !isMaster(srv, args[2]):
+	case !ok || !isMasterName(srv, args[2]):
 		w.Error(noSuchMaster)
 		return
-	case shard.Voters < 2: // nobody else has a vote
+	case shard.Voters < 2: // there is no other voter
 		w.Error("NOGOODSLAVE No suitable replica to promote")
 		return
 	}

@@ -53,12 +53,12 @@ func slowlogReset(c session.Client, _ [][]byte, w *resp.Writer) {
 }
 
 func slowlogHelp(_ session.Client, _ [][]byte, w *resp.Writer) {
-	help(w, "SLOWLOG",
+	writeHelp(w, "SLOWLOG",
 		"GET [<count>]",
-		"    Returns the newest slow commands (default: 10, -1: all): number, time, microseconds,",
-		"    arguments, the client's address and name.",
+		"    Returns the most recent entries (default: 10, -1: all). Each has an ID, a Unix time, the duration",
+		"    in microseconds, the arguments, and the client's address and name.",
 		"LEN",
-		"    Returns how many slow commands are remembered.",
+		"    Returns the number of entries in the slow log.",
 		"RESET",
-		"    Forgets them.")
+		"    Clears the slow log.")
 }

@@ -19,18 +19,18 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// Redis's replicas ask for an RDB file first, and for all changes after it (replicas.go). Tools want nothing but the file: redis-cli --rdb, and
-// larder export.
+// syncRows returns the descriptors of SYNC, PSYNC and REPLCONF. Redis replicas request an RDB file and then all later
+// changes (psync.go). Tools such as redis-cli --rdb and larder export request only the file.
 //
-// A file comes as $EOF:mark, a line break, its bytes, and the mark of 40 letters once more.
+// A file is framed as "$EOF:", a 40-character mark, CRLF, the file's bytes, and the mark again.
 func (p *Process) syncRows() []session.Row {
 	return []session.Row{
-		{Command: command.Command{Name: "SYNC", Arity: 1, Flags: adminRow | command.NoAsyncLoading | command.NoMulti, Group: "server", Since: "1.0.0",
-			Summary: "Sends the data as an RDB file."}, Run: syncCommand},
-		{Command: command.Command{Name: "PSYNC", Arity: -3, Flags: adminRow | command.NoAsyncLoading | command.NoMulti, Group: "server", Since: "2.8.0",
-			Summary: "Sends the data as an RDB file, and to a replica of Redis all changes after it."}, Run: p.psync},
-		{Command: command.Command{Name: "REPLCONF", Arity: -1, Flags: adminRow | command.Loading | command.Stale | command.AllowBusy, Group: "server", Since: "3.0.0",
-			Summary: "Says what the client takes from SYNC, and how far a replica has come."}, Run: p.replConf},
+		{Command: command.Command{Name: "SYNC", Arity: 1, Flags: adminFlags | command.NoAsyncLoading | command.NoMulti, Group: "server", Since: "1.0.0",
+			Summary: "Sends a snapshot of the data as an RDB file."}, Run: syncCommand},
+		{Command: command.Command{Name: "PSYNC", Arity: -3, Flags: adminFlags | command.NoAsyncLoading | command.NoMulti, Group: "server", Since: "2.8.0",
+			Summary: "Sends an RDB snapshot and then streams all changes to a Redis replica, or resumes that stream."}, Run: p.psync},
+		{Command: command.Command{Name: "REPLCONF", Arity: -1, Flags: adminFlags | command.Loading | command.Stale | command.AllowBusy, Group: "server", Since: "3.0.0",
+			Summary: "Sets options for SYNC and PSYNC, or acknowledges a replica's offset."}, Run: p.replConf},
 	}
 }
 
@@ -39,60 +39,61 @@ func (p *Process) replConf(c session.Client, args [][]byte, w *resp.Writer) {
 		w.Error(reply.Syntax)
 		return
 	}
-	wishes := c.Traits().File
+	options := c.Traits().File
 	for i := 1; i < len(args); i += 2 {
-		switch name, wish := args[i], args[i+1]; {
+		switch name, arg := args[i], args[i+1]; {
 		case resp.IsWord(name, "CAPA"):
-			wishes.OpenEnd = wishes.OpenEnd || resp.IsWord(wish, "EOF")
+			options.OpenEnd = options.OpenEnd || resp.IsWord(arg, "EOF")
 		case resp.IsWord(name, "RDB-ONLY"):
-			wishes.Alone = string(wish) == "1"
+			options.Alone = string(arg) == "1"
 		case resp.IsWord(name, "RDB-FILTER-ONLY"):
-			wishes.Functions = resp.IsWord(wish, "FUNCTIONS")
-			if !wishes.Functions && len(wish) > 0 {
-				w.Error("ERR Unsupported rdb-filter-only option: " + string(resp.Shortened(wish, resp.ShownBytes)))
+			options.Functions = resp.IsWord(arg, "FUNCTIONS")
+			if !options.Functions && len(arg) > 0 {
+				w.Error("ERR Unsupported rdb-filter-only option: " + string(resp.Shortened(arg, resp.ShownBytes)))
 				return
 			}
 		case resp.IsWord(name, "LISTENING-PORT"):
-			port, ok := value.ParseInt(wish)
+			port, ok := value.ParseInt(arg)
 			if !ok || port < 0 || port > math.MaxUint16 {
 				w.Error(reply.NotInteger)
 				return
 			}
-			wishes.Port = int(port)
+			options.Port = int(port)
 		case resp.IsWord(name, "IP-ADDRESS"), resp.IsWord(name, "VERSION"):
 		case resp.IsWord(name, "ACK"):
-			if offset, ok := value.ParseInt(wish); ok {
+			if offset, ok := value.ParseInt(arg); ok {
 				p.replicas.acknowledge(c.ID(), offset)
 			}
-			return // Redis says nothing to it
+			return // Redis does not reply to ACK
 		default:
 			w.Error("ERR Unrecognized REPLCONF option: " + string(resp.Shortened(name, resp.ShownBytes)))
 			return
 		}
 	}
-	c.Traits().File = wishes
+	c.Traits().File = options
 	w.Simple(reply.OK)
 }
 
-// syncCommand sends the file also to clients that have not said what they take, as redis-cli --cluster backup: those know the mark, and close
-// the connection after the file. A replica says more before it asks.
+// syncCommand implements SYNC. It also serves clients that have sent no REPLCONF, such as redis-cli --cluster backup:
+// they understand the end mark and disconnect after the file. A replica always sends REPLCONF first.
 func syncCommand(c session.Client, _ [][]byte, w *resp.Writer) {
 	if wishes := &c.Traits().File; *wishes == (session.FileWishes{}) {
 		wishes.OpenEnd, wishes.Alone = true, true
 	}
-	sendFile(c, "", w)
+	sendRDB(c, "", w)
 }
 
-// fileMark is 40 hexadecimal digits that no file has by chance.
-func fileMark() string {
+// randomHexID returns 40 random hexadecimal digits, for a replication ID or the end mark of a file.
+func randomHexID() string {
 	return fmt.Sprintf("%016x%016x%08x", node.RandomID(), node.RandomID(), uint32(node.RandomID()))
 }
 
-// sendFile sends the file after the words that go before it.
-func sendFile(c session.Client, before string, w *resp.Writer) {
-	wishes, n := c.Traits().File, c.Host().Node
-	if !wishes.OpenEnd || !wishes.Alone {
-		w.Error("ERR replicas of Redis have to use PSYNC here; for a file, take redis-cli --rdb of Redis 7.0 or later, or larder export")
+// sendRDB streams preamble and an RDB file to a client that wants only the file. In cluster mode, the file covers the
+// shards that this node leads. Errors that occur before the transfer starts are written to w.
+func sendRDB(c session.Client, preamble string, w *resp.Writer) {
+	options, n := c.Traits().File, c.Host().Node
+	if !options.OpenEnd || !options.Alone {
+		w.Error("ERR Redis replicas must use PSYNC; to get an RDB file, use redis-cli --rdb from Redis 7.0 or later, or larder export")
 		return
 	}
 	shards := n.Local()
@@ -100,7 +101,7 @@ func sendFile(c session.Client, before string, w *resp.Writer) {
 		shards = n.Routing.Load().Led()
 	}
 	if len(shards) == 0 {
-		w.Error("ERR this node leads no shard: ask the masters")
+		w.Error("ERR this node leads no shard: connect to a master")
 		return
 	}
 	owned := make([]*keyspace.SlotTable, len(shards))
@@ -112,19 +113,19 @@ func sendFile(c session.Client, before string, w *resp.Writer) {
 	}
 	stopped := c.Host().Workers.Stopped()
 	sends := c.Feed(closes, func(to io.Writer) error {
-		if !n.Clustered && !awaitCurrent(shards[0], stopped) {
-			_, err := io.WriteString(to, "-"+notCurrent+"\r\n")
+		if !n.Clustered && !awaitCaughtUp(shards[0], stopped) {
+			_, err := io.WriteString(to, "-"+notCaughtUp+"\r\n")
 			return err
 		}
-		mark := fileMark()
-		if _, err := io.WriteString(to, before+"$EOF:"+mark+"\r\n"); err != nil {
+		mark := randomHexID()
+		if _, err := io.WriteString(to, preamble+"$EOF:"+mark+"\r\n"); err != nil {
 			return err
 		}
-		if err := writeFile(to, shards, n.Clustered, wishes.Functions); err != nil {
+		if err := writeRDB(to, shards, n.Clustered, options.Functions); err != nil {
 			return err
 		}
 		for i, sh := range shards {
-			if sh.Engine.Keys().Slots() != owned[i] { // their keys may be missing, or in the file twice
+			if sh.Engine.Keys().Slots() != owned[i] { // keys of moved slots may be missing or duplicated
 				return errSlotsMoved
 			}
 		}
@@ -132,22 +133,22 @@ func sendFile(c session.Client, before string, w *resp.Writer) {
 		return err
 	})
 	if !sends {
-		w.Error("ERR too many clients are being sent files: try again when one of them has its own")
+		w.Error("ERR too many RDB transfers are running: try again when one has finished")
 	}
 }
 
 const (
-	currentTimeout = 30 * time.Second
-	currentPoll    = 20 * time.Millisecond
-	notCurrent     = "NOMASTERLINK this replica has not caught up with a leader, so the file would lack writes: ask another node, or try again"
+	catchUpTimeout      = 30 * time.Second
+	catchUpPollInterval = 20 * time.Millisecond
+	notCaughtUp         = "NOMASTERLINK this replica has not caught up with a leader, so the file would lack writes: ask another node, or try again"
 )
 
-// awaitCurrent waits until a replica has applied the committed log, and reports whether it has. After a restart, a replica has only its checkpoint
-// until a leader is elected.
-func awaitCurrent(sh *node.Shard, stopped <-chan struct{}) bool {
-	for deadline := time.Now().Add(currentTimeout); !sh.Group.IsCurrent(); {
+// awaitCaughtUp waits until a replica has applied the committed log, and reports whether it did so before the timeout
+// or a shutdown. After a restart, a replica has only its checkpoint until a leader is elected.
+func awaitCaughtUp(sh *node.Shard, stopped <-chan struct{}) bool {
+	for deadline := time.Now().Add(catchUpTimeout); !sh.Group.IsCurrent(); {
 		select {
-		case <-time.After(currentPoll):
+		case <-time.After(catchUpPollInterval):
 		case <-sh.Ctx.Done():
 			return false
 		case <-stopped:
@@ -160,10 +161,12 @@ func awaitCurrent(sh *node.Shard, stopped <-chan struct{}) bool {
 	return true
 }
 
-var errSlotsMoved = errors.New("slots have moved meanwhile")
+var errSlotsMoved = errors.New("slots were migrated during the transfer")
 
-// writeFile writes what the shards have, each as of one moment.
-func writeFile(to io.Writer, shards []*node.Shard, mustLead, functionsOnly bool) error {
+// writeRDB writes an RDB file with the shards' function libraries and, unless functionsOnly is set, a point-in-time
+// snapshot of each shard. It uses the oldest RDB version that can hold the data. With mustLead, it fails unless this
+// node leads every shard.
+func writeRDB(to io.Writer, shards []*node.Shard, mustLead, functionsOnly bool) error {
 	var libraries []*keyspace.Library
 	names := map[string]bool{}
 	for _, sh := range shards {
@@ -179,7 +182,7 @@ func writeFile(to io.Writer, shards []*node.Shard, mustLead, functionsOnly bool)
 		version = rdb.Version
 	}
 	for _, sh := range shards {
-		if sh.Engine.Keys().TimedFields() && !functionsOnly { // one that comes right now is in the file all the same, and read
+		if sh.Engine.Keys().TimedFields() && !functionsOnly { // a field TTL set after this check is still written, and can be read
 			version = rdb.TimedVersion
 		}
 	}
@@ -202,12 +205,13 @@ func writeFile(to io.Writer, shards []*node.Shard, mustLead, functionsOnly bool)
 	return f.Close()
 }
 
+// saveShard writes the keys of one shard to f.
 func saveShard(f *rdb.FileWriter, sh *node.Shard, mustLead bool) error {
 	if !sh.Use() {
 		return session.NoLeader
 	}
 	defer sh.Unuse()
-	if !sh.WaitProven() && mustLead { // else a replica sends what it has
+	if !sh.WaitProven() && mustLead { // without mustLead, a follower sends the data that it has
 		return session.NoLeader
 	}
 	return command.Save(sh.Engine.Keys(), f)

@@ -4,8 +4,8 @@ package commands
 
 import "runtime"
 
-// systemName names the operating system as INFO shows it.
+// systemName returns the os field of INFO.
 func systemName() string { return runtime.GOOS + " " + runtime.GOARCH }
 
-// CPUUse is the processor time that the process has used: not known here.
+// CPUUse returns nil, because CPU times are not available on this platform.
 func CPUUse() []cpuTime { return nil }

@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// systemName names the operating system as INFO shows it.
+// systemName returns the os field of INFO.
 func systemName() string {
 	var u unix.Utsname
 	if err := unix.Uname(&u); err != nil {
@@ -15,7 +15,7 @@ func systemName() string {
 	return unix.ByteSliceToString(u.Sysname[:]) + " " + unix.ByteSliceToString(u.Release[:]) + " " + unix.ByteSliceToString(u.Machine[:])
 }
 
-// CPUUse is the processor time that the process has used.
+// CPUUse returns the system and user CPU time of the process and of its children, or nil on failure.
 func CPUUse() []cpuTime {
 	var self, children unix.Rusage
 	if unix.Getrusage(unix.RUSAGE_SELF, &self) != nil || unix.Getrusage(unix.RUSAGE_CHILDREN, &children) != nil {

@@ -11,7 +11,7 @@ import (
 )
 
 func clientTracking(c session.Client, args [][]byte, w *resp.Writer) {
-	o, ok := trackingOptions(args[3:], w)
+	o, ok := parseTrackingOptions(args[3:], w)
 	if !ok {
 		return
 	}
@@ -29,8 +29,9 @@ func clientTracking(c session.Client, args [][]byte, w *resp.Writer) {
 	})
 }
 
-// trackingOptions reads what follows ON or OFF; where it is wrong, it answers the error and returns false.
-func trackingOptions(args [][]byte, w *resp.Writer) (o session.TrackingOptions, ok bool) {
+// parseTrackingOptions parses the options after CLIENT TRACKING ON or OFF. If they are invalid, it writes an error and
+// returns false.
+func parseTrackingOptions(args [][]byte, w *resp.Writer) (o session.TrackingOptions, ok bool) {
 	for ; len(args) > 0; args = args[1:] {
 		more := len(args) > 1
 		switch option := args[0]; {
@@ -66,15 +67,16 @@ func trackingOptions(args [][]byte, w *resp.Writer) (o session.TrackingOptions, 
 	return o, true
 }
 
-func setTracking(c session.Client, how []byte, o session.TrackingOptions, w *resp.Writer) {
+// setTracking turns tracking on or off, depending on mode, and writes the reply.
+func setTracking(c session.Client, mode []byte, o session.TrackingOptions, w *resp.Writer) {
 	switch {
-	case resp.IsWord(how, "OFF"):
+	case resp.IsWord(mode, "OFF"):
 		c.Untrack()
-	case !resp.IsWord(how, "ON"):
+	case !resp.IsWord(mode, "ON"):
 		w.Error(reply.Syntax)
 		return
 	default:
-		if fault := trackingFault(c, o); fault != "" {
+		if fault := validateTracking(c, o); fault != "" {
 			w.Error("ERR " + fault)
 			return
 		}
@@ -83,9 +85,10 @@ func setTracking(c session.Client, how []byte, o session.TrackingOptions, w *res
 	w.Simple(reply.OK)
 }
 
-// trackingFault is the error about options that do not fit together, or what the client tracks already; "" if there is none.
-func trackingFault(c session.Client, o session.TrackingOptions) string {
-	const anew = " mode before disabling tracking for this client, and then re-enabling it with a different mode."
+// validateTracking returns an error text if the options conflict with each other or with the client's current tracking
+// settings, or "".
+func validateTracking(c session.Client, o session.TrackingOptions) string {
+	const switchSuffix = " mode before disabling tracking for this client, and then re-enabling it with a different mode."
 	old, _, _, on := c.Tracking()
 	switch {
 	case !o.Broadcast && len(o.Prefixes) > 0:
@@ -97,7 +100,7 @@ func trackingFault(c session.Client, o session.TrackingOptions) string {
 	case o.OptIn && o.OptOut:
 		return "You can't specify both OPTIN mode and OPTOUT mode"
 	case o.OptIn && old.OptOut || o.OptOut && old.OptIn:
-		return "You can't switch OPTIN/OPTOUT" + anew
+		return "You can't switch OPTIN/OPTOUT" + switchSuffix
 	}
 	for i, p := range o.Prefixes {
 		const rule = "Prefixes for a single client must not overlap."
@@ -128,10 +131,11 @@ func clientCaching(c session.Client, args [][]byte, w *resp.Writer) {
 	}
 }
 
-func clientGetRedir(c session.Client, _ [][]byte, w *resp.Writer) { w.Int(redirection(c)) }
+func clientGetRedir(c session.Client, _ [][]byte, w *resp.Writer) { w.Int(trackingRedirectID(c)) }
 
-// redirection is the client that is told instead of this one; 0: there is none, -1: it does not track.
-func redirection(c session.Client) int64 {
+// trackingRedirectID returns the ID of the client that receives this client's invalidations: 0 without REDIRECT, and -1
+// if tracking is off.
+func trackingRedirectID(c session.Client) int64 {
 	o, _, _, on := c.Tracking()
 	if !on {
 		return -1
@@ -163,7 +167,7 @@ func clientTrackingInfo(c session.Client, _ [][]byte, w *resp.Writer) {
 		w.BulkString(f)
 	}
 	w.BulkString("redirect")
-	w.Int(redirection(c))
+	w.Int(trackingRedirectID(c))
 	w.BulkString("prefixes")
 	w.Array(len(o.Prefixes))
 	for _, p := range o.Prefixes {

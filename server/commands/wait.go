@@ -12,15 +12,16 @@ import (
 
 var waitRows = []session.Row{
 	{Command: command.Command{Name: "WAIT", Arity: 3, Flags: command.NoScript, Group: "generic", Since: "3.0.0", Extra: "connection",
-		Summary: "Waits until so many followers have this connection's writes, and returns how many do.", Tips: []string{"request_policy:all_shards", "response_policy:agg_min"}},
+		Summary: "Waits until this connection's writes have reached a number of replicas, and returns how many have them.", Tips: []string{"request_policy:all_shards", "response_policy:agg_min"}},
 		Run: waitReplicas, AtLeader: true},
 	{Command: command.Command{Name: "WAITAOF", Arity: 4, Flags: command.NoScript, Group: "generic", Since: "7.2.0", Extra: "connection",
-		Summary: "Waits until this node and so many followers have this connection's writes on disk, and returns how many do.", Tips: []string{"request_policy:all_shards", "response_policy:agg_min"}},
+		Summary: "Waits until this connection's writes are synced to disk locally and on a number of replicas, and returns both counts.", Tips: []string{"request_policy:all_shards", "response_policy:agg_min"}},
 		Run: waitAOF, AtLeader: true},
 }
 
-// waitTimeout reads WAIT's last argument.
-func waitTimeout(arg []byte, w *resp.Writer) (until time.Time, ok bool) {
+// parseWaitDeadline converts the timeout of WAIT or WAITAOF into a deadline, which is zero for no timeout. If the
+// argument is invalid, it writes an error and returns false.
+func parseWaitDeadline(arg []byte, w *resp.Writer) (until time.Time, ok bool) {
 	n, ok := value.ParseInt(arg)
 	switch {
 	case !ok:
@@ -28,7 +29,7 @@ func waitTimeout(arg []byte, w *resp.Writer) (until time.Time, ok bool) {
 	case n < 0:
 		w.Error("ERR timeout is negative")
 		ok = false
-	case n > maxPause:
+	case n > maxTimeoutMillis:
 		w.Error("ERR timeout is out of range")
 		ok = false
 	case n > 0:
@@ -42,7 +43,8 @@ const (
 	waitAOFAtReplica = "ERR WAITAOF cannot be used with replica instances. Please also note that writes to replicas are just local and are not propagated."
 )
 
-// waitReplicas counts the followers. The leader has the writes anyhow, and a majority had them when they were answered.
+// waitReplicas implements WAIT. It counts only followers: the leader always has the writes, and a majority had them
+// when they were acknowledged.
 func waitReplicas(c session.Client, args [][]byte, w *resp.Writer) {
 	writes, ok := c.Writes()
 	if !ok {
@@ -54,7 +56,7 @@ func waitReplicas(c session.Client, args [][]byte, w *resp.Writer) {
 		w.Error(reply.NotInteger)
 		return
 	}
-	until, ok := waitTimeout(args[2], w)
+	until, ok := parseWaitDeadline(args[2], w)
 	if !ok {
 		return
 	}
@@ -78,7 +80,7 @@ func waitAOF(c session.Client, args [][]byte, w *resp.Writer) {
 		w.Error("ERR value is out of range, must be positive")
 		return
 	}
-	until, ok := waitTimeout(args[3], w)
+	until, ok := parseWaitDeadline(args[3], w)
 	if !ok {
 		return
 	}

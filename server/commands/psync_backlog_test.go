@@ -9,12 +9,12 @@ import (
 	"github.com/larder-db/larder/server/config"
 )
 
-func newReplica(id string, hard int64) *replica {
-	return &replica{id: id, news: make(chan struct{}, 1), limit: func() config.OutputLimit { return config.OutputLimit{Hard: hard} }}
+func newReplica(id string, hard int64) *redisReplica {
+	return &redisReplica{id: id, wakeup: make(chan struct{}, 1), limit: func() config.OutputLimit { return config.OutputLimit{Hard: hard} }}
 }
 
 // tell gives the log the effects of one command, each as words.
-func tell(l *replicaLog, db int, effects ...string) {
+func tell(l *replicationBacklog, db int, effects ...string) {
 	for _, e := range effects {
 		l.Effect(db, bytes.Fields([]byte(e))...)
 	}
@@ -22,11 +22,11 @@ func tell(l *replicaLog, db int, effects ...string) {
 }
 
 // all is what a replica has still to be sent, in short.
-func all(t *testing.T, l *replicaLog, r *replica) string {
+func all(t *testing.T, l *replicationBacklog, r *redisReplica) string {
 	t.Helper()
 	var text []byte
 	for {
-		b, err := l.read(r)
+		b, err := l.peek(r)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -34,7 +34,7 @@ func all(t *testing.T, l *replicaLog, r *replica) string {
 			break
 		}
 		text = append(text, b...)
-		l.taken(r, len(b))
+		l.advance(r, len(b))
 	}
 	var words []string
 	for _, line := range strings.Split(string(text), "\r\n") {
@@ -47,19 +47,19 @@ func all(t *testing.T, l *replicaLog, r *replica) string {
 
 // TestReplicaLog: each replica gets what came after it, and one that comes back goes on where it was, if that is still there.
 func TestReplicaLog(t *testing.T) {
-	var l replicaLog
+	var l replicationBacklog
 	var keys keyspace.Keyspace
 	tell(&l, 0, "SET a 1") // nobody is there
 	first, second := newReplica("one", 0), newReplica("two", 0)
-	l.begin(first, &keys)
-	from := first.at
-	l.sendsBeside(first, 100)
-	l.remember(first)
+	l.attach(first, &keys)
+	from := first.sentOffset
+	l.setExtraBytes(first, 100)
+	l.allowResume(first)
 	tell(&l, 3, "SET b 1")
 	tell(&l, 3, "UNLINK c", "SET c 2")
-	l.begin(second, &keys)
-	l.remember(second)
-	copied := second.at
+	l.attach(second, &keys)
+	l.allowResume(second)
+	copied := second.sentOffset
 	tell(&l, 3, "SET d 1")
 	if got, want := all(t, &l, first), "SELECT 3 SET b 1 MULTI UNLINK c SET c 2 EXEC SELECT 3 SET d 1"; got != want {
 		t.Errorf("%s, want %s", got, want)
@@ -68,24 +68,24 @@ func TestReplicaLog(t *testing.T) {
 		t.Errorf("%s, want %s", got, want)
 	}
 	third := newReplica("early", 0) // is gone before it has all of its copy
-	l.begin(third, &keys)
-	l.leave(third)
-	l.leave(first)
-	l.leave(second)
+	l.attach(third, &keys)
+	l.detach(third)
+	l.detach(first)
+	l.detach(second)
 	tell(&l, 3, "SET e 1")
 	for _, c := range []struct {
 		id    string
 		after int64
 		want  string // empty: it has to begin anew
 	}{
-		{"one", first.at + 100, "SELECT 3 SET e 1"},
+		{"one", first.sentOffset + 100, "SELECT 3 SET e 1"},
 		{"one", from + 99, ""}, // what goes beside the log was not there yet
 		{"two", copied - 1, ""},
-		{"early", second.at, ""},
-		{"two", second.at, "SELECT 3 SET e 1"},
-		{"two", second.at + 1000, ""},
+		{"early", second.sentOffset, ""},
+		{"two", second.sentOffset, "SELECT 3 SET e 1"},
+		{"two", second.sentOffset + 1000, ""},
 		{"two", -1, ""},
-		{"three", second.at, ""},
+		{"three", second.sentOffset, ""},
 	} {
 		r := newReplica(c.id, 0)
 		if resumed := l.resume(r, &keys, c.after); resumed != (c.want != "") || resumed && all(t, &l, r) != c.want {
@@ -94,63 +94,63 @@ func TestReplicaLog(t *testing.T) {
 	}
 
 	var others keyspace.Keyspace // of a shard that the node has got in place of its first one
-	if l.resume(newReplica("two", 0), &others, second.at) {
+	if l.resume(newReplica("two", 0), &others, second.sentOffset) {
 		t.Error("a replica goes on with other keys")
 	}
 	old, anew := newReplica("two", 0), newReplica("four", 0)
-	if !l.resume(old, &keys, second.at) {
+	if !l.resume(old, &keys, second.sentOffset) {
 		t.Error("it does not go on")
 	}
-	l.begin(anew, &others)
-	l.remember(old)
-	if _, err := l.read(old); err != errNotRecorded || l.mu.keys != &others || len(l.mu.known) != 0 {
+	l.attach(anew, &others)
+	l.allowResume(old)
+	if _, err := l.peek(old); err != errNotRecorded || l.mu.keys != &others || len(l.mu.histories) != 0 {
 		t.Errorf("other keys are recorded, and a replica of the old ones reads on: %v", err)
 	}
 }
 
 // TestReplicaLogIsBounded: a replica that does not read is cut off, and what all have read is let go.
 func TestReplicaLogIsBounded(t *testing.T) {
-	var l replicaLog
+	var l replicationBacklog
 	var keys keyspace.Keyspace
 	slow, quick := newReplica("slow", 3*backlogBytes), newReplica("quick", 0)
-	l.begin(slow, &keys)
-	l.begin(quick, &keys)
+	l.attach(slow, &keys)
+	l.attach(quick, &keys)
 	set := [][]byte{[]byte("SET"), []byte("k"), bytes.Repeat([]byte("v"), 1<<20)}
 	write := func() {
 		l.Effect(0, set...)
 		l.Applied()
 		for {
-			b, err := l.read(quick)
+			b, err := l.peek(quick)
 			if err != nil {
 				t.Fatal(err)
 			}
 			if len(b) == 0 {
 				return
 			}
-			l.taken(quick, len(b))
+			l.advance(quick, len(b))
 		}
 	}
 	for range 4 * backlogBytes >> 20 {
 		write()
 	}
-	if _, err := l.read(slow); err != errTooFarBehind {
+	if _, err := l.peek(slow); err != errTooFarBehind {
 		t.Errorf("the slow one: %v", err)
 	}
 	if kept := l.mu.end - l.mu.first; kept > backlogBytes+2<<20 {
 		t.Errorf("%d bytes are kept for nobody", kept)
 	}
-	l.leave(slow)
+	l.detach(slow)
 	lazy := newReplica("lazy", 0)
-	l.begin(lazy, &keys)
+	l.attach(lazy, &keys)
 	for range 2 * backlogBytes >> 20 {
 		write()
 	}
-	l.leave(lazy) // and no write comes after that
+	l.detach(lazy) // and no write comes after that
 	if kept := l.mu.end - l.mu.first; kept > backlogBytes+2<<20 {
 		t.Errorf("%d bytes are kept for one that has left", kept)
 	}
 	l.Lost(errNotRecorded)
-	if _, err := l.read(quick); err != errNotRecorded {
+	if _, err := l.peek(quick); err != errNotRecorded {
 		t.Errorf("the quick one: %v", err)
 	}
 }

@@ -15,36 +15,40 @@ import (
 	"github.com/larder-db/larder/psync"
 )
 
-// applier has a server do what a source has done, in the same order.
+// applier applies the replication stream of one source master to the target, in order and exactly once.
 //
-// A stretch goes as one transaction, and the next one only when that has been answered. It ends with the stage that it leads to, so the
-// server has both or neither. Before it, the stage is watched and compared: a transaction whose answer was lost is known by the stage, and
-// one that is still on its way has the next one do nothing. So nothing is done twice, not even by two importers at a time.
+// Each chunk is sent as one transaction, and only after the previous transaction has been answered. The last command of
+// the transaction stores the new stage, so the target has either both the chunk and the stage or neither. Before each
+// transaction the applier watches the stored stage and compares it with the expected one. The comparison detects a
+// transaction that succeeded although its reply was lost, and the WATCH aborts a retry if the earlier attempt was still
+// in flight. No command is therefore applied twice, even if two importers run concurrently.
 type applier struct {
-	of      *master
-	feed    *feed
-	link    *psync.Link
-	history func() string // the source's name for it
-	stage   Stage         // as the server has it
-	worker  *worker
-	spread  *spreader // nil: the server is no cluster
+	master        *master
+	feed          *feed
+	link          *psync.Link
+	replicationID func() string // returns the source's current replication ID
+	stage         Stage         // the stage stored on the target
+	// nil if the target is a cluster
+	worker *worker
+	spread *spreader // nil unless the target is a cluster
 
-	commands atomic.Int64  // that were applied
-	offset   atomic.Uint64 // up to which they are
+	commands atomic.Int64  // number of commands applied
+	offset   atomic.Uint64 // replication offset up to which the stream is applied
 }
 
-// worker sends the transactions of an import, one after the other.
+// worker sends the transactions of an import to the target, one at a time.
 type worker struct {
-	to        *Target       // knows which node has a slot
-	dialer    *Dialer       // its connections are an importer's
-	learning  chan struct{} // held while the map of slots is read
+	target     *Target       // maps slots to nodes
+	dialer     *Dialer       // opens connections in importer mode
+	refreshSem chan struct{} // semaphore, held while a worker refreshes the slot map
+	// by node address
 	conns     map[string]*conn
-	databases map[int]bool // databases that the server has
-	sent      []int        // of the transaction's commands, which of the stretch they are, or one of those below
+	databases map[int]bool // databases known to exist on the target
+	sent      []int        // for each command of the last transaction: its index in the chunk, sentSelect or sentStage
 }
 
-func newHand(to *Target, d *Dialer, learns chan struct{}) *worker {
-	return &worker{to: to, dialer: d, learning: learns, conns: map[string]*conn{}, databases: map[int]bool{}}
+func newWorker(to *Target, d *Dialer, refreshSem chan struct{}) *worker {
+	return &worker{target: to, dialer: d, refreshSem: refreshSem, conns: map[string]*conn{}, databases: map[int]bool{}}
 }
 
 func (h *worker) close() {
@@ -53,62 +57,65 @@ func (h *worker) close() {
 	}
 }
 
-// The parts of a transaction besides the source's commands.
+// Values in worker.sent for the commands that the importer itself adds to a transaction.
 const (
 	sentSelect = -1 - iota
 	sentStage
 )
 
 const (
-	// awayTime is how long a server may be away, or refuse everything.
-	awayTime = 10 * time.Minute
-	// idleBytes is how much may come that changes nothing until the stage is renewed. The source's backlog has to reach back to it.
-	// Masters of a cluster send little of that but a PING now and then, and each renews the stage: after a failover the link may lead to
-	// the former master. Then the stage alone says that everything is done (finish.go).
-	idleBytes = 4 << 10
+	// outageTimeout is how long the importer keeps retrying while a server is unreachable or returns temporary errors.
+	outageTimeout = 10 * time.Minute
+	// maxIdleBytes is how far the stream may advance without any write before the stage is stored again. The source's
+	// replication backlog must reach back to the stored offset for an import to resume.
+	//
+	// The limit does not apply to the masters of a cluster, whose stage is stored after every chunk. They send little
+	// idle traffic besides an occasional PING, and after a failover the link may lead to the former master, so that
+	// only the stage can tell Finish that the importer has caught up.
+	maxIdleBytes = 4 << 10
 )
 
-// run applies stretches until there are no more. io.EOF is no error.
+// run applies chunks from the feed until the stream ends or abort is cancelled. Neither is an error.
 func (a *applier) run(abort context.Context) error {
-	var s stretch
+	var s chunk
 	for abort.Err() == nil {
 		if err := a.feed.take(&s); errors.Is(err, io.EOF) {
 			return nil
 		} else if err != nil {
 			return err
 		}
-		if len(s.calls) > 0 || s.to-a.stage.Offset >= idleBytes || a.of.layout != nil {
+		if len(s.calls) > 0 || s.endOffset-a.stage.Offset >= maxIdleBytes || a.master.layout != nil {
 			if err := a.apply(abort, &s); err != nil {
 				return err
 			}
 		}
 		a.commands.Add(int64(len(s.calls)))
-		a.offset.Store(s.to)
-		a.link.Applied(s.to)
-		if s.asked {
+		a.offset.Store(s.endOffset)
+		a.link.Applied(s.endOffset)
+		if s.ackRequested {
 			a.link.Acknowledge()
 		}
 	}
 	return nil
 }
 
-// apply has a stretch done once.
-func (a *applier) apply(abort context.Context, s *stretch) error {
+// apply applies one chunk exactly once and advances the stage.
+func (a *applier) apply(abort context.Context, s *chunk) error {
 	next := a.stage
-	next.History, next.DB = a.history(), s.db
+	next.History, next.DB = a.replicationID(), s.db
 	if a.spread != nil {
 		return a.spread.apply(abort, s, &a.stage, next)
 	}
-	if a.of.layout != nil {
-		return a.applyAlone(abort, s, next)
+	if a.master.layout != nil {
+		return a.applyToStandalone(abort, s, next)
 	}
-	next.Offset = s.to
-	return a.worker.do(abort, 0, s, &a.stage, &next)
+	next.Offset = s.endOffset
+	return a.worker.applyWithRetry(abort, 0, s, &a.stage, &next)
 }
 
-// applyAlone applies a stretch that may have commands without a key, such as FLUSHALL. With several masters these concern only a part of the server's
-// keys, so they run between two transactions.
-func (a *applier) applyAlone(abort context.Context, s *stretch, next Stage) error {
+// applyToStandalone applies a chunk from one master of a source cluster to a standalone target. A keyless command such
+// as FLUSHALL must affect only that master's share of the keys, so it runs between two transactions.
+func (a *applier) applyToStandalone(abort context.Context, s *chunk, next Stage) error {
 	from := 0
 	for i, call := range s.calls {
 		if !call.keyless {
@@ -116,47 +123,49 @@ func (a *applier) applyAlone(abort context.Context, s *stretch, next Stage) erro
 		}
 		if i > from {
 			then := next
-			then.Offset = s.calls[i-1].to
-			if err := a.worker.do(abort, a.of.home, s.part(from, i), &a.stage, &then); err != nil {
+			then.Offset = s.calls[i-1].endOffset
+			if err := a.worker.applyWithRetry(abort, a.master.home, s.slice(from, i), &a.stage, &then); err != nil {
 				return err
 			}
 		}
-		args, err := readCommand(bufio.NewReader(bytes.NewReader(s.bytes[s.begin(i):call.end])))
+		args, err := readCommand(bufio.NewReader(bytes.NewReader(s.bytes[s.commandStart(i):call.end])))
 		if err != nil {
 			return err
 		}
-		if err := a.worker.runOnAllNodes(abort, a.of, &a.stage, args); err != nil {
+		if err := a.worker.runOnAllNodes(abort, a.master, &a.stage, args); err != nil {
 			return err
 		}
 		from = i + 1
 	}
-	next.Offset = s.to
-	return a.worker.do(abort, a.of.home, s.part(from, len(s.calls)), &a.stage, &next)
+	next.Offset = s.endOffset
+	return a.worker.applyWithRetry(abort, a.master.home, s.slice(from, len(s.calls)), &a.stage, &next)
 }
 
-// do has a stretch done once, which leads a slot from one stage to the next.
-func (h *worker) do(abort context.Context, slot uint16, s *stretch, is, next *Stage) error {
-	for until := time.Now().Add(awayTime); ; {
-		address := h.to.addressOf(slot)
-		err := h.try(address, slot, s, is, next)
+// applyWithRetry applies a chunk exactly once on the node that owns slot, and advances the slot's stage from current to
+// next. It retries after temporary errors for up to outageTimeout. On success *current equals *next.
+func (h *worker) applyWithRetry(abort context.Context, slot uint16, s *chunk, current, next *Stage) error {
+	for until := time.Now().Add(outageTimeout); ; {
+		address := h.target.addressOf(slot)
+		err := h.tryApply(address, slot, s, current, next)
 		if err == nil {
 			return nil
 		}
-		if c := h.conns[address]; c != nil { // what is queued there is forgotten with it
+		if c := h.conns[address]; c != nil { // closing it discards any commands queued since MULTI
 			_ = c.Close()
 			delete(h.conns, address)
 		}
 		var refused ServerError
 		switch {
-		case errors.As(err, &refused) && refused.code() == "READONLY": // the import was given up: a restart would have cut the connection
-			return errTaken
-		case errors.Is(err, errTaken) || errors.Is(err, errDiffers) || !mayPass(err):
+		// the import was abandoned; a restart would have closed the connection
+		case errors.As(err, &refused) && refused.code() == "READONLY":
+			return errImportLost
+		case errors.Is(err, errImportLost) || errors.Is(err, errDiverged) || !isRetryable(err):
 			return err
 		case time.Now().After(until):
-			return fmt.Errorf("nothing got on for %s: %w", awayTime, err)
+			return fmt.Errorf("no progress for %s: %w", outageTimeout, err)
 		}
 		select {
-		case <-time.After(pause):
+		case <-time.After(retryDelay):
 		case <-abort.Done():
 			return err
 		}
@@ -164,27 +173,28 @@ func (h *worker) do(abort context.Context, slot uint16, s *stretch, is, next *St
 	}
 }
 
-// refreshSlots reads the map of slots again, after a transaction has failed.
+// refreshSlots updates the slot map after a transaction failed with the given error. It applies a MOVED redirection
+// directly. Otherwise it reads the whole map, unless another worker is already doing so.
 func (h *worker) refreshSlots(why error) {
 	var refused ServerError
-	if errors.As(why, &refused) && remedyFor(refused) == moved {
-		h.to.follow(refused)
+	if errors.As(why, &refused) && classifyError(refused) == classMoved {
+		h.target.applyMoved(refused)
 		return
 	}
 	select {
-	case h.learning <- struct{}{}:
-		if h.to.isCluster() {
-			_ = h.to.refreshSlots() // what it does not know, MOVED will tell
+	case h.refreshSem <- struct{}{}:
+		if h.target.isCluster() {
+			_ = h.target.refreshSlots() // MOVED replies correct a stale map
 		}
-		<-h.learning
+		<-h.refreshSem
 	default:
 	}
 }
 
-// mayPass says whether a command that was not done may be later.
-func mayPass(err error) bool {
+// isRetryable reports whether a command that failed with err may succeed if it is sent again.
+func isRetryable(err error) bool {
 	var refused ServerError
-	if errors.Is(err, errNotImporting) || errors.Is(err, errStage) {
+	if errors.Is(err, errNotImporting) || errors.Is(err, errBadStage) {
 		return false
 	}
 	if !errors.As(err, &refused) {
@@ -194,19 +204,20 @@ func mayPass(err error) bool {
 	case "OOM", "MISCONF", "NOREPLICAS", "EXECABORT":
 		return true
 	}
-	return remedyFor(refused) != final
+	return classifyError(refused) != classPermanent
 }
 
 var (
-	// errTaken is the error of an import that is not the only one, or not any more.
-	errTaken = errors.New("the server does not have the import any more as this process has left it: it was emptied, " +
-		"the import was ended, or another process goes on with it")
-	// errTouched is the error of a transaction that has done nothing, since another one had come first.
-	errTouched = errors.New("the server has something else to do for the import")
+	// errImportLost means that the stage on the target is not the one that this process stored last.
+	errImportLost = errors.New("the import's state on the target has changed: the target was emptied, " +
+		"the import was ended, or another process has taken it over")
+	// errWatchAborted means that EXEC did nothing because the watched stage changed first.
+	errWatchAborted = errors.New("the import's state on the target changed during the transaction")
 )
 
-// try has a stretch done, or finds out that it is. After an error, both may be so, and the next try knows.
-func (h *worker) try(address string, slot uint16, s *stretch, is, next *Stage) (err error) {
+// tryApply makes one attempt to apply a chunk, or detects that an earlier attempt succeeded. After a connection error
+// the outcome is unknown; the next attempt learns it from the stored stage.
+func (h *worker) tryApply(address string, slot uint16, s *chunk, current, next *Stage) (err error) {
 	c := h.conns[address]
 	if c == nil {
 		if c, err = h.dialer.dial(address); err != nil {
@@ -215,45 +226,46 @@ func (h *worker) try(address string, slot uint16, s *stretch, is, next *Stage) (
 		h.conns[address] = c
 	}
 	key := []byte(keyspace.ProgressName(slot))
-	found, err := c.watch(key)
+	found, err := c.watchStage(key)
 	switch {
 	case err != nil:
 		return err
 	case found == nil || found.Copies():
-		return errTaken
-	case found.Offset == next.Offset: // the answer was lost
-		if _, err = c.ask("UNWATCH"); err == nil {
-			*is = *next
+		return errImportLost
+	case found.Offset == next.Offset: // an earlier attempt succeeded, but its reply was lost
+		if _, err = c.callStrings("UNWATCH"); err == nil {
+			*current = *next
 		}
 		return err
-	case found.Offset != is.Offset:
-		return errTaken
+	case found.Offset != current.Offset:
+		return errImportLost
 	}
-	next.Source = found.Source // somebody may have said there that the import is to end
-	r, err := h.transact(c, s, key, next)
+	next.Source = found.Source // preserve a finishSuffix that Finish may have added
+	r, err := h.execChunk(c, s, key, next)
 	switch {
 	case err != nil:
 		return err
 	case r.null:
-		return errTouched
+		return errWatchAborted
 	case len(r.list) != len(h.sent):
-		return errReply
+		return errBadReply
 	}
-	*is = *next
+	*current = *next
 	for i, one := range r.list {
 		if refused := one.divergence(); refused != "" {
-			return fmt.Errorf("%w: %s: %w", errDiffers, s.name(h.sent[i]), refused)
+			return fmt.Errorf("%w: %s: %w", errDiverged, s.describeCommand(h.sent[i]), refused)
 		}
 	}
 	return nil
 }
 
-// watch returns the stage that the server has under a name; nil: none. If that changes, the next transaction does nothing.
-func (c *conn) watch(key []byte) (*Stage, error) {
-	if err := c.use(0); err != nil {
+// watchStage watches key and returns the stage stored under it, or nil if there is none. The next transaction on the
+// connection aborts if the stage changes.
+func (c *conn) watchStage(key []byte) (*Stage, error) {
+	if err := c.selectDB(0); err != nil {
 		return nil, err
 	}
-	if err := c.await(); err != nil {
+	if err := c.setReplyDeadline(); err != nil {
 		return nil, err
 	}
 	if _, err := c.out.Write(appendCommand(appendCommand(nil, []byte("WATCH"), key), []byte("IMPORT.GET"), key)); err != nil {
@@ -265,56 +277,58 @@ func (c *conn) watch(key []byte) (*Stage, error) {
 	if _, err := c.read(0); err != nil {
 		return nil, err
 	}
-	return stageOf(c.read(0))
+	return parseStageReply(c.read(0))
 }
 
-// errDiffers is wrapped by errors about commands that the source has done, and the server has refused while it did the others.
-var errDiffers = errors.New("the server has refused what the source has done")
+// errDiverged is wrapped when the target rejects a command that succeeded on the source. The other commands of the
+// transaction have been applied, so the two data sets now differ.
+var errDiverged = errors.New("the target rejected a command that succeeded on the source")
 
-// noSuchKey is refused to replicas of Redis too: a BITFIELD that made a key of zeros is not told to them.
+// noSuchKey is an error that Redis's own replicas also get: Redis does not replicate a BITFIELD that only creates a
+// zero-filled key.
 const noSuchKey ServerError = "ERR no such key"
 
-// name is a command of the stretch for people.
-func (s *stretch) name(i int) string {
+// describeCommand formats a command for an error message. i is an element of worker.sent.
+func (s *chunk) describeCommand(i int) string {
 	switch i {
 	case sentSelect:
 		return "SELECT"
 	case sentStage:
-		return "how far the import is"
+		return "the update of the import's progress"
 	}
-	args, err := readCommand(bufio.NewReader(bytes.NewReader(s.bytes[s.begin(i):s.calls[i].end])))
+	args, err := readCommand(bufio.NewReader(bytes.NewReader(s.bytes[s.commandStart(i):s.calls[i].end])))
 	if err != nil {
 		return err.Error()
 	}
 	return fmt.Sprintf("%.100q", args[:min(len(args), 3)])
 }
 
-// transact has a stretch done as a transaction, and returns what EXEC has answered. next is the stage behind it.
-func (h *worker) transact(c *conn, s *stretch, key []byte, next *Stage) (r reply, err error) {
+// execChunk sends a chunk as one transaction that also stores next under key, and returns the reply to EXEC.
+func (h *worker) execChunk(c *conn, s *chunk, key []byte, next *Stage) (r reply, err error) {
 	for _, call := range s.calls {
 		if !h.databases[call.db] {
-			if err := c.use(call.db); err != nil {
+			if err := c.selectDB(call.db); err != nil {
 				return r, fmt.Errorf("database %d: %w", call.db, err)
 			}
 			h.databases[call.db] = true
 		}
 	}
 	if len(s.calls) > 0 {
-		if err := c.use(s.calls[0].db); err != nil {
+		if err := c.selectDB(s.calls[0].db); err != nil {
 			return r, err
 		}
 	}
-	owed := 0
+	pending := 0
 	send := func(b []byte) error {
 		if _, err := c.out.Write(b); err != nil {
 			return err
 		}
-		if owed++; owed < callsAtOnce {
+		if pending++; pending < maxPipelined {
 			return nil
 		}
-		return c.settle(&owed)
+		return c.readQueuedReplies(&pending)
 	}
-	if err := c.SetDeadline(time.Now().Add(answerTime)); err != nil {
+	if err := c.SetDeadline(time.Now().Add(replyTimeout)); err != nil {
 		return r, err
 	}
 	if err := send(appendCommand(nil, []byte("MULTI"))); err != nil {
@@ -328,7 +342,7 @@ func (h *worker) transact(c *conn, s *stretch, key []byte, next *Stage) (r reply
 				return r, err
 			}
 			h.sent = append(h.sent, sentSelect)
-			c.db = call.db // once EXEC is done; after an error there is another connection
+			c.db = call.db // true once EXEC has run; after an error the connection is discarded
 		}
 		if err := send(s.bytes[from:call.end]); err != nil {
 			return r, err
@@ -340,25 +354,27 @@ func (h *worker) transact(c *conn, s *stretch, key []byte, next *Stage) (r reply
 		return r, err
 	}
 	h.sent = append(h.sent, sentStage)
-	if _, err := c.out.Write(appendCommand(nil, []byte("EXEC"))); err != nil { // if a command was refused, it does nothing
+	// EXEC does nothing if a queued command was rejected
+	if _, err := c.out.Write(appendCommand(nil, []byte("EXEC"))); err != nil {
 		return r, err
 	}
-	if err := c.settle(&owed); err != nil {
+	if err := c.readQueuedReplies(&pending); err != nil {
 		return r, err
 	}
-	if err := c.SetDeadline(time.Now().Add(answerTime)); err != nil {
+	if err := c.SetDeadline(time.Now().Add(replyTimeout)); err != nil {
 		return r, err
 	}
-	return c.read(replyDepth)
+	return c.read(maxReplyDepth)
 }
 
-// settle reads the replies that are owed. They only say that commands are queued.
-func (c *conn) settle(owed *int) error {
+// readQueuedReplies flushes the connection and reads *pending replies, which only acknowledge MULTI and queued
+// commands. It returns the first error.
+func (c *conn) readQueuedReplies(pending *int) error {
 	if err := c.out.Flush(); err != nil {
 		return err
 	}
-	for ; *owed > 0; *owed-- {
-		if err := c.SetDeadline(time.Now().Add(answerTime)); err != nil {
+	for ; *pending > 0; *pending-- {
+		if err := c.SetDeadline(time.Now().Add(replyTimeout)); err != nil {
 			return err
 		}
 		if _, err := c.read(0); err != nil {

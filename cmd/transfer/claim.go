@@ -7,139 +7,143 @@ import (
 	"time"
 )
 
-// One process at a time imports into a server. Before an importer copies anything, it writes a claim with a random number. From then
-// on no other importer writes there. Each second it checks whether its claim is still there, and ends if it is not: the server was
-// emptied, the import was given up, or another importer has replaced one that seemed dead. The new one waits until the old one must
-// have noticed.
+// Only one process at a time may import into a target. Before it copies anything, an importer claims the target by
+// storing a stage with a unique number, which keeps other importers from writing. It then checks the claim every second
+// and stops if the claim is gone: the target was emptied, the import was abandoned, or another importer replaced this
+// one because it seemed dead. An importer that replaces a claim waits long enough for the previous owner to notice.
 
 const (
-	guardLook = time.Second
-	guardRest = 3 * guardLook
+	claimPollInterval  = time.Second
+	claimTakeoverDelay = 3 * claimPollInterval
 )
 
-// claim makes an import that begins this run's.
+// claim stores this run's claim for a new copy. If it replaces an earlier claim, it then waits for claimTakeoverDelay.
 func (f *follower) claim(finish context.Context) error {
-	to, err := Connect(&f.importing, f.To)
+	to, err := Connect(&f.importDialer, f.To)
 	if err != nil {
 		return err
 	}
 	defer to.Close()
 	next := f.stage
 	next.Offset = uint64(time.Now().UnixNano())
-	if f.stage = (Stage{}); f.before != nil {
-		f.stage = *f.before
+	if f.stage = (Stage{}); f.initialStage != nil {
+		f.stage = *f.initialStage
 	}
-	if err := f.put(to, &next); err != nil {
+	if err := f.storeClaim(to, &next); err != nil {
 		return err
 	}
-	if f.before == nil {
+	if f.initialStage == nil {
 		return nil
 	}
-	select { // until another one must have seen it
-	case <-time.After(guardRest):
+	select { // give the previous importer time to notice
+	case <-time.After(claimTakeoverDelay):
 	case <-finish.Done():
 	}
 	return nil
 }
 
-// adopt makes an import that goes on this run's. The slots of a cluster keep their stages.
+// adopt takes over an interrupted import by storing this run's source name in the stage of slot 0. The other slots of a
+// cluster keep their stages.
 func (f *follower) adopt() error {
 	next := f.stage
-	if next.Source = f.name(); next == f.stage {
+	if next.Source = f.stageSource(); next == f.stage {
 		return nil
 	}
-	return f.step(&next, nil)
+	return f.advanceStage(&next, nil)
 }
 
-// release ends an import that has changed no key, if it is still this run's.
+// release ends an import that has not changed any key, unless the stored stage shows that another run owns it.
 func (f *follower) release() error {
-	now, err := f.asked.stage()
+	now, err := f.target.stage()
 	if err == nil && (now == nil) != (f.stage.Source == "") || now != nil && now.String() != f.stage.String() {
 		return nil
 	}
 	return f.endImport()
 }
 
-// put has the server note that the source is being copied, if it still has the one that this run knows.
-func (f *follower) put(to *Target, next *Stage) error {
-	if err := f.step(next, nil); err != nil {
+// storeClaim stores next as the stage of every slot, provided that slot 0 still has the stage that this run expects.
+func (f *follower) storeClaim(to *Target, next *Stage) error {
+	if err := f.advanceStage(next, nil); err != nil {
 		return err
 	}
-	return to.noteSlots(func(uint16) string { return next.String() })
+	return to.storeSlotStages(func(uint16) string { return next.String() })
 }
 
-// renew makes sure that the import is still this run's, before it changes keys, and removes what an earlier run has copied.
-func (f *follower) renew(to *Target) error {
+// renewClaim verifies that this run still owns the import before it changes any key. If the target holds nothing but
+// the partial copy of an earlier run, renewClaim also deletes that copy.
+func (f *follower) renewClaim(to *Target) error {
 	next := f.stage
 	next.Offset++
 	switch {
-	case f.before == nil || !f.stage.Alone:
-		return f.step(&next, nil)
+	case f.initialStage == nil || !f.stage.Alone:
+		return f.advanceStage(&next, nil)
 	case !to.isCluster():
-		return f.step(&next, []string{"FLUSHALL"})
+		return f.advanceStage(&next, []string{"FLUSHALL"})
 	}
-	if err := f.step(&next, nil); err != nil {
+	if err := f.advanceStage(&next, nil); err != nil {
 		return err
 	}
-	for _, n := range slices.Backward(to.masters()) { // the node of slot 0 comes last, and has the stage until then
-		if _, err := to.askNode(n, 0, []byte("FLUSHALL")); err != nil {
+	for _, n := range slices.Backward(to.masters()) { // the node of slot 0 is flushed last, so the claim stays until then
+		if _, err := to.callNode(n, 0, []byte("FLUSHALL")); err != nil {
 			return err
 		}
 	}
 	f.stage = Stage{}
-	return f.put(to, &next)
+	return f.storeClaim(to, &next)
 }
 
-// step moves the stage of slot 0, from which an import continues, from the one that this run knows to the next, with a command before
-// that; nil: none.
-func (f *follower) step(next *Stage, first []string) (err error) {
-	for end := time.Now().Add(patience); ; time.Sleep(pause) {
-		err = f.tryStep(next, first)
+// advanceStage replaces the stage of slot 0, from which an import resumes, with next. If first is not nil, that command
+// runs earlier in the same transaction. It returns errImportLost if the stored stage is not f.stage, and retries after
+// temporary errors for up to retryTimeout.
+func (f *follower) advanceStage(next *Stage, first []string) (err error) {
+	for end := time.Now().Add(retryTimeout); ; time.Sleep(retryDelay) {
+		err = f.tryAdvanceStage(next, first)
 		if err == nil {
 			f.stage = *next
 			return nil
 		}
-		if errors.Is(err, errTaken) || !mayPass(err) || time.Now().After(end) {
+		if errors.Is(err, errImportLost) || !isRetryable(err) || time.Now().After(end) {
 			return err
 		}
-		_ = f.asked.refreshSlots() // another node may have the slot
+		_ = f.target.refreshSlots() // the slot may have moved to another node
 	}
 }
 
-func (f *follower) tryStep(next *Stage, first []string) error {
-	c, err := f.importing.dial(f.asked.addressOf(0))
+// tryAdvanceStage makes one attempt for advanceStage.
+func (f *follower) tryAdvanceStage(next *Stage, first []string) error {
+	c, err := f.importDialer.dial(f.target.addressOf(0))
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	found, err := c.watch([]byte(stageKey()))
+	found, err := c.watchStage([]byte(stageKey()))
 	if err != nil {
 		return err
 	}
 	known := f.stage != Stage{}
 	switch {
-	case found != nil && found.String() == next.String(): // the answer was lost
+	case found != nil && found.String() == next.String(): // an earlier attempt succeeded, but its reply was lost
 		return nil
 	case known != (found != nil), known && found.String() != f.stage.String():
-		return errTaken
+		return errImportLost
 	}
-	if _, err := c.ask("MULTI"); err != nil {
+	if _, err := c.callStrings("MULTI"); err != nil {
 		return err
 	}
 	if first != nil {
-		if _, err := c.ask(first...); err != nil {
+		if _, err := c.callStrings(first...); err != nil {
 			return err
 		}
 	}
-	if _, err := c.ask("IMPORT.SET", stageKey(), next.String()); err != nil {
+	if _, err := c.callStrings("IMPORT.SET", stageKey(), next.String()); err != nil {
 		return err
 	}
-	r, err := c.ask("EXEC")
+	r, err := c.callStrings("EXEC")
 	if err != nil {
 		return err
 	}
 	if r.null {
-		return errTouched
+		return errWatchAborted
 	}
 	for _, one := range r.list {
 		if one.refused != "" {
@@ -149,21 +153,23 @@ func (f *follower) tryStep(next *Stage, first []string) error {
 	return nil
 }
 
-// watchClaim calls taken if another run has taken over the import. ours is the stage that names this run.
-func (f *follower) watchClaim(ctx context.Context, ours string, taken func()) {
-	f.look(ctx, guardLook, func(c *conn) (done bool, err error) {
+// watchClaim polls the stored stage until ctx is cancelled. If the stage differs from ours, it calls onLost and
+// returns.
+func (f *follower) watchClaim(ctx context.Context, ours string, onLost func()) {
+	f.pollTarget(ctx, claimPollInterval, func(c *conn) (done bool, err error) {
 		now, err := c.stage()
 		if err == nil && (now == nil || now.String() != ours) {
-			taken()
+			onLost()
 			return true, nil
 		}
 		return false, err
 	})
 }
 
-// look asks the server something now and then, until that is done or the context ends.
-func (f *follower) look(ctx context.Context, every time.Duration, ask func(c *conn) (done bool, err error)) {
-	tick := time.NewTicker(every)
+// pollTarget calls poll at the given interval with a connection to the node of slot 0, until poll reports done or ctx
+// is cancelled. It reconnects after connection errors.
+func (f *follower) pollTarget(ctx context.Context, interval time.Duration, poll func(c *conn) (done bool, err error)) {
+	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	var c *conn
 	defer func() {
@@ -178,13 +184,13 @@ func (f *follower) look(ctx context.Context, every time.Duration, ask func(c *co
 		case <-tick.C:
 		}
 		if c == nil {
-			next, err := f.Dialer.dial(f.asked.addressOf(0))
+			next, err := f.Dialer.dial(f.target.addressOf(0))
 			if err != nil {
 				continue
 			}
 			c = next
 		}
-		done, err := ask(c)
+		done, err := poll(c)
 		var refused ServerError
 		switch {
 		case done:

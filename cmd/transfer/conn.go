@@ -15,53 +15,54 @@ import (
 	"github.com/larder-db/larder/psync"
 )
 
-// Dialer says how to connect to servers.
+// Dialer holds the settings for connecting to a server.
 type Dialer struct {
-	TLS      *tls.Config // nil: without
-	User     string      // empty: the password alone is sent
-	Password string      // empty: nobody logs in
-	// Through, where it is set, makes the connections: the address is nothing but a name then.
+	TLS      *tls.Config // nil for plain TCP
+	User     string      // if empty, AUTH sends only the password
+	Password string      // if empty, AUTH is not sent
+	// Through, if set, opens the connections. The address then serves only as a name.
 	Through func() (net.Conn, error)
-	// Importing says that no key is due for commands on the connections. The server has import-mode.
+	// Importing puts the connections in importer mode (CLIENT IMPORT-SOURCE ON), in which commands treat no key as
+	// expired. The server must have import-mode enabled.
 	Importing bool
-	end       time.Time // of the connections, as conn has it
+	deadline  time.Time // bounds dialing, and becomes conn.deadline; zero means none
 }
 
 const (
-	dialTime = 10 * time.Second
-	// answerTime bounds how long a server may say nothing while it owes an answer.
-	answerTime = 2 * time.Minute
-	ioBytes    = 64 << 10
-	// replyBytes bounds a reply, and replyDepth how deep lists are within lists.
-	replyBytes = 1 << 30
-	replyDepth = 8
+	dialTimeout = 10 * time.Second
+	// replyTimeout is how long a server may take to send a reply.
+	replyTimeout  = 2 * time.Minute
+	ioBufferBytes = 64 << 10
+	// maxReplyBytes limits the length of a string or an array in a reply, and maxReplyDepth the nesting of arrays.
+	maxReplyBytes = 1 << 30
+	maxReplyDepth = 8
 )
 
-// conn is a connection to a server. It belongs to one goroutine, or to one that writes and one that reads.
+// conn is a RESP2 connection to a server. It is used by one goroutine, or by one writer and one reader.
 type conn struct {
 	net.Conn
-	in  *bufio.Reader
-	out *bufio.Writer
-	db  int       // that is selected
-	end time.Time // no answer is awaited after it; zero: answerTime alone counts
+	in       *bufio.Reader
+	out      *bufio.Writer
+	db       int       // the selected database
+	deadline time.Time // overall deadline for replies; if zero, only replyTimeout applies
 }
 
-// await bounds how long the next answer may take.
-func (c *conn) await() error {
-	until := time.Now().Add(answerTime)
-	if !c.end.IsZero() && c.end.Before(until) {
-		until = c.end
+// setReplyDeadline sets the I/O deadline to replyTimeout from now, or to c.deadline if that is earlier.
+func (c *conn) setReplyDeadline() error {
+	until := time.Now().Add(replyTimeout)
+	if !c.deadline.IsZero() && c.deadline.Before(until) {
+		until = c.deadline
 	}
 	return c.SetDeadline(until)
 }
 
-// errNotImporting is wrapped by errors about servers that have left import-mode.
-var errNotImporting = errors.New("the server has no import-mode any more, so keys may have ended that the source has kept")
+// errNotImporting is wrapped when the target has left import-mode during an import.
+var errNotImporting = errors.New("import-mode is off on the target, so keys that the source still has may have expired there")
 
-// errUnreachable is wrapped by errors after which a server has heard of no command.
-var errUnreachable = errors.New("no connection")
+// errUnreachable is wrapped when a connection could not be opened, so the server has received no command.
+var errUnreachable = errors.New("cannot connect")
 
-// open makes a connection on which nobody has logged in yet.
+// open connects to address and performs the TLS handshake, but does not authenticate.
 func (d *Dialer) open(ctx context.Context, address string) (net.Conn, error) {
 	if d.Through != nil {
 		conn, err := d.Through()
@@ -90,10 +91,11 @@ func (d *Dialer) open(ctx context.Context, address string) (net.Conn, error) {
 	return raw, nil
 }
 
+// dial returns an authenticated connection to address.
 func (d *Dialer) dial(address string) (*conn, error) {
-	until := time.Now().Add(dialTime)
-	if !d.end.IsZero() && d.end.Before(until) {
-		until = d.end
+	until := time.Now().Add(dialTimeout)
+	if !d.deadline.IsZero() && d.deadline.Before(until) {
+		until = d.deadline
 	}
 	ctx, cancel := context.WithDeadline(context.Background(), until)
 	defer cancel()
@@ -101,7 +103,7 @@ func (d *Dialer) dial(address string) (*conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &conn{Conn: raw, in: bufio.NewReaderSize(raw, ioBytes), out: bufio.NewWriterSize(raw, ioBytes), end: d.end}
+	c := &conn{Conn: raw, in: bufio.NewReaderSize(raw, ioBufferBytes), out: bufio.NewWriterSize(raw, ioBufferBytes), deadline: d.deadline}
 	if err := d.logIn(c); err != nil {
 		_ = raw.Close()
 		return nil, fmt.Errorf("%s: %w", address, err)
@@ -109,72 +111,74 @@ func (d *Dialer) dial(address string) (*conn, error) {
 	return c, nil
 }
 
+// logIn authenticates, or sends PING if there is no password. It then enters importer mode if d.Importing is set.
 func (d *Dialer) logIn(c *conn) (err error) {
 	switch {
 	case d.Password == "":
-		_, err = c.ask("PING")
+		_, err = c.callStrings("PING")
 	case d.User == "":
-		_, err = c.ask("AUTH", d.Password)
+		_, err = c.callStrings("AUTH", d.Password)
 	default:
-		_, err = c.ask("AUTH", d.User, d.Password)
+		_, err = c.callStrings("AUTH", d.User, d.Password)
 	}
 	var refused ServerError
 	if err != nil && !errors.As(err, &refused) {
-		return fmt.Errorf("it does not answer as a Redis server does; is it a port for TLS? (%w)", err)
+		return fmt.Errorf("the server does not speak the Redis protocol; does this port require TLS? (%w)", err)
 	}
 	if err == nil && d.Importing {
-		err = c.beImporter()
+		err = c.enterImporterMode()
 	}
 	return err
 }
 
-// beImporter has the server take the connection for an importer's. If it was started anew it has forgotten its import-mode. But where it
-// knows how far the import is, no key has ended meanwhile.
-func (c *conn) beImporter() error {
-	_, err := c.ask("CLIENT", "IMPORT-SOURCE", "ON")
+// enterImporterMode marks the connection as an importer's. A restarted target has lost its import-mode setting, but it
+// expires no keys while it has a stored stage. If there is one, enterImporterMode therefore enables import-mode again.
+func (c *conn) enterImporterMode() error {
+	_, err := c.callStrings("CLIENT", "IMPORT-SOURCE", "ON")
 	var refused ServerError
-	if !errors.As(err, &refused) || remedyFor(refused) != final {
+	if !errors.As(err, &refused) || classifyError(refused) != classPermanent {
 		return err
 	}
 	if refused == psync.ImportGivenUp { // the stage is about to be deleted, and import-mode yes would cancel that
 		return fmt.Errorf("%w: %w", errNotImporting, err)
 	}
-	s, lost := c.stage()
-	if lost != nil && (!errors.As(lost, &refused) || remedyFor(refused) != final) { // in a cluster, other nodes will tell this one
-		return lost
+	s, stageErr := c.stage()
+	// retryable; in a cluster, the other nodes will propagate the mode
+	if stageErr != nil && (!errors.As(stageErr, &refused) || classifyError(refused) != classPermanent) {
+		return stageErr
 	}
 	if s == nil {
 		return fmt.Errorf("%w: %w", errNotImporting, err)
 	}
-	if _, err = c.ask("CONFIG", "SET", "import-mode", "yes"); err == nil {
-		_, err = c.ask("CLIENT", "IMPORT-SOURCE", "ON")
+	if _, err = c.callStrings("CONFIG", "SET", "import-mode", "yes"); err == nil {
+		_, err = c.callStrings("CLIENT", "IMPORT-SOURCE", "ON")
 	}
 	return err
 }
 
-// ServerError is an error that a server has replied.
+// ServerError is an error reply from a server.
 type ServerError string
 
 func (e ServerError) Error() string { return string(e) }
 
-// code is the first word.
+// code returns the error code, which is the first word of the reply.
 func (e ServerError) code() string {
 	code, _, _ := strings.Cut(string(e), " ")
 	return code
 }
 
-// reply is what a server says. An error is none: see conn.read.
+// reply is a decoded RESP2 reply. conn.read returns a top-level error reply as a ServerError instead.
 type reply struct {
-	text []byte // of a string
-	n    int64  // a number
+	text []byte // value of a simple or bulk string
+	n    int64  // value of an integer
 	null bool
 	list []reply
 
-	refused ServerError // of a reply within a list
+	refused ServerError // set if this element of an array is an error reply
 }
 
-// ask sends a command and returns its reply. A ServerError is one.
-func (c *conn) ask(words ...string) (reply, error) {
+// callStrings is call with string arguments.
+func (c *conn) callStrings(words ...string) (reply, error) {
 	args := make([][]byte, len(words))
 	for i, w := range words {
 		args[i] = []byte(w)
@@ -182,8 +186,9 @@ func (c *conn) ask(words ...string) (reply, error) {
 	return c.call(args...)
 }
 
+// call sends a command and returns its reply. An error reply is returned as a ServerError.
 func (c *conn) call(args ...[]byte) (reply, error) {
-	if err := c.await(); err != nil {
+	if err := c.setReplyDeadline(); err != nil {
 		return reply{}, err
 	}
 	if _, err := c.out.Write(appendCommand(nil, args...)); err != nil {
@@ -192,13 +197,13 @@ func (c *conn) call(args ...[]byte) (reply, error) {
 	if err := c.out.Flush(); err != nil {
 		return reply{}, err
 	}
-	return c.read(replyDepth)
+	return c.read(maxReplyDepth)
 }
 
-// callAll has a server do commands as a transaction: all of them, or none if one is refused for the moment. It returns the first error
-// that is not expected.
-func (c *conn) callAll(calls [][][]byte, expected func(ServerError) bool) error {
-	if err := c.SetDeadline(time.Now().Add(answerTime)); err != nil {
+// callTransaction runs commands in MULTI/EXEC, so none of them runs if the server rejects one while queueing it. It
+// returns the first error, ignoring the errors in the reply to EXEC for which expected returns true.
+func (c *conn) callTransaction(calls [][][]byte, expected func(ServerError) bool) error {
+	if err := c.SetDeadline(time.Now().Add(replyTimeout)); err != nil {
 		return err
 	}
 	b := appendCommand(nil, []byte("MULTI"))
@@ -217,16 +222,16 @@ func (c *conn) callAll(calls [][][]byte, expected func(ServerError) bool) error 
 	}
 	var first error
 	for i := range len(calls) + 2 {
-		r, err := c.read(replyDepth)
+		r, err := c.read(maxReplyDepth)
 		var refused ServerError
 		switch {
 		case err != nil && !errors.As(err, &refused):
 			return err
-		case first != nil: // what follows, follows from that
+		case first != nil: // later errors are consequences of the first
 		case err != nil:
 			first = err
 		case i == len(calls)+1 && len(r.list) != len(calls):
-			first = errReply
+			first = errBadReply
 		}
 		for _, one := range r.list {
 			if first == nil && one.refused != "" && !expected(one.refused) {
@@ -237,18 +242,19 @@ func (c *conn) callAll(calls [][][]byte, expected func(ServerError) bool) error 
 	return first
 }
 
-// use selects a database.
-func (c *conn) use(db int) error {
+// selectDB selects a database unless it is already selected.
+func (c *conn) selectDB(db int) error {
 	if c.db == db {
 		return nil
 	}
-	_, err := c.ask("SELECT", strconv.Itoa(db))
+	_, err := c.callStrings("SELECT", strconv.Itoa(db))
 	if err == nil {
 		c.db = db
 	}
 	return err
 }
 
+// appendCommand appends the RESP encoding of a command to b.
 func appendCommand(b []byte, args ...[]byte) []byte {
 	b = append(strconv.AppendInt(append(b, '*'), int64(len(args)), 10), "\r\n"...)
 	for _, a := range args {
@@ -258,23 +264,24 @@ func appendCommand(b []byte, args ...[]byte) []byte {
 	return b
 }
 
-var errReply = errors.New("the server's reply makes no sense")
+var errBadReply = errors.New("malformed reply from the server")
 
-// line reads to the end of a line. The result is valid until the next read.
-func (c *conn) line() ([]byte, error) {
+// readLine returns the next line without its CRLF. The result is valid until the next read.
+func (c *conn) readLine() ([]byte, error) {
 	line, err := c.in.ReadSlice('\n')
 	if err != nil {
 		return nil, err
 	}
 	if len(line) < 3 || line[len(line)-2] != '\r' {
-		return nil, errReply
+		return nil, errBadReply
 	}
 	return line[:len(line)-2], nil
 }
 
-// read reads a reply of RESP2. Its text is valid until the next read, unless it is in a list.
+// read reads one reply with arrays nested at most depth levels deep. The text of a top-level reply is valid only until
+// the next read; the elements of arrays are copies.
 func (c *conn) read(depth int) (r reply, err error) {
-	line, err := c.line()
+	line, err := c.readLine()
 	if err != nil {
 		return r, err
 	}
@@ -285,16 +292,16 @@ func (c *conn) read(depth int) (r reply, err error) {
 		return r, ServerError(line[1:])
 	}
 	if r.n, err = strconv.ParseInt(string(line[1:]), 10, 64); err != nil {
-		return r, errReply
+		return r, errBadReply
 	}
 	switch {
 	case line[0] == ':':
 		return r, nil
 	case r.n == -1 && (line[0] == '$' || line[0] == '*'):
 		return reply{null: true}, nil
-	case r.n < 0 || r.n > replyBytes:
+	case r.n < 0 || r.n > maxReplyBytes:
 	case line[0] == '$':
-		return c.readText(r.n)
+		return c.readBulk(r.n)
 	case line[0] == '*' && depth > 0:
 		for range r.n {
 			one, err := c.read(depth - 1)
@@ -307,11 +314,11 @@ func (c *conn) read(depth int) (r reply, err error) {
 		}
 		return r, nil
 	}
-	return r, errReply
+	return r, errBadReply
 }
 
-// readText reads a string of so many bytes. Memory is taken as they come.
-func (c *conn) readText(n int64) (reply, error) {
+// readBulk reads the body of a bulk string of n bytes. It allocates memory as the data arrives instead of trusting n.
+func (c *conn) readBulk(n int64) (reply, error) {
 	text, err := io.ReadAll(io.LimitReader(c.in, n))
 	if err == nil && int64(len(text)) < n {
 		err = io.ErrUnexpectedEOF

@@ -11,106 +11,107 @@ import (
 	"github.com/larder-db/larder/psync"
 )
 
-// copy has the server get the source's data as of the moments at which the links begin.
-func (f *follower) copy(finish context.Context) error {
+// copySnapshots loads the RDB snapshot of each master into the target, and then stores the offsets at which their
+// replication streams start.
+func (f *follower) copySnapshots(finish context.Context) error {
 	loading, end := context.WithCancelCause(finish)
 	defer end(nil)
-	for _, m := range f.masters { // a copy that cannot be followed is of no use
-		defer context.AfterFunc(m.link.Failed(), func() { end(f.lost()) })()
+	for _, m := range f.masters { // a copy is useless if the stream after it is lost
+		defer context.AfterFunc(m.link.Failed(), func() { end(f.linkError()) })()
 	}
 	refused := func(err error) error {
-		if lost := f.lost(); lost != nil { // whatever that has brought about
+		if lost := f.linkError(); lost != nil { // the link failure is the root cause
 			err = lost
 		}
 		if errors.Is(err, ErrRefused) {
 			return err
 		}
-		return refusal(err)
+		return wrapRefused(err)
 	}
-	parts, err := f.survey(loading)
+	parts, err := f.checkSnapshots(loading)
 	if err == nil {
 		err = context.Cause(loading)
 	}
 	if err != nil {
 		return refused(err)
 	}
-	to, err := Connect(&f.importing, f.To)
+	to, err := Connect(&f.importDialer, f.To)
 	if err != nil {
 		return refused(err)
 	}
 	defer to.Close()
-	if err := f.renew(to); err != nil {
+	if err := f.renewClaim(to); err != nil {
 		return refused(err)
 	}
 	for _, part := range parts {
-		if part.target = to; f.before != nil && f.stage.Alone {
-			part.Existing = Replace // an earlier run may have left libraries of functions
+		if part.target = to; f.initialStage != nil && f.stage.Alone {
+			part.Existing = Replace // an earlier run may have left function libraries
 		}
-		if err := part.prepare(); err != nil {
+		if err := part.checkTarget(); err != nil {
 			return err
 		}
 	}
-	f.changes = true
+	f.keysChanged = true
 	var watch sync.WaitGroup
 	ours := f.stage.String()
-	watch.Go(func() { f.watchClaim(loading, ours, func() { end(errTaken) }) })
-	watch.Go(func() { f.watchSlots(loading, func() { end(errMoving) }) })
+	watch.Go(func() { f.watchClaim(loading, ours, func() { end(errImportLost) }) })
+	watch.Go(func() { f.watchSlots(loading, func() { end(errSlotsMoved) }) })
 	for i := 0; i < len(parts) && err == nil; i++ {
 		err = parts[i].load()
 		f.copied.add(&parts[i].result)
 	}
 	if err == nil {
-		err = f.noteStages(to)
+		err = f.storeInitialStages(to)
 	}
-	if cause := context.Cause(loading); err != nil && cause != nil { // that has ended the copy
+	if cause := context.Cause(loading); err != nil && cause != nil { // report why the copy was cancelled
 		err = cause
 	}
 	end(nil)
 	watch.Wait()
 	switch {
-	case errors.Is(err, errTaken):
-		f.changes = false
+	case errors.Is(err, errImportLost):
+		f.keysChanged = false
 		return fmt.Errorf("%w; %d keys had been copied", err, f.copied.Keys)
 	case err != nil:
 		return fmt.Errorf("%w; %d keys had been copied, and %w", err, f.copied.Keys, errCopyAgain)
 	}
 	for _, m := range f.masters {
-		_ = m.link.File().Close() // its room is given back
+		_ = m.link.File().Close() // frees the disk space
 	}
 	return nil
 }
 
-// lost says why a master cannot be followed any more; nil: all can.
-func (f *follower) lost() error {
+// linkError returns the error of the first master whose replication link has failed permanently, or nil.
+func (f *follower) linkError() error {
 	for _, m := range f.masters {
 		if m.link.Failed().Err() != nil {
-			return asError{fmt.Errorf("%s: %w", f.called(m), context.Cause(m.link.Failed())), errLink}
+			return kindError{fmt.Errorf("%s: %w", f.displayName(m), context.Cause(m.link.Failed())), errLink}
 		}
 	}
 	return nil
 }
 
-// survey reads all files, and returns the imports that they are to be.
-func (f *follower) survey(ctx context.Context) (parts []*importer, err error) {
+// checkSnapshots reads and validates the snapshot of every master, and returns an importer for each.
+func (f *follower) checkSnapshots(ctx context.Context) (parts []*importer, err error) {
 	var libraries []string
 	for i, m := range f.masters {
-		what := f.Import
-		if what.Progress != nil && len(f.masters) > 1 {
-			what.Progress = func(step string, read, size uint64, keys int64) {
+		options := f.Import
+		if options.Progress != nil && len(f.masters) > 1 {
+			options.Progress = func(step string, read, size uint64, keys int64) {
 				f.Progress(fmt.Sprintf("master %d of %d, %s", i+1, len(f.masters), step), read, size, keys)
 			}
 		}
-		// No key that comes from here on is due: the source says when one ends.
-		part := &importer{Import: &what, ctx: ctx, now: func() int64 { return 0 }, reported: f.begun}
-		part.source = &source{path: f.called(m), size: m.link.FileSize(), open: func() (io.ReadCloser, error) { return io.NopCloser(m.link.File().Reader()), nil }}
+		// The clock is 0 so that no key is skipped as expired: the source replicates a deletion when a key expires.
+		part := &importer{Import: &options, ctx: ctx, now: func() int64 { return 0 }, lastReport: f.startTime}
+		part.source = &source{path: f.displayName(m), size: m.link.FileSize(), open: func() (io.ReadCloser, error) { return io.NopCloser(m.link.File().Reader()), nil }}
 		if m.layout != nil {
-			part.source.has = m.has
+			part.source.ownsKey = m.ownsKey
 		}
-		if err := part.check("copying", nil); err != nil {
+		if err := part.checkFile("copying", nil); err != nil {
 			return nil, err
 		}
 		part.source.size = m.link.File().Size()
-		// All nodes of a cluster have the same functions.
+		// All nodes of a cluster have the same function libraries, so load each library only once.
 		part.survey.libraries = slices.DeleteFunc(part.survey.libraries, func(l library) bool { return slices.Contains(libraries, l.name) })
 		for _, l := range part.survey.libraries {
 			libraries = append(libraries, l.name)
@@ -120,7 +121,7 @@ func (f *follower) survey(ctx context.Context) (parts []*importer, err error) {
 	return parts, nil
 }
 
-// add counts what became of another file.
+// add adds the results of importing another file to r.
 func (r *Imported) add(part *Imported) {
 	r.Keys += part.Keys
 	r.Libraries += part.Libraries
@@ -131,8 +132,9 @@ func (r *Imported) add(part *Imported) {
 	r.Unsealed = r.Unsealed || part.Unsealed
 }
 
-// noteStages has the server note that all is copied, and where the streams go on. Slot 0 comes last.
-func (f *follower) noteStages(to *Target) error {
+// storeInitialStages records on the target that the copy is complete, and where each master's stream starts. The stage
+// of slot 0 is stored last.
+func (f *follower) storeInitialStages(to *Target) error {
 	for _, m := range f.masters {
 		m.stage = f.stage
 		m.stage.Position = psync.Position{History: m.link.History(), Offset: m.link.Start()}
@@ -140,7 +142,7 @@ func (f *follower) noteStages(to *Target) error {
 	}
 	if !to.isCluster() {
 		for _, m := range f.masters[1:] {
-			if err := to.note(m.home, m.stage.String()); err != nil {
+			if err := to.storeStage(m.home, m.stage.String()); err != nil {
 				return err
 			}
 		}
@@ -149,7 +151,7 @@ func (f *follower) noteStages(to *Target) error {
 	for _, m := range f.masters {
 		texts[m.home] = m.stage.String()
 	}
-	err := to.noteSlots(func(slot uint16) string {
+	err := to.storeSlotStages(func(slot uint16) string {
 		if f.masterList == nil {
 			return texts[0]
 		}
@@ -158,30 +160,31 @@ func (f *follower) noteStages(to *Target) error {
 	if err != nil {
 		return err
 	}
-	return f.step(&f.masters[0].stage, nil)
+	return f.advanceStage(&f.masters[0].stage, nil)
 }
 
-// findStages finds out how far an earlier run has followed each master.
-func (f *follower) findStages() error {
-	was, is := layoutMark(f.stage.Source), ""
+// loadStages reads the stage that an earlier run stored for each master. It fails if the source's slot layout has
+// changed since then.
+func (f *follower) loadStages() error {
+	was, is := layoutTag(f.stage.Source), ""
 	if f.masterList != nil {
-		is = f.masterList.layout.mark()
+		is = f.masterList.layout.tag()
 	}
 	switch {
 	case was == is:
 	case f.sourceErr != nil:
-		return asError{f.sourceErr, errLink}
+		return kindError{f.sourceErr, errLink}
 	default:
-		return fmt.Errorf("%s: %w since the import began, or it is another cluster; %w", f.Path, errMoving, errAnew)
+		return fmt.Errorf("%s: %w since the import began, or this is a different cluster; %w", f.Path, errSlotsMoved, errStartOver)
 	}
 	f.masters[0].stage = f.stage
 	for _, m := range f.masters[1:] {
-		s, err := f.asked.stageIn(m.home)
+		s, err := f.target.slotStage(m.home)
 		if err != nil {
 			return err
 		}
 		if s == nil || s.Copies() {
-			return errTaken
+			return errImportLost
 		}
 		m.stage = *s
 	}

@@ -1,29 +1,43 @@
-// Package transfer carries data between servers and Redis's files: larder import and larder export.
+// Package transfer implements larder import and larder export. It copies data from Redis's files or from a running
+// server (the source) to a server or cluster (the target), and from a server to an RDB file.
 //
-//	source.go     an RDB file that is read several times
-//	survey.go     the whole file is read and checked before a server hears of it
-//	import.go     keys go from a file to a server
-//	load.go       which commands they become
-//	manifest.go   the files of an append-only log
-//	replay.go     what such a log comes to, as an RDB file
-//	export.go     a server's data goes to a file
-//	follow.go     a running server is copied, and then followed
-//	masters.go    or all masters of a Redis Cluster
-//	copy.go       their files become the server's data
-//	together.go   their commands are applied side by side
-//	feed.go       what it sends is cut into stretches
-//	apply.go      each is done as one transaction, once
-//	spread.go     or as one for each slot, in a cluster
-//	everywhere.go commands without a key are for all nodes
-//	stage.go      how far that is, as the server keeps it
-//	scan*.go      keys of a running server that lets nobody follow it: scan.go says how
-//	target.go     a server or a cluster, and which node has a key
-//	pipeline.go   many commands on their way to a node
-//	conn.go       one connection: TLS, login, replies
+// Importing and exporting files:
 //
-// Invariants:
+//	import.go     imports an RDB file
+//	source.go     reads an RDB file, repeatedly
+//	survey.go     validates a whole file before anything is sent
+//	load.go       converts keys to commands; stream.go, timed.go and filter.go handle special types
+//	manifest.go   lists the files of an append-only log
+//	replay.go     replays an append-only log into an RDB file
+//	export.go     writes a server's data to an RDB file
 //
-//   - Nothing is changed before the whole file was read, its checksum was right, and everything that can be refused has been.
-//   - A key arrives whole, in one command, with its time to live. Only a collection of more than 1 MiB comes in several.
-//   - What may or may not have happened, since a connection was lost, is done once more, and doing it twice changes nothing.
+// Importing from a running server:
+//
+//	follow.go     copies a source, then applies its replication stream
+//	masters.go    does so for all masters of a Redis Cluster
+//	claim.go      keeps a second importer out
+//	copy.go       loads the masters' snapshots
+//	together.go   applies the masters' streams concurrently
+//	feed.go       splits a replication stream into chunks
+//	modules.go    rewrites module commands; hints.go rewrites storage hints
+//	apply.go      applies each chunk as one transaction, exactly once
+//	spread.go     applies a chunk to a cluster, as one transaction per slot
+//	everywhere.go runs keyless commands on all nodes
+//	stage.go      reads and stores the stage, which is the progress record on the target
+//	finish*.go    ends an import from another process
+//	settings.go   copies users and compares settings
+//	scan*.go      copies a source that does not allow replication; see Scan
+//
+// Connections:
+//
+//	target.go     routes commands to the nodes of a server or cluster
+//	pipeline.go   pipelines batches of commands to one node
+//	conn.go       one connection: TLS, authentication, replies
+//
+// Invariants of a file import:
+//
+//   - Nothing is changed until the whole file has been read, its checksum verified, and all other checks have passed.
+//   - A key is written by one command, together with its TTL. Only collections larger than 1 MiB and keys that are
+//     protected from eviction take several.
+//   - A command whose outcome is unknown after a lost connection is sent again only if it is idempotent.
 package transfer

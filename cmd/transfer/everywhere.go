@@ -12,15 +12,17 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
-// Some commands name no key. In a cluster each is about all that a node has: FLUSHALL at one master leaves the others' keys alone, and
-// a library of functions comes from every master. Such commands run between two transactions, and may be repeated after a crash.
+// In a cluster, a command without keys applies to a single node: FLUSHALL on one master leaves the keys of the other
+// masters alone, and every master replicates the same function libraries. The importer runs such commands between two
+// transactions, so they may be repeated after a crash.
 
-// runOnAllNodes runs a master's command without keys on all nodes of the server. is has the progress of the master's commands.
-func (h *worker) runOnAllNodes(abort context.Context, m *master, is *Stage, args [][]byte) error {
+// runOnAllNodes runs a keyless command from master m on every master of the target, retrying after temporary errors. If
+// the source is a cluster, a flush deletes only the keys in m's slots. current is m's stage.
+func (h *worker) runOnAllNodes(abort context.Context, m *master, current *Stage, args [][]byte) error {
 	name := strings.ToUpper(string(args[0]))
-	do := h.ask
+	do := h.callNode
 	switch name {
-	case "FLUSHALL": // which would remove the stages, too
+	case "FLUSHALL": // FLUSHALL would also delete the stages
 		args = [][]byte{[]byte("FLUSHDB")}
 	case "FLUSHDB":
 	case "FUNCTION":
@@ -28,18 +30,18 @@ func (h *worker) runOnAllNodes(abort context.Context, m *master, is *Stage, args
 			args = [][]byte{args[0], args[1], []byte("REPLACE"), args[2]}
 		}
 	default:
-		return fmt.Errorf("a cluster has no %s", name)
+		return fmt.Errorf("%s is not supported in cluster mode", name)
 	}
 	if name != "FUNCTION" && m.layout != nil {
-		do = func(address string, _ [][]byte) error { return h.deleteSlots(address, m, is) }
+		do = func(address string, _ [][]byte) error { return h.deleteSlots(address, m, current) }
 	}
 	wasDone := func(refused ServerError) bool {
 		text := strings.ToLower(string(refused))
 		return name == "FUNCTION" && (strings.Contains(text, "already exists") || strings.Contains(text, "not found"))
 	}
-	for until := time.Now().Add(awayTime); ; {
+	for until := time.Now().Add(outageTimeout); ; {
 		var err error
-		for _, address := range h.to.masterAddresses() {
+		for _, address := range h.target.masterAddresses() {
 			var refused ServerError
 			if err = do(address, args); errors.As(err, &refused) && wasDone(refused) {
 				err = nil
@@ -51,11 +53,11 @@ func (h *worker) runOnAllNodes(abort context.Context, m *master, is *Stage, args
 		switch {
 		case err == nil:
 			return nil
-		case errors.Is(err, errTaken) || !mayPass(err) || time.Now().After(until):
+		case errors.Is(err, errImportLost) || !isRetryable(err) || time.Now().After(until):
 			return fmt.Errorf("%s: %w", name, err)
 		}
 		select {
-		case <-time.After(pause):
+		case <-time.After(retryDelay):
 		case <-abort.Done():
 			return err
 		}
@@ -63,16 +65,17 @@ func (h *worker) runOnAllNodes(abort context.Context, m *master, is *Stage, args
 	}
 }
 
-// ask has one node do a command.
-func (h *worker) ask(address string, args [][]byte) error {
-	return h.with(address, func(c *conn) error {
+// callNode runs a command on one node and discards the reply.
+func (h *worker) callNode(address string, args [][]byte) error {
+	return h.withConn(address, func(c *conn) error {
 		_, err := c.call(args...)
 		return err
 	})
 }
 
-// with lends the connection to a node. After an error that is none of the server's, another one is made.
-func (h *worker) with(address string, do func(c *conn) error) (err error) {
+// withConn calls do with the worker's connection to a node, dialing it if necessary. Any error other than an error
+// reply closes the connection.
+func (h *worker) withConn(address string, do func(c *conn) error) (err error) {
 	c := h.conns[address]
 	if c == nil {
 		if c, err = h.dialer.dial(address); err != nil {
@@ -89,21 +92,22 @@ func (h *worker) with(address string, do func(c *conn) error) (err error) {
 	return err
 }
 
-// deleteSlots deletes a node's keys in a master's slots, some at a time. No other client changes them meanwhile.
-func (h *worker) deleteSlots(address string, m *master, is *Stage) error {
-	return h.with(address, func(c *conn) error {
+// deleteSlots scans a node and deletes, in batches, the keys that belong to m's slots. No other client writes these
+// keys during the import.
+func (h *worker) deleteSlots(address string, m *master, current *Stage) error {
+	return h.withConn(address, func(c *conn) error {
 		for cursor := []byte("0"); ; {
-			r, err := c.ask("SCAN", string(cursor), "COUNT", strconv.Itoa(callsAtOnce))
+			r, err := c.callStrings("SCAN", string(cursor), "COUNT", strconv.Itoa(maxPipelined))
 			if err != nil {
 				return err
 			}
-			next, keys, err := scanned(r)
+			next, keys, err := parseScanReply(r)
 			if err != nil {
 				return err
 			}
-			keys = slices.DeleteFunc(keys, func(key []byte) bool { return !m.has(key) })
+			keys = slices.DeleteFunc(keys, func(key []byte) bool { return !m.ownsKey(key) })
 			if len(keys) > 0 {
-				if err := c.remove(keys, m, is, h.to.isCluster()); err != nil {
+				if err := c.deleteKeys(keys, m, current, h.target.isCluster()); err != nil {
 					return err
 				}
 			}
@@ -114,31 +118,32 @@ func (h *worker) deleteSlots(address string, m *master, is *Stage) error {
 	})
 }
 
-// remove deletes keys. A lone server does so only if nobody has gone on with the import.
-func (c *conn) remove(keys [][]byte, m *master, is *Stage, spread bool) error {
+// deleteKeys deletes keys. On a standalone target it uses a transaction that runs only if m's stored stage still equals
+// current, that is, if no other importer has advanced.
+func (c *conn) deleteKeys(keys [][]byte, m *master, current *Stage, isCluster bool) error {
 	var q commandBatch
-	if !spread {
-		found, err := c.watch([]byte(keyspace.ProgressName(m.home)))
+	if !isCluster {
+		found, err := c.watchStage([]byte(keyspace.ProgressName(m.home)))
 		if err != nil {
 			return err
 		}
-		if found == nil || found.Offset != is.Offset {
-			return errTaken
+		if found == nil || found.Offset != current.Offset {
+			return errImportLost
 		}
 		q.add([]byte("MULTI"))
 	}
 	for _, key := range keys {
 		q.add([]byte("DEL"), key)
 	}
-	if !spread {
+	if !isCluster {
 		q.add([]byte("EXEC"))
 	}
-	return c.together(&q, func(_ int, r reply, refused ServerError) error {
+	return c.callBatch(&q, func(_ int, r reply, refused ServerError) error {
 		switch {
 		case refused != "":
 			return refused
 		case r.null:
-			return errTouched
+			return errWatchAborted
 		}
 		return nil
 	})

@@ -15,34 +15,35 @@ import (
 	"github.com/larder-db/larder/server/config"
 )
 
-// Export says what to write to an RDB file.
+// Export holds the options for writing a server's data to an RDB file.
 type Export struct {
-	Path   string // an older file there is replaced once the new one is complete
+	Path   string // an existing file is replaced only when the new one is complete
 	From   string // HOST:PORT
 	Dialer Dialer
-	// Progress, where it is set, is told now and then how far it is.
+	// Progress, if set, is called about once per second.
 	Progress func(step string, written, size uint64, keys int64)
 }
 
-// Exported is what a file has got.
+// Exported is the result of an Export.
 type Exported struct {
 	Keys  int64
 	Bytes uint64
-	Nodes int // of which each was asked at a moment of its own
+	Nodes int // number of nodes read; each is a snapshot of a different point in time
 	Took  time.Duration
 }
 
-// exporter is an export under way.
+// exporter is the state of a running Export.
 type exporter struct {
 	*Export
-	result   Exported
-	reported time.Time
+	result     Exported
+	lastReport time.Time
 }
 
-// Run writes the file. If it fails, what was at the path is as before.
+// Run writes the file under a temporary name and renames it to o.Path when it is complete, so a failed export leaves an
+// existing file intact.
 func (o Export) Run() (*Exported, error) {
 	begun := time.Now()
-	x := &exporter{Export: &o, reported: begun}
+	x := &exporter{Export: &o, lastReport: begun}
 	t, err := Connect(&o.Dialer, o.From)
 	if err != nil {
 		return nil, err
@@ -53,13 +54,13 @@ func (o Export) Run() (*Exported, error) {
 		return nil, err
 	}
 	defer func() {
-		_ = file.Close() // again, where all went well
+		_ = file.Close() // already closed on success
 		_ = os.Remove(file.Name())
 	}()
 	if nodes := t.masters(); len(nodes) == 1 {
-		err = x.one(file, nodes[0])
+		err = x.exportNode(file, nodes[0])
 	} else {
-		err = x.several(file, t, nodes)
+		err = x.exportCluster(file, t, nodes)
 	}
 	if err == nil {
 		err = errors.Join(file.Chmod(0o644), file.Sync(), file.Close())
@@ -77,19 +78,19 @@ func (o Export) Run() (*Exported, error) {
 	return &x.result, nil
 }
 
-// one writes a node's file as it comes.
-func (x *exporter) one(file *os.File, n *node) error {
+// exportNode copies the RDB snapshot of a single node to file unchanged.
+func (x *exporter) exportNode(file *os.File, n *node) error {
 	x.result.Nodes = 1
-	size, err := x.read(n, file, func(*rdb.File, *rdb.Item) error { return nil })
+	size, err := x.readSnapshot(n, file, func(*rdb.File, *rdb.Item) error { return nil })
 	if err != nil {
 		return err
 	}
 	x.result.Bytes = size
-	return file.Truncate(int64(size)) // the mark came with it
+	return file.Truncate(int64(size)) // remove the EOF marker, which was copied too
 }
 
-// several puts the files of a cluster's nodes together.
-func (x *exporter) several(file *os.File, t *Target, nodes []*node) error {
+// exportCluster merges the snapshots of a cluster's masters into one file. It fails if slots move during the export.
+func (x *exporter) exportCluster(file *os.File, t *Target, nodes []*node) error {
 	t.mu.Lock()
 	before := t.mu.slots
 	t.mu.Unlock()
@@ -97,7 +98,7 @@ func (x *exporter) several(file *os.File, t *Target, nodes []*node) error {
 	libraries := map[string]bool{}
 	for _, n := range nodes {
 		x.result.Nodes++
-		_, err := x.read(n, nil, func(f *rdb.File, it *rdb.Item) error {
+		_, err := x.readSnapshot(n, nil, func(f *rdb.File, it *rdb.Item) error {
 			if out == nil {
 				out = rdb.NewFileWriter(file, f.Version)
 			}
@@ -121,7 +122,7 @@ func (x *exporter) several(file *os.File, t *Target, nodes []*node) error {
 	after := t.mu.slots
 	t.mu.Unlock()
 	if !slices.Equal(before, after) {
-		return errors.New("slots have moved between nodes meanwhile, so that keys may be missing: export again")
+		return errors.New("slots moved between nodes during the export, so keys may be missing: export again")
 	}
 	if out == nil {
 		out = rdb.NewFileWriter(file, rdb.FileVersion)
@@ -134,34 +135,35 @@ func (x *exporter) several(file *os.File, t *Target, nodes []*node) error {
 	return err
 }
 
-// stallingReader reads from a connection whose other end may not be silent for too long.
-type stallingReader struct{ *conn }
+// timeoutReader reads from a connection, and fails if no data arrives for replyTimeout.
+type timeoutReader struct{ *conn }
 
-func (p stallingReader) Read(b []byte) (int, error) {
-	if err := p.SetReadDeadline(time.Now().Add(answerTime)); err != nil {
+func (p timeoutReader) Read(b []byte) (int, error) {
+	if err := p.SetReadDeadline(time.Now().Add(replyTimeout)); err != nil {
 		return 0, err
 	}
 	return p.in.Read(b)
 }
 
-// read asks a node for its file, checks it to its end, and calls visit for each item. All received bytes are written to copies too,
-// unless that is nil; the first size bytes of it are the file.
-func (x *exporter) read(n *node, copies io.Writer, visit func(f *rdb.File, it *rdb.Item) error) (size uint64, err error) {
+// readSnapshot requests a node's RDB snapshot with SYNC, validates it to the end, and calls visit for each item. If
+// copies is not nil, it receives all bytes read, of which the first size bytes are the RDB file.
+func (x *exporter) readSnapshot(n *node, copies io.Writer, visit func(f *rdb.File, it *rdb.Item) error) (size uint64, err error) {
 	c, err := x.Dialer.dial(n.address)
 	if err != nil {
 		return 0, err
 	}
 	defer func() { _ = c.Close() }()
-	for _, wish := range [][]string{{"REPLCONF", "capa", "eof"}, {"REPLCONF", "rdb-only", "1"}} {
+	for _, option := range [][]string{{"REPLCONF", "capa", "eof"}, {"REPLCONF", "rdb-only", "1"}} {
 		var refused ServerError
-		if _, err := c.ask(wish...); err != nil && !errors.As(err, &refused) { // servers before 7.0 refuse what they do not know
+		// Redis before 7.0 rejects options that it does not know
+		if _, err := c.callStrings(option...); err != nil && !errors.As(err, &refused) {
 			return 0, err
 		}
 	}
 	if _, err := c.Write(appendCommand(nil, []byte("SYNC"))); err != nil {
 		return 0, err
 	}
-	in, mark, err := begin(c)
+	in, mark, err := readSnapshotHeader(c)
 	if err != nil {
 		return 0, fmt.Errorf("%s: %w", n.address, err)
 	}
@@ -177,7 +179,7 @@ func (x *exporter) read(n *node, copies io.Writer, visit func(f *rdb.File, it *r
 		if !it.Further && it.Key != nil {
 			x.result.Keys++
 		}
-		x.tell(f.Offset())
+		x.reportProgress(f.Offset())
 		err = visit(f, it)
 	}
 	if !errors.Is(err, io.EOF) {
@@ -187,29 +189,31 @@ func (x *exporter) read(n *node, copies io.Writer, visit func(f *rdb.File, it *r
 	if mark != nil {
 		got := make([]byte, len(mark))
 		if _, err := io.ReadFull(f.Rest(), got); err != nil || !bytes.Equal(got, mark) {
-			return 0, fmt.Errorf("%s: the file's end is not marked: %w", n.address, errors.Join(errReply, err))
+			return 0, fmt.Errorf("%s: the EOF marker after the snapshot is missing: %w", n.address, errors.Join(errBadReply, err))
 		}
 	}
 	return size, nil
 }
 
-func (x *exporter) tell(written uint64) {
-	if x.Progress != nil && time.Since(x.reported) >= time.Second {
-		x.reported = time.Now()
+// reportProgress calls x.Progress, at most once per second.
+func (x *exporter) reportProgress(written uint64) {
+	if x.Progress != nil && time.Since(x.lastReport) >= time.Second {
+		x.lastReport = time.Now()
 		x.Progress("exporting", written, 0, x.result.Keys)
 	}
 }
 
-// begin reads what goes before a file: its length, or the mark that ends it.
-func begin(c *conn) (in io.Reader, mark []byte, err error) {
+// readSnapshotHeader reads the header of a snapshot, which has either its length or the marker that ends it. It returns
+// a reader for the snapshot, and the marker if there is one.
+func readSnapshotHeader(c *conn) (in io.Reader, mark []byte, err error) {
 	size, mark, err := psync.FileHeader(func() ([]byte, error) {
-		if err := c.SetReadDeadline(time.Now().Add(answerTime)); err != nil {
+		if err := c.SetReadDeadline(time.Now().Add(replyTimeout)); err != nil {
 			return nil, err
 		}
 		return c.in.ReadSlice('\n')
 	})
 	if err != nil || mark != nil {
-		return stallingReader{c}, mark, err
+		return timeoutReader{c}, mark, err
 	}
-	return io.LimitReader(stallingReader{c}, size), nil, nil
+	return io.LimitReader(timeoutReader{c}, size), nil, nil
 }

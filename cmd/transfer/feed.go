@@ -18,89 +18,95 @@ import (
 	"github.com/larder-db/larder/psync"
 )
 
-// stretch is commands of a source that are applied together.
-type stretch struct {
-	bytes []byte
-	calls []followed
-	to    uint64 // the offset behind them
-	db    int    // that the source's next commands are for
-	asked bool   // the source wants to know when it is reached
-	at    uint64 // the offset behind the command that is added
+// chunk is a sequence of commands from a replication stream that are applied together.
+type chunk struct {
+	// the commands, RESP-encoded
+	bytes         []byte
+	calls         []chunkCommand
+	endOffset     uint64 // replication offset at the end of the chunk
+	db            int    // database selected in the stream at the end of the chunk
+	ackRequested  bool   // the source sent REPLCONF GETACK, and expects an acknowledgement once the chunk is applied
+	commandOffset uint64 // replication offset after the command that is being added
 }
 
-// followed is a command of a stretch.
-type followed struct {
-	db      int
-	end     int    // in bytes
-	to      uint64 // the offset behind it
-	keyless bool   // it names no key, and its source has a part of the keys
+// chunkCommand describes one command of a chunk.
+type chunkCommand struct {
+	db        int
+	end       int    // end of the command in chunk.bytes
+	endOffset uint64 // replication offset after the command
+	keyless   bool   // the command has no keys, and the source is a cluster
 }
 
 const (
-	stretchBytes = 1 << 20
-	stretchCalls = 1000
-	// spreadBytes and spreadCalls may go together into a cluster, from all masters: there each slot has a transaction of its own, which
-	// costs more than most commands do.
-	spreadBytes = 32 * stretchBytes
-	spreadCalls = 128 * stretchCalls
+	maxChunkBytes    = 1 << 20
+	maxChunkCommands = 1000
+	// spreadBytes and spreadCommands replace the limits above if the target is a cluster, and are divided among the
+	// source's masters. They are larger because each slot needs its own transaction, which costs more than most
+	// commands.
+	spreadBytes    = 32 * maxChunkBytes
+	spreadCommands = 128 * maxChunkCommands
 )
 
-func (s *stretch) add(db int, args [][]byte) {
+func (s *chunk) add(db int, args [][]byte) {
 	s.bytes = appendCommand(s.bytes, args...)
-	s.calls = append(s.calls, followed{db: db, end: len(s.bytes), to: s.at})
+	s.calls = append(s.calls, chunkCommand{db: db, end: len(s.bytes), endOffset: s.commandOffset})
 }
 
-// begin is where the bytes of a command begin.
-func (s *stretch) begin(i int) int {
+// commandStart returns the offset of command i in s.bytes.
+func (s *chunk) commandStart(i int) int {
 	if i == 0 {
 		return 0
 	}
 	return s.calls[i-1].end
 }
 
-// part is some of the commands.
-func (s *stretch) part(from, to int) *stretch {
+// slice returns a chunk with the commands in [from, to). It shares the bytes of s.
+func (s *chunk) slice(from, to int) *chunk {
 	if from == 0 && to == len(s.calls) {
 		return s
 	}
-	begin := s.begin(from)
-	p := &stretch{bytes: s.bytes[begin:s.begin(to)], calls: slices.Clone(s.calls[from:to])}
+	begin := s.commandStart(from)
+	p := &chunk{bytes: s.bytes[begin:s.commandStart(to)], calls: slices.Clone(s.calls[from:to])}
 	for i := range p.calls {
 		p.calls[i].end -= begin
 	}
 	return p
 }
 
-// join appends the commands that follow.
-func (s *stretch) join(next *stretch) {
+// extend appends the chunk that follows s in the stream.
+func (s *chunk) extend(next *chunk) {
 	before := len(s.bytes)
 	s.bytes = append(s.bytes, next.bytes...)
 	for _, c := range next.calls {
 		c.end += before
 		s.calls = append(s.calls, c)
 	}
-	s.to, s.db, s.asked = next.to, next.db, s.asked || next.asked
+	s.endOffset, s.db, s.ackRequested = next.endOffset, next.db, s.ackRequested || next.ackRequested
 }
 
-// reset empties the stretch. Of what it has held, not too much is kept.
-func (s *stretch) reset() {
-	if cap(s.bytes) > 4*stretchBytes {
+// reset empties the chunk. It keeps the buffer unless that has grown unusually large.
+func (s *chunk) reset() {
+	if cap(s.bytes) > 4*maxChunkBytes {
 		s.bytes = nil
 	}
-	*s = stretch{bytes: s.bytes[:0], calls: s.calls[:0]}
+	*s = chunk{bytes: s.bytes[:0], calls: s.calls[:0]}
 }
 
-// feed cuts what a source sends into stretches: one fills up while another is applied. A transaction of the source is never cut.
+// feed splits a replication stream into chunks. One chunk fills while the previous one is applied. A transaction of the
+// source is never split.
 type feed struct {
 	in       *bufio.Reader
 	received *countingReader
-	start    uint64
-	arrived  func(offset uint64) (time.Time, bool)
-	of       *master
-	bytes    int // a stretch that has as many, or so many calls, is full
-	calls    int
-	skips    bool // what Larder does not have is left out, and noted in foreign
-	foreign  map[string]*unsupported
+	// replication offset at which the stream starts
+	startOffset uint64
+	// returns when the byte at an offset was received
+	arrivalTime     func(offset uint64) (time.Time, bool)
+	master          *master
+	maxBytes        int // a chunk is full at maxBytes or maxCommands
+	maxCommands     int
+	skipUnsupported bool // skip unsupported commands instead of failing
+	// skipped commands, by description
+	skipped  map[string]*unsupported
 	defaults func() filterDefaults
 
 	db      int
@@ -109,13 +115,14 @@ type feed struct {
 	changed *sync.Cond // mu
 	mu      struct {
 		lock.Leaf
-		open    stretch
-		err     error // what comes after open
+		// the chunk being filled
+		pending chunk
+		err     error // ends the stream after pending has been taken
 		stopped bool
 	}
 }
 
-// countingReader counts the bytes that are read, and keeps the error that has ended the reading.
+// countingReader counts the bytes read and records the error of the last read.
 type countingReader struct {
 	io.Reader
 	n   uint64
@@ -129,38 +136,40 @@ func (t *countingReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-func newFeed(link *psync.Link, db int, skips bool) *feed {
-	return cutFeed(link.Stream(), link.Start(), link.Arrived, db, skips)
+func newFeed(link *psync.Link, db int, skipUnsupported bool) *feed {
+	return newFeedFromReader(link.Stream(), link.Start(), link.Arrived, db, skipUnsupported)
 }
 
-func cutFeed(stream io.Reader, start uint64, arrived func(uint64) (time.Time, bool), db int, skips bool) *feed {
-	f := &feed{received: &countingReader{Reader: stream}, start: start, arrived: arrived, db: db, skips: skips, foreign: map[string]*unsupported{},
-		bytes: stretchBytes, calls: stretchCalls, defaults: func() filterDefaults { return nil }}
-	f.in = bufio.NewReaderSize(f.received, ioBytes)
+// newFeedFromReader returns a feed for a stream that starts at offset start with database db selected.
+func newFeedFromReader(stream io.Reader, start uint64, arrived func(uint64) (time.Time, bool), db int, skipUnsupported bool) *feed {
+	f := &feed{received: &countingReader{Reader: stream}, startOffset: start, arrivalTime: arrived, db: db, skipUnsupported: skipUnsupported, skipped: map[string]*unsupported{},
+		maxBytes: maxChunkBytes, maxCommands: maxChunkCommands, defaults: func() filterDefaults { return nil }}
+	f.in = bufio.NewReaderSize(f.received, ioBufferBytes)
 	f.changed = sync.NewCond(&f.mu)
 	return f
 }
 
-// offset is that of the last byte that was taken.
-func (f *feed) offset() uint64 { return f.start + f.received.n - uint64(f.in.Buffered()) }
+// offset returns the replication offset of the last byte parsed.
+func (f *feed) offset() uint64 { return f.startOffset + f.received.n - uint64(f.in.Buffered()) }
 
-// take returns what is to be applied next, once there is something: s is emptied and filled. io.EOF: there is no more.
-func (f *feed) take(s *stretch) error {
+// take waits for the next chunk and stores it in s. After the last chunk it returns the error that ended the stream,
+// which is io.EOF for a regular end.
+func (f *feed) take(s *chunk) error {
 	s.reset()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for f.mu.open.to == 0 && f.mu.err == nil {
+	for f.mu.pending.endOffset == 0 && f.mu.err == nil {
 		f.changed.Wait()
 	}
-	if f.mu.open.to == 0 {
+	if f.mu.pending.endOffset == 0 {
 		return f.mu.err
 	}
-	*s, f.mu.open = f.mu.open, *s
+	*s, f.mu.pending = f.mu.pending, *s
 	f.changed.Signal()
 	return nil
 }
 
-// stop has read end as soon as the stream does.
+// stop tells the feed that no more chunks will be taken, so that read returns instead of waiting for room.
 func (f *feed) stop() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -168,44 +177,45 @@ func (f *feed) stop() {
 	f.changed.Signal()
 }
 
-var errStopped = errors.New("nobody takes what the source sends")
+var errStopped = errors.New("the replication stream is no longer being applied")
 
-func (f *feed) full(s *stretch) bool {
-	return len(s.bytes) >= f.bytes || len(s.calls) >= f.calls
+func (f *feed) full(s *chunk) bool {
+	return len(s.bytes) >= f.maxBytes || len(s.calls) >= f.maxCommands
 }
 
-// put hands on commands that belong together.
-func (f *feed) put(next *stretch) error {
+// put appends one command or one whole transaction to the pending chunk. It blocks while that chunk is full.
+func (f *feed) put(next *chunk) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for (f.full(&f.mu.open) || f.full(next) && len(f.mu.open.calls) > 0) && !f.mu.stopped { // a large transaction may just fit alone
+	// a large transaction gets its own chunk: it may fit only alone
+	for (f.full(&f.mu.pending) || f.full(next) && len(f.mu.pending.calls) > 0) && !f.mu.stopped {
 		f.changed.Wait()
 	}
 	if f.mu.stopped {
 		return errStopped
 	}
-	if len(f.mu.open.calls) == 0 { // it may be large
-		next.asked = next.asked || f.mu.open.asked
-		f.mu.open, *next = *next, f.mu.open
+	if len(f.mu.pending.calls) == 0 { // swap instead of copying, since next may be large
+		next.ackRequested = next.ackRequested || f.mu.pending.ackRequested
+		f.mu.pending, *next = *next, f.mu.pending
 	} else {
-		f.mu.open.join(next)
+		f.mu.pending.extend(next)
 	}
 	f.changed.Signal()
 	return nil
 }
 
-// read cuts the stream until it ends.
+// read parses the stream into chunks until the stream ends or is invalid, and records the error for take.
 func (f *feed) read() {
-	var next stretch
+	var next chunk
 	var err error
 	for err == nil {
-		if err = f.command(&next); err == nil && !f.inMulti {
-			next.to, next.db = f.offset(), f.db
+		if err = f.parseCommand(&next); err == nil && !f.inMulti {
+			next.endOffset, next.db = f.offset(), f.db
 			err = f.put(&next)
 			next.reset()
 		}
 	}
-	if f.received.err != nil { // the commands end there, and not because of what they say
+	if f.received.err != nil { // a read error takes precedence over the parse error that it caused
 		err = f.received.err
 	}
 	f.mu.Lock()
@@ -214,11 +224,12 @@ func (f *feed) read() {
 	f.changed.Signal()
 }
 
-// command takes the next command of the stream.
-func (f *feed) command(next *stretch) error {
+// parseCommand reads the next command of the stream. It adds a data command to next, and handles SELECT, MULTI, EXEC
+// and REPLCONF itself.
+func (f *feed) parseCommand(next *chunk) error {
 	args, err := readCommand(f.in)
 	if err != nil {
-		return fmt.Errorf("behind offset %d: %w", f.offset(), err)
+		return fmt.Errorf("after offset %d: %w", f.offset(), err)
 	}
 	switch strings.ToUpper(string(args[0][:min(len(args[0]), 16)])) {
 	case "SELECT":
@@ -227,10 +238,10 @@ func (f *feed) command(next *stretch) error {
 			n, ok = value.ParseInt(args[1])
 		}
 		if !ok || n < 0 || n > 1<<20 {
-			return fmt.Errorf("behind offset %d: %w", f.offset(), errLog)
+			return fmt.Errorf("after offset %d: %w", f.offset(), errBadCommand)
 		}
-		if n != 0 && f.of != nil && f.of.layout != nil {
-			return fmt.Errorf("behind offset %d: %w", f.offset(), errNumbered)
+		if n != 0 && f.master != nil && f.master.layout != nil {
+			return fmt.Errorf("after offset %d: %w", f.offset(), errClusterDatabases)
 		}
 		f.db = int(n)
 	case "MULTI":
@@ -238,20 +249,21 @@ func (f *feed) command(next *stretch) error {
 	case "EXEC":
 		f.inMulti = false
 	case "REPLCONF": // GETACK
-		next.asked = true
+		next.ackRequested = true
 	case "PING", "PUBLISH", "SPUBLISH", "SCRIPT":
 	default:
-		err = f.data(next, args)
+		err = f.addDataCommand(next, args)
 	}
-	if len(next.bytes) > transactionBytes {
-		return asError{fmt.Errorf("at offset %d, a transaction has more than %d bytes", f.offset(), transactionBytes), errUnfit}
+	if len(next.bytes) > maxTransactionBytes {
+		return kindError{fmt.Errorf("at offset %d, a transaction is larger than %d bytes", f.offset(), maxTransactionBytes), errIncompatible}
 	}
 	return err
 }
 
-// data takes a command about data.
-func (f *feed) data(next *stretch, args [][]byte) error {
-	next.at = f.offset()
+// addDataCommand rewrites a command into a form that Larder accepts and adds it to next. It drops commands that write
+// nothing, and makes relative TTLs absolute, based on the time at which the command arrived.
+func (f *feed) addDataCommand(next *chunk, args [][]byte) error {
+	next.commandOffset = f.offset()
 	if args = withoutStorageHints(args); args == nil {
 		return nil
 	}
@@ -270,11 +282,11 @@ func (f *feed) data(next *stretch, args [][]byte) error {
 	case row == nil:
 		return f.skipUnknown(fmt.Sprintf("command %.30q", args[0]), args)
 	case row.Flags&command.RunsScript != 0:
-		return asError{fmt.Errorf("at offset %d, the source has sent a script, and not what that has done: CONFIG SET lua-replicate-commands yes there, "+
-			"which Redis has since 5.0", f.offset()), errUnfit}
-	case row.Resolve(args).Flags&command.Write == 0: // PFCOUNT, which stores its result at the source
-	case row.ArityOK(len(args)) && tellsLength(row.Name, args):
-		at, known := f.arrived(f.offset())
+		return kindError{fmt.Errorf("at offset %d, the source replicated a script instead of its effects: run CONFIG SET lua-replicate-commands yes on the source "+
+			"(the default since Redis 5.0)", f.offset()), errIncompatible}
+	case row.Resolve(args).Flags&command.Write == 0: // PFCOUNT is replicated because the source caches its result
+	case row.ArityOK(len(args)) && hasRelativeTTL(row.Name, args):
+		at, known := f.arrivalTime(f.offset())
 		if !known {
 			at = time.Now()
 		}
@@ -288,21 +300,21 @@ func (f *feed) data(next *stretch, args [][]byte) error {
 	return nil
 }
 
-// skipUnknown skips a command that Larder does not have, if the options allow that.
+// skipUnknown records and skips an unsupported command if f.skipUnsupported is set, and returns an error otherwise.
 func (f *feed) skipUnknown(name string, args [][]byte) error {
-	if !f.skips {
-		return asError{fmt.Errorf("at offset %d, the source has sent what Larder does not have: %s; with --skip-unsupported it is left out", f.offset(), name), errUnfit}
+	if !f.skipUnsupported {
+		return kindError{fmt.Errorf("at offset %d, the source sent data that Larder does not support: %s; use --skip-unsupported to skip it", f.offset(), name), errIncompatible}
 	}
-	if kind := f.foreign[name]; kind != nil {
+	if kind := f.skipped[name]; kind != nil {
 		kind.count++
-	} else if len(f.foreign) < mostForeign {
-		f.foreign[name] = &unsupported{count: 1, first: fmt.Sprintf("%.100q", slices.Concat(args[1:min(len(args), 2)]...))}
+	} else if len(f.skipped) < maxUnsupportedKinds {
+		f.skipped[name] = &unsupported{count: 1, first: fmt.Sprintf("%.100q", slices.Concat(args[1:min(len(args), 2)]...))}
 	}
 	return nil
 }
 
-// restorable returns the arguments of a command. Of a RESTORE, whose payload a later version of Redis or Valkey may have written, they have one
-// that Larder takes. An error says that there is none, for want of such a type.
+// restorable converts the payload of a RESTORE command, which a newer Redis or Valkey may have written, to a version
+// that Larder accepts. It returns other commands unchanged. It returns an error only if the value's type is unknown.
 func restorable(row *command.Command, args [][]byte) ([][]byte, error) {
 	if row == nil || row.Name != "RESTORE" || len(args) < 4 {
 		return args, nil
@@ -311,7 +323,7 @@ func restorable(row *command.Command, args [][]byte) ([][]byte, error) {
 	if errors.Is(err, rdb.ErrUnknown) {
 		return args, err
 	}
-	if err != nil { // the server says what is wrong
+	if err != nil { // let the target report the problem
 		return args, nil
 	}
 	args = slices.Clone(args)
@@ -319,29 +331,30 @@ func restorable(row *command.Command, args [][]byte) ([][]byte, error) {
 	return args, nil
 }
 
-// checkSlots checks that a command of one of several masters names only keys in its slots. keyless says that it names none.
-func (f *feed) checkSlots(next *stretch, row *command.Command, args [][]byte) (keyless bool, err error) {
-	if f.of == nil || f.of.layout == nil || row == nil || row.Resolve(args).Flags&command.Write == 0 {
+// checkSlots verifies that a write from a master of a source cluster uses only keys in that master's slots. keyless
+// reports that such a write has no keys.
+func (f *feed) checkSlots(next *chunk, row *command.Command, args [][]byte) (keyless bool, err error) {
+	if f.master == nil || f.master.layout == nil || row == nil || row.Resolve(args).Flags&command.Write == 0 {
 		return false, nil
 	}
 	at, err := row.Resolve(args).KeyPositions(args, nil)
 	if err != nil {
-		return false, fmt.Errorf("at offset %d: %w", next.at, err)
+		return false, fmt.Errorf("at offset %d: %w", next.commandOffset, err)
 	}
 	for _, i := range at {
-		if !f.of.has(args[i]) {
-			return false, fmt.Errorf("at offset %d, key %.100q is another master's: %w", next.at, args[i], errMoving)
+		if !f.master.ownsKey(args[i]) {
+			return false, fmt.Errorf("at offset %d, key %.100q belongs to another master: %w", next.commandOffset, args[i], errSlotsMoved)
 		}
 	}
 	return len(at) == 0, nil
 }
 
-// mostForeign bounds how many names of commands are told apart that Larder does not have.
-const mostForeign = 100
+// maxUnsupportedKinds limits the number of distinct unsupported commands that a feed records.
+const maxUnsupportedKinds = 100
 
-// tellsLength says whether a command has a time to live that begins when it is run. Sources have told moments instead since 7.0, but a
-// replica passes on what its master sends.
-func tellsLength(name string, args [][]byte) bool {
+// hasRelativeTTL reports whether a command sets a TTL relative to the time at which it runs. Redis has replicated
+// absolute times since 7.0, but a replica forwards whatever its master sends.
+func hasRelativeTTL(name string, args [][]byte) bool {
 	has := func(from int, options ...string) bool {
 		return slices.ContainsFunc(args[from:], func(arg []byte) bool {
 			return len(arg) <= len("ABSTTL") && slices.Contains(options, strings.ToUpper(string(arg)))

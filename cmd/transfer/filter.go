@@ -8,37 +8,37 @@ import (
 	"github.com/larder-db/larder/engine/value/rdb"
 )
 
-// filter sends a large Bloom filter.
-func (l *loader) filter(it *rdb.Item, whole []byte) error {
+// sendBloomFilter sends a large Bloom filter with BF.LOADCHUNK, and then sets its TTL.
+func (l *loader) sendBloomFilter(it *rdb.Item, whole []byte) error {
 	f, err := bloom.Open((*bloom.Bytes)(&whole))
 	if err != nil {
 		return err
 	}
 	for number, chunk := int64(1), f.Header(); number != 0; number, chunk = f.Chunk(number) {
-		if _, _, err := l.to.Ask(it.DB, true, []byte("BF.LOADCHUNK"), it.Key, strconv.AppendInt(nil, number, 10), chunk); err != nil {
+		if _, _, err := l.sink.Ask(it.DB, true, []byte("BF.LOADCHUNK"), it.Key, strconv.AppendInt(nil, number, 10), chunk); err != nil {
 			return err
 		}
 	}
-	return l.expire(it)
+	return l.setExpiry(it)
 }
 
-// expire gives a key that has been written the time to live of its item.
-func (l *loader) expire(it *rdb.Item) error {
+// setExpiry sets the expiry time of a key that has been written, if the item has one.
+func (l *loader) setExpiry(it *rdb.Item) error {
 	if it.Expire == 0 {
 		return nil
 	}
-	_, _, err := l.to.Ask(it.DB, true, []byte("PEXPIREAT"), it.Key, strconv.AppendInt(nil, it.Expire, 10))
+	_, _, err := l.sink.Ask(it.DB, true, []byte("PEXPIREAT"), it.Key, strconv.AppendInt(nil, it.Expire, 10))
 	return err
 }
 
-// filter reads a Bloom filter in chunks.
-func (a valueReader) filter(key []byte, each func(o rdb.Object) error) error {
+// readBloomFilter reads a Bloom filter with BF.SCANDUMP, and calls each once with the whole filter.
+func (a valueReader) readBloomFilter(key []byte, each func(o rdb.Object) error) error {
 	var (
 		whole bloom.Bytes
 		f     *bloom.Filter
 	)
 	for number := int64(0); ; {
-		r, err := a.one([]byte("BF.SCANDUMP"), key, strconv.AppendInt(nil, number, 10))
+		r, err := a.call([]byte("BF.SCANDUMP"), key, strconv.AppendInt(nil, number, 10))
 		if err != nil {
 			return err
 		}

@@ -10,35 +10,37 @@ import (
 	"time"
 )
 
-// An import is ended from outside by a word behind its stage, that of slot 0: its importer does what has come, and then ends as if he had been
-// interrupted. Until then each stage that he notes keeps the word.
+// Another process ends an import by appending finishSuffix to the Source of the stage of slot 0. The importer then
+// applies the commands that it has received and stops, as it does when interrupted. Until then it preserves the suffix
+// in every stage that it stores.
 
-// finishMark is that word. It ends the Source.
-const finishMark = "#finish"
+// finishSuffix at the end of Stage.Source asks the importer to finish.
+const finishSuffix = "#finish"
 
 const (
-	finishLook = 50 * time.Millisecond // clients may be waiting for the end
-	// pausedTime is for how long a source holds back writes, and caughtUpTime how long it takes at most until all that it has done has come. After
-	// that it is given back. The importer has finishedTime to end. All of that is over before the source takes writes again.
-	pausedTime   = time.Minute
-	caughtUpTime = 10 * time.Second
-	finishedTime = 30 * time.Second
+	finishPollInterval = 50 * time.Millisecond // short, because clients may be paused until the import ends
+	// pauseDuration is how long Finish pauses writes on the source. The importer has catchUpTimeout to apply the
+	// remaining commands, or else the source is unpaused, and then finishTimeout to stop. Both timeouts together are
+	// shorter than the pause.
+	pauseDuration  = time.Minute
+	catchUpTimeout = 10 * time.Second
+	finishTimeout  = 30 * time.Second
 )
 
-// forgetFinish removes a word that was meant for an earlier run.
-func (f *follower) forgetFinish() error {
+// clearFinishRequest removes a finishSuffix that was meant for an earlier run.
+func (f *follower) clearFinishRequest() error {
 	next := f.stage
-	if next.Source = strings.TrimSuffix(next.Source, finishMark); next == f.stage {
+	if next.Source = strings.TrimSuffix(next.Source, finishSuffix); next == f.stage {
 		return nil
 	}
-	return f.step(&next, nil)
+	return f.advanceStage(&next, nil)
 }
 
-// awaitFinish calls finish once somebody has said that the import is to end.
+// awaitFinish polls the stage until ctx is cancelled, and calls finish when another process asks the import to end.
 func (f *follower) awaitFinish(ctx context.Context, finish func()) {
-	f.look(ctx, finishLook, func(c *conn) (done bool, err error) {
+	f.pollTarget(ctx, finishPollInterval, func(c *conn) (done bool, err error) {
 		now, err := c.stage()
-		if done = err == nil && now != nil && strings.HasSuffix(now.Source, finishMark); done {
+		if done = err == nil && now != nil && strings.HasSuffix(now.Source, finishSuffix); done {
 			f.endRequested = true
 			finish()
 		}
@@ -46,15 +48,16 @@ func (f *follower) awaitFinish(ctx context.Context, finish func()) {
 	})
 }
 
-// Finish ends an import that another process, or the server itself, carries out.
+// Finish holds the options for ending an import that another process, or the target itself, is running.
 type Finish struct {
 	To     string
 	Dialer Dialer
-	// Pause has the source hold back writes first, and waits until the server has done all the others. Then nobody loses any.
+	// Pause first pauses writes on the source and waits until the target has applied all earlier writes, so that none
+	// is lost.
 	Pause  bool
 	From   string // the source's address
 	Source Dialer
-	// Interrupted, once it has ended, has Run give up and the source take writes again; nil: nothing interrupts it.
+	// Interrupted, if not nil, cancels Run, which then unpauses the source.
 	Interrupted context.Context
 }
 
@@ -62,11 +65,12 @@ var errFinishInterrupted = errors.New("interrupted")
 
 func (o *Finish) isInterrupted() bool { return o.Interrupted != nil && o.Interrupted.Err() != nil }
 
-// errNoImport is the error where there is nothing to finish.
-var errNoImport = errors.New("no import of a running server is under way there")
+// errNoImport means that the target has no import to finish.
+var errNoImport = errors.New("no import from a running server is in progress on the target")
 
-// Run returns once the server has taken over. until is when the source takes writes again, if it was paused: it has to be stopped before.
-// After an error the source takes writes again at once, and the import goes on.
+// Run ends the import and returns once the target has taken over. If the source was paused, until is the time at which
+// it accepts writes again; it must be shut down before then. After an error the source is unpaused immediately and the
+// import continues.
 func (o Finish) Run() (until time.Time, err error) {
 	to, err := Connect(&o.Dialer, o.To)
 	if to == nil {
@@ -85,12 +89,12 @@ func (o Finish) Run() (until time.Time, err error) {
 	case stage.Copies():
 		return until, errors.New("the source is still being copied: try again later")
 	}
-	if _, err := o.leader(to, stage); err != nil { // before anything is paused
+	if _, err := o.leaderAddress(to, stage); err != nil { // fail before pausing the source
 		return until, err
 	}
 	var all []pausedMaster
 	if o.Pause {
-		all, err = o.sources(stage)
+		all, err = o.dialMasters(stage)
 		for _, s := range all {
 			defer s.Close()
 		}
@@ -98,47 +102,49 @@ func (o Finish) Run() (until time.Time, err error) {
 			return until, fmt.Errorf("the source: %w", err)
 		}
 		begun := time.Now()
-		until = begun.Add(pausedTime)
-		if err := o.holdBack(to, all, begun.Add(caughtUpTime)); err != nil {
-			return time.Time{}, resume(all, until, err)
+		until = begun.Add(pauseDuration)
+		if err := o.pauseAndDrain(to, all, begun.Add(catchUpTimeout)); err != nil {
+			return time.Time{}, unpauseAfterError(all, until, err)
 		}
 	}
-	if err = o.end(to, stage); err == nil || o.hasEnded() {
+	if err = o.stopImporter(to, stage); err == nil || o.hasEnded() {
 		return until, nil
 	}
 	if !o.Pause {
 		return until, err
 	}
-	return time.Time{}, resume(all, until, err)
+	return time.Time{}, unpauseAfterError(all, until, err)
 }
 
-// resume has the masters take writes again after an error, which it returns.
-func resume(all []pausedMaster, until time.Time, err error) error {
-	err = fmt.Errorf("the source goes on, and so does the import: %w", err)
-	if lost := tellAll(all, time.Now().Add(caughtUpTime), "CLIENT", "UNPAUSE"); lost != nil {
-		err = fmt.Errorf("%w; but these masters may hold back writes until %s, or CLIENT UNPAUSE there: %w", err, until.Format(time.TimeOnly), lost)
+// unpauseAfterError unpauses the masters, and returns err with a description of their state.
+func unpauseAfterError(all []pausedMaster, until time.Time, err error) error {
+	err = fmt.Errorf("the import continues, and the source stays in service: %w", err)
+	if lost := callMasters(all, time.Now().Add(catchUpTimeout), "CLIENT", "UNPAUSE"); lost != nil {
+		err = fmt.Errorf("%w; writes on these masters may stay paused until %s, unless you run CLIENT UNPAUSE on them: %w", err, until.Format(time.TimeOnly), lost)
 	}
 	return err
 }
 
-// hasEnded says whether the import is over, although its end was not confirmed: a connection may have broken just then.
+// hasEnded reports whether the target no longer has a stage. The import may have ended without confirmation if a
+// connection broke at that time.
 func (o *Finish) hasEnded() bool {
 	d := o.Dialer
-	d.end = time.Now().Add(caughtUpTime)
+	d.deadline = time.Now().Add(catchUpTimeout)
 	stage, err := Underway(&d, o.To)
 	return err == nil && stage == nil
 }
 
-// pausedMaster is a master of the source that holds back writes.
+// pausedMaster is a connection to a source master whose writes Finish pauses.
 type pausedMaster struct {
 	*conn
-	home uint16 // as master has it
+	home uint16 // see master.home
 }
 
-// sources connects to all masters of the source.
-func (o Finish) sources(stage *Stage) (all []pausedMaster, err error) {
+// dialMasters connects to all masters of the source. The caller must close the returned connections, even after an
+// error.
+func (o Finish) dialMasters(stage *Stage) (all []pausedMaster, err error) {
 	at := map[uint16]string{0: o.From}
-	if mark := layoutMark(stage.Source); mark != "" {
+	if mark := layoutTag(stage.Source); mark != "" {
 		from, err := Connect(&o.Source, o.From)
 		if from != nil {
 			defer from.Close()
@@ -150,8 +156,8 @@ func (o Finish) sources(stage *Stage) (all []pausedMaster, err error) {
 		if l, at, err = layoutOf(from.slots()); err != nil {
 			return nil, err
 		}
-		if l.mark() != mark {
-			return nil, errMoving
+		if l.tag() != mark {
+			return nil, errSlotsMoved
 		}
 	}
 	for home, address := range at {
@@ -164,77 +170,80 @@ func (o Finish) sources(stage *Stage) (all []pausedMaster, err error) {
 	return all, nil
 }
 
-// tellAll has all masters do a command, side by side: one that hangs keeps none of the others waiting.
-func tellAll(all []pausedMaster, end time.Time, words ...string) error {
-	wrong := make([]error, len(all))
+// callMasters runs a command on all masters concurrently, so that an unresponsive master does not delay the others.
+func callMasters(all []pausedMaster, deadline time.Time, words ...string) error {
+	errs := make([]error, len(all))
 	var running sync.WaitGroup
 	for i, s := range all {
-		s.end = end
+		s.deadline = deadline
 		running.Go(func() {
-			if _, err := s.ask(words...); err != nil {
-				wrong[i] = fmt.Errorf("%s at %s: %w", strings.Join(words[:2], " "), s.RemoteAddr(), err)
+			if _, err := s.callStrings(words...); err != nil {
+				errs[i] = fmt.Errorf("%s at %s: %w", strings.Join(words[:2], " "), s.RemoteAddr(), err)
 			}
 		})
 	}
 	running.Wait()
-	return errors.Join(wrong...)
+	return errors.Join(errs...)
 }
 
-var errBehind = fmt.Errorf("the importer has not done everything within %s", caughtUpTime)
+var errBehind = fmt.Errorf("the importer did not catch up within %s", catchUpTimeout)
 
-// holdBack pauses the writes of all masters, and waits until their importer has done all the others, or until the end.
-func (o *Finish) holdBack(to *Target, all []pausedMaster, end time.Time) error {
-	if err := tellAll(all, end, "CLIENT", "PAUSE", strconv.FormatInt(pausedTime.Milliseconds(), 10), "WRITE"); err != nil {
+// pauseAndDrain pauses writes on all masters, and waits until the importer has applied all earlier writes or the
+// deadline passes.
+func (o *Finish) pauseAndDrain(to *Target, all []pausedMaster, deadline time.Time) error {
+	if err := callMasters(all, deadline, "CLIENT", "PAUSE", strconv.FormatInt(pauseDuration.Milliseconds(), 10), "WRITE"); err != nil {
 		return err
 	}
-	to.until(end)
+	to.setDeadline(deadline)
 	for _, s := range all {
-		if err := s.drain(to, end, o.isInterrupted); err != nil {
+		if err := s.drain(to, deadline, o.isInterrupted); err != nil {
 			return err
 		}
 	}
-	if time.Now().After(end) { // this process has been stopped for a while, and the pauses may be over
+	if time.Now().After(deadline) { // this process may have been suspended, and the pauses may have expired
 		return errBehind
 	}
 	return nil
 }
 
-// drain waits until the importer has done what a master had done before. He tells that to the master each second, and to the server that he fills
-// with the last command.
-func (s *pausedMaster) drain(to *Target, end time.Time, interrupted func() bool) error {
-	for want := int64(-1); time.Now().Before(end); time.Sleep(pause / 10) {
+// drain waits until the importer reaches the replication offset that the master has when drain starts. It checks both
+// the offset that the importer acknowledges to the master every second, and the stage stored with each transaction on
+// the target.
+func (s *pausedMaster) drain(to *Target, deadline time.Time, interrupted func() bool) error {
+	for want := int64(-1); time.Now().Before(deadline); time.Sleep(retryDelay / 10) {
 		if interrupted() {
 			return errFinishInterrupted
 		}
-		r, err := s.ask("INFO", "replication")
+		r, err := s.callStrings("INFO", "replication")
 		if err != nil {
 			return err
 		}
 		if strings.Contains(string(r.text), "role:slave") {
-			return errors.New("it is a replica, and its master still takes writes: import from the master, or pause that by hand")
+			return errors.New("the source is a replica, and its master still accepts writes: import from the master, or pause the master manually")
 		}
 		if want < 0 {
-			want = field(string(r.text), "master_repl_offset:")
+			want = numberAfter(string(r.text), "master_repl_offset:")
 		}
-		stage, err := to.stageIn(s.home)
+		stage, err := to.slotStage(s.home)
 		if err != nil {
 			return err
 		}
-		if importerAt(string(r.text)) >= want || stage != nil && int64(stage.Offset) >= want {
+		if importerOffset(string(r.text)) >= want || stage != nil && int64(stage.Offset) >= want {
 			return nil
 		}
 	}
 	return errBehind
 }
 
-// importerAt is how far those of a source's replicas are that tell no port of their own, -1 if there are none: the last of them, since others
-// may follow the source in the same way.
-func importerAt(info string) (at int64) {
+// importerOffset returns the importer's acknowledged offset from the source's INFO replication, or -1 if it is not
+// listed. The importer appears as a replica with port 0. Other tools may do so too, so the lowest such offset is
+// returned.
+func importerOffset(info string) (at int64) {
 	at = -1
 	for line := range strings.Lines(info) {
 		if strings.HasPrefix(line, "slave") && strings.Contains(line, ",port=0,") {
 			_, rest, _ := strings.Cut(line, ",")
-			if is := field(rest, "offset="); at < 0 || is < at {
+			if is := numberAfter(rest, "offset="); at < 0 || is < at {
 				at = is
 			}
 		}
@@ -242,8 +251,8 @@ func importerAt(info string) (at int64) {
 	return at
 }
 
-// field is the number behind a name.
-func field(text, name string) int64 {
+// numberAfter returns the integer that follows name in text, or -1 if there is none.
+func numberAfter(text, name string) int64 {
 	_, rest, _ := strings.Cut(text, name)
 	if i := strings.IndexAny(rest, ",\r\n"); i >= 0 {
 		rest = rest[:i]
@@ -255,40 +264,43 @@ func field(text, name string) int64 {
 	return n
 }
 
-// end has the importer end, and waits for that.
-func (o Finish) end(to *Target, stage *Stage) error {
-	end := time.Now().Add(finishedTime)
-	to.until(end)
+// stopImporter asks the importer to finish, and waits for up to finishTimeout until the stage is gone. After a timeout
+// or an interruption it withdraws the request.
+func (o Finish) stopImporter(to *Target, stage *Stage) error {
+	end := time.Now().Add(finishTimeout)
+	to.setDeadline(end)
 	if strings.HasSuffix(stage.Source, WithinMark) {
-		return o.takeOver(to, stage, end)
+		return o.stopReplication(to, stage, end)
 	}
 	importing := o.Dialer
-	importing.Importing, importing.end = true, end
+	importing.Importing, importing.deadline = true, end
 	as, err := importing.dial(to.addressOf(0))
 	if err != nil {
 		return err
 	}
 	defer as.Close()
-	for ; time.Now().Before(end) && !o.isInterrupted(); time.Sleep(pause / 10) {
+	for ; time.Now().Before(end) && !o.isInterrupted(); time.Sleep(retryDelay / 10) {
 		now, err := as.stage()
-		if err == nil && now != nil && !strings.HasSuffix(now.Source, finishMark) { // the importer may have noted the next stage meanwhile
-			err = as.rename(now.Source + finishMark)
+		// not requested yet, or the importer's own update won the race
+		if err == nil && now != nil && !strings.HasSuffix(now.Source, finishSuffix) {
+			err = as.setStageSource(now.Source + finishSuffix)
 		}
 		if err != nil || now == nil {
 			return err
 		}
 	}
-	as.end = time.Now().Add(caughtUpTime)
+	as.deadline = time.Now().Add(catchUpTimeout)
 	if o.isInterrupted() {
-		return errors.Join(errFinishInterrupted, as.rename(strings.TrimSuffix(stage.Source, finishMark)))
+		return errors.Join(errFinishInterrupted, as.setStageSource(strings.TrimSuffix(stage.Source, finishSuffix)))
 	}
-	return errors.Join(fmt.Errorf("the importer has not ended within %s: is it running? larder import %s goes on with it, and Ctrl-C ends it",
-		finishedTime, stage.URL()), as.rename(strings.TrimSuffix(stage.Source, finishMark)))
+	return errors.Join(fmt.Errorf("the importer did not stop within %s: is it running? Resume it with larder import %s, and end it with Ctrl-C",
+		finishTimeout, stage.URL()), as.setStageSource(strings.TrimSuffix(stage.Source, finishSuffix)))
 }
 
-// rename gives the stage another Source, unless the importer notes the next stage just then.
-func (c *conn) rename(source string) error {
-	now, err := c.watch([]byte(stageKey()))
+// setStageSource replaces the Source of the stored stage. It does nothing if the importer updates the stage
+// concurrently.
+func (c *conn) setStageSource(source string) error {
+	now, err := c.watchStage([]byte(stageKey()))
 	if err != nil || now == nil {
 		return err
 	}
@@ -297,7 +309,7 @@ func (c *conn) rename(source string) error {
 	q.add([]byte("MULTI"))
 	q.add([]byte("IMPORT.SET"), []byte(stageKey()), []byte(now.String()))
 	q.add([]byte("EXEC"))
-	return c.together(&q, func(_ int, _ reply, refused ServerError) error {
+	return c.callBatch(&q, func(_ int, _ reply, refused ServerError) error {
 		if refused != "" {
 			return refused
 		}

@@ -10,16 +10,18 @@ import (
 	"time"
 )
 
-// After REPLICAOF the importer is the server's own leader, and only that node takes REPLICAOF NO ONE. The user may have named a follower.
+// An import started by REPLICAOF runs on the target's leader, and only that node accepts REPLICAOF NO ONE. The user may
+// have given the address of a follower.
 
-// leader is the address of the node that ends an import. ROLE of a leader that imports names the source, that of a follower its leader.
-func (o *Finish) leader(to *Target, stage *Stage) (string, error) {
+// leaderAddress returns the address of the node that can end the import. ROLE on an importing leader names the source;
+// on a follower it names the leader.
+func (o *Finish) leaderAddress(to *Target, stage *Stage) (string, error) {
 	if !strings.HasSuffix(stage.Source, WithinMark) {
 		return o.To, nil
 	}
-	r, err := to.askNode(to.at(o.To), 0, []byte("ROLE"))
+	r, err := to.callNode(to.nodeAt(o.To), 0, []byte("ROLE"))
 	if err != nil {
-		return "", fmt.Errorf("which node leads is not known: ROLE: %w", err)
+		return "", fmt.Errorf("cannot determine the target's leader: ROLE: %w", err)
 	}
 	if len(r.list) < 3 || string(r.list[0].text) != "slave" {
 		return o.To, nil
@@ -34,23 +36,24 @@ func (o *Finish) leader(to *Target, stage *Stage) (string, error) {
 	return net.JoinHostPort(host, port), nil
 }
 
-var errNoLeader = errors.New("no node leads at the moment: try again")
+var errNoLeader = errors.New("the target has no leader right now: try again")
 
-// takeOver ends an import whose importer is the leader. Another node may come to lead meanwhile.
-func (o *Finish) takeOver(to *Target, stage *Stage, end time.Time) error {
+// stopReplication ends an import started by REPLICAOF by sending REPLICAOF NO ONE to the leader. If leadership changes,
+// it retries until the deadline.
+func (o *Finish) stopReplication(to *Target, stage *Stage, deadline time.Time) error {
 	for {
-		address, err := o.leader(to, stage)
+		address, err := o.leaderAddress(to, stage)
 		if err == nil {
-			_, err = to.askNode(to.at(address), 0, []byte("REPLICAOF"), []byte("NO"), []byte("ONE"))
+			_, err = to.callNode(to.nodeAt(address), 0, []byte("REPLICAOF"), []byte("NO"), []byte("ONE"))
 		}
 		var refused ServerError
 		follows := errors.Is(err, errNoLeader) || errors.As(err, &refused) && strings.Contains(string(refused), "ask the leader")
 		switch {
-		case !follows || time.Now().After(end):
+		case !follows || time.Now().After(deadline):
 			return err
 		case o.isInterrupted():
 			return errFinishInterrupted
 		}
-		time.Sleep(pause)
+		time.Sleep(retryDelay)
 	}
 }

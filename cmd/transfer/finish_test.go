@@ -25,8 +25,8 @@ func TestHungMaster(t *testing.T) {
 		})
 		well = startMock(t, func(string) string { return "+OK\r\n" })
 		all := []pausedMaster{{conn: hung.dial(t)}, {conn: well.dial(t)}}
-		paused = (&Finish{}).holdBack(nil, all, time.Now().Add(limit))
-		unpaused = tellAll(all, time.Now().Add(limit), "CLIENT", "UNPAUSE")
+		paused = (&Finish{}).pauseAndDrain(nil, all, time.Now().Add(limit))
+		unpaused = callMasters(all, time.Now().Add(limit), "CLIENT", "UNPAUSE")
 		if !strings.Contains(fmt.Sprint(paused, unpaused), "write tcp") { // on a busy machine the time may be over before a command is sent
 			break
 		}

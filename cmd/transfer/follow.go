@@ -14,112 +14,117 @@ import (
 	"github.com/larder-db/larder/psync"
 )
 
-// Follow has a server take the place of a running one: it gets all keys, and then every change, until it is told to end.
+// Follow holds the options for importing from a running server by replication: the target receives all keys, and then
+// every write until the import is ended.
 type Follow struct {
 	Import         // Path is the source's name in messages
 	From    string // HOST:PORT
 	Source  Dialer
-	Spool   string // folder for what has come and is not applied yet; empty: that for temporary files
-	Command string // what the source calls PSYNC; empty: that
-	Room    int64  // bytes of commands that wait there at most; 0: a default
-	Within  bool   // the server does it by itself, and so goes on with it by itself
-	// Resumes, with Within, only continues an import that the server has stored. It never begins one.
+	Spool   string // directory for data that is received but not yet applied; empty means the temporary directory
+	Command string // name of PSYNC on the source, if it was renamed
+	Room    int64  // maximum bytes of commands in the spool directory; 0 means the default
+	Within  bool   // the import runs inside the target (REPLICAOF), which also resumes it automatically
+	// Resumes, used with Within, only continues an import that the target has stored. It never begins one.
 	Resumes bool
-	// Stays, with Within, says whether that holds though nothing has come yet. That is so once the caller has had a success.
+	// Stays, used with Within, reports whether to keep the import for a later attempt if the source is unreachable
+	// before any data has arrived. That is the case once REPLICAOF has been acknowledged to its caller.
 	Stays func() bool
-	// Following, where it is set, is told each second how far behind the server is.
+	// Following, if set, is called every second with the replication lag.
 	Following func(Behind)
 }
 
-// Behind is how far a server is behind its source.
+// Behind is the replication lag of the target.
 type Behind struct {
-	Late     time.Duration
+	// age of the oldest data that is received but not yet applied
+	Late time.Duration
+	// received but not yet applied
 	Bytes    uint64
-	Commands int64 // that were applied so far
-	Lost     error // why the source cannot be reached; nil: it can
+	Commands int64 // number of commands applied so far
+	Lost     error // why the source is unreachable; nil while it is connected
 }
 
-// Followed is what became of a source's data.
+// Followed is the result of a Follow.
 type Followed struct {
 	Imported
-	GoesOn   bool // an earlier run had copied the data, so this one has not
+	GoesOn   bool // this run resumed an import whose data an earlier run had copied
 	Commands int64
-	Masters  int    // that the source has
-	Offset   uint64 // of the source, up to which everything is applied; 0 if it has several masters, and so as many offsets
-	LeftOut  string // commands that Larder does not have, a line for each kind
-	Aborted  bool   // more had come, and is not applied
-	Finished bool   // another process has ended the import (Finish)
-	Missed   error  // why something that the source has done may not have come; nil: nothing was missed before the end
+	Masters  int    // number of masters of the source
+	Offset   uint64 // replication offset up to which the stream is applied; 0 if the source has several masters
+	LeftOut  string // skipped unsupported commands, one line per kind
+	Aborted  bool   // the import was aborted, so received commands may not have been applied
+	Finished bool   // another process ended the import (see Finish)
+	Missed   error  // why the last writes of the source may be missing; nil if it was connected at the end
 }
 
 var (
-	// errAnew is what to do when an import cannot go on.
-	errAnew = errors.New("the import has to begin anew: empty the server with FLUSHALL and FUNCTION FLUSH, and import again")
-	// errGoOn is what to do when it can.
-	errGoOn = errors.New("the same command goes on from there" + untilThen)
-	// errCopyAgain is what to do when it has ended while it copied.
-	errCopyAgain = errors.New("the same command begins anew" + untilThen)
-	// errInterrupted is the error of an import that was told to end while it copied.
+	// errStartOver is the advice when an import cannot be resumed.
+	errStartOver = errors.New("the import must start over: empty the target with FLUSHALL and FUNCTION FLUSH, then import again")
+	// errResumable is the advice when an import can be resumed.
+	errResumable = errors.New("run the same command to resume" + expiryNote)
+	// errCopyAgain is the advice when an import stopped during the initial copy.
+	errCopyAgain = errors.New("run the same command to start over" + expiryNote)
+	// errInterrupted means that the import was told to end during the initial copy.
 	errInterrupted = errors.New("interrupted")
 )
 
-// WithinMark ends the Source of a Stage whose importer is the server itself.
+// WithinMark is the suffix of Stage.Source for an import that runs inside the target (REPLICAOF).
 const WithinMark = "#replicaof"
 
-// Awaits is the first step of a Follow as Progress is told.
+// Awaits is the first step that a Follow reports to Progress.
 const Awaits = "waiting for the source to send"
 
 var (
-	errLink  = errors.New("the source cannot be followed now")
-	errUnfit = errors.New("the source has done what Larder cannot do")
+	errLink         = errors.New("cannot replicate from the source right now")
+	errIncompatible = errors.New("the source uses a feature that Larder does not support")
 )
 
-// MayGoOn says of an error whether the same Follow may get on later, though nobody has done anything about it.
+// MayGoOn reports whether a Follow that failed with err may succeed if it is run again, without operator action.
 func MayGoOn(err error) bool {
-	if errors.Is(err, errAnew) || errors.Is(err, errTaken) || errors.Is(err, errUnfit) {
+	if errors.Is(err, errStartOver) || errors.Is(err, errImportLost) || errors.Is(err, errIncompatible) {
 		return false
 	}
-	return errors.Is(err, errGoOn) || errors.Is(err, errCopyAgain) || errors.Is(err, errLink)
+	return errors.Is(err, errResumable) || errors.Is(err, errCopyAgain) || errors.Is(err, errLink)
 }
 
-const untilThen = "; no key ends by itself until then, unless CONFIG SET import-mode no gives the import up"
+const expiryNote = "; until then no keys expire on the target, unless you abandon the import with CONFIG SET import-mode no"
 
-// follower is a Follow under way.
+// follower is the state of a running Follow.
 type follower struct {
 	*Follow
-	begun        time.Time
-	asked        *Target     // for questions
-	importing    Dialer      // its connections are an importer's
-	masterList   *masterList // nil: the source is no cluster
+	startTime    time.Time
+	target       *Target     // ordinary connections to the target, for queries and routing
+	importDialer Dialer      // opens connections in importer mode
+	masterList   *masterList // nil unless the source is a cluster
 	masters      []*master
 	stopLinks    context.CancelFunc // stops the goroutines that connect to the masters
 	copied       Imported
-	stage        Stage  // as the server has it, that of slot 0
+	stage        Stage  // the stage of slot 0 as stored on the target
 	endRequested bool   // larder import finish was called (finish.go)
-	before       *Stage // what it had when this run began; nil: nothing
-	changes      bool   // this run or an earlier one may have changed keys: somebody has to go on with the import, or begin it anew
-	over         bool   // nobody has to any more
-	sourceErr    error  // why the source has not answered yet whether it is a cluster
+	initialStage *Stage // the stored stage when this run began; nil if there was none
+	keysChanged  bool   // this or an earlier run may have changed keys, so the import must be resumed or restarted
+	ended        bool   // the import is complete or cannot be resumed, so its state is to be removed
+	sourceErr    error  // why it is not known yet whether the source is a cluster
 }
 
-// Run copies and follows. Once finish has ended, what has come by then is applied, and that is the end. If abort ends too, so does that.
-// An import that has ended otherwise goes on with the next Run. An error that wraps ErrRefused came before any key was changed.
+// Run copies the source and then applies its replication stream. When finish is cancelled, Run applies the commands
+// received so far and ends the import. Cancelling abort as well stops it without applying them. An import that stopped
+// before it was ended is resumed by the next Run. An error that wraps ErrRefused occurred before any key was changed.
 func (o Follow) Run(finish, abort context.Context) (done *Followed, err error) {
-	f := &follower{Follow: &o, begun: time.Now(), importing: o.Dialer}
-	f.importing.Importing = true
+	f := &follower{Follow: &o, startTime: time.Now(), importDialer: o.Dialer}
+	f.importDialer.Importing = true
 	if o.Existing == Keep {
-		return nil, refusal(errors.New("--existing keep is for files: what a running server changes later would meet other values than it had"))
+		return nil, wrapRefused(errors.New("--existing keep works only for files: later writes from a running source would be applied to different values"))
 	}
-	if f.asked, err = Connect(&o.Dialer, o.To); err != nil {
-		return nil, refusal(err)
+	if f.target, err = Connect(&o.Dialer, o.To); err != nil {
+		return nil, wrapRefused(err)
 	}
-	defer f.asked.Close()
-	err = f.mayFill()
+	defer f.target.Close()
+	err = f.checkPreconditions()
 	if f.masterList != nil {
 		defer f.masterList.from.Close()
 	}
 	if err != nil {
-		return nil, refusal(err)
+		return nil, wrapRefused(err)
 	}
 	if o.Resumes {
 		err = f.resumeImportMode()
@@ -127,13 +132,13 @@ func (o Follow) Run(finish, abort context.Context) (done *Followed, err error) {
 		err = f.beginImportMode()
 	}
 	if err != nil {
-		return nil, refusal(err)
+		return nil, wrapRefused(err)
 	}
 	defer func() {
 		switch {
-		case f.over:
+		case f.ended:
 			err = errors.Join(err, f.endImport())
-		case f.changes || errors.Is(err, errTaken): // it is for the next run, or not this one's
+		case f.keysChanged || errors.Is(err, errImportLost): // keep the state for the next run, or for its new owner
 		case o.Within && (abort.Err() != nil || errors.Is(err, errLink) && o.Stays()): // the next leader tries again
 		default:
 			err = errors.Join(err, f.release())
@@ -143,98 +148,100 @@ func (o Follow) Run(finish, abort context.Context) (done *Followed, err error) {
 		if done != nil {
 			done.Finished = f.endRequested
 		}
-		if err != nil && done == nil && (finish.Err() != nil || f.endRequested) { // whatever that has brought about
+		if err != nil && done == nil && (finish.Err() != nil || f.endRequested) { // the interruption is the root cause
 			err = fmt.Errorf("%w: %w", errInterrupted, err)
 		}
 	}()
 	if o.Progress != nil {
 		o.Progress(Awaits, 0, 0, 0)
 	}
-	goesOn := f.before != nil && !f.before.Copies()
-	if !goesOn {
+	resumed := f.initialStage != nil && !f.initialStage.Copies()
+	if !resumed {
 		if err := f.claim(finish); err != nil {
-			return nil, refusal(err)
+			return nil, wrapRefused(err)
 		}
 	}
 	ending := finish
 	if !o.Within {
-		if err := f.forgetFinish(); err != nil {
-			return nil, refusal(err)
+		if err := f.clearFinishRequest(); err != nil {
+			return nil, wrapRefused(err)
 		}
 		var cancel context.CancelFunc
 		ending, cancel = context.WithCancel(finish)
 		defer cancel()
-		watching, enough := context.WithCancel(context.Background())
+		watching, stopWatching := context.WithCancel(context.Background())
 		var watch sync.WaitGroup
 		watch.Go(func() { f.awaitFinish(watching, cancel) })
 		defer watch.Wait()
-		defer enough()
+		defer stopWatching()
 	}
-	defer f.unlink()
-	if err := f.link(ending, goesOn); err != nil {
-		return nil, refusal(asError{err, errLink})
+	defer f.closeLinks()
+	if err := f.openLinks(ending, resumed); err != nil {
+		return nil, wrapRefused(kindError{err, errLink})
 	}
-	if f.masterList == nil && f.sourceErr != nil { // it is there again, and may have other masters
-		return nil, refusal(asError{f.sourceErr, errLink})
+	if f.masterList == nil && f.sourceErr != nil { // the source is reachable again, but may be a cluster with other masters
+		return nil, wrapRefused(kindError{f.sourceErr, errLink})
 	}
-	if goesOn {
+	if resumed {
 		err = f.adopt()
 	} else {
-		err = f.copy(ending)
+		err = f.copySnapshots(ending)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return f.follow(abort, goesOn)
+	return f.replicate(abort, resumed)
 }
 
-// beginImportMode switches import-mode on. If that fails for a new import, no node keeps the mode.
+// beginImportMode enables import-mode. If that fails for a new import, it disables the mode again on all nodes.
 func (f *follower) beginImportMode() error {
-	err := f.asked.setImportMode(true)
+	err := f.target.setImportMode(true)
 	if err == nil {
 		return nil
 	}
 	var refused ServerError
-	if f.before == nil && (!errors.As(err, &refused) || f.asked.isCluster()) { // it may be on somewhere
-		err = errors.Join(err, f.asked.setImportMode(false))
+	if f.initialStage == nil && (!errors.As(err, &refused) || f.target.isCluster()) { // some node may have enabled it
+		err = errors.Join(err, f.target.setImportMode(false))
 	}
-	return fmt.Errorf("%w: without it, keys would end there that the source still changes", err)
+	return fmt.Errorf("%w: without import-mode, keys that the source still updates would expire on the target", err)
 }
 
-// resumeImportMode switches import-mode on if a restart has reset it, and fails if the import was given up. Both happen in beImporter.
+// resumeImportMode enables import-mode if a restart has reset it, and fails if the import was abandoned. Both happen in
+// enterImporterMode.
 func (f *follower) resumeImportMode() error {
-	c, err := f.importing.dial(f.asked.addressOf(0))
+	c, err := f.importDialer.dial(f.target.addressOf(0))
 	switch {
 	case err == nil:
 		_ = c.Close()
-	case !mayPass(err):
+	case !isRetryable(err):
 		return err
 	}
 	return nil // after a temporary error, the next connection tries again
 }
 
-// asError gives an error the kind of another one, and keeps its text.
-type asError struct {
+// kindError has the text of the embedded error, and also matches kind in errors.Is.
+type kindError struct {
 	error
 	kind error
 }
 
-func (m asError) Unwrap() []error { return []error{m.error, m.kind} }
+func (m kindError) Unwrap() []error { return []error{m.error, m.kind} }
 
-// refusal is the error of an import that has not begun.
-func refusal(err error) error { return fmt.Errorf("%w; %w", err, ErrRefused) }
+// wrapRefused wraps ErrRefused into the error of an import that has not changed anything.
+func wrapRefused(err error) error { return fmt.Errorf("%w; %w", err, ErrRefused) }
 
-// follow has the server do what the source does.
-func (f *follower) follow(abort context.Context, goesOn bool) (*Followed, error) {
-	all, err := f.appliers()
+// replicate applies the masters' replication streams until they end, and returns the result. An error includes advice
+// on how to continue. resumed is true if an earlier run copied the data.
+func (f *follower) replicate(abort context.Context, resumed bool) (*Followed, error) {
+	all, err := f.newAppliers()
 	if err != nil {
-		return nil, fmt.Errorf("%w; %w", err, errGoOn)
+		return nil, fmt.Errorf("%w; %w", err, errResumable)
 	}
 	for _, a := range all {
 		defer a.close()
 	}
 	err = f.applyAll(abort, all)
-	done := &Followed{Imported: f.copied, GoesOn: goesOn, Masters: len(all), Aborted: abort.Err() != nil}
+	done := &Followed{Imported: f.copied, GoesOn: resumed, Masters: len(all), Aborted: abort.Err() != nil}
 	foreign := map[string]*unsupported{}
 	for _, a := range all {
 		done.Commands += a.commands.Load()
@@ -242,116 +249,118 @@ func (f *follower) follow(abort context.Context, goesOn bool) (*Followed, error)
 			done.Offset = 0
 		}
 		if done.Missed == nil {
-			done.Missed = a.of.link.Lost()
+			done.Missed = a.master.link.Lost()
 		}
-		joinForeign(foreign, a.feed.foreign)
+		mergeUnsupported(foreign, a.feed.skipped)
 	}
-	done.LeftOut = (&survey{foreign: foreign}).unsupportedList()
-	done.Took = time.Since(f.begun)
-	what := errGoOn
+	done.LeftOut = (&survey{skipped: foreign}).unsupportedList()
+	done.Took = time.Since(f.startTime)
+	advice := errResumable
 	switch {
 	case err == nil && !done.Aborted:
-		f.over = true
+		f.ended = true
 		return done, nil
-	case errors.Is(err, errDiffers):
-		f.over = true
-		what = errAnew
-	case errors.Is(err, errTaken):
-		return done, fmt.Errorf("%w; %s had been applied", err, done.reached())
-	case errors.Is(err, psync.ErrGone) || errors.Is(err, errMoving):
-		what = errAnew
+	case errors.Is(err, errDiverged):
+		f.ended = true
+		advice = errStartOver
+	case errors.Is(err, errImportLost):
+		return done, fmt.Errorf("%w; %s had been applied", err, done.describeProgress())
+	case errors.Is(err, psync.ErrGone) || errors.Is(err, errSlotsMoved):
+		advice = errStartOver
 	}
 	if err == nil {
 		return done, nil
 	}
-	return done, fmt.Errorf("%w; %s is applied, and %w", err, done.reached(), what)
+	return done, fmt.Errorf("%w; %s has been applied; %w", err, done.describeProgress(), advice)
 }
 
-// reached says up to where the source's commands are applied.
-func (d *Followed) reached() string {
+// describeProgress describes, for an error message, how much of the stream has been applied.
+func (d *Followed) describeProgress() string {
 	if d.Masters > 1 {
-		return fmt.Sprintf("what the server has noted for each of %d masters", d.Masters)
+		return fmt.Sprintf("everything up to the offsets that the target has stored for the %d masters", d.Masters)
 	}
 	return fmt.Sprintf("everything up to offset %d of the source", d.Offset)
 }
 
-// name is the source as the server's stage has it.
-func (f *follower) name() string {
+// stageSource returns the value of Stage.Source for this import.
+func (f *follower) stageSource() string {
 	switch {
 	case f.Within:
 		return f.Path + WithinMark
 	case f.masterList != nil:
-		return f.Path + f.masterList.layout.mark()
+		return f.Path + f.masterList.layout.tag()
 	}
 	return f.Path
 }
 
-// mayFill says why the server cannot take the source's place, and finds out whether an earlier run has begun with that.
-func (f *follower) mayFill() error {
-	if err := f.mayFollow(); err != nil {
+// checkPreconditions returns an error if the source cannot be imported into the target. It also loads the state of an
+// earlier run, or prepares f.stage for a new copy.
+func (f *follower) checkPreconditions() error {
+	if err := f.checkSource(); err != nil {
 		return err
 	}
-	before, err := f.asked.stage()
+	before, err := f.target.stage()
 	if err != nil {
 		return err
 	}
 	if before == nil && f.Resumes {
-		return errTaken
+		return errImportLost
 	}
-	f.before, f.changes = before, before != nil
+	f.initialStage, f.keysChanged = before, before != nil
 	if before != nil && !before.Copies() {
 		f.stage = *before
-		return f.findStages()
+		return f.loadStages()
 	}
 	full := false
-	for _, n := range f.asked.masters() {
-		keys, err := f.asked.askNode(n, 0, []byte("INFO"), []byte("keyspace"))
+	for _, n := range f.target.masters() {
+		keys, err := f.target.callNode(n, 0, []byte("INFO"), []byte("keyspace"))
 		if err != nil {
 			return err
 		}
 		full = full || strings.Contains(string(keys.text), ":keys=")
 	}
-	f.stage = Stage{Source: f.name(), Alone: !full}
+	f.stage = Stage{Source: f.stageSource(), Alone: !full}
 	switch {
 	case before != nil && before.Alone && before.URL() == f.Path:
 		f.stage.Alone = true
 	case f.Existing != Refuse:
 	case before != nil:
-		return fmt.Errorf("%s has a part of the data of %s: empty it with FLUSHALL, or choose --existing replace", f.To, before.URL())
+		return fmt.Errorf("%s holds a partial copy of %s: empty it with FLUSHALL, or use --existing replace", f.To, before.URL())
 	case full:
-		return fmt.Errorf("%s has keys already, which the source's commands would meet: empty it with FLUSHALL, or choose --existing replace", f.To)
+		return fmt.Errorf("%s already has keys, which could conflict with the source's writes: empty it with FLUSHALL, or use --existing replace", f.To)
 	}
 	return nil
 }
 
-// mayFollow says why the source cannot be followed, as far as that is known before it is tried.
-func (f *follower) mayFollow() error {
+// checkSource discovers the source's masters, and returns an error if it is already clear that they cannot be
+// replicated. An unreachable source is recorded in f.sourceErr instead.
+func (f *follower) checkSource() error {
 	f.masters = []*master{{}}
 	from, err := Connect(&f.Source, f.From)
-	if err != nil && (from == nil || mayPass(err)) {
+	if err != nil && (from == nil || isRetryable(err)) {
 		f.sourceErr = err
 	}
-	if from == nil { // the link says what is wrong
+	if from == nil { // the replication link will report the error
 		return nil
 	}
 	defer func() {
-		if f.masterList == nil { // else its slots are watched
+		if f.masterList == nil { // otherwise the connection is kept to watch the slots
 			from.Close()
 		}
 	}()
-	if id := historyOf(from); id != "" && id == historyOf(f.asked) {
-		return fmt.Errorf("%s is a replica of this very server: REPLICAOF NO ONE there first", f.Path)
+	if id := replicationID(from); id != "" && id == replicationID(f.target) {
+		return fmt.Errorf("%s is a replica of the target: run REPLICAOF NO ONE on it first", f.Path)
 	}
 	var refused ServerError
 	if errors.As(err, &refused) && refused.code() == "NOPERM" {
-		return fmt.Errorf("%s does not say whether it is a node of a cluster: %w; there, ACL SETUSER name +cluster|slots", f.Path, refused)
+		return fmt.Errorf("cannot determine whether %s is a cluster node: %w; grant the permission on the source with ACL SETUSER name +cluster|slots", f.Path, refused)
 	}
-	return f.enlist(from)
+	return f.discoverMasters(from)
 }
 
-// historyOf names what a server's replicas are sent, which they have from it as well; empty: it does not say.
-func historyOf(t *Target) string {
-	r, err := t.askNode(t.at(t.seed), 0, []byte("INFO"), []byte("replication"))
+// replicationID returns a server's master_replid, which it shares with its replicas, or "" if the ID is not available.
+func replicationID(t *Target) string {
+	r, err := t.callNode(t.nodeAt(t.seed), 0, []byte("INFO"), []byte("replication"))
 	if err != nil {
 		return ""
 	}
@@ -360,19 +369,20 @@ func historyOf(t *Target) string {
 	return id
 }
 
-// setImportMode says whether the server lets keys end. That it does again is tried for a while.
+// setImportMode sets import-mode, which suspends key expiry, on all masters. Disabling it is retried for up to
+// retryTimeout.
 func (t *Target) setImportMode(on bool) error {
 	word := "no"
 	if on {
 		word = "yes"
 	}
-	for _, n := range t.masters() { // one of them would tell the others, but not at once
-		if !on && n.control != nil { // it has been idle, perhaps for days
+	for _, n := range t.masters() { // one node would propagate the setting, but not immediately
+		if !on && n.control != nil { // reconnect: the connection may have been idle for days
 			_ = n.control.Close()
 			n.control = nil
 		}
-		for until := time.Now().Add(patience); ; time.Sleep(pause) {
-			_, err := t.askNode(n, 0, []byte("CONFIG"), []byte("SET"), []byte("import-mode"), []byte(word))
+		for until := time.Now().Add(retryTimeout); ; time.Sleep(retryDelay) {
+			_, err := t.callNode(n, 0, []byte("CONFIG"), []byte("SET"), []byte("import-mode"), []byte(word))
 			if err == nil {
 				break
 			}
@@ -384,8 +394,9 @@ func (t *Target) setImportMode(on bool) error {
 	return nil
 }
 
-// streamDatabase finds in a file which database the commands behind it begin with. A master selects one first, a replica passes on what it
-// gets. It is told in the file's first lines: opcode 250, a name and a value.
+// streamDatabase returns the database that is selected at the start of the replication stream after an RDB snapshot, or
+// 0. A master begins its stream with SELECT, but a replica only forwards what it receives. The database is in the
+// repl-stream-db field of the file's header; each such field is opcode 250, a name and a value.
 func streamDatabase(file io.Reader) int {
 	in := bufio.NewReader(file)
 	if _, err := in.Discard(len("REDIS0010")); err != nil {
@@ -395,11 +406,11 @@ func streamDatabase(file io.Reader) int {
 		if opcode, err := in.ReadByte(); err != nil || opcode != 250 {
 			return 0
 		}
-		name, ok := shortString(in)
+		name, ok := readShortString(in)
 		if !ok {
 			return 0
 		}
-		text, ok := shortString(in)
+		text, ok := readShortString(in)
 		if !ok {
 			return 0
 		}
@@ -410,8 +421,9 @@ func streamDatabase(file io.Reader) int {
 	}
 }
 
-// shortString reads a string of an RDB file, if it is short and not compressed. Numbers may be in binary.
-func shortString(in *bufio.Reader) (text string, ok bool) {
+// readShortString reads an RDB string that is uncompressed and shorter than 16 KiB, or encoded as an integer. ok is
+// false for any other encoding.
+func readShortString(in *bufio.Reader) (text string, ok bool) {
 	first, err := in.ReadByte()
 	if err != nil {
 		return "", false

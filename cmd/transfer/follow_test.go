@@ -18,13 +18,13 @@ import (
 func cut(t *testing.T, stream string, skips bool) (lines []string, f *feed, err error) {
 	t.Helper()
 	came := func(uint64) (time.Time, bool) { return time.UnixMilli(1000), true }
-	f = cutFeed(iotest.HalfReader(strings.NewReader(stream)), 1000, came, 3, skips)
+	f = newFeedFromReader(iotest.HalfReader(strings.NewReader(stream)), 1000, came, 3, skips)
 	for err == nil {
-		var s stretch
+		var s chunk
 		before := f.offset()
-		if err = f.command(&s); f.inMulti && err == nil {
+		if err = f.parseCommand(&s); f.inMulti && err == nil {
 			for f.inMulti && err == nil {
-				err = f.command(&s)
+				err = f.parseCommand(&s)
 			}
 		}
 		if err != nil {
@@ -32,9 +32,9 @@ func cut(t *testing.T, stream string, skips bool) (lines []string, f *feed, err 
 		}
 		line := ""
 		for i, c := range s.calls {
-			line += fmt.Sprint(c.db, s.name(i))
+			line += fmt.Sprint(c.db, s.describeCommand(i))
 		}
-		if s.asked {
+		if s.ackRequested {
 			line += "?"
 		}
 		if f.offset() <= before {
@@ -74,7 +74,7 @@ func TestWhatSourcesSend(t *testing.T) {
 		}
 	}
 	_, f, _ := cut(t, log("TS.ADD doc . 1", "TS.ADD doc . 2"), true)
-	if left := (&survey{foreign: f.foreign}).unsupportedList(); !strings.Contains(left, "2 ×") || !strings.Contains(left, "TS.ADD") {
+	if left := (&survey{skipped: f.skipped}).unsupportedList(); !strings.Contains(left, "2 ×") || !strings.Contains(left, "TS.ADD") {
 		t.Error("left out: ", left)
 	}
 }
@@ -88,13 +88,13 @@ func TestFeed(t *testing.T) {
 	}
 	whole := len(stream)
 	stream = append(stream, log("MULTI", "SET a x")...)
-	f := cutFeed(bytes.NewReader(stream), 0, nil, 0, false)
+	f := newFeedFromReader(bytes.NewReader(stream), 0, nil, 0, false)
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
 		f.read()
 	}()
-	var s stretch
+	var s chunk
 	n, to := 0, uint64(0)
 	for {
 		err := f.take(&s)
@@ -105,15 +105,15 @@ func TestFeed(t *testing.T) {
 			t.Fatal(err)
 		}
 		for i := range s.calls {
-			if want := fmt.Sprintf(`["SET" "%c" "%d"]`, 'a'+n%2, n/2); s.name(i) != want {
-				t.Fatalf("got %s, not %s", s.name(i), want)
+			if want := fmt.Sprintf(`["SET" "%c" "%d"]`, 'a'+n%2, n/2); s.describeCommand(i) != want {
+				t.Fatalf("got %s, not %s", s.describeCommand(i), want)
 			}
 			n++
 		}
-		if n%2 != 0 || s.to <= to {
-			t.Fatalf("%d commands, from offset %d to %d", n, to, s.to)
+		if n%2 != 0 || s.endOffset <= to {
+			t.Fatalf("%d commands, from offset %d to %d", n, to, s.endOffset)
 		}
-		to = s.to
+		to = s.endOffset
 	}
 	<-ended
 	if n != 2*all || to != uint64(whole) {
@@ -123,7 +123,7 @@ func TestFeed(t *testing.T) {
 
 // TestFeedThatNobodyTakes ends all the same.
 func TestFeedThatNobodyTakes(t *testing.T) {
-	f := cutFeed(strings.NewReader(strings.Repeat(log("INCR a"), 3*stretchCalls)), 0, nil, 0, false)
+	f := newFeedFromReader(strings.NewReader(strings.Repeat(log("INCR a"), 3*maxChunkCommands)), 0, nil, 0, false)
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
@@ -144,7 +144,7 @@ func FuzzFeed(f *testing.F) {
 			t.Fatal("no end")
 		}
 		for _, line := range lines {
-			if strings.Contains(line, errLog.Error()) || strings.Contains(line, errCutOff.Error()) {
+			if strings.Contains(line, errBadCommand.Error()) || strings.Contains(line, errTruncated.Error()) {
 				t.Fatal(line)
 			}
 		}
@@ -154,14 +154,14 @@ func FuzzFeed(f *testing.F) {
 // TestStretchesAreDoneOnce: whatever is refused, and wherever the connection breaks, each command is done, and none twice.
 func TestStretchesAreDoneOnce(t *testing.T) {
 	f, address, end := startFlawed(t)
-	a := &applier{of: &master{}, worker: newHand(&Target{seed: address}, &Dialer{}, nil), history: func() string { return "history" }}
+	a := &applier{master: &master{}, worker: newWorker(&Target{seed: address}, &Dialer{}, nil), replicationID: func() string { return "history" }}
 	a.stage = Stage{Source: "redis://old:6379", Position: psync.Position{History: "history", Offset: 100}}
 	f.stage = []byte(a.stage.String())
 	const all, each = 60, 40
-	var s stretch
+	var s chunk
 	for part := range all {
 		s.reset()
-		s.to = uint64(101 + part)
+		s.endOffset = uint64(101 + part)
 		for i := range each {
 			s.add(part%3, [][]byte{[]byte("XADD"), []byte("s"), strconv.AppendInt(nil, int64(part*each+i+1), 10)})
 		}
@@ -170,8 +170,8 @@ func TestStretchesAreDoneOnce(t *testing.T) {
 		}
 	}
 	a.stage.Offset-- // somebody else has come further
-	s.to++
-	if err := a.apply(t.Context(), &s); !errors.Is(err, errTaken) {
+	s.endOffset++
+	if err := a.apply(t.Context(), &s); !errors.Is(err, errImportLost) {
 		t.Errorf("two importers at a time: %v", err)
 	}
 	a.worker.close()
@@ -193,7 +193,7 @@ func TestStages(t *testing.T) {
 		}
 	}
 	for _, text := range []string{"", "history 1 2 alone", "history x 0 alone s", "history 1 -1 alone s", "history 1 128 alone s"} {
-		if s, err := parseStage(text); !errors.Is(err, errStage) {
+		if s, err := parseStage(text); !errors.Is(err, errBadStage) {
 			t.Errorf("%q is %+v, %v", text, s, err)
 		}
 	}

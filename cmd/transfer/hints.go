@@ -2,11 +2,11 @@ package transfer
 
 import "bytes"
 
-// withoutStorageHints rewrites a command of a source that says how Redis is to store a value, which Larder decides by itself. It returns nil for
-// a command that says nothing else.
+// withoutStorageHints rewrites commands that tell Redis how to store a value, which Larder decides itself. It returns
+// nil for a command that has no other effect.
 //
-//	BITCONVERT key   a string becomes a compressed bitmap, before a command that sets bits
-//	BITROAROP …      BITOP with such a bitmap for its result
+//	BITCONVERT key   converts a string to a compressed bitmap before a command that sets bits
+//	BITROAROP …      BITOP with a compressed bitmap as its result
 func withoutStorageHints(args [][]byte) [][]byte {
 	is := func(name string) bool { return len(args[0]) == len(name) && bytes.EqualFold(args[0], []byte(name)) }
 	switch {

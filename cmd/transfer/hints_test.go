@@ -16,10 +16,10 @@ import (
 func TestStorageHints(t *testing.T) {
 	stream := log("BITCONVERT b", "SETBIT b 7 1", "bitroarop OR c b", "CMS.INITBYDIM s 10 2 cell_size 1", "JSON.SET FPHA $ [0.5] FPHA FP16 NX",
 		"CMS.INCRBY s a 2 a -1", "JSON.NUMPOWBY FPHA $[0] 2")
-	f := cutFeed(strings.NewReader(stream), 0, nil, 0, false)
-	var s stretch
+	f := newFeedFromReader(strings.NewReader(stream), 0, nil, 0, false)
+	var s chunk
 	for range 7 {
-		if err := f.command(&s); err != nil {
+		if err := f.parseCommand(&s); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -63,11 +63,11 @@ func TestProtectedKeys(t *testing.T) {
 	f, err := rdb.NewFile(strings.NewReader("REDIS0017" + deadline + protected + "\x00\x03new\x01v" + "\x00\x05plain\x01v" + protected + "\x00\x03old\x01v" +
 		"\xff\x00\x00\x00\x00\x00\x00\x00\x00"))
 	var got commandList
-	l := &loader{to: &got, existing: Keep, now: func() int64 { return 1 }, exists: func([]byte) {}, taken: func() {}}
+	l := &loader{sink: &got, existing: Keep, now: func() int64 { return 1 }, onExists: func([]byte) {}, onWritten: func() {}}
 	for err == nil {
 		var it *rdb.Item
 		if it, err = f.Next(); err == nil {
-			err = l.item(it)
+			err = l.sendItem(it)
 		}
 	}
 	if want := []string{"RESTORE new", "BLESS SET new NO-EVICT", "PEXPIREAT new", "SET plain"}; err != io.EOF || !slices.Equal(got, want) {

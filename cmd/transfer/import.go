@@ -17,84 +17,86 @@ import (
 	"github.com/larder-db/larder/psync"
 )
 
-// Existing says what becomes of keys that the server has already.
+// Existing is the policy for keys that already exist on the target.
 type Existing string
 
-// The choices for keys that exist.
+// The policies for existing keys.
 const (
-	Refuse  Existing = "refuse"  // nothing is imported if the file has one of them
-	Keep    Existing = "keep"    // they stay as they are
-	Replace Existing = "replace" // the file's take their place
+	Refuse  Existing = "refuse"  // import nothing if any key of the file exists
+	Keep    Existing = "keep"    // keep the target's value
+	Replace Existing = "replace" // overwrite the target's value
 )
 
-// Import says what to bring in, and how.
+// Import holds the options for importing a file. Follow and Scan embed it.
 type Import struct {
-	Path            string // of an RDB file, an append-only file, or a folder with such files and their manifest; of a Follow, its source
+	// an RDB file, an append-only file, or a directory with a manifest; for Follow and Scan, the source's name
+	Path            string
 	To              string // HOST:PORT
 	Dialer          Dialer
 	Existing        Existing
 	SkipUnsupported bool
-	Match           string // pattern of the keys that are imported from a file, and nothing else; empty: everything is
-	Scratch         string // folder in which a log is replayed; empty: that for temporary files
-	// Progress, where it is set, is told now and then how far it is.
+	Match           string // if set, only keys that match this glob pattern are imported from a file, and no functions
+	Scratch         string // directory in which a log is replayed; empty means the temporary directory
+	// Progress, if set, is called about once per second.
 	Progress func(step string, read, size uint64, keys int64)
 }
 
-// Imported is what became of a file.
+// Imported is the result of an Import.
 type Imported struct {
-	Keys      int64 // that the server has taken
+	Keys      int64 // keys written to the target
 	Libraries int
-	Due       int // whose time had come before
-	Empty     int // collections without elements, which older servers have left at times
-	Existed   int64
-	Foreign   string // what was left out, a line for each kind; empty: nothing
-	Unsealed  bool   // the file has no checksum
-	CutOff    bool   // the log's last command was half, as after a crash
-	Took      time.Duration
+	Due       int // keys skipped because they had expired
+	Empty     int // empty collections skipped; old Redis versions sometimes wrote them
+	// keys and libraries skipped because they already existed
+	Existed  int64
+	Foreign  string // skipped unsupported data, one line per kind
+	Unsealed bool   // the file has no checksum
+	CutOff   bool   // the log's last command was truncated, as after a crash
+	Took     time.Duration
 }
 
-// Whole says that the server has all of the file that was still to live.
+// Whole reports whether everything in the file that had not expired was imported.
 func (r *Imported) Whole() bool { return r.Existed == 0 && r.Foreign == "" }
 
-// ErrRefused is wrapped by errors of imports that were not begun, since the user has to choose first.
+// ErrRefused is wrapped by the error of an import that failed before it changed any data.
 var ErrRefused = errors.New("nothing has been changed")
 
-// importer is an import under way.
+// importer is the state of a running Import.
 type importer struct {
 	*Import
-	ctx    context.Context // ends the import
-	now    func() int64    // keys whose time has come then are left out, Unix milliseconds
+	ctx    context.Context // cancels the import
+	now    func() int64    // Unix time in milliseconds; keys that have expired by then are skipped
 	source *source
 	survey *survey
 	target *Target
 	result Imported
 
-	taken, existed atomic.Int64
-	reported       time.Time
-	mu             struct {
+	written, existed atomic.Int64
+	lastReport       time.Time
+	mu               struct {
 		lock.Leaf
-		names []string // some keys that exist
+		names []string // the first few keys that already exist, for the error message
 	}
 }
 
-// Run imports the file. An error that wraps ErrRefused came before anything was changed.
+// Run imports the file. An error that wraps ErrRefused occurred before anything was changed.
 func (o Import) Run() (*Imported, error) {
 	begun := time.Now()
-	m := &importer{Import: &o, ctx: context.Background(), now: func() int64 { return time.Now().UnixMilli() }, reported: begun}
+	m := &importer{Import: &o, ctx: context.Background(), now: func() int64 { return time.Now().UnixMilli() }, lastReport: begun}
 	logs, err := findLogs(o.Path)
 	if err != nil {
 		return nil, fmt.Errorf("%w; %w", err, ErrRefused)
 	}
-	left := map[string]*unsupported{}
+	skipped := map[string]*unsupported{}
 	path := o.Path
 	if logs != nil {
 		scratch, err := os.MkdirTemp(cmp.Or(o.Scratch, psync.ScratchFolder()), "larder-import-")
 		if err != nil {
-			return nil, fmt.Errorf("a log is replayed in a folder for temporary files: %w; --spool names another one; %w", err, ErrRefused)
+			return nil, fmt.Errorf("cannot create a temporary directory to replay the log: %w; choose another location with --spool; %w", err, ErrRefused)
 		}
 		defer os.RemoveAll(scratch)
 		path = filepath.Join(scratch, "state.rdb")
-		if left, m.result.CutOff, err = condense(logs, scratch, path, m.tell); err != nil {
+		if skipped, m.result.CutOff, err = replayToRDB(logs, scratch, path, m.reportProgress); err != nil {
 			return nil, fmt.Errorf("%w; %w", err, ErrRefused)
 		}
 	}
@@ -102,72 +104,74 @@ func (o Import) Run() (*Imported, error) {
 		return nil, fmt.Errorf("%w; %w", err, ErrRefused)
 	}
 	if o.Match != "" {
-		m.source.only = []byte(o.Match)
+		m.source.match = []byte(o.Match)
 	}
-	if err = m.check("checking", left); err != nil {
+	if err = m.checkFile("checking", skipped); err != nil {
 		return nil, err
 	}
 	if m.target, err = Connect(&o.Dialer, o.To); err != nil {
 		return nil, fmt.Errorf("%w; %w", err, ErrRefused)
 	}
 	defer m.target.Close()
-	if err = m.prepare(); err != nil {
+	if err = m.checkTarget(); err != nil {
 		return nil, err
 	}
 	if err = m.load(); err != nil {
-		return nil, fmt.Errorf("%w; %d keys had been imported: once the cause is gone, import again with --existing replace", err, m.result.Keys)
+		return nil, fmt.Errorf("%w; %d keys had been imported: fix the cause, then import again with --existing replace", err, m.result.Keys)
 	}
 	m.result.Took = time.Since(begun)
 	return &m.result, nil
 }
 
-// check reads the whole file, and refuses what cannot be imported. left is what was left out before.
-func (m *importer) check(step string, left map[string]*unsupported) (err error) {
-	if m.survey, err = m.source.survey(func(read uint64) { m.tell(step, read) }); err != nil {
+// checkFile reads and validates the whole file. It fails on unsupported data unless SkipUnsupported is set. step is the
+// name for progress reports, and skipped is the unsupported data that an earlier log replay found.
+func (m *importer) checkFile(step string, skipped map[string]*unsupported) (err error) {
+	if m.survey, err = m.source.survey(func(read uint64) { m.reportProgress(step, read) }); err != nil {
 		return fmt.Errorf("%w; %w", err, ErrRefused)
 	}
-	maps.Copy(m.survey.foreign, left)
+	maps.Copy(m.survey.skipped, skipped)
 	if m.result.Foreign = m.survey.unsupportedList(); m.result.Foreign != "" && !m.SkipUnsupported {
-		return fmt.Errorf("%w: %s has what Larder does not have yet:%s\nwith --skip-unsupported the other %d keys are imported",
+		return fmt.Errorf("%w: %s contains data that Larder does not support:%s\nuse --skip-unsupported to import the other %d keys",
 			ErrRefused, m.Path, m.result.Foreign, m.survey.keys)
 	}
-	m.result.Unsealed = !m.survey.sealed
+	m.result.Unsealed = !m.survey.hasChecksum
 	return nil
 }
 
-// load sends everything.
+// load sends the file's function libraries and keys to the target.
 func (m *importer) load() error {
-	err := m.libraries()
+	err := m.loadLibraries()
 	if err == nil {
-		err = m.keys()
+		err = m.loadKeys()
 	}
-	m.result.Keys, m.result.Existed = m.taken.Load(), m.existed.Load()
+	m.result.Keys, m.result.Existed = m.written.Load(), m.existed.Load()
 	return err
 }
 
-// tell reports progress, about once a second.
-func (m *importer) tell(step string, read uint64) {
-	if m.Progress == nil || time.Since(m.reported) < time.Second {
+// reportProgress calls m.Progress, at most once per second.
+func (m *importer) reportProgress(step string, read uint64) {
+	if m.Progress == nil || time.Since(m.lastReport) < time.Second {
 		return
 	}
-	m.reported = time.Now()
+	m.lastReport = time.Now()
 	size := uint64(0)
 	if m.source != nil {
 		size = uint64(m.source.size)
 	}
-	m.Progress(step, read, size, m.taken.Load())
+	m.Progress(step, read, size, m.written.Load())
 }
 
-// prepare finds out whether the server has the databases, and which keys it has already.
-func (m *importer) prepare() error {
-	filled := map[int]bool{}
+// checkTarget verifies that the target has all databases of the file. With the Refuse policy it also verifies that none
+// of the file's libraries and keys exist.
+func (m *importer) checkTarget() error {
+	nonEmpty := map[int]bool{}
 	for _, db := range slices.Sorted(maps.Keys(m.survey.databases)) {
 		for _, n := range m.target.masters() {
-			r, err := m.target.askNode(n, db, []byte("DBSIZE"))
+			r, err := m.target.callNode(n, db, []byte("DBSIZE"))
 			if err != nil {
 				return fmt.Errorf("%w: database %d of %s: %w", ErrRefused, db, n.address, err)
 			}
-			filled[db] = filled[db] || r.n > 0
+			nonEmpty[db] = nonEmpty[db] || r.n > 0
 		}
 	}
 	if m.Existing != Refuse {
@@ -175,35 +179,36 @@ func (m *importer) prepare() error {
 	}
 	for _, l := range m.survey.libraries {
 		for _, n := range m.target.masters() {
-			r, err := m.target.askNode(n, 0, []byte("FUNCTION"), []byte("LIST"), []byte("LIBRARYNAME"), []byte(l.name))
+			r, err := m.target.callNode(n, 0, []byte("FUNCTION"), []byte("LIST"), []byte("LIBRARYNAME"), []byte(l.name))
 			if err != nil {
 				return fmt.Errorf("%w: %s: %w", ErrRefused, n.address, err)
 			}
 			if len(r.list) > 0 {
-				return fmt.Errorf("%w: %s has a library of functions %q already; choose --existing keep or --existing replace", ErrRefused, n.address, l.name)
+				return fmt.Errorf("%w: %s already has the function library %q; use --existing keep or --existing replace", ErrRefused, n.address, l.name)
 			}
 		}
 	}
-	return m.lookForKeys(filled)
+	return m.checkExistingKeys(nonEmpty)
 }
 
-// lookForKeys refuses the import if a key of the file exists.
-func (m *importer) lookForKeys(filled map[int]bool) error {
-	if !slices.Contains(slices.Collect(maps.Values(filled)), true) {
+// checkExistingKeys returns an error if a key of the file exists on the target. It checks only the databases marked in
+// nonEmpty.
+func (m *importer) checkExistingKeys(nonEmpty map[int]bool) error {
+	if !slices.Contains(slices.Collect(maps.Values(nonEmpty)), true) {
 		return nil
 	}
-	m.target.take = func(key []byte, r reply, refused ServerError, _ bool) {
+	m.target.onReply = func(key []byte, r reply, refused ServerError, _ bool) {
 		if refused != "" {
 			m.target.fail(refused)
 			return
 		}
 		if r.n > 0 {
-			m.exists(key)
+			m.recordExisting(key)
 		}
 	}
-	_, err := m.source.each(func(f *rdb.File, it *rdb.Item) error {
-		m.tell("looking for keys that exist", f.Offset())
-		if it.Key == nil || it.Foreign != "" || it.Further || !filled[it.DB] {
+	_, err := m.source.forEachItem(func(f *rdb.File, it *rdb.Item) error {
+		m.reportProgress("checking for existing keys", f.Offset())
+		if it.Key == nil || it.Foreign != "" || it.Further || !nonEmpty[it.DB] {
 			return nil
 		}
 		return m.target.Send(it.DB, []byte("EXISTS"), it.Key)
@@ -215,12 +220,13 @@ func (m *importer) lookForKeys(filled map[int]bool) error {
 		return fmt.Errorf("%w: %w", ErrRefused, err)
 	}
 	if n := m.existed.Load(); n > 0 {
-		return fmt.Errorf("%w: %d keys of the file exist already, among them %s; choose --existing keep or --existing replace", ErrRefused, n, m.mu.names)
+		return fmt.Errorf("%w: %d keys of the file already exist, including %s; use --existing keep or --existing replace", ErrRefused, n, m.mu.names)
 	}
 	return nil
 }
 
-func (m *importer) exists(key []byte) {
+// recordExisting counts a key that already exists on the target, and keeps the names of the first few.
+func (m *importer) recordExisting(key []byte) {
 	const some = 5
 	m.existed.Add(1)
 	m.mu.Lock()
@@ -230,21 +236,21 @@ func (m *importer) exists(key []byte) {
 	}
 }
 
-// libraries loads the functions at every node, since each has its own.
-func (m *importer) libraries() error {
+// loadLibraries loads the function libraries on every master, since each has its own copy.
+func (m *importer) loadLibraries() error {
 	for _, l := range m.survey.libraries {
 		args := [][]byte{[]byte("FUNCTION"), []byte("LOAD"), l.source}
 		if m.Existing == Replace {
 			args = [][]byte{[]byte("FUNCTION"), []byte("LOAD"), []byte("REPLACE"), l.source}
 		}
 		for _, n := range m.target.masters() {
-			_, err := m.target.askNode(n, 0, args...)
+			_, err := m.target.callNode(n, 0, args...)
 			if err != nil && m.Existing == Keep && m.hasLibrary(n, l.name) {
 				m.existed.Add(1)
 				continue
 			}
 			if err != nil {
-				return fmt.Errorf("library of functions %q at %s: %w", l.name, n.address, err)
+				return fmt.Errorf("function library %q on %s: %w", l.name, n.address, err)
 			}
 		}
 		m.result.Libraries++
@@ -253,33 +259,33 @@ func (m *importer) libraries() error {
 }
 
 func (m *importer) hasLibrary(n *node, name string) bool {
-	r, err := m.target.askNode(n, 0, []byte("FUNCTION"), []byte("LIST"), []byte("LIBRARYNAME"), []byte(name))
+	r, err := m.target.callNode(n, 0, []byte("FUNCTION"), []byte("LIST"), []byte("LIBRARYNAME"), []byte(name))
 	return err == nil && len(r.list) > 0
 }
 
-// keys sends all keys and waits until the server has them.
-func (m *importer) keys() error {
-	m.target.take = func(key []byte, r reply, refused ServerError, unsure bool) {
+// loadKeys sends all keys and waits until the target has written them.
+func (m *importer) loadKeys() error {
+	m.target.onReply = func(key []byte, r reply, refused ServerError, unsure bool) {
 		switch {
 		case refused == "" && !r.null:
-			m.taken.Add(1)
+			m.written.Add(1)
 		case refused != "" && refused.code() != "BUSYKEY":
 			m.target.fail(fmt.Errorf("key %.100q: %w", key, refused))
-		case unsure && m.Existing != Keep: // there was no such key, so it was this import that has made it
-			m.taken.Add(1)
+		case unsure && m.Existing != Keep: // the key did not exist before, so an earlier attempt created it
+			m.written.Add(1)
 		default:
-			m.exists(key)
+			m.recordExisting(key)
 		}
 	}
-	l := &loader{to: m.target, existing: m.Existing, now: m.now, exists: m.exists, taken: func() { m.taken.Add(1) }}
-	_, err := m.source.each(func(f *rdb.File, it *rdb.Item) error {
-		m.tell("importing", f.Offset())
+	l := &loader{sink: m.target, existing: m.Existing, now: m.now, onExists: m.recordExisting, onWritten: func() { m.written.Add(1) }}
+	_, err := m.source.forEachItem(func(f *rdb.File, it *rdb.Item) error {
+		m.reportProgress("importing", f.Offset())
 		if err := m.ctx.Err(); err != nil {
 			return err
 		}
-		return l.item(it)
+		return l.sendItem(it)
 	})
-	m.result.Due, m.result.Empty = l.due, l.empty
+	m.result.Due, m.result.Empty = l.expired, l.empty
 	if err != nil {
 		return err
 	}

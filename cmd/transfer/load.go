@@ -10,77 +10,80 @@ import (
 	"github.com/larder-db/larder/engine/value/rdb"
 )
 
-// commandSink runs commands: a Target, or the replay of a log.
+// commandSink runs commands. It is implemented by Target, which documents the methods, and by replay.
 type commandSink interface {
 	Send(db int, args ...[]byte) error
 	Ask(db int, twice bool, args ...[]byte) (r reply, was bool, err error)
 	AskAll(db int, key []byte, calls [][][]byte, done func(ServerError) bool) error
 }
 
-// loader turns the items of a file into commands.
+// loader converts the items of an RDB file to commands.
 type loader struct {
-	to       commandSink
-	existing Existing
-	now      func() int64     // keys whose time has come then are left out, Unix milliseconds
-	exists   func(key []byte) // hears of a key that came in parts, and that was there
-	taken    func()           // hears that all parts of a key are there
+	sink      commandSink
+	existing  Existing
+	now       func() int64         // Unix time in milliseconds; keys that have expired by then are skipped
+	onExists  func(sendKey []byte) // called when a multi-part key is skipped because it exists
+	onWritten func()               // called when all parts of a multi-part key have been sent
 
-	due, empty int
-	payload    []byte
-	skips      bool // the parts of a key that follow
+	// numbers of skipped keys
+	expired, empty int
+	payload        []byte
+	skipParts      bool // ignore the remaining parts of the current key
 }
 
-// item sends a key with its value, or a part of that. It ignores other items.
-func (l *loader) item(it *rdb.Item) error {
+// sendItem sends a key with its value, or one part of the value. It ignores function libraries and unsupported items.
+func (l *loader) sendItem(it *rdb.Item) error {
 	switch {
 	case it.Key == nil || it.Foreign != "":
 		return nil
 	case it.Further:
-		return l.further(it)
+		return l.sendNextPart(it)
 	}
-	return l.key(it)
+	return l.sendKey(it)
 }
 
-// key sends a key with its value, or the first part of it.
-func (l *loader) key(it *rdb.Item) error {
-	l.skips = true
+// sendKey sends a key with its value, or with the first part of a large value. It skips expired keys and empty
+// collections.
+func (l *loader) sendKey(it *rdb.Item) error {
+	l.skipParts = true
 	if it.Expire != 0 && it.Expire <= l.now() {
-		l.due++
+		l.expired++
 		l.payload = it.Part.AppendDump(l.payload[:0])
-		if l.existing == Replace && (it.More || len(l.payload) > largeWhole) { // an import that failed may have left a part, without a time to live
-			_, _, err := l.to.Ask(it.DB, true, []byte("DEL"), it.Key)
+		// a failed import may have left a partial value without a TTL
+		if l.existing == Replace && (it.More || len(l.payload) > largeValueBytes) {
+			_, _, err := l.sink.Ask(it.DB, true, []byte("DEL"), it.Key)
 			return err
 		}
 		return nil
 	}
 	if it.Part.IsString() && !it.Protected {
-		return l.str(it)
+		return l.sendString(it)
 	}
 	if it.Part.IsEmpty() {
 		l.empty++
 		return nil
 	}
 	l.payload = it.Part.AppendDump(l.payload[:0])
-	if len(l.payload) > largeWhole && !it.More {
+	if len(l.payload) > largeValueBytes && !it.More {
 		switch o, err := it.Part.Object(); {
-		case err != nil: // the target says what is wrong
+		case err != nil: // let the target report the problem
 		case o.Kind == value.Stream:
-			return l.stream(it, o.Stream)
+			return l.sendStream(it, o.Stream)
 		case o.Timed != nil:
-			return l.timed(it, o)
+			return l.sendTimed(it, o)
 		}
 	}
 	if !it.More && !it.Protected {
-		return l.to.Send(it.DB, l.restore(it, it.Expire)...)
+		return l.sink.Send(it.DB, l.restoreCommand(it, it.Expire)...)
 	}
-	if err := l.begin(it); err != nil || l.skips || it.More {
+	if err := l.beginKey(it); err != nil || l.skipParts || it.More {
 		return err
 	}
-	return l.end(it) // BLESS has to wait for the answer: the key may have been there, and then stays as it is
+	return l.finishKey(it) // BLESS must wait for the reply to RESTORE: an existing key stays unchanged
 }
 
-// restore is the command for what is in payload.
-func (l *loader) restore(it *rdb.Item, expire int64) [][]byte {
+// restoreCommand returns the RESTORE command for l.payload.
+func (l *loader) restoreCommand(it *rdb.Item, expire int64) [][]byte {
 	args := [][]byte{[]byte("RESTORE"), it.Key, strconv.AppendInt(nil, expire, 10), l.payload, []byte("ABSTTL")}
 	if l.existing == Replace {
 		args = append(args, []byte("REPLACE"))
@@ -88,22 +91,22 @@ func (l *loader) restore(it *rdb.Item, expire int64) [][]byte {
 	return args
 }
 
-// begin sends the first part of a key, which is in payload. If the key stays as it is, skips says so afterwards. It gets its time to live
-// when it is whole.
-func (l *loader) begin(it *rdb.Item) error {
-	if l.existing == Keep { // whose key it is cannot be told any more once a RESTORE has gone astray
-		if r, _, err := l.to.Ask(it.DB, true, []byte("EXISTS"), it.Key); err != nil || r.n > 0 {
+// beginKey creates a multi-part key from its first part, which is in l.payload. The TTL is set later, by finishKey.
+// l.skipParts remains set if the key exists and is to be kept.
+func (l *loader) beginKey(it *rdb.Item) error {
+	if l.existing == Keep { // check first: after a lost reply to RESTORE, the key's origin would be unknown
+		if r, _, err := l.sink.Ask(it.DB, true, []byte("EXISTS"), it.Key); err != nil || r.n > 0 {
 			if err == nil {
-				l.exists(it.Key)
+				l.onExists(it.Key)
 			}
 			return err
 		}
 	}
-	_, was, err := l.to.Ask(it.DB, true, l.restore(it, 0)...)
+	_, repeated, err := l.sink.Ask(it.DB, true, l.restoreCommand(it, 0)...)
 	var refused ServerError
 	if errors.As(err, &refused) && refused.code() == "BUSYKEY" {
-		if !was {
-			l.exists(it.Key)
+		if !repeated {
+			l.onExists(it.Key)
 			return nil
 		}
 		err = nil
@@ -111,11 +114,12 @@ func (l *loader) begin(it *rdb.Item) error {
 	if err != nil {
 		return fmt.Errorf("key %.100q: %w", it.Key, err)
 	}
-	l.skips = false
+	l.skipParts = false
 	return nil
 }
 
-func (l *loader) str(it *rdb.Item) error {
+// sendString sends a string key with SET.
+func (l *loader) sendString(it *rdb.Item) error {
 	o, err := it.Part.Object()
 	if err != nil {
 		return err
@@ -127,12 +131,12 @@ func (l *loader) str(it *rdb.Item) error {
 	if it.Expire != 0 {
 		args = append(args, []byte("PXAT"), strconv.AppendInt(nil, it.Expire, 10))
 	}
-	return l.to.Send(it.DB, args...)
+	return l.sink.Send(it.DB, args...)
 }
 
-// further adds to a key whose first part has been sent. The key's time to live comes last.
-func (l *loader) further(it *rdb.Item) error {
-	if l.skips {
+// sendNextPart appends a part to a key whose first part has been sent, and finishes the key after its last part.
+func (l *loader) sendNextPart(it *rdb.Item) error {
+	if l.skipParts {
 		return nil
 	}
 	o, err := it.Part.Object()
@@ -140,47 +144,48 @@ func (l *loader) further(it *rdb.Item) error {
 		err = nil
 	}
 	if err == nil {
-		err = l.add(it, o)
+		err = l.addElements(it, o)
 	}
 	if err == nil && !it.More {
-		err = l.end(it)
+		err = l.finishKey(it)
 	}
-	return partly(it, err)
+	return partialKeyError(it, err)
 }
 
-// end gives a key its protection from eviction and its time to live. All of it is there.
-func (l *loader) end(it *rdb.Item) (err error) {
+// finishKey sets the eviction protection and the TTL of a key whose value is complete.
+func (l *loader) finishKey(it *rdb.Item) (err error) {
 	if it.Protected {
 		bless := [][]byte{[]byte("BLESS"), []byte("SET"), it.Key, []byte("NO-EVICT")}
-		err = l.to.AskAll(it.DB, it.Key, [][][]byte{bless}, func(ServerError) bool { return false })
+		err = l.sink.AskAll(it.DB, it.Key, [][][]byte{bless}, func(ServerError) bool { return false })
 	}
 	if it.Expire != 0 && err == nil {
-		_, _, err = l.to.Ask(it.DB, true, []byte("PEXPIREAT"), it.Key, strconv.AppendInt(nil, it.Expire, 10))
+		_, _, err = l.sink.Ask(it.DB, true, []byte("PEXPIREAT"), it.Key, strconv.AppendInt(nil, it.Expire, 10))
 	}
-	l.taken()
+	l.onWritten()
 	return err
 }
 
-func partly(it *rdb.Item, err error) error {
+// partialKeyError adds to err that the key is only partially imported. It returns nil if err is nil.
+func partialKeyError(it *rdb.Item, err error) error {
 	if err != nil {
-		return fmt.Errorf("key %.100q, of which a part is there: %w", it.Key, err)
+		return fmt.Errorf("key %.100q is only partially imported: %w", it.Key, err)
 	}
 	return nil
 }
 
 const (
-	// addArgs and addBytes bound a command that adds elements to a collection.
-	addArgs  = 1 << 14
-	addBytes = 1 << 20
+	// maxAddArgs and maxAddBytes limit a command that adds elements to a collection.
+	maxAddArgs  = 1 << 14
+	maxAddBytes = 1 << 20
 )
 
-// add adds the elements of a part.
-func (l *loader) add(it *rdb.Item, o rdb.Object) (err error) {
+// addElements adds the elements of o to a list, set, hash or sorted set, in as many commands as necessary.
+func (l *loader) addElements(it *rdb.Item, o rdb.Object) (err error) {
 	name := map[value.Kind]string{value.List: "RPUSH", value.Set: "SADD", value.Hash: "HSET", value.ZSet: "ZADD"}[o.Kind]
 	args, size := [][]byte{[]byte(name), it.Key}, 0
 	flush := func() bool {
 		if len(args) > 2 {
-			_, _, err = l.to.Ask(it.DB, o.Kind != value.List, args...)
+			_, _, err = l.sink.Ask(it.DB, o.Kind != value.List, args...)
 		}
 		args, size = args[:2], 0
 		return err == nil
@@ -190,7 +195,7 @@ func (l *loader) add(it *rdb.Item, o rdb.Object) (err error) {
 			args = append(args, slices.Clone(w))
 			size += len(w)
 		}
-		return len(args) < addArgs && size < addBytes || flush()
+		return len(args) < maxAddArgs && size < maxAddBytes || flush()
 	}
 	switch o.Kind {
 	case value.Hash:

@@ -10,16 +10,16 @@ import (
 	"strings"
 )
 
-// Redis since 7.0 keeps its append-only log in a folder: a base, which is an RDB file or commands, files of commands that follow it, and
-// a manifest that lists them, a line for each:
+// Since 7.0, Redis keeps its append-only log in a directory. It holds a base file (RDB or commands), incremental files
+// of commands, and a manifest with one line per file:
 //
 //	file appendonly.aof.1.base.rdb seq 1 type b
 //	file appendonly.aof.1.incr.aof seq 1 type i
 //
-// Files of type h are older ones that are about to be removed. Earlier versions have one file, which may begin as an RDB file and go on
-// with commands.
+// Files of type h are obsolete and about to be deleted. Earlier versions write a single file, which may have an RDB
+// preamble before its commands.
 
-// findLogs lists the files that have to be replayed, in their order; nil: the path is an RDB file and nothing else.
+// findLogs returns the append-only files at path in replay order, or nil if path is a plain RDB file.
 func findLogs(path string) ([]string, error) {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -43,13 +43,14 @@ func findLogs(path string) ([]string, error) {
 	return nil, nil
 }
 
+// readManifest returns the paths of the base and incremental files that the manifest in dir lists, in replay order.
 func readManifest(dir string) ([]string, error) {
-	found, err := filepath.Glob(filepath.Join(escaped(dir), "*.manifest"))
+	found, err := filepath.Glob(filepath.Join(escapeGlob(dir), "*.manifest"))
 	if err != nil {
 		return nil, err
 	}
 	if len(found) != 1 {
-		return nil, fmt.Errorf("%s has %d manifests, not one: name the appendonlydir, or a file", dir, len(found))
+		return nil, fmt.Errorf("%s contains %d manifests, expected one: specify the appendonlydir or a single file", dir, len(found))
 	}
 	in, err := os.Open(found[0])
 	if err != nil {
@@ -68,32 +69,32 @@ func readManifest(dir string) ([]string, error) {
 		if line == "" || line[0] == '#' {
 			continue
 		}
-		name, kind := manifestLine(line)
+		name, kind := parseManifestLine(line)
 		path := filepath.Join(dir, name)
 		switch {
 		case name == "" || filepath.Base(name) != name:
-			return nil, fmt.Errorf("%s: a line that names no file: %.100q", found[0], line)
+			return nil, fmt.Errorf("%s: invalid file name in line %.100q", found[0], line)
 		case kind == "b" && base == nil:
 			base = []string{path}
 		case kind == "i":
 			follow = append(follow, path)
 		case kind != "h":
-			return nil, fmt.Errorf("%s: a file of type %.10q: %.100q", found[0], kind, line)
+			return nil, fmt.Errorf("%s: unexpected file type %.10q in line %.100q", found[0], kind, line)
 		}
 	}
 	if len(base)+len(follow) == 0 {
-		return nil, fmt.Errorf("%s lists no file", found[0])
+		return nil, fmt.Errorf("%s lists no files", found[0])
 	}
 	return append(base, follow...), nil
 }
 
-// escaped is a path whose letters mean nothing to Glob.
-func escaped(path string) string {
+// escapeGlob escapes the characters in path that are special to filepath.Glob.
+func escapeGlob(path string) string {
 	return strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`).Replace(path)
 }
 
-// manifestLine finds the name and the type of a file. Names with blanks are in quotes.
-func manifestLine(line string) (name, kind string) {
+// parseManifestLine returns the file name and type in a manifest line. A name that contains spaces is quoted.
+func parseManifestLine(line string) (name, kind string) {
 	rest, ok := strings.CutPrefix(line, "file ")
 	if !ok {
 		return "", ""

@@ -15,134 +15,138 @@ import (
 	"github.com/larder-db/larder/psync"
 )
 
-// A Redis Cluster is followed by a link to each of its masters. A master sends commands on keys of its own slots, so the streams need
-// no order among each other, and each has its own stage. That stands under the name of the master's first slot, its home.
+// A Redis Cluster is imported over one replication link per master. A master replicates only commands on its own slots,
+// so the streams need no ordering among each other, and each has its own stage. That stage is stored under the master's
+// lowest slot, called its home slot.
 //
-// This holds as long as slots stay where they are. One that moves is told as deletions by one master and as new keys by another, and nobody
-// knows which came first. Then the import ends, and what the server has is of no use.
+// This works only while no slot moves. A migration appears as deletions in one stream and as new keys in another, and
+// their order is unknown. The import then fails, and the data on the target is unusable.
 //
-// A replica that takes its master's place changes nothing: it has the same slots and the same history, and PSYNC goes on there if that has
-// everything that was applied.
+// A failover is harmless: the promoted replica has the same slots and replication history, so PSYNC continues there if
+// the replica has everything that was applied.
 
-// master is a server whose commands are followed, and how far that is.
+// master is a source server whose replication stream is imported.
 type master struct {
+	// the master's lowest slot, under which its stage is stored
 	home   uint16
-	layout *layout // nil: the source is no cluster, and all keys are its own
+	layout *layout // nil if the source is not a cluster, so that the master owns all keys
 	link   *psync.Link
-	stage  Stage // as the server has it
+	stage  Stage // the stage stored on the target
 }
 
-// has says whether a key is in the master's slots.
-func (m *master) has(key []byte) bool {
+// ownsKey reports whether key is in one of the master's slots.
+func (m *master) ownsKey(key []byte) bool {
 	return m.layout == nil || m.layout[keyspace.Slot(key)] == m.home
 }
 
-// layout has for each slot the home of its master.
+// layout maps each slot to the home slot of its master. It does not change in a failover.
 type layout [keyspace.SlotCount]uint16
 
-// errUncovered is the error of a cluster in which some keys have no place.
-var errUncovered = errors.New("there are slots that no master has: see redis-cli --cluster check")
+// errUnassignedSlots means that some slots of the source cluster have no master.
+var errUnassignedSlots = errors.New("some slots have no master: run redis-cli --cluster check")
 
-// errNumbered is the error of a cluster with several databases, which Valkey has since 9.0.
-var errNumbered = asError{errors.New("a cluster can be followed that has all keys in database 0: choose --by scan for others"), errUnfit}
+// errClusterDatabases means that a source cluster uses several databases, which Valkey allows since 9.0.
+var errClusterDatabases = kindError{errors.New("a cluster can be replicated only if all keys are in database 0: use --by scan instead"), errIncompatible}
 
-// layoutOf finds out which slots belong together, by their masters' addresses. at has the address for each home.
-func layoutOf(slots []string) (l *layout, at map[uint16]string, err error) {
-	l, at = new(layout), map[uint16]string{}
+// layoutOf computes the layout from the master address of each slot. It also returns the master address of each home
+// slot.
+func layoutOf(slots []string) (l *layout, addresses map[uint16]string, err error) {
+	l, addresses = new(layout), map[uint16]string{}
 	homes := map[string]uint16{}
 	for slot, address := range slots {
 		if address == "" {
-			return nil, nil, errUncovered
+			return nil, nil, errUnassignedSlots
 		}
 		home, known := homes[address]
 		if !known {
 			home = uint16(slot)
-			homes[address], at[home] = home, address
+			homes[address], addresses[home] = home, address
 		}
 		l[slot] = home
 	}
-	return l, at, nil
+	return l, addresses, nil
 }
 
-// slotsMark begins what tells a layout from others in a Stage's Source.
-const slotsMark = "#slots="
+// layoutPrefix introduces the layout's hash in Stage.Source.
+const layoutPrefix = "#slots="
 
-// layoutMark finds that; empty: the source was no cluster.
-func layoutMark(source string) string {
-	_, mark, found := strings.Cut(source, slotsMark)
+// layoutTag returns the layout tag in a Stage.Source, or "" if the source is not a cluster.
+func layoutTag(source string) string {
+	_, mark, found := strings.Cut(source, layoutPrefix)
 	if !found {
 		return ""
 	}
-	return slotsMark + strings.TrimSuffix(mark, finishMark)
+	return layoutPrefix + strings.TrimSuffix(mark, finishSuffix)
 }
 
-func (l *layout) mark() string {
+// tag returns the text that identifies the layout in Stage.Source.
+func (l *layout) tag() string {
 	h := fnv.New64a()
 	for _, home := range l {
 		_, _ = h.Write([]byte{byte(home), byte(home >> 8)})
 	}
-	return fmt.Sprintf(slotsMark+"%016x", h.Sum64())
+	return fmt.Sprintf(layoutPrefix+"%016x", h.Sum64())
 }
 
-// FromCluster says whether an import follows the masters of a cluster.
-func FromCluster(s *Stage) bool { return layoutMark(s.Source) != "" }
+// FromCluster reports whether the source of the import with stage s is a cluster.
+func FromCluster(s *Stage) bool { return layoutTag(s.Source) != "" }
 
-// masterList has the current masters of a source.
+// masterList tracks the current addresses of a source cluster's masters.
 type masterList struct {
 	from   *Target
 	layout *layout
 	mu     struct {
 		lock.Leaf
-		at map[uint16]string // by home
+		addresses map[uint16]string // by home slot
 	}
 }
 
-// newRoster returns nil if the source is no cluster.
-func newRoster(from *Target) (*masterList, error) {
+// newMasterList returns the masters of a source, or nil if the source is not a cluster.
+func newMasterList(from *Target) (*masterList, error) {
 	if !from.isCluster() {
 		return nil, nil
 	}
-	from.masters() // from now on all of them are asked, if one does not answer
+	from.masters() // registers all masters, so that refreshSlots can fall back on them
 	r := &masterList{from: from}
 	var err error
-	r.layout, r.mu.at, err = layoutOf(from.slots())
+	r.layout, r.mu.addresses, err = layoutOf(from.slots())
 	return r, err
 }
 
-// lookTime is how long a master may take to return the map of slots, until another one is asked. Clients wait for that when an import
-// ends.
-const lookTime = time.Second
+// slotMapTimeout is how long a master may take to return the slot map before another one is asked. It is short because
+// paused clients wait for this request when an import ends.
+const slotMapTimeout = time.Second
 
-// look finds out whether other servers are masters by now, and returns errMoving if they have other slots. The source may not answer: the links
-// notice that.
-func (r *masterList) look() error {
-	r.from.shortTimeout = lookTime
+// refresh updates the masters' addresses, and returns errSlotsMoved if the layout has changed. It ignores an
+// unreachable source, which the replication links detect.
+func (r *masterList) refresh() error {
+	r.from.shortTimeout = slotMapTimeout
 	if r.from.refreshSlots() != nil {
 		return nil
 	}
 	now, at, err := layoutOf(r.from.slots())
-	if err != nil { // a node that was started anew may know nothing yet
+	if err != nil { // a restarted node may not know the slots yet
 		return nil
 	}
 	if *now != *r.layout {
-		return errMoving
+		return errSlotsMoved
 	}
-	r.from.forgetOthers() // they may vanish at any time, and would be waited for
+	r.from.pruneNodes() // nodes without slots may disappear at any time and cause timeouts
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.mu.at = at
+	r.mu.addresses = at
 	return nil
 }
 
 func (r *masterList) addressOf(home uint16) string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.mu.at[home]
+	return r.mu.addresses[home]
 }
 
-// enlist finds the source's masters, that of slot 0 first.
-func (f *follower) enlist(from *Target) (err error) {
-	if f.masterList, err = newRoster(from); err != nil {
+// discoverMasters sets f.masters to the source's masters, ordered by home slot.
+func (f *follower) discoverMasters(from *Target) (err error) {
+	if f.masterList, err = newMasterList(from); err != nil {
 		return fmt.Errorf("%s: %w", f.Path, err)
 	}
 	f.masters = []*master{{}}
@@ -150,7 +154,7 @@ func (f *follower) enlist(from *Target) (err error) {
 		return nil
 	}
 	if f.Within {
-		return fmt.Errorf("%s is a node of a cluster, and REPLICAOF follows one server: larder import follows all masters", f.Path)
+		return fmt.Errorf("%s is a cluster node, and REPLICAOF replicates only a single server: use larder import to import all masters", f.Path)
 	}
 	f.masters = nil
 	for slot, home := range f.masterList.layout {
@@ -161,7 +165,7 @@ func (f *follower) enlist(from *Target) (err error) {
 	return nil
 }
 
-// addressOf is where a master is now.
+// addressOf returns the current address of a master.
 func (f *follower) addressOf(m *master) string {
 	if f.masterList == nil {
 		return f.From
@@ -169,16 +173,17 @@ func (f *follower) addressOf(m *master) string {
 	return f.masterList.addressOf(m.home)
 }
 
-// called is a master's name in messages.
-func (f *follower) called(m *master) string {
+// displayName returns the name of a master for messages.
+func (f *follower) displayName(m *master) string {
 	if f.masterList == nil {
 		return f.Path
 	}
 	return f.addressOf(m)
 }
 
-// link connects to all masters, and waits until they begin to send.
-func (f *follower) link(ctx context.Context, goesOn bool) (err error) {
+// openLinks opens a replication link to every master, and waits until each has begun to send. If resume is set, the
+// links continue from the stored stages.
+func (f *follower) openLinks(ctx context.Context, resume bool) (err error) {
 	ctx, f.stopLinks = context.WithCancel(ctx)
 	var running sync.WaitGroup
 	var once sync.Once
@@ -187,26 +192,26 @@ func (f *follower) link(ctx context.Context, goesOn bool) (err error) {
 			Dial: func(ctx context.Context) (net.Conn, error) { return f.Source.open(ctx, f.addressOf(m)) },
 			User: f.Source.User, Password: f.Source.Password, Command: f.Command, Dir: f.Spool, Room: f.Room / int64(len(f.masters)),
 		}
-		if goesOn {
+		if resume {
 			o.From = &m.stage.Position
 		}
 		running.Go(func() {
-			link, wrong := psync.Follow(ctx, o)
-			if m.link = link; wrong != nil {
-				once.Do(func() { err = fmt.Errorf("%s: %w", f.called(m), wrong) })
-				f.stopLinks() // the others need not wait
+			link, linkErr := psync.Follow(ctx, o)
+			if m.link = link; linkErr != nil {
+				once.Do(func() { err = fmt.Errorf("%s: %w", f.displayName(m), linkErr) })
+				f.stopLinks() // cancel the other attempts
 			}
 		})
 	}
 	running.Wait()
 	if errors.Is(err, psync.ErrGone) {
-		err = fmt.Errorf("%w; %w", err, errAnew)
+		err = fmt.Errorf("%w; %w", err, errStartOver)
 	}
 	return err
 }
 
-// unlink ends the links.
-func (f *follower) unlink() {
+// closeLinks closes all replication links.
+func (f *follower) closeLinks() {
 	f.stopLinks()
 	for _, m := range f.masters {
 		if m.link != nil {
@@ -215,15 +220,16 @@ func (f *follower) unlink() {
 	}
 }
 
-// slotsLook is how often the source is asked whether its slots are where they were.
-const slotsLook = time.Second
+// slotPollInterval is how often the source's slot layout is checked.
+const slotPollInterval = time.Second
 
-// watchSlots calls moved if slots of the source change their places before the context ends.
-func (f *follower) watchSlots(ctx context.Context, moved func()) {
+// watchSlots polls the source's slot layout until ctx is cancelled. If the layout changes, it calls onMoved and
+// returns.
+func (f *follower) watchSlots(ctx context.Context, onMoved func()) {
 	if f.masterList == nil {
 		return
 	}
-	tick := time.NewTicker(slotsLook)
+	tick := time.NewTicker(slotPollInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -231,8 +237,8 @@ func (f *follower) watchSlots(ctx context.Context, moved func()) {
 			return
 		case <-tick.C:
 		}
-		if f.masterList.look() != nil {
-			moved()
+		if f.masterList.refresh() != nil {
+			onMoved()
 			return
 		}
 	}

@@ -34,22 +34,22 @@ func TestLayouts(t *testing.T) {
 	for slot, address := range after {
 		after[slot] = strings.Replace(address, "a:1", "replica:1", 1)
 	}
-	if next, at, err := layoutOf(after); err != nil || *next != *l || next.mark() != l.mark() || at[0] != "replica:1" {
+	if next, at, err := layoutOf(after); err != nil || *next != *l || next.tag() != l.tag() || at[0] != "replica:1" {
 		t.Errorf("after a failover: %v, %v", at, err)
 	}
-	if moved, _, err := layoutOf(inHalves(8001)); err != nil || moved.mark() == l.mark() {
+	if moved, _, err := layoutOf(inHalves(8001)); err != nil || moved.tag() == l.tag() {
 		t.Error("a slot has moved, and nobody sees it: ", err)
 	}
 	after[5] = ""
-	if _, _, err := layoutOf(after); !errors.Is(err, errUncovered) {
+	if _, _, err := layoutOf(after); !errors.Is(err, errUnassignedSlots) {
 		t.Errorf("a slot has no master: %v", err)
 	}
-	for _, behind := range []string{"", finishMark} {
-		if got := layoutMark("redis://a:1" + l.mark() + behind); got != l.mark() {
+	for _, behind := range []string{"", finishSuffix} {
+		if got := layoutTag("redis://a:1" + l.tag() + behind); got != l.tag() {
 			t.Errorf("%q", got)
 		}
 	}
-	if got := layoutMark("redis://a:1" + finishMark); got != "" {
+	if got := layoutTag("redis://a:1" + finishSuffix); got != "" {
 		t.Errorf("a lone server has %q", got)
 	}
 }
@@ -60,11 +60,11 @@ func TestWhatMastersSend(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	take := func(m *master, stream string) (s stretch, err error) {
-		f := cutFeed(strings.NewReader(stream), 0, nil, 0, false)
-		f.of = m
+	take := func(m *master, stream string) (s chunk, err error) {
+		f := newFeedFromReader(strings.NewReader(stream), 0, nil, 0, false)
+		f.master = m
 		for range strings.Count(stream, "*") {
-			err = errors.Join(err, f.command(&s))
+			err = errors.Join(err, f.parseCommand(&s))
 		}
 		return s, err
 	}
@@ -76,14 +76,14 @@ func TestWhatMastersSend(t *testing.T) {
 	}
 	for i, keyless := range []bool{false, true, true, false} {
 		if s.calls[i].keyless != keyless {
-			t.Errorf("%s names no key: %v", s.name(i), !keyless)
+			t.Errorf("%s names no key: %v", s.describeCommand(i), !keyless)
 		}
 	}
-	if part := s.part(1, 3); len(part.calls) != 2 || part.name(0) != `["FLUSHALL"]` || part.name(1) != `["FUNCTION" "FLUSH"]` {
-		t.Errorf("the part in the middle begins with %s", part.name(0))
+	if part := s.slice(1, 3); len(part.calls) != 2 || part.describeCommand(0) != `["FLUSHALL"]` || part.describeCommand(1) != `["FUNCTION" "FLUSH"]` {
+		t.Errorf("the part in the middle begins with %s", part.describeCommand(0))
 	}
 	for _, line := range []string{"SET " + key + " 1", "RESTORE-ASKING " + key + " 0 x ABSTTL"} {
-		if _, err := take(first, log(line)); !errors.Is(err, errMoving) {
+		if _, err := take(first, log(line)); !errors.Is(err, errSlotsMoved) {
 			t.Errorf("%s of another master: %v", line, err)
 		}
 	}
@@ -117,20 +117,20 @@ func TestLooks(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer from.Close()
-	r, err := newRoster(from)
+	r, err := newMasterList(from)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := r.look(); err != nil || len(from.nodes) != 2 || from.nodes[named.address] != nil {
+	if err := r.refresh(); err != nil || len(from.nodes) != 2 || from.nodes[named.address] != nil {
 		t.Fatalf("%d nodes are asked, %v", len(from.nodes), err)
 	}
 	hangs.Store(true)
 	before, most := len(hung.heard), 1
 	for range 50 {
-		if err := r.look(); err != nil {
+		if err := r.refresh(); err != nil {
 			t.Fatal(err)
 		}
-		if from.nodes[well.address].missed > 0 { // the healthy node timed out on a busy machine, so the hung node is asked again
+		if from.nodes[well.address].slotMapFailures > 0 { // the healthy node timed out on a busy machine, so the hung node is asked again
 			most++
 		}
 	}
@@ -138,7 +138,7 @@ func TestLooks(t *testing.T) {
 	for len(hung.heard) > 0 {
 		asked = append(asked, <-hung.heard)
 	}
-	if n := len(slices.DeleteFunc(asked[before:], func(command string) bool { return command != asks })); n > most || from.nodes[hung.address].missed == 0 {
-		t.Errorf("the hung node was asked %d times (at most %d), and missed %d answers (at least 1)", n, most, from.nodes[hung.address].missed)
+	if n := len(slices.DeleteFunc(asked[before:], func(command string) bool { return command != asks })); n > most || from.nodes[hung.address].slotMapFailures == 0 {
+		t.Errorf("the hung node was asked %d times (at most %d), and missed %d answers (at least 1)", n, most, from.nodes[hung.address].slotMapFailures)
 	}
 }

@@ -9,28 +9,28 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// Redis sends the commands of its JSON and Bloom modules to replicas as the client wrote them. The modules ignore some arguments, recognize some options by
-// their first letters, and take missing sizes from the server's directives. Larder is stricter and has fixed defaults, so an import rewrites these
-// commands to say exactly what the source has done.
+// Redis replicates the commands of its JSON and Bloom modules as the client wrote them. The modules ignore some
+// arguments, recognize some options by their first letters, and take missing sizes from the server's directives. Larder
+// is stricter and has fixed defaults, so an import rewrites these commands to state exactly what the source did.
 
 // filterDefaults are the source's bf-* and cf-* directives, by name.
 type filterDefaults map[string]string
 
-// stockFilterDefaults are those of an unchanged Redis, and of Larder.
+// stockFilterDefaults are the defaults of Redis, and the fixed values of Larder.
 var stockFilterDefaults = filterDefaults{
 	"bf-error-rate": "0.01", "bf-initial-size": "100", "bf-expansion-factor": "2",
 	"cf-initial-size": "1024", "cf-bucket-size": "2", "cf-max-iterations": "20", "cf-expansion-factor": "1",
 }
 
-// readFilterDefaults asks a source for its directives. If it does not answer, the stock values apply: the import then fails as soon as a filter has no
-// room for an item.
+// readFilterDefaults returns the source's filter directives, or nil if they cannot be read. The stock values then
+// apply, and the import fails if a filter turns out to be too small for an item.
 func readFilterDefaults(source *Dialer, address string) filterDefaults {
 	c, err := source.dial(address)
 	if err != nil {
 		return nil
 	}
 	defer c.Close()
-	r, err := c.ask("CONFIG", "GET", "?f-*")
+	r, err := c.callStrings("CONFIG", "GET", "?f-*")
 	if err != nil {
 		return nil
 	}
@@ -44,8 +44,9 @@ func readFilterDefaults(source *Dialer, address string) filterDefaults {
 	return found
 }
 
-// option appends an option with its value: the given one, or else the source's default, unless that is Larder's default too.
-func (d filterDefaults) option(args [][]byte, word string, given []byte, directive string) [][]byte {
+// appendOption appends the option word with the value given, or with the source's default if given is nil. It omits the
+// option if that default is unknown or equal to Larder's.
+func (d filterDefaults) appendOption(args [][]byte, word string, given []byte, directive string) [][]byte {
 	if text := d[directive]; given == nil && text != "" && text != stockFilterDefaults[directive] {
 		given = []byte(text)
 	}
@@ -55,13 +56,15 @@ func (d filterDefaults) option(args [][]byte, word string, given []byte, directi
 	return append(args, []byte(word), given)
 }
 
-// cuckooShape appends the options of a cuckoo filter. given has those that the command names.
-func (d filterDefaults) cuckooShape(args, given [][]byte) [][]byte {
-	args = d.option(args, "BUCKETSIZE", operandOf(given, "BUCKETSIZE"), "cf-bucket-size")
-	args = d.option(args, "MAXITERATIONS", operandOf(given, "MAXITERATIONS"), "cf-max-iterations")
-	return d.option(args, "EXPANSION", operandOf(given, "EXPANSION"), "cf-expansion-factor")
+// appendCuckooOptions appends the sizing options of a cuckoo filter, taking their values from the arguments in given or
+// else from the source's defaults.
+func (d filterDefaults) appendCuckooOptions(args, given [][]byte) [][]byte {
+	args = d.appendOption(args, "BUCKETSIZE", operandOf(given, "BUCKETSIZE"), "cf-bucket-size")
+	args = d.appendOption(args, "MAXITERATIONS", operandOf(given, "MAXITERATIONS"), "cf-max-iterations")
+	return d.appendOption(args, "EXPANSION", operandOf(given, "EXPANSION"), "cf-expansion-factor")
 }
 
+// indexOfWord returns the index of the first argument that equals word, ignoring case, or -1.
 func indexOfWord(args [][]byte, word string) int {
 	return slices.IndexFunc(args, func(arg []byte) bool { return len(arg) == len(word) && bytes.EqualFold(arg, []byte(word)) })
 }
@@ -77,12 +80,14 @@ func operandOf(args [][]byte, word string) []byte {
 // hasLetter reports whether an argument has a letter at an index, in either case.
 func hasLetter(arg []byte, i int, lower byte) bool { return i < len(arg) && arg[i]|' ' == lower }
 
-// jsonArities are the numbers of arguments, with the name, after which the JSON module ignores the rest, or reads only an option without effect.
+// jsonArities holds the number of significant arguments of JSON commands, including the name. The JSON module ignores
+// further arguments, or parses them as an option without effect.
 var jsonArities = map[string]int{
 	"JSON.ARRTRIM": 5, "JSON.MERGE": 4, "JSON.NUMINCRBY": 4, "JSON.NUMMULTBY": 4, "JSON.NUMPOWBY": 4, "JSON.STRAPPEND": 4, "JSON.TOGGLE": 3,
 }
 
-// explicitModuleCommand rewrites a command of a module. It returns nil for one that has changed nothing. defaults is called only for filters.
+// explicitModuleCommand rewrites a module command so that it has the same effect in Larder as it had on the source. It
+// returns nil if the command had no effect, and other commands unchanged. defaults is called only for filter commands.
 func explicitModuleCommand(args [][]byte, defaults func() filterDefaults) [][]byte {
 	if len(args) < 3 || len(args[0]) > len("JSON.NUMINCRBY") || bytes.IndexByte(args[0], '.') < 0 {
 		return args
@@ -100,7 +105,7 @@ func explicitModuleCommand(args [][]byte, defaults func() filterDefaults) [][]by
 			return explicitInsert(name, args[1], o, defaults())
 		}
 	case "CF.RESERVE":
-		return defaults().cuckooShape(args[:3:3], args)
+		return defaults().appendCuckooOptions(args[:3:3], args)
 	case "TOPK.INCRBY":
 		return validIncrements(args)
 	case "TDIGEST.MERGE":
@@ -118,7 +123,8 @@ func explicitModuleCommand(args [][]byte, defaults func() filterDefaults) [][]by
 	return args
 }
 
-// explicitBloomReserve keeps the two options that Redis searches for among all arguments.
+// explicitBloomReserve rewrites BF.RESERVE. It keeps only NONSCALING or EXPANSION, which Redis searches for among all
+// arguments.
 func explicitBloomReserve(args [][]byte, defaults filterDefaults) [][]byte {
 	if len(args) < 4 {
 		return args
@@ -126,7 +132,7 @@ func explicitBloomReserve(args [][]byte, defaults filterDefaults) [][]byte {
 	if indexOfWord(args, "NONSCALING") >= 0 {
 		return append(args[:4:4], []byte("NONSCALING"))
 	}
-	return defaults.option(args[:4:4], "EXPANSION", operandOf(args, "EXPANSION"), "bf-expansion-factor")
+	return defaults.appendOption(args[:4:4], "EXPANSION", operandOf(args, "EXPANSION"), "bf-expansion-factor")
 }
 
 // insertOptions are the arguments of BF.INSERT or CF.INSERT.
@@ -136,7 +142,8 @@ type insertOptions struct {
 	items                          [][]byte
 }
 
-// parseInsertOptions reads options by their first letters.
+// parseInsertOptions parses the options of BF.INSERT (if bloom is set) or CF.INSERT by their first letters, as Redis
+// does.
 func parseInsertOptions(args [][]byte, bloom bool) (o insertOptions, ok bool) {
 	for ; len(args) > 1; args = args[1:] {
 		operand := &o.expansion
@@ -164,25 +171,27 @@ func parseInsertOptions(args [][]byte, bloom bool) (o insertOptions, ok bool) {
 	return o, false
 }
 
+// explicitInsert builds a BF.INSERT, CF.INSERT or CF.INSERTNX command that includes the source's non-stock defaults.
 func explicitInsert(name string, key []byte, o insertOptions, defaults filterDefaults) [][]byte {
 	args := [][]byte{[]byte(name), key}
 	switch {
 	case o.noCreate:
 		args = append(args, []byte("NOCREATE"))
 	case name == "BF.INSERT":
-		args = defaults.option(args, "CAPACITY", o.capacity, "bf-initial-size")
-		args = defaults.option(args, "ERROR", o.errorRate, "bf-error-rate")
-		args = defaults.option(args, "EXPANSION", o.expansion, "bf-expansion-factor")
+		args = defaults.appendOption(args, "CAPACITY", o.capacity, "bf-initial-size")
+		args = defaults.appendOption(args, "ERROR", o.errorRate, "bf-error-rate")
+		args = defaults.appendOption(args, "EXPANSION", o.expansion, "bf-expansion-factor")
 		if o.nonScaling || defaults["bf-expansion-factor"] == "0" {
 			args = append(args, []byte("NONSCALING"))
 		}
 	default:
-		args = defaults.cuckooShape(defaults.option(args, "CAPACITY", o.capacity, "cf-initial-size"), nil)
+		args = defaults.appendCuckooOptions(defaults.appendOption(args, "CAPACITY", o.capacity, "cf-initial-size"), nil)
 	}
 	return append(append(args, []byte("ITEMS")), o.items...)
 }
 
-// validIncrements keeps the pairs of TOPK.INCRBY before the first invalid one: Redis has counted those.
+// validIncrements truncates TOPK.INCRBY before its first invalid pair, because Redis has applied the earlier pairs. It
+// returns nil if no pair remains.
 func validIncrements(args [][]byte) [][]byte {
 	const maxIncrement = 100_000
 	for i := 3; i < len(args); i += 2 {
@@ -197,7 +206,8 @@ func validIncrements(args [][]byte) [][]byte {
 	return args
 }
 
-// explicitDigestMerge keeps the two options that Redis searches for behind the keys.
+// explicitDigestMerge rewrites TDIGEST.MERGE. It keeps only COMPRESSION and OVERRIDE, which Redis searches for after
+// the keys.
 func explicitDigestMerge(args [][]byte) [][]byte {
 	n, ok := value.ParseInt(args[2])
 	if !ok || n < 0 || n > int64(len(args)-3) {
@@ -213,7 +223,8 @@ func explicitDigestMerge(args [][]byte) [][]byte {
 	return args
 }
 
-// explicitJSONSet keeps the last FPHA, and drops a FORMAT that means JSON text.
+// explicitJSONSet rewrites JSON.SET. It keeps only the last FPHA option, and drops a FORMAT option that means JSON
+// text.
 func explicitJSONSet(args [][]byte) [][]byte {
 	if len(args) < 6 {
 		return args
@@ -242,7 +253,8 @@ func sourceHadError(refused ServerError) bool {
 	return false
 }
 
-// divergence returns the error in a command's reply, or in one of its elements, which shows that the server has not done what the source did.
+// divergence returns the first error in a reply or its elements that shows that the target did not do what the source
+// did, or "" if there is none.
 func (r *reply) divergence() ServerError {
 	if r.refused != "" && !sourceHadError(r.refused) {
 		return r.refused
@@ -255,7 +267,7 @@ func (r *reply) divergence() ServerError {
 	return ""
 }
 
-// encodedDivergence is divergence for a reply in RESP2.
+// encodedDivergence is divergence for a RESP2-encoded reply.
 func encodedDivergence(encoded []byte) ServerError {
 	for len(encoded) > 0 {
 		line, rest, _ := bytes.Cut(encoded, []byte("\r\n"))

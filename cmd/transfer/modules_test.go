@@ -48,11 +48,11 @@ func TestModuleCommandsBecomeExplicit(t *testing.T) {
 func TestFilterDefaultsComeFromTheSource(t *testing.T) {
 	m := startMock(t, func(string) string { return log("bf-error-rate 0.010000 cf-initial-size 100000 cf-expansion-factor 0") })
 	defaults := readFilterDefaults(&Dialer{}, m.address)
-	f := cutFeed(strings.NewReader(log("BF.ADD b x", "CF.ADD c x")), 0, nil, 0, false)
+	f := newFeedFromReader(strings.NewReader(log("BF.ADD b x", "CF.ADD c x")), 0, nil, 0, false)
 	f.defaults = func() filterDefaults { return defaults }
-	var s stretch
+	var s chunk
 	for range 2 {
-		if err := f.command(&s); err != nil {
+		if err := f.parseCommand(&s); err != nil {
 			t.Fatal(err)
 		}
 	}

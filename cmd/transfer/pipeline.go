@@ -6,35 +6,35 @@ import (
 	"time"
 )
 
-// batch is commands for one node and one database that are sent together. Each is about one key.
+// batch holds single-key commands for one node and one database that are sent together.
 type batch struct {
-	db       int
-	bytes    []byte
-	calls    []call
-	selects  bool // a SELECT was sent before it
-	answered bool // some of its commands got a final answer
+	db         int
+	bytes      []byte
+	calls      []call
+	sentSelect bool // a SELECT was sent before the batch
+	answered   bool // at least one command got a final reply
 }
 
-// call is one command of a batch, by where it ends.
+// call locates one command and its key in batch.bytes.
 type call struct {
 	end            int
 	keyFrom, keyTo int
-	mayBeDone      bool // it may have been applied already
+	mayBeDone      bool // an earlier attempt may have been applied
 }
 
 const (
-	batchBytes = 32 << 10
-	batchCalls = 512
-	// underWay is how many batches a pipeline sends before it waits for answers.
-	underWay = 8
+	maxBatchBytes = 32 << 10
+	maxBatchCalls = 512
+	// maxBatchesInFlight is how many batches a pipeline sends before it waits for replies.
+	maxBatchesInFlight = 8
 )
 
-func (b *batch) full() bool { return len(b.bytes) >= batchBytes || len(b.calls) >= batchCalls }
+func (b *batch) full() bool { return len(b.bytes) >= maxBatchBytes || len(b.calls) >= maxBatchCalls }
 
-// add appends a command, of which args[1] is the key.
+// add appends a command whose key is args[1].
 func (b *batch) add(args ...[]byte) {
 	b.bytes = appendCommand(b.bytes, args...)
-	rest := 2 // the key, and what follows it: line ends, lengths and arguments
+	rest := 2 // bytes after the key: its CRLF, and the remaining arguments with their framing
 	for _, a := range args[2:] {
 		rest += len("$\r\n\r\n") + len(strconv.Itoa(len(a))) + len(a)
 	}
@@ -42,8 +42,8 @@ func (b *batch) add(args ...[]byte) {
 	b.calls = append(b.calls, call{end: len(b.bytes), keyFrom: keyTo - len(args[1]), keyTo: keyTo})
 }
 
-// from is where a command begins.
-func (b *batch) from(i int) int {
+// commandStart returns the offset of command i in b.bytes.
+func (b *batch) commandStart(i int) int {
 	if i == 0 {
 		return 0
 	}
@@ -52,26 +52,28 @@ func (b *batch) from(i int) int {
 
 func (b *batch) key(i int) []byte { return b.bytes[b.calls[i].keyFrom:b.calls[i].keyTo] }
 
-// move appends a command of another batch.
-func (b *batch) move(from *batch, i int, unsure bool) {
-	c, at := from.calls[i], from.from(i)
+// appendFrom appends command i of another batch. unsure marks the command as possibly applied.
+func (b *batch) appendFrom(from *batch, i int, unsure bool) {
+	c, at := from.calls[i], from.commandStart(i)
 	by := len(b.bytes) - at
 	b.bytes = append(b.bytes, from.bytes[at:c.end]...)
 	b.calls = append(b.calls, call{end: c.end + by, keyFrom: c.keyFrom + by, keyTo: c.keyTo + by, mayBeDone: c.mayBeDone || unsure})
 }
 
-// pipeline is a connection to a node with many batches under way. One goroutine writes, and another reads. It ends when its queue is
-// closed, or with the first error of the connection: then it gives back what was not answered.
+// pipeline is a connection to a node with several batches in flight. One goroutine writes and another reads; both exit
+// when the queue is closed. After the first connection error, the pipeline returns all unanswered commands to the
+// Target for a retry.
 type pipeline struct {
 	t      *Target
 	conn   *conn
 	queue  chan *batch
 	sent   chan *batch
-	broken chan struct{} // closed with the first error
+	broken chan struct{} // closed after the first connection error
 }
 
+// newPipeline starts the goroutines of a pipeline on c.
 func (t *Target) newPipeline(c *conn) *pipeline {
-	p := &pipeline{t: t, conn: c, queue: make(chan *batch, 1), sent: make(chan *batch, underWay), broken: make(chan struct{})}
+	p := &pipeline{t: t, conn: c, queue: make(chan *batch, 1), sent: make(chan *batch, maxBatchesInFlight), broken: make(chan struct{})}
 	t.running.Go(p.write)
 	t.running.Go(p.read)
 	return p
@@ -86,25 +88,26 @@ func (p *pipeline) isBroken() bool {
 	}
 }
 
-// write sends batches. read returns the commands that it cannot send.
+// write sends the queued batches and passes them on to read, even those that it could not send.
 func (p *pipeline) write() {
 	defer close(p.sent)
 	for b := range p.queue {
 		if !p.isBroken() {
 			if err := p.send(b); err != nil {
-				_ = p.conn.Close() // read hears of it
+				_ = p.conn.Close() // makes read fail too
 			}
 		}
 		p.sent <- b
 	}
 }
 
+// send writes a batch, preceded by SELECT if the database changes.
 func (p *pipeline) send(b *batch) error {
-	if err := p.conn.SetWriteDeadline(time.Now().Add(answerTime)); err != nil {
+	if err := p.conn.SetWriteDeadline(time.Now().Add(replyTimeout)); err != nil {
 		return err
 	}
 	if p.conn.db != b.db {
-		p.conn.db, b.selects = b.db, true
+		p.conn.db, b.sentSelect = b.db, true
 		if _, err := p.conn.Write(appendCommand(nil, []byte("SELECT"), strconv.AppendInt(nil, int64(b.db), 10))); err != nil {
 			return err
 		}
@@ -113,17 +116,18 @@ func (p *pipeline) send(b *batch) error {
 	return err
 }
 
-// read takes the answers.
+// read reads the replies to the batches that were sent. After a connection error it schedules all remaining commands
+// for a retry.
 func (p *pipeline) read() {
 	defer func() { _ = p.conn.Close() }()
 	var failed error
 	for b := range p.sent {
-		if failed == nil && b.selects {
-			failed = p.selected()
+		if failed == nil && b.sentSelect {
+			failed = p.readSelectReply()
 		}
 		for i := range b.calls {
 			if failed == nil {
-				failed = p.answer(b, i)
+				failed = p.readReply(b, i)
 				if failed == nil {
 					continue
 				}
@@ -132,25 +136,25 @@ func (p *pipeline) read() {
 				close(p.broken)
 				_ = p.conn.Close()
 			}
-			p.t.sendAgain(b, i, true, failed)
+			p.t.scheduleRetry(b, i, true, failed)
 		}
-		p.t.finished(b)
+		p.t.finishBatch(b)
 	}
 }
 
-// selected reads the answer to the SELECT before a batch.
-func (p *pipeline) selected() error {
-	err := p.conn.SetReadDeadline(time.Now().Add(answerTime))
+// readSelectReply reads the reply to the SELECT that precedes a batch.
+func (p *pipeline) readSelectReply() error {
+	err := p.conn.SetReadDeadline(time.Now().Add(replyTimeout))
 	if err == nil {
 		_, err = p.conn.read(0)
 	}
 	return err
 }
 
-// answer reads the answer to a command. An error is one of the connection.
-func (p *pipeline) answer(b *batch, i int) error {
+// readReply reads the reply to command i of a batch and passes it to the Target. It returns only connection errors.
+func (p *pipeline) readReply(b *batch, i int) error {
 	if i == 0 {
-		if err := p.conn.SetReadDeadline(time.Now().Add(answerTime)); err != nil {
+		if err := p.conn.SetReadDeadline(time.Now().Add(replyTimeout)); err != nil {
 			return err
 		}
 	}
@@ -159,6 +163,6 @@ func (p *pipeline) answer(b *batch, i int) error {
 	if err != nil && !errors.As(err, &refused) {
 		return err
 	}
-	p.t.answered(b, i, r, refused)
+	p.t.handleReply(b, i, r, refused)
 	return nil
 }

@@ -23,27 +23,28 @@ import (
 	"github.com/larder-db/larder/server/resp"
 )
 
-// A log of commands cannot be sent to a server that lives: a key whose time came after its last command would be gone there before it,
-// and a counter begin anew. So the log is replayed here, by an engine whose clock stands at the moment when that began, and as an
-// importer's commands, for which no key is due. Times to live that are lengths begin at that moment, as in a redis-server that reads
-// its log. The result is written to an RDB file, which is then imported as any other.
+// An append-only log cannot be sent to a live server: a key could expire there before its later commands arrive, so
+// that a counter, for example, would restart from zero. The log is therefore replayed locally, in importer mode, in
+// which no key expires, by an engine whose clock is fixed at the start of the replay. Relative TTLs count from that
+// time, as in a redis-server that loads its log. The result is written to an RDB file, which is then imported like any
+// other.
 
-// replay is an engine that gets the commands of a log.
+// replay applies the commands of an append-only log to a private engine.
 type replay struct {
-	engine *engine.Engine
-	batch  engine.Batch
-	out    resp.Writer
-	clock  int64 // of all entries, Unix milliseconds
-	index  uint64
-	since  int // bytes since the last checkpoint
-	err    error
+	engine         *engine.Engine
+	batch          engine.Batch
+	out            resp.Writer
+	clock          int64 // timestamp of all entries, in Unix milliseconds
+	index          uint64
+	uncheckpointed int // bytes applied since the last checkpoint
+	err            error
 
 	db          int
-	queue       [][][]byte // since MULTI
-	queued      int        // bytes of it
+	queue       [][][]byte // commands since MULTI
+	queuedBytes int        // size of queue
 	inMulti     bool
-	foreign     map[string]*unsupported
-	unknownKeys map[keyName]bool // keys that unknown commands would have changed
+	skipped     map[string]*unsupported
+	unknownKeys map[keyName]bool // keys that unsupported commands may have changed
 }
 
 // keyName is a key and its database.
@@ -53,46 +54,47 @@ type keyName struct {
 }
 
 const (
-	replayBytes = 1 << 20
-	replayCalls = 512
-	// replayFront bounds the memory for data, and a checkpoint is taken each so many bytes of commands.
-	replayFront      = 1 << 30
-	checkpointBytes  = 256 << 20
-	transactionBytes = 1 << 30
+	replayBatchBytes = 1 << 20
+	replayBatchCalls = 512
+	// replayMemoryBudget limits the memory for data. A checkpoint is taken after every checkpointBytes of commands.
+	replayMemoryBudget  = 1 << 30
+	checkpointBytes     = 256 << 20
+	maxTransactionBytes = 1 << 30
 )
 
-// condense replays logs and writes what they come to. Left says what could not be replayed; cutOff, that the last command was half.
-func condense(logs []string, scratch, to string, tell func(step string, read uint64)) (left map[string]*unsupported, cutOff bool, err error) {
+// replayToRDB replays logs in the directory scratch, and writes the resulting data to the RDB file rdbPath. skipped
+// lists the unsupported data, and truncated reports that the last log ends in an incomplete command or transaction.
+func replayToRDB(logs []string, scratch, rdbPath string, progress func(step string, read uint64)) (skipped map[string]*unsupported, truncated bool, err error) {
 	quiet := slog.New(slog.DiscardHandler)
 	e, err := engine.Open(engine.Options{
-		Store: store.Options{Dir: filepath.Join(scratch, "store"), Logger: quiet}, Random: rand.Uint64, Budget: replayFront, Logger: quiet,
+		Store: store.Options{Dir: filepath.Join(scratch, "store"), Logger: quiet}, Random: rand.Uint64, Budget: replayMemoryBudget, Logger: quiet,
 	})
 	if err != nil {
 		return nil, false, err
 	}
 	defer func() { err = errors.Join(err, e.Close()) }()
-	r := &replay{engine: e, clock: time.Now().UnixMilli(), foreign: map[string]*unsupported{}, unknownKeys: map[keyName]bool{}}
+	r := &replay{engine: e, clock: time.Now().UnixMilli(), skipped: map[string]*unsupported{}, unknownKeys: map[keyName]bool{}}
 	r.batch.Replies = r
 	read := uint64(0)
 	for i, path := range logs {
-		err := r.file(path, func(n int) {
+		err := r.replayFile(path, func(n int) {
 			read += uint64(n)
-			tell("replaying", read)
+			progress("replaying", read)
 		})
-		if errors.Is(err, errCutOff) && i == len(logs)-1 {
-			cutOff, err = true, nil
+		if errors.Is(err, errTruncated) && i == len(logs)-1 {
+			truncated, err = true, nil
 		}
 		if err != nil {
 			return nil, false, fmt.Errorf("%s: %w", path, err)
 		}
 	}
-	if err := r.drop(); err != nil {
+	if err := r.deleteUnknownKeys(); err != nil {
 		return nil, false, err
 	}
-	return r.foreign, cutOff, r.save(to)
+	return r.skipped, truncated, r.save(rdbPath)
 }
 
-// save writes the engine's data to a file.
+// save writes the engine's data to an RDB file.
 func (r *replay) save(path string) error {
 	out, err := os.Create(path)
 	if err != nil {
@@ -115,48 +117,49 @@ func (r *replay) save(path string) error {
 // progressReader reads a file and reports how much it has read.
 type progressReader struct {
 	io.Reader
-	tell func(n int)
+	onRead func(n int)
 }
 
 func (c progressReader) Read(b []byte) (int, error) {
 	n, err := c.Reader.Read(b)
-	c.tell(n)
+	c.onRead(n)
 	return n, err
 }
 
-// file replays one file: an RDB file, commands, or the one and then the others.
-func (r *replay) file(path string, tell func(n int)) error {
+// replayFile replays one file, which contains an RDB snapshot, commands, or a snapshot followed by commands. It
+// discards an incomplete command or transaction at the end, and then returns errTruncated.
+func (r *replay) replayFile(path string, onRead func(n int)) error {
 	raw, err := os.Open(path)
 	if err != nil {
 		return err
 	}
 	defer raw.Close()
-	in := bufio.NewReaderSize(progressReader{raw, tell}, ioBytes)
+	in := bufio.NewReaderSize(progressReader{raw, onRead}, ioBufferBytes)
 	r.db = 0
 	if first, err := in.Peek(1); err == nil && first[0] != '*' && first[0] != '#' {
 		f, err := rdb.NewFile(in)
 		if err != nil {
 			return err
 		}
-		if err := r.base(f); err != nil {
+		if err := r.loadSnapshot(f); err != nil {
 			return err
 		}
-		in = bufio.NewReaderSize(f.Rest(), ioBytes)
+		in = bufio.NewReaderSize(f.Rest(), ioBufferBytes)
 	}
 	for n := 1; ; n++ {
 		args, err := readCommand(in)
 		if errors.Is(err, io.EOF) {
 			err = nil
 			if r.inMulti {
-				err = errCutOff
+				err = errTruncated
 			}
 			r.queue, r.inMulti = nil, false
 			return errors.Join(r.apply(), err)
 		}
 		if err == nil {
-			err = r.command(args)
+			err = r.handleCommand(args)
 		}
-		if errors.Is(err, errCutOff) {
+		if errors.Is(err, errTruncated) {
 			r.queue, r.inMulti = nil, false
 			return errors.Join(r.apply(), err)
 		}
@@ -166,10 +169,10 @@ func (r *replay) file(path string, tell func(n int)) error {
 	}
 }
 
-// base takes in an RDB file.
-func (r *replay) base(f *rdb.File) error {
-	l := &loader{to: r, existing: Replace, now: func() int64 { return 0 }, exists: func([]byte) {}, taken: func() {}}
-	v := survey{foreign: r.foreign}
+// loadSnapshot loads an RDB snapshot into the engine.
+func (r *replay) loadSnapshot(f *rdb.File) error {
+	l := &loader{sink: r, existing: Replace, now: func() int64 { return 0 }, onExists: func([]byte) {}, onWritten: func() {}}
+	v := survey{skipped: r.skipped}
 	for {
 		it, err := f.Next()
 		switch {
@@ -178,14 +181,14 @@ func (r *replay) base(f *rdb.File) error {
 		case err != nil:
 			return err
 		case it.Foreign != "":
-			v.note(it)
+			v.recordUnsupported(it)
 			if it.Key != nil {
 				r.unknownKeys[keyName{it.DB, string(it.Key)}] = true
 			}
 		case it.Key == nil:
 			err = r.Send(0, []byte("FUNCTION"), []byte("LOAD"), []byte("REPLACE"), it.Library)
 		default:
-			err = l.item(it)
+			err = l.sendItem(it)
 		}
 		if err != nil {
 			return err
@@ -194,27 +197,28 @@ func (r *replay) base(f *rdb.File) error {
 }
 
 var (
-	errCutOff = errors.New("the log ends in the middle of a command")
-	errLog    = errors.New("this is no log of commands")
+	errTruncated  = errors.New("the log ends in the middle of a command")
+	errBadCommand = errors.New("invalid command stream")
 )
 
-// readCommand reads a command in the form in which clients send it; io.EOF: there is none.
+// readCommand reads one RESP-encoded command. It returns io.EOF if the input ends before the command, and errTruncated
+// if it ends inside it.
 func readCommand(in *bufio.Reader) ([][]byte, error) {
 	line, err := in.ReadSlice('\n')
-	for err == nil && line[0] == '#' { // a time stamp
+	for err == nil && line[0] == '#' { // skip timestamp annotations
 		line, err = in.ReadSlice('\n')
 	}
 	if errors.Is(err, io.EOF) && len(line) == 0 {
 		return nil, io.EOF
 	}
-	n, err := announced(line, err, '*', engine.MaxArgs)
+	n, err := parseLength(line, err, '*', engine.MaxArgs)
 	if err != nil {
 		return nil, err
 	}
 	args := make([][]byte, 0, min(n, 64))
 	for range n {
 		line, err := in.ReadSlice('\n')
-		size, err := announced(line, err, '$', rdb.MaxString)
+		size, err := parseLength(line, err, '$', rdb.MaxString)
 		if err != nil {
 			return nil, err
 		}
@@ -227,37 +231,39 @@ func readCommand(in *bufio.Reader) ([][]byte, error) {
 	return args, nil
 }
 
-// readArg reads so many bytes. Where that is much, memory is taken as they come.
+// readArg reads exactly size bytes. For a large size it allocates memory as the data arrives.
 func readArg(in *bufio.Reader, size int) (arg []byte, err error) {
-	if size <= ioBytes {
+	if size <= ioBufferBytes {
 		arg = make([]byte, size)
 		_, err = io.ReadFull(in, arg)
 	} else if arg, err = io.ReadAll(io.LimitReader(in, int64(size))); err == nil && len(arg) < size {
-		err = errCutOff
+		err = errTruncated
 	}
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		err = errCutOff
+		err = errTruncated
 	}
 	return arg, err
 }
 
-// announced reads the number in a line that begins with a mark.
-func announced(line []byte, err error, mark byte, most int) (int, error) {
+// parseLength parses a RESP header line, which consists of prefix and a length of at most limit. err is the error from
+// reading the line.
+func parseLength(line []byte, err error, prefix byte, limit int) (int, error) {
 	if errors.Is(err, io.EOF) {
-		return 0, errCutOff
+		return 0, errTruncated
 	}
-	if err != nil || len(line) < 4 || line[0] != mark {
-		return 0, errors.Join(errLog, err)
+	if err != nil || len(line) < 4 || line[0] != prefix {
+		return 0, errors.Join(errBadCommand, err)
 	}
 	n, err := strconv.Atoi(strings.TrimSuffix(string(line[1:]), "\r\n"))
-	if err != nil || n < 0 || n > most || mark == '*' && n == 0 {
-		return 0, errLog
+	if err != nil || n < 0 || n > limit || prefix == '*' && n == 0 {
+		return 0, errBadCommand
 	}
 	return n, nil
 }
 
-// command takes the next one of the log.
-func (r *replay) command(args [][]byte) error {
+// handleCommand processes the next command of the log. It tracks SELECT, and queues the commands of a transaction until
+// EXEC.
+func (r *replay) handleCommand(args [][]byte) error {
 	switch name := strings.ToUpper(string(args[0])); name {
 	case "SELECT":
 		n, ok := int64(-1), false
@@ -265,7 +271,7 @@ func (r *replay) command(args [][]byte) error {
 			n, ok = value.ParseInt(args[1])
 		}
 		if !ok || n < 0 || n >= keyspace.Databases {
-			return fmt.Errorf("%w: SELECT of a database that Larder does not have", errLog)
+			return fmt.Errorf("%w: SELECT of a database that is out of range", errBadCommand)
 		}
 		r.db = int(n)
 		return nil
@@ -274,9 +280,9 @@ func (r *replay) command(args [][]byte) error {
 		return nil
 	case "EXEC":
 		list := r.queue
-		r.queue, r.queued, r.inMulti = nil, 0, false
+		r.queue, r.queuedBytes, r.inMulti = nil, 0, false
 		for _, args := range list {
-			if err := r.do(args); err != nil {
+			if err := r.execute(args); err != nil {
 				return err
 			}
 		}
@@ -285,19 +291,21 @@ func (r *replay) command(args [][]byte) error {
 		return nil
 	}
 	if !r.inMulti {
-		return r.do(args)
+		return r.execute(args)
 	}
 	for _, a := range args {
-		r.queued += len(a)
+		r.queuedBytes += len(a)
 	}
-	if r.queued > transactionBytes {
-		return fmt.Errorf("a transaction has more than %d bytes", transactionBytes)
+	if r.queuedBytes > maxTransactionBytes {
+		return fmt.Errorf("a transaction is larger than %d bytes", maxTransactionBytes)
 	}
 	r.queue = append(r.queue, args)
 	return nil
 }
 
-func (r *replay) do(args [][]byte) error {
+// execute sends a write command to the engine, ignores a read-only command, and records any other command as
+// unsupported.
+func (r *replay) execute(args [][]byte) error {
 	if args = withoutStorageHints(args); args == nil {
 		return nil
 	}
@@ -310,29 +318,29 @@ func (r *replay) do(args [][]byte) error {
 		return r.Send(r.db, args...)
 	}
 	if unknown == nil && row != nil && row.Flags&command.RunsScript == 0 {
-		return nil // it reads
+		return nil // a read-only command
 	}
 	name := "command " + strings.ToUpper(string(args[0][:min(len(args[0]), 30)]))
 	if unknown != nil {
 		name = fmt.Sprintf("value of RESTORE (%v)", unknown)
 	}
-	if r.foreign[name] == nil {
-		r.foreign[name] = &unsupported{first: `""`}
+	if r.skipped[name] == nil {
+		r.skipped[name] = &unsupported{first: `""`}
 	}
-	r.foreign[name].count++
+	r.skipped[name].count++
 	r.addUnknown(r.db, args)
 	return nil
 }
 
-// addUnknown records the keys of an unknown command, whose values differ from the log's from then on. Its first two arguments may be keys.
+// addUnknown marks the first two arguments of a skipped command, which may be keys, as having unknown values.
 func (r *replay) addUnknown(db int, args [][]byte) {
 	for _, a := range args[1:min(len(args), 3)] {
 		r.unknownKeys[keyName{db, string(a)}] = true
 	}
 }
 
-// drop deletes what is not what the log says.
-func (r *replay) drop() error {
+// deleteUnknownKeys deletes the keys whose values are unknown because a command was skipped.
+func (r *replay) deleteUnknownKeys() error {
 	for name := range r.unknownKeys {
 		if err := r.Send(name.db, []byte("DEL"), []byte(name.key)); err != nil {
 			return err
@@ -341,22 +349,22 @@ func (r *replay) drop() error {
 	return r.apply()
 }
 
-// Send implements sink.
+// Send implements commandSink.
 func (r *replay) Send(db int, args ...[]byte) error {
 	row, args := command.ForLog(command.Lookup(args[0]), args)
 	r.batch.Add(engine.Call{Row: row, DB: db, Importer: true}, args)
-	if r.batch.EntrySize() < replayBytes && len(r.batch.Calls()) < replayCalls {
+	if r.batch.EntrySize() < replayBatchBytes && len(r.batch.Calls()) < replayBatchCalls {
 		return nil
 	}
 	return r.apply()
 }
 
-// Ask implements sink.
+// Ask implements commandSink. The reply is always empty.
 func (r *replay) Ask(db int, _ bool, args ...[]byte) (reply, bool, error) {
 	return reply{}, false, r.Send(db, args...)
 }
 
-// AskAll implements sink.
+// AskAll implements commandSink.
 func (r *replay) AskAll(db int, _ []byte, calls [][][]byte, _ func(ServerError) bool) error {
 	for _, args := range calls {
 		if err := r.Send(db, args...); err != nil {
@@ -366,22 +374,22 @@ func (r *replay) AskAll(db int, _ []byte, calls [][][]byte, _ func(ServerError) 
 	return nil
 }
 
-// apply has the engine run what was sent.
+// apply applies the pending batch to the engine, and takes a checkpoint if one is due.
 func (r *replay) apply() error {
 	if len(r.batch.Calls()) == 0 {
 		return r.err
 	}
 	r.index++
 	entry := r.batch.Seal(engine.Header{Level: engine.FeatureLevel, Clock: r.clock, Seed: r.index})
-	r.since += len(entry)
+	r.uncheckpointed += len(entry)
 	if err := r.engine.Apply(r.index, 1, entry, &r.batch); err != nil {
 		return err
 	}
-	r.batch.Reset(2 * replayBytes)
-	if r.since < checkpointBytes || r.err != nil {
+	r.batch.Reset(2 * replayBatchBytes)
+	if r.uncheckpointed < checkpointBytes || r.err != nil {
 		return r.err
 	}
-	r.since = 0
+	r.uncheckpointed = 0
 	c, err := r.engine.BeginCheckpoint()
 	if err == nil {
 		err = c.Commit(r.index, 1, nil, 0)
@@ -398,7 +406,8 @@ func (r *replay) Begin(int) enginereply.Writer {
 	return &r.out
 }
 
-// End implements engine.Replies. The log's commands succeeded once, so an error means that something is missing here.
+// End implements engine.Replies. The log's commands succeeded on the source, so an error reply fails the replay, unless
+// the source had the same error or the command uses a key with an unknown value.
 func (r *replay) End(i int) {
 	if r.out.Errors() == 0 || r.err != nil {
 		return

@@ -30,9 +30,9 @@ func restoreOf(t *testing.T, key string, known bool) string {
 
 // TestRestoreOfLaterVersions: a source that is followed, and a log, may have a RESTORE of Redis 8. It is taken if the type is known.
 func TestRestoreOfLaterVersions(t *testing.T) {
-	f := cutFeed(strings.NewReader(restoreOf(t, "a", true)), 0, nil, 0, false)
-	var s stretch
-	if err := f.command(&s); err != nil || len(s.calls) != 1 {
+	f := newFeedFromReader(strings.NewReader(restoreOf(t, "a", true)), 0, nil, 0, false)
+	var s chunk
+	if err := f.parseCommand(&s); err != nil || len(s.calls) != 1 {
 		t.Fatalf("%d commands, %v", len(s.calls), err)
 	}
 	args, err := readCommand(bufio.NewReader(bytes.NewReader(s.bytes)))
@@ -46,8 +46,8 @@ func TestRestoreOfLaterVersions(t *testing.T) {
 	if _, _, err := cut(t, restoreOf(t, "b", false), false); err == nil || !strings.Contains(err.Error(), "RESTORE") || !strings.Contains(err.Error(), "--skip-unsupported") {
 		t.Errorf("an unknown type: %v", err)
 	}
-	if lines, f, _ := cut(t, restoreOf(t, "b", false)+log("INCR a"), true); strings.Join(lines, "|") != `|3["INCR" "a"]` || len(f.foreign) != 1 {
-		t.Errorf("an unknown type that is left out: %q, %d kinds", lines, len(f.foreign))
+	if lines, f, _ := cut(t, restoreOf(t, "b", false)+log("INCR a"), true); strings.Join(lines, "|") != `|3["INCR" "a"]` || len(f.skipped) != 1 {
+		t.Errorf("an unknown type that is left out: %q, %d kinds", lines, len(f.skipped))
 	}
 
 	keys, left, _, err := replayed(t, restoreOf(t, "a", true)+restoreOf(t, "b", false))

@@ -40,7 +40,7 @@ func TestResumingNeverUndoesAGiveUp(t *testing.T) {
 		name, stage string
 		want        error
 	}{
-		{"the stage is deleted", "", errTaken},
+		{"the stage is deleted", "", errImportLost},
 		{"the stage of a copy is about to be deleted", copying.String(), errNotImporting},
 		{"the stage of a stream is about to be deleted", following.String(), errNotImporting},
 	} {
@@ -65,7 +65,7 @@ func TestImportersRestoreTheModeOnlyAfterARestart(t *testing.T) {
 	stage := Stage{Source: "redis://old:6379"}
 	for refusal, restores := range map[string]bool{"ERR Server is not in import mode": true, psync.ImportGivenUp: false} {
 		target := startTarget(t, stage.String(), refusal)
-		if err := target.dial(t).beImporter(); err == nil {
+		if err := target.dial(t).enterImporterMode(); err == nil {
 			t.Errorf("%s: the refusal was not reported", refusal)
 		}
 		if got := target.heardOf(importModeOn); got != restores {

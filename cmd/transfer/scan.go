@@ -14,71 +14,73 @@ import (
 	"github.com/larder-db/larder/psync"
 )
 
-// Scan has a server take the place of a running one that lets nobody follow it. So its keys are read as any client may read them:
+// Scan holds the options for importing from a running server that does not allow replication. The keys are read with
+// ordinary client commands:
 //
-//  1. The source tells which keys change, as far as it does (scan_changes.go).
-//  2. SCAN names all keys, and each is copied with its time to live.
-//  3. Keys that change are read again, until the user ends that. By then nobody writes to the source any more.
-//  4. A last pass compares everything, and copies again what differs.
+//  1. The importer subscribes to the source's keyspace notifications, if they are available (scan_changes.go).
+//  2. SCAN lists all keys, and each is copied with its TTL.
+//  3. Changed keys are copied again until the user ends the import. Writes to the source must have stopped by then.
+//  4. A final pass compares all keys, and copies those that differ.
 //
-// A value arrives as it was at a moment, and the one that was read last counts. So anything may be done twice: after a lost connection the
-// same keys are read once more, and what was not told is found by another pass. Of a cluster, each master is read so, all at once.
+// Each copy overwrites the previous one, so every step can be repeated: after a lost connection the same keys are read
+// again, and another pass finds changes whose notifications were missed. The masters of a cluster are scanned
+// concurrently.
 type Scan struct {
 	Import // Path is the source's name in messages, and Progress is not used
 	From   string
 	Source Dialer
-	Share  int // of the source's time that may be taken, in percent
-	// Scanning, where it is set, is told each second how far it is.
+	Share  int // maximum percentage of the source's time to use, from 1 to 100
+	// Scanning, if set, is called about once per second with the progress.
 	Scanning func(Scanning)
-	// Advise, where it is set, is told what the user should know or could change.
+	// Advise, if set, receives hints for the user.
 	Advise func(text string)
 }
 
-// ErrForbidden is wrapped by errors of a Follow whose source lets nobody follow it. A Scan can take its place.
+// ErrForbidden is wrapped by the error of a Follow whose source does not allow replication. A Scan can be used instead.
 var ErrForbidden = psync.ErrForbidden
 
-// Scanning is how far a Scan is.
+// Scanning is the progress of a Scan.
 type Scanning struct {
 	Step      string
-	Done, All int64 // keys of the pass; All is what the source had when it began, and 0 where there is no pass
-	Waiting   int   // keys that have changed, and are to be read again
-	Copied    int64 // keys that were read and written since the start
-	Lost      error // why it does not get on; nil: it does
+	Done, All int64 // keys processed in this pass, and the source's key count at its start; 0 between passes
+	Waiting   int   // changed keys that wait to be copied again
+	Copied    int64 // keys copied since the start
+	Lost      error // the error that is blocking progress, or nil
 }
 
-// Scanned is what became of a source's data.
+// Scanned is the result of a Scan.
 type Scanned struct {
 	Imported
-	Reread  int64       // keys that were read again, since they had changed
-	Mended  int64       // keys that the last pass has found different
-	Others  int64       // keys that the server has and the source has not: they were there before
-	Secret  ServerError // why the source does not tell its functions; empty: it does, or has none
-	Aborted bool        // the last pass did not come to its end
+	Reread  int64       // keys copied again because they changed
+	Mended  int64       // keys that the final pass found to differ
+	Others  int64       // keys that exist only on the target and were kept (Existing is Replace)
+	Secret  ServerError // the error with which the source denied access to its functions, if any
+	Aborted bool        // the final pass did not complete
 }
 
-// Whole says that the server has all that the source had.
+// Whole reports whether the target has all of the source's data.
 func (r *Scanned) Whole() bool { return r.Imported.Whole() && r.Secret == "" && !r.Aborted }
 
-// Run copies until finish ends, and then compares. If abort ends too, so does that. An error that wraps ErrRefused came before any key was
-// changed.
+// Run copies keys until finish is cancelled, and then makes the final pass. Cancelling abort as well stops that pass.
+// An error that wraps ErrRefused occurred before any key was changed.
 func (o Scan) Run(finish, abort context.Context) (done *Scanned, err error) {
 	begun := time.Now()
-	all, err := o.scanners()
+	all, err := o.newScanners()
 	defer func() {
 		for _, s := range all {
-			s.drop()
+			s.disconnect()
 			err = errors.Join(err, s.restoreSource())
 		}
 	}()
 	for _, s := range all {
 		if err == nil {
-			err = s.listen(finish)
+			err = s.enableNotifications(finish)
 		}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%w; %w", err, ErrRefused)
 	}
-	err = allDo(finish, all, (*scanner).follow)
+	err = runScanners(finish, all, (*scanner).follow)
 	done = &Scanned{}
 	for _, s := range all {
 		done.add(s)
@@ -90,9 +92,9 @@ func (o Scan) Run(finish, abort context.Context) (done *Scanned, err error) {
 		return nil, fmt.Errorf("%w; %d keys had been copied: import again with --existing replace", err, done.Keys)
 	}
 	if o.Advise != nil {
-		o.Advise(fmt.Sprintf("a last pass makes %s like the source: what others write there before the import has ended is lost", o.To))
+		o.Advise(fmt.Sprintf("a final pass makes %s match the source: anything that other clients write there before the import ends is lost", o.To))
 	}
-	err = allDo(abort, all, (*scanner).finish)
+	err = runScanners(abort, all, (*scanner).finish)
 	done = &Scanned{Aborted: abort.Err() != nil}
 	for _, s := range all {
 		done.add(s)
@@ -103,7 +105,7 @@ func (o Scan) Run(finish, abort context.Context) (done *Scanned, err error) {
 	return done, err
 }
 
-// add adds what has come from one master.
+// add adds the results of one master's scanner to r.
 func (r *Scanned) add(s *scanner) {
 	r.Keys += s.result.Keys
 	r.Libraries += s.result.Libraries
@@ -116,8 +118,8 @@ func (r *Scanned) add(s *scanner) {
 	}
 }
 
-// allDo has all scanners do something. An error of one ends the others.
-func allDo(ctx context.Context, all []*scanner, do func(s *scanner, ctx context.Context) error) (err error) {
+// runScanners calls do for all scanners concurrently. The first error cancels the others and is returned.
+func runScanners(ctx context.Context, all []*scanner, do func(s *scanner, ctx context.Context) error) (err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	failed := make(chan error, len(all))
@@ -132,18 +134,19 @@ func allDo(ctx context.Context, all []*scanner, do func(s *scanner, ctx context.
 	}
 	running.Wait()
 	if len(failed) > 0 {
-		err = <-failed // what follows, follows from that
+		err = <-failed // later errors are consequences of the first
 	}
 	return err
 }
 
-// scanners finds the masters of the source, and refuses what cannot be done before anything is changed.
-func (o *Scan) scanners() ([]*scanner, error) {
+// newScanners validates the options, and returns a scanner for each master of the source. It changes nothing. The
+// caller must disconnect the returned scanners, even after an error.
+func (o *Scan) newScanners() ([]*scanner, error) {
 	if o.Existing == Keep {
-		return nil, errors.New("--existing keep is for files: what a running server changes later would meet other values than it had")
+		return nil, errors.New("--existing keep works only for files: later writes from a running source would be applied to different values")
 	}
 	if o.Share < 1 || o.Share > 100 {
-		return nil, fmt.Errorf("%d %% of the source's time is no share of it", o.Share)
+		return nil, fmt.Errorf("the share of the source's time must be between 1 and 100 percent, not %d", o.Share)
 	}
 	of, err := Connect(&o.Source, o.From)
 	if of == nil {
@@ -151,8 +154,8 @@ func (o *Scan) scanners() ([]*scanner, error) {
 	}
 	defer of.Close()
 	var refused ServerError
-	if errors.As(err, &refused) && refused.code() == "NOPERM" { // other refusals are those of services without clusters
-		return nil, fmt.Errorf("%s does not say whether it is a node of a cluster: %w; there, ACL SETUSER name +cluster|slots", o.Path, refused)
+	if errors.As(err, &refused) && refused.code() == "NOPERM" { // other errors come from services without cluster support
+		return nil, fmt.Errorf("cannot determine whether %s is a cluster node: %w; grant the permission on the source with ACL SETUSER name +cluster|slots", o.Path, refused)
 	}
 	of.mu.Lock()
 	slots := of.mu.slots
@@ -160,26 +163,27 @@ func (o *Scan) scanners() ([]*scanner, error) {
 	var all []*scanner
 	for _, n := range of.masters() {
 		all = append(all, &scanner{
-			Scan: o, changes: newChanges(), loaded: map[string]bool{}, bringsFunctions: len(all) == 0, restoreSource: func() error { return nil },
+			Scan: o, changes: newChanges(), loadedLibraries: map[string]bool{}, copiesFunctions: len(all) == 0, restoreSource: func() error { return nil },
 			from: &origin{dialer: &o.Source, address: n.address, share: o.Share},
 			owns: func(key []byte) bool { return slots[keyspace.Slot(key)] == n.address },
 		})
 	}
-	reportTogether(all, o.Scanning)
+	shareProgress(all, o.Scanning)
 	if len(all) == 1 {
-		all[0].from.address = o.From // a lone server may announce an address that is not to be reached from here
+		all[0].from.address = o.From // a single server may announce an address that is unreachable from here
 		all[0].owns, all[0].isOnlyMaster = func([]byte) bool { return true }, true
 	}
 	for _, s := range all {
-		if err := s.check(); err != nil {
+		if err := s.checkTarget(); err != nil {
 			return all, err
 		}
 	}
 	return all, nil
 }
 
-// check says why a master cannot be copied to where it shall be.
-func (s *scanner) check() error {
+// checkTarget connects, and verifies that the target has all of the master's databases. With the Refuse policy the
+// target must also be empty.
+func (s *scanner) checkTarget() error {
 	if err := s.connect(); err != nil {
 		return err
 	}
@@ -189,45 +193,47 @@ func (s *scanner) check() error {
 	}
 	for _, n := range s.target.masters() {
 		for db := range dbs {
-			if _, err := s.target.askNode(n, db, []byte("DBSIZE")); err != nil {
+			if _, err := s.target.callNode(n, db, []byte("DBSIZE")); err != nil {
 				return fmt.Errorf("database %d of %s: %w", db, n.address, err)
 			}
 		}
-		keys, err := s.target.askNode(n, 0, []byte("INFO"), []byte("keyspace"))
+		keys, err := s.target.callNode(n, 0, []byte("INFO"), []byte("keyspace"))
 		if err != nil {
 			return fmt.Errorf("%s: %w", n.address, err)
 		}
 		if s.Existing == Refuse && strings.Contains(string(keys.text), ":keys=") {
-			return fmt.Errorf("%s has keys already: empty it with FLUSHALL, or choose --existing replace", n.address)
+			return fmt.Errorf("%s already has keys: empty it with FLUSHALL, or use --existing replace", n.address)
 		}
 	}
 	return nil
 }
 
-// reports puts together how far the scanners of a source are.
-type reports struct {
+// scanProgress aggregates the progress of all scanners of a source.
+type scanProgress struct {
 	lock.Leaf
-	to       func(Scanning)
-	of       map[*scanner]Scanning
-	step     string // that was told last
-	reported time.Time
+	report     func(Scanning)
+	byScanner  map[*scanner]Scanning
+	step       string // the step that was reported last
+	lastReport time.Time
 }
 
-// reportTogether has the scanners report their sum. A scanner that has not reported yet counts as copying.
-func reportTogether(all []*scanner, to func(Scanning)) {
-	r := &reports{to: to, of: map[*scanner]Scanning{}}
+// shareProgress makes the scanners report their combined progress to the given function. A scanner that has not
+// reported yet counts as copying.
+func shareProgress(all []*scanner, to func(Scanning)) {
+	r := &scanProgress{report: to, byScanner: map[*scanner]Scanning{}}
 	for _, s := range all {
-		s.reports, r.of[s] = r, Scanning{Step: copying}
+		s.totals, r.byScanner[s] = r, Scanning{Step: copying}
 	}
 }
 
-// tell is told how far one of them is, and passes it on about once a second, and when another step begins.
-func (r *reports) tell(s *scanner, now Scanning) {
+// update records one scanner's progress. It reports the total, with the earliest step of any scanner, once per second
+// and whenever that step changes.
+func (r *scanProgress) update(s *scanner, now Scanning) {
 	r.Lock()
 	defer r.Unlock()
-	r.of[s] = now
+	r.byScanner[s] = now
 	sum, steps := Scanning{}, []string{copying, following, comparing}
-	for _, one := range r.of {
+	for _, one := range r.byScanner {
 		sum.Done += one.Done
 		sum.All += one.All
 		sum.Waiting += one.Waiting
@@ -240,8 +246,8 @@ func (r *reports) tell(s *scanner, now Scanning) {
 		}
 	}
 	sum.Step = steps[len(steps)-1]
-	if r.to != nil && (sum.Step != r.step || time.Since(r.reported) >= time.Second) {
-		r.step, r.reported = sum.Step, time.Now()
-		r.to(sum)
+	if r.report != nil && (sum.Step != r.step || time.Since(r.lastReport) >= time.Second) {
+		r.step, r.lastReport = sum.Step, time.Now()
+		r.report(sum)
 	}
 }

@@ -13,31 +13,33 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// changes are the keys that a source has reported as changed, and that are to be read again.
+// changes is the queue of keys that the source has reported as changed, and that must be copied again.
 type changes struct {
-	ready chan struct{} // holds one when a change was reported
+	ready chan struct{} // signalled when a key is added
 
 	mu struct {
 		lock.Leaf
-		order       map[int][]string     // by database; a key may stand there twice, and counts where waiting has it
-		waiting     map[keyName]struct{} //
-		bytes       int                  // of order
-		incomplete  bool                 // a change may have been missed
-		clientWrote bool                 // a change by a client was reported
-		lost        error                // why there are no reports just now
+		order             map[int][]string     // FIFO per database; may hold duplicates and keys that are no longer in waiting
+		waiting           map[keyName]struct{} // the keys that are still to be copied
+		bytes             int                  // estimated memory of order
+		incomplete        bool                 // a change may have been missed
+		clientWrote       bool                 // a notification other than "expired" has arrived
+		subscriptionError error                // why the subscription is down, or nil
 	}
 }
 
 const (
-	// changesBytes bounds the names that wait. If there are more, they are forgotten, and another pass finds what has changed.
-	changesBytes = 64 << 20
-	nameBytes    = 100 // what a name takes up besides its bytes
-	// manyChanges is how many keys may wait while a pass is under way.
-	manyChanges = 100_000
-	// subscribePause is how long a lost subscription rests, and deafTime how long a source may say nothing. It is asked to say something.
-	subscribePause = time.Second
-	deafTime       = time.Minute
-	pingTime       = 10 * time.Second
+	// maxChangesBytes limits the memory of the queue. On overflow the queue is discarded, and another pass finds the
+	// changes.
+	maxChangesBytes     = 64 << 20
+	changeOverheadBytes = 100 // estimated memory of an entry, besides the key's bytes
+	// maxChangesInPass is the queue length above which a pass also copies changed keys.
+	maxChangesInPass = 100_000
+	// resubscribeDelay is the wait before reconnecting a lost subscription. A subscription counts as lost after
+	// subscriptionTimeout without data; a PING is sent every pingInterval to keep it active.
+	resubscribeDelay    = time.Second
+	subscriptionTimeout = time.Minute
+	pingInterval        = 10 * time.Second
 )
 
 func newChanges() *changes {
@@ -46,15 +48,15 @@ func newChanges() *changes {
 	return c
 }
 
-// add notes a key.
+// add queues a key unless it is already queued.
 func (c *changes) add(name keyName) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if _, is := c.mu.waiting[name]; is {
 		return
 	}
-	c.mu.bytes += len(name.key) + nameBytes
-	if c.mu.bytes > changesBytes {
+	c.mu.bytes += len(name.key) + changeOverheadBytes
+	if c.mu.bytes > maxChangesBytes {
 		c.mu.order, c.mu.waiting, c.mu.bytes, c.mu.incomplete = map[int][]string{}, map[keyName]struct{}{}, 0, true
 		return
 	}
@@ -66,8 +68,8 @@ func (c *changes) add(name keyName) {
 	}
 }
 
-// take removes the keys that have waited longest in the database that has most of them.
-func (c *changes) take(most int) (db int, keys [][]byte) {
+// take removes and returns up to limit of the oldest keys of the database with the longest queue.
+func (c *changes) take(limit int) (db int, keys [][]byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for len(keys) == 0 && len(c.mu.order) > 0 {
@@ -78,10 +80,10 @@ func (c *changes) take(most int) (db int, keys [][]byte) {
 			}
 		}
 		list := c.mu.order[db]
-		for len(list) > 0 && len(keys) < most {
+		for len(list) > 0 && len(keys) < limit {
 			name := keyName{db, list[0]}
 			list = list[1:]
-			c.mu.bytes -= len(name.key) + nameBytes
+			c.mu.bytes -= len(name.key) + changeOverheadBytes
 			if _, is := c.mu.waiting[name]; is {
 				delete(c.mu.waiting, name)
 				keys = append(keys, []byte(name.key))
@@ -94,7 +96,7 @@ func (c *changes) take(most int) (db int, keys [][]byte) {
 	return db, keys
 }
 
-// drop forgets keys that are about to be read.
+// drop removes keys that are about to be read anyway.
 func (c *changes) drop(db int, keys [][]byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -112,8 +114,8 @@ func (c *changes) waiting() int {
 	return len(c.mu.waiting)
 }
 
-// begin says that all keys are about to be read.
-func (c *changes) begin() {
+// beginPass clears the incomplete flag, because all keys are about to be read.
+func (c *changes) beginPass() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.incomplete = false
@@ -125,40 +127,43 @@ func (c *changes) isIncomplete() bool {
 	return c.mu.incomplete
 }
 
-func (c *changes) lost() error {
+func (c *changes) subscriptionError() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.mu.lost
+	return c.mu.subscriptionError
 }
 
-// subscribeTo collects the changed keys that a source announces, until ctx ends. It sends one value to says: nil once it is subscribed, or the error.
-func (c *changes) subscribeTo(ctx context.Context, d *Dialer, address string, patterns []string, says chan<- error) {
+// subscribeWithRetry queues the keys in the source's notifications until ctx is cancelled, and reconnects as necessary.
+// It sends one value on result: nil once it has subscribed, or the error if the source rejects the first subscription
+// permanently.
+func (c *changes) subscribeWithRetry(ctx context.Context, d *Dialer, address string, patterns []string, result chan<- error) {
 	for first := true; ctx.Err() == nil; {
 		err := c.subscribe(ctx, d, address, patterns, func() {
 			c.mu.Lock()
-			c.mu.lost, c.mu.incomplete = nil, !first
+			c.mu.subscriptionError, c.mu.incomplete = nil, !first
 			c.mu.Unlock()
 			if first {
 				first = false
-				says <- nil
+				result <- nil
 			}
 		})
 		var refused ServerError
-		if first && errors.As(err, &refused) && !mayPass(refused) {
-			says <- err
+		if first && errors.As(err, &refused) && !isRetryable(refused) {
+			result <- err
 			return
 		}
 		c.mu.Lock()
-		c.mu.lost = fmt.Errorf("the source does not tell what changes: %w", err)
+		c.mu.subscriptionError = fmt.Errorf("not receiving keyspace notifications from the source: %w", err)
 		c.mu.Unlock()
 		select {
-		case <-time.After(subscribePause):
+		case <-time.After(resubscribeDelay):
 		case <-ctx.Done():
 		}
 	}
 }
 
-// subscribe listens over one connection until that is lost.
+// subscribe receives notifications on one connection until that fails. It calls subscribed once all patterns are
+// confirmed.
 func (c *changes) subscribe(ctx context.Context, d *Dialer, address string, patterns []string, subscribed func()) error {
 	at, err := d.dial(address)
 	if err != nil {
@@ -172,7 +177,7 @@ func (c *changes) subscribe(ctx context.Context, d *Dialer, address string, patt
 		pings.Wait()
 	}()
 	defer context.AfterFunc(ctx, func() { _ = at.Close() })()
-	if err := at.SetDeadline(time.Now().Add(deafTime)); err != nil {
+	if err := at.SetDeadline(time.Now().Add(subscriptionTimeout)); err != nil {
 		return err
 	}
 	words := [][]byte{[]byte("PSUBSCRIBE")}
@@ -182,15 +187,16 @@ func (c *changes) subscribe(ctx context.Context, d *Dialer, address string, patt
 	if _, err := at.Write(appendCommand(nil, words...)); err != nil {
 		return err
 	}
-	pings.Go(func() { at.keepAwake(ended) })
+	pings.Go(func() { at.keepAlive(ended) })
 	for confirmed := 0; ; {
-		if err := at.SetReadDeadline(time.Now().Add(deafTime)); err != nil {
+		if err := at.SetReadDeadline(time.Now().Add(subscriptionTimeout)); err != nil {
 			return err
 		}
-		r, err := at.read(replyDepth)
+		r, err := at.read(maxReplyDepth)
 		var refused ServerError
 		switch {
-		case err != nil && (confirmed < len(patterns) || !errors.As(err, &refused)): // later, some servers refuse PING
+		// once subscribed, ignore error replies: some servers reject PING
+		case err != nil && (confirmed < len(patterns) || !errors.As(err, &refused)):
 			return err
 		case len(r.list) == 3 && string(r.list[0].text) == "psubscribe":
 			if confirmed++; confirmed == len(patterns) {
@@ -202,7 +208,8 @@ func (c *changes) subscribe(ctx context.Context, d *Dialer, address string, patt
 	}
 }
 
-// addMessage handles a message of the source. Many services announce expired keys and nothing else, so these do not prove that changes are announced.
+// addMessage queues the key of a notification. Many services send only "expired" events, so those are no evidence that
+// writes are reported.
 func (c *changes) addMessage(channel, message []byte) {
 	name, ok := changedKey(channel, message)
 	if !ok {
@@ -216,19 +223,20 @@ func (c *changes) addMessage(channel, message []byte) {
 	}
 }
 
-// rest is how long no pass begins after one that took so long, where the source does not say that it tells of all changes.
-func (c *changes) rest(took time.Duration) time.Duration {
+// passDelay returns how long to wait after a pass of the given duration, for a source that is not known to report all
+// changes.
+func (c *changes) passDelay(took time.Duration) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.mu.clientWrote {
-		return max(toldRest, passRests*took)
+		return max(minNotifiedPassDelay, passDelayFactor*took)
 	}
-	return max(time.Second, passRests*took)
+	return max(time.Second, passDelayFactor*took)
 }
 
-// keepAwake has a server say something now and then.
-func (c *conn) keepAwake(ended <-chan struct{}) {
-	tick := time.NewTicker(pingTime)
+// keepAlive sends PING every pingInterval until ended is closed.
+func (c *conn) keepAlive(ended <-chan struct{}) {
+	tick := time.NewTicker(pingInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -236,7 +244,7 @@ func (c *conn) keepAwake(ended <-chan struct{}) {
 			return
 		case <-tick.C:
 		}
-		if err := c.SetWriteDeadline(time.Now().Add(deafTime)); err != nil {
+		if err := c.SetWriteDeadline(time.Now().Add(subscriptionTimeout)); err != nil {
 			return
 		}
 		if _, err := c.Write(appendCommand(nil, []byte("PING"))); err != nil {
@@ -245,9 +253,10 @@ func (c *conn) keepAwake(ended <-chan struct{}) {
 	}
 }
 
-const byKey, byEvent = "__keyspace@", "__keyevent@"
+const keyspacePrefix, keyeventPrefix = "__keyspace@", "__keyevent@"
 
-// changedKey reads what a source tells: __keyspace@3__:key event, or __keyevent@3__:event key.
+// changedKey extracts the key from a notification, which is either "__keyspace@3__:key event" or "__keyevent@3__:event
+// key".
 func changedKey(channel, message []byte) (name keyName, ok bool) {
 	kind, rest, _ := bytes.Cut(channel, []byte("@"))
 	number, tail, ok := bytes.Cut(rest, []byte("__:"))
@@ -256,9 +265,9 @@ func changedKey(channel, message []byte) (name keyName, ok bool) {
 		return name, false
 	}
 	switch string(kind) + "@" {
-	case byKey:
+	case keyspacePrefix:
 		return keyName{db, string(tail)}, true
-	case byEvent:
+	case keyeventPrefix:
 		return keyName{db, string(message)}, true
 	}
 	return name, false
@@ -266,7 +275,7 @@ func changedKey(channel, message []byte) (name keyName, ok bool) {
 
 const eventFlags = "notify-keyspace-events"
 
-// withAllEvents adds to a source's flags what is missing for a word of every change.
+// withAllEvents extends a value of notify-keyspace-events so that every change is reported.
 func withAllEvents(flags string) string {
 	if !strings.Contains(flags, "A") {
 		for _, kind := range "g$lshzxet" {
@@ -282,30 +291,31 @@ func withAllEvents(flags string) string {
 	return flags
 }
 
-// listen has the source tell what changes, and returns once it does, or never will.
-func (s *scanner) listen(ctx context.Context) error {
+// enableNotifications tries to enable keyspace notifications on the source and subscribes to them. It returns once the
+// subscription is confirmed or permanently rejected; a rejection is not an error. s.restoreSource undoes both steps.
+func (s *scanner) enableNotifications(ctx context.Context) error {
 	flags, had, why := "", "", error(nil)
-	r, err := s.from.askOne(0, "CONFIG", "GET", eventFlags)
+	r, err := s.from.call(0, "CONFIG", "GET", eventFlags)
 	switch {
 	case err != nil:
 		why = err
 	case len(r.list) != 2:
-		why = fmt.Errorf("CONFIG GET %s has no answer", eventFlags)
+		why = fmt.Errorf("CONFIG GET %s returned no value", eventFlags)
 	default:
 		had = string(r.list[1].text)
 		if flags = withAllEvents(had); flags != had {
-			_, why = s.from.askOne(0, "CONFIG", "SET", eventFlags, flags)
+			_, why = s.from.call(0, "CONFIG", "SET", eventFlags, flags)
 		}
 	}
 	changed := why == nil && flags != had
-	patterns := []string{byKey + "*", byEvent + "*"}
+	patterns := []string{keyspacePrefix + "*", keyeventPrefix + "*"}
 	if why == nil {
 		patterns = patterns[:1]
 		if !strings.Contains(flags, "K") {
-			patterns = []string{byEvent + "*"}
+			patterns = []string{keyeventPrefix + "*"}
 		}
 	}
-	hearing, end := context.WithCancel(context.Background())
+	listening, end := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	s.restoreSource = func() error {
 		end()
@@ -315,30 +325,30 @@ func (s *scanner) listen(ctx context.Context) error {
 		}
 		c, err := s.Source.dial(s.from.address)
 		if err == nil {
-			_, err = c.ask("CONFIG", "SET", eventFlags, had)
+			_, err = c.callStrings("CONFIG", "SET", eventFlags, had)
 			_ = c.Close()
 		}
 		if err != nil {
-			return fmt.Errorf("%s has kept %s %s, and not %q as before: %w", s.from.address, eventFlags, flags, had, err)
+			return fmt.Errorf("could not restore the configuration of %s: %s is still %s instead of %q: %w", s.from.address, eventFlags, flags, had, err)
 		}
 		return nil
 	}
-	says := make(chan error, 1)
-	running.Go(func() { s.changes.subscribeTo(hearing, &s.Source, s.from.address, patterns, says) })
+	result := make(chan error, 1)
+	running.Go(func() { s.changes.subscribeWithRetry(listening, &s.Source, s.from.address, patterns, result) })
 	select {
-	case err = <-says:
+	case err = <-result:
 	case <-ctx.Done():
 		return errInterrupted
-	case <-time.After(awayTime):
-		return fmt.Errorf("%s does not confirm PSUBSCRIBE", s.from.address)
+	case <-time.After(outageTimeout):
+		return fmt.Errorf("%s did not confirm PSUBSCRIBE", s.from.address)
 	}
 	if err != nil {
 		why = err
 	}
-	if s.tellsAll = why == nil; !s.tellsAll && s.Advise != nil {
-		advice := fmt.Sprintf("the source may not tell what changes (%v), so all keys are read again and again", why)
-		if err == nil { // it lets this listen
-			advice += fmt.Sprintf("; with %s at KA in the settings of the service, that is once an hour at most", eventFlags)
+	if s.notifiesAll = why == nil; !s.notifiesAll && s.Advise != nil {
+		advice := fmt.Sprintf("the source may not report changes (%v), so all keys are compared repeatedly", why)
+		if err == nil { // the subscription itself succeeded
+			advice += fmt.Sprintf("; set %s to KA in the service's settings to reduce this to at most once per hour", eventFlags)
 		}
 		s.Advise(advice)
 	}

@@ -8,25 +8,25 @@ import (
 	"github.com/larder-db/larder/engine/value/rdb"
 )
 
-// fingerprint is equal for equal values, however a server keeps them. That of a key which does not exist is the zero one. It is good for one
-// process.
+// fingerprint is a hash of a value that does not depend on the value's encoding. A missing key has the zero
+// fingerprint. Fingerprints are comparable only within one process.
 type fingerprint struct {
 	kind value.Kind
-	n    int // of elements
+	n    int // number of elements
 	sum  uint64
 }
 
-var printSeed = maphash.MakeSeed()
+var fingerprintSeed = maphash.MakeSeed()
 
-// mix is a number for a sequence of strings that begins with the number before.
+// mix folds a sequence of strings into the hash before.
 func mix(before uint64, words ...[]byte) uint64 {
 	for _, w := range words {
-		before = mixNumber(before, maphash.Bytes(printSeed, w))
+		before = mixNumber(before, maphash.Bytes(fingerprintSeed, w))
 	}
 	return before
 }
 
-// mixNumber is the end of a xorshift generator's step, which has every bit count.
+// mixNumber folds n into the hash before, using the SplitMix64 finalizer so that every input bit affects the result.
 func mixNumber(before, n uint64) uint64 {
 	n ^= before * 0x9e3779b97f4a7c15
 	n = (n ^ n>>30) * 0xbf58476d1ce4e5b9
@@ -34,17 +34,17 @@ func mixNumber(before, n uint64) uint64 {
 	return n ^ n>>31
 }
 
-func printOf(o rdb.Object) (p fingerprint) {
+func fingerprintOf(o rdb.Object) (p fingerprint) {
 	p.add(o)
 	return p
 }
 
-// add adds a value, or more elements of one.
+// add adds a value, or the next part of a collection, to the fingerprint.
 func (p *fingerprint) add(o rdb.Object) {
 	p.kind = o.Kind
 	each := func(sum uint64) {
 		p.n++
-		p.sum += sum // in any order
+		p.sum += sum // independent of the order
 	}
 	switch o.Kind {
 	case value.String, value.JSON, value.Bloom, value.Counts, value.Top, value.Cuckoo, value.TDigest:
@@ -80,15 +80,15 @@ func (p *fingerprint) add(o rdb.Object) {
 		}
 	case value.ZSet:
 		for m, score := range o.Scores {
-			each(mixNumber(mix(1, m), math.Float64bits(score+0))) // the sum makes 0 of -0
+			each(mixNumber(mix(1, m), math.Float64bits(score+0))) // adding 0 turns -0 into 0
 		}
 	case value.Stream:
-		p.stream(o.Stream)
+		p.addStream(o.Stream)
 	}
 }
 
-// stream adds a stream. The entries that a stream's groups have read count, but not the times.
-func (p *fingerprint) stream(s *rdb.Stream) {
+// addStream adds a stream with its groups, consumers and pending IDs. Delivery times and counts are ignored.
+func (p *fingerprint) addStream(s *rdb.Stream) {
 	p.n = 1
 	number := func(id value.EntryID) { p.sum = mixNumber(mixNumber(p.sum, id.Ms), id.Seq) }
 	number(s.Last)

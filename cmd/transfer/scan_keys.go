@@ -13,18 +13,19 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// batchMost is about how many bytes of small keys are read together.
-const batchMost = 4 << 20
+// maxReadBytes is the approximate size of a batch of small keys that are read together.
+const maxReadBytes = 4 << 20
 
-// refresh has the server get keys of a database as the source has them now. With compare, that is done only for those that differ.
-// It insists on each part, so that a lost connection costs no more than that, and ctx is looked at between them.
-func (s *scanner) refresh(ctx context.Context, db int, keys [][]byte, compare bool) error {
-	s.changes.drop(db, keys) // what was told of them is in what is read now
+// syncKeys copies the current values of keys from the source to the target. If compare is set, it writes only the keys
+// that differ. Each batch and each large key is retried separately, so a lost connection repeats little work. ctx is
+// checked between them.
+func (s *scanner) syncKeys(ctx context.Context, db int, keys [][]byte, compare bool) error {
+	s.changes.drop(db, keys) // the read below covers all changes reported so far
 	if len(keys) == 0 {
 		return nil
 	}
 	var sizes []int64
-	err := s.insist(ctx, func() (err error) {
+	err := s.retry(ctx, func() (err error) {
 		sizes, err = s.from.estimateSizes(db, keys)
 		return err
 	})
@@ -33,36 +34,37 @@ func (s *scanner) refresh(ctx context.Context, db int, keys [][]byte, compare bo
 	}
 	var small, large [][]byte
 	size := int64(0)
-	together := func() error {
+	flushSmall := func() error {
 		part := small
 		small, size = nil, 0
-		return s.insist(ctx, func() error { return s.whole(db, part, compare) })
+		return s.retry(ctx, func() error { return s.syncSmallKeys(db, part, compare) })
 	}
 	for i, key := range keys {
-		if sizes[i] > largeWhole {
+		if sizes[i] > largeValueBytes {
 			large = append(large, key)
 			continue
 		}
 		small = append(small, key)
-		if size += sizes[i]; size > batchMost {
-			if err := together(); err != nil {
+		if size += sizes[i]; size > maxReadBytes {
+			if err := flushSmall(); err != nil {
 				return err
 			}
 		}
 	}
-	if err := together(); err != nil {
+	if err := flushSmall(); err != nil {
 		return err
 	}
 	for _, key := range large {
-		if err := s.insist(ctx, func() error { return s.inParts(db, key, compare) }); err != nil {
+		if err := s.retry(ctx, func() error { return s.syncKeyInParts(db, key, compare) }); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// whole does it for small keys, by DUMP and RESTORE.
-func (s *scanner) whole(db int, keys [][]byte, compare bool) (err error) {
+// syncSmallKeys syncs small keys with DUMP and RESTORE, and falls back on syncKeyInParts for those that cannot be
+// copied that way.
+func (s *scanner) syncSmallKeys(db int, keys [][]byte, compare bool) (err error) {
 	if len(keys) == 0 {
 		return nil
 	}
@@ -70,33 +72,33 @@ func (s *scanner) whole(db int, keys [][]byte, compare bool) (err error) {
 	if compare {
 		inParts, err = s.sendDifferences(db, keys)
 	} else {
-		inParts, err = s.copy(db, keys)
+		inParts, err = s.copyKeys(db, keys)
 	}
 	for _, key := range inParts {
 		if err == nil {
-			err = s.inParts(db, key, compare)
+			err = s.syncKeyInParts(db, key, compare)
 		}
 	}
 	return err
 }
 
-// copy has the server get keys whole. It returns those for which that cannot be done.
-func (s *scanner) copy(db int, keys [][]byte) (inParts [][]byte, err error) {
-	all, err := s.from.read(db, keys)
-	list := s.takeRefusals()
+// copyKeys copies keys with DUMP and RESTORE. It returns the keys that must be copied in parts instead.
+func (s *scanner) copyKeys(db int, keys [][]byte) (inParts [][]byte, err error) {
+	all, err := s.from.dumpKeys(db, keys)
+	list := s.collectRejected()
 	for i, k := range all {
 		if k.inParts {
 			inParts = append(inParts, keys[i])
 		} else if err == nil {
-			err = s.put(db, keys[i], k)
+			err = s.sendKey(db, keys[i], k)
 		}
 	}
-	refused, err := list.settle(s, err)
+	refused, err := list.wait(s, err)
 	return append(inParts, refused...), err
 }
 
-// put sends a key.
-func (s *scanner) put(db int, key []byte, k dumpedKey) error {
+// sendKey queues a RESTORE of the key on the target, or a DEL if the source does not have the key.
+func (s *scanner) sendKey(db int, key []byte, k dumpedKey) error {
 	s.copied++
 	if k.payload == nil {
 		return s.target.Send(db, []byte("DEL"), key)
@@ -105,16 +107,17 @@ func (s *scanner) put(db int, key []byte, k dumpedKey) error {
 	return s.target.Send(db, []byte("RESTORE"), key, expire, withVersion(k.payload), []byte("ABSTTL"), []byte("REPLACE"))
 }
 
-// refusals are keys whose payloads the server cannot read.
-type refusals struct {
+// rejectedKeys collects the keys whose DUMP payloads the target cannot read.
+type rejectedKeys struct {
 	lock.Leaf
 	keys [][]byte
 }
 
-// takeRefusals notes them from now on. Any other refusal ends what the target does.
-func (s *scanner) takeRefusals() *refusals {
-	list, t := &refusals{}, s.target
-	t.take = func(key []byte, _ reply, refused ServerError, _ bool) {
+// collectRejected installs a reply handler on the target that collects keys with unreadable payloads. Any other error
+// reply fails the target.
+func (s *scanner) collectRejected() *rejectedKeys {
+	list, t := &rejectedKeys{}, s.target
+	t.onReply = func(key []byte, _ reply, refused ServerError, _ bool) {
 		switch {
 		case refused == "":
 		case strings.Contains(string(refused), "DUMP payload") || strings.Contains(string(refused), "Bad data format"):
@@ -128,8 +131,8 @@ func (s *scanner) takeRefusals() *refusals {
 	return list
 }
 
-// settle waits until everything is done, unless an error has come before.
-func (r *refusals) settle(s *scanner, err error) ([][]byte, error) {
+// wait waits for all queued commands and returns the rejected keys. If err is not nil, it returns err immediately.
+func (r *rejectedKeys) wait(s *scanner, err error) ([][]byte, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -141,7 +144,8 @@ func (r *refusals) settle(s *scanner, err error) ([][]byte, error) {
 	return r.keys, nil
 }
 
-// withVersion returns a DUMP payload with a version that Larder accepts, or the payload itself, which RESTORE then refuses.
+// withVersion converts a DUMP payload to a version that Larder accepts. If that fails, it returns the payload
+// unchanged, for RESTORE to reject.
 func withVersion(payload []byte) []byte {
 	if earlier, err := rdb.Portable(payload); err == nil {
 		return earlier
@@ -149,66 +153,68 @@ func withVersion(payload []byte) []byte {
 	return payload
 }
 
-// targetKey is a key as the target has it.
-type targetKey struct {
-	print  fingerprint
-	expire int64
+// keyDigest holds the properties by which a key is compared between source and target.
+type keyDigest struct {
+	fingerprint fingerprint
+	expire      int64
 }
 
-// sendDifferences compares keys with the target's, and sends those that differ. It returns those that have to be sent in parts.
+// sendDifferences compares keys between source and target, and copies those that differ. It returns the keys that must
+// be synced in parts instead.
 func (s *scanner) sendDifferences(db int, keys [][]byte) (inParts [][]byte, err error) {
-	there := make(map[string]targetKey, len(keys))
-	if err := s.readTargets(db, keys, there); err != nil { // the answers come meanwhile
+	there := make(map[string]keyDigest, len(keys))
+	if err := s.requestTargetDigests(db, keys, there); err != nil { // the replies arrive while the source is read
 		return nil, err
 	}
-	ours, err := s.from.read(db, keys)
+	ours, err := s.from.dumpKeys(db, keys)
 	if err == nil {
 		err = s.target.Settle()
 	}
 	if err != nil {
 		return nil, err
 	}
-	list := s.takeRefusals()
+	list := s.collectRejected()
 	for i, k := range ours {
 		if k.inParts {
 			inParts = append(inParts, keys[i])
 			continue
 		}
-		var is targetKey
+		var is keyDigest
 		if k.payload != nil {
 			o, err := rdb.ParseAnyDump(withVersion(k.payload))
 			if err != nil {
 				inParts = append(inParts, keys[i])
 				continue
 			}
-			is = targetKey{printOf(o), k.expire}
+			is = keyDigest{fingerprintOf(o), k.expire}
 		}
 		has := there[string(keys[i])]
-		if is.print == has.print && s.from.sameExpiry(is.expire, has.expire) {
+		if is.fingerprint == has.fingerprint && s.from.sameExpiry(is.expire, has.expire) {
 			continue
 		}
-		if has.print == (fingerprint{}) && isOver(is.expire) || is.print == (fingerprint{}) && isOver(has.expire) {
+		if has.fingerprint == (fingerprint{}) && expiresSoon(is.expire) || is.fingerprint == (fingerprint{}) && expiresSoon(has.expire) {
 			continue
 		}
 		s.result.Mended++
-		if err := s.put(db, keys[i], k); err != nil {
+		if err := s.sendKey(db, keys[i], k); err != nil {
 			return nil, err
 		}
 	}
-	more, err := list.settle(s, err)
+	more, err := list.wait(s, err)
 	return append(inParts, more...), err
 }
 
-// isOver says whether a time to live ends about now, so that one server may have the key still, and the other one not any more.
-func isOver(expire int64) bool {
+// expiresSoon reports whether an expiry time is past or less than a second away, so that the key may exist on one
+// server but not on the other.
+func expiresSoon(expire int64) bool {
 	return expire != 0 && expire < time.Now().Add(time.Second).UnixMilli()
 }
 
-// readTargets reads keys from the target. Those that exist are in found once all replies have arrived.
-func (s *scanner) readTargets(db int, keys [][]byte, found map[string]targetKey) error {
+// requestTargetDigests queues reads of keys on the target. After Target.Settle, found holds their digests.
+func (s *scanner) requestTargetDigests(db int, keys [][]byte, found map[string]keyDigest) error {
 	var mu lock.Leaf
 	t := s.target
-	t.take = func(key []byte, r reply, refused ServerError, _ bool) {
+	t.onReply = func(key []byte, r reply, refused ServerError, _ bool) {
 		if refused != "" {
 			t.fail(fmt.Errorf("key %.100q: %w", key, refused))
 			return
@@ -223,13 +229,13 @@ func (s *scanner) readTargets(db int, keys [][]byte, found map[string]targetKey)
 				t.fail(fmt.Errorf("key %.100q: %w", key, err))
 				return
 			}
-			p = printOf(o)
+			p = fingerprintOf(o)
 		}
 		mu.Lock()
 		defer mu.Unlock()
 		is := found[string(key)]
 		if r.text != nil {
-			is.print = p
+			is.fingerprint = p
 		} else {
 			is.expire = max(r.n, 0)
 		}

@@ -7,26 +7,29 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	// origin is a throttled client connection to the source of a Scan. After each request it stays idle for long enough to
+	// use at most its share of the source's time.
 )
 
 // origin is a source that is asked as its clients do: over one connection, some things at a time. After each answer it is left alone, so that
 // the rest of its time is for others.
 type origin struct {
-	dialer  *Dialer
-	address string
-	share   int // of its time that may be taken, in percent
-	conn    *conn
-	free    time.Time // when it may be asked again
+	dialer      *Dialer
+	address     string
+	share       int // percentage of the source's time to use
+	conn        *conn
+	nextRequest time.Time // earliest time of the next request
 
-	run      string // the process that has answered last
-	replaced bool   // another one does since
+	runID    string // run_id of the source at the last connect
+	replaced bool   // the run_id has changed: the source was restarted or replaced
 
-	// Commands that it has refused once.
-	noMemory, noMoments, noDump bool
-	untimed                     untimed
+	// These fields are set once the source has rejected MEMORY USAGE, PEXPIRETIME, DUMP, or the commands for
+	// per-element TTLs.
+	noMemoryUsage, noExpireTime, noDump bool
+	missingTTLs                         missingTTLSupport
 }
 
-// commandBatch is a number of commands that are sent together.
+// commandBatch holds encoded commands that are pipelined.
 type commandBatch struct {
 	bytes []byte
 	n     int
@@ -37,12 +40,13 @@ func (q *commandBatch) add(words ...[]byte) {
 	q.n++
 }
 
-// answer takes the reply to the question i. Refused is empty unless that is an error.
-type answer func(i int, r reply, refused ServerError) error
+// replyHandler receives the reply to command i of a commandBatch. refused is empty unless the reply is an error.
+type replyHandler func(i int, r reply, refused ServerError) error
 
-// together sends commands, and hands on all replies, or those before the first error of its own.
-func (c *conn) together(q *commandBatch, each answer) (err error) {
-	if err := c.await(); err != nil {
+// callBatch pipelines commands and calls each for every reply. After each returns an error, callBatch discards the
+// remaining replies and returns that error.
+func (c *conn) callBatch(q *commandBatch, each replyHandler) (err error) {
+	if err := c.setReplyDeadline(); err != nil {
 		return err
 	}
 	if _, err := c.out.Write(q.bytes); err != nil {
@@ -52,7 +56,7 @@ func (c *conn) together(q *commandBatch, each answer) (err error) {
 		return err
 	}
 	for i := range q.n {
-		r, broken := c.read(replyDepth)
+		r, broken := c.read(maxReplyDepth)
 		var refused ServerError
 		if broken != nil && !errors.As(broken, &refused) {
 			return broken
@@ -64,28 +68,30 @@ func (c *conn) together(q *commandBatch, each answer) (err error) {
 	return err
 }
 
-func (o *origin) ask(db int, q *commandBatch, each answer) error {
-	time.Sleep(time.Until(o.free))
+// callBatch waits for the throttle, and then pipelines commands in database db. It returns errSlotsMoved after a
+// redirection.
+func (o *origin) callBatch(db int, q *commandBatch, each replyHandler) error {
+	time.Sleep(time.Until(o.nextRequest))
 	begun := time.Now()
 	defer func() {
-		o.free = time.Now().Add(time.Since(begun) * time.Duration(100-o.share) / time.Duration(o.share))
+		o.nextRequest = time.Now().Add(time.Since(begun) * time.Duration(100-o.share) / time.Duration(o.share))
 	}()
-	if err := o.conn.use(db); err != nil {
+	if err := o.conn.selectDB(db); err != nil {
 		return err
 	}
-	return o.conn.together(q, func(i int, r reply, refused ServerError) error {
+	return o.conn.callBatch(q, func(i int, r reply, refused ServerError) error {
 		if code := refused.code(); code == "MOVED" || code == "ASK" {
-			return errMoving
+			return errSlotsMoved
 		}
 		return each(i, r, refused)
 	})
 }
 
-// errMoving ends an import whose source is a cluster in which slots change their places, or masters.
-var errMoving = errors.New("slots of the source have moved to another node")
+// errSlotsMoved ends an import from a cluster whose slots have moved to other nodes.
+var errSlotsMoved = errors.New("slots of the source have moved to another node")
 
-// askOne asks a single question.
-func (o *origin) askOne(db int, words ...string) (reply, error) {
+// call sends a single command and returns its reply.
+func (o *origin) call(db int, words ...string) (reply, error) {
 	var q commandBatch
 	args := make([][]byte, len(words))
 	for i, w := range words {
@@ -93,7 +99,7 @@ func (o *origin) askOne(db int, words ...string) (reply, error) {
 	}
 	q.add(args...)
 	var got reply
-	err := o.ask(db, &q, func(_ int, r reply, refused ServerError) error {
+	err := o.callBatch(db, &q, func(_ int, r reply, refused ServerError) error {
 		if refused != "" {
 			return refused
 		}
@@ -104,6 +110,7 @@ func (o *origin) askOne(db int, words ...string) (reply, error) {
 	return got, err
 }
 
+// connect dials the source unless it is connected, and sets o.replaced if the source's run_id has changed.
 func (o *origin) connect() (err error) {
 	if o.conn != nil {
 		return nil
@@ -112,27 +119,27 @@ func (o *origin) connect() (err error) {
 		o.conn = nil
 		return err
 	}
-	info, err := o.askOne(0, "INFO", "server")
+	info, err := o.call(0, "INFO", "server")
 	var refused ServerError
 	if err != nil && !errors.As(err, &refused) {
-		o.drop()
+		o.disconnect()
 		return err
 	}
 	run := infoField(string(info.text), "run_id")
-	o.replaced = o.replaced || o.run != "" && o.run != run
-	o.run = run
+	o.replaced = o.replaced || o.runID != "" && o.runID != run
+	o.runID = run
 	return nil
 }
 
-func (o *origin) drop() {
+func (o *origin) disconnect() {
 	if o.conn != nil {
 		_ = o.conn.Close()
 		o.conn = nil
 	}
-	o.free = time.Time{} // in proportion to a question that was never answered, the rest would be many minutes
+	o.nextRequest = time.Time{} // a delay proportional to a request that timed out would last many minutes
 }
 
-// infoField finds a line of INFO.
+// infoField returns the value of a field in an INFO reply, or "".
 func infoField(info, name string) string {
 	for line := range strings.SplitSeq(info, "\r\n") {
 		if value, ok := strings.CutPrefix(line, name+":"); ok {
@@ -142,24 +149,24 @@ func infoField(info, name string) string {
 	return ""
 }
 
-// databases returns the number of keys of each database that has any.
-func (o *origin) databases() (map[int]sizes, error) {
-	r, err := o.askOne(0, "INFO", "keyspace")
+// databases returns the key counts of the source's non-empty databases.
+func (o *origin) databases() (map[int]keyCounts, error) {
+	r, err := o.call(0, "INFO", "keyspace")
 	if err != nil {
 		return nil, fmt.Errorf("INFO keyspace: %w", err)
 	}
-	return keysOf(string(r.text)), nil
+	return parseKeyspaceInfo(string(r.text)), nil
 }
 
-// sizes is how many keys a database has, and how many of them end.
-type sizes struct{ keys, expires int64 }
+// keyCounts holds the number of keys in a database, and the number of those with a TTL.
+type keyCounts struct{ keys, expires int64 }
 
-// keysOf reads what INFO keyspace says: db0:keys=5,expires=0,avg_ttl=0.
-func keysOf(info string) map[int]sizes {
-	dbs := map[int]sizes{}
+// parseKeyspaceInfo parses the lines of INFO keyspace, such as db0:keys=5,expires=0,avg_ttl=0.
+func parseKeyspaceInfo(info string) map[int]keyCounts {
+	dbs := map[int]keyCounts{}
 	for line := range strings.SplitSeq(info, "\r\n") {
 		var db int
-		var of sizes
+		var of keyCounts
 		if n, _ := fmt.Sscanf(line, "db%d:keys=%d,expires=%d", &db, &of.keys, &of.expires); n == 3 && db >= 0 {
 			dbs[db] = of
 		}
@@ -167,14 +174,15 @@ func keysOf(info string) map[int]sizes {
 	return dbs
 }
 
-// scan returns some keys, and the cursor behind them.
+// scan repeats SCAN from cursor until it has batchKeys keys or reaches the end. It returns the next cursor and the
+// keys.
 func (o *origin) scan(db int, cursor []byte) (next []byte, keys [][]byte, err error) {
 	for next = cursor; len(keys) < batchKeys; {
-		r, err := o.askOne(db, "SCAN", string(next), "COUNT", strconv.Itoa(scanKeys))
+		r, err := o.call(db, "SCAN", string(next), "COUNT", strconv.Itoa(scanKeys))
 		if err != nil {
 			return nil, nil, fmt.Errorf("SCAN: %w", err)
 		}
-		at, more, err := scanned(r)
+		at, more, err := parseScanReply(r)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -186,10 +194,10 @@ func (o *origin) scan(db int, cursor []byte) (next []byte, keys [][]byte, err er
 	return next, keys, nil
 }
 
-// scanned reads a reply of SCAN and its like.
-func scanned(r reply) (next []byte, list [][]byte, err error) {
+// parseScanReply returns the cursor and the elements in a reply to SCAN, SSCAN, HSCAN or ZSCAN.
+func parseScanReply(r reply) (next []byte, list [][]byte, err error) {
 	if len(r.list) != 2 || len(r.list[0].text) == 0 {
-		return nil, nil, errReply
+		return nil, nil, errBadReply
 	}
 	for _, one := range r.list[1].list {
 		list = append(list, one.text)
@@ -197,14 +205,14 @@ func scanned(r reply) (next []byte, list [][]byte, err error) {
 	return r.list[0].text, list, nil
 }
 
-// types returns what kinds of values keys have; "none": there is no such key.
+// types returns the TYPE of each key, which is "none" for a missing key.
 func (o *origin) types(db int, keys [][]byte) ([]string, error) {
 	var q commandBatch
 	for _, key := range keys {
 		q.add([]byte("TYPE"), key)
 	}
 	types := make([]string, len(keys))
-	err := o.ask(db, &q, func(i int, r reply, refused ServerError) error {
+	err := o.callBatch(db, &q, func(i int, r reply, refused ServerError) error {
 		if types[i] = string(r.text); refused != "" {
 			return refused
 		}
@@ -213,26 +221,27 @@ func (o *origin) types(db int, keys [][]byte) ([]string, error) {
 	return types, err
 }
 
-// lengthOf has the commands that count elements, by type.
-var lengthOf = map[string]string{"string": "STRLEN", "list": "LLEN", "set": "SCARD", "zset": "ZCARD", "hash": "HLEN", "stream": "XLEN"}
+// lengthCommands maps a type to the command that returns the length of its values.
+var lengthCommands = map[string]string{"string": "STRLEN", "list": "LLEN", "set": "SCARD", "zset": "ZCARD", "hash": "HLEN", "stream": "XLEN"}
 
 const (
-	// guessed is how many bytes an element is taken for where the source does not say how large a key is.
-	guessed = 100
-	// guessedKey is how many a key with elements counts for at least then: a few elements may be large, so only some such keys are read together.
-	guessedKey = batchMost / 50
+	// assumedElementBytes is the assumed size of an element if the source does not support MEMORY USAGE.
+	assumedElementBytes = 100
+	// minAssumedKeyBytes is the minimum assumed size of a collection in that case. Even a few elements can be large, so
+	// only a limited number of collections are read together.
+	minAssumedKeyBytes = maxReadBytes / 50
 )
 
-// estimateSizes estimates how many bytes the values of keys have.
+// estimateSizes estimates the size of each value in bytes, from MEMORY USAGE or else from its length.
 func (o *origin) estimateSizes(db int, keys [][]byte) ([]int64, error) {
 	sizes := make([]int64, len(keys))
-	if !o.noMemory {
+	if !o.noMemoryUsage {
 		var q commandBatch
 		for _, key := range keys {
 			q.add([]byte("MEMORY"), []byte("USAGE"), key)
 		}
 		var no ServerError
-		err := o.ask(db, &q, func(i int, r reply, refused ServerError) error {
+		err := o.callBatch(db, &q, func(i int, r reply, refused ServerError) error {
 			sizes[i] = r.n
 			if refused != "" {
 				no = refused
@@ -242,10 +251,10 @@ func (o *origin) estimateSizes(db int, keys [][]byte) ([]int64, error) {
 		if err != nil || no == "" {
 			return sizes, err
 		}
-		if mayPass(no) {
+		if isRetryable(no) {
 			return nil, no
 		}
-		o.noMemory = true
+		o.noMemoryUsage = true
 	}
 	types, err := o.types(db, keys)
 	if err != nil {
@@ -253,34 +262,35 @@ func (o *origin) estimateSizes(db int, keys [][]byte) ([]int64, error) {
 	}
 	var lengths commandBatch
 	for i, name := range types {
-		ask := lengthOf[name]
+		ask := lengthCommands[name]
 		if ask == "" {
 			ask = "EXISTS"
 		}
 		lengths.add([]byte(ask), keys[i])
-		sizes[i] = guessed
+		sizes[i] = assumedElementBytes
 		if ask == "STRLEN" {
 			sizes[i] = 1
 		}
 	}
-	err = o.ask(db, &lengths, func(i int, r reply, _ ServerError) error {
+	err = o.callBatch(db, &lengths, func(i int, r reply, _ ServerError) error {
 		if sizes[i] *= r.n; sizes[i] > 0 && types[i] != "string" {
-			sizes[i] = max(sizes[i], guessedKey)
+			sizes[i] = max(sizes[i], minAssumedKeyBytes)
 		}
 		return nil
 	})
 	return sizes, err
 }
 
-// dumpedKey is a key's payload and time to live.
+// dumpedKey is a key's DUMP payload and expiry time.
 type dumpedKey struct {
-	payload []byte // of DUMP; nil: there is no such key
-	expire  int64  // Unix milliseconds; 0: never
-	inParts bool   // it can be read in parts only (scan_parts.go)
+	payload []byte // nil if the key does not exist
+	expire  int64  // in Unix milliseconds; 0 if the key has no TTL
+	inParts bool   // the value must be read in parts (scan_parts.go)
 }
 
-// read returns keys as they are now. Where the source refuses DUMP, payloads are made of what it says otherwise.
-func (o *origin) read(db int, keys [][]byte) ([]dumpedKey, error) {
+// dumpKeys reads the payloads and expiry times of keys. If the source rejects DUMP, the payloads are built from the
+// replies to type-specific commands.
+func (o *origin) dumpKeys(db int, keys [][]byte) ([]dumpedKey, error) {
 	dump := make([][][]byte, len(keys))
 	for i, key := range keys {
 		dump[i] = [][]byte{[]byte("DUMP"), key}
@@ -292,8 +302,8 @@ func (o *origin) read(db int, keys [][]byte) ([]dumpedKey, error) {
 			return nil, err
 		}
 		for i, name := range types {
-			dump[i] = append([][]byte{[]byte("EXISTS"), keys[i]}, wholes[name].options...)
-			if whole := wholes[name]; whole.command != "" && (name != "hash" || o.untimed.fields) && (name != "set" || o.untimed.members) {
+			dump[i] = append([][]byte{[]byte("EXISTS"), keys[i]}, wholeReaders[name].options...)
+			if whole := wholeReaders[name]; whole.command != "" && (name != "hash" || o.missingTTLs.fields) && (name != "set" || o.missingTTLs.members) {
 				dump[i][0] = []byte(whole.command)
 			} else {
 				dump[i], types[i] = dump[i][:2], ""
@@ -302,7 +312,7 @@ func (o *origin) read(db int, keys [][]byte) ([]dumpedKey, error) {
 	}
 	all := make([]dumpedKey, len(keys))
 	word := "PEXPIRETIME"
-	if o.noMoments {
+	if o.noExpireTime {
 		word = "PTTL"
 	}
 	var q commandBatch
@@ -312,52 +322,53 @@ func (o *origin) read(db int, keys [][]byte) ([]dumpedKey, error) {
 		q.add(dump[i]...)
 	}
 	now, expire := time.Now().UnixMilli(), int64(0)
-	noMoments, noDump := false, false
-	err := o.ask(db, &q, func(i int, r reply, refused ServerError) error {
+	noExpireTime, noDump := false, false
+	err := o.callBatch(db, &q, func(i int, r reply, refused ServerError) error {
 		switch {
-		case refused != "" && i > 0 && mayPass(refused):
+		case refused != "" && i > 0 && isRetryable(refused):
 			return refused
 		case i == 0:
 			if len(r.list) == 2 {
-				now = milliseconds(r)
+				now = timeReplyMillis(r)
 			}
-		case noMoments || noDump:
-		case i%2 == 1 && refused != "" && !o.noMoments:
-			noMoments = true
-		case refused != "" && o.noDump: // somebody has changed its type
+		case noExpireTime || noDump:
+		case i%2 == 1 && refused != "" && !o.noExpireTime:
+			noExpireTime = true
+		case refused != "" && o.noDump: // the key's type has changed since TYPE
 			all[i/2-1] = dumpedKey{inParts: true}
 		case refused != "":
 			noDump = true
 		case i%2 == 1:
 			expire = max(r.n, 0)
-			if o.noMoments && r.n >= 0 {
+			if o.noExpireTime && r.n >= 0 {
 				expire = now + r.n
 			}
 		case r.null:
 		case o.noDump:
-			all[i/2-1] = wholes[types[i/2-1]].kept(r, expire)
+			all[i/2-1] = wholeReaders[types[i/2-1]].toDump(r, expire)
 		default:
 			all[i/2-1] = dumpedKey{payload: bytes.Clone(r.text), expire: expire}
 		}
 		return nil
 	})
-	if o.noMoments = o.noMoments || noMoments; err == nil && (noMoments || noDump) { // redis-server has PEXPIRETIME since 7.0
+	if o.noExpireTime = o.noExpireTime || noExpireTime; err == nil && (noExpireTime || noDump) { // Redis has PEXPIRETIME since 7.0
 		o.noDump = o.noDump || noDump
-		return o.read(db, keys)
+		return o.dumpKeys(db, keys)
 	}
 	return all, err
 }
 
-// milliseconds reads a reply of TIME.
-func milliseconds(r reply) int64 {
+// timeReplyMillis converts a reply to TIME to Unix milliseconds.
+func timeReplyMillis(r reply) int64 {
 	seconds, _ := strconv.ParseInt(string(r.list[0].text), 10, 64)
 	micros, _ := strconv.ParseInt(string(r.list[1].text), 10, 64)
 	return seconds*1000 + micros/1000
 }
 
-// sameExpiry returns whether two keys expire at the same moment. If the source reports only remaining times, the moments are inexact.
+// sameExpiry reports whether two expiry times are equal. It allows a difference of up to a second if the source reports
+// only remaining TTLs.
 func (o *origin) sameExpiry(a, b int64) bool {
-	if o.noMoments && a != 0 && b != 0 {
+	if o.noExpireTime && a != 0 && b != 0 {
 		return a-b < 1000 && b-a < 1000
 	}
 	return a == b

@@ -11,29 +11,30 @@ import (
 	"github.com/larder-db/larder/engine/value/rdb"
 )
 
-// A key of more than 1 MiB is read some elements at a time, so that no other client of the source waits for it. So is one whose payload
-// Larder cannot read. While somebody changes it, the parts may not fit together: then it is read again.
+// A key larger than 1 MiB is read a few elements at a time, so that it does not block the source's other clients. So is
+// a key whose DUMP payload Larder cannot read. If a client changes the key during the read, the parts may be
+// inconsistent; the key is then copied again like any changed key.
 
-// errUnsupported is wrapped by errors about values that Larder has no place for.
-var errUnsupported = errors.New("there is no place for it in Larder yet")
+// errUnsupported is wrapped by errors about values of a type that Larder does not support.
+var errUnsupported = errors.New("unsupported data type")
 
-// valueReader reads values of a server by the commands of their types.
+// valueReader reads values from a server with type-specific commands.
 type valueReader struct {
-	ask     func(q *commandBatch, each answer) error
-	untimed *untimed
+	callBatch   func(q *commandBatch, each replyHandler) error
+	missingTTLs *missingTTLSupport
 }
 
 const (
-	// partBytes is about how much is asked for at a time, and partElements how many elements at most.
-	partBytes    = 256 << 10
-	partElements = 1 << 10
+	// partBytes is the target size of a reply, and maxPartElements the limit on the elements requested at a time.
+	partBytes       = 256 << 10
+	maxPartElements = 1 << 10
 )
 
-// one asks one question, whose reply has to be no error.
-func (a valueReader) one(words ...[]byte) (got reply, err error) {
+// call sends a single command and returns its reply. An error reply is returned as a ServerError.
+func (a valueReader) call(words ...[]byte) (got reply, err error) {
 	var q commandBatch
 	q.add(words...)
-	err = a.ask(&q, func(_ int, r reply, refused ServerError) error {
+	err = a.callBatch(&q, func(_ int, r reply, refused ServerError) error {
 		if refused != "" {
 			return refused
 		}
@@ -47,97 +48,97 @@ func (a valueReader) one(words ...[]byte) (got reply, err error) {
 // partSize is the number of elements that the next request asks for.
 type partSize int
 
-// after goes by how long the last answer was.
-func (p *partSize) after(list [][]byte) {
+// adjust scales p by the size of the last reply so that the next one has about partBytes. p grows at most fourfold.
+func (p *partSize) adjust(list [][]byte) {
 	size := 1
 	for _, e := range list {
 		size += len(e) + 1
 	}
-	*p = max(1, min(*p*4, partSize(int(*p)*partBytes/size), partElements))
+	*p = max(1, min(*p*4, partSize(int(*p)*partBytes/size), maxPartElements))
 }
 
 func (p partSize) text() []byte { return strconv.AppendInt(nil, int64(p), 10) }
 
-// inParts does what refresh does for one key.
-func (s *scanner) inParts(db int, key []byte, compare bool) error {
-	from := valueReader{func(q *commandBatch, each answer) error { return s.from.ask(db, q, each) }, &s.from.untimed}
-	kind, err := from.one([]byte("TYPE"), key)
+// syncKeyInParts is syncKeys for a single key that is read with type-specific commands.
+func (s *scanner) syncKeyInParts(db int, key []byte, compare bool) error {
+	from := valueReader{func(q *commandBatch, each replyHandler) error { return s.from.callBatch(db, q, each) }, &s.from.missingTTLs}
+	kind, err := from.call([]byte("TYPE"), key)
 	if err != nil {
 		return err
 	}
 	name := string(kind.text)
 	if name != "none" && readers[name] == nil {
-		s.unsupported.note(&rdb.Item{Key: key, Foreign: fmt.Sprintf("%.50q", name)})
+		s.unsupported.recordUnsupported(&rdb.Item{Key: key, Foreign: fmt.Sprintf("%.50q", name)})
 		if !s.SkipUnsupported {
-			return fmt.Errorf("%w: key %.100q is of type %.50q; with --skip-unsupported it is left out", errUnsupported, key, name)
+			return fmt.Errorf("%w: key %.100q has type %.50q; use --skip-unsupported to skip it", errUnsupported, key, name)
 		}
 		name = "none"
 	}
 	it := &rdb.Item{DB: db, Key: key}
 	if name != "none" {
-		if it.Expire, err = s.from.end(db, key); err != nil {
+		if it.Expire, err = s.from.expireTime(db, key); err != nil {
 			return err
 		}
 	}
 	if compare {
-		if same, err := s.isSame(from, it, name); err != nil || same {
+		if same, err := s.matchesTarget(from, it, name); err != nil || same {
 			return err
 		}
 		s.result.Mended++
 	}
 	s.copied++
-	if name != "string" { // of which the value takes the place
+	if name != "string" { // SET overwrites a string, so it needs no DEL
 		if _, _, err := s.target.Ask(db, true, []byte("DEL"), key); err != nil || name == "none" {
 			return err
 		}
 	}
 	some := false
-	err = from.value(key, name, func(o rdb.Object) error {
+	err = from.readValue(key, name, func(o rdb.Object) error {
 		some = true
-		return s.loader.part(it, o)
+		return s.loader.sendPart(it, o)
 	})
-	if err == nil && some && name != "string" && name != "stream" { // these have got their time to live
-		err = s.loader.end(it)
+	if err == nil && some && name != "string" && name != "stream" { // strings and streams already have their TTL
+		err = s.loader.finishKey(it)
 	}
 	return err
 }
 
-// end is when a key ends, Unix milliseconds; 0: never.
-func (o *origin) end(db int, key []byte) (at int64, err error) {
-	if o.noMoments {
-		r, err := o.askOne(db, "TIME")
+// expireTime returns the expiry time of a key in Unix milliseconds, or 0 if it has no TTL.
+func (o *origin) expireTime(db int, key []byte) (at int64, err error) {
+	if o.noExpireTime {
+		r, err := o.call(db, "TIME")
 		if err != nil || len(r.list) != 2 {
-			return 0, errors.Join(err, errReply)
+			return 0, errors.Join(err, errBadReply)
 		}
-		left, err := o.askOne(db, "PTTL", string(key))
+		left, err := o.call(db, "PTTL", string(key))
 		if err != nil || left.n < 0 {
 			return 0, err
 		}
-		return milliseconds(r) + left.n, nil
+		return timeReplyMillis(r) + left.n, nil
 	}
-	r, err := o.askOne(db, "PEXPIRETIME", string(key))
+	r, err := o.call(db, "PEXPIRETIME", string(key))
 	var refused ServerError
-	if errors.As(err, &refused) && !mayPass(refused) {
-		o.noMoments = true
-		return o.end(db, key)
+	if errors.As(err, &refused) && !isRetryable(refused) {
+		o.noExpireTime = true
+		return o.expireTime(db, key)
 	}
 	return max(r.n, 0), err
 }
 
-// isSame compares a key of the source with the server's.
-func (s *scanner) isSame(from valueReader, it *rdb.Item, name string) (bool, error) {
+// matchesTarget reports whether a source key of the given type has the same type, expiry time and value on the target.
+func (s *scanner) matchesTarget(from valueReader, it *rdb.Item, name string) (bool, error) {
 	var ours, has fingerprint
-	to := valueReader{func(q *commandBatch, each answer) error {
-		return s.target.control(s.target.nodeOf(it.Key), it.DB, func(c *conn) error { return c.together(q, each) })
-	}, &untimed{}}
-	kind, err := to.one([]byte("TYPE"), it.Key)
+	to := valueReader{func(q *commandBatch, each replyHandler) error {
+		return s.target.withControlConn(s.target.nodeOf(it.Key), it.DB, func(c *conn) error { return c.callBatch(q, each) })
+	}, &missingTTLSupport{}}
+	kind, err := to.call([]byte("TYPE"), it.Key)
 	if err != nil || string(kind.text) != name {
 		return false, err
 	}
 	if name == "none" {
 		return true, nil
 	}
-	end, err := to.one([]byte("PEXPIRETIME"), it.Key)
+	end, err := to.call([]byte("PEXPIRETIME"), it.Key)
 	if err != nil || !s.from.sameExpiry(it.Expire, max(end.n, 0)) {
 		return false, err
 	}
@@ -147,51 +148,53 @@ func (s *scanner) isSame(from valueReader, it *rdb.Item, name string) (bool, err
 			return nil
 		}
 	}
-	if err := from.value(it.Key, name, sum(&ours)); err != nil {
+	if err := from.readValue(it.Key, name, sum(&ours)); err != nil {
 		return false, err
 	}
-	err = to.value(it.Key, name, sum(&has))
+	err = to.readValue(it.Key, name, sum(&has))
 	return ours == has, err
 }
 
-// part adds what follows of a key. A stream comes as a whole.
-func (l *loader) part(it *rdb.Item, o rdb.Object) error {
+// sendPart writes the next part of a value to the target. Only lists, sets, hashes and sorted sets have more than one
+// part.
+func (l *loader) sendPart(it *rdb.Item, o rdb.Object) error {
 	switch {
 	case o.Kind == value.String:
 		set := [][]byte{[]byte("SET"), it.Key, o.String}
 		if it.Expire != 0 {
 			set = append(set, []byte("PXAT"), strconv.AppendInt(nil, it.Expire, 10))
 		}
-		_, _, err := l.to.Ask(it.DB, true, set...)
+		_, _, err := l.sink.Ask(it.DB, true, set...)
 		return err
 	case o.Kind == value.JSON:
-		if _, _, err := l.to.Ask(it.DB, true, []byte("JSON.SET"), it.Key, []byte("$"), document.AppendText(nil, o.String)); err != nil {
+		if _, _, err := l.sink.Ask(it.DB, true, []byte("JSON.SET"), it.Key, []byte("$"), document.AppendText(nil, o.String)); err != nil {
 			return err
 		}
-		return l.expire(it)
+		return l.setExpiry(it)
 	case o.Kind == value.Bloom:
-		return l.filter(it, o.String)
+		return l.sendBloomFilter(it, o.String)
 	case o.Kind == value.Stream:
-		return l.stream(it, o.Stream)
+		return l.sendStream(it, o.Stream)
 	case o.Timed != nil:
-		for part := range slices.Chunk(slices.Collect(o.Timed), callsAtOnce) {
+		for part := range slices.Chunk(slices.Collect(o.Timed), maxPipelined) {
 			if err := l.addTimed(it, o.Kind, part); err != nil {
 				return err
 			}
 		}
 		return nil
 	}
-	return l.add(it, o)
+	return l.addElements(it, o)
 }
 
-// readers read values by the names of their types, some elements at a time.
+// readers maps the name of a type to the function that reads its values. The function calls each for every part.
 var readers = map[string]func(a valueReader, key []byte, each func(o rdb.Object) error) error{
-	"string": valueReader.str, "list": valueReader.list, "set": valueReader.set, "hash": valueReader.hash, "zset": valueReader.zset, "stream": valueReader.stream,
-	"ReJSON-RL": valueReader.document, "MBbloom--": valueReader.filter,
+	"string": valueReader.readString, "list": valueReader.readList, "set": valueReader.readSet, "hash": valueReader.readHash, "zset": valueReader.readSortedSet, "stream": valueReader.readStream,
+	"ReJSON-RL": valueReader.readJSON, "MBbloom--": valueReader.readBloomFilter,
 }
 
-// value reads a value. If its type changes meanwhile, the key is read again.
-func (a valueReader) value(key []byte, name string, each func(o rdb.Object) error) error {
+// readValue reads a value of the named type, and calls each for every part. A concurrent deletion or change of type is
+// not an error, because the key is then copied again.
+func (a valueReader) readValue(key []byte, name string, each func(o rdb.Object) error) error {
 	err := readers[name](a, key, each)
 	var refused ServerError
 	if errors.As(err, &refused) && (refused.code() == "WRONGTYPE" || refused.code() == "NOGROUP" || refused == noSuchKey) {
@@ -200,16 +203,16 @@ func (a valueReader) value(key []byte, name string, each func(o rdb.Object) erro
 	return err
 }
 
-func (a valueReader) str(key []byte, each func(o rdb.Object) error) error {
-	r, err := a.one([]byte("GET"), key)
+func (a valueReader) readString(key []byte, each func(o rdb.Object) error) error {
+	r, err := a.call([]byte("GET"), key)
 	if err != nil || r.null {
 		return err
 	}
 	return each(rdb.Object{Kind: value.String, String: r.text})
 }
 
-func (a valueReader) document(key []byte, each func(o rdb.Object) error) error {
-	r, err := a.one([]byte("JSON.GET"), key)
+func (a valueReader) readJSON(key []byte, each func(o rdb.Object) error) error {
+	r, err := a.call([]byte("JSON.GET"), key)
 	if err != nil || r.null {
 		return err
 	}
@@ -220,9 +223,9 @@ func (a valueReader) document(key []byte, each func(o rdb.Object) error) error {
 	return each(o)
 }
 
-func (a valueReader) list(key []byte, each func(o rdb.Object) error) error {
+func (a valueReader) readList(key []byte, each func(o rdb.Object) error) error {
 	for from, n := 0, partSize(16); ; {
-		r, err := a.one([]byte("LRANGE"), key, strconv.AppendInt(nil, int64(from), 10), strconv.AppendInt(nil, int64(from+int(n)-1), 10))
+		r, err := a.call([]byte("LRANGE"), key, strconv.AppendInt(nil, int64(from), 10), strconv.AppendInt(nil, int64(from+int(n)-1), 10))
 		if err != nil || len(r.list) == 0 {
 			return err
 		}
@@ -231,7 +234,7 @@ func (a valueReader) list(key []byte, each func(o rdb.Object) error) error {
 			return err
 		}
 		from += len(part)
-		n.after(part)
+		n.adjust(part)
 	}
 }
 
@@ -243,18 +246,18 @@ func texts(list []reply) [][]byte {
 	return all
 }
 
-// scan goes through a collection by SSCAN and its like.
+// scan iterates over a collection with SSCAN, HSCAN or ZSCAN, and calls each for every non-empty reply.
 func (a valueReader) scan(command string, key []byte, each func(part [][]byte) error) error {
 	n := partSize(16)
 	for cursor := []byte("0"); ; {
-		r, err := a.one([]byte(command), key, cursor, []byte("COUNT"), n.text())
+		r, err := a.call([]byte(command), key, cursor, []byte("COUNT"), n.text())
 		if err != nil {
 			return err
 		}
-		next, part, err := scanned(r)
+		next, part, err := parseScanReply(r)
 		if err == nil && len(part) > 0 {
 			err = each(part)
-			n.after(part)
+			n.adjust(part)
 		}
 		if err != nil || string(next) == "0" {
 			return err
@@ -263,14 +266,14 @@ func (a valueReader) scan(command string, key []byte, each func(part [][]byte) e
 	}
 }
 
-func (a valueReader) set(key []byte, each func(o rdb.Object) error) error {
+func (a valueReader) readSet(key []byte, each func(o rdb.Object) error) error {
 	return a.scan("SSCAN", key, func(part [][]byte) error {
 		members := make([]value.Field, len(part))
 		for i, m := range part {
 			members[i].Name = m
 		}
 		o := setOf(part)
-		timed, err := a.deadlines("SPEXPIRETIME", "MEMBERS", key, members, &a.untimed.members)
+		timed, err := a.readDeadlines("SPEXPIRETIME", "MEMBERS", key, members, &a.missingTTLs.members)
 		if err != nil {
 			return err
 		}
@@ -281,7 +284,7 @@ func (a valueReader) set(key []byte, each func(o rdb.Object) error) error {
 	})
 }
 
-func (a valueReader) zset(key []byte, each func(o rdb.Object) error) error {
+func (a valueReader) readSortedSet(key []byte, each func(o rdb.Object) error) error {
 	return a.scan("ZSCAN", key, func(part [][]byte) error {
 		o, err := zsetOf(part)
 		if err != nil {
@@ -291,10 +294,10 @@ func (a valueReader) zset(key []byte, each func(o rdb.Object) error) error {
 	})
 }
 
-func (a valueReader) hash(key []byte, each func(o rdb.Object) error) error {
+func (a valueReader) readHash(key []byte, each func(o rdb.Object) error) error {
 	return a.scan("HSCAN", key, func(part [][]byte) error {
 		fields := fieldsOf(part)
-		timed, err := a.deadlines("HPEXPIRETIME", "FIELDS", key, fields, &a.untimed.fields)
+		timed, err := a.readDeadlines("HPEXPIRETIME", "FIELDS", key, fields, &a.missingTTLs.fields)
 		if err != nil {
 			return err
 		}
@@ -302,19 +305,19 @@ func (a valueReader) hash(key []byte, each func(o rdb.Object) error) error {
 	})
 }
 
-// deadlines asks with a command when fields of a hash, or members of a set, end, and says whether some do. It notes where the server does not
-// know the command.
-func (a valueReader) deadlines(command, before string, key []byte, fields []value.Field, unknown *bool) (some bool, err error) {
+// readDeadlines sets the Deadline of hash fields or set members from the reply to command, and reports whether any of
+// them has one. If the server rejects the command, it sets *unknown and does not send it again.
+func (a valueReader) readDeadlines(command, keyword string, key []byte, fields []value.Field, unknown *bool) (some bool, err error) {
 	if *unknown {
 		return false, nil
 	}
-	words := [][]byte{[]byte(command), key, []byte(before), strconv.AppendInt(nil, int64(len(fields)), 10)}
+	words := [][]byte{[]byte(command), key, []byte(keyword), strconv.AppendInt(nil, int64(len(fields)), 10)}
 	for _, f := range fields {
 		words = append(words, f.Name)
 	}
-	r, err := a.one(words...)
+	r, err := a.call(words...)
 	var refused ServerError
-	if errors.As(err, &refused) && !mayPass(refused) {
+	if errors.As(err, &refused) && !isRetryable(refused) {
 		*unknown = true
 		return false, nil
 	}

@@ -9,21 +9,21 @@ import (
 	"time"
 )
 
-// scanner copies one master. One goroutine asks and writes, and another one listens.
+// scanner copies one master of the source. One goroutine reads and writes keys, and another receives notifications.
 type scanner struct {
 	*Scan
 	from            *origin
-	owns            func(key []byte) bool // the master has the key's slot
-	isOnlyMaster    bool                  // it is the only master of the source
-	bringsFunctions bool                  // of the source's masters: it copies the functions, which all masters have
+	owns            func(key []byte) bool // reports whether the master owns the key's slot
+	isOnlyMaster    bool                  // the source has no other master
+	copiesFunctions bool                  // set for one scanner only, since all masters have the same functions
 	target          *Target
 	loader          *loader
 	changes         *changes
-	reports         *reports
-	// tellsAll says that the source has confirmed that it tells of all changes. Else all keys are looked through again and again.
-	tellsAll      bool
-	restoreSource func() error    // leaves the source as it was
-	loaded        map[string]bool // libraries of functions that have come from the source
+	totals          *scanProgress
+	// notifiesAll is set if the source is known to report all changes. Otherwise all keys are compared periodically.
+	notifiesAll     bool
+	restoreSource   func() error    // unsubscribes and restores the source's configuration
+	loadedLibraries map[string]bool // names of the function libraries copied from the source
 
 	result      Scanned
 	copied      int64
@@ -31,37 +31,40 @@ type scanner struct {
 	unsupported survey // data that Larder does not support
 }
 
-// The steps of a scanner.
+// The values of Scanning.Step.
 const copying, following, comparing = "copying", "following", "comparing"
 
 const (
-	// batchKeys is how many keys are read together. The source is asked for the names of scanKeys at a time, since nobody else gets an answer
-	// before SCAN ends.
+	// batchKeys is the number of keys that are read together. scanKeys is the COUNT of each SCAN, which is smaller
+	// because SCAN blocks the source's other clients.
 	batchKeys = 2000
 	scanKeys  = 500
-	// passRests is how often as long as a pass has taken the source is left alone, where it does not tell of all changes.
-	passRests = 4
-	// toldRest is how long it is left alone at least where it tells of some: most likely of all, but it refuses to say so.
-	toldRest = time.Hour
+	// passDelayFactor is the delay between passes as a multiple of the duration of the last pass, for a source that may
+	// not report all changes.
+	passDelayFactor = 4
+	// minNotifiedPassDelay is the minimum delay between passes once the source has reported a write. It then most
+	// likely reports all writes, although that could not be confirmed.
+	minNotifiedPassDelay = time.Hour
 )
 
-// follow copies everything, and then what changes, until ctx ends. If that is before everything was copied once, it is an error.
+// follow copies all keys, and then the keys that change, until ctx is cancelled. Cancellation is an error only before
+// the first pass is complete.
 func (s *scanner) follow(ctx context.Context) error {
-	if err := s.pass(ctx, copying); err != nil {
+	if err := s.runPass(ctx, copying); err != nil {
 		return err
 	}
 	ended, took := time.Now(), time.Duration(0)
 	for ctx.Err() == nil {
-		if s.changes.isIncomplete() || !s.tellsAll && time.Since(ended) > s.changes.rest(took) {
+		if s.changes.isIncomplete() || !s.notifiesAll && time.Since(ended) > s.changes.passDelay(took) {
 			begun := time.Now()
-			if err := s.pass(ctx, comparing); err != nil && ctx.Err() == nil {
+			if err := s.runPass(ctx, comparing); err != nil && ctx.Err() == nil {
 				return err
 			}
 			ended, took = time.Now(), time.Since(begun)
 			continue
 		}
 		s.progress = Scanning{Step: following}
-		if n, err := s.reread(ctx); err != nil && ctx.Err() == nil {
+		if n, err := s.copyChanged(ctx); err != nil && ctx.Err() == nil {
 			return err
 		} else if n > 0 {
 			continue
@@ -75,11 +78,11 @@ func (s *scanner) follow(ctx context.Context) error {
 	return nil
 }
 
-// finish reads what has changed, and compares all keys.
+// finish copies the queued changes, compares all keys, and copies the changes that arrived during the comparison.
 func (s *scanner) finish(ctx context.Context) error {
 	catchUp := func() error {
 		for left := s.changes.waiting(); left > 0; {
-			n, err := s.reread(ctx)
+			n, err := s.copyChanged(ctx)
 			if err != nil {
 				return err
 			}
@@ -92,21 +95,21 @@ func (s *scanner) finish(ctx context.Context) error {
 	if err := catchUp(); err != nil {
 		return err
 	}
-	if err := s.pass(ctx, comparing); err != nil {
+	if err := s.runPass(ctx, comparing); err != nil {
 		return err
 	}
 	return catchUp()
 }
 
-// reread copies some of the keys that have changed, and returns how many.
-func (s *scanner) reread(ctx context.Context) (n int, err error) {
-	s.tell(nil)
+// copyChanged copies one batch of changed keys and returns their number.
+func (s *scanner) copyChanged(ctx context.Context) (n int, err error) {
+	s.reportProgress(nil)
 	db, keys := s.changes.take(batchKeys)
 	if len(keys) == 0 {
 		return 0, nil
 	}
-	if err := s.refresh(ctx, db, keys, false); err != nil {
-		for _, key := range keys { // if only ctx has ended, the rest is read later
+	if err := s.syncKeys(ctx, db, keys, false); err != nil {
+		for _, key := range keys { // requeue the keys, so that finish copies them if ctx was cancelled
 			s.changes.add(keyName{db, string(key)})
 		}
 		return 0, err
@@ -115,17 +118,18 @@ func (s *scanner) reread(ctx context.Context) (n int, err error) {
 	return len(keys), nil
 }
 
-// pass goes through all keys of the source, and copies them, or only those that the server does not have alike.
-func (s *scanner) pass(ctx context.Context, step string) error {
+// runPass iterates over all keys of the source. In the step "copying" it copies them all; in the step "comparing" it
+// copies those that differ and removes extra keys. It starts over if the source was restarted.
+func (s *scanner) runPass(ctx context.Context, step string) error {
 	for {
-		s.changes.begin()
+		s.changes.beginPass()
 		s.from.replaced = false
 		s.result.Mended, s.result.Others, s.result.Keys = 0, 0, 0
-		s.unsupported = survey{foreign: map[string]*unsupported{}}
-		var dbs map[int]sizes
-		err := s.insist(ctx, func() (err error) {
-			if s.bringsFunctions {
-				err = s.libraries()
+		s.unsupported = survey{skipped: map[string]*unsupported{}}
+		var dbs map[int]keyCounts
+		err := s.retry(ctx, func() (err error) {
+			if s.copiesFunctions {
+				err = s.syncLibraries()
 			}
 			if err == nil {
 				dbs, err = s.from.databases()
@@ -138,11 +142,11 @@ func (s *scanner) pass(ctx context.Context, step string) error {
 		}
 		for _, db := range slices.Sorted(maps.Keys(dbs)) {
 			if err == nil {
-				err = s.database(ctx, db, step == comparing)
+				err = s.syncDatabase(ctx, db, step == comparing)
 			}
 		}
 		if err == nil && step == comparing {
-			err = s.others(ctx)
+			err = s.removeExtraKeys(ctx)
 		}
 		if !errors.Is(err, errReplaced) {
 			return err
@@ -150,19 +154,19 @@ func (s *scanner) pass(ctx context.Context, step string) error {
 	}
 }
 
-// errReplaced says that another process answers for the source, to which a cursor of SCAN means something else.
+// errReplaced means that the source is now a different process, for which earlier SCAN cursors are invalid.
 var errReplaced = errors.New("the source has been restarted or replaced")
 
-// database goes through the keys of one database.
-func (s *scanner) database(ctx context.Context, db int, compare bool) error {
+// syncDatabase calls syncKeys for all keys of one database.
+func (s *scanner) syncDatabase(ctx context.Context, db int, compare bool) error {
 	for cursor := []byte("0"); ; {
 		next, keys := cursor, [][]byte(nil)
-		err := s.insist(ctx, func() (err error) {
+		err := s.retry(ctx, func() (err error) {
 			next, keys, err = s.from.scan(db, cursor)
 			return err
 		})
 		if err == nil {
-			err = s.refresh(ctx, db, keys, compare)
+			err = s.syncKeys(ctx, db, keys, compare)
 		}
 		switch {
 		case err != nil:
@@ -173,21 +177,22 @@ func (s *scanner) database(ctx context.Context, db int, compare bool) error {
 		cursor = next
 		s.progress.Done += int64(len(keys))
 		s.result.Keys += int64(len(keys))
-		s.tell(nil)
+		s.reportProgress(nil)
 		if string(cursor) == "0" {
 			return nil
 		}
-		if s.changes.waiting() > manyChanges {
-			if _, err := s.reread(ctx); err != nil {
+		if s.changes.waiting() > maxChangesInPass {
+			if _, err := s.copyChanged(ctx); err != nil {
 				return err
 			}
 		}
 	}
 }
 
-// insist does something until it is done, whatever connections are lost meanwhile. It may be done several times. How long the first time
-// took before it failed does not count: a large key may take longer than awayTime.
-func (s *scanner) insist(ctx context.Context, do func() error) error {
+// retry calls do until it succeeds or fails permanently, and reconnects between attempts. do must be idempotent. retry
+// gives up outageTimeout after the first failure; the first attempt does not count, since copying a large key can take
+// longer than that.
+func (s *scanner) retry(ctx context.Context, do func() error) error {
 	for until := (time.Time{}); ; {
 		if err := ctx.Err(); err != nil {
 			return err
@@ -199,24 +204,24 @@ func (s *scanner) insist(ctx context.Context, do func() error) error {
 			}
 		}
 		if until.IsZero() {
-			until = time.Now().Add(awayTime)
+			until = time.Now().Add(outageTimeout)
 		}
 		switch {
-		case errors.Is(err, errUnsupported) || errors.Is(err, errMoving) || errors.Is(err, errReply) || !mayPass(err):
+		case errors.Is(err, errUnsupported) || errors.Is(err, errSlotsMoved) || errors.Is(err, errBadReply) || !isRetryable(err):
 			return err
 		case time.Now().After(until):
-			return fmt.Errorf("nothing got on for %s: %w", awayTime, err)
+			return fmt.Errorf("no progress for %s: %w", outageTimeout, err)
 		}
-		s.tell(err)
-		s.drop()
+		s.reportProgress(err)
+		s.disconnect()
 		select {
-		case <-time.After(pause):
+		case <-time.After(retryDelay):
 		case <-ctx.Done():
 		}
 	}
 }
 
-// connect makes the connections that are missing.
+// connect connects to the source and the target, unless they are connected.
 func (s *scanner) connect() error {
 	if err := s.from.connect(); err != nil {
 		return fmt.Errorf("%s: %w", s.Path, err)
@@ -232,25 +237,25 @@ func (s *scanner) connect() error {
 		return fmt.Errorf("%s: %w", s.To, err)
 	}
 	s.target = t
-	s.loader = &loader{to: t, existing: Replace, now: func() int64 { return 0 }, exists: func([]byte) {}, taken: func() {}}
+	s.loader = &loader{sink: t, existing: Replace, now: func() int64 { return 0 }, onExists: func([]byte) {}, onWritten: func() {}}
 	return nil
 }
 
-// drop ends all connections but the one that listens.
-func (s *scanner) drop() {
-	s.from.drop()
+// disconnect closes all connections except the subscription.
+func (s *scanner) disconnect() {
+	s.from.disconnect()
 	if s.target != nil {
 		s.target.Close()
 		s.target = nil
 	}
 }
 
-// tell reports how far it is. Lost is why it does not get on; nil: it does.
-func (s *scanner) tell(lost error) {
+// reportProgress reports the scanner's progress. lost is the error that is blocking it, or nil.
+func (s *scanner) reportProgress(lost error) {
 	now := s.progress
 	now.Waiting, now.Copied, now.Lost = s.changes.waiting(), s.copied, lost
 	if lost == nil {
-		now.Lost = s.changes.lost()
+		now.Lost = s.changes.subscriptionError()
 	}
-	s.reports.tell(s, now)
+	s.totals.update(s, now)
 }

@@ -71,12 +71,12 @@ func TestChanges(t *testing.T) {
 		t.Errorf("something is left: %+v", &c.mu)
 	}
 	for i := 0; !c.isIncomplete(); i++ {
-		if i > changesBytes>>20 {
+		if i > maxChangesBytes>>20 {
 			t.Fatal("there is no bound")
 		}
 		c.add(keyName{0, fmt.Sprint(i) + strings.Repeat("x", 1<<20)})
 	}
-	c.begin()
+	c.beginPass()
 	if c.waiting() != 0 || c.isIncomplete() {
 		t.Error("what is about to be read is missing")
 	}
@@ -104,21 +104,21 @@ func TestPrints(t *testing.T) {
 		t.Error("equal values have other prints")
 	}
 	scored := func(score float64) fingerprint {
-		return printOf(rdb.Object{Kind: value.ZSet, Scores: func(yield func([]byte, float64) bool) { yield([]byte("m"), score) }})
+		return fingerprintOf(rdb.Object{Kind: value.ZSet, Scores: func(yield func([]byte, float64) bool) { yield([]byte("m"), score) }})
 	}
 	if scored(0) != scored(math.Copysign(0, -1)) {
 		t.Error("there are two zeros")
 	}
 	timed := func(deadline int64) fingerprint {
 		f := value.Field{Name: []byte("f"), Value: []byte("v"), Deadline: deadline}
-		return printOf(rdb.Object{Kind: value.Hash, Timed: slices.Values([]value.Field{f})})
+		return fingerprintOf(rdb.Object{Kind: value.Hash, Timed: slices.Values([]value.Field{f})})
 	}
-	plain := printOf(rdb.Object{Kind: value.Hash, Fields: func(yield func(f, v []byte) bool) { yield([]byte("f"), []byte("v")) }})
+	plain := fingerprintOf(rdb.Object{Kind: value.Hash, Fields: func(yield func(f, v []byte) bool) { yield([]byte("f"), []byte("v")) }})
 	if timed(0) != plain {
 		t.Error("a field that does not end is another one where others do")
 	}
 	stream := func(last uint64, pending ...uint64) fingerprint {
-		return printOf(rdb.Object{Kind: value.Stream, Stream: &rdb.Stream{
+		return fingerprintOf(rdb.Object{Kind: value.Stream, Stream: &rdb.Stream{
 			Last: value.EntryID{Ms: last}, Entries: func(func(value.EntryID, [][]byte) bool) {},
 			Groups: []rdb.StreamGroup{{Name: []byte("g"), Consumers: []rdb.StreamConsumer{{Name: []byte("c"), Pending: func(yield func(value.EntryID) bool) {
 				for _, id := range pending {
@@ -131,8 +131,8 @@ func TestPrints(t *testing.T) {
 	}
 	all := []fingerprint{
 		{}, of(value.Set, "a b"), of(value.Set, "ab"), of(value.List, "a b"), of(value.List, "b a"), of(value.Set, "a"), scored(1), scored(2),
-		timed(1), timed(2), plain, stream(1), stream(2), stream(1, 1), stream(1, 2), printOf(rdb.Object{Kind: value.String}),
-		printOf(rdb.Object{Kind: value.String, String: []byte("a")}),
+		timed(1), timed(2), plain, stream(1), stream(2), stream(1, 1), stream(1, 2), fingerprintOf(rdb.Object{Kind: value.String}),
+		fingerprintOf(rdb.Object{Kind: value.String, String: []byte("a")}),
 	}
 	for i, p := range all {
 		if at := slices.Index(all, p); at != i {
@@ -167,9 +167,9 @@ func TestPortions(t *testing.T) {
 	for _, size := range []int{0, 10, 1000, 10 << 20} {
 		n := partSize(16)
 		for range 10 {
-			n.after(slices.Repeat([][]byte{make([]byte, size)}, int(n)))
+			n.adjust(slices.Repeat([][]byte{make([]byte, size)}, int(n)))
 		}
-		if want := max(1, min(partElements, partBytes/(size+1))); int(n) > want || int(n) < want/2 {
+		if want := max(1, min(maxPartElements, partBytes/(size+1))); int(n) > want || int(n) < want/2 {
 			t.Errorf("%d elements of %d bytes", n, size)
 		}
 	}
@@ -180,14 +180,14 @@ func TestRest(t *testing.T) {
 	c := newChanges()
 	c.addMessage([]byte("__keyspace@0__:a"), []byte("expired"))
 	c.addMessage([]byte("__keyevent@0__:expired"), []byte("a"))
-	if got := c.rest(time.Minute); got != passRests*time.Minute || c.waiting() != 1 {
+	if got := c.passDelay(time.Minute); got != passDelayFactor*time.Minute || c.waiting() != 1 {
 		t.Errorf("%s after a word of what has expired", got)
 	}
 	c.addMessage([]byte("__keyevent@0__:set"), []byte("a"))
-	if got := c.rest(time.Minute); got != toldRest {
+	if got := c.passDelay(time.Minute); got != minNotifiedPassDelay {
 		t.Errorf("%s after a word of a change", got)
 	}
-	if got := c.rest(toldRest); got != passRests*toldRest {
+	if got := c.passDelay(minNotifiedPassDelay); got != passDelayFactor*minNotifiedPassDelay {
 		t.Errorf("%s after a long pass", got)
 	}
 }
@@ -200,7 +200,7 @@ func TestWeighBlindly(t *testing.T) {
 	go func() {
 		answers := map[string]string{"MEMORY": "-ERR unknown command\r\n", "STRLEN": ":7\r\n", "HLEN": ":3\r\n", "LLEN": ":100000\r\n", "EXISTS": ":0\r\n"}
 		for {
-			command, err := source.read(replyDepth) // it has the form of a reply
+			command, err := source.read(maxReplyDepth) // it has the form of a reply
 			if err != nil {
 				return
 			}
@@ -214,8 +214,8 @@ func TestWeighBlindly(t *testing.T) {
 		}
 	}()
 	o := &origin{share: 100, conn: &conn{Conn: here, in: bufio.NewReader(here), out: bufio.NewWriter(here)}}
-	defer o.drop()
-	for name, want := range map[string]int64{"string": 7, "hash": guessedKey, "list": 100000 * guessed, "none": 0} {
+	defer o.disconnect()
+	for name, want := range map[string]int64{"string": 7, "hash": minAssumedKeyBytes, "list": 100000 * assumedElementBytes, "none": 0} {
 		if got, err := o.estimateSizes(0, [][]byte{[]byte(name)}); err != nil || got[0] != want {
 			t.Errorf("%s: %d, %v", name, got, err)
 		}
@@ -224,8 +224,8 @@ func TestWeighBlindly(t *testing.T) {
 
 // TestKeysOf: what INFO says of databases.
 func TestKeysOf(t *testing.T) {
-	got := keysOf("# Keyspace\r\ndb0:keys=5,expires=0,avg_ttl=0\r\ndb12:keys=70,expires=1,avg_ttl=3,subexpiry=0\r\nother:keys=1\r\ndb1:keys=x\r\n")
-	if len(got) != 2 || got[0] != (sizes{5, 0}) || got[12] != (sizes{70, 1}) {
+	got := parseKeyspaceInfo("# Keyspace\r\ndb0:keys=5,expires=0,avg_ttl=0\r\ndb12:keys=70,expires=1,avg_ttl=3,subexpiry=0\r\nother:keys=1\r\ndb1:keys=x\r\n")
+	if len(got) != 2 || got[0] != (keyCounts{5, 0}) || got[12] != (keyCounts{70, 1}) {
 		t.Errorf("%v", got)
 	}
 }
@@ -233,12 +233,12 @@ func TestKeysOf(t *testing.T) {
 // TestFollowingWaitsForAllMasters: the import reports "following" only when every master is copied, since users may stop it then.
 func TestFollowingWaitsForAllMasters(t *testing.T) {
 	quick, slow, step := new(scanner), new(scanner), ""
-	reportTogether([]*scanner{quick, slow}, func(sum Scanning) { step = sum.Step })
-	quick.reports.tell(quick, Scanning{Step: following})
+	shareProgress([]*scanner{quick, slow}, func(sum Scanning) { step = sum.Step })
+	quick.totals.update(quick, Scanning{Step: following})
 	if step != copying {
 		t.Errorf("before the second master has reported, the step is %q", step)
 	}
-	slow.reports.tell(slow, Scanning{Step: following})
+	slow.totals.update(slow, Scanning{Step: following})
 	if step != following {
 		t.Errorf("when both follow, the step is %q", step)
 	}

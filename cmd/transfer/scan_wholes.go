@@ -10,15 +10,16 @@ import (
 	"github.com/larder-db/larder/engine/value/rdb"
 )
 
-// whole is how all of a small value is read without DUMP.
-type whole struct {
+// wholeReader describes the command that reads a whole small value, for sources that reject DUMP.
+type wholeReader struct {
 	command string
-	options [][]byte // behind the key
-	object  func(r reply) (rdb.Object, error)
+	options [][]byte // arguments after the key
+	// decodes the reply
+	object func(r reply) (rdb.Object, error)
 }
 
-// wholes has the types for which one command does it.
-var wholes = map[string]whole{
+// wholeReaders holds the types whose values one command can read.
+var wholeReaders = map[string]wholeReader{
 	"string":    {"GET", nil, func(r reply) (rdb.Object, error) { return rdb.Object{Kind: value.String, String: r.text}, nil }},
 	"list":      {"LRANGE", [][]byte{[]byte("0"), []byte("-1")}, func(r reply) (rdb.Object, error) { return listOf(texts(r.list)), nil }},
 	"set":       {"SMEMBERS", nil, func(r reply) (rdb.Object, error) { return setOf(texts(r.list)), nil }},
@@ -27,14 +28,15 @@ var wholes = map[string]whole{
 	"zset":      {"ZRANGE", [][]byte{[]byte("0"), []byte("-1"), []byte("WITHSCORES")}, func(r reply) (rdb.Object, error) { return zsetOf(texts(r.list)) }},
 }
 
-// kept makes of a reply what DUMP would have said.
-func (w whole) kept(r reply, expire int64) dumpedKey {
+// toDump converts the command's reply to a DUMP payload. For the zero wholeReader, r is the reply to EXISTS, and an
+// existing key is marked to be read in parts.
+func (w wholeReader) toDump(r reply, expire int64) dumpedKey {
 	if w.command == "" {
 		return dumpedKey{inParts: r.n > 0}
 	}
 	o, err := w.object(r)
 	if err == nil && !o.Kind.IsWhole() && o.Len == 0 {
-		return dumpedKey{} // it has gone meanwhile
+		return dumpedKey{} // the key was deleted since TYPE
 	}
 	var payload []byte
 	if err == nil {
@@ -56,7 +58,7 @@ func setOf(members [][]byte) rdb.Object {
 	return rdb.Object{Kind: value.Set, Len: len(members), Elements: slices.Values(members)}
 }
 
-// fieldsOf puts names and the values behind them together.
+// fieldsOf converts alternating names and values to fields.
 func fieldsOf(list [][]byte) []value.Field {
 	fields := make([]value.Field, len(list)/2)
 	for i := range fields {
@@ -65,7 +67,7 @@ func fieldsOf(list [][]byte) []value.Field {
 	return fields
 }
 
-// hashOf is a hash, of which some fields may end.
+// hashOf returns a hash with the given fields. If timed is set, it includes their deadlines.
 func hashOf(fields []value.Field, timed bool) rdb.Object {
 	o := rdb.Object{Kind: value.Hash, Len: len(fields), Fields: func(yield func(name, val []byte) bool) {
 		for _, f := range fields {
@@ -80,13 +82,13 @@ func hashOf(fields []value.Field, timed bool) rdb.Object {
 	return o
 }
 
-// zsetOf is a sorted set of members, each with its score behind it.
+// zsetOf returns a sorted set from alternating members and scores.
 func zsetOf(list [][]byte) (rdb.Object, error) {
 	scores := make([]float64, len(list)/2)
 	for i := range scores {
 		var err error
 		if scores[i], err = strconv.ParseFloat(string(list[2*i+1]), 64); err != nil {
-			return rdb.Object{}, fmt.Errorf("%w: %w", errReply, err)
+			return rdb.Object{}, fmt.Errorf("%w: %w", errBadReply, err)
 		}
 	}
 	return rdb.Object{Kind: value.ZSet, Len: len(scores), Scores: func(yield func([]byte, float64) bool) {

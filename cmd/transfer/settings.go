@@ -10,22 +10,23 @@ import (
 	"time"
 )
 
-// Data is not all that programs need of a server: they log in, and some settings change what commands do. CopySettings is for the moment when an
-// import has ended, and programs have not been given the new address yet.
+// Applications depend on more than the data: they authenticate, and some settings change the behavior of commands.
+// CopySettings is meant to run after an import has ended and before applications switch to the target.
 
-// Settings are what became of a source's users, and what differs.
+// Settings is the result of CopySettings.
 type Settings struct {
-	Users    []string // that were made, or got their rights
-	Warnings []string // what somebody has to do before programs change over
+	Users    []string // users that were created or updated
+	Warnings []string // differences to resolve before applications switch over
 }
 
 const (
-	openRules   = "on nopass ~* &* +@all" // of the user default where no password is needed
+	openRules   = "on nopass ~* &* +@all" // rules of the default user on a server without a password
 	defaultUser = "default"
 )
 
-// CopySettings gives the server at to the users of the one at from, with their passwords and rights. Users that the server already has
-// stay as they are, but for a default user without a password. Settings are compared, and not changed.
+// CopySettings copies the users of the server at from, with their passwords and permissions, to the server at to. Users
+// that exist on the target are left unchanged, except for an unrestricted default user without a password. Settings are
+// only compared, and differences are returned as warnings.
 func CopySettings(source *Dialer, from string, target *Dialer, to string) (*Settings, error) {
 	old, err := source.dial(from)
 	if err != nil {
@@ -37,15 +38,15 @@ func CopySettings(source *Dialer, from string, target *Dialer, to string) (*Sett
 		return nil, err
 	}
 	defer here.Close()
-	end := time.Now().Add(finishedTime)
-	old.end, here.end = end, end
+	end := time.Now().Add(finishTimeout)
+	old.deadline, here.deadline = end, end
 	s := &Settings{}
 	users, err := s.sourceUsers(old, source)
 	if err == nil {
 		err = s.copyUsers(here, users)
 	}
 	if err == nil {
-		err = s.compare(old, here)
+		err = s.compareSettings(old, here)
 	}
 	if err == nil {
 		s.compareFilterDefaults(readFilterDefaults(source, from))
@@ -57,14 +58,14 @@ func (s *Settings) warn(format string, args ...any) {
 	s.Warnings = append(s.Warnings, fmt.Sprintf(format, args...))
 }
 
-// account is a user with his rules, as ACL LIST shows them.
+// account is a user and its rules, as listed by ACL LIST.
 type account struct {
 	name  string
 	rules []string
 }
 
-// accounts reads what ACL LIST has answered.
-func accounts(r reply) (list []account) {
+// parseACLList parses a reply to ACL LIST.
+func parseACLList(r reply) (list []account) {
 	for _, line := range r.list {
 		words := strings.Fields(string(line.text))
 		if len(words) < 2 || words[0] != "user" {
@@ -74,7 +75,7 @@ func accounts(r reply) (list []account) {
 		for _, w := range words[2:] {
 			last := len(a.rules) - 1
 			if last >= 0 && strings.HasPrefix(a.rules[last], "(") && !strings.HasSuffix(a.rules[last], ")") {
-				a.rules[last] += " " + w // rules in parentheses are one
+				a.rules[last] += " " + w // a selector in parentheses is one rule
 				continue
 			}
 			a.rules = append(a.rules, w)
@@ -84,14 +85,14 @@ func accounts(r reply) (list []account) {
 	if text := r.allText(); strings.Contains(text, "&") || strings.Contains(text, "resetchannels") {
 		return list
 	}
-	for i := range list { // Redis 6.0 has no rules for channels, and everybody may use all of them
+	for i := range list { // Redis 6.0 has no channel rules: every user may use all channels
 		at := slices.IndexFunc(list[i].rules, func(rule string) bool { return strings.HasPrefix(rule, "+") || strings.HasPrefix(rule, "-") })
 		list[i].rules = slices.Insert(list[i].rules, max(at, 0), "&*")
 	}
 	return list
 }
 
-// allText is what a list has, one after the other.
+// allText returns the concatenated texts of an array's elements.
 func (r *reply) allText() string {
 	var b strings.Builder
 	for _, one := range r.list {
@@ -100,28 +101,29 @@ func (r *reply) allText() string {
 	return b.String()
 }
 
-// isOpen says whether anybody is this user without a password, and may do anything.
+// isOpen reports whether a is the default user with no password and all permissions.
 func (a *account) isOpen() bool { return a.name == defaultUser && a.comparableRules() == openRules }
 
-// comparableRules are the rules by which users of different releases are compared.
+// comparableRules returns the rules as text, without the sanitize-payload flags, which differ between Redis versions.
 func (a *account) comparableRules() string {
 	return strings.Join(slices.DeleteFunc(slices.Clone(a.rules), func(rule string) bool {
 		return rule == "sanitize-payload" || rule == "skip-sanitize-payload"
 	}), " ")
 }
 
-// sourceUsers asks the source for its users. A server that tells none has a password at most, by which the import has logged in.
+// sourceUsers returns the source's users. If the source rejects ACL LIST, it returns at most the default user, with the
+// password that the importer used.
 func (s *Settings) sourceUsers(old *conn, source *Dialer) ([]account, error) {
-	r, err := old.ask("ACL", "LIST")
+	r, err := old.callStrings("ACL", "LIST")
 	if err == nil {
-		return accounts(r), nil
+		return parseACLList(r), nil
 	}
 	var refused ServerError
 	if !errors.As(err, &refused) {
 		return nil, fmt.Errorf("the source: %w", err)
 	}
 	if !strings.Contains(strings.ToLower(string(refused)), "unknown command") {
-		s.warn("the source does not tell its users (%s): make those that programs log in with, by ACL SETUSER", refused)
+		s.warn("cannot list the source's users (%s): create the users that your applications need with ACL SETUSER", refused)
 	}
 	if source.Password == "" || source.User != "" && source.User != defaultUser {
 		return nil, nil
@@ -129,14 +131,15 @@ func (s *Settings) sourceUsers(old *conn, source *Dialer) ([]account, error) {
 	return []account{{defaultUser, []string{"on", ">" + source.Password, "~*", "&*", "+@all"}}}, nil
 }
 
-// copyUsers makes the users that the server does not have. The default user comes last: he may need a password from then on.
+// copyUsers creates the users that the target lacks. The default user is copied last, because it may require a password
+// from then on.
 func (s *Settings) copyUsers(here *conn, users []account) error {
-	r, err := here.ask("ACL", "LIST")
+	r, err := here.callStrings("ACL", "LIST")
 	if err != nil {
 		return fmt.Errorf("ACL LIST: %w", err)
 	}
 	have := map[string]account{}
-	for _, a := range accounts(r) {
+	for _, a := range parseACLList(r) {
 		have[a.name] = a
 	}
 	slices.SortStableFunc(users, func(a, b account) int {
@@ -148,7 +151,7 @@ func (s *Settings) copyUsers(here *conn, users []account) error {
 		case a.isOpen() && exists || exists && there.comparableRules() == a.comparableRules():
 			continue
 		case exists && !there.isOpen():
-			s.warn("the user %s exists already, with other rights or another password, and stays as he is", a.name)
+			s.warn("user %s already exists with different permissions or a different password, and was left unchanged", a.name)
 			continue
 		}
 		if err := s.copyUser(here, a); err != nil {
@@ -158,10 +161,11 @@ func (s *Settings) copyUsers(here *conn, users []account) error {
 	return nil
 }
 
-// copyUser makes one. Rights to what Larder does not have are left out: commands of modules, for example.
+// copyUser creates one user. Command rules and selectors that the target rejects, such as those for module commands,
+// are dropped with a warning. Any other rejection skips the user with a warning.
 func (s *Settings) copyUser(here *conn, a account) error {
 	for {
-		_, err := here.ask(append([]string{"ACL", "SETUSER", a.name, "reset"}, a.rules...)...)
+		_, err := here.callStrings(append([]string{"ACL", "SETUSER", a.name, "reset"}, a.rules...)...)
 		var refused ServerError
 		switch {
 		case err == nil:
@@ -173,30 +177,30 @@ func (s *Settings) copyUser(here *conn, a account) error {
 		_, rule, _ := strings.Cut(string(refused), "modifier '")
 		at := slices.IndexFunc(a.rules, func(r string) bool { return strings.HasPrefix(rule, r+"'") })
 		if at < 0 || !strings.ContainsAny(a.rules[at][:1], "+-(") {
-			s.warn("the user %s was not copied: %s", a.name, refused)
+			s.warn("user %s was not copied: %s", a.name, refused)
 			return nil
 		}
-		s.warn("the user %s has no rule %s here: %s", a.name, a.rules[at], refused)
+		s.warn("user %s: rule %s was dropped: %s", a.name, a.rules[at], refused)
 		a.rules = slices.Delete(slices.Clone(a.rules), at, at+1)
 	}
 }
 
-// compared are settings that change what commands do, or what programs hear.
-var compared = []string{"maxmemory-policy", "notify-keyspace-events", "databases"}
+// comparedSettings are the directives that change the behavior of commands or the notifications that clients receive.
+var comparedSettings = []string{"maxmemory-policy", "notify-keyspace-events", "databases"}
 
-// compare warns of settings that differ.
-func (s *Settings) compare(old, here *conn) error {
-	for _, name := range compared {
-		there, err := setting(old, name)
+// compareSettings adds a warning for each of comparedSettings that differs between source and target.
+func (s *Settings) compareSettings(old, here *conn) error {
+	for _, name := range comparedSettings {
+		there, err := configGet(old, name)
 		var refused ServerError
 		if errors.As(err, &refused) {
-			s.warn("the source does not tell its settings (%s): compare %s", refused, strings.Join(compared, ", "))
+			s.warn("cannot read the source's settings (%s): compare %s manually", refused, strings.Join(comparedSettings, ", "))
 			return nil
 		}
 		if err != nil {
 			return fmt.Errorf("the source: %w", err)
 		}
-		own, err := setting(here, name)
+		own, err := configGet(here, name)
 		if err != nil {
 			return fmt.Errorf("CONFIG GET %s: %w", name, err)
 		}
@@ -204,33 +208,34 @@ func (s *Settings) compare(old, here *conn) error {
 			continue
 		}
 		if name == "databases" {
-			if a, b := number(there), number(own); a > b {
-				s.warn("the source has %d databases, and the server %d", a, b)
+			if a, b := atoiOrZero(there), atoiOrZero(own); a > b {
+				s.warn("the source has %d databases, but the target has only %d", a, b)
 			}
 			continue
 		}
-		s.warn("%s is %q at the source, and %q here: CONFIG SET %[1]s %[2]q", name, there, own)
+		s.warn("%s is %q on the source but %q on the target: run CONFIG SET %[1]s %[2]q", name, there, own)
 	}
 	return nil
 }
 
-// compareFilterDefaults warns of directives on which applications may rely for the sizes of new filters.
+// compareFilterDefaults adds a warning for each directive that gives new filters a different size on the source than in
+// Larder.
 func (s *Settings) compareFilterDefaults(source filterDefaults) {
 	for _, name := range slices.Sorted(maps.Keys(stockFilterDefaults)) {
 		if there, own := source[name], stockFilterDefaults[name]; there != "" && there != own {
-			s.warn("%s is %s at the source, and always %s here: have applications create their filters with %s.RESERVE", name, there, own, strings.ToUpper(name[:2]))
+			s.warn("%s is %s on the source but always %s in Larder: create filters explicitly with %s.RESERVE", name, there, own, strings.ToUpper(name[:2]))
 		}
 	}
 }
 
-func number(text string) int {
+func atoiOrZero(text string) int {
 	n, _ := strconv.Atoi(text)
 	return n
 }
 
-// setting asks for the value of a directive.
-func setting(c *conn, name string) (string, error) {
-	r, err := c.ask("CONFIG", "GET", name)
+// configGet returns the value of a directive, or "" if the server does not have it.
+func configGet(c *conn, name string) (string, error) {
+	r, err := c.callStrings("CONFIG", "GET", name)
 	if err != nil || len(r.list) < 2 {
 		return "", err
 	}

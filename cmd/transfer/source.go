@@ -10,13 +10,13 @@ import (
 	"github.com/larder-db/larder/engine/value/rdb"
 )
 
-// source is an RDB file that is read several times.
+// source is an RDB file that can be read repeatedly.
 type source struct {
-	path string
-	size int64 // 0: not known yet
-	open func() (io.ReadCloser, error)
-	has  func(key []byte) bool // says which keys may be there; nil: all
-	only []byte                // pattern of the keys that are visited, and nothing else; nil: everything is
+	path    string
+	size    int64 // 0 if not known yet
+	open    func() (io.ReadCloser, error)
+	ownsKey func(key []byte) bool // reports whether a key may appear in the file; nil allows all keys
+	match   []byte                // if not nil, forEachItem visits only the keys that match this glob pattern
 }
 
 func openSource(path string) (*source, error) {
@@ -25,16 +25,17 @@ func openSource(path string) (*source, error) {
 		return nil, err
 	}
 	if !info.Mode().IsRegular() {
-		return nil, fmt.Errorf("%s is no file", path)
+		return nil, fmt.Errorf("%s is not a regular file", path)
 	}
 	return &source{path: path, size: info.Size(), open: func() (io.ReadCloser, error) { return os.Open(path) }}, nil
 }
 
-// errTail reports something after the end of an RDB file.
-var errTail = errors.New("more follows after the end of the RDB file")
+// errTrailingData means that there are bytes after the end of an RDB file.
+var errTrailingData = errors.New("unexpected data after the end of the RDB file")
 
-// each calls visit for every item of the file. It returns an error if the file is not as it was written, whatever visit has said.
-func (s *source) each(visit func(f *rdb.File, it *rdb.Item) error) (f *rdb.File, err error) {
+// forEachItem calls visit for every item of the file, and stops at the first error. The checksum is at the end, so a
+// corrupt file may be detected only after items have been visited.
+func (s *source) forEachItem(visit func(f *rdb.File, it *rdb.Item) error) (f *rdb.File, err error) {
 	in, err := s.open()
 	if err != nil {
 		return nil, err
@@ -51,7 +52,7 @@ func (s *source) each(visit func(f *rdb.File, it *rdb.Item) error) (f *rdb.File,
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", s.path, err)
 		}
-		if s.only != nil && (it.Key == nil || !value.Glob(s.only, it.Key)) {
+		if s.match != nil && (it.Key == nil || !value.Glob(s.match, it.Key)) {
 			continue
 		}
 		if err := visit(f, it); err != nil {
@@ -59,7 +60,7 @@ func (s *source) each(visit func(f *rdb.File, it *rdb.Item) error) (f *rdb.File,
 		}
 	}
 	if n, err := io.CopyN(io.Discard, f.Rest(), 1); n > 0 || !errors.Is(err, io.EOF) {
-		return nil, fmt.Errorf("%s: %w", s.path, errors.Join(errTail, err))
+		return nil, fmt.Errorf("%s: %w", s.path, errors.Join(errTrailingData, err))
 	}
 	return f, nil
 }

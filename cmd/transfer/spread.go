@@ -14,33 +14,34 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
-// spreader has a cluster do what a source has done. There a transaction is about one slot. So each stretch is cut by slots, and the parts
-// are done side by side. Each slot has its own stage, and takes that along when it moves.
+// spreader applies a replication stream to a target in cluster mode, where a transaction is limited to one slot. It
+// splits each chunk by slot and applies the parts concurrently. Each slot has its own stage, which moves with the slot.
 //
-// The part of the source's home, slot 0 as a rule, is done last, be it empty: its stage says that all slots are as far. An import
-// continues there, and leaves out the commands that a slot has done already.
+// The part for the master's home slot, usually slot 0, is applied last, even if it is empty. Its stage therefore
+// guarantees that all slots have reached that offset. An import resumes from there, and skips the commands that a slot
+// has already applied.
 type spreader struct {
-	of      *master
+	master  *master
 	workers []*worker
-	offsets []uint64 // of the slots' stages
+	offsets []uint64 // the offset in each slot's stage
 
-	parts []*part // that wait to be done, but for that of the home
-	at    []*part // by slot
+	pending []*slotChunk // the parts that are not yet applied, except that of the home slot
+	bySlot  []*slotChunk // all such parts, indexed by slot
 }
 
-// part is what a stretch has for a slot.
-type part struct {
+// slotChunk holds the commands of a chunk that belong to one slot.
+type slotChunk struct {
 	slot uint16
-	stretch
+	chunk
 }
 
-// spreadHands is how many transactions go on at a time.
-const spreadHands = 48
+// spreadWorkers is the number of concurrent transactions, which is divided among the source's masters.
+const spreadWorkers = 48
 
-func newSpreader(to *Target, d *Dialer, offsets []uint64, m *master, hands int, learns chan struct{}) *spreader {
-	x := &spreader{of: m, offsets: offsets, at: make([]*part, keyspace.SlotCount)}
-	for range hands {
-		x.workers = append(x.workers, newHand(to, d, learns))
+func newSpreader(to *Target, d *Dialer, offsets []uint64, m *master, workers int, refreshSem chan struct{}) *spreader {
+	x := &spreader{master: m, offsets: offsets, bySlot: make([]*slotChunk, keyspace.SlotCount)}
+	for range workers {
+		x.workers = append(x.workers, newWorker(to, d, refreshSem))
 	}
 	return x
 }
@@ -51,10 +52,10 @@ func (x *spreader) close() {
 	}
 }
 
-// apply has a stretch done once. is follows the home.
-func (x *spreader) apply(abort context.Context, s *stretch, is *Stage, next Stage) error {
+// apply applies a chunk exactly once. current is the stage of the home slot, and is advanced.
+func (x *spreader) apply(abort context.Context, s *chunk, current *Stage, next Stage) error {
 	in := bufio.NewReader(bytes.NewReader(s.bytes))
-	from, before := 0, is.Offset
+	from, before := 0, current.Offset
 	for _, call := range s.calls {
 		args, err := readCommand(in)
 		if err != nil {
@@ -63,106 +64,106 @@ func (x *spreader) apply(abort context.Context, s *stretch, is *Stage, next Stag
 		raw := s.bytes[from:call.end]
 		from = call.end
 		if call.db != 0 {
-			return fmt.Errorf("at offset %d, the source uses database %d: a cluster has database 0 alone", call.to, call.db)
+			return fmt.Errorf("at offset %d, the source uses database %d, but a cluster has only database 0", call.endOffset, call.db)
 		}
-		slots, pieces, err := bySlot(args)
+		slots, pieces, err := splitBySlot(args)
 		if err != nil {
-			return fmt.Errorf("at offset %d: %w", call.to, err)
+			return fmt.Errorf("at offset %d: %w", call.endOffset, err)
 		}
-		if call.to > before && slices.ContainsFunc(slots, x.full) {
-			if err := x.settle(abort, is, next, before); err != nil {
+		if call.endOffset > before && slices.ContainsFunc(slots, x.full) {
+			if err := x.flush(abort, current, next, before); err != nil {
 				return err
 			}
 		}
 		switch {
-		case len(slots) == 0: // it concerns all nodes, after all that came before it, and before the rest
-			if before > is.Offset {
-				if err := x.settle(abort, is, next, before); err != nil {
+		case len(slots) == 0: // a keyless command runs on all nodes, after all earlier commands and before all later ones
+			if before > current.Offset {
+				if err := x.flush(abort, current, next, before); err != nil {
 					return err
 				}
 			}
-			if err := x.workers[0].runOnAllNodes(abort, x.of, is, args); err != nil {
+			if err := x.workers[0].runOnAllNodes(abort, x.master, current, args); err != nil {
 				return err
 			}
-			if err := x.settle(abort, is, next, call.to); err != nil {
+			if err := x.flush(abort, current, next, call.endOffset); err != nil {
 				return err
 			}
 		case len(slots) == 1:
-			x.add(slots[0], call.to, raw)
+			x.add(slots[0], call.endOffset, raw)
 		default:
 			for i, slot := range slots {
-				x.add(slot, call.to, appendCommand(nil, pieces[i]...))
+				x.add(slot, call.endOffset, appendCommand(nil, pieces[i]...))
 			}
 		}
-		before = call.to
+		before = call.endOffset
 	}
-	if s.to == is.Offset {
+	if s.endOffset == current.Offset {
 		return nil
 	}
-	return x.settle(abort, is, next, s.to)
+	return x.flush(abort, current, next, s.endOffset)
 }
 
-// full says whether a slot has enough for a transaction.
+// full reports whether a slot's pending commands fill a transaction.
 func (x *spreader) full(slot uint16) bool {
-	return x.at[slot] != nil && len(x.at[slot].bytes) >= stretchBytes
+	return x.bySlot[slot] != nil && len(x.bySlot[slot].bytes) >= maxChunkBytes
 }
 
-// add keeps a command for its slot, unless that has done it.
+// add queues an encoded command that ends at offset to, unless the slot has already applied it.
 func (x *spreader) add(slot uint16, to uint64, raw []byte) {
 	if to <= x.offsets[slot] {
 		return
 	}
-	p := x.at[slot]
+	p := x.bySlot[slot]
 	if p == nil {
-		p = &part{slot: slot}
-		if x.at[slot] = p; slot != x.of.home {
-			x.parts = append(x.parts, p)
+		p = &slotChunk{slot: slot}
+		if x.bySlot[slot] = p; slot != x.master.home {
+			x.pending = append(x.pending, p)
 		}
 	}
 	p.bytes = append(p.bytes, raw...)
-	p.calls = append(p.calls, followed{end: len(p.bytes), to: to})
+	p.calls = append(p.calls, chunkCommand{end: len(p.bytes), endOffset: to})
 }
 
-// settle has all done that was added, up to an offset.
-func (x *spreader) settle(abort context.Context, is *Stage, next Stage, to uint64) error {
+// flush applies all queued commands, those of the home slot last, and advances the stages of their slots to offset to.
+func (x *spreader) flush(abort context.Context, current *Stage, next Stage, to uint64) error {
 	next.Offset = to
 	var running sync.WaitGroup
 	var taken atomic.Int64
-	wrong := make([]error, len(x.workers))
-	for i, h := range x.workers[:min(len(x.workers), len(x.parts))] {
+	errs := make([]error, len(x.workers))
+	for i, h := range x.workers[:min(len(x.workers), len(x.pending))] {
 		running.Go(func() {
-			for n := taken.Add(1) - 1; n < int64(len(x.parts)) && wrong[i] == nil; n = taken.Add(1) - 1 {
-				p := x.parts[n]
+			for n := taken.Add(1) - 1; n < int64(len(x.pending)) && errs[i] == nil; n = taken.Add(1) - 1 {
+				p := x.pending[n]
 				at, then := next, next
 				at.Offset = x.offsets[p.slot]
-				if wrong[i] = h.do(abort, p.slot, &p.stretch, &at, &then); wrong[i] == nil {
+				if errs[i] = h.applyWithRetry(abort, p.slot, &p.chunk, &at, &then); errs[i] == nil {
 					x.offsets[p.slot] = to
 				}
 			}
 		})
 	}
 	running.Wait()
-	if err := errors.Join(wrong...); err != nil {
+	if err := errors.Join(errs...); err != nil {
 		return err
 	}
-	last := x.at[x.of.home]
+	last := x.bySlot[x.master.home]
 	if last == nil {
-		last = &part{}
+		last = &slotChunk{}
 	}
-	if err := x.workers[0].do(abort, x.of.home, &last.stretch, is, &next); err != nil {
+	if err := x.workers[0].applyWithRetry(abort, x.master.home, &last.chunk, current, &next); err != nil {
 		return err
 	}
-	x.offsets[x.of.home] = to
-	for _, p := range x.parts {
-		x.at[p.slot] = nil
+	x.offsets[x.master.home] = to
+	for _, p := range x.pending {
+		x.bySlot[p.slot] = nil
 	}
-	x.parts, x.at[x.of.home] = x.parts[:0], nil
+	x.pending, x.bySlot[x.master.home] = x.pending[:0], nil
 	return nil
 }
 
-// bySlot says which slots a command is about; none: it names no key. With several, it becomes a command for each. So each node of a
-// cluster, which sees a part of the keys, gets its own.
-func bySlot(args [][]byte) (slots []uint16, pieces [][][]byte, err error) {
+// splitBySlot returns the slots of a command's keys, which is none for a keyless command. If there are several, it also
+// returns an equivalent command for each slot. Only DEL, UNLINK, MSET and MSETNX can be split.
+func splitBySlot(args [][]byte) (slots []uint16, pieces [][][]byte, err error) {
 	row := command.Lookup(args[0]).Resolve(args)
 	at, err := row.KeyPositions(args, nil)
 	if err != nil {
@@ -180,10 +181,10 @@ func bySlot(args [][]byte) (slots []uint16, pieces [][][]byte, err error) {
 	name := args[0]
 	switch row.Name {
 	case "DEL", "UNLINK":
-	case "MSET", "MSETNX": // a source tells the second only if it has set all
+	case "MSET", "MSETNX": // MSETNX is replicated only if it set all keys
 		name, each = []byte("MSET"), 2
 	default:
-		return nil, nil, fmt.Errorf("%w: %.100q", errSeveralSlots, args[:min(len(args), 4)])
+		return nil, nil, fmt.Errorf("%w: %.100q", errCrossSlot, args[:min(len(args), 4)])
 	}
 	pieces = make([][][]byte, len(slots))
 	for i := range pieces {
@@ -196,6 +197,6 @@ func bySlot(args [][]byte) (slots []uint16, pieces [][][]byte, err error) {
 	return slots, pieces, nil
 }
 
-// errSeveralSlots is wrapped by errors about commands that no cluster can do.
-var errSeveralSlots = errors.New("the source uses keys of several slots in one command, which no cluster can; " +
-	"names with the same {tag} have one slot")
+// errCrossSlot is wrapped by errors about multi-slot commands that cannot be split.
+var errCrossSlot = errors.New("the source uses keys of several slots in one command, which a cluster does not allow; " +
+	"keys with the same {tag} are in the same slot")

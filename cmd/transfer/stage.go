@@ -9,40 +9,41 @@ import (
 	"github.com/larder-db/larder/psync"
 )
 
-// Stage is how far an import is.
+// Stage is the progress record of an import, which is stored on the target.
 type Stage = psync.Stage
 
-// errStage is the error of a stage that this release cannot have written.
-var errStage = psync.ErrStage
+// errBadStage means that the stored stage was not written by this release.
+var errBadStage = psync.ErrStage
 
 func parseStage(text string) (*Stage, error) {
 	s, err := psync.ParseStage(text)
 	if err == nil && s.DB >= keyspace.Databases {
-		return nil, errStage
+		return nil, errBadStage
 	}
 	return s, err
 }
 
-// stageKey is under what name a server has the stage. In a cluster that is the name of slot 0.
+// stageKey returns the name under which the stage of slot 0 is stored. A standalone target uses the same name.
 func stageKey() string { return keyspace.ProgressName(0) }
 
-// stage asks how far an import is; nil: none goes on.
-func (c *conn) stage() (*Stage, error) { return c.stageIn(0) }
+// stage returns the stage of slot 0, or nil if no import is in progress.
+func (c *conn) stage() (*Stage, error) { return c.slotStage(0) }
 
-// stageIn asks for what stands under the name of a slot.
-func (c *conn) stageIn(slot uint16) (*Stage, error) {
-	return stageOf(c.ask("IMPORT.GET", keyspace.ProgressName(slot)))
+// slotStage returns the stage stored for a slot, or nil.
+func (c *conn) slotStage(slot uint16) (*Stage, error) {
+	return parseStageReply(c.callStrings("IMPORT.GET", keyspace.ProgressName(slot)))
 }
 
-// stageOf reads the answer.
-func stageOf(r reply, err error) (*Stage, error) {
+// parseStageReply parses a reply to IMPORT.GET. It passes on a non-nil err, and returns nil for a null reply.
+func parseStageReply(r reply, err error) (*Stage, error) {
 	if err != nil || r.null {
 		return nil, err
 	}
 	return parseStage(string(r.text))
 }
 
-// Underway says how far an import into a server is, whose importer may be another process, or dead; nil: none goes on.
+// Underway returns the stage of the import into the server at address, or nil if none is in progress. The importer may
+// be another process, or may have died.
 func Underway(d *Dialer, address string) (*Stage, error) {
 	t, err := Connect(d, address)
 	if t == nil {
@@ -52,34 +53,36 @@ func Underway(d *Dialer, address string) (*Stage, error) {
 	return t.stage()
 }
 
-// stage is Underway for a target.
-func (t *Target) stage() (*Stage, error) { return t.stageIn(0) }
+// stage returns the stage of slot 0, or nil if no import is in progress.
+func (t *Target) stage() (*Stage, error) { return t.slotStage(0) }
 
-func (t *Target) stageIn(slot uint16) (s *Stage, err error) {
-	err = t.control(t.at(t.addressOf(slot)), 0, func(c *conn) error {
-		s, err = c.stageIn(slot)
+// slotStage returns the stage stored for a slot, or nil.
+func (t *Target) slotStage(slot uint16) (s *Stage, err error) {
+	err = t.withControlConn(t.nodeAt(t.addressOf(slot)), 0, func(c *conn) error {
+		s, err = c.slotStage(slot)
 		return err
 	})
 	var refused ServerError
 	if errors.As(err, &refused) && strings.Contains(string(refused), "unknown command") {
-		err = fmt.Errorf("%s cannot keep how far an import is; it needs the release of this program: %w", t.seed, refused)
+		err = fmt.Errorf("%s cannot store an import's progress; it must run the same Larder release as this program: %w", t.seed, refused)
 	}
 	return s, err
 }
 
-// note has the server keep a stage under the name of a slot; an empty text removes it.
-func (t *Target) note(slot uint16, text string) error {
+// storeStage stores the encoded stage of a slot. An empty text deletes the stage.
+func (t *Target) storeStage(slot uint16, text string) error {
 	_, _, err := t.Ask(0, true, []byte("IMPORT.SET"), []byte(keyspace.ProgressName(slot)), []byte(text))
 	return err
 }
 
-// noteSlots has a cluster keep a stage for each slot but slot 0. That one gets it last, since an import continues from it. The
-// target's connections are an importer's, but for the end.
-func (t *Target) noteSlots(text func(slot uint16) string) error {
+// storeSlotStages stores a stage for every slot of a cluster except slot 0, which the caller must store last because an
+// import resumes from it. It does nothing for a standalone target. The connections must be in importer mode, except
+// when the stages are deleted at the end of an import.
+func (t *Target) storeSlotStages(text func(slot uint16) string) error {
 	if !t.isCluster() {
 		return nil
 	}
-	t.take = func(key []byte, _ reply, refused ServerError, _ bool) {
+	t.onReply = func(key []byte, _ reply, refused ServerError, _ bool) {
 		if refused != "" {
 			t.fail(fmt.Errorf("%s: %w", key, refused))
 		}
@@ -92,23 +95,23 @@ func (t *Target) noteSlots(text func(slot uint16) string) error {
 	return t.Settle()
 }
 
-// slotOffsets are how far the slots of a cluster are.
+// slotOffsets returns the replication offset in the stage of each slot of a cluster.
 func (t *Target) slotOffsets() ([]uint64, error) {
 	offsets := make([]uint64, keyspace.SlotCount)
-	t.take = func(key []byte, r reply, refused ServerError, _ bool) {
+	t.onReply = func(key []byte, r reply, refused ServerError, _ bool) {
 		var err error
 		if refused != "" {
 			err = refused
 		}
-		s, err := stageOf(r, err)
+		s, err := parseStageReply(r, err)
 		if err == nil && (s == nil || s.Copies()) {
-			err = errTaken
+			err = errImportLost
 		}
 		if err != nil {
 			t.fail(fmt.Errorf("%s: %w", key, err))
 			return
 		}
-		offsets[keyspace.Slot(key)] = s.Offset // each slot is answered once
+		offsets[keyspace.Slot(key)] = s.Offset // needs no lock: each slot gets one reply
 	}
 	for slot := range offsets {
 		if err := t.Send(0, []byte("IMPORT.GET"), []byte(keyspace.ProgressName(uint16(slot)))); err != nil {
@@ -118,30 +121,32 @@ func (t *Target) slotOffsets() ([]uint64, error) {
 	return offsets, t.Settle()
 }
 
-// endImport has keys end by themselves again, and the server forget how far the import was.
+// endImport disables import-mode, so that keys expire again, and deletes the stages.
 func (f *follower) endImport() error {
-	if err := f.asked.setImportMode(false); err != nil {
+	if err := f.target.setImportMode(false); err != nil {
 		return err
 	}
-	if !f.asked.isCluster() {
+	if !f.target.isCluster() {
 		for _, m := range f.masters[1:] {
-			if err := f.asked.note(m.home, ""); err != nil {
+			if err := f.target.storeStage(m.home, ""); err != nil {
 				return err
 			}
 		}
 	}
-	return f.asked.forget()
+	return f.target.deleteStages()
 }
 
-// forget removes an import's stages. A little later the server would do so by itself.
-func (t *Target) forget() error {
-	if err := t.noteSlots(func(uint16) string { return "" }); err != nil {
+// deleteStages deletes the stages of all slots of a cluster, or the stage of slot 0 of a standalone target. With
+// import-mode off, the target would soon delete them itself.
+func (t *Target) deleteStages() error {
+	if err := t.storeSlotStages(func(uint16) string { return "" }); err != nil {
 		return err
 	}
-	return t.note(0, "")
+	return t.storeStage(0, "")
 }
 
-// GiveUp ends an import, even if its importer still runs: keys expire by themselves again.
+// GiveUp abandons the import into the server at address, even if its importer is still running. Keys expire again
+// afterwards.
 func GiveUp(d *Dialer, address string) error {
 	t, err := Connect(d, address)
 	if err != nil {
@@ -151,5 +156,5 @@ func GiveUp(d *Dialer, address string) error {
 	if err := t.setImportMode(false); err != nil {
 		return err
 	}
-	return t.forget()
+	return t.deleteStages()
 }

@@ -9,64 +9,64 @@ import (
 	"github.com/larder-db/larder/engine/value/rdb"
 )
 
-// A large stream goes in parts: an empty one, its entries, and then its figures, groups, consumers and pending entries. These are the
-// commands that redis-server writes into its own log. Facts that they do not contain are lost: when consumers were there last, and
-// pending entries that the stream has no more.
+// A large stream is sent in parts: first an empty stream, then its entries, and then its metadata, groups, consumers
+// and pending entries. These are the commands that redis-server writes to its append-only file. As there, the
+// consumers' last-seen times are lost, and so are pending entries that have been deleted from the stream.
 
 const (
-	// largeWhole is the size of a payload above which a stream is sent so, and a hash whose fields have deadlines (timed.go). Files have both
-	// as a whole.
-	largeWhole = 1 << 20
-	// callsAtOnce bounds how many commands are under way, whose replies nobody reads meanwhile.
-	callsAtOnce = 1000
+	// largeValueBytes is the payload size above which a stream, or a collection with per-element TTLs (timed.go), is
+	// sent in parts. The RDB reader returns both as a single item. A Scan uses the same limit for all types.
+	largeValueBytes = 1 << 20
+	// maxPipelined limits the number of commands that are sent before their replies are read.
+	maxPipelined = 1000
 )
 
-// calls gathers commands on a key, and sends them some at a time.
-type calls struct {
-	to   commandSink
+// keyWriter collects commands on one key, and sends them in transactions of limited size.
+type keyWriter struct {
+	sink commandSink
 	item *rdb.Item
 	list [][][]byte
 	size int
 	err  error
 }
 
-// add returns false after an error.
-func (c *calls) add(words ...[]byte) bool {
+// add queues a copy of a command, and flushes the queue when it is full. It returns false once an error has occurred.
+func (c *keyWriter) add(words ...[]byte) bool {
 	args := make([][]byte, len(words))
 	for i, w := range words {
 		args[i] = slices.Clone(w)
 		c.size += len(w)
 	}
-	if c.list = append(c.list, args); len(c.list) == callsAtOnce || c.size >= addBytes {
+	if c.list = append(c.list, args); len(c.list) == maxPipelined || c.size >= maxAddBytes {
 		c.flush()
 	}
 	return c.err == nil
 }
 
-// wasAdded says whether a server refuses what it has done already.
-func wasAdded(refused ServerError) bool {
+// alreadyApplied reports whether an error reply means that a repeated XADD or XGROUP CREATE had succeeded before.
+func alreadyApplied(refused ServerError) bool {
 	return refused.code() == "BUSYGROUP" || strings.Contains(string(refused), "equal or smaller than the target stream top item")
 }
 
-func (c *calls) flush() {
+func (c *keyWriter) flush() {
 	if c.err == nil && len(c.list) > 0 {
-		c.err = c.to.AskAll(c.item.DB, c.item.Key, c.list, wasAdded)
+		c.err = c.sink.AskAll(c.item.DB, c.item.Key, c.list, alreadyApplied)
 	}
 	c.list, c.size = c.list[:0], 0
 }
 
-// stream sends a large stream.
-func (l *loader) stream(it *rdb.Item, s *rdb.Stream) error {
+// sendStream sends a large stream in parts.
+func (l *loader) sendStream(it *rdb.Item, s *rdb.Stream) error {
 	nothing := &rdb.Stream{Entries: func(func(value.EntryID, [][]byte) bool) {}}
 	var err error
 	if l.payload, err = rdb.AppendDump(l.payload[:0], rdb.Object{Kind: value.Stream, Stream: nothing}); err != nil {
 		return err
 	}
-	if err := l.begin(it); err != nil || l.skips {
+	if err := l.beginKey(it); err != nil || l.skipParts {
 		return err
 	}
-	l.skips = true // nothing of it follows
-	c := &calls{to: l.to, item: it}
+	l.skipParts = true // the file has no further parts of this key
+	c := &keyWriter{sink: l.sink, item: it}
 	for id, fields := range s.Entries {
 		if !c.add(append([][]byte{[]byte("XADD"), it.Key, id.AppendText(nil)}, fields...)...) {
 			break
@@ -74,15 +74,16 @@ func (l *loader) stream(it *rdb.Item, s *rdb.Stream) error {
 	}
 	c.add([]byte("XSETID"), it.Key, s.Last.AppendText(nil), []byte("ENTRIESADDED"), strconv.AppendUint(nil, s.Added, 10), []byte("MAXDELETEDID"), s.Deleted.AppendText(nil))
 	for i := range s.Groups {
-		c.group(&s.Groups[i])
+		c.addGroup(&s.Groups[i])
 	}
 	if c.flush(); c.err == nil {
-		c.err = l.end(it)
+		c.err = l.finishKey(it)
 	}
-	return partly(it, c.err)
+	return partialKeyError(it, c.err)
 }
 
-func (c *calls) group(g *rdb.StreamGroup) {
+// addGroup queues the commands that recreate a consumer group with its consumers and pending entries.
+func (c *keyWriter) addGroup(g *rdb.StreamGroup) {
 	key := c.item.Key
 	c.add([]byte("XGROUP"), []byte("CREATE"), key, g.Name, g.Last.AppendText(nil), []byte("ENTRIESREAD"), strconv.AppendInt(nil, g.Read, 10))
 	delivered := make(map[value.EntryID]rdb.StreamPending, g.Count)

@@ -131,7 +131,7 @@ func TestStreamsArriveWhole(t *testing.T) {
 		for i := range 100 {
 			calls = append(calls, [][]byte{[]byte("XADD"), []byte("s"), strconv.AppendInt(nil, int64(part*100+i+1), 10)})
 		}
-		if err := target.AskAll(0, []byte("s"), calls, wasAdded); err != nil {
+		if err := target.AskAll(0, []byte("s"), calls, alreadyApplied); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -11,20 +11,21 @@ import (
 	"github.com/larder-db/larder/engine/value/rdb"
 )
 
-// survey is what a file holds.
+// survey summarizes the contents of an RDB file.
 type survey struct {
-	keys      int // whose values can be imported, due ones included
-	databases map[int]int
-	foreign   map[string]*unsupported // by what they are called
-	libraries []library
-	sealed    bool // the file has a checksum
-	version   int  // of the file
+	keys int // number of supported keys, including expired ones
+	// number of keys per database
+	databases   map[int]int
+	skipped     map[string]*unsupported // unsupported data, by description
+	libraries   []library
+	hasChecksum bool // the file has a checksum
+	version     int  // RDB version
 }
 
 // unsupported counts data of one kind that Larder does not support.
 type unsupported struct {
 	count int
-	first string // key
+	first string // the first such key, quoted
 }
 
 type library struct {
@@ -32,23 +33,24 @@ type library struct {
 	source []byte
 }
 
-// survey reads the whole file and looks into each value, as the server will.
+// survey reads the whole file and decodes every value, as the target will, so that errors are found before the import
+// begins.
 func (s *source) survey(progress func(read uint64)) (*survey, error) {
-	v := &survey{databases: map[int]int{}, foreign: map[string]*unsupported{}}
+	v := &survey{databases: map[int]int{}, skipped: map[string]*unsupported{}}
 	size := 0
-	f, err := s.each(func(f *rdb.File, it *rdb.Item) error {
+	f, err := s.forEachItem(func(f *rdb.File, it *rdb.Item) error {
 		progress(f.Offset())
 		switch {
-		case it.Key != nil && s.has != nil && !s.has(it.Key):
-			return fmt.Errorf("%s: key %.100q is another master's: %w", s.path, it.Key, errMoving)
-		case it.Key != nil && s.has != nil && it.DB != 0:
-			return fmt.Errorf("%s: %w", s.path, errNumbered)
+		case it.Key != nil && s.ownsKey != nil && !s.ownsKey(it.Key):
+			return fmt.Errorf("%s: key %.100q belongs to another master: %w", s.path, it.Key, errSlotsMoved)
+		case it.Key != nil && s.ownsKey != nil && it.DB != 0:
+			return fmt.Errorf("%s: %w", s.path, errClusterDatabases)
 		case it.Foreign != "":
-			v.note(it)
+			v.recordUnsupported(it)
 			return nil
 		case it.Key == nil:
 			if size += len(it.Library); size > keyspace.MostLibraries {
-				return fmt.Errorf("%s: its functions are longer than %d bytes", s.path, keyspace.MostLibraries)
+				return fmt.Errorf("%s: the function libraries are larger than %d bytes", s.path, keyspace.MostLibraries)
 			}
 			v.libraries = append(v.libraries, library{libraryName(it.Library), slices.Clone(it.Library)})
 			return nil
@@ -64,21 +66,22 @@ func (s *source) survey(progress func(read uint64)) (*survey, error) {
 	if err != nil {
 		return nil, err
 	}
-	v.sealed, v.version = f.Sealed, f.Version
+	v.hasChecksum, v.version = f.Sealed, f.Version
 	return v, nil
 }
 
-func (v *survey) note(it *rdb.Item) {
-	kind := v.foreign[it.Foreign]
+// recordUnsupported counts an unsupported item.
+func (v *survey) recordUnsupported(it *rdb.Item) {
+	kind := v.skipped[it.Foreign]
 	if kind == nil {
 		kind = &unsupported{first: fmt.Sprintf("%.100q", it.Key)}
-		v.foreign[it.Foreign] = kind
+		v.skipped[it.Foreign] = kind
 	}
 	kind.count++
 }
 
-// joinForeign adds data that Larder does not support elsewhere.
-func joinForeign(to, from map[string]*unsupported) {
+// mergeUnsupported adds the counts in from to those in to.
+func mergeUnsupported(to, from map[string]*unsupported) {
 	for name, more := range from {
 		if kind := to[name]; kind != nil {
 			kind.count += more.count
@@ -88,11 +91,11 @@ func joinForeign(to, from map[string]*unsupported) {
 	}
 }
 
-// unsupportedList lists data that Larder does not support; empty: nothing.
+// unsupportedList formats the unsupported data with one indented line per kind. It returns "" if there is none.
 func (v *survey) unsupportedList() string {
 	var b strings.Builder
-	for _, name := range slices.Sorted(maps.Keys(v.foreign)) {
-		kind := v.foreign[name]
+	for _, name := range slices.Sorted(maps.Keys(v.skipped)) {
+		kind := v.skipped[name]
 		fmt.Fprintf(&b, "\n  %d × %s", kind.count, name)
 		if kind.first != `""` {
 			fmt.Fprintf(&b, ", the first is %s", kind.first)
@@ -101,7 +104,7 @@ func (v *survey) unsupportedList() string {
 	return b.String()
 }
 
-// libraryName is what a library calls itself in its first line: #!lua name=x.
+// libraryName returns the name in the first line of a function library, such as x in "#!lua name=x".
 func libraryName(source []byte) string {
 	line, _, _ := strings.Cut(string(source), "\n")
 	for word := range strings.FieldsSeq(line) {

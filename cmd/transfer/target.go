@@ -15,52 +15,58 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// Target is the server that data goes to, or the cluster that it belongs to. Its methods are for one goroutine.
+// Target is a client for a server, or for the cluster that the server belongs to. It routes commands by slot, and
+// retries them after redirections and temporary errors. It is also used to query a source. Its methods are not safe for
+// concurrent use unless noted.
 type Target struct {
-	dialer       *Dialer
+	dialer *Dialer
+	// the address given to Connect
 	seed         string
 	nodes        map[string]*node
-	shortTimeout time.Duration // time-out of refreshSlots for each of at most briefAsks nodes; 0: the usual time-out, and all nodes
-	// take gets the answer to each command. Several goroutines call it. refused is empty unless the answer is an error; unsure says
-	// that the command may have been done before, too.
-	take    func(key []byte, r reply, refused ServerError, unsure bool)
+	shortTimeout time.Duration // if not 0, refreshSlots asks at most maxQuickAttempts nodes, each with this timeout
+	// onReply receives the final reply to each command queued with Send. It is called from several goroutines. refused
+	// is empty unless the reply is an error, and unsure reports that an earlier attempt may have been applied too.
+	onReply func(key []byte, r reply, refused ServerError, unsure bool)
 	running sync.WaitGroup
 	changed *sync.Cond // mu
 
 	mu struct {
 		lock.Leaf
-		slots    []string // addresses by slot; nil: the target is no cluster
-		back     []*batch // commands to be sent again
-		trouble  error    // why
-		flying   int      // bytes of batches that are under way
-		progress time.Time
-		err      error // ends everything
+		slots         []string // the master address of each slot; nil unless the target is a cluster
+		retries       []*batch // commands to send again
+		retryErr      error    // the reason for the latest retry
+		inFlightBytes int      // total size of the batches in flight
+		// when a command last got a final reply, or Settle began
+		lastProgress time.Time
+		err          error // the first fatal error
 	}
 }
 
-// node is one server of the target.
+// node is one server of a Target.
 type node struct {
 	address string
-	open    *batch // that is being filled
-	pipes   [pipelines]*pipeline
-	next    int
-	control *conn // for questions
-	missed  int   // how often in a row it has not returned the map of slots
+	open    *batch // the batch being filled
+	pipes   [pipelinesPerNode]*pipeline
+	// round-robin counter for pipes
+	next            int
+	control         *conn // for synchronous commands
+	slotMapFailures int   // consecutive failures to return the slot map
 }
 
 const (
-	// pipelines is how many connections a node gets commands on.
-	pipelines = 4
-	// patience is how long is tried again while nothing gets on.
-	patience = 30 * time.Second
-	pause    = 50 * time.Millisecond
-	// mostFlying bounds the bytes under way, and mostBack those that wait to be sent again.
-	mostFlying = 64 << 20
-	mostBack   = 1 << 20
-	briefAsks  = 2
+	// pipelinesPerNode is the number of connections over which batches are sent to a node.
+	pipelinesPerNode = 4
+	// retryTimeout is how long commands are retried without progress.
+	retryTimeout = 30 * time.Second
+	retryDelay   = 50 * time.Millisecond
+	// maxInFlightBytes limits the batches in flight, and maxRetryBytes the commands that wait for a retry.
+	maxInFlightBytes = 64 << 20
+	maxRetryBytes    = 1 << 20
+	maxQuickAttempts = 2
 )
 
-// Connect finds out what is at an address.
+// Connect connects to the server at address and reads its slot map. If only the slot map cannot be read, it returns
+// both a Target, which the caller must close, and an error.
 func Connect(d *Dialer, address string) (*Target, error) {
 	t := &Target{dialer: d, seed: address, nodes: map[string]*node{}}
 	t.changed = sync.NewCond(&t.mu)
@@ -72,31 +78,31 @@ func Connect(d *Dialer, address string) (*Target, error) {
 	return t, t.refreshSlots()
 }
 
-// refreshSlots reads the map of slots. Nodes that have not answered before are asked last.
+// refreshSlots reads the slot map from the first node that returns it. Nodes that failed recently are asked last.
 func (t *Target) refreshSlots() error {
 	var last error
-	for i, n := range slices.SortedFunc(maps.Values(t.nodes), func(a, b *node) int { return a.missed - b.missed }) {
+	for i, n := range slices.SortedFunc(maps.Values(t.nodes), func(a, b *node) int { return a.slotMapFailures - b.slotMapFailures }) {
 		if t.shortTimeout > 0 {
-			if i == briefAsks {
+			if i == maxQuickAttempts {
 				break
 			}
-			t.until(time.Now().Add(t.shortTimeout))
+			t.setDeadline(time.Now().Add(t.shortTimeout))
 		}
-		r, err := t.askNode(n, 0, []byte("CLUSTER"), []byte("SLOTS"))
+		r, err := t.callNode(n, 0, []byte("CLUSTER"), []byte("SLOTS"))
 		var refused ServerError
 		if errors.As(err, &refused) && (strings.Contains(string(refused), "cluster support disabled") || strings.Contains(string(refused), "unknown command")) {
-			return nil // no cluster; any other refusal, such as NOPERM, says nothing of that
+			return nil // not a cluster; other errors, such as NOPERM, leave that open
 		}
 		if err != nil {
-			n.missed++
+			n.slotMapFailures++
 			last = err
 			continue
 		}
-		n.missed = 0
+		n.slotMapFailures = 0
 		slots := make([]string, keyspace.SlotCount)
 		for _, part := range r.list {
 			if len(part.list) < 3 || len(part.list[2].list) < 2 {
-				return errReply
+				return errBadReply
 			}
 			host, port := string(part.list[2].list[0].text), part.list[2].list[1].n
 			if host == "" || host == "?" {
@@ -114,15 +120,15 @@ func (t *Target) refreshSlots() error {
 	return last
 }
 
-// masters are the nodes that have slots, or the only one.
+// masters returns the nodes that own slots, or the only node of a standalone target.
 func (t *Target) masters() (list []*node) {
 	for _, address := range t.masterAddresses() {
-		list = append(list, t.at(address))
+		list = append(list, t.nodeAt(address))
 	}
 	return list
 }
 
-// masterAddresses are those of masters. Any goroutine may ask.
+// masterAddresses returns the addresses of the masters. It is safe for concurrent use.
 func (t *Target) masterAddresses() (list []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -139,7 +145,7 @@ func (t *Target) masterAddresses() (list []string) {
 	return list
 }
 
-// addressOf is the node that has a slot, as far as is known. Any goroutine may ask.
+// addressOf returns the address of a slot's last known owner, or the seed address. It is safe for concurrent use.
 func (t *Target) addressOf(slot uint16) string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -149,21 +155,22 @@ func (t *Target) addressOf(slot uint16) string {
 	return t.seed
 }
 
-// slots are the addresses of their masters, as far as is known.
+// slots returns a copy of the slot map, which holds the master address of each slot.
 func (t *Target) slots() []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return slices.Clone(t.mu.slots)
 }
 
-// isCluster says whether slots decide which node has a key.
+// isCluster reports whether the server runs in cluster mode.
 func (t *Target) isCluster() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.mu.slots != nil
 }
 
-func (t *Target) at(address string) *node {
+// nodeAt returns the node with the given address, adding it if it is new.
+func (t *Target) nodeAt(address string) *node {
 	n := t.nodes[address]
 	if n == nil {
 		n = &node{address: address}
@@ -172,7 +179,7 @@ func (t *Target) at(address string) *node {
 	return n
 }
 
-// nodeOf is the node that has a key, as far as is known.
+// nodeOf returns the last known owner of a key's slot, or the seed node.
 func (t *Target) nodeOf(key []byte) *node {
 	t.mu.Lock()
 	address := t.seed
@@ -182,24 +189,25 @@ func (t *Target) nodeOf(key []byte) *node {
 		}
 	}
 	t.mu.Unlock()
-	return t.at(address)
+	return t.nodeAt(address)
 }
 
-// Send has a command done some time before Settle returns. args[1] is its key. Commands are done in any order.
+// Send queues a command whose key is args[1]. Queued commands run in any order, and are complete when Settle returns.
+// Their replies go to t.onReply.
 func (t *Target) Send(db int, args ...[]byte) error {
 	n := t.nodeOf(args[1])
 	if n.open != nil && n.open.db != db {
 		t.sendBatch(n)
 	}
 	if n.open == nil {
-		n.open = &batch{db: db, bytes: make([]byte, 0, batchBytes+batchBytes/4)}
+		n.open = &batch{db: db, bytes: make([]byte, 0, maxBatchBytes+maxBatchBytes/4)}
 	}
 	n.open.add(args...)
 	if !n.open.full() {
 		return nil
 	}
 	t.sendBatch(n)
-	return t.makeRoom()
+	return t.waitForRoom()
 }
 
 // sendBatch passes a node's open batch to one of its pipelines.
@@ -210,9 +218,9 @@ func (t *Target) sendBatch(n *node) {
 	}
 	n.open = nil
 	t.mu.Lock()
-	t.mu.flying += len(b.bytes)
+	t.mu.inFlightBytes += len(b.bytes)
 	t.mu.Unlock()
-	at := n.next % pipelines
+	at := n.next % pipelinesPerNode
 	n.next++
 	if p := n.pipes[at]; p != nil && p.isBroken() {
 		close(p.queue)
@@ -222,9 +230,9 @@ func (t *Target) sendBatch(n *node) {
 		c, err := t.dialer.dial(n.address)
 		if err != nil {
 			for i := range b.calls {
-				t.sendAgain(b, i, false, err)
+				t.scheduleRetry(b, i, false, err)
 			}
-			t.finished(b)
+			t.finishBatch(b)
 			return
 		}
 		n.pipes[at] = t.newPipeline(c)
@@ -232,55 +240,57 @@ func (t *Target) sendBatch(n *node) {
 	n.pipes[at].queue <- b
 }
 
-// makeRoom waits while too much is under way.
-func (t *Target) makeRoom() error {
+// waitForRoom blocks while more than maxInFlightBytes are in flight, and calls Settle if too many commands wait for a
+// retry.
+func (t *Target) waitForRoom() error {
 	t.mu.Lock()
-	for t.mu.flying > mostFlying && t.mu.err == nil {
+	for t.mu.inFlightBytes > maxInFlightBytes && t.mu.err == nil {
 		t.changed.Wait()
 	}
 	back := 0
-	for _, b := range t.mu.back {
+	for _, b := range t.mu.retries {
 		back += len(b.bytes)
 	}
 	err := t.mu.err
 	t.mu.Unlock()
-	if err == nil && back > mostBack {
+	if err == nil && back > maxRetryBytes {
 		return t.Settle()
 	}
 	return err
 }
 
-// Settle returns when all that was sent is done.
+// Settle sends all queued commands and waits until each has a final reply. It fails if retries make no progress for
+// retryTimeout.
 func (t *Target) Settle() error {
 	t.mu.Lock()
-	t.mu.progress = time.Now()
+	t.mu.lastProgress = time.Now()
 	t.mu.Unlock()
 	for {
 		for _, n := range t.nodes {
 			t.sendBatch(n)
 		}
 		t.mu.Lock()
-		for t.mu.flying > 0 && t.mu.err == nil {
+		for t.mu.inFlightBytes > 0 && t.mu.err == nil {
 			t.changed.Wait()
 		}
-		back, err, trouble, since := t.mu.back, t.mu.err, t.mu.trouble, t.mu.progress
-		t.mu.back = nil
+		back, err, trouble, since := t.mu.retries, t.mu.err, t.mu.retryErr, t.mu.lastProgress
+		t.mu.retries = nil
 		t.mu.Unlock()
 		switch {
 		case err != nil || len(back) == 0:
 			return err
-		case time.Since(since) > patience:
-			return fmt.Errorf("nothing got on for %s: %w", patience, trouble)
+		case time.Since(since) > retryTimeout:
+			return fmt.Errorf("no progress for %s: %w", retryTimeout, trouble)
 		}
-		time.Sleep(pause)
-		_ = t.refreshSlots() // what it does not know, MOVED will tell
+		time.Sleep(retryDelay)
+		_ = t.refreshSlots() // MOVED replies correct a stale map
 		for _, b := range back {
 			t.resend(b)
 		}
 	}
 }
 
-// resend gives the commands of a batch to the nodes that have their keys now.
+// resend queues the commands of a batch for the nodes that now own their keys.
 func (t *Target) resend(b *batch) {
 	for i := range b.calls {
 		n := t.nodeOf(b.key(i))
@@ -290,37 +300,37 @@ func (t *Target) resend(b *batch) {
 		if n.open == nil {
 			n.open = &batch{db: b.db}
 		}
-		n.open.move(b, i, false)
+		n.open.appendFrom(b, i, false)
 	}
 }
 
-// sendAgain schedules a command to be sent again.
-func (t *Target) sendAgain(b *batch, i int, unsure bool, why error) {
+// scheduleRetry schedules command i of a batch to be sent again. unsure marks it as possibly applied.
+func (t *Target) scheduleRetry(b *batch, i int, unsure bool, why error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.mu.trouble = why
+	t.mu.retryErr = why
 	var to *batch
-	if last := len(t.mu.back) - 1; last >= 0 && t.mu.back[last].db == b.db {
-		to = t.mu.back[last]
+	if last := len(t.mu.retries) - 1; last >= 0 && t.mu.retries[last].db == b.db {
+		to = t.mu.retries[last]
 	} else {
 		to = &batch{db: b.db}
-		t.mu.back = append(t.mu.back, to)
+		t.mu.retries = append(t.mu.retries, to)
 	}
-	to.move(b, i, unsure)
+	to.appendFrom(b, i, unsure)
 }
 
-// finished says that nothing of a batch is under way any more.
-func (t *Target) finished(b *batch) {
+// finishBatch records that a batch is no longer in flight.
+func (t *Target) finishBatch(b *batch) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.mu.flying -= len(b.bytes)
+	t.mu.inFlightBytes -= len(b.bytes)
 	if b.answered {
-		t.mu.progress = time.Now()
+		t.mu.lastProgress = time.Now()
 	}
 	t.changed.Signal()
 }
 
-// fail ends everything with an error.
+// fail records a fatal error, which Send and Settle then return. The first error wins.
 func (t *Target) fail(err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -330,45 +340,45 @@ func (t *Target) fail(err error) {
 	t.changed.Signal()
 }
 
-// remedy is what to do about an error reply.
-type remedy int
+// errorClass tells how to react to an error reply.
+type errorClass int
 
 const (
-	final  remedy = iota // it is the answer
-	repeat               // the command was not done, and may be later
-	moved                // another node has the key
-	unsure               // the command may have been done
+	classPermanent     errorClass = iota // do not retry
+	classTemporary                       // the command was not applied and can be retried
+	classMoved                           // retry on the node that now owns the key
+	classIndeterminate                   // the command may have been applied
 )
 
-func remedyFor(refused ServerError) remedy {
+func classifyError(refused ServerError) errorClass {
 	switch refused.code() {
 	case "MOVED":
-		return moved
+		return classMoved
 	case "TRYAGAIN", "CLUSTERDOWN", "LOADING", "MASTERDOWN", "ASK", "BUSY", "READONLY":
-		return repeat
+		return classTemporary
 	case "INDETERMINATE":
-		return unsure
+		return classIndeterminate
 	}
-	return final
+	return classPermanent
 }
 
-// answered handles the reply to a command.
-func (t *Target) answered(b *batch, i int, r reply, refused ServerError) {
+// handleReply passes a final reply to t.onReply, or schedules the command for a retry.
+func (t *Target) handleReply(b *batch, i int, r reply, refused ServerError) {
 	if refused != "" {
-		if what := remedyFor(refused); what != final {
-			if what == moved {
-				t.follow(refused)
+		if class := classifyError(refused); class != classPermanent {
+			if class == classMoved {
+				t.applyMoved(refused)
 			}
-			t.sendAgain(b, i, what == unsure, refused)
+			t.scheduleRetry(b, i, class == classIndeterminate, refused)
 			return
 		}
 	}
 	b.answered = true
-	t.take(b.key(i), r, refused, b.calls[i].mayBeDone)
+	t.onReply(b.key(i), r, refused, b.calls[i].mayBeDone)
 }
 
-// follow notes where a slot is: MOVED slot address.
-func (t *Target) follow(refused ServerError) {
+// applyMoved updates the slot map from a "MOVED slot address" reply.
+func (t *Target) applyMoved(refused ServerError) {
 	words := strings.Fields(string(refused))
 	if len(words) != 3 {
 		return
@@ -384,25 +394,26 @@ func (t *Target) follow(refused ServerError) {
 	}
 }
 
-// askNode asks one node, once.
-func (t *Target) askNode(n *node, db int, args ...[]byte) (r reply, err error) {
-	err = t.control(n, db, func(c *conn) error {
+// callNode runs a command on one node, without retries.
+func (t *Target) callNode(n *node, db int, args ...[]byte) (r reply, err error) {
+	err = t.withControlConn(n, db, func(c *conn) error {
 		r, err = c.call(args...)
 		return err
 	})
 	return r, err
 }
 
-// control lends a node's connection for questions. After an error that is none of the server's another one is made.
-func (t *Target) control(n *node, db int, ask func(c *conn) error) (err error) {
+// withControlConn calls do with the node's control connection, after selecting db. Any error other than an error reply
+// closes the connection; the next call dials again.
+func (t *Target) withControlConn(n *node, db int, do func(c *conn) error) (err error) {
 	if n.control == nil {
 		if n.control, err = t.dialer.dial(n.address); err != nil {
 			n.control = nil
 			return err
 		}
 	}
-	if err = n.control.use(db); err == nil {
-		err = ask(n.control)
+	if err = n.control.selectDB(db); err == nil {
+		err = do(n.control)
 	}
 	var refused ServerError
 	if err != nil && !errors.As(err, &refused) {
@@ -412,78 +423,78 @@ func (t *Target) control(n *node, db int, ask func(c *conn) error) (err error) {
 	return err
 }
 
-// until has no question to a node take longer than that. Any later one of these calls may put it off.
-func (t *Target) until(end time.Time) {
+// setDeadline sets the deadline for the control connections and for all new connections. A later call may extend it.
+func (t *Target) setDeadline(end time.Time) {
 	d := *t.dialer
-	d.end, t.dialer = end, &d
+	d.deadline, t.dialer = end, &d
 	for _, n := range t.nodes {
 		if n.control != nil {
-			n.control.end = end
+			n.control.deadline = end
 		}
 	}
 }
 
-// AskAll has commands on a key done as a transaction. They may have been done when they are sent again: done knows the errors that
-// this gives.
+// AskAll runs commands on one key as a transaction, and retries after temporary errors. A retry may repeat commands
+// that were already applied, so it ignores the error replies for which done returns true.
 func (t *Target) AskAll(db int, key []byte, calls [][][]byte, done func(ServerError) bool) error {
 	again := func(ServerError) bool { return false }
-	for end := time.Now().Add(patience); ; time.Sleep(pause) {
-		err := t.control(t.nodeOf(key), db, func(c *conn) error { return c.callAll(calls, again) })
+	for end := time.Now().Add(retryTimeout); ; time.Sleep(retryDelay) {
+		err := t.withControlConn(t.nodeOf(key), db, func(c *conn) error { return c.callTransaction(calls, again) })
 		if err == nil {
 			return nil
 		}
 		var refused ServerError
-		if errors.As(err, &refused) && remedyFor(refused) == final {
+		if errors.As(err, &refused) && classifyError(refused) == classPermanent {
 			return err
 		}
 		if time.Now().After(end) {
-			return fmt.Errorf("nothing got on for %s: %w", patience, err)
+			return fmt.Errorf("no progress for %s: %w", retryTimeout, err)
 		}
-		if again = done; refused != "" && remedyFor(refused) == moved {
-			t.follow(refused)
+		if again = done; refused != "" && classifyError(refused) == classMoved {
+			t.applyMoved(refused)
 		} else {
 			_ = t.refreshSlots()
 		}
 	}
 }
 
-// errUnsure is wrapped by errors about commands that may or may not have been done.
-var errUnsure = errors.New("it is not known whether a command was done")
+// errOutcomeUnknown is wrapped by errors about commands that may or may not have been applied.
+var errOutcomeUnknown = errors.New("the command may or may not have been applied")
 
-// Ask has a command done at once, at the node that has its key, args[1]. If it may have been applied already it is sent again only if twice is as
-// good as once; was says that this was so.
-func (t *Target) Ask(db int, twice bool, args ...[]byte) (r reply, was bool, err error) {
-	for end := time.Now().Add(patience); ; time.Sleep(pause) {
+// Ask runs a command synchronously on the node that owns its key, args[1], and retries after temporary errors. A
+// command whose outcome is unknown is retried only if idempotent is set; repeated reports that this happened.
+func (t *Target) Ask(db int, idempotent bool, args ...[]byte) (r reply, repeated bool, err error) {
+	for end := time.Now().Add(retryTimeout); ; time.Sleep(retryDelay) {
 		n := t.nodeOf(args[1])
-		r, err = t.askNode(n, db, args...)
+		r, err = t.callNode(n, db, args...)
 		var refused ServerError
-		what := unsure
+		class := classIndeterminate
 		switch {
 		case err == nil:
-			return r, was, nil
+			return r, repeated, nil
 		case errors.As(err, &refused):
-			what = remedyFor(refused)
+			class = classifyError(refused)
 		case errors.Is(err, errUnreachable):
-			what = repeat
+			class = classTemporary
 		}
 		switch {
-		case what == final:
-			return r, was, err
-		case what == unsure && !twice:
-			return r, was, fmt.Errorf("%w: %w", errUnsure, err)
+		case class == classPermanent:
+			return r, repeated, err
+		case class == classIndeterminate && !idempotent:
+			return r, repeated, fmt.Errorf("%w: %w", errOutcomeUnknown, err)
 		case time.Now().After(end):
-			return r, was, fmt.Errorf("nothing got on for %s: %w", patience, err)
-		case what == moved:
-			t.follow(refused)
+			return r, repeated, fmt.Errorf("no progress for %s: %w", retryTimeout, err)
+		case class == classMoved:
+			t.applyMoved(refused)
 		default:
 			_ = t.refreshSlots()
 		}
-		was = was || what == unsure
+		repeated = repeated || class == classIndeterminate
 	}
 }
 
-// forgetOthers forgets nodes that have no slots, or not any more. Nothing may be under way there.
-func (t *Target) forgetOthers() {
+// pruneNodes forgets the nodes that own no slots. No commands may be in flight to them.
+func (t *Target) pruneNodes() {
 	masters := t.masters()
 	maps.DeleteFunc(t.nodes, func(_ string, n *node) bool {
 		other := !slices.Contains(masters, n)
@@ -494,7 +505,7 @@ func (t *Target) forgetOthers() {
 	})
 }
 
-// Close ends all connections. Commands that were not settled may or may not be done.
+// Close closes all connections. Commands that were not settled may or may not be applied.
 func (t *Target) Close() {
 	for _, n := range t.nodes {
 		for _, p := range n.pipes {

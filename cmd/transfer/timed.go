@@ -9,32 +9,33 @@ import (
 	"github.com/larder-db/larder/engine/value/rdb"
 )
 
-// A large hash whose fields have deadlines goes in parts: one field, and then some at a time with their deadlines, in a transaction. So
-// nobody sees a field without its own. HSETEX would do without transactions, but Redis 7.4 lacks it. Sets whose members have deadlines go
-// the same way.
+// A large hash with per-field TTLs is sent in parts: first one field, and then batches of fields together with their
+// expiry times, each batch in a transaction. No client therefore sees a field without its TTL. HSETEX would need no
+// transactions, but Redis 7.4 lacks it. Sets with per-member TTLs are sent the same way.
 
-// untimed is what a server knows nothing of: fields that end, as Redis has since 7.4, and members that end, as it has since 8.12.
-type untimed struct{ fields, members bool }
+// missingTTLSupport records that a server lacks TTLs for hash fields (added in Redis 7.4) or for set members (added in
+// 8.12).
+type missingTTLSupport struct{ fields, members bool }
 
-// timed sends such a hash or set.
-func (l *loader) timed(it *rdb.Item, o rdb.Object) (err error) {
+// sendTimed sends a large hash or set with per-element TTLs in parts.
+func (l *loader) sendTimed(it *rdb.Item, o rdb.Object) (err error) {
 	var part []value.Field
 	size, begun := 0, false
 	for f := range o.Timed {
 		if !begun {
-			if l.payload, err = rdb.AppendDump(l.payload[:0], onePart(o.Kind, f)); err != nil {
+			if l.payload, err = rdb.AppendDump(l.payload[:0], singletonOf(o.Kind, f)); err != nil {
 				return err
 			}
-			if err := l.begin(it); err != nil || l.skips {
+			if err := l.beginKey(it); err != nil || l.skipParts {
 				return err
 			}
-			l.skips, begun = true, true // nothing of it follows
+			l.skipParts, begun = true, true // the file has no further parts of this key
 			continue
 		}
 		part = append(part, value.Field{Name: bytes.Clone(f.Name), Value: bytes.Clone(f.Value), Deadline: f.Deadline})
-		if size += len(f.Name) + len(f.Value); len(part) == callsAtOnce || size >= addBytes {
+		if size += len(f.Name) + len(f.Value); len(part) == maxPipelined || size >= maxAddBytes {
 			if err := l.addTimed(it, o.Kind, part); err != nil {
-				return partly(it, err)
+				return partialKeyError(it, err)
 			}
 			part, size = part[:0], 0
 		}
@@ -43,13 +44,13 @@ func (l *loader) timed(it *rdb.Item, o rdb.Object) (err error) {
 		err = l.addTimed(it, o.Kind, part)
 	}
 	if err == nil {
-		err = l.end(it)
+		err = l.finishKey(it)
 	}
-	return partly(it, err)
+	return partialKeyError(it, err)
 }
 
-// onePart is a hash with one field, or a set with one member.
-func onePart(kind value.Kind, f value.Field) rdb.Object {
+// singletonOf returns a hash with the single field f, or a set with the single member f.
+func singletonOf(kind value.Kind, f value.Field) rdb.Object {
 	if f.Deadline == 0 {
 		return rdb.Object{
 			Kind: kind, Len: 1, Elements: slices.Values([][]byte{f.Name}),
@@ -59,7 +60,7 @@ func onePart(kind value.Kind, f value.Field) rdb.Object {
 	return rdb.Object{Kind: kind, Len: 1, Timed: slices.Values([]value.Field{f}), FirstDeadline: f.Deadline}
 }
 
-// addTimed adds fields or members with their deadlines, all at once. Done twice, it does the same.
+// addTimed adds fields or members with their deadlines in one idempotent transaction. It reorders part.
 func (l *loader) addTimed(it *rdb.Item, kind value.Kind, part []value.Field) error {
 	set, end, word := [][]byte{[]byte("HSET"), it.Key}, "HPEXPIREAT", "FIELDS"
 	if kind == value.Set {
@@ -72,7 +73,7 @@ func (l *loader) addTimed(it *rdb.Item, kind value.Kind, part []value.Field) err
 	}
 	all := [][][]byte{set}
 	slices.SortFunc(part, func(a, b value.Field) int { return int(a.Deadline - b.Deadline) })
-	for len(part) > 0 { // those that end together
+	for len(part) > 0 { // one command per distinct deadline
 		at, n := part[0].Deadline, 1
 		for n < len(part) && part[n].Deadline == at {
 			n++
@@ -85,5 +86,5 @@ func (l *loader) addTimed(it *rdb.Item, kind value.Kind, part []value.Field) err
 			all = append(all, expire)
 		}
 	}
-	return l.to.AskAll(it.DB, it.Key, all, func(ServerError) bool { return false })
+	return l.sink.AskAll(it.DB, it.Key, all, func(ServerError) bool { return false })
 }

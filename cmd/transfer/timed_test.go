@@ -98,12 +98,12 @@ func TestTimedHashesGoInParts(t *testing.T) {
 	}
 	g := &gathering{t: t, fields: map[string]string{}, deadlines: map[string]string{}}
 	taken := 0
-	l := &loader{to: g, now: func() int64 { return 1 }, taken: func() { taken++ }}
+	l := &loader{sink: g, now: func() int64 { return 1 }, onWritten: func() { taken++ }}
 	in, err := rdb.NewFile(&file)
 	for err == nil {
 		var it *rdb.Item
 		if it, err = in.Next(); err == nil {
-			err = l.item(it)
+			err = l.sendItem(it)
 		}
 	}
 	if !errors.Is(err, io.EOF) {
@@ -119,7 +119,7 @@ func TestTimedHashesGoInParts(t *testing.T) {
 			t.Fatalf("%s is %.20q and ends at %q instead of %q", name, g.fields[name], g.deadlines[name], ends)
 		}
 	}
-	if len(g.fields) != fields || g.most > 2*addBytes || g.expire != fmt.Sprint(first+1000) || taken != 1 {
+	if len(g.fields) != fields || g.most > 2*maxAddBytes || g.expire != fmt.Sprint(first+1000) || taken != 1 {
 		t.Errorf("%d fields, up to %d bytes together; the key ends at %s", len(g.fields), g.most, g.expire)
 	}
 }

@@ -7,31 +7,31 @@ import (
 	"time"
 )
 
-// appliers are what has the server do what each master does.
-func (f *follower) appliers() (all []*applier, err error) {
+// newAppliers returns an applier for each master of the source.
+func (f *follower) newAppliers() (all []*applier, err error) {
 	f.masters[0].stage = f.stage
 	var offsets []uint64
-	if f.asked.isCluster() {
-		if offsets, err = f.asked.slotOffsets(); err != nil {
+	if f.target.isCluster() {
+		if offsets, err = f.target.slotOffsets(); err != nil {
 			return nil, err
 		}
 	}
 	defaults := sync.OnceValue(func() filterDefaults { return readFilterDefaults(&f.Source, f.From) })
-	learns := make(chan struct{}, 1)
+	refreshSem := make(chan struct{}, 1)
 	for _, m := range f.masters {
-		cut := newFeed(m.link, m.stage.DB, f.SkipUnsupported)
-		cut.of, cut.defaults = m, defaults
-		a := &applier{feed: cut, link: m.link, history: m.link.History, stage: m.stage, of: m}
+		stream := newFeed(m.link, m.stage.DB, f.SkipUnsupported)
+		stream.master, stream.defaults = m, defaults
+		a := &applier{feed: stream, link: m.link, replicationID: m.link.History, stage: m.stage, master: m}
 		if offsets == nil {
-			a.worker = newHand(f.asked, &f.importing, nil)
+			a.worker = newWorker(f.target, &f.importDialer, nil)
 		} else {
-			cut.bytes, cut.calls = max(spreadBytes/len(f.masters), stretchBytes), max(spreadCalls/len(f.masters), stretchCalls)
-			a.spread = newSpreader(f.asked, &f.importing, offsets, m, max(spreadHands/len(f.masters), 1), learns)
+			stream.maxBytes, stream.maxCommands = max(spreadBytes/len(f.masters), maxChunkBytes), max(spreadCommands/len(f.masters), maxChunkCommands)
+			a.spread = newSpreader(f.target, &f.importDialer, offsets, m, max(spreadWorkers/len(f.masters), 1), refreshSem)
 		}
 		all = append(all, a)
 	}
 	if offsets != nil && f.masterList == nil && f.Progress != nil {
-		f.Progress("transactions over several slots are done in parts, since no cluster can do them", 0, 0, 0)
+		f.Progress("the target is a cluster, so transactions that span several slots are applied in parts", 0, 0, 0)
 	}
 	return all, nil
 }
@@ -44,7 +44,8 @@ func (a *applier) close() {
 	a.worker.close()
 }
 
-// applyAll applies what all masters send, until there is no more, or abort ends. The first error ends all of it.
+// applyAll runs all appliers concurrently until their streams end or abort is cancelled. The first error stops them
+// all.
 func (f *follower) applyAll(abort context.Context, all []*applier) error {
 	abort, end := context.WithCancelCause(abort)
 	defer end(nil)
@@ -54,12 +55,12 @@ func (f *follower) applyAll(abort context.Context, all []*applier) error {
 			a.link.Stop()
 		}
 	}
-	watching, enough := context.WithCancel(context.Background())
+	watching, stopWatching := context.WithCancel(context.Background())
 	var running, watch sync.WaitGroup
 	if f.Following != nil {
-		watch.Go(func() { tell(watching, all, f.Following) })
+		watch.Go(func() { reportLag(watching, all, f.Following) })
 	}
-	watch.Go(func() { f.watchSlots(watching, func() { halt(errMoving) }) })
+	watch.Go(func() { f.watchSlots(watching, func() { halt(errSlotsMoved) }) })
 	for _, a := range all {
 		a.offset.Store(a.link.Start())
 		running.Go(a.feed.read)
@@ -73,19 +74,19 @@ func (f *follower) applyAll(abort context.Context, all []*applier) error {
 		})
 	}
 	running.Wait()
-	enough()
+	stopWatching()
 	watch.Wait()
 	if err := context.Cause(abort); err != nil && !errors.Is(err, context.Canceled) {
 		return err
 	}
-	if f.masterList != nil { // what has moved since the last look
-		return f.masterList.look()
+	if f.masterList != nil { // detect slots that moved since the last poll
+		return f.masterList.refresh()
 	}
 	return nil
 }
 
-// tell says at once, and then each second, how far behind the target is.
-func tell(ctx context.Context, all []*applier, told func(Behind)) {
+// reportLag reports the combined replication lag immediately, and then every second until ctx is cancelled.
+func reportLag(ctx context.Context, all []*applier, report func(Behind)) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	for {
@@ -103,7 +104,7 @@ func tell(ctx context.Context, all []*applier, told func(Behind)) {
 				}
 			}
 		}
-		told(now)
+		report(now)
 		select {
 		case <-ctx.Done():
 			return

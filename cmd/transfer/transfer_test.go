@@ -18,9 +18,9 @@ func TestBatchesKnowTheirKeys(t *testing.T) {
 		}
 	}
 	for i := len(b.calls) - 1; i >= 0; i-- {
-		moved.move(&b, i, i%2 == 0)
+		moved.appendFrom(&b, i, i%2 == 0)
 		at := len(moved.calls) - 1
-		if !bytes.Equal(moved.key(at), b.key(i)) || !bytes.Equal(moved.bytes[moved.from(at):], b.bytes[b.from(i):b.calls[i].end]) {
+		if !bytes.Equal(moved.key(at), b.key(i)) || !bytes.Equal(moved.bytes[moved.commandStart(at):], b.bytes[b.commandStart(i):b.calls[i].end]) {
 			t.Fatalf("command %d is another one", i)
 		}
 		if moved.calls[at].mayBeDone != (i%2 == 0) {
@@ -30,10 +30,10 @@ func TestBatchesKnowTheirKeys(t *testing.T) {
 }
 
 func TestRemedies(t *testing.T) {
-	for text, want := range map[ServerError]remedy{
-		"MOVED 1 a:1": moved, "CLUSTERDOWN no leader": repeat, "INDETERMINATE it may": unsure, "OOM no room": final, "BUSYKEY there": final,
+	for text, want := range map[ServerError]errorClass{
+		"MOVED 1 a:1": classMoved, "CLUSTERDOWN no leader": classTemporary, "INDETERMINATE it may": classIndeterminate, "OOM no room": classPermanent, "BUSYKEY there": classPermanent,
 	} {
-		if got := remedyFor(text); got != want {
+		if got := classifyError(text); got != want {
 			t.Errorf("%s: %d", text, got)
 		}
 	}
@@ -44,7 +44,7 @@ func TestReplies(t *testing.T) {
 	c := &conn{in: bufio.NewReader(strings.NewReader(in))}
 	var got []string
 	for range 5 {
-		r, err := c.read(replyDepth)
+		r, err := c.read(maxReplyDepth)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -63,7 +63,7 @@ func FuzzReply(f *testing.F) {
 	f.Fuzz(func(_ *testing.T, b []byte) {
 		c := &conn{in: bufio.NewReader(bytes.NewReader(b))}
 		for {
-			if _, err := c.read(replyDepth); err != nil {
+			if _, err := c.read(maxReplyDepth); err != nil {
 				return
 			}
 		}

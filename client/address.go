@@ -14,35 +14,35 @@ import (
 	"time"
 )
 
-// address is what a URL for Open says.
+// address is a parsed server URL.
 type address struct {
-	hosts    []string // with ports
-	user     string
-	password string
-	database int
-	master   string // the name by which Sentinels know the server
-	named    bool   // the URL has that name, so it is Sentinels that it lists
-	timeout  time.Duration
-	tls      *tls.Config // nil: in plain text
+	hosts       []string // host:port
+	user        string
+	password    string
+	database    int
+	master      string // the Sentinel master name
+	useSentinel bool   // the URL has a master option, so the hosts are Sentinels
+	timeout     time.Duration
+	tls         *tls.Config // nil for plain TCP
 
-	credentials func(ctx context.Context) (user, password string, err error) // nil: those of the address
+	credentials func(ctx context.Context) (user, password string, err error) // if set, overrides user and password
 }
 
 const (
 	defaultPort    = "6379"
-	defaultMaster  = "mymaster" // as the directive sentinel-master-name has it
+	defaultMaster  = "mymaster" // the default of the sentinel-master-name directive
 	defaultTimeout = time.Second
 )
 
-// parseAddress reads scheme://[user:password@]host[:port][,host[:port]…][/database][?option=value…].
+// parseAddress parses scheme://[user:password@]host[:port][,host[:port]…][/database][?option=value…].
 func parseAddress(text string) (*address, error) {
 	a := &address{master: defaultMaster, timeout: defaultTimeout}
-	fail := func(format string, args ...any) (*address, error) { // without the URL, which holds a password
+	fail := func(format string, args ...any) (*address, error) { // omits the URL, which may contain a password
 		return nil, fmt.Errorf("client: address: "+format, args...)
 	}
 	scheme, rest, ok := strings.Cut(text, "://")
 	if !ok {
-		return fail("it has no scheme, as larder://HOST has")
+		return fail("missing scheme, as in larder://HOST")
 	}
 	secure := false
 	switch scheme {
@@ -55,7 +55,7 @@ func parseAddress(text string) (*address, error) {
 	if end := strings.IndexAny(rest, "/?#"); end >= 0 && strings.Contains(rest[end:], "@") {
 		return fail("%w", errEscapes)
 	}
-	// net/url knows one host alone, so the list is cut out first.
+	// net/url accepts only one host, so remove the host list first.
 	authority, tail := rest, ""
 	if end := strings.IndexAny(rest, "/?#"); end >= 0 {
 		authority, tail = rest[:end], rest[end:]
@@ -65,7 +65,7 @@ func parseAddress(text string) (*address, error) {
 		users, list = authority[:at+1], authority[at+1:]
 	}
 	u, err := url.Parse("larder://" + users + "host" + tail)
-	if err != nil { // whose text may have a part of the password
+	if err != nil { // the error's text may contain part of the password
 		return fail("%w", errEscapes)
 	}
 	a.user = u.User.Username()
@@ -76,28 +76,28 @@ func parseAddress(text string) (*address, error) {
 			name, port = strings.Trim(host, "[]"), defaultPort
 		}
 		if name == "" {
-			return fail("a host's name is missing in %q", list)
+			return fail("missing host name in %q", list)
 		}
 		a.hosts = append(a.hosts, net.JoinHostPort(name, port))
 	}
 	if number := strings.Trim(u.Path, "/"); number != "" {
 		if a.database, err = strconv.Atoi(number); err != nil || a.database < 0 {
-			return fail("%q is no database's number", number)
+			return fail("invalid database number %q", number)
 		}
 	}
-	if err := a.options(u.Query(), secure); err != nil {
+	if err := a.parseOptions(u.Query(), secure); err != nil {
 		return fail("%w", err)
 	}
 	return a, nil
 }
 
-var errNoTLS = errors.New("client: address: TLS needs a scheme with it, as larders:// is")
+var errNoTLS = errors.New("client: address: Options.TLS requires a TLS scheme such as larders://")
 
-// errEscapes names no part of the URL, which may belong to a password.
-var errEscapes = errors.New("characters with a meaning in URLs have to be percent-encoded in the user and the password: % as %25, / as %2F, ? as %3F, # as %23, @ as %40")
+// errEscapes quotes no part of the URL, because any part may belong to a password.
+var errEscapes = errors.New("special characters in the user name and password must be percent-encoded: % as %25, / as %2F, ? as %3F, # as %23, @ as %40")
 
-// options reads what stands behind the question mark.
-func (a *address) options(options url.Values, secure bool) error {
+// parseOptions parses the URL's query. If secure is set, it also builds the TLS configuration.
+func (a *address) parseOptions(options url.Values, secure bool) error {
 	files := map[string]string{}
 	for name, values := range options {
 		value := values[len(values)-1]
@@ -105,14 +105,14 @@ func (a *address) options(options url.Values, secure bool) error {
 		case "timeout":
 			d, err := time.ParseDuration(value)
 			if err != nil || d <= 0 {
-				return fmt.Errorf("timeout=%s is no time, as 500ms is", value)
+				return fmt.Errorf("invalid timeout=%s: expected a positive duration such as 500ms", value)
 			}
 			a.timeout = d
 		case "master":
-			a.master, a.named = value, true
+			a.master, a.useSentinel = value, true
 		case "ca", "cert", "key":
 			if !secure {
-				return fmt.Errorf("%s needs a scheme with TLS, as larders:// is", name)
+				return fmt.Errorf("option %s requires a TLS scheme such as larders://", name)
 			}
 			files[name] = value
 		default:
@@ -130,7 +130,7 @@ func (a *address) options(options url.Values, secure bool) error {
 		}
 		a.tls.RootCAs = x509.NewCertPool()
 		if !a.tls.RootCAs.AppendCertsFromPEM(pem) {
-			return fmt.Errorf("%s has no certificate", name)
+			return fmt.Errorf("%s contains no certificate", name)
 		}
 	}
 	if files["cert"] != "" || files["key"] != "" {

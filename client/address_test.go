@@ -11,7 +11,7 @@ func TestAddresses(t *testing.T) {
 		"larder://a":                                {hosts: []string{"a:6379"}},
 		"redis://a:1,b,[::1]:2,[::1]/3":             {hosts: []string{"a:1", "b:6379", "[::1]:2", "[::1]:6379"}, database: 3},
 		"valkey://app:s%40c@a":                      {hosts: []string{"a:6379"}, user: "app", password: "s@c"},
-		"larder://:secret@a?timeout=20ms&master=m1": {hosts: []string{"a:6379"}, password: "secret", timeout: 20 * time.Millisecond, master: "m1", named: true},
+		"larder://:secret@a?timeout=20ms&master=m1": {hosts: []string{"a:6379"}, password: "secret", timeout: 20 * time.Millisecond, master: "m1", useSentinel: true},
 	} {
 		if want.timeout == 0 {
 			want.timeout = defaultTimeout
@@ -29,7 +29,7 @@ func TestAddresses(t *testing.T) {
 		}
 		got.hosts, want.hosts = nil, nil
 		if got.user != want.user || got.password != want.password || got.database != want.database || got.timeout != want.timeout ||
-			got.master != want.master || got.named != want.named || got.tls != nil {
+			got.master != want.master || got.useSentinel != want.useSentinel || got.tls != nil {
 			t.Errorf("%s: got %+v, want %+v", text, *got, want)
 		}
 	}
@@ -41,14 +41,14 @@ func TestAddresses(t *testing.T) {
 // TestAddressesThatAreWrong: the error says what is wrong, and not the password.
 func TestAddressesThatAreWrong(t *testing.T) {
 	for text, want := range map[string]string{
-		"a:6379":                              "no scheme",
+		"a:6379":                              "missing scheme",
 		"http://a":                            `unknown scheme "http"`,
-		"larder://":                           "name is missing",
-		"larder://u:secret@a,,b":              "name is missing",
-		"larder://u:secret@a/x":               `"x" is no database's number`,
-		"larder://u:secret@a?timeout=1":       "timeout=1 is no time",
+		"larder://":                           "missing host name",
+		"larder://u:secret@a,,b":              "missing host name",
+		"larder://u:secret@a/x":               `invalid database number "x"`,
+		"larder://u:secret@a?timeout=1":       "invalid timeout=1",
 		"larder://u:secret@a?retries=1":       `unknown option "retries"`,
-		"larder://u:secret@a?ca=x":            "needs a scheme with TLS",
+		"larder://u:secret@a?ca=x":            "requires a TLS scheme",
 		"larders://u:secret@a?ca=/none/such":  "no such file",
 		"larder://u:secret%zz@a":              "percent-encoded",
 		"larders://u:secret@a?cert=/none/etc": "no such file",

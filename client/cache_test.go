@@ -209,7 +209,7 @@ func TestWithoutTheServerTheLoaderIsCalled(t *testing.T) {
 		s.kill()
 		eventually(t, "the server's end is noticed", func() bool {
 			got, err := cache.Get(ctx, "k", gives("from the loader"))
-			return err == nil && got == "from the loader" && cache.db.link.phase.Load().conn == nil
+			return err == nil && got == "from the loader" && cache.db.link.state.Load().conn == nil
 		})
 		var started, now, most atomic.Int64
 		var all sync.WaitGroup
@@ -348,7 +348,7 @@ func TestAServerThatHangsHoldsNobodyUp(t *testing.T) {
 		s.pause(t)
 		eventually(t, "its state is noticed", func() bool {
 			equal(t, "v")(cache.Get(ctx, "k", gives("v")))
-			return cache.link.phase.Load().conn == nil
+			return cache.link.state.Load().conn == nil
 		})
 		equal(t, "v")(cache.Get(ctx, "k", gives("v")))
 		hung := open(t, s.within(100*time.Millisecond))

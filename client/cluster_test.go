@@ -30,7 +30,7 @@ func TestClustersAreRecognized(t *testing.T) {
 			t.Cleanup(s.kill)
 			db := open(t, fmt.Sprintf("larder://127.0.0.1:%d,127.0.0.1:%[1]d?timeout=%v", s.port, patience))
 			defer db.Close()
-			c, err := db.link.there(t.Context(), true)
+			c, err := db.link.getConn(t.Context(), true)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -2,7 +2,7 @@ package client
 
 import "encoding/json"
 
-// Codec says how a Cache's values become strings, and strings values again. A value that Decode returns an error for is built anew.
+// Codec converts the values of a Cache to and from strings. If Decode returns an error, the value is loaded again.
 type Codec[T any] struct {
 	Encode func(value T) (string, error)
 	Decode func(text string) (T, error)
@@ -22,8 +22,8 @@ func (c *Cache[T]) decode(text string) (T, error) {
 	return decode[T](text)
 }
 
-// encode returns how a value is kept: strings and bytes as they are, all else as JSON. The cache's type counts, and not the value's: a string in
-// a Cache[any] is JSON.
+// encode is the default encoding: strings and byte slices unchanged, and everything else as JSON. It depends on T, not
+// on the dynamic type, so a string in a Cache[any] is JSON.
 func encode[T any](value T) (string, error) {
 	switch v := any(&value).(type) {
 	case *string:
@@ -35,6 +35,7 @@ func encode[T any](value T) (string, error) {
 	return string(text), err
 }
 
+// decode is the inverse of encode.
 func decode[T any](text string) (T, error) {
 	if value, ok := any(text).(T); ok && isText[T]() {
 		return value, nil
@@ -42,7 +43,7 @@ func decode[T any](text string) (T, error) {
 	return decodeOther[T](text)
 }
 
-// isText tells a string from an interface, which is kept as JSON.
+// isText reports whether T is string, as opposed to an interface type that can hold a string.
 func isText[T any]() bool {
 	_, ok := any((*T)(nil)).(*string)
 	return ok

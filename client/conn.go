@@ -5,53 +5,55 @@ import (
 	"time"
 )
 
-// conn is all that the client needs of a library that speaks to servers. Those of rueidis and go-redis pass the same test.
+// conn abstracts the underlying Redis client library. It is implemented for rueidis and go-redis.
 type conn interface {
-	// do sends the commands together, and writes as many answers. It does not keep the slices. An error of the server is a replyError, null is
-	// nil; other values are string, int64 and []any, unless answer.items has them.
+	// do pipelines the commands and stores one answer for each. It does not retain the slices. An error reply becomes a
+	// replyError, and a null reply nil. Other values are string, int64 or []any, except for short arrays, which
+	// answer.items returns.
 	do(ctx context.Context, commands []command, answers []answer)
-	// tracks tells whether the conn reports the keys that it has read and that have changed since.
+	// tracks reports whether the conn receives invalidations for the keys that it has read.
 	tracks() bool
-	// patience is the longest for which the server may be told to let a command wait.
-	patience() time.Duration
+	// maxBlock returns the longest timeout that a blocking command may use.
+	maxBlock() time.Duration
 	close()
 }
 
-// command is one command for a server, and what a conn has to know to send it.
+// command is a Redis command with the hints that a conn needs to send it.
 type command struct {
-	args  []string
-	key   string // it belongs to this key's slot; empty: any server will do
-	again bool   // it does no harm when it is carried out twice
-	waits bool   // the server may take its time to answer, so it gets a connection of its own
+	args       []string
+	key        string // selects the slot; if empty, any server will do
+	idempotent bool   // the command may be retried
+	blocking   bool   // the command may block, so it needs its own connection
 }
 
+// answer is the reply to a command, or the error that prevented it.
 type answer struct {
-	value any
-	err   error
-	short bool // it is not value, but a list of so many texts and numbers
-	count int
-	list  [mostItems]item
+	value  any
+	err    error
+	inline bool // the reply is an array, stored in list[:count] instead of value
+	count  int
+	list   [maxItems]item
 }
 
-// item is a text or a number of an answer; null is neither.
+// item is a string or an integer in an array reply. Null is the zero item.
 type item struct {
 	text   string
 	number int64
 }
 
-// mostItems is how many the answers have that the client reads.
-const mostItems = 5
+// maxItems is the length of the longest array reply that the client reads.
+const maxItems = 5
 
-// items are those of a list; nil if the answer is not a list, or has another length.
+// items returns the elements of an array reply of length n, or nil for any other reply.
 func (a *answer) items(n int) []item {
-	if list, ok := a.value.([]any); ok && len(list) == n && n <= mostItems {
+	if list, ok := a.value.([]any); ok && len(list) == n && n <= maxItems {
 		for i, value := range list {
 			a.list[i].text, _ = value.(string)
 			a.list[i].number, _ = value.(int64)
 		}
 		return a.list[:n]
 	}
-	if !a.short || a.count != n {
+	if !a.inline || a.count != n {
 		return nil
 	}
 	return a.list[:n]

@@ -46,18 +46,18 @@ func onEachAdapter(t *testing.T, test func(t *testing.T, db *DB, prefix string))
 func TestConnsGiveTheSameAnswers(t *testing.T) {
 	onEachAdapter(t, func(t *testing.T, db *DB, prefix string) {
 		key := prefix + "k"
-		c, err := db.link.there(t.Context(), true)
+		c, err := db.link.getConn(t.Context(), true)
 		if err != nil {
 			t.Fatal(err)
 		}
 		commands := []command{
-			{args: []string{"SET", key, "a\x00b"}, key: key, again: true},
-			{args: []string{"GET", key}, key: key, again: true},
+			{args: []string{"SET", key, "a\x00b"}, key: key, idempotent: true},
+			{args: []string{"GET", key}, key: key, idempotent: true},
 			{args: []string{"GET", key + "2"}, key: key + "2"},
 			{args: []string{"INCR", key}, key: key},
-			{args: []string{"NONESUCH"}, again: true},
+			{args: []string{"NONESUCH"}, idempotent: true},
 			{args: []string{"EVAL", "return {1, false, {'x', ''}, redis.status_reply('fine')}", "1", key}, key: key},
-			{args: []string{"BLPOP", key + "3", "0.01"}, key: key + "3", waits: true},
+			{args: []string{"BLPOP", key + "3", "0.01"}, key: key + "3", blocking: true},
 		}
 		want := []any{"OK", "a\x00b", nil, nil, nil, []any{int64(1), nil, []any{"x", ""}, "fine"}, nil}
 		check := func(i int, got answer) {
@@ -66,7 +66,7 @@ func TestConnsGiveTheSameAnswers(t *testing.T) {
 			if !reflect.DeepEqual(got.value, want[i]) || failed != (i == 3 || i == 4) || !failed && got.err != nil {
 				t.Errorf("%q: got %#v, %v; want %#v", commands[i].args, got.value, got.err, want[i])
 			}
-			if unknownCommand(got.err) != (i == 4) {
+			if isUnknownCommand(got.err) != (i == 4) {
 				t.Errorf("%q: got %v", commands[i].args, got.err)
 			}
 		}

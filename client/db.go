@@ -10,68 +10,73 @@ import (
 	"go.opentelemetry.io/otel"
 )
 
-// DB is a server or a cluster, and the way there. Open makes one.
+// DB is a handle to a server or a cluster. Create one with Open.
 type DB struct {
-	work      *tasks // loaders, and what keeps locks
-	keepers   *tasks // of the links; they end last, as the work needs the links
-	link      *link
-	near      func() *link // a second way, on which the server tracks what is read; it begins with the first near cache
-	changes   changes
-	tags      knownTags
-	deletions atomic.Uint64 // of tags: callers that come later do not join what is being built
-	telemetry *telemetry
-	unsent    *unsent // invalidations that have not reached the server
-	turns     turns   // at locks
-	stops     stops   // end the goroutines of what is kept here
+	work          *tasks // loaders and lock renewals
+	monitors      *tasks // the links' monitors; stopped last, because work needs the links
+	link          *link
+	nearLink      func() *link // returns a second link with client tracking, opened for the first near cache
+	invalidations invalidationHub
+	tags          knownTags
+	tagDeletions  atomic.Uint64 // counts DeleteTag calls; a caller does not join a build that predates one
+	telemetry     *telemetry
+	unsent        *pendingInvalidations // invalidations that have not reached the server
+	lockQueues    lockQueues            // queues of goroutines that wait for locks
+	closeHooks    closeHooks            // stop the goroutines of the in-process caches
 }
 
-// Open returns a DB for the address. It does not wait for the server, which may come later: Ping tells whether it is there. Close
-// ends the DB.
+// Open returns a DB for the given URL. It does not wait for a connection, so the server may start later; use Ping to
+// check that it is reachable. Call Close to release the DB.
 //
-//	larder://cache-0                             one server, on port 6379
-//	larder://app:secret@cache-0:6379,cache-1     a cluster, of which some nodes are named; a user, and a password
-//	larders://cache-0?ca=ca.pem&cert=app.pem&key=app.key   with TLS
+//	larder://cache-0                                       one server, on port 6379
+//	larder://app:secret@cache-0:6379,cache-1               some nodes of a cluster, with a user and a password
+//	larders://cache-0?ca=ca.pem&cert=app.pem&key=app.key   TLS
 //
-// The schemes redis, rediss, valkey and valkeys mean the same. Options are timeout (1s), the longest that a cache or a limiter waits for
-// the server, and master, the name that Sentinels have for the server, where the hosts are Sentinels.
+// The schemes redis and valkey are equivalent to larder, and rediss and valkeys to larders. The option timeout (default
+// 1s) limits how long a Cache or a Limiter waits for the server. The option master is the Sentinel master name, for
+// hosts that are Sentinels.
 func Open(url string) (*DB, error) {
 	return OpenWith(url, Options{})
 }
 
-// newDB returns a DB whose links dial like that. changed is nil if there is no near cache.
+// newDB returns a DB with default options whose links connect with dial. The changed argument of dial is nil, except
+// for the link of the near caches.
 func newDB(timeout time.Duration, dial func(ctx context.Context, changed func(keys []string)) (conn, error)) *DB {
 	return newDBWith(Options{Logger: slog.New(slog.DiscardHandler), MeterProvider: otel.GetMeterProvider(), TracerProvider: otel.GetTracerProvider()}, timeout, dial)
 }
 
 func newDBWith(o Options, timeout time.Duration, dial func(ctx context.Context, changed func(keys []string)) (conn, error)) *DB {
-	db := &DB{work: newTasks(), keepers: newTasks(), telemetry: newTelemetry(o), unsent: newUnsent()}
+	db := &DB{work: newTasks(), monitors: newTasks(), telemetry: newTelemetry(o), unsent: newPendingInvalidations()}
 	connect := func(changed func(keys []string)) *link {
 		l := newLink(timeout, db.telemetry, func(ctx context.Context) (conn, error) { return dial(ctx, changed) })
 		l.unsent, l.logger = db.unsent, o.Logger
-		if !db.keepers.start(func() { l.keep(db.keepers.ctx) }) {
-			l.enter(&phase{err: ErrClosed})
+		if !db.monitors.start(func() { l.monitor(db.monitors.ctx) }) {
+			l.setState(&linkState{err: ErrClosed})
 		}
 		return l
 	}
 	db.link = connect(nil)
-	db.changes.listen(db.tags.changed)
-	db.near = sync.OnceValue(func() *link { return connect(db.changes.tell) })
+	db.invalidations.listen(db.tags.invalidate)
+	db.nearLink = sync.OnceValue(func() *link { return connect(db.invalidations.notify) })
 	return db
 }
 
-// Ping waits until the server answers, or until the context ends. If the server refuses the credentials, it returns ErrDenied at once.
+// Ping waits until the server replies or ctx is done. If the server rejects the credentials, it returns ErrDenied
+// immediately.
 func (db *DB) Ping(ctx context.Context) error {
-	return db.link.insist(ctx, command{args: []string{"PING"}, again: true})
+	return db.link.sendWithRetry(ctx, command{args: []string{"PING"}, idempotent: true})
 }
 
-// Close releases the locks that are held, ends the loaders' contexts, and waits for the loaders, but not for one that ignores its context.
+// Close releases all held locks, cancels the loaders' contexts, and waits for the loaders to return. It does not wait
+// for a loader that ignores its context.
 func (db *DB) Close() {
 	db.work.close()
-	db.keepers.close()
-	db.stops.run()
+	db.monitors.close()
+	db.closeHooks.run()
 }
 
-// Shutdown is Close, and returns the context's error if that ends first. Closing goes on then.
+// Shutdown is like Close, but returns the context's error if ctx is done first. Closing then continues in the
+// background.
 func (db *DB) Shutdown(ctx context.Context) error {
 	closed := make(chan struct{})
 	go func() {
@@ -86,14 +91,15 @@ func (db *DB) Shutdown(ctx context.Context) error {
 	}
 }
 
-// stops are functions that end goroutines when the DB is closed.
-type stops struct {
+// closeHooks holds functions that stop goroutines when the DB is closed.
+type closeHooks struct {
 	mu     sync.Mutex
 	list   []func()
 	closed bool
 }
 
-func (s *stops) add(stop func()) {
+// add registers stop, or calls it immediately if the DB is already closed.
+func (s *closeHooks) add(stop func()) {
 	s.mu.Lock()
 	closed := s.closed
 	if !closed {
@@ -105,7 +111,7 @@ func (s *stops) add(stop func()) {
 	}
 }
 
-func (s *stops) run() {
+func (s *closeHooks) run() {
 	s.mu.Lock()
 	list := s.list
 	s.list, s.closed = nil, true

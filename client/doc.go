@@ -1,18 +1,19 @@
-// Package client is for programs that use Larder as their cache: values that are built once when many want them, rate limits, and
-// locks with fences. On Redis and Valkey it does the same, with the exceptions that docs/go-client.md lists.
+// Package client provides a read-through cache with stampede protection, rate limiters, and distributed locks with
+// fencing tokens, backed by Larder. It also works with Redis and Valkey, with the exceptions listed in docs/go-client.md.
 //
-// A DB stands for a server or a cluster, and all else is made with it: Cache, Limiter, Mutex. All of it may be used by any number of
-// goroutines at the same time.
+// A [DB] is a handle to a server or a cluster. Use it to create a [Cache], a [Limiter] or a [Mutex]. All of them are
+// safe for concurrent use.
 //
-// # What must be true
+// # Guarantees
 //
-// A program with a cache is never worse off than without. While the server is away, Cache.Get calls the loader, once per key at a
-// time, and few at once. No call waits for an answer of the server for longer than the time-out in its address, except those that have to reach
-// it: Put, PutFenced, Delete, Expire, DeleteTag, Lock and Ping. A Get of a value with tags asks twice.
+// An outage of the server does not fail reads. While the server is unreachable, [Cache.Get] calls the loader, once per
+// key at a time and with limited concurrency. A request to the server takes at most the timeout in the URL. The
+// exceptions are the calls that must reach the server, which retry: Put, PutFenced, Delete, Expire, DeleteTag, Lock and
+// Ping. A Get of a tagged value makes two requests.
 //
-// After Delete has returned, no Get returns what was loaded before. The server voids the lease under which a value is being built, and
-// then refuses the value. A caller shares what another one loads only if it asked before the loader began, or if the server has taken
-// the value.
+// After Delete has returned, no Get returns a value that was loaded earlier. A value is loaded under a lease; Delete
+// revokes the lease, and the server then rejects the value. A caller receives the result of another caller's loader
+// only if it asked before that loader started, or if the server accepted the value.
 //
-// Every wait ends with its context, and every goroutine with DB.Close, except a loader that ignores its context.
+// Every wait ends when its context is done. [DB.Close] stops every goroutine, except a loader that ignores its context.
 package client

@@ -8,41 +8,44 @@ import (
 )
 
 var (
-	// ErrNone says that there is no such thing. A loader returns it, and the cache remembers it for Keep.None.
+	// ErrNone means that the value does not exist. A loader returns it, and the cache remembers it for Keep.None.
 	ErrNone = errors.New("client: there is no such value")
-	// ErrAway says that no server could be reached, so that nothing was changed.
+	// ErrAway means that no server was reachable, so nothing was changed.
 	ErrAway = errors.New("client: the server cannot be reached")
-	// ErrUnknown says that a command may have been carried out or not: its answer was lost, or the server does not know.
+	// ErrUnknown means that a command may or may not have been applied: its reply was lost, or the server does not know
+	// the outcome.
 	ErrUnknown = errors.New("client: the outcome is unknown")
-	// ErrLost is the cause with which a lock's context ends when the lock may be another's by now, and what its Unlock returns.
+	// ErrLost means that another client may hold the lock by now. It is the cause of the lock's context, and Unlock
+	// returns it.
 	ErrLost = errors.New("client: the lock was lost")
-	// ErrMissing says that Peek has found nothing in the cache.
+	// ErrMissing is returned by Peek on a cache miss.
 	ErrMissing = errors.New("client: the cache has no value")
-	// ErrDenied says that the server refuses the user or the password.
-	ErrDenied = errors.New("client: the server refuses the credentials")
-	// ErrLimits says that a Limiter's limits can never work, and that it therefore lets no request through.
-	ErrLimits = errors.New("client: the limits are wrong")
-	// ErrClosed says that the DB has been closed.
+	// ErrDenied means that the server rejected the user name or the password.
+	ErrDenied = errors.New("client: the server rejected the credentials")
+	// ErrLimits means that a Limiter's limits are invalid, so it rejects every request.
+	ErrLimits = errors.New("client: invalid limits")
+	// ErrClosed means that the DB has been closed.
 	ErrClosed = errors.New("client: closed")
 )
 
-// ErrHeld says that another client holds a lock. Take it out of an error with errors.As, or ask with errors.Is(err, ErrHeld{}).
+// ErrHeld means that another client holds a lock. Extract it with errors.As, or test for it with errors.Is(err,
+// ErrHeld{}).
 type ErrHeld struct {
-	Owner string        // the holder, as CACHE.LOCK and GET name it
-	For   time.Duration // how long the holder has it yet, unless it is renewed
+	Owner string        // the holder's ID, as returned by CACHE.LOCK and GET
+	For   time.Duration // the time until the lock expires, unless it is renewed
 }
 
 func (e ErrHeld) Error() string {
-	return fmt.Sprintf("client: the lock is held by %q for %v yet", e.Owner, e.For)
+	return fmt.Sprintf("client: the lock is held by %q for another %v", e.Owner, e.For)
 }
 
 // Is makes every ErrHeld match ErrHeld{}.
 func (e ErrHeld) Is(target error) bool { return target == ErrHeld{} }
 
-// PanicError is what callers get whose loader panicked.
+// PanicError is returned to the callers of a loader that panicked.
 type PanicError struct {
-	Value any    // what panic was called with
-	Stack []byte // of the goroutine that panicked
+	Value any    // the argument of panic
+	Stack []byte // the stack of the goroutine that panicked
 }
 
 func (e *PanicError) Error() string { return fmt.Sprintf("client: the loader panicked: %v", e.Value) }
@@ -53,32 +56,32 @@ func (e *PanicError) Unwrap() error {
 	return err
 }
 
-// replyError is an error that the server has answered with, in its own words but for "ERR ", which some libraries leave out.
+// replyError is an error reply from the server. The prefix "ERR " is removed, because some libraries omit it.
 type replyError string
 
 func newReplyError(text string) replyError { return replyError(strings.TrimPrefix(text, "ERR ")) }
 
 func (e replyError) Error() string { return string(e) }
 
-// Is has INDETERMINATE be what it is, an outcome that nobody knows.
+// Is makes an INDETERMINATE reply match ErrUnknown.
 func (e replyError) Is(target error) bool {
 	return target == ErrUnknown && strings.HasPrefix(string(e), "INDETERMINATE")
 }
 
-// unknownCommand tells whether the server lacks the command, as Redis lacks Larder's own.
-func unknownCommand(err error) bool {
+// isUnknownCommand reports whether the server does not have the command. Redis returns this for Larder's own commands.
+func isUnknownCommand(err error) bool {
 	reply, ok := errors.AsType[replyError](err)
 	return ok && strings.HasPrefix(string(reply), "unknown command")
 }
 
-// denied tells whether the server refuses the credentials.
-func denied(err error) bool {
+// isDenied reports whether the server rejected the credentials.
+func isDenied(err error) bool {
 	reply, ok := errors.AsType[replyError](err)
 	return ok && (strings.HasPrefix(string(reply), "WRONGPASS") || strings.HasPrefix(string(reply), "NOAUTH"))
 }
 
-// passing tells whether the server refuses a command only for now, and has not carried it out.
-func passing(err error) bool {
+// isTemporary reports whether the server rejected a command temporarily, without applying it.
+func isTemporary(err error) bool {
 	reply, ok := errors.AsType[replyError](err)
 	if !ok {
 		return false

@@ -58,11 +58,11 @@ func (s *fakeServer) openAnother() *DB {
 }
 
 func (s *fakeServer) tracks() bool            { return false }
-func (s *fakeServer) patience() time.Duration { return time.Hour }
+func (s *fakeServer) maxBlock() time.Duration { return time.Hour }
 func (s *fakeServer) close()                  {}
 
 func (s *fakeServer) do(ctx context.Context, commands []command, answers []answer) {
-	if len(commands) > 2*mostAtOnce {
+	if len(commands) > 2*maxPipeline {
 		s.t.Errorf("%d commands at once", len(commands))
 	}
 	for i, c := range commands {
@@ -110,7 +110,7 @@ func (s *fakeServer) one(ctx context.Context, c command) (any, error) {
 	case "CACHE.FETCH":
 		if i := slices.Index(c.args, "WAIT"); i > 0 { // nobody fills the value in these tests
 			s.mu.Unlock()
-			pause(ctx, time.Duration(number(i+1))*time.Millisecond)
+			sleep(ctx, time.Duration(number(i+1))*time.Millisecond)
 			s.mu.Lock()
 			now = time.Now()
 		}
@@ -173,7 +173,7 @@ func (s *fakeServer) lock(ctx context.Context, c command) (any, error) {
 			}
 			return []any{l.token, int64(10_000), l.owner}, nil
 		}
-		if !c.waits {
+		if !c.blocking {
 			return []any{int64(0), int64(10_000), l.owner}, nil
 		}
 		s.most.Store(max(s.most.Load(), s.waiting.Add(1)))

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// fencedScript stores a value unless a holder of the lock with a larger token has stored one. With a life of 0 it deletes the value instead. The token
-// is kept beside the value.
+// fencedScript stores a value unless one has been stored with a larger fencing token. With a TTL of 0 it deletes the
+// value instead. The token is stored in a second key.
 var fencedScript = newScript(`
 local last = redis.call('GET', KEYS[2])
 if last and tonumber(last) > tonumber(ARGV[1]) then return 0 end
@@ -23,38 +23,38 @@ else
 end
 return 1`)
 
-// fenceLife is how long a token is kept after the value's end.
+// fenceLife is how long a token is kept after its value expires.
 const fenceLife = 24 * time.Hour
 
-// PutFenced is Put for a value that a lock protects. The token is the lock's. If a later holder has stored a value already, this one is not stored,
-// and the error is ErrLost: so a process that was paused and has lost its lock cannot overwrite what came after. All writers of the value
-// have to use it.
+// PutFenced is like Put, for a value that is protected by a lock. token is the lock's fencing token. If a later holder
+// of the lock has already stored a value, PutFenced stores nothing and returns ErrLost. A process that was paused and
+// lost its lock therefore cannot overwrite newer data. All writers of the value must use PutFenced.
 func (c *Cache[T]) PutFenced(ctx context.Context, token int64, id string, value T) error {
-	f, err := c.filled(ctx, id, value)
+	f, err := c.newFillRequest(ctx, id, value)
 	if err != nil {
 		return err
 	}
-	fence, lease := beside(f.key, "fence"), beside(f.key, "lease")
+	fence, lease := siblingKey(f.key, "fence"), siblingKey(f.key, "lease")
 	if fence == "" {
-		return fmt.Errorf("client: no token can be kept beside %q, since the key has a } without a {", f.key)
+		return fmt.Errorf("client: cannot store a fencing token in the slot of %q: the key contains } but no hash tag", f.key)
 	}
-	text, life := "", time.Duration(0) // one of the value's tags was deleted
+	text, life := "", time.Duration(0) // the defaults apply if one of the value's tags was deleted
 	if f.value != nil {
 		text, life = *f.value, max(f.fresh, time.Millisecond)
 	}
 	return c.invalidate(ctx, id, func(l *link, ctx context.Context, _ string) error {
-		ctx, cancel := context.WithTimeout(ctx, invalidation)
+		ctx, cancel := context.WithTimeout(ctx, invalidationTimeout)
 		defer cancel()
-		a, _ := l.patient(ctx, func(ctx context.Context) answer {
+		a, _ := l.retry(ctx, func(ctx context.Context) answer {
 			grace := ""
-			if !l.without(ctx, leases) {
+			if !l.lacksFeature(ctx, leases) {
 				grace = milliseconds(f.stale)
 			}
-			return l.run(ctx, fencedScript, true, []string{f.key, fence, lease},
+			return l.runScript(ctx, fencedScript, true, []string{f.key, fence, lease},
 				strconv.FormatInt(token, 10), milliseconds(f.fresh+f.stale+fenceLife), text, milliseconds(life), grace)
 		})
 		if a.err == nil && a.value == int64(0) {
-			return fmt.Errorf("%w: a later holder has stored a value of %q", ErrLost, f.key)
+			return fmt.Errorf("%w: a later holder has stored a value for %q", ErrLost, f.key)
 		}
 		return a.err
 	})

@@ -9,8 +9,8 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// FromGoRedis returns a DB that uses a client of go-redis, which the program has already. Close leaves that one open. Compared with
-// Open, there is no near cache, and callers that wait for a lock are not served in turn.
+// FromGoRedis returns a DB that uses an existing go-redis client. Close does not close that client. Unlike a DB from
+// Open, it has no near cache, and callers that wait for a lock are not served in order.
 func FromGoRedis(client redis.UniversalClient) *DB { return fromGoRedis(client, defaultTimeout) }
 
 func fromGoRedis(client redis.UniversalClient, timeout time.Duration) *DB {
@@ -22,10 +22,10 @@ type goRedisConn struct {
 	client redis.UniversalClient
 }
 
-// once is a command that go-redis does not repeat.
-type once struct{ *redis.Cmd }
+// noRetryCmd is a command that go-redis does not retry.
+type noRetryCmd struct{ *redis.Cmd }
 
-func (once) NoRetry() bool { return true }
+func (noRetryCmd) NoRetry() bool { return true }
 
 func (c goRedisConn) do(ctx context.Context, commands []command, answers []answer) {
 	cmds := make([]*redis.Cmd, len(commands))
@@ -33,12 +33,12 @@ func (c goRedisConn) do(ctx context.Context, commands []command, answers []answe
 	for i, cmd := range commands {
 		cmds[i] = goRedisCommand(ctx, cmd)
 		cmders[i] = cmds[i]
-		if !cmd.again {
-			cmders[i] = once{cmds[i]}
+		if !cmd.idempotent {
+			cmders[i] = noRetryCmd{cmds[i]}
 		}
 	}
 	if len(cmders) == 1 {
-		_ = c.client.Process(ctx, cmders[0]) // the command has the error too
+		_ = c.client.Process(ctx, cmders[0]) // the error is also stored in the command
 	} else {
 		_, _ = c.client.Pipelined(ctx, func(p redis.Pipeliner) error {
 			for _, cmder := range cmders {
@@ -62,7 +62,8 @@ func (c goRedisConn) do(ctx context.Context, commands []command, answers []answe
 	}
 }
 
-// goRedisCommand says where the key stands, as go-redis does not know Larder's commands.
+// goRedisCommand builds a go-redis command. It sets the key's position, because go-redis does not know Larder's
+// commands.
 func goRedisCommand(ctx context.Context, cmd command) *redis.Cmd {
 	args := make([]any, len(cmd.args))
 	for i, arg := range cmd.args {
@@ -77,7 +78,7 @@ func goRedisCommand(ctx context.Context, cmd command) *redis.Cmd {
 
 func (goRedisConn) tracks() bool { return false }
 
-// patience is below the time for which go-redis waits for an answer.
-func (goRedisConn) patience() time.Duration { return time.Second }
+// maxBlock stays below the default read timeout of go-redis.
+func (goRedisConn) maxBlock() time.Duration { return time.Second }
 
 func (goRedisConn) close() {}

@@ -8,8 +8,9 @@ import (
 	"time"
 )
 
-// Handler lets requests through to next that are within the limits, and answers the others with 429 Too Many Requests and Retry-After. Both
-// get the headers RateLimit-Limit, RateLimit-Remaining and RateLimit-Reset. The function by says whose a request is: an account, or an
+// Handler returns HTTP middleware that passes requests within the limits to next, and answers the others with 429 Too
+// Many Requests and Retry-After. Both responses get the headers RateLimit-Limit, RateLimit-Remaining and
+// RateLimit-Reset. The function by returns the ID under which a request is counted, such as an account or an IP
 // address.
 func (l *Limiter) Handler(next http.Handler, by func(*http.Request) string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -24,9 +25,9 @@ func (l *Limiter) Handler(next http.Handler, by func(*http.Request) string) http
 		case d.OK:
 			next.ServeHTTP(w, r)
 		case errors.Is(err, ErrLimits):
-			http.Error(w, "the limits of this service are misconfigured", http.StatusInternalServerError)
+			http.Error(w, "the rate limits of this service are misconfigured", http.StatusInternalServerError)
 		case err != nil:
-			http.Error(w, "requests cannot be counted at the moment", http.StatusServiceUnavailable)
+			http.Error(w, "the rate limiter is temporarily unavailable", http.StatusServiceUnavailable)
 		default:
 			header.Set("Retry-After", seconds(d.RetryAfter))
 			http.Error(w, "too many requests", http.StatusTooManyRequests)
@@ -34,5 +35,5 @@ func (l *Limiter) Handler(next http.Handler, by func(*http.Request) string) http
 	})
 }
 
-// seconds rounds up, so that a client that waits that long is let through.
+// seconds formats d in whole seconds. It rounds up, so that a client that waits that long is allowed.
 func seconds(d time.Duration) string { return strconv.Itoa(int(math.Ceil(max(d, 0).Seconds()))) }

@@ -9,168 +9,171 @@ import (
 	"time"
 )
 
-// found is what CACHE.FETCH answers.
-type found struct {
+// fetchReply is a reply to CACHE.FETCH.
+type fetchReply struct {
 	state string // fresh, stale, absent or missing
 	value string
-	token int64 // not 0: the caller has the lease, and is to build a value
-	// left is how long it stays so; negative: for ever. 0 where a value is missing: nobody has the lease, and the caller gets none.
+	token int64 // if not 0, the caller holds the lease and must load the value
+	// left is how long the state lasts; negative means forever. For a missing value, 0 means that no client holds the
+	// lease and the caller was not granted it.
 	left time.Duration
 }
 
-// filling is what CACHE.FILL is told.
-type filling struct {
-	key   string
-	token int64
-	fresh time.Duration // 0: building failed
-	value *string       // nil: there is none
-	stale time.Duration
-	times *times // of its loader
-	tags  []tag  // once the value has them in front of it
-	void  error  // why there is no value, if a tag is the reason
+// fillRequest holds the arguments of CACHE.FILL.
+type fillRequest struct {
+	key     string
+	token   int64
+	fresh   time.Duration // 0 if loading failed
+	value   *string       // nil if there is no value
+	stale   time.Duration
+	options *loadOptions // the options that the loader set
+	tags    []tag        // set once value starts with their header
+	tagErr  error        // set if the value was dropped because of a tag
 }
 
 func milliseconds(d time.Duration) string { return strconv.FormatInt(d.Milliseconds(), 10) }
 
-// fetchCommand never waits: a command that may block needs a connection of its own.
-func fetchCommand(q question, lease time.Duration) command {
+// fetchCommand builds a non-blocking CACHE.FETCH. A blocking one would need its own connection.
+func fetchCommand(q fetchRequest, lease time.Duration) command {
 	args := append(make([]string, 0, 8), "CACHE.FETCH", q.key, "LEASE", milliseconds(lease))
-	if q.not != "" {
-		args = append(args, "NOT", q.not)
+	if q.rejectPrefix != "" {
+		args = append(args, "NOT", q.rejectPrefix)
 	}
-	return command{args: args, key: q.key, again: true}
+	return command{args: args, key: q.key, idempotent: true}
 }
 
-// question asks for a key's value. A value that begins with not counts as missing.
-type question struct{ key, not string }
+// fetchRequest asks for the value of key. A value that starts with rejectPrefix counts as missing.
+type fetchRequest struct{ key, rejectPrefix string }
 
-func foundIn(a answer) (found, error) {
+func parseFetchReply(a answer) (fetchReply, error) {
 	if a.err != nil {
-		return found{}, a.err
+		return fetchReply{}, a.err
 	}
 	parts := a.items(4)
 	if parts == nil {
-		return found{}, replyError("the server's answer to CACHE.FETCH has another form")
+		return fetchReply{}, replyError("unexpected reply to CACHE.FETCH")
 	}
-	return found{state: parts[0].text, value: parts[1].text, token: parts[2].number, left: time.Duration(parts[3].number) * time.Millisecond}, nil
+	return fetchReply{state: parts[0].text, value: parts[1].text, token: parts[2].number, left: time.Duration(parts[3].number) * time.Millisecond}, nil
 }
 
-// mostAtOnce is how many commands go to the server together. Each part has the time-out for itself.
-const mostAtOnce = 1000
+// maxPipeline is the maximum number of commands in one pipeline. The timeout applies to each pipeline separately.
+const maxPipeline = 1000
 
-// fetch asks for the values of the keys, and for the leases to build what is missing.
-func (l *link) fetch(ctx context.Context, lease time.Duration, questions ...question) []fetching {
-	all := make([]fetching, 0, len(questions))
-	plain := l.without(ctx, leases)
-	for part := range slices.Chunk(questions, mostAtOnce) {
+// fetch requests the values of keys, and leases for those that need loading. It first sends any pending invalidations.
+func (l *link) fetch(ctx context.Context, lease time.Duration, questions ...fetchRequest) []fetchResult {
+	all := make([]fetchResult, 0, len(questions))
+	plain := l.lacksFeature(ctx, leases)
+	for part := range slices.Chunk(questions, maxPipeline) {
 		var answers []answer
 		switch err := l.unsent.send(ctx, l); {
-		case err != nil: // an old value may be there that was to be deleted
-			answers = failed(len(part), err)
+		case err != nil: // the server may still have a value that should have been deleted
+			answers = failedAnswers(len(part), err)
 		case plain:
-			answers = l.fetchPlain(ctx, lease, part...)
+			answers = l.fetchWithScript(ctx, lease, part...)
 		default:
 			commands := make([]command, len(part))
 			for i, q := range part {
 				commands[i] = fetchCommand(q, lease)
 			}
-			answers = l.quick(ctx, commands...)
+			answers = l.sendDetached(ctx, commands...)
 		}
 		for _, a := range answers {
-			f, err := foundIn(a)
-			all = append(all, fetching{found: f, err: err})
+			f, err := parseFetchReply(a)
+			all = append(all, fetchResult{fetchReply: f, err: err})
 		}
 	}
 	return all
 }
 
-// fetchOne is fetch for one key, which is what programs ask for most.
-func (l *link) fetchOne(ctx context.Context, lease time.Duration, q question) fetching {
-	if l.unsent.count.Load() != 0 || l.without(ctx, leases) {
+// fetchOne is a fast path of fetch for a single key.
+func (l *link) fetchOne(ctx context.Context, lease time.Duration, q fetchRequest) fetchResult {
+	if l.unsent.count.Load() != 0 || l.lacksFeature(ctx, leases) {
 		return l.fetch(ctx, lease, q)[0]
 	}
-	ctx, cancel := l.behind(ctx)
+	ctx, cancel := l.detach(ctx)
 	defer cancel()
 	a := l.sendOne(ctx, true, "CACHE.FETCH", q.key, "LEASE", milliseconds(lease))
-	f, err := foundIn(a)
-	return fetching{found: f, err: err}
+	f, err := parseFetchReply(a)
+	return fetchResult{fetchReply: f, err: err}
 }
 
-// peek asks for a value, and for no lease.
-func (l *link) peek(ctx context.Context, key string) fetching {
+// peek requests a value without requesting a lease.
+func (l *link) peek(ctx context.Context, key string) fetchResult {
 	if err := l.unsent.send(ctx, l); err != nil {
-		return fetching{err: err}
+		return fetchResult{err: err}
 	}
-	if !l.without(ctx, leases) {
-		f, err := foundIn(l.quick(ctx, fetchCommand(question{key: key}, 0))[0])
-		return fetching{found: f, err: err}
+	if !l.lacksFeature(ctx, leases) {
+		f, err := parseFetchReply(l.sendDetached(ctx, fetchCommand(fetchRequest{key: key}, 0))[0])
+		return fetchResult{fetchReply: f, err: err}
 	}
-	a := l.quick(ctx, command{args: []string{"GET", key}, key: key, again: true})[0]
+	a := l.sendDetached(ctx, command{args: []string{"GET", key}, key: key, idempotent: true})[0]
 	if a.err != nil {
-		return fetching{err: a.err}
+		return fetchResult{err: a.err}
 	}
 	value, ok := a.value.(string)
 	if !ok {
-		return fetching{found: found{state: "missing"}}
+		return fetchResult{fetchReply: fetchReply{state: "missing"}}
 	}
-	return fetching{found: found{state: "fresh", value: value}}
+	return fetchResult{fetchReply: fetchReply{state: "fresh", value: value}}
 }
 
-type fetching struct {
-	found
-	err    error
-	tags   []tag
-	states []*tagState // of the tags, for a near value
-	void   string      // what the value begins with, if a tag has voided it; then it has to be asked for again
-	not    string      // the beginning of the void value that the server had
+// fetchResult is a fetchReply with its error and the result of checking its tags.
+type fetchResult struct {
+	fetchReply
+	err          error
+	tags         []tag
+	states       []*tagState // the states of tags, for the near cache
+	voidHeader   string      // the value's tag header, if a tag has invalidated the value and it must be fetched again
+	rejectPrefix string      // the tag header of the invalidated value that the server had, if any
 }
 
-// await asks for a value that somebody else builds, and waits for it until the given time.
-func (l *link) await(ctx context.Context, lease time.Duration, until time.Time, q question) (found, error) {
-	if !l.without(ctx, leases) {
-		c, err := l.there(ctx, false)
+// awaitValue fetches a value that another process is loading, and waits for it until the given time at most.
+func (l *link) awaitValue(ctx context.Context, lease time.Duration, until time.Time, q fetchRequest) (fetchReply, error) {
+	if !l.lacksFeature(ctx, leases) {
+		c, err := l.getConn(ctx, false)
 		if err != nil {
-			return found{}, err
+			return fetchReply{}, err
 		}
-		wait := min(max(time.Until(until), time.Millisecond), c.patience())
+		wait := min(max(time.Until(until), time.Millisecond), c.maxBlock())
 		ctx, cancel := context.WithTimeout(ctx, wait+l.timeout)
 		defer cancel()
 		cmd := fetchCommand(q, lease)
 		cmd.args = append(cmd.args, "WAIT", milliseconds(wait))
-		cmd.waits = true
-		return foundIn(l.send(ctx, []command{cmd})[0])
+		cmd.blocking = true
+		return parseFetchReply(l.send(ctx, []command{cmd})[0])
 	}
-	for wait := shortestPause; ; wait = min(2*wait, longestPause/4) {
-		f, err := foundIn(l.fetchPlain(ctx, lease, q)[0])
-		if err != nil || f.state != "missing" || f.token != 0 || time.Now().After(until) || !pause(ctx, wait) {
+	for wait := minBackoff; ; wait = min(2*wait, maxBackoff/4) {
+		f, err := parseFetchReply(l.fetchWithScript(ctx, lease, q)[0])
+		if err != nil || f.state != "missing" || f.token != 0 || time.Now().After(until) || !sleep(ctx, wait) {
 			return f, err
 		}
 	}
 }
 
-// fill tells the server what a loader has found; false: the lease was void, since somebody has changed the key in the meantime.
-func (l *link) fill(ctx context.Context, fillings ...filling) []filled {
-	all := make([]filled, 0, len(fillings))
-	plain := l.without(ctx, leases)
-	for part := range slices.Chunk(fillings, mostAtOnce) {
+// fill sends the results of loaders to the server. A value is not stored if its lease was revoked because the key
+// changed.
+func (l *link) fill(ctx context.Context, fillings ...fillRequest) []fillResult {
+	all := make([]fillResult, 0, len(fillings))
+	plain := l.lacksFeature(ctx, leases)
+	for part := range slices.Chunk(fillings, maxPipeline) {
 		var answers []answer
 		if plain {
-			answers = l.fillPlain(ctx, part)
+			answers = l.fillWithScript(ctx, part)
 		} else {
 			commands := make([]command, len(part))
 			for i, f := range part {
 				commands[i] = fillCommand(f)
 			}
-			answers = l.quick(ctx, commands...)
+			answers = l.sendDetached(ctx, commands...)
 		}
 		for _, a := range answers {
-			all = append(all, filledIn(a))
+			all = append(all, parseFillReply(a))
 		}
 	}
 	return all
 }
 
-func fillCommand(f filling) command {
+func fillCommand(f fillRequest) command {
 	args := []string{"CACHE.FILL", f.key, strconv.FormatInt(f.token, 10), milliseconds(f.fresh)}
 	if f.value != nil {
 		args = append(args, *f.value)
@@ -178,21 +181,22 @@ func fillCommand(f filling) command {
 			args = append(args, "GRACE", milliseconds(f.stale))
 		}
 	}
-	return command{args: args, key: f.key, again: true}
+	return command{args: args, key: f.key, idempotent: true}
 }
 
-type filled struct {
+// fillResult is the outcome of a fillRequest.
+type fillResult struct {
 	stored bool
 	err    error
 }
 
-func filledIn(a answer) filled {
+func parseFillReply(a answer) fillResult {
 	n, _ := a.value.(int64)
-	return filled{stored: n == 1, err: a.err}
+	return fillResult{stored: n == 1, err: a.err}
 }
 
-// On a server without leases they are a second key, which holds the token, or says that there is no value. Only this client's Delete voids
-// them, and nothing stale is kept.
+// These scripts emulate leases on a server without CACHE.FETCH. The lease is a second key, which holds the token, or
+// "none" for a cached absence. Only this package's invalidations revoke such a lease, and stale values are not kept.
 var (
 	fetchScript = newScript(`
 local value = redis.call('GET', KEYS[1])
@@ -218,25 +222,28 @@ end
 return 1`)
 )
 
+// leaseKeys returns the KEYS of the lease scripts: key, and its lease key if it can have one.
 func leaseKeys(key string) []string {
-	if lease := beside(key, "lease"); lease != "" {
+	if lease := siblingKey(key, "lease"); lease != "" {
 		return []string{key, lease}
 	}
 	return []string{key}
 }
 
-func (l *link) fetchPlain(ctx context.Context, lease time.Duration, questions ...question) []answer {
+// fetchWithScript emulates CACHE.FETCH with fetchScript.
+func (l *link) fetchWithScript(ctx context.Context, lease time.Duration, questions ...fetchRequest) []answer {
 	calls := make([]scriptCall, len(questions))
 	for i, q := range questions {
 		token := strconv.FormatInt(rand.Int64N(1<<53-1)+1, 10)
-		calls[i] = scriptCall{keys: leaseKeys(q.key), args: []string{milliseconds(lease), token, q.not}}
+		calls[i] = scriptCall{keys: leaseKeys(q.key), args: []string{milliseconds(lease), token, q.rejectPrefix}}
 	}
-	ctx, cancel := l.behind(ctx)
+	ctx, cancel := l.detach(ctx)
 	defer cancel()
-	return l.runAll(ctx, fetchScript, true, calls)
+	return l.runScriptBatch(ctx, fetchScript, true, calls)
 }
 
-func (l *link) fillPlain(ctx context.Context, fillings []filling) []answer {
+// fillWithScript emulates CACHE.FILL with fillScript.
+func (l *link) fillWithScript(ctx context.Context, fillings []fillRequest) []answer {
 	calls := make([]scriptCall, len(fillings))
 	for i, f := range fillings {
 		calls[i] = scriptCall{keys: leaseKeys(f.key), args: []string{strconv.FormatInt(f.token, 10), milliseconds(f.fresh)}}
@@ -244,64 +251,68 @@ func (l *link) fillPlain(ctx context.Context, fillings []filling) []answer {
 			calls[i].args = append(calls[i].args, *f.value)
 		}
 	}
-	ctx, cancel := l.behind(ctx)
+	ctx, cancel := l.detach(ctx)
 	defer cancel()
-	return l.runAll(ctx, fillScript, true, calls)
+	return l.runScriptBatch(ctx, fillScript, true, calls)
 }
 
-// expire has a value be stale from now on, and remove deletes it with what is stale. Both void the lease.
+// expire marks a value as stale and revokes its lease.
 func (l *link) expire(ctx context.Context, key string) error {
-	return l.change(ctx, key, "EXPIRE", key, "0")
+	return l.invalidate(ctx, key, "EXPIRE", key, "0")
 }
 
+// remove deletes a value, even a stale one, and revokes its lease.
 func (l *link) remove(ctx context.Context, key string) error {
-	return l.change(ctx, key, "DEL", key)
+	return l.invalidate(ctx, key, "DEL", key)
 }
 
-// invalidation is how long Delete and Expire try to reach the server if their context does not end earlier: a failover takes about a
+// invalidationTimeout is how long Delete and Expire try to reach the server. It covers a failover, which takes about a
 // second.
-const invalidation = 5 * time.Second
+const invalidationTimeout = 5 * time.Second
 
-func (l *link) change(ctx context.Context, key string, args ...string) error {
-	ctx, cancel := context.WithTimeout(ctx, invalidation)
+// invalidate runs a command that changes key, with retries, and revokes the key's lease. If the server is unreachable,
+// it queues a deletion of the key.
+func (l *link) invalidate(ctx context.Context, key string, args ...string) error {
+	ctx, cancel := context.WithTimeout(ctx, invalidationTimeout)
 	defer cancel()
-	first := command{args: args, key: key, again: true}
-	err := l.insist(ctx, first)
-	if lease := beside(key, "lease"); err == nil && l.without(ctx, leases) && lease != "" {
-		// A loader may have brought its value in between: from here on it cannot.
-		err = l.insist(ctx, command{args: []string{"DEL", key, lease}, key: key, again: true})
+	first := command{args: args, key: key, idempotent: true}
+	err := l.sendWithRetry(ctx, first)
+	if lease := siblingKey(key, "lease"); err == nil && l.lacksFeature(ctx, leases) && lease != "" {
+		// A loader may have stored its value since the first command. It cannot once both keys are deleted.
+		err = l.sendWithRetry(ctx, command{args: []string{"DEL", key, lease}, key: key, idempotent: true})
 	}
-	l.sendLater(key, err, false)
+	l.queueIfUnsent(key, err, false)
 	return err
 }
 
-// sendLater has the keeper delete the key as soon as the server answers, if the error says that a change may not have reached it.
-func (l *link) sendLater(key string, err error, isTag bool) {
+// queueIfUnsent queues an invalidation of key if err shows that a change may not have reached the server. The monitor
+// sends it once the server is reachable.
+func (l *link) queueIfUnsent(key string, err error, isTag bool) {
 	if _, answered := errors.AsType[replyError](err); err == nil || answered {
 		return
 	}
 	l.unsent.add(key, isTag)
-	l.logger.Warn("an invalidation waits for the cache's server", "error", err)
-	l.complain()
+	l.logger.Warn("cache invalidation queued until the server is reachable", "error", err)
+	l.requestProbe()
 }
 
-// put stores a value without a lease, and voids the lease that there is.
-func (l *link) put(ctx context.Context, f filling) error {
-	if !l.without(ctx, leases) {
-		return l.change(ctx, f.key, fillCommand(f).args...)
+// put stores a value without a lease, and revokes any existing lease.
+func (l *link) put(ctx context.Context, f fillRequest) error {
+	if !l.lacksFeature(ctx, leases) {
+		return l.invalidate(ctx, f.key, fillCommand(f).args...)
 	}
 	if f.fresh <= 0 {
 		return l.remove(ctx, f.key)
 	}
-	ctx, cancel := context.WithTimeout(ctx, invalidation)
+	ctx, cancel := context.WithTimeout(ctx, invalidationTimeout)
 	defer cancel()
 	commands := [][]string{{"SET", f.key, *f.value, "PX", milliseconds(f.fresh)}}
-	if lease := beside(f.key, "lease"); lease != "" {
+	if lease := siblingKey(f.key, "lease"); lease != "" {
 		commands = slices.Insert(commands, 0, []string{"DEL", lease})
 	}
 	for _, args := range commands {
-		if err := l.insist(ctx, command{args: args, key: args[1], again: true}); err != nil {
-			l.sendLater(f.key, err, false)
+		if err := l.sendWithRetry(ctx, command{args: args, key: args[1], idempotent: true}); err != nil {
+			l.queueIfUnsent(f.key, err, false)
 			return err
 		}
 	}

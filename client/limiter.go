@@ -9,58 +9,60 @@ import (
 	"github.com/maypok86/otter/v2"
 )
 
-// A Limit is how many requests go through. Bucket, Window and Fixed make one.
+// A Limit is a rate limit. Create one with Bucket, Window or Fixed.
 type Limit struct {
 	kind   string
 	count  int
 	period time.Duration
-	burst  int // of a bucket
+	burst  int // only for a bucket
 }
 
-// Bucket lets burst requests through at once; count of them come back in each period, one by one.
+// Bucket returns a token bucket limit. It allows up to burst requests at once, and refills evenly at count requests per
+// period.
 func Bucket(count int, period time.Duration, burst int) Limit {
 	return Limit{kind: "BUCKET", count: count, period: period, burst: burst}
 }
 
-// Window lets at most count requests through within any time as long as the period.
+// Window returns a sliding window limit. It allows at most count requests in any interval of length period.
 func Window(count int, period time.Duration) Limit {
 	return Limit{kind: "WINDOW", count: count, period: period}
 }
 
-// Fixed lets at most count requests through from each full period of the clock to the next: 24 hours are a day of UTC.
+// Fixed returns a fixed window limit. It allows at most count requests per period. The windows are aligned to the
+// clock: a period of 24 hours is a UTC day.
 func Fixed(count int, period time.Duration) Limit {
 	return Limit{kind: "FIXED", count: count, period: period}
 }
 
-// OnError is what a Limiter does while it cannot ask the server.
+// OnError is a Limiter's policy while it cannot query the server.
 type OnError int
 
 const (
-	Allow OnError = iota // requests go through
-	Deny                 // they do not
+	Allow OnError = iota // allow all requests (fail open)
+	Deny                 // reject all requests (fail closed)
 )
 
-// Limiter counts requests for each id, in the server, and says whether one more may go through.
+// Limiter is a rate limiter that counts requests per ID on the server.
 type Limiter struct {
-	OnError OnError // set it before the first call
+	OnError OnError // set before the first call
 
-	db      *DB
-	prefix  string
-	limits  []Limit
-	refused *otter.Cache[string, refusal]
-	wrong   error // why the limits can never work
+	db        *DB
+	prefix    string
+	limits    []Limit
+	refused   *otter.Cache[string, refusal]
+	configErr error // why the limits are invalid, or nil
 }
 
-// Decision says what becomes of a request. All but OK is about the limit that is tightest.
+// Decision is the result of a rate limit check. All fields except OK describe the most restrictive limit.
 type Decision struct {
 	OK         bool
-	Remaining  int           // how many more may go through at once
-	RetryAfter time.Duration // how long to wait before it may go through; negative: it never may, as it is for more than there can be
-	Reset      time.Duration // how long until the whole limit may be used again
-	Limit      int           // how many may go through at once at most
+	Remaining  int           // the number of further requests that would be allowed now
+	RetryAfter time.Duration // the time until the request would be allowed; negative if it exceeds the limit and never will be
+	Reset      time.Duration // the time until the full limit is available again
+	Limit      int           // the maximum number of requests allowed at once
 }
 
-// refusal is remembered, so that callers beyond their limit cause no work for the server.
+// refusal is a cached rejection of n requests, so that callers over their limit cause no load on the server.
 type refusal struct {
 	n        int
 	decision Decision
@@ -68,66 +70,70 @@ type refusal struct {
 	reset    time.Time
 }
 
-// remembered bounds how many ids a Limiter keeps refusals of.
-const remembered = 100_000
+// maxRefusals is the maximum number of IDs for which a Limiter caches a refusal.
+const maxRefusals = 100_000
 
-// NewLimiter returns a limiter whose keys begin with the prefix. A request has to be within all limits, of which there may be eight; one
-// that is refused counts under none. If the limits can never work, such as a period of Window(1, 60) without a unit, the limiter lets nothing
-// through, whatever OnError says, and Err tells why.
+// NewLimiter returns a Limiter that counts each ID under the key prefix+id. It takes one to eight limits. A request
+// must be within all of them, and a rejected request counts against none.
+//
+// If the limits are invalid, such as Window(1, 60) with a period that lacks its unit, the Limiter rejects every request
+// regardless of OnError, and Err returns the reason.
 func NewLimiter(db *DB, prefix string, limits ...Limit) *Limiter {
-	l := &Limiter{db: db, prefix: prefix, limits: limits, wrong: checkLimits(limits), refused: otter.Must(&otter.Options[string, refusal]{
-		MaximumSize: remembered,
+	l := &Limiter{db: db, prefix: prefix, limits: limits, configErr: checkLimits(limits), refused: otter.Must(&otter.Options[string, refusal]{
+		MaximumSize: maxRefusals,
 		ExpiryCalculator: otter.ExpiryWritingFunc(func(entry otter.Entry[string, refusal]) time.Duration {
 			return time.Until(entry.Value.until)
 		}),
 	})}
-	db.stops.add(func() { l.refused.StopAllGoroutines() })
+	db.closeHooks.add(func() { l.refused.StopAllGoroutines() })
 	return l
 }
 
-// Err is ErrLimits with the reason if the limits can never work, and nil otherwise.
-func (l *Limiter) Err() error { return l.wrong }
+// Err returns an error that wraps ErrLimits if the limits are invalid, and nil otherwise.
+func (l *Limiter) Err() error { return l.configErr }
 
-// mostLimits is how many limits the server takes.
-const mostLimits = 8
+// maxLimits is the maximum number of limits that CACHE.LIMIT accepts.
+const maxLimits = 8
 
 func checkLimits(limits []Limit) error {
-	if len(limits) == 0 || len(limits) > mostLimits {
-		return fmt.Errorf("%w: there are %d, and there have to be 1 to %d", ErrLimits, len(limits), mostLimits)
+	if len(limits) == 0 || len(limits) > maxLimits {
+		return fmt.Errorf("%w: got %d limits, need 1 to %d", ErrLimits, len(limits), maxLimits)
 	}
 	for _, l := range limits {
 		switch {
 		case l.count < 1:
-			return fmt.Errorf("%w: %v lets %d requests through in %v", ErrLimits, l.kind, l.count, l.period)
+			return fmt.Errorf("%w: %v allows %d requests per %v; the count must be at least 1", ErrLimits, l.kind, l.count, l.period)
 		case l.period < time.Millisecond:
-			return fmt.Errorf("%w: a period of %v is shorter than a millisecond; write it with its unit, as 60*time.Second", ErrLimits, l.period)
+			return fmt.Errorf("%w: a period of %v is shorter than a millisecond; include the unit, as in 60*time.Second", ErrLimits, l.period)
 		case l.kind == "BUCKET" && l.burst < 1:
-			return fmt.Errorf("%w: a bucket with a burst of %d lets nothing through", ErrLimits, l.burst)
+			return fmt.Errorf("%w: a bucket with a burst of %d allows no requests", ErrLimits, l.burst)
 		}
 	}
 	return nil
 }
 
-// Allow is AllowN for one request.
+// Allow is shorthand for AllowN(ctx, id, 1).
 func (l *Limiter) Allow(ctx context.Context, id string) (Decision, error) {
 	return l.AllowN(ctx, id, 1)
 }
 
-// AllowN says whether n requests of the id may go through, all or none. With 0 it says whether one might, and counts nothing; a
-// negative n gives back what was counted. Where the server cannot be asked, the decision is OnError's, and the error says why. After a
-// refusal, further calls are refused until RetryAfter is over, without asking the server again.
+// AllowN decides whether n requests for id are allowed, all or none, and counts them if so. If n is 0, it checks
+// whether one request would be allowed, without counting it. A negative n refunds requests that were counted.
+//
+// If the server cannot be queried, the decision follows OnError and the error gives the reason. After a rejection,
+// calls for n or more requests are rejected locally until RetryAfter has passed.
 func (l *Limiter) AllowN(ctx context.Context, id string, n int) (Decision, error) {
 	d, err := l.decide(ctx, id, n)
-	l.db.telemetry.decided(ctx, l.prefix, d, err)
+	l.db.telemetry.recordDecision(ctx, l.prefix, d, err)
 	return d, err
 }
 
 func (l *Limiter) decide(ctx context.Context, id string, n int) (Decision, error) {
-	if l.wrong != nil {
-		return Decision{}, l.wrong
+	if l.configErr != nil {
+		return Decision{}, l.configErr
 	}
 	if err := ctx.Err(); err != nil {
-		return l.undecided(), err
+		return l.fallbackDecision(), err
 	}
 	key := l.prefix + id
 	if r, ok := l.refused.GetIfPresent(key); ok && n >= r.n && n > 0 {
@@ -135,15 +141,15 @@ func (l *Limiter) decide(ctx context.Context, id string, n int) (Decision, error
 		r.decision.RetryAfter, r.decision.Reset = max(r.until.Sub(now), time.Millisecond), max(r.reset.Sub(now), time.Millisecond)
 		return r.decision, nil
 	}
-	a := l.ask(ctx, key, n)
+	a := l.sendLimit(ctx, key, n)
 	if a.err != nil {
-		return l.undecided(), a.err
+		return l.fallbackDecision(), a.err
 	}
-	parts := a.items(mostItems)
+	parts := a.items(maxItems)
 	if parts == nil {
-		return l.undecided(), replyError("the server's answer to CACHE.LIMIT has another form")
+		return l.fallbackDecision(), replyError("unexpected reply to CACHE.LIMIT")
 	}
-	var numbers [mostItems]int64
+	var numbers [maxItems]int64
 	for i, part := range parts {
 		numbers[i] = part.number
 	}
@@ -154,7 +160,7 @@ func (l *Limiter) decide(ctx context.Context, id string, n int) (Decision, error
 		Reset:      time.Duration(numbers[3]) * time.Millisecond,
 	}
 	if which := int(numbers[4]); which >= 1 && which <= len(l.limits) {
-		d.Limit = l.limits[which-1].most()
+		d.Limit = l.limits[which-1].capacity()
 	}
 	switch {
 	case n < 0:
@@ -166,18 +172,20 @@ func (l *Limiter) decide(ctx context.Context, id string, n int) (Decision, error
 	return d, nil
 }
 
-func (l *Limiter) undecided() Decision { return Decision{OK: l.OnError == Allow} }
+// fallbackDecision returns the decision that OnError prescribes.
+func (l *Limiter) fallbackDecision() Decision { return Decision{OK: l.OnError == Allow} }
 
-// most is how many may go through at once at most.
-func (l Limit) most() int {
+// capacity returns the maximum number of requests allowed at once.
+func (l Limit) capacity() int {
 	if l.kind == "BUCKET" {
 		return l.burst
 	}
 	return l.count
 }
 
-// ask has the server count, once: an answer that was lost may have counted.
-func (l *Limiter) ask(ctx context.Context, key string, n int) answer {
+// sendLimit sends CACHE.LIMIT or its script. It does not retry, because a request whose reply was lost may have been
+// counted.
+func (l *Limiter) sendLimit(ctx context.Context, key string, n int) answer {
 	args := []string{"CACHE.LIMIT", key, strconv.Itoa(n)}
 	for _, limit := range l.limits {
 		args = append(args, limit.kind, strconv.Itoa(limit.count), milliseconds(limit.period))
@@ -188,8 +196,8 @@ func (l *Limiter) ask(ctx context.Context, key string, n int) answer {
 	link := l.db.link
 	ctx, cancel := context.WithTimeout(ctx, link.timeout)
 	defer cancel()
-	if link.without(ctx, limits) {
-		return link.run(ctx, limitScript, false, []string{key}, args[2:]...)
+	if link.lacksFeature(ctx, limits) {
+		return link.runScript(ctx, limitScript, false, []string{key}, args[2:]...)
 	}
 	return link.send(ctx, []command{{args: args, key: key}})[0]
 }

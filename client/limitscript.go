@@ -1,7 +1,8 @@
 package client
 
-// limitScript answers as CACHE.LIMIT does. The key is a hash: for a bucket, when it is full again; for a window, the counts of its 32
-// slices; for a fixed period, its count. Times are microseconds of the server's clock.
+// limitScript emulates CACHE.LIMIT. The key is a hash. For a bucket it holds the time at which the bucket is full
+// again, for a sliding window the counts of its 32 slices, and for a fixed window its count. Times are in microseconds
+// of the server's clock.
 var limitScript = newScript(`
 local time = redis.call('TIME')
 local now = time[1] * 1000000 + time[2]

@@ -9,27 +9,29 @@ import (
 	"time"
 )
 
-// link is the way to one server or cluster. It is in one phase at a time: the server is there, or it is away. Commands that fail have its
-// keeper, a goroutine, look whether the server still answers, so that while it is away nobody waits for it.
+// link is a connection to one server or cluster, together with its health state. A failed command makes the link's
+// monitor goroutine probe the server. While the server is unreachable, commands fail immediately instead of waiting for
+// a timeout.
 type link struct {
-	dial      func(ctx context.Context) (conn, error)
-	timeout   time.Duration // the longest that a quick command may take
-	phase     atomic.Pointer[phase]
-	telemetry *telemetry
-	trouble   chan struct{}         // holds one when a command has failed since the keeper looked
-	lacks     [features]atomic.Bool // what the server does not know, so that scripts do it
-	unsent    *unsent               // of the DB
-	logger    *slog.Logger
+	dial        func(ctx context.Context) (conn, error)
+	timeout     time.Duration // the timeout of a non-blocking command
+	state       atomic.Pointer[linkState]
+	telemetry   *telemetry
+	probeNeeded chan struct{}         // signalled when a command has failed since the last probe
+	lacks       [features]atomic.Bool // the features that the server lacks, which scripts emulate
+	unsent      *pendingInvalidations // shared by the links of a DB
+	logger      *slog.Logger
 }
 
-// phase is written by the keeper alone, and never changed.
-type phase struct {
-	conn  conn  // nil: the server is away
-	err   error // why it is away; nil before the first try has ended
+// linkState is an immutable snapshot of a link's health. The monitor replaces it.
+type linkState struct {
+	conn conn  // nil while the server is unreachable
+	err  error // why the server is unreachable; nil until the first attempt has ended
+	// closed when the state is replaced
 	ended chan struct{}
 }
 
-// feature is a group of Larder's commands, for which other servers get scripts.
+// feature is a group of Larder's commands that scripts emulate on other servers.
 type feature int
 
 const (
@@ -40,12 +42,12 @@ const (
 )
 
 const (
-	shortestPause = 20 * time.Millisecond // between two looks for a server that is away
-	longestPause  = time.Second
+	minBackoff = 20 * time.Millisecond // bounds of the delay between retries
+	maxBackoff = time.Second
 )
 
-// pause waits for so long; false: the context has ended.
-func pause(ctx context.Context, d time.Duration) bool {
+// sleep waits for d. It returns false if ctx is done first.
+func sleep(ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
@@ -57,47 +59,49 @@ func pause(ctx context.Context, d time.Duration) bool {
 }
 
 func newLink(timeout time.Duration, telemetry *telemetry, dial func(ctx context.Context) (conn, error)) *link {
-	l := &link{dial: dial, timeout: timeout, telemetry: telemetry, trouble: make(chan struct{}, 1), unsent: newUnsent(), logger: slog.New(slog.DiscardHandler)}
-	l.phase.Store(&phase{ended: make(chan struct{})})
+	l := &link{dial: dial, timeout: timeout, telemetry: telemetry, probeNeeded: make(chan struct{}, 1), unsent: newPendingInvalidations(), logger: slog.New(slog.DiscardHandler)}
+	l.state.Store(&linkState{ended: make(chan struct{})})
 	return l
 }
 
-// keep looks for the server whenever there is trouble, until the context ends.
-func (l *link) keep(ctx context.Context) {
+// monitor connects to the server and probes it after every failure, until ctx is done. Whenever a probe succeeds, it
+// sends the pending invalidations.
+func (l *link) monitor(ctx context.Context) {
 	var c conn
-	wait := shortestPause
+	wait := minBackoff
 	for ctx.Err() == nil {
 		var err error
 		if c == nil {
 			c, err = l.dial(ctx)
 		}
 		if err == nil {
-			err = l.look(ctx, c)
+			err = l.probe(ctx, c)
 		}
 		if err == nil {
-			wait = shortestPause
-			if l.phase.Load().conn == nil {
-				l.enter(&phase{conn: c})
+			wait = minBackoff
+			if l.state.Load().conn == nil {
+				l.setState(&linkState{conn: c})
 			}
-			_ = l.unsent.send(ctx, l) // if it fails, there is trouble again
+			_ = l.unsent.send(ctx, l) // a failure triggers another probe
 			select {
-			case <-l.trouble:
+			case <-l.probeNeeded:
 			case <-ctx.Done():
 			}
 			continue
 		}
-		l.enter(&phase{err: err})
-		pause(ctx, wait)
-		wait = min(2*wait, longestPause)
+		l.setState(&linkState{err: err})
+		sleep(ctx, wait)
+		wait = min(2*wait, maxBackoff)
 	}
-	l.enter(&phase{err: ErrClosed})
+	l.setState(&linkState{err: ErrClosed})
 	if c != nil {
 		c.close()
 	}
 }
 
-// look asks which of Larder's commands the server knows, in forms that change nothing.
-func (l *link) look(ctx context.Context, c conn) error {
+// probe checks that the server responds, and detects which of Larder's commands it has. The probing commands change
+// nothing.
+func (l *link) probe(ctx context.Context, c conn) error {
 	ctx, cancel := context.WithTimeout(ctx, l.timeout)
 	defer cancel()
 	const key = "larder-client"
@@ -107,69 +111,71 @@ func (l *link) look(ctx context.Context, c conn) error {
 		locks:  {"CACHE.LOCK", key, key, "0"},
 		limits: {"CACHE.LIMIT", key, "0", "FIXED", "1", "1000"},
 	} {
-		questions[feature] = command{args: args, key: key, again: true}
+		questions[feature] = command{args: args, key: key, idempotent: true}
 	}
 	answers := make([]answer, len(questions))
 	c.do(ctx, questions, answers)
 	for feature, a := range answers {
-		if _, answered := errors.AsType[replyError](a.err); a.err != nil && !answered || passing(a.err) || denied(a.err) {
+		if _, answered := errors.AsType[replyError](a.err); a.err != nil && !answered || isTemporary(a.err) || isDenied(a.err) {
 			return a.err
 		}
-		l.lacks[feature].Store(unknownCommand(a.err))
+		l.lacks[feature].Store(isUnknownCommand(a.err))
 	}
 	return nil
 }
 
-func (l *link) enter(next *phase) {
+// setState replaces the link's state, wakes the waiters, and logs changes of reachability.
+func (l *link) setState(next *linkState) {
 	next.ended = make(chan struct{})
-	before := l.phase.Swap(next)
+	before := l.state.Swap(next)
 	close(before.ended)
 	switch {
 	case next.err == ErrClosed:
 	case next.err != nil && (before.err == nil || before.err.Error() != next.err.Error()):
-		l.logger.Warn("the cache's server cannot be reached", "error", next.err)
+		l.logger.Warn("cache server unreachable", "error", next.err)
 	case next.err == nil && before.err != nil:
-		l.logger.Info("the cache's server is back")
+		l.logger.Info("cache server reachable again")
 	}
 }
 
-// complain has the keeper look for the server.
-func (l *link) complain() {
+// requestProbe asks the monitor to probe the server.
+func (l *link) requestProbe() {
 	select {
-	case l.trouble <- struct{}{}:
+	case l.probeNeeded <- struct{}{}:
 	default:
 	}
 }
 
-// without tells whether the server lacks the feature, so that a script has to do it. Before the first try to connect has ended, nobody
-// knows.
-func (l *link) without(ctx context.Context, f feature) bool {
-	if p := l.phase.Load(); p.conn == nil && p.err == nil {
+// lacksFeature reports whether a script must emulate f. It waits for the first connection attempt, before which the
+// features are unknown.
+func (l *link) lacksFeature(ctx context.Context, f feature) bool {
+	if p := l.state.Load(); p.conn == nil && p.err == nil {
 		ctx, cancel := context.WithTimeout(ctx, l.timeout)
 		defer cancel()
-		_, _ = l.there(ctx, false) // what is wrong, the command will find out too
+		_, _ = l.getConn(ctx, false) // the command itself will report any error
 	}
 	return l.lacks[f].Load()
 }
 
-// tracks tells whether the server reports what has been read here and has changed.
+// tracks reports whether the link receives invalidations for the keys that it has read.
 func (l *link) tracks() bool {
-	c := l.phase.Load().conn
+	c := l.state.Load().conn
 	return c != nil && c.tracks()
 }
 
-// there returns the conn. It waits for the end of the first try to connect; if patient, until the server is there.
-func (l *link) there(ctx context.Context, patient bool) (conn, error) {
+// getConn returns the current conn. It always waits for the first connection attempt to end. If wait is set, it also
+// waits while the server is unreachable.
+func (l *link) getConn(ctx context.Context, wait bool) (conn, error) {
 	for {
-		p := l.phase.Load()
+		p := l.state.Load()
 		switch {
 		case p.conn != nil:
 			return p.conn, nil
 		case p.err == ErrClosed:
 			return nil, ErrClosed
-		case p.err != nil && !patient:
+		case p.err != nil && !wait:
 			return nil, fmt.Errorf("%w: %w", ErrAway, p.err)
-		case denied(p.err): // to wait would not help
+		case isDenied(p.err): // waiting would not help
 			return nil, fmt.Errorf("%w: %w", ErrDenied, p.err)
 		}
 		select {
@@ -183,29 +189,31 @@ func (l *link) there(ctx context.Context, patient bool) (conn, error) {
 	}
 }
 
-// quick sends commands, and gives up soon. The caller's end does not end it: an answer may hold a lease, which somebody has to take.
-func (l *link) quick(ctx context.Context, commands ...command) []answer {
-	ctx, cancel := l.behind(ctx)
+// sendDetached sends commands with the link's timeout, and ignores the cancellation of ctx: a reply may grant a lease,
+// which must be filled or released.
+func (l *link) sendDetached(ctx context.Context, commands ...command) []answer {
+	ctx, cancel := l.detach(ctx)
 	defer cancel()
 	return l.send(ctx, commands)
 }
 
-func (l *link) behind(ctx context.Context) (context.Context, context.CancelFunc) {
+// detach returns a context that has the values of ctx and the link's timeout, but is not cancelled with ctx.
+func (l *link) detach(ctx context.Context) (context.Context, context.CancelFunc) {
 	if ctx.Done() != nil {
 		ctx = context.WithoutCancel(ctx)
 	}
 	return context.WithTimeout(ctx, l.timeout)
 }
 
-// send sends commands if the server is there.
+// send pipelines commands. It fails immediately if the server is known to be unreachable.
 func (l *link) send(ctx context.Context, commands []command) []answer {
 	answers := make([]answer, len(commands))
 	l.sendInto(ctx, commands, answers)
 	return answers
 }
 
-// sendOne is send for one command with a key. All that it takes is in one piece.
-func (l *link) sendOne(ctx context.Context, again bool, name, key string, args ...string) answer {
+// sendOne is send for one command with a key and at most two more arguments. It needs only one allocation.
+func (l *link) sendOne(ctx context.Context, idempotent bool, name, key string, args ...string) answer {
 	var one struct {
 		args     [4]string
 		commands [1]command
@@ -213,14 +221,14 @@ func (l *link) sendOne(ctx context.Context, again bool, name, key string, args .
 	}
 	one.args[0], one.args[1] = name, key
 	n := 2 + copy(one.args[2:], args)
-	one.commands[0] = command{args: one.args[:n], key: key, again: again}
+	one.commands[0] = command{args: one.args[:n], key: key, idempotent: idempotent}
 	l.sendInto(ctx, one.commands[:], one.answers[:])
 	return one.answers[0]
 }
 
-// sendInto is send, and writes the answers where the caller has room for them.
+// sendInto is send with a result slice that the caller provides.
 func (l *link) sendInto(ctx context.Context, commands []command, answers []answer) {
-	c, err := l.there(ctx, false)
+	c, err := l.getConn(ctx, false)
 	if err != nil {
 		for i := range answers {
 			answers[i].err = err
@@ -231,12 +239,12 @@ func (l *link) sendInto(ctx context.Context, commands []command, answers []answe
 	c.do(ctx, commands, answers)
 	sent.end(ctx, answers)
 	for i := range answers {
-		answers[i].err = l.judge(answers[i].err)
+		answers[i].err = l.classifyError(answers[i].err)
 	}
 }
 
-// failed are so many answers with an error.
-func failed(n int, err error) []answer {
+// failedAnswers returns n answers with the given error.
+func failedAnswers(n int, err error) []answer {
 	answers := make([]answer, n)
 	for i := range answers {
 		answers[i].err = err
@@ -244,27 +252,28 @@ func failed(n int, err error) []answer {
 	return answers
 }
 
-// judge says what an error of a conn means, and has the keeper look when it was none of the server's.
-func (l *link) judge(err error) error {
+// classifyError wraps a connection error in ErrUnknown. It requests a probe after such an error, and after replies that
+// suggest that the server has changed.
+func (l *link) classifyError(err error) error {
 	if err == nil || errors.Is(err, context.Canceled) {
 		return err
 	}
 	if _, answered := errors.AsType[replyError](err); answered {
-		if passing(err) || unknownCommand(err) {
-			l.complain()
+		if isTemporary(err) || isUnknownCommand(err) {
+			l.requestProbe()
 		}
 		return err
 	}
-	l.complain()
+	l.requestProbe()
 	return fmt.Errorf("%w: %w", ErrUnknown, err)
 }
 
-// patient asks the server again and again until it answers or the context ends, with as much time for each try as a quick command has. It
-// tells whether it has asked more than once, as then an earlier command may have done what the last one found done.
-func (l *link) patient(ctx context.Context, ask func(ctx context.Context) answer) (a answer, repeated bool) {
-	wait := shortestPause
+// retry calls ask until it gets a final reply or ctx is done. Each attempt has the link's timeout. repeated reports
+// that an earlier attempt may have been applied.
+func (l *link) retry(ctx context.Context, ask func(ctx context.Context) answer) (a answer, repeated bool) {
+	wait := minBackoff
 	for {
-		if _, away := l.there(ctx, true); away != nil {
+		if _, away := l.getConn(ctx, true); away != nil {
 			return answer{err: away}, repeated
 		}
 		try, cancel := context.WithTimeout(ctx, l.timeout)
@@ -274,19 +283,19 @@ func (l *link) patient(ctx context.Context, ask func(ctx context.Context) answer
 			return a, repeated
 		}
 		lost := errors.Is(a.err, ErrUnknown)
-		if !lost && !passing(a.err) && !errors.Is(a.err, ErrAway) {
+		if !lost && !isTemporary(a.err) && !errors.Is(a.err, ErrAway) {
 			return a, repeated
 		}
-		if !pause(ctx, wait) {
+		if !sleep(ctx, wait) {
 			return answer{err: fmt.Errorf("%w: %w", ctx.Err(), a.err)}, repeated
 		}
 		repeated = repeated || lost
-		wait = min(2*wait, longestPause)
+		wait = min(2*wait, maxBackoff)
 	}
 }
 
-// insist has a command carried out, as patient does.
-func (l *link) insist(ctx context.Context, cmd command) error {
-	a, _ := l.patient(ctx, func(ctx context.Context) answer { return l.send(ctx, []command{cmd})[0] })
+// sendWithRetry sends one command through retry and returns its error.
+func (l *link) sendWithRetry(ctx context.Context, cmd command) error {
+	a, _ := l.retry(ctx, func(ctx context.Context) answer { return l.send(ctx, []command{cmd})[0] })
 	return a.err
 }

@@ -11,49 +11,50 @@ import (
 	"time"
 )
 
-// Loader finds the value of an id where it comes from, or returns ErrNone. Its context has the values of the caller's, but goes on when
-// that ends, as others may wait for the value too.
+// Loader loads the value for id from the source of truth. It returns ErrNone if the value does not exist. Its context
+// has the values of the caller's context but is not cancelled with it, because other callers may be waiting for the
+// same value.
 type Loader[T any] func(ctx context.Context, id string) (T, error)
 
-// times are what a loader may choose for its value.
-type times struct {
+// loadOptions holds the lifetime and tags that a loader sets through its context.
+type loadOptions struct {
 	fresh atomic.Int64
 	begun time.Time
 	mu    sync.Mutex
 	tags  []string
 }
 
-type timesKey struct{}
+type loadOptionsKey struct{}
 
-// KeepFor has the value that a loader is about to return be fresh for so long, instead of Keep.Fresh; 0: it is not kept. The context is the
-// loader's; with any other, nothing happens.
+// KeepFor overrides Keep.Fresh for the value that a loader is about to return. With 0 the value is not stored. ctx must
+// be the loader's context; otherwise KeepFor does nothing.
 func KeepFor(ctx context.Context, fresh time.Duration) {
-	if t, ok := ctx.Value(timesKey{}).(*times); ok {
+	if t, ok := ctx.Value(loadOptionsKey{}).(*loadOptions); ok {
 		t.fresh.Store(int64(max(fresh, 0)))
 	}
 }
 
-func (c *Cache[T]) times() *times {
-	t := &times{begun: time.Now()}
+func (c *Cache[T]) newLoadOptions() *loadOptions {
+	t := &loadOptions{begun: time.Now()}
 	t.fresh.Store(int64(c.keep.Fresh))
 	return t
 }
 
-// insideKey marks the context of a loader that runs without the server. Loaders that it calls in turn share its place among
-// Keep.Loads: if each needed a place of its own, nested loaders could wait for one another for ever.
+// insideKey marks the context of a loader that runs without a lease. Nested loaders share its slot in Keep.Loads: if
+// each needed its own slot, they could deadlock.
 type insideKey struct{}
 
-// call calls a loader for the cache. Without a server that keeps others from loading, few run at a time. overdue is called if the loader goes on
-// although its context has ended.
-func call[T, R any](ctx context.Context, c *Cache[T], alone bool, times *times, overdue func(), load func(context.Context) (R, error)) (R, error) {
-	ctx, cancel := context.WithTimeout(context.WithValue(ctx, timesKey{}, times), c.keep.Load)
+// callLoader calls load with the timeout Keep.Load. If unleased is set, no lease prevents duplicate loads, so it first
+// takes one of Keep.Loads slots. It calls overdue if the loader keeps running after its context is done.
+func callLoader[T, R any](ctx context.Context, c *Cache[T], unleased bool, options *loadOptions, overdue func(), load func(context.Context) (R, error)) (R, error) {
+	ctx, cancel := context.WithTimeout(context.WithValue(ctx, loadOptionsKey{}, options), c.keep.Load)
 	defer cancel()
 	defer context.AfterFunc(c.db.work.ctx, cancel)()
 	leave := func() {}
-	if alone && ctx.Value(insideKey{}) == nil {
+	if unleased && ctx.Value(insideKey{}) == nil {
 		select {
-		case c.alone <- struct{}{}:
-			leave = sync.OnceFunc(func() { <-c.alone })
+		case c.unleasedSlots <- struct{}{}:
+			leave = sync.OnceFunc(func() { <-c.unleasedSlots })
 			defer leave()
 		case <-ctx.Done():
 			var none R
@@ -61,17 +62,17 @@ func call[T, R any](ctx context.Context, c *Cache[T], alone bool, times *times, 
 		}
 		ctx = context.WithValue(ctx, insideKey{}, true)
 	}
-	return guarded(ctx, func() { leave(); overdue() }, load)
+	return runGuarded(ctx, func() { leave(); overdue() }, load)
 }
 
-// grace is how long a loader may take to return once its context has ended.
-const grace = 100 * time.Millisecond
+// loaderGrace is how long a loader may take to return after its context is done.
+const loaderGrace = 100 * time.Millisecond
 
-var errExited = errors.New("client: the loader ended its goroutine")
+var errExited = errors.New("client: the loader called runtime.Goexit")
 
-// guarded calls the loader and outlives it, as others depend on what comes of it: a panic becomes an error, and so does runtime.Goexit.
-// If it goes on after its context has ended, overdue is called.
-func guarded[R any](ctx context.Context, overdue func(), load func(context.Context) (R, error)) (result R, err error) {
+// runGuarded runs load in its own goroutine and converts a panic or runtime.Goexit to an error, because other callers
+// depend on the result. If load is still running loaderGrace after ctx is done, it calls overdue and keeps waiting.
+func runGuarded[R any](ctx context.Context, overdue func(), load func(context.Context) (R, error)) (result R, err error) {
 	ended := make(chan struct{})
 	err = errExited
 	go func() {
@@ -88,7 +89,7 @@ func guarded[R any](ctx context.Context, overdue func(), load func(context.Conte
 		return result, err
 	case <-ctx.Done():
 	}
-	timer := time.NewTimer(grace)
+	timer := time.NewTimer(loaderGrace)
 	defer timer.Stop()
 	select {
 	case <-ended:
@@ -99,11 +100,11 @@ func guarded[R any](ctx context.Context, overdue func(), load func(context.Conte
 	return result, err
 }
 
-// describe has the filling say what the loader returned, and returns the error for the callers.
-func (c *Cache[T]) describe(f *filling, value T, err error, times *times) error {
-	f.times = times
+// prepareFill stores a loader's result in f, and returns the error for the callers.
+func (c *Cache[T]) prepareFill(f *fillRequest, value T, err error, options *loadOptions) error {
+	f.options = options
 	if errors.Is(err, ErrNone) {
-		// Where it is not to be remembered, it has to replace an old value all the same.
+		// Even if the absence is not to be cached, it must replace an old value.
 		f.fresh = max(c.keep.None, time.Millisecond)
 		return err
 	}
@@ -112,9 +113,9 @@ func (c *Cache[T]) describe(f *filling, value T, err error, times *times) error 
 	}
 	text, err := c.encode(value)
 	if err != nil {
-		return fmt.Errorf("client: %q cannot be kept: %w", f.key, err)
+		return fmt.Errorf("client: cannot encode the value for %q: %w", f.key, err)
 	}
-	fresh := time.Duration(times.fresh.Load())
+	fresh := time.Duration(options.fresh.Load())
 	f.fresh = fresh - time.Duration(rand.Int64N(int64(fresh)/10+1))
 	f.value, f.stale = &text, c.keep.Stale
 	return nil

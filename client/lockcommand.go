@@ -7,83 +7,89 @@ import (
 	"time"
 )
 
-// holding is what CACHE.LOCK answers.
-type holding struct {
-	token int64 // 0: it is another's
+// lockReply is a reply to CACHE.LOCK.
+type lockReply struct {
+	token int64 // 0 if another owner holds the lock
 	left  time.Duration
 	owner string
 }
 
-func holdingIn(a answer) (holding, error) {
+func parseLockReply(a answer) (lockReply, error) {
 	if a.err != nil {
-		return holding{}, a.err
+		return lockReply{}, a.err
 	}
 	parts := a.items(3)
 	if parts == nil {
-		return holding{}, replyError("the server's answer to CACHE.LOCK has another form")
+		return lockReply{}, replyError("unexpected reply to CACHE.LOCK")
 	}
-	return holding{token: parts[0].number, left: time.Duration(parts[1].number) * time.Millisecond, owner: parts[2].text}, nil
+	return lockReply{token: parts[0].number, left: time.Duration(parts[1].number) * time.Millisecond, owner: parts[2].text}, nil
 }
 
-// hold takes the lock if it is free, or renews it for its owner. The token is the one that the owner has, or 0.
-func (l *link) hold(ctx context.Context, key, owner string, life time.Duration, token int64) (holding, error) {
-	a, _ := l.patient(ctx, func(ctx context.Context) answer { return l.askForLock(ctx, key, owner, life, token) })
-	return holdingIn(a)
+// lockWithRetry acquires the lock if it is free, or renews it if owner holds it. token is the owner's current token, or
+// 0.
+func (l *link) lockWithRetry(ctx context.Context, key, owner string, life time.Duration, token int64) (lockReply, error) {
+	a, _ := l.retry(ctx, func(ctx context.Context) answer { return l.sendLock(ctx, key, owner, life, token) })
+	return parseLockReply(a)
 }
 
-func (l *link) askForLock(ctx context.Context, key, owner string, life time.Duration, token int64) answer {
-	if l.without(ctx, locks) {
-		return l.run(ctx, lockScript, true, []string{key}, owner, milliseconds(life), strconv.FormatInt(token, 10))
+// sendLock sends a non-blocking CACHE.LOCK, or its script.
+func (l *link) sendLock(ctx context.Context, key, owner string, life time.Duration, token int64) answer {
+	if l.lacksFeature(ctx, locks) {
+		return l.runScript(ctx, lockScript, true, []string{key}, owner, milliseconds(life), strconv.FormatInt(token, 10))
 	}
 	return l.sendOne(ctx, true, "CACHE.LOCK", key, owner, milliseconds(life))
 }
 
-// holdOnce is hold with a single try.
-func (l *link) holdOnce(ctx context.Context, key, owner string, life time.Duration) (holding, error) {
+// lockOnce is lockWithRetry with a single attempt.
+func (l *link) lockOnce(ctx context.Context, key, owner string, life time.Duration) (lockReply, error) {
 	ctx, cancel := context.WithTimeout(ctx, l.timeout)
 	defer cancel()
-	return holdingIn(l.askForLock(ctx, key, owner, life, 0))
+	return parseLockReply(l.sendLock(ctx, key, owner, life, 0))
 }
 
-// queue waits until the owner may have the lock, which hold then tells. If the server has no blocking command for that, it returns
-// after a pause. A call that waits for longer than the conn's patience goes to the end of the queue.
-func (l *link) queue(ctx context.Context, key, owner string, life time.Duration) {
-	if l.without(ctx, locks) {
-		pause(ctx, shortestPause)
+// waitForLock blocks on the server until owner may have been granted the lock; lockWithRetry then confirms that. On a
+// server without CACHE.LOCK it only sleeps briefly. A caller that waits longer than conn.maxBlock loses its position in
+// the server's queue.
+func (l *link) waitForLock(ctx context.Context, key, owner string, life time.Duration) {
+	if l.lacksFeature(ctx, locks) {
+		sleep(ctx, minBackoff)
 		return
 	}
-	c, err := l.there(ctx, true)
+	c, err := l.getConn(ctx, true)
 	if err != nil {
 		return
 	}
-	args := []string{"CACHE.LOCK", key, owner, milliseconds(life), "WAIT", milliseconds(c.patience())}
-	if l.send(ctx, []command{{args: args, key: key, waits: true}})[0].err != nil {
-		pause(ctx, shortestPause)
+	args := []string{"CACHE.LOCK", key, owner, milliseconds(life), "WAIT", milliseconds(c.maxBlock())}
+	if l.send(ctx, []command{{args: args, key: key, blocking: true}})[0].err != nil {
+		sleep(ctx, minBackoff)
 	}
 }
 
-// release gives the lock up; false: the owner did not have it any more.
+// release releases the lock, with retries. It returns false if owner no longer held it.
 func (l *link) release(ctx context.Context, key, owner string) (bool, error) {
-	a, repeated := l.patient(ctx, func(ctx context.Context) answer { return l.giveUpLock(ctx, key, owner) })
-	return a.value == int64(1) || repeated, a.err // the first try may have done it
+	a, repeated := l.retry(ctx, func(ctx context.Context) answer { return l.sendUnlock(ctx, key, owner) })
+	return a.value == int64(1) || repeated, a.err // an earlier attempt may have released it
 }
 
-func (l *link) giveUpLock(ctx context.Context, key, owner string) answer {
-	if l.without(ctx, locks) {
-		return l.run(ctx, releaseScript, false, []string{key}, owner)
+// sendUnlock deletes the lock's key if owner holds it.
+func (l *link) sendUnlock(ctx context.Context, key, owner string) answer {
+	if l.lacksFeature(ctx, locks) {
+		return l.runScript(ctx, releaseScript, false, []string{key}, owner)
 	}
 	return l.sendOne(ctx, false, "DELIFEQ", key, owner)
 }
 
-// releaseOnce is release with a single try. With lost set, it may have been carried out.
+// releaseOnce is release with a single attempt. mine reports that owner held the lock, and lost that the outcome is
+// unknown.
 func (l *link) releaseOnce(key, owner string) (mine, lost bool, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), l.timeout)
 	defer cancel()
-	a := l.giveUpLock(ctx, key, owner)
+	a := l.sendUnlock(ctx, key, owner)
 	return a.value == int64(1), errors.Is(a.err, ErrUnknown), a.err
 }
 
-// Tokens are the server's time since 2025, in 4096ths of a millisecond, as Larder's are. They grow as long as that clock is not set back.
+// These scripts emulate locks on a server without CACHE.LOCK. As in Larder, a token is the server's time since 2025 in
+// units of 1/4096 ms, so tokens increase unless the clock is set back.
 var (
 	lockScript = newScript(`
 local owner = redis.call('GET', KEYS[1])

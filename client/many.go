@@ -8,19 +8,20 @@ import (
 	"time"
 )
 
-// ManyLoader finds the values of many ids at once. IDs that it leaves out do not exist. Its context is like a Loader's.
+// ManyLoader loads the values for several IDs at once. An ID that is missing from the result does not exist. The
+// context is like that of a Loader.
 type ManyLoader[T any] func(ctx context.Context, ids []string) (map[string]T, error)
 
-// GetMany returns the values of the ids; those that do not exist are left out. The loader is called for what is missing, all at once.
-// It waits for values that others are building meanwhile.
+// GetMany returns the values for ids, omitting those that do not exist. It passes the missing IDs to load in a batch,
+// and waits for values that other callers are loading.
 //
-// With an error, which is the loader's or the context's, come the values that were there.
+// After an error from the loader or the context, it also returns the values that were available.
 func (c *Cache[T]) GetMany(ctx context.Context, ids []string, load ManyLoader[T]) (map[string]T, error) {
-	m := &many[T]{cache: c, load: load, values: map[string]T{}}
+	m := &getManyCall[T]{cache: c, load: load, values: map[string]T{}}
 	for _, id := range ids {
 		if c.near != nil {
 			if value, ok := c.near.get(id); ok {
-				c.count(ctx, fromNear)
+				c.countOrigin(ctx, fromNear)
 				m.values[id] = value
 				continue
 			}
@@ -32,11 +33,11 @@ func (c *Cache[T]) GetMany(ctx context.Context, ids []string, load ManyLoader[T]
 	if err := ctx.Err(); err != nil || len(m.missing) == 0 {
 		return m.values, err
 	}
-	// The answers may hold leases, so somebody has to be there for them when the caller is not.
+	// Replies may grant leases, which must be filled or released even if the caller cancels.
 	known := maps.Clone(m.values)
-	behind := context.WithoutCancel(ctx)
+	detached := context.WithoutCancel(ctx)
 	answered := make(chan error, 1)
-	if !c.db.work.startUntil(func(leave func()) { m.leave = leave; m.run(behind, answered) }) {
+	if !c.db.work.startDetachable(func(leave func()) { m.leave = leave; m.run(detached, answered) }) {
 		return known, ErrClosed
 	}
 	select {
@@ -47,64 +48,66 @@ func (c *Cache[T]) GetMany(ctx context.Context, ids []string, load ManyLoader[T]
 	}
 }
 
-// many is a call of GetMany. Its goroutine alone has it until it has answered.
-type many[T any] struct {
-	cache   *Cache[T]
-	load    ManyLoader[T]
-	values  map[string]T
-	missing []string  // ids
-	due     []leased  // their values are there, and are to be built anew behind the answer
-	found   []filling // for the server, behind the answer
-	leave   func()    // has Close not wait for a loader that ignores its context
+// getManyCall is the state of one GetMany. Its goroutine owns values until it has sent the result.
+type getManyCall[T any] struct {
+	cache        *Cache[T]
+	load         ManyLoader[T]
+	values       map[string]T
+	missing      []string      // IDs
+	stale        []leasedID    // stale values, to be reloaded after the result is sent
+	pendingFills []fillRequest // loaded values that are not yet sent to the server
+	leave        func()        // stops Close from waiting for a loader that ignores its context
 }
 
-// leased is an id whose value this process is to build; token 0: without a lease, as the server is away.
-type leased struct {
+// leasedID is an ID whose value this process must load. The token is 0 if it has no lease.
+type leasedID struct {
 	id    string
 	token int64
 }
 
-// run builds what it gets the leases for, and asks again for what others build, until nothing is missing.
-func (m *many[T]) run(ctx context.Context, answered chan<- error) {
+// run loads the values for which it gets leases, and polls for those that other callers are loading, until none is
+// missing. After sending the result it stores the loaded values and reloads the stale ones.
+func (m *getManyCall[T]) run(ctx context.Context, answered chan<- error) {
 	c := m.cache
 	var err error
 	until := time.Now().Add(c.keep.Wait)
-	for wait := time.Millisecond; ; wait = min(2*wait, longestPause/10) {
+	for wait := time.Millisecond; ; wait = min(2*wait, maxBackoff/10) {
 		late := time.Now().After(until) || c.db.work.ctx.Err() != nil
-		mine := m.ask(ctx, late)
+		mine := m.fetchMissing(ctx, late)
 		if len(mine) > 0 {
-			err = m.build(ctx, mine, m.values)
+			err = m.loadBatch(ctx, mine, m.values)
 		}
 		if err != nil || len(m.missing) == 0 {
 			break
 		}
-		m.fill(ctx) // before it waits, as others may wait for these
-		pause(c.db.work.ctx, wait)
+		m.flushFills(ctx) // before sleeping, because other callers may be waiting for these
+		sleep(c.db.work.ctx, wait)
 	}
-	due := m.due
-	answered <- err // the values are the caller's now
-	m.fill(ctx)
+	due := m.stale
+	answered <- err // the caller owns m.values from here on
+	m.flushFills(ctx)
 	if len(due) > 0 {
-		_ = m.build(ctx, due, nil)
-		m.fill(ctx)
+		_ = m.loadBatch(ctx, due, nil)
+		m.flushFills(ctx)
 	}
 }
 
-// ask takes the values that the server has, and returns what this process is to build now. When it is late, that is all that is missing.
-func (m *many[T]) ask(ctx context.Context, late bool) (mine []leased) {
+// fetchMissing fetches the missing IDs, and returns those that this process must load now. If late is set, that is
+// every ID that is still missing.
+func (m *getManyCall[T]) fetchMissing(ctx context.Context, late bool) (mine []leasedID) {
 	keys := make([]string, len(m.missing))
 	for i, id := range m.missing {
 		keys[i] = m.cache.prefix + id
 	}
 	var missing []string
-	for i, s := range m.cache.lookAll(ctx, keys...) {
+	for i, s := range m.cache.fetchValues(ctx, keys...) {
 		id := m.missing[i]
 		from := s.state
 		switch {
 		case s.err == nil:
 			m.values[id] = s.value
 			if s.token != 0 {
-				m.due = append(m.due, leased{id, s.token})
+				m.stale = append(m.stale, leasedID{id, s.token})
 			}
 		case errors.Is(s.err, ErrNone):
 		case errors.Is(s.err, errUnreadable) && !late:
@@ -115,35 +118,35 @@ func (m *many[T]) ask(ctx context.Context, late bool) (mine []leased) {
 			missing = append(missing, id)
 			continue
 		default:
-			mine = append(mine, leased{id, s.token})
+			mine = append(mine, leasedID{id, s.token})
 			if from = fromLoader; s.token == 0 {
-				from = fromAlone
+				from = fromUnleased
 			}
 		}
-		m.cache.count(ctx, from)
+		m.cache.countOrigin(ctx, from)
 	}
 	m.missing = missing
 	return mine
 }
 
-// build calls the loader, puts what it finds into values, and notes it for the server.
-func (m *many[T]) build(ctx context.Context, mine []leased, values map[string]T) error {
+// loadBatch calls the loader, adds the results to values unless that is nil, and queues them for the server.
+func (m *getManyCall[T]) loadBatch(ctx context.Context, mine []leasedID, values map[string]T) error {
 	ids := make([]string, len(mine))
-	alone := false
+	unleased := false
 	for i, l := range mine {
 		ids[i] = l.id
-		alone = alone || l.token == 0
+		unleased = unleased || l.token == 0
 	}
-	times := m.cache.times()
-	found, err := call(ctx, m.cache, alone, times, m.leave, func(ctx context.Context) (map[string]T, error) { return m.load(ctx, ids) })
+	options := m.cache.newLoadOptions()
+	found, err := callLoader(ctx, m.cache, unleased, options, m.leave, func(ctx context.Context) (map[string]T, error) { return m.load(ctx, ids) })
 	for _, l := range mine {
-		f := filling{key: m.cache.prefix + l.id, token: l.token}
+		f := fillRequest{key: m.cache.prefix + l.id, token: l.token}
 		value, ok := found[l.id]
 		failure := err
 		if err == nil && !ok {
 			failure = ErrNone
 		}
-		failure = m.cache.describe(&f, value, failure, times)
+		failure = m.cache.prepareFill(&f, value, failure, options)
 		if failure == nil && values != nil {
 			values[l.id] = value
 		}
@@ -151,15 +154,16 @@ func (m *many[T]) build(ctx context.Context, mine []leased, values map[string]T)
 			err = failure
 		}
 		if l.token != 0 {
-			m.found = append(m.found, f)
+			m.pendingFills = append(m.pendingFills, f)
 		}
 	}
 	return err
 }
 
-func (m *many[T]) fill(ctx context.Context) {
-	if len(m.found) > 0 {
-		m.cache.fill(ctx, m.found...)
-		m.found = nil
+// flushFills sends the queued results to the server.
+func (m *getManyCall[T]) flushFills(ctx context.Context) {
+	if len(m.pendingFills) > 0 {
+		m.cache.fill(ctx, m.pendingFills...)
+		m.pendingFills = nil
 	}
 }

@@ -158,8 +158,8 @@ func TestALockIsLostWithTheServer(t *testing.T) {
 		}
 		fails(t, lock.Unlock(), ErrLost)
 		eventually(t, "the server's end is noticed", func() bool {
-			mutex.db.link.quick(t.Context(), command{args: []string{"PING"}}) // if the lock was lost before the server, nothing has failed yet
-			return mutex.db.link.phase.Load().conn == nil
+			mutex.db.link.sendDetached(t.Context(), command{args: []string{"PING"}}) // if the lock was lost before the server, nothing has failed yet
+			return mutex.db.link.state.Load().conn == nil
 		})
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 		defer cancel()

@@ -10,26 +10,26 @@ import (
 	"github.com/maypok86/otter/v2"
 )
 
-// near keeps values in this process by their ids, until the server says that they have changed.
-type near[T any] struct {
+// nearCache holds values in this process, by ID, until the server invalidates them.
+type nearCache[T any] struct {
 	values *otter.Cache[string, nearValue[T]]
 	seed   maphash.Seed
-	// changed counts what the server has said about keys with the same hash. An answer that was on its way when it said so is not kept.
-	changed [1024]atomic.Uint64
+	// versions counts invalidations per hash bucket. A reply that was in flight during an invalidation is not cached.
+	versions [1024]atomic.Uint64
 }
 
 type nearValue[T any] struct {
 	value T
-	size  int // in the server
+	size  int // length of the encoded value
 	life  time.Duration
 	tags  []*tagState
 }
 
-// nearOverhead is about what a value takes up beside its key and itself, in bytes.
+// nearOverhead is the estimated memory of an entry in bytes, besides its key and value.
 const nearOverhead = 128
 
-// newNear keeps so many values, or, with bytes, so many bytes of them.
-func newNear[T any](size, bytes int) *near[T] {
+// newNearCache returns a cache for size values or, if bytes is positive, for that many bytes.
+func newNearCache[T any](size, bytes int) *nearCache[T] {
 	o := &otter.Options[string, nearValue[T]]{
 		MaximumSize: size,
 		ExpiryCalculator: otter.ExpiryWritingFunc(func(entry otter.Entry[string, nearValue[T]]) time.Duration {
@@ -40,10 +40,11 @@ func newNear[T any](size, bytes int) *near[T] {
 		o.MaximumSize, o.MaximumWeight = 0, uint64(bytes)
 		o.Weigher = func(id string, v nearValue[T]) uint32 { return uint32(min(len(id)+v.size+nearOverhead, math.MaxInt32)) }
 	}
-	return &near[T]{seed: maphash.MakeSeed(), values: otter.Must(o)}
+	return &nearCache[T]{seed: maphash.MakeSeed(), values: otter.Must(o)}
 }
 
-func (n *near[T]) get(id string) (T, bool) {
+// get returns the value for id, unless one of its tags has changed.
+func (n *nearCache[T]) get(id string) (T, bool) {
 	v, ok := n.values.GetIfPresent(id)
 	for _, tag := range v.tags {
 		if tag.changed.Load() {
@@ -54,37 +55,38 @@ func (n *near[T]) get(id string) (T, bool) {
 	return v.value, ok
 }
 
-func (n *near[T]) count(id string) *atomic.Uint64 {
-	return &n.changed[maphash.String(n.seed, id)%uint64(len(n.changed))]
+// version returns the invalidation counter for id.
+func (n *nearCache[T]) version(id string) *atomic.Uint64 {
+	return &n.versions[maphash.String(n.seed, id)%uint64(len(n.versions))]
 }
 
-// put keeps a value that was asked for when the id's count was as given.
-func (n *near[T]) put(id string, count uint64, value nearValue[T]) {
+// put caches a value, unless id has been invalidated since its version was count.
+func (n *nearCache[T]) put(id string, count uint64, value nearValue[T]) {
 	n.values.Set(id, value)
-	if n.count(id).Load() != count { // drop counts first, so either it or this removes the value
+	if n.version(id).Load() != count { // drop increments first, so either drop or put removes the value
 		n.values.Invalidate(id)
 	}
 }
 
-// drop forgets an id.
-func (n *near[T]) drop(id string) {
-	n.count(id).Add(1)
+// drop invalidates id.
+func (n *nearCache[T]) drop(id string) {
+	n.version(id).Add(1)
 	n.values.Invalidate(id)
 }
 
-func (n *near[T]) dropAll() {
-	for i := range n.changed {
-		n.changed[i].Add(1)
+func (n *nearCache[T]) dropAll() {
+	for i := range n.versions {
+		n.versions[i].Add(1)
 	}
 	n.values.InvalidateAll()
 }
 
-// changes passes on what the servers say about changed keys.
-type changes struct {
+// invalidationHub passes the server's invalidation messages to listeners. An empty list of keys invalidates everything.
+type invalidationHub struct {
 	listeners atomic.Pointer[[]func(keys []string)]
 }
 
-func (c *changes) listen(listener func(keys []string)) {
+func (c *invalidationHub) listen(listener func(keys []string)) {
 	for {
 		before := c.listeners.Load()
 		var all []func([]string)
@@ -98,7 +100,7 @@ func (c *changes) listen(listener func(keys []string)) {
 	}
 }
 
-func (c *changes) tell(keys []string) {
+func (c *invalidationHub) notify(keys []string) {
 	if all := c.listeners.Load(); all != nil {
 		for _, listener := range *all {
 			listener(keys)

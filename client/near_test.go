@@ -54,8 +54,8 @@ func TestNearValuesEndWithTheConnection(t *testing.T) {
 // TestAnswersThatWereOnTheirWayAreNotKeptNear: the server has said that the key has changed before the answer was looked at.
 func TestAnswersThatWereOnTheirWayAreNotKeptNear(t *testing.T) {
 	for name, keys := range map[string][]string{"one key": {"k"}, "all": nil} {
-		n := newNear[string](10, 0)
-		count := n.count("k").Load()
+		n := newNearCache[string](10, 0)
+		count := n.version("k").Load()
 		if len(keys) == 0 {
 			n.dropAll()
 		}
@@ -66,7 +66,7 @@ func TestAnswersThatWereOnTheirWayAreNotKeptNear(t *testing.T) {
 		if _, ok := n.get("k"); ok {
 			t.Errorf("%s: the old value is kept", name)
 		}
-		n.put("k", n.count("k").Load(), nearValue[string]{value: "new", size: 3, life: time.Hour})
+		n.put("k", n.version("k").Load(), nearValue[string]{value: "new", size: 3, life: time.Hour})
 		if v, _ := n.get("k"); v != "new" {
 			t.Errorf("%s: got %q", name, v)
 		}
@@ -75,7 +75,7 @@ func TestAnswersThatWereOnTheirWayAreNotKeptNear(t *testing.T) {
 
 // TestNearBytes: values are bounded by their size, and one that is larger by itself is not kept.
 func TestNearBytes(t *testing.T) {
-	n := newNear[string](0, 100*(1000+nearOverhead))
+	n := newNearCache[string](0, 100*(1000+nearOverhead))
 	defer n.values.StopAllGoroutines()
 	for i := range 500 {
 		n.put(strconv.Itoa(i), 0, nearValue[string]{value: "value", size: 1000, life: time.Hour})

@@ -10,20 +10,21 @@ import (
 	"go.opentelemetry.io/otel/trace"
 )
 
-// Options are for OpenWith. A field that is not set has the value from the URL, or else the default.
+// Options configures OpenWith. An unset field takes its value from the URL, or else the default.
 type Options struct {
-	// Logger is told when the server is away and when it is back, and of invalidations that have to wait for it; nil: nobody is.
+	// Logger receives messages when the server becomes unreachable or reachable, and when an invalidation is queued. If
+	// nil, nothing is logged.
 	Logger *slog.Logger
-	// TLS is used instead of the URL's certificates. It needs a scheme with TLS, as larders:// is.
+	// TLS overrides the certificates in the URL. It requires a TLS scheme such as larders://.
 	TLS *tls.Config
-	// Credentials returns the user and the password for each new connection, so that they can change while the program runs.
+	// Credentials is called for each new connection, so that the user name and password can be rotated at run time.
 	Credentials func(ctx context.Context) (user, password string, err error)
-	// MeterProvider and TracerProvider are used instead of OpenTelemetry's global ones.
+	// MeterProvider and TracerProvider override OpenTelemetry's global providers.
 	MeterProvider  metric.MeterProvider
 	TracerProvider trace.TracerProvider
 }
 
-// OpenWith is Open with options.
+// OpenWith is like Open, with options.
 func OpenWith(url string, o Options) (*DB, error) {
 	a, err := parseAddress(url)
 	if err != nil {

@@ -11,26 +11,28 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// A Ring spreads keys over several servers that know nothing of one another. T is what there is of each: a DB, or what Each makes of it.
-// A server that is added takes keys over from all others, and nothing else moves; the same when one is taken away. A server that is away
-// keeps its keys: two servers with values for one key would not both hear that it has changed.
+// A Ring distributes keys over independent servers by consistent hashing. T is the per-server value: a DB, or a value
+// that Each derives from it.
 //
-// All processes need the same names. Addresses may change.
+// Adding or removing a server moves only the keys that it gains or loses. An unreachable server keeps its keys, because
+// an invalidation would not reach both of two servers that hold the same key.
+//
+// All processes must use the same server names. The addresses may change.
 type Ring[T any] struct {
 	servers map[string]T
 	points  []point
 }
 
-// point is where a part of the ring ends that belongs to a server.
+// point is the end of a ring segment that belongs to a server.
 type point struct {
 	at     uint64
 	server string
 }
 
-// pointsEach is how many parts of the ring each server has. With 160, servers differ by about a tenth.
-const pointsEach = 160
+// pointsPerServer is the number of ring segments per server. With 160, the servers' shares differ by about 10%.
+const pointsPerServer = 160
 
-// NewRing returns the ring of servers with these names.
+// NewRing returns a Ring of the given servers, which are keyed by name.
 func NewRing[T any](servers map[string]T) (*Ring[T], error) {
 	if len(servers) == 0 {
 		return nil, errors.New("client: a ring needs at least one server")
@@ -38,7 +40,7 @@ func NewRing[T any](servers map[string]T) (*Ring[T], error) {
 	r := &Ring[T]{servers: make(map[string]T, len(servers))}
 	for name, server := range servers {
 		r.servers[name] = server
-		for i := range pointsEach {
+		for i := range pointsPerServer {
 			r.points = append(r.points, point{xxhash.Sum64String(strconv.Itoa(i) + "\x00" + name), name})
 		}
 	}
@@ -46,7 +48,8 @@ func NewRing[T any](servers map[string]T) (*Ring[T], error) {
 	return r, nil
 }
 
-// Each makes something of each server of a ring: a Cache, say, or a Limiter.
+// Each returns a Ring with the same key distribution as r, whose values are the results of make for each server, such
+// as a Cache or a Limiter.
 func Each[T, U any](r *Ring[T], make func(server T) U) *Ring[U] {
 	all := &Ring[U]{servers: map[string]U{}, points: r.points}
 	for name, server := range r.servers {
@@ -55,10 +58,12 @@ func Each[T, U any](r *Ring[T], make func(server T) U) *Ring[U] {
 	return all
 }
 
-// For returns what is responsible for a key. As in a cluster, what stands between { and } counts alone, so that keys can be kept together.
-func (r *Ring[T]) For(key string) T { return r.servers[r.name(key)] }
+// For returns the server that owns key. As in a cluster, if the key has a hash tag in braces, only the tag is hashed,
+// so related keys can be kept together.
+func (r *Ring[T]) For(key string) T { return r.servers[r.serverName(key)] }
 
-func (r *Ring[T]) name(key string) string {
+// serverName returns the name of the server that owns key.
+func (r *Ring[T]) serverName(key string) string {
 	if _, rest, ok := strings.Cut(key, "{"); ok {
 		if tag, _, ok := strings.Cut(rest, "}"); ok && tag != "" {
 			key = tag
@@ -69,12 +74,12 @@ func (r *Ring[T]) name(key string) string {
 	return r.points[i%len(r.points)].server
 }
 
-// Split groups keys by their responsible member, for Cache.GetMany.
+// Split groups keys by the server that owns them, for use with Cache.GetMany.
 func (r *Ring[T]) Split(keys []string) iter.Seq2[T, []string] {
 	return func(yield func(T, []string) bool) {
 		parts := map[string][]string{}
 		for _, key := range keys {
-			name := r.name(key)
+			name := r.serverName(key)
 			parts[name] = append(parts[name], key)
 		}
 		for name, part := range parts {

@@ -11,14 +11,15 @@ import (
 	"github.com/redis/rueidis"
 )
 
-// rueidisConn is a conn over rueidis, which sends what many goroutines ask at the same moment as one pipeline.
+// rueidisConn is a conn over rueidis, which automatically pipelines the commands of concurrent goroutines.
 type rueidisConn struct {
 	client  rueidis.Client
 	tracked bool
 }
 
-// dialRueidis connects. With changed, the server tracks what the conn reads, and changed is called with the keys that have changed since;
-// without keys when all may have. A server that cannot do that gets a conn which does not track.
+// dialRueidis connects to a. If changed is not nil, it enables client tracking, and changed is called with the
+// invalidated keys, or with none if all keys may have changed. If the server does not support tracking, the conn does
+// not track.
 func dialRueidis(ctx context.Context, a *address, changed func(keys []string)) (conn, error) {
 	option := rueidis.ClientOption{
 		InitAddress:         a.hosts,
@@ -26,13 +27,13 @@ func dialRueidis(ctx context.Context, a *address, changed func(keys []string)) (
 		Password:            a.password,
 		SelectDB:            a.database,
 		TLSConfig:           a.tls,
-		Dialer:              net.Dialer{Timeout: a.timeout, KeepAlive: silence},
-		ConnWriteTimeout:    max(a.timeout, silence), // for the answer to the PING that follows after so much silence
+		Dialer:              net.Dialer{Timeout: a.timeout, KeepAlive: keepAliveInterval},
+		ConnWriteTimeout:    max(a.timeout, keepAliveInterval), // also bounds the reply to the keepalive PING
 		ReadBufferEachConn:  64 << 10,
 		WriteBufferEachConn: 64 << 10,
 		DisableCache:        changed == nil,
 		RetryDelay:          retryDelay,
-		AlwaysPipelining:    true, // otherwise one command that takes too long breaks the connection, and all its leases end
+		AlwaysPipelining:    true, // otherwise one slow command closes the connection, which ends all its leases
 		DialCtxFn: func(call context.Context, host string, dialer *net.Dialer, config *tls.Config) (net.Conn, error) {
 			call, cancel := context.WithCancel(call)
 			defer cancel()
@@ -50,7 +51,7 @@ func dialRueidis(ctx context.Context, a *address, changed func(keys []string)) (
 		}
 	}
 	if changed != nil {
-		// All that is read is tracked. To ask for it before each command would fail where a cluster sends the command on.
+		// Track all reads. Opting in before each command would fail when a cluster redirects the command.
 		option.ClientTrackingOptions = []string{"OPTOUT"}
 		option.OnInvalidations = func(messages []rueidis.RedisMessage) {
 			keys := make([]string, 0, len(messages))
@@ -66,12 +67,12 @@ func dialRueidis(ctx context.Context, a *address, changed func(keys []string)) (
 		MasterSet: a.master, Username: a.user, Password: a.password, TLSConfig: a.tls, Dialer: option.Dialer,
 		TopologyRefreshInterval: 5 * time.Second,
 	}
-	if a.named {
+	if a.useSentinel {
 		option.Sentinel = sentinel
 	}
 	client, err := rueidis.NewClient(option)
-	if err != nil && !a.named && len(a.hosts) > 1 && strings.Contains(strings.ToLower(err.Error()), "cluster support disabled") {
-		// Several nodes with one shard: each of them stands for a Sentinel too.
+	if err != nil && !a.useSentinel && len(a.hosts) > 1 && strings.Contains(strings.ToLower(err.Error()), "cluster support disabled") {
+		// These are several nodes of a single shard. Each of them also acts as a Sentinel.
 		option.Sentinel = sentinel
 		client, err = rueidis.NewClient(option)
 	}
@@ -87,12 +88,12 @@ func dialRueidis(ctx context.Context, a *address, changed func(keys []string)) (
 	return &rueidisConn{client: client, tracked: changed != nil}, nil
 }
 
-// silence is after how long a connection is checked on which nothing has arrived. If a connection breaks without a sign, values that are kept
-// near may be old for twice that long, and for the time-out.
-const silence = time.Second
+// keepAliveInterval is the idle time after which a connection is checked. If a connection breaks silently, near values
+// may be outdated for twice that time plus the timeout.
+const keepAliveInterval = time.Second
 
-// retryDelay has a command that may be repeated tried twice where a connection breaks, and for as long as it has where the server says that
-// it has not carried it out.
+// retryDelay is the retry policy for idempotent commands. It retries once after a connection error, and with backoff
+// until the deadline after a temporary error reply.
 func retryDelay(attempts int, _ rueidis.Completed, err error) time.Duration {
 	if _, answered := rueidis.IsRedisErr(err); answered {
 		return min(time.Duration(attempts)*10*time.Millisecond, 200*time.Millisecond)
@@ -120,7 +121,7 @@ func (c *rueidisConn) do(ctx context.Context, commands []command, answers []answ
 func (c *rueidisConn) build(cmd command) rueidis.Completed {
 	arbitrary := c.client.B().Arbitrary(cmd.args...)
 	var built rueidis.Completed
-	if cmd.waits {
+	if cmd.blocking {
 		built = arbitrary.Blocking()
 	} else {
 		built = arbitrary.Build()
@@ -128,7 +129,7 @@ func (c *rueidisConn) build(cmd command) rueidis.Completed {
 	if cmd.key != "" {
 		built = built.SetSlot(cmd.key)
 	}
-	if cmd.again {
+	if cmd.idempotent {
 		built = built.ToRetryable()
 	}
 	return built
@@ -136,7 +137,7 @@ func (c *rueidisConn) build(cmd command) rueidis.Completed {
 
 func rueidisAnswer(result rueidis.RedisResult) (a answer) {
 	if message, err := result.ToMessage(); err == nil && message.IsArray() {
-		if list, err := message.ToArray(); err == nil && a.take(list) {
+		if list, err := message.ToArray(); err == nil && a.setItems(list) {
 			return a
 		}
 	}
@@ -150,27 +151,28 @@ func rueidisAnswer(result rueidis.RedisResult) (a answer) {
 	return answer{value: value, err: err}
 }
 
-// take reads a short list without an allocation for each item; false if the list is too long, or holds other types.
-func (a *answer) take(list []rueidis.RedisMessage) bool {
-	if len(list) > mostItems {
+// setItems stores a short array reply without allocating. It returns false if the array is too long, or has elements
+// other than integers, strings and nulls.
+func (a *answer) setItems(list []rueidis.RedisMessage) bool {
+	if len(list) > maxItems {
 		return false
 	}
 	for i := range list {
 		switch m := &list[i]; {
 		case m.IsInt64():
-			a.list[i].number, _ = m.ToInt64() // it is one
+			a.list[i].number, _ = m.ToInt64() // cannot fail for an integer
 		case m.IsString():
 			a.list[i].text, _ = m.ToString()
 		case !m.IsNil():
 			return false
 		}
 	}
-	a.short, a.count = true, len(list)
+	a.inline, a.count = true, len(list)
 	return true
 }
 
 func (c *rueidisConn) tracks() bool { return c.tracked }
 
-func (c *rueidisConn) patience() time.Duration { return time.Hour }
+func (c *rueidisConn) maxBlock() time.Duration { return time.Hour }
 
 func (c *rueidisConn) close() { c.client.Close() }

@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// script does on any server what one of Larder's own commands does there.
+// script is a Lua script with its SHA-1 digest. Most scripts emulate one of Larder's commands on other servers.
 type script struct {
 	text, sum string
 }
@@ -19,9 +19,10 @@ func newScript(text string) *script {
 	return &script{text: text, sum: hex.EncodeToString(sum[:])}
 }
 
-// run runs the script by its digest, and with its text where the server has not seen it yet. The context needs a deadline.
-func (l *link) run(ctx context.Context, s *script, again bool, keys []string, args ...string) answer {
-	cmd := command{key: keys[0], again: again}
+// runScript runs a script with EVALSHA, and falls back on EVAL if the server does not have it. ctx must have a
+// deadline.
+func (l *link) runScript(ctx context.Context, s *script, idempotent bool, keys []string, args ...string) answer {
+	cmd := command{key: keys[0], idempotent: idempotent}
 	with := func(name, what string) command {
 		cmd.args = append([]string{name, what, strconv.Itoa(len(keys))}, keys...)
 		cmd.args = append(cmd.args, args...)
@@ -37,14 +38,14 @@ func (l *link) run(ctx context.Context, s *script, again bool, keys []string, ar
 // scriptCall has the keys and arguments of one run of a script.
 type scriptCall struct{ keys, args []string }
 
-// runAll is run for many calls, which go to the server together.
-func (l *link) runAll(ctx context.Context, s *script, again bool, calls []scriptCall) []answer {
+// runScriptBatch is runScript for several calls in one pipeline.
+func (l *link) runScriptBatch(ctx context.Context, s *script, idempotent bool, calls []scriptCall) []answer {
 	if len(calls) == 1 {
-		return []answer{l.run(ctx, s, again, calls[0].keys, calls[0].args...)}
+		return []answer{l.runScript(ctx, s, idempotent, calls[0].keys, calls[0].args...)}
 	}
 	build := func(c scriptCall, name, what string) command {
 		args := append([]string{name, what, strconv.Itoa(len(c.keys))}, c.keys...)
-		return command{args: append(args, c.args...), key: c.keys[0], again: again}
+		return command{args: append(args, c.args...), key: c.keys[0], idempotent: idempotent}
 	}
 	commands := make([]command, len(calls))
 	for i, c := range calls {
@@ -66,13 +67,13 @@ func (l *link) runAll(ctx context.Context, s *script, again bool, calls []script
 	return answers
 }
 
-// beside names a second key in the slot of the first; empty: there is no such name.
-func beside(key, what string) string {
+// siblingKey returns a key with the given suffix in the same slot as key, or "" if no such key can be formed.
+func siblingKey(key, suffix string) string {
 	if open := strings.IndexByte(key, '{'); open >= 0 && strings.IndexByte(key[open+1:], '}') > 0 {
-		return key + ":" + what
+		return key + ":" + suffix
 	}
 	if strings.Contains(key, "}") || key == "" {
 		return ""
 	}
-	return "{" + key + "}:" + what
+	return "{" + key + "}:" + suffix
 }

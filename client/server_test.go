@@ -247,9 +247,11 @@ func (s *server) ask(t testing.TB, args ...string) any {
 	defer db.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	a, _ := db.link.patient(ctx, func(ctx context.Context) answer { return db.link.send(ctx, []command{{args: args, again: true}})[0] })
+	a, _ := db.link.retry(ctx, func(ctx context.Context) answer {
+		return db.link.send(ctx, []command{{args: args, idempotent: true}})[0]
+	})
 	value, err := a.value, a.err
-	if a.short {
+	if a.inline {
 		list := make([]any, a.count)
 		for i, item := range a.list[:a.count] {
 			if list[i] = item.text; item.text == "" {

@@ -142,7 +142,7 @@ func TestFailedLoadersOfStaleValuesPause(t *testing.T) {
 func TestManyValuesGoInParts(t *testing.T) {
 	simulated(t, func(t *testing.T, _ *fakeServer, db *DB) {
 		c := NewCache[string](db, "c:", Keep{})
-		ids, loads := make([]string, 5*mostAtOnce/2), 0
+		ids, loads := make([]string, 5*maxPipeline/2), 0
 		for i := range ids {
 			ids[i] = fmt.Sprint(i)
 		}
@@ -315,7 +315,7 @@ func TestOptionsOfOpen(t *testing.T) {
 	t.Parallel()
 	s := newLarder(t)
 	t.Cleanup(s.kill)
-	if a := open(t, s.url()).link.quick(t.Context(), command{args: []string{"CONFIG", "SET", "requirepass", "first"}})[0]; a.err != nil {
+	if a := open(t, s.url()).link.sendDetached(t.Context(), command{args: []string{"CONFIG", "SET", "requirepass", "first"}})[0]; a.err != nil {
 		t.Fatal(a.err)
 	}
 	var said bytes.Buffer
@@ -333,10 +333,10 @@ func TestOptionsOfOpen(t *testing.T) {
 		t.Fatal(err)
 	}
 	for err = db.Ping(t.Context()); errors.Is(err, ErrDenied); err = db.Ping(t.Context()) { // until the next connection
-		time.Sleep(shortestPause)
+		time.Sleep(minBackoff)
 	}
 	db.Close()
-	if text := said.String(); err != nil || !strings.Contains(text, "WRONGPASS") || !strings.Contains(text, "the cache's server is back") {
+	if text := said.String(); err != nil || !strings.Contains(text, "WRONGPASS") || !strings.Contains(text, "cache server reachable again") {
 		t.Errorf("%v; the log says:\n%s", err, text)
 	}
 	if _, err := OpenWith("larder://cache-0", Options{TLS: &tls.Config{}}); err == nil || !strings.Contains(err.Error(), "larders://") {
@@ -435,7 +435,7 @@ func TestFailedPutsOnRedis(t *testing.T) {
 			t.Errorf("the server is away, and Put returns %v", err)
 		}
 		s.away.Store(false)
-		time.Sleep(2 * longestPause)
+		time.Sleep(2 * maxBackoff)
 		if _, err := cache.Peek(t.Context(), "id"); !errors.Is(err, ErrMissing) {
 			t.Errorf("after the failed Put there is %v", err)
 		}

@@ -13,35 +13,38 @@ import (
 	"weak"
 )
 
-// A tag is a key of the server that holds a random number. A value with tags has their numbers in front of it. It is void as soon as one of them
-// has another number, or none: so nothing needs to know which values a tag has, and the keys may belong to several shards. A lost tag costs one
-// more load, unless it is lost while a loader from before a DeleteTag still runs. DeleteTag gives the tag a new number.
+// A tag is a key on the server that holds a random version. A tagged value starts with a header that lists the versions
+// of its tags. The value is invalid as soon as one of these tags has a different version or none, and DeleteTag assigns
+// a new version. No index from tags to values is needed, and the keys may be on different shards. Losing a tag's key
+// only causes a reload, unless a loader that started before a DeleteTag is still running.
 //
-// A loader may have read its data before the tag was deleted, and return after. So a number says how it came to be. If DeleteTag made it after the
-// loader began, the loader's value is void. The server's clock counts milliseconds, and its answer takes time. So a value that another process
-// loads right after a DeleteTag may be loaded once more.
+// A loader may read its data before a tag is deleted and return afterwards. The first letter of a version therefore
+// records its origin: if DeleteTag created the version after the loader started, the loader's value is invalid. The
+// version's age is known only to within a millisecond plus the reply's latency, so a value that another process loads
+// right after a DeleteTag may be loaded once more.
 const (
 	tagPrefix  = "tag:"
 	tagLife    = 30 * 24 * time.Hour
-	tagCreated = "c" // by a loader that has found none
-	tagDeleted = "d" // by DeleteTag
+	tagCreated = "c" // version created by a loader that found none
+	tagDeleted = "d" // version created by DeleteTag
 )
 
-// tag is a tag's name, and its number when a value was built.
-type tag struct{ name, number string }
+// tag is a tag's name and its version at the time a value was loaded.
+type tag struct{ name, version string }
 
-// Tag gives the value that a loader is about to return these tags. DeleteTag deletes all values that have a tag. The context is the loader's;
-// with any other, nothing happens. In a ManyLoader, all its values get the tags. A remembered absence (Keep.None) has no tags.
+// Tag adds tags to the value that a loader is about to return. DB.DeleteTag invalidates all values with a given tag.
+// ctx must be the loader's context; otherwise Tag does nothing. In a ManyLoader, the tags apply to all of its values. A
+// cached absence (Keep.None) has no tags.
 func Tag(ctx context.Context, names ...string) {
-	if t, ok := ctx.Value(timesKey{}).(*times); ok {
+	if t, ok := ctx.Value(loadOptionsKey{}).(*loadOptions); ok {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		t.tags = append(t.tags, names...)
 	}
 }
 
-// Tagged returns a context with which Put stores values that have these tags. Call it before you read what the values are made of: a tag that is
-// deleted from then on voids them.
+// Tagged returns a context that makes Put store its values with the given tags. Call it before reading the data for
+// those values: any later DeleteTag then invalidates them.
 func Tagged(ctx context.Context, names ...string) context.Context {
 	return context.WithValue(ctx, taggedKey{}, tagged{names, time.Now()})
 }
@@ -53,76 +56,80 @@ type tagged struct {
 	since time.Time
 }
 
-// DeleteTag deletes all values with the tag, of all caches of the server. Once it has returned, no Get returns what was loaded before, as after
-// Cache.Delete.
+// DeleteTag invalidates all values with the tag, in all caches on the server. As with Cache.Delete, after it has
+// returned no Get returns a value that was loaded earlier.
 func (db *DB) DeleteTag(ctx context.Context, name string) error {
 	key := tagPrefix + name
-	ctx, cancel := context.WithTimeout(ctx, invalidation)
+	ctx, cancel := context.WithTimeout(ctx, invalidationTimeout)
 	defer cancel()
-	args := deletedTag(key)
-	err := db.link.insist(ctx, command{args: args, key: key, again: true})
-	db.link.sendLater(key, err, true)
-	db.deletions.Add(1)
-	db.tags.changed([]string{key})
+	args := deleteTagCommand(key)
+	err := db.link.sendWithRetry(ctx, command{args: args, key: key, idempotent: true})
+	db.link.queueIfUnsent(key, err, true)
+	db.tagDeletions.Add(1)
+	db.tags.invalidate([]string{key})
 	if err == nil {
-		db.tags.deletedHere(args[2])
+		db.tags.recordDeletion(args[2])
 	}
 	return err
 }
 
-func deletedTag(key string) []string {
+// deleteTagCommand returns the command that gives a tag a new version.
+func deleteTagCommand(key string) []string {
 	return []string{"SET", key, tagDeleted + rand.Text(), "PX", milliseconds(tagLife)}
 }
 
 var (
 	errTagDeleted = errors.New("client: a tag was deleted while the value was loaded")
-	errTagUnknown = errors.New("client: the server does not tell a tag's number")
+	errTagUnknown = errors.New("client: cannot read a tag's version from the server")
 )
 
-// numbers asks for the tags' numbers, and creates the missing ones. The error is errTagDeleted if one of them was deleted since the given time.
-func (l *link) numbers(ctx context.Context, known *knownTags, names []string, begun time.Time) (tags []tag, err error) {
+// tagVersions returns the current versions of tags, and creates the missing ones. It returns errTagDeleted if a tag was
+// deleted after begun.
+func (l *link) tagVersions(ctx context.Context, known *knownTags, names []string, begun time.Time) (tags []tag, err error) {
 	commands := make([]command, 0, 3*len(names))
 	for _, name := range names {
 		key := tagPrefix + name
 		commands = append(commands,
-			command{args: []string{"SET", key, tagCreated + rand.Text(), "PX", milliseconds(tagLife), "NX"}, key: key, again: true},
-			command{args: []string{"GET", key}, key: key, again: true},
-			command{args: []string{"PTTL", key}, key: key, again: true})
+			command{args: []string{"SET", key, tagCreated + rand.Text(), "PX", milliseconds(tagLife), "NX"}, key: key, idempotent: true},
+			command{args: []string{"GET", key}, key: key, idempotent: true},
+			command{args: []string{"PTTL", key}, key: key, idempotent: true})
 	}
-	answers := l.quick(ctx, commands...)
+	answers := l.sendDetached(ctx, commands...)
 	now := time.Now()
 	for i, name := range names {
-		number, _ := answers[3*i+1].value.(string)
+		version, _ := answers[3*i+1].value.(string)
 		left, there := answers[3*i+2].value.(int64)
-		if number == "" || !there {
+		if version == "" || !there {
 			return nil, errTagUnknown
 		}
 		age := tagLife - time.Duration(left+1)*time.Millisecond
-		if strings.HasPrefix(number, tagDeleted) && !now.Add(-age).Before(begun) && !known.deletedBefore(number, begun) {
+		if strings.HasPrefix(version, tagDeleted) && !now.Add(-age).Before(begun) && !known.deletedBefore(version, begun) {
 			return nil, errTagDeleted
 		}
-		tags = append(tags, tag{name, number})
+		tags = append(tags, tag{name, version})
 	}
 	return tags, nil
 }
 
-// tagMark begins what is stored of a value with tags. A text that happens to begin so gets no tags in front of it, so that it is read as it was.
-const tagMark = "\x00tags\x00"
+// tagMagic starts the header of a tagged value. An untagged value that happens to start with it gets an empty header,
+// so that it is read back unchanged.
+const tagMagic = "\x00tags\x00"
 
-// head is what stands before a value with the tags: the number of tags, and for each its name and number, with their lengths.
-func head(tags []tag) string {
-	b := binary.AppendUvarint([]byte(tagMark), uint64(len(tags)))
+// encodeTagHeader returns the header of a tagged value: tagMagic, the number of tags, and the length-prefixed name and
+// version of each. Numbers are uvarints.
+func encodeTagHeader(tags []tag) string {
+	b := binary.AppendUvarint([]byte(tagMagic), uint64(len(tags)))
 	for _, t := range tags {
-		for _, s := range [...]string{t.name, t.number} {
+		for _, s := range [...]string{t.name, t.version} {
 			b = append(binary.AppendUvarint(b, uint64(len(s))), s...)
 		}
 	}
 	return string(b)
 }
 
-// behead takes the tags off; ok is false of a text that nothing of this package has written.
-func behead(text string) (tags []tag, value string, ok bool) {
-	rest, marked := strings.CutPrefix(text, tagMark)
+// splitTagHeader separates the tags from a stored value. ok is false if the header is malformed.
+func splitTagHeader(text string) (tags []tag, value string, ok bool) {
+	rest, marked := strings.CutPrefix(text, tagMagic)
 	if !marked {
 		return nil, text, true
 	}
@@ -145,7 +152,7 @@ func behead(text string) (tags []tag, value string, ok bool) {
 	}
 	for n := number(); n > 0; n-- {
 		t := tag{word(), word()}
-		if t.number == "" {
+		if t.version == "" {
 			return nil, "", false
 		}
 		tags = append(tags, t)
@@ -153,39 +160,40 @@ func behead(text string) (tags []tag, value string, ok bool) {
 	return tags, rest, true
 }
 
-// check takes the tags off what was found. A value that a tag has voided is missing. If its finder has the lease, it is to build the next one;
-// otherwise void has what the value begins with.
-func (l *link) check(ctx context.Context, known *knownTags, all []fetching) {
+// checkTags strips the tag headers from the values in all, and compares the tags with their current versions. It marks
+// an invalidated value as missing. Unless the caller holds the lease for it, voidHeader is then set to the value's
+// header.
+func (l *link) checkTags(ctx context.Context, known *knownTags, all []fetchResult) {
 	var commands []command
-	place := map[string]int{} // of a tag's command
+	place := map[string]int{} // index of each tag's command
 	for i := range all {
 		f := &all[i]
-		if !strings.HasPrefix(f.value, tagMark) {
+		if !strings.HasPrefix(f.value, tagMagic) {
 			continue
 		}
-		tags, value, ok := behead(f.value)
-		f.tags, f.void, f.value = tags, f.value[:len(f.value)-len(value)], value
+		tags, value, ok := splitTagHeader(f.value)
+		f.tags, f.voidHeader, f.value = tags, f.value[:len(f.value)-len(value)], value
 		if !ok {
-			f.tags = []tag{{}} // which no answer has
+			f.tags = []tag{{}} // matches no version
 		}
 		for _, t := range f.tags {
-			if _, asked := place[t.name]; !asked && t.number != "" {
+			if _, asked := place[t.name]; !asked && t.version != "" {
 				place[t.name] = len(commands)
 				key := tagPrefix + t.name
-				commands = append(commands, command{args: []string{"GET", key}, key: key, again: true})
+				commands = append(commands, command{args: []string{"GET", key}, key: key, idempotent: true})
 			}
 			if known != nil && ok {
-				f.states = append(f.states, known.state(tagPrefix+t.name)) // before the number is read, so that no change is missed
+				f.states = append(f.states, known.state(tagPrefix+t.name)) // before reading the version, so that no change is missed
 			}
 		}
 	}
 	var answers []answer
-	for part := range slices.Chunk(commands, mostAtOnce) {
-		answers = append(answers, l.quick(ctx, part...)...)
+	for part := range slices.Chunk(commands, maxPipeline) {
+		answers = append(answers, l.sendDetached(ctx, part...)...)
 	}
 	for i := range all {
 		f := &all[i]
-		if f.void == "" {
+		if f.voidHeader == "" {
 			continue
 		}
 		holds := true
@@ -194,42 +202,43 @@ func (l *link) check(ctx context.Context, known *knownTags, all []fetching) {
 			if asked && answers[at].err != nil {
 				f.err = answers[at].err
 			}
-			holds = holds && asked && answers[at].value == t.number
+			holds = holds && asked && answers[at].value == t.version
 		}
 		if holds || f.err != nil {
-			f.void = ""
+			f.voidHeader = ""
 			continue
 		}
 		f.state, f.value, f.left = "missing", "", 0
 		if f.token != 0 {
-			f.void = ""
+			f.voidHeader = ""
 		}
 	}
 }
 
-// mostVoid is how often a value is asked for that is void: another process may build one just as a tag is deleted.
-const mostVoid = 3
+// maxRefetches limits how often an invalidated value is fetched again. Another process may store a value just as its
+// tag is deleted.
+const maxRefetches = 3
 
-// fetch asks for the values of the keys. A value that a tag has voided counts as missing: the caller gets the lease to replace it, or waits for the
-// lease's holder.
-func (c *Cache[T]) fetch(ctx context.Context, keys ...string) []fetching {
-	questions := make([]question, len(keys))
+// fetch fetches keys and checks their tags. An invalidated value counts as missing: the caller gets the lease to
+// replace it, or waits for the lease's holder.
+func (c *Cache[T]) fetch(ctx context.Context, keys ...string) []fetchResult {
+	questions := make([]fetchRequest, len(keys))
 	for i, key := range keys {
 		questions[i].key = key
 	}
 	all := c.link.fetch(ctx, c.keep.Load, questions...)
-	return c.valid(ctx, keys, all)
+	return c.refetchInvalid(ctx, keys, all)
 }
 
-// valid returns what was found for the keys, and asks again for values that a tag has voided.
-func (c *Cache[T]) valid(ctx context.Context, keys []string, all []fetching) []fetching {
-	c.check(ctx, all)
-	for range mostVoid {
+// refetchInvalid checks the tags of the results in all, and fetches the invalidated values again.
+func (c *Cache[T]) refetchInvalid(ctx context.Context, keys []string, all []fetchResult) []fetchResult {
+	c.checkTags(ctx, all)
+	for range maxRefetches {
 		var places []int
-		var questions []question
+		var questions []fetchRequest
 		for i, f := range all {
-			if f.void != "" {
-				places, questions = append(places, i), append(questions, question{keys[i], f.void})
+			if f.voidHeader != "" {
+				places, questions = append(places, i), append(questions, fetchRequest{keys[i], f.voidHeader})
 			}
 		}
 		if len(places) == 0 {
@@ -237,109 +246,115 @@ func (c *Cache[T]) valid(ctx context.Context, keys []string, all []fetching) []f
 		}
 		again := c.link.fetch(ctx, c.keep.Load, questions...)
 		for i, q := range questions {
-			if _, answered := errors.AsType[replyError](again[i].err); answered && !passing(again[i].err) { // an older server does not know the question
-				questions[i].not = ""
+			// an older server does not support NOT
+			if _, answered := errors.AsType[replyError](again[i].err); answered && !isTemporary(again[i].err) {
+				questions[i].rejectPrefix = ""
 				c.discard(ctx, q.key)
-				again[i] = c.link.fetch(ctx, c.keep.Load, question{key: q.key})[0]
+				again[i] = c.link.fetch(ctx, c.keep.Load, fetchRequest{key: q.key})[0]
 			}
 		}
-		c.check(ctx, again)
+		c.checkTags(ctx, again)
 		for i, place := range places {
-			again[i].not = questions[i].not
+			again[i].rejectPrefix = questions[i].rejectPrefix
 			all[place] = again[i]
 		}
 	}
 	return all
 }
 
-func (c *Cache[T]) check(ctx context.Context, all []fetching) {
+func (c *Cache[T]) checkTags(ctx context.Context, all []fetchResult) {
 	var known *knownTags
 	if c.near != nil {
 		known = &c.db.tags
 	}
-	c.link.check(ctx, known, all)
+	c.link.checkTags(ctx, known, all)
 }
 
-// tag puts the numbers of the loader's tags in front of the values. If one of them was deleted after the loader had begun, the values are void, and
-// the fillings say that there is nothing to be kept.
-func (c *Cache[T]) tag(ctx context.Context, fillings ...*filling) {
-	var times *times
+// addTagHeaders prepends the current versions of the loader's tags to each value. If a tag was deleted after the loader
+// started, or cannot be read, it clears the request so that nothing is stored.
+func (c *Cache[T]) addTagHeaders(ctx context.Context, fillings ...*fillRequest) {
+	var options *loadOptions
 	var tags []tag
 	var err error
 	for _, f := range fillings {
-		if f.times != times { // those of one loader stand together
-			times = f.times
-			times.mu.Lock()
-			names := slices.Compact(slices.Sorted(slices.Values(times.tags)))
-			times.mu.Unlock()
+		if f.options != options { // the requests of one loader are adjacent
+			options = f.options
+			options.mu.Lock()
+			names := slices.Compact(slices.Sorted(slices.Values(options.tags)))
+			options.mu.Unlock()
 			if tags, err = nil, nil; len(names) > 0 {
-				tags, err = c.link.numbers(ctx, &c.db.tags, names, times.begun)
+				tags, err = c.link.tagVersions(ctx, &c.db.tags, names, options.begun)
 			}
 		}
 		switch {
 		case f.value == nil:
 		case err != nil:
-			*f = filling{key: f.key, token: f.token, times: times, void: err}
-		case len(tags) > 0 || strings.HasPrefix(*f.value, tagMark):
-			text := head(tags) + *f.value
+			*f = fillRequest{key: f.key, token: f.token, options: options, tagErr: err}
+		case len(tags) > 0 || strings.HasPrefix(*f.value, tagMagic):
+			text := encodeTagHeader(tags) + *f.value
 			f.value, f.tags = &text, tags
 		}
 	}
 }
 
-// fill tells the server what loaders have found. A value is not stored if one of its tags was deleted while it was on its way.
-func (c *Cache[T]) fill(ctx context.Context, fillings ...filling) []filled {
-	tagged := make([]*filling, len(fillings))
+// fill adds tag headers to the results of loaders and sends them to the server. A value is reported as not stored if
+// one of its tags was deleted in the meantime.
+func (c *Cache[T]) fill(ctx context.Context, fillings ...fillRequest) []fillResult {
+	tagged := make([]*fillRequest, len(fillings))
 	for i := range fillings {
 		tagged[i] = &fillings[i]
 	}
-	c.tag(ctx, tagged...)
+	c.addTagHeaders(ctx, tagged...)
 	all := c.link.fill(ctx, fillings...)
-	stored := make([]fetching, len(fillings))
+	stored := make([]fetchResult, len(fillings))
 	for i, f := range fillings {
 		if len(f.tags) > 0 && all[i].stored {
 			stored[i].value = *f.value
 		}
 	}
-	c.link.check(ctx, nil, stored)
+	c.link.checkTags(ctx, nil, stored)
 	for i, f := range stored {
-		all[i].stored = all[i].stored && f.void == "" && fillings[i].void == nil
-		if fillings[i].void == errTagDeleted { // then it does not matter whether the server has answered
+		all[i].stored = all[i].stored && f.voidHeader == "" && fillings[i].tagErr == nil
+		if fillings[i].tagErr == errTagDeleted { // the value is invalid whether or not the server replied
 			all[i].err = nil
 		}
 	}
 	return all
 }
 
-// knownTags are the tags of values that this process keeps near, and those that it has deleted of late.
+// knownTags tracks the tags of near values, and the tags that this process has recently deleted.
 type knownTags struct {
 	mu      sync.Mutex
 	byKey   map[string]weak.Pointer[tagState]
-	lookAt  int                  // when there are so many, those that no value has any more are forgotten
-	deleted map[string]time.Time // by number. The server's time in milliseconds does not tell whether a loader began right after that, or before
+	pruneAt int                  // the size of byKey at which unreferenced entries are pruned
+	deleted map[string]time.Time // by version; more precise than the server's TTL for ordering a deletion and a load
 }
 
-func (k *knownTags) deletedHere(number string) {
+// recordDeletion records the time at which this process deleted a tag and gave it the new version.
+func (k *knownTags) recordDeletion(version string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.deleted == nil || len(k.deleted) == fewTags {
+	if k.deleted == nil || len(k.deleted) == tagTableSize {
 		k.deleted = map[string]time.Time{}
 	}
-	k.deleted[number] = time.Now()
+	k.deleted[version] = time.Now()
 }
 
-func (k *knownTags) deletedBefore(number string, begun time.Time) bool {
+// deletedBefore reports whether this process created version, by DeleteTag, no later than begun.
+func (k *knownTags) deletedBefore(version string, begun time.Time) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	at, here := k.deleted[number]
+	at, here := k.deleted[version]
 	return here && !begun.Before(at)
 }
 
-// tagState belongs to all near values with a tag.
+// tagState is shared by all near values with the same tag.
 type tagState struct{ changed atomic.Bool }
 
-const fewTags = 1024
+// tagTableSize is the maximum size of knownTags.deleted, and the minimum of knownTags.pruneAt.
+const tagTableSize = 1024
 
+// state returns the tagState for a tag's key, creating it if necessary.
 func (k *knownTags) state(key string) *tagState {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -347,23 +362,23 @@ func (k *knownTags) state(key string) *tagState {
 		return s
 	}
 	if k.byKey == nil {
-		k.byKey, k.lookAt = map[string]weak.Pointer[tagState]{}, fewTags
+		k.byKey, k.pruneAt = map[string]weak.Pointer[tagState]{}, tagTableSize
 	}
-	if len(k.byKey) >= k.lookAt {
+	if len(k.byKey) >= k.pruneAt {
 		for key, s := range k.byKey {
 			if s.Value() == nil {
 				delete(k.byKey, key)
 			}
 		}
-		k.lookAt = max(fewTags, 2*len(k.byKey))
+		k.pruneAt = max(tagTableSize, 2*len(k.byKey))
 	}
 	s := new(tagState)
 	k.byKey[key] = weak.Make(s)
 	return s
 }
 
-// changed voids the near values with the tags; without keys, those with any.
-func (k *knownTags) changed(keys []string) {
+// invalidate invalidates the near values with the given tag keys, or all tagged values if keys is empty.
+func (k *knownTags) invalidate(keys []string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if len(keys) == 0 {

@@ -167,7 +167,7 @@ func TestTagsOfManyValues(t *testing.T) {
 func TestTextLikeTags(t *testing.T) {
 	onCommon(t, 0, func(t *testing.T, s *server, prefix string) {
 		cache := NewCache[string](connect(t, s), prefix, Keep{})
-		for _, text := range []string{tagMark, tagMark + "\x01", head([]tag{{"a", "1"}}) + "x", tagMark + strings.Repeat("\xff", 20)} {
+		for _, text := range []string{tagMagic, tagMagic + "\x01", encodeTagHeader([]tag{{"a", "1"}}) + "x", tagMagic + strings.Repeat("\xff", 20)} {
 			equal(t, text)(cache.Get(t.Context(), text, gives(text)))
 			equal(t, text)(cache.Get(t.Context(), text, never[string](t)))
 		}
@@ -185,20 +185,20 @@ func TestFailedDeletesOfTagsAreMadeGood(t *testing.T) {
 			t.Errorf("the server is away, and DeleteTag returns %v", err)
 		}
 		s.away.Store(false)
-		time.Sleep(2 * longestPause)
+		time.Sleep(2 * maxBackoff)
 		wants(t, "the value after the tag was deleted", "new")(cache.Get(t.Context(), "id", loads("new", "tag")))
 	})
 }
 
 func FuzzBehead(f *testing.F) {
-	f.Add(head([]tag{{"shop:7", "c1"}, {"a", "d2"}}) + "value")
-	f.Add(tagMark + "\x02\x01a")
+	f.Add(encodeTagHeader([]tag{{"shop:7", "c1"}, {"a", "d2"}}) + "value")
+	f.Add(tagMagic + "\x02\x01a")
 	f.Fuzz(func(t *testing.T, text string) {
-		tags, value, ok := behead(text)
-		if !ok || !strings.HasPrefix(text, tagMark) {
+		tags, value, ok := splitTagHeader(text)
+		if !ok || !strings.HasPrefix(text, tagMagic) {
 			return
 		}
-		if again, same, ok := behead(head(tags) + value); !ok || same != value || len(again) != len(tags) {
+		if again, same, ok := splitTagHeader(encodeTagHeader(tags) + value); !ok || same != value || len(again) != len(tags) {
 			t.Errorf("%q: %v and %q", text, tags, value)
 		}
 	})

@@ -6,31 +6,31 @@ import (
 	"sync/atomic"
 )
 
-// tasks are the goroutines of a DB. None begins after close, which waits for those that run.
+// tasks is a group of goroutines. close waits for the running ones, and prevents new ones from starting.
 type tasks struct {
-	ctx     context.Context // ends when close is called
-	cancel  context.CancelFunc
-	running atomic.Int64 // plus closing, once close was called
-	ended   chan struct{}
-	once    sync.Once
-	closing sync.Once
+	ctx       context.Context // cancelled by close
+	cancel    context.CancelFunc
+	running   atomic.Int64 // number of goroutines, plus closingBit after close
+	ended     chan struct{}
+	once      sync.Once
+	closeOnce sync.Once
 }
 
-const closing = 1 << 62
+const closingBit = 1 << 62
 
 func newTasks() *tasks {
 	ctx, cancel := context.WithCancel(context.Background())
 	return &tasks{ctx: ctx, cancel: cancel, ended: make(chan struct{})}
 }
 
-// start runs the function in a goroutine of its own; false: it is too late for that.
+// start runs run in a new goroutine. It returns false if the group is closed.
 func (t *tasks) start(run func()) bool {
-	return t.startUntil(func(func()) { run() })
+	return t.startDetachable(func(func()) { run() })
 }
 
-// startUntil is start for a function that close need not wait for to its end: it may call leave before.
-func (t *tasks) startUntil(run func(leave func())) bool {
-	if t.running.Add(1) > closing {
+// startDetachable is like start, but run may call leave so that close no longer waits for it.
+func (t *tasks) startDetachable(run func(leave func())) bool {
+	if t.running.Add(1) > closingBit {
 		t.leave()
 		return false
 	}
@@ -48,15 +48,15 @@ func (t *tasks) startUntil(run func(leave func())) bool {
 }
 
 func (t *tasks) leave() {
-	if t.running.Add(-1) == closing {
+	if t.running.Add(-1) == closingBit {
 		t.once.Do(func() { close(t.ended) })
 	}
 }
 
-// close may be called again, and waits each time.
+// close cancels t.ctx and waits for the goroutines. It may be called more than once.
 func (t *tasks) close() {
-	t.closing.Do(func() {
-		t.running.Add(closing + 1)
+	t.closeOnce.Do(func() {
+		t.running.Add(closingBit + 1)
 		t.cancel()
 		t.leave()
 	})

@@ -9,58 +9,61 @@ import (
 	"sync/atomic"
 )
 
-// unsent are keys whose invalidation has not reached the server. They are deleted there before anything is read again, since the server may
-// still have their old values.
-type unsent struct {
-	count atomic.Int64
-	mu    sync.Mutex
-	keys  map[string]bool // true: a tag, which gets a new number
-	turn  chan struct{}   // holds one while they are sent: readers wait for that
+// pendingInvalidations holds the keys whose invalidation has not reached the server. They are deleted before the next
+// read, because the server may still have their old values.
+type pendingInvalidations struct {
+	count   atomic.Int64
+	mu      sync.Mutex
+	keys    map[string]bool // true for a tag, which gets a new version instead of being deleted
+	sending chan struct{}   // semaphore, held during send; readers wait for it
 }
 
-func newUnsent() *unsent { return &unsent{turn: make(chan struct{}, 1)} }
+func newPendingInvalidations() *pendingInvalidations {
+	return &pendingInvalidations{sending: make(chan struct{}, 1)}
+}
 
-// mostUnsent bounds the keys. Further ones are not remembered, and their old values are served until they end.
-const mostUnsent = 100_000
+// maxPendingInvalidations limits the number of keys. Further keys are dropped, and their old values are served until
+// they expire.
+const maxPendingInvalidations = 100_000
 
-func (u *unsent) add(key string, isTag bool) {
+func (u *pendingInvalidations) add(key string, isTag bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.keys == nil {
 		u.keys = map[string]bool{}
 	}
-	if len(u.keys) < mostUnsent {
+	if len(u.keys) < maxPendingInvalidations {
 		u.keys[key] = isTag
 	}
 	u.count.Store(int64(len(u.keys)))
 }
 
-// send deletes the keys at the server, for no longer than a quick command may take. With an error, some are left.
-func (u *unsent) send(ctx context.Context, l *link) error {
+// send invalidates the pending keys on the server, within the link's timeout. After an error, some remain pending.
+func (u *pendingInvalidations) send(ctx context.Context, l *link) error {
 	if u.count.Load() == 0 {
 		return nil
 	}
-	ctx, cancel := l.behind(ctx)
+	ctx, cancel := l.detach(ctx)
 	defer cancel()
 	select {
-	case u.turn <- struct{}{}:
-		defer func() { <-u.turn }()
+	case u.sending <- struct{}{}:
+		defer func() { <-u.sending }()
 	case <-ctx.Done():
 		return fmt.Errorf("%w: %w", ErrAway, ctx.Err())
 	}
 	u.mu.Lock()
 	unsent := maps.Clone(u.keys)
 	u.mu.Unlock()
-	for part := range slices.Chunk(slices.Collect(maps.Keys(unsent)), mostAtOnce) {
+	for part := range slices.Chunk(slices.Collect(maps.Keys(unsent)), maxPipeline) {
 		commands := make([]command, 0, 2*len(part))
 		for _, key := range part {
 			if unsent[key] {
-				commands = append(commands, command{args: deletedTag(key), key: key, again: true})
+				commands = append(commands, command{args: deleteTagCommand(key), key: key, idempotent: true})
 				continue
 			}
-			commands = append(commands, command{args: []string{"DEL", key}, key: key, again: true})
-			if lease := beside(key, "lease"); lease != "" && l.without(ctx, leases) {
-				commands = append(commands, command{args: []string{"DEL", lease}, key: lease, again: true})
+			commands = append(commands, command{args: []string{"DEL", key}, key: key, idempotent: true})
+			if lease := siblingKey(key, "lease"); lease != "" && l.lacksFeature(ctx, leases) {
+				commands = append(commands, command{args: []string{"DEL", lease}, key: lease, idempotent: true})
 			}
 		}
 		for _, a := range l.send(ctx, commands) {

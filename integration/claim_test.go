@@ -30,7 +30,7 @@ func TestImportIsClaimed(t *testing.T) {
 	to := connect(t, larder)
 	ends := func(p *process) {
 		t.Helper()
-		if err := p.wait(t); err == nil || !strings.Contains(p.output.String(), "larder: the server does not have the import any more") {
+		if err := p.wait(t); err == nil || !strings.Contains(p.output.String(), "larder: the import's state on the target has changed") {
 			t.Errorf("%v: %s", err, p.output.String())
 		}
 	}

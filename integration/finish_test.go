@@ -51,7 +51,7 @@ func TestImportFinish(t *testing.T) {
 	var err error
 	eventually(t, "the import comes to its end", func() bool {
 		said, err = finish("--pause-source")
-		return err == nil || !strings.Contains(said, "has not done everything within") // then all goes on as before
+		return err == nil || !strings.Contains(said, "did not catch up within") // then all goes on as before
 	})
 	if err != nil || !strings.Contains(said, "has taken over") || !strings.Contains(said, "takes no writes until") {
 		t.Fatalf("%v: %s; the import said %s", err, said, p.output.String())

@@ -181,7 +181,7 @@ func (i *importing) takeOver() {
 		finish := exec.Command(larderProgram, "import", "finish", "--pause-source", "--to", i.to.addr())
 		finish.Env = append(os.Environ(), "LARDER_FROM=redis://"+i.from.addr())
 		said, err = finish.CombinedOutput()
-		return err == nil || !strings.Contains(string(said), "has not done everything within") // then all goes on as before
+		return err == nil || !strings.Contains(string(said), "did not catch up within") // then all goes on as before
 	})
 	if err != nil || !strings.Contains(string(said), "takes no writes until") {
 		t.Fatalf("%v: %s; the import said %s", err, said, i.output.String())
@@ -267,7 +267,7 @@ func (c *redisCluster) mustEndMoves(from int, told *server) {
 	for _, i := range []int{to, from} {
 		c.conns[i].want(t, "+OK\r\n", "CLUSTER", "SETSLOT", n, "NODE", ids[to])
 	}
-	if err := p.wait(t); err == nil || !strings.Contains(p.output.String(), "slots of the source have moved") || !strings.Contains(p.output.String(), "begin anew") {
+	if err := p.wait(t); err == nil || !strings.Contains(p.output.String(), "slots of the source have moved") || !strings.Contains(p.output.String(), "start over") {
 		t.Fatalf("%v: %s", err, p.output.String())
 	}
 	if code, said := runImport(t, larder, "redis://"+told.addr()); code != 2 || !strings.Contains(said, "slots of the source have moved") {

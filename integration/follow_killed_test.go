@@ -33,7 +33,7 @@ func (i *importing) again() {
 // mustGoOn fails the test if the import says that it cannot go on.
 func (i *importing) mustGoOn() {
 	i.t.Helper()
-	for _, lost := range []string{"has to begin anew", "does not have the import any more", "has refused", "goroutine "} {
+	for _, lost := range []string{"must start over", "state on the target has changed", "rejected a command", "goroutine "} {
 		if said := i.output.String(); strings.Contains(said, lost) {
 			i.t.Fatalf("after %d runs: %s", i.runs, said)
 		}

@@ -197,10 +197,10 @@ func TestFollowRefuses(t *testing.T) {
 		{old.addr(), larder, "wants a password", nil},
 		{"ada:wrong@" + old.addr(), larder, "knows no such user", nil},
 		{":secret@" + old.addr() + "/3", larder, "cannot be chosen", nil},
-		{":secret@" + old.addr(), full, "has keys already", nil},
-		{":secret@" + old.addr(), larder, "is for files", []string{"--existing", "keep"}},
+		{":secret@" + old.addr(), full, "already has keys", nil},
+		{":secret@" + old.addr(), larder, "only for files", []string{"--existing", "keep"}},
 		{orphan.addr(), larder, "without its master", nil},
-		{own.addr(), full, "a replica of this very server", []string{"--existing", "replace"}},
+		{own.addr(), full, "a replica of the target", []string{"--existing", "replace"}},
 		{"127.0.0.1:" + strconv.Itoa(freePort(t)), larder, "refused", nil},
 	} {
 		code, said := runImport(t, c.to, "redis://"+c.source, c.flags...)

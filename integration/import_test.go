@@ -100,7 +100,7 @@ func TestImport(t *testing.T) {
 	for name, b := range map[string][]byte{
 		"cut off":      whole[:len(whole)-1000],
 		"the checksum": append(append([]byte{}, whole[:len(whole)-1]...), whole[len(whole)-1]^1),
-		"more follows": append(append([]byte{}, whole...), 'x'),
+		"trailing data": append(append([]byte{}, whole...), 'x'),
 		"no RDB file":  []byte("hello, world\n"),
 	} {
 		if err := os.WriteFile(damaged, b, 0o644); err != nil {
@@ -124,7 +124,7 @@ func TestImport(t *testing.T) {
 
 	run(2, "adder", file)
 	to.want(t, "+OK\r\n", "FUNCTION", "FLUSH")
-	run(2, "exist already", file)
+	run(2, "already exist", file)
 	key, value := filled(1)
 	to.want(t, "+OK\r\n", "SET", key, "another")
 	to.want(t, ":1\r\n", "SADD", "largeset", "another")
@@ -188,7 +188,7 @@ func TestImportLogsIn(t *testing.T) {
 	}{
 		{2, "NOAUTH", nil},
 		{2, "WRONGPASS", []string{"--pass", "wrong"}},
-		{2, "port for TLS", []string{"--to", "127.0.0.1:" + secure, "--pass", "secret"}},
+		{2, "require TLS", []string{"--to", "127.0.0.1:" + secure, "--pass", "secret"}},
 		{2, "certificate", []string{"--to", "127.0.0.1:" + secure, "--pass", "secret", "--tls"}},
 		{0, "100 keys", []string{"--to", "127.0.0.1:" + secure, "--pass", "secret", "--tls", "--cacert", filepath.Join(dir, "ca.pem"),
 			"--cert", filepath.Join(dir, "node.pem"), "--key", filepath.Join(dir, "node.key")}},

@@ -167,8 +167,8 @@ func TestScanOfServices(t *testing.T) {
 		events  string
 		says    string
 	}{
-		"ElastiCache": {"ERR unknown command '%s', with args beginning with: ", []string{"PSYNC", "SYNC", "REPLCONF", "CONFIG", "DEBUG"}, "AKE", "settings of the service"},
-		"Azure":       {"ERR Command disallowed", []string{"PSYNC", "REPLCONF", "CONFIG", "PEXPIRETIME", "FUNCTION", "CLUSTER"}, "", "settings of the service"},
+		"ElastiCache": {"ERR unknown command '%s', with args beginning with: ", []string{"PSYNC", "SYNC", "REPLCONF", "CONFIG", "DEBUG"}, "AKE", "service's settings"},
+		"Azure":       {"ERR Command disallowed", []string{"PSYNC", "REPLCONF", "CONFIG", "PEXPIRETIME", "FUNCTION", "CLUSTER"}, "", "service's settings"},
 		"Upstash": {"ERR Command is not available: '%s'. See the documentation for details",
 			[]string{"PSYNC", "REPLCONF", "CONFIG", "DUMP", "MEMORY", "PSUBSCRIBE", "CLUSTER", "FUNCTION"}, "", "'PSUBSCRIBE'"},
 	} {
@@ -217,8 +217,8 @@ func TestScanRefuses(t *testing.T) {
 		flags []string
 	}{
 		{larder, 2, "lets nobody follow", []string{"--by", "psync"}},
-		{larder, 2, "is for files", []string{"--by", "scan", "--existing", "keep"}},
-		{full, 2, "has keys already", []string{"--by", "scan"}},
+		{larder, 2, "only for files", []string{"--by", "scan", "--existing", "keep"}},
+		{full, 2, "already has keys", []string{"--by", "scan"}},
 		{larder, 1, "TSDB-TYPE", nil},
 	} {
 		code, said := runImport(t, c.to, "redis://"+service.addr(), c.flags...)

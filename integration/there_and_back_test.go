@@ -117,7 +117,7 @@ func TestThereAndBack(t *testing.T) {
 		default:
 			return false
 		}
-		if strings.Contains(p.output.String(), "empty the server with FLUSHALL and FUNCTION FLUSH, and import again") {
+		if strings.Contains(p.output.String(), "empty the target with FLUSHALL and FUNCTION FLUSH, then import again") {
 			return true
 		}
 		p.again() // it had met nobody

@@ -14,7 +14,7 @@ import (
 	"github.com/larder-db/larder/psync"
 )
 
-// cut returns what a stream becomes: a line for each stretch, where each command and transaction is one of its own.
+// cut returns what a stream becomes: a line for each chunk, where each command and transaction is one of its own.
 func cut(t *testing.T, stream string, skips bool) (lines []string, f *feed, err error) {
 	t.Helper()
 	came := func(uint64) (time.Time, bool) { return time.UnixMilli(1000), true }
@@ -62,8 +62,8 @@ func TestWhatSourcesSend(t *testing.T) {
 		{name: "unknown commands", stream: log("TS.ADD doc . 1"), says: "TS.ADD"},
 		{name: "unknown commands left out", stream: log("TS.ADD doc . 1", "TS.ADD doc . 2", "INCR a"), skips: true, want: `||3["INCR" "a"]`},
 		{name: "scripts", stream: log("EVAL x 0"), skips: true, says: "lua-replicate-commands"},
-		{name: "no commands", stream: "hello\r\n", says: "no log"},
-		{name: "a database that cannot be", stream: log("SELECT -1"), says: "no log"},
+		{name: "no commands", stream: "hello\r\n", says: "invalid command stream"},
+		{name: "a database that cannot be", stream: log("SELECT -1"), says: "invalid command stream"},
 	} {
 		lines, f, err := cut(t, c.stream, c.skips)
 		if got := strings.Join(lines, "|"); got != c.want {
@@ -151,8 +151,8 @@ func FuzzFeed(f *testing.F) {
 	})
 }
 
-// TestStretchesAreDoneOnce: whatever is refused, and wherever the connection breaks, each command is done, and none twice.
-func TestStretchesAreDoneOnce(t *testing.T) {
+// TestChunksAreAppliedOnce: whatever is refused, and wherever the connection breaks, each command is done, and none twice.
+func TestChunksAreAppliedOnce(t *testing.T) {
 	f, address, end := startFlawed(t)
 	a := &applier{master: &master{}, worker: newWorker(&Target{seed: address}, &Dialer{}, nil), replicationID: func() string { return "history" }}
 	a.stage = Stage{Source: "redis://old:6379", Position: psync.Position{History: "history", Offset: 100}}

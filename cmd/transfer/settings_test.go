@@ -35,7 +35,7 @@ func TestSettingsComeAlong(t *testing.T) {
 			warns: []string{"+json.get", "maxmemory-policy"},
 		},
 		{name: "an open server", source: list(open), have: list(open), policy: "noeviction"},
-		{name: "a server that has users", source: list(closed), have: list(strings.Replace(closed, "aa", "cc", 1)), policy: "noeviction", warns: []string{"exists already"}},
+		{name: "a server that has users", source: list(closed), have: list(strings.Replace(closed, "aa", "cc", 1)), policy: "noeviction", warns: []string{"already exists"}},
 		{
 			name: "a Redis before 6.0", source: "-ERR unknown command `ACL`\r\n", password: "hello", have: list(open), policy: "noeviction",
 			want: []string{"default reset on >hello ~* &* +@all"},
@@ -44,7 +44,7 @@ func TestSettingsComeAlong(t *testing.T) {
 			name: "Redis 6.0 has no rules for channels", source: list("user default on nopass ~* +@all", "user app on ~* -@all +get"), have: list(open), policy: "noeviction",
 			want: []string{"app reset on ~* &* -@all +get"},
 		},
-		{name: "a service", source: "-NOPERM no\r\n", have: list(open), policy: "noeviction", warns: []string{"does not tell its users"}},
+		{name: "a service", source: "-NOPERM no\r\n", have: list(open), policy: "noeviction", warns: []string{"cannot list the source's users"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			answer := func(acl, policy string) func(string) string {

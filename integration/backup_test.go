@@ -28,7 +28,7 @@ func TestBackupAsWritten(t *testing.T) {
 	long.Test(t, "runs a whole page of the documentation, with the waits that it tells the reader of")
 	spawn.Program(t, "age")
 	out := runPage(t, "backup.md")
-	if !strings.Contains(out, "\nthree apples\n") || !strings.Contains(out, "give the last one") {
+	if !strings.Contains(out, "\nthree apples\n") || !strings.Contains(out, "matches the last backup") {
 		t.Errorf("the moment before FLUSHALL is not restored, or the backups are not compared:\n%s", out)
 	}
 	if !strings.Contains(out, "\nlater than the backup\n") {

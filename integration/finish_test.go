@@ -19,7 +19,7 @@ func TestImportFinish(t *testing.T) {
 		said, err := exec.Command(larderProgram, append([]string{"import", "finish", "--to", larder.addr()}, flags...)...).CombinedOutput()
 		return string(said), err
 	}
-	if said, err := finish(); err == nil || !strings.Contains(said, "no import of a running server is under way") {
+	if said, err := finish(); err == nil || !strings.Contains(said, "no import from a running server is in progress") {
 		t.Errorf("nothing to finish: %v, %s", err, said)
 	}
 	p := startFollow(t, old, larder)
@@ -53,7 +53,7 @@ func TestImportFinish(t *testing.T) {
 		said, err = finish("--pause-source")
 		return err == nil || !strings.Contains(said, "did not catch up within") // then all goes on as before
 	})
-	if err != nil || !strings.Contains(said, "has taken over") || !strings.Contains(said, "takes no writes until") {
+	if err != nil || !strings.Contains(said, "has taken over") || !strings.Contains(said, "are paused until") {
 		t.Fatalf("%v: %s; the import said %s", err, said, p.output.String())
 	}
 	if err := p.wait(t); err != nil {

@@ -183,7 +183,7 @@ func (i *importing) takeOver() {
 		said, err = finish.CombinedOutput()
 		return err == nil || !strings.Contains(string(said), "did not catch up within") // then all goes on as before
 	})
-	if err != nil || !strings.Contains(string(said), "takes no writes until") {
+	if err != nil || !strings.Contains(string(said), "are paused until") {
 		t.Fatalf("%v: %s; the import said %s", err, said, i.output.String())
 	}
 	if err := i.wait(t); err != nil {

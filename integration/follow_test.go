@@ -196,7 +196,7 @@ func TestFollowRefuses(t *testing.T) {
 	}{
 		{old.addr(), larder, "wants a password", nil},
 		{"ada:wrong@" + old.addr(), larder, "knows no such user", nil},
-		{":secret@" + old.addr() + "/3", larder, "cannot be chosen", nil},
+		{":secret@" + old.addr() + "/3", larder, "without a database", nil},
 		{":secret@" + old.addr(), full, "already has keys", nil},
 		{":secret@" + old.addr(), larder, "only for files", []string{"--existing", "keep"}},
 		{orphan.addr(), larder, "without its master", nil},
@@ -204,7 +204,7 @@ func TestFollowRefuses(t *testing.T) {
 		{"127.0.0.1:" + strconv.Itoa(freePort(t)), larder, "refused", nil},
 	} {
 		code, said := runImport(t, c.to, "redis://"+c.source, c.flags...)
-		if code != 2 || !strings.Contains(said, c.says) || !strings.Contains(said, "nothing has been changed") && c.says != "cannot be chosen" || strings.Contains(said, "secret") {
+		if code != 2 || !strings.Contains(said, c.says) || !strings.Contains(said, "nothing has been changed") && c.says != "without a database" || strings.Contains(said, "secret") {
 			t.Errorf("%s ended with %d, and said\n%s", c.source, code, said)
 		}
 	}

@@ -98,10 +98,10 @@ func TestImport(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, b := range map[string][]byte{
-		"cut off":      whole[:len(whole)-1000],
-		"the checksum": append(append([]byte{}, whole[:len(whole)-1]...), whole[len(whole)-1]^1),
+		"cut off":       whole[:len(whole)-1000],
+		"the checksum":  append(append([]byte{}, whole[:len(whole)-1]...), whole[len(whole)-1]^1),
 		"trailing data": append(append([]byte{}, whole...), 'x'),
-		"no RDB file":  []byte("hello, world\n"),
+		"no RDB file":   []byte("hello, world\n"),
 	} {
 		if err := os.WriteFile(damaged, b, 0o644); err != nil {
 			t.Fatal(err)
@@ -128,7 +128,7 @@ func TestImport(t *testing.T) {
 	key, value := filled(1)
 	to.want(t, "+OK\r\n", "SET", key, "another")
 	to.want(t, ":1\r\n", "SADD", "largeset", "another")
-	run(3, "stay as they are", file, "--existing", "keep")
+	run(3, "were kept", file, "--existing", "keep")
 	to.want(t, bulk("another"), "GET", key)
 	to.want(t, ":1\r\n", "SISMEMBER", "largeset", "another")
 	run(0, "imported", file, "--existing", "replace")
@@ -159,7 +159,7 @@ func TestRedisFilesAsWritten(t *testing.T) {
 func TestMigrationAsWritten(t *testing.T) {
 	long.Test(t, "runs a whole page of the documentation, with the waits that it tells the reader of")
 	out := runPage(t, "migration.md")
-	for _, want := range []string{"has taken over", "takes no writes until", "master_link_status:up", "Mary"} {
+	for _, want := range []string{"has taken over", "are paused until", "master_link_status:up", "Mary"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("%q is not in\n%s", want, out)
 		}

@@ -54,7 +54,7 @@ func TestDataOfRedis(t *testing.T) {
 			old.terminate()
 
 			larder := startLarderIn(t, old.dir)
-			larder.awaitLog(t, "is not read")
+			larder.awaitLog(t, "ignoring a redis-server data file")
 			larder.awaitLog(t, "name="+name)
 			larder.terminate()
 
@@ -85,7 +85,7 @@ func TestDataOfRedis(t *testing.T) {
 			if err := os.WriteFile(one, append(all, "*3\r\n$3\r\nSET\r\n$4\r\nha"...), 0o644); err != nil {
 				t.Fatal(err)
 			}
-			if code, said := runImport(t, larder, one, "--existing", "replace"); code != 0 || !strings.Contains(said, "half a command") {
+			if code, said := runImport(t, larder, one, "--existing", "replace"); code != 0 || !strings.Contains(said, "was truncated") {
 				t.Fatalf("%d: %s", code, said)
 			}
 			to.want(t, digest, "DEBUG", "DIGEST")

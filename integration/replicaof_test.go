@@ -93,7 +93,7 @@ func startRetrying(t *testing.T) *wire {
 	old.kill()
 	larder.kill()
 	larder.start()
-	larder.awaitLog(t, "the other server is not followed")
+	larder.awaitLog(t, "replication from the source failed")
 	return connect(t, larder)
 }
 

@@ -229,7 +229,7 @@ func TestScanRefuses(t *testing.T) {
 	p := startFollow(t, service, full, "--existing", "replace", "--skip-unsupported")
 	p.awaitSaid(t, "following", func() { time.Sleep(10 * time.Millisecond) })
 	if code := p.interrupt(t); code != 3 || !strings.Contains(p.output.String(), `1 × "TSDB-TYPE", the first is "doc"`) ||
-		!strings.Contains(p.output.String(), "2 keys are there that the source does not have") {
+		!strings.Contains(p.output.String(), "2 keys exist only on the target") {
 		t.Errorf("%d: %s", code, p.output.String())
 	}
 	connect(t, full).want(t, "*1\r\n"+bulk("a"), "LRANGE", "list", "0", "-1")

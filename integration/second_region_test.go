@@ -127,7 +127,7 @@ func TestSecondRegionAsWritten(t *testing.T) {
 	var listed string
 	eventually(t, "the old cluster stores the rest of its log", func() bool {
 		listed = p.run("larder backup diff", "2026-12-23 08:36:59.893", moment)
-		return !strings.HasPrefix(listed, "nothing was written")
+		return !strings.HasPrefix(listed, "the stored log has no writes")
 	})
 	if p.printed("2026-", listed); strings.Count(listed, "\n") != 2 {
 		t.Errorf("the diff is\n%s", listed)

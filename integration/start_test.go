@@ -20,7 +20,7 @@ import (
 func TestPIDFileThatCannotBeWritten(t *testing.T) {
 	t.Parallel()
 	s := startLarder(t, "--pidfile", "none/larder.pid")
-	s.awaitLog(t, "the pid file cannot be written")
+	s.awaitLog(t, "cannot write the pid file")
 }
 
 // TestLogHasTheAddresses: programs such as Testcontainers wait for the first line, with a capital R, and people look for the console's address.
@@ -125,7 +125,7 @@ func TestStopWhileItStarts(t *testing.T) {
 	s := newLarder(t, t.TempDir(), "--pidfile", "larder.pid")
 	s.port = freePort(t)
 	s.process = startProcess(t, s.command())
-	eventually(t, "it starts", func() bool { return strings.Contains(s.output.String(), "larder starts") })
+	eventually(t, "it starts", func() bool { return strings.Contains(s.output.String(), "starting larder") })
 	s.terminate()
 	if _, err := os.Stat(filepath.Join(s.dir, "larder.pid")); !os.IsNotExist(err) {
 		t.Error("the pid file is still there: ", err)

@@ -18,17 +18,17 @@ import (
 )
 
 type aofCmd struct {
-	Check  checkCmd  `cmd:"" help:"Verify every record of the log."`
-	Cat    catCmd    `cmd:"" help:"Print the log's entries as readable commands with index and time."`
+	Check  checkCmd  `cmd:"" help:"Verify every record in the log."`
+	Cat    catCmd    `cmd:"" help:"Print the log's entries as readable commands, with their index and time."`
 	Export exportCmd `cmd:"" help:"Write the log's commands as RESP, for redis-cli --pipe."`
 }
 
-// folder is a data folder given on the command line.
-type folder struct {
-	Dir string `arg:"" help:"The data folder (dir), or the log folder within it."`
+// dirArg is a data directory given on the command line.
+type dirArg struct {
+	Dir string `arg:"" help:"The data directory (dir), or the log directory inside it."`
 }
 
-func (f *folder) path() string {
+func (f *dirArg) path() string {
 	if in := node.LogFolder(vfs.Default, f.Dir); isDir(in) {
 		return in
 	}
@@ -40,18 +40,18 @@ func isDir(path string) bool {
 	return err == nil && i.IsDir()
 }
 
-type checkCmd struct{ folder }
+type checkCmd struct{ dirArg }
 
 func (c *checkCmd) Run() error { return aof.Check(vfs.Default, c.path(), os.Stdout) }
 
-type catCmd struct{ folder }
+type catCmd struct{ dirArg }
 
 func (c *catCmd) Run() error {
-	return buffered(func(w io.Writer) error { return aof.Cat(vfs.Default, c.path(), w, describe) })
+	return withBufferedStdout(func(w io.Writer) error { return aof.Cat(vfs.Default, c.path(), w, describeEntry) })
 }
 
-// describe prints an entry's commands.
-func describe(_ uint64, l *raft.Log) (string, error) {
+// describeEntry formats the timestamp and commands of a log entry.
+func describeEntry(_ uint64, l *raft.Log) (string, error) {
 	h, rest, err := engine.DecodeHeader(l.Data)
 	if err != nil {
 		return "", err
@@ -78,7 +78,7 @@ func describeCommand(b *strings.Builder, lead string, db int, args [][]byte) {
 	}
 }
 
-// describeExec prints a transaction and its commands, or returns false if the command is none.
+// describeExec formats a transaction and its commands. It returns false if args is not a valid transaction.
 func describeExec(b *strings.Builder, args [][]byte) bool {
 	row := command.Exec()
 	if string(args[0]) != row.Name || !row.ArityOK(len(args)) {
@@ -95,28 +95,29 @@ func describeExec(b *strings.Builder, args [][]byte) bool {
 	}) == nil
 }
 
-type exportCmd struct{ folder }
+type exportCmd struct{ dirArg }
 
 func (c *exportCmd) Run() error {
-	return buffered(func(w io.Writer) error {
+	return withBufferedStdout(func(w io.Writer) error {
 		x := exporter{w: w, selected: -1}
 		err := aof.Records(vfs.Default, c.path(), func(_ uint64, l *raft.Log) error {
 			if l.Type != raft.LogCommand {
 				return nil
 			}
-			return x.entry(l)
+			return x.writeEntry(l)
 		})
 		if x.inexact > 0 {
-			fmt.Fprintf(os.Stderr, "larder: %d SPOP: the log does not say which members they removed; elsewhere they remove other ones\n", x.inexact)
+			fmt.Fprintf(os.Stderr, "larder: %d SPOP commands may remove different members when replayed: the log does not record which ones they removed\n", x.inexact)
 		}
 		if x.newer > 0 {
-			fmt.Fprintf(os.Stderr, "larder: %d conditions on digests, or INCREX BYFLOAT with bounds: they fail before Redis 8.4 and 8.8\n", x.newer)
+			fmt.Fprintf(os.Stderr, "larder: %d commands need a newer Redis: conditions on digests need 8.4, and INCREX BYFLOAT with bounds needs 8.8\n", x.newer)
 		}
 		return err
 	})
 }
 
-func buffered(run func(io.Writer) error) error {
+// withBufferedStdout calls run with a buffered standard output, which it flushes on success.
+func withBufferedStdout(run func(io.Writer) error) error {
 	w := bufio.NewWriterSize(os.Stdout, 1<<16)
 	if err := run(w); err != nil {
 		return err

@@ -5,8 +5,9 @@ import (
 	"strings"
 )
 
-// likeRedisServer turns arguments as redis-server takes them (a configuration file, directives) into those of larder server. The name of
-// redis-server may stand before them, as in the command of a Compose file.
+// likeRedisServer converts redis-server style arguments (a configuration file, directives) to those of larder server.
+// They may be preceded by the name redis-server, as in the command of a Compose file. Other arguments are returned
+// unchanged.
 func likeRedisServer(args []string) []string {
 	if len(args) == 0 || args[0] == "--help" {
 		return args
@@ -31,8 +32,8 @@ func isClientName(word string) bool {
 	return name == "redis-cli" || name == "valkey-cli"
 }
 
-// argumentsOf turns a command line into larder's arguments, or into those of redis-cli (isClient). Links to the program may have the names of
-// Redis's programs.
+// argumentsOf returns the arguments for larder, or for redis-cli if isClient is set, from a full command line. The
+// program may be invoked through a link named after one of Redis's programs.
 func argumentsOf(words []string) (args []string, isClient bool) {
 	if len(words) == 0 {
 		return nil, false

@@ -17,17 +17,18 @@ import (
 )
 
 type backupCmd struct {
-	Now    backupNowCmd    `cmd:"" help:"Take a backup of a whole cluster."`
-	List   backupListCmd   `cmd:"" help:"Show the backups at a place."`
-	Status backupStatusCmd `cmd:"" help:"Say how old the last whole backup is. Fails if that is too old."`
-	Check  backupCheckCmd  `cmd:"" help:"Look for what is missing or damaged."`
-	Prune  backupPruneCmd  `cmd:"" help:"Delete what is no longer needed."`
-	Find   backupFindCmd   `cmd:"" help:"Find when a command such as FLUSHALL was applied, in the cluster's log."`
-	Diff   backupDiffCmd   `cmd:"" help:"List the keys that a cluster has written after the moment at which its standby was promoted."`
-	Mark   backupMarkCmd   `cmd:"" help:"Mark a moment, so that all shards can be restored to it exactly."`
+	Now    backupNowCmd    `cmd:"" help:"Back up the whole cluster."`
+	List   backupListCmd   `cmd:"" help:"List the backups in a backup location."`
+	Status backupStatusCmd `cmd:"" help:"Show the age of the last complete backup. Fails if it is too old."`
+	Check  backupCheckCmd  `cmd:"" help:"Check backups for missing or damaged data."`
+	Prune  backupPruneCmd  `cmd:"" help:"Delete backups and log that are no longer needed."`
+	Find   backupFindCmd   `cmd:"" help:"Search the archived log for commands such as FLUSHALL."`
+	Diff   backupDiffCmd   `cmd:"" help:"List the keys that a cluster wrote after the point at which its standby was promoted."`
+	Mark   backupMarkCmd   `cmd:"" help:"Create or list restore points, which are consistent across all shards."`
 }
 
-// interruptible ends with the first signal that asks the program to end. Places for backups that do not answer are reported.
+// interruptible returns a context that SIGINT or SIGTERM cancels. Backup operations that use it retry while the backup
+// location is unreachable, and report that on standard error.
 func interruptible() (context.Context, context.CancelFunc) {
 	ctx := backup.WithRetries(context.Background(), &backup.Retries{
 		Random: rand.Float64, Report: func(r backup.Retry) { fmt.Fprintln(os.Stderr, "larder:", r) },
@@ -37,15 +38,15 @@ func interruptible() (context.Context, context.CancelFunc) {
 
 type backupNowCmd struct {
 	adminTarget
-	To        string   `help:"Where to keep the backup: a folder, or s3://BUCKET/PREFIX. It is empty, or has backups. Without, the cluster takes one to its backup-to." placeholder:"PLACE"`
-	EncryptTo []string `name:"encrypt-to" help:"Public keys of age that the backup is encrypted for, or files with some." placeholder:"KEY"`
+	To        string   `help:"Backup location: a directory or s3://BUCKET/PREFIX, which is empty or holds backups. By default the cluster takes the backup to its backup-to." placeholder:"PLACE"`
+	EncryptTo []string `name:"encrypt-to" help:"Encrypt the backup for these age public keys, or for the keys in these files." placeholder:"KEY"`
 }
 
 func (c *backupNowCmd) Run() error {
 	if c.To == "" {
-		return c.byCluster()
+		return c.runOnCluster()
 	}
-	yieldToServers()
+	lowerPriority()
 	to, err := backup.At(c.To, rand.Uint64)
 	if err != nil {
 		return err
@@ -59,25 +60,25 @@ func (c *backupNowCmd) Run() error {
 	begun := time.Now()
 	m, err := backup.Take(ctx, client, to, backup.Options{
 		Release: server.Version, Clock: time.Now, Random: rand.Uint64, EncryptTo: c.EncryptTo,
-		Told: func(s *backup.Shard) { fmt.Printf("shard %d: %d keys, %s\n", s.ID, s.Keys, sizeText(s.Size())) },
+		Told: func(s *backup.Shard) { fmt.Printf("shard %d: %d keys, %s\n", s.ID, s.Keys, formatSize(s.Size())) },
 	})
 	if err != nil {
-		return fmt.Errorf("no backup was taken: %w", err)
+		return fmt.Errorf("backup failed: %w", err)
 	}
-	fmt.Printf("backup %s: %d keys, %s, in %s\n", m.Name, m.Keys(), sizeText(m.Size()), time.Since(begun).Round(time.Millisecond))
+	fmt.Printf("backup %s: %d keys, %s, in %s\n", m.Name, m.Keys(), formatSize(m.Size()), time.Since(begun).Round(time.Millisecond))
 	return nil
 }
 
-// sizeText is a number of bytes for people.
-func sizeText(n int64) string {
+// formatSize formats a number of bytes in kB or MB.
+func formatSize(n int64) string {
 	if n < 1e6 {
 		return fmt.Sprintf("%.1f kB", float64(n)/1e3)
 	}
 	return fmt.Sprintf("%.1f MB", float64(n)/1e6)
 }
 
-// openPlace opens a place that has backups. Without keys, what is encrypted cannot be read.
-func openPlace(ctx context.Context, name string, keys *privateKeys) (*backup.Place, error) {
+// openLocation opens a backup location. If keys is nil, encrypted data cannot be read.
+func openLocation(ctx context.Context, name string, keys *privateKeys) (*backup.Place, error) {
 	bucket, err := backup.At(name, rand.Uint64)
 	if err != nil {
 		return nil, err
@@ -89,27 +90,27 @@ func openPlace(ctx context.Context, name string, keys *privateKeys) (*backup.Pla
 	return place, err
 }
 
-// privateKeys are what encrypted backups are read with.
+// privateKeys holds the flag for reading encrypted backups.
 type privateKeys struct {
-	Identity string `help:"File with the private key of age for encrypted backups; else the one that LARDER_BACKUP_IDENTITY names." placeholder:"FILE"`
+	Identity string `help:"File with the age private key for encrypted backups. Defaults to the file named by LARDER_BACKUP_IDENTITY." placeholder:"FILE"`
 }
 
-// backupPlace is a place that has backups.
-type backupPlace struct {
-	From    string `help:"Where the backups are: a folder, or s3://BUCKET/PREFIX." required:"" placeholder:"PLACE"`
-	Cluster string `help:"Only those of this cluster: its ID, or the beginning of it." placeholder:"ID"`
+// locationFlags holds the flags that select a backup location and a cluster in it.
+type locationFlags struct {
+	From    string `help:"Backup location: a directory or s3://BUCKET/PREFIX." required:"" placeholder:"PLACE"`
+	Cluster string `help:"Only the backups of the cluster with this ID or ID prefix." placeholder:"ID"`
 }
 
-func (p *backupPlace) list(ctx context.Context, keys *privateKeys) ([]*backup.Backup, error) {
-	place, err := openPlace(ctx, p.From, keys)
+func (p *locationFlags) list(ctx context.Context, keys *privateKeys) ([]*backup.Backup, error) {
+	place, err := openLocation(ctx, p.From, keys)
 	if err != nil {
 		return nil, err
 	}
 	return place.List(ctx, p.Cluster)
 }
 
-func (p *backupPlace) histories(ctx context.Context) ([]*backup.History, error) {
-	place, err := openPlace(ctx, p.From, nil)
+func (p *locationFlags) histories(ctx context.Context) ([]*backup.History, error) {
+	place, err := openLocation(ctx, p.From, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -117,9 +118,9 @@ func (p *backupPlace) histories(ctx context.Context) ([]*backup.History, error) 
 }
 
 type backupListCmd struct {
-	backupPlace
-	JSON  bool `name:"json" help:"The backups as JSON."`
-	Spans bool `help:"Only the spans of time that can be restored."`
+	locationFlags
+	JSON  bool `name:"json" help:"Print JSON."`
+	Spans bool `help:"Show only the time ranges that can be restored."`
 }
 
 // listedBackup is a backup as larder backup list --json shows it.
@@ -129,7 +130,7 @@ type listedBackup struct {
 	Begun   *time.Time `json:"begun,omitempty"`
 	Shards  int        `json:"shards"`
 	Keys    int64      `json:"keys"`
-	Bytes   int64      `json:"bytes"` // stored
+	Bytes   int64      `json:"bytes"` // size in the backup location
 	Fault   string     `json:"fault,omitempty"`
 }
 
@@ -175,17 +176,17 @@ func (c *backupListCmd) Run() error {
 	return printSpans(os.Stdout, spans)
 }
 
-// listedSpan is a time to every moment of which a cluster can be restored.
+// listedSpan is a time range in which a cluster can be restored to any point.
 type listedSpan struct {
 	Cluster string    `json:"cluster"`
 	From    time.Time `json:"from"`
 	To      time.Time `json:"to"`
-	Newest  bool      `json:"newest"` // nothing later is there
+	Newest  bool      `json:"newest"` // the range ends at the latest stored state
 }
 
 func printSpans(w io.Writer, list []listedSpan) error {
 	t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
-	p := func(format string, args ...any) { _, _ = fmt.Fprintf(t, format, args...) } // Flush tells
+	p := func(format string, args ...any) { _, _ = fmt.Fprintf(t, format, args...) } // Flush returns any error
 	for i, s := range list {
 		if i == 0 {
 			p("\nANY MOMENT FROM\tTO\tCLUSTER\n")
@@ -201,7 +202,7 @@ func printSpans(w io.Writer, list []listedSpan) error {
 
 func printBackups(w io.Writer, list []listedBackup) error {
 	t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
-	p := func(format string, args ...any) { _, _ = fmt.Fprintf(t, format, args...) } // Flush tells
+	p := func(format string, args ...any) { _, _ = fmt.Fprintf(t, format, args...) } // Flush returns any error
 	p("BACKUP\tCLUSTER\tTAKEN\tSHARDS\tKEYS\tSIZE\tSTATE\n")
 	for _, b := range list {
 		taken, state := "-", "whole"
@@ -211,25 +212,25 @@ func printBackups(w io.Writer, list []listedBackup) error {
 		if b.Fault != "" {
 			state = b.Fault
 		}
-		p("%s\t%.8s\t%s\t%d\t%d\t%s\t%s\n", b.Name, b.Cluster, taken, b.Shards, b.Keys, sizeText(b.Bytes), state)
+		p("%s\t%.8s\t%s\t%d\t%d\t%s\t%s\n", b.Name, b.Cluster, taken, b.Shards, b.Keys, formatSize(b.Bytes), state)
 	}
 	return t.Flush()
 }
 
 type backupStatusCmd struct {
 	adminTarget
-	From    string        `help:"Where the backups are: a folder, or s3://BUCKET/PREFIX. Without, the cluster is asked for its own." placeholder:"PLACE"`
-	Cluster string        `help:"With --from, only those of this cluster: its ID, or the beginning of it." placeholder:"ID"`
-	MaxAge  time.Duration `name:"max-age" help:"How old the last whole backup may be; 0: any age." default:"26h"`
+	From    string        `help:"Backup location: a directory or s3://BUCKET/PREFIX. By default the cluster reports on its own backups." placeholder:"PLACE"`
+	Cluster string        `help:"With --from, only the backups of the cluster with this ID or ID prefix." placeholder:"ID"`
+	MaxAge  time.Duration `name:"max-age" help:"Maximum age of the last complete backup; 0 disables the check." default:"26h"`
 }
 
 func (c *backupStatusCmd) Run() error {
 	if c.From == "" {
-		return c.byCluster(os.Stdout, time.Now())
+		return c.runOnCluster(os.Stdout, time.Now())
 	}
 	ctx, cancel := interruptible()
 	defer cancel()
-	found, err := (&backupPlace{From: c.From, Cluster: c.Cluster}).list(ctx, nil)
+	found, err := (&locationFlags{From: c.From, Cluster: c.Cluster}).list(ctx, nil)
 	if err != nil {
 		return err
 	}
@@ -240,12 +241,12 @@ func (c *backupStatusCmd) Run() error {
 		}
 	}
 	if last == nil {
-		return fmt.Errorf("%s has no whole backup", c.From)
+		return fmt.Errorf("%s has no complete backup", c.From)
 	}
 	age := time.Since(last.Manifest.Time()).Round(time.Second)
-	fmt.Printf("backup %s of cluster %.8s: %s old, %d keys, %s\n", last.Name, last.Cluster, age, last.Manifest.Keys(), sizeText(last.Stored))
+	fmt.Printf("backup %s of cluster %.8s: %s old, %d keys, %s\n", last.Name, last.Cluster, age, last.Manifest.Keys(), formatSize(last.Stored))
 	if c.MaxAge > 0 && age > c.MaxAge {
-		return fmt.Errorf("the last whole backup is older than %s", c.MaxAge)
+		return fmt.Errorf("the last complete backup is older than %s", c.MaxAge)
 	}
 	return nil
 }

@@ -12,18 +12,18 @@ import (
 )
 
 type backupCheckCmd struct {
-	backupPlace
+	locationFlags
 	privateKeys
-	Backup  string `help:"Only this one." placeholder:"NAME"`
-	Read    bool   `help:"Read everything, and compare checksums, counts and digests. Without, only names and sizes are looked at."`
-	Restore bool   `help:"Restore the backup before the last one, apply the log, and compare with the last one. It takes --scratch."`
-	Scratch string `help:"Folder for --restore. It needs room for the data, and is left as it was." type:"path" placeholder:"DIR"`
+	Backup  string `help:"Check only this backup." placeholder:"NAME"`
+	Read    bool   `help:"Read all data and verify checksums, counts and digests. By default only names and sizes are checked."`
+	Restore bool   `help:"Restore the second-to-last backup, apply the log, and compare the result with the last backup. Requires --scratch."`
+	Scratch string `help:"Temporary directory for --restore. It needs space for the data, and is cleaned up afterwards." type:"path" placeholder:"DIR"`
 }
 
-// Validate is called once the arguments are known.
+// Validate is called by kong after the arguments are parsed.
 func (c *backupCheckCmd) Validate() error {
 	if c.Restore != (c.Scratch != "") {
-		return errors.New("--restore and --scratch go together")
+		return errors.New("--restore and --scratch must be used together")
 	}
 	return nil
 }
@@ -31,7 +31,7 @@ func (c *backupCheckCmd) Validate() error {
 func (c *backupCheckCmd) Run() error {
 	ctx, cancel := interruptible()
 	defer cancel()
-	place, err := openPlace(ctx, c.From, &c.privateKeys)
+	place, err := openLocation(ctx, c.From, &c.privateKeys)
 	if err != nil {
 		return err
 	}
@@ -63,7 +63,7 @@ func (c *backupCheckCmd) Run() error {
 	}
 	switch {
 	case checked == 0:
-		return errors.New("there is no such backup")
+		return errors.New("no such backup")
 	case faulty > 0:
 		err = fmt.Errorf("%d of %d backups cannot be restored", faulty, checked)
 	}
@@ -71,9 +71,9 @@ func (c *backupCheckCmd) Run() error {
 		return err
 	}
 	for _, h := range histories {
-		err = errors.Join(err, tellLog(h), h.CheckOverlaps(ctx))
+		err = errors.Join(err, printLogProblems(h), h.CheckOverlaps(ctx))
 		if c.Restore {
-			err = errors.Join(err, c.prove(ctx, h))
+			err = errors.Join(err, c.checkByRestore(ctx, h))
 		}
 	}
 	return err
@@ -86,23 +86,24 @@ func (c *backupCheckCmd) check(ctx context.Context, b *backup.Backup) error {
 	return b.Verify(ctx)
 }
 
-// mostAside is how many stretches of a side branch are named.
-const mostAside = 20
+// maxListedAside limits how many log chunks outside the history are listed.
+const maxListedAside = 20
 
-// tellLog names what is missing of the log between backups. It fails if the newest part is of no use.
-func tellLog(h *backup.History) (err error) {
+// printLogProblems prints the holes in the archived log and the chunks that are not part of the history. It returns an
+// error if the newest part of the log cannot be restored.
+func printLogProblems(h *backup.History) (err error) {
 	for _, hole := range h.Holes() {
-		fmt.Printf("cluster %.8s, shard %d: the log has a hole from entry %d, of %s, to entry %d", h.Cluster, hole.Shard, hole.After.Index, backup.Moment(hole.From), hole.Next.Index+1)
+		fmt.Printf("cluster %.8s, shard %d: the log has a hole from entry %d at %s to entry %d", h.Cluster, hole.Shard, hole.After.Index, backup.Moment(hole.From), hole.Next.Index+1)
 		if hole.To > 0 {
-			fmt.Printf(", of %s: no moment in between can be restored\n", backup.Moment(hole.To))
+			fmt.Printf(" at %s: no point in between can be restored\n", backup.Moment(hole.To))
 			continue
 		}
-		fmt.Println(": what follows is of no use before the next backup")
+		fmt.Println(": the log after it is unusable until the next backup")
 		err = errors.New("the newest part of the log cannot be restored: take a backup")
 	}
 	for i, a := range h.Aside {
-		if i == mostAside {
-			fmt.Printf("and %d others that are no part of the history\n", len(h.Aside)-i)
+		if i == maxListedAside {
+			fmt.Printf("and %d more that are not part of the history\n", len(h.Aside)-i)
 			break
 		}
 		fmt.Printf("%s: %s\n", a.Name(), a.Why)
@@ -110,9 +111,10 @@ func tellLog(h *backup.History) (err error) {
 	return err
 }
 
-func (c *backupCheckCmd) prove(ctx context.Context, h *backup.History) error {
+// checkByRestore implements --restore.
+func (c *backupCheckCmd) checkByRestore(ctx context.Context, h *backup.History) error {
 	log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError}))
 	return server.ProveBackups(ctx, c.Scratch, h, log, func(shard uint32, entries uint64) {
-		fmt.Printf("cluster %.8s, shard %d: the backup before the last one and %d entries give the last one\n", h.Cluster, shard, entries)
+		fmt.Printf("cluster %.8s, shard %d: the previous backup plus %d entries matches the last backup\n", h.Cluster, shard, entries)
 	})
 }

@@ -11,15 +11,15 @@ import (
 	"github.com/larder-db/larder/cluster"
 )
 
-// A cluster with backup-to takes backups by itself. These commands ask it, over a node's admin API.
+// A cluster with backup-to takes its own backups. The commands in this file control them through a node's admin API.
 
-// backupLook is how often the cluster is asked how far a backup is.
-const backupLook = 200 * time.Millisecond
+// backupPollInterval is how often the progress of a backup is polled.
+const backupPollInterval = 200 * time.Millisecond
 
-// byCluster has the cluster take a backup to backup-to, and waits for that.
-func (c *backupNowCmd) byCluster() error {
+// runOnCluster asks the cluster to take a backup to backup-to, and waits for it.
+func (c *backupNowCmd) runOnCluster() error {
 	if len(c.EncryptTo) > 0 {
-		return errors.New("--encrypt-to goes with --to: a cluster that takes backups by itself has backup-encrypt-to")
+		return errors.New("--encrypt-to requires --to: the cluster's own backups use the backup-encrypt-to directive")
 	}
 	client, err := c.client()
 	if err != nil {
@@ -29,86 +29,87 @@ func (c *backupNowCmd) byCluster() error {
 	defer cancel()
 	var begun cluster.BackupBegun
 	if err := client.Call(ctx, http.MethodPost, "/v1/backups", nil, &begun); err != nil {
-		return fmt.Errorf("no backup was taken: %w", err)
+		return fmt.Errorf("backup failed: %w", err)
 	}
 	fmt.Printf("backup %s begins\n", begun.Name)
 	for done := 0; ; {
 		select {
-		case <-time.After(backupLook):
+		case <-time.After(backupPollInterval):
 		case <-ctx.Done():
-			return fmt.Errorf("the cluster goes on with backup %s; larder backup status tells how far it is", begun.Name)
+			return fmt.Errorf("backup %s continues on the cluster; see larder backup status for its progress", begun.Name)
 		}
 		r, err := client.BackupStatus(ctx)
 		switch s := r.Backups; {
 		case err != nil && ctx.Err() == nil:
-			return fmt.Errorf("how backup %s goes on is not known: %w", begun.Name, err)
-		case err != nil || s == nil: // nobody leads at the moment, say
+			return fmt.Errorf("cannot get the status of backup %s: %w", begun.Name, err)
+		case err != nil || s == nil: // for example during an election
 		case s.Last == begun.Name:
 			fmt.Printf("backup %s is taken\n", begun.Name)
 			return nil
 		case s.Running != nil && s.Running.Name == begun.Name:
 			if s.Running.Done > done {
 				done = s.Running.Done
-				fmt.Printf("%d of %d shards, %s\n", done, s.Running.Shards, sizeText(s.Running.Bytes))
+				fmt.Printf("%d of %d shards, %s\n", done, s.Running.Shards, formatSize(s.Running.Bytes))
 			}
 		default:
-			return c.ended(ctx, client, begun.Name, s)
+			return c.reportOutcome(ctx, client, begun.Name, s)
 		}
 	}
 }
 
-// ended says what became of a backup that is not being taken, and is not the newest one known.
-func (c *backupNowCmd) ended(ctx context.Context, client *cluster.AdminClient, name string, s *cluster.BackupStatus) error {
+// reportOutcome reports the result of a backup that is neither running nor the latest one in the status.
+func (c *backupNowCmd) reportOutcome(ctx context.Context, client *cluster.AdminClient, name string, s *cluster.BackupStatus) error {
 	var b cluster.BackupReport
 	if err := client.Call(ctx, http.MethodGet, cluster.BackupPath(name), nil, &b); err == nil && b.State == "whole" {
 		fmt.Printf("backup %s is taken\n", name)
 		return nil
 	}
 	if s.Error == "" {
-		return fmt.Errorf("backup %s was interrupted: another node takes the backups now", name)
+		return fmt.Errorf("backup %s was interrupted: another node has taken over the backups", name)
 	}
-	return fmt.Errorf("no backup was taken: %s", s.Error)
+	return fmt.Errorf("backup failed: %s", s.Error)
 }
 
-// byCluster asks the cluster how it is with its backups.
-func (c *backupStatusCmd) byCluster(w io.Writer, now time.Time) error {
+// runOnCluster prints the cluster's own backup status. It fails if there is no recent complete backup.
+func (c *backupStatusCmd) runOnCluster(w io.Writer, now time.Time) error {
 	client, err := c.client()
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), callTime)
+	ctx, cancel := context.WithTimeout(context.Background(), adminTimeout)
 	defer cancel()
 	r, err := client.BackupStatus(ctx)
 	if err != nil {
 		return err
 	}
 	if r.Backups == nil {
-		return errors.New("the cluster takes no backups by itself: set backup-to, or say --from PLACE")
+		return errors.New("the cluster has no automatic backups: set backup-to, or use --from PLACE")
 	}
-	p := func(format string, args ...any) { _, _ = fmt.Fprintf(w, format, args...) } // a terminal that has gone changes nothing
+	p := func(format string, args ...any) { _, _ = fmt.Fprintf(w, format, args...) } // output errors do not affect the result
 	p("%s\n", backupLine(&r, now))
 	for _, l := range r.Logs {
-		p("shard %d: log up to entry %d, %d s behind%s\n", l.Shard, l.Index, l.Behind, because(l.Error))
+		p("shard %d: log up to entry %d, %d s behind%s\n", l.Shard, l.Index, l.Behind, errorSuffix(l.Error))
 	}
 	s := r.Backups
 	age := now.Sub(time.UnixMilli(s.LastOK))
 	switch {
 	case s.LastOK == 0:
-		return errors.New("there is no whole backup")
+		return errors.New("there is no complete backup")
 	case c.MaxAge > 0 && age > c.MaxAge:
-		return fmt.Errorf("the last whole backup is older than %s", c.MaxAge)
+		return fmt.Errorf("the last complete backup is older than %s", c.MaxAge)
 	}
 	return nil
 }
 
-func because(err string) string {
+// errorSuffix returns ": " followed by err, or "" if err is empty.
+func errorSuffix(err string) string {
 	if err == "" {
 		return ""
 	}
 	return ": " + err
 }
 
-// backupLine is how it is with the backups of a cluster, in a line; "": it takes none.
+// backupLine summarizes a cluster's backups in one line. It returns "" if the cluster takes none.
 func backupLine(r *cluster.BackupsReport, now time.Time) string {
 	s := r.Backups
 	if s == nil {
@@ -131,5 +132,5 @@ func backupLine(r *cluster.BackupsReport, now time.Time) string {
 	if len(r.Logs) > 0 {
 		line += fmt.Sprintf("; log %d s behind", behind)
 	}
-	return line + because(s.Error)
+	return line + errorSuffix(s.Error)
 }

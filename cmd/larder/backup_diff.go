@@ -10,16 +10,16 @@ import (
 )
 
 type backupDiffCmd struct {
-	backupPlace
+	locationFlags
 	privateKeys
-	After string `required:"" help:"The moment that larder cluster promote has printed: 2026-12-18 03:40:00.123 is in UTC." placeholder:"TIME"`
-	Match string `help:"Only such keys: cart:*" placeholder:"PATTERN"`
+	After string `required:"" help:"The time that larder cluster promote printed, such as 2026-12-18 03:40:00.123 (UTC)." placeholder:"TIME"`
+	Match string `help:"Only keys that match this glob pattern, such as cart:*" placeholder:"PATTERN"`
 }
 
 // Help is shown below the options.
 func (*backupDiffCmd) Help() string {
-	return "After a standby cluster was promoted, its source may have later writes, which the new cluster lacks. This command reads them in the log at the " +
-		"source's backup-to, and lists their keys. Start the source first, if you can: it then stores the rest of its log there. See docs/standby.md."
+	return "After a standby cluster is promoted, its source may have later writes that the new cluster lacks. This command reads them from the log in the " +
+		"source's backup-to, and lists their keys. If possible, start the source first, so that it uploads the rest of its log. See docs/standby.md."
 }
 
 func (c *backupDiffCmd) Run() error {
@@ -29,7 +29,7 @@ func (c *backupDiffCmd) Run() error {
 	}
 	ctx, cancel := interruptible()
 	defer cancel()
-	place, err := openPlace(ctx, c.From, &c.privateKeys)
+	place, err := openLocation(ctx, c.From, &c.privateKeys)
 	if err != nil {
 		return err
 	}
@@ -50,7 +50,7 @@ func (c *backupDiffCmd) Run() error {
 	return err
 }
 
-// printLogEnds prints where the stored log ends, since the list cannot have later writes.
+// printLogEnds prints where the stored log ends, since later writes cannot be listed.
 func printLogEnds(w io.Writer, d *backup.Diff) {
 	for _, end := range d.Ends {
 		_, _ = fmt.Fprintf(w, "shard %d: the stored log ends at entry %d, of %s\n", end.Shard, end.Index, backup.Moment(end.Clock))
@@ -60,7 +60,7 @@ func printLogEnds(w io.Writer, d *backup.Diff) {
 	}
 }
 
-// printDiff lists the changes. It fails after that if the list may be incomplete.
+// printDiff lists the changes. It then returns an error if the list may be incomplete.
 func printDiff(w io.Writer, d *backup.Diff, after string) (err error) {
 	for _, c := range d.Changes {
 		what := fmt.Sprintf("db=%d %q", c.DB, c.Key)
@@ -80,7 +80,7 @@ func printDiff(w io.Writer, d *backup.Diff, after string) (err error) {
 		err = errors.Join(err, fmt.Errorf("the list may be incomplete: entries %d to %d of shard %d are not stored", g.From, g.To, g.Shard))
 	}
 	if err == nil && len(d.Changes) == 0 {
-		_, err = fmt.Fprintf(w, "nothing was written after %s, as far as it is stored\n", after)
+		_, err = fmt.Fprintf(w, "the stored log has no writes after %s\n", after)
 	}
 	return err
 }

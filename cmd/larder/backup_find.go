@@ -17,28 +17,28 @@ import (
 )
 
 type backupFindCmd struct {
-	Commands []string `arg:"" optional:"" help:"Names of commands. Without any: FLUSHALL, FLUSHDB and SWAPDB, and with --match DEL and UNLINK." placeholder:"COMMAND"`
-	backupPlace
+	Commands []string `arg:"" optional:"" help:"Command names. Defaults to FLUSHALL, FLUSHDB and SWAPDB, plus DEL and UNLINK with --match." placeholder:"COMMAND"`
+	locationFlags
 	privateKeys
-	Match string `help:"Only commands that name such a key, or all keys: cart:*" placeholder:"PATTERN"`
-	Since string `help:"Only commands from a moment on: 2026-12-18 03:40:00 is in UTC." placeholder:"TIME"`
-	Until string `help:"Only commands up to a moment." placeholder:"TIME"`
-	Limit int    `help:"How many commands are shown." default:"100"`
+	Match string `help:"Only commands on all keys, or on a key that matches this glob pattern, such as cart:*" placeholder:"PATTERN"`
+	Since string `help:"Only commands at or after this time, such as 2026-12-18 03:40:00 (UTC)." placeholder:"TIME"`
+	Until string `help:"Only commands up to this time." placeholder:"TIME"`
+	Limit int    `help:"Maximum number of commands to show." default:"100"`
 }
 
 // Help is shown below the options.
 func (*backupFindCmd) Help() string {
-	return "It reads the log that the cluster keeps at backup-to, and shows when each of the commands was applied, and how the state before it is restored. " +
-		"Scripts are shown whose text has the name of the command. See docs/backup.md."
+	return "Reads the log that the cluster archives in backup-to, and shows when each matching command was applied and how to restore the state before it. " +
+		"A script matches if its text contains the command's name. See docs/backup.md."
 }
 
-// destructive are the commands that are looked for if none is named.
+// destructive lists the commands to search for by default.
 var destructive = []string{"FLUSHALL", "FLUSHDB", "SWAPDB"}
 
-// finder looks for commands in a log.
+// finder searches log entries for commands.
 type finder struct {
-	names []string // in capitals
-	match []byte   // nil: any key
+	names []string // in upper case
+	match []byte   // glob pattern; nil matches any key
 }
 
 func (c *backupFindCmd) finder() *finder {
@@ -56,8 +56,8 @@ func (c *backupFindCmd) finder() *finder {
 	return f
 }
 
-// span is the time that is looked at, Unix milliseconds.
-func (c *backupFindCmd) span() (since, until int64, err error) {
+// timeRange returns the range to search, in Unix milliseconds.
+func (c *backupFindCmd) timeRange() (since, until int64, err error) {
 	since, until = 0, math.MaxInt64
 	if c.Since != "" {
 		t, wrong := backup.ParseMoment(c.Since)
@@ -71,13 +71,13 @@ func (c *backupFindCmd) span() (since, until int64, err error) {
 }
 
 func (c *backupFindCmd) Run() error {
-	since, until, err := c.span()
+	since, until, err := c.timeRange()
 	if err != nil {
 		return err
 	}
 	ctx, cancel := interruptible()
 	defer cancel()
-	place, err := openPlace(ctx, c.From, &c.privateKeys)
+	place, err := openLocation(ctx, c.From, &c.privateKeys)
 	if err != nil {
 		return err
 	}
@@ -94,7 +94,7 @@ func (c *backupFindCmd) Run() error {
 			if err != nil {
 				return fmt.Errorf("cluster %.8s, shard %d: %w", h.Cluster, e.Shard, err)
 			}
-			lines, clock, err := f.look(e.Data)
+			lines, clock, err := f.searchEntry(e.Data)
 			if err != nil {
 				return fmt.Errorf("cluster %.8s, shard %d, entry %d: %w", h.Cluster, e.Shard, e.Index, err)
 			}
@@ -102,20 +102,20 @@ func (c *backupFindCmd) Run() error {
 				continue
 			}
 			if found += len(lines); found > c.Limit {
-				return fmt.Errorf("there are more than %d: name a shorter time with --since and --until, or a higher --limit", c.Limit)
+				return fmt.Errorf("more than %d matches: narrow the range with --since and --until, or raise --limit", c.Limit)
 			}
-			tellFound(os.Stdout, h, &e, clock, lines, c.From)
+			printMatches(os.Stdout, h, &e, clock, lines, c.From)
 		}
 	}
 	if found == 0 {
-		return fmt.Errorf("the log at %s has no %s; what came last may not be there yet: larder aof cat reads a node's own log", c.From, strings.Join(f.names, ", "))
+		return fmt.Errorf("the log at %s has no %s; the latest writes may not be archived yet: larder aof cat reads a node's local log", c.From, strings.Join(f.names, ", "))
 	}
 	return nil
 }
 
-// tellFound writes commands of an entry, and how the state before them is restored.
-func tellFound(w io.Writer, h *backup.History, e *backup.FoundEntry, clock int64, lines []string, from string) {
-	say := func(format string, args ...any) { _, _ = fmt.Fprintf(w, format, args...) } // a terminal that has gone changes nothing
+// printMatches prints the matching commands of an entry, and the command that restores the state before them.
+func printMatches(w io.Writer, h *backup.History, e *backup.FoundEntry, clock int64, lines []string, from string) {
+	say := func(format string, args ...any) { _, _ = fmt.Fprintf(w, format, args...) } // output errors do not affect the result
 	for _, line := range lines {
 		say("%s  cluster %.8s, shard %d, entry %d: %s\n", backup.Moment(clock), h.Cluster, e.Shard, e.Index, line)
 	}
@@ -126,8 +126,8 @@ func tellFound(w io.Writer, h *backup.History, e *backup.FoundEntry, clock int64
 	say("    the state before: larder restore %q --cluster %.8s %s --dir NEW\n", from, h.Cluster, target)
 }
 
-// look describes the commands of an entry that are looked for. clock is when it was applied.
-func (f *finder) look(entry []byte) (lines []string, clock int64, err error) {
+// searchEntry formats the matching commands of a log entry. clock is the entry's timestamp.
+func (f *finder) searchEntry(entry []byte) (lines []string, clock int64, err error) {
 	if entry == nil {
 		return nil, 0, nil
 	}
@@ -151,7 +151,7 @@ func (f *finder) look(entry []byte) (lines []string, clock int64, err error) {
 	return lines, h.Clock, err
 }
 
-// add appends a command if it is looked for.
+// add appends a formatted command to lines if it matches.
 func (f *finder) add(lines []string, db int, args [][]byte) []string {
 	row := command.Lookup(args[0])
 	if row == nil {
@@ -173,7 +173,7 @@ func (f *finder) add(lines []string, db int, args [][]byte) []string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "db=%d", db)
 	for i, a := range args {
-		if i == mostShown {
+		if i == maxShownArgs {
 			fmt.Fprintf(&b, " … (%d arguments)", len(args))
 			break
 		}
@@ -182,14 +182,16 @@ func (f *finder) add(lines []string, db int, args [][]byte) []string {
 	return append(lines, b.String()+runs)
 }
 
-// mostShown bounds how many arguments of a command are shown.
-const mostShown = 10
+// maxShownArgs limits how many arguments of a command are shown.
+const maxShownArgs = 10
 
+// mentions reports whether an argument contains the upper-case name, ignoring case.
 func mentions(args [][]byte, name string) bool {
 	return slices.ContainsFunc(args[1:], func(a []byte) bool { return strings.Contains(strings.ToUpper(string(a)), name) })
 }
 
-// matches says whether a command names a key that is looked for. One that names none is about all keys.
+// matches reports whether a command has a key that matches the pattern. A command without keys affects all keys, so it
+// matches.
 func (f *finder) matches(row *command.Command, args [][]byte) bool {
 	if f.match == nil {
 		return true

@@ -32,7 +32,7 @@ func TestFindCommands(t *testing.T) {
 		{backupFindCmd{Commands: []string{"set"}}, []string{`db=0 "SET" "cart:1"`}},
 		{backupFindCmd{Commands: []string{"HSET"}}, nil},
 	} {
-		lines, clock, err := c.find.finder().look(entry)
+		lines, clock, err := c.find.finder().searchEntry(entry)
 		if err != nil || clock != 5000 || len(lines) != len(c.want) {
 			t.Errorf("%v: %q, %v", c.find, lines, err)
 			continue

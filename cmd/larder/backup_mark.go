@@ -12,12 +12,12 @@ import (
 
 type backupMarkCmd struct {
 	adminTarget
-	Name string `arg:"" optional:"" help:"What to call it: letters, digits, dots, underscores and hyphens. Without a name, the marks that there are are shown."`
+	Name string `arg:"" optional:"" help:"Name of the restore point: letters, digits, dots, underscores and hyphens. Without a name, the existing restore points are listed."`
 }
 
 // Help is shown below the options.
 func (*backupMarkCmd) Help() string {
-	return "All shards can be restored to a mark exactly: larder restore --mark NAME. It is kept at the cluster's backup-to, beside its log."
+	return "A restore point (mark) is consistent across all shards. Restore it with larder restore --mark NAME. It is stored in the cluster's backup-to, next to the log."
 }
 
 func (c *backupMarkCmd) Run() error {
@@ -27,7 +27,7 @@ func (c *backupMarkCmd) Run() error {
 			return err
 		}
 		t := tabwriter.NewWriter(os.Stdout, 0, 8, 2, ' ', 0)
-		_, _ = fmt.Fprintln(t, "MARK\tMADE\tSHARDS") // Flush tells
+		_, _ = fmt.Fprintln(t, "MARK\tMADE\tSHARDS") // Flush returns any error
 		for _, m := range list {
 			_, _ = fmt.Fprintf(t, "%s\t%s\t%d\n", m.Name, markTime(&m), len(m.Shards))
 		}

@@ -12,35 +12,35 @@ import (
 )
 
 type backupPruneCmd struct {
-	backupPlace
-	Keep   span `help:"Back to which any moment can still be restored: 7d, or 36h." default:"7d" placeholder:"TIME"`
-	Marks  bool `help:"Delete marks from before that time, too, with what only they need."`
-	DryRun bool `name:"dry-run" help:"Only say what would be deleted."`
+	locationFlags
+	Keep   dayDuration `help:"Retention period within which any point in time stays restorable, such as 7d or 36h." default:"7d" placeholder:"TIME"`
+	Marks  bool        `help:"Also delete older restore points, and the data that only they need."`
+	DryRun bool        `name:"dry-run" help:"Only show what would be deleted."`
 }
 
 // Help is shown below the options.
 func (*backupPruneCmd) Help() string {
-	return "The newest whole backup always stays. Parts of a backup are deleted by a run a day after the one that has ended it. See docs/backup.md."
+	return "The newest complete backup is always kept. A backup is first marked as expired; a run at least a day later deletes its data. See docs/backup.md."
 }
 
-// span is a time in days, or as Go writes it.
-type span time.Duration
+// dayDuration is a duration that is written in days, such as 7d, or in the syntax of time.ParseDuration.
+type dayDuration time.Duration
 
 // UnmarshalText implements encoding.TextUnmarshaler.
-func (s *span) UnmarshalText(text []byte) error {
+func (s *dayDuration) UnmarshalText(text []byte) error {
 	if days, ok := strings.CutSuffix(string(text), "d"); ok {
 		n, err := strconv.ParseUint(days, 10, 16)
-		*s = span(time.Duration(n) * 24 * time.Hour)
+		*s = dayDuration(time.Duration(n) * 24 * time.Hour)
 		return err
 	}
 	d, err := time.ParseDuration(string(text))
-	*s = span(d)
+	*s = dayDuration(d)
 	return err
 }
 
 func (c *backupPruneCmd) Run() error {
 	if c.Keep <= 0 {
-		return errors.New("--keep says how much is kept: 7d, say")
+		return errors.New("--keep must be a positive duration, such as 7d")
 	}
 	ctx, cancel := interruptible()
 	defer cancel()
@@ -61,7 +61,7 @@ func (c *backupPruneCmd) Run() error {
 			continue
 		}
 		done, err := place.Prune(ctx, backup.PruneOptions{Cluster: b.Cluster, Keep: time.Duration(c.Keep), Now: time.Now(), Marks: c.Marks, DryRun: c.DryRun})
-		tellPruned(b.Cluster, done)
+		printPruned(b.Cluster, done)
 		if err != nil {
 			return fmt.Errorf("cluster %.8s: %w", b.Cluster, err)
 		}
@@ -72,15 +72,15 @@ func (c *backupPruneCmd) Run() error {
 	return nil
 }
 
-func tellPruned(cluster string, done backup.Pruned) {
+func printPruned(cluster string, done backup.Pruned) {
 	for _, name := range done.Backups {
-		fmt.Printf("backup %s ends; a run tomorrow deletes its parts\n", name)
+		fmt.Printf("backup %s expired; a run tomorrow deletes its parts\n", name)
 	}
 	for _, name := range done.Parts {
 		fmt.Printf("backup %s: parts deleted\n", name)
 	}
 	for _, mark := range done.Marks {
-		fmt.Printf("mark %s ends\n", mark)
+		fmt.Printf("mark %s expired\n", mark)
 	}
-	fmt.Printf("cluster %.8s: %d backups end; %s freed, with %d objects of the log\n", cluster, len(done.Backups), sizeText(done.Bytes), done.Log)
+	fmt.Printf("cluster %.8s: %d backups expired; %s freed, including %d log objects\n", cluster, len(done.Backups), formatSize(done.Bytes), done.Log)
 }

@@ -10,42 +10,42 @@ import (
 	"github.com/larder-db/larder/internal/textfile"
 )
 
-// login says how to connect to a server as its clients do. The flags are redis-cli's.
-type login struct {
-	User string `help:"Name to log in with, if the server has names." placeholder:"NAME"`
-	Pass string `help:"Password. Better put it into the environment, where others do not see it." env:"REDISCLI_AUTH" placeholder:"PASSWORD"`
-	encryption
+// clientFlags holds the flags for connecting to a server as a client. They are named as in redis-cli.
+type clientFlags struct {
+	User string `help:"ACL user name." placeholder:"NAME"`
+	Pass string `help:"Password. Prefer the environment variable, which other users cannot see." env:"REDISCLI_AUTH" placeholder:"PASSWORD"`
+	tlsFlags
 }
 
-// encryption says how to connect with TLS.
-type encryption struct {
+// tlsFlags holds the flags for connecting with TLS.
+type tlsFlags struct {
 	TLS      bool   `name:"tls" help:"Connect with TLS."`
-	CACert   string `name:"cacert" help:"Certificates to trust, instead of the system's." placeholder:"FILE"`
-	Cert     string `help:"Certificate to show to the server." and:"cert" placeholder:"FILE"`
-	Key      string `help:"The certificate's key." and:"cert" placeholder:"FILE"`
-	SNI      string `name:"sni" help:"Name that the server's certificate has, if it is not the host's." placeholder:"NAME"`
-	Insecure bool   `help:"Trust any certificate: whoever is in between can read and change everything."`
+	CACert   string `name:"cacert" help:"CA certificates to trust instead of the system's." placeholder:"FILE"`
+	Cert     string `help:"Client certificate." and:"cert" placeholder:"FILE"`
+	Key      string `help:"Private key of the client certificate." and:"cert" placeholder:"FILE"`
+	SNI      string `name:"sni" help:"Name expected in the server's certificate, if it differs from the host name." placeholder:"NAME"`
+	Insecure bool   `help:"Do not verify the server's certificate. An attacker on the network can then read and modify the traffic."`
 }
 
-func (l *login) dialer() (d transfer.Dialer, err error) {
+func (l *clientFlags) dialer() (d transfer.Dialer, err error) {
 	d = transfer.Dialer{User: l.User, Password: l.Pass}
-	d.TLS, err = l.settings()
+	d.TLS, err = l.tlsConfig()
 	return d, err
 }
 
-// settings are those of TLS; nil: there is none.
-func (l *encryption) settings() (*tls.Config, error) {
+// tlsConfig returns the TLS configuration, or nil without --tls.
+func (l *tlsFlags) tlsConfig() (*tls.Config, error) {
 	if l.TLS {
-		return l.certificates()
+		return l.loadTLSConfig()
 	}
 	if l.CACert != "" || l.Cert != "" || l.SNI != "" || l.Insecure {
-		return nil, errors.New("--cacert, --cert, --sni and --insecure are for --tls")
+		return nil, errors.New("--cacert, --cert, --sni and --insecure require --tls")
 	}
 	return nil, nil
 }
 
-// certificates are those to trust and to show.
-func (l *encryption) certificates() (*tls.Config, error) {
+// loadTLSConfig builds a TLS configuration from the certificate flags, regardless of --tls.
+func (l *tlsFlags) loadTLSConfig() (*tls.Config, error) {
 	c := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: l.SNI, InsecureSkipVerify: l.Insecure}
 	if l.CACert != "" {
 		pem, err := textfile.ReadKeys(l.CACert)
@@ -54,14 +54,15 @@ func (l *encryption) certificates() (*tls.Config, error) {
 		}
 		c.RootCAs = x509.NewCertPool()
 		if !c.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("%s has no certificate", l.CACert)
+			return nil, fmt.Errorf("%s contains no certificate", l.CACert)
 		}
 	}
 	if l.Cert != "" {
 		if _, err := loadKeyPair(l.Cert, l.Key); err != nil {
-			return nil, fmt.Errorf("the certificate to show: %w", err)
+			return nil, fmt.Errorf("client certificate: %w", err)
 		}
-		c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { // it may be renewed while an import follows its source
+		// reloaded, since it may be renewed during a long import
+		c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			own, err := loadKeyPair(l.Cert, l.Key)
 			return &own, err
 		}

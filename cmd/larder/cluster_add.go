@@ -13,13 +13,13 @@ import (
 
 type clusterAddCmd struct {
 	adminTarget
-	Node    string        `arg:"" optional:"" help:"Client address of the new node: waits until it is a member, and has what it is to have." placeholder:"HOST:PORT"`
-	Timeout time.Duration `help:"How long to wait." default:"10m"`
+	Node    string        `arg:"" optional:"" help:"Client address of the new node. Waits until it has joined and received its replicas." placeholder:"HOST:PORT"`
+	Timeout time.Duration `help:"Maximum time to wait." default:"10m"`
 }
 
 // Help is shown below the options.
 func (*clusterAddCmd) Help() string {
-	return "A node joins by itself, when it is started with cluster-join. Without the new node's address, add tells how; with it, it waits until the node takes part."
+	return "A node joins automatically when it is started with cluster-join. Without an address, this command prints instructions; with one, it waits for that node."
 }
 
 func (c *clusterAddCmd) Run() error {
@@ -28,15 +28,15 @@ func (c *clusterAddCmd) Run() error {
 		return err
 	}
 	if c.Node == "" {
-		return c.explain(os.Stdout)
+		return c.printInstructions(os.Stdout)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), c.Timeout)
 	defer cancel()
-	for last := "no answer yet"; ; {
+	for last := "no response yet"; ; {
 		r, err := client.Status(ctx)
 		switch {
 		case err == nil:
-			if last = waitsFor(&r, c.Node); last == "" {
+			if last = joinPending(&r, c.Node); last == "" {
 				return nil
 			}
 		case ctx.Err() == nil:
@@ -45,40 +45,40 @@ func (c *clusterAddCmd) Run() error {
 		select {
 		case <-time.After(100 * time.Millisecond):
 		case <-ctx.Done():
-			return fmt.Errorf("not within %s: %s", c.Timeout, last)
+			return fmt.Errorf("timed out after %s: %s", c.Timeout, last)
 		}
 	}
 }
 
-// waitsFor says what a new node still lacks; empty: nothing.
-func waitsFor(r *cluster.Report, address string) string {
+// joinPending describes why the node at address has not finished joining, or returns "".
+func joinPending(r *cluster.Report, address string) string {
 	for _, n := range r.Nodes {
 		switch {
 		case n.Client != address:
 		case !n.Answers:
-			return "the node does not answer"
+			return "the node does not respond"
 		case !r.Settled:
-			return "changes are under way"
+			return "changes are in progress"
 		default:
-			return behind(r)
+			return laggingVoter(r)
 		}
 	}
-	return "no member has the address " + address + ": start the node with --cluster-join, and see its log"
+	return "no member has the address " + address + ": start the node with --cluster-join, and check its log"
 }
 
-// explain tells how a node joins.
-func (c *clusterAddCmd) explain(w io.Writer) error {
+// printInstructions prints how to add a node.
+func (c *clusterAddCmd) printInstructions(w io.Writer) error {
 	member := c.Addr
 	if member == "" {
 		return errors.New("--addr is empty")
 	}
-	_, err := fmt.Fprintf(w, `A node joins by itself. On its machine, with an empty data folder:
+	_, err := fmt.Fprintf(w, `A node joins automatically. Run this on its machine, with an empty data directory:
 
   larder server --dir DIR --port PORT --cluster-join %s --cluster-secret SECRET
 
-SECRET is that of the members (or tls-cluster, with certificates, if they use it). The members must reach the node's
-cluster-port, which is PORT + 10000 unless it is given. Shards' replicas are placed anew as soon as it is there.
-Then, to wait until it has what it is to have:
+SECRET is the members' cluster-secret (or use tls-cluster with certificates, if they do). The members must be able to reach
+the node's cluster-port, which defaults to PORT + 10000. Replicas are rebalanced as soon as the node has joined.
+To wait until it has received its replicas, run:
 
   larder cluster add --addr %s HOST:PORT
 `, member, member)

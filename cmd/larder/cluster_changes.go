@@ -13,7 +13,7 @@ import (
 
 type nodeTarget struct {
 	adminTarget
-	Node string `arg:"" help:"The node: its ID, the beginning of it, or one of its addresses."`
+	Node string `arg:"" help:"The node's ID, ID prefix or address."`
 }
 
 type clusterDrainCmd struct{ nodeTarget }
@@ -36,8 +36,8 @@ func (c *clusterRemoveCmd) Run() error {
 
 type clusterReplicasCmd struct {
 	adminTarget
-	Count    int  `arg:"" help:"Replicas of each shard, where there are enough nodes."`
-	OneVoter bool `help:"Do not warn that of 2 replicas only one votes."`
+	Count    int  `arg:"" help:"Replicas per shard, as far as there are enough nodes."`
+	OneVoter bool `help:"Suppress the warning that only one of 2 replicas votes."`
 }
 
 func (c *clusterReplicasCmd) Run() error {
@@ -54,7 +54,7 @@ func (c *clusterReplicasCmd) Run() error {
 
 type clusterReadersCmd struct {
 	adminTarget
-	Count int `arg:"" help:"Replicas of each shard that never vote, where there are enough nodes."`
+	Count int `arg:"" help:"Non-voting replicas per shard, as far as there are enough nodes."`
 }
 
 func (c *clusterReadersCmd) Run() error {
@@ -63,7 +63,7 @@ func (c *clusterReadersCmd) Run() error {
 
 type clusterAddShardsCmd struct {
 	adminTarget
-	Count int `arg:"" help:"How many."`
+	Count int `arg:"" help:"Number of shards to add."`
 }
 
 func (c *clusterAddShardsCmd) Run() error {
@@ -72,7 +72,7 @@ func (c *clusterAddShardsCmd) Run() error {
 
 type clusterRmShardCmd struct {
 	adminTarget
-	Shard uint32 `arg:"" help:"Its number."`
+	Shard uint32 `arg:"" help:"The shard's number."`
 }
 
 func (c *clusterRmShardCmd) Run() error {
@@ -88,9 +88,9 @@ func (c *clusterRebalanceCmd) Run() error {
 type clusterMoveCmd struct {
 	adminTarget
 	Shard uint32 `required:"" help:"The shard's number."`
-	From  string `required:"" help:"The node that has the replica: its ID, the beginning of it, or one of its addresses."`
-	To    string `required:"" help:"The node that is to have it."`
-	Watch bool   `help:"Wait until the move has ended, telling its steps. If it was canceled, that is an error."`
+	From  string `required:"" help:"ID, ID prefix or address of the node that has the replica."`
+	To    string `required:"" help:"ID, ID prefix or address of the destination node."`
+	Watch bool   `help:"Wait for the move to finish, and print its steps. Fails if it is canceled."`
 }
 
 func (c *clusterMoveCmd) Run() error {
@@ -104,7 +104,7 @@ func (c *clusterMoveCmd) Run() error {
 	}
 	has := false
 	err := c.watch(func(r *cluster.Report) string {
-		has = isToHold(r, c.Shard, c.To)
+		has = isAssigned(r, c.Shard, c.To)
 		for _, m := range r.Moves {
 			if m.ID == done.ID {
 				return m.Step
@@ -118,8 +118,8 @@ func (c *clusterMoveCmd) Run() error {
 	return err
 }
 
-// isToHold says whether a node, as an operator names it, is to have a replica of a shard.
-func isToHold(r *cluster.Report, shard uint32, node string) bool {
+// isAssigned reports whether the node with the given ID, prefix or address is assigned a replica of shard.
+func isAssigned(r *cluster.Report, shard uint32, node string) bool {
 	var d cluster.Document
 	for _, n := range r.Nodes {
 		d.Nodes = append(d.Nodes, n.Node)
@@ -132,10 +132,10 @@ func isToHold(r *cluster.Report, shard uint32, node string) bool {
 
 type clusterMigrateCmd struct {
 	adminTarget
-	From  uint32 `required:"" help:"The shard that has the slots."`
-	To    uint32 `required:"" help:"The shard that is to have them."`
-	Slots string `required:"" help:"Slots, as 0-99,200."`
-	Watch bool   `help:"Wait until the migration has ended, telling its steps. If it was canceled, that is an error."`
+	From  uint32 `required:"" help:"The shard that owns the slots."`
+	To    uint32 `required:"" help:"The destination shard."`
+	Slots string `required:"" help:"Slots to migrate, such as 0-99,200."`
+	Watch bool   `help:"Wait for the migration to finish, and print its steps. Fails if it is canceled."`
 }
 
 func (c *clusterMigrateCmd) Run() error {
@@ -167,7 +167,7 @@ func (c *clusterMigrateCmd) Run() error {
 	return err
 }
 
-// hasSlots says whether a shard owns slots.
+// hasSlots reports whether a shard owns all the given slots.
 func hasSlots(r *cluster.Report, shard uint32, slots []cluster.Range) bool {
 	for _, g := range r.Groups {
 		if g.Group == shard {
@@ -179,7 +179,8 @@ func hasSlots(r *cluster.Report, shard uint32, slots []cluster.Range) bool {
 	return false
 }
 
-// watch tells the steps of something until there is none. It goes on while the node does not answer.
+// watch polls the cluster's status and prints each new result of step, until that is "". It keeps polling while the
+// node is unreachable.
 func (t adminTarget) watch(step func(*cluster.Report) string) error {
 	silent := false
 	for last := ""; ; time.Sleep(200 * time.Millisecond) {
@@ -203,11 +204,11 @@ func (t adminTarget) watch(step func(*cluster.Report) string) error {
 	}
 }
 
-// taskTarget is a move or a migration.
+// taskTarget holds the flags that select a move or a migration.
 type taskTarget struct {
 	adminTarget
-	Move      uint64 `help:"A move's number." xor:"task"`
-	Migration uint64 `help:"A migration's number." xor:"task"`
+	Move      uint64 `help:"ID of the move." xor:"task"`
+	Migration uint64 `help:"ID of the migration." xor:"task"`
 }
 
 func (t taskTarget) path(rest string) (string, error) {
@@ -217,7 +218,7 @@ func (t taskTarget) path(rest string) (string, error) {
 	case t.Migration != 0:
 		return fmt.Sprintf("/v1/migrations/%d%s", t.Migration, rest), nil
 	}
-	return "", errors.New("say --move NUMBER or --migration NUMBER")
+	return "", errors.New("specify --move NUMBER or --migration NUMBER")
 }
 
 func (t taskTarget) do(method, rest string) error {

@@ -16,8 +16,8 @@ import (
 
 type clusterPromoteCmd struct {
 	adminTarget
-	Force   bool          `help:"Promote at once, without catching up. Writes that are stored at follow-from may be lost, and some shards may have later writes than others."`
-	Timeout time.Duration `help:"How long to wait for the standby to catch up." default:"30m"`
+	Force   bool          `help:"Promote immediately, without catching up. Writes that are stored in follow-from may be lost, and shards may end at different points in time."`
+	Timeout time.Duration `help:"Maximum time to wait for the standby to catch up." default:"30m"`
 }
 
 // promoteProgressInterval is how often promote prints how far the standby has caught up.
@@ -32,7 +32,7 @@ func (c *clusterPromoteCmd) Run() error {
 	}
 	later := "nothing later"
 	if p.Force {
-		later = "perhaps some later writes"
+		later = "possibly some later writes"
 	}
 	for _, warning := range p.Warnings {
 		fmt.Fprintln(os.Stderr, "warning:", warning)
@@ -77,7 +77,7 @@ func (c *clusterPromoteCmd) printProgress(w io.Writer) (stop func()) {
 	}
 }
 
-// standbyLine is how far a standby cluster is behind its source, in a line; "": it is none.
+// standbyLine summarizes the lag of a standby cluster in one line. It returns "" for other clusters.
 func standbyLine(r *cluster.Report, now time.Time) string {
 	var oldest cluster.StandbyShard
 	failed := ""
@@ -90,5 +90,5 @@ func standbyLine(r *cluster.Report, now time.Time) string {
 		return ""
 	}
 	return fmt.Sprintf("standby of cluster %.8s, with all its writes up to %s, %s ago%s", oldest.Source, backup.Moment(oldest.Moment),
-		now.Sub(time.UnixMilli(oldest.Moment)).Round(time.Second), because(failed))
+		now.Sub(time.UnixMilli(oldest.Moment)).Round(time.Second), errorSuffix(failed))
 }

@@ -11,20 +11,20 @@ import (
 )
 
 type clusterRecoverCmd struct {
-	Dir         string `help:"Data folder (dir) of the node that survives. The node must not run." required:"" type:"existingdir"`
-	AcceptLoss  bool   `name:"accept-data-loss" help:"Do it. Without, it is only told what would be done and lost."`
-	DropMissing bool   `name:"drop-missing-shards" help:"Let shards begin empty that the node has no replica of."`
+	Dir         string `help:"Data directory (dir) of the surviving node, which must be stopped." required:"" type:"existingdir"`
+	AcceptLoss  bool   `name:"accept-data-loss" help:"Perform the recovery. Without this flag, only show what would be done and lost."`
+	DropMissing bool   `name:"drop-missing-shards" help:"Recreate shards empty if the node has no replica of them."`
 }
 
 // Help is shown below the options.
 func (*clusterRecoverCmd) Help() string {
-	return "For when a majority of the meta group's voters is lost for good: it begins a new cluster, with an ID of its own, out of what one node has. Writes that only the lost nodes had are lost. See docs/operations.md first."
+	return "Use this only if a majority of the meta group's voters is permanently lost. It bootstraps a new cluster, with a new ID, from the data of one node. Writes that only the lost nodes had are lost. Read docs/operations.md first."
 }
 
 func (c *clusterRecoverCmd) Run() error {
 	conf, _, err := config.Load(config.Options{Version: server.Version, Args: []string{"--dir", c.Dir}})
 	if err != nil {
-		return fmt.Errorf("the folder cannot be used: %w", err)
+		return fmt.Errorf("cannot use the data directory: %w", err)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()

@@ -16,7 +16,7 @@ import (
 func TestSlotRanges(t *testing.T) {
 	want := []cluster.Range{{From: 0, To: 99}, {From: 200, To: 200}, {From: 300, To: 16383}}
 	got, err := parseRanges("0-99,200,300-16383")
-	if err != nil || !reflect.DeepEqual(got, want) || ranges(got) != "0-99,200,300-16383" {
+	if err != nil || !reflect.DeepEqual(got, want) || formatRanges(got) != "0-99,200,300-16383" {
 		t.Errorf("%v %v", err, got)
 	}
 	for _, bad := range []string{"", "-", "1-", "-1", "5-3", "16384", "1,,2", "x"} {
@@ -33,7 +33,7 @@ func TestAdminAddress(t *testing.T) {
 		{"[::]:7379", "[::1]:6379", "[::1]:7379"},
 		{"nowhere", "10.0.0.1:6379", ""},
 	} {
-		if got, err := reachable(c.admin, c.node); got != c.want || (err != nil) != (c.want == "") {
+		if got, err := resolveAdminAddress(c.admin, c.node); got != c.want || (err != nil) != (c.want == "") {
 			t.Errorf("%+v: %q, %v", c, got, err)
 		}
 	}
@@ -72,31 +72,31 @@ func TestWaitSaysWhatLacks(t *testing.T) {
 		{Group: 1, Leader: "a", Voters: 3, Replicas: []cluster.ReplicaReport{leader, other, {Node: "b", Role: "voter"}, {Node: "d", Role: "learner", Answers: true}}},
 	}}
 	for want, c := range map[string]clusterWaitCmd{
-		"group 1 has 3 voters, of which 2 answer": {Voters: 3},
-		"":                      {Voters: 2},
-		"changes are under way": {Voters: 1, Settled: true},
+		"group 1 has 3 voters, of which 2 respond": {Voters: 3},
+		"":                        {Voters: 2},
+		"changes are in progress": {Voters: 1, Settled: true},
 	} {
-		if got := c.lacks(&r); got != want {
+		if got := c.unmetCondition(&r); got != want {
 			t.Errorf("%q, not %q", got, want)
 		}
 	}
 	r.Settled = true
 	voter := cluster.ReplicaReport{Node: "bbbbbbbbbb", Role: "voter"}
 	for want, v := range map[string]func(v *cluster.ReplicaReport){
-		"node bbbbbbbb, which votes in group 1, does not answer": func(*cluster.ReplicaReport) {},
-		"node bbbbbbbb is 2000 entries behind in group 1":        func(v *cluster.ReplicaReport) { v.Answers, v.Lag = true, 2000 },
-		"node bbbbbbbb still applies the log of group 1":         func(v *cluster.ReplicaReport) { v.Answers, v.Behind = true, true },
+		"node bbbbbbbb, a voter in group 1, does not respond": func(*cluster.ReplicaReport) {},
+		"node bbbbbbbb is 2000 entries behind in group 1":     func(v *cluster.ReplicaReport) { v.Answers, v.Lag = true, 2000 },
+		"node bbbbbbbb is still applying the log of group 1":  func(v *cluster.ReplicaReport) { v.Answers, v.Behind = true, true },
 		"": func(v *cluster.ReplicaReport) { v.Answers, v.Lag = true, 7 },
 	} {
 		one := voter
 		v(&one)
 		r.Groups[1].Replicas = []cluster.ReplicaReport{leader, one}
-		if got := (&clusterWaitCmd{Voters: 1, Settled: true}).lacks(&r); got != want {
+		if got := (&clusterWaitCmd{Voters: 1, Settled: true}).unmetCondition(&r); got != want {
 			t.Errorf("%q, not %q", got, want)
 		}
 	}
 	r.Groups[0].Leader = ""
-	if got := (&clusterWaitCmd{}).lacks(&r); got != "group 0 has no leader" {
+	if got := (&clusterWaitCmd{}).unmetCondition(&r); got != "group 0 has no leader" {
 		t.Error(got)
 	}
 }
@@ -165,7 +165,7 @@ func closedPort(t *testing.T) string {
 func TestWaitForAServerThatStarts(t *testing.T) {
 	nobody := closedPort(t)
 	for addr, want := range map[string]string{
-		nobody:      "not within 150ms: no server answers at " + nobody,
+		nobody:      "timed out after 150ms: no server answers at " + nobody,
 		"127.0.0.1": "--addr 127.0.0.1: missing port in address",
 	} {
 		wait := clusterWaitCmd{adminTarget: adminTarget{Addr: addr}, Timeout: 150 * time.Millisecond}
@@ -180,7 +180,7 @@ func TestNodesThatCannotBeAsked(t *testing.T) {
 	nobody := closedPort(t)
 	for addr, want := range map[string]string{
 		nobody:      "no server answers at " + nobody + " (",
-		"127.0.0.1": "--addr 127.0.0.1: missing port in address: write HOST:PORT",
+		"127.0.0.1": "--addr 127.0.0.1: missing port in address: expected HOST:PORT",
 	} {
 		if _, err := (adminTarget{Addr: addr}).client(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", addr, err)

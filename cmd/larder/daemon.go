@@ -12,54 +12,55 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A Go program cannot fork: its threads would not be there. With daemonize yes it starts itself once more, in a session of its own,
-// and waits for the word that the new process is ready. Until then both have the same standard error.
+// A Go program cannot fork, because the child would lack its threads. With daemonize yes, the program therefore starts
+// a copy of itself in a new session, and waits until the copy reports over a pipe that it is ready. Until then both
+// share standard error.
 
-// readyPipe names what tells the process in the background on which descriptor somebody waits for its word.
-const readyPipe = "LARDER_READY_PIPE"
+// readyPipeEnv is the environment variable that passes the pipe's descriptor to the background process.
+const readyPipeEnv = "LARDER_READY_PIPE"
 
-// startInBackground starts the server with the same arguments and the same standard input, and waits until it is ready.
+// startInBackground starts the server with the same arguments and standard input, and waits until it is ready.
 func startInBackground(stdin []byte) error {
 	program, err := os.Executable()
 	if err != nil {
 		return fmt.Errorf("daemonize: %w", err)
 	}
-	word, speaker, err := os.Pipe()
+	readEnd, writeEnd, err := os.Pipe()
 	if err != nil {
 		return fmt.Errorf("daemonize: %w", err)
 	}
-	defer word.Close()
+	defer readEnd.Close()
 	cmd := exec.Command(program, os.Args[1:]...)
 	cmd.Args[0] = os.Args[0]
 	cmd.Stderr = os.Stderr
 	if len(stdin) > 0 {
 		cmd.Stdin = bytes.NewReader(stdin)
 	}
-	cmd.ExtraFiles = []*os.File{speaker} // 3, the first after standard error
-	cmd.Env = append(os.Environ(), readyPipe+"=3")
+	cmd.ExtraFiles = []*os.File{writeEnd} // descriptor 3
+	cmd.Env = append(os.Environ(), readyPipeEnv+"=3")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	err = asStarted(cmd.Start)
-	_ = speaker.Close() // the new process has its own
+	err = withOriginalSlack(cmd.Start)
+	_ = writeEnd.Close() // the child has its own copy
 	if err != nil {
 		return fmt.Errorf("daemonize: %w", err)
 	}
-	if n, _ := word.Read(make([]byte, 1)); n == 1 {
+	if n, _ := readEnd.Read(make([]byte, 1)); n == 1 {
 		return nil
 	}
-	_ = cmd.Wait() // its state says as much
-	return fmt.Errorf("the server in the background has ended before it was ready: %s", cmd.ProcessState)
+	_ = cmd.Wait() // ProcessState has the result
+	return fmt.Errorf("the background server exited before it was ready: %s", cmd.ProcessState)
 }
 
-// launcher is the process that waits for this one to be ready in the background; nil: there is none.
+// launcher is the parent process that waits for this daemon to become ready. A nil launcher means that there is none.
 type launcher struct{ pipe *os.File }
 
-// findLauncher is to be called once, at the start.
+// findLauncher returns the launcher named by the environment, or nil. It must be called only once.
 func findLauncher() *launcher {
-	text, ok := os.LookupEnv(readyPipe)
+	text, ok := os.LookupEnv(readyPipeEnv)
 	if !ok {
 		return nil
 	}
-	_ = os.Unsetenv(readyPipe) // it is a name
+	_ = os.Unsetenv(readyPipeEnv) // cannot fail for a valid name
 	fd, err := strconv.Atoi(text)
 	if err != nil || fd <= int(os.Stderr.Fd()) {
 		return nil
@@ -67,8 +68,8 @@ func findLauncher() *launcher {
 	return &launcher{os.NewFile(uintptr(fd), "ready")}
 }
 
-// leave gives the word, and leaves the terminal's files for good.
-func (l *launcher) leave() error {
+// detach redirects the standard streams to /dev/null, and notifies the launcher that the server is ready.
+func (l *launcher) detach() error {
 	if l == nil {
 		return nil
 	}
@@ -80,6 +81,6 @@ func (l *launcher) leave() error {
 		err = errors.Join(err, unix.Dup2(int(nothing.Fd()), fd))
 	}
 	_ = nothing.Close()
-	_, _ = l.pipe.Write([]byte{1}) // the waiting process may have ended
+	_, _ = l.pipe.Write([]byte{1}) // the launcher may have exited
 	return errors.Join(err, l.pipe.Close())
 }

@@ -9,18 +9,18 @@ import (
 	"github.com/larder-db/larder/engine"
 )
 
-// exporter writes commands as RESP: what they did when they were applied, told so that a Redis which gets them at another
-// time ends up with the same data.
+// exporter writes log entries as RESP commands. It rewrites them so that a Redis that runs them later ends up with the
+// same data.
 type exporter struct {
 	w        io.Writer
-	selected int   // database, -1: none yet
-	now      int64 // greatest clock of an entry
-	inexact  int   // commands that the log does not tell all of
-	newer    int   // commands that Redis 7.0 cannot do
+	selected int   // the selected database; -1 before the first SELECT
+	now      int64 // the latest entry timestamp so far
+	inexact  int   // number of commands whose effect the log does not fully determine
+	newer    int   // number of commands that Redis 7.0 does not support
 }
 
-// entry writes an entry's commands.
-func (x *exporter) entry(l *raft.Log) error {
+// writeEntry writes the commands of a log entry.
+func (x *exporter) writeEntry(l *raft.Log) error {
 	h, rest, err := engine.DecodeHeader(l.Data)
 	if err != nil {
 		return err

@@ -15,29 +15,30 @@ import (
 	"github.com/larder-db/larder/cmd/transfer"
 )
 
-// secureScheme is that of sources with TLS. redis-cli -u takes the same URLs.
+// secureScheme is the URL scheme of a source with TLS, as in redis-cli -u.
 const secureScheme = "rediss"
 
-// isServer says whether the source is a running server and no file.
+// isServer reports whether the source is a running server rather than a file.
 func (c *importCmd) isServer() bool {
 	return strings.HasPrefix(c.Source, "redis://") || strings.HasPrefix(c.Source, secureScheme+"://")
 }
 
-// origin is a running source.
+// origin is the address and credentials of a running source.
 type origin struct {
 	scheme, address string
 	transfer.Dialer
 }
 
-// String is the source without its password.
+// String returns the source's URL without credentials.
 func (o *origin) String() string { return o.scheme + "://" + o.address }
 
-// origin is the source that a URL names.
-func (c *importCmd) origin(source string) (*origin, error) {
+// parseSource parses the URL of a running source.
+func (c *importCmd) parseSource(source string) (*origin, error) {
 	from, err := url.Parse(source)
-	if err != nil || from.Hostname() == "" || strings.Trim(from.Path, "/") != "" || from.RawQuery != "" || from.Fragment != "" { // the error would show the password
-		return nil, exitError{errors.New("the source is no redis://user:password@host:port; a database cannot be chosen, since all are copied. " +
-			"A password with letters such as # / ? @ goes into LARDER_FROM_AUTH"), exitRefused}
+	// err is dropped because it would show the password
+	if err != nil || from.Hostname() == "" || strings.Trim(from.Path, "/") != "" || from.RawQuery != "" || from.Fragment != "" {
+		return nil, exitError{errors.New("invalid source: expected redis://user:password@host:port, without a database, since all databases are copied. " +
+			"Pass a password that contains # / ? or @ in LARDER_FROM_AUTH"), exitRefused}
 	}
 	port := from.Port()
 	if port == "" {
@@ -51,38 +52,38 @@ func (c *importCmd) origin(source string) (*origin, error) {
 		}
 	}
 	if from.Scheme == secureScheme {
-		certificates := c.login
-		certificates.SNI = "" // that is the target's
-		if o.TLS, err = certificates.certificates(); err != nil {
+		certificates := c.clientFlags
+		certificates.SNI = "" // --sni applies to the target
+		if o.TLS, err = certificates.loadTLSConfig(); err != nil {
 			return nil, err
 		}
 	}
 	return o, nil
 }
 
-// target is how the server is reached that a running source's data comes to.
-func (c *importCmd) target(o *origin) (transfer.Dialer, error) {
-	to := c.login
-	if o.TLS != nil && !to.TLS { // the certificates are the source's
-		to = login{User: to.User, Pass: to.Pass}
+// targetDialer returns the dialer for the target of an import from o.
+func (c *importCmd) targetDialer(o *origin) (transfer.Dialer, error) {
+	to := c.clientFlags
+	if o.TLS != nil && !to.TLS { // the certificate flags apply only to the source
+		to = clientFlags{User: to.User, Pass: to.Pass}
 	}
 	return to.dialer()
 }
 
-// follow has the server take the place of a running one, until a signal ends that.
+// follow imports from a running server until a signal or larder import finish ends the import.
 func (c *importCmd) follow() error {
-	from, err := c.origin(c.Source)
+	from, err := c.parseSource(c.Source)
 	if err != nil {
 		return err
 	}
-	dialer, err := c.target(from)
+	dialer, err := c.targetDialer(from)
 	if err != nil {
 		return err
 	}
 
 	finish, cancel := interruptible()
 	defer cancel()
-	if !signal.Ignored(syscall.SIGHUP) { // a terminal that is closed is no reason to leave the server in import-mode
+	if !signal.Ignored(syscall.SIGHUP) { // closing the terminal must not leave the target in import-mode
 		var hungUp context.CancelFunc
 		finish, hungUp = signal.NotifyContext(finish, syscall.SIGHUP)
 		defer hungUp()
@@ -92,31 +93,31 @@ func (c *importCmd) follow() error {
 	o := transfer.Follow{
 		Import: transfer.Import{
 			Path: from.String(), To: c.To, Dialer: dialer, Existing: transfer.Existing(c.Existing), SkipUnsupported: c.SkipUnsupported,
-			Progress: new(progress).tell,
+			Progress: new(progress).printStep,
 		},
-		From: from.address, Source: from.Dialer, Spool: c.Spool, Room: c.SpoolSize << 30, Following: new(progress).following, Command: c.PsyncCommand,
+		From: from.address, Source: from.Dialer, Spool: c.Spool, Room: c.SpoolSize << 30, Following: new(progress).printLag, Command: c.PsyncCommand,
 	}
 	if c.By == "scan" {
 		return c.scan(from, &o, finish, abort)
 	}
 	done, err := o.Run(finish, abort)
 	if errors.Is(err, transfer.ErrForbidden) && c.By == "auto" {
-		fmt.Fprintf(os.Stderr, "%s\nso the keys are copied one by one instead, and read again when they change\n", err)
+		fmt.Fprintf(os.Stderr, "%s\nfalling back to --by scan: keys are copied one by one, and copied again when they change\n", err)
 		return c.scan(from, &o, finish, abort)
 	}
 	if done != nil {
-		if isWatched() {
-			fmt.Fprintln(os.Stderr) // the progress stays to be seen
+		if stderrIsTerminal() {
+			fmt.Fprintln(os.Stderr) // keep the progress line visible
 		}
 		copied := fmt.Sprintf("%d keys copied", done.Keys)
 		if done.GoesOn {
-			copied = "the data had been copied before"
+			copied = "resumed an earlier copy"
 		}
 		reached := fmt.Sprintf("up to offset %d of the source", done.Offset)
 		if done.Masters > 1 {
 			reached = fmt.Sprintf("from %d masters", done.Masters)
 		}
-		fmt.Printf("%s, and %d commands applied that came behind, %s\n", copied, done.Commands, reached)
+		fmt.Printf("%s, and %d commands applied, %s\n", copied, done.Commands, reached)
 	}
 	switch {
 	case errors.Is(err, transfer.ErrRefused):
@@ -124,21 +125,21 @@ func (c *importCmd) follow() error {
 	case err != nil:
 		return err
 	case done.Aborted:
-		return errors.New("ended before all that had come was applied; the same command goes on from there")
+		return errors.New("aborted before all received commands were applied; run the same command to resume")
 	case done.Missed != nil:
-		return fmt.Errorf("what the source did last may be missing, since it could not be reached at the end (%w); "+
-			"if it was stopped, its log or INFO replication has the offset to compare", done.Missed)
+		return fmt.Errorf("the source's last writes may be missing, because it was unreachable at the end (%w); "+
+			"if it was shut down, compare the offset with its log or INFO replication", done.Missed)
 	}
-	if !done.Finished { // else that process does it
-		c.tellSettings(from, &dialer)
+	if !done.Finished { // otherwise larder import finish copies them
+		c.copySettings(from, &dialer)
 	}
 	if done.LeftOut != "" {
 		done.Foreign += done.LeftOut
 	}
-	return tellRest(&done.Imported)
+	return reportSkipped(&done.Imported)
 }
 
-// interruptedTwice ends with the next signal after that which has ended first.
+// interruptedTwice returns a context that is cancelled by the next signal after first is done.
 func interruptedTwice(first context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(context.Background())
 	context.AfterFunc(first, func() {
@@ -148,10 +149,10 @@ func interruptedTwice(first context.Context) (context.Context, context.CancelFun
 	return ctx, cancel
 }
 
-// following tells how far behind the server is: each second to a terminal, and each minute to a file.
-func (p *progress) following(b transfer.Behind) {
+// printLag prints the replication lag: every second on a terminal, and otherwise every minute.
+func (p *progress) printLag(b transfer.Behind) {
 	took := time.Since(p.begun)
-	if !isWatched() && took < time.Minute {
+	if !stderrIsTerminal() && took < time.Minute {
 		return
 	}
 	rate := float64(b.Commands-p.commands) / took.Seconds()
@@ -161,7 +162,7 @@ func (p *progress) following(b transfer.Behind) {
 	p.begun, p.commands = time.Now(), b.Commands
 	line := fmt.Sprintf("following: %.1f s and %.1f MB behind, %.0f commands/s", b.Late.Seconds(), float64(b.Bytes)/1e6, rate)
 	if b.Lost != nil {
-		line += fmt.Sprintf("; the source cannot be reached: %s", b.Lost)
+		line += fmt.Sprintf("; the source is unreachable: %s", b.Lost)
 	}
-	tellLine(line)
+	printStatusLine(line)
 }

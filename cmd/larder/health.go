@@ -17,22 +17,22 @@ import (
 	"github.com/larder-db/larder/server/config"
 )
 
-// healthCmd is for containers, which are asked how they are.
+// healthCmd is a health check for containers.
 type healthCmd struct {
-	Addr    string        `placeholder:"HOST:PORT" help:"The server's address for clients. Without it, that of the container's server, or else 127.0.0.1:6379." xor:"where"`
+	Addr    string        `placeholder:"HOST:PORT" help:"The server's client address. Defaults to that of the container's server, or else 127.0.0.1:6379." xor:"where"`
 	Socket  string        `placeholder:"FILE" help:"The server's Unix socket." xor:"where"`
-	Timeout time.Duration `default:"5s" help:"How long to wait (default: ${default})."`
-	encryption
+	Timeout time.Duration `default:"5s" help:"Maximum time to wait (default: ${default})."`
+	tlsFlags
 }
 
 // Help is shown below the options.
 func (*healthCmd) Help() string {
-	return "In a container, health asks at the port, the tls-port or the Unix socket of the container's server."
+	return "In a container, the check uses the port, tls-port or Unix socket of the container's server."
 }
 
-// Run asks as a client without a password does: a server that asks for one answers.
+// Run sends PING without authenticating. A NOAUTH reply counts as healthy.
 func (c *healthCmd) Run() error {
-	settings, err := c.settings()
+	settings, err := c.tlsConfig()
 	if err != nil {
 		return err
 	}
@@ -41,7 +41,7 @@ func (c *healthCmd) Run() error {
 		at = listener{"unix", c.Socket, settings}
 	} else if c.Addr == "" {
 		at.address = "127.0.0.1:6379"
-		if words := containersServer("/proc"); words != nil && !c.TLS {
+		if words := findContainerServer("/proc"); words != nil && !c.TLS {
 			at = listenerOf(words, os.Environ(), at)
 		}
 	}
@@ -52,16 +52,17 @@ func (c *healthCmd) Run() error {
 	return nil
 }
 
-// containersServer is the command line of a container's server: that of the first process, or of a child of it, where that is a shell or an init
-// process such as Docker's. nil: there is none, or this is no container.
-func containersServer(proc string) []string {
+// findContainerServer returns the command line of a container's server: that of PID 1, or of a child of PID 1 if that
+// is a shell or a minimal init such as Docker's. If PID 1 is init or systemd, it returns that command line, which
+// listenerOf ignores. It returns nil if it finds no server.
+func findContainerServer(proc string) []string {
 	first := commandLine(proc, "1")
 	if name := filepath.Base(first[0]); startsServer(first) || name == "init" || name == "systemd" {
 		return first
 	}
-	folders, _ := os.ReadDir(proc) // without any, there is no server
-	for _, f := range folders {
-		stat, err := os.ReadFile(filepath.Join(proc, f.Name(), "stat")) // number (name) state parent …
+	entries, _ := os.ReadDir(proc) // after an error, no server is found
+	for _, f := range entries {
+		stat, err := os.ReadFile(filepath.Join(proc, f.Name(), "stat")) // pid (name) state ppid …
 		if err != nil {
 			continue
 		}
@@ -75,33 +76,34 @@ func containersServer(proc string) []string {
 	return nil
 }
 
-// commandLine is that of a process, or one empty word.
+// commandLine returns the command line of a process, or a single empty string if it cannot be read.
 func commandLine(proc, process string) []string {
-	line, _ := os.ReadFile(filepath.Join(proc, process, "cmdline")) // it may have ended
+	line, _ := os.ReadFile(filepath.Join(proc, process, "cmdline")) // the process may have exited
 	return strings.Split(strings.TrimRight(string(line), "\x00"), "\x00")
 }
 
-// startsServer says whether a command line is that of a server.
+// startsServer reports whether a command line runs a server.
 func startsServer(words []string) bool {
 	args, isClient := argumentsOf(words)
 	return !isClient && len(args) > 0 && args[0] == "server" && (isServerName(words[0]) || filepath.Base(words[0]) == "larder")
 }
 
-// listener is where a server waits for clients.
+// listener is an address at which a server accepts clients.
 type listener struct {
 	network, address string
-	secure           *tls.Config // nil: without TLS
+	secure           *tls.Config // nil without TLS
 }
 
-// listenerOf is that of the server with a command line; other: the command line is no server's, or does not say.
-func listenerOf(words, environ []string, other listener) listener {
+// listenerOf returns the listener of the server with the given command line and environment. It returns fallback if the
+// command line does not run a server or configures no listener.
+func listenerOf(words, environ []string, fallback listener) listener {
 	if !startsServer(words) {
-		return other
+		return fallback
 	}
 	args, _ := argumentsOf(words)
 	c, _, err := config.Load(config.Options{Version: server.Version, Args: args[1:], Environ: environ})
 	if err != nil {
-		return other
+		return fallback
 	}
 	v := c.Load()
 	host := "127.0.0.1"
@@ -115,18 +117,19 @@ func listenerOf(words, environ []string, other listener) listener {
 	case v.Port != 0:
 		return listener{"tcp", net.JoinHostPort(host, strconv.Itoa(v.Port)), nil}
 	case v.TLS.Port != 0:
-		secure := &tls.Config{InsecureSkipVerify: true, MinVersion: tls.VersionTLS12}   // no secret is sent
-		if own, err := tls.LoadX509KeyPair(v.TLS.CertFile, v.TLS.KeyFile); err == nil { // for a server that asks for certificates
+		secure := &tls.Config{InsecureSkipVerify: true, MinVersion: tls.VersionTLS12} // no secret is sent
+		// in case the server requires a client certificate
+		if own, err := tls.LoadX509KeyPair(v.TLS.CertFile, v.TLS.KeyFile); err == nil {
 			secure.Certificates = []tls.Certificate{own}
 		}
 		return listener{"tcp", net.JoinHostPort(host, strconv.Itoa(v.TLS.Port)), secure}
 	case v.UnixSocket != "":
 		return listener{"unix", v.UnixSocket, nil}
 	}
-	return other
+	return fallback
 }
 
-// ping fails unless the server answers.
+// ping returns an error unless the server replies to PING with PONG or NOAUTH.
 func (l listener) ping(timeout time.Duration) error {
 	conn, err := net.DialTimeout(l.network, l.address, timeout)
 	if err != nil {
@@ -148,10 +151,10 @@ func (l listener) ping(timeout time.Duration) error {
 	}
 	line, err := bufio.NewReaderSize(conn, 1<<10).ReadString('\n')
 	if err != nil {
-		return fmt.Errorf("%s does not answer: %w", l.address, err)
+		return fmt.Errorf("%s does not respond: %w", l.address, err)
 	}
 	if line = strings.TrimSpace(line); line != "+PONG" && !strings.HasPrefix(line, "-NOAUTH") {
-		return errors.New(l.address + " answers " + line)
+		return errors.New(l.address + " replied " + line)
 	}
 	return nil
 }

@@ -66,11 +66,11 @@ func TestHealthFindsAServerBelowAShell(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if got := strings.Join(containersServer(proc), " "); got != want {
+		if got := strings.Join(findContainerServer(proc), " "); got != want {
 			t.Errorf("below %q: %q, want %q", first, got, want)
 		}
 	}
-	if got := containersServer(filepath.Join(t.TempDir(), "proc")); got != nil {
+	if got := findContainerServer(filepath.Join(t.TempDir(), "proc")); got != nil {
 		t.Errorf("without /proc: %q", got)
 	}
 }
@@ -104,14 +104,14 @@ func TestHealthAsksAnyListener(t *testing.T) {
 			}
 		}()
 	}
-	trusted := encryption{TLS: true, CACert: id.CertFile, Cert: id.CertFile, Key: id.KeyFile}
+	trusted := tlsFlags{TLS: true, CACert: id.CertFile, Cert: id.CertFile, Key: id.KeyFile}
 	for name, c := range map[string]healthCmd{
 		"a port":             {Addr: plain.Addr().String()},
 		"a Unix socket":      {Socket: socket},
-		"a port with TLS":    {Addr: secure.Addr().String(), encryption: trusted},
-		"any certificate":    {Addr: secure.Addr().String(), encryption: encryption{TLS: true, Insecure: true, Cert: id.CertFile, Key: id.KeyFile}},
+		"a port with TLS":    {Addr: secure.Addr().String(), tlsFlags: trusted},
+		"any certificate":    {Addr: secure.Addr().String(), tlsFlags: tlsFlags{TLS: true, Insecure: true, Cert: id.CertFile, Key: id.KeyFile}},
 		"!TLS without words": {Addr: secure.Addr().String()},
-		"!a wrong authority": {Addr: secure.Addr().String(), encryption: encryption{TLS: true, Cert: id.CertFile, Key: id.KeyFile}},
+		"!a wrong authority": {Addr: secure.Addr().String(), tlsFlags: tlsFlags{TLS: true, Cert: id.CertFile, Key: id.KeyFile}},
 	} {
 		c.Timeout = 10 * time.Second
 		if err := c.Run(); (err != nil) != strings.HasPrefix(name, "!") {

@@ -9,8 +9,9 @@ import (
 	"github.com/larder-db/larder/server"
 )
 
-// tuneMemory keeps the Go heap small beside the data, which lives outside it. The runtime collects garbage as often as it takes to stay
-// within a soft limit, which is set again after each collection (heapTarget). maxLimit bounds that limit; 0: there is none.
+// tuneMemory keeps the Go heap small relative to the data, which is stored off-heap. It sets the runtime's soft memory
+// limit to heapTarget, and updates it after each collection. maxLimit caps the soft limit; if it is 0, no limit is set.
+// GOGC and GOMEMLIMIT take precedence.
 func tuneMemory(maxmemory, maxLimit int64) {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(200)
@@ -26,8 +27,9 @@ func tuneMemory(maxmemory, maxLimit int64) {
 	adjust(struct{}{})
 }
 
-// heapTarget returns the soft limit for a runtime that has inUse bytes of live objects, stacks and metadata. It is the runtime's share of
-// the bound on the resident size, unless that leaves too little room for garbage: the collector would then run all the time.
+// heapTarget returns the soft limit for a runtime that has inUse bytes of live objects, stacks and metadata. It is the
+// runtime's share of the resident size limit, unless that leaves so little room for garbage that the collector would
+// run continuously.
 func heapTarget(maxmemory, inUse int64) int64 {
 	return max(maxmemory/8+26<<20, inUse+inUse/2)
 }

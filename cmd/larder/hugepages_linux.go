@@ -2,6 +2,6 @@ package main
 
 import "golang.org/x/sys/unix"
 
-// disableHugePages has the system give this process no transparent huge pages. Where they are always on, it would put the pages of
-// memory that was given back together again within minutes.
-func disableHugePages() { _ = unix.Prctl(unix.PR_SET_THP_DISABLE, 1, 0, 0, 0) } // without, the system does as before
+// disableHugePages disables transparent huge pages for this process. If they are always enabled, the kernel collapses
+// released memory into huge pages again within minutes.
+func disableHugePages() { _ = unix.Prctl(unix.PR_SET_THP_DISABLE, 1, 0, 0, 0) } // best effort

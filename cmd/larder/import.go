@@ -11,13 +11,13 @@ import (
 	"github.com/larder-db/larder/server"
 )
 
-// Exit codes of larder import, but for 0 and 1.
+// Exit codes of larder import, in addition to 0 and 1.
 const (
-	exitRefused = 2 // nothing was changed: the user has to choose first, or the file is damaged
-	exitPartly  = 3 // the import is complete, but for what was left out
+	exitRefused = 2 // nothing was changed: an option is needed, or the file is damaged
+	exitPartly  = 3 // the import finished, but skipped some data
 )
 
-// exitError has the program end with a code of its own.
+// exitError is an error with a specific exit code.
 type exitError struct {
 	error
 	code int
@@ -25,7 +25,7 @@ type exitError struct {
 
 func (e exitError) Unwrap() error { return e.error }
 
-// exitCode is what the program ends with after an error.
+// exitCode returns the process's exit code for err.
 func exitCode(err error) int {
 	var e exitError
 	if errors.As(err, &e) {
@@ -38,47 +38,47 @@ func exitCode(err error) int {
 }
 
 type importCmd struct {
-	Source          string `arg:"" help:"What redis-server has written (an RDB file, an appendonlydir, or an append-only file), or a running server: redis://user:password@host:port, or rediss:// with TLS."`
-	To              string `help:"The server, or any node of a cluster." default:"127.0.0.1:6379" placeholder:"HOST:PORT"`
-	Existing        string `help:"What becomes of keys that the server has already: ${enum}. With refuse, nothing is imported if there is one." enum:"refuse,keep,replace" default:"refuse"`
-	SkipUnsupported bool   `help:"Leave out what Larder does not have yet."`
-	FromPass        string `help:"Password of a running source, if it is not in its URL. Better put it into the environment." env:"LARDER_FROM_AUTH" placeholder:"PASSWORD"`
-	Spool           string `help:"Folder for what a running source has sent and the server has not taken yet, and in which a log is replayed. Without, that for temporary files, or the current one." placeholder:"DIR"`
-	SpoolSize       int64  `help:"How much of the commands may lie there, beside the source's data." default:"16" placeholder:"GB"`
-	PauseSource     bool   `help:"With finish: the source holds back writes for a minute, so that none is lost."`
-	By              string `help:"How a running source is followed: ${enum}. With auto, it is by scan where the source forbids PSYNC." enum:"auto,psync,scan" default:"auto"`
-	PsyncCommand    string `help:"What a running source calls PSYNC, where a service has given it another name." placeholder:"NAME"`
-	SourceShare     int    `help:"How much of a running source's time may be taken where it is followed by scan." default:"50" placeholder:"PERCENT"`
-	Match           string `help:"Import only keys of a file whose names are like this: cart:*" placeholder:"PATTERN"`
-	Users           string `help:"What becomes of the users of a running source, with their passwords, once the server has taken over: ${enum}." enum:"copy,leave" default:"copy"`
-	login
+	Source          string `arg:"" help:"An RDB file, an appendonlydir, an append-only file, or a running server: redis://user:password@host:port (rediss:// for TLS)."`
+	To              string `help:"The target server, or any node of the target cluster." default:"127.0.0.1:6379" placeholder:"HOST:PORT"`
+	Existing        string `help:"Policy for keys that already exist on the target: ${enum}. With refuse, nothing is imported if any exists." enum:"refuse,keep,replace" default:"refuse"`
+	SkipUnsupported bool   `help:"Skip data that Larder does not support."`
+	FromPass        string `help:"Password of a running source, if it is not in the URL. Prefer the environment variable." env:"LARDER_FROM_AUTH" placeholder:"PASSWORD"`
+	Spool           string `help:"Directory for buffering data from a running source, and for replaying a log. Defaults to the temporary directory, or else the current one." placeholder:"DIR"`
+	SpoolSize       int64  `help:"Maximum size of the buffered commands, in addition to the source's snapshot." default:"16" placeholder:"GB"`
+	PauseSource     bool   `help:"With finish: pause writes on the source for a minute, so that none is lost."`
+	By              string `help:"How to import from a running source: ${enum}. With auto, scan is used if the source forbids PSYNC." enum:"auto,psync,scan" default:"auto"`
+	PsyncCommand    string `help:"Name of the PSYNC command on the source, if the service has renamed it." placeholder:"NAME"`
+	SourceShare     int    `help:"Maximum share of the source's time to use with --by scan." default:"50" placeholder:"PERCENT"`
+	Match           string `help:"Import only the keys of a file that match this glob pattern, such as cart:*" placeholder:"PATTERN"`
+	Users           string `help:"Whether to copy the users and passwords of a running source at the end of the import: ${enum}." enum:"copy,leave" default:"copy"`
+	clientFlags
 }
 
 func (c *importCmd) Help() string {
-	return `The whole file is read and checked before anything is changed.
+	return `A file is read and validated completely before anything is changed.
 
-A running source is copied, and then followed: the server gets every change until Ctrl-C or SIGTERM ends
-the import. What has come by then is applied first; a second signal ends that too. The server, or the
-cluster, has to be empty. Nobody else should write to it meanwhile, and none of its keys ends by itself: the
-source says when one does. If the import is killed, or the server cannot be reached for long, the same command
-goes on where it was, and nothing is done twice. Of a Redis Cluster, name any node: all masters are followed.
-Its slots have to stay where they are meanwhile.
+A running source is copied and then replicated: the target receives every write until Ctrl-C or SIGTERM ends
+the import. Writes received by then are applied first; a second signal aborts that too. The target server or
+cluster must be empty, and no other client should write to it. Its keys do not expire during the import; the
+source replicates their deletion. If the import is killed or the target is unreachable for long, run the same
+command to resume; no write is applied twice. For a Redis Cluster, give any node: all masters are replicated.
+Slots must not move during the import.
 
-larder import finish ends such an import from another terminal. With --pause-source the source holds back
-writes first, until the server has done all the others. Give the source's URL in LARDER_FROM if it wants a user.
+larder import finish ends such an import from another terminal. With --pause-source it first pauses writes on
+the source and waits for the target to catch up. If the source requires a user, put its URL in LARDER_FROM.
 
-Some services forbid PSYNC, by which replicas follow. Then keys are copied one by one, and read again when
-they change. Stop all writes to the source before Ctrl-C: a last pass compares everything, which takes about
-one and a half times as long as the copy did. Nobody else may write to the server before the import has ended:
-Larder does not refuse that here, and the last pass undoes it.
+Some services forbid PSYNC, the replication command. Keys are then copied one by one, and copied again when
+they change. Stop all writes to the source before pressing Ctrl-C: a final pass compares all keys, which takes
+about 1.5 times as long as the copy. No other client may write to the target until the import has ended:
+Larder does not reject such writes in this mode, and the final pass undoes them.
 
-Exit codes: 0 everything is there; 1 the import has failed on its way; 2 nothing was changed;
-3 the import is complete, but something was left out, which is listed.`
+Exit codes: 0 everything was imported; 1 the import failed partway; 2 nothing was changed;
+3 the import finished, but skipped some data, which is listed.`
 }
 
 func (c *importCmd) Run() error {
 	if c.Match != "" && (c.isServer() || c.Source == "finish") {
-		return exitError{errors.New("--match is for files: larder export writes one of a running server"), exitRefused}
+		return exitError{errors.New("--match works only for files: use larder export to write one from a running server"), exitRefused}
 	}
 	if c.isServer() {
 		return c.follow()
@@ -92,7 +92,7 @@ func (c *importCmd) Run() error {
 	}
 	done, err := transfer.Import{
 		Path: c.Source, To: c.To, Dialer: dialer, Existing: transfer.Existing(c.Existing), SkipUnsupported: c.SkipUnsupported,
-		Match: c.Match, Scratch: c.Spool, Progress: new(progress).tell,
+		Match: c.Match, Scratch: c.Spool, Progress: new(progress).printStep,
 	}.Run()
 	if errors.Is(err, transfer.ErrRefused) {
 		return exitError{err, exitRefused}
@@ -102,31 +102,31 @@ func (c *importCmd) Run() error {
 	}
 	fmt.Printf("%d keys imported in %s", done.Keys, done.Took.Round(time.Millisecond))
 	if done.Libraries > 0 {
-		fmt.Printf(", and %d libraries of functions", done.Libraries)
+		fmt.Printf(", and %d function libraries", done.Libraries)
 	}
 	fmt.Println()
-	return tellRest(done)
+	return reportSkipped(done)
 }
 
-// tellRest says what was left out, and returns an error if that matters.
-func tellRest(done *transfer.Imported) error {
+// reportSkipped prints what the import skipped. It returns an error if live data is missing as a result.
+func reportSkipped(done *transfer.Imported) error {
 	if done.Due > 0 {
-		fmt.Printf("%d keys were left out: their time had come\n", done.Due)
+		fmt.Printf("%d keys were skipped because they had expired\n", done.Due)
 	}
 	if done.Empty > 0 {
-		fmt.Printf("%d collections without elements were left out, as redis-server does\n", done.Empty)
+		fmt.Printf("%d empty collections were skipped, as redis-server does\n", done.Empty)
 	}
 	if done.CutOff {
-		fmt.Println("the log ended with half a command, as after a crash: that one is left out")
+		fmt.Println("the log's last command was truncated, as after a crash, and was skipped")
 	}
 	if done.Unsealed {
-		fmt.Println("the file has no checksum: nobody can tell whether it is as it was written")
+		fmt.Println("the file has no checksum, so its integrity could not be verified")
 	}
 	if done.Existed > 0 {
-		fmt.Printf("%d keys existed already and stay as they are\n", done.Existed)
+		fmt.Printf("%d keys already existed and were kept\n", done.Existed)
 	}
 	if done.Foreign != "" {
-		fmt.Println("left out, since Larder does not have it yet:" + done.Foreign)
+		fmt.Println("skipped because Larder does not support it:" + done.Foreign)
 	}
 	if !done.Whole() {
 		return exitError{errors.New("not everything was imported"), exitPartly}
@@ -134,15 +134,15 @@ func tellRest(done *transfer.Imported) error {
 	return nil
 }
 
-// progress tells how far something is.
+// progress prints progress lines on standard error.
 type progress struct {
 	step     string
-	begun    time.Time // the step; of following, when that was told last
-	commands int64     // that had been followed by then
+	begun    time.Time // start of the step; for printLag and printScan, the time of the last line
+	commands int64     // commands or keys processed at the time of the last line
 }
 
-// tell writes how far a step is. A size of 0 is not known.
-func (p *progress) tell(step string, read, size uint64, keys int64) {
+// printStep prints the progress of a step. A size of 0 means that the total is unknown.
+func (p *progress) printStep(step string, read, size uint64, keys int64) {
 	if p.step != step {
 		p.step, p.begun = step, time.Now()
 	}
@@ -160,18 +160,18 @@ func (p *progress) tell(step string, read, size uint64, keys int64) {
 		left := time.Duration(float64(took) * float64(size-read) / float64(read))
 		line += fmt.Sprintf(", %s left", left.Round(time.Second))
 	}
-	tellLine(line)
+	printStatusLine(line)
 }
 
-// isWatched says whether somebody sees at once what is told.
-func isWatched() bool {
+// stderrIsTerminal reports whether standard error is a character device, such as a terminal.
+func stderrIsTerminal() bool {
 	info, err := os.Stderr.Stat()
 	return err == nil && info.Mode()&os.ModeCharDevice != 0
 }
 
-// tellLine writes a line; on a terminal it replaces the one before.
-func tellLine(line string) {
-	if isWatched() {
+// printStatusLine writes a line to standard error. On a terminal it overwrites the previous one.
+func printStatusLine(line string) {
+	if stderrIsTerminal() {
 		line = "\r" + line + "\x1b[K"
 	} else {
 		line += "\n"

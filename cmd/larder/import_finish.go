@@ -10,7 +10,7 @@ import (
 	"github.com/larder-db/larder/cmd/transfer"
 )
 
-// finish ends an import from a running server that goes on elsewhere.
+// finish ends an import from a running server that another process, or the target itself, is running.
 func (c *importCmd) finish() error {
 	dialer, err := c.dialer()
 	if err != nil {
@@ -21,17 +21,17 @@ func (c *importCmd) finish() error {
 		return err
 	}
 	if stage == nil {
-		return exitError{errors.New("no import of a running server is under way at " + c.To), exitRefused}
+		return exitError{errors.New("no import from a running server is in progress at " + c.To), exitRefused}
 	}
 	url := os.Getenv("LARDER_FROM")
 	if url == "" {
 		url = stage.URL()
 	}
-	from, err := c.origin(url)
+	from, err := c.parseSource(url)
 	if err != nil {
 		return err
 	}
-	if dialer, err = c.target(from); err != nil {
+	if dialer, err = c.targetDialer(from); err != nil {
 		return err
 	}
 	ctx, cancel := interruptible()
@@ -44,24 +44,25 @@ func (c *importCmd) finish() error {
 	}
 	fmt.Printf("%s has taken over from %s\n", c.To, from)
 	if !until.IsZero() {
-		what := "stop it before, or have it follow with REPLICAOF"
+		what := "shut it down before then, or make it a replica with REPLICAOF"
 		if transfer.FromCluster(stage) {
-			what = "stop all of its nodes before"
+			what = "shut down all of its nodes before then"
 		}
-		fmt.Printf("%s takes no writes until %s: %s\n", from, until.Format(time.TimeOnly), what)
+		fmt.Printf("writes on %s are paused until %s: %s\n", from, until.Format(time.TimeOnly), what)
 	}
-	c.tellSettings(from, &dialer)
+	c.copySettings(from, &dialer)
 	return nil
 }
 
-// tellSettings copies the source's users, and says what programs will miss. The data is there, so nothing of this has the import fail.
-func (c *importCmd) tellSettings(from *origin, to *transfer.Dialer) {
+// copySettings copies the source's users, and warns of settings that differ. The data is already imported, so a failure
+// is only a warning.
+func (c *importCmd) copySettings(from *origin, to *transfer.Dialer) {
 	if c.Users == "leave" {
 		return
 	}
 	s, err := transfer.CopySettings(&from.Dialer, from.address, to, c.To)
 	if s != nil && len(s.Users) > 0 {
-		fmt.Printf("users that were copied, with their passwords: %s\n", strings.Join(s.Users, ", "))
+		fmt.Printf("users copied, with their passwords: %s\n", strings.Join(s.Users, ", "))
 	}
 	if s != nil {
 		for _, w := range s.Warnings {
@@ -69,6 +70,6 @@ func (c *importCmd) tellSettings(from *origin, to *transfer.Dialer) {
 		}
 	}
 	if err != nil {
-		fmt.Fprintf(os.Stderr, "warning: users and settings of the source were not compared to the end: %v; before programs change over, look at ACL LIST there\n", err)
+		fmt.Fprintf(os.Stderr, "warning: could not finish copying users and comparing settings: %v; check ACL LIST on the source before switching applications over\n", err)
 	}
 }

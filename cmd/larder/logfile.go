@@ -13,27 +13,29 @@ import (
 	"github.com/larder-db/larder/server/config"
 )
 
-// logFile is the file that the log goes to, under its name. Once somebody has renamed or deleted the file, the next line goes
-// to a new one. To look costs a microsecond a line; follow looks between lines, for what Go's runtime says of a crash.
+// logFile is a log writer that supports rotation: once the file is renamed or deleted, the next line goes to a new file
+// at the same path. The check costs about a microsecond per line. watchRotation also checks between lines, so that the
+// runtime's crash report goes to the current file.
 type logFile struct {
 	path string
 
 	mu struct {
 		lock.Leaf
 		file *os.File
-		info os.FileInfo // says which file it is
+		info os.FileInfo // identifies the open file
 	}
 }
 
 func openLogFile(path string) (*logFile, error) {
 	l := &logFile{path: path}
 	if err := l.openLocked(); err != nil {
-		return nil, fmt.Errorf("the log file cannot be opened: %w", err)
+		return nil, fmt.Errorf("cannot open the log file: %w", err)
 	}
 	return l, nil
 }
 
-// openLocked opens the file that has the name now, or leaves all as it was. Go's runtime writes its report of a crash there too.
+// openLocked opens the file at l.path, and directs the runtime's crash report to it too. After an error the previous
+// file stays open.
 func (l *logFile) openLocked() error {
 	f, err := os.OpenFile(l.path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o640)
 	if err != nil {
@@ -48,7 +50,7 @@ func (l *logFile) openLocked() error {
 		_ = l.mu.file.Close()
 	}
 	l.mu.file, l.mu.info = f, info
-	_ = debug.SetCrashOutput(f, debug.CrashOptions{}) // standard error has it in any case
+	_ = debug.SetCrashOutput(f, debug.CrashOptions{}) // the report also goes to standard error
 	return nil
 }
 
@@ -56,26 +58,26 @@ func (l *logFile) openLocked() error {
 func (l *logFile) Write(b []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.findLocked()
+	l.reopenIfRotatedLocked()
 	return l.mu.file.Write(b)
 }
 
-// findLocked opens the file anew if the name leads to another one, or to none.
-func (l *logFile) findLocked() {
+// reopenIfRotatedLocked reopens the file if the path is missing or refers to a different file.
+func (l *logFile) reopenIfRotatedLocked() {
 	if info, err := os.Stat(l.path); err != nil || !os.SameFile(info, l.mu.info) {
-		_ = l.openLocked() // the old file is better than none
+		_ = l.openLocked() // on failure, keep writing to the old file
 	}
 }
 
-// follow sees to it each second, until ended is closed, that the name leads to the file.
-func (l *logFile) follow(ended <-chan struct{}) {
+// watchRotation checks for rotation every second until ended is closed.
+func (l *logFile) watchRotation(ended <-chan struct{}) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	for {
 		select {
 		case <-tick.C:
 			l.mu.Lock()
-			l.findLocked()
+			l.reopenIfRotatedLocked()
 			l.mu.Unlock()
 		case <-ended:
 			return
@@ -83,7 +85,8 @@ func (l *logFile) follow(ended <-chan struct{}) {
 	}
 }
 
-// openLog opens what logfile, log-format and loglevel say. The file is nil if the log goes to standard output.
+// openLog creates the logger that logfile, log-format and the syslog directives describe. The file is nil if the log
+// goes to standard output.
 func openLog(v *config.Values, level slog.Leveler) (*slog.Logger, *logFile, error) {
 	var out io.Writer = os.Stdout
 	var file *logFile

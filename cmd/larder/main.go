@@ -1,4 +1,4 @@
-// Command larder is the one binary: the server and the tools around its data.
+// Command larder runs the server and its administration tools.
 package main
 
 import (
@@ -13,14 +13,14 @@ import (
 
 type commands struct {
 	Server   serverCmd     `cmd:"" passthrough:"" help:"Run a server: larder server [larder.conf] [--directive value …]"`
-	AOF      aofCmd        `cmd:"" name:"aof" help:"Check, print or export the log of a data folder."`
-	Import   importCmd     `cmd:"" help:"Bring the data of a redis-server, running or not, into a server."`
-	Export   exportFileCmd `cmd:"" help:"Write a server's data to an RDB file, which redis-server loads."`
-	Cluster  clusterCmd    `cmd:"" help:"Look at a cluster and change it, over a node's admin API."`
-	Backup   backupCmd     `cmd:"" help:"Take backups of a cluster, and look after them."`
-	Restore  restoreCmd    `cmd:"" help:"Begin a new cluster out of a backup."`
-	Snapshot snapshotCmd   `cmd:"" help:"Look into a shard's snapshot, as backups have them."`
-	Health   healthCmd     `cmd:"" help:"Ask a server whether it answers."`
+	AOF      aofCmd        `cmd:"" name:"aof" help:"Check, print or export the log in a data directory."`
+	Import   importCmd     `cmd:"" help:"Import data from Redis files or from a running Redis server."`
+	Export   exportFileCmd `cmd:"" help:"Export a server's data to an RDB file that redis-server can load."`
+	Cluster  clusterCmd    `cmd:"" help:"Inspect and change a cluster through a node's admin API."`
+	Backup   backupCmd     `cmd:"" help:"Take and manage backups of a cluster."`
+	Restore  restoreCmd    `cmd:"" help:"Restore a backup as a new cluster."`
+	Snapshot snapshotCmd   `cmd:"" help:"Inspect or verify a shard snapshot from a backup."`
+	Health   healthCmd     `cmd:"" help:"Check whether a server responds."`
 	Version  versionCmd    `cmd:"" help:"Print the version."`
 }
 
@@ -48,7 +48,7 @@ func main() {
 	}
 }
 
-// parser reads the command line into c.
+// parser returns the command-line parser that fills c.
 func parser(c *commands, options ...kong.Option) (*kong.Kong, error) {
 	return kong.New(c, append(options, kong.Name("larder"), kong.Description("A durable, Redis-compatible cache."), kong.ShortUsageOnError())...)
 }

@@ -11,30 +11,31 @@ import (
 	"github.com/larder-db/larder/server/config"
 )
 
-// manager is the service manager that has started the server and wants to hear from it. It is systemd, at the socket that it
-// names, or Upstart, for which the process stops itself once. The zero value is none.
+// manager is the service manager that started the server and expects notifications: systemd through its socket, or
+// Upstart through a SIGSTOP. The zero value means none.
 type manager struct {
-	socket   string        // systemd's, a path or an abstract name after @
-	watchdog time.Duration // the silence after which systemd takes a running server for dead; 0: never
+	socket   string        // systemd's socket: a path, or an abstract name starting with @
+	watchdog time.Duration // systemd's watchdog timeout; 0 if disabled
 	upstart  bool
 }
 
-// running is what there is to say of a server that serves.
-type running struct {
-	moves    func() bool     // whether its work gets on
-	stopping <-chan struct{} // closed when it begins to stop
+// serverState exposes a started server to manager.run.
+type serverState struct {
+	progressing func() bool     // reports whether the server is making progress
+	stopping    <-chan struct{} // closed when the server begins to stop
 }
 
 const (
-	// A start and a stop go on for as long as there is something to load or to write. systemd is told so each extendEvery, and
-	// waits for extendBy more.
+	// Startup and shutdown take as long as there is data to load or write. Every extendEvery, systemd is asked to
+	// extend its timeout by extendBy.
 	extendEvery = 10 * time.Second
 	extendBy    = 3 * extendEvery
-	// sayWithin bounds how long a message may wait for systemd to take it.
-	sayWithin = time.Second
+	// notifyTimeout is the write timeout of a message to systemd.
+	notifyTimeout = time.Second
 )
 
-// findManager finds the service manager that supervised means. The reason says why it is missing.
+// findManager returns the service manager that the supervised directive selects. If that manager is not present, reason
+// explains why.
 func findManager(asked config.Supervisor, getenv func(string) string) (m manager, reason string) {
 	socket, job := getenv("NOTIFY_SOCKET"), getenv("UPSTART_JOB")
 	if asked == config.SupervisedAuto {
@@ -48,12 +49,12 @@ func findManager(asked config.Supervisor, getenv func(string) string) (m manager
 	switch asked {
 	case config.SupervisedUpstart:
 		if job == "" {
-			return m, "Upstart is not there: UPSTART_JOB is not set"
+			return m, "Upstart not detected: UPSTART_JOB is not set"
 		}
 		m.upstart = true
 	case config.SupervisedSystemd:
 		if socket == "" {
-			return m, "systemd is not there: NOTIFY_SOCKET is not set"
+			return m, "systemd not detected: NOTIFY_SOCKET is not set"
 		}
 		m.socket = socket
 		us, err := strconv.ParseInt(getenv("WATCHDOG_USEC"), 10, 64)
@@ -64,41 +65,41 @@ func findManager(asked config.Supervisor, getenv func(string) string) (m manager
 	return m, ""
 }
 
-func (m manager) isThere() bool { return m != manager{} }
+func (m manager) isPresent() bool { return m != manager{} }
 
-// name is what INFO calls the manager, "no" if there is none.
+// name returns the manager's name in INFO, which is "no" if there is none.
 func (m manager) name() string {
 	switch {
 	case m.upstart:
 		return "upstart"
-	case m.isThere():
+	case m.isPresent():
 		return "systemd"
 	}
 	return "no"
 }
 
-// attend tells the manager how the server is: that it loads until something comes from ready, that it serves, and that it stops,
-// until ended is closed.
-func (m manager) attend(ready <-chan running, ended <-chan struct{}) {
-	if !m.isThere() {
+// run notifies the manager of the server's state until ended is closed: loading until it receives from ready, then
+// ready, then stopping. It also sends watchdog keepalives while the server makes progress.
+func (m manager) run(ready <-chan serverState, ended <-chan struct{}) {
+	if !m.isPresent() {
 		return
 	}
 	extension := fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", extendBy.Microseconds())
-	m.say("STATUS=Loading\n" + extension)
+	m.notify("STATUS=Loading\n" + extension)
 	tick := time.NewTicker(extendEvery)
 	defer tick.Stop()
 	pace := extendEvery
 	if m.watchdog > 0 {
 		pace = min(pace, max(m.watchdog/3, time.Millisecond))
 	}
-	server := running{moves: func() bool { return true }} // a start has a bound of its own
+	server := serverState{progressing: func() bool { return true }} // startup has its own timeout
 	alive := extension
 	for {
 		select {
 		case server = <-ready:
 			alive = "WATCHDOG=1"
-			m.say("READY=1\nSTATUS=Ready to accept connections")
-			m.halt()
+			m.notify("READY=1\nSTATUS=Ready to accept connections")
+			m.signalUpstart()
 			tick.Stop()
 			if m.watchdog > 0 {
 				tick.Reset(pace)
@@ -106,16 +107,16 @@ func (m manager) attend(ready <-chan running, ended <-chan struct{}) {
 		case <-server.stopping:
 			server.stopping = nil
 			alive = "WATCHDOG=1\n" + extension
-			m.say("STOPPING=1\nSTATUS=Stopping\n" + extension)
+			m.notify("STOPPING=1\nSTATUS=Stopping\n" + extension)
 			tick.Reset(pace)
 		case <-tick.C:
-			if server.moves() {
-				m.say(alive)
+			if server.progressing() {
+				m.notify(alive)
 			}
 		case <-ended:
 			select {
-			case <-server.stopping: // nil once it has been said
-				m.say("STOPPING=1\nSTATUS=Stopping")
+			case <-server.stopping: // nil if STOPPING has been sent
+				m.notify("STOPPING=1\nSTATUS=Stopping")
 			default:
 			}
 			return
@@ -123,8 +124,8 @@ func (m manager) attend(ready <-chan running, ended <-chan struct{}) {
 	}
 }
 
-// say sends systemd a message. One that is lost is no reason to do anything else.
-func (m manager) say(message string) {
+// notify sends a message to systemd. Errors are ignored.
+func (m manager) notify(message string) {
 	if m.socket == "" {
 		return
 	}
@@ -133,13 +134,13 @@ func (m manager) say(message string) {
 		return
 	}
 	defer conn.Close()
-	if conn.SetWriteDeadline(time.Now().Add(sayWithin)) == nil {
+	if conn.SetWriteDeadline(time.Now().Add(notifyTimeout)) == nil {
 		_, _ = conn.Write([]byte(message))
 	}
 }
 
-// halt stops the process until Upstart, which takes that for its word that it is ready, has it go on.
-func (m manager) halt() {
+// signalUpstart stops the process with SIGSTOP. Upstart takes that as the readiness signal, and resumes the process.
+func (m manager) signalUpstart() {
 	if m.upstart {
 		_ = syscall.Kill(os.Getpid(), syscall.SIGSTOP)
 	}

@@ -24,14 +24,14 @@ func TestAQuickStopIsTold(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		ready, stopping, ended := make(chan running, 1), make(chan struct{}), make(chan struct{})
-		ready <- running{stopping: stopping, moves: sync.OnceValue(func() bool {
+		ready, stopping, ended := make(chan serverState, 1), make(chan struct{}), make(chan struct{})
+		ready <- serverState{stopping: stopping, progressing: sync.OnceValue(func() bool {
 			close(stopping)
 			close(ended)
 			return false
 		})}
-		m.attend(ready, ended)
-		m.say("END")
+		m.run(ready, ended)
+		m.notify("END")
 		for message, text := make([]byte, 1024), ""; !strings.HasPrefix(text, "STOPPING=1"); {
 			_ = systemd.SetReadDeadline(time.Now().Add(time.Minute))
 			n, _, err := systemd.ReadFrom(message)

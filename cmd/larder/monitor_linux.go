@@ -11,42 +11,43 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Go's runtime has a thread that looks after the others, its monitor. Whenever a process that was idle does something, the
-// monitor looks each 20 µs. Linux adds the thread's timer slack to that, 50 µs by default. Only after a millisecond in which
-// there was nothing to do does it look less often. A node of a cluster is idle and wakes some thousand times a second. So the
-// monitors of three nodes that shared two processors were a fifth of what they used. With a slack of a millisecond the nodes
-// did a third more SETs at pipeline 1 and a fifth more GETs.
+// The Go runtime has a monitor thread (sysmon). Whenever an idle process becomes active, the monitor polls every 20 µs,
+// plus the thread's timer slack, which is 50 µs by default on Linux. It backs off only after a millisecond without
+// work. A cluster node goes idle and wakes thousands of times per second, so its monitor uses a large share of its CPU
+// time. A timer slack of one millisecond removes most of that cost.
 //
-// The monitor is late with one thing then. Where no other processor is free, it takes the processor from a goroutine that waits
-// for a file, after two of its looks (see Server.SpareProcessors).
+// The drawback concerns a goroutine that blocks on file I/O while no P is idle: the monitor hands off its P only after
+// two polls, which now takes longer (see Server.SpareProcessors).
 
-// monitorSlack is how much later than at its time the monitor may look.
+// monitorSlack is the timer slack of the monitor thread.
 const monitorSlack = time.Millisecond
 
-// otherSlack names what tells the program, started anew, the slack of all other threads, in nanoseconds.
-const otherSlack = "LARDER_TIMER_SLACK"
+// timerSlackEnv is the environment variable that passes the original timer slack, in nanoseconds, to the re-executed
+// program.
+const timerSlackEnv = "LARDER_TIMER_SLACK"
 
-// givenSlack is what the process was started with.
-var givenSlack time.Duration
+// originalSlack is the timer slack with which the process was started.
+var originalSlack time.Duration
 
-// init is run on the process's first thread. From another one execve would lose what the first one alone has, as the signal for the
-// death of a parent.
+// init runs on the main thread. An execve from another thread would lose the attributes that only the main thread has,
+// such as the parent-death signal.
 func init() {
 	if args, _ := argumentsOf(os.Args); len(args) > 0 && args[0] == "server" {
 		relaxMonitor()
 	}
 }
 
-// relaxMonitor gives the monitor its slack. The thread is started before any of the program's own code, and only it could set
-// its own slack. It has that of the thread that started it, which outlives execve. So the program starts itself anew, in the
-// same process, and gives the other threads back what they had. A few keep the monitor's, as those do that it starts. Where
-// that is not allowed, or somebody has chosen a slack already, all stays as it is.
+// relaxMonitor raises the timer slack of the monitor thread. That thread starts before any of the program's code, and a
+// thread can set only its own slack. But a thread inherits the slack of its creator, and the slack survives execve.
+// relaxMonitor therefore sets the slack, re-executes the program, and then restores the original slack on the other
+// threads. A few threads keep the monitor's slack, such as those that it starts. Nothing changes if execve fails or the
+// slack is already at least monitorSlack.
 func relaxMonitor() {
-	if kept, ok := os.LookupEnv(otherSlack); ok {
-		_ = os.Unsetenv(otherSlack) // it is a name
+	if kept, ok := os.LookupEnv(timerSlackEnv); ok {
+		_ = os.Unsetenv(timerSlackEnv) // cannot fail for a valid name
 		if ns, err := strconv.ParseUint(kept, 10, 32); err == nil {
-			givenSlack = time.Duration(ns)
-			eachThread(func() { setTimerSlack(givenSlack) })
+			originalSlack = time.Duration(ns)
+			eachThread(func() { setTimerSlack(originalSlack) })
 		}
 		return
 	}
@@ -59,8 +60,8 @@ func relaxMonitor() {
 		return
 	}
 	setTimerSlack(monitorSlack)
-	_ = syscall.Exec(program, os.Args, append(os.Environ(), otherSlack+"="+strconv.Itoa(ns)))
-	setTimerSlack(time.Duration(ns)) // it is not allowed
+	_ = syscall.Exec(program, os.Args, append(os.Environ(), timerSlackEnv+"="+strconv.Itoa(ns)))
+	setTimerSlack(time.Duration(ns)) // execve failed
 }
 
 // setTimerSlack sets the slack of the calling thread. It cannot fail.
@@ -68,26 +69,27 @@ func setTimerSlack(slack time.Duration) {
 	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(slack.Nanoseconds()), 0, 0, 0)
 }
 
-// asStarted starts another process with the timer slack that this one was started with: the thread that start runs on might have
-// the monitor's.
-func asStarted(start func() error) error {
-	if givenSlack > 0 {
+// withOriginalSlack calls start, which starts a child process, on a thread with the original timer slack. The current
+// thread might have the monitor's.
+func withOriginalSlack(start func() error) error {
+	if originalSlack > 0 {
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
-		setTimerSlack(givenSlack)
+		setTimerSlack(originalSlack)
 	}
 	return start()
 }
 
-// eachThread runs do on the threads that run goroutines, and leaves so many of them that the monitor rarely has to start one.
+// eachThread runs do on the threads that run goroutines. It leaves enough idle threads behind that the monitor rarely
+// has to start one.
 func eachThread(do func()) {
 	const enough = 16
-	do() // for those that are started from here
+	do() // inherited by the threads that this one starts
 	var held, done sync.WaitGroup
 	held.Add(enough)
 	for range enough {
-		done.Go(func() { // each on another one
-			do() // for the one that the first of these calls starts
+		done.Go(func() { // each on a different thread
+			do() // inherited by the thread that the first LockOSThread starts
 			runtime.LockOSThread()
 			defer runtime.UnlockOSThread()
 			do()

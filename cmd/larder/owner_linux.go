@@ -13,13 +13,14 @@ import (
 	"github.com/larder-db/larder/server/config"
 )
 
-// serverUser names the user, as UID:GID, that a server which is started by root is to run as. The container image sets it: a folder that Docker
-// makes for a volume belongs to root.
-const serverUser = "LARDER_USER"
+// serverUserEnv is the environment variable with the UID:GID to switch to if the server is started as root. The
+// container image sets it, because a directory that Docker creates for a volume belongs to root.
+const serverUserEnv = "LARDER_USER"
 
-// leaveRoot gives the data folder to the server's user, and starts the program anew as that one. It returns if there is nothing to do.
-func leaveRoot(args []string) error {
-	text, ok := os.LookupEnv(serverUser)
+// dropRoot makes the user in serverUserEnv the owner of the data directory, and re-executes the program as that user.
+// It returns only if there is nothing to do, or with an error.
+func dropRoot(args []string) error {
+	text, ok := os.LookupEnv(serverUserEnv)
 	if !ok || os.Geteuid() != 0 {
 		return nil
 	}
@@ -27,46 +28,47 @@ func leaveRoot(args []string) error {
 	uid, err := strconv.ParseUint(user, 10, 31)
 	gid, e := strconv.ParseUint(group, 10, 31)
 	if err != nil || e != nil || uid == 0 {
-		return fmt.Errorf("%s is %q: UID:GID is needed, as 65532:65532", serverUser, text)
+		return fmt.Errorf("invalid %s %q: expected the UID:GID of a non-root user, such as 65532:65532", serverUserEnv, text)
 	}
 	program, err := os.Executable()
 	if err != nil {
 		return err
 	}
-	giveFolder(dataFolder(args), int(uid), int(gid))
+	chownTree(dataDir(args), int(uid), int(gid))
 	for _, err := range []error{syscall.Setgroups([]int{int(gid)}), syscall.Setgid(int(gid)), syscall.Setuid(int(uid))} {
 		if err != nil {
-			return fmt.Errorf("the server cannot leave root for the user %s (%w): start the container with --user %s, and give that user its data folder", text, err, text)
+			return fmt.Errorf("cannot switch from root to user %s (%w): start the container with --user %s, and make that user the owner of the data directory", text, err, text)
 		}
 	}
-	_ = os.Unsetenv(serverUser) // it is a name
-	return fmt.Errorf("start as the user %s: %w", text, syscall.Exec(program, os.Args, os.Environ()))
+	_ = os.Unsetenv(serverUserEnv) // cannot fail for a valid name
+	return fmt.Errorf("restart as user %s: %w", text, syscall.Exec(program, os.Args, os.Environ()))
 }
 
-// dataFolder is the server's dir, as far as its arguments and files say it.
-func dataFolder(args []string) string {
+// dataDir returns the dir directive from the server's arguments and configuration files.
+func dataDir(args []string) string {
 	if c, _, err := config.Load(config.Options{Version: server.Version, Args: args, Environ: os.Environ()}); err == nil {
 		return c.Load().Dir
 	}
-	return "." // the server will say what is wrong
+	return "." // the server reports the configuration error later
 }
 
-// giveFolder changes the owner of a folder and of all that is in it. A file whose owner cannot be changed keeps it: the server names the file when it fails to open it.
-func giveFolder(dir string, uid, gid int) {
+// chownTree creates a directory if necessary, and changes the owner of everything in it. It ignores errors: the server
+// reports any file that it cannot open.
+func chownTree(dir string, uid, gid int) {
 	if full, err := filepath.Abs(dir); err != nil || full == "/" {
 		return
 	}
-	_ = os.MkdirAll(dir, 0o750) // as above
+	_ = os.MkdirAll(dir, 0o750)
 	_ = filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil {
-			return nil // as above
+			return nil
 		}
 		about, err := e.Info()
 		if err != nil {
-			return nil // as above
+			return nil
 		}
 		if s, ok := about.Sys().(*syscall.Stat_t); ok && (int(s.Uid) != uid || int(s.Gid) != gid) {
-			_ = os.Lchown(path, uid, gid) // as above
+			_ = os.Lchown(path, uid, gid)
 		}
 		return nil
 	})

@@ -2,5 +2,5 @@
 
 package main
 
-// leaveRoot is for containers.
-func leaveRoot([]string) error { return nil }
+// dropRoot does nothing: it is needed only in Linux containers.
+func dropRoot([]string) error { return nil }

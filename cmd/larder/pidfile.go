@@ -11,10 +11,10 @@ import (
 	"github.com/larder-db/larder/server/config"
 )
 
-// redisPIDFile is where redis-server in the background leaves its number unless it is told another place.
+// redisPIDFile is the default PID file of a daemonized redis-server.
 const redisPIDFile = "/var/run/redis.pid"
 
-// pidFile is where the process's number stands while it runs; "" is nowhere.
+// pidFile is the path of the PID file, or "" for none.
 type pidFile string
 
 func pidFileOf(v *config.Values, background bool) pidFile {
@@ -24,17 +24,17 @@ func pidFileOf(v *config.Values, background bool) pidFile {
 	return pidFile(v.PIDFile)
 }
 
-// write writes the number. That it cannot be written is no reason not to serve.
+// write writes the process ID. A failure is only logged.
 func (p pidFile) write(log *slog.Logger) {
 	if p == "" {
 		return
 	}
 	if err := os.WriteFile(string(p), []byte(strconv.Itoa(os.Getpid())+"\n"), 0o644); err != nil {
-		log.Warn("the pid file cannot be written", "error", err)
+		log.Warn("cannot write the pid file", "error", err)
 	}
 }
 
-// holder is the process whose number is in the file; 0: none.
+// holder returns the process ID in the file, or 0.
 func (p pidFile) holder() int {
 	text, err := os.ReadFile(string(p))
 	if err != nil {
@@ -47,16 +47,16 @@ func (p pidFile) holder() int {
 	return max(pid, 0)
 }
 
-// isTaken says that another process that runs has its number in the file. Until this one serves, the other is likely to be the
-// server that has the folder or the port, and must still be found.
+// isTaken reports whether the file names another running process. Until this server has started, that process probably
+// owns the data directory or the port, so its entry must be preserved.
 func (p pidFile) isTaken() bool {
 	pid := p.holder()
 	return pid != 0 && pid != os.Getpid() && !errors.Is(syscall.Kill(pid, 0), syscall.ESRCH)
 }
 
-// remove deletes the file, which would name a process that is gone, unless it is another's by now.
+// remove deletes the file if it still names this process.
 func (p pidFile) remove() {
 	if p != "" && p.holder() == os.Getpid() {
-		_ = os.Remove(string(p)) // then it stays
+		_ = os.Remove(string(p)) // best effort
 	}
 }

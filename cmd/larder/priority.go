@@ -6,17 +6,17 @@ import (
 	"syscall"
 )
 
-// leastPriority is the system's.
-const leastPriority = 19
+// maxNice is the nice value with the lowest priority.
+const maxNice = 19
 
-// yieldToServers gives other programs the processor first: a backup often runs beside a node. Linux has a priority for each thread,
-// and threads that begin later have that of the one that starts them.
-func yieldToServers() {
-	_ = syscall.Setpriority(syscall.PRIO_PROCESS, 0, leastPriority) // it only takes longer, or shorter
+// lowerPriority lowers the process's CPU priority, because a backup often runs on the same machine as a node. On Linux
+// the priority is per thread, and new threads inherit it.
+func lowerPriority() {
+	_ = syscall.Setpriority(syscall.PRIO_PROCESS, 0, maxNice) // best effort
 	threads, _ := os.ReadDir("/proc/self/task")
 	for _, t := range threads {
 		if id, err := strconv.Atoi(t.Name()); err == nil {
-			_ = syscall.Setpriority(syscall.PRIO_PROCESS, id, leastPriority)
+			_ = syscall.Setpriority(syscall.PRIO_PROCESS, id, maxNice)
 		}
 	}
 }

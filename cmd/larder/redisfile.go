@@ -8,9 +8,9 @@ import (
 )
 
 type exportFileCmd struct {
-	File string `arg:"" help:"The RDB file to write. An older one is replaced once the new one is complete."`
+	File string `arg:"" help:"The RDB file to write. An existing file is replaced once the new one is complete."`
 	From string `help:"The server, or any node of a cluster." default:"127.0.0.1:6379" placeholder:"HOST:PORT"`
-	login
+	clientFlags
 }
 
 func (c *exportFileCmd) Run() error {
@@ -18,13 +18,13 @@ func (c *exportFileCmd) Run() error {
 	if err != nil {
 		return err
 	}
-	done, err := transfer.Export{Path: c.File, From: c.From, Dialer: dialer, Progress: new(progress).tell}.Run()
+	done, err := transfer.Export{Path: c.File, From: c.From, Dialer: dialer, Progress: new(progress).printStep}.Run()
 	if err != nil {
 		return err
 	}
 	fmt.Printf("%d keys exported in %s, %.1f MB\n", done.Keys, done.Took.Round(time.Millisecond), float64(done.Bytes)/1e6)
 	if done.Nodes > 1 {
-		fmt.Printf("%d nodes have told what they have, each at a moment of its own\n", done.Nodes)
+		fmt.Printf("the file combines snapshots of %d nodes, each from a different point in time\n", done.Nodes)
 	}
 	return nil
 }

@@ -20,8 +20,8 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// successor is REPLICAOF: what larder import does from outside, the node that leads does by itself. Another node may lead soon, or
-// this one be started anew. So the log has the source and the progress, and the next leader continues.
+// successor implements REPLICAOF: the leader runs the same import that larder import runs from outside. The source and
+// the progress are stored in the log, so the import resumes after a leader change or a restart.
 type successor struct {
 	srv    importingServer
 	config *config.Config
@@ -31,37 +31,38 @@ type successor struct {
 	mu struct {
 		lock.Leaf
 		ended bool
-		job   *following
-		lost  string // progress from which nobody can go on
+		job   *importJob
+		lost  string // the stored progress of an import that failed and must not be resumed
 
-		// Calls of TakeOver. look starts no job if it overlaps with one: the job would switch import-mode on again.
+		// These count the calls of TakeOver. reconcile starts no job if it overlaps with one, because the job would
+		// enable import-mode again.
 		takeOversBegun, takeOversEnded int
 	}
 }
 
-// importingServer is what a successor uses of a server.Server.
+// importingServer is the part of server.Server that a successor uses.
 type importingServer interface {
 	Import() (progress string, leads bool)
 	Dial() (net.Conn, error)
 	Stopping() <-chan struct{}
 }
 
-// following is a server being followed.
-type following struct {
+// importJob is a running import from one source.
+type importJob struct {
 	address string
-	finish  context.CancelFunc // does what has come, and that is the end
-	abort   context.CancelFunc // leaves it to the next leader
+	finish  context.CancelFunc // applies the received commands, then ends the import
+	abort   context.CancelFunc // stops the job, and leaves the import to the next leader
 	begin   func()             // closes begun
-	begun   chan struct{}      // closed once the source's data is on its way, or the client has an error
+	begun   chan struct{}      // closed once the source's data is arriving, or REPLICAOF has stopped waiting for an error
 	done    chan struct{}
-	err     error // once done is closed
+	err     error // valid once done is closed
 
-	// stored is set once the server has stored progress of this import. From then on the job only resumes, and missing progress means that
-	// the import was given up.
+	// stored is set once the server has stored progress for this import. From then on the job only resumes, and missing
+	// progress means that the import was abandoned.
 	stored atomic.Bool
 }
 
-func (f *following) hasBegun() bool {
+func (f *importJob) hasBegun() bool {
 	select {
 	case <-f.begun:
 		return true
@@ -70,27 +71,27 @@ func (f *following) hasBegun() bool {
 	}
 }
 
-// of is server.Options.Successor.
-func (s *successor) of(srv *server.Server) session.Successor {
+// attach is the function for server.Options.Successor.
+func (s *successor) attach(srv *server.Server) session.Successor {
 	s.srv = srv
 	return s
 }
 
 const (
-	leaderLook   = time.Second
-	followAgain  = 5 * time.Second
-	startPause   = 5 * time.Second // what is wrong with a source mostly shows by then
-	takeOverTime = time.Minute
+	reconcileInterval = time.Second
+	importRetryDelay  = 5 * time.Second
+	importStartWait   = 5 * time.Second // most problems with a source show within this time
+	takeOverTimeout   = time.Minute
 )
 
-// attend goes on with what other leaders have begun, until the server ends.
-func (s *successor) attend() {
-	tick := time.NewTicker(leaderLook)
+// run calls reconcile periodically until the server stops. It then aborts the job and waits for it.
+func (s *successor) run() {
+	tick := time.NewTicker(reconcileInterval)
 	defer tick.Stop()
 	for ended := false; !ended; {
 		select {
 		case <-tick.C:
-			s.look()
+			s.reconcile()
 		case <-s.srv.Stopping():
 			ended = true
 		}
@@ -105,8 +106,8 @@ func (s *successor) attend() {
 	s.jobs.Wait()
 }
 
-// look sees to it that the node follows a server if it leads, and only then.
-func (s *successor) look() {
+// reconcile resumes a stored import if this node is the leader, and aborts the job if it is not.
+func (s *successor) reconcile() {
 	s.mu.Lock()
 	job, takeOvers := s.mu.job, s.mu.takeOversEnded
 	s.mu.Unlock()
@@ -131,7 +132,7 @@ func (s *successor) look() {
 		return
 	}
 	if at, within := strings.CutSuffix(stage.Source, transfer.WithinMark); within {
-		s.beginLocked(strings.TrimPrefix(at, redisScheme), false)
+		s.startJobLocked(strings.TrimPrefix(at, redisScheme), false)
 	}
 }
 
@@ -147,10 +148,10 @@ func (s *successor) Follow(host string, port int) error {
 	job := s.mu.job
 	switch {
 	case job == nil:
-		job = s.beginLocked(address, true)
+		job = s.startJobLocked(address, true)
 	case job.address != address:
 		s.mu.Unlock()
-		return fmt.Errorf("this server follows %s: end that with REPLICAOF NO ONE first", job.address)
+		return fmt.Errorf("this server is replicating %s: run REPLICAOF NO ONE first", job.address)
 	default:
 		s.mu.Unlock()
 		return session.ErrFollowed
@@ -160,14 +161,14 @@ func (s *successor) Follow(host string, port int) error {
 	case <-job.done:
 		return job.err
 	case <-job.begun:
-	case <-time.After(startPause):
+	case <-time.After(importStartWait):
 		job.begin()
 	}
 	return nil
 }
 
 // isGivenUp reports whether CONFIG SET import-mode no or FLUSHALL has deleted the job's progress.
-func (s *successor) isGivenUp(job *following) bool {
+func (s *successor) isGivenUp(job *importJob) bool {
 	if !job.stored.Load() {
 		return false
 	}
@@ -175,7 +176,7 @@ func (s *successor) isGivenUp(job *following) bool {
 	return progress == ""
 }
 
-// endGivenUp ends a job that has not noticed yet that its import was given up.
+// endGivenUp stops a job that has not yet noticed that its import was abandoned.
 func (s *successor) endGivenUp() error {
 	s.mu.Lock()
 	job := s.mu.job
@@ -187,8 +188,8 @@ func (s *successor) endGivenUp() error {
 	select {
 	case <-job.done:
 		return nil
-	case <-time.After(takeOverTime):
-		return fmt.Errorf("the import from %s was given up, but has not ended yet: try again", job.address)
+	case <-time.After(takeOverTimeout):
+		return fmt.Errorf("the import from %s was abandoned, but has not stopped yet: try again", job.address)
 	}
 }
 
@@ -209,16 +210,16 @@ func (s *successor) TakeOver() error {
 	job.finish()
 	select {
 	case <-job.done:
-		if errors.Is(job.err, transfer.ErrRefused) { // it had not begun, or could not go on: then the old server may be dead
+		if errors.Is(job.err, transfer.ErrRefused) { // the import did not start or could not resume; the source may be dead
 			return s.giveUp()
 		}
 		return job.err
-	case <-time.After(takeOverTime):
-		return errors.New("what has come is still being done: INFO replication shows how far that is")
+	case <-time.After(takeOverTimeout):
+		return errors.New("received commands are still being applied: see INFO replication for the progress")
 	}
 }
 
-// giveUp ends an import as it is.
+// giveUp abandons the stored import, if any, and keeps the data imported so far.
 func (s *successor) giveUp() error {
 	if progress, _ := s.srv.Import(); progress == "" {
 		return nil
@@ -226,17 +227,19 @@ func (s *successor) giveUp() error {
 	return transfer.GiveUp(s.target(), thisServer)
 }
 
-// thisServer is its name in errors.
+// thisServer is the target's name in error messages.
 const thisServer = "this server"
 
 func (s *successor) target() *transfer.Dialer { return &transfer.Dialer{Through: s.srv.Dial} }
 
-func (s *successor) beginLocked(address string, asked bool) *following {
+// startJobLocked starts an import from address. requested is true for a REPLICAOF command, and false when a stored
+// import is resumed.
+func (s *successor) startJobLocked(address string, requested bool) *importJob {
 	finish, end := context.WithCancel(context.Background())
 	abort, leave := context.WithCancel(context.Background())
-	job := &following{address: address, finish: end, abort: func() { leave(); end() }, begun: make(chan struct{}), done: make(chan struct{})}
+	job := &importJob{address: address, finish: end, abort: func() { leave(); end() }, begun: make(chan struct{}), done: make(chan struct{})}
 	job.begin = sync.OnceFunc(func() { close(job.begun) })
-	if !asked {
+	if !requested {
 		job.stored.Store(true)
 		job.begin()
 	}
@@ -247,7 +250,7 @@ func (s *successor) beginLocked(address string, asked bool) *following {
 	}
 	s.mu.job = job
 	s.jobs.Go(func() {
-		job.err = s.follow(job, finish, abort)
+		job.err = s.runJob(job, finish, abort)
 		progress, _ := s.srv.Import()
 		s.mu.Lock()
 		s.mu.job, s.mu.lost = nil, ""
@@ -261,10 +264,10 @@ func (s *successor) beginLocked(address string, asked bool) *following {
 	return job
 }
 
-// follow does so until it is told to end, or cannot go on.
-func (s *successor) follow(job *following, finish, abort context.Context) error {
-	comes := sync.OnceFunc(func() {
-		s.log.Info("another server is followed", "source", job.address)
+// runJob runs the import, and retries after temporary errors, until it is finished, aborted or fails permanently.
+func (s *successor) runJob(job *importJob, finish, abort context.Context) error {
+	markStarted := sync.OnceFunc(func() {
+		s.log.Info("replicating from the source", "source", job.address)
 		job.stored.Store(true)
 		job.begin()
 	})
@@ -275,30 +278,31 @@ func (s *successor) follow(job *following, finish, abort context.Context) error 
 				Path: redisScheme + job.address, To: thisServer, Dialer: *s.target(), Existing: transfer.Refuse,
 				Progress: func(step string, _, _ uint64, _ int64) {
 					if step != transfer.Awaits {
-						comes()
+						markStarted()
 					}
 				},
 			},
 			From: job.address, Source: transfer.Dialer{User: v.MasterUser, Password: v.MasterAuth}, Spool: ".",
 			Within: true, Resumes: job.stored.Load(), Stays: job.hasBegun,
-			Following: func(transfer.Behind) { comes() },
+			Following: func(transfer.Behind) { markStarted() },
 		}.Run(finish, abort)
 		switch {
 		case abort.Err() != nil:
 			return nil
 		case err == nil:
 			if done.Missed != nil {
-				s.log.Warn("what the source did last may be missing, since it could not be reached at the end", "error", done.Missed)
+				s.log.Warn("the source's last writes may be missing, because it was unreachable at the end", "error", done.Missed)
 			}
-			s.log.Info("this server has taken over", "from", job.address, "keys", done.Keys, "commands", done.Commands, "offset", done.Offset)
+			s.log.Info("took over from the source", "from", job.address, "keys", done.Keys, "commands", done.Commands, "offset", done.Offset)
 			return nil
 		}
 		if errors.Is(err, transfer.ErrForbidden) {
 			err = fmt.Errorf("%w; larder import --by scan %s copies it key by key", err, redisScheme+job.address)
 		}
-		s.log.Warn("the other server is not followed", "source", job.address, "error", err)
+		s.log.Warn("replication from the source failed", "source", job.address, "error", err)
 		if progress, _ := s.srv.Import(); progress == "" {
-			if job.stored.Load() && s.config.Load().ImportMode { // FLUSHALL has given the import up, and no key would expire any more
+			// FLUSHALL abandoned the import; disable import-mode so that keys expire
+			if job.stored.Load() && s.config.Load().ImportMode {
 				err = errors.Join(err, transfer.GiveUp(s.target(), thisServer))
 			}
 			return err
@@ -308,7 +312,7 @@ func (s *successor) follow(job *following, finish, abort context.Context) error 
 		}
 		job.stored.Store(true)
 		select {
-		case <-time.After(followAgain):
+		case <-time.After(importRetryDelay):
 		case <-finish.Done():
 		}
 	}

@@ -53,7 +53,7 @@ func newUnreachableLeader(t *testing.T) (*unreachableLeader, *successor) {
 // resumes reports whether a look starts a job.
 func resumes(leader *unreachableLeader, s *successor) bool {
 	before := leader.dials.Load()
-	s.look()
+	s.reconcile()
 	s.jobs.Wait()
 	return leader.dials.Load() > before
 }
@@ -77,7 +77,7 @@ func TestNoImportResumesWhileItIsGivenUp(t *testing.T) {
 // TestNoImportResumesFromOutdatedProgress: the job ends the import just after the look has read its progress.
 func TestNoImportResumesFromOutdatedProgress(t *testing.T) {
 	leader, s := newUnreachableLeader(t)
-	s.mu.job = &following{}
+	s.mu.job = &importJob{}
 	leader.onImport.Store(new(func() { leader.progress, s.mu.job = "", nil }))
 	if resumes(leader, s) {
 		t.Error("an import was resumed after its end")
@@ -106,7 +106,7 @@ func TestANewImportResumesWhereAnEarlierOneFailed(t *testing.T) {
 		t.Fatal("an import that cannot continue must be tried exactly once")
 	}
 	leader.progress = ""
-	s.look()
+	s.reconcile()
 	leader.progress = copying
 	if !resumes(leader, s) {
 		t.Error("the new import was not resumed")

@@ -13,13 +13,13 @@ import (
 	"github.com/larder-db/larder/server/config"
 )
 
-// restoreTarget says which state is restored.
+// restoreTarget holds the flags that select the state to restore.
 type restoreTarget struct {
-	At      string `help:"The state at a moment: 2026-12-18 03:40:00 is in UTC; RFC 3339 may name a zone." aliases:"timestamp" xor:"target" placeholder:"TIME"`
-	Index   uint64 `help:"The state after an entry of the log, where there is one shard." xor:"target" placeholder:"N"`
-	Mark    string `help:"The state at a mark that larder backup mark has set." xor:"target" placeholder:"NAME"`
-	Backup  string `help:"The state of this backup. With one of the others: begin with it." placeholder:"NAME"`
-	KeepTTL bool   `name:"keep-ttl" help:"Have keys live on as long as they would have after that state. Without, their deadlines stay, and may be over."`
+	At      string `help:"Restore to this point in time: 2026-12-18 03:40:00 (UTC), or RFC 3339 with a time zone." aliases:"timestamp" xor:"target" placeholder:"TIME"`
+	Index   uint64 `help:"Restore up to this log index. Only for a single shard." xor:"target" placeholder:"N"`
+	Mark    string `help:"Restore to a restore point created by larder backup mark." xor:"target" placeholder:"NAME"`
+	Backup  string `help:"Restore this backup. With --at, --index or --mark, use it as the starting point." placeholder:"NAME"`
+	KeepTTL bool   `name:"keep-ttl" help:"Preserve the remaining TTLs of keys as of the restored state. By default, expiry times are unchanged and may have passed."`
 }
 
 func (t *restoreTarget) target() (backup.Target, error) {
@@ -34,17 +34,17 @@ func (t *restoreTarget) target() (backup.Target, error) {
 
 type restoreCmd struct {
 	privateKeys
-	From string `arg:"" help:"Where the backups are: a folder, or s3://BUCKET/PREFIX." placeholder:"FROM"`
-	Dir  string `help:"Data folder (dir) to make: a new one." required:"" short:"o" type:"path" placeholder:"DATA"`
+	From string `arg:"" help:"Backup location: a directory or s3://BUCKET/PREFIX." placeholder:"FROM"`
+	Dir  string `help:"The new data directory (dir) to create." required:"" short:"o" type:"path" placeholder:"DATA"`
 	restoreTarget
-	Cluster string `help:"The cluster's ID, or the beginning of it, where there are backups of several." placeholder:"ID"`
-	DryRun  bool   `name:"dry-run" help:"Only look whether it can be done, and say what would be."`
+	Cluster string `help:"The cluster's ID or ID prefix, if the location has backups of several clusters." placeholder:"ID"`
+	DryRun  bool   `name:"dry-run" help:"Only check that the restore is possible, and print the plan."`
 }
 
 // Help is shown below the options.
 func (*restoreCmd) Help() string {
-	return "Without --at, --index, --mark and --backup it is the newest state that there is. It begins a new cluster, with an ID of its own, on one node. " +
-		"Start that one, and have others join with empty folders. See docs/backup.md."
+	return "Without --at, --index, --mark or --backup, the latest available state is restored. The result is a new single-node cluster with a new ID. " +
+		"Start that node, then let others join it with empty data directories. See docs/backup.md."
 }
 
 func (c *restoreCmd) Run() error {
@@ -54,12 +54,12 @@ func (c *restoreCmd) Run() error {
 	if err != nil {
 		return err
 	}
-	// The folder need not be there, and config wants to work in it.
+	// The directory need not exist yet.
 	conf, _, err := config.Load(config.Options{Version: server.Version, Args: []string{"--dir", c.Dir}})
 	if err != nil {
-		return fmt.Errorf("the folder cannot be used: %w", err)
+		return fmt.Errorf("cannot use the data directory: %w", err)
 	}
-	place, err := openPlace(ctx, c.From, &c.privateKeys)
+	place, err := openLocation(ctx, c.From, &c.privateKeys)
 	if err != nil {
 		return err
 	}
@@ -74,7 +74,7 @@ func (c *restoreCmd) Run() error {
 	if err := server.CheckRestore(conf, plan); err != nil {
 		return err
 	}
-	tellPlan(os.Stdout, plan)
+	printPlan(os.Stdout, plan)
 	if c.DryRun {
 		fmt.Printf("It can be restored into %s. Nothing has been changed.\n", c.Dir)
 		return nil
@@ -82,42 +82,42 @@ func (c *restoreCmd) Run() error {
 	begun := time.Now()
 	log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError}))
 	if err := server.Restore(ctx, conf, server.RestoreOptions{Plan: plan, Out: os.Stdout}, log); err != nil {
-		return fmt.Errorf("nothing was restored: %w%s", err, wayOn(err, plan, history))
+		return fmt.Errorf("nothing was restored: %w%s", err, alternativeHint(err, plan, history))
 	}
-	fmt.Printf("Restored in %s. Start the node with --dir %s, and join others with empty folders to it.\n", time.Since(begun).Round(time.Millisecond), c.Dir)
+	fmt.Printf("Restored in %s. Start the node with --dir %s, then let other nodes join it with empty data directories.\n", time.Since(begun).Round(time.Millisecond), c.Dir)
 	return nil
 }
 
-// wayOn says what there is instead of a backup that turned out to be damaged, as the end of a message.
-func wayOn(err error, p *backup.Plan, h *backup.History) string {
+// alternativeHint returns a message suffix that suggests another backup if err means that the chosen one is damaged.
+func alternativeHint(err error, p *backup.Plan, h *backup.History) string {
 	if !errors.Is(err, backup.ErrDamaged) {
 		return ""
 	}
 	if other := p.Backup.Instead(h.Backups); other != "" {
-		return other + ", as far as names and sizes tell: choose it with --backup"
+		return other + ", judging by names and sizes: select it with --backup"
 	}
-	return "; there is no other backup here: look for a copy of this one"
+	return "; this location has no other backup: look for a copy of this one"
 }
 
-// tellPlan says what is about to be restored.
-func tellPlan(w io.Writer, p *backup.Plan) {
-	say := func(format string, args ...any) { _, _ = fmt.Fprintf(w, format, args...) } // what is told does not matter to what is done
+// printPlan prints what is about to be restored.
+func printPlan(w io.Writer, p *backup.Plan) {
+	say := func(format string, args ...any) { _, _ = fmt.Fprintf(w, format, args...) } // output errors do not affect the restore
 	m := p.Backup.Manifest
-	say("backup %s of cluster %.8s, taken %s: %d shards, %d keys, %s\n", m.Name, m.Cluster(), m.Time().Format(time.DateTime+" UTC"), len(m.Shards), m.Keys(), sizeText(m.Size()))
+	say("backup %s of cluster %.8s, taken %s: %d shards, %d keys, %s\n", m.Name, m.Cluster(), m.Time().Format(time.DateTime+" UTC"), len(m.Shards), m.Keys(), formatSize(m.Size()))
 	say("target: %s\n", p.Goal.Target)
 	first, last := p.Clock(), int64(0)
 	for _, s := range p.Shards {
-		what := "as the backup has it"
+		what := "from the backup"
 		if len(s.Log) > 0 {
 			var size int64
 			for _, l := range s.Log {
 				size += l.Size
 			}
-			what = fmt.Sprintf("as the backup has it, and %s of its log, in %d objects", sizeText(size), len(s.Log))
+			what = fmt.Sprintf("from the backup and %s of log in %d objects", formatSize(size), len(s.Log))
 		}
 		end := ""
 		if s.Newest {
-			end = "; nothing later is there"
+			end = "; this is the latest stored state"
 		}
 		say("shard %d: %s, up to %s%s\n", s.State.ID, what, backup.Moment(s.Clock), end)
 		first, last = min(first, s.Clock), max(last, s.Clock)
@@ -125,13 +125,13 @@ func tellPlan(w io.Writer, p *backup.Plan) {
 	switch {
 	case len(p.Shards) == 1:
 	case p.Exact:
-		say("The shards agree exactly: with a write, all that was acknowledged before it was sent is there.\n")
+		say("The shards agree exactly: if a write is included, so is every write that was acknowledged before it was sent.\n")
 	case last > first:
-		say("The shards agree to within %s, and what their leaders' clocks differed by.\n", time.Duration(last-first)*time.Millisecond)
+		say("The shards agree to within %s, plus the clock skew between their leaders.\n", time.Duration(last-first)*time.Millisecond)
 	default:
-		say("The shards agree to within what their leaders' clocks differed by.\n")
+		say("The shards agree to within the clock skew between their leaders.\n")
 	}
 	if p.Goal.Later > 0 {
-		say("Deadlines are moved by %s.\n", time.Duration(p.Goal.Later)*time.Millisecond)
+		say("Expiry times are postponed by %s.\n", time.Duration(p.Goal.Later)*time.Millisecond)
 	}
 }

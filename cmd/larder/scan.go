@@ -11,22 +11,22 @@ import (
 	"github.com/larder-db/larder/cmd/transfer"
 )
 
-// scan has the server take the place of a running one that lets nobody follow it.
+// scan imports from a running server that does not allow replication.
 func (c *importCmd) scan(from *origin, o *transfer.Follow, finish, abort context.Context) error {
 	done, err := transfer.Scan{
-		Import: o.Import, From: o.From, Source: o.Source, Share: c.SourceShare, Scanning: new(progress).scanning,
+		Import: o.Import, From: o.From, Source: o.Source, Share: c.SourceShare, Scanning: new(progress).printScan,
 		Advise: func(text string) {
-			tellLine(text)
-			if isWatched() {
-				fmt.Fprintln(os.Stderr) // it stays to be seen
+			printStatusLine(text)
+			if stderrIsTerminal() {
+				fmt.Fprintln(os.Stderr) // keep the hint visible
 			}
 		},
 	}.Run(finish, abort)
 	if done != nil {
-		if isWatched() {
-			fmt.Fprintln(os.Stderr) // the progress stays to be seen
+		if stderrIsTerminal() {
+			fmt.Fprintln(os.Stderr) // keep the progress line visible
 		}
-		fmt.Printf("%d keys copied, %d read again that had changed, and %d libraries of functions\n", done.Keys, done.Reread, done.Libraries)
+		fmt.Printf("%d keys copied, %d copied again after changes, and %d function libraries\n", done.Keys, done.Reread, done.Libraries)
 	}
 	switch {
 	case errors.Is(err, transfer.ErrRefused):
@@ -34,26 +34,27 @@ func (c *importCmd) scan(from *origin, o *transfer.Follow, finish, abort context
 	case err != nil:
 		return err
 	case done.Aborted:
-		return errors.New("ended before everything was compared: what changed last may be missing")
+		return errors.New("aborted before all keys were compared: the latest changes may be missing")
 	}
-	fmt.Printf("the last pass has mended %d keys that were not as at the source\n", done.Mended)
+	fmt.Printf("the final pass repaired %d keys that differed from the source\n", done.Mended)
 	if done.Others > 0 {
-		fmt.Printf("%d keys are there that the source does not have\n", done.Others)
+		fmt.Printf("%d keys exist only on the target\n", done.Others)
 	}
 	if done.Secret != "" {
-		fmt.Printf("functions are missing, since the source does not tell them: %s\n", done.Secret)
+		fmt.Printf("functions were not imported, because the source denies access to them: %s\n", done.Secret)
 	}
-	c.tellSettings(from, &o.Dialer)
-	if err := tellRest(&done.Imported); err != nil || done.Whole() {
+	c.copySettings(from, &o.Dialer)
+	if err := reportSkipped(&done.Imported); err != nil || done.Whole() {
 		return err
 	}
 	return exitError{errors.New("not everything was imported"), exitPartly}
 }
 
-// scanning prints the progress: each second to a terminal, and to a file each minute and when a step begins for the first time.
-func (p *progress) scanning(now transfer.Scanning) {
+// printScan prints the progress of a scan: every second on a terminal, and otherwise every minute and when a step first
+// begins.
+func (p *progress) printScan(now transfer.Scanning) {
 	took, isNew := time.Since(p.begun), !strings.Contains(p.step, now.Step)
-	if !isWatched() && took < time.Minute && !isNew {
+	if !stderrIsTerminal() && took < time.Minute && !isNew {
 		return
 	}
 	rate := float64(now.Copied-p.commands) / took.Seconds()
@@ -65,9 +66,9 @@ func (p *progress) scanning(now transfer.Scanning) {
 	if now.All > 0 {
 		line += fmt.Sprintf(" %d of %d keys,", now.Done, max(now.All, now.Done))
 	}
-	line += fmt.Sprintf(" %.0f keys/s copied, %d changed ones wait", rate, now.Waiting)
+	line += fmt.Sprintf(" %.0f keys/s copied, %d changed keys pending", rate, now.Waiting)
 	if now.Lost != nil {
-		line += fmt.Sprintf("; it does not get on: %s", now.Lost)
+		line += fmt.Sprintf("; stalled: %s", now.Lost)
 	}
-	tellLine(line)
+	printStatusLine(line)
 }

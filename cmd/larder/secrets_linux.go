@@ -6,8 +6,9 @@ import (
 	"unsafe"
 )
 
-// hideSecrets overwrites the passwords among the process's arguments: any user of the machine can read these in /proc, as ps does. The
-// arguments that the program works with are copies. Between the start of the process and this call the passwords can be read.
+// hideSecrets overwrites the passwords in the process's arguments, which any local user can read through /proc or ps.
+// os.Args is replaced with an unmasked copy. The passwords remain visible from the start of the process until this
+// call.
 func hideSecrets() {
 	shown := strings.Join(withoutSecrets(os.Args), "\x00")
 	size := 0
@@ -17,7 +18,7 @@ func hideSecrets() {
 	if size == 0 || shown == strings.Join(os.Args, "\x00") {
 		return
 	}
-	// Go's strings of the arguments lie where the kernel has put them, one after the other, each with a NUL.
+	// The strings in os.Args point into the kernel's argument area, where they are contiguous and NUL-terminated.
 	begin, at := unsafe.Pointer(unsafe.StringData(os.Args[0])), 0
 	own := make([]string, len(os.Args))
 	for i, word := range os.Args {

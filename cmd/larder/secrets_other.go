@@ -2,5 +2,5 @@
 
 package main
 
-// hideSecrets does nothing here: passwords belong into the environment or a file.
+// hideSecrets does nothing on this platform. Pass passwords in the environment or in a file.
 func hideSecrets() {}

@@ -24,37 +24,37 @@ type serverCmd struct {
 
 const serverUsage = `Usage: larder server [larder.conf | -] [--directive value ...]
 
-Runs a server until it gets SIGTERM, SIGINT or SHUTDOWN. It takes the configuration file and the arguments of redis-server.
-A "-" reads the configuration from the standard input.
+Runs a server until SIGTERM, SIGINT or SHUTDOWN. It accepts the configuration file and arguments of redis-server.
+A "-" reads the configuration from standard input.
 
 Examples:
-  larder server                                     port 6379, with the data in this folder
+  larder server                                     port 6379, with data in the current directory
   larder server --dir /var/lib/larder --port 7000
   larder server larder.conf --maxmemory 2gb --requirepass secret
 
 Common directives:
-  dir PATH             the folder with the data; default: this folder
-  port NUMBER          for clients; default 6379
-  bind ADDRESS ...     default: all; without a password, only clients on this machine are served
-  maxmemory SIZE       memory to use, as 512mb or 2gb; data may be many times larger
+  dir PATH             data directory; default: the current directory
+  port NUMBER          client port; default: 6379
+  bind ADDRESS ...     default: all; without a password, only local clients are accepted
+  maxmemory SIZE       memory limit, such as 512mb or 2gb; the data may be many times larger
   appendfsync POLICY   always (default): a write is synced before its reply; everysec; no
-  requirepass WORD     the password of the user default
+  requirepass WORD     password of the default user
 
-docs/configuration.md has all directives; "larder --help" lists the other commands.
+See docs/configuration.md for all directives, and "larder --help" for the other commands.
 `
 
-// startTimeout bounds how long the shard may take to become ready.
+// startTimeout is how long the server may take to become ready.
 const startTimeout = 10 * time.Minute
 
 func (s *serverCmd) Run() error {
-	if len(s.Args) == 1 && (s.Args[0] == "--help" || s.Args[0] == "-h") { // as redis-server has it
+	if len(s.Args) == 1 && (s.Args[0] == "--help" || s.Args[0] == "-h") { // as in redis-server
 		fmt.Print(serverUsage)
 		return nil
 	}
-	if err := leaveRoot(s.Args); err != nil {
+	if err := dropRoot(s.Args); err != nil {
 		return err
 	}
-	// As with redis-server, a terminal that closes ends nothing, and neither does a reader of the log that goes away.
+	// As in redis-server, neither a closed terminal nor a closed log pipe stops the server.
 	signal.Ignore(syscall.SIGHUP, syscall.SIGPIPE)
 	var typed bytes.Buffer
 	c, warnings, err := config.Load(config.Options{Version: server.Version, Args: s.Args, Stdin: io.TeeReader(os.Stdin, &typed), Environ: os.Environ()})
@@ -72,16 +72,16 @@ func (s *serverCmd) Run() error {
 		warnings = append(warnings, config.Warning{Name: "supervised", Reason: missing})
 	}
 	l := findLauncher()
-	background := v.Daemonize && !m.isThere()
+	background := v.Daemonize && !m.isPresent()
 	if background && l == nil {
 		return startInBackground(typed.Bytes())
 	}
-	// From here on relative paths begin at dir.
+	// From here on, relative paths are resolved against dir.
 	if err := server.MakeFolder(v.Dir); err != nil {
-		return fmt.Errorf("the data folder cannot be made: %w", err)
+		return fmt.Errorf("cannot create the data directory: %w", err)
 	}
 	if err := os.Chdir(v.Dir); err != nil {
-		return fmt.Errorf("the data folder cannot be used: %w", err)
+		return fmt.Errorf("cannot use the data directory: %w", err)
 	}
 	var level slog.LevelVar
 	level.Set(slogLevel(v.LogLevel))
@@ -96,18 +96,18 @@ func (s *serverCmd) Run() error {
 	for _, w := range warnings {
 		log.Warn("configuration", "note", w.String())
 	}
-	tellOfRedisData(c, log)
+	warnOfRedisData(c, log)
 	ended := make(chan struct{})
 	var following sync.WaitGroup
 	if file != nil {
-		following.Go(func() { file.follow(ended) })
+		following.Go(func() { file.watchRotation(ended) })
 	}
 	defer following.Wait()
 	defer close(ended)
 	return serve(c, log, pidFileOf(v, background), m, l)
 }
 
-// serve runs the server until it is asked to end, and reports its state to the service manager and the waiting process.
+// serve runs the server until it is stopped, and reports its state to the service manager and the launcher.
 func serve(c *config.Config, log *slog.Logger, pid pidFile, m manager, l *launcher) error {
 	v := c.Load()
 	taken := pid.isTaken()
@@ -119,23 +119,23 @@ func serve(c *config.Config, log *slog.Logger, pid pidFile, m manager, l *launch
 		disableHugePages()
 	}
 	tuneMemory(v.MaxMemory.Bytes, server.HeapLimit(v.MaxMemory.Bytes, c.Memory()))
-	ready, ended := make(chan running, 1), make(chan struct{})
+	ready, ended := make(chan serverState, 1), make(chan struct{})
 	var attending sync.WaitGroup
-	attending.Go(func() { m.attend(ready, ended) })
+	attending.Go(func() { m.run(ready, ended) })
 	defer attending.Wait()
 	defer close(ended)
 
 	started := make(chan *server.Server, 1)
-	obeySignals(c, started, pid.remove, log)
-	log.Info("larder starts", "version", server.Version, "pid", os.Getpid(), "dir", v.Dir, "appendfsync", v.AppendFsync.String(), "maxmemory", v.MaxMemory.Bytes)
-	patience := startTimeout
+	handleSignals(c, started, pid.remove, log)
+	log.Info("starting larder", "version", server.Version, "pid", os.Getpid(), "dir", v.Dir, "appendfsync", v.AppendFsync.String(), "maxmemory", v.MaxMemory.Bytes)
+	timeout := startTimeout
 	if server.RestoresFirst(c) {
-		patience = math.MaxInt64 // how long that takes depends on what there is
+		timeout = math.MaxInt64 // the duration of a restore depends on its size
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	next := &successor{config: c, log: log}
-	srv, err := server.StartWith(ctx, c, log, server.Options{Successor: next.of, SpareProcessors: os.Getenv("GOMAXPROCS") == ""})
+	srv, err := server.StartWith(ctx, c, log, server.Options{Successor: next.attach, SpareProcessors: os.Getenv("GOMAXPROCS") == ""})
 	if err != nil {
 		log.Error("the server cannot start", "error", err)
 		return err
@@ -148,20 +148,21 @@ func serve(c *config.Config, log *slog.Logger, pid pidFile, m manager, l *launch
 	for _, a := range srv.Addrs() {
 		log.Info("Ready to accept connections", "network", a.Network(), "addr", a.String())
 	}
-	attending.Go(next.attend)
-	ready <- running{moves: srv.Moves, stopping: srv.Stopping()}
-	if err := l.leave(); err != nil {
-		log.Warn("the terminal's files stay open", "error", err)
+	attending.Go(next.run)
+	ready <- serverState{progressing: srv.Moves, stopping: srv.Stopping()}
+	if err := l.detach(); err != nil {
+		log.Warn("cannot detach from the terminal", "error", err)
 	}
 	return srv.Wait()
 }
 
-// aboutToServe is how long a signal waits for a server that may have answered its first clients and is not handed over yet.
-const aboutToServe = time.Second
+// startupSignalWait is how long a signal waits for startup to return a server, which may already have answered its
+// first clients.
+const startupSignalWait = time.Second
 
-// obeySignals has the server stop when it is asked to. While it starts, a signal ends the process as it is, after tidy: what is
-// acknowledged is in the log.
-func obeySignals(c *config.Config, started <-chan *server.Server, tidy func(), log *slog.Logger) {
+// handleSignals stops the server on SIGTERM or SIGINT. During startup a signal calls cleanup and exits immediately,
+// which is safe because all acknowledged writes are in the log.
+func handleSignals(c *config.Config, started <-chan *server.Server, cleanup func(), log *slog.Logger) {
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT)
 	go func() {
@@ -171,9 +172,9 @@ func obeySignals(c *config.Config, started <-chan *server.Server, tidy func(), l
 			if srv == nil {
 				select {
 				case srv = <-started:
-				case <-time.After(aboutToServe):
-					log.Info("the server was about to start, and ends")
-					tidy()
+				case <-time.After(startupSignalWait):
+					log.Info("exiting during startup")
+					cleanup()
 					os.Exit(0)
 				}
 			}

@@ -13,22 +13,22 @@ import (
 )
 
 type snapshotCmd struct {
-	Inspect snapshotInspectCmd `cmd:"" help:"Say what a shard's snapshot is of."`
-	Verify  snapshotVerifyCmd  `cmd:"" help:"Read a shard's snapshot to its end, and compare checksums, counts and digest."`
+	Inspect snapshotInspectCmd `cmd:"" help:"Show the shard, log position and key counts of a snapshot."`
+	Verify  snapshotVerifyCmd  `cmd:"" help:"Read a whole snapshot, and verify its checksums, counts and digest."`
 }
 
 // snapshotFiles is a snapshot given on the command line.
 type snapshotFiles struct {
-	Files []string `arg:"" help:"The snapshot's file, or its parts in their order: …/shard-1/*.part." type:"existingfile" name:"file"`
+	Files []string `arg:"" help:"The snapshot file, or its parts in order: …/shard-1/*.part." type:"existingfile" name:"file"`
 }
 
-// open reads the files one after the other.
+// open returns a reader for the concatenated files, and a function that closes them.
 func (f *snapshotFiles) open() (io.Reader, func(), error) {
 	var readers []io.Reader
 	var files []*os.File
 	done := func() {
 		for _, file := range files {
-			_ = file.Close() // it was only read
+			_ = file.Close() // read-only
 		}
 	}
 	for _, name := range f.Files {
@@ -81,8 +81,8 @@ func (c *snapshotVerifyCmd) Run() error {
 		return err
 	}
 	if n, err := io.Copy(io.Discard, from); n > 0 || err != nil {
-		return fmt.Errorf("%w: %d bytes follow its end", snapshot.ErrCorrupt, n)
+		return fmt.Errorf("%w: %d unexpected bytes after its end", snapshot.ErrCorrupt, n)
 	}
-	fmt.Printf("shard %d, entry %d: %d records, %s, digest %x\n", h.Shard, h.Index, totals.Records, sizeText(int64(totals.Bytes)), totals.Digest)
+	fmt.Printf("shard %d, entry %d: %d records, %s, digest %x\n", h.Shard, h.Index, totals.Records, formatSize(int64(totals.Bytes)), totals.Digest)
 	return nil
 }

@@ -4,4 +4,4 @@ package main
 
 func disableHugePages() {}
 
-func asStarted(start func() error) error { return start() }
+func withOriginalSlack(start func() error) error { return start() }

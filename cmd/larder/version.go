@@ -12,17 +12,17 @@ import (
 type versionCmd struct{}
 
 func (versionCmd) Run() error {
-	fmt.Println(releaseLine(ofCommit()))
+	fmt.Println(releaseLine(commitSuffix()))
 	return nil
 }
 
-// releaseLine begins as in earlier releases, since scripts take its second word for the version.
+// releaseLine returns the output of larder version. Scripts rely on the version being its second word.
 func releaseLine(commit string) string {
 	return fmt.Sprintf("larder %s (compatible with redis %s)%s", server.Version, server.RedisVersion, commit)
 }
 
-// ofCommit names the commit that the program was built from, where that is known.
-func ofCommit() string {
+// commitSuffix describes the commit that the program was built from, or returns "" if that is unknown.
+func commitSuffix() string {
 	id, changed := server.Commit()
 	switch {
 	case id == "":
@@ -33,7 +33,7 @@ func ofCommit() string {
 	return ", commit " + id
 }
 
-// asksVersion says whether the arguments are -v or --version alone, as redis-server has it, or the same after server.
+// asksVersion reports whether the arguments are just -v or --version, as in redis-server, optionally after "server".
 func asksVersion(args []string) bool {
 	if len(args) == 2 && args[0] == "server" {
 		args = args[1:]
@@ -41,7 +41,7 @@ func asksVersion(args []string) bool {
 	return len(args) == 1 && (args[0] == "-v" || args[0] == "--version")
 }
 
-// versionLine has the form of redis-server's, which scripts take apart by its fields.
+// versionLine returns the output of --version. It has the format of redis-server's, whose fields scripts parse.
 func versionLine() string {
 	id, _ := server.Commit()
 	return fmt.Sprintf("Larder server v=%s redis=%s sha=%s bits=%d go=%s", server.Version, server.RedisVersion, cmp.Or(id, "00000000"), strconv.IntSize, runtime.Version())

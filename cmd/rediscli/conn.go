@@ -17,8 +17,8 @@ import (
 type conn struct {
 	net.Conn
 	scanner resp.ReplyScanner
-	ends    []int  // of replies that have arrived, places in buffer
-	buffer  []byte // from the first byte of the next reply on
+	ends    []int  // end offsets in buffer of the complete replies
+	buffer  []byte // starts at the next reply
 }
 
 func (o *options) address() string {
@@ -53,14 +53,14 @@ func (o *options) tls() (*tls.Config, error) {
 	if c.ServerName == "" {
 		c.ServerName = o.host
 	}
-	if o.trust != "" {
-		text, err := os.ReadFile(o.trust)
+	if o.caCert != "" {
+		text, err := os.ReadFile(o.caCert)
 		if err != nil {
 			return nil, err
 		}
 		c.RootCAs = x509.NewCertPool()
 		if !c.RootCAs.AppendCertsFromPEM(text) {
-			return nil, fmt.Errorf("%s has no certificate", o.trust)
+			return nil, fmt.Errorf("%s contains no certificate", o.caCert)
 		}
 	}
 	if o.cert != "" || o.key != "" {
@@ -84,7 +84,7 @@ func (c *conn) send(words []string) error {
 	return err
 }
 
-// receive returns the next reply. It is good until the next call.
+// receive returns the next reply, which is valid until the next call.
 func (c *conn) receive() ([]byte, error) {
 	for len(c.ends) == 0 {
 		begun := len(c.buffer)
@@ -93,7 +93,7 @@ func (c *conn) receive() ([]byte, error) {
 		}
 		n, err := c.Read(c.buffer[begun:cap(c.buffer)])
 		c.buffer = c.buffer[:begun+n]
-		if c.ends, err = c.arrived(begun, err); err != nil {
+		if c.ends, err = c.scanReplies(begun, err); err != nil {
 			return nil, err
 		}
 	}
@@ -106,29 +106,31 @@ func (c *conn) receive() ([]byte, error) {
 	return reply, nil
 }
 
-// arrived looks for the ends of replies in what came after begun.
-func (c *conn) arrived(begun int, err error) ([]int, error) {
+// scanReplies returns the end offsets of the replies that the bytes from buffer[begun] on complete. err is the error of
+// the read, and is returned only if there are none.
+func (c *conn) scanReplies(begun int, err error) ([]int, error) {
 	ends, fault := c.scanner.Feed(c.buffer[begun:], c.ends)
 	for i := range ends {
 		ends[i] += begun
 	}
 	if fault != nil {
-		return nil, errors.New("the server's answer is no reply: is it a port for TLS?")
+		return nil, errors.New("the server does not speak the Redis protocol; does this port require TLS?")
 	}
 	if len(ends) > 0 {
-		return ends, nil // err comes again
+		return ends, nil // the next read returns err again
 	}
 	return ends, err
 }
 
-func (c *conn) ask(words ...string) (reply []byte, err error) {
+// call sends a command and returns its reply.
+func (c *conn) call(words ...string) (reply []byte, err error) {
 	if err = c.send(words); err == nil {
 		reply, err = c.receive()
 	}
 	return reply, err
 }
 
-// errorOf is the text of a reply that is an error, or "".
+// errorOf returns the text of an error reply, or "" for any other reply.
 func errorOf(reply []byte) string {
 	if len(reply) == 0 || reply[0] != '-' {
 		return ""
@@ -136,8 +138,8 @@ func errorOf(reply []byte) string {
 	return strings.TrimRight(string(reply[1:]), "\r\n")
 }
 
-// redirect is where an error sends a client of a cluster; empty: nowhere.
-func redirect(fault string) (address string, asking bool) {
+// parseRedirect returns the address in a MOVED or ASK error, or "" for any other error.
+func parseRedirect(fault string) (address string, asking bool) {
 	words := strings.Fields(fault)
 	if len(words) != 3 || words[0] != "MOVED" && words[0] != "ASK" {
 		return "", false

@@ -1,8 +1,8 @@
-// Package rediscli is the part of redis-cli that containers and scripts need: health checks, one command, commands from standard input, and a
-// prompt. Output and exit codes are redis-cli's.
+// Package rediscli implements the subset of redis-cli that containers and scripts need: health checks, single commands,
+// commands from standard input, and a prompt. Its output and exit codes match redis-cli's.
 //
-//	options.go  the command line
-//	conn.go     connections, and redirects within a cluster
-//	print.go    replies as text
-//	run.go      which commands are sent, and where they come from
+//	options.go  command-line options
+//	conn.go     connections and cluster redirections
+//	print.go    formatting of replies
+//	run.go      reading and running commands
 package rediscli

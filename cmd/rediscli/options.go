@@ -1,6 +1,6 @@
 package rediscli
 
-//lint:file-ignore ST1005 some messages are redis-cli's, to the letter
+//lint:file-ignore ST1005 some messages must match redis-cli's exactly
 
 import (
 	"errors"
@@ -12,55 +12,55 @@ import (
 	"time"
 )
 
-// options are those of the command line.
+// options holds the command-line options.
 type options struct {
 	host, port, socket string
 	user, password     string
 	database           int
-	repeat             int // times a command is sent; below 0: until the program ends
+	repeat             int // how often to send the command; negative means forever
 	interval           time.Duration
-	timeout            time.Duration // of connecting; 0: none
-	raw, quoted        bool          // how replies are printed; neither: a terminal gets quoted ones
+	timeout            time.Duration // connect timeout; 0 means none
+	raw, quoted        bool          // output format; if neither is set, output to a terminal is quoted
 	cluster            bool          // follow redirects
 	failOnError        bool
 	lastFromInput      bool
-	quiet              bool // no warning about a password among the arguments
+	quiet              bool // suppress the warning about a password in the arguments
 	secure             bool
-	trust, cert, key   string
+	caCert, cert, key  string
 	serverName         string
 	insecure           bool
 
 	command []string
 }
 
-var errHelp = errors.New("help is asked for")
+var errHelp = errors.New("help requested")
 
-const help = `redis-cli of Larder: redis-cli [OPTIONS] [COMMAND [ARGUMENT …]]
+const help = `Larder's redis-cli. Usage: redis-cli [OPTIONS] [COMMAND [ARGUMENT …]]
 
 Without a command, commands are read from standard input.
 
-  -h HOST  -p PORT  -s SOCKET  -u URI     where the server is (127.0.0.1, 6379)
+  -h HOST  -p PORT  -s SOCKET  -u URI     server address (default: 127.0.0.1, port 6379)
   -a PASSWORD  --pass PASSWORD  --user NAME
-                                          better set REDISCLI_AUTH, which others on the machine cannot see
-  -n NUMBER                               database
-  -r TIMES  -i SECONDS                    send the command so many times, with pauses
-  -t SECONDS                              time to connect
+                                          credentials; prefer REDISCLI_AUTH, which other users cannot see
+  -n NUMBER                               database number
+  -r TIMES  -i SECONDS                    repeat the command, at this interval
+  -t SECONDS                              connect timeout
   -x                                      read the last argument from standard input
-  -c                                      follow the redirects of a cluster
-  -e                                      exit with 1 if the reply is an error
-  --raw  --no-raw                         print replies as they are, or quoted as on a terminal
+  -c                                      follow cluster redirections
+  -e                                      exit with status 1 if the reply is an error
+  --raw  --no-raw                         print replies raw, or quoted as on a terminal
   --tls  --cacert FILE  --cert FILE  --key FILE  --sni NAME  --insecure
   --no-auth-warning  -v  --version  --help
 
-Redis's own redis-cli has many more options, and works with Larder.
+The redis-cli from Redis has many more options, and also works with Larder.
 `
 
-// parse reads the command line. environ is looked up by name.
+// parse parses the command line. environ looks up an environment variable.
 func parse(args []string, environ func(string) string) (*options, error) {
 	o := &options{host: "127.0.0.1", port: "6379", repeat: 1, password: environ("REDISCLI_AUTH")}
 	texts := map[string]*string{
 		"-h": &o.host, "-p": &o.port, "-s": &o.socket, "--user": &o.user,
-		"--cacert": &o.trust, "--cert": &o.cert, "--key": &o.key, "--sni": &o.serverName,
+		"--cacert": &o.caCert, "--cert": &o.cert, "--key": &o.key, "--sni": &o.serverName,
 	}
 	switches := map[string]*bool{
 		"--raw": &o.raw, "--no-raw": &o.quoted, "-c": &o.cluster, "-e": &o.failOnError, "-x": &o.lastFromInput,
@@ -93,13 +93,13 @@ func parse(args []string, environ func(string) string) (*options, error) {
 	return o, nil
 }
 
-// set takes an option whose value is not just text.
+// set applies an option that is not stored as a plain string field.
 func (o *options) set(name, value string) (err error) {
 	switch name {
 	case "-a", "--pass":
 		o.password = value
 	case "-u":
-		return o.uri(value)
+		return o.parseURI(value)
 	case "-n":
 		o.database, err = strconv.Atoi(value)
 	case "-r":
@@ -115,16 +115,16 @@ func (o *options) set(name, value string) (err error) {
 func seconds(text string) (time.Duration, error) {
 	f, err := strconv.ParseFloat(text, 64)
 	if err != nil || !(f >= 0 && f < 1e9) {
-		return 0, errors.New("a number of seconds is needed")
+		return 0, errors.New("expected a number of seconds")
 	}
 	return time.Duration(f * float64(time.Second)), nil
 }
 
-// uri reads redis://USER:PASSWORD@HOST:PORT/DATABASE; rediss is with TLS.
-func (o *options) uri(text string) error {
+// parseURI parses redis://USER:PASSWORD@HOST:PORT/DATABASE. The scheme rediss enables TLS.
+func (o *options) parseURI(text string) error {
 	u, err := url.Parse(text)
 	if err != nil || u.Scheme != "redis" && u.Scheme != "rediss" {
-		return errors.New("redis://USER:PASSWORD@HOST:PORT/DATABASE is needed")
+		return errors.New("expected redis://USER:PASSWORD@HOST:PORT/DATABASE")
 	}
 	o.secure = o.secure || u.Scheme == "rediss"
 	if u.Hostname() != "" {
@@ -137,7 +137,7 @@ func (o *options) uri(text string) error {
 		o.user = u.User.Username()
 		if password, ok := u.User.Password(); ok {
 			o.password = password
-		} else { // one word alone is the password
+		} else { // without a colon, the user info is the password
 			o.user, o.password = "", o.user
 		}
 	}
@@ -147,8 +147,8 @@ func (o *options) uri(text string) error {
 	return err
 }
 
-// readLast is the last argument of a command with -x.
-func (o *options) readLast(in io.Reader) error {
+// readLastArg appends the contents of in to the command if -x is set.
+func (o *options) readLastArg(in io.Reader) error {
 	if !o.lastFromInput || len(o.command) == 0 {
 		return nil
 	}

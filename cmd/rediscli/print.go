@@ -8,8 +8,8 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// plain is a reply as scripts get it: strings as they are, elements of arrays on lines of their own.
-func plain(reply []byte) string {
+// formatRaw formats a reply for scripts: strings unquoted, and each array element on its own line.
+func formatRaw(reply []byte) string {
 	_, r := redcon.ReadNextRESP(reply)
 	switch {
 	case isNil(r):
@@ -21,7 +21,7 @@ func plain(reply []byte) string {
 	}
 	var parts []string
 	r.ForEach(func(e redcon.RESP) bool {
-		parts = append(parts, plain(e.Raw))
+		parts = append(parts, formatRaw(e.Raw))
 		return true
 	})
 	return strings.Join(parts, "\n")
@@ -31,8 +31,9 @@ func isNil(r redcon.RESP) bool {
 	return len(r.Raw) > 1 && r.Raw[1] == '-' && (r.Type == redcon.Bulk || r.Type == redcon.Array)
 }
 
-// quoted is a reply as people get it: with its type, and elements numbered. indent stands before all lines but the first.
-func quoted(reply []byte, indent string) string {
+// formatQuoted formats a reply for a terminal, with its type and numbered elements. indent precedes every line but the
+// first.
+func formatQuoted(reply []byte, indent string) string {
 	_, r := redcon.ReadNextRESP(reply)
 	switch {
 	case isNil(r):
@@ -54,13 +55,13 @@ func quoted(reply []byte, indent string) string {
 		if i++; i > 1 {
 			text.WriteString(indent)
 		}
-		fmt.Fprintf(&text, "%*d) %s", width, i, quoted(e.Raw, indent+strings.Repeat(" ", width+2)))
+		fmt.Fprintf(&text, "%*d) %s", width, i, formatQuoted(e.Raw, indent+strings.Repeat(" ", width+2)))
 		return true
 	})
 	return text.String()
 }
 
-// quote writes bytes as a string of C.
+// quote formats bytes as a C string literal.
 func quote(b []byte) string {
 	short := map[byte]string{'\\': `\\`, '"': `\"`, '\n': `\n`, '\r': `\r`, '\t': `\t`, '\a': `\a`, '\b': `\b`}
 	var text strings.Builder
@@ -79,7 +80,7 @@ func quote(b []byte) string {
 	return text.String()
 }
 
-// isText says whether a command's reply is a page of text, which even people get as it is.
+// isText reports whether a command's reply is multi-line text, which is never quoted.
 func isText(words []string) bool {
 	first := strings.ToLower(words[0])
 	second := ""

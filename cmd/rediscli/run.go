@@ -1,6 +1,6 @@
 package rediscli
 
-//lint:file-ignore ST1005 some messages are redis-cli's, to the letter
+//lint:file-ignore ST1005 some messages must match redis-cli's exactly
 
 import (
 	"bufio"
@@ -17,20 +17,20 @@ import (
 	"github.com/larder-db/larder/server/config"
 )
 
-// maxRedirects bounds how often a command is sent on within a cluster.
+// maxRedirects limits how many cluster redirections a command follows.
 const maxRedirects = 16
 
-// client is one run of the program.
+// client is the state of one invocation.
 type client struct {
 	*options
 	in          io.Reader
-	out, faults io.Writer
-	terminal    bool // in and out are one
+	out, errOut io.Writer
+	terminal    bool // both in and out are terminals
 	conn        *conn
 	failed      bool // a reply was an error
 }
 
-// Main is redis-cli with these arguments. It returns the exit code.
+// Main runs redis-cli with the given arguments and returns the exit code.
 func Main(args []string, version string) int {
 	return run(args, version, os.Getenv, os.Stdin, os.Stdout, os.Stderr, isTerminal(os.Stdin), isTerminal(os.Stdout))
 }
@@ -40,8 +40,8 @@ func isTerminal(f *os.File) bool {
 	return err == nil
 }
 
-func run(args []string, version string, environ func(string) string, in io.Reader, out, faults io.Writer, typed, shown bool) int {
-	say := func(to io.Writer, text string) { _, _ = io.WriteString(to, text) } // a reader that has gone needs no answer
+func run(args []string, version string, environ func(string) string, in io.Reader, out, errOut io.Writer, inIsTerminal, outIsTerminal bool) int {
+	say := func(to io.Writer, text string) { _, _ = io.WriteString(to, text) } // output errors are ignored
 	if len(args) == 1 && (args[0] == "-v" || args[0] == "--version") {
 		say(out, "redis-cli "+version+" (Larder)\n")
 		return 0
@@ -52,32 +52,32 @@ func run(args []string, version string, environ func(string) string, in io.Reade
 		say(out, help)
 		return 0
 	case err != nil:
-		say(faults, err.Error()+"\n")
+		say(errOut, err.Error()+"\n")
 		return 1
 	}
-	c := &client{options: o, in: in, out: out, faults: faults, terminal: typed && shown}
+	c := &client{options: o, in: in, out: out, errOut: errOut, terminal: inIsTerminal && outIsTerminal}
 	if !o.raw && !o.quoted {
-		o.quoted = shown
+		o.quoted = outIsTerminal
 	}
 	if !o.quiet && o.password != environ("REDISCLI_AUTH") {
-		say(faults, "Warning: Using a password with '-a' or '-u' option on the command line interface may not be safe.\n")
+		say(errOut, "Warning: Using a password with '-a' or '-u' option on the command line interface may not be safe.\n")
 	}
-	if err := o.readLast(in); err != nil {
-		say(faults, err.Error()+"\n")
+	if err := o.readLastArg(in); err != nil {
+		say(errOut, err.Error()+"\n")
 		return 1
 	}
 	if c.conn, err = c.connect(o.address()); err != nil {
-		say(faults, err.Error()+"\n")
+		say(errOut, err.Error()+"\n")
 		return 1
 	}
-	defer func() { _ = c.conn.Close() }() // nothing is under way
+	defer func() { _ = c.conn.Close() }() // no request is in flight
 	if len(o.command) == 0 {
-		err = c.lines()
+		err = c.runInput()
 	} else {
-		err = c.repeated(o.command, o.repeat)
+		err = c.runRepeatedly(o.command, o.repeat)
 	}
 	if err != nil {
-		say(faults, "Error: "+err.Error()+"\n")
+		say(errOut, "Error: "+err.Error()+"\n")
 	}
 	if err != nil || c.failed && o.failOnError {
 		return 1
@@ -85,11 +85,12 @@ func run(args []string, version string, environ func(string) string, in io.Reade
 	return 0
 }
 
-// connect connects, logs in and selects the database. A refused login is no error: the next reply says so.
+// connect connects, authenticates and selects the database. A rejected AUTH or SELECT is printed but not returned, as
+// in redis-cli.
 func (c *client) connect(address string) (*conn, error) {
 	conn, err := c.dial(address)
 	if err != nil {
-		return nil, fmt.Errorf("Could not connect to Redis at %s: %s", address, reason(err))
+		return nil, fmt.Errorf("Could not connect to Redis at %s: %s", address, dialErrorText(err))
 	}
 	login := []string{"AUTH", c.password}
 	if c.user != "" {
@@ -97,13 +98,13 @@ func (c *client) connect(address string) (*conn, error) {
 	}
 	var reply []byte
 	if c.password != "" {
-		if reply, err = conn.ask(login...); err == nil && errorOf(reply) != "" {
-			_, _ = fmt.Fprintf(c.faults, "AUTH failed: %s\n", errorOf(reply)) // as above
+		if reply, err = conn.call(login...); err == nil && errorOf(reply) != "" {
+			_, _ = fmt.Fprintf(c.errOut, "AUTH failed: %s\n", errorOf(reply)) // output errors are ignored
 		}
 	}
 	if c.database != 0 && err == nil {
-		if reply, err = conn.ask("SELECT", strconv.Itoa(c.database)); err == nil && errorOf(reply) != "" {
-			_, _ = fmt.Fprintf(c.faults, "SELECT %d failed: %s\n", c.database, errorOf(reply)) // as above
+		if reply, err = conn.call("SELECT", strconv.Itoa(c.database)); err == nil && errorOf(reply) != "" {
+			_, _ = fmt.Fprintf(c.errOut, "SELECT %d failed: %s\n", c.database, errorOf(reply)) // output errors are ignored
 		}
 	}
 	if err != nil {
@@ -112,8 +113,9 @@ func (c *client) connect(address string) (*conn, error) {
 	return conn, nil
 }
 
-// reason is the system's word for a failed connection.
-func reason(err error) string {
+// dialErrorText returns the text of a connection error. For a system call it is the capitalized errno text, as
+// redis-cli prints it.
+func dialErrorText(err error) string {
 	var call *os.SyscallError
 	if errors.As(err, &call) {
 		text := call.Err.Error()
@@ -122,23 +124,24 @@ func reason(err error) string {
 	return err.Error()
 }
 
-func (c *client) repeated(words []string, times int) error {
+func (c *client) runRepeatedly(words []string, times int) error {
 	for n := 0; n != times; n++ {
 		if n > 0 {
 			time.Sleep(c.interval)
 		}
-		if err := c.one(words); err != nil {
+		if err := c.runCommand(words); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// one sends a command, follows redirects, and prints the reply. Messages are printed until the connection ends.
-func (c *client) one(words []string) error {
-	reply, err := c.conn.ask(words...)
+// runCommand sends a command, follows redirections, and prints the reply. After a subscription or MONITOR it prints
+// messages until the connection closes.
+func (c *client) runCommand(words []string) error {
+	reply, err := c.conn.call(words...)
 	for range maxRedirects {
-		to, asking := redirect(errorOf(reply))
+		to, asking := parseRedirect(errorOf(reply))
 		if err != nil || !c.cluster || to == "" {
 			break
 		}
@@ -146,18 +149,18 @@ func (c *client) one(words []string) error {
 		if e != nil {
 			return e
 		}
-		_ = c.conn.Close() // nothing is under way
+		_ = c.conn.Close() // no request is in flight
 		c.conn = next
 		if asking {
-			if _, err := next.ask("ASKING"); err != nil {
+			if _, err := next.call("ASKING"); err != nil {
 				return err
 			}
 		}
-		reply, err = next.ask(words...)
+		reply, err = next.call(words...)
 	}
 	for err == nil {
 		c.print(words, reply)
-		if !listens(words[0]) || errorOf(reply) != "" {
+		if !isStreaming(words[0]) || errorOf(reply) != "" {
 			return nil
 		}
 		reply, err = c.conn.receive()
@@ -168,8 +171,8 @@ func (c *client) one(words []string) error {
 	return err
 }
 
-// listens says whether a command is answered by messages without end.
-func listens(name string) bool {
+// isStreaming reports whether a command is followed by an unbounded stream of messages.
+func isStreaming(name string) bool {
 	switch strings.ToLower(name) {
 	case "subscribe", "psubscribe", "ssubscribe", "monitor":
 		return true
@@ -182,41 +185,41 @@ func (c *client) print(words []string, reply []byte) {
 	c.failed = c.failed || fault != ""
 	switch {
 	case fault != "" && c.failOnError:
-		to, text = c.faults, fault+"\n"
+		to, text = c.errOut, fault+"\n"
 	case isText(words):
-		text = plain(reply)
+		text = formatRaw(reply)
 	case c.quoted:
-		text = quoted(reply, "")
+		text = formatQuoted(reply, "")
 	default:
-		text = plain(reply) + "\n"
+		text = formatRaw(reply) + "\n"
 	}
-	_, _ = io.WriteString(to, text) // a reader that has gone needs no answer
+	_, _ = io.WriteString(to, text) // output errors are ignored
 }
 
-// lines runs the commands of standard input, each on a line of its own. On a terminal there is a prompt.
-func (c *client) lines() error {
+// runInput runs the commands on standard input, one per line. On a terminal it shows a prompt.
+func (c *client) runInput() error {
 	in := bufio.NewReaderSize(c.in, 64<<10)
 	for {
 		if c.terminal {
-			_, _ = fmt.Fprintf(c.out, "%s> ", c.conn.RemoteAddr()) // as above
+			_, _ = fmt.Fprintf(c.out, "%s> ", c.conn.RemoteAddr()) // output errors are ignored
 		}
 		line, err := in.ReadString('\n')
 		if err != nil && line == "" {
-			return nil // the end of the input
+			return nil // end of input
 		}
 		words, fault := config.SplitArgs(line)
 		switch {
 		case fault != nil:
-			_, _ = io.WriteString(c.out, "Invalid argument(s)\n") // as above
+			_, _ = io.WriteString(c.out, "Invalid argument(s)\n") // output errors are ignored
 		case len(words) == 0:
 		case strings.EqualFold(words[0], "quit"), strings.EqualFold(words[0], "exit"):
 			return nil
 		default:
 			times := 1
-			if n, err := strconv.Atoi(words[0]); err == nil && n > 0 && len(words) > 1 { // 5 PING
+			if n, err := strconv.Atoi(words[0]); err == nil && n > 0 && len(words) > 1 { // a repeat count, as in "5 PING"
 				times, words = n, words[1:]
 			}
-			if err := c.repeated(words, times); err != nil {
+			if err := c.runRepeatedly(words, times); err != nil {
 				return err
 			}
 		}

@@ -19,7 +19,7 @@ import (
 
 func TestMain(m *testing.M) {
 	os.Setenv(heartbeat, "5s") // leaders stay when a busy machine does not run them for seconds
-	goleak.VerifyTestMain(m, goleak.IgnoreTopFunction("github.com/larder-db/larder/spawn.serveStarts"))
+	goleak.VerifyTestMain(m, goleak.IgnoreTopFunction("github.com/larder-db/larder/internal/test/spawn.serveStarts"))
 }
 
 // heartbeat is the environment variable with Raft's heartbeat time-out. A test that waits until a leader is missed sets a short one.

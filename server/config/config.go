@@ -247,7 +247,7 @@ func (c *Config) applyLocked(targets []*Directive, old, next *Values) error {
 		for j := i - 1; j >= 0; j-- {
 			if undo := c.mu.hooks[j]; undo.first(order) != "" {
 				if err := undo.hook(next, old); err != nil {
-					failure = errors.Join(failure, fmt.Errorf("undoing: %w", err))
+					failure = errors.Join(failure, fmt.Errorf("rolling back: %w", err))
 				}
 			}
 		}

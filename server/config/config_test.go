@@ -125,7 +125,7 @@ Reading the configuration file, at line 5
 Larder loads no modules, and only those for JSON and Bloom filters are built in: remove the line if no application uses this module
 Reading the configuration file, at line 6
 >>> 'replicaof h 1'
-a start does not follow another server: send REPLICAOF once it is up
+replicaof is not supported at startup: send REPLICAOF once the server is running
 Reading the configuration file, at line 7
 >>> 'cluster-join here'
 must be HOST:PORT
@@ -137,7 +137,7 @@ Reading the configuration file, at line 9
 a client's certificate does not select a user in Larder: set 'off', and have clients send AUTH
 Reading the configuration file, at line 10
 >>> 'min-replicas-to-write 1'
-Larder has no replicas of this kind to wait for: only 0
+Larder uses Raft instead of Redis replication: the value must be 0
 Reading the command line
 >>> 'foo "bar"'
 Bad directive or wrong number of arguments
@@ -167,7 +167,7 @@ func TestInclude(t *testing.T) {
 	self := filepath.Join(dir, "self.conf")
 	writeFile(t, dir, "self.conf", "include "+self+"\ninclude "+self+"\n")
 	_, _, err := Load(Options{Args: []string{self}, Memory: testMemory})
-	if err == nil || strings.Count(err.Error(), "nested more than 16 deep") != 1 {
+	if err == nil || strings.Count(err.Error(), "nested more than 16 levels deep") != 1 {
 		t.Error(err)
 	}
 	many := writeFile(t, dir, "many.conf", strings.Repeat("include "+dir+"/1.inc\n", 300))
@@ -252,10 +252,10 @@ func TestWarnings(t *testing.T) {
 		got = append(got, w.String())
 	}
 	want := []string{
-		"standard input, line 2: activedefrag: no effect: Larder's memory does not need defragmenting",
-		"standard input, line 3: list-max-listpack-size: no effect: thresholds of the data's form are fixed in Larder",
-		"standard input, line 5: crash-log-enabled: no effect: the service manager and the system see to it",
-		"configuration file: maxmemory-policy: evicts only where the disk gets short: with overflow yes, cold data stays on disk; see overflow and maxdisk",
+		"standard input, line 2: activedefrag: no effect: Larder compacts its memory automatically",
+		"standard input, line 3: list-max-listpack-size: no effect: Larder's encoding thresholds are fixed",
+		"standard input, line 5: crash-log-enabled: no effect: Larder leaves this to the service manager and the operating system",
+		"configuration file: maxmemory-policy: evicts keys only when the disk is nearly full: with overflow yes, data that exceeds maxmemory stays on disk; set maxdisk, or overflow no, to evict earlier",
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("%q", got)
@@ -318,14 +318,14 @@ func TestSetOwnDirectives(t *testing.T) {
 		{"maxmemory", "9223372036854775807gb", "argument must be between 0 and 9223372036854775807 inclusive"},
 		{"port", "1", "can't set immutable config"},
 		{"dir", "/tmp", "can't set immutable config"},
-		{"appendonly", "no", "Larder always keeps its log: only 'yes'"},
+		{"appendonly", "no", "Larder's write-ahead log cannot be disabled: the value must be 'yes'"},
 		{"appendonly", "yes", ""},
 		{"overflow", "no", ""},
 		{"maxdisk", "10gb", ""},
 		{"checkpoint-interval", "-1", "argument must be between 0 and 2147483647 inclusive"},
 		{"checkpoint-log-bytes", "1k", "argument must be between 1048576 and 9223372036854775807 inclusive"},
 		{"tls-protocols", "SSLv3", "Invalid tls-protocols specified. Use a combination of TLSv1, TLSv1.1, TLSv1.2 and TLSv1.3"},
-		{"min-replicas-to-write", "1", "Larder has no replicas of this kind to wait for: only 0"},
+		{"min-replicas-to-write", "1", "Larder uses Raft instead of Redis replication: the value must be 0"},
 	} {
 		err, want := c.Set([]Pair{{test.name, test.value}}, true), ""
 		if test.want != "" {

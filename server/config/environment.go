@@ -47,7 +47,7 @@ func (l *loader) variable(variable, value string) {
 		}
 		name, value = of, strings.TrimRight(text, "\r\n")
 		if Lookup(of).Flags&(Sensitive|FileOnly) == Sensitive && (value != strings.TrimSpace(value) || strings.Contains(value, "\n")) {
-			l.warn(at, of, "the file of "+variable+" has several lines, or spaces around its text: they are part of the secret")
+			l.warn(at, of, "the file of "+variable+" contains several lines or surrounding whitespace, which become part of the secret")
 		}
 	}
 	args := []string{value}

@@ -37,7 +37,7 @@ func Load(o Options) (*Config, []Warning, error) {
 	}
 	start, err := os.Getwd()
 	if err != nil {
-		return nil, nil, fmt.Errorf("cannot find the working folder: %w", err)
+		return nil, nil, fmt.Errorf("cannot determine the working directory: %w", err)
 	}
 	l, err := newLoader(o.Memory, start)
 	if err != nil {
@@ -46,7 +46,7 @@ func Load(o Options) (*Config, []Warning, error) {
 	l.environment(o.Environ)
 	if file != "" {
 		if file, err = filepath.Abs(file); err != nil {
-			return nil, nil, fmt.Errorf("cannot find the working folder: %w", err)
+			return nil, nil, fmt.Errorf("cannot determine the working directory: %w", err)
 		}
 		text, err := ReadText(file)
 		if err != nil {
@@ -189,7 +189,7 @@ func (l *loader) load(source, text string, depth int) {
 			continue
 		}
 		if source != commandLine && !utf8.ValidString(line) {
-			l.warn(at, strings.ToLower(args[0]), "the line is not in UTF-8: its bytes are taken as they stand")
+			l.warn(at, strings.ToLower(args[0]), "the line is not valid UTF-8: its bytes are used unchanged")
 		}
 		l.directive(at, strings.ToLower(args[0]), args[1:], depth)
 	}
@@ -266,7 +266,7 @@ func (l *loader) include(at Fault, pattern string, depth int) {
 		return
 	}
 	if depth >= maxIncludeDepth {
-		fail("included files are nested more than %d deep", maxIncludeDepth)
+		fail("included files are nested more than %d levels deep", maxIncludeDepth)
 		l.files = maxFiles + 1 // one such fault is enough
 		return
 	}
@@ -317,7 +317,7 @@ func (l *loader) warn(at Fault, name, reason string) {
 func (l *loader) warnCombinations() {
 	v := l.values
 	if v.Overflow && v.MaxDisk == 0 && v.MaxMemoryPolicy != NoEviction {
-		l.warn(Fault{}, "maxmemory-policy", "evicts only where the disk gets short: with overflow yes, cold data stays on disk; see overflow and maxdisk")
+		l.warn(Fault{}, "maxmemory-policy", "evicts keys only when the disk is nearly full: with overflow yes, data that exceeds maxmemory stays on disk; set maxdisk, or overflow no, to evict earlier")
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-var errNoMemory = errors.New("cannot tell this machine's memory")
+var errNoMemory = errors.New("cannot determine this machine's memory size")
 
 // MachineMemory returns the bytes of memory that this process may use. That is the machine's, or less if its control group (v1
 // or v2), or one above it, says so. It is less, too, if the system counts what the process could write to. root is the root of

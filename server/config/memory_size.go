@@ -90,7 +90,7 @@ func (memoryShare) parse(_ MemorySize, in input) (MemorySize, error) {
 		return MemorySize{}, errors.New("percentage argument must be between 1 and 100")
 	}
 	if in.machine <= 0 {
-		return MemorySize{}, errors.New("this machine's memory is not known: give a number of bytes")
+		return MemorySize{}, errors.New("this machine's memory size is unknown: specify a number of bytes instead of a percentage")
 	}
 	return MemorySize{Bytes: in.machine / 100 * percent, Percent: int(percent)}, nil
 }

@@ -87,7 +87,7 @@ func (c *Config) updatedLocked(text string) (string, error) {
 	}
 	for _, d := range directives {
 		if !d.same(read.values, current) {
-			return "", fmt.Errorf("the included files leave no way to write %s", d.Name)
+			return "", fmt.Errorf("cannot write %s because of conflicting settings in included files", d.Name)
 		}
 	}
 	return text, nil
@@ -103,7 +103,7 @@ func (c *Config) evaluate(text string) (*loader, error) {
 	l.checkUsers()
 	if len(l.faults) > 0 {
 		f := l.faults[0]
-		return nil, fmt.Errorf("the file does not load any more: line %d: %s", f.Line, f.Reason)
+		return nil, fmt.Errorf("the file no longer loads: line %d: %s", f.Line, f.Reason)
 	}
 	l.findFiles()
 	return l, nil

@@ -268,7 +268,7 @@ type folder struct{}
 
 func (folder) parse(_ string, in input) (string, error) {
 	if in.args[0] == "" {
-		return "", errors.New("argument must be the path of a folder")
+		return "", errors.New("argument must be the path of a directory")
 	}
 	return in.find(in.args[0]), nil
 }
@@ -309,7 +309,7 @@ func checkBind(addresses []string) error {
 		return errors.New("Too many bind addresses specified.")
 	}
 	if slices.ContainsFunc(addresses, func(a string) bool { return strings.TrimPrefix(a, "-") == "" }) {
-		return errors.New("an address to bind must not be empty")
+		return errors.New("a bind address must not be empty")
 	}
 	return nil
 }

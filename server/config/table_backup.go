@@ -38,25 +38,25 @@ func (b *Backup) FoundingName() string {
 }
 
 var backupTable = []Directive{
-	{Name: "backup-to", Flags: Mutable | Protected, Default: `""`, About: "Where the cluster keeps its backups: a folder that all nodes see, or s3://BUCKET/PREFIX. Empty is nowhere.",
+	{Name: "backup-to", Flags: Mutable | Protected, Default: `""`, About: "Backup location: a directory that all nodes share, or s3://BUCKET/PREFIX. Empty disables automatic backups.",
 		setting: at(anyText{checkPlace}, func(v *Values) *string { return &v.Backup.To })},
-	{Name: "backup-interval", Flags: Mutable, Default: "86400", About: "Seconds between backups; 0 takes none.",
+	{Name: "backup-interval", Flags: Mutable, Default: "86400", About: "Seconds between automatic backups; 0 disables them.",
 		setting: at(number[time.Duration]{0, maxInt, time.Second}, func(v *Values) *time.Duration { return &v.Backup.Interval })},
-	{Name: "backup-log-interval", Flags: Mutable, Default: "10", About: "Seconds after which new writes are kept there too; 0: only backups are.",
+	{Name: "backup-log-interval", Flags: Mutable, Default: "10", About: "Seconds between uploads of new log entries to the backup location; 0 disables log archiving.",
 		setting: at(number[time.Duration]{0, maxInt, time.Second}, func(v *Values) *time.Duration { return &v.Backup.LogInterval })},
-	{Name: "backup-retention", Flags: Mutable, Default: "604800", About: "Seconds back that any moment can be restored; 0 deletes nothing.",
+	{Name: "backup-retention", Flags: Mutable, Default: "604800", About: "Seconds for which any point in time stays restorable; 0 keeps everything.",
 		setting: at(number[time.Duration]{0, maxInt, time.Second}, func(v *Values) *time.Duration { return &v.Backup.Retention })},
-	{Name: "backup-encrypt-to", Flags: Mutable | Protected, Default: `""`, About: "Public keys of age that backups are encrypted for; empty is none.",
+	{Name: "backup-encrypt-to", Flags: Mutable | Protected, Default: `""`, About: "Public age keys to encrypt backups for; empty disables encryption.",
 		setting: at(textList{}, func(v *Values) *[]string { return &v.Backup.EncryptTo })},
-	{Name: "backup-bandwidth", Flags: Mutable, Default: "0", About: "Bytes a second that a node sends to backup-to; 0 is no bound.",
+	{Name: "backup-bandwidth", Flags: Mutable, Default: "0", About: "Maximum bytes per second that each node sends to the backup location; 0 means no limit.",
 		setting: at(memory{0, math.MaxInt64}, func(v *Values) *int64 { return &v.Backup.Bandwidth })},
-	{Name: "restore-from", Default: `""`, About: "Where a new cluster takes its data from, also one that several nodes found together; if that fails, there is none. A folder with data is left as it is.",
+	{Name: "restore-from", Default: `""`, About: "Backup location from which a new cluster is restored, including one that several nodes bootstrap together. If the restore fails, no cluster is created. A data directory that has data is left unchanged.",
 		setting: at(anyText{checkPlace}, func(v *Values) *string { return &v.Backup.RestoreFrom })},
-	{Name: "restore-at", Default: `""`, About: "The moment to restore, such as 2026-12-18 03:40:00; empty is the newest state.",
+	{Name: "restore-at", Default: `""`, About: "Point in time to restore, such as 2026-12-18 03:40:00 (UTC); empty means the latest state.",
 		setting: at(anyText{}, func(v *Values) *string { return &v.Backup.RestoreAt })},
-	{Name: "follow-from", Flags: Mutable | Protected, Default: `""`, About: "The backup-to of another cluster, or larder://HOST:PORT of its admin API: this cluster follows it as its standby. A node of a normal cluster refuses it.",
+	{Name: "follow-from", Flags: Mutable | Protected, Default: `""`, About: "Makes this cluster a standby of another: that cluster's backup-to, or larder://HOST:PORT of its admin API. A node of a normal cluster rejects it.",
 		setting: at(anyText{checkPlace}, func(v *Values) *string { return &v.Backup.FollowFrom })},
-	{Name: "follow-delay", Flags: Mutable, Default: "0", About: "Seconds by which a standby cluster stays behind the one that it follows.",
+	{Name: "follow-delay", Flags: Mutable, Default: "0", About: "Seconds by which a standby deliberately lags behind its source.",
 		setting: at(number[time.Duration]{0, maxInt, time.Second}, func(v *Values) *time.Duration { return &v.Backup.FollowDelay })},
 }
 
@@ -65,7 +65,7 @@ func checkPlace(place string) error {
 	_, rest, isURL := strings.Cut(place, "://")
 	path, _, _ := strings.Cut(rest, "?")
 	if isURL && strings.Contains(path, "@") {
-		return errors.New("credentials are not part of the URL: they are taken from the environment")
+		return errors.New("the URL must not contain credentials: set them in the environment")
 	}
 	return nil
 }

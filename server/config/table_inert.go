@@ -19,8 +19,8 @@ type inertRow struct {
 }
 
 const (
-	noScripts      = "scripts end by script-max-steps"
-	filterDefaults = "the defaults of filters are fixed: pass other values to BF.RESERVE or CF.RESERVE"
+	noScripts      = "scripts are limited by script-max-steps"
+	filterDefaults = "the defaults for filters are fixed: pass other values to BF.RESERVE or CF.RESERVE"
 )
 
 // inertTable groups the rows by the reason that makes them needless.
@@ -28,7 +28,7 @@ var inertTable = []struct {
 	reason string
 	rows   []inertRow
 }{
-	{"thresholds of the data's form are fixed in Larder", []inertRow{
+	{"Larder's encoding thresholds are fixed", []inertRow{
 		{"list-max-listpack-size", "-2", Mutable, signed, []string{"list-max-ziplist-size"}},
 		{"list-compress-depth", "0", Mutable, count, nil},
 		{"hll-sparse-max-bytes", "3000", Mutable, byteCount, nil},
@@ -49,7 +49,7 @@ var inertTable = []struct {
 		{"jemalloc-bg-thread", "yes", Mutable, bools, nil},
 		{"maxmemory-eviction-tenacity", "10", Mutable, upTo(100), nil},
 	}},
-	{"Larder's memory does not need defragmenting", []inertRow{
+	{"Larder compacts its memory automatically", []inertRow{
 		{"activedefrag", "no", Mutable, bools, nil},
 		{"active-defrag-cycle-max", "25", Mutable, text(number[int64]{1, 99, 1}), nil},
 		{"active-defrag-cycle-min", "1", Mutable, text(number[int64]{1, 99, 1}), nil},
@@ -79,7 +79,7 @@ var inertTable = []struct {
 		{"sanitize-dump-payload", "no", Mutable, text(words("no", "yes", "clients")), nil},
 		{"aof-load-corrupt-tail-max-size", "0", Mutable, size, nil},
 	}},
-	{"the service manager and the system see to it", []inertRow{
+	{"Larder leaves this to the service manager and the operating system", []inertRow{
 		{"always-show-logo", "no", 0, bools, nil},
 		{"set-proc-title", "yes", 0, bools, nil},
 		{"proc-title-template", `"{title} {listen-addr} {server-mode}"`, Mutable, anyWord, nil},
@@ -108,29 +108,29 @@ var inertTable = []struct {
 		{"min-string-size-avoid-copy-reply-threaded", "65536", Mutable, count, nil},
 		{"mptcp", "no", 0, bools, nil},
 	}},
-	{"Larder compares texts by their bytes, whatever the locale", []inertRow{
+	{"Larder compares strings bytewise, regardless of the locale", []inertRow{
 		{"locale-collate", `""`, Mutable, anyWord, nil},
 	}},
 	{"Larder always announces itself as Redis; see announce-redis-version", []inertRow{
 		{"extended-redis-compatibility", "no", Mutable, bools, nil},
 	}},
-	{"the form of Larder's log depends on log-format alone", []inertRow{
+	{"only log-format controls the format of Larder's server log", []inertRow{
 		{"hide-user-data-from-log", "no", Mutable, bools, nil},
 		{"log-timestamp-format", "legacy", Mutable, text(words("legacy", "iso8601", "milliseconds")), nil},
 	}},
-	{"Larder keeps a log of slow commands, none of large ones", []inertRow{
+	{"Larder logs slow commands, but not large requests or replies", []inertRow{
 		{"commandlog-request-larger-than", "1048576", Mutable, fromMinusOne, nil},
 		{"commandlog-large-request-max-len", "128", Mutable, size, nil},
 		{"commandlog-reply-larger-than", "1048576", Mutable, fromMinusOne, nil},
 		{"commandlog-large-reply-max-len", "128", Mutable, size, nil},
 	}},
 	{"Larder serves clients over TCP, TLS and Unix sockets only", []inertRow{
-		{"rdma-port", "0", 0, text(only[int64]{kind: number[int64]{0, 65535, 1}, value: "0", reason: "Larder does not speak RDMA: only 0"}), nil},
+		{"rdma-port", "0", 0, text(only[int64]{kind: number[int64]{0, 65535, 1}, value: "0", reason: "Larder does not support RDMA: the value must be 0"}), nil},
 		{"rdma-bind", `""`, 0, text(textList{}), nil},
 		{"rdma-rx-size", "1048576", 0, byteCount, nil},
 		{"rdma-completion-vector", "-1", 0, fromMinusOne, nil},
 		{"unixsocketgroup", `""`, 0, text(only[string]{kind: anyText{},
-			reason: "Larder does not change the group of its socket: use unixsocketperm, or the folder's permissions"}), nil},
+			reason: "Larder does not change the group of its socket: use unixsocketperm, or the permissions of its directory"}), nil},
 	}},
 	{noScripts, []inertRow{
 		{"lua-replicate-commands", "yes", FileOnly, anyWord, nil},
@@ -138,7 +138,7 @@ var inertTable = []struct {
 	{"Larder loads no modules", []inertRow{
 		{"enable-module-command", "no", 0, text(words("no", "yes", "local")), nil},
 	}},
-	{"Larder's TLS needs no such setting", []inertRow{
+	{"Larder's TLS implementation does not use this setting", []inertRow{
 		{"tls-session-cache-size", "20480", Mutable, count, nil},
 		{"tls-session-cache-timeout", "300", Mutable, count, nil},
 		{"tls-dh-params-file", `""`, Mutable, anyWord, nil},
@@ -162,7 +162,7 @@ var inertTable = []struct {
 		{"cf-expansion-factor", "1", Mutable, upTo(32768), nil},
 		{"cf-max-expansions", "32", Mutable, between(1, 65536), nil},
 	}},
-	{"the defaults of streams are fixed: pass other values to XCFGSET", []inertRow{
+	{"the defaults for streams are fixed: pass other values to XCFGSET", []inertRow{
 		{"stream-idmp-duration", "100", Mutable, between(1, 86400), nil},
 		{"stream-idmp-maxsize", "100", Mutable, between(1, 10000), nil},
 	}},
@@ -178,10 +178,10 @@ var inertTable = []struct {
 		{"lazyexpire-nested-arbitrary-keys", "yes", Mutable, bools, nil},
 		{"lua-enable-deprecated-api", "no", 0, bools, []string{"lua-enable-insecure-api"}},
 	}},
-	{"Larder's cluster mode has database 0 only", []inertRow{
+	{"in cluster mode, Larder has only database 0", []inertRow{
 		{"cluster-databases", "1", 0, positive, nil},
 	}},
-	{"this is a debugging aid for the code of Redis or Valkey", []inertRow{
+	{"this is a debugging option for the internals of Redis or Valkey", []inertRow{
 		{"debug-context", `""`, FileOnly, anyWord, nil},
 		{"enable-debug-assert", "no", FileOnly, bools, nil},
 		{"key-load-delay", "0", FileOnly, signed, nil},
@@ -190,14 +190,14 @@ var inertTable = []struct {
 		{"use-exit-on-panic", "no", FileOnly, bools, nil},
 		{"watchdog-period", "0", FileOnly, count, nil},
 	}},
-	{"Larder does not replicate as Redis does", replicationRows},
-	{"Larder's cluster needs no such setting", clusterRows},
+	{"Larder uses Raft instead of Redis replication", replicationRows},
+	{"Larder's cluster does not use this setting", clusterRows},
 }
 
 var replicationRows = []inertRow{
 	{"replicaof", `""`, 0, text[string](noMaster{}), []string{"slaveof"}},
 	{"min-replicas-to-write", "0", Mutable, text(only[int64]{kind: number[int64]{0, maxInt, 1}, value: "0",
-		reason: "Larder has no replicas of this kind to wait for: only 0"}), []string{"min-slaves-to-write"}},
+		reason: "Larder uses Raft instead of Redis replication: the value must be 0"}), []string{"min-slaves-to-write"}},
 	{"min-replicas-max-lag", "10", Mutable, count, []string{"min-slaves-max-lag"}},
 	{"repl-backlog-size", "1048576", Mutable, text(memory{1, math.MaxInt64}), nil},
 	{"repl-backlog-ttl", "3600", Mutable, size, nil},
@@ -307,7 +307,7 @@ func (noMaster) parse(_ string, in input) (string, error) {
 	case len(in.args) != 2:
 		return "", errArgCount
 	}
-	return "", errors.New("a start does not follow another server: send REPLICAOF once it is up")
+	return "", errors.New("replicaof is not supported at startup: send REPLICAOF once the server is running")
 }
 
 func (noMaster) show(string) string { return "" }

@@ -86,6 +86,6 @@ func (l *loader) checkUsers() {
 	v := l.values
 	v.Users = withoutRepeated(v.Users, v.RequirePass)
 	if v.ACLFile != "" && len(v.Users) > 0 {
-		l.fault(Fault{Text: "aclfile (and user)", Reason: "users are either in the aclfile or in user directives, not in both"})
+		l.fault(Fault{Text: "aclfile (and user)", Reason: "define users either in the aclfile or with user directives, not both"})
 	}
 }

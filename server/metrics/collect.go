@@ -19,7 +19,7 @@ func (c collector) Describe(chan<- *prometheus.Desc) {}
 
 func (c collector) Collect(to chan<- prometheus.Metric) {
 	s := scrape{fields: map[string]string{}, known: map[string]*series{}}
-	s.send("redis_up", "Whether the server answers.", prometheus.GaugeValue, 1, nil)
+	s.send("redis_up", "Whether the server is up; always 1.", prometheus.GaugeValue, 1, nil)
 	section := ""
 	for line := range strings.Lines(c.source.Info()) {
 		line = strings.TrimRight(line, "\r\n")
@@ -35,7 +35,7 @@ func (c collector) Collect(to chan<- prometheus.Metric) {
 		s.field(section, field, value)
 	}
 	s.sums()
-	s.send("redis_slowlog_length", "Entries of the slow log.", prometheus.GaugeValue, float64(c.source.SlowLog()), nil)
+	s.send("redis_slowlog_length", "Number of entries in the slow log.", prometheus.GaugeValue, float64(c.source.SlowLog()), nil)
 	for _, x := range s.list {
 		to <- x.metric()
 	}
@@ -138,7 +138,7 @@ func (s *scrape) named(prefix string, m metric, field string, n float64) {
 	if m.scale != 0 {
 		n *= m.scale
 	}
-	s.send(prefix+m.name, "The field "+field+" of INFO.", m.kind, n, nil)
+	s.send(prefix+m.name, m.helpText(field), m.kind, n, nil)
 }
 
 // field sends what a line of INFO tells.
@@ -149,7 +149,7 @@ func (s *scrape) field(section, field, value string) {
 		return
 	case section == "Errorstats":
 		if n, ok := number(parts(value)["count"]); ok {
-			s.send("redis_errors_total", "Error replies by their codes.", prometheus.CounterValue, n, []label{{"err", strings.TrimPrefix(field, "errorstat_")}})
+			s.send("redis_errors_total", "Number of error replies, by error code.", prometheus.CounterValue, n, []label{{"err", strings.TrimPrefix(field, "errorstat_")}})
 		}
 		return
 	case section == "Keyspace":
@@ -166,17 +166,18 @@ func (s *scrape) field(section, field, value string) {
 		if value != "" {
 			failed = 1
 		}
-		s.send("larder_backup_failed", "Whether the last attempt at a backup has failed.", prometheus.GaugeValue, failed, nil)
+		s.send("larder_backup_failed", "Whether the last backup attempt failed.", prometheus.GaugeValue, failed, nil)
 		return
-	case ofCluster[field] != "":
+	case clusterNames[field].name != "":
 		if n, ok := number(value); ok {
-			s.send(ofCluster[field], "The field "+field+" of INFO.", prometheus.GaugeValue, n, []label{{"cluster", s.fields["larder_cluster"]}})
+			m := clusterNames[field]
+			s.send(m.name, m.helpText(field), m.kind, n, []label{{"cluster", s.fields["larder_cluster"]}})
 		}
 		return
 	case field == "larder_waiting_clients":
 		for what, n := range parts(value) {
 			if n, ok := number(n); ok {
-				s.send("larder_waiting_clients", "Clients that wait, by what for.", prometheus.GaugeValue, n, []label{{"for", what}})
+				s.send("larder_waiting_clients", "Number of waiting clients, by reason.", prometheus.GaugeValue, n, []label{{"for", what}})
 			}
 		}
 		return
@@ -190,7 +191,7 @@ func (s *scrape) field(section, field, value string) {
 	} else if m, known := larderNames[field]; known && !isAbsent(field, n) {
 		s.named("larder_", m, field, n)
 	} else if state, ok := strings.CutPrefix(field, "cache_fetched_"); ok {
-		s.send("larder_cache_fetch_total", "Answers of CACHE.FETCH by state.", prometheus.CounterValue, n, []label{{"cluster", s.fields["larder_cluster"]}, {"state", state}})
+		s.send("larder_cache_fetch_total", "Number of CACHE.FETCH replies, by state.", prometheus.CounterValue, n, []label{{"cluster", s.fields["larder_cluster"]}, {"state", state}})
 	}
 }
 
@@ -216,10 +217,10 @@ func (s *scrape) command(field, value string) {
 		part, name, help string
 		scale            float64
 	}{
-		{"calls", "redis_commands_total", "Calls of each command.", 1},
-		{"usec", "redis_commands_duration_seconds_total", "Time that each command has taken.", micros},
-		{"rejected_calls", "redis_commands_rejected_calls_total", "Calls that were refused before they ran.", 1},
-		{"failed_calls", "redis_commands_failed_calls_total", "Calls that ended with an error.", 1},
+		{"calls", "redis_commands_total", "Number of calls, by command.", 1},
+		{"usec", "redis_commands_duration_seconds_total", "Total execution time, by command.", micros},
+		{"rejected_calls", "redis_commands_rejected_calls_total", "Number of calls rejected before execution, by command.", 1},
+		{"failed_calls", "redis_commands_failed_calls_total", "Number of calls that failed during execution, by command.", 1},
 	} {
 		if n, ok := number(of[p.part]); ok {
 			s.send(p.name, p.help, prometheus.CounterValue, n*p.scale, cmd)
@@ -233,9 +234,9 @@ func (s *scrape) database(field, value string) {
 		part, name, help string
 		scale            float64
 	}{
-		{"keys", "redis_db_keys", "Keys of each database.", 1},
-		{"expires", "redis_db_keys_expiring", "Keys with a time to live.", 1},
-		{"avg_ttl", "redis_db_avg_ttl_seconds", "Average time to live.", millis},
+		{"keys", "redis_db_keys", "Number of keys, by database.", 1},
+		{"expires", "redis_db_keys_expiring", "Number of keys with a TTL, by database.", 1},
+		{"avg_ttl", "redis_db_avg_ttl_seconds", "Average TTL of the keys that have one, by database.", millis},
 	} {
 		if n, ok := number(of[p.part]); ok {
 			s.send(p.name, p.help, prometheus.GaugeValue, n*p.scale, db)
@@ -249,10 +250,10 @@ func (s *scrape) replica(value string) {
 	of := parts(value)
 	who := []label{{"slave_ip", of["ip"]}, {"slave_port", of["port"]}, {"slave_state", of["state"]}}
 	if n, ok := number(of["offset"]); ok {
-		s.send(replicaOffset, "How far each replica is.", prometheus.GaugeValue, n, who)
+		s.send(replicaOffset, "Replication offset of each replica.", prometheus.GaugeValue, n, who)
 	}
 	if n, ok := number(of["lag"]); ok && n >= 0 {
-		s.send("redis_connected_slave_lag_seconds", "When each replica was heard from last.", prometheus.GaugeValue, n, who)
+		s.send("redis_connected_slave_lag_seconds", "Seconds since the last contact with each replica.", prometheus.GaugeValue, n, who)
 	}
 }
 
@@ -262,11 +263,9 @@ func (s *scrape) shard(id, value string) {
 		leads = 1
 	}
 	s.send("larder_shard_leader", "Whether this node leads the shard.", prometheus.GaugeValue, leads, shard)
-	for part, name := range map[string]string{"keys": "larder_shard_keys", "store_bytes": "larder_shard_store_bytes", "log_bytes": "larder_shard_log_bytes",
-		"silent_replicas": "larder_shard_silent_replicas", "read_replicas_wanted": "larder_shard_read_replicas_wanted", "read_replicas": "larder_shard_read_replicas",
-		"read_replica_lag": "larder_shard_read_replica_lag_entries"} {
+	for part, m := range shardNames {
 		if n, ok := number(of[part]); ok {
-			s.send(name, "The part "+part+" of the shard's line in INFO.", prometheus.GaugeValue, n, shard)
+			s.send(m.name, m.help, m.kind, n, shard)
 		}
 	}
 }
@@ -277,20 +276,20 @@ func (s *scrape) sums() {
 	for _, field := range []string{"role", "redis_version", "redis_build_id", "redis_mode", "os", "maxmemory_policy", "tcp_port", "run_id", "process_id", "master_replid"} {
 		info = append(info, label{field, s.fields[field]})
 	}
-	s.send("redis_instance_info", "What the server is.", prometheus.GaugeValue, 1, info)
-	s.send("larder_info", "The release.", prometheus.GaugeValue, 1, []label{{"version", s.fields["larder_version"]}, {"cluster", s.fields["larder_cluster"]}})
+	s.send("redis_instance_info", "Information about the server, in labels; always 1.", prometheus.GaugeValue, 1, info)
+	s.send("larder_info", "Larder's version and the cluster ID, in labels; always 1.", prometheus.GaugeValue, 1, []label{{"version", s.fields["larder_version"]}, {"cluster", s.fields["larder_cluster"]}})
 	if n, ok := number(s.fields["mem_fragmentation_ratio"]); ok { // as some dashboards call it
-		s.send("redis_memory_fragmentation_ratio", "The field mem_fragmentation_ratio of INFO.", prometheus.GaugeValue, n, nil)
+		s.send("redis_memory_fragmentation_ratio", "Value of mem_fragmentation_ratio in INFO.", prometheus.GaugeValue, n, nil)
 	}
 	if n, ok := number(s.fields["maxmemory"]); ok {
-		s.send("redis_config_maxmemory", "The directive maxmemory.", prometheus.GaugeValue, n, nil)
+		s.send("redis_config_maxmemory", "Value of the maxmemory directive in bytes.", prometheus.GaugeValue, n, nil)
 	}
 	if now, ok := number(s.fields["server_time_usec"]); ok {
 		up, _ := number(s.fields["uptime_in_seconds"])
-		s.send("redis_start_time_seconds", "When the server was started, Unix time.", prometheus.GaugeValue, now*micros-up, nil)
+		s.send("redis_start_time_seconds", "Start time of the server, in Unix seconds.", prometheus.GaugeValue, now*micros-up, nil)
 	}
 	if n, ok := number(s.fields["maxclients"]); ok {
-		s.send("redis_config_maxclients", "The directive maxclients.", prometheus.GaugeValue, n, nil)
+		s.send("redis_config_maxclients", "Value of the maxclients directive.", prometheus.GaugeValue, n, nil)
 	}
 	master := []label{{"master_host", s.fields["master_host"]}, {"master_port", s.fields["master_port"]}}
 	if up, ok := s.fields["master_link_status"]; ok {
@@ -298,10 +297,10 @@ func (s *scrape) sums() {
 		if up == "up" {
 			linked = 1
 		}
-		s.send("redis_master_link_up", "Whether this node hears its leader.", prometheus.GaugeValue, linked, master)
+		s.send("redis_master_link_up", "Whether this node is in contact with its leader.", prometheus.GaugeValue, linked, master)
 	}
 	if n, ok := number(s.fields["master_last_io_seconds_ago"]); ok {
-		s.send("redis_master_last_io_seconds_ago", "When this node heard its leader last.", prometheus.GaugeValue, n, master)
+		s.send("redis_master_last_io_seconds_ago", "Seconds since this node's last contact with its leader.", prometheus.GaugeValue, n, master)
 	}
 }
 
@@ -312,7 +311,7 @@ func histogram(c *Command) prometheus.Metric {
 		sum += n
 		buckets[float64(session.ClassEnd(class))] = sum
 	}
-	desc := prometheus.NewDesc("redis_commands_latencies_usec", "How long calls have taken, microseconds.", []string{"cmd"}, nil)
+	desc := prometheus.NewDesc("redis_commands_latencies_usec", "Latency of calls in microseconds, by command.", []string{"cmd"}, nil)
 	m, err := prometheus.NewConstHistogram(desc, c.Timed(), float64(c.Spent.Nanoseconds())/1000, buckets, labelText(c.Name))
 	if err != nil {
 		return prometheus.NewInvalidMetric(desc, err)

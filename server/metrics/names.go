@@ -2,20 +2,35 @@ package metrics
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// metric is what a field of INFO is called here.
+// metric describes how a field of INFO is exported.
 type metric struct {
 	name  string
 	kind  prometheus.ValueType
-	scale float64 // 0: 1
+	scale float64 // factor from INFO's unit to the metric's; 0 means 1
+	help  string  // optional description
 }
 
 func gauge(name string) metric   { return metric{name: name, kind: prometheus.GaugeValue} }
 func counter(name string) metric { return metric{name: name, kind: prometheus.CounterValue} }
 
-// in gives the metric in another unit than INFO's field.
+// in returns m with the factor that converts the INFO field to the metric's unit.
 func (m metric) in(scale float64) metric {
 	m.scale = scale
 	return m
+}
+
+// withHelp returns m with a description for its HELP line.
+func (m metric) withHelp(help string) metric {
+	m.help = help
+	return m
+}
+
+// helpText returns the HELP line of the metric, which names the INFO field that it is derived from.
+func (m metric) helpText(field string) string {
+	if m.help == "" {
+		return "Value of " + field + " in INFO."
+	}
+	return m.help + " INFO field: " + field + "."
 }
 
 // Units of INFO's fields, in seconds.
@@ -24,7 +39,7 @@ const (
 	micros = 1e-6
 )
 
-// redisNames are INFO's fields that are Redis's. They have the names that redis_exporter gives them, so that its dashboards and alerts work.
+// redisNames maps the INFO fields that Redis also has to their metrics. The names are those of redis_exporter, so that its dashboards and alerts work.
 var redisNames = map[string]metric{
 	"uptime_in_seconds": gauge("uptime_in_seconds"),
 	"process_id":        gauge("process_id"),
@@ -114,58 +129,70 @@ var redisNames = map[string]metric{
 	"cluster_current_epoch":  gauge("cluster_current_epoch"),
 }
 
-// larderNames are INFO's fields that only Larder has.
+// larderNames maps the INFO fields that only Larder has to their metrics.
 var larderNames = map[string]metric{
-	"larder_front_live":           gauge("front_bytes"),
-	"larder_front_dirty":          gauge("front_dirty_bytes"),
-	"larder_front_budget":         gauge("front_budget_bytes"),
-	"larder_cache":                gauge("store_cache_bytes"),
-	"larder_cache_budget":         gauge("store_cache_budget_bytes"),
-	"front_has_cold_keys":         gauge("has_cold_keys"),
-	"larder_checkpoint_last_msec": gauge("checkpoint_last_seconds").in(millis),
-	"larder_writes_held":          gauge("writes_held"),
-	"larder_disk_full":            gauge("disk_full"),
-	"larder_disk_left":            gauge("disk_left_bytes"),
-	"larder_disk_size":            gauge("disk_size_bytes"),
-	"restart_msec":                gauge("restart_expected_seconds").in(millis),
+	"larder_front_live":           gauge("front_bytes").withHelp("Memory used by the data in the front, in bytes."),
+	"larder_front_dirty":          gauge("front_dirty_bytes").withHelp("Bytes in the front that have changed since the last checkpoint."),
+	"larder_front_budget":         gauge("front_budget_bytes").withHelp("Memory budget of the front, in bytes."),
+	"larder_cache":                gauge("store_cache_bytes").withHelp("Size of the block cache, in bytes."),
+	"larder_cache_budget":         gauge("store_cache_budget_bytes").withHelp("Current size limit of the block cache, in bytes."),
+	"front_has_cold_keys":         gauge("has_cold_keys").withHelp("Whether some keys may be on disk only."),
+	"larder_checkpoint_last_msec": gauge("checkpoint_last_seconds").in(millis).withHelp("Duration of the last checkpoint, in seconds."),
+	"larder_writes_held":          gauge("writes_held").withHelp("Whether writes are waiting for memory, disk space or a checkpoint."),
+	"larder_disk_full":            gauge("disk_full").withHelp("Whether writes that add data are rejected because the disk is full or maxdisk is reached."),
+	"larder_disk_left":            gauge("disk_left_bytes").withHelp("Bytes left on the disk, or below maxdisk."),
+	"larder_disk_size":            gauge("disk_size_bytes").withHelp("Size of the disk, or maxdisk, in bytes."),
+	"restart_msec":                gauge("restart_expected_seconds").in(millis).withHelp("Estimated duration of a restart, in seconds."),
 
-	"tls_certificate_expires":   gauge("tls_certificate_expires_timestamp_seconds"),
-	"raft_term":                 gauge("raft_term"),
-	"raft_committed_index":      gauge("raft_committed_index"),
-	"raft_applied_index":        gauge("raft_applied_index"),
-	"log_bytes_on_disk":         gauge("log_bytes"),
-	"log_written_bytes":         counter("log_written_bytes_total"),
-	"log_syncs":                 counter("log_syncs_total"),
-	"log_last_sync_usec":        gauge("log_last_sync_seconds").in(micros),
-	"log_slowest_sync_usec":     gauge("log_slowest_sync_seconds").in(micros),
-	"store_bytes_on_disk":       gauge("store_bytes"),
-	"store_compaction_debt":     gauge("store_compaction_debt_bytes"),
-	"backup_last_ok_age":        gauge("backup_last_ok_age_seconds"),
-	"backup_log_behind_seconds": gauge("backup_log_behind_seconds"),
-	"backup_late":               gauge("backup_late"),
-	"standby_age_seconds":       gauge("standby_age_seconds"),
-	"standby_late_seconds":      gauge("standby_late_seconds"),
+	"tls_certificate_expires":   gauge("tls_certificate_expires_timestamp_seconds").withHelp("Expiry time of the TLS certificate, in Unix seconds."),
+	"raft_term":                 gauge("raft_term").withHelp("Current Raft term."),
+	"raft_committed_index":      gauge("raft_committed_index").withHelp("Index of the last committed log entry."),
+	"raft_applied_index":        gauge("raft_applied_index").withHelp("Index of the last applied log entry."),
+	"log_bytes_on_disk":         gauge("log_bytes").withHelp("Disk space used by the write-ahead log, in bytes."),
+	"log_written_bytes":         counter("log_written_bytes_total").withHelp("Bytes written to the write-ahead log."),
+	"log_syncs":                 counter("log_syncs_total").withHelp("Number of syncs of the write-ahead log."),
+	"log_last_sync_usec":        gauge("log_last_sync_seconds").in(micros).withHelp("Duration of the last log sync, in seconds."),
+	"log_slowest_sync_usec":     gauge("log_slowest_sync_seconds").in(micros).withHelp("Duration of the slowest log sync, in seconds."),
+	"store_bytes_on_disk":       gauge("store_bytes").withHelp("Disk space used by the stores, in bytes."),
+	"store_compaction_debt":     gauge("store_compaction_debt_bytes").withHelp("Estimated bytes that the stores still need to compact."),
+	"backup_last_ok_age":        gauge("backup_last_ok_age_seconds").withHelp("Age of the last complete backup, in seconds."),
+	"backup_log_behind_seconds": gauge("backup_log_behind_seconds").withHelp("Age in seconds of the oldest unarchived write in the shards that this node leads."),
+	"backup_late":               gauge("backup_late").withHelp("Whether there is no complete backup newer than 1.25 times backup-interval."),
+	"standby_age_seconds":       gauge("standby_age_seconds").withHelp("Seconds by which this standby lags behind its source."),
+	"standby_late_seconds":      gauge("standby_late_seconds").withHelp("Seconds by which this standby's lag exceeds follow-delay."),
 
-	"key_accesses":             counter("key_accesses_total"),
-	"cold_key_reads":           counter("cold_key_reads_total"),
-	"cold_reads":               counter("cold_reads_total"),
-	"cold_read_usec":           counter("cold_read_seconds_total").in(micros),
-	"cold_read_p50_usec":       gauge("cold_read_p50_seconds").in(micros),
-	"cold_read_p99_usec":       gauge("cold_read_p99_seconds").in(micros),
-	"store_live_bytes":         gauge("store_live_bytes"),
-	"store_garbage_bytes":      gauge("store_garbage_bytes"),
-	"store_checkpointed_bytes": counter("store_checkpointed_bytes_total"),
-	"store_written_bytes":      counter("store_written_bytes_total"),
+	"key_accesses":             counter("key_accesses_total").withHelp("Number of key accesses: keys read, plus write commands."),
+	"cold_key_reads":           counter("cold_key_reads_total").withHelp("Number of keys loaded from disk."),
+	"cold_reads":               counter("cold_reads_total").withHelp("Number of keys and parts of collections loaded from disk."),
+	"cold_read_usec":           counter("cold_read_seconds_total").in(micros).withHelp("Total latency of cold reads in seconds, including queueing."),
+	"cold_read_p50_usec":       gauge("cold_read_p50_seconds").in(micros).withHelp("Median latency of cold reads, in seconds."),
+	"cold_read_p99_usec":       gauge("cold_read_p99_seconds").in(micros).withHelp("99th percentile of the latency of cold reads, in seconds."),
+	"store_live_bytes":         gauge("store_live_bytes").withHelp("Estimated size of the live data in the stores, in bytes."),
+	"store_garbage_bytes":      gauge("store_garbage_bytes").withHelp("Estimated disk space that COMPACT would free, in bytes."),
+	"store_checkpointed_bytes": counter("store_checkpointed_bytes_total").withHelp("Bytes of changed data that checkpoints have stored."),
+	"store_written_bytes":      counter("store_written_bytes_total").withHelp("Bytes that the stores have written to disk, including compactions."),
 
-	"cache_building":       gauge("cache_building"),
-	"cache_leases_given":   counter("cache_leases_given_total"),
-	"cache_fetches_waited": counter("cache_fetches_waited_total"),
-	"cache_fills_refused":  counter("cache_fills_refused_total"),
+	"cache_building":       gauge("cache_building").withHelp("Number of values that clients are building under a CACHE.FETCH lease."),
+	"cache_leases_given":   counter("cache_leases_given_total").withHelp("Number of leases granted by CACHE.FETCH."),
+	"cache_fetches_waited": counter("cache_fetches_waited_total").withHelp("Number of CACHE.FETCH calls that waited for another client to build the value."),
+	"cache_fills_refused":  counter("cache_fills_refused_total").withHelp("Number of CACHE.FILL calls rejected because their lease was no longer valid."),
 }
 
-// ofCluster are INFO's fields that all nodes of a cluster have alike. Their gauges have the label cluster, so that an alert is raised once.
-var ofCluster = map[string]string{
-	"document_bytes":    "larder_cluster_document_bytes",
-	"replica_imbalance": "larder_cluster_replica_imbalance",
-	"slot_imbalance":    "larder_cluster_slot_imbalance",
+// clusterNames maps the INFO fields that are equal on all nodes of a cluster to their metrics. These have a cluster label, so that an alert
+// fires only once.
+var clusterNames = map[string]metric{
+	"document_bytes":    gauge("larder_cluster_document_bytes").withHelp("Size of the cluster metadata in bytes; the limit is 8 MiB."),
+	"replica_imbalance": gauge("larder_cluster_replica_imbalance").withHelp("Replicas on the fullest node, relative to an even share."),
+	"slot_imbalance":    gauge("larder_cluster_slot_imbalance").withHelp("Slots on the fullest node, relative to an even share."),
+}
+
+// shardNames maps the parts of a shard's line in INFO to their metrics.
+var shardNames = map[string]metric{
+	"keys":                 gauge("larder_shard_keys").withHelp("Number of keys in this node's replica of the shard."),
+	"store_bytes":          gauge("larder_shard_store_bytes").withHelp("Disk space used by the shard's store, in bytes."),
+	"log_bytes":            gauge("larder_shard_log_bytes").withHelp("Size of the shard's entries in the write-ahead log, in bytes."),
+	"silent_replicas":      gauge("larder_shard_silent_replicas").withHelp("Number of the shard's replicas on unresponsive nodes, excluding read replicas."),
+	"read_replicas_wanted": gauge("larder_shard_read_replicas_wanted").withHelp("Configured number of read replicas for the shard."),
+	"read_replicas":        gauge("larder_shard_read_replicas").withHelp("Number of the shard's read replicas on responsive nodes."),
+	"read_replica_lag":     gauge("larder_shard_read_replica_lag_entries").withHelp("Log entries by which the slowest read replica lags, as seen by the leader."),
 }

@@ -1,6 +1,6 @@
-# Three nodes that found one cluster. Clients need the password:
+# Three nodes that bootstrap one cluster. Clients need the password:
 #   LARDER_SECRET=change-me LARDER_PASSWORD=change-me-too docker compose -f deploy/compose.yml up
-# LARDER_CONF_ and a directive's name set that directive. Unlike arguments, the environment is not shown by ps.
+# LARDER_CONF_ followed by a directive's name sets that directive. Unlike arguments, the environment is not shown by ps.
 x-node: &node
   build: ..
   image: larder

@@ -1,13 +1,13 @@
 #!/bin/sh
-# The container image runs this. Its arguments are larder's or redis-server's, or a command of the shell.
-# Without any, the server has a metrics port. With arguments it needs --metrics-port: redis_exporter in the same pod listens on 9121 too.
+# Entry point of the container image. It takes the arguments of larder or redis-server, or a shell command.
+# Without arguments, the metrics port is enabled. With arguments it needs --metrics-port, because a redis_exporter in the same pod also uses 9121.
 if [ $# = 0 ]; then
   export LARDER_CONF_METRICS_PORT="${LARDER_CONF_METRICS_PORT-9121}"
   set -- server
 fi
 case "$1" in
 sh | /bin/sh)
-  # The shell gives its process to the last command of a text, which then gets the signals, but not if a newline ends the text, as in YAML's blocks.
+  # The shell execs the last command of a script, so that it receives signals, unless the script ends in a newline, as YAML blocks do. Strip it.
   if [ "$2" = -c ] && [ $# -ge 3 ]; then
     shell=$1 text=$(printf '%s' "$3")
     shift 3

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Makes a Debian package in bin, or in $OUT: the program, its unit, its configuration, which upgrades keep, and a user of its own. $PROGRAM
-# is a program that is built already, from this tree and for $GOARCH.
+# Builds a Debian package in bin, or in $OUT, with the binary, the systemd unit, a configuration that upgrades preserve, and a system user.
+# $PROGRAM may name a binary that has already been built from this tree for $GOARCH.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 go=${GO:-go}
@@ -33,10 +33,10 @@ Section: database
 Priority: optional
 Installed-Size: $(du -sk "$root" | cut -f1)
 Description: durable, Redis-compatible cache
- Larder has the speed of memory for what is hot, the room of a disk for what
- is not, and loses no acknowledged write. Clients of Redis work with it.
+ Larder serves hot data from memory, keeps cold data on disk, and loses no
+ acknowledged write. It works with Redis clients.
 END
-# The server writes /etc/larder/larder.conf anew for CONFIG REWRITE, so that the folder is its own. dpkg-statoverride may say otherwise.
+# CONFIG REWRITE replaces /etc/larder/larder.conf, so the server must own that directory, unless dpkg-statoverride specifies otherwise.
 cat >"$root/DEBIAN/postinst" <<'END'
 #!/bin/sh
 set -e
@@ -60,7 +60,7 @@ if [ "$1" = configure ]; then
   fi
 fi
 END
-# Removed, the package leaves the service enabled or disabled as it is, for when it is installed again.
+# Removing the package preserves whether the service is enabled, for a later reinstallation.
 cat >"$root/DEBIAN/prerm" <<'END'
 #!/bin/sh
 set -e

@@ -1,6 +1,6 @@
 apiVersion: v2
 name: larder
-description: Durable, Redis-compatible cache. Three nodes that found a cluster by themselves.
+description: Durable, Redis-compatible cache. Three nodes that bootstrap a cluster automatically.
 type: application
 version: 0.4.0
 appVersion: 0.4.0

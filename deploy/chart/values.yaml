@@ -1,71 +1,71 @@
-# Build the image with the Dockerfile, and push it to a registry of yours.
+# Build the image with the Dockerfile, and push it to your registry.
 image:
   repository: larder
-  tag: ""                    # the chart's appVersion
+  tag: ""                    # defaults to the chart's appVersion
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# An odd number. Before there are fewer, drain and remove the last nodes: docs/operations.md.
+# Number of nodes; use an odd number. Before lowering it, drain and remove the highest-numbered nodes (see docs/operations.md).
 replicas: 3
 
-# amd64 or arm64: all nodes of a cluster need the same.
+# amd64 or arm64. All nodes of a cluster must have the same CPU architecture.
 architecture: amd64
 
-# Lines of larder.conf, for all nodes: docs/configuration.md.
+# Additional lines of larder.conf, for all nodes (see docs/configuration.md).
 config: ""
 
 auth:
-  # A Secret with the password of clients. Without one, every client that reaches the pods may do everything.
+  # Name of a Secret with the client password. Without one, any client that can reach the pods has full access.
   existingSecret: ""
   key: password
 
 cluster:
-  # A Secret with the cluster-secret. Without one, the chart draws it and keeps it. Name one where manifests are rendered
-  # away from the cluster, as by Argo CD: else each rendering would draw another.
+  # Name of a Secret with the cluster-secret. Without one, the chart generates a secret and keeps it. Set this if manifests are
+  # rendered without access to the cluster, as in Argo CD. Otherwise each rendering generates a new secret.
   existingSecret: ""
   key: cluster-secret
 
 storage:
   size: 10Gi
-  class: ""                  # the cluster's default
+  class: ""                  # defaults to the cluster's default StorageClass
 
-# Empty: a memory limit of 2Gi, unless config or extraArgs set maxmemory. maxmemory is 60 % of the limit. With requests alone it is 60 % of the
-# machine's memory, for each pod there. Data may be larger than that.
+# If empty, the memory limit is 2Gi, unless config or extraArgs set maxmemory. maxmemory defaults to 60% of the limit. With only
+# requests, it defaults to 60% of the machine's memory for each pod on that machine. The data set may be larger than maxmemory.
 resources: {}
 #  requests: {cpu: "1", memory: 4Gi}
 #  limits: {memory: 4Gi}
 
-# Clients connect with TLS alone, at the same port.
+# If existingSecret is set, clients must connect with TLS. The port stays the same.
 tls:
-  # A Secret with tls.crt, tls.key and ca.crt, as cert-manager makes.
+  # Name of a Secret with tls.crt, tls.key and ca.crt, as created by cert-manager.
   existingSecret: ""
-  # Whether clients show certificates of ca.crt: yes, no or optional.
+  # Whether clients must present a certificate signed by ca.crt: yes, no or optional.
   authClients: "no"
-  # TLS between the nodes too. The certificate has to be good for servers and for clients.
+  # Also use TLS between nodes. The certificate must be valid for both server and client authentication.
   cluster: false
 
-# The cluster takes backups by itself: docs/backup.md.
+# Automatic backups (see docs/backup.md).
 backup:
-  # s3://BUCKET/PREFIX, with ?region= and ?endpoint=. Empty: there are none.
+  # s3://BUCKET/PREFIX, optionally with the query parameters region and endpoint. Empty disables backups.
   to: ""
-  # A Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+  # Name of a Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
   existingSecret: ""
   intervalSeconds: 86400
   retentionSeconds: 604800
-  # Public keys of age.
+  # Public age keys to encrypt backups for.
   encryptTo: []
 
 service:
   type: ClusterIP
   annotations: {}
 
-# For the Prometheus operator. Everybody else finds the annotations of the pods.
+# ServiceMonitor for the Prometheus Operator. Other scrapers can use the pods' annotations.
 serviceMonitor:
   enabled: false
   interval: 15s
   labels: {}
 
-# Alerts for the Prometheus operator, as deploy/alerts.yml has them.
+# PrometheusRule for the Prometheus Operator, with the alerts of deploy/alerts.yml.
 prometheusRule:
   enabled: false
   labels: {}

@@ -45,7 +45,7 @@ backup-encrypt-to {{ join " " . | quote }}
 {{- end }}
 {{- end }}
 
-{{- /* Helm would merge a default in values.yaml with the values given: a request of 4Gi would meet a limit of 2Gi. */}}
+{{- /* The default is not in values.yaml, because Helm would merge it with the user's values: a request of 4Gi would get a limit of 2Gi. */}}
 {{- define "larder.resources" -}}
 {{- if .Values.resources }}
 {{- toYaml .Values.resources }}

@@ -78,10 +78,10 @@ spec:
           env:
             - name: POD
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            # Empty before Kubernetes 1.35, which tells pods the zone that they run in.
+            # Empty before Kubernetes 1.35, the first release that exposes a pod's zone.
             - name: ZONE
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
-            # Directives with secrets: arguments would be shown by ps.
+            # Secrets are passed in the environment, because ps shows arguments.
             - name: LARDER_CONF_CLUSTER_SECRET
               valueFrom:
                 secretKeyRef:
@@ -104,8 +104,8 @@ spec:
             - {name: redis, containerPort: 6379}
             - {name: cluster, containerPort: 16379}
             - {name: metrics, containerPort: 9121}
-          # A node that waits for the others, loads much data or restores a backup is not stuck, however long it takes: it ends by itself if it
-          # cannot go on. So the probe gives up after 68 years.
+          # Waiting for other nodes, loading data or restoring a backup can take any amount of time, and a node exits if it cannot
+          # continue. So the probe effectively never gives up (68 years).
           startupProbe:
             httpGet: {path: /livez, port: metrics}
             periodSeconds: 2

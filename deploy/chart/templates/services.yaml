@@ -12,7 +12,7 @@ spec:
   ports:
     - {name: redis, port: 6379, targetPort: redis}
 ---
-# The nodes' own names. They have to find each other before any of them is ready.
+# DNS names of the individual nodes. Nodes must be able to discover each other before any of them is ready.
 apiVersion: v1
 kind: Service
 metadata:

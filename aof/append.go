@@ -24,11 +24,11 @@ const (
 )
 
 // ErrNoRoom says that entries were not written, none of them, since no further segment can be made.
-var ErrNoRoom = errors.New("the log has no room")
+var ErrNoRoom = errors.New("no disk space for the log")
 
 var (
-	errNoRoom = errors.New("no room in the segment")
-	errTurned = errors.New("the log has turned to another segment")
+	errNoRoom = errors.New("the segment is full")
+	errTurned = errors.New("the log has switched to another segment")
 )
 
 // written says where an append has put its records.

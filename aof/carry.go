@@ -20,7 +20,7 @@ const (
 const carryAttempts = 3
 
 // errChanged says that entries are no longer where they were.
-var errChanged = errors.New("the entries have gone, or were moved")
+var errChanged = errors.New("the entries were removed or moved")
 
 // carry copies the shard's entries from old segments to the current one, if they are few. The entry of a
 // quiet shard's last checkpoint has to stay readable forever, and would pin the log otherwise. The shard takes
@@ -36,7 +36,7 @@ func (s *ShardLog) carry() error {
 		}
 		if err := s.carryTo(current, first, n); !errors.Is(err, errTurned) && !errors.Is(err, errChanged) {
 			if err != nil {
-				err = fmt.Errorf("carrying entries of shard %d forward: %w", s.id, err)
+				err = fmt.Errorf("copying old entries of shard %d to the current segment: %w", s.id, err)
 			}
 			return err
 		}

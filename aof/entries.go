@@ -175,12 +175,12 @@ func (e *entries) replay(s *segment, offset int64, r *record) error {
 		e.push(r.index, s, p)
 	case kindCarried:
 		if _, ok := e.carry(r.index, s, p, nil); !ok {
-			return s.damage(offset, fmt.Sprintf("entry %d of shard %d, carried forward, does not join entries %d to %d",
+			return s.damage(offset, fmt.Sprintf("copied entry %d of shard %d is not contiguous with entries %d to %d",
 				r.index, r.shard, e.firstIndex(), e.lastIndex()))
 		}
 	case kindStandIn:
 		if r.index == 0 {
-			return s.damage(offset, fmt.Sprintf("a stand-in of shard %d for no entry", r.shard))
+			return s.damage(offset, fmt.Sprintf("a placeholder record of shard %d has index 0", r.shard))
 		}
 		e.truncateFrom(0, nil)
 		e.push(r.index, s, p)

@@ -66,13 +66,13 @@ func decodeEntry(r *record, log *raft.Log) error {
 	*log = raft.Log{Index: r.index, Term: r.term, Type: raft.LogType(r.raftType)}
 	if r.flags&flagAppendedAt != 0 {
 		if len(rest) < 8 {
-			return fmt.Errorf("time of the entry: %w", errEntryFormat)
+			return fmt.Errorf("decoding the entry's timestamp: %w", errEntryFormat)
 		}
 		log.AppendedAt = time.Unix(0, int64(binary.LittleEndian.Uint64(rest)))
 		rest = rest[8:]
 	}
 	if uint64(r.extensions) > uint64(len(rest)) {
-		return fmt.Errorf("extensions of the entry: %w", errEntryFormat)
+		return fmt.Errorf("decoding the entry's extensions: %w", errEntryFormat)
 	}
 	if r.extensions > 0 {
 		log.Extensions = slices.Clone(rest[:r.extensions])
@@ -86,14 +86,14 @@ func decodeEntry(r *record, log *raft.Log) error {
 	}
 	size, err := s2.DecodedLen(rest)
 	if err != nil {
-		return fmt.Errorf("compressed data of the entry: %w", err)
+		return fmt.Errorf("decompressing the entry: %w", err)
 	}
 	if size > MaxEntrySize {
-		return fmt.Errorf("compressed data of the entry: %d bytes: %w", size, ErrTooLarge)
+		return fmt.Errorf("decompressing the entry: %d bytes: %w", size, ErrTooLarge)
 	}
 	log.Data, err = s2.Decode(make([]byte, 0, size), rest)
 	if err != nil {
-		return fmt.Errorf("compressed data of the entry: %w", err)
+		return fmt.Errorf("decompressing the entry: %w", err)
 	}
 	return nil
 }

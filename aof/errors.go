@@ -10,7 +10,7 @@ var (
 	// ErrDamaged is what every report of damage wraps; see DamageError.
 	ErrDamaged = errors.New("the log is damaged")
 	// ErrDead is returned by every call after a write or a sync has failed.
-	ErrDead = errors.New("the log has failed and takes no more entries")
+	ErrDead = errors.New("the log has failed and accepts no more entries")
 	// ErrClosed is returned by every call after Close.
 	ErrClosed = errors.New("the log is closed")
 	// ErrNotContiguous is returned for entries that do not follow the shard's last one, and for the
@@ -33,7 +33,7 @@ type DamageError struct {
 }
 
 func (e *DamageError) Error() string {
-	return fmt.Sprintf("%s is damaged at offset %d: %s; run `larder aof check` on the folder for a full report",
+	return fmt.Sprintf("%s is damaged at offset %d: %s; run `larder aof check` on the directory for a full report",
 		e.Path, e.Offset, e.Detail)
 }
 

@@ -51,8 +51,8 @@ func (l *Log) keep() {
 			seq := l.currentLocked().seq + 1
 			l.mu.prepareErr = l.prepareLocked(seq, l.segmentSize.Load())
 			if l.mu.prepareErr != nil && !l.mu.closing && !warned {
-				l.opts.Logger.Warn("the log cannot prepare its next segment; when the current one is full, writes will be refused. "+
-					"Free space on the disk; this is tried again every second", "folder", l.opts.Dir, "error", l.mu.prepareErr)
+				l.opts.Logger.Warn("cannot preallocate the next log segment; writes will be rejected once the current one is full. "+
+					"Free up disk space; retrying every second", "folder", l.opts.Dir, "error", l.mu.prepareErr)
 			}
 			warned = l.mu.prepareErr != nil
 		default:
@@ -79,7 +79,7 @@ func (l *Log) prepareLocked(seq uint32, size int64) error {
 // prepareFromLocked is prepareLocked with a given file, which is created if it is not open.
 func (l *Log) prepareFromLocked(seq uint32, sp spare, size int64) error {
 	if seq == 0 {
-		return errors.New("the log has used up its segment numbers")
+		return errors.New("the log has run out of segment numbers")
 	}
 	l.mu.Unlock()
 	s, named, err := l.prepare(seq, sp, size)
@@ -104,7 +104,7 @@ func (l *Log) prepare(seq uint32, sp spare, size int64) (s *segment, named bool,
 	from := fs.PathJoin(l.opts.Dir, sp.name)
 	if sp.file == nil {
 		if sp.file, err = fs.OpenReadWrite(from, vfs.WriteCategoryUnspecified); err != nil {
-			return nil, false, fmt.Errorf("making a segment: %w", err)
+			return nil, false, fmt.Errorf("creating a segment: %w", err)
 		}
 	}
 	s = &segment{
@@ -129,7 +129,7 @@ func (l *Log) prepare(seq uint32, sp spare, size int64) (s *segment, named bool,
 		return nil, false, fmt.Errorf("preparing segment %s: %w", s.path, errors.Join(err, s.file.Close(), fs.Remove(from)))
 	}
 	if err := l.dir.Sync(); err != nil {
-		return nil, true, fmt.Errorf("syncing the log's folder for segment %s: %w", s.path, errors.Join(err, s.file.Close()))
+		return nil, true, fmt.Errorf("syncing the log directory for segment %s: %w", s.path, errors.Join(err, s.file.Close()))
 	}
 	return s, false, nil
 }
@@ -233,7 +233,7 @@ func (l *Log) retireLocked() {
 	l.mu.spares = append(l.mu.spares, spares...)
 	l.mu.segmentsRetired += uint64(k)
 	if l.mu.retireErr = errors.Join(errs...); l.mu.retireErr != nil {
-		l.opts.Logger.Warn("old segments of the log could not be removed; the next start tries again",
+		l.opts.Logger.Warn("cannot remove old log segments; retrying at the next start",
 			"folder", l.opts.Dir, "error", l.mu.retireErr)
 	}
 	l.mu.prepareErr = nil // there may be space now
@@ -249,7 +249,7 @@ func (l *Log) takeAway(s *segment, keep bool) (spare, error) {
 	if keep && size <= 2*l.segmentSize.Load() {
 		sp := spare{name: spareName(s.seq), file: file, size: size}
 		if err := l.opts.FS.Rename(s.path, l.opts.FS.PathJoin(l.opts.Dir, sp.name)); err != nil {
-			return spare{}, errors.Join(fmt.Errorf("setting %s aside: %w", s.path, err), file.Close())
+			return spare{}, errors.Join(fmt.Errorf("recycling %s: %w", s.path, err), file.Close())
 		}
 		return sp, nil
 	}
@@ -269,7 +269,7 @@ func (l *Log) collectSpares(ld *loaded) error {
 	for _, seq := range slices.Concat(ld.unbegun, ld.dead) {
 		name := spareName(seq)
 		if err := fs.Rename(fs.PathJoin(dir, segmentName(seq)), fs.PathJoin(dir, name)); err != nil {
-			return fmt.Errorf("setting segment %d aside: %w", seq, err)
+			return fmt.Errorf("recycling segment %d: %w", seq, err)
 		}
 		if !slices.Contains(names, name) {
 			names = append(names, name)
@@ -277,14 +277,14 @@ func (l *Log) collectSpares(ld *loaded) error {
 	}
 	if len(ld.unbegun) > 0 {
 		if err := l.dir.Sync(); err != nil {
-			return fmt.Errorf("syncing the log's folder: %w", err)
+			return fmt.Errorf("syncing the log directory: %w", err)
 		}
 	}
 	for _, name := range names {
 		path := fs.PathJoin(dir, name)
 		info, err := fs.Stat(path)
 		if err != nil {
-			return fmt.Errorf("size of %s: %w", path, err)
+			return fmt.Errorf("getting the size of %s: %w", path, err)
 		}
 		if len(l.mu.spares) == maxSpares || info.Size() > 2*l.opts.SegmentSize || info.Size() == 0 {
 			if err := fs.Remove(path); err != nil && !oserror.IsNotExist(err) {

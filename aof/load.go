@@ -38,7 +38,7 @@ func load(fs vfs.FS, dir string, open opener) (*loaded, error) {
 	ld := &loaded{fs: fs, dir: dir, shards: make(map[uint64]*entries)}
 	names, err := fs.List(dir)
 	if err != nil {
-		return ld, fmt.Errorf("listing the log's folder %s: %w", dir, err)
+		return ld, fmt.Errorf("listing the log directory %s: %w", dir, err)
 	}
 	var numbers []uint32
 	for _, name := range names {
@@ -127,7 +127,7 @@ func (ld *loaded) checkUnbegun() error {
 		if seq != next {
 			return &DamageError{
 				Path:   ld.fs.PathJoin(ld.dir, segmentName(next)),
-				Detail: fmt.Sprintf("the segment is missing, but %s is there", segmentName(seq)),
+				Detail: fmt.Sprintf("the segment is missing, but the later segment %s exists", segmentName(seq)),
 			}
 		}
 		next++
@@ -153,7 +153,7 @@ func (ld *loaded) readTailState() error {
 			ld.last.start = uint32(r.index)
 		case kindState:
 			if r.index > uint64(No) || r.term > 1 {
-				return tail.damage(offset, "an unknown state of the log")
+				return tail.damage(offset, "a record has an unknown log state")
 			}
 			ld.last.policy, ld.last.forgot = SyncPolicy(r.index), r.term == 1
 		}
@@ -182,7 +182,7 @@ func (ld *loaded) openRest(numbers []uint32, open opener) error {
 		}
 		ld.segments = slices.Insert(ld.segments, 0, s)
 		if s.incarnation != successor.prevIncarnation {
-			return s.damage(16, fmt.Sprintf("this is not the segment that %s follows", next.path))
+			return s.damage(16, fmt.Sprintf("the segment is not the predecessor of %s", next.path))
 		}
 		s.end = successor.prevEnd
 		sc, err := newScanner(s)
@@ -207,7 +207,7 @@ func (ld *loaded) openRest(numbers []uint32, open opener) error {
 func (ld *loaded) missing(seq uint32) error {
 	return &DamageError{
 		Path:   ld.fs.PathJoin(ld.dir, segmentName(seq)),
-		Detail: fmt.Sprintf("the segment is missing, and the log needs all from %s on", segmentName(ld.last.start)),
+		Detail: fmt.Sprintf("the segment is missing, and the log needs all segments from %s onward", segmentName(ld.last.start)),
 	}
 }
 
@@ -225,7 +225,7 @@ func (ld *loaded) replay() error {
 				return ld.shard(r.shard).replay(s, offset, r)
 			case kindBegin:
 				if offset != segmentHeaderSize {
-					return s.damage(offset, "a second beginning of the segment")
+					return s.damage(offset, "the segment has a second begin record")
 				}
 			}
 			return nil

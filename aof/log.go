@@ -85,7 +85,7 @@ type Log struct {
 func Open(opts Options) (*Log, error) {
 	opts.EnsureDefaults()
 	if err := opts.Validate(); err != nil {
-		return nil, fmt.Errorf("options of the log: %w", err)
+		return nil, fmt.Errorf("invalid log options: %w", err)
 	}
 	l := &Log{opts: opts, stop: make(chan struct{}), fatal: func(error) {}}
 	l.segmentSize.Store(opts.SegmentSize)
@@ -103,11 +103,11 @@ func Open(opts Options) (*Log, error) {
 func (l *Log) open() error {
 	fs := l.opts.FS
 	if err := fs.MkdirAll(l.opts.Dir, 0o755); err != nil {
-		return fmt.Errorf("making the log's folder: %w", err)
+		return fmt.Errorf("creating the log directory: %w", err)
 	}
 	var err error
 	if l.dir, err = fs.OpenDir(l.opts.Dir); err != nil {
-		return fmt.Errorf("opening the log's folder: %w", err)
+		return fmt.Errorf("opening the log directory: %w", err)
 	}
 	ld, err := load(fs, l.opts.Dir, openForAppending(fs))
 	l.mu.segments = ld.segments
@@ -137,10 +137,10 @@ func (l *Log) open() error {
 func (l *Log) syncParent() error {
 	parent, err := l.opts.FS.OpenDir(l.opts.FS.PathDir(l.opts.Dir))
 	if err != nil {
-		return fmt.Errorf("opening the folder above the log's: %w", err)
+		return fmt.Errorf("opening the parent of the log directory: %w", err)
 	}
 	if err := errors.Join(parent.Sync(), parent.Close()); err != nil {
-		return fmt.Errorf("syncing the folder above the log's: %w", err)
+		return fmt.Errorf("syncing the parent of the log directory: %w", err)
 	}
 	return nil
 }
@@ -153,7 +153,7 @@ func (l *Log) beginFirst(ld *loaded) error {
 		tail := ld.segments[n-1]
 		seq, start = tail.seq+1, ld.segments[0].seq
 		if seq == 0 {
-			return errors.New("the log has used up its segment numbers")
+			return errors.New("the log has run out of segment numbers")
 		}
 	}
 	l.mu.Lock()

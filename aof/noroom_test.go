@@ -102,7 +102,7 @@ func TestBatchWithoutRoomForItsEnd(t *testing.T) {
 	must(t, s.StoreLog(longEntry(1, 100)))
 	full.Store(maxWrite / 2)
 	batch := []*raft.Log{longEntry(2, 100), longEntry(3, maxWrite)}
-	if err := s.StoreLogs(batch); !errors.Is(err, ErrNoRoom) || strings.Contains(err.Error(), "first part") {
+	if err := s.StoreLogs(batch); !errors.Is(err, ErrNoRoom) || strings.Contains(err.Error(), "partially written") {
 		t.Fatalf("%v", err)
 	}
 	full.Store(-1)

@@ -93,8 +93,8 @@ func (o *Options) EnsureDefaults() {
 	if o.Fatal == nil {
 		logger := o.Logger
 		o.Fatal = func(err error) {
-			logger.Error("the log could not be written or synced; stopping, so that nothing is acknowledged that may be lost. "+
-				"Check the disk, then start again", "error", err)
+			logger.Error("the log could not be written or synced; stopping to avoid acknowledging writes that may be lost. "+
+				"Check the disk, then restart the server", "error", err)
 			os.Exit(1)
 		}
 	}
@@ -113,7 +113,7 @@ func (o *Options) EnsureDefaults() {
 func (o *Options) Validate() error {
 	var faults []error
 	if o.Dir == "" {
-		faults = append(faults, errors.New("the log's folder is not set"))
+		faults = append(faults, errors.New("the log directory is not set"))
 	}
 	if o.Policy > No {
 		faults = append(faults, fmt.Errorf("unknown sync policy %d", o.Policy))

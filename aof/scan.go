@@ -22,7 +22,7 @@ type scanner struct {
 func newScanner(s *segment) (*scanner, error) {
 	info, err := s.file.Stat()
 	if err != nil {
-		return nil, fmt.Errorf("size of %s: %w", s.path, err)
+		return nil, fmt.Errorf("getting the size of %s: %w", s.path, err)
 	}
 	return &scanner{segment: s, file: s.file, size: info.Size()}, nil
 }
@@ -74,7 +74,7 @@ func (sc *scanner) all(end int64, fn func(offset int64, r *record) error) error 
 			return err
 		}
 		if !ok {
-			return sc.segment.damage(offset, fmt.Sprintf("a record does not check out, and the records are known to go on up to %d", end))
+			return sc.segment.damage(offset, fmt.Sprintf("a record is corrupt, and the segment is known to have records up to offset %d", end))
 		}
 		if err := fn(offset, &r); err != nil {
 			return err
@@ -82,7 +82,7 @@ func (sc *scanner) all(end int64, fn func(offset int64, r *record) error) error 
 		offset += r.size()
 	}
 	if offset != end {
-		return sc.segment.damage(end, "the segment's records do not end where its successor says")
+		return sc.segment.damage(end, "the segment's records do not end at the offset recorded in the next segment")
 	}
 	return nil
 }
@@ -118,7 +118,7 @@ func (sc *scanner) refuteTail(bad int64) error {
 			return nil
 		}
 		if r, ok := decodeHeader(header, offset, sc.segment.incarnation); ok && r.vouched > bad {
-			return sc.segment.damage(bad, fmt.Sprintf("a record does not check out, but the one at offset %d says that everything up to %d was on stable storage",
+			return sc.segment.damage(bad, fmt.Sprintf("a record is corrupt, but the record at offset %d shows that all data up to offset %d had been synced",
 				offset, r.vouched))
 		}
 	}
@@ -136,7 +136,7 @@ func (sc *scanner) beginning() (beginning, bool, error) {
 	}
 	b, ok := decodeBeginning(r.payload)
 	if r.kind != kindBegin || !ok {
-		return beginning{}, false, sc.segment.damage(segmentHeaderSize, "the first record is not the beginning of a segment")
+		return beginning{}, false, sc.segment.damage(segmentHeaderSize, "the segment's first record is not a begin record")
 	}
 	return b, true, nil
 }

@@ -80,23 +80,23 @@ func (s *segment) readHeader() error {
 		return fmt.Errorf("reading the header of %s: %w", s.path, err)
 	}
 	if binary.LittleEndian.Uint32(b[32:]) != crc32.Checksum(b[:32], castagnoli) || string(b[:8]) != segmentMagic {
-		return s.damage(0, "the segment's header does not check out")
+		return s.damage(0, "the segment's header is corrupt")
 	}
 	if version := binary.LittleEndian.Uint32(b[8:]); version != formatVersion {
-		return fmt.Errorf("%s has format version %d; this program knows version %d: use the one that wrote it",
+		return fmt.Errorf("%s has format version %d; this release supports version %d: use the release that wrote it",
 			s.path, version, formatVersion)
 	}
 	if seq := binary.LittleEndian.Uint32(b[12:]); seq != s.seq {
-		return s.damage(12, fmt.Sprintf("the header says segment %d", seq))
+		return s.damage(12, fmt.Sprintf("the header belongs to segment %d", seq))
 	}
 	s.incarnation = binary.LittleEndian.Uint64(b[16:])
 	s.size = int64(binary.LittleEndian.Uint64(b[24:]))
 	info, err := s.file.Stat()
 	if err != nil {
-		return fmt.Errorf("size of %s: %w", s.path, err)
+		return fmt.Errorf("getting the size of %s: %w", s.path, err)
 	}
 	if info.Size() < s.size {
-		return s.damage(info.Size(), fmt.Sprintf("the file has %d bytes, it had %d", info.Size(), s.size))
+		return s.damage(info.Size(), fmt.Sprintf("the file has %d bytes, but was created with %d", info.Size(), s.size))
 	}
 	return nil
 }
@@ -127,7 +127,7 @@ func (s *segment) read(p place, shard, index uint64, buf []byte) (record, []byte
 func (s *segment) check(b []byte, p place, shard, index uint64) (record, error) {
 	r, ok := decodeRecord(b, p.offset(), s.incarnation)
 	if !ok || r.size() != p.size() || !r.kind.isEntry() || r.shard != shard || r.index != index {
-		return record{}, s.damage(p.offset(), fmt.Sprintf("the entry %d of shard %d does not check out", index, shard))
+		return record{}, s.damage(p.offset(), fmt.Sprintf("entry %d of shard %d is corrupt", index, shard))
 	}
 	return r, nil
 }
@@ -148,7 +148,7 @@ func (s *segment) readHead(p place, shard, index uint64) (record, error) {
 	}
 	r, ok := decodeHeader(header, p.offset(), s.incarnation)
 	if !ok || !r.kind.isEntry() || r.shard != shard || r.index != index {
-		return record{}, s.damage(p.offset(), fmt.Sprintf("the header of entry %d of shard %d does not check out", index, shard))
+		return record{}, s.damage(p.offset(), fmt.Sprintf("the header of entry %d of shard %d is corrupt", index, shard))
 	}
 	return r, nil
 }

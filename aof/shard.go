@@ -321,7 +321,7 @@ func (s *ShardLog) writeEntries(logs []*raft.Log, b *buffers) error {
 func (s *ShardLog) takeBack(first uint64, places []place, used []*segment, cause error) error {
 	r := record{kind: kindTruncate, shard: s.id, index: first}
 	if _, err := s.log.append(appendControl(nil, r), 0, useReserve, true); err != nil {
-		return s.log.fail(fmt.Errorf("the first part of a batch is written, and the second cannot be: %w", errors.Join(cause, err)))
+		return s.log.fail(fmt.Errorf("cannot complete or roll back a partially written batch: %w", errors.Join(cause, err)))
 	}
 	var out []freed
 	for _, p := range places {
@@ -408,7 +408,7 @@ func (s *ShardLog) cutBelow(index uint64) error {
 		return nil
 	}
 	if last := s.mu.entries.lastIndex(); index > last {
-		return fmt.Errorf("cutting shard %d below entry %d, the last one is %d: %w", s.id, index, last, ErrNotContiguous)
+		return fmt.Errorf("removing the entries of shard %d before %d, but its last entry is %d: %w", s.id, index, last, ErrNotContiguous)
 	}
 	return s.cut(index)
 }
@@ -417,7 +417,7 @@ func (s *ShardLog) cut(index uint64) error {
 	if index > s.mu.entries.firstIndex() {
 		r := record{kind: kindCut, shard: s.id, index: index}
 		if _, err := s.log.append(appendControl(nil, r), 0, useReserve, false); err != nil {
-			return fmt.Errorf("cutting shard %d below entry %d: %w", s.id, index, err)
+			return fmt.Errorf("removing the entries of shard %d before %d: %w", s.id, index, err)
 		}
 		s.mu.Lock()
 		out := s.mu.entries.cutBelow(index, nil)

@@ -53,7 +53,7 @@ func (l *Log) shrinkLocked() {
 		err = l.turnToNewLocked(small)
 	}
 	if err = errors.Join(err, l.removeSparesLocked(size)); err != nil {
-		l.opts.Logger.Warn("the log could not be shrunk", "dir", l.opts.Dir, "error", err)
+		l.opts.Logger.Warn("cannot shrink the log", "dir", l.opts.Dir, "error", err)
 	}
 }
 
@@ -72,7 +72,7 @@ func (l *Log) withdrawNextLocked() error {
 	l.mu.Lock()
 	l.mu.spares = append(l.mu.spares, sp)
 	if err != nil {
-		return l.failLocked(fmt.Errorf("syncing the log's directory: %w", err))
+		return l.failLocked(fmt.Errorf("syncing the log directory: %w", err))
 	}
 	return nil
 }

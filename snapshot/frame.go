@@ -102,14 +102,14 @@ func newFrameReader(r io.Reader, to io.Writer) (*frameReader, error) {
 		return nil, cutOff(err)
 	}
 	if string(opening[:4]) == "age-" {
-		return nil, fmt.Errorf("%w: it is encrypted: age --decrypt makes a snapshot of it", ErrCorrupt)
+		return nil, fmt.Errorf("%w: it is encrypted: decrypt it with age --decrypt first", ErrCorrupt)
 	}
 	if string(opening[:len(magic)]) != magic {
-		return nil, fmt.Errorf("%w: it is no snapshot", ErrCorrupt)
+		return nil, fmt.Errorf("%w: it is not in the snapshot format", ErrCorrupt)
 	}
 	version := opening[len(magic)]
 	if version != plain && version != compact {
-		return nil, fmt.Errorf("snapshot of version %d, this build knows %d and %d: use the release that wrote it", version, plain, compact)
+		return nil, fmt.Errorf("the snapshot has format version %d, but this release supports only %d and %d: use the release that wrote it", version, plain, compact)
 	}
 	if to != nil {
 		if _, err := to.Write(opening[:]); err != nil {
@@ -131,7 +131,7 @@ func (f *frameReader) next() (kind byte, raw []byte, err error) {
 	}
 	rawSize, packedSize := binary.LittleEndian.Uint32(f.head[1:]), binary.LittleEndian.Uint32(f.head[5:])
 	if rawSize > maxRaw || packedSize > maxPacked {
-		return 0, nil, fmt.Errorf("%w: frame %d of %d bytes, %d packed", ErrCorrupt, f.number, rawSize, packedSize)
+		return 0, nil, fmt.Errorf("%w: frame %d is too large: %d bytes, %d compressed", ErrCorrupt, f.number, rawSize, packedSize)
 	}
 	if size := frameHead + int(packedSize); cap(f.packed) < size {
 		f.packed = make([]byte, size)
@@ -162,7 +162,7 @@ func (f *frameReader) close() { f.decoder.Close() }
 // cutOff tells an end that comes too early.
 func cutOff(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return fmt.Errorf("%w: it ends early: %w", ErrCorrupt, io.ErrUnexpectedEOF)
+		return fmt.Errorf("%w: it is truncated: %w", ErrCorrupt, io.ErrUnexpectedEOF)
 	}
 	return err
 }

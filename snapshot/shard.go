@@ -75,10 +75,10 @@ func Stage(e *engine.Engine, cluster string, shard uint32, from io.Reader) (_ *S
 	defer r.Close()
 	h := r.Header()
 	if h.Cluster != cluster || h.Shard != shard {
-		return nil, fmt.Errorf("snapshot of shard %d of cluster %q, this is shard %d of %q", h.Shard, h.Cluster, shard, cluster)
+		return nil, fmt.Errorf("the snapshot belongs to shard %d of cluster %q, but this is shard %d of cluster %q", h.Shard, h.Cluster, shard, cluster)
 	}
 	if seed, err := engine.Seed(h.State); err != nil || seed != h.Seed {
-		return nil, errors.Join(fmt.Errorf("%w: its state is not of the header's seed", ErrCorrupt), err)
+		return nil, errors.Join(fmt.Errorf("%w: the hash seeds of its state and its header differ", ErrCorrupt), err)
 	}
 	x, err := e.Store().NewReplacement()
 	if err != nil {

@@ -34,7 +34,7 @@ func NewCompactWriter(w io.Writer, h Header) (*Writer, error) { return newWriter
 func newWriter(w io.Writer, h Header, version byte) (*Writer, error) {
 	header := h.append(nil)
 	if len(header) > maxHeader {
-		return nil, fmt.Errorf("snapshot: a header of %d bytes", len(header))
+		return nil, fmt.Errorf("snapshot: the header is too large: %d bytes", len(header))
 	}
 	frames, err := newFrameWriter(w, version)
 	if err != nil {
@@ -51,7 +51,7 @@ func newWriter(w io.Writer, h Header, version byte) (*Writer, error) {
 func (w *Writer) Add(key, value []byte) error {
 	size := len(key) + len(value)
 	if size > MaxRecord {
-		return fmt.Errorf("snapshot: a record of %d bytes", size)
+		return fmt.Errorf("snapshot: a record is too large: %d bytes", size)
 	}
 	if w.place != nil {
 		var err error
@@ -152,14 +152,14 @@ func (r *Reader) next(limit int) (kind byte, raw []byte, err error) {
 			return 0, nil, err
 		}
 		if !first && k&^goesOn != kind {
-			return 0, nil, fmt.Errorf("%w: frame %d does not go on with the one before", ErrCorrupt, r.frames.number-1)
+			return 0, nil, fmt.Errorf("%w: frame %d does not continue the previous frame", ErrCorrupt, r.frames.number-1)
 		}
 		kind = k &^ goesOn
 		if first && k&goesOn == 0 {
 			return kind, raw, nil
 		}
 		if len(r.long)+len(raw) > limit {
-			return 0, nil, fmt.Errorf("%w: frame %d goes on for too long", ErrCorrupt, r.frames.number-1)
+			return 0, nil, fmt.Errorf("%w: the data continued in frame %d is too large", ErrCorrupt, r.frames.number-1)
 		}
 		r.long = append(r.long, raw...)
 		if k&goesOn == 0 {
@@ -186,7 +186,7 @@ func (r *Reader) record() (key, value []byte, err error) {
 		case kind == kindTrailer:
 			return nil, nil, r.finish(raw)
 		case kind != kindRecords || len(raw) == 0:
-			return nil, nil, fmt.Errorf("%w: a frame of kind %d with %d bytes", ErrCorrupt, kind, len(raw))
+			return nil, nil, fmt.Errorf("%w: unexpected frame of kind %d with %d bytes", ErrCorrupt, kind, len(raw))
 		}
 		_, _ = r.digest.Write(raw) // it never fails
 		r.left = parser{b: raw}

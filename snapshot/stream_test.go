@@ -296,7 +296,7 @@ func TestLimits(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if _, err := NewReader(&b); !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "too long") {
+	if _, err := NewReader(&b); !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "too large") {
 		t.Fatal(err)
 	}
 }

@@ -93,7 +93,7 @@ func (r Rules) ReadFile(name, text string) ([]*User, error) {
 		case errors.As(err, &wrong):
 			fault("%s", reasonFor(wrong))
 		case len(users) >= MaxUsers:
-			fault("there may be %d users", MaxUsers)
+			fault("too many users: the limit is %d", MaxUsers)
 		default:
 			users = append(users, u)
 		}

@@ -23,7 +23,7 @@ const maxRules = 64 << 10
 var (
 	errNoPassword = errors.New("The password you are trying to remove from the user does not exist")
 	errHash       = errors.New("The password hash must be exactly 64 characters and contain only lowercase hexadecimal characters")
-	errTooMuch    = fmt.Errorf("The rules of a user may have %d bytes", maxRules)
+	errTooMuch    = fmt.Errorf("The rules of a user must not exceed %d bytes", maxRules)
 )
 
 // Rules is what rules go by, besides themselves.

@@ -113,7 +113,7 @@ func clientCAs(t config.TLS) (*x509.CertPool, error) {
 		found = pool.AppendCertsFromPEM(pem) || found
 	}
 	if !found {
-		return nil, fmt.Errorf("no file of tls-ca-cert-file and tls-ca-cert-dir holds a certificate: %q, %q", t.CACertFile, t.CACertDir)
+		return nil, fmt.Errorf("no certificate found in tls-ca-cert-file or tls-ca-cert-dir: %q, %q", t.CACertFile, t.CACertDir)
 	}
 	return pool, nil
 }

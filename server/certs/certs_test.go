@@ -110,7 +110,7 @@ func TestSettingsThatCannotBe(t *testing.T) {
 		{func(t *config.TLS) { t.Ciphers = "ECDHE-ECDSA-AES128-GCM-SHA256:DHE-RSA-AES128-GCM-SHA256" }, `"DHE-RSA-AES128-GCM-SHA256"`},
 		{func(t *config.TLS) { t.Ciphers = "DEFAULT:!nosuch" }, `"!nosuch"`},
 		{func(t *config.TLS) { t.Ciphers = "DEFAULT:@STRENGTH" }, `"@STRENGTH"`},
-		{func(t *config.TLS) { t.Ciphers = "AES128-SHA:!AES128-SHA" }, "leaves no cipher"},
+		{func(t *config.TLS) { t.Ciphers = "AES128-SHA:!AES128-SHA" }, "selects no cipher"},
 		{func(t *config.TLS) { t.CipherSuites = "TLS_CHACHA20_POLY1305_SHA256" }, "TLS_AES_128_GCM_SHA256 is always offered"},
 		{func(t *config.TLS) { t.CipherSuites = "TLS_AES_128_CCM_SHA256" }, `"TLS_AES_128_CCM_SHA256"`},
 		{func(t *config.TLS) {
@@ -147,7 +147,7 @@ func TestAuthoritiesOfAFolder(t *testing.T) {
 	}
 	mount := filepath.Join(t.TempDir(), "[ca]") // no pattern
 	authorities := func() (*x509.CertPool, error) { return clientCAs(config.TLS{CACertDir: mount}) }
-	if _, err := authorities(); err == nil || !strings.Contains(err.Error(), "holds a certificate") {
+	if _, err := authorities(); err == nil || !strings.Contains(err.Error(), "no certificate found") {
 		t.Errorf("a folder that does not exist: %v", err)
 	}
 	if err := os.MkdirAll(filepath.Join(mount, "..2026_01_01"), 0o755); err != nil {
@@ -158,7 +158,7 @@ func TestAuthoritiesOfAFolder(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if _, err := authorities(); err == nil || !strings.Contains(err.Error(), "holds a certificate") {
+	if _, err := authorities(); err == nil || !strings.Contains(err.Error(), "no certificate found") {
 		t.Errorf("a folder without certificates: %v", err)
 	}
 	if err := os.WriteFile(filepath.Join(mount, "..data", "ca.crt"), text, 0o644); err != nil {

@@ -56,12 +56,12 @@ func ciphers(list string) ([]uint16, error) {
 		case !exclude && of != nil:
 			ids = append(ids, of...)
 		default:
-			return nil, fmt.Errorf("tls-ciphers: there is no %q here: ciphers are named as OpenSSL names those of TLS 1.2 with ECDHE or RSA and AES or CHACHA20; DEFAULT and HIGH stand for the recommended ones", word)
+			return nil, fmt.Errorf("tls-ciphers: unsupported cipher %q: use the OpenSSL names of TLS 1.2 ciphers with ECDHE or RSA and AES or CHACHA20, or DEFAULT or HIGH for the recommended ones", word)
 		}
 	}
 	ids = slices.DeleteFunc(ids, func(id uint16) bool { return slices.Contains(excluded, id) })
 	if len(ids) == 0 {
-		return nil, fmt.Errorf("tls-ciphers: %q leaves no cipher", list)
+		return nil, fmt.Errorf("tls-ciphers: %q selects no cipher", list)
 	}
 	return ids, nil
 }
@@ -85,12 +85,12 @@ func checkCipherSuites(t config.TLS, newest uint16) error {
 	all := []string{"TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256"}
 	for _, word := range words {
 		if !slices.Contains(all, word) {
-			return fmt.Errorf("tls-ciphersuites: there is no %q here, only %s", word, strings.Join(all, ", "))
+			return fmt.Errorf("tls-ciphersuites: unsupported cipher suite %q: the supported ones are %s", word, strings.Join(all, ", "))
 		}
 	}
 	for _, name := range all {
 		if !slices.Contains(words, name) {
-			return fmt.Errorf("tls-ciphersuites: %s is always offered with TLS 1.3 and cannot be left out: name all three or none, or set tls-protocols TLSv1.2", name)
+			return fmt.Errorf("tls-ciphersuites: %s is always offered with TLS 1.3 and cannot be disabled: list all three suites or none, or set tls-protocols TLSv1.2", name)
 		}
 	}
 	return nil
@@ -109,7 +109,7 @@ func versions(t config.TLS) (oldest, newest uint16, err error) {
 	oldest, newest = slices.Min(named), slices.Max(named)
 	for v := oldest; v <= newest; v++ {
 		if !slices.Contains(named, v) {
-			return 0, 0, errors.New("tls-protocols: versions between two that are allowed cannot be left out")
+			return 0, 0, errors.New("tls-protocols: the allowed versions must be a contiguous range")
 		}
 	}
 	return oldest, newest, nil

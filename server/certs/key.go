@@ -133,14 +133,14 @@ func decryptPKCS8(der []byte, password string) ([]byte, error) {
 		return nil, err
 	}
 	if !e.Algorithm.ID.Equal(idPBES2) {
-		return nil, fmt.Errorf("its scheme %v is not PBES2: encrypt it anew with openssl pkcs8 -topk8", e.Algorithm.ID)
+		return nil, fmt.Errorf("its encryption scheme %v is not PBES2: re-encrypt it with openssl pkcs8 -topk8", e.Algorithm.ID)
 	}
 	var p pbes2
 	if err := decodeAll(e.Algorithm.Params.FullBytes, &p); err != nil {
 		return nil, err
 	}
 	if !p.KDF.ID.Equal(idPBKDF2) {
-		return nil, fmt.Errorf("its key derivation %v is not PBKDF2: encrypt it anew with openssl pkcs8 -topk8", p.KDF.ID)
+		return nil, fmt.Errorf("its key derivation %v is not PBKDF2: re-encrypt it with openssl pkcs8 -topk8", p.KDF.ID)
 	}
 	var k kdf2
 	if err := decodeAll(p.KDF.Params.FullBytes, &k); err != nil {
@@ -149,10 +149,10 @@ func decryptPKCS8(der []byte, password string) ([]byte, error) {
 	prf, ok := keyHashes[k.PRF.ID.String()]
 	c, known := keyCiphers[p.Cipher.ID.String()]
 	if !ok || !known {
-		return nil, fmt.Errorf("its hash %v or cipher %v is not known here", k.PRF.ID, p.Cipher.ID)
+		return nil, fmt.Errorf("its hash %v or cipher %v is not supported", k.PRF.ID, p.Cipher.ID)
 	}
 	if k.Iterations < 1 || k.Iterations > mostIterations {
-		return nil, fmt.Errorf("%d iterations of its key derivation", k.Iterations)
+		return nil, fmt.Errorf("its key derivation has an unsupported iteration count of %d", k.Iterations)
 	}
 	var iv []byte
 	if err := decodeAll(p.Cipher.Params.FullBytes, &iv); err != nil {
@@ -173,7 +173,7 @@ func decryptPKCS8(der []byte, password string) ([]byte, error) {
 func decodeAll(der []byte, into any) error {
 	rest, err := asn1.Unmarshal(der, into)
 	if err == nil && len(rest) > 0 {
-		err = fmt.Errorf("%d bytes too many", len(rest))
+		err = fmt.Errorf("%d trailing bytes", len(rest))
 	}
 	return err
 }
@@ -182,7 +182,7 @@ func decodeAll(der []byte, into any) error {
 func decryptCBC(block cipher.Block, iv, data []byte) ([]byte, error) {
 	size := block.BlockSize()
 	if len(iv) != size || len(data) == 0 || len(data)%size != 0 {
-		return nil, errors.New("it is damaged")
+		return nil, errors.New("the encrypted data is damaged")
 	}
 	plain := make([]byte, len(data))
 	cipher.NewCBCDecrypter(block, iv).CryptBlocks(plain, data)

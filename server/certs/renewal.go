@@ -174,9 +174,9 @@ func (s *Settings) Keep(ctx context.Context, log *slog.Logger) {
 	for {
 		switch renewed, err := s.Renew(); {
 		case err != nil:
-			log.Warn("the files of the tls-* directives have changed and cannot be used: new connections get the certificate from before", "error", err)
+			log.Warn("the TLS files have changed but cannot be loaded: new connections keep using the previous certificate", "error", err)
 		case renewed:
-			log.Info("the files of the tls-* directives have changed: new connections use them", "expires", s.Expires())
+			log.Info("reloaded the changed TLS files: new connections use them", "expires", s.Expires())
 		}
 		s.warnOfEnd(log, time.Now())
 		select {
@@ -200,10 +200,10 @@ func (s *Settings) warnOfEnd(log *slog.Logger, now time.Time) {
 		return
 	}
 	if now.Before(v.ends) {
-		log.Warn("the TLS certificate ends soon: renew the file of tls-cert-file, which is read again by itself", "expires", v.ends)
+		log.Warn("the TLS certificate expires soon: renew tls-cert-file, which is reloaded automatically", "expires", v.ends)
 		return
 	}
-	log.Error("the TLS certificate has ended, so clients and nodes refuse new connections: renew the file of tls-cert-file, and that of tls-ca-cert-file if the authority's certificate has ended",
+	log.Error("the TLS certificate has expired, so clients and nodes reject new connections: renew tls-cert-file, and also tls-ca-cert-file if the CA certificate has expired",
 		"expired", v.ends)
 }
 

@@ -75,7 +75,7 @@ func newEpoll(single func(error)) (*epoll, error) {
 	}
 	if err := unix.SetNonblock(epfd, true); err != nil { // else the runtime would not poll it
 		unix.Close(epfd)
-		return nil, fmt.Errorf("transport: epoll instance: %w", err)
+		return nil, fmt.Errorf("transport: setting up epoll: %w", err)
 	}
 	p := &epoll{file: os.NewFile(uintptr(epfd), "epoll"), epfd: epfd, events: make([]unix.EpollEvent, maxEvents)}
 	p.collectReady = func(uintptr) bool {
@@ -91,7 +91,7 @@ func newEpoll(single func(error)) (*epoll, error) {
 	}
 	if err != nil {
 		p.close()
-		return nil, fmt.Errorf("transport: epoll instance: %w", err)
+		return nil, fmt.Errorf("transport: setting up epoll: %w", err)
 	}
 	if p.single = single; single != nil {
 		if p.together, err = newTogether(); err != nil {

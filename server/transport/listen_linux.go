@@ -54,10 +54,10 @@ func (a *acceptor) register() error {
 	}
 	raw, err := sc.SyscallConn()
 	if err != nil {
-		return fmt.Errorf("transport: listening socket: %w", err)
+		return fmt.Errorf("transport: setting up the listening socket: %w", err)
 	}
 	if err := raw.Control(func(fd uintptr) { a.sysfd = int(fd) }); err != nil {
-		return fmt.Errorf("transport: listening socket: %w", err)
+		return fmt.Errorf("transport: setting up the listening socket: %w", err)
 	}
 	result := make(chan error, 1)
 	if !a.loop.Post(func() { result <- epollOf(a.loop).add(a.sysfd, unix.EPOLLIN, a) }) {

@@ -75,7 +75,7 @@ const (
 	ringTries       = 100 // while the kernel is short of something
 )
 
-var errRing = errors.New("transport: io_uring does not make the calls of sockets")
+var errRing = errors.New("transport: io_uring failed the self-test of its socket operations")
 
 // newRing fails where the kernel has no io_uring, or forbids it, as containers often do.
 func newRing() (_ *ring, err error) {
@@ -121,7 +121,7 @@ func newRing() (_ *ring, err error) {
 func (r *ring) share(at int64, size int) ([]byte, error) {
 	b, err := unix.Mmap(r.fd, at, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED|unix.MAP_POPULATE)
 	if err != nil {
-		return nil, fmt.Errorf("transport: memory of io_uring: %w", err)
+		return nil, fmt.Errorf("transport: mapping the memory of io_uring: %w", err)
 	}
 	r.mapped = append(r.mapped, b)
 	return b, nil

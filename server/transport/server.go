@@ -170,7 +170,7 @@ func (s *Server) postLookout() {
 func (s *Server) ListenUnix(path string, perm fs.FileMode) (net.Addr, error) {
 	if info, err := os.Lstat(path); err == nil && info.Mode().Type() == fs.ModeSocket {
 		if err := os.Remove(path); err != nil {
-			return nil, fmt.Errorf("transport: old socket: %w", err)
+			return nil, fmt.Errorf("transport: removing the old Unix socket: %w", err)
 		}
 	}
 	addr, err := s.Listen("unix", path)
@@ -178,7 +178,7 @@ func (s *Server) ListenUnix(path string, perm fs.FileMode) (net.Addr, error) {
 		return addr, err
 	}
 	if err := os.Chmod(path, perm); err != nil {
-		return nil, fmt.Errorf("transport: socket permissions: %w", err)
+		return nil, fmt.Errorf("transport: setting the permissions of the Unix socket: %w", err)
 	}
 	return addr, nil
 }

@@ -140,7 +140,7 @@ func (o *Options) Validate() error {
 		faults = append(faults, errors.New("transport: NewHandler is missing"))
 	}
 	if o.TickInterval < 0 || o.KeepAlive < 0 || o.HandshakeTimeout < 0 {
-		faults = append(faults, errors.New("transport: a time is negative"))
+		faults = append(faults, errors.New("transport: TickInterval, KeepAlive and HandshakeTimeout must not be negative"))
 	}
 	return errors.Join(faults...)
 }

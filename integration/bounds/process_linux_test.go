@@ -76,6 +76,14 @@ func (s *server) start() {
 	}
 }
 
+// runTool runs a subcommand of the program against the server.
+func (s *server) runTool(t *testing.T, args ...string) {
+	t.Helper()
+	if out, err := exec.Command(s.program, append(args, "--addr", "127.0.0.1:"+strconv.Itoa(s.port))...).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %v: %s", args, err, out)
+	}
+}
+
 func (s *server) kill() {
 	if s.cmd != nil && s.cmd.ProcessState == nil {
 		_ = s.cmd.Process.Kill() // it may have ended by itself
@@ -181,6 +189,20 @@ func (c *client) must(t *testing.T, commands ...[]string) string {
 func (c *client) do(t *testing.T, line string) string {
 	t.Helper()
 	return c.must(t, strings.Fields(line))
+}
+
+// await repeats a command until the last line of its reply is want.
+func (c *client) await(t *testing.T, line, want string) {
+	t.Helper()
+	for begun := time.Now(); ; time.Sleep(100 * time.Millisecond) {
+		r, err := c.try(strings.Fields(line))
+		if err == nil && r.last == want {
+			return
+		}
+		if err != nil || time.Since(begun) > timeout {
+			t.Fatalf("%s returned %+v, %v; want %s", line, r, err, want)
+		}
+	}
 }
 
 // fill creates one of dataKeys with a value of largeSize.

@@ -5,11 +5,11 @@ import (
 	"errors"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -152,12 +152,9 @@ func TestResidentSizeOfEveryCommand(t *testing.T) {
 // dataLimit is a "ulimit -d", in kB, without room for a copy of a large value. The stacks of threads count towards it.
 const dataLimit = "600000"
 
-// TestClusterSurvivesLargeCommands has three nodes apply commands that write much more than their memory, and kills all three in the
-// middle of one. Every node applies that entry again when it starts.
-func TestClusterSurvivesLargeCommands(t *testing.T) {
-	long.Test(t, "kills processes that hold hundreds of megabytes")
-	var servers []*server
-	var clients []*client
+// startCluster starts three voters under dataLimit. The first one is the leader.
+func startCluster(t *testing.T) (servers []*server, clients []*client) {
+	t.Helper()
 	for i := range 3 {
 		directives := []string{"--appendfsync", "everysec", "--cluster-secret", "test", "--cluster-port", strconv.Itoa(freePort(t)), "--admin-port", strconv.Itoa(freePort(t))}
 		if i > 0 {
@@ -168,10 +165,15 @@ func TestClusterSurvivesLargeCommands(t *testing.T) {
 	for _, s := range servers {
 		clients = append(clients, s.connect(t))
 	}
-	wait := exec.Command(servers[0].program, "cluster", "wait", "--addr", "127.0.0.1:"+strconv.Itoa(servers[0].port), "--voters", "3", "--timeout", timeout.String())
-	if out, err := wait.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
+	servers[0].runTool(t, "cluster", "wait", "--voters", "3", "--timeout", timeout.String())
+	return servers, clients
+}
+
+// TestClusterSurvivesLargeCommands has three nodes apply commands that write much more than their memory, and kills all three in the
+// middle of one. Every node applies that entry again when it starts.
+func TestClusterSurvivesLargeCommands(t *testing.T) {
+	long.Test(t, "kills processes that hold hundreds of megabytes")
+	servers, clients := startCluster(t)
 	c := clients[0]
 	for _, key := range []string{"list", "set", "many", "json"} {
 		c.fill(t, key)
@@ -206,6 +208,52 @@ func TestClusterSurvivesLargeCommands(t *testing.T) {
 		}
 		s.checkPeak(t)
 	}
+}
+
+// TestFollowerCatchesUpWithLargeEntries suspends a follower while the leader logs 200 entries of 1 MB.
+func TestFollowerCatchesUpWithLargeEntries(t *testing.T) {
+	long.Test(t, "writes hundreds of megabytes")
+	servers, clients := startCluster(t)
+	signal := func(s *server, sig syscall.Signal) {
+		if err := s.cmd.Process.Signal(sig); err != nil {
+			t.Fatal(err)
+		}
+	}
+	signal(servers[2], syscall.SIGSTOP)
+	clients[0].fill(t, "many")
+	signal(servers[2], syscall.SIGCONT)
+	servers[1].checkPeak(t)
+	servers[1].kill()
+	clients[0].await(t, "SET needs-the-follower 1", "OK")
+	servers[0].checkPeak(t)
+	servers[2].checkPeak(t)
+}
+
+// TestStandbyAppliesLargeCommands has a standby replay the archived log of commands that write much more than its memory.
+func TestStandbyAppliesLargeCommands(t *testing.T) {
+	long.Test(t, "writes hundreds of megabytes")
+	location := t.TempDir()
+	start := func(directives ...string) *server {
+		return startServer(t, dataLimit, append(directives, "--appendfsync", "everysec", "--cluster-port", "-1", "--admin-port", strconv.Itoa(freePort(t)))...)
+	}
+	source := start("--backup-to", location, "--backup-log-interval", "1")
+	c := source.connect(t)
+	c.do(t, "SET first 1")
+	source.runTool(t, "backup", "now")
+	standby := start("--follow-from", location)
+	follower := standby.connect(t)
+	follower.await(t, "EXISTS first", "1")
+	c.fill(t, "many")
+	c.fill(t, "list")
+	for _, line := range []string{"RENAME list renamed", "COPY renamed copy", "BF.RESERVE bloom 0.001 200000000", "BF.MADD bloom " + numbers(10_000), "SET last 1"} {
+		c.do(t, line)
+	}
+	follower.await(t, "EXISTS last", "1")
+	if got, want := follower.do(t, "LLEN copy"), strconv.Itoa(largeSize/elementSize); got != want {
+		t.Errorf("the list has %s elements on the standby, want %s", got, want)
+	}
+	source.checkPeak(t)
+	standby.checkPeak(t)
 }
 
 func numbers(n int) string {

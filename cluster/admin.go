@@ -15,33 +15,33 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 )
 
-// AdminOptions are what the administrators' HTTP API works with.
+// AdminOptions holds the dependencies of the admin API.
 type AdminOptions struct {
 	Source
-	Drives   func() map[uint64]Drive // as in ControlOptions
-	OneShard bool                    // likewise
-	Marks    Marks                   // nil: none are kept
-	Backups  Backups                 // likewise
-	Standby  Standby                 // likewise
+	Drives   func() map[uint64]Drive // see ControlOptions
+	OneShard bool                    // see ControlOptions
+	Marks    Marks                   // nil if named restore points are not supported
+	Backups  Backups                 // may be nil
+	Standby  Standby                 // may be nil
 	Access
 	Release string
 }
 
 const (
-	surveyPatience = 2 * time.Second  // how long a survey waits for other nodes
-	changePatience = 15 * time.Second // how long a request waits for its change to be decided
+	surveyTimeout = 2 * time.Second  // how long a survey waits for other nodes
+	changeTimeout = 15 * time.Second // how long a request waits for its change to be committed
 )
 
-// EnsureDefaults fills in what was left out.
+// EnsureDefaults sets default values for unset options.
 func (o *AdminOptions) EnsureDefaults() {
 	if o.Clock == nil {
 		o.Clock = time.Now
 	}
 }
 
-// Validate reports every fault at once.
+// Validate returns an error that lists all invalid options.
 func (o *AdminOptions) Validate() error {
-	var f faults
+	var f problems
 	f.check(isHexID(string(o.Self)), "cluster options: Self is no node's ID")
 	f.check(o.Meta != nil, "cluster options: no Meta")
 	f.check(o.Client != nil, "cluster options: no Client")
@@ -49,8 +49,9 @@ func (o *AdminOptions) Validate() error {
 	return errors.Join(f...)
 }
 
-// describedRange is a Range as the API's description names it: programs are made from that.
-func describedRange() reflect.Type {
+// rangeSchemaType returns the type that stands for Range in the OpenAPI description. Generated clients depend on its
+// name.
+func rangeSchemaType() reflect.Type {
 	type Range struct {
 		From uint16 `json:"from"`
 		To   uint16 `json:"to"`
@@ -58,7 +59,7 @@ func describedRange() reflect.Type {
 	return reflect.TypeFor[Range]()
 }
 
-// Admin is the handler of the administrators' HTTP API. Its description is at /openapi.json.
+// Admin returns the HTTP handler of the admin API. It serves its OpenAPI description at /openapi.json.
 func Admin(o AdminOptions) (http.Handler, error) {
 	o.EnsureDefaults()
 	if err := o.Validate(); err != nil {
@@ -66,9 +67,9 @@ func Admin(o AdminOptions) (http.Handler, error) {
 	}
 	mux := http.NewServeMux()
 	config := huma.DefaultConfig("Larder's cluster", o.Release)
-	config.DocsPath, config.SchemasPath = "", "" // the page of documentation would load scripts from elsewhere
+	config.DocsPath, config.SchemasPath = "", "" // the documentation page would load third-party scripts
 	config.CreateHooks = nil
-	config.Components.Schemas.RegisterTypeAlias(reflect.TypeFor[Range](), describedRange())
+	config.Components.Schemas.RegisterTypeAlias(reflect.TypeFor[Range](), rangeSchemaType())
 	a := admin{o, humago.New(mux, config)}
 	a.registerViews()
 	a.registerNodes()
@@ -82,28 +83,29 @@ func Admin(o AdminOptions) (http.Handler, error) {
 	return a.guard(mux), nil
 }
 
+// admin implements the operations of the admin API.
 type admin struct {
 	AdminOptions
 	api huma.API
 }
 
-// body is an answer.
+// body wraps the JSON body of a request or response, as huma requires.
 type body[T any] struct{ Body T }
 
-// Accepted answers a request for a change: the change is decided, and under way if it takes its time.
+// Accepted is the response to a change request. The change is committed, but may still be in progress.
 type Accepted struct {
 	Version uint64 `json:"version" doc:"Of the cluster's document that shows the change"`
 	ID      uint64 `json:"id,omitempty" doc:"Of the move or the migration"`
 }
 
-// register adds an operation.
+// register adds an operation to the admin API.
 func register[I, O any](a admin, method, path, id, summary string, do func(context.Context, *I) (*O, error)) {
 	huma.Register(a.api, huma.Operation{OperationID: id, Method: method, Path: path, Summary: summary}, do)
 }
 
-// begin has an Op applied that begins something.
-func (a admin) begin(ctx context.Context, o Op) (*body[Accepted], error) {
-	ctx, cancel := context.WithTimeout(ctx, changePatience)
+// applyWithID applies an Op that starts a move or a migration, and returns a response with its ID.
+func (a admin) applyWithID(ctx context.Context, o Op) (*body[Accepted], error) {
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	v, id, err := a.Meta.Begin(ctx, o)
 	if err != nil {
@@ -112,30 +114,30 @@ func (a admin) begin(ctx context.Context, o Op) (*body[Accepted], error) {
 	return &body[Accepted]{Accepted{v.Document.Version, id}}, nil
 }
 
-// adminError is an error with its HTTP status.
+// adminError wraps an error with the matching HTTP status.
 func adminError(err error) error {
-	_, status := encodeFault(err)
+	_, status := encodeError(err)
 	if errors.Is(err, raftfsm.ErrNotLeader) {
 		status = http.StatusServiceUnavailable
 	}
 	return huma.NewError(status, err.Error())
 }
 
-// change answers a request that is one Op.
-func (a admin) change(ctx context.Context, o Op) (*body[Accepted], error) {
-	done, err := a.begin(ctx, o)
+// apply applies an Op and returns a response without an ID.
+func (a admin) apply(ctx context.Context, o Op) (*body[Accepted], error) {
+	done, err := a.applyWithID(ctx, o)
 	if err == nil {
 		done.Body.ID = 0
 	}
 	return done, err
 }
 
-// documentPatience is how long a call waits for the document at a node that has just started.
-const documentPatience = 5 * time.Second
+// metadataTimeout is how long a request waits for the cluster metadata on a node that has just started.
+const metadataTimeout = 5 * time.Second
 
-// view is the document here.
-func (a admin) view(ctx context.Context) (*View, error) {
-	ctx, cancel := context.WithTimeout(ctx, documentPatience)
+// waitView returns this node's view of the metadata, waiting up to metadataTimeout for the first one.
+func (a admin) waitView(ctx context.Context) (*View, error) {
+	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
 	defer cancel()
 	v, err := a.Meta.Wait(ctx, func(*View) bool { return true })
 	if err != nil {
@@ -144,9 +146,9 @@ func (a admin) view(ctx context.Context) (*View, error) {
 	return v, nil
 }
 
-// node finds a node by what the request calls it.
-func (a admin) node(ctx context.Context, text string) (NodeID, error) {
-	v, err := a.view(ctx)
+// resolveNode returns the ID of the node that a request names; see Document.FindNode.
+func (a admin) resolveNode(ctx context.Context, text string) (NodeID, error) {
+	v, err := a.waitView(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -157,8 +159,9 @@ func (a admin) node(ctx context.Context, text string) (NodeID, error) {
 	return id, nil
 }
 
+// survey queries all nodes and returns the status of the cluster, including its backups.
 func (a admin) survey(ctx context.Context) (*Report, error) {
-	v, err := a.view(ctx)
+	v, err := a.waitView(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -167,16 +170,17 @@ func (a admin) survey(ctx context.Context) (*Report, error) {
 		s.OneShard = a.OneShard
 		return s
 	}
-	r := Survey(ctx, v, a.Self, local, a.Client, surveyPatience)
+	r := Survey(ctx, v, a.Self, local, a.Client, surveyTimeout)
 	slices.SortFunc(r.Logs, func(a, b ArchivedLog) int { return cmp.Compare(a.Shard, b.Shard) })
 	r.Backups = a.backupStatus(ctx)
 	return &r, nil
 }
 
-type nothing struct{}
+// noInput is the input type of operations without parameters.
+type noInput struct{}
 
 func (a admin) registerViews() {
-	register(a, http.MethodGet, "/v1/status", "status", "The whole cluster", func(ctx context.Context, _ *nothing) (*body[Report], error) {
+	register(a, http.MethodGet, "/v1/status", "status", "The whole cluster", func(ctx context.Context, _ *noInput) (*body[Report], error) {
 		r, err := a.survey(ctx)
 		if err != nil {
 			return nil, err
@@ -184,38 +188,39 @@ func (a admin) registerViews() {
 		return &body[Report]{*r}, nil
 	})
 	register(a, http.MethodPost, "/v1/rebalance", "rebalance", "Spread the replicas of all shards, those placed by hand too",
-		func(ctx context.Context, _ *nothing) (*body[Accepted], error) { return a.change(ctx, &Rebalance{}) })
+		func(ctx context.Context, _ *noInput) (*body[Accepted], error) { return a.apply(ctx, &Rebalance{}) })
 	register(a, http.MethodPut, "/v1/replication-factor", "set-replication-factor", "Set how many replicas shards have",
 		a.setReplicas)
 	register(a, http.MethodPut, "/v1/read-replicas", "set-read-replicas", "Set how many more replicas shards have that never vote",
 		func(ctx context.Context, in *body[SetReadReplicas]) (*body[Accepted], error) {
-			return a.change(ctx, &in.Body)
+			return a.apply(ctx, &in.Body)
 		})
 }
 
-// SetReplicas asks for another number of replicas.
+// SetReplicas is a request to change the replication factor.
 type SetReplicas struct {
 	Replicas int   `json:"replicas"`
 	OneVoter *bool `json:"one_voter,omitempty" doc:"false: refuse two replicas, of which the second has no vote and cannot take the place of the first"`
 }
 
-// setReplicas refuses two replicas if the caller asks for that check: only odd numbers of voters bear one more loss
-// than the number below. Calls of programs that know nothing of the check are taken as they are.
+// setReplicas changes the replication factor. If the caller sets OneVoter to false, it refuses two replicas, which have
+// a single voter and so tolerate no more failures than one replica. Requests from clients that omit the field are not
+// checked.
 func (a admin) setReplicas(ctx context.Context, in *body[SetReplicas]) (*body[Accepted], error) {
 	if n := in.Body.Replicas; n > 1 && VotersOf(n) == 1 && in.Body.OneVoter != nil && !*in.Body.OneVoter {
 		return nil, adminError(refuse("%d replicas have one voter: when its node is lost the shard stops, with no failover, and its last writes may be lost. "+
 			"Use 3, or confirm with --one-voter", n))
 	}
-	return a.change(ctx, &SetReplicationFactor{in.Body.Replicas})
+	return a.apply(ctx, &SetReplicationFactor{in.Body.Replicas})
 }
 
-// nodePath names a node in the path: by its ID, the beginning of it, or an address.
+// nodePath is a path parameter that names a node by its ID, an ID prefix, or an address.
 type nodePath struct {
 	Node string `path:"node" doc:"ID, the beginning of one, or an address"`
 }
 
 func (a admin) registerNodes() {
-	register(a, http.MethodGet, "/v1/nodes", "list-nodes", "The nodes", func(ctx context.Context, _ *nothing) (*body[[]NodeReport], error) {
+	register(a, http.MethodGet, "/v1/nodes", "list-nodes", "The nodes", func(ctx context.Context, _ *noInput) (*body[[]NodeReport], error) {
 		r, err := a.survey(ctx)
 		if err != nil {
 			return nil, err
@@ -224,11 +229,11 @@ func (a admin) registerNodes() {
 	})
 	about := func(op func(NodeID) Op) func(context.Context, *nodePath) (*body[Accepted], error) {
 		return func(ctx context.Context, in *nodePath) (*body[Accepted], error) {
-			id, err := a.node(ctx, in.Node)
+			id, err := a.resolveNode(ctx, in.Node)
 			if err != nil {
 				return nil, err
 			}
-			return a.change(ctx, op(id))
+			return a.apply(ctx, op(id))
 		}
 	}
 	register(a, http.MethodPost, "/v1/nodes/{node}/drain", "drain-node", "Move a node's replicas to others",
@@ -239,9 +244,9 @@ func (a admin) registerNodes() {
 		about(func(id NodeID) Op { return &Remove{id} }))
 }
 
-// severalShards refuses what needs several shards while a node has cluster-enabled no: it could not tell its clients where their keys are,
-// and would serve none.
-func (a admin) severalShards(ctx context.Context) error {
+// checkClusterMode returns an error if any node has cluster-enabled no. Operations that need several shards call it,
+// because such a node could not redirect its clients, and would serve none.
+func (a admin) checkClusterMode(ctx context.Context) error {
 	r, err := a.survey(ctx)
 	if err != nil {
 		return err
@@ -256,7 +261,7 @@ func (a admin) severalShards(ctx context.Context) error {
 		return nil
 	}
 	return adminError(refuse("%s, and would serve no clients beside a second shard. "+
-		"Start all nodes with cluster-enabled yes first; programs then need a client for Redis Cluster", verbFor(nodes, "has cluster-enabled no", "have cluster-enabled no")))
+		"Start all nodes with cluster-enabled yes first; programs then need a client for Redis Cluster", sentenceFor(nodes, "has cluster-enabled no", "have cluster-enabled no")))
 }
 
 type shardPath struct {
@@ -271,7 +276,7 @@ type leaderInput struct {
 }
 
 func (a admin) registerShards() {
-	register(a, http.MethodGet, "/v1/shards", "list-shards", "The shards", func(ctx context.Context, _ *nothing) (*body[[]GroupReport], error) {
+	register(a, http.MethodGet, "/v1/shards", "list-shards", "The shards", func(ctx context.Context, _ *noInput) (*body[[]GroupReport], error) {
 		r, err := a.survey(ctx)
 		if err != nil {
 			return nil, err
@@ -280,21 +285,21 @@ func (a admin) registerShards() {
 	})
 	register(a, http.MethodPost, "/v1/shards", "add-shards", "Add shards, without slots",
 		func(ctx context.Context, in *body[AddShards]) (*body[Accepted], error) {
-			if err := a.severalShards(ctx); err != nil {
+			if err := a.checkClusterMode(ctx); err != nil {
 				return nil, err
 			}
-			return a.change(ctx, &in.Body)
+			return a.apply(ctx, &in.Body)
 		})
 	register(a, http.MethodDelete, "/v1/shards/{shard}", "remove-shard", "Remove a shard that owns no slots",
 		func(ctx context.Context, in *shardPath) (*body[Accepted], error) {
-			return a.change(ctx, &RemoveShard{in.Shard})
+			return a.apply(ctx, &RemoveShard{in.Shard})
 		})
 	register(a, http.MethodPut, "/v1/shards/{shard}/leader", "prefer-leader", "Have a voter lead a shard",
 		func(ctx context.Context, in *leaderInput) (*body[Accepted], error) {
-			id, err := a.node(ctx, in.Body.Node)
+			id, err := a.resolveNode(ctx, in.Body.Node)
 			if err != nil {
 				return nil, err
 			}
-			return a.change(ctx, &PreferLeader{in.Shard, id})
+			return a.apply(ctx, &PreferLeader{in.Shard, id})
 		})
 }

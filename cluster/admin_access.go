@@ -11,37 +11,37 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 )
 
-// Access decides which calls of the administrators' API are taken:
+// Access authorizes requests to the admin API:
 //
-//  1. A call with a user's name and password, or from the console, has that user's rights.
-//  2. A call with the admin-token, or with the token of File, may do everything.
-//  3. Any other call is refused if there is an admin-token. Else it has the rights of the user default, as a client connection has. It has to
-//     come from this machine and from no browser.
+//  1. A request with a user name and password, or from the console, has that user's permissions.
+//  2. A request with the admin-token, or with the token in File, has all permissions.
+//  3. Any other request is refused if an admin-token is set. Otherwise it has the permissions of the default user,
+//     like a client connection, provided that it is addressed to a loopback host and does not come from a browser.
 type Access struct {
-	// Token is the admin-token; empty: there is none.
+	// Token is the admin-token, or "" if none is set.
 	Token string
-	// File admits commands of root and of the server's own user; nil: there is none.
+	// File grants access to root and to the server's OS user. It may be nil.
 	File *TokenFile
-	// Users judges calls of users. changes says that the call changes something, or returns all data. known is false for a call without a user.
-	// nil: there are no users.
+	// Users authorizes requests that carry a user's credentials. changes is true if the request modifies something or
+	// exposes all data. known is false if the request names no user. Users may be nil.
 	Users func(r *http.Request, changes bool) (known bool, refusal *Refusal)
-	// Default judges calls without credentials; nil: all of them are taken.
+	// Default authorizes requests without credentials. If it is nil, all are allowed.
 	Default func(changes bool) *Refusal
 }
 
-// Refusal says why a call is not taken.
+// Refusal is the HTTP status and the message with which a request is denied.
 type Refusal struct {
 	Status int
 	Why    string
 }
 
-// tokenFileHeader names the TokenFile to a caller on the same machine whose call was refused.
+// tokenFileHeader is the response header that tells a refused caller on the same machine the path of the TokenFile.
 const tokenFileHeader = "Larder-Token-File"
 
-// guard answers refused calls, and passes all others on.
+// guard returns a handler that rejects unauthorized requests and passes the others to next.
 func (a *Access) guard(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		refusal := a.judge(r)
+		refusal := a.authorize(r)
 		if refusal == nil {
 			next.ServeHTTP(w, r)
 			return
@@ -53,8 +53,9 @@ func (a *Access) guard(next http.Handler) http.Handler {
 	})
 }
 
-func (a *Access) judge(r *http.Request) *Refusal {
-	changes := r.Method != http.MethodGet && r.Method != http.MethodHead || hasAllData(r.URL.Path)
+// authorize returns nil if the request is allowed, and otherwise the refusal.
+func (a *Access) authorize(r *http.Request) *Refusal {
+	changes := r.Method != http.MethodGet && r.Method != http.MethodHead || exposesAllData(r.URL.Path)
 	if a.Users != nil {
 		if known, refusal := a.Users(r, changes); known || refusal != nil {
 			return refusal
@@ -70,33 +71,34 @@ func (a *Access) judge(r *http.Request) *Refusal {
 		return &Refusal{http.StatusUnauthorized, "the admin-token is needed: give it to larder's commands in LARDER_ADMIN_TOKEN, and elsewhere as Authorization: Bearer"}
 	case r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != "":
 		return &Refusal{http.StatusForbidden, "not for browsers unless admin-token is set"}
-	case !IsLoopbackHost(r.Host): // a browser's page may have led a name of its own to this address
+	case !IsLoopbackHost(r.Host): // guards against DNS rebinding
 		return &Refusal{http.StatusForbidden, "to be called by a loopback address unless admin-token is set"}
 	case a.Default != nil:
-		r.Header.Del("Authorization") // it did not count: the audit log names the user default, and not a token
+		r.Header.Del("Authorization") // so that the audit log names the default user, not the invalid token
 		return a.Default(changes)
 	}
 	return nil
 }
 
+// sameSecret compares two secrets in constant time.
 func sameSecret(a, b string) bool {
 	x, y := sha256.Sum256([]byte(a)), sha256.Sum256([]byte(b))
 	return subtle.ConstantTimeCompare(x[:], y[:]) == 1
 }
 
-// write answers in the form of the API's errors.
+// write sends the refusal in the API's error format.
 func (f *Refusal) write(w http.ResponseWriter) {
-	text, _ := json.Marshal(huma.ErrorModel{Title: http.StatusText(f.Status), Status: f.Status, Detail: f.Why}) // it always has a form
+	text, _ := json.Marshal(huma.ErrorModel{Title: http.StatusText(f.Status), Status: f.Status, Detail: f.Why}) // cannot fail
 	if f.Status == http.StatusUnauthorized {
 		w.Header().Add("WWW-Authenticate", "Bearer")
 	}
 	w.Header().Set("Content-Type", "application/problem+json")
 	w.WriteHeader(f.Status)
-	_, _ = w.Write(text) // a closed connection reads nothing
+	_, _ = w.Write(text) // the client may have disconnected
 }
 
-// IsLoopbackHost says whether a request names this machine, with or without a port, by an address or a name that nobody
-// else can lead elsewhere.
+// IsLoopbackHost reports whether host, with or without a port, is a loopback address or "localhost". An attacker's DNS
+// cannot redirect these.
 func IsLoopbackHost(host string) bool {
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name
@@ -105,7 +107,7 @@ func IsLoopbackHost(host string) bool {
 	return strings.EqualFold(host, "localhost") || ip != nil && ip.IsLoopback()
 }
 
-// isFromSameMachine says whether both ends of a request's connection have the same address, or loopback addresses.
+// isFromSameMachine reports whether the request comes from a loopback address or from the address that it was sent to.
 func isFromSameMachine(r *http.Request) bool {
 	host, _, _ := net.SplitHostPort(r.RemoteAddr)
 	ip := net.ParseIP(host)

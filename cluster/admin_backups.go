@@ -12,10 +12,10 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 )
 
-// The node that leads the meta group takes the cluster's backups (server/node/backups.go). Any node passes on to it what is asked of
-// its own admin API, and knows how it is with the backups, since it asks that one for news each second (Pong).
+// The meta group's leader takes the cluster's backups (server/node/backups.go). Other nodes forward backup requests
+// from their admin API to it, and receive the backup status from it every second (Pong).
 
-// BackupStatus is how it is with the backups that the cluster takes by itself.
+// BackupStatus is the status of the cluster's automatic backups.
 type BackupStatus struct {
 	To      string          `json:"to" doc:"Where they are kept"`
 	Last    string          `json:"last,omitempty" doc:"The newest whole backup that is known"`
@@ -25,7 +25,7 @@ type BackupStatus struct {
 	Running *BackupProgress `json:"running,omitempty" doc:"The one that is being taken"`
 }
 
-// BackupProgress is how far a backup is.
+// BackupProgress is the progress of a running backup.
 type BackupProgress struct {
 	Name   string `json:"name"`
 	Begun  int64  `json:"begun" doc:"Unix milliseconds"`
@@ -34,7 +34,7 @@ type BackupProgress struct {
 	Bytes  int64  `json:"bytes" doc:"Stored so far"`
 }
 
-// ArchivedLog is how far a shard's log is kept at the same place.
+// ArchivedLog is the archiving status of a shard's log.
 type ArchivedLog struct {
 	Shard  uint32 `json:"shard"`
 	Index  uint64 `json:"index" doc:"The last entry that is there"`
@@ -44,7 +44,7 @@ type ArchivedLog struct {
 	Error  string `json:"error,omitempty" doc:"Of the last attempt"`
 }
 
-// BackupReport is a backup at the place.
+// BackupReport describes a backup at the backup location.
 type BackupReport struct {
 	Name     string          `json:"name"`
 	Begun    int64           `json:"begun,omitempty" doc:"Unix milliseconds"`
@@ -56,37 +56,38 @@ type BackupReport struct {
 	Progress *BackupProgress `json:"progress,omitempty"`
 }
 
-// Backups is what a node does for the cluster's backups.
+// Backups is a node's interface to the cluster's backups.
 type Backups interface {
-	// Status is how it is with them, as far as this node knows; nil: the cluster takes none.
+	// Status returns the backup status as this node knows it, or nil if the cluster takes no backups.
 	Status() *BackupStatus
-	// List finds those at the place, the oldest first.
+	// List returns the backups at the backup location, oldest first.
 	List(ctx context.Context) ([]BackupReport, error)
-	// Begin begins one, or finds the one that is being taken. Remove ends that one, or deletes another. Both fail with
-	// raftfsm.ErrNotLeader where the node does not lead the meta group.
+	// Begin starts a backup, unless one is running, and returns its name. Remove cancels the running backup or deletes
+	// a stored one. Both return raftfsm.ErrNotLeader unless this node leads the meta group.
 	Begin(ctx context.Context) (name string, err error)
 	Remove(ctx context.Context, name string) error
-	// Logs is how far the logs of the shards are kept that this node leads.
+	// Logs returns the archiving status of the shards that this node leads.
 	Logs() []ArchivedLog
 }
 
-// ErrNoBackups says that there is nowhere to keep backups.
+// ErrNoBackups is returned when no backup location is configured.
 var ErrNoBackups = refusal{"the cluster keeps no backups: set backup-to"}
 
-// pathBackups is the control API's.
+// pathBackups is the control API's path for a backupRequest.
 const pathBackups = "/v1/backups"
 
-// backupStep asks the leader of the meta group to begin a backup, or to remove one.
-type backupStep struct {
+// backupRequest asks the meta group's leader to remove the named backup, or to start one if Remove is empty.
+type backupRequest struct {
 	Remove string `json:"remove,omitempty"`
 }
 
-// BackupBegun names a backup that is being taken.
+// BackupBegun is the response to starting a backup.
 type BackupBegun struct {
 	Name string `json:"name"`
 }
 
-func (s backupStep) do(ctx context.Context, b Backups) (done BackupBegun, err error) {
+// execute runs the request against b, which may be nil.
+func (s backupRequest) execute(ctx context.Context, b Backups) (done BackupBegun, err error) {
 	switch {
 	case b == nil:
 		err = ErrNoBackups
@@ -98,34 +99,34 @@ func (s backupStep) do(ctx context.Context, b Backups) (done BackupBegun, err er
 	return done, err
 }
 
-// backups answers another node.
-func (c control) backups(r *http.Request) (any, error) {
-	s, err := requested[backupStep](r)
+// handleBackup serves a backupRequest from another node.
+func (c control) handleBackup(r *http.Request) (any, error) {
+	s, err := decodeBody[backupRequest](r)
 	if err != nil {
 		return nil, err
 	}
-	return s.do(r.Context(), c.Backups)
+	return s.execute(r.Context(), c.Backups)
 }
 
-// backupStep has the leader of the meta group take a step. It looks for a leader for a while.
-func (a admin) backupStep(ctx context.Context, s backupStep) (done BackupBegun, err error) {
-	ctx, cancel := context.WithTimeout(ctx, callTime)
+// runBackupRequest executes a request on the meta group's leader, retrying for up to changeTimeout while there is none.
+func (a admin) runBackupRequest(ctx context.Context, s backupRequest) (done BackupBegun, err error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	look, enough := context.WithTimeout(ctx, changePatience)
-	defer enough()
+	retrying, stopRetrying := context.WithTimeout(ctx, changeTimeout)
+	defer stopRetrying()
 	for {
-		if done, err = s.do(ctx, a.Backups); errors.Is(err, raftfsm.ErrNotLeader) {
+		if done, err = s.execute(ctx, a.Backups); errors.Is(err, raftfsm.ErrNotLeader) {
 			var at string
 			if at, err = a.Meta.leaderAddress(); err == nil {
 				err = a.Client.call(ctx, http.MethodPost, at, pathBackups, true, s, &done)
 			}
 		}
-		if _, unsent := errors.AsType[unreachable](err); !unsent && !errors.Is(err, raftfsm.ErrNotLeader) && !errors.Is(err, ErrNoLeader) {
+		if _, unsent := errors.AsType[dialError](err); !unsent && !errors.Is(err, raftfsm.ErrNotLeader) && !errors.Is(err, ErrNoLeader) {
 			return done, err
 		}
 		select {
-		case <-time.After(leaderPause):
-		case <-look.Done():
+		case <-time.After(leaderRetryDelay):
+		case <-retrying.Done():
 			return done, err
 		}
 	}
@@ -135,10 +136,10 @@ type backupPath struct {
 	Backup string `path:"backup" doc:"Its name"`
 }
 
-// BackupPath is the path of a backup in the API.
+// BackupPath returns the admin API path of a backup.
 func BackupPath(name string) string { return "/v1/backups/" + url.PathEscape(name) }
 
-// BackupsReport is how it is with backups and logs.
+// BackupsReport is the status of backups and log archiving.
 type BackupsReport struct {
 	Backups *BackupStatus `json:"backups,omitempty" doc:"Not there: the cluster takes no backups by itself"`
 	Logs    []ArchivedLog `json:"logs" doc:"Of the shards, as far as their leaders answer"`
@@ -146,7 +147,7 @@ type BackupsReport struct {
 
 func (a admin) registerBackups() {
 	register(a, http.MethodGet, "/v1/backup-status", "backup-status", "How it is with the cluster's backups",
-		func(ctx context.Context, _ *nothing) (*body[BackupsReport], error) {
+		func(ctx context.Context, _ *noInput) (*body[BackupsReport], error) {
 			r, err := a.survey(ctx)
 			if err != nil {
 				return nil, err
@@ -154,7 +155,7 @@ func (a admin) registerBackups() {
 			return &body[BackupsReport]{r.BackupsReport}, nil
 		})
 	register(a, http.MethodGet, "/v1/backups", "list-backups", "The backups at backup-to",
-		func(ctx context.Context, _ *nothing) (*body[[]BackupReport], error) {
+		func(ctx context.Context, _ *noInput) (*body[[]BackupReport], error) {
 			list, err := a.listBackups(ctx)
 			if err != nil {
 				return nil, err
@@ -173,8 +174,8 @@ func (a admin) registerBackups() {
 			return nil, huma.NewError(http.StatusNotFound, "there is no such backup")
 		})
 	register(a, http.MethodPost, "/v1/backups", "begin-backup", "Take a backup now; one that is being taken is not begun again",
-		func(ctx context.Context, _ *nothing) (*body[BackupBegun], error) {
-			done, err := a.backupStep(ctx, backupStep{})
+		func(ctx context.Context, _ *noInput) (*body[BackupBegun], error) {
+			done, err := a.runBackupRequest(ctx, backupRequest{})
 			if err != nil {
 				return nil, adminError(err)
 			}
@@ -182,20 +183,21 @@ func (a admin) registerBackups() {
 		})
 	register(a, http.MethodDelete, "/v1/backups/{backup}", "remove-backup", "Delete a backup, or end the one that is being taken",
 		func(ctx context.Context, in *backupPath) (*struct{}, error) {
-			if _, err := a.backupStep(ctx, backupStep{Remove: in.Backup}); err != nil {
+			if _, err := a.runBackupRequest(ctx, backupRequest{Remove: in.Backup}); err != nil {
 				return nil, adminError(err)
 			}
 			return nil, nil
 		})
 }
 
-// backupStatus is the present state of the backups. This node's copy may be a second old, and lack a backup that has just begun.
+// backupStatus returns the current backup status. It asks the meta group's leader if possible, because the local copy
+// may be a second old and miss a backup that has just started.
 func (a admin) backupStatus(ctx context.Context) *BackupStatus {
 	if a.Backups == nil {
 		return nil
 	}
 	if at, err := a.Meta.leaderAddress(); err == nil {
-		ctx, cancel := context.WithTimeout(ctx, surveyPatience)
+		ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 		defer cancel()
 		if p, err := a.Client.Ping(ctx, at); err == nil && p.Leads {
 			return p.Backups
@@ -204,7 +206,7 @@ func (a admin) backupStatus(ctx context.Context) *BackupStatus {
 	return a.Backups.Status()
 }
 
-// listBackups has the one that is being taken in its place, too.
+// listBackups returns the stored backups, including the running one with its progress.
 func (a admin) listBackups(ctx context.Context) ([]BackupReport, error) {
 	if a.Backups == nil {
 		return nil, adminError(ErrNoBackups)
@@ -228,7 +230,7 @@ func (a admin) listBackups(ctx context.Context) ([]BackupReport, error) {
 	return list, nil
 }
 
-// BackupStatus is how it is with the cluster's backups.
+// BackupStatus fetches the status of backups and log archiving.
 func (c *AdminClient) BackupStatus(ctx context.Context) (r BackupsReport, err error) {
 	err = c.Call(ctx, http.MethodGet, "/v1/backup-status", nil, &r)
 	return r, err

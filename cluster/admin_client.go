@@ -14,27 +14,28 @@ import (
 	"sync/atomic"
 )
 
-// AdminClient calls the administrators' HTTP API. Without Token, User and Password it uses the TokenFile of a node on this machine, where it
-// may read that and the node asks for credentials.
+// AdminClient is a client of the admin API. If it has no Token, User or Password and a node on the same machine demands
+// credentials, it uses that node's TokenFile, provided that the file is readable.
 type AdminClient struct {
 	Address string // host:port
 	Token   string
-	// User and Password are those of a user with rights on the API, instead of the token. A password without a name is that of the user default.
+	// User and Password authenticate as an ACL user instead of with the token. A password without a name belongs to the
+	// default user.
 	User, Password string
-	HTTP           *http.Client // nil: http.DefaultClient
+	HTTP           *http.Client // defaults to http.DefaultClient
 
-	local atomic.Pointer[localToken] // of the TokenFile, once it was needed
+	local atomic.Pointer[localToken] // cached content of the TokenFile
 }
 
-// Call sends a request, with body as JSON unless it is nil, and reads the answer into out unless that is nil. An error
-// says what the API says.
+// Call sends a request with body encoded as JSON, and decodes the response into out. Either may be nil. If the API
+// rejects the request, the error has the API's message.
 func (c *AdminClient) Call(ctx context.Context, method, path string, body, out any) error {
 	answer, err := c.send(ctx, method, path, body)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = answer.Body.Close() }() // what was read is checked
-	b, err := io.ReadAll(io.LimitReader(answer.Body, maxAnswer))
+	defer func() { _ = answer.Body.Close() }() // read errors are checked
+	b, err := io.ReadAll(io.LimitReader(answer.Body, maxResponseBytes))
 	if err != nil {
 		return fmt.Errorf("answer of the admin API: %w", err)
 	}
@@ -47,7 +48,8 @@ func (c *AdminClient) Call(ctx context.Context, method, path string, body, out a
 	return nil
 }
 
-// send sends a request. The answer is one of success, and the caller closes it.
+// send sends a request, retrying once with the local token if the node points to a TokenFile. It returns only
+// successful responses, whose body the caller closes.
 func (c *AdminClient) send(ctx context.Context, method, path string, body any) (*http.Response, error) {
 	var text []byte
 	if body != nil {
@@ -57,15 +59,15 @@ func (c *AdminClient) send(ctx context.Context, method, path string, body any) (
 		}
 	}
 	shown := c.local.Load()
-	answer, err := c.request(ctx, method, path, text, shown)
+	answer, err := c.sendOnce(ctx, method, path, text, shown)
 	if err != nil {
 		return nil, err
 	}
 	if file := answer.Header.Get(tokenFileHeader); file != "" && c.Token == "" && c.User == "" && c.Password == "" {
-		if t := findToken(file, c.Address); t != nil && (shown == nil || *t != *shown) { // the server may have started anew
-			_ = answer.Body.Close() // the refusal is not needed
+		if t := loadToken(file, c.Address); t != nil && (shown == nil || *t != *shown) { // a restart changes the token
+			_ = answer.Body.Close() // discard the refusal
 			c.local.Store(t)
-			if answer, err = c.request(ctx, method, path, text, t); err != nil {
+			if answer, err = c.sendOnce(ctx, method, path, text, t); err != nil {
 				return nil, err
 			}
 		}
@@ -73,16 +75,16 @@ func (c *AdminClient) send(ctx context.Context, method, path string, body any) (
 	if answer.StatusCode/100 == 2 {
 		return answer, nil
 	}
-	defer func() { _ = answer.Body.Close() }() // what was read is checked
-	b, err := io.ReadAll(io.LimitReader(answer.Body, maxAnswer))
+	defer func() { _ = answer.Body.Close() }() // read errors are checked
+	b, err := io.ReadAll(io.LimitReader(answer.Body, maxResponseBytes))
 	if err != nil {
 		return nil, fmt.Errorf("answer of the admin API: %w", err)
 	}
-	return nil, adminAnswer(answer, b)
+	return nil, responseError(answer, b)
 }
 
-// request sends a request once, with local as its token unless that is nil.
-func (c *AdminClient) request(ctx context.Context, method, path string, body []byte, local *localToken) (*http.Response, error) {
+// sendOnce sends a single HTTP request. If local is not nil, it supplies the address and the token.
+func (c *AdminClient) sendOnce(ctx context.Context, method, path string, body []byte, local *localToken) (*http.Response, error) {
 	address := c.Address
 	if local != nil {
 		address = local.address
@@ -111,8 +113,8 @@ func (c *AdminClient) request(ctx context.Context, method, path string, body []b
 	return answer, nil
 }
 
-// adminAnswer is the error that an answer tells of.
-func adminAnswer(answer *http.Response, b []byte) error {
+// responseError converts an unsuccessful response and its body into an error.
+func responseError(answer *http.Response, b []byte) error {
 	var problem struct {
 		Detail string `json:"detail"`
 		Errors []struct {
@@ -130,11 +132,11 @@ func adminAnswer(answer *http.Response, b []byte) error {
 	return errors.New(problem.Detail)
 }
 
-// Status is the whole cluster.
+// Status fetches the status of the whole cluster.
 func (c *AdminClient) Status(ctx context.Context) (r Report, err error) {
 	err = c.Call(ctx, http.MethodGet, "/v1/status", nil, &r)
 	return r, err
 }
 
-// NodePath is the path of a node in the API.
+// NodePath returns the admin API path of a node, followed by rest.
 func NodePath(node, rest string) string { return "/v1/nodes/" + url.PathEscape(node) + rest }

@@ -7,27 +7,28 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 )
 
-// NamedCut is a mark that is kept where the backups are.
+// NamedCut is a named restore point, which is stored at the backup location.
 type NamedCut struct {
 	Name string `json:"name"`
 	Cut
 }
 
-// Marks is where marks are kept.
+// Marks stores named restore points.
 type Marks interface {
-	// Takes says why a mark of that name cannot be kept; nil: it can.
+	// Takes returns an error if a restore point with this name cannot be stored.
 	Takes(ctx context.Context, name string) error
+	// Keep stores a restore point.
 	Keep(ctx context.Context, m NamedCut) error
-	// List lists what is kept, the oldest first. If there is an error, nothing could be read.
+	// List returns the stored restore points, oldest first. It fails only if none could be read.
 	List(ctx context.Context) ([]NamedCut, error)
 }
 
-// MakeMark asks for a mark.
+// MakeMark is a request to create a restore point.
 type MakeMark struct {
 	Name string `json:"name,omitempty" doc:"Without one, the mark is answered and not kept"`
 }
 
-// Cut makes an exact cut through the logs of all shards.
+// Cut creates a restore point across all shards, without storing it.
 func (s *Source) Cut(ctx context.Context) (Cut, error) {
 	m := Marker{Self: s.Self, Latest: s.Meta.Latest, Client: s.Client, Markable: s.Markable, Clock: s.Clock}
 	return m.Cut(ctx)
@@ -35,7 +36,7 @@ func (s *Source) Cut(ctx context.Context) (Cut, error) {
 
 func (a admin) registerMarks() {
 	register(a, http.MethodGet, "/v1/marks", "list-marks", "The marks that are kept where the backups are",
-		func(ctx context.Context, _ *nothing) (*body[[]NamedCut], error) {
+		func(ctx context.Context, _ *noInput) (*body[[]NamedCut], error) {
 			if a.Marks == nil {
 				return nil, errNoMarks
 			}
@@ -45,12 +46,13 @@ func (a admin) registerMarks() {
 			}
 			return &body[[]NamedCut]{list}, nil
 		})
-	register(a, http.MethodPost, "/v1/marks", "make-mark", "Mark a moment that can be restored exactly, over all shards", a.makeMark)
+	register(a, http.MethodPost, "/v1/marks", "make-mark", "Mark a moment that can be restored exactly, over all shards", a.createRestorePoint)
 }
 
 var errNoMarks = huma.NewError(http.StatusNotFound, "this node keeps no marks")
 
-func (a admin) makeMark(ctx context.Context, in *body[MakeMark]) (*body[NamedCut], error) {
+// createRestorePoint creates a restore point, and stores it if the request gives it a name.
+func (a admin) createRestorePoint(ctx context.Context, in *body[MakeMark]) (*body[NamedCut], error) {
 	name := in.Body.Name
 	if name != "" {
 		if a.Marks == nil {
@@ -73,7 +75,7 @@ func (a admin) makeMark(ctx context.Context, in *body[MakeMark]) (*body[NamedCut
 	return &body[NamedCut]{m}, nil
 }
 
-// Cut makes an exact cut through the logs of all shards.
+// Cut creates a restore point across all shards, without storing it.
 func (c *AdminClient) Cut(ctx context.Context) (Cut, error) {
 	var m NamedCut
 	err := c.Call(ctx, http.MethodPost, "/v1/marks", MakeMark{}, &m)

@@ -7,14 +7,14 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 )
 
-// StartMove asks for a move; nodes are named by ID, the beginning of one, or an address.
+// StartMove is a request to move a replica. Nodes are named by ID, ID prefix or address.
 type StartMove struct {
 	Shard uint32 `json:"shard"`
 	From  string `json:"from"`
 	To    string `json:"to"`
 }
 
-// StartMigration asks for a migration.
+// StartMigration is a request to migrate slots.
 type StartMigration struct {
 	From  uint32  `json:"from" doc:"Shard"`
 	To    uint32  `json:"to" doc:"Shard"`
@@ -31,7 +31,7 @@ type migrationPath struct {
 
 func (a admin) registerMoves() {
 	register(a, http.MethodGet, "/v1/moves", "list-moves", "The moves of replicas that are under way",
-		func(ctx context.Context, _ *nothing) (*body[[]MoveReport], error) {
+		func(ctx context.Context, _ *noInput) (*body[[]MoveReport], error) {
 			r, err := a.survey(ctx)
 			if err != nil {
 				return nil, err
@@ -52,7 +52,7 @@ func (a admin) registerMoves() {
 		})
 	register(a, http.MethodPost, "/v1/moves", "start-move", "Move a shard's replica from node to node", a.startMove)
 	about := func(op func(uint64) Op) func(context.Context, *movePath) (*body[Accepted], error) {
-		return func(ctx context.Context, in *movePath) (*body[Accepted], error) { return a.change(ctx, op(in.Move)) }
+		return func(ctx context.Context, in *movePath) (*body[Accepted], error) { return a.apply(ctx, op(in.Move)) }
 	}
 	register(a, http.MethodPost, "/v1/moves/{move}/pause", "pause-move", "Have a move rest", about(func(id uint64) Op { return &PauseMove{id} }))
 	register(a, http.MethodPost, "/v1/moves/{move}/resume", "resume-move", "Have a move go on", about(func(id uint64) Op { return &ResumeMove{id} }))
@@ -60,20 +60,20 @@ func (a admin) registerMoves() {
 }
 
 func (a admin) startMove(ctx context.Context, in *body[StartMove]) (*body[Accepted], error) {
-	from, err := a.node(ctx, in.Body.From)
+	from, err := a.resolveNode(ctx, in.Body.From)
 	if err != nil {
 		return nil, err
 	}
-	to, err := a.node(ctx, in.Body.To)
+	to, err := a.resolveNode(ctx, in.Body.To)
 	if err != nil {
 		return nil, err
 	}
-	return a.begin(ctx, &MoveReplica{Shard: in.Body.Shard, From: from, To: to, Now: a.Clock().UnixMilli()})
+	return a.applyWithID(ctx, &MoveReplica{Shard: in.Body.Shard, From: from, To: to, Now: a.Clock().UnixMilli()})
 }
 
 func (a admin) registerMigrations() {
 	register(a, http.MethodGet, "/v1/migrations", "list-migrations", "The migrations of slots that are under way",
-		func(ctx context.Context, _ *nothing) (*body[[]MigrationReport], error) {
+		func(ctx context.Context, _ *noInput) (*body[[]MigrationReport], error) {
 			r, err := a.survey(ctx)
 			if err != nil {
 				return nil, err
@@ -95,7 +95,7 @@ func (a admin) registerMigrations() {
 	register(a, http.MethodPost, "/v1/migrations", "start-migration", "Take slots from one shard to another", a.startMigration)
 	about := func(op func(uint64) Op) func(context.Context, *migrationPath) (*body[Accepted], error) {
 		return func(ctx context.Context, in *migrationPath) (*body[Accepted], error) {
-			return a.change(ctx, op(in.Migration))
+			return a.apply(ctx, op(in.Migration))
 		}
 	}
 	register(a, http.MethodPost, "/v1/migrations/{migration}/pause", "pause-migration", "Have a migration rest",
@@ -107,8 +107,8 @@ func (a admin) registerMigrations() {
 }
 
 func (a admin) startMigration(ctx context.Context, in *body[StartMigration]) (*body[Accepted], error) {
-	if err := a.severalShards(ctx); err != nil {
+	if err := a.checkClusterMode(ctx); err != nil {
 		return nil, err
 	}
-	return a.begin(ctx, &MigrateSlots{From: in.Body.From, To: in.Body.To, Slots: in.Body.Slots, Now: a.Clock().UnixMilli()})
+	return a.applyWithID(ctx, &MigrateSlots{From: in.Body.From, To: in.Body.To, Slots: in.Body.Slots, Now: a.Clock().UnixMilli()})
 }

@@ -192,15 +192,15 @@ func testCallsAtANodeThatStarts(t *testing.T, w *world) {
 	w.check(r.WaitReady(t.Context()))
 	n.begin(r)
 	a := admin{AdminOptions: AdminOptions{Source: Source{Meta: n.meta.Load()}}}
-	if _, err := a.view(t.Context()); err == nil || !strings.Contains(err.Error(), ErrNoDocument.Error()) {
+	if _, err := a.waitView(t.Context()); err == nil || !strings.Contains(err.Error(), ErrNoDocument.Error()) {
 		t.Errorf("without a document: %v", err)
 	}
 	founded := make(chan error, 1)
 	go func() {
-		time.Sleep(documentPatience / 2)
+		time.Sleep(metadataTimeout / 2)
 		founded <- n.meta.Load().Found(t.Context(), d)
 	}()
-	if v, err := a.view(t.Context()); err != nil || v.Document.ClusterID != clusterID {
+	if v, err := a.waitView(t.Context()); err != nil || v.Document.ClusterID != clusterID {
 		t.Errorf("the document came meanwhile: %v", err)
 	}
 	w.check(<-founded)

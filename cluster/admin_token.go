@@ -10,24 +10,24 @@ import (
 	"strings"
 )
 
-// TokenFile is a file in a node's data folder that only root and the server's own user can read. With its token their commands call the
-// administrators' API without a password. Each start of the server writes another token. The file has one line:
+// TokenFile is a file in a node's data directory that only root and the server's OS user can read. Its token lets their
+// commands call the admin API without a password. Each start of the server writes a new token. The file has one line:
 //
 //	larder-admin ADDRESS TOKEN
 //
-// ADDRESS is where the API listens. A client sends the token there and nowhere else: while the server is down, another program may listen at
-// the client's address and name the file.
+// ADDRESS is where the API listens. A client sends the token there and nowhere else: while the server is down, another
+// program may listen at the client's address and name the file.
 type TokenFile struct{ path, token string }
 
-// TokenFileName is the file's name in the data folder.
+// TokenFileName is the file's name in the data directory.
 const TokenFileName = "admin.token"
 
-const tokenFileMark = "larder-admin"
+const tokenFileMagic = "larder-admin"
 
-// maxTokenFile bounds the file, bytes.
-const maxTokenFile = 1 << 10
+// maxTokenFileBytes limits how much of the file is read.
+const maxTokenFileBytes = 1 << 10
 
-// WriteTokenFile writes the file into a folder, for an API that listens at address.
+// WriteTokenFile atomically writes the token file into dir, for an API that listens at address.
 func WriteTokenFile(dir, address, token string) (*TokenFile, error) {
 	f := &TokenFile{filepath.Join(dir, TokenFileName), token}
 	made := f.path + ".new"
@@ -38,7 +38,7 @@ func WriteTokenFile(dir, address, token string) (*TokenFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	_, err = fmt.Fprintln(out, tokenFileMark, address, token)
+	_, err = fmt.Fprintln(out, tokenFileMagic, address, token)
 	if err = errors.Join(err, out.Close()); err == nil {
 		err = os.Rename(made, f.path)
 	}
@@ -54,19 +54,20 @@ func (f *TokenFile) Remove() error { return os.Remove(f.path) }
 // localToken is the content of a TokenFile.
 type localToken struct{ address, token string }
 
-// findToken reads the file that the API at an address has named. It returns nil if the file is not that API's, or cannot be read.
-func findToken(path, called string) *localToken {
-	if about, err := os.Stat(path); filepath.Base(path) != TokenFileName || err != nil || !about.Mode().IsRegular() {
+// loadToken reads the token file at path, which the API at the address called has pointed to. It returns nil if the
+// file cannot be read or belongs to another API.
+func loadToken(path, called string) *localToken {
+	if info, err := os.Stat(path); filepath.Base(path) != TokenFileName || err != nil || !info.Mode().IsRegular() {
 		return nil
 	}
 	f, err := os.Open(path)
 	if err != nil {
 		return nil
 	}
-	defer func() { _ = f.Close() }() // it is only read
-	text, err := io.ReadAll(io.LimitReader(f, maxTokenFile))
+	defer func() { _ = f.Close() }() // only read
+	text, err := io.ReadAll(io.LimitReader(f, maxTokenFileBytes))
 	words := strings.Fields(string(text))
-	if err != nil || len(words) != 3 || words[0] != tokenFileMark {
+	if err != nil || len(words) != 3 || words[0] != tokenFileMagic {
 		return nil
 	}
 	address, ok := sameListener(words[1], called)
@@ -76,7 +77,8 @@ func findToken(path, called string) *localToken {
 	return &localToken{address, words[2]}
 }
 
-// sameListener returns the address by which a listener of this machine is called, if called leads to the same port of this machine.
+// sameListener reports whether called refers to this machine and to the port of the listen address listens. If so, it
+// returns the address to dial for that listener.
 func sameListener(listens, called string) (address string, ok bool) {
 	host, port, err := net.SplitHostPort(listens)
 	calledHost, calledPort, e := net.SplitHostPort(called)
@@ -92,7 +94,7 @@ func sameListener(listens, called string) (address string, ok bool) {
 	return net.JoinHostPort(host, port), true
 }
 
-// isOwnHost says whether a host is this machine, by an address of it.
+// isOwnHost reports whether host is "localhost" or an IP address of this machine.
 func isOwnHost(host string) bool {
 	if IsLoopbackHost(host) {
 		return true
@@ -101,7 +103,7 @@ func isOwnHost(host string) bool {
 	if ip == nil {
 		return false
 	}
-	list, _ := net.InterfaceAddrs() // without them it is a stranger
+	list, _ := net.InterfaceAddrs() // on error, the host counts as remote
 	for _, a := range list {
 		if n, ok := a.(*net.IPNet); ok && n.IP.Equal(ip) {
 			return true

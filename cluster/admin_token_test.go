@@ -54,27 +54,27 @@ func TestOtherFilesAreNoTokens(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, TokenFileName)
 	const at = "127.0.0.1:7379"
-	if findToken(path, at) != nil {
+	if loadToken(path, at) != nil {
 		t.Error("there is no file")
 	}
 	for _, text := range []string{"", "root:x:0", "larder-admin " + at, "larder-admin " + at + " a b", "other " + at + " a"} {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if got := findToken(path, at); got != nil {
+		if got := loadToken(path, at); got != nil {
 			t.Errorf("%q: %+v", text, got)
 		}
 	}
 	if _, err := WriteTokenFile(dir, at, "t"); err != nil {
 		t.Fatal(err)
 	}
-	if got := findToken(path, at); got == nil || *got != (localToken{at, "t"}) {
+	if got := loadToken(path, at); got == nil || *got != (localToken{at, "t"}) {
 		t.Errorf("%+v", got)
 	}
 	if err := os.Rename(path, path+"2"); err != nil {
 		t.Fatal(err)
 	}
-	if findToken(path+"2", at) != nil {
+	if loadToken(path+"2", at) != nil {
 		t.Error("a file of another name is read")
 	}
 }
@@ -86,7 +86,7 @@ func TestUnknownTokenHasRightsOfDefault(t *testing.T) {
 	for shown, want := range map[string]*Refusal{"Bearer right": nil, "Bearer wrong": refusal} {
 		r := httptest.NewRequest(http.MethodGet, "http://127.0.0.1:7379/v1/status", nil)
 		r.Header.Set("Authorization", shown)
-		got, left := a.judge(r), r.Header.Get("Authorization")
+		got, left := a.authorize(r), r.Header.Get("Authorization")
 		if got != want || (left == "") != (want != nil) {
 			t.Errorf("%s: %v, with the header %q", shown, got, left)
 		}

@@ -14,28 +14,28 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 )
 
-// AgentOptions are what a node's agent works with.
+// AgentOptions holds the dependencies and settings of an Agent.
 type AgentOptions struct {
 	Self     NodeID
 	Meta     *Meta
 	Client   *Client
 	Replicas Replicas
 	Planner  Planner
-	// ReplaceAfter, if set, is asked for the planner's at each run.
+	// ReplaceAfter, if set, supplies Planner.ReplaceAfter for each planning run.
 	ReplaceAfter func() time.Duration
-	// Clock is the wall clock, with a monotonic reading.
+	// Clock returns the wall clock time with a monotonic reading.
 	Clock func() time.Time
-	// Tick is how often the agent looks at what it cannot be told of.
+	// Tick is the interval at which the agent polls when the metadata does not change.
 	Tick time.Duration
-	// Call bounds a call to another node.
+	// Call is the timeout of a request to another node.
 	Call time.Duration
-	// Rest is how long a group is left alone after an attempt to hand its leadership on, whether it worked or not. The
-	// group takes no writes during such an attempt.
+	// Rest is the minimum time between two leadership transfers of a group, successful or not. The group accepts no
+	// writes during a transfer.
 	Rest   time.Duration
 	Logger *slog.Logger
 }
 
-// EnsureDefaults fills in what was left out.
+// EnsureDefaults sets default values for unset options.
 func (o *AgentOptions) EnsureDefaults() {
 	o.Planner.EnsureDefaults()
 	if o.Tick == 0 {
@@ -52,9 +52,9 @@ func (o *AgentOptions) EnsureDefaults() {
 	}
 }
 
-// Validate reports every fault at once.
+// Validate returns an error that lists all invalid options.
 func (o *AgentOptions) Validate() error {
-	var f faults
+	var f problems
 	f.check(isHexID(string(o.Self)), "cluster options: Self is no node's ID")
 	f.check(o.Meta != nil, "cluster options: no Meta")
 	f.check(o.Client != nil, "cluster options: no Client")
@@ -64,8 +64,8 @@ func (o *AgentOptions) Validate() error {
 	return errors.Join(f...)
 }
 
-// Agent makes what the document says come true, as far as it is this node's part. It plans while it leads the meta group,
-// and it changes the membership of the groups that it leads.
+// Agent performs this node's share of bringing the cluster into the state that the metadata describes. It runs the
+// planner while the node leads the meta group, and changes the membership of the groups that the node leads.
 type Agent struct {
 	opts     AgentOptions
 	ctx      context.Context
@@ -75,12 +75,12 @@ type Agent struct {
 
 	mu struct {
 		lock.Leaf
-		busy  map[uint32]bool      // groups for which a step is under way
-		rests map[uint32]time.Time // groups whose leadership is not handed on before
+		busy         map[uint32]bool      // groups for which manageGroup is running
+		nextTransfer map[uint32]time.Time // by group: no leadership transfer before this time
 	}
 }
 
-// StartAgent starts the agent's goroutines.
+// StartAgent starts an agent.
 func StartAgent(o AgentOptions) (*Agent, error) {
 	o.EnsureDefaults()
 	if err := o.Validate(); err != nil {
@@ -88,36 +88,36 @@ func StartAgent(o AgentOptions) (*Agent, error) {
 	}
 	a := &Agent{opts: o}
 	a.ctx, a.cancel = context.WithCancel(context.Background())
-	a.mu.busy, a.mu.rests = map[uint32]bool{}, map[uint32]time.Time{}
-	a.lastSeen.mu.last = map[NodeID]time.Time{}
-	a.loops.Go(a.plan)
-	a.loops.Go(a.groups)
+	a.mu.busy, a.mu.nextTransfer = map[uint32]bool{}, map[uint32]time.Time{}
+	a.lastSeen.mu.lastAnswer = map[NodeID]time.Time{}
+	a.loops.Go(a.planLoop)
+	a.loops.Go(a.membershipLoop)
 	return a, nil
 }
 
-// Close stops the agent and waits for its goroutines. Groups that are closed first let it go at once; otherwise a change
-// of a group that is under way is waited for.
+// Close stops the agent and waits for its goroutines. It waits for membership changes in progress, unless their groups
+// have been closed first.
 func (a *Agent) Close() {
 	a.cancel()
 	a.loops.Wait()
 }
 
-// plan is the meta leader's loop.
-func (a *Agent) plan() {
+// planLoop pings all nodes and runs the planner, while this node leads the meta group.
+func (a *Agent) planLoop() {
 	var pings sync.WaitGroup
 	defer pings.Wait()
 	led := false
 	for v := range a.opts.Meta.Views(a.ctx, a.opts.Tick) {
 		leads := a.opts.Meta.Leads()
 		if leads && !led {
-			a.lastSeen.reset() // what was heard before says nothing: others did the listening
+			a.lastSeen.reset() // contact times from an earlier leadership are outdated
 		}
 		led = leads
 		if !leads {
 			continue
 		}
 		for _, n := range v.Document.Nodes {
-			a.listen(&pings, n)
+			a.startPing(&pings, n)
 		}
 		now := a.opts.Clock()
 		silence := a.lastSeen.silence(v.Document, a.opts.Self, now)
@@ -128,6 +128,7 @@ func (a *Agent) plan() {
 	}
 }
 
+// planner returns the planner with the current ReplaceAfter.
 func (a *Agent) planner() *Planner {
 	p := a.opts.Planner
 	if a.opts.ReplaceAfter != nil {
@@ -137,100 +138,105 @@ func (a *Agent) planner() *Planner {
 	return &p
 }
 
-// logError logs an error, unless it is one that is expected to occur.
-func (a *Agent) logError(what string, err error) {
+// logError logs the failure of an operation, except for the errors expected from shutdown and loss of leadership.
+func (a *Agent) logError(operation string, err error) {
 	if err == nil || a.ctx.Err() != nil || errors.Is(err, raftfsm.ErrNotLeader) || errors.Is(err, raftfsm.ErrClosed) {
 		return
 	}
-	a.opts.Logger.Warn("cluster: "+what, "error", err)
+	a.opts.Logger.Warn("cluster: "+operation, "error", err)
 }
 
-// listen pings a node, unless a ping is under way or the last one is recent.
-func (a *Agent) listen(pings *sync.WaitGroup, n Node) {
-	if n.ID == a.opts.Self || !a.lastSeen.begin(n.ID, a.opts.Clock(), a.opts.Tick/2) {
+// startPing pings a node in the background, unless a ping is in flight or the last one was recent.
+func (a *Agent) startPing(pings *sync.WaitGroup, n Node) {
+	if n.ID == a.opts.Self || !a.lastSeen.beginPing(n.ID, a.opts.Clock(), a.opts.Tick/2) {
 		return
 	}
 	pings.Go(func() {
 		ctx, cancel := context.WithTimeout(a.ctx, a.opts.Call)
 		defer cancel()
 		p, err := a.opts.Client.Ping(ctx, n.Peer)
-		a.lastSeen.end(n.ID, err == nil && p.Node == n.ID, a.opts.Clock())
+		a.lastSeen.endPing(n.ID, err == nil && p.Node == n.ID, a.opts.Clock())
 	})
 }
 
-// liveness is when nodes were last heard of, by this leader of the meta group.
+// liveness tracks when each node last answered this leader of the meta group.
 type liveness struct {
 	mu struct {
 		lock.Leaf
-		last  map[NodeID]time.Time
-		asked map[NodeID]time.Time
-		busy  map[NodeID]bool
+		lastAnswer map[NodeID]time.Time
+		lastPing   map[NodeID]time.Time
+		busy       map[NodeID]bool
 	}
 }
 
+// reset forgets all contact times.
 func (l *liveness) reset() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	clear(l.mu.last)
+	clear(l.mu.lastAnswer)
 }
 
-func (l *liveness) begin(id NodeID, now time.Time, pause time.Duration) bool {
+// beginPing reports whether a node should be pinged now, and if so marks the ping as in flight. pause is the minimum
+// time between pings.
+func (l *liveness) beginPing(id NodeID, now time.Time, pause time.Duration) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.mu.busy == nil {
-		l.mu.busy, l.mu.asked = map[NodeID]bool{}, map[NodeID]time.Time{}
+		l.mu.busy, l.mu.lastPing = map[NodeID]bool{}, map[NodeID]time.Time{}
 	}
-	if at, ok := l.mu.asked[id]; l.mu.busy[id] || ok && now.Sub(at) < pause {
+	if at, ok := l.mu.lastPing[id]; l.mu.busy[id] || ok && now.Sub(at) < pause {
 		return false
 	}
-	l.mu.busy[id], l.mu.asked[id] = true, now
+	l.mu.busy[id], l.mu.lastPing[id] = true, now
 	return true
 }
 
-func (l *liveness) end(id NodeID, answered bool, now time.Time) {
+// endPing records the result of a ping.
+func (l *liveness) endPing(id NodeID, answered bool, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.mu.busy, id)
 	if answered {
-		l.mu.last[id] = now
+		l.mu.lastAnswer[id] = now
 	}
 }
 
-// silence is how long each node has been silent. For one that has not been heard of yet in this leadership it begins now;
-// if it was gone, it is not back before it has been heard of.
+// silence returns for how long each node has been unresponsive. For a node that has not answered during this
+// leadership, the time starts now. If such a node is gone, it is omitted, so that it stays gone until it answers.
 func (l *liveness) silence(d *Document, self NodeID, now time.Time) Silence {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s := Silence{self: 0}
 	for _, n := range d.Nodes {
-		at, heard := l.mu.last[n.ID]
+		at, heard := l.mu.lastAnswer[n.ID]
 		switch {
 		case n.ID == self:
 		case heard:
 			s[n.ID] = now.Sub(at)
 		case n.State != NodeGone:
-			s[n.ID], l.mu.last[n.ID] = 0, now
+			s[n.ID], l.mu.lastAnswer[n.ID] = 0, now
 		}
 	}
 	return s
 }
 
-// groups is the loop that looks after the groups that this node leads.
-func (a *Agent) groups() {
+// membershipLoop starts manageGroup for each group that this node leads and that may need a change.
+func (a *Agent) membershipLoop() {
 	for v := range a.opts.Meta.Views(a.ctx, a.opts.Tick) {
 		for group, r := range a.opts.Replicas() {
-			if !r.CanRead() || !a.mayNeedWork(v, group, r) || !a.take(group) {
+			if !r.CanRead() || !a.mayNeedWork(v, group, r) || !a.tryLockGroup(group) {
 				continue
 			}
 			a.loops.Go(func() {
-				defer a.give(group)
+				defer a.unlockGroup(group)
 				a.manageGroup(group, r)
 			})
 		}
 	}
 }
 
-func (a *Agent) take(group uint32) bool {
+// tryLockGroup marks a group as being managed. It returns false if it already is.
+func (a *Agent) tryLockGroup(group uint32) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.mu.busy[group] {
@@ -240,31 +246,32 @@ func (a *Agent) take(group uint32) bool {
 	return true
 }
 
-func (a *Agent) give(group uint32) {
+func (a *Agent) unlockGroup(group uint32) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	delete(a.mu.busy, group)
 }
 
-// mayNeedWork returns whether a group may need a change, without a request to other nodes.
+// mayNeedWork reports whether a group's configuration, leader or metadata entry may need a change. It makes no requests
+// to other nodes.
 func (a *Agent) mayNeedWork(v *View, group uint32, r Replica) bool {
 	g := a.groupView(v, group, r)
 	if len(g.Voters) == 0 {
-		return false // the document does not have it
+		return false // the group is not in the metadata
 	}
-	if !g.Settled() || g.Voters[0] != a.opts.Self && !a.isResting(group) {
+	if !g.Settled() || g.Voters[0] != a.opts.Self && !a.inTransferCooldown(group) {
 		return true
 	}
 	s := v.Shard(group)
-	return s != nil && (v.Document.moving(group) != nil || s.Leader != a.opts.Self || s.Term < r.Stats().Term)
+	return s != nil && (v.Document.activeMove(group) != nil || s.Leader != a.opts.Self || s.Term < r.Stats().Term)
 }
 
-// groupView is what is known of a group without asking anybody.
+// groupView returns a group's desired and actual membership from local information. Ready is left unset.
 func (a *Agent) groupView(v *View, group uint32, r Replica) GroupView {
 	g := GroupView{Self: a.opts.Self, Paused: v.Document.ShardPaused(group), Members: map[NodeID]bool{}}
 	g.Voters, g.Learners = v.Document.Desired(group)
 	if at := slices.Index(g.Voters, a.opts.Self); group == MetaGroup && at > 0 {
-		g.Voters[0], g.Voters[at] = g.Voters[at], g.Voters[0] // the next leader of the meta group may continue
+		g.Voters[0], g.Voters[at] = g.Voters[at], g.Voters[0] // any voter may keep leading the meta group
 	}
 	servers, index := r.Configuration()
 	g.Index = index
@@ -274,39 +281,40 @@ func (a *Agent) groupView(v *View, group uint32, r Replica) GroupView {
 	return g
 }
 
-// isResting returns whether a group's leadership was handed over so recently that it stays for now.
-func (a *Agent) isResting(group uint32) bool {
+// inTransferCooldown reports whether the group's last leadership transfer was less than Rest ago.
+func (a *Agent) inTransferCooldown(group uint32) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.opts.Clock().Before(a.mu.rests[group])
+	return a.opts.Clock().Before(a.mu.nextTransfer[group])
 }
 
-func (a *Agent) rest(group uint32) {
+func (a *Agent) startTransferCooldown(group uint32) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.mu.rests[group] = a.opts.Clock().Add(a.opts.Rest)
+	a.mu.nextTransfer[group] = a.opts.Clock().Add(a.opts.Rest)
 }
 
-// manageGroup takes the next steps for a group until none is left.
+// manageGroup applies membership changes to a group until none is possible, an error occurs, or leadership is
+// transferred.
 func (a *Agent) manageGroup(group uint32, r Replica) {
 	for a.ctx.Err() == nil && r.CanRead() {
-		v := a.report(a.opts.Meta.View(), group, r)
+		v := a.reportGroupState(a.opts.Meta.View(), group, r)
 		if v == nil {
 			return
 		}
 		g := a.groupView(v, group, r)
-		if g.needsReady() { // which takes a call to each member, and the meta group has all nodes
-			g.Ready = a.ready(v, group, r, &g)
+		if g.needsReady() { // costs one request per member, and the meta group contains all nodes
+			g.Ready = a.caughtUpReplicas(v, group, r, &g)
 		}
 		action := g.Next()
-		if action.Kind == ActNone || action.Kind == ActTransfer && a.isResting(group) {
+		if action.Kind == ActNone || action.Kind == ActTransfer && a.inTransferCooldown(group) {
 			return
 		}
 		if action.Kind == ActTransfer {
-			a.rest(group)
+			a.startTransferCooldown(group)
 		}
 		a.opts.Logger.Info("cluster: membership", "group", group, "change", action.Kind.String(), "node", action.Node)
-		if err := act(r, action, placeAddress(v, action.Node, r), g.Index); err != nil {
+		if err := act(r, action, configAddress(v, action.Node, r), g.Index); err != nil {
 			a.logError("membership", err)
 			return
 		}
@@ -316,7 +324,7 @@ func (a *Agent) manageGroup(group uint32, r Replica) {
 	}
 }
 
-// act changes the group.
+// applyAction executes a membership change, conditional on the index of the configuration.
 func act(r Replica, action Action, address raft.ServerAddress, index uint64) error {
 	id := raft.ServerID(action.Node)
 	switch action.Kind {
@@ -334,9 +342,9 @@ func act(r Replica, action Action, address raft.ServerAddress, index uint64) err
 	return nil
 }
 
-// placeAddress is the address that a node's place in a group's configuration has. A node that has come to the address of one
-// that is gone but has its place still gets one that nobody else has.
-func placeAddress(v *View, id NodeID, r Replica) raft.ServerAddress {
+// configAddress returns the address to use for a node in a group's Raft configuration. Raft requires unique addresses,
+// so a node that has taken over the address of a gone member gets a disambiguated one.
+func configAddress(v *View, id NodeID, r Replica) raft.ServerAddress {
 	at := raft.ServerAddress(v.Address(id))
 	servers, _ := r.Configuration()
 	for _, s := range servers {
@@ -350,8 +358,8 @@ func placeAddress(v *View, id NodeID, r Replica) raft.ServerAddress {
 	return at
 }
 
-// address is where a node is, as the document or else the group's configuration says.
-func (a *Agent) address(v *View, id NodeID, r Replica) string {
+// dialAddress returns a node's cluster address from the metadata, or else from the group's configuration, or "".
+func (a *Agent) dialAddress(v *View, id NodeID, r Replica) string {
 	if at := v.Address(id); at != "" {
 		return at
 	}
@@ -364,17 +372,17 @@ func (a *Agent) address(v *View, id NodeID, r Replica) string {
 	return ""
 }
 
-// caughtUpWithin is how many entries a replica that has caught up may be behind.
-const caughtUpWithin = 1000
+// maxCaughtUpLag is how many entries a replica may lag and still count as caught up.
+const maxCaughtUpLag = 1000
 
-// ready asks the replicas of a group how far they are.
-func (a *Agent) ready(v *View, group uint32, r Replica, g *GroupView) map[NodeID]bool {
+// caughtUpReplicas queries the members of a group, and returns the set of those that answer and have caught up.
+func (a *Agent) caughtUpReplicas(v *View, group uint32, r Replica, g *GroupView) map[NodeID]bool {
 	here := r.Stats()
 	ready := map[NodeID]bool{a.opts.Self: true}
 	var mu lock.Leaf
 	var calls sync.WaitGroup
 	for id := range g.Members {
-		at := a.address(v, id, r)
+		at := a.dialAddress(v, id, r)
 		if id == a.opts.Self || at == "" {
 			continue
 		}
@@ -386,10 +394,11 @@ func (a *Agent) ready(v *View, group uint32, r Replica, g *GroupView) map[NodeID
 				return
 			}
 			replica := find(s.Replicas, func(r *ReplicaStatus) bool { return r.Group == group })
-			// The index of what has been applied counts commands alone; that of what was committed is 0 until a leader told it.
-			// With the vote of one that doubts itself, a group could be left without a majority that counts.
-			if replica != nil && !replica.Doubtful && !replica.Behind && replica.Committed > 0 && replica.Committed+caughtUpWithin >= here.Committed &&
-				replica.Applied+caughtUpWithin >= here.Applied {
+			// Applied counts only command entries, and Committed is 0 until a leader has reported it. A replica that
+			// may have lost entries is excluded, because giving it a vote could leave the group without a valid
+			// majority.
+			if replica != nil && !replica.Doubtful && !replica.Behind && replica.Committed > 0 && replica.Committed+maxCaughtUpLag >= here.Committed &&
+				replica.Applied+maxCaughtUpLag >= here.Applied {
 				mu.Lock()
 				defer mu.Unlock()
 				ready[id] = true
@@ -400,9 +409,9 @@ func (a *Agent) ready(v *View, group uint32, r Replica, g *GroupView) map[NodeID
 	return ready
 }
 
-// report notes in the document the leader of a shard, and the moves that have ended. It returns the document that holds then, or nil
-// if it is not at hand.
-func (a *Agent) report(v *View, group uint32, r Replica) *View {
+// reportGroupState records a shard's leader and its completed moves in the metadata, and returns the resulting view.
+// For the meta group it only fetches the latest view. It returns nil on failure.
+func (a *Agent) reportGroupState(v *View, group uint32, r Replica) *View {
 	ctx, cancel := context.WithTimeout(a.ctx, 5*a.opts.Call)
 	defer cancel()
 	if group == MetaGroup {

@@ -27,14 +27,14 @@ func TestPlacesHaveDistinctAddresses(t *testing.T) {
 	v := NewView(&d)
 	at := raft.ServerAddress(fresh.Peer)
 	r := placed{servers: []raft.Server{{ID: raft.ServerID(id(2)), Address: at}}}
-	if got := placeAddress(v, id(3), r); got == at || got == "" {
+	if got := configAddress(v, id(3), r); got == at || got == "" {
 		t.Errorf("two places have the address %q", got)
 	}
 	r.servers = append(r.servers, raft.Server{ID: raft.ServerID(id(3)), Address: "old:1"})
-	if got := placeAddress(v, id(3), r); got != "old:1" {
+	if got := configAddress(v, id(3), r); got != "old:1" {
 		t.Errorf("a place that is there changed its address to %q", got)
 	}
-	if got := placeAddress(v, id(3), placed{}); got != at {
+	if got := configAddress(v, id(3), placed{}); got != at {
 		t.Errorf("with nobody in the way the address is %q", got)
 	}
 }
@@ -43,16 +43,16 @@ func TestPlacesHaveDistinctAddresses(t *testing.T) {
 // lasts already. Who was gone stays so until he is heard.
 func TestSilence(t *testing.T) {
 	var l liveness
-	l.mu.last = map[NodeID]time.Time{}
+	l.mu.lastAnswer = map[NodeID]time.Time{}
 	start := time.Unix(1000, 0)
 	d := must(t, founded(t, 1, 3), Join{Node: aNode(2, "")}, Join{Node: aNode(3, "")}, Join{Node: aNode(4, "")})
 	d.Node(id(4)).State = NodeGone
 	l.silence(&d, id(1), start)
-	if !l.begin(id(2), start, time.Second) || l.begin(id(2), start, time.Second) {
+	if !l.beginPing(id(2), start, time.Second) || l.beginPing(id(2), start, time.Second) {
 		t.Error("two pings at once, or none")
 	}
-	l.end(id(2), true, start.Add(time.Second))
-	if l.begin(id(2), start.Add(time.Second/2), time.Second) {
+	l.endPing(id(2), true, start.Add(time.Second))
+	if l.beginPing(id(2), start.Add(time.Second/2), time.Second) {
 		t.Error("a ping right after the last one")
 	}
 	s := l.silence(&d, id(1), start.Add(3*time.Second))

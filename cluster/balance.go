@@ -7,57 +7,59 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// balance chooses nodes for the replicas of all shards that may move. Replicas stay where they are, but for these:
+// balancer chooses nodes for the replicas of the shards that may move. It leaves replicas in place, except:
 //
-//   - those on nodes that are leaving or gone, and those that are too many
-//   - those in a zone that has at least two more of their shard than another zone that could take them
-//   - some of nodes that have far more than the average, or far less than one that could take them
+//   - those on draining or gone nodes, and those in excess of the replication factor
+//   - those in a zone that has at least two more replicas of their shard than another zone that could take them
+//   - some on nodes whose load is far above the average, or that can supply a node far below it
 //
-// The places depend on the document alone, and a balanced document stays as it is. So a node that joins takes its share, and nothing
-// moves between the others; the replicas of a lost node go to the nodes that have fewest. It stops within a tenth of the average, so
-// that a shard more or less moves nothing else.
-type balance struct {
-	nodes  []*balanced // by ID
-	byID   map[NodeID]*balanced
+// The result is deterministic, and a balanced placement is left unchanged. A joining node therefore takes its share
+// without any moves between the other nodes, and the replicas of a lost node go to the least loaded ones. Balancing
+// stops within 10% of the average, so that adding or removing one shard moves nothing else.
+type balancer struct {
+	nodes  []*balanceNode // sorted by ID
+	byID   map[NodeID]*balanceNode
 	factor int
 }
 
-// balanced is a node that may have replicas.
-type balanced struct {
+// balanceNode is a node that may hold replicas, with its planned load.
+type balanceNode struct {
 	Node
-	takes  bool // it has been heard of lately
+	alive bool // the node has answered recently, and can receive replicas
+	// number of replicas
 	load   int
-	shards []*movable // with a replica here that may move
+	shards []*balanceShard // unpinned shards that have a replica here
 }
 
-// movable is a shard whose replicas may move.
-type movable struct {
+// balanceShard is a shard whose replicas may move.
+type balanceShard struct {
 	id     uint32
-	pinned bool // only what is on a node that is leaving or gone moves
-	nodes  []*balanced
+	pinned bool // only replicas on draining or gone nodes move
+	nodes  []*balanceNode
 }
 
-// newBalance counts what the nodes have, or will have once all moves have ended.
-func newBalance(w *planning) *balance { return balanceOf(w, w.d.upNodes(), w.d.copies()) }
+// newBalancer returns a balancer for all replicas over all nodes that are up.
+func newBalancer(w *planning) *balancer { return newBalancerFor(w, w.d.upNodes(), w.d.totalReplicas()) }
 
-// balanceOf is newBalance for some of the nodes, which are to hold factor replicas of each shard.
-func balanceOf(w *planning, nodes []Node, factor int) *balance {
-	b := &balance{byID: map[NodeID]*balanced{}, factor: factor}
+// newBalancerFor returns a balancer that places factor replicas of each shard on the given nodes.
+func newBalancerFor(w *planning, nodes []Node, factor int) *balancer {
+	b := &balancer{byID: map[NodeID]*balanceNode{}, factor: factor}
 	for _, n := range nodes {
-		known := &balanced{Node: n, takes: w.isAlive(n.ID)}
+		known := &balanceNode{Node: n, alive: w.isAlive(n.ID)}
 		b.nodes = append(b.nodes, known)
 		b.byID[n.ID] = known
 	}
-	slices.SortFunc(b.nodes, func(a, b *balanced) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(b.nodes, func(a, b *balanceNode) int { return cmp.Compare(a.ID, b.ID) })
 	return b
 }
 
-// run returns where the replicas of those shards are to be, by the shard's number, without an order.
-func (b *balance) run(d *Document, free func(*Shard) bool) map[uint32][]NodeID {
-	var shards []*movable
+// run returns the nodes for the replicas of each shard for which free returns true, by shard ID and in no particular
+// order. Loads count moves in progress as completed.
+func (b *balancer) run(d *Document, free func(*Shard) bool) map[uint32][]NodeID {
+	var shards []*balanceShard
 	for i := range d.Shards {
 		s := &d.Shards[i]
-		p := &movable{id: s.ID, pinned: s.Pinned}
+		p := &balanceShard{id: s.ID, pinned: s.Pinned}
 		for _, id := range s.Replicas {
 			if n := b.byID[id]; n != nil {
 				n.load++
@@ -71,20 +73,20 @@ func (b *balance) run(d *Document, free func(*Shard) bool) map[uint32][]NodeID {
 	for _, p := range shards {
 		for len(p.nodes) > b.factor {
 			if p.pinned {
-				b.drop(p, p.nodes[len(p.nodes)-1])
+				b.dropReplica(p, p.nodes[len(p.nodes)-1])
 			} else {
-				b.drop(p, b.leastUseful(p))
+				b.dropReplica(p, b.leastUseful(p))
 			}
 		}
 	}
 	for _, p := range shards {
-		for len(p.nodes) < b.factor && b.add(p) {
+		for len(p.nodes) < b.factor && b.addReplica(p) {
 		}
 		if !p.pinned {
-			b.spread(p)
+			b.spreadOverZones(p)
 		}
 	}
-	b.even(shards)
+	b.evenLoad(shards)
 	out := make(map[uint32][]NodeID, len(shards))
 	for _, p := range shards {
 		list := make([]NodeID, len(p.nodes))
@@ -96,9 +98,10 @@ func (b *balance) run(d *Document, free func(*Shard) bool) map[uint32][]NodeID {
 	return out
 }
 
-// add gives a shard one more replica, in the zone that has the fewest of it.
-func (b *balance) add(p *movable) bool {
-	n := b.inEmptiestZone(p, len(p.nodes))
+// addReplica adds a replica in the zone that has the fewest replicas of the shard. It returns false if no node can take
+// one.
+func (b *balancer) addReplica(p *balanceShard) bool {
+	n := b.pickInEmptiestZone(p, len(p.nodes))
 	if n == nil {
 		return false
 	}
@@ -107,65 +110,67 @@ func (b *balance) add(p *movable) bool {
 	return true
 }
 
-// inEmptiestZone returns a node for another replica, from the zone with the fewest replicas of the shard, provided that these are at most limit.
-func (b *balance) inEmptiestZone(p *movable, limit int) *balanced {
+// pickInEmptiestZone returns a node for a new replica from the zone with the fewest replicas of the shard. It returns
+// nil if all eligible zones have more than limit.
+func (b *balancer) pickInEmptiestZone(p *balanceShard, limit int) *balanceNode {
 	for count := 0; count <= limit; count++ {
-		if n := b.least(p, func(n *balanced) bool { return p.inZone(n.Zone) == count }); n != nil {
+		if n := b.leastLoaded(p, func(n *balanceNode) bool { return p.countInZone(n.Zone) == count }); n != nil {
 			return n
 		}
 	}
 	return nil
 }
 
-// spread evens out a shard's replicas over the zones. Then the fullest zone has as few as the nodes allow.
-func (b *balance) spread(p *movable) {
+// spreadOverZones evens out a shard's replicas over the zones, so that the fullest zone has as few as the nodes allow.
+func (b *balancer) spreadOverZones(p *balanceShard) {
 	for {
 		from := b.leastUseful(p)
 		if from == nil {
 			return
 		}
-		to := b.inEmptiestZone(p, p.inZone(from.Zone)-2)
+		to := b.pickInEmptiestZone(p, p.countInZone(from.Zone)-2)
 		if to == nil {
 			return
 		}
-		b.drop(p, from)
+		b.dropReplica(p, from)
 		p.nodes = append(p.nodes, to)
 		to.load++
 	}
 }
 
-// least is the node with the fewest replicas of those that may take one of this shard. Of several that is one by chance, as far as
-// the shard's and the node's names go: else the same few nodes would have the same shards.
-func (b *balance) least(p *movable, may func(*balanced) bool) (found *balanced) {
-	var mark uint64
+// leastLoaded returns the least loaded node that can take a replica of the shard and satisfies may, or nil. Ties are
+// broken by a hash of the shard and node IDs; otherwise the same few nodes would share all their shards.
+func (b *balancer) leastLoaded(p *balanceShard, may func(*balanceNode) bool) (found *balanceNode) {
+	var rank uint64
 	for _, n := range b.nodes {
-		if !n.takes || found != nil && n.load > found.load || slices.Contains(p.nodes, n) || !may(n) {
+		if !n.alive || found != nil && n.load > found.load || slices.Contains(p.nodes, n) || !may(n) {
 			continue
 		}
-		if m := p.mark(n); found == nil || n.load < found.load || m < mark {
-			found, mark = n, m
+		if m := p.tieBreak(n); found == nil || n.load < found.load || m < rank {
+			found, rank = n, m
 		}
 	}
 	return found
 }
 
-// leastUseful is the replica that the shard can do without best: one whose zone has most of them, on the fullest node. Of several it is the last
-// one: the first leads, and the last may not vote.
-func (b *balance) leastUseful(p *movable) (found *balanced) {
+// leastUseful returns the node whose replica the shard needs least: the most loaded one in the zone with the most
+// replicas. Ties go to the last one, since the first replica leads and the last may have no vote.
+func (b *balancer) leastUseful(p *balanceShard) (found *balanceNode) {
 	for _, n := range p.nodes {
-		if found == nil || cmp.Or(cmp.Compare(p.inZone(n.Zone), p.inZone(found.Zone)), cmp.Compare(n.load, found.load)) >= 0 {
+		if found == nil || cmp.Or(cmp.Compare(p.countInZone(n.Zone), p.countInZone(found.Zone)), cmp.Compare(n.load, found.load)) >= 0 {
 			found = n
 		}
 	}
 	return found
 }
 
-func (b *balance) drop(p *movable, n *balanced) {
-	p.nodes = slices.DeleteFunc(p.nodes, func(o *balanced) bool { return o == n })
+func (b *balancer) dropReplica(p *balanceShard, n *balanceNode) {
+	p.nodes = slices.DeleteFunc(p.nodes, func(o *balanceNode) bool { return o == n })
 	n.load--
 }
 
-func (p *movable) inZone(zone string) (n int) {
+// countInZone returns the number of the shard's replicas in a zone.
+func (p *balanceShard) countInZone(zone string) (n int) {
 	for _, o := range p.nodes {
 		if o.Zone == zone {
 			n++
@@ -174,12 +179,14 @@ func (p *movable) inZone(zone string) (n int) {
 	return n
 }
 
-func (p *movable) mark(n *balanced) uint64 {
+// tieBreak returns a deterministic pseudo-random rank of a node for this shard.
+func (p *balanceShard) tieBreak(n *balanceNode) uint64 {
 	return xxh3.HashStringSeed(string(n.ID), uint64(p.id))
 }
 
-// even moves replicas from the fullest nodes to the emptiest ones while a node has more than a tenth above or below the average.
-func (b *balance) even(shards []*movable) {
+// evenLoad moves replicas from the most loaded nodes to the least loaded ones while some node is more than 10% off the
+// average.
+func (b *balancer) evenLoad(shards []*balanceShard) {
 	all := 0
 	for _, n := range b.nodes {
 		all += n.load
@@ -196,21 +203,22 @@ func (b *balance) even(shards []*movable) {
 	high, low := average*1.1, average*0.9
 	for {
 		order := slices.Clone(b.nodes)
-		slices.SortStableFunc(order, func(a, b *balanced) int { return cmp.Compare(b.load, a.load) })
-		if !b.relieve(order, high) && !b.feed(order, low) {
+		slices.SortStableFunc(order, func(a, b *balanceNode) int { return cmp.Compare(b.load, a.load) })
+		if !b.relieveOverloaded(order, high) && !b.fillUnderloaded(order, low) {
 			return
 		}
 	}
 }
 
-// relieve takes a replica from the fullest node that can do without one, if it has more than it should.
-func (b *balance) relieve(order []*balanced, high float64) bool {
+// relieveOverloaded moves one replica off the most loaded node above high that can give one up, and reports whether it
+// did. order is sorted by descending load.
+func (b *balancer) relieveOverloaded(order []*balanceNode, high float64) bool {
 	for _, from := range order {
 		if float64(from.load) <= high {
 			return false
 		}
 		for _, to := range slices.Backward(order) {
-			if b.move(from, to) {
+			if b.tryMove(from, to) {
 				return true
 			}
 		}
@@ -218,14 +226,15 @@ func (b *balance) relieve(order []*balanced, high float64) bool {
 	return false
 }
 
-// feed gives a replica to the emptiest node that can take one, if it has fewer than it should.
-func (b *balance) feed(order []*balanced, low float64) bool {
+// fillUnderloaded moves one replica to the least loaded node below low that can take one, and reports whether it did.
+// order is sorted by descending load.
+func (b *balancer) fillUnderloaded(order []*balanceNode, low float64) bool {
 	for _, to := range slices.Backward(order) {
 		if float64(to.load) >= low {
 			return false
 		}
 		for _, from := range order {
-			if b.move(from, to) {
+			if b.tryMove(from, to) {
 				return true
 			}
 		}
@@ -233,26 +242,27 @@ func (b *balance) feed(order []*balanced, low float64) bool {
 	return false
 }
 
-// move moves one replica, if that makes the two more alike and spreads no shard less evenly over the zones.
-func (b *balance) move(from, to *balanced) bool {
-	if !to.takes || from.load < to.load+2 {
+// tryMove moves one replica between two nodes, if that narrows their load difference without worsening a shard's spread
+// over zones. It reports whether it did.
+func (b *balancer) tryMove(from, to *balanceNode) bool {
+	if !to.alive || from.load < to.load+2 {
 		return false
 	}
-	var found *movable
-	var mark uint64
+	var found *balanceShard
+	var rank uint64
 	for _, p := range from.shards {
-		if slices.Contains(p.nodes, to) || to.Zone != from.Zone && p.inZone(to.Zone) >= p.inZone(from.Zone) {
+		if slices.Contains(p.nodes, to) || to.Zone != from.Zone && p.countInZone(to.Zone) >= p.countInZone(from.Zone) {
 			continue
 		}
-		if m := p.mark(to); found == nil || m < mark {
-			found, mark = p, m
+		if m := p.tieBreak(to); found == nil || m < rank {
+			found, rank = p, m
 		}
 	}
 	if found == nil {
 		return false
 	}
 	found.nodes[slices.Index(found.nodes, from)] = to
-	from.shards = slices.DeleteFunc(from.shards, func(p *movable) bool { return p == found })
+	from.shards = slices.DeleteFunc(from.shards, func(p *balanceShard) bool { return p == found })
 	to.shards = append(to.shards, found)
 	from.load--
 	to.load++

@@ -30,7 +30,7 @@ func simulate(t *testing.T, nodes, shards, replicas, zones int) *simulated {
 func (s *simulated) balance() (moved int) {
 	for round := range 2 {
 		w := planning{Planner: &Planner{Seen: time.Second}, d: s.d, silence: s.silence}
-		wanted := newBalance(&w).run(&s.d, func(*Shard) bool { return true })
+		wanted := newBalancer(&w).run(&s.d, func(*Shard) bool { return true })
 		again := 0
 		for i := range s.d.Shards {
 			shard := &s.d.Shards[i]

@@ -15,24 +15,24 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 )
 
-// Dial connects to the control service of the node at a peer address. The connection is authenticated.
+// Dial opens an authenticated connection to the control service of the node at a cluster address.
 type Dial func(ctx context.Context, address string) (net.Conn, error)
 
-// Client calls other nodes over the control API. Its methods may be called by any goroutine.
+// Client calls other nodes through the control API. It is safe for concurrent use.
 type Client struct {
 	http *http.Client
 }
 
-// maxAnswer bounds what a node may answer.
-const maxAnswer = 2 * MaxDocument
+// maxResponseBytes limits the size of a response.
+const maxResponseBytes = 2 * MaxDocument
 
-// NewClient makes a client.
+// NewClient returns a client that connects with dial.
 func NewClient(dial Dial) *Client {
 	return &Client{http: &http.Client{Transport: &http.Transport{
 		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
 			c, err := dial(ctx, address)
 			if err != nil {
-				return nil, unreachable{err}
+				return nil, dialError{err}
 			}
 			return c, nil
 		},
@@ -42,15 +42,15 @@ func NewClient(dial Dial) *Client {
 	}}}
 }
 
-// Close closes the connections that are not in use.
+// Close closes idle connections.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
-// unreachable is an error of Dial: nothing has been sent.
-type unreachable struct{ error }
+// dialError wraps an error from Dial. It implies that the request was not sent.
+type dialError struct{ error }
 
-func (u unreachable) Unwrap() error { return u.error }
+func (u dialError) Unwrap() error { return u.error }
 
-// The codes of what went wrong, as they travel.
+// Error codes of the control API.
 const (
 	codeRefused       = "refused"
 	codeRemoved       = "removed"
@@ -61,15 +61,15 @@ const (
 	codeBusy          = "busy"
 )
 
-// fault is an error on its way.
-type fault struct {
+// wireError is the JSON form of an error in the control API.
+type wireError struct {
 	Code    string `json:"code"`
 	Message string `json:"message"`
 }
 
-// encodeFault finds the code of an error, and the HTTP status that fits it.
-func encodeFault(err error) (fault, int) {
-	f := fault{codeUnavailable, err.Error()}
+// encodeError returns the wire form of an error and the matching HTTP status.
+func encodeError(err error) (wireError, int) {
+	f := wireError{codeUnavailable, err.Error()}
 	switch {
 	case errors.Is(err, ErrRemoved):
 		f.Code = codeRemoved
@@ -92,18 +92,18 @@ func encodeFault(err error) (fault, int) {
 	return f, http.StatusServiceUnavailable
 }
 
-// errInvalid is wrapped by errors about requests that make no sense.
+// errInvalid is wrapped by all errors about malformed requests.
 var errInvalid = errors.New("malformed request")
 
-// decode is the error again.
-func (f fault) decode() error {
+// decode converts the wire form back into an error that matches the original sentinel.
+func (f wireError) decode() error {
 	switch f.Code {
 	case codeRefused:
 		return refusal{f.Message}
 	case codeRemoved:
 		return removal{refusal{f.Message}}
 	case codeBusy:
-		return busy{f.Message}
+		return busyError{f.Message}
 	case codeNotLeader:
 		return raftfsm.ErrNotLeader
 	case codeIndeterminate:
@@ -112,8 +112,8 @@ func (f fault) decode() error {
 	return errors.New(f.Message)
 }
 
-// call sends a request and reads its answer into out. changes says that the request may change something: then an answer
-// that does not come leaves the outcome open.
+// call sends a request with a JSON body, and decodes the response into out. changes is true if the request has side
+// effects; a missing response then yields raftfsm.ErrIndeterminate.
 func (c *Client) call(ctx context.Context, method, address, path string, changes bool, body, out any) error {
 	var text []byte
 	if body != nil {
@@ -125,25 +125,25 @@ func (c *Client) call(ctx context.Context, method, address, path string, changes
 	return c.send(ctx, method, address, path, changes, bytes.NewReader(text), out)
 }
 
-// send is call with a body that is bytes already.
+// send is like call, with a body that is already encoded.
 func (c *Client) send(ctx context.Context, method, address, path string, changes bool, body *bytes.Reader, out any) error {
 	request, err := http.NewRequestWithContext(ctx, method, "http://"+address+path, body)
 	if err != nil {
 		return fmt.Errorf("call node %s: %w", address, err)
 	}
-	request.Header.Set(headerProcessor, runtime.GOARCH)
+	request.Header.Set(headerArch, runtime.GOARCH)
 	response, err := c.http.Do(request)
 	if err != nil {
-		var u unreachable
+		var u dialError
 		if changes && !errors.As(err, &u) {
 			err = fmt.Errorf("%w: %w", raftfsm.ErrIndeterminate, err)
 		}
 		return fmt.Errorf("call node %s: %w", address, err)
 	}
-	defer func() { _ = response.Body.Close() }() // what was read is checked
-	answer, err := io.ReadAll(io.LimitReader(response.Body, maxAnswer+1))
-	if err == nil && len(answer) > maxAnswer {
-		err = fmt.Errorf("it answers with more than %d bytes", maxAnswer)
+	defer func() { _ = response.Body.Close() }() // read errors are checked
+	answer, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes+1))
+	if err == nil && len(answer) > maxResponseBytes {
+		err = fmt.Errorf("it answers with more than %d bytes", maxResponseBytes)
 	}
 	if err != nil {
 		if changes {
@@ -152,7 +152,7 @@ func (c *Client) send(ctx context.Context, method, address, path string, changes
 		return fmt.Errorf("call node %s: %w", address, err)
 	}
 	if response.StatusCode != http.StatusOK {
-		f := fault{Message: fmt.Sprintf("node %s answers %s", address, response.Status)}
+		f := wireError{Message: fmt.Sprintf("node %s answers %s", address, response.Status)}
 		if err := json.Unmarshal(answer, &f); err != nil {
 			return errors.New(f.Message)
 		}
@@ -164,46 +164,46 @@ func (c *Client) send(ctx context.Context, method, address, path string, changes
 	return nil
 }
 
-// Pong describes the node that answers.
+// Pong is the response to a ping.
 type Pong struct {
 	Node      NodeID `json:"node"`
 	ClusterID string `json:"cluster_id,omitempty"`
-	// Leads says that the node leads the meta group; Silent are the nodes that do not answer it.
+	// Leads is true if the node leads the meta group. Silent then lists the unresponsive nodes.
 	Leads  bool     `json:"leads,omitempty"`
 	Silent []NodeID `json:"silent,omitempty"`
-	// Backups is how it is with them, if the node leads the meta group and the cluster takes some.
+	// Backups is the backup status, if the node leads the meta group and backups are configured.
 	Backups *BackupStatus `json:"backups,omitempty"`
-	// Settings are directives that all nodes should have alike.
+	// Settings are the node's values of the directives that all nodes share.
 	Settings []Setting `json:"settings,omitempty"`
 }
 
-// Setting is a directive as a node was told it while it ran.
+// Setting is the value that CONFIG SET has given a shared directive.
 type Setting struct {
 	Name  string `json:"name"`
 	Value string `json:"value"`
-	At    int64  `json:"at"` // when it was told, Unix milliseconds
+	At    int64  `json:"at"` // when it was set, in Unix milliseconds
 }
 
-// Ping asks for the node at an address.
+// Ping pings the node at an address.
 func (c *Client) Ping(ctx context.Context, address string) (p Pong, err error) {
 	err = c.call(ctx, http.MethodGet, address, pathPing, false, nil, &p)
 	return p, err
 }
 
-// Greet is Ping, and tells what all nodes should have alike.
-func (c *Client) Greet(ctx context.Context, address string, told []Setting) (p Pong, err error) {
-	err = c.call(ctx, http.MethodGet, address, pathPing, false, told, &p)
+// Greet is like Ping, but also sends this node's shared settings.
+func (c *Client) Greet(ctx context.Context, address string, settings []Setting) (p Pong, err error) {
+	err = c.call(ctx, http.MethodGet, address, pathPing, false, settings, &p)
 	return p, err
 }
 
-// Status asks for a node's replicas.
+// Status fetches the status of a node and its replicas.
 func (c *Client) Status(ctx context.Context, address string) (s NodeStatus, err error) {
 	err = c.call(ctx, http.MethodGet, address, pathStatus, false, nil, &s)
 	return s, err
 }
 
-// do has an Op applied by the node at an address, which has to lead the meta group.
-func (c *Client) do(ctx context.Context, address string, o Op) (done opDone, err error) {
+// applyOp applies an Op on the node at an address, which must lead the meta group.
+func (c *Client) applyOp(ctx context.Context, address string, o Op) (done opDone, err error) {
 	text, err := EncodeOp(o)
 	if err != nil {
 		return done, err
@@ -212,19 +212,19 @@ func (c *Client) do(ctx context.Context, address string, o Op) (done opDone, err
 	return done, err
 }
 
-// Transfer asks the node at an address, which leads a group, to hand the leadership on; with "" to the voter that has most of
-// the log.
+// Transfer asks a group's leader, at address, to transfer leadership to the node to, or to the most up-to-date voter if
+// to is "".
 func (c *Client) Transfer(ctx context.Context, address string, group uint32, to NodeID) error {
 	return c.call(ctx, http.MethodPost, address, pathTransfer, true, transferRequest{group, to}, &struct{}{})
 }
 
-// Joined is what a node learns when it joins: the document has the cluster's ID, the seed and the members.
+// Joined is the response to a join request. The metadata supplies the cluster's ID, hash seed and members.
 type Joined struct {
 	Document Document `json:"document"`
 }
 
-// Join asks any member of a cluster to take a node in, and waits until it is one. The cluster that the node belongs to
-// already is clusterID; empty: none. A node that is asked once more changes nothing.
+// Join asks the member at an address to admit the node self, and returns the metadata once it is admitted. clusterID is
+// the cluster that self already belongs to, or "". Join is idempotent.
 func (c *Client) Join(ctx context.Context, address, clusterID string, self Node) (Document, error) {
 	var j Joined
 	if err := c.call(ctx, http.MethodPost, address, pathJoin, true, Join{ClusterID: clusterID, Node: self}, &j); err != nil {

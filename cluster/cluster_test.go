@@ -69,7 +69,7 @@ func testClusterGrowsMovesAndHeals(t *testing.T, w *world) {
 	if _, err := c.do(Drain{d.self.ID}); err != nil {
 		t.Fatal(err)
 	}
-	w.eventually("the drained node is empty", func() bool { return b.document().removable(d.self.ID) == nil && w.settled(nodes...) })
+	w.eventually("the drained node is empty", func() bool { return b.document().checkRemovable(d.self.ID) == nil && w.settled(nodes...) })
 	if _, err := c.do(Undrain{d.self.ID}); err != nil {
 		t.Fatal(err)
 	}

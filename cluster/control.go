@@ -16,66 +16,67 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 )
 
-// The control API is how nodes talk about the cluster with one another: HTTP over connections that both sides have
-// authenticated.
+// Paths of the control API, which nodes use to manage the cluster. It runs HTTP over mutually authenticated
+// connections.
 const (
 	pathPing     = "/v1/ping"
 	pathStatus   = "/v1/status"
 	pathOp       = "/v1/op"
 	pathJoin     = "/v1/join"
 	pathTransfer = "/v1/transfer"
-	pathLog      = "/v1/log/" // and a shard's number
+	pathLog      = "/v1/log/" // followed by a shard ID
 )
 
-// headerProcessor tells the architecture of the processor that the asking node runs on. An entry of a log has to come to the same state on
-// all nodes, to the last bit, and compilers round floating-point numbers differently for different processors.
-const headerProcessor = "Larder-Processor"
+// headerArch carries the CPU architecture of the calling node. A log entry must produce bit-identical state on all
+// nodes, but compilers round floating-point operations differently on different architectures.
+const headerArch = "Larder-Processor"
 
-// callTime bounds how long a request may take here.
-const callTime = 30 * time.Second
+// requestTimeout limits the time that a node spends serving a request.
+const requestTimeout = 30 * time.Second
 
-// ReplicaStatus is what a node says of one of its replicas.
+// ReplicaStatus is a node's report on one of its replicas.
 type ReplicaStatus struct {
 	Group     uint32       `json:"group"`
 	State     string       `json:"state"`
 	Term      uint64       `json:"term"`
-	Leader    NodeID       `json:"leader,omitempty"` // as this replica knows
-	Serves    bool         `json:"serves"`           // it leads, and all that was committed before is applied
+	Leader    NodeID       `json:"leader,omitempty"` // as known to this replica
+	Serves    bool         `json:"serves"`           // the replica leads, and has applied all entries of earlier terms
 	LastIndex uint64       `json:"last_index"`
 	Committed uint64       `json:"committed"`
 	Applied   uint64       `json:"applied"`
 	Durable   uint64       `json:"durable"`
 	LogBytes  int64        `json:"log_bytes"`
-	Behind    bool         `json:"behind,omitempty"`   // it has not applied yet what was committed a moment ago
-	Doubtful  bool         `json:"doubtful,omitempty"` // its vote counts only beside everybody's
+	Behind    bool         `json:"behind,omitempty"`   // the replica has not yet applied recently committed entries
+	Doubtful  bool         `json:"doubtful,omitempty"` // it may have lost entries, so its vote counts only if all agree
 	Members   []MemberInfo `json:"members"`
 }
 
-// MemberInfo is a place in a group's configuration.
+// MemberInfo is one member of a group's Raft configuration.
 type MemberInfo struct {
 	Node  NodeID `json:"node"`
 	Votes bool   `json:"votes"`
 }
 
-// NodeStatus is what a node says of itself.
+// NodeStatus is a node's report on itself.
 type NodeStatus struct {
 	Node     NodeID           `json:"node"`
-	Version  uint64           `json:"version"` // of the document that it knows
+	Version  uint64           `json:"version"` // of the node's copy of the metadata
 	Replicas []ReplicaStatus  `json:"replicas"`
-	Drives   map[uint64]Drive `json:"drives,omitempty"`    // the migrations away from shards that it leads
-	Logs     []ArchivedLog    `json:"logs,omitempty"`      // of shards that it leads, as far as they are kept elsewhere
-	Standby  []StandbyShard   `json:"standby,omitempty"`   // the shards that it leads, if they follow others
-	OneShard bool             `json:"one_shard,omitempty"` // it has cluster-enabled no
+	Drives   map[uint64]Drive `json:"drives,omitempty"`    // migrations out of the shards that it leads, by ID
+	Logs     []ArchivedLog    `json:"logs,omitempty"`      // archiving status of the shards that it leads
+	Standby  []StandbyShard   `json:"standby,omitempty"`   // standby status of the shards that it leads
+	OneShard bool             `json:"one_shard,omitempty"` // the node has cluster-enabled no
 }
 
-// Drive is what a node does for a migration.
+// Drive is the status of a migration on the node that leads its source.
 type Drive struct {
+	// a driver is running
 	Driven  bool   `json:"driven,omitempty"`
-	Sent    int64  `json:"sent,omitempty"`    // bytes of records in this attempt
-	Trouble string `json:"trouble,omitempty"` // what it waits for, or what ended the last attempt
+	Sent    int64  `json:"sent,omitempty"`    // bytes of records sent in this attempt
+	Trouble string `json:"trouble,omitempty"` // why the driver is waiting, or why the last attempt failed
 }
 
-// Replica is a replica of a group on this node. raftfsm.Group is one.
+// Replica is this node's replica of a Raft group. raftfsm.Group implements it.
 type Replica interface {
 	Stats() raftfsm.Stats
 	CanRead() bool
@@ -90,10 +91,10 @@ type Replica interface {
 	LendLog(index uint64)
 }
 
-// Replicas lists the replicas that are open on this node, the meta group's included, by the number of their group.
+// Replicas returns the replicas that are open on this node, including the meta group's, by group ID.
 type Replicas func() map[uint32]Replica
 
-// StatusOf describes a replica.
+// StatusOf returns the status of a replica.
 func StatusOf(group uint32, r Replica) ReplicaStatus {
 	s := r.Stats()
 	out := ReplicaStatus{
@@ -118,68 +119,69 @@ func StatusOf(group uint32, r Replica) ReplicaStatus {
 	return out
 }
 
-// ControlOptions are what the control API answers with.
+// ControlOptions holds the dependencies of the control API. Self, Meta and Replicas are required; the other functions
+// and interfaces may be nil.
 type ControlOptions struct {
 	Self NodeID
-	// Meta gives the cluster's document; nil: the node is not a member yet.
+	// Meta returns the node's Meta, or nil if the node is not a member yet.
 	Meta     func() *Meta
 	Replicas Replicas
-	// Log is the log of a shard that this node leads; nil: it does not. The whole: no migration comes here.
+	// Log returns the log of a shard for a migration's commands, or nil if this node does not lead the shard.
 	Log func(shard uint32) ShardLog
-	// OneShard says that this node serves clients only while there is one shard (cluster-enabled no).
+	// OneShard is true if this node can serve clients only while there is a single shard (cluster-enabled no).
 	OneShard bool
-	// Drives is what this node does for migrations; nil: nothing.
+	// Drives returns the status of the migrations that this node drives, by ID.
 	Drives func() map[uint64]Drive
-	// Silent is which nodes do not answer this one, if it leads the meta group; nil: it never does.
+	// Silent returns the unresponsive nodes, if this node leads the meta group.
 	Silent func() (list []NodeID, leads bool)
-	// Hear takes the settings that another node was told, and returns those of this one; nil: it has none.
+	// Hear merges another node's shared settings, and returns this node's.
 	Hear func(told []Setting) []Setting
-	// Snapshots are those that this node can give; nil: none.
+	// Snapshots opens snapshots of the shards that this node leads.
 	Snapshots Snapshots
-	// Backups is what this node does for backups; nil: nothing.
+	// Backups serves backup requests and reports the backup status.
 	Backups Backups
-	// Standby is what this node does for a standby cluster; nil: nothing.
+	// Standby reports on the shards of a standby cluster, and accepts promotion holds.
 	Standby Standby
-	// Meet answers a node that waits for others to found a cluster with; nil: this node is none that others can meet.
+	// Meet answers a node that is waiting to bootstrap a cluster.
 	Meet func(other Meeting) (Meeting, error)
-	// TakeUsers has this node go by the latest users, and returns once it does; nil: it has none.
+	// TakeUsers loads the latest users, and returns once they are in effect.
 	TakeUsers func(ctx context.Context) error
-	// Markable finds this node's replica of a shard; nil: it has none, or the node makes no marks.
+	// Markable returns this node's replica of a shard for creating restore points, or nil if it has none.
 	Markable func(shard uint32) *Markable
 }
 
-// Control is the handler of the control API. It is served from before the node joins.
+// Control returns the HTTP handler of the control API. It can be served before the node has joined a cluster.
 func Control(o ControlOptions) http.Handler {
 	c := control{o, make(chan struct{}, 1)}
 	mux := http.NewServeMux()
 	for pattern, answer := range map[string]func(*http.Request) (any, error){
-		"GET " + pathPing:      c.ping,
-		"GET " + pathStatus:    c.status,
-		"POST " + pathOp:       c.op,
-		"POST " + pathJoin:     c.join,
-		"POST " + pathTransfer: c.transfer,
-		"POST " + pathMeet:     c.meet,
-		"POST " + pathUsers:    c.takeUsers,
-		"POST " + pathBackups:  c.backups,
-		"POST " + pathStandby:  c.hold,
+		"GET " + pathPing:      c.handlePing,
+		"GET " + pathStatus:    c.handleStatus,
+		"POST " + pathOp:       c.handleOp,
+		"POST " + pathJoin:     c.handleJoin,
+		"POST " + pathTransfer: c.handleTransfer,
+		"POST " + pathMeet:     c.handleMeet,
+		"POST " + pathUsers:    c.handleTakeUsers,
+		"POST " + pathBackups:  c.handleBackup,
+		"POST " + pathStandby:  c.handleHold,
 
-		"POST " + pathLog + "{shard}": c.propose,
+		"POST " + pathLog + "{shard}": c.handlePropose,
 
-		"POST " + pathHold:    c.mark(pathHold),
-		"POST " + pathMark:    c.mark(pathMark),
-		"POST " + pathRelease: c.mark(pathRelease),
+		"POST " + pathHold:    c.markStepHandler(pathHold),
+		"POST " + pathMark:    c.markStepHandler(pathMark),
+		"POST " + pathRelease: c.markStepHandler(pathRelease),
 	} {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
-			ctx, cancel := context.WithTimeout(r.Context(), callTime+transferTime(min(r.ContentLength, MaxLogRequest)))
+			ctx, cancel := context.WithTimeout(r.Context(), requestTimeout+transferTime(min(r.ContentLength, MaxLogRequest)))
 			defer cancel()
 			out, err := answer(r.WithContext(ctx))
 			respond(w, out, err)
 		})
 	}
-	mux.HandleFunc("GET "+pathSnapshot+"{shard}", c.snapshot(func(*http.Request) *HotQuery { return nil }))
-	mux.HandleFunc("GET "+pathHot+"{shard}", c.snapshot(hotQuery))
-	mux.HandleFunc("GET "+pathLog+"{shard}", c.stream(func(r *http.Request, shard uint32) (Snapshot, error) {
-		from, to, err := logQuery(r.URL.Query())
+	mux.HandleFunc("GET "+pathSnapshot+"{shard}", c.snapshotHandler(func(*http.Request) *HotQuery { return nil }))
+	mux.HandleFunc("GET "+pathHot+"{shard}", c.snapshotHandler(parseHotQuery))
+	mux.HandleFunc("GET "+pathLog+"{shard}", c.streamHandler(func(r *http.Request, shard uint32) (Snapshot, error) {
+		from, to, err := parseLogRange(r.URL.Query())
 		if err != nil {
 			return nil, err
 		}
@@ -188,16 +190,17 @@ func Control(o ControlOptions) http.Handler {
 	return mux
 }
 
+// control implements the control API.
 type control struct {
 	ControlOptions
-	large chan struct{} // holds something while a large request is taken
+	largeRequests chan struct{} // semaphore that admits one large request at a time
 }
 
-// respond writes an answer or an error. A failure to write is the caller's to notice.
+// respond writes out, or err if it is not nil, as JSON. Write errors are left for the client to detect.
 func respond(w http.ResponseWriter, out any, err error) {
 	status := http.StatusOK
 	if err != nil {
-		out, status = encodeFault(err)
+		out, status = encodeError(err)
 	}
 	text, err := json.Marshal(out)
 	if err != nil {
@@ -209,8 +212,8 @@ func respond(w http.ResponseWriter, out any, err error) {
 	_, _ = w.Write(text)
 }
 
-// request reads a request's body.
-func request(r *http.Request) ([]byte, error) {
+// readBody reads a request's body, up to MaxDocument bytes.
+func readBody(r *http.Request) ([]byte, error) {
 	b, err := io.ReadAll(http.MaxBytesReader(nil, r.Body, MaxDocument))
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errInvalid, err)
@@ -218,9 +221,9 @@ func request(r *http.Request) ([]byte, error) {
 	return b, nil
 }
 
-// requested decodes a request's body.
-func requested[T any](r *http.Request) (v T, err error) {
-	b, err := request(r)
+// decodeBody strictly decodes a request's JSON body.
+func decodeBody[T any](r *http.Request) (v T, err error) {
+	b, err := readBody(r)
 	if err != nil {
 		return v, err
 	}
@@ -230,6 +233,7 @@ func requested[T any](r *http.Request) (v T, err error) {
 	return v, nil
 }
 
+// meta returns the node's Meta, or an error if the node is not a member yet.
 func (c control) meta() (*Meta, error) {
 	if m := c.Meta(); m != nil {
 		return m, nil
@@ -237,14 +241,14 @@ func (c control) meta() (*Meta, error) {
 	return nil, errors.New("this node is no member of a cluster yet")
 }
 
-func (c control) ping(r *http.Request) (any, error) {
+func (c control) handlePing(r *http.Request) (any, error) {
 	p := Pong{Node: c.Self}
 	if c.Hear != nil {
-		var told []Setting
-		if b, err := request(r); err == nil && len(b) > 0 {
-			_ = json.Unmarshal(b, &told) // a later release may say more: what is not understood is not taken
+		var settings []Setting
+		if b, err := readBody(r); err == nil && len(b) > 0 {
+			_ = json.Unmarshal(b, &settings) // tolerate fields from a later release
 		}
-		p.Settings = c.Hear(told)
+		p.Settings = c.Hear(settings)
 	}
 	if m := c.Meta(); m != nil && m.View() != nil {
 		p.ClusterID = m.View().Document.ClusterID
@@ -258,13 +262,13 @@ func (c control) ping(r *http.Request) (any, error) {
 	return p, nil
 }
 
-func (c control) status(*http.Request) (any, error) {
+func (c control) handleStatus(*http.Request) (any, error) {
 	s := localStatus(c.Self, c.Meta(), c.Replicas, c.Drives, c.Backups, c.Standby)
 	s.OneShard = c.OneShard
 	return s, nil
 }
 
-// localStatus is what this node says of itself.
+// localStatus builds this node's status. m, drives, backups and standby may be nil.
 func localStatus(self NodeID, m *Meta, replicas Replicas, drives func() map[uint64]Drive, backups Backups, standby Standby) NodeStatus {
 	s := NodeStatus{Node: self, Replicas: []ReplicaStatus{}}
 	if m != nil && m.View() != nil {
@@ -273,7 +277,7 @@ func localStatus(self NodeID, m *Meta, replicas Replicas, drives func() map[uint
 	for group, r := range replicas() {
 		one := StatusOf(group, r)
 		if group == MetaGroup && one.Leader != "" && !slices.Contains(one.Members, MemberInfo{self, true}) && len(one.Members) > MaxReplicas {
-			one.Members = []MemberInfo{} // they are all nodes: the lists of the leader and the other voters are enough
+			one.Members = []MemberInfo{} // the list names every node, and the voters report it anyway
 		}
 		s.Replicas = append(s.Replicas, one)
 	}
@@ -289,19 +293,20 @@ func localStatus(self NodeID, m *Meta, replicas Replicas, drives func() map[uint
 	return s
 }
 
-// opDone says of which version of the document on an Op shows, and which number a move or a migration was given last.
+// opDone is the result of an Op: the first metadata version that reflects it, and the most recently assigned ID of a
+// move or migration.
 type opDone struct {
 	Version uint64 `json:"version"`
 	LastID  uint64 `json:"last_id"`
 }
 
-// op applies an Op if this node leads the meta group; it does not pass it on, so that none goes in circles.
-func (c control) op(r *http.Request) (any, error) {
+// handleOp applies an Op if this node leads the meta group. It never forwards the request, which could create a loop.
+func (c control) handleOp(r *http.Request) (any, error) {
 	m, err := c.meta()
 	if err != nil {
 		return nil, err
 	}
-	b, err := request(r)
+	b, err := readBody(r)
 	if err != nil {
 		return nil, err
 	}
@@ -310,31 +315,32 @@ func (c control) op(r *http.Request) (any, error) {
 		return nil, fmt.Errorf("%w: %w", errInvalid, err)
 	}
 	if _, joins := o.(*Join); joins {
-		if err := sameProcessor(r); err != nil {
+		if err := checkArch(r); err != nil {
 			return nil, err
 		}
 	}
 	return m.Apply(r.Context(), o)
 }
 
-// sameProcessor refuses a node on another kind of processor than this one's. Earlier releases do not tell theirs.
-func sameProcessor(r *http.Request) error {
-	if there := r.Header.Get(headerProcessor); there != "" && there != runtime.GOARCH {
+// checkArch refuses a request from a node with a different CPU architecture. Earlier releases send none, and are
+// accepted.
+func checkArch(r *http.Request) error {
+	if there := r.Header.Get(headerArch); there != "" && there != runtime.GOARCH {
 		return refuse("the node runs on %.20q, this cluster on %s: all nodes need the same kind of processor", there, runtime.GOARCH)
 	}
 	return nil
 }
 
-// join takes a node in, by way of the meta group's leader.
-func (c control) join(r *http.Request) (any, error) {
-	if err := sameProcessor(r); err != nil {
+// handleJoin admits a node, through the meta group's leader.
+func (c control) handleJoin(r *http.Request) (any, error) {
+	if err := checkArch(r); err != nil {
 		return nil, err
 	}
 	m, err := c.meta()
 	if err != nil {
 		return nil, err
 	}
-	j, err := requested[Join](r)
+	j, err := decodeBody[Join](r)
 	if err != nil {
 		return nil, err
 	}
@@ -347,12 +353,12 @@ func (c control) join(r *http.Request) (any, error) {
 
 type transferRequest struct {
 	Group uint32 `json:"group"`
-	To    NodeID `json:"to"` // empty: the voter that has most of the log
+	To    NodeID `json:"to"` // "" for the most up-to-date voter
 }
 
-// transfer hands the leadership of a group on.
-func (c control) transfer(r *http.Request) (any, error) {
-	t, err := requested[transferRequest](r)
+// handleTransfer transfers the leadership of a group that this node leads.
+func (c control) handleTransfer(r *http.Request) (any, error) {
+	t, err := decodeBody[transferRequest](r)
 	if err != nil {
 		return nil, err
 	}

@@ -1,25 +1,28 @@
-// Package cluster is the cluster's own state: nodes, shards, the slot map, and the moves and migrations under way.
+// Package cluster manages the cluster metadata: nodes, shards, the slot map, and the replica moves and slot migrations
+// in progress.
 //
-// All of it is one Document. A Raft group of its own (group 0, the meta group) keeps it, and every node learns it, so each node has
-// the map at hand. The document says what should be, and agents make it so. Each step they take follows from the document and from
-// what they see, never from a step before. So after a crash the next leader continues where the last one stopped.
+// The metadata is a single Document. It is replicated by a dedicated Raft group (group 0, the meta group) of which
+// every node is a member, so every node has a local copy of the slot map. The metadata describes the desired state, and
+// an Agent on each node works towards it. Each step of an agent depends only on the metadata and the observed state,
+// never on an earlier step, so after a crash the next leader simply continues.
 //
-// An Op changes the document. It is a pure function of the document and of its arguments that refuses with the reason. A change is a
-// compare-and-set on the document's version. If another change came first, the document is read again, and the Op applied anew.
+// An Op changes the metadata. It is a pure function of the Document and its own arguments, and may refuse with a
+// reason. A change is stored by compare-and-set on the version. If another change came first, the Op is applied again
+// to the new version.
 //
-//	document.go, validate.go  the document, and when it holds together
-//	document_delta.go         the difference between two versions
-//	ops*.go                   what can be asked for
-//	users.go                  users of the cluster
-//	view.go                   the document with its nodes and shards by name
-//	ring.go                   where the consistent-hash ring puts replicas
-//	plan.go                   what the meta leader changes by itself
-//	membership.go             the next step of one group towards its desired replicas
-//	meta*.go, control.go      the document's group, and the nodes' calls to one another
-//	agent.go                  the goroutines
-//	migrate*.go               slots on their way from shard to shard; remote_log.go finds the other shard's log
-//	admin_backups.go          backups that the cluster takes by itself
-//	source.go, snapshots.go   shards for backups, by way of any node; logs.go has their logs
-//	marks.go                  exact cuts through the logs of all shards
-//	admin*.go, report.go      the administrators' API, and what it tells of the cluster
+//	document.go, validate.go  the metadata and its invariants
+//	document_delta.go         incremental encoding and decoding of versions
+//	view.go                   the metadata, indexed by node and shard ID
+//	ops*.go, users*.go        the operations on the metadata, and ACL users
+//	meta*.go                  reading and updating the metadata through the meta group
+//	control.go, client.go     the control API between nodes
+//	agent.go                  the goroutines that plan and change Raft configurations
+//	plan*.go, balance.go      the changes that the meta group's leader makes automatically
+//	ring.go                   consistent hashing for placing groups
+//	membership.go             the next step of a group towards its desired replicas
+//	migrate*.go               slot migrations; remote_log.go reaches the target shard's leader
+//	source.go, snapshots.go   reading shards for backups through any node; logs.go reads their logs
+//	marks.go                  restore points: consistent cuts through the logs of all shards
+//	standby*.go               coordinating and promoting a standby cluster
+//	admin*.go, report.go      the admin API and its status report
 package cluster

@@ -11,155 +11,159 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
-// Slots is how many hash slots there are.
+// Slots is the number of hash slots.
 const Slots = 16384
 
-// Limits on what a document holds.
+// Limits on the contents of a Document.
 const (
 	MaxDocument   = command.MaxMeta // bytes
 	MaxNodes      = 256
 	MaxShards     = 1024
 	MaxMoves      = 8192
 	MaxMigrations = 256
-	MaxReplicas   = 7   // of a shard
+	MaxReplicas   = 7   // per shard
 	MaxText       = 255 // bytes of a name or an address
 )
 
-// MetaGroup is the number of the meta group. Shards are numbered from 1.
+// MetaGroup is the group ID of the meta group. Shard IDs start at 1.
 const MetaGroup = 0
 
-// MaxMetaVoters is how many nodes vote in the meta group at most; the others learn.
+// MaxMetaVoters is the maximum number of voters in the meta group. All other nodes are learners.
 const MaxMetaVoters = 5
 
-// NodeID names a node for as long as its disk lives: 40 lower-case hexadecimal digits, drawn at random.
+// NodeID identifies a node for the lifetime of its data directory. It consists of 40 random lowercase hexadecimal
+// digits.
 type NodeID string
 
-// Document is the cluster's state. It is a value: changes are made to a copy (see Clone).
+// Document is the cluster metadata. It is treated as an immutable value: changes are made to a Clone.
 type Document struct {
 	ClusterID string `json:"cluster_id"` // 40 hexadecimal digits
-	// Version grows by one each time changes are stored. It is what changes are compared with.
+	// Version is incremented whenever changes are stored. Updates compare-and-set on it.
 	Version uint64 `json:"version"`
-	// Epoch grows with each change of what clients see: the slot map, the nodes, the leaders.
+	// Epoch grows with each change that is visible to clients: to the slot map, the nodes or the leaders.
 	Epoch uint64 `json:"epoch"`
 	// Seed is the hash seed of all engines of the cluster.
 	Seed uint64 `json:"seed,string"`
-	// ReplicationFactor is how many replicas a shard has where there are enough nodes.
+	// ReplicationFactor is the number of replicas per shard, if there are enough nodes.
 	ReplicationFactor int `json:"replication_factor"`
-	// ReadReplicas is how many more replicas a shard has that never vote: writes do not wait for them.
+	// ReadReplicas is the number of additional non-voting replicas per shard. Writes do not wait for them.
 	ReadReplicas int `json:"read_replicas,omitempty"`
-	// BoundedVoters says that no shard has more voters than ReplicationFactor allows, whatever replicas it has. It holds once there were ReadReplicas.
+	// BoundedVoters caps each shard's voters by ReplicationFactor, regardless of how many replicas it has. It is set
+	// permanently once ReadReplicas has been positive.
 	BoundedVoters bool `json:"bounded_voters,omitempty"`
-	// NextID numbers moves and migrations.
+	// NextID is the ID of the next move or migration.
 	NextID uint64 `json:"next_id"`
-	// LastShard is the highest number that a shard has had: none is used again.
+	// LastShard is the highest shard ID ever assigned. IDs are not reused.
 	LastShard uint32 `json:"last_shard"`
-	// Voters are the desired voters of the meta group, an odd number. All other nodes learn.
+	// Voters are the desired voters of the meta group, an odd number. All other nodes are learners.
 	Voters     []NodeID    `json:"voters"`
 	Nodes      []Node      `json:"nodes"`
 	Shards     []Shard     `json:"shards"`
 	Moves      []Move      `json:"moves,omitempty"`
 	Migrations []Migration `json:"migrations,omitempty"`
-	// Users is nil until users are defined. It is never changed in place.
+	// Users is nil until users are defined. It is never modified in place.
 	Users *Users `json:"users,omitempty"`
-	// Source is the ID of the cluster that this one follows as its standby; empty: none.
+	// Source is the ID of the cluster that this one follows as a standby, or "".
 	Source string `json:"source,omitempty"`
-	// Mark is where the shards of a standby cluster are to be in the logs of Source. It is never changed in place.
+	// Mark is the restore point of Source that the shards of a standby advance to. It is never modified in place.
 	Mark *StandbyMark `json:"mark,omitempty"`
-	// Promoted is nil unless this was a standby cluster. It is never changed in place.
+	// Promoted is nil unless this cluster is a promoted standby. It is never modified in place.
 	Promoted *Promotion `json:"promoted,omitempty"`
 }
 
-// NodeState says whether a node is to have replicas.
+// NodeState determines whether a node should hold replicas.
 type NodeState string
 
 // The states of a node.
 const (
 	NodeUp       NodeState = "up"
-	NodeDraining NodeState = "draining" // its replicas are moved away, since somebody asked for it
-	NodeGone     NodeState = "gone"     // its replicas are replaced, since it has not been seen for too long
+	NodeDraining NodeState = "draining" // an operator has asked for its replicas to be moved away
+	NodeGone     NodeState = "gone"     // unresponsive for too long, so its replicas are replaced
 )
 
 // Node is a member of the cluster.
 type Node struct {
 	ID     NodeID `json:"id"`
 	Client string `json:"client"`           // host:port for clients
-	Secure string `json:"secure,omitempty"` // host:port for clients with TLS, if Client is for those without and there is one
+	Secure string `json:"secure,omitempty"` // host:port for TLS clients, if the node has both kinds of port
 	Peer   string `json:"peer"`             // host:port for nodes
 	Admin  string `json:"admin,omitempty"`  // host:port of the admin API, if it has one
 	Zone   string `json:"zone,omitempty"`
-	// ReadsOnly is set for a node that holds read replicas. It votes in a shard only while the other nodes are too few.
+	// ReadsOnly is set for a node that is meant for read replicas. It votes in a shard only while there are too few
+	// other nodes.
 	ReadsOnly bool `json:"reads_only,omitempty"`
-	// Release is what the node runs; FeatureLevel is the highest level of log entries that it can apply.
+	// Release is the node's version. FeatureLevel is the highest level of log entries that it can apply.
 	Release      string    `json:"release,omitempty"`
 	FeatureLevel int       `json:"feature_level"`
 	State        NodeState `json:"state"`
 }
 
-// Range is the slots from From to To, both included.
+// Range is the slots from From to To, inclusive.
 type Range = keyspace.SlotRange
 
 // Shard is a Raft group that owns slots.
 type Shard struct {
 	ID    uint32  `json:"id"`
-	Slots []Range `json:"slots"` // in order, not adjacent
-	// Replicas are the nodes that are to hold the shard; the first should lead. How many of them vote, in this order, says
-	// VotersOf.
+	Slots []Range `json:"slots"` // sorted and not adjacent
+	// Replicas are the nodes that should hold the shard. The first is the preferred leader, and the first
+	// Document.VotersIn of them vote.
 	Replicas []NodeID `json:"replicas"`
-	// Founder starts the shard's group, alone; Born says that it has. Nobody else ever does.
+	// Founder is the only node that may bootstrap the shard's Raft group, as its sole member. Born is set once it has.
 	Founder NodeID `json:"founder"`
 	Born    bool   `json:"born"`
-	// Pinned says that the replicas were placed by hand: then only those are replaced whose node goes.
+	// Pinned is set if an operator placed the replicas. The planner then replaces only those on draining or gone nodes.
 	Pinned bool `json:"pinned,omitempty"`
-	// Leader is the last known leader, and the term: a hint for clients. Empty: there was none yet.
+	// Leader and Term describe the last known leader, as a hint for clients. Leader is "" if there has been none.
 	Leader NodeID `json:"leader,omitempty"`
 	Term   uint64 `json:"term,omitempty"`
 }
 
-// Move is a change of a shard's replicas that is under way: the shard's desired replicas show it done already. It ends
-// once the shard's group has come to that.
+// Move records a change of a shard's replicas that is in progress. Shard.Replicas already shows the outcome. The move
+// ends once the shard's Raft configuration matches.
 type Move struct {
 	ID    uint64 `json:"id"`
 	Shard uint32 `json:"shard"`
-	From  NodeID `json:"from,omitempty"` // empty: a replica more
-	To    NodeID `json:"to,omitempty"`   // empty: a replica less
-	// Asked says that somebody asked for this move, rather than the planner.
+	From  NodeID `json:"from,omitempty"` // "" if a replica is only added
+	To    NodeID `json:"to,omitempty"`   // "" if a replica is only removed
+	// Asked is set if an operator requested the move, rather than the planner.
 	Asked bool `json:"asked,omitempty"`
-	// Canceled says that the move goes back: From is where it went to.
+	// Canceled is set if the move is being reversed. From and To have then been swapped.
 	Canceled bool `json:"canceled,omitempty"`
 	Paused   bool `json:"paused,omitempty"`
-	// Begun is when, Unix milliseconds.
+	// Begun is the start time in Unix milliseconds.
 	Begun int64 `json:"begun,omitempty"`
 }
 
-// MigrationState says how far a migration has come.
+// MigrationState is the phase of a migration.
 type MigrationState string
 
-// The states of a migration, in order. The record goes with the last step, when the source has dropped the slots.
+// The states of a migration, in order. Its record is deleted once the obsolete copy of the slots has been dropped.
 const (
 	MigrationCopying  MigrationState = "copying"  // the source owns the slots
-	MigrationOwned    MigrationState = "owned"    // the target owns them; the map does not say so yet
-	MigrationFlipped  MigrationState = "flipped"  // the map says so; the source has yet to drop them
+	MigrationOwned    MigrationState = "owned"    // the target gets the slots; the slot map is not updated yet
+	MigrationFlipped  MigrationState = "flipped"  // the slot map is updated; the source has yet to drop its copy
 	MigrationCanceled MigrationState = "canceled" // the source keeps them; the target has yet to drop its copy
 )
 
-// Migration takes slots from one shard to another.
+// Migration records a transfer of slots between two shards that is in progress.
 type Migration struct {
 	ID    uint64         `json:"id"`
 	From  uint32         `json:"from"`
 	To    uint32         `json:"to"`
 	Slots []Range        `json:"slots"`
 	State MigrationState `json:"state"`
-	// Attempt grows whenever a leader of the source begins anew, so that a deposed one is fenced off.
+	// Attempt is incremented whenever a leader of the source starts to drive the migration, to fence off deposed
+	// leaders.
 	Attempt uint64 `json:"attempt"`
 	Paused  bool   `json:"paused,omitempty"`
 	Begun   int64  `json:"begun,omitempty"` // Unix milliseconds
 }
 
-// VotersOf says how many of r replicas vote: the largest odd number that is not larger. A second node alone adds no
-// safety as a voter, since then neither may fail.
+// VotersOf returns how many of r replicas vote: the largest odd number not above r, or 0. An even number adds no fault
+// tolerance; of two voters, neither may fail.
 func VotersOf(r int) int { return max(r-1+r%2, 0) }
 
-// VotersIn says how many of a shard's replicas vote: they stand first.
+// VotersIn returns how many of a shard's replicas vote. They are the first ones in s.Replicas.
 func (d *Document) VotersIn(s *Shard) int {
 	if d.BoundedVoters {
 		return VotersOf(min(len(s.Replicas), d.ReplicationFactor))
@@ -167,13 +171,13 @@ func (d *Document) VotersIn(s *Shard) int {
 	return VotersOf(len(s.Replicas))
 }
 
-// copies is how many replicas a shard has where there are enough nodes, with those for reads.
-func (d *Document) copies() int { return d.ReplicationFactor + d.ReadReplicas }
+// totalReplicas returns the desired number of replicas per shard, including read replicas.
+func (d *Document) totalReplicas() int { return d.ReplicationFactor + d.ReadReplicas }
 
-// ErrDocument is wrapped by every error about bytes that are no document.
+// ErrDocument is wrapped by all errors about malformed or invalid encoded metadata.
 var ErrDocument = errors.New("malformed cluster document")
 
-// Encode returns the document's bytes.
+// Encode returns the metadata as JSON. It fails if the result exceeds MaxDocument.
 func (d *Document) Encode() ([]byte, error) {
 	b, err := json.Marshal(d)
 	if err != nil {
@@ -185,7 +189,7 @@ func (d *Document) Encode() ([]byte, error) {
 	return b, nil
 }
 
-// Decode reads a document strictly, and checks that it holds together.
+// Decode strictly decodes and validates the metadata.
 func Decode(b []byte) (Document, error) {
 	if len(b) > MaxDocument {
 		return Document{}, fmt.Errorf("%w: %d bytes, more than %d", ErrDocument, len(b), MaxDocument)
@@ -200,7 +204,7 @@ func Decode(b []byte) (Document, error) {
 	return d, nil
 }
 
-// strictJSON reads one JSON value that has no fields but those of v, and nothing after it.
+// strictJSON decodes one JSON value into v. It rejects unknown fields and trailing data.
 func strictJSON(b []byte, v any) error {
 	r := json.NewDecoder(bytes.NewReader(b))
 	r.DisallowUnknownFields()
@@ -213,7 +217,7 @@ func strictJSON(b []byte, v any) error {
 	return nil
 }
 
-// Clone copies the document, so that the copy can be changed.
+// Clone returns a copy that can be modified. Users, Mark and Promoted remain shared.
 func (d Document) Clone() Document {
 	d.Voters = slices.Clone(d.Voters)
 	d.Nodes = slices.Clone(d.Nodes)
@@ -230,26 +234,27 @@ func (d Document) Clone() Document {
 	return d
 }
 
-// Node finds a node; nil: there is none.
+// Node returns the node with the given ID, or nil.
 func (d *Document) Node(id NodeID) *Node {
 	return find(d.Nodes, func(n *Node) bool { return n.ID == id })
 }
 
-// Shard finds a shard; nil: there is none.
+// Shard returns the shard with the given ID, or nil.
 func (d *Document) Shard(id uint32) *Shard {
 	return find(d.Shards, func(s *Shard) bool { return s.ID == id })
 }
 
-// Move finds a move; nil: there is none.
+// Move returns the move with the given ID, or nil.
 func (d *Document) Move(id uint64) *Move {
 	return find(d.Moves, func(m *Move) bool { return m.ID == id })
 }
 
-// Migration finds a migration; nil: there is none.
+// Migration returns the migration with the given ID, or nil.
 func (d *Document) Migration(id uint64) *Migration {
 	return find(d.Migrations, func(m *Migration) bool { return m.ID == id })
 }
 
+// find returns a pointer to the first element that satisfies is, or nil.
 func find[T any](list []T, is func(*T) bool) *T {
 	for i := range list {
 		if is(&list[i]) {
@@ -259,24 +264,24 @@ func find[T any](list []T, is func(*T) bool) *T {
 	return nil
 }
 
-// ShardPaused says whether the shard's replicas are to stay as they are: a move of it is paused.
+// ShardPaused reports whether a move of the shard is paused, which freezes its Raft configuration.
 func (d *Document) ShardPaused(shard uint32) bool {
 	return slices.ContainsFunc(d.Moves, func(m Move) bool { return m.Shard == shard && m.Paused })
 }
 
-// MayDrop says whether a node may give up its replica of a shard for good: it is to have none, and no move of the shard is
-// under way. A move ends only once the shard's group has come to what is wanted, by a committed configuration; until then
-// the group may still count on the replica.
+// MayDrop reports whether a node may delete its replica of a shard: the node is not among the desired replicas, and no
+// move of the shard is in progress. A move ends only after the new Raft configuration is committed, and until then the
+// group may depend on the replica.
 func (d *Document) MayDrop(shard uint32, node NodeID) bool {
 	if shard == MetaGroup {
 		return false
 	}
 	s := d.Shard(shard)
-	return s == nil || !slices.Contains(s.Replicas, node) && d.moving(shard) == nil
+	return s == nil || !slices.Contains(s.Replicas, node) && d.activeMove(shard) == nil
 }
 
-// Desired returns the nodes that are to vote and to learn in a group, the preferred leader first. It is empty for a group that the
-// document does not have.
+// Desired returns the desired voters and learners of a group, with the preferred leader first. Both are empty for an
+// unknown group.
 func (d *Document) Desired(group uint32) (voters, learners []NodeID) {
 	if group == MetaGroup {
 		for _, n := range d.Nodes {

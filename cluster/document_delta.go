@@ -10,17 +10,18 @@ import (
 	"github.com/larder-db/larder/engine/command"
 )
 
-// The document of a large cluster has hundreds of kilobytes, and a version changes a few of its shards. So the log has only the differences
-// between versions (edits), and a node decodes only the nodes and shards whose bytes are new (decoded.next).
+// The metadata of a large cluster takes hundreds of kilobytes, while a new version changes only a few shards. The log
+// therefore carries only the differences between versions (diffEdits), and a node decodes only the nodes and shards
+// whose bytes have changed (decoded.decodeNext).
 
-// edits returns the edits that make the bytes of a new version out of those of the old one.
-func edits(old, next []byte) []command.MetaEdit {
+// diffEdits returns the edits that turn the encoded metadata old into next.
+func diffEdits(old, next []byte) []command.MetaEdit {
 	offsets := map[string]int{}
-	for at, piece := range pieces(old) {
+	for at, piece := range splitPieces(old) {
 		offsets[string(piece)] = at
 	}
 	list := []command.MetaEdit{{}}
-	for _, piece := range pieces(next) {
+	for _, piece := range splitPieces(next) {
 		last := &list[len(list)-1]
 		switch at, known := offsets[string(piece)]; {
 		case !known:
@@ -34,9 +35,9 @@ func edits(old, next []byte) []command.MetaEdit {
 	return list
 }
 
-// pieces cuts a document's bytes before each node, shard, move and migration, and around the users. It yields the pieces with their offsets. Where
-// the cuts are decides how long the edits are, not whether they are right.
-func pieces(text []byte) iter.Seq2[int, []byte] {
+// splitPieces splits encoded metadata before each node, shard, move and migration, and around the users. It yields each
+// piece with its offset. The split points affect only the size of the edits, not their correctness.
+func splitPieces(text []byte) iter.Seq2[int, []byte] {
 	return func(yield func(int, []byte) bool) {
 		at := 0
 		for _, end := range []int{bytes.Index(text, []byte(`,"users":`)), bytes.Index(text, []byte(`,"source":`)), len(text)} {
@@ -54,36 +55,37 @@ func pieces(text []byte) iter.Seq2[int, []byte] {
 	}
 }
 
-// decoded is a document with the bytes that it was decoded from. It never changes.
+// decoded is an immutable Document together with its encoding.
 type decoded struct {
-	*Document // nil: there is none yet
+	*Document // nil until there is a first version
 	text      []byte
-	nodes     list[Node]
-	shards    list[Shard]
+	nodes     decodedList[Node]
+	shards    decodedList[Shard]
 }
 
-// list is a decoded JSON array, with the bytes of each element.
-type list[T any] struct {
+// decodedList is a decoded JSON array, together with the encoding of each element.
+type decodedList[T any] struct {
 	elements []T
 	texts    [][]byte
 }
 
-// next decodes another version, with the same result as Decode. It shares memory with the version before, and keeps text.
-func (before *decoded) next(text []byte) (decoded, error) {
+// decodeNext decodes another version, with the same result as Decode. The result shares memory with the receiver, and
+// retains text.
+func (before *decoded) decodeNext(text []byte) (decoded, error) {
 	after := decoded{text: text}
 	head, rest, ok := bytes.Cut(text, []byte(`,"nodes":[`))
 	if ok {
-		after.nodes, rest, ok = before.nodes.next(rest)
+		after.nodes, rest, ok = before.nodes.decodeNext(rest)
 	}
 	if ok {
 		rest, ok = bytes.CutPrefix(rest, []byte(`,"shards":[`))
 	}
 	if ok {
-		after.shards, rest, ok = before.shards.next(rest)
+		after.shards, rest, ok = before.shards.decodeNext(rest)
 	}
 	var d Document
 	if !ok || len(text) > MaxDocument || strictJSON(slices.Concat(head, rest), &d) != nil || d.Nodes != nil || d.Shards != nil {
-		d, err := Decode(text) // it is not as Encode writes it
+		d, err := Decode(text) // not in the layout that Encode produces
 		return decoded{Document: &d, text: text}, err
 	}
 	d.Nodes, d.Shards = after.nodes.elements, after.shards.elements
@@ -94,10 +96,10 @@ func (before *decoded) next(text []byte) (decoded, error) {
 	return after, nil
 }
 
-// next decodes the elements of an array, which text begins with, and returns the bytes after its closing bracket. An element that has the same
-// bytes as the one in its place before is not decoded again.
-func (before list[T]) next(text []byte) (after list[T], rest []byte, ok bool) {
-	after = list[T]{make([]T, 0, len(before.elements)+1), make([][]byte, 0, len(before.elements)+1)}
+// decodeNext decodes the array elements at the start of text, and returns the bytes after the closing bracket. It
+// reuses each element whose bytes equal those at the same index in the receiver.
+func (before decodedList[T]) decodeNext(text []byte) (after decodedList[T], rest []byte, ok bool) {
+	after = decodedList[T]{make([]T, 0, len(before.elements)+1), make([][]byte, 0, len(before.elements)+1)}
 	for i := 0; ; i++ {
 		var length int
 		if i < len(before.texts) && bytes.HasPrefix(text, before.texts[i]) {

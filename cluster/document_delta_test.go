@@ -41,7 +41,7 @@ func encoded(t testing.TB, d Document) []byte {
 
 // edited applies the edits from one text to another, and returns the result and how long the edits are.
 func edited(old, next []byte) (result []byte, length int) {
-	for _, e := range edits(old, next) {
+	for _, e := range diffEdits(old, next) {
 		result = append(append(result, old[e.Offset:e.Offset+e.Length]...), e.Text...)
 		length += 16 + len(e.Text)
 	}
@@ -53,7 +53,7 @@ func edited(old, next []byte) (result []byte, length int) {
 func TestVersionsCostWhatChanges(t *testing.T) {
 	d := large(t, 60, 300)
 	d.Users = &Users{Version: 1, List: []User{{Line: append([]byte("default on "), bytes.Repeat([]byte("~keys "), 1000)...), Born: 1}}}
-	known, err := new(decoded).next(encoded(t, d))
+	known, err := new(decoded).decodeNext(encoded(t, d))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -71,7 +71,7 @@ func TestVersionsCostWhatChanges(t *testing.T) {
 		if result, length := edited(known.text, text); !bytes.Equal(result, text) || length > 2000 {
 			t.Errorf("%T: edits of %d bytes for a document of %d; they are right: %t", o, length, len(text), bytes.Equal(result, text))
 		}
-		next, err := known.next(text)
+		next, err := known.decodeNext(text)
 		if err != nil || !reflect.DeepEqual(*next.Document, d) {
 			t.Fatalf("%T: another document is decoded: %v", o, err)
 		}
@@ -86,7 +86,7 @@ func TestVersionsCostWhatChanges(t *testing.T) {
 func FuzzNextVersion(f *testing.F) {
 	d := three(f, 3)
 	old := encoded(f, d)
-	known, err := new(decoded).next(old)
+	known, err := new(decoded).decodeNext(old)
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -102,7 +102,7 @@ func FuzzNextVersion(f *testing.F) {
 			t.Errorf("the edits make %q", result)
 		}
 		want, wantErr := Decode(text)
-		got, err := known.next(text)
+		got, err := known.decodeNext(text)
 		if (err == nil) != (wantErr == nil) || err == nil && !reflect.DeepEqual(*got.Document, want) {
 			t.Errorf("decoded %+v, %v; want %+v, %v", got.Document, err, want, wantErr)
 		}
@@ -112,7 +112,7 @@ func FuzzNextVersion(f *testing.F) {
 func BenchmarkLargeDocument(b *testing.B) {
 	d := large(b, 200, 1000)
 	text := encoded(b, must(b, d, SetLeader{500, d.Shards[499].Replicas[1], 2}))
-	known, err := new(decoded).next(encoded(b, d))
+	known, err := new(decoded).decodeNext(encoded(b, d))
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -120,7 +120,7 @@ func BenchmarkLargeDocument(b *testing.B) {
 	p.EnsureDefaults()
 	for name, work := range map[string]func() error{
 		"decode whole":  func() error { _, err := Decode(text); return err },
-		"decode change": func() error { _, err := known.next(text); return err },
+		"decode change": func() error { _, err := known.decodeNext(text); return err },
 		"plan":          func() error { _, err := p.Plan(d, nil, 0); return err },
 	} {
 		b.Run(name, func(b *testing.B) {

@@ -37,7 +37,7 @@ func founded(t testing.TB, shards, replicas int) Document {
 func must(t testing.TB, d Document, list ...Op) Document {
 	t.Helper()
 	for _, o := range list {
-		next, _, err := step(d, o.Apply)
+		next, _, err := applyChange(d, o.Apply)
 		if err != nil {
 			t.Fatalf("%T %+v: %v", o, o, err)
 		}
@@ -172,7 +172,7 @@ func FuzzDecode(f *testing.F) {
 		NewView(&d)
 		p := Planner{}
 		p.EnsureDefaults()
-		if next, _, err := step(d, func(d Document) (Document, error) { return p.Plan(d, nil, 0) }); err != nil {
+		if next, _, err := applyChange(d, func(d Document) (Document, error) { return p.Plan(d, nil, 0) }); err != nil {
 			t.Fatalf("%v: %+v", err, next)
 		}
 	})

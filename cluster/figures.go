@@ -1,19 +1,20 @@
 package cluster
 
-// Readers are the last replicas of a shard, which are there for reads. There are fewer than ReadReplicas where nodes are lacking.
+// Readers returns a shard's read replicas, which are the last ones in s.Replicas. There are fewer than ReadReplicas if
+// the cluster is short of nodes.
 func (d *Document) Readers(s *Shard) []NodeID {
 	n := min(max(len(s.Replicas)-d.ReplicationFactor, 0), d.ReadReplicas)
 	return s.Replicas[len(s.Replicas)-n:]
 }
 
-// Imbalance is how many times its share the fullest node has. Only nodes that are up count. A share is the average number of replicas, rounded up
-// since replicas are whole, so 1 is as even as can be.
+// Imbalance is the load of the fullest node divided by a fair share, counting only nodes that are up. A fair share is
+// the average number of replicas, rounded up, so 1 is the best possible value.
 type Imbalance struct {
 	Replicas float64 `json:"replicas" doc:"The replicas of the fullest node, divided by the average rounded up"`
 	Slots    float64 `json:"slots" doc:"The same for the slots of these replicas, as if all shards had equally many"`
 }
 
-// Imbalance measures how evenly the document spreads replicas and slots.
+// Imbalance measures how evenly replicas and slots are spread over the nodes.
 func (d *Document) Imbalance() Imbalance {
 	type load struct{ replicas, slots int }
 	loads := map[NodeID]load{}

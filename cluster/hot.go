@@ -8,25 +8,26 @@ import (
 	"strconv"
 )
 
-// A shard's leader tells its followers what is hot: they ask for the list that it keeps (server/node/warmup.go). It is sent as a
-// snapshot is. A node of an earlier release answers that there is no such path.
+// Followers fetch the list of hot keys that their leader maintains (server/node/warmup.go). It is streamed like a
+// snapshot. A node with an earlier release does not know the path.
 
-// pathHot is the control API's, with a shard's number.
+// pathHot is the control API's path for hot key lists, followed by a shard ID.
 const pathHot = "/v1/hot/"
 
-// HotQuery asks for a list of what is hot.
+// HotQuery is a request for a shard's hot key list.
 type HotQuery struct {
-	Known string // the list that the asking node has: it is not sent again, and the answer is empty
+	Known string // identifies the caller's copy; if that is current, the response is empty
 }
 
-func hotQuery(r *http.Request) *HotQuery { return &HotQuery{r.URL.Query().Get("known")} }
+func parseHotQuery(r *http.Request) *HotQuery { return &HotQuery{r.URL.Query().Get("known")} }
 
-// Hot writes the list that the node at an address has of what is hot in a shard that it leads. Nothing: it is the one that is known.
+// Hot fetches a shard's hot key list from its leader at address, and writes it to to. It writes nothing if the list
+// matches known.
 func (c *Client) Hot(ctx context.Context, address string, shard uint32, known string, to io.Writer) error {
 	s, err := c.stream(ctx, address, pathHot+strconv.FormatUint(uint64(shard), 10)+"?known="+url.QueryEscape(known))
 	if err != nil {
 		return err
 	}
-	defer func() { _ = s.Close() }() // what was read is checked
+	defer func() { _ = s.Close() }() // read errors are checked
 	return s.Write(ctx, to)
 }

@@ -18,36 +18,38 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 )
 
-// A shard's log goes to a backup as a snapshot does, by way of any node. It is a stream of entries that follow each other:
+// A backup reads a shard's log like a snapshot, through any node. The stream holds consecutive entries:
 //
 //	the term of the entry before the first one
-//	of each entry its term, then 0 if it was no command, or else the length of its data and 1; its data
-//	0: this is the end
+//	for each entry: its term; 0 if it is not a command, or else its data length + 1; its data
+//	0, to mark the end
 //
-// All numbers are uvarints. A request brings about mostLog bytes, and so may end before the last entry that was asked for.
+// All numbers are uvarints. A response is limited to about maxLogResponseBytes, so it may end before the last requested
+// entry.
 
-const mostLog = 64 << 20
+const maxLogResponseBytes = 64 << 20
 
-// readLog is how much of the log is read at a time.
-const readLog = 4 << 20
+// logReadBytes is how much of the log is read at a time.
+const logReadBytes = 4 << 20
 
 // LogEntry is an entry of a shard's log.
 type LogEntry struct {
 	Index  uint64
 	Term   uint64
-	Before uint64 // the term of the entry before it
-	Data   []byte // nil: it was no command
+	Before uint64 // term of the previous entry
+	Data   []byte // nil if the entry is not a command
 }
 
-// logPart is a part of the log of a shard that this node leads. It implements Snapshot.
-type logPart struct {
+// logStream implements Snapshot for a range of the log of a shard that this node leads.
+type logStream struct {
 	group    Replica
 	from, to uint64
-	before   uint64
-	entries  []raft.Log // the first ones
+	// term of the entry before from
+	before  uint64
+	entries []raft.Log // the next entries to send
 }
 
-// openLog opens a shard's log from one entry to another, if this node leads the shard.
+// openLog opens the entries from index from to index to, inclusive, of a shard that this node leads.
 func openLog(replicas Replicas, shard uint32, from, to uint64) (Snapshot, error) {
 	if from == 0 || to < from {
 		return nil, fmt.Errorf("%w: entries %d to %d", errInvalid, from, to)
@@ -57,34 +59,35 @@ func openLog(replicas Replicas, shard uint32, from, to uint64) (Snapshot, error)
 		return nil, raftfsm.ErrNotLeader
 	}
 	group.LendLog(from - 1)
-	p := &logPart{group: group, from: from, to: to}
+	p := &logStream{group: group, from: from, to: to}
 	var err error
-	if p.before, p.entries, err = group.ReadSettled(from-1, readLog, func() {}); errors.Is(err, raft.ErrLogNotFound) {
+	if p.before, p.entries, err = group.ReadSettled(from-1, logReadBytes, func() {}); errors.Is(err, raft.ErrLogNotFound) {
 		err = fmt.Errorf("%w: shard %d has no entry %d any more", ErrLogGone, shard, from-1)
 	}
 	return p, err
 }
 
-// ErrLogGone says that a part of the log was asked for too late.
+// ErrLogGone is returned when the requested entries have already been truncated. Callers on other nodes recognize it by
+// its text.
 var ErrLogGone = errors.New("the log was cut")
 
-// logError is an error of the node that was asked for its log. Only the text is sent.
-type logError struct{ error }
+// remoteLogError wraps an error from a log request to another node, of which only the text is transmitted.
+type remoteLogError struct{ error }
 
-func (e logError) Unwrap() error { return e.error }
+func (e remoteLogError) Unwrap() error { return e.error }
 
-// Is finds ErrLogGone.
-func (e logError) Is(target error) bool {
+// Is matches ErrLogGone by its text.
+func (e remoteLogError) Is(target error) bool {
 	return target == ErrLogGone && strings.Contains(e.Error(), ErrLogGone.Error())
 }
 
 // Write implements Snapshot.
-func (p *logPart) Write(ctx context.Context, to io.Writer) error {
+func (p *logStream) Write(ctx context.Context, to io.Writer) error {
 	b := binary.AppendUvarint(nil, p.before)
 	last := Position{p.from - 1, p.before}
 	for size := 0; len(p.entries) > 0; {
 		for _, e := range p.entries {
-			if e.Index > p.to || size >= mostLog {
+			if e.Index > p.to || size >= maxLogResponseBytes {
 				break
 			}
 			last = Position{e.Index, e.Term}
@@ -101,10 +104,10 @@ func (p *logPart) Write(ctx context.Context, to io.Writer) error {
 			b = b[:0]
 			size += len(e.Data)
 		}
-		if last.Index >= p.to || size >= mostLog || ctx.Err() != nil {
+		if last.Index >= p.to || size >= maxLogResponseBytes || ctx.Err() != nil {
 			break
 		}
-		before, entries, err := p.group.ReadSettled(last.Index, readLog, func() {})
+		before, entries, err := p.group.ReadSettled(last.Index, logReadBytes, func() {})
 		if err == nil && before != last.Term {
 			err = ErrLogGone
 		}
@@ -120,8 +123,8 @@ func (p *logPart) Write(ctx context.Context, to io.Writer) error {
 	return err
 }
 
-// logQuery reads which entries are asked for.
-func logQuery(q url.Values) (from, to uint64, err error) {
+// parseLogRange parses the index range in the query of a log request.
+func parseLogRange(q url.Values) (from, to uint64, err error) {
 	if from, err = strconv.ParseUint(q.Get("from"), 10, 64); err == nil {
 		to, err = strconv.ParseUint(q.Get("to"), 10, 64)
 	}
@@ -131,7 +134,8 @@ func logQuery(q url.Values) (from, to uint64, err error) {
 	return from, to, err
 }
 
-func logRange(from, to uint64) string { return fmt.Sprintf("?from=%d&to=%d", from, to) }
+// logRangeQuery formats the query string that parseLogRange parses.
+func logRangeQuery(from, to uint64) string { return fmt.Sprintf("?from=%d&to=%d", from, to) }
 
 type logPath struct {
 	Shard uint32 `path:"shard"`
@@ -139,38 +143,40 @@ type logPath struct {
 	To    uint64 `query:"to" required:"true" minimum:"1" doc:"Index of the last entry"`
 }
 
+// openLog opens a range of a shard's log on the shard's leader.
 func (s *Source) openLog(ctx context.Context, shard uint32, from, to uint64) (Snapshot, error) {
-	return s.find(ctx, shard, func() (Snapshot, error) { return openLog(s.Replicas, shard, from, to) },
+	return s.openOnLeader(ctx, shard, func() (Snapshot, error) { return openLog(s.Replicas, shard, from, to) },
 		func(address string) (Snapshot, error) {
-			there, err := s.Client.stream(ctx, address, pathLog+strconv.FormatUint(uint64(shard), 10)+logRange(from, to))
+			there, err := s.Client.stream(ctx, address, pathLog+strconv.FormatUint(uint64(shard), 10)+logRangeQuery(from, to))
 			if err != nil {
-				return nil, logError{err}
+				return nil, remoteLogError{err}
 			}
 			return there, nil
 		})
 }
 
-// Log is the stream of a part of a shard's log, for DecodeLog. The caller closes it. The log after it is kept for a while.
+// Log streams a shard's entries from index from to index to, in the format that DecodeLog reads. The leader retains the
+// later entries for a while. The caller closes the stream.
 func (s *Source) Log(ctx context.Context, shard uint32, from, to uint64) (io.ReadCloser, error) {
-	return pull(ctx, func(ctx context.Context) (Snapshot, error) { return s.openLog(ctx, shard, from, to) })
+	return openAsReader(ctx, func(ctx context.Context) (Snapshot, error) { return s.openLog(ctx, shard, from, to) })
 }
 
-// Log is the stream of a part of a shard's log, for DecodeLog. The caller closes it. The log after it is kept for a while.
+// Log is like Source.Log, through the admin API.
 func (c *AdminClient) Log(ctx context.Context, shard uint32, from, to uint64) (io.ReadCloser, error) {
-	answer, err := c.send(ctx, http.MethodGet, "/v1/shards/"+strconv.FormatUint(uint64(shard), 10)+"/log"+logRange(from, to), nil)
+	answer, err := c.send(ctx, http.MethodGet, "/v1/shards/"+strconv.FormatUint(uint64(shard), 10)+"/log"+logRangeQuery(from, to), nil)
 	if err != nil {
-		return nil, logError{err}
+		return nil, remoteLogError{err}
 	}
 	return answer.Body, nil
 }
 
-// WhenOver implements Snapshot: a log that goes away cannot be read.
-func (*logPart) WhenOver(func()) (stop func()) { return func() {} }
+// WhenOver implements Snapshot. It does nothing, because reads fail once the log is gone.
+func (*logStream) WhenOver(func()) (stop func()) { return func() {} }
 
 // Close implements Snapshot.
-func (*logPart) Close() error { return nil }
+func (*logStream) Close() error { return nil }
 
-// DecodeLog reads a stream of entries that begins with the one at index from.
+// DecodeLog decodes a log stream whose first entry has index from, and calls visit for each entry.
 func DecodeLog(r io.Reader, from uint64, visit func(e LogEntry) error) error {
 	in := bufio.NewReaderSize(r, 64<<10)
 	before, err := binary.ReadUvarint(in)
@@ -182,7 +188,7 @@ func DecodeLog(r io.Reader, from uint64, visit func(e LogEntry) error) error {
 		if e.Term == 0 {
 			return nil
 		}
-		if e.Data, err = readData(in); err != nil {
+		if e.Data, err = readEntryData(in); err != nil {
 			break
 		}
 		if err := visit(e); err != nil {
@@ -196,8 +202,8 @@ func DecodeLog(r io.Reader, from uint64, visit func(e LogEntry) error) error {
 	return fmt.Errorf("the log was not sent to its end: %w", err)
 }
 
-// readData reads what an entry holds.
-func readData(in *bufio.Reader) ([]byte, error) {
+// readEntryData reads an entry's length and data. It returns nil for an entry that is not a command.
+func readEntryData(in *bufio.Reader) ([]byte, error) {
 	size, err := binary.ReadUvarint(in)
 	if err != nil || size == 0 {
 		return nil, err
@@ -205,7 +211,7 @@ func readData(in *bufio.Reader) ([]byte, error) {
 	if size > raftfsm.MaxEntry+1 {
 		return nil, fmt.Errorf("an entry of %d bytes", size)
 	}
-	data := bytes.NewBuffer([]byte{}) // it grows with what comes
+	data := bytes.NewBuffer([]byte{}) // grows with the data received, since size is untrusted
 	_, err = io.CopyN(data, in, int64(size-1))
 	return data.Bytes(), err
 }

@@ -14,50 +14,52 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 )
 
-// A mark is an exact cut through the logs of all shards (raftfsm/log_mark.go). Any node makes one:
+// A restore point is a consistent cut through the logs of all shards (raftfsm/log_mark.go). Any node can create one:
 //
-//	hold      it asks the leaders of all shards at once to hold their writes
-//	mark      once all do, it asks them for an entry that marks the place; each lets its writes go on after that
-//	release   if one of them did not hold, the others let go, and it begins anew after a pause
+//	hold      it asks the leaders of all shards concurrently to hold their writes
+//	mark      once all do, it asks each to log a marker entry, after which that shard's writes resume
+//	release   if any leader failed to hold, the others are released, and the attempt is repeated after a delay
 //
-// Clients wait for the answers to the first step, some milliseconds. If one leader does not answer, the others go on after
-// holdTime. One shard alone is marked without that.
+// Clients wait only for the first step, a few milliseconds. If a leader does not answer, the others resume after
+// maxHoldTime. A cluster with a single shard needs no hold.
 //
-// Slots may be on their way meanwhile. The steps of a migration are entries as well, and each is proposed once the one before is
-// answered. So if a step was done at the mark, all earlier steps were done too. One case remains: a slot that the source has frozen,
-// and the target does not own yet. Each leader tells which slots its shard owns at the mark, and unless each slot has one owner there
-// is no mark.
+// Slots may be migrating at the time. The steps of a migration are log entries too, and each is proposed only after the
+// previous one was acknowledged, so a cut that includes a step includes all earlier ones. One case remains: a slot that
+// the source has frozen and the target does not own yet. Each leader therefore reports the slots that its shard owns at
+// the marker, and the attempt fails unless every slot has exactly one owner.
 
 const (
-	holdTime   = 100 * time.Millisecond // how long writes wait at most
-	markCommit = 5 * time.Second        // how long a mark may take to be committed, which nobody waits for
-	markTries  = 12
-	markPause  = 10 * time.Millisecond // after the first try; it doubles, up to
-	mostPause  = time.Second
+	maxHoldTime       = 100 * time.Millisecond // longest time that writes are held
+	markCommitTimeout = 5 * time.Second        // for committing the marker entries; no client waits for that
+	maxMarkAttempts   = 12
+	minMarkBackoff    = 10 * time.Millisecond // base delay between attempts; doubles each time
+	maxMarkBackoff    = time.Second
 
-	restAfterHold = 5 * holdTime
+	// minimum delay after an attempt that may have held writes for the full time
+	backoffAfterHold = 5 * maxHoldTime
 )
 
-// The control API's steps, each for several shards.
+// Control API paths of the three steps. Each request covers several shards.
 const (
 	pathHold    = "/v1/marks/hold"
 	pathMark    = "/v1/marks/mark"
 	pathRelease = "/v1/marks/release"
 )
 
-// Position is an entry of a shard's log.
+// Position identifies an entry in a shard's log.
 type Position struct {
 	Index uint64 `json:"index"`
 	Term  uint64 `json:"term"`
 }
 
-// Cut is how far each shard's log goes. If a write is in it, so is all that was acknowledged before that write was sent.
+// Cut is a restore point: a position in the log of each shard. If it includes a write, it includes all writes that were
+// acknowledged before that one was sent.
 type Cut struct {
 	Time   int64               `json:"time" doc:"Unix milliseconds"`
 	Shards map[uint32]Position `json:"shards" doc:"By shard: the last entry that belongs to it"`
 }
 
-// Markable is a shard's replica on this node, as far as marks need it.
+// Markable is the part of a local replica that is needed to create restore points.
 type Markable struct {
 	// Group is a raftfsm.Group.
 	Group interface {
@@ -66,32 +68,36 @@ type Markable struct {
 		Mark(ctx context.Context, h raftfsm.Hold, loop uint32, at func()) (index, term uint64, err error)
 		Stats() raftfsm.Stats
 	}
+	// Slots returns the shard's current slot table.
 	Slots func() *keyspace.SlotTable
-	// Loop stands for marks in the origin of entries: no event loop of the node has the number.
+	// Loop is the pseudo event loop ID in the origin of marker entries.
 	Loop uint32
 }
 
-// markStep asks a node for a step on shards that it leads; Holds has what the first step has answered.
-type markStep struct {
+// markRequest asks a node to run a step on the shards in Holds. After the hold step, the values are the holds that it
+// returned.
+type markRequest struct {
 	Holds map[uint32]raftfsm.Hold `json:"holds"`
 }
 
-// markAnswer is what became of a step on one shard.
-type markAnswer struct {
+// markResult is the result of a step on one shard.
+type markResult struct {
 	Error  string       `json:"error,omitempty"`
-	Leader NodeID       `json:"leader,omitempty"` // after an error: the present leader, as far as the node knows
+	Leader NodeID       `json:"leader,omitempty"` // after an error: the current leader, if known
 	Hold   raftfsm.Hold `json:"hold"`
 	At     Position     `json:"at"`
-	Owned  []Range      `json:"owned,omitempty"` // as of the mark
+	Owned  []Range      `json:"owned,omitempty"` // slots that the shard owns at the marker
 }
 
-type markAnswers map[uint32]markAnswer
+// markResults holds the results of a step by shard ID.
+type markResults map[uint32]markResult
 
-// marked does a step on shards of this node, on all at once. No answer is an error by itself.
-func marked(ctx context.Context, path string, step markStep, find func(uint32) *Markable) markAnswers {
-	answers := make([]markAnswer, len(step.Holds))
+// runLocalStep runs the step that path names concurrently on the requested local shards. find looks up a shard, and may
+// be nil. Failures are reported in each shard's result.
+func runLocalStep(ctx context.Context, path string, step markRequest, find func(uint32) *Markable) markResults {
+	answers := make([]markResult, len(step.Holds))
 	shards := slices.Sorted(maps.Keys(step.Holds))
-	var under sync.WaitGroup
+	var running sync.WaitGroup
 	for i, shard := range shards {
 		m := (*Markable)(nil)
 		if find != nil {
@@ -101,38 +107,39 @@ func marked(ctx context.Context, path string, step markStep, find func(uint32) *
 			answers[i].Error = raftfsm.ErrNotLeader.Error()
 			continue
 		}
-		under.Go(func() { answers[i] = m.step(ctx, path, step.Holds[shard]) })
+		running.Go(func() { answers[i] = m.runStep(ctx, path, step.Holds[shard]) })
 	}
-	under.Wait()
-	all := markAnswers{}
+	running.Wait()
+	all := markResults{}
 	for i, shard := range shards {
 		all[shard] = answers[i]
 	}
 	return all
 }
 
-func (m *Markable) step(ctx context.Context, path string, h raftfsm.Hold) (a markAnswer) {
+// runStep runs the step that path names on this replica.
+func (m *Markable) runStep(ctx context.Context, path string, h raftfsm.Hold) (a markResult) {
 	var err error
 	switch path {
 	case pathHold:
-		a.Hold, err = m.Group.Hold(holdTime)
+		a.Hold, err = m.Group.Hold(maxHoldTime)
 	case pathRelease:
 		m.Group.Release(h)
 	case pathMark:
 		var slots *keyspace.SlotTable
 		a.At.Index, a.At.Term, err = m.Group.Mark(ctx, h, m.Loop, func() { slots = m.Slots() })
 		if err == nil {
-			a.Owned = ownedOf(slots)
+			a.Owned = ownedSlots(slots)
 		}
 	}
 	if err != nil {
-		a = markAnswer{Error: err.Error(), Leader: NodeID(m.Group.Stats().LeaderID)}
+		a = markResult{Error: err.Error(), Leader: NodeID(m.Group.Stats().LeaderID)}
 	}
 	return a
 }
 
-// ownedOf lists the slots that a shard owns.
-func ownedOf(t *keyspace.SlotTable) (list []Range) {
+// ownedSlots returns the slots that are owned according to the table.
+func ownedSlots(t *keyspace.SlotTable) (list []Range) {
 	for slot := range Slots {
 		if t.State(uint16(slot)) != keyspace.Owned {
 			continue
@@ -146,47 +153,47 @@ func ownedOf(t *keyspace.SlotTable) (list []Range) {
 	return list
 }
 
-// mark answers another node that makes a mark.
-func (c control) mark(path string) func(*http.Request) (any, error) {
+// markStepHandler returns the control API handler for the step that path names.
+func (c control) markStepHandler(path string) func(*http.Request) (any, error) {
 	return func(r *http.Request) (any, error) {
-		step, err := requested[markStep](r)
+		step, err := decodeBody[markRequest](r)
 		if err != nil {
 			return nil, err
 		}
-		ctx, cancel := context.WithTimeout(r.Context(), markCommit)
+		ctx, cancel := context.WithTimeout(r.Context(), markCommitTimeout)
 		defer cancel()
-		return marked(ctx, path, step, c.Markable), nil
+		return runLocalStep(ctx, path, step, c.Markable), nil
 	}
 }
 
-// Marker makes marks.
+// Marker creates restore points.
 type Marker struct {
 	Self     NodeID
 	Latest   func(ctx context.Context) (*View, error) // Meta.Latest
 	Client   *Client
-	Markable func(shard uint32) *Markable // of this node; nil: it has no replica
+	Markable func(shard uint32) *Markable // returns the local replica of a shard, or nil
 	Clock    func() time.Time
 }
 
-// ErrNoMark says that no mark could be made, and writes go on.
+// ErrNoMark is returned when no restore point could be created. Writes continue normally.
 var ErrNoMark = errors.New("no mark was made")
 
-// Cut makes a mark. It tries a few times.
+// Cut creates a restore point, in up to maxMarkAttempts attempts.
 func (m *Marker) Cut(ctx context.Context) (Cut, error) {
 	leaders := map[uint32]NodeID{}
-	pause := markPause
+	pause := minMarkBackoff
 	for try := 1; ; try++ {
 		begun := m.Clock()
-		cut, err := m.try(ctx, leaders)
+		cut, err := m.attempt(ctx, leaders)
 		if err == nil || errors.Is(err, errTwoOwners) {
 			return cut, err
 		}
-		if try == markTries {
+		if try == maxMarkAttempts {
 			return Cut{}, fmt.Errorf("%w in %d tries: %w", ErrNoMark, try, err)
 		}
-		// Two nodes that make marks at the same time do not meet again and again: their clocks differ.
-		if pause = min(2*pause, mostPause); m.Clock().Sub(begun) >= holdTime {
-			pause = max(pause, restAfterHold) // a leader was silent, and all others have held their writes for that
+		// The clock supplies jitter, so that two nodes that create restore points concurrently do not keep colliding.
+		if pause = min(2*pause, maxMarkBackoff); m.Clock().Sub(begun) >= maxHoldTime {
+			pause = max(pause, backoffAfterHold) // a leader did not answer, and all others held their writes meanwhile
 		}
 		select {
 		case <-time.After(pause/2 + time.Duration(m.Clock().UnixNano())%pause):
@@ -196,8 +203,8 @@ func (m *Marker) Cut(ctx context.Context) (Cut, error) {
 	}
 }
 
-// try makes a mark, or does not. leaders has the leaders that were named for shards asked elsewhere.
-func (m *Marker) try(ctx context.Context, leaders map[uint32]NodeID) (cut Cut, err error) {
+// attempt makes one attempt to create a restore point. leaders caches each shard's presumed leader across attempts.
+func (m *Marker) attempt(ctx context.Context, leaders map[uint32]NodeID) (cut Cut, err error) {
 	v, err := m.Latest(ctx)
 	if err != nil {
 		return cut, err
@@ -216,64 +223,64 @@ func (m *Marker) try(ctx context.Context, leaders map[uint32]NodeID) (cut Cut, e
 	}
 	holds := none
 	if len(none) > 1 {
-		if holds, err = m.hold(ctx, v, none, leaders); err != nil {
+		if holds, err = m.holdAll(ctx, v, none, leaders); err != nil {
 			return cut, err
 		}
 	}
 	cut = Cut{Time: m.Clock().UnixMilli(), Shards: map[uint32]Position{}}
-	ctx, cancel := context.WithTimeout(ctx, markCommit)
+	ctx, cancel := context.WithTimeout(ctx, markCommitTimeout)
 	defer cancel()
-	answers, err := m.ask(ctx, v, pathMark, holds, leaders)
+	answers, err := m.broadcastStep(ctx, v, pathMark, holds, leaders)
 	if err != nil {
 		return cut, err
 	}
 	for shard, a := range answers {
 		cut.Shards[shard] = a.At
 	}
-	return cut, answers.check()
+	return cut, answers.checkOwners()
 }
 
-// hold has all shards hold their writes, or none.
-func (m *Marker) hold(ctx context.Context, v *View, shards map[uint32]raftfsm.Hold, leaders map[uint32]NodeID) (map[uint32]raftfsm.Hold, error) {
-	short, cancel := context.WithTimeout(ctx, holdTime)
+// holdAll holds the writes of all shards. If any shard fails, it releases the others and returns an error.
+func (m *Marker) holdAll(ctx context.Context, v *View, shards map[uint32]raftfsm.Hold, leaders map[uint32]NodeID) (map[uint32]raftfsm.Hold, error) {
+	short, cancel := context.WithTimeout(ctx, maxHoldTime)
 	defer cancel()
-	answers, err := m.ask(short, v, pathHold, shards, leaders)
+	answers, err := m.broadcastStep(short, v, pathHold, shards, leaders)
 	holds := map[uint32]raftfsm.Hold{}
 	for shard, a := range answers {
 		if a.Error == "" {
 			holds[shard] = a.Hold
 		}
 	}
-	if err != nil { // those that cannot be told end their holds themselves
-		short, cancel := context.WithTimeout(context.WithoutCancel(ctx), holdTime)
+	if err != nil { // holds that cannot be released expire
+		short, cancel := context.WithTimeout(context.WithoutCancel(ctx), maxHoldTime)
 		defer cancel()
-		_, _ = m.ask(short, v, pathRelease, holds, maps.Clone(leaders))
+		_, _ = m.broadcastStep(short, v, pathRelease, holds, maps.Clone(leaders))
 	}
 	return holds, err
 }
 
-// ask asks for a step on shards, all nodes at the same time. It returns the answers that there are, and an error unless each
-// shard's leader has done it.
-func (m *Marker) ask(ctx context.Context, v *View, path string, shards map[uint32]raftfsm.Hold, leaders map[uint32]NodeID) (markAnswers, error) {
-	steps := map[NodeID]markStep{}
+// broadcastStep runs a step on the leaders of the shards, on all nodes concurrently. It returns the results received,
+// and an error unless every shard succeeded. It updates leaders with what it learns.
+func (m *Marker) broadcastStep(ctx context.Context, v *View, path string, shards map[uint32]raftfsm.Hold, leaders map[uint32]NodeID) (markResults, error) {
+	steps := map[NodeID]markRequest{}
 	for shard, h := range shards {
 		at := leaders[shard]
 		if v.Node(at) == nil {
-			at = m.leader(v, shard)
+			at = m.guessLeader(v, shard)
 		}
 		leaders[shard] = at
 		if steps[at].Holds == nil {
-			steps[at] = markStep{map[uint32]raftfsm.Hold{}}
+			steps[at] = markRequest{map[uint32]raftfsm.Hold{}}
 		}
 		steps[at].Holds[shard] = h
 	}
-	var under sync.WaitGroup
+	var running sync.WaitGroup
 	nodes := slices.Sorted(maps.Keys(steps))
-	answers, errs := make([]markAnswers, len(nodes)), make([]error, len(nodes))
+	answers, errs := make([]markResults, len(nodes)), make([]error, len(nodes))
 	for i, id := range nodes {
-		under.Go(func() {
+		running.Go(func() {
 			if id == m.Self {
-				answers[i] = marked(ctx, path, steps[id], m.Markable)
+				answers[i] = runLocalStep(ctx, path, steps[id], m.Markable)
 				return
 			}
 			if errs[i] = m.Client.call(ctx, http.MethodPost, v.Address(id), path, false, steps[id], &answers[i]); errs[i] == nil && len(answers[i]) != len(steps[id].Holds) {
@@ -281,12 +288,12 @@ func (m *Marker) ask(ctx context.Context, v *View, path string, shards map[uint3
 			}
 		})
 	}
-	under.Wait()
-	all := markAnswers{}
+	running.Wait()
+	all := markResults{}
 	for i, id := range nodes {
 		if errs[i] != nil {
 			for shard := range steps[id].Holds {
-				delete(leaders, shard) // another may lead by now
+				delete(leaders, shard) // the leader may have changed
 			}
 		}
 		maps.Copy(all, answers[i])
@@ -300,8 +307,8 @@ func (m *Marker) ask(ctx context.Context, v *View, path string, shards map[uint3
 	return all, errors.Join(errs...)
 }
 
-// leader is the leader of a shard, as far as this node knows.
-func (m *Marker) leader(v *View, shard uint32) NodeID {
+// guessLeader returns the likeliest leader of a shard, according to the local replica or else the metadata.
+func (m *Marker) guessLeader(v *View, shard uint32) NodeID {
 	if m.Markable != nil {
 		if here := m.Markable(shard); here != nil {
 			if id := NodeID(here.Group.Stats().LeaderID); v.Node(id) != nil {
@@ -317,8 +324,8 @@ func (m *Marker) leader(v *View, shard uint32) NodeID {
 
 var errTwoOwners = errors.New("a slot is owned by two shards")
 
-// check says whether each slot has one owner.
-func (all markAnswers) check() error {
+// checkOwners returns an error unless every slot has exactly one owner.
+func (all markResults) checkOwners() error {
 	var owners [Slots]int
 	for _, a := range all {
 		for _, r := range a.Owned {

@@ -211,7 +211,7 @@ func (r *replayed) advance(t *testing.T, nodes []*testNode, shard uint32, to Pos
 
 func (r *replayed) get(t *testing.T, key string) (n int64) {
 	t.Helper()
-	var text bulk
+	var text bulkCapture
 	if _, err := r.e.Detached(command.Lookup([]byte("GET")), 0, words("GET", key), r.e.Clock(), 0, &text); err != nil {
 		t.Fatal(err)
 	}

@@ -5,33 +5,34 @@ import (
 	"net/http"
 )
 
-// Nodes that are to found a cluster together meet first (cluster-expect): each calls all others. One of them founds the cluster, once
-// all that are expected have promised not to found another.
+// Nodes that bootstrap a cluster together (cluster-expect) first contact each other. One of them creates the cluster
+// once all expected nodes have promised not to create another.
 
-// pathMeet is where nodes meet.
+// pathMeet is the control API's path for exchanging a Meeting.
 const pathMeet = "/v1/meet"
 
-// Meeting is what a node says of itself to another one.
+// Meeting is a node's description of itself during a bootstrap.
 type Meeting struct {
 	Node    NodeID `json:"node"`
-	Cluster string `json:"cluster,omitempty"` // that it belongs to; "": none yet
-	Expect  int    `json:"expect,omitempty"`  // how many are to found a cluster; 0: it does not wait for others
-	Backs   NodeID `json:"backs,omitempty"`   // whom it lets found the cluster; "": nobody yet
-	Asks    bool   `json:"asks,omitempty"`    // it wants the other one to back it
+	Cluster string `json:"cluster,omitempty"` // ID of the node's cluster; "" if it has none yet
+	Expect  int    `json:"expect,omitempty"`  // cluster-expect; 0 if the node is not waiting for others
+	Backs   NodeID `json:"backs,omitempty"`   // the node that it has accepted as the founder, or ""
+	Asks    bool   `json:"asks,omitempty"`    // the sender asks the receiver to back it
 
-	// Only answers of nodes that belong to no cluster have these two: a release that does not know them refuses a request with them.
-	Restores  string `json:"restores,omitempty"`  // restore-from and restore-at: what the founder begins with
-	Restoring bool   `json:"restoring,omitempty"` // it is to found the cluster, and restores that first
+	// These fields appear only in responses from nodes without a cluster, because older releases reject requests that
+	// contain them.
+	Restores  string `json:"restores,omitempty"`  // restore-from and restore-at
+	Restoring bool   `json:"restoring,omitempty"` // the node is the founder, and is restoring a backup
 }
 
-// Meet introduces the caller to the node at a peer address, and returns that node's description.
+// Meet sends self to the node at a cluster address, and returns that node's description.
 func (c *Client) Meet(ctx context.Context, address string, self Meeting) (other Meeting, err error) {
 	err = c.call(ctx, http.MethodPost, address, pathMeet, false, self, &other)
 	return other, err
 }
 
-func (c control) meet(r *http.Request) (any, error) {
-	other, err := requested[Meeting](r)
+func (c control) handleMeet(r *http.Request) (any, error) {
+	other, err := decodeBody[Meeting](r)
 	if err != nil {
 		return nil, err
 	}

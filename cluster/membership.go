@@ -2,23 +2,23 @@ package cluster
 
 import "slices"
 
-// GroupView is what the leader of a group goes by.
+// GroupView is the state from which a group's leader decides on membership changes.
 type GroupView struct {
 	Self NodeID // the leader
-	// Voters and Learners are the nodes that are to vote and to learn, the preferred leader first.
+	// Voters and Learners are the desired members, with the preferred leader first.
 	Voters, Learners []NodeID
-	Paused           bool // the replicas are to stay as they are
-	// Members is the group's configuration: true for voters.
+	Paused           bool // the configuration must not change
+	// Members is the group's current configuration. The value is true for voters.
 	Members map[NodeID]bool
-	Index   uint64 // of the configuration: a change is meant for it, and for no later one
-	// Ready says of a replica that it answers and has caught up. The leader itself is.
+	Index   uint64 // log index of that configuration; a change applies only if it is still current
+	// Ready is true for the replicas that are responsive and have caught up, including the leader.
 	Ready map[NodeID]bool
 }
 
-// ActionKind is a change of a group.
+// ActionKind is a type of membership change.
 type ActionKind int
 
-// The changes of a group.
+// The types of membership change.
 const (
 	ActNone ActionKind = iota
 	ActAddLearner
@@ -32,29 +32,29 @@ var actionNames = []string{"nothing", "add learner", "promote", "demote", "remov
 
 func (k ActionKind) String() string { return actionNames[k] }
 
-// Action is the next change of a group, to be made by its leader.
+// Action is a membership change for a group's leader to make.
 type Action struct {
 	Kind ActionKind
 	Node NodeID
 }
 
-// Next decides the next change that brings a group's configuration closer to what it is to be. It is a pure function: in
-// whatever state a group is found, asking again and again leads to the end.
+// Next returns the next change that brings the configuration closer to the desired one, or ActNone. It is a pure
+// function, and repeatedly applying its result converges from any state.
 //
-// First the replicas that are missing become learners. Once all that are to vote have caught up, they are promoted one
-// right after the other. From one voter to three there are two for a moment: both are needed then, and both have
-// everything. Only then does anybody lose the vote or the replica, those first that do not answer. In each
-// configuration on the way the voters that have caught up are a majority.
+// Missing replicas are first added as learners. Once all future voters have caught up, they are promoted in quick
+// succession. On the way from one voter to three there are briefly two; both are then needed for a quorum, and both
+// have all data. Only after that are surplus members demoted or removed, unresponsive ones first. In every intermediate
+// configuration, the voters that have caught up are a majority.
 func (v *GroupView) Next() Action {
 	if v.Paused || len(v.Voters) == 0 {
 		return Action{}
 	}
-	if id, ok := v.missing(); ok {
+	if id, ok := v.firstMissing(); ok {
 		return Action{ActAddLearner, id}
 	}
-	fresh := v.choose(v.Voters, func(id NodeID) bool { return !v.Members[id] })
+	fresh := v.filter(v.Voters, func(id NodeID) bool { return !v.Members[id] })
 	if len(fresh) > 0 {
-		return v.promote(fresh)
+		return v.promoteNext(fresh)
 	}
 	if a := v.shrink(); a.Kind != ActNone {
 		return a
@@ -65,9 +65,9 @@ func (v *GroupView) Next() Action {
 	return Action{}
 }
 
-// needsReady returns whether the result of Next may depend on Ready.
+// needsReady reports whether the result of Next may depend on Ready.
 func (v *GroupView) needsReady() bool {
-	if _, missing := v.missing(); missing || v.Paused || len(v.Voters) == 0 {
+	if _, missing := v.firstMissing(); missing || v.Paused || len(v.Voters) == 0 {
 		return false
 	}
 	return !v.Settled() || v.Voters[0] != v.Self
@@ -91,12 +91,13 @@ func (v *GroupView) Settled() bool {
 	return true
 }
 
-func (v *GroupView) choose(list []NodeID, is func(NodeID) bool) []NodeID {
+// filter returns the nodes of list that satisfy is.
+func (v *GroupView) filter(list []NodeID, is func(NodeID) bool) []NodeID {
 	return slices.DeleteFunc(slices.Clone(list), func(id NodeID) bool { return !is(id) })
 }
 
-// missing is a replica that is to be and is not.
-func (v *GroupView) missing() (NodeID, bool) {
+// firstMissing returns a desired replica that is not in the configuration, if there is one.
+func (v *GroupView) firstMissing() (NodeID, bool) {
 	for _, id := range slices.Concat(v.Voters, v.Learners) {
 		if _, in := v.Members[id]; !in {
 			return id, true
@@ -105,25 +106,26 @@ func (v *GroupView) missing() (NodeID, bool) {
 	return "", false
 }
 
-// promote gives the vote to one of the future voters, once all of them have caught up. If there would be no majority then, a voter
-// that does not answer and is to go makes room first.
-func (v *GroupView) promote(fresh []NodeID) Action {
+// promoteNext promotes one of the future voters fresh, once all of them have caught up. If the ready voters would then
+// lack a majority, it first tries to remove a surplus voter.
+func (v *GroupView) promoteNext(fresh []NodeID) Action {
 	for _, id := range fresh {
 		if !v.Ready[id] {
 			return Action{}
 		}
 	}
-	if v.majority(fresh[0], "") {
+	if v.hasReadyMajority(fresh[0], "") {
 		return Action{ActPromote, fresh[0]}
 	}
 	return v.shrink()
 }
 
-// shrink takes the vote or the replica from a node that is not to have it.
+// shrink returns the next safe demotion or removal of a surplus member. If the leader itself is surplus, it transfers
+// leadership first.
 func (v *GroupView) shrink() Action {
-	voters, others := v.surplus()
+	voters, others := v.surplusMembers()
 	for _, id := range voters {
-		if id == v.Self || !v.majority("", id) {
+		if id == v.Self || !v.hasReadyMajority("", id) {
 			continue
 		}
 		if slices.Contains(v.Learners, id) {
@@ -140,21 +142,23 @@ func (v *GroupView) shrink() Action {
 		return Action{}
 	}
 	for _, id := range others {
-		if v.spare(id) {
+		if v.canRemoveLearner(id) {
 			return Action{ActRemove, id}
 		}
 	}
 	return Action{}
 }
 
-// spare says whether a learner that is not to be can go. Beside a voter or two it may be the only copy that is complete,
-// until those that are to be are; otherwise one dead replica must not keep it.
-func (v *GroupView) spare(id NodeID) bool {
-	return v.allReady() || !v.Ready[id] || len(v.Voters) >= 3 && v.majority("", "")
+// canRemoveLearner reports whether a surplus learner can be removed. With fewer than three voters it may be the only
+// other complete copy, so it stays until all desired replicas have caught up. With three or more, one dead replica must
+// not block the removal.
+func (v *GroupView) canRemoveLearner(id NodeID) bool {
+	return v.allReady() || !v.Ready[id] || len(v.Voters) >= 3 && v.hasReadyMajority("", "")
 }
 
-// surplus is the voters that are not to vote, and the learners that are not to be, those first that do not answer.
-func (v *GroupView) surplus() (voters, others []NodeID) {
+// surplusMembers returns the voters that should not vote, unresponsive ones first, and the learners that should not be
+// members.
+func (v *GroupView) surplusMembers() (voters, others []NodeID) {
 	for id, votes := range v.Members {
 		switch {
 		case votes && !slices.Contains(v.Voters, id):
@@ -177,7 +181,7 @@ func (v *GroupView) surplus() (voters, others []NodeID) {
 	return voters, others
 }
 
-// allReady says whether every replica that is to be has caught up.
+// allReady reports whether every desired replica has caught up.
 func (v *GroupView) allReady() bool {
 	for _, id := range slices.Concat(v.Voters, v.Learners) {
 		if id != v.Self && !v.Ready[id] {
@@ -187,9 +191,9 @@ func (v *GroupView) allReady() bool {
 	return true
 }
 
-// majority says whether, with one voter more or one less, those that have caught up would be a majority of the voters,
-// and there would be one.
-func (v *GroupView) majority(more, less NodeID) bool {
+// hasReadyMajority reports whether the ready voters would be a majority after promoting more and removing less. Either
+// may be "".
+func (v *GroupView) hasReadyMajority(more, less NodeID) bool {
 	voters, ready := 0, 0
 	for id, votes := range v.Members {
 		if (votes || id == more) && id != less {

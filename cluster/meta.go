@@ -18,53 +18,54 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 )
 
-// Why a change of the document did not come about, besides ErrRefused. After raftfsm.ErrIndeterminate it may have.
+// Reasons, besides ErrRefused, why a metadata change was not applied. After raftfsm.ErrIndeterminate it may have been
+// applied.
 var (
-	// ErrNoLeader says that the meta group has no leader that could be reached in time.
+	// ErrNoLeader means that no leader of the meta group could be reached in time.
 	ErrNoLeader = errors.New("the meta group has no leader at the moment")
-	// ErrNoDocument says that this node has not learned the document yet.
+	// ErrNoDocument means that this node has not received the metadata yet.
 	ErrNoDocument = errors.New("the cluster's document has not arrived here yet")
 )
 
-// MetaPort is what Meta needs of the meta group's replica here; raftfsm.Group has it.
+// MetaPort is the part of the local meta group replica that Meta uses. raftfsm.Group implements it.
 type MetaPort interface {
 	Propose(*raftfsm.Proposal)
 	CanRead() bool
 	Leader() (raft.ServerAddress, raft.ServerID)
 }
 
-// DocumentStore is what Meta needs of the meta group's engine; engine.Engine has it.
+// DocumentStore is the part of the meta group's engine that Meta uses. engine.Engine implements it.
 type DocumentStore interface {
 	AppliedIndex() uint64
 	Clock() int64
 	Detached(row *command.Command, db int, args [][]byte, now int64, seed uint64, w reply.Writer) (due bool, err error)
 }
 
-// MetaOptions are what Meta is opened with.
+// MetaOptions holds the arguments of OpenMeta.
 type MetaOptions struct {
 	Self   NodeID
 	Group  MetaPort
 	Engine DocumentStore
 	// Client calls other nodes.
 	Client *Client
-	// Loop stands for Meta in the origin of entries: no event loop of the node has the number.
+	// Loop is the pseudo event loop ID in the origin of Meta's entries.
 	Loop   uint32
 	Logger *slog.Logger
 }
 
-// metaPoll is how often Meta looks at the applied index: without a Poke, a change is known here that much later at most.
-const metaPoll = 20 * time.Millisecond
+// metaPollInterval is how often Meta checks the applied index. It bounds the delay of a change that no Poke announces.
+const metaPollInterval = 20 * time.Millisecond
 
-// EnsureDefaults fills in what was left out.
+// EnsureDefaults sets default values for unset options.
 func (o *MetaOptions) EnsureDefaults() {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
 }
 
-// Validate reports every fault at once.
+// Validate returns an error that lists all invalid options.
 func (o *MetaOptions) Validate() error {
-	var f faults
+	var f problems
 	f.check(isHexID(string(o.Self)), "cluster options: Self is no node's ID")
 	f.check(o.Group != nil, "cluster options: no Group")
 	f.check(o.Engine != nil, "cluster options: no Engine")
@@ -72,26 +73,27 @@ func (o *MetaOptions) Validate() error {
 	return errors.Join(f...)
 }
 
-// Meta is the document as this node knows it, and the way to change it. Its methods may be called by any goroutine.
+// Meta tracks this node's copy of the cluster metadata, and submits changes to it. It is safe for concurrent use.
 type Meta struct {
-	opts   MetaOptions
-	view   atomic.Pointer[View]
-	queue  chan *update // for the goroutine that stores changes (meta_update.go)
-	urgent chan *update // likewise, for changes that end its rest
-	wake   chan struct{}
-	stop   chan struct{}
-	closed sync.Once
-	poll   sync.WaitGroup
+	opts      MetaOptions
+	view      atomic.Pointer[View]
+	queue     chan *update // to storeUpdates (meta_update.go)
+	urgent    chan *update // like queue, but bypasses the delay between versions
+	wake      chan struct{}
+	stop      chan struct{}
+	closeOnce sync.Once
+	loops     sync.WaitGroup
 
 	mu struct {
 		lock.Mutex[documentLock]
-		applied uint64  // what has been looked at
-		decoded decoded // the document of the view
+		applied uint64  // applied index at the last refresh
+		decoded decoded // the metadata of the current view
+		// closed and replaced when the view changes
 		changed chan struct{}
 	}
 }
 
-// OpenMeta reads what this node knows and begins to follow it.
+// OpenMeta loads the local copy of the metadata and starts tracking it.
 func OpenMeta(o MetaOptions) (*Meta, error) {
 	o.EnsureDefaults()
 	if err := o.Validate(); err != nil {
@@ -102,18 +104,18 @@ func OpenMeta(o MetaOptions) (*Meta, error) {
 	if err := m.refresh(); err != nil {
 		return nil, err
 	}
-	m.poll.Go(m.follow)
-	m.poll.Go(m.storeUpdates)
+	m.loops.Go(m.refreshLoop)
+	m.loops.Go(m.storeUpdates)
 	return m, nil
 }
 
-// Close stops following. The group and the engine stay open.
+// Close stops Meta's goroutines. The group and the engine stay open.
 func (m *Meta) Close() {
-	m.closed.Do(func() { close(m.stop) })
-	m.poll.Wait()
+	m.closeOnce.Do(func() { close(m.stop) })
+	m.loops.Wait()
 }
 
-// Poke says that the meta group has applied an entry, or is about to end with one. It does not wait.
+// Poke notifies Meta that the meta group has applied an entry, or is about to finish applying one. It does not block.
 func (m *Meta) Poke() {
 	select {
 	case m.wake <- struct{}{}:
@@ -121,8 +123,9 @@ func (m *Meta) Poke() {
 	}
 }
 
-func (m *Meta) follow() {
-	tick := time.NewTicker(metaPoll)
+// refreshLoop refreshes the view periodically and after each Poke, until Close.
+func (m *Meta) refreshLoop() {
+	tick := time.NewTicker(metaPollInterval)
 	defer tick.Stop()
 	broken := uint64(0)
 	for {
@@ -131,7 +134,7 @@ func (m *Meta) follow() {
 			return
 		case <-tick.C:
 		case <-m.wake:
-			m.forget()
+			m.invalidate()
 		}
 		applied := m.opts.Engine.AppliedIndex()
 		if err := m.refresh(); err != nil && applied != broken {
@@ -141,14 +144,15 @@ func (m *Meta) follow() {
 	}
 }
 
-// forget has the next refresh read the document in any case: the entry that changed it may not count as applied yet.
-func (m *Meta) forget() {
+// invalidate makes the next refresh read the metadata unconditionally, because the applied index may not include the
+// entry that changed it yet.
+func (m *Meta) invalidate() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.mu.applied = 0
 }
 
-// refresh reads the document if entries have been applied since it was last read.
+// refresh updates the view if entries have been applied since the last refresh.
 func (m *Meta) refresh() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -165,7 +169,7 @@ func (m *Meta) refresh() error {
 		return err
 	}
 	if found {
-		if err := m.take(stored); err != nil {
+		if err := m.installLocked(stored); err != nil {
 			return err
 		}
 	}
@@ -173,9 +177,10 @@ func (m *Meta) refresh() error {
 	return nil
 }
 
-// readStored reads the document as it is stored, its version in front. One that begins with known is not copied, and counts as not found.
+// readStored reads the stored metadata, which is prefixed with its version. If known is not nil and the value starts
+// with it, the value is not copied and found is false.
 func readStored(e DocumentStore, known []byte) (stored []byte, found bool, err error) {
-	text := bulk{known: known}
+	text := bulkCapture{known: known}
 	row := command.Lookup([]byte("GET"))
 	args := [][]byte{[]byte(row.Name), []byte(command.MetaKey)}
 	if _, err := e.Detached(row, 0, args, e.Clock(), 0, &text); err != nil {
@@ -184,7 +189,7 @@ func readStored(e DocumentStore, known []byte) (stored []byte, found bool, err e
 	return text.bytes, text.found, nil
 }
 
-// Read reads the document of an engine that no group uses.
+// Read reads the metadata from an engine that no Raft group is using.
 func Read(e DocumentStore) (Document, error) {
 	stored, found, err := readStored(e, nil)
 	if err != nil {
@@ -200,8 +205,8 @@ func Read(e DocumentStore) (Document, error) {
 	return Decode(b)
 }
 
-// take makes a stored document the current one, if it is newer.
-func (m *Meta) take(stored []byte) error {
+// installLocked decodes stored metadata and makes it the current view, if it is newer.
+func (m *Meta) installLocked(stored []byte) error {
 	version, b, ok := command.SplitMeta(stored)
 	if !ok {
 		return fmt.Errorf("%w: it has no version", ErrDocument)
@@ -209,7 +214,7 @@ func (m *Meta) take(stored []byte) error {
 	if old := m.view.Load(); old != nil && version <= old.Document.Version {
 		return nil
 	}
-	next, err := m.mu.decoded.next(b)
+	next, err := m.mu.decoded.decodeNext(b)
 	if err != nil {
 		return err
 	}
@@ -223,34 +228,34 @@ func (m *Meta) take(stored []byte) error {
 	return nil
 }
 
-// bulk keeps the string that GET answers.
-type bulk struct {
+// bulkCapture is a reply.Writer that captures the reply of GET.
+type bulkCapture struct {
 	reply.Writer
-	known []byte // the beginning of a string that is not kept; nil: none
+	known []byte // a value with this prefix is ignored; may be nil
 	bytes []byte
 	found bool
 }
 
-func (b *bulk) Bulk(text []byte) {
+func (b *bulkCapture) Bulk(text []byte) {
 	if b.known == nil || !bytes.HasPrefix(text, b.known) {
 		b.bytes, b.found = bytes.Clone(text), true
 	}
 }
 
-func (b *bulk) Null() {}
+func (b *bulkCapture) Null() {}
 
-// View is the document as this node knows it; nil: it has not learned of one. It may be behind what the cluster has
-// decided.
+// View returns this node's copy of the metadata, or nil if it has none yet. The copy may lag behind the committed
+// state.
 func (m *Meta) View() *View { return m.view.Load() }
 
-// Changed is closed once there is a newer view than at the time of the call.
+// Changed returns a channel that is closed when the view next changes.
 func (m *Meta) Changed() <-chan struct{} {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.mu.changed
 }
 
-// Wait waits until the view is as wanted, and returns it.
+// Wait blocks until there is a view that satisfies wanted, and returns it.
 func (m *Meta) Wait(ctx context.Context, wanted func(*View) bool) (*View, error) {
 	for {
 		changed := m.Changed()
@@ -267,7 +272,8 @@ func (m *Meta) Wait(ctx context.Context, wanted func(*View) bool) (*View, error)
 	}
 }
 
-// Views yields the view at once, whenever it changes and after each period, until ctx ends.
+// Views returns an iterator that yields the current view immediately, after each change, and once per period, until ctx
+// ends. It yields nothing while there is no view.
 func (m *Meta) Views(ctx context.Context, period time.Duration) func(yield func(*View) bool) {
 	return func(yield func(*View) bool) {
 		ticker := time.NewTicker(period)
@@ -286,23 +292,24 @@ func (m *Meta) Views(ctx context.Context, period time.Duration) func(yield func(
 	}
 }
 
-// Leads says whether this node leads the meta group and knows all that earlier leaders decided.
+// Leads reports whether this node leads the meta group and has applied all entries of earlier terms.
 func (m *Meta) Leads() bool { return m.opts.Group.CanRead() }
 
-// leaderPause is how long Do waits before it looks for the leader again.
-const leaderPause = 50 * time.Millisecond
+// leaderRetryDelay is the delay before another attempt to reach a leader.
+const leaderRetryDelay = 50 * time.Millisecond
 
-// Do has an Op applied, by this node or by the one that leads the meta group, and waits until the document here shows
-// it. It looks for a leader until ctx ends.
+// Do applies an Op on the meta group's leader, and returns the local view once it reflects the change. It retries until
+// ctx ends while there is no leader.
 func (m *Meta) Do(ctx context.Context, o Op) (*View, error) {
 	v, _, err := m.Begin(ctx, o)
 	return v, err
 }
 
-// Begin is Do for an Op that begins a move or a migration: id is its number. The view may show that it has ended already.
+// Begin is like Do for an Op that starts a move or a migration, and also returns its ID. It may already have ended in
+// the returned view.
 func (m *Meta) Begin(ctx context.Context, o Op) (v *View, id uint64, err error) {
 	for {
-		done, err := m.attempt(ctx, o)
+		done, err := m.applyOnLeader(ctx, o)
 		if err == nil {
 			v, err = m.Wait(ctx, func(v *View) bool { return v.Document.Version >= done.Version })
 			return v, done.LastID, err
@@ -311,7 +318,7 @@ func (m *Meta) Begin(ctx context.Context, o Op) (v *View, id uint64, err error) 
 			return nil, 0, err
 		}
 		select {
-		case <-time.After(leaderPause):
+		case <-time.After(leaderRetryDelay):
 		case <-m.stop:
 			return nil, 0, raftfsm.ErrClosed
 		case <-ctx.Done():
@@ -320,12 +327,12 @@ func (m *Meta) Begin(ctx context.Context, o Op) (v *View, id uint64, err error) 
 	}
 }
 
-// Latest is the document with all that had been decided when it was called. View may be old, at a start by very much: no replica may
-// be given up, and no group founded, because of it.
+// Latest returns a view that includes all changes committed before the call. Use it instead of View before deleting a
+// replica or bootstrapping a group, because View can be far behind after a start.
 func (m *Meta) Latest(ctx context.Context) (*View, error) { return m.Do(ctx, Look{}) }
 
-// attempt has the present leader apply an Op.
-func (m *Meta) attempt(ctx context.Context, o Op) (done opDone, err error) {
+// applyOnLeader makes one attempt to apply an Op on the current leader.
+func (m *Meta) applyOnLeader(ctx context.Context, o Op) (done opDone, err error) {
 	if m.Leads() {
 		return m.Apply(ctx, o)
 	}
@@ -333,14 +340,15 @@ func (m *Meta) attempt(ctx context.Context, o Op) (done opDone, err error) {
 	if err != nil {
 		return done, err
 	}
-	done, err = m.opts.Client.do(ctx, at, o)
-	if _, unsent := errors.AsType[unreachable](err); unsent {
+	done, err = m.opts.Client.applyOp(ctx, at, o)
+	if _, unsent := errors.AsType[dialError](err); unsent {
 		err = fmt.Errorf("%w: %w", ErrNoLeader, err)
 	}
 	return done, err
 }
 
-// leaderAddress is where the other node is that leads the meta group.
+// leaderAddress returns the cluster address of the meta group's leader. It returns ErrNoLeader if that is unknown or is
+// this node.
 func (m *Meta) leaderAddress() (string, error) {
 	address, id := m.opts.Group.Leader()
 	if id == "" || NodeID(id) == m.opts.Self {
@@ -352,13 +360,13 @@ func (m *Meta) leaderAddress() (string, error) {
 	return string(address), nil
 }
 
-// Apply has an Op applied by this node, which has to lead the meta group.
+// Apply applies an Op on this node, which must lead the meta group.
 func (m *Meta) Apply(ctx context.Context, o Op) (done opDone, err error) {
 	switch j := o.(type) {
 	case *Join:
-		o = m.supersede(ctx, *j)
+		o = m.fillSuperseded(ctx, *j)
 	case Join:
-		o = m.supersede(ctx, j)
+		o = m.fillSuperseded(ctx, j)
 	}
 	var d *Document
 	switch o.(type) {
@@ -380,9 +388,9 @@ func (m *Meta) Apply(ctx context.Context, o Op) (done opDone, err error) {
 	return opDone{d.Version, d.NextID - 1}, nil
 }
 
-// supersede finds the members whose peer address leads to the node that wants to join: it proves to be there, so they
-// are not. If it is a new one, they never will be again.
-func (m *Meta) supersede(ctx context.Context, j Join) Join {
+// fillSuperseded returns j with Superseded set to the members at whose cluster address the joining node now answers. If
+// the joining node is new, those members have lost their data and will never return.
+func (m *Meta) fillSuperseded(ctx context.Context, j Join) Join {
 	j.Superseded = nil
 	v := m.View()
 	if v == nil || v.Node(j.Node.ID) != nil {

@@ -12,19 +12,21 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 )
 
-// Every node receives and decodes every version of the document, and a lost zone changes the leaders of a third of all shards at once. So one
-// goroutine stores all changes that wait as one version, and rests between versions for longer the more nodes there are.
+// Every node receives and decodes every version of the metadata, and the loss of a zone changes the leaders of a third
+// of all shards at once. A single goroutine therefore batches all pending changes into one version, and delays the next
+// version in proportion to the number of nodes.
 
 const (
-	// restPerNode makes the rest between two versions 0.1 s with 200 nodes: the meta group's leader sends about 2000 of them a second at most.
-	restPerNode = 500 * time.Microsecond
-	// restlessNodes is up to how many nodes there is no rest.
-	restlessNodes = 10
-	// maxUpdates is how many changes become one version at most.
-	maxUpdates = 256
+	// versionDelayPerNode yields 0.1 s between versions with 200 nodes, so the leader sends at most about 2000 updates
+	// per second.
+	versionDelayPerNode = 500 * time.Microsecond
+	// maxNodesWithoutDelay is the largest cluster in which versions are not delayed.
+	maxNodesWithoutDelay = 10
+	// maxBatchUpdates limits the changes in one version.
+	maxBatchUpdates = 256
 )
 
-// update is a change of the document that waits to be stored.
+// update is a pending change of the metadata.
 type update struct {
 	change func(Document) (Document, error)
 	done   chan struct{} // closed once the fields below are set
@@ -33,7 +35,7 @@ type update struct {
 	err    error
 }
 
-// Found stores the first document. It is for the founder, whose group nobody else is in.
+// Found stores the first version of the metadata. Only the founder calls it, while it is the meta group's only member.
 func (m *Meta) Found(ctx context.Context, d Document) error {
 	d.Version = 1
 	if err := d.Validate(); err != nil {
@@ -50,12 +52,14 @@ func (m *Meta) Found(ctx context.Context, d Document) error {
 	return err
 }
 
-// Update changes the document; this node has to lead the meta group. change is a pure function. Another goroutine calls it, maybe several
-// times. Update returns the document as change has left it, with the first version that contains the change.
+// Update changes the metadata. This node must lead the meta group. change must be a pure function; it runs on another
+// goroutine, possibly several times. Update returns the result of change, with the number of the first version that
+// contains it.
 func (m *Meta) Update(ctx context.Context, change func(Document) (Document, error)) (*Document, error) {
 	return m.enqueue(ctx, m.queue, change)
 }
 
+// enqueue submits a change to storeUpdates and waits for the result.
 func (m *Meta) enqueue(ctx context.Context, queue chan<- *update, change func(Document) (Document, error)) (*Document, error) {
 	u := &update{change: change, done: make(chan struct{})}
 	select {
@@ -73,17 +77,17 @@ func (m *Meta) enqueue(ctx context.Context, queue chan<- *update, change func(Do
 	}
 }
 
-// storeUpdates is the goroutine that stores changes.
+// storeUpdates stores pending changes in batches until Close.
 func (m *Meta) storeUpdates() {
-	queue, rested := m.queue, (<-chan time.Time)(nil) // during a rest, queue is nil
+	queue, delayOver := m.queue, (<-chan time.Time)(nil) // queue is nil during the delay between versions
 	for {
 		var batch []*update
 		select {
 		case u := <-queue:
-			batch = m.gather(u)
+			batch = m.collectBatch(u)
 		case u := <-m.urgent:
-			batch = m.gather(u)
-		case <-rested:
+			batch = m.collectBatch(u)
+		case <-delayOver:
 			queue = m.queue
 			continue
 		case <-m.stop:
@@ -93,16 +97,16 @@ func (m *Meta) storeUpdates() {
 		for _, u := range batch {
 			close(u.done)
 		}
-		if stored != nil && len(stored.Nodes) > restlessNodes {
-			queue, rested = nil, time.After(time.Duration(len(stored.Nodes))*restPerNode)
+		if stored != nil && len(stored.Nodes) > maxNodesWithoutDelay {
+			queue, delayOver = nil, time.After(time.Duration(len(stored.Nodes))*versionDelayPerNode)
 		}
 	}
 }
 
-// gather returns an update with those that wait after it.
-func (m *Meta) gather(first *update) []*update {
+// collectBatch returns first together with the other pending updates.
+func (m *Meta) collectBatch(first *update) []*update {
 	batch := []*update{first}
-	for len(batch) < maxUpdates {
+	for len(batch) < maxBatchUpdates {
 		select {
 		case u := <-m.queue:
 			batch = append(batch, u)
@@ -115,7 +119,8 @@ func (m *Meta) gather(first *update) []*update {
 	return batch
 }
 
-// storeBatch stores updates as one version, and sets their results. It returns that version; nil: there is none.
+// storeBatch stores the updates as one version, and sets their results. It returns the new version, or nil if none was
+// stored.
 func (m *Meta) storeBatch(batch []*update) *Document {
 	for {
 		now, err := m.current()
@@ -127,12 +132,12 @@ func (m *Meta) storeBatch(batch []*update) *Document {
 		if first == len(batch) {
 			return nil
 		}
-		done, err := m.store(now, next)
+		done, err := m.compareAndSet(now, next)
 		if err == nil && done {
 			err = m.refresh()
 		}
 		if err != nil {
-			// A later update may have been refused, or found nothing to do, because of a change that is not stored.
+			// The results of later updates may depend on a change that was not stored.
 			failAll(batch[first:], err)
 			return nil
 		}
@@ -148,12 +153,12 @@ func failAll(batch []*update, err error) {
 	}
 }
 
-// applyAll applies updates one after the other. It returns the document after the last one, and the place of the first one that has changed
-// something; len(batch) if none has.
+// applyAll applies the updates in order and sets their results. It returns the final metadata and the index of the
+// first update that changed something, or len(batch) if none did.
 func applyAll(base *Document, batch []*update) (d *Document, first int) {
 	d, first = base, len(batch)
 	for i, u := range batch {
-		next, changed, err := step(*d, u.change)
+		next, changed, err := applyChange(*d, u.change)
 		if changed {
 			next.Version = base.Version + 1
 			d, first = &next, min(first, i)
@@ -163,7 +168,7 @@ func applyAll(base *Document, batch []*update) (d *Document, first int) {
 	return d, first
 }
 
-// current is the newest document, if this node leads the meta group.
+// current returns the newest metadata, or raftfsm.ErrNotLeader unless this node leads the meta group.
 func (m *Meta) current() (decoded, error) {
 	if !m.Leads() {
 		return decoded{}, raftfsm.ErrNotLeader
@@ -179,25 +184,27 @@ func (m *Meta) current() (decoded, error) {
 	return m.mu.decoded, nil
 }
 
-// store proposes a document in the place of the present one, and waits. done: it is stored; if not, another leader was faster.
-func (m *Meta) store(now decoded, next *Document) (done bool, err error) {
+// compareAndSet proposes next as the successor of now, and waits. done is false if another leader has stored a version
+// first.
+func (m *Meta) compareAndSet(now decoded, next *Document) (done bool, err error) {
 	text, err := next.Encode()
 	if err != nil {
 		return false, err
 	}
 	args := command.MetaArgs(now.Version, text)
-	if knowsEdits(now.Document) && knowsEdits(next) {
-		args = command.MetaEditArgs(now.Version, edits(now.text, text))
+	if supportsEdits(now.Document) && supportsEdits(next) {
+		args = command.MetaEditArgs(now.Version, diffEdits(now.text, text))
 	}
 	return m.propose(context.Background(), args)
 }
 
-// knowsEdits returns whether all nodes can apply LARDER.META-EDIT, even those that are gone.
-func knowsEdits(d *Document) bool {
+// supportsEdits reports whether all nodes, including gone ones, can apply LARDER.META-EDIT.
+func supportsEdits(d *Document) bool {
 	return find(d.Nodes, func(n *Node) bool { return n.FeatureLevel < command.MetaEditLevel }) == nil
 }
 
-// propose has the meta group apply a command, and waits until it has, ctx ends or Meta is closed. done: the command has stored a document.
+// propose proposes a command to the meta group, and waits until it is applied, ctx ends or Meta is closed. done reports
+// whether the command stored a new version.
 func (m *Meta) propose(ctx context.Context, args [][]byte) (done bool, err error) {
 	stored := &storeReply{Writer: reply.Discard}
 	batch := &engine.Batch{Replies: stored}
@@ -214,7 +221,7 @@ func (m *Meta) propose(ctx context.Context, args [][]byte) (done bool, err error
 			return false, err
 		}
 		if stored.ok {
-			m.spread()
+			m.announceCommit()
 		}
 		return stored.ok, stored.err
 	case <-m.stop:
@@ -226,8 +233,8 @@ func (m *Meta) propose(ctx context.Context, args [][]byte) (done bool, err error
 
 var errStopping = errors.New("the node stops")
 
-// barrier returns the document with everything that had been decided, as the leader of the meta group. Its entry changes
-// nothing, since no document ever has that version.
+// barrier returns the metadata including all committed changes, on the meta group's leader. It confirms leadership by
+// committing a compare-and-set on a version that never exists.
 func (m *Meta) barrier(ctx context.Context) (*Document, error) {
 	const never = 1 << 63
 	if !m.Leads() {
@@ -240,13 +247,13 @@ func (m *Meta) barrier(ctx context.Context) (*Document, error) {
 	return now.Document, err
 }
 
-// spread has the other nodes learn of what was committed: an entry that holds nothing goes after it at once and says so. Otherwise
-// they would learn of it with the next heartbeat, and clients that wait for a new map would wait as long.
-func (m *Meta) spread() {
+// announceCommit proposes an empty entry, which tells the followers immediately that the previous one is committed.
+// Otherwise they, and clients that wait for a new slot map, would wait for the next heartbeat.
+func (m *Meta) announceCommit() {
 	m.opts.Group.Propose(&raftfsm.Proposal{Batch: &engine.Batch{}, Loop: m.opts.Loop, Done: func(*raftfsm.Proposal, error) {}})
 }
 
-// storeReply keeps the reply of LARDER.META or LARDER.META-EDIT.
+// storeReply captures the reply of LARDER.META or LARDER.META-EDIT.
 type storeReply struct {
 	reply.Writer
 	ok  bool

@@ -148,7 +148,7 @@ func TestRestBetweenVersions(t *testing.T) {
 		} {
 			begun := time.Now()
 			_, err := m.Apply(t.Context(), c.op)
-			if w.check(err); time.Since(begun) >= 100*restPerNode != c.rests {
+			if w.check(err); time.Since(begun) >= 100*versionDelayPerNode != c.rests {
 				t.Errorf("%T takes %v", c.op, time.Since(begun))
 			}
 		}

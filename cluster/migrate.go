@@ -12,46 +12,45 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
-// A migration is driven by the leader of its source. The document has the decisions, and the states of both shards have what is done.
-// The driver reads them each time instead of remembering. So the next leader of the source continues from there, with a new attempt
-// that fences off the one before.
+// The leader of the source shard drives a migration. The metadata records the decisions, and the states of the two
+// shards record the work done. The driver keeps no state of its own across attempts, so the next leader of the source
+// can continue with a new attempt, which fences off the previous one. Depending on the migration's state:
 //
-//	copying    the source owns the slots, unless an attempt froze them and did not come further: it thaws them and
-//	           copies anew
-//	owned      the target has everything and is to own the slots; the source keeps them frozen. No way back
-//	flipped    the target owns them, the map says so: the source drops its copy. After a recovery without the source the
-//	           target may have to be told first that it does
-//	canceled   the source owns them: the target drops its copy
+//	copying    the source owns the slots; if an earlier attempt left them frozen, it thaws them and copies again
+//	owned      the target has all data and must take the slots, which stay frozen at the source; this is irreversible
+//	flipped    the slot map names the target, and the source drops its copy; after a recovery without the source,
+//	           the target may first have to be told to take the slots
+//	canceled   the source keeps the slots, and the target drops its copy
 //
-// The slots are frozen only while the last changes are sent, few of them, and until the target owns them.
+// The slots are frozen only from the time the last few changes are sent until the target owns them.
 
-// MigrationDocument is what a migration needs of the cluster's document; Meta has it.
+// MigrationDocument is a migration's access to the cluster metadata. Meta implements it.
 type MigrationDocument interface {
 	View() *View
-	// Do applies a change and returns a view that shows it.
+	// Do applies a change and returns a view that reflects it.
 	Do(ctx context.Context, o Op) (*View, error)
 }
 
-// MigratorOptions are what a Migrator works with.
+// MigratorOptions holds the dependencies and settings of a Migrator.
 type MigratorOptions struct {
 	Document MigrationDocument
-	// Source is the log of the shard that gives slots away, which this node leads; Export and Seed are its engine's.
+	// Source is the log of the source shard, which this node leads. Export and Seed come from its engine.
 	Source ShardLog
 	Export func(ranges []keyspace.SlotRange) *keyspace.SlotExport
 	Seed   func() uint64
-	// Target is the log of another shard.
+	// Target returns the log of a target shard.
 	Target func(shard uint32) ShardLog
 
-	Part   int // bytes of records in a command; default 64 KiB
-	Entry  int // bytes of records in an entry, which takes some ms to apply; default 128 KiB
-	Few    int // the slots are frozen once no more records than this are left to send; default 512
-	Little int // and no more bytes of them than this; default 512 KiB
+	Part   int // bytes of records per command; default 64 KiB
+	Entry  int // bytes of records per entry, a few ms of apply time; default 128 KiB
+	Few    int // the slots are frozen once at most this many records remain; default 512
+	Little int // and they have at most this many bytes; default 512 KiB
 	Clock  func() time.Time
-	Busy   func() bool // says whether this node has other work in the background; nil: it has none
+	Busy   func() bool // reports whether this node has other background work; may be nil
 	Logger *slog.Logger
 }
 
-// EnsureDefaults fills in what was left out.
+// EnsureDefaults sets default values for unset options.
 func (o *MigratorOptions) EnsureDefaults() {
 	if o.Part == 0 {
 		o.Part = 64 << 10
@@ -76,29 +75,29 @@ func (o *MigratorOptions) EnsureDefaults() {
 	}
 }
 
-// Migrator drives migrations away from one shard.
+// Migrator drives migrations out of one shard.
 type Migrator struct {
-	opts  MigratorOptions
-	sent  atomic.Int64
-	waits atomic.Pointer[string]
+	opts       MigratorOptions
+	sent       atomic.Int64
+	waitReason atomic.Pointer[string]
 }
 
-// NewMigrator makes one.
+// NewMigrator returns a Migrator with the given options.
 func NewMigrator(o MigratorOptions) *Migrator {
 	o.EnsureDefaults()
 	return &Migrator{opts: o}
 }
 
-// Sent is how many bytes of records were sent so far.
+// Sent returns the bytes of records sent so far.
 func (g *Migrator) Sent() int64 { return g.sent.Load() }
 
-// ErrPaused: somebody wants the migration to rest.
+// ErrPaused is returned by Migrator.Run when an operator has paused the migration.
 var ErrPaused = errors.New("the migration is paused")
 
 var errNoView = errors.New("the cluster's document is not known here yet")
 
-// Run goes on with a migration until it has ended, is paused, or something is in the way: then it can be run again. Only
-// the leader of the source runs it; ctx ends with its leadership.
+// Run starts a new attempt of a migration, and drives it until it ends, is paused or fails. After a pause or a failure
+// it may be called again. Only the source's leader may call it, with a ctx that ends when its leadership does.
 func (g *Migrator) Run(ctx context.Context, id uint64) error {
 	v := g.opts.Document.View()
 	if v == nil {
@@ -119,32 +118,33 @@ func (g *Migrator) Run(ctx context.Context, id uint64) error {
 	if m.Attempt != attempt {
 		return fmt.Errorf("migration %d: %w", id, keyspace.ErrStale)
 	}
-	r := &migrationRun{g: g, m: *m, target: g.opts.Target(m.To), ranges: m.Slots}
+	r := &migrationRun{migrator: g, m: *m, target: g.opts.Target(m.To), ranges: m.Slots}
 	if err := r.run(ctx); err != nil {
 		return fmt.Errorf("migration %d from shard %d to shard %d: %w", id, m.From, m.To, err)
 	}
 	return nil
 }
 
-// migrationRun is one attempt.
+// migrationRun is one attempt of a migration.
 type migrationRun struct {
-	g      *Migrator
-	m      Migration // as the document had it after the last change
-	ranges []keyspace.SlotRange
-	target ShardLog
-	entry  uint64 // the last one of the import
-	left   int64  // collections that the target has still to remove
-	pacer  pacer
+	migrator        *Migrator
+	m               Migration // as of this attempt's last metadata change
+	ranges          []keyspace.SlotRange
+	target          ShardLog
+	importSeq       uint64 // sequence number of the last import command
+	pendingRemovals int64  // collections that the target has yet to remove
+	pacer           pacer
 
-	hurried bool // clients wait, and would not have to if this attempt failed
+	frozen bool // clients are blocked, and failing the attempt would unblock them
 }
 
+// run drives the migration from its current state to its end.
 func (r *migrationRun) run(ctx context.Context) error {
-	if err := r.source(ctx, command.SlotsState); err != nil { // fences the attempt before
+	if err := r.sourceStep(ctx, command.SlotsState); err != nil { // fences off the previous attempt
 		return err
 	}
 	if r.m.State == MigrationCopying {
-		if err := r.decide(ctx); err != nil {
+		if err := r.copyAndCommit(ctx); err != nil {
 			return err
 		}
 	}
@@ -154,37 +154,37 @@ func (r *migrationRun) run(ctx context.Context) error {
 		}
 	}
 	if r.m.State == MigrationCanceled {
-		return r.takeBack(ctx)
+		return r.rollBack(ctx)
 	}
-	return r.end(ctx)
+	return r.cleanUpSource(ctx)
 }
 
-// decide copies the slots while they are in use, freezes them for the rest, and has the document say that the target is
-// to own them.
-func (r *migrationRun) decide(ctx context.Context) error {
-	if err := r.source(ctx, command.SlotsThaw); err != nil {
+// copyAndCommit copies the slots while they are in use, freezes them to send the last changes, and commits the
+// migration by setting its state to owned.
+func (r *migrationRun) copyAndCommit(ctx context.Context) error {
+	if err := r.sourceStep(ctx, command.SlotsThaw); err != nil {
 		return err
 	}
 	if r.m.Paused {
 		return ErrPaused
 	}
-	x, err := r.copy(ctx)
+	x, err := r.copyRecords(ctx)
 	if err != nil {
 		return err
 	}
 	defer x.Close()
-	if _, err := r.g.opts.Document.Do(ctx, Look{}); err != nil { // nobody could decide while the slots are frozen
+	if _, err := r.migrator.opts.Document.Do(ctx, Look{}); err != nil { // do not freeze if the decision could not be committed
 		return fmt.Errorf("look for the meta group's leader: %w", err)
 	}
 	if err := r.catchUp(ctx, x); err != nil {
 		return err
 	}
-	return r.freeze(ctx, x)
+	return r.freezeAndCommit(ctx, x)
 }
 
-// wanted says whether the migration may go on copying.
-func (r *migrationRun) wanted() error {
-	v := r.g.opts.Document.View()
+// checkStillWanted returns an error if the migration was paused, canceled or taken over by a later attempt.
+func (r *migrationRun) checkStillWanted() error {
+	v := r.migrator.opts.Document.View()
 	m := v.Document.Migration(r.m.ID)
 	switch {
 	case m == nil || m.Attempt > r.m.Attempt:
@@ -197,37 +197,38 @@ func (r *migrationRun) wanted() error {
 	return nil
 }
 
-// copy has the target begin an import and sends it every record once. The export that it returns knows what has changed.
-func (r *migrationRun) copy(ctx context.Context) (x *keyspace.SlotExport, err error) {
-	if err := r.drop(ctx, r.target); err != nil {
+// copyRecords starts an import at the target and sends every record once. The returned export tracks the records that
+// have changed since they were sent; the caller closes it.
+func (r *migrationRun) copyRecords(ctx context.Context) (x *keyspace.SlotExport, err error) {
+	if err := r.dropSlots(ctx, r.target); err != nil {
 		return nil, err
 	}
-	if err := r.step(ctx, r.target, command.SlotsBeginImport); err != nil {
+	if err := r.runStep(ctx, r.target, command.SlotsBeginImport); err != nil {
 		return nil, err
 	}
-	r.entry, r.left = 0, 0
-	x = r.g.opts.Export(r.ranges)
+	r.importSeq, r.pendingRemovals = 0, 0
+	x = r.migrator.opts.Export(r.ranges)
 	defer func() {
 		if err != nil {
 			x.Close()
 		}
 	}()
 	for more := true; more; {
-		if err := r.wanted(); err != nil {
+		if err := r.checkStillWanted(); err != nil {
 			return x, err
 		}
 		var parts [][]byte
-		if parts, more, err = r.read(x); err != nil {
+		if parts, more, err = r.readEntryParts(x); err != nil {
 			return x, err
 		}
-		if err := r.paced(ctx, func() error { return r.send(ctx, parts) }); err != nil {
+		if err := r.paced(ctx, func() error { return r.sendParts(ctx, parts) }); err != nil {
 			return x, err
 		}
 		changed, err := x.Changed()
 		if err != nil {
 			return x, err
 		}
-		if changed > r.g.opts.Few {
+		if changed > r.migrator.opts.Few {
 			if err := r.sendChanges(ctx, x); err != nil {
 				return x, err
 			}
@@ -236,12 +237,12 @@ func (r *migrationRun) copy(ctx context.Context) (x *keyspace.SlotExport, err er
 	return x, nil
 }
 
-// read reads about as many records as an entry takes; more is false at the end.
-func (r *migrationRun) read(x *keyspace.SlotExport) (parts [][]byte, more bool, err error) {
+// readEntryParts reads about one entry's worth of records. more is false at the end of the export.
+func (r *migrationRun) readEntryParts(x *keyspace.SlotExport) (parts [][]byte, more bool, err error) {
 	more = true
-	for size := 0; more && size < r.g.opts.Entry*3/4; {
+	for size := 0; more && size < r.migrator.opts.Entry*3/4; {
 		var some [][]byte
-		if some, more, err = x.Next(r.g.opts.Part); err != nil {
+		if some, more, err = x.Next(r.migrator.opts.Part); err != nil {
 			return nil, false, err
 		}
 		for _, p := range some {
@@ -252,62 +253,62 @@ func (r *migrationRun) read(x *keyspace.SlotExport) (parts [][]byte, more bool, 
 	return parts, more, nil
 }
 
-// patientRounds is how many times changes are sent before the slots are frozen with twice as many left.
-const patientRounds = 32
+// After every roundsPerRelaxation rounds, catchUp doubles the backlog at which it allows the freeze.
+const roundsPerRelaxation = 32
 
-// catchUp sends what has changed until little is left.
+// catchUp sends changed records until few enough remain to freeze the slots.
 func (r *migrationRun) catchUp(ctx context.Context, x *keyspace.SlotExport) error {
-	few, little := r.g.opts.Few, r.g.opts.Little
+	few, little := r.migrator.opts.Few, r.migrator.opts.Little
 	for round := 1; ; round++ {
-		if err := r.wanted(); err != nil {
+		if err := r.checkStillWanted(); err != nil {
 			return err
 		}
-		if r.left > 0 {
-			if err := r.send(ctx, [][]byte{nil}); err != nil {
+		if r.pendingRemovals > 0 {
+			if err := r.sendParts(ctx, [][]byte{nil}); err != nil {
 				return err
 			}
 		}
-		if enough, err := x.Few(few, little); err != nil || enough && r.left == 0 {
+		if enough, err := x.Few(few, little); err != nil || enough && r.pendingRemovals == 0 {
 			return err
 		}
 		if err := r.sendChanges(ctx, x); err != nil {
 			return err
 		}
-		if round%patientRounds == 0 && (few < 64*r.g.opts.Few || little < MaxLogRequest) {
-			few, little = min(2*few, 64*r.g.opts.Few), min(2*little, MaxLogRequest)
-			r.g.opts.Logger.Warn("slots change faster than they are sent; they will be frozen with more left to send", "migration", r.m.ID, "records", few, "bytes", little)
+		if round%roundsPerRelaxation == 0 && (few < 64*r.migrator.opts.Few || little < MaxLogRequest) {
+			few, little = min(2*few, 64*r.migrator.opts.Few), min(2*little, MaxLogRequest)
+			r.migrator.opts.Logger.Warn("slots change faster than they are sent; they will be frozen with more left to send", "migration", r.m.ID, "records", few, "bytes", little)
 		}
 	}
 }
 
-// longestFreeze is how long slots may stay frozen before the attempt gives up.
-const longestFreeze = 2 * time.Second
+// maxFreezeTime is how long slots may stay frozen before the attempt gives up.
+const maxFreezeTime = 2 * time.Second
 
-// freeze has the source serve the slots no more, sends the rest, and has the document decide, all in good time. Unless it is
-// unknown what was decided the source serves them again if that fails.
-func (r *migrationRun) freeze(ctx context.Context, x *keyspace.SlotExport) error {
-	short, cancel := context.WithTimeout(ctx, longestFreeze)
+// freezeAndCommit freezes the slots, sends the remaining changes and sets the migration's state to owned, all within
+// maxFreezeTime. On failure it thaws the slots, unless the state may have been committed.
+func (r *migrationRun) freezeAndCommit(ctx context.Context, x *keyspace.SlotExport) error {
+	short, cancel := context.WithTimeout(ctx, maxFreezeTime)
 	defer cancel()
-	r.hurried = true
-	err := r.source(short, command.SlotsFreeze)
+	r.frozen = true
+	err := r.sourceStep(short, command.SlotsFreeze)
 	if err == nil {
-		err = r.sendRest(short, x)
+		err = r.sendRestAndSeal(short, x)
 	}
 	if err == nil {
-		err = r.change(short, OwnMigration{Migration: r.m.ID, Attempt: r.m.Attempt})
+		err = r.applyOp(short, OwnMigration{Migration: r.m.ID, Attempt: r.m.Attempt})
 		if err == nil || !errors.Is(err, ErrRefused) && !errors.Is(err, ErrNoLeader) {
-			return err // if it is unknown what was decided, the next attempt finds out
+			return err // if the outcome is unknown, the next attempt finds out
 		}
 	}
-	return errors.Join(err, r.source(ctx, command.SlotsThaw))
+	return errors.Join(err, r.sourceStep(ctx, command.SlotsThaw))
 }
 
-// sendRest sends the changes that are left, nothing making new ones any more, and seals the import. The seal rides with the
-// last of them: clients wait meanwhile.
-func (r *migrationRun) sendRest(ctx context.Context, x *keyspace.SlotExport) error {
+// sendRestAndSeal sends the remaining changes of the frozen slots and seals the import. The seal shares an entry with
+// the last changes, because clients are waiting.
+func (r *migrationRun) sendRestAndSeal(ctx context.Context, x *keyspace.SlotExport) error {
 	seal := command.SlotsArgs(command.SlotsSeal, r.m.ID, r.m.Attempt, r.ranges)
 	for {
-		parts, err := x.Changes(mostChanges, r.g.opts.Part)
+		parts, err := x.Changes(maxChangesPerRead, r.migrator.opts.Part)
 		if err != nil {
 			return err
 		}
@@ -315,17 +316,17 @@ func (r *migrationRun) sendRest(ctx context.Context, x *keyspace.SlotExport) err
 		switch {
 		case err != nil:
 			return err
-		case changed > 0 || r.left > 0:
+		case changed > 0 || r.pendingRemovals > 0:
 			if len(parts) == 0 {
 				parts = [][]byte{nil}
 			}
-			err = r.send(ctx, parts)
+			err = r.sendParts(ctx, parts)
 		default:
-			if err = r.send(ctx, parts, seal); err == nil {
+			if err = r.sendParts(ctx, parts, seal); err == nil {
 				return nil
 			}
 			if errors.Is(err, keyspace.ErrUnremoved) {
-				r.left, err = 1, nil // at least
+				r.pendingRemovals, err = 1, nil // the exact number is unknown
 			}
 		}
 		if err != nil {
@@ -334,57 +335,57 @@ func (r *migrationRun) sendRest(ctx context.Context, x *keyspace.SlotExport) err
 	}
 }
 
-// handOver has the target own the slots, which are frozen in the source, and the map say so. If the target has lost its
-// copy, since its databases were flushed meanwhile, it gets another one first.
+// handOver makes the target own the frozen slots, and flips the slot map. If a flush has invalidated the target's copy,
+// it copies the slots again first.
 func (r *migrationRun) handOver(ctx context.Context) error {
-	r.hurried = false
-	err := r.step(ctx, r.target, command.SlotsOwn)
+	r.frozen = false
+	err := r.runStep(ctx, r.target, command.SlotsOwn)
 	if errors.Is(err, keyspace.ErrSpoiled) {
 		var x *keyspace.SlotExport
-		if x, err = r.copy(ctx); err != nil {
+		if x, err = r.copyRecords(ctx); err != nil {
 			return err
 		}
 		defer x.Close()
-		if err = r.sendRest(ctx, x); err == nil {
-			err = r.step(ctx, r.target, command.SlotsOwn)
+		if err = r.sendRestAndSeal(ctx, x); err == nil {
+			err = r.runStep(ctx, r.target, command.SlotsOwn)
 		}
 	}
 	if err != nil {
 		return err
 	}
-	return r.change(ctx, FlipMigration{Migration: r.m.ID, Attempt: r.m.Attempt})
+	return r.applyOp(ctx, FlipMigration{Migration: r.m.ID, Attempt: r.m.Attempt})
 }
 
-// end has the source drop what the target owns.
-func (r *migrationRun) end(ctx context.Context) error {
-	if err := r.source(ctx, command.SlotsDisown); err != nil {
+// cleanUpSource makes the source disown and drop the slots, and ends the migration.
+func (r *migrationRun) cleanUpSource(ctx context.Context) error {
+	if err := r.sourceStep(ctx, command.SlotsDisown); err != nil {
 		return err
 	}
-	if err := r.drop(ctx, r.g.opts.Source); err != nil {
+	if err := r.dropSlots(ctx, r.migrator.opts.Source); err != nil {
 		return err
 	}
-	_, err := r.g.opts.Document.Do(ctx, EndMigration{Migration: r.m.ID})
+	_, err := r.migrator.opts.Document.Do(ctx, EndMigration{Migration: r.m.ID})
 	return err
 }
 
-// takeBack has the source serve the slots again, and the target drop its copy.
-func (r *migrationRun) takeBack(ctx context.Context) error {
-	if err := r.source(ctx, command.SlotsThaw); err != nil {
+// rollBack makes the source serve the slots again and the target drop its copy, and ends the migration.
+func (r *migrationRun) rollBack(ctx context.Context) error {
+	if err := r.sourceStep(ctx, command.SlotsThaw); err != nil {
 		return err
 	}
-	if err := r.drop(ctx, r.target); err != nil {
+	if err := r.dropSlots(ctx, r.target); err != nil {
 		return err
 	}
-	if err := r.step(ctx, r.target, command.SlotsDisown); err != nil {
+	if err := r.runStep(ctx, r.target, command.SlotsDisown); err != nil {
 		return err
 	}
-	_, err := r.g.opts.Document.Do(ctx, EndMigration{Migration: r.m.ID})
+	_, err := r.migrator.opts.Document.Do(ctx, EndMigration{Migration: r.m.ID})
 	return err
 }
 
-// change changes the document, and looks at the migration as it is then.
-func (r *migrationRun) change(ctx context.Context, o Op) error {
-	v, err := r.g.opts.Document.Do(ctx, o)
+// applyOp applies an Op and reloads the migration from the result. It fails if a later attempt has taken over.
+func (r *migrationRun) applyOp(ctx context.Context, o Op) error {
+	v, err := r.migrator.opts.Document.Do(ctx, o)
 	if err != nil {
 		return err
 	}
@@ -396,16 +397,16 @@ func (r *migrationRun) change(ctx context.Context, o Op) error {
 	return nil
 }
 
-// source has the source do a step.
-func (r *migrationRun) source(ctx context.Context, step string) error {
-	if err := r.step(ctx, r.g.opts.Source, step); err != nil {
+// sourceStep runs a LARDER.SLOTS step on the source.
+func (r *migrationRun) sourceStep(ctx context.Context, step string) error {
+	if err := r.runStep(ctx, r.migrator.opts.Source, step); err != nil {
 		return fmt.Errorf("the source: %w", err)
 	}
 	return nil
 }
 
-// step has a shard do a step.
-func (r *migrationRun) step(ctx context.Context, log ShardLog, step string) error {
+// runStep runs a LARDER.SLOTS step on a shard.
+func (r *migrationRun) runStep(ctx context.Context, log ShardLog, step string) error {
 	_, err := r.propose(ctx, log, command.SlotsArgs(step, r.m.ID, r.m.Attempt, r.ranges))
 	if err != nil {
 		return fmt.Errorf("%s: %w", step, err)
@@ -413,12 +414,12 @@ func (r *migrationRun) step(ctx context.Context, log ShardLog, step string) erro
 	return nil
 }
 
-// drop has a shard remove what it has of the slots, step by step.
-func (r *migrationRun) drop(ctx context.Context, log ShardLog) error {
+// dropSlots makes a shard delete its data in the slots, in paced steps.
+func (r *migrationRun) dropSlots(ctx context.Context, log ShardLog) error {
 	for more := true; more; {
 		err := r.paced(ctx, func() error {
 			replies, err := r.propose(ctx, log, command.SlotsArgs(command.SlotsDrop, r.m.ID, r.m.Attempt, r.ranges))
-			more = err == nil && replies[0].first() > 0
+			more = err == nil && replies[0].firstNumber() > 0
 			return err
 		})
 		if err != nil {
@@ -428,33 +429,35 @@ func (r *migrationRun) drop(ctx context.Context, log ShardLog) error {
 	return nil
 }
 
-// sendChanges sends records that have changed, some thousands or some megabytes at most.
+// sendChanges sends one batch of changed records, at most a few thousand or a few megabytes.
 func (r *migrationRun) sendChanges(ctx context.Context, x *keyspace.SlotExport) error {
-	parts, err := x.Changes(mostChanges, r.g.opts.Part)
+	parts, err := x.Changes(maxChangesPerRead, r.migrator.opts.Part)
 	if err != nil {
 		return err
 	}
-	return r.send(ctx, parts)
+	return r.sendParts(ctx, parts)
 }
 
-// mostChanges is how many changed records are read at a time.
-const mostChanges = 4096
+// maxChangesPerRead is how many changed records are read at a time.
+const maxChangesPerRead = 4096
 
-// hurriedEntry is how many times larger an entry is while clients wait: for them, not beside them.
-const hurriedEntry = 4
+// frozenEntryFactor enlarges entries while the slots are frozen, when finishing quickly matters more than interleaving
+// with clients.
+const frozenEntryFactor = 4
 
-// send has the target import parts, in order, several in an entry, and do what is to be done after them, in the last.
-func (r *migrationRun) send(ctx context.Context, parts [][]byte, behind ...[][]byte) error {
-	entry := r.g.opts.Entry
-	if r.hurried {
-		entry *= hurriedEntry
+// sendParts imports parts at the target in order, several per entry. The commands in behind are appended to the last
+// entry.
+func (r *migrationRun) sendParts(ctx context.Context, parts [][]byte, behind ...[][]byte) error {
+	entry := r.migrator.opts.Entry
+	if r.frozen {
+		entry *= frozenEntryFactor
 	}
 	for len(parts) > 0 || len(behind) > 0 {
 		var commands [][][]byte
 		size := 0
 		for len(parts) > 0 && (size == 0 || size+len(parts[0]) <= entry) {
-			r.entry++
-			h := keyspace.ImportHead{Migration: r.m.ID, Attempt: r.m.Attempt, Entry: r.entry, Seed: r.g.opts.Seed()}
+			r.importSeq++
+			h := keyspace.ImportHead{Migration: r.m.ID, Attempt: r.m.Attempt, Entry: r.importSeq, Seed: r.migrator.opts.Seed()}
 			commands = append(commands, command.ImportArgs(h, parts[0]))
 			size += len(parts[0])
 			parts = parts[1:]
@@ -468,33 +471,34 @@ func (r *migrationRun) send(ctx context.Context, parts [][]byte, behind ...[][]b
 			return fmt.Errorf("send records: %w", err)
 		}
 		if imports > 0 {
-			r.left = replies[imports-1].first()
+			r.pendingRemovals = replies[imports-1].firstNumber()
 		}
-		r.g.sent.Add(int64(size))
+		r.migrator.sent.Add(int64(size))
 	}
 	return nil
 }
 
-// proposals is how often something is proposed whose outcome is unknown. Every step may be done twice, and an entry of
-// the import is applied once.
-const proposals = 3
+// maxProposals is how often commands are proposed before an error is final. Retries are safe: every step is idempotent,
+// and each import command is applied at most once.
+const maxProposals = 3
 
-// propose puts commands into a log and returns their replies, none of which is an error. It waits while the shard is busy.
+// propose proposes commands to a shard and returns their replies, or the first error reply as an error. It waits while
+// the shard is busy.
 func (r *migrationRun) propose(ctx context.Context, log ShardLog, commands ...[][]byte) (replies []LogReply, err error) {
 	for try := 0; ; try++ {
 		replies, err = log.Propose(ctx, commands)
 		if err == nil {
-			r.g.waits.Store(nil)
+			r.migrator.waitReason.Store(nil)
 			break
 		}
 		if errors.Is(err, ErrBusy) {
-			if err := r.await(ctx, err); err != nil {
+			if err := r.waitWhileBusy(ctx, err); err != nil {
 				return nil, err
 			}
 			try = -1
 			continue
 		}
-		if try == proposals-1 || ctx.Err() != nil {
+		if try == maxProposals-1 || ctx.Err() != nil {
 			return nil, err
 		}
 	}

@@ -8,21 +8,22 @@ import (
 	"time"
 )
 
-// ErrBusy: a shard takes no slots or no records now. Nothing was done; the migration waits, as long as it may.
+// ErrBusy means that a shard cannot accept slots or records at the moment. Nothing was applied, and the migration waits
+// if it can.
 var ErrBusy = errors.New("the shard takes no slots now")
 
-// busy is an ErrBusy with its reason.
-type busy struct{ reason string }
+// busyError is an ErrBusy with a reason.
+type busyError struct{ reason string }
 
-func (b busy) Error() string        { return b.reason }
-func (b busy) Is(target error) bool { return target == ErrBusy }
+func (b busyError) Error() string        { return b.reason }
+func (b busyError) Is(target error) bool { return target == ErrBusy }
 
-// Busy is an error that wraps ErrBusy.
-func Busy(format string, args ...any) error { return busy{fmt.Sprintf(format, args...)} }
+// Busy returns an error with a formatted message that matches ErrBusy.
+func Busy(format string, args ...any) error { return busyError{fmt.Sprintf(format, args...)} }
 
-// Receives says whether a shard with that many voters may be given a migration's slots. Its acknowledged writes have to be on as many
-// nodes as those of any complete shard, as far as there are nodes. A shard that was added lately may have one replica yet. A migration
-// that was decided does not wait.
+// Receives returns an ErrBusy unless a shard with the given number of voters may receive a migration's slots. Its
+// quorum must be as large as that of a fully replicated shard, as far as there are enough nodes; a recently added shard
+// may still have a single replica. A migration past the copying state never waits.
 func (d *Document) Receives(migration uint64, shard uint32, voters int) error {
 	m, s := d.Migration(migration), d.Shard(shard)
 	switch {
@@ -41,29 +42,30 @@ func (d *Document) Receives(migration uint64, shard uint32, voters int) error {
 	return nil
 }
 
-// busyLook is how often a migration asks a shard again that is busy.
-const busyLook = 100 * time.Millisecond
+// busyRetryDelay is the delay before a busy shard is tried again.
+const busyRetryDelay = 100 * time.Millisecond
 
-// Waits is what the migration waits for at the moment; empty: for nothing.
+// Waits returns why the migration is currently waiting, or "" if it is not.
 func (g *Migrator) Waits() string {
-	if why := g.waits.Load(); why != nil {
+	if why := g.waitReason.Load(); why != nil {
 		return *why
 	}
 	return ""
 }
 
-// await waits before a busy shard is asked again. It returns an error if the migration is not to wait.
-func (r *migrationRun) await(ctx context.Context, cause error) error {
-	if r.hurried {
+// waitWhileBusy sleeps before a busy shard is tried again. It returns an error instead if the slots are frozen or the
+// migration should stop.
+func (r *migrationRun) waitWhileBusy(ctx context.Context, cause error) error {
+	if r.frozen {
 		return cause
 	}
 	why := strings.ToValidUTF8(cause.Error(), "")
-	r.g.waits.Store(&why)
-	look := time.NewTimer(busyLook)
-	defer look.Stop()
+	r.migrator.waitReason.Store(&why)
+	timer := time.NewTimer(busyRetryDelay)
+	defer timer.Stop()
 	select {
-	case <-look.C:
-		return r.wanted()
+	case <-timer.C:
+		return r.checkStillWanted()
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}

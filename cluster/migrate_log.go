@@ -10,20 +10,20 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 )
 
-// ShardLog is the log of a shard, wherever its leader is: what the steps of a migration are put into.
+// ShardLog proposes a migration's commands to a shard, wherever its leader is.
 type ShardLog interface {
-	// Propose has commands applied, in order and next to each other, and returns their replies. After an error that wraps
-	// raftfsm.ErrIndeterminate they may have been applied, or may still be; after any other they were not.
+	// Propose applies the commands consecutively and in order, and returns their replies. After an error that wraps
+	// raftfsm.ErrIndeterminate they may have been applied, or may still be. After any other error they were not.
 	Propose(ctx context.Context, commands [][][]byte) ([]LogReply, error)
 }
 
-// LogReply is the reply of a row of the server's own: the text of an error, or numbers, or neither for OK.
+// LogReply is the reply to an internal command: an error text, a list of integers, or neither for OK.
 type LogReply struct {
 	Error   string  `json:"error,omitempty"`
 	Numbers []int64 `json:"numbers,omitempty"`
 }
 
-// Err is the error that the reply tells.
+// Err returns the reply's error, or nil.
 func (r *LogReply) Err() error {
 	if r.Error == "" {
 		return nil
@@ -31,24 +31,24 @@ func (r *LogReply) Err() error {
 	return command.SlotError(r.Error)
 }
 
-// first is the first number, 0 if there is none.
-func (r *LogReply) first() int64 {
+// firstNumber returns the first integer of the reply, or 0 if there is none.
+func (r *LogReply) firstNumber() int64 {
 	if len(r.Numbers) == 0 {
 		return 0
 	}
 	return r.Numbers[0]
 }
 
-// GroupLog is the log of a shard that this node leads.
+// GroupLog implements ShardLog for a shard that this node leads.
 type GroupLog struct {
 	Group interface{ Propose(*raftfsm.Proposal) }
-	// Loop stands for it in the origin of entries: no event loop of the node has the number.
+	// Loop is the pseudo event loop ID in the origin of the entries.
 	Loop uint32
-	// Brake says why commands cannot be taken now, an error that wraps ErrBusy; nil: nothing is in the way of any.
+	// Brake, if set, returns an ErrBusy when the commands cannot be accepted now.
 	Brake func(commands [][][]byte) error
 }
 
-// Propose implements ShardLog. The commands may come from another node: those that are not a migration's are refused.
+// Propose implements ShardLog. The commands may come from another node, so it rejects all but migration commands.
 func (g GroupLog) Propose(ctx context.Context, commands [][][]byte) ([]LogReply, error) {
 	replies := &logReplies{list: make([]LogReply, len(commands))}
 	batch := &engine.Batch{Replies: replies}
@@ -81,12 +81,13 @@ func (g GroupLog) Propose(ctx context.Context, commands [][][]byte) ([]LogReply,
 	}
 }
 
-// logReplies keeps the replies of a batch.
+// logReplies collects the replies of a batch.
 type logReplies struct{ list []LogReply }
 
 func (l *logReplies) Begin(i int) reply.Writer { return logWriter{reply.Discard, &l.list[i]} }
 func (l *logReplies) End(int)                  {}
 
+// logWriter is a reply.Writer that fills in a LogReply.
 type logWriter struct {
 	reply.Writer
 	to *LogReply

@@ -5,47 +5,48 @@ import (
 	"time"
 )
 
-// A migration moves millions of records beside clients, which should notice as little as possible. Every replica applies its entries,
-// on machines that answer clients too; and it is urgent only while slots are frozen. So it rests after each entry as long as that
-// took, and longer once entries take longer than they did: then somebody else needs what it uses. While a checkpoint is taken it all
-// but stands still.
+// A migration moves millions of records while clients are being served, and should disturb them as little as possible.
+// Every replica applies its entries, and it is urgent only while slots are frozen. The driver therefore sleeps after
+// each entry for as long as the entry took, and longer if entries slow down, which indicates contention. During a
+// checkpoint it nearly stops.
 const (
-	slowEntry = 2                      // times what is usual: somebody waits
-	slowRest  = 4                      // times what a slow entry took
-	mostRest  = 100 * time.Millisecond // at a time
-	usualRise = 64                     // what counts as usual rises by this part with each entry
+	slowEntryFactor     = 2                      // an entry is slow if it takes more than this multiple of the baseline
+	slowDelayFactor     = 4                      // sleep for this multiple of a slow entry's duration
+	maxPaceDelay        = 100 * time.Millisecond // per entry
+	baselineRiseDivisor = 64                     // the baseline drifts up by 1/baselineRiseDivisor per entry
 )
 
-// pacer says how long to rest.
+// pacer computes how long a migration sleeps between entries.
 type pacer struct {
-	usual time.Duration // what an entry takes while nobody is in its way, as far as that was seen
+	baseline time.Duration // estimated duration of an entry without contention
 }
 
-// rest is how long to rest after an entry; busy: the node has other work in the background.
-func (p *pacer) rest(took time.Duration, busy bool) time.Duration {
-	if p.usual += p.usual/usualRise + 1; p.usual > took || p.usual == 1 {
-		p.usual = took
+// delayAfter updates the baseline with an entry's duration, and returns how long to sleep. busy reports whether the
+// node has other background work.
+func (p *pacer) delayAfter(took time.Duration, busy bool) time.Duration {
+	if p.baseline += p.baseline/baselineRiseDivisor + 1; p.baseline > took || p.baseline == 1 {
+		p.baseline = took
 	}
 	switch {
 	case busy:
-		return mostRest
-	case took > slowEntry*p.usual:
-		return min(slowRest*took, mostRest)
+		return maxPaceDelay
+	case took > slowEntryFactor*p.baseline:
+		return min(slowDelayFactor*took, maxPaceDelay)
 	}
-	return min(took, mostRest)
+	return min(took, maxPaceDelay)
 }
 
-// paced does something that takes an entry, and rests.
+// paced calls do, which proposes an entry, and then sleeps as the pacer prescribes.
 func (r *migrationRun) paced(ctx context.Context, do func() error) error {
-	begun := r.g.opts.Clock()
-	if err := do(); err != nil || r.m.State == MigrationOwned { // frozen slots are copied anew without a rest
+	begun := r.migrator.opts.Clock()
+	if err := do(); err != nil || r.m.State == MigrationOwned { // frozen slots are recopied at full speed
 		return err
 	}
-	rest := time.NewTimer(r.pacer.rest(r.g.opts.Clock().Sub(begun), r.g.opts.Busy()))
-	defer rest.Stop()
+	timer := time.NewTimer(r.pacer.delayAfter(r.migrator.opts.Clock().Sub(begun), r.migrator.opts.Busy()))
+	defer timer.Stop()
 	select {
-	case <-rest.C:
-	case <-ctx.Done(): // the next step reports it
+	case <-timer.C:
+	case <-ctx.Done(): // the next step reports the cancellation
 	}
 	return nil
 }

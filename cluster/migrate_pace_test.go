@@ -11,18 +11,18 @@ func TestMigrationRests(t *testing.T) {
 	var p pacer
 	expect := func(took time.Duration, busy bool, want time.Duration) {
 		t.Helper()
-		if got := p.rest(took, busy); got != want {
+		if got := p.delayAfter(took, busy); got != want {
 			t.Errorf("after %v, busy: %v, it rests %v, want %v", took, busy, got, want)
 		}
 	}
 	expect(4*ms, false, 4*ms)
 	expect(5*ms, false, 5*ms)
 	expect(10*ms, false, 40*ms)
-	expect(70*ms, false, mostRest)
-	expect(4*ms, true, mostRest)
+	expect(70*ms, false, maxPaceDelay)
+	expect(4*ms, true, maxPaceDelay)
 	expect(4*ms, false, 4*ms)
-	for range 2 * usualRise { // the machine has become slower for good
-		p.rest(10*ms, false)
+	for range 2 * baselineRiseDivisor { // the machine has become slower for good
+		p.delayAfter(10*ms, false)
 	}
 	expect(10*ms, false, 10*ms)
 	expect(3*ms, false, 3*ms)

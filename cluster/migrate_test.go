@@ -255,7 +255,7 @@ func (m *moving) check() {
 			switch {
 			case uint32(j+1) != owner && r.Error == "":
 				m.t.Fatalf("shard %d has %s, which shard %d owns", j+1, key, owner)
-			case uint32(j+1) == owner && (r.Error != "" || r.first() != want):
+			case uint32(j+1) == owner && (r.Error != "" || r.firstNumber() != want):
 				m.t.Fatalf("%s is %v %q, want %d", key, r.Numbers, r.Error, want)
 			}
 		}
@@ -344,7 +344,7 @@ func TestMigrationSealsOnceAllIsRemoved(t *testing.T) {
 		t.Fatalf("%d freezes, %d seals", source.freezes, target.seals)
 	}
 	m.check()
-	if r := target.apply(words("SCARD", "{counter1}huge"))[0]; r.Error != "" || r.first() != 0 {
+	if r := target.apply(words("SCARD", "{counter1}huge"))[0]; r.Error != "" || r.firstNumber() != 0 {
 		t.Fatalf("the set is there: %+v", r)
 	}
 }

@@ -8,33 +8,35 @@ import (
 	"slices"
 )
 
-// Op is a change of the document that somebody asks for. It travels as its name and its fields in JSON.
+// Op is a requested change of the metadata. It is transmitted as its name and its fields in JSON.
 type Op interface {
-	// Apply returns the changed document and leaves d as it is. If all is as it should be, it returns d itself. An
-	// error wraps ErrRefused and gives the reason.
+	// Apply returns the changed metadata without modifying d. If no change is needed, the result equals d. An error
+	// wraps ErrRefused and gives the reason.
 	Apply(d Document) (Document, error)
 }
 
-// ErrRefused is wrapped by every refusal of an Op: nothing has been changed, and asking again changes nothing.
+// ErrRefused is wrapped by every refusal of an Op. Nothing was changed, and a retry on the same metadata would be
+// refused too.
 var ErrRefused = errors.New("refused")
 
-// ErrRemoved is wrapped by the refusal of a node that was a member and is none any more.
+// ErrRemoved is wrapped by the refusal of a node that has been removed from the cluster.
 var ErrRemoved = errors.New("removed from the cluster")
 
-// removal is that refusal.
+// removal is a refusal that also matches ErrRemoved.
 type removal struct{ refusal }
 
 func (r removal) Is(target error) bool { return target == ErrRemoved || r.refusal.Is(target) }
 
-// refusal is a reason. Its text is the reason alone.
+// refusal is an error that matches ErrRefused. Its text is only the reason.
 type refusal struct{ reason string }
 
 func (r refusal) Error() string        { return r.reason }
 func (r refusal) Is(target error) bool { return target == ErrRefused }
 
+// refuse returns a refusal with a formatted reason.
 func refuse(format string, args ...any) error { return refusal{fmt.Sprintf(format, args...)} }
 
-// ops makes an empty Op by its name.
+// ops maps the wire name of each Op to its constructor.
 var ops = map[string]func() Op{
 	"look":                   func() Op { return &Look{} },
 	"join":                   func() Op { return &Join{} },
@@ -70,13 +72,14 @@ var ops = map[string]func() Op{
 	"follow-mark":            func() Op { return &FollowMark{} },
 }
 
-// Look changes nothing. Applying it returns the document with all that had been decided by then; see Meta.Latest.
+// Look is an Op that changes nothing. Applying it yields the metadata with all changes committed so far; see
+// Meta.Latest.
 type Look struct{}
 
 // Apply implements Op.
 func (Look) Apply(d Document) (Document, error) { return d, nil }
 
-// opNames finds the name of an Op's type, be it a pointer or not.
+// opNames maps the pointer and value types of each Op to its wire name.
 var opNames = func() map[reflect.Type]string {
 	names := map[reflect.Type]string{}
 	for name, empty := range ops {
@@ -86,13 +89,13 @@ var opNames = func() map[reflect.Type]string {
 	return names
 }()
 
-// encodedOp is an Op on its way.
+// encodedOp is the wire form of an Op.
 type encodedOp struct {
 	Op   string          `json:"op"`
 	Args json.RawMessage `json:"args"`
 }
 
-// EncodeOp returns the bytes of an Op.
+// EncodeOp returns the wire form of an Op.
 func EncodeOp(o Op) ([]byte, error) {
 	name, ok := opNames[reflect.TypeOf(o)]
 	if !ok {
@@ -105,7 +108,7 @@ func EncodeOp(o Op) ([]byte, error) {
 	return json.Marshal(encodedOp{name, args})
 }
 
-// DecodeOp reads an Op strictly.
+// DecodeOp strictly decodes the wire form of an Op.
 func DecodeOp(b []byte) (Op, error) {
 	var e encodedOp
 	if err := strictJSON(b, &e); err != nil {
@@ -122,9 +125,9 @@ func DecodeOp(b []byte) (Op, error) {
 	return o, nil
 }
 
-// step applies a change and returns the document after it. That document holds together, and its version
-// is one higher. So is its epoch, if clients see a difference. If nothing is to be stored, changed is false.
-func step(d Document, change func(Document) (Document, error)) (next Document, changed bool, err error) {
+// applyChange applies a change and validates the result. It increments the version, and also the epoch if clients can
+// see a difference. changed is false if there is nothing to store.
+func applyChange(d Document, change func(Document) (Document, error)) (next Document, changed bool, err error) {
 	next, err = change(d)
 	if err != nil {
 		return d, false, err
@@ -134,7 +137,7 @@ func step(d Document, change func(Document) (Document, error)) (next Document, c
 	}
 	next.Version = d.Version + 1
 	next.Epoch = d.Epoch
-	if !reflect.DeepEqual(visible(&d), visible(&next)) {
+	if !reflect.DeepEqual(clientVisible(&d), clientVisible(&next)) {
 		next.Epoch++
 	}
 	if err := next.Validate(); err != nil {
@@ -143,7 +146,7 @@ func step(d Document, change func(Document) (Document, error)) (next Document, c
 	return next, true, nil
 }
 
-// visibleNode and visibleShard are what clients see of a document.
+// visibleNode and visibleShard hold the parts of the metadata that clients see.
 type (
 	visibleNode struct {
 		id     NodeID
@@ -159,7 +162,8 @@ type (
 	}
 )
 
-func visible(d *Document) (v struct {
+// clientVisible extracts the parts of the metadata whose change increments the epoch.
+func clientVisible(d *Document) (v struct {
 	nodes  []visibleNode
 	shards []visibleShard
 }) {
@@ -172,7 +176,7 @@ func visible(d *Document) (v struct {
 	return v
 }
 
-// Found makes the document of a new cluster: one node, which founds its shards.
+// Found returns the metadata of a new cluster with a single node, which bootstraps all shards.
 func Found(clusterID string, seed uint64, first Node, shards, replicationFactor int) (Document, error) {
 	if shards < 1 || shards > MaxShards {
 		return Document{}, refuse("%d shards: 1 … %d are possible", shards, MaxShards)
@@ -203,7 +207,7 @@ func Found(clusterID string, seed uint64, first Node, shards, replicationFactor 
 	return d, nil
 }
 
-// Rebalance has the planner place all shards again, those too that were placed by hand.
+// Rebalance unpins all shards, so that the planner may place them again.
 type Rebalance struct{}
 
 // Apply implements Op.
@@ -215,7 +219,7 @@ func (o Rebalance) Apply(d Document) (Document, error) {
 	return d, nil
 }
 
-// SetReplicationFactor sets how many replicas shards are to have.
+// SetReplicationFactor sets the desired number of replicas per shard.
 type SetReplicationFactor struct {
 	Replicas int `json:"replicas"`
 }
@@ -229,12 +233,12 @@ func (o SetReplicationFactor) Apply(d Document) (Document, error) {
 	return d, nil
 }
 
-// SetReadReplicas sets how many replicas shards are to have that never vote.
+// SetReadReplicas sets the desired number of additional non-voting replicas per shard.
 type SetReadReplicas struct {
 	Replicas int `json:"replicas"`
 }
 
-// readReplicasLevel is the feature level of the first release that knows of them.
+// readReplicasLevel is the feature level of the first release that supports read replicas.
 const readReplicasLevel = 3
 
 // Apply implements Op.
@@ -249,7 +253,7 @@ func (o SetReadReplicas) Apply(d Document) (Document, error) {
 	return d, nil
 }
 
-// AddShards adds shards that own no slots yet. Migrations fill them.
+// AddShards adds shards without slots. Migrations then move slots to them.
 type AddShards struct {
 	Count int `json:"count"`
 }
@@ -294,8 +298,8 @@ func (o RemoveShard) Apply(d Document) (Document, error) {
 		return d, refuse("there is no shard %d", o.Shard)
 	case len(s.Slots) > 0:
 		return d, refuse("shard %d owns %d slots: migrate them first", o.Shard, CountSlots(s.Slots))
-	case d.moving(o.Shard) != nil:
-		return d, refuse("move %d of shard %d is under way", d.moving(o.Shard).ID, o.Shard)
+	case d.activeMove(o.Shard) != nil:
+		return d, refuse("move %d of shard %d is under way", d.activeMove(o.Shard).ID, o.Shard)
 	}
 	for _, m := range d.Migrations {
 		if m.From == o.Shard || m.To == o.Shard {
@@ -307,7 +311,7 @@ func (o RemoveShard) Apply(d Document) (Document, error) {
 	return d, nil
 }
 
-// SetBorn notes that the founder has started the shard's group.
+// SetBorn records that the founder has bootstrapped the shard's Raft group.
 type SetBorn struct {
 	Shard uint32 `json:"shard"`
 	Node  NodeID `json:"node"`
@@ -329,8 +333,9 @@ func (o SetBorn) Apply(d Document) (Document, error) {
 	return d, nil
 }
 
-// SetLeader notes the leader of a shard. Terms only grow, so news of an earlier one changes nothing. A new leader becomes the
-// preferred one, if that spreads the leaders no worse. To hand the leadership back would disturb clients a second time.
+// SetLeader records the leader of a shard. It ignores terms that are not newer than the recorded one. The new leader
+// also becomes the preferred leader if that does not worsen the spread of leaders, because transferring leadership back
+// would disturb clients a second time.
 type SetLeader struct {
 	Shard uint32 `json:"shard"`
 	Node  NodeID `json:"node"`
@@ -352,14 +357,14 @@ func (o SetLeader) Apply(d Document) (Document, error) {
 	s = d.Shard(o.Shard)
 	s.Leader, s.Term = o.Node, o.Term
 	at := slices.Index(s.Replicas[:d.VotersIn(s)], o.Node)
-	if at > 0 && !s.Pinned && d.moving(s.ID) == nil && d.Node(o.Node).State == NodeUp && d.shouldLead(o.Node) < d.shouldLead(s.Replicas[0]) {
+	if at > 0 && !s.Pinned && d.activeMove(s.ID) == nil && d.Node(o.Node).State == NodeUp && d.preferredLeaderCount(o.Node) < d.preferredLeaderCount(s.Replicas[0]) {
 		s.Replicas[0], s.Replicas[at] = s.Replicas[at], s.Replicas[0]
 	}
 	return d, nil
 }
 
-// shouldLead is how many shards a node should lead.
-func (d *Document) shouldLead(id NodeID) (n int) {
+// preferredLeaderCount returns the number of shards whose preferred leader is the node.
+func (d *Document) preferredLeaderCount(id NodeID) (n int) {
 	for i := range d.Shards {
 		if d.Shards[i].Replicas[0] == id {
 			n++

@@ -6,12 +6,12 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
-// A migration's steps. The order is what makes it safe. The source stops serving the slots and sends what is left. Then OwnMigration
-// decides, and from there on there is no way back. The target takes the slots, and FlipMigration changes the map. Once the source has
-// dropped its copy, EndMigration forgets the record. Each step names the attempt, so that a deposed leader of the source cannot take
-// it.
+// The safety of a migration depends on the order of its steps. The source freezes the slots and sends the remaining
+// changes. OwnMigration then commits the migration irreversibly. The target takes the slots, and FlipMigration updates
+// the slot map. Once the source has dropped its copy, EndMigration deletes the record. The deciding steps name the
+// attempt, so that a deposed leader of the source cannot take them.
 
-// MigrateSlots begins to take slots from one shard to another.
+// MigrateSlots starts a migration of slots from one shard to another.
 type MigrateSlots struct {
 	From  uint32  `json:"from"`
 	To    uint32  `json:"to"`
@@ -65,7 +65,7 @@ func (o MigrateSlots) Apply(d Document) (Document, error) {
 	return d, nil
 }
 
-// PauseMigration has a migration rest while it copies.
+// PauseMigration pauses a migration that is still copying.
 type PauseMigration struct {
 	Migration uint64 `json:"migration"`
 }
@@ -81,7 +81,7 @@ func (o PauseMigration) Apply(d Document) (Document, error) {
 	})
 }
 
-// ResumeMigration has a paused migration go on.
+// ResumeMigration resumes a paused migration.
 type ResumeMigration struct {
 	Migration uint64 `json:"migration"`
 }
@@ -94,7 +94,7 @@ func (o ResumeMigration) Apply(d Document) (Document, error) {
 	})
 }
 
-// CancelMigration takes a migration back, while it copies: the source keeps the slots.
+// CancelMigration cancels a migration that is still copying. The source keeps the slots.
 type CancelMigration struct {
 	Migration uint64 `json:"migration"`
 }
@@ -110,16 +110,16 @@ func (o CancelMigration) Apply(d Document) (Document, error) {
 	})
 }
 
-// AttemptMigration begins a new attempt, the one after Attempt: a leader of the source does so before its first step.
+// AttemptMigration starts the attempt that follows Attempt. A leader of the source applies it before its first step.
 type AttemptMigration struct {
 	Migration uint64 `json:"migration"`
-	Attempt   uint64 `json:"attempt"` // the last one
+	Attempt   uint64 `json:"attempt"` // the current attempt
 }
 
 // Apply implements Op.
 func (o AttemptMigration) Apply(d Document) (Document, error) {
 	return d.changeMigration(o.Migration, func(m *Migration) error {
-		if err := m.isAttempt(o.Attempt); err != nil {
+		if err := m.checkAttempt(o.Attempt); err != nil {
 			return err
 		}
 		m.Attempt++
@@ -127,7 +127,7 @@ func (o AttemptMigration) Apply(d Document) (Document, error) {
 	})
 }
 
-// OwnMigration decides that the target takes the slots: it has everything, and the source has stopped serving them.
+// OwnMigration commits a migration: the target has all data, and the source has stopped serving the slots.
 type OwnMigration struct {
 	Migration uint64 `json:"migration"`
 	Attempt   uint64 `json:"attempt"`
@@ -136,7 +136,7 @@ type OwnMigration struct {
 // Apply implements Op.
 func (o OwnMigration) Apply(d Document) (Document, error) {
 	return d.changeMigration(o.Migration, func(m *Migration) error {
-		if err := m.isAttempt(o.Attempt); err != nil {
+		if err := m.checkAttempt(o.Attempt); err != nil {
 			return err
 		}
 		switch {
@@ -151,7 +151,7 @@ func (o OwnMigration) Apply(d Document) (Document, error) {
 	})
 }
 
-// FlipMigration changes the slot map: the target owns the slots.
+// FlipMigration assigns a committed migration's slots to the target in the slot map.
 type FlipMigration struct {
 	Migration uint64 `json:"migration"`
 	Attempt   uint64 `json:"attempt"`
@@ -160,7 +160,7 @@ type FlipMigration struct {
 // Apply implements Op.
 func (o FlipMigration) Apply(d Document) (Document, error) {
 	return d.changeMigration(o.Migration, func(m *Migration) error {
-		if err := m.isAttempt(o.Attempt); err != nil {
+		if err := m.checkAttempt(o.Attempt); err != nil {
 			return err
 		}
 		switch m.State {
@@ -175,7 +175,7 @@ func (o FlipMigration) Apply(d Document) (Document, error) {
 	})
 }
 
-// EndMigration forgets a migration whose last copy has been dropped.
+// EndMigration deletes the record of a migration after the obsolete copy of its slots has been dropped.
 type EndMigration struct {
 	Migration uint64 `json:"migration"`
 }
@@ -197,7 +197,8 @@ func (o EndMigration) Apply(d Document) (Document, error) {
 	return d, nil
 }
 
-// changeMigration has one migration changed, and the map with it when the change is the flip.
+// changeMigration returns a copy of d in which change has modified one migration. If the migration becomes flipped, it
+// also updates the slot map.
 func (d Document) changeMigration(id uint64, change func(*Migration) error) (Document, error) {
 	if d.Migration(id) == nil {
 		return d, refuse("there is no migration %d under way", id)
@@ -208,20 +209,21 @@ func (d Document) changeMigration(id uint64, change func(*Migration) error) (Doc
 		return d, err
 	}
 	if m.State == MigrationFlipped && d.Migration(id).State != MigrationFlipped {
-		next.flip(m)
+		next.flipSlots(m)
 	}
 	return next, nil
 }
 
-// flip has the map say that a migration's target owns the slots.
-func (d *Document) flip(m *Migration) {
+// flipSlots moves a migration's slots to the target in the slot map, and marks the migration as flipped.
+func (d *Document) flipSlots(m *Migration) {
 	from, to := d.Shard(m.From), d.Shard(m.To)
 	from.Slots = append([]Range{}, without(from.Slots, m.Slots)...)
 	to.Slots = union(to.Slots, m.Slots)
 	m.State = MigrationFlipped
 }
 
-func (m *Migration) isAttempt(attempt uint64) error {
+// checkAttempt returns a refusal unless attempt is the migration's current attempt.
+func (m *Migration) checkAttempt(attempt uint64) error {
 	if m.Attempt != attempt {
 		return refuse("migration %d: attempt %d is not the current one, which is %d", m.ID, attempt, m.Attempt)
 	}

@@ -2,7 +2,7 @@ package cluster
 
 import "slices"
 
-// MoveReplica moves a shard's replica from node to node. The shard is then placed by hand, until a Rebalance.
+// MoveReplica moves a shard's replica from one node to another. It pins the shard until the next Rebalance.
 type MoveReplica struct {
 	Shard uint32 `json:"shard"`
 	From  NodeID `json:"from"`
@@ -13,7 +13,7 @@ type MoveReplica struct {
 // Apply implements Op.
 func (o MoveReplica) Apply(d Document) (Document, error) {
 	s, to := d.Shard(o.Shard), d.Node(o.To)
-	if m := d.moving(o.Shard); m != nil {
+	if m := d.activeMove(o.Shard); m != nil {
 		return d, refuse("move %d of shard %d is under way", m.ID, o.Shard)
 	}
 	switch {
@@ -41,18 +41,19 @@ func (o MoveReplica) Apply(d Document) (Document, error) {
 	return d, nil
 }
 
-// moving is a move of the shard that is under way; nil: there is none.
-func (d *Document) moving(shard uint32) *Move {
+// activeMove returns a move of the shard that is in progress, or nil.
+func (d *Document) activeMove(shard uint32) *Move {
 	return find(d.Moves, func(m *Move) bool { return m.Shard == shard })
 }
 
+// addMove assigns the next ID to a move and appends it.
 func (d *Document) addMove(m Move) {
 	m.ID = d.NextID
 	d.NextID++
 	d.Moves = append(d.Moves, m)
 }
 
-// PauseMove has a shard's replicas stay as they are in the middle of a move.
+// PauseMove pauses a move, which freezes the shard's Raft configuration.
 type PauseMove struct {
 	Move uint64 `json:"move"`
 }
@@ -60,7 +61,7 @@ type PauseMove struct {
 // Apply implements Op.
 func (o PauseMove) Apply(d Document) (Document, error) { return d.pauseMove(o.Move, true) }
 
-// ResumeMove has a paused move go on.
+// ResumeMove resumes a paused move.
 type ResumeMove struct {
 	Move uint64 `json:"move"`
 }
@@ -77,8 +78,8 @@ func (d Document) pauseMove(id uint64, paused bool) (Document, error) {
 	return d, nil
 }
 
-// CancelMove takes a move back: the replica stays where it was, and the planner leaves the shard alone until a Rebalance. Changes that
-// the move has made are undone before its record goes.
+// CancelMove reverses a move, so that the replica stays on its old node, and pins the shard until the next Rebalance.
+// The move's record remains until its changes have been undone.
 type CancelMove struct {
 	Move uint64 `json:"move"`
 }
@@ -104,7 +105,7 @@ func (o CancelMove) Apply(d Document) (Document, error) {
 	return d, nil
 }
 
-// reverseMove turns a move round, so that the replica goes back to its old node.
+// reverseMove swaps the direction of a move, so that the replica returns to its old node.
 func (d *Document) reverseMove(m *Move) {
 	r := d.Shard(m.Shard).Replicas
 	r[slices.Index(r, m.To)] = m.From
@@ -112,8 +113,8 @@ func (d *Document) reverseMove(m *Move) {
 	m.Canceled, m.Paused = true, false
 }
 
-// EndMove notes that a shard's group has come to what a move wants: to have a replica at To. The group's leader says so.
-// If the move has got another aim meanwhile, it goes on.
+// EndMove deletes the record of a move. The shard's leader applies it once the Raft configuration is as desired. It has
+// no effect if the move's destination is no longer To.
 type EndMove struct {
 	Move uint64 `json:"move"`
 	To   NodeID `json:"to,omitempty"`
@@ -129,7 +130,7 @@ func (o EndMove) Apply(d Document) (Document, error) {
 	return d, nil
 }
 
-// PreferLeader has a voter of a shard lead it, until a Rebalance.
+// PreferLeader makes a voter the preferred leader of a shard. It pins the shard until the next Rebalance.
 type PreferLeader struct {
 	Shard uint32 `json:"shard"`
 	Node  NodeID `json:"node"`

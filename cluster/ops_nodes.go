@@ -2,13 +2,14 @@ package cluster
 
 import "slices"
 
-// Join adds a node, or tells of a member's new addresses or release.
+// Join adds a node, or updates the addresses and release of a member.
 type Join struct {
-	// ClusterID is the cluster that the node belongs to already; empty: none.
+	// ClusterID is the cluster that the node already belongs to, or "".
 	ClusterID string `json:"cluster_id,omitempty"`
 	Node      Node   `json:"node"`
-	// Superseded are members whose peer address turned out to be this node's: their disks are gone, if the node is a new one.
-	// A member that moved may only be the first to tell of its new address. The meta leader fills this in, nobody else.
+	// Superseded lists the members at whose cluster address this node now answers. If the node is new, they have lost
+	// their data and are marked as gone. If it is a member, they may merely not have announced their own new addresses
+	// yet. Only the meta group's leader sets this field.
 	Superseded []NodeID `json:"superseded,omitempty"`
 }
 
@@ -26,7 +27,7 @@ func (o Join) Apply(d Document) (Document, error) {
 	if known == nil && o.ClusterID != "" {
 		return d, removal{refusal{"node " + string(n.ID) + " was removed from the cluster: to use its machine again, empty its data folder, and have it join anew"}}
 	}
-	if err := o.fits(&d, known); err != nil {
+	if err := o.checkCompatible(&d, known); err != nil {
 		return d, err
 	}
 	d = d.Clone()
@@ -52,10 +53,11 @@ func (o Join) Apply(d Document) (Document, error) {
 	return d, nil
 }
 
-// fits says whether the node's release can work with those of the others. A new node has the members' feature level. A
-// member may come back with the level that it had or a higher one, as in a rolling upgrade: the cluster has written no entries above that level.
-// Otherwise its level must not be below another member's, whose entries it could not apply.
-func (o Join) fits(d *Document, known *Node) error {
+// checkCompatible returns a refusal if the node's release cannot work with those of the other members. known is its
+// existing entry, or nil. A new node must have the members' feature level. A member may return with its previous level
+// or a higher one, as in a rolling upgrade, since the cluster has written no entries above that level. In all other
+// cases its level must not be below another member's, whose entries it could not apply.
+func (o Join) checkCompatible(d *Document, known *Node) error {
 	if old := find(d.Nodes, func(n *Node) bool { return n.ID != o.Node.ID && n.FeatureLevel < readsOnlyLevel }); old != nil && o.Node.ReadsOnly {
 		return refuse("node %s does not know read-replica-node: upgrade it first", old.Client)
 	}
@@ -74,8 +76,8 @@ func (o Join) fits(d *Document, known *Node) error {
 	return nil
 }
 
-// Drain has a node's replicas moved to others. One that is gone keeps a place for as long as nobody can take it. Once it is
-// drained, it gives up its vote in the meta group all the same, and can be removed.
+// Drain moves a node's replicas to other nodes. It is also useful for a gone node, which otherwise keeps its seats
+// until there is a replacement: once drained, it gives up its vote in the meta group regardless, and can be removed.
 type Drain struct {
 	Node NodeID `json:"node"`
 }
@@ -86,7 +88,7 @@ func (o Drain) Apply(d Document) (Document, error) {
 	if n == nil {
 		return d, refuse("node %.40s is no member", o.Node)
 	}
-	if n.State == NodeDraining || n.State == NodeGone && d.superseded(n) { // a superseded node goes by itself
+	if n.State == NodeDraining || n.State == NodeGone && d.isSuperseded(n) { // a superseded node is removed automatically
 		return d, nil
 	}
 	left := len(d.upNodes())
@@ -107,7 +109,7 @@ func (o Drain) Apply(d Document) (Document, error) {
 	return d, nil
 }
 
-// Undrain takes a node into use again.
+// Undrain returns a draining node to service.
 type Undrain struct {
 	Node NodeID `json:"node"`
 }
@@ -126,7 +128,7 @@ func (o Undrain) Apply(d Document) (Document, error) {
 	return d, nil
 }
 
-// Remove takes a node that has nothing any more out of the cluster.
+// Remove removes a node that has no replicas and no vote from the cluster.
 type Remove struct {
 	Node NodeID `json:"node"`
 }
@@ -136,7 +138,7 @@ func (o Remove) Apply(d Document) (Document, error) {
 	if d.Node(o.Node) == nil {
 		return d, refuse("node %.40s is no member", o.Node)
 	}
-	if err := d.removable(o.Node); err != nil {
+	if err := d.checkRemovable(o.Node); err != nil {
 		return d, err
 	}
 	d = d.Clone()
@@ -149,8 +151,8 @@ func (o Remove) Apply(d Document) (Document, error) {
 	return d, nil
 }
 
-// removable gives the reason why a node cannot be removed; nil: it can.
-func (d *Document) removable(id NodeID) error {
+// checkRemovable returns a refusal if the node cannot be removed.
+func (d *Document) checkRemovable(id NodeID) error {
 	if len(d.Nodes) == 1 {
 		return refuse("node %s is the last one", id)
 	}
@@ -177,12 +179,12 @@ func (d *Document) removable(id NodeID) error {
 	return nil
 }
 
-// superseded says that another node is where this one was.
-func (d *Document) superseded(n *Node) bool {
+// isSuperseded reports whether another node that is not gone has n's cluster address.
+func (d *Document) isSuperseded(n *Node) bool {
 	return slices.ContainsFunc(d.Nodes, func(o Node) bool { return o.ID != n.ID && o.State != NodeGone && o.Peer == n.Peer })
 }
 
-// upNodes are the nodes that may have replicas.
+// upNodes returns the nodes in state NodeUp, which may hold replicas.
 func (d *Document) upNodes() []Node {
 	return slices.DeleteFunc(slices.Clone(d.Nodes), func(n Node) bool { return n.State != NodeUp })
 }

@@ -2,13 +2,14 @@ package cluster
 
 import "slices"
 
-// Recover makes a node that has survived the loss of the meta group's majority the only one of a new cluster, which goes on
-// with what the node holds. It cannot be asked for over the network: nobody could decide about it (server/node/recover.go).
+// Recover makes a node that has survived the loss of the meta group's majority the only member of a new cluster, which
+// continues with that node's data. It cannot be requested over the network, since there is no quorum to commit it;
+// package recovery applies it offline.
 type Recover struct {
-	// ClusterID is the new cluster's: nodes of the old one are strangers to it, whatever they still agree on.
+	// ClusterID is the ID of the new cluster. It keeps nodes of the old cluster from connecting.
 	ClusterID string
 	Self      NodeID
-	// Held are the shards of which the node has a replica. The others begin again, empty.
+	// Held lists the shards of which the node has a replica. The others restart empty.
 	Held []uint32
 }
 
@@ -36,20 +37,20 @@ func (o Recover) Apply(d Document) (Document, error) {
 		m := &d.Migrations[i]
 		switch {
 		case m.State != MigrationOwned:
-		case !slices.Contains(o.Held, m.To): // what it was to own, the source has still
+		case !slices.Contains(o.Held, m.To): // the target is lost, and the source still has the slots
 			m.State = MigrationCanceled
-		case !slices.Contains(o.Held, m.From): // or it would begin again with slots that the target has
-			d.flip(m)
+		case !slices.Contains(o.Held, m.From): // otherwise the source would restart with slots that the target has
+			d.flipSlots(m)
 		}
 	}
 	return d, nil
 }
 
-// Restored is the document of a new cluster that begins with the shards of another, all of them on one node.
+// Restored returns the metadata of a new cluster that starts with the shards of d, all on the node self.
 func Restored(d Document, clusterID string, self Node) (Document, error) {
 	d = d.Clone()
 	self.State = NodeUp
-	d.Source, d.Mark, d.Promoted, d.Users = "", nil, nil, ownUsers(d.Users)
+	d.Source, d.Mark, d.Promoted, d.Users = "", nil, nil, withoutFollowed(d.Users)
 	d.Nodes = append(d.Nodes, self)
 	var held []uint32
 	for _, s := range d.Shards {

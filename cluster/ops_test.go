@@ -20,7 +20,7 @@ func settle(t testing.TB, d Document, silence Silence) Document {
 	p := Planner{ReplaceAfter: 1000, Seen: 10}
 	p.EnsureDefaults()
 	for range 1000 {
-		next, changed, err := step(d, func(d Document) (Document, error) { return p.Plan(d, silence, 0) })
+		next, changed, err := applyChange(d, func(d Document) (Document, error) { return p.Plan(d, silence, 0) })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -93,7 +93,7 @@ func TestRefusals(t *testing.T) {
 		{d, CancelMigration{99}, "no migration 99"},
 	} {
 		before, _ := c.d.Encode()
-		_, changed, err := step(c.d, c.op.Apply)
+		_, changed, err := applyChange(c.d, c.op.Apply)
 		if err == nil || changed || !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%T %+v: wanted a refusal with %q, got %v", c.op, c.op, c.want, err)
 		}
@@ -132,7 +132,7 @@ func TestRecoverLeavesOneNode(t *testing.T) {
 			t.Errorf("%+v", s)
 		}
 	}
-	if again, changed, err := step(r, o.Apply); changed || err != nil {
+	if again, changed, err := applyChange(r, o.Apply); changed || err != nil {
 		t.Errorf("asked again: %+v, %v", again, err)
 	}
 }
@@ -245,7 +245,7 @@ func TestMovedMemberSupersedesNobody(t *testing.T) {
 	x.Peer, x.Client = y.Peer, y.Client
 	y.Peer, y.Client = "10.9.9.9:1", "10.9.9.9:2"
 	moved := Join{ClusterID: clusterID, Node: x, Superseded: []NodeID{y.ID}}
-	if next, _, err := step(d, moved.Apply); !errors.Is(err, ErrRefused) || next.Node(y.ID).State != NodeUp {
+	if next, _, err := applyChange(d, moved.Apply); !errors.Is(err, ErrRefused) || next.Node(y.ID).State != NodeUp {
 		t.Errorf("%v: %+v", err, next.Nodes)
 	}
 	if told := must(t, d, Join{ClusterID: clusterID, Node: y}, moved); told.Node(x.ID).Peer != x.Peer || told.Node(y.ID).State != NodeUp {

@@ -7,43 +7,46 @@ import (
 	"time"
 )
 
-// Planner makes the changes that need no operator, on the leader of the meta group, after every change of the document and from time
-// to time. It decides which nodes are gone, which vote in the meta group, where replicas are to be, and which should lead.
+// Planner computes the metadata changes that need no operator. It runs on the meta group's leader, after every change
+// and periodically. It decides which nodes are gone, which vote in the meta group, where replicas are placed, and which
+// of them should lead.
 //
-// All nodes are to have about as many replicas (see balance); of pinned shards only those replicas move whose node is leaving or
-// gone. A replica is never given up before there is a node for its successor. So of three nodes, one that is
-// gone keeps its place in the shards until a fourth comes.
+// All nodes should hold about the same number of replicas (see balancer). In pinned shards, only replicas on draining
+// or gone nodes move. A replica is never given up before there is a node to replace it, so in a cluster of three, a
+// gone node stays in its shards until a fourth node joins.
 type Planner struct {
-	// ReplaceAfter is how long a node may be silent before it is gone; 0: forever.
+	// ReplaceAfter is how long a node may be unresponsive before it is marked as gone. 0 means never.
 	ReplaceAfter time.Duration
-	// Seen is within what time a node has been heard of that is given a replica.
+	// Seen is how recently a node must have answered to be given a replica.
 	Seen time.Duration
-	// MaxMoves is in how many shards' moves a node takes part at the same time, as the leader that sends or as the node that receives. As many
-	// shards move in the whole cluster, or one for each node if that is more.
+	// MaxMoves limits the moving shards in which one node takes part at a time, as the sending leader or as the
+	// receiver. It also limits the moving shards in the whole cluster, unless there are more nodes than that; then the
+	// limit is one per node.
 	MaxMoves int
 }
 
-// EnsureDefaults fills in what was left out.
+// EnsureDefaults sets default values for unset fields.
 func (p *Planner) EnsureDefaults() {
 	if p.Seen == 0 {
 		p.Seen = 5 * time.Second
 	}
 	if p.ReplaceAfter > 0 {
-		p.Seen = min(p.Seen, p.ReplaceAfter) // or a node would be gone and back at the same time
+		p.Seen = min(p.Seen, p.ReplaceAfter) // otherwise a node could be gone and back at the same time
 	}
 	if p.MaxMoves == 0 {
 		p.MaxMoves = 8
 	}
 }
 
-// Silence is how long each node has not been heard of. Nodes that it does not have are taken to be well.
+// Silence is the time since each node last answered. Nodes that are not listed are assumed to be responsive, unless
+// they are gone.
 type Silence map[NodeID]time.Duration
 
-// Plan returns the document as it should be. now is in Unix milliseconds. It is a pure function, and what it returns it
-// leaves as it is when asked again, unless moves were held back.
+// Plan returns the desired metadata. now is in Unix milliseconds. It is a pure function, and planning its result again
+// changes nothing, unless moves were held back by MaxMoves.
 func (p *Planner) Plan(d Document, silence Silence, now int64) (Document, error) {
 	w := planning{Planner: p, d: d.Clone(), silence: silence, now: now}
-	w.nodes()
+	w.updateNodeStates()
 	w.upNodes, w.byID = map[NodeID]bool{}, make(map[NodeID]*Node, len(w.d.Nodes))
 	for i := range w.d.Nodes {
 		w.byID[w.d.Nodes[i].ID] = &w.d.Nodes[i]
@@ -53,18 +56,18 @@ func (p *Planner) Plan(d Document, silence Silence, now int64) (Document, error)
 	}
 	w.ring = sync.OnceValue(func() *Ring { return NewRing(w.d.upNodes()) })
 	if len(w.upNodes) == 0 {
-		return w.d, nil // nodes keep what they hold
+		return w.d, nil // with no node up, all replicas stay in place
 	}
-	w.voters()
-	w.keep()
-	w.redirect()
+	w.planMetaVoters()
+	w.reuseSurplusReplicas()
+	w.redirectMoves()
 	w.promoteReaders()
-	w.shards()
-	w.leaders()
+	w.planReplicas()
+	w.planLeaders()
 	return w.d, nil
 }
 
-// planning is one run of the planner.
+// planning is the state of one run of the planner.
 type planning struct {
 	*Planner
 	d       Document
@@ -72,24 +75,24 @@ type planning struct {
 	now     int64
 	byID    map[NodeID]*Node
 	upNodes map[NodeID]bool
-	ring    func() *Ring // of those; most runs need none
+	ring    func() *Ring // ring of the up nodes; built lazily, since most runs need none
 }
 
-// nodes notes the nodes that are gone or back, and forgets those whose address another one has and that hold nothing any more.
-func (w *planning) nodes() {
+// updateNodeStates marks nodes as gone or up again, and removes superseded nodes that no longer hold anything.
+func (w *planning) updateNodeStates() {
 	for i := range w.d.Nodes {
 		n := &w.d.Nodes[i]
 		silent, known := w.silence[n.ID]
 		switch {
 		case n.State == NodeUp && w.ReplaceAfter > 0 && silent > w.ReplaceAfter:
 			n.State = NodeGone
-		case n.State == NodeGone && known && silent <= w.Seen && !w.d.superseded(n):
-			n.State = NodeUp // a superseded node does not come back, however recently it has answered
+		case n.State == NodeGone && known && silent <= w.Seen && !w.d.isSuperseded(n):
+			n.State = NodeUp // a superseded node never comes back, however recently it answered
 		}
 	}
 	members := slices.Clone(w.d.Nodes)
 	for _, n := range members {
-		if n.State == NodeGone && w.d.superseded(&n) {
+		if n.State == NodeGone && w.d.isSuperseded(&n) {
 			if next, err := (Remove{n.ID}).Apply(w.d); err == nil {
 				w.d = next
 			}
@@ -97,29 +100,29 @@ func (w *planning) nodes() {
 	}
 }
 
-// up says whether a node may have replicas.
-func (w *planning) up(id NodeID) bool { return w.upNodes[id] }
+// isUp reports whether a node is in state NodeUp, and so may hold replicas.
+func (w *planning) isUp(id NodeID) bool { return w.upNodes[id] }
 
-// isAlive returns whether a node has answered recently.
+// isAlive reports whether a node has answered within Seen.
 func (w *planning) isAlive(id NodeID) bool { return w.silence[id] <= w.Seen }
 
-// voters chooses the voters of the meta group: present voters stay, unless most are in one zone. A drained node gives up its vote even if there
-// is no successor.
-func (w *planning) voters() {
+// planMetaVoters chooses the voters of the meta group. Current voters stay, unless one zone has their majority. A
+// draining node gives up its vote even if it has no successor.
+func (w *planning) planMetaVoters() {
 	var stay, gone []NodeID
 	for _, id := range w.d.Voters {
 		switch n := w.d.Node(id); n.State {
 		case NodeUp:
 			stay = append(stay, id)
 		case NodeGone:
-			if !w.d.superseded(n) {
+			if !w.d.isSuperseded(n) {
 				gone = append(gone, id)
 			}
 		}
 	}
 	goal, want := min(len(w.upNodes)+len(gone), MaxMetaVoters), stay
 	if len(stay) < goal {
-		want = w.keepReplaceable(w.ring().Fill(MetaGroup, goal, stay), gone, goal)
+		want = w.padWithCurrent(w.ring().Fill(MetaGroup, goal, stay), gone, goal)
 	}
 	want = w.spreadVoters(w.shrinkForZones(want[:VotersOf(len(want))]))
 	for _, id := range want {
@@ -130,18 +133,19 @@ func (w *planning) voters() {
 	w.d.Voters = inPlaceOf(w.d.Voters, want)
 }
 
-// keepReplaceable adds current replicas that should leave to the wanted ones, until there are n, because no other node can replace them. Of those
-// that are superseded nothing is left to lend to.
-func (w *planning) keepReplaceable(want, have []NodeID, n int) []NodeID {
+// padWithCurrent appends nodes from have to want until it has n, so that replicas without a replacement are kept. It
+// skips superseded nodes, whose data is lost.
+func (w *planning) padWithCurrent(want, have []NodeID, n int) []NodeID {
 	for _, id := range have {
-		if node := w.d.Node(id); len(want) < n && !slices.Contains(want, id) && node != nil && !(node.State == NodeGone && w.d.superseded(node)) {
+		if node := w.d.Node(id); len(want) < n && !slices.Contains(want, id) && node != nil && !(node.State == NodeGone && w.d.isSuperseded(node)) {
 			want = append(want, id)
 		}
 	}
 	return want
 }
 
-// inPlaceOf returns the wanted nodes. Each that stays keeps its place, and new ones take the places of those that go.
+// inPlaceOf returns the nodes of want, ordered so that those in have keep their relative positions and new nodes take
+// the positions of those that leave.
 func inPlaceOf(have, want []NodeID) []NodeID {
 	var fresh, out []NodeID
 	for _, id := range want {
@@ -161,17 +165,17 @@ func inPlaceOf(have, want []NodeID) []NodeID {
 	return append(out, fresh...)
 }
 
-// keep has replicas that were to be given up stay, in the place of those whose node is leaving or gone. The shard's group
-// could not let them go, and without that nothing else is planned for it.
-func (w *planning) keep() {
+// reuseSurplusReplicas turns the pending removal of a healthy replica into a move that replaces a replica on a draining
+// or gone node. The group could not complete the removal, and nothing else is planned for a shard while it has a move.
+func (w *planning) reuseSurplusReplicas() {
 	for i := range w.d.Moves {
 		m := &w.d.Moves[i]
-		if m.To != "" || m.Paused || !w.up(m.From) {
+		if m.To != "" || m.Paused || !w.isUp(m.From) {
 			continue
 		}
 		s := w.d.Shard(m.Shard)
 		at := slices.IndexFunc(s.Replicas, func(id NodeID) bool {
-			return !w.up(id) && !slices.ContainsFunc(w.d.Moves, func(o Move) bool { return o.Shard == s.ID && o.To == id })
+			return !w.isUp(id) && !slices.ContainsFunc(w.d.Moves, func(o Move) bool { return o.Shard == s.ID && o.To == id })
 		})
 		if at >= 0 {
 			m.From, m.To, m.Canceled = s.Replicas[at], m.From, false
@@ -180,18 +184,18 @@ func (w *planning) keep() {
 	}
 }
 
-// redirect gives moves another aim whose node is leaving or gone. That node may have the replica by now, and the vote: a
-// move of its own says so until the shard's group has let it go.
-func (w *planning) redirect() {
-	for i := range w.d.Moves { // what is added on the way has no aim
+// redirectMoves reverses or retargets the moves whose destination is draining or gone. The old destination may already
+// have the replica and a vote, so a separate move tracks its removal from the group.
+func (w *planning) redirectMoves() {
+	for i := range w.d.Moves { // moves appended in the loop have no destination
 		m := &w.d.Moves[i]
-		if m.To == "" || m.Paused || w.up(m.To) || len(w.d.Moves) >= MaxMoves {
+		if m.To == "" || m.Paused || w.isUp(m.To) || len(w.d.Moves) >= MaxMoves {
 			continue
 		}
 		s := w.d.Shard(m.Shard)
 		at := slices.Index(s.Replicas, m.To)
 		stay := slices.Delete(slices.Clone(s.Replicas), at, at+1)
-		if m.From != "" && w.up(m.From) && !slices.Contains(stay, m.From) {
+		if m.From != "" && w.isUp(m.From) && !slices.Contains(stay, m.From) {
 			w.d.reverseMove(m)
 			continue
 		}
@@ -209,10 +213,10 @@ func (w *planning) redirect() {
 	}
 }
 
-// shards plans the replicas of all shards none of whose replicas move. First come those that have a replica where
-// none should be, then those that have too few, then the others.
-func (w *planning) shards() {
-	moving, traffic := map[uint32]bool{}, traffic{nodes: map[NodeID]int{}}
+// planReplicas starts moves for shards that have none in progress, in the order of urgency and within the limits of
+// MaxMoves.
+func (w *planning) planReplicas() {
+	moving, traffic := map[uint32]bool{}, moveCounts{nodes: map[NodeID]int{}}
 	for _, m := range w.d.Moves {
 		if !w.d.ShardPaused(m.Shard) {
 			if !moving[m.Shard] {
@@ -226,7 +230,7 @@ func (w *planning) shards() {
 	if traffic.shards >= most {
 		return
 	}
-	held := false // a move waits for a node: less urgent ones would take the room that it needs on its other nodes
+	held := false // a move waits for a busy node; less urgent moves must not take up its other nodes
 	hasRoom := func(id NodeID) bool {
 		full := traffic.nodes[id] >= w.MaxMoves
 		held = held || full
@@ -239,11 +243,11 @@ func (w *planning) shards() {
 			if traffic.shards >= most {
 				return
 			}
-			if !s.Born || moving[s.ID] || w.urgency(s) != urgency || !hasRoom(sender(s)) {
+			if !s.Born || moving[s.ID] || w.urgency(s) != urgency || !hasRoom(snapshotSender(s)) {
 				continue
 			}
 			before := *s
-			if fresh, moves := w.place(s, wanted[s.ID], hasRoom); moves {
+			if fresh, moves := w.placeShard(s, wanted[s.ID], hasRoom); moves {
 				moving[s.ID] = true
 				traffic.addShard(&before)
 				for _, id := range fresh {
@@ -254,33 +258,36 @@ func (w *planning) shards() {
 	}
 }
 
-// traffic counts the shards that move, and for each node those that it sends or receives.
-type traffic struct {
+// moveCounts counts the shards that are moving, and for each node the shards that it sends or receives.
+type moveCounts struct {
 	shards int
 	nodes  map[NodeID]int
 }
 
-func (t *traffic) addShard(s *Shard) {
+func (t *moveCounts) addShard(s *Shard) {
 	t.shards++
-	t.nodes[sender(s)]++
+	t.nodes[snapshotSender(s)]++
 }
 
-// sender is the node that a new replica gets the shard from.
-func sender(s *Shard) NodeID { return cmp.Or(s.Leader, s.Replicas[0]) }
+// snapshotSender returns the node that would send the shard to a new replica: its leader, or else its preferred leader.
+func snapshotSender(s *Shard) NodeID { return cmp.Or(s.Leader, s.Replicas[0]) }
 
+// urgency ranks a shard for planReplicas: 0 if it has a replica on a node that is not up, 1 if it has too few replicas,
+// and otherwise 2.
 func (w *planning) urgency(s *Shard) int {
 	switch {
-	case slices.ContainsFunc(s.Replicas, func(id NodeID) bool { return !w.up(id) }):
+	case slices.ContainsFunc(s.Replicas, func(id NodeID) bool { return !w.isUp(id) }):
 		return 0
-	case len(s.Replicas) < w.d.copies():
+	case len(s.Replicas) < w.d.totalReplicas():
 		return 1
 	}
 	return 2
 }
 
-// place plans one shard. It returns whether replicas move, and the nodes that get one.
-func (w *planning) place(s *Shard, want []NodeID, hasRoom func(NodeID) bool) (fresh []NodeID, moves bool) {
-	want = w.keepReplaceable(want, s.Replicas, min(w.d.copies(), len(s.Replicas)))
+// placeShard sets a shard's replicas to want and adds the necessary moves, provided that all receiving nodes are alive
+// and have room. It returns those nodes, and whether it added moves.
+func (w *planning) placeShard(s *Shard, want []NodeID, hasRoom func(NodeID) bool) (fresh []NodeID, moves bool) {
+	want = w.padWithCurrent(want, s.Replicas, min(w.d.totalReplicas(), len(s.Replicas)))
 	want = inPlaceOf(s.Replicas, want)
 	gone := missingFrom(s.Replicas, want)
 	fresh = missingFrom(want, s.Replicas)
@@ -308,7 +315,7 @@ func (w *planning) all(list []NodeID, is func(NodeID) bool) bool {
 	return !slices.ContainsFunc(list, func(id NodeID) bool { return !is(id) })
 }
 
-// missingFrom is what list has and other has not.
+// missingFrom returns the nodes of list that are not in other.
 func missingFrom(list, other []NodeID) (out []NodeID) {
 	for _, id := range list {
 		if !slices.Contains(other, id) {
@@ -318,19 +325,20 @@ func missingFrom(list, other []NodeID) (out []NodeID) {
 	return out
 }
 
-// leaders spreads the preferred leaders over the nodes. As long as some node has at least two shards more than another, it looks for a
-// chain of shards from the one to the other. Each shard of a chain could be led by the chain's next node, and is handed on to it. That
-// ends, since each time the sum of the squares falls, and with as even a spread as the places of the replicas allow.
-func (w *planning) leaders() {
+// planLeaders spreads the preferred leaders over the nodes. While one node leads at least two shards more than another,
+// it looks for a chain of shards between them in which each shard can be handed to the next node. This terminates
+// because every chain lowers the sum of the squared loads, and the result is as even as the placement of the replicas
+// allows.
+func (w *planning) planLeaders() {
 	load := map[NodeID]int{}
 	for _, n := range w.d.Nodes {
 		load[n.ID] = 0
 	}
-	free := map[NodeID][]*Shard{} // shards whose leader may change, by their voters
+	free := map[NodeID][]*Shard{} // shards whose preferred leader may change, by voter
 	for i := range w.d.Shards {
 		s := &w.d.Shards[i]
 		load[s.Replicas[0]]++
-		if s.Born && w.d.moving(s.ID) == nil && !(s.Pinned && w.up(s.Replicas[0])) {
+		if s.Born && w.d.activeMove(s.ID) == nil && !(s.Pinned && w.isUp(s.Replicas[0])) {
 			for _, id := range s.Replicas[:w.d.VotersIn(s)] {
 				free[id] = append(free[id], s)
 			}
@@ -345,9 +353,9 @@ func (w *planning) leaders() {
 		}
 		for _, n := range w.d.Nodes {
 			if w.mayLead(n.ID) && load[n.ID] < least+2 {
-				continue // no node leads two shards less
+				continue // no node leads two shards fewer
 			}
-			if chain := w.chain(n.ID, load, free); chain != nil {
+			if chain := w.findChain(n.ID, load, free); chain != nil {
 				improved = true
 				for _, link := range chain {
 					at := slices.Index(link.shard.Replicas, link.to)
@@ -364,16 +372,16 @@ func (w *planning) leaders() {
 	}
 }
 
-// link hands a shard on to a node.
-type link struct {
+// handoff is one link of a chain: the leadership of a shard passes to a node.
+type handoff struct {
 	shard *Shard
 	to    NodeID
 }
 
-// chain finds the shortest way to a node that leads at least two shards less; its last hand-over comes first. Of a node
-// that may not lead, any other is less.
-func (w *planning) chain(from NodeID, load map[NodeID]int, free map[NodeID][]*Shard) []link {
-	reached := map[NodeID]link{from: {}}
+// findChain returns the shortest chain of handoffs from a node to one that leads at least two shards fewer, last
+// handoff first, or nil. If from may not lead at all, any eligible node qualifies.
+func (w *planning) findChain(from NodeID, load map[NodeID]int, free map[NodeID][]*Shard) []handoff {
+	reached := map[NodeID]handoff{from: {}}
 	for queue := []NodeID{from}; len(queue) > 0; queue = queue[1:] {
 		at := queue[0]
 		for _, s := range free[at] {
@@ -384,9 +392,9 @@ func (w *planning) chain(from NodeID, load map[NodeID]int, free map[NodeID][]*Sh
 				if _, seen := reached[to]; seen || !w.mayLead(to) {
 					continue
 				}
-				reached[to] = link{s, to}
+				reached[to] = handoff{s, to}
 				if load[to]+2 <= load[from] || !w.mayLead(from) && load[from] > 0 {
-					var out []link
+					var out []handoff
 					for node := to; node != from; node = reached[node].shard.Replicas[0] {
 						out = append(out, reached[node])
 					}

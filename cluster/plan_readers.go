@@ -6,15 +6,15 @@ import (
 	"slices"
 )
 
-// readsOnlyLevel is the feature level of the first release that knows Node.ReadsOnly.
+// readsOnlyLevel is the feature level of the first release that supports Node.ReadsOnly.
 const readsOnlyLevel = 4
 
-// promoteReaders gives votes to replicas that have none, where that makes a shard safer. No data moves for that.
+// promoteReaders moves votes to non-voting replicas where that makes a shard safer. No data has to move.
 func (w *planning) promoteReaders() {
 	for i := range w.d.Shards {
 		s := &w.d.Shards[i]
 		voters := w.d.VotersIn(s)
-		if voters == len(s.Replicas) || !s.Born || s.Pinned || w.d.moving(s.ID) != nil {
+		if voters == len(s.Replicas) || !s.Born || s.Pinned || w.d.activeMove(s.ID) != nil {
 			continue
 		}
 		for w.swapVoter(s.Replicas, voters) {
@@ -22,12 +22,12 @@ func (w *planning) promoteReaders() {
 	}
 }
 
-// swapVoter exchanges one voter for a better non-voter, and reports whether there was one. Each exchange lowers the number of voters that are
-// leaving, or else of those that should only serve reads, or else evens out the zones. So repeated calls end.
+// swapVoter exchanges one voter for a better non-voter, and reports whether it found one. Each exchange reduces the
+// voters that are not up, or else those on read-only nodes, or else evens out the zones, so repeated calls terminate.
 func (w *planning) swapVoter(replicas []NodeID, voters int) bool {
 	for from := voters - 1; from >= 0; from-- {
 		for to := voters; to < len(replicas); to++ {
-			if w.up(replicas[to]) && w.isAlive(replicas[to]) && w.shouldTakeVote(replicas[:voters], from, w.byID[replicas[to]]) {
+			if w.isUp(replicas[to]) && w.isAlive(replicas[to]) && w.shouldTakeVote(replicas[:voters], from, w.byID[replicas[to]]) {
 				replicas[from], replicas[to] = replicas[to], replicas[from]
 				return true
 			}
@@ -40,15 +40,17 @@ func (w *planning) swapVoter(replicas []NodeID, voters int) bool {
 func (w *planning) shouldTakeVote(voters []NodeID, index int, candidate *Node) bool {
 	voter := w.byID[voters[index]]
 	switch {
-	case !w.up(voter.ID):
+	case !w.isUp(voter.ID):
 		return w.d.ReadReplicas > 0
 	case voter.ReadsOnly != candidate.ReadsOnly:
 		return voter.ReadsOnly
 	}
-	return index > 0 && w.inZone(voters, candidate.Zone)+2 <= w.inZone(voters, voter.Zone) // the first one leads
+	// the first voter leads, and is not swapped for its zone
+	return index > 0 && w.countInZone(voters, candidate.Zone)+2 <= w.countInZone(voters, voter.Zone)
 }
 
-func (w *planning) inZone(nodes []NodeID, zone string) (n int) {
+// countInZone returns how many of the nodes are in a zone.
+func (w *planning) countInZone(nodes []NodeID, zone string) (n int) {
 	for _, id := range nodes {
 		if node := w.byID[id]; node != nil && node.Zone == zone {
 			n++
@@ -58,10 +60,11 @@ func (w *planning) inZone(nodes []NodeID, zone string) (n int) {
 }
 
 // mayLead reports whether a node may be the preferred leader of a shard.
-func (w *planning) mayLead(id NodeID) bool { return w.up(id) && !w.byID[id].ReadsOnly }
+func (w *planning) mayLead(id NodeID) bool { return w.isUp(id) && !w.byID[id].ReadsOnly }
 
-// wantedReplicas returns the nodes for the replicas of each free shard. Nodes that only serve reads are balanced separately: they get the read
-// replicas, and the other nodes get the rest. Each kind stands in for the other where that has too few nodes.
+// wantedReplicas returns the nodes for the replicas of each shard for which free returns true. Read-only nodes are
+// balanced separately: they get the read replicas, and the other nodes get the rest. Either kind substitutes for the
+// other if that has too few nodes.
 func (w *planning) wantedReplicas(free func(*Shard) bool) map[uint32][]NodeID {
 	var ordinary, readers []Node
 	for _, n := range w.d.upNodes() {
@@ -72,15 +75,15 @@ func (w *planning) wantedReplicas(free func(*Shard) bool) map[uint32][]NodeID {
 		}
 	}
 	if len(ordinary) == 0 || len(readers) == 0 {
-		return newBalance(w).run(&w.d, free)
+		return newBalancer(w).run(&w.d, free)
 	}
-	onReaders := min(len(readers), w.d.copies()-min(len(ordinary), w.d.ReplicationFactor))
+	onReaders := min(len(readers), w.d.totalReplicas()-min(len(ordinary), w.d.ReplicationFactor))
 	unpinned := func(s *Shard) bool { return free(s) && !s.Pinned }
-	wanted := balanceOf(w, ordinary, w.d.copies()-onReaders).run(&w.d, unpinned)
-	for shard, nodes := range balanceOf(w, readers, onReaders).run(&w.d, unpinned) {
+	wanted := newBalancerFor(w, ordinary, w.d.totalReplicas()-onReaders).run(&w.d, unpinned)
+	for shard, nodes := range newBalancerFor(w, readers, onReaders).run(&w.d, unpinned) {
 		wanted[shard] = append(wanted[shard], nodes...)
 	}
-	maps.Copy(wanted, newBalance(w).run(&w.d, func(s *Shard) bool { return free(s) && s.Pinned }))
+	maps.Copy(wanted, newBalancer(w).run(&w.d, func(s *Shard) bool { return free(s) && s.Pinned }))
 	return wanted
 }
 
@@ -93,7 +96,7 @@ func (w *planning) readersLast(replicas []NodeID) {
 		switch {
 		case w.mayLead(id):
 			return 0
-		case w.up(id):
+		case w.isUp(id):
 			return 1
 		}
 		return 2

@@ -171,7 +171,7 @@ func TestNothingBreaksTheDocument(t *testing.T) {
 				last++
 				fallthrough
 			case what < len(list):
-				next, _, err := step(d, list[what].Apply)
+				next, _, err := applyChange(d, list[what].Apply)
 				if err != nil && !errors.Is(err, ErrRefused) {
 					rt.Fatalf("%T %+v: %v", list[what], list[what], err)
 				}
@@ -184,7 +184,7 @@ func TestNothingBreaksTheDocument(t *testing.T) {
 				m := d.Moves[int(number)%len(d.Moves)]
 				d = must(t, d, EndMove{m.ID, m.To})
 			default:
-				next, _, err := step(d, func(d Document) (Document, error) { return p.Plan(d, silence, 0) })
+				next, _, err := applyChange(d, func(d Document) (Document, error) { return p.Plan(d, silence, 0) })
 				if err != nil {
 					rt.Fatalf("plan: %v", err)
 				}
@@ -202,7 +202,7 @@ func TestNothingBreaksTheDocument(t *testing.T) {
 }
 
 func tryStep(d Document, o Op) Document {
-	next, _, err := step(d, o.Apply)
+	next, _, err := applyChange(d, o.Apply)
 	if err != nil {
 		return d
 	}
@@ -224,7 +224,7 @@ func checkPlan(t *rapid.T, d Document) {
 				holders++
 			}
 		}
-		if want := min(d.copies(), len(up)); holders != want {
+		if want := min(d.totalReplicas(), len(up)); holders != want {
 			t.Fatalf("shard %d has %d replicas on nodes that are up, and could have %d: %+v", s.ID, holders, want, d)
 		}
 	}
@@ -480,7 +480,7 @@ func TestWhoStaysIsReplacedByWhoWasToGo(t *testing.T) {
 		return n
 	}
 	for _, silent := range []time.Duration{500, 5000} {
-		next, _, err := step(d, func(d Document) (Document, error) { return p.Plan(d, Silence{id(3): silent}, 0) })
+		next, _, err := applyChange(d, func(d Document) (Document, error) { return p.Plan(d, Silence{id(3): silent}, 0) })
 		if err != nil {
 			t.Fatal(err)
 		}

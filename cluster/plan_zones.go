@@ -27,8 +27,8 @@ func (w *planning) shrinkForZones(voters []NodeID) []NodeID {
 		return voters
 	}
 	var kept []NodeID
-	for _, id := range voters { // present voters come first
-		if len(kept) < minZoneVoters && w.up(id) && w.inZone(kept, w.byID[id].Zone) == 0 {
+	for _, id := range voters { // current voters come first
+		if len(kept) < minZoneVoters && w.isUp(id) && w.countInZone(kept, w.byID[id].Zone) == 0 {
 			kept = append(kept, id)
 		}
 	}
@@ -39,7 +39,8 @@ func (w *planning) shrinkForZones(voters []NodeID) []NodeID {
 	return kept
 }
 
-// zoneWarning names the groups that stop if a single zone is lost. It is empty if there are none, or if all nodes are in one zone.
+// zoneWarning returns a sentence that names the groups that would stop if a single zone were lost. It returns "" if
+// there are none, or if all nodes are in one zone.
 func (r *Report) zoneWarning() string {
 	zoneOf, zones := map[NodeID]string{}, map[string]bool{}
 	for _, n := range r.Nodes {
@@ -75,12 +76,13 @@ func (r *Report) zoneWarning() string {
 	return fmt.Sprintf(" The loss of one zone can stop %s: too many voters are in %s.", joinWords(slices.Compact(groups)), joinWords(slices.Compact(critical)))
 }
 
-// spreadVoters replaces voters of a zone that has a majority of the meta group's votes, since losing that zone would stop the group. Each
-// successor comes from the zone with the fewest votes. Nothing changes while a voter is missing, or if no move would even out the votes.
+// spreadVoters replaces meta group voters in a zone that has a majority of the votes, since losing that zone would stop
+// the group. Each successor comes from the zone with the fewest votes. Nothing changes while a voter is down, or if no
+// replacement would even out the votes.
 func (w *planning) spreadVoters(voters []NodeID) []NodeID {
 	votes, crowded := map[string]int{}, -1
 	for i, id := range voters {
-		if !w.up(id) || !w.isAlive(id) {
+		if !w.isUp(id) || !w.isAlive(id) {
 			return voters
 		}
 		zone := w.d.Node(id).Zone
@@ -93,7 +95,7 @@ func (w *planning) spreadVoters(voters []NodeID) []NodeID {
 	}
 	spread, fewest := slices.Clone(voters), votes[w.d.Node(voters[crowded]).Zone]-1
 	for _, n := range w.d.Nodes {
-		if votes[n.Zone] < fewest && w.up(n.ID) && w.isAlive(n.ID) && !slices.Contains(voters, n.ID) {
+		if votes[n.Zone] < fewest && w.isUp(n.ID) && w.isAlive(n.ID) && !slices.Contains(voters, n.ID) {
 			spread[crowded], fewest = n.ID, votes[n.Zone]
 		}
 	}

@@ -2,7 +2,7 @@ package cluster
 
 import "slices"
 
-// union is the slots of a and of b, in order and joined where they adjoin.
+// union returns the slots that are in a or b, as sorted and merged ranges.
 func union(a, b []Range) []Range {
 	all := slices.Concat(a, b)
 	slices.SortFunc(all, func(x, y Range) int { return int(x.From) - int(y.From) })
@@ -17,7 +17,7 @@ func union(a, b []Range) []Range {
 	return out
 }
 
-// without is the slots of a that are not in b; both stand in order.
+// without returns the slots of a that are not in b. Both must be sorted.
 func without(a, b []Range) []Range {
 	var out []Range
 	for _, r := range a {
@@ -38,17 +38,17 @@ func without(a, b []Range) []Range {
 	return out
 }
 
-// Foreign are the slots that the shard does not own.
+// Foreign returns the slots that the shard does not own.
 func (s *Shard) Foreign() []Range { return without([]Range{{From: 0, To: Slots - 1}}, s.Slots) }
 
-// overlap says whether a and b have a slot in common.
+// overlap reports whether a and b have a slot in common.
 func overlap(a, b []Range) bool {
 	return slices.ContainsFunc(a, func(x Range) bool {
 		return slices.ContainsFunc(b, func(y Range) bool { return x.From <= y.To && y.From <= x.To })
 	})
 }
 
-// CountSlots is how many slots the ranges have.
+// CountSlots returns the number of slots in the ranges.
 func CountSlots(ranges []Range) int {
 	n := 0
 	for _, r := range ranges {
@@ -57,7 +57,7 @@ func CountSlots(ranges []Range) int {
 	return n
 }
 
-// evenRanges cuts all slots into n ranges whose sizes differ by one at most.
+// evenRanges splits all slots into n ranges whose sizes differ by at most one.
 func evenRanges(n int) []Range {
 	out := make([]Range, n)
 	for i := range out {

@@ -15,27 +15,27 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 )
 
-// MaxLogRequest bounds the commands that one request takes to a shard's log: as an entry of the log is. A record may be that
-// large, since a single element of a collection may.
+// MaxLogRequest limits the encoded commands of one request to a shard's log, in bytes. It matches the limit of a log
+// entry, because a single element of a collection, and hence a record, can be that large.
 const MaxLogRequest = 1 << 30
 
-// largeRequest is how long a request is of which a node takes one at a time.
-const largeRequest = 8 << 20
+// A node serves requests above largeRequestBytes one at a time.
+const largeRequestBytes = 8 << 20
 
-// transferTime is how much longer a request may take for its length.
+// transferTime returns the extra time that a request of the given size is allowed.
 func transferTime(size int64) time.Duration {
 	return time.Duration(max(size, 0)>>20) * 100 * time.Millisecond
 }
 
-// maxLogArguments bounds the arguments of all commands of a request. Those of an entry of records are few; a step names up to
-// half as many ranges of slots as there are slots.
+// maxLogArguments limits the total number of arguments in a request. Import commands have few, but a step can name up
+// to Slots/2 ranges.
 const maxLogArguments = 1 << 15
 
-// errCommands is wrapped by errors about bytes that are no list of commands.
-var errCommands = errors.New("malformed commands")
+// errMalformedCommands is returned for bytes that decodeCommands cannot decode.
+var errMalformedCommands = errors.New("malformed commands")
 
-// encodeCommands writes commands one after the other: their number, then of each the number of its arguments and of
-// each of those its length and its bytes.
+// encodeCommands encodes the number of commands, then for each command the number of arguments, and for each argument
+// its length and bytes. All numbers are uvarints.
 func encodeCommands(commands [][][]byte) []byte {
 	size := binary.MaxVarintLen64
 	for _, args := range commands {
@@ -54,12 +54,12 @@ func encodeCommands(commands [][][]byte) []byte {
 	return b
 }
 
-// decodeCommands reads what encodeCommands has written. The arguments share b's memory.
+// decodeCommands reverses encodeCommands. The arguments alias b.
 func decodeCommands(b []byte) (commands [][][]byte, err error) {
 	number := func() (n uint64) {
 		n, used := binary.Uvarint(b)
-		if used <= 0 || n > uint64(len(b)-used) { // whatever is counted takes a byte at least
-			err = errCommands
+		if used <= 0 || n > uint64(len(b)-used) { // every counted item takes at least one byte
+			err = errMalformedCommands
 			return 0
 		}
 		b = b[used:]
@@ -69,7 +69,7 @@ func decodeCommands(b []byte) (commands [][][]byte, err error) {
 	for range number() {
 		n := number()
 		if err != nil || n == 0 || n > left {
-			return nil, errCommands
+			return nil, errMalformedCommands
 		}
 		left -= n
 		args := make([][]byte, n)
@@ -80,13 +80,13 @@ func decodeCommands(b []byte) (commands [][][]byte, err error) {
 		commands = append(commands, args)
 	}
 	if err == nil && len(b) > 0 {
-		err = errCommands
+		err = errMalformedCommands
 	}
 	return commands, err
 }
 
-// propose takes commands of a migration to the log of a shard that this node leads; it does not pass them on.
-func (c control) propose(r *http.Request) (any, error) {
+// handlePropose proposes a migration's commands to a shard that this node leads. It never forwards them.
+func (c control) handlePropose(r *http.Request) (any, error) {
 	shard, err := strconv.ParseUint(r.PathValue("shard"), 10, 32)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errInvalid, err)
@@ -94,10 +94,10 @@ func (c control) propose(r *http.Request) (any, error) {
 	if r.ContentLength < 0 || r.ContentLength > MaxLogRequest {
 		return nil, fmt.Errorf("%w: commands of %d bytes", errInvalid, r.ContentLength)
 	}
-	if r.ContentLength > largeRequest {
+	if r.ContentLength > largeRequestBytes {
 		select {
-		case c.large <- struct{}{}:
-			defer func() { <-c.large }()
+		case c.largeRequests <- struct{}{}:
+			defer func() { <-c.largeRequests }()
 		case <-r.Context().Done():
 			return nil, Busy("another large record is being taken")
 		}
@@ -120,7 +120,7 @@ func (c control) propose(r *http.Request) (any, error) {
 	return log.Propose(r.Context(), commands)
 }
 
-// Propose takes commands of a migration to the log of a shard, which the node at an address has to lead.
+// Propose proposes a migration's commands to a shard through the node at address, which must lead it.
 func (c *Client) Propose(ctx context.Context, address string, shard uint32, commands [][][]byte) (replies []LogReply, err error) {
 	body := encodeCommands(commands)
 	if len(body) > MaxLogRequest {
@@ -130,41 +130,43 @@ func (c *Client) Propose(ctx context.Context, address string, shard uint32, comm
 	return replies, err
 }
 
-// RemoteLog is the log of a shard, on whichever node leads it. It implements ShardLog.
+// RemoteLog implements ShardLog for a shard that any node may lead.
 type RemoteLog struct {
 	Shard  uint32
 	Client *Client
 	View   func() *View
-	// Local is the log of the shard if this node leads it, else nil.
+	// Local returns the shard's log if this node leads it, and otherwise nil.
 	Local func(shard uint32) ShardLog
-	// Leader returns the shard's leader, as far as this node's own replica knows; empty: unknown.
+	// Leader returns the shard's leader according to the local replica, or "" if it is unknown.
 	Leader func(shard uint32) NodeID
-	// Patience is for how long a leader is looked for, and how long an answer may take, besides what many bytes take.
+	// Patience limits the search for a leader, and each request. Large requests get extra time.
 	Patience time.Duration
 }
 
-// leaderLook is how long RemoteLog waits before it looks for the leader again.
-const leaderLook = 20 * time.Millisecond
+// proposeRetryDelay is the delay before RemoteLog searches for the leader again.
+const proposeRetryDelay = 20 * time.Millisecond
 
-// Propose implements ShardLog. It looks for a leader for a while; what certainly was not applied is given to the next one.
+// Propose implements ShardLog. It retries for up to Patience, but only while the commands have certainly not been
+// applied.
 func (l RemoteLog) Propose(ctx context.Context, commands [][][]byte) ([]LogReply, error) {
-	look, cancel := context.WithTimeout(ctx, l.Patience)
+	retrying, cancel := context.WithTimeout(ctx, l.Patience)
 	defer cancel()
 	for {
-		replies, err := l.try(ctx, commands)
+		replies, err := l.tryCandidates(ctx, commands)
 		if err == nil || !errors.Is(err, raftfsm.ErrNotLeader) {
 			return replies, err
 		}
 		select {
-		case <-time.After(leaderLook):
-		case <-look.Done():
+		case <-time.After(proposeRetryDelay):
+		case <-retrying.Done():
 			return nil, fmt.Errorf("shard %d: %w", l.Shard, err)
 		}
 	}
 }
 
-// try asks the possible leaders, one after the other. An error that wraps ErrNotLeader says that nobody took the commands.
-func (l RemoteLog) try(ctx context.Context, commands [][][]byte) ([]LogReply, error) {
+// tryCandidates offers the commands to each possible leader in turn. An error that wraps raftfsm.ErrNotLeader means
+// that no node accepted them.
+func (l RemoteLog) tryCandidates(ctx context.Context, commands [][][]byte) ([]LogReply, error) {
 	if local := l.Local(l.Shard); local != nil {
 		if replies, err := local.Propose(ctx, commands); !errors.Is(err, raftfsm.ErrNotLeader) {
 			return replies, err
@@ -180,8 +182,8 @@ func (l RemoteLog) try(ctx context.Context, commands [][][]byte) ([]LogReply, er
 		if address == "" {
 			continue
 		}
-		replies, err := l.ask(ctx, address, commands)
-		if _, unsent := errors.AsType[unreachable](err); !unsent && !errors.Is(err, raftfsm.ErrNotLeader) {
+		replies, err := l.proposeAt(ctx, address, commands)
+		if _, unsent := errors.AsType[dialError](err); !unsent && !errors.Is(err, raftfsm.ErrNotLeader) {
 			return replies, err
 		}
 		last = fmt.Errorf("%w: %w", raftfsm.ErrNotLeader, err)
@@ -189,8 +191,8 @@ func (l RemoteLog) try(ctx context.Context, commands [][][]byte) ([]LogReply, er
 	return nil, last
 }
 
-// ask asks one node.
-func (l RemoteLog) ask(ctx context.Context, address string, commands [][][]byte) ([]LogReply, error) {
+// proposeAt sends the commands to one node, with a timeout that depends on their size.
+func (l RemoteLog) proposeAt(ctx context.Context, address string, commands [][][]byte) ([]LogReply, error) {
 	size := 0
 	for _, args := range commands {
 		for _, a := range args {
@@ -202,7 +204,7 @@ func (l RemoteLog) ask(ctx context.Context, address string, commands [][][]byte)
 	return l.Client.Propose(ctx, address, l.Shard, commands)
 }
 
-// candidates are the possible leaders of the shard, the likeliest first.
+// candidates returns the possible leaders of the shard, likeliest first.
 func (l RemoteLog) candidates(v *View) (ids []NodeID) {
 	s := v.Shard(l.Shard)
 	if s == nil {

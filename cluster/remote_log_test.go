@@ -50,7 +50,7 @@ func TestCommandsAreFewerThanTheirBytes(t *testing.T) {
 		runtime.ReadMemStats(&before)
 		_, err := decodeCommands(b)
 		runtime.ReadMemStats(&behind)
-		if took := behind.TotalAlloc - before.TotalAlloc; !errors.Is(err, errCommands) || took > 8*n {
+		if took := behind.TotalAlloc - before.TotalAlloc; !errors.Is(err, errMalformedCommands) || took > 8*n {
 			t.Errorf("%x…: %d bytes took %d, %v", b[:8], len(b), took, err)
 		}
 	}
@@ -74,7 +74,7 @@ func testRemoteLogFindsTheLeader(t *testing.T, w *world) {
 		Leader: func(uint32) NodeID { return from.self.ID }} // who is wrong
 	slots := []keyspace.SlotRange{{From: 1, To: 2}}
 	replies, err := log.Propose(ctx, [][][]byte{command.SlotsArgs(command.SlotsState, 1, 1, slots), command.SlotsArgs(command.SlotsState, 1, 0, slots)})
-	if err != nil || len(replies) != 2 || replies[0].first() != 2 || !errors.Is(replies[1].Err(), keyspace.ErrStale) {
+	if err != nil || len(replies) != 2 || replies[0].firstNumber() != 2 || !errors.Is(replies[1].Err(), keyspace.ErrStale) {
 		t.Errorf("%+v, %v", replies, err)
 	}
 	large := command.ImportArgs(keyspace.ImportHead{Migration: 1, Attempt: 1, Entry: 1}, make([]byte, (90<<20)/race.Factor)) // a large request in any case

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Report is the cluster as an operator wants to see it: what should be, and what the nodes say there is.
+// Report is the status of the cluster for operators: the desired state, and the actual state that the nodes report.
 type Report struct {
 	ClusterID         string            `json:"cluster_id"`
 	Version           uint64            `json:"version" doc:"Of the cluster's document: grows with each change"`
@@ -27,7 +27,7 @@ type Report struct {
 	Promoted *Promotion     `json:"promoted,omitempty" doc:"Of what was a standby cluster"`
 }
 
-// NodeReport is a node.
+// NodeReport is the status of a node.
 type NodeReport struct {
 	Node
 	Answers  bool `json:"answers" doc:"It answered just now"`
@@ -36,7 +36,7 @@ type NodeReport struct {
 	Leads    int  `json:"leads" doc:"How many shards it leads"`
 }
 
-// GroupReport is a Raft group.
+// GroupReport is the status of a Raft group.
 type GroupReport struct {
 	Group    uint32          `json:"group"`
 	Slots    []Range         `json:"slots"`
@@ -48,7 +48,7 @@ type GroupReport struct {
 	Replicas []ReplicaReport `json:"replicas"`
 }
 
-// ReplicaReport is a replica.
+// ReplicaReport is the status of a replica.
 type ReplicaReport struct {
 	Node    NodeID `json:"node"`
 	Role    string `json:"role" enum:"leader,voter,learner,missing" doc:"In the group's configuration"`
@@ -60,17 +60,17 @@ type ReplicaReport struct {
 	Lag     uint64 `json:"lag" doc:"Log entries that the leader has committed and the replica does not know of"`
 }
 
-// Votes says whether the replica is a voter of its group.
+// Votes reports whether the replica is a voter of its group.
 func (r *ReplicaReport) Votes() bool { return r.Role == "leader" || r.Role == "voter" }
 
-// MoveReport is a move that is under way.
+// MoveReport is the status of a move in progress.
 type MoveReport struct {
 	Move
 	Step string `json:"step" doc:"What it waits for"`
 	Lag  uint64 `json:"lag" doc:"Log entries that the new replica is behind"`
 }
 
-// MigrationReport is a migration that is under way.
+// MigrationReport is the status of a migration in progress.
 type MigrationReport struct {
 	Migration
 	Driven bool  `json:"driven" doc:"The node that leads the source is at it"`
@@ -79,8 +79,9 @@ type MigrationReport struct {
 	Trouble string `json:"trouble,omitempty" doc:"What it waits for, or what ended the last attempt"`
 }
 
-// Survey asks all nodes and reports. Nodes that do not answer in time are reported as silent.
-func Survey(ctx context.Context, v *View, self NodeID, local func() NodeStatus, c *Client, patience time.Duration) Report {
+// Survey queries all nodes concurrently and builds a Report. local supplies the status of the node self. Nodes that do
+// not answer within the timeout are reported as unresponsive.
+func Survey(ctx context.Context, v *View, self NodeID, local func() NodeStatus, c *Client, timeout time.Duration) Report {
 	d := v.Document
 	answers := make([]*NodeStatus, len(d.Nodes))
 	var calls sync.WaitGroup
@@ -91,7 +92,7 @@ func Survey(ctx context.Context, v *View, self NodeID, local func() NodeStatus, 
 			continue
 		}
 		calls.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, patience)
+			ctx, cancel := context.WithTimeout(ctx, timeout)
 			defer cancel()
 			if s, err := c.Status(ctx, n.Peer); err == nil && s.Node == n.ID {
 				answers[i] = &s
@@ -107,10 +108,10 @@ func Survey(ctx context.Context, v *View, self NodeID, local func() NodeStatus, 
 		BackupsReport: BackupsReport{Logs: []ArchivedLog{}},
 		Nodes:         []NodeReport{}, Groups: []GroupReport{}, Moves: []MoveReport{}, Migrations: []MigrationReport{},
 	}
-	said := map[NodeID]*NodeStatus{}
+	statuses := map[NodeID]*NodeStatus{}
 	replicas := map[uint32]map[NodeID]*ReplicaStatus{} // by group
 	for i, n := range d.Nodes {
-		said[n.ID] = answers[i]
+		statuses[n.ID] = answers[i]
 		r.Nodes = append(r.Nodes, NodeReport{Node: n, Answers: answers[i] != nil, OneShard: answers[i] != nil && answers[i].OneShard})
 		if answers[i] != nil {
 			r.Logs = append(r.Logs, answers[i].Logs...)
@@ -143,7 +144,7 @@ func Survey(ctx context.Context, v *View, self NodeID, local func() NodeStatus, 
 	}
 	for _, m := range d.Migrations {
 		one := MigrationReport{Migration: m}
-		for _, s := range said {
+		for _, s := range statuses {
 			if s != nil {
 				drive := s.Drives[m.ID]
 				one.Driven, one.Sent = one.Driven || drive.Driven, one.Sent+drive.Sent
@@ -155,14 +156,14 @@ func Survey(ctx context.Context, v *View, self NodeID, local func() NodeStatus, 
 	return r
 }
 
-// reportGroup puts together what the nodes say of a group.
+// reportGroup combines the nodes' reports on their replicas of a group.
 func (d *Document) reportGroup(group uint32, replicas map[NodeID]*ReplicaStatus) GroupReport {
 	r := GroupReport{Group: group, Slots: []Range{}, Replicas: []ReplicaReport{}}
 	var readers []NodeID
 	if s := d.Shard(group); s != nil {
 		r.Slots, r.Pinned, readers = append(r.Slots, s.Slots...), s.Pinned, d.Readers(s)
 	}
-	var leader, best *ReplicaStatus // best: the most recent one that lists the members
+	var leader, best *ReplicaStatus // best is the most up-to-date replica that lists the members
 	for id, one := range replicas {
 		if one.Serves && (leader == nil || one.Term > leader.Term) {
 			leader, r.Leader, r.Term = one, id, one.Term
@@ -217,7 +218,7 @@ func (d *Document) reportGroup(group uint32, replicas map[NodeID]*ReplicaStatus)
 	return r
 }
 
-// reportMove says what a move waits for.
+// reportMove derives a move's current step from the group reports.
 func (r *Report) reportMove(m Move) MoveReport {
 	out := MoveReport{Move: m}
 	g := find(r.Groups, func(g *GroupReport) bool { return g.Group == m.Shard })
@@ -250,7 +251,7 @@ func (r *Report) reportMove(m Move) MoveReport {
 	return out
 }
 
-// FindNode finds a member by its ID, by the beginning of it if that is unambiguous, or by one of its addresses.
+// FindNode returns the member that text names: by its ID, by an unambiguous ID prefix, or by one of its addresses.
 func (d *Document) FindNode(text string) (NodeID, error) {
 	var found []NodeID
 	for _, n := range d.Nodes {

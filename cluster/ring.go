@@ -8,12 +8,13 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// virtualNodes is how many points of the ring each node has.
+// virtualNodes is the number of points that each node has on the ring.
 const virtualNodes = 128
 
-// Ring is a consistent-hash ring of nodes. A group is a point on it, and its members are the next nodes from there on.
-// So a node that comes or goes changes only the places that it takes or leaves. It never changes, and depends on the set
-// of nodes alone. It places the voters of the meta group, founders of shards, and replicas whose aim is lost; balance does the rest.
+// Ring is an immutable consistent-hash ring that depends only on the set of nodes. A group hashes to a point, and its
+// members are the nodes that follow that point, so a node that joins or leaves affects only its own placements. The
+// ring places the meta group's voters, the founders of shards, and moves that have lost their destination; balancer
+// places everything else.
 type Ring struct {
 	nodes  []Node
 	points []ringPoint
@@ -21,10 +22,10 @@ type Ring struct {
 
 type ringPoint struct {
 	at   uint64
-	node int // place in nodes
+	node int // index into Ring.nodes
 }
 
-// NewRing makes the ring of nodes.
+// NewRing returns the ring of the given nodes.
 func NewRing(nodes []Node) *Ring {
 	r := &Ring{nodes: slices.Clone(nodes), points: make([]ringPoint, 0, len(nodes)*virtualNodes)}
 	slices.SortFunc(r.nodes, func(a, b Node) int { return cmp.Compare(a.ID, b.ID) })
@@ -39,19 +40,19 @@ func NewRing(nodes []Node) *Ring {
 	return r
 }
 
-// Len is how many nodes the ring has.
+// Len returns the number of nodes on the ring.
 func (r *Ring) Len() int { return len(r.nodes) }
 
-// Place returns the nodes for a shard's replicas, n of them or all there are, in the order of the ring from the shard's
-// point on. A node is passed over while another zone has fewer replicas, and a node to take one.
+// Place returns up to n nodes for a shard's replicas, in ring order from the shard's point. A node is skipped while
+// another zone has fewer replicas and an unused node.
 func (r *Ring) Place(shard uint32, n int) []NodeID { return r.place(shard, n, nil) }
 
-// Fill adds nodes to those that a shard is to keep until there are n, or no more.
+// Fill is like Place, but starts with the nodes in keep.
 func (r *Ring) Fill(shard uint32, n int, keep []NodeID) []NodeID { return r.place(shard, n, keep) }
 
 func (r *Ring) place(shard uint32, n int, keep []NodeID) []NodeID {
 	out := slices.Clone(keep)
-	order := r.order(shard)
+	order := r.nodesInOrder(shard)
 	zones := map[string]int{}
 	order = slices.DeleteFunc(order, func(node *Node) bool {
 		kept := slices.Contains(keep, node.ID)
@@ -73,8 +74,8 @@ func (r *Ring) place(shard uint32, n int, keep []NodeID) []NodeID {
 	return out
 }
 
-// order is all nodes in the order of the ring from the shard's point on.
-func (r *Ring) order(shard uint32) []*Node {
+// nodesInOrder returns all nodes in ring order, starting at the shard's point.
+func (r *Ring) nodesInOrder(shard uint32) []*Node {
 	at := xxh3.HashString("shard/" + strconv.FormatUint(uint64(shard), 10))
 	first, _ := slices.BinarySearchFunc(r.points, at, func(p ringPoint, at uint64) int { return cmp.Compare(p.at, at) })
 	seen := make([]bool, len(r.nodes))

@@ -17,61 +17,63 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 )
 
-// A backup takes each shard's snapshot through one node's admin API. Only the shard's leader knows all that was acknowledged,
-// so the node passes on what that one sends over the control API.
+// A backup reads the snapshots of all shards through one node's admin API. Only a shard's leader is sure to have all
+// acknowledged writes, so that node relays the leader's stream from the control API.
 
-// Snapshot is a checkpoint of a shard, held until it is closed.
+// Snapshot is a stream of a shard's data, usually a checkpoint, whose resources are held until Close.
 type Snapshot interface {
-	// Write writes it in the form of package snapshot, and ends with ctx.
+	// Write writes the stream, for a checkpoint in the format of package snapshot. It stops when ctx ends.
 	Write(ctx context.Context, to io.Writer) error
-	// WhenOver has f called once what the snapshot is of goes away, until stop is called.
+	// WhenOver arranges for f to be called if the underlying shard or store goes away before stop is called.
 	WhenOver(f func()) (stop func())
 	Close() error
 }
 
-// Snapshots opens a snapshot of a shard that this node leads, which holds all that was acknowledged before the call. Where the
-// node does not lead the shard, the error wraps raftfsm.ErrNotLeader. With hot it opens the list of what is hot instead (hot.go).
+// Snapshots opens a snapshot that contains all writes acknowledged before the call. The error wraps
+// raftfsm.ErrNotLeader if this node does not lead the shard. If hot is not nil, it opens the hot key list instead
+// (hot.go).
 type Snapshots func(ctx context.Context, shard uint32, hot *HotQuery) (Snapshot, error)
 
-// pathSnapshot is the control API's, with a shard's number.
+// pathSnapshot is the control API's path for snapshots, followed by a shard ID.
 const pathSnapshot = "/v1/snapshots/"
 
 const (
 	snapshotType = "application/octet-stream"
-	// snapshotStall is how long the reader of a snapshot may take nothing: it stores what it has, and a place for backups may be away for
-	// ten minutes (backup/retry.go).
-	snapshotStall = 15 * time.Minute
+	// snapshotStallTimeout is how long a snapshot's reader may make no progress. The reader stores the data as it
+	// arrives, and retries an unreachable backup location for ten minutes (backup/retry.go).
+	snapshotStallTimeout = 15 * time.Minute
 )
 
-// sendSnapshot writes a snapshot as an answer. The reader notices an end before the end: the connection breaks.
+// sendSnapshot streams a snapshot as the response. On failure it aborts the connection, so that the reader notices the
+// truncation.
 func sendSnapshot(w http.ResponseWriter, r *http.Request, s Snapshot) {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	defer s.WhenOver(cancel)()
-	stall := time.AfterFunc(snapshotStall, cancel)
+	stall := time.AfterFunc(snapshotStallTimeout, cancel)
 	defer stall.Stop()
 	line := http.NewResponseController(w)
-	defer context.AfterFunc(ctx, func() { _ = line.SetWriteDeadline(time.Unix(1, 0)) })() // ends a write that hangs
-	if err := s.Write(ctx, progressWriter{w, func() { stall.Reset(snapshotStall) }}); err != nil {
+	defer context.AfterFunc(ctx, func() { _ = line.SetWriteDeadline(time.Unix(1, 0)) })() // interrupts a blocked write
+	if err := s.Write(ctx, progressWriter{w, func() { stall.Reset(snapshotStallTimeout) }}); err != nil {
 		panic(http.ErrAbortHandler)
 	}
 }
 
-// progressWriter tells of each write that has ended.
+// progressWriter calls onWrite after each write.
 type progressWriter struct {
-	to    io.Writer
-	moved func()
+	to      io.Writer
+	onWrite func()
 }
 
-// Write writes.
+// Write implements io.Writer.
 func (w progressWriter) Write(b []byte) (int, error) {
 	n, err := w.to.Write(b)
-	w.moved()
+	w.onWrite()
 	return n, err
 }
 
-// stream answers another node with something of a shard that is sent as a snapshot is.
-func (c control) stream(open func(r *http.Request, shard uint32) (Snapshot, error)) http.HandlerFunc {
+// streamHandler returns a control API handler that streams the result of open for the shard in the path.
+func (c control) streamHandler(open func(r *http.Request, shard uint32) (Snapshot, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		shard, err := strconv.ParseUint(r.PathValue("shard"), 10, 32)
 		if err != nil {
@@ -83,15 +85,16 @@ func (c control) stream(open func(r *http.Request, shard uint32) (Snapshot, erro
 			respond(w, nil, err)
 			return
 		}
-		defer func() { _ = s.Close() }() // it was only read
+		defer func() { _ = s.Close() }() // only read
 		w.Header().Set("Content-Type", snapshotType)
 		sendSnapshot(w, r, s)
 	}
 }
 
-// snapshot answers another node with what this one's Snapshots open.
-func (c control) snapshot(hot func(*http.Request) *HotQuery) http.HandlerFunc {
-	return c.stream(func(r *http.Request, shard uint32) (Snapshot, error) {
+// snapshotHandler returns a control API handler that streams from Snapshots. hot extracts the request's HotQuery, or
+// returns nil for a regular snapshot.
+func (c control) snapshotHandler(hot func(*http.Request) *HotQuery) http.HandlerFunc {
+	return c.streamHandler(func(r *http.Request, shard uint32) (Snapshot, error) {
 		if c.Snapshots == nil {
 			return nil, raftfsm.ErrNotLeader
 		}
@@ -99,12 +102,12 @@ func (c control) snapshot(hot func(*http.Request) *HotQuery) http.HandlerFunc {
 	})
 }
 
-// Snapshot opens the snapshot of a shard that the node at an address leads.
+// Snapshot opens a shard's snapshot on its leader at address.
 func (c *Client) Snapshot(ctx context.Context, address string, shard uint32) (Snapshot, error) {
 	return c.stream(ctx, address, pathSnapshot+strconv.FormatUint(uint64(shard), 10))
 }
 
-// stream opens what a node sends as it sends a snapshot.
+// stream sends a GET request to a node and returns the response as a Snapshot.
 func (c *Client) stream(ctx context.Context, address, path string) (Snapshot, error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+path, http.NoBody)
 	if err != nil {
@@ -117,40 +120,40 @@ func (c *Client) stream(ctx context.Context, address, path string) (Snapshot, er
 	if response.StatusCode == http.StatusOK {
 		return forwardedSnapshot{response.Body}, nil
 	}
-	answer, err := io.ReadAll(io.LimitReader(response.Body, maxAnswer))
-	_ = response.Body.Close() // what was read is checked
-	f := fault{Message: fmt.Sprintf("node %s answers %s", address, response.Status)}
+	answer, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
+	_ = response.Body.Close() // read errors are checked
+	f := wireError{Message: fmt.Sprintf("node %s answers %s", address, response.Status)}
 	if err != nil || json.Unmarshal(answer, &f) != nil {
 		return nil, errors.New(f.Message)
 	}
 	return nil, f.decode()
 }
 
-// forwardedSnapshot is a snapshot that another node sends. The request's context ends it.
+// forwardedSnapshot is a snapshot that another node is sending. It ends with the request's context.
 type forwardedSnapshot struct{ body io.ReadCloser }
 
 // Write implements Snapshot.
 func (p forwardedSnapshot) Write(ctx context.Context, to io.Writer) error {
-	defer context.AfterFunc(ctx, func() { _ = p.body.Close() })() // ends a read that hangs
+	defer context.AfterFunc(ctx, func() { _ = p.body.Close() })() // interrupts a blocked read
 	_, err := io.Copy(to, p.body)
 	return err
 }
 
-// WhenOver implements Snapshot: the other node breaks off.
+// WhenOver implements Snapshot. It does nothing, because the sending node aborts the stream.
 func (forwardedSnapshot) WhenOver(func()) (stop func()) { return func() {} }
 
 // Close implements Snapshot.
 func (p forwardedSnapshot) Close() error { return p.body.Close() }
 
-// hasAllData returns whether an answer contains all data of a shard, or the users with the hashes of their passwords. Operators of the cluster do not
-// need these rights.
-func hasAllData(path string) bool {
+// exposesAllData reports whether an admin API path returns a shard's data, or the users with their password hashes.
+// Such requests need more than the permission to view the cluster.
+func exposesAllData(path string) bool {
 	return path == "/v1/document" || strings.HasSuffix(path, "/snapshot") || strings.HasSuffix(path, "/log")
 }
 
 func (a admin) registerSnapshots() {
 	register(a, http.MethodGet, "/v1/document", "read-document", "The cluster's own state, with all that was decided before",
-		func(ctx context.Context, _ *nothing) (*body[Document], error) {
+		func(ctx context.Context, _ *noInput) (*body[Document], error) {
 			d, err := a.Source.Document(ctx)
 			if err != nil {
 				return nil, adminError(err)
@@ -159,7 +162,9 @@ func (a admin) registerSnapshots() {
 		})
 	registerStream(a, "/v1/shards/{shard}/snapshot", "read-snapshot", "All of a shard, as one stream, with all that was acknowledged before",
 		"The stream; larder snapshot verify reads it",
-		func(ctx context.Context, in *shardPath) (Snapshot, error) { return a.Source.open(ctx, in.Shard) })
+		func(ctx context.Context, in *shardPath) (Snapshot, error) {
+			return a.Source.openSnapshot(ctx, in.Shard)
+		})
 	registerStream(a, "/v1/shards/{shard}/log", "read-log", "Entries of a shard's log, as one stream",
 		"The term of the entry before; of each entry its term, then 0, or the length of its data and 1, and its data; 0. Numbers are uvarints. It may end early: ask for the rest",
 		func(ctx context.Context, in *logPath) (Snapshot, error) {
@@ -167,7 +172,7 @@ func (a admin) registerSnapshots() {
 		})
 }
 
-// registerStream adds an operation whose answer is sent as a snapshot is.
+// registerStream adds an admin API operation whose response is streamed like a snapshot.
 func registerStream[I any](a admin, path, id, summary, answer string, open func(context.Context, *I) (Snapshot, error)) {
 	huma.Register(a.api, huma.Operation{
 		OperationID: id, Method: http.MethodGet, Path: path, Summary: summary,
@@ -178,14 +183,14 @@ func registerStream[I any](a admin, path, id, summary, answer string, open func(
 			return nil, adminError(err)
 		}
 		return &huma.StreamResponse{Body: func(answer huma.Context) {
-			defer func() { _ = s.Close() }() // it was only read
+			defer func() { _ = s.Close() }() // only read
 			r, w := humago.Unwrap(answer)
 			sendSnapshot(w, r, s)
 		}}, nil
 	})
 }
 
-// Document is the cluster's own state.
+// Document fetches and validates the latest cluster metadata.
 func (c *AdminClient) Document(ctx context.Context) (d Document, err error) {
 	if err = c.Call(ctx, http.MethodGet, "/v1/document", nil, &d); err == nil {
 		err = d.Validate()
@@ -193,7 +198,7 @@ func (c *AdminClient) Document(ctx context.Context) (d Document, err error) {
 	return d, err
 }
 
-// Snapshot is the stream of a shard's snapshot, which the caller closes.
+// Snapshot streams a shard's snapshot. The caller closes the stream.
 func (c *AdminClient) Snapshot(ctx context.Context, shard uint32) (io.ReadCloser, error) {
 	answer, err := c.send(ctx, http.MethodGet, "/v1/shards/"+strconv.FormatUint(uint64(shard), 10)+"/snapshot", nil)
 	if err != nil {

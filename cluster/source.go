@@ -11,23 +11,23 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 )
 
-// Source is the cluster as a backup reads it, through one node and the leaders of the shards. The admin API answers with it, and a
-// node that takes backups by itself reads it at first hand.
+// Source gives a backup access to the whole cluster through one node, which forwards requests to the shard leaders. The
+// admin API serves from it, and a node that takes automatic backups uses it directly.
 type Source struct {
 	Self     NodeID
 	Meta     *Meta
 	Client   *Client
 	Replicas Replicas
-	// Snapshots are those that this node can give; nil: none.
+	// Snapshots opens snapshots of locally led shards. It may be nil.
 	Snapshots Snapshots
-	// Markable finds this node's replica of a shard; nil: it has none.
+	// Markable returns this node's replica of a shard, or nil if it has none.
 	Markable func(shard uint32) *Markable
 	Clock    func() time.Time
 }
 
-// Document is the cluster's own state, with all that was decided before the call.
+// Document returns the metadata including all changes committed before the call.
 func (s *Source) Document(ctx context.Context) (Document, error) {
-	ctx, cancel := context.WithTimeout(ctx, changePatience)
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	v, err := s.Meta.Latest(ctx)
 	if err != nil {
@@ -36,33 +36,35 @@ func (s *Source) Document(ctx context.Context) (Document, error) {
 	return *v.Document, nil
 }
 
-// open opens a shard's snapshot at the shard's leader.
-func (s *Source) open(ctx context.Context, shard uint32) (Snapshot, error) {
+// openSnapshot opens a shard's snapshot on the shard's leader.
+func (s *Source) openSnapshot(ctx context.Context, shard uint32) (Snapshot, error) {
 	if s.Snapshots == nil {
 		return nil, errors.New("this node gives no snapshots")
 	}
-	return s.find(ctx, shard, func() (Snapshot, error) { return s.Snapshots(ctx, shard, nil) },
+	return s.openOnLeader(ctx, shard, func() (Snapshot, error) { return s.Snapshots(ctx, shard, nil) },
 		func(address string) (Snapshot, error) { return s.Client.Snapshot(ctx, address, shard) })
 }
 
-// find opens something of a shard here or at the node that leads it. It looks for a leader for a while.
-func (s *Source) find(ctx context.Context, shard uint32, here func() (Snapshot, error), at func(address string) (Snapshot, error)) (Snapshot, error) {
-	look, cancel := context.WithTimeout(ctx, changePatience)
+// openOnLeader opens a stream on a shard's leader: with here if that is this node, and otherwise with at. It retries
+// for up to changeTimeout while it finds no leader.
+func (s *Source) openOnLeader(ctx context.Context, shard uint32, here func() (Snapshot, error), at func(address string) (Snapshot, error)) (Snapshot, error) {
+	retrying, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	for {
-		found, err := s.try(shard, here, at)
+		found, err := s.tryCandidates(shard, here, at)
 		if err == nil || !errors.Is(err, raftfsm.ErrNotLeader) {
 			return found, err
 		}
 		select {
-		case <-time.After(leaderPause):
-		case <-look.Done():
+		case <-time.After(leaderRetryDelay):
+		case <-retrying.Done():
 			return nil, fmt.Errorf("shard %d: %w", shard, err)
 		}
 	}
 }
 
-func (s *Source) try(shard uint32, here func() (Snapshot, error), at func(address string) (Snapshot, error)) (Snapshot, error) {
+// tryCandidates makes one pass of openOnLeader: it tries this node, and then each possible leader.
+func (s *Source) tryCandidates(shard uint32, here func() (Snapshot, error), at func(address string) (Snapshot, error)) (Snapshot, error) {
 	found, err := here()
 	if err == nil || !errors.Is(err, raftfsm.ErrNotLeader) {
 		return found, err
@@ -86,7 +88,7 @@ func (s *Source) try(shard uint32, here func() (Snapshot, error), at func(addres
 			continue
 		}
 		there, err := at(address)
-		if _, unsent := errors.AsType[unreachable](err); !unsent && !errors.Is(err, raftfsm.ErrNotLeader) {
+		if _, unsent := errors.AsType[dialError](err); !unsent && !errors.Is(err, raftfsm.ErrNotLeader) {
 			return there, err
 		}
 		last = fmt.Errorf("%w: %w", raftfsm.ErrNotLeader, err)
@@ -94,31 +96,32 @@ func (s *Source) try(shard uint32, here func() (Snapshot, error), at func(addres
 	return nil, last
 }
 
-// Snapshot is the stream of a shard's snapshot, with all that was acknowledged before the call. The caller closes it.
+// Snapshot streams a snapshot that contains all writes acknowledged before the call. The caller closes the stream.
 func (s *Source) Snapshot(ctx context.Context, shard uint32) (io.ReadCloser, error) {
-	return pull(ctx, func(ctx context.Context) (Snapshot, error) { return s.open(ctx, shard) })
+	return openAsReader(ctx, func(ctx context.Context) (Snapshot, error) { return s.openSnapshot(ctx, shard) })
 }
 
-// pull has a snapshot read instead of written. The goroutine that opens it closes it, too: a shard is in use by that one meanwhile.
-func pull(ctx context.Context, open func(context.Context) (Snapshot, error)) (io.ReadCloser, error) {
+// openAsReader adapts the Snapshot that open returns to an io.ReadCloser. One goroutine opens, writes and closes the
+// snapshot, because that goroutine holds the shard open.
+func openAsReader(ctx context.Context, open func(context.Context) (Snapshot, error)) (io.ReadCloser, error) {
 	r, w := io.Pipe()
 	opened := make(chan error, 1)
 	ctx, cancel := context.WithCancelCause(ctx)
-	stream := &pulledSnapshot{PipeReader: r, cancel: cancel, ended: make(chan struct{})}
+	stream := &snapshotReader{PipeReader: r, cancel: cancel, ended: make(chan struct{})}
 	go func() {
 		defer close(stream.ended)
 		from, err := open(ctx)
 		if opened <- err; err != nil {
 			return
 		}
-		stopped := context.AfterFunc(ctx, func() { _ = w.CloseWithError(context.Cause(ctx)) }) // ends a write that hangs
+		stopped := context.AfterFunc(ctx, func() { _ = w.CloseWithError(context.Cause(ctx)) }) // interrupts a blocked write
 		defer stopped()
 		stopLooking := from.WhenOver(func() { cancel(raftfsm.ErrClosed) })
-		stall := time.AfterFunc(snapshotStall, func() { cancel(errStalled) })
-		err = from.Write(ctx, progressWriter{w, func() { stall.Reset(snapshotStall) }})
+		stall := time.AfterFunc(snapshotStallTimeout, func() { cancel(errStalled) })
+		err = from.Write(ctx, progressWriter{w, func() { stall.Reset(snapshotStallTimeout) }})
 		stall.Stop()
 		stopLooking()
-		_ = w.CloseWithError(errors.Join(err, from.Close())) // nil: the stream has ended
+		_ = w.CloseWithError(errors.Join(err, from.Close())) // nil signals the end of the stream
 	}()
 	if err := <-opened; err != nil {
 		cancel(nil)
@@ -127,17 +130,17 @@ func pull(ctx context.Context, open func(context.Context) (Snapshot, error)) (io
 	return stream, nil
 }
 
-var errStalled = fmt.Errorf("the snapshot has not moved for %s", snapshotStall)
+var errStalled = fmt.Errorf("the snapshot has not moved for %s", snapshotStallTimeout)
 
-// pulledSnapshot lets a snapshot be read that writes itself.
-type pulledSnapshot struct {
+// snapshotReader is the read end of openAsReader's pipe.
+type snapshotReader struct {
 	*io.PipeReader
 	cancel context.CancelCauseFunc
 	ended  chan struct{}
 }
 
-// Close ends the writing and waits for that.
-func (p *pulledSnapshot) Close() error {
+// Close cancels the writing goroutine and waits for it.
+func (p *snapshotReader) Close() error {
 	err := p.PipeReader.Close()
 	p.cancel(context.Canceled)
 	<-p.ended

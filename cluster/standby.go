@@ -13,23 +13,25 @@ import (
 	"time"
 )
 
-// A standby cluster follows another one (server/node/standby.go). Its document names the mark that all shards go to, and no shard goes further
-// (standby_shards.go). Any node promotes it to a normal cluster:
+// A standby cluster follows another cluster (server/node/standby.go). Its metadata names the restore point that all
+// shards advance to, and no shard goes beyond it (standby_shards.go). Any node can promote the standby to a normal
+// cluster:
 //
-//	hold      it asks all nodes to search for a newer mark until one search has succeeded. They report the shards that they lead
-//	promote   once all shards are at the document's mark and no newer one is in reach, the document gets that moment, unless its mark has changed meanwhile
-//	end       the leader of each shard ends the following. Then the document has no source
+//	hold      the node asks all nodes to complete one more search for a newer restore point, and to report their shards
+//	promote   once all shards are at the metadata's restore point and no newer one is reachable, the promotion is
+//	          recorded in the metadata, unless the restore point has changed in the meantime
+//	end       each shard's leader stops following, and the source is then removed from the metadata
 //
-// The last step needs neither the source nor the node that was asked.
+// The last step needs neither the source nor the node that received the request.
 
-// Promotion is the moment at which a standby cluster became a normal one.
+// Promotion records the point in the source's history at which a standby became a normal cluster.
 type Promotion struct {
 	Moment int64 `json:"moment" doc:"Unix milliseconds: all writes up to then are there"`
-	// Force says that the shards were between two marks.
+	// Force is set if the shards were not all at the same restore point.
 	Force bool `json:"force,omitempty" doc:"Some shards may have later writes, too. Otherwise none has"`
 }
 
-// StandbyShard is how far a shard of a standby cluster is, as its leader reports it.
+// StandbyShard is the status of a standby cluster's shard, as its leader reports it.
 type StandbyShard struct {
 	Shard  uint32 `json:"shard"`
 	Source string `json:"source" doc:"The ID of the cluster that it follows"`
@@ -50,18 +52,19 @@ type StandbyShard struct {
 	LastID  uint64          `json:"last_id,omitempty" doc:"The greatest number of a migration that it knows"`
 }
 
-// Standby is a node's part in a standby cluster.
+// Standby is a node's interface to its standby state.
 type Standby interface {
-	// Shards lists the shards that this node leads, if the cluster is a standby.
+	// Shards returns the status of the shards that this node leads, or nil if the cluster is not a standby.
 	Shards() []StandbyShard
-	// Hold has the node search for a newer mark until that succeeds once, and then no more. It lasts for StandbyHoldsTime.
+	// Hold makes the node search for a newer restore point until one search succeeds, and then stop searching. The hold
+	// expires after StandbyHoldsTime unless it is renewed.
 	Hold()
 }
 
-// Promote is the Op that ends the following.
+// Promote is the Op that records a promotion, after which the shards stop following.
 type Promote struct {
 	Promotion
-	Mark int64 `json:"mark"` // the time of the document's mark when the moment was decided
+	Mark int64 `json:"mark"` // timestamp of the metadata's restore point that the decision is based on
 }
 
 // Apply implements Op.
@@ -73,23 +76,23 @@ func (o Promote) Apply(d Document) (Document, error) {
 	case d.Mark.Moment() != o.Mark:
 		return d, errOtherMark
 	default:
-		d.Promoted, d.Users = &o.Promotion, ownUsers(d.Users)
+		d.Promoted, d.Users = &o.Promotion, withoutFollowed(d.Users)
 	}
 	return d, nil
 }
 
 const (
-	pathStandby     = "/v1/standby"
-	promotePatience = 25 * time.Second // within callTime
-	promoteLook     = 100 * time.Millisecond
-	// promoteRetries is how long a promotion waits while the attempts to catch up fail.
-	promoteRetries = 5 * time.Second
+	pathStandby         = "/v1/standby"
+	promoteTimeout      = 25 * time.Second // below requestTimeout
+	promotePollInterval = 100 * time.Millisecond
+	// promoteFailureTimeout is how long a promotion waits while attempts to catch up fail.
+	promoteFailureTimeout = 5 * time.Second
 	// StandbyHoldsTime is how long Standby.Hold lasts.
 	StandbyHoldsTime = 5 * time.Second
 )
 
-// hold answers another node.
-func (c control) hold(*http.Request) (any, error) {
+// handleHold serves another node's holdAll.
+func (c control) handleHold(*http.Request) (any, error) {
 	list := []StandbyShard{}
 	if c.Standby != nil {
 		c.Standby.Hold()
@@ -98,9 +101,9 @@ func (c control) hold(*http.Request) (any, error) {
 	return list, nil
 }
 
-// holdAll calls Hold on all nodes, and returns how far the shards are whose leaders answer.
+// holdAll calls Hold on all nodes, and returns the status of the shards whose leaders answer, by shard ID.
 func (a admin) holdAll(ctx context.Context, v *View) map[uint32]StandbyShard {
-	ctx, cancel := context.WithTimeout(ctx, surveyPatience)
+	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
 	lists := make([][]StandbyShard, len(v.Document.Nodes))
 	var asked sync.WaitGroup
@@ -111,7 +114,7 @@ func (a admin) holdAll(ctx context.Context, v *View) map[uint32]StandbyShard {
 				lists[i] = a.Standby.Shards()
 				return
 			}
-			_ = a.Client.call(ctx, http.MethodPost, n.Peer, pathStandby, false, nil, &lists[i]) // a shard without an answer is missed below
+			_ = a.Client.call(ctx, http.MethodPost, n.Peer, pathStandby, false, nil, &lists[i]) // callers detect the missing shards
 		})
 	}
 	asked.Wait()
@@ -122,28 +125,31 @@ func (a admin) holdAll(ctx context.Context, v *View) map[uint32]StandbyShard {
 	return shards
 }
 
-// PromoteResult is the reply to a promotion.
+// PromoteResult is the response to a promotion.
 type PromoteResult struct {
 	Promotion
 	Warnings []string `json:"warnings,omitempty" doc:"What the standby could not take over from its source"`
 }
 
-// catchingUp ends the error of a promotion that only needs more time.
-const catchingUp = "it is still catching up: repeat the request at once, as larder cluster promote does"
+// catchingUpSuffix ends the error text of a promotion that only needs more time. Clients match it.
+const catchingUpSuffix = "it is still catching up: repeat the request at once, as larder cluster promote does"
 
 // IsCatchingUp reports whether a promotion has failed only because the standby needs more time than one request has.
-func IsCatchingUp(err error) bool { return err != nil && strings.HasSuffix(err.Error(), catchingUp) }
+func IsCatchingUp(err error) bool {
+	return err != nil && strings.HasSuffix(err.Error(), catchingUpSuffix)
+}
 
-// promote makes a normal cluster of a standby cluster. Without force, the standby first applies all complete marks that follow-from has.
+// promote turns a standby into a normal cluster, and waits until the promotion is complete. Without force, the standby
+// first applies all complete restore points at follow-from.
 func (a admin) promote(ctx context.Context, force bool) (*PromoteResult, error) {
-	timeout := time.NewTimer(promotePatience)
+	timeout := time.NewTimer(promoteTimeout)
 	defer timeout.Stop()
-	ctx, cancel := context.WithTimeout(ctx, promotePatience+surveyPatience+time.Second)
+	ctx, cancel := context.WithTimeout(ctx, promoteTimeout+surveyTimeout+time.Second)
 	defer cancel()
 	var warnings []string
 	lastHealthy := a.Source.Clock()
 	for why := ""; ; {
-		v, err := a.view(ctx)
+		v, err := a.waitView(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -157,12 +163,13 @@ func (a admin) promote(ctx context.Context, force bool) (*PromoteResult, error) 
 			why = "the promotion is decided, and ends by itself once each shard has a leader"
 		default:
 			shards := a.holdAll(ctx, v)
-			o, unready := d.promotion(shards)
+			o, unready := d.promoteOp(shards)
 			if why = unready; why == "" && !d.isCaughtUp(shards) {
 				why = "follow-from may have later writes"
 			}
 			if why == "" || force {
-				if _, err := a.Meta.Do(ctx, o); err != nil && !errors.Is(err, ErrRefused) { // refused: the next turn has the new mark
+				// if refused, the next iteration sees the new restore point
+				if _, err := a.Meta.Do(ctx, o); err != nil && !errors.Is(err, ErrRefused) {
 					return nil, err
 				}
 				why, warnings = "the shards are about to end the following", d.promotionWarnings(shards)
@@ -172,12 +179,12 @@ func (a admin) promote(ctx context.Context, force bool) (*PromoteResult, error) 
 			why += advice
 			if !failing {
 				lastHealthy = a.Source.Clock()
-			} else if a.Source.Clock().Sub(lastHealthy) >= promoteRetries {
+			} else if a.Source.Clock().Sub(lastHealthy) >= promoteFailureTimeout {
 				return nil, fmt.Errorf("the cluster is not promoted: %s", why)
 			}
 		}
 		select {
-		case <-time.After(promoteLook):
+		case <-time.After(promotePollInterval):
 			continue
 		case <-timeout.C:
 		case <-ctx.Done():
@@ -186,9 +193,9 @@ func (a admin) promote(ctx context.Context, force bool) (*PromoteResult, error) 
 	}
 }
 
-// promotion is the Op that promotes the cluster now. unready says why the shards are not of one moment; then the Op has Force set, and the last
-// moment that all shards have reached.
-func (d *Document) promotion(shards map[uint32]StandbyShard) (o Promote, unready string) {
+// promoteOp returns the Op that would promote the cluster now. If the shards are not at a common restore point, unready
+// gives the reason, and the Op has Force set and the last time that all shards have reached.
+func (d *Document) promoteOp(shards map[uint32]StandbyShard) (o Promote, unready string) {
 	o.Mark = d.Mark.Moment()
 	least, most := int64(math.MaxInt64), int64(0)
 	for _, s := range d.Shards {
@@ -196,7 +203,7 @@ func (d *Document) promotion(shards map[uint32]StandbyShard) (o Promote, unready
 			least, most = min(least, at.Moment), max(most, at.Moment)
 		}
 	}
-	if unready = d.notAtMark(shards); unready == "" && d.FollowShards(shards) != nil {
+	if unready = d.whyNotAtMark(shards); unready == "" && d.FollowShards(shards) != nil {
 		unready = "the slot map is not yet that of the source"
 	}
 	if o.Moment, o.Force = most, unready != ""; o.Force {
@@ -208,8 +215,8 @@ func (d *Document) promotion(shards map[uint32]StandbyShard) (o Promote, unready
 	return o, unready
 }
 
-// isCaughtUp reports whether a search since the promotion began has found no newer mark in reach. One shard's is enough, since a mark needs
-// the logs of all shards.
+// isCaughtUp reports whether a search since the start of the promotion has found no newer reachable restore point. One
+// shard's search is sufficient, since a restore point needs the logs of all shards.
 func (d *Document) isCaughtUp(shards map[uint32]StandbyShard) bool {
 	return slices.ContainsFunc(d.Shards, func(s Shard) bool {
 		at, known := shards[s.ID]
@@ -217,10 +224,11 @@ func (d *Document) isCaughtUp(shards map[uint32]StandbyShard) bool {
 	})
 }
 
-// promotionAdvice returns the end of the error of a promotion that is not ready, and whether an attempt to catch up has failed.
+// promotionAdvice returns the suffix for the error of a promotion that is not ready, and whether an attempt to catch up
+// has failed.
 func (d *Document) promotionAdvice(shards map[uint32]StandbyShard) (advice string, failing bool) {
 	const force = ". Repair that and promote again, or use --force to do without the writes that the standby lacks"
-	advice = "; " + catchingUp
+	advice = "; " + catchingUpSuffix
 	for _, s := range d.Shards {
 		switch at, known := shards[s.ID]; {
 		case at.Failing:
@@ -232,7 +240,7 @@ func (d *Document) promotionAdvice(shards map[uint32]StandbyShard) (advice strin
 	return advice, false
 }
 
-// promotionWarnings lists what a promotion at this point leaves behind.
+// promotionWarnings describes the writes and users that a promotion now would miss.
 func (d *Document) promotionWarnings(shards map[uint32]StandbyShard) (warnings []string) {
 	if !d.isCaughtUp(shards) {
 		warnings = append(warnings, "the standby had not caught up, so follow-from may have later writes: larder backup diff lists them")
@@ -240,7 +248,7 @@ func (d *Document) promotionWarnings(shards map[uint32]StandbyShard) (warnings [
 	for _, s := range d.Shards {
 		at := shards[s.ID]
 		for _, text := range []string{cmp.Or(at.Unreachable, at.Error), at.UsersError} {
-			if text != "" && len(warnings) < mostListed && !slices.Contains(warnings, text) {
+			if text != "" && len(warnings) < maxListed && !slices.Contains(warnings, text) {
 				warnings = append(warnings, text)
 			}
 		}
@@ -248,7 +256,7 @@ func (d *Document) promotionWarnings(shards map[uint32]StandbyShard) (warnings [
 	return warnings
 }
 
-// PromoteRequest asks for a promotion.
+// PromoteRequest is a request to promote a standby cluster.
 type PromoteRequest struct {
 	Force bool `json:"force,omitempty" doc:"Do not catch up, and do not wait until all shards are at the same mark"`
 }

@@ -7,22 +7,25 @@ import (
 	"slices"
 )
 
-// The shards of a standby cluster are those of its source, with the same numbers. The leader of the meta group takes them from mark to mark:
+// A standby cluster has the same shards as its source, with the same IDs. The meta group's leader advances them from
+// one restore point to the next with two Ops:
 //
-//	FollowMark     all shards are at the document's mark, and the logs of all are stored up to a newer one: the document gets that mark.
-//	               Shards that are new in it are founded, and follow their log from its beginning
-//	FollowShards   all shards have come to the mark: the slot map becomes what their logs say, and shards that the mark lacks are removed.
-//	               After a promotion, the copies of slots that the source was moving are dropped as for a canceled migration
+//	FollowMark     When all shards are at the current restore point and all logs are archived up to a newer one, that
+//	               one becomes current. Its new shards are created, and follow their logs from the start.
+//	FollowShards   When all shards have reached the restore point, the slot map is updated from their states, and
+//	               shards that the source has removed are removed. After a promotion, partial copies of slots that
+//	               the source was migrating are dropped, as for a canceled migration.
 //
-// So the shards are never more than one step apart, and a shard that cannot go on stops the others too.
+// Shards are therefore never more than one step apart, and a shard that is stuck stops the others too.
 
-// StandbyMark is a complete mark of the source. The first one has no shards: it stands for the backup that the standby began with.
+// StandbyMark is a complete restore point of the source. The first one lists no shards; it stands for the backup that
+// the standby started from.
 type StandbyMark struct {
 	Cut
 	Before int64 `json:"before" doc:"The time of the mark before, which all shards have reached"`
 }
 
-// Moment is the mark's time, Unix milliseconds; 0 for nil.
+// Moment returns the restore point's timestamp in Unix milliseconds, or 0 if m is nil.
 func (m *StandbyMark) Moment() int64 {
 	if m == nil {
 		return 0
@@ -30,7 +33,7 @@ func (m *StandbyMark) Moment() int64 {
 	return m.Time
 }
 
-// Lacks says whether the source had removed a shard by the mark.
+// Lacks reports whether the source had removed the shard by this restore point. m may be nil.
 func (m *StandbyMark) Lacks(shard uint32) bool {
 	if m == nil || len(m.Shards) == 0 {
 		return false
@@ -45,7 +48,8 @@ var (
 	errStandbyShards = refusal{"a standby cluster has the shards and slots of its source: change them there"}
 )
 
-// FollowMark is the Op that has the shards of a standby cluster go to the next mark.
+// FollowMark is the Op that sets the next restore point for the shards of a standby cluster, and adds the shards that
+// are new in it.
 type FollowMark struct{ StandbyMark }
 
 // Apply implements Op.
@@ -62,15 +66,16 @@ func (o FollowMark) Apply(d Document) (_ Document, err error) {
 		if d, err = (AddShards{Count: int(last - known)}).Apply(d); err != nil {
 			return d, err
 		}
-		// The source may have founded and removed a shard between the two marks.
+		// The source may have created and removed a shard between the two restore points.
 		d.Shards = slices.DeleteFunc(d.Shards, func(s Shard) bool { return s.ID > known && o.Lacks(s.ID) })
 	}
 	d.Source, d.Mark = source, &o.StandbyMark
 	return d, nil
 }
 
-// notAtMark says why not all shards are at the document's mark; "": they are. shards is what their leaders report.
-func (d *Document) notAtMark(shards map[uint32]StandbyShard) string {
+// whyNotAtMark returns the reason why some shard is not at the current restore point, or "" if all are. shards holds
+// their leaders' reports.
+func (d *Document) whyNotAtMark(shards map[uint32]StandbyShard) string {
 	for _, s := range d.Shards {
 		switch at, known := shards[s.ID]; {
 		case d.Mark.Lacks(s.ID):
@@ -85,38 +90,41 @@ func (d *Document) notAtMark(shards map[uint32]StandbyShard) string {
 	return ""
 }
 
-// NextMark is the time of the mark that the document is to get now; 0: none.
+// NextMark returns the timestamp of the restore point that should become current now, or 0 if there is none. shards
+// holds the leaders' reports.
 func (d *Document) NextMark(shards map[uint32]StandbyShard) int64 {
 	next := int64(math.MaxInt64)
 	for _, s := range d.Shards {
 		next = min(next, shards[s.ID].Next)
 	}
-	if d.Promoted != nil || next <= d.Mark.Moment() || d.notAtMark(shards) != "" || d.FollowShards(shards) != nil {
+	if d.Promoted != nil || next <= d.Mark.Moment() || d.whyNotAtMark(shards) != "" || d.FollowShards(shards) != nil {
 		return 0
 	}
 	return next
 }
 
-// StandbyImport is an import of slots that had not ended.
+// StandbyImport describes an unfinished import of slots.
 type StandbyImport struct {
 	Migration uint64  `json:"migration"`
 	Attempt   uint64  `json:"attempt"`
 	Slots     []Range `json:"slots"`
 }
 
-// FollowShards is the Op that gives the document of a standby cluster the slots that its shards own.
+// FollowShards is the Op that updates a standby's slot map and shard list to match the states of its shards.
 type FollowShards struct {
 	Slots  map[uint32][]Range `json:"slots,omitempty"`
 	Remove []uint32           `json:"remove,omitempty"`
-	// End says that no shard follows any more. Ended are imports whose copies have to be dropped.
+	// End is set when all shards have stopped following, and completes the promotion. Ended lists unfinished imports as
+	// canceled migrations, so that their copies are dropped.
 	End    bool        `json:"end,omitempty"`
 	Ended  []Migration `json:"ended,omitempty"`
 	NextID uint64      `json:"next_id,omitempty"`
-	// Orphans are slots that no shard owns, after a promotion by force. They get an owner before the document changes.
+	// Orphans are slots that no shard owns after a forced promotion. They must get an owner before the Op is applied.
 	Orphans []Orphan `json:"-"`
 }
 
-// Orphan is a step of a migration that has a shard own slots.
+// Orphan names a shard that could take over unowned slots, with the arguments for the migration step that makes it
+// their owner.
 type Orphan struct {
 	Shard uint32
 	StandbyImport
@@ -149,27 +157,27 @@ func (o FollowShards) Apply(d Document) (_ Document, err error) {
 	return d, nil
 }
 
-// FollowShards finds the change that the document of a standby cluster needs; nil: none, or it cannot be known yet. shards is what the leaders
-// report.
+// FollowShards returns the Op that the standby's metadata needs, or nil if it needs none or the shards are not ready.
+// shards holds the leaders' reports.
 func (d *Document) FollowShards(shards map[uint32]StandbyShard) *FollowShards {
 	promoted := d.Promoted != nil
-	if promoted && slices.ContainsFunc(d.Shards, func(s Shard) bool { return !shards[s.ID].Ended }) || !promoted && d.notAtMark(shards) != "" {
+	if promoted && slices.ContainsFunc(d.Shards, func(s Shard) bool { return !shards[s.ID].Ended }) || !promoted && d.whyNotAtMark(shards) != "" {
 		return nil
 	}
 	o := &FollowShards{Slots: map[uint32][]Range{}}
 	for _, s := range d.Shards {
 		switch owned := shards[s.ID].Slots; {
-		case !promoted && d.Mark.Lacks(s.ID): // its log may end before it has given its slots away, but other shards own them at the mark
+		case !promoted && d.Mark.Lacks(s.ID): // its log may end before it gave up its slots, but other shards own them by now
 			o.Slots[s.ID], o.Remove = nil, append(o.Remove, s.ID)
 		case !slices.Equal(owned, s.Slots):
 			o.Slots[s.ID] = owned
 		}
 	}
 	if promoted {
-		if o.Orphans = o.settleOwners(d, shards); len(o.Orphans) > 0 {
+		if o.Orphans = o.resolveOwners(d, shards); len(o.Orphans) > 0 {
 			return o
 		}
-		o.end(d, shards)
+		o.endPromotion(d, shards)
 	}
 	if len(o.Slots)+len(o.Remove) == 0 && !o.End {
 		return nil
@@ -177,9 +185,10 @@ func (d *Document) FollowShards(shards map[uint32]StandbyShard) *FollowShards {
 	return o
 }
 
-// settleOwners gives each slot one owner. The shards were at one mark, unless they were promoted by force: then a slot that was on its way may have two
-// owners, of which the one in the document stays, or none. Those it returns.
-func (o *FollowShards) settleOwners(d *Document, shards map[uint32]StandbyShard) (orphans []Orphan) {
+// resolveOwners resolves slot ownership after a promotion. After a forced one, a slot that was migrating may have two
+// owners or none. Of two owners, the one in the metadata is kept. For slots without an owner, resolveOwners returns the
+// candidates in order of preference.
+func (o *FollowShards) resolveOwners(d *Document, shards map[uint32]StandbyShard) (orphans []Orphan) {
 	var before, owner [Slots]uint32
 	disputed := false
 	for _, s := range d.Shards {
@@ -199,7 +208,7 @@ func (o *FollowShards) settleOwners(d *Document, shards map[uint32]StandbyShard)
 		}
 	}
 	owned := slotsWhere(func(slot int) bool { return owner[slot] != 0 })
-	for _, id := range slices.Sorted(maps.Keys(shards)) { // the copy that was on its way is complete, or else the slots begin empty
+	for _, id := range slices.Sorted(maps.Keys(shards)) { // prefer a complete imported copy to starting the slots empty
 		for _, m := range shards[id].Imports {
 			if left := without(m.Slots, owned); len(left) > 0 {
 				orphans = append(orphans, Orphan{id, StandbyImport{Migration: m.Migration, Attempt: m.Attempt, Slots: left}})
@@ -222,6 +231,7 @@ func eachSlot(list []Range, do func(slot int)) {
 	}
 }
 
+// slotsWhere returns the ranges of the slots that satisfy is.
 func slotsWhere(is func(slot int) bool) []Range {
 	list := []Range{}
 	for slot := range Slots {
@@ -236,14 +246,14 @@ func slotsWhere(is func(slot int) bool) []Range {
 	return list
 }
 
-// end adds the migrations that the source had not ended.
-func (o *FollowShards) end(d *Document, shards map[uint32]StandbyShard) {
+// endPromotion sets End, and records the source's unfinished migrations as canceled.
+func (o *FollowShards) endPromotion(d *Document, shards map[uint32]StandbyShard) {
 	o.End = true
 	for _, to := range slices.Sorted(maps.Keys(shards)) {
 		at := shards[to]
 		o.NextID = max(o.NextID, at.LastID+1)
 		for _, m := range at.Imports {
-			for _, from := range slices.Sorted(maps.Keys(shards)) { // the slots of a migration have one owner before it ends
+			for _, from := range slices.Sorted(maps.Keys(shards)) { // an unfinished migration's slots have a single owner
 				if from != to && len(without(m.Slots, shards[from].Slots)) == 0 {
 					o.Ended = append(o.Ended, Migration{ID: m.Migration, From: from, To: to, Slots: m.Slots, State: MigrationCanceled, Attempt: m.Attempt})
 					break

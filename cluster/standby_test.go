@@ -37,7 +37,7 @@ func TestFollowShards(t *testing.T) {
 	if next := d.NextMark(said); next != 6 {
 		t.Fatalf("the next mark is %d", next)
 	}
-	early, _ := d.promotion(said)
+	early, _ := d.promoteOp(said)
 	mark := FollowMark{StandbyMark{Cut{6, map[uint32]Position{1: {}, 4: {}}}, 5}} // shard 2 is removed, and so is the new shard 3
 	if d = must(t, d, mark); len(d.Shards) != 3 || d.Shard(4) == nil {
 		t.Fatalf("%+v", d.Shards)
@@ -50,7 +50,7 @@ func TestFollowShards(t *testing.T) {
 	half := d.Shards[0].Slots[0].To
 	said[1], said[4] = say(1, 6, 7, Range{To: half - 100}), StandbyShard{Shard: 4, Ended: true}
 	stays("the new shard does not follow yet")
-	if o, unready := d.promotion(said); unready == "" || o.Promotion != (Promotion{Moment: 5, Force: true}) {
+	if o, unready := d.promoteOp(said); unready == "" || o.Promotion != (Promotion{Moment: 5, Force: true}) {
 		t.Errorf("between two marks, the promotion is %+v: %q", o, unready)
 	}
 	said[4] = say(4, 6, 7, Range{From: half - 99, To: Slots - 1})
@@ -59,7 +59,7 @@ func TestFollowShards(t *testing.T) {
 	if s := d.Shard(4).Slots; len(s) != 1 || s[0].From != half-99 || d.Shard(2) != nil {
 		t.Errorf("%+v", d.Shards)
 	}
-	o, unready := d.promotion(said)
+	o, unready := d.promoteOp(said)
 	if d = must(t, d, o); unready != "" || *d.Promoted != (Promotion{Moment: 6}) {
 		t.Errorf("at a mark, the promotion is %+v: %q", o, unready)
 	}
@@ -98,7 +98,7 @@ func TestForcedPromotion(t *testing.T) {
 	if o = d.FollowShards(said); o == nil || !o.End {
 		t.Fatalf("%+v", o)
 	}
-	next, _, err := step(d, o.Apply)
+	next, _, err := applyChange(d, o.Apply)
 	if err != nil || next.Source != "" || len(without([]Range{{}}, next.Shard(2).Slots)) > 0 || len(without([]Range{{From: half, To: half}}, next.Shard(1).Slots)) > 0 {
 		t.Errorf("%v, %+v", err, next.Shards)
 	}

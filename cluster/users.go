@@ -7,33 +7,34 @@ import (
 	"strings"
 )
 
-// Limits on users. Package acl has its own of their names and rules.
+// Limits on users. Package acl has further limits on their names and rules.
 const (
 	MaxUsers    = 4096
 	maxUserText = 2 << 20 // bytes of all users' lines
 )
 
-// Users are the users that may log in, the same on all nodes. The server parses their lines.
+// Users holds the ACL users, which are the same on all nodes. The server parses their lines.
 type Users struct {
-	// Version grows by one with each change.
+	// Version is incremented with each change.
 	Version uint64 `json:"version"`
-	// List is in order of name.
+	// List is sorted by name.
 	List []User `json:"list"`
-	// FromFiles says that a node has brought them from its files. If it is alone and has none any more, they go.
+	// FromFiles is set if the users came from a node's configuration files. They are then deleted if a single-node
+	// cluster restarts without such files.
 	FromFiles bool `json:"from_files,omitempty"`
-	// Followed are the names of the users that a standby cluster has from its source, in order.
+	// Followed holds the sorted names of the users that a standby has copied from its source.
 	Followed []string `json:"followed,omitempty"`
 }
 
-// User is one of them.
+// User is one ACL user.
 type User struct {
-	// Line is the name, a space, and the rules. It may hold any bytes.
+	// Line is the name, a space, and the rules. It may contain any bytes.
 	Line []byte `json:"line"`
-	// Born is the version that brought the user. A user that was deleted and made again is another one.
+	// Born is the version that created the user. It distinguishes a user from a deleted one with the same name.
 	Born uint64 `json:"born"`
 }
 
-// userName is the name that a line begins with.
+// userName returns the name at the start of a user's line.
 func userName(line []byte) string {
 	name, _, _ := bytes.Cut(line, []byte(" "))
 	return string(name)
@@ -41,7 +42,7 @@ func userName(line []byte) string {
 
 func (u User) same(other User) bool { return u.Born == other.Born && bytes.Equal(u.Line, other.Line) }
 
-func (d *Document) validateUsers(f *faults) {
+func (d *Document) validateUsers(f *problems) {
 	if d.Users == nil {
 		return
 	}
@@ -54,9 +55,9 @@ func (d *Document) validateUsers(f *faults) {
 	f.check(size <= maxUserText, "the users' rules have %d bytes, more than %d", size, maxUserText)
 }
 
-// ChangeUsers changes some users. It is refused if somebody else has changed any since the version that it goes by.
+// ChangeUsers sets and removes users. It is refused if any user has changed since Version.
 type ChangeUsers struct {
-	Version uint64   `json:"version"` // of the users that the change was made from; 0: there were none
+	Version uint64   `json:"version"` // the version that the change is based on; 0 if there were no users
 	Set     [][]byte `json:"set,omitempty"`
 	Remove  []string `json:"remove,omitempty"`
 }
@@ -70,7 +71,7 @@ func (o ChangeUsers) Apply(d Document) (Document, error) {
 	if now.Version != o.Version {
 		return d, refuse("the users are at version %d, not at %d", now.Version, o.Version)
 	}
-	if err := o.checkOwn(&now); err != nil {
+	if err := o.checkNotFollowed(&now); err != nil {
 		return d, err
 	}
 	next := Users{Version: now.Version + 1, FromFiles: now.FromFiles, Followed: now.Followed}
@@ -78,15 +79,16 @@ func (o ChangeUsers) Apply(d Document) (Document, error) {
 		name := userName(u.Line)
 		return slices.Contains(o.Remove, name) || slices.ContainsFunc(o.Set, func(set []byte) bool { return userName(set) == name })
 	})
-	return d.withUsers(next, o.Set)
+	return d.replaceUsers(next, o.Set)
 }
 
-// SeedUsers gives the cluster the users that a node finds in its files as it starts: one that has none, or that consists of this node alone,
-// which goes by its files as redis-server does.
+// SeedUsers sets the users from a starting node's configuration files. It takes effect only if the cluster has no users
+// yet, or consists of this node alone, which then obeys its files as redis-server does.
 type SeedUsers struct {
 	Node  NodeID   `json:"node"`
 	Users [][]byte `json:"users"`
-	// Files says that the node has files of users. Without them it changes nothing, unless the users came from such.
+	// Files is true if the node has files that define users. Otherwise the Op changes nothing, unless the current users
+	// came from files.
 	Files bool `json:"files"`
 }
 
@@ -99,13 +101,14 @@ func (o SeedUsers) Apply(d Document) (Document, error) {
 	next := Users{Version: 1, FromFiles: o.Files}
 	if d.Users != nil {
 		next.Version, next.Followed = d.Users.Version+1, d.Users.Followed
-		next.List = slices.DeleteFunc(slices.Clone(d.Users.List), func(u User) bool { return !next.follows(userName(u.Line)) })
+		next.List = slices.DeleteFunc(slices.Clone(d.Users.List), func(u User) bool { return !next.isFollowed(userName(u.Line)) })
 	}
-	return d.withUsers(next, slices.DeleteFunc(slices.Clone(o.Users), func(line []byte) bool { return next.follows(userName(line)) }))
+	return d.replaceUsers(next, slices.DeleteFunc(slices.Clone(o.Users), func(line []byte) bool { return next.isFollowed(userName(line)) }))
 }
 
-// withUsers is the document with further users, unless they are those that it has.
-func (d Document) withUsers(next Users, more [][]byte) (Document, error) {
+// replaceUsers returns d with its users replaced by next plus the lines in more. Existing users keep their Born. If the
+// result equals the current users, d is returned unchanged.
+func (d Document) replaceUsers(next Users, more [][]byte) (Document, error) {
 	born := map[string]uint64{}
 	if d.Users != nil {
 		for _, u := range d.Users.List {
@@ -121,7 +124,7 @@ func (d Document) withUsers(next Users, more [][]byte) (Document, error) {
 	}
 	changed := d
 	changed.Users = &next
-	var f faults
+	var f problems
 	if changed.validateUsers(&f); len(f) > 0 {
 		return d, refuse("%v", f[0])
 	}

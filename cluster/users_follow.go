@@ -4,9 +4,10 @@ import (
 	"slices"
 )
 
-// A standby cluster has the users of its source, and may have users of its own with other names. Users.Followed tells them apart.
+// A standby cluster has the users of its source, and may have users of its own with other names. Users.Followed
+// distinguishes them.
 
-// followedUsersLevel is the feature level of the first release that knows Users.Followed.
+// followedUsersLevel is the feature level of the first release that supports Users.Followed.
 const followedUsersLevel = 4
 
 // Lines returns the line of each user. u may be nil.
@@ -44,31 +45,33 @@ func (o FollowUsers) Apply(d Document) (Document, error) {
 	if d.Users != nil {
 		next.Version, next.FromFiles = d.Users.Version+1, d.Users.FromFiles
 		next.List = slices.DeleteFunc(slices.Clone(d.Users.List), func(u User) bool {
-			return d.Users.follows(userName(u.Line)) || next.follows(userName(u.Line))
+			return d.Users.isFollowed(userName(u.Line)) || next.isFollowed(userName(u.Line))
 		})
 	}
-	return d.withUsers(next, o.Users)
+	return d.replaceUsers(next, o.Users)
 }
 
-func (u *Users) follows(name string) bool {
+// isFollowed reports whether the named user was copied from the source.
+func (u *Users) isFollowed(name string) bool {
 	_, found := slices.BinarySearch(u.Followed, name)
 	return found
 }
 
-// checkOwn refuses a change of a user who follows the source, since the next mark would undo it.
-func (o ChangeUsers) checkOwn(u *Users) error {
+// checkNotFollowed refuses a change to a user that was copied from the source, since the next restore point would undo
+// it.
+func (o ChangeUsers) checkNotFollowed(u *Users) error {
 	names := slices.Clone(o.Remove)
 	for _, line := range o.Set {
 		names = append(names, userName(line))
 	}
-	if i := slices.IndexFunc(names, u.follows); i >= 0 {
+	if i := slices.IndexFunc(names, u.isFollowed); i >= 0 {
 		return refuse("user %.100q follows the source of this standby cluster: change it there", names[i])
 	}
 	return nil
 }
 
-// ownUsers returns the users with none marked as following a source.
-func ownUsers(u *Users) *Users {
+// withoutFollowed returns the users with none marked as copied from a source. u may be nil.
+func withoutFollowed(u *Users) *Users {
 	if u == nil || u.Followed == nil {
 		return u
 	}
@@ -77,7 +80,7 @@ func ownUsers(u *Users) *Users {
 	return &own
 }
 
-// WithUsers returns the document with exactly these users.
+// WithUsers returns d with exactly the given users.
 func (d Document) WithUsers(lines [][]byte) (Document, error) {
 	next := Users{Version: 1}
 	if d.Users != nil {
@@ -85,5 +88,5 @@ func (d Document) WithUsers(lines [][]byte) (Document, error) {
 	} else if len(lines) == 0 {
 		return d, nil
 	}
-	return d.withUsers(next, lines)
+	return d.replaceUsers(next, lines)
 }

@@ -5,15 +5,15 @@ import (
 	"net/http"
 )
 
-// pathUsers is where a node is told that the users of the document have changed.
+// pathUsers is the control API's path for notifying a node that the users have changed.
 const pathUsers = "/v1/users"
 
-// TakeUsers has the node at a peer address go by the latest users, and returns once it does.
+// TakeUsers makes the node at a cluster address load the latest users, and returns once they are in effect there.
 func (c *Client) TakeUsers(ctx context.Context, address string) error {
 	return c.call(ctx, http.MethodPost, address, pathUsers, false, nil, &struct{}{})
 }
 
-func (c control) takeUsers(r *http.Request) (any, error) {
+func (c control) handleTakeUsers(r *http.Request) (any, error) {
 	if c.TakeUsers == nil {
 		return nil, errInvalid
 	}

@@ -8,35 +8,37 @@ import (
 	"strconv"
 )
 
-// faults gathers what is wrong with something.
-type faults []error
+// problems collects up to 100 validation errors.
+type problems []error
 
-func (f *faults) check(ok bool, format string, args ...any) {
+// check adds an error unless ok is true.
+func (f *problems) check(ok bool, format string, args ...any) {
 	if !ok {
 		f.add(format, args...)
 	}
 }
 
-// add notes a fault. Loops over all shards or slots test first and call it then, since check allocates its arguments in any case.
-func (f *faults) add(format string, args ...any) {
+// add adds an error. Loops over all shards or slots call it instead of check, which allocates its arguments even if ok
+// is true.
+func (f *problems) add(format string, args ...any) {
 	if len(*f) < 100 {
 		*f = append(*f, fmt.Errorf(format, args...))
 	}
 }
 
-// Validate reports every fault of a document at once, the first hundred of them.
+// Validate checks the metadata's invariants, and returns an error that lists the first 100 violations.
 func (d *Document) Validate() error {
-	var f faults
+	var f problems
 	f.check(isHexID(d.ClusterID), "the cluster's ID %.50q is not 40 hexadecimal digits", d.ClusterID)
 	f.check(d.ReplicationFactor >= 1 && d.ReplicationFactor <= MaxReplicas,
 		"the replication factor %d is not within 1 … %d", d.ReplicationFactor, MaxReplicas)
-	f.check(d.ReadReplicas >= 0 && d.copies() <= MaxReplicas, "%d replicas for reads beside %d others: more than %d", d.ReadReplicas, d.ReplicationFactor, MaxReplicas)
+	f.check(d.ReadReplicas >= 0 && d.totalReplicas() <= MaxReplicas, "%d replicas for reads beside %d others: more than %d", d.ReadReplicas, d.ReplicationFactor, MaxReplicas)
 	f.check(len(d.Nodes) <= MaxNodes, "%d nodes, more than %d", len(d.Nodes), MaxNodes)
 	f.check(len(d.Shards) <= MaxShards, "%d shards, more than %d", len(d.Shards), MaxShards)
 	f.check(len(d.Moves) <= MaxMoves, "%d moves, more than %d", len(d.Moves), MaxMoves)
 	f.check(len(d.Migrations) <= MaxMigrations, "%d migrations, more than %d", len(d.Migrations), MaxMigrations)
 	if len(f) > 0 {
-		return errors.Join(f...) // what follows goes by these bounds
+		return errors.Join(f...) // the remaining checks rely on these limits
 	}
 	members := d.validateNodes(&f)
 	d.validateShards(&f, members)
@@ -46,8 +48,8 @@ func (d *Document) Validate() error {
 	return errors.Join(f...)
 }
 
-// validateNodes returns the set of all nodes.
-func (d *Document) validateNodes(f *faults) map[NodeID]bool {
+// validateNodes checks the nodes and the meta group's voters, and returns the set of node IDs.
+func (d *Document) validateNodes(f *problems) map[NodeID]bool {
 	f.check(len(d.Nodes) > 0, "there are no nodes")
 	ids := make(map[NodeID]bool, len(d.Nodes))
 	for i := range d.Nodes {
@@ -64,38 +66,38 @@ func (d *Document) validateNodes(f *faults) map[NodeID]bool {
 	return ids
 }
 
-// Validate reports every fault of a node's description at once.
+// Validate returns an error that lists all invalid fields of the node.
 func (n *Node) Validate() error {
-	var f faults
+	var f problems
 	n.validate(&f)
 	return errors.Join(f...)
 }
 
-func (n *Node) validate(f *faults) {
+func (n *Node) validate(f *problems) {
 	f.check(isHexID(string(n.ID)), "the node's ID %.50q is not 40 hexadecimal digits", n.ID)
 	f.check(isAddress(n.Client), "node %.50s: the client address %.300q is not host:port", n.ID, n.Client)
 	f.check(n.Secure == "" || isAddress(n.Secure), "node %.50s: the client address with TLS %.300q is not host:port", n.ID, n.Secure)
 	f.check(isAddress(n.Peer), "node %.50s: the peer address %.300q is not host:port", n.ID, n.Peer)
 	f.check(n.Admin == "" || isAddress(n.Admin), "node %.50s: the admin address %.300q is not host:port", n.ID, n.Admin)
-	f.check(isText(n.Zone), "node %.50s: the zone %.300q is not plain text of up to %d bytes", n.ID, n.Zone, MaxText)
-	f.check(isText(n.Release), "node %.50s: the release %.300q is not plain text of up to %d bytes", n.ID, n.Release, MaxText)
+	f.check(isPrintable(n.Zone), "node %.50s: the zone %.300q is not plain text of up to %d bytes", n.ID, n.Zone, MaxText)
+	f.check(isPrintable(n.Release), "node %.50s: the release %.300q is not plain text of up to %d bytes", n.ID, n.Release, MaxText)
 	f.check(n.FeatureLevel >= 1 && n.FeatureLevel <= 255, "node %.50s: the feature level %d is not within 1 … 255", n.ID, n.FeatureLevel)
 	f.check(slices.Contains([]NodeState{NodeUp, NodeDraining, NodeGone}, n.State), "node %.50s: there is no state %.50q", n.ID, n.State)
 }
 
-// validateMembers checks a list of nodes.
-func validateMembers(f *faults, whose string, list []NodeID, members map[NodeID]bool) {
+// validateMembers checks that list contains only members, and no duplicates. owner prefixes the messages.
+func validateMembers(f *problems, owner string, list []NodeID, members map[NodeID]bool) {
 	for i, id := range list {
 		if !members[id] {
-			f.add("%s: %.50q is no member", whose, id)
+			f.add("%s: %.50q is no member", owner, id)
 		}
 		if slices.Contains(list[:i], id) {
-			f.add("%s: %s is there twice", whose, id)
+			f.add("%s: %s is there twice", owner, id)
 		}
 	}
 }
 
-func (d *Document) validateShards(f *faults, members map[NodeID]bool) {
+func (d *Document) validateShards(f *problems, members map[NodeID]bool) {
 	f.check(len(d.Shards) > 0, "there are no shards")
 	ids := make(map[uint32]bool, len(d.Shards))
 	var owners [Slots]uint32
@@ -134,19 +136,19 @@ func (d *Document) validateShards(f *faults, members map[NodeID]bool) {
 	}
 }
 
-// validateRanges checks that ranges stand in order and leave a gap between one another.
-func validateRanges(f *faults, whose string, ranges []Range) {
+// validateRanges checks that ranges are valid, sorted and not adjacent. owner prefixes the messages.
+func validateRanges(f *problems, owner string, ranges []Range) {
 	for i, r := range ranges {
 		if r.From > r.To || r.To >= Slots {
-			f.add("%s: there are no slots %d to %d", whose, r.From, r.To)
+			f.add("%s: there are no slots %d to %d", owner, r.From, r.To)
 		}
 		if i > 0 && int(r.From) <= int(ranges[i-1].To)+1 {
-			f.add("%s: the slots from %d on do not stand in order, or adjoin", whose, r.From)
+			f.add("%s: the slots from %d on do not stand in order, or adjoin", owner, r.From)
 		}
 	}
 }
 
-func (d *Document) validateMoves(f *faults) {
+func (d *Document) validateMoves(f *problems) {
 	type place struct {
 		shard uint32
 		node  NodeID
@@ -170,7 +172,7 @@ func (d *Document) validateMoves(f *faults) {
 	}
 }
 
-func (d *Document) validateMigrations(f *faults) {
+func (d *Document) validateMigrations(f *problems) {
 	if len(d.Migrations) == 0 {
 		return
 	}
@@ -201,7 +203,7 @@ func (d *Document) validateMigrations(f *faults) {
 	}
 }
 
-// isHexID says whether s is 40 lower-case hexadecimal digits.
+// isHexID reports whether s consists of 40 lowercase hexadecimal digits.
 func isHexID(s string) bool {
 	if len(s) != 40 {
 		return false
@@ -214,8 +216,8 @@ func isHexID(s string) bool {
 	return true
 }
 
-// isText says whether s can be shown and stored: printable ASCII, not too long.
-func isText(s string) bool {
+// isPrintable reports whether s is printable ASCII of at most MaxText bytes.
+func isPrintable(s string) bool {
 	for _, c := range []byte(s) {
 		if c < ' ' || c > '~' {
 			return false
@@ -224,10 +226,10 @@ func isText(s string) bool {
 	return len(s) <= MaxText
 }
 
-// isAddress says whether s is host:port. A port of 0 is that of a node that does not listen.
+// isAddress reports whether s has the form host:port. Port 0 is allowed, for a node that does not listen.
 func isAddress(s string) bool {
 	host, port, err := net.SplitHostPort(s)
-	if err != nil || host == "" || !isText(s) {
+	if err != nil || host == "" || !isPrintable(s) {
 		return false
 	}
 	_, err = strconv.ParseUint(port, 10, 16)

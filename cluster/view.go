@@ -1,17 +1,18 @@
 package cluster
 
-// View is a document whose nodes and shards are found at once. It never changes, and may be read by any goroutine; what it
-// points to must not be changed.
+// View is a Document with indexes for looking up nodes and shards by ID. It is immutable and safe for concurrent use;
+// callers must not modify anything that it points to.
 type View struct {
 	Document *Document
-	// Level is the highest feature level that all nodes know, but for those that are gone; 0: there are none.
+	// Level is the highest feature level that all nodes support, ignoring gone ones. It is 0 if there are no such
+	// nodes.
 	Level int
 
 	nodes  map[NodeID]*Node
 	shards map[uint32]*Shard
 }
 
-// NewView makes the view of a document, which must not be changed any more.
+// NewView returns a view of d, which must not be modified afterwards.
 func NewView(d *Document) *View {
 	v := &View{Document: d, nodes: make(map[NodeID]*Node, len(d.Nodes)), shards: make(map[uint32]*Shard, len(d.Shards))}
 	for i := range d.Nodes {
@@ -27,17 +28,16 @@ func NewView(d *Document) *View {
 	return v
 }
 
-// Epoch is the document's.
+// Epoch returns Document.Epoch.
 func (v *View) Epoch() uint64 { return v.Document.Epoch }
 
-// Node finds a node; nil: there is none.
+// Node returns the node with the given ID, or nil.
 func (v *View) Node(id NodeID) *Node { return v.nodes[id] }
 
-// Shard finds a shard; nil: there is none.
+// Shard returns the shard with the given ID, or nil.
 func (v *View) Shard(id uint32) *Shard { return v.shards[id] }
 
-// Leader is the node that led a shard when last heard of or, while nobody has been heard of, the one that should; nil:
-// neither is a member.
+// Leader returns a shard's last known leader, or else its preferred leader. It returns nil if neither is a member.
 func (v *View) Leader(s *Shard) *Node {
 	if n := v.nodes[s.Leader]; n != nil {
 		return n
@@ -48,7 +48,7 @@ func (v *View) Leader(s *Shard) *Node {
 	return v.nodes[s.Replicas[0]]
 }
 
-// Address is the peer address of a node, as its place in a group's configuration is dialled by; empty: it is no member.
+// Address returns a node's cluster address, or "" if the node is not a member.
 func (v *View) Address(id NodeID) string {
 	if n := v.nodes[id]; n != nil {
 		return n.Peer

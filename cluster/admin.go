@@ -42,7 +42,7 @@ func (o *AdminOptions) EnsureDefaults() {
 // Validate returns an error that lists all invalid options.
 func (o *AdminOptions) Validate() error {
 	var f problems
-	f.check(isHexID(string(o.Self)), "cluster options: Self is no node's ID")
+	f.check(isHexID(string(o.Self)), "cluster options: Self is not a valid node ID")
 	f.check(o.Meta != nil, "cluster options: no Meta")
 	f.check(o.Client != nil, "cluster options: no Client")
 	f.check(o.Replicas != nil, "cluster options: no Replicas")
@@ -94,8 +94,8 @@ type body[T any] struct{ Body T }
 
 // Accepted is the response to a change request. The change is committed, but may still be in progress.
 type Accepted struct {
-	Version uint64 `json:"version" doc:"Of the cluster's document that shows the change"`
-	ID      uint64 `json:"id,omitempty" doc:"Of the move or the migration"`
+	Version uint64 `json:"version" doc:"Version of the cluster metadata that contains the change"`
+	ID      uint64 `json:"id,omitempty" doc:"ID of the move or migration"`
 }
 
 // register adds an operation to the admin API.
@@ -180,18 +180,18 @@ func (a admin) survey(ctx context.Context) (*Report, error) {
 type noInput struct{}
 
 func (a admin) registerViews() {
-	register(a, http.MethodGet, "/v1/status", "status", "The whole cluster", func(ctx context.Context, _ *noInput) (*body[Report], error) {
+	register(a, http.MethodGet, "/v1/status", "status", "Get the status of the cluster", func(ctx context.Context, _ *noInput) (*body[Report], error) {
 		r, err := a.survey(ctx)
 		if err != nil {
 			return nil, err
 		}
 		return &body[Report]{*r}, nil
 	})
-	register(a, http.MethodPost, "/v1/rebalance", "rebalance", "Spread the replicas of all shards, those placed by hand too",
+	register(a, http.MethodPost, "/v1/rebalance", "rebalance", "Rebalance the replicas of all shards, including manually placed ones",
 		func(ctx context.Context, _ *noInput) (*body[Accepted], error) { return a.apply(ctx, &Rebalance{}) })
-	register(a, http.MethodPut, "/v1/replication-factor", "set-replication-factor", "Set how many replicas shards have",
+	register(a, http.MethodPut, "/v1/replication-factor", "set-replication-factor", "Set the number of replicas per shard",
 		a.setReplicas)
-	register(a, http.MethodPut, "/v1/read-replicas", "set-read-replicas", "Set how many more replicas shards have that never vote",
+	register(a, http.MethodPut, "/v1/read-replicas", "set-read-replicas", "Set the number of additional non-voting replicas per shard",
 		func(ctx context.Context, in *body[SetReadReplicas]) (*body[Accepted], error) {
 			return a.apply(ctx, &in.Body)
 		})
@@ -200,7 +200,7 @@ func (a admin) registerViews() {
 // SetReplicas is a request to change the replication factor.
 type SetReplicas struct {
 	Replicas int   `json:"replicas"`
-	OneVoter *bool `json:"one_voter,omitempty" doc:"false: refuse two replicas, of which the second has no vote and cannot take the place of the first"`
+	OneVoter *bool `json:"one_voter,omitempty" doc:"If false, refuse two replicas, because the second has no vote and cannot take over"`
 }
 
 // setReplicas changes the replication factor. If the caller sets OneVoter to false, it refuses two replicas, which have
@@ -216,11 +216,11 @@ func (a admin) setReplicas(ctx context.Context, in *body[SetReplicas]) (*body[Ac
 
 // nodePath is a path parameter that names a node by its ID, an ID prefix, or an address.
 type nodePath struct {
-	Node string `path:"node" doc:"ID, the beginning of one, or an address"`
+	Node string `path:"node" doc:"Node ID, ID prefix or address"`
 }
 
 func (a admin) registerNodes() {
-	register(a, http.MethodGet, "/v1/nodes", "list-nodes", "The nodes", func(ctx context.Context, _ *noInput) (*body[[]NodeReport], error) {
+	register(a, http.MethodGet, "/v1/nodes", "list-nodes", "List the nodes", func(ctx context.Context, _ *noInput) (*body[[]NodeReport], error) {
 		r, err := a.survey(ctx)
 		if err != nil {
 			return nil, err
@@ -236,11 +236,11 @@ func (a admin) registerNodes() {
 			return a.apply(ctx, op(id))
 		}
 	}
-	register(a, http.MethodPost, "/v1/nodes/{node}/drain", "drain-node", "Move a node's replicas to others",
+	register(a, http.MethodPost, "/v1/nodes/{node}/drain", "drain-node", "Move a node's replicas to other nodes",
 		about(func(id NodeID) Op { return &Drain{id} }))
-	register(a, http.MethodPost, "/v1/nodes/{node}/undrain", "undrain-node", "Take a drained node into use again",
+	register(a, http.MethodPost, "/v1/nodes/{node}/undrain", "undrain-node", "Return a drained node to service",
 		about(func(id NodeID) Op { return &Undrain{id} }))
-	register(a, http.MethodDelete, "/v1/nodes/{node}", "remove-node", "Remove a node that has no replicas any more",
+	register(a, http.MethodDelete, "/v1/nodes/{node}", "remove-node", "Remove a node that has no replicas",
 		about(func(id NodeID) Op { return &Remove{id} }))
 }
 
@@ -261,7 +261,7 @@ func (a admin) checkClusterMode(ctx context.Context) error {
 		return nil
 	}
 	return adminError(refuse("%s, and would serve no clients beside a second shard. "+
-		"Start all nodes with cluster-enabled yes first; programs then need a client for Redis Cluster", sentenceFor(nodes, "has cluster-enabled no", "have cluster-enabled no")))
+		"Start all nodes with cluster-enabled yes first; applications then need a client for Redis Cluster", sentenceFor(nodes, "has cluster-enabled no", "have cluster-enabled no")))
 }
 
 type shardPath struct {
@@ -271,12 +271,12 @@ type shardPath struct {
 type leaderInput struct {
 	Shard uint32 `path:"shard"`
 	Body  struct {
-		Node string `json:"node" doc:"ID, the beginning of one, or an address"`
+		Node string `json:"node" doc:"Node ID, ID prefix or address"`
 	}
 }
 
 func (a admin) registerShards() {
-	register(a, http.MethodGet, "/v1/shards", "list-shards", "The shards", func(ctx context.Context, _ *noInput) (*body[[]GroupReport], error) {
+	register(a, http.MethodGet, "/v1/shards", "list-shards", "List the shards", func(ctx context.Context, _ *noInput) (*body[[]GroupReport], error) {
 		r, err := a.survey(ctx)
 		if err != nil {
 			return nil, err
@@ -294,7 +294,7 @@ func (a admin) registerShards() {
 		func(ctx context.Context, in *shardPath) (*body[Accepted], error) {
 			return a.apply(ctx, &RemoveShard{in.Shard})
 		})
-	register(a, http.MethodPut, "/v1/shards/{shard}/leader", "prefer-leader", "Have a voter lead a shard",
+	register(a, http.MethodPut, "/v1/shards/{shard}/leader", "prefer-leader", "Make a voter the leader of a shard",
 		func(ctx context.Context, in *leaderInput) (*body[Accepted], error) {
 			id, err := a.resolveNode(ctx, in.Body.Node)
 			if err != nil {

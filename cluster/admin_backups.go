@@ -17,31 +17,31 @@ import (
 
 // BackupStatus is the status of the cluster's automatic backups.
 type BackupStatus struct {
-	To      string          `json:"to" doc:"Where they are kept"`
-	Last    string          `json:"last,omitempty" doc:"The newest whole backup that is known"`
-	LastOK  int64           `json:"last_ok,omitempty" doc:"When it was begun, Unix milliseconds; 0: none is known"`
-	Late    bool            `json:"late,omitempty" doc:"The next one is overdue by a quarter of backup-interval"`
-	Error   string          `json:"error,omitempty" doc:"Of the last attempt"`
-	Running *BackupProgress `json:"running,omitempty" doc:"The one that is being taken"`
+	To      string          `json:"to" doc:"The backup location"`
+	Last    string          `json:"last,omitempty" doc:"Name of the newest known complete backup"`
+	LastOK  int64           `json:"last_ok,omitempty" doc:"Start time of that backup in Unix milliseconds; 0 if none is known"`
+	Late    bool            `json:"late,omitempty" doc:"The next backup is overdue by a quarter of backup-interval"`
+	Error   string          `json:"error,omitempty" doc:"Error of the last attempt"`
+	Running *BackupProgress `json:"running,omitempty" doc:"The backup in progress"`
 }
 
 // BackupProgress is the progress of a running backup.
 type BackupProgress struct {
 	Name   string `json:"name"`
 	Begun  int64  `json:"begun" doc:"Unix milliseconds"`
-	Shards int    `json:"shards" doc:"How many it has to have"`
-	Done   int    `json:"done" doc:"How many shards are stored"`
-	Bytes  int64  `json:"bytes" doc:"Stored so far"`
+	Shards int    `json:"shards" doc:"Total number of shards"`
+	Done   int    `json:"done" doc:"Number of shards stored so far"`
+	Bytes  int64  `json:"bytes" doc:"Bytes stored so far"`
 }
 
 // ArchivedLog is the archiving status of a shard's log.
 type ArchivedLog struct {
 	Shard  uint32 `json:"shard"`
-	Index  uint64 `json:"index" doc:"The last entry that is there"`
-	Time   int64  `json:"time,omitempty" doc:"Of that entry, Unix milliseconds"`
-	Behind int64  `json:"behind" doc:"Age of the oldest write that is not there yet, seconds; 0: all are there"`
-	Needs  uint64 `json:"needs,omitempty" doc:"Entries before this one are missing: what came since can be restored after the next backup"`
-	Error  string `json:"error,omitempty" doc:"Of the last attempt"`
+	Index  uint64 `json:"index" doc:"Index of the last archived entry"`
+	Time   int64  `json:"time,omitempty" doc:"Time of that entry in Unix milliseconds"`
+	Behind int64  `json:"behind" doc:"Age of the oldest unarchived write in seconds; 0 if all are archived"`
+	Needs  uint64 `json:"needs,omitempty" doc:"The archive has a gap before this entry; later writes can be restored only after the next backup"`
+	Error  string `json:"error,omitempty" doc:"Error of the last attempt"`
 }
 
 // BackupReport describes a backup at the backup location.
@@ -50,7 +50,7 @@ type BackupReport struct {
 	Begun    int64           `json:"begun,omitempty" doc:"Unix milliseconds"`
 	Shards   int             `json:"shards"`
 	Keys     int64           `json:"keys"`
-	Bytes    int64           `json:"bytes" doc:"Stored"`
+	Bytes    int64           `json:"bytes" doc:"Bytes stored"`
 	State    string          `json:"state" enum:"whole,running,faulty,ended"`
 	Fault    string          `json:"fault,omitempty"`
 	Progress *BackupProgress `json:"progress,omitempty"`
@@ -133,7 +133,7 @@ func (a admin) runBackupRequest(ctx context.Context, s backupRequest) (done Back
 }
 
 type backupPath struct {
-	Backup string `path:"backup" doc:"Its name"`
+	Backup string `path:"backup" doc:"Name of the backup"`
 }
 
 // BackupPath returns the admin API path of a backup.
@@ -141,12 +141,12 @@ func BackupPath(name string) string { return "/v1/backups/" + url.PathEscape(nam
 
 // BackupsReport is the status of backups and log archiving.
 type BackupsReport struct {
-	Backups *BackupStatus `json:"backups,omitempty" doc:"Not there: the cluster takes no backups by itself"`
-	Logs    []ArchivedLog `json:"logs" doc:"Of the shards, as far as their leaders answer"`
+	Backups *BackupStatus `json:"backups,omitempty" doc:"Absent if the cluster takes no automatic backups"`
+	Logs    []ArchivedLog `json:"logs" doc:"Log archiving status of the shards whose leaders answer"`
 }
 
 func (a admin) registerBackups() {
-	register(a, http.MethodGet, "/v1/backup-status", "backup-status", "How it is with the cluster's backups",
+	register(a, http.MethodGet, "/v1/backup-status", "backup-status", "Get the status of backups and log archiving",
 		func(ctx context.Context, _ *noInput) (*body[BackupsReport], error) {
 			r, err := a.survey(ctx)
 			if err != nil {
@@ -154,7 +154,7 @@ func (a admin) registerBackups() {
 			}
 			return &body[BackupsReport]{r.BackupsReport}, nil
 		})
-	register(a, http.MethodGet, "/v1/backups", "list-backups", "The backups at backup-to",
+	register(a, http.MethodGet, "/v1/backups", "list-backups", "List the backups at backup-to",
 		func(ctx context.Context, _ *noInput) (*body[[]BackupReport], error) {
 			list, err := a.listBackups(ctx)
 			if err != nil {
@@ -162,7 +162,7 @@ func (a admin) registerBackups() {
 			}
 			return &body[[]BackupReport]{list}, nil
 		})
-	register(a, http.MethodGet, "/v1/backups/{backup}", "watch-backup", "A backup, and how far it is if it is being taken",
+	register(a, http.MethodGet, "/v1/backups/{backup}", "watch-backup", "Get a backup, with its progress if it is running",
 		func(ctx context.Context, in *backupPath) (*body[BackupReport], error) {
 			list, err := a.listBackups(ctx)
 			if err != nil {
@@ -173,7 +173,7 @@ func (a admin) registerBackups() {
 			}
 			return nil, huma.NewError(http.StatusNotFound, "there is no such backup")
 		})
-	register(a, http.MethodPost, "/v1/backups", "begin-backup", "Take a backup now; one that is being taken is not begun again",
+	register(a, http.MethodPost, "/v1/backups", "begin-backup", "Start a backup, unless one is running",
 		func(ctx context.Context, _ *noInput) (*body[BackupBegun], error) {
 			done, err := a.runBackupRequest(ctx, backupRequest{})
 			if err != nil {
@@ -181,7 +181,7 @@ func (a admin) registerBackups() {
 			}
 			return &body[BackupBegun]{done}, nil
 		})
-	register(a, http.MethodDelete, "/v1/backups/{backup}", "remove-backup", "Delete a backup, or end the one that is being taken",
+	register(a, http.MethodDelete, "/v1/backups/{backup}", "remove-backup", "Delete a backup, or cancel the running one",
 		func(ctx context.Context, in *backupPath) (*struct{}, error) {
 			if _, err := a.runBackupRequest(ctx, backupRequest{Remove: in.Backup}); err != nil {
 				return nil, adminError(err)

@@ -37,13 +37,13 @@ func (c *AdminClient) Call(ctx context.Context, method, path string, body, out a
 	defer func() { _ = answer.Body.Close() }() // read errors are checked
 	b, err := io.ReadAll(io.LimitReader(answer.Body, maxResponseBytes))
 	if err != nil {
-		return fmt.Errorf("answer of the admin API: %w", err)
+		return fmt.Errorf("response of the admin API: %w", err)
 	}
 	if out == nil || len(b) == 0 {
 		return nil
 	}
 	if err := json.Unmarshal(b, out); err != nil {
-		return fmt.Errorf("answer of the admin API: %w", err)
+		return fmt.Errorf("response of the admin API: %w", err)
 	}
 	return nil
 }
@@ -78,7 +78,7 @@ func (c *AdminClient) send(ctx context.Context, method, path string, body any) (
 	defer func() { _ = answer.Body.Close() }() // read errors are checked
 	b, err := io.ReadAll(io.LimitReader(answer.Body, maxResponseBytes))
 	if err != nil {
-		return nil, fmt.Errorf("answer of the admin API: %w", err)
+		return nil, fmt.Errorf("response of the admin API: %w", err)
 	}
 	return nil, responseError(answer, b)
 }

@@ -25,7 +25,7 @@ type Marks interface {
 
 // MakeMark is a request to create a restore point.
 type MakeMark struct {
-	Name string `json:"name,omitempty" doc:"Without one, the mark is answered and not kept"`
+	Name string `json:"name,omitempty" doc:"Without a name, the restore point is returned but not stored"`
 }
 
 // Cut creates a restore point across all shards, without storing it.
@@ -35,7 +35,7 @@ func (s *Source) Cut(ctx context.Context) (Cut, error) {
 }
 
 func (a admin) registerMarks() {
-	register(a, http.MethodGet, "/v1/marks", "list-marks", "The marks that are kept where the backups are",
+	register(a, http.MethodGet, "/v1/marks", "list-marks", "List the restore points at the backup location",
 		func(ctx context.Context, _ *noInput) (*body[[]NamedCut], error) {
 			if a.Marks == nil {
 				return nil, errNoMarks
@@ -46,10 +46,10 @@ func (a admin) registerMarks() {
 			}
 			return &body[[]NamedCut]{list}, nil
 		})
-	register(a, http.MethodPost, "/v1/marks", "make-mark", "Mark a moment that can be restored exactly, over all shards", a.createRestorePoint)
+	register(a, http.MethodPost, "/v1/marks", "make-mark", "Create a restore point that is consistent across all shards", a.createRestorePoint)
 }
 
-var errNoMarks = huma.NewError(http.StatusNotFound, "this node keeps no marks")
+var errNoMarks = huma.NewError(http.StatusNotFound, "this node does not store restore points")
 
 // createRestorePoint creates a restore point, and stores it if the request gives it a name.
 func (a admin) createRestorePoint(ctx context.Context, in *body[MakeMark]) (*body[NamedCut], error) {

@@ -30,7 +30,7 @@ type migrationPath struct {
 }
 
 func (a admin) registerMoves() {
-	register(a, http.MethodGet, "/v1/moves", "list-moves", "The moves of replicas that are under way",
+	register(a, http.MethodGet, "/v1/moves", "list-moves", "List the replica moves in progress",
 		func(ctx context.Context, _ *noInput) (*body[[]MoveReport], error) {
 			r, err := a.survey(ctx)
 			if err != nil {
@@ -38,7 +38,7 @@ func (a admin) registerMoves() {
 			}
 			return &body[[]MoveReport]{r.Moves}, nil
 		})
-	register(a, http.MethodGet, "/v1/moves/{move}", "watch-move", "How far a move has come; not found: it has ended",
+	register(a, http.MethodGet, "/v1/moves/{move}", "watch-move", "Get the progress of a move; 404 if it has ended",
 		func(ctx context.Context, in *movePath) (*body[MoveReport], error) {
 			r, err := a.survey(ctx)
 			if err != nil {
@@ -46,17 +46,17 @@ func (a admin) registerMoves() {
 			}
 			m := find(r.Moves, func(m *MoveReport) bool { return m.ID == in.Move })
 			if m == nil {
-				return nil, huma.NewError(http.StatusNotFound, "no such move is under way")
+				return nil, huma.NewError(http.StatusNotFound, "no such move is in progress")
 			}
 			return &body[MoveReport]{*m}, nil
 		})
-	register(a, http.MethodPost, "/v1/moves", "start-move", "Move a shard's replica from node to node", a.startMove)
+	register(a, http.MethodPost, "/v1/moves", "start-move", "Move a shard's replica to another node", a.startMove)
 	about := func(op func(uint64) Op) func(context.Context, *movePath) (*body[Accepted], error) {
 		return func(ctx context.Context, in *movePath) (*body[Accepted], error) { return a.apply(ctx, op(in.Move)) }
 	}
-	register(a, http.MethodPost, "/v1/moves/{move}/pause", "pause-move", "Have a move rest", about(func(id uint64) Op { return &PauseMove{id} }))
-	register(a, http.MethodPost, "/v1/moves/{move}/resume", "resume-move", "Have a move go on", about(func(id uint64) Op { return &ResumeMove{id} }))
-	register(a, http.MethodDelete, "/v1/moves/{move}", "cancel-move", "Take a move back", about(func(id uint64) Op { return &CancelMove{id} }))
+	register(a, http.MethodPost, "/v1/moves/{move}/pause", "pause-move", "Pause a move", about(func(id uint64) Op { return &PauseMove{id} }))
+	register(a, http.MethodPost, "/v1/moves/{move}/resume", "resume-move", "Resume a move", about(func(id uint64) Op { return &ResumeMove{id} }))
+	register(a, http.MethodDelete, "/v1/moves/{move}", "cancel-move", "Cancel a move", about(func(id uint64) Op { return &CancelMove{id} }))
 }
 
 func (a admin) startMove(ctx context.Context, in *body[StartMove]) (*body[Accepted], error) {
@@ -72,7 +72,7 @@ func (a admin) startMove(ctx context.Context, in *body[StartMove]) (*body[Accept
 }
 
 func (a admin) registerMigrations() {
-	register(a, http.MethodGet, "/v1/migrations", "list-migrations", "The migrations of slots that are under way",
+	register(a, http.MethodGet, "/v1/migrations", "list-migrations", "List the slot migrations in progress",
 		func(ctx context.Context, _ *noInput) (*body[[]MigrationReport], error) {
 			r, err := a.survey(ctx)
 			if err != nil {
@@ -80,7 +80,7 @@ func (a admin) registerMigrations() {
 			}
 			return &body[[]MigrationReport]{r.Migrations}, nil
 		})
-	register(a, http.MethodGet, "/v1/migrations/{migration}", "watch-migration", "How far a migration has come; not found: it has ended",
+	register(a, http.MethodGet, "/v1/migrations/{migration}", "watch-migration", "Get the progress of a migration; 404 if it has ended",
 		func(ctx context.Context, in *migrationPath) (*body[MigrationReport], error) {
 			r, err := a.survey(ctx)
 			if err != nil {
@@ -88,21 +88,21 @@ func (a admin) registerMigrations() {
 			}
 			m := find(r.Migrations, func(m *MigrationReport) bool { return m.ID == in.Migration })
 			if m == nil {
-				return nil, huma.NewError(http.StatusNotFound, "no such migration is under way")
+				return nil, huma.NewError(http.StatusNotFound, "no such migration is in progress")
 			}
 			return &body[MigrationReport]{*m}, nil
 		})
-	register(a, http.MethodPost, "/v1/migrations", "start-migration", "Take slots from one shard to another", a.startMigration)
+	register(a, http.MethodPost, "/v1/migrations", "start-migration", "Migrate slots from one shard to another", a.startMigration)
 	about := func(op func(uint64) Op) func(context.Context, *migrationPath) (*body[Accepted], error) {
 		return func(ctx context.Context, in *migrationPath) (*body[Accepted], error) {
 			return a.apply(ctx, op(in.Migration))
 		}
 	}
-	register(a, http.MethodPost, "/v1/migrations/{migration}/pause", "pause-migration", "Have a migration rest",
+	register(a, http.MethodPost, "/v1/migrations/{migration}/pause", "pause-migration", "Pause a migration",
 		about(func(id uint64) Op { return &PauseMigration{id} }))
-	register(a, http.MethodPost, "/v1/migrations/{migration}/resume", "resume-migration", "Have a migration go on",
+	register(a, http.MethodPost, "/v1/migrations/{migration}/resume", "resume-migration", "Resume a migration",
 		about(func(id uint64) Op { return &ResumeMigration{id} }))
-	register(a, http.MethodDelete, "/v1/migrations/{migration}", "cancel-migration", "Take a migration back",
+	register(a, http.MethodDelete, "/v1/migrations/{migration}", "cancel-migration", "Cancel a migration",
 		about(func(id uint64) Op { return &CancelMigration{id} }))
 }
 

@@ -74,15 +74,15 @@ func testAdmin(t *testing.T, w *world) {
 		err := c.Call(ctx, http.MethodPost, "/v1/moves", StartMove{s.ID, from, string(to)}, nil)
 		return err != nil && strings.Contains(err.Error(), "has no replica")
 	})
-	refused("is no member", http.MethodPost, "/v1/moves", StartMove{s.ID, "nobody", string(to)})
-	refused("fits 4 nodes", http.MethodPost, NodePath("000", "/drain"), nil)
+	refused("is not a member", http.MethodPost, "/v1/moves", StartMove{s.ID, "nobody", string(to)})
+	refused("matches 4 nodes", http.MethodPost, NodePath("000", "/drain"), nil)
 	refused("no move 99", http.MethodPost, "/v1/moves/99/pause", nil)
 	refused("validation failed", http.MethodPost, "/v1/moves", map[string]any{"shard": "x"})
 	refused("owns", http.MethodDelete, "/v1/shards/1", nil)
 
 	var migration Accepted
 	call(http.MethodPost, "/v1/migrations", StartMigration{1, 2, []Range{{From: 0, To: 99}}}, &migration)
-	refused("is under way", http.MethodPost, "/v1/migrations", StartMigration{1, 2, []Range{{From: 99, To: 100}}})
+	refused("is in progress", http.MethodPost, "/v1/migrations", StartMigration{1, 2, []Range{{From: 99, To: 100}}})
 	path := "/v1/migrations/" + itoa(migration.ID)
 	call(http.MethodPost, path+"/pause", nil, nil)
 	var m Migration

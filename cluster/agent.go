@@ -55,7 +55,7 @@ func (o *AgentOptions) EnsureDefaults() {
 // Validate returns an error that lists all invalid options.
 func (o *AgentOptions) Validate() error {
 	var f problems
-	f.check(isHexID(string(o.Self)), "cluster options: Self is no node's ID")
+	f.check(isHexID(string(o.Self)), "cluster options: Self is not a valid node ID")
 	f.check(o.Meta != nil, "cluster options: no Meta")
 	f.check(o.Client != nil, "cluster options: no Client")
 	f.check(o.Replicas != nil, "cluster options: no Replicas")
@@ -314,7 +314,7 @@ func (a *Agent) manageGroup(group uint32, r Replica) {
 			a.startTransferCooldown(group)
 		}
 		a.opts.Logger.Info("cluster: membership", "group", group, "change", action.Kind.String(), "node", action.Node)
-		if err := act(r, action, configAddress(v, action.Node, r), g.Index); err != nil {
+		if err := changeMembership(r, action, configAddress(v, action.Node, r), g.Index); err != nil {
 			a.logError("membership", err)
 			return
 		}
@@ -324,8 +324,8 @@ func (a *Agent) manageGroup(group uint32, r Replica) {
 	}
 }
 
-// applyAction executes a membership change, conditional on the index of the configuration.
-func act(r Replica, action Action, address raft.ServerAddress, index uint64) error {
+// changeMembership executes a membership change, conditional on the index of the configuration.
+func changeMembership(r Replica, action Action, address raft.ServerAddress, index uint64) error {
 	id := raft.ServerID(action.Node)
 	switch action.Kind {
 	case ActAddLearner:
@@ -416,7 +416,7 @@ func (a *Agent) reportGroupState(v *View, group uint32, r Replica) *View {
 	defer cancel()
 	if group == MetaGroup {
 		v, err := a.opts.Meta.Latest(ctx)
-		a.logError("read the document", err)
+		a.logError("read the metadata", err)
 		return v
 	}
 	var s *Shard
@@ -429,7 +429,7 @@ func (a *Agent) reportGroupState(v *View, group uint32, r Replica) *View {
 	var err error
 	if term := r.Stats().Term; s.Term < term && r.CanRead() {
 		if v, err = a.opts.Meta.Do(ctx, SetLeader{group, a.opts.Self, term}); err != nil {
-			a.logError("note the leader", err)
+			a.logError("record the leader", err)
 			return nil
 		}
 	}

@@ -143,7 +143,7 @@ func (c *Client) send(ctx context.Context, method, address, path string, changes
 	defer func() { _ = response.Body.Close() }() // read errors are checked
 	answer, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes+1))
 	if err == nil && len(answer) > maxResponseBytes {
-		err = fmt.Errorf("it answers with more than %d bytes", maxResponseBytes)
+		err = fmt.Errorf("the response exceeds %d bytes", maxResponseBytes)
 	}
 	if err != nil {
 		if changes {
@@ -159,7 +159,7 @@ func (c *Client) send(ctx context.Context, method, address, path string, changes
 		return f.decode()
 	}
 	if err := json.Unmarshal(answer, out); err != nil {
-		return fmt.Errorf("answer of node %s: %w", address, err)
+		return fmt.Errorf("response of node %s: %w", address, err)
 	}
 	return nil
 }
@@ -231,7 +231,7 @@ func (c *Client) Join(ctx context.Context, address, clusterID string, self Node)
 		return Document{}, fmt.Errorf("join the cluster of %s: %w", address, err)
 	}
 	if err := j.Document.Validate(); err != nil {
-		return Document{}, fmt.Errorf("join the cluster of %s: it answers with a bad document: %w", address, err)
+		return Document{}, fmt.Errorf("join the cluster of %s: it returned invalid cluster metadata: %w", address, err)
 	}
 	return j.Document, nil
 }

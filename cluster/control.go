@@ -238,7 +238,7 @@ func (c control) meta() (*Meta, error) {
 	if m := c.Meta(); m != nil {
 		return m, nil
 	}
-	return nil, errors.New("this node is no member of a cluster yet")
+	return nil, errors.New("this node is not a member of a cluster yet")
 }
 
 func (c control) handlePing(r *http.Request) (any, error) {
@@ -326,7 +326,7 @@ func (c control) handleOp(r *http.Request) (any, error) {
 // accepted.
 func checkArch(r *http.Request) error {
 	if there := r.Header.Get(headerArch); there != "" && there != runtime.GOARCH {
-		return refuse("the node runs on %.20q, this cluster on %s: all nodes need the same kind of processor", there, runtime.GOARCH)
+		return refuse("the node runs on %.20q, this cluster on %s: all nodes need the same CPU architecture", there, runtime.GOARCH)
 	}
 	return nil
 }

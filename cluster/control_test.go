@@ -32,7 +32,7 @@ func testOtherProcessors(t *testing.T, w *world) {
 	op, err := EncodeOp(joining)
 	w.check(err)
 	for path, body := range map[string][]byte{pathJoin: join, pathOp: op} {
-		if code, text := ask(path, "z80", body); code != http.StatusConflict || !strings.Contains(text, "the same kind of processor") {
+		if code, text := ask(path, "z80", body); code != http.StatusConflict || !strings.Contains(text, "the same CPU architecture") {
 			t.Errorf("%s on another processor: %d %s", path, code, text)
 		}
 	}

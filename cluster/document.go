@@ -175,16 +175,16 @@ func (d *Document) VotersIn(s *Shard) int {
 func (d *Document) totalReplicas() int { return d.ReplicationFactor + d.ReadReplicas }
 
 // ErrDocument is wrapped by all errors about malformed or invalid encoded metadata.
-var ErrDocument = errors.New("malformed cluster document")
+var ErrDocument = errors.New("malformed cluster metadata")
 
 // Encode returns the metadata as JSON. It fails if the result exceeds MaxDocument.
 func (d *Document) Encode() ([]byte, error) {
 	b, err := json.Marshal(d)
 	if err != nil {
-		return nil, fmt.Errorf("encode the cluster document: %w", err)
+		return nil, fmt.Errorf("encode the cluster metadata: %w", err)
 	}
 	if len(b) > MaxDocument {
-		return nil, fmt.Errorf("the cluster document would have %d bytes, more than %d", len(b), MaxDocument)
+		return nil, fmt.Errorf("the cluster metadata would have %d bytes, more than %d", len(b), MaxDocument)
 	}
 	return b, nil
 }
@@ -212,7 +212,7 @@ func strictJSON(b []byte, v any) error {
 		return err
 	}
 	if r.More() {
-		return errors.New("there is something after the value")
+		return errors.New("unexpected data after the JSON value")
 	}
 	return nil
 }

@@ -11,7 +11,7 @@ func (d *Document) Readers(s *Shard) []NodeID {
 // the average number of replicas, rounded up, so 1 is the best possible value.
 type Imbalance struct {
 	Replicas float64 `json:"replicas" doc:"The replicas of the fullest node, divided by the average rounded up"`
-	Slots    float64 `json:"slots" doc:"The same for the slots of these replicas, as if all shards had equally many"`
+	Slots    float64 `json:"slots" doc:"The slots of the fullest node, divided by a fair share of equally sized shards"`
 }
 
 // Imbalance measures how evenly replicas and slots are spread over the nodes.

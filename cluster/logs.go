@@ -62,7 +62,7 @@ func openLog(replicas Replicas, shard uint32, from, to uint64) (Snapshot, error)
 	p := &logStream{group: group, from: from, to: to}
 	var err error
 	if p.before, p.entries, err = group.ReadSettled(from-1, logReadBytes, func() {}); errors.Is(err, raft.ErrLogNotFound) {
-		err = fmt.Errorf("%w: shard %d has no entry %d any more", ErrLogGone, shard, from-1)
+		err = fmt.Errorf("%w: shard %d no longer has entry %d", ErrLogGone, shard, from-1)
 	}
 	return p, err
 }
@@ -199,7 +199,7 @@ func DecodeLog(r io.Reader, from uint64, visit func(e LogEntry) error) error {
 	if errors.Is(err, io.EOF) {
 		err = io.ErrUnexpectedEOF
 	}
-	return fmt.Errorf("the log was not sent to its end: %w", err)
+	return fmt.Errorf("the log stream is incomplete: %w", err)
 }
 
 // readEntryData reads an entry's length and data. It returns nil for an entry that is not a command.
@@ -209,7 +209,7 @@ func readEntryData(in *bufio.Reader) ([]byte, error) {
 		return nil, err
 	}
 	if size > raftfsm.MaxEntry+1 {
-		return nil, fmt.Errorf("an entry of %d bytes", size)
+		return nil, fmt.Errorf("an entry of %d bytes is too large", size)
 	}
 	data := bytes.NewBuffer([]byte{}) // grows with the data received, since size is untrusted
 	_, err = io.CopyN(data, in, int64(size-1))

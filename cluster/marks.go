@@ -35,7 +35,7 @@ const (
 	minMarkBackoff    = 10 * time.Millisecond // base delay between attempts; doubles each time
 	maxMarkBackoff    = time.Second
 
-	// minimum delay after an attempt that may have held writes for the full time
+	// backoffAfterHold is the minimum delay after an attempt that may have held writes for the full time.
 	backoffAfterHold = 5 * maxHoldTime
 )
 
@@ -56,7 +56,7 @@ type Position struct {
 // acknowledged before that one was sent.
 type Cut struct {
 	Time   int64               `json:"time" doc:"Unix milliseconds"`
-	Shards map[uint32]Position `json:"shards" doc:"By shard: the last entry that belongs to it"`
+	Shards map[uint32]Position `json:"shards" doc:"By shard: the last entry that the restore point includes"`
 }
 
 // Markable is the part of a local replica that is needed to create restore points.
@@ -176,7 +176,7 @@ type Marker struct {
 }
 
 // ErrNoMark is returned when no restore point could be created. Writes continue normally.
-var ErrNoMark = errors.New("no mark was made")
+var ErrNoMark = errors.New("no restore point was created")
 
 // Cut creates a restore point, in up to maxMarkAttempts attempts.
 func (m *Marker) Cut(ctx context.Context) (Cut, error) {
@@ -217,7 +217,7 @@ func (m *Marker) attempt(ctx context.Context, leaders map[uint32]NodeID) (cut Cu
 	none := map[uint32]raftfsm.Hold{}
 	for _, s := range v.Document.Shards {
 		if !s.Born {
-			return cut, fmt.Errorf("shard %d has not been founded yet", s.ID)
+			return cut, fmt.Errorf("shard %d has not been bootstrapped yet", s.ID)
 		}
 		none[s.ID] = raftfsm.Hold{}
 	}
@@ -260,7 +260,7 @@ func (m *Marker) holdAll(ctx context.Context, v *View, shards map[uint32]raftfsm
 }
 
 // broadcastStep runs a step on the leaders of the shards, on all nodes concurrently. It returns the results received,
-// and an error unless every shard succeeded. It updates leaders with what it learns.
+// and an error unless every shard succeeded. It updates leaders from the results.
 func (m *Marker) broadcastStep(ctx context.Context, v *View, path string, shards map[uint32]raftfsm.Hold, leaders map[uint32]NodeID) (markResults, error) {
 	steps := map[NodeID]markRequest{}
 	for shard, h := range shards {

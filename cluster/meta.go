@@ -24,7 +24,7 @@ var (
 	// ErrNoLeader means that no leader of the meta group could be reached in time.
 	ErrNoLeader = errors.New("the meta group has no leader at the moment")
 	// ErrNoDocument means that this node has not received the metadata yet.
-	ErrNoDocument = errors.New("the cluster's document has not arrived here yet")
+	ErrNoDocument = errors.New("this node has not received the cluster metadata yet")
 )
 
 // MetaPort is the part of the local meta group replica that Meta uses. raftfsm.Group implements it.
@@ -66,7 +66,7 @@ func (o *MetaOptions) EnsureDefaults() {
 // Validate returns an error that lists all invalid options.
 func (o *MetaOptions) Validate() error {
 	var f problems
-	f.check(isHexID(string(o.Self)), "cluster options: Self is no node's ID")
+	f.check(isHexID(string(o.Self)), "cluster options: Self is not a valid node ID")
 	f.check(o.Group != nil, "cluster options: no Group")
 	f.check(o.Engine != nil, "cluster options: no Engine")
 	f.check(o.Client != nil, "cluster options: no Client")
@@ -139,7 +139,7 @@ func (m *Meta) refreshLoop() {
 		applied := m.opts.Engine.AppliedIndex()
 		if err := m.refresh(); err != nil && applied != broken {
 			broken = applied
-			m.opts.Logger.Error("the cluster's document cannot be read; the last one goes on", "error", err)
+			m.opts.Logger.Error("the cluster metadata cannot be read; keeping the previous version", "error", err)
 		}
 	}
 }
@@ -184,7 +184,7 @@ func readStored(e DocumentStore, known []byte) (stored []byte, found bool, err e
 	row := command.Lookup([]byte("GET"))
 	args := [][]byte{[]byte(row.Name), []byte(command.MetaKey)}
 	if _, err := e.Detached(row, 0, args, e.Clock(), 0, &text); err != nil {
-		return nil, false, fmt.Errorf("read the cluster's document: %w", err)
+		return nil, false, fmt.Errorf("read the cluster metadata: %w", err)
 	}
 	return text.bytes, text.found, nil
 }
@@ -267,7 +267,7 @@ func (m *Meta) Wait(ctx context.Context, wanted func(*View) bool) (*View, error)
 		case <-m.stop:
 			return nil, raftfsm.ErrClosed
 		case <-ctx.Done():
-			return nil, fmt.Errorf("wait for the cluster's document: %w", context.Cause(ctx))
+			return nil, fmt.Errorf("wait for the cluster metadata: %w", context.Cause(ctx))
 		}
 	}
 }

@@ -47,7 +47,7 @@ func (m *Meta) Found(ctx context.Context, d Document) error {
 	}
 	done, err := m.propose(ctx, command.MetaArgs(0, text))
 	if err == nil && !done {
-		err = refuse("the cluster has been founded already")
+		err = refuse("the cluster has already been bootstrapped")
 	}
 	return err
 }
@@ -231,7 +231,7 @@ func (m *Meta) propose(ctx context.Context, args [][]byte) (done bool, err error
 	}
 }
 
-var errStopping = errors.New("the node stops")
+var errStopping = errors.New("the node is stopping")
 
 // barrier returns the metadata including all committed changes, on the meta group's leader. It confirms leadership by
 // committing a compare-and-set on a version that never exists.
@@ -264,5 +264,5 @@ func (s *storeReply) Begin(int) reply.Writer { return s }
 func (s *storeReply) End(int)                {}
 func (s *storeReply) Simple(string)          { s.ok = true }
 func (s *storeReply) Error(text string) {
-	s.err = fmt.Errorf("the cluster's document cannot be stored: %s", text)
+	s.err = fmt.Errorf("the cluster metadata cannot be stored: %s", text)
 }

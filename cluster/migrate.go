@@ -94,7 +94,7 @@ func (g *Migrator) Sent() int64 { return g.sent.Load() }
 // ErrPaused is returned by Migrator.Run when an operator has paused the migration.
 var ErrPaused = errors.New("the migration is paused")
 
-var errNoView = errors.New("the cluster's document is not known here yet")
+var errNoView = errors.New("the cluster metadata is not known here yet")
 
 // Run starts a new attempt of a migration, and drives it until it ends, is paused or fails. After a pause or a failure
 // it may be called again. Only the source's leader may call it, with a ctx that ends when its leadership does.

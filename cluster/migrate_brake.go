@@ -10,7 +10,7 @@ import (
 
 // ErrBusy means that a shard cannot accept slots or records at the moment. Nothing was applied, and the migration waits
 // if it can.
-var ErrBusy = errors.New("the shard takes no slots now")
+var ErrBusy = errors.New("the shard cannot accept slots now")
 
 // busyError is an ErrBusy with a reason.
 type busyError struct{ reason string }
@@ -28,7 +28,7 @@ func (d *Document) Receives(migration uint64, shard uint32, voters int) error {
 	m, s := d.Migration(migration), d.Shard(shard)
 	switch {
 	case m == nil || s == nil:
-		return Busy("migration %d is not known there", migration)
+		return Busy("migration %d is not known to the target yet", migration)
 	case m.State != MigrationCopying:
 		return nil
 	}

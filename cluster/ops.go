@@ -141,7 +141,7 @@ func applyChange(d Document, change func(Document) (Document, error)) (next Docu
 		next.Epoch++
 	}
 	if err := next.Validate(); err != nil {
-		return d, false, fmt.Errorf("the change would break the document: %w", err)
+		return d, false, fmt.Errorf("the change would make the cluster metadata invalid: %w", err)
 	}
 	return next, true, nil
 }
@@ -244,10 +244,10 @@ const readReplicasLevel = 3
 // Apply implements Op.
 func (o SetReadReplicas) Apply(d Document) (Document, error) {
 	if most := MaxReplicas - d.ReplicationFactor; o.Replicas < 0 || o.Replicas > most {
-		return d, refuse("%d replicas for reads: 0 … %d are possible beside %d others", o.Replicas, most, d.ReplicationFactor)
+		return d, refuse("%d read replicas: 0 … %d are possible beside %d others", o.Replicas, most, d.ReplicationFactor)
 	}
 	if old := find(d.Nodes, func(n *Node) bool { return n.FeatureLevel < readReplicasLevel }); old != nil {
-		return d, refuse("node %s does not know replicas for reads: upgrade it first", old.Client)
+		return d, refuse("node %s does not support read replicas: upgrade it first", old.Client)
 	}
 	d.ReadReplicas, d.BoundedVoters = o.Replicas, d.BoundedVoters || o.Replicas > 0
 	return d, nil
@@ -268,11 +268,11 @@ func (o AddShards) Apply(d Document) (Document, error) {
 	}
 	ring := NewRing(d.upNodes())
 	if ring.Len() == 0 {
-		return d, refuse("there is no node that could found a shard")
+		return d, refuse("there is no node that could bootstrap a shard")
 	}
 	d = d.Clone()
 	if d.LastShard > 1<<30 {
-		return d, refuse("the numbers of shards are used up")
+		return d, refuse("shard IDs are exhausted")
 	}
 	for range o.Count {
 		d.LastShard++
@@ -299,11 +299,11 @@ func (o RemoveShard) Apply(d Document) (Document, error) {
 	case len(s.Slots) > 0:
 		return d, refuse("shard %d owns %d slots: migrate them first", o.Shard, CountSlots(s.Slots))
 	case d.activeMove(o.Shard) != nil:
-		return d, refuse("move %d of shard %d is under way", d.activeMove(o.Shard).ID, o.Shard)
+		return d, refuse("move %d of shard %d is in progress", d.activeMove(o.Shard).ID, o.Shard)
 	}
 	for _, m := range d.Migrations {
 		if m.From == o.Shard || m.To == o.Shard {
-			return d, refuse("migration %d of shard %d is under way", m.ID, o.Shard)
+			return d, refuse("migration %d of shard %d is in progress", m.ID, o.Shard)
 		}
 	}
 	d = d.Clone()
@@ -324,7 +324,7 @@ func (o SetBorn) Apply(d Document) (Document, error) {
 	case s == nil:
 		return d, refuse("there is no shard %d", o.Shard)
 	case s.Founder != o.Node:
-		return d, refuse("shard %d is founded by node %s, not by %s", o.Shard, s.Founder, o.Node)
+		return d, refuse("shard %d is bootstrapped by node %s, not by %s", o.Shard, s.Founder, o.Node)
 	case s.Born:
 		return d, nil
 	}
@@ -349,7 +349,7 @@ func (o SetLeader) Apply(d Document) (Document, error) {
 	case s == nil:
 		return d, refuse("there is no shard %d", o.Shard)
 	case d.Node(o.Node) == nil:
-		return d, refuse("node %s is no member", o.Node)
+		return d, refuse("node %s is not a member", o.Node)
 	case o.Term <= s.Term:
 		return d, nil
 	}

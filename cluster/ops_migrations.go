@@ -32,15 +32,15 @@ func (o MigrateSlots) Apply(d Document) (Document, error) {
 	case from == to:
 		return d, refuse("shard %d has the slots already", o.To)
 	case !from.Born:
-		return d, refuse("shard %d has not been founded yet", o.From)
+		return d, refuse("shard %d has not been bootstrapped yet", o.From)
 	case !to.Born:
-		return d, refuse("shard %d has not been founded yet", o.To)
+		return d, refuse("shard %d has not been bootstrapped yet", o.To)
 	case len(o.Slots) == 0:
 		return d, refuse("no slots are named")
 	case len(o.Slots) > Slots:
 		return d, refuse("%d ranges of slots, more than there are slots", len(o.Slots))
 	case len(d.Migrations) == MaxMigrations:
-		return d, refuse("%d migrations are under way already", MaxMigrations)
+		return d, refuse("%d migrations are already in progress", MaxMigrations)
 	}
 	for _, r := range o.Slots {
 		if r.From > r.To || r.To >= Slots {
@@ -50,10 +50,10 @@ func (o MigrateSlots) Apply(d Document) (Document, error) {
 	slots := union(o.Slots, nil)
 	for _, m := range d.Migrations {
 		if m.ID+keyspace.RememberedMigrations/2 <= d.NextID {
-			return d, refuse("migration %d began long ago: resume it, or take it back, before others begin", m.ID)
+			return d, refuse("migration %d began long ago: resume or cancel it before starting others", m.ID)
 		}
 		if overlap(m.Slots, slots) {
-			return d, refuse("migration %d of some of these slots is under way", m.ID)
+			return d, refuse("migration %d of some of these slots is in progress", m.ID)
 		}
 	}
 	if foreign := without(slots, from.Slots); len(foreign) > 0 {
@@ -201,7 +201,7 @@ func (o EndMigration) Apply(d Document) (Document, error) {
 // also updates the slot map.
 func (d Document) changeMigration(id uint64, change func(*Migration) error) (Document, error) {
 	if d.Migration(id) == nil {
-		return d, refuse("there is no migration %d under way", id)
+		return d, refuse("there is no migration %d in progress", id)
 	}
 	next := d.Clone()
 	m := next.Migration(id)

@@ -14,15 +14,15 @@ type MoveReplica struct {
 func (o MoveReplica) Apply(d Document) (Document, error) {
 	s, to := d.Shard(o.Shard), d.Node(o.To)
 	if m := d.activeMove(o.Shard); m != nil {
-		return d, refuse("move %d of shard %d is under way", m.ID, o.Shard)
+		return d, refuse("move %d of shard %d is in progress", m.ID, o.Shard)
 	}
 	switch {
 	case s == nil:
 		return d, refuse("there is no shard %d", o.Shard)
 	case !s.Born:
-		return d, refuse("shard %d has not been founded yet", o.Shard)
+		return d, refuse("shard %d has not been bootstrapped yet", o.Shard)
 	case to == nil:
-		return d, refuse("node %.40s is no member", o.To)
+		return d, refuse("node %.40s is not a member", o.To)
 	case to.State != NodeUp:
 		return d, refuse("node %s is %s", o.To, to.State)
 	case !slices.Contains(s.Replicas, o.From):
@@ -31,7 +31,7 @@ func (o MoveReplica) Apply(d Document) (Document, error) {
 		return d, refuse("node %s has a replica of shard %d already", o.To, o.Shard)
 	}
 	if len(d.Moves) == MaxMoves {
-		return d, refuse("%d moves are under way already", MaxMoves)
+		return d, refuse("%d moves are already in progress", MaxMoves)
 	}
 	d = d.Clone()
 	s = d.Shard(o.Shard)
@@ -71,7 +71,7 @@ func (o ResumeMove) Apply(d Document) (Document, error) { return d.pauseMove(o.M
 
 func (d Document) pauseMove(id uint64, paused bool) (Document, error) {
 	if d.Move(id) == nil {
-		return d, refuse("there is no move %d under way", id)
+		return d, refuse("there is no move %d in progress", id)
 	}
 	d = d.Clone()
 	d.Move(id).Paused = paused
@@ -88,7 +88,7 @@ type CancelMove struct {
 func (o CancelMove) Apply(d Document) (Document, error) {
 	m := d.Move(o.Move)
 	if m == nil {
-		return d, refuse("there is no move %d under way", o.Move)
+		return d, refuse("there is no move %d in progress", o.Move)
 	}
 	if m.Canceled {
 		return d, nil

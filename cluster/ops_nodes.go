@@ -25,7 +25,7 @@ func (o Join) Apply(d Document) (Document, error) {
 	}
 	known := d.Node(n.ID)
 	if known == nil && o.ClusterID != "" {
-		return d, removal{refusal{"node " + string(n.ID) + " was removed from the cluster: to use its machine again, empty its data folder, and have it join anew"}}
+		return d, removal{refusal{"node " + string(n.ID) + " was removed from the cluster: to use its machine again, empty its data directory and join it as a new node"}}
 	}
 	if err := o.checkCompatible(&d, known); err != nil {
 		return d, err
@@ -59,7 +59,7 @@ func (o Join) Apply(d Document) (Document, error) {
 // cases its level must not be below another member's, whose entries it could not apply.
 func (o Join) checkCompatible(d *Document, known *Node) error {
 	if old := find(d.Nodes, func(n *Node) bool { return n.ID != o.Node.ID && n.FeatureLevel < readsOnlyLevel }); old != nil && o.Node.ReadsOnly {
-		return refuse("node %s does not know read-replica-node: upgrade it first", old.Client)
+		return refuse("node %s does not support read-replica-node: upgrade it first", old.Client)
 	}
 	if known != nil && known.State != NodeGone && o.Node.FeatureLevel >= known.FeatureLevel {
 		return nil
@@ -86,7 +86,7 @@ type Drain struct {
 func (o Drain) Apply(d Document) (Document, error) {
 	n := d.Node(o.Node)
 	if n == nil {
-		return d, refuse("node %.40s is no member", o.Node)
+		return d, refuse("node %.40s is not a member", o.Node)
 	}
 	if n.State == NodeDraining || n.State == NodeGone && d.isSuperseded(n) { // a superseded node is removed automatically
 		return d, nil
@@ -118,7 +118,7 @@ type Undrain struct {
 func (o Undrain) Apply(d Document) (Document, error) {
 	n := d.Node(o.Node)
 	if n == nil {
-		return d, refuse("node %.40s is no member", o.Node)
+		return d, refuse("node %.40s is not a member", o.Node)
 	}
 	if n.State != NodeDraining {
 		return d, nil
@@ -136,7 +136,7 @@ type Remove struct {
 // Apply implements Op.
 func (o Remove) Apply(d Document) (Document, error) {
 	if d.Node(o.Node) == nil {
-		return d, refuse("node %.40s is no member", o.Node)
+		return d, refuse("node %.40s is not a member", o.Node)
 	}
 	if err := d.checkRemovable(o.Node); err != nil {
 		return d, err
@@ -167,7 +167,7 @@ func (d *Document) checkRemovable(id NodeID) error {
 	}
 	for _, m := range d.Moves {
 		if m.From == id {
-			return refuse("move %d takes a replica of shard %d away from node %s and is still under way", m.ID, m.Shard, id)
+			return refuse("move %d takes a replica of shard %d away from node %s and is still in progress", m.ID, m.Shard, id)
 		}
 	}
 	if slices.Contains(d.Voters, id) {

@@ -16,7 +16,7 @@ type Recover struct {
 // Apply implements Op.
 func (o Recover) Apply(d Document) (Document, error) {
 	if d.Node(o.Self) == nil {
-		return d, refuse("node %.40s is no member", o.Self)
+		return d, refuse("node %.40s is not a member", o.Self)
 	}
 	if d.ClusterID == o.ClusterID {
 		return d, nil

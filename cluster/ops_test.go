@@ -50,16 +50,16 @@ func TestRefusals(t *testing.T) {
 	}{
 		{d, Join{ClusterID: strings.Repeat("0", 40), Node: aNode(5, "")}, "another cluster"},
 		{d, Join{ClusterID: d.ClusterID, Node: aNode(5, "")}, "was removed from the cluster"},
-		{d, Recover{ClusterID: strings.Repeat("0", 40), Self: id(9)}, "no member"},
+		{d, Recover{ClusterID: strings.Repeat("0", 40), Self: id(9)}, "not a member"},
 		{d, Join{Node: Node{ID: "x"}}, "not 40 hexadecimal digits"},
 		{d, Join{Node: at(aNode(5, ""), aNode(1, "").Peer)}, "has the address"},
 		{d, Join{Node: level(aNode(5, ""), 2)}, "they do not match"},
 		{d, Join{Node: level(aNode(5, ""), 0)}, "the feature level 0"},
-		{d, Drain{id(9)}, "no member"},
+		{d, Drain{id(9)}, "not a member"},
 		{one, Drain{id(1)}, "the last one"},
 		{three(t, 1), Drain{id(1)}, "add a node"},
-		{d, Undrain{id(9)}, "no member"},
-		{d, Remove{id(9)}, "no member"},
+		{d, Undrain{id(9)}, "not a member"},
+		{d, Remove{id(9)}, "not a member"},
 		{one, Remove{id(1)}, "the last one"},
 		{lastVoter(t), Remove{id(1)}, "is the last voter of the meta group"},
 		{three(t, 1), Remove{id(1)}, "has a replica of shard 1"},
@@ -69,10 +69,10 @@ func TestRefusals(t *testing.T) {
 		{d, RemoveShard{9}, "no shard 9"},
 		{d, RemoveShard{1}, "owns 8192 slots"},
 		{d, SetBorn{9, id(1)}, "no shard 9"},
-		{d, SetBorn{1, id(2)}, "is founded by"},
-		{d, SetLeader{1, id(9), 1}, "no member"},
+		{d, SetBorn{1, id(2)}, "is bootstrapped by"},
+		{d, SetLeader{1, id(9), 1}, "not a member"},
 		{d, MoveReplica{Shard: 9}, "no shard 9"},
-		{d, MoveReplica{Shard: 1, From: here, To: id(9)}, "no member"},
+		{d, MoveReplica{Shard: 1, From: here, To: id(9)}, "not a member"},
 		{d, MoveReplica{Shard: 1, From: here, To: id(2)}, "is draining"},
 		{d, MoveReplica{Shard: 1, From: id(4), To: id(4)}, "has no replica"},
 		{d, MoveReplica{Shard: 1, From: here, To: here}, "already"},
@@ -85,7 +85,7 @@ func TestRefusals(t *testing.T) {
 		{d, MigrateSlots{From: 1, To: 1, Slots: []Range{{From: 10, To: 10}}}, "already"},
 		{d, MigrateSlots{From: 1, To: 2}, "no slots are named"},
 		{d, MigrateSlots{From: 1, To: 2, Slots: []Range{{From: 1, To: 0}}}, "no slots 1 to 0"},
-		{d, MigrateSlots{From: 1, To: 2, Slots: []Range{{From: 9, To: 10}}}, "is under way"},
+		{d, MigrateSlots{From: 1, To: 2, Slots: []Range{{From: 9, To: 10}}}, "is in progress"},
 		{d, MigrateSlots{From: 1, To: 2, Slots: []Range{{From: 10, To: 8192}}}, "does not own the slots 8192 to 8192"},
 		{d, AttemptMigration{d.Migrations[0].ID, 7}, "not the current one"},
 		{d, FlipMigration{d.Migrations[0].ID, 0}, "is copying"},
@@ -103,7 +103,7 @@ func TestRefusals(t *testing.T) {
 	}
 	d = must(t, d, Undrain{id(2)})
 	moving := MoveReplica{Shard: 2, From: d.Shards[1].Replicas[1], To: d.Moves[0].From}
-	if _, err := moving.Apply(d); err == nil || !strings.Contains(err.Error(), "is under way") {
+	if _, err := moving.Apply(d); err == nil || !strings.Contains(err.Error(), "is in progress") {
 		t.Errorf("a second move of a shard: %v", err)
 	}
 }

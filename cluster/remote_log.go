@@ -99,7 +99,7 @@ func (c control) handlePropose(r *http.Request) (any, error) {
 		case c.largeRequests <- struct{}{}:
 			defer func() { <-c.largeRequests }()
 		case <-r.Context().Done():
-			return nil, Busy("another large record is being taken")
+			return nil, Busy("another large record is being received")
 		}
 	}
 	b := make([]byte, r.ContentLength)

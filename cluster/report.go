@@ -12,51 +12,51 @@ import (
 // Report is the status of the cluster for operators: the desired state, and the actual state that the nodes report.
 type Report struct {
 	ClusterID         string            `json:"cluster_id"`
-	Version           uint64            `json:"version" doc:"Of the cluster's document: grows with each change"`
-	Epoch             uint64            `json:"epoch" doc:"Of the slot map: grows with each change that clients see"`
+	Version           uint64            `json:"version" doc:"Version of the cluster metadata; grows with each change"`
+	Epoch             uint64            `json:"epoch" doc:"Epoch of the slot map; grows with each change that clients see"`
 	ReplicationFactor int               `json:"replication_factor"`
-	ReadReplicas      int               `json:"read_replicas,omitempty" doc:"Replicas of each shard that never vote, beside the others"`
-	Settled           bool              `json:"settled" doc:"Every group is as it should be, and nothing is under way"`
-	Imbalance         Imbalance         `json:"imbalance" doc:"How many times its share the fullest node has"`
+	ReadReplicas      int               `json:"read_replicas,omitempty" doc:"Additional non-voting replicas per shard"`
+	Settled           bool              `json:"settled" doc:"Every group has its desired members, and no move or migration is in progress"`
+	Imbalance         Imbalance         `json:"imbalance" doc:"Load of the fullest node, relative to a fair share"`
 	Nodes             []NodeReport      `json:"nodes"`
 	Groups            []GroupReport     `json:"groups" doc:"The meta group, which has number 0, and the shards"`
 	Moves             []MoveReport      `json:"moves"`
 	Migrations        []MigrationReport `json:"migrations"`
 	BackupsReport
 	Standby  []StandbyShard `json:"standby,omitempty" doc:"The shards of a standby cluster"`
-	Promoted *Promotion     `json:"promoted,omitempty" doc:"Of what was a standby cluster"`
+	Promoted *Promotion     `json:"promoted,omitempty" doc:"Present if the cluster is a promoted standby"`
 }
 
 // NodeReport is the status of a node.
 type NodeReport struct {
 	Node
-	Answers  bool `json:"answers" doc:"It answered just now"`
-	OneShard bool `json:"one_shard,omitempty" doc:"It has cluster-enabled no, and so serves clients only while there is one shard"`
-	Replicas int  `json:"replicas" doc:"How many shards it is to hold"`
-	Leads    int  `json:"leads" doc:"How many shards it leads"`
+	Answers  bool `json:"answers" doc:"The node answered this status request"`
+	OneShard bool `json:"one_shard,omitempty" doc:"The node has cluster-enabled no, and so serves clients only while there is one shard"`
+	Replicas int  `json:"replicas" doc:"Number of shards that the node should hold"`
+	Leads    int  `json:"leads" doc:"Number of shards that the node leads"`
 }
 
 // GroupReport is the status of a Raft group.
 type GroupReport struct {
 	Group    uint32          `json:"group"`
 	Slots    []Range         `json:"slots"`
-	Leader   NodeID          `json:"leader,omitempty" doc:"Empty: nobody who answers leads it"`
+	Leader   NodeID          `json:"leader,omitempty" doc:"Empty if no responsive node leads the group"`
 	Term     uint64          `json:"term"`
-	Voters   int             `json:"voters" doc:"In the group's configuration, as its leader says, or else who knows most"`
-	Settled  bool            `json:"settled" doc:"The configuration is what it should be"`
-	Pinned   bool            `json:"pinned" doc:"Placed by hand"`
+	Voters   int             `json:"voters" doc:"Number of voters, according to the leader or else the most up-to-date replica"`
+	Settled  bool            `json:"settled" doc:"The group has a leader and its desired members"`
+	Pinned   bool            `json:"pinned" doc:"The replicas were placed manually"`
 	Replicas []ReplicaReport `json:"replicas"`
 }
 
 // ReplicaReport is the status of a replica.
 type ReplicaReport struct {
 	Node    NodeID `json:"node"`
-	Role    string `json:"role" enum:"leader,voter,learner,missing" doc:"In the group's configuration"`
-	Wanted  bool   `json:"wanted" doc:"The node is to have a replica"`
-	Reads   bool   `json:"reads,omitempty" doc:"It is a replica for reads"`
+	Role    string `json:"role" enum:"leader,voter,learner,missing" doc:"Role in the group's configuration"`
+	Wanted  bool   `json:"wanted" doc:"The node should have a replica"`
+	Reads   bool   `json:"reads,omitempty" doc:"The replica is a read replica"`
 	Answers bool   `json:"answers"`
 	Applied uint64 `json:"applied"`
-	Behind  bool   `json:"behind" doc:"It applies its log, and could not take the leader's place yet"`
+	Behind  bool   `json:"behind" doc:"The replica is still applying its log, and could not take over yet"`
 	Lag     uint64 `json:"lag" doc:"Log entries that the leader has committed and the replica does not know of"`
 }
 
@@ -66,17 +66,17 @@ func (r *ReplicaReport) Votes() bool { return r.Role == "leader" || r.Role == "v
 // MoveReport is the status of a move in progress.
 type MoveReport struct {
 	Move
-	Step string `json:"step" doc:"What it waits for"`
-	Lag  uint64 `json:"lag" doc:"Log entries that the new replica is behind"`
+	Step string `json:"step" doc:"The current step"`
+	Lag  uint64 `json:"lag" doc:"Log entries by which the new replica lags"`
 }
 
 // MigrationReport is the status of a migration in progress.
 type MigrationReport struct {
 	Migration
-	Driven bool  `json:"driven" doc:"The node that leads the source is at it"`
-	Sent   int64 `json:"sent" doc:"Bytes of records that it has sent in this attempt"`
+	Driven bool  `json:"driven" doc:"The source's leader is working on the migration"`
+	Sent   int64 `json:"sent" doc:"Bytes of records sent in this attempt"`
 
-	Trouble string `json:"trouble,omitempty" doc:"What it waits for, or what ended the last attempt"`
+	Trouble string `json:"trouble,omitempty" doc:"Why the migration is waiting, or why the last attempt failed"`
 }
 
 // Survey queries all nodes concurrently and builds a Report. local supplies the status of the node self. Nodes that do
@@ -264,9 +264,9 @@ func (d *Document) FindNode(text string) (NodeID, error) {
 	}
 	switch len(found) {
 	case 0:
-		return "", refuse("node %.60q is no member: larder cluster status lists the members", text)
+		return "", refuse("node %.60q is not a member: larder cluster status lists the members", text)
 	case 1:
 		return found[0], nil
 	}
-	return "", refuse("%.60q fits %d nodes: write more of the ID", text, len(found))
+	return "", refuse("%.60q matches %d nodes: give a longer ID prefix", text, len(found))
 }

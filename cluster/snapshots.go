@@ -152,7 +152,7 @@ func exposesAllData(path string) bool {
 }
 
 func (a admin) registerSnapshots() {
-	register(a, http.MethodGet, "/v1/document", "read-document", "The cluster's own state, with all that was decided before",
+	register(a, http.MethodGet, "/v1/document", "read-document", "Get the cluster metadata, including all committed changes",
 		func(ctx context.Context, _ *noInput) (*body[Document], error) {
 			d, err := a.Source.Document(ctx)
 			if err != nil {
@@ -160,13 +160,13 @@ func (a admin) registerSnapshots() {
 			}
 			return &body[Document]{d}, nil
 		})
-	registerStream(a, "/v1/shards/{shard}/snapshot", "read-snapshot", "All of a shard, as one stream, with all that was acknowledged before",
+	registerStream(a, "/v1/shards/{shard}/snapshot", "read-snapshot", "Stream a snapshot of a shard that includes all acknowledged writes",
 		"The stream; larder snapshot verify reads it",
 		func(ctx context.Context, in *shardPath) (Snapshot, error) {
 			return a.Source.openSnapshot(ctx, in.Shard)
 		})
-	registerStream(a, "/v1/shards/{shard}/log", "read-log", "Entries of a shard's log, as one stream",
-		"The term of the entry before; of each entry its term, then 0, or the length of its data and 1, and its data; 0. Numbers are uvarints. It may end early: ask for the rest",
+	registerStream(a, "/v1/shards/{shard}/log", "read-log", "Stream entries of a shard's log",
+		"The term of the previous entry; for each entry its term, then 0 or its data length + 1, then its data; finally 0. Numbers are uvarints. If the stream ends early, request the rest",
 		func(ctx context.Context, in *logPath) (Snapshot, error) {
 			return a.Source.openLog(ctx, in.Shard, in.From, in.To)
 		})

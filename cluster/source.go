@@ -39,7 +39,7 @@ func (s *Source) Document(ctx context.Context) (Document, error) {
 // openSnapshot opens a shard's snapshot on the shard's leader.
 func (s *Source) openSnapshot(ctx context.Context, shard uint32) (Snapshot, error) {
 	if s.Snapshots == nil {
-		return nil, errors.New("this node gives no snapshots")
+		return nil, errors.New("this node does not serve snapshots")
 	}
 	return s.openOnLeader(ctx, shard, func() (Snapshot, error) { return s.Snapshots(ctx, shard, nil) },
 		func(address string) (Snapshot, error) { return s.Client.Snapshot(ctx, address, shard) })
@@ -130,7 +130,7 @@ func openAsReader(ctx context.Context, open func(context.Context) (Snapshot, err
 	return stream, nil
 }
 
-var errStalled = fmt.Errorf("the snapshot has not moved for %s", snapshotStallTimeout)
+var errStalled = fmt.Errorf("the snapshot has made no progress for %s", snapshotStallTimeout)
 
 // snapshotReader is the read end of openAsReader's pipe.
 type snapshotReader struct {

@@ -26,30 +26,30 @@ import (
 
 // Promotion records the point in the source's history at which a standby became a normal cluster.
 type Promotion struct {
-	Moment int64 `json:"moment" doc:"Unix milliseconds: all writes up to then are there"`
+	Moment int64 `json:"moment" doc:"Unix milliseconds; the cluster has all of the source's writes up to this time"`
 	// Force is set if the shards were not all at the same restore point.
-	Force bool `json:"force,omitempty" doc:"Some shards may have later writes, too. Otherwise none has"`
+	Force bool `json:"force,omitempty" doc:"Some shards may also have later writes; if false, none has"`
 }
 
 // StandbyShard is the status of a standby cluster's shard, as its leader reports it.
 type StandbyShard struct {
 	Shard  uint32 `json:"shard"`
-	Source string `json:"source" doc:"The ID of the cluster that it follows"`
-	Moment int64  `json:"moment" doc:"It has all that the source had then, Unix milliseconds"`
-	Beyond bool   `json:"beyond,omitempty" doc:"It has some later writes, too"`
-	Ended  bool   `json:"ended,omitempty" doc:"It follows no more, or not yet"`
-	Error  string `json:"error,omitempty" doc:"Of the last attempt to follow"`
+	Source string `json:"source" doc:"ID of the source cluster"`
+	Moment int64  `json:"moment" doc:"The shard has all of the source's writes up to this time, in Unix milliseconds"`
+	Beyond bool   `json:"beyond,omitempty" doc:"The shard also has some later writes"`
+	Ended  bool   `json:"ended,omitempty" doc:"The shard has stopped following, or has not started yet"`
+	Error  string `json:"error,omitempty" doc:"Error of the last attempt to follow"`
 
-	Next    int64 `json:"next,omitempty" doc:"The time of the newest mark up to which the shard's log is stored"`
-	Looking bool  `json:"looking,omitempty" doc:"No search for a newer mark has succeeded since the promotion began"`
+	Next    int64 `json:"next,omitempty" doc:"Time of the newest restore point up to which the shard's log is archived"`
+	Looking bool  `json:"looking,omitempty" doc:"No search for a newer restore point has succeeded since the promotion began"`
 	Failing bool  `json:"failing,omitempty" doc:"The last attempt to catch up for the promotion has failed"`
 
-	Unreachable string `json:"unreachable,omitempty" doc:"The newest mark, and the part of the log that is missing before it"`
+	Unreachable string `json:"unreachable,omitempty" doc:"The newest restore point, and the part of the log that is missing before it"`
 	UsersError  string `json:"users_error,omitempty" doc:"Why ACL users do not follow the source"`
 
-	Slots   []Range         `json:"slots" doc:"The slots that it owns"`
-	Imports []StandbyImport `json:"imports,omitempty" doc:"The slots that were on their way to it at the source"`
-	LastID  uint64          `json:"last_id,omitempty" doc:"The greatest number of a migration that it knows"`
+	Slots   []Range         `json:"slots" doc:"The slots that the shard owns"`
+	Imports []StandbyImport `json:"imports,omitempty" doc:"The slots that were migrating to the shard at the source"`
+	LastID  uint64          `json:"last_id,omitempty" doc:"The highest migration ID that the shard knows"`
 }
 
 // Standby is a node's interface to its standby state.
@@ -128,7 +128,7 @@ func (a admin) holdAll(ctx context.Context, v *View) map[uint32]StandbyShard {
 // PromoteResult is the response to a promotion.
 type PromoteResult struct {
 	Promotion
-	Warnings []string `json:"warnings,omitempty" doc:"What the standby could not take over from its source"`
+	Warnings []string `json:"warnings,omitempty" doc:"Writes or users that the standby could not copy from its source"`
 }
 
 // catchingUpSuffix ends the error text of a promotion that only needs more time. Clients match it.
@@ -160,7 +160,7 @@ func (a admin) promote(ctx context.Context, force bool) (*PromoteResult, error) 
 		case d.Source == "":
 			return nil, errNoStandby
 		case d.Promoted != nil:
-			why = "the promotion is decided, and ends by itself once each shard has a leader"
+			why = "the promotion is committed, and completes once each shard has a leader"
 		default:
 			shards := a.holdAll(ctx, v)
 			o, unready := d.promoteOp(shards)
@@ -172,7 +172,7 @@ func (a admin) promote(ctx context.Context, force bool) (*PromoteResult, error) 
 				if _, err := a.Meta.Do(ctx, o); err != nil && !errors.Is(err, ErrRefused) {
 					return nil, err
 				}
-				why, warnings = "the shards are about to end the following", d.promotionWarnings(shards)
+				why, warnings = "the shards are about to stop following", d.promotionWarnings(shards)
 				break
 			}
 			advice, failing := d.promotionAdvice(shards)
@@ -258,11 +258,11 @@ func (d *Document) promotionWarnings(shards map[uint32]StandbyShard) (warnings [
 
 // PromoteRequest is a request to promote a standby cluster.
 type PromoteRequest struct {
-	Force bool `json:"force,omitempty" doc:"Do not catch up, and do not wait until all shards are at the same mark"`
+	Force bool `json:"force,omitempty" doc:"Do not catch up, and do not wait until all shards are at the same restore point"`
 }
 
 func (a admin) registerStandby() {
-	register(a, http.MethodPost, "/v1/promote", "promote", "Make a normal cluster of a standby cluster",
+	register(a, http.MethodPost, "/v1/promote", "promote", "Promote a standby to a normal cluster",
 		func(ctx context.Context, in *body[PromoteRequest]) (*body[PromoteResult], error) {
 			if a.Standby == nil {
 				return nil, adminError(errNoStandby)

@@ -22,7 +22,7 @@ import (
 // the standby started from.
 type StandbyMark struct {
 	Cut
-	Before int64 `json:"before" doc:"The time of the mark before, which all shards have reached"`
+	Before int64 `json:"before" doc:"Time of the previous restore point, which all shards have reached"`
 }
 
 // Moment returns the restore point's timestamp in Unix milliseconds, or 0 if m is nil.
@@ -43,8 +43,8 @@ func (m *StandbyMark) Lacks(shard uint32) bool {
 }
 
 var (
-	errNoStandby     = refusal{"the cluster follows no other one"}
-	errOtherMark     = refusal{"the standby cluster has another mark by now"}
+	errNoStandby     = refusal{"the cluster is not a standby"}
+	errOtherMark     = refusal{"the standby cluster has moved to another restore point"}
 	errStandbyShards = refusal{"a standby cluster has the shards and slots of its source: change them there"}
 )
 
@@ -84,7 +84,7 @@ func (d *Document) whyNotAtMark(shards map[uint32]StandbyShard) string {
 		case at.Ended:
 			return fmt.Sprintf("shard %d has yet to begin", s.ID)
 		case at.Beyond || at.Moment < d.Mark.Moment():
-			return fmt.Sprintf("shard %d is between two marks", s.ID)
+			return fmt.Sprintf("shard %d is between two restore points", s.ID)
 		}
 	}
 	return ""

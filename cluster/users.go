@@ -50,7 +50,7 @@ func (d *Document) validateUsers(f *problems) {
 	size := 0
 	for i, u := range d.Users.List {
 		size += len(u.Line)
-		f.check(i == 0 || userName(d.Users.List[i-1].Line) < userName(u.Line), "user %.50q does not stand in order of name", userName(u.Line))
+		f.check(i == 0 || userName(d.Users.List[i-1].Line) < userName(u.Line), "user %.50q is not sorted by name", userName(u.Line))
 	}
 	f.check(size <= maxUserText, "the users' rules have %d bytes, more than %d", size, maxUserText)
 }

@@ -32,7 +32,7 @@ func (d *Document) Validate() error {
 	f.check(isHexID(d.ClusterID), "the cluster's ID %.50q is not 40 hexadecimal digits", d.ClusterID)
 	f.check(d.ReplicationFactor >= 1 && d.ReplicationFactor <= MaxReplicas,
 		"the replication factor %d is not within 1 … %d", d.ReplicationFactor, MaxReplicas)
-	f.check(d.ReadReplicas >= 0 && d.totalReplicas() <= MaxReplicas, "%d replicas for reads beside %d others: more than %d", d.ReadReplicas, d.ReplicationFactor, MaxReplicas)
+	f.check(d.ReadReplicas >= 0 && d.totalReplicas() <= MaxReplicas, "%d read replicas beside %d others: more than %d", d.ReadReplicas, d.ReplicationFactor, MaxReplicas)
 	f.check(len(d.Nodes) <= MaxNodes, "%d nodes, more than %d", len(d.Nodes), MaxNodes)
 	f.check(len(d.Shards) <= MaxShards, "%d shards, more than %d", len(d.Shards), MaxShards)
 	f.check(len(d.Moves) <= MaxMoves, "%d moves, more than %d", len(d.Moves), MaxMoves)
@@ -55,7 +55,7 @@ func (d *Document) validateNodes(f *problems) map[NodeID]bool {
 	for i := range d.Nodes {
 		n := &d.Nodes[i]
 		if ids[n.ID] {
-			f.add("node %s is there twice", n.ID)
+			f.add("node %s is listed twice", n.ID)
 		}
 		ids[n.ID] = true
 		n.validate(f)
@@ -89,10 +89,10 @@ func (n *Node) validate(f *problems) {
 func validateMembers(f *problems, owner string, list []NodeID, members map[NodeID]bool) {
 	for i, id := range list {
 		if !members[id] {
-			f.add("%s: %.50q is no member", owner, id)
+			f.add("%s: %.50q is not a member", owner, id)
 		}
 		if slices.Contains(list[:i], id) {
-			f.add("%s: %s is there twice", owner, id)
+			f.add("%s: %s is listed twice", owner, id)
 		}
 	}
 }
@@ -106,10 +106,10 @@ func (d *Document) validateShards(f *problems, members map[NodeID]bool) {
 		whose := "shard " + strconv.FormatUint(uint64(s.ID), 10)
 		f.check(s.ID != MetaGroup, "a shard has the number of the meta group")
 		if s.ID > d.LastShard {
-			f.add("%s: its number has not been drawn yet", whose)
+			f.add("%s: its ID has not been assigned yet", whose)
 		}
 		if ids[s.ID] {
-			f.add("%s is there twice", whose)
+			f.add("%s is listed twice", whose)
 		}
 		ids[s.ID] = true
 		if len(s.Replicas) == 0 || len(s.Replicas) > MaxReplicas {
@@ -117,7 +117,7 @@ func (d *Document) validateShards(f *problems, members map[NodeID]bool) {
 		}
 		validateMembers(f, whose, s.Replicas, members)
 		if !s.Born && !slices.Contains(s.Replicas, s.Founder) {
-			f.add("%s: its founder %.50q is none of its replicas", whose, s.Founder)
+			f.add("%s: its founder %.50q is not one of its replicas", whose, s.Founder)
 		}
 		validateRanges(f, whose, s.Slots)
 		for _, r := range s.Slots {
@@ -131,7 +131,7 @@ func (d *Document) validateShards(f *problems, members map[NodeID]bool) {
 	}
 	for slot, owner := range &owners {
 		if owner == 0 {
-			f.add("slot %d is owned by nobody", slot)
+			f.add("slot %d has no owner", slot)
 		}
 	}
 }
@@ -143,7 +143,7 @@ func validateRanges(f *problems, owner string, ranges []Range) {
 			f.add("%s: there are no slots %d to %d", owner, r.From, r.To)
 		}
 		if i > 0 && int(r.From) <= int(ranges[i-1].To)+1 {
-			f.add("%s: the slots from %d on do not stand in order, or adjoin", owner, r.From)
+			f.add("%s: the slots from %d on are not sorted, or are adjacent", owner, r.From)
 		}
 	}
 }
@@ -156,7 +156,7 @@ func (d *Document) validateMoves(f *problems) {
 	ids, taken := map[uint64]bool{}, map[place]bool{}
 	for _, m := range d.Moves {
 		whose := fmt.Sprintf("move %d", m.ID)
-		f.check(!ids[m.ID] && m.ID < d.NextID, "%s: its number is used twice, or not drawn yet", whose)
+		f.check(!ids[m.ID] && m.ID < d.NextID, "%s: its ID is used twice, or not assigned yet", whose)
 		ids[m.ID] = true
 		s := d.Shard(m.Shard)
 		f.check(s != nil, "%s: there is no shard %d", whose, m.Shard)
@@ -166,7 +166,7 @@ func (d *Document) validateMoves(f *problems) {
 			taken[place{m.Shard, id}] = true
 		}
 		if s != nil {
-			f.check(m.To == "" || slices.Contains(s.Replicas, m.To), "%s: %.50q is none of the shard's replicas", whose, m.To)
+			f.check(m.To == "" || slices.Contains(s.Replicas, m.To), "%s: %.50q is not one of the shard's replicas", whose, m.To)
 			f.check(m.From == "" || !slices.Contains(s.Replicas, m.From), "%s: %.50q is still one of the shard's replicas", whose, m.From)
 		}
 	}
@@ -180,7 +180,7 @@ func (d *Document) validateMigrations(f *problems) {
 	var taken [Slots]uint64
 	for _, m := range d.Migrations {
 		whose := fmt.Sprintf("migration %d", m.ID)
-		f.check(!ids[m.ID] && m.ID < d.NextID, "%s: its number is used twice, or not drawn yet", whose)
+		f.check(!ids[m.ID] && m.ID < d.NextID, "%s: its ID is used twice, or not assigned yet", whose)
 		ids[m.ID] = true
 		f.check(d.Shard(m.From) != nil && d.Shard(m.To) != nil, "%s: there is no shard %d, or no shard %d", whose, m.From, m.To)
 		f.check(m.From != m.To, "%s: from a shard to itself", whose)

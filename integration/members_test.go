@@ -373,12 +373,12 @@ func TestWhatMembersRefuse(t *testing.T) {
 			free = n.Client
 		}
 	}
-	refusedBy(t, first, "is no member", "move-shard", "--shard", "1", "--from", holder, "--to", "127.0.0.1:1")
+	refusedBy(t, first, "is not a member", "move-shard", "--shard", "1", "--from", holder, "--to", "127.0.0.1:1")
 	refusedBy(t, first, "has no replica", "move-shard", "--shard", "1", "--from", free, "--to", free)
 	refusedBy(t, first, "has a replica of shard 1 already", "move-shard", "--shard", "1", "--from", holder, "--to", holder)
 	refusedBy(t, first, "there is no shard 7", "move-shard", "--shard", "7", "--from", holder, "--to", free)
 	refusedBy(t, first, "drain the node first", "remove", holder)
-	refusedBy(t, first, "is no member", "remove", "127.0.0.1:1")
+	refusedBy(t, first, "is not a member", "remove", "127.0.0.1:1")
 	refusedBy(t, first, "replicas: 1", "replicas", "9")
 
 	// A move to a node that does not answer goes on for as long as nobody takes it back.
@@ -388,7 +388,7 @@ func TestWhatMembersRefuse(t *testing.T) {
 		}
 	}
 	mustCluster(t, first, "move-shard", "--shard", "1", "--from", holder, "--to", free)
-	refusedBy(t, first, "is under way", "move-shard", "--shard", "1", "--from", holder, "--to", free)
+	refusedBy(t, first, "is in progress", "move-shard", "--shard", "1", "--from", holder, "--to", free)
 	moves := status(t, first).Moves
 	if len(moves) != 1 {
 		t.Fatalf("moves: %+v", moves)

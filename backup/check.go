@@ -10,20 +10,22 @@ import (
 	"github.com/larder-db/larder/snapshot"
 )
 
-// Verify reads all of a backup whose parts are there, as a restore would, and keeps nothing.
+// Verify reads the whole backup as a restore would, checks it against the manifest and discards the data. It returns
+// b.Fault if that is set.
 func (b *Backup) Verify(ctx context.Context) error {
 	if b.Fault != nil {
 		return b.Fault
 	}
 	for i := range b.Manifest.Shards {
-		if err := b.verify(ctx, &b.Manifest.Shards[i]); err != nil {
+		if err := b.verifyShard(ctx, &b.Manifest.Shards[i]); err != nil {
 			return fmt.Errorf("shard %d: %w", b.Manifest.Shards[i].ID, err)
 		}
 	}
 	return nil
 }
 
-func (b *Backup) verify(ctx context.Context, s *Shard) (err error) {
+// verifyShard checks one shard's snapshot stream and reads the log chunks that the backup holds for it.
+func (b *Backup) verifyShard(ctx context.Context, s *Shard) (err error) {
 	stream := b.Open(ctx, s)
 	defer func() { err = errors.Join(err, stream.Close()) }()
 	h, totals, err := snapshot.Verify(stream)
@@ -36,7 +38,7 @@ func (b *Backup) verify(ctx context.Context, s *Shard) (err error) {
 	same := h.Cluster == b.Cluster && h.Shard == s.ID && h.Index == s.Index && h.Term == s.Term && h.Seed == b.Manifest.Document.Seed &&
 		totals.Records == s.Records && totals.Bytes == s.Bytes && hex.EncodeToString(totals.Digest[:]) == s.Digest
 	if !same {
-		return fmt.Errorf("%w: the parts are not what the manifest says", ErrDamaged)
+		return fmt.Errorf("%w: the parts do not match the manifest", ErrDamaged)
 	}
 	log, err := b.Manifest.logOf(s)
 	for i := range log {

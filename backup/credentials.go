@@ -10,14 +10,15 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 )
 
-// ErrCredentials says that the environment has none.
+// ErrCredentials means that no S3 credentials were found.
 var ErrCredentials = errors.New("no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or have them in ~/.aws/credentials")
 
-// tokenPatience is how long a service that hands out credentials may take for an answer.
-const tokenPatience = 10 * time.Second
+// credentialsTimeout limits a request to a credentials service.
+const credentialsTimeout = 10 * time.Second
 
-// findCredentials takes credentials from the environment, from the service that a platform names there, or from a file. Those of a service and of a
-// file may change at any time. The service is not asked before the first request.
+// findCredentials returns S3 credentials from the first available source: environment variables, a web identity or
+// container credentials service named in the environment, or the AWS credentials file. Credentials from a service or a
+// file may be rotated at any time. The service is not contacted until the first request.
 func findCredentials() (*credentials.Credentials, error) {
 	fixed := credentials.New(&credentials.EnvAWS{})
 	if found, err := fixed.GetWithContext(nil); err == nil && found.AccessKeyID != "" {
@@ -25,37 +26,39 @@ func findCredentials() (*credentials.Credentials, error) {
 	}
 	identity := os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE") != ""
 	if identity || cmp.Or(os.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI"), os.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI")) != "" {
-		service := &credentials.IAM{Client: &http.Client{Timeout: tokenPatience}}
+		service := &credentials.IAM{Client: &http.Client{Timeout: credentialsTimeout}}
 		if identity {
 			service.Endpoint = os.Getenv("AWS_ENDPOINT_URL_STS")
 		}
-		return credentials.New(&renewed{Provider: service}), nil
+		return credentials.New(&fallbackProvider{Provider: service}), nil
 	}
-	file := credentials.New(&renewed{Provider: &credentials.FileAWSCredentials{}})
+	file := credentials.New(&fallbackProvider{Provider: &credentials.FileAWSCredentials{}})
 	if _, err := file.GetWithContext(nil); err != nil {
 		return nil, errors.Join(ErrCredentials, err)
 	}
 	return file, nil
 }
 
-// renewed is credentials that change. Where new ones cannot be had, for a file that is just being replaced or a service that does not answer, the last
-// ones are used on.
-type renewed struct {
+// fallbackProvider wraps a provider of rotating credentials. If a refresh fails, for example while the file is being
+// replaced or the service is down, it returns the last valid credentials.
+type fallbackProvider struct {
 	credentials.Provider
-	last credentials.Value
+	lastValid credentials.Value
 }
 
 // RetrieveWithCredContext implements credentials.Provider.
-func (r *renewed) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
+func (r *fallbackProvider) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
 	found, err := r.Provider.RetrieveWithCredContext(cc)
 	switch {
 	case err == nil && found.AccessKeyID != "" && found.SecretAccessKey != "":
-		r.last = found
-	case r.last.AccessKeyID == "":
+		r.lastValid = found
+	case r.lastValid.AccessKeyID == "":
 		return found, cmp.Or(err, ErrCredentials)
 	}
-	return r.last, nil
+	return r.lastValid, nil
 }
 
 // Retrieve implements credentials.Provider.
-func (r *renewed) Retrieve() (credentials.Value, error) { return r.RetrieveWithCredContext(nil) }
+func (r *fallbackProvider) Retrieve() (credentials.Value, error) {
+	return r.RetrieveWithCredContext(nil)
+}

@@ -17,9 +17,10 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// Diff is what a cluster has written after a moment, as far as its log is stored. A standby cluster that was promoted at that moment lacks it.
+// Diff lists the writes in a cluster's stored log after a point in time. A standby that was promoted at that time lacks
+// them.
 type Diff struct {
-	Changes []Change // the oldest first
+	Changes []Change // oldest first
 	Gaps    []Gap    // Changes may be incomplete unless this is empty
 	Ends    []LogEnd // by shard; later writes are unknown
 }
@@ -31,21 +32,22 @@ type LogEnd struct {
 	Clock int64 // Unix milliseconds
 }
 
-// Change is the last write to a key. The log does not have replies, so a write counts even if it has changed nothing, as SET NX may.
+// Change is the last write to a key. The log does not record replies, so a write is listed even if it changed nothing,
+// such as a failed SET NX.
 type Change struct {
 	Changed
 	Clock   int64  // Unix milliseconds
-	Command string // as the client has named it
+	Command string // the name under which clients know the command
 }
 
-// Changed is the object of a write.
+// Changed identifies the data that a write affects.
 type Changed struct {
 	Scope Scope
 	DB    int
-	Key   string // with OneKey
+	Key   string // set only for OneKey
 }
 
-// Scope says how much a write may have changed.
+// Scope is the extent of the data that a write may have changed.
 type Scope int
 
 // The scopes of writes.
@@ -62,14 +64,15 @@ type Gap struct {
 	From, To uint64
 }
 
-// mostChanges bounds the memory of a Diff.
-const mostChanges = 1_000_000
+// maxChanges limits the memory that a Diff uses.
+const maxChanges = 1_000_000
 
-// ErrManyChanges says that a Diff would be too large.
-var ErrManyChanges = errors.New("more than a million keys differ: name some of them with --match")
+// ErrManyChanges means that a Diff would have more than a million changes.
+var ErrManyChanges = errors.New("more than a million keys differ: select some of them with --match")
 
-// Diff reads the log after a moment. If a complete mark has that time, the mark decides which entries are later, and otherwise their clocks do.
-// match is a pattern for keys; nil: any key.
+// Diff returns the writes in the stored log after the given time. If a complete restore point or a backup's restore
+// point has exactly that time, its positions determine which entries are later; otherwise their timestamps do. match is
+// a glob pattern for keys, or nil for all keys.
 func (h *History) Diff(ctx context.Context, after time.Time, match []byte) (*Diff, error) {
 	mark, err := h.place.Complete(ctx, h.Cluster, after, after)
 	if err != nil {
@@ -96,9 +99,9 @@ func (h *History) Diff(ctx context.Context, after time.Time, match []byte) (*Dif
 	}
 	var ends []LogEnd
 	for _, shard := range slices.Sorted(maps.Keys(logs)) {
-		runs, _ := runsOf(logs[shard])
+		runs, _ := buildRuns(logs[shard])
 		if n := len(runs); n > 0 {
-			ends = append(ends, LogEnd{shard, runs[n-1].last.Index, runs[n-1].clock})
+			ends = append(ends, LogEnd{shard, runs[n-1].last.Index, runs[n-1].endClock})
 		}
 		if err := d.addShard(ctx, h.place, shard, runs, mark); err != nil {
 			return nil, fmt.Errorf("shard %d: %w", shard, err)
@@ -110,11 +113,11 @@ func (h *History) Diff(ctx context.Context, after time.Time, match []byte) (*Dif
 	return &Diff{Changes: changes, Gaps: d.gaps, Ends: ends}, nil
 }
 
-// markOfBackup is the mark of the backup that was marked at a moment; nil: there is none. A standby cluster has that moment until it reaches its
-// first complete mark.
+// markOfBackup returns the restore point of the backup whose Manifest.Marked equals at, or nil. A standby is at such a
+// point until it reaches its first complete restore point.
 func (h *History) markOfBackup(at time.Time) *Mark {
 	for _, b := range h.Backups {
-		if b.readable() && b.Manifest.Marked == at.UnixMilli() {
+		if b.isReadable() && b.Manifest.Marked == at.UnixMilli() {
 			mark := &Mark{Time: b.Manifest.Marked, Shards: map[uint32]Position{}}
 			for _, s := range b.Manifest.Shards {
 				mark.Shards[s.ID] = s.Mark
@@ -125,9 +128,9 @@ func (h *History) markOfBackup(at time.Time) *Mark {
 	return nil
 }
 
-// allLogs lists the chunks of each shard from a position on, also of the shards that were founded after the last backup.
+// allLogs lists each shard's log chunks from the given position on, including shards created after the last backup.
 func (p *Place) allLogs(ctx context.Context, clusterID string, from map[uint32]Position) (map[uint32][]Stretch, error) {
-	dirs, err := p.bucket.directories(ctx, path.Join(clusterID, logFolder)+"/", "shard-")
+	dirs, err := p.bucket.directories(ctx, path.Join(clusterID, logDir)+"/", "shard-")
 	if err != nil {
 		return nil, err
 	}
@@ -145,32 +148,32 @@ func (p *Place) allLogs(ctx context.Context, clusterID string, from map[uint32]P
 	return logs, nil
 }
 
-// differ collects the changes of entries.
+// differ accumulates the changes and gaps of a Diff.
 type differ struct {
-	match   []byte // nil: any key
-	since   int64  // entries with an earlier clock do not count
+	match   []byte // glob pattern; nil matches all keys
+	since   int64  // entries with an earlier timestamp are ignored
 	changes map[Changed]Change
 	gaps    []Gap
 }
 
-// addShard adds a shard's entries after a mark, or without one, those from d.since on.
+// addShard records the changes and gaps in a shard's log after mark, or from d.since on if mark is nil.
 func (d *differ) addShard(ctx context.Context, p *Place, shard uint32, runs []run, mark *Mark) error {
-	read, known := uint64(0), mark != nil // the last entry that needs no look
+	read, known := uint64(0), mark != nil // entries up to index read are already handled
 	if known {
 		if read = mark.Shards[shard].Index; read == 0 && shard < slices.Max(append(slices.Collect(maps.Keys(mark.Shards)), 0)) {
-			return nil // it was removed before the mark
+			return nil // the shard was removed before the restore point
 		}
 	}
 	for _, r := range runs {
-		if r.last.Index <= read || r.clock < d.since {
+		if r.last.Index <= read || r.endClock < d.since {
 			read, known = max(read, r.last.Index), true
 			continue
 		}
-		// Before the first run, entries are missing only if the run begins after the moment.
+		// Before the first run, entries are missing only if the run begins after d.since.
 		if r.first.Index > read && (known || r.log[0].Clock >= d.since) {
 			d.gaps = append(d.gaps, Gap{shard, read + 1, r.first.Index})
 		}
-		log := within(r.log, d.since, r.clock)
+		log := chunksWithin(r.log, d.since, r.endClock)
 		if len(log) > 0 {
 			read = max(read, log[0].First-1)
 		}
@@ -187,6 +190,7 @@ func (d *differ) addShard(ctx context.Context, p *Place, shard uint32, runs []ru
 	return nil
 }
 
+// addEntry records the changes made by the commands of one entry, including those inside transactions.
 func (d *differ) addEntry(entry []byte) error {
 	if entry == nil {
 		return nil
@@ -211,17 +215,19 @@ func (d *differ) addEntry(entry []byte) error {
 			d.addCommand(h.Clock, row.Resolve(args), db, args)
 		}
 	}
-	if err == nil && len(d.changes) > mostChanges {
+	if err == nil && len(d.changes) > maxChanges {
 		err = ErrManyChanges
 	}
 	return err
 }
 
-// housekeeping are the commands of the log that no client has asked for. The standby expires and evicts keys by itself, and has its own slot map.
-var housekeeping = []string{"LARDER.EXPIRE", "LARDER.EVICT", "LARDER.SLOTS", "LARDER.IMPORT", "LARDER.META"}
+// housekeepingCommands appear in the log without a client's request. A standby expires and evicts keys on its own, and
+// has its own slot map.
+var housekeepingCommands = []string{"LARDER.EXPIRE", "LARDER.EVICT", "LARDER.SLOTS", "LARDER.IMPORT", "LARDER.META"}
 
+// addCommand records the keys or the scope that a write command affects. It ignores reads and housekeeping.
 func (d *differ) addCommand(clock int64, row *command.Command, db int, args [][]byte) {
-	if row == nil || row.Flags&command.Write == 0 || slices.Contains(housekeeping, row.Name) {
+	if row == nil || row.Flags&command.Write == 0 || slices.Contains(housekeepingCommands, row.Name) {
 		return
 	}
 	name := strings.TrimPrefix(strings.TrimPrefix(row.Name, "LARDER."), "LIMITED.")

@@ -1,40 +1,42 @@
-// Package backup keeps whole clusters in a place for backups, a folder say, and finds them again there.
+// Package backup writes backups and archived logs of whole clusters to a backup location (Place), such as a directory
+// or an S3 prefix, and finds and reads them for restores and standby clusters.
 //
-// A backup is there once its manifest is. The manifest is written last, and only when all parts are stored. So whatever
-// fails, and whenever the machine stops, there is a whole backup or none.
+// A backup exists once its manifest does. The manifest is written last, after all parts are stored, so any failure or
+// crash leaves either a complete backup or none.
 //
-// Objects:
+// A location contains these objects:
 //
-//	larder.json                                  {"format": 1}: this is a place for Larder's backups
-//	<cluster>/backups/<name>/shard-<n>/000000.part …
-//	<cluster>/backups/<name>/shard-<n>/<stretch>.log  the shard's log from there to a mark, where there are several shards
-//	<cluster>/backups/<name>/manifest.json       {"sha256": of the manifest's text, "manifest": what belongs to the backup}
-//	<cluster>/log/shard-<n>/<stretch>.log        entries of the shard's log (stretch.go)
-//	<cluster>/marks/<time>-<name>.json           a named cut through the logs of all shards (marks.go)
-//	<cluster>/standby/<time>.json                a cut whose logs are stored, with the ACL users (standby.go, users.go)
-//	<cluster>/writers/<node>/<sequence>          the claim of the data directory that writes in a node's name (writer.go)
+//	larder.json                                     {"format": 1}; identifies a Larder backup location
+//	<cluster>/backups/<name>/shard-<n>/000000.part  the first part of a shard's snapshot, and so on
+//	<cluster>/backups/<name>/shard-<n>/<chunk>.log  with several shards: the log from the snapshot to a restore point
+//	<cluster>/backups/<name>/manifest.json          {"sha256": checksum of the manifest's text, "manifest": a Manifest}
+//	<cluster>/log/shard-<n>/<chunk>.log             a chunk of the shard's archived log (stretch.go)
+//	<cluster>/marks/<time>-<name>.json              a named restore point (marks.go)
+//	<cluster>/standby/<time>.json                   a complete restore point, with the ACL users (standby.go, users.go)
+//	<cluster>/writers/<node>/<sequence>             the claim of the data directory that writes as this node (writer.go)
 //
-// The cluster is its ID, of 40 hexadecimal digits. A name is the time of the backup's beginning and four digits drawn at
-// random: 20261218T033657Z-7f3a. The parts of a shard, one after the other, are one stream of package snapshot. They are cut
-// between its frames and have at most 64 MiB. The manifest is type Manifest as JSON. Sizes and sums are those of what is stored,
-// also where it is encrypted (seal.go).
+// <cluster> is the cluster ID, 40 hexadecimal digits. A backup's name is its start time and four random hexadecimal
+// digits, such as 20261218T033657Z-7f3a. The parts of a shard, concatenated, form one stream in the format of package
+// snapshot. They are split at frame boundaries and hold at most 64 MiB each. Sizes and checksums refer to the stored
+// bytes, after any encryption (seal.go).
 //
-// Every release reads the backups of all earlier ones. testdata has one of each format, which a test restores.
+// Every release reads the backups of all earlier releases. testdata has a backup in each format, which a test restores.
 //
-//	bucket.go             where objects are kept: folder.go, s3.go; buckettest has one in memory
-//	manifest.go           what a backup consists of
-//	take.go, parts.go     taking one, and reading its shards
-//	follow.go             the logs of several shards, up to one moment
-//	stretch.go            the log between backups
-//	marks.go              named cuts through it
-//	history.go, plan.go   what can be restored, and how
-//	standby.go            complete marks; follower.go finds the newest one that a standby can reach
-//	listing.go            listings that start and stop where they need to
-//	search.go             reading all that there is of the log
-//	entries.go, moment.go reading the log up to a cut; moments as text
+//	bucket.go             the object store interface; see folder.go, s3.go and package buckettest
+//	manifest.go           the contents of a backup
+//	take.go, parts.go     taking a backup, and writing and reading its parts
+//	follow.go             fetching the logs that bring a backup's shards to one restore point
+//	stretch.go            log chunks (Stretch)
+//	marks.go              restore points (Mark)
+//	history.go, plan.go   which states can be restored, and how
+//	standby.go            complete restore points; follower.go finds the newest one that a standby can reach
+//	listing.go            bounded listings
+//	search.go             reading the archived log across holes
+//	entries.go            reading consecutive log chunks
+//	moment.go             formatting and parsing points in time
 //	seal.go               encryption
-//	place.go, check.go    finding them, and what is wrong with them
-//	pace.go, patient.go   bounds on bytes a second, and on how long an operation takes
-//	retry.go, steady.go   what is tried again after a failure, and for how long
-//	prune.go              deleting what is no longer needed
+//	place.go, check.go    opening a location, and listing and verifying its backups
+//	pace.go, patient.go   rate limits and timeouts for buckets
+//	retry.go, steady.go   retries
+//	prune.go              retention
 package backup

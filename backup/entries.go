@@ -10,32 +10,33 @@ import (
 	"github.com/larder-db/larder/engine"
 )
 
-// takes says whether an entry comes before the cut.
-func (c Cut) takes(e *Entry) bool {
+// includes reports whether the entry is at or before the cut.
+func (c Cut) includes(e *Entry) bool {
 	if c.Until == 0 {
 		return e.Index <= c.Index
 	}
 	if e.Data == nil {
-		return true // it has no time, and changes nothing
+		return true // not a command: it has no timestamp and changes nothing
 	}
 	h, _, err := engine.DecodeHeader(e.Data)
-	return err != nil || h.Clock <= c.Until // applying it reports the fault
+	return err != nil || h.Clock <= c.Until // applying a malformed entry reports the error
 }
 
-// Bounds of what is fetched ahead: many small stretches, or one large one.
+// Limits on the chunks that Entries fetches ahead. A single chunk may exceed the byte limit.
 const (
-	aheadCount = 16
-	aheadBytes = 8 << 20
+	maxPrefetchChunks = 16
+	maxPrefetchBytes  = 8 << 20
 )
 
-// fetchedLog is a stretch with its entries.
-type fetchedLog struct {
+// fetchedChunk is the result of reading a log chunk.
+type fetchedChunk struct {
 	entries []Entry
 	err     error
 }
 
-// Entries reads the entries of stretches that follow each other, those after the one at index, each once. clock is the shard's
-// at that entry. An error about a stretch says which moment can be had without it.
+// Entries yields the entries after index from a sequence of consecutive log chunks, each entry once. It fetches chunks
+// ahead and reassembles entries that are stored in pieces. clock is the shard's clock at index; an error about a
+// damaged chunk names the latest time that can be restored without that chunk.
 func (p *Place) Entries(ctx context.Context, log []Stretch, index uint64, clock int64) iter.Seq2[Entry, error] {
 	for len(log) > 0 && log[0].Last <= index {
 		clock, log = log[0].Clock, log[1:]
@@ -45,18 +46,18 @@ func (p *Place) Entries(ctx context.Context, log []Stretch, index uint64, clock 
 		var fetching sync.WaitGroup
 		defer fetching.Wait()
 		defer cancel()
-		results := make([]chan fetchedLog, len(log))
+		results := make([]chan fetchedChunk, len(log))
 		begun, size := 0, int64(0)
-		var whole []byte     // of an entry in pieces, so far
-		var previous []Entry // of the chunk before, if the current one overlaps it
+		var whole []byte     // the pieces of the current entry read so far
+		var previous []Entry // entries of the previous chunk, if the current one overlaps it
 		for i := range log {
-			for ; begun < len(log) && (begun == i || begun-i < aheadCount && size+log[begun].Size <= aheadBytes); begun++ {
-				done, s := make(chan fetchedLog, 1), &log[begun]
+			for ; begun < len(log) && (begun == i || begun-i < maxPrefetchChunks && size+log[begun].Size <= maxPrefetchBytes); begun++ {
+				done, s := make(chan fetchedChunk, 1), &log[begun]
 				results[begun] = done
 				size += s.Size
 				fetching.Go(func() {
 					entries, err := p.ReadLog(ctx, s)
-					done <- fetchedLog{entries, err}
+					done <- fetchedChunk{entries, err}
 				})
 			}
 			r := <-results[i]
@@ -64,7 +65,7 @@ func (p *Place) Entries(ctx context.Context, log []Stretch, index uint64, clock 
 			s := &log[i]
 			size -= s.Size
 			if r.err != nil {
-				yield(Entry{}, without(r.err, clock))
+				yield(Entry{}, withRestoreHint(r.err, clock))
 				return
 			}
 			if previous != nil && s.Pieces == 0 {
@@ -87,11 +88,11 @@ func (p *Place) Entries(ctx context.Context, log []Stretch, index uint64, clock 
 				if e.Index <= index {
 					continue
 				}
-				if i+1 < len(log) && e.Index >= log[i+1].First { // which has the say
+				if i+1 < len(log) && e.Index >= log[i+1].First { // where chunks overlap, the later one takes precedence
 					break
 				}
 				if e.Index != index+1 {
-					yield(Entry{}, without(fmt.Errorf("%w: entry %d follows entry %d", ErrDamaged, e.Index, index), clock))
+					yield(Entry{}, withRestoreHint(fmt.Errorf("%w: entry %d follows entry %d", ErrDamaged, e.Index, index), clock))
 					return
 				}
 				if index = e.Index; !yield(e, nil) {
@@ -103,10 +104,11 @@ func (p *Place) Entries(ctx context.Context, log []Stretch, index uint64, clock 
 	}
 }
 
-// without adds to an error about a stretch what can be restored without it.
-func without(err error, clock int64) error {
+// withRestoreHint extends an ErrDamaged with the advice to restore to the given time. It returns other errors
+// unchanged.
+func withRestoreHint(err error, clock int64) error {
 	if !errors.Is(err, ErrDamaged) {
 		return err
 	}
-	return fmt.Errorf("%w; what came before can be restored with --at %q", err, Moment(clock))
+	return fmt.Errorf("%w; the state before it can be restored with --at %q", err, Moment(clock))
 }

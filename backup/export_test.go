@@ -6,7 +6,7 @@ import "context"
 func OpenAtOnce(ctx context.Context, b Bucket) (*Place, error) { return open(ctx, b, 1) }
 
 // NextFile is the number of the next temporary file.
-func (f *Folder) NextFile() uint64 { return f.next.Load() }
+func (f *Folder) NextFile() uint64 { return f.tempCounter.Load() }
 
 // PutBackup stores a backup of which only the manifest is right: its parts have the sizes that it says.
 func PutBackup(ctx context.Context, b Bucket, m *Manifest) error {
@@ -16,17 +16,17 @@ func PutBackup(ctx context.Context, b Bucket, m *Manifest) error {
 	}
 	for _, s := range m.Shards {
 		for i, part := range s.Parts {
-			if err := b.Put(ctx, partName(m.folder(), s.ID, i), make([]byte, part.Size), true); err != nil {
+			if err := b.Put(ctx, partName(m.dir(), s.ID, i), make([]byte, part.Size), true); err != nil {
 				return err
 			}
 		}
 		for _, part := range s.Log {
-			if err := b.Put(ctx, shardFolder(m.folder(), s.ID)+"/"+part.Name, make([]byte, part.Size), true); err != nil {
+			if err := b.Put(ctx, shardDir(m.dir(), s.ID)+"/"+part.Name, make([]byte, part.Size), true); err != nil {
 				return err
 			}
 		}
 	}
-	return b.Put(ctx, m.folder()+"/"+manifestName, text, true)
+	return b.Put(ctx, m.dir()+"/"+manifestName, text, true)
 }
 
 // CreateAtOnce is Create for a place that does not rest after a failure.

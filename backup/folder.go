@@ -17,17 +17,17 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// Folder keeps objects as files. A file is written beside its place under a name that begins with a dot, synced, and only then
-// gets its name.
+// Folder is a Bucket that stores objects as files in a directory. Each object is written to a temporary file whose name
+// begins with a dot, synced, and then moved to its final name.
 type Folder struct {
-	fs   vfs.FS
-	dir  string
-	next atomic.Uint64   // number of the next file; nodes that write to the same folder begin at different ones
-	mu   lock.Leaf       // held while folders are made and removed
-	safe map[string]bool // folders whose names are known to be on stable storage
+	fs          vfs.FS
+	dir         string
+	tempCounter atomic.Uint64   // suffix for temporary files; At seeds it randomly, since nodes may share the directory
+	mu          lock.Leaf       // held while directories are created or removed
+	syncedDirs  map[string]bool // directories whose entries in their parents are known to be durable
 }
 
-// OpenFolder makes a bucket of a folder. The folder need not be there until something is stored.
+// OpenFolder returns a bucket for dir. The directory is created when the first object is stored.
 func OpenFolder(fs vfs.FS, dir string) *Folder { return &Folder{fs: fs, dir: dir} }
 
 // Describe implements Bucket.
@@ -41,49 +41,51 @@ func (f *Folder) Put(ctx context.Context, name string, data []byte, ifAbsent boo
 		return err
 	}
 	f.mu.Lock()
-	err := f.makeFolder(f.fs.PathDir(f.path(name)))
+	err := f.makeDir(f.fs.PathDir(f.path(name)))
 	f.mu.Unlock()
 	if err != nil {
 		return fmt.Errorf("store %s: %w", f.path(name), err)
 	}
-	beside := f.path(path.Join(path.Dir(name), fmt.Sprintf(".%s.%d", path.Base(name), f.next.Add(1))))
-	if err := f.write(beside, data); err != nil {
-		return errors.Join(fmt.Errorf("store %s: %w", f.path(name), err), f.remove(beside))
+	tmpPath := f.path(path.Join(path.Dir(name), fmt.Sprintf(".%s.%d", path.Base(name), f.tempCounter.Add(1))))
+	if err := f.writeFile(tmpPath, data); err != nil {
+		return errors.Join(fmt.Errorf("store %s: %w", f.path(name), err), f.removeFile(tmpPath))
 	}
-	err = f.name(beside, f.path(name), ifAbsent)
-	if errors.Is(err, ErrExists) { // by an earlier attempt, perhaps, whose sync has failed
-		if failed := errors.Join(f.sync(f.fs.PathDir(f.path(name))), f.remove(beside)); failed != nil {
+	err = f.publish(tmpPath, f.path(name), ifAbsent)
+	if errors.Is(err, ErrExists) { // an earlier attempt may have created the file and failed to sync the directory
+		if failed := errors.Join(f.syncDir(f.fs.PathDir(f.path(name))), f.removeFile(tmpPath)); failed != nil {
 			return fmt.Errorf("store %s: %w", f.path(name), failed)
 		}
 		return fmt.Errorf("store %s: %w", f.path(name), err)
 	}
 	if err != nil {
-		return errors.Join(fmt.Errorf("store %s: %w", f.path(name), err), f.remove(beside))
+		return errors.Join(fmt.Errorf("store %s: %w", f.path(name), err), f.removeFile(tmpPath))
 	}
-	return f.sync(f.fs.PathDir(f.path(name)))
+	return f.syncDir(f.fs.PathDir(f.path(name)))
 }
 
-// name gives a file its name. A link cannot take another's place, as a rename would.
-func (f *Folder) name(beside, name string, ifAbsent bool) error {
+// publish gives a temporary file its final name. With ifAbsent it uses a hard link, which unlike a rename fails if the
+// name exists, and returns ErrExists in that case.
+func (f *Folder) publish(tmpPath, name string, ifAbsent bool) error {
 	if !ifAbsent {
-		return f.fs.Rename(beside, name)
+		return f.fs.Rename(tmpPath, name)
 	}
-	err := f.fs.Link(beside, name)
+	err := f.fs.Link(tmpPath, name)
 	if err == nil {
-		return f.remove(beside)
+		return f.removeFile(tmpPath)
 	}
 	if _, there := f.fs.Stat(name); errors.Is(err, fs.ErrExist) || there == nil {
 		return ErrExists
 	}
-	return f.fs.Rename(beside, name) // some file systems know no links
+	return f.fs.Rename(tmpPath, name) // some file systems do not support hard links
 }
 
-func (f *Folder) write(name string, data []byte) error {
+// writeFile creates a file with the given contents and syncs it.
+func (f *Folder) writeFile(name string, data []byte) error {
 	to, err := f.fs.Create(name, vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return err
 	}
-	piece := make([]byte, min(len(data), 1<<20)) // a vfs.File may change what it is given to write
+	piece := make([]byte, min(len(data), 1<<20)) // vfs.File.Write may modify its argument
 	for len(data) > 0 {
 		n := copy(piece, data)
 		if _, err := to.Write(piece[:n]); err != nil {
@@ -94,43 +96,44 @@ func (f *Folder) write(name string, data []byte) error {
 	return errors.Join(to.Sync(), to.Close())
 }
 
-func (f *Folder) remove(name string) error {
+// removeFile removes a file or an empty directory. A missing one is not an error.
+func (f *Folder) removeFile(name string) error {
 	if err := f.fs.Remove(name); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
 }
 
-// makeFolder makes a folder with those above it, all on stable storage.
-func (f *Folder) makeFolder(name string) error {
+// makeDir creates a directory and any missing parents, and syncs their parent directories. The caller holds mu.
+func (f *Folder) makeDir(name string) error {
 	i, err := f.fs.Stat(name)
-	there := err == nil && i.IsDir()
-	if there && f.safe[name] {
+	exists := err == nil && i.IsDir()
+	if exists && f.syncedDirs[name] {
 		return nil
 	}
-	above := f.fs.PathDir(name)
-	if above != name && !there {
-		if err := f.makeFolder(above); err != nil {
+	parent := f.fs.PathDir(name)
+	if parent != name && !exists {
+		if err := f.makeDir(parent); err != nil {
 			return err
 		}
 	}
-	if !there {
+	if !exists {
 		if err := f.fs.MkdirAll(name, 0o750); err != nil {
 			return err
 		}
 	}
-	if err := f.sync(above); err != nil && !errors.Is(err, fs.ErrPermission) { // one may make a folder where one may not look
+	if err := f.syncDir(parent); err != nil && !errors.Is(err, fs.ErrPermission) { // the parent may be writable but not readable
 		return err
 	}
-	if f.safe == nil {
-		f.safe = map[string]bool{}
+	if f.syncedDirs == nil {
+		f.syncedDirs = map[string]bool{}
 	}
-	f.safe[name] = true
+	f.syncedDirs[name] = true
 	return nil
 }
 
-func (f *Folder) sync(folder string) error {
-	d, err := f.fs.OpenDir(folder)
+func (f *Folder) syncDir(dir string) error {
+	d, err := f.fs.OpenDir(dir)
 	if err != nil {
 		return err
 	}
@@ -149,13 +152,13 @@ func (f *Folder) Get(ctx context.Context, name string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = from.Close() }() // it was only read
+	defer func() { _ = from.Close() }() // read-only, so Close cannot lose data
 	i, err := from.Stat()
 	if err != nil {
 		return nil, err
 	}
 	if !i.Mode().IsRegular() || i.Size() > MaxObject {
-		return nil, fmt.Errorf("%s is no object: %v of %d bytes", f.path(name), i.Mode(), i.Size())
+		return nil, fmt.Errorf("%s is not a valid object: mode %v, %d bytes", f.path(name), i.Mode(), i.Size())
 	}
 	data := make([]byte, i.Size())
 	if _, err := io.ReadFull(from, data); err != nil {
@@ -174,12 +177,13 @@ func (f *Folder) List(ctx context.Context, prefix, after string) iter.Seq2[Objec
 	}
 }
 
-// repairFolder is what a new volume has already. Only root may look into it.
-const repairFolder = "lost+found"
+// lostAndFound exists on a freshly formatted volume and is readable only by root, so listings skip it.
+const lostAndFound = "lost+found"
 
-// walk visits the objects below a folder; more is false once visit has returned false.
-func (f *Folder) walk(ctx context.Context, folder, prefix, after string, visit func(Object) bool) (more bool, err error) {
-	names, err := f.fs.List(f.path(folder))
+// walk recursively visits the objects below dir whose names begin with prefix and sort after the name after. more is
+// false once visit has returned false.
+func (f *Folder) walk(ctx context.Context, dir, prefix, after string, visit func(Object) bool) (more bool, err error) {
+	names, err := f.fs.List(f.path(dir))
 	if errors.Is(err, fs.ErrNotExist) {
 		return true, nil
 	}
@@ -188,14 +192,14 @@ func (f *Folder) walk(ctx context.Context, folder, prefix, after string, visit f
 	}
 	slices.Sort(names)
 	for _, base := range names {
-		name := path.Join(folder, base)
+		name := path.Join(dir, base)
 		mayHold := strings.HasPrefix(name+"/", prefix) || strings.HasPrefix(prefix, name+"/")
-		if CheckName(name) != nil || name == repairFolder || !mayHold && !strings.HasPrefix(name, prefix) || name+"/\xff" < after {
-			continue // neither it nor what may be below it is asked for
+		if CheckName(name) != nil || name == lostAndFound || !mayHold && !strings.HasPrefix(name, prefix) || name+"/\xff" < after {
+			continue // neither this name nor any below it can match
 		}
 		i, err := f.fs.Stat(f.path(name))
 		if errors.Is(err, fs.ErrNotExist) {
-			continue // it has been removed
+			continue // removed concurrently
 		}
 		if err := errors.Join(err, ctx.Err()); err != nil {
 			return false, err
@@ -212,35 +216,35 @@ func (f *Folder) walk(ctx context.Context, folder, prefix, after string, visit f
 	return true, nil
 }
 
-// Delete implements Bucket. Folders that are empty then go too.
+// Delete implements Bucket. It also removes directories that become empty.
 func (f *Folder) Delete(ctx context.Context, names ...string) error {
 	for _, name := range names {
 		if err := errors.Join(CheckName(name), ctx.Err()); err != nil {
 			return err
 		}
-		if err := f.remove(f.path(name)); err != nil {
+		if err := f.removeFile(f.path(name)); err != nil {
 			return fmt.Errorf("delete %s: %w", f.path(name), err)
 		}
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, name := range names {
-		for folder := path.Dir(name); folder != "." && f.removeEmpty(folder); folder = path.Dir(folder) {
+		for dir := path.Dir(name); dir != "." && f.removeIfEmpty(dir); dir = path.Dir(dir) {
 		}
 	}
 	return nil
 }
 
-// removeEmpty removes a folder without objects, with files that never got their names. It returns false if there is more in it.
-func (f *Folder) removeEmpty(folder string) bool {
-	left, err := f.fs.List(f.path(folder))
+// removeIfEmpty removes a directory that contains nothing but temporary files, and reports whether it did.
+func (f *Folder) removeIfEmpty(dir string) bool {
+	left, err := f.fs.List(f.path(dir))
 	if err != nil || slices.ContainsFunc(left, func(name string) bool { return !strings.HasPrefix(name, ".") }) {
 		return false
 	}
 	for _, name := range left {
-		if f.remove(f.path(path.Join(folder, name))) != nil {
+		if f.removeFile(f.path(path.Join(dir, name))) != nil {
 			return false
 		}
 	}
-	return f.remove(f.path(folder)) == nil
+	return f.removeFile(f.path(dir)) == nil
 }

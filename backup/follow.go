@@ -13,52 +13,55 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// The states of several shards are of different moments. So a backup of them ends with a mark, and has the log of each shard from
-// its state up to there. Hours may lie between the two. The log is fetched all along, so that nodes need not keep much of it. If it
-// turns out that some of it is gone, the backup ends at once.
+// The snapshots of different shards are taken at different times, possibly hours apart. A backup of several shards
+// therefore ends with a restore point, and includes each shard's log from its snapshot to that point. The logs are
+// fetched throughout the backup, so that nodes need not retain much of them. If part of a log turns out to be lost, the
+// backup fails immediately.
 
-// followPause is how long the log of the shards that are stored is left alone.
-const followPause = 20 * time.Second
+// logFetchInterval is the pause between background fetches of the shards' logs.
+const logFetchInterval = 20 * time.Second
 
-// following fetches the logs of the shards whose state is stored.
-type following struct {
-	t      *taking
-	cancel context.CancelFunc
-	abort  context.CancelCauseFunc // ends the backup
-	ended  sync.WaitGroup
-	mu     struct {
+// logFetcher copies into a backup the logs of the shards whose snapshots are already stored.
+type logFetcher struct {
+	job        *backupJob
+	cancel     context.CancelFunc
+	abort      context.CancelCauseFunc // fails the whole backup
+	goroutines sync.WaitGroup
+	mu         struct {
 		lock.Leaf
-		shards []*followed
+		shards []*shardLog
 	}
 }
 
-// followed is how far a shard's log has been fetched. One goroutine at a time works on it.
-type followed struct {
-	shard  *Shard
-	last   Position
+// shardLog records how much of a shard's log has been fetched. Only one goroutine uses it at a time.
+type shardLog struct {
+	shard *Shard
+	// the last stored entry
+	last Position
+	// the shard's clock at that entry
 	clock  int64
-	stored []Stretch
+	chunks []Stretch
 }
 
-// start begins to fetch logs in the background. The caller has to call stop.
-func (f *following) start(ctx context.Context, abort context.CancelCauseFunc) {
+// start begins fetching logs in the background. It calls abort if a log is lost. The caller must call stop.
+func (f *logFetcher) start(ctx context.Context, abort context.CancelCauseFunc) {
 	f.abort = abort
 	ctx, f.cancel = context.WithCancel(ctx)
-	f.ended.Go(func() {
+	f.goroutines.Go(func() {
 		for {
 			select {
-			case <-time.After(followPause):
+			case <-time.After(logFetchInterval):
 			case <-ctx.Done():
 				return
 			}
 			for more := true; more; {
 				more = false
-				for _, s := range f.all() { // each in turn, or one that is written to would keep the others from theirs
-					size, err := f.fetchPart(ctx, s, math.MaxUint64)
-					if isLost(err) {
+				for _, s := range f.shardLogs() { // round-robin, so that a busy shard cannot starve the others
+					size, err := f.fetchOnce(ctx, s, math.MaxUint64)
+					if isLogLost(err) {
 						f.abort(fmt.Errorf("the log of shard %d: %w", s.shard.ID, err))
 						return
-					} // of other errors: until the mark there is time to try again
+					} // other errors are retried in the next round, or by finish
 					more = more || err == nil && size >= StretchSize
 				}
 			}
@@ -66,77 +69,81 @@ func (f *following) start(ctx context.Context, abort context.CancelCauseFunc) {
 	})
 }
 
-// stop ends the fetching in the background.
-func (f *following) stop() {
+// stop ends the background fetching and waits for it. It may be called repeatedly.
+func (f *logFetcher) stop() {
 	f.cancel()
-	f.ended.Wait()
+	f.goroutines.Wait()
 }
 
-func (f *following) add(s *Shard) {
+// addShard starts tracking a shard whose snapshot is stored.
+func (f *logFetcher) addShard(s *Shard) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.mu.shards = append(f.mu.shards, &followed{shard: s, last: Position{Index: s.Index, Term: s.Term}, clock: s.Clock})
+	f.mu.shards = append(f.mu.shards, &shardLog{shard: s, last: Position{Index: s.Index, Term: s.Term}, clock: s.Clock})
 }
 
-func (f *following) all() []*followed {
+// shardLogs returns the shards added so far.
+func (f *logFetcher) shardLogs() []*shardLog {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.mu.shards[:len(f.mu.shards):len(f.mu.shards)]
 }
 
-// end makes the mark, and fetches the rest of the logs up to there.
-func (f *following) end(ctx context.Context) error {
+// finish creates a restore point, fetches each shard's log up to it, and records both in the manifest.
+func (f *logFetcher) finish(ctx context.Context) error {
 	f.stop()
-	m := f.t.manifest
+	m := f.job.manifest
 	var cut cluster.Cut
-	if err := f.t.ask(ctx, func() (err error) {
-		cut, err = f.t.from.Cut(ctx)
+	if err := f.job.retryRequest(ctx, func() (err error) {
+		cut, err = f.job.source.Cut(ctx)
 		return err
 	}); err != nil {
 		return err
 	}
-	for _, s := range f.all() {
+	for _, s := range f.shardLogs() {
 		found, ok := cut.Shards[s.shard.ID]
 		at := Position(found)
 		if !ok || len(cut.Shards) != len(m.Document.Shards) {
 			return ErrMoving
 		}
-		if err := f.fetch(ctx, s, at.Index); err != nil {
+		if err := f.fetchUpTo(ctx, s, at.Index); err != nil {
 			return fmt.Errorf("the log of shard %d: %w", s.shard.ID, err)
 		}
 		if s.last != at {
 			return fmt.Errorf("the log of shard %d: entry %d has term %d instead of %d", s.shard.ID, at.Index, s.last.Term, at.Term)
 		}
 		s.shard.Mark = at
-		for i := range s.stored {
-			s.shard.Log = append(s.shard.Log, LogPart{s.stored[i].base(), s.stored[i].Size})
+		for i := range s.chunks {
+			s.shard.Log = append(s.shard.Log, LogPart{s.chunks[i].baseName(), s.chunks[i].Size})
 		}
 	}
 	m.Marked = cut.Time
 	return nil
 }
 
-// errMissing says that a shard's log ends too early: a new leader has the rest, and may still have to apply it.
-var errMissing = errors.New("entries are missing at its end")
+// errLogIncomplete means that a shard's log ended early. A new leader may not have applied the remaining entries yet.
+var errLogIncomplete = errors.New("entries are missing at its end")
 
-// isLost says that a log cannot be fetched any more, however often that is tried.
-func isLost(err error) bool { return errors.Is(err, errOtherLog) || errors.Is(err, cluster.ErrLogGone) }
+// isLogLost reports whether an error means that retrying cannot recover the log.
+func isLogLost(err error) bool {
+	return errors.Is(err, errLogDiverged) || errors.Is(err, cluster.ErrLogGone)
+}
 
-// errNotStored is wrapped by errors of the bucket, which has been asked several times.
-var errNotStored = errors.New("it is not stored")
+// errNotStored wraps bucket errors, which have been retried already.
+var errNotStored = errors.New("it could not be stored")
 
-// fetch stores a shard's log up to an entry. A connection that breaks is not the end of a backup that took hours: the rest is asked
-// for again.
-func (f *following) fetch(ctx context.Context, s *followed, to uint64) error {
+// fetchUpTo stores a shard's log up to the given index. After a broken connection it requests the remainder, so that a
+// backup that took hours does not fail.
+func (f *logFetcher) fetchUpTo(ctx context.Context, s *shardLog, to uint64) error {
 	for s.last.Index < to {
-		err := f.t.ask(ctx, func() error {
+		err := f.job.retryRequest(ctx, func() error {
 			before := s.last
-			_, err := f.fetchPart(ctx, s, to)
+			_, err := f.fetchOnce(ctx, s, to)
 			switch {
-			case s.last != before && !isLost(err) && !errors.Is(err, errNotStored):
+			case s.last != before && !isLogLost(err) && !errors.Is(err, errNotStored):
 				return nil
 			case err == nil:
-				return errMissing
+				return errLogIncomplete
 			}
 			return err
 		})
@@ -147,33 +154,34 @@ func (f *following) fetch(ctx context.Context, s *followed, to uint64) error {
 	return nil
 }
 
-// fetchPart stores what one request brings, and returns how many bytes of entries that was.
-func (f *following) fetchPart(ctx context.Context, s *followed, to uint64) (all int, err error) {
-	stream, err := f.t.from.Log(ctx, s.shard.ID, s.last.Index+1, to)
+// fetchOnce makes one request for the log up to the given index and stores the entries as chunks. It returns the total
+// size of the entries received.
+func (f *logFetcher) fetchOnce(ctx context.Context, s *shardLog, to uint64) (total int, err error) {
+	stream, err := f.job.source.Log(ctx, s.shard.ID, s.last.Index+1, to)
 	if err != nil {
 		return 0, err
 	}
-	defer func() { _ = stream.Close() }() // it is read to its end, which is marked
+	defer func() { _ = stream.Close() }() // DecodeLog detects a truncated stream
 	var entries []Entry
 	size, last, clock := 0, s.last, s.clock
 	store := func() error {
 		if len(entries) == 0 {
 			return nil
 		}
-		about := Stretch{Cluster: f.t.manifest.Cluster(), Backup: f.t.manifest.Name, Shard: s.shard.ID, Before: s.last.Term, Clock: clock}
-		stored, err := f.t.place.PutLog(ctx, about, entries)
+		about := Stretch{Cluster: f.job.manifest.Cluster(), Backup: f.job.manifest.Name, Shard: s.shard.ID, Before: s.last.Term, Clock: clock}
+		stored, err := f.job.place.PutLog(ctx, about, entries)
 		if err != nil {
 			return fmt.Errorf("%w: %w", errNotStored, err)
 		}
-		s.stored, s.last, s.clock = append(s.stored, stored...), last, clock
+		s.chunks, s.last, s.clock = append(s.chunks, stored...), last, clock
 		entries, size = nil, 0
 		return nil
 	}
 	err = cluster.DecodeLog(stream, s.last.Index+1, func(e cluster.LogEntry) error {
 		if e.Before != last.Term || e.Index > to {
-			return errOtherLog
+			return errLogDiverged
 		}
-		// Entries that are stored together are one stretch, whose name has the clock after its last entry.
+		// Store one chunk at a time, because a chunk's name contains the clock after its own last entry.
 		if len(entries) > 0 && (e.Term != last.Term || size+len(e.Data) > StretchSize) {
 			if err := store(); err != nil {
 				return err
@@ -187,13 +195,13 @@ func (f *following) fetchPart(ctx context.Context, s *followed, to uint64) (all 
 			clock = max(clock, h.Clock)
 		}
 		entries, last = append(entries, Entry{Index: e.Index, Term: e.Term, Data: e.Data}), Position{Index: e.Index, Term: e.Term}
-		size, all = size+len(e.Data), all+len(e.Data)
+		size, total = size+len(e.Data), total+len(e.Data)
 		return nil
 	})
 	if err != nil {
-		return all, err
+		return total, err
 	}
-	return all, store()
+	return total, store()
 }
 
-var errOtherLog = errors.New("it has lost entries that were acknowledged, and goes on with others: take the backup again")
+var errLogDiverged = errors.New("it has lost acknowledged entries and continued with different ones: take the backup again")

@@ -18,11 +18,12 @@ import (
 const (
 	maxMarksPerSearch = 1000 // one page of a listing; a standby that is further behind catches up in several steps
 	maxCachedMarks    = 32
-	searchConcurrency = 4 // shards whose logs are listed at a time
+	searchConcurrency = 4 // shards whose logs are listed concurrently
 )
 
-// Follower reads a source's complete marks and logs for one node of a standby cluster. It makes no assumption about the order in which objects
-// appear, since the bucket may be a replica of the source's. Search must not run concurrently with itself or with Entries.
+// Follower reads a source cluster's complete restore points and archived logs for one node of a standby cluster. It
+// makes no assumption about the order in which objects appear, since the bucket may be a replica of the source's.
+// Search must not run concurrently with itself or with Entries.
 type Follower struct {
 	Place   *Place
 	Cluster string
@@ -34,6 +35,7 @@ type Follower struct {
 	}
 }
 
+// tail returns the shard's Tail, and creates it if necessary.
 func (f *Follower) tail(shard uint32) *Tail {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -46,19 +48,19 @@ func (f *Follower) tail(shard uint32) *Tail {
 	return f.mu.tails[shard]
 }
 
-// Entries is Tail.Entries. Calls for different shards may run concurrently.
+// Entries calls Tail.Entries for the given shard. Calls for different shards may run concurrently.
 func (f *Follower) Entries(ctx context.Context, shard uint32, after Position, clock int64, to Position) (iter.Seq2[Entry, error], error) {
 	return f.tail(shard).Entries(ctx, after, clock, to)
 }
 
-// CachedMark returns the complete mark of a time if it was read recently, and otherwise nil.
+// CachedMark returns the complete restore point with the given time if it was read recently, and nil otherwise.
 func (f *Follower) CachedMark(at int64) *Mark {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.mu.marks[at]
 }
 
-// Mark reads the complete mark of a time, in Unix milliseconds.
+// Mark returns the complete restore point with the given time, in Unix milliseconds, from the cache or the bucket.
 func (f *Follower) Mark(ctx context.Context, at int64) (*Mark, error) {
 	if m := f.CachedMark(at); m != nil {
 		return m, nil
@@ -79,9 +81,9 @@ func (f *Follower) Mark(ctx context.Context, at int64) (*Mark, error) {
 	return m, nil
 }
 
-// Search describes the marks that a node can advance to.
+// Search specifies the restore points to which a node may advance.
 type Search struct {
-	// After and Until bound the mark's time, in Unix milliseconds: After < time <= Until.
+	// After and Until bound the restore point's time, in Unix milliseconds: After < time <= Until.
 	After, Until int64
 	// Positions are the last applied entries of the shards that the node leads.
 	Positions map[uint32]Position
@@ -89,15 +91,15 @@ type Search struct {
 	LastShard uint32
 }
 
-// Found is the result of a Search. Times are Unix milliseconds, and 0 if there is no such mark.
+// Found is the result of a Search. Times are Unix milliseconds, and 0 if there is no such restore point.
 type Found struct {
-	Reachable int64 // the newest mark up to which the logs are stored
-	Newest    int64 // the newest mark that was listed
+	Reachable int64 // the newest restore point up to which the logs are stored
+	Newest    int64 // the newest restore point that was listed
 	Missing   error // why Newest is not reachable; nil if it is
-	More      bool  // there may be reachable marks after Newest
+	More      bool  // there may be reachable restore points after Newest
 }
 
-// Search finds the newest complete mark up to which the logs are stored without a gap.
+// Search finds the newest complete restore point up to which the logs are stored without a gap.
 func (f *Follower) Search(ctx context.Context, s Search) (found Found, err error) {
 	times, err := f.Place.completeTimes(ctx, f.Cluster, s.After+1, s.Until, maxMarksPerSearch)
 	if err != nil || len(times) == 0 {
@@ -106,7 +108,7 @@ func (f *Follower) Search(ctx context.Context, s Search) (found Found, err error
 	found.Newest = times[len(times)-1]
 	truncated := len(times) == maxMarksPerSearch
 	var logs *storedLogs
-	// The newest mark is tried first. Then a binary search follows: logs that reach a mark also reach the earlier ones.
+	// Try the newest restore point first, then use binary search: logs that reach one also reach all earlier ones.
 	for i := len(times) - 1; len(times) > 0; i = len(times) / 2 {
 		m, err := f.Mark(ctx, times[i])
 		if errors.Is(err, ErrNotFound) || errors.Is(err, ErrDamaged) {
@@ -120,7 +122,7 @@ func (f *Follower) Search(ctx context.Context, s Search) (found Found, err error
 			logs, err = f.listLogs(ctx, s, m, m.Time == found.Newest)
 		}
 		if err == nil {
-			err = logs.reach(ctx, m)
+			err = logs.checkReachable(ctx, m)
 		}
 		switch {
 		case err == nil:
@@ -140,15 +142,16 @@ func isLogMissing(err error) bool {
 	return errors.Is(err, ErrLogHole) || errors.Is(err, ErrLogShort) || errors.Is(err, ErrLogBranch)
 }
 
-// storedLogs holds the listings of one Search.
+// storedLogs caches the log listings of one Search.
 type storedLogs struct {
 	follower *Follower
 	search   Search
-	ends     map[uint32]Position // where listings stop; those of other shards run to the end
+	ends     map[uint32]Position // where each shard's listing stops; shards without an entry are listed to the end
 	runs     map[uint32][]run
 }
 
-// listLogs lists the logs that a mark needs. With isNewest set, no later mark is examined.
+// listLogs lists the logs needed to reach m. If isNewest is set, no later restore point will be examined, so the
+// listings stop at m.
 func (f *Follower) listLogs(ctx context.Context, s Search, m *Mark, isNewest bool) (*storedLogs, error) {
 	logs := &storedLogs{follower: f, search: s, runs: map[uint32][]run{}}
 	if isNewest {
@@ -162,7 +165,7 @@ func (f *Follower) listLogs(ctx context.Context, s Search, m *Mark, isNewest boo
 		slots <- struct{}{}
 		listing.Go(func() {
 			defer func() { <-slots }()
-			runs[i], faults[i] = logs.list(ctx, shard)
+			runs[i], faults[i] = logs.listShard(ctx, shard)
 		})
 	}
 	listing.Wait()
@@ -175,7 +178,7 @@ func (f *Follower) listLogs(ctx context.Context, s Search, m *Mark, isNewest boo
 	return logs, nil
 }
 
-// neededBy returns the shards that have to apply entries to reach a mark.
+// neededBy returns the shards that this node leads, or that are new to the standby, and that are behind m.
 func (l *storedLogs) neededBy(m *Mark) []uint32 {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(m.Shards)), func(shard uint32) bool {
 		at, led := l.search.Positions[shard]
@@ -183,19 +186,20 @@ func (l *storedLogs) neededBy(m *Mark) []uint32 {
 	})
 }
 
-func (l *storedLogs) list(ctx context.Context, shard uint32) ([]run, error) {
+// listShard lists a shard's log from the node's position and returns its runs.
+func (l *storedLogs) listShard(ctx context.Context, shard uint32) ([]run, error) {
 	lastIndex := uint64(math.MaxUint64)
 	if end, bounded := l.ends[shard]; bounded {
 		lastIndex = end.Index
 	}
-	return l.follower.tail(shard).list(ctx, l.search.Positions[shard].Index, lastIndex)
+	return l.follower.tail(shard).listRuns(ctx, l.search.Positions[shard].Index, lastIndex)
 }
 
-// reach returns nil if all needed logs are stored up to a mark.
-func (l *storedLogs) reach(ctx context.Context, m *Mark) (err error) {
+// checkReachable returns nil if all needed logs are stored up to m. It lists any that are not listed yet.
+func (l *storedLogs) checkReachable(ctx context.Context, m *Mark) (err error) {
 	for _, shard := range l.neededBy(m) {
 		if _, listed := l.runs[shard]; !listed {
-			if l.runs[shard], err = l.list(ctx, shard); err != nil {
+			if l.runs[shard], err = l.listShard(ctx, shard); err != nil {
 				return err
 			}
 		}
@@ -206,23 +210,24 @@ func (l *storedLogs) reach(ctx context.Context, m *Mark) (err error) {
 	return nil
 }
 
-// ErrLaterBackup reports that a backup has writes which no reachable mark covers.
-var ErrLaterBackup = errors.New("it has later writes than the stored log leads to")
+// ErrLaterBackup reports that a backup has writes which no reachable restore point covers.
+var ErrLaterBackup = errors.New("it has writes beyond the end of the stored log")
 
-// maxBackupDuration is how long before a mark a backup may have begun that ended after it.
+// maxBackupDuration limits how long before a restore point CheckBackups looks for a backup that was still running then.
 const maxBackupDuration = 24 * time.Hour
 
-// CheckBackups returns ErrLaterBackup if a whole backup that ended by until has writes beyond a mark. A standby cannot apply a backup, so a promotion
-// at the mark would leave those writes behind. With hasGap set, any entry beyond the mark counts, since the log may continue from the backup.
+// CheckBackups returns ErrLaterBackup if an intact backup that ended by until has writes beyond m. A standby cannot
+// apply a backup, so a promotion at m would lose those writes. If hasGap is set, any entry beyond m counts regardless
+// of its timestamp, since the log may continue from the backup.
 func (f *Follower) CheckBackups(ctx context.Context, m Mark, until int64, hasGap bool) error {
-	dir := folderOf(f.Cluster, "") + "/"
+	dir := backupDir(f.Cluster, "") + "/"
 	nameAt := func(t time.Time) string { return dir + t.UTC().Format(nameLayout) }
 	first, atMark, end := nameAt(time.UnixMilli(m.Time).Add(-maxBackupDuration)), nameAt(time.UnixMilli(m.Time)), nameAt(time.UnixMilli(until).Add(time.Second))
-	objects, err := f.Place.bucket.objectsAfter(ctx, dir, first)
+	objects, err := f.Place.bucket.listSizesAfter(ctx, dir, first)
 	if err != nil {
 		return fmt.Errorf("%s cannot be listed: %w", f.Place.bucket.Describe(), err)
 	}
-	for name := range objects { // of the backups that began before the mark, only the last can have ended after it
+	for name := range objects { // of the backups that began before m, only the last can have ended after it
 		if name < atMark && path.Base(name) == manifestName {
 			first = max(first, path.Dir(name))
 		}

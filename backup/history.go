@@ -10,45 +10,46 @@ import (
 	"time"
 )
 
-// Names and manifests alone show what can be restored. An index and a term name an entry, and with it all that came before. So the log
-// of a shard is put together backwards: from the entry of the highest term and index, each stretch is linked to the one before by the
-// term that stands before its first entry.
+// Object names and manifests suffice to determine which states can be restored. An index and a term identify an entry
+// and everything before it. A shard's log is therefore assembled backward, starting from the entry with the highest
+// term and index: each chunk is linked to its predecessor by the term of the entry before its first.
 //
-//	run          stretches that are linked, and the backups whose last entry is among them
-//	hole         between two runs: entries that are nowhere, or in no whole object
-//	side branch  entries that are linked with none of that: a cluster that had lost them gave their indexes to others
+//	run          a sequence of linked chunks, with the backups whose snapshots fall within it
+//	hole         entries between two runs that are missing or only partially stored
+//	side branch  entries that the cluster lost and replaced with others at the same indexes
 //
-// A shard can be restored to each entry of a run from its first backup on.
+// A shard can be restored to any entry of a run, from the run's first backup on.
 
-// History is what a place has of one cluster.
+// History describes the backups and the archived log of one cluster at a backup location.
 type History struct {
 	Cluster string
-	Backups []*Backup // whole or not, the oldest first
+	Backups []*Backup // oldest first, including damaged and unfinished ones
 	Aside   []Aside
-	shards  map[uint32][]run // the oldest first; the end of the last is the newest entry that there is
+	shards  map[uint32][]run // oldest first; the last run ends at the newest stored entry
 	place   *Place
 
 	overlaps [][2]Stretch // chunks that share entries
-	partial  bool         // the log is listed only as far as it was needed
+	partial  bool         // only part of the log has been listed, or none
 }
 
-// Aside is a stretch with entries that are not part of the history.
+// Aside is a log chunk that is excluded from the history, with the reason.
 type Aside struct {
 	Stretch
 	Why string
 }
 
-// run is a part of a shard's log without a hole. It may be a backup alone.
+// run is a contiguous part of a shard's log. It may consist of only a backup's snapshot.
 type run struct {
-	first, last  Position // of its entries; first is the one before the first stretch
-	begun, clock int64    // the shard's clock there; begun only counts with a backup
-	log          []Stretch
-	bases        int // backups that stand in it
-	aside        bool
+	first, last          Position // first is the entry before the first chunk
+	startClock, endClock int64    // the shard's clock at the earliest snapshot (0 if none) and at the end
+	log                  []Stretch
+	numBackups           int // number of backups whose snapshots fall within the run
+	// the run is a snapshot on a side branch
+	sideBranch bool
 }
 
-// History finds what a place has of a cluster. It may be named by the beginning of its ID or by one of its backups, and has to be
-// where there are several.
+// History lists a cluster's backups and its whole archived log. If the location holds several clusters, one must be
+// selected by a prefix of its ID or by the name of one of its backups.
 func (p *Place) History(ctx context.Context, clusterID, backup string) (*History, error) {
 	h, err := p.Catalog(ctx, clusterID, backup)
 	if err != nil {
@@ -57,8 +58,8 @@ func (p *Place) History(ctx context.Context, clusterID, backup string) (*History
 	return h, h.listLog(ctx, nil, nil)
 }
 
-// Catalog is History without the listing of the whole log. Plan, Diff and ListSince list the parts that they need. Spans, Holes, Proof and
-// CheckOverlaps need a History.
+// Catalog is like History but does not list the log. Plan, Diff and ListSince list the parts that they need. Spans,
+// Holes, Proof and CheckOverlaps require a full History.
 func (p *Place) Catalog(ctx context.Context, clusterID, backup string) (*History, error) {
 	all, err := p.List(ctx, clusterID)
 	if err != nil {
@@ -72,14 +73,14 @@ func (p *Place) Catalog(ctx context.Context, clusterID, backup string) (*History
 	}
 	switch len(clusters) {
 	case 0:
-		return nil, fmt.Errorf("%s: %w; larder backup list shows those that there are", p.bucket.Describe(), ErrNoBackup)
+		return nil, fmt.Errorf("%s: %w; larder backup list shows the available backups", p.bucket.Describe(), ErrNoBackup)
 	case 1:
 		return p.catalogOf(clusters[0], all), nil
 	}
 	return nil, fmt.Errorf("%s %w: choose one with --cluster: %s", p.bucket.Describe(), ErrClusters, strings.Join(clusters, ", "))
 }
 
-// Histories finds what a place has of each cluster.
+// Histories returns the History of each cluster whose ID begins with clusterID.
 func (p *Place) Histories(ctx context.Context, clusterID string) (list []*History, err error) {
 	if list, err = p.Catalogs(ctx, clusterID); err != nil {
 		return nil, err
@@ -92,7 +93,7 @@ func (p *Place) Histories(ctx context.Context, clusterID string) (list []*Histor
 	return list, nil
 }
 
-// Catalogs is Catalog for each cluster.
+// Catalogs returns the Catalog of each cluster whose ID begins with clusterID.
 func (p *Place) Catalogs(ctx context.Context, clusterID string) (list []*History, err error) {
 	all, err := p.List(ctx, clusterID)
 	if err != nil {
@@ -106,6 +107,7 @@ func (p *Place) Catalogs(ctx context.Context, clusterID string) (list []*History
 	return list, nil
 }
 
+// catalogOf returns a History with the given cluster's backups from all, and no log.
 func (p *Place) catalogOf(clusterID string, all []*Backup) *History {
 	h := &History{Cluster: clusterID, place: p, partial: true}
 	for _, b := range all {
@@ -116,7 +118,8 @@ func (p *Place) catalogOf(clusterID string, all []*Backup) *History {
 	return h
 }
 
-// ListSince lists the log of a Catalog from the newest whole backup that is not later than a time, or all of it if there is no such backup.
+// ListSince lists the log of a Catalog from the newest intact backup at or before since, or all of it if there is no
+// such backup.
 func (h *History) ListSince(ctx context.Context, since time.Time) error {
 	if !h.partial {
 		return nil
@@ -124,16 +127,16 @@ func (h *History) ListSince(ctx context.Context, since time.Time) error {
 	return h.listLog(ctx, h.newestBackup(func(s *Shard) bool { return s.Clock <= since.UnixMilli() }), nil)
 }
 
-// ListFrom lists the log of a Catalog from a backup on, as Resume needs it.
+// ListFrom lists the log of a Catalog from the named backup on, as Resume requires.
 func (h *History) ListFrom(ctx context.Context, backup string) error {
-	b, err := h.base(backup, (*Backup).readable)
+	b, err := h.findBackup(backup, (*Backup).isReadable)
 	if err != nil || !h.partial {
 		return err
 	}
 	return h.listLog(ctx, b, nil)
 }
 
-// newestBackup returns the newest whole backup all of whose shards fit, or nil.
+// newestBackup returns the newest intact backup whose shards all satisfy fits, or nil.
 func (h *History) newestBackup(fits func(*Shard) bool) *Backup {
 	for _, b := range slices.Backward(h.Backups) {
 		if b.Whole() && !slices.ContainsFunc(b.Manifest.Shards, func(s Shard) bool { return !fits(&s) }) {
@@ -143,14 +146,15 @@ func (h *History) newestBackup(fits func(*Shard) bool) *Backup {
 	return nil
 }
 
-// listLog lists the log from a backup on, up to the first chunk of each shard that isLast accepts. With a nil base it lists the whole log.
+// listLog lists each shard's log from the base backup up to the first chunk that isLast accepts, and rebuilds the runs.
+// A nil base starts at the beginning, and a nil isLast continues to the end.
 func (h *History) listLog(ctx context.Context, base *Backup, isLast func(*Stretch) bool) error {
 	states, logs := map[uint32][]Shard{}, map[uint32][]Stretch{}
 	for _, b := range h.Backups {
-		if b.readable() {
+		if b.isReadable() {
 			for _, s := range b.Manifest.Shards {
 				states[s.ID] = append(states[s.ID], s)
-				own, _ := b.Manifest.logOf(&s) // it was checked with the manifest
+				own, _ := b.Manifest.logOf(&s) // validated with the manifest
 				logs[s.ID] = append(logs[s.ID], own...)
 			}
 		}
@@ -166,8 +170,8 @@ func (h *History) listLog(ctx context.Context, base *Backup, isLast func(*Stretc
 			return err
 		}
 		h.overlaps = append(h.overlaps, overlapsOf(log)...)
-		runs, aside := runsOf(append(log, logs[shard]...))
-		h.shards[shard] = place(runs, bases)
+		runs, aside := buildRuns(append(log, logs[shard]...))
+		h.shards[shard] = attachSnapshots(runs, bases)
 		h.Aside = append(h.Aside, aside...)
 	}
 	slices.SortFunc(h.Aside, func(a, b Aside) int { return strings.Compare(a.Name(), b.Name()) })
@@ -175,14 +179,14 @@ func (h *History) listLog(ctx context.Context, base *Backup, isLast func(*Stretc
 	return nil
 }
 
-// linked is a stretch; of an entry in pieces, all of them.
-type linked struct {
+// segment is the unit from which runs are built: one chunk of whole entries, or all pieces of one large entry.
+type segment struct {
 	Stretch
 	pieces []Stretch
 }
 
-// join puts the pieces of entries together.
-func join(log []Stretch) (list []linked, aside []Aside) {
+// joinPieces groups chunks into segments. The pieces of an incomplete entry are returned in aside.
+func joinPieces(log []Stretch) (list []segment, aside []Aside) {
 	type entry struct {
 		at     Position
 		pieces int
@@ -190,7 +194,7 @@ func join(log []Stretch) (list []linked, aside []Aside) {
 	cut := map[entry][]Stretch{}
 	for _, s := range log {
 		if s.Pieces == 0 {
-			list = append(list, linked{s, []Stretch{s}})
+			list = append(list, segment{s, []Stretch{s}})
 			continue
 		}
 		e := entry{Position{Index: s.First, Term: s.Term}, s.Pieces}
@@ -201,37 +205,38 @@ func join(log []Stretch) (list []linked, aside []Aside) {
 	for e, pieces := range cut {
 		slices.SortFunc(pieces, func(a, b Stretch) int { return a.Piece - b.Piece })
 		if len(pieces) == e.pieces {
-			list = append(list, linked{pieces[len(pieces)-1], pieces})
+			list = append(list, segment{pieces[len(pieces)-1], pieces})
 			continue
 		}
 		for _, s := range pieces {
-			aside = append(aside, Aside{s, fmt.Sprintf("%d of the entry's %d pieces are there", len(pieces), e.pieces)})
+			aside = append(aside, Aside{s, fmt.Sprintf("only %d of the entry's %d pieces are stored", len(pieces), e.pieces)})
 		}
 	}
 	return list, aside
 }
 
+// comparePositions orders positions by term, then by index.
 func comparePositions(p, q Position) int {
 	return cmp.Or(cmp.Compare(p.Term, q.Term), cmp.Compare(p.Index, q.Index))
 }
 
-func (s *Stretch) end() Position { return Position{Index: s.Last, Term: s.Term} }
+func (s *Stretch) lastPosition() Position { return Position{Index: s.Last, Term: s.Term} }
 
-// runsOf puts the stretches of a shard's log together, the oldest run first.
-func runsOf(log []Stretch) (runs []run, aside []Aside) {
-	left, aside := join(log)
+// buildRuns links a shard's chunks into runs, oldest first. It returns side branches and incomplete entries in aside.
+func buildRuns(log []Stretch) (runs []run, aside []Aside) {
+	left, aside := joinPieces(log)
 	for len(left) > 0 {
 		r := newestRun(left)
 		older := left[:0]
 		for _, l := range left {
 			term, known := r.termAt(l.Last)
 			switch {
-			case known && term == l.Term: // it is part of the run, or nothing new
+			case known && term == l.Term: // part of the run, or a duplicate
 			case !known && l.Last < r.first.Index && l.Term <= r.first.Term:
 				older = append(older, l)
 			default:
 				for _, s := range l.pieces {
-					aside = append(aside, Aside{s, "a side branch: the cluster had lost these entries, and went on with others"})
+					aside = append(aside, Aside{s, "a side branch: the cluster lost these entries and continued with different ones"})
 				}
 			}
 		}
@@ -242,10 +247,11 @@ func runsOf(log []Stretch) (runs []run, aside []Aside) {
 	return runs, aside
 }
 
-// newestRun follows the links backwards from the newest entry.
-func newestRun(left []linked) (r run) {
-	// Of a term, those that begin first stand at the front; reach is the one up to there that goes furthest.
-	slices.SortFunc(left, func(a, b linked) int { return cmp.Or(cmp.Compare(a.Term, b.Term), cmp.Compare(a.First, b.First)) })
+// newestRun builds the run that ends at the newest entry by following links backward. It sorts left, which must not be
+// empty.
+func newestRun(left []segment) (r run) {
+	// Sort by term and first index. reach[i] is the segment of the same term, at or before i, that extends furthest.
+	slices.SortFunc(left, func(a, b segment) int { return cmp.Or(cmp.Compare(a.Term, b.Term), cmp.Compare(a.First, b.First)) })
 	reach := make([]int, len(left))
 	newest := 0
 	for i := range left {
@@ -253,18 +259,18 @@ func newestRun(left []linked) (r run) {
 		if i > 0 && left[i-1].Term == left[i].Term && left[reach[i-1]].Last >= left[i].Last {
 			reach[i] = reach[i-1]
 		}
-		if comparePositions(left[i].end(), left[newest].end()) > 0 {
+		if comparePositions(left[i].lastPosition(), left[newest].lastPosition()) > 0 {
 			newest = i
 		}
 	}
-	r.last, r.clock = left[newest].end(), left[newest].Clock
+	r.last, r.endClock = left[newest].lastPosition(), left[newest].Clock
 	for at := newest; ; {
 		l := &left[at]
 		for _, s := range slices.Backward(l.pieces) {
 			r.log = append(r.log, s)
 		}
 		r.first = Position{Index: l.First - 1, Term: l.Before}
-		// The last one that begins at or before the entry that is wanted, among those of its term.
+		// Find the last segment with the predecessor's term that begins at or before the predecessor.
 		i := sort.Search(len(left), func(i int) bool {
 			return left[i].Term > r.first.Term || left[i].Term == r.first.Term && left[i].First > r.first.Index
 		}) - 1
@@ -277,12 +283,12 @@ func newestRun(left []linked) (r run) {
 	return r
 }
 
-// termAt is the term of an entry of the run.
+// termAt returns the term of the entry at index. ok is false if the index is outside the run.
 func (r *run) termAt(index uint64) (term uint64, ok bool) {
 	if index == r.first.Index {
 		return r.first.Term, true
 	}
-	// Where stretches overlap, the later one has the say.
+	// Where chunks overlap, the later one takes precedence.
 	i := sort.Search(len(r.log), func(i int) bool { return r.log[i].First > index }) - 1
 	if i < 0 || index > r.last.Index {
 		return 0, false
@@ -290,58 +296,61 @@ func (r *run) termAt(index uint64) (term uint64, ok bool) {
 	return r.log[i].Term, true
 }
 
-func (r *run) has(at Position) bool {
+// contains reports whether the run has an entry with the given index and term.
+func (r *run) contains(at Position) bool {
 	term, ok := r.termAt(at.Index)
 	return ok && term == at.Term
 }
 
-// place puts the states of backups into the runs. Those that are linked with none are runs of their own.
-func place(runs []run, states []Shard) []run {
+// attachSnapshots assigns each backup's snapshot to the run that contains its last entry, or to a new run if there is
+// none. It returns the runs, oldest first.
+func attachSnapshots(runs []run, states []Shard) []run {
 	for _, s := range states {
 		at := Position{Index: s.Index, Term: s.Term}
-		i := slices.IndexFunc(runs, func(r run) bool { return r.has(at) })
+		i := slices.IndexFunc(runs, func(r run) bool { return r.contains(at) })
 		if i < 0 {
 			aside := slices.ContainsFunc(runs, func(r run) bool { _, known := r.termAt(s.Index); return known })
-			runs = append(runs, run{first: at, last: at, clock: s.Clock, aside: aside})
+			runs = append(runs, run{first: at, last: at, endClock: s.Clock, sideBranch: aside})
 			i = len(runs) - 1
 		}
 		r := &runs[i]
-		if r.bases == 0 || s.Clock < r.begun {
-			r.begun = s.Clock
+		if r.numBackups == 0 || s.Clock < r.startClock {
+			r.startClock = s.Clock
 		}
-		r.bases++
-		r.clock = max(r.clock, s.Clock)
+		r.numBackups++
+		r.endClock = max(r.endClock, s.Clock)
 	}
 	slices.SortFunc(runs, func(a, b run) int { return comparePositions(a.last, b.last) })
 	return runs
 }
 
-// runOf is the run that a backup's state stands in, and whether nothing newer is known of the shard.
+// runOf returns the run that contains a backup's snapshot, and whether it is the shard's newest run.
 func (h *History) runOf(s *Shard) (r *run, newest bool) {
 	runs := h.shards[s.ID]
 	for i := range runs {
-		if runs[i].has(Position{Index: s.Index, Term: s.Term}) {
+		if runs[i].contains(Position{Index: s.Index, Term: s.Term}) {
 			return &runs[i], i == len(runs)-1
 		}
 	}
 	return nil, false
 }
 
-// Span is a time within which a cluster can be restored to every moment.
+// Span is a time interval in which a cluster can be restored to any point.
 type Span struct {
 	From, To int64  // Unix milliseconds
-	Backup   string // the oldest one that it takes
-	// Newest says that nothing later is known: what may come after To was not stored yet, or never was.
+	Backup   string // the oldest backup in the span
+	// Newest is true if no later data is stored. The span is then limited by the end of the archive, not by a hole.
 	Newest bool
 }
 
-// Spans are the times that can be restored, the oldest first. A backup without a log is a moment.
+// Spans returns the restorable intervals, oldest first, with overlapping ones merged. A backup without a log yields a
+// single point.
 func (h *History) Spans() (list []Span) {
 	for _, b := range h.Backups {
 		if !b.Whole() {
 			continue
 		}
-		s := h.span(b)
+		s := h.spanOf(b)
 		if n := len(list); n > 0 && s.From <= list[n-1].To {
 			list[n-1].To, list[n-1].Newest = max(list[n-1].To, s.To), list[n-1].Newest || s.Newest
 			continue
@@ -351,16 +360,17 @@ func (h *History) Spans() (list []Span) {
 	return list
 }
 
-// span is what can be restored with a backup: from when all shards were in it until the first of them has a hole.
-func (h *History) span(b *Backup) Span {
+// spanOf returns the interval that can be restored from a backup: from the latest of its shards' snapshots to the
+// earliest hole in any shard's log, or else to the end of the log.
+func (h *History) spanOf(b *Backup) Span {
 	s := Span{Backup: b.Name, Newest: true}
 	var end, hole int64
 	for i := range b.Manifest.Shards {
 		state := &b.Manifest.Shards[i]
 		r, newest := h.runOf(state)
-		s.From, end = max(s.From, state.Clock), max(end, r.clock)
-		if !newest && (hole == 0 || r.clock < hole) {
-			s.Newest, hole = false, r.clock
+		s.From, end = max(s.From, state.Clock), max(end, r.endClock)
+		if !newest && (hole == 0 || r.endClock < hole) {
+			s.Newest, hole = false, r.endClock
 		}
 	}
 	if s.To = end; !s.Newest {
@@ -370,12 +380,13 @@ func (h *History) span(b *Backup) Span {
 	return s
 }
 
-// Needs says for each shard at which entry a backup has to stand, or at a later one, so that its newest state can be restored.
+// Needs returns, for each shard, the lowest index that a backup must have for the shard's newest stored entry to be
+// restorable.
 func (h *History) Needs() map[uint32]uint64 {
 	needs := map[uint32]uint64{}
 	for shard, runs := range h.shards {
 		for _, r := range slices.Backward(runs) {
-			if !r.aside {
+			if !r.sideBranch {
 				needs[shard] = r.first.Index
 				break
 			}
@@ -384,21 +395,21 @@ func (h *History) Needs() map[uint32]uint64 {
 	return needs
 }
 
-// Hole is a part of a shard's log that is not there, between two entries that are.
+// Hole is a gap in a shard's archived log between two stored entries.
 type Hole struct {
 	Shard       uint32
 	After, Next Position
-	From, To    int64 // the shard's clock there; a To of 0: no backup follows, and the log after the hole is of no use
+	From, To    int64 // the shard's clock; To is 0 if no backup follows, which makes the later log unusable
 }
 
-// Holes are what is missing of the log between what is there.
+// Holes returns the gaps in the archived logs, ordered by shard and position.
 func (h *History) Holes() (list []Hole) {
 	for shard, runs := range h.shards {
 		logged := false
 		for i := range runs {
 			r := &runs[i]
-			if i > 0 && (logged || r.bases == 0) && !runs[i-1].aside && !r.aside { // or the log was not kept before
-				list = append(list, Hole{Shard: shard, After: runs[i-1].last, Next: r.first, From: runs[i-1].clock, To: r.begun})
+			if i > 0 && (logged || r.numBackups == 0) && !runs[i-1].sideBranch && !r.sideBranch { // a gap before archiving began is not a hole
+				list = append(list, Hole{Shard: shard, After: runs[i-1].last, Next: r.first, From: runs[i-1].endClock, To: r.startClock})
 			}
 			logged = logged || slices.ContainsFunc(r.log, func(s Stretch) bool { return s.Backup == "" })
 		}

@@ -8,12 +8,13 @@ import (
 	"strings"
 )
 
-// The log and the complete marks grow by thousands of objects a day, so listings start and stop where they need to. Names sort by index or by time.
+// The log and the complete restore points grow by thousands of objects a day, so listings cover only the range that is
+// needed. Names sort by index or by time.
 
 // scan visits the objects that begin with prefix and come after a name, until visit returns false. A failed listing resumes after the last
 // visited object. That requires an order, so prefix must select objects of one directory unless visit stops at the first object.
-func (s steady) scan(ctx context.Context, prefix, after string, visit func(Object) bool) error {
-	err := s.again(ctx, func() error {
+func (s retryingBucket) scan(ctx context.Context, prefix, after string, visit func(Object) bool) error {
+	err := s.withRetries(ctx, func() error {
 		for o, err := range s.List(ctx, prefix, after) {
 			if err != nil {
 				return err
@@ -33,7 +34,7 @@ func (s steady) scan(ctx context.Context, prefix, after string, visit func(Objec
 
 // directories returns the subdirectories of parent whose names begin with prefix. parent is empty or ends with a slash. Each subdirectory costs one
 // request, however many objects it has.
-func (s steady) directories(ctx context.Context, parent, prefix string) (names []string, err error) {
+func (s retryingBucket) directories(ctx context.Context, parent, prefix string) (names []string, err error) {
 	for after := ""; ; {
 		found := ""
 		err := s.scan(ctx, parent+prefix, after, func(o Object) bool {
@@ -50,10 +51,10 @@ func (s steady) directories(ctx context.Context, parent, prefix string) (names [
 	}
 }
 
-// clusters returns the IDs of the clusters that have objects here and whose IDs begin with prefix.
-func (p *Place) clusters(ctx context.Context, prefix string) ([]string, error) {
+// listClusters returns the IDs of the clusters that have objects here and whose IDs begin with prefix.
+func (p *Place) listClusters(ctx context.Context, prefix string) ([]string, error) {
 	names, err := p.bucket.directories(ctx, "", prefix)
-	return slices.DeleteFunc(names, func(name string) bool { return !isCluster.MatchString(name) }), err
+	return slices.DeleteFunc(names, func(name string) bool { return !clusterIDPattern.MatchString(name) }), err
 }
 
 // HasCluster reports whether any object of a cluster is stored here.
@@ -68,14 +69,14 @@ func (p *Place) HasCluster(ctx context.Context, clusterID string) (found bool, e
 // backupObjects returns the sizes of the objects of all backups of the clusters whose IDs begin with prefix.
 func (p *Place) backupObjects(ctx context.Context, prefix string) (sizes map[string]int64, err error) {
 	ids := []string{prefix}
-	if !isCluster.MatchString(prefix) {
-		if ids, err = p.clusters(ctx, prefix); err != nil {
+	if !clusterIDPattern.MatchString(prefix) {
+		if ids, err = p.listClusters(ctx, prefix); err != nil {
 			return nil, err
 		}
 	}
 	sizes = map[string]int64{}
 	for _, id := range ids {
-		objects, err := p.bucket.objects(ctx, folderOf(id, "")+"/")
+		objects, err := p.bucket.listSizes(ctx, backupDir(id, "")+"/")
 		if err != nil {
 			return nil, fmt.Errorf("%s cannot be listed: %w", p.bucket.Describe(), err)
 		}
@@ -86,16 +87,16 @@ func (p *Place) backupObjects(ctx context.Context, prefix string) (sizes map[str
 
 // scanLog visits the chunks of a shard's log that begin at an index or later, in the order of their first entries.
 func (p *Place) scanLog(ctx context.Context, clusterID string, shard uint32, first uint64, visit func(Stretch) bool) error {
-	dir := logFolderOf(clusterID, shard) + "/"
+	dir := archiveDir(clusterID, shard) + "/"
 	return p.bucket.scan(ctx, dir, fmt.Sprintf("%s%020d", dir, first), func(o Object) bool {
-		s, ok := parseStretch(clusterID, shard, o.Name[len(dir):])
+		s, ok := parseChunkName(clusterID, shard, o.Name[len(dir):])
 		s.Size = o.Size
 		return !ok || visit(s)
 	})
 }
 
-// logRange lists the chunks from an index on. The listing ends with the first chunk that isLast accepts, and the chunks that overlap that one.
-// A nil isLast accepts none.
+// logRange lists the chunks that begin at index first or later. The listing ends with the first chunk that isLast
+// accepts and the chunks that overlap it. A nil isLast lists to the end.
 func (p *Place) logRange(ctx context.Context, clusterID string, shard uint32, first uint64, isLast func(*Stretch) bool) (log []Stretch, err error) {
 	var lastIndex uint64
 	err = p.scanLog(ctx, clusterID, shard, first, func(s Stretch) bool {

@@ -18,60 +18,62 @@ import (
 	"github.com/larder-db/larder/engine"
 )
 
-// Format is the version of manifests that this build writes, and the highest that it reads. Format 2 knows encrypted
-// parts, compact snapshots, and logs that end at a mark.
+// Format is the manifest version that this build writes, and the highest that it reads. Format 2 added encrypted parts,
+// compact snapshots, and logs that end at a restore point.
 const Format = 2
 
-// Manifest says what a backup consists of.
+// Manifest describes the contents of a backup.
 type Manifest struct {
 	Format       int    `json:"format"`
-	Release      string `json:"release"`       // that wrote it
+	Release      string `json:"release"`       // the release that wrote the backup
 	FeatureLevel int    `json:"feature_level"` // of the nodes
 	Name         string `json:"name"`
-	Begun        int64  `json:"begun"` // Unix milliseconds: all that was acknowledged before is in it
+	Begun        int64  `json:"begun"` // Unix milliseconds; every write acknowledged earlier is included
 	Ended        int64  `json:"ended"`
-	// Document is the cluster's state: its ID, the hash seed, the slots of each shard.
+	// Document is the cluster metadata, including the cluster ID, the hash seed and each shard's slots.
 	Document cluster.Document `json:"document"`
-	Shards   []Shard          `json:"shards"` // by number
-	// Marked is when the shards were marked, up to where the backup has their logs, Unix milliseconds; 0: it has none.
+	Shards   []Shard          `json:"shards"` // ordered by ID
+	// Marked is the time of the restore point at which the backup's logs end, in Unix milliseconds, or 0 if it has no
+	// logs.
 	Marked int64 `json:"marked,omitempty"`
-	// Lock is an object that holds nothing, encrypted for the same keys as the parts; empty: they are in clear.
+	// Lock is an empty message encrypted for the same keys as the parts, used to test an identity. It is empty if the
+	// backup is not encrypted.
 	Lock []byte `json:"lock,omitempty"`
 }
 
-// Shard is a shard's part of a backup: its state as of one entry.
+// Shard describes one shard's snapshot in a backup: its state as of one log entry.
 type Shard struct {
 	ID      uint32 `json:"id"`
-	Index   uint64 `json:"index"` // of the last entry that it holds
+	Index   uint64 `json:"index"` // of the last entry in the snapshot
 	Term    uint64 `json:"term"`  // of that entry
-	Clock   int64  `json:"clock"` // the greatest time that an entry was stamped with, Unix milliseconds
-	State   int    `json:"state"` // version of the key space's state
+	Clock   int64  `json:"clock"` // the highest timestamp of an applied entry, Unix milliseconds
+	State   int    `json:"state"` // format version of the keyspace state
 	Keys    int64  `json:"keys"`
 	Records uint64 `json:"records"`
 	Bytes   uint64 `json:"bytes"`  // of the records' keys and values
 	Digest  string `json:"digest"` // of the stream's records, 32 hexadecimal digits
 	Parts   []Part `json:"parts"`
-	// Mark is the entry that the log goes to which the backup has after the state.
+	// Mark is the shard's position in the backup's restore point. Log leads from the snapshot to it.
 	Mark Position  `json:"mark,omitzero"`
 	Log  []LogPart `json:"log,omitempty"`
 }
 
-// LogPart is an object with a part of a shard's log, a stretch.
+// LogPart describes a log chunk that belongs to a backup.
 type LogPart struct {
-	Name string `json:"name"` // within the shard's folder
+	Name string `json:"name"` // relative to the shard's directory
 	Size int64  `json:"size"`
 }
 
-// Part is an object with a part of a shard's stream.
+// Part describes an object that holds part of a shard's snapshot stream.
 type Part struct {
 	Size   int64  `json:"size"`
 	SHA256 string `json:"sha256"` // 64 hexadecimal digits
 }
 
-// Cluster is the ID of the cluster.
+// Cluster returns the cluster ID.
 func (m *Manifest) Cluster() string { return m.Document.ClusterID }
 
-// Keys is how many keys there are.
+// Keys returns the number of keys in all shards.
 func (m *Manifest) Keys() (n int64) {
 	for _, s := range m.Shards {
 		n += s.Keys
@@ -79,7 +81,7 @@ func (m *Manifest) Keys() (n int64) {
 	return n
 }
 
-// Size is how many bytes the parts have.
+// Size returns the stored size of all parts and log chunks in bytes.
 func (m *Manifest) Size() (n int64) {
 	for _, s := range m.Shards {
 		n += s.Size()
@@ -87,7 +89,7 @@ func (m *Manifest) Size() (n int64) {
 	return n
 }
 
-// Size is how many bytes the parts have, and those of the log.
+// Size returns the stored size of the shard's parts and log chunks in bytes.
 func (s *Shard) Size() (n int64) {
 	for _, p := range s.Parts {
 		n += p.Size
@@ -98,36 +100,38 @@ func (s *Shard) Size() (n int64) {
 	return n
 }
 
-// Time is when the backup was begun.
+// Time returns the backup's start time.
 func (m *Manifest) Time() time.Time { return time.UnixMilli(m.Begun).UTC() }
 
 const manifestName = "manifest.json"
 
-func folderOf(clusterID, name string) string { return path.Join(clusterID, "backups", name) }
+// backupDir returns the directory of the named backup, or that of all the cluster's backups if name is empty.
+func backupDir(clusterID, name string) string { return path.Join(clusterID, "backups", name) }
 
-func (m *Manifest) folder() string { return folderOf(m.Cluster(), m.Name) }
+func (m *Manifest) dir() string { return backupDir(m.Cluster(), m.Name) }
 
-// partName is the name of a shard's part.
-func partName(folder string, shard uint32, part int) string {
-	return path.Join(shardFolder(folder, shard), fmt.Sprintf("%06d.part", part))
+// partName returns the object name of a shard's part in the given backup directory.
+func partName(dir string, shard uint32, part int) string {
+	return path.Join(shardDir(dir, shard), fmt.Sprintf("%06d.part", part))
 }
 
-// shardFolder is a shard's folder within that of a backup.
-func shardFolder(folder string, shard uint32) string {
-	return path.Join(folder, "shard-"+strconv.FormatUint(uint64(shard), 10))
+// shardDir returns a shard's subdirectory of a backup directory.
+func shardDir(dir string, shard uint32) string {
+	return path.Join(dir, "shard-"+strconv.FormatUint(uint64(shard), 10))
 }
 
 var (
-	isName    = regexp.MustCompile(`^\d{8}T\d{6}Z-[0-9a-f]{4}$`)
-	isCluster = regexp.MustCompile(`^[0-9a-f]{40}$`)
+	backupNamePattern = regexp.MustCompile(`^\d{8}T\d{6}Z-[0-9a-f]{4}$`)
+	clusterIDPattern  = regexp.MustCompile(`^[0-9a-f]{40}$`)
 )
 
-// ErrManifest is wrapped by errors about bytes that are no manifest.
+// ErrManifest is wrapped by errors that report an invalid manifest.
 var ErrManifest = errors.New("the manifest is damaged")
 
-// ErrNewer is wrapped by errors about what only newer releases read.
+// ErrNewer is wrapped by errors about data that only a newer release can read.
 var ErrNewer = errors.New("a newer release is needed")
 
+// encode validates the manifest and returns it as the JSON of a manifestEnvelope.
 func (m *Manifest) encode() ([]byte, error) {
 	if err := m.validate(); err != nil {
 		return nil, err
@@ -139,27 +143,28 @@ func (m *Manifest) encode() ([]byte, error) {
 	sum := sha256.Sum256(text)
 	text = fmt.Appendf(nil, "{\"sha256\": \"%x\",\n\"manifest\": %s}", sum, text)
 	if len(text) > MaxObject {
-		return nil, fmt.Errorf("the manifest has %d bytes, and an object has %d at most", len(text), MaxObject)
+		return nil, fmt.Errorf("the manifest has %d bytes, but an object is limited to %d", len(text), MaxObject)
 	}
 	return text, nil
 }
 
-// sealed is a manifest as it is stored: with the sum of its own text.
-type sealed struct {
+// manifestEnvelope is the stored form of a manifest: its JSON text and the checksum of that text.
+type manifestEnvelope struct {
 	SHA256   string          `json:"sha256"`
 	Manifest json.RawMessage `json:"manifest"`
 }
 
-// decodeManifest reads a manifest. Its errors tell a newer release's manifest from a damaged one.
+// decodeManifest parses and validates a stored manifest. The error wraps ErrNewer if a newer release is needed, and
+// ErrManifest otherwise.
 func decodeManifest(b []byte) (*Manifest, error) {
-	var whole sealed
-	if err := json.Unmarshal(b, &whole); err != nil {
+	var envelope manifestEnvelope
+	if err := json.Unmarshal(b, &envelope); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrManifest, err)
 	}
-	if sum := sha256.Sum256(whole.Manifest); hex.EncodeToString(sum[:]) != whole.SHA256 {
-		return nil, fmt.Errorf("%w: its SHA-256 is another", ErrManifest)
+	if sum := sha256.Sum256(envelope.Manifest); hex.EncodeToString(sum[:]) != envelope.SHA256 {
+		return nil, fmt.Errorf("%w: its SHA-256 does not match", ErrManifest)
 	}
-	var told struct {
+	var versions struct {
 		Format  int    `json:"format"`
 		Release string `json:"release"`
 		Level   int    `json:"feature_level"`
@@ -167,18 +172,18 @@ func decodeManifest(b []byte) (*Manifest, error) {
 			State int `json:"state"`
 		} `json:"shards"`
 	}
-	if err := json.Unmarshal(whole.Manifest, &told); err != nil {
+	if err := json.Unmarshal(envelope.Manifest, &versions); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrManifest, err)
 	}
-	newer := told.Format > Format || told.Level > engine.FeatureLevel
-	for _, s := range told.Shards {
+	newer := versions.Format > Format || versions.Level > engine.FeatureLevel
+	for _, s := range versions.Shards {
 		newer = newer || s.State > engine.StateVersion
 	}
 	if newer {
-		return nil, fmt.Errorf("%w: it was written by release %.40q; restore it with that one", ErrNewer, told.Release)
+		return nil, fmt.Errorf("%w: it was written by release %.40q; restore it with that one", ErrNewer, versions.Release)
 	}
 	m := &Manifest{}
-	d := json.NewDecoder(bytes.NewReader(whole.Manifest))
+	d := json.NewDecoder(bytes.NewReader(envelope.Manifest))
 	d.DisallowUnknownFields()
 	if err := d.Decode(m); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrManifest, err)
@@ -189,13 +194,13 @@ func decodeManifest(b []byte) (*Manifest, error) {
 	return m, nil
 }
 
-// validate checks what others go by: names of objects above all.
+// validate checks the fields that other code relies on, especially those from which object names are built.
 func (m *Manifest) validate() error {
-	if m.Format < 1 || !isName.MatchString(m.Name) {
+	if m.Format < 1 || !backupNamePattern.MatchString(m.Name) {
 		return fmt.Errorf("format %d, name %.50q", m.Format, m.Name)
 	}
-	if len(m.Lock) > 0 && (len(m.Lock) > sealRoom || !bytes.HasPrefix(m.Lock, []byte(ageMagic))) {
-		return errors.New("the lock is none")
+	if len(m.Lock) > 0 && (len(m.Lock) > maxEncryptionOverhead || !bytes.HasPrefix(m.Lock, []byte(ageMagic))) {
+		return errors.New("the lock is not an age-encrypted message")
 	}
 	if err := m.Document.Validate(); err != nil {
 		return err
@@ -205,13 +210,13 @@ func (m *Manifest) validate() error {
 	}
 	for i, s := range m.Shards {
 		if i > 0 && s.ID <= m.Shards[i-1].ID || m.Document.Shard(s.ID) == nil {
-			return fmt.Errorf("shard %d is none of the cluster's, or out of place", s.ID)
+			return fmt.Errorf("shard %d is not in the cluster metadata, or is out of order", s.ID)
 		}
 		if s.Index == 0 || len(s.Parts) == 0 || !isHex(s.Digest, 16) {
 			return fmt.Errorf("shard %d: index %d, %d parts, digest %.50q", s.ID, s.Index, len(s.Parts), s.Digest)
 		}
 		if slices.ContainsFunc(s.Parts, func(p Part) bool { return p.Size < 1 || p.Size > MaxObject || !isHex(p.SHA256, 32) }) {
-			return fmt.Errorf("shard %d: a part of no possible size or sum", s.ID)
+			return fmt.Errorf("shard %d: a part has an invalid size or checksum", s.ID)
 		}
 		if _, err := m.logOf(&m.Shards[i]); err != nil {
 			return fmt.Errorf("shard %d: %w", s.ID, err)
@@ -220,17 +225,17 @@ func (m *Manifest) validate() error {
 	return nil
 }
 
-// objects are the names and sizes of all that the backup consists of, besides the manifest.
+// objects yields the name and size of each of the backup's objects except the manifest.
 func (m *Manifest) objects() iter.Seq2[string, int64] {
 	return func(yield func(string, int64) bool) {
 		for _, s := range m.Shards {
 			for i, p := range s.Parts {
-				if !yield(partName(m.folder(), s.ID, i), p.Size) {
+				if !yield(partName(m.dir(), s.ID, i), p.Size) {
 					return
 				}
 			}
 			for _, p := range s.Log {
-				if !yield(path.Join(shardFolder(m.folder(), s.ID), p.Name), p.Size) {
+				if !yield(path.Join(shardDir(m.dir(), s.ID), p.Name), p.Size) {
 					return
 				}
 			}
@@ -238,15 +243,16 @@ func (m *Manifest) objects() iter.Seq2[string, int64] {
 	}
 }
 
-// logOf lists the stretches of the log that the backup has of a shard. They lead from its state to the mark.
+// logOf returns the log chunks that the backup holds for a shard. It fails unless they lead without a gap from the
+// snapshot to the restore point.
 func (m *Manifest) logOf(s *Shard) (list []Stretch, err error) {
 	at := Position{Index: s.Index, Term: s.Term}
 	if (m.Marked == 0) != (s.Mark == Position{}) || s.Mark == (Position{}) && len(s.Log) > 0 {
 		return nil, errors.New("a log without a mark, or a mark without a log")
 	}
-	piece := 0 // the last one, of an entry that is not complete yet
+	piece := 0 // the last piece seen of an incomplete entry, or 0
 	for _, p := range s.Log {
-		l, ok := parseStretch(m.Cluster(), s.ID, p.Name)
+		l, ok := parseChunkName(m.Cluster(), s.ID, p.Name)
 		follows := l.First == at.Index+1 && l.Before == at.Term
 		if !ok || !follows || l.Piece != 0 && l.Piece != piece+1 || l.Piece == 0 && piece != 0 || p.Size < 1 || p.Size > MaxObject {
 			return nil, fmt.Errorf("%.200q does not follow entry %d of term %d", p.Name, at.Index, at.Term)
@@ -263,6 +269,7 @@ func (m *Manifest) logOf(s *Shard) (list []Stretch, err error) {
 	return list, nil
 }
 
+// isHex reports whether s is the hexadecimal encoding of exactly the given number of bytes.
 func isHex(s string, bytes int) bool {
 	b, err := hex.DecodeString(s)
 	return err == nil && len(b) == bytes

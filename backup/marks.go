@@ -15,47 +15,48 @@ import (
 	"time"
 )
 
-// Mark is a named cut through the logs of all shards. If a write is below it, so is everything that was acknowledged before
-// that write was sent.
+// Mark is a restore point: a named, consistent cut through the logs of all shards. If it includes a write, it includes
+// every write that was acknowledged before that one was sent.
 type Mark struct {
 	Name   string              `json:"name"`
 	Time   int64               `json:"time"`   // Unix milliseconds
-	Shards map[uint32]Position `json:"shards"` // the last entry of each that belongs to the cut
-	// SHA256 is the sum of the JSON text with this field empty, 64 hexadecimal digits. PutMark sets it.
+	Shards map[uint32]Position `json:"shards"` // the last included entry of each shard
+	// SHA256 is the checksum of the JSON text with this field empty, as 64 hexadecimal digits. PutMark sets it in the
+	// stored object.
 	SHA256 string `json:"sha256"`
 
 	users []byte // markTrailer.Users
 }
 
-// Position is an entry of a shard's log.
+// Position identifies an entry of a shard's log.
 type Position struct {
 	Index uint64 `json:"index"`
 	Term  uint64 `json:"term"`
 }
 
 const (
-	markFolder = "marks"
-	markSuffix = ".json"
-	maxMark    = 1<<20 + maxUserBytes // bytes: there are at most as many shards as slots
+	marksDir     = "marks"
+	markSuffix   = ".json"
+	maxMarkBytes = 1<<20 + maxUserBytes // bounded because there are at most as many shards as slots
 )
 
-var isMark = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
+var markNamePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
 
-// Errors about the name of a mark.
+// Errors for an invalid or unknown restore point name.
 var (
 	ErrMarkName = errors.New("a mark's name has 1 to 64 letters, digits, dots, underscores and hyphens, and begins with a letter or a digit")
 	ErrNoMark   = errors.New("there is no such mark")
 )
 
-// CheckMarkName refuses what cannot name a mark.
+// CheckMarkName returns an error if name is not a valid name for a restore point.
 func CheckMarkName(name string) error {
-	if !isMark.MatchString(name) {
+	if !markNamePattern.MatchString(name) {
 		return fmt.Errorf("%.100q: %w", name, ErrMarkName)
 	}
 	return nil
 }
 
-// ID is the mark's time and name, which tell it from others of the same name.
+// ID returns the restore point's time and name, which distinguish it from others with the same name.
 func (m *Mark) ID() string { return time.UnixMilli(m.Time).UTC().Format(clockLayout) + "-" + m.Name }
 
 func (m *Mark) validate() error {
@@ -73,14 +74,16 @@ func (m *Mark) validate() error {
 	return nil
 }
 
-// maxMarkTime is the end of the year 9999: later ones have no name of the same length.
+// maxMarkTime is the end of the year 9999. Later times would not fit the fixed-width object names.
 const maxMarkTime = 253_402_300_799_999
 
+// encode validates the restore point and returns its JSON with the checksum set, followed by a markTrailer if it has
+// users.
 func (m Mark) encode() (text []byte, err error) {
 	if err := m.validate(); err != nil {
 		return nil, err
 	}
-	if m.SHA256, err = m.sum(); err != nil {
+	if m.SHA256, err = m.checksum(); err != nil {
 		return nil, err
 	}
 	if text, err = json.Marshal(m); err != nil || !m.HasUsers() {
@@ -90,14 +93,16 @@ func (m Mark) encode() (text []byte, err error) {
 	return slices.Concat(text, []byte("\n"), trailer), err
 }
 
-func (m Mark) sum() (string, error) {
+// checksum computes the value of the SHA256 field.
+func (m Mark) checksum() (string, error) {
 	m.SHA256 = ""
 	text, err := json.Marshal(m)
 	return fmt.Sprintf("%x", sha256.Sum256(text)), err
 }
 
+// decodeMark parses and verifies the output of encode. All errors wrap ErrDamaged.
 func decodeMark(text []byte) (*Mark, error) {
-	if len(text) > maxMark {
+	if len(text) > maxMarkBytes {
 		return nil, fmt.Errorf("%w: it has %d bytes", ErrDamaged, len(text))
 	}
 	m := &Mark{}
@@ -113,8 +118,8 @@ func decodeMark(text []byte) (*Mark, error) {
 		}
 		m.users = trailer.Users
 	}
-	if sum, err := m.sum(); err != nil || sum != m.SHA256 {
-		return nil, fmt.Errorf("%w: its SHA-256 is another", ErrDamaged)
+	if sum, err := m.checksum(); err != nil || sum != m.SHA256 {
+		return nil, fmt.Errorf("%w: its SHA-256 does not match", ErrDamaged)
 	}
 	if err := m.validate(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrDamaged, err)
@@ -122,29 +127,29 @@ func decodeMark(text []byte) (*Mark, error) {
 	return m, nil
 }
 
-// PutMark stores a mark of a cluster.
+// PutMark stores a named restore point of a cluster.
 func (p *Place) PutMark(ctx context.Context, clusterID string, m *Mark) error {
 	text, err := m.encode()
 	if err != nil {
 		return err
 	}
-	if !isCluster.MatchString(clusterID) {
-		return fmt.Errorf("%.50q is no cluster's ID", clusterID)
+	if !clusterIDPattern.MatchString(clusterID) {
+		return fmt.Errorf("%.50q is not a cluster ID", clusterID)
 	}
-	return p.bucket.put(ctx, path.Join(clusterID, markFolder, m.ID()+markSuffix), text)
+	return p.bucket.put(ctx, path.Join(clusterID, marksDir, m.ID()+markSuffix), text)
 }
 
-// Marks lists the marks of a cluster, the oldest first. One that cannot be read is left out, and the error names it; the
-// others are there all the same.
+// Marks returns a cluster's named restore points, oldest first. If some cannot be read, it returns the others along
+// with an error that names the unreadable ones.
 func (p *Place) Marks(ctx context.Context, clusterID string) (marks []Mark, err error) {
-	folder := path.Join(clusterID, markFolder) + "/"
-	objects, err := p.bucket.objects(ctx, folder)
+	dir := path.Join(clusterID, marksDir) + "/"
+	objects, err := p.bucket.listSizes(ctx, dir)
 	if err != nil {
 		return nil, fmt.Errorf("%s cannot be listed: %w", p.bucket.Describe(), err)
 	}
 	var faults []error
 	for name := range objects {
-		id, isOne := strings.CutSuffix(name[len(folder):], markSuffix)
+		id, isOne := strings.CutSuffix(name[len(dir):], markSuffix)
 		if !isOne || strings.Contains(id, "/") {
 			continue
 		}
@@ -158,7 +163,7 @@ func (p *Place) Marks(ctx context.Context, clusterID string) (marks []Mark, err 
 		switch {
 		case err == nil:
 			marks = append(marks, *m)
-		case !errors.Is(err, ErrNotFound) && len(faults) < maxFaults: // one that is gone was deleted meanwhile
+		case !errors.Is(err, ErrNotFound) && len(faults) < maxFaults: // ErrNotFound means deleted since the listing
 			faults = append(faults, fmt.Errorf("%s: %w", name, err))
 		}
 	}
@@ -174,7 +179,7 @@ func (p *Place) readMark(ctx context.Context, name string) (m *Mark, err error) 
 	return m, err
 }
 
-// Mark finds a mark by its name, the newest of several, or by its ID.
+// Mark returns the restore point with the given ID, or the newest one with the given name.
 func (p *Place) Mark(ctx context.Context, clusterID, name string) (*Mark, error) {
 	marks, err := p.Marks(ctx, clusterID)
 	for _, m := range slices.Backward(marks) {

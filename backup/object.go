@@ -7,57 +7,59 @@ import (
 	"slices"
 )
 
-// step is how many bytes are copied, hashed or packed at a time. Go cannot interrupt a copy, nor a hash: until it has ended, the
-// garbage collector waits, and every goroutine for that. With fresh memory beneath, 64 MiB at once take some hundred milliseconds.
-// A loop that does nothing but copy is no better, since it is hardly ever met between two copies.
-const step = 64 << 10
+// stepSize is how many bytes are copied, hashed or compressed at a time. Go cannot preempt a copy or a hash, so a long
+// one delays the garbage collector and with it every goroutine. Copying 64 MiB into fresh memory takes hundreds of
+// milliseconds. A loop of small copies must also yield explicitly, because preemption rarely catches it between two
+// copies.
+const stepSize = 64 << 10
 
-// object is one that is being written. A bytes.Buffer would take up twice its size, and move it at one go.
-type object []byte
+// objectBuffer accumulates the bytes of an object. Unlike bytes.Buffer, it does not double beyond MaxObject, and it
+// copies in small steps when it grows.
+type objectBuffer []byte
 
 // Write implements io.Writer.
-func (o *object) Write(b []byte) (int, error) {
+func (o *objectBuffer) Write(b []byte) (int, error) {
 	if need := len(*o) + len(b); need > cap(*o) {
-		larger := make(object, 0, max(need, min(2*cap(*o), MaxObject)))
-		larger.add(*o)
+		larger := make(objectBuffer, 0, max(need, min(2*cap(*o), MaxObject)))
+		larger.appendInSteps(*o)
 		*o = larger
 	}
-	o.add(b)
+	o.appendInSteps(b)
 	return len(b), nil
 }
 
-// add copies what there is room for.
-func (o *object) add(b []byte) {
-	for part := range slices.Chunk(b, step) {
+// appendInSteps appends b, yielding the CPU after every stepSize bytes. The buffer must have enough capacity.
+func (o *objectBuffer) appendInSteps(b []byte) {
+	for part := range slices.Chunk(b, stepSize) {
 		*o = append(*o, part...)
-		if len(part) == step {
+		if len(part) == stepSize {
 			runtime.Gosched()
 		}
 	}
 }
 
-// readObject reads all that there is, but no more than limit bytes.
+// readObject reads until EOF or until it has limit bytes.
 func readObject(from io.Reader, limit int64) ([]byte, error) {
-	var o object
+	var o objectBuffer
 	_, err := io.Copy(&o, io.LimitReader(from, limit))
 	return o, err
 }
 
-// sumOf is the SHA-256 of an object.
-func sumOf(b []byte) (sum [sha256.Size]byte) {
+// sha256InSteps returns the SHA-256 of b, hashing stepSize bytes at a time.
+func sha256InSteps(b []byte) (sum [sha256.Size]byte) {
 	hash := sha256.New()
 	_ = writeInSteps(hash, b, func() {}) // a hash never fails
 	hash.Sum(sum[:0])
 	return sum
 }
 
-// writeInSteps writes b with rests: clients want the processor, too.
-func writeInSteps(to io.Writer, b []byte, rest func()) error {
-	for part := range slices.Chunk(b, step) {
+// writeInSteps writes b in pieces of stepSize bytes, and calls throttle after each to leave CPU time for clients.
+func writeInSteps(to io.Writer, b []byte, throttle func()) error {
+	for part := range slices.Chunk(b, stepSize) {
 		if _, err := to.Write(part); err != nil {
 			return err
 		}
-		rest()
+		throttle()
 	}
 	return nil
 }

@@ -25,9 +25,9 @@ func TestObjectsAreWritten(t *testing.T) {
 	for i := range all {
 		all[i] = byte(rng.Uint32())
 	}
-	var o object
+	var o objectBuffer
 	for rest := all; len(rest) > 0; {
-		n := min(len(rest), rng.IntN(3*step))
+		n := min(len(rest), rng.IntN(3*stepSize))
 		if written, err := o.Write(rest[:n]); written != n || err != nil {
 			t.Fatal(written, err)
 		}
@@ -36,10 +36,10 @@ func TestObjectsAreWritten(t *testing.T) {
 	if !bytes.Equal(o, all) {
 		t.Error("the object is not what was written")
 	}
-	if sum := sumOf(all); sum != sha256.Sum256(all) {
+	if sum := sha256InSteps(all); sum != sha256.Sum256(all) {
 		t.Errorf("the sum is %x", sum)
 	}
-	o = make(object, MaxObject-10, MaxObject-5)
+	o = make(objectBuffer, MaxObject-10, MaxObject-5)
 	if _, err := o.Write(all[:10]); err != nil || cap(o) != MaxObject {
 		t.Errorf("a full object takes up %d bytes, %v", cap(o), err)
 	}
@@ -53,11 +53,11 @@ func TestObjectsAreWritten(t *testing.T) {
 func TestWritesAreInterrupted(t *testing.T) {
 	var to steps
 	rests := 0
-	all := bytes.Repeat([]byte("abc"), step)
+	all := bytes.Repeat([]byte("abc"), stepSize)
 	if err := writeInSteps(&to, all, func() { rests++ }); err != nil {
 		t.Fatal(err)
 	}
-	if !bytes.Equal(to.Bytes(), all) || to.largest > step || rests < 3 {
+	if !bytes.Equal(to.Bytes(), all) || to.largest > stepSize || rests < 3 {
 		t.Errorf("%d bytes were written with %d rests, %d at a time", to.Len(), rests, to.largest)
 	}
 }

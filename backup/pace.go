@@ -7,29 +7,29 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// Pacer bounds how many bytes a second go to all the buckets that it paces, on average: an object is sent at once, and the next one
-// waits for as long as that one may take.
+// Pacer limits the combined average upload rate of the buckets that it wraps. Each object is sent at full speed, and
+// the next one is delayed by the time that it would have taken at the limit.
 type Pacer struct {
-	Rate  func() int64 // bytes a second, which may change; 0 is no bound
+	Rate  func() int64 // returns the current limit in bytes per second; 0 means unlimited
 	Clock func() time.Time
 
 	mu struct {
 		lock.Leaf
-		free time.Time // when the next object may be sent
+		nextStart time.Time // when the next upload may start
 	}
 }
 
-// Pace makes a bucket of one.
-func (p *Pacer) Pace(b Bucket) Bucket { return paced{b, p} }
+// Pace wraps b so that its uploads count against the limit.
+func (p *Pacer) Pace(b Bucket) Bucket { return pacedBucket{b, p} }
 
-type paced struct {
+type pacedBucket struct {
 	Bucket
 	pacer *Pacer
 }
 
 // Put implements Bucket.
-func (b paced) Put(ctx context.Context, name string, data []byte, ifAbsent bool) error {
-	if wait := b.pacer.take(len(data)); wait > 0 {
+func (b pacedBucket) Put(ctx context.Context, name string, data []byte, ifAbsent bool) error {
+	if wait := b.pacer.reserve(len(data)); wait > 0 {
 		timer := time.NewTimer(wait)
 		defer timer.Stop()
 		select {
@@ -41,19 +41,19 @@ func (b paced) Put(ctx context.Context, name string, data []byte, ifAbsent bool)
 	return b.Bucket.Put(ctx, name, data, ifAbsent)
 }
 
-// take finds the place of an object in the row, and says how long it has to wait for that.
-func (p *Pacer) take(size int) time.Duration {
+// reserve schedules an upload of the given size and returns how long it must wait.
+func (p *Pacer) reserve(size int) time.Duration {
 	rate, now := p.Rate(), p.Clock()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if rate <= 0 {
-		p.mu.free = now
+		p.mu.nextStart = now
 		return 0
 	}
-	if p.mu.free.Before(now) {
-		p.mu.free = now
+	if p.mu.nextStart.Before(now) {
+		p.mu.nextStart = now
 	}
-	wait := p.mu.free.Sub(now)
-	p.mu.free = p.mu.free.Add(time.Duration(float64(size) / float64(rate) * float64(time.Second)))
+	wait := p.mu.nextStart.Sub(now)
+	p.mu.nextStart = p.mu.nextStart.Add(time.Duration(float64(size) / float64(rate) * float64(time.Second)))
 	return wait
 }

@@ -11,97 +11,99 @@ import (
 	"io"
 )
 
-// ErrDamaged is wrapped by errors about parts that are missing, or are not what was stored.
+// ErrDamaged is wrapped by errors about stored objects that are missing or corrupt.
 var ErrDamaged = errors.New("the backup is damaged")
 
-// partWriter stores a stream in parts. It never splits the bytes of one call of Write.
+// partWriter stores a stream as numbered parts. It never splits the bytes of one Write across parts.
 type partWriter struct {
-	ctx    context.Context
-	bucket steady
-	keys   *keys
-	folder string
-	shard  uint32
-	size   int            // of what a part holds, at most
-	held   int            // bytes, by the part at hand
-	object object         // the part at hand
-	sum    hash.Hash      // SHA-256 of it so far
-	into   io.WriteCloser // it; nil: nothing is held
-	parts  []Part
+	ctx         context.Context
+	bucket      retryingBucket
+	keys        *keyring
+	dir         string
+	shard       uint32
+	maxSize     int            // limit on a part's plaintext
+	currentSize int            // plaintext bytes in the current part
+	buffer      objectBuffer   // the current part, as it will be stored
+	sum         hash.Hash      // SHA-256 of buffer
+	writer      io.WriteCloser // encrypts into buffer and sum; nil if no part is open
+	// the parts stored so far
+	parts []Part
 }
 
-// newPartWriter makes a writer of parts that have at most size bytes, unless one call of Write brings more.
-func newPartWriter(ctx context.Context, p *Place, folder string, shard uint32, size int) *partWriter {
-	w := &partWriter{ctx: ctx, bucket: p.bucket, keys: &p.keys, folder: folder, shard: shard, size: size, sum: sha256.New()}
-	if !p.keys.inClear() {
-		w.size -= sealRoom
+// newPartWriter returns a writer whose stored parts have at most size bytes, unless a single Write is larger.
+func newPartWriter(ctx context.Context, p *Place, dir string, shard uint32, size int) *partWriter {
+	w := &partWriter{ctx: ctx, bucket: p.bucket, keys: &p.keys, dir: dir, shard: shard, maxSize: size, sum: sha256.New()}
+	if !p.keys.isPlaintext() {
+		w.maxSize -= maxEncryptionOverhead
 	}
 	return w
 }
 
 // Write implements io.Writer.
 func (w *partWriter) Write(b []byte) (int, error) {
-	if w.into != nil && w.held+len(b) > w.size {
+	if w.writer != nil && w.currentSize+len(b) > w.maxSize {
 		if err := w.flush(); err != nil {
 			return 0, err
 		}
 	}
-	if w.into == nil {
-		into, err := w.keys.seal(io.MultiWriter(&w.object, w.sum))
+	if w.writer == nil {
+		into, err := w.keys.encryptWriter(io.MultiWriter(&w.buffer, w.sum))
 		if err != nil {
 			return 0, err
 		}
-		w.into = into
+		w.writer = into
 	}
-	w.held += len(b)
-	return w.into.Write(b)
+	w.currentSize += len(b)
+	return w.writer.Write(b)
 }
 
-// flush stores what is left.
+// flush stores the current part, if there is one.
 func (w *partWriter) flush() error {
-	if w.into == nil {
+	if w.writer == nil {
 		return nil
 	}
-	if err := w.into.Close(); err != nil {
+	if err := w.writer.Close(); err != nil {
 		return err
 	}
-	if err := w.bucket.put(w.ctx, partName(w.folder, w.shard, len(w.parts)), w.object); err != nil {
+	if err := w.bucket.put(w.ctx, partName(w.dir, w.shard, len(w.parts)), w.buffer); err != nil {
 		return err
 	}
-	w.parts = append(w.parts, Part{int64(len(w.object)), hex.EncodeToString(w.sum.Sum(nil))})
+	w.parts = append(w.parts, Part{int64(len(w.buffer)), hex.EncodeToString(w.sum.Sum(nil))})
 	w.sum.Reset()
-	w.object, w.into, w.held = w.object[:0], nil, 0
+	w.buffer, w.writer, w.currentSize = w.buffer[:0], nil, 0
 	return nil
 }
 
-// partReader is a shard's stream out of its parts, each of which is checked first. While one is read, the next one is fetched.
+// partReader reads a shard's snapshot stream from its parts. Each part is verified before it is read, and the next one
+// is fetched concurrently.
 type partReader struct {
-	ctx    context.Context
-	cancel context.CancelFunc
-	parts  chan fetched
-	left   io.Reader // of the part at hand
-	err    error
+	ctx     context.Context
+	cancel  context.CancelFunc
+	parts   chan fetchedPart
+	current io.Reader // the unread remainder of the current part
+	err     error
 }
 
-type fetched struct {
+type fetchedPart struct {
 	content io.Reader
 	err     error
 }
 
-// readParts reads a shard of a backup. The caller closes the stream.
-func readParts(ctx context.Context, p *Place, folder string, s *Shard) io.ReadCloser {
-	r := &partReader{parts: make(chan fetched), left: bytes.NewReader(nil)}
+// readParts returns the snapshot stream of a shard in the given backup directory. The caller must close it.
+func readParts(ctx context.Context, p *Place, dir string, s *Shard) io.ReadCloser {
+	r := &partReader{parts: make(chan fetchedPart), current: bytes.NewReader(nil)}
 	r.ctx, r.cancel = context.WithCancel(ctx)
 	go func() {
 		defer close(r.parts)
 		for i, part := range s.Parts {
-			name := partName(folder, s.ID, i)
+			name := partName(dir, s.ID, i)
 			var content io.Reader
 			object, err := getPart(r.ctx, p.bucket, name, part)
 			if err == nil {
-				content, err = p.keys.open(name, object)
+				content, err = p.keys.decrypt(name, object)
 			}
 			select {
-			case r.parts <- fetched{content, err}:
+			case r.parts <- fetchedPart{content, err}:
 			case <-r.ctx.Done():
 				return
 			}
@@ -113,14 +115,14 @@ func readParts(ctx context.Context, p *Place, folder string, s *Shard) io.ReadCl
 	return r
 }
 
-// getPart reads a part, and again if it is not what was stored.
-func getPart(ctx context.Context, bucket steady, name string, p Part) ([]byte, error) {
+// getPart fetches a part and verifies its size and checksum, retrying on a mismatch.
+func getPart(ctx context.Context, bucket retryingBucket, name string, p Part) ([]byte, error) {
 	data, err := bucket.get(ctx, name, func(data []byte) error {
 		if int64(len(data)) != p.Size {
 			return fmt.Errorf("%w: %s has %d bytes instead of %d", ErrDamaged, name, len(data), p.Size)
 		}
-		if sum := sumOf(data); hex.EncodeToString(sum[:]) != p.SHA256 {
-			return fmt.Errorf("%w: %s is not what was stored: its SHA-256 is another", ErrDamaged, name)
+		if sum := sha256InSteps(data); hex.EncodeToString(sum[:]) != p.SHA256 {
+			return fmt.Errorf("%w: %s is corrupt: its SHA-256 does not match", ErrDamaged, name)
 		}
 		return nil
 	})
@@ -133,12 +135,12 @@ func getPart(ctx context.Context, bucket steady, name string, p Part) ([]byte, e
 // Read implements io.Reader.
 func (r *partReader) Read(b []byte) (int, error) {
 	for r.err == nil {
-		n, err := r.left.Read(b)
+		n, err := r.current.Read(b)
 		switch {
 		case n > 0 || err == nil:
 			return n, nil
 		case errors.Is(err, io.EOF):
-			r.left, r.err = r.next()
+			r.current, r.err = r.nextPart()
 		default:
 			r.err = err
 		}
@@ -146,8 +148,8 @@ func (r *partReader) Read(b []byte) (int, error) {
 	return 0, r.err
 }
 
-// next waits for the next part.
-func (r *partReader) next() (io.Reader, error) {
+// nextPart waits for the next part. It returns io.EOF after the last.
+func (r *partReader) nextPart() (io.Reader, error) {
 	next, more := <-r.parts
 	switch {
 	case more:
@@ -158,7 +160,7 @@ func (r *partReader) next() (io.Reader, error) {
 	return nil, io.EOF
 }
 
-// Close ends the fetching and waits for that.
+// Close cancels the background fetch and waits for it to end.
 func (r *partReader) Close() error {
 	r.cancel()
 	for range r.parts {

@@ -6,48 +6,49 @@ import (
 	"time"
 )
 
-// How long an operation on a bucket may take.
+// Timeouts for bucket operations.
 const (
-	answerTime = 2 * time.Minute
-	leastSpeed = 64 << 10 // bytes a second, of what is sent or read
-	listTime   = 10 * time.Minute
+	baseTimeout     = 2 * time.Minute
+	minTransferRate = 64 << 10 // bytes per second; determines the extra time for an upload or download
+	listTimeout     = 10 * time.Minute
 )
 
-// Patient has operations on a bucket end after some minutes, where nothing else would end them.
-func Patient(b Bucket) Bucket { return patient{b} }
+// Patient wraps b so that every operation has a timeout: two minutes plus an allowance for its size, or ten minutes for
+// a listing.
+func Patient(b Bucket) Bucket { return timeoutBucket{b} }
 
-type patient struct{ Bucket }
+type timeoutBucket struct{ Bucket }
 
-func transferTime(bytes int) time.Duration {
-	return answerTime + time.Duration(bytes/leastSpeed)*time.Second
+func transferTimeout(bytes int) time.Duration {
+	return baseTimeout + time.Duration(bytes/minTransferRate)*time.Second
 }
 
 // Put implements Bucket.
-func (p patient) Put(ctx context.Context, name string, data []byte, ifAbsent bool) error {
-	ctx, cancel := context.WithTimeout(ctx, transferTime(len(data)))
+func (p timeoutBucket) Put(ctx context.Context, name string, data []byte, ifAbsent bool) error {
+	ctx, cancel := context.WithTimeout(ctx, transferTimeout(len(data)))
 	defer cancel()
 	return p.Bucket.Put(ctx, name, data, ifAbsent)
 }
 
 // Get implements Bucket.
-func (p patient) Get(ctx context.Context, name string) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, transferTime(MaxObject))
+func (p timeoutBucket) Get(ctx context.Context, name string) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, transferTimeout(MaxObject))
 	defer cancel()
 	return p.Bucket.Get(ctx, name)
 }
 
 // List implements Bucket.
-func (p patient) List(ctx context.Context, prefix, after string) iter.Seq2[Object, error] {
+func (p timeoutBucket) List(ctx context.Context, prefix, after string) iter.Seq2[Object, error] {
 	return func(yield func(Object, error) bool) {
-		ctx, cancel := context.WithTimeout(ctx, listTime)
+		ctx, cancel := context.WithTimeout(ctx, listTimeout)
 		defer cancel()
 		p.Bucket.List(ctx, prefix, after)(yield)
 	}
 }
 
 // Delete implements Bucket.
-func (p patient) Delete(ctx context.Context, names ...string) error {
-	ctx, cancel := context.WithTimeout(ctx, answerTime+time.Duration(len(names))*time.Second)
+func (p timeoutBucket) Delete(ctx context.Context, names ...string) error {
+	ctx, cancel := context.WithTimeout(ctx, baseTimeout+time.Duration(len(names))*time.Second)
 	defer cancel()
 	return p.Bucket.Delete(ctx, names...)
 }

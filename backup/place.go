@@ -13,53 +13,57 @@ import (
 	"time"
 )
 
-// Place is a bucket with backups.
+// Place is a backup location: a bucket that holds the backups and archived logs of one or more clusters.
 type Place struct {
-	// Rest is called now and then by what packs a log; nil: nobody rests. Set it before the place is used.
+	// Rest, if set, is called periodically while a log chunk is compressed and hashed, and may sleep to throttle that
+	// work. Set it before using the Place.
 	Rest func()
 
-	bucket        steady
-	keys          keys
-	markerMissing bool // when the place was opened
+	bucket        retryingBucket
+	keys          keyring
+	markerMissing bool // larder.json was missing when the location was opened
 }
 
-func (p *Place) rest() func() {
+// throttleFunc returns Rest, or a no-op if it is nil.
+func (p *Place) throttleFunc() func() {
 	if p.Rest == nil {
 		return func() {}
 	}
 	return p.Rest
 }
 
-// placeFormat is the version of how objects are named that this build writes, and the highest that it reads.
+// placeFormat is the version of the object layout that this build writes, and the highest that it reads.
 const placeFormat = 1
 
 const markerName = "larder.json"
 
+// marker is the content of larder.json, which identifies a backup location.
 type marker struct {
 	Format int `json:"format"`
 }
 
-// Why there are no backups at a place.
+// Errors from opening a location or selecting a backup.
 var (
-	ErrNoPlace  = errors.New("it holds no backups of Larder's")
+	ErrNoPlace  = errors.New("it holds no Larder backups")
 	ErrNoBackup = errors.New("there is no such backup")
 	ErrClusters = errors.New("has backups of several clusters")
 )
 
-// Open opens a place with backups for reading. Unlock is needed to read encrypted ones.
-func Open(ctx context.Context, b Bucket) (*Place, error) { return open(ctx, b, retryPause) }
+// Open opens an existing backup location for reading. Call Unlock to read encrypted objects.
+func Open(ctx context.Context, b Bucket) (*Place, error) { return open(ctx, b, initialRetryDelay) }
 
+// open is Open with a configurable initial retry delay.
 func open(ctx context.Context, b Bucket, pause time.Duration) (*Place, error) {
-	p := &Place{bucket: steady{b, pause}}
+	p := &Place{bucket: retryingBucket{b, pause}}
 	text, err := p.bucket.get(ctx, markerName, nil)
 	if errors.Is(err, ErrNotFound) {
 		// The marker is the oldest object, so a lifecycle rule deletes it first. A replica of the bucket may also receive it last.
-		ids, err := p.clusters(ctx, "")
+		ids, err := p.listClusters(ctx, "")
 		if err != nil {
 			return nil, err
 		}
 		if len(ids) == 0 {
-			return nil, fmt.Errorf("%s: %w: %s is not there; look at the path", b.Describe(), ErrNoPlace, markerName)
+			return nil, fmt.Errorf("%s: %w: %s is missing; check the path", b.Describe(), ErrNoPlace, markerName)
 		}
 		p.markerMissing = true
 		return p, nil
@@ -69,7 +73,7 @@ func open(ctx context.Context, b Bucket, pause time.Duration) (*Place, error) {
 	}
 	var m marker
 	if err := json.Unmarshal(text, &m); err != nil || m.Format < 1 {
-		return nil, fmt.Errorf("%s: %s is damaged; it should say %s: %w", b.Describe(), markerName, markerText(), errors.Join(err, ErrNoPlace))
+		return nil, fmt.Errorf("%s: %s is damaged; it should contain %s: %w", b.Describe(), markerName, markerText(), errors.Join(err, ErrNoPlace))
 	}
 	if m.Format > placeFormat {
 		return nil, fmt.Errorf("%s: %w: its backups have format %d, this build knows %d", b.Describe(), ErrNewer, m.Format, placeFormat)
@@ -78,24 +82,25 @@ func open(ctx context.Context, b Bucket, pause time.Duration) (*Place, error) {
 }
 
 func markerText() []byte {
-	text, _ := json.Marshal(marker{placeFormat}) // a number
+	text, _ := json.Marshal(marker{placeFormat}) // cannot fail
 	return text
 }
 
-// Create opens a place for writing, and prepares an empty bucket. Data is encrypted for these public keys of age, or files with some;
-// without any it is stored in clear.
+// Create opens a backup location for writing, and initializes the bucket if it is empty. Each element of encryptTo is
+// an age public key or the path of a file with such keys. Without any, data is stored unencrypted.
 func Create(ctx context.Context, b Bucket, encryptTo []string) (*Place, error) {
-	return create(ctx, b, encryptTo, retryPause)
+	return create(ctx, b, encryptTo, initialRetryDelay)
 }
 
+// create is Create with a configurable initial retry delay.
 func create(ctx context.Context, b Bucket, encryptTo []string, pause time.Duration) (*Place, error) {
-	public, err := publicKeys(encryptTo)
+	public, err := parsePublicKeys(encryptTo)
 	if err != nil {
 		return nil, err
 	}
 	p, err := open(ctx, b, pause)
 	if errors.Is(err, ErrNoPlace) {
-		p, err = found(ctx, b, pause, err)
+		p, err = initLocation(ctx, b, pause, err)
 	}
 	if err != nil {
 		return nil, err
@@ -109,9 +114,10 @@ func create(ctx context.Context, b Bucket, encryptTo []string, pause time.Durati
 	return p, nil
 }
 
-// found makes a place of an empty bucket. why is the reason for which it is none.
-func found(ctx context.Context, b Bucket, pause time.Duration, why error) (*Place, error) {
-	p := &Place{bucket: steady{b, pause}}
+// initLocation writes the marker to an empty bucket. If the bucket holds other objects, it fails with openErr, the
+// error that open returned.
+func initLocation(ctx context.Context, b Bucket, pause time.Duration, openErr error) (*Place, error) {
+	p := &Place{bucket: retryingBucket{b, pause}}
 	first := ""
 	if err := p.bucket.scan(ctx, "", "", func(o Object) bool {
 		first = o.Name
@@ -120,10 +126,10 @@ func found(ctx context.Context, b Bucket, pause time.Duration, why error) (*Plac
 		return nil, err
 	}
 	if first != "" {
-		if made, err := open(ctx, b, pause); !errors.Is(err, ErrNoPlace) { // by another node, just now
+		if made, err := open(ctx, b, pause); !errors.Is(err, ErrNoPlace) { // another node initialized it concurrently
 			return made, err
 		}
-		return nil, fmt.Errorf("%w; other things are there, %s for one: name a folder that is new", why, first)
+		return nil, fmt.Errorf("%w; it contains other objects, such as %s: choose a new or empty directory", openErr, first)
 	}
 	if err := p.bucket.put(ctx, markerName, markerText()); err != nil {
 		return nil, fmt.Errorf("%s cannot be written: %w", b.Describe(), err)
@@ -131,40 +137,43 @@ func found(ctx context.Context, b Bucket, pause time.Duration, why error) (*Plac
 	return p, nil
 }
 
-// Backup is what is at a place of one backup.
+// Backup describes the stored objects of one backup, which may be unfinished, damaged or expired.
 type Backup struct {
 	Cluster  string
 	Name     string
-	Manifest *Manifest // nil: it cannot be read, or is not there
-	Fault    error     // what is wrong; nil: all parts are there, and as long as they should be
-	Ended    time.Time // when Prune ended it; zero: it has not
-	Found    int       // objects
-	Stored   int64     // their bytes
+	Manifest *Manifest // nil if it is missing or unreadable
+	Fault    error     // nil if the backup is not expired and all its objects exist with the right sizes
+	Ended    time.Time // when Prune expired the backup; zero if it has not
+	Found    int       // number of objects
+	Stored   int64     // total size of the objects
 	place    *Place
-	objects  map[string]int64
+	// sizes by name
+	objects map[string]int64
 }
 
-// Whole says that nothing was seen to be wrong.
+// Whole reports whether the backup is intact according to its manifest and the listing. It does not read the data; see
+// Verify.
 func (b *Backup) Whole() bool { return b.Fault == nil }
 
-// readable says that all parts are there, maybe for a day only.
-func (b *Backup) readable() bool { return b.Fault == nil || errors.Is(b.Fault, ErrEnded) }
+// isReadable reports whether all the backup's objects exist. Unlike Whole, it is also true for an expired backup.
+func (b *Backup) isReadable() bool { return b.Fault == nil || errors.Is(b.Fault, ErrEnded) }
 
-// ErrUnfinished says that a backup has no manifest: it was never whole, or is still being taken.
+// ErrUnfinished means that a backup has no manifest, because it is in progress or was interrupted.
 var ErrUnfinished = errors.New("it is being taken, or was interrupted: it has no manifest")
 
-// ErrEnded says that a backup is there no more, though all its parts are: a restore that has begun goes on.
-var ErrEnded = errors.New("it has ended: its parts are deleted a day later")
+// ErrEnded means that Prune has expired a backup. Its parts remain for a day, so that a restore in progress can finish.
+var ErrEnded = errors.New("it has expired: its parts are deleted after a day")
 
-// endedSuffix is that of the object which has the manifest of a backup that has ended. Its name says when that was.
-const endedSuffix = ".ended"
+// expiredSuffix ends the name of an expired backup's manifest. The rest of the name is the time of expiry.
+const expiredSuffix = ".ended"
 
-func endedName(now time.Time) string { return now.UTC().Format(nameLayout) + endedSuffix }
+func expiredManifestName(now time.Time) string { return now.UTC().Format(nameLayout) + expiredSuffix }
 
-// lastEnd finds the manifest of a backup that has ended.
-func (b *Backup) lastEnd() (name string, ended time.Time) {
+// findExpiredManifest returns the name and expiry time of the backup's most recently expired manifest, or "" if there
+// is none.
+func (b *Backup) findExpiredManifest() (name string, ended time.Time) {
 	for object := range b.objects {
-		if at, is := strings.CutSuffix(path.Base(object), endedSuffix); is && object > name {
+		if at, is := strings.CutSuffix(path.Base(object), expiredSuffix); is && object > name {
 			if t, err := time.Parse(nameLayout, at); err == nil {
 				name, ended = object, t
 			}
@@ -173,7 +182,7 @@ func (b *Backup) lastEnd() (name string, ended time.Time) {
 	return name, ended
 }
 
-// List finds the backups of a cluster, the oldest first; those of all, cluster by cluster, with "".
+// List returns the backups of the clusters whose IDs begin with clusterID, ordered by cluster and then oldest first.
 func (p *Place) List(ctx context.Context, clusterID string) ([]*Backup, error) {
 	objects, err := p.backupObjects(ctx, clusterID)
 	if err != nil {
@@ -187,14 +196,14 @@ func (p *Place) backupsOf(ctx context.Context, objects map[string]int64) ([]*Bac
 	found := map[string]*Backup{}
 	for name, size := range objects {
 		at := strings.SplitN(name, "/", 4)
-		if len(at) < 4 || !isCluster.MatchString(at[0]) || at[1] != "backups" || !isName.MatchString(at[2]) {
+		if len(at) < 4 || !clusterIDPattern.MatchString(at[0]) || at[1] != "backups" || !backupNamePattern.MatchString(at[2]) {
 			continue
 		}
-		folder := folderOf(at[0], at[2])
-		b := found[folder]
+		dir := backupDir(at[0], at[2])
+		b := found[dir]
 		if b == nil {
 			b = &Backup{Cluster: at[0], Name: at[2], place: p, objects: map[string]int64{}}
-			found[folder] = b
+			found[dir] = b
 		}
 		b.objects[name] = size
 		b.Found++
@@ -202,22 +211,23 @@ func (p *Place) backupsOf(ctx context.Context, objects map[string]int64) ([]*Bac
 	}
 	list := make([]*Backup, 0, len(found))
 	for _, b := range found {
-		if b.look(ctx); ctx.Err() != nil {
+		if b.loadManifest(ctx); ctx.Err() != nil {
 			return nil, context.Cause(ctx)
 		}
 		list = append(list, b)
 	}
 	slices.SortFunc(list, func(a, b *Backup) int {
-		return cmp.Or(strings.Compare(a.Cluster, b.Cluster), a.begun().Compare(b.begun()), strings.Compare(a.Name, b.Name))
+		return cmp.Or(strings.Compare(a.Cluster, b.Cluster), a.startTime().Compare(b.startTime()), strings.Compare(a.Name, b.Name))
 	})
 	return list, nil
 }
 
-// look reads the manifest and compares it with what is there. One that cannot be read is this backup's fault alone.
-func (b *Backup) look(ctx context.Context) {
-	name := folderOf(b.Cluster, b.Name) + "/" + manifestName
+// loadManifest reads the backup's manifest and compares it with the listed objects. It records any problem in b.Fault,
+// so that other backups stay usable.
+func (b *Backup) loadManifest(ctx context.Context) {
+	name := backupDir(b.Cluster, b.Name) + "/" + manifestName
 	if _, there := b.objects[name]; !there {
-		if name, b.Ended = b.lastEnd(); name == "" {
+		if name, b.Ended = b.findExpiredManifest(); name == "" {
 			b.Fault = ErrUnfinished
 			return
 		}
@@ -229,7 +239,7 @@ func (b *Backup) look(ctx context.Context) {
 	}
 	m, err := decodeManifest(text)
 	if err == nil && (m.Cluster() != b.Cluster || m.Name != b.Name) {
-		err = fmt.Errorf("%w: it is of backup %s of cluster %s", ErrManifest, m.Name, m.Cluster())
+		err = fmt.Errorf("%w: it belongs to backup %s of cluster %s", ErrManifest, m.Name, m.Cluster())
 	}
 	if err != nil {
 		b.Fault = fmt.Errorf("%s: %w", name, err)
@@ -251,29 +261,30 @@ func (b *Backup) look(ctx context.Context) {
 	}
 }
 
-// Reachable says whether the place can still be read, and has the backup.
+// Reachable returns nil if the location can be read and still has the backup's manifest, expired or not.
 func (b *Backup) Reachable(ctx context.Context) error {
-	folder := folderOf(b.Cluster, b.Name) + "/"
-	_, err := b.place.bucket.get(ctx, folder+manifestName, nil)
+	dir := backupDir(b.Cluster, b.Name) + "/"
+	_, err := b.place.bucket.get(ctx, dir+manifestName, nil)
 	if !errors.Is(err, ErrNotFound) {
 		return err
 	}
-	there, failed := b.place.bucket.objects(ctx, folder)
+	there, failed := b.place.bucket.listSizes(ctx, dir)
 	if failed != nil {
 		return failed
 	}
-	for name := range there { // it may have ended meanwhile
-		if strings.HasSuffix(name, endedSuffix) {
+	for name := range there { // the backup may have expired since it was listed
+		if strings.HasSuffix(name, expiredSuffix) {
 			return nil
 		}
 	}
 	return err
 }
 
-// maxFaults is how many faults of a backup are told at once.
+// maxFaults limits the number of problems reported in one error.
 const maxFaults = 10
 
-// Instead names the newest whole backup of the same cluster that is another, as the end of a message.
+// Instead returns a suffix for an error message that names the newest other intact backup of the same cluster, or "" if
+// there is none.
 func (b *Backup) Instead(all []*Backup) string {
 	for _, other := range slices.Backward(all) {
 		if other.Cluster == b.Cluster && other.Name != b.Name && other.Whole() {
@@ -283,14 +294,14 @@ func (b *Backup) Instead(all []*Backup) string {
 	return ""
 }
 
-// Open reads the stream of a shard. The caller closes it.
+// Open returns a shard's snapshot stream. The caller must close it.
 func (b *Backup) Open(ctx context.Context, s *Shard) io.ReadCloser {
-	return readParts(ctx, b.place, folderOf(b.Cluster, b.Name), s)
+	return readParts(ctx, b.place, backupDir(b.Cluster, b.Name), s)
 }
 
-// Remove deletes a backup, the manifest first: from then on there is none.
+// Remove deletes the backup. The manifest goes first, so that a partially deleted backup is never taken for complete.
 func (b *Backup) Remove(ctx context.Context) error {
-	manifest := folderOf(b.Cluster, b.Name) + "/" + manifestName
+	manifest := backupDir(b.Cluster, b.Name) + "/" + manifestName
 	names := make([]string, 0, len(b.objects))
 	for name := range b.objects {
 		if name != manifest {

@@ -9,18 +9,20 @@ import (
 	"time"
 )
 
-// Target says which state of a cluster is wanted. Without anything it is the newest that there is.
+// Target selects the state of a cluster to restore. The zero value selects the newest stored state.
 type Target struct {
-	Backup string    // the state of this backup; with one of the others, where to begin
-	At     time.Time // the last moment that belongs to it
-	Index  uint64    // the last entry that belongs to it, for a cluster of one shard
-	Mark   string    // its name or its ID
-	// KeepTTL has keys live as long after the restore as they would have after that state. Now is when it begins.
+	Backup string    // alone, this backup's state; with At, Index or Mark, the backup to start from
+	At     time.Time // the last point in time to include
+	Index  uint64    // the last entry to include; only for a cluster with one shard
+	Mark   string    // the name or ID of a restore point
+	// KeepTTL gives keys the same remaining TTL after the restore as they had in the restored state. Now is the time at
+	// which the restore begins.
 	KeepTTL bool
 	Now     time.Time
 }
 
-// String tells the target in the words of larder restore.
+// String describes the target. The text is persisted as Goal.Target and compared when a restore resumes, so it must not
+// change between releases.
 func (t Target) String() string {
 	text := "the newest state"
 	switch {
@@ -42,62 +44,65 @@ func (t Target) String() string {
 	return text
 }
 
-// Plan says how a state is restored: each shard from a backup on, by its log, up to a cut.
+// Plan describes a restore: for each shard, a backup's snapshot and the log to replay up to a cut.
 type Plan struct {
 	Backup *Backup
-	Shards []ShardPlan // as the backup's manifest has them
+	Shards []ShardPlan // in the order of the backup's manifest
 	Goal   Goal
-	Exact  bool // the shards are cut at a mark
+	Exact  bool // the cuts form a restore point, so the shards are mutually consistent
 	place  *Place
 
 	listedToCut bool  // the listing of the log stopped at the cut
-	markTime    int64 // of the target's mark
+	markTime    int64 // time of the target's restore point
 }
 
-// Goal is what of a plan has to stay the same when a restore goes on that was interrupted.
+// Goal is the part of a plan that is persisted, so that an interrupted restore resumes with the same result.
 type Goal struct {
-	Target string         `json:"target"` // what was asked for
+	Target string         `json:"target"` // Target.String of the request
 	Cuts   map[uint32]Cut `json:"cuts"`   // by shard
-	// Fixed says that the shards have come to their cuts, which are entries from then on.
+	// Fixed is true once all shards have reached their cuts. Cuts then holds indexes, not times.
 	Fixed bool `json:"fixed,omitempty"`
-	// Later is by how much deadlines are moved, milliseconds.
+	// Later is the number of milliseconds by which expiry times are postponed.
 	Later int64 `json:"later,omitempty"`
 	// UsersAt is the time whose ACL users are restored, in Unix milliseconds. With 0 they are the backup's.
 	UsersAt int64 `json:"users_at,omitempty"`
 }
 
-// ShardPlan is a shard's part of a plan.
+// ShardPlan is one shard's part of a Plan.
 type ShardPlan struct {
-	State *Shard // the backup's
-	Log   []Stretch
-	Cut   Cut
-	// Clock is the greatest time that an entry up to the cut may be stamped with, as far as names tell, Unix milliseconds.
+	State *Shard // the snapshot in the backup
+	// the chunks to replay
+	Log []Stretch
+	Cut Cut
+	// Clock is an upper bound, derived from object names, on the timestamps of the entries up to the cut, in Unix
+	// milliseconds.
 	Clock int64
-	// Newest says that nothing after the cut is known of the shard.
-	Newest bool
-	rest   []Stretch // what the run has after the state, beyond the cut too
+	// Newest is true if no entry after the cut is stored.
+	Newest       bool
+	untrimmedLog []Stretch // the listed chunks after the snapshot, including those beyond the cut
 }
 
-// Cut says where a shard's log ends for a restore. The zero value takes no entry at all.
+// Cut specifies where log replay ends for one shard. The zero value includes no entries.
 type Cut struct {
-	Index uint64 `json:"index,omitempty"` // of the last entry, if it is known
-	Until int64  `json:"until,omitempty"` // or else the last moment with which an entry may be stamped, Unix milliseconds
+	Index uint64 `json:"index,omitempty"` // the last index to include, if known
+	Until int64  `json:"until,omitempty"` // otherwise the last timestamp to include, Unix milliseconds
 }
 
-// Errors of plans.
+// Errors for a target that cannot be restored.
 var (
 	ErrNoMoment = errors.New("it cannot be restored")
-	ErrBranch   = errors.New("the cluster had lost these entries, and gave their places to others")
+	ErrBranch   = errors.New("the cluster lost these entries and replaced them with others")
 )
 
-// Plan finds out how a state can be restored, by names and manifests alone.
+// Plan determines how to restore the target, without reading any part or log chunk. It fails if the private key for the
+// backup is missing.
 func (h *History) Plan(ctx context.Context, t Target) (*Plan, error) {
 	if !t.Now.IsZero() && t.At.After(t.Now) {
-		return nil, fmt.Errorf("%s: %w: it is still to come", t, ErrNoMoment)
+		return nil, fmt.Errorf("%s: %w: it is in the future", t, ErrNoMoment)
 	}
-	p, err := h.plan(ctx, t)
+	p, err := h.findPlan(ctx, t)
 	if err == nil {
-		err = p.readable()
+		err = p.checkKeys()
 	}
 	if err != nil {
 		return nil, err
@@ -121,7 +126,7 @@ func (t Target) isBackupAlone() bool {
 	return t.Backup != "" && t.At.IsZero() && t.Index == 0 && t.Mark == ""
 }
 
-// usersAt returns Goal.UsersAt.
+// usersAt returns the value of Goal.UsersAt for the target.
 func (p *Plan) usersAt(t Target) int64 {
 	switch {
 	case t.isBackupAlone():
@@ -136,9 +141,10 @@ func (p *Plan) usersAt(t Target) int64 {
 	return maxMarkTime // users may have changed after the last write
 }
 
-// Resume makes the plan again of which a restore has kept the backup's name and the goal.
+// Resume rebuilds the plan of an interrupted restore from its backup's name and its goal. The backup may have expired
+// since.
 func (h *History) Resume(backup string, g Goal) (*Plan, error) {
-	b, err := h.base(backup, (*Backup).readable)
+	b, err := h.findBackup(backup, (*Backup).isReadable)
 	if err != nil {
 		return nil, err
 	}
@@ -147,24 +153,24 @@ func (h *History) Resume(backup string, g Goal) (*Plan, error) {
 	for i := range p.Shards {
 		s := &p.Shards[i]
 		r, newest := h.runOf(s.State)
-		s.Log, s.Clock, s.Newest, s.Cut = r.log, r.clock, newest, g.Cuts[s.State.ID]
-		if at := s.Cut.Until; at > 0 { // some of the log may have gone since the restore began
-			if err := s.until(at, r); err != nil {
-				return nil, fmt.Errorf("shard %d: the restore cannot go on: %w", s.State.ID, err)
+		s.Log, s.Clock, s.Newest, s.Cut = r.log, r.endClock, newest, g.Cuts[s.State.ID]
+		if at := s.Cut.Until; at > 0 { // part of the log may have been deleted since the restore began
+			if err := s.cutAtTime(at, r); err != nil {
+				return nil, fmt.Errorf("shard %d: the restore cannot be resumed: %w", s.State.ID, err)
 			}
 		}
-		s.trim()
+		s.trimLog()
 	}
-	return p, p.readable()
+	return p, p.checkKeys()
 }
 
-// readable says whether the private keys are there that the backup takes.
-func (p *Plan) readable() error {
-	_, err := p.place.keys.open("backup "+p.Backup.Name, p.Backup.Manifest.Lock)
+// checkKeys returns an error if the backup is encrypted and no available private key decrypts it.
+func (p *Plan) checkKeys() error {
+	_, err := p.place.keys.decrypt("backup "+p.Backup.Name, p.Backup.Manifest.Lock)
 	return err
 }
 
-// Clock is the greatest time that an entry may be stamped with, Unix milliseconds.
+// Clock returns the highest ShardPlan.Clock of the plan.
 func (p *Plan) Clock() (ms int64) {
 	for _, s := range p.Shards {
 		ms = max(ms, s.Clock)
@@ -172,7 +178,8 @@ func (p *Plan) Clock() (ms int64) {
 	return ms
 }
 
-func (h *History) plan(ctx context.Context, t Target) (*Plan, error) {
+// findPlan returns a plan that starts from the newest intact backup from which the target can be reached.
+func (h *History) findPlan(ctx context.Context, t Target) (*Plan, error) {
 	var mark *Mark
 	if t.Mark != "" {
 		var err error
@@ -181,7 +188,7 @@ func (h *History) plan(ctx context.Context, t Target) (*Plan, error) {
 		}
 	}
 	if t.isBackupAlone() {
-		b, err := h.base(t.Backup, (*Backup).Whole)
+		b, err := h.findBackup(t.Backup, (*Backup).Whole)
 		if err != nil {
 			return nil, err
 		}
@@ -195,29 +202,29 @@ func (h *History) plan(ctx context.Context, t Target) (*Plan, error) {
 			return nil, err
 		}
 	}
-	var why error // the newest backup that would have to do does not
+	var why error // the error of the newest backup that precedes the target
 	for _, b := range slices.Backward(h.Backups) {
 		if !b.Whole() || t.Backup != "" && b.Name != t.Backup {
 			continue
 		}
-		p, err := h.from(b, t, mark)
+		p, err := h.planFrom(b, t, mark)
 		if err == nil {
 			return p, nil
 		}
-		if why == nil || errors.Is(why, errEarlier) {
+		if why == nil || errors.Is(why, errBeforeBackup) {
 			why = err
 		}
 	}
 	if t.Backup != "" {
-		if _, err := h.base(t.Backup, (*Backup).Whole); err != nil {
+		if _, err := h.findBackup(t.Backup, (*Backup).Whole); err != nil {
 			return nil, err
 		}
 	}
 	if why == nil {
 		last := h.Backups[len(h.Backups)-1]
-		return nil, fmt.Errorf("%s: %w: none is whole, so that it takes a copy of one; backup %s: %w", h.place.bucket.Describe(), ErrNoBackup, last.Name, last.Fault)
+		return nil, fmt.Errorf("%s: %w: none is whole, so a copy of one is needed; backup %s: %w", h.place.bucket.Describe(), ErrNoBackup, last.Name, last.Fault)
 	}
-	return nil, fmt.Errorf("%s: %w: %w%s", t, ErrNoMoment, why, h.instead())
+	return nil, fmt.Errorf("%s: %w: %w%s", t, ErrNoMoment, why, h.restorableHint())
 }
 
 // planFromNewest plans with the newest backup before the target, and lists only the log between the two. It returns no plan if that backup does
@@ -228,7 +235,7 @@ func (h *History) planFromNewest(ctx context.Context, t Target, mark *Mark) (*Pl
 	switch {
 	case !t.At.IsZero():
 		precedes = func(s *Shard) bool { return s.Clock <= t.At.UnixMilli() }
-		isLast = func(s *Stretch) bool { return s.Clock > t.At.UnixMilli()+leadersDiffer }
+		isLast = func(s *Stretch) bool { return s.Clock > t.At.UnixMilli()+maxClockSkew }
 	case t.Index > 0:
 		precedes = func(s *Shard) bool { return s.Index <= t.Index }
 		isLast = func(s *Stretch) bool { return s.Last > t.Index }
@@ -238,7 +245,7 @@ func (h *History) planFromNewest(ctx context.Context, t Target, mark *Mark) (*Pl
 	}
 	b := h.newestBackup(precedes)
 	if t.Backup != "" {
-		b, _ = h.base(t.Backup, (*Backup).Whole) // the caller reports why there is none
+		b, _ = h.findBackup(t.Backup, (*Backup).Whole) // the caller reports a missing or damaged backup
 	}
 	if b == nil {
 		return nil, nil
@@ -246,7 +253,7 @@ func (h *History) planFromNewest(ctx context.Context, t Target, mark *Mark) (*Pl
 	if err := h.listLog(ctx, b, isLast); err != nil {
 		return nil, err
 	}
-	p, err := h.from(b, t, mark)
+	p, err := h.planFrom(b, t, mark)
 	if err != nil {
 		return nil, nil
 	}
@@ -254,41 +261,42 @@ func (h *History) planFromNewest(ctx context.Context, t Target, mark *Mark) (*Pl
 	return p, nil
 }
 
-// maxSpans is how many spans a message tells, the newest ones.
+// maxSpans limits restorableHint to the newest spans.
 const maxSpans = 10
 
-// instead tells what can be restored, as the end of a message.
-func (h *History) instead() (text string) {
+// restorableHint returns a suffix for an error message that lists the restorable intervals.
+func (h *History) restorableHint() (text string) {
 	spans := h.Spans()
 	for _, s := range spans[max(0, len(spans)-maxSpans):] {
-		text += fmt.Sprintf("\nthere is every moment from %s to %s", Moment(s.From), Moment(s.To))
+		text += fmt.Sprintf("\nany time from %s to %s can be restored", Moment(s.From), Moment(s.To))
 	}
 	return text
 }
 
-// base is a backup by its name, which has to be good enough.
-func (h *History) base(name string, good func(*Backup) bool) (*Backup, error) {
+// findBackup returns the named backup. It fails if there is none or isUsable rejects it.
+func (h *History) findBackup(name string, isUsable func(*Backup) bool) (*Backup, error) {
 	i := slices.IndexFunc(h.Backups, func(b *Backup) bool { return b.Name == name })
 	if i < 0 {
-		return nil, fmt.Errorf("%.50q: %w; larder backup list shows those that there are", name, ErrNoBackup)
+		return nil, fmt.Errorf("%.50q: %w; larder backup list shows the available backups", name, ErrNoBackup)
 	}
-	if b := h.Backups[i]; !good(b) {
+	if b := h.Backups[i]; !isUsable(b) {
 		return nil, fmt.Errorf("backup %s cannot be restored: %w%s", b.Name, b.Fault, b.Instead(h.Backups))
 	}
 	return h.Backups[i], nil
 }
 
-// Alone is the plan that restores a backup as it is: several shards as of its mark.
+// Alone returns the plan that restores a backup without any archived log. Several shards are restored to the backup's
+// own restore point.
 func Alone(b *Backup) *Plan {
 	p := &Plan{Backup: b, place: b.place, Goal: Goal{Target: Target{Backup: b.Name}.String(), Cuts: map[uint32]Cut{}}}
 	for i := range b.Manifest.Shards {
 		s := &b.Manifest.Shards[i]
 		one := ShardPlan{State: s, Clock: s.Clock, Cut: Cut{Index: s.Mark.Index}}
-		one.Log, _ = b.Manifest.logOf(s) // it was checked with the manifest
+		one.Log, _ = b.Manifest.logOf(s) // validated with the manifest
 		if n := len(one.Log); n > 0 {
 			one.Clock = max(one.Clock, one.Log[n-1].Clock)
 		}
-		one.rest = one.Log
+		one.untrimmedLog = one.Log
 		p.Shards = append(p.Shards, one)
 		p.Goal.Cuts[s.ID] = one.Cut
 	}
@@ -296,57 +304,58 @@ func Alone(b *Backup) *Plan {
 	return p
 }
 
-// errEarlier says that a backup is later than what is wanted.
-var errEarlier = errors.New("it is earlier than the first backup")
+// errBeforeBackup means that the target precedes a backup's snapshot.
+var errBeforeBackup = errors.New("it is earlier than the first backup")
 
-// from plans with a backup.
-func (h *History) from(b *Backup, t Target, mark *Mark) (*Plan, error) {
+// planFrom returns the plan that reaches the target from backup b. mark is the target's restore point, or nil.
+func (h *History) planFrom(b *Backup, t Target, mark *Mark) (*Plan, error) {
 	p := Alone(b)
 	if t.Index > 0 && len(p.Shards) > 1 {
-		return nil, fmt.Errorf("there are %d shards, and each counts its entries: say a moment or a mark", len(p.Shards))
+		return nil, fmt.Errorf("each of the %d shards has its own log indexes: specify a time or a mark", len(p.Shards))
 	}
-	limit := h.span(b) // where nothing else is said, no shard goes further than the first hole
+	limit := h.spanOf(b) // without an explicit target, all shards stop at the earliest hole
 	for i := range p.Shards {
 		s := &p.Shards[i]
 		r, newest := h.runOf(s.State)
-		if r.aside && t.Backup == "" {
+		if r.sideBranch && t.Backup == "" {
 			return nil, fmt.Errorf("backup %s, shard %d: %w", b.Name, s.State.ID, ErrBranch)
 		}
-		s.Log, s.Clock, s.Newest, s.Cut = r.log, r.clock, newest, Cut{Index: r.last.Index}
+		s.Log, s.Clock, s.Newest, s.Cut = r.log, r.endClock, newest, Cut{Index: r.last.Index}
 		var err error
 		switch {
 		case !t.At.IsZero():
-			err = s.until(t.At.UnixMilli(), r)
+			err = s.cutAtTime(t.At.UnixMilli(), r)
 		case t.Index > 0:
-			err = s.upTo(Position{Index: t.Index}, r)
+			err = s.cutAtEntry(Position{Index: t.Index}, r)
 		case mark != nil:
 			at, ok := mark.Shards[s.State.ID]
 			if !ok {
-				return nil, fmt.Errorf("mark %s says nothing of shard %d", mark.Name, s.State.ID)
+				return nil, fmt.Errorf("mark %s does not include shard %d", mark.Name, s.State.ID)
 			}
-			err = s.upTo(at, r)
-		case !limit.Newest && r.clock > limit.To:
+			err = s.cutAtEntry(at, r)
+		case !limit.Newest && r.endClock > limit.To:
 			s.Cut, s.Newest, s.Clock = Cut{Until: limit.To}, false, limit.To
 		}
 		if err != nil {
 			return nil, fmt.Errorf("shard %d: %w", s.State.ID, err)
 		}
-		s.trim()
+		s.trimLog()
 	}
 	if mark != nil {
 		p.markTime = mark.Time
 	}
 	p.Exact = mark != nil || b.Manifest.Marked != 0 && !slices.ContainsFunc(p.Shards, func(s ShardPlan) bool { return s.Cut.Index != s.State.Mark.Index })
 	if mark != nil && len(mark.Shards) > len(p.Shards) {
-		return nil, fmt.Errorf("mark %s is of %d shards, backup %s of %d", mark.Name, len(mark.Shards), b.Name, len(p.Shards))
+		return nil, fmt.Errorf("mark %s has %d shards, but backup %s has %d", mark.Name, len(mark.Shards), b.Name, len(p.Shards))
 	}
 	return p, nil
 }
 
-// ErrUnproven says that there is nothing to compare a backup with.
+// ErrUnproven means that the newest backup cannot be rebuilt from an earlier one for comparison.
 var ErrUnproven = errors.New("nothing can be compared")
 
-// Proof plans to make the state of the last whole backup out of the one before and the log.
+// Proof returns the newest intact backup, and a plan that rebuilds its snapshots from the previous intact backup and
+// the archived log. Comparing the two verifies the log.
 func (h *History) Proof() (last *Backup, p *Plan, err error) {
 	var before *Backup
 	for _, b := range h.Backups {
@@ -361,8 +370,8 @@ func (h *History) Proof() (last *Backup, p *Plan, err error) {
 	for _, s := range last.Manifest.Shards {
 		m.Shards[s.ID] = Position{Index: s.Index, Term: s.Term}
 	}
-	if p, err = h.from(before, Target{Backup: before.Name}, m); err == nil {
-		err = p.readable()
+	if p, err = h.planFrom(before, Target{Backup: before.Name}, m); err == nil {
+		err = p.checkKeys()
 	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("%w: from backup %s to %s: %w", ErrUnproven, before.Name, last.Name, err)
@@ -370,28 +379,30 @@ func (h *History) Proof() (last *Backup, p *Plan, err error) {
 	return last, p, nil
 }
 
-// until cuts the log at a moment.
-func (s *ShardPlan) until(at int64, r *run) error {
+// cutAtTime sets the cut to a time in Unix milliseconds. It fails if the time precedes the snapshot or lies beyond a
+// hole after run r.
+func (s *ShardPlan) cutAtTime(at int64, r *run) error {
 	switch {
 	case s.State.Clock > at:
-		return errEarlier
-	case at > r.clock && !s.Newest:
-		return fmt.Errorf("the log has a hole after entry %d, of %s", r.last.Index, Moment(r.clock))
+		return errBeforeBackup
+	case at > r.endClock && !s.Newest:
+		return fmt.Errorf("the log has a hole after entry %d, of %s", r.last.Index, Moment(r.endClock))
 	}
-	s.Cut, s.Newest, s.Clock = Cut{Until: at}, s.Newest && at >= r.clock, min(at, r.clock)
+	s.Cut, s.Newest, s.Clock = Cut{Until: at}, s.Newest && at >= r.endClock, min(at, r.endClock)
 	return nil
 }
 
-// upTo cuts the log at an entry; a term of 0: whichever has the index.
-func (s *ShardPlan) upTo(at Position, r *run) error {
+// cutAtEntry sets the cut to an entry of run r at or after the snapshot, and fails if there is no such entry. A term of
+// 0 matches any term.
+func (s *ShardPlan) cutAtEntry(at Position, r *run) error {
 	term, ok := r.termAt(at.Index)
 	switch {
 	case s.State.Index > at.Index:
-		return errEarlier
+		return errBeforeBackup
 	case !ok && s.Newest:
-		return fmt.Errorf("the log ends at entry %d, of %s", r.last.Index, Moment(r.clock))
+		return fmt.Errorf("the log ends at entry %d, of %s", r.last.Index, Moment(r.endClock))
 	case !ok:
-		return fmt.Errorf("the log has a hole after entry %d, of %s", r.last.Index, Moment(r.clock))
+		return fmt.Errorf("the log has a hole after entry %d, of %s", r.last.Index, Moment(r.endClock))
 	case at.Term != 0 && at.Term != term:
 		return fmt.Errorf("entry %d of term %d: %w", at.Index, at.Term, ErrBranch)
 	}
@@ -399,15 +410,17 @@ func (s *ShardPlan) upTo(at Position, r *run) error {
 	return nil
 }
 
-// leadersDiffer is how much the clocks of two leaders may differ for the list of names, milliseconds: one without a write has its own
-// time in a name. Readers stop at the cut.
-const leadersDiffer = 2000
+// maxClockSkew is the clock difference between leaders, in milliseconds, that is tolerated when chunks are selected by
+// the time in their names. A leader names a chunk without writes after its own clock. Selecting extra chunks is
+// harmless, because readers stop at the cut.
+const maxClockSkew = 2000
 
-// trim leaves out stretches that end before the backup's state or begin after the cut.
-func (s *ShardPlan) trim() {
+// trimLog drops the chunks that end before the snapshot or begin after the cut. It saves the list without the latter
+// restriction in untrimmedLog.
+func (s *ShardPlan) trimLog() {
 	from := 0
 	for i, l := range s.Log {
-		if l.Piece < 2 && l.First <= s.State.Index+1 { // where stretches overlap, the later one has the say
+		if l.Piece < 2 && l.First <= s.State.Index+1 { // where chunks overlap, the later one takes precedence
 			from = i
 		}
 	}
@@ -416,7 +429,7 @@ func (s *ShardPlan) trim() {
 		return
 	}
 	s.Log = s.Log[from:]
-	if s.rest = s.Log; s.Cut == (Cut{}) {
+	if s.untrimmedLog = s.Log; s.Cut == (Cut{}) {
 		s.Log = nil
 	}
 	late := false
@@ -425,17 +438,17 @@ func (s *ShardPlan) trim() {
 			s.Log = s.Log[:i]
 			break
 		}
-		// Where the next one has the say about the last entries, the name has the clock of others. So it may where a backup
-		// of an early release has a stretch before another term.
+		// A chunk's clock is unreliable if the next chunk supersedes its last entries. In backups of early releases, it
+		// is also unreliable for a chunk that precedes a change of term.
 		replaced := i+1 < len(s.Log) && (s.Log[i+1].First <= l.Last || l.Backup != "" && s.Log[i+1].Term != l.Term)
-		late = s.Cut.Until > 0 && l.Clock > s.Cut.Until+leadersDiffer && !replaced
+		late = s.Cut.Until > 0 && l.Clock > s.Cut.Until+maxClockSkew && !replaced
 	}
 	if s.Cut.Index > 0 && len(s.Log) > 0 {
 		s.Clock = max(s.State.Clock, s.Log[len(s.Log)-1].Clock)
 	}
 }
 
-// Size is how many bytes are read, those of the log included.
+// Size returns the number of bytes that the restore reads, including the log.
 func (p *Plan) Size() (n int64) {
 	for _, s := range p.Shards {
 		n += s.State.Size()
@@ -446,33 +459,33 @@ func (p *Plan) Size() (n int64) {
 	return n
 }
 
-// Entries reads a shard's entries after the one at index, each once, up to the cut.
+// Entries yields a shard's entries after index, up to the cut.
 func (p *Plan) Entries(ctx context.Context, s *ShardPlan, index uint64) iter.Seq2[Entry, error] {
 	return func(yield func(Entry, error) bool) {
 		for e, err := range p.place.Entries(ctx, s.Log, index, s.State.Clock) {
-			if err == nil && !s.Cut.takes(&e) || !yield(e, err) {
+			if err == nil && !s.Cut.includes(&e) || !yield(e, err) {
 				return
 			}
 		}
 	}
 }
 
-// Beyond reads all entries after the one at index that are linked with it, whatever the cut.
+// Beyond is like Entries, but ignores the cut and continues to the end of the contiguous log.
 func (p *Plan) Beyond(ctx context.Context, s *ShardPlan, index uint64) iter.Seq2[Entry, error] {
 	if !p.listedToCut {
-		return p.place.Entries(ctx, s.rest, index, s.State.Clock)
+		return p.place.Entries(ctx, s.untrimmedLog, index, s.State.Clock)
 	}
 	log, err := p.place.LogSince(ctx, p.Backup.Cluster, s.State.ID, s.State.Index)
 	if err != nil {
 		return func(yield func(Entry, error) bool) { yield(Entry{}, err) }
 	}
 	whole := ShardPlan{State: s.State}
-	runs, _ := runsOf(append(log, s.rest...))
+	runs, _ := buildRuns(append(log, s.untrimmedLog...))
 	for _, r := range runs {
-		if r.has(Position{Index: s.State.Index, Term: s.State.Term}) {
+		if r.contains(Position{Index: s.State.Index, Term: s.State.Term}) {
 			whole.Log = r.log
 		}
 	}
-	whole.trim()
-	return p.place.Entries(ctx, whole.rest, index, s.State.Clock)
+	whole.trimLog()
+	return p.place.Entries(ctx, whole.untrimmedLog, index, s.State.Clock)
 }

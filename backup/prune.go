@@ -11,44 +11,47 @@ import (
 	"time"
 )
 
-// To restore any moment since the horizon, a place has to keep of a cluster:
+// The horizon is the current time minus the retention period. To allow a restore to any time since then, a location
+// keeps:
 //
-//	the base     the newest whole backup that was taken before the horizon, and all later ones, whole or not
-//	the log      after the base
-//	marks        each with the newest backup before it, and the log in between
-//	in any case  the newest whole backup
+//   - the base, which is the newest intact backup completed before the horizon, and all later backups, intact or not;
+//   - the log after the base;
+//   - each named restore point, the newest backup before it and the log between them;
+//   - in any case, the newest intact backup.
 //
-// If a backup or a mark cannot be read, or only by a later release, its needs are unknown, and nothing is deleted.
+// If a backup or restore point cannot be read, or needs a newer release, its dependencies are unknown and nothing is
+// deleted.
 //
-// A backup ends in two steps. First its manifest gets another name, which says when that was: from then on there is no such backup. A
-// run a day later deletes its parts, and the log that it needed. So a restore that has begun has time to end. Interrupted backups have
-// no manifest either, and go the same way.
+// A backup is deleted in two steps, so that a restore in progress has time to finish. First it is expired: its manifest
+// is renamed to record the time. A run at least a day later deletes its parts and the log that only it needed.
+// Interrupted backups, which have no manifest, are also deleted after a day.
 
-// PruneOptions say what is still needed.
+// PruneOptions configures Prune.
 type PruneOptions struct {
-	Cluster string        // its whole ID
-	Keep    time.Duration // back to which any moment can be restored; 0: forever
+	Cluster string        // the full cluster ID
+	Keep    time.Duration // the retention period; 0 keeps everything
 	Now     time.Time
-	Marks   bool // marks from before that time are not needed any more
-	DryRun  bool // nothing is deleted
+	Marks   bool // also delete named restore points older than Keep
+	DryRun  bool // only report, without deleting
 }
 
-// Pruned is what a run has deleted, or would delete.
+// Pruned lists the objects that Prune deleted, or would delete in a dry run.
 type Pruned struct {
-	Backups []string // can no longer be restored
-	Parts   []string // backups that had ended, or were interrupted, of which the parts are gone
+	Backups []string // backups that were expired
+	Parts   []string // expired or interrupted backups whose parts were deleted
 	Marks   []string
-	Log     int   // objects with a part of a shard's log
-	Bytes   int64 // that are free now
+	Log     int   // number of log chunks
+	Bytes   int64 // space freed
 }
 
-// leftoverAge is how old a backup without a manifest has to be: a younger one may still be taken, or restored.
+// leftoverAge is how long the parts of an expired or unfinished backup are kept, since it may still be being restored
+// or taken.
 const leftoverAge = 24 * time.Hour
 
-// Prune deletes what is no longer needed of a cluster's backups and log.
+// Prune deletes a cluster's backups, log chunks and restore points that are no longer needed.
 func (p *Place) Prune(ctx context.Context, o PruneOptions) (done Pruned, err error) {
-	if !isCluster.MatchString(o.Cluster) {
-		return done, fmt.Errorf("%.50q is no cluster's ID", o.Cluster)
+	if !clusterIDPattern.MatchString(o.Cluster) {
+		return done, fmt.Errorf("%.50q is not a cluster ID", o.Cluster)
 	}
 	if o.Keep <= 0 {
 		return done, nil
@@ -72,38 +75,40 @@ func (p *Place) Prune(ctx context.Context, o PruneOptions) (done Pruned, err err
 			return done, err
 		}
 	}
-	c := choosePruned(o, backups, marks, logs)
-	if c.leftovers, err = p.quiet(ctx, o.Now, c.leftovers); err != nil {
+	c := selectForPruning(o, backups, marks, logs)
+	if c.leftovers, err = p.filterInactive(ctx, o.Now, c.leftovers); err != nil {
 		return done, err
 	}
-	if done, err = p.remove(ctx, o, c); err == nil && !o.DryRun {
+	if done, err = p.deleteSelected(ctx, o, c); err == nil && !o.DryRun {
 		err = p.PruneComplete(ctx, o.Cluster, o.Now, o.Now.Add(-o.Keep))
 	}
 	return done, err
 }
 
-// prunableUntil returns the end of the listing of a shard's log. Nothing is deleted after the oldest backup, or after the last one before the
-// horizon. Without such a backup of the shard, the whole log is listed.
+// prunableUntil returns the isLast predicate that ends the listing of a shard's log. Nothing can be deleted after the
+// newest intact backup before the horizon or, if there is none, after the oldest intact backup. If the shard has no
+// intact backup, the whole log is listed.
 func prunableUntil(o PruneOptions, backups []*Backup, shard uint32) func(*Stretch) bool {
 	var index uint64
 	for _, b := range backups {
-		if b.Whole() && b.Manifest.shard(shard) != nil && (index == 0 || b.until() <= o.Now.Add(-o.Keep).UnixMilli()) {
+		if b.Whole() && b.Manifest.shard(shard) != nil && (index == 0 || b.usableFrom() <= o.Now.Add(-o.Keep).UnixMilli()) {
 			index = max(index, b.Manifest.shard(shard).Index)
 		}
 	}
 	return func(s *Stretch) bool { return index > 0 && s.First > index }
 }
 
-// quiet leaves out what is still being taken: some object of it is not a day old.
-func (p *Place) quiet(ctx context.Context, now time.Time, leftovers []*Backup) (quiet []*Backup, err error) {
+// filterInactive returns the leftovers that are safe to delete: expired backups, and unfinished ones in which no object
+// was written within leftoverAge.
+func (p *Place) filterInactive(ctx context.Context, now time.Time, leftovers []*Backup) (inactive []*Backup, err error) {
 	for _, b := range leftovers {
-		if !b.Ended.IsZero() { // that is a day ago
-			quiet = append(quiet, b)
+		if !b.Ended.IsZero() { // selectForPruning has checked the age of the expiry
+			inactive = append(inactive, b)
 			continue
 		}
 		var last time.Time
-		if err := p.bucket.again(ctx, func() error {
-			for o, err := range p.bucket.List(ctx, folderOf(b.Cluster, b.Name)+"/", "") {
+		if err := p.bucket.withRetries(ctx, func() error {
+			for o, err := range p.bucket.List(ctx, backupDir(b.Cluster, b.Name)+"/", "") {
 				if err != nil {
 					return err
 				}
@@ -116,14 +121,15 @@ func (p *Place) quiet(ctx context.Context, now time.Time, leftovers []*Backup) (
 			return nil, err
 		}
 		if now.Sub(last) >= leftoverAge {
-			quiet = append(quiet, b)
+			inactive = append(inactive, b)
 		}
 	}
-	return quiet, nil
+	return inactive, nil
 }
 
-// remove deletes what was chosen: manifests first, and parts last, which name the shards whose log goes with them.
-func (p *Place) remove(ctx context.Context, o PruneOptions, c chosen) (done Pruned, err error) {
+// deleteSelected deletes the restore points, expires the backups, and deletes the log chunks and the leftover backups,
+// in that order. Leftovers go last, because their parts identify the shards whose logs must be pruned.
+func (p *Place) deleteSelected(ctx context.Context, o PruneOptions, c pruneSelection) (done Pruned, err error) {
 	del := func(names ...string) error {
 		if o.DryRun {
 			return nil
@@ -131,20 +137,20 @@ func (p *Place) remove(ctx context.Context, o PruneOptions, c chosen) (done Prun
 		return p.bucket.remove(ctx, names...)
 	}
 	for _, m := range c.marks {
-		if err := del(path.Join(o.Cluster, markFolder, m.ID()+markSuffix)); err != nil {
+		if err := del(path.Join(o.Cluster, marksDir, m.ID()+markSuffix)); err != nil {
 			return done, err
 		}
 		done.Marks = append(done.Marks, m.ID())
 	}
-	for _, b := range c.ended {
+	for _, b := range c.toExpire {
 		if !o.DryRun {
-			if err := p.end(ctx, b, o.Now); err != nil {
+			if err := p.expireBackup(ctx, b, o.Now); err != nil {
 				return done, err
 			}
 		}
 		done.Backups = append(done.Backups, b.Name)
 	}
-	for some := range slices.Chunk(c.log, deletedAtOnce) {
+	for some := range slices.Chunk(c.log, deleteBatchSize) {
 		names := make([]string, len(some))
 		for i := range some {
 			names[i] = some[i].Name()
@@ -167,35 +173,36 @@ func (p *Place) remove(ctx context.Context, o PruneOptions, c chosen) (done Prun
 	return done, nil
 }
 
-// end takes the manifest away from where backups have it.
-func (p *Place) end(ctx context.Context, b *Backup, now time.Time) error {
-	folder := folderOf(b.Cluster, b.Name) + "/"
-	text, err := p.bucket.get(ctx, folder+manifestName, nil)
-	if errors.Is(err, ErrNotFound) { // another run has ended it just now
+// expireBackup renames a backup's manifest to record the time of expiry.
+func (p *Place) expireBackup(ctx context.Context, b *Backup, now time.Time) error {
+	dir := backupDir(b.Cluster, b.Name) + "/"
+	text, err := p.bucket.get(ctx, dir+manifestName, nil)
+	if errors.Is(err, ErrNotFound) { // another run expired it concurrently
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("backup %s cannot be ended: %w", b.Name, err)
+		return fmt.Errorf("backup %s cannot be expired: %w", b.Name, err)
 	}
-	if err := p.bucket.put(ctx, folder+endedName(now), text); err != nil && ctx.Err() != nil {
-		return fmt.Errorf("backup %s cannot be ended: %w", b.Name, err)
-	} // a place that takes nothing more may be full: it would stay so if nothing went for that
-	return p.bucket.remove(ctx, folder+manifestName)
+	if err := p.bucket.put(ctx, dir+expiredManifestName(now), text); err != nil && ctx.Err() != nil {
+		return fmt.Errorf("backup %s cannot be expired: %w", b.Name, err)
+	} // ignore other errors: a full location would stay full if it blocked deletion
+	return p.bucket.remove(ctx, dir+manifestName)
 }
 
-// deletedAtOnce is how many objects one call deletes.
-const deletedAtOnce = 1000
+// deleteBatchSize is the maximum number of objects per Delete call.
+const deleteBatchSize = 1000
 
-// chosen is what is not needed.
-type chosen struct {
-	ended     []*Backup // their manifests get another name
-	leftovers []*Backup // without a manifest: all of them goes
+// pruneSelection lists the items that are no longer needed.
+type pruneSelection struct {
+	toExpire  []*Backup // backups to expire
+	leftovers []*Backup // expired or unfinished backups to delete entirely
 	marks     []Mark
 	log       []Stretch
 }
 
-// choosePruned finds what is not needed. The backups are the cluster's, the oldest first.
-func choosePruned(o PruneOptions, backups []*Backup, marks []Mark, logs map[uint32][]Stretch) (c chosen) {
+// selectForPruning applies the retention rules at the top of this file. backups are the cluster's backups, oldest
+// first.
+func selectForPruning(o PruneOptions, backups []*Backup, marks []Mark, logs map[uint32][]Stretch) (c pruneSelection) {
 	horizon := o.Now.Add(-o.Keep).UnixMilli()
 	needed := map[*Backup]bool{}
 	var base, last *Backup
@@ -204,11 +211,11 @@ func choosePruned(o PruneOptions, backups []*Backup, marks []Mark, logs map[uint
 			continue
 		}
 		last = b
-		if b.until() <= horizon && !b.aside(logs) {
+		if b.usableFrom() <= horizon && !b.isOnSideBranch(logs) {
 			base = b
 		}
 	}
-	after := false // the base, or all where there is none
+	after := false // true from the base on, or throughout if there is no base
 	for _, b := range backups {
 		after = after || base == nil || b == base
 		needed[b] = after || b == last || !b.Whole() && !errors.Is(b.Fault, ErrDamaged) && !errors.Is(b.Fault, ErrManifest)
@@ -219,15 +226,15 @@ func choosePruned(o PruneOptions, backups []*Backup, marks []Mark, logs map[uint
 			c.marks = append(c.marks, m)
 			continue
 		}
-		if b := m.base(backups, logs); b != nil {
+		if b := m.baseBackup(backups, logs); b != nil {
 			needed[b] = true
-			need.upTo(b.Manifest, &m)
+			need.keepBetween(b.Manifest, &m)
 		}
 	}
 	var oldest *Manifest
 	for _, b := range backups {
 		over := !b.Ended.IsZero()
-		since := b.begun()
+		since := b.startTime()
 		if over {
 			since = b.Ended
 		}
@@ -236,21 +243,21 @@ func choosePruned(o PruneOptions, backups []*Backup, marks []Mark, logs map[uint
 			c.leftovers = append(c.leftovers, b)
 			continue
 		case !gone && !needed[b]:
-			c.ended = append(c.ended, b)
+			c.toExpire = append(c.toExpire, b)
 		}
-		if b.Manifest != nil && (over || !needed[b] || base == nil || !b.begun().Before(base.begun())) {
+		if b.Manifest != nil && (over || !needed[b] || base == nil || !b.startTime().Before(base.startTime())) {
 			if oldest == nil {
 				oldest = b.Manifest
 			}
-			need.after(b.Manifest)
+			need.keepAfter(b.Manifest)
 		}
 	}
 	if oldest == nil {
-		return c // without a backup, nobody knows what the log is for
+		return c // without a backup there is no way to tell which chunks are needed
 	}
 	for _, shard := range shardsOf(backups) {
 		for _, s := range logs[shard] {
-			if !need.has(&s, oldest) {
+			if !need.isNeeded(&s, oldest) {
 				c.log = append(c.log, s)
 			}
 		}
@@ -258,8 +265,9 @@ func choosePruned(o PruneOptions, backups []*Backup, marks []Mark, logs map[uint
 	return c
 }
 
-// until is the moment from which on the backup is a base: no entry in it is stamped with a later time.
-func (b *Backup) until() int64 {
+// usableFrom returns the earliest time, in Unix milliseconds, for which the backup counts as a base: the later of its
+// end time and its shards' clocks.
+func (b *Backup) usableFrom() int64 {
 	until := b.Manifest.Ended
 	for _, s := range b.Manifest.Shards {
 		until = max(until, s.Clock)
@@ -267,84 +275,87 @@ func (b *Backup) until() int64 {
 	return until
 }
 
-// nameLayout is how the beginning of a backup's name tells when that was begun.
+// nameLayout is the format of the start time at the beginning of a backup's name.
 const nameLayout = "20060102T150405Z"
 
-// begun is when the backup was begun, as the manifest says, or else to the second, as its name does.
-func (b *Backup) begun() time.Time {
+// startTime returns the backup's start time from its manifest or, to the second, from its name.
+func (b *Backup) startTime() time.Time {
 	if b.Manifest != nil {
 		return b.Manifest.Time()
 	}
-	t, _ := time.Parse(nameLayout, b.Name[:len(nameLayout)]) // isName has seen it
+	t, _ := time.Parse(nameLayout, b.Name[:len(nameLayout)]) // backupNamePattern has matched the name
 	return t
 }
 
-// aside says that the cluster lost entries which the backup has, and gave their indexes to others: the log does not go on from it.
-// Of several entries with an index, the one of the highest term holds.
-func (b *Backup) aside(logs map[uint32][]Stretch) bool {
+// isOnSideBranch reports whether the cluster lost entries that the backup contains and reused their indexes, so that
+// the log does not continue from it. Of several entries with one index, the one with the highest term is valid.
+func (b *Backup) isOnSideBranch(logs map[uint32][]Stretch) bool {
 	return slices.ContainsFunc(b.Manifest.Shards, func(s Shard) bool {
 		return slices.ContainsFunc(logs[s.ID], func(l Stretch) bool { return l.First <= s.Index && s.Index <= l.Last && l.Term > s.Term })
 	})
 }
 
-// base is the newest backup from which the log leads to the mark.
-func (m *Mark) base(backups []*Backup, logs map[uint32][]Stretch) *Backup {
+// baseBackup returns the newest intact backup that precedes the restore point and is not on a side branch, or nil.
+func (m *Mark) baseBackup(backups []*Backup, logs map[uint32][]Stretch) *Backup {
 	for _, b := range slices.Backward(backups) {
-		if b.Whole() && !b.aside(logs) && !slices.ContainsFunc(b.Manifest.Shards, func(s Shard) bool { return s.Index > m.Shards[s.ID].Index }) {
+		if b.Whole() && !b.isOnSideBranch(logs) && !slices.ContainsFunc(b.Manifest.Shards, func(s Shard) bool { return s.Index > m.Shards[s.ID].Index }) {
 			return b
 		}
 	}
 	return nil
 }
 
-// logNeeds is which entries of the shards' logs are needed.
+// logNeeds accumulates the ranges of each shard's log that must be kept.
 type logNeeds struct {
-	from  map[uint32]uint64      // after this one all are
-	marks map[uint32][][2]uint64 // after the first, up to the second
-	bases int
+	afterIndex map[uint32]uint64      // all entries after this index are needed
+	markRanges map[uint32][][2]uint64 // ranges (low, high] needed for restore points
+	// number of calls of keepAfter
+	numBackups int
 }
 
-// after wants the log to lead on from a backup.
-func (n *logNeeds) after(m *Manifest) {
-	if n.from == nil {
-		n.from = map[uint32]uint64{}
+// keepAfter marks the log after a backup as needed. Backups must be passed oldest first.
+func (n *logNeeds) keepAfter(m *Manifest) {
+	if n.afterIndex == nil {
+		n.afterIndex = map[uint32]uint64{}
 	}
 	for _, s := range m.Shards {
-		switch from, known := n.from[s.ID]; {
-		case !known && n.bases > 0:
-			n.from[s.ID] = 0 // it is younger than an older backup, from which its log leads here
+		switch from, known := n.afterIndex[s.ID]; {
+		case !known && n.numBackups > 0:
+			n.afterIndex[s.ID] = 0 // the shard is newer than an earlier backup, so its whole log is needed
 		case !known || s.Index < from:
-			n.from[s.ID] = s.Index
+			n.afterIndex[s.ID] = s.Index
 		}
 	}
-	n.bases++
+	n.numBackups++
 }
 
-// upTo wants the log to lead from a backup to a mark.
-func (n *logNeeds) upTo(b *Manifest, m *Mark) {
-	if n.marks == nil {
-		n.marks = map[uint32][][2]uint64{}
+// keepBetween marks the log from a backup to a restore point as needed.
+func (n *logNeeds) keepBetween(b *Manifest, m *Mark) {
+	if n.markRanges == nil {
+		n.markRanges = map[uint32][][2]uint64{}
 	}
 	for shard, at := range m.Shards {
 		var from uint64
 		if s := b.shard(shard); s != nil {
 			from = s.Index
 		}
-		n.marks[shard] = append(n.marks[shard], [2]uint64{from, at.Index})
+		n.markRanges[shard] = append(n.markRanges[shard], [2]uint64{from, at.Index})
 	}
 }
 
-// has says whether a stretch is needed. Of a shard that no backup knows, what is older than the oldest one is not.
-func (n *logNeeds) has(s *Stretch, oldest *Manifest) bool {
-	if slices.ContainsFunc(n.marks[s.Shard], func(m [2]uint64) bool { return s.Last > m[0] && s.First <= m[1] }) {
+// isNeeded reports whether a chunk must be kept. For a shard that no retained backup contains, chunks are kept unless
+// they are more than leftoverAge older than the oldest such backup.
+func (n *logNeeds) isNeeded(s *Stretch, oldest *Manifest) bool {
+	if slices.ContainsFunc(n.markRanges[s.Shard], func(m [2]uint64) bool { return s.Last > m[0] && s.First <= m[1] }) {
 		return true
 	}
-	if from, known := n.from[s.Shard]; known {
+	if from, known := n.afterIndex[s.Shard]; known {
 		return s.Last > from
 	}
 	return s.Clock >= oldest.Begun-leftoverAge.Milliseconds()
 }
 
+// shard returns the shard with the given ID, or nil.
 func (m *Manifest) shard(id uint32) *Shard {
 	if i := slices.IndexFunc(m.Shards, func(s Shard) bool { return s.ID == id }); i >= 0 {
 		return &m.Shards[i]
@@ -352,7 +363,8 @@ func (m *Manifest) shard(id uint32) *Shard {
 	return nil
 }
 
-// shardsOf lists the shards that backups know, by their manifests or by what is left of their parts.
+// shardsOf returns the sorted IDs of the shards in the backups, taken from their manifests or else from their object
+// names.
 func shardsOf(backups []*Backup) (ids []uint32) {
 	for _, b := range backups {
 		if b.Manifest != nil {

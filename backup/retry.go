@@ -9,41 +9,41 @@ import (
 	"time"
 )
 
-// ErrUnavailable is wrapped by errors of a bucket that may work again in a moment: it cannot be reached, or asks for fewer requests.
+// ErrUnavailable is wrapped by transient errors of a bucket: it is unreachable or is throttling requests.
 var ErrUnavailable = errors.New("not available for now")
 
-// An operation that fails is tried again after a pause that doubles, up to a bound. All times are multiples of the place's pause,
-// which is retryPause but in tests.
+// A failed operation is retried with exponential backoff. The factors are multiples of the location's initial delay,
+// which is initialRetryDelay except in tests.
 const (
-	retryPause   = 200 * time.Millisecond // after the first failure
-	attempts     = 3                      // for errors that may be final
-	longestPause = 150                    // 30 s
-	patience     = 3000                   // ten minutes from the first failure on, for what is unavailable
-	reportAfter  = 3                      // failures in a row: shorter faults are nobody's concern
+	initialRetryDelay  = 200 * time.Millisecond // after the first failure
+	minAttempts        = 3                      // for errors that may be permanent
+	maxDelayFactor     = 150                    // 30 s
+	retryTimeoutFactor = 3000                   // ten minutes from the first failure, for transient errors
+	reportAfter        = 3                      // consecutive failures; shorter outages are not reported
 )
 
-// Retry is about an operation that has failed, and is tried again.
+// Retry describes a failed operation that is about to be retried.
 type Retry struct {
 	Err      error
-	Pause    time.Duration // until the next attempt; 0: that begins at once, from the beginning
-	Patience time.Duration // after the first failure, until the operation is given up
+	Pause    time.Duration // until the next attempt; 0 means that the operation restarts from the beginning now
+	Patience time.Duration // time from the first failure until the operation is abandoned
 }
 
-// String is a line for people.
+// String returns a one-line message for the user.
 func (r Retry) String() string {
 	if r.Pause == 0 {
-		return fmt.Sprintf("%v; it begins anew", r.Err)
+		return fmt.Sprintf("%v; starting over", r.Err)
 	}
 	return fmt.Sprintf("%v; the next attempt is in %s, the last one %s after the first failure", r.Err, r.Pause.Round(100*time.Millisecond), r.Patience)
 }
 
-// Retries say how the operations of a context are tried again.
+// Retries is a retry policy, attached to a context with WithRetries.
 type Retries struct {
-	// Brief gives up after three attempts, whatever the error is. It is for callers that try again themselves.
+	// Brief gives up after three attempts, even on transient errors. It is for callers that have their own retry loop.
 	Brief bool
-	// Random is a number from 0 to 1, by which pauses differ; nil: they do not.
+	// Random, if set, returns a number between 0 and 1 that adds jitter to the delays.
 	Random func() float64
-	// Report is called before the pauses of an outage, but for the first ones, and of one operation at a time; nil: nobody asks.
+	// Report, if set, is called before each delay from the third consecutive failure on, for one operation at a time.
 	Report func(Retry)
 
 	reporting atomic.Bool
@@ -51,11 +51,12 @@ type Retries struct {
 
 type retriesKey struct{}
 
-// WithRetries returns a context for operations on places that are tried again as r says.
+// WithRetries returns a context in which operations on backup locations use the retry policy r.
 func WithRetries(ctx context.Context, r *Retries) context.Context {
 	return context.WithValue(ctx, retriesKey{}, r)
 }
 
+// retriesOf returns the context's retry policy, or the default one.
 func retriesOf(ctx context.Context) *Retries {
 	if r, ok := ctx.Value(retriesKey{}).(*Retries); ok {
 		return r
@@ -63,17 +64,18 @@ func retriesOf(ctx context.Context) *Retries {
 	return &Retries{}
 }
 
-// retry calls do until it works, for some minutes where the error says that the other side is away, and else three times. An error
-// that is final ends it at once.
-func retry(ctx context.Context, pause time.Duration, isFinal, isAway func(error) bool, do func() error) error {
+// retry calls do until it succeeds, with exponential backoff that starts at pause. A final error is returned
+// immediately, a transient one is retried for pause times retryTimeoutFactor, and any other ends the loop at the third
+// attempt.
+func retry(ctx context.Context, pause time.Duration, isFinal, isTransient func(error) bool, do func() error) error {
 	r := retriesOf(ctx)
-	reports := false // this operation does, and no other one
+	reports := false // this operation has claimed r.reporting
 	defer func() {
 		if reports {
 			r.reporting.Store(false)
 		}
 	}()
-	var over <-chan time.Time
+	var deadline <-chan time.Time
 	for failures := 1; ; failures++ {
 		err := do()
 		if err == nil || isFinal(err) {
@@ -82,25 +84,25 @@ func retry(ctx context.Context, pause time.Duration, isFinal, isAway func(error)
 		if ctx.Err() != nil {
 			return errors.Join(err, context.Cause(ctx))
 		}
-		if over == nil {
-			timer := time.NewTimer(pause * patience)
+		if deadline == nil {
+			timer := time.NewTimer(pause * retryTimeoutFactor)
 			defer timer.Stop()
-			over = timer.C
+			deadline = timer.C
 		}
-		if failures >= attempts {
-			if r.Brief || !isAway(err) {
+		if failures >= minAttempts {
+			if r.Brief || !isTransient(err) {
 				return err
 			}
 			select {
-			case <-over:
-				return fmt.Errorf("%w; it was tried again for %s", err, pause*patience)
+			case <-deadline:
+				return fmt.Errorf("%w; gave up after retrying for %s", err, pause*retryTimeoutFactor)
 			default:
 			}
 		}
-		wait := r.pause(pause, failures)
+		wait := r.backoff(pause, failures)
 		if failures >= reportAfter && r.Report != nil {
 			if reports = reports || r.reporting.CompareAndSwap(false, true); reports {
-				r.Report(Retry{err, wait, pause * patience})
+				r.Report(Retry{err, wait, pause * retryTimeoutFactor})
 			}
 		}
 		select {
@@ -111,35 +113,35 @@ func retry(ctx context.Context, pause time.Duration, isFinal, isAway func(error)
 	}
 }
 
-// pause is how long the next attempt waits.
-func (r *Retries) pause(first time.Duration, failures int) time.Duration {
-	wait := first * time.Duration(min(1<<min(failures-1, 10), longestPause))
+// backoff returns the delay after the given number of consecutive failures.
+func (r *Retries) backoff(first time.Duration, failures int) time.Duration {
+	wait := first * time.Duration(min(1<<min(failures-1, 10), maxDelayFactor))
 	if r.Random != nil {
 		wait = time.Duration(float64(wait) * (0.5 + r.Random()/2))
 	}
 	return wait
 }
 
-// awayErrors are those of mounted folders whose server does not answer.
-var awayErrors = []error{
+// networkFSErrors are the errors of a network file system whose server is unreachable.
+var networkFSErrors = []error{
 	syscall.EIO, syscall.ESTALE, syscall.ETIMEDOUT, syscall.EHOSTDOWN, syscall.EHOSTUNREACH, syscall.ENETDOWN, syscall.ENETUNREACH,
 	syscall.ENOTCONN, syscall.ECONNREFUSED, syscall.ECONNRESET, syscall.ECONNABORTED,
 }
 
-// isUnavailable says whether a bucket's error may be over in some minutes.
+// isUnavailable reports whether a bucket error is likely to be transient.
 func isUnavailable(err error) bool {
 	if errors.Is(err, ErrUnavailable) {
 		return true
 	}
-	for _, away := range awayErrors {
-		if errors.Is(err, away) {
+	for _, target := range networkFSErrors {
+		if errors.Is(err, target) {
 			return true
 		}
 	}
 	return false
 }
 
-// isAnswer says whether a bucket's error is its answer, and no fault.
-func isAnswer(err error) bool {
+// isDefinitive reports whether an error is a definite answer that a retry would not change.
+func isDefinitive(err error) bool {
 	return errors.Is(err, ErrNotFound) || errors.Is(err, ErrExists) || errors.Is(err, ErrLocked)
 }

@@ -15,61 +15,63 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// At is the bucket that a text names: a folder, or s3://BUCKET/PREFIX?endpoint=URL&region=REGION&path-style=yes. Its operations end,
-// even if the store falls silent.
-func At(place string, random func() uint64) (Bucket, error) {
-	scheme, _, isURL := strings.Cut(place, "://")
+// At returns the bucket for a location, which is a directory or
+// s3://BUCKET/PREFIX?endpoint=URL&region=REGION&path-style=yes. Operations on S3 have timeouts. random seeds the names
+// of a directory's temporary files.
+func At(location string, random func() uint64) (Bucket, error) {
+	scheme, _, isURL := strings.Cut(location, "://")
 	switch {
 	case !isURL:
-		f := OpenFolder(vfs.Default, place)
-		f.next.Store(random())
+		f := OpenFolder(vfs.Default, location)
+		f.tempCounter.Store(random())
 		return f, nil
 	case scheme == "s3":
-		s, err := openS3(place)
+		s, err := openS3(location)
 		if err != nil {
 			return nil, err
 		}
 		return Patient(s), nil
 	}
-	return nil, fmt.Errorf("%s:// is no place for backups: name a folder, or s3://BUCKET/PREFIX", scheme)
+	return nil, fmt.Errorf("%s:// is not a supported backup location: specify a directory or s3://BUCKET/PREFIX", scheme)
 }
 
-// S3 keeps objects in a store that speaks Amazon's protocol. Each object is sent with one request of known length: uploads in
-// parts, of which some may be left over, are never begun.
+// S3 is a Bucket in an S3-compatible store. Each object is uploaded in one request of known length. Multipart uploads
+// are never used, because an interrupted one leaves parts behind.
 type S3 struct {
-	client *minio.Client
-	bucket string
-	prefix string // of all names; ends with a slash, or is empty
-	at     string
+	client   *minio.Client
+	bucket   string
+	prefix   string // of all names; ends with a slash, or is empty
+	location string
 }
 
-const amazon = "https://s3.amazonaws.com"
+const defaultEndpoint = "https://s3.amazonaws.com"
 
-func openS3(place string) (*S3, error) {
-	u, err := url.Parse(place)
+// openS3 parses an s3:// URL, finds credentials and creates a client.
+func openS3(location string) (*S3, error) {
+	u, err := url.Parse(location)
 	if err != nil {
-		return nil, errors.New("the place is no URL: write s3://BUCKET/PREFIX") // what was written may have secrets
+		return nil, errors.New("the backup location is not a valid URL: write s3://BUCKET/PREFIX") // err may quote secrets
 	}
 	if u.User != nil {
 		return nil, errors.New("credentials are not part of the URL, which others can see: they are taken from the environment")
 	}
 	prefix := strings.Trim(u.Path, "/")
 	if u.Host == "" || prefix != "" && CheckName(prefix) != nil {
-		return nil, fmt.Errorf("%s names no bucket, or a prefix that is no path: write s3://BUCKET/PREFIX", u.Redacted())
+		return nil, fmt.Errorf("%s has no bucket or an invalid prefix: write s3://BUCKET/PREFIX", u.Redacted())
 	}
 	query := u.Query()
 	for name := range query {
 		if name != "endpoint" && name != "region" && name != "path-style" {
-			return nil, fmt.Errorf("%s: there is no parameter %q, but endpoint, region and path-style", place, name)
+			return nil, fmt.Errorf("%s: unknown parameter %q; the parameters are endpoint, region and path-style", location, name)
 		}
 	}
 	endpoint := query.Get("endpoint")
 	if endpoint == "" {
-		endpoint = amazon
+		endpoint = defaultEndpoint
 	}
 	server, err := url.Parse(endpoint)
 	if err != nil || server.Host == "" || server.Scheme != "http" && server.Scheme != "https" || server.User != nil {
-		return nil, fmt.Errorf("the endpoint %.200q is no URL like https://storage.example.com", endpoint)
+		return nil, fmt.Errorf("the endpoint %.200q is not a URL like https://storage.example.com", endpoint)
 	}
 	secrets, err := findCredentials()
 	if err != nil {
@@ -81,42 +83,43 @@ func openS3(place string) (*S3, error) {
 	}
 	client, err := minio.New(server.Host, o)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", place, err)
+		return nil, fmt.Errorf("%s: %w", location, err)
 	}
 	if prefix != "" {
 		prefix += "/"
 	}
-	return &S3{client: client, bucket: u.Host, prefix: prefix, at: place}, nil
+	return &S3{client: client, bucket: u.Host, prefix: prefix, location: location}, nil
 }
 
 // Describe implements Bucket.
-func (s *S3) Describe() string { return s.at }
+func (s *S3) Describe() string { return s.location }
 
-// explain turns the store's errors into a bucket's.
-func explain(what, name string, err error) error {
-	switch told := minio.ToErrorResponse(err); {
+// translateS3Error maps an S3 error to this package's errors, and prefixes it with the operation and the object name.
+// It returns nil for nil.
+func translateS3Error(op, name string, err error) error {
+	switch response := minio.ToErrorResponse(err); {
 	case err == nil:
 		return nil
-	case told.Code == minio.NoSuchKey:
+	case response.Code == minio.NoSuchKey:
 		err = ErrNotFound
-	case told.Code == "ExpiredToken": // new ones may be on their way
+	case response.Code == "ExpiredToken": // the credentials may be refreshed soon
 		err = fmt.Errorf("%w: the credentials have expired: %w", ErrUnavailable, err)
-	case told.StatusCode == http.StatusPreconditionFailed:
+	case response.StatusCode == http.StatusPreconditionFailed:
 		err = ErrExists
-	case told.Code == minio.NoSuchBucket:
+	case response.Code == minio.NoSuchBucket:
 		err = fmt.Errorf("there is no such bucket: %w", err)
-	case told.StatusCode == http.StatusForbidden:
-		err = fmt.Errorf("the credentials are refused, or do not allow it: %w", err)
-	case isOutage(err, &told):
+	case response.StatusCode == http.StatusForbidden:
+		err = fmt.Errorf("the credentials are refused, or lack permission: %w", err)
+	case isOutage(err, &response):
 		err = fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}
-	return fmt.Errorf("%s %s: %w", what, name, err)
+	return fmt.Errorf("%s %s: %w", op, name, err)
 }
 
-// isOutage says whether a store that answers with an error, or does not answer, may work again in some minutes.
-func isOutage(err error, told *minio.ErrorResponse) bool {
-	switch told.StatusCode {
-	case 0: // no answer
+// isOutage reports whether an error response, or the lack of any response, is likely to be transient.
+func isOutage(err error, response *minio.ErrorResponse) bool {
+	switch response.StatusCode {
+	case 0: // no response
 		_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 		return !untrusted && !errors.Is(err, http.ErrSchemeMismatch)
 	case http.StatusRequestTimeout, http.StatusTooManyRequests:
@@ -124,7 +127,7 @@ func isOutage(err error, told *minio.ErrorResponse) bool {
 	case http.StatusNotImplemented:
 		return false
 	}
-	return told.StatusCode >= http.StatusInternalServerError || told.Code == "RequestTimeout"
+	return response.StatusCode >= http.StatusInternalServerError || response.Code == "RequestTimeout"
 }
 
 // Put implements Bucket.
@@ -137,10 +140,10 @@ func (s *S3) Put(ctx context.Context, name string, data []byte, ifAbsent bool) e
 		o.SetMatchETagExcept("*")
 	}
 	_, err := s.client.PutObject(ctx, s.bucket, s.prefix+name, bytes.NewReader(data), int64(len(data)), o)
-	if ifAbsent && minio.ToErrorResponse(err).StatusCode == http.StatusNotImplemented { // some stores have no conditions
+	if ifAbsent && minio.ToErrorResponse(err).StatusCode == http.StatusNotImplemented { // some stores lack conditional writes
 		return s.Put(ctx, name, data, false)
 	}
-	return explain("store", name, err)
+	return translateS3Error("store", name, err)
 }
 
 // Get implements Bucket.
@@ -150,12 +153,12 @@ func (s *S3) Get(ctx context.Context, name string) ([]byte, error) {
 	}
 	o, err := s.client.GetObject(ctx, s.bucket, s.prefix+name, minio.GetObjectOptions{})
 	if err != nil {
-		return nil, explain("read", name, err)
+		return nil, translateS3Error("read", name, err)
 	}
-	defer func() { _ = o.Close() }() // it was only read
+	defer func() { _ = o.Close() }() // read-only, so Close cannot lose data
 	data, err := readObject(o, MaxObject+1)
 	if err != nil {
-		return nil, explain("read", name, err)
+		return nil, translateS3Error("read", name, err)
 	}
 	if len(data) > MaxObject {
 		return nil, fmt.Errorf("read %s: it has more than %d bytes", name, MaxObject)
@@ -174,9 +177,9 @@ func (s *S3) List(ctx context.Context, prefix, after string) iter.Seq2[Object, e
 			name := strings.TrimPrefix(found.Key, s.prefix)
 			switch {
 			case found.Err != nil:
-				yield(Object{}, explain("list", prefix, found.Err))
+				yield(Object{}, translateS3Error("list", prefix, found.Err))
 				return
-			case name <= after || CheckName(name) != nil: // some stores list folders, too
+			case name <= after || CheckName(name) != nil: // some stores list directories too
 			case !yield(Object{name, found.Size, found.LastModified}, nil):
 				return
 			}
@@ -194,11 +197,11 @@ func (s *S3) Delete(ctx context.Context, names ...string) error {
 			return err
 		}
 	}
-	if len(names) > 1 && s.deleteAll(ctx, names) {
+	if len(names) > 1 && s.bulkDelete(ctx, names) {
 		return nil
 	}
-	for _, name := range names { // some stores know no other way
-		err := explain("delete", name, s.client.RemoveObject(ctx, s.bucket, s.prefix+name, minio.RemoveObjectOptions{}))
+	for _, name := range names { // fallback for stores without bulk deletion
+		err := translateS3Error("delete", name, s.client.RemoveObject(ctx, s.bucket, s.prefix+name, minio.RemoveObjectOptions{}))
 		if err != nil && !errors.Is(err, ErrNotFound) {
 			return err
 		}
@@ -206,8 +209,8 @@ func (s *S3) Delete(ctx context.Context, names ...string) error {
 	return nil
 }
 
-// deleteAll deletes a thousand objects with each request. It returns false if some may still be there.
-func (s *S3) deleteAll(ctx context.Context, names []string) (done bool) {
+// bulkDelete deletes objects with one request per thousand. It returns false if some may remain.
+func (s *S3) bulkDelete(ctx context.Context, names []string) (done bool) {
 	list := make(chan minio.ObjectInfo, len(names))
 	for _, name := range names {
 		list <- minio.ObjectInfo{Key: s.prefix + name}

@@ -124,7 +124,7 @@ func TestPlacesByName(t *testing.T) {
 	for place, want := range map[string]string{
 		"gs://bucket":                        "gs://",
 		"s3://":                              "no bucket",
-		"s3://bucket/../other":               "no path",
+		"s3://bucket/../other":               "invalid prefix",
 		"s3://me:secret@bucket":              "environment",
 		"s3://bucket?endpiont=x":             "endpiont",
 		"s3://bucket?endpoint=127.0.0.1:900": "endpoint",

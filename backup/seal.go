@@ -13,58 +13,59 @@ import (
 	"github.com/larder-db/larder/internal/textfile"
 )
 
-// Objects with data, which are parts and stretches of the log, can be encrypted, each as one file of age (age-encryption.org/v1). The
-// nodes that store them know only public keys, and cannot read them. Manifests and names stay in clear, so lists and checks need no
-// key.
+// Objects that contain data (snapshot parts and log chunks) can be encrypted, each as one age file
+// (age-encryption.org/v1). The nodes that write them have only public keys and cannot read them. Manifests and object
+// names are not encrypted, so listing backups and checking that they are complete needs no key.
 
-// IdentityVariable is the environment variable that names the file with private keys where nothing else does.
+// IdentityVariable is the environment variable that names the default file of private keys.
 const IdentityVariable = "LARDER_BACKUP_IDENTITY"
 
-// ErrLocked is wrapped by errors about what is encrypted, and cannot be decrypted with the keys at hand.
+// ErrLocked is wrapped by errors about encrypted objects that the available keys cannot decrypt.
 var ErrLocked = errors.New("it is encrypted")
 
 const (
-	ageMagic = "age-encryption.org/" // no part of a stream and no stretch begins like this
-	maxKeys  = 20                    // public ones; a key takes up to 2 KiB of an object
-	sealRoom = MaxObject>>16*16 + maxKeys*2<<10 + 1<<10
+	ageMagic = "age-encryption.org/" // no unencrypted part or log chunk begins with this
+	maxKeys  = 20                    // public keys; each adds up to 2 KiB to an object
+	// maxEncryptionOverhead allows 16 bytes per 64 KiB of data, the keys, and 1 KiB for the rest of the header.
+	maxEncryptionOverhead = MaxObject>>16*16 + maxKeys*2<<10 + 1<<10
 )
 
-// keys are those that a place's objects are encrypted for, and decrypted with.
-type keys struct {
-	public  []age.Recipient // none: objects are stored in clear
-	private []age.Identity
-	file    string // with the private ones
+// keyring holds the keys that encrypt and decrypt a location's objects.
+type keyring struct {
+	public       []age.Recipient // if empty, objects are stored unencrypted
+	private      []age.Identity
+	identityFile string // the source of the private keys
 }
 
-// publicKeys reads public keys. Each text is one, or a file with one a line.
-func publicKeys(texts []string) (found []age.Recipient, err error) {
+// parsePublicKeys parses age recipients. Each text is a public key, or the path of a file with one key per line.
+func parsePublicKeys(texts []string) (found []age.Recipient, err error) {
 	for _, text := range texts {
 		var from io.Reader = strings.NewReader(text)
-		what := fmt.Sprintf("the public key %.100s", text)
+		source := fmt.Sprintf("the public key %.100s", text)
 		switch {
 		case strings.HasPrefix(text, "AGE-SECRET-KEY-"):
 			return nil, errors.New("a backup is encrypted for public keys, age1…; this is a private one, which should not be known here")
 		case !strings.HasPrefix(text, "age1"):
 			file, err := textfile.ReadKeys(text)
 			if err != nil {
-				return nil, fmt.Errorf("%.100q is neither a public key, age1…, nor a file with some: %w", text, err)
+				return nil, fmt.Errorf("%.100q is neither a public key, age1…, nor a readable key file: %w", text, err)
 			}
-			from, what = bytes.NewReader(file), "the public keys in "+text
+			from, source = bytes.NewReader(file), "the public keys in "+text
 		}
 		some, err := age.ParseRecipients(from)
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", what, err)
+			return nil, fmt.Errorf("%s: %w", source, err)
 		}
 		found = append(found, some...)
 	}
 	if len(found) > maxKeys {
-		return nil, fmt.Errorf("a backup can be encrypted for %d public keys, not for %d", maxKeys, len(found))
+		return nil, fmt.Errorf("a backup can be encrypted for at most %d public keys, but %d were given", maxKeys, len(found))
 	}
 	return found, nil
 }
 
-// Unlock reads the private keys that encrypted objects are decrypted with. Without a name the file is the one that the environment
-// names; if it names none, only what is in clear can be read.
+// Unlock loads the private keys for decryption from file or, if that is empty, from the file named by IdentityVariable.
+// If neither is set, it does nothing, and only unencrypted objects can be read.
 func (p *Place) Unlock(file string) error {
 	if file == "" {
 		file = os.Getenv(IdentityVariable)
@@ -83,81 +84,83 @@ func (p *Place) Unlock(file string) error {
 	if err != nil {
 		return fmt.Errorf("the private keys in %s: %w", file, err)
 	}
-	p.keys.private, p.keys.file = private, file
+	p.keys.private, p.keys.identityFile = private, file
 	return nil
 }
 
-// inClear says that objects are not encrypted.
-func (k *keys) inClear() bool { return len(k.public) == 0 }
+// isPlaintext reports whether new objects are stored unencrypted.
+func (k *keyring) isPlaintext() bool { return len(k.public) == 0 }
 
-// plain is an object that is not encrypted.
-type plain struct{ io.Writer }
+// nopWriteCloser adds a no-op Close to a writer.
+type nopWriteCloser struct{ io.Writer }
 
 // Close implements io.Closer.
-func (plain) Close() error { return nil }
+func (nopWriteCloser) Close() error { return nil }
 
-// seal is a writer whose content becomes an object in to. The object is complete once the writer is closed.
-func (k *keys) seal(to io.Writer) (io.WriteCloser, error) {
-	if k.inClear() {
-		return plain{to}, nil
+// encryptWriter returns a writer that encrypts into to, or passes data through if there are no public keys. The output
+// is complete once the writer is closed.
+func (k *keyring) encryptWriter(to io.Writer) (io.WriteCloser, error) {
+	if k.isPlaintext() {
+		return nopWriteCloser{to}, nil
 	}
 	return age.Encrypt(to, k.public...)
 }
 
-// sealAll makes an object.
-func (k *keys) sealAll(content []byte) ([]byte, error) {
-	if k.inClear() {
+// encrypt returns content encrypted, or content itself if there are no public keys.
+func (k *keyring) encrypt(content []byte) ([]byte, error) {
+	if k.isPlaintext() {
 		return content, nil
 	}
-	sealed := make(object, 0, len(content)+sealRoom)
-	w, err := k.seal(&sealed)
+	sealed := make(objectBuffer, 0, len(content)+maxEncryptionOverhead)
+	w, err := k.encryptWriter(&sealed)
 	if err != nil {
 		return nil, err
 	}
 	if _, err := w.Write(content); err != nil {
 		return nil, err
 	}
-	if err := w.Close(); err != nil { // which writes the end
+	if err := w.Close(); err != nil { // writes the final block
 		return nil, err
 	}
 	return sealed, nil
 }
 
-// lock is an encrypted object that holds nothing. An identity that decrypts it decrypts all that is encrypted for the same keys.
-func (k *keys) lock() ([]byte, error) {
-	if k.inClear() {
+// makeLock returns the value for Manifest.Lock: an empty message encrypted for the public keys, or nil if there are
+// none.
+func (k *keyring) makeLock() ([]byte, error) {
+	if k.isPlaintext() {
 		return nil, nil
 	}
-	return k.sealAll(nil)
+	return k.encrypt(nil)
 }
 
-// open reads an object, encrypted or not.
-func (k *keys) open(name string, object []byte) (io.Reader, error) {
+// decrypt returns a reader for the plaintext of an object, which may or may not be encrypted. name is used in errors.
+func (k *keyring) decrypt(name string, object []byte) (io.Reader, error) {
 	from := io.Reader(bytes.NewReader(object))
 	if !bytes.HasPrefix(object, []byte(ageMagic)) {
 		return from, nil
 	}
 	if len(k.private) == 0 {
-		return nil, fmt.Errorf("%s: %w: name the file with the private key with --identity, or in %s", name, ErrLocked, IdentityVariable)
+		return nil, fmt.Errorf("%s: %w: specify the private key file with --identity or %s", name, ErrLocked, IdentityVariable)
 	}
 	content, err := age.Decrypt(from, k.private...)
 	if _, other := errors.AsType[*age.NoIdentityMatchError](err); other {
-		return nil, fmt.Errorf("%s: %w for another key than those in %s", name, ErrLocked, k.file)
+		return nil, fmt.Errorf("%s: %w for another key than those in %s", name, ErrLocked, k.identityFile)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: %s cannot be decrypted: %w", ErrDamaged, name, err)
 	}
-	return &opened{name, content}, nil
+	return &decryptReader{name, content}, nil
 }
 
-// opened is what an encrypted object holds. Its errors name the object.
-type opened struct {
+// decryptReader reads the plaintext of an encrypted object. Its errors wrap ErrDamaged and name the object.
+type decryptReader struct {
 	name    string
 	content io.Reader
 }
 
 // Read implements io.Reader.
-func (o *opened) Read(b []byte) (int, error) {
+func (o *decryptReader) Read(b []byte) (int, error) {
 	n, err := o.content.Read(b)
 	if err != nil && !errors.Is(err, io.EOF) {
 		err = fmt.Errorf("%w: %s cannot be decrypted: %w", ErrDamaged, o.name, err)

@@ -33,7 +33,7 @@ func TestKeyFilesAsEditorsSaveThem(t *testing.T) {
 			}
 			return path
 		}
-		public, err := publicKeys([]string{save(key.Recipient().String())})
+		public, err := parsePublicKeys([]string{save(key.Recipient().String())})
 		if err != nil || len(public) != 1 || public[0].(*age.X25519Recipient).String() != key.Recipient().String() {
 			t.Errorf("%s: public keys %v, %v", name, public, err)
 		}

@@ -7,22 +7,22 @@ import (
 	"slices"
 )
 
-// FoundEntry is an entry of some shard's log.
+// FoundEntry is a log entry with the ID of its shard.
 type FoundEntry struct {
 	Shard uint32
 	Entry
 }
 
-// Log reads what there is of the shards' logs, one shard after the other, but for objects that end before since or begin after until, Unix
-// milliseconds. Holes are passed over.
+// Log yields the entries of the listed logs, shard by shard, skipping holes and side branches. It omits chunks that end
+// before since or begin after until, both in Unix milliseconds; it does not filter individual entries.
 func (h *History) Log(ctx context.Context, since, until int64) iter.Seq2[FoundEntry, error] {
 	return func(yield func(FoundEntry, error) bool) {
 		for _, shard := range slices.Sorted(maps.Keys(h.shards)) {
 			for _, r := range h.shards[shard] {
-				if r.aside {
+				if r.sideBranch {
 					continue
 				}
-				log := within(r.log, since, until)
+				log := chunksWithin(r.log, since, until)
 				if len(log) == 0 {
 					continue
 				}
@@ -36,8 +36,9 @@ func (h *History) Log(ctx context.Context, since, until int64) iter.Seq2[FoundEn
 	}
 }
 
-// within leaves out what comes before since, and after until. The log is that of one run, in which clocks never go back.
-func within(log []Stretch, since, until int64) []Stretch {
+// chunksWithin drops the chunks that end before since or begin after until. log must be from one run, in which clocks
+// never decrease.
+func chunksWithin(log []Stretch, since, until int64) []Stretch {
 	for len(log) > 0 && log[0].Clock < since {
 		log = log[1:]
 	}
@@ -49,5 +50,5 @@ func within(log []Stretch, since, until int64) []Stretch {
 	return log
 }
 
-// Shards is how many shards the cluster's backups know.
+// Shards returns the number of shards that appear in the cluster's backups. The log must have been listed.
 func (h *History) Shards() int { return len(h.shards) }

@@ -11,37 +11,39 @@ import (
 	"time"
 )
 
-// A standby cluster applies the log that another cluster stores here (server/node/standby.go). It goes from one complete mark to the next: at
-// such a mark, each shard's log was stored up to the mark before the mark itself was. So all shards can reach it, even if the source is lost.
+// A standby cluster applies the log that its source cluster archives (server/node/standby.go). It advances from one
+// complete restore point to the next. A restore point is complete if it was stored after every shard's log had been
+// stored up to it, so all shards can reach it even if the source is lost.
 //
-// Complete marks are kept apart from those that people name, and are named after their time alone. Of those that are older than a day, one of each
-// minute stays.
+// Complete restore points are stored separately from those that users name, and are identified by their time alone.
+// Those older than a day are thinned to one per minute.
 
 const (
-	standbyFolder = "standby"
-	allMarksStay  = 24 * time.Hour
-	completeMark  = "complete" // the name that such marks have
+	standbyDir       = "standby"
+	thinMarksAfter   = 24 * time.Hour
+	completeMarkName = "complete" // Mark.Name of every complete restore point
 )
 
+// completeName returns the object name of the complete restore point at the given time, without its suffix.
 func completeName(clusterID string, at time.Time) string {
-	return path.Join(clusterID, standbyFolder, at.UTC().Format(clockLayout))
+	return path.Join(clusterID, standbyDir, at.UTC().Format(clockLayout))
 }
 
-// PutComplete stores a complete mark of a cluster.
+// PutComplete stores a complete restore point of a cluster.
 func (p *Place) PutComplete(ctx context.Context, clusterID string, m Mark) error {
-	m.Name = completeMark
+	m.Name = completeMarkName
 	text, err := m.encode()
 	if err != nil {
 		return err
 	}
-	if !isCluster.MatchString(clusterID) {
-		return fmt.Errorf("%.50q is no cluster's ID", clusterID)
+	if !clusterIDPattern.MatchString(clusterID) {
+		return fmt.Errorf("%.50q is not a cluster ID", clusterID)
 	}
 	name := completeName(clusterID, time.UnixMilli(m.Time)) + markSuffix
 	return p.bucket.put(ctx, name, text)
 }
 
-// Complete finds the newest complete mark that is not later than a moment; nil: there is none. Older ones than since are not looked for.
+// Complete returns the newest complete restore point from since to until, inclusive, or nil if there is none.
 func (p *Place) Complete(ctx context.Context, clusterID string, since, until time.Time) (*Mark, error) {
 	times, err := p.completeTimes(ctx, clusterID, since.UnixMilli(), until.UnixMilli(), math.MaxInt)
 	if err != nil {
@@ -55,7 +57,7 @@ func (p *Place) Complete(ctx context.Context, clusterID string, since, until tim
 	return nil, nil
 }
 
-// readComplete reads the complete mark of a time, in Unix milliseconds.
+// readComplete reads the complete restore point with the given time, in Unix milliseconds.
 func (p *Place) readComplete(ctx context.Context, clusterID string, at int64) (*Mark, error) {
 	name := completeName(clusterID, time.UnixMilli(at)) + markSuffix
 	m, err := p.readMark(ctx, name)
@@ -68,10 +70,11 @@ func (p *Place) readComplete(ctx context.Context, clusterID string, at int64) (*
 	return m, nil
 }
 
-// completeTimes lists the times of the first complete marks from since to until, both included, in Unix milliseconds.
+// completeTimes returns the times of the first limit complete restore points from since to until, inclusive, in Unix
+// milliseconds.
 func (p *Place) completeTimes(ctx context.Context, clusterID string, since, until int64, limit int) (times []int64, err error) {
 	first, last := completeName(clusterID, time.UnixMilli(max(since, 0))), completeName(clusterID, time.UnixMilli(max(until, since, 0)))
-	// The common prefix keeps the store from sending a full page of later marks.
+	// The common prefix keeps the store from sending a full page of later restore points.
 	err = p.bucket.scan(ctx, commonPrefix(first, last), first, func(o Object) bool {
 		at, err := time.Parse(clockLayout+markSuffix, path.Base(o.Name))
 		if err != nil {
@@ -86,20 +89,21 @@ func (p *Place) completeTimes(ctx context.Context, clusterID string, since, unti
 	return times, err
 }
 
-// PruneComplete deletes complete marks from before a moment, if there is one, and most of those that are older than a day.
+// PruneComplete deletes complete restore points that are more than a day old: all that precede before, and all but the
+// first of each minute among the rest. before may be zero.
 func (p *Place) PruneComplete(ctx context.Context, clusterID string, now, before time.Time) error {
 	return p.PruneCompleteSince(ctx, clusterID, time.Time{}, now, before)
 }
 
-// PruneCompleteSince is PruneComplete without listing the marks that a successful run at lastRun has thinned out already.
+// PruneCompleteSince is like PruneComplete, but skips the range that a successful run at lastRun has already thinned.
 func (p *Place) PruneCompleteSince(ctx context.Context, clusterID string, lastRun, now, before time.Time) error {
-	young := now.Add(-allMarksStay).UnixMilli()
+	young := now.Add(-thinMarksAfter).UnixMilli()
 	expiry := min(max(before.UnixMilli(), 0), young)
 	expired, err := p.completeTimes(ctx, clusterID, 0, expiry-1, math.MaxInt)
 	if err != nil {
 		return err
 	}
-	old, err := p.completeTimes(ctx, clusterID, max(expiry, lastRun.Add(-allMarksStay).Truncate(time.Minute).UnixMilli()), young-1, math.MaxInt)
+	old, err := p.completeTimes(ctx, clusterID, max(expiry, lastRun.Add(-thinMarksAfter).Truncate(time.Minute).UnixMilli()), young-1, math.MaxInt)
 	if err != nil {
 		return err
 	}
@@ -108,7 +112,7 @@ func (p *Place) PruneCompleteSince(ctx context.Context, clusterID string, lastRu
 			expired = append(expired, old[i])
 		}
 	}
-	for batch := range slices.Chunk(expired, deletedAtOnce) {
+	for batch := range slices.Chunk(expired, deleteBatchSize) {
 		names := make([]string, len(batch))
 		for i, at := range batch {
 			names[i] = completeName(clusterID, time.UnixMilli(at)) + markSuffix
@@ -120,14 +124,16 @@ func (p *Place) PruneCompleteSince(ctx context.Context, clusterID string, lastRu
 	return nil
 }
 
-// Why a shard's log cannot be followed from a position. Only ErrLogBranch is final: a replica of a bucket receives objects in any order.
+// Reasons why a shard's log cannot be read from a position. Only ErrLogBranch is permanent, because a replicated bucket
+// receives objects in any order.
 var (
 	ErrLogHole   = errors.New("a part of the log after it is missing")
-	ErrLogBranch = errors.New("the source has lost this entry, and went on without it")
+	ErrLogBranch = errors.New("the source has lost this entry and continued without it")
 	ErrLogShort  = errors.New("the log has not arrived up to the mark")
 )
 
-// Tail reads a shard's log onwards from a position that never goes back. It remembers where to look, so it belongs to one goroutine.
+// Tail reads a shard's archived log from a position that only advances. It remembers where its next listing starts, and
+// is not safe for concurrent use.
 type Tail struct {
 	Place   *Place
 	Cluster string
@@ -137,10 +143,10 @@ type Tail struct {
 	listFrom uint64 // the index at which the next listing starts
 }
 
-// Entries finds the entries after a position up to another one. clock is the shard's clock there. It only lists the bucket: the entries are
-// fetched when the sequence is read.
+// Entries returns the entries after position after, up to and including to. clock is the shard's clock at after. The
+// call only lists the bucket; the chunks are fetched as the sequence is consumed.
 func (t *Tail) Entries(ctx context.Context, after Position, clock int64, to Position) (iter.Seq2[Entry, error], error) {
-	runs, err := t.list(ctx, after.Index, to.Index)
+	runs, err := t.listRuns(ctx, after.Index, to.Index)
 	if err != nil {
 		return nil, err
 	}
@@ -149,13 +155,13 @@ func (t *Tail) Entries(ctx context.Context, after Position, clock int64, to Posi
 		return nil, err
 	}
 	s := ShardPlan{State: &Shard{ID: t.Shard, Index: after.Index, Term: after.Term, Clock: clock}, Log: r.log, Cut: Cut{Index: to.Index}}
-	s.trim()
+	s.trimLog()
 	p := &Plan{place: t.Place}
 	return p.Entries(ctx, &s, after.Index), nil
 }
 
-// list returns the runs that hold the entries between two indexes.
-func (t *Tail) list(ctx context.Context, after, to uint64) ([]run, error) {
+// listRuns returns the runs that hold the entries between two indexes, and advances the start of the next listing.
+func (t *Tail) listRuns(ctx context.Context, after, to uint64) ([]run, error) {
 	isLast := func(s *Stretch) bool { return s.Last >= to }
 	var log []Stretch
 	var err error
@@ -168,11 +174,12 @@ func (t *Tail) list(ctx context.Context, after, to uint64) ([]run, error) {
 		return nil, err
 	}
 	t.listed, t.listFrom = true, max(t.listFrom, overlapStart(log, after))
-	runs, _ := runsOf(log)
+	runs, _ := buildRuns(log)
 	return runs, nil
 }
 
-// runBetween finds the run that has both positions.
+// runBetween returns the run that contains both positions, or an error that wraps ErrLogShort, ErrLogHole or
+// ErrLogBranch.
 func runBetween(runs []run, shard uint32, after, to Position) (*run, error) {
 	why := ErrLogShort
 	if len(runs) > 0 && runs[len(runs)-1].first.Index > after.Index {
@@ -183,7 +190,7 @@ func runBetween(runs []run, shard uint32, after, to Position) (*run, error) {
 		switch {
 		case known && term > after.Term:
 			why = ErrLogBranch
-		case known && term == after.Term && runs[i].has(to):
+		case known && term == after.Term && runs[i].contains(to):
 			return &runs[i], nil
 		}
 	}

@@ -8,34 +8,34 @@ import (
 	"time"
 )
 
-// steady tries operations again that fail (retry.go). It takes objects for what they should be only where they are.
-type steady struct {
+// retryingBucket adds helper methods to a Bucket that retry failed operations (retry.go) and verify their results.
+type retryingBucket struct {
 	Bucket
-	pause time.Duration // after the first attempt; it grows
+	initialDelay time.Duration // before the first retry
 }
 
-// again calls do until it works, or its error is one that stays.
-func (s steady) again(ctx context.Context, do func() error) error {
-	return retry(ctx, s.pause, isAnswer, isUnavailable, do)
+// withRetries calls do until it succeeds, fails definitively or runs out of retries.
+func (s retryingBucket) withRetries(ctx context.Context, do func() error) error {
+	return retry(ctx, s.initialDelay, isDefinitive, isUnavailable, do)
 }
 
-// put stores an object that is new. One that is there already is success if it is the same: an attempt may have stored it and
-// not known.
-func (s steady) put(ctx context.Context, name string, data []byte) error {
-	err := s.again(ctx, func() error { return s.Bucket.Put(ctx, name, data, true) })
+// put stores a new object. An existing object with the same content counts as success, because an earlier attempt may
+// have stored it despite reporting an error.
+func (s retryingBucket) put(ctx context.Context, name string, data []byte) error {
+	err := s.withRetries(ctx, func() error { return s.Bucket.Put(ctx, name, data, true) })
 	if !errors.Is(err, ErrExists) {
 		return err
 	}
-	there, again := s.get(ctx, name, nil)
-	if again == nil && bytes.Equal(there, data) {
+	existing, getErr := s.get(ctx, name, nil)
+	if getErr == nil && bytes.Equal(existing, data) {
 		return nil
 	}
-	return errors.Join(fmt.Errorf("%s has another content: %w", name, err), again)
+	return errors.Join(fmt.Errorf("%s has different content: %w", name, err), getErr)
 }
 
-// get reads an object until check accepts it; nil: accept all.
-func (s steady) get(ctx context.Context, name string, check func([]byte) error) (data []byte, err error) {
-	err = s.again(ctx, func() (err error) {
+// get reads an object. If check is not nil and rejects the data, the read is retried like any other failure.
+func (s retryingBucket) get(ctx context.Context, name string, check func([]byte) error) (data []byte, err error) {
+	err = s.withRetries(ctx, func() (err error) {
 		if data, err = s.Bucket.Get(ctx, name); err == nil && check != nil {
 			err = check(data)
 		}
@@ -48,18 +48,18 @@ func (s steady) get(ctx context.Context, name string, check func([]byte) error) 
 }
 
 // remove deletes objects.
-func (s steady) remove(ctx context.Context, names ...string) error {
-	return s.again(ctx, func() error { return s.Delete(ctx, names...) })
+func (s retryingBucket) remove(ctx context.Context, names ...string) error {
+	return s.withRetries(ctx, func() error { return s.Delete(ctx, names...) })
 }
 
-// objects lists the objects whose names begin with prefix.
-func (s steady) objects(ctx context.Context, prefix string) (sizes map[string]int64, err error) {
-	return s.objectsAfter(ctx, prefix, "")
+// listSizes returns the sizes of the objects whose names begin with prefix, by name.
+func (s retryingBucket) listSizes(ctx context.Context, prefix string) (sizes map[string]int64, err error) {
+	return s.listSizesAfter(ctx, prefix, "")
 }
 
-// objectsAfter is objects for those that come after a name.
-func (s steady) objectsAfter(ctx context.Context, prefix, after string) (sizes map[string]int64, err error) {
-	err = s.again(ctx, func() error {
+// listSizesAfter is like listSizes, but only for names that sort after the given one.
+func (s retryingBucket) listSizesAfter(ctx context.Context, prefix, after string) (sizes map[string]int64, err error) {
+	err = s.withRetries(ctx, func() error {
 		sizes = map[string]int64{}
 		for o, err := range s.List(ctx, prefix, after) {
 			if err != nil {

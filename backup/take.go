@@ -16,42 +16,42 @@ import (
 	"github.com/larder-db/larder/snapshot"
 )
 
-// Source is a cluster that a backup is taken of. cluster.AdminClient is one.
+// Source is the cluster being backed up. cluster.AdminClient implements it.
 type Source interface {
-	// Document is the cluster's state, with all that was decided before the call.
+	// Document returns the cluster metadata, including all changes committed before the call.
 	Document(ctx context.Context) (cluster.Document, error)
-	// Snapshot is a shard's stream, with all that was acknowledged before the call.
+	// Snapshot returns a shard's snapshot stream, including all writes acknowledged before the call.
 	Snapshot(ctx context.Context, shard uint32) (io.ReadCloser, error)
-	// Cut makes a mark.
+	// Cut creates a restore point across all shards.
 	Cut(ctx context.Context) (cluster.Cut, error)
-	// Log is a stream for cluster.DecodeLog, of a shard's entries with these indexes. It may end early. The log after the snapshot is
-	// kept for at least some minutes, and after each request for as long again.
+	// Log returns a shard's entries in the given index range as a stream for cluster.DecodeLog. The stream may end
+	// early. The cluster retains the log after a snapshot for some minutes, and each request renews that period.
 	Log(ctx context.Context, shard uint32, from, to uint64) (io.ReadCloser, error)
 }
 
-// Options say how a backup is taken.
+// Options configures Take.
 type Options struct {
 	Release string
 	Clock   func() time.Time
 	Random  func() uint64
-	// EncryptTo are public keys of age that the backup is encrypted for, or files with some; none: it is stored in clear.
+	// EncryptTo lists age public keys, or paths of files with such keys. If it is empty, the backup is not encrypted.
 	EncryptTo []string
-	// Begins is called with the backup's name before anything of it is stored; nil: nobody asks.
+	// Begins, if set, is called with the backup's name and number of shards before any of its objects is stored.
 	Begins func(name string, shards int)
-	// Told is called when a shard is stored; nil: nobody asks.
+	// Told, if set, is called after each shard's snapshot is stored.
 	Told func(s *Shard)
 
-	PartSize int           // bytes of a part; default MaxObject
-	Pause    time.Duration // after a failure of the bucket; default 200 ms
+	PartSize int           // maximum size of a part; the default is MaxObject
+	Pause    time.Duration // initial retry delay; the default is 200 ms
 }
 
-// EnsureDefaults fills in what was left out.
+// EnsureDefaults sets unset options to their defaults.
 func (o *Options) EnsureDefaults() {
 	if o.PartSize == 0 {
 		o.PartSize = MaxObject
 	}
 	if o.Pause == 0 {
-		o.Pause = retryPause
+		o.Pause = initialRetryDelay
 	}
 	if o.Begins == nil {
 		o.Begins = func(string, int) {}
@@ -61,7 +61,7 @@ func (o *Options) EnsureDefaults() {
 	}
 }
 
-// Validate reports every fault at once.
+// Validate returns an error that lists every invalid option.
 func (o *Options) Validate() (err error) {
 	if o.Clock == nil || o.Random == nil {
 		err = errors.New("backup options: no Clock, or no Random")
@@ -72,18 +72,19 @@ func (o *Options) Validate() (err error) {
 	return err
 }
 
-// ErrMoving says that slots are on their way between shards: the shards of such a backup would not fit together.
+// ErrMoving means that slots migrated during the backup, so the shards' snapshots would be inconsistent with each
+// other.
 var ErrMoving = errors.New("slots are moving between shards: wait until larder cluster status shows no migration, and take the backup again")
 
-// Take takes a backup of a whole cluster. If it fails, what it has stored is removed as far as that is possible, and no backup
-// is there.
+// Take backs up a whole cluster to a bucket and returns the manifest. On failure it removes the objects that it stored,
+// as far as possible.
 func Take(ctx context.Context, from Source, to Bucket, o Options) (_ *Manifest, err error) {
 	o.EnsureDefaults()
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
 	begun := o.Clock().UTC()
-	d, err := document(ctx, from)
+	d, err := fetchMetadata(ctx, from)
 	if err != nil {
 		return nil, err
 	}
@@ -91,48 +92,50 @@ func Take(ctx context.Context, from Source, to Bucket, o Options) (_ *Manifest, 
 	if err != nil {
 		return nil, err
 	}
-	lock, err := place.keys.lock()
+	lock, err := place.keys.makeLock()
 	if err != nil {
 		return nil, err
 	}
-	t := &taking{from: from, place: place, opts: o, manifest: &Manifest{
+	t := &backupJob{source: from, place: place, opts: o, manifest: &Manifest{
 		Format: Format, Release: o.Release, FeatureLevel: engine.FeatureLevel, Begun: begun.UnixMilli(), Document: d, Lock: lock,
 		Name: fmt.Sprintf("%s-%04x", begun.Format(nameLayout), uint16(o.Random())),
 	}}
 	o.Begins(t.manifest.Name, len(d.Shards))
 	if err := t.run(ctx); err != nil {
-		return nil, errors.Join(err, t.undo(ctx))
+		return nil, errors.Join(err, t.cleanUp(ctx))
 	}
 	return t.manifest, nil
 }
 
-// document reads the cluster's state, and refuses one with slots that move.
-func document(ctx context.Context, from Source) (d cluster.Document, err error) {
+// fetchMetadata returns the cluster metadata, or ErrMoving if a slot migration is in progress.
+func fetchMetadata(ctx context.Context, from Source) (d cluster.Document, err error) {
 	if d, err = from.Document(ctx); err == nil && len(d.Migrations) > 0 {
 		err = ErrMoving
 	}
 	return d, err
 }
 
-// taking is one run of Take.
-type taking struct {
-	from     Source
+// backupJob is the state of one call of Take.
+type backupJob struct {
+	source   Source
 	place    *Place
 	opts     Options
 	manifest *Manifest
 }
 
-func (t *taking) run(ctx context.Context) (err error) {
+// run stores each shard's snapshot and, for several shards, their logs up to a restore point. It then checks that no
+// slots moved and that all objects exist, and stores the manifest.
+func (t *backupJob) run(ctx context.Context) (err error) {
 	m := t.manifest
 	before := m.Document
-	logs := &following{t: t}
-	if len(before.Shards) > 1 { // one alone is of one moment by itself
-		following, abort := context.WithCancelCause(ctx)
-		logs.start(following, abort)
-		ctx = following
+	logs := &logFetcher{job: t}
+	if len(before.Shards) > 1 { // a single snapshot is already consistent
+		fetchCtx, abort := context.WithCancelCause(ctx)
+		logs.start(fetchCtx, abort)
+		ctx = fetchCtx
 		defer func() {
 			logs.stop()
-			if cause := context.Cause(following); isLost(cause) { // and what it ended is of no interest
+			if cause := context.Cause(fetchCtx); isLogLost(cause) { // report the cause, not the cancellation that it triggered
 				err = cause
 			}
 			abort(nil)
@@ -140,23 +143,23 @@ func (t *taking) run(ctx context.Context) (err error) {
 	}
 	m.Shards = make([]Shard, len(before.Shards))
 	for i, s := range before.Shards {
-		taken, err := t.wholeShard(ctx, s)
+		taken, err := t.backUpShard(ctx, s)
 		if err != nil {
 			return fmt.Errorf("shard %d: %w", s.ID, err)
 		}
 		m.Shards[i] = *taken
-		logs.add(&m.Shards[i])
+		logs.addShard(&m.Shards[i])
 		t.opts.Told(taken)
 	}
 	if len(m.Shards) > 1 {
-		if err := logs.end(ctx); err != nil {
+		if err := logs.finish(ctx); err != nil {
 			return err
 		}
 	}
 	slices.SortFunc(m.Shards, func(a, b Shard) int { return int(int64(a.ID) - int64(b.ID)) })
 	var d cluster.Document
-	if err := t.ask(ctx, func() (err error) {
-		d, err = document(ctx, t.from)
+	if err := t.retryRequest(ctx, func() (err error) {
+		d, err = fetchMetadata(ctx, t.source)
 		return err
 	}); err != nil {
 		return err
@@ -170,7 +173,7 @@ func (t *taking) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	stored, err := t.place.bucket.objects(ctx, m.folder()+"/")
+	stored, err := t.place.bucket.listSizes(ctx, m.dir()+"/")
 	if err != nil {
 		return err
 	}
@@ -179,62 +182,63 @@ func (t *taking) run(ctx context.Context) (err error) {
 			return fmt.Errorf("%s was stored with %d bytes, and has %d", name, size, stored[name])
 		}
 	}
-	return t.place.bucket.put(ctx, m.folder()+"/"+manifestName, text)
+	return t.place.bucket.put(ctx, m.dir()+"/"+manifestName, text)
 }
 
-// ask calls do, which asks the cluster for something, until it works, for some minutes: a node that is started anew must not end a
-// backup of hours. The cluster has answered before, so its address and the caller's rights are right.
-func (t *taking) ask(ctx context.Context, do func() error) error {
+// retryRequest calls do, a request to the cluster, and retries it for some minutes, so that a node's restart does not
+// fail a backup that took hours. Almost all errors count as transient: the cluster has responded before, so its address
+// and the credentials are correct.
+func (t *backupJob) retryRequest(ctx context.Context, do func() error) error {
 	isFinal := func(err error) bool {
-		return isLost(err) || errors.Is(err, ErrMoving) || errors.Is(err, errNotStored) || errors.Is(err, cluster.ErrRefused)
+		return isLogLost(err) || errors.Is(err, ErrMoving) || errors.Is(err, errNotStored) || errors.Is(err, cluster.ErrRefused)
 	}
 	return retry(ctx, t.opts.Pause, isFinal, func(error) bool { return true }, do)
 }
 
-// restarts is how often a shard's stream is begun anew after its connection broke.
-const restarts = 5
+// maxStreamRestarts is how many times a shard's snapshot is restarted after a broken connection.
+const maxStreamRestarts = 5
 
-// wholeShard stores a shard's stream, and begins anew if its connection breaks.
-func (t *taking) wholeShard(ctx context.Context, s cluster.Shard) (*Shard, error) {
+// backUpShard requests and stores a shard's snapshot, and starts over if the connection breaks.
+func (t *backupJob) backUpShard(ctx context.Context, s cluster.Shard) (*Shard, error) {
 	for broken := 0; ; broken++ {
 		var stream io.ReadCloser
-		if err := t.ask(ctx, func() (err error) {
-			stream, err = t.from.Snapshot(ctx, s.ID)
+		if err := t.retryRequest(ctx, func() (err error) {
+			stream, err = t.source.Snapshot(ctx, s.ID)
 			return err
 		}); err != nil {
 			return nil, err
 		}
-		noted := &notedReader{ReadCloser: stream}
-		taken, err := t.shard(ctx, s, noted)
-		if err == nil || noted.err == nil || ctx.Err() != nil || broken == restarts {
+		noted := &errorTrackingReader{ReadCloser: stream}
+		taken, err := t.storeSnapshot(ctx, s, noted)
+		if err == nil || noted.err == nil || ctx.Err() != nil || broken == maxStreamRestarts {
 			return taken, err
 		}
 		if report := retriesOf(ctx).Report; report != nil {
 			report(Retry{Err: fmt.Errorf("the stream of shard %d broke off: %w", s.ID, err)})
 		}
-		if err := t.forget(ctx, s.ID); err != nil {
+		if err := t.deleteParts(ctx, s.ID); err != nil {
 			return nil, err
 		}
 	}
 }
 
-// forget deletes the parts of a shard whose stream has broken off.
-func (t *taking) forget(ctx context.Context, shard uint32) error {
-	stored, err := t.place.bucket.objects(ctx, shardFolder(t.manifest.folder(), shard)+"/")
+// deleteParts deletes the parts stored so far for a shard whose stream broke off.
+func (t *backupJob) deleteParts(ctx context.Context, shard uint32) error {
+	stored, err := t.place.bucket.listSizes(ctx, shardDir(t.manifest.dir(), shard)+"/")
 	if err != nil || len(stored) == 0 {
 		return err
 	}
 	return t.place.bucket.remove(ctx, slices.Sorted(maps.Keys(stored))...)
 }
 
-// notedReader notes an error of reading, apart from those of what is read.
-type notedReader struct {
+// errorTrackingReader records read errors, to distinguish a broken connection from invalid content.
+type errorTrackingReader struct {
 	io.ReadCloser
 	err error
 }
 
 // Read implements io.Reader.
-func (r *notedReader) Read(b []byte) (int, error) {
+func (r *errorTrackingReader) Read(b []byte) (int, error) {
 	n, err := r.ReadCloser.Read(b)
 	if err != nil && !errors.Is(err, io.EOF) {
 		r.err = err
@@ -242,10 +246,12 @@ func (r *notedReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// shard stores a shard's stream as the node sends it, and checks it meanwhile.
-func (t *taking) shard(ctx context.Context, s cluster.Shard, stream io.ReadCloser) (*Shard, error) {
-	defer func() { _ = stream.Close() }() // it is read to its end, which is checked
-	parts := newPartWriter(ctx, t.place, t.manifest.folder(), s.ID, t.opts.PartSize)
+// storeSnapshot validates a shard's snapshot stream while storing it unchanged in parts, and returns its manifest
+// record. It fails with ErrMoving if the snapshot does not own the expected slots or is migrating any. It closes the
+// stream.
+func (t *backupJob) storeSnapshot(ctx context.Context, s cluster.Shard, stream io.ReadCloser) (*Shard, error) {
+	defer func() { _ = stream.Close() }() // the copier detects a truncated stream
+	parts := newPartWriter(ctx, t.place, t.manifest.dir(), s.ID, t.opts.PartSize)
 	r, err := snapshot.NewCopier(stream, parts)
 	if err != nil {
 		return nil, err
@@ -257,7 +263,7 @@ func (t *taking) shard(ctx context.Context, s cluster.Shard, stream io.ReadClose
 		return nil, err
 	}
 	if h.Cluster != t.manifest.Cluster() || h.Shard != s.ID {
-		return nil, fmt.Errorf("the stream is of shard %d of cluster %s", h.Shard, h.Cluster)
+		return nil, fmt.Errorf("the stream belongs to shard %d of cluster %s", h.Shard, h.Cluster)
 	}
 	for _, slots := range s.Slots {
 		for slot := int(slots.From); slot <= int(slots.To); slot++ {
@@ -289,23 +295,25 @@ func (t *taking) shard(ctx context.Context, s cluster.Shard, stream io.ReadClose
 	return taken, nil
 }
 
-// How long a backup that has failed is cleared away: to find its objects, and then for each of them.
+// Time limits for cleaning up a failed backup. Listing and deleting each get cleanupTimeout, and deleting also gets
+// cleanupPerObject for each object.
 const (
-	undoTime   = 10 * time.Second
-	undoObject = 20 * time.Millisecond
+	cleanupTimeout   = 10 * time.Second
+	cleanupPerObject = 20 * time.Millisecond
 )
 
-// undo removes what was stored, the manifest first if it is there all the same.
-func (t *taking) undo(ctx context.Context) error {
+// cleanUp deletes the objects of a failed backup, even if ctx is cancelled. If the manifest was stored despite an
+// error, it is deleted first.
+func (t *backupJob) cleanUp(ctx context.Context) error {
 	ctx = context.WithoutCancel(ctx)
-	looking, cancel := context.WithTimeout(ctx, undoTime)
+	listCtx, cancel := context.WithTimeout(ctx, cleanupTimeout)
 	defer cancel()
 	b := &Backup{Cluster: t.manifest.Cluster(), Name: t.manifest.Name, place: t.place}
 	var err error
-	if b.objects, err = t.place.bucket.objects(looking, t.manifest.folder()+"/"); err == nil {
-		removing, cancel := context.WithTimeout(ctx, undoTime+time.Duration(len(b.objects))*undoObject)
+	if b.objects, err = t.place.bucket.listSizes(listCtx, t.manifest.dir()+"/"); err == nil {
+		removeCtx, cancel := context.WithTimeout(ctx, cleanupTimeout+time.Duration(len(b.objects))*cleanupPerObject)
 		defer cancel()
-		err = b.Remove(removing)
+		err = b.Remove(removeCtx)
 	}
 	if err != nil {
 		return fmt.Errorf("the parts that were stored are still there; larder backup list shows them: %w", err)

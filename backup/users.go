@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// ACL users are cluster metadata, which no shard's log has. So each complete mark carries all users, in a second JSON value after the mark's own:
+// markTrailer carries the ACL users, which are cluster metadata and so appear in no shard's log. Each complete restore
+// point has all users in a second JSON value after its own:
 //
 //	{"users": base64 of the gzip of (uvarint length, line) for each user; encrypted like the log}
 //
@@ -19,10 +20,10 @@ type markTrailer struct {
 	Users []byte `json:"users"`
 }
 
-// maxUserBytes bounds the users of a mark after decompression. It is more than the cluster metadata allows.
+// maxUserBytes limits the decompressed size of a restore point's users. It exceeds the limit in the cluster metadata.
 const maxUserBytes = 4 << 20
 
-// PutCompleteWithUsers stores a complete mark together with the cluster's users, each as a cluster.User.Line.
+// PutCompleteWithUsers stores a complete restore point together with the cluster's users, each as a cluster.User.Line.
 func (p *Place) PutCompleteWithUsers(ctx context.Context, clusterID string, m Mark, users [][]byte) (err error) {
 	var raw []byte
 	for _, line := range users {
@@ -34,19 +35,19 @@ func (p *Place) PutCompleteWithUsers(ctx context.Context, clusterID string, m Ma
 	if err := errors.Join(err, w.Close()); err != nil {
 		return err
 	}
-	if m.users, err = p.keys.sealAll(packed.Bytes()); err != nil {
+	if m.users, err = p.keys.encrypt(packed.Bytes()); err != nil {
 		return err
 	}
 	return p.PutComplete(ctx, clusterID, m)
 }
 
-// HasUsers reports whether the mark carries users. Marks of releases before 0.4.0 do not.
+// HasUsers reports whether the restore point carries users. Those written by releases before 0.4.0 do not.
 func (m *Mark) HasUsers() bool { return len(m.users) > 0 }
 
-// UsersOf decodes the users of a mark that has some.
+// UsersOf decrypts and decodes the users of a restore point for which HasUsers is true.
 func (p *Place) UsersOf(m *Mark) (users [][]byte, err error) {
 	name := "the users of the mark of " + Moment(m.Time)
-	packed, err := p.keys.open(name, m.users)
+	packed, err := p.keys.decrypt(name, m.users)
 	if err != nil {
 		return nil, err
 	}
@@ -56,12 +57,12 @@ func (p *Place) UsersOf(m *Mark) (users [][]byte, err error) {
 		raw, err = readObject(r, maxUserBytes+1)
 	}
 	if err != nil || len(raw) > maxUserBytes {
-		return nil, errors.Join(fmt.Errorf("%w: %s cannot be unpacked", ErrDamaged, name), err)
+		return nil, errors.Join(fmt.Errorf("%w: %s cannot be decompressed", ErrDamaged, name), err)
 	}
 	for len(raw) > 0 {
-		size, rest, err := number(raw)
+		size, rest, err := readUvarint(raw)
 		if err != nil || size > uint64(len(rest)) {
-			return nil, fmt.Errorf("%w: %s are cut off", ErrDamaged, name)
+			return nil, fmt.Errorf("%w: %s are truncated", ErrDamaged, name)
 		}
 		users, raw = append(users, rest[:size:size]), rest[size:]
 	}

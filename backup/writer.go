@@ -7,14 +7,16 @@ import (
 	"path"
 )
 
-// A copy of a data directory has the IDs and Raft terms of the original, so the log chunks of the two cannot be told apart. To keep one of them out,
-// a node stores a new claim before it writes here, and then periodically:
+// A copy of a data directory has the same IDs and Raft terms as the original, so their log chunks are
+// indistinguishable. To lock one of them out, a node stores a new claim before it first writes to a location, and
+// periodically afterwards:
 //
 //	<cluster>/writers/<node>/<sequence>    a random token
 //
-// The node saves each claim in its data directory first. A stored claim that the directory does not know is therefore that of a copy.
+// The node saves each claim in its data directory first. A stored claim that the directory does not know must therefore
+// come from a copy.
 
-// Claim identifies the data directory that last wrote in a node's name.
+// Claim identifies the data directory that last wrote to a location as a given node.
 type Claim struct {
 	Sequence uint64 `json:"sequence"`
 	Token    string `json:"token"`
@@ -52,7 +54,8 @@ func (p *Place) CheckClaim(ctx context.Context, clusterID, nodeID string, own Cl
 	return fmt.Errorf("%s: %w", p.bucket.Describe(), ErrOtherWriter)
 }
 
-// PutClaim stores a claim, and deletes its predecessor. It returns ErrOtherWriter if a copy was faster.
+// PutClaim stores a claim and deletes its predecessor. It returns ErrOtherWriter if a copy stored that sequence number
+// first.
 func (p *Place) PutClaim(ctx context.Context, clusterID, nodeID string, c Claim) error {
 	err := p.bucket.put(ctx, claimName(clusterID, nodeID, c.Sequence), []byte(c.Token))
 	if errors.Is(err, ErrExists) {

@@ -10,7 +10,7 @@ import (
 	"github.com/larder-db/larder/backup"
 )
 
-// Conforms wants of an empty bucket what backups build on.
+// Conforms tests that b, which must be empty, behaves as backup.Bucket requires.
 func Conforms(t *testing.T, b backup.Bucket) {
 	t.Helper()
 	ctx := context.Background()

@@ -13,11 +13,12 @@ type entryKey struct{ index, term uint64 }
 
 type linkedEntry struct {
 	entry  backup.Entry
-	before uint64 // the term of the one before
+	before uint64 // the term of the preceding entry
 }
 
-// Log reads the entries of a shard's log that a restore would find: from the newest one back, each linked with the one before by
-// its term. An entry that is there several times has to be the same each time.
+// Log returns the entries of a shard's archived log that a restore would find, oldest first. It follows the terms
+// backward from the newest entry until the first gap. It fails if an entry is stored several times with different
+// contents.
 func Log(ctx context.Context, p *backup.Place, clusterID string, shard uint32) (log []backup.Entry, err error) {
 	list, err := p.Log(ctx, clusterID, shard)
 	if err != nil {

@@ -1,4 +1,4 @@
-// Package buckettest has a bucket in memory for tests, with faults, and what every bucket has to keep to.
+// Package buckettest provides an in-memory backup.Bucket with fault injection, and a conformance test for buckets.
 package buckettest
 
 import (
@@ -15,24 +15,25 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// Fault is what goes wrong with an operation.
+// Fault is a failure to inject into an operation.
 type Fault int
 
 // The faults.
 const (
 	None  Fault = iota
-	Fails       // nothing is done
-	Late        // it is done, and an error is answered
-	Half        // half of an object is read, half of the names are listed; what writes fails
+	Fails       // the operation fails and has no effect
+	Late        // the operation takes effect but returns an error
+	Half        // Get returns half of the data, List fails halfway, and writes fail
 )
 
-// ErrFault is what operations with a fault answer.
+// ErrFault is the error of an injected fault.
 var ErrFault = errors.New("a fault of the bucket")
 
-// Memory is a bucket in memory.
+// Memory is an in-memory backup.Bucket. The zero value is an empty bucket.
 type Memory struct {
-	// Fault says what goes wrong with the n-th operation, from 0 on; nil: nothing. It is set before the bucket is used.
-	Fault func(n int, what string) Fault
+	// Fault, if set, returns the fault for the n-th operation, counted from 0. op describes the operation, such as "get
+	// NAME". Set it before using the bucket.
+	Fault func(n int, op string) Fault
 
 	mu struct {
 		lock.Leaf
@@ -44,29 +45,29 @@ type Memory struct {
 // Describe implements backup.Bucket.
 func (m *Memory) Describe() string { return "memory" }
 
-// Objects is a copy of what is there.
+// Objects returns a shallow copy of the stored objects, by name.
 func (m *Memory) Objects() map[string][]byte {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return maps.Clone(m.mu.objects)
 }
 
-// Count is how many operations there were.
+// Count returns the number of operations so far.
 func (m *Memory) Count() int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.mu.count
 }
 
-// Of makes a bucket of objects.
+// Of returns a bucket that contains the given objects.
 func Of(objects map[string][]byte) *Memory {
 	m := &Memory{}
 	m.mu.objects = maps.Clone(objects)
 	return m
 }
 
-// do runs an operation with the fault that is due.
-func (m *Memory) do(ctx context.Context, what string, run func(half bool) error) error {
+// runWithFault runs an operation under the lock, injecting the fault that m.Fault selects.
+func (m *Memory) runWithFault(ctx context.Context, op string, run func(half bool) error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
@@ -77,16 +78,16 @@ func (m *Memory) do(ctx context.Context, what string, run func(half bool) error)
 	}
 	fault := None
 	if m.Fault != nil {
-		fault = m.Fault(m.mu.count, what)
+		fault = m.Fault(m.mu.count, op)
 	}
 	m.mu.count++
-	writes := !strings.HasPrefix(what, "get") && !strings.HasPrefix(what, "list")
+	writes := !strings.HasPrefix(op, "get") && !strings.HasPrefix(op, "list")
 	switch {
 	case fault == Fails, fault == Half && writes:
-		return fmt.Errorf("%w: %s", ErrFault, what)
+		return fmt.Errorf("%w: %s", ErrFault, op)
 	case fault == Late:
 		_ = run(false)
-		return fmt.Errorf("%w: %s", ErrFault, what)
+		return fmt.Errorf("%w: %s", ErrFault, op)
 	}
 	return run(fault == Half)
 }
@@ -96,7 +97,7 @@ func (m *Memory) Put(ctx context.Context, name string, data []byte, ifAbsent boo
 	if err := backup.CheckName(name); err != nil {
 		return err
 	}
-	return m.do(ctx, "put "+name, func(bool) error {
+	return m.runWithFault(ctx, "put "+name, func(bool) error {
 		if _, there := m.mu.objects[name]; there && ifAbsent {
 			return backup.ErrExists
 		}
@@ -107,7 +108,7 @@ func (m *Memory) Put(ctx context.Context, name string, data []byte, ifAbsent boo
 
 // Get implements backup.Bucket.
 func (m *Memory) Get(ctx context.Context, name string) (data []byte, err error) {
-	err = m.do(ctx, "get "+name, func(half bool) error {
+	err = m.runWithFault(ctx, "get "+name, func(half bool) error {
 		there, ok := m.mu.objects[name]
 		if !ok {
 			return backup.ErrNotFound
@@ -125,7 +126,7 @@ func (m *Memory) List(ctx context.Context, prefix, after string) iter.Seq2[backu
 	return func(yield func(backup.Object, error) bool) {
 		var list []backup.Object
 		halved := false
-		err := m.do(ctx, "list "+prefix, func(half bool) error {
+		err := m.runWithFault(ctx, "list "+prefix, func(half bool) error {
 			for name, data := range m.mu.objects {
 				if strings.HasPrefix(name, prefix) && name > after {
 					list = append(list, backup.Object{Name: name, Size: int64(len(data))})
@@ -153,7 +154,7 @@ func (m *Memory) List(ctx context.Context, prefix, after string) iter.Seq2[backu
 
 // Delete implements backup.Bucket.
 func (m *Memory) Delete(ctx context.Context, names ...string) error {
-	return m.do(ctx, "delete "+strings.Join(names, " "), func(bool) error {
+	return m.runWithFault(ctx, "delete "+strings.Join(names, " "), func(bool) error {
 		for _, name := range names {
 			delete(m.mu.objects, name)
 		}

@@ -5,32 +5,32 @@ import (
 	"sync"
 )
 
-// Conn is a connection whose ends have proven themselves to each other.
+// Conn is a mutually authenticated connection to another node.
 type Conn struct {
 	net.Conn
-	raw      net.Conn // what is beneath TLS: the endpoint knows the connection by it
+	raw      net.Conn // the connection beneath TLS; the key in Endpoint.mu.conns
 	endpoint *Endpoint
 	node     string
 	cluster  string
 	version  uint16
-	counted  bool // its bytes are part of the endpoint's Traffic
+	counted  bool // its bytes count toward Endpoint.Traffic
 	once     sync.Once
 }
 
-// RemoteNode is the ID of the node at the other end.
+// RemoteNode returns the ID of the node at the other end.
 func (c *Conn) RemoteNode() string { return c.node }
 
-// RemoteCluster is the ID of that node's cluster, empty if it is no member yet.
+// RemoteCluster returns the remote node's cluster ID, or "" if it has not joined a cluster yet.
 func (c *Conn) RemoteCluster() string { return c.cluster }
 
-// Version is the highest version of the protocol that both ends speak.
+// Version returns the highest protocol version that both ends support.
 func (c *Conn) Version() uint16 { return c.version }
 
-// Close closes the connection.
+// Close closes the connection and unregisters it from the endpoint. Later calls do nothing.
 func (c *Conn) Close() error {
 	var err error
 	c.once.Do(func() {
-		c.endpoint.forget(c.raw)
+		c.endpoint.untrackConn(c.raw)
 		err = c.Conn.Close()
 	})
 	return err

@@ -10,13 +10,13 @@ import (
 	"time"
 )
 
-// Dial connects to a service of whichever peer is at addr, "host:port". The result is a *Conn. It takes until ctx ends or the
-// handshake's time-out has passed.
+// Dial connects to a service of the peer at addr, "host:port", and returns a *Conn. It fails if ctx ends or
+// Options.HandshakeTimeout passes before the handshake is complete.
 func (e *Endpoint) Dial(ctx context.Context, addr string, s Service) (net.Conn, error) {
 	return e.DialNode(ctx, addr, "", s)
 }
 
-// DialNode does the same, and fails with ErrOtherNode if the peer is not that node.
+// DialNode is like Dial, but fails with ErrOtherNode if node is not empty and the peer has a different ID.
 func (e *Endpoint) DialNode(ctx context.Context, addr, node string, s Service) (net.Conn, error) {
 	c, err := e.dial(ctx, addr, node, s)
 	if err != nil {
@@ -34,13 +34,13 @@ func (e *Endpoint) dial(ctx context.Context, addr, node string, s Service) (*Con
 	if err != nil {
 		return nil, err
 	}
-	if !e.remember(raw) {
+	if !e.trackConn(raw) {
 		_ = raw.Close()
 		return nil, ErrClosed
 	}
 	c, err := e.dialHandshake(ctx, raw, deadline, node, s)
 	if err != nil {
-		e.forget(raw)
+		e.untrackConn(raw)
 		_ = raw.Close()
 		switch {
 		case e.isClosed():
@@ -53,8 +53,9 @@ func (e *Endpoint) dial(ctx context.Context, addr, node string, s Service) (*Con
 	return c, nil
 }
 
+// dialHandshake runs the dialer's side of the TLS and peer handshakes on raw, and checks the peer's identity.
 func (e *Endpoint) dialHandshake(ctx context.Context, raw net.Conn, deadline time.Time, node string, s Service) (*Conn, error) {
-	self, err := e.self()
+	self, err := e.localStatement()
 	if err != nil {
 		return nil, err
 	}
@@ -71,13 +72,13 @@ func (e *Endpoint) dialHandshake(ctx context.Context, raw net.Conn, deadline tim
 	t := transcript{secret: e.opts.Secret, binding: binding}
 	peer, err := t.dial(c, e.opts.Random, self)
 	if err == nil {
-		err = refusal(self, peer)
+		err = verdictError(self, peer)
 	}
 	if err == nil {
-		err = agrees(self, peer)
+		err = checkAcceptor(self, peer)
 	}
 	if err == nil && node != "" && peer.node != node {
-		err = fmt.Errorf("%w: %q, not %q", ErrOtherNode, peer.node, node)
+		err = fmt.Errorf("%w: got %q, want %q", ErrOtherNode, peer.node, node)
 	}
 	if !interrupted() && err == nil {
 		err = context.Cause(ctx)
@@ -94,28 +95,29 @@ func (e *Endpoint) dialHandshake(ctx context.Context, raw net.Conn, deadline tim
 	return e.newConn(raw, c, self, peer, s), nil
 }
 
-// agrees checks an acceptor's welcome: both ends check the identity of the other.
-func agrees(self, peer statement) error {
+// checkAcceptor applies the version and cluster checks to an acceptor that has accepted the connection, so that neither
+// end relies on the other's checks.
+func checkAcceptor(self, peer statement) error {
 	switch {
-	case peer.highest < self.lowest || peer.lowest > self.highest:
-		peer.verdict = otherVersion
+	case peer.maxVersion < self.minVersion || peer.minVersion > self.maxVersion:
+		peer.verdict = verdictOtherVersion
 	case peer.cluster != "" && self.cluster != "" && peer.cluster != self.cluster:
-		peer.verdict = otherCluster
+		peer.verdict = verdictOtherCluster
 	case (peer.cluster == "" || self.cluster == "") && self.service.Kind != Control:
-		peer.verdict = notMember
+		peer.verdict = verdictNotMember
 	}
-	return refusal(self, peer)
+	return verdictError(self, peer)
 }
 
 func (e *Endpoint) newConn(raw, c net.Conn, self, peer statement, s Service) *Conn {
 	return &Conn{Conn: c, raw: raw, endpoint: e, node: peer.node, cluster: peer.cluster,
-		version: min(self.highest, peer.highest), counted: s.replicates()}
+		version: min(self.maxVersion, peer.maxVersion), counted: s.isReplication()}
 }
 
 var errNoKeyingMaterial = errors.New("the TLS session offers no keying material: both ends have to speak TLS 1.3")
 
-// bindingOf is keying material that only the two ends of the TLS session know.
-func bindingOf(c *tls.Conn) ([]byte, error) {
+// channelBinding exports keying material that only the two ends of the TLS session know.
+func channelBinding(c *tls.Conn) ([]byte, error) {
 	state := c.ConnectionState()
 	b, err := state.ExportKeyingMaterial("EXPORTER-larder-peer", nil, 32)
 	if err != nil {
@@ -124,7 +126,8 @@ func bindingOf(c *tls.Conn) ([]byte, error) {
 	return b, nil
 }
 
-// serverTLS puts TLS beneath an accepted connection, if it is configured.
+// serverTLS runs the TLS handshake on an accepted connection, requiring a client certificate. It returns the TLS
+// connection and its channel binding, or raw and nil if TLS is not configured.
 func (e *Endpoint) serverTLS(raw net.Conn) (net.Conn, []byte, error) {
 	if e.opts.TLS == nil {
 		return raw, nil, nil
@@ -139,12 +142,12 @@ func (e *Endpoint) serverTLS(raw net.Conn) (net.Conn, []byte, error) {
 	if err := c.Handshake(); err != nil {
 		return nil, nil, err
 	}
-	b, err := bindingOf(c)
+	b, err := channelBinding(c)
 	return c, b, err
 }
 
-// clientTLS puts TLS beneath a dialled connection, if it is configured. Nodes are known by their secret and by the authority of their
-// certificates: they move between addresses, which certificates would have to list.
+// clientTLS is like serverTLS for a dialed connection. It checks the certificate's host name only if ServerName is set,
+// because nodes change addresses. They are identified by the secret and by their certificate authority instead.
 func (e *Endpoint) clientTLS(raw net.Conn) (net.Conn, []byte, error) {
 	if e.opts.TLS == nil {
 		return raw, nil, nil
@@ -152,20 +155,21 @@ func (e *Endpoint) clientTLS(raw net.Conn) (net.Conn, []byte, error) {
 	config := e.opts.TLS().Clone()
 	config.MinVersion = tls.VersionTLS13
 	if config.ServerName == "" {
-		config.InsecureSkipVerify = true // in favour of VerifyConnection, which leaves out the name alone
+		config.InsecureSkipVerify = true // VerifyConnection checks everything except the host name
 		config.VerifyConnection = func(s tls.ConnectionState) error { return verifyChain(config, s.PeerCertificates) }
 	}
 	c := tls.Client(raw, config)
 	if err := c.Handshake(); err != nil {
 		return nil, nil, err
 	}
-	b, err := bindingOf(c)
+	b, err := channelBinding(c)
 	return c, b, err
 }
 
+// verifyChain verifies a server's certificate chain against config.RootCAs, ignoring the host name.
 func verifyChain(config *tls.Config, chain []*x509.Certificate) error {
 	if len(chain) == 0 {
-		return errors.New("the peer showed no certificate")
+		return errors.New("the peer presented no certificate")
 	}
 	o := x509.VerifyOptions{Roots: config.RootCAs, Intermediates: x509.NewCertPool(),
 		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}

@@ -1,31 +1,33 @@
-// Package peer connects the nodes of a cluster. One listener and one port carry every service that a node has for the
-// others. Both ends of a connection prove that they know the cluster's secret before anything else is said.
+// Package peer connects the nodes of a cluster. A single port carries all services that a node offers to the others.
+// Both ends of a connection prove that they know the cluster's secret before any other data is exchanged.
 //
-// The handshake, dialler D and acceptor A, numbers big-endian:
+// The handshake between dialer D and acceptor A is as follows. Sizes are in bytes, and numbers are big-endian.
 //
-//	D → A   "LRDP", 1, nonce of D                       5 + 32 bytes
-//	A → D   nonce of A                                  32 bytes
-//	D → A   length (2), statement of D, MAC             the MAC over role "D", both nonces, the statement
-//	A → D   length (2), statement of A, MAC             over role "A", both nonces, both statements
+//	D → A   "LRDP", 1, nonce of D                 5 + 32 bytes
+//	A → D   nonce of A                            32 bytes
+//	D → A   length (2), statement of D, MAC       MAC over role "D", both nonces and the statement
+//	A → D   length (2), statement of A, MAC       MAC over role "A", both nonces and both statements
 //
-//	statement of D    lowest and highest version (2 + 2), kind (1), group (4), cluster ID, node ID
-//	statement of A    lowest and highest version (2 + 2), verdict (1), cluster ID, node ID
+//	statement of D    minimum and maximum version (2 + 2), service kind (1), group (4), cluster ID, node ID
+//	statement of A    minimum and maximum version (2 + 2), verdict (1), cluster ID, node ID
 //
-// An ID has its length in front (1 byte). Bytes after the last ID are left to later versions, and ignored. The MAC is HMAC-SHA256
-// under the secret; over TLS it covers keying material of the TLS session too, so that nobody can sit between.
+// Each ID is prefixed with its length (1 byte). Bytes after the last ID are reserved for later versions and ignored.
+// The MAC is HMAC-SHA256 keyed with the secret. Over TLS it also covers keying material from the TLS session, which
+// defeats a man in the middle.
 //
 // Invariants:
 //
-//   - A says nothing before it has D's first message, only its nonce before D has proven itself, and nothing at all if D
-//     fails: the connection is closed.
-//   - Each MAC covers a nonce of the end that checks it and the role of the end that made it. So neither an old answer nor
-//     one's own, reflected, passes.
-//   - A connection is handed out only when both ends have proven themselves, share a version and, but for the service
-//     control, are members of one cluster.
-//   - What a stranger can make grow is bounded: handshakes under way, their duration, the size of every frame. Where there
-//     are too many handshakes, the address with the most makes room (strangers.go).
+//   - A sends nothing before D's first message, and only its nonce before D is authenticated. If authentication fails,
+//     A closes the connection without a reply.
+//   - Each MAC covers the verifier's nonce and the sender's role, so neither a replayed nor a reflected message is
+//     accepted.
+//   - A connection is returned only if both ends are authenticated, share a protocol version and, except for the
+//     Control service, are members of the same cluster.
+//   - The resources that an unauthenticated peer can consume are limited: the number and duration of handshakes, and
+//     the size of each message. When there are too many handshakes, the host with the most loses one (strangers.go).
 //
-// The handshake authenticates; what follows is neither encrypted nor authenticated unless TLS is beneath.
+// The handshake only authenticates the peers. Later traffic is neither encrypted nor authenticated unless TLS is
+// configured.
 //
-// Goroutines: one for each bind address that accepts, and one for each handshake that is under way. Close waits for all.
+// An endpoint runs one goroutine per listen address and one per inbound handshake. Close waits for all of them.
 package peer

@@ -16,54 +16,55 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// Endpoint is a node's end of all its connections with other nodes. Its methods may be called by any goroutine.
+// Endpoint accepts and dials all of a node's connections to other nodes. It is safe for concurrent use.
 type Endpoint struct {
-	opts       Options
-	network    Network
-	listeners  []net.Listener
-	handshakes chan struct{} // a place for each one that is under way or has just been hung up on
-	goroutines sync.WaitGroup
-	quiet      Quiet
-	traffic    traffic
-	// versions are those that are offered; tests offer others.
-	lowest, highest uint16
+	opts           Options
+	network        Network
+	listeners      []net.Listener
+	handshakeSlots chan struct{} // semaphore for handshake goroutines, including evicted ones that have not exited yet
+	goroutines     sync.WaitGroup
+	logLimiter     Quiet
+	traffic        traffic
+	// minVersion and maxVersion are the protocol versions that the endpoint offers. Tests override them.
+	minVersion, maxVersion uint16
 
 	mu struct {
 		lock.Leaf
-		closed    bool
-		services  map[Service]*listener
-		conns     map[net.Conn]struct{} // all that are open, in their handshake or past it
-		strangers strangers
+		closed   bool
+		services map[Service]*listener
+		conns    map[net.Conn]struct{} // all open connections, including those still in their handshake
+		pending  pendingHandshakes
 	}
 }
 
-// Listen opens an endpoint. It accepts at once; a service is there from its Serve on.
+// Listen opens an endpoint and starts accepting connections. Connections for a service are refused until Serve is
+// called for it.
 func Listen(o Options) (*Endpoint, error) {
 	o.EnsureDefaults()
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
 	e := &Endpoint{
-		opts:       o,
-		network:    o.network(),
-		handshakes: make(chan struct{}, 2*o.MaxHandshakes),
-		lowest:     lowestVersion,
-		highest:    highestVersion,
+		opts:           o,
+		network:        o.network(),
+		handshakeSlots: make(chan struct{}, 2*o.MaxHandshakes),
+		minVersion:     minProtocolVersion,
+		maxVersion:     maxProtocolVersion,
 	}
 	e.mu.services = make(map[Service]*listener)
 	e.mu.conns = make(map[net.Conn]struct{})
-	e.mu.strangers.most = o.MaxHandshakes
+	e.mu.pending.limit = o.MaxHandshakes
 	if err := e.bind(); err != nil {
 		_ = e.Close()
 		return nil, err
 	}
 	for _, l := range e.listeners {
-		e.goroutines.Go(func() { e.acceptAll(l) })
+		e.goroutines.Go(func() { e.acceptLoop(l) })
 	}
 	return e, nil
 }
 
-// bind listens on every address, all on the port that the first one got.
+// bind listens on every bind address, using the port of the first listener for all of them.
 func (e *Endpoint) bind() error {
 	port := e.opts.Port
 	for _, b := range e.opts.Bind {
@@ -90,10 +91,11 @@ func (e *Endpoint) bind() error {
 	return nil
 }
 
-// Addr is the address of the first listener.
+// Addr returns the address of the first listener.
 func (e *Endpoint) Addr() net.Addr { return e.listeners[0].Addr() }
 
-// Serve returns a listener for the connections of one service. One that is there already is closed and replaced.
+// Serve returns a listener for the connections to one service. It closes and replaces any existing listener for that
+// service.
 func (e *Endpoint) Serve(s Service) net.Listener {
 	l := newListener(e, s)
 	e.mu.Lock()
@@ -111,7 +113,8 @@ func (e *Endpoint) Serve(s Service) net.Listener {
 	return l
 }
 
-func (e *Endpoint) withdraw(l *listener) {
+// removeListener unregisters l, unless it has already been replaced.
+func (e *Endpoint) removeListener(l *listener) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.mu.services[l.service] == l {
@@ -119,13 +122,14 @@ func (e *Endpoint) withdraw(l *listener) {
 	}
 }
 
-func (e *Endpoint) service(s Service) *listener {
+// listenerFor returns the service's listener, or nil.
+func (e *Endpoint) listenerFor(s Service) *listener {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.mu.services[s]
 }
 
-// Close stops listening, closes every connection, accepted or dialled, and waits for its goroutines.
+// Close stops listening, closes all accepted and dialed connections, and waits for the endpoint's goroutines.
 func (e *Endpoint) Close() error {
 	e.mu.Lock()
 	e.mu.closed = true
@@ -148,8 +152,8 @@ func (e *Endpoint) Close() error {
 	return err
 }
 
-// remember keeps a connection until it is forgotten or the endpoint closes; false if it is closed.
-func (e *Endpoint) remember(c net.Conn) bool {
+// trackConn registers a connection so that Close closes it. It returns false if the endpoint is already closed.
+func (e *Endpoint) trackConn(c net.Conn) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.mu.closed {
@@ -159,7 +163,7 @@ func (e *Endpoint) remember(c net.Conn) bool {
 	return true
 }
 
-func (e *Endpoint) forget(c net.Conn) {
+func (e *Endpoint) untrackConn(c net.Conn) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	delete(e.mu.conns, c)
@@ -171,90 +175,96 @@ func (e *Endpoint) isClosed() bool {
 	return e.mu.closed
 }
 
-// acceptPause keeps an endpoint that has run out of file descriptors from trying without rest.
-const acceptPause = 10 * time.Millisecond
+// acceptRetryDelay prevents a busy loop when Accept fails, for example for lack of file descriptors.
+const acceptRetryDelay = 10 * time.Millisecond
 
-func (e *Endpoint) acceptAll(l net.Listener) {
+// acceptLoop accepts connections until l is closed, and starts a handshake goroutine for each one that it admits.
+func (e *Endpoint) acceptLoop(l net.Listener) {
 	for {
 		c, err := l.Accept()
 		if err != nil {
 			if e.isClosed() || errors.Is(err, net.ErrClosed) {
 				return
 			}
-			if e.quiet.May("accept") {
+			if e.logLimiter.May("accept") {
 				e.opts.Logger.Warn("cannot accept a peer", "error", err)
 			}
-			time.Sleep(acceptPause)
+			time.Sleep(acceptRetryDelay)
 			continue
 		}
-		if !e.begins(c) {
+		if !e.admitHandshake(c) {
 			continue
 		}
-		e.handshakes <- struct{}{} // a handshake whose connection is closed ends at once
+		e.handshakeSlots <- struct{}{} // blocks only briefly, since evicted handshakes exit immediately
 		e.goroutines.Go(func() {
-			defer func() { <-e.handshakes }()
-			e.receive(c)
+			defer func() { <-e.handshakeSlots }()
+			e.handleInbound(c)
 		})
 	}
 }
 
-// begins says whether a connection may shake hands; where there are too many, one of them is hung up on.
-func (e *Endpoint) begins(c net.Conn) bool {
+// admitHandshake reports whether a new connection may start its handshake. At the limit it closes either a pending
+// connection or the new one.
+func (e *Endpoint) admitHandshake(c net.Conn) bool {
 	e.mu.Lock()
-	leaves := e.mu.strangers.add(c, e.opts.Clock())
+	evicted := e.mu.pending.add(c, e.opts.Clock())
 	e.mu.Unlock()
-	if leaves == nil {
+	if evicted == nil {
 		return true
 	}
-	if e.quiet.May("handshakes") { // otherwise a peer that dials without end would fill the disk
-		e.opts.Logger.Warn("too many peers shake hands at once", "addr", leaves.RemoteAddr())
+	if e.logLimiter.May("handshakes") { // rate-limited, or a peer that keeps dialing could fill the disk
+		e.opts.Logger.Warn("too many concurrent peer handshakes; closing a connection", "addr", evicted.RemoteAddr())
 	}
-	_ = leaves.Close()
-	return leaves != c
+	_ = evicted.Close()
+	return evicted != c
 }
 
-// receive performs the handshake on an accepted connection, and hands it to its service.
-func (e *Endpoint) receive(raw net.Conn) {
-	if !e.remember(raw) {
-		_ = raw.Close() // with it all are closed
+// handleInbound runs the handshake on an accepted connection and passes it to its service's listener. On failure it
+// closes the connection.
+func (e *Endpoint) handleInbound(raw net.Conn) {
+	if !e.trackConn(raw) {
+		_ = raw.Close() // the endpoint is closed
 		return
 	}
 	c, service, err := e.acceptHandshake(raw)
 	e.mu.Lock()
-	e.mu.strangers.remove(raw)
+	e.mu.pending.remove(raw)
 	e.mu.Unlock()
 	if err != nil {
 		if !e.isClosed() {
-			e.tellRefused(raw.RemoteAddr(), err)
+			e.logRefusal(raw.RemoteAddr(), err)
 		}
-		e.forget(raw)
+		e.untrackConn(raw)
 		_ = raw.Close()
 		return
 	}
-	if l := e.service(service); l == nil || !l.deliver(c) {
-		if e.quiet.May("no room " + c.node) { // many come together where a node loses its connections
-			e.opts.Logger.Warn("no room for a peer's connection", "node", c.node, "service", service)
+	if l := e.listenerFor(service); l == nil || !l.deliver(c) {
+		if e.logLimiter.May("no room " + c.node) { // rate-limited, since a node that reconnects opens many connections at once
+			e.opts.Logger.Warn("dropping a peer's connection: the service's accept queue is full or closed", "node", c.node, "service", service)
 		}
 		_ = c.Close()
 	}
 }
 
-// tellRefused logs why a peer was refused, once in a while for each address and reason, since a refused peer dials again.
-func (e *Endpoint) tellRefused(addr net.Addr, err error) {
+// logRefusal logs a failed inbound handshake. Expected failures are logged at debug level. Others are rate-limited per
+// host and reason, because a refused peer dials again.
+func (e *Endpoint) logRefusal(addr net.Addr, err error) {
 	level := slog.LevelWarn
 	switch host, _, _ := net.SplitHostPort(addr.String()); {
-	case errors.Is(err, io.EOF) || errors.Is(err, errMalformed) || errors.Is(err, net.ErrClosed) || isReset(err): // a port scan, or a peer that has ended
+	// a port scan, or a peer that has exited
+	case errors.Is(err, io.EOF) || errors.Is(err, errMalformed) || errors.Is(err, net.ErrClosed) || isReset(err):
 		level = slog.LevelDebug
-	case errors.Is(err, ErrUnknownService) || e.opts.ClusterID() == "": // a replica that is about to be opened, or was closed
+	// a replica that is not open, or this node has not joined yet
+	case errors.Is(err, ErrUnknownService) || e.opts.ClusterID() == "":
 		level = slog.LevelDebug
-	case !e.quiet.May(host + reason(err)):
+	case !e.logLimiter.May(host + refusalReason(err)):
 		return
 	}
 	e.opts.Logger.Log(context.Background(), level, "a peer was refused", "addr", addr, "error", err)
 }
 
-// reason is the part of an error that does not change from one time to the next.
-func reason(err error) string {
+// refusalReason returns the text of the sentinel error that err wraps, or "", for use as a rate-limiting key.
+func refusalReason(err error) string {
 	for _, known := range []error{ErrSecret, ErrOtherCluster, ErrVersion, ErrNotMember} {
 		if errors.Is(err, known) {
 			return known.Error()
@@ -263,6 +273,8 @@ func reason(err error) string {
 	return ""
 }
 
+// acceptHandshake runs the acceptor's side of the TLS and peer handshakes, and returns the connection and the requested
+// service.
 func (e *Endpoint) acceptHandshake(raw net.Conn) (*Conn, Service, error) {
 	if err := raw.SetDeadline(e.opts.Clock().Add(e.opts.HandshakeTimeout)); err != nil {
 		return nil, Service{}, err
@@ -272,17 +284,17 @@ func (e *Endpoint) acceptHandshake(raw net.Conn) (*Conn, Service, error) {
 		return nil, Service{}, err
 	}
 	t := transcript{secret: e.opts.Secret, binding: binding}
-	self, err := e.self()
+	self, err := e.localStatement()
 	if err != nil {
 		return nil, Service{}, err
 	}
-	peer, v, err := t.accept(c, e.opts.Random, self, func(peer statement) verdict { return e.judge(self, peer) })
+	peer, v, err := t.accept(c, e.opts.Random, self, func(peer statement) verdict { return e.checkDialer(self, peer) })
 	if err != nil {
 		return nil, Service{}, err
 	}
-	if v != welcome {
+	if v != verdictAccepted {
 		self.service, peer.verdict = peer.service, v
-		return nil, Service{}, refusal(self, peer)
+		return nil, Service{}, verdictError(self, peer)
 	}
 	if err := c.SetDeadline(time.Time{}); err != nil {
 		return nil, Service{}, err
@@ -290,26 +302,27 @@ func (e *Endpoint) acceptHandshake(raw net.Conn) (*Conn, Service, error) {
 	return e.newConn(raw, c, self, peer, peer.service), peer.service, nil
 }
 
-func (e *Endpoint) self() (statement, error) {
-	s := statement{lowest: e.lowest, highest: e.highest, cluster: e.opts.ClusterID(), node: e.opts.NodeID()}
-	if len(s.cluster) > maxID || len(s.node) > maxID {
-		return s, fmt.Errorf("the ID of this node or of its cluster is longer than %d bytes", maxID)
+// localStatement returns this node's versions and current IDs.
+func (e *Endpoint) localStatement() (statement, error) {
+	s := statement{minVersion: e.minVersion, maxVersion: e.maxVersion, cluster: e.opts.ClusterID(), node: e.opts.NodeID()}
+	if len(s.cluster) > maxIDLength || len(s.node) > maxIDLength {
+		return s, fmt.Errorf("the ID of this node or of its cluster is longer than %d bytes", maxIDLength)
 	}
 	return s, nil
 }
 
-// judge decides about a dialler that has proven itself.
-func (e *Endpoint) judge(self, peer statement) verdict {
+// checkDialer returns the verdict on an authenticated dialer.
+func (e *Endpoint) checkDialer(self, peer statement) verdict {
 	switch {
-	case peer.highest < self.lowest || peer.lowest > self.highest:
-		return otherVersion
+	case peer.maxVersion < self.minVersion || peer.minVersion > self.maxVersion:
+		return verdictOtherVersion
 	case peer.cluster != "" && self.cluster != "" && peer.cluster != self.cluster:
-		return otherCluster
+		return verdictOtherCluster
 	case (peer.cluster == "" || self.cluster == "") && peer.service.Kind != Control:
-		return notMember
-	case e.service(peer.service) == nil:
-		return noSuchService
+		return verdictNotMember
+	case e.listenerFor(peer.service) == nil:
+		return verdictUnknownService
 	default:
-		return welcome
+		return verdictAccepted
 	}
 }

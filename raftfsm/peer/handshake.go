@@ -9,43 +9,44 @@ import (
 	"io"
 )
 
-// The versions of the protocol after the handshake that this release speaks.
+// The range of protocol versions that this release supports after the handshake.
 const (
-	lowestVersion  = 1
-	highestVersion = 1
+	minProtocolVersion = 1
+	maxProtocolVersion = 1
 )
 
 const (
-	greeting     = "LRDP\x01"
-	nonceSize    = 32
-	maxStatement = 1024
-	maxID        = 255
+	greeting         = "LRDP\x01"
+	nonceSize        = 32
+	maxStatementSize = 1024
+	maxIDLength      = 255
 )
 
 type nonce [nonceSize]byte
 
-// verdict is what the acceptor makes of a dialler that has proven itself.
+// verdict is the acceptor's decision on an authenticated dialer.
 type verdict byte
 
 const (
-	welcome verdict = iota
-	otherCluster
-	otherVersion
-	noSuchService
-	notMember
+	verdictAccepted verdict = iota
+	verdictOtherCluster
+	verdictOtherVersion
+	verdictUnknownService
+	verdictNotMember
 )
 
-// statement is what one end says of itself. Service is the dialler's alone, verdict the acceptor's.
+// statement is the handshake message in which one end identifies itself. Only the dialer sends service, and only the
+// acceptor sends verdict. See the package comment for the encoding.
 type statement struct {
-	lowest, highest uint16
-	service         Service
-	verdict         verdict
-	cluster, node   string
+	minVersion, maxVersion uint16
+	service                Service
+	verdict                verdict
+	cluster, node          string
 }
 
 var errMalformed = errors.New("malformed handshake")
 
-func (s *statement) encodeDialler() []byte {
+func (s *statement) encodeDialer() []byte {
 	b := s.encodeVersions()
 	b = append(b, s.service.Kind)
 	b = binary.BigEndian.AppendUint32(b, s.service.Group)
@@ -57,8 +58,8 @@ func (s *statement) encodeAcceptor() []byte {
 }
 
 func (s *statement) encodeVersions() []byte {
-	b := binary.BigEndian.AppendUint16(make([]byte, 0, 128), s.lowest)
-	return binary.BigEndian.AppendUint16(b, s.highest)
+	b := binary.BigEndian.AppendUint16(make([]byte, 0, 128), s.minVersion)
+	return binary.BigEndian.AppendUint16(b, s.maxVersion)
 }
 
 func (s *statement) appendIDs(b []byte) []byte {
@@ -68,7 +69,7 @@ func (s *statement) appendIDs(b []byte) []byte {
 	return b
 }
 
-func decodeDialler(b []byte) (s statement, err error) {
+func decodeDialer(b []byte) (s statement, err error) {
 	if len(b) < 9 {
 		return s, errMalformed
 	}
@@ -87,7 +88,7 @@ func decodeAcceptor(b []byte) (s statement, err error) {
 }
 
 func (s *statement) decodeVersions(b []byte) {
-	s.lowest, s.highest = binary.BigEndian.Uint16(b), binary.BigEndian.Uint16(b[2:])
+	s.minVersion, s.maxVersion = binary.BigEndian.Uint16(b), binary.BigEndian.Uint16(b[2:])
 }
 
 func (s *statement) decodeIDs(b []byte) error {
@@ -101,21 +102,21 @@ func (s *statement) decodeIDs(b []byte) error {
 	return nil
 }
 
-// transcript is what the MACs of one handshake cover.
+// transcript holds the key and the inputs that both MACs of one handshake share.
 type transcript struct {
-	secret            string
-	binding           []byte // of the TLS session; nil without TLS
-	dialler, acceptor nonce
+	secret                     string
+	binding                    []byte // TLS channel binding; nil without TLS
+	dialerNonce, acceptorNonce nonce
 }
 
-// proof is the MAC of the end with the given role over the statements so far, the last of which is its own.
-func (t *transcript) proof(role byte, statements ...[]byte) []byte {
+// mac returns the MAC that the given role sends over the statements so far, the last of which is its own.
+func (t *transcript) mac(role byte, statements ...[]byte) []byte {
 	h := hmac.New(sha256.New, []byte(t.secret))
 	h.Write([]byte(greeting))
 	h.Write([]byte{role, byte(len(t.binding))})
 	h.Write(t.binding)
-	h.Write(t.dialler[:])
-	h.Write(t.acceptor[:])
+	h.Write(t.dialerNonce[:])
+	h.Write(t.acceptorNonce[:])
 	for _, s := range statements {
 		h.Write(binary.BigEndian.AppendUint16(nil, uint16(len(s))))
 		h.Write(s)
@@ -124,14 +125,14 @@ func (t *transcript) proof(role byte, statements ...[]byte) []byte {
 }
 
 const (
-	diallerRole  = 'D'
+	dialerRole   = 'D'
 	acceptorRole = 'A'
 )
 
-// readGreeting reads the dialler's first message.
+// readGreeting reads the dialer's first message and returns its nonce.
 func readGreeting(r io.Reader) (n nonce, err error) {
 	var b [len(greeting) + nonceSize]byte
-	// The first bytes alone: a stranger that speaks another protocol is recognised without waiting for more.
+	// Read the magic first, to reject other protocols without waiting for more bytes.
 	if _, err := io.ReadFull(r, b[:len(greeting)]); err != nil {
 		return n, err
 	}
@@ -142,21 +143,21 @@ func readGreeting(r io.Reader) (n nonce, err error) {
 	return n, err
 }
 
-// writeStatement writes a statement with its proof.
-func writeStatement(w io.Writer, s, proof []byte) error {
-	b := binary.BigEndian.AppendUint16(make([]byte, 0, 2+len(s)+len(proof)), uint16(len(s)))
-	_, err := w.Write(append(append(b, s...), proof...))
+// writeStatement writes an encoded statement, preceded by its length and followed by its MAC.
+func writeStatement(w io.Writer, s, mac []byte) error {
+	b := binary.BigEndian.AppendUint16(make([]byte, 0, 2+len(s)+len(mac)), uint16(len(s)))
+	_, err := w.Write(append(append(b, s...), mac...))
 	return err
 }
 
-// readStatement reads what writeStatement wrote.
-func readStatement(r io.Reader) (s, proof []byte, err error) {
+// readStatement reads the output of writeStatement. It does not verify the MAC.
+func readStatement(r io.Reader) (s, mac []byte, err error) {
 	var size [2]byte
 	if _, err := io.ReadFull(r, size[:]); err != nil {
 		return nil, nil, err
 	}
 	n := int(binary.BigEndian.Uint16(size[:]))
-	if n > maxStatement {
+	if n > maxStatementSize {
 		return nil, nil, errMalformed
 	}
 	b := make([]byte, n+sha256.Size)
@@ -166,61 +167,61 @@ func readStatement(r io.Reader) (s, proof []byte, err error) {
 	return b[:n], b[n:], nil
 }
 
-// accept is the acceptor's side. judge decides about a dialler that has proven itself. An error says that the dialler has
-// not, and has been told nothing.
-func (t *transcript) accept(rw io.ReadWriter, random io.Reader, self statement, judge func(statement) verdict) (
+// accept runs the acceptor's side of the handshake. Once the dialer is authenticated, it calls decide and sends the
+// verdict. A dialer that fails authentication receives nothing but the nonce.
+func (t *transcript) accept(rw io.ReadWriter, random io.Reader, self statement, decide func(statement) verdict) (
 	theirs statement, v verdict, err error) {
-	if t.dialler, err = readGreeting(rw); err != nil {
+	if t.dialerNonce, err = readGreeting(rw); err != nil {
 		return theirs, v, err
 	}
-	if _, err = io.ReadFull(random, t.acceptor[:]); err != nil {
-		return theirs, v, fmt.Errorf("draw a nonce: %w", err)
+	if _, err = io.ReadFull(random, t.acceptorNonce[:]); err != nil {
+		return theirs, v, fmt.Errorf("generate a nonce: %w", err)
 	}
-	if _, err = rw.Write(t.acceptor[:]); err != nil {
+	if _, err = rw.Write(t.acceptorNonce[:]); err != nil {
 		return theirs, v, err
 	}
-	said, proof, err := readStatement(rw)
+	received, mac, err := readStatement(rw)
 	if err != nil {
 		return theirs, v, err
 	}
-	if !hmac.Equal(proof, t.proof(diallerRole, said)) {
+	if !hmac.Equal(mac, t.mac(dialerRole, received)) {
 		return theirs, v, ErrSecret
 	}
-	if theirs, err = decodeDialler(said); err != nil {
+	if theirs, err = decodeDialer(received); err != nil {
 		return theirs, v, err
 	}
-	self.verdict = judge(theirs)
+	self.verdict = decide(theirs)
 	own := self.encodeAcceptor()
-	return theirs, self.verdict, writeStatement(rw, own, t.proof(acceptorRole, said, own))
+	return theirs, self.verdict, writeStatement(rw, own, t.mac(acceptorRole, received, own))
 }
 
-// dial is the dialler's side. It returns what the acceptor has proven to have said.
+// dial runs the dialer's side of the handshake and returns the acceptor's authenticated statement.
 func (t *transcript) dial(rw io.ReadWriter, random io.Reader, self statement) (theirs statement, err error) {
-	if _, err = io.ReadFull(random, t.dialler[:]); err != nil {
-		return theirs, fmt.Errorf("draw a nonce: %w", err)
+	if _, err = io.ReadFull(random, t.dialerNonce[:]); err != nil {
+		return theirs, fmt.Errorf("generate a nonce: %w", err)
 	}
-	if _, err = rw.Write(append([]byte(greeting), t.dialler[:]...)); err != nil {
+	if _, err = rw.Write(append([]byte(greeting), t.dialerNonce[:]...)); err != nil {
 		return theirs, err
 	}
-	if _, err = io.ReadFull(rw, t.acceptor[:]); err != nil {
+	if _, err = io.ReadFull(rw, t.acceptorNonce[:]); err != nil {
 		if errors.Is(err, io.EOF) || isReset(err) {
-			err = fmt.Errorf("it hung up before it said anything (does one of the two use TLS, and the other not?): %w", err)
+			err = fmt.Errorf("the peer closed the connection without a reply (does one of the two use TLS, and the other not?): %w", err)
 		}
 		return theirs, err
 	}
-	own := self.encodeDialler()
-	if err = writeStatement(rw, own, t.proof(diallerRole, own)); err != nil {
+	own := self.encodeDialer()
+	if err = writeStatement(rw, own, t.mac(dialerRole, own)); err != nil {
 		return theirs, err
 	}
-	said, proof, err := readStatement(rw)
+	received, mac, err := readStatement(rw)
 	if errors.Is(err, io.EOF) || isReset(err) {
-		return theirs, fmt.Errorf("%w: it hung up on our proof", ErrSecret)
+		return theirs, fmt.Errorf("%w: it closed the connection when this node authenticated", ErrSecret)
 	}
 	if err != nil {
 		return theirs, err
 	}
-	if !hmac.Equal(proof, t.proof(acceptorRole, own, said)) {
+	if !hmac.Equal(mac, t.mac(acceptorRole, own, received)) {
 		return theirs, ErrSecret
 	}
-	return decodeAcceptor(said)
+	return decodeAcceptor(received)
 }

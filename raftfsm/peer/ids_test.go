@@ -7,10 +7,10 @@ import (
 
 // TestIDsOfAnyLength: an ID's length is a byte, and all that a byte can say is an ID's length.
 func TestIDsOfAnyLength(t *testing.T) {
-	for n := range maxID + 1 {
-		want := statement{lowest: 1, highest: 2, service: Service{Raft, 7}, cluster: strings.Repeat("c", n), node: strings.Repeat("n", maxID-n)}
+	for n := range maxIDLength + 1 {
+		want := statement{minVersion: 1, maxVersion: 2, service: Service{Raft, 7}, cluster: strings.Repeat("c", n), node: strings.Repeat("n", maxIDLength-n)}
 		for _, got := range []func() (statement, error){
-			func() (statement, error) { return decodeDialler(want.encodeDialler()) },
+			func() (statement, error) { return decodeDialer(want.encodeDialer()) },
 			func() (statement, error) { return decodeAcceptor(want.encodeAcceptor()) },
 		} {
 			s, err := got()

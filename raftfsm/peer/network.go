@@ -6,21 +6,21 @@ import (
 	"time"
 )
 
-// Network is where an endpoint listens and dials.
+// Network provides an endpoint's listeners and outbound connections.
 type Network interface {
-	// Listen is that of net.ListenConfig.
+	// Listen works like net.ListenConfig.Listen.
 	Listen(ctx context.Context, network, address string) (net.Listener, error)
-	// DialContext is that of net.Dialer.
+	// DialContext works like net.Dialer.DialContext.
 	DialContext(ctx context.Context, network, address string) (net.Conn, error)
 }
 
-// System is the system's network. The zero value is ready for use, and sends no probes of its own.
+// System is the operating system's network. The zero value is ready to use, and has Go's default keep-alive settings.
 type System struct {
 	net.ListenConfig
 	net.Dialer
 }
 
-// network is Options.Network, or the system's with probes for silent peers.
+// network returns Options.Network or, if that is nil, a System with the configured TCP keep-alive.
 func (o *Options) network() Network {
 	if o.Network != nil {
 		return o.Network
@@ -28,7 +28,7 @@ func (o *Options) network() Network {
 	return &System{net.ListenConfig{KeepAliveConfig: o.keepAlive()}, net.Dialer{KeepAliveConfig: o.keepAlive()}}
 }
 
-// dialUntil dials until the deadline, by Options.Clock.
+// dialUntil opens a TCP connection, giving up at a deadline measured by Options.Clock.
 func (e *Endpoint) dialUntil(ctx context.Context, deadline time.Time, addr string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, deadline.Sub(e.opts.Clock()))
 	defer cancel()

@@ -11,44 +11,45 @@ import (
 	"time"
 )
 
-// Options are what an endpoint is opened with.
+// Options configures an Endpoint.
 type Options struct {
-	// Bind are the addresses to listen on, all if there is none. As in a configuration file, "*" is every address of IPv4
-	// and IPv6, and one with a leading dash may be missing on this machine.
+	// Bind lists the addresses to listen on; the default is all. As in the configuration file, "*" means every IPv4 and
+	// IPv6 address, and a leading dash marks an address as optional.
 	Bind []string
-	// Port is the port on each of them; 0 lets the system choose one.
+	// Port is the port for all bind addresses. With 0 the system chooses one.
 	Port int
-	// Secret is what all nodes of the cluster know. Listen needs it, or TLS.
+	// Secret is shared by all nodes of the cluster. It is required unless TLS is set.
 	Secret string
-	// TLS, if set, is used beneath, in both directions. It is called at each handshake, so that a renewed certificate is used
-	// at once. Its certificate is shown as server and as client. A peer's has to come from RootCAs, or from ClientCAs where the
-	// peer dials. Names in certificates count only if ServerName is set.
+	// TLS, if set, returns the TLS configuration for inbound and outbound connections. It is called for each handshake,
+	// so a renewed certificate takes effect immediately. The certificate is used as both server and client certificate.
+	// An acceptor is verified against RootCAs, and a dialer against ClientCAs, which defaults to RootCAs. Host names
+	// are verified only if ServerName is set.
 	TLS func() *tls.Config
 
-	// NodeID names this node, up to 255 bytes.
+	// NodeID returns this node's ID, of at most 255 bytes.
 	NodeID func() string
-	// ClusterID names its cluster, up to 255 bytes; empty while it is not a member yet.
+	// ClusterID returns the cluster's ID, of at most 255 bytes, or "" until the node has joined a cluster.
 	ClusterID func() string
 
-	// HandshakeTimeout bounds a handshake, that of TLS included.
+	// HandshakeTimeout limits the duration of a handshake, including TLS.
 	HandshakeTimeout time.Duration
-	// MaxHandshakes bounds the handshakes under way; beyond it somebody is hung up on (strangers.go).
+	// MaxHandshakes limits concurrent inbound handshakes. Beyond it, a connection is closed (strangers.go).
 	MaxHandshakes int
-	// KeepAlive is after what time of silence the system probes a connection; after three probes, each a third of it apart,
-	// the connection is given up.
+	// KeepAlive is the idle time before TCP keep-alive probes start. The connection is dropped after three unanswered
+	// probes, sent a third of KeepAlive, but at least a second, apart.
 	KeepAlive time.Duration
 
-	// Network is where the endpoint listens and dials; nil: the system's.
+	// Network is used to listen and dial. The default is the operating system's network.
 	Network Network
 
 	// Clock is the wall clock, for deadlines.
 	Clock func() time.Time
-	// Random is the source of nonces; it has to be fit for cryptography.
+	// Random is the source of nonces. It must be cryptographically secure.
 	Random io.Reader
 	Logger *slog.Logger
 }
 
-// EnsureDefaults fills in what was left out.
+// EnsureDefaults sets unset options to their defaults.
 func (o *Options) EnsureDefaults() {
 	if len(o.Bind) == 0 {
 		o.Bind = []string{"*"}
@@ -73,20 +74,20 @@ func (o *Options) EnsureDefaults() {
 	}
 }
 
-// Validate reports every fault at once.
+// Validate returns an error that lists every invalid option.
 func (o *Options) Validate() error {
 	var faults []error
-	need := func(ok bool, what string) {
+	need := func(ok bool, problem string) {
 		if !ok {
-			faults = append(faults, fmt.Errorf("peer options: %s", what))
+			faults = append(faults, fmt.Errorf("peer options: %s", problem))
 		}
 	}
 	need(o.NodeID != nil, "no NodeID")
 	need(o.ClusterID != nil, "no ClusterID")
 	need(o.Port >= 0 && o.Port <= 65535, "Port is not within 0 … 65535")
-	need(o.HandshakeTimeout > 0 && o.KeepAlive > 0, "a time-out is negative")
+	need(o.HandshakeTimeout > 0 && o.KeepAlive > 0, "a timeout is negative")
 	need(o.MaxHandshakes > 0, "MaxHandshakes is negative")
-	need(o.Secret != "" || o.TLS != nil, "neither a secret nor TLS: whoever connects would have to prove nothing")
+	need(o.Secret != "" || o.TLS != nil, "neither a secret nor TLS: connections would not be authenticated")
 	return errors.Join(faults...)
 }
 

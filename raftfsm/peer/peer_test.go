@@ -78,7 +78,7 @@ func TestConnectionsReachTheirService(t *testing.T) {
 		}
 		talk(t, dialled, accepted)
 		if dialled.(*Conn).RemoteNode() != "b" || accepted.(*Conn).RemoteNode() != "a" ||
-			accepted.(*Conn).RemoteCluster() != "larder" || accepted.(*Conn).Version() != highestVersion {
+			accepted.(*Conn).RemoteCluster() != "larder" || accepted.(*Conn).Version() != maxProtocolVersion {
 			t.Fatalf("%+v %+v", dialled, accepted)
 		}
 	}
@@ -139,13 +139,13 @@ func TestVersionsThatDoNotOverlap(t *testing.T) {
 	a, b := listen(t, options("a")), listen(t, options("b"))
 	b.Serve(Service{Raft, 1})
 	for _, v := range [][2]uint16{{0, 0}, {2, 9}} {
-		a.lowest, a.highest = v[0], v[1]
+		a.minVersion, a.maxVersion = v[0], v[1]
 		_, err := dial(t, a, b, Service{Raft, 1})
 		if !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "it speaks 1 … 1") {
 			t.Fatal(err)
 		}
 	}
-	a.lowest, a.highest = 0, 9
+	a.minVersion, a.maxVersion = 0, 9
 	c, err := dial(t, a, b, Service{Raft, 1})
 	if err != nil || c.(*Conn).Version() != 1 {
 		t.Fatal(err)
@@ -205,7 +205,7 @@ func TestTooManyHandshakes(t *testing.T) {
 	o := options("a")
 	o.MaxHandshakes = 1
 	now := time.Now()
-	o.Clock = func() time.Time { return now } // after slowStranger the first one would have to make room
+	o.Clock = func() time.Time { return now } // after slowHandshake the first one would have to make room
 	var said lines
 	o.Logger = slog.New(slog.NewTextHandler(&said, nil))
 	e := listen(t, o)
@@ -235,9 +235,9 @@ func TestTooManyHandshakes(t *testing.T) {
 	}
 }
 
-// toldOnce says whether n lines about one thing are as many as Quiet allows since begun: one, and another after each quietTime.
+// toldOnce says whether n lines about one thing are as many as Quiet allows since begun: one, and another after each suppressInterval.
 func toldOnce(n int, begun time.Time) bool {
-	return n >= 1 && n <= 1+int(time.Since(begun)/quietTime)
+	return n >= 1 && n <= 1+int(time.Since(begun)/suppressInterval)
 }
 
 // lines counts the lines of a log.

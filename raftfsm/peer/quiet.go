@@ -6,39 +6,39 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// Quiet keeps the log readable while something goes wrong again and again: what is said of one thing is said once, and
-// then not before some seconds have passed. The zero value is ready.
+// Quiet rate-limits recurring log messages to one per key every ten seconds. The zero value is ready to use.
 type Quiet struct {
-	mu   lock.Leaf
-	said map[string]struct{}
+	mu         lock.Leaf
+	suppressed map[string]struct{}
 }
 
 const (
-	quietTime  = 10 * time.Second
-	mostThings = 1000 // that are kept in mind; all others count as one
-	others     = ""
+	suppressInterval  = 10 * time.Second
+	maxSuppressedKeys = 1000 // further keys share overflowKey
+	overflowKey       = ""
 )
 
-// May says whether something may be told now.
-func (q *Quiet) May(thing string) bool {
+// May reports whether a message with the given key may be logged now. If so, it suppresses the key for
+// suppressInterval.
+func (q *Quiet) May(key string) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if _, ok := q.said[thing]; !ok && len(q.said) >= mostThings {
-		thing = others
+	if _, ok := q.suppressed[key]; !ok && len(q.suppressed) >= maxSuppressedKeys {
+		key = overflowKey
 	}
-	if _, ok := q.said[thing]; ok {
+	if _, ok := q.suppressed[key]; ok {
 		return false
 	}
-	if q.said == nil {
-		q.said = map[string]struct{}{}
+	if q.suppressed == nil {
+		q.suppressed = map[string]struct{}{}
 	}
-	q.said[thing] = struct{}{}
-	time.AfterFunc(quietTime, func() { q.forget(thing) })
+	q.suppressed[key] = struct{}{}
+	time.AfterFunc(suppressInterval, func() { q.unsuppress(key) })
 	return true
 }
 
-func (q *Quiet) forget(thing string) {
+func (q *Quiet) unsuppress(key string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	delete(q.said, thing)
+	delete(q.suppressed, key)
 }

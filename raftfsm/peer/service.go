@@ -7,7 +7,7 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// Service is what a connection is for.
+// Service identifies the purpose of a connection: a kind and, for Raft and Snapshot, a Raft group.
 type Service struct {
 	Kind  byte
 	Group uint32
@@ -15,10 +15,10 @@ type Service struct {
 
 // The kinds of services.
 const (
-	Raft     byte = 'r' // messages of one group
-	Snapshot byte = 's' // state of one group
-	Forward  byte = 'f' // sessions of clients
-	Control  byte = 'c' // the cluster's own requests; the only one for nodes that are no members yet
+	Raft     byte = 'r' // Raft messages of one group
+	Snapshot byte = 's' // snapshot transfers of one group
+	Forward  byte = 'f' // forwarded client sessions
+	Control  byte = 'c' // cluster management requests; the only kind open to non-members
 )
 
 func (s Service) String() string {
@@ -36,13 +36,14 @@ func (s Service) String() string {
 	}
 }
 
-// backlog is how many connections may wait for Accept; more are hung up on. Sessions come by the hundred.
+// Limits on the connections that wait for Accept; further ones are closed. Forwarded sessions can arrive by the
+// hundreds.
 const (
 	backlog        = 64
 	forwardBacklog = 1024
 )
 
-// listener hands out the accepted connections of one service.
+// listener is a net.Listener for the authenticated connections of one service.
 type listener struct {
 	endpoint *Endpoint
 	service  Service
@@ -65,7 +66,7 @@ func newListener(e *Endpoint, s Service) *listener {
 	return &listener{endpoint: e, service: s, queue: make(chan *Conn, size), closed: make(chan struct{})}
 }
 
-// Accept waits for the next connection, a *Conn.
+// Accept waits for the next connection, which is a *Conn.
 func (l *listener) Accept() (net.Conn, error) {
 	select {
 	case <-l.closed:
@@ -80,9 +81,9 @@ func (l *listener) Accept() (net.Conn, error) {
 	}
 }
 
-// Close takes the service away. Connections that were accepted stay.
+// Close unregisters the service and closes the queued connections. Connections that were already accepted stay open.
 func (l *listener) Close() error {
-	l.endpoint.withdraw(l)
+	l.endpoint.removeListener(l)
 	l.mu.Lock()
 	before := l.mu.closed
 	l.mu.closed = true
@@ -91,7 +92,7 @@ func (l *listener) Close() error {
 		return nil
 	}
 	close(l.closed)
-	for { // nobody adds to it any more
+	for { // deliver no longer adds to the queue
 		select {
 		case c := <-l.queue:
 			_ = c.Close()
@@ -101,10 +102,10 @@ func (l *listener) Close() error {
 	}
 }
 
-// Addr is the endpoint's address.
+// Addr returns the endpoint's address.
 func (l *listener) Addr() net.Addr { return l.endpoint.Addr() }
 
-// deliver queues a connection; false if there is no room or nobody to take it.
+// deliver queues a connection for Accept. It returns false if the queue is full or the listener is closed.
 func (l *listener) deliver(c *Conn) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -6,40 +6,42 @@ import (
 	"time"
 )
 
-// strangers are the accepted connections that are not authenticated yet, oldest first. If there is no room for another, one of the
-// address with the most is closed: an address that dials without end takes places away from itself. Among equals only those that are
-// slow give way: where honest nodes dial by the hundred, those under way are to end well.
-type strangers struct {
-	most int
-	list []stranger
+// pendingHandshakes tracks the accepted connections that are not authenticated yet, oldest first. At the limit, a
+// connection from the host with the most is evicted, so a host that floods the endpoint displaces only itself. If that
+// host has no more connections than the newcomer's would have, only a slow handshake is evicted, so that a burst from
+// legitimate nodes does not abort handshakes in progress.
+type pendingHandshakes struct {
+	limit int
+	list  []pendingHandshake
 }
 
-type stranger struct {
-	conn  net.Conn
-	host  string
-	since time.Time
+type pendingHandshake struct {
+	conn       net.Conn
+	host       string
+	acceptedAt time.Time
 }
 
-// slowStranger is more than an honest handshake takes.
-const slowStranger = 500 * time.Millisecond
+// slowHandshake is longer than a legitimate handshake takes.
+const slowHandshake = 500 * time.Millisecond
 
-// add takes a connection in, and returns one that is to be closed for it, if there was no room: it may be the new one.
-func (s *strangers) add(c net.Conn, now time.Time) (leaves net.Conn) {
+// add registers a connection. If the limit is reached, it returns a connection that the caller must close, which is
+// either an evicted one or c itself.
+func (s *pendingHandshakes) add(c net.Conn, now time.Time) (evicted net.Conn) {
 	host, _, _ := net.SplitHostPort(c.RemoteAddr().String())
-	if len(s.list) >= s.most {
-		i := s.loser(host)
-		if i < 0 || s.of(s.list[i].host) <= s.of(host)+1 && now.Sub(s.list[i].since) < slowStranger {
+	if len(s.list) >= s.limit {
+		i := s.evictionCandidate(host)
+		if i < 0 || s.countFrom(s.list[i].host) <= s.countFrom(host)+1 && now.Sub(s.list[i].acceptedAt) < slowHandshake {
 			return c
 		}
-		leaves = s.list[i].conn
+		evicted = s.list[i].conn
 		s.list = slices.Delete(s.list, i, i+1)
 	}
-	s.list = append(s.list, stranger{c, host, now})
-	return leaves
+	s.list = append(s.list, pendingHandshake{c, host, now})
+	return evicted
 }
 
-// of is how many are of an address.
-func (s *strangers) of(host string) (n int) {
+// countFrom returns the number of pending connections from a host.
+func (s *pendingHandshakes) countFrom(host string) (n int) {
 	for _, x := range s.list {
 		if x.host == host {
 			n++
@@ -48,9 +50,10 @@ func (s *strangers) of(host string) (n int) {
 	return n
 }
 
-// loser is the oldest one of the addresses that have the most, with one more of this one.
-func (s *strangers) loser(another string) (at int) {
-	counts := map[string]int{another: 1}
+// evictionCandidate returns the index of the oldest connection from the hosts with the most connections, counting one
+// extra for newHost. It returns -1 if there is none.
+func (s *pendingHandshakes) evictionCandidate(newHost string) (at int) {
+	counts := map[string]int{newHost: 1}
 	for _, x := range s.list {
 		counts[x.host]++
 	}
@@ -58,10 +61,10 @@ func (s *strangers) loser(another string) (at int) {
 	for _, n := range counts {
 		most = max(most, n)
 	}
-	return slices.IndexFunc(s.list, func(x stranger) bool { return counts[x.host] == most })
+	return slices.IndexFunc(s.list, func(x pendingHandshake) bool { return counts[x.host] == most })
 }
 
-// remove forgets a connection.
-func (s *strangers) remove(c net.Conn) {
-	s.list = slices.DeleteFunc(s.list, func(x stranger) bool { return x.conn == c })
+// remove unregisters a connection.
+func (s *pendingHandshakes) remove(c net.Conn) {
+	s.list = slices.DeleteFunc(s.list, func(x pendingHandshake) bool { return x.conn == c })
 }

@@ -21,7 +21,7 @@ func (f *from) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.ParseIP(f.hos
 // TestStrangersMakeRoom: one address does not keep the others out, nor do many that are silent.
 func TestStrangersMakeRoom(t *testing.T) {
 	now := time.Unix(100, 0)
-	s := strangers{most: 4}
+	s := pendingHandshakes{limit: 4}
 	add := func(host string) (*from, net.Conn) {
 		c := &from{host: host}
 		return c, s.add(c, now)
@@ -48,7 +48,7 @@ func TestStrangersMakeRoom(t *testing.T) {
 	if c, leaves := add("10.0.0.5"); leaves != c {
 		t.Error("among equals another leaves than who came last")
 	}
-	now = now.Add(slowStranger)
+	now = now.Add(slowHandshake)
 	c, leaves := add("10.0.0.9")
 	if leaves == nil || leaves == c {
 		t.Error("who is slow does not make room")
@@ -90,12 +90,12 @@ func TestAFloodFromOneAddressKeepsNobodyOut(t *testing.T) {
 func TestQuietIsBounded(t *testing.T) {
 	var q Quiet
 	said := 0
-	for i := range 5 * mostThings {
+	for i := range 5 * maxSuppressedKeys {
 		if q.May(fmt.Sprint(i)) {
 			said++
 		}
 	}
-	if said != mostThings+1 {
+	if said != maxSuppressedKeys+1 {
 		t.Errorf("%d were said", said)
 	}
 	if q.May("0") {
@@ -147,7 +147,7 @@ func TestSessionsWaitForAccept(t *testing.T) {
 	if err := a.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if n := bytes.Count(log.Bytes(), []byte("no room")); !toldOnce(n, begun) {
+	if n := bytes.Count(log.Bytes(), []byte("accept queue is full")); !toldOnce(n, begun) {
 		t.Errorf("it is told %d times", n)
 	}
 }

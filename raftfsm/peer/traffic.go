@@ -2,16 +2,16 @@ package peer
 
 import "sync/atomic"
 
-// Traffic is what an endpoint has counted.
+// Traffic holds an endpoint's statistics.
 type Traffic struct {
-	In, Out     int64 // bytes of replication: messages and snapshots of groups, without what TLS adds
-	Snapshots   int64 // connections by which this node sent snapshots, or was about to
-	Connections int   // that are open, whatever for
+	In, Out     int64 // bytes of Raft messages and snapshots, excluding TLS overhead
+	Snapshots   int64 // snapshot connections that this node has dialed
+	Connections int   // currently open connections of any kind
 }
 
 type traffic struct{ in, out, snapshots atomic.Int64 }
 
-// Traffic returns what was counted since the endpoint was opened, or since ResetTraffic.
+// Traffic returns the statistics since the endpoint was opened or ResetTraffic was last called.
 func (e *Endpoint) Traffic() Traffic {
 	t := Traffic{In: e.traffic.in.Load(), Out: e.traffic.out.Load(), Snapshots: e.traffic.snapshots.Load()}
 	e.mu.Lock()
@@ -20,17 +20,17 @@ func (e *Endpoint) Traffic() Traffic {
 	return t
 }
 
-// ResetTraffic has the counting begin anew.
+// ResetTraffic sets the byte and snapshot counters to zero.
 func (e *Endpoint) ResetTraffic() {
 	e.traffic.in.Store(0)
 	e.traffic.out.Store(0)
 	e.traffic.snapshots.Store(0)
 }
 
-// replicates says whether the connection carries a group's messages or state.
-func (s Service) replicates() bool { return s.Kind == Raft || s.Kind == Snapshot }
+// isReplication reports whether the service carries Raft messages or snapshots.
+func (s Service) isReplication() bool { return s.Kind == Raft || s.Kind == Snapshot }
 
-// Read reads from the connection.
+// Read reads from the connection and counts replication bytes.
 func (c *Conn) Read(b []byte) (n int, err error) {
 	n, err = c.Conn.Read(b)
 	if c.counted {
@@ -39,7 +39,7 @@ func (c *Conn) Read(b []byte) (n int, err error) {
 	return n, err
 }
 
-// Write writes to the connection.
+// Write writes to the connection and counts replication bytes.
 func (c *Conn) Write(b []byte) (n int, err error) {
 	n, err = c.Conn.Write(b)
 	if c.counted {

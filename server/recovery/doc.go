@@ -1,12 +1,15 @@
-// Package recovery makes a new cluster in a data folder on which no server runs: out of a backup, or out of the one node that has survived.
+// Package recovery creates a new cluster in a data directory on which no server is running, either from a backup or
+// from a surviving node.
 //
-//	restore.go             a backup becomes the state of a new cluster's first node
-//	restore_log.go         the archived log leads from the backup to any later moment
-//	restore_slots.go       slots that were moving at that moment get one owner
-//	restore_deadlines.go   times to live go on where they were
-//	first.go               the same at the first start of a server (restore-from)
-//	prove.go               a backup is made again from an earlier one and the log, and compared
-//	recover.go             a survivor becomes the only node of a new cluster, when a majority is lost for good
+//	restore.go             restores a backup as the first node of a new cluster
+//	restore_log.go         replays the archived log up to a later point in time
+//	restore_slots.go       assigns one owner to each slot that was migrating at that point
+//	restore_deadlines.go   postpones expiry times to preserve the remaining TTLs
+//	first.go               restores at a server's first start (restore-from)
+//	standby.go             initializes a standby cluster from its source's backup
+//	prove.go               verifies the archived log by rebuilding one backup from the previous one
+//	recover.go             turns a survivor into a one-node cluster after the majority is permanently lost
 //
-// It changes the folder through node.Offline. Each of these commands can be interrupted at any step; running it again finishes the work.
+// The package modifies the directory through node.Offline. A restore or recovery can be interrupted at any step, and
+// running it again completes it.
 package recovery

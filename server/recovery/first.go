@@ -17,10 +17,10 @@ import (
 	"github.com/larder-db/larder/server/node"
 )
 
-// A node that founds a new cluster restores a backup first, if restore-from names a place. Whatever goes wrong with that, the node
-// does not start: one that began empty instead would soon have empty backups, too.
+// A node that bootstraps a new cluster first restores a backup if restore-from names a backup location. If that fails
+// for any reason, the node does not start: a node that started empty would soon produce empty backups too.
 
-// RestoresFirst says whether a start of the server restores a backup, which takes its time.
+// RestoresFirst reports whether starting the server with this configuration restores a backup, which can take long.
 func RestoresFirst(c *config.Config) bool {
 	v := c.Load()
 	if v.Backup.Founding() == "" || v.Cluster.Join != "" && !node.RestoresForAll(v) {
@@ -30,72 +30,74 @@ func RestoresFirst(c *config.Config) bool {
 	return err == nil && (!known || id.Restoring != "" || id.Cluster == "")
 }
 
-// First restores what restore-from names into a folder without data, and goes on with a restore that was interrupted. It is called before a
-// server opens its node.
+// First restores the configured backup into an empty data directory, or resumes an interrupted restore. It is called
+// before the server opens its node, and does nothing if no restore is due or Together will perform it.
 func First(ctx context.Context, c *config.Config, o node.Options, log *slog.Logger) error {
 	v := c.Load()
 	if !RestoresFirst(c) {
 		if v.Backup.RestoreFrom != "" {
-			log.Info("restore-from has no effect: the data folder has data, or the node joins a cluster")
+			log.Info("restore-from has no effect: the data directory has data, or the node joins a cluster")
 		}
 		return nil
 	}
 	if node.RestoresForAll(v) {
-		return nil // later, and on one of the nodes (Together)
+		return nil // one of the nodes restores later, in Together
 	}
 	ctx = withRetries(ctx, log)
-	p, err := firstPlan(ctx, c, o.Network, log)
+	p, err := planInitialRestore(ctx, c, o.Network, log)
 	if err != nil {
 		return fmt.Errorf("%s: %w", v.Backup.FoundingName(), err)
 	}
-	if err := Restore(ctx, c, RestoreOptions{Plan: p, Out: linesToLog{log}, Starting: true, Files: o.Files}, log); err != nil {
+	if err := Restore(ctx, c, RestoreOptions{Plan: p, Out: logWriter{log}, Starting: true, Files: o.Files}, log); err != nil {
 		return fmt.Errorf("%s: backup %s was not restored: %w", c.Load().Backup.FoundingName(), p.Backup.Name, err)
 	}
 	log.Info("the backup is restored", "backup", p.Backup.Name)
-	return dropCopy(c)
+	return removeSourceCopy(c)
 }
 
-// Together is the node's Options.Restore: it restores what restore-from names on the node that founds a cluster together with others.
+// Together implements node.Options.Restore. When several nodes bootstrap a cluster together, it restores the configured
+// backup on the one chosen as founder. It returns the node's new identity, in which Restoring is still set.
 func Together(ctx context.Context, c *config.Config, o node.Options, id node.Identity, self cluster.Node, log *slog.Logger) (node.Identity, error) {
 	dir, before := c.Load().Dir, id
 	ctx = withRetries(ctx, log)
-	p, err := firstPlan(ctx, c, o.Network, log)
+	p, err := planInitialRestore(ctx, c, o.Network, log)
 	if err != nil {
 		return id, fmt.Errorf("%s: %w", c.Load().Backup.FoundingName(), err)
 	}
 	if id.Restoring != "" {
-		id, err = restoredIdentity(dir, p, true)
-	} else { // it stays the node that the others back
+		id, err = identityForRestore(dir, p, true)
+	} else { // keep the node ID, under which the other nodes chose this one
 		id = node.Identity{Node: id.Node, Cluster: node.RandomHex(), Seed: p.Backup.Manifest.Document.Seed, Founder: true, Restoring: p.Backup.Name, Goal: &p.Goal}
 	}
 	if err == nil {
-		err = checkRoom(dir, p)
+		err = checkDiskSpace(dir, p)
 	}
 	if err != nil {
 		return id, fmt.Errorf("%s: %w", c.Load().Backup.FoundingName(), err)
 	}
-	if err := restoreAs(ctx, c, id, self, RestoreOptions{Plan: p, Out: linesToLog{log}, Starting: true, Files: o.Files}, log); err != nil {
-		if _, known, e := node.LoadIdentity(dir); !known && e == nil { // the backup is damaged: the folder is empty again
-			err = errors.Join(err, node.Identity{Node: before.Node}.Save(dir)) // the one that the others back
+	if err := restoreAs(ctx, c, id, self, RestoreOptions{Plan: p, Out: logWriter{log}, Starting: true, Files: o.Files}, log); err != nil {
+		if _, known, e := node.LoadIdentity(dir); !known && e == nil { // the backup is damaged, and the directory was emptied
+			err = errors.Join(err, node.Identity{Node: before.Node}.Save(dir)) // keep the node ID that the other nodes know
 		}
 		return id, fmt.Errorf("%s: backup %s was not restored: %w", c.Load().Backup.FoundingName(), p.Backup.Name, err)
 	}
-	return id, dropCopy(c)
+	return id, removeSourceCopy(c)
 }
 
-// withRetries has operations on the place of restore-from tried again, and says so.
+// withRetries returns a context in which retries on the backup location have jitter and are logged.
 func withRetries(ctx context.Context, log *slog.Logger) context.Context {
 	return backup.WithRetries(ctx, &backup.Retries{
 		Random: rand.Float64,
 		Report: func(r backup.Retry) {
-			log.Warn("the restore waits for its place", "error", r.Err, "pause", r.Pause, "patience", r.Patience)
+			log.Warn("the restore cannot reach the backup location; retrying", "error", r.Err, "pause", r.Pause, "patience", r.Patience)
 		},
 	})
 }
 
-// firstPlan plans a restore to the moment of restore-at, or to the newest state, and logs what it found.
-func firstPlan(ctx context.Context, c *config.Config, network peer.Network, log *slog.Logger) (*backup.Plan, error) {
-	p, err := findFirstPlan(ctx, c, network)
+// planInitialRestore calls findInitialPlan, checks that the configuration supports the backup's number of shards, and
+// logs the plan.
+func planInitialRestore(ctx context.Context, c *config.Config, network peer.Network, log *slog.Logger) (*backup.Plan, error) {
+	p, err := findInitialPlan(ctx, c, network)
 	if err != nil {
 		return nil, err
 	}
@@ -107,7 +109,9 @@ func firstPlan(ctx context.Context, c *config.Config, network peer.Network, log 
 	return p, nil
 }
 
-func findFirstPlan(ctx context.Context, c *config.Config, network peer.Network) (*backup.Plan, error) {
+// findInitialPlan opens the configured backup location and plans the restore: to the time in restore-at, to the newest
+// state or, for a standby, to the state of one backup.
+func findInitialPlan(ctx context.Context, c *config.Config, network peer.Network) (*backup.Plan, error) {
 	v := c.Load()
 	at, clusterID := node.PlaceOf(v.Backup.Founding())
 	target := backup.Target{Now: time.Now()}
@@ -117,7 +121,7 @@ func findFirstPlan(ctx context.Context, c *config.Config, network peer.Network) 
 			return nil, fmt.Errorf("restore-at: %w", err)
 		}
 	}
-	place, err := openFirst(ctx, c, network, at)
+	place, err := openSource(ctx, c, network, at)
 	if err != nil {
 		return nil, err
 	}
@@ -127,13 +131,13 @@ func findFirstPlan(ctx context.Context, c *config.Config, network peer.Network) 
 	}
 	h, err := place.Catalog(ctx, clusterID, id.Restoring)
 	if errors.Is(err, backup.ErrClusters) {
-		err = fmt.Errorf("%w; here write %s PLACE#ID", err, v.Backup.FoundingName())
+		err = fmt.Errorf("%w; in the configuration, write %s PLACE#ID", err, v.Backup.FoundingName())
 	}
 	if err != nil {
 		return nil, err
 	}
 	if v.Backup.FollowFrom != "" {
-		name, err := firstOfStandby(h, id.Restoring, time.Now().Add(-v.Backup.FollowDelay))
+		name, err := chooseStandbyBackup(h, id.Restoring, time.Now().Add(-v.Backup.FollowDelay))
 		if err != nil {
 			return nil, err
 		}
@@ -142,8 +146,9 @@ func findFirstPlan(ctx context.Context, c *config.Config, network peer.Network) 
 	return PlanRestore(ctx, c, h, target)
 }
 
-// openFirst opens the place that a new cluster takes its data from.
-func openFirst(ctx context.Context, c *config.Config, network peer.Network, at string) (*backup.Place, error) {
+// openSource opens the backup location from which a new cluster is restored, and loads the private keys. If at names a
+// running cluster, it opens a local backup of that cluster instead (see copySource).
+func openSource(ctx context.Context, c *config.Config, network peer.Network, at string) (*backup.Place, error) {
 	if api := node.DirectSource(at, network); api != nil {
 		return copySource(ctx, c, api)
 	}
@@ -162,11 +167,11 @@ func openFirst(ctx context.Context, c *config.Config, network peer.Network, at s
 	return place, err
 }
 
-// linesToLog has each line that is written become one of the log.
-type linesToLog struct{ log *slog.Logger }
+// logWriter is an io.Writer that logs each write as one message.
+type logWriter struct{ log *slog.Logger }
 
 // Write implements io.Writer.
-func (l linesToLog) Write(b []byte) (int, error) {
+func (l logWriter) Write(b []byte) (int, error) {
 	l.log.Info("restored", "what", strings.TrimSpace(string(b)))
 	return len(b), nil
 }

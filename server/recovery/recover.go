@@ -19,51 +19,52 @@ import (
 	"github.com/larder-db/larder/server/node"
 )
 
-// A cluster whose meta group has lost its majority for good cannot decide anything, not even its members. Recover makes a new cluster
-// from the data of one survivor: it becomes the only voter of the meta group and of each shard that it holds. It runs on the folder of
-// a node that is stopped.
+// A cluster whose meta group has permanently lost its majority cannot make any change, not even to its membership.
+// Recover creates a new cluster from the data directory of one stopped survivor, which becomes the only voter of the
+// meta group and of each shard that it holds.
 //
-// The nodes that were lost may come back, and are still a majority of the old cluster then. So the new one has an ID of its
-// own, which every connection between nodes begins with. No node of the old cluster can take part, or be taken for a
-// member, before its folder was emptied.
+// The lost nodes may return, and would still form a majority of the old cluster. The new cluster therefore has a new
+// ID, which every peer handshake checks. No node of the old cluster can join it, or be mistaken for a member, until its
+// data directory is emptied. The steps are:
 //
-//	node.json      the new cluster's ID, "recovering": no server starts on the folder
-//	groups         a configuration entry each, in a higher term
-//	document       the new ID, this node alone
-//	node.json      "recovering" is gone
+//	node.json          record the new cluster ID and set "recovering", which keeps servers from starting
+//	Raft groups        append a configuration entry to each, in a higher term
+//	cluster metadata   record the new ID, with this node as the only member
+//	node.json          clear "recovering"
 //
-// Whatever the step at which the command was interrupted, running it again finishes the recovery.
+// After an interruption at any step, running the command again completes the recovery.
 
-// RecoverOptions say what to recover, and how.
+// RecoverOptions configures Recover.
 type RecoverOptions struct {
-	// AcceptLoss does it; without, it is only told what would be.
+	// AcceptLoss confirms the recovery. Without it, Recover only prints its plan and returns ErrNotAccepted.
 	AcceptLoss bool
-	// DropMissing lets shards begin empty that this node has no replica of.
+	// DropMissing allows shards of which this node has no replica to start empty.
 	DropMissing bool
 	Out         io.Writer
 }
 
-// Why nothing was recovered.
+// Reasons why Recover made no change.
 var (
-	ErrNotAccepted   = errors.New("nothing has been changed: say --accept-data-loss to go on")
-	ErrMissingShards = errors.New("this node has no replica of some shards: recover another node, or say --drop-missing-shards to have them begin empty")
+	ErrNotAccepted   = errors.New("nothing has been changed: pass --accept-data-loss to continue")
+	ErrMissingShards = errors.New("this node has no replica of some shards: recover another node, or pass --drop-missing-shards to start them empty")
 )
 
-// Recover makes the node whose data folder the configuration names the only one of a new cluster.
+// Recover turns the stopped node in the configured data directory into the only node of a new cluster. It first prints
+// its plan to o.Out.
 func Recover(ctx context.Context, c *config.Config, o RecoverOptions, log *slog.Logger) (err error) {
 	id, known, err := node.LoadIdentity(c.Load().Dir)
 	if err != nil {
 		return err
 	}
 	if !known || id.Cluster == "" || id.Restoring != "" {
-		return fmt.Errorf("%s is not the data folder of a cluster's member", c.Load().Dir)
+		return fmt.Errorf("%s is not the data directory of a cluster member", c.Load().Dir)
 	}
 	n, err := node.OpenOffline(c, log, false, nil)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, n.Close(ctx)) }()
-	r := &recovery{config: c, node: n, id: id, out: o.Out}
+	r := &recoveryJob{config: c, node: n, id: id, out: o.Out}
 	if err := r.inspect(); err != nil {
 		return err
 	}
@@ -71,7 +72,7 @@ func Recover(ctx context.Context, c *config.Config, o RecoverOptions, log *slog.
 		return err
 	}
 	switch {
-	case len(r.missing) > 0 && !o.DropMissing:
+	case len(r.missingShards) > 0 && !o.DropMissing:
 		return ErrMissingShards
 	case !o.AcceptLoss:
 		return ErrNotAccepted
@@ -79,49 +80,49 @@ func Recover(ctx context.Context, c *config.Config, o RecoverOptions, log *slog.
 	return r.run(ctx)
 }
 
-// recovery is one run of Recover.
-type recovery struct {
-	config  *config.Config
-	node    *node.Offline
-	id      node.Identity
-	out     io.Writer
-	before  cluster.Document
-	remains []remains // of the meta group, then of the shards that are held
-	missing []uint32  // shards that are not
+// recoveryJob is the state of one call of Recover.
+type recoveryJob struct {
+	config        *config.Config
+	node          *node.Offline
+	id            node.Identity
+	out           io.Writer
+	oldMetadata   cluster.Document
+	replicas      []replicaState // the meta group, followed by the shards that this node holds
+	missingShards []uint32       // shards that this node does not hold
 }
 
-// remains is what this node has of a group.
-type remains struct {
+// replicaState is the persistent state of this node's replica of one group.
+type replicaState struct {
 	group uint32
 	raftfsm.Remains
 }
 
-// inspect reads what the node has, and changes nothing.
-func (r *recovery) inspect() error {
+// inspect reads the cluster metadata and the state of each local replica.
+func (r *recoveryJob) inspect() error {
 	err := r.inspectGroup(cluster.MetaGroup, func(e *engine.Engine) (err error) {
 		if err := r.node.CatchUp(e, cluster.MetaGroup); err != nil {
 			return err
 		}
-		r.before, err = cluster.Read(e)
+		r.oldMetadata, err = cluster.Read(e)
 		return err
 	})
 	if err != nil {
 		return fmt.Errorf("the meta group: %w", err)
 	}
-	if r.before.Node(cluster.NodeID(r.id.Node)) == nil {
-		return errors.New("this node is no member of the cluster as its own copy of the document has it: recover another node")
+	if r.oldMetadata.Node(cluster.NodeID(r.id.Node)) == nil {
+		return errors.New("this node is not a member of the cluster according to its own copy of the cluster metadata: recover another node")
 	}
 	left, err := r.node.Shards()
 	if err != nil {
 		return err
 	}
-	for _, s := range r.before.Shards {
+	for _, s := range r.oldMetadata.Shards {
 		err := raftfsm.ErrNothingHeld
 		if slices.Contains(left, s.ID) {
 			err = r.inspectGroup(s.ID, nil)
 		}
 		if errors.Is(err, raftfsm.ErrNothingHeld) {
-			r.missing = append(r.missing, s.ID)
+			r.missingShards = append(r.missingShards, s.ID)
 			continue
 		}
 		if err != nil {
@@ -131,14 +132,15 @@ func (r *recovery) inspect() error {
 	return nil
 }
 
-// inspectGroup inspects one group.
-func (r *recovery) inspectGroup(group uint32, more func(*engine.Engine) error) error {
+// inspectGroup appends the state of one group's replica to r.replicas. It then calls more, if set, while the engine is
+// still open.
+func (r *recoveryJob) inspectGroup(group uint32, more func(*engine.Engine) error) error {
 	return r.node.WithEngine(group, node.LeastFront, node.RandomID, func(e *engine.Engine) error {
 		found, err := raftfsm.Inspect(raftfsm.ForEngine(e, r.id.Cluster, group), r.node.Log(group), r.node.Stable(group))
 		if err != nil {
 			return err
 		}
-		r.remains = append(r.remains, remains{group, found})
+		r.replicas = append(r.replicas, replicaState{group, found})
 		if more != nil {
 			return more(e)
 		}
@@ -146,21 +148,21 @@ func (r *recovery) inspectGroup(group uint32, more func(*engine.Engine) error) e
 	})
 }
 
-// printPlan says what is about to be done, and what may be lost by it.
-func (r *recovery) printPlan() error {
+// printPlan prints the old cluster's nodes, the log position of each local replica, and a warning about data loss.
+func (r *recoveryJob) printPlan() error {
 	t := tabwriter.NewWriter(r.out, 0, 8, 2, ' ', 0)
-	p := func(format string, args ...any) { _, _ = fmt.Fprintf(t, format, args...) } // Flush tells
-	self := r.before.Node(cluster.NodeID(r.id.Node))
-	p("node %.8s (%s) of cluster %s\n\nNODE\tCLIENTS\tSTATE\n", r.id.Node, self.Client, r.before.ClusterID)
-	for _, o := range r.before.Nodes {
-		what := string(o.State)
+	p := func(format string, args ...any) { _, _ = fmt.Fprintf(t, format, args...) } // Flush returns any error
+	self := r.oldMetadata.Node(cluster.NodeID(r.id.Node))
+	p("node %.8s (%s) of cluster %s\n\nNODE\tCLIENTS\tSTATE\n", r.id.Node, self.Client, r.oldMetadata.ClusterID)
+	for _, o := range r.oldMetadata.Nodes {
+		state := string(o.State)
 		if o.ID == self.ID {
-			what = "this one, the only node of the new cluster"
+			state = "this one, the only node of the new cluster"
 		}
-		p("%.8s\t%s\t%s\n", o.ID, o.Client, what)
+		p("%.8s\t%s\t%s\n", o.ID, o.Client, state)
 	}
 	p("\nSHARD\tTHIS NODE\tENDS AT ENTRY\tOF TERM\tVOTERS\n")
-	for _, g := range r.remains {
+	for _, g := range r.replicas {
 		name, role := fmt.Sprint(g.group), "is no member"
 		if g.group == cluster.MetaGroup {
 			name = "meta"
@@ -179,17 +181,17 @@ func (r *recovery) printPlan() error {
 		}
 		p("%s\t%s\t%d\t%d\t%s\n", name, role, g.LastIndex, g.LastTerm, strings.Join(voters, " "))
 	}
-	for _, id := range r.missing {
+	for _, id := range r.missingShards {
 		p("%d\thas nothing\t-\t-\t-\n", id)
 	}
-	p("\nTHIS MAY LOSE ACKNOWLEDGED WRITES: all that the other voters of a shard have acknowledged behind the entry at which it ends here.\n")
-	p("If another node survives, look there as well, and recover the one whose shards end at the higher term, then at the higher entry.\n")
-	p("The nodes of the old cluster cannot take part in the new one, and can join it only with empty folders. Keep their data until you have checked the new cluster's.\n")
+	p("\nTHIS MAY LOSE ACKNOWLEDGED WRITES: any that the other voters of a shard acknowledged after this node's last entry.\n")
+	p("If another node has survived, check it too, and recover the one whose shards end at the higher term, then at the higher entry.\n")
+	p("Nodes of the old cluster can join the new one only with empty data directories. Keep their data until you have checked the new cluster's.\n")
 	return t.Flush()
 }
 
-// run does it.
-func (r *recovery) run(ctx context.Context) error {
+// run performs the steps listed at the top of this file.
+func (r *recoveryJob) run(ctx context.Context) error {
 	n, dir := r.node, r.config.Load().Dir
 	if !r.id.Recovering {
 		r.id = node.Identity{Node: r.id.Node, Cluster: node.RandomHex(), Seed: r.id.Seed, Recovering: true}
@@ -197,29 +199,29 @@ func (r *recovery) run(ctx context.Context) error {
 			return err
 		}
 	}
-	n.SetIdentity(r.id, r.before.Node(cluster.NodeID(r.id.Node)).Peer)
+	n.SetIdentity(r.id, r.oldMetadata.Node(cluster.NodeID(r.id.Node)).Peer)
 	var held []uint32
-	for _, g := range r.remains {
+	for _, g := range r.replicas {
 		if g.group == cluster.MetaGroup {
 			continue
 		}
-		if _, err := n.TakeOver(ctx, g.group, len(r.before.Shards)); err != nil {
+		if _, err := n.TakeOver(ctx, g.group, len(r.oldMetadata.Shards)); err != nil {
 			return err
 		}
 		held = append(held, g.group)
 	}
-	meta, err := n.OpenMeta(ctx, len(r.before.Shards), nil)
+	meta, err := n.OpenMeta(ctx, len(r.oldMetadata.Shards), nil)
 	if err != nil {
 		return err
 	}
 	self := cluster.NodeID(r.id.Node)
 	if _, err := meta.Update(ctx, cluster.Recover{ClusterID: r.id.Cluster, Self: self, Held: held}.Apply); err != nil {
-		return fmt.Errorf("the cluster's document: %w", err)
+		return fmt.Errorf("the cluster metadata: %w", err)
 	}
 	r.id.Recovering = false
 	if err := r.id.Save(dir); err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(r.out, "\nThis node is now the only one of cluster %s, which goes on in the place of %s.\nStart it, and join nodes with empty folders to it.\n", r.id.Cluster, r.before.ClusterID)
+	_, err = fmt.Fprintf(r.out, "\nThis node is now the only one of cluster %s, which replaces %s.\nStart it, and join nodes with empty data directories to it.\n", r.id.Cluster, r.oldMetadata.ClusterID)
 	return err
 }

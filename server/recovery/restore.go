@@ -25,36 +25,38 @@ import (
 	"github.com/larder-db/larder/snapshot"
 )
 
-// Restore makes a new cluster from a backup, in a new folder. larder restore calls it, and so does the first start of a server with restore-from
-// (first.go). It builds a data folder like that of the last surviving node of a cluster, and makes this node the only voter of each group, as a
-// recovery does (recover.go). The new cluster has an ID of its own, so nodes of the old one cannot join it by mistake.
+// A restore creates a new cluster from a backup in a new data directory. It is run by larder restore, and by a server's
+// first start with restore-from (first.go). It builds the directory that a cluster's last surviving node would have,
+// and then makes the node the only voter of each group, as a recovery does (recover.go). The new cluster has a new ID,
+// so nodes of the old one cannot join it by mistake. The steps are:
 //
-//  1. node.json gets the new identity, with the mark "restoring".
-//  2. Each shard gets the backup's state, and the entries of the archived log after it (restore_log.go).
-//  3. Slots that were moving between shards get one owner (restore_slots.go), and deadlines are moved if that is asked for
+//  1. Write the new identity to node.json, with "restoring" set.
+//  2. Install each shard's snapshot and replay the archived log after it (restore_log.go).
+//  3. Assign one owner to each migrating slot (restore_slots.go), and postpone expiry times if requested
 //     (restore_deadlines.go).
-//  4. The log of each shard begins with a configuration in which this node is the only voter.
-//  5. The meta group is created. Its document has the backup's shards and slots, and the users of the restored point in time.
-//  6. The mark is removed.
+//  4. Start each shard's log with a configuration in which this node is the only voter.
+//  5. Create the meta group, with the backup's shards and slots and the users of the restored point in time.
+//  6. Clear "restoring".
 //
-// If the process ends before the last step, no server starts on the folder. The same command, or the next start with restore-from, finishes the
-// restore. Shards that are complete are not read again.
+// If the process ends before the last step, no server starts on the directory. The same command, or the next start with
+// restore-from, resumes the restore without reading finished shards again.
 
-// RestoreOptions say what to restore.
+// RestoreOptions configures Restore.
 type RestoreOptions struct {
 	Plan *backup.Plan
 	Out  io.Writer
-	// Starting says that a server restores at its first start. Then the folder may have files that are no data, such as a configuration.
+	// Starting is set when a server restores at its first start. The directory may then contain files other than data,
+	// such as a configuration file.
 	Starting bool
-	// Files has the log and the stores, as node.Options.Files does; nil: the system's files.
+	// Files is the file system for the log and the stores, as in node.Options. The default is the operating system's.
 	Files vfs.FS
 }
 
-// ErrNotEmpty says that a folder is not empty.
-var ErrNotEmpty = errors.New("it is not empty: a backup is restored into a new folder")
+// ErrNotEmpty means that the target directory of a restore is not empty.
+var ErrNotEmpty = errors.New("it is not empty: a backup is restored into a new directory")
 
-// PlanRestore plans a restore into the folder that the configuration names. If one with the same target was interrupted there, it
-// goes on.
+// PlanRestore plans a restore into the configured data directory. If a restore was interrupted there, it returns the
+// plan that resumes it, or an error if the targets differ.
 func PlanRestore(ctx context.Context, c *config.Config, h *backup.History, t backup.Target) (*backup.Plan, error) {
 	id, known, err := node.LoadIdentity(c.Load().Dir)
 	switch {
@@ -68,7 +70,7 @@ func PlanRestore(ctx context.Context, c *config.Config, h *backup.History, t bac
 		goal = *id.Goal
 	}
 	if goal.Target != t.String() {
-		return nil, begunOtherwise(c.Load().Dir, id.Restoring, goal.Target)
+		return nil, conflictingRestoreError(c.Load().Dir, id.Restoring, goal.Target)
 	}
 	if err := h.ListFrom(ctx, id.Restoring); err != nil {
 		return nil, err
@@ -76,24 +78,27 @@ func PlanRestore(ctx context.Context, c *config.Config, h *backup.History, t bac
 	return h.Resume(id.Restoring, goal)
 }
 
-func begunOtherwise(dir, name, target string) error {
-	return fmt.Errorf("%s: a restore with backup %s was begun there, and its target was %s: finish it by running it again with the same options, or remove the folder", dir, name, target)
+// conflictingRestoreError reports that dir holds an interrupted restore of a different backup or target.
+func conflictingRestoreError(dir, name, target string) error {
+	return fmt.Errorf("%s: a restore with backup %s was begun there, and its target was %s: finish it by running it again with the same options, or remove the directory", dir, name, target)
 }
 
-// CheckRestore says whether a plan may be carried out in the folder that the configuration names. It changes nothing.
+// CheckRestore returns an error if the plan cannot be run in the configured data directory, because it is in use or
+// lacks space. It changes nothing.
 func CheckRestore(c *config.Config, p *backup.Plan) error {
-	_, err := restoredIdentity(c.Load().Dir, p, false)
+	_, err := identityForRestore(c.Load().Dir, p, false)
 	if err != nil {
 		return err
 	}
-	return checkRoom(c.Load().Dir, p)
+	return checkDiskSpace(c.Load().Dir, p)
 }
 
-// volumeFolders are what a file system has in its topmost folder from the beginning.
-var volumeFolders = []string{"lost+found", ".snapshot"}
+// volumeDirs are directories that a file system may have in its root from the start.
+var volumeDirs = []string{"lost+found", ".snapshot"}
 
-// restoredIdentity is the identity of the new node. A restore that was interrupted keeps the one it had drawn.
-func restoredIdentity(dir string, p *backup.Plan, starting bool) (id node.Identity, err error) {
+// identityForRestore returns a new random identity for the restored node, or the saved one of an interrupted restore.
+// It fails if dir is not empty or holds a different restore. starting is RestoreOptions.Starting.
+func identityForRestore(dir string, p *backup.Plan, starting bool) (id node.Identity, err error) {
 	id, known, err := node.LoadIdentity(dir)
 	switch {
 	case err != nil:
@@ -103,7 +108,7 @@ func restoredIdentity(dir string, p *backup.Plan, starting bool) (id node.Identi
 			id.Goal = &backup.Alone(p.Backup).Goal
 		}
 		if id.Restoring != p.Backup.Name || id.Goal.Target != p.Goal.Target {
-			err = begunOtherwise(dir, id.Restoring, id.Goal.Target)
+			err = conflictingRestoreError(dir, id.Restoring, id.Goal.Target)
 		}
 		return id, err
 	case known:
@@ -114,38 +119,39 @@ func restoredIdentity(dir string, p *backup.Plan, starting bool) (id node.Identi
 		return id, err
 	}
 	for _, e := range left {
-		ofVolume := e.IsDir() && slices.Contains(volumeFolders, e.Name())
+		ofVolume := e.IsDir() && slices.Contains(volumeDirs, e.Name())
 		if !node.IsStartFile(e.Name()) && !ofVolume && (!starting || node.IsData(e.Name())) {
-			return id, fmt.Errorf("%s: %w; there is %s", dir, ErrNotEmpty, e.Name())
+			return id, fmt.Errorf("%s: %w; it contains %s", dir, ErrNotEmpty, e.Name())
 		}
 	}
 	return node.Identity{Node: node.RandomHex(), Cluster: node.RandomHex(), Seed: p.Backup.Manifest.Document.Seed, Founder: true, Restoring: p.Backup.Name, Goal: &p.Goal}, nil
 }
 
-// Restore carries a plan out in the folder that the configuration names.
+// Restore runs a plan in the configured data directory, which it creates and locks.
 func Restore(ctx context.Context, c *config.Config, o RestoreOptions, log *slog.Logger) (err error) {
 	dir := c.Load().Dir
-	if _, err := restoredIdentity(dir, o.Plan, o.Starting); err != nil {
+	if _, err := identityForRestore(dir, o.Plan, o.Starting); err != nil {
 		return err
 	}
-	if err := checkRoom(dir, o.Plan); err != nil {
+	if err := checkDiskSpace(dir, o.Plan); err != nil {
 		return err
 	}
 	if err := node.MakeFolder(dir); err != nil {
-		return fmt.Errorf("the data folder cannot be made: %w", err)
+		return fmt.Errorf("the data directory cannot be created: %w", err)
 	}
-	folderLock, err := node.LockFolder(dir)
+	dirLock, err := node.LockFolder(dir)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, folderLock.Close()) }()
-	id, err := restoredIdentity(dir, o.Plan, o.Starting) // another restore may have ended just now
+	defer func() { err = errors.Join(err, dirLock.Close()) }()
+	id, err := identityForRestore(dir, o.Plan, o.Starting) // check again under the lock: another restore may have just finished
 	if err != nil {
 		return err
 	}
-	self := cluster.Node{ID: cluster.NodeID(id.Node), Client: nowhere, Peer: nowhere, Release: node.Version, FeatureLevel: engine.FeatureLevel}
+	self := cluster.Node{ID: cluster.NodeID(id.Node), Client: placeholderAddress, Peer: placeholderAddress, Release: node.Version, FeatureLevel: engine.FeatureLevel}
 	if err := restoreAs(ctx, c, id, self, o, log); err != nil {
-		if left, _ := os.ReadDir(dir); len(left) == 1 && node.IsStartFile(left[0].Name()) { // the folder is as it was
+		// only the lock file is left; remove it too
+		if left, _ := os.ReadDir(dir); len(left) == 1 && node.IsStartFile(left[0].Name()) {
 			err = errors.Join(err, os.Remove(filepath.Join(dir, left[0].Name())))
 		}
 		return err
@@ -154,7 +160,8 @@ func Restore(ctx context.Context, c *config.Config, o RestoreOptions, log *slog.
 	return id.Save(dir)
 }
 
-// restoreAs takes all steps but the last one: node.json says "restoring" when it returns. The caller holds the folder's lock.
+// restoreAs runs all steps except the last under the given identity, so "restoring" is still set when it succeeds. If
+// the backup turns out to be unusable, it empties the directory. The caller holds the directory's lock.
 func restoreAs(ctx context.Context, c *config.Config, id node.Identity, self cluster.Node, o RestoreOptions, log *slog.Logger) error {
 	dir := c.Load().Dir
 	if err := id.Save(dir); err != nil {
@@ -162,33 +169,35 @@ func restoreAs(ctx context.Context, c *config.Config, id node.Identity, self clu
 	}
 	n, err := node.OpenOffline(c, log, true, o.Files)
 	if err == nil {
-		r := &restoring{config: c, node: n, id: id, self: self, plan: o.Plan, out: o.Out}
+		r := &restoreJob{config: c, node: n, id: id, self: self, plan: o.Plan, out: o.Out}
 		err = errors.Join(r.run(ctx), n.Close(ctx))
 	}
-	if cannotContinue(err) && o.Plan.Backup.Reachable(ctx) == nil {
-		err = errors.Join(err, node.EmptyFolder(dir)) // the backup can be read, and is damaged: another one may be restored here
+	if isPermanent(err) && o.Plan.Backup.Reachable(ctx) == nil {
+		// the location is reachable, so the data is at fault; allow another restore here
+		err = errors.Join(err, node.EmptyFolder(dir))
 	}
 	return err
 }
 
-// cannotContinue says that a restore would end the same way if it went on.
-func cannotContinue(err error) bool {
-	return errors.Is(err, backup.ErrDamaged) || errors.Is(err, snapshot.ErrCorrupt) || errors.Is(err, errOwners)
+// isPermanent reports whether resuming the restore would fail with the same error.
+func isPermanent(err error) bool {
+	return errors.Is(err, backup.ErrDamaged) || errors.Is(err, snapshot.ErrCorrupt) || errors.Is(err, errSlotOwnership)
 }
 
-// restoring is one run of Restore.
-type restoring struct {
+// restoreJob is the state of one call of Restore.
+type restoreJob struct {
 	config *config.Config
 	node   *node.Offline
 	id     node.Identity
-	self   cluster.Node // as the document will have it
+	self   cluster.Node // this node's record for the cluster metadata
 	plan   *backup.Plan
 	out    io.Writer
 }
 
-func (r *restoring) run(ctx context.Context) error {
-	r.node.SetIdentity(r.id, nowhere)
-	owners, err := r.fillAll(ctx)
+// run performs steps 2 to 5 of a restore.
+func (r *restoreJob) run(ctx context.Context) error {
+	r.node.SetIdentity(r.id, placeholderAddress)
+	owners, err := r.loadShards(ctx)
 	if err != nil {
 		return err
 	}
@@ -198,7 +207,7 @@ func (r *restoring) run(ctx context.Context) error {
 	}
 	for i := range r.plan.Shards {
 		s := &r.plan.Shards[i]
-		if err := r.takeOver(ctx, s); err != nil {
+		if err := r.takeOverShard(ctx, s); err != nil {
 			return err
 		}
 	}
@@ -208,20 +217,21 @@ func (r *restoring) run(ctx context.Context) error {
 	return r.createMetaGroup(ctx, document)
 }
 
-// takeOver has the node go on with a shard as its only voter.
-func (r *restoring) takeOver(ctx context.Context, s *backup.ShardPlan) error {
+// takeOverShard postpones the shard's expiry times if requested, sets or clears its standby position, and starts its
+// Raft log with this node as the only voter. It prints the number of keys.
+func (r *restoreJob) takeOverShard(ctx context.Context, s *backup.ShardPlan) error {
 	id := s.State.ID
 	err := r.withEngine(s, func(e *engine.Engine) error {
-		forgotten, err := r.forgetFollowed(e)
+		forgotten, err := r.clearSourcePosition(e)
 		if err == nil {
-			err = r.moveDeadlines(ctx, e, id)
+			err = r.postponeExpiries(ctx, e, id)
 		}
 		if err != nil {
 			return err
 		}
-		begun, err := r.beginFollowing(e)
+		begun, err := r.setSourcePosition(e)
 		if index, term, _, _, _ := e.Durable(); err == nil && (forgotten || begun) {
-			err = saveAt(e, backup.Position{Index: index + 1, Term: term})
+			err = checkpointAt(e, backup.Position{Index: index + 1, Term: term})
 		}
 		if err != nil {
 			return err
@@ -235,42 +245,43 @@ func (r *restoring) takeOver(ctx context.Context, s *backup.ShardPlan) error {
 	if err != nil {
 		return err
 	}
-	_, _ = fmt.Fprintf(r.out, "shard %d: %d keys\n", id, keys) // a line that cannot be written changes nothing
+	_, _ = fmt.Fprintf(r.out, "shard %d: %d keys\n", id, keys) // progress output is best effort
 	return nil
 }
 
-// nowhere is the address of a node that does not listen. The node tells its own when it starts.
-const nowhere = "127.0.0.1:0"
+// placeholderAddress is the node's address while it is offline. The node publishes its real address when it starts.
+const placeholderAddress = "127.0.0.1:0"
 
-// withEngine opens a shard's engine for as long as it is worked on.
-func (r *restoring) withEngine(s *backup.ShardPlan, work func(*engine.Engine) error) error {
-	if err := r.node.WithEngine(s.State.ID, restoreFront, func() uint64 { return r.id.Seed }, work); err != nil {
+// withEngine opens a shard's engine, calls work, and closes the engine.
+func (r *restoreJob) withEngine(s *backup.ShardPlan, work func(*engine.Engine) error) error {
+	if err := r.node.WithEngine(s.State.ID, restoreFrontBytes, func() uint64 { return r.id.Seed }, work); err != nil {
 		return fmt.Errorf("shard %d: %w", s.State.ID, err)
 	}
 	return nil
 }
 
-// Shards that are filled at a time.
+// Limits on the number of shards that are loaded concurrently.
 const (
-	mostFilled = 4
-	fillMemory = 512 << 20 // bytes of memory for each
+	maxConcurrentLoads = 4
+	memoryPerLoad      = 512 << 20 // bytes
 )
 
-// filledAtOnce is how many shards may be filled at a time in so much memory; 0: it is not known.
-func filledAtOnce(memory int64) int {
+// loadConcurrency returns how many shards may be loaded concurrently with the given bytes of memory, where 0 means
+// unknown.
+func loadConcurrency(memory int64) int {
 	if memory <= 0 {
-		return mostFilled
+		return maxConcurrentLoads
 	}
-	return int(min(max(memory/fillMemory, 1), mostFilled))
+	return int(min(max(memory/memoryPerLoad, 1), maxConcurrentLoads))
 }
 
-// fillAll fills the stores of all shards, and returns the owners of the slots. The first error ends it.
-func (r *restoring) fillAll(ctx context.Context) (owners, error) {
+// loadShards loads all shards, several at a time, and returns their slot tables. It stops at the first error.
+func (r *restoreJob) loadShards(ctx context.Context) (slotOwners, error) {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
 	var mu lock.Leaf
 	var filling sync.WaitGroup
-	found, room := owners{}, make(chan struct{}, filledAtOnce(r.config.Memory()))
+	found, room := slotOwners{}, make(chan struct{}, loadConcurrency(r.config.Memory()))
 	for i := range r.plan.Shards {
 		s := &r.plan.Shards[i]
 		room <- struct{}{}
@@ -280,10 +291,10 @@ func (r *restoring) fillAll(ctx context.Context) (owners, error) {
 				return
 			}
 			err := r.withEngine(s, func(e *engine.Engine) error {
-				if err := r.fill(ctx, e, s); err != nil {
+				if err := r.loadShard(ctx, e, s); err != nil {
 					return err
 				}
-				slots := ownedBy(e)
+				slots := readShardSlots(e)
 				mu.Lock()
 				defer mu.Unlock()
 				found[s.State.ID] = slots
@@ -298,19 +309,21 @@ func (r *restoring) fillAll(ctx context.Context) (owners, error) {
 	return found, context.Cause(ctx)
 }
 
-// fill puts a shard's state into its store, as far as it is not there.
-func (r *restoring) fill(ctx context.Context, e *engine.Engine, s *backup.ShardPlan) error {
+// loadShard installs a shard's snapshot and replays the log up to the cut. It skips the work that an interrupted run
+// has completed.
+func (r *restoreJob) loadShard(ctx context.Context, e *engine.Engine, s *backup.ShardPlan) error {
 	index, _, _, _, ok := e.Durable()
 	if !ok || index < s.State.Index {
-		if err := install(ctx, e, r.plan.Backup, s.State); err != nil {
+		if err := installSnapshot(ctx, e, r.plan.Backup, s.State); err != nil {
 			return err
 		}
 	}
-	return r.replay(ctx, e, s)
+	return r.replayLog(ctx, e, s)
 }
 
-// install puts a backup's state of a shard in the place of what the engine has.
-func install(ctx context.Context, e *engine.Engine, b *backup.Backup, s *backup.Shard) (err error) {
+// installSnapshot replaces the engine's state with a shard's snapshot from a backup, after checking it against the
+// manifest.
+func installSnapshot(ctx context.Context, e *engine.Engine, b *backup.Backup, s *backup.Shard) (err error) {
 	stream := b.Open(ctx, s)
 	defer func() { err = errors.Join(err, stream.Close()) }()
 	staged, err := snapshot.Stage(e, b.Cluster, s.ID, stream)
@@ -319,16 +332,16 @@ func install(ctx context.Context, e *engine.Engine, b *backup.Backup, s *backup.
 	}
 	defer func() { err = errors.Join(err, staged.Discard()) }()
 	if h := staged.Header(); h.Index != s.Index || h.Term != s.Term || h.Seed != b.Manifest.Document.Seed {
-		return fmt.Errorf("%w: the stream stands at %d of term %d, the manifest says %d of %d", backup.ErrDamaged, h.Index, h.Term, s.Index, s.Term)
+		return fmt.Errorf("%w: the snapshot is at index %d, term %d, but the manifest has index %d, term %d", backup.ErrDamaged, h.Index, h.Term, s.Index, s.Term)
 	}
 	return staged.Install(ctx)
 }
 
-// createMetaGroup founds the meta group, with a document that says what the backup's did of shards and slots.
-func (r *restoring) createMetaGroup(ctx context.Context, before *cluster.Document) error {
+// createMetaGroup bootstraps the meta group with cluster metadata that keeps the shards and slots of before.
+func (r *restoreJob) createMetaGroup(ctx context.Context, before *cluster.Document) error {
 	d, err := cluster.Restored(*before, r.id.Cluster, r.self)
 	if err != nil {
-		return fmt.Errorf("the cluster's document: %w", err)
+		return fmt.Errorf("the cluster metadata: %w", err)
 	}
 	if d, err = r.withRestoredUsers(ctx, d); err != nil {
 		return err
@@ -342,16 +355,18 @@ func (r *restoring) createMetaGroup(ctx context.Context, before *cluster.Documen
 	if err != nil {
 		return err
 	}
-	if err := meta.Found(ctx, d); err != nil && !errors.Is(err, cluster.ErrRefused) { // refused: an interrupted run has done it
-		return fmt.Errorf("the cluster's document: %w", err)
+	// refused if an interrupted run already did it
+	if err := meta.Found(ctx, d); err != nil && !errors.Is(err, cluster.ErrRefused) {
+		return fmt.Errorf("the cluster metadata: %w", err)
 	}
 	return nil
 }
 
-// withRestoredUsers gives the document the users of the restored point in time, which may differ from the backup's.
-func (r *restoring) withRestoredUsers(ctx context.Context, d cluster.Document) (cluster.Document, error) {
+// withRestoredUsers returns d with the ACL users of the restored point in time, which may differ from the backup's. If
+// their record is damaged, it prints a warning and keeps the backup's users.
+func (r *restoreJob) withRestoredUsers(ctx context.Context, d cluster.Document) (cluster.Document, error) {
 	lines, found, err := r.plan.Users(ctx)
-	if errors.Is(err, backup.ErrDamaged) { // the data matters more
+	if errors.Is(err, backup.ErrDamaged) { // do not fail the restore of the data for this
 		_, _ = fmt.Fprintf(r.out, "warning: the ACL users are those of the backup, without later changes: %v\n", err)
 		return d, nil
 	}
@@ -361,29 +376,31 @@ func (r *restoring) withRestoredUsers(ctx context.Context, d cluster.Document) (
 	return d.WithUsers(lines)
 }
 
-// restoreFactor: restored data needs up to about twice the backup's size, because the store compresses less.
+// restoreFactor is the disk space that restored data may need, as a multiple of the backup's size. The store compresses
+// less than a backup.
 const restoreFactor = 2
 
-// checkRoom refuses a plan that the disk has no room for.
-func checkRoom(dir string, p *backup.Plan) error {
-	var took int64 // by an earlier run of the restore
+// checkDiskSpace returns an error if the disk of dir is too small for the plan. Files already in dir count as available
+// space.
+func checkDiskSpace(dir string, p *backup.Plan) error {
+	var used int64 // space used by an interrupted run
 	_ = filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error {
 		if err == nil && e.Type().IsRegular() {
 			if i, err := e.Info(); err == nil {
-				took += i.Size()
+				used += i.Size()
 			}
 		}
-		return nil // what cannot be read counts as nothing
+		return nil // ignore unreadable entries
 	})
-	for { // the folder need not be there yet
+	for { // find the nearest existing ancestor
 		if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) || dir == filepath.Dir(dir) {
 			break
 		}
 		dir = filepath.Dir(dir)
 	}
 	free, need := node.FreeOnDisk(dir), p.Size()*restoreFactor
-	if free >= 0 && free+took < need {
-		return fmt.Errorf("the disk of %s has %d MB free, and the backup needs %d MB: make room, or choose a folder on another disk", dir, free>>20, need>>20)
+	if free >= 0 && free+used < need {
+		return fmt.Errorf("the disk of %s has %d MB free, and the backup needs %d MB: make room, or choose a directory on another disk", dir, free>>20, need>>20)
 	}
 	return nil
 }

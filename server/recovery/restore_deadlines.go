@@ -14,22 +14,26 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// A restored key may be due already, and so may fields of a hash, since deadlines are moments. If it is asked for, all of them are moved by
-// the time that has passed since. Each has to be moved once, whenever the restore is interrupted. So the pass goes through the data in its order,
-// and the shard's index says how far it has come: after the cut, one stands for the slots that are settled (restore_slots.go), and
-// then one for each slot of each database. Checkpoints are taken between two slots.
+// Expiry times are absolute, so restored keys and hash fields may already have expired. On request, all expiry times
+// are postponed by the time that has passed since the restored state.
+//
+// Each must be postponed exactly once, even if the restore is interrupted. The pass therefore visits the keys in
+// storage order and records its progress in the shard's checkpoint index. The first index after the cut stands for slot
+// assignment (restore_slots.go), and each later index for one slot of one database. Checkpoints are taken only between
+// slots.
 
-// deadlineStep is how many deadlines an entry moves.
-const deadlineStep = 1000
+// expiriesPerEntry is the maximum number of expiry times that one entry postpones.
+const expiriesPerEntry = 1000
 
-// moveDeadlines moves the deadlines of a shard's keys and of their fields, those that were not moved yet.
-func (r *restoring) moveDeadlines(ctx context.Context, e *engine.Engine, shard uint32) error {
+// postponeExpiries adds Goal.Later to the expiry times of a shard's keys and hash fields. It skips those that had
+// expired in the restored state, would overflow, or were handled by an interrupted run.
+func (r *restoreJob) postponeExpiries(ctx context.Context, e *engine.Engine, shard uint32) error {
 	later := r.id.Goal.Later
 	if later == 0 {
 		return nil
 	}
 	done, term, _, _, _ := e.Durable()
-	first := r.id.Goal.Cuts[shard].Index + settleEntries + 1
+	first := r.id.Goal.Cuts[shard].Index + slotAssignmentEntries + 1
 	last := first + keyspace.Databases*keyspace.SlotCount
 	if done >= last {
 		return nil
@@ -48,10 +52,11 @@ func (r *restoring) moveDeadlines(ctx context.Context, e *engine.Engine, shard u
 		b, n = &engine.Batch{}, 0
 		return nil
 	}
-	moves := func(deadline, last int64) bool { return deadline >= now && deadline <= last-later } // else it is over, or never comes
+	// neither expired nor too large to postpone
+	moves := func(deadline, last int64) bool { return deadline >= now && deadline <= last-later }
 	move := func(db int, words ...[]byte) error {
 		b.AddWrite(command.Lookup(words[0]), db, words)
-		if n++; n == deadlineStep {
+		if n++; n == expiriesPerEntry {
 			return flush()
 		}
 		return ctx.Err()
@@ -61,14 +66,14 @@ func (r *restoring) moveDeadlines(ctx context.Context, e *engine.Engine, shard u
 		index := first + uint64(rank[db])*keyspace.SlotCount + uint64(keyspace.Slot(key))
 		fields := value.FirstDeadline(x.Kind, x.Enc, x.Value) != 0
 		if index <= done || x.Expire == 0 && !fields || x.Expire != 0 && x.Expire < now {
-			return nil // moved, has none, or is gone
+			return nil // already postponed, no expiry, or expired
 		}
 		if index > at {
 			if err := flush(); err != nil {
 				return err
 			}
-			if size >= restoreLog || isFull(e) {
-				if err := saveAt(e, backup.Position{Index: at, Term: term}); err != nil {
+			if size >= checkpointLogBytes || needsCheckpoint(e) {
+				if err := checkpointAt(e, backup.Position{Index: at, Term: term}); err != nil {
 					return err
 				}
 				size = 0
@@ -83,7 +88,7 @@ func (r *restoring) moveDeadlines(ctx context.Context, e *engine.Engine, shard u
 		if !fields {
 			return nil
 		}
-		for f := range tx.Hash(db, key).Fields() { // as they all were when the pass began
+		for f := range tx.Hash(db, key).Fields() { // the fields as of the start of the pass
 			if f.Deadline == 0 || !moves(f.Deadline, collection.LastDeadline) {
 				continue
 			}
@@ -97,7 +102,7 @@ func (r *restoring) moveDeadlines(ctx context.Context, e *engine.Engine, shard u
 		err = flush()
 	}
 	if err != nil {
-		return fmt.Errorf("move the deadlines: %w", err)
+		return fmt.Errorf("postpone expiry times: %w", err)
 	}
-	return saveAt(e, backup.Position{Index: last, Term: term})
+	return checkpointAt(e, backup.Position{Index: last, Term: term})
 }

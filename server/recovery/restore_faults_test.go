@@ -28,9 +28,9 @@ import (
 // logged is a cluster with two backups and a log of several stretches, and small steps between checkpoints.
 func logged(t *testing.T, bucket backup.Bucket) *lived {
 	t.Helper()
-	before := restoreLog
-	restoreLog = 3000
-	t.Cleanup(func() { restoreLog = before })
+	before := checkpointLogBytes
+	checkpointLogBytes = 3000
+	t.Cleanup(func() { checkpointLogBytes = before })
 	l := live(t, bucket, 1)
 	s := l.shards[1]
 	for part := range 4 {
@@ -195,8 +195,8 @@ func (f *filling) on(t *testing.T, fs vfs.FS) (sum string, err error) {
 	if err != nil {
 		return "", err
 	}
-	r := &restoring{plan: f.plan, id: node.Identity{Goal: &f.plan.Goal}}
-	if err = r.fill(t.Context(), e, &f.plan.Shards[0]); err == nil {
+	r := &restoreJob{plan: f.plan, id: node.Identity{Goal: &f.plan.Goal}}
+	if err = r.loadShard(t.Context(), e, &f.plan.Shards[0]); err == nil {
 		sum, err = sumOf(e)
 	}
 	return sum, errors.Join(err, e.Close())

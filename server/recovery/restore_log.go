@@ -11,14 +11,15 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
-// Bounds of what a restore applies between two checkpoints. So its memory is bounded, and if it is interrupted it goes on from
-// the last one.
-const restoreFront = 256 << 20 // bytes of keys in memory
+// Limits on the work between two checkpoints. They bound a restore's memory, and the work that it repeats after an
+// interruption.
+const restoreFrontBytes = 256 << 20 // bytes of keys in memory
 
-var restoreLog = 64 << 20 // bytes of entries; tests lower it
+var checkpointLogBytes = 64 << 20 // bytes of entries; tests lower it
 
-// replay applies what the archived log has after the state in the engine, up to the plan's cut.
-func (r *restoring) replay(ctx context.Context, e *engine.Engine, s *backup.ShardPlan) error {
+// replayLog applies the archived entries after the engine's checkpoint, up to the shard's cut. It fails if the log ends
+// before a cut that is given as an index.
+func (r *restoreJob) replayLog(ctx context.Context, e *engine.Engine, s *backup.ShardPlan) error {
 	index, _, _, _, _ := e.Durable()
 	cut := r.id.Goal.Cuts[s.State.ID]
 	if r.id.Goal.Fixed || cut.Index > 0 && index >= cut.Index || cut.Index == 0 && len(s.Log) == 0 {
@@ -28,20 +29,21 @@ func (r *restoring) replay(ctx context.Context, e *engine.Engine, s *backup.Shar
 		return err
 	}
 	if index, _, _, _, _ = e.Durable(); index < cut.Index {
-		return fmt.Errorf("%w: the log ends at entry %d, and goes to entry %d where it is to be restored", backup.ErrDamaged, index, cut.Index)
+		return fmt.Errorf("%w: the log ends at entry %d, but the restore needs it up to entry %d", backup.ErrDamaged, index, cut.Index)
 	}
 	return nil
 }
 
-// applyEntries applies archived entries that follow the engine's checkpoint, and ends with another one. With enough it stops after the
-// first entry that is. Entries that were applied before an error stay.
-func applyEntries(e *engine.Engine, entries iter.Seq2[backup.Entry, error], enough func() bool) error {
+// applyEntries applies archived entries that follow the engine's checkpoint, taking checkpoints periodically and at the
+// end. If done is not nil, it stops after the first entry for which done returns true. If reading an entry fails, the
+// earlier ones are still checkpointed.
+func applyEntries(e *engine.Engine, entries iter.Seq2[backup.Entry, error], done func() bool) error {
 	var at backup.Position
 	at.Index, at.Term, _, _, _ = e.Durable()
 	size := 0
 	for entry, err := range entries {
 		if err != nil {
-			return errors.Join(err, saveAt(e, at))
+			return errors.Join(err, checkpointAt(e, at))
 		}
 		if entry.Data != nil {
 			if err := e.Apply(entry.Index, entry.Term, entry.Data, nil); err != nil {
@@ -49,29 +51,31 @@ func applyEntries(e *engine.Engine, entries iter.Seq2[backup.Entry, error], enou
 			}
 		}
 		at = backup.Position{Index: entry.Index, Term: entry.Term}
-		if size += len(entry.Data); size >= restoreLog || isFull(e) {
-			if err := saveAt(e, at); err != nil {
+		if size += len(entry.Data); size >= checkpointLogBytes || needsCheckpoint(e) {
+			if err := checkpointAt(e, at); err != nil {
 				return err
 			}
 			size = 0
 		}
-		if enough != nil && enough() {
+		if done != nil && done() {
 			break
 		}
 	}
-	return saveAt(e, at)
+	return checkpointAt(e, at)
 }
 
-// isFull says that the engine has more in memory than it should, and cannot drop it before a checkpoint.
-func isFull(e *engine.Engine) bool {
+// needsCheckpoint frees as much of the front as it can, and reports whether memory pressure is still so high that only
+// a checkpoint can relieve it.
+func needsCheckpoint(e *engine.Engine) bool {
 	keys := e.Keys()
 	for keys.Pressure() != keyspace.Easy && keys.Upkeep() {
 	}
 	return keys.Pressure() == keyspace.Hard
 }
 
-// saveAt takes a checkpoint at an entry, unless there is one.
-func saveAt(e *engine.Engine, at backup.Position) error {
+// checkpointAt takes a checkpoint at the given position and then runs the keyspace's upkeep. It does nothing if the
+// last checkpoint is at or beyond that index.
+func checkpointAt(e *engine.Engine, at backup.Position) error {
 	index, _, configuration, configurationIndex, _ := e.Durable()
 	if at.Index <= index {
 		return nil

@@ -14,43 +14,45 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 )
 
-// Shards are cut each by its own clock, and slots may have been on their way between two of them. The shards' own states name the
-// owner of a slot (keyspace/slots.go):
+// Each shard is cut by its own clock, so a slot may have been migrating between two of them. The shards' slot states
+// determine its owner (keyspace/slots.go):
 //
-//	one owns it                        it is his; what others hold of it is dropped
-//	none owns it, one has it frozen    the same: the other had not taken it yet
-//	none has it, one is importing it   that one was cut too early: its log is followed until it owns the slot
-//	two own it                         one was cut too early, and cannot be told from the other: there is no such restore
+//	one shard owns it                     that shard keeps it; other shards drop their copies
+//	none owns it, one has it frozen       that shard keeps it: the target had not taken over yet
+//	neither, but one is importing it      that shard was cut too early; replay its log until it owns the slot
+//	two shards own it                     one was cut too early, but it is unknown which; the restore fails
 //
-// So no migration is left when the new cluster begins, and its document has the slots as the shards have them.
+// The new cluster thus starts without migrations, and its metadata matches the shards' slot states.
 
-var errOwners = errors.New("the shards do not fit together at this moment")
+var errSlotOwnership = errors.New("the shards' slots are inconsistent at this point in time")
 
-// settleEntries is how many entries after the cut stand for all of that.
-const settleEntries = 1
+// slotAssignmentEntries is the number of log indexes after the cut that are reserved for ending migrations.
+const slotAssignmentEntries = 1
 
-// owners are the shards' slots, by shard.
-type owners map[uint32]*owned
+// slotOwners maps each shard to its slot state.
+type slotOwners map[uint32]*shardSlots
 
-type owned struct {
-	slots *keyspace.SlotTable
-	last  uint64 // the greatest number of a migration that it has seen
-	index uint64 // of the checkpoint
+// shardSlots is a shard's slot state as of a checkpoint.
+type shardSlots struct {
+	slots         *keyspace.SlotTable
+	lastMigration uint64 // the highest migration ID that the shard has seen
+	index         uint64 // of the checkpoint
 }
 
-func ownedBy(e *engine.Engine) *owned {
+func readShardSlots(e *engine.Engine) *shardSlots {
 	index, _, _, _, _ := e.Durable()
-	return &owned{slots: e.Keys().Slots(), last: e.Keys().LastMigration(), index: index}
+	return &shardSlots{slots: e.Keys().Slots(), lastMigration: e.Keys().LastMigration(), index: index}
 }
 
-// of returns the shard that owns a slot; 0: none. importing is then the shard that imports it.
-func (o owners) of(slot uint16) (owner, importing uint32, err error) {
+// ownerOf returns the shard that owns the slot or else has it frozen, and the shard that is importing it. Either is 0
+// if there is none. It fails if two shards own the slot.
+func (o slotOwners) ownerOf(slot uint16) (owner, importing uint32, err error) {
 	var frozen uint32
 	for shard, has := range o {
 		switch has.slots.State(slot) {
 		case keyspace.Owned:
 			if owner != 0 {
-				return 0, 0, fmt.Errorf("%w: slot %d belongs to shard %d and to shard %d; choose another moment", errOwners, slot, owner, shard)
+				return 0, 0, fmt.Errorf("%w: slot %d belongs to shard %d and to shard %d; choose another time", errSlotOwnership, slot, owner, shard)
 			}
 			owner = shard
 		case keyspace.Frozen:
@@ -65,12 +67,13 @@ func (o owners) of(slot uint16) (owner, importing uint32, err error) {
 	return owner, importing, nil
 }
 
-// assignSlots sees to it that each slot has one owner, and returns the cluster's document for that.
-func (r *restoring) assignSlots(ctx context.Context, o owners) (*cluster.Document, error) {
+// assignSlots gives each slot exactly one owner, persists the final cuts and ends all migrations. It returns the
+// backup's cluster metadata with the resulting slot ranges.
+func (r *restoreJob) assignSlots(ctx context.Context, o slotOwners) (*cluster.Document, error) {
 	var has [keyspace.SlotCount]uint32
 	for slot := range has {
 		for has[slot] == 0 {
-			owner, importing, err := o.of(uint16(slot))
+			owner, importing, err := o.ownerOf(uint16(slot))
 			if err != nil {
 				return nil, err
 			}
@@ -82,9 +85,9 @@ func (r *restoring) assignSlots(ctx context.Context, o owners) (*cluster.Documen
 			}
 		}
 	}
-	for slot := range has { // which a shard that was followed may have given away
-		if owner, _, err := o.of(uint16(slot)); err != nil || owner != has[slot] {
-			return nil, errors.Join(fmt.Errorf("%w: slot %d goes on to another shard; choose another moment", errOwners, slot), err)
+	for slot := range has { // further replay may have moved a slot that was already assigned
+		if owner, _, err := o.ownerOf(uint16(slot)); err != nil || owner != has[slot] {
+			return nil, errors.Join(fmt.Errorf("%w: slot %d moves on to another shard; choose another time", errSlotOwnership, slot), err)
 		}
 	}
 	if err := r.saveCuts(o); err != nil {
@@ -94,8 +97,8 @@ func (r *restoring) assignSlots(ctx context.Context, o owners) (*cluster.Documen
 	d.Migrations = nil
 	for i := range d.Shards {
 		s := &d.Shards[i]
-		s.Slots = rangesOf(func(slot uint16) bool { return has[slot] == s.ID })
-		d.NextID = max(d.NextID, o[s.ID].last+1)
+		s.Slots = slotRanges(func(slot uint16) bool { return has[slot] == s.ID })
+		d.NextID = max(d.NextID, o[s.ID].lastMigration+1)
 	}
 	for i := range r.plan.Shards {
 		if err := r.endMigrations(&r.plan.Shards[i], o, &has); err != nil {
@@ -105,28 +108,28 @@ func (r *restoring) assignSlots(ctx context.Context, o owners) (*cluster.Documen
 	return &d, d.Validate()
 }
 
-// replayUntilOwned has a shard go on until it owns a slot.
-func (r *restoring) replayUntilOwned(ctx context.Context, o owners, shard uint32, slot uint16) error {
+// replayUntilOwned replays a shard's log beyond its cut until the shard owns the slot, and updates o.
+func (r *restoreJob) replayUntilOwned(ctx context.Context, o slotOwners, shard uint32, slot uint16) error {
 	i := slices.IndexFunc(r.plan.Shards, func(s backup.ShardPlan) bool { return s.State.ID == shard })
 	if i < 0 {
-		return fmt.Errorf("%w: no shard of the backup has slot %d; choose another moment, or a later backup", errOwners, slot)
+		return fmt.Errorf("%w: no shard of the backup has slot %d; choose another time, or a later backup", errSlotOwnership, slot)
 	}
 	s := &r.plan.Shards[i]
 	return r.withEngine(s, func(e *engine.Engine) error {
-		is := func() bool { return e.Keys().Slots().State(slot) == keyspace.Owned }
-		if err := applyEntries(e, r.plan.Beyond(ctx, s, o[shard].index), is); err != nil {
+		isOwned := func() bool { return e.Keys().Slots().State(slot) == keyspace.Owned }
+		if err := applyEntries(e, r.plan.Beyond(ctx, s, o[shard].index), isOwned); err != nil {
 			return err
 		}
-		if !is() {
-			return fmt.Errorf("%w: slot %d was on its way to this shard, and the log ends before it came there; choose an earlier moment", errOwners, slot)
+		if !isOwned() {
+			return fmt.Errorf("%w: slot %d was migrating to this shard, and the log ends before it arrived; choose an earlier time", errSlotOwnership, slot)
 		}
-		o[shard] = ownedBy(e)
+		o[shard] = readShardSlots(e)
 		return nil
 	})
 }
 
-// saveCuts notes at which entries the shards' logs end, so that a restore that goes on takes no others.
-func (r *restoring) saveCuts(o owners) error {
+// saveCuts persists the index that each shard has reached, so that a resumed restore replays no further entries.
+func (r *restoreJob) saveCuts(o slotOwners) error {
 	g := r.id.Goal
 	if g.Fixed {
 		return nil
@@ -138,8 +141,9 @@ func (r *restoring) saveCuts(o owners) error {
 	return r.id.Save(r.config.Load().Dir)
 }
 
-// endMigrations ends what migrations have left in a shard: it owns the slots that it has, and the others are foreign and empty.
-func (r *restoring) endMigrations(s *backup.ShardPlan, o owners, has *[keyspace.SlotCount]uint32) error {
+// endMigrations resolves a shard's frozen and importing slots. Afterwards the shard owns the slots that has assigns to
+// it, and holds no data of the others.
+func (r *restoreJob) endMigrations(s *backup.ShardPlan, o slotOwners, has *[keyspace.SlotCount]uint32) error {
 	shard, cut := s.State.ID, r.id.Goal.Cuts[s.State.ID].Index
 	t := o[shard].slots
 	if o[shard].index > cut || !t.Any(keyspace.Frozen) && !t.Any(keyspace.Importing) {
@@ -152,14 +156,14 @@ func (r *restoring) endMigrations(s *backup.ShardPlan, o owners, has *[keyspace.
 		}
 	}
 	return r.withEngine(s, func(e *engine.Engine) error {
-		if _, err := r.forgetFollowed(e); err != nil {
+		if _, err := r.clearSourcePosition(e); err != nil {
 			return err
 		}
 		_, term, _, _, _ := e.Durable()
-		at := backup.Position{Index: cut + settleEntries, Term: term}
+		at := backup.Position{Index: cut + slotAssignmentEntries, Term: term}
 		for _, id := range migrations {
 			mine := func(state keyspace.SlotState, stays bool) []keyspace.SlotRange {
-				return rangesOf(func(slot uint16) bool {
+				return slotRanges(func(slot uint16) bool {
 					return t.Migration(slot) == id && t.State(slot) == state && (has[slot] == shard) == stays
 				})
 			}
@@ -175,33 +179,34 @@ func (r *restoring) endMigrations(s *backup.ShardPlan, o owners, has *[keyspace.
 			}
 			attempt := e.Keys().Attempt(id) + 1
 			for _, s := range steps {
-				if err := step(e, at, command.SlotsArgs(s.step, id, attempt, s.slots), len(s.slots)); err != nil {
+				if err := applyMigrationStep(e, at, command.SlotsArgs(s.step, id, attempt, s.slots), len(s.slots)); err != nil {
 					return fmt.Errorf("migration %d: %s: %w", id, s.step, err)
 				}
 			}
 		}
-		return saveAt(e, at)
+		return checkpointAt(e, at)
 	})
 }
 
-// step has the engine do a step of a migration, if it is about any slots, until nothing is left of it.
-func step(e *engine.Engine, at backup.Position, args [][]byte, slots int) error {
+// applyMigrationStep applies a migration command repeatedly until its reply shows that no work remains. It does nothing
+// if slots is 0.
+func applyMigrationStep(e *engine.Engine, at backup.Position, args [][]byte, slots int) error {
 	for left := int64(slots); left > 0; {
-		told := &stepReply{Writer: reply.Discard}
-		b := &engine.Batch{Replies: told}
+		result := &stepReply{Writer: reply.Discard}
+		b := &engine.Batch{Replies: result}
 		b.AddWrite(command.Lookup(args[0]), 0, args)
 		if err := e.Apply(at.Index, at.Term, b.Seal(engine.Header{Clock: e.Clock()}), b); err != nil {
 			return err
 		}
-		if told.err != nil {
-			return told.err
+		if result.err != nil {
+			return result.err
 		}
-		left = told.left
+		left = result.left
 	}
 	return nil
 }
 
-// stepReply is the reply to a step.
+// stepReply captures the reply to a migration command: the remaining work, or an error.
 type stepReply struct {
 	reply.Writer
 	left int64
@@ -213,12 +218,12 @@ func (s *stepReply) End(int)                {}
 func (s *stepReply) Int(n int64)            { s.left = n }
 func (s *stepReply) Error(text string)      { s.err = command.SlotError(text) }
 
-// rangesOf are the slots that are meant.
-func rangesOf(meant func(slot uint16) bool) []keyspace.SlotRange {
+// slotRanges returns the slots for which match is true, as sorted ranges.
+func slotRanges(match func(slot uint16) bool) []keyspace.SlotRange {
 	list := []keyspace.SlotRange{}
 	for slot := range uint16(keyspace.SlotCount) {
 		switch n := len(list); {
-		case !meant(slot):
+		case !match(slot):
 		case n > 0 && list[n-1].To+1 == slot:
 			list[n-1].To = slot
 		default:

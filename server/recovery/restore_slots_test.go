@@ -78,7 +78,7 @@ func TestSlotsHaveOneOwner(t *testing.T) {
 			for moment := first; moment <= begun+30; moment += 10 {
 				dir := filepath.Join(t.TempDir(), "data")
 				err := l.restore(dir, backup.Target{At: time.UnixMilli(moment)})
-				if err != nil && strings.Contains(err.Error(), "choose another moment") {
+				if err != nil && strings.Contains(err.Error(), "choose another time") {
 					refused++
 					continue
 				}

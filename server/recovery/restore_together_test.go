@@ -55,8 +55,8 @@ func TestShardsAreRestoredTogether(t *testing.T) {
 	m := &meeting{Bucket: b, shards: map[string]*sync.Once{"/shard-1/": {}, "/shard-2/": {}}}
 	m.all.Add(2)
 	must(t, restoreFrom(t, m, filepath.Join(t.TempDir(), "data"), backup.Target{}))
-	for memory, want := range map[int64]int{0: mostFilled, 1: 1, 2 * fillMemory: 2, 1 << 50: mostFilled} {
-		if n := filledAtOnce(memory); n != want {
+	for memory, want := range map[int64]int{0: maxConcurrentLoads, 1: 1, 2 * memoryPerLoad: 2, 1 << 50: maxConcurrentLoads} {
+		if n := loadConcurrency(memory); n != want {
 			t.Errorf("%d at a time in %d bytes, not %d", n, memory, want)
 		}
 	}

@@ -20,14 +20,16 @@ import (
 	"github.com/larder-db/larder/server/node"
 )
 
-// A standby cluster begins with a backup of its source, restored as any other, but without the log after it. Each shard then stores the position
-// of the backup in the source's log, and the leaders of the new cluster apply the later entries (server/node/standby.go).
+// A standby cluster starts from a backup of its source, restored without the archived log. Each shard then records the
+// backup's position in the source's log, and the new cluster's leaders apply the later entries
+// (server/node/standby.go).
 
-var errSourceFollowed = errors.New("the source has no backup from after its own promotion: run larder backup now there, or wait until that has ended")
+var errSourceWasStandby = errors.New("the source has no backup from after its own promotion: run larder backup now there, or wait until that has ended")
 
-// firstOfStandby names the backup that a standby cluster begins with: the newest one that is not later than until, or else the oldest. restoring is
-// the backup of an interrupted restore. Backups of a source that was itself a standby do not count, because the log after them cannot be followed.
-func firstOfStandby(h *backup.History, restoring string, until time.Time) (name string, err error) {
+// chooseStandbyBackup returns the name of the backup from which a standby starts: the newest intact one at or before
+// until, or else the oldest. If restoring is set, it names the backup of an interrupted restore and is returned as is.
+// Backups taken while the source was itself a standby are skipped, because the log after them cannot be followed.
+func chooseStandbyBackup(h *backup.History, restoring string, until time.Time) (name string, err error) {
 	if restoring != "" {
 		return restoring, nil
 	}
@@ -35,8 +37,8 @@ func firstOfStandby(h *backup.History, restoring string, until time.Time) (name 
 		switch {
 		case !b.Whole():
 		case b.Manifest.Document.Source != "":
-			err = errSourceFollowed
-		case name == "" || momentOf(b) <= until.UnixMilli():
+			err = errSourceWasStandby
+		case name == "" || backupTime(b) <= until.UnixMilli():
 			name = b.Name
 		}
 	}
@@ -46,25 +48,27 @@ func firstOfStandby(h *backup.History, restoring string, until time.Time) (name 
 	return "", cmp.Or(err, fmt.Errorf("%w: none is whole", backup.ErrNoBackup))
 }
 
-// momentOf is the time up to which a backup has all writes, Unix milliseconds.
-func momentOf(b *backup.Backup) int64 { return cmp.Or(b.Manifest.Marked, b.Manifest.Begun) }
+// backupTime returns the time up to which a backup has all writes, in Unix milliseconds.
+func backupTime(b *backup.Backup) int64 { return cmp.Or(b.Manifest.Marked, b.Manifest.Begun) }
 
-// asStandby makes a restored document that of a standby cluster. Its numbers of replicas are its own, since it has other nodes than its source.
+// asStandby converts restored cluster metadata into that of a standby of the backup's cluster. The replica counts come
+// from the local configuration, since the standby has different nodes than its source.
 func asStandby(d cluster.Document, b *backup.Backup, own *config.Cluster) (cluster.Document, error) {
-	d.Source, d.Mark = b.Cluster, &cluster.StandbyMark{Cut: cluster.Cut{Time: momentOf(b)}, Before: momentOf(b)}
+	d.Source, d.Mark = b.Cluster, &cluster.StandbyMark{Cut: cluster.Cut{Time: backupTime(b)}, Before: backupTime(b)}
 	d.ReplicationFactor = own.Replicas
 	d, err := cluster.SetReadReplicas{Replicas: own.ReadReplicas}.Apply(d)
 	if err != nil {
 		return d, fmt.Errorf("read-replicas: %w", err)
 	}
 	users := cluster.FollowUsers{Users: d.Users.Lines()}
-	d.Users = nil // whether they came from the source's files does not matter here
+	d.Users = nil // discard whether the users came from the source's files
 	return users.Apply(d)
 }
 
-// forgetFollowed removes a shard's position in another cluster's log, if the backup is one of a standby cluster: the steps of a restore are refused otherwise. The
-// caller takes a checkpoint if it has forgotten something.
-func (r *restoring) forgetFollowed(e *engine.Engine) (forgotten bool, err error) {
+// clearSourcePosition removes the standby position that a shard inherits from a backup of a standby, because the engine
+// rejects the restore's commands while one is set. It keeps a position that this restore has set. It reports whether it
+// changed the state, in which case the caller must take a checkpoint.
+func (r *restoreJob) clearSourcePosition(e *engine.Engine) (changed bool, err error) {
 	before := e.Keys().Following()
 	if before == nil || r.config.Load().Backup.FollowFrom != "" && before.Cluster == r.plan.Backup.Cluster {
 		return false, nil
@@ -73,22 +77,25 @@ func (r *restoring) forgetFollowed(e *engine.Engine) (forgotten bool, err error)
 	return true, e.Apply(index, term, engine.Follow(before.Index, nil, nil).Seal(engine.Header{Clock: e.Clock()}), nil)
 }
 
-// beginFollowing has a shard of a standby cluster note where it is in the source's log.
-func (r *restoring) beginFollowing(e *engine.Engine) (begun bool, err error) {
+// setSourcePosition records the shard's position in the source's log, if the node is a standby and has none yet. It
+// reports whether it changed the state.
+func (r *restoreJob) setSourcePosition(e *engine.Engine) (changed bool, err error) {
 	if r.config.Load().Backup.FollowFrom == "" || e.Keys().Following() != nil {
 		return false, nil
 	}
 	index, term, _, _, _ := e.Durable()
-	at := &keyspace.Followed{Cluster: r.plan.Backup.Cluster, Index: index, Term: term, Clock: e.Clock(), Moment: momentOf(r.plan.Backup)}
+	at := &keyspace.Followed{Cluster: r.plan.Backup.Cluster, Index: index, Term: term, Clock: e.Clock(), Moment: backupTime(r.plan.Backup)}
 	return true, e.Apply(index, term, engine.Follow(0, nil, at).Seal(engine.Header{Clock: e.Clock()}), nil)
 }
 
-// sourceCopy is the folder in the data folder that has a backup of the source while that is restored, if it comes from a node.
-const sourceCopy = "source-backup"
+// sourceCopyDir is the subdirectory of the data directory that holds a temporary backup of a directly followed source
+// during the restore.
+const sourceCopyDir = "source-backup"
 
-// copySource takes a backup of the cluster that a standby follows directly, unless an interrupted restore has one already.
+// copySource backs up the cluster that a standby follows directly into sourceCopyDir, and opens that location. It
+// reuses an intact backup left by an interrupted restore.
 func copySource(ctx context.Context, c *config.Config, api *cluster.AdminClient) (*backup.Place, error) {
-	dir := filepath.Join(c.Load().Dir, sourceCopy)
+	dir := filepath.Join(c.Load().Dir, sourceCopyDir)
 	bucket := backup.OpenFolder(vfs.Default, dir)
 	if place, err := backup.Open(ctx, bucket); err == nil {
 		if list, err := place.List(ctx, ""); err == nil && slices.ContainsFunc(list, (*backup.Backup).Whole) {
@@ -104,7 +111,7 @@ func copySource(ctx context.Context, c *config.Config, api *cluster.AdminClient)
 	return backup.Open(ctx, bucket)
 }
 
-// dropCopy removes what copySource has stored.
-func dropCopy(c *config.Config) error {
-	return os.RemoveAll(filepath.Join(c.Load().Dir, sourceCopy))
+// removeSourceCopy deletes the backup that copySource stored, if any.
+func removeSourceCopy(c *config.Config) error {
+	return os.RemoveAll(filepath.Join(c.Load().Dir, sourceCopyDir))
 }

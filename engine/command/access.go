@@ -7,16 +7,17 @@ import (
 	"github.com/larder-db/larder/engine/value/document"
 )
 
-// UseOf is what a full command does with the keys of one of its specifications. For some commands that depends on their arguments.
+// UseOf returns how a call with the given arguments uses the keys of specification k. The result differs from k.Use for
+// SET, BITFIELD and JSON writes.
 func (c *Command) UseOf(k *KeySpec, args [][]byte) KeyUse {
 	switch {
-	case c.writesJSON() && c.hasConditions(args):
+	case c.writesJSON() && c.hasFilterPath(args):
 		return k.Use | Access
 	case k.Use&VariableFlags == 0:
 		return k.Use
 	case c.Name == "SET" && !slices.ContainsFunc(args[min(3, len(args)):], func(arg []byte) bool { return isWord(arg, "GET") }):
 		return OW | Update
-	case c.Name == "BITFIELD" && onlyGets(args[min(2, len(args)):]):
+	case c.Name == "BITFIELD" && bitFieldOnlyReads(args[min(2, len(args)):]):
 		return RO | Access
 	}
 	return k.Use &^ VariableFlags
@@ -24,8 +25,9 @@ func (c *Command) UseOf(k *KeySpec, args [][]byte) KeyUse {
 
 func (c *Command) writesJSON() bool { return c.Flags&Write != 0 && c.Group == "json" }
 
-// hasConditions reports whether a JSON write has a path with a condition. Its reply then depends on the document's values.
-func (c *Command) hasConditions(args [][]byte) bool {
+// hasFilterPath reports whether a JSON write has a path that may contain a filter expression. The reply then reveals
+// values of the document.
+func (c *Command) hasFilterPath(args [][]byte) bool {
 	for i := 2; i < len(args); i += 3 {
 		if document.MayHaveCondition(args[i]) {
 			return true
@@ -37,8 +39,8 @@ func (c *Command) hasConditions(args [][]byte) bool {
 	return false
 }
 
-// legacyAccess changes the result of KeyAccess to that of entries below exactModules.
-func (c *Command) legacyAccess(keys []rights.Key) {
+// applyLegacyAccess rewrites the result of KeyAccess to the permissions that entries below levelExactModules require.
+func (c *Command) applyLegacyAccess(keys []rights.Key) {
 	for i := range keys {
 		if c.writesJSON() {
 			keys[i].Access = c.Keys[0].Use.access()
@@ -48,8 +50,9 @@ func (c *Command) legacyAccess(keys []rights.Key) {
 	}
 }
 
-// onlyGets says whether the operations of BITFIELD change nothing. Unknown words count as changes, as in Redis.
-func onlyGets(args [][]byte) bool {
+// bitFieldOnlyReads reports whether the BITFIELD subcommands in args change nothing. As in Redis, an unknown subcommand
+// counts as a write.
+func bitFieldOnlyReads(args [][]byte) bool {
 	for len(args) > 0 {
 		switch {
 		case isWord(args[0], "GET") && len(args) >= 3:
@@ -63,7 +66,7 @@ func onlyGets(args [][]byte) bool {
 	return true
 }
 
-// access is what somebody must be allowed to do with a key that is used so.
+// access returns the ACL permissions that this use of a key requires.
 func (u KeyUse) access() (a rights.Access) {
 	if u&Access != 0 {
 		a = rights.Read
@@ -74,25 +77,26 @@ func (u KeyUse) access() (a rights.Access) {
 	return a
 }
 
-// OneKey says that the command always names one key, at position 1, and what it does with it.
+// OneKey returns the required permissions if the command always has exactly one key, at position 1, and the permissions
+// do not depend on the arguments. Otherwise ok is false.
 func (c *Command) OneKey() (access rights.Access, ok bool) {
-	if len(c.Keys) != 1 || !c.Keys[0].isOne() || c.Keys[0].Use&VariableFlags != 0 || c.writesJSON() {
+	if len(c.Keys) != 1 || !c.Keys[0].isSingleKey() || c.Keys[0].Use&VariableFlags != 0 || c.writesJSON() {
 		return 0, false
 	}
 	return c.Keys[0].Use.access(), true
 }
 
-// KeyAccess appends the keys among args, whose arity has been checked, with what the command does with each. Where the arguments do not hold
-// the keys that they announce there are none: the handler says so.
+// KeyAccess appends the position of each key in args to dst, with the permissions that it requires. The caller has
+// checked the arity. If the key arguments are malformed, KeyAccess appends nothing, and the handler reports the error.
 func (c *Command) KeyAccess(args [][]byte, dst []rights.Key) []rights.Key {
 	begin := len(dst)
 	for i := range c.Keys {
 		s := &c.Keys[i]
-		if s.Use&NotKey != 0 || s.nowhere() {
+		if s.Use&NotKey != 0 || s.hasNoPositions() {
 			continue
 		}
 		access := c.UseOf(s, args).access()
-		if s.isOne() {
+		if s.isSingleKey() {
 			dst = append(dst, rights.Key{At: 1, Access: access})
 			continue
 		}
@@ -104,20 +108,21 @@ func (c *Command) KeyAccess(args [][]byte, dst []rights.Key) []rights.Key {
 			dst = append(dst, rights.Key{At: at, Access: access})
 		}
 	}
-	if c.Name == "MIGRATE" && len(dst) > begin+1 && len(args[dst[begin].At]) == 0 { // KEYS has them instead
+	// the key argument is an empty placeholder for KEYS
+	if c.Name == "MIGRATE" && len(dst) > begin+1 && len(args[dst[begin].At]) == 0 {
 		return slices.Delete(dst, begin, begin+1)
 	}
 	return dst
 }
 
-// redis-server's errors for SORT by users without the right to read all keys.
+// Redis's errors for SORT by a user who may not read all keys.
 const (
 	sortByDenied  = "ERR BY option of SORT denied due to insufficient ACL permissions."
 	sortGetDenied = "ERR GET option of SORT denied due to insufficient ACL permissions."
 )
 
-// DeniedToLimited explains why a user without the right to read all keys may not run a command, or returns "": with BY and GET, SORT
-// reads keys that no argument names.
+// DeniedToLimited returns the error for a command that requires permission to read all keys, or "" for any other
+// command. Only SORT with BY or GET does, because it reads keys that no argument names.
 func (c *Command) DeniedToLimited(args [][]byte) string {
 	if c.Name != "SORT" && c.Name != "SORT_RO" {
 		return ""
@@ -137,7 +142,7 @@ func (c *Command) DeniedToLimited(args [][]byte) string {
 		case isWord(word, "GET") && left >= 1:
 			return sortGetDenied
 		default:
-			return "" // the handler says what is wrong
+			return "" // the handler reports the syntax error
 		}
 	}
 	return ""

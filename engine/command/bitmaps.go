@@ -6,11 +6,12 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// The commands on the bits of strings. BITFIELD's are in bitmaps_field.go.
+// bitmapCommands operate on the bits of strings. BITFIELD is implemented in bitmaps_field.go, and BITOP in
+// bitmaps_combine.go.
 var bitmapCommands = []Command{
 	{
 		Name: "BITCOUNT", Arity: -2, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: bitCount,
-		Group: "bitmap", Since: "2.6.0", Summary: "Counts the ones in a string or in a part of it.",
+		Group: "bitmap", Since: "2.6.0", Summary: "Counts the set bits in a string or in a range of it.",
 		Syntax: "key [range(start [end-unit-block(end [unit{BYTE|BIT}@7.0.0])])]", Complexity: "O(N)",
 	},
 	{
@@ -19,12 +20,12 @@ var bitmapCommands = []Command{
 			First: 1, Last: 1, Step: 1, Use: RW | Access | Update | VariableFlags,
 			Notes: "This command allows both access and modification of the key",
 		}},
-		Group: "bitmap", Since: "3.2.0", Summary: "Reads and changes integers of any width inside a string.",
+		Group: "bitmap", Since: "3.2.0", Summary: "Gets, sets and increments integer fields at bit offsets in a string.",
 		Syntax: "key [operation{GET encoding_offset(encoding offset)|write([OVERFLOW wrap_sat_fail{WRAP|SAT|FAIL}] write_operation{SET encoding_offset_value(encoding offset value:integer)|INCRBY encoding_offset_increment(encoding offset increment)})}...]", Complexity: "O(N)",
 	},
 	{
 		Name: "BITFIELD_RO", Arity: -2, Flags: ReadOnly | Fast, Keys: oneKey(RO | Access), Do: bitFieldRO,
-		Group: "bitmap", Since: "6.0.0", Summary: "Reads integers of any width inside a string.",
+		Group: "bitmap", Since: "6.0.0", Summary: "Gets integer fields at bit offsets in a string. Read-only variant of BITFIELD.",
 		Syntax: "key [GET... encoding_offset(encoding offset)]", Complexity: "O(N)",
 	},
 	{
@@ -33,29 +34,30 @@ var bitmapCommands = []Command{
 			{First: 2, Last: 2, Step: 1, Use: OW | Update},
 			{First: 3, Last: -1, Step: 1, Use: RO | Access},
 		},
-		Group: "bitmap", Since: "2.6.0", Summary: "Combines strings bit by bit and stores the result.",
+		Group: "bitmap", Since: "2.6.0", Summary: "Applies a bitwise operation to strings and stores the result.",
 		Syntax: "operation destkey key...", Complexity: "O(N)",
 	},
 	{
 		Name: "BITPOS", Arity: -3, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: bitPos,
-		Group: "bitmap", Since: "2.8.7", Summary: "Finds the first one or the first zero in a string.",
+		Group: "bitmap", Since: "2.8.7", Summary: "Returns the offset of the first set or clear bit in a string.",
 		Syntax: "key bit [index(start [end_index(end [index_unit{BYTE|BIT}@7.0.0])])]", Complexity: "O(N)",
 	},
 	{
 		Name: "GETBIT", Arity: 3, Flags: ReadOnly | Fast, Keys: oneKey(RO | Access), Do: getBit,
-		Group: "bitmap", Since: "2.2.0", Summary: "Returns one bit of a string.",
+		Group: "bitmap", Since: "2.2.0", Summary: "Returns the bit at an offset in a string.",
 		Syntax: "key offset", Complexity: "O(1)",
 	},
 	{
 		Name: "SETBIT", Arity: 4, Flags: Write | DenyOOM, Grows: GrowsToOffset, Keys: oneKey(RW | Access | Update), Do: setBit,
-		Group: "bitmap", Since: "2.2.0", Summary: "Sets or clears one bit of a string and returns what it was.",
+		Group: "bitmap", Since: "2.2.0", Summary: "Sets or clears the bit at an offset in a string and returns its previous value.",
 		Syntax: "key offset value:integer", Complexity: "O(1)",
 	},
 }
 
 const badBitOffset = "ERR bit offset is not an integer or out of range"
 
-// bitOffsetArg reads the number of a bit that a string can have; otherwise it answers the error and returns false.
+// bitOffsetArg parses a bit offset and validates it with checkBitOffset. On failure it writes the error and returns
+// false.
 func bitOffsetArg(w reply.Writer, arg []byte) (uint64, bool) {
 	n, ok := intArgOr(w, arg, badBitOffset)
 	if !ok {
@@ -64,6 +66,8 @@ func bitOffsetArg(w reply.Writer, arg []byte) (uint64, bool) {
 	return checkBitOffset(w, n)
 }
 
+// checkBitOffset checks that bit n lies within a string of MaxString bytes. Otherwise it writes the error and returns
+// false.
 func checkBitOffset(w reply.Writer, n int64) (uint64, bool) {
 	if n < 0 || n>>3 >= MaxString {
 		w.Error(badBitOffset)
@@ -86,7 +90,7 @@ func setBit(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Error(badBit)
 		return
 	}
-	t, ok := lookupText(tx, args[1], w)
+	t, ok := lookupStringView(tx, args[1], w)
 	if !ok {
 		return
 	}
@@ -107,14 +111,14 @@ func getBit(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if !ok {
 		return
 	}
-	if t, ok := lookupText(tx, args[1], w); ok {
+	if t, ok := lookupStringView(tx, args[1], w); ok {
 		at := int(offset >> 3)
 		w.Int(int64(value.Bit(t.part(at, at+1), offset&7)))
 	}
 }
 
-// bitUnit reads whether a range counts bytes or bits; otherwise it answers the error and returns false.
-func bitUnit(w reply.Writer, arg []byte) (inBits, ok bool) {
+// bitUnitArg parses BYTE or BIT. On failure it writes the error and returns false.
+func bitUnitArg(w reply.Writer, arg []byte) (inBits, ok bool) {
 	switch {
 	case isWord(arg, "BIT"):
 		return true, true
@@ -125,8 +129,9 @@ func bitUnit(w reply.Writer, arg []byte) (inBits, ok bool) {
 	return false, false
 }
 
-// bitRange clamps a range of bits or bytes to a string of size bytes, and returns it in bits.
-func bitRange(first, last int64, inBits bool, size int) (_, _ uint64, ok bool) {
+// clampBitRange clamps an inclusive range of bits or bytes to a string of size bytes, and returns it in bits. ok is
+// false if the result is empty.
+func clampBitRange(first, last int64, inBits bool, size int) (_, _ uint64, ok bool) {
 	if inBits {
 		first, last, ok = clampRange(first, last, int64(size)*8)
 		return uint64(first), uint64(last), ok
@@ -135,14 +140,15 @@ func bitRange(first, last int64, inBits bool, size int) (_, _ uint64, ok bool) {
 	return uint64(first) * 8, uint64(last)*8 + 7, ok
 }
 
-// bitSpan is the range that BITCOUNT and BITPOS look at.
+// bitSpan is the range argument of BITCOUNT, BITPOS and BITRANGEINTARRAY. Both ends are inclusive, and negative values
+// count from the end.
 type bitSpan struct {
 	first, last int64
 	inBits      bool
 }
 
-// parse reads [first [last [unit]]]; where they are wrong, it answers the error and returns false. unitLast is the order of the checks in
-// entries below strictArguments.
+// parse parses [first [last [unit]]]. On failure it writes the error and returns false. If unitLast is set, the unit is
+// checked after last, as in entries below levelStrictArguments.
 func (b *bitSpan) parse(w reply.Writer, args [][]byte, unitLast bool) (ok bool) {
 	b.last = -1
 	if len(args) > 3 {
@@ -155,7 +161,7 @@ func (b *bitSpan) parse(w reply.Writer, args [][]byte, unitLast bool) (ok bool) 
 		}
 	}
 	if len(args) > 2 && !unitLast {
-		if b.inBits, ok = bitUnit(w, args[2]); !ok {
+		if b.inBits, ok = bitUnitArg(w, args[2]); !ok {
 			return false
 		}
 	}
@@ -164,8 +170,8 @@ func (b *bitSpan) parse(w reply.Writer, args [][]byte, unitLast bool) (ok bool) 
 			return false
 		}
 	}
-	if len(args) > 2 && unitLast && !backwards(b.first, b.last) {
-		b.inBits, ok = bitUnit(w, args[2])
+	if len(args) > 2 && unitLast && !isInvertedRange(b.first, b.last) {
+		b.inBits, ok = bitUnitArg(w, args[2])
 		return ok
 	}
 	return true
@@ -173,11 +179,11 @@ func (b *bitSpan) parse(w reply.Writer, args [][]byte, unitLast bool) (ok bool) 
 
 func bitCount(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	var b bitSpan
-	strict := tx.Level() >= strictArguments
+	strict := tx.Level() >= levelStrictArguments
 	if strict && !b.parse(w, args[2:], false) {
 		return
 	}
-	t, ok := lookupToScan(tx, args[1], w)
+	t, ok := lookupForScan(tx, args[1], w)
 	if !ok {
 		return
 	}
@@ -188,8 +194,8 @@ func bitCount(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if !strict && !b.parse(w, args[2:], true) {
 		return
 	}
-	from, to, ok := bitRange(b.first, b.last, b.inBits, t.size())
-	if !ok || backwards(b.first, b.last) {
+	from, to, ok := clampBitRange(b.first, b.last, b.inBits, t.size())
+	if !ok || isInvertedRange(b.first, b.last) {
 		w.Int(0)
 		return
 	}
@@ -206,23 +212,23 @@ func bitPos(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		return
 	}
 	var b bitSpan
-	strict := tx.Level() >= strictArguments
+	strict := tx.Level() >= levelStrictArguments
 	if strict && !b.parse(w, args[3:], false) {
 		return
 	}
 	e, found := tx.GetPart(tx.DB(), args[1])
-	t, ok := textOf(tx, args[1], e, found, w)
+	t, ok := viewOfEntry(tx, args[1], e, found, w)
 	if !ok {
 		return
 	}
 	if !found {
-		w.Int(-bit) // an endless row of zeros
+		w.Int(-bit) // a missing key is an infinite run of zeros
 		return
 	}
 	if !strict && !b.parse(w, args[3:], false) {
 		return
 	}
-	from, to, ok := bitRange(b.first, b.last, b.inBits, t.size())
+	from, to, ok := clampBitRange(b.first, b.last, b.inBits, t.size())
 	if !ok {
 		w.Int(-1)
 		return
@@ -234,7 +240,7 @@ func bitPos(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 	tx.StriveMore(int(seen-from) / 8)
 	if at < 0 && bit == 0 && len(args) < 5 {
-		at = int64(t.size()) * 8 // no end was given: zeros follow
+		at = int64(t.size()) * 8 // without an end argument, the string is padded with zeros
 	}
 	w.Int(at)
 }

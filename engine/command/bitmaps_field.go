@@ -6,37 +6,38 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// fieldVerb is what a subcommand of BITFIELD does.
-type fieldVerb uint8
+// bitFieldVerb identifies a BITFIELD subcommand: GET, SET or INCRBY.
+type bitFieldVerb uint8
 
 const (
-	fieldGet fieldVerb = iota
-	fieldSet
-	fieldAdd
+	bitFieldGet bitFieldVerb = iota
+	bitFieldSet
+	bitFieldIncr
 )
 
-// fieldOp is one subcommand of BITFIELD.
-type fieldOp struct {
-	verb     fieldVerb
+// bitFieldOp is one parsed BITFIELD subcommand.
+type bitFieldOp struct {
+	verb     bitFieldVerb
 	overflow value.Overflow
 	field    value.BitField
-	offset   uint64
-	operand  int64
+	offset   uint64 // in bits
+	operand  int64  // the value of SET or the increment of INCRBY
 }
 
-func bitField(tx *keyspace.Tx, args [][]byte, w reply.Writer) { bitFieldOps(tx, args, w, false) }
+func bitField(tx *keyspace.Tx, args [][]byte, w reply.Writer) { runBitField(tx, args, w, false) }
 
-func bitFieldRO(tx *keyspace.Tx, args [][]byte, w reply.Writer) { bitFieldOps(tx, args, w, true) }
+func bitFieldRO(tx *keyspace.Tx, args [][]byte, w reply.Writer) { runBitField(tx, args, w, true) }
 
-func bitFieldOps(tx *keyspace.Tx, args [][]byte, w reply.Writer, readOnly bool) {
-	var few [4]fieldOp
-	ops, ok := parseFieldOps(args[2:], few[:0], w)
+// runBitField implements BITFIELD and, if readOnly is set, BITFIELD_RO.
+func runBitField(tx *keyspace.Tx, args [][]byte, w reply.Writer, readOnly bool) {
+	var few [4]bitFieldOp
+	ops, ok := parseBitFieldOps(args[2:], few[:0], w)
 	if !ok {
 		return
 	}
-	size := 0 // bytes up to the last bit that may be written
+	size := 0 // length in bytes that covers every bit that may be written
 	for _, op := range ops {
-		if op.verb != fieldGet {
+		if op.verb != bitFieldGet {
 			size = max(size, int((op.offset+uint64(op.field.Bits)-1)>>3)+1)
 		}
 	}
@@ -45,18 +46,18 @@ func bitFieldOps(tx *keyspace.Tx, args [][]byte, w reply.Writer, readOnly bool) 
 		return
 	}
 	tx.TellMisses(size == 0)
-	t, ok := lookupText(tx, args[1], w)
+	t, ok := lookupStringView(tx, args[1], w)
 	if !ok {
 		return
 	}
 	grows, changes := size > t.size(), false
 	if size > 0 {
-		t.write(size, nil) // the string gets its length even where an overflow stops every change
+		t.write(size, nil) // the string grows even if OVERFLOW FAIL prevents every write
 	}
 	w.Array(len(ops))
 	for _, op := range ops {
 		if n, ok, changed := op.run(&t); ok {
-			changes = changes || changed || grows && op.verb != fieldGet
+			changes = changes || changed || grows && op.verb != bitFieldGet
 			w.Int(n)
 		} else {
 			w.Null()
@@ -67,21 +68,21 @@ func bitFieldOps(tx *keyspace.Tx, args [][]byte, w reply.Writer, readOnly bool) 
 	}
 }
 
-// run carries the subcommand out and returns its reply, and whether the field has another value now; ok is false where an
-// overflow stopped it.
-func (op *fieldOp) run(t *text) (result int64, ok, changed bool) {
-	var buf [fieldBytes]byte
+// run executes the subcommand on t. It returns the value to reply with, and whether the field changed. ok is false if
+// OVERFLOW FAIL prevented the write.
+func (op *bitFieldOp) run(t *stringView) (result int64, ok, changed bool) {
+	var buf [maxBitFieldBytes]byte
 	at, offset := int(op.offset>>3), op.offset&7
 	b := buf[:(offset+uint64(op.field.Bits)+7)>>3]
 	copy(b, t.part(at, at+len(b)))
 	old := op.field.Get(b, offset)
 	result, n := old, op.operand
 	switch op.verb {
-	case fieldGet:
+	case bitFieldGet:
 		return old, true, false
-	case fieldSet:
+	case bitFieldSet:
 		n, ok = op.field.Convert(n, op.overflow)
-	case fieldAdd:
+	case bitFieldIncr:
 		n, ok = op.field.Add(old, n, op.overflow)
 		result = n
 	}
@@ -93,22 +94,22 @@ func (op *fieldOp) run(t *text) (result int64, ok, changed bool) {
 	return result, ok, changed
 }
 
-// fieldBytes is how many bytes a field of 64 bits may stand in.
-const fieldBytes = 9
+// maxBitFieldBytes is the number of bytes that an unaligned 64-bit field spans.
+const maxBitFieldBytes = 9
 
-// parseFieldOps appends the subcommands to ops; where one is wrong, it answers the error and returns false.
-func parseFieldOps(args [][]byte, ops []fieldOp, w reply.Writer) ([]fieldOp, bool) {
+// parseBitFieldOps parses subcommands and appends them to ops. On failure it writes the error and returns false.
+func parseBitFieldOps(args [][]byte, ops []bitFieldOp, w reply.Writer) ([]bitFieldOp, bool) {
 	overflow := value.Wrap
 	for len(args) > 0 {
-		var op fieldOp
+		var op bitFieldOp
 		used := 4
 		switch arg := args[0]; {
 		case isWord(arg, "GET") && len(args) >= 3:
-			op.verb, used = fieldGet, 3
+			op.verb, used = bitFieldGet, 3
 		case isWord(arg, "SET") && len(args) >= 4:
-			op.verb = fieldSet
+			op.verb = bitFieldSet
 		case isWord(arg, "INCRBY") && len(args) >= 4:
-			op.verb = fieldAdd
+			op.verb = bitFieldIncr
 		case isWord(arg, "OVERFLOW") && len(args) >= 2:
 			var ok bool
 			if overflow, ok = overflowArg(w, args[1]); !ok {
@@ -130,20 +131,21 @@ func parseFieldOps(args [][]byte, ops []fieldOp, w reply.Writer) ([]fieldOp, boo
 	return ops, true
 }
 
-// parseOperands reads a subcommand's type, its offset, and its number unless it is GET.
-func (op *fieldOp) parseOperands(args [][]byte, w reply.Writer) (ok bool) {
-	if op.field, ok = fieldTypeArg(w, args[0]); !ok {
+// parseOperands parses the type and offset of a subcommand and, except for GET, its operand.
+func (op *bitFieldOp) parseOperands(args [][]byte, w reply.Writer) (ok bool) {
+	if op.field, ok = bitFieldTypeArg(w, args[0]); !ok {
 		return false
 	}
-	if op.offset, ok = fieldOffsetArg(w, args[1], op.field.Bits); !ok {
+	if op.offset, ok = bitFieldOffsetArg(w, args[1], op.field.Bits); !ok {
 		return false
 	}
-	if op.verb != fieldGet {
+	if op.verb != bitFieldGet {
 		op.operand, ok = intArg(w, args[2])
 	}
 	return ok
 }
 
+// overflowArg parses WRAP, SAT or FAIL.
 func overflowArg(w reply.Writer, arg []byte) (value.Overflow, bool) {
 	switch {
 	case isWord(arg, "WRAP"):
@@ -157,15 +159,15 @@ func overflowArg(w reply.Writer, arg []byte) (value.Overflow, bool) {
 	return 0, false
 }
 
-// fieldTypeArg reads a type such as i16 or u8.
-func fieldTypeArg(w reply.Writer, arg []byte) (value.BitField, bool) {
+// bitFieldTypeArg parses a type such as i16 or u8.
+func bitFieldTypeArg(w reply.Writer, arg []byte) (value.BitField, bool) {
 	if len(arg) > 0 && (arg[0] == 'i' || arg[0] == 'u') {
 		signed := arg[0] == 'i'
-		most := int64(63)
+		limit := int64(63)
 		if signed {
-			most = 64
+			limit = 64
 		}
-		if n, ok := value.ParseInt(arg[1:]); ok && n >= 1 && n <= most {
+		if n, ok := value.ParseInt(arg[1:]); ok && n >= 1 && n <= limit {
 			return value.BitField{Signed: signed, Bits: uint(n)}, true
 		}
 	}
@@ -173,8 +175,8 @@ func fieldTypeArg(w reply.Writer, arg []byte) (value.BitField, bool) {
 	return value.BitField{}, false
 }
 
-// fieldOffsetArg reads an offset in bits, or after a # in fields.
-func fieldOffsetArg(w reply.Writer, arg []byte, bits uint) (uint64, bool) {
+// bitFieldOffsetArg parses an offset and returns it in bits. An offset of the form #n is multiplied by the field width.
+func bitFieldOffsetArg(w reply.Writer, arg []byte, bits uint) (uint64, bool) {
 	if len(arg) == 0 || arg[0] != '#' {
 		return bitOffsetArg(w, arg)
 	}
@@ -182,5 +184,5 @@ func fieldOffsetArg(w reply.Writer, arg []byte, bits uint) (uint64, bool) {
 	if !ok {
 		return 0, false
 	}
-	return checkBitOffset(w, n*int64(bits)) // modulo 2^64, as in Redis
+	return checkBitOffset(w, n*int64(bits)) // the product wraps around, as in Redis
 }

@@ -10,13 +10,14 @@ import (
 
 var bitOffsetCommands = []Command{{
 	Name: "BITRANGEINTARRAY", Arity: -4, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: bitOffsets,
-	Group: "bitmap", Since: "8.12.0", Summary: "Returns where a string has ones, or zeros.",
+	Group: "bitmap", Since: "8.12.0", Summary: "Returns the offsets of the set or clear bits in a range of a string.",
 	Syntax: "key start end [unit{BYTE|BIT}] [LIMIT limit:integer] [zeros{ZEROS}]", Complexity: "O(N)",
 }}
 
-// mostOffsets is how many offsets one reply may have.
-const mostOffsets = 1 << 20
+// maxBitOffsets limits the number of offsets in a reply of BITRANGEINTARRAY.
+const maxBitOffsets = 1 << 20
 
+// bitOffsets implements BITRANGEINTARRAY. In BYTE mode, the reply may exceed LIMIT in order to end at a byte boundary.
 func bitOffsets(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	var b bitSpan
 	if !b.parse(w, args[2:4], false) {
@@ -31,7 +32,7 @@ func bitOffsets(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			bit = false
 		case isWord(rest[0], "LIMIT") && len(rest) > 1:
 			var ok bool
-			if limit, ok = positiveArg(w, rest[1]); !ok {
+			if limit, ok = nonNegativeArg(w, rest[1]); !ok {
 				return
 			}
 			rest = rest[1:]
@@ -40,12 +41,12 @@ func bitOffsets(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			return
 		}
 	}
-	t, ok := lookupToScan(tx, args[1], w)
+	t, ok := lookupForScan(tx, args[1], w)
 	if !ok {
 		return
 	}
-	from, to, ok := bitRange(b.first, b.last, b.inBits, t.size())
-	if !ok || backwards(b.first, b.last) || limit == 0 {
+	from, to, ok := clampBitRange(b.first, b.last, b.inBits, t.size())
+	if !ok || isInvertedRange(b.first, b.last) || limit == 0 {
 		w.Array(0)
 		return
 	}
@@ -58,14 +59,14 @@ func bitOffsets(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			}
 			first = uint64(at) + 1
 			found = append(found, p.offset+uint64(at))
-			if len(found) > mostOffsets {
-				w.Error(fmt.Sprintf("ERR there are more than %d offsets: use a LIMIT up to that", mostOffsets))
+			if len(found) > maxBitOffsets {
+				w.Error(fmt.Sprintf("ERR there are more than %d offsets: use a LIMIT up to that", maxBitOffsets))
 				return
 			}
 			if int64(len(found)) == limit && b.inBits {
 				to = p.offset + uint64(at)
 			} else if int64(len(found)) == limit {
-				to = min(to, (p.offset+uint64(at))|7) // the rest of the byte
+				to = min(to, (p.offset+uint64(at))|7) // finish the current byte
 			}
 		}
 		if p.offset+p.last >= to {

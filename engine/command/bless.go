@@ -5,30 +5,30 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 )
 
-// BLESS protects keys from eviction.
+// blessCommands protect keys from eviction.
 var blessCommands = []Command{
 	{
 		Name: "BLESS", Arity: -2,
-		Group: "generic", Since: "8.12.0", Summary: "Commands that protect keys from eviction.",
+		Group: "generic", Since: "8.12.0", Summary: "Groups the commands that protect keys from eviction.",
 		Sub: []Command{
 			{
-				Name: "CLEAR", Arity: 4, Flags: Write | Fast, Keys: keyOfSub(RW), Do: blessClear,
-				Group: "generic", Since: "8.12.0", Summary: "Lets a key be evicted again.",
+				Name: "CLEAR", Arity: 4, Flags: Write | Fast, Keys: subcommandKey(RW), Do: blessClear,
+				Group: "generic", Since: "8.12.0", Summary: "Removes a key's protection from eviction.",
 				Syntax: "key no-evict{NO-EVICT}", Complexity: "O(log(N))", Extra: "-keyspace dangerous",
 			},
 			{
-				Name: "GET", Arity: 3, Flags: ReadOnly | Fast, Keys: keyOfSub(RO), Do: blessGet,
-				Group: "generic", Since: "8.12.0", Summary: "Returns what protects a key.",
+				Name: "GET", Arity: 3, Flags: ReadOnly | Fast, Keys: subcommandKey(RO), Do: blessGet,
+				Group: "generic", Since: "8.12.0", Summary: "Returns the protection flags of a key.",
 				Syntax: "key", Complexity: "O(log(N))",
 			},
 			{
 				Name: "SCAN", Arity: -4, Flags: ReadOnly, Do: blessScan,
-				Group: "generic", Since: "8.12.0", Summary: "Lists protected keys in steps, each from the cursor that the last one returned.",
+				Group: "generic", Since: "8.12.0", Summary: "Iterates over the protected keys with a cursor.",
 				Syntax: "cursor no-evict{NO-EVICT} [COUNT count]", Complexity: "O(N)",
 				Tips: []string{"nondeterministic_output", "request_policy:special", "response_policy:special"},
 			},
 			{
-				Name: "SET", Arity: 4, Flags: Write | DenyOOM | Fast, Keys: keyOfSub(RW), Do: blessSet,
+				Name: "SET", Arity: 4, Flags: Write | DenyOOM | Fast, Keys: subcommandKey(RW), Do: blessSet,
 				Group: "generic", Since: "8.12.0", Summary: "Protects a key from eviction.",
 				Syntax: "key no-evict{NO-EVICT}", Complexity: "O(log(N))", Extra: "-keyspace dangerous",
 			},
@@ -38,41 +38,42 @@ var blessCommands = []Command{
 
 const noEvict = "NO-EVICT"
 
-func blessSet(tx *keyspace.Tx, args [][]byte, w reply.Writer) { bless(tx, args, w, true) }
+func blessSet(tx *keyspace.Tx, args [][]byte, w reply.Writer) { setBlessed(tx, args, w, true) }
 
-func blessClear(tx *keyspace.Tx, args [][]byte, w reply.Writer) { bless(tx, args, w, false) }
+func blessClear(tx *keyspace.Tx, args [][]byte, w reply.Writer) { setBlessed(tx, args, w, false) }
 
-func bless(tx *keyspace.Tx, args [][]byte, w reply.Writer, kept bool) {
+// setBlessed implements BLESS SET and, if protect is false, BLESS CLEAR. It replies 1 if the key's protection changed.
+func setBlessed(tx *keyspace.Tx, args [][]byte, w reply.Writer, protect bool) {
 	if !isWord(args[3], noEvict) {
 		w.Error(reply.Syntax)
 		return
 	}
-	if _, there := tx.Peek(tx.DB(), args[2]); !there {
+	if _, exists := tx.Peek(tx.DB(), args[2]); !exists {
 		w.Error(reply.NoSuchKey)
 		return
 	}
-	changed := tx.Keep(tx.DB(), args[2], kept)
+	changed := tx.Keep(tx.DB(), args[2], protect)
 	if changed {
-		script, event := blessKey, eventBless
-		if !kept {
-			script, event = unblessKey, eventUnbless
+		script, event := blessScript, eventBless
+		if !protect {
+			script, event = unblessScript, eventUnbless
 		}
 		tx.Tell(tx.DB(), args[2], event)
 		if r := recordingOf(tx); r != nil {
 			r.effect(tx.DB(), []byte("EVAL"), []byte(script), []byte("1"), args[2])
 		}
 	}
-	replyFound(changed, w)
+	replyOneOrZero(changed, w)
 }
 
-// Scripts that do so where the server knows BLESS.
+// Scripts that replicate BLESS SET and BLESS CLEAR. They do nothing on a Redis without BLESS.
 const (
-	blessKey   = "redis.pcall('BLESS','SET',KEYS[1],'NO-EVICT')"
-	unblessKey = "redis.pcall('BLESS','CLEAR',KEYS[1],'NO-EVICT')"
+	blessScript   = "redis.pcall('BLESS','SET',KEYS[1],'NO-EVICT')"
+	unblessScript = "redis.pcall('BLESS','CLEAR',KEYS[1],'NO-EVICT')"
 )
 
 func blessGet(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	if _, there := tx.Peek(tx.DB(), args[2]); !there {
+	if _, exists := tx.Peek(tx.DB(), args[2]); !exists {
 		w.Error(reply.NoSuchKey)
 		return
 	}
@@ -84,16 +85,16 @@ func blessGet(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	w.BulkString(noEvict)
 }
 
-// blessedAtOnce is how many keys a step of BLESS SCAN looks at, unless COUNT says it.
-const blessedAtOnce = 1024
+// defaultBlessScanCount is the number of keys that BLESS SCAN examines if COUNT is absent.
+const defaultBlessScanCount = 1024
 
 func blessScan(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	cursor, ok := cursorArg(args[2])
 	if !ok {
-		w.Error(invalidCursor)
+		w.Error(errInvalidCursor)
 		return
 	}
-	count := int64(blessedAtOnce)
+	count := int64(defaultBlessScanCount)
 	switch {
 	case !isWord(args[3], noEvict) || len(args) != 4 && (len(args) != 6 || !isWord(args[4], "COUNT")):
 		w.Error(reply.Syntax)
@@ -112,7 +113,7 @@ func blessScan(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	defer found.Close()
 	next := tx.ScanNotes(tx.DB(), cursor, int(min(count, 1<<20)), noted.add)
 	for key := range noted.all {
-		if _, there := tx.Peek(tx.DB(), key); there && tx.IsKept(tx.DB(), key) {
+		if _, exists := tx.Peek(tx.DB(), key); exists && tx.IsKept(tx.DB(), key) {
 			found.Add(key)
 		}
 	}

@@ -1,14 +1,14 @@
 package command
 
-// Blind reports whether the command never looks at the old values of its keys, but at most at their types, TTLs and lengths. Cold values are
-// then not fetched in advance. The answer changes no result: a handler that does need a value loads it.
+// Blind reports whether the command needs at most the types, TTLs and lengths of its keys, and not their values. The
+// values of cold keys are then not prefetched. This is only a hint: a handler that does need a value loads it.
 func (c *Command) Blind(args [][]byte) bool {
 	switch c.Name {
 	case "SET":
 		o, ok := parseSetOptions(args[min(3, len(args)):])
-		return ok && !o.get && !o.when.asked()
+		return ok && !o.get && !o.condition.isSet()
 	case "SETEX", "PSETEX", "SETNX", "MSET", "MSETNX", "DEL", "UNLINK", "EXISTS", "TYPE", "STRLEN", "TTL", "PTTL", "EXPIRETIME", "PEXPIRETIME",
-		internal + "EVICT", internal + "EXPIRE":
+		internalPrefix + "EVICT", internalPrefix + "EXPIRE":
 		return true
 	}
 	return false

@@ -9,137 +9,137 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// The commands that wait until a key holds something, and then take it. Waiting is the server's business: the log has the ordinary
-// command that takes what has come (Wanted.Pop). The log has the command itself only in a transaction or a script, or from an importer.
-// There nothing waits, and the handler answers as if the time had come.
+// blockingCommands wait until a key has elements and then pop them. The server does the waiting, and logs only the
+// non-blocking command that Wanted.Pop returns. A blocking command itself is logged only in a transaction or script, or
+// by an importer. It never blocks there: if no key has elements, the handler replies as if the timeout had expired.
 var blockingCommands = []Command{
 	{
-		Name: "BLMOVE", Arity: 6, Flags: Write | DenyOOM | NoScript | Blocking, Keys: twoKeys(RW|Access|Delete, RW|Insert), Do: popAtOnce,
-		blocks: &blocking{pop: "LMOVE", kind: value.List, bulk: true, read: readMove},
-		Group:  "list", Since: "6.2.0", Summary: "Takes an element from an end of a list and adds it to an end of another; waits for one if there is none.",
+		Name: "BLMOVE", Arity: 6, Flags: Write | DenyOOM | NoScript | Blocking, Keys: twoKeys(RW|Access|Delete, RW|Insert), Do: popWithoutBlocking,
+		blockSpec: &blockingSpec{popCommand: "LMOVE", kind: value.List, nullBulk: true, parse: parseBlockingMove},
+		Group:     "list", Since: "6.2.0", Summary: "Pops an element from one list and pushes it to another. Blocks while the source is empty.",
 		Syntax: "source destination wherefrom{LEFT|RIGHT} whereto{LEFT|RIGHT} timeout", Complexity: "O(log(N))",
 	},
 	{
-		Name: "BLMPOP", Arity: -5, Flags: Write | Blocking | MovableKeys, Keys: numberedKeySpec(2, RW|Access|Delete), Do: popAtOnce,
-		blocks: &blocking{pop: "LMPOP", numbered: true, kind: value.List, read: readListPops},
-		Group:  "list", Since: "7.0.0", Summary: "Takes elements from an end of the first of several lists that has any; waits for one if none has.",
+		Name: "BLMPOP", Arity: -5, Flags: Write | Blocking | MovableKeys, Keys: numKeysSpec(2, RW|Access|Delete), Do: popWithoutBlocking,
+		blockSpec: &blockingSpec{popCommand: "LMPOP", hasNumKeys: true, kind: value.List, parse: parseBLMPop},
+		Group:     "list", Since: "7.0.0", Summary: "Pops elements from the first non-empty list. Blocks while all lists are empty.",
 		Syntax: "timeout numkeys key... where{LEFT|RIGHT} [COUNT count]", Complexity: "O(K+M*log(N))",
 	},
 	{
-		Name: "BLPOP", Arity: -3, Flags: Write | NoScript | Blocking, Keys: allButLast, Do: popAtOnce,
-		blocks: &blocking{pop: "LPOP", kind: value.List, read: readPop, form: keyBefore},
-		Group:  "list", Since: "2.0.0", Summary: "Takes the first element of the first of several lists that has any; waits for one if none has.",
+		Name: "BLPOP", Arity: -3, Flags: Write | NoScript | Blocking, Keys: keysBeforeTimeout, Do: popWithoutBlocking,
+		blockSpec: &blockingSpec{popCommand: "LPOP", kind: value.List, parse: parseBlockingPop, form: formKeyAndElement},
+		Group:     "list", Since: "2.0.0", Summary: "Pops the head element of the first non-empty list. Blocks while all lists are empty.",
 		Syntax: "key... timeout", Complexity: "O(K+log(N))",
 	},
 	{
-		Name: "BRPOP", Arity: -3, Flags: Write | NoScript | Blocking, Keys: allButLast, Do: popAtOnce,
-		blocks: &blocking{pop: "RPOP", kind: value.List, read: readPop, form: keyBefore},
-		Group:  "list", Since: "2.0.0", Summary: "Takes the last element of the first of several lists that has any; waits for one if none has.",
+		Name: "BRPOP", Arity: -3, Flags: Write | NoScript | Blocking, Keys: keysBeforeTimeout, Do: popWithoutBlocking,
+		blockSpec: &blockingSpec{popCommand: "RPOP", kind: value.List, parse: parseBlockingPop, form: formKeyAndElement},
+		Group:     "list", Since: "2.0.0", Summary: "Pops the tail element of the first non-empty list. Blocks while all lists are empty.",
 		Syntax: "key... timeout", Complexity: "O(K+log(N))",
 	},
 	{
-		Name: "BRPOPLPUSH", Arity: 4, Flags: Write | DenyOOM | NoScript | Blocking, Keys: twoKeys(RW|Access|Delete, RW|Insert), Do: popAtOnce,
-		blocks: &blocking{pop: "RPOPLPUSH", kind: value.List, bulk: true, read: readMove},
-		Group:  "list", Since: "2.2.0", Summary: "Takes the last element of a list and makes it the first of another; waits for one if there is none.",
+		Name: "BRPOPLPUSH", Arity: 4, Flags: Write | DenyOOM | NoScript | Blocking, Keys: twoKeys(RW|Access|Delete, RW|Insert), Do: popWithoutBlocking,
+		blockSpec: &blockingSpec{popCommand: "RPOPLPUSH", kind: value.List, nullBulk: true, parse: parseBlockingMove},
+		Group:     "list", Since: "2.2.0", Summary: "Moves the tail element of one list to the head of another. Blocks while the source is empty.",
 		Syntax: "source destination timeout", Complexity: "O(log(N))",
 	},
 	{
-		Name: "BZMPOP", Arity: -5, Flags: Write | Blocking | MovableKeys, Keys: numberedKeySpec(2, RW|Access|Delete), Do: popAtOnce,
-		blocks: &blocking{pop: "ZMPOP", numbered: true, kind: value.ZSet, read: readZSetPops},
-		Group:  "sorted-set", Since: "7.0.0", Summary: "Pops members off the first of several sorted sets that has any; waits for one if none has.",
+		Name: "BZMPOP", Arity: -5, Flags: Write | Blocking | MovableKeys, Keys: numKeysSpec(2, RW|Access|Delete), Do: popWithoutBlocking,
+		blockSpec: &blockingSpec{popCommand: "ZMPOP", hasNumKeys: true, kind: value.ZSet, parse: parseBZMPop},
+		Group:     "sorted-set", Since: "7.0.0", Summary: "Pops the lowest- or highest-scoring members of the first non-empty sorted set. Blocks while all are empty.",
 		Syntax: "timeout numkeys key... where{MIN|MAX} [COUNT count]", Complexity: "O(K+M*log(N))",
 	},
 	{
-		Name: "BZPOPMAX", Arity: -3, Flags: Write | NoScript | Blocking | Fast, Keys: allButLast, Do: popAtOnce,
-		blocks: &blocking{pop: "ZPOPMAX", kind: value.ZSet, read: readPop, form: keyWithin},
-		Group:  "sorted-set", Since: "5.0.0", Summary: "Pops the member with the highest score off the first of several sorted sets that has any; waits for one if none has.",
+		Name: "BZPOPMAX", Arity: -3, Flags: Write | NoScript | Blocking | Fast, Keys: keysBeforeTimeout, Do: popWithoutBlocking,
+		blockSpec: &blockingSpec{popCommand: "ZPOPMAX", kind: value.ZSet, parse: parseBlockingPop, form: formKeyInArray},
+		Group:     "sorted-set", Since: "5.0.0", Summary: "Pops the highest-scoring member of the first non-empty sorted set. Blocks while all are empty.",
 		Syntax: "key... timeout", Complexity: "O(K+log(N))",
 	},
 	{
-		Name: "BZPOPMIN", Arity: -3, Flags: Write | NoScript | Blocking | Fast, Keys: allButLast, Do: popAtOnce,
-		blocks: &blocking{pop: "ZPOPMIN", kind: value.ZSet, read: readPop, form: keyWithin},
-		Group:  "sorted-set", Since: "5.0.0", Summary: "Pops the member with the lowest score off the first of several sorted sets that has any; waits for one if none has.",
+		Name: "BZPOPMIN", Arity: -3, Flags: Write | NoScript | Blocking | Fast, Keys: keysBeforeTimeout, Do: popWithoutBlocking,
+		blockSpec: &blockingSpec{popCommand: "ZPOPMIN", kind: value.ZSet, parse: parseBlockingPop, form: formKeyInArray},
+		Group:     "sorted-set", Since: "5.0.0", Summary: "Pops the lowest-scoring member of the first non-empty sorted set. Blocks while all are empty.",
 		Syntax: "key... timeout", Complexity: "O(K+log(N))",
 	},
 }
 
-// allButLast is every argument but the last one, which is a time-out.
-var allButLast = []KeySpec{{First: 1, Last: -2, Step: 1, Use: RW | Access | Delete}}
+// keysBeforeTimeout specifies that every argument is a key, except for the last one, the timeout.
+var keysBeforeTimeout = []KeySpec{{First: 1, Last: -2, Step: 1, Use: RW | Access | Delete}}
 
-// blocking is what the row of a blocking command says of it.
-type blocking struct {
-	pop      string     // the command that takes what has come
-	numbered bool       // it wants to know how many keys it has
-	kind     value.Kind // that a key has to hold
-	form     answerForm
-	bulk     bool                     // without an element, the reply is a null where others answer with an array's
-	gone     bool                     // the client waits for the key to be gone
-	asks     func(args [][]byte) bool // whether the client waits at all; nil: it does
-	// read finds keys, options and the place of the time-out, which it reads itself where that is in milliseconds. Where they are wrong, it
-	// answers the error and returns false.
-	read func(x *Wanted, args [][]byte, w reply.Writer) (timeoutAt int, ok bool)
+// blockingSpec describes how a command blocks and how its client is served.
+type blockingSpec struct {
+	popCommand   string     // the non-blocking command that serves the client
+	hasNumKeys   bool       // popCommand has a numkeys argument
+	kind         value.Kind // the type that a key must hold
+	form         replyForm
+	nullBulk     bool                     // the timeout reply is a null bulk string, not a null array
+	awaitsDelete bool                     // the client waits for the key to be deleted
+	mayBlock     func(args [][]byte) bool // reports whether a call blocks; nil means always
+	// parse fills in x from the arguments and returns the position of the timeout. It sets x.Timeout only if the
+	// timeout is in milliseconds. On failure it writes the error and returns false.
+	parse func(x *Wanted, args [][]byte, w reply.Writer) (timeoutAt int, ok bool)
 }
 
-// answerForm says where a blocking command's reply has the key that something was taken from, if its ordinary command's has not.
-type answerForm uint8
+// replyForm selects how Answer converts the reply of a non-blocking command to that of its blocking variant.
+type replyForm uint8
 
 const (
-	asIs      answerForm = iota
-	keyBefore            // the reply is an array of the key and what was taken
-	keyWithin            // what was taken is an array, and the key its first element
-	asLock               // the array's first number is 0 if nothing was taken
-	asNothing            // and then the rest is dropped
+	formUnchanged     replyForm = iota // the replies are the same
+	formKeyAndElement                  // reply with an array of the key and the popped element
+	formKeyInArray                     // insert the key as the first element of the array
+	formLock                           // CACHE.LOCK: a first element of 0 means that the lock was not acquired
+	formDiscard                        // the state after such a 0: drop the rest of the reply
 )
 
-// Wanted is what a client waits for that has called a blocking command. It aliases the command's arguments.
+// Wanted describes what a blocked client is waiting for. It aliases the command's arguments.
 type Wanted struct {
-	Keys    [][]byte      // any of them, the first one first
-	Kind    value.Kind    // that the key has to hold
-	Gone    bool          // or rather, that it must not hold any more
-	Least   int64         // how many elements the client needs
-	Most    int64         // how many it takes at most
-	Timeout time.Duration // 0: it waits for as long as it takes
+	Keys    [][]byte      // any of these keys can serve the client; earlier ones take priority
+	Kind    value.Kind    // the type that a key must hold
+	Gone    bool          // the client waits for the key to be deleted instead
+	Least   int64         // minimum number of elements that the client needs
+	Most    int64         // maximum number of elements that the client pops
+	Timeout time.Duration // 0 means no timeout
 
-	TimeoutAt int // the place of the time-out among the arguments
+	TimeoutAt int // position of the timeout in the arguments
 
-	Group  []byte        // XREADGROUP's
-	Claims bool          // it takes what has been pending for long, too
-	Idle   time.Duration // that is, for so long
+	Group  []byte        // the consumer group of XREADGROUP
+	Claims bool          // XREADGROUP has the CLAIM option
+	Idle   time.Duration // the minimum idle time for CLAIM
 
-	options [][]byte // what follows the key in the command that takes what has come
-	how     *blocking
+	popArgs [][]byte // the arguments that follow the key in the command that Pop returns
+	spec    *blockingSpec
 }
 
-// Waits says whether Wants tells what a client waits for that calls the command so.
+// Waits reports whether a call with these arguments may block. If so, Wants describes the wait.
 func (c *Command) Waits(args [][]byte) bool {
-	return c.blocks != nil && (c.blocks.asks == nil || c.blocks.asks(args))
+	return c.blockSpec != nil && (c.blockSpec.mayBlock == nil || c.blockSpec.mayBlock(args))
 }
 
-// Wants reads the arguments of a blocking command, whose arity has been checked. Where they are wrong, it answers the error and returns
-// false.
+// Wants parses the arguments of a blocking command. The caller has checked the arity. On failure it writes the error
+// and returns false.
 func (c *Command) Wants(args [][]byte, w reply.Writer) (x Wanted, ok bool) {
-	x = Wanted{Kind: c.blocks.kind, Most: 1, Gone: c.blocks.gone, how: c.blocks}
-	if x.TimeoutAt, ok = c.blocks.read(&x, args, w); ok && x.Timeout == 0 {
+	x = Wanted{Kind: c.blockSpec.kind, Most: 1, Gone: c.blockSpec.awaitsDelete, spec: c.blockSpec}
+	if x.TimeoutAt, ok = c.blockSpec.parse(&x, args, w); ok && x.Timeout == 0 {
 		x.Timeout, ok = timeoutArg(w, args[x.TimeoutAt])
 	}
 	return x, ok
 }
 
-// Pop is the command that takes from key what has come. Its reply belongs into an Answer.
-func (x *Wanted) Pop(key []byte) (row *Command, args [][]byte) {
-	args = make([][]byte, 0, 3+len(x.options))
-	args = append(args, []byte(x.how.pop))
-	if x.how.numbered {
+// Pop returns the non-blocking command that serves the client from key. Its reply must be written to an Answer.
+func (x *Wanted) Pop(key []byte) (cmd *Command, args [][]byte) {
+	args = make([][]byte, 0, 3+len(x.popArgs))
+	args = append(args, []byte(x.spec.popCommand))
+	if x.spec.hasNumKeys {
 		args = append(args, []byte("1"))
 	}
 	args = append(args, key)
-	return Lookup(args[0]), append(args, x.options...)
+	return Lookup(args[0]), append(args, x.popArgs...)
 }
 
-// Moves says whether what is taken goes to another key.
-func (x *Wanted) Moves() bool { return len(x.options) > 0 && !x.how.numbered && !x.Gone }
+// Moves reports whether the popped elements are pushed to another key.
+func (x *Wanted) Moves() bool { return len(x.popArgs) > 0 && !x.spec.hasNumKeys && !x.Gone }
 
-// Met says whether a key that holds a value of a kind has what the client wants.
+// Met reports whether a key of the given type can serve the client. value.None stands for a missing key.
 func (x *Wanted) Met(kind value.Kind) bool {
 	if x.Gone {
 		return kind == value.None
@@ -147,36 +147,36 @@ func (x *Wanted) Met(kind value.Kind) bool {
 	return kind == x.Kind
 }
 
-// readPop reads BLPOP key... timeout and those like it.
-func readPop(x *Wanted, args [][]byte, _ reply.Writer) (timeoutAt int, ok bool) {
+// parseBlockingPop parses the arguments "key... timeout" of BLPOP, BRPOP, BZPOPMIN and BZPOPMAX.
+func parseBlockingPop(x *Wanted, args [][]byte, _ reply.Writer) (timeoutAt int, ok bool) {
 	last := len(args) - 1
 	x.Keys = args[1:last]
 	return last, true
 }
 
-// readMove reads BLMOVE and BRPOPLPUSH.
-func readMove(x *Wanted, args [][]byte, w reply.Writer) (timeoutAt int, ok bool) {
+// parseBlockingMove parses the arguments of BLMOVE and BRPOPLPUSH.
+func parseBlockingMove(x *Wanted, args [][]byte, w reply.Writer) (timeoutAt int, ok bool) {
 	last := len(args) - 1
-	x.Keys, x.options = args[1:2], args[2:last]
+	x.Keys, x.popArgs = args[1:2], args[2:last]
 	for _, end := range args[3:last] {
-		if _, ok := endArg(w, end); !ok {
+		if _, ok := listEndArg(w, end); !ok {
 			return 0, false
 		}
 	}
 	return last, true
 }
 
-// readListPops reads BLMPOP.
-func readListPops(x *Wanted, args [][]byte, w reply.Writer) (timeoutAt int, ok bool) {
-	return readPops(x, args, w, func(where []byte) bool {
-		_, ok := endArg(w, where)
+// parseBLMPop parses the arguments of BLMPOP.
+func parseBLMPop(x *Wanted, args [][]byte, w reply.Writer) (timeoutAt int, ok bool) {
+	return parseBlockingMultiPop(x, args, w, func(where []byte) bool {
+		_, ok := listEndArg(w, where)
 		return ok
 	})
 }
 
-// readZSetPops reads BZMPOP.
-func readZSetPops(x *Wanted, args [][]byte, w reply.Writer) (timeoutAt int, ok bool) {
-	return readPops(x, args, w, func(where []byte) bool {
+// parseBZMPop parses the arguments of BZMPOP.
+func parseBZMPop(x *Wanted, args [][]byte, w reply.Writer) (timeoutAt int, ok bool) {
+	return parseBlockingMultiPop(x, args, w, func(where []byte) bool {
 		if isWord(where, "MIN") || isWord(where, "MAX") {
 			return true
 		}
@@ -185,17 +185,20 @@ func readZSetPops(x *Wanted, args [][]byte, w reply.Writer) (timeoutAt int, ok b
 	})
 }
 
-func readPops(x *Wanted, args [][]byte, w reply.Writer, isEnd func(where []byte) bool) (timeoutAt int, ok bool) {
-	if x.Keys, x.options, ok = numberedKeys(w, args[2:]); !ok || !isEnd(x.options[0]) {
+// parseBlockingMultiPop parses "timeout numkeys key... where [COUNT count]". isEnd validates where, and writes the
+// error if it is invalid.
+func parseBlockingMultiPop(x *Wanted, args [][]byte, w reply.Writer, isEnd func(where []byte) bool) (timeoutAt int, ok bool) {
+	if x.Keys, x.popArgs, ok = numKeysArgs(w, args[2:]); !ok || !isEnd(x.popArgs[0]) {
 		return 0, false
 	}
-	x.Most, ok = countArgs(w, x.options[1:])
+	x.Most, ok = countOptionArg(w, x.popArgs[1:])
 	return 1, ok
 }
 
-// timeoutArg reads a time-out in seconds. Parts of a millisecond count as a whole one.
+// timeoutArg parses a timeout in seconds and rounds it up to milliseconds. On failure it writes the error and returns
+// false.
 func timeoutArg(w reply.Writer, arg []byte) (d time.Duration, ok bool) {
-	if seconds, ok := fewDigits(arg); ok {
+	if seconds, ok := parseShortUint(arg); ok {
 		return time.Duration(seconds) * time.Second, true
 	}
 	seconds, ok := value.ParseLongDouble(arg)
@@ -212,14 +215,14 @@ func timeoutArg(w reply.Writer, arg []byte) (d time.Duration, ok bool) {
 		w.Error("ERR timeout is out of range")
 		return 0, false
 	}
-	if millis > float64(math.MaxInt64/time.Millisecond) { // some 292 years
+	if millis > float64(math.MaxInt64/time.Millisecond) { // more than about 292 years: no timeout
 		return 0, true
 	}
 	return time.Duration(millis) * time.Millisecond, true
 }
 
-// fewDigits reads what most time-outs are.
-func fewDigits(arg []byte) (n int, ok bool) {
+// parseShortUint parses an unsigned integer of up to nine digits. It is the fast path of timeoutArg.
+func parseShortUint(arg []byte) (n int, ok bool) {
 	if len(arg) == 0 || len(arg) > 9 {
 		return 0, false
 	}
@@ -232,8 +235,9 @@ func fewDigits(arg []byte) (n int, ok bool) {
 	return n, true
 }
 
-// popAtOnce runs a blocking command where nothing waits.
-func popAtOnce(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
+// popWithoutBlocking is the handler of the blocking pop and move commands, for contexts that cannot block. It pops from
+// the first key that exists, or writes the timeout reply.
+func popWithoutBlocking(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	x, ok := Lookup(args[0]).Wants(args, w)
 	if !ok {
 		return
@@ -243,9 +247,9 @@ func popAtOnce(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		case value.None:
 			continue
 		case x.Kind:
-			row, args := x.Pop(key)
+			cmd, args := x.Pop(key)
 			a := x.Answer(key, w)
-			if row.Run(tx, args, a); a.Nothing { // it has too little
+			if cmd.Run(tx, args, a); a.Nothing { // the key has too few elements
 				w.NullArray()
 			}
 		default:
@@ -253,37 +257,38 @@ func popAtOnce(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		}
 		return
 	}
-	if x.how.bulk {
+	if x.spec.nullBulk {
 		w.Null()
 		return
 	}
 	w.NullArray()
 }
 
-// Answer turns the reply of the command that takes what has come into that of the blocking one.
+// Answer is a reply.Writer that converts the reply of the command from Wanted.Pop to the reply of the blocking command.
 type Answer struct {
 	reply.Writer
-	// Nothing says that there was nothing to take. No reply is written then.
+	// Nothing is set if there was nothing to pop. No reply has been written in that case.
 	Nothing bool
-	// WrongType says that a key held something else: the destination of a move, unless the source has changed since it was looked at.
+	// WrongType is set if the reply is a WRONGTYPE error. It refers to the destination of a move, unless the source
+	// changed after it was checked.
 	WrongType bool
 
-	key  []byte
-	form answerForm
-	size int // of the array that asLock holds back
+	key      []byte
+	form     replyForm
+	arrayLen int // length of the array whose header formLock has withheld
 }
 
-// Answer writes to w what Pop(key) answers.
+// Answer returns the writer for the reply of Pop(key). It writes the converted reply to w.
 func (x *Wanted) Answer(key []byte, w reply.Writer) *Answer {
-	return &Answer{Writer: w, key: key, form: x.how.form}
+	return &Answer{Writer: w, key: key, form: x.spec.form}
 }
 
 // Bulk implements reply.Writer.
 func (a *Answer) Bulk(b []byte) {
 	switch a.form {
-	case keyBefore:
-		a.begin(2)
-	case asNothing:
+	case formKeyAndElement:
+		a.beginWithKey(2)
+	case formDiscard:
 		return
 	}
 	a.Writer.Bulk(b)
@@ -292,14 +297,14 @@ func (a *Answer) Bulk(b []byte) {
 // Int implements reply.Writer.
 func (a *Answer) Int(n int64) {
 	switch {
-	case a.form == asNothing:
+	case a.form == formDiscard:
 		return
-	case a.form == asLock && n == 0:
-		a.form, a.Nothing = asNothing, true
+	case a.form == formLock && n == 0:
+		a.form, a.Nothing = formDiscard, true
 		return
-	case a.form == asLock:
-		a.form = asIs
-		a.Writer.Array(a.size)
+	case a.form == formLock:
+		a.form = formUnchanged
+		a.Writer.Array(a.arrayLen)
 	}
 	a.Writer.Int(n)
 }
@@ -307,24 +312,25 @@ func (a *Answer) Int(n int64) {
 // Array implements reply.Writer.
 func (a *Answer) Array(n int) {
 	switch a.form {
-	case keyWithin:
-		a.begin(n + 1)
+	case formKeyInArray:
+		a.beginWithKey(n + 1)
 		return
-	case asLock:
-		a.size = n
+	case formLock:
+		a.arrayLen = n
 		return
 	}
 	a.Writer.Array(n)
 }
 
-// begin writes the head of an array of n, and the key, once.
-func (a *Answer) begin(n int) {
-	a.form = asIs
+// beginWithKey writes the header of an array of n elements, followed by the key. The rest of the reply passes through
+// unchanged.
+func (a *Answer) beginWithKey(n int) {
+	a.form = formUnchanged
 	a.Writer.Array(n)
 	a.Writer.Bulk(a.key)
 }
 
-// Pairs implements reply.Writer: what ZPOPMIN answers without a member.
+// Pairs implements reply.Writer. Without a count, ZPOPMIN and ZPOPMAX call it only if the sorted set is empty.
 func (a *Answer) Pairs(int) { a.Nothing = true }
 
 // Null implements reply.Writer.

@@ -10,97 +10,98 @@ import (
 	"github.com/larder-db/larder/engine/value/bloom"
 )
 
-// Commands on Bloom filters, with the sizes, replies and errors of RedisBloom.
+// bloomCommands operate on Bloom filters. Sizes, replies and errors match RedisBloom.
 var bloomCommands = []Command{
 	{
 		Name: "BF.ADD", Arity: 3, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Insert), Do: bfAdd, Event: "bf.add",
-		Group: "bloom", Since: "8.0.0", Summary: "Adds an item to a Bloom filter. Creates the filter if it doesn't exist.", Syntax: "key item", Complexity: "O(K)",
+		Group: "bloom", Since: "8.0.0", Summary: "Adds an item to a Bloom filter, creating the filter if needed.", Syntax: "key item", Complexity: "O(K)",
 	},
 	{
 		Name: "BF.CARD", Arity: 2, Flags: ReadOnly | Fast, Keys: oneKey(RO), Do: bfCard,
-		Group: "bloom", Since: "8.0.0", Summary: "Returns how many items were added to a Bloom filter.", Syntax: "key", Complexity: "O(1)",
+		Group: "bloom", Since: "8.0.0", Summary: "Returns the number of items added to a Bloom filter.", Syntax: "key", Complexity: "O(1)",
 	},
 	{
 		Name: "BF.DEBUG", Arity: 2, Flags: ReadOnly | Fast, Keys: oneKey(RO), Do: bfDebug,
-		Group: "bloom", Since: "8.0.0", Summary: "Describes the parts of a Bloom filter.", Syntax: "key", Complexity: "O(1)",
+		Group: "bloom", Since: "8.0.0", Summary: "Returns internal details of each sub-filter of a Bloom filter.", Syntax: "key", Complexity: "O(1)",
 	},
 	{
 		Name: "BF.EXISTS", Arity: 3, Flags: ReadOnly | Fast, Keys: oneKey(RO), Do: bfExists,
-		Group: "bloom", Since: "8.0.0", Summary: "Determines whether an item may be in a Bloom filter.", Syntax: "key item", Complexity: "O(K)",
+		Group: "bloom", Since: "8.0.0", Summary: "Checks whether an item may be in a Bloom filter.", Syntax: "key item", Complexity: "O(K)",
 	},
 	{
 		Name: "BF.INFO", Arity: -2, Flags: ReadOnly | Fast, Keys: oneKey(RO), Do: bfInfo,
-		Group: "bloom", Since: "8.0.0", Summary: "Returns the size of a Bloom filter, and how full it is.",
+		Group: "bloom", Since: "8.0.0", Summary: "Returns the capacity, size and item count of a Bloom filter.",
 		Syntax: "key [field{CAPACITY|SIZE|FILTERS|ITEMS|EXPANSION}]", Complexity: "O(1)",
 	},
 	{
 		Name: "BF.INSERT", Arity: -4, Flags: Write | DenyOOM, Keys: oneKey(RW | Insert), Do: bfInsert, Event: "bf.add",
-		Group: "bloom", Since: "8.0.0", Summary: "Adds items to a Bloom filter, which it creates with the given options if it doesn't exist.",
+		Group: "bloom", Since: "8.0.0", Summary: "Adds items to a Bloom filter, creating the filter with the given options if needed.",
 		Syntax: "key [CAPACITY capacity:integer] [ERROR error:double] [EXPANSION expansion:integer] [NOCREATE] [NONSCALING] ITEMS item...", Complexity: "O(N*K)",
 	},
 	{
 		Name: "BF.LOADCHUNK", Arity: 4, Flags: Write | DenyOOM, Keys: oneKey(RW | Update), Do: bfLoadChunk, Event: "bf.loadchunk",
-		Group: "bloom", Since: "8.0.0", Summary: "Restores a part of a Bloom filter that BF.SCANDUMP has returned.", Syntax: "key iterator:integer data", Complexity: "O(N)",
+		Group: "bloom", Since: "8.0.0", Summary: "Restores a chunk of a Bloom filter that was saved with BF.SCANDUMP.", Syntax: "key iterator:integer data", Complexity: "O(N)",
 	},
 	{
 		Name: "BF.MADD", Arity: -3, Flags: Write | DenyOOM, Keys: oneKey(RW | Insert), Do: bfMAdd, Event: "bf.add",
-		Group: "bloom", Since: "8.0.0", Summary: "Adds items to a Bloom filter. Creates the filter if it doesn't exist.", Syntax: "key item...", Complexity: "O(N*K)",
+		Group: "bloom", Since: "8.0.0", Summary: "Adds multiple items to a Bloom filter, creating the filter if needed.", Syntax: "key item...", Complexity: "O(N*K)",
 	},
 	{
 		Name: "BF.MEXISTS", Arity: -3, Flags: ReadOnly, Keys: oneKey(RO), Do: bfMExists,
-		Group: "bloom", Since: "8.0.0", Summary: "Determines whether items may be in a Bloom filter.", Syntax: "key item...", Complexity: "O(N*K)",
+		Group: "bloom", Since: "8.0.0", Summary: "Checks whether each of multiple items may be in a Bloom filter.", Syntax: "key item...", Complexity: "O(N*K)",
 	},
 	{
 		Name: "BF.RESERVE", Arity: -4, Flags: Write | DenyOOM | Fast, Keys: oneKey(OW | Insert), Do: bfReserve, Event: "bf.reserve",
-		Group: "bloom", Since: "8.0.0", Summary: "Creates a Bloom filter.",
+		Group: "bloom", Since: "8.0.0", Summary: "Creates an empty Bloom filter with a given error rate and capacity.",
 		Syntax: "key error_rate:double capacity:integer [EXPANSION expansion:integer] [NONSCALING]", Complexity: "O(1)",
 	},
 	{
 		Name: "BF.SCANDUMP", Arity: 3, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: bfScanDump,
-		Group: "bloom", Since: "8.0.0", Summary: "Returns a part of a Bloom filter, for BF.LOADCHUNK.", Syntax: "key iterator:integer", Complexity: "O(N)",
+		Group: "bloom", Since: "8.0.0", Summary: "Returns the next chunk of a serialized Bloom filter, for BF.LOADCHUNK.", Syntax: "key iterator:integer", Complexity: "O(N)",
 	},
 }
 
 // Has implements bloom.Store.
-func (b *valueBytes) Has(places []uint64) bool {
+func (b *sketchStore) Has(bits []uint64) bool {
 	if b.long != nil {
-		return b.long.HasBits(places)
+		return b.long.HasBits(bits)
 	}
-	return (*bloom.Bytes)(&b.whole).Has(places)
+	return (*bloom.Bytes)(&b.whole).Has(bits)
 }
 
 // Set implements bloom.Store.
-func (b *valueBytes) Set(places []uint64) {
+func (b *sketchStore) Set(bits []uint64) {
 	if b.long != nil {
-		b.long.SetBits(places)
+		b.long.SetBits(bits)
 		return
 	}
 	b.write(0, nil)
-	(*bloom.Bytes)(&b.whole).Set(places)
+	(*bloom.Bytes)(&b.whole).Set(bits)
 }
 
-// wish is the filter that a command creates.
-type wish struct {
-	rate     float64
-	capacity int64
-	growth   int64
-	options  byte
-	existing bool // NOCREATE
+// bloomOptions are the parameters of a filter that a command creates.
+type bloomOptions struct {
+	errorRate float64
+	capacity  int64
+	expansion int64
+	flags     byte
+	noCreate  bool // NOCREATE: the filter must exist
 }
 
-var usualFilter = wish{rate: 0.01, capacity: 100, growth: 2}
+var defaultBloomOptions = bloomOptions{errorRate: 0.01, capacity: 100, expansion: 2}
 
-// errorRate reads an error rate.
-func (f *wish) errorRate(arg []byte, w reply.Writer) (ok bool) {
-	if f.rate, ok = value.ParseDouble(arg); !ok {
+// parseErrorRate parses the false positive rate. On failure it writes the error and returns false.
+func (f *bloomOptions) parseErrorRate(arg []byte, w reply.Writer) (ok bool) {
+	if f.errorRate, ok = value.ParseDouble(arg); !ok {
 		w.Error("ERR bad error rate")
-	} else if ok = f.rate > 0 && f.rate < 1; !ok {
+	} else if ok = f.errorRate > 0 && f.errorRate < 1; !ok {
 		w.Error("ERR (0 < error rate range < 1)")
 	}
 	return ok
 }
 
-func (f *wish) room(arg []byte, w reply.Writer) (ok bool) {
+// parseCapacity parses the capacity. On failure it writes the error and returns false.
+func (f *bloomOptions) parseCapacity(arg []byte, w reply.Writer) (ok bool) {
 	if f.capacity, ok = intArgOr(w, arg, "ERR bad capacity"); ok && f.capacity < 1 {
 		w.Error("ERR (capacity should be larger than 0)")
 		return false
@@ -108,21 +109,23 @@ func (f *wish) room(arg []byte, w reply.Writer) (ok bool) {
 	return ok
 }
 
-// expansion reads how much larger the next part of the filter is. 0 is NONSCALING.
-func (f *wish) expansion(arg []byte, w reply.Writer) (ok bool) {
-	if f.growth, ok = intArgOr(w, arg, "ERR bad expansion"); ok && (f.growth < 0 || f.growth > 32768) {
+// parseExpansion parses the factor by which each sub-filter is larger than the previous one; 0 means NONSCALING. On
+// failure it writes the error and returns false.
+func (f *bloomOptions) parseExpansion(arg []byte, w reply.Writer) (ok bool) {
+	if f.expansion, ok = intArgOr(w, arg, "ERR bad expansion"); ok && (f.expansion < 0 || f.expansion > 32768) {
 		w.Error("ERR expansion should be in the range [0, 32768]")
 		return false
 	}
-	if f.growth == 0 {
-		f.options = bloom.NonScaling
+	if f.expansion == 0 {
+		f.flags = bloom.NonScaling
 	}
 	return ok
 }
 
-// lookupFilter opens the filter under a key. It is nil if there is none, and ok is false where an error has been answered.
-func lookupFilter(tx *keyspace.Tx, key []byte, w reply.Writer) (f *bloom.Filter, b *valueBytes, ok bool) {
-	b, ok = lookupValue(tx, key, value.Bloom, w)
+// lookupBloom opens the Bloom filter at key. f is nil if the key does not exist. If ok is false, the error has been
+// written.
+func lookupBloom(tx *keyspace.Tx, key []byte, w reply.Writer) (f *bloom.Filter, b *sketchStore, ok bool) {
+	b, ok = lookupSketchStore(tx, key, value.Bloom, w)
 	if !ok || !b.found {
 		return nil, b, ok
 	}
@@ -133,9 +136,9 @@ func lookupFilter(tx *keyspace.Tx, key []byte, w reply.Writer) (f *bloom.Filter,
 	return f, b, err == nil
 }
 
-// existingFilter is lookupFilter for commands that need one.
-func existingFilter(tx *keyspace.Tx, key []byte, w reply.Writer) (*bloom.Filter, bool) {
-	f, _, ok := lookupFilter(tx, key, w)
+// requireBloom is like lookupBloom, but a missing key is an error.
+func requireBloom(tx *keyspace.Tx, key []byte, w reply.Writer) (*bloom.Filter, bool) {
+	f, _, ok := lookupBloom(tx, key, w)
 	if ok && f == nil {
 		w.Error("ERR not found")
 	}
@@ -145,109 +148,114 @@ func existingFilter(tx *keyspace.Tx, key []byte, w reply.Writer) (*bloom.Filter,
 // maxErrorRate is the highest error rate of a new filter. Redis lowers a higher one to it.
 const maxErrorRate = 0.25
 
-// create makes the filter that a command has asked for.
-func (f *wish) create(b *valueBytes, w reply.Writer) (*bloom.Filter, bool) {
-	if b.tx.Level() >= exactModules {
-		f.rate = min(f.rate, maxErrorRate)
+// create initializes a new filter in b. On failure it writes the error and returns false.
+func (f *bloomOptions) create(b *sketchStore, w reply.Writer) (*bloom.Filter, bool) {
+	if b.tx.Level() >= levelExactModules {
+		f.errorRate = min(f.errorRate, maxErrorRate)
 	}
-	made, err := bloom.Create(b, uint64(f.capacity), f.rate, uint32(f.growth), f.options)
+	made, err := bloom.Create(b, uint64(f.capacity), f.errorRate, uint32(f.expansion), f.flags)
 	if err != nil {
 		w.Error("ERR " + err.Error())
 	}
 	return made, err == nil
 }
 
-// added adds items, and returns for how many it can say whether they were new. An error stops it.
-func added(tx *keyspace.Tx, f *bloom.Filter, items [][]byte) (news []bool, err error) {
+// addToBloom adds items to f until an error occurs. It reports for each item processed whether the item was new.
+func addToBloom(tx *keyspace.Tx, f *bloom.Filter, items [][]byte) (isNew []bool, err error) {
 	for _, item := range items {
 		tx.StriveMore(len(item))
 		added, err := f.Add(item)
 		if err != nil {
-			return news, err
+			return isNew, err
 		}
-		news = append(news, added)
+		isNew = append(isNew, added)
 	}
-	return news, nil
+	return isNew, nil
 }
 
-func addError(err error) string {
+// bloomAddError returns the error reply for an error from addToBloom.
+func bloomAddError(err error) string {
 	if errors.Is(err, bloom.ErrFull) {
 		return "ERR " + err.Error()
 	}
 	return "ERR problem inserting into filter"
 }
 
-func addItems(tx *keyspace.Tx, f *bloom.Filter, items [][]byte, w reply.Writer) {
-	news, err := added(tx, f, items)
+// addToBloomAndReply adds items to f and replies with an array of the results. An error becomes the last element.
+func addToBloomAndReply(tx *keyspace.Tx, f *bloom.Filter, items [][]byte, w reply.Writer) {
+	isNew, err := addToBloom(tx, f, items)
 	if err == nil {
-		w.Array(len(news))
+		w.Array(len(isNew))
 	} else {
-		w.Array(len(news) + 1)
+		w.Array(len(isNew) + 1)
 	}
-	for _, added := range news {
+	for _, added := range isNew {
 		w.Bool(added)
 	}
 	if err != nil {
-		w.Error(addError(err))
+		w.Error(bloomAddError(err))
 	}
 }
 
-// filterFor opens the filter under a key, or creates one, for a command that adds so many items.
-func filterFor(tx *keyspace.Tx, key []byte, wanted wish, items int, w reply.Writer) (*bloom.Filter, bool) {
-	f, b, ok := lookupFilter(tx, key, w)
+// openOrCreateBloom opens the filter at key, or creates one with the given options, and checks that adding the given
+// number of items stays within the step limit. On failure it writes the error and returns false.
+func openOrCreateBloom(tx *keyspace.Tx, key []byte, opts bloomOptions, items int, w reply.Writer) (*bloom.Filter, bool) {
+	f, b, ok := lookupBloom(tx, key, w)
 	switch {
 	case !ok:
 	case f != nil:
-		return f, withinSteps(tx, items*f.Steps(), f.Size(), w)
-	case wanted.existing:
-		w.Error(filterMissing)
+		return f, checkSteps(tx, items*f.Steps(), f.Size(), w)
+	case opts.noCreate:
+		w.Error(errFilterMissing)
 	default:
-		if steps, size := bloom.Estimate(uint64(wanted.capacity), wanted.rate); withinSteps(tx, items*steps, size, w) {
-			return wanted.create(b, w)
+		if steps, size := bloom.Estimate(uint64(opts.capacity), opts.errorRate); checkSteps(tx, items*steps, size, w) {
+			return opts.create(b, w)
 		}
 	}
 	return nil, false
 }
 
 func bfAdd(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	f, ok := filterFor(tx, args[1], usualFilter, 1, w)
+	f, ok := openOrCreateBloom(tx, args[1], defaultBloomOptions, 1, w)
 	if !ok {
 		return
 	}
-	news, err := added(tx, f, args[2:])
+	isNew, err := addToBloom(tx, f, args[2:])
 	if err != nil {
-		w.Error(addError(err))
+		w.Error(bloomAddError(err))
 		return
 	}
-	w.Bool(news[0])
+	w.Bool(isNew[0])
 }
 
 func bfMAdd(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	if f, ok := filterFor(tx, args[1], usualFilter, len(args)-2, w); ok {
-		addItems(tx, f, args[2:], w)
+	if f, ok := openOrCreateBloom(tx, args[1], defaultBloomOptions, len(args)-2, w); ok {
+		addToBloomAndReply(tx, f, args[2:], w)
 	}
 }
 
-// askedFilter is a filter that is open for BF.EXISTS. To allocate one would cost more than the answer does, so they are used again.
-type askedFilter struct {
-	bytes  valueBytes
+// bloomReader holds an open filter for BF.EXISTS and BF.MEXISTS. Readers are pooled, because allocating one costs more
+// than the lookup.
+type bloomReader struct {
+	bytes  sketchStore
 	filter bloom.Filter
 }
 
-var askedFilters = sync.Pool{New: func() any { return &askedFilter{} }}
+var bloomReaderPool = sync.Pool{New: func() any { return &bloomReader{} }}
 
-func bfExists(tx *keyspace.Tx, args [][]byte, w reply.Writer) { askFilter(tx, args, w, false) }
+func bfExists(tx *keyspace.Tx, args [][]byte, w reply.Writer) { queryBloom(tx, args, w, false) }
 
-func bfMExists(tx *keyspace.Tx, args [][]byte, w reply.Writer) { askFilter(tx, args, w, true) }
+func bfMExists(tx *keyspace.Tx, args [][]byte, w reply.Writer) { queryBloom(tx, args, w, true) }
 
-func askFilter(tx *keyspace.Tx, args [][]byte, w reply.Writer, several bool) {
-	a := askedFilters.Get().(*askedFilter)
+// queryBloom implements BF.EXISTS and, if multi is set, BF.MEXISTS.
+func queryBloom(tx *keyspace.Tx, args [][]byte, w reply.Writer, multi bool) {
+	a := bloomReaderPool.Get().(*bloomReader)
 	defer func() {
-		a.bytes.text = text{}
-		askedFilters.Put(a)
+		a.bytes.stringView = stringView{}
+		bloomReaderPool.Put(a)
 	}()
 	var ok bool
-	if a.bytes.text, ok = lookupBytes(tx, args[1], value.Bloom, w); !ok {
+	if a.bytes.stringView, ok = lookupView(tx, args[1], value.Bloom, w); !ok {
 		return
 	}
 	if a.bytes.found {
@@ -255,11 +263,11 @@ func askFilter(tx *keyspace.Tx, args [][]byte, w reply.Writer, several bool) {
 			w.Error("ERR " + err.Error())
 			return
 		}
-		if several && !withinSteps(tx, (len(args)-2)*a.filter.Steps(), a.filter.Size(), w) {
+		if multi && !checkSteps(tx, (len(args)-2)*a.filter.Steps(), a.filter.Size(), w) {
 			return
 		}
 	}
-	if several {
+	if multi {
 		w.Array(len(args) - 2)
 	}
 	for _, item := range args[2:] {
@@ -269,7 +277,7 @@ func askFilter(tx *keyspace.Tx, args [][]byte, w reply.Writer, several bool) {
 }
 
 func bfCard(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	f, _, ok := lookupFilter(tx, args[1], w)
+	f, _, ok := lookupBloom(tx, args[1], w)
 	switch {
 	case !ok:
 	case f == nil:
@@ -280,8 +288,8 @@ func bfCard(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 }
 
 func bfReserve(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	wanted, grows, fixed := usualFilter, false, false
-	if !wanted.errorRate(args[2], w) || !wanted.room(args[3], w) {
+	opts, grows, fixed := defaultBloomOptions, false, false
+	if !opts.parseErrorRate(args[2], w) || !opts.parseCapacity(args[3], w) {
 		return
 	}
 	for i := 4; i < len(args); i++ {
@@ -290,10 +298,10 @@ func bfReserve(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			fixed = true
 		case isWord(args[i], "EXPANSION") && i+1 < len(args):
 			i++
-			if !wanted.expansion(args[i], w) {
+			if !opts.parseExpansion(args[i], w) {
 				return
 			}
-			grows = wanted.growth > 0
+			grows = opts.expansion > 0
 		default:
 			w.Error(reply.Syntax)
 			return
@@ -304,9 +312,9 @@ func bfReserve(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		return
 	}
 	if fixed {
-		wanted.options = bloom.NonScaling
+		opts.flags = bloom.NonScaling
 	}
-	f, b, ok := lookupFilter(tx, args[1], w)
+	f, b, ok := lookupBloom(tx, args[1], w)
 	if !ok {
 		return
 	}
@@ -314,29 +322,29 @@ func bfReserve(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Error("ERR item exists")
 		return
 	}
-	if _, ok := wanted.create(b, w); ok {
+	if _, ok := opts.create(b, w); ok {
 		w.Simple("OK")
 	}
 }
 
 func bfInsert(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	wanted, shaped := usualFilter, false
+	opts, shaped := defaultBloomOptions, false
 	i := 2
 	for ; i < len(args) && !isWord(args[i], "ITEMS"); i++ {
 		var read func([]byte, reply.Writer) bool
 		switch {
 		case isWord(args[i], "NOCREATE"):
-			wanted.existing = true
+			opts.noCreate = true
 			continue
 		case isWord(args[i], "NONSCALING"):
-			wanted.options = bloom.NonScaling
+			opts.flags = bloom.NonScaling
 			continue
 		case isWord(args[i], "CAPACITY"):
-			read, shaped = wanted.room, true
+			read, shaped = opts.parseCapacity, true
 		case isWord(args[i], "ERROR"):
-			read, shaped = wanted.errorRate, true
+			read, shaped = opts.parseErrorRate, true
 		case isWord(args[i], "EXPANSION"):
-			read = wanted.expansion
+			read = opts.parseExpansion
 		default:
 			w.Error("ERR Unknown argument received")
 			return
@@ -352,53 +360,53 @@ func bfInsert(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Error("ERR wrong number of arguments for 'bf.insert' command")
 		return
 	}
-	if wanted.existing && shaped && tx.Level() < exactModules {
+	if opts.noCreate && shaped && tx.Level() < levelExactModules {
 		w.Error("ERR NOCREATE goes with neither CAPACITY nor ERROR, which are for a new filter")
 		return
 	}
-	if f, ok := filterFor(tx, args[1], wanted, len(args)-i-1, w); ok {
-		addItems(tx, f, args[i+1:], w)
+	if f, ok := openOrCreateBloom(tx, args[1], opts, len(args)-i-1, w); ok {
+		addToBloomAndReply(tx, f, args[i+1:], w)
 	}
 }
 
-// Sizes of RedisBloom's structures, for BF.INFO.
+// Sizes in bytes of RedisBloom's C structs, which BF.INFO includes in the size that it reports.
 const (
-	chainStruct = 32
-	partStruct  = 64
+	bloomChainOverhead = 32
+	bloomPartOverhead  = 64
 )
 
 func bfInfo(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	f, ok := existingFilter(tx, args[1], w)
+	f, ok := requireBloom(tx, args[1], w)
 	if !ok {
 		return
 	}
-	size := uint64(chainStruct)
+	size := uint64(bloomChainOverhead)
 	for _, p := range f.Parts {
-		size += partStruct + p.Bytes
+		size += bloomPartOverhead + p.Bytes
 	}
-	facts := []struct {
+	fields := []struct {
 		word, name string
 		n          uint64
 	}{
 		{"CAPACITY", "Capacity", f.Capacity()}, {"SIZE", "Size", size}, {"FILTERS", "Number of filters", uint64(len(f.Parts))},
 		{"ITEMS", "Number of items inserted", f.Items}, {"EXPANSION", "Expansion rate", uint64(f.Growth)},
 	}
-	say := func(i int) {
-		if facts[i].word == "EXPANSION" && f.Options&bloom.NonScaling != 0 {
+	writeField := func(i int) {
+		if fields[i].word == "EXPANSION" && f.Options&bloom.NonScaling != 0 {
 			w.Null()
 			return
 		}
-		w.Int(int64(facts[i].n))
+		w.Int(int64(fields[i].n))
 	}
 	if len(args) == 2 {
-		w.Map(len(facts))
-		for i, fact := range facts {
+		w.Map(len(fields))
+		for i, fact := range fields {
 			w.Simple(fact.name)
-			say(i)
+			writeField(i)
 		}
 		return
 	}
-	for i, fact := range facts {
+	for i, fact := range fields {
 		if len(args) == 3 && isWord(args[2], fact.word) {
 			if reply.Is3(w) {
 				w.Map(1)
@@ -406,7 +414,7 @@ func bfInfo(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			} else {
 				w.Array(1)
 			}
-			say(i)
+			writeField(i)
 			return
 		}
 	}
@@ -414,9 +422,9 @@ func bfInfo(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 }
 
 func bfScanDump(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	f, b, ok := lookupFilter(tx, args[1], w)
+	f, b, ok := lookupBloom(tx, args[1], w)
 	if ok && f == nil {
-		w.Error(filterMissing)
+		w.Error(errFilterMissing)
 	}
 	if f == nil {
 		return
@@ -441,7 +449,7 @@ func bfLoadChunk(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if !ok {
 		return
 	}
-	f, b, ok := lookupFilter(tx, args[1], w)
+	f, b, ok := lookupBloom(tx, args[1], w)
 	if !ok {
 		return
 	}

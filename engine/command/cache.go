@@ -11,55 +11,56 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// Commands for values that are built from elsewhere. CACHE.FETCH returns the value, or a lease to build it, which the leader grants to
-// one of its clients (reply.Builder). CACHE.FILL stores the new value, and names the lease by its token. The log has LARDER.FILL then,
-// in which the leader says whether the lease was still valid.
+// cacheCommands implement cache-aside with stampede protection. CACHE.FETCH returns the value, or a lease to compute
+// it, which the leader grants to one client (see reply.Builder). CACHE.FILL stores the computed value and identifies
+// the lease by its token. The leader logs such a fill as LARDER.FILL, which records whether the lease was still valid.
 var cacheCommands = []Command{
 	{
 		Name: "CACHE.FETCH", Arity: -2, Flags: ReadOnly | Fast | Blocking, Keys: oneKey(RO | Access), Do: cacheFetch, Builds: true,
-		Group: "cache", Since: "0.2.0", Summary: "Returns a value, or the right to build it.",
+		Group: "cache", Since: "0.2.0", Summary: "Returns a cached value, or a lease to compute it.",
 		Syntax: "key [LEASE milliseconds:integer] [WAIT milliseconds:integer] [FRESH] [NOT prefix]", Complexity: "O(1)",
 		Tips: []string{"nondeterministic_output"},
 	},
 	{
 		Name: "CACHE.FILL", Arity: -4, Flags: Write | DenyOOM | Fast, Keys: oneKey(OW | Update), Do: cacheFill, Fills: true,
-		Group: "cache", Since: "0.2.0", Summary: "Stores a value that was built, or that there is none.",
+		Group: "cache", Since: "0.2.0", Summary: "Stores a computed value in the cache, or records that no value exists.",
 		Syntax: "key token:integer milliseconds:integer [built(value [GRACE milliseconds:integer])]", Complexity: "O(1)",
 	},
 	{
-		Name: internal + "FILL", Arity: -4, Flags: Write | DenyOOM, Keys: oneKey(OW | Update), Do: leasedFill, Fills: true,
-		Group: "cache", Since: "0.2.0", Summary: "Is CACHE.FILL for a client that had the right to build the value.",
+		Name: internalPrefix + "FILL", Arity: -4, Flags: Write | DenyOOM, Keys: oneKey(OW | Update), Do: leasedFill, Fills: true,
+		Group: "cache", Since: "0.2.0", Summary: "Runs CACHE.FILL for a client that was granted a lease.",
 	},
 }
 
-// The longest times that clients may ask for, milliseconds.
+// Upper limits of the LEASE and WAIT options, in milliseconds.
 const (
-	mostLease = 3600_000 // an hour
-	mostWait  = 1 << 40  // some 35 years
+	maxLease = 3600_000 // an hour
+	maxWait  = 1 << 40  // about 35 years
 )
 
-// LeaseUnlessSaid is for how long others are kept from building a value, milliseconds.
+// LeaseUnlessSaid is the default duration of a lease, in milliseconds.
 const LeaseUnlessSaid = 10_000
 
-// Fetch is what a CACHE.FETCH asks for. Times are in milliseconds.
+// Fetch holds the options of CACHE.FETCH. Durations are in milliseconds.
 type Fetch struct {
-	Lease  int64 // 0: it does not want to build
+	Lease  int64 // 0 if the client does not want a lease
 	Wait   int64
-	Fresh  bool   // no stale value
-	Not    []byte // a value that begins so is as good as none; empty: it says nothing of that
-	WaitAt int    // the place of Wait among the arguments; 0: it has none
+	Fresh  bool   // treat a stale value as missing
+	Not    []byte // if not empty, treat a value with this prefix as missing
+	WaitAt int    // position of the WAIT value in the arguments, or 0
 }
 
-// refuses says whether the client knows the value that there is to be void. A value without an end cannot be told from the next one.
-func (f Fetch) refuses(c keyspace.Cached) bool {
+// rejects reports whether the FRESH or NOT option makes c count as missing. NOT is ignored for a fresh value without a
+// TTL, because such a value cannot be distinguished from its replacement.
+func (f Fetch) rejects(c keyspace.Cached) bool {
 	if f.Fresh && c.State == keyspace.IsStale {
 		return true
 	}
 	return len(f.Not) > 0 && bytes.HasPrefix(c.Value, f.Not) && (c.State == keyspace.IsStale || c.State == keyspace.IsFresh && c.Ends != 0)
 }
 
-// ParseFetch reads the arguments of CACHE.FETCH; wrong is the error, if there is one.
-func ParseFetch(args [][]byte) (f Fetch, wrong string) {
+// ParseFetch parses the arguments of CACHE.FETCH. errMsg is the error reply, or "" on success.
+func ParseFetch(args [][]byte) (f Fetch, errMsg string) {
 	f.Lease = LeaseUnlessSaid
 	for i := 2; i < len(args); i++ {
 		switch {
@@ -76,9 +77,9 @@ func ParseFetch(args [][]byte) (f Fetch, wrong string) {
 		n, ok := value.ParseInt(args[i+1])
 		switch {
 		case isWord(args[i], "LEASE"):
-			f.Lease, ok = n, ok && n >= 0 && n <= mostLease
+			f.Lease, ok = n, ok && n >= 0 && n <= maxLease
 		case isWord(args[i], "WAIT"):
-			f.Wait, f.WaitAt, ok = n, i+1, ok && n >= 0 && n <= mostWait
+			f.Wait, f.WaitAt, ok = n, i+1, ok && n >= 0 && n <= maxWait
 		default:
 			return f, reply.Syntax
 		}
@@ -90,20 +91,23 @@ func ParseFetch(args [][]byte) (f Fetch, wrong string) {
 	return f, ""
 }
 
-// The first elements of CACHE.FETCH's replies.
+// cacheStates maps a cache state to the first element of the CACHE.FETCH reply.
 var cacheStates = [...]string{keyspace.Missing: "missing", keyspace.IsFresh: "fresh", keyspace.IsStale: "stale", keyspace.KnownAbsent: "absent"}
 
+// cacheFetch implements CACHE.FETCH. It replies with the state, the value, a lease token and the remaining time. The
+// token is always 0 here. If the value needs to be computed, the handler notifies reply.Builder, which may grant a
+// lease.
 func cacheFetch(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	f := Fetch{}
 	if len(args) > 2 {
-		var wrong string
-		if f, wrong = ParseFetch(args); wrong != "" {
-			w.Error(wrong)
+		var errMsg string
+		if f, errMsg = ParseFetch(args); errMsg != "" {
+			w.Error(errMsg)
 			return
 		}
 	}
 	lookup := tx.Cached
-	if takesPieces(w) {
+	if canStream(w) {
 		lookup = tx.CachedInPieces
 	}
 	c, ok := lookup(tx.DB(), args[1])
@@ -116,7 +120,7 @@ func cacheFetch(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		long = tx.LongString(tx.DB(), args[1])
 		c.Value = long.AppendTo(nil, 0, min(len(f.Not), long.Len()))
 	}
-	if f.refuses(c) {
+	if f.rejects(c) {
 		c = keyspace.Cached{Ends: c.Ends}
 	}
 	w.Array(4)
@@ -136,28 +140,29 @@ func cacheFetch(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	w.Int(c.Left)
 }
 
-// fill is what a CACHE.FILL stores. Times are in milliseconds.
-type fill struct {
-	token uint64
-	life  int64 // -1: it has no end
-	value []byte
-	none  bool // there is no value
-	grace int64
+// fillArgs holds the arguments of CACHE.FILL. Durations are in milliseconds.
+type fillArgs struct {
+	token  uint64
+	ttl    int64 // noTTL if the value does not expire
+	value  []byte
+	absent bool  // no value was given: cache the absence of one
+	grace  int64 // how long the value may be served stale after it expires
 }
 
-const forEver = -1
+const noTTL = -1
 
-func parseFill(args [][]byte) (f fill, wrong string) {
+// parseFill parses the arguments of CACHE.FILL.
+func parseFill(args [][]byte) (f fillArgs, errMsg string) {
 	token, known := value.ParseInt(args[2])
 	var ok bool
-	f.life, ok = value.ParseInt(args[3])
-	f.token, f.none = uint64(token), len(args) == 4
+	f.ttl, ok = value.ParseInt(args[3])
+	f.token, f.absent = uint64(token), len(args) == 4
 	switch {
 	case !known || token < 0 || !ok:
 		return f, reply.NotInteger
-	case f.life < forEver, f.none && f.life == forEver, !f.none && f.life == 0:
+	case f.ttl < noTTL, f.absent && f.ttl == noTTL, !f.absent && f.ttl == 0:
 		return f, invalidExpire("cache.fill")
-	case f.none:
+	case f.absent:
 		return f, ""
 	case len(args) != 5 && (len(args) != 7 || !isWord(args[5], "GRACE")):
 		return f, reply.Syntax
@@ -171,123 +176,134 @@ func parseFill(args [][]byte) (f fill, wrong string) {
 	return f, ""
 }
 
-// GivesUp says whether a CACHE.FILL says that its client has failed to build the value, and which lease it had.
+// GivesUp reports whether a CACHE.FILL releases its lease without a value, because the client failed to compute one. It
+// also returns the lease token.
 func GivesUp(args [][]byte) (token uint64, ok bool) {
-	f, wrong := parseFill(args)
-	return f.token, wrong == "" && f.token != 0 && f.none && f.life == 0
+	f, errMsg := parseFill(args)
+	return f.token, errMsg == "" && f.token != 0 && f.absent && f.ttl == 0
 }
 
-// cacheFill is CACHE.FILL without a lease. A script has none, nor has a client that speaks to no leader.
+// cacheFill implements CACHE.FILL for a caller without a lease, such as a script or a client that is not connected to
+// the leader. It stores the value only if the token is 0.
 func cacheFill(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	f, wrong := parseFill(args)
+	f, errMsg := parseFill(args)
 	switch {
-	case wrong != "":
-		w.Error(wrong)
-	case f.token != 0 || f.life == 0:
+	case errMsg != "":
+		w.Error(errMsg)
+	case f.token != 0 || f.ttl == 0:
 		w.Int(0)
 	default:
 		f.store(tx, args[1], 0, w)
 	}
 }
 
-// A lease among the arguments of LARDER.FILL, in place of the token. Numbers are little-endian.
+// Layout of the lease that replaces the token in the arguments of LARDER.FILL. Each field is a little-endian 64-bit
+// integer.
 const (
-	leaseTerm  = 0  // of leadership, in which it was given; 0: it does not hold any more
-	leaseCost  = 8  // what it took to build the value, milliseconds
-	leaseSeen  = 16 // when the value ended that was there when it was given, Unix milliseconds; 0: there was none
-	leaseToken = 24 // the client's, for readers of the log
+	leaseTerm  = 0  // the Raft term in which the lease was granted; 0 if it is no longer valid
+	leaseCost  = 8  // the time it took to compute the value, in milliseconds
+	leaseSeen  = 16 // the key's expiry when the lease was granted, in Unix milliseconds; 0 if there was no value
+	leaseToken = 24 // the client's token, for readers of the log
 	leaseSize  = 32
 )
 
-// Lease is what a leader says of a right to build a value that holds. Of one that does not, nothing is set.
+// Lease is the leader's record of a valid lease to compute a value. The zero Lease stands for an invalid one.
 type Lease struct {
-	Term uint64
-	Cost int64
-	Seen int64
+	Term uint64 // the Raft term in which the lease was granted
+	Cost int64  // the time it took to compute the value, in milliseconds
+	Seen int64  // the key's expiry when the lease was granted, in Unix milliseconds; 0 if there was no value
 }
 
-// Leased is a CACHE.FILL as the log has it: where it names a lease, Grant has to say that it holds.
-func (c *Command) Leased(args [][]byte) (row *Command, _ [][]byte, leased bool) {
+// Leased converts a CACHE.FILL that has a lease token to a LARDER.FILL. The result stores nothing unless Grant is
+// called on it. If there is no token, or the arguments are invalid, Leased returns the command unchanged and false.
+func (c *Command) Leased(args [][]byte) (cmd *Command, _ [][]byte, leased bool) {
 	if len(args) < 4 {
 		return c, args, false
 	}
-	f, wrong := parseFill(args)
-	if wrong != "" || f.token == 0 {
+	f, errMsg := parseFill(args)
+	if errMsg != "" || f.token == 0 {
 		return c, args, false
 	}
 	lease := make([]byte, leaseSize)
 	binary.LittleEndian.PutUint64(lease[leaseToken:], f.token)
-	out := append([][]byte{[]byte(fillRow.Name), args[1], lease}, args[3:]...)
-	return fillRow, out, true
+	out := append([][]byte{[]byte(fillCommand.Name), args[1], lease}, args[3:]...)
+	return fillCommand, out, true
 }
 
-var fillRow *Command
+// fillCommand is the descriptor of LARDER.FILL.
+var fillCommand *Command
 
-// LeaseOf is the token that a LARDER.FILL names; ok is false of any other command.
-func LeaseOf(row *Command, args [][]byte) (token uint64, ok bool) {
-	if row != fillRow || len(args[2]) != leaseSize {
+// LeaseOf returns the lease token of a LARDER.FILL. ok is false for any other command.
+func LeaseOf(cmd *Command, args [][]byte) (token uint64, ok bool) {
+	if cmd != fillCommand || len(args[2]) != leaseSize {
 		return 0, false
 	}
 	return binary.LittleEndian.Uint64(args[2][leaseToken:]), true
 }
 
-// Grant says in the arguments of a LARDER.FILL by which lease it stores a value.
+// Grant writes a valid lease into the arguments of a LARDER.FILL, in place.
 func Grant(args [][]byte, l Lease) {
 	binary.LittleEndian.PutUint64(args[2][leaseTerm:], l.Term)
 	binary.LittleEndian.PutUint64(args[2][leaseCost:], uint64(l.Cost))
 	binary.LittleEndian.PutUint64(args[2][leaseSeen:], uint64(l.Seen))
 }
 
-// FillHolds says whether a LARDER.FILL in an entry of a term stores anything. It is true of any other command.
+// FillHolds reports whether the lease of a LARDER.FILL is valid in a log entry of the given term. It returns true for
+// any other command.
 func FillHolds(args [][]byte, term uint64) bool {
-	if !isWord(args[0], fillRow.Name) {
+	if !isWord(args[0], fillCommand.Name) {
 		return true
 	}
 	return len(args) > 3 && len(args[2]) == leaseSize && term != 0 && binary.LittleEndian.Uint64(args[2][leaseTerm:]) == term
 }
 
-// unleased is the CACHE.FILL that a LARDER.FILL was.
-func unleased(args [][]byte) [][]byte {
-	token, _ := LeaseOf(fillRow, args)
+// unleasedFill converts a LARDER.FILL back to the CACHE.FILL that the client sent.
+func unleasedFill(args [][]byte) [][]byte {
+	token, _ := LeaseOf(fillCommand, args)
 	return append([][]byte{[]byte("CACHE.FILL"), args[1], strconv.AppendUint(nil, token, 10)}, args[3:]...)
 }
 
+// leasedFill implements LARDER.FILL. It replies 0 and stores nothing if the lease is invalid or the key has changed
+// since it was granted.
 func leasedFill(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	zero := []byte{'0'}
-	f, wrong := parseFill(append([][]byte{args[0], args[1], zero}, args[3:]...))
+	f, errMsg := parseFill(append([][]byte{args[0], args[1], zero}, args[3:]...))
 	switch {
-	case wrong != "":
-		w.Error(wrong)
-	case !FillHolds(args, tx.Term()) || overtaken(tx, args):
+	case errMsg != "":
+		w.Error(errMsg)
+	case !FillHolds(args, tx.Term()) || changedSinceLease(tx, args):
 		w.Int(0)
-	case f.life == 0: // building failed, which is said in a transaction
+	case f.ttl == 0: // a transaction reports that computing the value failed
 		w.Int(1)
 	default:
 		f.store(tx, args[1], int64(binary.LittleEndian.Uint64(args[2][leaseCost:])), w)
 	}
 }
 
-// overtaken says whether the key holds another value than when the lease was given. A write may have been under way then.
-func overtaken(tx *keyspace.Tx, args [][]byte) bool {
+// changedSinceLease reports whether the key holds a different value than when the lease was granted, judging by its
+// expiry. A write may have been in flight at that time.
+func changedSinceLease(tx *keyspace.Tx, args [][]byte) bool {
 	seen := int64(binary.LittleEndian.Uint64(args[2][leaseSeen:]))
 	e, found := tx.Peek(tx.DB(), args[1])
 	return found && (seen == 0 || e.Expire != seen)
 }
 
-// A value is built anew by one client before it ends: as long before as it took to build it, twice. That is a quarter of its life at most,
-// and nothing where it would be less than a thousandth.
+// Early refresh: one client gets a lease shortly before a value expires. The lead time is earlyCostFactor times the
+// time it took to compute the value, at most TTL/maxEarlyDivisor. A lead time below TTL/minEarlyDivisor disables early
+// refresh.
 const (
-	earlyCosts = 2
-	mostEarly  = 4
-	leastEarly = 1000
+	earlyCostFactor = 2
+	maxEarlyDivisor = 4
+	minEarlyDivisor = 1000
 )
 
-// store stores what was built in cost milliseconds; 0: that is not known.
-func (f *fill) store(tx *keyspace.Tx, key []byte, cost int64, w reply.Writer) {
+// store stores the value, or a marker of its absence, and writes the reply. cost is the time it took to compute the
+// value in milliseconds, or 0 if unknown.
+func (f *fillArgs) store(tx *keyspace.Tx, key []byte, cost int64, w reply.Writer) {
 	db, until := tx.DB(), int64(0)
-	if f.life != forEver {
+	if f.ttl != noTTL {
 		var ok bool
-		if until, ok = value.AddInts(tx.Now(), f.life); ok {
+		if until, ok = value.AddInts(tx.Now(), f.ttl); ok {
 			_, ok = value.AddInts(until, f.grace)
 		}
 		if !ok {
@@ -295,12 +311,12 @@ func (f *fill) store(tx *keyspace.Tx, key []byte, cost int64, w reply.Writer) {
 			return
 		}
 	}
-	if f.none {
+	if f.absent {
 		if tx.Delete(db, key) {
 			tx.Tell(db, key, keyspace.Deleted)
 		}
 		tx.SetNote(db, key, keyspace.Note{Kind: keyspace.Absent, Until: until})
-		tx.Touched(db, key) // this wakes clients that wait for the value
+		tx.Touched(db, key) // wake the clients that wait for the value
 		w.Int(1)
 		return
 	}
@@ -309,8 +325,8 @@ func (f *fill) store(tx *keyspace.Tx, key []byte, cost int64, w reply.Writer) {
 	if len(f.value) > collection.LargeString {
 		n.Grace = 0
 	}
-	if cost > 0 && f.life > 0 {
-		if n.Early = min(earlyCosts*min(cost, mostLease), f.life/mostEarly); n.Early < f.life/leastEarly {
+	if cost > 0 && f.ttl > 0 {
+		if n.Early = min(earlyCostFactor*min(cost, maxLease), f.ttl/maxEarlyDivisor); n.Early < f.ttl/minEarlyDivisor {
 			n.Early = 0
 		}
 	}

@@ -9,25 +9,27 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// A lock is a string that holds its owner's name and ends by itself. So it also excludes clients that take locks by SET NX. Its token
-// is a note beside it. Clients that wait for a lock are served as by BLPOP, once the key is deleted.
+// lockCommands implement locks with fencing tokens. A lock is a string with a TTL that holds the owner's name, so it
+// also excludes clients that lock with SET NX. The token is stored in the key's note. Blocked clients are served like
+// those of BLPOP once the key is deleted.
 var lockCommands = []Command{
 	{
 		Name: "CACHE.LOCK", Arity: -4, Flags: Write | DenyOOM | Fast | Blocking, Keys: oneKey(RW | Access | Update), Do: cacheLock, Tried: true,
-		blocks: &blocking{pop: "CACHE.LOCK", kind: value.String, form: asLock, gone: true, asks: waitsForLock, read: readLock},
-		Group:  "cache", Since: "0.2.0", Summary: "Takes a lock for some time, or keeps it for longer.",
+		blockSpec: &blockingSpec{popCommand: "CACHE.LOCK", kind: value.String, form: formLock, awaitsDelete: true, mayBlock: waitsForLock, parse: parseBlockingLock},
+		Group:     "cache", Since: "0.2.0", Summary: "Acquires or renews a lock with a TTL and returns its fencing token.",
 		Syntax: "key owner milliseconds:integer [WAIT milliseconds:integer]", Complexity: "O(1)",
 	},
 }
 
-// waitsForLock reports whether the client waits for the lock, and does not only ask for its holder.
+// waitsForLock reports whether a CACHE.LOCK may block: it has a WAIT option and is not just a query for the holder.
 func waitsForLock(args [][]byte) bool {
 	ms, ok := value.ParseInt(args[3])
 	return len(args) == 6 && (!ok || ms != 0)
 }
 
-// lockFor reads for how long a lock is wanted, milliseconds; 0: the client only asks for the holder.
-func lockFor(args [][]byte, now int64, w reply.Writer) (until int64, ok bool) {
+// lockExpiryArg parses the TTL of CACHE.LOCK and returns the expiry in Unix milliseconds, or 0 if the client only
+// queries the holder. On failure it writes the error and returns false.
+func lockExpiryArg(args [][]byte, now int64, w reply.Writer) (until int64, ok bool) {
 	ms, ok := intArg(w, args[3])
 	if !ok {
 		return 0, false
@@ -42,8 +44,9 @@ func lockFor(args [][]byte, now int64, w reply.Writer) (until int64, ok bool) {
 	return until, true
 }
 
-// lockWait reads for how long the client waits, milliseconds.
-func lockWait(args [][]byte, w reply.Writer) (ms int64, ok bool) {
+// lockWaitArg parses the WAIT option of CACHE.LOCK, in milliseconds; the default is 0. On failure it writes the error
+// and returns false.
+func lockWaitArg(args [][]byte, w reply.Writer) (ms int64, ok bool) {
 	switch {
 	case len(args) == 4:
 		return 0, true
@@ -51,39 +54,41 @@ func lockWait(args [][]byte, w reply.Writer) (ms int64, ok bool) {
 		w.Error(reply.Syntax)
 		return 0, false
 	}
-	if ms, ok = value.ParseInt(args[5]); !ok || ms < 0 || ms > mostWait {
+	if ms, ok = value.ParseInt(args[5]); !ok || ms < 0 || ms > maxWait {
 		w.Error(reply.NotInteger)
 		return 0, false
 	}
 	return ms, true
 }
 
-// readLock reads what a client of CACHE.LOCK waits for.
-func readLock(x *Wanted, args [][]byte, w reply.Writer) (timeoutAt int, ok bool) {
-	wait, ok := lockWait(args, w)
+// parseBlockingLock implements blockingSpec.parse for CACHE.LOCK.
+func parseBlockingLock(x *Wanted, args [][]byte, w reply.Writer) (timeoutAt int, ok bool) {
+	wait, ok := lockWaitArg(args, w)
 	if ok {
-		_, ok = lockFor(args, 0, w)
+		_, ok = lockExpiryArg(args, 0, w)
 	}
-	x.Keys, x.options, x.Timeout = args[1:2], args[2:4], time.Duration(max(wait, 1))*time.Millisecond
+	x.Keys, x.popArgs, x.Timeout = args[1:2], args[2:4], time.Duration(max(wait, 1))*time.Millisecond
 	return len(args) - 1, ok
 }
 
+// cacheLock implements CACHE.LOCK. It acquires a free lock, or sets a new TTL on one that the caller holds. The token
+// in the reply is 0 unless the caller holds the lock.
 func cacheLock(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	if _, ok := lockWait(args, w); !ok {
+	if _, ok := lockWaitArg(args, w); !ok {
 		return
 	}
-	until, ok := lockFor(args, tx.Now(), w)
+	until, ok := lockExpiryArg(args, tx.Now(), w)
 	if !ok {
 		return
 	}
 	db, key, owner := tx.DB(), args[1], args[2]
-	e, found, ok := lookupToReply(tx, key, w)
+	e, found, ok := lookupForReply(tx, key, w)
 	if !ok {
 		return
 	}
 	own := found && bytes.Equal(e.Value, owner)
-	if e.Long() && takesPieces(w) {
-		holder := text{tx: tx, kind: value.String, key: key, found: true, long: tx.LongString(db, key)}
+	if e.Long() && canStream(w) {
+		holder := stringView{tx: tx, kind: value.String, key: key, found: true, long: tx.LongString(db, key)}
 		own = holder.equals(owner)
 	}
 	token := uint64(0)
@@ -94,7 +99,7 @@ func cacheLock(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		replyLock(tx, key, token, e, found, w)
 		return
 	}
-	if holdsBack(tx) {
+	if deferToLog(tx) {
 		return
 	}
 	if own {
@@ -103,14 +108,14 @@ func cacheLock(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	} else {
 		putString(tx, key, owner, until, true)
 	}
-	if token == 0 { // it was free, or taken by SET
+	if token == 0 { // the lock was free, or was acquired with SET
 		token = tx.NewToken()
 		tx.SetNote(db, key, keyspace.Note{Kind: keyspace.Locked, Token: token})
 	}
 	replyLock(tx, key, token, keyspace.Entry{Value: owner, Expire: until}, true, w)
 }
 
-// replyLock answers the token, for how long the lock is taken (-1: for ever), and its holder.
+// replyLock replies with the token, the lock's remaining TTL in milliseconds (-1 if it has none), and the holder.
 func replyLock(tx *keyspace.Tx, key []byte, token uint64, e keyspace.Entry, found bool, w reply.Writer) {
 	w.Array(3)
 	w.Int(int64(token))
@@ -122,10 +127,10 @@ func replyLock(tx *keyspace.Tx, key []byte, token uint64, e keyspace.Entry, foun
 	case e.Expire == 0:
 		w.Int(-1)
 	default:
-		w.Int(max(e.Expire-tx.Now(), 0)) // for an importer it may be over
+		w.Int(max(e.Expire-tx.Now(), 0)) // an importer can see an expired lock
 	}
 	replyValue(tx, key, e, w)
 }
 
-// AskLock is the CACHE.LOCK that only asks for the holder of the lock in args.
+// AskLock returns a CACHE.LOCK that only queries the holder of the lock in args.
 func AskLock(args [][]byte) [][]byte { return [][]byte{args[0], args[1], args[2], {'0'}} }

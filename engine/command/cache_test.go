@@ -7,7 +7,7 @@ import (
 )
 
 // TestCache compares replies with the documented ones.
-func TestCache(t *testing.T) { testLaterAt(t, "cache.txt", 1_800_000_000_000) }
+func TestCache(t *testing.T) { testDocumentedAt(t, "cache.txt", 1_800_000_000_000) }
 
 // TestLocks: a lock is a string with a token, which stays the same as long as nobody else could have had the lock in between.
 func TestLocks(t *testing.T) {

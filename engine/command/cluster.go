@@ -2,23 +2,25 @@ package command
 
 import "bytes"
 
-// OtherInCluster are the commands that DeniedInCluster looks at.
+// OtherInCluster lists the commands that DeniedInCluster may reject.
 var OtherInCluster = []string{"MOVE", "SWAPDB", "COPY", "SORT", "SORT_RO"}
 
-// DeniedInCluster says what a cluster does not allow, or "". Handlers do not know of it: they go by state and entry alone.
-func DeniedInCluster(row *Command, args [][]byte) string {
-	switch row.Name {
+// DeniedInCluster returns the error for a call that is not allowed in cluster mode, or "". Handlers cannot make this
+// check, because they may depend only on the state and the log entry.
+func DeniedInCluster(cmd *Command, args [][]byte) string {
+	switch cmd.Name {
 	case "MOVE", "SWAPDB":
-		return "ERR " + row.Name + " is not allowed in cluster mode"
+		return "ERR " + cmd.Name + " is not allowed in cluster mode"
 	case "COPY":
-		return copyDenied(args)
+		return copyClusterError(args)
 	case "SORT", "SORT_RO":
-		return sortDenied(args)
+		return sortClusterError(args)
 	}
 	return ""
 }
 
-func copyDenied(args [][]byte) string {
+// copyClusterError rejects a COPY to a database other than 0.
+func copyClusterError(args [][]byte) string {
 	for i := 3; i < len(args); i++ {
 		if isWord(args[i], "DB") && i+1 < len(args) {
 			if i++; string(args[i]) != "0" {
@@ -29,8 +31,8 @@ func copyDenied(args [][]byte) string {
 	return ""
 }
 
-// sortDenied refuses what looks at keys of other names. A pattern without * is none.
-func sortDenied(args [][]byte) string {
+// sortClusterError rejects a SORT that may read other keys: one with GET, or with a BY pattern that contains *.
+func sortClusterError(args [][]byte) string {
 	for i := 2; i < len(args); i++ {
 		switch {
 		case isWord(args[i], "BY") && i+1 < len(args):

@@ -12,27 +12,27 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// Shared by the handlers of hashes and sets: how a key is opened, and how places are drawn.
+// This file has helpers that the collection types share: opening a key, random sampling, and replying with a set.
 
-// openHash opens the hash under key, an empty one where the key does not exist. ok is false where it holds another
-// kind: then the error has been answered.
+// openHash opens the hash at key. A missing key yields an empty hash. If the key holds another type, openHash writes
+// the error and returns false.
 func openHash(tx *keyspace.Tx, key []byte, w reply.Writer) (h *collection.Hash, ok bool) {
-	if !holds(tx, key, value.Hash, w) {
+	if !checkType(tx, key, value.Hash, w) {
 		return nil, false
 	}
 	return tx.Hash(tx.DB(), key), true
 }
 
-// openSet is openHash for a set.
+// openSet is like openHash, for a set.
 func openSet(tx *keyspace.Tx, key []byte, w reply.Writer) (s *collection.Set, ok bool) {
-	if !holds(tx, key, value.Set, w) {
+	if !checkType(tx, key, value.Set, w) {
 		return nil, false
 	}
 	return tx.Set(tx.DB(), key), true
 }
 
-// holds says whether key holds the kind or does not exist; else it answers the error.
-func holds(tx *keyspace.Tx, key []byte, kind value.Kind, w reply.Writer) bool {
+// checkType reports whether key holds the given type or does not exist. Otherwise it writes a WRONGTYPE error.
+func checkType(tx *keyspace.Tx, key []byte, kind value.Kind, w reply.Writer) bool {
 	if k := tx.Kind(tx.DB(), key); k != kind && k != value.None {
 		w.Error(reply.WrongType)
 		return false
@@ -40,45 +40,45 @@ func holds(tx *keyspace.Tx, key []byte, kind value.Kind, w reply.Writer) bool {
 	return true
 }
 
-// mostRepeats is how many elements a command draws that may draw the same one again. Nothing else bounds them, where
-// distinct ones are bounded by the collection.
-const mostRepeats = 1 << 20
+// maxRandomCount limits the number of elements that HRANDFIELD, SRANDMEMBER and ZRANDMEMBER return for a negative
+// count. Elements may repeat in that case, so the size of the collection is no bound.
+const maxRandomCount = 1 << 20
 
-// draw is a random number, 0 <= draw < n.
-func draw(tx *keyspace.Tx, n int) int {
+// randomIndex returns a random number in [0, n).
+func randomIndex(tx *keyspace.Tx, n int) int {
 	high, _ := bits.Mul64(tx.Rand(), uint64(n))
 	return int(high)
 }
 
-// sample visits k of the places 0 … n-1, chosen at random, none twice; 0 <= k <= n. The order is not random.
-func sample(tx *keyspace.Tx, k, n int, visit func(place int)) {
-	if k > n/4 { // each place is taken with the chance that gives every choice of k the same
+// sample calls visit for k distinct random indexes in [0, n), where 0 <= k <= n. The order of the calls is not random.
+func sample(tx *keyspace.Tx, k, n int, visit func(index int)) {
+	if k > n/4 { // selection sampling: every subset of size k is equally likely
 		for i := 0; k > 0; i++ {
-			if draw(tx, n-i) < k {
+			if randomIndex(tx, n-i) < k {
 				visit(i)
 				k--
 			}
 		}
 		return
 	}
-	// Robert Floyd's algorithm (Communications of the ACM 30, 1987): a place that is taken already stands for the last
-	// one of its round, which no earlier round could draw.
-	taken := make(map[int]uint64, min(k, n/64+1)) // one bit for each place
+	// Robert Floyd's algorithm (Communications of the ACM 30, 1987): an index that is already taken is replaced by the
+	// highest index of the round, which no earlier round could draw.
+	taken := make(map[int]uint64, min(k, n/64+1)) // one bit for each index
 	for last := n - k; last < n; last++ {
-		place := draw(tx, last+1)
-		if taken[place/64]>>(place%64)&1 != 0 {
-			place = last
+		index := randomIndex(tx, last+1)
+		if taken[index/64]>>(index%64)&1 != 0 {
+			index = last
 		}
-		taken[place/64] |= 1 << (place % 64)
-		visit(place)
+		taken[index/64] |= 1 << (index % 64)
+		visit(index)
 	}
 }
 
-// intSetCount is up to how many integers Redis holds in a set that is ordered by number.
-const intSetCount = 512
+// maxIntSetLen is the maximum number of members in a Redis intset, which is sorted numerically.
+const maxIntSetLen = 512
 
-// replySet answers with the members of a set that was calculated. Redis builds such a set anew, so that a few
-// integers come in the order of numbers.
+// replySet replies with the members of a computed set. Redis builds a new set for such a result, so a small set of
+// integers is returned in numerical order.
 func replySet(members *scratch.List, w reply.Writer) {
 	w.Set(members.Len())
 	numbers, ok := asIntSet(members)
@@ -95,9 +95,9 @@ func replySet(members *scratch.List, w reply.Writer) {
 	}
 }
 
-// asIntSet returns the members as numbers, if they are a few integers and nothing else.
+// asIntSet returns the members as numbers if all are integers and there are at most maxIntSetLen.
 func asIntSet(members *scratch.List) (numbers []int64, ok bool) {
-	if members.Len() > intSetCount {
+	if members.Len() > maxIntSetLen {
 		return nil, false
 	}
 	for m := range members.Values() {

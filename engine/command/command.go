@@ -1,16 +1,34 @@
-// Package command holds the table of commands that act on the key space: one row per command, in the file of its
-// family, rows first, handlers below.
+// Package command implements the commands that operate on the keyspace. Each command has a descriptor (Command) in the
+// command table. A file holds one family of commands: the descriptors first, then the handlers.
 //
-// A handler parses everything first and then mutates, so that a refused command has changed nothing. Handlers are
-// pure functions of the transaction and the arguments: no clock (tx.Now), no random source (tx.Rand), no map
-// iteration order, no configuration. The same handler runs on the leader, on followers and when the log is replayed.
+// # Handlers
 //
-// A command that changes keys causes events with Redis's names. One on a single key has its event in the column Event: it is
-// told if the handler has changed the key, and del after it if the key is gone. Where that does not do, the column stays
-// empty, and the handler calls Tx.Tell after each change, or Tx.TellChange; events.go has these events. A handler that
-// removes a key to store it anew calls Tx.Clear, or else the key counts as new. Keys that are missed are told by themselves where
-// the row's key specifications say RO or the row has Gets, and where the handler calls Tx.TellMisses. TestEveryWriteHasEvents
-// finds a command without events, and every test that compares with redis-server compares them too.
+// A handler parses all arguments before it mutates anything, so a rejected command has no effect. The same handler runs
+// on the leader, on followers and during log replay, so it must be a pure function of the transaction and the
+// arguments. It takes the time from Tx.Now and random numbers from Tx.Rand, and depends neither on map iteration order
+// nor on configuration. A change in behavior needs a new feature level (levels.go), because older log entries must
+// replay with their original results.
+//
+// A helper that takes a reply.Writer and returns ok has written the error reply when ok is false. A result named errMsg
+// is the text of an error reply that the caller must write, or "" on success.
+//
+// # Script cost
+//
+// A script has a deterministic budget, and the commands that it calls count against it. The keyspace charges for the
+// bytes that a command reads and writes. Handlers charge for other work with Tx.Strive and its variants, in the same
+// unit: the time it takes to read one byte.
+//
+// # Keyspace notifications
+//
+// A command that changes keys emits events with Redis's names. A command on a single key names its event in
+// Command.Event. Run emits that event if the handler changed the key, followed by del if the key no longer exists.
+// Other commands leave Event empty, and their handlers call Tx.Tell or Tx.TellChange after each change, with the events
+// in events.go. A handler that removes a key in order to store it again must use Tx.Clear, or the key is reported as
+// new.
+//
+// Key misses are reported automatically if a key specification has RO or the descriptor sets Gets. Otherwise the
+// handler calls Tx.TellMisses. TestEveryWriteHasEvents finds commands without events, and every test that compares
+// replies with redis-server also compares events.
 package command
 
 import (
@@ -18,130 +36,137 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 )
 
-// Handler runs one command inside a transaction. args[0] is the command's name as the client wrote it (for a
-// subcommand, args[1] is the subcommand's); the arity has been checked. args alias a buffer of the caller's and are
-// valid until the handler returns.
+// Handler runs one command inside a transaction. args[0] is the command name as the client sent it, and args[1] is the
+// subcommand name, if there is one. The caller has checked the arity. args alias the caller's buffer and are valid only
+// until the handler returns.
 type Handler func(tx *keyspace.Tx, args [][]byte, w reply.Writer)
 
-// Flags are a command's properties. Write alone decides between the log and a local read.
+// Flags are the properties of a command. Only Write determines whether a command goes through the log or runs as a
+// local read.
 type Flags uint32
 
-// The flags, with the names that COMMAND shows where Redis has them.
+// Command flags. COMMAND shows those that Redis has, under Redis's names.
 const (
-	Write           Flags = 1 << iota // may change the key space: goes through the log
-	ReadOnly                          // never changes the key space
-	DenyOOM                           // refused when memory or disk is used up
-	Fast                              // bounded work: may run on an event loop
+	Write           Flags = 1 << iota // may change the keyspace, so it goes through the log
+	ReadOnly                          // never changes the keyspace
+	DenyOOM                           // rejected when the memory or disk limit is reached
+	Fast                              // does bounded work, so it may run on an event loop
 	Admin                             // administrative
-	PubSub                            // about channels
+	PubSub                            // related to Pub/Sub
 	NoScript                          // not callable from scripts
 	Blocking                          // may block the client
-	Loading                           // allowed while the data set is loading
+	Loading                           // allowed while the dataset is loading
 	Stale                             // allowed on a replica that lost its leader
 	SkipMonitor                       // not shown by MONITOR
 	SkipSlowlog                       // not shown in the slow log
 	Asking                            // allowed on an importing slot
 	NoAuth                            // allowed before authentication
-	MayReplicate                      // replicated though not a write
-	NoAsyncLoading                    // refused during asynchronous loading
-	NoMulti                           // refused inside MULTI
-	MovableKeys                       // keys are not given by positions alone
+	MayReplicate                      // replicated although it is not a write
+	NoAsyncLoading                    // rejected during asynchronous loading
+	NoMulti                           // rejected inside MULTI
+	MovableKeys                       // key positions depend on the arguments
 	AllowBusy                         // allowed while a script is running too long
-	LongRead                          // a read that may take long: runs on a worker over a view, never on a loop
+	LongRead                          // a potentially slow read; runs on a worker over a view, never on an event loop
 	TouchesAll                        // may change keys that it does not name: FLUSHALL, SWAPDB
-	RunsScript                        // runs a script, which may use keys that it does not name; COMMAND does not show Write and DenyOOM
-	NoMandatoryKeys                   // may be called without a key, though it has a place for them
-	Libraries                         // about the shard's libraries of functions, not its keys; COMMAND does not show ReadOnly
-	Tells                             // about the server, and changes nothing of it
+	RunsScript                        // runs a script, which may use undeclared keys; COMMAND hides Write and DenyOOM
+	NoMandatoryKeys                   // accepts keys, but may be called without any
+	Libraries                         // operates on the shard's function libraries, not on keys; COMMAND hides ReadOnly
+	Tells                             // only reports server state
 )
 
-// KeyUse says what a command does with the keys of one KeySpec, in the words of COMMAND's key specifications.
+// KeyUse describes how a command uses the keys of one KeySpec. The values correspond to the flags of Redis's key
+// specifications.
 type KeyUse uint16
 
-// The uses of a key.
+// Key specification flags.
 const (
-	RO KeyUse = 1 << iota
-	RW
-	OW
-	RM
-	Access
-	Update
-	Insert
-	Delete
-	NotKey
-	Incomplete
-	VariableFlags
+	RO            KeyUse = 1 << iota // reads the value or its metadata
+	RW                               // reads and modifies the value
+	OW                               // overwrites the value without reading it
+	RM                               // removes the key
+	Access                           // returns, copies or otherwise exposes the stored data
+	Update                           // changes existing data
+	Insert                           // adds data without changing existing data
+	Delete                           // deletes data
+	NotKey                           // not a key, but hashed to a slot like one
+	Incomplete                       // the specification may miss some keys
+	VariableFlags                    // the other flags depend on the arguments
 )
 
-// KeySpec says where keys stand among the arguments, as data: positions First, First+Step … up to Last, where a
-// negative Last counts from the end (-1 is the last argument). With Numkeys > 0 the argument at that position holds
-// the number of keys, which begin after it. With Keyword set, First counts from the argument that follows the
-// keyword, searched from position From (negative: backwards). With Over, the search passes over the arguments of those
-// words, the last place of the keyword counts (the first one if keys go on to the end), and an argument must follow it. A
-// specification with none of First, Numkeys and Keyword stands for keys that the arguments do not tell.
+// KeySpec describes the positions of keys among a command's arguments. It has one of four forms:
+//
+//   - Range: the keys are at First, First+Step and so on, up to Last. A negative Last counts from the end; -1 is the
+//     last argument.
+//   - Counted (Numkeys > 0): the argument at position Numkeys is the number of keys, which follow it.
+//   - Keyword: like a range, but positions are relative to the argument after Keyword. The search for Keyword starts at
+//     position From, and runs backwards from the end if From is negative.
+//   - Unknown (First, Numkeys and Keyword are all unset): the arguments do not determine the keys.
 type KeySpec struct {
 	First, Last, Step int
 	Numkeys           int
 	Keyword           string
 	From              int
-	Over              []Operands
-	Shown             bool // COMMAND shows the keyword, though Over finds other places than a client that searches for it
-	Begin             int  // where the search begins that passes over Over; 0: at From, as COMMAND shows it
-	Limit             int
-	Use               KeyUse
-	Notes             string
+	// Over lists options whose arguments the keyword search skips. If it is set, the keyword must be followed by an
+	// argument, and its last occurrence counts, or its first if the keys extend to the last argument.
+	Over  []Operands
+	Shown bool // COMMAND shows Keyword, although a plain search may disagree with one that uses Over
+	Begin int  // start of a search with Over; 0 means From, which COMMAND shows
+	Limit int  // if above 1, only the first 1/Limit of the remaining arguments are keys
+	Use   KeyUse
+	Notes string
 }
 
-// Operands says how many arguments of its own a word has.
+// Operands gives the number of arguments that follow an option keyword.
 type Operands struct {
 	Word  string
 	Count int
 }
 
-// Unknown says whether COMMAND's key specifications have no words for where the keys are.
-func (s *KeySpec) Unknown() bool { return s.nowhere() || len(s.Over) > 0 && !s.Shown }
+// Unknown reports whether COMMAND shows the specification with the type "unknown".
+func (s *KeySpec) Unknown() bool { return s.hasNoPositions() || len(s.Over) > 0 && !s.Shown }
 
-// nowhere says whether the arguments do not tell the keys.
-func (s *KeySpec) nowhere() bool { return s.First == 0 && s.Numkeys == 0 && s.Keyword == "" }
+// hasNoPositions reports whether the arguments do not determine the keys.
+func (s *KeySpec) hasNoPositions() bool { return s.First == 0 && s.Numkeys == 0 && s.Keyword == "" }
 
-// Command is one row of the table.
+// Command is the descriptor of a command: one entry in the command table.
 type Command struct {
 	Name  string // upper case
-	Arity int    // number of arguments with the name; negative: at least
+	Arity int    // number of arguments, including the name; -n means at least n
 	Flags Flags
 	Keys  []KeySpec
 	Do    Handler
-	Gets  bool // a write that looks its key up for its client, as a read does
-	Tried bool // a write that often changes nothing: it is run as a read first, and the log has it only if holdsBack says so
+	Gets  bool // a write whose key lookups count as hits and misses, like those of a read
+	Tried bool // a write that is often a no-op; it runs as a read first, and is logged only if it calls deferToLog
 
-	Builds bool // a read that may give its client the right to build a value (cache.go)
-	Fills  bool // a write that may use such a right
+	Builds bool // a read that may grant its client a lease to compute a value (cache.go)
+	Fills  bool // a write that may use such a lease
 
-	Grows Growth // what the result of a write is as large as
+	Grows Growth // what determines the size of a write's result
 
-	Event  string         // what Redis calls the change of the key at position 1; "": the handler tells the events
-	event  keyspace.Event // likewise, with its class
-	misses bool           // keys that it does not find are told
+	Event         string         // keyspace event for the key at position 1; if empty, the handler emits the events
+	event         keyspace.Event // Event with its class
+	reportsMisses bool           // whether key misses emit events
 
-	blocks *blocking // what a blocking command waits for; nil: it is none
+	blockSpec *blockingSpec // nil unless the command blocks
 
-	refusing *Command // the row for what the log has under this name though it was refused (Resolve); nil: handlers see to that
+	legacyRejection *Command // used by Resolve to replay a call that older releases rejected; nil if the handler rejects it
 
-	generation ScriptOptions // since when scripts know it (scripts_seen.go)
+	generation ScriptOptions // first generation of scripts that can call the command (scripts_generations.go)
 
-	Group      string   // Redis's documentation group: "string", "bitmap", "generic", …
-	Since      string   // the Redis version that introduced it
-	Summary    string   // one sentence of our own, for COMMAND DOCS
-	Syntax     string   // what follows the name, as ParseSyntax reads it
-	Complexity string   // how the work grows: N with the arguments or with what they name, M with what is returned or changed
-	Extra      string   // further ACL categories beyond those that group and flags imply, separated by spaces; -word takes one away
-	Tips       []string // COMMAND's tips ("nondeterministic_output", "request_policy:all_shards" …)
-	Sub        []Command
+	Group      string    // Redis's documentation group: "string", "bitmap", "generic", …
+	Since      string    // the Redis version that introduced it
+	Summary    string    // one sentence for COMMAND DOCS
+	Syntax     string    // the arguments, in the notation of ParseSyntax
+	Complexity string    // time complexity; N is the size of the input, and M the number of elements returned or changed
+	Extra      string    // ACL categories besides those that Group and Flags imply, separated by spaces; -name removes one
+	Tips       []string  // command tips, such as "nondeterministic_output"
+	Sub        []Command // subcommands; a command that has any is called a container
 }
 
-// Run runs the command, tells the event of its row, and tells a writer that is a reply.Lookups what a read has looked up.
+// Run calls the handler and emits the descriptor's event. If the command is a read or sets Gets, and w implements
+// reply.Lookups, Run also reports the key hits and misses to w.
 func (c *Command) Run(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	if c.misses {
+	if c.reportsMisses {
 		tx.TellMisses(true)
 	}
 	if tx.WantsOverwrites() {
@@ -167,17 +192,18 @@ func (c *Command) Run(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 }
 
-// Answer runs a read that is no part of an entry.
+// Answer runs a read outside of a log entry. Unlike Run, it neither records effects nor reports lookups to w.
 func (c *Command) Answer(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	if c.misses {
+	if c.reportsMisses {
 		tx.TellMisses(true)
 	}
 	c.Do(tx, args, w)
 	tx.EndCommand()
 }
 
-// holdsBack says whether the handler of a row that is Tried has come to a change that it may not make yet.
-func holdsBack(tx *keyspace.Tx) bool {
+// deferToLog is called by the handler of a Tried command before its first change. If the command is running as a read,
+// deferToLog marks it to run again through the log and returns true, and the handler must return.
+func deferToLog(tx *keyspace.Tx) bool {
 	if mode := tx.Mode(); mode != keyspace.Reading && mode != keyspace.Detached {
 		return false
 	}
@@ -185,18 +211,19 @@ func holdsBack(tx *keyspace.Tx) bool {
 	return true
 }
 
-// oneKey is a single key at position 1 that is used as use says.
+// oneKey returns the specification of a single key at position 1.
 func oneKey(use KeyUse) []KeySpec {
 	return []KeySpec{{First: 1, Last: 1, Step: 1, Use: use}}
 }
 
-// allKeys is every argument from position 1 on.
+// allKeys returns the specification of a command whose arguments are all keys.
 func allKeys(use KeyUse) []KeySpec {
 	return []KeySpec{{First: 1, Last: -1, Step: 1, Use: use}}
 }
 
-// IsRead says whether the command is answered without the log, and so by a replica that is asked for the past.
+// IsRead reports whether the command runs without the log, so that a replica can serve it to a client that accepts
+// stale data.
 func (c *Command) IsRead() bool { return c.Flags&(ReadOnly|Write) == ReadOnly }
 
-// ArityOK says whether a command with n arguments, its name included, has the right number of them.
+// ArityOK reports whether n arguments, including the command name, satisfy the arity.
 func (c *Command) ArityOK(n int) bool { return n == c.Arity || c.Arity < 0 && n >= -c.Arity }

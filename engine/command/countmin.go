@@ -12,46 +12,47 @@ import (
 	"github.com/larder-db/larder/engine/value/countmin"
 )
 
-// Commands on count-min sketches, with the replies and errors of RedisBloom.
+// countMinCommands operate on count-min sketches. Replies and errors match RedisBloom.
 var countMinCommands = []Command{
 	{
 		Name: "CMS.INCRBY", Arity: -4, Flags: Write | DenyOOM, Keys: oneKey(RW | Access | Update), Do: cmsIncrBy, Event: "cms.incrby",
-		Group: "cms", Since: "8.0.0", Summary: "Counts items in a sketch.", Syntax: "key pair(item increment:integer)...", Complexity: "O(N)",
+		Group: "cms", Since: "8.0.0", Summary: "Increments the counts of items in a count-min sketch.", Syntax: "key pair(item increment:integer)...", Complexity: "O(N)",
 	},
 	{
 		Name: "CMS.INFO", Arity: 2, Flags: ReadOnly | Fast, Keys: oneKey(RO), Do: cmsInfo,
-		Group: "cms", Since: "8.0.0", Summary: "Returns a sketch's width and depth, and the sum of its counts.", Syntax: "key", Complexity: "O(1)",
+		Group: "cms", Since: "8.0.0", Summary: "Returns the width, depth and total count of a count-min sketch.", Syntax: "key", Complexity: "O(1)",
 	},
 	{
 		Name: "CMS.INITBYDIM", Arity: -4, Flags: Write | DenyOOM | Fast, Keys: oneKey(OW | Insert), Do: cmsInitByDim, Event: "cms.init",
-		Group: "cms", Since: "8.0.0", Summary: "Creates a sketch of a width and depth.", Syntax: "key width:integer depth:integer [CELL_SIZE cell-size:integer]", Complexity: "O(1)",
+		Group: "cms", Since: "8.0.0", Summary: "Creates a count-min sketch with a given width and depth.", Syntax: "key width:integer depth:integer [CELL_SIZE cell-size:integer]", Complexity: "O(1)",
 	},
 	{
 		Name: "CMS.INITBYPROB", Arity: -4, Flags: Write | DenyOOM | Fast, Keys: oneKey(OW | Insert), Do: cmsInitByProb, Event: "cms.init",
-		Group: "cms", Since: "8.0.0", Summary: "Creates a sketch whose counts are too high by more than a share of their sum only with a probability.",
+		Group: "cms", Since: "8.0.0", Summary: "Creates a count-min sketch sized for a given error and the probability of exceeding it.",
 		Syntax: "key error:double probability:double [CELL_SIZE cell-size:integer]", Complexity: "O(1)",
 	},
 	{
-		Name: "CMS.MERGE", Arity: -4, Flags: Write | DenyOOM | MovableKeys, Keys: slices.Concat(oneKey(RW|Update), numberedKeySpec(2, RO|Access)), Do: cmsMerge,
-		Event: "cms.merge", Group: "cms", Since: "8.0.0", Summary: "Replaces a sketch's counts by the sum of those of others.",
+		Name: "CMS.MERGE", Arity: -4, Flags: Write | DenyOOM | MovableKeys, Keys: slices.Concat(oneKey(RW|Update), numKeysSpec(2, RO|Access)), Do: cmsMerge,
+		Event: "cms.merge", Group: "cms", Since: "8.0.0", Summary: "Stores the weighted sum of count-min sketches in an existing sketch.",
 		Syntax: "destination numkeys key... [WEIGHTS weight:integer...]", Complexity: "O(N*M)",
 	},
 	{
 		Name: "CMS.QUERY", Arity: -3, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: cmsQuery,
-		Group: "cms", Since: "8.0.0", Summary: "Returns how often items were counted, or more.", Syntax: "key item...", Complexity: "O(N)",
+		Group: "cms", Since: "8.0.0", Summary: "Returns the estimated counts of items in a count-min sketch.", Syntax: "key item...", Complexity: "O(N)",
 	},
 }
 
-const noSketch = "CMS: key does not exist"
+const errCountMinMissing = "CMS: key does not exist"
 
-// lookupSketch opens the sketch under a key. ok is false where an error has been answered.
-func lookupSketch(tx *keyspace.Tx, key []byte, w reply.Writer) (*countmin.Sketch, bool) {
-	b, ok := lookupValue(tx, key, value.Counts, w)
+// requireCountMin opens the sketch at key. If the key is missing or holds no valid sketch, it writes the error and
+// returns false.
+func requireCountMin(tx *keyspace.Tx, key []byte, w reply.Writer) (*countmin.Sketch, bool) {
+	b, ok := lookupSketchStore(tx, key, value.Counts, w)
 	if !ok {
 		return nil, false
 	}
 	if !b.found {
-		w.Error(noSketch)
+		w.Error(errCountMinMissing)
 		return nil, false
 	}
 	k, err := countmin.Open(b)
@@ -88,7 +89,8 @@ func cmsInitByProb(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	cmsInit(tx, args, width, depth, w)
 }
 
-// cellSizeArg reads [CELL_SIZE bytes] at the end of a command that creates a sketch. ok is false where an error has been answered.
+// cellSizeArg parses the optional CELL_SIZE clause of CMS.INITBYDIM and CMS.INITBYPROB, and returns the size of a
+// counter in bytes. On failure it writes the error and returns false.
 func cellSizeArg(args [][]byte, w reply.Writer) (cell uint64, ok bool) {
 	switch {
 	case len(args) == 4:
@@ -108,6 +110,7 @@ func cellSizeArg(args [][]byte, w reply.Writer) (cell uint64, ok bool) {
 	return uint64(n), true
 }
 
+// cmsInit creates a sketch with the given dimensions at args[1] and writes the reply.
 func cmsInit(tx *keyspace.Tx, args [][]byte, width, depth uint64, w reply.Writer) {
 	cell, ok := cellSizeArg(args, w)
 	if !ok {
@@ -118,7 +121,7 @@ func cmsInit(tx *keyspace.Tx, args [][]byte, width, depth uint64, w reply.Writer
 		w.Error("CMS: key already exists")
 		return
 	}
-	b, ok := lookupValue(tx, key, value.Counts, w)
+	b, ok := lookupSketchStore(tx, key, value.Counts, w)
 	if !ok {
 		return
 	}
@@ -135,7 +138,7 @@ func cmsIncrBy(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Error("ERR wrong number of arguments for 'cms.incrby' command")
 		return
 	}
-	k, ok := lookupSketch(tx, args[1], w)
+	k, ok := requireCountMin(tx, args[1], w)
 	if !ok {
 		return
 	}
@@ -145,7 +148,7 @@ func cmsIncrBy(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			return
 		}
 	}
-	if !withinSteps(tx, hashingSteps(pairs, 2, int(k.Depth)), int(k.Width*k.Depth*k.Cell), w) {
+	if !checkSteps(tx, hashingSteps(pairs, 2, int(k.Depth)), int(k.Width*k.Depth*k.Cell), w) {
 		return
 	}
 	w.Array(len(by))
@@ -160,8 +163,8 @@ func cmsIncrBy(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 }
 
 func cmsQuery(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	k, ok := lookupSketch(tx, args[1], w)
-	if !ok || !withinSteps(tx, hashingSteps(args[2:], 1, int(k.Depth)), int(k.Width*k.Depth*k.Cell), w) {
+	k, ok := requireCountMin(tx, args[1], w)
+	if !ok || !checkSteps(tx, hashingSteps(args[2:], 1, int(k.Depth)), int(k.Width*k.Depth*k.Cell), w) {
 		return
 	}
 	w.Array(len(args) - 2)
@@ -172,11 +175,11 @@ func cmsQuery(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 }
 
 func cmsInfo(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	k, ok := lookupSketch(tx, args[1], w)
+	k, ok := requireCountMin(tx, args[1], w)
 	if !ok {
 		return
 	}
-	withCell := k.Cell != countmin.UsualCell || tx.Level() < exactModules // some clients accept only the three fields of Redis 8.8
+	withCell := k.Cell != countmin.UsualCell || tx.Level() < levelExactModules // some clients accept only the three fields of Redis 8.8
 	if withCell {
 		w.Map(4)
 	} else {
@@ -195,16 +198,17 @@ func cmsInfo(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 }
 
 const (
-	// maxMergedCells limits the cells that the sources of CMS.MERGE have together.
+	// maxMergedCells limits the total number of cells in the sources of CMS.MERGE.
 	maxMergedCells = 500_000_000
 	cellsPerStep   = maxMergedCells / maxSketchSteps
 )
 
-// errSketchGone is never answered: the keys were there.
+// errSketchGone is returned if a sketch cannot be reopened during a merge. That cannot happen, because cmsMerge has
+// checked all keys.
 var errSketchGone = errors.New("a sketch is gone")
 
 func cmsMerge(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	dest, ok := lookupSketch(tx, args[1], w)
+	dest, ok := requireCountMin(tx, args[1], w)
 	if !ok {
 		return
 	}
@@ -228,7 +232,7 @@ func cmsMerge(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	open := func(key []byte) func() (*countmin.Sketch, error) {
 		return func() (*countmin.Sketch, error) {
 			tx.Recycle()
-			b, ok := lookupValue(tx, key, value.Counts, w)
+			b, ok := lookupSketchStore(tx, key, value.Counts, w)
 			if !ok || !b.found {
 				return nil, errSketchGone
 			}
@@ -243,7 +247,7 @@ func cmsMerge(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 				return
 			}
 		}
-		k, ok := lookupSketch(tx, rest[i], w)
+		k, ok := requireCountMin(tx, rest[i], w)
 		if !ok {
 			return
 		}

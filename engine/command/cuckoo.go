@@ -10,68 +10,68 @@ import (
 	"github.com/larder-db/larder/engine/value/cuckoo"
 )
 
-// Commands on cuckoo filters, with the replies and errors of RedisBloom.
+// cuckooCommands operate on cuckoo filters. Replies and errors match RedisBloom.
 var cuckooCommands = []Command{
 	{
 		Name: "CF.ADD", Arity: 3, Flags: Write | DenyOOM, Keys: oneKey(RW | Insert), Do: cfAdd(false), Event: "cf.add",
-		Group: "cuckoo", Since: "8.0.0", Summary: "Adds an item to a cuckoo filter. Creates the filter if it doesn't exist.", Syntax: "key item", Complexity: "O(K+I)",
+		Group: "cuckoo", Since: "8.0.0", Summary: "Adds an item to a cuckoo filter, creating the filter if needed.", Syntax: "key item", Complexity: "O(K+I)",
 	},
 	{
 		Name: "CF.ADDNX", Arity: 3, Flags: Write | DenyOOM, Keys: oneKey(RW | Insert), Do: cfAdd(true), Event: "cf.add",
-		Group: "cuckoo", Since: "8.0.0", Summary: "Adds an item to a cuckoo filter if it is not there. Creates the filter if it doesn't exist.", Syntax: "key item",
+		Group: "cuckoo", Since: "8.0.0", Summary: "Adds an item to a cuckoo filter unless it appears to be present, creating the filter if needed.", Syntax: "key item",
 		Complexity: "O(K+I)",
 	},
 	{
 		Name: "CF.COMPACT", Arity: 2, Flags: Write, Keys: oneKey(RW | Update), Do: cfCompact, Event: "cf.compact",
-		Group: "cuckoo", Since: "8.0.0", Summary: "Moves the items of a cuckoo filter into as few parts as possible.", Syntax: "key", Complexity: "O(N)",
+		Group: "cuckoo", Since: "8.0.0", Summary: "Moves the items of a cuckoo filter into as few sub-filters as possible.", Syntax: "key", Complexity: "O(N)",
 	},
 	{
 		Name: "CF.COUNT", Arity: 3, Flags: ReadOnly | Fast, Keys: oneKey(RO), Do: cfCount,
-		Group: "cuckoo", Since: "8.0.0", Summary: "Returns how often an item may have been added to a cuckoo filter.", Syntax: "key item", Complexity: "O(K)",
+		Group: "cuckoo", Since: "8.0.0", Summary: "Returns the estimated number of occurrences of an item in a cuckoo filter.", Syntax: "key item", Complexity: "O(K)",
 	},
 	{
 		Name: "CF.DEBUG", Arity: 2, Flags: ReadOnly | Fast, Keys: oneKey(RO), Do: cfDebug,
-		Group: "cuckoo", Since: "8.0.0", Summary: "Describes a cuckoo filter in one line.", Syntax: "key", Complexity: "O(1)",
+		Group: "cuckoo", Since: "8.0.0", Summary: "Returns a line of internal details about a cuckoo filter.", Syntax: "key", Complexity: "O(1)",
 	},
 	{
 		Name: "CF.DEL", Arity: 3, Flags: Write | Fast, Keys: oneKey(RW | Delete), Do: cfDel, Event: "cf.del",
-		Group: "cuckoo", Since: "8.0.0", Summary: "Removes an item from a cuckoo filter, once.", Syntax: "key item", Complexity: "O(K)",
+		Group: "cuckoo", Since: "8.0.0", Summary: "Deletes one occurrence of an item from a cuckoo filter.", Syntax: "key item", Complexity: "O(K)",
 	},
 	{
-		Name: "CF.EXISTS", Arity: 3, Flags: ReadOnly | Fast, Keys: oneKey(RO), Do: mayHave(false, cfHas),
-		Group: "cuckoo", Since: "8.0.0", Summary: "Determines whether an item may be in a cuckoo filter.", Syntax: "key item", Complexity: "O(K)",
+		Name: "CF.EXISTS", Arity: 3, Flags: ReadOnly | Fast, Keys: oneKey(RO), Do: membershipHandler(false, cuckooMembership),
+		Group: "cuckoo", Since: "8.0.0", Summary: "Checks whether an item may be in a cuckoo filter.", Syntax: "key item", Complexity: "O(K)",
 	},
 	{
 		Name: "CF.INFO", Arity: 2, Flags: ReadOnly | Fast, Keys: oneKey(RO), Do: cfInfo,
-		Group: "cuckoo", Since: "8.0.0", Summary: "Returns the size of a cuckoo filter, and how many items it has.", Syntax: "key", Complexity: "O(1)",
+		Group: "cuckoo", Since: "8.0.0", Summary: "Returns the size, parameters and item count of a cuckoo filter.", Syntax: "key", Complexity: "O(1)",
 	},
 	{
 		Name: "CF.INSERT", Arity: -4, Flags: Write | DenyOOM, Keys: oneKey(RW | Insert), Do: cfInsert(false), Event: "cf.add",
-		Group: "cuckoo", Since: "8.0.0", Summary: "Adds items to a cuckoo filter. Creates the filter if it doesn't exist.",
+		Group: "cuckoo", Since: "8.0.0", Summary: "Adds multiple items to a cuckoo filter, creating the filter if needed.",
 		Syntax: "key [CAPACITY capacity:integer] [NOCREATE] ITEMS item...", Complexity: "O(N*(K+I))",
 	},
 	{
 		Name: "CF.INSERTNX", Arity: -4, Flags: Write | DenyOOM, Keys: oneKey(RW | Insert), Do: cfInsert(true), Event: "cf.add",
-		Group: "cuckoo", Since: "8.0.0", Summary: "Adds those items to a cuckoo filter that are not there. Creates the filter if it doesn't exist.",
+		Group: "cuckoo", Since: "8.0.0", Summary: "Adds the items that a cuckoo filter does not appear to contain, creating the filter if needed.",
 		Syntax: "key [CAPACITY capacity:integer] [NOCREATE] ITEMS item...", Complexity: "O(N*(K+I))",
 	},
 	{
 		Name: "CF.LOADCHUNK", Arity: 4, Flags: Write | DenyOOM, Keys: oneKey(RW | Update), Do: cfLoadChunk, Event: "cf.loadchunk",
-		Group: "cuckoo", Since: "8.0.0", Summary: "Restores a part of a cuckoo filter that CF.SCANDUMP has returned.", Syntax: "key iterator:integer data", Complexity: "O(N)",
+		Group: "cuckoo", Since: "8.0.0", Summary: "Restores a chunk of a cuckoo filter that was saved with CF.SCANDUMP.", Syntax: "key iterator:integer data", Complexity: "O(N)",
 	},
 	{
-		Name: "CF.MEXISTS", Arity: -3, Flags: ReadOnly, Keys: oneKey(RO), Do: mayHave(true, cfHas),
-		Group: "cuckoo", Since: "8.0.0", Summary: "Determines whether items may be in a cuckoo filter.", Syntax: "key item...", Complexity: "O(N*K)",
+		Name: "CF.MEXISTS", Arity: -3, Flags: ReadOnly, Keys: oneKey(RO), Do: membershipHandler(true, cuckooMembership),
+		Group: "cuckoo", Since: "8.0.0", Summary: "Checks whether each of multiple items may be in a cuckoo filter.", Syntax: "key item...", Complexity: "O(N*K)",
 	},
 	{
 		Name: "CF.RESERVE", Arity: -3, Flags: Write | DenyOOM | Fast, Keys: oneKey(OW | Insert), Do: cfReserve, Event: "cf.reserve",
-		Group: "cuckoo", Since: "8.0.0", Summary: "Creates a cuckoo filter.",
+		Group: "cuckoo", Since: "8.0.0", Summary: "Creates an empty cuckoo filter with a given capacity.",
 		Syntax:     "key capacity:integer [BUCKETSIZE bucketsize:integer] [MAXITERATIONS maxiterations:integer] [EXPANSION expansion:integer]",
 		Complexity: "O(1)",
 	},
 	{
 		Name: "CF.SCANDUMP", Arity: 3, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: cfScanDump,
-		Group: "cuckoo", Since: "8.0.0", Summary: "Returns a part of a cuckoo filter, for CF.LOADCHUNK.", Syntax: "key iterator:integer", Complexity: "O(N)",
+		Group: "cuckoo", Since: "8.0.0", Summary: "Returns the next chunk of a serialized cuckoo filter, for CF.LOADCHUNK.", Syntax: "key iterator:integer", Complexity: "O(N)",
 	},
 }
 
@@ -83,11 +83,12 @@ const (
 	cuckooExpansion  = 1
 )
 
-const filterMissing = "ERR not found"
+const errFilterMissing = "ERR not found"
 
-// lookupCuckoo opens the filter under a key. It is nil if there is none, and ok is false where an error has been answered.
-func lookupCuckoo(tx *keyspace.Tx, key []byte, w reply.Writer) (f *cuckoo.Filter, b *valueBytes, ok bool) {
-	b, ok = lookupValue(tx, key, value.Cuckoo, w)
+// lookupCuckoo opens the cuckoo filter at key. f is nil if the key does not exist. If ok is false, the error has been
+// written.
+func lookupCuckoo(tx *keyspace.Tx, key []byte, w reply.Writer) (f *cuckoo.Filter, b *sketchStore, ok bool) {
+	b, ok = lookupSketchStore(tx, key, value.Cuckoo, w)
 	if !ok || !b.found {
 		return nil, b, ok
 	}
@@ -98,8 +99,8 @@ func lookupCuckoo(tx *keyspace.Tx, key []byte, w reply.Writer) (f *cuckoo.Filter
 	return f, b, err == nil
 }
 
-// existingCuckoo is lookupCuckoo for commands that need a filter.
-func existingCuckoo(tx *keyspace.Tx, key []byte, missing string, w reply.Writer) (*cuckoo.Filter, bool) {
+// requireCuckoo is like lookupCuckoo, but writes the error missing if the key does not exist.
+func requireCuckoo(tx *keyspace.Tx, key []byte, missing string, w reply.Writer) (*cuckoo.Filter, bool) {
 	f, _, ok := lookupCuckoo(tx, key, w)
 	if ok && f == nil {
 		w.Error(missing)
@@ -107,7 +108,8 @@ func existingCuckoo(tx *keyspace.Tx, key []byte, missing string, w reply.Writer)
 	return f, f != nil
 }
 
-func createCuckoo(b *valueBytes, shape cuckoo.Shape, w reply.Writer) (*cuckoo.Filter, bool) {
+// createCuckoo initializes a new filter in b. On failure it writes the error and returns false.
+func createCuckoo(b *sketchStore, shape cuckoo.Shape, w reply.Writer) (*cuckoo.Filter, bool) {
 	f, err := cuckoo.Create(b, shape, 1, 0, 0)
 	if err != nil {
 		w.Error("Couldn't create Cuckoo Filter")
@@ -115,17 +117,18 @@ func createCuckoo(b *valueBytes, shape cuckoo.Shape, w reply.Writer) (*cuckoo.Fi
 	return f, err == nil
 }
 
-// cuckooOptions describe the filter that a command creates.
+// cuckooOptions are the parameters of a filter that a command creates.
 type cuckooOptions struct {
 	capacity, bucketSize, iterations, expansion int64
 	noCreate                                    bool
 }
 
-var usualCuckoo = cuckooOptions{capacity: cuckooCapacity, bucketSize: cuckooBucket, iterations: cuckooIterations, expansion: cuckooExpansion}
+var defaultCuckooOptions = cuckooOptions{capacity: cuckooCapacity, bucketSize: cuckooBucket, iterations: cuckooIterations, expansion: cuckooExpansion}
 
-const smallCuckoo = "Capacity must be at least (BucketSize * 2)"
+const errCuckooCapacity = "Capacity must be at least (BucketSize * 2)"
 
-// parseShape reads BUCKETSIZE, MAXITERATIONS or EXPANSION with its number. Otherwise it answers the error and returns false.
+// parseShape parses one of the options BUCKETSIZE, MAXITERATIONS and EXPANSION. On failure it writes the error and
+// returns false.
 func (o *cuckooOptions) parseShape(word, number []byte, w reply.Writer) (ok bool) {
 	for _, option := range []struct {
 		name     string
@@ -145,6 +148,7 @@ func (o *cuckooOptions) parseShape(word, number []byte, w reply.Writer) (ok bool
 	return false
 }
 
+// shape returns the dimensions of a filter with these options.
 func (o *cuckooOptions) shape() cuckoo.Shape {
 	return cuckoo.ShapeFor(uint64(o.capacity), uint16(o.bucketSize), uint16(o.iterations), uint16(o.expansion))
 }
@@ -154,7 +158,7 @@ func cfReserve(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Error("ERR wrong number of arguments for 'cf.reserve' command")
 		return
 	}
-	o, ok := usualCuckoo, false
+	o, ok := defaultCuckooOptions, false
 	if o.capacity, ok = intArgOr(w, args[2], "Bad capacity"); !ok {
 		return
 	}
@@ -164,7 +168,7 @@ func cfReserve(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		}
 	}
 	if o.capacity < 2*o.bucketSize {
-		w.Error(smallCuckoo)
+		w.Error(errCuckooCapacity)
 		return
 	}
 	f, b, ok := lookupCuckoo(tx, args[1], w)
@@ -180,43 +184,48 @@ func cfReserve(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 }
 
-// followsSource reports whether the command has to do what an import's source has done, where Larder's own clients get other results.
-func followsSource(tx *keyspace.Tx) bool { return tx.Importer() && tx.Level() >= exactModules }
+// mimicsImportSource reports whether the command comes from an importer and must reproduce the source server's result,
+// in cases where Larder's own clients get a different one.
+func mimicsImportSource(tx *keyspace.Tx) bool {
+	return tx.Importer() && tx.Level() >= levelExactModules
+}
 
-// cuckooFor opens the filter under a key, or creates one, for a command that adds so many items.
-func cuckooFor(tx *keyspace.Tx, key []byte, o cuckooOptions, items int, w reply.Writer) (*cuckoo.Filter, bool) {
+// openOrCreateCuckoo opens the filter at key, or creates one with the given options, and checks that adding the given
+// number of items stays within the step limit. On failure it writes the error and returns false.
+func openOrCreateCuckoo(tx *keyspace.Tx, key []byte, o cuckooOptions, items int, w reply.Writer) (*cuckoo.Filter, bool) {
 	f, b, ok := lookupCuckoo(tx, key, w)
 	switch {
 	case !ok:
 	case f != nil:
-		ok = withinSteps(tx, items*f.Steps(), f.Size(), w)
+		ok = checkSteps(tx, items*f.Steps(), f.Size(), w)
 	case o.noCreate:
-		w.Error(filterMissing)
+		w.Error(errFilterMissing)
 		return nil, false
-	case withinSteps(tx, items*(2+cuckooIterations), int(o.capacity), w):
+	case checkSteps(tx, items*(2+cuckooIterations), int(o.capacity), w):
 		f, ok = createCuckoo(b, o.shape(), w)
 	default:
 		return nil, false
 	}
 	if ok {
-		f.AllIterations = followsSource(tx)
+		f.AllIterations = mimicsImportSource(tx)
 	}
 	return f, ok
 }
 
-// maxExpansions is the error of a filter that would grow, but has all its parts or bytes.
-const maxExpansions = "Maximum expansions reached"
+// errMaxExpansions is the reply if a filter needs to grow but has reached its limit of sub-filters or bytes.
+const errMaxExpansions = "Maximum expansions reached"
 
+// cfAdd returns the handler of CF.ADD or, if onlyNew is set, CF.ADDNX.
 func cfAdd(onlyNew bool) Handler {
 	return func(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-		f, ok := cuckooFor(tx, args[1], usualCuckoo, 1, w)
+		f, ok := openOrCreateCuckoo(tx, args[1], defaultCuckooOptions, 1, w)
 		if !ok {
 			return
 		}
 		tx.StriveMore(len(args[2]))
 		switch added, err := f.Add(args[2], onlyNew); {
-		case errors.Is(err, cuckoo.ErrFull) && f.Expansion > 0 && tx.Level() >= exactModules:
-			w.Error(maxExpansions)
+		case errors.Is(err, cuckoo.ErrFull) && f.Expansion > 0 && tx.Level() >= levelExactModules:
+			w.Error(errMaxExpansions)
 		case err != nil:
 			w.Error(err.Error())
 		default:
@@ -225,8 +234,9 @@ func cfAdd(onlyNew bool) Handler {
 	}
 }
 
-// parseInsert reads the arguments of CF.INSERT and returns the items, if there are any. An importer may also give the options of CF.RESERVE, since its
-// source may have other defaults. ok is false where an error has been answered.
+// parseInsert parses the options of CF.INSERT and returns the items, which may be empty. An importer may also pass the
+// options of CF.RESERVE, because its source may have different defaults. On failure parseInsert writes the error and
+// returns false.
 func (o *cuckooOptions) parseInsert(tx *keyspace.Tx, args [][]byte, w reply.Writer) (items [][]byte, ok bool) {
 	for ; len(args) > 0 && !isWord(args[0], "ITEMS"); args = args[1:] {
 		switch {
@@ -237,11 +247,11 @@ func (o *cuckooOptions) parseInsert(tx *keyspace.Tx, args [][]byte, w reply.Writ
 			if o.capacity, ok = intArgOr(w, args[1], "Bad capacity"); !ok {
 				return nil, false
 			}
-			if o.capacity < 2*cuckooBucket && (o.capacity < 2 || !followsSource(tx)) {
-				w.Error(smallCuckoo)
+			if o.capacity < 2*cuckooBucket && (o.capacity < 2 || !mimicsImportSource(tx)) {
+				w.Error(errCuckooCapacity)
 				return nil, false
 			}
-		case followsSource(tx) && len(args) > 1:
+		case mimicsImportSource(tx) && len(args) > 1:
 			if !o.parseShape(args[0], args[1], w) {
 				return nil, false
 			}
@@ -254,13 +264,14 @@ func (o *cuckooOptions) parseInsert(tx *keyspace.Tx, args [][]byte, w reply.Writ
 	return args[min(1, len(args)):], true
 }
 
+// cfInsert returns the handler of CF.INSERT or, if onlyNew is set, CF.INSERTNX.
 func cfInsert(onlyNew bool) Handler {
 	name := "cf.insert"
 	if onlyNew {
 		name = "cf.insertnx"
 	}
 	return func(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-		o := usualCuckoo
+		o := defaultCuckooOptions
 		items, ok := o.parseInsert(tx, args[2:], w)
 		if !ok {
 			return
@@ -269,7 +280,7 @@ func cfInsert(onlyNew bool) Handler {
 			w.Error("ERR wrong number of arguments for '" + name + "' command")
 			return
 		}
-		f, ok := cuckooFor(tx, args[1], o, len(items), w)
+		f, ok := openOrCreateCuckoo(tx, args[1], o, len(items), w)
 		if !ok {
 			return
 		}
@@ -277,7 +288,7 @@ func cfInsert(onlyNew bool) Handler {
 		for _, item := range items {
 			tx.StriveMore(len(item))
 			switch added, err := f.Add(item, onlyNew); {
-			case errors.Is(err, cuckoo.ErrFull) && f.Expansion > 0 && followsSource(tx): // the source's filter has grown
+			case errors.Is(err, cuckoo.ErrFull) && f.Expansion > 0 && mimicsImportSource(tx): // the source's filter was able to grow
 				w.Error("ERR the cuckoo filter cannot grow further; the source may have a larger cf-initial-size or cf-max-expansions")
 			case errors.Is(err, cuckoo.ErrFull):
 				w.Int(-1)
@@ -294,7 +305,8 @@ func cfInsert(onlyNew bool) Handler {
 	}
 }
 
-func cfHas(tx *keyspace.Tx, key []byte, w reply.Writer) (has func(item []byte) bool, ok bool) {
+// cuckooMembership returns the membership test of the filter at key, or nil if the key does not exist.
+func cuckooMembership(tx *keyspace.Tx, key []byte, w reply.Writer) (has func(item []byte) bool, ok bool) {
 	f, _, ok := lookupCuckoo(tx, key, w)
 	if f == nil {
 		return nil, ok
@@ -314,7 +326,7 @@ func cfCount(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 }
 
 func cfDel(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	if f, ok := existingCuckoo(tx, args[1], "Not found", w); ok {
+	if f, ok := requireCuckoo(tx, args[1], "Not found", w); ok {
 		w.Bool(f.Remove(args[2]))
 	}
 }
@@ -322,16 +334,16 @@ func cfDel(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 const (
 	// maxCompactedInMemory is the size up to which CF.COMPACT works on a copy of the filter, in bytes.
 	maxCompactedInMemory = 32 << 20
-	// stepsPerColdBucket is the cost of a bucket of a larger filter, which may have to be read from the disk.
+	// stepsPerColdBucket is the cost of one bucket of a larger filter, which may have to be read from disk.
 	stepsPerColdBucket = 20
 )
 
 func cfCompact(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	f, ok := existingCuckoo(tx, args[1], "Cuckoo filter was not found", w)
+	f, ok := requireCuckoo(tx, args[1], "Cuckoo filter was not found", w)
 	if !ok {
 		return
 	}
-	inPlace, steps := tx.Level() >= boundedValues && f.Size() > maxCompactedInMemory, 0
+	inPlace, steps := tx.Level() >= levelBoundedValues && f.Size() > maxCompactedInMemory, 0
 	if enforcesLimits(tx) {
 		steps = f.CompactionSteps()
 	}
@@ -352,15 +364,15 @@ func cfCompact(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 }
 
 func cfInfo(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	f, ok := existingCuckoo(tx, args[1], filterMissing, w)
+	f, ok := requireCuckoo(tx, args[1], errFilterMissing, w)
 	if !ok {
 		return
 	}
-	size := uint64(40) // of RedisBloom's structures
+	size := uint64(40) // includes the size of RedisBloom's C structs
 	for _, p := range f.Parts {
 		size += 16 + p.Buckets*uint64(f.BucketSize)
 	}
-	facts := []struct {
+	fields := []struct {
 		name string
 		n    uint64
 	}{
@@ -368,8 +380,8 @@ func cfInfo(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		{"Number of items deleted", f.Removed}, {"Bucket size", uint64(f.BucketSize)}, {"Expansion rate", uint64(f.Expansion)},
 		{"Max iterations", uint64(f.Iterations)},
 	}
-	w.Map(len(facts))
-	for _, fact := range facts {
+	w.Map(len(fields))
+	for _, fact := range fields {
 		w.Simple(fact.name)
 		w.Int(int64(fact.n))
 	}
@@ -382,7 +394,7 @@ func cfScanDump(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 	f, b, ok := lookupCuckoo(tx, args[1], w)
 	if ok && f == nil {
-		w.Error(filterMissing)
+		w.Error(errFilterMissing)
 	}
 	if f == nil {
 		return
@@ -395,7 +407,7 @@ func cfScanDump(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 	next, from, to := f.ChunkRange(at)
 	w.Int(next)
-	b.reply(from, to, w) // at the end an empty one: some clients take null for an error
+	b.reply(from, to, w) // the final chunk is empty, not null, which some clients treat as an error
 }
 
 func cfLoadChunk(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
@@ -412,7 +424,7 @@ func cfLoadChunk(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	case at == 1 && cuckoo.Load(b, args[3]) != nil:
 		w.Error("Invalid header")
 	case at != 1 && f == nil:
-		w.Error(filterMissing)
+		w.Error(errFilterMissing)
 	case at != 1 && f.LoadBuckets(at, args[3]) != nil:
 		w.Error("Couldn't load chunk!")
 	default:
@@ -420,14 +432,15 @@ func cfLoadChunk(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 }
 
-// mayHave makes the commands that ask a filter for an item, or for several. open returns nil where there is no filter.
-func mayHave(several bool, open func(tx *keyspace.Tx, key []byte, w reply.Writer) (has func(item []byte) bool, ok bool)) Handler {
+// membershipHandler returns the handler of a command that tests one item or, if multi is set, several. open returns a
+// nil test if the filter does not exist.
+func membershipHandler(multi bool, open func(tx *keyspace.Tx, key []byte, w reply.Writer) (has func(item []byte) bool, ok bool)) Handler {
 	return func(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		has, ok := open(tx, args[1], w)
 		if !ok {
 			return
 		}
-		if several {
+		if multi {
 			w.Array(len(args) - 2)
 		}
 		for _, item := range args[2:] {

@@ -16,27 +16,30 @@ import (
 	"github.com/larder-db/larder/engine/value/rdb"
 )
 
-// The engine's part of DEBUG: the row that fills a database, and functions for the server's own rows.
+// debugCommands has the internal command behind DEBUG POPULATE. The rest of this file supports the DEBUG subcommands
+// that the server implements.
 var debugCommands = []Command{
 	{
-		Name: internal + "POPULATE", Arity: -2, Flags: Write | DenyOOM | TouchesAll, Do: populate,
-		Group: "server", Since: "7.0.0", Summary: "Creates a number of keys for experiments.",
+		Name: internalPrefix + "POPULATE", Arity: -2, Flags: Write | DenyOOM | TouchesAll, Do: populate,
+		Group: "server", Since: "7.0.0", Summary: "Creates numbered keys for testing.",
 	},
 }
 
-// Digest is Redis's fingerprint of a value, a key or a data set. Two mixing steps build it up from SHA-1: xor adds
-// to a set, whose order does not matter; mix adds to a sequence, whose order does. It detects differences, not forgeries.
+// Digest is Redis's SHA-1 fingerprint of a value, a key or a dataset. It is built with two operations: xor, whose order
+// does not matter, and mix, whose order does. It detects accidental differences, not forgeries.
 type Digest [sha1.Size]byte
 
-// String is the digest in hexadecimal, as DEBUG DIGEST shows it.
+// String returns the digest in hexadecimal, as DEBUG DIGEST shows it.
 func (d Digest) String() string { return hex.EncodeToString(d[:]) }
 
+// xor adds b to the digest as an element of an unordered set.
 func (d *Digest) xor(b []byte) {
 	for i, c := range sha1.Sum(b) {
 		d[i] ^= c
 	}
 }
 
+// mix adds b to the digest as the next element of a sequence.
 func (d *Digest) mix(b []byte) {
 	d.xor(b)
 	*d = sha1.Sum(d[:])
@@ -48,10 +51,10 @@ func (d *Digest) mixNumber(n uint32) {
 	d.mix(b[:])
 }
 
-// redisTypes are Redis's numbers of the kinds, which enter digests.
+// redisTypes maps each type to Redis's type number, which is part of a digest.
 var redisTypes = [...]uint32{value.String: 0, value.List: 1, value.Set: 2, value.ZSet: 3, value.Hash: 4, value.JSON: 5, value.Bloom: 5, value.Counts: 5, value.Top: 5, value.Cuckoo: 5, value.TDigest: 5, value.Stream: 6}
 
-// mixValue adds what key holds, e, and whether it has a time to live.
+// mixValue adds the type and value of entry e at key, and whether it has a TTL.
 func (d *Digest) mixValue(tx *keyspace.Tx, db int, key []byte, e keyspace.Entry) {
 	d.mixNumber(redisTypes[e.Kind])
 	if e.Kind == value.Stream {
@@ -61,7 +64,7 @@ func (d *Digest) mixValue(tx *keyspace.Tx, db int, key []byte, e keyspace.Entry)
 		}
 		return
 	}
-	o := objectUnder(tx, db, key, e)
+	o := objectAt(tx, db, key, e)
 	switch e.Kind {
 	case value.List:
 		for e := range o.Elements {
@@ -76,7 +79,7 @@ func (d *Digest) mixValue(tx *keyspace.Tx, db int, key []byte, e keyspace.Entry)
 	case value.ZSet:
 		var text [32]byte
 		for m, score := range o.Scores {
-			d.xorPair(m, appendPrinted(text[:0], score))
+			d.xorPair(m, appendScoreG17(text[:0], score))
 		}
 	default:
 		d.mixBytes(tx, db, key, e)
@@ -86,7 +89,7 @@ func (d *Digest) mixValue(tx *keyspace.Tx, db int, key []byte, e keyspace.Entry)
 	}
 }
 
-// mixBytes is mix for a value that may be stored in pieces.
+// mixBytes is like mix, for a value that may be stored in pieces.
 func (d *Digest) mixBytes(tx *keyspace.Tx, db int, key []byte, e keyspace.Entry) {
 	if !e.Long() {
 		d.mix(e.Value)
@@ -102,10 +105,10 @@ func (d *Digest) mixBytes(tx *keyspace.Tx, db int, key []byte, e keyspace.Entry)
 	*d = sha1.Sum(d[:])
 }
 
-// expiringMark stands for a time to live, whatever it is.
+// expiringMark is added to a digest for a key or field that has a TTL.
 const expiringMark = "!!expire!!"
 
-// xorHash adds a hash. Fields without deadlines count as in Redis.
+// xorHash adds the fields of a hash. A hash without field TTLs has the same digest as in Redis.
 func (d *Digest) xorHash(h *collection.Hash) {
 	for f := range h.Fields() {
 		if d.xorPair(f.Name, f.Value); f.Deadline != 0 {
@@ -114,7 +117,7 @@ func (d *Digest) xorHash(h *collection.Hash) {
 	}
 }
 
-// mixStream adds a stream's entries; groups do not count.
+// mixStream adds the entries of a stream. Consumer groups are not included.
 func (d *Digest) mixStream(s *collection.Stream) {
 	for e := range s.From(value.EntryID{}) {
 		d.mix([]byte(strings.Replace(e.ID.String(), "-", ".", 1)))
@@ -125,7 +128,7 @@ func (d *Digest) mixStream(s *collection.Stream) {
 	}
 }
 
-// xorPair adds a sequence of two to a set.
+// xorPair adds the ordered pair (a, b) as an element of an unordered set.
 func (d *Digest) xorPair(a, b []byte) {
 	var pair Digest
 	pair.mix(a)
@@ -133,8 +136,8 @@ func (d *Digest) xorPair(a, b []byte) {
 	d.xor(pair[:])
 }
 
-// appendPrinted appends a score as C's %.17g prints it.
-func appendPrinted(b []byte, score float64) []byte {
+// appendScoreG17 appends a score in the format of C's %.17g.
+func appendScoreG17(b []byte, score float64) []byte {
 	switch {
 	case math.IsInf(score, 1):
 		return append(b, "inf"...)
@@ -144,15 +147,15 @@ func appendPrinted(b []byte, score float64) []byte {
 	return strconv.AppendFloat(b, score, 'g', 17, 64)
 }
 
-// DigestValue is the fingerprint of what key holds, e, whatever its key: what DEBUG DIGEST-VALUE shows. A key that does
-// not exist has the zero Digest there.
+// DigestValue returns the digest of the value of entry e at key, for DEBUG DIGEST-VALUE. The key name is not included.
+// For a missing key, that command shows the zero Digest.
 func DigestValue(tx *keyspace.Tx, db int, key []byte, e keyspace.Entry) Digest {
 	var d Digest
 	d.mixValue(tx, db, key, e)
 	return d
 }
 
-// DigestKey is the fingerprint of a key and what it holds, e.
+// DigestKey returns the digest of a key name together with its entry e.
 func DigestKey(tx *keyspace.Tx, db int, key []byte, e keyspace.Entry) Digest {
 	var d Digest
 	d.mix(key)
@@ -160,7 +163,7 @@ func DigestKey(tx *keyspace.Tx, db int, key []byte, e keyspace.Entry) Digest {
 	return d
 }
 
-// DataDigest gathers the fingerprint of a whole data set, as DEBUG DIGEST shows it. Keys come in any order.
+// DataDigest accumulates the digest of a whole dataset, for DEBUG DIGEST. Keys may be added in any order.
 type DataDigest struct {
 	dbs [keyspace.Databases]struct {
 		keys Digest
@@ -168,14 +171,14 @@ type DataDigest struct {
 	}
 }
 
-// Add takes a key of database db, which holds e.
+// Add adds a key of database db with its entry e.
 func (d *DataDigest) Add(tx *keyspace.Tx, db int, key []byte, e keyspace.Entry) {
 	k := DigestKey(tx, db, key, e)
 	d.dbs[db].keys.xor(k[:])
 	d.dbs[db].any = true
 }
 
-// Sum is the digest of what was added: databases without keys do not count.
+// Sum returns the digest of the keys added so far. Empty databases do not affect it.
 func (d *DataDigest) Sum() (sum Digest) {
 	for db := range d.dbs {
 		if !d.dbs[db].any {
@@ -189,15 +192,15 @@ func (d *DataDigest) Sum() (sum Digest) {
 	return sum
 }
 
-// DebugObject answers DEBUG OBJECT for a key of the selected database: a line in Redis's format. Values have no
-// address that would stay, so that it shows none.
+// DebugObject writes the reply of DEBUG OBJECT for a key of the selected database, in Redis's format. Values have no
+// stable address, so the address is always 0x0.
 func DebugObject(tx *keyspace.Tx, key []byte, t Thresholds, w reply.Writer) {
 	e, ok := tx.Peek(tx.DB(), key)
 	if !ok {
 		w.Error(reply.NoSuchKey)
 		return
 	}
-	serialized, err := rdb.AppendObject(nil, objectUnder(tx, tx.DB(), key, e))
+	serialized, err := rdb.AppendObject(nil, objectAt(tx, tx.DB(), key, e))
 	if err != nil {
 		w.Error("ERR " + err.Error())
 		return
@@ -207,14 +210,15 @@ func DebugObject(tx *keyspace.Tx, key []byte, t Thresholds, w reply.Writer) {
 		encodingName(tx, tx.DB(), key, e, t), len(serialized), lruClock(tx.Now()-idle), idle/1000))
 }
 
-// lruClock is a time in milliseconds on Redis's clock of last uses: seconds, 24 bits of them.
+// lruClock converts milliseconds to Redis's LRU clock, which is the low 24 bits of the time in seconds.
 func lruClock(ms int64) int64 { return ms / 1000 & (1<<24 - 1) }
 
-// populate creates count keys, prefix:start and so on, in the selected database: LARDER.POPULATE count [prefix [size [start]]]. start
-// is 0 unless given: callers create many keys in pieces, since a command delays all others. A key that exists stays, one in a slot
-// that the shard does not own is left out. The value is value:0 and so on, cut or filled up with zeros where a size is given.
+// populate implements LARDER.POPULATE count [prefix [size [start]]]. It creates count keys named prefix:N with the
+// value value:N in the selected database, where N counts up from start (default 0). start lets the caller split a large
+// job, which would otherwise delay all other commands. Existing keys, and keys in slots that the shard does not own,
+// are skipped. If size is given, values are truncated or zero-padded to it.
 func populate(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	count, ok := positiveArg(w, args[1])
+	count, ok := nonNegativeArg(w, args[1])
 	if !ok {
 		return
 	}
@@ -224,12 +228,12 @@ func populate(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 	var size, start int64
 	if len(args) > 3 {
-		if size, ok = positiveArg(w, args[3]); !ok {
+		if size, ok = nonNegativeArg(w, args[3]); !ok {
 			return
 		}
 	}
 	if len(args) > 4 {
-		if start, ok = positiveArg(w, args[4]); !ok {
+		if start, ok = nonNegativeArg(w, args[4]); !ok {
 			return
 		}
 	}
@@ -257,7 +261,7 @@ func populate(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	w.Simple(reply.OK)
 }
 
-// resized cuts b to n bytes or fills it up with zeros.
+// resized truncates or zero-pads b to n bytes.
 func resized(b []byte, n int) []byte {
 	if n > len(b) {
 		return append(b, make([]byte, n-len(b))...)
@@ -265,8 +269,8 @@ func resized(b []byte, n int) []byte {
 	return b[:n]
 }
 
-// positiveArg reads an integer that is not negative; where it is none, it answers the error and returns false.
-func positiveArg(w reply.Writer, arg []byte) (n int64, ok bool) {
+// nonNegativeArg parses an integer that is at least 0. On failure it writes the error and returns false.
+func nonNegativeArg(w reply.Writer, arg []byte) (n int64, ok bool) {
 	n, ok = value.ParseInt(arg)
 	if !ok || n < 0 {
 		w.Error("ERR value is out of range, must be positive")

@@ -257,7 +257,7 @@ func TestRefusedRestoresStayRefused(t *testing.T) {
 	for _, name := range []string{"RESTORE", "restore-asking"} {
 		row := Lookup([]byte(name))
 		args := rawArgs([]string{name, "k", "0", later, "REPLACE"})
-		if got := run(args); got != "-"+wrongPayload+"\r\n" {
+		if got := run(args); got != "-"+errBadPayload+"\r\n" {
 			t.Errorf("%s from an older log: %q", name, got)
 		}
 		if got := run(rawArgs([]string{"GET", "k"})); got != "$3\r\nold\r\n" {

@@ -9,32 +9,36 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// Thresholds are up to where OBJECT ENCODING calls a collection compact: the numbers of hash-max-listpack-entries,
-// hash-max-listpack-value and so on. They change what is said, never how anything is stored.
+// Thresholds are the limits up to which OBJECT ENCODING reports a compact encoding: the values of
+// hash-max-listpack-entries, hash-max-listpack-value and so on. They affect only the reply, never how values are
+// stored.
 type Thresholds struct {
 	HashEntries, HashValue int64
 	ZSetEntries, ZSetValue int64
 	SetIntegers            int64
 }
 
-// storedThresholds are those by which collections are stored. Where the configured ones are the same, the stored form
-// decides, and so does history: what has once been large stays so. Where they are not, the present content does.
+// storedThresholds are the limits that the storage layer uses. If the configured thresholds equal them, the stored form
+// determines the reply, so a collection that was once large remains large, as in Redis. Otherwise the current contents
+// determine it.
 var storedThresholds = Thresholds{
 	HashEntries: collection.SmallFields, HashValue: collection.SmallElement,
 	ZSetEntries: collection.SmallMembers, ZSetValue: collection.SmallElement,
 	SetIntegers: collection.SmallIntegers,
 }
 
-// maxEncodingLook is how many elements are looked at in order to name an encoding; with more, a collection is not compact.
-const maxEncodingLook = 1024
+// maxEncodingScan limits the number of elements examined to determine an encoding. A larger collection is reported as
+// not compact.
+const maxEncodingScan = 1024
 
-// mostPackedList is up to how many bytes a list is called a listpack, as with Redis's list-max-listpack-size -2.
-const mostPackedList = 8 << 10
+// maxListpackListBytes is the size up to which a list is reported as a listpack, as with list-max-listpack-size -2 in
+// Redis.
+const maxListpackListBytes = 8 << 10
 
-// embstrLimit is the length up to which Redis holds a string in one piece with its header.
+// embstrLimit is the maximum length of a string that Redis stores with the embstr encoding.
 const embstrLimit = 44
 
-// encodingName is what OBJECT ENCODING says of key, which holds e.
+// encodingName returns the reply of OBJECT ENCODING for entry e at key.
 func encodingName(tx *keyspace.Tx, db int, key []byte, e keyspace.Entry, t Thresholds) string {
 	stored, large := storedThresholds, e.Enc == value.Large
 	switch e.Kind {
@@ -43,18 +47,18 @@ func encodingName(tx *keyspace.Tx, db int, key []byte, e keyspace.Entry, t Thres
 	case value.JSON, value.Bloom, value.Counts, value.Top, value.Cuckoo, value.TDigest:
 		return "raw"
 	case value.List:
-		if large && tx.Level() >= packedKinds {
+		if large && tx.Level() >= levelListpackEncodings {
 			_, _, size := collection.Nodes(e.Value)
-			large = size > mostPackedList
+			large = size > maxListpackListBytes
 		}
-		if large || tx.Level() < packedKinds {
+		if large || tx.Level() < levelListpackEncodings {
 			return "quicklist"
 		}
 		return "listpack"
 	case value.Hash:
 		if t.HashEntries != stored.HashEntries || t.HashValue != stored.HashValue {
 			h := tx.Hash(db, key)
-			large = !compact(h.Len(), t.HashEntries, h.All(), func(f, v []byte) bool {
+			large = !isCompact(h.Len(), t.HashEntries, h.All(), func(f, v []byte) bool {
 				return int64(max(len(f), len(v))) <= t.HashValue
 			})
 		}
@@ -68,7 +72,7 @@ func encodingName(tx *keyspace.Tx, db int, key []byte, e keyspace.Entry, t Thres
 	case value.ZSet:
 		if t.ZSetEntries != stored.ZSetEntries || t.ZSetValue != stored.ZSetValue {
 			z := tx.ZSet(db, key)
-			large = !compact(z.Len(), t.ZSetEntries, z.From(0), func(m []byte, _ float64) bool { return int64(len(m)) <= t.ZSetValue })
+			large = !isCompact(z.Len(), t.ZSetEntries, z.From(0), func(m []byte, _ float64) bool { return int64(len(m)) <= t.ZSetValue })
 		}
 		if large {
 			return "skiplist"
@@ -80,12 +84,12 @@ func encodingName(tx *keyspace.Tx, db int, key []byte, e keyspace.Entry, t Thres
 			return "listpackex"
 		}
 		if t.SetIntegers != stored.SetIntegers {
-			integers = integersWithin(tx.Set(db, key), t.SetIntegers)
+			integers = fitsIntSet(tx.Set(db, key), t.SetIntegers)
 		}
 		switch {
 		case integers:
 			return "intset"
-		case large || tx.Level() < packedKinds:
+		case large || tx.Level() < levelListpackEncodings:
 			return "hashtable"
 		}
 		return "listpack"
@@ -93,9 +97,9 @@ func encodingName(tx *keyspace.Tx, db int, key []byte, e keyspace.Entry, t Thres
 	return e.Kind.String()
 }
 
-// compact says whether n elements are no more than most, and all of them fit.
-func compact[A, B any](n int, most int64, all iter.Seq2[A, B], fits func(A, B) bool) bool {
-	if int64(n) > min(most, maxEncodingLook) {
+// isCompact reports whether a collection of n elements has at most limit elements, all of which satisfy fits.
+func isCompact[A, B any](n int, limit int64, all iter.Seq2[A, B], fits func(A, B) bool) bool {
+	if int64(n) > min(limit, maxEncodingScan) {
 		return false
 	}
 	for a, b := range all {
@@ -106,9 +110,9 @@ func compact[A, B any](n int, most int64, all iter.Seq2[A, B], fits func(A, B) b
 	return true
 }
 
-// integersWithin says whether a set consists of at most so many integers.
-func integersWithin(s *collection.Set, most int64) bool {
-	if int64(s.Len()) > min(most, maxEncodingLook) {
+// fitsIntSet reports whether s has at most limit members, all of which are integers.
+func fitsIntSet(s *collection.Set, limit int64) bool {
+	if int64(s.Len()) > min(limit, maxEncodingScan) {
 		return false
 	}
 	for m := range s.All() {
@@ -119,7 +123,7 @@ func integersWithin(s *collection.Set, most int64) bool {
 	return true
 }
 
-// stringEncoding is what OBJECT ENCODING says of a string.
+// stringEncoding returns the reply of OBJECT ENCODING for a string.
 func stringEncoding(e keyspace.Entry) string {
 	if e.Enc == value.Raw || e.Long() {
 		return "raw"
@@ -135,7 +139,7 @@ func stringEncoding(e keyspace.Entry) string {
 	return "raw"
 }
 
-// ObjectEncoding is OBJECT ENCODING by thresholds that are asked for at each call.
+// ObjectEncoding returns a handler for OBJECT ENCODING that calls thresholds on every invocation.
 func ObjectEncoding(thresholds func() Thresholds) Handler {
 	return func(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		tx.TellMisses(false)
@@ -148,5 +152,5 @@ func ObjectEncoding(thresholds func() Thresholds) Handler {
 	}
 }
 
-// objectEncoding is ObjectEncoding where nobody has a configuration.
+// objectEncoding is the handler in the command table. It has no access to the configuration, and uses storedThresholds.
 var objectEncoding = ObjectEncoding(func() Thresholds { return storedThresholds })

@@ -8,10 +8,10 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// Most commands on one key have one event, which is a column of their row: Command.Run tells it if the key has changed. The
-// handlers of the others tell theirs, in redis-server's order.
+// Most commands on a single key name their keyspace event in Command.Event, and Command.Run emits it if the key
+// changed. The handlers of the other commands emit the events below, in the same order as redis-server.
 
-// The events that handlers tell.
+// Events of keys, strings and collections.
 var (
 	eventSet        = keyspace.Event{Class: keyspace.ClassString, Name: "set"}
 	eventIncrBy     = keyspace.Event{Class: keyspace.ClassString, Name: "incrby"}
@@ -45,7 +45,7 @@ var (
 	eventXTrim      = keyspace.Event{Class: keyspace.ClassStream, Name: "xtrim"}
 )
 
-// The events of fields of hashes, beside keyspace.ExpiredFields.
+// Events of hash fields and set members with TTLs. See also keyspace.ExpiredFields.
 var (
 	eventSExpire  = keyspace.Event{Class: keyspace.ClassSet, Name: "sexpire"}
 	eventSPersist = keyspace.Event{Class: keyspace.ClassSet, Name: "spersist"}
@@ -56,7 +56,7 @@ var (
 	eventHPersist = keyspace.Event{Class: keyspace.ClassHash, Name: "hpersist"}
 )
 
-// The events of groups of consumers.
+// Events of consumer groups.
 var (
 	eventXCreateGroup    = keyspace.Event{Class: keyspace.ClassStream, Name: "xgroup-create"}
 	eventXSetGroupID     = keyspace.Event{Class: keyspace.ClassStream, Name: "xgroup-setid"}
@@ -65,7 +65,7 @@ var (
 	eventXRemoveConsumer = keyspace.Event{Class: keyspace.ClassStream, Name: "xgroup-delconsumer"}
 )
 
-// The events of commands that store a calculated set.
+// Events of commands that store a computed set or sorted set.
 var (
 	eventSInterStore = keyspace.Event{Class: keyspace.ClassSet, Name: "sinterstore"}
 	eventSUnionStore = keyspace.Event{Class: keyspace.ClassSet, Name: "sunionstore"}
@@ -74,13 +74,13 @@ var (
 	eventGeoRadius   = keyspace.Event{Class: keyspace.ClassZSet, Name: "georadiusstore"}
 	eventZRangeStore = keyspace.Event{Class: keyspace.ClassZSet, Name: "zrangestore"}
 	eventZStore      = [...]keyspace.Event{
-		zUnited:    {Class: keyspace.ClassZSet, Name: "zunionstore"},
-		zCommon:    {Class: keyspace.ClassZSet, Name: "zinterstore"},
-		zRemaining: {Class: keyspace.ClassZSet, Name: "zdiffstore"},
+		zOpUnion: {Class: keyspace.ClassZSet, Name: "zunionstore"},
+		zOpInter: {Class: keyspace.ClassZSet, Name: "zinterstore"},
+		zOpDiff:  {Class: keyspace.ClassZSet, Name: "zdiffstore"},
 	}
 )
 
-// groupClasses are the classes of events in the column of a group's rows.
+// groupClasses maps a command group to the class of the events that its descriptors name in Command.Event.
 var groupClasses = map[string]keyspace.Class{
 	"generic": keyspace.ClassGeneric, "string": keyspace.ClassString, "bitmap": keyspace.ClassString, "hash": keyspace.ClassHash,
 	"list": keyspace.ClassList, "set": keyspace.ClassSet, "sorted-set": keyspace.ClassZSet, "hyperloglog": keyspace.ClassString, "geo": keyspace.ClassZSet,
@@ -88,33 +88,35 @@ var groupClasses = map[string]keyspace.Class{
 	"json": keyspace.ClassModule, "bloom": keyspace.ClassModule, "cms": keyspace.ClassModule, "topk": keyspace.ClassModule, "cuckoo": keyspace.ClassModule, "tdigest": keyspace.ClassModule,
 }
 
-// setEvent fills in what Run has to know of a row's events.
-func (c *Command) setEvent() {
-	c.misses = c.Gets || slices.ContainsFunc(c.Keys, func(s KeySpec) bool { return s.Use&RO != 0 })
+// initEvents computes the event fields that Run needs, for c and its subcommands.
+func (c *Command) initEvents() {
+	c.reportsMisses = c.Gets || slices.ContainsFunc(c.Keys, func(s KeySpec) bool { return s.Use&RO != 0 })
 	for i := range c.Sub {
-		c.Sub[i].setEvent()
+		c.Sub[i].initEvents()
 	}
 	if c.Event != "" {
 		c.event = keyspace.Event{Class: groupClasses[c.Group], Name: c.Event}
 	}
 }
 
-// tellStored tells what became of a destination: it was stored anew, or, with nothing to store, deleted if it was there.
-func tellStored(tx *keyspace.Tx, key []byte, e keyspace.Event, stored, there bool) {
+// emitStoreEvent emits the event for a destination key: e if a result was stored, or del if the result was empty and
+// the key existed.
+func emitStoreEvent(tx *keyspace.Tx, key []byte, e keyspace.Event, stored, existed bool) {
 	switch {
 	case stored:
 		tx.Tell(tx.DB(), key, e)
-	case there:
+	case existed:
 		tx.Tell(tx.DB(), key, keyspace.Deleted)
 	}
 }
 
-// noteOverwrites records the types of the keys whose values the command may replace.
+// noteOverwrites records the types of the keys whose values the command may replace, for listeners that report
+// overwrites.
 func (c *Command) noteOverwrites(tx *keyspace.Tx, args [][]byte) {
-	if c.Flags&Write == 0 || c.Flags&RunsScript != 0 || c == execRow {
+	if c.Flags&Write == 0 || c.Flags&RunsScript != 0 || c == execCommand {
 		return
 	}
-	if strings.TrimPrefix(c.Name, internal) == "COPY" {
+	if strings.TrimPrefix(c.Name, internalPrefix) == "COPY" {
 		db := int64(tx.DB())
 		for _, i := range Lookup([]byte("COPY")).databaseArgs(args) {
 			db, _ = value.ParseInt(args[i])
@@ -130,7 +132,7 @@ func (c *Command) noteOverwrites(tx *keyspace.Tx, args [][]byte) {
 	}
 }
 
-// addFieldsOfPairs records the fields of field-value pairs for the command's next event.
+// addFieldsOfPairs records the fields of a list of field-value pairs for the command's next event.
 func addFieldsOfPairs(tx *keyspace.Tx, pairs [][]byte) {
 	for i := 0; i < len(pairs); i += 2 {
 		tx.AddSubkey(pairs[i])

@@ -125,7 +125,7 @@ func (o *oracle) exec(lines ...[]string) {
 	o.events.queuing = false
 	o.Theirs("EXEC")
 	o.events.ours = o.events.ours[:0]
-	o.space.write(time.Now().UnixMilli(), o.db, func(tx *keyspace.Tx) { execRow.Run(tx, args, &respWriter{proto: o.proto}) })
+	o.space.write(time.Now().UnixMilli(), o.db, func(tx *keyspace.Tx) { execCommand.Run(tx, args, &respWriter{proto: o.proto}) })
 	sorts := slices.ContainsFunc(commands, func(c []string) bool { return c[0] == "SORT" })
 	o.compareTold(fmt.Sprintf("EXEC %q", commands), sorts)
 }
@@ -164,7 +164,7 @@ func TestEveryWriteHasEvents(t *testing.T) {
 	}
 	silent := []string{"RESTORE-ASKING", "PFDEBUG", "XACK"}
 	for _, row := range Table() {
-		if row.Flags&(Write|TouchesAll|RunsScript) == Write && !row.Internal() && !isLater(&row) && !o.events.told[row.Name] && !slices.Contains(silent, row.Name) {
+		if row.Flags&(Write|TouchesAll|RunsScript) == Write && !row.Internal() && !missingInRedis70(&row) && !o.events.told[row.Name] && !slices.Contains(silent, row.Name) {
 			t.Errorf("%s: no event; see the package comment for how to add one", row.Name)
 		}
 	}
@@ -251,7 +251,7 @@ func TestExpiredAndEvictedEvents(t *testing.T) {
 		theirs = append(theirs, o.events.theirs...)
 	}
 	o.events.ours = nil
-	o.space.write(time.Now().UnixMilli()+10, 0, func(tx *keyspace.Tx) { expireDue(tx, rawArgs([]string{"LARDER.EXPIRE", "k"}), reply.Discard) })
+	o.space.write(time.Now().UnixMilli()+10, 0, func(tx *keyspace.Tx) { deleteExpired(tx, rawArgs([]string{"LARDER.EXPIRE", "k"}), reply.Discard) })
 	ours = append(ours, o.events.ours...)
 
 	o.Do("SET", "e", "v")

@@ -5,28 +5,34 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 )
 
-// LARDER.EVICT ALLKEYS|VOLATILE key [key ...] removes keys that the leader has chosen by maxmemory-policy. Apply depends on these
-// names alone. With VOLATILE a key that has no time to live any more stays. So does a key in a slot that the shard does not own.
+// evictCommands has the internal command
+//
+//	LARDER.EVICT ALLKEYS|VOLATILE key [key ...]
+//
+// It removes keys that the leader has chosen according to maxmemory-policy, so Apply does not depend on the policy. It
+// skips keys in slots that the shard does not own, keys protected by BLESS and, with VOLATILE, keys that no longer have
+// a TTL.
 var evictCommands = []Command{
 	{
-		Name: internal + "EVICT", Arity: -3, Flags: Write, Keys: []KeySpec{{First: 2, Last: -1, Step: 1, Use: RM | Delete}}, Do: evict,
-		Group: "generic", Since: "7.0.0", Summary: "Removes keys to make room.",
+		Name: internalPrefix + "EVICT", Arity: -3, Flags: Write, Keys: []KeySpec{{First: 2, Last: -1, Step: 1, Use: RM | Delete}}, Do: evict,
+		Group: "generic", Since: "7.0.0", Summary: "Evicts keys to free space.",
 	},
 }
 
-// EvictArgs begins the arguments of LARDER.EVICT: the keys follow.
+// EvictArgs returns the start of a LARDER.EVICT command, to which the caller appends the keys. timed selects VOLATILE.
 func EvictArgs(timed bool) [][]byte {
 	which := "ALLKEYS"
 	if timed {
 		which = "VOLATILE"
 	}
-	return [][]byte{[]byte(internal + "EVICT"), []byte(which)}
+	return [][]byte{[]byte(internalPrefix + "EVICT"), []byte(which)}
 }
 
-// EvictsTimed says of LARDER.EVICT's arguments whether only keys with a time to live go.
+// EvictsTimed reports whether a LARDER.EVICT removes only keys with a TTL.
 func EvictsTimed(args [][]byte) bool { return isWord(args[1], "VOLATILE") }
 
-// evict answers how many keys it removed. Keys whose time has come are removed too, and do not count.
+// evict implements LARDER.EVICT and replies with the number of keys evicted. Expired keys are also removed, but not
+// counted.
 func evict(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	timed, n := EvictsTimed(args), int64(0)
 	for _, key := range args[2:] {

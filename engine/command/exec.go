@@ -9,72 +9,73 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 )
 
-// A transaction is one command of the log, so that for everybody else it is one step: LARDER.EXEC, with the commands
-// of a MULTI among its arguments.
+// transactionCommands has LARDER.EXEC, which carries all commands of a MULTI block as one logged command, so that other
+// clients observe them atomically. Its arguments are:
 //
 //	name
-//	head    uvarints: term, deadline, number of commands
+//	header  uvarints: term, deadline, number of commands
 //	then for each command:
-//	head    uvarints: database, number of arguments
-//	args    the command, its name first
+//	header  uvarints: database, number of arguments
+//	args    the command, starting with its name
 //
-// The entry does not name the watched keys: the leader that proposes it has made sure that no earlier entry has changed them. Two
-// things can still happen. Another node may have led meanwhile: then the entry's term is not the one that the client's WATCH was
-// answered in. And time goes on: deadline is when the first of the watched keys ends, Unix milliseconds. Either makes the transaction
-// do nothing. 0 stands for no such condition.
+// The entry does not list the watched keys, because the proposing leader has verified that no earlier entry changed
+// them. Two things can still invalidate a WATCH, and either one aborts the transaction. Another node may have been
+// leader in the meantime: then the entry's term differs from term, in which WATCH was answered. Or a watched key may
+// have expired: deadline is the earliest expiry of the watched keys, in Unix milliseconds. A value of 0 disables the
+// respective check.
 var transactionCommands = []Command{
 	{
-		Name: internal + "EXEC", Arity: -2, Flags: Write, Do: runExec,
-		Group: "transactions", Since: "7.0.0", Summary: "Runs the commands of a transaction.",
+		Name: internalPrefix + "EXEC", Arity: -2, Flags: Write, Do: runExec,
+		Group: "transactions", Since: "7.0.0", Summary: "Runs the commands of a transaction atomically.",
 	},
 }
 
-// Exec is the row of LARDER.EXEC.
-func Exec() *Command { return execRow }
+// Exec returns the descriptor of LARDER.EXEC.
+func Exec() *Command { return execCommand }
 
-var execRow *Command
+var execCommand *Command
 
-// Guard is what has to hold when a transaction is applied.
+// Guard is the precondition that must hold when a transaction is applied.
 type Guard struct {
-	Term     uint64 // of leadership, Raft's; 0: any
-	Deadline int64  // Unix milliseconds; 0: none
+	Term     uint64 // the Raft term that the entry must have; 0 for any
+	Deadline int64  // the latest time of the entry, in Unix milliseconds; 0 for any
 }
 
-// holds says whether tx may run the transaction.
+// holds reports whether the entry that tx applies satisfies the guard.
 func (g *Guard) holds(tx *keyspace.Tx) bool {
 	return (g.Term == 0 || g.Term == tx.Term()) && (g.Deadline == 0 || tx.Now() <= g.Deadline)
 }
 
-// BeginExec is the arguments of a LARDER.EXEC of n commands, which AppendNested adds.
+// BeginExec returns the start of a LARDER.EXEC with n commands. The caller adds them with AppendNested.
 func BeginExec(g Guard, n int) [][]byte {
 	head := binary.AppendUvarint(nil, g.Term)
 	head = binary.AppendUvarint(head, uint64(g.Deadline))
-	return [][]byte{[]byte(execRow.Name), binary.AppendUvarint(head, uint64(n))}
+	return [][]byte{[]byte(execCommand.Name), binary.AppendUvarint(head, uint64(n))}
 }
 
-// AppendNested adds one command to a LARDER.EXEC.
+// AppendNested appends a command for database db to a LARDER.EXEC.
 func AppendNested(exec [][]byte, db int, args [][]byte) [][]byte {
 	head := binary.AppendUvarint(nil, uint64(db))
 	exec = append(exec, binary.AppendUvarint(head, uint64(len(args))))
 	return append(exec, args...)
 }
 
-// Nested is a command of a transaction.
+// Nested is one command of a transaction.
 type Nested struct {
-	Row  *Command // a container's subcommand, not the container; nil: there is no such command
+	Row  *Command // the descriptor, resolved to the subcommand if there is one; nil if the command is unknown
 	DB   int
 	Args [][]byte
 }
 
-// ErrExec reports a LARDER.EXEC that is none.
+// ErrExec is returned for a malformed LARDER.EXEC.
 var ErrExec = errors.New("malformed transaction")
 
-// ErrUnknown reports a transaction with a command that is not in the table.
+// ErrUnknown is returned for a transaction that contains a command that is not in the table.
 var ErrUnknown = errors.New("unknown command in a transaction")
 
-// OpenExec reads the beginning of a LARDER.EXEC: NextNested takes its n commands off rest.
+// OpenExec decodes the header of a LARDER.EXEC. rest holds its n commands, which NextNested decodes.
 func OpenExec(args [][]byte) (g Guard, n int, rest [][]byte, err error) {
-	h := heads{args[1], true}
+	h := uvarintReader{args[1], true}
 	g = Guard{Term: h.next(), Deadline: int64(h.next())}
 	count := h.next()
 	if !h.ok || len(h.b) > 0 || count > uint64(len(args)) {
@@ -83,12 +84,13 @@ func OpenExec(args [][]byte) (g Guard, n int, rest [][]byte, err error) {
 	return g, int(count), args[2:], nil
 }
 
-// NextNested takes the first command off what OpenExec left. Its arguments alias rest.
+// NextNested decodes the first command in rest, and returns it with the remaining arguments. The command's arguments
+// alias rest.
 func NextNested(rest [][]byte) (c Nested, _ [][]byte, err error) {
 	if len(rest) == 0 {
 		return c, nil, ErrExec
 	}
-	h := heads{rest[0], true}
+	h := uvarintReader{rest[0], true}
 	db, argc := h.next(), h.next()
 	if rest = rest[1:]; !h.ok || len(h.b) > 0 || db >= keyspace.Databases || argc == 0 || argc > uint64(len(rest)) {
 		return c, nil, ErrExec
@@ -101,13 +103,13 @@ func NextNested(rest [][]byte) (c Nested, _ [][]byte, err error) {
 	return c, rest[argc:], nil
 }
 
-// heads reads uvarints.
-type heads struct {
+// uvarintReader decodes a sequence of uvarints. ok becomes false at the first invalid one.
+type uvarintReader struct {
 	b  []byte
 	ok bool
 }
 
-func (h *heads) next() uint64 {
+func (h *uvarintReader) next() uint64 {
 	v, n := binary.Uvarint(h.b)
 	if n <= 0 {
 		h.ok = false
@@ -117,7 +119,7 @@ func (h *heads) next() uint64 {
 	return v
 }
 
-// EachNested calls visit for every command of a LARDER.EXEC. The error is ErrExec or visit's.
+// EachNested calls visit for each command of a LARDER.EXEC. It returns ErrExec or the first error from visit.
 func EachNested(args [][]byte, visit func(c Nested) error) error {
 	_, n, rest, err := OpenExec(args)
 	for ; n > 0 && err == nil; n-- {
@@ -132,13 +134,13 @@ func EachNested(args [][]byte, visit func(c Nested) error) error {
 	return err
 }
 
-// CheckExec makes sure that a LARDER.EXEC can be run, and counts its commands.
+// CheckExec verifies that a LARDER.EXEC is well formed and that all its commands can run. It returns their number.
 func CheckExec(args [][]byte) (n int, err error) {
 	return n, EachNested(args, func(c Nested) error {
 		switch {
 		case c.Row == nil:
 			return fmt.Errorf("%w: %q", ErrUnknown, c.Args[0])
-		case c.Row == execRow || c.Row.Do == nil || !c.Row.ArityOK(len(c.Args)):
+		case c.Row == execCommand || c.Row.Do == nil || !c.Row.ArityOK(len(c.Args)):
 			return fmt.Errorf("%w: %s with %d arguments", ErrExec, c.Row.Name, len(c.Args))
 		}
 		n++
@@ -146,7 +148,8 @@ func CheckExec(args [][]byte) (n int, err error) {
 	})
 }
 
-// runExec runs a transaction. Its reads change nothing, so a replica without the client leaves them out.
+// runExec implements LARDER.EXEC. It replies with a null array if the guard fails. A replica that discards the reply
+// skips the reads, because they change nothing.
 func runExec(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	g, n, rest, err := OpenExec(args)
 	if err != nil || !g.holds(tx) {
@@ -155,17 +158,17 @@ func runExec(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 	w.Array(n)
 	parts, _ := w.(reply.Parts)
-	whole := tx.Mode()
+	outerMode := tx.Mode()
 	for i := range n {
 		var c Nested
 		if c, rest, err = NextNested(rest); err != nil {
-			return // not reached: CheckExec has looked
+			return // unreachable after CheckExec
 		}
 		if parts != nil {
 			parts.Part(i)
 		}
-		mode := whole
-		if whole == keyspace.Writing && c.Row.Flags&Write == 0 {
+		mode := outerMode
+		if outerMode == keyspace.Writing && c.Row.Flags&Write == 0 {
 			if w == reply.Discard {
 				continue
 			}
@@ -174,17 +177,17 @@ func runExec(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		tx.Again(mode, c.DB)
 		tx.SetNested()
 		c.Row.Run(tx, c.Args, w)
-		if tx.Err() != nil || tx.Cold() || tx.Due() && whole != keyspace.Detached { // detached, what is due counts as absent
-			return // what is written so far is not used
+		if tx.Err() != nil || tx.Cold() || tx.Due() && outerMode != keyspace.Detached { // in detached mode, expired keys count as missing
+			return // the partial reply is discarded
 		}
 	}
 }
 
-// Resolve is the row of the subcommand that args name, or c itself where there is none. A SET or RESTORE that the log has as
-// older releases refused it is resolved to a row that refuses it.
+// Resolve returns the descriptor that runs a logged call of c. That is the subcommand named in args, or for a SET or
+// RESTORE that older releases rejected, a descriptor that rejects it again. Otherwise it is c.
 func (c *Command) Resolve(args [][]byte) *Command {
-	if c.refusing != nil && len(args) > 3 && !isInternal(args[0]) && c.RefusedAsLogged(args) {
-		return c.refusing
+	if c.legacyRejection != nil && len(args) > 3 && !isInternalName(args[0]) && c.RefusedAsLogged(args) {
+		return c.legacyRejection
 	}
 	if len(c.Sub) > 0 && len(args) > 1 {
 		if sub := c.Subcommand(args[1]); sub != nil {

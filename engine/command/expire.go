@@ -8,80 +8,81 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// The commands on times to live.
+// expireCommands get and set the TTLs of keys.
 var expireCommands = []Command{
 	{
 		Name: "EXPIRE", Arity: -3, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: expire,
-		Group: "generic", Since: "1.0.0", Summary: "Sets a key's time to live in seconds.",
+		Group: "generic", Since: "1.0.0", Summary: "Sets the TTL of a key in seconds.",
 		Syntax: "key seconds [condition{NX|XX|GT|LT}@7.0.0]", Complexity: "O(1)",
 	},
 	{
 		Name: "EXPIREAT", Arity: -3, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: expireAt,
-		Group: "generic", Since: "1.2.0", Summary: "Sets a key's end as a Unix time in seconds.",
+		Group: "generic", Since: "1.2.0", Summary: "Makes a key expire at a Unix timestamp in seconds.",
 		Syntax: "key unix-time-seconds [condition{NX|XX|GT|LT}@7.0.0]", Complexity: "O(1)",
 	},
 	{
 		Name: "EXPIRETIME", Arity: 2, Flags: ReadOnly | Fast, Keys: oneKey(RO | Access), Do: expireTime,
-		Group: "generic", Since: "7.0.0", Summary: "Returns a key's end as a Unix time in seconds.",
+		Group: "generic", Since: "7.0.0", Summary: "Returns the Unix timestamp in seconds at which a key expires.",
 		Syntax: "key", Complexity: "O(1)",
 	},
 	{
 		Name: "PERSIST", Arity: 2, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: persist, Event: "persist",
-		Group: "generic", Since: "2.2.0", Summary: "Removes a key's time to live.",
+		Group: "generic", Since: "2.2.0", Summary: "Removes the TTL of a key.",
 		Syntax: "key", Complexity: "O(1)",
 	},
 	{
 		Name: "PEXPIRE", Arity: -3, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: pExpire,
-		Group: "generic", Since: "2.6.0", Summary: "Sets a key's time to live in milliseconds.",
+		Group: "generic", Since: "2.6.0", Summary: "Sets the TTL of a key in milliseconds.",
 		Syntax: "key milliseconds [condition{NX|XX|GT|LT}@7.0.0]", Complexity: "O(1)",
 	},
 	{
 		Name: "PEXPIREAT", Arity: -3, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: pExpireAt,
-		Group: "generic", Since: "2.6.0", Summary: "Sets a key's end as a Unix time in milliseconds.",
+		Group: "generic", Since: "2.6.0", Summary: "Makes a key expire at a Unix timestamp in milliseconds.",
 		Syntax: "key unix-time-milliseconds [condition{NX|XX|GT|LT}@7.0.0]", Complexity: "O(1)",
 	},
 	{
 		Name: "PEXPIRETIME", Arity: 2, Flags: ReadOnly | Fast, Keys: oneKey(RO | Access), Do: pExpireTime,
-		Group: "generic", Since: "7.0.0", Summary: "Returns a key's end as a Unix time in milliseconds.",
+		Group: "generic", Since: "7.0.0", Summary: "Returns the Unix timestamp in milliseconds at which a key expires.",
 		Syntax: "key", Complexity: "O(1)",
 	},
 	{
 		Name: "PTTL", Arity: 2, Flags: ReadOnly | Fast, Keys: oneKey(RO | Access), Do: pTTL,
-		Group: "generic", Since: "2.6.0", Summary: "Returns a key's time to live in milliseconds.",
+		Group: "generic", Since: "2.6.0", Summary: "Returns the remaining TTL of a key in milliseconds.",
 		Syntax: "key", Complexity: "O(1)",
 		Tips: []string{"nondeterministic_output"},
 	},
 	{
 		Name: "TTL", Arity: 2, Flags: ReadOnly | Fast, Keys: oneKey(RO | Access), Do: ttl,
-		Group: "generic", Since: "1.0.0", Summary: "Returns a key's time to live in seconds.",
+		Group: "generic", Since: "1.0.0", Summary: "Returns the remaining TTL of a key in seconds.",
 		Syntax: "key", Complexity: "O(1)",
 		Tips: []string{"nondeterministic_output"},
 	},
 	{
-		Name: internal + "EXPIRE", Arity: -2, Flags: Write, Keys: allKeys(RM | Delete), Do: expireDue,
-		Group: "generic", Since: "7.0.0", Summary: "Removes those keys whose time is up.",
+		Name: internalPrefix + "EXPIRE", Arity: -2, Flags: Write, Keys: allKeys(RM | Delete), Do: deleteExpired,
+		Group: "generic", Since: "7.0.0", Summary: "Deletes the given keys if they have expired.",
 	},
 }
 
 func expire(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	setDeadline(tx, args, w, expiryUnit{seconds: true}, "expire")
+	setKeyExpiry(tx, args, w, expiryUnit{seconds: true}, "expire")
 }
 
 func expireAt(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	setDeadline(tx, args, w, expiryUnit{seconds: true, absolute: true}, "expireat")
+	setKeyExpiry(tx, args, w, expiryUnit{seconds: true, absolute: true}, "expireat")
 }
 
 func pExpire(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	setDeadline(tx, args, w, expiryUnit{}, "pexpire")
+	setKeyExpiry(tx, args, w, expiryUnit{}, "pexpire")
 }
 
 func pExpireAt(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	setDeadline(tx, args, w, expiryUnit{absolute: true}, "pexpireat")
+	setKeyExpiry(tx, args, w, expiryUnit{absolute: true}, "pexpireat")
 }
 
-// setDeadline is EXPIRE and its kin: name, in lower case, is the command's.
-func setDeadline(tx *keyspace.Tx, args [][]byte, w reply.Writer, unit expiryUnit, name string) {
-	condition, ok := expireConditions(args[3:], w)
+// setKeyExpiry implements EXPIRE and its variants. A time in the past deletes the key. name is the command name in
+// lower case, for errors.
+func setKeyExpiry(tx *keyspace.Tx, args [][]byte, w reply.Writer, unit expiryUnit, name string) {
+	condition, ok := parseExpireCondition(args[3:], w)
 	if !ok {
 		return
 	}
@@ -104,7 +105,8 @@ func setDeadline(tx *keyspace.Tx, args [][]byte, w reply.Writer, unit expiryUnit
 	w.Int(1)
 }
 
-// deadlineArg reads a time to live as a Unix time in milliseconds. Unlike those that SET takes, it may be negative.
+// deadlineArg parses a TTL or timestamp and returns it in Unix milliseconds. Unlike expiryArg, it accepts zero and
+// negative values. On failure it writes the error and returns false.
 func deadlineArg(w reply.Writer, arg []byte, unit expiryUnit, now int64, name string) (at int64, ok bool) {
 	at, ok = intArg(w, arg)
 	if !ok {
@@ -126,17 +128,18 @@ func deadlineArg(w reply.Writer, arg []byte, unit expiryUnit, now int64, name st
 	return at, true
 }
 
-// expireCondition says which present times to live may be changed: any of these may be set, but for what
-// expireConditions refuses.
+// expireCondition holds the options NX, XX, GT and LT, which restrict when a TTL may be changed. A key without a TTL
+// counts as expiring last.
 type expireCondition struct {
-	nx bool // only none
-	xx bool // only one that is there
-	gt bool // only an earlier one; none counts as the latest
-	lt bool // only a later one
+	nx bool // only if there is no TTL
+	xx bool // only if there is a TTL
+	gt bool // only if the new expiry is later
+	lt bool // only if the new expiry is earlier
 }
 
-// expireConditions reads the options; where they are wrong, it answers the error and returns false.
-func expireConditions(args [][]byte, w reply.Writer) (c expireCondition, ok bool) {
+// parseExpireCondition parses the options of EXPIRE and rejects incompatible ones. On failure it writes the error and
+// returns false.
+func parseExpireCondition(args [][]byte, w reply.Writer) (c expireCondition, ok bool) {
 	for _, arg := range args {
 		switch {
 		case isWord(arg, "NX"):
@@ -148,7 +151,7 @@ func expireConditions(args [][]byte, w reply.Writer) (c expireCondition, ok bool
 		case isWord(arg, "LT"):
 			c.lt = true
 		default:
-			w.Error("ERR Unsupported option " + quoted(arg))
+			w.Error("ERR Unsupported option " + sanitizeForError(arg))
 			return c, false
 		}
 	}
@@ -163,7 +166,7 @@ func expireConditions(args [][]byte, w reply.Writer) (c expireCondition, ok bool
 	return c, true
 }
 
-// allows says whether a key that ends at present (0: never) may be made to end at next.
+// allows reports whether the expiry may change from present (0 for none) to next.
 func (c expireCondition) allows(present, next int64) bool {
 	never := present == 0
 	switch {
@@ -188,23 +191,24 @@ func persist(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 }
 
 func ttl(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	replyDeadline(tx, args[1], w, expiryUnit{seconds: true})
+	replyKeyExpiry(tx, args[1], w, expiryUnit{seconds: true})
 }
 
 func pTTL(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	replyDeadline(tx, args[1], w, expiryUnit{})
+	replyKeyExpiry(tx, args[1], w, expiryUnit{})
 }
 
 func expireTime(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	replyDeadline(tx, args[1], w, expiryUnit{seconds: true, absolute: true})
+	replyKeyExpiry(tx, args[1], w, expiryUnit{seconds: true, absolute: true})
 }
 
 func pExpireTime(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	replyDeadline(tx, args[1], w, expiryUnit{absolute: true})
+	replyKeyExpiry(tx, args[1], w, expiryUnit{absolute: true})
 }
 
-// replyDeadline answers when key ends: -2 if there is no such key, -1 if it never does. Seconds are rounded.
-func replyDeadline(tx *keyspace.Tx, key []byte, w reply.Writer, unit expiryUnit) {
+// replyKeyExpiry implements TTL, EXPIRETIME and their variants. It replies -2 if the key does not exist, and -1 if it
+// has no TTL. Seconds are rounded to the nearest.
+func replyKeyExpiry(tx *keyspace.Tx, key []byte, w reply.Writer, unit expiryUnit) {
 	e, found := tx.PeekHead(tx.DB(), key)
 	switch {
 	case !found:
@@ -224,8 +228,9 @@ func replyDeadline(tx *keyspace.Tx, key []byte, w reply.Writer, unit expiryUnit)
 	w.Int(at)
 }
 
-// expireDue removes the keys that are due, and fields of hashes. A key that was given a longer life since it was named stays.
-func expireDue(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
+// deleteExpired implements LARDER.EXPIRE. It removes the named keys, or their hash fields, if they have expired, and
+// replies with the number of keys removed. A key whose TTL was extended after the command was proposed survives.
+func deleteExpired(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	before := tx.Len(tx.DB())
 	for _, key := range args[1:] {
 		if tx.Owns(key) {

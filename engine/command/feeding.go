@@ -8,74 +8,77 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// Feeding is what a write may bring to a key that clients of blocking commands wait for.
+// Feeding predicts that a write makes a key ready for blocked clients, so that they can be served in the same log
+// entry.
 type Feeding struct {
 	DB   int
-	Key  []byte     // it aliases the write's arguments
-	Kind value.Kind // value.None: any
-	Most int64      // elements
-	// Guess: the write may as well bring nothing, though nothing is wrong with it.
+	Key  []byte     // aliases the write's arguments
+	Kind value.Kind // the type that the key will hold; value.None if unknown
+	Most int64      // maximum number of elements added
+	// Guess is set if the write may add nothing even though it succeeds.
 	Guess bool
 }
 
-// mostFeedings bounds the keys that are reported for one write. Clients that wait for others are served once the write is applied.
-const mostFeedings = 64
+// maxFeedings limits the number of keys reported for one write. Clients blocked on further keys are served after the
+// write is applied.
+const maxFeedings = 64
 
-// Feedings appends to list what a write may feed, in the order in which its keys come to hold something. It is a guess on the safe side:
-// there may be less.
-func Feedings(list []Feeding, row *Command, db int, args [][]byte) []Feeding {
-	switch row.Name {
+// Feedings appends to list the keys that a write may make ready, in the order in which it writes them. The element
+// counts are upper bounds.
+func Feedings(list []Feeding, cmd *Command, db int, args [][]byte) []Feeding {
+	switch cmd.Name {
 	case "LPUSH", "RPUSH":
-		return feed(list, Feeding{DB: db, Key: args[1], Kind: value.List, Most: int64(len(args) - 2)})
+		return addFeeding(list, Feeding{DB: db, Key: args[1], Kind: value.List, Most: int64(len(args) - 2)})
 	case "LMOVE", "RPOPLPUSH":
-		return feed(list, Feeding{DB: db, Key: args[2], Kind: value.List, Most: 1, Guess: true})
-	case "LMOVEM", "ZMOVE", "ZMOVEMEMBER": // those of more waiters are served once it is applied
-		return feed(list, Feeding{DB: db, Key: args[2], Most: 1, Guess: true})
+		return addFeeding(list, Feeding{DB: db, Key: args[2], Kind: value.List, Most: 1, Guess: true})
+	case "LMOVEM", "ZMOVE", "ZMOVEMEMBER": // further blocked clients are served after the write is applied
+		return addFeeding(list, Feeding{DB: db, Key: args[2], Most: 1, Guess: true})
 	case "ZADD":
-		if addsNone(args) {
+		if zAddHasXX(args) {
 			return list
 		}
-		return feed(list, Feeding{DB: db, Key: args[1], Kind: value.ZSet, Most: int64(len(args)-2) / 2})
-	case "DEL", "UNLINK", "DELEX", "DELIFEQ": // a free lock feeds its waiters
-		for _, key := range args[1:min(len(args), 1+deletedKeys(row, args))] {
-			list = feed(list, Feeding{DB: db, Key: key, Kind: value.String, Most: 1, Guess: true})
+		return addFeeding(list, Feeding{DB: db, Key: args[1], Kind: value.ZSet, Most: int64(len(args)-2) / 2})
+	case "DEL", "UNLINK", "DELEX", "DELIFEQ": // releasing a lock unblocks its waiters
+		for _, key := range args[1:min(len(args), 1+deletedKeyCount(cmd, args))] {
+			list = addFeeding(list, Feeding{DB: db, Key: key, Kind: value.String, Most: 1, Guess: true})
 		}
 		return list
 	case "ZINCRBY":
-		return feed(list, Feeding{DB: db, Key: args[1], Kind: value.ZSet, Most: 1})
+		return addFeeding(list, Feeding{DB: db, Key: args[1], Kind: value.ZSet, Most: 1})
 	}
 	switch {
-	case row == execRow:
+	case cmd == execCommand:
 		return feedingsOfExec(list, args)
-	case row.Flags&RunsScript != 0:
-		at, err := row.KeyPositions(args, nil)
+	case cmd.Flags&RunsScript != 0:
+		at, err := cmd.KeyPositions(args, nil)
 		if err != nil {
 			return list
 		}
-		for _, i := range at[:min(len(at), mostFeedings)] {
-			list = feed(list, Feeding{DB: db, Key: args[i], Most: 1, Guess: true})
+		for _, i := range at[:min(len(at), maxFeedings)] {
+			list = addFeeding(list, Feeding{DB: db, Key: args[i], Most: 1, Guess: true})
 		}
 	}
 	return list
 }
 
-// deletedKeys is how many keys a command of DEL's kind names.
-func deletedKeys(row *Command, args [][]byte) int {
-	if row.Name == "DEL" || row.Name == "UNLINK" {
-		return min(len(args)-1, mostFeedings)
+// deletedKeyCount returns the number of keys that a DEL, UNLINK, DELEX or DELIFEQ names, up to maxFeedings.
+func deletedKeyCount(cmd *Command, args [][]byte) int {
+	if cmd.Name == "DEL" || cmd.Name == "UNLINK" {
+		return min(len(args)-1, maxFeedings)
 	}
 	return 1
 }
 
-// feedingsOfExec is Feedings for a transaction.
+// feedingsOfExec implements Feedings for a transaction. If the transaction has a guard, it may abort, so all results
+// are guesses.
 func feedingsOfExec(list []Feeding, args [][]byte) []Feeding {
 	g, _, _, err := OpenExec(args)
-	if err != nil { // Apply reports it
+	if err != nil { // Apply reports the error
 		return list
 	}
 	_ = EachNested(args, func(c Nested) error {
-		if c.Row != nil && c.Row != execRow && c.Row.Flags&Write != 0 && c.Row.ArityOK(len(c.Args)) {
-			doubt(list, c)
+		if c.Row != nil && c.Row != execCommand && c.Row.Flags&Write != 0 && c.Row.ArityOK(len(c.Args)) {
+			markUncertain(list, c)
 			list = Feedings(list, c.Row, c.DB, c.Args)
 		}
 		return nil
@@ -86,8 +89,8 @@ func feedingsOfExec(list []Feeding, args [][]byte) []Feeding {
 	return list
 }
 
-// doubt marks what a later write of the same transaction may take away.
-func doubt(list []Feeding, c Nested) {
+// markUncertain sets Guess on the feedings that c, a later write in the same transaction, may undo.
+func markUncertain(list []Feeding, c Nested) {
 	switch c.Row.Name {
 	case "LPUSH", "RPUSH", "ZADD", "ZINCRBY":
 		return
@@ -103,8 +106,8 @@ func doubt(list []Feeding, c Nested) {
 	}
 }
 
-// addsNone says whether a ZADD changes only members that are there (XX).
-func addsNone(args [][]byte) bool {
+// zAddHasXX reports whether a ZADD has the XX option, so that it cannot add members.
+func zAddHasXX(args [][]byte) bool {
 	for _, a := range args[2:] {
 		switch strings.ToUpper(string(a[:min(len(a), 5)])) {
 		case "XX":
@@ -117,8 +120,8 @@ func addsNone(args [][]byte) bool {
 	return false
 }
 
-// feed appends f, or adds it to what the same key has before.
-func feed(list []Feeding, f Feeding) []Feeding {
+// addFeeding merges f into the feeding for the same key and type, or appends it if list has fewer than maxFeedings.
+func addFeeding(list []Feeding, f Feeding) []Feeding {
 	for i := range list {
 		if x := &list[i]; x.DB == f.DB && x.Kind == f.Kind && bytes.Equal(x.Key, f.Key) {
 			x.Most += f.Most
@@ -126,16 +129,16 @@ func feed(list []Feeding, f Feeding) []Feeding {
 			return list
 		}
 	}
-	if len(list) == mostFeedings {
+	if len(list) == maxFeedings {
 		return list
 	}
 	return append(list, f)
 }
 
-// Feeds is what Pop brings to another key; ok is false if it brings nothing.
+// Feeds returns the feeding of the destination key when the client is served by a move. ok is false for other commands.
 func (x *Wanted) Feeds(db int) (f Feeding, ok bool) {
 	if !x.Moves() {
 		return f, false
 	}
-	return Feeding{DB: db, Key: x.options[0], Kind: x.Kind, Most: x.Most}, true
+	return Feeding{DB: db, Key: x.popArgs[0], Kind: x.Kind, Most: x.Most}, true
 }

@@ -7,8 +7,9 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 )
 
+// bfDebug implements BF.DEBUG. It replies with the item count, followed by one line for each sub-filter.
 func bfDebug(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	f, ok := existingFilter(tx, args[1], w)
+	f, ok := requireBloom(tx, args[1], w)
 	if !ok {
 		return
 	}
@@ -19,8 +20,9 @@ func bfDebug(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 }
 
+// cfDebug implements CF.DEBUG. It replies with one line of the filter's parameters and counters.
 func cfDebug(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	if f, ok := existingCuckoo(tx, args[1], filterMissing, w); ok {
+	if f, ok := requireCuckoo(tx, args[1], errFilterMissing, w); ok {
 		w.BulkString(fmt.Sprintf("bktsize:%d buckets:%d items:%d deletes:%d filters:%d max_iterations:%d expansion:%d",
 			f.BucketSize, f.Buckets, f.Items, f.Removed, len(f.Parts), f.Iterations, f.Expansion))
 	}

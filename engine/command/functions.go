@@ -8,94 +8,97 @@ import (
 	"github.com/larder-db/larder/engine/script"
 )
 
-// Functions are scripts that the shard keeps, in libraries (keyspace/libraries.go). The log has FCALL as it was typed: every replica
-// finds the function in its state. The rules of scripts hold for them.
+// functionCommands manage and call functions: scripts that the shard stores in libraries (see keyspace.Libraries).
+// FCALL is logged with the function's name, which every replica resolves in its own state. The rules for scripts apply
+// to functions too.
 //
-// A library's source is run when it is loaded, to learn what it registers, and again for each call. So a call sees the library as it was
-// loaded, and not what another call has left in its variables: on a replica that has just started there would be nothing of it.
+// A library's source runs when it is loaded, to find the functions that it registers, and again for each call. A call
+// therefore never sees variables left by an earlier call, which a replica that has just restarted would lack.
 //
-// FUNCTION HELP, KILL and STATS are the server's.
+// The server implements FUNCTION HELP, KILL and STATS.
 var functionCommands = []Command{
 	{
-		Name: "FUNCTION", Arity: -2, Group: "scripting", Since: "7.0.0", Summary: "Commands about libraries of functions.",
+		Name: "FUNCTION", Arity: -2, Group: "scripting", Since: "7.0.0", Summary: "Groups the commands that manage function libraries.",
 		Sub: []Command{
 			{
 				Name: "DELETE", Arity: 3, Flags: Write | NoScript | Libraries, Do: functionDelete,
-				Group: "scripting", Since: "7.0.0", Summary: "Deletes a library.", Syntax: "library-name", Complexity: "O(1)", Tips: onAllShards,
+				Group: "scripting", Since: "7.0.0", Summary: "Deletes a library and its functions.", Syntax: "library-name", Complexity: "O(1)", Tips: allShardsTips,
 			},
 			{
 				Name: "DUMP", Arity: 2, Flags: ReadOnly | NoScript | Libraries, Do: functionDump,
-				Group: "scripting", Since: "7.0.0", Summary: "Returns all libraries in Redis's serialized form.", Complexity: "O(N)",
+				Group: "scripting", Since: "7.0.0", Summary: "Serializes all libraries in Redis's format, for FUNCTION RESTORE.", Complexity: "O(N)",
 			},
 			{
 				Name: "FLUSH", Arity: -2, Flags: Write | NoScript | Libraries, Do: functionFlush,
-				Group: "scripting", Since: "7.0.0", Summary: "Deletes all libraries.",
-				Syntax: "[async{ASYNC|SYNC}]", Complexity: "O(N)", Tips: onAllShards,
+				Group: "scripting", Since: "7.0.0", Summary: "Deletes all libraries and their functions.",
+				Syntax: "[async{ASYNC|SYNC}]", Complexity: "O(N)", Tips: allShardsTips,
 			},
 			{
 				Name: "LIST", Arity: -2, Flags: ReadOnly | NoScript | Libraries, Do: functionList,
-				Group: "scripting", Since: "7.0.0", Summary: "Tells of the libraries and their functions.",
+				Group: "scripting", Since: "7.0.0", Summary: "Lists the libraries and their functions.",
 				Syntax: "[LIBRARYNAME library-name-pattern:string] [WITHCODE]", Complexity: "O(N)", Tips: []string{"nondeterministic_output_order"},
 			},
 			{
 				Name: "LOAD", Arity: -3, Flags: Write | DenyOOM | NoScript | Libraries, Do: functionLoad,
-				Group: "scripting", Since: "7.0.0", Summary: "Adds a library.", Syntax: "[REPLACE] function-code", Complexity: "O(1)", Tips: onAllShards,
+				Group: "scripting", Since: "7.0.0", Summary: "Loads a library from Lua source code.", Syntax: "[REPLACE] function-code", Complexity: "O(1)", Tips: allShardsTips,
 			},
 			{
 				Name: "RESTORE", Arity: -3, Flags: Write | DenyOOM | NoScript | Libraries, Do: functionRestore,
-				Group: "scripting", Since: "7.0.0", Summary: "Adds the libraries that FUNCTION DUMP returned.",
-				Syntax: "serialized-value [policy{FLUSH|APPEND|REPLACE}]", Complexity: "O(N)", Tips: onAllShards,
+				Group: "scripting", Since: "7.0.0", Summary: "Loads the libraries in a FUNCTION DUMP payload.",
+				Syntax: "serialized-value [policy{FLUSH|APPEND|REPLACE}]", Complexity: "O(N)", Tips: allShardsTips,
 			},
 		},
 	},
 	{
-		Name: "FCALL", Arity: -3, Flags: Write | scripted, Grows: GrowsByScript, Keys: scriptKeys, Do: scriptHandler(fcall).plain,
-		Group: "scripting", Since: "7.0.0", Summary: "Calls a function.",
+		Name: "FCALL", Arity: -3, Flags: Write | scriptFlags, Grows: GrowsByScript, Keys: scriptKeys, Do: scriptHandler(fcall).plain,
+		Group: "scripting", Since: "7.0.0", Summary: "Calls a function of a loaded library.",
 		Syntax: "function numkeys [key...] [arg...]", Complexity: "depends on the function",
 	},
 	{
-		Name: "FCALL_RO", Arity: -3, Flags: ReadOnly | scripted, Keys: scriptKeysRead, Do: scriptHandler(fcallReadOnly).plain,
-		Group: "scripting", Since: "7.0.0", Summary: "Calls a function that changes nothing.",
+		Name: "FCALL_RO", Arity: -3, Flags: ReadOnly | scriptFlags, Keys: scriptKeysRead, Do: scriptHandler(fcallReadOnly).plain,
+		Group: "scripting", Since: "7.0.0", Summary: "Calls a read-only function of a loaded library.",
 		Syntax: "function numkeys [key...] [arg...]", Complexity: "depends on the function",
 	},
 }
 
-var onAllShards = []string{"request_policy:all_shards", "response_policy:all_succeeded"}
+// allShardsTips are the command tips of a command that must succeed on every shard.
+var allShardsTips = []string{"request_policy:all_shards", "response_policy:all_succeeded"}
 
-func fcall(tx *keyspace.Tx, args [][]byte, o scriptSetting, w reply.Writer) {
+func fcall(tx *keyspace.Tx, args [][]byte, o scriptContext, w reply.Writer) {
 	callFunction(tx, args, o, false, w)
 }
 
-func fcallReadOnly(tx *keyspace.Tx, args [][]byte, o scriptSetting, w reply.Writer) {
+func fcallReadOnly(tx *keyspace.Tx, args [][]byte, o scriptContext, w reply.Writer) {
 	callFunction(tx, args, o, true, w)
 }
 
-// ByFunction says whether a command names a function, and not a script.
+// ByFunction reports whether the command is FCALL or FCALL_RO.
 func (c *Command) ByFunction() bool { return c.Name == "FCALL" || c.Name == "FCALL_RO" }
 
-// FunctionReads says whether a function says of itself that it changes nothing.
+// FunctionReads reports whether the named function exists and has the no-writes flag.
 func FunctionReads(x *keyspace.Libraries, name []byte) bool {
 	_, f := x.Function(name)
 	return f != nil && script.Flags(f.Flags)&script.NoWrites != 0
 }
 
-// callFunction calls a function, with readOnly only one that changes nothing. A replica without the client leaves such a call out.
-func callFunction(tx *keyspace.Tx, args [][]byte, o scriptSetting, readOnly bool, w reply.Writer) {
+// callFunction implements FCALL and, if readOnly is set, FCALL_RO. A replica that discards the reply skips a function
+// with the no-writes flag.
+func callFunction(tx *keyspace.Tx, args [][]byte, o scriptContext, readOnly bool, w reply.Writer) {
 	library, f := tx.Libraries().Function(args[1])
 	if f == nil {
 		w.Error("ERR Function not found")
 		return
 	}
 	flags := script.Flags(f.Flags)
-	keys, rest, wrong := scriptArgs(args)
-	switch wrong {
+	keys, rest, errMsg := scriptArgs(args)
+	switch errMsg {
 	case "":
-		wrong = o.refuses(flags, readOnly)
+		errMsg = o.checkFlags(flags, readOnly)
 	case reply.NotInteger:
-		wrong = "ERR Bad number of keys provided"
+		errMsg = "ERR Bad number of keys provided"
 	}
-	if wrong != "" {
-		w.Error(wrong)
+	if errMsg != "" {
+		w.Error(errMsg)
 		return
 	}
 	if flags&script.NoWrites != 0 && tx.Mode() == keyspace.Writing {
@@ -104,12 +107,12 @@ func callFunction(tx *keyspace.Tx, args [][]byte, o scriptSetting, readOnly bool
 		}
 		tx.Again(keyspace.Riding, tx.DB())
 	}
-	r := newRunner(tx, o, flags, readOnly, w)
+	r := newScriptRunner(tx, o, flags, readOnly, w)
 	if len(keys) > 0 {
 		r.slot = int(keyspace.Slot(keys[0]))
 	}
-	err := r.state.RunFunction(script.LibraryOf(library.Source).Proto, f.Name, keys, rest, r.limitsOf(), w)
-	if r.end(err) {
+	err := r.state.RunFunction(script.LibraryOf(library.Source).Proto, f.Name, keys, rest, r.selectLimits(), w)
+	if r.finish(err) {
 		w.Error(r.stoppedError(err, f.Name))
 	}
 }
@@ -122,17 +125,17 @@ func functionLoad(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			return
 		}
 	}
-	l := loader{tx: tx, all: tx.Libraries(), replace: len(args) > 3, to: w, budget: loadBudget}
-	name, wrong := l.load(code)
-	if wrong != "" {
-		w.Error(wrong)
+	l := libraryLoader{tx: tx, libraries: tx.Libraries(), replace: len(args) > 3, w: w, budget: loadBudget}
+	name, errMsg := l.load(code)
+	if errMsg != "" {
+		w.Error(errMsg)
 		return
 	}
-	tx.SetLibraries(l.all)
+	tx.SetLibraries(l.libraries)
 	w.BulkString(name)
 }
 
-// cString is an argument as C reads it.
+// cString returns arg up to its first NUL byte.
 func cString(arg []byte) string {
 	arg, _, _ = bytes.Cut(arg, []byte{0})
 	return string(arg)
@@ -151,7 +154,7 @@ func functionDelete(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 func functionFlush(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	switch {
 	case len(args) > 3:
-		w.Error(wrongSubcommand("FUNCTION", args[1]))
+		w.Error(subcommandError("FUNCTION", args[1]))
 	case len(args) == 3 && !isWord(args[2], "SYNC") && !isWord(args[2], "ASYNC"):
 		w.Error("ERR FUNCTION FLUSH only supports SYNC|ASYNC option")
 	default:

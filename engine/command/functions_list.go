@@ -10,6 +10,7 @@ import (
 	"github.com/larder-db/larder/engine/value/rdb"
 )
 
+// functionDump implements FUNCTION DUMP. It replies with the sources of all libraries as an RDB payload.
 func functionDump(tx *keyspace.Tx, _ [][]byte, w reply.Writer) {
 	var payload []byte
 	for _, library := range tx.Libraries().All() {
@@ -18,6 +19,7 @@ func functionDump(tx *keyspace.Tx, _ [][]byte, w reply.Writer) {
 	w.Bulk(rdb.AppendFooter(payload))
 }
 
+// functionList implements FUNCTION LIST [LIBRARYNAME pattern] [WITHCODE]. The pattern is case-insensitive.
 func functionList(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	var pattern []byte
 	withCode := false
@@ -52,6 +54,7 @@ func functionList(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 }
 
+// writeLibrary writes the FUNCTION LIST entry of a library.
 func writeLibrary(w reply.Writer, l *keyspace.Library, withCode bool) {
 	fields := 3
 	if withCode {
@@ -73,6 +76,7 @@ func writeLibrary(w reply.Writer, l *keyspace.Library, withCode bool) {
 	}
 }
 
+// writeFunction writes the name, description and flags of a function.
 func writeFunction(w reply.Writer, f *keyspace.Function) {
 	w.Map(3)
 	w.BulkString("name")

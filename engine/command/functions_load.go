@@ -10,34 +10,35 @@ import (
 	"github.com/larder-db/larder/engine/value/rdb"
 )
 
-// loadBudget is what the libraries of one command may use while they are loaded. Each call of a function takes as much again, so it is a
-// part of scriptBudget.
+// loadBudget is the total budget for loading the libraries of one command. Every call of a function runs its library's
+// source again, so this must be a fraction of defaultScriptBudget.
 var loadBudget = script.Budget{Steps: 5_000_000, Bytes: 64 << 20}
 
-// loader adds libraries to others.
-type loader struct {
-	tx      *keyspace.Tx
-	all     *keyspace.Libraries
-	replace bool
-	to      reply.Writer
-	budget  script.Budget // what is left
+// libraryLoader adds libraries to a set of libraries. The caller stores the result in the keyspace.
+type libraryLoader struct {
+	tx        *keyspace.Tx
+	libraries *keyspace.Libraries
+	replace   bool // a library may replace one with the same name
+	w         reply.Writer
+	budget    script.Budget // the remaining budget
 }
 
-// load runs a library's source and adds it, or says what is wrong.
-func (l *loader) load(source []byte) (name, wrong string) {
+// load runs a library's source to collect its functions, and adds the library to l.libraries. It returns the library's
+// name or an error reply.
+func (l *libraryLoader) load(source []byte) (name, errMsg string) {
 	p := script.LibraryOf(source)
 	switch {
 	case p.Name == "":
 		return "", p.Wrong
-	case !l.replace && l.all.Find(p.Name) != nil:
+	case !l.replace && l.libraries.Find(p.Name) != nil:
 		return "", "ERR Library '" + p.Name + "' already exists"
 	case p.Wrong != "":
 		return "", p.Wrong
 	}
-	r := newRunner(l.tx, scriptSetting{}, script.Declared, true, l.to)
+	r := newScriptRunner(l.tx, scriptContext{}, script.Declared, true, l.w)
 	registered, err := r.state.Load(p.Proto, script.Limits{Budget: l.budget})
 	l.budget = r.state.Left()
-	r.end(nil)
+	r.finish(nil)
 	if err != nil {
 		return "", "ERR " + err.Error()
 	}
@@ -47,18 +48,18 @@ func (l *loader) load(source []byte) (name, wrong string) {
 			Name: f.Name, Description: f.Description, Described: f.Described, Flags: uint64(script.FlagsOf(f.Flags)),
 		})
 	}
-	all, err := l.all.With(library)
+	all, err := l.libraries.With(library)
 	if err != nil {
 		return "", "ERR " + err.Error()
 	}
-	l.all = all
+	l.libraries = all
 	return p.Name, ""
 }
 
-// functionRestore adds all libraries of a payload, or none.
+// functionRestore implements FUNCTION RESTORE. It adds either all libraries in the payload or none.
 func functionRestore(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if len(args) > 4 {
-		w.Error(wrongSubcommand("FUNCTION", args[1]))
+		w.Error(subcommandError("FUNCTION", args[1]))
 		return
 	}
 	all, replace := tx.Libraries(), false
@@ -73,12 +74,12 @@ func functionRestore(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			return
 		}
 	}
-	l := loader{tx: tx, to: w, budget: loadBudget}
-	if wrong := l.loadDump(args[2]); wrong != "" {
-		w.Error(wrong)
+	l := libraryLoader{tx: tx, w: w, budget: loadBudget}
+	if errMsg := l.loadDump(args[2]); errMsg != "" {
+		w.Error(errMsg)
 		return
 	}
-	for _, library := range l.all.All() {
+	for _, library := range l.libraries.All() {
 		if all.Find(library.Name) == nil {
 			continue
 		}
@@ -88,7 +89,7 @@ func functionRestore(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		}
 		all = all.Without(library.Name)
 	}
-	for _, library := range l.all.All() {
+	for _, library := range l.libraries.All() {
 		var err error
 		if all, err = all.With(library); err != nil {
 			w.Error("ERR " + err.Error())
@@ -99,11 +100,11 @@ func functionRestore(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	w.Simple(reply.OK)
 }
 
-// loadDump loads all libraries of a payload, or says what is wrong.
-func (l *loader) loadDump(payload []byte) (wrong string) {
+// loadDump loads all libraries in a FUNCTION DUMP payload. It returns an error reply, or "" on success.
+func (l *libraryLoader) loadDump(payload []byte) (errMsg string) {
 	err := rdb.EachLibrary(payload, func(source []byte) error {
-		if _, wrong = l.load(source); wrong != "" {
-			return errors.New(wrong)
+		if _, errMsg = l.load(source); errMsg != "" {
+			return errors.New(errMsg)
 		}
 		return nil
 	})
@@ -115,5 +116,5 @@ func (l *loader) loadDump(payload []byte) (wrong string) {
 	case errors.Is(err, rdb.ErrLibrary):
 		return "ERR Failed loading library payload"
 	}
-	return wrong
+	return errMsg
 }

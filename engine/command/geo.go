@@ -13,33 +13,33 @@ import (
 	"github.com/larder-db/larder/engine/value/geo"
 )
 
-// The commands on places, which are members of sorted sets whose scores say where they are (engine/value/geo). Searches are in
-// geo_search.go.
+// geoCommands operate on geospatial indexes: sorted sets whose scores encode positions (see package geo). The search
+// commands are in geo_search.go.
 var geoCommands = []Command{
 	{
 		Name: "GEOADD", Arity: -5, Flags: Write | DenyOOM, Keys: oneKey(RW | Update), Do: geoAdd, Event: "zadd",
-		Group: "geo", Since: "3.2.0", Summary: "Sets the longitude and latitude of members, adding those that are new.",
+		Group: "geo", Since: "3.2.0", Summary: "Adds members with their longitude and latitude to a geospatial index, or updates their positions.",
 		Syntax:     "key [condition{NX|XX}@6.2.0] [change=CH@6.2.0] longitude_latitude_member(longitude:double latitude:double member)...",
 		Complexity: "O(M*log(N))",
 	},
 	{
 		Name: "GEODIST", Arity: -4, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: geoDist,
-		Group: "geo", Since: "3.2.0", Summary: "Returns how far two members are from each other.",
+		Group: "geo", Since: "3.2.0", Summary: "Returns the distance between two members of a geospatial index.",
 		Syntax: "key member1 member2 [unit{M|KM|FT|MI}]", Complexity: "O(log(N))",
 	},
 	{
 		Name: "GEOHASH", Arity: -2, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: geoHash,
-		Group: "geo", Since: "3.2.0", Summary: "Returns the places of members as geohashes.",
+		Group: "geo", Since: "3.2.0", Summary: "Returns the positions of members as geohash strings.",
 		Syntax: "key member...", Complexity: "O(M*log(N))",
 	},
 	{
 		Name: "GEOPOS", Arity: -2, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: geoPos,
-		Group: "geo", Since: "3.2.0", Summary: "Returns the longitudes and latitudes of members.",
+		Group: "geo", Since: "3.2.0", Summary: "Returns the longitude and latitude of members of a geospatial index.",
 		Syntax: "key member...", Complexity: "O(M*log(N))",
 	},
 }
 
-// pointArgs reads a longitude and a latitude; where they are none, it answers the error and returns false.
+// pointArgs parses a longitude and a latitude. On failure it writes the error and returns false.
 func pointArgs(w reply.Writer, args [][]byte) (p geo.Point, ok bool) {
 	if p.Longitude, ok = scoreArg(w, args[0]); !ok {
 		return p, false
@@ -55,8 +55,9 @@ func pointArgs(w reply.Writer, args [][]byte) (p geo.Point, ok bool) {
 	return p, true
 }
 
-// metresArg reads a unit of length, and says how many metres it has; where it is none, it answers the error and returns false.
-func metresArg(w reply.Writer, arg []byte) (metres float64, ok bool) {
+// geoUnitArg parses a unit of distance and returns its length in metres. On failure it writes the error and returns
+// false.
+func geoUnitArg(w reply.Writer, arg []byte) (metres float64, ok bool) {
 	switch {
 	case isWord(arg, "M"):
 		return 1, true
@@ -73,10 +74,10 @@ func metresArg(w reply.Writer, arg []byte) (metres float64, ok bool) {
 
 func geoAdd(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	var o zAddOptions
-	places := args[2:]
+	triples := args[2:]
 options:
-	for ; len(places) > 0; places = places[1:] {
-		switch arg := places[0]; {
+	for ; len(triples) > 0; triples = triples[1:] {
+		switch arg := triples[0]; {
 		case isWord(arg, "NX"):
 			o.nx = true
 		case isWord(arg, "XX"):
@@ -87,13 +88,13 @@ options:
 			break options
 		}
 	}
-	if len(places)%3 != 0 || o.nx && o.xx || len(places) == 0 {
+	if len(triples)%3 != 0 || o.nx && o.xx || len(triples) == 0 {
 		w.Error(reply.Syntax)
 		return
 	}
-	scores := make([]float64, len(places)/3)
+	scores := make([]float64, len(triples)/3)
 	for i := range scores {
-		p, ok := pointArgs(w, places[3*i:])
+		p, ok := pointArgs(w, triples[3*i:])
 		if !ok {
 			return
 		}
@@ -105,7 +106,7 @@ options:
 	}
 	var added, changed int64
 	for i, score := range scores {
-		isNew, isChanged := o.put(z, places[3*i+2], score)
+		isNew, isChanged := o.put(z, triples[3*i+2], score)
 		if isNew {
 			added++
 		}
@@ -119,8 +120,8 @@ options:
 	w.Int(added)
 }
 
-// place is where a member is.
-func place(z *collection.ZSet, member []byte) (p geo.Point, ok bool) {
+// memberPosition returns the position of a member. ok is false if the member does not exist.
+func memberPosition(z *collection.ZSet, member []byte) (p geo.Point, ok bool) {
 	score, ok := z.Score(member)
 	if !ok {
 		return p, false
@@ -134,7 +135,7 @@ func geoDist(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	case 4:
 	case 5:
 		var ok bool
-		if unit, ok = metresArg(w, args[4]); !ok {
+		if unit, ok = geoUnitArg(w, args[4]); !ok {
 			return
 		}
 	default:
@@ -145,21 +146,22 @@ func geoDist(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if !ok {
 		return
 	}
-	from, ok := place(z, args[2])
-	to, there := place(z, args[3])
-	if !ok || !there {
+	from, ok := memberPosition(z, args[2])
+	to, exists := memberPosition(z, args[3])
+	if !ok || !exists {
 		w.Null()
 		return
 	}
 	replyDistance(w, geo.Distance(from, to)/unit)
 }
 
+// replyDistance replies with a distance, rounded to four decimal places.
 func replyDistance(w reply.Writer, distance float64) {
 	w.Bulk(strconv.AppendFloat(nil, distance, 'f', 4, 64))
 }
 
 func geoHash(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	eachPlace(tx, args, w, func(p geo.Point, ok bool) {
+	replyPerPosition(tx, args, w, func(p geo.Point, ok bool) {
 		if !ok {
 			w.Null()
 			return
@@ -169,7 +171,7 @@ func geoHash(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 }
 
 func geoPos(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	eachPlace(tx, args, w, func(p geo.Point, ok bool) {
+	replyPerPosition(tx, args, w, func(p geo.Point, ok bool) {
 		if !ok {
 			w.NullArray()
 			return
@@ -178,24 +180,27 @@ func geoPos(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	})
 }
 
-// eachPlace answers with an array, to which answer adds an element for each member.
-func eachPlace(tx *keyspace.Tx, args [][]byte, w reply.Writer, answer func(p geo.Point, ok bool)) {
-	if !holds(tx, args[1], value.ZSet, w) {
+// replyPerPosition replies with an array, and calls answer to write the element for each member in args[2:]. answer
+// receives false for a missing member.
+func replyPerPosition(tx *keyspace.Tx, args [][]byte, w reply.Writer, answer func(p geo.Point, ok bool)) {
+	if !checkType(tx, args[1], value.ZSet, w) {
 		return
 	}
 	z := tx.ZSet(tx.DB(), args[1])
 	w.Array(len(args) - 2)
 	for _, m := range args[2:] {
-		answer(place(z, m))
+		answer(memberPosition(z, m))
 	}
 }
 
+// replyPoint replies with an array of longitude and latitude.
 func replyPoint(w reply.Writer, p geo.Point) {
 	w.Array(2)
 	replyDegrees(w, p.Longitude)
 	replyDegrees(w, p.Latitude)
 }
 
+// replyDegrees replies with a coordinate that has up to 17 decimal places and no trailing zeros.
 func replyDegrees(w reply.Writer, degrees float64) {
 	text := bytes.TrimRight(strconv.AppendFloat(nil, degrees, 'f', 17, 64), "0")
 	text = bytes.TrimSuffix(text, []byte("."))

@@ -6,8 +6,8 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// parse reads what a search is to find; where it is wrong, it answers the error and returns false. Without members in z, there is no
-// other to begin from, and no error about that.
+// parse parses the arguments of a search in z. On failure it writes the error and returns false. If z is empty, a
+// missing centre member is not an error.
 func (q *geoQuery) parse(z *collection.ZSet, args [][]byte, w reply.Writer) bool {
 	ok := true
 	switch {
@@ -16,33 +16,34 @@ func (q *geoQuery) parse(z *collection.ZSet, args [][]byte, w reply.Writer) bool
 	case q.search:
 	case !q.byMember:
 		if q.shape.Centre, ok = pointArgs(w, args[2:]); ok {
-			ok = q.radius(w, args[4:])
+			ok = q.parseRadius(w, args[4:])
 		}
 	case z.Len() > 0:
-		ok = q.centreAt(z, args[2], w) && q.radius(w, args[3:])
+		ok = q.setCentreToMember(z, args[2], w) && q.parseRadius(w, args[3:])
 	}
 	if !ok {
 		return false
 	}
-	for at := q.options; at < len(args); {
-		used := q.option(z, args[at:], w)
+	for at := q.optionsPos; at < len(args); {
+		used := q.parseOption(z, args[at:], w)
 		if used == 0 {
 			return false
 		}
 		at += used
 	}
-	if fault := q.fault(args[0]); fault != "" {
-		w.Error(fault)
+	if errMsg := q.validate(args[0]); errMsg != "" {
+		w.Error(errMsg)
 		return false
 	}
 	if q.count > 0 && q.order == 0 && !q.any {
-		q.order = 1 // the nearest ones
+		q.order = 1 // COUNT without ANY returns the nearest members
 	}
 	return true
 }
 
-// option reads one, and says how many arguments it takes. If it is wrong, the error has been answered, and it takes 0.
-func (q *geoQuery) option(z *collection.ZSet, args [][]byte, w reply.Writer) (used int) {
+// parseOption parses the option at args[0] and returns the number of arguments consumed. On failure it writes the error
+// and returns 0.
+func (q *geoQuery) parseOption(z *collection.ZSet, args [][]byte, w reply.Writer) (used int) {
 	word, left := args[0], len(args)-1
 	ok := true
 	switch {
@@ -71,7 +72,7 @@ func (q *geoQuery) option(z *collection.ZSet, args [][]byte, w reply.Writer) (us
 	case isWord(word, "STOREDIST") && q.store:
 		q.storeDist, used = true, 1
 	case q.search:
-		used, ok = q.searchOption(z, args, w)
+		used, ok = q.parseSearchOption(z, args, w)
 	default:
 		w.Error(reply.Syntax)
 		ok = false
@@ -82,37 +83,38 @@ func (q *geoQuery) option(z *collection.ZSet, args [][]byte, w reply.Writer) (us
 	return used
 }
 
-// searchOption is option for those that say where GEOSEARCH looks.
-func (q *geoQuery) searchOption(z *collection.ZSet, args [][]byte, w reply.Writer) (used int, ok bool) {
+// parseSearchOption parses one of the GEOSEARCH options FROMMEMBER, FROMLONLAT, BYRADIUS and BYBOX, and returns the
+// number of arguments consumed.
+func (q *geoQuery) parseSearchOption(z *collection.ZSet, args [][]byte, w reply.Writer) (used int, ok bool) {
 	word, left := args[0], len(args)-1
 	switch {
 	case isWord(word, "FROMMEMBER") && left >= 1 && !q.fromPoint:
 		q.fromMember = true
-		return 2, z.Len() == 0 || q.centreAt(z, args[1], w)
+		return 2, z.Len() == 0 || q.setCentreToMember(z, args[1], w)
 	case isWord(word, "FROMLONLAT") && left >= 2 && !q.fromMember:
 		q.fromPoint = true
 		q.shape.Centre, ok = pointArgs(w, args[1:])
 		return 3, ok
 	case isWord(word, "BYRADIUS") && left >= 2 && !q.box:
 		q.circle = true
-		return 3, q.radius(w, args[1:])
+		return 3, q.parseRadius(w, args[1:])
 	case isWord(word, "BYBOX") && left >= 3 && !q.circle:
 		q.box, q.shape.Box = true, true
-		return 4, q.sides(w, args[1:])
+		return 4, q.parseBox(w, args[1:])
 	}
 	w.Error(reply.Syntax)
 	return 0, false
 }
 
-// fault is the error about options that do not fit together; "" if there is none.
-func (q *geoQuery) fault(name []byte) string {
+// validate returns the error for missing or incompatible options, or "". name is the command name.
+func (q *geoQuery) validate(name []byte) string {
 	switch {
 	case q.destination != nil && (q.withDist || q.withHash || q.withCoord):
-		what := "STORE option in GEORADIUS"
+		subject := "STORE option in GEORADIUS"
 		if q.store {
-			what = "GEOSEARCHSTORE"
+			subject = "GEOSEARCHSTORE"
 		}
-		return "ERR " + what + " is not compatible with WITHDIST, WITHHASH and WITHCOORD options"
+		return "ERR " + subject + " is not compatible with WITHDIST, WITHHASH and WITHCOORD options"
 	case q.search && !q.fromMember && !q.fromPoint:
 		return "ERR exactly one of FROMMEMBER or FROMLONLAT can be specified for " + string(name)
 	case q.search && !q.circle && !q.box:
@@ -123,15 +125,16 @@ func (q *geoQuery) fault(name []byte) string {
 	return ""
 }
 
-// centreAt has the search begin from a member; where there is none of that name, it answers the error and returns false.
-func (q *geoQuery) centreAt(z *collection.ZSet, member []byte, w reply.Writer) (ok bool) {
-	if q.shape.Centre, ok = place(z, member); !ok {
+// setCentreToMember centres the search on a member. If the member does not exist, it writes the error and returns
+// false.
+func (q *geoQuery) setCentreToMember(z *collection.ZSet, member []byte, w reply.Writer) (ok bool) {
+	if q.shape.Centre, ok = memberPosition(z, member); !ok {
 		w.Error("ERR could not decode requested zset member")
 	}
 	return ok
 }
 
-// lengthArg reads a length; where it is none, it answers the error and returns false.
+// lengthArg parses a distance. On failure it writes the error notNumeric and returns false.
 func lengthArg(w reply.Writer, arg []byte, notNumeric string) (float64, bool) {
 	length, ok := value.ParseDouble(arg)
 	if !ok {
@@ -140,8 +143,8 @@ func lengthArg(w reply.Writer, arg []byte, notNumeric string) (float64, bool) {
 	return length, ok
 }
 
-// radius reads a radius and its unit.
-func (q *geoQuery) radius(w reply.Writer, args [][]byte) (ok bool) {
+// parseRadius parses a radius and its unit.
+func (q *geoQuery) parseRadius(w reply.Writer, args [][]byte) (ok bool) {
 	length, ok := lengthArg(w, args[0], "ERR need numeric radius")
 	if !ok {
 		return false
@@ -150,15 +153,15 @@ func (q *geoQuery) radius(w reply.Writer, args [][]byte) (ok bool) {
 		w.Error("ERR radius cannot be negative")
 		return false
 	}
-	if q.unit, ok = metresArg(w, args[1]); !ok {
+	if q.unit, ok = geoUnitArg(w, args[1]); !ok {
 		return false
 	}
 	q.shape.Radius = length * q.unit
 	return true
 }
 
-// sides reads the sides of a box and their unit.
-func (q *geoQuery) sides(w reply.Writer, args [][]byte) (ok bool) {
+// parseBox parses the width and height of a box, and their unit.
+func (q *geoQuery) parseBox(w reply.Writer, args [][]byte) (ok bool) {
 	width, ok := lengthArg(w, args[0], "ERR need numeric width")
 	if !ok {
 		return false
@@ -171,7 +174,7 @@ func (q *geoQuery) sides(w reply.Writer, args [][]byte) (ok bool) {
 		w.Error("ERR height or width cannot be negative")
 		return false
 	}
-	if q.unit, ok = metresArg(w, args[2]); !ok {
+	if q.unit, ok = geoUnitArg(w, args[2]); !ok {
 		return false
 	}
 	q.shape.Width, q.shape.Height = width*q.unit, height*q.unit

@@ -13,53 +13,55 @@ import (
 	"github.com/larder-db/larder/engine/value/geo"
 )
 
+// Syntax and complexity strings that the search commands share.
 const (
 	geoUnit    = "unit{M|KM|FT|MI}"
 	geoOptions = "[WITHCOORD] [WITHDIST] [WITHHASH] [count(COUNT count [ANY@6.2.0])] [order{ASC|DESC}]"
 	geoShape   = "from{FROMMEMBER member|FROMLONLAT longitude_latitude(longitude:double latitude:double)} " +
 		"by{circle(BYRADIUS radius:double " + geoUnit + ")|box(BYBOX width:double height:double " + geoUnit + ")} " +
 		"[order{ASC|DESC}] [count(COUNT count [ANY])]"
-	geoWork = "O(N+log(M))"
+	geoComplexity = "O(N+log(M))"
 )
 
 var geoSearchCommands = []Command{
 	{
 		Name: "GEORADIUS", Arity: -6, Flags: Write | DenyOOM | MovableKeys, Grows: GrowsByKeys, Keys: geoRadiusKeys(6), Do: geoRadius, Gets: true,
-		Group: "geo", Since: "3.2.0", Summary: "Finds the members within a distance of a place; the old form of GEOSEARCH.",
+		Group: "geo", Since: "3.2.0", Summary: "Returns or stores the members within a radius of a point. Superseded by GEOSEARCH.",
 		Syntax:     "key longitude:double latitude:double radius:double " + geoUnit + " " + geoOptions + " [STORE key] [STOREDIST key]",
-		Complexity: geoWork,
+		Complexity: geoComplexity,
 	},
 	{
 		Name: "GEORADIUSBYMEMBER", Arity: -5, Flags: Write | DenyOOM | MovableKeys, Grows: GrowsByKeys, Keys: geoRadiusKeys(5), Do: geoRadiusByMember, Gets: true,
-		Group: "geo", Since: "3.2.0", Summary: "Finds the members within a distance of another one; the old form of GEOSEARCH.",
+		Group: "geo", Since: "3.2.0", Summary: "Returns or stores the members within a radius of another member. Superseded by GEOSEARCH.",
 		Syntax:     "key member radius:double " + geoUnit + " " + geoMemberOptions + " [STORE key] [STOREDIST key]",
-		Complexity: geoWork,
+		Complexity: geoComplexity,
 	},
 	{
 		Name: "GEORADIUSBYMEMBER_RO", Arity: -5, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: geoRadiusByMemberRO,
-		Group: "geo", Since: "3.2.10", Summary: "Finds the members within a distance of another one, and stores nothing.",
-		Syntax: "key member radius:double " + geoUnit + " " + geoMemberOptions, Complexity: geoWork,
+		Group: "geo", Since: "3.2.10", Summary: "Returns the members within a radius of another member. Read-only variant of GEORADIUSBYMEMBER.",
+		Syntax: "key member radius:double " + geoUnit + " " + geoMemberOptions, Complexity: geoComplexity,
 	},
 	{
 		Name: "GEORADIUS_RO", Arity: -6, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: geoRadiusRO,
-		Group: "geo", Since: "3.2.10", Summary: "Finds the members within a distance of a place, and stores nothing.",
-		Syntax: "key longitude:double latitude:double radius:double " + geoUnit + " " + geoOptions, Complexity: geoWork,
+		Group: "geo", Since: "3.2.10", Summary: "Returns the members within a radius of a point. Read-only variant of GEORADIUS.",
+		Syntax: "key longitude:double latitude:double radius:double " + geoUnit + " " + geoOptions, Complexity: geoComplexity,
 	},
 	{
 		Name: "GEOSEARCH", Arity: -7, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: geoSearch,
-		Group: "geo", Since: "6.2.0", Summary: "Finds the members within a circle or a box.",
-		Syntax: "key " + geoShape + " [WITHCOORD] [WITHDIST] [WITHHASH]", Complexity: geoWork,
+		Group: "geo", Since: "6.2.0", Summary: "Returns the members of a geospatial index that lie within a circle or box.",
+		Syntax: "key " + geoShape + " [WITHCOORD] [WITHDIST] [WITHHASH]", Complexity: geoComplexity,
 	},
 	{
 		Name: "GEOSEARCHSTORE", Arity: -8, Flags: Write | DenyOOM, Grows: GrowsByKeys, Keys: twoKeys(OW|Update, RO|Access), Do: geoSearchStore,
-		Group: "geo", Since: "6.2.0", Summary: "Stores the members within a circle or a box as a sorted set of their own.",
-		Syntax: "destination source " + geoShape + " [STOREDIST]", Complexity: geoWork,
+		Group: "geo", Since: "6.2.0", Summary: "Stores the members of a geospatial index that lie within a circle or box.",
+		Syntax: "destination source " + geoShape + " [STOREDIST]", Complexity: geoComplexity,
 	},
 }
 
 const geoMemberOptions = "[WITHCOORD] [WITHDIST] [WITHHASH] [count(COUNT count [ANY])] [order{ASC|DESC}]"
 
-// geoRadiusKeys are the key that is searched, and what follows STORE or STOREDIST, of which the last ones count.
+// geoRadiusKeys returns the key specifications of GEORADIUS and GEORADIUSBYMEMBER: the source, and the key after the
+// last STORE or STOREDIST. options is the position of the first option.
 func geoRadiusKeys(options int) []KeySpec {
 	over := []Operands{{"STORE", 1}, {"STOREDIST", 1}, {"COUNT", 1}}
 	return append(oneKey(RO|Access),
@@ -67,93 +69,95 @@ func geoRadiusKeys(options int) []KeySpec {
 		KeySpec{Keyword: "STOREDIST", From: options, Step: 1, Use: OW | Update, Over: over, Shown: true})
 }
 
-// geoForm says what a command's name settles.
-type geoForm struct {
-	source   int  // the position of the key that is searched
-	options  int  // that of the first option
-	byMember bool // GEORADIUSBYMEMBER
-	mayStore bool // STORE and STOREDIST name a key
-	search   bool // GEOSEARCH: the options say where
-	store    bool // GEOSEARCHSTORE: the first key is the destination
+// geoVariant describes the syntax of one search command.
+type geoVariant struct {
+	sourcePos  int  // position of the source key
+	optionsPos int  // position of the first option
+	byMember   bool // GEORADIUSBYMEMBER
+	mayStore   bool // accepts STORE key and STOREDIST key
+	search     bool // GEOSEARCH and GEOSEARCHSTORE: options give the centre and shape
+	store      bool // GEOSEARCHSTORE: the first key is the destination
 }
 
 func geoRadius(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	searchPlaces(tx, args, geoForm{source: 1, options: 6, mayStore: true}, w)
+	runGeoSearch(tx, args, geoVariant{sourcePos: 1, optionsPos: 6, mayStore: true}, w)
 }
 
 func geoRadiusRO(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	searchPlaces(tx, args, geoForm{source: 1, options: 6}, w)
+	runGeoSearch(tx, args, geoVariant{sourcePos: 1, optionsPos: 6}, w)
 }
 
 func geoRadiusByMember(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	searchPlaces(tx, args, geoForm{source: 1, options: 5, byMember: true, mayStore: true}, w)
+	runGeoSearch(tx, args, geoVariant{sourcePos: 1, optionsPos: 5, byMember: true, mayStore: true}, w)
 }
 
 func geoRadiusByMemberRO(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	searchPlaces(tx, args, geoForm{source: 1, options: 5, byMember: true}, w)
+	runGeoSearch(tx, args, geoVariant{sourcePos: 1, optionsPos: 5, byMember: true}, w)
 }
 
 func geoSearch(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	searchPlaces(tx, args, geoForm{source: 1, options: 2, search: true}, w)
+	runGeoSearch(tx, args, geoVariant{sourcePos: 1, optionsPos: 2, search: true}, w)
 }
 
 func geoSearchStore(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	searchPlaces(tx, args, geoForm{source: 2, options: 3, search: true, store: true}, w)
+	runGeoSearch(tx, args, geoVariant{sourcePos: 2, optionsPos: 3, search: true, store: true}, w)
 }
 
-// geoQuery is what a search asks for.
+// geoQuery is a parsed search command.
 type geoQuery struct {
-	geoForm
+	geoVariant
 	shape                              geo.Shape
-	unit                               float64 // metres
+	unit                               float64 // length of the client's unit, in metres
 	withDist, withHash, withCoord      bool
-	order                              int // 1: the nearest first, -1: the farthest, 0: as they are found
-	any                                bool
-	count                              int64 // 0: all
+	order                              int   // 1: nearest first; -1: farthest first; 0: unsorted
+	any                                bool  // ANY: stop after count matches
+	count                              int64 // 0 means no limit
 	destination                        []byte
 	storeDist                          bool
 	fromMember, fromPoint, circle, box bool
 }
 
-// found is a member that lies within.
-type foundPlace struct {
+// geoMatch is a member that lies within the search area.
+type geoMatch struct {
 	member   []byte
 	score    float64
-	distance float64 // metres
+	distance float64 // from the centre, in metres
 }
 
-func searchPlaces(tx *keyspace.Tx, args [][]byte, f geoForm, w reply.Writer) {
-	if !holds(tx, args[f.source], value.ZSet, w) {
+// runGeoSearch implements all variants of GEORADIUS and GEOSEARCH.
+func runGeoSearch(tx *keyspace.Tx, args [][]byte, f geoVariant, w reply.Writer) {
+	if !checkType(tx, args[f.sourcePos], value.ZSet, w) {
 		return
 	}
-	z := tx.ZSet(tx.DB(), args[f.source])
-	q := geoQuery{geoForm: f}
+	z := tx.ZSet(tx.DB(), args[f.sourcePos])
+	q := geoQuery{geoVariant: f}
 	if !q.parse(z, args, w) {
 		return
 	}
 	if z.Len() == 0 {
-		q.answerNothing(tx, w)
+		q.replyEmpty(tx, w)
 		return
 	}
 	list := q.find(tx, z)
 	tx.StriveFor(2 * q.resultLen(list))
 	if q.destination != nil {
-		q.storeFound(tx, list, w)
+		q.storeMatches(tx, list, w)
 		return
 	}
 	q.reply(list, w)
 }
 
-func (q *geoQuery) answerNothing(tx *keyspace.Tx, w reply.Writer) {
+// replyEmpty handles an empty source: it replies with an empty array, or deletes the destination and replies 0.
+func (q *geoQuery) replyEmpty(tx *keyspace.Tx, w reply.Writer) {
 	if q.destination == nil {
 		w.Array(0)
 		return
 	}
-	q.storeFound(tx, tx.Scratch().List(), w)
+	q.storeMatches(tx, tx.Scratch().List(), w)
 }
 
-// find searches the cells around the shape, and returns the members within it in the order asked for. A record is the score (8 bytes),
-// the distance (8) and the member.
+// find scans the geohash cells that cover the shape, and returns the members inside it in the requested order. Each
+// record is the score (8 bytes), the distance (8 bytes) and the member.
 func (q *geoQuery) find(tx *keyspace.Tx, z *collection.ZSet) *scratch.List {
 	list := tx.Scratch().List()
 	if q.order != 0 {
@@ -189,7 +193,7 @@ func (q *geoQuery) find(tx *keyspace.Tx, z *collection.ZSet) *scratch.List {
 	return list
 }
 
-// resultLen returns how many of the members that were found COUNT leaves.
+// resultLen returns the number of matches in list, limited by COUNT.
 func (q *geoQuery) resultLen(list *scratch.List) int {
 	if q.count > 0 {
 		return int(min(q.count, int64(list.Len())))
@@ -197,20 +201,21 @@ func (q *geoQuery) resultLen(list *scratch.List) int {
 	return list.Len()
 }
 
-// result yields those members.
-func (q *geoQuery) result(list *scratch.List) iter.Seq[foundPlace] {
-	return func(yield func(foundPlace) bool) {
+// result iterates over the first resultLen matches in list.
+func (q *geoQuery) result(list *scratch.List) iter.Seq[geoMatch] {
+	return func(yield func(geoMatch) bool) {
 		left := q.resultLen(list)
 		for b := range list.Values() {
 			score, distance := binary.LittleEndian.Uint64(b), binary.LittleEndian.Uint64(b[8:])
 			left--
-			if !yield(foundPlace{b[16:], math.Float64frombits(score), math.Float64frombits(distance)}) || left == 0 {
+			if !yield(geoMatch{b[16:], math.Float64frombits(score), math.Float64frombits(distance)}) || left == 0 {
 				return
 			}
 		}
 	}
 }
 
+// reply writes the matches, with the distance, hash and coordinates if requested.
 func (q *geoQuery) reply(list *scratch.List, w reply.Writer) {
 	parts := 1
 	for _, with := range []bool{q.withDist, q.withHash, q.withCoord} {
@@ -236,7 +241,8 @@ func (q *geoQuery) reply(list *scratch.List, w reply.Writer) {
 	}
 }
 
-func (q *geoQuery) storeFound(tx *keyspace.Tx, list *scratch.List, w reply.Writer) {
+// storeMatches stores the matches as a sorted set at the destination, and replies with their number.
+func (q *geoQuery) storeMatches(tx *keyspace.Tx, list *scratch.List, w reply.Writer) {
 	members := newListByScore(tx)
 	for x := range q.result(list) {
 		if q.storeDist {

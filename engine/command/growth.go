@@ -10,48 +10,51 @@ import (
 	"github.com/larder-db/larder/engine/value/rdb"
 )
 
-// Growth describes the size of a write's result where that is not the size of its arguments. Sessions use the estimate to hold back
-// further writes. The bound on an entry's memory does not depend on it (keyspace/bounds.go).
+// Growth classifies what determines the size of a write's result. Sessions use the resulting estimate to throttle
+// further writes. The memory bound of a log entry does not depend on it; the keyspace enforces that bound.
 type Growth uint8
 
 const (
-	GrowsByArgs    Growth = iota
-	GrowsByKeys           // what its keys hold together
-	GrowsToOffset         // a position in a string; what the string has already does not grow
-	GrowsByPayload        // what was compressed
-	GrowsByScript         // what a script does
+	GrowsByArgs    Growth = iota // the size of the arguments
+	GrowsByKeys                  // the total size of the values at its keys
+	GrowsToOffset                // an offset in a string; bytes that the string already has add nothing
+	GrowsByPayload               // the decompressed size of a DUMP payload
+	GrowsByScript                // the writes of a script
 )
 
-// UnknownGrowth is more than any memory has.
+// UnknownGrowth is the estimate for a result of unbounded size. It exceeds any memory limit.
 const UnknownGrowth = math.MaxInt64 / 4
 
-// mostInflation is how many times as long LZF's shortest code (3 bytes) makes a text at most.
-const mostInflation = 264 / 3
+// maxLZFRatio is the maximum expansion of LZF: a 3-byte code yields up to 264 bytes.
+const maxLZFRatio = 264 / 3
 
-// Growth is how many bytes a write may add to memory beside its arguments, without what its keys hold.
+// Growth estimates the number of bytes that a write may add to memory, in addition to its arguments and to any copy of
+// its keys' values (see Copies).
 func (c *Command) Growth(args [][]byte) int64 {
 	switch c.Grows {
 	case GrowsToOffset:
 		if at := c.Offset(args); at <= collection.LargeString {
 			return at
 		}
-		return min(int64(len(args))*pieceRoom, MaxString)
+		return min(int64(len(args))*maxPieceOverhead, MaxString)
 	case GrowsByPayload:
-		return inflated(args[3])
+		return decompressedSize(args[3])
 	case GrowsByKeys:
-		if c.Name == "SORT" && c.Copies(args) && contains(args, "GET") { // an element of the result may be any other key's value
+		if c.Name == "SORT" && c.Copies(args) && containsWord(args, "GET") { // each result element may be the value of any other key
 			return UnknownGrowth
 		}
 	}
 	return 0
 }
 
-// Copies returns whether the result may be as large as what the write's keys hold.
+// Copies reports whether the write may store a result as large as the values at its keys.
 func (c *Command) Copies(args [][]byte) bool {
-	return c.Grows == GrowsByKeys && (!c.Gets || contains(args, "STORE") || contains(args, "STOREDIST")) // SORT and GEORADIUS may only read
+	// SORT and GEORADIUS store only on request
+	return c.Grows == GrowsByKeys && (!c.Gets || containsWord(args, "STORE") || containsWord(args, "STOREDIST"))
 }
 
-func contains(args [][]byte, word string) bool {
+// containsWord reports whether any argument equals word, ignoring case.
+func containsWord(args [][]byte, word string) bool {
 	for _, a := range args {
 		if bytes.EqualFold(a, []byte(word)) {
 			return true
@@ -60,31 +63,32 @@ func contains(args [][]byte, word string) bool {
 	return false
 }
 
-// pieceRoom is what a write to a long string takes at most beside its data: such a string is stored in pieces, without those that are all zero.
-const pieceRoom = 16 << 10
+// maxPieceOverhead bounds the memory that a write to a long string needs besides its data. Such a string is stored in
+// pieces, and all-zero pieces are omitted.
+const maxPieceOverhead = 16 << 10
 
-// Offset is the largest position, in bytes, that a write to a string names (GrowsToOffset).
-func (c *Command) Offset(args [][]byte) (most int64) {
+// Offset returns the largest byte offset that a GrowsToOffset command names, clamped to [0, MaxString].
+func (c *Command) Offset(args [][]byte) (offset int64) {
 	switch c.Name {
 	case "SETRANGE":
-		most, _ = strconv.ParseInt(string(args[2]), 10, 64)
+		offset, _ = strconv.ParseInt(string(args[2]), 10, 64)
 	case "SETBIT":
-		most, _ = strconv.ParseInt(string(args[2]), 10, 64)
-		most /= 8
-	case "BITFIELD": // … type offset …: an offset of #n is n times the type's width
+		offset, _ = strconv.ParseInt(string(args[2]), 10, 64)
+		offset /= 8
+	case "BITFIELD": // in "type offset", an offset of #n is n times the width of the type
 		for i, a := range args[2:] {
 			a, times := bytes.CutPrefix(a, []byte("#"))
 			n, _ := strconv.ParseInt(string(a), 10, 64)
 			if times {
 				n = min(n, UnknownGrowth/64) * bitWidth(args[1+i])
 			}
-			most = max(most, n/8)
+			offset = max(offset, n/8)
 		}
 	}
-	return min(max(most, 0), MaxString)
+	return min(max(offset, 0), MaxString)
 }
 
-// bitWidth is the width of a type like u8; 64, the most, for anything else.
+// bitWidth returns the width of a BITFIELD type such as u8. For an invalid type it returns the maximum, 64.
 func bitWidth(kind []byte) int64 {
 	if n, err := strconv.ParseInt(string(kind[min(1, len(kind)):]), 10, 64); err == nil && n > 0 && n < 64 {
 		return n
@@ -92,8 +96,9 @@ func bitWidth(kind []byte) int64 {
 	return 64
 }
 
-// inflated is how long what DUMP has made of a value may become. A bitmap and a compressed string say it; of others the most is taken that can be.
-func inflated(payload []byte) int64 {
+// decompressedSize estimates the size to which a DUMP payload expands, or returns 0 if it is not compressed. Bitmaps
+// and compressed strings declare their size. For other types it returns an upper bound.
+func decompressedSize(payload []byte) int64 {
 	const lzf = 0xc3
 	if len(payload) < 16 {
 		return 0
@@ -112,10 +117,11 @@ func inflated(payload []byte) int64 {
 	if bytes.IndexByte(payload, lzf) < 0 {
 		return 0
 	}
-	return int64(len(payload)) * mostInflation
+	return int64(len(payload)) * maxLZFRatio
 }
 
-// rdbLength reads a length as Redis's files have it; 0 if there is none.
+// rdbLength decodes an RDB length prefix, and returns it with the remaining bytes. It returns 0 and nil if b is too
+// short or has another encoding.
 func rdbLength(b []byte) (n int64, rest []byte) {
 	switch {
 	case len(b) < 10:

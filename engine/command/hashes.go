@@ -6,90 +6,91 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// The commands on hashes. Those that calculate, draw at random or walk in steps have files of their own.
+// hashCommands are the basic commands on hashes. The handlers for increments and random fields are in hashes_number.go
+// and hashes_random.go.
 var hashCommands = []Command{
 	{
 		Name: "HDEL", Arity: -3, Flags: Write | Fast, Keys: oneKey(RW | Delete), Do: hDel, Event: "hdel",
-		Group: "hash", Since: "2.0.0", Summary: "Removes fields from a hash, and its key with the last one.",
+		Group: "hash", Since: "2.0.0", Summary: "Deletes fields from a hash. Deletes the key when the hash becomes empty.",
 		Syntax: "key field...", Complexity: "O(M*log(N))",
 	},
 	{
 		Name: "HEXISTS", Arity: 3, Flags: ReadOnly | Fast, Keys: oneKey(RO), Do: hExists,
-		Group: "hash", Since: "2.0.0", Summary: "Tells whether a hash has a field.",
+		Group: "hash", Since: "2.0.0", Summary: "Checks whether a hash contains a field.",
 		Syntax: "key field", Complexity: "O(log(N))",
 	},
 	{
 		Name: "HGET", Arity: 3, Flags: ReadOnly | Fast, Keys: oneKey(RO | Access), Do: hGet,
-		Group: "hash", Since: "2.0.0", Summary: "Returns the value of a field of a hash.",
+		Group: "hash", Since: "2.0.0", Summary: "Returns the value of a hash field.",
 		Syntax: "key field", Complexity: "O(log(N))",
 	},
 	{
 		Name: "HGETALL", Arity: 2, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: hGetAll,
-		Group: "hash", Since: "2.0.0", Summary: "Returns all fields of a hash with their values.",
+		Group: "hash", Since: "2.0.0", Summary: "Returns every field of a hash with its value.",
 		Syntax: "key", Complexity: "O(N)",
 		Tips: []string{"nondeterministic_output_order"},
 	},
 	{
 		Name: "HINCRBY", Arity: 4, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Access | Update), Do: hIncrBy, Event: "hincrby",
-		Group: "hash", Since: "2.0.0", Summary: "Adds a number to the integer that a field of a hash holds.",
+		Group: "hash", Since: "2.0.0", Summary: "Increments the integer in a hash field by a given amount.",
 		Syntax: "key field increment", Complexity: "O(log(N))",
 	},
 	{
 		Name: "HINCRBYFLOAT", Arity: 4, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Access | Update), Do: hIncrByFloat, Event: "hincrbyfloat",
-		Group: "hash", Since: "2.6.0", Summary: "Adds a floating point number to the number that a field of a hash holds.",
+		Group: "hash", Since: "2.6.0", Summary: "Increments the number in a hash field by a floating-point amount.",
 		Syntax: "key field increment:double", Complexity: "O(log(N))",
 	},
 	{
 		Name: "HKEYS", Arity: 2, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: hKeys,
-		Group: "hash", Since: "2.0.0", Summary: "Returns all fields of a hash.",
+		Group: "hash", Since: "2.0.0", Summary: "Returns the field names of a hash.",
 		Syntax: "key", Complexity: "O(N)",
 		Tips: []string{"nondeterministic_output_order"},
 	},
 	{
 		Name: "HLEN", Arity: 2, Flags: ReadOnly | Fast, Keys: oneKey(RO), Do: hLen,
-		Group: "hash", Since: "2.0.0", Summary: "Returns the number of fields of a hash.",
+		Group: "hash", Since: "2.0.0", Summary: "Counts the fields of a hash.",
 		Syntax: "key", Complexity: "O(1)",
 	},
 	{
 		Name: "HMGET", Arity: -3, Flags: ReadOnly | Fast, Keys: oneKey(RO | Access), Do: hMGet,
-		Group: "hash", Since: "2.0.0", Summary: "Returns the values of several fields of a hash.",
+		Group: "hash", Since: "2.0.0", Summary: "Returns the values of multiple hash fields.",
 		Syntax: "key field...", Complexity: "O(M*log(N))",
 	},
 	{
 		Name: "HMSET", Arity: -4, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Update), Do: hMSet, Event: "hset",
-		Group: "hash", Since: "2.0.0", Summary: "Stores several fields of a hash; the old form of HSET.",
+		Group: "hash", Since: "2.0.0", Summary: "Sets multiple hash fields. Superseded by HSET.",
 		Syntax: "key field_value(field value)...", Complexity: "O(M*log(N))",
 	},
 	{
 		Name: "HRANDFIELD", Arity: -2, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: hRandField,
-		Group: "hash", Since: "6.2.0", Summary: "Returns fields of a hash chosen at random, with their values if asked for.",
+		Group: "hash", Since: "6.2.0", Summary: "Returns random fields of a hash, optionally with their values.",
 		Syntax: "key [options(count [WITHVALUES])]", Complexity: "O(M*log(N))",
 		Tips: []string{"nondeterministic_output"},
 	},
 	{
 		Name: "HSCAN", Arity: -3, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: hScan,
-		Group: "hash", Since: "2.8.0", Summary: "Lists fields of a hash in steps, each from the cursor that the last one returned.",
+		Group: "hash", Since: "2.8.0", Summary: "Iterates over the fields of a hash with a cursor.",
 		Syntax: "key cursor [MATCH pattern] [COUNT count] [NOVALUES@7.4.0]", Complexity: "O(N)",
 		Tips: []string{"nondeterministic_output"},
 	},
 	{
 		Name: "HSET", Arity: -4, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Update), Do: hSet, Event: "hset",
-		Group: "hash", Since: "2.0.0", Summary: "Stores fields of a hash, which is created if need be.",
+		Group: "hash", Since: "2.0.0", Summary: "Sets hash fields, creating the hash if needed.",
 		Syntax: "key field_value(field value)...", Complexity: "O(M*log(N))",
 	},
 	{
 		Name: "HSETNX", Arity: 4, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Insert), Do: hSetNX, Event: "hset",
-		Group: "hash", Since: "2.0.0", Summary: "Stores a field of a hash unless the field exists.",
+		Group: "hash", Since: "2.0.0", Summary: "Sets a hash field unless it already exists.",
 		Syntax: "key field value", Complexity: "O(log(N))",
 	},
 	{
 		Name: "HSTRLEN", Arity: 3, Flags: ReadOnly | Fast, Keys: oneKey(RO), Do: hStrLen,
-		Group: "hash", Since: "3.2.0", Summary: "Returns the length of a field's value in bytes.",
+		Group: "hash", Since: "3.2.0", Summary: "Returns the length in bytes of a hash field's value.",
 		Syntax: "key field", Complexity: "O(log(N))",
 	},
 	{
 		Name: "HVALS", Arity: 2, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: hVals,
-		Group: "hash", Since: "2.0.0", Summary: "Returns all values of a hash.",
+		Group: "hash", Since: "2.0.0", Summary: "Returns the values of all fields of a hash.",
 		Syntax: "key", Complexity: "O(N)",
 		Tips: []string{"nondeterministic_output_order"},
 	},
@@ -107,8 +108,8 @@ func hMSet(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 }
 
-// storeFields stores fields given as field, value, field, value … after the key, and returns how many of them are
-// new. Where that cannot be, it answers the error in the name of command (lower case) and returns false.
+// storeFields implements HSET and HMSET without the success reply, and returns the number of new fields. On failure it
+// writes the error and returns false. command is the name in lower case, for errors.
 func storeFields(tx *keyspace.Tx, args [][]byte, w reply.Writer, command string) (added int64, ok bool) {
 	if len(args)%2 != 0 {
 		w.Error("ERR wrong number of arguments for '" + command + "' command")
@@ -158,7 +159,7 @@ func hMGet(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 }
 
-// replyField answers with a field's value, or the absent value.
+// replyField replies with the value of a field, or null if the field does not exist.
 func replyField(h *collection.Hash, field []byte, w reply.Writer) {
 	if val, found := h.Get(field); found {
 		w.Bulk(val)
@@ -198,12 +199,12 @@ func hStrLen(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 func hExists(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if h, ok := openHash(tx, args[1], w); ok {
 		_, found := h.Get(args[2])
-		replyFound(found, w)
+		replyOneOrZero(found, w)
 	}
 }
 
-// replyFound answers with 1 or 0.
-func replyFound(found bool, w reply.Writer) {
+// replyOneOrZero replies with the integer 1 if found is true, and 0 otherwise.
+func replyOneOrZero(found bool, w reply.Writer) {
 	if found {
 		w.Int(1)
 	} else {
@@ -229,7 +230,7 @@ func hKeys(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 }
 
-// replyFields answers with all fields.
+// replyFields replies with all field names of h.
 func replyFields(h *collection.Hash, w reply.Writer) {
 	w.Array(h.Len())
 	for field := range h.All() {
@@ -251,7 +252,7 @@ func hVals(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 func hScan(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	cursor, ok := cursorArg(args[2])
 	if !ok {
-		w.Error(invalidCursor)
+		w.Error(errInvalidCursor)
 		return
 	}
 	h, ok := openHash(tx, args[1], w)
@@ -260,18 +261,18 @@ func hScan(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 	found := reply.NewList(w)
 	defer found.Close()
-	if h.Len() == 0 { // Redis does not look at the options then
+	if h.Len() == 0 { // Redis does not validate the options for a missing key
 		replyScan(&found, 0, w)
 		return
 	}
-	o, ok := parseScanOptions(tx, w, args[3:], ofFields)
+	o, ok := parseScanOptions(tx, w, args[3:], scanHash)
 	if !ok {
 		return
 	}
-	match := newMatching(tx, o.pattern)
-	next := match.walk(cursor, o.count, func(cursor uint64, count int) uint64 {
+	match := newGlobMatcher(tx, o.pattern)
+	next := match.scan(cursor, o.count, func(cursor uint64, count int) uint64 {
 		return h.Scan(cursor, count, func(field, val []byte) {
-			if match.has(field) {
+			if match.matches(field) {
 				found.Add(field)
 				if !o.noValues {
 					found.Add(val)
@@ -279,7 +280,7 @@ func hScan(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			}
 		})
 	})
-	if !match.fails(w) {
+	if !match.replyIfFailed(w) {
 		replyScan(&found, next, w)
 	}
 }

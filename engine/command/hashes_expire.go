@@ -8,78 +8,78 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// The commands on deadlines of fields. Fields whose time has come are gone before a handler sees the hash (engine/keyspace/fields.go).
+// hashExpireCommands get and set the TTLs of hash fields. The keyspace hides expired fields from handlers.
 var hashExpireCommands = []Command{
 	{
 		Name: "HEXPIRE", Arity: -6, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: hExpire,
-		Group: "hash", Since: "7.4.0", Summary: "Sets the time to live of fields of a hash in seconds.",
-		Syntax: "key seconds " + fieldsOnCondition, Complexity: "O(M*log(N))",
+		Group: "hash", Since: "7.4.0", Summary: "Sets the TTL of hash fields in seconds.",
+		Syntax: "key seconds " + conditionalFieldsSyntax, Complexity: "O(M*log(N))",
 	},
 	{
 		Name: "HEXPIREAT", Arity: -6, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: hExpireAt,
-		Group: "hash", Since: "7.4.0", Summary: "Sets the end of fields of a hash as a Unix time in seconds.",
-		Syntax: "key unix-time-seconds " + fieldsOnCondition, Complexity: "O(M*log(N))",
+		Group: "hash", Since: "7.4.0", Summary: "Makes hash fields expire at a Unix timestamp in seconds.",
+		Syntax: "key unix-time-seconds " + conditionalFieldsSyntax, Complexity: "O(M*log(N))",
 	},
 	{
 		Name: "HEXPIRETIME", Arity: -5, Flags: ReadOnly | Fast, Keys: oneKey(RO | Access), Do: hExpireTime,
-		Group: "hash", Since: "7.4.0", Summary: "Returns the end of fields of a hash as Unix times in seconds.",
+		Group: "hash", Since: "7.4.0", Summary: "Returns the Unix timestamps in seconds at which hash fields expire.",
 		Syntax: "key " + fieldsSyntax, Complexity: "O(M*log(N))",
 	},
 	{
 		Name: "HPERSIST", Arity: -5, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: hPersist,
-		Group: "hash", Since: "7.4.0", Summary: "Removes the time to live of fields of a hash.",
+		Group: "hash", Since: "7.4.0", Summary: "Removes the TTL of hash fields.",
 		Syntax: "key " + fieldsSyntax, Complexity: "O(M*log(N))",
 	},
 	{
 		Name: "HPEXPIRE", Arity: -6, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: hPExpire,
-		Group: "hash", Since: "7.4.0", Summary: "Sets the time to live of fields of a hash in milliseconds.",
-		Syntax: "key milliseconds " + fieldsOnCondition, Complexity: "O(M*log(N))",
+		Group: "hash", Since: "7.4.0", Summary: "Sets the TTL of hash fields in milliseconds.",
+		Syntax: "key milliseconds " + conditionalFieldsSyntax, Complexity: "O(M*log(N))",
 	},
 	{
 		Name: "HPEXPIREAT", Arity: -6, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: hPExpireAt,
-		Group: "hash", Since: "7.4.0", Summary: "Sets the end of fields of a hash as a Unix time in milliseconds.",
-		Syntax: "key unix-time-milliseconds " + fieldsOnCondition, Complexity: "O(M*log(N))",
+		Group: "hash", Since: "7.4.0", Summary: "Makes hash fields expire at a Unix timestamp in milliseconds.",
+		Syntax: "key unix-time-milliseconds " + conditionalFieldsSyntax, Complexity: "O(M*log(N))",
 	},
 	{
 		Name: "HPEXPIRETIME", Arity: -5, Flags: ReadOnly | Fast, Keys: oneKey(RO | Access), Do: hPExpireTime,
-		Group: "hash", Since: "7.4.0", Summary: "Returns the end of fields of a hash as Unix times in milliseconds.",
+		Group: "hash", Since: "7.4.0", Summary: "Returns the Unix timestamps in milliseconds at which hash fields expire.",
 		Syntax: "key " + fieldsSyntax, Complexity: "O(M*log(N))",
 	},
 	{
 		Name: "HPTTL", Arity: -5, Flags: ReadOnly | Fast, Keys: oneKey(RO | Access), Do: hPTTL,
-		Group: "hash", Since: "7.4.0", Summary: "Returns the time to live of fields of a hash in milliseconds.",
+		Group: "hash", Since: "7.4.0", Summary: "Returns the remaining TTL of hash fields in milliseconds.",
 		Syntax: "key " + fieldsSyntax, Complexity: "O(M*log(N))",
 		Tips: []string{"nondeterministic_output"},
 	},
 	{
 		Name: "HTTL", Arity: -5, Flags: ReadOnly | Fast, Keys: oneKey(RO | Access), Do: hTTL,
-		Group: "hash", Since: "7.4.0", Summary: "Returns the time to live of fields of a hash in seconds.",
+		Group: "hash", Since: "7.4.0", Summary: "Returns the remaining TTL of hash fields in seconds.",
 		Syntax: "key " + fieldsSyntax, Complexity: "O(M*log(N))",
 		Tips: []string{"nondeterministic_output"},
 	},
 }
 
 const (
-	fieldsSyntax      = "FIELDS fields(numfields:integer field...)"
-	fieldsOnCondition = "[condition{NX|XX|GT|LT}] " + fieldsSyntax
+	fieldsSyntax            = "FIELDS fields(numfields:integer field...)"
+	conditionalFieldsSyntax = "[condition{NX|XX|GT|LT}] " + fieldsSyntax
 )
 
-// The replies of HEXPIRE and its variants for each field, and of HTTL and HPERSIST for fields without a deadline.
+// The per-field results of HEXPIRE, HTTL, HPERSIST and their variants, and the errors of these commands.
 const (
-	noField          = -2
-	noDeadline       = -1
-	conditionNotMet  = 0
-	deadlineSet      = 1
-	fieldDeleted     = 2 // its time has come already
-	deadlineRemoved  = 1
-	unknownArgument  = "ERR unknown argument: "
-	fieldsTwice      = "ERR FIELDS keyword specified multiple times"
-	fieldsMissing    = "ERR missing FIELDS argument"
-	tooFewFields     = "ERR wrong number of arguments"
-	fieldsNotThere   = "ERR Mandatory argument FIELDS is missing or not at the right position"
-	numberOfFields   = "ERR Number of fields must be a positive integer"
-	fieldsMustMatch  = "ERR The `numfields` parameter must match the number of arguments"
-	numFieldsIsWrong = "ERR Parameter `numFields` should be greater than 0"
+	noField               = -2
+	noDeadline            = -1
+	conditionNotMet       = 0
+	deadlineSet           = 1
+	fieldDeleted          = 2 // the new deadline is in the past
+	deadlineRemoved       = 1
+	errUnknownArgument    = "ERR unknown argument: "
+	errFieldsRepeated     = "ERR FIELDS keyword specified multiple times"
+	errFieldsMissing      = "ERR missing FIELDS argument"
+	errTooFewFields       = "ERR wrong number of arguments"
+	errFieldsMisplaced    = "ERR Mandatory argument FIELDS is missing or not at the right position"
+	errFieldCountInvalid  = "ERR Number of fields must be a positive integer"
+	errFieldCountMismatch = "ERR The `numfields` parameter must match the number of arguments"
+	errNumFieldsInvalid   = "ERR Parameter `numFields` should be greater than 0"
 )
 
 func hExpire(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
@@ -98,8 +98,8 @@ func hPExpireAt(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	hashFields.expire(tx, args, w, expiryUnit{absolute: true}, "hpexpireat")
 }
 
-// fieldDeadlineArg reads a time to live, which may be 0, as a Unix time in milliseconds. Where it cannot be, it answers the error in the
-// name of command (lower case) and returns false.
+// fieldDeadlineArg parses a non-negative TTL or timestamp and returns it in Unix milliseconds. On failure it writes the
+// error and returns false. command is the name in lower case, for errors.
 func fieldDeadlineArg(w reply.Writer, arg []byte, unit expiryUnit, now int64, command string) (at int64, ok bool) {
 	if at, ok = intArg(w, arg); !ok {
 		return 0, false
@@ -123,8 +123,8 @@ func fieldDeadlineArg(w reply.Writer, arg []byte, unit expiryUnit, now int64, co
 	return at + now, true
 }
 
-// several says whether there is more than one condition.
-func (c expireCondition) several() bool {
+// hasMultiple reports whether more than one condition is set.
+func (c expireCondition) hasMultiple() bool {
 	n := 0
 	for _, is := range []bool{c.nx, c.xx, c.gt, c.lt} {
 		if is {
@@ -134,13 +134,13 @@ func (c expireCondition) several() bool {
 	return n > 1
 }
 
-// countArg reads how many fields there are; where that is not from 1 to most, it answers msg and returns false.
-func countArg(w reply.Writer, arg []byte, most int64, msg string) (n int, ok bool) {
+// fieldCountArg parses a number of fields in [1, limit]. On failure it writes msg and returns false.
+func fieldCountArg(w reply.Writer, arg []byte, limit int64, msg string) (n int, ok bool) {
 	count, ok := intArgOr(w, arg, msg)
 	if !ok {
 		return 0, false
 	}
-	if count < 1 || count > most {
+	if count < 1 || count > limit {
 		w.Error(msg)
 		return 0, false
 	}
@@ -148,19 +148,19 @@ func countArg(w reply.Writer, arg []byte, most int64, msg string) (n int, ok boo
 }
 
 func hTTL(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	hashFields.deadlines(tx, args, w, expiryUnit{seconds: true})
+	hashFields.replyDeadlines(tx, args, w, expiryUnit{seconds: true})
 }
 
 func hPTTL(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	hashFields.deadlines(tx, args, w, expiryUnit{})
+	hashFields.replyDeadlines(tx, args, w, expiryUnit{})
 }
 
 func hExpireTime(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	hashFields.deadlines(tx, args, w, expiryUnit{seconds: true, absolute: true})
+	hashFields.replyDeadlines(tx, args, w, expiryUnit{seconds: true, absolute: true})
 }
 
 func hPExpireTime(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	hashFields.deadlines(tx, args, w, expiryUnit{absolute: true})
+	hashFields.replyDeadlines(tx, args, w, expiryUnit{absolute: true})
 }
 
 func hPersist(tx *keyspace.Tx, args [][]byte, w reply.Writer) { hashFields.persist(tx, args, w) }

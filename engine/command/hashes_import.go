@@ -5,32 +5,34 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 )
 
-// HIMPORT SET stores a hash of fields that its connection has named before. A connection's names are the server's business, which makes of the
-// command a HIMPORT PAIRS: so it stands in the log.
+// hashImportCommands bulk-load hashes. HIMPORT SET takes the field names from a fieldset that the connection has
+// prepared. Fieldsets are connection state, so the server rewrites the command to HIMPORT PAIRS before logging it.
 var hashImportCommands = []Command{
 	{
 		Name: "HIMPORT", Arity: -2,
-		Group: "hash", Since: "8.10.0", Summary: "Commands that store many hashes with the same fields.",
+		Group: "hash", Since: "8.10.0", Summary: "Groups the commands that bulk-load hashes with the same field names.",
 		Sub: []Command{
 			{
-				Name: "PAIRS", Arity: -5, Flags: Write | DenyOOM, Keys: keyOfSub(OW | Update), Do: hImportPairs,
-				Group: "hash", Since: "8.10.0", Summary: "Stores a hash in place of what the key held.",
+				Name: "PAIRS", Arity: -5, Flags: Write | DenyOOM, Keys: subcommandKey(OW | Update), Do: hImportPairs,
+				Group: "hash", Since: "8.10.0", Summary: "Replaces a key with a hash of the given fields and values.",
 				Syntax: "key data(field value)...", Complexity: "O(N)",
 			},
 			{
-				Name: "SET", Arity: -5, Flags: Write | DenyOOM | NoScript, Keys: keyOfSub(OW | Update), Do: hImportSet,
-				Group: "hash", Since: "8.10.0", Summary: "Stores a hash of the fields of a fieldset in place of what the key held.",
+				Name: "SET", Arity: -5, Flags: Write | DenyOOM | NoScript, Keys: subcommandKey(OW | Update), Do: hImportSet,
+				Group: "hash", Since: "8.10.0", Summary: "Replaces a key with a hash whose field names come from a prepared fieldset.",
 				Syntax: "key fieldset-name value...", Complexity: "O(N)",
 			},
 		},
 	},
 }
 
-// NoFieldset is HIMPORT SET's error where the connection has prepared no fieldset of that name.
+// NoFieldset is the error of HIMPORT SET if the connection has not prepared the named fieldset.
 const NoFieldset = "ERR no such fieldset on this connection: name its fields with HIMPORT PREPARE first"
 
+// hImportSet always fails. It runs only if the server found no fieldset with which to rewrite the command.
 func hImportSet(_ *keyspace.Tx, _ [][]byte, w reply.Writer) { w.Error(NoFieldset) }
 
+// hImportPairs replaces the value at the key with a hash of the given fields and values.
 func hImportPairs(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	pairs := args[3:]
 	if len(pairs)%2 != 0 {

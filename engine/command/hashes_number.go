@@ -8,7 +8,7 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// hIncrBy adds to the integer in a field; none counts as 0.
+// hIncrBy implements HINCRBY. A missing field counts as 0.
 func hIncrBy(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	by, ok := intArg(w, args[3])
 	if !ok {
@@ -25,7 +25,7 @@ func hIncrBy(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		}
 	}
 	if n, ok = value.AddInts(n, by); !ok {
-		w.Error(sumOverflows)
+		w.Error(errIncrOverflow)
 		return
 	}
 	var digits [value.MaxIntDigits]byte
@@ -34,7 +34,7 @@ func hIncrBy(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	w.Int(n)
 }
 
-// hIncrByFloat calculates as x87 does; a field that does not exist counts as 0.
+// hIncrByFloat implements HINCRBYFLOAT in x87 80-bit arithmetic, like Redis. A missing field counts as 0.
 func hIncrByFloat(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	by, ok := value.ParseLongDouble(args[3])
 	if !ok {
@@ -60,7 +60,7 @@ func hIncrByFloat(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 	sum, ok := n.Add(by)
 	if !ok {
-		w.Error(sumNotFinite)
+		w.Error(errIncrNotFinite)
 		return
 	}
 	text := sum.AppendHuman(nil)

@@ -8,8 +8,8 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// hRandField answers with one field, with a number of distinct ones, or, where the number is negative, with as many that
-// may repeat.
+// hRandField implements HRANDFIELD. It replies with one field, with up to count distinct fields or, if count is
+// negative, with -count fields that may repeat.
 func hRandField(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if len(args) == 2 {
 		h, ok := openHash(tx, args[1], w)
@@ -18,13 +18,13 @@ func hRandField(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		case h.Len() == 0:
 			w.Null()
 		default:
-			d := newFieldDraw(tx, h)
+			d := newFieldSampler(tx, h)
 			field, _ := d.next()
 			w.Bulk(field)
 		}
 		return
 	}
-	count, ok := drawsArg(w, args[2])
+	count, ok := randomCountArg(w, args[2])
 	if !ok {
 		return
 	}
@@ -34,22 +34,23 @@ func hRandField(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		return
 	}
 	if withValues && (count < -math.MaxInt64/2 || count > math.MaxInt64/2) {
-		w.Error(drawsOutOfRange)
+		w.Error(errRandomCountRange)
 		return
 	}
 	h, ok := openHash(tx, args[1], w)
 	if !ok {
 		return
 	}
-	if count < -mostRepeats && h.Len() > 0 {
-		w.Error(drawsOutOfRange)
+	if count < -maxRandomCount && h.Len() > 0 {
+		w.Error(errRandomCountRange)
 		return
 	}
-	replyDrawnFields(tx, h, int(count), withValues, w)
+	replyRandomFields(tx, h, int(count), withValues, w)
 }
 
-// replyDrawnFields answers with count fields, or -count that may repeat.
-func replyDrawnFields(tx *keyspace.Tx, h *collection.Hash, count int, withValues bool, w reply.Writer) {
+// replyRandomFields replies with up to count distinct random fields or, if count is negative, with -count fields that
+// may repeat.
+func replyRandomFields(tx *keyspace.Tx, h *collection.Hash, count int, withValues bool, w reply.Writer) {
 	n := min(max(count, -count), h.Len())
 	if count < 0 && n > 0 {
 		n = -count
@@ -68,7 +69,7 @@ func replyDrawnFields(tx *keyspace.Tx, h *collection.Hash, count int, withValues
 			w.Bulk(val)
 		}
 	}
-	d := newFieldDraw(tx, h)
+	d := newFieldSampler(tx, h)
 	switch {
 	case n == 0:
 	case count < 0:
@@ -83,44 +84,45 @@ func replyDrawnFields(tx *keyspace.Tx, h *collection.Hash, count int, withValues
 		d.distinct(n, each)
 	default:
 		at := h.Places()
-		sample(tx, n, d.live, func(place int) { each(at(place)) })
+		sample(tx, n, d.live, func(index int) { each(at(index)) })
 	}
 }
 
-// fieldDraw draws fields of a hash. Where some have ended, and were not removed yet, it does not look for all of them: it draws from all
-// places, and once more if the field there has ended. With few fields left, that may be in vain again and again. Then it does look.
-type fieldDraw struct {
+// fieldSampler picks random fields of a hash that may contain expired fields that have not been removed yet. It uses
+// rejection sampling over all positions, which avoids a scan for the expired fields. If too many attempts fail, it
+// falls back to an index of the live fields.
+type fieldSampler struct {
 	tx         *keyspace.Tx
 	h          *collection.Hash
-	live, span int                             // how many fields there are, and with those that have ended
-	at         func(i int) (field, val []byte) // the fields alone by their places; nil: not looked for
+	live, span int                             // number of live fields, and of all fields including expired ones
+	liveAt     func(i int) (field, val []byte) // returns the i-th live field; nil until the fallback is needed
 }
 
-// mostVain is how often a place is drawn in vain for one field.
-const mostVain = 32
+// maxSampleAttempts limits the number of random attempts for one field.
+const maxSampleAttempts = 32
 
-func newFieldDraw(tx *keyspace.Tx, h *collection.Hash) fieldDraw {
-	return fieldDraw{tx: tx, h: h, live: h.Len(), span: h.Span()}
+func newFieldSampler(tx *keyspace.Tx, h *collection.Hash) fieldSampler {
+	return fieldSampler{tx: tx, h: h, live: h.Len(), span: h.Span()}
 }
 
-// next draws a field, which may have come before.
-func (d *fieldDraw) next() (field, val []byte) {
-	for i := 0; d.at == nil && i < mostVain; i++ {
-		if field, val, ok := d.h.At(draw(d.tx, d.span)); ok {
+// next returns a random field. Calls are independent, so fields may repeat.
+func (d *fieldSampler) next() (field, val []byte) {
+	for i := 0; d.liveAt == nil && i < maxSampleAttempts; i++ {
+		if field, val, ok := d.h.At(randomIndex(d.tx, d.span)); ok {
 			return field, val
 		}
 	}
-	if d.at == nil {
-		d.at = d.h.Places()
+	if d.liveAt == nil {
+		d.liveAt = d.h.Places()
 	}
-	return d.at(draw(d.tx, d.live))
+	return d.liveAt(randomIndex(d.tx, d.live))
 }
 
-// distinct draws n fields, none twice: at most a quarter of them, so that few come again. There is an end to it since a trial may find one and
-// the same place, what is cold.
-func (d *fieldDraw) distinct(n int, take func(field, val []byte)) {
+// distinct calls take for n distinct random fields. n must be at most a quarter of the fields, so that collisions are
+// rare. The number of attempts is bounded, because a trial run on a cold hash may get the same field every time.
+func (d *fieldSampler) distinct(n int, take func(field, val []byte)) {
 	taken := d.tx.Scratch().Set(n)
-	for i, left := 0, n; left > 0 && i < mostVain*n; i++ {
+	for i, left := 0, n; left > 0 && i < maxSampleAttempts*n; i++ {
 		if field, val := d.next(); taken.Add(field) {
 			take(field, val)
 			left--
@@ -128,9 +130,9 @@ func (d *fieldDraw) distinct(n int, take func(field, val []byte)) {
 	}
 }
 
-// drawsArg reads how many elements are to be drawn; where it is no number that can be negated, it answers the error and
-// returns false.
-func drawsArg(w reply.Writer, arg []byte) (count int64, ok bool) {
+// randomCountArg parses the count of HRANDFIELD, SRANDMEMBER or ZRANDMEMBER, which must be an integer that can be
+// negated. On failure it writes the error and returns false.
+func randomCountArg(w reply.Writer, arg []byte) (count int64, ok bool) {
 	if count, ok = intArg(w, arg); ok && count == math.MinInt64 {
 		w.Error("ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807")
 		return 0, false
@@ -138,4 +140,4 @@ func drawsArg(w reply.Writer, arg []byte) (count int64, ok bool) {
 	return count, ok
 }
 
-const drawsOutOfRange = "ERR value is out of range"
+const errRandomCountRange = "ERR value is out of range"

@@ -7,15 +7,16 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 )
 
-// Commands on deadlines of fields, rewritten for a Redis that receives an export of the log (strings_redis7.go). Redis 7.0 has no such
-// deadlines: there the fields stay, and OnlyNewer's commands do nothing.
+// This file rewrites the commands on hash field TTLs for a Redis that receives an export of the log; see
+// strings_redis7.go. Redis 7.0 has no field TTLs. There, the commands wrapped in OnlyNewer have no effect, and the
+// fields do not expire.
 
-// setFields is HSETEX, as far as the server has it. ARGV is:
+// hSetExScript emulates HSETEX, including the TTL if the server supports it. ARGV is:
 //
-//	when    FNX, FXX or nothing
-//	at      the deadline in milliseconds, KEEPTTL or nothing
-//	...     fields, each with its value
-const setFields = `local key,when,at=KEYS[1],ARGV[1],ARGV[2]
+//	when    FNX, FXX or empty
+//	at      the deadline in Unix milliseconds, KEEPTTL or empty
+//	...     field-value pairs
+const hSetExScript = `local key,when,at=KEYS[1],ARGV[1],ARGV[2]
 for i=3,#ARGV,2 do
 	if when~='' and redis.call('HEXISTS',key,ARGV[i])~=(when=='FXX' and 1 or 0) then return end
 end
@@ -25,81 +26,83 @@ for i=3,#ARGV,2 do
 	if (tonumber(ends[1]) or 0)>0 then redis.pcall('HPEXPIREAT',key,ends[1],'FIELDS',1,ARGV[i]) end
 end`
 
-// ExpireKeys removes those of KEYS that have ended before ARGV[1], Unix milliseconds.
+// ExpireKeys is a script that deletes those KEYS that expire before ARGV[1], in Unix milliseconds.
 const ExpireKeys = `for i=1,#KEYS do
 	local ends=redis.call('PEXPIRETIME',KEYS[i])
 	if ends>=0 and ends<tonumber(ARGV[1]) then redis.call('DEL',KEYS[i]) end
 end`
 
-// ExpireForRedis7 is LARDER.EXPIRE, which names keys that may have ended, or fields of hashes that have.
+// ExpireForRedis7 rewrites a LARDER.EXPIRE at time now as a call of ExpireKeys. The script checks each key, because the
+// key may not have expired, or may be named only for its expired fields.
 func ExpireForRedis7(args [][]byte, now int64) [][]byte {
-	return script7(ExpireKeys, args[1:], strconv.AppendInt(nil, now, 10))
+	return evalArgs(ExpireKeys, args[1:], strconv.AppendInt(nil, now, 10))
 }
 
-// namedFields are fields after their number.
-func namedFields(fields [][]byte) [][]byte {
-	return append(wordsOf("FIELDS", strconv.AppendInt(nil, int64(len(fields)), 10)), fields...)
+// fieldsClause returns the arguments "FIELDS numfields field...".
+func fieldsClause(fields [][]byte) [][]byte {
+	return append(makeArgs("FIELDS", strconv.AppendInt(nil, int64(len(fields)), 10)), fields...)
 }
 
-// RestoreForRedis7 is a RESTORE of what Redis 7.4 has written, which no older one reads.
+// RestoreForRedis7 wraps in OnlyNewer a RESTORE with a Redis 7.4 payload, which older versions cannot read.
 func RestoreForRedis7(args [][]byte) [][]byte {
-	return script7(OnlyNewer, args[1:2], append(args[:1:1], args[2:]...)...)
+	return evalArgs(OnlyNewer, args[1:2], append(args[:1:1], args[2:]...)...)
 }
 
-// onlyNewer is a command on a key that Redis 7.0 lacks.
-func onlyNewer(name string, key []byte, args ...[]byte) [][][]byte {
-	return one(script7(OnlyNewer, [][]byte{key}, append(wordsOf(name), args...)...))
+// wrapOnlyNewer wraps in OnlyNewer a single-key command that Redis 7.0 lacks.
+func wrapOnlyNewer(name string, key []byte, args ...[]byte) [][][]byte {
+	return singleCommand(evalArgs(OnlyNewer, [][]byte{key}, append(makeArgs(name), args...)...))
 }
 
-// hashForRedis7 rewrites a command on deadlines of fields, and says whether it is one.
+// hashForRedis7 rewrites a command on hash field TTLs, or HGETDEL. is reports whether name is such a command. commands
+// is empty if the call was invalid or changes nothing.
 func hashForRedis7(name string, args [][]byte, now int64) (commands [][][]byte, is bool) {
 	switch name {
 	case "HEXPIRE":
-		return deadlinesForRedis7(args, expiryUnit{seconds: true}, now), true
+		return hExpireForRedis7(args, expiryUnit{seconds: true}, now), true
 	case "HEXPIREAT":
-		return deadlinesForRedis7(args, expiryUnit{seconds: true, absolute: true}, now), true
+		return hExpireForRedis7(args, expiryUnit{seconds: true, absolute: true}, now), true
 	case "HPEXPIRE":
-		return deadlinesForRedis7(args, expiryUnit{}, now), true
+		return hExpireForRedis7(args, expiryUnit{}, now), true
 	case "HPEXPIREAT":
-		return deadlinesForRedis7(args, expiryUnit{absolute: true}, now), true
+		return hExpireForRedis7(args, expiryUnit{absolute: true}, now), true
 	case "HPERSIST":
-		return onlyNewer(name, args[1], args[2:]...), true
+		return wrapOnlyNewer(name, args[1], args[2:]...), true
 	case "HGETDEL":
-		if fields, ok := hashFields.all(args[2:], reply.Discard); ok {
-			return one(append(wordsOf("HDEL", args[1]), fields...)), true
+		if fields, ok := hashFields.parseFields(args[2:], reply.Discard); ok {
+			return singleCommand(append(makeArgs("HDEL", args[1]), fields...)), true
 		}
 		return nil, true
 	case "HGETEX":
-		o, ok := hashFields.options(now, args[2:], 1, reply.Discard, "")
+		o, ok := hashFields.parseOptions(now, args[2:], 1, reply.Discard, "")
 		switch {
-		case !ok || !o.timed:
+		case !ok || !o.hasExpiry:
 			return nil, true
 		case o.persist:
-			return onlyNewer("HPERSIST", args[1], namedFields(o.fields)...), true
+			return wrapOnlyNewer("HPERSIST", args[1], fieldsClause(o.fields)...), true
 		}
-		return onlyNewer("HPEXPIREAT", args[1], append([][]byte{strconv.AppendInt(nil, o.at, 10)}, namedFields(o.fields)...)...), true
+		return wrapOnlyNewer("HPEXPIREAT", args[1], append([][]byte{strconv.AppendInt(nil, o.deadline, 10)}, fieldsClause(o.fields)...)...), true
 	case "HSETEX":
-		if o, ok := hashFields.options(now, args[2:], 2, reply.Discard, ""); ok {
-			return one(o.forRedis7(args[1])), true
+		if o, ok := hashFields.parseOptions(now, args[2:], 2, reply.Discard, ""); ok {
+			return singleCommand(o.forRedis7(args[1])), true
 		}
 		return nil, true
 	}
 	return nil, false
 }
 
-// deadlinesForRedis7 is HPEXPIREAT for HEXPIRE and its kin.
-func deadlinesForRedis7(args [][]byte, unit expiryUnit, now int64) [][][]byte {
+// hExpireForRedis7 rewrites HEXPIRE and its variants as HPEXPIREAT. It returns nil if the arguments are invalid.
+func hExpireForRedis7(args [][]byte, unit expiryUnit, now int64) [][][]byte {
 	at, ok := fieldDeadlineArg(reply.Discard, args[2], unit, now, "")
 	if !ok {
 		return nil
 	}
-	if _, _, ok = hashFields.conditional(args[3:], reply.Discard); !ok {
+	if _, _, ok = hashFields.parseConditionAndFields(args[3:], reply.Discard); !ok {
 		return nil
 	}
-	return onlyNewer("HPEXPIREAT", args[1], append([][]byte{strconv.AppendInt(nil, at, 10)}, args[3:]...)...)
+	return wrapOnlyNewer("HPEXPIREAT", args[1], append([][]byte{strconv.AppendInt(nil, at, 10)}, args[3:]...)...)
 }
 
-// forRedis7 is HSETEX with these options.
+// forRedis7 rewrites an HSETEX with these options as HSET or as a call of hSetExScript.
 func (o *fieldOptions) forRedis7(key []byte) [][]byte {
 	when, at := "", []byte(nil)
 	switch {
@@ -109,12 +112,12 @@ func (o *fieldOptions) forRedis7(key []byte) [][]byte {
 		when = "FXX"
 	}
 	switch {
-	case o.keep:
+	case o.keepTTL:
 		at = []byte("KEEPTTL")
-	case o.timed:
-		at = strconv.AppendInt(nil, max(o.at, 1), 10)
+	case o.hasExpiry:
+		at = strconv.AppendInt(nil, max(o.deadline, 1), 10)
 	case when == "":
-		return append(wordsOf("HSET", key), o.fields...)
+		return append(makeArgs("HSET", key), o.fields...)
 	}
-	return script7(setFields, [][]byte{key}, slices.Concat([][]byte{[]byte(when), at}, o.fields)...)
+	return evalArgs(hSetExScript, [][]byte{key}, slices.Concat([][]byte{[]byte(when), at}, o.fields)...)
 }

@@ -382,12 +382,12 @@ func TestRepeatsAreBounded(t *testing.T) {
 	o := newOracle(t)
 	o.Lines("HSET h f v\nSADD s m")
 	for _, args := range [][]string{{"HRANDFIELD", "h"}, {"SRANDMEMBER", "s"}} {
-		for _, count := range []string{strconv.Itoa(-mostRepeats - 1), "-9223372036854775807"} {
+		for _, count := range []string{strconv.Itoa(-maxRandomCount - 1), "-9223372036854775807"} {
 			if got := o.Ours(append(args, count)...); got != "-ERR value is out of range\r\n" {
 				t.Errorf("%s %s: %s", args, count, shorten(got))
 			}
 		}
-		if got := o.Ours(append(args, strconv.Itoa(-mostRepeats))...); !strings.HasPrefix(got, "*"+strconv.Itoa(mostRepeats)+"\r\n") {
+		if got := o.Ours(append(args, strconv.Itoa(-maxRandomCount))...); !strings.HasPrefix(got, "*"+strconv.Itoa(maxRandomCount)+"\r\n") {
 			t.Errorf("%s: %s", args, shorten(got))
 		}
 	}

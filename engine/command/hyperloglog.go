@@ -9,11 +9,11 @@ import (
 	"github.com/larder-db/larder/engine/value/hll"
 )
 
-// The commands on HyperLogLogs, which are strings of a certain form (engine/value/hll).
+// hyperLogLogCommands operate on HyperLogLogs, which are strings in the format of package hll.
 var hyperLogLogCommands = []Command{
 	{
 		Name: "PFADD", Arity: -2, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Insert), Do: pfAdd, Event: "pfadd",
-		Group: "hyperloglog", Since: "2.8.9", Summary: "Adds elements to a HyperLogLog, and says whether its estimate may have changed.",
+		Group: "hyperloglog", Since: "2.8.9", Summary: "Adds elements to a HyperLogLog and reports whether its estimate may have changed.",
 		Syntax: "key [element]...", Complexity: "O(M)",
 	},
 	{
@@ -22,13 +22,13 @@ var hyperLogLogCommands = []Command{
 			First: 1, Last: -1, Step: 1, Use: RW | Access,
 			Notes: "RW because it may change the internal representation of the key, and propagate to replicas",
 		}},
-		Group: "hyperloglog", Since: "2.8.9", Summary: "Estimates how many different elements were added to one HyperLogLog or to any of several.",
+		Group: "hyperloglog", Since: "2.8.9", Summary: "Returns the estimated cardinality of a HyperLogLog, or of the union of several.",
 		Syntax: "key...", Complexity: "O(N)",
 	},
 	{
 		Name: "PFDEBUG", Arity: 3, Flags: Write | DenyOOM | Admin, Do: pfDebug,
 		Keys:  []KeySpec{{First: 2, Last: 2, Step: 1, Use: RW | Access}},
-		Group: "hyperloglog", Since: "2.8.9", Summary: "Shows how a HyperLogLog is stored.",
+		Group: "hyperloglog", Since: "2.8.9", Summary: "Inspects or changes the internal encoding of a HyperLogLog.",
 		Syntax: "subcommand key", Complexity: "O(N)",
 	},
 	{
@@ -37,28 +37,31 @@ var hyperLogLogCommands = []Command{
 			{First: 1, Last: 1, Step: 1, Use: RW | Access | Insert},
 			{First: 2, Last: -1, Step: 1, Use: RO | Access},
 		},
-		Group: "hyperloglog", Since: "2.8.9", Summary: "Makes a HyperLogLog that knows the elements of several.",
+		Group: "hyperloglog", Since: "2.8.9", Summary: "Merges HyperLogLogs into a destination key.",
 		Syntax: "destkey sourcekey...", Complexity: "O(N)",
 	},
 }
 
-const damagedHyperLogLog = "INVALIDOBJ Corrupted HLL object detected"
+const errCorruptHyperLogLog = "INVALIDOBJ Corrupted HLL object detected"
 
-// lookupHyperLogLog is lookupString for a HyperLogLog.
+// lookupHyperLogLog returns the bytes of the HyperLogLog at key, and whether the key exists. If the key holds anything
+// else, it writes the error and returns ok false.
 func lookupHyperLogLog(tx *keyspace.Tx, key []byte, w reply.Writer) (b []byte, found, ok bool) {
 	e, found, ok := lookupShortString(tx, key, w)
 	if ok && found && !hll.Is(e.Value) {
 		w.Error("WRONGTYPE Key is not a valid HyperLogLog string value.")
 		return nil, false, false
 	}
-	if ok && e.Long() && tx.Level() >= boundedValues { // it has more runs than there are registers
-		w.Error(damagedHyperLogLog)
+	// a valid HyperLogLog is never this long: it would have more runs than registers
+	if ok && e.Long() && tx.Level() >= levelBoundedValues {
+		w.Error(errCorruptHyperLogLog)
 		return nil, false, false
 	}
 	return e.Value, found, ok
 }
 
-// putHyperLogLog stores a changed one, with the time to live that the key has.
+// putHyperLogLog stores a modified HyperLogLog and invalidates its cached cardinality. The key keeps its TTL. found is
+// whether the key existed.
 func putHyperLogLog(tx *keyspace.Tx, key, b []byte, found bool) {
 	hll.Outdate(b)
 	if !found {
@@ -84,11 +87,11 @@ func pfAdd(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			if hll.IsDense(old) && hll.Get(old, register) >= run {
 				continue
 			}
-			s.Bytes = bytes.Clone(old) // it may be changed from here on
+			s.Bytes = bytes.Clone(old) // copy before the first modification
 		}
 		raised, err := s.Raise(register, run)
 		if err != nil {
-			w.Error(damagedHyperLogLog)
+			w.Error(errCorruptHyperLogLog)
 			return
 		}
 		changed = changed || raised
@@ -114,7 +117,7 @@ func pfCount(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		tx.StriveFor(registerElements)
 		n, err := hll.Count(b)
 		if err != nil {
-			w.Error(damagedHyperLogLog)
+			w.Error(errCorruptHyperLogLog)
 			return
 		}
 		w.Int(int64(n))
@@ -126,15 +129,17 @@ func pfCount(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 }
 
-// registerElements is as how many elements of a collection the registers of a HyperLogLog count, for the budget of scripts.
+// registerElements is the script cost of one pass over the registers of a HyperLogLog, expressed in collection
+// elements.
 const registerElements = 128
 
-// mergeHyperLogLogs raises the registers to those of all keys, and says whether one of them is dense.
+// mergeHyperLogLogs merges the HyperLogLogs at keys into all, and reports whether any of them is dense. On failure it
+// writes the error and returns ok false.
 func mergeHyperLogLogs(tx *keyspace.Tx, keys [][]byte, all *hll.Registers, w reply.Writer) (dense, ok bool) {
 	tx.StriveFor(registerElements)
-	again := repeatsOf(tx, keys)
+	repeats := readOnce(tx, keys)
 	for _, key := range keys {
-		if again.skips(tx, key) {
+		if repeats.skip(tx, key) {
 			continue
 		}
 		tx.StriveFor(registerElements)
@@ -147,7 +152,7 @@ func mergeHyperLogLogs(tx *keyspace.Tx, keys [][]byte, all *hll.Registers, w rep
 		}
 		dense = dense || hll.IsDense(b)
 		if err := all.Merge(b); err != nil {
-			w.Error(damagedHyperLogLog)
+			w.Error(errCorruptHyperLogLog)
 			return false, false
 		}
 	}
@@ -163,9 +168,9 @@ func pfMerge(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	var all hll.Registers
 	dense := false
 	if found {
-		s.Bytes, dense = bytes.Clone(old), hll.IsDense(old) // looking the next key up may delete one that is due
+		s.Bytes, dense = bytes.Clone(old), hll.IsDense(old) // copy it: the next lookup may delete an expired key
 		if all.Merge(old) != nil {
-			w.Error(damagedHyperLogLog)
+			w.Error(errCorruptHyperLogLog)
 			return
 		}
 	}
@@ -174,7 +179,7 @@ func pfMerge(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		return
 	}
 	if dense || others {
-		_ = s.MakeDense() // what could be merged can be made dense
+		_ = s.MakeDense() // cannot fail, because the merge validated the sketch
 	}
 	for register, run := range all {
 		if run > 0 {
@@ -198,7 +203,7 @@ func pfDebug(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	case isWord(args[1], "GETREG"):
 		if makeHyperLogLogDense(tx, args[2], b, w) {
 			var all hll.Registers
-			_, _ = mergeHyperLogLogs(tx, args[2:3], &all, w) // it is dense
+			_, _ = mergeHyperLogLogs(tx, args[2:3], &all, w) // cannot fail for a dense sketch
 			w.Array(len(all))
 			for _, run := range all {
 				w.Int(int64(run))
@@ -231,14 +236,15 @@ func pfDebug(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 }
 
-// makeHyperLogLogDense stores a HyperLogLog densely; if its runs are damaged, the error has been answered.
+// makeHyperLogLogDense converts b, the HyperLogLog at key, to the dense encoding and stores it. If b is corrupt, it
+// writes the error and returns false.
 func makeHyperLogLogDense(tx *keyspace.Tx, key, b []byte, w reply.Writer) bool {
 	if hll.IsDense(b) {
 		return true
 	}
 	s := hll.Sketch{Bytes: b}
 	if err := s.MakeDense(); err != nil {
-		w.Error(damagedHyperLogLog)
+		w.Error(errCorruptHyperLogLog)
 		return false
 	}
 	copy(tx.Grow(tx.DB(), key, len(s.Bytes), value.Raw), s.Bytes)

@@ -14,7 +14,8 @@ type jsonGetOptions struct {
 	paths  [][]byte
 }
 
-// parse reads the arguments; where they are wrong, it answers the error and returns false.
+// parse parses the arguments after the key. Without a path, it selects the root. On failure it writes the error and
+// returns false.
 func (o *jsonGetOptions) parse(level uint8, args [][]byte, w reply.Writer) (ok bool) {
 	for i := 0; i < len(args); i++ {
 		var option *string
@@ -26,7 +27,7 @@ func (o *jsonGetOptions) parse(level uint8, args [][]byte, w reply.Writer) (ok b
 		case isWord(arg, "SPACE"):
 			option = &o.layout.Space
 		case isWord(arg, "FORMAT"):
-		case isWord(arg, "NOESCAPE"): // which has no effect in Redis either
+		case isWord(arg, "NOESCAPE"): // ignored, as in Redis
 			continue
 		default:
 			o.paths = append(o.paths, arg)
@@ -39,7 +40,7 @@ func (o *jsonGetOptions) parse(level uint8, args [][]byte, w reply.Writer) (ok b
 			return false
 		case option != nil:
 			*option = string(args[i])
-		case level < exactModules && !isWord(args[i], "STRING"):
+		case level < levelExactModules && !isWord(args[i], "STRING"):
 			w.Error("ERR wrong format, only STRING is known")
 			return false
 		default:
@@ -58,38 +59,39 @@ func (o *jsonGetOptions) parse(level uint8, args [][]byte, w reply.Writer) (ok b
 	return true
 }
 
-// jsonGet is JSON.GET key [INDENT indent] [NEWLINE newline] [SPACE space] [FORMAT format] [path …].
+// jsonGet implements JSON.GET key [INDENT indent] [NEWLINE newline] [SPACE space] [FORMAT format] [path ...].
 func jsonGet(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	var o jsonGetOptions
 	if !o.parse(tx.Level(), args[2:], w) {
 		return
 	}
 	if len(o.paths) > 1 || o.format != formatString {
-		jsonGetAll(tx, args[1], &o, w)
+		jsonGetMulti(tx, args[1], &o, w)
 		return
 	}
-	s, ok := query(tx, args[1], o.paths[0], w)
+	s, ok := selectQuery(tx, args[1], o.paths[0], w)
 	switch {
 	case !ok:
 	case s.doc == nil:
 		w.Null()
-	case s.path.Old && len(s.places) == 0:
-		s.missing("")
-	case s.path.Old || s.affordable():
-		s.answerText(o.layout, func(p *document.Printer) { s.print(p, s.path.Old, 0) })
+	case s.path.Old && len(s.offsets) == 0:
+		s.replyPathMissing("")
+	case s.path.Old || s.chargeReply():
+		s.replyText(o.layout, func(p *document.Printer) { s.print(p, s.path.Old, 0) })
 	}
 }
 
-// jsonGetAll answers with an object that has a member for each path. If one of them is a JSONPath, all members are arrays. In the formats of RESP3, the reply
-// has an array for each path.
-func jsonGetAll(tx *keyspace.Tx, key []byte, o *jsonGetOptions, w reply.Writer) {
-	s := selection{tx: tx, w: w, budget: newJSONBudget(tx), key: key}
-	paths, old := make([]*document.Path, len(o.paths)), o.format == formatString
+// jsonGetMulti implements JSON.GET with several paths or a RESP3 format. In the default format, it replies with a JSON
+// object that has one member per path; if any path is a JSONPath, all members are arrays. In a RESP3 format, it replies
+// with one array per path.
+func jsonGetMulti(tx *keyspace.Tx, key []byte, o *jsonGetOptions, w reply.Writer) {
+	s := jsonSelection{tx: tx, w: w, budget: newJSONBudget(tx), key: key}
+	paths, legacy := make([]*document.Path, len(o.paths)), o.format == formatString
 	for i, text := range o.paths {
 		if !s.parsePath((*document.Budget).ParseQuery, text) {
 			return
 		}
-		paths[i], old = s.path, old && s.path.Old
+		paths[i], legacy = s.path, legacy && s.path.Old
 	}
 	if !s.lookUp() {
 		return
@@ -98,54 +100,55 @@ func jsonGetAll(tx *keyspace.Tx, key []byte, o *jsonGetOptions, w reply.Writer) 
 		w.Null()
 		return
 	}
-	var found []selection
+	var found []jsonSelection
 	seen := map[string]bool{}
 	for i, path := range paths {
-		s.path, s.text = path, o.paths[i]
+		s.path, s.pathText = path, o.paths[i]
 		switch {
-		case seen[string(s.text)] && o.format == formatString:
+		case seen[string(s.pathText)] && o.format == formatString:
 			continue
 		case !s.find():
 			return
-		case old && len(s.places) == 0:
-			s.missing("")
+		case legacy && len(s.offsets) == 0:
+			s.replyPathMissing("")
 			return
-		case !old && !s.affordable():
+		case !legacy && !s.chargeReply():
 			return
 		}
-		if len(s.places) > 0 { // different paths may select the same value, too
+		if len(s.offsets) > 0 { // charge for each path, because different paths may select the same value
 			s.budget.Spend(document.Size(s.head(0)) / 32)
 		}
-		seen[string(s.text)] = true
+		seen[string(s.pathText)] = true
 		found = append(found, s)
 	}
-	if !s.budget.Legacy && !s.succeeded(s.budget.Err()) {
+	if !s.budget.Legacy && !s.check(s.budget.Err()) {
 		return
 	}
 	if o.format != formatString {
 		s.budget.Unlimit()
 		w.Array(len(found))
 		for _, s := range found {
-			w.Array(len(s.places))
-			for _, at := range s.places {
+			w.Array(len(s.offsets))
+			for _, at := range s.offsets {
 				s.writeValue(s.values, at, o.format, o.layout)
 			}
 		}
 		return
 	}
-	s.answerText(o.layout, func(p *document.Printer) {
+	s.replyText(o.layout, func(p *document.Printer) {
 		p.Byte('{')
 		for i := 0; i < len(found) && p.Next(i == 0, 1); i++ {
-			p.Name(found[i].text)
-			found[i].print(p, old, 1)
+			p.Name(found[i].pathText)
+			found[i].print(p, legacy, 1)
 		}
 		p.Line(0)
 		p.Byte('}')
 	})
 }
 
+// jsonMGet implements JSON.MGET key [key ...] path. The element for a missing key, or a key of another type, is null.
 func jsonMGet(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	s := selection{tx: tx, w: w, budget: newJSONBudget(tx)}
+	s := jsonSelection{tx: tx, w: w, budget: newJSONBudget(tx)}
 	if !s.parsePath((*document.Budget).ParseQuery, args[len(args)-1]) {
 		return
 	}
@@ -158,83 +161,87 @@ func jsonMGet(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		case !found || e.Kind != value.JSON:
 			w.Null()
 		case !s.open(e) || !s.find():
-		case s.path.Old && len(s.places) == 0:
+		case s.path.Old && len(s.offsets) == 0:
 			w.Null()
-		case s.path.Old || s.affordable():
-			s.answerText(document.Layout{}, func(p *document.Printer) { s.print(p, s.path.Old, 0) })
+		case s.path.Old || s.chargeReply():
+			s.replyText(document.Layout{}, func(p *document.Printer) { s.print(p, s.path.Old, 0) })
 		}
 		s.budget.Release()
 		tx.Recycle()
 	}
 }
 
-// jsonLen makes JSON.ARRLEN, JSON.OBJLEN and JSON.STRLEN. strict: an older path that selects nothing is an error that names the kind.
-func jsonLen(kind document.Kind, what string, strict bool) Handler {
+// jsonLenHandler returns the handler of JSON.ARRLEN, JSON.OBJLEN or JSON.STRLEN. kindName names kind in errors. If
+// strict is set, a legacy path without a value of that kind gets one error that covers both a missing path and a wrong
+// kind.
+func jsonLenHandler(kind document.Kind, kindName string, strict bool) Handler {
 	return func(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-		s, ok := choose(tx, args[1], pathOr(args, 2), w)
+		s, ok := selectPath(tx, args[1], pathOrRoot(args, 2), w)
 		switch {
 		case !ok:
 		case s.doc == nil && s.path.Old:
 			w.Null()
 		case s.doc == nil:
-			w.Error(noDocument)
+			w.Error(errNoDocument)
 		case strict || !s.path.Old:
-			s.each(isKind(kind), "not "+what, func(i int) { w.Int(int64(document.Len(s.head(i)))) })
-		case len(s.places) == 0 && kind == document.Object:
+			s.replyEach(isKind(kind), "not "+kindName, func(i int) { w.Int(int64(document.Len(s.head(i)))) })
+		case len(s.offsets) == 0 && kind == document.Object:
 			w.Null()
-		case len(s.places) == 0:
-			s.missing("")
+		case len(s.offsets) == 0:
+			s.replyPathMissing("")
 		case document.KindOf(s.head(0)) != kind:
-			w.Error(wrongKind(what, s.head(0)))
+			w.Error(wrongJSONKind(kindName, s.head(0)))
 		default:
 			w.Int(int64(document.Len(s.head(0))))
 		}
 	}
 }
 
-func wrongKind(wanted string, node []byte) string {
+// wrongJSONKind returns the error for a node that is not of the wanted kind.
+func wrongJSONKind(wanted string, node []byte) string {
 	return "WRONGTYPE wrong type of path value - expected " + wanted + " but found " + document.KindOf(node).String()
 }
 
 func jsonType(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	s, ok := choose(tx, args[1], pathOr(args, 2), w)
+	s, ok := selectPath(tx, args[1], pathOrRoot(args, 2), w)
 	if !ok {
 		return
 	}
-	if reply.Is3(w) { // which has room for several paths
+	if reply.Is3(w) { // RESP3 nests the reply, to allow for several paths
 		w.Array(1)
 	}
 	switch {
-	case s.doc == nil || s.path.Old && len(s.places) == 0:
+	case s.doc == nil || s.path.Old && len(s.offsets) == 0:
 		w.Null()
 	case s.path.Old:
 		w.BulkString(document.KindOf(s.head(0)).String())
 	default:
-		s.each(anyNode, "", func(i int) { w.BulkString(document.KindOf(s.head(i)).String()) })
+		s.replyEach(anyNode, "", func(i int) { w.BulkString(document.KindOf(s.head(i)).String()) })
 	}
 }
 
 func jsonObjKeys(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	s, ok := choose(tx, args[1], pathOr(args, 2), w)
+	s, ok := selectPath(tx, args[1], pathOrRoot(args, 2), w)
 	switch {
 	case !ok:
-	case s.path.Old && len(s.places) == 0:
+	case s.path.Old && len(s.offsets) == 0:
 		w.NullArray()
 	case s.doc == nil:
-		w.Error(noDocument)
+		w.Error(errNoDocument)
 	default:
-		s.first()
-		if !s.affordable() {
+		s.keepFirstIfLegacy()
+		if !s.chargeReply() {
 			return
 		}
-		s.each(isKind(document.Object), "not an object", func(i int) {
+		s.replyEach(isKind(document.Object), "not an object", func(i int) {
 			w.Array(document.Len(s.head(i)))
-			s.doc.Each(s.places[i], func(name []byte, _ int) { w.Bulk(name) })
+			s.doc.Each(s.offsets[i], func(name []byte, _ int) { w.Bulk(name) })
 		})
 	}
 }
 
-// jsonArrIndex is JSON.ARRINDEX key path value [start [stop]]. The stop is not searched; 0 and -1 … count from the end.
+// jsonArrIndex implements JSON.ARRINDEX key path value [start [stop]]. stop is exclusive; 0 means the end of the array,
+// and negative values count from the end.
 func jsonArrIndex(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	var bounds [2]int64
 	if len(args) > 6 {
@@ -251,24 +258,24 @@ func jsonArrIndex(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if !ok {
 		return
 	}
-	s, ok := choose(tx, args[1], args[2], w)
+	s, ok := selectPath(tx, args[1], args[2], w)
 	switch {
 	case !ok:
 		return
-	case s.doc == nil || s.path.Old && len(s.places) == 0:
-		s.missing("")
+	case s.doc == nil || s.path.Old && len(s.offsets) == 0:
+		s.replyPathMissing("")
 		return
 	case s.path.Old && document.KindOf(s.head(0)) != document.Array:
-		w.Error(wrongKind("array", s.head(0)))
+		w.Error(wrongJSONKind("array", s.head(0)))
 		return
 	}
-	s.first()
+	s.keepFirstIfLegacy()
 	defer s.charge(s.budget.Work)
-	indexes := make([]int32, len(s.places))
-	for i, at := range s.places {
+	indexes := make([]int32, len(s.offsets))
+	for i, at := range s.offsets {
 		if head := s.head(i); document.KindOf(head) == document.Array && s.budget.Spend(1) {
 			n := int64(document.Len(head))
-			from, to := min(bounds[0], max(n-1, 0)), bounds[1] // a start beyond the end is the last element
+			from, to := min(bounds[0], max(n-1, 0)), bounds[1] // a start beyond the end selects the last element
 			if from < 0 {
 				from = max(from+n, 0)
 			}
@@ -278,37 +285,38 @@ func jsonArrIndex(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			indexes[i] = int32(s.doc.Index(at, wanted, int(min(from, n)), int(min(to, n))))
 		}
 	}
-	s.each(isKind(document.Array), "", func(i int) { w.Int(int64(indexes[i])) })
+	s.replyEach(isKind(document.Array), "", func(i int) { w.Int(int64(indexes[i])) })
 }
 
 func jsonResp(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	s, ok := query(tx, args[1], pathOr(args, 2), w)
+	s, ok := selectQuery(tx, args[1], pathOrRoot(args, 2), w)
 	switch {
 	case !ok:
 	case s.doc == nil:
 		w.Null()
 	default:
-		s.first()
-		if s.affordable() {
-			s.each(anyNode, "", func(i int) { writeResp(w, s.values, s.places[i]) })
+		s.keepFirstIfLegacy()
+		if s.chargeReply() {
+			s.replyEach(anyNode, "", func(i int) { writeResp(w, s.values, s.offsets[i]) })
 		}
 	}
 }
 
+// jsonMemory implements JSON.DEBUG MEMORY. It replies with the encoded size of each selected value.
 func jsonMemory(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	s, ok := choose(tx, args[2], pathOr(args, 3), w)
+	s, ok := selectPath(tx, args[2], pathOrRoot(args, 3), w)
 	switch {
 	case !ok:
 	case s.doc == nil && s.path.Old:
 		w.Int(0)
 	case s.doc == nil:
 		w.Array(0)
-	case s.path.Old && len(s.places) == 0:
-		s.missing("")
+	case s.path.Old && len(s.offsets) == 0:
+		s.replyPathMissing("")
 	case s.path.Old:
 		w.Int(int64(document.Size(s.head(0))))
 	default:
-		s.each(anyNode, "", func(i int) { w.Int(int64(document.Size(s.head(i)))) })
+		s.replyEach(anyNode, "", func(i int) { w.Int(int64(document.Size(s.head(i)))) })
 	}
 }
 

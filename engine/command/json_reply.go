@@ -7,11 +7,13 @@ import (
 	"github.com/larder-db/larder/engine/value/document"
 )
 
-// maxBufferedJSON is the length up to which the text of a reply is built in memory. A longer one is printed twice: to learn its length, and to send it.
+// maxBufferedJSON is the maximum length of a reply text that is built in memory. A longer text is printed twice: once
+// to measure it, and once to send it.
 const maxBufferedJSON = 4 << 20
 
-// answerText answers with the JSON text that print writes, unless it is longer than a string may be.
-func (s *selection) answerText(l document.Layout, print func(p *document.Printer)) {
+// replyText replies with the JSON text that print produces, or with an error if the text exceeds the maximum string
+// length. print may be called twice.
+func (s *jsonSelection) replyText(l document.Layout, print func(p *document.Printer)) {
 	if s.w == reply.Discard {
 		return
 	}
@@ -20,7 +22,7 @@ func (s *selection) answerText(l document.Layout, print func(p *document.Printer
 	p := document.Printer{Layout: l, Flush: func([]byte) {}, FlushSize: maxBufferedJSON}
 	print(&p)
 	switch {
-	case !s.budget.Legacy && !s.succeeded(s.budget.Err()):
+	case !s.budget.Legacy && !s.check(s.budget.Err()):
 	case p.Len() > document.MostText:
 		s.w.Error("ERR the reply would be too long")
 	case p.Len() == len(p.Text):
@@ -35,72 +37,73 @@ func (s *selection) answerText(l document.Layout, print func(p *document.Printer
 	}
 }
 
-// printAll writes the selected values as a JSON array, at a level.
-func (s *selection) printAll(p *document.Printer, level int) {
+// printAll prints the selected values as a JSON array at the given indentation level.
+func (s *jsonSelection) printAll(p *document.Printer, level int) {
 	p.Byte('[')
-	for i, at := range s.places {
+	for i, at := range s.offsets {
 		if !p.Next(i == 0, level+1) {
 			return
 		}
 		p.Value(s.values, at, level+1)
 	}
-	if len(s.places) > 0 {
+	if len(s.offsets) > 0 {
 		p.Line(level)
 	}
 	p.Byte(']')
 }
 
-// print writes the value that an older path selects first, or all values of a JSONPath.
-func (s *selection) print(p *document.Printer, old bool, level int) {
-	if old {
-		p.Value(s.values, s.places[0], level)
+// print prints the first selected value if legacy is set, and otherwise an array of all selected values.
+func (s *jsonSelection) print(p *document.Printer, legacy bool, level int) {
+	if legacy {
+		p.Value(s.values, s.offsets[0], level)
 	} else {
 		s.printAll(p, level)
 	}
 }
 
-// affordable counts the work of replying with all selected values, of which a path may select each many times. It returns false if it has answered an error.
-func (s *selection) affordable() bool {
-	if len(s.places) < 2 || s.budget.Legacy {
+// chargeReply charges the budget for replying with all selected values, because a path may select the same value many
+// times. If the budget is exceeded, it writes the error and returns false.
+func (s *jsonSelection) chargeReply() bool {
+	if len(s.offsets) < 2 || s.budget.Legacy {
 		return true
 	}
 	defer s.charge(s.budget.Work)
-	for i := range s.places {
+	for i := range s.offsets {
 		if !s.budget.Spend(document.Size(s.head(i)) / 32) {
 			break
 		}
 	}
-	return s.succeeded(s.budget.Err())
+	return s.check(s.budget.Err())
 }
 
-// replyFormat is the option FORMAT of JSON.GET and JSON.ARRPOP.
+// replyFormat is the FORMAT option of JSON.GET and JSON.ARRPOP.
 type replyFormat int
 
 const (
 	formatString  replyFormat = iota // the whole reply is JSON text
 	formatStrings                    // each value is JSON text
-	formatExpand1                    // numbers, booleans and null have the types of RESP3; other values are JSON text
-	formatExpand                     // all values have the types of RESP3
+	formatExpand1                    // numbers, booleans and null use RESP3 types; other values are JSON text
+	formatExpand                     // all values use RESP3 types
 )
 
 var replyFormats = []string{"STRING", "STRINGS", "EXPAND1", "EXPAND"}
 
-// replyFormatArg reads a format other than the one that the command lacks. Otherwise it answers the error and returns false.
-func replyFormatArg(arg []byte, lacking replyFormat, w reply.Writer) (replyFormat, bool) {
+// replyFormatArg parses a FORMAT value other than unsupported. On failure it writes the error and returns false.
+func replyFormatArg(arg []byte, unsupported replyFormat, w reply.Writer) (replyFormat, bool) {
 	format := replyFormat(slices.IndexFunc(replyFormats, func(name string) bool { return isWord(arg, name) }))
-	if format < 0 || format == lacking {
+	if format < 0 || format == unsupported {
 		w.Error("ERR wrong reply format")
 		return 0, false
 	}
 	return format, true
 }
 
-// writeValue answers with one value in a format.
-func (s *selection) writeValue(t *document.Tree, at int, format replyFormat, l document.Layout) {
+// writeValue writes the value at offset at of t in the given format.
+func (s *jsonSelection) writeValue(t *document.Tree, at int, format replyFormat, l document.Layout) {
 	head := t.Head(at)
 	switch kind := document.KindOf(head); {
 	case format < formatExpand1 || format == formatExpand1 && kind >= document.String:
-		s.answerText(l, func(p *document.Printer) { p.Value(t, at, 0) })
+		s.replyText(l, func(p *document.Printer) { p.Value(t, at, 0) })
 	case kind == document.False || kind == document.True:
 		s.w.Bool(kind == document.True)
 	case kind == document.String:
@@ -119,6 +122,7 @@ func (s *selection) writeValue(t *document.Tree, at int, format replyFormat, l d
 	}
 }
 
+// writeJSONString writes the string at offset at of t as a bulk string. A long string is streamed.
 func writeJSONString(w reply.Writer, t *document.Tree, at int) {
 	if n := document.Len(t.Head(at)); n > maxBufferedJSON {
 		reply.BulkParts(w, n, t.Text(at))
@@ -127,7 +131,8 @@ func writeJSONString(w reply.Writer, t *document.Tree, at int) {
 	w.Bulk(document.Text(t.Node(at)))
 }
 
-// writeResp writes a value in the types of the protocol: an array begins with [, an object with {, and its names and values follow by turns.
+// writeResp writes a value in the format of JSON.RESP. An array becomes "[" followed by its elements, and an object
+// becomes "{" followed by alternating names and values.
 func writeResp(w reply.Writer, t *document.Tree, at int) {
 	switch head := t.Head(at); document.KindOf(head) {
 	case document.False, document.True:
@@ -152,7 +157,7 @@ func writeResp(w reply.Writer, t *document.Tree, at int) {
 	}
 }
 
-// writeNumber writes a number or null.
+// writeNumber writes an encoded number or null.
 func writeNumber(w reply.Writer, node []byte) {
 	switch document.KindOf(node) {
 	case document.Null:

@@ -11,88 +11,95 @@ import (
 	"github.com/larder-db/larder/engine/value/document"
 )
 
-// effortOfLooking is what a script pays for a value that a path looks at, in bytes of a string.
-const effortOfLooking = 8
+// costPerVisit is the script cost of visiting one JSON value or one Top-K item.
+const costPerVisit = 8
 
-// noDocument answers a command on a key that is not there.
-const noDocument = "ERR could not perform this operation on a key that doesn't exist"
+// errNoDocument is the reply of a JSON command that requires an existing key.
+const errNoDocument = "ERR could not perform this operation on a key that doesn't exist"
 
-// selection is what a path selects in the document of a key.
-type selection struct {
-	tx     *keyspace.Tx
-	w      reply.Writer
-	budget *document.Budget // of the whole command
-	key    []byte
-	expire int64
-	doc    *document.Tree // nil: the key is not there
-	text   []byte         // the path
-	path   *document.Path
-	values *document.Tree // doc, or the results of a projection
-	places []int          // offsets in values
+// jsonSelection holds the document at a key and the values that a path selects in it. Its methods write replies and
+// errors to w.
+type jsonSelection struct {
+	tx       *keyspace.Tx
+	w        reply.Writer
+	budget   *document.Budget // shared by the whole command
+	key      []byte
+	expire   int64          // the key's expiry, which is retained when the document is stored
+	doc      *document.Tree // nil if the key does not exist
+	pathText []byte         // the path as the client sent it
+	path     *document.Path
+	values   *document.Tree // doc, or the results of a projection
+	offsets  []int          // offsets of the selected values in values
 }
 
 var rootPath = []byte{'.'}
 
+// newJSONBudget returns the work and memory budget for one JSON command at the entry's feature level.
 func newJSONBudget(tx *keyspace.Tx) *document.Budget {
-	return &document.Budget{Legacy: tx.Level() < boundedValues}
+	return &document.Budget{Legacy: tx.Level() < levelBoundedValues}
 }
 
-// choose looks up a document and the places of a path. ok is false if it has answered an error.
-func choose(tx *keyspace.Tx, key, path []byte, w reply.Writer) (s selection, ok bool) {
-	return chooseBy((*document.Budget).ParsePath, tx, key, path, w)
+// selectPath looks up the document at key and evaluates path in it. A missing key is not an error; s.doc is then nil.
+// On failure selectPath writes the error and returns false.
+func selectPath(tx *keyspace.Tx, key, path []byte, w reply.Writer) (s jsonSelection, ok bool) {
+	return selectWith((*document.Budget).ParsePath, tx, key, path, w)
 }
 
-// query is choose for the commands that take projections too.
-func query(tx *keyspace.Tx, key, path []byte, w reply.Writer) (s selection, ok bool) {
-	return chooseBy((*document.Budget).ParseQuery, tx, key, path, w)
+// selectQuery is like selectPath, but also accepts projections.
+func selectQuery(tx *keyspace.Tx, key, path []byte, w reply.Writer) (s jsonSelection, ok bool) {
+	return selectWith((*document.Budget).ParseQuery, tx, key, path, w)
 }
 
 type pathParser func(b *document.Budget, text []byte) (*document.Path, error)
 
-func chooseBy(parse pathParser, tx *keyspace.Tx, key, path []byte, w reply.Writer) (s selection, ok bool) {
-	s = selection{tx: tx, w: w, budget: newJSONBudget(tx), key: key}
+// selectWith implements selectPath and selectQuery with the given parser.
+func selectWith(parse pathParser, tx *keyspace.Tx, key, path []byte, w reply.Writer) (s jsonSelection, ok bool) {
+	s = jsonSelection{tx: tx, w: w, budget: newJSONBudget(tx), key: key}
 	if !s.parsePath(parse, path) || !s.lookUp() {
 		return s, false
 	}
 	return s, s.doc == nil || s.find()
 }
 
-// pathOr is the argument at i, or the whole document.
-func pathOr(args [][]byte, i int) []byte {
+// pathOrRoot returns args[i], or the root path if there is no such argument.
+func pathOrRoot(args [][]byte, i int) []byte {
 	if len(args) > i {
 		return args[i]
 	}
 	return rootPath
 }
 
-// succeeded answers an error, if there is one.
-func (s *selection) succeeded(err error) bool {
+// check reports whether err is nil. Otherwise it writes err as the reply.
+func (s *jsonSelection) check(err error) bool {
 	if err != nil {
 		s.w.Error("ERR " + err.Error())
 	}
 	return err == nil
 }
 
-// charge counts the work since the budget stood at before toward a script's budget, and toward the replay time that triggers a checkpoint.
-func (s *selection) charge(before int) {
+// charge counts the work done since budget.Work equalled before toward a script's budget, and toward the replay time
+// that triggers a checkpoint.
+func (s *jsonSelection) charge(before int) {
 	work := s.budget.Work - before
 	s.tx.Work(work / stepsPerShortCommand)
 	if s.budget.Legacy {
-		s.tx.StriveMore(work * effortOfLooking)
+		s.tx.StriveMore(work * costPerVisit)
 	} else {
 		s.tx.Strive(work * bytesPerStep)
 	}
 }
 
-func (s *selection) parsePath(parse pathParser, text []byte) (ok bool) {
+// parsePath parses text into s.path. On failure it writes the error and returns false.
+func (s *jsonSelection) parsePath(parse pathParser, text []byte) (ok bool) {
 	defer s.charge(s.budget.Work)
 	var err error
-	s.text = text
+	s.pathText = text
 	s.path, err = parse(s.budget, text)
-	return s.succeeded(err)
+	return s.check(err)
 }
 
-func (s *selection) lookUp() (ok bool) {
+// lookUp opens the document at s.key, if the key exists. On failure it writes the error and returns false.
+func (s *jsonSelection) lookUp() (ok bool) {
 	e, found := s.tx.Get(s.tx.DB(), s.key)
 	if !found {
 		return true
@@ -104,8 +111,9 @@ func (s *selection) lookUp() (ok bool) {
 	return s.open(e)
 }
 
-// open opens the document of an entry. One that is not stored in pieces was checked when it was read from the disk.
-func (s *selection) open(e keyspace.Entry) (ok bool) {
+// open sets s.doc to the document in e, and returns false if the command cannot continue. A document that is not stored
+// in pieces was validated when it was read from disk.
+func (s *jsonSelection) open(e keyspace.Entry) (ok bool) {
 	s.expire = e.Expire
 	switch {
 	case !e.Long():
@@ -113,76 +121,80 @@ func (s *selection) open(e keyspace.Entry) (ok bool) {
 		return true
 	case !s.budget.Legacy:
 		s.doc = document.OpenPieces(s.tx.LongString(s.tx.DB(), s.key), s.budget)
-		return s.succeeded(s.budget.Err())
+		return s.check(s.budget.Err())
 	}
 	doc := s.tx.Whole(s.tx.DB(), s.key, e)
-	if doc == nil { // the transaction may not wait, and its reply is not used
+	if doc == nil { // the transaction cannot wait for the store, and its reply is discarded
 		return false
 	}
 	s.doc = document.Open(doc, s.budget)
-	return s.succeeded(document.Check(doc))
+	return s.check(document.Check(doc))
 }
 
-func (s *selection) find() (ok bool) {
+// find evaluates s.path in s.doc, and sets s.values and s.offsets. On failure it writes the error and returns false.
+func (s *jsonSelection) find() (ok bool) {
 	defer s.charge(s.budget.Work)
 	var err error
 	if s.path.IsProjection() {
-		s.values, s.places, err = s.doc.Project(s.path)
+		s.values, s.offsets, err = s.doc.Project(s.path)
 	} else {
 		s.values = s.doc
-		s.places, err = s.doc.Find(s.path)
+		s.offsets, err = s.doc.Find(s.path)
 	}
-	return s.succeeded(err)
+	return s.check(err)
 }
 
-// head is the beginning of the i-th value; see document.Tree.Head.
-func (s *selection) head(i int) []byte { return s.values.Head(s.places[i]) }
+// head returns the head of the i-th selected value; see document.Tree.Head.
+func (s *jsonSelection) head(i int) []byte { return s.values.Head(s.offsets[i]) }
 
-// plainPath is the path for an error, on one line.
-func (s *selection) plainPath() string {
+// printablePath returns the path for use in an error: truncated, valid UTF-8, and without control characters.
+func (s *jsonSelection) printablePath() string {
 	return strings.Map(func(r rune) rune {
 		if r < ' ' {
 			return ' '
 		}
 		return r
-	}, strings.ToValidUTF8(string(s.text[:min(len(s.text), 200)]), "?"))
+	}, strings.ToValidUTF8(string(s.pathText[:min(len(s.pathText), 200)]), "?"))
 }
 
-// missing answers that the path selects nothing, or, with what, nothing that fits.
-func (s *selection) missing(what string) {
-	if what != "" {
-		what = " or " + what
+// replyPathMissing writes the error that the path does not exist. If mismatch is not empty, the error names it as an
+// alternative cause, as in "or not an array".
+func (s *jsonSelection) replyPathMissing(mismatch string) {
+	if mismatch != "" {
+		mismatch = " or " + mismatch
 	}
-	s.w.Error("ERR Path '" + s.plainPath() + "' does not exist" + what)
+	s.w.Error("ERR Path '" + s.printablePath() + "' does not exist" + mismatch)
 }
 
-// fitting returns the selected places whose nodes fit, sorted and each once.
-func (s *selection) fitting(fits func(head []byte) bool) []int {
-	s.budget.Hold(8 * len(s.places))
-	return slices.DeleteFunc(document.Places(s.places), func(at int) bool { return !fits(s.doc.Head(at)) })
+// matchingOffsets returns the offsets of the selected values that satisfy fits, sorted and without duplicates.
+func (s *jsonSelection) matchingOffsets(fits func(head []byte) bool) []int {
+	s.budget.Hold(8 * len(s.offsets))
+	return slices.DeleteFunc(document.Places(s.offsets), func(at int) bool { return !fits(s.doc.Head(at)) })
 }
 
 func anyNode([]byte) bool { return true }
 
-// edit returns the document with changed places, which are sorted; nil: it has answered an error. Nothing is stored yet.
-func (s *selection) edit(places []int, op document.Operation) *document.Tree {
-	doc, wrong := s.editOrError(places, op)
-	if wrong != "" {
-		s.w.Error(wrong)
+// edit applies op at the sorted offsets and returns the new document, without storing it. On failure it writes the
+// error and returns nil.
+func (s *jsonSelection) edit(offsets []int, op document.Operation) *document.Tree {
+	doc, errMsg := s.editOrError(offsets, op)
+	if errMsg != "" {
+		s.w.Error(errMsg)
 	}
 	return doc
 }
 
-// prepare makes a document that is to be stored whole independent of the stored one. ok is false if it has answered an error.
-func (s *selection) prepare(doc *document.Tree) (_ *document.Tree, ok bool) {
+// prepare readies an edited document for store. If the document is small enough to be stored in one piece, prepare
+// copies it, so that it no longer refers to the stored one. On failure it writes the error and returns false.
+func (s *jsonSelection) prepare(doc *document.Tree) (_ *document.Tree, ok bool) {
 	if doc.CanCommit() && doc.Size() <= collection.LargeString {
 		doc = document.New(doc.Bytes(), s.budget)
 	}
-	return doc, s.budget.Legacy || s.succeeded(s.budget.Err())
+	return doc, s.budget.Legacy || s.check(s.budget.Err())
 }
 
-// store replaces the stored document with a prepared one. Neither may be read afterwards.
-func (s *selection) store(doc *document.Tree) {
+// store replaces the stored document with one that prepare returned. Neither may be read afterwards.
+func (s *jsonSelection) store(doc *document.Tree) {
 	tx := s.tx
 	s.budget.Unlimit()
 	if !doc.CanCommit() {
@@ -193,10 +205,10 @@ func (s *selection) store(doc *document.Tree) {
 	doc.Commit(tx.Lengthen(tx.DB(), s.key))
 }
 
-// apply changes places, lets answer reply while the old document can still be read, and stores the new one. It returns false if it has answered an error
-// instead.
-func (s *selection) apply(places []int, op document.Operation, answer func()) bool {
-	doc := s.edit(places, op)
+// apply applies op at the offsets, calls answer to write the reply while the old document is still readable, and stores
+// the new document. On failure it writes the error instead and returns false.
+func (s *jsonSelection) apply(offsets []int, op document.Operation, answer func()) bool {
+	doc := s.edit(offsets, op)
 	if doc == nil {
 		return false
 	}
@@ -210,7 +222,7 @@ func (s *selection) apply(places []int, op document.Operation, answer func()) bo
 	return true
 }
 
-// parseJSON reads a value that a client has given.
+// parseJSON parses a JSON argument and appends its encoding to dst. On failure it writes the error and returns false.
 func parseJSON(dst, text []byte, w reply.Writer) ([]byte, bool) {
 	node, err := document.Parse(dst, text)
 	if err != nil {
@@ -219,15 +231,17 @@ func parseJSON(dst, text []byte, w reply.Writer) ([]byte, bool) {
 	return node, err == nil
 }
 
-// each answers with an element for each place of a JSONPath, or with that of the last place where what fits. An older path without one is an error.
-func (s *selection) each(fits func(head []byte) bool, what string, answer func(i int)) {
-	if !s.budget.Legacy && !s.succeeded(s.budget.Err()) {
+// replyEach writes the reply for the selected values, and calls answer to write the result for a value that satisfies
+// fits. For a JSONPath, the reply is an array, with null for the other values. For a legacy path, it is the result for
+// the last value that satisfies fits; if there is none, replyEach calls replyPathMissing(mismatch).
+func (s *jsonSelection) replyEach(fits func(head []byte) bool, mismatch string, answer func(i int)) {
+	if !s.budget.Legacy && !s.check(s.budget.Err()) {
 		return
 	}
 	s.budget.Unlimit()
 	if !s.path.Old {
-		s.w.Array(len(s.places))
-		for i := range s.places {
+		s.w.Array(len(s.offsets))
+		for i := range s.offsets {
 			if fits(s.head(i)) {
 				answer(i)
 			} else {
@@ -236,22 +250,23 @@ func (s *selection) each(fits func(head []byte) bool, what string, answer func(i
 		}
 		return
 	}
-	for i := len(s.places) - 1; i >= 0; i-- {
+	for i := len(s.offsets) - 1; i >= 0; i-- {
 		if fits(s.head(i)) {
 			answer(i)
 			return
 		}
 	}
-	s.missing(what)
+	s.replyPathMissing(mismatch)
 }
 
-// first leaves the first place of an older path, which is the one that is read.
-func (s *selection) first() {
+// keepFirstIfLegacy reduces the selection of a legacy path to its first value, which is the one that reads return.
+func (s *jsonSelection) keepFirstIfLegacy() {
 	if s.path.Old {
-		s.places = s.places[:min(len(s.places), 1)]
+		s.offsets = s.offsets[:min(len(s.offsets), 1)]
 	}
 }
 
+// isKind returns a predicate that matches nodes of the given kind.
 func isKind(kind document.Kind) func([]byte) bool {
 	return func(node []byte) bool { return document.KindOf(node) == kind }
 }

@@ -11,9 +11,10 @@ import (
 	"github.com/larder-db/larder/engine/value/document"
 )
 
-// effortOfNarrowing is what a script pays for a byte of a value with the option FPHA, in bytes of a string.
-const effortOfNarrowing = 64
+// costPerNarrowedByte is the script cost of one byte of a value that JSON.SET converts for the FPHA option.
+const costPerNarrowedByte = 64
 
+// jsonSet implements JSON.SET key path value [NX | XX] [FPHA precision] [FORMAT format].
 func jsonSet(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	var onlyNew, onlyOld bool
 	precision := -1
@@ -25,9 +26,9 @@ func jsonSet(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 				w.Error("ERR invalid FPHA type")
 				return
 			}
-		case isWord(arg, "FORMAT") && i+1 < len(args) && tx.Level() >= exactModules:
+		case isWord(arg, "FORMAT") && i+1 < len(args) && tx.Level() >= levelExactModules:
 			i++
-			if !isWord(args[i], "JSON") && !isWord(args[i], "STRING") { // which mean the same
+			if !isWord(args[i], "JSON") && !isWord(args[i], "STRING") { // the two formats are equivalent
 				w.Error("ERR wrong format: only JSON and STRING are supported")
 				return
 			}
@@ -45,22 +46,23 @@ func jsonSet(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		return
 	}
 	if precision >= 0 {
-		tx.StriveMore(len(node) * effortOfNarrowing)
+		tx.StriveMore(len(node) * costPerNarrowedByte)
 		if p := document.Precisions[precision]; !p.Narrow(node) {
 			w.Error("ERR value out of range for " + p.Name)
 			return
 		}
 	}
-	if s, ok := choose(tx, args[1], args[2], w); ok {
-		s.answerSet(s.set(node, onlyNew, onlyOld))
+	if s, ok := selectPath(tx, args[1], args[2], w); ok {
+		s.storeAndReply(s.set(node, onlyNew, onlyOld))
 	}
 }
 
-// answerSet stores the result of set, and answers.
-func (s *selection) answerSet(doc *document.Tree, wrong string) {
+// storeAndReply takes the results of set. It writes the error if there is one, or null if doc is nil. Otherwise it
+// stores doc and replies OK.
+func (s *jsonSelection) storeAndReply(doc *document.Tree, errMsg string) {
 	switch {
-	case wrong != "":
-		s.w.Error(wrong)
+	case errMsg != "":
+		s.w.Error(errMsg)
 	case doc == nil:
 		s.w.Null()
 	default:
@@ -71,10 +73,11 @@ func (s *selection) answerSet(doc *document.Tree, wrong string) {
 	}
 }
 
-const indexOutOfRange = "ERR array index out of range"
+const errJSONIndex = "ERR array index out of range"
 
-// set returns the document with a value at the path's places; nil: nothing changes, or an error says why not.
-func (s *selection) set(node []byte, onlyNew, onlyOld bool) (doc *document.Tree, wrong string) {
+// set returns the document in which node replaces the selected values or, if there are none, is added as a new object
+// member. onlyNew and onlyOld are the NX and XX options. doc is nil if nothing changes or there is an error.
+func (s *jsonSelection) set(node []byte, onlyNew, onlyOld bool) (doc *document.Tree, errMsg string) {
 	switch {
 	case s.doc == nil && onlyOld:
 		return nil, ""
@@ -82,87 +85,88 @@ func (s *selection) set(node []byte, onlyNew, onlyOld bool) (doc *document.Tree,
 		return nil, "ERR new objects must be created at the root"
 	case s.doc == nil || s.path.IsRoot() && !onlyNew:
 		return document.New(node, s.budget), ""
-	case len(s.places) > 0 && onlyNew:
-		if _, _, ok := s.path.Parent(); !ok && !s.path.IsRoot() && s.path.IsStatic() && s.tx.Level() < exactModules {
-			return nil, indexOutOfRange
+	case len(s.offsets) > 0 && onlyNew:
+		if _, _, ok := s.path.Parent(); !ok && !s.path.IsRoot() && s.path.IsStatic() && s.tx.Level() < levelExactModules {
+			return nil, errJSONIndex
 		}
 		return nil, ""
-	case len(s.places) > 0:
-		return s.editOrError(s.fitting(anyNode), document.Replacing(node))
+	case len(s.offsets) > 0:
+		return s.editOrError(s.matchingOffsets(anyNode), document.Replacing(node))
 	case onlyOld:
 		return nil, ""
 	}
-	parents, name, wrong := s.parents(s.doc)
+	parents, name, errMsg := s.parents(s.doc)
 	if len(parents) == 0 {
-		return nil, wrong
+		return nil, errMsg
 	}
 	return s.editOrError(parents, document.Adding(name, node))
 }
 
-// editOrError is edit for a caller that answers the error.
-func (s *selection) editOrError(places []int, op document.Operation) (doc *document.Tree, wrong string) {
+// editOrError is like edit, but returns the error instead of writing it.
+func (s *jsonSelection) editOrError(offsets []int, op document.Operation) (doc *document.Tree, errMsg string) {
 	defer s.charge(s.budget.Work)
-	doc, err := s.doc.Edit(places, op)
+	doc, err := s.doc.Edit(offsets, op)
 	if err != nil {
 		return nil, "ERR " + err.Error()
 	}
 	return doc, ""
 }
 
-// parents finds the object to which the path can add a member, and returns that member's name.
-func (s *selection) parents(doc *document.Tree) (places []int, name []byte, wrong string) {
+// parents returns the offsets of the objects in doc to which the path can add a member, and the name of that member.
+func (s *jsonSelection) parents(doc *document.Tree) (offsets []int, name []byte, errMsg string) {
 	parent, name, ok := s.path.Parent()
 	switch {
 	case !s.path.IsStatic():
 		return nil, nil, "ERR Err wrong static path"
 	case !ok:
-		return nil, nil, indexOutOfRange
+		return nil, nil, errJSONIndex
 	}
-	places, err := doc.Find(parent)
+	offsets, err := doc.Find(parent)
 	if err != nil {
 		return nil, nil, "ERR " + err.Error()
 	}
-	return slices.DeleteFunc(places, func(at int) bool { return document.KindOf(doc.Head(at)) != document.Object }), name, ""
+	return slices.DeleteFunc(offsets, func(at int) bool { return document.KindOf(doc.Head(at)) != document.Object }), name, ""
 }
 
-// pendingDocument is a document that JSON.MSET changes.
+// pendingDocument is a document that JSON.MSET has edited but not yet stored.
 type pendingDocument struct {
-	selection
-	stored *document.Tree // before the command; nil: there was none
+	jsonSelection
+	stored *document.Tree // the document before the command; nil if there was none
 }
 
-// fitsStored reports whether the path could have been set before the command.
-func (d *pendingDocument) fitsStored() bool {
+// settableInStored reports whether the path could have been set in the document as it was before the command.
+func (d *pendingDocument) settableInStored() bool {
 	if d.stored == nil || d.path.IsRoot() {
 		return d.path.IsRoot()
 	}
-	places, _ := d.stored.Find(d.path) // the budget keeps an error
-	if len(places) == 0 {
-		places, _, _ = d.parents(d.stored)
+	offsets, _ := d.stored.Find(d.path) // the budget retains any error
+	if len(offsets) == 0 {
+		offsets, _, _ = d.parents(d.stored)
 	}
-	return len(places) > 0
+	return len(offsets) > 0
 }
 
-// setPending sets the path in the pending document. ok is false where the command has been answered.
+// setPending sets the current path to node in the pending document. If it returns false, it has written the command's
+// reply.
 func (d *pendingDocument) setPending(node []byte) (ok bool) {
-	exact := d.tx.Level() >= exactModules
-	if followsSource(d.tx) && !d.fitsStored() && d.budget.Err() == nil { // Redis has skipped this value, and set the others
+	exact := d.tx.Level() >= levelExactModules
+	if mimicsImportSource(d.tx) && !d.settableInStored() && d.budget.Err() == nil { // the source Redis skipped this value and set the others
 		return true
 	}
-	d.places = nil
+	d.offsets = nil
 	if d.doc != nil && !d.find() {
 		return false
 	}
-	doc, wrong := d.set(node, false, false)
+	doc, errMsg := d.set(node, false, false)
 	switch {
 	case doc != nil:
 		if d.doc != nil && !d.path.IsRoot() && !doc.HasSpans() {
-			d.budget.Work += doc.Size() / 64 // it was copied
+			d.budget.Work += doc.Size() / 64 // the document was copied
 		}
 		d.doc = doc
-	case exact && d.doc != d.stored && d.isMiss(wrong) && d.fitsStored(): // an earlier value has replaced the target
-	case wrong != "":
-		d.w.Error(wrong)
+	case exact && d.doc != d.stored && d.isPathMiss(errMsg) && d.settableInStored(): // an earlier triplet replaced the target
+	case errMsg != "":
+		d.w.Error(errMsg)
 		return false
 	case exact:
 		d.w.Null()
@@ -171,12 +175,14 @@ func (d *pendingDocument) setPending(node []byte) (ok bool) {
 	return true
 }
 
-// isMiss reports whether set has failed only because the path leads nowhere.
-func (s *selection) isMiss(wrong string) bool {
-	return wrong == "" || len(s.places) == 0 && (wrong == indexOutOfRange || !s.path.IsStatic())
+// isPathMiss reports whether set returned no document only because the path does not exist. errMsg is the error from
+// set.
+func (s *jsonSelection) isPathMiss(errMsg string) bool {
+	return errMsg == "" || len(s.offsets) == 0 && (errMsg == errJSONIndex || !s.path.IsStatic())
 }
 
-// jsonMSet is JSON.MSET key path value …: either all of them are set, or none. A path may lead into what an earlier one has set.
+// jsonMSet implements JSON.MSET key path value [key path value ...]. It sets either all values or none. A path may
+// refer to a value that an earlier triplet set.
 func jsonMSet(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if len(args)%3 != 1 {
 		w.Error("ERR wrong number of arguments for 'json.mset' command")
@@ -184,7 +190,7 @@ func jsonMSet(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 	documents := map[string]*pendingDocument{}
 	var order []*pendingDocument
-	next := selection{tx: tx, w: w, budget: newJSONBudget(tx)}
+	next := jsonSelection{tx: tx, w: w, budget: newJSONBudget(tx)}
 	for i := 1; i < len(args); i += 3 {
 		node, ok := parseJSON(nil, args[i+2], w)
 		if !ok || !next.parsePath((*document.Budget).ParsePath, args[i+1]) {
@@ -192,30 +198,30 @@ func jsonMSet(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		}
 		d := documents[string(args[i])]
 		if d == nil {
-			d = &pendingDocument{selection: next}
+			d = &pendingDocument{jsonSelection: next}
 			d.key = args[i]
 			if !d.lookUp() {
 				return
 			}
-			if len(args) > 4 && d.doc != nil { // many documents must not be copied at once
+			if len(args) > 4 && d.doc != nil { // avoid holding copies of many documents at once
 				d.doc.AvoidCopies()
 			}
 			d.stored = d.doc
 			documents[string(args[i])] = d
 			order = append(order, d)
 		}
-		d.path, d.text = next.path, next.text
+		d.path, d.pathText = next.path, next.pathText
 		if !d.setPending(node) {
 			return
 		}
 	}
-	if next.budget.Legacy || next.succeeded(next.budget.Err()) {
+	if next.budget.Legacy || next.check(next.budget.Err()) {
 		storePending(order)
 		w.Simple(reply.OK)
 	}
 }
 
-// storePending stores the documents that have changed. Storing one may move the others in memory, so each is opened again.
+// storePending stores the documents that changed. Storing one may move the others in memory, so each is reopened first.
 func storePending(documents []*pendingDocument) {
 	for _, d := range documents {
 		if d.doc == d.stored {
@@ -236,29 +242,33 @@ func storePending(documents []*pendingDocument) {
 	}
 }
 
+// jsonMerge implements JSON.MERGE key path patch.
 func jsonMerge(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	patch, ok := parseJSON(nil, args[3], w)
 	if !ok {
 		return
 	}
-	s, ok := choose(tx, args[1], args[2], w)
+	s, ok := selectPath(tx, args[1], args[2], w)
 	switch {
 	case !ok:
-	case followsSource(tx) && (len(s.places) == 0 || document.KindOf(patch) == document.Null): // Redis stores these nulls
-		s.answerSet(s.set(patch, false, false))
-	case len(s.places) > 0:
-		s.answerSet(s.editOrError(s.fitting(anyNode), document.Merging(s.budget, patch)))
-	default: // a missing value becomes the patch, without its nulls
-		s.answerSet(s.set(document.Merge(nil, nil, patch), false, false))
+	// Redis stores the nulls in these cases
+	case mimicsImportSource(tx) && (len(s.offsets) == 0 || document.KindOf(patch) == document.Null):
+		s.storeAndReply(s.set(patch, false, false))
+	case len(s.offsets) > 0:
+		s.storeAndReply(s.editOrError(s.matchingOffsets(anyNode), document.Merging(s.budget, patch)))
+	default: // a missing value is set to the patch without its nulls
+		s.storeAndReply(s.set(document.Merge(nil, nil, patch), false, false))
 	}
 }
 
+// jsonDel implements JSON.DEL and JSON.FORGET. It replies with the number of values deleted, not counting values nested
+// in others.
 func jsonDel(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	s, ok := choose(tx, args[1], pathOr(args, 2), w)
+	s, ok := selectPath(tx, args[1], pathOrRoot(args, 2), w)
 	if !ok {
 		return
 	}
-	if len(s.places) == 0 {
+	if len(s.offsets) == 0 {
 		w.Int(0)
 		return
 	}
@@ -268,8 +278,8 @@ func jsonDel(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Int(1)
 		return
 	}
-	places := s.doc.Outermost(s.fitting(anyNode))
-	doc := s.edit(places, document.Removing())
+	offsets := s.doc.Outermost(s.matchingOffsets(anyNode))
+	doc := s.edit(offsets, document.Removing())
 	if doc == nil {
 		return
 	}
@@ -279,51 +289,54 @@ func jsonDel(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 	s.store(doc)
 	tx.Tell(tx.DB(), s.key, keyspace.Event{Class: keyspace.ClassModule, Name: "json.del"})
-	if emptied { // the key goes with the last element or member, as with other collections
+	if emptied { // as with other collections, an empty key is deleted
 		tx.Delete(tx.DB(), s.key)
 		tx.Tell(tx.DB(), s.key, keyspace.Deleted)
 	}
-	w.Int(int64(len(places)))
+	w.Int(int64(len(offsets)))
 }
 
+// jsonClear implements JSON.CLEAR. It replies with the number of values cleared.
 func jsonClear(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	s, ok := choose(tx, args[1], pathOr(args, 2), w)
+	s, ok := selectPath(tx, args[1], pathOrRoot(args, 2), w)
 	if !ok {
 		return
 	}
 	if s.doc == nil {
-		w.Error(noDocument)
+		w.Error(errNoDocument)
 		return
 	}
-	places := s.doc.Outermost(s.fitting(document.Clearable))
-	if len(places) > 0 {
-		s.apply(places, document.Clearing(), func() { w.Int(int64(len(places))) })
-	} else if s.budget.Legacy || s.succeeded(s.budget.Err()) {
+	offsets := s.doc.Outermost(s.matchingOffsets(document.Clearable))
+	if len(offsets) > 0 {
+		s.apply(offsets, document.Clearing(), func() { w.Int(int64(len(offsets))) })
+	} else if s.budget.Legacy || s.check(s.budget.Err()) {
 		w.Int(0)
 	}
 }
 
-// change applies an operation to the selected values that fit. result answers for each, and gets the head of the value before the change.
-func (s *selection) change(fits func(head []byte) bool, what string, op document.Operation, result func(old []byte)) {
+// applyAndReply applies op to the selected values that satisfy fits, and replies as replyEach does. result writes the
+// result for one value, and receives the head of that value before the change.
+func (s *jsonSelection) applyAndReply(fits func(head []byte) bool, mismatch string, op document.Operation, result func(old []byte)) {
 	if s.doc == nil {
-		s.w.Error(noDocument)
+		s.w.Error(errNoDocument)
 		return
 	}
-	answer := func() { s.each(fits, what, func(i int) { result(s.head(i)) }) }
-	if places := s.fitting(fits); len(places) > 0 {
-		s.apply(places, op, answer)
+	answer := func() { s.replyEach(fits, mismatch, func(i int) { result(s.head(i)) }) }
+	if offsets := s.matchingOffsets(fits); len(offsets) > 0 {
+		s.apply(offsets, op, answer)
 	} else {
 		answer()
 	}
 }
 
-// grownBy answers with the length of a value that has grown by n.
-func (s *selection) grownBy(n int) func(old []byte) {
+// replyLenPlus returns a result function for applyAndReply that writes the old length plus n.
+func (s *jsonSelection) replyLenPlus(n int) func(old []byte) {
 	return func(old []byte) { s.w.Int(int64(document.Len(old) + n)) }
 }
 
-// nodes reads the values that a client adds to an array.
-func nodes(args [][]byte, w reply.Writer) (list []byte, ok bool) {
+// parseJSONValues parses each argument as JSON and returns the concatenated encodings. On failure it writes the error
+// and returns false.
+func parseJSONValues(args [][]byte, w reply.Writer) (list []byte, ok bool) {
 	for _, arg := range args {
 		if list, ok = parseJSON(list, arg, w); !ok {
 			return nil, false
@@ -333,13 +346,13 @@ func nodes(args [][]byte, w reply.Writer) (list []byte, ok bool) {
 }
 
 func jsonArrAppend(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	list, ok := nodes(args[3:], w)
+	list, ok := parseJSONValues(args[3:], w)
 	if !ok {
 		return
 	}
-	if s, ok := choose(tx, args[1], args[2], w); ok {
+	if s, ok := selectPath(tx, args[1], args[2], w); ok {
 		op := document.Inserting(s.budget, list, len(args)-3, func(length int) int { return length })
-		s.change(isKind(document.Array), "not an array", op, s.grownBy(len(args)-3))
+		s.applyAndReply(isKind(document.Array), "not an array", op, s.replyLenPlus(len(args)-3))
 	}
 }
 
@@ -348,11 +361,11 @@ func jsonArrInsert(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if !ok {
 		return
 	}
-	list, ok := nodes(args[4:], w)
+	list, ok := parseJSONValues(args[4:], w)
 	if !ok {
 		return
 	}
-	s, ok := choose(tx, args[1], args[2], w)
+	s, ok := selectPath(tx, args[1], args[2], w)
 	if !ok {
 		return
 	}
@@ -362,13 +375,13 @@ func jsonArrInsert(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		}
 		return int(index)
 	}
-	for i := range s.places {
+	for i := range s.offsets {
 		if head := s.head(i); document.KindOf(head) == document.Array && uint(position(document.Len(head))) > uint(document.Len(head)) {
 			w.Error("ERR index out of bounds")
 			return
 		}
 	}
-	s.change(isKind(document.Array), "not an array", document.Inserting(s.budget, list, len(args)-4, position), s.grownBy(len(args)-4))
+	s.applyAndReply(isKind(document.Array), "not an array", document.Inserting(s.budget, list, len(args)-4, position), s.replyLenPlus(len(args)-4))
 }
 
 func jsonArrTrim(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
@@ -386,19 +399,19 @@ func jsonArrTrim(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		}
 		return 0, 0
 	}
-	if s, ok := choose(tx, args[1], args[2], w); ok {
-		s.change(isKind(document.Array), "not an array", document.Trimming(s.budget, bounds), func(old []byte) {
+	if s, ok := selectPath(tx, args[1], args[2], w); ok {
+		s.applyAndReply(isKind(document.Array), "not an array", document.Trimming(s.budget, bounds), func(old []byte) {
 			from, to := bounds(document.Len(old))
 			w.Int(int64(to - from))
 		})
 	}
 }
 
-// jsonArrPop is JSON.ARRPOP key [FORMAT format] [path [index]]. An index beyond an end means the element at that end. Redis refuses FORMAT in RESP2.
-// Larder cannot, since replicas do not know the client's protocol.
+// jsonArrPop implements JSON.ARRPOP key [FORMAT format] [path [index]]. An index out of range selects the nearest end.
+// Redis rejects FORMAT in RESP2. Larder cannot, because replicas do not know the client's protocol version.
 func jsonArrPop(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	rest, format, ok := args[2:], formatStrings, true
-	if len(rest) > 1 && isWord(rest[0], "FORMAT") && tx.Level() >= exactModules {
+	if len(rest) > 1 && isWord(rest[0], "FORMAT") && tx.Level() >= levelExactModules {
 		if format, ok = replyFormatArg(rest[1], formatString, w); !ok {
 			return
 		}
@@ -410,7 +423,7 @@ func jsonArrPop(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			index = -1 // as in Redis
 		}
 	}
-	s, ok := choose(tx, args[1], pathOr(rest, 0), w)
+	s, ok := selectPath(tx, args[1], pathOrRoot(rest, 0), w)
 	switch {
 	case !ok:
 		return
@@ -418,7 +431,7 @@ func jsonArrPop(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Error("Legacy paths are supported only with FORMAT STRINGS")
 		return
 	case s.doc == nil:
-		w.Error(noDocument)
+		w.Error(errNoDocument)
 		return
 	}
 	position := func(length int) int {
@@ -427,15 +440,15 @@ func jsonArrPop(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		}
 		return int(min(index, int64(length)-1))
 	}
-	places := s.fitting(func(head []byte) bool { return document.KindOf(head) == document.Array && document.Len(head) > 0 })
-	if !s.budget.Hold(16 * len(places)) {
-		s.succeeded(s.budget.Err())
+	offsets := s.matchingOffsets(func(head []byte) bool { return document.KindOf(head) == document.Array && document.Len(head) > 0 })
+	if !s.budget.Hold(16 * len(offsets)) {
+		s.check(s.budget.Err())
 		return
 	}
-	popped := make([]document.Ref, len(places))
+	popped := make([]document.Ref, len(offsets))
 	answer := func() {
-		s.each(isKind(document.Array), "not an array", func(i int) {
-			if at, ok := slices.BinarySearch(places, s.places[i]); ok {
+		s.replyEach(isKind(document.Array), "not an array", func(i int) {
+			if at, ok := slices.BinarySearch(offsets, s.offsets[i]); ok {
 				s.writeValue(popped[at].Tree, popped[at].Offset, format, document.Layout{})
 			} else {
 				w.Null()
@@ -443,15 +456,15 @@ func jsonArrPop(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		})
 	}
 	switch {
-	case len(places) == 0:
+	case len(offsets) == 0:
 		answer()
-	case len(places) == len(s.places) || s.affordable(): // an array that is selected twice is answered twice
-		s.apply(places, document.Popping(s.budget, popped, position), answer)
+	case len(offsets) == len(s.offsets) || s.chargeReply(): // an array that is selected twice appears twice in the reply
+		s.apply(offsets, document.Popping(s.budget, popped, position), answer)
 	}
 }
 
 func jsonToggle(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	s, ok := choose(tx, args[1], args[2], w)
+	s, ok := selectPath(tx, args[1], args[2], w)
 	if !ok {
 		return
 	}
@@ -459,7 +472,7 @@ func jsonToggle(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	op := document.Rewriting(func(dst []byte, _ int, old []byte) []byte {
 		return append(dst, old[0]^byte(document.True^document.False))
 	})
-	s.change(isBool, "not a bool", op, func(old []byte) {
+	s.applyAndReply(isBool, "not a bool", op, func(old []byte) {
 		switch now := document.KindOf(old) == document.False; {
 		case s.path.Old:
 			w.BulkString(strconv.FormatBool(now))
@@ -485,10 +498,10 @@ func jsonStrAppend(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		return
 	}
 	if document.KindOf(more) != document.String {
-		w.Error(wrongKind("string", more))
+		w.Error(wrongJSONKind("string", more))
 		return
 	}
-	if s, ok := choose(tx, args[1], path, w); ok {
-		s.change(isKind(document.String), "not a string", document.Extending(document.Text(more)), s.grownBy(document.Len(more)))
+	if s, ok := selectPath(tx, args[1], path, w); ok {
+		s.applyAndReply(isKind(document.String), "not a string", document.Extending(document.Text(more)), s.replyLenPlus(document.Len(more)))
 	}
 }

@@ -8,23 +8,23 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 )
 
-// The commands on keys whatever they hold. Walking the key space, serialized values, introspection, whole databases
-// and times to live have files of their own.
+// keyCommands operate on keys of any type. The commands for scanning, serialization, introspection, whole databases and
+// TTLs have their own files.
 var keyCommands = []Command{
 	{
 		Name: "COPY", Arity: -3, Flags: Write | DenyOOM, Grows: GrowsByKeys, Keys: twoKeys(RO|Access, OW|Update), Do: copyKey,
-		Group: "generic", Since: "6.2.0", Summary: "Stores what a key holds under a second key as well.",
+		Group: "generic", Since: "6.2.0", Summary: "Copies the value of a key to another key.",
 		Syntax: "source destination [DB destination-db] [REPLACE]", Complexity: "O(N)",
 	},
 	{
 		Name: "DEL", Arity: -2, Flags: Write, Keys: allKeys(RM | Delete), Do: del,
-		Group: "generic", Since: "1.0.0", Summary: "Removes keys and counts those that were there.",
+		Group: "generic", Since: "1.0.0", Summary: "Deletes keys and returns the number deleted.",
 		Syntax: "key...", Complexity: "O(N)",
 		Tips: []string{"request_policy:multi_shard", "response_policy:agg_sum"},
 	},
 	{
 		Name: "EXISTS", Arity: -2, Flags: ReadOnly | Fast, Keys: allKeys(RO), Do: exists,
-		Group: "generic", Since: "1.0.0", Summary: "Counts those of the keys named that exist, repetitions included.",
+		Group: "generic", Since: "1.0.0", Summary: "Counts how many of the given keys exist. A repeated key counts each time.",
 		Syntax: "key...", Complexity: "O(N)",
 		Tips: []string{"request_policy:multi_shard", "response_policy:agg_sum"},
 	},
@@ -35,37 +35,37 @@ var keyCommands = []Command{
 	},
 	{
 		Name: "RENAME", Arity: 3, Flags: Write, Keys: twoKeys(RW|Access|Delete, OW|Update), Do: rename,
-		Group: "generic", Since: "1.0.0", Summary: "Gives a key another name, in place of what had it.",
+		Group: "generic", Since: "1.0.0", Summary: "Renames a key, overwriting the destination if it exists.",
 		Syntax: "key newkey", Complexity: "O(1)",
 	},
 	{
 		Name: "RENAMENX", Arity: 3, Flags: Write | Fast, Keys: twoKeys(RW|Access|Delete, OW|Insert), Do: renameNX,
-		Group: "generic", Since: "1.0.0", Summary: "Gives a key another name unless that is taken.",
+		Group: "generic", Since: "1.0.0", Summary: "Renames a key unless the destination exists.",
 		Syntax: "key newkey", Complexity: "O(1)",
 	},
 	{
 		Name: "TOUCH", Arity: -2, Flags: ReadOnly | Fast, Keys: allKeys(RO), Do: touch,
-		Group: "generic", Since: "3.2.1", Summary: "Counts as a use of keys, and says how many of them exist.",
+		Group: "generic", Since: "3.2.1", Summary: "Updates the last access time of keys and returns how many exist.",
 		Syntax: "key...", Complexity: "O(N)",
 		Tips: []string{"request_policy:multi_shard", "response_policy:agg_sum"},
 	},
 	{
 		Name: "TYPE", Arity: 2, Flags: ReadOnly | Fast, Keys: oneKey(RO), Do: typeOf,
-		Group: "generic", Since: "1.0.0", Summary: "Names the kind of value that a key holds.",
+		Group: "generic", Since: "1.0.0", Summary: "Returns the data type of a key.",
 		Syntax: "key", Complexity: "O(1)",
 	},
 	{
 		Name: "UNLINK", Arity: -2, Flags: Write | Fast, Keys: allKeys(RM | Delete), Do: del,
-		Group: "generic", Since: "4.0.0", Summary: "Removes keys and leaves the freeing of memory for later.",
+		Group: "generic", Since: "4.0.0", Summary: "Deletes keys. Equivalent to DEL.",
 		Syntax: "key...", Complexity: "O(N)",
 		Tips: []string{"request_policy:multi_shard", "response_policy:agg_sum"},
 	},
 }
 
-// sameObject refuses to move or copy a key onto itself.
-const sameObject = "ERR source and destination objects are the same"
+// errSameObject is the reply to moving or copying a key onto itself.
+const errSameObject = "ERR source and destination objects are the same"
 
-// twoKeys is a source at position 1 and a destination at position 2.
+// twoKeys returns the specifications of two keys at positions 1 and 2.
 func twoKeys(source, destination KeyUse) []KeySpec {
 	return []KeySpec{
 		{First: 1, Last: 1, Step: 1, Use: source},
@@ -108,7 +108,7 @@ func touch(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 }
 
 func typeOf(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	e, _ := tx.PeekHead(tx.DB(), args[1]) // the zero kind is "none"
+	e, _ := tx.PeekHead(tx.DB(), args[1]) // a missing key has the zero kind, "none"
 	w.Simple(e.Kind.String())
 }
 
@@ -131,7 +131,7 @@ func renameNX(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	switch {
 	case !ok:
 		w.Error(reply.NoSuchKey)
-	case taken: // by the source itself, perhaps
+	case taken: // includes renaming a key to itself
 		w.Int(0)
 	default:
 		renameKey(tx, source, destination)
@@ -139,7 +139,7 @@ func renameNX(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 }
 
-// renameKey gives a key that exists another name.
+// renameKey renames an existing key, overwrites the destination, and emits the events.
 func renameKey(tx *keyspace.Tx, source, destination []byte) {
 	tx.Move(tx.DB(), source, tx.DB(), destination)
 	tx.Tell(tx.DB(), source, eventRenameFrom)
@@ -165,7 +165,7 @@ func copyKey(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 	source, destination := args[1], args[2]
 	if to == tx.DB() && string(source) == string(destination) {
-		w.Error(sameObject)
+		w.Error(errSameObject)
 		return
 	}
 	tx.TellMisses(false)
@@ -188,7 +188,7 @@ func moveKey(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		return
 	}
 	if to == tx.DB() {
-		w.Error(sameObject)
+		w.Error(errSameObject)
 		return
 	}
 	_, taken := tx.Peek(to, key)
@@ -202,8 +202,8 @@ func moveKey(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	w.Int(1)
 }
 
-// rangeArg reads an integer from lowest to highest; where it is none, it answers the error and returns false.
-func rangeArg(w reply.Writer, arg []byte, lowest, highest int64) (n int64, ok bool) {
+// intInRangeArg parses an integer in [lowest, highest]. On failure it writes the error and returns false.
+func intInRangeArg(w reply.Writer, arg []byte, lowest, highest int64) (n int64, ok bool) {
 	n, ok = intArg(w, arg)
 	if ok && (n < lowest || n > highest) {
 		w.Error("ERR value is out of range, value must between " +
@@ -213,8 +213,9 @@ func rangeArg(w reply.Writer, arg []byte, lowest, highest int64) (n int64, ok bo
 	return n, ok
 }
 
-// quoted is a client's bytes as an error shows them: up to the first NUL, without line breaks.
-func quoted(arg []byte) string {
+// sanitizeForError returns an argument for use in an error reply: cut at the first NUL, with line breaks replaced by
+// spaces.
+func sanitizeForError(arg []byte) string {
 	s, _, _ := strings.Cut(string(arg), "\x00")
 	return strings.NewReplacer("\r", " ", "\n", " ").Replace(s)
 }

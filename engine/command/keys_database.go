@@ -7,7 +7,7 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 )
 
-// The commands on whole databases.
+// databaseCommands operate on whole databases.
 var databaseCommands = []Command{
 	{
 		Name: "DBSIZE", Arity: 1, Flags: ReadOnly | Fast, Do: dbSize,
@@ -16,19 +16,19 @@ var databaseCommands = []Command{
 	},
 	{
 		Name: "FLUSHALL", Arity: -1, Flags: Write | TouchesAll, Do: flushAll,
-		Group: "server", Since: "1.0.0", Summary: "Removes every key of every database.",
+		Group: "server", Since: "1.0.0", Summary: "Deletes all keys in all databases.",
 		Syntax: "[async{ASYNC@4.0.0|SYNC@6.2.0}]", Complexity: "O(N)",
 		Extra: "keyspace dangerous", Tips: []string{"request_policy:all_shards", "response_policy:all_succeeded"},
 	},
 	{
 		Name: "FLUSHDB", Arity: -1, Flags: Write | TouchesAll, Do: flushDB,
-		Group: "server", Since: "1.0.0", Summary: "Removes every key of the selected database.",
+		Group: "server", Since: "1.0.0", Summary: "Deletes all keys in the selected database.",
 		Syntax: "[async{ASYNC@4.0.0|SYNC@6.2.0}]", Complexity: "O(N)",
 		Extra: "keyspace dangerous", Tips: []string{"request_policy:all_shards", "response_policy:all_succeeded"},
 	},
 	{
 		Name: "SWAPDB", Arity: 3, Flags: Write | Fast | TouchesAll, Do: swapDB,
-		Group: "server", Since: "4.0.0", Summary: "Exchanges two databases, for all clients at once.",
+		Group: "server", Since: "4.0.0", Summary: "Swaps the contents of two databases for all clients.",
 		Syntax: "index1 index2", Complexity: "O(N)",
 		Extra: "keyspace dangerous",
 	},
@@ -38,9 +38,9 @@ func dbSize(tx *keyspace.Tx, _ [][]byte, w reply.Writer) {
 	w.Int(tx.Len(tx.DB()))
 }
 
-// flushArgs checks the way of flushing. Both ways are the same here: the keys are gone at once, and their memory is
-// freed in the background.
-func flushArgs(args [][]byte, w reply.Writer) bool {
+// checkFlushArgs validates the optional ASYNC or SYNC argument, and writes the error if it is invalid. The two modes
+// are equivalent: the keys disappear immediately, and their memory is freed in the background.
+func checkFlushArgs(args [][]byte, w reply.Writer) bool {
 	if len(args) == 1 || len(args) == 2 && (isWord(args[1], "ASYNC") || isWord(args[1], "SYNC")) {
 		return true
 	}
@@ -49,7 +49,7 @@ func flushArgs(args [][]byte, w reply.Writer) bool {
 }
 
 func flushDB(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	if !flushArgs(args, w) {
+	if !checkFlushArgs(args, w) {
 		return
 	}
 	tx.Flush(tx.DB())
@@ -57,7 +57,7 @@ func flushDB(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 }
 
 func flushAll(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	if !flushArgs(args, w) {
+	if !checkFlushArgs(args, w) {
 		return
 	}
 	tx.FlushAll()
@@ -65,16 +65,16 @@ func flushAll(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 }
 
 func swapDB(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	a, ok := swapArg(w, args[1], "ERR invalid first DB index")
+	a, ok := swapDBArg(w, args[1], "ERR invalid first DB index")
 	if !ok {
 		return
 	}
-	b, ok := swapArg(w, args[2], "ERR invalid second DB index")
+	b, ok := swapDBArg(w, args[2], "ERR invalid second DB index")
 	if !ok {
 		return
 	}
-	most := databasesFor(args[0])
-	if a < 0 || a >= most || b < 0 || b >= most {
+	limit := databasesFor(args[0])
+	if a < 0 || a >= limit || b < 0 || b >= limit {
 		w.Error(reply.DBOutOfRange)
 		return
 	}
@@ -84,7 +84,8 @@ func swapDB(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	w.Simple(reply.OK)
 }
 
-func swapArg(w reply.Writer, arg []byte, msg string) (n int64, ok bool) {
+// swapDBArg parses a database number of SWAPDB as a 32-bit integer. On failure it writes msg and returns false.
+func swapDBArg(w reply.Writer, arg []byte, msg string) (n int64, ok bool) {
 	n, ok = intArgOr(w, arg, msg)
 	if ok && (n < math.MinInt32 || n > math.MaxInt32) {
 		w.Error(msg)

@@ -11,27 +11,27 @@ import (
 	"github.com/larder-db/larder/engine/value/rdb"
 )
 
-// The commands that take values out and in as Redis serializes them.
+// dumpCommands serialize and deserialize values in Redis's RDB format.
 var dumpCommands = []Command{
 	{
 		Name: "DUMP", Arity: 2, Flags: ReadOnly | LongRead, Keys: oneKey(RO | Access), Do: dump,
-		Group: "generic", Since: "2.6.0", Summary: "Returns what a key holds in Redis's serialized form.",
+		Group: "generic", Since: "2.6.0", Summary: "Serializes the value of a key in Redis's format, for RESTORE.",
 		Syntax: "key", Complexity: "O(N)",
 		Tips: []string{"nondeterministic_output"},
 	},
 	{
 		Name: "RESTORE", Arity: -4, Flags: Write | DenyOOM, Grows: GrowsByPayload, Keys: oneKey(OW | Update), Do: restore,
-		Group: "generic", Since: "2.6.0", Summary: "Creates a key from what DUMP returned.", Extra: "dangerous",
+		Group: "generic", Since: "2.6.0", Summary: "Creates a key from a DUMP payload.", Extra: "dangerous",
 		Syntax: restoreSyntax, Complexity: "O(N)",
 	},
 	{
 		Name: "RESTORE-ASKING", Arity: -4, Flags: Write | DenyOOM | Asking, Keys: oneKey(OW | Update), Do: restore,
-		Group: "server", Since: "3.0.0", Summary: "RESTORE, as MIGRATE on a node of Redis Cluster sends it.", Extra: "keyspace dangerous",
+		Group: "server", Since: "3.0.0", Summary: "Creates a key from a DUMP payload. Variant of RESTORE that MIGRATE sends in Redis Cluster.", Extra: "keyspace dangerous",
 		Syntax: restoreSyntax, Complexity: "O(N)",
 	},
 }
 
-const wrongPayload = "ERR DUMP payload version or checksum are wrong"
+const errBadPayload = "ERR DUMP payload version or checksum are wrong"
 
 const restoreSyntax = "key ttl serialized-value [REPLACE@3.0.0] [ABSTTL@5.0.0] [IDLETIME seconds@5.0.0] [FREQ frequency@5.0.0]"
 
@@ -47,7 +47,7 @@ func dump(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		}
 		return
 	}
-	payload, err := rdb.AppendDump(nil, objectUnder(tx, tx.DB(), args[1], e))
+	payload, err := rdb.AppendDump(nil, objectAt(tx, tx.DB(), args[1], e))
 	if err != nil {
 		w.Error("ERR " + err.Error())
 		return
@@ -55,10 +55,11 @@ func dump(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	w.Bulk(payload)
 }
 
-// maxCompressedDump is the length up to which DUMP joins a long string in order to compress it, in bytes.
+// maxCompressedDump is the maximum length in bytes of a long string that DUMP reads into one buffer in order to
+// compress it.
 const maxCompressedDump = 8 << 20
 
-// dumpLarge writes the payload of a large value without building it in the heap.
+// dumpLarge replies with the payload of a large value without building it on the heap.
 func dumpLarge(tx *keyspace.Tx, key []byte, e keyspace.Entry, w reply.Spooler) error {
 	payload, size := w.NewSection(), 0
 	defer payload.Reset()
@@ -69,7 +70,7 @@ func dumpLarge(tx *keyspace.Tx, key []byte, e keyspace.Entry, w reply.Spooler) e
 	var err error
 	switch streams := e.Long() && e.Kind != value.TDigest && tx.LongString(tx.DB(), key).Len() > maxCompressedDump; {
 	case !streams:
-		err = rdb.WriteDump(objectUnder(tx, tx.DB(), key, e), write)
+		err = rdb.WriteDump(objectAt(tx, tx.DB(), key, e), write)
 	case e.Kind == value.String:
 		s := tx.LongString(tx.DB(), key)
 		rdb.WriteStringDump(s.Len(), s.Range(0, s.Len()), write)
@@ -85,26 +86,27 @@ func dumpLarge(tx *keyspace.Tx, key []byte, e keyspace.Entry, w reply.Spooler) e
 	return nil
 }
 
-// dumpModule writes the payload of a JSON document, filter or sketch that is stored in pieces.
+// dumpModule passes to write the payload of a JSON document, filter or sketch that is stored in pieces.
 func dumpModule(tx *keyspace.Tx, key []byte, kind value.Kind, write func(part []byte)) error {
 	s := tx.LongString(tx.DB(), key)
 	if kind != value.JSON {
-		return rdb.WriteSketchDump(kind, &valueBytes{text: text{tx: tx, kind: kind, key: key, long: s, found: true}}, write)
+		return rdb.WriteSketchDump(kind, &sketchStore{stringView: stringView{tx: tx, kind: kind, key: key, long: s, found: true}}, write)
 	}
 	var budget document.Budget
 	budget.Unlimit()
 	return errors.Join(rdb.WriteDocumentDump(document.OpenPieces(s, &budget), write), budget.Err())
 }
 
-// Packed is a read of one key, as DUMP is one, that hands over what another server needs for RESTORE: the payload, and when the key
-// ends, Unix milliseconds, or 0. It does not call take for a key that is not there.
+// Packed returns a read-only command that serializes one key for RESTORE on another server. Instead of replying, the
+// command calls take with the payload and the key's expiry in Unix milliseconds, or 0 for none. It does not call take
+// if the key does not exist.
 func Packed(take func(payload []byte, expire int64)) *Command {
 	return &Command{Name: "DUMP", Arity: 2, Flags: ReadOnly | LongRead, Keys: oneKey(RO | Access), Do: func(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		e, ok := tx.Get(tx.DB(), args[1])
 		if !ok {
 			return
 		}
-		payload, err := rdb.AppendOldDump(nil, objectUnder(tx, tx.DB(), args[1], e))
+		payload, err := rdb.AppendOldDump(nil, objectAt(tx, tx.DB(), args[1], e))
 		if err != nil {
 			w.Error("ERR " + err.Error())
 			return
@@ -113,37 +115,40 @@ func Packed(take func(payload []byte, expire int64)) *Command {
 	}}
 }
 
-// restoreOptions are what may follow RESTORE's payload.
+// restoreOptions are the options of RESTORE.
 type restoreOptions struct {
 	replace, absolute bool
-	idle              int64 // seconds, -1: not given
-	freq              int64 // -1: not given
+	idle              int64 // IDLETIME in seconds; -1 if absent
+	freq              int64 // -1 if absent
 }
 
+// restore implements RESTORE and RESTORE-ASKING. The entry's feature level determines which payloads it accepts.
 func restore(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	parse := rdb.ParseDump
 	switch {
-	case tx.Level() >= laterPayloads:
+	case tx.Level() >= levelRedis8Payloads:
 		parse = rdb.ParseAnyDump
-	case tx.Level() >= recountedStreams:
+	case tx.Level() >= levelRecountedStreams:
 		parse = rdb.ParseDumpRecounted
 	}
 	restoreObject(tx, args, func(payload []byte) (rdb.Object, error) {
 		o, err := parse(payload)
-		if later := o.Kind > value.Stream || o.Kind == value.Set && o.Timed != nil; err == nil && later && tx.Level() < restoredDocuments {
+		if later := o.Kind > value.Stream || o.Kind == value.Set && o.Timed != nil; err == nil && later && tx.Level() < levelRestoreModules {
 			return o, rdb.ErrFormat
 		}
 		return o, err
 	}, w)
 }
 
-// restoreUntimed is RESTORE as it was before it took what Redis 7.4 has written.
-func restoreUntimed(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
+// restoreRejectingPayload is RESTORE with every payload rejected for its version. It replays calls with a Redis 7.4
+// payload that older releases logged.
+func restoreRejectingPayload(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	restoreObject(tx, args, func([]byte) (rdb.Object, error) { return rdb.Object{}, rdb.ErrFooter }, w)
 }
 
+// restoreObject implements RESTORE with the given payload parser.
 func restoreObject(tx *keyspace.Tx, args [][]byte, parse func([]byte) (rdb.Object, error), w reply.Writer) {
-	o, ok := restoreArgs(args[4:], w)
+	o, ok := parseRestoreOptions(args[4:], w)
 	if !ok {
 		return
 	}
@@ -163,7 +168,7 @@ func restoreObject(tx *keyspace.Tx, args [][]byte, parse func([]byte) (rdb.Objec
 	}
 	object, err := parse(args[3])
 	if errors.Is(err, rdb.ErrFooter) {
-		w.Error(wrongPayload)
+		w.Error(errBadPayload)
 		return
 	}
 	if err != nil {
@@ -171,11 +176,11 @@ func restoreObject(tx *keyspace.Tx, args [][]byte, parse func([]byte) (rdb.Objec
 		return
 	}
 	if ttl != 0 && !o.absolute {
-		if ttl > math.MaxInt64-tx.Now() && tx.Level() >= longLives {
+		if ttl > math.MaxInt64-tx.Now() && tx.Level() >= levelTTLOverflow {
 			w.Error("ERR invalid expire time in 'restore' command")
 			return
 		}
-		ttl += tx.Now() // at earlier levels it wraps around to the past, as in Redis 7
+		ttl += tx.Now() // below levelTTLOverflow, this may wrap around to the past, as in Redis 7
 	}
 	over := false
 	if ttl != 0 {
@@ -188,7 +193,7 @@ func restoreObject(tx *keyspace.Tx, args [][]byte, parse func([]byte) (rdb.Objec
 		w.Simple(reply.OK)
 		return
 	}
-	if taken { // what is known of the old value's use goes with it
+	if taken { // discard the old value's access statistics
 		tx.Delete(tx.DB(), key)
 	}
 	putObject(tx, tx.DB(), key, object, ttl)
@@ -199,8 +204,8 @@ func restoreObject(tx *keyspace.Tx, args [][]byte, parse func([]byte) (rdb.Objec
 	w.Simple(reply.OK)
 }
 
-// restoreArgs reads the options; where they are wrong, it answers the error and returns false.
-func restoreArgs(args [][]byte, w reply.Writer) (o restoreOptions, ok bool) {
+// parseRestoreOptions parses the arguments after the payload. On failure it writes the error and returns false.
+func parseRestoreOptions(args [][]byte, w reply.Writer) (o restoreOptions, ok bool) {
 	o.idle, o.freq = -1, -1
 	for i := 0; i < len(args); i++ {
 		switch more := i+1 < len(args); {
@@ -234,7 +239,7 @@ func restoreArgs(args [][]byte, w reply.Writer) (o restoreOptions, ok bool) {
 	return o, true
 }
 
-// idleMillis turns seconds into milliseconds and stays within 64 bits; a negative number stays one.
+// idleMillis converts seconds to milliseconds, saturating instead of overflowing. A negative value stays negative.
 func idleMillis(seconds int64) int64 {
 	return min(seconds, math.MaxInt64/1000) * 1000
 }

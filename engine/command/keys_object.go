@@ -5,32 +5,32 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 )
 
-// The commands that tell how a value is held.
+// objectCommands report how a value is stored and used.
 var objectCommands = []Command{
 	{
 		Name: "MEMORY", Arity: -2,
-		Group: "server", Since: "4.0.0", Summary: "Commands that tell where memory goes.",
+		Group: "server", Since: "4.0.0", Summary: "Groups the commands that report memory usage.",
 		Sub: []Command{
 			{
-				Name: "USAGE", Arity: -3, Flags: ReadOnly, Keys: keyOfSub(RO), Do: memoryUsage,
-				Group: "server", Since: "4.0.0", Summary: "Returns the number of bytes that a key and its value take up in memory.",
+				Name: "USAGE", Arity: -3, Flags: ReadOnly, Keys: subcommandKey(RO), Do: memoryUsage,
+				Group: "server", Since: "4.0.0", Summary: "Returns the memory usage of a key and its value in bytes.",
 				Syntax: "key [SAMPLES count]", Complexity: "O(N)",
 			},
 		},
 	},
 	{
 		Name: "OBJECT", Arity: -2,
-		Group: "generic", Since: "2.2.3", Summary: "Commands that tell how a value is held.",
+		Group: "generic", Since: "2.2.3", Summary: "Groups the commands that inspect the internals of a key.",
 		Sub: []Command{
 			{
-				Name: "ENCODING", Arity: 3, Flags: ReadOnly, Keys: keyOfSub(RO), Do: objectEncoding,
-				Group: "generic", Since: "2.2.3", Summary: "Names the layout of a key's value.",
+				Name: "ENCODING", Arity: 3, Flags: ReadOnly, Keys: subcommandKey(RO), Do: objectEncoding,
+				Group: "generic", Since: "2.2.3", Summary: "Returns the name of the encoding of a key's value.",
 				Syntax: "key", Complexity: "O(1)",
 				Tips: []string{"nondeterministic_output"},
 			},
 			{
-				Name: "FREQ", Arity: 3, Flags: ReadOnly, Keys: keyOfSub(RO), Do: objectFreq,
-				Group: "generic", Since: "4.0.0", Summary: "Returns the logarithmic counter of a key's uses.",
+				Name: "FREQ", Arity: 3, Flags: ReadOnly, Keys: subcommandKey(RO), Do: objectFreq,
+				Group: "generic", Since: "4.0.0", Summary: "Returns the logarithmic access frequency counter of a key.",
 				Syntax: "key", Complexity: "O(1)",
 				Tips: []string{"nondeterministic_output"},
 			},
@@ -40,14 +40,14 @@ var objectCommands = []Command{
 				Complexity: "O(1)",
 			},
 			{
-				Name: "IDLETIME", Arity: 3, Flags: ReadOnly, Keys: keyOfSub(RO), Do: objectIdleTime,
-				Group: "generic", Since: "2.2.3", Summary: "Returns the seconds since a key's last use.",
+				Name: "IDLETIME", Arity: 3, Flags: ReadOnly, Keys: subcommandKey(RO), Do: objectIdleTime,
+				Group: "generic", Since: "2.2.3", Summary: "Returns the number of seconds since a key was last accessed.",
 				Syntax: "key", Complexity: "O(1)",
 				Tips: []string{"nondeterministic_output"},
 			},
 			{
-				Name: "REFCOUNT", Arity: 3, Flags: ReadOnly, Keys: keyOfSub(RO), Do: objectRefCount,
-				Group: "generic", Since: "2.2.3", Summary: "Returns the number of references to a key's value.",
+				Name: "REFCOUNT", Arity: 3, Flags: ReadOnly, Keys: subcommandKey(RO), Do: objectRefCount,
+				Group: "generic", Since: "2.2.3", Summary: "Returns the reference count of a key's value, which is always 1.",
 				Syntax: "key", Complexity: "O(1)",
 				Tips: []string{"nondeterministic_output"},
 			},
@@ -55,8 +55,8 @@ var objectCommands = []Command{
 	},
 }
 
-// keyOfSub is a single key after a subcommand.
-func keyOfSub(use KeyUse) []KeySpec {
+// subcommandKey returns the specification of a single key that follows a subcommand name.
+func subcommandKey(use KeyUse) []KeySpec {
 	return []KeySpec{{First: 2, Last: 2, Step: 1, Use: use}}
 }
 
@@ -66,7 +66,7 @@ func memoryUsage(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			w.Error(reply.Syntax)
 			return
 		}
-		samples, ok := intArg(w, args[i+1]) // what they would estimate is known here
+		samples, ok := intArg(w, args[i+1]) // validated but unused: the exact size is known
 		if !ok {
 			return
 		}
@@ -75,7 +75,7 @@ func memoryUsage(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			return
 		}
 	}
-	tx.TellMisses(false) // a look at a key's encoding is no miss
+	tx.TellMisses(false) // introspection does not count as a key miss
 	bytes, ok := tx.MemoryUsage(tx.DB(), args[2])
 	if !ok {
 		w.Null()
@@ -90,7 +90,7 @@ func objectRefCount(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Null()
 		return
 	}
-	w.Int(1) // no value is shared
+	w.Int(1) // values are never shared
 }
 
 func objectIdleTime(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
@@ -99,7 +99,7 @@ func objectIdleTime(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	case !ok:
 		w.Null()
 	case tx.LFUPolicy():
-		w.Error("ERR An LFU maxmemory policy is selected, idle time not tracked. " + policySwitch)
+		w.Error("ERR An LFU maxmemory policy is selected, idle time not tracked. " + policySwitchNote)
 	default:
 		w.Int(idle / 1000)
 	}
@@ -111,13 +111,13 @@ func objectFreq(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	case !ok:
 		w.Null()
 	case !tx.LFUPolicy():
-		w.Error("ERR An LFU maxmemory policy is not selected, access frequency not tracked. " + policySwitch)
+		w.Error("ERR An LFU maxmemory policy is not selected, access frequency not tracked. " + policySwitchNote)
 	default:
 		w.Int(int64(freq))
 	}
 }
 
-const policySwitch = "Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust."
+const policySwitchNote = "Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust."
 
 // objectHelpLines is the reply of OBJECT HELP.
 var objectHelpLines = []string{

@@ -9,38 +9,38 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 )
 
-// The commands that walk the key space.
+// scanCommands iterate over the keyspace.
 var scanCommands = []Command{
 	{
 		Name: "KEYS", Arity: 2, Flags: ReadOnly | LongRead, Do: keys,
-		Group: "generic", Since: "1.0.0", Summary: "Lists all keys that match a pattern.",
+		Group: "generic", Since: "1.0.0", Summary: "Returns all keys that match a glob pattern.",
 		Syntax: "pattern", Complexity: "O(N)",
 		Extra: "dangerous", Tips: []string{"request_policy:all_shards", "nondeterministic_output_order"},
 	},
 	{
 		Name: "RANDOMKEY", Arity: 1, Flags: ReadOnly, Do: randomKey,
-		Group: "generic", Since: "1.0.0", Summary: "Returns a key chosen at random.",
+		Group: "generic", Since: "1.0.0", Summary: "Returns a random key of the selected database.",
 		Complexity: "O(1)", Tips: []string{"request_policy:all_shards", "response_policy:special", "nondeterministic_output"},
 	},
 	{
 		Name: "SCAN", Arity: -2, Flags: ReadOnly, Do: scan,
-		Group: "generic", Since: "2.8.0", Summary: "Lists keys in steps, each from the cursor that the last one returned.",
+		Group: "generic", Since: "2.8.0", Summary: "Iterates over the keys of the selected database with a cursor.",
 		Syntax: "cursor [MATCH pattern] [COUNT count] [TYPE type@6.0.0]", Complexity: "O(N)",
 		Tips: []string{"nondeterministic_output", "request_policy:special", "response_policy:special"},
 	},
 }
 
 const (
-	// defaultScan is how many keys SCAN visits unless told.
-	defaultScan = 10
-	// mostScan bounds how many it visits whatever it is told, so that one call cannot hold up a loop. COUNT is a
-	// hint: a client goes on with the cursor anyway.
-	mostScan = 10_000
-	// keysStep is how many keys KEYS visits at a time.
-	keysStep = 1_000
+	// defaultScanCount is the number of keys that SCAN visits if COUNT is absent.
+	defaultScanCount = 10
+	// maxScanCount caps COUNT, so that one call cannot stall an event loop. COUNT is only a hint, and the client
+	// continues from the cursor.
+	maxScanCount = 10_000
+	// keysBatchSize is the number of keys that KEYS visits in one scan step.
+	keysBatchSize = 1_000
 )
 
-// keyList gathers keys, or members, during a walk, which lends them only.
+// keyList collects copies of keys or members during a scan, whose slices are valid only in the callback.
 type keyList struct {
 	bytes []byte
 	ends  []int
@@ -51,7 +51,7 @@ func (l *keyList) add(key []byte) {
 	l.ends = append(l.ends, len(l.bytes))
 }
 
-// all are the keys in the order in which they were added.
+// all iterates over the keys in insertion order.
 func (l *keyList) all(yield func(key []byte) bool) {
 	from := 0
 	for _, end := range l.ends {
@@ -62,7 +62,7 @@ func (l *keyList) all(yield func(key []byte) bool) {
 	}
 }
 
-// reply answers with an array of the keys.
+// reply writes the keys as an array.
 func (l *keyList) reply(w reply.Writer) {
 	w.Array(len(l.ends))
 	for key := range l.all {
@@ -70,22 +70,24 @@ func (l *keyList) reply(w reply.Writer) {
 	}
 }
 
-// replyList answers with an array of the list's elements.
+// replyList writes the elements of found as an array.
 func replyList(found *reply.List, w reply.Writer) {
 	w.Array(found.Len())
 	found.Flush()
 }
 
-// replyScan answers a step of SCAN or its kin: the cursor to go on from, and what was found.
+// replyScan writes the reply of SCAN, HSCAN, SSCAN or ZSCAN: the next cursor and the elements found.
 func replyScan(found *reply.List, next uint64, w reply.Writer) {
 	w.Array(2)
 	w.BulkString(strconv.FormatUint(next, 10))
 	replyList(found, w)
 }
 
-// keyPattern is a compiled MATCH: nil takes every key, the empty one among them, which no pattern but * itself does.
+// keyPattern is a glob pattern. nil stands for "*" and matches every name, including the empty name, which no other
+// pattern matches.
 type keyPattern []byte
 
+// newKeyPattern returns the pattern for a KEYS or MATCH argument.
 func newKeyPattern(arg []byte) keyPattern {
 	if string(arg) == "*" {
 		return nil
@@ -97,12 +99,12 @@ func newKeyPattern(arg []byte) keyPattern {
 }
 
 func keys(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	match := newMatching(tx, newKeyPattern(args[1]))
+	match := newGlobMatcher(tx, newKeyPattern(args[1]))
 	found := reply.NewList(w)
 	defer found.Close()
 	for cursor := uint64(0); ; {
-		cursor = tx.Scan(tx.DB(), cursor, keysStep, func(key []byte, _ keyspace.Entry) {
-			if match.has(key) {
+		cursor = tx.Scan(tx.DB(), cursor, keysBatchSize, func(key []byte, _ keyspace.Entry) {
+			if match.matches(key) {
 				found.Add(key)
 			}
 		})
@@ -110,7 +112,7 @@ func keys(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			break
 		}
 	}
-	if !match.fails(w) {
+	if !match.replyIfFailed(w) {
 		replyList(&found, w)
 	}
 }
@@ -127,51 +129,51 @@ func randomKey(tx *keyspace.Tx, _ [][]byte, w reply.Writer) {
 func scan(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	cursor, ok := cursorArg(args[1])
 	if !ok {
-		w.Error(invalidCursor)
+		w.Error(errInvalidCursor)
 		return
 	}
-	o, ok := parseScanOptions(tx, w, args[2:], ofKeys)
+	o, ok := parseScanOptions(tx, w, args[2:], scanKeys)
 	if !ok {
 		return
 	}
 	found := reply.NewList(w)
 	defer found.Close()
-	match := newMatching(tx, o.pattern)
-	next := match.walk(cursor, o.count, func(cursor uint64, count int) uint64 {
+	match := newGlobMatcher(tx, o.pattern)
+	next := match.scan(cursor, o.count, func(cursor uint64, count int) uint64 {
 		return tx.Scan(tx.DB(), cursor, count, func(key []byte, e keyspace.Entry) {
-			if match.has(key) && (o.kind == nil || bytes.EqualFold(o.kind, []byte(e.Kind.String()))) {
+			if match.matches(key) && (o.kind == nil || bytes.EqualFold(o.kind, []byte(e.Kind.String()))) {
 				found.Add(key)
 			}
 		})
 	})
-	if !match.fails(w) {
+	if !match.replyIfFailed(w) {
 		replyScan(&found, next, w)
 	}
 }
 
-const invalidCursor = "ERR invalid cursor"
+const errInvalidCursor = "ERR invalid cursor"
 
-// scanned is what SCAN or one of its kin walks over. Each option is for some of them.
-type scanned int
+// scanTarget identifies a scan command, which determines the options that are accepted.
+type scanTarget int
 
 const (
-	ofKeys    scanned = iota // SCAN
-	ofFields                 // HSCAN
-	ofMembers                // SSCAN
-	ofScored                 // ZSCAN
+	scanKeys scanTarget = iota // SCAN
+	scanHash                   // HSCAN
+	scanSet                    // SSCAN
+	scanZSet                   // ZSCAN
 )
 
-// scanOptions are what may follow the cursor of SCAN and its kin.
+// scanOptions are the options of SCAN, HSCAN, SSCAN and ZSCAN.
 type scanOptions struct {
 	count    int
 	pattern  keyPattern
-	kind     []byte // TYPE of SCAN; nil: any
+	kind     []byte // TYPE of SCAN; nil matches any type
 	noValues bool   // NOVALUES of HSCAN, NOSCORES of ZSCAN
 }
 
-// parseScanOptions reads the options of a walk. Where they are wrong, it answers the error and returns false.
-func parseScanOptions(tx *keyspace.Tx, w reply.Writer, args [][]byte, of scanned) (o scanOptions, ok bool) {
-	o.count = defaultScan
+// parseScanOptions parses the arguments after the cursor. On failure it writes the error and returns false.
+func parseScanOptions(tx *keyspace.Tx, w reply.Writer, args [][]byte, target scanTarget) (o scanOptions, ok bool) {
+	o.count = defaultScanCount
 	for len(args) > 0 {
 		took := 2
 		switch more := len(args) > 1; {
@@ -184,19 +186,19 @@ func parseScanOptions(tx *keyspace.Tx, w reply.Writer, args [][]byte, of scanned
 				w.Error(reply.Syntax)
 				return o, false
 			}
-			o.count = int(min(count, mostScan))
+			o.count = int(min(count, maxScanCount))
 		case more && isWord(args[0], "MATCH"):
 			o.pattern = newKeyPattern(args[1])
-		case more && of == ofKeys && isWord(args[0], "TYPE"):
+		case more && target == scanKeys && isWord(args[0], "TYPE"):
 			o.kind = args[1]
 		case isWord(args[0], "NOVALUES"):
-			if of != ofFields {
+			if target != scanHash {
 				w.Error("ERR NOVALUES option can only be used in HSCAN")
 				return o, false
 			}
 			o.noValues, took = true, 1
-		case isWord(args[0], "NOSCORES") && tx.Level() >= withoutScores:
-			if of != ofScored {
+		case isWord(args[0], "NOSCORES") && tx.Level() >= levelNoScores:
+			if target != scanZSet {
 				w.Error("ERR NOSCORES option can only be used in ZSCAN")
 				return o, false
 			}
@@ -210,8 +212,8 @@ func parseScanOptions(tx *keyspace.Tx, w reply.Writer, args [][]byte, of scanned
 	return o, true
 }
 
-// cursorArg reads a cursor as strtoul does, which is what Redis takes: a sign may lead, nothing at all is 0, and a
-// NUL ends it. White space may not lead.
+// cursorArg parses a cursor like Redis, which uses strtoul: a sign is allowed, the empty string is 0, and a NUL ends
+// the number. Leading white space is rejected.
 func cursorArg(arg []byte) (cursor uint64, ok bool) {
 	if i := bytes.IndexByte(arg, 0); i >= 0 {
 		arg = arg[:i]

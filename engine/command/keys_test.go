@@ -145,7 +145,7 @@ func TestKeyPositions(t *testing.T) {
 	row := func(specs ...KeySpec) *Command { return &Command{Keys: specs} }
 	keyword := row(KeySpec{Keyword: "STREAMS", From: 1, Last: -1, Step: 1, Limit: 2})
 	backwards := row(KeySpec{First: 3, Last: 3, Step: 1}, KeySpec{Keyword: "KEYS", From: -2, Last: -1, Step: 1})
-	sort := row(sortKeys...)
+	sort := row(sortKeySpecs...)
 	for _, c := range []struct {
 		row  *Command
 		line string
@@ -196,7 +196,7 @@ func TestKeyPositions(t *testing.T) {
 }
 
 func TestQuotedIsOneLine(t *testing.T) {
-	if got := quoted([]byte("a\r\nb\x00c")); got != "a  b" {
+	if got := sanitizeForError([]byte("a\r\nb\x00c")); got != "a  b" {
 		t.Errorf("%s", strconv.Quote(got))
 	}
 }

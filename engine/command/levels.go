@@ -1,59 +1,67 @@
 package command
 
-// The feature levels since which commands behave as in current versions of Redis (keyspace.Tx.Level).
+// Each constant is the feature level at which a change in behavior took effect (see keyspace.Tx.Level). Log entries
+// with a lower level replay with the old behavior.
 const (
-	// strictArguments: BITCOUNT, BITPOS, LPOS, XADD and XSETID check their arguments as Redis 7.2 does.
-	strictArguments = 2
-	// idleConsumers: XREADGROUP, XCLAIM and XAUTOCLAIM create a consumer even if there is nothing for it.
-	idleConsumers = 2
-	// withoutScores: ZSCAN knows NOSCORES.
-	withoutScores = 2
-	// recountedStreams: RESTORE takes a stream whose payload has another number of entries than it says.
-	recountedStreams = 2
-	// repeatsAreFree: a key that a command names again is not looked at again, where that changes nothing.
-	repeatsAreFree = 2
-	// unifiedDenials: scripts get the sentences of Redis 7.2 on what their user may not do.
-	unifiedDenials = 2
-	// shortScores: ZSCAN writes the scores of small sorted sets with the fewest digits, as other commands do; scripts get all scores so.
-	shortScores = 2
-	// packedKinds: OBJECT ENCODING calls small lists and small sets listpacks.
-	packedKinds = 2
-	// restoredDocuments: RESTORE takes JSON documents, filters, sketches, and sets whose members have deadlines.
-	restoredDocuments = 3
-	// countedSets: ZUNION, ZINTER and their kin know AGGREGATE COUNT.
-	countedSets = 3
-	// boundedReads: XREAD and XREADGROUP know MAXCOUNT, MAXSIZE and CLAIM.
-	boundedReads = 3
-	// knownMessages: XADD knows IDMP and IDMPAUTO.
-	knownMessages = 3
-	// releasedEntries: RESTORE knows which entries of a stream were released by XNACK.
-	releasedEntries = 3
-	// laterPayloads: RESTORE takes payloads of Redis 8 and Valkey 9.
-	laterPayloads = 3
-	// longLives: RESTORE refuses a time to live that ends beyond the numbers.
-	longLives = 3
-	// skippedEntries: a group that reads beyond deleted entries has read those, too, and none has read more than there were, as since Redis 8.0.
-	skippedEntries = 3
-	// boundedPops: SPOP copies the members that remain only if they are few.
-	boundedPops = 4
-	// namedDiskLimit: the error that a script gets for a write beyond maxdisk names maxdisk.
-	namedDiskLimit = 4
-	// moreBitOps: BITOP knows DIFF, DIFF1, ANDOR and ONE.
-	moreBitOps = 3
-	// laterCommands: the log may have commands of the generation firstLater, and scripts see them.
-	laterCommands = 3
-	// boundedValues: JSON commands, filters, sketches, BITOP and LCS limit their CPU time and memory, and long values are read and changed piece by piece.
-	boundedValues = 4
-	// exactModules: commands on JSON documents, filters and sketches accept the arguments that Redis 8.8 accepts, and reply as it does.
-	exactModules = 4
-	// loggedBudgets: a script runs under the budget in its options, and its memory limit counts only the memory that it still holds.
-	loggedBudgets = 4
-	// scriptsMayWait: scripts may call WAIT and WAITAOF.
-	scriptsMayWait = 4
-	// unbalancedStreams: XREAD and XREADGROUP have the errors of Redis 8 for a missing ID. Scripts can read error texts.
-	unbalancedStreams = 4
-	// redis8Checks: XDELEX, XACKDEL, XCFGSET, XNACK and INCREX make the checks of Redis 8.8, in its order.
-	redis8Checks = 4
-	// hashOrderProbes: in scripts too, ZINTER, ZDIFF and their kin read their first source in the order of its hashes, which changes the effort.
-	hashOrderProbes = 4
+	// levelStrictArguments: BITCOUNT, BITPOS, LPOS, XADD and XSETID validate their arguments as Redis 7.2 does.
+	levelStrictArguments = 2
+	// levelIdleConsumers: XREADGROUP, XCLAIM and XAUTOCLAIM create the consumer even if it receives no entries.
+	levelIdleConsumers = 2
+	// levelNoScores: ZSCAN accepts NOSCORES.
+	levelNoScores = 2
+	// levelRecountedStreams: RESTORE accepts a stream payload whose declared entry count is wrong.
+	levelRecountedStreams = 2
+	// levelSkipRepeatedKeys: a key that a command names repeatedly is read again only if that affects the result.
+	levelSkipRepeatedKeys = 2
+	// levelUnifiedDenials: scripts get the ACL error texts of Redis 7.2.
+	levelUnifiedDenials = 2
+	// levelShortScores: ZSCAN formats the scores of small sorted sets with the fewest digits, like other commands.
+	// Scripts get all scores in that format.
+	levelShortScores = 2
+	// levelListpackEncodings: OBJECT ENCODING reports small lists and small sets as listpack.
+	levelListpackEncodings = 2
+	// levelRestoreModules: RESTORE accepts JSON documents, filters, sketches, and sets with member TTLs.
+	levelRestoreModules = 3
+	// levelAggregateCount: ZUNION, ZINTER and their STORE variants accept AGGREGATE COUNT.
+	levelAggregateCount = 3
+	// levelStreamReadLimits: XREAD and XREADGROUP accept MAXCOUNT, MAXSIZE and CLAIM.
+	levelStreamReadLimits = 3
+	// levelIdempotentXAdd: XADD accepts IDMP and IDMPAUTO.
+	levelIdempotentXAdd = 3
+	// levelReleasedEntries: RESTORE preserves the stream entries that XNACK released.
+	levelReleasedEntries = 3
+	// levelRedis8Payloads: RESTORE accepts payloads of Redis 8 and Valkey 9.
+	levelRedis8Payloads = 3
+	// levelTTLOverflow: RESTORE rejects a TTL whose expiry time overflows.
+	levelTTLOverflow = 3
+	// levelSkippedEntries: as in Redis 8.0, deleted entries that a consumer group has passed count as read, and its
+	// entries-read never exceeds the stream's entries-added.
+	levelSkippedEntries = 3
+	// levelBoundedPops: SPOP rebuilds a set from the remaining members only if they are few.
+	levelBoundedPops = 4
+	// levelDiskLimitError: a script's write beyond maxdisk gets an error that names maxdisk.
+	levelDiskLimitError = 4
+	// levelMoreBitOps: BITOP accepts DIFF, DIFF1, ANDOR and ONE.
+	levelMoreBitOps = 3
+	// levelGatedCommands: commands of firstGatedGeneration may be logged, and scripts can call them.
+	levelGatedCommands = 3
+	// levelBoundedValues: JSON commands, filters, sketches, BITOP and LCS limit their CPU time and memory, and long
+	// values are read and modified piece by piece.
+	levelBoundedValues = 4
+	// levelExactModules: commands on JSON documents, filters and sketches accept the same arguments as Redis 8.8, and
+	// give the same replies.
+	levelExactModules = 4
+	// levelLoggedBudgets: a script runs under the budget in its options, and its memory limit counts only live memory.
+	levelLoggedBudgets = 4
+	// levelScriptsMayWait: scripts may call WAIT and WAITAOF.
+	levelScriptsMayWait = 4
+	// levelUnbalancedStreams: XREAD and XREADGROUP use the errors of Redis 8 for a missing ID. This needs a level
+	// because scripts can read error texts.
+	levelUnbalancedStreams = 4
+	// levelRedis8Checks: XDELEX, XACKDEL, XCFGSET, XNACK and INCREX make the same checks as Redis 8.8, in the same
+	// order.
+	levelRedis8Checks = 4
+	// levelHashOrderProbes: ZINTER, ZDIFF and their variants read their first source in hash order in scripts too,
+	// which changes the script cost.
+	levelHashOrderProbes = 4
 )

@@ -10,31 +10,32 @@ import (
 	"github.com/larder-db/larder/engine/value/limiter"
 )
 
-// Commands that let a bounded number of requests through. Their counters are in a string with a layout of its own
-// (engine/value/limiter), so everything else that works on strings works on it. Its key ends when all of its limits may be had again.
+// limitCommands implement rate limiting. The counters are stored as a string in the format of package limiter, so
+// generic and string commands work on the key. The key expires when all its limits have fully recovered.
 var limitCommands = []Command{
 	{
 		Name: "CACHE.LIMIT", Arity: -6, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Access | Update), Do: cacheLimit, Tried: true,
-		Group: "cache", Since: "0.2.0", Summary: "Takes tokens under up to eight limits, all or none.",
+		Group: "cache", Since: "0.2.0", Summary: "Takes tokens from up to eight rate limits: from all of them, or from none.",
 		Syntax: "key tokens:integer limit{bucket(BUCKET count:integer milliseconds burst:integer)|window(WINDOW count:integer milliseconds)|" +
 			"fixed(FIXED count:integer milliseconds)}... [FORCE]",
 		Complexity: "O(N)",
 	},
 	{
 		Name: "CL.THROTTLE", Arity: -5, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Access | Update), Do: clThrottle, Tried: true,
-		Group: "cache", Since: "0.2.0", Summary: "Takes tokens from a bucket that refills steadily.",
+		Group: "cache", Since: "0.2.0", Summary: "Takes tokens from a rate limiter that refills at a constant rate.",
 		Syntax: "key max-burst:integer count:integer seconds [tokens:integer]", Complexity: "O(1)",
 	},
 }
 
-// cacheLimit is CACHE.LIMIT key tokens limit [limit ...] [FORCE]; a limit is BUCKET count ms burst, WINDOW count ms or FIXED count ms.
+// cacheLimit implements CACHE.LIMIT key tokens limit [limit ...] [FORCE], where a limit is BUCKET count ms burst,
+// WINDOW count ms or FIXED count ms.
 func cacheLimit(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	r, wrong := parseLimits(args[2:])
-	if wrong != "" {
-		w.Error(wrong)
+	r, errMsg := parseLimits(args[2:])
+	if errMsg != "" {
+		w.Error(errMsg)
 		return
 	}
-	v, ok := decideLimits(tx, args[1], r, w)
+	v, ok := applyRateLimit(tx, args[1], r, w)
 	if !ok {
 		return
 	}
@@ -50,15 +51,15 @@ func cacheLimit(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	w.Int(int64(v.Which) + 1)
 }
 
-// limitKinds are the words of CACHE.LIMIT, with the number of arguments that each has.
+// limitKinds lists the limit keywords of CACHE.LIMIT, with the number of arguments of each.
 var limitKinds = []struct {
 	word string
 	kind limiter.Kind
 	args int
 }{{"BUCKET", limiter.Bucket, 3}, {"WINDOW", limiter.Window, 2}, {"FIXED", limiter.Fixed, 2}}
 
-// parseLimits reads what follows CACHE.LIMIT's key; wrong is the error, if there is one.
-func parseLimits(args [][]byte) (r limiter.Request, wrong string) {
+// parseLimits parses the arguments of CACHE.LIMIT after the key. errMsg is the error reply, or "" on success.
+func parseLimits(args [][]byte) (r limiter.Request, errMsg string) {
 	var ok bool
 	if r.Tokens, ok = tokensArg(args[0]); !ok {
 		return r, reply.NotInteger
@@ -68,9 +69,9 @@ func parseLimits(args [][]byte) (r limiter.Request, wrong string) {
 			r.Force = true
 			break
 		}
-		l, rest, wrong := parseLimit(args)
-		if wrong != "" {
-			return r, wrong
+		l, rest, errMsg := parseLimit(args)
+		if errMsg != "" {
+			return r, errMsg
 		}
 		if r.Limits = append(r.Limits, l); len(r.Limits) > limiter.MostLimits {
 			return r, fmt.Sprintf("ERR more than %d limits", limiter.MostLimits)
@@ -83,7 +84,8 @@ func parseLimits(args [][]byte) (r limiter.Request, wrong string) {
 	return r, ""
 }
 
-func parseLimit(args [][]byte) (l limiter.Limit, rest [][]byte, wrong string) {
+// parseLimit parses the limit at the start of args, and returns it with the remaining arguments.
+func parseLimit(args [][]byte) (l limiter.Limit, rest [][]byte, errMsg string) {
 	for _, k := range limitKinds {
 		if !isWord(args[0], k.word) {
 			continue
@@ -106,15 +108,15 @@ func parseLimit(args [][]byte) (l limiter.Limit, rest [][]byte, wrong string) {
 	return l, nil, reply.Syntax
 }
 
-// tokensArg reads how many tokens are asked for, or given back.
+// tokensArg parses a number of tokens to take or, if negative, to return.
 func tokensArg(arg []byte) (n int64, ok bool) {
 	n, ok = value.ParseInt(arg)
 	return n, ok && n <= limiter.MostTokens && n >= -limiter.MostTokens
 }
 
-// decideLimits answers a request on the limits that a key counts, and stores what it counts then. ok is false where the error has been
-// answered, or nothing may be changed here.
-func decideLimits(tx *keyspace.Tx, key []byte, r limiter.Request, w reply.Writer) (v limiter.Verdict, ok bool) {
+// applyRateLimit evaluates a request against the counters at key and stores the updated counters. ok is false if it has
+// written an error, or if the command must run again through the log; the caller then writes no reply.
+func applyRateLimit(tx *keyspace.Tx, key []byte, r limiter.Request, w reply.Writer) (v limiter.Verdict, ok bool) {
 	e, found, ok := lookupShortString(tx, key, w)
 	if !ok {
 		return v, false
@@ -127,7 +129,7 @@ func decideLimits(tx *keyspace.Tx, key []byte, r limiter.Request, w reply.Writer
 		return v, false
 	case !changed:
 		return v, true
-	case holdsBack(tx):
+	case deferToLog(tx):
 		return v, false
 	case len(next) > 0:
 		putString(tx, key, next, until, false)
@@ -137,7 +139,8 @@ func decideLimits(tx *keyspace.Tx, key []byte, r limiter.Request, w reply.Writer
 	return v, true
 }
 
-// clThrottle is redis-cell's CL.THROTTLE key max-burst count seconds [tokens]. One more than max-burst may be had at once.
+// clThrottle implements redis-cell's CL.THROTTLE key max-burst count seconds [tokens]. The bucket holds max-burst + 1
+// tokens.
 func clThrottle(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if len(args) > 6 {
 		w.Error("ERR wrong number of arguments for 'cl.throttle' command")
@@ -159,7 +162,7 @@ func clThrottle(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		return
 	}
 	r.Limits = []limiter.Limit{l}
-	v, ok := decideLimits(tx, args[1], r, w)
+	v, ok := applyRateLimit(tx, args[1], r, w)
 	if !ok {
 		return
 	}
@@ -171,12 +174,13 @@ func clThrottle(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	w.Int(refused)
 	w.Int(l.Burst)
 	w.Int(v.Remaining)
-	w.Int(fullSeconds(v.Retry))
-	w.Int(fullSeconds(v.Reset))
+	w.Int(ceilSeconds(v.Retry))
+	w.Int(ceilSeconds(v.Reset))
 }
 
-// fullSeconds rounds up, or else a client would try again too early; -1 stays.
-func fullSeconds(ms int64) int64 {
+// ceilSeconds converts milliseconds to seconds. It rounds up, so that clients do not retry too early. Negative values
+// are returned unchanged.
+func ceilSeconds(ms int64) int64 {
 	if ms < 0 {
 		return ms
 	}

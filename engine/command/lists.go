@@ -7,99 +7,99 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// The commands on lists that do not block. Adding, taking and counting are here; parts of a list, LPOS and what moves
-// elements between lists have files of their own.
+// listCommands are the non-blocking commands on lists. This file has the handlers that push, pop and count. The others
+// are in lists_range.go, lists_pos.go and lists_move.go.
 var listCommands = []Command{
 	{
 		Name: "LINDEX", Arity: 3, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: lIndex,
-		Group: "list", Since: "1.0.0", Summary: "Returns the element at a place of a list.",
+		Group: "list", Since: "1.0.0", Summary: "Returns the element at an index of a list.",
 		Syntax: "key index", Complexity: "O(log(N))",
 	},
 	{
 		Name: "LINSERT", Arity: 5, Flags: Write | DenyOOM, Keys: oneKey(RW | Insert), Do: lInsert, Event: "linsert",
-		Group: "list", Since: "2.2.0", Summary: "Adds an element to a list, next to the first one that equals a given one.",
+		Group: "list", Since: "2.2.0", Summary: "Inserts an element before or after the first occurrence of a pivot in a list.",
 		Syntax: "key where{BEFORE|AFTER} pivot element", Complexity: "O(N)",
 	},
 	{
 		Name: "LLEN", Arity: 2, Flags: ReadOnly | Fast, Keys: oneKey(RO), Do: lLen,
-		Group: "list", Since: "1.0.0", Summary: "Counts the elements of a list.",
+		Group: "list", Since: "1.0.0", Summary: "Returns the number of elements in a list.",
 		Syntax: "key", Complexity: "O(1)",
 	},
 	{
 		Name: "LMOVE", Arity: 5, Flags: Write | DenyOOM, Keys: twoKeys(RW|Access|Delete, RW|Insert), Do: lMove,
-		Group: "list", Since: "6.2.0", Summary: "Takes an element from an end of a list and adds it to an end of another.",
+		Group: "list", Since: "6.2.0", Summary: "Pops an element from one list and pushes it to another.",
 		Syntax: "source destination wherefrom{LEFT|RIGHT} whereto{LEFT|RIGHT}", Complexity: "O(log(N))",
 	},
 	{
 		Name: "LMPOP", Arity: -4, Flags: Write | MovableKeys, Do: lMPop,
 		Keys:  []KeySpec{{Numkeys: 1, Step: 1, Use: RW | Access | Delete}},
-		Group: "list", Since: "7.0.0", Summary: "Takes elements from an end of the first of several lists that has any.",
+		Group: "list", Since: "7.0.0", Summary: "Pops elements from the head or tail of the first non-empty list.",
 		Syntax: "numkeys key... where{LEFT|RIGHT} [COUNT count]", Complexity: "O(K+M*log(N))",
 	},
 	{
 		Name: "LPOP", Arity: -2, Flags: Write | Fast, Keys: oneKey(RW | Access | Delete), Do: lPop, Event: "lpop",
-		Group: "list", Since: "1.0.0", Summary: "Takes the first element of a list, or several.",
+		Group: "list", Since: "1.0.0", Summary: "Removes and returns elements from the head of a list.",
 		Syntax: "key [count@6.2.0]", Complexity: "O(M*log(N))",
 	},
 	{
 		Name: "LPOS", Arity: -3, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: lPos,
-		Group: "list", Since: "6.0.6", Summary: "Finds the places at which a list has an element.",
+		Group: "list", Since: "6.0.6", Summary: "Returns the indexes at which an element occurs in a list.",
 		Syntax: "key element [RANK rank] [COUNT num-matches] [MAXLEN len]", Complexity: "O(N)",
 	},
 	{
 		Name: "LPUSH", Arity: -3, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Insert), Do: lPush, Event: "lpush",
-		Group: "list", Since: "1.0.0", Summary: "Adds elements before the first of a list, which is created if need be.",
+		Group: "list", Since: "1.0.0", Summary: "Pushes elements to the head of a list, creating the list if needed.",
 		Syntax: "key element...", Complexity: "O(M*log(N))",
 	},
 	{
 		Name: "LPUSHX", Arity: -3, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Insert), Do: lPushX, Event: "lpush",
-		Group: "list", Since: "2.2.0", Summary: "Adds elements before the first of a list that exists.",
+		Group: "list", Since: "2.2.0", Summary: "Pushes elements to the head of a list, only if the list exists.",
 		Syntax: "key element...", Complexity: "O(M*log(N))",
 	},
 	{
 		Name: "LRANGE", Arity: 4, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: lRange,
-		Group: "list", Since: "1.0.0", Summary: "Returns the elements of a list from one place to another.",
+		Group: "list", Since: "1.0.0", Summary: "Returns the elements in an index range of a list.",
 		Syntax: "key start stop", Complexity: "O(log(N)+M)",
 	},
 	{
 		Name: "LREM", Arity: 4, Flags: Write, Keys: oneKey(RW | Delete), Do: lRem, Event: "lrem",
-		Group: "list", Since: "1.0.0", Summary: "Removes those elements of a list that equal a given one.",
+		Group: "list", Since: "1.0.0", Summary: "Removes occurrences of an element from a list.",
 		Syntax: "key count element", Complexity: "O(N)",
 	},
 	{
 		Name: "LSET", Arity: 4, Flags: Write | DenyOOM, Keys: oneKey(RW | Update), Do: lSet, Event: "lset",
-		Group: "list", Since: "1.0.0", Summary: "Replaces the element at a place of a list.",
+		Group: "list", Since: "1.0.0", Summary: "Replaces the element at an index of a list.",
 		Syntax: "key index element", Complexity: "O(log(N))",
 	},
 	{
 		Name: "LTRIM", Arity: 4, Flags: Write, Keys: oneKey(RW | Delete), Do: lTrim, Event: "ltrim",
-		Group: "list", Since: "1.0.0", Summary: "Removes all of a list but the elements from one place to another.",
+		Group: "list", Since: "1.0.0", Summary: "Trims a list to an index range.",
 		Syntax: "key start stop", Complexity: "O(N)",
 	},
 	{
 		Name: "RPOP", Arity: -2, Flags: Write | Fast, Keys: oneKey(RW | Access | Delete), Do: rPop, Event: "rpop",
-		Group: "list", Since: "1.0.0", Summary: "Takes the last element of a list, or several.",
+		Group: "list", Since: "1.0.0", Summary: "Removes and returns elements from the tail of a list.",
 		Syntax: "key [count@6.2.0]", Complexity: "O(M*log(N))",
 	},
 	{
 		Name: "RPOPLPUSH", Arity: 3, Flags: Write | DenyOOM, Keys: twoKeys(RW|Access|Delete, RW|Insert), Do: rPopLPush,
-		Group: "list", Since: "1.2.0", Summary: "Takes the last element of a list and makes it the first of another.",
+		Group: "list", Since: "1.2.0", Summary: "Moves the tail element of one list to the head of another.",
 		Syntax: "source destination", Complexity: "O(log(N))",
 	},
 	{
 		Name: "RPUSH", Arity: -3, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Insert), Do: rPush, Event: "rpush",
-		Group: "list", Since: "1.0.0", Summary: "Adds elements after the last of a list, which is created if need be.",
+		Group: "list", Since: "1.0.0", Summary: "Pushes elements to the tail of a list, creating the list if needed.",
 		Syntax: "key element...", Complexity: "O(M*log(N))",
 	},
 	{
 		Name: "RPUSHX", Arity: -3, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Insert), Do: rPushX, Event: "rpush",
-		Group: "list", Since: "2.2.0", Summary: "Adds elements after the last of a list that exists.",
+		Group: "list", Since: "2.2.0", Summary: "Pushes elements to the tail of a list, only if the list exists.",
 		Syntax: "key element...", Complexity: "O(M*log(N))",
 	},
 }
 
-// openList opens the list under key, an empty one if the key does not exist. ok is false where it holds another kind:
-// then the error has been answered.
+// openList opens the list at key. A missing key yields an empty list. If the key holds another type, openList writes
+// the error and returns false.
 func openList(tx *keyspace.Tx, key []byte, w reply.Writer) (l *collection.List, ok bool) {
 	switch tx.Kind(tx.DB(), key) {
 	case value.None, value.List:
@@ -117,8 +117,8 @@ const (
 	rightEnd listEnd = true
 )
 
-// endArg reads LEFT or RIGHT; where it is neither, it answers the error and returns false.
-func endArg(w reply.Writer, arg []byte) (e listEnd, ok bool) {
+// listEndArg parses LEFT or RIGHT. On failure it writes the error and returns false.
+func listEndArg(w reply.Writer, arg []byte) (e listEnd, ok bool) {
 	switch {
 	case isWord(arg, "LEFT"):
 		return leftEnd, true
@@ -129,39 +129,39 @@ func endArg(w reply.Writer, arg []byte) (e listEnd, ok bool) {
 	return leftEnd, false
 }
 
-// pushed is the event of an element that was added at an end.
-func (e listEnd) pushed() keyspace.Event {
+// pushEvent returns the keyspace event for a push at this end.
+func (e listEnd) pushEvent() keyspace.Event {
 	if e == leftEnd {
 		return eventLPush
 	}
 	return eventRPush
 }
 
-// popped is the event of elements that were taken from an end.
-func (e listEnd) popped() keyspace.Event {
+// popEvent returns the keyspace event for a pop at this end.
+func (e listEnd) popEvent() keyspace.Event {
 	if e == leftEnd {
 		return eventLPop
 	}
 	return eventRPop
 }
 
-// add puts an element, which may not alias the list, at an end, and returns how many there are.
-func (e listEnd) add(l *collection.List, v []byte) int {
+// push adds v at this end and returns the new length. v must not alias the list.
+func (e listEnd) push(l *collection.List, v []byte) int {
 	if e == leftEnd {
 		return l.Prepend(v)
 	}
 	return l.Append(v)
 }
 
-// first is the element at an end of a list that has some.
-func (e listEnd) first(l *collection.List) []byte {
+// peek returns the element at this end of a non-empty list.
+func (e listEnd) peek(l *collection.List) []byte {
 	if e == leftEnd {
 		return l.At(0)
 	}
 	return l.At(l.Len() - 1)
 }
 
-// drop removes the n elements, 0 < n <= Len, next to an end.
+// drop removes n elements from this end, where 0 < n <= l.Len().
 func (e listEnd) drop(l *collection.List, n int) {
 	if e == leftEnd {
 		l.RemoveRange(0, n)
@@ -170,9 +170,9 @@ func (e listEnd) drop(l *collection.List, n int) {
 	}
 }
 
-// take answers with up to most elements, the nearest to the end first, and removes them.
-func (e listEnd) take(l *collection.List, most int64, w reply.Writer) {
-	n := int(min(most, int64(l.Len())))
+// popAndReply removes up to limit elements from this end and replies with them as an array, outermost first.
+func (e listEnd) popAndReply(l *collection.List, limit int64, w reply.Writer) {
+	n := int(min(limit, int64(l.Len())))
 	w.Array(n)
 	if n == 0 {
 		return
@@ -206,6 +206,7 @@ func rPushX(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	pushElements(tx, args, w, rightEnd, true)
 }
 
+// pushElements implements LPUSH and RPUSH or, if onlyOld is set, LPUSHX and RPUSHX.
 func pushElements(tx *keyspace.Tx, args [][]byte, w reply.Writer, e listEnd, onlyOld bool) {
 	l, ok := openList(tx, args[1], w)
 	if !ok {
@@ -217,7 +218,7 @@ func pushElements(tx *keyspace.Tx, args [][]byte, w reply.Writer, e listEnd, onl
 	}
 	n := 0
 	for _, v := range args[2:] {
-		n = e.add(l, v)
+		n = e.push(l, v)
 	}
 	w.Int(int64(n))
 }
@@ -225,15 +226,16 @@ func pushElements(tx *keyspace.Tx, args [][]byte, w reply.Writer, e listEnd, onl
 func lPop(tx *keyspace.Tx, args [][]byte, w reply.Writer) { popElements(tx, args, w, leftEnd, "lpop") }
 func rPop(tx *keyspace.Tx, args [][]byte, w reply.Writer) { popElements(tx, args, w, rightEnd, "rpop") }
 
+// popElements implements LPOP and RPOP. command is the name in lower case, for errors.
 func popElements(tx *keyspace.Tx, args [][]byte, w reply.Writer, e listEnd, command string) {
 	if len(args) > 3 {
 		w.Error("ERR wrong number of arguments for '" + command + "' command")
 		return
 	}
-	var most int64
+	var limit int64
 	counted, ok := len(args) == 3, true
 	if counted {
-		if most, ok = atLeastArg(w, args[2], 0, "ERR value is out of range, must be positive"); !ok {
+		if limit, ok = atLeastArg(w, args[2], 0, "ERR value is out of range, must be positive"); !ok {
 			return
 		}
 	}
@@ -243,19 +245,19 @@ func popElements(tx *keyspace.Tx, args [][]byte, w reply.Writer, e listEnd, comm
 	case counted && l.Len() == 0:
 		w.NullArray()
 	case counted:
-		e.take(l, most, w)
+		e.popAndReply(l, limit, w)
 	case l.Len() == 0:
 		w.Null()
 	default:
-		w.Bulk(e.first(l))
+		w.Bulk(e.peek(l))
 		e.drop(l, 1)
 	}
 }
 
-// atLeastArg reads an integer that is not below least; where it is none, it answers msg and returns false.
-func atLeastArg(w reply.Writer, arg []byte, least int64, msg string) (int64, bool) {
+// atLeastArg parses an integer that is at least minimum. On failure it writes msg and returns false.
+func atLeastArg(w reply.Writer, arg []byte, minimum int64, msg string) (int64, bool) {
 	n, ok := intArgOr(w, arg, msg)
-	if ok && n < least {
+	if ok && n < minimum {
 		w.Error(msg)
 		return 0, false
 	}

@@ -9,11 +9,11 @@ import (
 )
 
 func lMove(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	from, ok := endArg(w, args[3])
+	from, ok := listEndArg(w, args[3])
 	if !ok {
 		return
 	}
-	to, ok := endArg(w, args[4])
+	to, ok := listEndArg(w, args[4])
 	if !ok {
 		return
 	}
@@ -24,8 +24,8 @@ func rPopLPush(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	moveElement(tx, args[1], args[2], rightEnd, leftEnd, w)
 }
 
-// moveElement takes an element from one end of the source and adds it to one of the destination, which may be the same
-// list, and answers with it.
+// moveElement implements LMOVE and RPOPLPUSH. It pops an element from one end of source, pushes it to one end of
+// destination, and replies with it. The two keys may be the same.
 func moveElement(tx *keyspace.Tx, source, destination []byte, from, to listEnd, w reply.Writer) {
 	s, ok := openList(tx, source, w)
 	if !ok {
@@ -36,49 +36,49 @@ func moveElement(tx *keyspace.Tx, source, destination []byte, from, to listEnd, 
 		return
 	}
 	if bytes.Equal(source, destination) {
-		v := from.first(s)
+		v := from.peek(s)
 		w.Bulk(v)
-		if from != to && s.Len() > 1 { // a key that lost its only element would lose its time to live
+		if from != to && s.Len() > 1 { // popping the only element would delete the key and lose its TTL
 			v = bytes.Clone(v)
 			from.drop(s, 1)
-			to.add(s, v)
+			to.push(s, v)
 		} else {
 			tx.Touched(tx.DB(), source)
 		}
-		tellMoved(tx, source, destination, from, to, false)
+		emitMoveEvents(tx, source, destination, from, to, false)
 		return
 	}
 	d, ok := openList(tx, destination, w)
 	if !ok {
 		return
 	}
-	v := bytes.Clone(from.first(s))
+	v := bytes.Clone(from.peek(s))
 	left := s.Len() - 1
 	from.drop(s, 1)
-	to.add(d, v)
-	tellMoved(tx, source, destination, from, to, left == 0)
+	to.push(d, v)
+	emitMoveEvents(tx, source, destination, from, to, left == 0)
 	w.Bulk(v)
 }
 
-// tellMoved tells the events of an element that went from one list to another; emptied: it was the last one there.
-func tellMoved(tx *keyspace.Tx, source, destination []byte, from, to listEnd, emptied bool) {
-	tx.Tell(tx.DB(), destination, to.pushed())
-	tx.Tell(tx.DB(), source, from.popped())
+// emitMoveEvents emits the push and pop events of a move between lists, and del if the move emptied the source.
+func emitMoveEvents(tx *keyspace.Tx, source, destination []byte, from, to listEnd, emptied bool) {
+	tx.Tell(tx.DB(), destination, to.pushEvent())
+	tx.Tell(tx.DB(), source, from.popEvent())
 	if emptied {
 		tx.Tell(tx.DB(), source, keyspace.Deleted)
 	}
 }
 
 func lMPop(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	keys, rest, ok := numberedKeys(w, args[1:])
+	keys, rest, ok := numKeysArgs(w, args[1:])
 	if !ok {
 		return
 	}
-	e, ok := endArg(w, rest[0])
+	e, ok := listEndArg(w, rest[0])
 	if !ok {
 		return
 	}
-	most, ok := countArgs(w, rest[1:])
+	limit, ok := countOptionArg(w, rest[1:])
 	if !ok {
 		return
 	}
@@ -89,17 +89,17 @@ func lMPop(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		if l, ok := openList(tx, key, w); ok {
 			w.Array(2)
 			w.Bulk(key)
-			e.take(l, most, w)
-			tx.TellChange(key, e.popped())
+			e.popAndReply(l, limit, w)
+			tx.TellChange(key, e.popEvent())
 		}
 		return
 	}
 	w.NullArray()
 }
 
-// numberedKeys splits arguments into the keys that the first one announces and what follows them, which is not empty.
-// Where there is none, it answers the error and returns false.
-func numberedKeys(w reply.Writer, args [][]byte) (keys, rest [][]byte, ok bool) {
+// numKeysArgs parses "numkeys key..." and returns the keys and the remaining arguments, of which there must be at least
+// one. On failure it writes the error and returns false.
+func numKeysArgs(w reply.Writer, args [][]byte) (keys, rest [][]byte, ok bool) {
 	n, ok := atLeastArg(w, args[0], 1, "ERR numkeys should be greater than 0")
 	if !ok {
 		return nil, nil, false
@@ -111,9 +111,9 @@ func numberedKeys(w reply.Writer, args [][]byte) (keys, rest [][]byte, ok bool) 
 	return args[:n], args[n:], true
 }
 
-// countArgs reads the option COUNT of LMPOP and ZMPOP, 1 if it is left out; where it is wrong, it answers the error and
-// returns false.
-func countArgs(w reply.Writer, args [][]byte) (n int64, ok bool) {
+// countOptionArg parses args, which must be empty or "COUNT count", and returns the count, by default 1. On failure it
+// writes the error and returns false.
+func countOptionArg(w reply.Writer, args [][]byte) (n int64, ok bool) {
 	if len(args) == 0 {
 		return 1, true
 	}

@@ -12,14 +12,15 @@ import (
 
 // posOptions are the options of LPOS.
 type posOptions struct {
-	rank    int64 // of the first match that counts, from 1
-	reverse bool  // counted from the end
-	counted bool  // COUNT: the reply is an array
-	count   int64 // matches to find; 0: all
-	maxLen  int64 // elements to look at; 0: all
+	rank    int64 // the first match to return, counting from 1
+	reverse bool  // search from the tail
+	counted bool  // COUNT was given, so the reply is an array
+	count   int64 // maximum number of matches; 0 means all
+	maxLen  int64 // maximum number of elements to compare; 0 means all
 }
 
-// parsePosOptions reads what follows LPOS's element; where it is wrong, it answers the error and returns false.
+// parsePosOptions parses the options of LPOS. If strict is set, it rejects a RANK that cannot be negated. On failure it
+// writes the error and returns false.
 func parsePosOptions(w reply.Writer, args [][]byte, strict bool) (o posOptions, ok bool) {
 	o.rank, o.count = 1, 1
 	for ; len(args) > 0; args = args[2:] {
@@ -49,13 +50,13 @@ func parsePosOptions(w reply.Writer, args [][]byte, strict bool) (o posOptions, 
 		}
 	}
 	if o.reverse = o.rank < 0; o.reverse {
-		o.rank = max(-o.rank, 1) // the lowest integer negates to itself: it finds the last match in entries below strictArguments
+		o.rank = max(-o.rank, 1) // math.MinInt64 negates to itself; below levelStrictArguments it finds the last match
 	}
 	return o, true
 }
 
 func lPos(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	o, ok := parsePosOptions(w, args[3:], tx.Level() >= strictArguments)
+	o, ok := parsePosOptions(w, args[3:], tx.Level() >= levelStrictArguments)
 	if !ok {
 		return
 	}
@@ -63,25 +64,26 @@ func lPos(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if !ok {
 		return
 	}
-	places := scratch.NewArray[int](tx.Scratch())
+	indexes := scratch.NewArray[int](tx.Scratch())
 	if l.Len() > 0 {
-		o.find(l, args[2], &places)
+		o.find(l, args[2], &indexes)
 	}
 	switch {
 	case o.counted:
-		w.Array(places.Len())
-		for i := range places.All() {
+		w.Array(indexes.Len())
+		for i := range indexes.All() {
 			w.Int(int64(i))
 		}
-	case places.Len() == 0:
+	case indexes.Len() == 0:
 		w.Null()
 	default:
-		w.Int(int64(places.At(0)))
+		w.Int(int64(indexes.At(0)))
 	}
 }
 
-// find adds the places of the matches that the options ask for, in the order of the search. The list has elements.
-func (o *posOptions) find(l *collection.List, v []byte, places *scratch.Array[int]) {
+// find appends to indexes the positions of the matches of v that the options select, in search order. The list must not
+// be empty.
+func (o *posOptions) find(l *collection.List, v []byte, indexes *scratch.Array[int]) {
 	elements := l.From(0)
 	if o.reverse {
 		elements = l.Backward(l.Len() - 1)
@@ -91,7 +93,7 @@ func (o *posOptions) find(l *collection.List, v []byte, places *scratch.Array[in
 		if bytes.Equal(e, v) {
 			if skip > 0 {
 				skip--
-			} else if places.Add(i); int64(places.Len()) == o.count {
+			} else if indexes.Add(i); int64(indexes.Len()) == o.count {
 				break
 			}
 		}

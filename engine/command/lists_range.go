@@ -10,14 +10,14 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// elementRange turns the first and last place as a client gives them, negative numbers counting from the end, into the
-// places from <= i < to of a list of n elements. from == to where there are none.
+// elementRange converts an inclusive index range, in which negative indexes count from the end, to the range [from, to)
+// of a list of n elements. from == to if the range is empty.
 func elementRange(first, last int64, n int) (from, to int) {
 	if first < 0 {
 		first = max(first+int64(n), 0)
 	}
 	if last < 0 {
-		last += int64(n) // may stay negative: then the range is empty
+		last += int64(n) // if still negative, the range is empty
 	}
 	last = min(last, int64(n-1))
 	if first > last {
@@ -26,8 +26,9 @@ func elementRange(first, last int64, n int) (from, to int) {
 	return int(first), int(last + 1)
 }
 
-// listPlace turns a place as a client gives it into that of one of n elements; ok is false where there is none.
-func listPlace(i int64, n int) (at int, ok bool) {
+// listIndex resolves an index, which counts from the end if negative, in a list of n elements. ok is false if it is out
+// of range.
+func listIndex(i int64, n int) (at int, ok bool) {
 	if i < 0 {
 		i += int64(n)
 	}
@@ -37,8 +38,8 @@ func listPlace(i int64, n int) (at int, ok bool) {
 	return int(i), true
 }
 
-// rangeArgs reads the two places of LRANGE and LTRIM; where one is no integer, it answers the error and returns false.
-func rangeArgs(w reply.Writer, args [][]byte) (first, last int64, ok bool) {
+// intPairArgs parses the first two arguments as integers. On failure it writes the error and returns false.
+func intPairArgs(w reply.Writer, args [][]byte) (first, last int64, ok bool) {
 	if first, ok = intArg(w, args[0]); !ok {
 		return 0, 0, false
 	}
@@ -51,7 +52,7 @@ func lIndex(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if !ok {
 		return
 	}
-	if l.Len() == 0 { // before the place is looked at, as Redis has it
+	if l.Len() == 0 { // as in Redis, a missing key is handled before the index is parsed
 		w.Null()
 		return
 	}
@@ -59,7 +60,7 @@ func lIndex(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if !ok {
 		return
 	}
-	if at, ok := listPlace(i, l.Len()); ok {
+	if at, ok := listIndex(i, l.Len()); ok {
 		w.Bulk(l.At(at))
 	} else {
 		w.Null()
@@ -79,7 +80,7 @@ func lSet(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if !ok {
 		return
 	}
-	at, ok := listPlace(i, l.Len())
+	at, ok := listIndex(i, l.Len())
 	if !ok {
 		w.Error(reply.OutOfRange)
 		return
@@ -114,7 +115,7 @@ func lInsert(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	w.Int(int64(l.Len()))
 }
 
-// findElement is the place of the first element that equals v; -1 if none does.
+// findElement returns the index of the first element equal to v, or -1.
 func findElement(l *collection.List, v []byte) int {
 	for i, e := range l.From(0) {
 		if bytes.Equal(e, v) {
@@ -125,7 +126,7 @@ func findElement(l *collection.List, v []byte) int {
 }
 
 func lRange(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	first, last, ok := rangeArgs(w, args[2:])
+	first, last, ok := intPairArgs(w, args[2:])
 	if !ok {
 		return
 	}
@@ -147,7 +148,7 @@ func lRange(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 }
 
 func lTrim(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	first, last, ok := rangeArgs(w, args[2:])
+	first, last, ok := intPairArgs(w, args[2:])
 	if !ok {
 		return
 	}
@@ -159,14 +160,14 @@ func lTrim(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	switch n := l.Len(); {
 	case to-from < n:
 		l.Keep(from, to)
-	case n > 0: // Redis counts it as a change
+	case n > 0: // Redis counts a no-op LTRIM as a modification
 		tx.Touched(tx.DB(), args[1])
 	}
 	w.Simple(reply.OK)
 }
 
 func lRem(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	most, ok := intArg(w, args[2])
+	limit, ok := intArg(w, args[2])
 	if !ok {
 		return
 	}
@@ -178,36 +179,39 @@ func lRem(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Int(0)
 		return
 	}
-	if most >= 0 {
-		w.Int(removeFirst(tx, l, args[3], most))
+	if limit >= 0 {
+		w.Int(removeFirst(tx, l, args[3], limit))
 	} else {
-		w.Int(removeLast(tx, l, args[3], -most)) // the lowest integer negates to itself: no bound, as none could be reached
+		w.Int(removeLast(tx, l, args[3], -limit)) // math.MinInt64 negates to itself, which means no limit
 	}
 }
 
-// elementRun is neighbouring places from <= i < to.
+// elementRun is the index range [from, to).
 type elementRun struct{ from, to int }
 
-// removeFirst removes the first most elements (0: all) that equal v and counts them.
-func removeFirst(tx *keyspace.Tx, l *collection.List, v []byte, most int64) int64 {
-	runs, n := findRuns(tx, l.From(0), v, most)
-	for k := runs.Len() - 1; k >= 0; k-- { // from the end: the places before stay what they are
+// removeFirst removes the first limit elements equal to v, or all of them if limit is 0, and returns the number
+// removed.
+func removeFirst(tx *keyspace.Tx, l *collection.List, v []byte, limit int64) int64 {
+	runs, n := findRuns(tx, l.From(0), v, limit)
+	for k := runs.Len() - 1; k >= 0; k-- { // back to front, so that earlier indexes stay valid
 		r := runs.At(k)
 		l.RemoveRange(r.from, r.to)
 	}
 	return n
 }
 
-// removeLast removes the last most elements (below 0: all) that equal v and counts them.
-func removeLast(tx *keyspace.Tx, l *collection.List, v []byte, most int64) int64 {
-	runs, n := findRuns(tx, l.Backward(l.Len()-1), v, most)
+// removeLast removes the last limit elements equal to v, or all of them if limit is negative, and returns the number
+// removed.
+func removeLast(tx *keyspace.Tx, l *collection.List, v []byte, limit int64) int64 {
+	runs, n := findRuns(tx, l.Backward(l.Len()-1), v, limit)
 	for r := range runs.All() {
 		l.RemoveRange(r.from, r.to)
 	}
 	return n
 }
 
-// findRuns returns the runs of the first limit elements (0 or below: all) that equal v, in the order of the walk, and counts the elements.
+// findRuns finds the first limit elements equal to v, or all of them if limit <= 0. It returns their indexes as runs,
+// in iteration order, and their number.
 func findRuns(tx *keyspace.Tx, elements iter.Seq2[int, []byte], v []byte, limit int64) (runs scratch.Array[elementRun], n int64) {
 	runs = scratch.NewArray[elementRun](tx.Scratch())
 	var last elementRun

@@ -6,81 +6,83 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// matching compares the names that one call of KEYS, SCAN or its kin meets with the call's pattern. A pattern and a name of megabytes each
-// take hours, so the work is bounded: an event loop hands the call to a worker, SCAN returns early, and a single comparison may fail. Scripts
-// pay for comparisons. Entries of level 1 are applied without bounds.
-type matching struct {
-	tx      *keyspace.Tx
-	pattern keyPattern
-	work    int // comparisons of bytes so far
-	tooLong bool
-	over    bool // the reply is not used
+// globMatcher matches names against the pattern of one call of KEYS or a scan command. Matching a pattern and a name of
+// several megabytes each can take hours, so the work is bounded: an event loop hands the call to a worker, a scan
+// returns early, and a single match that is too expensive fails the command. Scripts are charged for the comparisons.
+// Entries of level 1 are applied without these bounds.
+type globMatcher struct {
+	tx        *keyspace.Tx
+	pattern   keyPattern
+	work      int  // byte comparisons so far
+	tooLong   bool // a single match exceeded the limit
+	abandoned bool // the reply will be discarded
 }
 
 const (
-	mostOnLoop   = 1 << 17 // comparisons that a call makes on an event loop
-	mostInCall   = 1 << 23 // and those after which SCAN and its kin return
-	partOfScan   = 100     // names between two looks at that
-	effortOfByte = 16      // a comparison is worth so many bytes that are read
+	maxLoopComparisons = 1 << 17 // limit for one call on an event loop
+	maxScanComparisons = 1 << 23 // a scan returns early after this many
+	scanBatchSize      = 100     // names visited between checks of that limit
+	costPerComparison  = 16      // script cost of one byte comparison
 
-	patternTooLong = "ERR the pattern takes too long to compare with a name as long as one that is there"
+	errPatternTooSlow = "ERR the pattern takes too long to compare with a name as long as one that is there"
 )
 
-func newMatching(tx *keyspace.Tx, pattern keyPattern) *matching {
-	return &matching{tx: tx, pattern: pattern}
+func newGlobMatcher(tx *keyspace.Tx, pattern keyPattern) *globMatcher {
+	return &globMatcher{tx: tx, pattern: pattern}
 }
 
-// has says whether the pattern has the name.
-func (m *matching) has(name []byte) bool {
+// matches reports whether name matches the pattern, and accounts for the work.
+func (m *globMatcher) matches(name []byte) bool {
 	switch {
 	case m.pattern == nil:
 		return true
 	case m.tx.Level() < 2:
 		return value.Glob(m.pattern, name)
-	case m.over || m.tooLong:
+	case m.abandoned || m.tooLong:
 		return false
 	}
 	onLoop := m.tx.Mode() == keyspace.Reading
-	most := value.MostCompared
+	limit := value.MostCompared
 	if onLoop {
-		most = mostOnLoop
+		limit = maxLoopComparisons
 	}
-	matches, work := value.GlobWithin(m.pattern, name, most)
+	matches, work := value.GlobWithin(m.pattern, name, limit)
 	m.work += work
-	m.tx.StriveMore(work * effortOfByte)
+	m.tx.StriveMore(work * costPerComparison)
 	switch {
-	case onLoop && m.work > mostOnLoop:
+	case onLoop && m.work > maxLoopComparisons:
 		m.tx.GiveUp()
-		m.over = true
-	case work > most:
+		m.abandoned = true
+	case work > limit:
 		m.tooLong = true
-	case work > mostOnLoop || m.work&(mostOnLoop-1) < work:
-		m.over = m.tx.Exhausted()
+	case work > maxLoopComparisons || m.work&(maxLoopComparisons-1) < work:
+		m.abandoned = m.tx.Exhausted()
 	}
 	return matches
 }
 
-// walk has step go on from a cursor for about count names, part by part, until the call has done enough. It returns where to go on.
-func (m *matching) walk(cursor uint64, count int, step func(cursor uint64, count int) (next uint64)) uint64 {
+// scan calls step repeatedly, starting at cursor, until about count names were visited or the work limit is reached. It
+// returns the next cursor.
+func (m *globMatcher) scan(cursor uint64, count int, step func(cursor uint64, count int) (next uint64)) uint64 {
 	if m.pattern == nil || m.tx.Level() < 2 {
 		return step(cursor, count)
 	}
 	for {
-		part := min(count, partOfScan)
+		part := min(count, scanBatchSize)
 		cursor = step(cursor, part)
-		if count -= part; cursor == 0 || count == 0 || m.done() || m.work > mostInCall {
+		if count -= part; cursor == 0 || count == 0 || m.done() || m.work > maxScanComparisons {
 			return cursor
 		}
 	}
 }
 
-// done says whether further names do not matter.
-func (m *matching) done() bool { return m.over || m.tooLong || m.tx.Cold() }
+// done reports whether the caller can stop, because the result will not be used.
+func (m *globMatcher) done() bool { return m.abandoned || m.tooLong || m.tx.Cold() }
 
-// fails answers with an error if a comparison was given up.
-func (m *matching) fails(w reply.Writer) bool {
+// replyIfFailed writes an error and returns true if a match exceeded the work limit.
+func (m *globMatcher) replyIfFailed(w reply.Writer) bool {
 	if m.tooLong {
-		w.Error(patternTooLong)
+		w.Error(errPatternTooSlow)
 	}
 	return m.tooLong
 }

@@ -11,10 +11,10 @@ import (
 )
 
 // TestJSONWritesOfRedis8 covers JSON.MSET, NX, large integers, names with $, FORMAT and the depth limit.
-func TestJSONWritesOfRedis8(t *testing.T) { testLater(t, "json_writes.txt") }
+func TestJSONWritesOfRedis8(t *testing.T) { testDocumented(t, "json_writes.txt") }
 
 // TestSketchRepliesOfRedis8 covers CMS.INFO, BF.DEBUG, CF.DEBUG and full filters.
-func TestSketchRepliesOfRedis8(t *testing.T) { testLater(t, "sketch_replies.txt") }
+func TestSketchRepliesOfRedis8(t *testing.T) { testDocumented(t, "sketch_replies.txt") }
 
 // TestModulesAtLevel3 checks that entries of release 0.3.0 keep their results.
 func TestModulesAtLevel3(t *testing.T) {
@@ -68,7 +68,7 @@ func TestConditionsNeedReadPermission(t *testing.T) {
 		if quick, ok := row.OneKey(); ok && quick != now {
 			t.Errorf("%s: OneKey gives %v, want %v", line, quick, now)
 		}
-		row.legacyAccess(keys)
+		row.applyLegacyAccess(keys)
 		return now, keys[0].Access
 	}
 	for _, row := range Table() {
@@ -99,7 +99,7 @@ func TestStreamedDumpsOfModules(t *testing.T) {
 		var err error
 		o.space.write(o.now(), 0, func(tx *keyspace.Tx) {
 			e, _ := tx.Get(0, []byte(key))
-			want, _ = rdb.AppendDump(nil, objectUnder(tx, 0, []byte(key), e))
+			want, _ = rdb.AppendDump(nil, objectAt(tx, 0, []byte(key), e))
 			err = dumpModule(tx, []byte(key), e.Kind, func(part []byte) { payload = append(payload, part...) })
 		})
 		o.Ours("RESTORE", "copy", "0", string(payload), "REPLACE")

@@ -7,11 +7,11 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// MaxString is the longest string that a command may build, in bytes: Redis's default of proto-max-bulk-len. It is a
-// constant here, since what Apply does may not depend on configuration.
+// MaxString is the maximum length in bytes of a string that a command may build: Redis's default for
+// proto-max-bulk-len. It is a constant because Apply must not depend on configuration.
 const MaxString = 512 << 20
 
-// isWord says whether an argument is the given upper-case ASCII word, in either case.
+// isWord reports whether arg equals word, ignoring ASCII case. word must be in upper case.
 func isWord(arg []byte, word string) bool {
 	if len(arg) != len(word) {
 		return false
@@ -27,12 +27,12 @@ func isWord(arg []byte, word string) bool {
 	return true
 }
 
-// intArg reads an integer argument; where it is none, it answers the error and returns false.
+// intArg parses an integer. On failure it writes the error and returns false.
 func intArg(w reply.Writer, arg []byte) (int64, bool) {
 	return intArgOr(w, arg, reply.NotInteger)
 }
 
-// intArgOr is intArg with the error's text.
+// intArgOr is like intArg, but writes msg as the error.
 func intArgOr(w reply.Writer, arg []byte, msg string) (int64, bool) {
 	n, ok := value.ParseInt(arg)
 	if !ok {
@@ -41,14 +41,14 @@ func intArgOr(w reply.Writer, arg []byte, msg string) (int64, bool) {
 	return n, ok
 }
 
-// expiryUnit is how a time to live is written: in seconds or milliseconds, from now or as a Unix time.
+// expiryUnit describes an expiration argument: seconds or milliseconds, and a Unix timestamp or a TTL relative to now.
 type expiryUnit struct {
 	seconds  bool
 	absolute bool
 }
 
-// expiryArg reads a positive time to live as a Unix time in milliseconds. Where it is no integer, not positive, or
-// beyond 64 bits, it answers the error in the name of command (lower case) and returns false.
+// expiryArg parses a positive TTL or timestamp and returns it in Unix milliseconds. If the argument is invalid or the
+// result overflows, it writes the error and returns false. command is the name in lower case, for errors.
 func expiryArg(w reply.Writer, arg []byte, unit expiryUnit, now int64, command string) (at int64, ok bool) {
 	at, ok = intArg(w, arg)
 	if !ok {
@@ -70,7 +70,7 @@ func expiryArg(w reply.Writer, arg []byte, unit expiryUnit, now int64, command s
 	return at, true
 }
 
-// invalidExpire is the error about a time to live that cannot be.
+// invalidExpire returns the error for an invalid expiration argument of the named command.
 func invalidExpire(command string) string {
 	return "ERR invalid expire time in '" + command + "' command"
 }

@@ -8,9 +8,9 @@ import (
 	"github.com/larder-db/larder/engine/value/rdb"
 )
 
-// objectUnder is what key holds, e, as a value outside of the key space. It reads the collection where it lives, and is
-// good for as long as the transaction's command.
-func objectUnder(tx *keyspace.Tx, db int, key []byte, e keyspace.Entry) rdb.Object {
+// objectAt returns entry e at key as an rdb.Object, for serialization. The object reads the collection in place, and is
+// valid only until the current command ends.
+func objectAt(tx *keyspace.Tx, db int, key []byte, e keyspace.Entry) rdb.Object {
 	o := rdb.Object{Kind: e.Kind}
 	switch e.Kind {
 	case value.String, value.JSON, value.Bloom, value.Counts, value.Top, value.Cuckoo, value.TDigest:
@@ -40,7 +40,7 @@ func objectUnder(tx *keyspace.Tx, db int, key []byte, e keyspace.Entry) rdb.Obje
 	return o
 }
 
-// fieldsOf are the fields of a hash, with their deadlines if it has any.
+// fieldsOf iterates over the fields of a hash object, including their deadlines if it has any.
 func fieldsOf(o rdb.Object) iter.Seq[value.Field] {
 	if o.Timed != nil {
 		return o.Timed
@@ -54,7 +54,7 @@ func fieldsOf(o rdb.Object) iter.Seq[value.Field] {
 	}
 }
 
-// elementsOf leaves places out.
+// elementsOf iterates over list elements without their indexes.
 func elementsOf(list iter.Seq2[int, []byte]) iter.Seq[[]byte] {
 	return func(yield func(e []byte) bool) {
 		for _, e := range list {
@@ -65,8 +65,8 @@ func elementsOf(list iter.Seq2[int, []byte]) iter.Seq[[]byte] {
 	}
 }
 
-// putObject stores o under key, in place of what was there, with its time to live (0: none). o does not live in the key
-// space.
+// putObject replaces the value at key with o, and sets its expiry in Unix milliseconds, or 0 for none. o must not refer
+// to data in the keyspace.
 func putObject(tx *keyspace.Tx, db int, key []byte, o rdb.Object, expire int64) {
 	if o.Kind.IsWhole() {
 		tx.Put(db, key, keyspace.Entry{Kind: o.Kind, Value: o.String, Expire: expire})
@@ -88,7 +88,7 @@ func putObject(tx *keyspace.Tx, db int, key []byte, o rdb.Object, expire int64) 
 	case value.ZSet:
 		tx.ZSet(db, key).Fill(o.Len, o.Scores)
 	case value.Stream:
-		fillStream(tx.Stream(db, key), o.Stream, tx.Level() >= releasedEntries)
+		fillStream(tx.Stream(db, key), o.Stream, tx.Level() >= levelReleasedEntries)
 	}
 	if expire != 0 {
 		tx.SetExpire(db, key, expire)

@@ -9,7 +9,7 @@ import (
 	"github.com/larder-db/larder/engine/value/rdb"
 )
 
-// streamObject is s as a value outside of the key space. It reads the stream where it lives.
+// streamObject returns s as an rdb.Stream, for serialization. The result reads the stream in place.
 func streamObject(s *collection.Stream) *rdb.Stream {
 	past := s.Past()
 	o := &rdb.Stream{Last: past.Last, Deleted: past.Deleted, Added: past.Added, Entries: entriesOf(s)}
@@ -36,7 +36,8 @@ func streamObject(s *collection.Stream) *rdb.Stream {
 	return o
 }
 
-// entriesOf are a stream's entries, each with copies of its fields and their values.
+// entriesOf iterates over the entries of a stream. It yields each ID with alternating field names and values, in
+// buffers that are reused for the next entry.
 func entriesOf(s *collection.Stream) iter.Seq2[value.EntryID, [][]byte] {
 	return func(yield func(value.EntryID, [][]byte) bool) {
 		var texts []byte
@@ -62,7 +63,8 @@ func entriesOf(s *collection.Stream) iter.Seq2[value.EntryID, [][]byte] {
 	}
 }
 
-// fillStream makes o of a stream that does not exist.
+// fillStream creates the stream s, which must not exist yet, from o. If releases is set, it restores entries released
+// by XNACK as released.
 func fillStream(s *collection.Stream, o *rdb.Stream, releases bool) {
 	s.Create()
 	for id, fields := range o.Entries {

@@ -7,191 +7,198 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 )
 
-// Effects takes what the commands of the log have done, as commands for a Redis that had the same data before. It is called by Apply, under
-// the key space's lock: it waits for nothing.
+// Effects receives the effects of applied commands, as commands for a Redis replica that held the same data before.
+// Apply calls its methods with the keyspace lock held, so they must not block.
 type Effects interface {
-	// Effect is the next command, for a database. Its arguments are good until it returns.
+	// Effect receives the next command, for database db. args are valid only during the call.
 	Effect(db int, args ...[]byte)
-	// Applied says that a command of the log is over: the effects since the last call belong together.
+	// Applied marks the end of a logged command. The effects since the previous call form one atomic unit.
 	Applied()
-	// Lost says that what comes from now on makes no sense any more, and why.
-	Lost(why error)
+	// Lost reports that the sequence of effects is broken, so that later effects are unusable.
+	Lost(err error)
 }
 
-// Recording describes the log's effects as commands for a Redis. The effect of a command depends on the state, and may be another one
-// there: a key had expired, a member was drawn at random, a condition is unknown there. So there are three kinds of commands:
+// Recording translates the effects of the log into commands for a Redis replica. Replaying the original command there
+// could give a different result: a key may have expired, a member may have been chosen at random, or Redis may not
+// support an option. A command is therefore recorded in one of three ways:
 //
-//   - a command that does the same there, as it was given: what changes a part of a large value has to be one of these
-//   - a command that says what came out for the part that was named: a field, a time to live, an entry of a stream
-//   - for all others, what the keys that have changed hold now
+//   - verbatim, if it has the same effect on Redis
+//   - as the resulting state of the part that it names, such as a field, a TTL or a stream entry
+//   - otherwise, as the new values of the keys that it changed
 //
-// A key that was removed since its time had come is removed there first, as a replica of Redis does not do that by itself. Scripts and
-// transactions are what their commands did.
+// A command that changes a small part of a large value needs one of the first two. The removal of an expired key is
+// recorded before the command that found it, because a Redis replica does not expire keys itself. Scripts and
+// transactions are recorded as the effects of their commands.
 //
-// It implements keyspace.Recorder.
+// Recording implements keyspace.Recorder.
 type Recording struct {
 	keys *keyspace.Keyspace
 	to   Effects
 
-	depth   int          // of commands that run: scripts and transactions have others within
-	some    bool         // there are effects since the last end
-	fields  bool         // fields have ended, and their hash is about to be told as reaped
-	changed []changedKey // by the command that runs, and not told yet
-	names   []byte       // of these
-	popped  [][]byte     // members that SPOP has removed
-	counted []bool       // for each item of CMS.INCRBY, whether its increment has succeeded
-	at      keyspace.Tx  // looks at what the command has left
-	payload []byte
+	depth         int          // nesting depth of running commands; scripts and transactions contain others
+	hasEffects    bool         // effects were sent since the last call of Applied
+	reapingFields bool         // the next call of Reaped is for expired fields or members, not for the key
+	changed       []changedKey // keys that the running command changed and that are not recorded yet
+	names         []byte       // the concatenated names of the changed keys
+	popped        [][]byte     // members that SPOP removed
+	incrementOK   []bool       // for each item of CMS.INCRBY, whether its increment succeeded
+	reader        keyspace.Tx  // reads the state that the command left
+	payload       []byte       // reusable buffer for DUMP payloads
 }
 
-// changedKey is a key with its name among the recording's names.
+// changedKey is a key whose name is Recording.names[from:to].
 type changedKey struct{ db, from, to int }
 
-// eachChanged calls tell for each key that the command has changed, and forgets them.
-func (r *Recording) eachChanged(tell func(db int, key []byte)) {
+// drainChanged calls record for each changed key and then clears the list.
+func (r *Recording) drainChanged(record func(db int, key []byte)) {
 	for _, k := range r.changed {
-		tell(k.db, r.names[k.from:k.to])
+		record(k.db, r.names[k.from:k.to])
 	}
 	r.changed, r.names = r.changed[:0], r.names[:0]
 }
 
-// NewRecording is a recording that begins when it observes the key space.
+// NewRecording returns a Recording of keys that sends its effects to to. Recording starts when the result is registered
+// as an observer of the keyspace.
 func NewRecording(keys *keyspace.Keyspace, to Effects) *Recording {
 	return &Recording{keys: keys, to: to}
 }
 
-// recordingOf is the recording that the command of tx is told to; nil: there is none.
+// recordingOf returns the Recording that observes tx, or nil.
 func recordingOf(tx *keyspace.Tx) *Recording {
 	r, _ := tx.Recorder().(*Recording)
 	return r
 }
 
-// wording is how a command's effect is put into words.
-type wording uint8
+// recordMode selects how the effect of a command is recorded.
+type recordMode uint8
 
 const (
-	byValue        wording = iota // what the changed keys hold
-	verbatim                      // the command itself
-	byDeadline                    // the keys' times to live
-	byField                       // the field that the command names
-	byFields                      // the fields after FIELDS and their number
-	byMembers                     // the members that are gone
-	byNamedMembers                // the members after MEMBERS and their number
-	whileThere                    // the command itself, unless the key is gone
-	thenGone                      // the command itself, and that its first key is gone if it is
-	byEntry                       // the stream's last entry
-	byLength                      // the stream's length
-	whileLarge                    // the command itself if its key held a large filter or sketch before, else byValue
-	byCounts                      // the increments of a sketch that were not refused
-	byHandler                     // the handler has said it
+	byValue            recordMode = iota // the new values of the changed keys
+	verbatim                             // the command itself
+	byDeadline                           // the TTLs of the changed keys
+	byField                              // the state of the field in args[2]
+	byFields                             // the state of the fields in the FIELDS clause
+	byPoppedMembers                      // the members that SPOP removed
+	byNamedMembers                       // the state of the members in the MEMBERS clause
+	verbatimOrUnlink                     // the command itself, or UNLINK if it deleted the key
+	verbatimThenUnlink                   // the command itself, followed by UNLINK if it deleted its first key
+	byEntry                              // the entry that XADD appended
+	byLength                             // the stream's new length
+	verbatimIfLarge                      // the command itself if the key held a large filter or sketch, otherwise byValue
+	byCounts                             // the increments of CMS.INCRBY that succeeded
+	byHandler                            // the handler records its own effects
 )
 
-// wordings are the commands that are not told by value. Redis 7.0 knows all of those that are verbatim, and does the same.
-var wordings = map[string]wording{
+// recordModes lists the commands that are not recorded byValue. Redis 7.0 supports all verbatim ones, with the same
+// effects.
+var recordModes = map[string]recordMode{
 	"APPEND": verbatim, "SETRANGE": verbatim, "SETBIT": verbatim, "BITFIELD": verbatim,
-	"COPY": verbatim, "MOVE": verbatim, "RENAME": verbatim, "RENAMENX": verbatim, internal + "COPY": verbatim, internal + "MOVE": verbatim,
+	"COPY": verbatim, "MOVE": verbatim, "RENAME": verbatim, "RENAMENX": verbatim, internalPrefix + "COPY": verbatim, internalPrefix + "MOVE": verbatim,
 	"LPUSH": verbatim, "LPUSHX": verbatim, "RPUSH": verbatim, "RPUSHX": verbatim, "LPOP": verbatim, "RPOP": verbatim, "LMPOP": verbatim,
 	"LSET": verbatim, "LTRIM": verbatim, "LREM": verbatim, "LINSERT": verbatim, "LMOVE": verbatim, "RPOPLPUSH": verbatim,
-	"SADD": verbatim, "SREM": whileThere, "SMOVE": thenGone, "SPOP": byMembers,
+	"SADD": verbatim, "SREM": verbatimOrUnlink, "SMOVE": verbatimThenUnlink, "SPOP": byPoppedMembers,
 	"SADDEX": byNamedMembers, "SEXPIRE": byNamedMembers, "SEXPIREAT": byNamedMembers, "SPEXPIRE": byNamedMembers, "SPEXPIREAT": byNamedMembers,
 	"SPERSIST": byNamedMembers,
 	"ZADD":     verbatim, "ZINCRBY": verbatim, "ZREM": verbatim, "ZREMRANGEBYLEX": verbatim, "ZREMRANGEBYRANK": verbatim, "ZREMRANGEBYSCORE": verbatim,
 	"ZPOPMIN": verbatim, "ZPOPMAX": verbatim, "ZMPOP": verbatim, "GEOADD": verbatim,
-	"HSET": verbatim, "HMSET": verbatim, "HDEL": whileThere,
+	"HSET": verbatim, "HMSET": verbatim, "HDEL": verbatimOrUnlink,
 	"HSETNX": byField, "HINCRBY": byField, "HINCRBYFLOAT": byField, "HSETEX": byFields, "HGETEX": byFields, "HGETDEL": byFields,
 	"HEXPIRE": byFields, "HEXPIREAT": byFields, "HPEXPIRE": byFields, "HPEXPIREAT": byFields, "HPERSIST": byFields,
 	"EXPIRE": byDeadline, "EXPIREAT": byDeadline, "PEXPIRE": byDeadline, "PEXPIREAT": byDeadline, "PERSIST": byDeadline, "GETEX": byDeadline,
 	"XADD": byEntry, "XTRIM": byLength, "XDEL": verbatim, "XSETID": verbatim, "XACK": verbatim,
 	"LMOVEM": byHandler, "BLMOVEM": byHandler, "ZMOVE": byHandler, "BZMOVE": byHandler, "ZMOVEMEMBER": byHandler, "XNACK": byHandler, "XCFGSET": byHandler,
 	"XREADGROUP": byHandler, "XCLAIM": byHandler, "XAUTOCLAIM": byHandler,
-	"BF.ADD": whileLarge, "BF.MADD": whileLarge, "BF.INSERT": whileLarge, "BF.LOADCHUNK": whileLarge, "CMS.INCRBY": whileLarge,
-	"CF.ADD": whileLarge, "CF.ADDNX": whileLarge, "CF.INSERT": whileLarge, "CF.INSERTNX": whileLarge, "CF.DEL": whileLarge, "CF.LOADCHUNK": whileLarge,
+	"BF.ADD": verbatimIfLarge, "BF.MADD": verbatimIfLarge, "BF.INSERT": verbatimIfLarge, "BF.LOADCHUNK": verbatimIfLarge, "CMS.INCRBY": verbatimIfLarge,
+	"CF.ADD": verbatimIfLarge, "CF.ADDNX": verbatimIfLarge, "CF.INSERT": verbatimIfLarge, "CF.INSERTNX": verbatimIfLarge, "CF.DEL": verbatimIfLarge, "CF.LOADCHUNK": verbatimIfLarge,
 }
 
-func (c *Command) wording(args [][]byte) wording {
-	if isWord(args[0], "XGROUP") { // its subcommands have names that others have, too
+// recordMode returns how a call of c is recorded.
+func (c *Command) recordMode(args [][]byte) recordMode {
+	if isWord(args[0], "XGROUP") { // c is the subcommand, whose name is ambiguous
 		return verbatim
 	}
 	if isWord(args[0], "BLESS") {
 		return byHandler
 	}
-	if movesWithin(c.Name, args) {
+	if isMoveWithinList(c.Name, args) {
 		return byValue
 	}
-	return wordings[c.Name]
+	return recordModes[c.Name]
 }
 
-// run runs a command and says what it has done.
+// run calls the handler of c and records its effects.
 func (r *Recording) run(c *Command, tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	r.tellValues() // what the command did that this one is within
-	db, libraries, how := tx.DB(), tx.Libraries(), c.wording(args)
-	if how == byMembers {
-		w = removed{w, r}
+	r.recordValues() // flush the changes that the enclosing command has made so far
+	db, libraries, mode := tx.DB(), tx.Libraries(), c.recordMode(args)
+	if mode == byPoppedMembers {
+		w = popCapture{w, r}
 	}
-	if how == whileLarge {
-		how = r.wordingOfFilter(db, args[1], tx.Now())
+	if mode == verbatimIfLarge {
+		mode = r.filterRecordMode(db, args[1], tx.Now())
 	}
-	if how == verbatim && c.Name == "CMS.INCRBY" {
-		how, r.counted = byCounts, r.counted[:0]
-		w = counted{w, r}
+	if mode == verbatim && c.Name == "CMS.INCRBY" {
+		mode, r.incrementOK = byCounts, r.incrementOK[:0]
+		w = incrementCapture{w, r}
 	}
 	r.depth++
 	c.Do(tx, args, w)
 	if now := tx.Libraries(); now != libraries {
-		r.tellLibraries(now)
+		r.recordLibraries(now)
 	}
 	if len(r.changed) > 0 {
-		r.tell(how, db, args)
+		r.record(mode, db, args)
 	}
 	r.changed, r.names, r.popped = r.changed[:0], r.names[:0], r.popped[:0]
-	if r.depth--; r.depth == 0 && r.some {
-		r.some = false
+	if r.depth--; r.depth == 0 && r.hasEffects {
+		r.hasEffects = false
 		r.to.Applied()
 	}
 }
 
-func (r *Recording) tell(how wording, db int, args [][]byte) {
-	switch how {
+// record records the effects of a command that changed keys, in the given mode.
+func (r *Recording) record(mode recordMode, db int, args [][]byte) {
+	switch mode {
 	case verbatim:
 		r.effect(db, Unlogged(args)...)
-	case whileThere:
-		r.tellIfThere(db, args)
-	case thenGone:
+	case verbatimOrUnlink:
+		r.recordVerbatimOrUnlink(db, args)
+	case verbatimThenUnlink:
 		r.effect(db, Unlogged(args)...)
-		r.tellGone(db, args[1])
+		r.recordIfDeleted(db, args[1])
 	case byDeadline:
-		r.tellDeadlines()
+		r.recordKeyTTLs()
 	case byField:
-		r.tellFields(db, args[1], args[2:3])
+		r.recordFields(db, args[1], args[2:3])
 	case byFields:
-		r.tellFields(db, args[1], namedPartsOf(args, "FIELDS"))
+		r.recordFields(db, args[1], elementsAfterKeyword(args, "FIELDS"))
 	case byNamedMembers:
-		r.tellMembers(db, args[1], namedPartsOf(args, "MEMBERS"))
-	case byMembers:
-		r.tellRemoved(db, args[1])
+		r.recordMembers(db, args[1], elementsAfterKeyword(args, "MEMBERS"))
+	case byPoppedMembers:
+		r.recordPopped(db, args[1])
 	case byEntry:
-		r.tellEntry(db, args)
+		r.recordXAdd(db, args)
 	case byLength:
-		r.tellTrimmed(db, args)
+		r.recordXTrim(db, args)
 	case byCounts:
-		r.tellCounts(db, args)
+		r.recordIncrements(db, args)
 	case byHandler:
 	default:
-		r.tellValues()
+		r.recordValues()
 	}
 }
 
+// effect sends one command to the receiver.
 func (r *Recording) effect(db int, args ...[]byte) {
-	r.some = true
+	r.hasEffects = true
 	r.to.Effect(db, args...)
 }
 
 // Touched implements keyspace.Observer.
 func (r *Recording) Touched(db int, key []byte) {
-	if r.depth == 0 || db >= keyspace.Databases { // a note, which Redis has not
+	if r.depth == 0 || db >= keyspace.Databases { // a key's note changed; Redis has no notes
 		return
 	}
-	for _, k := range r.changed[max(len(r.changed)-fewChanged, 0):] {
+	for _, k := range r.changed[max(len(r.changed)-changedKeyLookback, 0):] {
 		if k.db == db && bytes.Equal(r.names[k.from:k.to], key) {
 			return
 		}
@@ -201,29 +208,30 @@ func (r *Recording) Touched(db int, key []byte) {
 	r.changed = append(r.changed, changedKey{db, from, len(r.names)})
 }
 
-// fewChanged is among how many of the last changed keys one is looked for, before it is noted once more: that does no harm.
-const fewChanged = 8
+// changedKeyLookback is the number of most recently changed keys that Touched checks for a duplicate. An undetected
+// duplicate is harmless.
+const changedKeyLookback = 8
 
 // Regrouped implements keyspace.GroupObserver.
 func (r *Recording) Regrouped(db int, key []byte, _ bool) { r.Touched(db, key) }
 
 // Reaped implements keyspace.Observer.
 func (r *Recording) Reaped(db int, key []byte) {
-	if r.depth > 0 && !r.fields && db < keyspace.Databases {
+	if r.depth > 0 && !r.reapingFields && db < keyspace.Databases {
 		r.effect(db, unlinkName, key)
 	}
-	r.fields = false
+	r.reapingFields = false
 }
 
 // FieldEnded implements keyspace.Recorder.
 func (r *Recording) FieldEnded(db int, key, field []byte) {
-	r.fields = true
+	r.reapingFields = true
 	r.effect(db, hDelName, key, field)
 }
 
 // MemberEnded implements keyspace.Recorder.
 func (r *Recording) MemberEnded(db int, key, member []byte) {
-	r.fields = true
+	r.reapingFields = true
 	r.effect(db, sRemName, key, member)
 }
 
@@ -244,13 +252,13 @@ func (r *Recording) Swapping(a, b int, _ keyspace.Look) {
 // Replaced implements keyspace.ReplacementObserver.
 func (r *Recording) Replaced() { r.to.Lost(errReplaced) }
 
-// removed is the writer of an SPOP: what it answers with is what it has removed.
-type removed struct {
+// popCapture wraps the reply writer of SPOP to capture the members that it removes.
+type popCapture struct {
 	reply.Writer
 	recording *Recording
 }
 
-func (w removed) Bulk(b []byte) {
+func (w popCapture) Bulk(b []byte) {
 	w.recording.popped = append(w.recording.popped, bytes.Clone(b))
 	w.Writer.Bulk(b)
 }

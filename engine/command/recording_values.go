@@ -13,106 +13,110 @@ import (
 
 var errReplaced = errors.New("the data was replaced by a leader's")
 
-// The names of commands that are told often.
+// Names of frequently recorded commands.
 var (
 	unlinkName = []byte("UNLINK")
 	hDelName   = []byte("HDEL")
 	sRemName   = []byte("SREM")
 )
 
-// membersAtOnce is how many members or entries one command names at most.
-const membersAtOnce = 1000
+// maxEffectElements limits the number of members or entries in one recorded command.
+const maxEffectElements = 1000
 
 func decimal[N int | int64 | uint64](n N) []byte { return strconv.AppendInt(nil, int64(n), 10) }
 
-// look is what a key holds by now, with a transaction that reads it. That one changes nothing, and nothing is due for it.
-func (r *Recording) look(db int, key []byte) (tx *keyspace.Tx, e keyspace.Entry, there bool) {
-	r.at.Begin(r.keys, keyspace.Riding, db, 0, 0)
-	e, there = r.at.Peek(db, key)
-	return &r.at, e, there
+// readKey returns the current entry at key, and a read-only transaction for reading its value. That transaction treats
+// no key as expired. Call endRead afterwards.
+func (r *Recording) readKey(db int, key []byte) (tx *keyspace.Tx, e keyspace.Entry, exists bool) {
+	r.reader.Begin(r.keys, keyspace.Riding, db, 0, 0)
+	e, exists = r.reader.Peek(db, key)
+	return &r.reader, e, exists
 }
 
-// looked ends a read of the state. If that failed, the recording fails.
-func (r *Recording) looked(err error) {
-	if err = errors.Join(err, r.at.Err()); err != nil {
+// endRead ends a read that readKey began. If err is not nil or the read failed, the recording is lost.
+func (r *Recording) endRead(err error) {
+	if err = errors.Join(err, r.reader.Err()); err != nil {
 		r.to.Lost(err)
 	}
 }
 
-// tellValues tells what the changed keys hold.
-func (r *Recording) tellValues() { r.eachChanged(r.tellValue) }
+// recordValues records the current values of the changed keys.
+func (r *Recording) recordValues() { r.drainChanged(r.recordValue) }
 
-func (r *Recording) tellValue(db int, key []byte) {
-	tx, e, there := r.look(db, key)
+// recordValue records the current value and TTL of key: as SET for a string, RESTORE for other types, and UNLINK if it
+// is gone. Field and member TTLs follow as separate commands.
+func (r *Recording) recordValue(db int, key []byte) {
+	tx, e, exists := r.readKey(db, key)
 	switch {
-	case !there:
+	case !exists:
 		r.effect(db, unlinkName, key)
 	case e.Kind == value.String && e.Expire != 0:
 		r.effect(db, []byte("SET"), key, tx.Whole(db, key, e), []byte("PXAT"), decimal(e.Expire))
 	case e.Kind == value.String:
 		r.effect(db, []byte("SET"), key, tx.Whole(db, key, e))
 	default:
-		o := objectUnder(tx, db, key, e)
+		o := objectAt(tx, db, key, e)
 		timed := o.Timed
 		o.Timed = nil
 		var err error
 		if r.payload, err = rdb.AppendOldDump(r.payload[:0], o); err != nil {
-			r.looked(err)
+			r.endRead(err)
 			return
 		}
 		r.effect(db, []byte("RESTORE"), key, decimal(e.Expire), r.payload, []byte("REPLACE"), []byte("ABSTTL"))
-		if cap(r.payload) > keptPayload {
+		if cap(r.payload) > maxRetainedPayload {
 			r.payload = nil
 		}
 		if timed != nil {
 			for f := range timed {
-				r.tellDeadline(db, o.Kind, key, f.Name, f.Deadline)
+				r.recordElementTTL(db, o.Kind, key, f.Name, f.Deadline)
 			}
 		}
 	}
-	r.looked(nil)
+	r.endRead(nil)
 }
 
-// largeFilter is the size up to which a filter or sketch is sent whole after each change, bytes.
-const largeFilter = 4 << 10
+// maxResentFilterBytes is the size up to which a filter or sketch is sent whole after each change.
+const maxResentFilterBytes = 4 << 10
 
-// wordingOfFilter is the wording of a command that is about to change a few bytes of a filter or sketch. One that creates the filter is never
-// verbatim: a Redis would choose the size by its own directives.
-func (r *Recording) wordingOfFilter(db int, key []byte, now int64) wording {
-	_, e, there := r.look(db, key)
-	r.looked(nil)
-	if there && (e.Expire == 0 || e.Expire > now) && (e.Long() || len(e.Value) > largeFilter) {
+// filterRecordMode returns the mode for a command that is about to change a few bytes of a filter or sketch. A command
+// that creates the filter is never recorded verbatim, because Redis would size the filter by its own configuration.
+func (r *Recording) filterRecordMode(db int, key []byte, now int64) recordMode {
+	_, e, exists := r.readKey(db, key)
+	r.endRead(nil)
+	if exists && (e.Expire == 0 || e.Expire > now) && (e.Long() || len(e.Value) > maxResentFilterBytes) {
 		return verbatim
 	}
 	return byValue
 }
 
-// counted notes which increments of CMS.INCRBY have succeeded.
-type counted struct {
+// incrementCapture wraps the reply writer of CMS.INCRBY to capture which increments succeeded.
+type incrementCapture struct {
 	reply.Writer
 	recording *Recording
 }
 
-func (w counted) Int(n int64) {
-	w.recording.counted = append(w.recording.counted, true)
+func (w incrementCapture) Int(n int64) {
+	w.recording.incrementOK = append(w.recording.incrementOK, true)
 	w.Writer.Int(n)
 }
 
-func (w counted) Error(text string) {
-	w.recording.counted = append(w.recording.counted, false)
+func (w incrementCapture) Error(text string) {
+	w.recording.incrementOK = append(w.recording.incrementOK, false)
 	w.Writer.Error(text)
 }
 
-// tellCounts sends the increments that have succeeded: Redis before 8.12 would count one that overflows up to the limit of a cell. It refuses
-// negative increments, so after one of them the whole sketch is sent.
-func (r *Recording) tellCounts(db int, args [][]byte) {
+// recordIncrements records the increments of CMS.INCRBY that succeeded. The failed ones are omitted, because Redis
+// before 8.12 would saturate the counter instead. Redis rejects negative increments, so after one of those the whole
+// sketch is sent.
+func (r *Recording) recordIncrements(db int, args [][]byte) {
 	sent := [][]byte{args[0], args[1]}
-	for i, ok := range r.counted {
+	for i, ok := range r.incrementOK {
 		item, by := args[2+2*i], args[3+2*i]
 		switch {
 		case !ok:
 		case by[0] == '-':
-			r.tellValues()
+			r.recordValues()
 			return
 		default:
 			sent = append(sent, item, by)
@@ -121,33 +125,34 @@ func (r *Recording) tellCounts(db int, args [][]byte) {
 	r.effect(db, sent...)
 }
 
-// keptPayload is how large a buffer may be that is kept for the next value.
-const keptPayload = 64 << 10
+// maxRetainedPayload is the maximum capacity of a payload buffer that is kept for reuse.
+const maxRetainedPayload = 64 << 10
 
-// tellDeadlines tells when the changed keys end.
-func (r *Recording) tellDeadlines() {
-	r.eachChanged(func(db int, key []byte) {
-		switch _, e, there := r.look(db, key); {
-		case !there:
+// recordKeyTTLs records the current expiry of each changed key.
+func (r *Recording) recordKeyTTLs() {
+	r.drainChanged(func(db int, key []byte) {
+		switch _, e, exists := r.readKey(db, key); {
+		case !exists:
 			r.effect(db, unlinkName, key)
 		case e.Expire != 0:
 			r.effect(db, []byte("PEXPIREAT"), key, decimal(e.Expire))
 		default:
 			r.effect(db, []byte("PERSIST"), key)
 		}
-		r.looked(nil)
+		r.endRead(nil)
 	})
 }
 
-// TimeField is a script that gives a field of a hash its deadline, where the server knows such: Redis 7.0 does not, and leaves the field as it
-// is. ARGV is the field and the deadline in Unix milliseconds. TimeMember does so for a member of a set, which Redis knows since 8.12.
+// TimeField is a script that sets the expiry of a hash field. It does nothing on a server without field TTLs, such as
+// Redis 7.0. ARGV is the field and the expiry in Unix milliseconds. TimeMember is the equivalent for a set member,
+// which needs Redis 8.12.
 const (
 	TimeField  = "redis.pcall('HPEXPIREAT',KEYS[1],ARGV[2],'FIELDS',1,ARGV[1])"
 	TimeMember = "redis.pcall('SPEXPIREAT',KEYS[1],ARGV[2],'MEMBERS',1,ARGV[1])"
 )
 
-// PartDeadline is the command that gives a field of a hash, or a member of a set, its deadline, in Unix milliseconds, on a Redis that may not
-// know such deadlines.
+// PartDeadline returns a command that sets the expiry of a hash field or set member to at, in Unix milliseconds. The
+// command is a no-op on a Redis without such TTLs.
 func PartDeadline(kind value.Kind, key, part []byte, at int64) [][]byte {
 	script := TimeField
 	if kind == value.Set {
@@ -156,35 +161,37 @@ func PartDeadline(kind value.Kind, key, part []byte, at int64) [][]byte {
 	return [][]byte{[]byte("EVAL"), []byte(script), []byte("1"), key, part, decimal(at)}
 }
 
-func (r *Recording) tellDeadline(db int, kind value.Kind, key, part []byte, at int64) {
+// recordElementTTL records the expiry of a hash field or set member, unless at is 0.
+func (r *Recording) recordElementTTL(db int, kind value.Kind, key, part []byte, at int64) {
 	if at != 0 {
 		r.effect(db, PartDeadline(kind, key, part, at)...)
 	}
 }
 
-// tellIfThere tells an HDEL or SREM. Without the last living field a hash is gone, but a replica still has those that had ended.
-func (r *Recording) tellIfThere(db int, args [][]byte) {
-	if !r.tellGone(db, args[1]) {
+// recordVerbatimOrUnlink records an HDEL or SREM, or UNLINK if it deleted the key. Removing the last live field deletes
+// the key here, but the replica may still hold expired fields.
+func (r *Recording) recordVerbatimOrUnlink(db int, args [][]byte) {
+	if !r.recordIfDeleted(db, args[1]) {
 		r.effect(db, Unlogged(args)...)
 	}
 }
 
-// tellGone tells that key is gone if it is, and says so.
-func (r *Recording) tellGone(db int, key []byte) bool {
-	_, _, there := r.look(db, key)
-	r.looked(nil)
-	if !there {
+// recordIfDeleted records UNLINK and returns true if key no longer exists.
+func (r *Recording) recordIfDeleted(db int, key []byte) bool {
+	_, _, exists := r.readKey(db, key)
+	r.endRead(nil)
+	if !exists {
 		r.effect(db, unlinkName, key)
 	}
-	return !there
+	return !exists
 }
 
-// tellFields tells what has become of some fields.
-func (r *Recording) tellFields(db int, key []byte, fields [][]byte) {
-	tx, _, there := r.look(db, key)
-	if !there {
+// recordFields records the current value and TTL, or the absence, of the given hash fields.
+func (r *Recording) recordFields(db int, key []byte, fields [][]byte) {
+	tx, _, exists := r.readKey(db, key)
+	if !exists {
 		r.effect(db, unlinkName, key)
-		r.looked(nil)
+		r.endRead(nil)
 		return
 	}
 	h := tx.Hash(db, key)
@@ -196,17 +203,18 @@ func (r *Recording) tellFields(db int, key []byte, fields [][]byte) {
 		}
 		r.effect(db, []byte("HSET"), key, field, val)
 		at, _ := h.Deadline(field)
-		r.tellDeadline(db, value.Hash, key, field, at)
+		r.recordElementTTL(db, value.Hash, key, field, at)
 	}
-	r.looked(nil)
+	r.endRead(nil)
 }
 
-// tellMembers tells what has become of some members. Elsewhere SADD leaves a member's deadline.
-func (r *Recording) tellMembers(db int, key []byte, members [][]byte) {
-	tx, _, there := r.look(db, key)
-	if !there {
+// recordMembers records the presence and TTL of the given set members. SADD does not clear a member's TTL on Redis, so
+// a member without one is persisted explicitly.
+func (r *Recording) recordMembers(db int, key []byte, members [][]byte) {
+	tx, _, exists := r.readKey(db, key)
+	if !exists {
 		r.effect(db, unlinkName, key)
-		r.looked(nil)
+		r.endRead(nil)
 		return
 	}
 	s := tx.Set(db, key)
@@ -218,24 +226,24 @@ func (r *Recording) tellMembers(db int, key []byte, members [][]byte) {
 		}
 		r.effect(db, []byte("SADD"), key, m)
 		if at == 0 {
-			r.effect(db, []byte("EVAL"), []byte(persistMember), []byte("1"), key, m)
+			r.effect(db, []byte("EVAL"), []byte(sPersistScript), []byte("1"), key, m)
 		}
-		r.tellDeadline(db, value.Set, key, m, at)
+		r.recordElementTTL(db, value.Set, key, m, at)
 	}
-	r.looked(nil)
+	r.endRead(nil)
 }
 
-// persistMember is TimeMember for a member that does not end.
-const persistMember = "redis.pcall('SPERSIST',KEYS[1],'MEMBERS',1,ARGV[1])"
+// sPersistScript is like TimeMember, but removes the member's TTL.
+const sPersistScript = "redis.pcall('SPERSIST',KEYS[1],'MEMBERS',1,ARGV[1])"
 
-// namedPartsOf are the fields that stand after FIELDS and their number, or the members after MEMBERS. The command has done something, so they
-// are there.
-func namedPartsOf(args [][]byte, word string) (fields [][]byte) {
+// elementsAfterKeyword returns the names that follow word (FIELDS or MEMBERS) and its count. The command must have
+// succeeded, so that the clause is known to be present.
+func elementsAfterKeyword(args [][]byte, word string) (fields [][]byte) {
 	step := 1
 	if isWord(args[0], "HSETEX") {
 		step = 2
 	}
-	const options = 2 // the key before them may have any name
+	const options = 2 // skip the key, which may itself be named like the keyword
 	from := options + slices.IndexFunc(args[options:], func(a []byte) bool { return isWord(a, word) }) + 2
 	for i := from; i < len(args); i += step {
 		fields = append(fields, args[i])
@@ -243,19 +251,19 @@ func namedPartsOf(args [][]byte, word string) (fields [][]byte) {
 	return fields
 }
 
-// tellRemoved tells which members an SPOP has taken.
-func (r *Recording) tellRemoved(db int, key []byte) {
-	if _, _, there := r.look(db, key); !there {
+// recordPopped records the members that SPOP removed as SREM, or UNLINK if the set is gone.
+func (r *Recording) recordPopped(db int, key []byte) {
+	if _, _, exists := r.readKey(db, key); !exists {
 		r.effect(db, unlinkName, key)
 		return
 	}
-	for some := range slices.Chunk(r.popped, membersAtOnce) {
+	for some := range slices.Chunk(r.popped, maxEffectElements) {
 		r.effect(db, append([][]byte{sRemName, key}, some...)...)
 	}
 }
 
-// tellLibraries tells all libraries of functions: they are few, and change seldom.
-func (r *Recording) tellLibraries(all *keyspace.Libraries) {
+// recordLibraries records a flush and reload of all function libraries. They are few and rarely change.
+func (r *Recording) recordLibraries(all *keyspace.Libraries) {
 	r.effect(0, []byte("FUNCTION"), []byte("FLUSH"), []byte("SYNC"))
 	for _, l := range all.All() {
 		r.effect(0, []byte("FUNCTION"), []byte("LOAD"), l.Source)

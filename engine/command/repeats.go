@@ -5,27 +5,29 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// A command of a few kilobytes may name one large value thousands of times. Where further times change nothing, commands do not go through it again.
-// Entries of level 1 charge scripts for each time, so there every one counts.
+// A command of a few kilobytes can name one large value thousands of times. Commands skip the repetitions that cannot
+// affect the result. Entries of level 1 do not, because they charge scripts for every read.
 
-// repeats says how often each key of a command is still to be read; nil: always.
-type repeats map[string]int
+// readsLeft maps each key of a command to the number of times that it still has to be read. If it is nil, every
+// occurrence is read.
+type readsLeft map[string]int
 
-// repeatsOf is for commands to which a key matters once.
-func repeatsOf(tx *keyspace.Tx, keys [][]byte) repeats {
-	if len(keys) < 3 || tx.Level() < repeatsAreFree {
+// readOnce returns the readsLeft for an operation on which repeating a key has no effect.
+func readOnce(tx *keyspace.Tx, keys [][]byte) readsLeft {
+	if len(keys) < 3 || tx.Level() < levelSkipRepeatedKeys {
 		return nil
 	}
-	r := make(repeats, len(keys))
+	r := make(readsLeft, len(keys))
 	for _, key := range keys {
 		r[string(key)] = 1
 	}
 	return r
 }
 
-// undoingRepeatsOf is for commands to which a key matters again, and is then undone by the next time, as XOR has it.
-func undoingRepeatsOf(tx *keyspace.Tx, keys [][]byte) repeats {
-	r := repeatsOf(tx, keys)
+// readByParity returns the readsLeft for an operation such as XOR, in which two occurrences of a key cancel out. A key
+// is read once if it occurs an odd number of times, and otherwise twice.
+func readByParity(tx *keyspace.Tx, keys [][]byte) readsLeft {
+	r := readOnce(tx, keys)
 	if r != nil {
 		clear(r)
 		for _, key := range keys {
@@ -35,17 +37,18 @@ func undoingRepeatsOf(tx *keyspace.Tx, keys [][]byte) repeats {
 	return r
 }
 
-// twiceOf is for commands to which a key matters once more if it comes again.
-func twiceOf(tx *keyspace.Tx, keys [][]byte) repeats {
-	r := repeatsOf(tx, keys)
+// readTwice returns the readsLeft for an operation that distinguishes one occurrence of a key from several.
+func readTwice(tx *keyspace.Tx, keys [][]byte) readsLeft {
+	r := readOnce(tx, keys)
 	for key := range r {
 		r[key] = 2
 	}
 	return r
 }
 
-// skips says that a key need not be read again. It counts as looked up all the same.
-func (r repeats) skips(tx *keyspace.Tx, key []byte) bool {
+// skip reports whether this occurrence of key can be skipped, and otherwise counts it as read. A skipped key still
+// counts as a lookup.
+func (r readsLeft) skip(tx *keyspace.Tx, key []byte) bool {
 	if r == nil {
 		return false
 	}
@@ -58,8 +61,8 @@ func (r repeats) skips(tx *keyspace.Tx, key []byte) bool {
 	return false
 }
 
-// differentSets is sets without those that stand before already (openSets).
-func differentSets(sets []*collection.Set) []*collection.Set {
+// distinctSets returns sets without the duplicate pointers that openSets creates for repeated keys.
+func distinctSets(sets []*collection.Set) []*collection.Set {
 	if len(sets) < 3 {
 		return sets
 	}

@@ -5,16 +5,17 @@ import (
 	"github.com/larder-db/larder/engine/value/rdb"
 )
 
-// Save writes a shard's keys to an RDB file, as they all are at one moment. Those whose time has come are among them, with that time.
+// Save writes a point-in-time snapshot of a shard's keys to an RDB file. Expired keys that have not been deleted yet
+// are included, with their expiry.
 func Save(ks *keyspace.Keyspace, f *rdb.FileWriter) error {
 	return ks.Each(func(tx *keyspace.Tx, db int, key []byte, e keyspace.Entry) error {
-		return f.Key(db, key, e.Expire, objectUnder(tx, db, key, e))
+		return f.Key(db, key, e.Expire, objectAt(tx, db, key, e))
 	})
 }
 
-// SaveForReplica writes a shard's keys and libraries to an RDB file that ends there. begin is called at the moment of which the file
-// is, while nothing can change, and open after that. The part that Redis 7.0 cannot read goes to beside: the commands that give fields
-// of hashes their deadlines.
+// SaveForReplica writes a point-in-time snapshot of a shard's keys and function libraries as a complete RDB file. It
+// calls begin at the snapshot point, while writes are blocked, and then open to get the file. Redis 7.0 cannot read
+// field and member TTLs from the file, so they are passed to beside as commands.
 func SaveForReplica(ks *keyspace.Keyspace, begin func(), open func() (*rdb.FileWriter, error), beside func(db int, args [][]byte) error) error {
 	var f *rdb.FileWriter
 	var libraries *keyspace.Libraries
@@ -37,7 +38,7 @@ func SaveForReplica(ks *keyspace.Keyspace, begin func(), open func() (*rdb.FileW
 		if err := ready(); err != nil {
 			return err
 		}
-		o := objectUnder(tx, db, key, e)
+		o := objectAt(tx, db, key, e)
 		if o.Timed != nil {
 			for part := range o.Timed {
 				if part.Deadline == 0 {

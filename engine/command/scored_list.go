@@ -16,27 +16,29 @@ type scoredMember struct {
 	score  float64
 }
 
-// scoredList holds copies of any number of members with their scores. A record is the score (8 bytes), then the member.
+// scoredList holds copies of any number of members and their scores in scratch space. Each record is the score (8
+// bytes) followed by the member.
 type scoredList struct {
 	*scratch.List
-	key func(m []byte, score float64) uint64 // orders the records
+	key func(m []byte, score float64) uint64 // returns the sort key of a record
 }
 
 const scoreSize = 8
 
+// compareMembers orders two records by their members.
 func compareMembers(a, b []byte) int { return bytes.Compare(a[scoreSize:], b[scoreSize:]) }
 
-// newListInOrder returns a list that yields its members in the order of insertion.
+// newListInOrder returns a list that yields its members in insertion order.
 func newListInOrder(tx *keyspace.Tx) scoredList {
 	return scoredList{tx.Scratch().List(), func([]byte, float64) uint64 { return 0 }}
 }
 
-// newListByScore returns a list that yields its members in the order of a sorted set.
+// newListByScore returns a list that yields its members in sorted set order: by score, then by member.
 func newListByScore(tx *keyspace.Tx) scoredList {
 	return scoredList{tx.Scratch().Sorted(compareMembers), func(_ []byte, score float64) uint64 { return sortKeyOf(score) }}
 }
 
-// sortKeyOf maps numbers to integers of the same order. -0 equals 0, and NaN comes first.
+// sortKeyOf maps a float to an integer with the same ordering. -0 equals 0, and NaN sorts first.
 func sortKeyOf(f float64) uint64 {
 	switch {
 	case f < 0:
@@ -53,7 +55,7 @@ func (l scoredList) add(m []byte, score float64) {
 	l.Add(l.key(m, score), head[:], m)
 }
 
-// all yields the members with their scores. A member is valid until the next one is yielded.
+// all iterates over the members and their scores. A member is valid until the next one is yielded.
 func (l scoredList) all() iter.Seq2[[]byte, float64] {
 	return func(yield func([]byte, float64) bool) {
 		for _, b := range l.All() {
@@ -64,7 +66,7 @@ func (l scoredList) all() iter.Seq2[[]byte, float64] {
 	}
 }
 
-// reversed returns a list with the records of l in the opposite order.
+// reversed returns a new list with the records of l in reverse order.
 func reversed(tx *keyspace.Tx, l *scratch.List) *scratch.List {
 	out := tx.Scratch().Sorted(scratch.Stable)
 	for _, b := range l.All() {
@@ -73,17 +75,18 @@ func reversed(tx *keyspace.Tx, l *scratch.List) *scratch.List {
 	return out
 }
 
-// storeZSet makes members, which come in order, the sorted set under key, in place of the old value. An empty list removes the key.
+// storeZSet replaces the value at key with a sorted set of members, which must be in sorted set order, and emits e. An
+// empty list deletes the key.
 func storeZSet(tx *keyspace.Tx, key []byte, members scoredList, e keyspace.Event) {
-	there := tx.Clear(tx.DB(), key)
+	exists := tx.Clear(tx.DB(), key)
 	z := tx.ZSet(tx.DB(), key)
 	z.Fill(members.Len(), members.all())
-	tellStored(tx, key, e, members.Len() > 0, there)
+	emitStoreEvent(tx, key, e, members.Len() > 0, exists)
 	if z.Large() {
 		return
 	}
 	for m, score := range members.all() {
-		if score == 0 { // which may be -0
+		if score == 0 { // normalize -0
 			setScore(z, m, score)
 		}
 	}

@@ -6,42 +6,43 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// The commands that run scripts. The log has the script and not its effects, so every replica runs it: what a script can observe
-// follows from the state, the entry and the script alone (package script). It sees the entry's clock, which stands still
-// meanwhile, draws its random numbers from the entry, and stops at a budget that is counted the same way everywhere.
+// scriptCommands run Lua scripts. The log contains the script, not its effects, so every replica runs it. Everything
+// that a script can observe is determined by the state, the log entry and the script itself (see package script): its
+// clock is the entry's and does not advance, its random numbers are seeded by the entry, and its budget is counted
+// identically on every replica.
 //
-// Facts that differ between nodes, such as whether there is room for more data, are read before a script goes to the log, and are part
-// of its entry (ScriptOptions).
+// Conditions that differ between nodes, such as whether the memory limit is reached, are evaluated before the script is
+// logged, and stored in the entry (see ScriptOptions).
 //
-// EVALSHA is never in the log with a script that its node knows: the node writes EVAL in its place (LoggedScript). So the source is in the
-// log, but long ones not each time: the state keeps them (keyspace/scripts.go).
+// A node that knows the script of an EVALSHA logs it as EVAL (see LoggedScript). To avoid logging a long source
+// repeatedly, the replicated state retains it (see keyspace.Tx.KeepScript).
 var scriptCommands = []Command{
 	{
-		Name: "EVAL", Arity: -3, Flags: Write | scripted, Grows: GrowsByScript, Keys: scriptKeys, Do: scriptHandler(eval).plain,
+		Name: "EVAL", Arity: -3, Flags: Write | scriptFlags, Grows: GrowsByScript, Keys: scriptKeys, Do: scriptHandler(eval).plain,
 		Group: "scripting", Since: "2.6.0", Summary: "Runs a Lua script.",
 		Syntax: "script numkeys [key...] [arg...]", Complexity: "depends on the script",
 	},
 	{
-		Name: "EVAL_RO", Arity: -3, Flags: ReadOnly | scripted, Keys: scriptKeysRead, Do: scriptHandler(evalReadOnly).plain,
-		Group: "scripting", Since: "7.0.0", Summary: "Runs a Lua script that changes nothing.",
+		Name: "EVAL_RO", Arity: -3, Flags: ReadOnly | scriptFlags, Keys: scriptKeysRead, Do: scriptHandler(evalReadOnly).plain,
+		Group: "scripting", Since: "7.0.0", Summary: "Runs a read-only Lua script.",
 		Syntax: "script numkeys [key...] [arg...]", Complexity: "depends on the script",
 	},
 	{
-		Name: "EVALSHA", Arity: -3, Flags: Write | scripted, Grows: GrowsByScript, Keys: withoutNotes(scriptKeys), Do: noScript,
-		Group: "scripting", Since: "2.6.0", Summary: "Runs a Lua script that the server has seen, by its SHA-1 hash.",
+		Name: "EVALSHA", Arity: -3, Flags: Write | scriptFlags, Grows: GrowsByScript, Keys: withoutNotes(scriptKeys), Do: replyNoScript,
+		Group: "scripting", Since: "2.6.0", Summary: "Runs a cached Lua script, identified by its SHA-1 digest.",
 		Syntax: "sha1 numkeys [key...] [arg...]", Complexity: "depends on the script",
 	},
 	{
-		Name: "EVALSHA_RO", Arity: -3, Flags: ReadOnly | scripted, Keys: withoutNotes(scriptKeysRead), Do: noScript,
-		Group: "scripting", Since: "7.0.0", Summary: "Runs a Lua script that changes nothing, by its SHA-1 hash.",
+		Name: "EVALSHA_RO", Arity: -3, Flags: ReadOnly | scriptFlags, Keys: withoutNotes(scriptKeysRead), Do: replyNoScript,
+		Group: "scripting", Since: "7.0.0", Summary: "Runs a cached read-only Lua script, identified by its SHA-1 digest.",
 		Syntax: "sha1 numkeys [key...] [arg...]", Complexity: "depends on the script",
 	},
 }
 
-// scripted is what all of them have in common.
-const scripted = RunsScript | NoScript | Stale | SkipMonitor | NoMandatoryKeys | MovableKeys
+// scriptFlags are the flags of all commands that run a script or function.
+const scriptFlags = RunsScript | NoScript | Stale | SkipMonitor | NoMandatoryKeys | MovableKeys
 
-// A script may use other keys as well: footprints and slots are not gone by these alone.
+// The declared keys of a script. A script may also use other keys, so these do not determine its footprint or slots.
 var (
 	scriptKeys = []KeySpec{{Numkeys: 2, Step: 1, Use: RW | Access | Update,
 		Notes: "We cannot tell how the keys will be used so we assume the worst, RW and UPDATE"}}
@@ -49,76 +50,79 @@ var (
 		Notes: "We cannot tell how the keys will be used so we assume the worst, RO and ACCESS"}}
 )
 
+// withoutNotes returns a copy of the first key specification without its Notes.
 func withoutNotes(keys []KeySpec) []KeySpec {
 	k := keys[0]
 	k.Notes = ""
 	return []KeySpec{k}
 }
 
-// NoSuchScript answers EVALSHA with a hash that nobody knows.
+// NoSuchScript is the error of EVALSHA for an unknown hash.
 const NoSuchScript = "NOSCRIPT No matching script. Please use EVAL."
 
-func noScript(_ *keyspace.Tx, _ [][]byte, w reply.Writer) { w.Error(NoSuchScript) }
+// replyNoScript is the handler of EVALSHA. It runs only if the node could not resolve the hash.
+func replyNoScript(_ *keyspace.Tx, _ [][]byte, w reply.Writer) { w.Error(NoSuchScript) }
 
-// BySHA says whether a command names its script by its hash.
+// BySHA reports whether the command identifies its script by hash.
 func (c *Command) BySHA() bool { return c.Name == "EVALSHA" || c.Name == "EVALSHA_RO" }
 
-// HasSource says whether a command has the source of its script as its first argument.
+// HasSource reports whether the command's first argument is the source of a script.
 func (c *Command) HasSource() bool { return c.Name == "EVAL" || c.Name == "EVAL_RO" }
 
-// ReadingScript is the row of the same command for scripts that change nothing.
-func ReadingScript(row *Command) *Command {
-	if row.IsRead() {
-		return row
+// ReadingScript returns the descriptor of the read-only variant of a script command, such as EVAL_RO for EVAL.
+func ReadingScript(cmd *Command) *Command {
+	if cmd.IsRead() {
+		return cmd
 	}
-	return Lookup([]byte(row.Name + "_RO"))
+	return Lookup([]byte(cmd.Name + "_RO"))
 }
 
-func eval(tx *keyspace.Tx, args [][]byte, o scriptSetting, w reply.Writer) {
+func eval(tx *keyspace.Tx, args [][]byte, o scriptContext, w reply.Writer) {
 	runScript(tx, args, o, false, w)
 }
 
-func evalReadOnly(tx *keyspace.Tx, args [][]byte, o scriptSetting, w reply.Writer) {
+func evalReadOnly(tx *keyspace.Tx, args [][]byte, o scriptContext, w reply.Writer) {
 	runScript(tx, args, o, true, w)
 }
 
-func runScript(tx *keyspace.Tx, args [][]byte, o scriptSetting, readOnly bool, w reply.Writer) {
-	keys, rest, wrong := scriptArgs(args)
-	if wrong != "" {
-		w.Error(wrong)
+// runScript implements EVAL and, if readOnly is set, EVAL_RO.
+func runScript(tx *keyspace.Tx, args [][]byte, o scriptContext, readOnly bool, w reply.Writer) {
+	keys, rest, errMsg := scriptArgs(args)
+	if errMsg != "" {
+		w.Error(errMsg)
 		return
 	}
 	p := o.program(tx, args[1])
 	switch {
 	case p == nil:
-		wrong = NoSuchScript
+		errMsg = NoSuchScript
 	case p.Wrong != "":
-		wrong = p.Wrong
+		errMsg = p.Wrong
 	default:
-		wrong = o.refuses(p.Flags, readOnly)
+		errMsg = o.checkFlags(p.Flags, readOnly)
 	}
-	if wrong != "" {
-		w.Error(wrong)
+	if errMsg != "" {
+		w.Error(errMsg)
 		return
 	}
-	r := newRunner(tx, o, p.Flags, readOnly, w)
+	r := newScriptRunner(tx, o, p.Flags, readOnly, w)
 	if len(keys) > 0 {
 		r.slot = int(keyspace.Slot(keys[0]))
 	}
-	err := r.state.Run(p.Proto, p.Hash, keys, rest, r.limitsOf(), w)
+	err := r.state.Run(p.Proto, p.Hash, keys, rest, r.selectLimits(), w)
 	if r.mode == keyspace.Writing && r.hasClient {
 		p.Ran(r.wrote || r.published)
 	}
-	if r.end(err) {
+	if r.finish(err) {
 		w.Error(r.stoppedError(err, p.Hash))
 	}
 }
 
-// stepsPerCommand is about how many steps take as long as a SET.
+// stepsPerCommand is the approximate number of script steps that take as long as a SET.
 const stepsPerCommand = 50
 
-// scriptArgs divides what follows the script into KEYS and ARGV.
-func scriptArgs(args [][]byte) (keys, rest [][]byte, wrong string) {
+// scriptArgs splits the arguments after the script into KEYS and ARGV, according to numkeys.
+func scriptArgs(args [][]byte) (keys, rest [][]byte, errMsg string) {
 	n, ok := value.ParseInt(args[2])
 	switch {
 	case !ok:

@@ -11,11 +11,11 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// Apply may not read the configuration, so a script's budget is part of its log entry. It occupies the bits of the options argument that
-// releases before level loggedBudgets discard:
+// Apply must not read the configuration, so a script's budget is part of its log entry. It occupies the bits of the
+// options argument that releases before levelLoggedBudgets discard:
 //
 //	bits  0 to 31  ScriptOptions
-//	bits 32 to 48  steps, in millions; 0: the entry has no budget, and scriptBudget applies
+//	bits 32 to 48  steps, in millions; 0 means that defaultScriptBudget applies
 //	bits 49 to 62  memory, in MiB
 const (
 	stepsShift, stepsUnit   = 32, 1_000_000
@@ -25,26 +25,30 @@ const (
 	optionsMask             = 1<<stepsShift - 1
 )
 
-// scriptBudget applies to entries without a budget, and to all entries before level loggedBudgets. It must never change.
-var scriptBudget = script.Budget{Steps: 50_000_000, Bytes: 256 << 20}
+// defaultScriptBudget applies to entries without a budget, and to all entries below levelLoggedBudgets. It must never
+// change.
+var defaultScriptBudget = script.Budget{Steps: 50_000_000, Bytes: 256 << 20}
 
 var (
-	// trialBudget is for finding out what is cold.
+	// trialBudget applies to a trial run, which only discovers the cold keys that a script needs.
 	trialBudget = script.Budget{Steps: 100_000, Bytes: 4 << 20}
-	// quickBudget is for scripts that run on an event loop. With more to do, a worker runs them.
-	quickBudget = script.Budget{Steps: 20_000, Bytes: 1 << 20}
+	// eventLoopBudget applies to a script on an event loop. A script that exceeds it runs again on a worker.
+	eventLoopBudget = script.Budget{Steps: 20_000, Bytes: 1 << 20}
 )
 
 const (
-	// minReaderSteps is the least budget of scripts that change nothing and that SCRIPT KILL can end: only their client waits for them.
+	// minReaderSteps is the minimum step budget of a read-only script that SCRIPT KILL can stop. Such a script delays
+	// only its own client.
 	minReaderSteps = 5_000_000_000
-	// maxScriptWrites limits the arguments of all write commands of a script with a logged budget, in bytes.
+	// maxScriptWrites limits the total size in bytes of the arguments of a script's write commands. It applies to
+	// scripts with a logged budget.
 	maxScriptWrites = 256 << 20
 )
 
-// WithScriptBudget returns the arguments that LoggedScript has made, with a budget. Steps are rounded up to millions, and memory to MiB.
+// WithScriptBudget adds a budget to a command that LoggedScript returned. Steps are rounded up to millions, and memory
+// to MiB.
 func WithScriptBudget(args [][]byte, steps, memory int64) [][]byte {
-	if scriptHead(args[0]) == 0 {
+	if extraScriptArgs(args[0]) == 0 {
 		return args
 	}
 	inUnits := func(n, unit, limit int64) int64 { return min(max(n-1, 0)/unit+1, limit) }
@@ -55,20 +59,20 @@ func WithScriptBudget(args [][]byte, steps, memory int64) [][]byte {
 	return args
 }
 
-// parseSetting reads the options argument of a logged script.
-func parseSetting(tx *keyspace.Tx, arg []byte) scriptSetting {
+// parseScriptContext parses the options argument of a logged script.
+func parseScriptContext(tx *keyspace.Tx, arg []byte) scriptContext {
 	n, _ := value.ParseInt(arg)
-	o := scriptSetting{ScriptOptions: ScriptOptions(n)}
-	if tx.Level() >= loggedBudgets {
+	o := scriptContext{ScriptOptions: ScriptOptions(n)}
+	if tx.Level() >= levelLoggedBudgets {
 		o.budget = script.Budget{Steps: int(n>>stepsShift&maxStepUnits) * stepsUnit, Bytes: int(n>>memoryShift&maxMemoryUnits) * memoryUnit}
 	}
 	return o
 }
 
-// limitsOf returns the limits of a script where it runs, and the seed of its random numbers.
-func (r *runner) limitsOf() script.Limits {
+// selectLimits returns the budget and random seed for the script. The budget depends on where the script runs.
+func (r *scriptRunner) selectLimits() script.Limits {
 	tx := r.tx
-	l := script.Limits{Budget: scriptBudget, Poll: tx.Stop()}
+	l := script.Limits{Budget: defaultScriptBudget, Poll: tx.Stop()}
 	if r.budget.Steps > 0 {
 		l.Budget, l.Reclaims = r.budget, true
 	}
@@ -76,7 +80,7 @@ func (r *runner) limitsOf() script.Limits {
 	case tx.Mode() == keyspace.Trying:
 		l.Budget, l.Reclaims = trialBudget, false
 	case tx.Mode() == keyspace.Reading:
-		l.Budget, l.Reclaims = quickBudget, false
+		l.Budget, l.Reclaims = eventLoopBudget, false
 	case r.readOnly && tx.Stop() != nil:
 		l.Budget.Steps = max(l.Budget.Steps, minReaderSteps)
 	}
@@ -87,16 +91,18 @@ func (r *runner) limitsOf() script.Limits {
 	return l
 }
 
-// chargeWrite counts the arguments of a write command. The state keeps them after the script has dropped its own copies.
-func (r *runner) chargeWrite(size int) {
+// chargeWrite counts the arguments of a write command toward maxScriptWrites, because the keyspace retains them after
+// the script has dropped its copies.
+func (r *scriptRunner) chargeWrite(size int) {
 	r.written += size
 	if r.reclaims && r.written > maxScriptWrites {
 		r.state.Stop(&script.BudgetError{What: "bytes"})
 	}
 }
 
-// stoppedError is the reply of a script that was stopped. It names the limit, if that is configurable.
-func (r *runner) stoppedError(err error, label string) string {
+// stoppedError returns the error reply for a script that was stopped. It names the directive if the exceeded limit is
+// configurable.
+func (r *scriptRunner) stoppedError(err error, label string) string {
 	text := "ERR " + err.Error()
 	if budget, ok := errors.AsType[*script.BudgetError](err); ok && r.reclaims {
 		switch budget.What {
@@ -111,7 +117,7 @@ func (r *runner) stoppedError(err error, label string) string {
 	return text + " script: " + label
 }
 
-// ExceededScriptMemory reports whether an encoded reply is that of a script which was stopped at its memory limit.
+// ExceededScriptMemory reports whether a RESP-encoded reply is the error of a script that exceeded its memory limit.
 func ExceededScriptMemory(reply []byte) bool {
 	return bytes.HasPrefix(reply, []byte("-ERR script used up its budget of memory"))
 }

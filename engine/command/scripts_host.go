@@ -13,41 +13,43 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// runner runs scripts, one at a time, each inside the transaction of its entry. It implements script.Host.
-type runner struct {
-	tx        *keyspace.Tx
-	state     *script.State
-	db        int
-	mode      keyspace.Mode
-	options   ScriptOptions
-	sees      ScriptOptions  // the generation of the latest commands that it knows
-	limits    *rights.Limits // what its user may do; nil: everything
-	readOnly  bool
-	wrote     bool            // from then on nothing is refused for want of room: the script could not stop halfway
-	published bool            // it has published something
-	oneSlot   bool            // where slots decide, all its keys have to be of one
-	slot      int             // of its keys so far; -1: there are none
-	hasClient bool            // the client is at this node: the texts of redis.log are logged here
-	messages  reply.Publisher // takes what is published; nil: nobody does, as on followers
-	denials   reply.Denials   // takes what the user was not allowed; nil: nobody does
-	calls     reply.Calls     // is told of each call; nil: nobody is
-	ran       bool            // the latest call was not refused
-	logs      []logged
-	budget    script.Budget // from the entry; zero: it has none
-	reclaims  bool          // see script.Limits
-	written   int           // bytes of the arguments of write commands
-	left      bool          // the script is over, since it has to run somewhere else
+// scriptRunner runs one script inside a transaction and executes the commands that it calls. It implements script.Host.
+type scriptRunner struct {
+	tx         *keyspace.Tx
+	state      *script.State
+	db         int
+	mode       keyspace.Mode
+	options    ScriptOptions
+	generation ScriptOptions  // the newest command generation that the script can call
+	limits     *rights.Limits // the user's ACL permissions; nil means unrestricted
+	readOnly   bool
+	wrote      bool            // after the first write, no call is rejected for lack of space, because the script cannot stop halfway
+	published  bool            // the script has published a message
+	oneSlot    bool            // in cluster mode, all keys must hash to the same slot
+	slot       int             // the slot of the keys so far, or -1
+	hasClient  bool            // the client is connected to this node, which therefore writes the output of redis.log
+	messages   reply.Publisher // receives published messages; nil on followers
+	denials    reply.Denials   // receives ACL denials; may be nil
+	calls      reply.Calls     // is notified of each call; may be nil
+	callRan    bool            // the most recent call was not rejected
+	logs       []logLine
+	budget     script.Budget // from the log entry; zero if it has none
+	reclaims   bool          // see script.Limits
+	written    int           // total size of the arguments of write commands, in bytes
+	aborted    bool          // the script was aborted because it must run elsewhere
 }
 
-func newRunner(tx *keyspace.Tx, o scriptSetting, f script.Flags, readOnly bool, w reply.Writer) *runner {
+// newScriptRunner returns a runner for a script with flags f, and borrows a Lua state for it. The caller must call
+// finish.
+func newScriptRunner(tx *keyspace.Tx, o scriptContext, f script.Flags, readOnly bool, w reply.Writer) *scriptRunner {
 	if f&script.AllowOOM != 0 {
 		o.ScriptOptions &^= NoRoom
 	}
-	r := &runner{tx: tx, db: tx.DB(), mode: tx.Mode(), limits: o.limits, budget: o.budget, slot: -1, hasClient: w != reply.Discard}
-	if r.options, r.sees = o.split(); tx.Level() < laterCommands {
-		r.sees = min(r.sees, firstLater-1)
-	} else if tx.Level() < exactModules {
-		r.sees = min(r.sees, firstLater)
+	r := &scriptRunner{tx: tx, db: tx.DB(), mode: tx.Mode(), limits: o.limits, budget: o.budget, slot: -1, hasClient: w != reply.Discard}
+	if r.options, r.generation = o.split(); tx.Level() < levelGatedCommands {
+		r.generation = min(r.generation, firstGatedGeneration-1)
+	} else if tx.Level() < levelExactModules {
+		r.generation = min(r.generation, firstGatedGeneration)
 	}
 	r.messages, _ = w.(reply.Publisher)
 	r.denials, _ = w.(reply.Denials)
@@ -55,17 +57,17 @@ func newRunner(tx *keyspace.Tx, o scriptSetting, f script.Flags, readOnly bool, 
 	r.readOnly = readOnly || f&script.NoWrites != 0
 	r.oneSlot = o.ScriptOptions&InCluster != 0 && f&(script.Declared|script.AllowCrossSlot) == script.Declared
 	r.state = script.Borrow(r)
-	tx.Effort() // what came before is not the script's
+	tx.Effort() // reset the cost: earlier work is not charged to the script
 	return r
 }
 
-// end leaves the transaction as it was, and says whether err is to be told. A trial that ends at its first change does not come here, and
-// leaves its State to the garbage collector.
-func (r *runner) end(err error) (tell bool) {
+// finish returns the Lua state, restores the transaction's mode, and reports whether the caller must reply with err. A
+// trial run that ends at its first write never reaches finish, and leaves its Lua state to the garbage collector.
+func (r *scriptRunner) finish(err error) (mustReply bool) {
 	r.tx.Work(r.state.Steps() / stepsPerCommand)
 	r.state.GiveBack()
-	if r.left {
-		return false // the transaction says why
+	if r.aborted {
+		return false // the transaction records the reason
 	}
 	r.tx.Again(r.mode, r.tx.DB())
 	switch {
@@ -81,36 +83,40 @@ func (r *runner) end(err error) (tell bool) {
 	return err != nil
 }
 
-func (r *runner) leave() {
-	r.left = true
+// abortToRerun stops the script so that it can run again on a worker or through the log.
+func (r *scriptRunner) abortToRerun() {
+	r.aborted = true
 	r.state.Stop(script.ErrElsewhere)
 }
 
-// The cost of a call for a script, in steps. Bytes are those of arguments, and of values that were looked at or written.
+// A call costs stepsPerCall steps, plus one step for every bytesPerStep bytes of its arguments and of the values that
+// it reads or writes.
 const (
 	stepsPerCall = 30
 	bytesPerStep = 64
 )
 
-// retainedOverhead is the memory of a message or log line that waits for the end of its script, besides its text, in bytes.
+// retainedOverhead is the memory in bytes, besides its text, of a message or log line that is held until the script
+// ends.
 const retainedOverhead = 128
 
 // Call implements script.Host.
-func (r *runner) Call(args [][]byte, to reply.Writer) {
+func (r *scriptRunner) Call(args [][]byte, to reply.Writer) {
 	if r.calls == nil {
 		r.call(args, to)
 		return
 	}
-	r.ran = false
+	r.callRan = false
 	r.calls.Calling()
 	r.call(args, to)
-	if original, ok := r.originally(args); ok {
+	if original, ok := r.resolveRenamed(args); ok {
 		args = original
 	}
-	r.calls.Called(r.db, args, r.ran, r.state.Failure())
+	r.calls.Called(r.db, args, r.callRan, r.state.Failure())
 }
 
-func (r *runner) call(args [][]byte, to reply.Writer) {
+// call checks and runs one command for the script, writes its reply to to, and charges the script's budget.
+func (r *scriptRunner) call(args [][]byte, to reply.Writer) {
 	size := 0
 	for _, a := range args {
 		size += len(a)
@@ -119,108 +125,112 @@ func (r *runner) call(args [][]byte, to reply.Writer) {
 	if !r.reclaims {
 		r.state.Spend(0, size)
 	}
-	args, ok := r.originally(args)
+	args, ok := r.resolveRenamed(args)
 	if !ok {
-		to.Error(unknownInScript)
+		to.Error(errUnknownInScript)
 		return
 	}
-	row := r.find(args)
-	if row == nil {
-		r.callOwn(args, to)
+	cmd := r.findCommand(args)
+	if cmd == nil {
+		r.callBuiltin(args, to)
 		return
 	}
-	if why := r.refusesAll(row, args); why != "" {
-		to.Error(why)
+	if errMsg := r.checkCall(cmd, args); errMsg != "" {
+		to.Error(errMsg)
 		return
 	}
 	r.tx.Again(r.mode, r.db)
 	r.tx.SetCalled()
-	if row.Flags&Write != 0 {
+	if cmd.Flags&Write != 0 {
 		if r.mode == keyspace.Reading || r.mode == keyspace.Detached {
 			r.tx.SetWouldChange()
-			r.leave()
+			r.abortToRerun()
 		}
 		r.chargeWrite(size)
 		r.wrote = true
 		r.state.Hold()
 	}
-	if r.mode == keyspace.Reading && row.Flags&LongRead != 0 {
+	if r.mode == keyspace.Reading && cmd.Flags&LongRead != 0 {
 		r.tx.GiveUp()
-		r.leave()
+		r.abortToRerun()
 	}
-	r.tx.SetPatience((r.state.Left().Steps + 1) * bytesPerStep) // beyond that, Spend ends the script: it never sees a reply that is cut off
-	r.ran = true
-	row.Run(r.tx, args, to)
+	// past this cost, Spend stops the script, so it never sees a truncated reply
+	r.tx.SetPatience((r.state.Left().Steps + 1) * bytesPerStep)
+	r.callRan = true
+	cmd.Run(r.tx, args, to)
 	if r.mode == keyspace.Reading && (r.tx.Cold() || r.tx.Due()) {
-		r.leave()
+		r.abortToRerun()
 	}
 	r.state.Spend(r.tx.Effort()/bytesPerStep, 0)
 }
 
 const (
-	writesReadOnly      = "ERR Write commands are not allowed from read-only scripts."
-	notLocal            = "ERR Script attempted to access a non local key in a cluster node"
-	notFromScript       = "ERR This Redis command is not allowed from script"
-	unknownInScript     = "ERR Unknown Redis command called from script"
-	wrongNumberInScript = "ERR Wrong number of args calling Redis command from script"
-	frozenInScript      = "TRYAGAIN A slot is being handed over: no script may change a whole database until then"
+	errWriteInReadOnlyScript = "ERR Write commands are not allowed from read-only scripts."
+	errNonLocalKey           = "ERR Script attempted to access a non local key in a cluster node"
+	errNotFromScript         = "ERR This Redis command is not allowed from script"
+	errUnknownInScript       = "ERR Unknown Redis command called from script"
+	errArityInScript         = "ERR Wrong number of args calling Redis command from script"
+	errFrozenInScript        = "TRYAGAIN A slot is being handed over: no script may change a whole database until then"
 )
 
-// refusesAll says why no script of the user may run a command, or why this one may not now, or "".
-func (r *runner) refusesAll(row *Command, args [][]byte) string {
+// checkCall returns the error that prevents the script from running a command, or "". It checks the arity, whether
+// scripts may call the command, the user's permissions, and then checkState.
+func (r *scriptRunner) checkCall(cmd *Command, args [][]byte) string {
 	switch {
-	case !row.ArityOK(len(args)) || row.Do == nil:
-		return wrongNumberInScript
-	case row.Flags&NoScript != 0 && !(row.blocks != nil && r.tx.Level() >= 2) || dependsOnNode(row):
-		return notFromScript
+	case !cmd.ArityOK(len(args)) || cmd.Do == nil:
+		return errArityInScript
+	case cmd.Flags&NoScript != 0 && !(cmd.blockSpec != nil && r.tx.Level() >= 2) || dependsOnNode(cmd):
+		return errNotFromScript
 	}
 	if r.limits != nil {
-		if why := r.denied(row, args); why != "" {
-			return why
+		if errMsg := r.checkPermissions(cmd, args); errMsg != "" {
+			return errMsg
 		}
 	}
-	return r.refuses(row, args)
+	return r.checkState(cmd, args)
 }
 
-// refuses says why the script may not run a command now, or "".
-func (r *runner) refuses(row *Command, args [][]byte) string {
+// checkState returns the error that prevents a command in the current state, or "": a write in a read-only script, a
+// frozen slot, an exhausted resource, or a cluster restriction.
+func (r *scriptRunner) checkState(cmd *Command, args [][]byte) string {
 	switch {
-	case r.readOnly && row.Flags&Write != 0:
-		return writesReadOnly
-	case row.Flags&TouchesAll != 0 && r.tx.Freezes():
-		return frozenInScript
-	case row.Flags&DenyOOM != 0 && r.tx.NumbersUsedUp():
+	case r.readOnly && cmd.Flags&Write != 0:
+		return errWriteInReadOnlyScript
+	case cmd.Flags&TouchesAll != 0 && r.tx.Freezes():
+		return errFrozenInScript
+	case cmd.Flags&DenyOOM != 0 && r.tx.NumbersUsedUp():
 		return NumbersUsedUp
 	case r.options == 0 && r.tx.OwnsAll():
 		return ""
-	case !r.wrote && row.Flags&Write != 0 && r.options&NoSaving != 0:
+	case !r.wrote && cmd.Flags&Write != 0 && r.options&NoSaving != 0:
 		return Misconf
-	case !r.wrote && row.Flags&DenyOOM != 0 && r.options&NoRoom != 0:
-		if r.options&NoDisk != 0 && r.tx.Level() >= namedDiskLimit {
+	case !r.wrote && cmd.Flags&DenyOOM != 0 && r.options&NoRoom != 0:
+		if r.options&NoDisk != 0 && r.tx.Level() >= levelDiskLimitError {
 			return OutOfDisk
 		}
 		return OutOfMemory
 	}
 	if r.options&InCluster != 0 {
-		if why := DeniedInCluster(row, args); why != "" {
-			return why
+		if errMsg := DeniedInCluster(cmd, args); errMsg != "" {
+			return errMsg
 		}
 	}
-	return r.wrongSlot(row, args)
+	return r.checkSlots(cmd, args)
 }
 
-// dependsOnNode says that replicas may answer differently: what they have in memory, and when, is their own.
-func dependsOnNode(row *Command) bool { return row.Name == "FREQ" || row.Name == "IDLETIME" }
+// dependsOnNode reports whether the command is OBJECT FREQ or OBJECT IDLETIME, whose replies differ between replicas.
+func dependsOnNode(cmd *Command) bool { return cmd.Name == "FREQ" || cmd.Name == "IDLETIME" }
 
-// wrongSlot says why the script may not use the keys of a command, declared or not.
-func (r *runner) wrongSlot(row *Command, args [][]byte) string {
-	at, err := row.KeyPositions(args, nil)
+// checkSlots returns an error if a key of the command is not in this shard, or is in a second slot when the script is
+// restricted to one. Otherwise it returns "". The keys need not have been declared.
+func (r *scriptRunner) checkSlots(cmd *Command, args [][]byte) string {
+	at, err := cmd.KeyPositions(args, nil)
 	if err != nil {
-		return "" // the handler says what is wrong
+		return "" // the handler reports the error
 	}
 	for _, i := range at {
 		if !r.tx.Owns(args[i]) {
-			return notLocal
+			return errNonLocalKey
 		}
 		slot := int(keyspace.Slot(args[i]))
 		if r.oneSlot && r.slot >= 0 && r.slot != slot {
@@ -231,40 +241,42 @@ func (r *runner) wrongSlot(row *Command, args [][]byte) string {
 	return ""
 }
 
-// ownCommands are those that are not about keys and that scripts may call, with their arities. Others of the server's are refused.
-var ownCommands = map[string]int{"PING": -1, "ECHO": 2, "SELECT": 2, "TIME": 1, "PUBLISH": 3, "SPUBLISH": 3, "WAIT": 3, "WAITAOF": 4}
+// builtinCommands maps the server commands that scripts may call to their arities. The runner implements them itself,
+// and rejects all other server commands.
+var builtinCommands = map[string]int{"PING": -1, "ECHO": 2, "SELECT": 2, "TIME": 1, "PUBLISH": 3, "SPUBLISH": 3, "WAIT": 3, "WAITAOF": 4}
 
-// callOwn runs a command that is not about keys.
-func (r *runner) callOwn(args [][]byte, to reply.Writer) {
-	for name, arity := range ownCommands {
-		if !isWord(args[0], name) || strings.HasPrefix(name, "WAIT") && r.tx.Level() < scriptsMayWait {
+// callBuiltin handles a call of a command that is not in the command table. It checks and runs one of builtinCommands,
+// or writes an error.
+func (r *scriptRunner) callBuiltin(args [][]byte, to reply.Writer) {
+	for name, arity := range builtinCommands {
+		if !isWord(args[0], name) || strings.HasPrefix(name, "WAIT") && r.tx.Level() < levelScriptsMayWait {
 			continue
 		}
-		row := Command{Name: name, Arity: arity}
-		if !row.ArityOK(len(args)) {
-			to.Error(wrongNumberInScript)
+		cmd := Command{Name: name, Arity: arity}
+		if !cmd.ArityOK(len(args)) {
+			to.Error(errArityInScript)
 			return
 		}
 		if r.limits != nil {
-			if why := r.denied(&row, args); why != "" {
-				to.Error(why)
+			if errMsg := r.checkPermissions(&cmd, args); errMsg != "" {
+				to.Error(errMsg)
 				return
 			}
 		}
-		r.ran = true
-		r.answerOwn(name, args, to)
+		r.callRan = true
+		r.runBuiltin(name, args, to)
 		return
 	}
 	if isServerCommand(args[0]) {
-		to.Error(notFromScript)
+		to.Error(errNotFromScript)
 		return
 	}
-	to.Error(unknownInScript)
+	to.Error(errUnknownInScript)
 }
 
-// originally is a command under the name that it has where nobody renamed it; ok is false if rename-command has left none. Entries of level 1
-// have the original names.
-func (r *runner) originally(args [][]byte) (_ [][]byte, ok bool) {
+// resolveRenamed undoes rename-command: it returns args with the command's original name. ok is false if no command has
+// the given name any more. Scripts in entries of level 1 use the original names.
+func (r *scriptRunner) resolveRenamed(args [][]byte) (_ [][]byte, ok bool) {
 	if r.limits == nil || r.tx.Level() < 2 {
 		return args, true
 	}
@@ -275,7 +287,8 @@ func (r *runner) originally(args [][]byte) (_ [][]byte, ok bool) {
 	return args, ok
 }
 
-func (r *runner) answerOwn(name string, args [][]byte, to reply.Writer) {
+// runBuiltin runs one of builtinCommands, whose arity and permissions have been checked.
+func (r *scriptRunner) runBuiltin(name string, args [][]byte, to reply.Writer) {
 	switch name {
 	case "PING":
 		switch len(args) {
@@ -296,7 +309,7 @@ func (r *runner) answerOwn(name string, args [][]byte, to reply.Writer) {
 	case "PUBLISH", "SPUBLISH":
 		r.publish(name == "SPUBLISH", args, to)
 	case "WAIT", "WAITAOF":
-		answerWait(args, r.tx.Now(), to)
+		replyWait(args, r.tx.Now(), to)
 	case "SELECT":
 		if r.options&InCluster != 0 {
 			to.Error("ERR SELECT is not allowed in cluster mode")
@@ -309,8 +322,9 @@ func (r *runner) answerOwn(name string, args [][]byte, to reply.Writer) {
 	}
 }
 
-// answerWait runs WAIT and WAITAOF. A script cannot block, and all replicas must see the same reply, so every count is 0.
-func answerWait(args [][]byte, now int64, to reply.Writer) {
+// replyWait implements WAIT and WAITAOF. A script cannot block, and all replicas must see the same reply, so every
+// count is 0.
+func replyWait(args [][]byte, now int64, to reply.Writer) {
 	counts := args[1 : len(args)-1]
 	for i, arg := range counts {
 		n, ok := value.ParseInt(arg)
@@ -342,20 +356,20 @@ func answerWait(args [][]byte, now int64, to reply.Writer) {
 	}
 }
 
-// publish runs PUBLISH and SPUBLISH. The node that answers the script's client sends the message when the entry is done. How many get it is
-// that node's to know, and the script is told 0 everywhere: replicas must not differ. A script that publishes goes by way of the log, as
-// one that writes, so that it runs once.
-func (r *runner) publish(shard bool, args [][]byte, to reply.Writer) {
+// publish implements PUBLISH and, if shard is set, SPUBLISH. The node that replies to the script's client delivers the
+// message after the entry is applied. Only that node knows the number of receivers, so the script gets 0 on every
+// replica. Like a write, publishing sends the script through the log, so that it runs only once.
+func (r *scriptRunner) publish(shard bool, args [][]byte, to reply.Writer) {
 	switch {
 	case r.readOnly:
-		to.Error(writesReadOnly)
+		to.Error(errWriteInReadOnlyScript)
 		return
 	case shard && r.options&InCluster != 0 && !r.tx.Owns(args[1]):
-		to.Error(notLocal)
+		to.Error(errNonLocalKey)
 		return
 	case r.mode == keyspace.Reading || r.mode == keyspace.Detached:
 		r.tx.SetWouldChange()
-		r.leave()
+		r.abortToRerun()
 	}
 	if r.reclaims {
 		r.state.Retain(retainedOverhead + len(args[1]) + len(args[2]))
@@ -367,46 +381,47 @@ func (r *runner) publish(shard bool, args [][]byte, to reply.Writer) {
 	to.Int(0)
 }
 
-// logged is what a script has given to redis.log. It is logged at its end: a script that leaves begins anew.
-type logged struct {
+// logLine is a message passed to redis.log. Messages are held until the script ends, because an aborted script runs
+// again from the start.
+type logLine struct {
 	level   int
 	message string
 }
 
 // Log implements script.Host.
-func (r *runner) Log(level int, message string) {
+func (r *scriptRunner) Log(level int, message string) {
 	r.state.Spend(stepsPerCall+len(message)/bytesPerStep, 0)
 	if r.state.Retain(len(message)); r.reclaims {
 		r.state.Retain(retainedOverhead)
 	}
 	if r.hasClient {
-		r.logs = append(r.logs, logged{level, message})
+		r.logs = append(r.logs, logLine{level, message})
 	}
 }
 
 // Allows implements script.Host.
-func (r *runner) Allows(args [][]byte) (allowed, exists bool) {
-	args, ok := r.originally(args)
+func (r *scriptRunner) Allows(args [][]byte) (allowed, exists bool) {
+	args, ok := r.resolveRenamed(args)
 	if !ok {
 		return false, false
 	}
-	row := Lookup(args[0])
-	exists = r.knows(row) || isServerCommand(args[0])
+	cmd := Lookup(args[0])
+	exists = r.canSee(cmd) || isServerCommand(args[0])
 	if !exists || r.limits == nil {
 		return exists, exists
 	}
 	switch {
-	case !r.knows(row):
-		row = &Command{Name: strings.ToUpper(string(args[0]))}
-	case len(row.Sub) > 0 && len(args) > 1 && r.knows(row.Subcommand(args[1])):
-		row = row.Subcommand(args[1])
+	case !r.canSee(cmd):
+		cmd = &Command{Name: strings.ToUpper(string(args[0]))}
+	case len(cmd.Sub) > 0 && len(args) > 1 && r.canSee(cmd.Subcommand(args[1])):
+		cmd = cmd.Subcommand(args[1])
 	}
-	denied, _ := r.judge(row, args)
+	denied, _ := r.evaluateACL(cmd, args)
 	return denied == rights.Allowed, true
 }
 
-// serverCommands are names that the engine does not know but its users do. Which ones a server has does not matter here: that a name is
-// refused and not unknown only says why.
+// serverCommands lists the commands that the server implements outside the engine. The list need not be exact: it only
+// selects between the errors "not allowed from script" and "unknown command".
 var serverCommands = []string{
 	"ACL", "ASKING", "AUTH", "BGREWRITEAOF", "BGSAVE", "CLIENT", "CLUSTER", "COMMAND", "CONFIG", "DEBUG", "DISCARD", "ECHO", "EXEC",
 	"FAILOVER", "FCALL", "FCALL_RO", "FUNCTION", "HELLO", "INFO", "LASTSAVE", "LATENCY", "LOLWUT", "MIGRATE", "MODULE", "MONITOR", "MULTI",

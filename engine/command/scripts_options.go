@@ -12,111 +12,122 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// ScriptOptions are facts about the node that puts a script into the log: Apply may not look at configuration or memory. A script is
-// logged as LARDER.EVAL and the like, which have them as their first argument, in decimal. The script of a user with limited rights is
-// logged as LARDER.LIMITED.EVAL and the like, whose second argument says what the user may do. A plain EVAL in the log is from a
-// release that left out the options where there were none.
+// ScriptOptions carry the state of the node that logs a script, because Apply must not read the configuration or memory
+// usage. A script is logged in one of these forms, and likewise for EVAL_RO, FCALL and FCALL_RO:
 //
-// The bits from generationAt on say which commands the script sees (scripts_seen.go).
+//	LARDER.EVAL options script ...
+//	LARDER.LIMITED.EVAL options permissions script ...
+//
+// options is in decimal. The second form is for a user with restricted permissions. A plain EVAL in the log comes from
+// a release that omitted the options if none were set.
+//
+// The bits from generationShift upward hold the script's command generation (scripts_generations.go).
 type ScriptOptions uint32
 
 const (
-	// InCluster: slots decide which shard has a key, and there is one database.
+	// InCluster is set in cluster mode, where slots determine a key's shard and there is one database.
 	InCluster ScriptOptions = 1 << iota
-	// NoRoom: commands that add data are refused, but for those after the script's first change.
+	// NoRoom rejects commands that add data, unless the script has already written.
 	NoRoom
-	// NoSaving: likewise, all that would change something.
+	// NoSaving rejects all writes, unless the script has already written.
 	NoSaving
-	// Keeps: the state keeps the script, so that later entries may name it by its hash.
+	// Keeps stores the script in the replicated state, so that later entries can refer to it by hash.
 	Keeps
-	// ByHash: the hash of a script that the state has is in the source's place.
+	// ByHash means that the source argument is the hash of a script in the replicated state.
 	ByHash
 	// NoDisk accompanies NoRoom if the cause is maxdisk. It changes only the text of the error.
 	NoDisk
 )
 
-// OutOfDisk answers commands that add data when maxdisk is reached. It has the code of OutOfMemory, which clients know.
+// OutOfDisk is the error for commands that add data when maxdisk is reached. It has the same code as OutOfMemory, which
+// clients recognize.
 const OutOfDisk = "OOM command not allowed when used disk space > 'maxdisk'. Delete keys, raise maxdisk, or set a maxmemory-policy that evicts."
 
-// The words of redis-server for what options refuse.
+// Errors for writes that the node's state prevents. Except for NumbersUsedUp, the texts are Redis's.
 const (
 	OutOfMemory     = "OOM command not allowed when used memory > 'maxmemory'."
 	ReadOnlyReplica = "READONLY You can't write against a read only replica."
 
 	Misconf = "MISCONF Redis is configured to save RDB snapshots, but it's currently unable to persist to disk. Commands that may modify the data set are disabled, because this instance is configured to report errors during writes if RDB snapshotting fails (stop-writes-on-bgsave-error option). Please check the Redis logs for details about the RDB error."
 
-	// NumbersUsedUp answers commands that add data once a shard has made some 64 billion large collections.
+	// NumbersUsedUp is the error for commands that add data after a shard has created about 64 billion large
+	// collections.
 	NumbersUsedUp = "ERR the numbers of this shard's large collections are used up: it takes no new data; move its slots to a new shard"
 
-	notInCluster     = "ERR Can not run script on cluster, 'no-cluster' flag is set."
-	misconfForScript = "MISCONF Redis is configured to save RDB snapshots, but it's currently unable to persist to disk. Writable scripts are blocked. Use 'no-writes' flag for read only scripts."
-	writesInReadOnly = "ERR Can not execute a script with write flag using *_ro command."
-	noRoomForScript  = "OOM allow-oom flag is not set on the script, can not run it when used memory > 'maxmemory'"
+	errScriptNoCluster = "ERR Can not run script on cluster, 'no-cluster' flag is set."
+	errScriptMisconf   = "MISCONF Redis is configured to save RDB snapshots, but it's currently unable to persist to disk. Writable scripts are blocked. Use 'no-writes' flag for read only scripts."
+	errScriptWriteFlag = "ERR Can not execute a script with write flag using *_ro command."
+	errScriptOOM       = "OOM allow-oom flag is not set on the script, can not run it when used memory > 'maxmemory'"
 )
 
-// refuses says why a script with these flags may not begin, or "". One that declares none finds out at its calls.
-func (o ScriptOptions) refuses(f script.Flags, readOnly bool) string {
+// checkFlags returns the error that prevents a script with flags f from starting, or "". A script that declares no
+// flags is checked at each call instead.
+func (o ScriptOptions) checkFlags(f script.Flags, readOnly bool) string {
 	writes := f&script.NoWrites == 0
 	switch {
 	case f&script.Declared == 0:
 	case f&script.NoCluster != 0 && o&InCluster != 0:
-		return notInCluster
+		return errScriptNoCluster
 	case writes && o&NoSaving != 0:
-		return misconfForScript
+		return errScriptMisconf
 	case writes && readOnly:
-		return writesInReadOnly
+		return errScriptWriteFlag
 	case writes && f&script.AllowOOM == 0 && o&NoDisk != 0:
 		return OutOfDisk
 	case writes && f&script.AllowOOM == 0 && o&NoRoom != 0:
-		return noRoomForScript
+		return errScriptOOM
 	}
 	return ""
 }
 
-// scriptSetting is all that a script has to know beside its arguments.
-type scriptSetting struct {
+// scriptContext holds the inputs of a script other than its arguments.
+type scriptContext struct {
 	ScriptOptions
-	limits *rights.Limits // what its user may do; nil: everything
-	budget script.Budget  // zero: the entry has none
+	limits *rights.Limits // the user's ACL permissions; nil means unrestricted
+	budget script.Budget  // zero if the entry has none
 }
 
-// scriptHandler runs a script or a function.
-type scriptHandler func(tx *keyspace.Tx, args [][]byte, o scriptSetting, w reply.Writer)
+// scriptHandler runs a script or a function. Its methods adapt it to a Handler for each logged form.
+type scriptHandler func(tx *keyspace.Tx, args [][]byte, o scriptContext, w reply.Writer)
 
+// plain handles a command without options, such as EVAL.
 func (h scriptHandler) plain(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	h(tx, args, scriptSetting{}, w)
+	h(tx, args, scriptContext{}, w)
 }
 
+// withOptions handles a command with options, such as LARDER.EVAL.
 func (h scriptHandler) withOptions(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	h(tx, args[1:], parseSetting(tx, args[1]), w)
+	h(tx, args[1:], parseScriptContext(tx, args[1]), w)
 }
 
+// withLimits handles a command with options and permissions, such as LARDER.LIMITED.EVAL.
 func (h scriptHandler) withLimits(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	o := parseSetting(tx, args[1])
+	o := parseScriptContext(tx, args[1])
 	o.limits = rights.ReadLimits(args[2])
 	h(tx, args[2:], o, w)
 }
 
-// limited is the prefix of the rows for scripts of users with limited rights. After the options, these have the user's limits.
-const limited = internal + "LIMITED."
+// limitedPrefix starts the logged name of a script whose user has restricted permissions.
+const limitedPrefix = internalPrefix + "LIMITED."
 
-// scriptHead is how many arguments a name in the log has before those that its client has typed.
-func scriptHead(name []byte) int {
+// extraScriptArgs returns the number of arguments that LoggedScript inserts before the client's arguments, given the
+// logged name.
+func extraScriptArgs(name []byte) int {
 	switch {
-	case len(name) > len(limited) && isWord(name[:len(limited)], limited):
+	case len(name) > len(limitedPrefix) && isWord(name[:len(limitedPrefix)], limitedPrefix):
 		return 2
-	case isInternal(name):
+	case isInternalName(name):
 		return 1
 	}
 	return 0
 }
 
-// scriptHandlers are those that may be logged with options.
+// scriptHandlers maps the commands that may be logged with options to their handlers.
 var scriptHandlers = map[string]scriptHandler{"EVAL": eval, "EVAL_RO": evalReadOnly, "FCALL": fcall, "FCALL_RO": fcallReadOnly}
 
-// scriptsWithOptions are the rows that LoggedScript leads to.
-func scriptsWithOptions(rows []Command) (list []Command) {
-	for _, c := range rows {
+// loggedScriptCommands returns the descriptors of the commands that LoggedScript produces.
+func loggedScriptCommands(commands []Command) (list []Command) {
+	for _, c := range commands {
 		h, ok := scriptHandlers[c.Name]
 		if !ok {
 			continue
@@ -124,9 +135,9 @@ func scriptsWithOptions(rows []Command) (list []Command) {
 		for _, form := range []struct {
 			prefix string
 			run    Handler
-		}{{internal, h.withOptions}, {limited, h.withLimits}} {
+		}{{internalPrefix, h.withOptions}, {limitedPrefix, h.withLimits}} {
 			logged, keys := c, c.Keys[0]
-			head := scriptHead([]byte(form.prefix + c.Name))
+			head := extraScriptArgs([]byte(form.prefix + c.Name))
 			keys.Numkeys += head
 			logged.Name, logged.Arity, logged.Keys, logged.Do = form.prefix+c.Name, c.Arity-head, []KeySpec{keys}, form.run
 			list = append(list, logged)
@@ -135,18 +146,19 @@ func scriptsWithOptions(rows []Command) (list []Command) {
 	return list
 }
 
-// The sizes of scripts that the state keeps.
+// The replicated state retains only scripts whose source size, in bytes, is in this range.
 const (
-	leastKept = 256
-	mostKept  = 256 << 10
+	minKeptScriptBytes = 256
+	maxKeptScriptBytes = 256 << 10
 )
 
-// MayKeep says whether a script is worth keeping in the state.
+// MayKeep reports whether a script compiled and has a size worth retaining in the replicated state.
 func MayKeep(p *script.Program) bool {
-	return p.Wrong == "" && len(p.Source()) >= leastKept && len(p.Source()) <= mostKept
+	return p.Wrong == "" && len(p.Source()) >= minKeptScriptBytes && len(p.Source()) <= maxKeptScriptBytes
 }
 
-// program is the script that a command runs; nil: the state does not have it.
+// program returns the compiled script for arg, which is its source or, with ByHash, its hash. It returns nil if the
+// state has no script with that hash. With Keeps, it also stores the script in the state.
 func (o ScriptOptions) program(tx *keyspace.Tx, arg []byte) *script.Program {
 	if o&ByHash != 0 {
 		if s := tx.KeptScript(arg); s != nil {
@@ -161,50 +173,52 @@ func (o ScriptOptions) program(tx *keyspace.Tx, arg []byte) *script.Program {
 	return p
 }
 
-// LoggedScript is a command that runs a script as the log has it: with options, and of a script that its client names by its hash, with the
-// source in its place, or as the options say. p is that script; nil: it is not known, or a function. limits is
-// what its user is held to, as rights.ReadLimits reads it; empty: nothing.
-func LoggedScript(row *Command, args [][]byte, p *script.Program, o ScriptOptions, limits string) (*Command, [][]byte) {
-	name := row.Name
+// LoggedScript converts a client's script or function call to the form in which it is logged, with options o. It
+// replaces the hash of an EVALSHA with the source of p or, if o has ByHash, the source with the hash of p. p is nil for
+// a function or an unknown script; an EVALSHA of an unknown script is returned unchanged. limits holds the user's
+// permissions in the format of rights.ReadLimits, or is empty for an unrestricted user.
+func LoggedScript(cmd *Command, args [][]byte, p *script.Program, o ScriptOptions, limits string) (*Command, [][]byte) {
+	name := cmd.Name
 	switch {
-	case !row.BySHA():
+	case !cmd.BySHA():
 	case p == nil:
-		return row, args
+		return cmd, args
 	case name == "EVALSHA":
 		name = "EVAL"
 	default:
 		name = "EVAL_RO"
 	}
 	out := make([][]byte, 0, len(args)+2)
-	options := strconv.AppendUint(nil, uint64(o|latest()), 10)
+	options := strconv.AppendUint(nil, uint64(o|currentGeneration()), 10)
 	if limits != "" {
-		name = limited + name
+		name = limitedPrefix + name
 		out = append(out, []byte(name), options, []byte(limits))
 	} else {
-		name = internal + name
+		name = internalPrefix + name
 		out = append(out, []byte(name), options)
 	}
 	out = append(out, args[1:]...)
 	if at := len(out) - len(args) + 1; o&ByHash != 0 {
 		out[at] = []byte(p.Hash)
-	} else if row.BySHA() {
+	} else if cmd.BySHA() {
 		out[at] = []byte(p.Source())
 	}
 	return Lookup([]byte(name)), out
 }
 
-// ForLog is a client's command as the log has it where no node has anything to say of it.
-func ForLog(row *Command, args [][]byte) (*Command, [][]byte) {
-	if row.Flags&RunsScript != 0 {
-		return LoggedScript(row, args, nil, 0, "")
+// ForLog converts a client's command to the form in which it is logged, with no node-specific options or permissions.
+func ForLog(cmd *Command, args [][]byte) (*Command, [][]byte) {
+	if cmd.Flags&RunsScript != 0 {
+		return LoggedScript(cmd, args, nil, 0, "")
 	}
-	return row, row.Logged(args)
+	return cmd, cmd.Logged(args)
 }
 
-// WithSource is a command of the log with the source of its script, where it has the hash alone. find knows sources by their hashes.
-func WithSource(row *Command, args [][]byte, find func(hash []byte) *script.Program) [][]byte {
-	head := scriptHead(args[0])
-	if row.Flags&RunsScript == 0 || head == 0 {
+// WithSource replaces the hash in a logged ByHash script with its source, which find looks up. It returns args
+// unchanged for other commands, or if find returns nil.
+func WithSource(cmd *Command, args [][]byte, find func(hash []byte) *script.Program) [][]byte {
+	head := extraScriptArgs(args[0])
+	if cmd.Flags&RunsScript == 0 || head == 0 {
 		return args
 	}
 	o, _ := value.ParseInt(args[1])
@@ -221,11 +235,12 @@ func WithSource(row *Command, args [][]byte, find func(hash []byte) *script.Prog
 	return args
 }
 
-// unloggedScript is a command that LoggedScript has given options, without them.
+// unloggedScript strips the prefix and the arguments that LoggedScript added. A script that was logged by hash becomes
+// an EVALSHA.
 func unloggedScript(args [][]byte) [][]byte {
-	head, name := scriptHead(args[0]), args[0][len(internal):]
+	head, name := extraScriptArgs(args[0]), args[0][len(internalPrefix):]
 	if head == 2 {
-		name = args[0][len(limited):]
+		name = args[0][len(limitedPrefix):]
 	}
 	if o, _ := value.ParseInt(args[1]); ScriptOptions(o)&ByHash != 0 {
 		name = bytes.Replace(name, []byte("EVAL"), []byte("EVALSHA"), 1)
@@ -233,10 +248,10 @@ func unloggedScript(args [][]byte) [][]byte {
 	return append([][]byte{name}, args[head+1:]...)
 }
 
-// RunsScripts says whether a command is a script, or a transaction with one.
-func RunsScripts(row *Command, args [][]byte) (runs bool) {
-	if row != execRow {
-		return row.Flags&RunsScript != 0
+// RunsScripts reports whether the command runs a script or function, or is a transaction that contains such a command.
+func RunsScripts(cmd *Command, args [][]byte) (runs bool) {
+	if cmd != execCommand {
+		return cmd.Flags&RunsScript != 0
 	}
 	_ = EachNested(args, func(c Nested) error { // execution reports the error
 		runs = runs || c.Row != nil && c.Row.Flags&RunsScript != 0

@@ -8,49 +8,50 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// The commands on sets. Those that calculate with several sets or draw at random have files of their own.
+// setCommands are the basic commands on sets. The handlers for set operations and random members are in
+// sets_algebra.go, sets_count.go and sets_random.go.
 var setCommands = []Command{
 	{
 		Name: "SADD", Arity: -3, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Insert), Do: sAdd, Event: "sadd",
-		Group: "set", Since: "1.0.0", Summary: "Makes members part of a set, which is created if need be.",
+		Group: "set", Since: "1.0.0", Summary: "Adds members to a set, creating the set if needed.",
 		Syntax: "key member...", Complexity: "O(M*log(N))",
 	},
 	{
 		Name: "SCARD", Arity: 2, Flags: ReadOnly | Fast, Keys: oneKey(RO), Do: sCard,
-		Group: "set", Since: "1.0.0", Summary: "Returns the number of members of a set.",
+		Group: "set", Since: "1.0.0", Summary: "Counts the members of a set.",
 		Syntax: "key", Complexity: "O(1)",
 	},
 	{
 		Name: "SDIFF", Arity: -2, Flags: ReadOnly, Keys: allKeys(RO | Access), Do: sDiff,
-		Group: "set", Since: "1.0.0", Summary: "Returns the members of a set that no other of the sets has.",
+		Group: "set", Since: "1.0.0", Summary: "Returns the members of the first set that are in none of the others.",
 		Syntax: "key...", Complexity: "O(N)",
 		Tips: []string{"nondeterministic_output_order"},
 	},
 	{
 		Name: "SDIFFSTORE", Arity: -3, Flags: Write | DenyOOM, Grows: GrowsByKeys, Keys: storeKeys(OW | Update), Do: sDiffStore,
-		Group: "set", Since: "1.0.0", Summary: "Stores the members of a set that no other of the sets has.",
+		Group: "set", Since: "1.0.0", Summary: "Stores the members of the first set that are in none of the others.",
 		Syntax: "destination key...", Complexity: "O(N)",
 	},
 	{
 		Name: "SINTER", Arity: -2, Flags: ReadOnly, Keys: allKeys(RO | Access), Do: sInter,
-		Group: "set", Since: "1.0.0", Summary: "Returns the members that all of the sets have.",
+		Group: "set", Since: "1.0.0", Summary: "Returns the intersection of sets.",
 		Syntax: "key...", Complexity: "O(N*K)",
 		Tips: []string{"nondeterministic_output_order"},
 	},
 	{
 		Name: "SINTERCARD", Arity: -3, Flags: ReadOnly | MovableKeys, Do: sInterCard,
 		Keys:  []KeySpec{{Numkeys: 1, Step: 1, Use: RO | Access}},
-		Group: "set", Since: "7.0.0", Summary: "Returns how many members all of the sets have, or a limit.",
+		Group: "set", Since: "7.0.0", Summary: "Counts the members in the intersection of sets, up to an optional limit.",
 		Syntax: "numkeys key... [LIMIT limit]", Complexity: "O(N*K)",
 	},
 	{
 		Name: "SINTERSTORE", Arity: -3, Flags: Write | DenyOOM, Grows: GrowsByKeys, Keys: storeKeys(RW | Update), Do: sInterStore,
-		Group: "set", Since: "1.0.0", Summary: "Stores the members that all of the sets have.",
+		Group: "set", Since: "1.0.0", Summary: "Stores the intersection of sets.",
 		Syntax: "destination key...", Complexity: "O(N*K)",
 	},
 	{
 		Name: "SISMEMBER", Arity: 3, Flags: ReadOnly | Fast, Keys: oneKey(RO), Do: sIsMember,
-		Group: "set", Since: "1.0.0", Summary: "Tells whether a set has a member.",
+		Group: "set", Since: "1.0.0", Summary: "Checks whether a set contains a member.",
 		Syntax: "key member", Complexity: "O(log(N))",
 	},
 	{
@@ -61,51 +62,51 @@ var setCommands = []Command{
 	},
 	{
 		Name: "SMISMEMBER", Arity: -3, Flags: ReadOnly | Fast, Keys: oneKey(RO | Access), Do: sMIsMember,
-		Group: "set", Since: "6.2.0", Summary: "Tells of each of several values whether a set has it.",
+		Group: "set", Since: "6.2.0", Summary: "Checks whether a set contains each of multiple members.",
 		Syntax: "key member...", Complexity: "O(M*log(N))",
 	},
 	{
 		Name: "SMOVE", Arity: 4, Flags: Write | Fast, Keys: twoKeys(RW|Access|Delete, RW|Insert), Do: sMove,
-		Group: "set", Since: "1.0.0", Summary: "Takes a member out of one set and puts it into another.",
+		Group: "set", Since: "1.0.0", Summary: "Moves a member from a source set to a destination set.",
 		Syntax: "source destination member", Complexity: "O(log(N))",
 	},
 	{
 		Name: "SPOP", Arity: -2, Flags: Write | Fast, Keys: oneKey(RW | Access | Delete), Do: sPop, Event: "spop",
-		Group: "set", Since: "1.0.0", Summary: "Removes members chosen at random from a set and returns them.",
+		Group: "set", Since: "1.0.0", Summary: "Removes and returns random members of a set.",
 		Syntax: "key [count@3.2.0]", Complexity: "O(M*log(N))",
 		Tips: []string{"nondeterministic_output"},
 	},
 	{
 		Name: "SRANDMEMBER", Arity: -2, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: sRandMember,
-		Group: "set", Since: "1.0.0", Summary: "Returns members of a set chosen at random.",
+		Group: "set", Since: "1.0.0", Summary: "Returns random members of a set.",
 		Syntax: "key [count@2.6.0]", Complexity: "O(M*log(N))",
 		Tips: []string{"nondeterministic_output"},
 	},
 	{
 		Name: "SREM", Arity: -3, Flags: Write | Fast, Keys: oneKey(RW | Delete), Do: sRem, Event: "srem",
-		Group: "set", Since: "1.0.0", Summary: "Removes members from a set, and its key with the last one.",
+		Group: "set", Since: "1.0.0", Summary: "Removes members from a set. Deletes the key when the set becomes empty.",
 		Syntax: "key member...", Complexity: "O(M*log(N))",
 	},
 	{
 		Name: "SSCAN", Arity: -3, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: sScan,
-		Group: "set", Since: "2.8.0", Summary: "Lists members of a set in steps, each from the cursor that the last one returned.",
+		Group: "set", Since: "2.8.0", Summary: "Iterates over the members of a set with a cursor.",
 		Syntax: "key cursor [MATCH pattern] [COUNT count]", Complexity: "O(N)",
 		Tips: []string{"nondeterministic_output"},
 	},
 	{
 		Name: "SUNION", Arity: -2, Flags: ReadOnly, Keys: allKeys(RO | Access), Do: sUnion,
-		Group: "set", Since: "1.0.0", Summary: "Returns the members that any of the sets has.",
+		Group: "set", Since: "1.0.0", Summary: "Returns the union of sets.",
 		Syntax: "key...", Complexity: "O(N)",
 		Tips: []string{"nondeterministic_output_order"},
 	},
 	{
 		Name: "SUNIONSTORE", Arity: -3, Flags: Write | DenyOOM, Grows: GrowsByKeys, Keys: storeKeys(OW | Update), Do: sUnionStore,
-		Group: "set", Since: "1.0.0", Summary: "Stores the members that any of the sets has.",
+		Group: "set", Since: "1.0.0", Summary: "Stores the union of sets.",
 		Syntax: "destination key...", Complexity: "O(N)",
 	},
 }
 
-// storeKeys is a destination that is used as use says, and the sources after it.
+// storeKeys returns the specifications of a destination key with the given use, followed by source keys.
 func storeKeys(use KeyUse) []KeySpec {
 	return []KeySpec{
 		{First: 1, Last: 1, Step: 1, Use: use},
@@ -121,7 +122,7 @@ func sAdd(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	var n int64
 	r := recordingOf(tx)
 	for _, m := range args[2:] {
-		if r != nil && s.HasEnded(m) { // elsewhere it would keep its deadline
+		if r != nil && s.HasEnded(m) { // a Redis replica would otherwise keep the expired member's TTL
 			r.effect(tx.DB(), sRemName, args[1], m)
 		}
 		if s.Add(m) {
@@ -153,7 +154,7 @@ func sCard(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 
 func sIsMember(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if s, ok := openSet(tx, args[1], w); ok {
-		replyFound(s.Has(args[2]), w)
+		replyOneOrZero(s.Has(args[2]), w)
 	}
 }
 
@@ -164,7 +165,7 @@ func sMIsMember(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 	w.Array(len(args) - 2)
 	for _, m := range args[2:] {
-		replyFound(s.Has(m), w)
+		replyOneOrZero(s.Has(m), w)
 	}
 }
 
@@ -179,7 +180,7 @@ func sMembers(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 }
 
-// sMove looks at the destination only where there is a source.
+// sMove implements SMOVE. It checks the type of the destination only if the source exists.
 func sMove(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	from, ok := openSet(tx, args[1], w)
 	if !ok {
@@ -194,7 +195,7 @@ func sMove(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		return
 	}
 	if bytes.Equal(args[1], args[2]) {
-		replyFound(from.Has(args[3]), w)
+		replyOneOrZero(from.Has(args[3]), w)
 		return
 	}
 	until := int64(0)
@@ -208,10 +209,11 @@ func sMove(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		tx.TellChange(args[2], eventSAdd)
 		moveDeadline(tx, args[2], to, args[3], until)
 	}
-	replyFound(moved, w)
+	replyOneOrZero(moved, w)
 }
 
-// moveDeadline gives a member that has come to a set the deadline that it had where it was, or takes away that of its namesake.
+// moveDeadline sets the deadline of m in the destination set to until, the one it had in the source. A value of 0
+// removes any deadline that m already had in the destination.
 func moveDeadline(tx *keyspace.Tx, key []byte, to *collection.Set, m []byte, until int64) {
 	if until == 0 && to.FirstDeadline() == 0 {
 		return
@@ -219,7 +221,7 @@ func moveDeadline(tx *keyspace.Tx, key []byte, to *collection.Set, m []byte, unt
 	if old, _ := to.Deadline(m); old == until {
 		return
 	}
-	s := &endingSet{to, tx, key}
+	s := &expiringSet{to, tx, key}
 	s.SetDeadline(m, until)
 	if until != 0 {
 		tx.Tell(tx.DB(), key, eventSExpire)
@@ -231,7 +233,7 @@ func moveDeadline(tx *keyspace.Tx, key []byte, to *collection.Set, m []byte, unt
 func sScan(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	cursor, ok := cursorArg(args[2])
 	if !ok {
-		w.Error(invalidCursor)
+		w.Error(errInvalidCursor)
 		return
 	}
 	s, ok := openSet(tx, args[1], w)
@@ -240,23 +242,23 @@ func sScan(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 	found := reply.NewList(w)
 	defer found.Close()
-	if s.Len() == 0 { // Redis does not look at the options then
+	if s.Len() == 0 { // Redis does not validate the options for a missing key
 		replyScan(&found, 0, w)
 		return
 	}
-	o, ok := parseScanOptions(tx, w, args[3:], ofMembers)
+	o, ok := parseScanOptions(tx, w, args[3:], scanSet)
 	if !ok {
 		return
 	}
-	match := newMatching(tx, o.pattern)
-	next := match.walk(cursor, o.count, func(cursor uint64, count int) uint64 {
+	match := newGlobMatcher(tx, o.pattern)
+	next := match.scan(cursor, o.count, func(cursor uint64, count int) uint64 {
 		return s.Scan(cursor, count, func(m []byte) {
-			if match.has(m) {
+			if match.matches(m) {
 				found.Add(m)
 			}
 		})
 	})
-	if !match.fails(w) {
+	if !match.replyIfFailed(w) {
 		replyScan(&found, next, w)
 	}
 }

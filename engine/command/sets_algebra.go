@@ -10,12 +10,12 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// openSets opens the sets under keys; a key that does not exist is an empty one. A key that is repeated after the first one is the same set. ok is
-// false where one holds another kind: then the error has been answered.
+// openSets opens the sets at keys. A missing key yields an empty set. Repetitions of a key after the first position
+// share one Set. If a key holds another type, openSets writes the error and returns false.
 func openSets(tx *keyspace.Tx, keys [][]byte, w reply.Writer) (sets []*collection.Set, ok bool) {
 	sets = make([]*collection.Set, len(keys))
-	var opened map[string]*collection.Set // after the first: others are asked for its members while it is gone through
-	if len(keys) > 2 && tx.Level() >= repeatsAreFree {
+	var opened map[string]*collection.Set // excludes the first set, which is iterated while the others are probed
+	if len(keys) > 2 && tx.Level() >= levelSkipRepeatedKeys {
 		opened = make(map[string]*collection.Set, len(keys))
 	}
 	for i, key := range keys {
@@ -35,14 +35,17 @@ func openSets(tx *keyspace.Tx, keys [][]byte, w reply.Writer) (sets []*collectio
 }
 
 func sInter(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	replyCalculated(tx, args, intersection, w)
+	replySetOperation(tx, args, intersection, w)
 }
 
-func sUnion(tx *keyspace.Tx, args [][]byte, w reply.Writer) { replyCalculated(tx, args, union, w) }
+func sUnion(tx *keyspace.Tx, args [][]byte, w reply.Writer) { replySetOperation(tx, args, union, w) }
 
-func sDiff(tx *keyspace.Tx, args [][]byte, w reply.Writer) { replyCalculated(tx, args, difference, w) }
+func sDiff(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
+	replySetOperation(tx, args, difference, w)
+}
 
-func replyCalculated(tx *keyspace.Tx, args [][]byte, calculate func(*keyspace.Tx, []*collection.Set) *scratch.List, w reply.Writer) {
+// replySetOperation applies calculate to the sets at args[1:] and replies with the result.
+func replySetOperation(tx *keyspace.Tx, args [][]byte, calculate func(*keyspace.Tx, []*collection.Set) *scratch.List, w reply.Writer) {
 	if sets, ok := openSets(tx, args[1:], w); ok {
 		replySet(calculate(tx, sets), w)
 	}
@@ -60,15 +63,15 @@ func sUnionStore(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 }
 
-// sDiffStore has the destination hold for a moment what Redis, where it subtracts, has it hold: all of the first set. OBJECT ENCODING
-// depends on the members that a set once had.
+// sDiffStore implements SDIFFSTORE. If Redis would compute the result by subtraction, its destination briefly holds the
+// whole first set. sDiffStore imitates that, because OBJECT ENCODING depends on the members that a set once had.
 func sDiffStore(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	sets, ok := openSets(tx, args[2:], w)
 	if !ok {
 		return
 	}
 	members, others := tx.Scratch().List(), tx.Scratch().List()
-	inOthers, subtracts := othersOf(tx, sets)
+	inOthers, subtracts := diffFilter(tx, sets)
 	for m := range sets[0].All() {
 		if !inOthers(m) {
 			members.Add(0, m)
@@ -88,18 +91,18 @@ func sDiffStore(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 }
 
-// storeSet puts members under key, in place of what was there, and answers with their number. No set that was opened
-// before may be used after it.
+// storeSet replaces the value at key with a set of members, emits e, and replies with the number of members. It returns
+// the new set, and invalidates all sets opened earlier.
 func storeSet(tx *keyspace.Tx, key []byte, members *scratch.List, e keyspace.Event, w reply.Writer) *collection.Set {
-	there := tx.Clear(tx.DB(), key)
+	exists := tx.Clear(tx.DB(), key)
 	s := tx.Set(tx.DB(), key)
 	s.Fill(members.Len(), members.Values())
-	tellStored(tx, key, e, members.Len() > 0, there)
+	emitStoreEvent(tx, key, e, members.Len() > 0, exists)
 	w.Int(int64(members.Len()))
 	return s
 }
 
-// collect copies a sequence into a list.
+// collect copies a sequence into a scratch list.
 func collect(tx *keyspace.Tx, all iter.Seq[[]byte]) *scratch.List {
 	list := tx.Scratch().List()
 	for b := range all {
@@ -108,7 +111,7 @@ func collect(tx *keyspace.Tx, all iter.Seq[[]byte]) *scratch.List {
 	return list
 }
 
-// anyEmpty says whether one of the sets has no members.
+// anyEmpty reports whether any of the sets is empty.
 func anyEmpty(sets []*collection.Set) bool {
 	for _, s := range sets {
 		if s.Len() == 0 {
@@ -118,25 +121,25 @@ func anyEmpty(sets []*collection.Set) bool {
 	return false
 }
 
-// intersection is the members that all of the sets have.
+// intersection returns the members that are in all sets.
 func intersection(tx *keyspace.Tx, sets []*collection.Set) *scratch.List {
-	if sets = differentSets(sets); anyEmpty(sets) {
+	if sets = distinctSets(sets); anyEmpty(sets) {
 		return tx.Scratch().List()
 	}
 	return collect(tx, collection.Intersect(sets))
 }
 
-// united goes through the members that any of the sets has, each once, in the order in which they appear.
-func united(tx *keyspace.Tx, sets []*collection.Set) iter.Seq[[]byte] {
+// unionMembers iterates over the members that are in any of the sets, each once, in order of first appearance.
+func unionMembers(tx *keyspace.Tx, sets []*collection.Set) iter.Seq[[]byte] {
 	return func(yield func(m []byte) bool) {
-		sets := differentSets(sets)
+		sets := distinctSets(sets)
 		capacity := 0
 		tx.Uncounted(func() {
 			for i := 1; i < len(sets)-1; i++ {
 				capacity += sets[i].Len()
 			}
 		})
-		seen := tx.Scratch().Set(capacity) // in the sets between the first, which can be asked, and the last, which nothing follows
+		seen := tx.Scratch().Set(capacity) // members of the middle sets; the first is probed directly, and the last needs no tracking
 		for i, s := range sets {
 			for m := range s.All() {
 				switch {
@@ -152,15 +155,15 @@ func united(tx *keyspace.Tx, sets []*collection.Set) iter.Seq[[]byte] {
 	}
 }
 
-// union is the members that any of the sets has.
+// union returns the members that are in any of the sets.
 func union(tx *keyspace.Tx, sets []*collection.Set) *scratch.List {
-	return collect(tx, united(tx, sets))
+	return collect(tx, unionMembers(tx, sets))
 }
 
-// difference is the members of the first set that no other has, in the first one's order.
+// difference returns the members of the first set that are in no other set, in the first set's order.
 func difference(tx *keyspace.Tx, sets []*collection.Set) *scratch.List {
 	members := tx.Scratch().List()
-	inOthers, _ := othersOf(tx, sets)
+	inOthers, _ := diffFilter(tx, sets)
 	for m := range sets[0].All() {
 		if !inOthers(m) {
 			members.Add(0, m)
@@ -169,10 +172,10 @@ func difference(tx *keyspace.Tx, sets []*collection.Set) *scratch.List {
 	return members
 }
 
-// othersOf says how to tell whether another set than the first has one of the first's members. To ask every set costs
-// the first one's size for each of them, at worst; to subtract them beforehand costs the size of all. Redis chooses by
-// the same measure.
-func othersOf(tx *keyspace.Tx, sets []*collection.Set) (has func(m []byte) bool, subtracts bool) {
+// diffFilter returns a function that reports whether a member of the first set is in any other set. It either probes
+// each set for each member, or makes one pass over the other sets in advance; subtracts reports the latter. It picks
+// the cheaper method by the same estimate as Redis.
+func diffFilter(tx *keyspace.Tx, sets []*collection.Set) (has func(m []byte) bool, subtracts bool) {
 	var others []*collection.Set
 	size := sets[0].Len()
 	asking, subtracting := size, sets[0].Len()
@@ -183,7 +186,7 @@ func othersOf(tx *keyspace.Tx, sets []*collection.Set) (has func(m []byte) bool,
 			subtracting += s.Len()
 		}
 	}
-	others = differentSets(others)
+	others = distinctSets(others)
 	if asking/2 <= subtracting {
 		return func(m []byte) bool {
 			return slices.ContainsFunc(others, func(s *collection.Set) bool { return s.Has(m) })

@@ -7,29 +7,30 @@ import (
 	"github.com/larder-db/larder/engine/value/hll"
 )
 
-// The commands that count what several sets have together. SINTERCARD's row is among those of sets.
+// setCountCommands return the cardinality of a set operation. The descriptor of SINTERCARD is in setCommands.
 var setCountCommands = []Command{
 	{
-		Name: "SDIFFCARD", Arity: -3, Flags: ReadOnly | MovableKeys, Do: sDiffCard, Keys: numberedKeySpec(1, RO|Access),
-		Group: "set", Since: "8.10.0", Summary: "Returns how many members of a set no other of the sets has, or a limit.",
+		Name: "SDIFFCARD", Arity: -3, Flags: ReadOnly | MovableKeys, Do: sDiffCard, Keys: numKeysSpec(1, RO|Access),
+		Group: "set", Since: "8.10.0", Summary: "Counts the members of the first set that are in none of the others, up to an optional limit.",
 		Syntax: "numkeys key... [LIMIT limit]", Complexity: "O(N)",
 	},
 	{
-		Name: "SUNIONCARD", Arity: -3, Flags: ReadOnly | MovableKeys, Do: sUnionCard, Keys: numberedKeySpec(1, RO|Access),
-		Group: "set", Since: "8.10.0", Summary: "Returns how many members the sets have together, or a limit.",
+		Name: "SUNIONCARD", Arity: -3, Flags: ReadOnly | MovableKeys, Do: sUnionCard, Keys: numKeysSpec(1, RO|Access),
+		Group: "set", Since: "8.10.0", Summary: "Counts the members in the union of sets, up to an optional limit.",
 		Syntax: "numkeys key... [APPROX] [LIMIT limit]", Complexity: "O(N)",
 	},
 }
 
-// counting is what a command counts, and up to which number; 0: without a limit.
-type counting struct {
+// cardinalityQuery holds the parsed arguments of SINTERCARD, SDIFFCARD or SUNIONCARD.
+type cardinalityQuery struct {
 	sets   []*collection.Set
-	limit  int64
-	approx bool // an estimate will do
+	limit  int64 // stop counting here; 0 means no limit
+	approx bool  // APPROX: an estimate is sufficient
 }
 
-// countingArgs reads the arguments of a command that counts, and opens its sets; where that fails, it answers the error and returns false.
-func countingArgs(tx *keyspace.Tx, args [][]byte, approx bool, w reply.Writer) (c counting, ok bool) {
+// parseCardinalityQuery parses the arguments and opens the sets. It accepts APPROX only if approx is set. On failure it
+// writes the error and returns false.
+func parseCardinalityQuery(tx *keyspace.Tx, args [][]byte, approx bool, w reply.Writer) (c cardinalityQuery, ok bool) {
 	const noNumber = "ERR numkeys should be greater than 0"
 	n, ok := atLeastArg(w, args[1], 1, noNumber)
 	if !ok {
@@ -59,12 +60,12 @@ func countingArgs(tx *keyspace.Tx, args [][]byte, approx bool, w reply.Writer) (
 }
 
 func sInterCard(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	c, ok := countingArgs(tx, args, false, w)
+	c, ok := parseCardinalityQuery(tx, args, false, w)
 	if !ok {
 		return
 	}
 	var count int64
-	if sets := differentSets(c.sets); !anyEmpty(sets) {
+	if sets := distinctSets(c.sets); !anyEmpty(sets) {
 		for range collection.Intersect(sets) {
 			if count++; count == c.limit {
 				break
@@ -75,12 +76,12 @@ func sInterCard(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 }
 
 func sDiffCard(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	c, ok := countingArgs(tx, args, false, w)
+	c, ok := parseCardinalityQuery(tx, args, false, w)
 	if !ok {
 		return
 	}
 	var count int64
-	inOthers, _ := othersOf(tx, c.sets)
+	inOthers, _ := diffFilter(tx, c.sets)
 	for m := range c.sets[0].All() {
 		if !inOthers(m) {
 			if count++; count == c.limit {
@@ -92,14 +93,14 @@ func sDiffCard(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 }
 
 func sUnionCard(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	c, ok := countingArgs(tx, args, true, w)
+	c, ok := parseCardinalityQuery(tx, args, true, w)
 	switch {
 	case !ok:
 	case c.approx:
 		w.Int(c.estimate())
 	default:
 		var count int64
-		for range united(tx, c.sets) {
+		for range unionMembers(tx, c.sets) {
 			if count++; count == c.limit {
 				break
 			}
@@ -108,10 +109,11 @@ func sUnionCard(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 }
 
-// estimate is about how many members the sets have together. It needs little memory.
-func (c *counting) estimate() int64 {
+// estimate returns the approximate size of the union, up to the limit. It uses a HyperLogLog, so its memory use is
+// constant.
+func (c *cardinalityQuery) estimate() int64 {
 	var r hll.Registers
-	for _, s := range differentSets(c.sets) {
+	for _, s := range distinctSets(c.sets) {
 		for m := range s.All() {
 			register, run := hll.Place(m)
 			r[register] = max(r[register], run)

@@ -9,14 +9,14 @@ import (
 )
 
 func sPop(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	count := int64(-1) // one, not as a set
+	count := int64(-1) // no count: reply with one member instead of a set
 	if len(args) > 3 {
 		w.Error(reply.Syntax)
 		return
 	}
 	if len(args) == 3 {
 		var ok bool
-		if count, ok = positiveArg(w, args[2]); !ok {
+		if count, ok = nonNegativeArg(w, args[2]); !ok {
 			return
 		}
 	}
@@ -30,7 +30,7 @@ func sPop(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Null()
 	case count < 0:
 		popOne(tx, s, w)
-	case count >= size && size > intSetCount: // too many to be sorted as integers
+	case count >= size && size > maxIntSetLen: // too large for an intset, so the reply needs no sorting
 		w.Set(int(size))
 		for m := range s.All() {
 			w.Bulk(m)
@@ -40,9 +40,9 @@ func sPop(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		replySet(collect(tx, s.All()), w)
 		tx.Delete(tx.DB(), args[1])
 	case s.Timed() != nil:
-		popTimed(tx, s, int(count), w)
-	case count/5 >= size-count && (size-count <= maxRefilled || tx.Level() < boundedPops):
-		popMost(tx, args[1], s, int(size-count), w)
+		popWithTTLs(tx, s, int(count), w)
+	case count/5 >= size-count && (size-count <= maxRebuiltMembers || tx.Level() < levelBoundedPops):
+		popAllBut(tx, args[1], s, int(size-count), w)
 	default:
 		w.Set(int(count))
 		for range count {
@@ -51,32 +51,33 @@ func sPop(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 }
 
-// maxRefilled is the number of remaining members up to which SPOP builds the set again instead of removing the others.
-const maxRefilled = 1024
+// maxRebuiltMembers is the number of remaining members up to which SPOP rebuilds the set instead of removing the popped
+// ones.
+const maxRebuiltMembers = 1024
 
-// popOne removes a member and answers with it.
+// popOne removes a random member of a non-empty set and replies with it.
 func popOne(tx *keyspace.Tx, s *collection.Set, w reply.Writer) {
-	m := bytes.Clone(drawMember(tx, s))
+	m := bytes.Clone(pickRandomMember(tx, s))
 	w.Bulk(m)
 	s.Remove(m)
 }
 
-// drawMember draws one member.
-func drawMember(tx *keyspace.Tx, s *collection.Set) []byte {
+// pickRandomMember returns a random member of a non-empty set.
+func pickRandomMember(tx *keyspace.Tx, s *collection.Set) []byte {
 	if h := s.Timed(); h != nil {
-		d := newFieldDraw(tx, h)
+		d := newFieldSampler(tx, h)
 		m, _ := d.next()
 		return m
 	}
-	return s.At(draw(tx, s.Len()))
+	return s.At(randomIndex(tx, s.Len()))
 }
 
-// popTimed removes and answers with count members of a set in which some have deadlines.
-func popTimed(tx *keyspace.Tx, s *collection.Set, count int, w reply.Writer) {
+// popWithTTLs removes count random members from a set that has member TTLs, and replies with them.
+func popWithTTLs(tx *keyspace.Tx, s *collection.Set, count int, w reply.Writer) {
 	popped := tx.Scratch().List()
 	at := s.Timed().Places()
-	sample(tx, count, s.Len(), func(place int) {
-		m, _ := at(place)
+	sample(tx, count, s.Len(), func(index int) {
+		m, _ := at(index)
 		popped.Add(0, m)
 	})
 	w.Set(count)
@@ -86,14 +87,14 @@ func popTimed(tx *keyspace.Tx, s *collection.Set, count int, w reply.Writer) {
 	}
 }
 
-// popMost removes and answers with all members but a few, which make up the set anew: as in Redis, it may thereby
-// become a set of integers again. It keeps its time to live.
-func popMost(tx *keyspace.Tx, key []byte, s *collection.Set, keep int, w reply.Writer) {
+// popAllBut replies with all but keep random members, and rebuilds the set from the remaining ones. As in Redis, the
+// result may be an intset again. The key keeps its TTL.
+func popAllBut(tx *keyspace.Tx, key []byte, s *collection.Set, keep int, w reply.Writer) {
 	left := s.Len()
 	w.Set(left - keep)
 	kept := tx.Scratch().List()
 	for m := range s.All() {
-		if draw(tx, left) < keep {
+		if randomIndex(tx, left) < keep {
 			kept.Add(0, m)
 			keep--
 		} else {
@@ -101,11 +102,12 @@ func popMost(tx *keyspace.Tx, key []byte, s *collection.Set, keep int, w reply.W
 		}
 		left--
 	}
-	refill(tx, key, func(s *collection.Set) { s.Fill(kept.Len(), kept.Values()) })
+	rebuildSet(tx, key, func(s *collection.Set) { s.Fill(kept.Len(), kept.Values()) })
 }
 
-// refill stores a set anew in its place. The key keeps its time to live and its protection from eviction.
-func refill(tx *keyspace.Tx, key []byte, fill func(s *collection.Set)) *collection.Set {
+// rebuildSet replaces the set at key with one that fill populates, and returns it. The key keeps its TTL and its
+// protection from eviction.
+func rebuildSet(tx *keyspace.Tx, key []byte, fill func(s *collection.Set)) *collection.Set {
 	e, _ := tx.Peek(tx.DB(), key)
 	expire, kept := e.Expire, tx.IsKept(tx.DB(), key)
 	tx.Clear(tx.DB(), key)
@@ -118,8 +120,8 @@ func refill(tx *keyspace.Tx, key []byte, fill func(s *collection.Set)) *collecti
 	return s
 }
 
-// sRandMember answers with one member, with a number of distinct ones, or, where the number is negative, with as many
-// that may repeat.
+// sRandMember implements SRANDMEMBER. It replies with one member, with up to count distinct members or, if count is
+// negative, with -count members that may repeat.
 func sRandMember(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if len(args) == 2 {
 		s, ok := openSet(tx, args[1], w)
@@ -128,7 +130,7 @@ func sRandMember(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		case s.Len() == 0:
 			w.Null()
 		default:
-			w.Bulk(drawMember(tx, s))
+			w.Bulk(pickRandomMember(tx, s))
 		}
 		return
 	}
@@ -136,7 +138,7 @@ func sRandMember(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Error(reply.Syntax)
 		return
 	}
-	count, ok := drawsArg(w, args[2])
+	count, ok := randomCountArg(w, args[2])
 	if !ok {
 		return
 	}
@@ -148,14 +150,14 @@ func sRandMember(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	switch {
 	case size == 0:
 		w.Array(0)
-	case count < -mostRepeats:
-		w.Error(drawsOutOfRange)
+	case count < -maxRandomCount:
+		w.Error(errRandomCountRange)
 	case s.Timed() != nil:
-		replyDrawnFields(tx, s.Timed(), int(count), false, w)
+		replyRandomFields(tx, s.Timed(), int(count), false, w)
 	case count < 0:
 		w.Array(int(-count))
 		for range -count {
-			w.Bulk(s.At(draw(tx, size)))
+			w.Bulk(s.At(randomIndex(tx, size)))
 		}
 	case count >= int64(size):
 		w.Array(size)
@@ -164,6 +166,6 @@ func sRandMember(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		}
 	default:
 		w.Array(int(count))
-		sample(tx, int(count), size, func(place int) { w.Bulk(s.At(place)) })
+		sample(tx, int(count), size, func(index int) { w.Bulk(s.At(index)) })
 	}
 }

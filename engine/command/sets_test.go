@@ -97,7 +97,7 @@ func (o *oracle) popMembers(k string, count int) {
 	}
 	if len(rest) > 0 {
 		if 5*len(rest) <= count {
-			intset = allIntegers(rest) && len(rest) <= intSetCount
+			intset = allIntegers(rest) && len(rest) <= maxIntSetLen
 		}
 		if allIntegers(before) || !slices.ContainsFunc(before, func(m string) bool { return allIntegers([]string{m}) }) {
 			o.encoding(k) // no matter which have gone
@@ -263,7 +263,7 @@ func (o *oracle) calculate(args ...string) {
 			ordered = false
 		}
 	}
-	if ordered && len(redistest.Elements(o.Theirs(args...))) <= intSetCount {
+	if ordered && len(redistest.Elements(o.Theirs(args...))) <= maxIntSetLen {
 		o.Do(args...)
 	} else {
 		o.DoSet(args...)

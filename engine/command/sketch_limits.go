@@ -14,18 +14,21 @@ const (
 	bytesPerHashStep = 128
 )
 
-// enforcesLimits reports whether a command that would take too long is refused. An importer's command has been executed by the source, and must be applied.
-func enforcesLimits(tx *keyspace.Tx) bool { return tx.Level() >= boundedValues && !tx.Importer() }
+// enforcesLimits reports whether commands that would take too long are rejected. An importer's commands are exempt: the
+// source has already executed them, so they must be applied.
+func enforcesLimits(tx *keyspace.Tx) bool { return tx.Level() >= levelBoundedValues && !tx.Importer() }
 
-// A step counts several times on a value that is stored in pieces, and more often on one beyond largeSketch bytes, which may have to be read from the disk.
+// A step costs longSketchFactor on a value that is stored in pieces, and largeSketchFactor on a value above largeSketch
+// bytes, which may have to be read from disk.
 const (
 	longSketchFactor  = 3
 	largeSketch       = 32 << 20
 	largeSketchFactor = 10
 )
 
-// withinSteps reports whether a command may take so many steps on a value of a size. Otherwise it answers the error.
-func withinSteps(tx *keyspace.Tx, steps, size int, w reply.Writer) bool {
+// checkSteps reports whether a command may take the given number of steps on a value of size bytes, and charges for
+// them if so. Otherwise it writes the error.
+func checkSteps(tx *keyspace.Tx, steps, size int, w reply.Writer) bool {
 	switch {
 	case size > largeSketch:
 		steps *= largeSketchFactor
@@ -40,18 +43,18 @@ func withinSteps(tx *keyspace.Tx, steps, size int, w reply.Writer) bool {
 	return true
 }
 
-// stepsPerShortCommand is how many steps on a sketch, or units of JSON work, take as long as a SET.
+// stepsPerShortCommand is the number of sketch steps, or units of JSON work, that take as long as a SET.
 const stepsPerShortCommand = 6
 
 // chargeSteps counts steps toward a script's budget, and toward the replay time that triggers a checkpoint.
 func chargeSteps(tx *keyspace.Tx, steps int) {
 	tx.Work(steps / stepsPerShortCommand)
-	if tx.Level() >= boundedValues {
+	if tx.Level() >= levelBoundedValues {
 		tx.Strive(steps * bytesPerStep)
 	}
 }
 
-// hashingSteps returns the steps for hashing every stride-th item once for each of so many rows.
+// hashingSteps returns the number of steps needed to hash every stride-th item once per sketch row.
 func hashingSteps(items [][]byte, stride, rows int) (steps int) {
 	for i := 0; i < len(items); i += stride {
 		steps += rows * (1 + len(items[i])/bytesPerHashStep)

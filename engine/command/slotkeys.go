@@ -6,12 +6,12 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// Questions of the front end about this node's own data. They are no rows of the table: clients reach them as subcommands of CLUSTER,
-// whose arguments have been checked.
+// These descriptors read the node's local data. They are not in the command table: the server runs them for subcommands
+// of CLUSTER, after it has validated the arguments.
 var (
-	// CountKeysInSlot is CLUSTER COUNTKEYSINSLOT slot.
+	// CountKeysInSlot implements CLUSTER COUNTKEYSINSLOT slot.
 	CountKeysInSlot = &Command{Name: "COUNTKEYSINSLOT", Arity: 3, Flags: ReadOnly, Do: countKeysInSlot}
-	// GetKeysInSlot is CLUSTER GETKEYSINSLOT slot count.
+	// GetKeysInSlot implements CLUSTER GETKEYSINSLOT slot count.
 	GetKeysInSlot = &Command{Name: "GETKEYSINSLOT", Arity: 4, Flags: ReadOnly, Do: getKeysInSlot}
 )
 
@@ -27,13 +27,13 @@ func countKeysInSlot(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 
 func getKeysInSlot(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	slot, _ := value.ParseInt(args[2])
-	most, _ := value.ParseInt(args[3])
+	limit, _ := value.ParseInt(args[3])
 	var found keyList
 	tx.VisitSlot(tx.DB(), uint16(slot), func(key []byte) bool {
-		if most <= 0 {
+		if limit <= 0 {
 			return false
 		}
-		most--
+		limit--
 		found.add(key)
 		return true
 	})

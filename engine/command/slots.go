@@ -10,25 +10,28 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 )
 
-// Log entries of the source and the target of a migration; see keyspace/slots.go. Slots are told as ranges from-to, both included.
+// slotCommands are logged by the source and target shards of a slot migration; see keyspace.Tx.StepSlots. A range of
+// slots is written from-to, inclusive.
 //
-//	LARDER.SLOTS step migration attempt range [range ...]                  OK
-//	LARDER.SLOTS STATE migration attempt range [range ...]                 how many of the slots are owned, frozen by this
-//	                                                                       migration, importing for it, foreign, and otherwise
-//	LARDER.SLOTS DROP migration attempt range [range ...]                  how many keys and nodes were removed; 0: none were left
-//	LARDER.IMPORT migration attempt entry seed records                     how many collections are still to be removed
+//	LARDER.SLOTS step migration attempt range [range ...]
+//	LARDER.IMPORT migration attempt entry seed records
+//
+// LARDER.SLOTS replies OK, except for two steps. STATE replies with the numbers of slots that are owned, frozen by this
+// migration, importing for it, foreign, and in any other state. DROP replies with the number of keys and collection
+// nodes that it removed, which is 0 once none are left. LARDER.IMPORT replies with the number of collections that
+// remain to be removed.
 var slotCommands = []Command{
 	{
-		Name: internal + "SLOTS", Arity: -5, Flags: Write, Do: slots,
-		Group: "cluster", Since: "7.0.0", Summary: "Changes what the shard has to do with slots.",
+		Name: internalPrefix + "SLOTS", Arity: -5, Flags: Write, Do: runSlotStep,
+		Group: "cluster", Since: "7.0.0", Summary: "Performs one step of a slot migration on this shard.",
 	},
 	{
-		Name: internal + "IMPORT", Arity: 6, Flags: Write | DenyOOM, Do: importSlots,
-		Group: "cluster", Since: "7.0.0", Summary: "Stores records of slots that are being imported.",
+		Name: internalPrefix + "IMPORT", Arity: 6, Flags: Write | DenyOOM, Do: importSlots,
+		Group: "cluster", Since: "7.0.0", Summary: "Stores records in slots that this shard is importing.",
 	},
 }
 
-// The steps that LARDER.SLOTS takes.
+// Values of the step argument of LARDER.SLOTS.
 const (
 	SlotsState       = "STATE"
 	SlotsFreeze      = "FREEZE"
@@ -45,9 +48,9 @@ var slotSteps = map[string]keyspace.SlotStep{
 	SlotsBeginImport: keyspace.BeginImport, SlotsSeal: keyspace.Seal, SlotsOwn: keyspace.Own, SlotsDisown: keyspace.Disown,
 }
 
-// SlotsArgs is the arguments of a LARDER.SLOTS.
+// SlotsArgs returns a LARDER.SLOTS command.
 func SlotsArgs(step string, migration, attempt uint64, ranges []keyspace.SlotRange) [][]byte {
-	args := [][]byte{[]byte(internal + "SLOTS"), []byte(step), number(migration), number(attempt)}
+	args := [][]byte{[]byte(internalPrefix + "SLOTS"), []byte(step), formatUint(migration), formatUint(attempt)}
 	for _, r := range ranges {
 		b := append(strconv.AppendUint(nil, uint64(r.From), 10), '-')
 		args = append(args, strconv.AppendUint(b, uint64(r.To), 10))
@@ -55,14 +58,14 @@ func SlotsArgs(step string, migration, attempt uint64, ranges []keyspace.SlotRan
 	return args
 }
 
-// ImportArgs is the arguments of a LARDER.IMPORT.
+// ImportArgs returns a LARDER.IMPORT command.
 func ImportArgs(h keyspace.ImportHead, records []byte) [][]byte {
-	return [][]byte{[]byte(internal + "IMPORT"), number(h.Migration), number(h.Attempt), number(h.Entry), number(h.Seed), records}
+	return [][]byte{[]byte(internalPrefix + "IMPORT"), formatUint(h.Migration), formatUint(h.Attempt), formatUint(h.Entry), formatUint(h.Seed), records}
 }
 
-func number(n uint64) []byte { return strconv.AppendUint(nil, n, 10) }
+func formatUint(n uint64) []byte { return strconv.AppendUint(nil, n, 10) }
 
-// slotErrors are the errors of steps, and how replies name them.
+// slotErrors maps migration errors to the codes of their error replies.
 var slotErrors = []struct {
 	err  error
 	code string
@@ -78,18 +81,20 @@ var slotErrors = []struct {
 	{keyspace.ErrImport, "LARDERIMPORT"},
 }
 
-// SlotError is the error that the text of an error reply of LARDER.SLOTS or LARDER.IMPORT stands for.
+// SlotError converts an error reply of LARDER.SLOTS or LARDER.IMPORT back to an error. For a known code, the result
+// wraps the corresponding keyspace error.
 func SlotError(text string) error {
-	code, said, _ := strings.Cut(text, " ")
+	code, message, _ := strings.Cut(text, " ")
 	for _, e := range slotErrors {
 		if e.code == code {
-			return fmt.Errorf("%w%s", e.err, strings.TrimPrefix(said, e.err.Error()))
+			return fmt.Errorf("%w%s", e.err, strings.TrimPrefix(message, e.err.Error()))
 		}
 	}
 	return errors.New(text)
 }
 
-func refuseSlots(w reply.Writer, err error) {
+// replySlotError writes err as a reply that SlotError can convert back.
+func replySlotError(w reply.Writer, err error) {
 	for _, e := range slotErrors {
 		if errors.Is(err, e.err) {
 			w.Error(e.code + " " + err.Error())
@@ -99,11 +104,12 @@ func refuseSlots(w reply.Writer, err error) {
 	w.Error("ERR " + err.Error())
 }
 
-// emptyStep is how many keys and nodes one DROP removes, about.
-const emptyStep = 1024
+// dropBatchSize is the approximate number of keys and collection nodes that one DROP removes.
+const dropBatchSize = 1024
 
-func slots(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	migration, attempt, ok := migrationArgs(args[2], args[3])
+// runSlotStep implements LARDER.SLOTS.
+func runSlotStep(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
+	migration, attempt, ok := parseUintPair(args[2], args[3])
 	ranges := make([]keyspace.SlotRange, len(args)-4)
 	for i := range ranges {
 		r, good := slotRangeArg(args[4+i])
@@ -116,16 +122,16 @@ func slots(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		return
 	}
 	if name == SlotsDrop {
-		n, err := tx.EmptySlots(migration, attempt, ranges, emptyStep)
+		n, err := tx.EmptySlots(migration, attempt, ranges, dropBatchSize)
 		if err != nil {
-			refuseSlots(w, err)
+			replySlotError(w, err)
 			return
 		}
 		w.Int(int64(n))
 		return
 	}
 	if err := tx.StepSlots(step, migration, attempt, ranges); err != nil {
-		refuseSlots(w, err)
+		replySlotError(w, err)
 		return
 	}
 	if name != SlotsState {
@@ -139,23 +145,24 @@ func slots(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 }
 
+// importSlots implements LARDER.IMPORT.
 func importSlots(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	migration, attempt, ok := migrationArgs(args[1], args[2])
-	entry, seed, good := migrationArgs(args[3], args[4])
+	migration, attempt, ok := parseUintPair(args[1], args[2])
+	entry, seed, good := parseUintPair(args[3], args[4])
 	if !ok || !good {
 		w.Error(reply.Syntax)
 		return
 	}
 	left, err := tx.Import(keyspace.ImportHead{Migration: migration, Attempt: attempt, Entry: entry, Seed: seed}, args[5])
 	if err != nil {
-		refuseSlots(w, err)
+		replySlotError(w, err)
 		return
 	}
 	w.Int(int64(left))
 }
 
-// migrationArgs reads two numbers.
-func migrationArgs(a, b []byte) (x, y uint64, ok bool) {
+// parseUintPair parses two unsigned decimal integers.
+func parseUintPair(a, b []byte) (x, y uint64, ok bool) {
 	x, err := strconv.ParseUint(string(a), 10, 64)
 	if err != nil {
 		return 0, 0, false
@@ -164,6 +171,7 @@ func migrationArgs(a, b []byte) (x, y uint64, ok bool) {
 	return x, y, err == nil
 }
 
+// slotRangeArg parses an inclusive range of slots, written from-to.
 func slotRangeArg(arg []byte) (r keyspace.SlotRange, ok bool) {
 	a, b, found := strings.Cut(string(arg), "-")
 	from, err := strconv.ParseUint(a, 10, 16)
@@ -172,26 +180,27 @@ func slotRangeArg(arg []byte) (r keyspace.SlotRange, ok bool) {
 	return r, found && err == nil && err2 == nil && from <= to && to < keyspace.SlotCount
 }
 
-// Imports says of a command of a migration whether it stores records.
+// Imports reports whether args is a LARDER.IMPORT that carries records.
 func Imports(args [][]byte) bool {
-	return len(args) == 6 && strings.EqualFold(string(args[0]), internal+"IMPORT") && len(args[5]) > 0
+	return len(args) == 6 && strings.EqualFold(string(args[0]), internalPrefix+"IMPORT") && len(args[5]) > 0
 }
 
-// BeginsImport says of a command of a migration, and of which one, whether it has a shard begin to import slots.
+// BeginsImport reports whether args is a LARDER.SLOTS that begins an import, and returns its migration ID.
 func BeginsImport(args [][]byte) (migration uint64, begins bool) {
-	if len(args) < 5 || !strings.EqualFold(string(args[0]), internal+"SLOTS") || !strings.EqualFold(string(args[1]), SlotsBeginImport) {
+	if len(args) < 5 || !strings.EqualFold(string(args[0]), internalPrefix+"SLOTS") || !strings.EqualFold(string(args[1]), SlotsBeginImport) {
 		return 0, false
 	}
 	migration, err := strconv.ParseUint(string(args[2]), 10, 64)
 	return migration, err == nil
 }
 
-// MigrationRow is the row of a command that may be part of a migration; an error: it may not.
+// MigrationRow returns the descriptor for args if it is a LARDER.SLOTS or LARDER.IMPORT with a valid arity, and
+// otherwise an error.
 func MigrationRow(args [][]byte) (*Command, error) {
 	if len(args) > 0 {
-		row := Lookup(args[0])
-		if row != nil && (row.Name == internal+"SLOTS" || row.Name == internal+"IMPORT") && row.ArityOK(len(args)) {
-			return row, nil
+		cmd := Lookup(args[0])
+		if cmd != nil && (cmd.Name == internalPrefix+"SLOTS" || cmd.Name == internalPrefix+"IMPORT") && cmd.ArityOK(len(args)) {
+			return cmd, nil
 		}
 	}
 	return nil, errors.New("not a command of a migration")

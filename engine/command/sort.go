@@ -11,9 +11,9 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// sortKeys are the keys of SORT: the one that is sorted, those that BY and GET make of its elements, which the arguments
-// do not tell, and the destination. SORT_RO has the first two.
-var sortKeys = []KeySpec{
+// sortKeySpecs describes the keys of SORT: the source, the keys that BY and GET derive from its elements, which the
+// arguments do not determine, and the destination. SORT_RO uses the first two.
+var sortKeySpecs = []KeySpec{
 	{First: 1, Last: 1, Step: 1, Use: RO | Access},
 	{
 		Use: RO | Access,
@@ -29,30 +29,31 @@ var sortKeys = []KeySpec{
 
 var sortCommands = []Command{
 	{
-		Name: "SORT", Arity: -2, Flags: Write | DenyOOM | MovableKeys, Grows: GrowsByKeys, Keys: sortKeys, Do: sortAny, Gets: true,
-		Group: "generic", Since: "1.0.0", Summary: "Sorts a list, a set or a sorted set, and returns or stores the result.",
+		Name: "SORT", Arity: -2, Flags: Write | DenyOOM | MovableKeys, Grows: GrowsByKeys, Keys: sortKeySpecs, Do: sortAny, Gets: true,
+		Group: "generic", Since: "1.0.0", Summary: "Sorts the elements of a list, set or sorted set, and returns or stores the result.",
 		Syntax: "key [BY pattern#1] [LIMIT offset_count(offset count)] [GET... pattern#1] [order{ASC|DESC}] [sorting=ALPHA] [STORE destination]", Complexity: "O(N+M*log(M))",
 		Extra: "-keyspace set sortedset list dangerous",
 	},
 	{
-		Name: "SORT_RO", Arity: -2, Flags: ReadOnly | MovableKeys, Keys: sortKeys[:2], Do: sortReadOnly,
-		Group: "generic", Since: "7.0.0", Summary: "Sorts a list, a set or a sorted set, and returns the result.",
+		Name: "SORT_RO", Arity: -2, Flags: ReadOnly | MovableKeys, Keys: sortKeySpecs[:2], Do: sortReadOnly,
+		Group: "generic", Since: "7.0.0", Summary: "Returns the sorted elements of a list, set or sorted set. Read-only variant of SORT.",
 		Syntax: "key [BY pattern#1] [LIMIT offset_count(offset count)] [GET... pattern#1] [order{ASC|DESC}] [sorting=ALPHA]", Complexity: "O(N+M*log(M))",
 		Extra: "-keyspace set sortedset list dangerous",
 	},
 }
 
-// sortOptions are what follows the key.
+// sortOptions are the options of SORT and SORT_RO.
 type sortOptions struct {
 	desc, alpha   bool
-	offset, count int64        // LIMIT; a count below 0 has no bound
-	by            *sortPattern // nil: by the elements themselves
-	keep          bool         // a pattern of BY was constant: the elements stay in the order that they have
+	offset, count int64        // LIMIT; a negative count means no limit
+	by            *sortPattern // nil sorts by the elements themselves
+	noSort        bool         // a BY pattern has no *, so the elements keep their order
 	get           []sortPattern
-	store         []byte // nil: answer with the result
+	store         []byte // nil replies with the result instead of storing it
 }
 
-// parseSortOptions reads them; where they are wrong, it answers the error and returns false.
+// parseSortOptions parses the arguments after the key. It accepts STORE only if mayStore is set. On failure it writes
+// the error and returns false.
 func parseSortOptions(w reply.Writer, args [][]byte, mayStore bool) (o sortOptions, ok bool) {
 	o.count = -1
 	for len(args) > 0 {
@@ -65,7 +66,7 @@ func parseSortOptions(w reply.Writer, args [][]byte, mayStore bool) (o sortOptio
 		case isWord(word, "ALPHA"):
 			o.alpha = true
 		case isWord(word, "LIMIT") && len(args) > 2:
-			if o.offset, o.count, ok = rangeArgs(w, args[1:]); !ok {
+			if o.offset, o.count, ok = intPairArgs(w, args[1:]); !ok {
 				return o, false
 			}
 			used = 3
@@ -74,7 +75,7 @@ func parseSortOptions(w reply.Writer, args [][]byte, mayStore bool) (o sortOptio
 		case isWord(word, "BY") && len(args) > 1:
 			p := newSortPattern(args[1])
 			o.by, used = &p, 2
-			o.keep = o.keep || !p.star // for good, whatever BY follows
+			o.noSort = o.noSort || !p.hasStar // a later BY does not undo this
 		case isWord(word, "GET") && len(args) > 1:
 			o.get, used = append(o.get, newSortPattern(args[1])), 2
 		default:
@@ -86,106 +87,109 @@ func parseSortOptions(w reply.Writer, args [][]byte, mayStore bool) (o sortOptio
 	return o, true
 }
 
-func sortAny(tx *keyspace.Tx, args [][]byte, w reply.Writer) { sortKey(tx, args, w, true) }
+func sortAny(tx *keyspace.Tx, args [][]byte, w reply.Writer) { runSort(tx, args, w, true) }
 
-func sortReadOnly(tx *keyspace.Tx, args [][]byte, w reply.Writer) { sortKey(tx, args, w, false) }
+func sortReadOnly(tx *keyspace.Tx, args [][]byte, w reply.Writer) { runSort(tx, args, w, false) }
 
-func sortKey(tx *keyspace.Tx, args [][]byte, w reply.Writer, mayStore bool) {
+// runSort implements SORT and, if mayStore is false, SORT_RO.
+func runSort(tx *keyspace.Tx, args [][]byte, w reply.Writer, mayStore bool) {
 	o, ok := parseSortOptions(w, args[2:], mayStore)
 	if !ok {
 		return
 	}
-	s := sorting{sortOptions: o, items: tx.Scratch().List()}
+	s := sorter{sortOptions: o, items: tx.Scratch().List()}
 	kind := tx.Kind(tx.DB(), args[1])
-	if kind == value.Set && s.keep && (o.store != nil || tx.Called() && tx.Level() >= 2) {
-		s.keep, s.alpha, s.by = false, true, nil // what is stored, and what a script does, may not depend on how the set is kept
+	if kind == value.Set && s.noSort && (o.store != nil || tx.Called() && tx.Level() >= 2) {
+		s.noSort, s.alpha, s.by = false, true, nil // stored results and scripts must not depend on the set's internal order
 	}
 	switch {
 	case !s.load(tx, args[1], kind):
 		w.Error(reply.WrongType)
-	case !s.keep && !s.sort(tx):
+	case !s.noSort && !s.sort(tx):
 		w.Error("ERR One or more scores can't be converted into double")
-	case s.full():
-		w.Error(sortTooLarge)
+	case s.overLimit():
+		w.Error(errSortTooLarge)
 	case o.store != nil:
 		s.storeResult(tx, w)
 	default:
-		s.answer(tx, w)
+		s.reply(tx, w)
 	}
 }
 
-// maxSortBytes bounds the copies that one SORT makes, each counted with sortOverhead. It is a constant because Apply may not depend on
-// configuration.
+// maxSortBytes limits the total size of the copies that one SORT makes, each counted with sortOverhead. It is a
+// constant because Apply must not depend on configuration.
 const (
 	maxSortBytes = 1 << 30
 	sortOverhead = 64
 )
 
-const sortTooLarge = "ERR SORT would need more than 1 GB of memory"
+const errSortTooLarge = "ERR SORT would need more than 1 GB of memory"
 
-// sorting is one run of SORT. It works on copies: keys that BY and GET look up may have to be loaded or deleted.
-type sorting struct {
+// sorter holds the state of one SORT. It works on copies of the elements, because the lookups for BY and GET may load
+// or delete keys.
+type sorter struct {
 	sortOptions
-	items    *scratch.List // the elements; after sort, records (see openSortRecord)
+	items    *scratch.List // the elements; after sort, records (see splitSortRecord)
 	sorted   bool
-	from, to int    // after sort: the items that LIMIT leaves
-	copied   int    // bytes
-	key      []byte // the last one that a pattern made
+	from, to int    // after sort, the range of items that LIMIT selects
+	copied   int    // bytes counted toward maxSortBytes
+	key      []byte // buffer for the key that a pattern produces
 }
 
 // countCopy counts a copy against maxSortBytes.
-func (s *sorting) countCopy(b []byte) { s.copied += len(b) + sortOverhead }
+func (s *sorter) countCopy(b []byte) { s.copied += len(b) + sortOverhead }
 
-// full reports whether the copies exceed maxSortBytes.
-func (s *sorting) full() bool { return s.copied > maxSortBytes }
+// overLimit reports whether the copies exceed maxSortBytes.
+func (s *sorter) overLimit() bool { return s.copied > maxSortBytes }
 
-// openSortRecord splits a sorted item: the element's length (4 bytes), the element, and with ALPHA and BY the text by which it is sorted.
-func openSortRecord(b []byte) (element, text []byte) {
+// splitSortRecord decodes a sorted item. The layout is the element's length (4 bytes), the element and, with both ALPHA
+// and BY, the text to sort by.
+func splitSortRecord(b []byte) (element, text []byte) {
 	end := 4 + int(binary.LittleEndian.Uint32(b))
 	return b[4:end], b[end:]
 }
 
-// load copies the elements of the list, set or sorted set under key; false: it holds another kind. Of an order that is
-// kept, only what LIMIT leaves is loaded.
-func (s *sorting) load(tx *keyspace.Tx, key []byte, kind value.Kind) bool {
+// load copies the elements of the list, set or sorted set at key. It returns false if the key holds another type. If no
+// sorting is needed, it loads only the elements that LIMIT selects.
+func (s *sorter) load(tx *keyspace.Tx, key []byte, kind value.Kind) bool {
 	switch kind {
 	case value.None:
 	case value.List:
 		l := tx.List(tx.DB(), key)
-		from, to := s.window(l.Len())
+		from, to := s.loadRange(l.Len())
 		if from == to {
 			return true
 		}
 		elements := l.From(from)
-		if s.backwards() {
+		if s.iteratesBackward() {
 			elements = l.Backward(l.Len() - 1 - from)
 		}
 		for _, v := range elements {
-			if s.add(v) == to-from || s.full() {
+			if s.add(v) == to-from || s.overLimit() {
 				break
 			}
 		}
 	case value.ZSet:
 		z := tx.ZSet(tx.DB(), key)
-		from, to := s.window(z.Len())
+		from, to := s.loadRange(z.Len())
 		if from == to {
 			return true
 		}
 		members := z.From(from)
-		if s.backwards() {
+		if s.iteratesBackward() {
 			members = z.Backward(z.Len() - 1 - from)
 		}
 		for m := range members {
-			if s.add(m) == to-from || s.full() {
+			if s.add(m) == to-from || s.overLimit() {
 				break
 			}
 		}
 	case value.Set:
 		set := tx.Set(tx.DB(), key)
-		from, to := s.window(set.Len())
+		from, to := s.loadRange(set.Len())
 		i := 0
 		for m := range set.All() {
-			if i == to || s.full() {
+			if i == to || s.overLimit() {
 				break
 			}
 			if i >= from {
@@ -199,19 +203,19 @@ func (s *sorting) load(tx *keyspace.Tx, key []byte, kind value.Kind) bool {
 	return true
 }
 
-// window is the places, in the order of the walk, of those of n elements that have to be loaded.
-func (s *sorting) window(n int) (from, to int) {
-	if from, to = 0, n; s.keep {
+// loadRange returns the range [from, to) of the n elements that load has to copy, in iteration order.
+func (s *sorter) loadRange(n int) (from, to int) {
+	if from, to = 0, n; s.noSort {
 		from, to = s.limit(n)
 	}
 	return from, to
 }
 
-// backwards says whether the walk begins at the end. (A set whose order is kept has no other.)
-func (s *sorting) backwards() bool { return s.keep && s.desc }
+// iteratesBackward reports whether load starts at the end of a list or sorted set. Sets are always iterated forward.
+func (s *sorter) iteratesBackward() bool { return s.noSort && s.desc }
 
-// limit is what LIMIT leaves of n elements: from <= i < to.
-func (s *sorting) limit(n int) (from, to int) {
+// limit returns the range [from, to) that LIMIT selects from n elements.
+func (s *sorter) limit(n int) (from, to int) {
 	from = int(min(max(s.offset, 0), int64(n)))
 	if s.count < 0 {
 		return from, n
@@ -219,20 +223,22 @@ func (s *sorting) limit(n int) (from, to int) {
 	return from, from + int(min(s.count, int64(n-from)))
 }
 
-func (s *sorting) add(element []byte) (n int) {
+// add copies an element into s.items and returns the number of items.
+func (s *sorter) add(element []byte) (n int) {
 	s.countCopy(element)
 	s.items.Add(0, element)
 	return s.items.Len()
 }
 
-// sort puts the items in order; false: a score is no number. It stops where the copies become too large, or a cold key makes all in vain.
-func (s *sorting) sort(tx *keyspace.Tx) bool {
+// sort sorts the items. It returns false if a score is not a number. It stops early, and returns true, if the copies
+// exceed maxSortBytes or a cold key invalidates the run.
+func (s *sorter) sort(tx *keyspace.Tx) bool {
 	elements := s.items
 	defer elements.Close()
 	s.items, s.sorted = tx.Scratch().Sorted(s.compare), true
 	var length [4]byte
 	for element := range elements.Values() {
-		if s.full() || tx.Cold() {
+		if s.overLimit() || tx.Cold() {
 			return true
 		}
 		by, found := element, true
@@ -256,9 +262,9 @@ func (s *sorting) sort(tx *keyspace.Tx) bool {
 	return true
 }
 
-// sortKey returns the key of an item that is sorted by this value: its score, or the beginning of its text. A missing value has the score 0,
-// and comes before all texts. ok is false if a score is no number.
-func (s *sorting) sortKey(by []byte, found bool) (key uint64, ok bool) {
+// sortKey returns the integer key of an item whose sort value is by: the score or, with ALPHA, a prefix of the text. A
+// missing value has the score 0, and sorts before all texts. ok is false if a score is not a number.
+func (s *sorter) sortKey(by []byte, found bool) (key uint64, ok bool) {
 	switch {
 	case !s.alpha && !found:
 		key = sortKeyOf(0)
@@ -279,18 +285,19 @@ func (s *sorting) sortKey(by []byte, found bool) (key uint64, ok bool) {
 	return key, true
 }
 
-// comparable returns the part of a text that ALPHA compares. Redis compares C strings for a reply, and only there.
-func (s *sorting) comparable(text []byte) []byte {
+// comparable returns the part of a text that ALPHA compares. Redis compares only up to the first NUL, unless it stores
+// the result.
+func (s *sorter) comparable(text []byte) []byte {
 	if s.store != nil {
 		return text
 	}
 	return untilNUL(text)
 }
 
-// compare orders two records with equal keys.
-func (s *sorting) compare(a, b []byte) int {
-	x, xText := openSortRecord(a)
-	y, yText := openSortRecord(b)
+// compare orders two records whose integer keys are equal.
+func (s *sorter) compare(a, b []byte) int {
+	x, xText := splitSortRecord(a)
+	y, yText := splitSortRecord(b)
 	if s.alpha && s.by != nil {
 		x, y = xText, yText
 	}
@@ -303,15 +310,15 @@ func (s *sorting) compare(a, b []byte) int {
 	return bytes.Compare(x, y)
 }
 
-// result returns the elements that LIMIT leaves, in order, and their number.
-func (s *sorting) result() (elements iter.Seq[[]byte], n int) {
+// result returns the elements that LIMIT selects, in order, and their number.
+func (s *sorter) result() (elements iter.Seq[[]byte], n int) {
 	if !s.sorted {
 		return s.items.Values(), s.items.Len()
 	}
 	return func(yield func([]byte) bool) {
 		i := 0
 		for record := range s.items.Values() {
-			element, _ := openSortRecord(record)
+			element, _ := splitSortRecord(record)
 			if i >= s.to || i >= s.from && !yield(element) {
 				return
 			}
@@ -320,8 +327,8 @@ func (s *sorting) result() (elements iter.Seq[[]byte], n int) {
 	}, s.to - s.from
 }
 
-// answer writes the result.
-func (s *sorting) answer(tx *keyspace.Tx, w reply.Writer) {
+// reply writes the result: the elements, or the values of the GET patterns for each element.
+func (s *sorter) reply(tx *keyspace.Tx, w reply.Writer) {
 	elements, n := s.result()
 	w.Array(n * max(1, len(s.get)))
 	for element := range elements {
@@ -341,9 +348,9 @@ func (s *sorting) answer(tx *keyspace.Tx, w reply.Writer) {
 	}
 }
 
-// storeResult makes the destination a list of the result, removes it if that is empty, and answers with the number of elements. Values
-// that GET does not find are empty strings there.
-func (s *sorting) storeResult(tx *keyspace.Tx, w reply.Writer) {
+// storeResult stores the result as a list at the destination, or deletes the destination if the result is empty, and
+// replies with the number of elements. A value that GET does not find is stored as an empty string.
+func (s *sorter) storeResult(tx *keyspace.Tx, w reply.Writer) {
 	result, n := s.result()
 	if len(s.get) > 0 {
 		values := tx.Scratch().List()
@@ -351,19 +358,19 @@ func (s *sorting) storeResult(tx *keyspace.Tx, w reply.Writer) {
 			for j := range s.get {
 				v, _ := s.lookup(tx, &s.get[j], element)
 				s.countCopy(v)
-				if !s.full() {
+				if !s.overLimit() {
 					values.Add(0, v)
 				}
 			}
-			if s.full() {
-				w.Error(sortTooLarge)
+			if s.overLimit() {
+				w.Error(errSortTooLarge)
 				return
 			}
 		}
 		result, n = values.Values(), values.Len()
 	}
-	there := tx.Clear(tx.DB(), s.store) // behind the last look: BY and GET may have read it
+	exists := tx.Clear(tx.DB(), s.store) // only after the last lookup, because BY and GET may read the destination
 	tx.List(tx.DB(), s.store).Fill(result)
-	tellStored(tx, s.store, eventSortStore, n > 0, there)
+	emitStoreEvent(tx, s.store, eventSortStore, n > 0, exists)
 	w.Int(int64(n))
 }

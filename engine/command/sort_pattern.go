@@ -7,42 +7,44 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// sortPattern is an argument of BY or GET, taken apart. Redis reads it as a C string where it looks for the parts: what
-// stands after a NUL is neither a star nor an arrow.
+// sortPattern is a parsed BY or GET pattern of the form prefix*suffix[->field]. Like Redis, the parser ignores a * or
+// -> after a NUL byte.
 type sortPattern struct {
-	itself         bool // "#": the element
-	star           bool // else nothing is ever found
-	before, behind []byte
-	field          []byte // of a hash; nil: the key holds a string
+	isSelf         bool // "#" yields the element itself
+	hasStar        bool // any other pattern without * finds nothing
+	prefix, suffix []byte
+	field          []byte // the hash field to read; nil reads a string
 }
 
+// newSortPattern parses the argument of BY or GET.
 func newSortPattern(arg []byte) (p sortPattern) {
 	text := untilNUL(arg)
 	star := bytes.IndexByte(text, '*')
 	if star < 0 {
-		p.itself = string(text) == "#"
+		p.isSelf = string(text) == "#"
 		return p
 	}
-	p.star, p.before, p.behind = true, arg[:star], arg[star+1:]
+	p.hasStar, p.prefix, p.suffix = true, arg[:star], arg[star+1:]
 	if at := bytes.Index(text[star+1:], arrow); at >= 0 && star+1+at+len(arrow) < len(text) {
-		p.behind, p.field = p.behind[:at], p.behind[at+len(arrow):]
+		p.suffix, p.field = p.suffix[:at], p.suffix[at+len(arrow):]
 	}
 	return p
 }
 
 var arrow = []byte("->")
 
-// lookup is what a pattern finds for an element. The bytes are good until the next call on the transaction.
-func (s *sorting) lookup(tx *keyspace.Tx, p *sortPattern, element []byte) (v []byte, found bool) {
-	if p.itself {
+// lookup returns the value that pattern p yields for an element. The value is valid until the next call on the
+// transaction.
+func (s *sorter) lookup(tx *keyspace.Tx, p *sortPattern, element []byte) (v []byte, found bool) {
+	if p.isSelf {
 		return element, true
 	}
-	if !p.star {
+	if !p.hasStar {
 		return nil, false
 	}
 	tx.StriveFor(1)
 	tx.Recycle()
-	s.key = append(append(append(s.key[:0], p.before...), element...), p.behind...)
+	s.key = append(append(append(s.key[:0], p.prefix...), element...), p.suffix...)
 	if p.field == nil {
 		e, found := tx.Get(tx.DB(), s.key)
 		if !found || e.Kind != value.String {
@@ -56,7 +58,7 @@ func (s *sorting) lookup(tx *keyspace.Tx, p *sortPattern, element []byte) (v []b
 	return tx.Hash(tx.DB(), s.key).Get(p.field)
 }
 
-// untilNUL is b as a C string.
+// untilNUL returns b up to its first NUL byte.
 func untilNUL(b []byte) []byte {
 	if i := bytes.IndexByte(b, 0); i >= 0 {
 		return b[:i]

@@ -7,11 +7,11 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// smallestNormal is the smallest positive number that a double holds with all its digits.
+// smallestNormal is the smallest positive float64 that is not subnormal.
 const smallestNormal = 0x1p-1022
 
-// sortScore reads a number as C's strtod does, and says whether that takes all of the string up to a NUL and stays in
-// range: white space may lead, "nan" is no number, and the empty string is 0.
+// sortScore parses b up to its first NUL like C's strtod, and reports whether all of it is a number within range.
+// Leading white space is allowed, "nan" is rejected, and the empty string is 0.
 func sortScore(b []byte) (float64, bool) {
 	b = untilNUL(b)
 	if len(b) == 0 {
@@ -19,8 +19,8 @@ func sortScore(b []byte) (float64, bool) {
 	}
 	b = bytes.TrimLeft(b, " \t\n\v\f\r")
 	f, ok := value.ParseDouble(b)
-	// C also reports what is too small for all its digits. Only hexadecimal can be exact there, within any length to
-	// speak of.
+	// strtod also reports a range error for an inexact subnormal result. In practice, only hexadecimal input can be
+	// exact.
 	if f != 0 && math.Abs(f) < smallestNormal && !bytes.ContainsAny(b, "xX") {
 		return 0, false
 	}

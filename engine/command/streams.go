@@ -7,46 +7,46 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// The commands on the entries of streams. Those on groups of consumers are in streams_groups.go.
+// streamCommands operate on the entries of streams. The commands on consumer groups are in streams_groups.go.
 var streamCommands = []Command{
 	{
 		Name: "XADD", Arity: -5, Flags: Write | DenyOOM | Fast, Do: xAdd,
 		Keys: []KeySpec{{
 			First: 1, Last: 1, Step: 1, Use: RW | Update, Notes: "UPDATE instead of INSERT because of the optional trimming feature",
 		}},
-		Group: "stream", Since: "5.0.0", Summary: "Adds an entry after the last of a stream, which is created if need be.",
+		Group: "stream", Since: "5.0.0", Summary: "Appends an entry to a stream, creating the stream if needed.",
 		Syntax:     "key [NOMKSTREAM@6.2.0] [" + refsSyntax + "] [idmp{IDMPAUTO pid|IDMP idmp(pid iid)}@8.6.0] [" + trimSyntax + "] id_or_auto{auto_id=*|id} field_value(field value)...",
 		Complexity: "O(log(N)+M)", Tips: []string{"nondeterministic_output"},
 	},
 	{
 		Name: "XDEL", Arity: -3, Flags: Write | Fast, Keys: oneKey(RW | Delete), Do: xDel, Event: "xdel",
-		Group: "stream", Since: "5.0.0", Summary: "Removes entries from a stream by their IDs and counts those that were there.",
+		Group: "stream", Since: "5.0.0", Summary: "Deletes stream entries by ID and returns the number deleted.",
 		Syntax: "key id...", Complexity: "O(M*log(N))",
 	},
 	{
 		Name: "XLEN", Arity: 2, Flags: ReadOnly | Fast, Keys: oneKey(RO), Do: xLen,
-		Group: "stream", Since: "5.0.0", Summary: "Returns the number of entries in a stream.",
+		Group: "stream", Since: "5.0.0", Summary: "Counts the entries of a stream.",
 		Syntax: "key", Complexity: "O(1)",
 	},
 	{
 		Name: "XRANGE", Arity: -4, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: xRange,
-		Group: "stream", Since: "5.0.0", Summary: "Lists the entries of a stream in a range of IDs.",
+		Group: "stream", Since: "5.0.0", Summary: "Returns the stream entries in a range of IDs.",
 		Syntax: "key start:string end:string [COUNT count]", Complexity: "O(log(N)+M)",
 	},
 	{
 		Name: "XREVRANGE", Arity: -4, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: xRevRange,
-		Group: "stream", Since: "5.0.0", Summary: "Lists the entries of a stream in a range of IDs, the last one first.",
+		Group: "stream", Since: "5.0.0", Summary: "Returns the stream entries in a range of IDs, newest first.",
 		Syntax: "key end:string start:string [COUNT count]", Complexity: "O(log(N)+M)",
 	},
 	{
 		Name: "XSETID", Arity: -3, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Update), Do: xSetID, Event: "xsetid",
-		Group: "stream", Since: "5.0.0", Summary: "Sets the last ID of a stream, after which the next entry comes.",
+		Group: "stream", Since: "5.0.0", Summary: "Sets the last generated ID of a stream.",
 		Syntax:     "key last-id [ENTRIESADDED entries_added:integer@7.0.0] [MAXDELETEDID max_deleted_entry_id@7.0.0]",
 		Complexity: "O(log(N))",
 	},
 	{
 		Name: "XTRIM", Arity: -4, Flags: Write, Keys: oneKey(RW | Delete), Do: xTrim, Event: "xtrim",
-		Group: "stream", Since: "5.0.0", Summary: "Removes the first entries of a stream, down to a length or up to an ID.",
+		Group: "stream", Since: "5.0.0", Summary: "Deletes the oldest entries of a stream, by maximum length or minimum ID.",
 		Syntax: "key " + trimSyntax + " [" + refsSyntax + "]", Complexity: "O(log(N)+M)", Tips: []string{"nondeterministic_output"},
 	},
 }
@@ -55,8 +55,8 @@ const refsSyntax = "condition{KEEPREF|DELREF|ACKED}@8.2.0"
 
 const trimSyntax = `trim(strategy{MAXLEN|MINID@6.2.0} [operator{equal="="|approximately=~}] threshold [LIMIT count@6.2.0])`
 
-// openStream opens the stream under key; s is nil where there is none. ok is false where the key holds another kind: then the error has
-// been answered.
+// openStream opens the stream at key. s is nil if the key does not exist. If the key holds another type, openStream
+// writes the error and returns false.
 func openStream(tx *keyspace.Tx, key []byte, w reply.Writer) (s *collection.Stream, ok bool) {
 	switch tx.Kind(tx.DB(), key) {
 	case value.None:
@@ -84,13 +84,13 @@ func replyID(id value.EntryID, w reply.Writer) {
 	w.Bulk(id.AppendText(text[:0]))
 }
 
-// replyEntry answers with an entry: its ID, and its fields with their values.
+// replyEntry writes an entry as an array of its ID and its field-value list.
 func replyEntry(e *collection.StreamEntry, w reply.Writer) {
 	w.Array(2)
 	replyEntryParts(e, w)
 }
 
-// replyEntryParts answers with an entry's ID and its fields.
+// replyEntryParts writes an entry's ID and field-value list, without an enclosing array.
 func replyEntryParts(e *collection.StreamEntry, w reply.Writer) {
 	replyID(e.ID, w)
 	w.Array(2 * e.Len)
@@ -100,13 +100,14 @@ func replyEntryParts(e *collection.StreamEntry, w reply.Writer) {
 	}
 }
 
-// idSpan is a range of IDs, both ends included.
-type idSpan struct{ from, to value.EntryID }
+// idRange is an inclusive range of entry IDs.
+type idRange struct{ from, to value.EntryID }
 
-// spanOfIDs reads the ends of a range of IDs; where they are wrong, it answers the error and returns false.
-func spanOfIDs(w reply.Writer, from, to []byte) (x idSpan, ok bool) {
+// idRangeArgs parses the two ends of an ID range, and converts exclusive ends to inclusive ones. On failure it writes
+// the error and returns false.
+func idRangeArgs(w reply.Writer, from, to []byte) (x idRange, ok bool) {
 	var open bool
-	if x.from, open, ok = endOfIDs(w, from, 0); !ok {
+	if x.from, open, ok = idBoundArg(w, from, 0); !ok {
 		return x, false
 	}
 	if open {
@@ -115,7 +116,7 @@ func spanOfIDs(w reply.Writer, from, to []byte) (x idSpan, ok bool) {
 			return x, false
 		}
 	}
-	if x.to, open, ok = endOfIDs(w, to, value.LastEntryID.Seq); !ok {
+	if x.to, open, ok = idBoundArg(w, to, value.LastEntryID.Seq); !ok {
 		return x, false
 	}
 	if open {
@@ -126,8 +127,8 @@ func spanOfIDs(w reply.Writer, from, to []byte) (x idSpan, ok bool) {
 	return x, ok
 }
 
-// count is how many entries of s are in the range.
-func (x idSpan) count(s *collection.Stream) int {
+// count returns the number of entries of s in the range.
+func (x idRange) count(s *collection.Stream) int {
 	after := s.Len()
 	if next, ok := x.to.Next(); ok {
 		after = s.Before(next)
@@ -135,11 +136,11 @@ func (x idSpan) count(s *collection.Stream) int {
 	return max(after-s.Before(x.from), 0)
 }
 
-// reply answers with up to most entries of the range, most < 0: with all.
-func (x idSpan) reply(s *collection.Stream, reverse bool, most int64, w reply.Writer) {
+// reply writes up to limit entries of the range as an array, or all of them if limit is negative.
+func (x idRange) reply(s *collection.Stream, reverse bool, limit int64, w reply.Writer) {
 	n := x.count(s)
-	if most >= 0 {
-		n = int(min(int64(n), most))
+	if limit >= 0 {
+		n = int(min(int64(n), limit))
 	}
 	w.Array(n)
 	if n == 0 {
@@ -158,38 +159,39 @@ func (x idSpan) reply(s *collection.Stream, reverse bool, most int64, w reply.Wr
 }
 
 func xRange(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	replyIDs(tx, args, args[2], args[3], false, w)
+	replyIDRange(tx, args, args[2], args[3], false, w)
 }
 
 func xRevRange(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	replyIDs(tx, args, args[3], args[2], true, w)
+	replyIDRange(tx, args, args[3], args[2], true, w)
 }
 
-func replyIDs(tx *keyspace.Tx, args [][]byte, from, to []byte, reverse bool, w reply.Writer) {
-	span, ok := spanOfIDs(w, from, to)
+// replyIDRange implements XRANGE and, if reverse is set, XREVRANGE.
+func replyIDRange(tx *keyspace.Tx, args [][]byte, from, to []byte, reverse bool, w reply.Writer) {
+	span, ok := idRangeArgs(w, from, to)
 	if !ok {
 		return
 	}
-	most := int64(-1)
+	limit := int64(-1)
 	for i := 4; i < len(args); i += 2 {
 		if !isWord(args[i], "COUNT") || i+1 == len(args) {
 			w.Error(reply.Syntax)
 			return
 		}
-		if most, ok = intArg(w, args[i+1]); !ok {
+		if limit, ok = intArg(w, args[i+1]); !ok {
 			return
 		}
-		most = max(most, 0)
+		limit = max(limit, 0)
 	}
 	s, ok := openStream(tx, args[1], w)
 	switch {
 	case !ok:
 	case s == nil:
 		w.Array(0)
-	case most == 0:
+	case limit == 0:
 		w.NullArray()
 	default:
-		span.reply(s, reverse, most, w)
+		span.reply(s, reverse, limit, w)
 	}
 }
 
@@ -254,15 +256,15 @@ func xSetID(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 	tx.Regroups(false)
 	past := s.Past()
-	top, any := s.Last()
+	top, hasEntries := s.Last()
 	switch {
-	case tx.Level() >= strictArguments && last.Compare(past.Deleted) < 0:
+	case tx.Level() >= levelStrictArguments && last.Compare(past.Deleted) < 0:
 		w.Error("ERR The ID specified in XSETID is smaller than current max_deleted_entry_id")
 		return
-	case any && last.Compare(top) < 0:
+	case hasEntries && last.Compare(top) < 0:
 		w.Error("ERR The ID specified in XSETID is smaller than the target stream top item")
 		return
-	case any && added >= 0 && int64(s.Len()) > added:
+	case hasEntries && added >= 0 && int64(s.Len()) > added:
 		w.Error("ERR The entries_added specified in XSETID is smaller than the target stream length")
 		return
 	}

@@ -10,32 +10,32 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// trimming is what XADD and XTRIM take away from a stream's front. With ~ Redis removes whole nodes alone, and so leaves some more. Here
-// nothing may depend on nodes: ~ removes exactly what is asked for, and allows a limit.
-type trimming struct {
-	byLength bool
-	byID     bool
-	length   int64
-	least    value.EntryID // the first ID to stay
-	rough    bool          // ~
-	limit    int64         // of entries to remove; 0: none
-	refs     refPolicy
-	policy   bool // one was given
+// trimOptions are the trimming options of XADD and XTRIM. With ~, Redis removes only whole nodes, and so may keep extra
+// entries. Results here must not depend on the node layout, so ~ trims exactly, and only enables LIMIT.
+type trimOptions struct {
+	byLength    bool
+	byID        bool
+	maxLen      int64
+	minID       value.EntryID // MINID: the lowest ID to keep
+	approximate bool          // ~
+	limit       int64         // maximum number of entries to remove; 0 means no limit
+	refs        refPolicy
+	hasPolicy   bool // KEEPREF, DELREF or ACKED was given
 }
 
-// roughLimit is how many entries ~ removes at most, unless LIMIT says it: Redis's default.
-const roughLimit = 10000
+// defaultTrimLimit is the LIMIT that ~ implies, as in Redis's default configuration.
+const defaultTrimLimit = 10000
 
-// option reads the option at args[i] and returns the place of its last argument; known is false if it is none of these. Where it is
-// wrong, it answers the error.
-func (t *trimming) option(w reply.Writer, args [][]byte, i int) (last int, known, ok bool) {
+// parseOption parses the trimming option at args[i] and returns the position of its last argument. known is false if
+// args[i] is not such an option. If the option is invalid, parseOption writes the error and returns ok false.
+func (t *trimOptions) parseOption(w reply.Writer, args [][]byte, i int) (last int, known, ok bool) {
 	more := len(args) - 1 - i
-	if refs, isPolicy := refOption(args[i]); isPolicy {
-		if t.policy {
+	if refs, isPolicy := parseRefPolicy(args[i]); isPolicy {
+		if t.hasPolicy {
 			w.Error(reply.Syntax)
 		}
-		ok = !t.policy
-		t.refs, t.policy = refs, true
+		ok = !t.hasPolicy
+		t.refs, t.hasPolicy = refs, true
 		return i, true, ok
 	}
 	switch {
@@ -57,46 +57,47 @@ func (t *trimming) option(w reply.Writer, args [][]byte, i int) (last int, known
 	t.byID = !t.byLength
 	i++
 	if sign := string(args[i]); more > 1 && (sign == "~" || sign == "=") {
-		t.rough = sign == "~"
+		t.approximate = sign == "~"
 		i++
 	}
 	if t.byID {
-		t.least, ok = idArg(w, args[i])
-	} else if t.length, ok = intArg(w, args[i]); ok && t.length < 0 {
+		t.minID, ok = idArg(w, args[i])
+	} else if t.maxLen, ok = intArg(w, args[i]); ok && t.maxLen < 0 {
 		w.Error("ERR The MAXLEN argument must be >= 0.")
 		ok = false
 	}
 	return i, true, ok
 }
 
-// settle checks the options together; where they are wrong, it answers the error and returns false.
-func (t *trimming) settle(w reply.Writer, limited, needed bool) bool {
-	any := t.byLength || t.byID
+// validate checks the combination of options and applies the default limit. hasLimit is whether LIMIT was given, and
+// required is whether MAXLEN or MINID is mandatory. On failure validate writes the error and returns false.
+func (t *trimOptions) validate(w reply.Writer, hasLimit, required bool) bool {
+	hasStrategy := t.byLength || t.byID
 	switch {
-	case t.limit > 0 && !any:
+	case t.limit > 0 && !hasStrategy:
 		w.Error("ERR syntax error, LIMIT cannot be used without specifying a trimming strategy")
-	case needed && !any:
+	case required && !hasStrategy:
 		w.Error("ERR syntax error, XTRIM must be called with a trimming strategy")
-	case limited && !t.rough:
+	case hasLimit && !t.approximate:
 		w.Error("ERR syntax error, LIMIT cannot be used without the special ~ option")
 	default:
-		if t.rough && !limited {
-			t.limit = roughLimit
+		if t.approximate && !hasLimit {
+			t.limit = defaultTrimLimit
 		}
 		return true
 	}
 	return false
 }
 
-// do removes entries and returns how many.
-func (t *trimming) do(s *collection.Stream) int {
-	var n, scan int64 // entries to remove, and to look at
+// apply trims s and returns the number of entries removed.
+func (t *trimOptions) apply(s *collection.Stream) int {
+	var n, scan int64 // entries to remove, and to examine
 	switch {
 	case t.byLength:
 		scan = int64(s.Len())
-		n = scan - t.length
+		n = scan - t.maxLen
 	case t.byID:
-		n = int64(s.Before(t.least))
+		n = int64(s.Before(t.minID))
 		scan = n
 	}
 	if t.limit > 0 {
@@ -108,19 +109,19 @@ func (t *trimming) do(s *collection.Stream) int {
 	case t.refs == keepRefs:
 		return s.Trim(int(n))
 	}
-	if t.refs == noRefs { // entries that are still needed are passed over, each with a look at all groups
-		scan = min(scan, n+roughLimit)
+	if t.refs == onlyAcked { // bound the entries that ACKED skips, each of which costs a check of every group
+		scan = min(scan, n+defaultTrimLimit)
 	}
-	refs := referencesOf(s)
+	refs := newGroupRefs(s)
 	return refs.trim(int(n), int(scan), t.refs)
 }
 
 func xTrim(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	var t trimming
+	var t trimOptions
 	limited := false
 	for i := 2; i < len(args); i++ {
 		limited = limited || isWord(args[i], "LIMIT")
-		last, known, ok := t.option(w, args, i)
+		last, known, ok := t.parseOption(w, args, i)
 		if !ok {
 			return
 		}
@@ -130,7 +131,7 @@ func xTrim(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		}
 		i = last
 	}
-	if !t.settle(w, limited, true) {
+	if !t.validate(w, limited, true) {
 		return
 	}
 	s, ok := openStream(tx, args[1], w)
@@ -139,34 +140,34 @@ func xTrim(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	case s == nil:
 		w.Int(0)
 	default:
-		w.Int(int64(t.do(s)))
+		w.Int(int64(t.apply(s)))
 	}
 }
 
-// newEntry is what XADD's arguments say.
-type newEntry struct {
-	trim   trimming
-	noMake bool // the stream has to exist
-	id     value.EntryID
-	auto   bool // the whole ID is chosen here
-	next   bool // its number is
-	fields [][]byte
+// xAddArgs holds the parsed arguments of XADD.
+type xAddArgs struct {
+	trim       trimOptions
+	noMkStream bool // NOMKSTREAM
+	id         value.EntryID
+	autoID     bool // the ID is *
+	autoSeq    bool // the ID is ms-*
+	fields     [][]byte
 
-	message  []byte // its name, which a producer gives it
-	producer []byte // of the message; nil: it has no name
-	hashed   bool   // the name is a hash of the fields
+	message  []byte // the idempotent ID that the producer assigned
+	producer []byte // the producer ID; nil without IDMP or IDMPAUTO
+	hashed   bool   // IDMPAUTO: the idempotent ID is a hash of the fields
 }
 
-// parse reads XADD's arguments; where they are wrong, it answers the error and returns false. An importer may say which ID a message has got
-// where it was new.
-func (e *newEntry) parse(args [][]byte, importer bool, w reply.Writer) bool {
+// parse parses the arguments of XADD. On failure it writes the error and returns false. An importer may combine IDMP
+// with an explicit entry ID, the one that the source assigned.
+func (e *xAddArgs) parse(args [][]byte, importer bool, w reply.Writer) bool {
 	limited := false
 	i := 2
 	for ; i < len(args); i++ {
-		if e.auto = string(args[i]) == "*"; e.auto {
+		if e.autoID = string(args[i]) == "*"; e.autoID {
 			break
 		}
-		last, known, ok := e.trim.option(w, args, i)
+		last, known, ok := e.trim.parseOption(w, args, i)
 		if !ok {
 			return false
 		}
@@ -176,26 +177,26 @@ func (e *newEntry) parse(args [][]byte, importer bool, w reply.Writer) bool {
 			continue
 		}
 		if isWord(args[i], "NOMKSTREAM") {
-			e.noMake = true
+			e.noMkStream = true
 			continue
 		}
-		if used, ok := e.named(args[i:], w); !ok {
+		if used, ok := e.parseIdempotency(args[i:], w); !ok {
 			return false
 		} else if used > 0 {
 			i += used - 1
 			continue
 		}
-		if e.id, e.next, ok = parseID(args[i], 0); !ok {
-			w.Error(invalidID)
+		if e.id, e.autoSeq, ok = parseID(args[i], 0); !ok {
+			w.Error(errInvalidID)
 			return false
 		}
 		break
 	}
-	if e.producer != nil && !e.auto && !importer {
+	if e.producer != nil && !e.autoID && !importer {
 		w.Error("ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs")
 		return false
 	}
-	if !e.trim.settle(w, limited, false) {
+	if !e.trim.validate(w, limited, false) {
 		return false
 	}
 	if i+1 < len(args) {
@@ -205,16 +206,16 @@ func (e *newEntry) parse(args [][]byte, importer bool, w reply.Writer) bool {
 		w.Error("ERR wrong number of arguments for 'xadd' command")
 		return false
 	}
-	if !e.auto && !e.next && e.id == (value.EntryID{}) {
+	if !e.autoID && !e.autoSeq && e.id == (value.EntryID{}) {
 		w.Error("ERR The ID specified in XADD must be greater than 0-0")
 		return false
 	}
 	return true
 }
 
-// named reads the options IDMP and IDMPAUTO, and returns how many arguments they are; 0: there is neither. Where they are wrong, it answers the
-// error and returns false.
-func (e *newEntry) named(args [][]byte, w reply.Writer) (used int, ok bool) {
+// parseIdempotency parses an IDMP or IDMPAUTO option at the start of args, and returns the number of arguments
+// consumed, or 0 if there is no such option. On failure it writes the error and returns false.
+func (e *xAddArgs) parseIdempotency(args [][]byte, w reply.Writer) (used int, ok bool) {
 	hashed := isWord(args[0], "IDMPAUTO")
 	if !hashed && !isWord(args[0], "IDMP") || len(args) < 3 {
 		return 0, true
@@ -240,8 +241,9 @@ func (e *newEntry) named(args [][]byte, w reply.Writer) (used int, ok bool) {
 	return 3, true
 }
 
-// messageName is the name by which the message is known. Without one, it is a hash of the fields.
-func (e *newEntry) messageName() []byte {
+// idempotentID returns the ID by which duplicates of the message are detected. With IDMPAUTO, that is a hash of the
+// fields.
+func (e *xAddArgs) idempotentID() []byte {
 	if e.hashed && e.message == nil {
 		h := sha256.New()
 		for _, f := range e.fields {
@@ -253,14 +255,15 @@ func (e *newEntry) messageName() []byte {
 	return e.message
 }
 
-// choose is the ID for an entry that comes after last; false: there is none.
-func (e *newEntry) choose(last value.EntryID, now int64) (id value.EntryID, ok bool) {
+// nextID returns the ID for the new entry, given the stream's last ID. ok is false if the requested ID is not greater
+// than last.
+func (e *xAddArgs) nextID(last value.EntryID, now int64) (id value.EntryID, ok bool) {
 	switch {
-	case e.auto && uint64(now) > last.Ms:
+	case e.autoID && uint64(now) > last.Ms:
 		return value.EntryID{Ms: uint64(now)}, true
-	case e.auto:
+	case e.autoID:
 		return last.Next()
-	case e.next && e.id.Ms == last.Ms:
+	case e.autoSeq && e.id.Ms == last.Ms:
 		id, ok = last.Next()
 		return id, ok && id.Ms == last.Ms
 	}
@@ -268,26 +271,26 @@ func (e *newEntry) choose(last value.EntryID, now int64) (id value.EntryID, ok b
 }
 
 func xAdd(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	var e newEntry
+	var e xAddArgs
 	if !e.parse(args, tx.Importer(), w) {
 		return
 	}
-	if e.producer != nil && tx.Level() < knownMessages {
-		w.Error(invalidID)
+	if e.producer != nil && tx.Level() < levelIdempotentXAdd {
+		w.Error(errInvalidID)
 		return
 	}
 	s, ok := openStream(tx, args[1], w)
 	if !ok {
 		return
 	}
-	if s != nil && e.producer != nil && e.auto {
-		if id, known := s.Message(e.producer, e.messageName(), tx.Now()); known {
+	if s != nil && e.producer != nil && e.autoID {
+		if id, known := s.Message(e.producer, e.idempotentID(), tx.Now()); known {
 			replyID(id, w)
 			return
 		}
 	}
 	if s == nil {
-		if e.noMake {
+		if e.noMkStream {
 			w.Null()
 			return
 		}
@@ -298,9 +301,9 @@ func xAdd(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Error("ERR The stream has exhausted the last possible ID, unable to add more items")
 		return
 	}
-	id, ok := e.choose(last, tx.Now())
-	if !ok && e.next && e.id.Ms == last.Ms && tx.Level() < strictArguments {
-		w.Error("ERR Elements are too large to be stored") // the numbers of that time are used up: Redis 7.0 says it so
+	id, ok := e.nextID(last, tx.Now())
+	if !ok && e.autoSeq && e.id.Ms == last.Ms && tx.Level() < levelStrictArguments {
+		w.Error("ERR Elements are too large to be stored") // Redis 7.0's error when a millisecond has no sequence numbers left
 		return
 	}
 	if !ok {
@@ -310,11 +313,11 @@ func xAdd(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	s.Append(id, e.fields)
 	if e.producer != nil {
 		tx.StoresLater()
-		s.AddMessage(e.producer, e.messageName(), id, tx.Now())
+		s.AddMessage(e.producer, e.idempotentID(), id, tx.Now())
 	}
 	replyID(id, w)
 	tx.Tell(tx.DB(), args[1], eventXAdd)
-	if e.trim.do(s) > 0 {
+	if e.trim.apply(s) > 0 {
 		tx.Tell(tx.DB(), args[1], eventXTrim)
 	}
 }

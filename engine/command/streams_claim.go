@@ -10,72 +10,74 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// claim is what XCLAIM and XAUTOCLAIM give to a consumer, and how.
-type claim struct {
-	s      *collection.Stream
-	g      collection.Group
-	c      collection.Consumer
-	tx     *keyspace.Tx
-	key    []byte
-	name   []byte // of the consumer
-	known  bool   // it was looked for
-	idle   int64  // the least time since the last delivery, milliseconds
-	time   int64  // that the last delivery is to have
-	count  int64  // of deliveries that it is to have; < 0: one more, unless justID is set
-	justID bool
+// claimer holds the state of one XCLAIM or XAUTOCLAIM.
+type claimer struct {
+	s           *collection.Stream
+	g           collection.Group
+	c           collection.Consumer
+	tx          *keyspace.Tx
+	key         []byte
+	name        []byte // the consumer's name
+	hasConsumer bool   // c has been looked up or created
+	minIdle     int64  // minimum time since the last delivery, in milliseconds
+	time        int64  // the delivery time to set
+	count       int64  // the delivery count to set; if negative, increment it unless justID is set
+	justID      bool
 
-	taken     scratch.Array[value.EntryID]
-	delivered delivery
+	claimed  scratch.Array[value.EntryID]
+	recorder deliveryRecorder
 }
 
-// take gives an entry that is pending, or is to be from now on, to the consumer.
-func (x *claim) take(p collection.Pending, isNew bool) bool {
-	if !isNew && x.idle > 0 && x.tx.Now()-p.Time < x.idle {
+// claim assigns entry p to the consumer, unless it has not been idle long enough, and reports whether it did. isNew is
+// set if FORCE is adding p to the pending list.
+func (x *claimer) claim(p collection.Pending, isNew bool) bool {
+	if !isNew && x.minIdle > 0 && x.tx.Now()-p.Time < x.minIdle {
 		return false
 	}
-	if !x.known {
-		x.c, x.known = consumer(x.tx, x.key, x.s, x.g, x.name, true), true
+	if !x.hasConsumer {
+		x.c, x.hasConsumer = touchConsumer(x.tx, x.key, x.s, x.g, x.name, true), true
 	}
 	p.Time = x.time
 	switch {
 	case x.count >= 0:
 		p.Count = uint64(x.count)
 	case !x.justID:
-		p.Count = oneMore(p.Count)
+		p.Count = incrDeliveries(p.Count)
 	}
 	x.s.Deliver(x.g, x.c, p)
-	x.delivered.gives(p)
-	x.taken.Add(p.ID)
+	x.recorder.addDelivered(p)
+	x.claimed.Add(p.ID)
 	return true
 }
 
-// oneMore counts a delivery.
-func oneMore(count uint64) uint64 { return min(count, math.MaxInt64-1) + 1 }
+// incrDeliveries increments a delivery count, saturating at math.MaxInt64.
+func incrDeliveries(count uint64) uint64 { return min(count, math.MaxInt64-1) + 1 }
 
-// drop ends that an entry is pending which the stream has no more.
-func (x *claim) drop(id value.EntryID) {
+// drop removes from the pending list an entry that was deleted from the stream.
+func (x *claimer) drop(id value.EntryID) {
 	x.s.Acknowledge(x.g, id)
-	x.delivered.ends(id)
+	x.recorder.addDropped(id)
 }
 
-// end notes that the consumer was active, if it was given something. moved: the group has read on.
-func (x *claim) end(moved bool) {
-	if !x.known && x.tx.Level() >= idleConsumers {
-		_, there := x.s.Consumer(x.g, x.name)
-		consumer(x.tx, x.key, x.s, x.g, x.name, true)
-		x.delivered.reads = !there
+// finish creates the consumer if necessary, records the effects, and updates the consumer's active time if it claimed
+// anything. moved is whether the group's last delivered ID advanced.
+func (x *claimer) finish(moved bool) {
+	if !x.hasConsumer && x.tx.Level() >= levelIdleConsumers {
+		_, exists := x.s.Consumer(x.g, x.name)
+		touchConsumer(x.tx, x.key, x.s, x.g, x.name, true)
+		x.recorder.createsConsumer = !exists
 	}
-	x.delivered.tell(x.g, moved)
-	if x.taken.Len() > 0 {
+	x.recorder.record(x.g, moved)
+	if x.claimed.Len() > 0 {
 		x.c.Active = x.tx.Now()
 		x.s.SetConsumer(x.g, x.name, x.c)
 	}
 }
 
-// reply answers with what was taken.
-func (x *claim) reply(w reply.Writer) {
-	w.Array(x.taken.Len())
-	for id := range x.taken.All() {
+// reply writes the claimed entries, or only their IDs with JUSTID.
+func (x *claimer) reply(w reply.Writer) {
+	w.Array(x.claimed.Len())
+	for id := range x.claimed.All() {
 		if x.justID {
 			replyID(id, w)
 			continue
@@ -87,8 +89,9 @@ func (x *claim) reply(w reply.Writer) {
 	}
 }
 
-// claimOptions reads XCLAIM's options; where they are wrong, it answers the error and returns false.
-func (x *claim) options(args [][]byte, now int64, w reply.Writer) (force bool, last value.EntryID, ok bool) {
+// parseOptions parses the options of XCLAIM, and returns FORCE and LASTID. On failure it writes the error and returns
+// false.
+func (x *claimer) parseOptions(args [][]byte, now int64, w reply.Writer) (force bool, last value.EntryID, ok bool) {
 	x.time, x.count = -1, -1
 	for i := 0; i < len(args); i++ {
 		ok = true
@@ -111,7 +114,7 @@ func (x *claim) options(args [][]byte, now int64, w reply.Writer) (force bool, l
 			i++
 			last, ok = idArg(w, args[i])
 		default:
-			w.Error("ERR Unrecognized XCLAIM option '" + quoted(args[i]) + "'")
+			w.Error("ERR Unrecognized XCLAIM option '" + sanitizeForError(args[i]) + "'")
 			ok = false
 		}
 		if !ok {
@@ -125,12 +128,12 @@ func (x *claim) options(args [][]byte, now int64, w reply.Writer) (force bool, l
 }
 
 func xClaim(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	x := claim{tx: tx, key: args[1], name: args[3]}
+	x := claimer{tx: tx, key: args[1], name: args[3]}
 	var ok bool
 	if x.s, x.g, ok = openGroup(tx, args[1], args[2], w); !ok {
 		return
 	}
-	if x.idle, ok = intArgOr(w, args[4], "ERR Invalid min-idle-time argument for XCLAIM"); !ok {
+	if x.minIdle, ok = intArgOr(w, args[4], "ERR Invalid min-idle-time argument for XCLAIM"); !ok {
 		return
 	}
 	var ids []value.EntryID
@@ -142,58 +145,58 @@ func xClaim(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		}
 		ids = append(ids, id)
 	}
-	force, last, ok := x.options(args[i:], tx.Now(), w)
+	force, last, ok := x.parseOptions(args[i:], tx.Now(), w)
 	if !ok {
 		return
 	}
 	tx.Regroups(false)
-	x.delivered = newDelivery(tx, args[1], args[2], args[3])
+	x.recorder = newDeliveryRecorder(tx, args[1], args[2], args[3])
 	moves := last.Compare(x.g.Last) > 0
 	if moves {
 		x.g.Last = last
 		x.s.SetGroup(args[2], x.g)
 	}
 	for _, id := range ids {
-		p, there := x.s.Pending(x.g, id)
+		p, exists := x.s.Pending(x.g, id)
 		switch {
 		case !x.s.Has(id):
-			x.drop(id) // nobody can process it any more
-		case there:
-			x.take(p, false)
+			x.drop(id) // a deleted entry can no longer be processed
+		case exists:
+			x.claim(p, false)
 		case force:
-			x.take(collection.Pending{ID: id, Count: 1}, true)
+			x.claim(collection.Pending{ID: id, Count: 1}, true)
 		}
 	}
-	x.end(moves)
+	x.finish(moves)
 	x.reply(w)
 }
 
 const (
-	claimAttempts = 10 // entries that XAUTOCLAIM looks at for each one that it may take
-	mostClaims    = math.MaxInt64 / 16
+	claimAttempts     = 10 // pending entries that XAUTOCLAIM examines per unit of COUNT
+	maxAutoClaimCount = math.MaxInt64 / 16
 )
 
 func xAutoClaim(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	x := claim{tx: tx, key: args[1], name: args[3], time: tx.Now(), count: -1, taken: scratch.NewArray[value.EntryID](tx.Scratch())}
+	x := claimer{tx: tx, key: args[1], name: args[3], time: tx.Now(), count: -1, claimed: scratch.NewArray[value.EntryID](tx.Scratch())}
 	var ok bool
-	if x.idle, ok = intArgOr(w, args[4], "ERR Invalid min-idle-time argument for XAUTOCLAIM"); !ok {
+	if x.minIdle, ok = intArgOr(w, args[4], "ERR Invalid min-idle-time argument for XAUTOCLAIM"); !ok {
 		return
 	}
-	span, ok := spanOfIDs(w, args[5], []byte("+"))
+	span, ok := idRangeArgs(w, args[5], []byte("+"))
 	if !ok {
 		return
 	}
-	most := int64(100)
+	limit := int64(100)
 	for i := 6; i < len(args); i++ {
 		switch {
 		case isWord(args[i], "COUNT") && i+1 < len(args):
 			i++
-			const wrong = "ERR COUNT must be > 0"
-			if most, ok = atLeastArg(w, args[i], 1, wrong); !ok {
+			const badCount = "ERR COUNT must be > 0"
+			if limit, ok = atLeastArg(w, args[i], 1, badCount); !ok {
 				return
 			}
-			if most > mostClaims {
-				w.Error(wrong)
+			if limit > maxAutoClaimCount {
+				w.Error(badCount)
 				return
 			}
 		case isWord(args[i], "JUSTID"):
@@ -207,9 +210,9 @@ func xAutoClaim(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		return
 	}
 	tx.Regroups(false)
-	x.delivered = newDelivery(tx, args[1], args[2], args[3])
-	gone, next := x.sweep(span.from, most)
-	x.end(false)
+	x.recorder = newDeliveryRecorder(tx, args[1], args[2], args[3])
+	gone, next := x.autoClaim(span.from, limit)
+	x.finish(false)
 	w.Array(3)
 	replyID(next, w)
 	x.reply(w)
@@ -219,24 +222,24 @@ func xAutoClaim(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 }
 
-// sweep takes up to most pending entries from an ID on. Those that are gone from the stream are pending no more, and count. It returns
-// them, and where to go on; 0-0: it has come to the end.
-func (x *claim) sweep(from value.EntryID, most int64) (gone scratch.Array[value.EntryID], next value.EntryID) {
+// autoClaim claims up to limit pending entries, starting at from. Entries that were deleted from the stream are
+// dropped, count toward limit, and are returned in gone. next is the cursor for the next call, or 0-0 at the end.
+func (x *claimer) autoClaim(from value.EntryID, limit int64) (gone scratch.Array[value.EntryID], next value.EntryID) {
 	gone = scratch.NewArray[value.EntryID](x.tx.Scratch())
-	for attempts := most * claimAttempts; ; attempts-- {
+	for attempts := limit * claimAttempts; ; attempts-- {
 		p, ok := firstPending(x.s, x.g, from)
 		if !ok {
 			return gone, value.EntryID{}
 		}
-		if attempts == 0 || most == 0 {
+		if attempts == 0 || limit == 0 {
 			return gone, p.ID
 		}
 		if !x.s.Has(p.ID) {
 			x.drop(p.ID)
 			gone.Add(p.ID)
-			most--
-		} else if x.take(p, false) {
-			most--
+			limit--
+		} else if x.claim(p, false) {
+			limit--
 		}
 		if from, ok = p.ID.Next(); !ok {
 			return gone, value.EntryID{}
@@ -244,7 +247,7 @@ func (x *claim) sweep(from value.EntryID, most int64) (gone scratch.Array[value.
 	}
 }
 
-// firstPending is a group's first pending entry from an ID on.
+// firstPending returns the group's first pending entry whose ID is at least from.
 func firstPending(s *collection.Stream, g collection.Group, from value.EntryID) (p collection.Pending, ok bool) {
 	for p := range s.PendingFrom(g, from) {
 		return p, true

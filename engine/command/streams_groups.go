@@ -7,47 +7,47 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// The commands on groups of consumers.
+// streamGroupCommands operate on consumer groups.
 var streamGroupCommands = []Command{
 	{
 		Name: "XACK", Arity: -4, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: xAck, Gets: true,
-		Group: "stream", Since: "5.0.0", Summary: "Ends that entries are pending in a group, and counts those that were.",
+		Group: "stream", Since: "5.0.0", Summary: "Acknowledges entries and removes them from the group's pending list.",
 		Syntax: "key group id...", Complexity: "O(M*log(N))",
 	},
 	{
 		Name: "XAUTOCLAIM", Arity: -6, Flags: Write | Fast, Keys: oneKey(RW | Delete), Do: xAutoClaim, Gets: true,
-		Group: "stream", Since: "6.2.0", Summary: "Gives a consumer what has been pending for long, from an ID on.",
+		Group: "stream", Since: "6.2.0", Summary: "Scans a group's pending list from an ID and transfers idle entries to a consumer.",
 		Syntax: "key group consumer min-idle-time start:string [COUNT count] [JUSTID]", Complexity: "O(M*log(N))",
 		Tips: []string{"nondeterministic_output"},
 	},
 	{
 		Name: "XCLAIM", Arity: -6, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: xClaim, Gets: true,
-		Group: "stream", Since: "5.0.0", Summary: "Gives a consumer entries that are pending for others.",
+		Group: "stream", Since: "5.0.0", Summary: "Transfers pending entries to a consumer if they have been idle long enough.",
 		Syntax:     "key group consumer min-idle-time id... [IDLE ms:integer] [TIME unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]",
 		Complexity: "O(M*log(N))", Tips: []string{"nondeterministic_output"},
 	},
 	{
 		Name: "XGROUP", Arity: -2,
-		Group: "stream", Since: "5.0.0", Summary: "Commands that make, change and remove groups and their consumers.",
+		Group: "stream", Since: "5.0.0", Summary: "Groups the commands that manage consumer groups and consumers.",
 		Sub: []Command{
 			{
-				Name: "CREATE", Arity: -5, Flags: Write | DenyOOM, Keys: keyOfSub(RW | Insert), Do: xGroupCreate,
-				Group: "stream", Since: "5.0.0", Summary: "Makes a group, which begins after an ID.",
+				Name: "CREATE", Arity: -5, Flags: Write | DenyOOM, Keys: subcommandKey(RW | Insert), Do: xGroupCreate,
+				Group: "stream", Since: "5.0.0", Summary: "Creates a consumer group that starts reading after a given ID.",
 				Syntax: "key groupname id{id|new_id=$} [MKSTREAM] [ENTRIESREAD entries_read:integer]", Complexity: "O(log(N))",
 			},
 			{
-				Name: "CREATECONSUMER", Arity: 5, Flags: Write | DenyOOM, Keys: keyOfSub(RW | Insert), Do: xGroupCreateConsumer,
-				Group: "stream", Since: "6.2.0", Summary: "Makes a consumer of a group.",
+				Name: "CREATECONSUMER", Arity: 5, Flags: Write | DenyOOM, Keys: subcommandKey(RW | Insert), Do: xGroupCreateConsumer,
+				Group: "stream", Since: "6.2.0", Summary: "Adds a consumer to a consumer group.",
 				Syntax: "key groupname consumername", Complexity: "O(log(N))",
 			},
 			{
-				Name: "DELCONSUMER", Arity: 5, Flags: Write, Keys: keyOfSub(RW | Delete), Do: xGroupDelConsumer,
-				Group: "stream", Since: "5.0.0", Summary: "Removes a consumer with what is pending for it, and counts that.",
+				Name: "DELCONSUMER", Arity: 5, Flags: Write, Keys: subcommandKey(RW | Delete), Do: xGroupDelConsumer,
+				Group: "stream", Since: "5.0.0", Summary: "Deletes a consumer and returns the number of pending entries that it had.",
 				Syntax: "key groupname consumername", Complexity: "O(M*log(N))",
 			},
 			{
-				Name: "DESTROY", Arity: 4, Flags: Write, Keys: keyOfSub(RW | Delete), Do: xGroupDestroy,
-				Group: "stream", Since: "5.0.0", Summary: "Removes a group with all that is known of it.",
+				Name: "DESTROY", Arity: 4, Flags: Write, Keys: subcommandKey(RW | Delete), Do: xGroupDestroy,
+				Group: "stream", Since: "5.0.0", Summary: "Deletes a consumer group with its consumers and pending list.",
 				Syntax: "key groupname", Complexity: "O(M)",
 			},
 			{
@@ -55,25 +55,26 @@ var streamGroupCommands = []Command{
 				Group: "stream", Since: "5.0.0", Summary: "Lists the subcommands.", Complexity: "O(1)",
 			},
 			{
-				Name: "SETID", Arity: -5, Flags: Write, Keys: keyOfSub(RW | Update), Do: xGroupSetID,
-				Group: "stream", Since: "5.0.0", Summary: "Sets the ID after which a group goes on.",
+				Name: "SETID", Arity: -5, Flags: Write, Keys: subcommandKey(RW | Update), Do: xGroupSetID,
+				Group: "stream", Since: "5.0.0", Summary: "Sets the last delivered ID of a consumer group.",
 				Syntax: "key groupname id{id|new_id=$} [ENTRIESREAD entries_read:integer]", Complexity: "O(log(N))",
 			},
 		},
 	},
 	{
 		Name: "XPENDING", Arity: -3, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: xPending,
-		Group: "stream", Since: "5.0.0", Summary: "Tells what is pending in a group: in all, or each entry in a range of IDs.",
+		Group: "stream", Since: "5.0.0", Summary: "Returns a summary of a group's pending list, or the pending entries in a range of IDs.",
 		Syntax:     "key group [filters([IDLE min-idle-time:integer@6.2.0] start:string end:string count [consumer])]",
 		Complexity: "O(log(N)+M)", Tips: []string{"nondeterministic_output"},
 	},
 }
 
-func noGroup(key, group []byte) string {
-	return "NOGROUP No such key '" + quoted(key) + "' or consumer group '" + quoted(group) + "'"
+// noGroupError returns the error for a missing stream or group.
+func noGroupError(key, group []byte) string {
+	return "NOGROUP No such key '" + sanitizeForError(key) + "' or consumer group '" + sanitizeForError(group) + "'"
 }
 
-// openGroup opens a stream and finds a group; where one of them is not there, it answers the error and returns false.
+// openGroup opens a stream and one of its consumer groups. If either is missing, it writes the error and returns false.
 func openGroup(tx *keyspace.Tx, key, group []byte, w reply.Writer) (s *collection.Stream, g collection.Group, ok bool) {
 	if s, ok = openStream(tx, key, w); !ok {
 		return nil, g, false
@@ -83,15 +84,15 @@ func openGroup(tx *keyspace.Tx, key, group []byte, w reply.Writer) (s *collectio
 			return s, g, true
 		}
 	}
-	w.Error(noGroup(key, group))
+	w.Error(noGroupError(key, group))
 	return nil, g, false
 }
 
-// consumer finds a group's consumer and notes that it was seen. One that is not there is made; in entries below idleConsumers only if it is
-// needed, since there is something for it.
-func consumer(tx *keyspace.Tx, key []byte, s *collection.Stream, g collection.Group, name []byte, needed bool) collection.Consumer {
+// touchConsumer returns the named consumer of a group and updates its seen time. It creates a missing consumer; in
+// entries below levelIdleConsumers, only if needed is set because there are entries to deliver.
+func touchConsumer(tx *keyspace.Tx, key []byte, s *collection.Stream, g collection.Group, name []byte, needed bool) collection.Consumer {
 	c, ok := s.Consumer(g, name)
-	if !ok && (needed || tx.Level() >= idleConsumers) {
+	if !ok && (needed || tx.Level() >= levelIdleConsumers) {
 		c = s.AddConsumer(g, name, tx.Now(), collection.NeverActive)
 		tx.Tell(tx.DB(), key, eventXCreateConsumer)
 	} else if ok && c.Seen != tx.Now() {
@@ -101,50 +102,53 @@ func consumer(tx *keyspace.Tx, key []byte, s *collection.Stream, g collection.Gr
 	return c
 }
 
-// groupOptions are those of XGROUP CREATE and SETID.
+// groupOptions are the options of XGROUP CREATE and XGROUP SETID.
 type groupOptions struct {
-	makeStream bool
-	read       int64
+	makeStream  bool
+	entriesRead int64
 }
 
-// groupArgs reads them; where they are wrong, it answers the error and returns false.
-func groupArgs(args [][]byte, mayMake bool, w reply.Writer) (o groupOptions, ok bool) {
-	o.read = collection.EntriesUnknown
+// parseGroupOptions parses the options of XGROUP CREATE or SETID. It accepts MKSTREAM only if mayMake is set. On
+// failure it writes the error and returns false.
+func parseGroupOptions(args [][]byte, mayMake bool, w reply.Writer) (o groupOptions, ok bool) {
+	o.entriesRead = collection.EntriesUnknown
 	for i := 5; i < len(args); i++ {
 		switch {
 		case mayMake && isWord(args[i], "MKSTREAM"):
 			o.makeStream = true
 		case isWord(args[i], "ENTRIESREAD") && i+1 < len(args):
 			i++
-			if o.read, ok = intArg(w, args[i]); !ok {
+			if o.entriesRead, ok = intArg(w, args[i]); !ok {
 				return o, false
 			}
-			if o.read < 0 && o.read != collection.EntriesUnknown {
+			if o.entriesRead < 0 && o.entriesRead != collection.EntriesUnknown {
 				w.Error("ERR value for ENTRIESREAD must be positive or -1")
 				return o, false
 			}
 		default:
-			w.Error(wrongSubcommand("XGROUP", args[1]))
+			w.Error(subcommandError("XGROUP", args[1]))
 			return o, false
 		}
 	}
 	return o, true
 }
 
-// readOf is how many entries the group counts as read: not more than there ever were, as since Redis 8.0.
-func (o *groupOptions) readOf(tx *keyspace.Tx, s *collection.Stream) int64 {
-	if tx.Level() < skippedEntries {
-		return o.read
+// clampedEntriesRead returns the ENTRIESREAD value to store. As in Redis 8.0, it is capped at the number of entries
+// ever added to s.
+func (o *groupOptions) clampedEntriesRead(tx *keyspace.Tx, s *collection.Stream) int64 {
+	if tx.Level() < levelSkippedEntries {
+		return o.entriesRead
 	}
-	return min(o.read, int64(s.Past().Added))
+	return min(o.entriesRead, int64(s.Past().Added))
 }
 
-func wrongSubcommand(command string, sub []byte) string {
-	return "ERR unknown subcommand or wrong number of arguments for '" + quoted(sub) + "'. Try " + command + " HELP."
+// subcommandError returns the error for an unknown subcommand or a wrong number of arguments.
+func subcommandError(command string, sub []byte) string {
+	return "ERR unknown subcommand or wrong number of arguments for '" + sanitizeForError(sub) + "'. Try " + command + " HELP."
 }
 
-// openForGroup opens the stream of a subcommand of XGROUP. It has to exist unless it may be made.
-func openForGroup(tx *keyspace.Tx, key []byte, mayMake bool, w reply.Writer) (s *collection.Stream, ok bool) {
+// openXGroupStream opens the stream for a subcommand of XGROUP. A missing key is an error unless mayMake is set.
+func openXGroupStream(tx *keyspace.Tx, key []byte, mayMake bool, w reply.Writer) (s *collection.Stream, ok bool) {
 	if s, ok = openStream(tx, key, w); ok && s == nil && !mayMake {
 		w.Error("ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM option " +
 			"to create an empty stream automatically.")
@@ -153,32 +157,34 @@ func openForGroup(tx *keyspace.Tx, key []byte, mayMake bool, w reply.Writer) (s 
 	return s, ok
 }
 
-func noGroupFor(group, key []byte) string {
-	return "NOGROUP No such consumer group '" + quoted(group) + "' for key name '" + quoted(key) + "'"
+// noGroupForKeyError returns the error for a missing group of an existing stream.
+func noGroupForKeyError(group, key []byte) string {
+	return "NOGROUP No such consumer group '" + sanitizeForError(group) + "' for key name '" + sanitizeForError(key) + "'"
 }
 
-// findForGroup is openForGroup where the group has to exist too.
-func findForGroup(tx *keyspace.Tx, args [][]byte, w reply.Writer) (s *collection.Stream, g collection.Group, ok bool) {
-	if s, ok = openForGroup(tx, args[2], false, w); !ok {
+// openXGroupTarget opens the stream args[2] and its group args[3] for a subcommand of XGROUP. If either is missing, it
+// writes the error and returns false.
+func openXGroupTarget(tx *keyspace.Tx, args [][]byte, w reply.Writer) (s *collection.Stream, g collection.Group, ok bool) {
+	if s, ok = openXGroupStream(tx, args[2], false, w); !ok {
 		return nil, g, false
 	}
 	if g, ok = s.Group(args[3]); !ok {
-		w.Error(noGroupFor(args[3], args[2]))
+		w.Error(noGroupForKeyError(args[3], args[2]))
 	}
 	return s, g, ok
 }
 
 func xGroupCreate(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	o, ok := groupArgs(args, true, w)
+	o, ok := parseGroupOptions(args, true, w)
 	if !ok {
 		return
 	}
-	s, ok := openForGroup(tx, args[2], o.makeStream, w)
+	s, ok := openXGroupStream(tx, args[2], o.makeStream, w)
 	if !ok {
 		return
 	}
 	if len(args) > 8 {
-		w.Error(wrongSubcommand("XGROUP", args[1]))
+		w.Error(subcommandError("XGROUP", args[1]))
 		return
 	}
 	var last value.EntryID
@@ -191,44 +197,44 @@ func xGroupCreate(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 	if s == nil {
 		s = tx.Stream(tx.DB(), args[2])
-	} else if _, there := s.Group(args[3]); there {
+	} else if _, exists := s.Group(args[3]); exists {
 		w.Error("BUSYGROUP Consumer Group name already exists")
 		return
 	}
 	if tx.Kind(tx.DB(), args[2]) == value.Stream {
 		tx.Regroups(false)
 	}
-	s.AddGroup(args[3], last, o.readOf(tx, s))
+	s.AddGroup(args[3], last, o.clampedEntriesRead(tx, s))
 	w.Simple(reply.OK)
 	tx.Tell(tx.DB(), args[2], eventXCreateGroup)
 }
 
 func xGroupSetID(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	o, ok := groupArgs(args, false, w)
+	o, ok := parseGroupOptions(args, false, w)
 	if !ok {
 		return
 	}
-	s, g, ok := findForGroup(tx, args, w)
+	s, g, ok := openXGroupTarget(tx, args, w)
 	if !ok {
 		return
 	}
 	if len(args) != 5 && len(args) != 7 {
-		w.Error(wrongSubcommand("XGROUP", args[1]))
+		w.Error(subcommandError("XGROUP", args[1]))
 		return
 	}
 	if string(args[4]) == "$" {
 		g.Last = s.Past().Last
 	} else {
 		var open bool
-		if g.Last, open, ok = endOfIDs(w, args[4], 0); !ok {
+		if g.Last, open, ok = idBoundArg(w, args[4], 0); !ok {
 			return
 		}
 		if open {
-			w.Error(invalidID)
+			w.Error(errInvalidID)
 			return
 		}
 	}
-	g.Read = o.readOf(tx, s)
+	g.Read = o.clampedEntriesRead(tx, s)
 	tx.Regroups(false)
 	s.SetGroup(args[3], g)
 	w.Simple(reply.OK)
@@ -236,7 +242,7 @@ func xGroupSetID(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 }
 
 func xGroupDestroy(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	s, ok := openForGroup(tx, args[2], false, w)
+	s, ok := openXGroupStream(tx, args[2], false, w)
 	if !ok {
 		return
 	}
@@ -252,11 +258,11 @@ func xGroupDestroy(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 }
 
 func xGroupCreateConsumer(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	s, g, ok := findForGroup(tx, args, w)
+	s, g, ok := openXGroupTarget(tx, args, w)
 	if !ok {
 		return
 	}
-	if _, there := s.Consumer(g, args[4]); there {
+	if _, exists := s.Consumer(g, args[4]); exists {
 		w.Int(0)
 		return
 	}
@@ -267,7 +273,7 @@ func xGroupCreateConsumer(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 }
 
 func xGroupDelConsumer(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	s, g, ok := findForGroup(tx, args, w)
+	s, g, ok := openXGroupTarget(tx, args, w)
 	if !ok {
 		return
 	}
@@ -282,7 +288,7 @@ func xGroupDelConsumer(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	tx.Tell(tx.DB(), args[2], eventXRemoveConsumer)
 }
 
-// replyHelp answers with the lines of a HELP.
+// replyHelp writes the lines of a HELP subcommand.
 func replyHelp(w reply.Writer, lines []string) {
 	w.Array(len(lines))
 	for _, line := range lines {

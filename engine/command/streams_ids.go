@@ -9,17 +9,18 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// maxIDText is from which length on a text is no ID, whatever it says.
+// maxIDText is the length at which an argument is rejected as an ID, regardless of its contents.
 const maxIDText = 128
 
-const invalidID = "ERR Invalid stream ID specified as stream command argument"
+const errInvalidID = "ERR Invalid stream ID specified as stream command argument"
 
-// parseID reads an ID: a time and a number, or a time alone, whose number is seq. auto says that the number is *.
+// parseID parses an entry ID of the form ms-seq, ms-* or ms. In the last form, the sequence number is seq. auto is set
+// for ms-*.
 func parseID(text []byte, seq uint64) (id value.EntryID, auto, ok bool) {
 	if len(text) >= maxIDText {
 		return id, false, false
 	}
-	text, _, _ = bytes.Cut(text, []byte{0}) // where texts end for Redis
+	text, _, _ = bytes.Cut(text, []byte{0}) // Redis treats the ID as a C string
 	ms, number, both := bytes.Cut(text, []byte("-"))
 	if id.Ms, ok = parseUnsigned(ms); !ok {
 		return id, false, false
@@ -34,7 +35,8 @@ func parseID(text []byte, seq uint64) (id value.EntryID, auto, ok bool) {
 	return id, false, ok
 }
 
-// parseUnsigned reads a number of 64 bits as Redis does there: a canonical integer, or whatever C's strtoull takes to the end.
+// parseUnsigned parses one half of an ID like Redis: a canonical non-negative integer, or any other text that C's
+// strtoull consumes completely.
 func parseUnsigned(text []byte) (n uint64, ok bool) {
 	if n, ok := value.ParseInt(text); ok {
 		return uint64(n), n >= 0
@@ -57,17 +59,18 @@ func parseUnsigned(text []byte) (n uint64, ok bool) {
 	return n, len(text) > 0
 }
 
-// idArg reads a whole ID; where it is none, it answers the error and returns false.
+// idArg parses an explicit entry ID; the sequence number defaults to 0. On failure it writes the error and returns
+// false.
 func idArg(w reply.Writer, arg []byte) (value.EntryID, bool) {
 	id, auto, ok := parseID(arg, 0)
 	if !ok || auto {
-		w.Error(invalidID)
+		w.Error(errInvalidID)
 		return id, false
 	}
 	return id, true
 }
 
-// idArgs is idArg for several.
+// idArgs applies idArg to each argument.
 func idArgs(w reply.Writer, args [][]byte) (ids []value.EntryID, ok bool) {
 	ids = slices.Grow(ids, len(args))
 	for _, arg := range args {
@@ -80,8 +83,9 @@ func idArgs(w reply.Writer, args [][]byte) (ids []value.EntryID, ok bool) {
 	return ids, true
 }
 
-// endOfIDs reads an end of a range of IDs: an ID, - or + for the first and the last, or an ID after ( that is not part of the range.
-func endOfIDs(w reply.Writer, arg []byte, seq uint64) (id value.EntryID, open, ok bool) {
+// idBoundArg parses one end of an ID range: an ID, - or + for the lowest or highest ID, or an ID after "(", for which
+// open is set. seq is the default sequence number. On failure idBoundArg writes the error and returns false.
+func idBoundArg(w reply.Writer, arg []byte, seq uint64) (id value.EntryID, open, ok bool) {
 	if open = len(arg) > 1 && arg[0] == '('; open {
 		arg = arg[1:]
 	}
@@ -94,7 +98,7 @@ func endOfIDs(w reply.Writer, arg []byte, seq uint64) (id value.EntryID, open, o
 	}
 	id, auto, ok := parseID(arg, seq)
 	if !ok || auto {
-		w.Error(invalidID)
+		w.Error(errInvalidID)
 		return id, open, false
 	}
 	return id, open, true

@@ -10,20 +10,20 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// The command that tells what is known of a stream.
+// streamInfoCommands inspect streams, consumer groups and consumers.
 var streamInfoCommands = []Command{
 	{
 		Name: "XINFO", Arity: -2,
-		Group: "stream", Since: "5.0.0", Summary: "Commands that tell what is known of a stream and its groups.",
+		Group: "stream", Since: "5.0.0", Summary: "Groups the commands that inspect streams and consumer groups.",
 		Sub: []Command{
 			{
-				Name: "CONSUMERS", Arity: 4, Flags: ReadOnly, Keys: keyOfSub(RO | Access), Do: xInfoConsumers,
-				Group: "stream", Since: "5.0.0", Summary: "Lists the consumers of a group.",
+				Name: "CONSUMERS", Arity: 4, Flags: ReadOnly, Keys: subcommandKey(RO | Access), Do: xInfoConsumers,
+				Group: "stream", Since: "5.0.0", Summary: "Lists the consumers of a consumer group.",
 				Syntax: "key groupname", Complexity: "O(M*log(N))", Tips: []string{"nondeterministic_output"},
 			},
 			{
-				Name: "GROUPS", Arity: 3, Flags: ReadOnly, Keys: keyOfSub(RO | Access), Do: xInfoGroups,
-				Group: "stream", Since: "5.0.0", Summary: "Lists the groups of a stream.",
+				Name: "GROUPS", Arity: 3, Flags: ReadOnly, Keys: subcommandKey(RO | Access), Do: xInfoGroups,
+				Group: "stream", Since: "5.0.0", Summary: "Lists the consumer groups of a stream.",
 				Syntax: "key", Complexity: "O(M*log(N))",
 			},
 			{
@@ -31,16 +31,16 @@ var streamInfoCommands = []Command{
 				Group: "stream", Since: "5.0.0", Summary: "Lists the subcommands.", Complexity: "O(1)",
 			},
 			{
-				Name: "STREAM", Arity: -3, Flags: ReadOnly, Keys: keyOfSub(RO | Access), Do: xInfoStream,
-				Group: "stream", Since: "5.0.0", Summary: "Tells of a stream, with FULL also of its entries, groups and consumers.",
+				Name: "STREAM", Arity: -3, Flags: ReadOnly, Keys: subcommandKey(RO | Access), Do: xInfoStream,
+				Group: "stream", Since: "5.0.0", Summary: "Returns details of a stream; with FULL, also its entries, groups and consumers.",
 				Syntax: "key [FULL full([COUNT count])]", Complexity: "O(log(N)+M)",
 			},
 		},
 	},
 }
 
-// openForInfo opens a stream that has to exist.
-func openForInfo(tx *keyspace.Tx, key []byte, w reply.Writer) (s *collection.Stream, ok bool) {
+// requireStream is like openStream, but a missing key is an error.
+func requireStream(tx *keyspace.Tx, key []byte, w reply.Writer) (s *collection.Stream, ok bool) {
 	if s, ok = openStream(tx, key, w); ok && s == nil {
 		w.Error(reply.NoSuchKey)
 		return nil, false
@@ -49,13 +49,13 @@ func openForInfo(tx *keyspace.Tx, key []byte, w reply.Writer) (s *collection.Str
 }
 
 func xInfoConsumers(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	s, ok := openForInfo(tx, args[2], w)
+	s, ok := requireStream(tx, args[2], w)
 	if !ok {
 		return
 	}
 	g, ok := s.Group(args[3])
 	if !ok {
-		w.Error(noGroupFor(args[3], args[2]))
+		w.Error(noGroupForKeyError(args[3], args[2]))
 		return
 	}
 	list := consumersOf(s, g)
@@ -77,13 +77,13 @@ func xInfoConsumers(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 }
 
-// namedGroup is a group with a copy of its name.
+// namedGroup is a consumer group with a copy of its name.
 type namedGroup struct {
 	name []byte
 	collection.Group
 }
 
-// groupsOf is a stream's groups in the order of their names.
+// groupsOf returns the consumer groups of a stream, sorted by name.
 func groupsOf(s *collection.Stream) (list []namedGroup) {
 	for name, g := range s.Groups() {
 		list = append(list, namedGroup{append([]byte(nil), name...), g})
@@ -92,11 +92,11 @@ func groupsOf(s *collection.Stream) (list []namedGroup) {
 }
 
 func xInfoGroups(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	s, ok := openForInfo(tx, args[2], w)
+	s, ok := requireStream(tx, args[2], w)
 	if !ok {
 		return
 	}
-	progress, list := progressOf(tx, s), groupsOf(s)
+	progress, list := newGroupProgress(tx, s), groupsOf(s)
 	w.Array(len(list))
 	for _, g := range list {
 		w.Map(6)
@@ -110,18 +110,19 @@ func xInfoGroups(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 }
 
-// replyProgress answers with three of the pairs that tell of a group.
-func replyProgress(p *progress, g collection.Group, w reply.Writer) {
+// replyProgress writes the map entries last-delivered-id, entries-read and lag of a group.
+func replyProgress(p *groupProgress, g collection.Group, w reply.Writer) {
 	w.BulkString("last-delivered-id")
 	replyID(g.Last, w)
 	w.BulkString("entries-read")
-	replyKnown(g.Read, g.Read != collection.EntriesUnknown, w)
+	replyIntOrNull(g.Read, g.Read != collection.EntriesUnknown, w)
 	w.BulkString("lag")
 	n, ok := p.lag(g)
-	replyKnown(n, ok, w)
+	replyIntOrNull(n, ok, w)
 }
 
-func replyKnown(n int64, known bool, w reply.Writer) {
+// replyIntOrNull writes n if known is set, and otherwise null.
+func replyIntOrNull(n int64, known bool, w reply.Writer) {
 	if known {
 		w.Int(n)
 	} else {
@@ -129,40 +130,41 @@ func replyKnown(n int64, known bool, w reply.Writer) {
 	}
 }
 
-// fullCount reads what may follow XINFO STREAM key: how much of each list is wanted, most < 0 for all. Where it is wrong, it answers the
-// error and returns ok false.
-func fullCount(args [][]byte, w reply.Writer) (most int64, full, ok bool) {
+// parseFullOption parses the optional "FULL [COUNT count]" of XINFO STREAM. limit is the maximum length of each list in
+// the reply, or negative for no limit. On failure parseFullOption writes the error and returns ok false.
+func parseFullOption(args [][]byte, w reply.Writer) (limit int64, full, ok bool) {
 	n := len(args)
 	if n == 3 {
 		return 0, false, true
 	}
 	if n != 4 && n != 6 || !isWord(args[3], "FULL") || n == 6 && !isWord(args[4], "COUNT") {
-		w.Error(wrongSubcommand("XINFO", args[1]))
+		w.Error(subcommandError("XINFO", args[1]))
 		return 0, false, false
 	}
-	if most = 10; n == 6 {
-		if most, ok = intArg(w, args[5]); !ok {
+	if limit = 10; n == 6 {
+		if limit, ok = intArg(w, args[5]); !ok {
 			return 0, false, false
 		}
 		switch {
-		case most == 0:
-			most = -1
-		case most < 0:
-			most = 10
+		case limit == 0:
+			limit = -1
+		case limit < 0:
+			limit = 10
 		}
 	}
-	return most, true, true
+	return limit, true, true
 }
 
-// Redis tells how its tree of nodes looks. Here nothing may tell where leaves begin, so the answer is that of a tree with full nodes.
-const entriesOfNode = 100
+// entriesPerRadixNode is used to synthesize the radix tree statistics of XINFO STREAM. Replies must not reveal the real
+// node layout, so they describe a tree with full nodes.
+const entriesPerRadixNode = 100
 
 func xInfoStream(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	s, ok := openForInfo(tx, args[2], w)
+	s, ok := requireStream(tx, args[2], w)
 	if !ok {
 		return
 	}
-	most, full, ok := fullCount(args, w)
+	limit, full, ok := parseFullOption(args, w)
 	if !ok {
 		return
 	}
@@ -178,7 +180,7 @@ func xInfoStream(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 	w.Map(pairs)
 	n, past := s.Len(), s.Past()
-	nodes := (n + entriesOfNode - 1) / entriesOfNode
+	nodes := (n + entriesPerRadixNode - 1) / entriesPerRadixNode
 	first, _ := s.First()
 	w.BulkString("length")
 	w.Int(int64(n))
@@ -206,20 +208,21 @@ func xInfoStream(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 	if full {
 		w.BulkString("entries")
-		idSpan{to: value.LastEntryID}.reply(s, false, most, w)
+		idRange{to: value.LastEntryID}.reply(s, false, limit, w)
 		w.BulkString("groups")
-		replyGroups(tx, s, most, w)
+		replyGroups(tx, s, limit, w)
 		return
 	}
 	w.BulkString("groups")
 	w.Int(int64(s.GroupCount()))
 	w.BulkString("first-entry")
-	replyFirst(s.From(value.EntryID{}), w)
+	replyFirstEntry(s.From(value.EntryID{}), w)
 	w.BulkString("last-entry")
-	replyFirst(s.Backward(value.LastEntryID), w)
+	replyFirstEntry(s.Backward(value.LastEntryID), w)
 }
 
-func replyFirst(entries iter.Seq[*collection.StreamEntry], w reply.Writer) {
+// replyFirstEntry writes the first of entries, or null if there is none.
+func replyFirstEntry(entries iter.Seq[*collection.StreamEntry], w reply.Writer) {
 	for e := range entries {
 		replyEntry(e, w)
 		return
@@ -227,9 +230,9 @@ func replyFirst(entries iter.Seq[*collection.StreamEntry], w reply.Writer) {
 	w.Null()
 }
 
-// replyGroups answers with all that is known of the groups, and up to most pending entries of each of their lists.
-func replyGroups(tx *keyspace.Tx, s *collection.Stream, most int64, w reply.Writer) {
-	progress, list := progressOf(tx, s), groupsOf(s)
+// replyGroups writes the groups for XINFO STREAM FULL, with up to limit pending entries per group and per consumer.
+func replyGroups(tx *keyspace.Tx, s *collection.Stream, limit int64, w reply.Writer) {
+	progress, list := newGroupProgress(tx, s), groupsOf(s)
 	w.Array(len(list))
 	for _, g := range list {
 		released := s.ReleasedCount(g.Group)
@@ -245,7 +248,7 @@ func replyGroups(tx *keyspace.Tx, s *collection.Stream, most int64, w reply.Writ
 			w.Int(int64(released))
 		}
 		w.BulkString("pending")
-		pending := upTo(tx, s.PendingFrom(g.Group, value.EntryID{}), most)
+		pending := collectUpTo(tx, s.PendingFrom(g.Group, value.EntryID{}), limit)
 		w.Array(pending.Len())
 		for p := range pending.All() {
 			w.Array(4)
@@ -258,12 +261,13 @@ func replyGroups(tx *keyspace.Tx, s *collection.Stream, most int64, w reply.Writ
 		consumers := consumersOf(s, g.Group)
 		w.Array(len(consumers))
 		for _, c := range consumers {
-			replyConsumer(tx, s, g.Group, c, most, w)
+			replyConsumer(tx, s, g.Group, c, limit, w)
 		}
 	}
 }
 
-func replyConsumer(tx *keyspace.Tx, s *collection.Stream, g collection.Group, c namedConsumer, most int64, w reply.Writer) {
+// replyConsumer writes a consumer for XINFO STREAM FULL, with up to limit of its pending entries.
+func replyConsumer(tx *keyspace.Tx, s *collection.Stream, g collection.Group, c namedConsumer, limit int64, w reply.Writer) {
 	w.Map(5)
 	w.BulkString("name")
 	w.Bulk(c.name)
@@ -274,7 +278,7 @@ func replyConsumer(tx *keyspace.Tx, s *collection.Stream, g collection.Group, c 
 	w.BulkString("pel-count")
 	w.Int(int64(s.HeldCount(g, c.Consumer)))
 	w.BulkString("pending")
-	ids := heldBy(tx, s, g, c.Consumer, value.EntryID{}, most)
+	ids := consumerPendingIDs(tx, s, g, c.Consumer, value.EntryID{}, limit)
 	w.Array(ids.Len())
 	for id := range ids.All() {
 		p, _ := s.Pending(g, id)
@@ -285,12 +289,12 @@ func replyConsumer(tx *keyspace.Tx, s *collection.Stream, g collection.Group, c 
 	}
 }
 
-// upTo is the first elements of a sequence, at most so many; most < 0: all.
-func upTo[T any](tx *keyspace.Tx, all iter.Seq[T], most int64) scratch.Array[T] {
+// collectUpTo returns the first limit elements of a sequence, or all of them if limit is negative.
+func collectUpTo[T any](tx *keyspace.Tx, all iter.Seq[T], limit int64) scratch.Array[T] {
 	list := scratch.NewArray[T](tx.Scratch())
 	for x := range all {
 		list.Add(x)
-		if int64(list.Len()) == most {
+		if int64(list.Len()) == limit {
 			break
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
+// xAck implements XACK. It replies with the number of entries that it removed from the pending list.
 func xAck(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	s, ok := openStream(tx, args[1], w)
 	if !ok {
@@ -37,15 +38,16 @@ func xAck(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	w.Int(int64(n))
 }
 
-// pendingQuery is what XPENDING asks for where it is more than a summary.
+// pendingQuery holds the arguments of the extended form of XPENDING.
 type pendingQuery struct {
-	span     idSpan
-	idle     int64 // the least time since the last delivery, milliseconds
-	most     int64
-	consumer []byte
-	one      bool // there is a consumer
+	span        idRange
+	minIdle     int64 // minimum time since the last delivery, in milliseconds
+	count       int64
+	consumer    []byte
+	hasConsumer bool
 }
 
+// parse parses the extended form of XPENDING. On failure it writes the error and returns false.
 func (q *pendingQuery) parse(args [][]byte, w reply.Writer) (ok bool) {
 	if len(args) < 6 || len(args) > 9 {
 		w.Error(reply.Syntax)
@@ -53,7 +55,7 @@ func (q *pendingQuery) parse(args [][]byte, w reply.Writer) (ok bool) {
 	}
 	args = args[3:]
 	if isWord(args[0], "IDLE") {
-		if q.idle, ok = intArg(w, args[1]); !ok {
+		if q.minIdle, ok = intArg(w, args[1]); !ok {
 			return false
 		}
 		if args = args[2:]; len(args) < 3 {
@@ -61,13 +63,13 @@ func (q *pendingQuery) parse(args [][]byte, w reply.Writer) (ok bool) {
 			return false
 		}
 	}
-	if q.most, ok = intArg(w, args[2]); !ok {
+	if q.count, ok = intArg(w, args[2]); !ok {
 		return false
 	}
-	if q.span, ok = spanOfIDs(w, args[0], args[1]); !ok {
+	if q.span, ok = idRangeArgs(w, args[0], args[1]); !ok {
 		return false
 	}
-	if q.one = len(args) > 3; q.one {
+	if q.hasConsumer = len(args) > 3; q.hasConsumer {
 		q.consumer = args[3]
 	}
 	return true
@@ -101,18 +103,19 @@ func xPending(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 }
 
+// find returns the pending entries of group g that match the query, in ID order.
 func (q *pendingQuery) find(tx *keyspace.Tx, s *collection.Stream, g collection.Group) (found scratch.Array[collection.Pending]) {
 	found = scratch.NewArray[collection.Pending](tx.Scratch())
 	take := func(p collection.Pending) bool {
-		if p.ID.Compare(q.span.to) > 0 || int64(found.Len()) >= q.most {
+		if p.ID.Compare(q.span.to) > 0 || int64(found.Len()) >= q.count {
 			return false
 		}
-		if q.idle == 0 || tx.Now()-p.Time >= q.idle {
+		if q.minIdle == 0 || tx.Now()-p.Time >= q.minIdle {
 			found.Add(p)
 		}
 		return true
 	}
-	if !q.one {
+	if !q.hasConsumer {
 		for p := range s.PendingFrom(g, q.span.from) {
 			if !take(p) {
 				break
@@ -126,7 +129,7 @@ func (q *pendingQuery) find(tx *keyspace.Tx, s *collection.Stream, g collection.
 	}
 	const step = 100
 	for from, left := q.span.from, s.HeldCount(g, c); left >= 0; left -= step {
-		ids := heldBy(tx, s, g, c, from, step)
+		ids := consumerPendingIDs(tx, s, g, c, from, step)
 		for id := range ids.All() {
 			if p, ok := s.Pending(g, id); ok && !take(p) {
 				return found
@@ -140,11 +143,12 @@ func (q *pendingQuery) find(tx *keyspace.Tx, s *collection.Stream, g collection.
 	return found
 }
 
-// heldBy is the IDs of up to most entries that are pending for a consumer, from one on; most < 0: of all.
-func heldBy(tx *keyspace.Tx, s *collection.Stream, g collection.Group, c collection.Consumer, from value.EntryID, most int64) scratch.Array[value.EntryID] {
+// consumerPendingIDs returns the IDs of up to limit entries that are pending for consumer c, starting at from. A
+// negative limit returns all of them.
+func consumerPendingIDs(tx *keyspace.Tx, s *collection.Stream, g collection.Group, c collection.Consumer, from value.EntryID, limit int64) scratch.Array[value.EntryID] {
 	ids := scratch.NewArray[value.EntryID](tx.Scratch())
 	for id := range s.HeldFrom(g, c, from) {
-		if most >= 0 && int64(ids.Len()) >= most {
+		if limit >= 0 && int64(ids.Len()) >= limit {
 			break
 		}
 		ids.Add(id)
@@ -152,7 +156,8 @@ func heldBy(tx *keyspace.Tx, s *collection.Stream, g collection.Group, c collect
 	return ids
 }
 
-// replyPendingSummary answers with the number of a group's pending entries, the first and the last ID, and how many each consumer has.
+// replyPendingSummary writes the summary form of XPENDING: the number of pending entries, their lowest and highest ID,
+// and the count for each consumer that has any.
 func replyPendingSummary(s *collection.Stream, g collection.Group, w reply.Writer) {
 	n := s.PendingCount(g)
 	w.Array(4)
@@ -193,7 +198,7 @@ type namedConsumer struct {
 	collection.Consumer
 }
 
-// consumersOf is a group's consumers in the order of their names.
+// consumersOf returns the consumers of a group, sorted by name.
 func consumersOf(s *collection.Stream, g collection.Group) (list []namedConsumer) {
 	for name, c := range s.Consumers(g) {
 		list = append(list, namedConsumer{append([]byte(nil), name...), c})

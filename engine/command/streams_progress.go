@@ -6,38 +6,39 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// progress tells how far a group has come in a stream, as Redis reckons it: how many of the entries that were ever added it has read.
-// That is known as long as no entry after its place was deleted by name, and at some places of the stream besides.
-type progress struct {
+// groupProgress computes the entries-read counter and the lag of consumer groups, following Redis. entries-read is the
+// number of entries ever added that a group has read. It can be maintained as long as no entry after the group's
+// position was deleted with XDEL, and can be recomputed at certain positions of the stream.
+type groupProgress struct {
 	collection.StreamPast
-	s      *collection.Stream
-	length uint64
-	skips  bool // deleted entries count as read once later ones are, as since Redis 8.0
+	s             *collection.Stream
+	length        uint64
+	countsSkipped bool // as in Redis 8.0, deleted entries count as read once the group has passed them
 
-	looked bool
-	first  value.EntryID // of the entries; read through firstID
+	firstLoaded bool
+	first       value.EntryID // cached by firstID
 }
 
-func progressOf(tx *keyspace.Tx, s *collection.Stream) progress {
-	return progress{StreamPast: s.Past(), s: s, length: uint64(s.Len()), skips: tx.Level() >= skippedEntries}
+func newGroupProgress(tx *keyspace.Tx, s *collection.Stream) groupProgress {
+	return groupProgress{StreamPast: s.Past(), s: s, length: uint64(s.Len()), countsSkipped: tx.Level() >= levelSkippedEntries}
 }
 
-// firstID is the ID of the stream's first entry, which may be cold.
-func (p *progress) firstID() value.EntryID {
-	if !p.looked {
+// firstID returns the ID of the stream's first entry. It is loaded lazily, because the entry may be cold.
+func (p *groupProgress) firstID() value.EntryID {
+	if !p.firstLoaded {
 		p.first, _ = p.s.First()
-		p.looked = true
+		p.firstLoaded = true
 	}
 	return p.first
 }
 
-// holes says whether an entry from an ID on was deleted by name.
-func (p *progress) holes(from value.EntryID) bool {
+// hasTombstones reports whether a non-empty stream had an entry with an ID of at least from deleted by ID.
+func (p *groupProgress) hasTombstones(from value.EntryID) bool {
 	return p.length > 0 && p.Deleted != (value.EntryID{}) && from.Compare(p.Deleted) <= 0
 }
 
-// at is how many entries were ever added up to an ID, or EntriesUnknown.
-func (p *progress) at(id value.EntryID) int64 {
+// entriesAddedUpTo returns the number of entries ever added up to and including id, or EntriesUnknown.
+func (p *groupProgress) entriesAddedUpTo(id value.EntryID) int64 {
 	last := id.Compare(p.Last)
 	switch {
 	case p.Added == 0:
@@ -56,31 +57,31 @@ func (p *progress) at(id value.EntryID) int64 {
 	return collection.EntriesUnknown
 }
 
-// read notes that a group has read the entry after its place.
-func (p *progress) read(g *collection.Group, id value.EntryID) {
+// advance updates the last delivered ID and entries-read of g after it has read entry id.
+func (p *groupProgress) advance(g *collection.Group, id value.EntryID) {
 	if id.Compare(g.Last) <= 0 {
 		return
 	}
-	counts := !p.holes(id)
-	if p.skips {
-		counts = !p.holes(g.Last) && g.Last.Compare(p.firstID()) >= 0
+	counts := !p.hasTombstones(id)
+	if p.countsSkipped {
+		counts = !p.hasTombstones(g.Last) && g.Last.Compare(p.firstID()) >= 0
 	}
 	if g.Read != collection.EntriesUnknown && counts {
 		g.Read++
 	} else if p.Added > 0 {
-		g.Read = p.at(id)
+		g.Read = p.entriesAddedUpTo(id)
 	}
 	g.Last = id
 }
 
-// lag is how many entries a group has still to read; false: that is not known.
-func (p *progress) lag(g collection.Group) (n int64, ok bool) {
-	if p.Added == 0 || p.skips && p.length == 0 {
+// lag returns the number of entries that g has yet to read. ok is false if that is unknown.
+func (p *groupProgress) lag(g collection.Group) (n int64, ok bool) {
+	if p.Added == 0 || p.countsSkipped && p.length == 0 {
 		return 0, true
 	}
 	read := g.Read
-	if read == collection.EntriesUnknown || p.holes(g.Last) || p.skips && g.Last.Compare(p.firstID()) < 0 {
-		read = p.at(g.Last)
+	if read == collection.EntriesUnknown || p.hasTombstones(g.Last) || p.countsSkipped && g.Last.Compare(p.firstID()) < 0 {
+		read = p.entriesAddedUpTo(g.Last)
 	}
 	return int64(p.Added) - read, read != collection.EntriesUnknown
 }

@@ -7,66 +7,66 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// The commands of Redis 8.2 that look at groups before they remove entries.
-var laterStreamCommands = []Command{
+// streamRefCommands delete entries with control over the references that consumer groups hold to them.
+var streamRefCommands = []Command{
 	{
 		Name: "XACKDEL", Arity: -6, Flags: Write | Fast, Keys: oneKey(RW | Update | Delete), Do: xAckDel,
-		Group: "stream", Since: "8.2.0", Summary: "Ends that entries are pending in a group, and removes them from the stream.",
+		Group: "stream", Since: "8.2.0", Summary: "Acknowledges entries in a consumer group and deletes them from the stream.",
 		Syntax: "key group " + idsSyntax, Complexity: "O(M*log(N))",
 	},
 	{
 		Name: "XDELEX", Arity: -5, Flags: Write | Fast, Keys: oneKey(RW | Delete), Do: xDelEx,
-		Group: "stream", Since: "8.2.0", Summary: "Removes entries from a stream, if its groups allow it, and says what became of each.",
+		Group: "stream", Since: "8.2.0", Summary: "Deletes stream entries, with a choice of how to treat references from consumer groups.",
 		Syntax: "key " + idsSyntax, Complexity: "O(M*log(N))",
 	},
 }
 
 const idsSyntax = "[condition{KEEPREF|DELREF|ACKED}] IDS ids(numids:integer id...)"
 
-// refPolicy says what becomes of groups that know an entry which is to be removed.
+// refPolicy selects how deleting an entry treats the consumer groups that refer to it.
 type refPolicy uint8
 
 const (
-	keepRefs refPolicy = iota // KEEPREF: it stays pending where it is
-	dropRefs                  // DELREF: it is pending nowhere any more
-	noRefs                    // ACKED: it is only removed if all groups have read and acknowledged it
+	keepRefs  refPolicy = iota // KEEPREF: the entry stays in pending lists
+	dropRefs                   // DELREF: the entry is removed from all pending lists
+	onlyAcked                  // ACKED: the entry is deleted only if all groups have read and acknowledged it
 )
 
-// refOption reads the word for a policy.
-func refOption(arg []byte) (p refPolicy, ok bool) {
+// parseRefPolicy parses KEEPREF, DELREF or ACKED. ok is false for any other argument.
+func parseRefPolicy(arg []byte) (p refPolicy, ok bool) {
 	switch {
 	case isWord(arg, "KEEPREF"):
 		return keepRefs, true
 	case isWord(arg, "DELREF"):
 		return dropRefs, true
 	case isWord(arg, "ACKED"):
-		return noRefs, true
+		return onlyAcked, true
 	}
 	return keepRefs, false
 }
 
-// references are what a stream's groups know of its entries.
-type references struct {
-	s      *collection.Stream
-	groups []namedGroup
-	read   value.EntryID // up to here all groups have read
+// groupRefs tracks the references of a stream's consumer groups to its entries.
+type groupRefs struct {
+	s         *collection.Stream
+	groups    []namedGroup
+	readByAll value.EntryID // all groups have read up to this ID
 
-	keepsMissing bool // ACKED reports an ID that a group refers to as kept, even if there is no such entry
+	keepsMissing bool // ACKED reports a referenced ID as kept, even if the entry does not exist
 }
 
-func referencesOf(s *collection.Stream) references {
-	r := references{s: s, groups: groupsOf(s), read: value.LastEntryID}
+func newGroupRefs(s *collection.Stream) groupRefs {
+	r := groupRefs{s: s, groups: groupsOf(s), readByAll: value.LastEntryID}
 	for _, g := range r.groups {
-		if g.Last.Compare(r.read) < 0 {
-			r.read = g.Last
+		if g.Last.Compare(r.readByAll) < 0 {
+			r.readByAll = g.Last
 		}
 	}
 	return r
 }
 
-// has says whether a group has still to read or to acknowledge an entry.
-func (r *references) has(id value.EntryID) bool {
-	if id.Compare(r.read) > 0 {
+// isReferenced reports whether any group has yet to read or acknowledge the entry.
+func (r *groupRefs) isReferenced(id value.EntryID) bool {
+	if id.Compare(r.readByAll) > 0 {
 		return true
 	}
 	for _, g := range r.groups {
@@ -77,8 +77,8 @@ func (r *references) has(id value.EntryID) bool {
 	return false
 }
 
-// drop has an entry pending nowhere any more.
-func (r *references) drop(id value.EntryID) {
+// drop removes the entry from the pending lists of all groups.
+func (r *groupRefs) drop(id value.EntryID) {
 	for _, g := range r.groups {
 		r.s.Acknowledge(g.Group, id)
 	}
@@ -88,15 +88,15 @@ func (r *references) drop(id value.EntryID) {
 const (
 	entryMissing = -1
 	entryRemoved = 1
-	entryKept    = 2 // since a group needs it
+	entryKept    = 2 // a group still refers to the entry
 )
 
-// remove removes an entry as the policy allows.
-func (r *references) remove(id value.EntryID, p refPolicy) int64 {
+// remove deletes an entry if the policy allows it, and returns entryRemoved, entryKept or entryMissing.
+func (r *groupRefs) remove(id value.EntryID, p refPolicy) int64 {
 	switch {
 	case p == dropRefs:
 		r.drop(id)
-	case p == noRefs && (r.keepsMissing || r.s.Has(id)) && r.has(id):
+	case p == onlyAcked && (r.keepsMissing || r.s.Has(id)) && r.isReferenced(id):
 		return entryKept
 	}
 	if r.s.Delete(id) {
@@ -105,11 +105,12 @@ func (r *references) remove(id value.EntryID, p refPolicy) int64 {
 	return entryMissing
 }
 
-// idsArgs reads a policy and the IDs after IDS; where they are wrong, it answers the error and returns false.
-func idsArgs(args [][]byte, w reply.Writer) (p refPolicy, ids [][]byte, ok bool) {
+// parsePolicyAndIDs parses an optional policy and the clause "IDS numids id...". It returns the IDs unparsed. On
+// failure it writes the error and returns false.
+func parsePolicyAndIDs(args [][]byte, w reply.Writer) (p refPolicy, ids [][]byte, ok bool) {
 	chosen := false
 	for i := 0; i < len(args); i++ {
-		if policy, ok := refOption(args[i]); ok && !chosen {
+		if policy, ok := parseRefPolicy(args[i]); ok && !chosen {
 			p, chosen = policy, true
 			continue
 		}
@@ -136,7 +137,8 @@ func idsArgs(args [][]byte, w reply.Writer) (p refPolicy, ids [][]byte, ok bool)
 	return p, ids, true
 }
 
-func replyMissing(n int, w reply.Writer) {
+// replyAllMissing replies with entryMissing for each of n IDs.
+func replyAllMissing(n int, w reply.Writer) {
 	w.Array(n)
 	for range n {
 		w.Int(entryMissing)
@@ -148,25 +150,25 @@ func xDelEx(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if !ok {
 		return
 	}
-	policy, texts, ok := idsArgs(args[2:], w)
+	policy, texts, ok := parsePolicyAndIDs(args[2:], w)
 	if !ok {
 		return
 	}
 	if s == nil {
-		replyMissing(len(texts), w)
+		replyAllMissing(len(texts), w)
 		return
 	}
 	ids, ok := idArgs(w, texts)
 	if !ok {
 		return
 	}
-	refs, removed := referencesOf(s), false
-	refs.keepsMissing = tx.Level() >= redis8Checks
+	refs, removed := newGroupRefs(s), false
+	refs.keepsMissing = tx.Level() >= levelRedis8Checks
 	w.Array(len(ids))
 	for _, id := range ids {
-		became := refs.remove(id, policy)
-		removed = removed || became == entryRemoved
-		w.Int(became)
+		result := refs.remove(id, policy)
+		removed = removed || result == entryRemoved
+		w.Int(result)
 	}
 	if removed {
 		tx.Tell(tx.DB(), args[1], eventXDel)
@@ -178,7 +180,7 @@ func xAckDel(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if !ok {
 		return
 	}
-	policy, texts, ok := idsArgs(args[3:], w)
+	policy, texts, ok := parsePolicyAndIDs(args[3:], w)
 	if !ok {
 		return
 	}
@@ -187,41 +189,41 @@ func xAckDel(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		g, ok = s.Group(args[2])
 	}
 	if s == nil || !ok {
-		replyMissing(len(texts), w)
+		replyAllMissing(len(texts), w)
 		return
 	}
 	ids, ok := idArgs(w, texts)
 	if !ok {
 		return
 	}
-	refs, removed := referencesOf(s), false
-	refs.keepsMissing = tx.Level() >= redis8Checks
+	refs, removed := newGroupRefs(s), false
+	refs.keepsMissing = tx.Level() >= levelRedis8Checks
 	w.Array(len(ids))
 	for _, id := range ids {
 		if !s.Acknowledge(g, id) {
 			w.Int(entryMissing)
 			continue
 		}
-		became := refs.remove(id, policy)
-		removed = removed || became == entryRemoved
-		w.Int(max(became, entryRemoved)) // it was acknowledged, and is not there
+		result := refs.remove(id, policy)
+		removed = removed || result == entryRemoved
+		w.Int(max(result, entryRemoved)) // an acknowledged entry that was already deleted counts as removed
 	}
 	if removed {
 		tx.Tell(tx.DB(), args[1], eventXDel)
 	}
 }
 
-// trim removes up to n of the first scan entries as the policy allows, the first ones first, and returns how many. Between entries that
-// are pending it removes whole runs, without a look at each.
-func (r *references) trim(n, scan int, p refPolicy) (removed int) {
+// trim deletes up to n of the first scan entries, oldest first, as far as the policy allows, and returns the number
+// deleted. It deletes the runs between pending entries in bulk.
+func (r *groupRefs) trim(n, scan int, p refPolicy) (removed int) {
 	end := min(r.s.Len(), scan)
-	if next, ok := r.read.Next(); ok && p == noRefs {
-		end = min(r.s.Before(next), end) // what comes later has still to be read
+	if next, ok := r.readByAll.Next(); ok && p == onlyAcked {
+		end = min(r.s.Before(next), end) // some group has not read the later entries
 	}
-	pending := pendingEntries{of: r}
-	for at := 0; removed < n && at+removed < end; { // the entries before place at stay
+	pending := pendingIterator{refs: r}
+	for at := 0; removed < n && at+removed < end; { // the entries before index at are kept
 		run := min(n-removed, end-removed-at)
-		id, ok := pending.next()
+		id, ok := pending.peek()
 		if ok {
 			run = min(r.s.Before(id)-at, run)
 		}
@@ -232,8 +234,8 @@ func (r *references) trim(n, scan int, p refPolicy) (removed int) {
 			}
 			continue
 		}
-		pending.pass(id)
-		if p == noRefs {
+		pending.skipPast(id)
+		if p == onlyAcked {
 			at++
 		} else if r.remove(id, p) == entryRemoved {
 			removed++
@@ -242,46 +244,47 @@ func (r *references) trim(n, scan int, p refPolicy) (removed int) {
 	return removed
 }
 
-// pendingEntries goes through the entries that are there and pending in some group, in order.
-type pendingEntries struct {
-	of    *references
-	from  value.EntryID
-	over  bool           // from was the last ID of all
-	found []pendingEntry // of each group the next, once it was looked for
+// pendingIterator iterates in ID order over the entries that exist and are pending in any group.
+type pendingIterator struct {
+	refs       *groupRefs
+	from       value.EntryID
+	exhausted  bool           // the highest possible ID has been passed
+	candidates []pendingEntry // the next candidate of each group, filled lazily
 }
 
 type pendingEntry struct {
 	id    value.EntryID
-	there bool
+	found bool
 }
 
-// next is the first one that has not been passed; false: there is none.
-func (x *pendingEntries) next() (id value.EntryID, there bool) {
-	for i, g := range x.of.groups {
+// peek returns the first entry that has not been skipped, or false if there is none.
+func (x *pendingIterator) peek() (id value.EntryID, exists bool) {
+	for i, g := range x.refs.groups {
 		switch {
-		case i == len(x.found):
-			x.found = append(x.found, x.search(g.Group))
-		case x.found[i].there && x.found[i].id.Compare(x.from) < 0:
-			x.found[i] = x.search(g.Group)
+		case i == len(x.candidates):
+			x.candidates = append(x.candidates, x.search(g.Group))
+		case x.candidates[i].found && x.candidates[i].id.Compare(x.from) < 0:
+			x.candidates[i] = x.search(g.Group)
 		}
-		if e := x.found[i]; e.there && (!there || e.id.Compare(id) < 0) {
-			id, there = e.id, true
+		if e := x.candidates[i]; e.found && (!exists || e.id.Compare(id) < 0) {
+			id, exists = e.id, true
 		}
 	}
-	return id, there && !x.over
+	return id, exists && !x.exhausted
 }
 
-func (x *pendingEntries) search(g collection.Group) pendingEntry {
-	for p := range x.of.s.PendingFrom(g, x.from) {
-		if x.of.s.Has(p.ID) {
+// search returns the first existing entry at or after x.from that is pending in g.
+func (x *pendingIterator) search(g collection.Group) pendingEntry {
+	for p := range x.refs.s.PendingFrom(g, x.from) {
+		if x.refs.s.Has(p.ID) {
 			return pendingEntry{p.ID, true}
 		}
 	}
 	return pendingEntry{}
 }
 
-// pass has next go on after an ID.
-func (x *pendingEntries) pass(id value.EntryID) {
+// skipPast advances the iterator beyond id.
+func (x *pendingIterator) skipPast(id value.EntryID) {
 	after, ok := id.Next()
-	x.from, x.over = after, !ok
+	x.from, x.exhausted = after, !ok
 }

@@ -10,24 +10,25 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// The commands of Redis 8.6 and later on messages that are sent, or delivered, more than once.
+// streamReleaseCommands deal with messages that are produced or delivered more than once: XCFGSET configures the
+// deduplication of XADD, and XNACK releases entries for redelivery.
 var streamReleaseCommands = []Command{
 	{
 		Name: "XCFGSET", Arity: -2, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: xCfgSet,
-		Group: "stream", Since: "8.6.0", Summary: "Sets for how long, and how many, messages of a producer are known if they are sent again.",
+		Group: "stream", Since: "8.6.0", Summary: "Sets how long a stream remembers idempotent IDs, and how many per producer.",
 		Syntax: "key [IDMP-DURATION idmp-duration:integer] [IDMP-MAXSIZE idmp-maxsize:integer]", Complexity: "O(N), where N is the number of messages that the stream knows",
 	},
 	{
 		Name: "XNACK", Arity: -7, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: xNack,
-		Group: "stream", Since: "8.8.0", Summary: "Gives back entries that are pending for a consumer, so that another one can claim them at once.",
+		Group: "stream", Since: "8.8.0", Summary: "Releases pending entries so that another consumer can claim them immediately.",
 		Syntax: "key group mode{SILENT|FAIL|FATAL} IDS ids(numids:integer id...) [RETRYCOUNT count] [FORCE]", Complexity: "O(M*log(N))",
 	},
 }
 
 func xCfgSet(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	strict := tx.Level() >= redis8Checks
+	strict := tx.Level() >= levelRedis8Checks
 	if strict {
-		if _, ok := openForInfo(tx, args[1], w); !ok {
+		if _, ok := requireStream(tx, args[1], w); !ok {
 			return
 		}
 	}
@@ -35,10 +36,10 @@ func xCfgSet(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Error("ERR At least one parameter must be specified")
 		return
 	}
-	seconds, most, ok := int64(0), int64(0), true
+	seconds, maxSize, ok := int64(0), int64(0), true
 	for rest := args[2:]; len(rest) > 0; rest = rest[2:] {
 		switch {
-		case strict && len(rest) > 1 && (seconds > 0 && isWord(rest[0], "IDMP-DURATION") || most > 0 && isWord(rest[0], "IDMP-MAXSIZE")):
+		case strict && len(rest) > 1 && (seconds > 0 && isWord(rest[0], "IDMP-DURATION") || maxSize > 0 && isWord(rest[0], "IDMP-MAXSIZE")):
 			w.Error("ERR " + strings.ToUpper(string(rest[0])) + " specified multiple times")
 			return
 		case len(rest) > 1 && isWord(rest[0], "IDMP-DURATION"):
@@ -47,7 +48,7 @@ func xCfgSet(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 				return
 			}
 		case len(rest) > 1 && isWord(rest[0], "IDMP-MAXSIZE"):
-			if most, ok = intArg(w, rest[1]); ok && (most < 1 || most > 10000) {
+			if maxSize, ok = intArg(w, rest[1]); ok && (maxSize < 1 || maxSize > 10000) {
 				w.Error("ERR IDMP-MAXSIZE must be between 1 and 10000 entries")
 				return
 			}
@@ -59,7 +60,7 @@ func xCfgSet(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			return
 		}
 	}
-	s, ok := openForInfo(tx, args[1], w)
+	s, ok := requireStream(tx, args[1], w)
 	if !ok {
 		return
 	}
@@ -67,29 +68,29 @@ func xCfgSet(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if seconds > 0 {
 		rules.Seconds = seconds
 	}
-	if most > 0 {
-		rules.Most = most
+	if maxSize > 0 {
+		rules.Most = maxSize
 	}
 	tx.Regroups(false)
 	tx.StoresLater()
 	s.SetMessageRules(rules)
-	tellMessageRules(tx, args)
+	recordXCfgSet(tx, args)
 	w.Simple(reply.OK)
 }
 
-// releasing is how XNACK gives entries back.
-type releasing struct {
+// xNackArgs holds the parsed arguments of XNACK.
+type xNackArgs struct {
 	ids    []value.EntryID
-	silent bool  // the last delivery does not count
-	fatal  bool  // nobody can process them
-	count  int64 // of deliveries; < 0: not given
-	force  bool  // entries may become pending
+	silent bool  // SILENT: the last delivery does not count
+	fatal  bool  // FATAL: no consumer can process the entries
+	count  int64 // RETRYCOUNT; negative if absent
+	force  bool  // FORCE: also release entries that are not pending
 
-	redis8 bool // the entry has level redis8Checks: IDS may be repeated, and the IDs are parsed last
+	redis8 bool // from levelRedis8Checks on, IDS may be repeated, and the IDs are parsed last
 }
 
-// parse reads what follows the group; where that is wrong, it answers the error and returns false.
-func (x *releasing) parse(args [][]byte, w reply.Writer) (ok bool) {
+// parse parses the arguments after the group. On failure it writes the error and returns false.
+func (x *xNackArgs) parse(args [][]byte, w reply.Writer) (ok bool) {
 	x.count, x.silent, x.fatal = -1, isWord(args[0], "SILENT"), isWord(args[0], "FATAL")
 	if !x.silent && !x.fatal && !isWord(args[0], "FAIL") {
 		w.Error("ERR mode must be SILENT, FAIL, or FATAL")
@@ -130,7 +131,7 @@ func (x *releasing) parse(args [][]byte, w reply.Writer) (ok bool) {
 				}
 			}
 		default:
-			w.Error("ERR Unrecognized XNACK option '" + quoted(args[0]) + "'")
+			w.Error("ERR Unrecognized XNACK option '" + sanitizeForError(args[0]) + "'")
 			return false
 		}
 	}
@@ -147,7 +148,7 @@ func (x *releasing) parse(args [][]byte, w reply.Writer) (ok bool) {
 }
 
 func xNack(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	x := releasing{redis8: tx.Level() >= redis8Checks}
+	x := xNackArgs{redis8: tx.Level() >= levelRedis8Checks}
 	if !x.redis8 && !x.parse(args[3:], w) {
 		return
 	}
@@ -158,19 +159,19 @@ func xNack(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	tx.StoresLater()
 	released := 0
 	for _, id := range x.ids {
-		p, there := s.Pending(g, id)
-		if !there && !(x.force && s.Has(id)) {
+		p, exists := s.Pending(g, id)
+		if !exists && !(x.force && s.Has(id)) {
 			continue
 		}
-		s.Release(g, id, x.countOf(p))
-		tellReleased(tx, args[1], args[2], id, x.countOf(p))
+		s.Release(g, id, x.deliveryCount(p))
+		recordReleased(tx, args[1], args[2], id, x.deliveryCount(p))
 		released++
 	}
 	w.Int(int64(released))
 }
 
-// countOf is how many deliveries an entry has from now on.
-func (x *releasing) countOf(p collection.Pending) uint64 {
+// deliveryCount returns the delivery count that p gets when it is released.
+func (x *xNackArgs) deliveryCount(p collection.Pending) uint64 {
 	switch {
 	case x.count >= 0:
 		return uint64(x.count)

@@ -15,7 +15,7 @@ func TestStreamsAgainstRedis(t *testing.T) { newOracle(t).Table("streams.txt") }
 
 func TestStreamGroupsAgainstRedis(t *testing.T) { newOracle(t).Table("streams_groups.txt") }
 
-func TestLaterStreams(t *testing.T) { testLater(t, "streams.txt") }
+func TestDocumentedStreams(t *testing.T) { testDocumented(t, "streams.txt") }
 
 // streamSteps makes random commands on a few streams with a few groups. IDs are given, since the clocks of the two sides differ.
 type streamSteps struct {

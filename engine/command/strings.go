@@ -6,32 +6,32 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// The commands on strings as a whole. Options of SET and GETEX are read in strings_options.go; numbers, parts of
-// strings and LCS have files of their own.
+// stringCommands are the basic commands on strings. The options of SET and GETEX are parsed in strings_options.go. The
+// handlers for numbers, ranges and LCS have their own files.
 var stringCommands = []Command{
 	{
 		Name: "APPEND", Arity: 3, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Insert), Do: appendString, Event: "append",
-		Group: "string", Since: "2.0.0", Summary: "Adds bytes to the end of a string, which is created if need be.",
+		Group: "string", Since: "2.0.0", Summary: "Appends bytes to a string, creating the key if needed.",
 		Syntax: "key value", Complexity: "O(N)",
 	},
 	{
 		Name: "DECR", Arity: 2, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Access | Update), Do: decr, Event: "incrby",
-		Group: "string", Since: "1.0.0", Summary: "Takes one from the integer that a string holds.",
+		Group: "string", Since: "1.0.0", Summary: "Decrements the integer in a string by one.",
 		Syntax: "key", Complexity: "O(1)",
 	},
 	{
 		Name: "DECRBY", Arity: 3, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Access | Update), Do: decrBy, Event: "incrby",
-		Group: "string", Since: "1.0.0", Summary: "Takes a number from the integer that a string holds.",
+		Group: "string", Since: "1.0.0", Summary: "Decrements the integer in a string by a given amount.",
 		Syntax: "key decrement", Complexity: "O(1)",
 	},
 	{
 		Name: "GET", Arity: 2, Flags: ReadOnly | Fast, Keys: oneKey(RO | Access), Do: get,
-		Group: "string", Since: "1.0.0", Summary: "Returns the string stored under a key.",
+		Group: "string", Since: "1.0.0", Summary: "Returns the value of a string key.",
 		Syntax: "key", Complexity: "O(1)",
 	},
 	{
 		Name: "GETDEL", Arity: 2, Flags: Write | Fast, Keys: oneKey(RW | Access | Delete), Do: getDel, Gets: true,
-		Group: "string", Since: "6.2.0", Summary: "Returns a string and removes its key.",
+		Group: "string", Since: "6.2.0", Summary: "Returns the value of a string key and deletes the key.",
 		Syntax: "key", Complexity: "O(1)",
 	},
 	{
@@ -39,62 +39,63 @@ var stringCommands = []Command{
 		Keys: []KeySpec{{
 			First: 1, Last: 1, Step: 1, Use: RW | Access | Update, Notes: "RW and UPDATE because it changes the TTL",
 		}},
-		Group: "string", Since: "6.2.0", Summary: "Returns a string and sets or removes its time to live.",
+		Group: "string", Since: "6.2.0", Summary: "Returns the value of a string key and optionally sets or removes its TTL.",
 		Syntax: "key [expiration{EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|PERSIST}]", Complexity: "O(1)",
 	},
 	{
 		Name: "GETRANGE", Arity: 4, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: getRange,
-		Group: "string", Since: "2.4.0", Summary: "Returns a part of a string, given by its first and last byte.",
+		Group: "string", Since: "2.4.0", Summary: "Returns the substring between two byte offsets.",
 		Syntax: "key start end", Complexity: "O(N)",
 	},
 	{
 		Name: "GETSET", Arity: 3, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Access | Update), Do: getSet, Gets: true,
-		Group: "string", Since: "1.0.0", Summary: "Stores a string and returns the one it replaces.",
+		Group: "string", Since: "1.0.0", Summary: "Sets a string key and returns its previous value.",
 		Syntax: "key value", Complexity: "O(1)",
 	},
 	{
 		Name: "INCR", Arity: 2, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Access | Update), Do: incr, Event: "incrby",
-		Group: "string", Since: "1.0.0", Summary: "Adds one to the integer that a string holds.",
+		Group: "string", Since: "1.0.0", Summary: "Increments the integer in a string by one.",
 		Syntax: "key", Complexity: "O(1)",
 	},
 	{
 		Name: "INCRBY", Arity: 3, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Access | Update), Do: incrBy, Event: "incrby",
-		Group: "string", Since: "1.0.0", Summary: "Adds a number to the integer that a string holds.",
+		Group: "string", Since: "1.0.0", Summary: "Increments the integer in a string by a given amount.",
 		Syntax: "key increment", Complexity: "O(1)",
 	},
 	{
 		Name: "INCRBYFLOAT", Arity: 3, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Access | Update), Do: incrByFloat, Event: "incrbyfloat",
-		Group: "string", Since: "2.6.0", Summary: "Adds a floating point number to the number that a string holds.",
+		Group: "string", Since: "2.6.0", Summary: "Increments the number in a string by a floating-point amount.",
 		Syntax: "key increment:double", Complexity: "O(1)",
 	},
 	{
 		Name: "LCS", Arity: -3, Flags: ReadOnly | LongRead, Do: lcs,
 		Keys:  []KeySpec{{First: 1, Last: 2, Step: 1, Use: RO | Access}},
-		Group: "string", Since: "7.0.0", Summary: "Finds the longest common subsequence of two strings.",
+		Group: "string", Since: "7.0.0", Summary: "Returns the longest common subsequence of two strings.",
 		Syntax: "key1 key2#0 [LEN] [IDX] [MINMATCHLEN len] [WITHMATCHLEN]", Complexity: "O(N*M)",
 	},
 	{
 		Name: "MGET", Arity: -2, Flags: ReadOnly | Fast, Keys: allKeys(RO | Access), Do: mGet,
-		Group: "string", Since: "1.0.0", Summary: "Returns the strings stored under several keys.",
+		Group: "string", Since: "1.0.0", Summary: "Returns the values of multiple string keys.",
 		Syntax: "key...", Complexity: "O(N)",
 		Tips: []string{"request_policy:multi_shard"},
 	},
 	{
 		Name: "MSET", Arity: -3, Flags: Write | DenyOOM, Do: mSet,
 		Keys:  []KeySpec{{First: 1, Last: -1, Step: 2, Use: OW | Update}},
-		Group: "string", Since: "1.0.1", Summary: "Stores several strings, all at once.",
+		Group: "string", Since: "1.0.1", Summary: "Atomically sets multiple string keys.",
 		Syntax: "key_value(key value)...", Complexity: "O(N)",
 		Tips: []string{"request_policy:multi_shard", "response_policy:all_succeeded"},
 	},
 	{
 		Name: "MSETNX", Arity: -3, Flags: Write | DenyOOM, Do: mSetNX,
 		Keys:  []KeySpec{{First: 1, Last: -1, Step: 2, Use: OW | Insert}},
-		Group: "string", Since: "1.0.1", Summary: "Stores several strings, unless one of the keys exists.",
-		Syntax: "key_value(key value)...", Complexity: "O(N)", // no multi_shard among the tips: a part that a client sends to another shard would be on its own
+		Group: "string", Since: "1.0.1", Summary: "Atomically sets multiple string keys, only if none of them exists.",
+		// no multi_shard tip: splitting the command would break its all-or-nothing condition
+		Syntax: "key_value(key value)...", Complexity: "O(N)",
 	},
 	{
 		Name: "PSETEX", Arity: 4, Flags: Write | DenyOOM, Keys: oneKey(OW | Update), Do: pSetEx,
-		Group: "string", Since: "2.6.0", Summary: "Stores a string with a time to live in milliseconds.",
+		Group: "string", Since: "2.6.0", Summary: "Sets a string key with a TTL in milliseconds.",
 		Syntax: "key milliseconds value", Complexity: "O(1)",
 	},
 	{
@@ -103,22 +104,22 @@ var stringCommands = []Command{
 			First: 1, Last: 1, Step: 1, Use: RW | Access | Update | VariableFlags,
 			Notes: "RW and ACCESS due to the optional `GET` argument",
 		}},
-		Group: "string", Since: "1.0.0", Summary: "Stores a string under a key, whatever the key held.",
+		Group: "string", Since: "1.0.0", Summary: "Sets a key to a string, replacing a value of any type. Supports conditions and a TTL.",
 		Syntax: "key value [condition{NX|XX|IFEQ ifeq-value@8.4.0|IFNE ifne-value@8.4.0|IFDEQ ifdeq-digest:integer@8.4.0|IFDNE ifdne-digest:integer@8.4.0}@2.6.12] [GET@6.2.0] [expiration{EX seconds@2.6.12|PX milliseconds@2.6.12|EXAT unix-time-seconds@6.2.0|PXAT unix-time-milliseconds@6.2.0|KEEPTTL@6.0.0}]", Complexity: "O(1)",
 	},
 	{
 		Name: "SETEX", Arity: 4, Flags: Write | DenyOOM, Keys: oneKey(OW | Update), Do: setEx,
-		Group: "string", Since: "2.0.0", Summary: "Stores a string with a time to live in seconds.",
+		Group: "string", Since: "2.0.0", Summary: "Sets a string key with a TTL in seconds.",
 		Syntax: "key seconds value", Complexity: "O(1)",
 	},
 	{
 		Name: "SETNX", Arity: 3, Flags: Write | DenyOOM | Fast, Keys: oneKey(OW | Insert), Do: setNX,
-		Group: "string", Since: "1.0.0", Summary: "Stores a string unless the key exists.",
+		Group: "string", Since: "1.0.0", Summary: "Sets a string key unless it already exists.",
 		Syntax: "key value", Complexity: "O(1)",
 	},
 	{
 		Name: "SETRANGE", Arity: 4, Flags: Write | DenyOOM, Grows: GrowsToOffset, Keys: oneKey(RW | Update), Do: setRange, Event: "setrange",
-		Group: "string", Since: "2.2.0", Summary: "Overwrites a part of a string from a byte offset on.",
+		Group: "string", Since: "2.2.0", Summary: "Overwrites part of a string, starting at a byte offset.",
 		Syntax: "key offset value", Complexity: "O(N)",
 	},
 	{
@@ -128,19 +129,20 @@ var stringCommands = []Command{
 	},
 	{
 		Name: "SUBSTR", Arity: 4, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: getRange,
-		Group: "string", Since: "1.0.0", Summary: "Returns a part of a string; the old name of GETRANGE.",
+		Group: "string", Since: "1.0.0", Summary: "Returns the substring between two byte offsets. Old name of GETRANGE.",
 		Syntax: "key start end", Complexity: "O(N)",
 	},
 }
 
-// lookupString looks up a key that should hold a string or nothing. ok is false where it holds another kind: then the
-// error has been answered.
+// lookupString returns the entry at key, with the whole string in e.Value, and whether the key exists. If the key holds
+// another type, it writes the error and returns ok false.
 func lookupString(tx *keyspace.Tx, key []byte, w reply.Writer) (e keyspace.Entry, found, ok bool) {
 	e, found = tx.Get(tx.DB(), key)
-	return wholeString(tx, key, e, found, w)
+	return loadWholeString(tx, key, e, found, w)
 }
 
-func wholeString(tx *keyspace.Tx, key []byte, e keyspace.Entry, found bool, w reply.Writer) (_ keyspace.Entry, _, ok bool) {
+// loadWholeString implements lookupString for an entry that has already been looked up.
+func loadWholeString(tx *keyspace.Tx, key []byte, e keyspace.Entry, found bool, w reply.Writer) (_ keyspace.Entry, _, ok bool) {
 	if found && e.Kind != value.String {
 		w.Error(reply.WrongType)
 		return keyspace.Entry{}, false, false
@@ -149,9 +151,9 @@ func wholeString(tx *keyspace.Tx, key []byte, e keyspace.Entry, found bool, w re
 	return e, found, true
 }
 
-// replyString answers with the string under key, or the absent value. found and ok are lookupString's.
+// replyString replies with the string at key, or null. The results are those of lookupString.
 func replyString(tx *keyspace.Tx, key []byte, w reply.Writer) (found, ok bool) {
-	e, found, ok := lookupToReply(tx, key, w)
+	e, found, ok := lookupForReply(tx, key, w)
 	switch {
 	case !ok:
 	case found:
@@ -162,8 +164,8 @@ func replyString(tx *keyspace.Tx, key []byte, w reply.Writer) (found, ok bool) {
 	return found, ok
 }
 
-// putString puts a new string under key with its time to live (0: none); one that is over already removes the key. timed
-// says that the command gives the time to live.
+// putString stores a string at key with the given expiry in Unix milliseconds, or 0 for none, and emits the events. An
+// expiry in the past deletes the key. timed is set if the command specified the TTL, which adds an expire event.
 func putString(tx *keyspace.Tx, key, val []byte, expire int64, timed bool) {
 	over := false
 	if expire != 0 {
@@ -171,7 +173,7 @@ func putString(tx *keyspace.Tx, key, val []byte, expire int64, timed bool) {
 	}
 	if over {
 		if !tx.Delete(tx.DB(), key) {
-			tx.Touched(tx.DB(), key) // it was there for a moment
+			tx.Touched(tx.DB(), key) // the key counts as created and then expired
 			tx.Tell(tx.DB(), key, keyspace.Created)
 		}
 	} else {
@@ -208,6 +210,7 @@ func set(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	w.Simple(reply.OK)
 }
 
+// setWithOptions implements SET with at least one option.
 func setWithOptions(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	o, ok := parseSetOptions(args[3:])
 	if !ok {
@@ -226,13 +229,13 @@ func setWithOptions(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		tx.TellMisses(true)
 	}
 	met := true
-	if o.when.asked() {
-		if met, ok = o.when.meets(tx, args[1], w); !ok {
+	if o.condition.isSet() {
+		if met, ok = o.condition.evaluate(tx, args[1], w); !ok {
 			return
 		}
 	}
 	if o.get {
-		if old, found, ok = lookupToReply(tx, args[1], w); !ok {
+		if old, found, ok = lookupForReply(tx, args[1], w); !ok {
 			return
 		}
 		if found {
@@ -268,14 +271,15 @@ func setNX(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 }
 
 func setEx(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	setFor(tx, args, w, expiryUnit{seconds: true}, "setex")
+	setWithTTL(tx, args, w, expiryUnit{seconds: true}, "setex")
 }
 
 func pSetEx(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	setFor(tx, args, w, expiryUnit{}, "psetex")
+	setWithTTL(tx, args, w, expiryUnit{}, "psetex")
 }
 
-func setFor(tx *keyspace.Tx, args [][]byte, w reply.Writer, unit expiryUnit, command string) {
+// setWithTTL implements SETEX and PSETEX. command is the name in lower case, for errors.
+func setWithTTL(tx *keyspace.Tx, args [][]byte, w reply.Writer, unit expiryUnit, command string) {
 	expire, ok := expiryArg(w, args[2], unit, tx.Now(), command)
 	if !ok {
 		return
@@ -303,7 +307,7 @@ func getEx(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Error(reply.Syntax)
 		return
 	}
-	e, found, ok := lookupToReply(tx, args[1], w)
+	e, found, ok := lookupForReply(tx, args[1], w)
 	if !ok {
 		return
 	}
@@ -373,7 +377,7 @@ func mSetNX(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	w.Int(1)
 }
 
-// storePairs stores strings given as key, value, key, value …
+// storePairs stores a list of alternating keys and values as strings without a TTL.
 func storePairs(tx *keyspace.Tx, pairs [][]byte) {
 	for i := 0; i < len(pairs); i += 2 {
 		putString(tx, pairs[i], pairs[i+1], 0, false)

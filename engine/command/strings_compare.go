@@ -10,17 +10,36 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// condition is what SET and DELEX may ask of the string that a key holds: IFEQ and IFNE compare it with a value, IFDEQ and IFDNE
-// its digest with another one. The zero condition asks nothing.
-type condition struct {
-	word string // IFEQ, IFNE, IFDEQ or IFDNE
-	with []byte // the value, or the digest
+// stringCompareCommands compute the digest of a string, or delete a key depending on its value.
+var stringCompareCommands = []Command{
+	{
+		Name: "DELEX", Arity: -2, Flags: Write | Fast, Keys: oneKey(RW | Delete), Do: delEx,
+		Group: "string", Since: "8.4.0", Summary: "Deletes a key, optionally only if its value or digest meets a condition.",
+		Syntax: "key [condition{IFEQ ifeq-value|IFNE ifne-value|IFDEQ ifdeq-digest:integer|IFDNE ifdne-digest:integer}]", Complexity: "O(N)",
+	},
+	{
+		Name: "DELIFEQ", Arity: 3, Flags: Write, Keys: oneKey(RM | Access | Delete), Do: delIfEq,
+		Group: "string", Since: "9.0.0", Summary: "Deletes a key if its value equals a given string.",
+		Syntax: "key value", Complexity: "O(N)",
+	},
+	{
+		Name: "DIGEST", Arity: 2, Flags: ReadOnly | Fast, Keys: oneKey(RO | Access), Do: digest,
+		Group: "string", Since: "8.4.0", Summary: "Returns the XXH3 hash of a string as 16 hexadecimal digits.",
+		Syntax: "key", Complexity: "O(N)",
+	},
 }
 
-// conditionWords are the words that begin a condition.
+// valueCondition is a condition of SET or DELEX on the current string at a key. IFEQ and IFNE compare the string with a
+// value, and IFDEQ and IFDNE compare its digest. The zero value is no condition.
+type valueCondition struct {
+	word    string // IFEQ, IFNE, IFDEQ or IFDNE
+	operand []byte // the value or digest to compare with
+}
+
+// conditionWords are the keywords of a valueCondition.
 var conditionWords = [...]string{"IFEQ", "IFNE", "IFDEQ", "IFDNE"}
 
-// conditionWord reads a condition's word, in either case; "" is none.
+// conditionWord returns the keyword in conditionWords that equals arg, ignoring case, or "".
 func conditionWord(arg []byte) (word string) {
 	if len(arg) < 4 || len(arg) > 5 {
 		return ""
@@ -33,41 +52,41 @@ func conditionWord(arg []byte) (word string) {
 	return ""
 }
 
-// comparesValue says whether there is a condition on the value among the options of SET.
-func comparesValue(options [][]byte) bool {
+// hasValueCondition reports whether the options of a SET include a valueCondition.
+func hasValueCondition(options [][]byte) bool {
 	for _, arg := range options {
-		if conditionWord(arg) != "" { // or else an argument of EX
+		if conditionWord(arg) != "" { // parse to be sure: the word may be the argument of another option
 			o, _ := parseSetOptions(options)
-			return o.when.asked()
+			return o.condition.isSet()
 		}
 	}
 	return false
 }
 
-// asked says whether there is a condition.
-func (c *condition) asked() bool { return c.word != "" }
+// isSet reports whether there is a condition.
+func (c *valueCondition) isSet() bool { return c.word != "" }
 
-// negative says whether the condition is that something differs. A key that does not exist differs from everything.
-func (c *condition) negative() bool { return c.word == "IFNE" || c.word == "IFDNE" }
+// isNegated reports whether the condition is IFNE or IFDNE. A missing key satisfies these.
+func (c *valueCondition) isNegated() bool { return c.word == "IFNE" || c.word == "IFDNE" }
 
 // digestSize is the length of a digest in hexadecimal digits.
 const digestSize = 16
 
-// holds says whether a string that exists meets the condition. wrong is the error if the condition is none. As in Redis, what has a
-// digest's length but not its digits is the digest of no string.
-func (c *condition) holds(t *text) (holds bool, wrong string) {
+// matches reports whether an existing string satisfies the condition. It returns an error if the digest argument has
+// the wrong length. As in Redis, an argument of the right length that is not hexadecimal simply equals no digest.
+func (c *valueCondition) matches(t *stringView) (holds bool, errMsg string) {
 	if c.word == "IFEQ" || c.word == "IFNE" {
-		return t.equals(c.with) != c.negative(), ""
+		return t.equals(c.operand) != c.isNegated(), ""
 	}
-	if len(c.with) != digestSize {
+	if len(c.operand) != digestSize {
 		return false, "ERR must be exactly 16 hexadecimal characters"
 	}
 	digest := t.digest()
-	return bytes.EqualFold(digest[:], c.with) != c.negative(), ""
+	return bytes.EqualFold(digest[:], c.operand) != c.isNegated(), ""
 }
 
-// equals compares the string with another one.
-func (t *text) equals(other []byte) bool {
+// equals reports whether the string equals other.
+func (t *stringView) equals(other []byte) bool {
 	if t.long == nil {
 		return bytes.Equal(t.whole, other)
 	}
@@ -83,15 +102,15 @@ func (t *text) equals(other []byte) bool {
 	return true
 }
 
-// digest is the string's XXH3 hash of 64 bits, in lower-case hexadecimal digits.
-func (t *text) digest() (digits [digestSize]byte) {
+// digest returns the 64-bit XXH3 hash of the string in lower-case hexadecimal.
+func (t *stringView) digest() (digits [digestSize]byte) {
 	var sum uint64
 	if t.long == nil {
 		sum = xxh3.Hash(t.whole)
 	} else {
 		h := xxh3.New()
 		for part := range t.long.Range(0, t.size()) {
-			_, _ = h.Write(part) // a hash takes everything
+			_, _ = h.Write(part) // hashing never fails
 		}
 		sum = h.Sum64()
 	}
@@ -102,7 +121,7 @@ func (t *text) digest() (digits [digestSize]byte) {
 }
 
 func digest(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	t, ok := lookupText(tx, args[1], w)
+	t, ok := lookupStringView(tx, args[1], w)
 	switch {
 	case !ok:
 	case !t.found:
@@ -113,21 +132,21 @@ func digest(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 }
 
-// meets says whether SET may go on. ok is false where the condition is wrong or the key holds no string: then the error has been
-// answered.
-func (c *condition) meets(tx *keyspace.Tx, key []byte, w reply.Writer) (met, ok bool) {
-	t, ok := lookupText(tx, key, w)
+// evaluate looks up key and reports whether it satisfies the condition. If the condition is invalid or the key holds
+// another type, evaluate writes the error and returns ok false.
+func (c *valueCondition) evaluate(tx *keyspace.Tx, key []byte, w reply.Writer) (met, ok bool) {
+	t, ok := lookupStringView(tx, key, w)
 	if !ok || !t.found {
-		return c.negative(), ok
+		return c.isNegated(), ok
 	}
-	met, wrong := c.holds(&t)
-	if wrong != "" {
-		w.Error(wrong)
+	met, errMsg := c.matches(&t)
+	if errMsg != "" {
+		w.Error(errMsg)
 	}
-	return met, wrong == ""
+	return met, errMsg == ""
 }
 
-// delEx is DELEX key [IFEQ value | IFNE value | IFDEQ digest | IFDNE digest].
+// delEx implements DELEX key [IFEQ value | IFNE value | IFDEQ digest | IFDNE digest].
 func delEx(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if len(args) != 2 && len(args) != 4 {
 		w.Error("ERR wrong number of arguments for 'delex' command")
@@ -138,28 +157,28 @@ func delEx(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		deleteIf(tx, args[1], found, w)
 		return
 	}
-	c := condition{conditionWord(args[2]), args[3]}
+	c := valueCondition{conditionWord(args[2]), args[3]}
 	switch {
 	case e.Kind != value.String:
 		w.Error("ERR Key should be of string type if conditions are specified")
 		return
-	case !c.asked():
+	case !c.isSet():
 		w.Error("ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE")
 		return
 	}
-	if met, ok := c.meets(tx, args[1], w); ok {
+	if met, ok := c.evaluate(tx, args[1], w); ok {
 		deleteIf(tx, args[1], met, w)
 	}
 }
 
-// delIfEq is DELIFEQ key value.
+// delIfEq implements DELIFEQ key value.
 func delIfEq(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	if t, ok := lookupText(tx, args[1], w); ok {
+	if t, ok := lookupStringView(tx, args[1], w); ok {
 		deleteIf(tx, args[1], t.found && t.equals(args[2]), w)
 	}
 }
 
-// deleteIf removes a key if that is to be, and answers how many are gone.
+// deleteIf deletes key and replies 1 if met is true, and otherwise replies 0.
 func deleteIf(tx *keyspace.Tx, key []byte, met bool, w reply.Writer) {
 	if !met {
 		w.Int(0)

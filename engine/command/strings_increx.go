@@ -9,7 +9,18 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// incrExOptions are the options of INCREX as they were written, but for the words that stand alone. nil: not given.
+// incrExCommands has INCREX, which increments a number within bounds and sets its TTL.
+var incrExCommands = []Command{
+	{
+		Name: "INCREX", Arity: -2, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Access | Update), Do: incrEx,
+		Group: "string", Since: "8.8.0", Summary: "Increments the number in a string within optional bounds, and optionally sets its TTL.",
+		Syntax: "key [condition{NX|XX}] [increment{BYFLOAT float:double|BYINT integer:integer}] [SATURATE] [LBOUND lowerbound] [UBOUND upperbound] " +
+			"[expiration{EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|PERSIST}] [ENX]",
+		Complexity: "O(1)",
+	},
+}
+
+// incrExOptions are the options of INCREX. Their values are not parsed yet; nil means that the option is absent.
 type incrExOptions struct {
 	byInt, byFloat   []byte
 	lower, upper     []byte
@@ -17,20 +28,21 @@ type incrExOptions struct {
 	expiry           []byte
 	unit             expiryUnit
 	persist          bool
-	onlyUntimed      bool // ENX
+	onlyWithoutTTL   bool // ENX: set the TTL only if the key has none
 	onlyNew, onlyOld bool // NX, XX
 }
 
-// parseIncrEx reads what follows INCREX's key; ok is false where the syntax is wrong. Unlike SET's, no option may be repeated.
+// parseIncrEx parses the arguments of INCREX after the key, and returns false on a syntax error. Unlike SET, INCREX
+// rejects repeated options.
 func parseIncrEx(args [][]byte) (o incrExOptions, ok bool) {
 	for len(args) > 0 {
 		word := args[0]
 		switch {
 		case isWord(word, "SATURATE") && !o.saturate:
 			o.saturate = true
-		case isWord(word, "ENX") && !o.onlyUntimed && !o.persist:
-			o.onlyUntimed = true
-		case isWord(word, "PERSIST") && !o.persist && !o.onlyUntimed && o.expiry == nil:
+		case isWord(word, "ENX") && !o.onlyWithoutTTL && !o.persist:
+			o.onlyWithoutTTL = true
+		case isWord(word, "PERSIST") && !o.persist && !o.onlyWithoutTTL && o.expiry == nil:
 			o.persist = true
 		case isWord(word, "NX") && !o.onlyNew && !o.onlyOld:
 			o.onlyNew = true
@@ -47,7 +59,8 @@ func parseIncrEx(args [][]byte) (o incrExOptions, ok bool) {
 	return o, true
 }
 
-// parseValue reads an option that has a value.
+// parseValue stores an option that takes a value. It returns false if the option is unknown, repeated or conflicts with
+// another.
 func (o *incrExOptions) parseValue(word, arg []byte) bool {
 	var to *[]byte
 	switch {
@@ -60,7 +73,7 @@ func (o *incrExOptions) parseValue(word, arg []byte) bool {
 	case isWord(word, "UBOUND"):
 		to = &o.upper
 	default:
-		unit, ok := expiryWord(word)
+		unit, ok := parseExpiryUnit(word)
 		if !ok || o.persist {
 			return false
 		}
@@ -73,33 +86,33 @@ func (o *incrExOptions) parseValue(word, arg []byte) bool {
 	return true
 }
 
-// sum is a counter before and after its increment, in one of two kinds of numbers.
-type sum struct {
-	stored, applied []byte // in digits
+// incrResult is the outcome of an integer or floating-point increment.
+type incrResult struct {
+	stored, applied []byte // the new value and, for floats, the increment actually applied, as text
 	integers        bool
-	value, by       int64 // the same, if they are integers
-	refused         bool  // out of bounds: the value is the old one
+	value, by       int64 // for integers, the new value and the increment actually applied
+	rejected        bool  // a bound or a condition prevented the increment, so the value is the old one
 }
 
-// incrEx is INCREX key [BYINT increment | BYFLOAT increment] [LBOUND lower] [UBOUND upper] [SATURATE] [EX seconds | PX milliseconds |
-// EXAT seconds | PXAT milliseconds | PERSIST] [ENX], with Valkey's [NX | XX].
+// incrEx implements INCREX key [BYINT increment | BYFLOAT increment] [LBOUND lower] [UBOUND upper] [SATURATE] [EX
+// seconds | PX milliseconds | EXAT seconds | PXAT milliseconds | PERSIST] [ENX], and Valkey's [NX | XX].
 func incrEx(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	o, ok := parseIncrEx(args[2:])
 	if !ok {
-		increment := incrExOptions{byInt: o.byInt, byFloat: o.byFloat} // Redis checks it before the later options
-		if _, wrong := increment.adder(); wrong != "" && tx.Level() >= redis8Checks {
-			w.Error(wrong)
+		increment := incrExOptions{byInt: o.byInt, byFloat: o.byFloat} // Redis validates the increment before later options
+		if _, errMsg := increment.adder(); errMsg != "" && tx.Level() >= levelRedis8Checks {
+			w.Error(errMsg)
 			return
 		}
 		w.Error(reply.Syntax)
 		return
 	}
-	add, wrong := o.adder()
-	if wrong == "" && o.onlyUntimed && o.expiry == nil {
-		wrong = "ERR ENX flag requires an expiration"
+	add, errMsg := o.adder()
+	if errMsg == "" && o.onlyWithoutTTL && o.expiry == nil {
+		errMsg = "ERR ENX flag requires an expiration"
 	}
-	if wrong != "" {
-		w.Error(wrong)
+	if errMsg != "" {
+		w.Error(errMsg)
 		return
 	}
 	var expire int64
@@ -116,12 +129,12 @@ func incrEx(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if !found {
 		text = []byte{'0'}
 	}
-	s, wrong := add(text, o.onlyNew && found || o.onlyOld && !found)
-	if wrong != "" {
-		w.Error(wrong)
+	s, errMsg := add(text, o.onlyNew && found || o.onlyOld && !found)
+	if errMsg != "" {
+		w.Error(errMsg)
 		return
 	}
-	if !s.refused {
+	if !s.rejected {
 		o.store(tx, args[1], &s, old, expire)
 	}
 	w.Array(2)
@@ -134,9 +147,10 @@ func incrEx(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 }
 
-// store keeps the sum, with the time to live that the options say. One that is over removes the key.
-func (o *incrExOptions) store(tx *keyspace.Tx, key []byte, s *sum, old keyspace.Entry, expire int64) {
-	timed := o.expiry != nil && (!o.onlyUntimed || old.Expire == 0)
+// store stores the result with the TTL that the options select, and emits the events. An expiry in the past deletes the
+// key.
+func (o *incrExOptions) store(tx *keyspace.Tx, key []byte, s *incrResult, old keyspace.Entry, expire int64) {
+	timed := o.expiry != nil && (!o.onlyWithoutTTL || old.Expire == 0)
 	over := false
 	if timed {
 		expire, over = tx.Ends(expire)
@@ -167,9 +181,9 @@ func (o *incrExOptions) store(tx *keyspace.Tx, key []byte, s *sum, old keyspace.
 	}
 }
 
-// adder reads the increment and the bounds, and returns what adds the one to a text within the others. declined says that nothing
-// is to be added.
-func (o *incrExOptions) adder() (add func(text []byte, declined bool) (sum, string), wrong string) {
+// adder parses the increment and the bounds, and returns a function that applies them to the number in text. If
+// declined is set, because NX or XX failed, that function leaves the number unchanged.
+func (o *incrExOptions) adder() (add func(text []byte, declined bool) (incrResult, string), errMsg string) {
 	if o.byFloat != nil {
 		return o.floatAdder()
 	}
@@ -188,17 +202,17 @@ func (o *incrExOptions) adder() (add func(text []byte, declined bool) (sum, stri
 		}
 	}
 	if lower > upper {
-		return nil, boundsCrossed
+		return nil, errBoundsCrossed
 	}
-	return func(text []byte, declined bool) (s sum, wrong string) {
+	return func(text []byte, declined bool) (s incrResult, errMsg string) {
 		old, ok := value.ParseInt(text)
 		if !ok {
 			return s, reply.NotInteger
 		}
-		s = sum{integers: true, value: old}
+		s = incrResult{integers: true, value: old}
 		next, fits := value.AddInts(old, by)
 		within := fits && lower <= next && next <= upper
-		if s.refused = declined || !within && !o.saturate; s.refused {
+		if s.rejected = declined || !within && !o.saturate; s.rejected {
 			return s, ""
 		}
 		switch {
@@ -217,10 +231,10 @@ func (o *incrExOptions) adder() (add func(text []byte, declined bool) (sum, stri
 	}, ""
 }
 
-const boundsCrossed = "ERR LBOUND can't be greater than UBOUND"
+const errBoundsCrossed = "ERR LBOUND can't be greater than UBOUND"
 
-// floatAdder is adder for BYFLOAT.
-func (o *incrExOptions) floatAdder() (add func(text []byte, declined bool) (sum, string), wrong string) {
+// floatAdder implements adder for BYFLOAT.
+func (o *incrExOptions) floatAdder() (add func(text []byte, declined bool) (incrResult, string), errMsg string) {
 	by, ok := value.ParseLongDouble(o.byFloat)
 	if !ok {
 		return nil, "ERR Increment is not a valid float"
@@ -241,9 +255,9 @@ func (o *incrExOptions) floatAdder() (add func(text []byte, declined bool) (sum,
 		}
 	}
 	if lower.Cmp(upper) > 0 {
-		return nil, boundsCrossed
+		return nil, errBoundsCrossed
 	}
-	return func(text []byte, declined bool) (s sum, wrong string) {
+	return func(text []byte, declined bool) (s incrResult, errMsg string) {
 		old, ok := value.ParseLongDouble(text)
 		if !ok {
 			return s, reply.NotFloat
@@ -254,7 +268,7 @@ func (o *incrExOptions) floatAdder() (add func(text []byte, declined bool) (sum,
 		next, fits := old.Add(by)
 		within := fits && lower.Cmp(next) <= 0 && next.Cmp(upper) <= 0
 		if declined || !within && !o.saturate {
-			return sum{refused: true, stored: old.AppendHuman(nil), applied: []byte{'0'}}, ""
+			return incrResult{rejected: true, stored: old.AppendHuman(nil), applied: []byte{'0'}}, ""
 		}
 		switch {
 		case within:
@@ -267,6 +281,6 @@ func (o *incrExOptions) floatAdder() (add func(text []byte, declined bool) (sum,
 		if !ok {
 			return s, "ERR applied increment would be Infinity"
 		}
-		return sum{stored: next.AppendHuman(nil), applied: applied.AppendHuman(nil)}, ""
+		return incrResult{stored: next.AppendHuman(nil), applied: applied.AppendHuman(nil)}, ""
 	}, ""
 }

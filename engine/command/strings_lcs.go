@@ -8,16 +8,16 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// lcsOptions are LCS's options.
+// lcsOptions are the options of LCS.
 type lcsOptions struct {
-	ranges      bool // IDX
-	length      bool // LEN
-	withLengths bool // WITHMATCHLEN
-	least       int64
+	ranges      bool  // IDX
+	length      bool  // LEN
+	withLengths bool  // WITHMATCHLEN
+	minMatchLen int64 // MINMATCHLEN
 }
 
-// bytesPerCell is how many bytes are read in the time of one comparison, about.
-const bytesPerCell = 5
+// costPerLCSCell is the script cost of computing one cell of the LCS table.
+const costPerLCSCell = 5
 
 func lcs(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	a, aFound := tx.Get(tx.DB(), args[1])
@@ -34,10 +34,10 @@ func lcs(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Error("ERR If you want both the length and indexes, please just use IDX.")
 		return
 	}
-	if !joinForLCS(tx, args[1], args[2], &a, &b, w) {
+	if !loadLCSInputs(tx, args[1], args[2], &a, &b, w) {
 		return
 	}
-	tx.Strive(len(a.Value) * len(b.Value) * bytesPerCell)
+	tx.Strive(len(a.Value) * len(b.Value) * costPerLCSCell)
 	switch {
 	case o.length:
 		w.Int(int64(value.LCSLength(a.Value, b.Value)))
@@ -51,10 +51,11 @@ func lcs(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 // maxLCSString limits each string of LCS, in bytes, unless the other one is empty.
 const maxLCSString = 16 << 20
 
-// joinForLCS reads two strings into their entries, unless they are too long: then it answers the error and returns false.
-func joinForLCS(tx *keyspace.Tx, keyA, keyB []byte, a, b *keyspace.Entry, w reply.Writer) bool {
+// loadLCSInputs reads the whole strings at keyA and keyB into a.Value and b.Value. If they are too long, it writes the
+// error and returns false.
+func loadLCSInputs(tx *keyspace.Tx, keyA, keyB []byte, a, b *keyspace.Entry, w reply.Writer) bool {
 	length := func(key []byte, e *keyspace.Entry) int64 {
-		if e.Long() && !joinsForScript(tx) {
+		if e.Long() && !mustLoadWhole(tx) {
 			return int64(tx.LongString(tx.DB(), key).Len())
 		}
 		e.Value = tx.Whole(tx.DB(), key, *e)
@@ -62,10 +63,10 @@ func joinForLCS(tx *keyspace.Tx, keyA, keyB []byte, a, b *keyspace.Entry, w repl
 	}
 	n, m := length(keyA, a), length(keyB, b)
 	switch {
-	case (n+1)*(m+1)*4 > MaxString: // Redis's table has four bytes for each cell; ours is far smaller, but the limit bounds the time as well
+	case (n+1)*(m+1)*4 > MaxString: // Redis's limit, for a table of four bytes per cell; here it bounds the time
 		w.Error("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len")
 		return false
-	case joinsForScript(tx):
+	case mustLoadWhole(tx):
 	case n == 0 || m == 0:
 		a.Value, b.Value = nil, nil
 	case max(n, m) > maxLCSString:
@@ -77,6 +78,7 @@ func joinForLCS(tx *keyspace.Tx, keyA, keyB []byte, a, b *keyspace.Entry, w repl
 	return true
 }
 
+// parseLCSOptions parses the arguments after the keys. On failure it writes the error and returns false.
 func parseLCSOptions(args [][]byte, w reply.Writer) (o lcsOptions, ok bool) {
 	for ; len(args) > 0; args = args[1:] {
 		switch arg := args[0]; {
@@ -87,7 +89,7 @@ func parseLCSOptions(args [][]byte, w reply.Writer) (o lcsOptions, ok bool) {
 		case isWord(arg, "WITHMATCHLEN"):
 			o.withLengths = true
 		case isWord(arg, "MINMATCHLEN") && len(args) > 1:
-			if o.least, ok = intArg(w, args[1]); !ok {
+			if o.minMatchLen, ok = intArg(w, args[1]); !ok {
 				return o, false
 			}
 			args = args[1:]
@@ -99,11 +101,11 @@ func parseLCSOptions(args [][]byte, w reply.Writer) (o lcsOptions, ok bool) {
 	return o, true
 }
 
-// replyMatches answers with the ranges that the two strings have in common, the last one first, and the length.
+// replyMatches writes the reply of LCS IDX: the matching ranges, last one first, and the length of the subsequence.
 func replyMatches(l *value.LCS, o lcsOptions, w reply.Writer) {
 	var matches []value.Match
 	l.Matches(func(m value.Match) {
-		if int64(m.Len) >= o.least {
+		if int64(m.Len) >= o.minMatchLen {
 			matches = append(matches, m)
 		}
 	})
@@ -126,7 +128,7 @@ func replyMatches(l *value.LCS, o lcsOptions, w reply.Writer) {
 	w.Int(int64(l.Length()))
 }
 
-// replyRange answers with the first and the last place of a run.
+// replyRange writes the first and last offset of a match.
 func replyRange(from, length int, w reply.Writer) {
 	w.Array(2)
 	w.Int(int64(from))

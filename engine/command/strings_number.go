@@ -9,10 +9,10 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// The errors about sums that cannot be held.
+// Errors for an increment whose result cannot be represented.
 const (
-	sumOverflows = "ERR increment or decrement would overflow"
-	sumNotFinite = "ERR increment would produce NaN or Infinity"
+	errIncrOverflow  = "ERR increment or decrement would overflow"
+	errIncrNotFinite = "ERR increment would produce NaN or Infinity"
 )
 
 func incr(tx *keyspace.Tx, args [][]byte, w reply.Writer) { addInteger(tx, args[1], 1, w) }
@@ -37,7 +37,8 @@ func decrBy(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	addInteger(tx, args[1], -n, w)
 }
 
-// addInteger adds to the integer under key (none counts as 0), which keeps its time to live.
+// addInteger adds by to the integer at key and replies with the result. A missing key counts as 0. The key keeps its
+// TTL.
 func addInteger(tx *keyspace.Tx, key []byte, by int64, w reply.Writer) {
 	e, found, ok := lookupShortString(tx, key, w)
 	if !ok {
@@ -50,7 +51,7 @@ func addInteger(tx *keyspace.Tx, key []byte, by int64, w reply.Writer) {
 		}
 	}
 	if n, ok = value.AddInts(n, by); !ok {
-		w.Error(sumOverflows)
+		w.Error(errIncrOverflow)
 		return
 	}
 	var digits [value.MaxIntDigits]byte
@@ -60,7 +61,7 @@ func addInteger(tx *keyspace.Tx, key []byte, by int64, w reply.Writer) {
 	w.Int(n)
 }
 
-// incrByFloat calculates as x87 does and keeps the time to live.
+// incrByFloat implements INCRBYFLOAT in x87 80-bit arithmetic, like Redis. The key keeps its TTL.
 func incrByFloat(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	e, found, ok := lookupShortString(tx, args[1], w)
 	if !ok {
@@ -82,7 +83,7 @@ func incrByFloat(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 	sum, ok := n.Add(by)
 	if !ok {
-		w.Error(sumNotFinite)
+		w.Error(errIncrNotFinite)
 		return
 	}
 	text = sum.AppendHuman(nil)

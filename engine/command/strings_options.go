@@ -1,24 +1,25 @@
 package command
 
-// setOptions are the options of SET and GETEX. They stay as they were written: what they mean depends on the clock.
+// setOptions are the options of SET, GETEX and MSETEX. The expiration is left unparsed, because its meaning depends on
+// the clock.
 type setOptions struct {
-	onlyNew, onlyOld bool      // NX, XX
-	when             condition // IFEQ, IFNE, IFDEQ, IFDNE
+	onlyNew, onlyOld bool           // NX, XX
+	condition        valueCondition // IFEQ, IFNE, IFDEQ, IFDNE
 	get              bool
 	keepTTL          bool
 	persist          bool
-	expiry           []byte // the argument of EX, PX, EXAT or PXAT; nil: none of them
+	expiry           []byte // the argument of EX, PX, EXAT or PXAT; nil if absent
 	unit             expiryUnit
 }
 
-// parseSetOptions reads what follows SET's key and value; ok is false where the syntax is wrong.
+// parseSetOptions parses the arguments of SET after the value, and returns false on a syntax error.
 func parseSetOptions(args [][]byte) (o setOptions, ok bool) {
 	for len(args) > 0 {
 		arg := args[0]
 		switch {
-		case isWord(arg, "NX") && !o.onlyOld && !o.when.asked():
+		case isWord(arg, "NX") && !o.onlyOld && !o.condition.isSet():
 			o.onlyNew = true
-		case isWord(arg, "XX") && !o.onlyNew && !o.when.asked():
+		case isWord(arg, "XX") && !o.onlyNew && !o.condition.isSet():
 			o.onlyOld = true
 		case isWord(arg, "GET"):
 			o.get = true
@@ -35,18 +36,18 @@ func parseSetOptions(args [][]byte) (o setOptions, ok bool) {
 	return o, true
 }
 
-// parseCondition reads a condition on the value with its argument. Another condition must not stand before it, but the same word
-// may, and the last one counts.
+// parseCondition parses a valueCondition at the start of args. It returns false if there is none, or if it conflicts
+// with an earlier condition. The same keyword may be repeated, and the last one counts.
 func (o *setOptions) parseCondition(args [][]byte) bool {
 	word := conditionWord(args[0])
-	if word == "" || len(args) < 2 || o.onlyNew || o.onlyOld || o.when.asked() && o.when.word != word {
+	if word == "" || len(args) < 2 || o.onlyNew || o.onlyOld || o.condition.isSet() && o.condition.word != word {
 		return false
 	}
-	o.when = condition{word, args[1]}
+	o.condition = valueCondition{word, args[1]}
 	return true
 }
 
-// parseGetExOptions reads what follows GETEX's key; ok is false where the syntax is wrong.
+// parseGetExOptions parses the arguments of GETEX after the key, and returns false on a syntax error.
 func parseGetExOptions(args [][]byte) (o setOptions, ok bool) {
 	for len(args) > 0 {
 		if isWord(args[0], "PERSIST") && o.expiry == nil {
@@ -62,10 +63,10 @@ func parseGetExOptions(args [][]byte) (o setOptions, ok bool) {
 	return o, true
 }
 
-// parseExpiry reads one of EX, PX, EXAT and PXAT with its argument. Another word for the time to live must not stand
-// before it, but the same word may, and the last one counts.
+// parseExpiry parses EX, PX, EXAT or PXAT and its argument at the start of args. It returns false if there is none, or
+// if it conflicts with an earlier TTL option. The same keyword may be repeated, and the last one counts.
 func (o *setOptions) parseExpiry(args [][]byte) bool {
-	unit, ok := expiryWord(args[0])
+	unit, ok := parseExpiryUnit(args[0])
 	if !ok || len(args) < 2 || o.keepTTL || o.persist || o.expiry != nil && o.unit != unit {
 		return false
 	}
@@ -73,8 +74,8 @@ func (o *setOptions) parseExpiry(args [][]byte) bool {
 	return true
 }
 
-// expiryWord says how the time to live is written that follows EX, PX, EXAT or PXAT; ok is false for other words.
-func expiryWord(word []byte) (unit expiryUnit, ok bool) {
+// parseExpiryUnit returns the unit for EX, PX, EXAT or PXAT. ok is false for any other word.
+func parseExpiryUnit(word []byte) (unit expiryUnit, ok bool) {
 	switch {
 	case isWord(word, "EX"):
 		return expiryUnit{seconds: true}, true

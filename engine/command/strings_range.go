@@ -7,8 +7,9 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// fits says whether a string may have part at an offset; if it would be too long, the error has been answered.
-func fits(w reply.Writer, offset int64, part []byte) bool {
+// checkStringLength reports whether writing part at offset keeps a string within MaxString. Otherwise it writes the
+// error.
+func checkStringLength(w reply.Writer, offset int64, part []byte) bool {
 	end, ok := value.AddInts(offset, int64(len(part)))
 	if !ok || end > MaxString {
 		w.Error("ERR string exceeds maximum allowed size (proto-max-bulk-len)")
@@ -17,8 +18,8 @@ func fits(w reply.Writer, offset int64, part []byte) bool {
 	return true
 }
 
-// clampRange turns the first and last of n elements as a client gives them, negative numbers counting from the end,
-// into numbers of elements that exist; ok is false where there are none.
+// clampRange resolves an inclusive range, in which negative indexes count from the end, and clamps it to n elements. ok
+// is false if the result is empty.
 func clampRange(first, last, n int64) (_, _ int64, ok bool) {
 	if first < 0 {
 		first = max(first+n, 0)
@@ -30,9 +31,9 @@ func clampRange(first, last, n int64) (_, _ int64, ok bool) {
 	return first, last, first <= last
 }
 
-// backwards says of a range counted from the end that it is empty. Clamping would make it the first element if it lay
-// before the start.
-func backwards(first, last int64) bool { return first < 0 && last < 0 && first > last }
+// isInvertedRange reports whether both indexes are negative and first is after last. Such a range is empty, but
+// clampRange would turn it into the first element if it lay before the start.
+func isInvertedRange(first, last int64) bool { return first < 0 && last < 0 && first > last }
 
 func strLen(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	e, size, found := tx.GetSize(tx.DB(), args[1])
@@ -55,11 +56,11 @@ func getRange(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if !ok {
 		return
 	}
-	t, ok := lookupText(tx, args[1], w)
+	t, ok := lookupStringView(tx, args[1], w)
 	if !ok {
 		return
 	}
-	if backwards(first, last) {
+	if isInvertedRange(first, last) {
 		w.BulkString("")
 		return
 	}
@@ -68,7 +69,7 @@ func getRange(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.BulkString("")
 		return
 	}
-	if t.long != nil && last-first >= collection.LargeString && takesPieces(w) {
+	if t.long != nil && last-first >= collection.LargeString && canStream(w) {
 		replyPieces(tx, t.long, int(first), int(last+1), w)
 		return
 	}
@@ -84,7 +85,7 @@ func setRange(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Error("ERR offset is out of range")
 		return
 	}
-	t, ok := lookupText(tx, args[1], w)
+	t, ok := lookupStringView(tx, args[1], w)
 	if !ok {
 		return
 	}
@@ -92,7 +93,7 @@ func setRange(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Int(int64(t.size()))
 		return
 	}
-	if !fits(w, offset, args[3]) {
+	if !checkStringLength(w, offset, args[3]) {
 		return
 	}
 	t.write(int(offset), args[3])
@@ -100,7 +101,7 @@ func setRange(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 }
 
 func appendString(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	t, ok := lookupText(tx, args[1], w)
+	t, ok := lookupStringView(tx, args[1], w)
 	if !ok {
 		return
 	}
@@ -109,11 +110,11 @@ func appendString(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Int(int64(len(args[2])))
 		return
 	}
-	if !fits(w, int64(t.size()), args[2]) {
+	if !checkStringLength(w, int64(t.size()), args[2]) {
 		return
 	}
 	if t.write(t.size(), args[2]); len(args[2]) == 0 {
-		tx.Touched(tx.DB(), args[1]) // it counts as a change
+		tx.Touched(tx.DB(), args[1]) // appending nothing still counts as a modification
 	}
 	w.Int(int64(t.size()))
 }

@@ -10,42 +10,42 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// The commands of strings_later.go, and SET with a condition on the value, rewritten for a Redis 7.0 that receives an export of the
-// log. Whether a condition is met depends on the state, which the log does not tell, so a script asks the same there. Times to live
-// become absolute. now is the clock of the entry, Unix milliseconds.
+// This file rewrites the string and cache commands that Redis 7.0 lacks, and SET with a condition on the value, for a
+// Redis that receives an export of the log. The log does not record whether a condition was met, so a script evaluates
+// it again on the receiver. TTLs become absolute times. now is always the time of the log entry, in Unix milliseconds.
 
-// OnlyNewer is the script around a command that Redis 7.0 cannot do at all, as it cannot calculate digests. The script fails there, and
-// does not spoil a transaction as an unknown command would.
+// OnlyNewer is a script that wraps a command which Redis 7.0 cannot emulate, such as one that compares digests. On such
+// a server the script fails, but unlike an unknown command it does not abort the enclosing transaction.
 const OnlyNewer = "redis.call(ARGV[1],KEYS[1],unpack(ARGV,2))"
 
-// The scripts of conditions on the value. ARGV is the value, and what SET has after its key.
+// Scripts for IFEQ and IFNE. ARGV is the value to compare with, followed by the arguments of SET after the key.
 const (
-	setIfEqual     = "if redis.call('GET',KEYS[1])==ARGV[1] then redis.call('SET',KEYS[1],unpack(ARGV,2)) end"
-	setIfDifferent = "if redis.call('GET',KEYS[1])~=ARGV[1] then redis.call('SET',KEYS[1],unpack(ARGV,2)) end"
-	delIfEqual     = "if redis.call('GET',KEYS[1])==ARGV[1] then redis.call('DEL',KEYS[1]) end"
-	delIfDifferent = "if redis.call('GET',KEYS[1])~=ARGV[1] then redis.call('DEL',KEYS[1]) end"
+	setIfEqualScript     = "if redis.call('GET',KEYS[1])==ARGV[1] then redis.call('SET',KEYS[1],unpack(ARGV,2)) end"
+	setIfDifferentScript = "if redis.call('GET',KEYS[1])~=ARGV[1] then redis.call('SET',KEYS[1],unpack(ARGV,2)) end"
+	delIfEqualScript     = "if redis.call('GET',KEYS[1])==ARGV[1] then redis.call('DEL',KEYS[1]) end"
+	delIfDifferentScript = "if redis.call('GET',KEYS[1])~=ARGV[1] then redis.call('DEL',KEYS[1]) end"
 )
 
-// setAllIf stores KEYS if none of them exists, or all. ARGV is 1 or 0, what EXISTS must not say of any; the values; and what SET has
-// after them.
-const setAllIf = `for i=1,#KEYS do
+// mSetExScript sets all KEYS if none or all of them exist. ARGV is the result of EXISTS (1 or 0) that cancels the
+// write, then the values, then the options of SET.
+const mSetExScript = `for i=1,#KEYS do
 	if redis.call('EXISTS',KEYS[i])==tonumber(ARGV[1]) then return end
 end
 for i=1,#KEYS do
 	redis.call('SET',KEYS[i],ARGV[i+1],unpack(ARGV,#KEYS+2))
 end`
 
-// incrIf is INCREX. ARGV is:
+// incrExScript emulates INCREX. ARGV is:
 //
-//	add, by          the command that adds, and the increment
-//	there            what EXISTS has to say, if anything
-//	least, greatest  the numbers that may be added to without leaving the bounds, if there are any
-//	lower, upper     the bounds, if a sum beyond them is to stay at them
-//	lowest, highest  the numbers from which it gets there by less than 2^63
-//	...              the command that changes the time to live, if any
+//	add, by          the increment command and its operand
+//	there            the required result of EXISTS, or empty
+//	least, greatest  the range of old values for which the result stays within the bounds, or empty
+//	lower, upper     the bounds if SATURATE is set, or empty
+//	lowest, highest  the range of old values from which saturating changes the value by less than 2^63
+//	...              the command that changes the TTL, if any
 //
-// The numbers are compared as texts, since Lua's have 53 bits only.
-const incrIf = `local key,add,by,there,least,greatest,lower,upper,lowest,highest=KEYS[1],unpack(ARGV)
+// Numbers are compared as text, because Lua's numbers have only 53 bits of precision.
+const incrExScript = `local key,add,by,there,least,greatest,lower,upper,lowest,highest=KEYS[1],unpack(ARGV)
 local function above(a,b)
 	local negative=a:sub(1,1)=='-'
 	if negative~=(b:sub(1,1)=='-') then return not negative end
@@ -60,83 +60,88 @@ redis.call(add,key,bound and 0 or by)
 if bound then redis.call('SET',key,bound,'KEEPTTL') end
 if ARGV[10] then redis.call(ARGV[10],key,unpack(ARGV,11)) end`
 
-// ForRedis7 rewrites a command that Redis 7.0 lacks, and says whether it is one. A command that was refused gives none.
+// ForRedis7 rewrites a logged command that Redis 7.0 lacks as commands that it has. lacks is false if no rewriting is
+// needed. commands is empty if the call was invalid or has no effect on Redis.
 func ForRedis7(args [][]byte, now int64) (commands [][][]byte, lacks bool) {
-	row := Lookup(args[0])
-	if row == nil || !row.ArityOK(len(args)) {
+	cmd := Lookup(args[0])
+	if cmd == nil || !cmd.ArityOK(len(args)) {
 		return nil, false
 	}
-	switch row.Name {
-	case internal + "SET":
+	switch cmd.Name {
+	case internalPrefix + "SET":
 		return setForRedis7(args, now), true
 	case "DELEX":
 		return delExForRedis7(args), true
 	case "DELIFEQ":
-		return one(script7(delIfEqual, args[1:2], args[2])), true
+		return singleCommand(evalArgs(delIfEqualScript, args[1:2], args[2])), true
 	case "MSETEX":
 		return mSetExForRedis7(args, now), true
 	case "INCREX":
 		return incrExForRedis7(args, now), true
-	case "CACHE.FILL", fillRow.Name:
+	case "CACHE.FILL", fillCommand.Name:
 		return fillForRedis7(args, now), true
 	case "CACHE.LOCK":
 		return lockForRedis7(args, now), true
-	case "CACHE.LIMIT", "CL.THROTTLE": // no other server knows what their keys hold
+	case "CACHE.LIMIT", "CL.THROTTLE": // other servers cannot use the counters in these keys
 		return nil, true
 	case "IMPORT.SET":
 		return nil, true
 	}
-	return hashForRedis7(row.Name, args, now)
+	return hashForRedis7(cmd.Name, args, now)
 }
 
-func one(command [][]byte) [][][]byte { return [][][]byte{command} }
+// singleCommand returns a list that contains only command.
+func singleCommand(command [][]byte) [][][]byte { return [][][]byte{command} }
 
-// wordsOf is a known word and others.
-func wordsOf(known string, others ...[]byte) [][]byte {
-	return append([][]byte{[]byte(known)}, others...)
+// makeArgs returns the argument list of first followed by others.
+func makeArgs(first string, others ...[]byte) [][]byte {
+	return append([][]byte{[]byte(first)}, others...)
 }
 
-// script7 is EVAL with the given keys and arguments.
-func script7(source string, keys [][]byte, args ...[]byte) [][]byte {
-	command := wordsOf("EVAL", []byte(source), strconv.AppendInt(nil, int64(len(keys)), 10))
+// evalArgs returns an EVAL command with the given script, keys and arguments.
+func evalArgs(source string, keys [][]byte, args ...[]byte) [][]byte {
+	command := makeArgs("EVAL", []byte(source), strconv.AppendInt(nil, int64(len(keys)), 10))
 	return append(append(command, keys...), args...)
 }
 
-// absolute is the time to live among the options in SET's words; ok is false where it was refused.
-func (o *setOptions) absolute(now int64) (option [][]byte, ok bool) {
+// absoluteExpiryArgs returns the TTL option as arguments of SET: KEEPTTL, PXAT with a timestamp, or nothing. ok is
+// false if the TTL is invalid.
+func (o *setOptions) absoluteExpiryArgs(now int64) (option [][]byte, ok bool) {
 	switch {
 	case o.keepTTL:
-		return wordsOf("KEEPTTL"), true
+		return makeArgs("KEEPTTL"), true
 	case o.expiry == nil:
 		return nil, true
 	}
 	at, ok := expiryArg(reply.Discard, o.expiry, o.unit, now, "")
-	return wordsOf("PXAT", strconv.AppendInt(nil, at, 10)), ok
+	return makeArgs("PXAT", strconv.AppendInt(nil, at, 10)), ok
 }
 
+// setForRedis7 rewrites a SET with a condition on the value as a script.
 func setForRedis7(args [][]byte, now int64) [][][]byte {
 	o, ok := parseSetOptions(args[3:])
 	if !ok {
 		return nil
 	}
-	timed, ok := o.absolute(now)
+	timed, ok := o.absoluteExpiryArgs(now)
 	if !ok {
 		return nil
 	}
-	key, rest := args[1:2], append([][]byte{o.when.with, args[2]}, timed...)
-	switch o.when.word {
+	key, rest := args[1:2], append([][]byte{o.condition.operand, args[2]}, timed...)
+	switch o.condition.word {
 	case "IFEQ":
-		return one(script7(setIfEqual, key, rest...))
+		return singleCommand(evalArgs(setIfEqualScript, key, rest...))
 	case "IFNE":
-		return one(script7(setIfDifferent, key, rest...))
+		return singleCommand(evalArgs(setIfDifferentScript, key, rest...))
 	}
-	rest = append(wordsOf("SET", args[2], []byte(o.when.word), o.when.with), timed...)
-	return one(script7(OnlyNewer, key, rest...))
+	rest = append(makeArgs("SET", args[2], []byte(o.condition.word), o.condition.operand), timed...)
+	return singleCommand(evalArgs(OnlyNewer, key, rest...))
 }
 
+// delExForRedis7 rewrites DELEX as DEL or, if it has a condition, as a script.
 func delExForRedis7(args [][]byte) [][][]byte {
 	if len(args) == 2 {
-		return one(wordsOf("DEL", args[1]))
+		return singleCommand(makeArgs("DEL", args[1]))
 	}
 	if len(args) != 4 {
 		return nil
@@ -145,18 +150,19 @@ func delExForRedis7(args [][]byte) [][][]byte {
 	case "":
 		return nil
 	case "IFEQ":
-		return one(script7(delIfEqual, args[1:2], args[3]))
+		return singleCommand(evalArgs(delIfEqualScript, args[1:2], args[3]))
 	case "IFNE":
-		return one(script7(delIfDifferent, args[1:2], args[3]))
+		return singleCommand(evalArgs(delIfDifferentScript, args[1:2], args[3]))
 	}
-	return one(script7(OnlyNewer, args[1:2], wordsOf("DELEX", args[2:]...)...))
+	return singleCommand(evalArgs(OnlyNewer, args[1:2], makeArgs("DELEX", args[2:]...)...))
 }
 
+// mSetExForRedis7 rewrites MSETEX as MSET, as one SET per key or, if it has NX or XX, as a script.
 func mSetExForRedis7(args [][]byte, now int64) (commands [][][]byte) {
-	pairs, o, wrong := parseMSetEx(args)
-	timed, ok := o.absolute(now)
+	pairs, o, errMsg := parseMSetEx(args)
+	timed, ok := o.absoluteExpiryArgs(now)
 	switch {
-	case wrong != "" || !ok:
+	case errMsg != "" || !ok:
 		return nil
 	case o.onlyNew || o.onlyOld:
 		var keys, rest [][]byte
@@ -167,66 +173,67 @@ func mSetExForRedis7(args [][]byte, now int64) (commands [][][]byte) {
 		if o.onlyNew {
 			unwanted = "1"
 		}
-		return one(script7(setAllIf, keys, append(wordsOf(unwanted, rest...), timed...)...))
+		return singleCommand(evalArgs(mSetExScript, keys, append(makeArgs(unwanted, rest...), timed...)...))
 	case timed == nil:
-		return one(wordsOf("MSET", pairs...))
+		return singleCommand(makeArgs("MSET", pairs...))
 	}
 	for i := 0; i < len(pairs); i += 2 {
-		commands = append(commands, append(wordsOf("SET", pairs[i], pairs[i+1]), timed...))
+		commands = append(commands, append(makeArgs("SET", pairs[i], pairs[i+1]), timed...))
 	}
 	return commands
 }
 
+// incrExForRedis7 rewrites INCREX as a plain increment if possible, and otherwise as a script.
 func incrExForRedis7(args [][]byte, now int64) [][][]byte {
 	o, ok := parseIncrEx(args[2:])
 	if !ok {
 		return nil
 	}
-	if _, wrong := o.adder(); wrong != "" || o.onlyUntimed && o.expiry == nil {
+	if _, errMsg := o.adder(); errMsg != "" || o.onlyWithoutTTL && o.expiry == nil {
 		return nil
 	}
-	var timed [][]byte // the command, without its key
+	var timed [][]byte // the command that changes the TTL, without its key
 	if o.persist {
-		timed = wordsOf("PERSIST")
+		timed = makeArgs("PERSIST")
 	} else if o.expiry != nil {
 		at, ok := expiryArg(reply.Discard, o.expiry, o.unit, now, "")
 		if !ok {
 			return nil
 		}
-		timed = wordsOf("PEXPIREAT", strconv.AppendInt(nil, at, 10))
-		if o.onlyUntimed {
+		timed = makeArgs("PEXPIREAT", strconv.AppendInt(nil, at, 10))
+		if o.onlyWithoutTTL {
 			timed = append(timed, []byte("NX"))
 		}
 	}
 	bounded := o.lower != nil || o.upper != nil || o.saturate
 	if bounded && o.byFloat != nil {
-		return one(script7(OnlyNewer, args[1:2], wordsOf("INCREX", o.withAbsolute(args[2:], timed)...)...))
+		return singleCommand(evalArgs(OnlyNewer, args[1:2], makeArgs("INCREX", o.withAbsoluteExpiry(args[2:], timed)...)...))
 	}
-	add, by, there := "INCRBY", o.byInt, ""
+	add, by, exists := "INCRBY", o.byInt, ""
 	if o.byFloat != nil {
 		add, by = "INCRBYFLOAT", o.byFloat
 	} else if by == nil {
 		by = []byte("1")
 	}
 	if !bounded && timed == nil && !o.onlyNew && !o.onlyOld {
-		return one(wordsOf(add, args[1], by))
+		return singleCommand(makeArgs(add, args[1], by))
 	}
 	if o.onlyNew {
-		there = "0"
+		exists = "0"
 	} else if o.onlyOld {
-		there = "1"
+		exists = "1"
 	}
-	rest := append(wordsOf(add, by, []byte(there)), o.limits(bounded, by)...)
-	return one(script7(incrIf, args[1:2], append(rest, timed...)...))
+	rest := append(makeArgs(add, by, []byte(exists)), o.boundsArgs(bounded, by)...)
+	return singleCommand(evalArgs(incrExScript, args[1:2], append(rest, timed...)...))
 }
 
-// limits are the arguments of incrIf about bounds.
-func (o *incrExOptions) limits(bounded bool, increment []byte) [][]byte {
+// boundsArgs returns the six arguments of incrExScript from least to highest.
+func (o *incrExOptions) boundsArgs(bounded bool, increment []byte) [][]byte {
 	limits := make([][]byte, 6)
 	if !bounded {
 		return limits
 	}
-	by, _ := value.ParseInt(increment) // adder has read them
+	by, _ := value.ParseInt(increment) // validated by adder
 	difference := func(a, b int64) []byte { return new(big.Int).Sub(big.NewInt(a), big.NewInt(b)).Append(nil, 10) }
 	for i, x := range []struct {
 		arg             []byte
@@ -244,10 +251,11 @@ func (o *incrExOptions) limits(bounded bool, increment []byte) [][]byte {
 	return limits
 }
 
-// withAbsolute is INCREX's options with the time to live of a PEXPIREAT.
-func (o *incrExOptions) withAbsolute(options, timed [][]byte) (out [][]byte) {
+// withAbsoluteExpiry returns the options of INCREX with the expiration replaced by PXAT. timed is the PEXPIREAT command
+// that has the timestamp.
+func (o *incrExOptions) withAbsoluteExpiry(options, timed [][]byte) (out [][]byte) {
 	for i := 0; i < len(options); i++ {
-		if _, ok := expiryWord(options[i]); ok {
+		if _, ok := parseExpiryUnit(options[i]); ok {
 			out = append(out, []byte("PXAT"), timed[1])
 			i++
 			continue
@@ -257,42 +265,45 @@ func (o *incrExOptions) withAbsolute(options, timed [][]byte) (out [][]byte) {
 	return out
 }
 
-// fillForRedis7 writes the stored value. Other servers have no place for the key's notes.
+// fillForRedis7 rewrites CACHE.FILL or LARDER.FILL as SET, or as DEL for an absent value. The key's note is dropped,
+// because other servers cannot store it.
 func fillForRedis7(args [][]byte, now int64) [][][]byte {
 	if len(args) < 4 {
 		return nil
 	}
-	f, wrong := parseFill(append([][]byte{args[0], args[1], {'0'}}, args[3:]...))
-	if wrong != "" || f.life == 0 || isWord(args[0], "CACHE.FILL") && string(args[2]) != "0" {
+	f, errMsg := parseFill(append([][]byte{args[0], args[1], {'0'}}, args[3:]...))
+	if errMsg != "" || f.ttl == 0 || isWord(args[0], "CACHE.FILL") && string(args[2]) != "0" {
 		return nil
 	}
-	command := wordsOf("SET", args[1], f.value)
+	command := makeArgs("SET", args[1], f.value)
 	switch {
-	case f.none:
-		command = wordsOf("DEL", args[1])
-	case f.life != forEver:
-		command = append(command, []byte("PXAT"), strconv.AppendInt(nil, now+f.life, 10))
+	case f.absent:
+		command = makeArgs("DEL", args[1])
+	case f.ttl != noTTL:
+		command = append(command, []byte("PXAT"), strconv.AppendInt(nil, now+f.ttl, 10))
 	}
 	if _, leased := LeaseOf(Lookup(args[0]), args); leased {
 		seen := binary.LittleEndian.Uint64(args[2][leaseSeen:])
-		return one(script7(fillIf, args[1:2], append([][]byte{strconv.AppendUint(nil, seen, 10)}, command...)...))
+		return singleCommand(evalArgs(fillScript, args[1:2], append([][]byte{strconv.AppendUint(nil, seen, 10)}, command...)...))
 	}
-	return one(command)
+	return singleCommand(command)
 }
 
-// fillIf runs a command if its key is not there, or if its time is over when it was before. ARGV has that time, and the command.
-const fillIf = `local ends=redis.call('PEXPIRETIME',KEYS[1])
+// fillScript runs a command if the key is missing or still has the expiry seen when the lease was granted. ARGV is that
+// expiry, followed by the command.
+const fillScript = `local ends=redis.call('PEXPIRETIME',KEYS[1])
 if ends==-2 or ends==tonumber(ARGV[1]) then redis.call(unpack(ARGV,2)) end`
 
-// lockIf does what CACHE.LOCK does to its key: ARGV has the owner and the lock's end.
-const lockIf = `local owner=redis.call('GET',KEYS[1])
+// lockScript applies CACHE.LOCK to its key. ARGV is the owner and the lock's expiry.
+const lockScript = `local owner=redis.call('GET',KEYS[1])
 if not owner then redis.call('SET',KEYS[1],ARGV[1],'PXAT',ARGV[2])
 elseif owner==ARGV[1] then redis.call('PEXPIREAT',KEYS[1],ARGV[2]) end`
 
+// lockForRedis7 rewrites CACHE.LOCK as a call of lockScript. It returns nil for a query or an invalid call.
 func lockForRedis7(args [][]byte, now int64) [][][]byte {
-	until, ok := lockFor(args, now, reply.Discard)
-	if _, waits := lockWait(args, reply.Discard); !ok || !waits || until == 0 {
+	until, ok := lockExpiryArg(args, now, reply.Discard)
+	if _, waits := lockWaitArg(args, reply.Discard); !ok || !waits || until == 0 {
 		return nil
 	}
-	return one(script7(lockIf, args[1:2], args[2], strconv.AppendInt(nil, until, 10)))
+	return singleCommand(evalArgs(lockScript, args[1:2], args[2], strconv.AppendInt(nil, until, 10)))
 }

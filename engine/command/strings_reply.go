@@ -7,17 +7,19 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// A string that is stored in pieces goes to a client piece by piece. A script needs the string joined, and is charged for that.
+// A long string, which is stored in pieces, is streamed to a client piece by piece. A script needs the whole string in
+// one buffer, and is charged for that.
 
-// takesPieces reports whether long strings are written to w without being joined.
-func takesPieces(w reply.Writer) bool {
+// canStream reports whether w accepts a long string piece by piece.
+func canStream(w reply.Writer) bool {
 	_, ok := w.(reply.Spooler)
 	return ok || w == reply.Discard
 }
 
-// lookupToReply is lookupString for a command that only passes the value to replyValue.
-func lookupToReply(tx *keyspace.Tx, key []byte, w reply.Writer) (e keyspace.Entry, found, ok bool) {
-	if !takesPieces(w) {
+// lookupForReply is like lookupString, for a command that only passes the value to replyValue. It does not load a long
+// string that can be streamed to w.
+func lookupForReply(tx *keyspace.Tx, key []byte, w reply.Writer) (e keyspace.Entry, found, ok bool) {
+	if !canStream(w) {
 		return lookupString(tx, key, w)
 	}
 	if e, found = tx.Get(tx.DB(), key); found && e.Kind != value.String {
@@ -27,21 +29,21 @@ func lookupToReply(tx *keyspace.Tx, key []byte, w reply.Writer) (e keyspace.Entr
 	return e, found, true
 }
 
-// replyValue writes the string that lookupToReply has found.
+// replyValue writes the string in an entry that lookupForReply returned.
 func replyValue(tx *keyspace.Tx, key []byte, e keyspace.Entry, w reply.Writer) {
-	if e.Long() && takesPieces(w) {
+	if e.Long() && canStream(w) {
 		replyEntryString(tx, key, e, w)
 		return
 	}
 	w.Bulk(e.Value)
 }
 
-// replyEntryString writes the string that tx.Get has returned.
+// replyEntryString writes the string in an entry that tx.Get returned.
 func replyEntryString(tx *keyspace.Tx, key []byte, e keyspace.Entry, w reply.Writer) {
 	switch {
 	case !e.Long():
 		w.Bulk(e.Value)
-	case takesPieces(w):
+	case canStream(w):
 		s := tx.LongString(tx.DB(), key)
 		replyPieces(tx, s, 0, s.Len(), w)
 	default:
@@ -49,7 +51,8 @@ func replyEntryString(tx *keyspace.Tx, key []byte, e keyspace.Entry, w reply.Wri
 	}
 }
 
-// replyPieces writes the bytes from <= i < to of a long string. An event loop leaves that to a worker.
+// replyPieces streams the byte range [from, to) of a long string. On an event loop or in a trial run it gives up
+// instead, so that a worker runs the command.
 func replyPieces(tx *keyspace.Tx, s *collection.String, from, to int, w reply.Writer) {
 	if mode := tx.Mode(); mode == keyspace.Reading || mode == keyspace.Trying {
 		tx.GiveUp()

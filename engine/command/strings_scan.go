@@ -9,18 +9,20 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// joinsForScript reports whether a long string has to be joined even though the command needs only parts of it. Scripts in entries below boundedValues
-// are charged for that, and the charge decides where they stop.
-func joinsForScript(tx *keyspace.Tx) bool { return tx.Level() < boundedValues && tx.Called() }
+// mustLoadWhole reports whether a long string must be loaded whole, although the command needs only parts of it. That
+// applies to scripts in entries below levelBoundedValues: they were charged for the whole string, and the charge
+// determines where they stop.
+func mustLoadWhole(tx *keyspace.Tx) bool { return tx.Level() < levelBoundedValues && tx.Called() }
 
-// textOf returns the string of an entry for a command that goes through a range of it. ok is false where the error has been answered.
-func textOf(tx *keyspace.Tx, key []byte, e keyspace.Entry, found bool, w reply.Writer) (t text, ok bool) {
-	t = text{tx: tx, kind: value.String, key: key, found: found}
+// viewOfEntry returns a view of the string in e, for a command that scans a range of it. If e has another type, it
+// writes the error and returns false.
+func viewOfEntry(tx *keyspace.Tx, key []byte, e keyspace.Entry, found bool, w reply.Writer) (t stringView, ok bool) {
+	t = stringView{tx: tx, kind: value.String, key: key, found: found}
 	switch {
 	case found && e.Kind != value.String:
 		w.Error(reply.WrongType)
 		return t, false
-	case e.Long() && !joinsForScript(tx):
+	case e.Long() && !mustLoadWhole(tx):
 		t.long = tx.LongString(tx.DB(), key)
 	default:
 		t.whole = tx.Whole(tx.DB(), key, e)
@@ -28,36 +30,37 @@ func textOf(tx *keyspace.Tx, key []byte, e keyspace.Entry, found bool, w reply.W
 	return t, true
 }
 
-// lookupToScan is lookupString for a command that goes through a range of the string.
-func lookupToScan(tx *keyspace.Tx, key []byte, w reply.Writer) (t text, ok bool) {
+// lookupForScan looks up key and calls viewOfEntry.
+func lookupForScan(tx *keyspace.Tx, key []byte, w reply.Writer) (t stringView, ok bool) {
 	e, found := tx.Get(tx.DB(), key)
-	return textOf(tx, key, e, found, w)
+	return viewOfEntry(tx, key, e, found, w)
 }
 
-// maxShortString is more than the length of any number, rate limiter or HyperLogLog.
+// maxShortString exceeds the length of any valid number, rate limiter or HyperLogLog.
 const maxShortString = 64 << 10
 
-// lookupShortString is lookupString for a command whose values are short. Of a long string it returns only the beginning, which is long enough to be invalid.
+// lookupShortString is like lookupString, for a command whose valid values are short. For a long string it returns only
+// a prefix, which is long enough to be rejected as invalid.
 func lookupShortString(tx *keyspace.Tx, key []byte, w reply.Writer) (e keyspace.Entry, found, ok bool) {
 	e, found = tx.Get(tx.DB(), key)
-	if e.Long() && e.Kind == value.String && tx.Level() >= boundedValues {
+	if e.Long() && e.Kind == value.String && tx.Level() >= levelBoundedValues {
 		s := tx.LongString(tx.DB(), key)
 		e.Value = s.AppendTo(nil, 0, min(s.Len(), maxShortString))
 		return e, true, true
 	}
-	return wholeString(tx, key, e, found, w)
+	return loadWholeString(tx, key, e, found, w)
 }
 
-// bitPart is a part of a string, and the range of bits in it that a command looks at.
+// bitPart is a contiguous part of a string, with the range of bits in it that a command examines.
 type bitPart struct {
 	bytes       []byte
-	first, last uint64 // within bytes
-	offset      uint64 // of bytes in the string, in bits
+	first, last uint64 // inclusive bit offsets within bytes
+	offset      uint64 // bit offset of bytes in the string
 }
 
-// bitParts returns the parts that have the bits from first to last.
-func (t *text) bitParts(first, last uint64) iter.Seq[bitPart] {
-	tx, whole, long := t.tx, t.whole, t.long // t stays on the stack
+// bitParts iterates over the parts that contain the bits from first to last, inclusive. It stops at a cold piece.
+func (t *stringView) bitParts(first, last uint64) iter.Seq[bitPart] {
+	tx, whole, long := t.tx, t.whole, t.long // copied so that t does not escape to the heap
 	return func(yield func(bitPart) bool) {
 		if long == nil {
 			yield(bitPart{whole, first, last, 0})
@@ -74,8 +77,8 @@ func (t *text) bitParts(first, last uint64) iter.Seq[bitPart] {
 	}
 }
 
-// countBits returns the number of ones among the bits from first to last.
-func (t *text) countBits(first, last uint64) int64 {
+// countBits returns the number of set bits from first to last, inclusive.
+func (t *stringView) countBits(first, last uint64) int64 {
 	if t.long == nil {
 		return value.CountBits(t.whole, first, last)
 	}
@@ -86,8 +89,8 @@ func (t *text) countBits(first, last uint64) int64 {
 	return n
 }
 
-// findBit returns the first bit from first to last that is one (on) or zero, or -1.
-func (t *text) findBit(on bool, first, last uint64) int64 {
+// findBit returns the offset of the first bit from first to last that is set (if on) or clear, or -1.
+func (t *stringView) findBit(on bool, first, last uint64) int64 {
 	if t.long == nil {
 		return value.FindBit(t.whole, on, first, last)
 	}
@@ -99,9 +102,9 @@ func (t *text) findBit(on bool, first, last uint64) int64 {
 	return -1
 }
 
-// piece returns the bytes from an offset on that is a multiple of collection.PieceSize, as far as one piece goes. Zeros at the end may be missing.
-// The caller has called size.
-func (t *text) piece(at int) []byte {
+// piece returns the piece at offset at, which must be a multiple of collection.PieceSize. Trailing zeros may be
+// omitted. The caller must have called size.
+func (t *stringView) piece(at int) []byte {
 	if t.long == nil {
 		return t.whole[min(at, len(t.whole)):min(at+collection.PieceSize, len(t.whole))]
 	}

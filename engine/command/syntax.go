@@ -6,44 +6,44 @@ import (
 	"strings"
 )
 
-// An Argument is a part of a command's syntax in the words of COMMAND DOCS.
+// An Argument is one element of a command's syntax, as COMMAND DOCS describes it.
 type Argument struct {
 	Name       string
 	Type       string // "key", "string", "integer", "double", "pattern", "unix-time", "pure-token", "oneof" or "block"
-	Token      string // the word that the client writes: before the value, or alone where Type is "pure-token"
-	HasToken   bool   // Token may be the empty word
-	KeySpec    int    // which of the row's key specifications finds it; -1: none
-	Since      string // the Redis version that introduced it, where it is newer than the command
-	Deprecated string // the version that advises against it
+	Token      string // the literal keyword: it precedes the value, or stands alone if Type is "pure-token"
+	HasToken   bool   // needed because Token may be the empty string
+	KeySpec    int    // index of the key specification that finds this argument, or -1
+	Since      string // the Redis version that introduced the argument, if later than the command
+	Deprecated string // the Redis version that deprecated the argument
 	Optional   bool
 	Multiple   bool       // may be repeated
-	EachToken  bool       // repeated together with its token
-	Parts      []Argument // of a "block" all, of a "oneof" the alternatives
+	EachToken  bool       // the token is repeated with each value
+	Parts      []Argument // the members of a "block", or the alternatives of a "oneof"
 }
 
-// ParseSyntax reads a row's Syntax, which is written like this:
+// ParseSyntax parses Command.Syntax, which has this notation:
 //
-//	key value              two arguments; their names tell their types (typesByName), value:integer says it
-//	[GET]                  an optional word that stands for itself; change=CH is such a word with another name
-//	EX seconds             a value after a word
-//	key...                 repeated; GET... pattern is repeated with its word
-//	condition{NX|XX}       one of several
-//	range(start end)       several that belong together
-//	GET@6.2.0              since that version; @-6.2.0: until then
-//	key2#0                 found by the row's key specification 0; without it, each key has the next one
+//	key value              two arguments; the name implies the type (typesByName), or value:integer states it
+//	[GET]                  an optional keyword; change=CH is a keyword with a different argument name
+//	EX seconds             a keyword followed by a value
+//	key...                 repeated; GET... pattern repeats the keyword too
+//	condition{NX|XX}       one of several alternatives
+//	range(start end)       a block of arguments
+//	GET@6.2.0              introduced in that version; @-6.2.0 means deprecated in it
+//	key2#0                 found by key specification 0; by default, each key uses the next one
 func ParseSyntax(syntax string) ([]Argument, error) {
 	if syntax == "" {
 		return nil, nil
 	}
 	p := syntaxParser{rest: syntax}
 	list := p.list(" ")
-	if p.rest != "" || p.wrong {
+	if p.rest != "" || p.failed {
 		return nil, fmt.Errorf("the syntax %q is wrong before %q", syntax, p.rest)
 	}
 	return list, nil
 }
 
-// Flags are the argument's flags in the words and the order of COMMAND DOCS.
+// Flags returns the argument's flags, with the names and order of COMMAND DOCS.
 func (a *Argument) Flags() (words []string) {
 	for _, f := range []struct {
 		on   bool
@@ -56,7 +56,7 @@ func (a *Argument) Flags() (words []string) {
 	return words
 }
 
-// typesByName has the types of values that are no strings.
+// typesByName maps argument names to their implied types. All other names imply "string".
 var typesByName = map[string]string{
 	"destination": "key", "destkey": "key", "dst": "key", "key": "key", "key1": "key", "key2": "key", "newkey": "key", "source": "key",
 	"sourcekey": "key", "src": "key",
@@ -71,27 +71,27 @@ var typesByName = map[string]string{
 	"unix-time-seconds": "unix-time", "unix-time-milliseconds": "unix-time",
 }
 
-// syntaxParser reads a syntax from its front.
+// syntaxParser is a recursive descent parser for the notation of ParseSyntax.
 type syntaxParser struct {
-	rest  string
-	keys  int // key specifications that have an argument
-	wrong bool
+	rest        string
+	nextKeySpec int // index of the key specification for the next key argument
+	failed      bool
 }
 
-// skip takes s off the front, if it is there.
+// skip consumes s if the input starts with it, and reports whether it did.
 func (p *syntaxParser) skip(s string) (found bool) {
 	p.rest, found = strings.CutPrefix(p.rest, s)
 	return found
 }
 
-// need is skip for what has to be there.
-func (p *syntaxParser) need(s string) {
+// expect consumes s, or marks the parse as failed.
+func (p *syntaxParser) expect(s string) {
 	if !p.skip(s) {
-		p.wrong = true
+		p.failed = true
 	}
 }
 
-// word takes what comes before the next sign of the syntax.
+// word consumes and returns the text up to the next delimiter.
 func (p *syntaxParser) word() string {
 	n := strings.IndexAny(p.rest, " []{}()|@#=")
 	if n < 0 {
@@ -105,32 +105,33 @@ func (p *syntaxParser) word() string {
 	return word
 }
 
-// quoted is word for one that may stand in quotes, with signs of the syntax in it.
+// quoted is like word, but also accepts a double-quoted word, which may contain delimiters.
 func (p *syntaxParser) quoted() string {
 	if !p.skip(`"`) {
 		return p.word()
 	}
 	word, rest, closed := strings.Cut(p.rest, `"`)
-	p.rest, p.wrong = rest, p.wrong || !closed
+	p.rest, p.failed = rest, p.failed || !closed
 	return word
 }
 
-// list reads arguments with a sign between them.
+// list parses arguments separated by between.
 func (p *syntaxParser) list(between string) (list []Argument) {
 	for {
 		optional := p.skip("[")
 		a := p.argument()
 		if a.Optional = optional; optional {
-			p.need("]")
+			p.expect("]")
 			a.Multiple = p.skip("...") || a.Multiple
 		}
 		list = append(list, a)
-		if p.wrong || !p.skip(between) {
+		if p.failed || !p.skip(between) {
 			return list
 		}
 	}
 }
 
+// argument parses one argument, including its repetition and version suffixes.
 func (p *syntaxParser) argument() Argument {
 	a := Argument{Type: "pure-token", KeySpec: -1}
 	a.Name = p.word()
@@ -157,20 +158,20 @@ func (p *syntaxParser) argument() Argument {
 			a.Since = p.word()
 		}
 	}
-	p.wrong = p.wrong || a.Name == ""
+	p.failed = p.failed || a.Name == ""
 	return a
 }
 
-// value reads what follows the name of an argument that is more than a word.
+// value parses the rest of an argument that is not a pure token, and sets its type, parts and key specification.
 func (p *syntaxParser) value(a *Argument) {
 	switch {
 	case p.skip("{"):
 		a.Type, a.Parts = "oneof", p.list("|")
-		p.need("}")
+		p.expect("}")
 		return
 	case p.skip("("):
 		a.Type, a.Parts = "block", p.list(" ")
-		p.need(")")
+		p.expect(")")
 		return
 	}
 	a.Type = "string"
@@ -186,13 +187,13 @@ func (p *syntaxParser) value(a *Argument) {
 	named := p.skip("#")
 	if named {
 		n, err := strconv.Atoi(p.word())
-		p.keys, p.wrong = n, p.wrong || err != nil
+		p.nextKeySpec, p.failed = n, p.failed || err != nil
 	}
 	if named || a.Type == "key" {
-		a.KeySpec = p.keys
-		p.keys++
+		a.KeySpec = p.nextKeySpec
+		p.nextKeySpec++
 	}
 }
 
-// isToken says whether a word stands for itself.
+// isToken reports whether word is a literal keyword, which is written in upper case.
 func isToken(word string) bool { return word != "" && word == strings.ToUpper(word) }

@@ -6,14 +6,15 @@ import (
 	"strings"
 )
 
-// internal leads the names of rows that only the server itself proposes: clients neither see nor call them.
-const internal = "LARDER."
+// internalPrefix starts the names of commands that only the server proposes. Clients can neither see nor call them.
+const internalPrefix = "LARDER."
 
-// Internal says whether the row is the server's own: hidden from COMMAND and refused to clients.
-func (c *Command) Internal() bool { return strings.HasPrefix(c.Name, internal) }
+// Internal reports whether only the server may propose the command. Such a command is hidden from COMMAND, and clients
+// cannot call it.
+func (c *Command) Internal() bool { return strings.HasPrefix(c.Name, internalPrefix) }
 
-// families is every row of the table.
-func families() [][]Command {
+// commandFamilies returns the descriptors of all commands, grouped by family.
+func commandFamilies() [][]Command {
 	return [][]Command{
 		keyCommands,
 		scanCommands,
@@ -27,7 +28,9 @@ func families() [][]Command {
 		slotCommands,
 		debugCommands,
 		stringCommands,
-		laterStringCommands,
+		stringCompareCommands,
+		incrExCommands,
+		mSetExCommands,
 		limitCommands,
 		cacheCommands,
 		lockCommands,
@@ -41,7 +44,7 @@ func families() [][]Command {
 		hashImportCommands,
 		blessCommands,
 		bitOffsetCommands,
-		laterHashCommands,
+		hashGetSetCommands,
 		listCommands,
 		sortCommands,
 		blockingCommands,
@@ -60,46 +63,46 @@ func families() [][]Command {
 		streamReadCommands,
 		streamGroupCommands,
 		streamInfoCommands,
-		laterStreamCommands,
+		streamRefCommands,
 		streamReleaseCommands,
 		jsonCommands,
 		bloomCommands,
 		countMinCommands,
-		topCommands,
+		topKCommands,
 		tdigestCommands,
 		cuckooCommands,
 	}
 }
 
 var (
-	rows  []Command
-	index nameIndex
+	commandTable []Command
+	commandIndex nameIndex
 )
 
-// The table is filled here rather than where it is declared, so that a handler may look commands up.
+// init builds the table. A variable initializer would form an initialization cycle, because handlers look up commands.
 func init() {
-	for _, f := range families() {
-		rows = append(rows, f...)
+	for _, f := range commandFamilies() {
+		commandTable = append(commandTable, f...)
 	}
-	rows = append(rows, beyondCommands(rows)...)
-	rows = append(rows, scriptsWithOptions(rows)...)
-	for i := range rows {
-		rows[i].setEvent()
-		rows[i].setGeneration()
-		rows[i].setRefusing()
+	commandTable = append(commandTable, extendedCommands(commandTable)...)
+	commandTable = append(commandTable, loggedScriptCommands(commandTable)...)
+	for i := range commandTable {
+		commandTable[i].initEvents()
+		commandTable[i].initGeneration()
+		commandTable[i].initLegacyRejection()
 	}
-	index = newNameIndex(rows)
+	commandIndex = newNameIndex(commandTable)
 	indexContainers()
-	execRow, fillRow = Lookup([]byte(internal+"EXEC")), Lookup([]byte(internal+"FILL"))
+	execCommand, fillCommand = Lookup([]byte(internalPrefix+"EXEC")), Lookup([]byte(internalPrefix+"FILL"))
 }
 
-// Table is all rows. Lookup points into it.
-func Table() []Command { return rows }
+// Table returns all command descriptors. Lookup returns pointers into this slice.
+func Table() []Command { return commandTable }
 
-// Lookup finds a row by name, in upper or lower case; nil: there is none.
-func Lookup(name []byte) *Command { return index.find(name) }
+// Lookup returns the descriptor of the named command, or nil. The name is case-insensitive.
+func Lookup(name []byte) *Command { return commandIndex.find(name) }
 
-// Subcommand finds a row of a container by name, in upper or lower case; nil: there is none.
+// Subcommand returns the descriptor of the named subcommand, or nil. The name is case-insensitive.
 func (c *Command) Subcommand(name []byte) *Command {
 	for i := range c.Sub {
 		if isWord(name, c.Sub[i].Name) {
@@ -109,8 +112,7 @@ func (c *Command) Subcommand(name []byte) *Command {
 	return nil
 }
 
-// nameIndex is a hash table with open addressing, at most a quarter full, whose keys are the names' lower-cased
-// first and last eight bytes and their length. That tells names of up to 16 bytes apart; longer ones are compared.
+// nameIndex maps command names to descriptors. It is an open-addressing hash table that is at most a quarter full.
 type nameIndex struct {
 	slots []nameSlot
 	shift uint
@@ -118,37 +120,40 @@ type nameIndex struct {
 
 type nameSlot struct {
 	key nameKey
-	row *Command
+	cmd *Command
 }
 
+// nameKey holds the length of a name and its first and last eight bytes in lower case. That identifies names of up to
+// 16 bytes; longer names need a full comparison.
 type nameKey struct {
 	head, tail uint64
 	length     int
 }
 
-func newNameIndex(rows []Command) nameIndex {
-	n := bits.Len(uint(len(rows)) * 4)
+func newNameIndex(commands []Command) nameIndex {
+	n := bits.Len(uint(len(commands)) * 4)
 	x := nameIndex{slots: make([]nameSlot, 1<<n), shift: uint(64 - n)}
-	for i := range rows {
-		k := newNameKey([]byte(rows[i].Name))
+	for i := range commands {
+		k := newNameKey([]byte(commands[i].Name))
 		at := k.hash() >> x.shift
-		for x.slots[at].row != nil {
+		for x.slots[at].cmd != nil {
 			at = (at + 1) & uint64(len(x.slots)-1)
 		}
-		x.slots[at] = nameSlot{k, &rows[i]}
+		x.slots[at] = nameSlot{k, &commands[i]}
 	}
 	return x
 }
 
+// find returns the descriptor with the given name, or nil.
 func (x *nameIndex) find(name []byte) *Command {
 	k := newNameKey(name)
 	for at := k.hash() >> x.shift; ; at = (at + 1) & uint64(len(x.slots)-1) {
 		s := &x.slots[at]
-		if s.row == nil {
+		if s.cmd == nil {
 			return nil
 		}
-		if s.key == k && (len(name) <= 16 || isWord(name, s.row.Name)) {
-			return s.row
+		if s.key == k && (len(name) <= 16 || isWord(name, s.cmd.Name)) {
+			return s.cmd
 		}
 	}
 }
@@ -157,15 +162,15 @@ func newNameKey(name []byte) nameKey {
 	k := nameKey{length: len(name)}
 	switch n := len(name); {
 	case n >= 8:
-		k.head = lower(binary.LittleEndian.Uint64(name))
-		k.tail = lower(binary.LittleEndian.Uint64(name[n-8:]))
+		k.head = lowerASCII8(binary.LittleEndian.Uint64(name))
+		k.tail = lowerASCII8(binary.LittleEndian.Uint64(name[n-8:]))
 	case n >= 4: // the halves overlap
-		k.head = lower(uint64(binary.LittleEndian.Uint32(name)) | uint64(binary.LittleEndian.Uint32(name[n-4:]))<<32)
+		k.head = lowerASCII8(uint64(binary.LittleEndian.Uint32(name)) | uint64(binary.LittleEndian.Uint32(name[n-4:]))<<32)
 	default:
 		for _, c := range name {
 			k.head = k.head<<8 | uint64(c)
 		}
-		k.head = lower(k.head)
+		k.head = lowerASCII8(k.head)
 	}
 	return k
 }
@@ -175,9 +180,9 @@ func (k nameKey) hash() uint64 {
 	return (h ^ h>>32) * 0x9e3779b97f4a7c15
 }
 
-// lower puts the ASCII capitals among eight bytes into lower case. A sum of 7-bit bytes carries into the high bit
-// exactly where a byte is at least 'A', or beyond 'Z'; 0x80 shifted by two is the bit between the cases.
-func lower(x uint64) uint64 {
+// lowerASCII8 converts eight packed bytes to ASCII lower case. Adding a constant to each 7-bit byte sets its high bit
+// if the byte is at least 'A'; a second constant does so if it is above 'Z'. 0x80 shifted right by two is the case bit.
+func lowerASCII8(x uint64) uint64 {
 	const each = 0x0101010101010101
 	low := x &^ (each * 0x80)
 	fromA := low + each*(0x80-'A')

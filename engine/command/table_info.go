@@ -8,14 +8,14 @@ import (
 	"github.com/larder-db/larder/engine/rights"
 )
 
-// name pairs a bit with the word for it.
-type name[T any] struct {
+// bitName pairs a flag bit with its name.
+type bitName[T any] struct {
 	bit  T
 	word string
 }
 
-// flagNames are the flags that COMMAND shows, in its order.
-var flagNames = []name[Flags]{
+// flagNames lists the flags that COMMAND shows, in output order.
+var flagNames = []bitName[Flags]{
 	{Write, "write"}, {ReadOnly, "readonly"}, {DenyOOM, "denyoom"}, {Admin, "admin"}, {PubSub, "pubsub"},
 	{NoScript, "noscript"}, {Blocking, "blocking"}, {Loading, "loading"}, {Stale, "stale"},
 	{SkipMonitor, "skip_monitor"}, {SkipSlowlog, "skip_slowlog"}, {Asking, "asking"}, {Fast, "fast"},
@@ -23,20 +23,21 @@ var flagNames = []name[Flags]{
 	{NoMandatoryKeys, "no_mandatory_keys"}, {NoMulti, "no_multi"}, {MovableKeys, "movablekeys"}, {AllowBusy, "allow_busy"},
 }
 
-// useNames are the uses of keys, in COMMAND's order.
-var useNames = []name[KeyUse]{
+// useNames lists the key specification flags that COMMAND shows, in output order.
+var useNames = []bitName[KeyUse]{
 	{RO, "RO"}, {RW, "RW"}, {OW, "OW"}, {RM, "RM"}, {Access, "access"}, {Update, "update"}, {Insert, "insert"},
 	{Delete, "delete"}, {NotKey, "not_key"}, {Incomplete, "incomplete"}, {VariableFlags, "variable_flags"},
 }
 
-// groupCategories are the categories that a group of commands implies.
+// groupCategories maps a command group to the ACL category that it implies.
 var groupCategories = map[string]string{
 	"generic": "keyspace", "string": "string", "bitmap": "bitmap", "hash": "hash", "list": "list", "set": "set",
 	"sorted-set": "sortedset", "stream": "stream", "hyperloglog": "hyperloglog", "geo": "geo", "json": "json", "bloom": "bloom", "cms": "cms", "topk": "topk", "cuckoo": "cuckoo", "tdigest": "tdigest",
 	"connection": "connection", "cache": "string", "transactions": "transaction", "scripting": "scripting",
 }
 
-func words[T Flags | KeyUse](set T, names []name[T]) []string {
+// namesOfBits returns the names of the bits in set.
+func namesOfBits[T Flags | KeyUse](set T, names []bitName[T]) []string {
 	var out []string
 	for _, n := range names {
 		if set&n.bit != 0 {
@@ -46,7 +47,7 @@ func words[T Flags | KeyUse](set T, names []name[T]) []string {
 	return out
 }
 
-// Names is the flags as COMMAND shows them; those of our own have none.
+// Names returns the flags as COMMAND shows them. Flags that Redis lacks are omitted.
 func (f Flags) Names() []string {
 	if f&RunsScript != 0 {
 		f &^= Write | DenyOOM
@@ -54,17 +55,17 @@ func (f Flags) Names() []string {
 	if f&Libraries != 0 {
 		f &^= ReadOnly
 	}
-	if f&Blocking != 0 { // only scripts in entries of level 1 may not call them
+	if f&Blocking != 0 { // scripts may call blocking commands, except in entries of level 1
 		f &^= NoScript
 	}
-	return words(f, flagNames)
+	return namesOfBits(f, flagNames)
 }
 
-// Names is the uses as COMMAND's key specifications show them.
-func (u KeyUse) Names() []string { return words(u, useNames) }
+// Names returns the key specification flags as COMMAND shows them.
+func (u KeyUse) Names() []string { return namesOfBits(u, useNames) }
 
-// Categories is the ACL categories of the row, without the sign: those that its flags and its group imply, and Extra.
-// A container has those of its flags only.
+// Categories returns the command's ACL categories without the leading @: those that its flags and group imply, adjusted
+// by Extra. The group of a container implies none.
 func (c *Command) Categories() []string {
 	has := map[string]bool{}
 	if c.Flags&(Write|RunsScript) == Write {
@@ -97,9 +98,8 @@ func (c *Command) Categories() []string {
 	return slices.DeleteFunc(slices.Clone(rights.Categories), func(word string) bool { return !has[word] })
 }
 
-// KeyRange is the one range of positions that COMMAND shows besides the key specifications: first, last (negative:
-// from the end) and step, all 0 where there is none. Several specifications are joined as far as they are
-// neighbours.
+// KeyRange returns the first key, last key and step that COMMAND shows besides the key specifications. A negative last
+// counts from the end. Adjacent ranges are merged. All results are 0 if no keys have fixed positions.
 func (c *Command) KeyRange() (first, last, step int) {
 	if len(c.Keys) == 0 {
 		return 0, 0, 0
@@ -124,5 +124,5 @@ func (c *Command) KeyRange() (first, last, step int) {
 	return first, last, 1
 }
 
-// isRange says whether s is positions alone.
-func (s *KeySpec) isRange() bool { return s.Numkeys == 0 && s.Keyword == "" && !s.nowhere() }
+// isRange reports whether s describes keys at fixed positions.
+func (s *KeySpec) isRange() bool { return s.Numkeys == 0 && s.Keyword == "" && !s.hasNoPositions() }

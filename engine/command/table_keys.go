@@ -8,18 +8,18 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// ErrKeys reports arguments that do not hold the keys that they announce.
+// ErrKeys is returned if a command has fewer key arguments than it declares, or an invalid key count.
 var ErrKeys = errors.New("invalid number of arguments specified for command")
 
-// KeyPositions appends the positions of the keys among args, whose arity has been checked. Positions that one of
-// several specifications gives again appear again. The error is ErrKeys.
+// KeyPositions appends the positions of the keys in args to dst. The caller has checked the arity. A position that
+// matches several specifications is appended once for each. The only possible error is ErrKeys.
 func (c *Command) KeyPositions(args [][]byte, dst []int) ([]int, error) {
-	if len(c.Keys) == 1 && c.Keys[0].isOne() {
+	if len(c.Keys) == 1 && c.Keys[0].isSingleKey() {
 		return append(dst, 1), nil
 	}
 	for i := range c.Keys {
 		s := &c.Keys[i]
-		if s.Use&NotKey != 0 || s.nowhere() {
+		if s.Use&NotKey != 0 || s.hasNoPositions() {
 			continue
 		}
 		first, last, err := s.bounds(args)
@@ -33,20 +33,21 @@ func (c *Command) KeyPositions(args [][]byte, dst []int) ([]int, error) {
 	return dst, nil
 }
 
-// NamesAll says whether the command uses no keys but those that its arguments name (KeyPositions).
+// NamesAll reports whether the command uses only the keys that KeyPositions finds in its arguments. For a transaction,
+// that must hold for every nested command.
 func (c *Command) NamesAll(args [][]byte) (all bool) {
-	if c == execRow {
+	if c == execCommand {
 		all = true
 		_ = EachNested(args, func(n Nested) error { // execution reports the error
-			all = all && (n.Row == nil || n.Row != execRow && n.Row.NamesAll(n.Args))
+			all = all && (n.Row == nil || n.Row != execCommand && n.Row.NamesAll(n.Args))
 			return nil
 		})
 		return all
 	}
-	return len(c.Keys) > 0 && c.Flags&(TouchesAll|RunsScript) == 0 && !slices.ContainsFunc(c.Keys, func(s KeySpec) bool { return s.nowhere() })
+	return len(c.Keys) > 0 && c.Flags&(TouchesAll|RunsScript) == 0 && !slices.ContainsFunc(c.Keys, func(s KeySpec) bool { return s.hasNoPositions() })
 }
 
-// FirstKey is the position of the first key where the row alone says it, else 0.
+// FirstKey returns the position of the first key if it is fixed, and 0 otherwise.
 func (c *Command) FirstKey() int {
 	if len(c.Keys) > 0 && c.Keys[0].Numkeys == 0 && c.Keys[0].Keyword == "" && c.Keys[0].Use&NotKey == 0 {
 		return c.Keys[0].First
@@ -54,27 +55,27 @@ func (c *Command) FirstKey() int {
 	return 0
 }
 
-// isOne says whether s is the commonest: one key at position 1.
-func (s *KeySpec) isOne() bool {
+// isSingleKey reports whether s describes the most common case, one key at position 1.
+func (s *KeySpec) isSingleKey() bool {
 	return s.First == 1 && s.Last == 1 && s.Numkeys == 0 && s.Keyword == "" && s.Use&NotKey == 0
 }
 
-// bounds is the first and the last position that s covers; first > last where it covers none.
+// bounds returns the first and last position that s covers in args. If it covers none, first > last.
 func (s *KeySpec) bounds(args [][]byte) (first, last int, err error) {
 	if s.Numkeys > 0 {
-		return s.counted(args)
+		return s.countedBounds(args)
 	}
 	base := 0
 	if s.Keyword != "" {
-		if base = s.keyword(args); base < 0 {
-			return 0, -1, nil // the part of the command that the keyword begins is left out
+		if base = s.findKeyword(args); base < 0 {
+			return 0, -1, nil // the optional clause is absent
 		}
 	}
 	first, last = base+s.First, s.Last
 	switch {
 	case last >= 0:
 		last += base
-	case s.Limit > 1: // only the first of Limit equal parts of what follows
+	case s.Limit > 1: // the keys are the first 1/Limit of the remaining arguments
 		last = first + (len(args)-first)/s.Limit + last
 	default:
 		last += len(args)
@@ -85,8 +86,8 @@ func (s *KeySpec) bounds(args [][]byte) (first, last int, err error) {
 	return first, last, nil
 }
 
-// counted is bounds for keys after their number.
-func (s *KeySpec) counted(args [][]byte) (first, last int, err error) {
+// countedBounds implements bounds for keys that follow their count.
+func (s *KeySpec) countedBounds(args [][]byte) (first, last int, err error) {
 	if s.Numkeys >= len(args) {
 		return 0, -1, ErrKeys
 	}
@@ -99,11 +100,11 @@ func (s *KeySpec) counted(args [][]byte) (first, last int, err error) {
 	return first, first + int(n)*step - 1, nil
 }
 
-// keyword is the position after the keyword, which is searched from From on; from the end backwards if that is
-// negative. -1: it is not there.
-func (s *KeySpec) keyword(args [][]byte) int {
+// findKeyword returns the position after s.Keyword, or -1 if the keyword is absent. The search starts at s.From, and
+// runs backwards from the end if that is negative.
+func (s *KeySpec) findKeyword(args [][]byte) int {
 	if len(s.Over) > 0 {
-		return s.lastKeyword(args)
+		return s.findKeywordSkipping(args)
 	}
 	at, step := s.From, 1
 	if at < 0 {
@@ -117,8 +118,9 @@ func (s *KeySpec) keyword(args [][]byte) int {
 	return -1
 }
 
-// lastKeyword is keyword for a search that passes over other words' arguments. Where the keys go on to the end, the first keyword counts.
-func (s *KeySpec) lastKeyword(args [][]byte) int {
+// findKeywordSkipping implements findKeyword for a search that skips the arguments of the options in s.Over. The last
+// occurrence counts, or the first if the keys extend to the last argument.
+func (s *KeySpec) findKeywordSkipping(args [][]byte) int {
 	last := -1
 	for at := cmp.Or(s.Begin, s.From); at < len(args); at++ {
 		if isWord(args[at], s.Keyword) && at+1 < len(args) {

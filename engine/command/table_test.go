@@ -139,7 +139,7 @@ func TestTableIsRedis(t *testing.T) {
 	seen := map[string]bool{}
 	for i := range Table() {
 		c := &Table()[i]
-		if c.Internal() || isLater(c) {
+		if c.Internal() || missingInRedis70(c) {
 			continue
 		}
 		name := strings.ToLower(c.Name)
@@ -173,7 +173,7 @@ func TestDocumentationIsRedis(t *testing.T) {
 	}
 	for i := range Table() {
 		c := &Table()[i]
-		if c.Internal() || isLater(c) {
+		if c.Internal() || missingInRedis70(c) {
 			continue
 		}
 		docs := redistest.Parse(t, o.Theirs("COMMAND", "DOCS", c.Name)).([]any)[1]

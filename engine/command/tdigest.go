@@ -11,84 +11,85 @@ import (
 	"github.com/larder-db/larder/engine/value/tdigest"
 )
 
-// Commands on t-digests, with the replies and errors of RedisBloom.
+// tdigestCommands operate on t-digests. Replies and errors match RedisBloom.
 var tdigestCommands = []Command{
 	{
 		Name: "TDIGEST.ADD", Arity: -3, Flags: Write | DenyOOM, Keys: oneKey(RW | Insert), Do: tdigestAdd, Event: "tdigest.add",
-		Group: "tdigest", Since: "8.0.0", Summary: "Adds values to a t-digest.", Syntax: "key value:double...", Complexity: "O(N)",
+		Group: "tdigest", Since: "8.0.0", Summary: "Adds observations to a t-digest.", Syntax: "key value:double...", Complexity: "O(N)",
 	},
 	{
 		Name: "TDIGEST.BYRANK", Arity: -3, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: tdigestByRank,
-		Group: "tdigest", Since: "8.0.0", Summary: "Estimates the values that so many others are smaller than.", Syntax: "key rank:double...",
+		Group: "tdigest", Since: "8.0.0", Summary: "Estimates the value at each given rank of a t-digest, counting from the smallest.", Syntax: "key rank:double...",
 		Complexity: "O(N*M), where M is the number of nodes",
 	},
 	{
 		Name: "TDIGEST.BYREVRANK", Arity: -3, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: tdigestByReverseRank,
-		Group: "tdigest", Since: "8.0.0", Summary: "Estimates the values that so many others are greater than.", Syntax: "key reverse_rank:double...",
+		Group: "tdigest", Since: "8.0.0", Summary: "Estimates the value at each given rank of a t-digest, counting from the largest.", Syntax: "key reverse_rank:double...",
 		Complexity: "O(N*M), where M is the number of nodes",
 	},
 	{
-		Name: "TDIGEST.CDF", Arity: -3, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: tdigestShares,
-		Group: "tdigest", Since: "8.0.0", Summary: "Estimates which share of a t-digest's values is smaller than each of the given ones.", Syntax: "key value:double...",
+		Name: "TDIGEST.CDF", Arity: -3, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: tdigestCDF,
+		Group: "tdigest", Since: "8.0.0", Summary: "Estimates the fraction of observations below each given value.", Syntax: "key value:double...",
 		Complexity: "O(N*M), where M is the number of nodes",
 	},
 	{
 		Name: "TDIGEST.CREATE", Arity: -2, Flags: Write | DenyOOM | Fast, Keys: oneKey(OW | Insert), Do: tdigestCreate, Event: "tdigest.create",
-		Group: "tdigest", Since: "8.0.0", Summary: "Creates an empty t-digest, for estimates of quantiles.", Syntax: "key [COMPRESSION compression:integer]", Complexity: "O(1)",
+		Group: "tdigest", Since: "8.0.0", Summary: "Creates an empty t-digest for estimating quantiles.", Syntax: "key [COMPRESSION compression:integer]", Complexity: "O(1)",
 	},
 	{
 		Name: "TDIGEST.INFO", Arity: 2, Flags: ReadOnly | Fast, Keys: oneKey(RO), Do: tdigestInfo,
-		Group: "tdigest", Since: "8.0.0", Summary: "Returns how large a t-digest is, and how many values it has.", Syntax: "key", Complexity: "O(1)",
+		Group: "tdigest", Since: "8.0.0", Summary: "Returns the compression, size and observation count of a t-digest.", Syntax: "key", Complexity: "O(1)",
 	},
 	{
 		Name: "TDIGEST.MAX", Arity: 2, Flags: ReadOnly | Fast, Keys: oneKey(RO | Access), Do: tdigestMax,
-		Group: "tdigest", Since: "8.0.0", Summary: "Returns the greatest value of a t-digest.", Syntax: "key", Complexity: "O(1)",
+		Group: "tdigest", Since: "8.0.0", Summary: "Returns the largest observation in a t-digest.", Syntax: "key", Complexity: "O(1)",
 	},
 	{
-		Name: "TDIGEST.MERGE", Arity: -4, Flags: Write | DenyOOM | MovableKeys, Keys: slices.Concat(oneKey(RW|Insert), numberedKeySpec(2, RO|Access)),
-		Do: tdigestMerge, Event: "tdigest.merge", Group: "tdigest", Since: "8.0.0", Summary: "Adds the values of other t-digests to one.",
+		Name: "TDIGEST.MERGE", Arity: -4, Flags: Write | DenyOOM | MovableKeys, Keys: slices.Concat(oneKey(RW|Insert), numKeysSpec(2, RO|Access)),
+		Do: tdigestMerge, Event: "tdigest.merge", Group: "tdigest", Since: "8.0.0", Summary: "Merges t-digests into a destination key.",
 		Syntax: "destination numkeys key... [COMPRESSION compression:integer] [OVERRIDE]", Complexity: "O(N*K), where N is the number of nodes and K that of keys",
 	},
 	{
 		Name: "TDIGEST.MIN", Arity: 2, Flags: ReadOnly | Fast, Keys: oneKey(RO | Access), Do: tdigestMin,
-		Group: "tdigest", Since: "8.0.0", Summary: "Returns the least value of a t-digest.", Syntax: "key", Complexity: "O(1)",
+		Group: "tdigest", Since: "8.0.0", Summary: "Returns the smallest observation in a t-digest.", Syntax: "key", Complexity: "O(1)",
 	},
 	{
 		Name: "TDIGEST.QUANTILE", Arity: -3, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: tdigestQuantile,
-		Group: "tdigest", Since: "8.0.0", Summary: "Estimates the values that given shares of a t-digest's values are smaller than.", Syntax: "key quantile:double...",
+		Group: "tdigest", Since: "8.0.0", Summary: "Estimates the value at each given quantile of a t-digest.", Syntax: "key quantile:double...",
 		Complexity: "O(N*M), where M is the number of nodes",
 	},
 	{
 		Name: "TDIGEST.RANK", Arity: -3, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: tdigestRank,
-		Group: "tdigest", Since: "8.0.0", Summary: "Estimates how many of a t-digest's values are smaller than each of the given ones.", Syntax: "key value:double...",
+		Group: "tdigest", Since: "8.0.0", Summary: "Estimates the number of observations below each given value.", Syntax: "key value:double...",
 		Complexity: "O(N*M), where M is the number of nodes",
 	},
 	{
 		Name: "TDIGEST.RESET", Arity: 2, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Update), Do: tdigestReset, Event: "tdigest.reset",
-		Group: "tdigest", Since: "8.0.0", Summary: "Removes all values from a t-digest.", Syntax: "key", Complexity: "O(1)",
+		Group: "tdigest", Since: "8.0.0", Summary: "Removes all observations from a t-digest.", Syntax: "key", Complexity: "O(1)",
 	},
 	{
 		Name: "TDIGEST.REVRANK", Arity: -3, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: tdigestReverseRank,
-		Group: "tdigest", Since: "8.0.0", Summary: "Estimates how many of a t-digest's values are greater than each of the given ones.", Syntax: "key value:double...",
+		Group: "tdigest", Since: "8.0.0", Summary: "Estimates the number of observations above each given value.", Syntax: "key value:double...",
 		Complexity: "O(N*M), where M is the number of nodes",
 	},
 	{
-		Name: "TDIGEST.TRIMMED_MEAN", Arity: 4, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: tdigestMean,
-		Group: "tdigest", Since: "8.0.0", Summary: "Estimates the mean of the values between two quantiles.", Syntax: "key low_cut_quantile:double high_cut_quantile:double",
+		Name: "TDIGEST.TRIMMED_MEAN", Arity: 4, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: tdigestTrimmedMean,
+		Group: "tdigest", Since: "8.0.0", Summary: "Estimates the mean of the observations between two quantiles.", Syntax: "key low_cut_quantile:double high_cut_quantile:double",
 		Complexity: "O(M), where M is the number of nodes",
 	},
 }
 
-const noDigest = "ERR T-Digest: key does not exist"
+const errTDigestMissing = "ERR T-Digest: key does not exist"
 
-// lookupDigest opens the t-digest under a key. ok is false where an error has been answered.
-func lookupDigest(tx *keyspace.Tx, key []byte, w reply.Writer) (*tdigest.Digest, bool) {
-	b, ok := lookupValue(tx, key, value.TDigest, w)
+// requireTDigest opens the t-digest at key. If the key is missing or holds no valid t-digest, it writes the error and
+// returns false.
+func requireTDigest(tx *keyspace.Tx, key []byte, w reply.Writer) (*tdigest.Digest, bool) {
+	b, ok := lookupSketchStore(tx, key, value.TDigest, w)
 	if !ok {
 		return nil, false
 	}
 	if !b.found {
-		w.Error(noDigest)
+		w.Error(errTDigestMissing)
 		return nil, false
 	}
 	d, err := tdigest.Open(b)
@@ -98,20 +99,22 @@ func lookupDigest(tx *keyspace.Tx, key []byte, w reply.Writer) (*tdigest.Digest,
 	return d, err == nil
 }
 
-// effortOfSorting is what a script pays for a node of a t-digest, in bytes of a string: new nodes are sorted for each command.
-const effortOfSorting = 256
+// costPerSortedNode is the script cost of one t-digest node in a command that sorts the unmerged nodes, as every query
+// does.
+const costPerSortedNode = 256
 
-// estimate prepares answers about the values of the t-digest under a key.
-func estimate(tx *keyspace.Tx, key []byte, w reply.Writer) (*tdigest.Estimate, bool) {
-	d, ok := lookupDigest(tx, key, w)
+// openEstimate opens the t-digest at key for queries. On failure it writes the error and returns false.
+func openEstimate(tx *keyspace.Tx, key []byte, w reply.Writer) (*tdigest.Estimate, bool) {
+	d, ok := requireTDigest(tx, key, w)
 	if !ok {
 		return nil, false
 	}
-	tx.StriveMore((int(d.Joined) + int(d.New)) * effortOfSorting)
+	tx.StriveMore((int(d.Joined) + int(d.New)) * costPerSortedNode)
 	return d.Estimate(), true
 }
 
-// compressionArg reads how precise a t-digest is to be.
+// compressionArg parses the COMPRESSION value, which sets the accuracy of a t-digest. On failure it writes the error
+// and returns false.
 func compressionArg(arg []byte, w reply.Writer) (uint32, bool) {
 	n, ok := value.ParseInt(arg)
 	switch {
@@ -127,10 +130,10 @@ func compressionArg(arg []byte, w reply.Writer) (uint32, bool) {
 	return 0, false
 }
 
-const commonCompression = 100
+const defaultCompression = 100
 
 func tdigestCreate(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	compression, ok := uint32(commonCompression), true
+	compression, ok := uint32(defaultCompression), true
 	switch {
 	case len(args) != 2 && len(args) != 4:
 		w.Error("ERR wrong number of arguments for 'tdigest.create' command")
@@ -143,7 +146,7 @@ func tdigestCreate(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			return
 		}
 	}
-	b, ok := lookupValue(tx, args[1], value.TDigest, w)
+	b, ok := lookupSketchStore(tx, args[1], value.TDigest, w)
 	switch {
 	case !ok:
 	case b.found:
@@ -155,7 +158,7 @@ func tdigestCreate(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 }
 
 func tdigestReset(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	if d, ok := lookupDigest(tx, args[1], w); ok {
+	if d, ok := requireTDigest(tx, args[1], w); ok {
 		e, _ := tx.GetPart(tx.DB(), args[1])
 		var whole bloom.Bytes
 		tdigest.Create(&whole, d.Compression)
@@ -164,17 +167,18 @@ func tdigestReset(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 }
 
-// maxNewNodes is how many unmerged nodes a t-digest may have. Only a compression above 2,700 has room for more.
+// maxNewNodes limits the number of unmerged nodes in a t-digest. Only a compression above 2,700 has capacity for more.
 const maxNewNodes = 16 << 10
 
+// limitNewNodes applies maxNewNodes to d, unless the entry is below levelBoundedValues.
 func limitNewNodes(tx *keyspace.Tx, d *tdigest.Digest) {
-	if tx.Level() >= boundedValues {
+	if tx.Level() >= levelBoundedValues {
 		d.MaxNew = maxNewNodes
 	}
 }
 
 func tdigestAdd(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	d, ok := lookupDigest(tx, args[1], w)
+	d, ok := requireTDigest(tx, args[1], w)
 	if !ok {
 		return
 	}
@@ -191,7 +195,7 @@ func tdigestAdd(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		}
 		nodes[i] = tdigest.Node{Mean: v, Weight: 1}
 	}
-	tx.StriveMore(len(nodes) * effortOfSorting)
+	tx.StriveMore(len(nodes) * costPerSortedNode)
 	limitNewNodes(tx, d)
 	if err := d.Add(nodes); err != nil {
 		w.Error("ERR T-Digest: " + err.Error())
@@ -201,15 +205,16 @@ func tdigestAdd(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 }
 
 func tdigestMin(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	extreme(tx, args, w, func(d *tdigest.Digest) float64 { return d.Min })
+	replyExtreme(tx, args, w, func(d *tdigest.Digest) float64 { return d.Min })
 }
 
 func tdigestMax(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	extreme(tx, args, w, func(d *tdigest.Digest) float64 { return d.Max })
+	replyExtreme(tx, args, w, func(d *tdigest.Digest) float64 { return d.Max })
 }
 
-func extreme(tx *keyspace.Tx, args [][]byte, w reply.Writer, of func(*tdigest.Digest) float64) {
-	if d, ok := lookupDigest(tx, args[1], w); ok {
+// replyExtreme implements TDIGEST.MIN and TDIGEST.MAX. It replies with of(d), or NaN if the t-digest is empty.
+func replyExtreme(tx *keyspace.Tx, args [][]byte, w reply.Writer, of func(*tdigest.Digest) float64) {
+	if d, ok := requireTDigest(tx, args[1], w); ok {
 		if d.Count() == 0 {
 			w.Double(math.NaN())
 			return
@@ -219,7 +224,7 @@ func extreme(tx *keyspace.Tx, args [][]byte, w reply.Writer, of func(*tdigest.Di
 }
 
 func tdigestInfo(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	d, ok := lookupDigest(tx, args[1], w)
+	d, ok := requireTDigest(tx, args[1], w)
 	if !ok {
 		return
 	}

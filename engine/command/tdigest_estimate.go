@@ -10,8 +10,9 @@ import (
 	"github.com/larder-db/larder/engine/value/tdigest"
 )
 
-// doubles reads numbers, or answers with an error.
-func doubles(args [][]byte, w reply.Writer, name string) ([]float64, bool) {
+// tdigestFloatArgs parses each argument as a float. On failure it writes an error that refers to name, and returns
+// false.
+func tdigestFloatArgs(args [][]byte, w reply.Writer, name string) ([]float64, bool) {
 	list := make([]float64, len(args))
 	for i, arg := range args {
 		v, ok := value.ParseDouble(arg)
@@ -24,54 +25,56 @@ func doubles(args [][]byte, w reply.Writer, name string) ([]float64, bool) {
 	return list, true
 }
 
-// effortOfQuestion is what a script pays for each node that a question goes through, in bytes of a string.
-const effortOfQuestion = 8
+// costPerQueriedNode is the script cost of each t-digest node for one queried value.
+const costPerQueriedNode = 8
 
-// askEach answers a question for each of some numbers.
-func askEach(tx *keyspace.Tx, e *tdigest.Estimate, numbers []float64, w reply.Writer, answer func(v float64)) {
+// replyPerValue replies with an array, and calls answer to write the element for each of numbers. It charges a script
+// for each query.
+func replyPerValue(tx *keyspace.Tx, e *tdigest.Estimate, numbers []float64, w reply.Writer, answer func(v float64)) {
 	w.Array(len(numbers))
 	for _, v := range numbers {
-		tx.StriveMore(e.Nodes() * effortOfQuestion)
+		tx.StriveMore(e.Nodes() * costPerQueriedNode)
 		answer(v)
 	}
 }
 
 func tdigestQuantile(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	e, ok := estimate(tx, args[1], w)
+	e, ok := openEstimate(tx, args[1], w)
 	if !ok {
 		return
 	}
-	shares, ok := doubles(args[2:], w, "quantile")
+	quantiles, ok := tdigestFloatArgs(args[2:], w, "quantile")
 	if !ok {
 		return
 	}
-	for _, s := range shares {
+	for _, s := range quantiles {
 		if !(s >= 0 && s <= 1) {
 			w.Error("ERR T-Digest: quantile should be in [0,1]")
 			return
 		}
 	}
-	askEach(tx, e, shares, w, func(s float64) { w.Double(e.Quantile(s)) })
+	replyPerValue(tx, e, quantiles, w, func(s float64) { w.Double(e.Quantile(s)) })
 }
 
-func tdigestShares(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	e, ok := estimate(tx, args[1], w)
+func tdigestCDF(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
+	e, ok := openEstimate(tx, args[1], w)
 	if !ok {
 		return
 	}
-	if values, ok := doubles(args[2:], w, "cdf"); ok {
-		askEach(tx, e, values, w, func(v float64) { w.Double(e.Below(v) / e.Count()) })
+	if values, ok := tdigestFloatArgs(args[2:], w, "cdf"); ok {
+		replyPerValue(tx, e, values, w, func(v float64) { w.Double(e.Below(v) / e.Count()) })
 	}
 }
 
-// ranks answers how many values are on one side of each of the given ones. Without values, it answers -2, and beyond the last value, -1.
-func ranks(tx *keyspace.Tx, args [][]byte, w reply.Writer, rank func(e *tdigest.Estimate, v float64) float64) {
-	e, ok := estimate(tx, args[1], w)
+// replyEstimatedRanks implements TDIGEST.RANK and TDIGEST.REVRANK. It replies with the result of rank for each value,
+// which is -1 for a value before the first observation, or with -2 if the t-digest is empty.
+func replyEstimatedRanks(tx *keyspace.Tx, args [][]byte, w reply.Writer, rank func(e *tdigest.Estimate, v float64) float64) {
+	e, ok := openEstimate(tx, args[1], w)
 	if !ok {
 		return
 	}
-	if values, ok := doubles(args[2:], w, "value"); ok {
-		askEach(tx, e, values, w, func(v float64) {
+	if values, ok := tdigestFloatArgs(args[2:], w, "value"); ok {
+		replyPerValue(tx, e, values, w, func(v float64) {
 			if e.Count() == 0 {
 				w.Int(-2)
 				return
@@ -82,7 +85,7 @@ func ranks(tx *keyspace.Tx, args [][]byte, w reply.Writer, rank func(e *tdigest.
 }
 
 func tdigestRank(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	ranks(tx, args, w, func(e *tdigest.Estimate, v float64) float64 {
+	replyEstimatedRanks(tx, args, w, func(e *tdigest.Estimate, v float64) float64 {
 		if v < e.At(0) {
 			return -1
 		}
@@ -91,7 +94,7 @@ func tdigestRank(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 }
 
 func tdigestReverseRank(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	ranks(tx, args, w, func(e *tdigest.Estimate, v float64) float64 {
+	replyEstimatedRanks(tx, args, w, func(e *tdigest.Estimate, v float64) float64 {
 		if v > e.At(e.Count()) {
 			return -1
 		}
@@ -99,9 +102,10 @@ func tdigestReverseRank(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	})
 }
 
-// byRanks answers with the value at each rank.
-func byRanks(tx *keyspace.Tx, args [][]byte, w reply.Writer, beyond float64, at func(e *tdigest.Estimate, rank float64) float64) {
-	e, ok := estimate(tx, args[1], w)
+// replyValuesAtRanks implements TDIGEST.BYRANK and TDIGEST.BYREVRANK. It replies with the result of at for each rank,
+// with beyond for a rank past the last observation, or with NaN if the t-digest is empty.
+func replyValuesAtRanks(tx *keyspace.Tx, args [][]byte, w reply.Writer, beyond float64, at func(e *tdigest.Estimate, rank float64) float64) {
+	e, ok := openEstimate(tx, args[1], w)
 	if !ok {
 		return
 	}
@@ -118,7 +122,7 @@ func byRanks(tx *keyspace.Tx, args [][]byte, w reply.Writer, beyond float64, at 
 		}
 		list[i] = float64(n)
 	}
-	askEach(tx, e, list, w, func(rank float64) {
+	replyPerValue(tx, e, list, w, func(rank float64) {
 		switch {
 		case e.Count() == 0:
 			w.Double(math.NaN())
@@ -131,23 +135,23 @@ func byRanks(tx *keyspace.Tx, args [][]byte, w reply.Writer, beyond float64, at 
 }
 
 func tdigestByRank(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	byRanks(tx, args, w, math.Inf(1), func(e *tdigest.Estimate, rank float64) float64 { return e.At(rank) })
+	replyValuesAtRanks(tx, args, w, math.Inf(1), func(e *tdigest.Estimate, rank float64) float64 { return e.At(rank) })
 }
 
 func tdigestByReverseRank(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	byRanks(tx, args, w, math.Inf(-1), func(e *tdigest.Estimate, rank float64) float64 { return e.At(e.Count() - 1 - rank) })
+	replyValuesAtRanks(tx, args, w, math.Inf(-1), func(e *tdigest.Estimate, rank float64) float64 { return e.At(e.Count() - 1 - rank) })
 }
 
-func tdigestMean(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	e, ok := estimate(tx, args[1], w)
+func tdigestTrimmedMean(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
+	e, ok := openEstimate(tx, args[1], w)
 	if !ok {
 		return
 	}
-	low, ok := doubles(args[2:3], w, "low_cut_percentile")
+	low, ok := tdigestFloatArgs(args[2:3], w, "low_cut_percentile")
 	if !ok {
 		return
 	}
-	high, ok := doubles(args[3:], w, "high_cut_percentile")
+	high, ok := tdigestFloatArgs(args[3:], w, "high_cut_percentile")
 	switch {
 	case !ok:
 	case !(low[0] >= 0 && low[0] <= 1 && high[0] >= 0 && high[0] <= 1):
@@ -159,11 +163,12 @@ func tdigestMean(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 }
 
-// mostMerged is how many nodes the sources of TDIGEST.MERGE may have together.
-const mostMerged = 2_000_000
+// maxMergedNodes limits the total number of nodes in the sources of TDIGEST.MERGE.
+const maxMergedNodes = 2_000_000
 
-// mergeOptions are what stands after the keys of TDIGEST.MERGE.
-func mergeOptions(rest [][]byte, w reply.Writer) (compression uint32, override, ok bool) {
+// parseTDigestMergeOptions parses the arguments after the keys. compression is 0 if absent. On failure it writes the
+// error and returns false.
+func parseTDigestMergeOptions(rest [][]byte, w reply.Writer) (compression uint32, override, ok bool) {
 	for i := 0; i < len(rest); i++ {
 		switch {
 		case isWord(rest[i], "OVERRIDE"):
@@ -185,7 +190,7 @@ func mergeOptions(rest [][]byte, w reply.Writer) (compression uint32, override, 
 }
 
 func tdigestMerge(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	to, ok := lookupValue(tx, args[1], value.TDigest, w)
+	to, ok := lookupSketchStore(tx, args[1], value.TDigest, w)
 	if !ok {
 		return
 	}
@@ -200,7 +205,7 @@ func tdigestMerge(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Error("ERR wrong number of arguments for 'tdigest.merge' command")
 		return
 	}
-	compression, override, ok := mergeOptions(args[3+n:], w)
+	compression, override, ok := parseTDigestMergeOptions(args[3+n:], w)
 	if !ok {
 		return
 	}
@@ -208,31 +213,31 @@ func tdigestMerge(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if to.found && !override {
 		keys = append([][]byte{args[1]}, keys...)
 	}
-	// The result is put together apart, since the destination may be one of the sources.
-	most, nodes := uint32(0), 0
+	// Validate the sources first. The result is built in a separate buffer, because the destination may be one of them.
+	maxCompression, nodes := uint32(0), 0
 	for i, key := range keys {
-		d, ok := lookupDigest(tx, key, w)
+		d, ok := requireTDigest(tx, key, w)
 		if !ok {
 			return
 		}
-		if nodes += int(d.Joined) + int(d.New); nodes > mostMerged {
+		if nodes += int(d.Joined) + int(d.New); nodes > maxMergedNodes {
 			w.Error("ERR T-Digest: the sketches are too large to be merged at once")
 			return
 		}
 		if i == 0 || !to.found || override {
-			most = max(most, d.Compression)
+			maxCompression = max(maxCompression, d.Compression)
 		}
 		tx.Recycle()
 	}
-	tx.StriveMore(nodes * effortOfSorting)
+	tx.StriveMore(nodes * costPerSortedNode)
 	if compression == 0 {
-		compression = most
+		compression = maxCompression
 	}
 	var whole bloom.Bytes
 	result := tdigest.Create(&whole, compression)
 	limitNewNodes(tx, result)
 	for _, key := range keys {
-		d, ok := lookupDigest(tx, key, w)
+		d, ok := requireTDigest(tx, key, w)
 		if !ok {
 			return
 		}

@@ -9,50 +9,51 @@ import (
 	"github.com/larder-db/larder/engine/value/topk"
 )
 
-// Commands on lists of the most frequent items, with the replies and errors of RedisBloom.
-var topCommands = []Command{
+// topKCommands operate on Top-K sketches, which track the most frequent items. Replies and errors match RedisBloom.
+var topKCommands = []Command{
 	{
-		Name: "TOPK.ADD", Arity: -3, Flags: Write | DenyOOM, Keys: oneKey(RW | Access | Insert), Do: topAdd, Event: "topk.add",
-		Group: "topk", Since: "8.0.0", Summary: "Counts items, and returns those that have left the list for them.", Syntax: "key item...", Complexity: "O(N*K)",
+		Name: "TOPK.ADD", Arity: -3, Flags: Write | DenyOOM, Keys: oneKey(RW | Access | Insert), Do: topKAdd, Event: "topk.add",
+		Group: "topk", Since: "8.0.0", Summary: "Adds items to a Top-K sketch and returns the items that they expel from the top list.", Syntax: "key item...", Complexity: "O(N*K)",
 		Tips: []string{"nondeterministic_output"},
 	},
 	{
-		Name: "TOPK.COUNT", Arity: -3, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: topCount,
-		Group: "topk", Since: "8.0.0", Summary: "Returns about how often items came.", Syntax: "key item...", Complexity: "O(N*K)",
+		Name: "TOPK.COUNT", Arity: -3, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: topKCount,
+		Group: "topk", Since: "8.0.0", Summary: "Returns the estimated counts of items in a Top-K sketch.", Syntax: "key item...", Complexity: "O(N*K)",
 	},
 	{
-		Name: "TOPK.INCRBY", Arity: -4, Flags: Write | DenyOOM, Keys: oneKey(RW | Access | Insert), Do: topIncrBy, Event: "topk.incrby",
-		Group: "topk", Since: "8.0.0", Summary: "Counts items several times, and returns those that have left the list for them.",
+		Name: "TOPK.INCRBY", Arity: -4, Flags: Write | DenyOOM, Keys: oneKey(RW | Access | Insert), Do: topKIncrBy, Event: "topk.incrby",
+		Group: "topk", Since: "8.0.0", Summary: "Increments the counts of items in a Top-K sketch and returns the items that they expel from the top list.",
 		Syntax: "key pair(item increment:integer)...", Complexity: "O(N*K)", Tips: []string{"nondeterministic_output"},
 	},
 	{
-		Name: "TOPK.INFO", Arity: 2, Flags: ReadOnly | Fast, Keys: oneKey(RO), Do: topInfo,
-		Group: "topk", Since: "8.0.0", Summary: "Returns how long the list is, and how many counts it has.", Syntax: "key", Complexity: "O(1)",
+		Name: "TOPK.INFO", Arity: 2, Flags: ReadOnly | Fast, Keys: oneKey(RO), Do: topKInfo,
+		Group: "topk", Since: "8.0.0", Summary: "Returns the k, width, depth and decay of a Top-K sketch.", Syntax: "key", Complexity: "O(1)",
 	},
 	{
-		Name: "TOPK.LIST", Arity: -2, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: topList,
-		Group: "topk", Since: "8.0.0", Summary: "Returns the most frequent items.", Syntax: "key [WITHCOUNT]", Complexity: "O(K*log(K))",
+		Name: "TOPK.LIST", Arity: -2, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: topKList,
+		Group: "topk", Since: "8.0.0", Summary: "Returns the most frequent items of a Top-K sketch.", Syntax: "key [WITHCOUNT]", Complexity: "O(K*log(K))",
 	},
 	{
-		Name: "TOPK.QUERY", Arity: -3, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: topQuery,
-		Group: "topk", Since: "8.0.0", Summary: "Determines whether items are among the most frequent ones.", Syntax: "key item...", Complexity: "O(N*K)",
+		Name: "TOPK.QUERY", Arity: -3, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: topKQuery,
+		Group: "topk", Since: "8.0.0", Summary: "Checks whether each given item is in the top list of a Top-K sketch.", Syntax: "key item...", Complexity: "O(N*K)",
 	},
 	{
-		Name: "TOPK.RESERVE", Arity: -3, Flags: Write | DenyOOM | Fast, Keys: oneKey(OW | Insert), Do: topReserve, Event: "topk.reserve",
-		Group: "topk", Since: "8.0.0", Summary: "Creates a list of the most frequent items.",
+		Name: "TOPK.RESERVE", Arity: -3, Flags: Write | DenyOOM | Fast, Keys: oneKey(OW | Insert), Do: topKReserve, Event: "topk.reserve",
+		Group: "topk", Since: "8.0.0", Summary: "Creates an empty Top-K sketch, which tracks the most frequent items.",
 		Syntax: "key topk:integer [counts(width:integer depth:integer decay:double)]", Complexity: "O(K)",
 	},
 }
 
-// lookupTop opens the list under a key. ok is false where an error has been answered.
-func lookupTop(tx *keyspace.Tx, key []byte, w reply.Writer) (*topk.Top, bool) {
-	t, _, ok := openTop(tx, key, true, w)
+// requireTopK opens the sketch at key, including its items. If the key is missing or holds no valid sketch, it writes
+// the error and returns false.
+func requireTopK(tx *keyspace.Tx, key []byte, w reply.Writer) (*topk.Top, bool) {
+	t, _, ok := openTopK(tx, key, true, w)
 	return t, ok
 }
 
-// openTop is lookupTop, which reads the k items only if they are wanted.
-func openTop(tx *keyspace.Tx, key []byte, withItems bool, w reply.Writer) (t *topk.Top, k uint32, ok bool) {
-	b, ok := lookupValue(tx, key, value.Top, w)
+// openTopK is like requireTopK, but reads the items only if withItems is set. It also returns the sketch's k.
+func openTopK(tx *keyspace.Tx, key []byte, withItems bool, w reply.Writer) (t *topk.Top, k uint32, ok bool) {
+	b, ok := lookupSketchStore(tx, key, value.Top, w)
 	if !ok {
 		return nil, 0, false
 	}
@@ -70,11 +71,11 @@ func openTop(tx *keyspace.Tx, key []byte, withItems bool, w reply.Writer) (t *to
 		w.Error("TopK: " + err.Error())
 		return nil, 0, false
 	}
-	tx.StriveMore(len(t.Heap) * effortOfLooking)
+	tx.StriveMore(len(t.Heap) * costPerVisit)
 	return t, max(k, uint32(len(t.Heap))), true
 }
 
-func topReserve(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
+func topKReserve(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if len(args) != 3 && len(args) != 6 {
 		w.Error("ERR wrong number of arguments for 'topk.reserve' command")
 		return
@@ -102,7 +103,7 @@ func topReserve(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			return
 		}
 	}
-	b, ok := lookupValue(tx, args[1], value.Top, w)
+	b, ok := lookupSketchStore(tx, args[1], value.Top, w)
 	if !ok {
 		return
 	}
@@ -114,19 +115,20 @@ func topReserve(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 }
 
 const (
-	// slotsPerStep is how many listed items are compared with a new one in a step.
+	// slotsPerStep is the number of top items that can be compared with a new item in one step.
 	slotsPerStep = 64
-	// maxTopBytes limits the size of the listed items, which every command reads.
+	// maxTopBytes limits the total size of the top items, which every command reads.
 	maxTopBytes = 16 << 20
 )
 
-// topSteps returns the steps for looking up every stride-th item.
-func topSteps(t *topk.Top, items [][]byte, stride int) int {
+// topKSteps returns the number of steps needed to look up every stride-th item.
+func topKSteps(t *topk.Top, items [][]byte, stride int) int {
 	return hashingSteps(items, stride, int(t.Depth)) + len(items)/stride*(len(t.Heap)/slotsPerStep)
 }
 
-// topTakes reports whether every stride-th item may be added, which may lower so many counts in each row. Otherwise it answers the error.
-func topTakes(tx *keyspace.Tx, t *topk.Top, items [][]byte, stride, wear int, w reply.Writer) bool {
+// checkTopKAdd reports whether adding every stride-th item stays within the size and step limits. Otherwise it writes
+// the error. decaySteps is the number of counter decays that the additions may cause in each row.
+func checkTopKAdd(tx *keyspace.Tx, t *topk.Top, items [][]byte, stride, decaySteps int, w reply.Writer) bool {
 	total, longest := 0, 0
 	for i := 0; i < len(items); i += stride {
 		total, longest = total+len(items[i]), max(longest, len(items[i]))
@@ -135,12 +137,12 @@ func topTakes(tx *keyspace.Tx, t *topk.Top, items [][]byte, stride, wear int, w 
 		w.Error(fmt.Sprintf("TopK: the listed items may have %d MB together", maxTopBytes>>20))
 		return false
 	}
-	return withinSteps(tx, topSteps(t, items, stride)+wear*int(t.Depth), t.CellBytes(), w)
+	return checkSteps(tx, topKSteps(t, items, stride)+decaySteps*int(t.Depth), t.CellBytes(), w)
 }
 
-// topCounts counts an item, and answers with the one that has left the list.
-func topCounts(tx *keyspace.Tx, t *topk.Top, item []byte, n uint32, w reply.Writer) {
-	tx.StriveMore(len(item)*int(t.Depth) + len(t.Heap)*effortOfLooking)
+// addToTopK adds n occurrences of item, and replies with the item that this expels from the top list, or null.
+func addToTopK(tx *keyspace.Tx, t *topk.Top, item []byte, n uint32, w reply.Writer) {
+	tx.StriveMore(len(item)*int(t.Depth) + len(t.Heap)*costPerVisit)
 	switch expelled, err := t.Add(item, n, tx.Rand); {
 	case err != nil:
 		w.Error("TopK: " + err.Error())
@@ -151,78 +153,80 @@ func topCounts(tx *keyspace.Tx, t *topk.Top, item []byte, n uint32, w reply.Writ
 	}
 }
 
-func topAdd(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	t, ok := lookupTop(tx, args[1], w)
-	if !ok || !topTakes(tx, t, args[2:], 1, 0, w) {
+func topKAdd(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
+	t, ok := requireTopK(tx, args[1], w)
+	if !ok || !checkTopKAdd(tx, t, args[2:], 1, 0, w) {
 		return
 	}
 	w.Array(len(args) - 2)
 	for _, item := range args[2:] {
-		topCounts(tx, t, item, 1, w)
+		addToTopK(tx, t, item, 1, w)
 	}
 	t.Save()
 }
 
-// mostIncrement is how often an item may come at once.
-const mostIncrement = 100_000
+// maxTopKIncrement limits each increment of TOPK.INCRBY.
+const maxTopKIncrement = 100_000
 
-func topIncrBy(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
+func topKIncrBy(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	pairs := args[2:]
 	if len(pairs)%2 != 0 {
 		w.Error("ERR wrong number of arguments for 'topk.incrby' command")
 		return
 	}
-	t, ok := lookupTop(tx, args[1], w)
+	t, ok := requireTopK(tx, args[1], w)
 	if !ok {
 		return
 	}
-	by, wear := make([]uint32, len(pairs)/2), 0
+	by, decaySteps := make([]uint32, len(pairs)/2), 0
 	for i := range by {
 		n, ok := value.ParseInt(pairs[2*i+1])
-		if !ok || n < 0 || n > mostIncrement {
+		if !ok || n < 0 || n > maxTopKIncrement {
 			w.Error("TopK: increment must be an integer greater or equal to 0 and smaller or equal to 100,000")
 			return
 		}
 		by[i] = uint32(n)
-		wear += t.WearSteps(by[i])
+		decaySteps += t.WearSteps(by[i])
 	}
-	if !topTakes(tx, t, pairs, 2, wear, w) {
+	if !checkTopKAdd(tx, t, pairs, 2, decaySteps, w) {
 		return
 	}
 	w.Array(len(by))
 	for i, n := range by {
-		topCounts(tx, t, pairs[2*i], n, w)
+		addToTopK(tx, t, pairs[2*i], n, w)
 	}
 	t.Save()
 }
 
-func topQuery(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	topEach(tx, args, w, func(t *topk.Top, item []byte) { w.Bool(t.Has(item)) })
+func topKQuery(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
+	replyPerTopKItem(tx, args, w, func(t *topk.Top, item []byte) { w.Bool(t.Has(item)) })
 }
 
-func topCount(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	topEach(tx, args, w, func(t *topk.Top, item []byte) { w.Int(int64(t.Count(item))) })
+func topKCount(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
+	replyPerTopKItem(tx, args, w, func(t *topk.Top, item []byte) { w.Int(int64(t.Count(item))) })
 }
 
-func topEach(tx *keyspace.Tx, args [][]byte, w reply.Writer, answer func(t *topk.Top, item []byte)) {
-	t, ok := lookupTop(tx, args[1], w)
-	if !ok || !withinSteps(tx, topSteps(t, args[2:], 1), t.CellBytes(), w) {
+// replyPerTopKItem implements TOPK.QUERY and TOPK.COUNT. It replies with an array, and calls answer to write the
+// element for each item.
+func replyPerTopKItem(tx *keyspace.Tx, args [][]byte, w reply.Writer, answer func(t *topk.Top, item []byte)) {
+	t, ok := requireTopK(tx, args[1], w)
+	if !ok || !checkSteps(tx, topKSteps(t, args[2:], 1), t.CellBytes(), w) {
 		return
 	}
 	w.Array(len(args) - 2)
 	for _, item := range args[2:] {
-		tx.StriveMore(len(item)*int(t.Depth) + len(t.Heap)*effortOfLooking)
+		tx.StriveMore(len(item)*int(t.Depth) + len(t.Heap)*costPerVisit)
 		answer(t, item)
 	}
 }
 
-func topList(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
+func topKList(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	counts := len(args) == 3 && isWord(args[2], "WITHCOUNT")
 	if len(args) > 2 && !counts {
 		w.Error("WITHCOUNT keyword expected")
 		return
 	}
-	t, ok := lookupTop(tx, args[1], w)
+	t, ok := requireTopK(tx, args[1], w)
 	if !ok {
 		return
 	}
@@ -240,8 +244,8 @@ func topList(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 }
 
-func topInfo(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	t, k, ok := openTop(tx, args[1], tx.Level() < boundedValues, w)
+func topKInfo(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
+	t, k, ok := openTopK(tx, args[1], tx.Level() < levelBoundedValues, w)
 	if !ok {
 		return
 	}

@@ -9,12 +9,12 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// The commands on members of sorted sets, and on how many there are. Ranges, popping and combining several sets have
-// tables of their own, in their files.
+// zsetCommands are the basic commands on sorted sets. The commands for ranges, pops, moves and set operations have
+// their own files.
 var zsetCommands = []Command{
 	{
 		Name: "ZADD", Arity: -4, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Update), Do: zAdd,
-		Group: "sorted-set", Since: "1.2.0", Summary: "Gives members of a sorted set their scores, adding those that are new.",
+		Group: "sorted-set", Since: "1.2.0", Summary: "Adds members to a sorted set or updates their scores, creating the key if needed.",
 		Syntax: "key [condition{NX|XX}@3.0.2] [comparison{GT|LT}@6.2.0] [change=CH@3.0.2] [increment=INCR@3.0.2] score_member(score member)...", Complexity: "O(M*log(N))",
 	},
 	{
@@ -24,51 +24,51 @@ var zsetCommands = []Command{
 	},
 	{
 		Name: "ZINCRBY", Arity: 4, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Access | Update), Do: zIncrBy, Event: "zincr",
-		Group: "sorted-set", Since: "1.2.0", Summary: "Adds to the score of a member, which counts as 0 if it is new.",
+		Group: "sorted-set", Since: "1.2.0", Summary: "Increments the score of a sorted set member. A new member starts at 0.",
 		Syntax: "key increment member", Complexity: "O(log(N))",
 	},
 	{
 		Name: "ZMSCORE", Arity: -3, Flags: ReadOnly | Fast, Keys: oneKey(RO | Access), Do: zMScore,
-		Group: "sorted-set", Since: "6.2.0", Summary: "Returns the scores of several members.",
+		Group: "sorted-set", Since: "6.2.0", Summary: "Returns the scores of multiple sorted set members.",
 		Syntax: "key member...", Complexity: "O(M*log(N))",
 	},
 	{
 		Name: "ZRANDMEMBER", Arity: -2, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: zRandMember,
-		Group: "sorted-set", Since: "6.2.0", Summary: "Returns members of a sorted set chosen at random.",
+		Group: "sorted-set", Since: "6.2.0", Summary: "Returns random members of a sorted set, optionally with their scores.",
 		Syntax: "key [options(count [WITHSCORES])]", Complexity: "O(M*log(N))",
 		Tips: []string{"nondeterministic_output"},
 	},
 	{
 		Name: "ZRANK", Arity: -3, Flags: ReadOnly | Fast, Keys: oneKey(RO | Access), Do: zRank,
-		Group: "sorted-set", Since: "2.0.0", Summary: "Returns a member's place, counted from the lowest score.",
+		Group: "sorted-set", Since: "2.0.0", Summary: "Returns the rank of a sorted set member, counting from the lowest score.",
 		Syntax: "key member [WITHSCORE@7.2.0]", Complexity: "O(log(N))",
 	},
 	{
 		Name: "ZREM", Arity: -3, Flags: Write | Fast, Keys: oneKey(RW | Delete), Do: zRem, Event: "zrem",
-		Group: "sorted-set", Since: "1.2.0", Summary: "Removes members and counts those that were there.",
+		Group: "sorted-set", Since: "1.2.0", Summary: "Removes members from a sorted set and returns the number removed.",
 		Syntax: "key member...", Complexity: "O(M*log(N))",
 	},
 	{
 		Name: "ZREVRANK", Arity: -3, Flags: ReadOnly | Fast, Keys: oneKey(RO | Access), Do: zRevRank,
-		Group: "sorted-set", Since: "2.0.0", Summary: "Returns a member's place, counted from the highest score.",
+		Group: "sorted-set", Since: "2.0.0", Summary: "Returns the rank of a sorted set member, counting from the highest score.",
 		Syntax: "key member [WITHSCORE@7.2.0]", Complexity: "O(log(N))",
 	},
 	{
 		Name: "ZSCAN", Arity: -3, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: zScan,
-		Group: "sorted-set", Since: "2.8.0", Summary: "Lists members with scores in steps, each from the cursor that the last one returned.",
+		Group: "sorted-set", Since: "2.8.0", Summary: "Iterates over the members and scores of a sorted set with a cursor.",
 		Syntax: "key cursor [MATCH pattern] [COUNT count] [NOSCORES@8.0.0]", Complexity: "O(N)",
 		Tips: []string{"nondeterministic_output"},
 	},
 	{
 		Name: "ZSCORE", Arity: 3, Flags: ReadOnly | Fast, Keys: oneKey(RO | Access), Do: zScore,
-		Group: "sorted-set", Since: "1.2.0", Summary: "Returns the score of a member.",
+		Group: "sorted-set", Since: "1.2.0", Summary: "Returns the score of a sorted set member.",
 		Syntax: "key member", Complexity: "O(log(N))",
 	},
 }
 
-// openZSet is openHash for a sorted set.
+// openZSet is like openHash, for a sorted set.
 func openZSet(tx *keyspace.Tx, key []byte, w reply.Writer) (z *collection.ZSet, ok bool) {
-	if !holds(tx, key, value.ZSet, w) {
+	if !checkType(tx, key, value.ZSet, w) {
 		return nil, false
 	}
 	return tx.ZSet(tx.DB(), key), true
@@ -97,7 +97,7 @@ func zMScore(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 }
 
-// replyScore answers with a member's score, or the absent value.
+// replyScore replies with the score of a member, or null if it does not exist.
 func replyScore(z *collection.ZSet, m []byte, w reply.Writer) {
 	if score, ok := z.Score(m); ok {
 		w.Double(score)
@@ -110,6 +110,7 @@ func zRank(tx *keyspace.Tx, args [][]byte, w reply.Writer) { replyRank(tx, args,
 
 func zRevRank(tx *keyspace.Tx, args [][]byte, w reply.Writer) { replyRank(tx, args, true, w) }
 
+// replyRank implements ZRANK and, if reverse is set, ZREVRANK.
 func replyRank(tx *keyspace.Tx, args [][]byte, reverse bool, w reply.Writer) {
 	withScore := len(args) == 4
 	switch {

@@ -9,15 +9,15 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// zAddOptions are ZADD's options; ZINCRBY is ZADD with incr.
+// zAddOptions are the options of ZADD. GEOADD uses a subset.
 type zAddOptions struct {
-	nx, xx bool // only new members, only old ones
-	gt, lt bool // an old member's score may only rise, only fall
-	ch     bool // count changed scores as well
-	incr   bool // the score is what to add
+	nx, xx bool // only add new members; only update existing ones
+	gt, lt bool // only raise, or only lower, the score of an existing member
+	ch     bool // also count changed scores in the reply
+	incr   bool // the score is an increment
 }
 
-// parseZAddOptions reads the options that lead args and returns what follows them.
+// parseZAddOptions parses the leading options in args, and returns them with the remaining arguments.
 func parseZAddOptions(args [][]byte) (o zAddOptions, pairs [][]byte) {
 	for ; len(args) > 0; args = args[1:] {
 		switch arg := args[0]; {
@@ -40,8 +40,8 @@ func parseZAddOptions(args [][]byte) (o zAddOptions, pairs [][]byte) {
 	return o, nil
 }
 
-// fault is the error about options that exclude each other or the number of pairs; "" if there is none.
-func (o zAddOptions) fault(args int) string {
+// validate returns the error for incompatible options or an invalid number of score and member arguments, or "".
+func (o zAddOptions) validate(args int) string {
 	switch {
 	case args == 0 || args%2 != 0:
 		return reply.Syntax
@@ -57,11 +57,11 @@ func (o zAddOptions) fault(args int) string {
 
 func zAdd(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	o, pairs := parseZAddOptions(args[2:])
-	if fault := o.fault(len(pairs)); fault != "" {
-		w.Error(fault)
+	if errMsg := o.validate(len(pairs)); errMsg != "" {
+		w.Error(errMsg)
 		return
 	}
-	var few [8]float64 // most calls need no more
+	var few [8]float64 // avoids an allocation for most calls
 	scores := few[:0]
 	for i := 0; i < len(pairs); i += 2 {
 		score, ok := scoreArg(w, pairs[i])
@@ -75,7 +75,7 @@ func zAdd(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		return
 	}
 	if o.incr {
-		zIncrease(z, pairs[1], scores[0], o, w)
+		incrementScore(z, pairs[1], scores[0], o, w)
 		tx.TellChange(args[1], eventZIncr)
 		return
 	}
@@ -96,9 +96,10 @@ func zAdd(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	w.Int(added)
 }
 
-// put gives a member its score, as far as the options allow.
+// put sets the score of m, if the options allow it, and reports whether m was added or its score changed. Without
+// options, changed may be false even though the score changed.
 func (o zAddOptions) put(z *collection.ZSet, m []byte, score float64) (added, changed bool) {
-	if o == (zAddOptions{}) && score != 0 { // what becomes of an old member need not be known; -0 must not replace 0
+	if o == (zAddOptions{}) && score != 0 { // fast path without reading the old score; excludes 0, because -0 must not replace 0
 		return setScore(z, m, score), false
 	}
 	old, found := z.Score(m)
@@ -112,13 +113,14 @@ func (o zAddOptions) put(z *collection.ZSet, m []byte, score float64) (added, ch
 	return false, false
 }
 
-// allows says whether an old member's score may be replaced.
+// allows reports whether NX, GT and LT allow an existing member's score to change from old to score.
 func (o zAddOptions) allows(old, score float64) bool {
 	return !o.nx && !(o.gt && score <= old) && !(o.lt && score >= old)
 }
 
-// zIncrease adds to a member's score and answers the new one; the absent value where the options forbid it.
-func zIncrease(z *collection.ZSet, m []byte, by float64, o zAddOptions, w reply.Writer) {
+// incrementScore adds by to the score of m and replies with the new score, or with null if the options prevent the
+// change.
+func incrementScore(z *collection.ZSet, m []byte, by float64, o zAddOptions, w reply.Writer) {
 	old, found := z.Score(m)
 	if found && o.nx || !found && o.xx {
 		w.Null()
@@ -141,8 +143,8 @@ func zIncrease(z *collection.ZSet, m []byte, by float64, o zAddOptions, w reply.
 	w.Double(score)
 }
 
-// setScore gives a member its score and says whether the member is new. There is no -0 in a small sorted set: Redis
-// keeps whole scores as integers there.
+// setScore sets the score of m and reports whether m is new. In a small sorted set, -0 becomes 0, because Redis stores
+// whole scores as integers there.
 func setScore(z *collection.ZSet, m []byte, score float64) (added bool) {
 	added = z.Set(m, score)
 	if score == 0 && math.Signbit(score) && !z.Large() {
@@ -152,9 +154,10 @@ func setScore(z *collection.ZSet, m []byte, score float64) (added bool) {
 }
 
 func zIncrBy(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	// The argument stands where ZADD's options do, and a word that is one is taken for it: there is no pair then.
+	// Redis parses ZINCRBY like ZADD, so an increment that spells an option is taken as one, which leaves no
+	// score-member pair.
 	if o, pairs := parseZAddOptions(args[2:]); len(pairs) != 2 {
-		w.Error(o.fault(len(pairs)))
+		w.Error(o.validate(len(pairs)))
 		return
 	}
 	by, ok := scoreArg(w, args[2])
@@ -162,11 +165,11 @@ func zIncrBy(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		return
 	}
 	if z, ok := openZSet(tx, args[1], w); ok {
-		zIncrease(z, args[3], by, zAddOptions{}, w)
+		incrementScore(z, args[3], by, zAddOptions{}, w)
 	}
 }
 
-// scoreArg reads a score; where it is none, it answers the error and returns false.
+// scoreArg parses a floating-point score. On failure it writes the error and returns false.
 func scoreArg(w reply.Writer, arg []byte) (float64, bool) {
 	score, ok := value.ParseDouble(arg)
 	if !ok {

@@ -10,89 +10,93 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// The commands that combine several sorted sets, or plain sets, whose members count as having a score of 1. How they
-// are combined stands in zsets_combine.go.
+// zsetAlgebraCommands compute the union, intersection or difference of sorted sets. A plain set is accepted as a
+// source, with a score of 1 for each member. The algorithms are in zsets_combine.go.
 var zsetAlgebraCommands = []Command{
 	{
-		Name: "ZDIFF", Arity: -3, Flags: ReadOnly | MovableKeys | LongRead, Keys: numberedKeySpec(1, RO|Access), Do: zDiff,
-		Group: "sorted-set", Since: "6.2.0", Summary: "Returns the first set's members that no other set has.",
+		Name: "ZDIFF", Arity: -3, Flags: ReadOnly | MovableKeys | LongRead, Keys: numKeysSpec(1, RO|Access), Do: zDiff,
+		Group: "sorted-set", Since: "6.2.0", Summary: "Returns the members of the first sorted set that are in none of the others.",
 		Syntax: "numkeys key... [WITHSCORES]", Complexity: "O(N+M*log(M))",
 	},
 	{
 		Name: "ZDIFFSTORE", Arity: -4, Flags: Write | DenyOOM | MovableKeys, Grows: GrowsByKeys, Keys: zStoreKeys, Do: zDiffStore,
-		Group: "sorted-set", Since: "6.2.0", Summary: "Stores the first set's members that no other set has.",
+		Group: "sorted-set", Since: "6.2.0", Summary: "Stores the members of the first sorted set that are in none of the others.",
 		Syntax: "destination numkeys key...", Complexity: "O(N+M*log(M))",
 	},
 	{
-		Name: "ZINTER", Arity: -3, Flags: ReadOnly | MovableKeys | LongRead, Keys: numberedKeySpec(1, RO|Access), Do: zInter,
-		Group: "sorted-set", Since: "6.2.0", Summary: "Returns the members that all sets have, with combined scores.",
+		Name: "ZINTER", Arity: -3, Flags: ReadOnly | MovableKeys | LongRead, Keys: numKeysSpec(1, RO|Access), Do: zInter,
+		Group: "sorted-set", Since: "6.2.0", Summary: "Returns the intersection of sorted sets, with aggregated scores.",
 		Syntax: "numkeys key... [WEIGHTS weight...] [AGGREGATE aggregate{SUM|MIN|MAX|COUNT@8.8.0}] [WITHSCORES]", Complexity: "O(N*K+M*log(M))",
 	},
 	{
-		Name: "ZINTERCARD", Arity: -3, Flags: ReadOnly | MovableKeys | LongRead, Keys: numberedKeySpec(1, RO|Access),
+		Name: "ZINTERCARD", Arity: -3, Flags: ReadOnly | MovableKeys | LongRead, Keys: numKeysSpec(1, RO|Access),
 		Do:    zInterCard,
-		Group: "sorted-set", Since: "7.0.0", Summary: "Counts the members that all sets have, up to a limit.",
+		Group: "sorted-set", Since: "7.0.0", Summary: "Counts the members in the intersection of sorted sets, up to an optional limit.",
 		Syntax: "numkeys key... [LIMIT limit]", Complexity: "O(N*K)",
 	},
 	{
 		Name: "ZINTERSTORE", Arity: -4, Flags: Write | DenyOOM | MovableKeys, Grows: GrowsByKeys, Keys: zStoreKeys, Do: zInterStore,
-		Group: "sorted-set", Since: "2.0.0", Summary: "Stores the members that all sets have, with combined scores.",
+		Group: "sorted-set", Since: "2.0.0", Summary: "Stores the intersection of sorted sets, with aggregated scores.",
 		Syntax: "destination numkeys key... [WEIGHTS weight...] [AGGREGATE aggregate{SUM|MIN|MAX|COUNT@8.8.0}]", Complexity: "O(N*K+M*log(M))",
 	},
 	{
-		Name: "ZUNION", Arity: -3, Flags: ReadOnly | MovableKeys | LongRead, Keys: numberedKeySpec(1, RO|Access), Do: zUnion,
-		Group: "sorted-set", Since: "6.2.0", Summary: "Returns the members that any set has, with combined scores.",
+		Name: "ZUNION", Arity: -3, Flags: ReadOnly | MovableKeys | LongRead, Keys: numKeysSpec(1, RO|Access), Do: zUnion,
+		Group: "sorted-set", Since: "6.2.0", Summary: "Returns the union of sorted sets, with aggregated scores.",
 		Syntax: "numkeys key... [WEIGHTS weight...] [AGGREGATE aggregate{SUM|MIN|MAX|COUNT@8.8.0}] [WITHSCORES]", Complexity: "O(N+M*log(M))",
 	},
 	{
 		Name: "ZUNIONSTORE", Arity: -4, Flags: Write | DenyOOM | MovableKeys, Grows: GrowsByKeys, Keys: zStoreKeys, Do: zUnionStore,
-		Group: "sorted-set", Since: "2.0.0", Summary: "Stores the members that any set has, with combined scores.",
+		Group: "sorted-set", Since: "2.0.0", Summary: "Stores the union of sorted sets, with aggregated scores.",
 		Syntax: "destination numkeys key... [WEIGHTS weight...] [AGGREGATE aggregate{SUM|MIN|MAX|COUNT@8.8.0}]", Complexity: "O(N+M*log(M))",
 	},
 }
 
-// numberedKeySpec is keys after their number, which stands at the position given.
-func numberedKeySpec(at int, use KeyUse) []KeySpec {
+// numKeysSpec returns the specification of keys that follow their count, which is at position at.
+func numKeysSpec(at int, use KeyUse) []KeySpec {
 	return []KeySpec{{Numkeys: at, Step: 1, Use: use}}
 }
 
-// zStoreKeys is a destination, and sources after their number.
-var zStoreKeys = slices.Concat(oneKey(OW|Update), numberedKeySpec(2, RO|Access))
+// zStoreKeys specifies a destination key, followed by numkeys and the source keys.
+var zStoreKeys = slices.Concat(oneKey(OW|Update), numKeysSpec(2, RO|Access))
 
-// zAlgebra is a command on several sets: what it does with them and how.
-type zAlgebra struct {
-	sources   []zSource
-	combine   combination
-	aggregate aggregation
-	anyOrder  bool // the sources may be read in any order: no script of an earlier release counts the effort
-	// withScores and limit are what the reply needs.
+// zSetOperation is a parsed union, intersection or difference, with its sources opened.
+type zSetOperation struct {
+	sources    []zSource
+	combine    combination
+	aggregate  aggregation
+	anyOrder   bool // the sources may be read in any order, because no older script's cost depends on it
 	withScores bool
-	limit      int64 // of ZINTERCARD; 0: none
+	limit      int64 // LIMIT of ZINTERCARD; 0 means none
 }
 
-// zAlgebraForm says what a command's name settles.
-type zAlgebraForm struct {
+// zSetOperationVariant describes the syntax of one command.
+type zSetOperationVariant struct {
 	combine combination
-	store   bool // a destination stands before the number of keys
-	count   bool // only the number of members is wanted
+	store   bool // a destination precedes numkeys
+	count   bool // the reply is only the cardinality
 }
 
-func zUnion(tx *keyspace.Tx, args [][]byte, w reply.Writer) { replyCombined(tx, args, zUnited, w) }
+func zUnion(tx *keyspace.Tx, args [][]byte, w reply.Writer) { replyCombined(tx, args, zOpUnion, w) }
 
-func zInter(tx *keyspace.Tx, args [][]byte, w reply.Writer) { replyCombined(tx, args, zCommon, w) }
+func zInter(tx *keyspace.Tx, args [][]byte, w reply.Writer) { replyCombined(tx, args, zOpInter, w) }
 
-func zDiff(tx *keyspace.Tx, args [][]byte, w reply.Writer) { replyCombined(tx, args, zRemaining, w) }
+func zDiff(tx *keyspace.Tx, args [][]byte, w reply.Writer) { replyCombined(tx, args, zOpDiff, w) }
 
-func zUnionStore(tx *keyspace.Tx, args [][]byte, w reply.Writer) { storeCombined(tx, args, zUnited, w) }
+func zUnionStore(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
+	storeCombined(tx, args, zOpUnion, w)
+}
 
-func zInterStore(tx *keyspace.Tx, args [][]byte, w reply.Writer) { storeCombined(tx, args, zCommon, w) }
+func zInterStore(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
+	storeCombined(tx, args, zOpInter, w)
+}
 
 func zDiffStore(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	storeCombined(tx, args, zRemaining, w)
+	storeCombined(tx, args, zOpDiff, w)
 }
 
+// replyCombined implements ZUNION, ZINTER and ZDIFF.
 func replyCombined(tx *keyspace.Tx, args [][]byte, combine combination, w reply.Writer) {
-	a, ok := zAlgebraForm{combine: combine}.parse(tx, args, w)
+	a, ok := zSetOperationVariant{combine: combine}.parse(tx, args, w)
 	if !ok {
 		return
 	}
@@ -114,8 +118,9 @@ func replyCombined(tx *keyspace.Tx, args [][]byte, combine combination, w reply.
 	}
 }
 
+// storeCombined implements ZUNIONSTORE, ZINTERSTORE and ZDIFFSTORE.
 func storeCombined(tx *keyspace.Tx, args [][]byte, combine combination, w reply.Writer) {
-	a, ok := zAlgebraForm{combine: combine, store: true}.parse(tx, args, w)
+	a, ok := zSetOperationVariant{combine: combine, store: true}.parse(tx, args, w)
 	if !ok {
 		return
 	}
@@ -126,14 +131,14 @@ func storeCombined(tx *keyspace.Tx, args [][]byte, combine combination, w reply.
 }
 
 func zInterCard(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	if a, ok := (zAlgebraForm{combine: zCommon, count: true}).parse(tx, args, w); ok {
-		w.Int(a.countCommon())
+	if a, ok := (zSetOperationVariant{combine: zOpInter, count: true}).parse(tx, args, w); ok {
+		w.Int(a.countIntersection())
 	}
 }
 
-// parse reads a command of the form and opens its sources; where that fails, it answers the error and returns false.
-// As in Redis, a key of another kind comes to light before a wrong option does.
-func (f zAlgebraForm) parse(tx *keyspace.Tx, args [][]byte, w reply.Writer) (a zAlgebra, ok bool) {
+// parse parses the command and opens its sources. On failure it writes the error and returns false. As in Redis, a key
+// of the wrong type is reported before an invalid option.
+func (f zSetOperationVariant) parse(tx *keyspace.Tx, args [][]byte, w reply.Writer) (a zSetOperation, ok bool) {
 	at := 1
 	if f.store {
 		at = 2
@@ -151,7 +156,7 @@ func (f zAlgebraForm) parse(tx *keyspace.Tx, args [][]byte, w reply.Writer) (a z
 		w.Error(reply.Syntax)
 		return a, false
 	}
-	a.combine, a.anyOrder = f.combine, !tx.Called() || tx.Level() >= hashOrderProbes
+	a.combine, a.anyOrder = f.combine, !tx.Called() || tx.Level() >= levelHashOrderProbes
 	for _, key := range rest[:n] {
 		source, ok := openZSource(tx, key, w)
 		if !ok {
@@ -159,18 +164,19 @@ func (f zAlgebraForm) parse(tx *keyspace.Tx, args [][]byte, w reply.Writer) (a z
 		}
 		a.sources = append(a.sources, source)
 	}
-	ok = a.options(f, rest[n:], tx.Level() >= countedSets, w)
-	if a.aggregate == countOf {
+	ok = a.parseOptions(f, rest[n:], tx.Level() >= levelAggregateCount, w)
+	if a.aggregate == aggregateCount {
 		for i := range a.sources {
-			a.sources[i].ones = true
+			a.sources[i].unitScores = true
 		}
 	}
 	return a, ok
 }
 
-// options reads what follows the keys; where that is wrong, it answers the error and returns false. With counts, it knows AGGREGATE COUNT.
-func (a *zAlgebra) options(f zAlgebraForm, args [][]byte, counts bool, w reply.Writer) bool {
-	combines := f.combine != zRemaining && !f.count
+// parseOptions parses the arguments after the keys. It accepts AGGREGATE COUNT only if counts is set. On failure it
+// writes the error and returns false.
+func (a *zSetOperation) parseOptions(f zSetOperationVariant, args [][]byte, counts bool, w reply.Writer) bool {
+	combines := f.combine != zOpDiff && !f.count
 	for len(args) > 0 {
 		used := 2
 		switch {
@@ -187,13 +193,13 @@ func (a *zAlgebra) options(f zAlgebraForm, args [][]byte, counts bool, w reply.W
 		case combines && len(args) > 1 && isWord(args[0], "AGGREGATE"):
 			switch {
 			case isWord(args[1], "SUM"):
-				a.aggregate = sumOf
+				a.aggregate = aggregateSum
 			case isWord(args[1], "MIN"):
-				a.aggregate = lowestOf
+				a.aggregate = aggregateMin
 			case isWord(args[1], "MAX"):
-				a.aggregate = highestOf
+				a.aggregate = aggregateMax
 			case counts && isWord(args[1], "COUNT"):
-				a.aggregate = countOf
+				a.aggregate = aggregateCount
 			default:
 				w.Error(reply.Syntax)
 				return false
@@ -216,17 +222,17 @@ func (a *zAlgebra) options(f zAlgebraForm, args [][]byte, counts bool, w reply.W
 	return true
 }
 
-// zSource is one of the sets to be combined: a sorted set, or a plain one.
+// zSource is one input of a set operation: a sorted set or a plain set.
 type zSource struct {
-	sorted *collection.ZSet // nil: plain counts
-	plain  *collection.Set
-	size   int
-	weight float64
-	ones   bool // all scores count as 1
+	sorted     *collection.ZSet // nil if the source is a plain set
+	plain      *collection.Set
+	size       int
+	weight     float64
+	unitScores bool // treat every score as 1, for AGGREGATE COUNT
 }
 
-// openZSource opens the set of either kind under key, an empty one if there is no such key. ok is false where the key
-// holds another kind: then the error has been answered.
+// openZSource opens the set or sorted set at key. A missing key yields an empty source. If the key holds another type,
+// openZSource writes the error and returns false.
 func openZSource(tx *keyspace.Tx, key []byte, w reply.Writer) (s zSource, ok bool) {
 	s.weight = 1
 	if tx.Kind(tx.DB(), key) == value.Set {

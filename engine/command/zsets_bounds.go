@@ -8,7 +8,7 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// zOrder says what the ends of a range are.
+// zOrder selects whether a range is given by rank, by score or lexicographically.
 type zOrder uint8
 
 const (
@@ -17,29 +17,29 @@ const (
 	byLex
 )
 
-// zSpan is a range of a sorted set; which fields count depends on the order.
+// zSpan is a range of a sorted set. order determines which pair of bounds is used.
 type zSpan struct {
-	order           zOrder
-	first, last     int64      // byRank: places, negative ones counted from the end
-	least, greatest scoreBound // byScore
-	lower, upper    lexBound   // byLex
+	order              zOrder
+	first, last        int64      // byRank; negative ranks count from the end
+	minScore, maxScore scoreBound // byScore
+	lower, upper       lexBound   // byLex
 }
 
-// scoreBound is an end of a range of scores.
+// scoreBound is one end of a score range.
 type scoreBound struct {
 	score    float64
 	excluded bool
 }
 
-// lexBound is an end of a range of members.
+// lexBound is one end of a lexicographical range.
 type lexBound struct {
 	member   []byte
 	excluded bool
-	infinite int // -1: below all members, 1: above all, 0: member counts
+	infinite int // -1 for "-", 1 for "+", and 0 if member is the bound
 }
 
-// spanArgs reads the ends of a range; where one is none, it answers the error and returns false.
-func spanArgs(w reply.Writer, order zOrder, from, to []byte) (s zSpan, ok bool) {
+// zSpanArgs parses the two ends of a range. On failure it writes the error and returns false.
+func zSpanArgs(w reply.Writer, order zOrder, from, to []byte) (s zSpan, ok bool) {
 	s.order = order
 	switch order {
 	case byRank:
@@ -48,8 +48,8 @@ func spanArgs(w reply.Writer, order zOrder, from, to []byte) (s zSpan, ok bool) 
 		}
 		return s, ok
 	case byScore:
-		if s.least, ok = parseScoreBound(from); ok {
-			s.greatest, ok = parseScoreBound(to)
+		if s.minScore, ok = parseScoreBound(from); ok {
+			s.maxScore, ok = parseScoreBound(to)
 		}
 		if !ok {
 			w.Error("ERR min or max is not a float")
@@ -65,8 +65,8 @@ func spanArgs(w reply.Writer, order zOrder, from, to []byte) (s zSpan, ok bool) 
 	return s, ok
 }
 
-// parseScoreBound reads a score after an optional parenthesis. Unlike a member's score, it may be out of range, white
-// space may lead, a NUL ends it, and nothing at all is 0.
+// parseScoreBound parses a score, which is exclusive if it follows "(". The syntax is more lenient than for a member's
+// score: the number may be out of range or have leading white space, a NUL ends it, and the empty string is 0.
 func parseScoreBound(arg []byte) (b scoreBound, ok bool) {
 	if b.excluded = len(arg) > 0 && arg[0] == '('; b.excluded {
 		arg = arg[1:]
@@ -81,7 +81,7 @@ func parseScoreBound(arg []byte) (b scoreBound, ok bool) {
 	return b, ok
 }
 
-// parseLexBound reads a minus, a plus, or a member after a bracket or a parenthesis.
+// parseLexBound parses "-", "+", or a member that follows "[" (inclusive) or "(" (exclusive).
 func parseLexBound(arg []byte) (b lexBound, ok bool) {
 	if len(arg) == 0 {
 		return b, false
@@ -101,8 +101,8 @@ func parseLexBound(arg []byte) (b lexBound, ok bool) {
 	return b, b.infinite == 0 || len(arg) == 1 || arg[1] == 0
 }
 
-// above says whether m lies on or after the bound, as the lower end of a range sees it.
-func (b *lexBound) above(m []byte) bool {
+// admitsAsMin reports whether m satisfies b as the lower bound of a range.
+func (b *lexBound) admitsAsMin(m []byte) bool {
 	if b.infinite != 0 {
 		return b.infinite < 0
 	}
@@ -110,8 +110,8 @@ func (b *lexBound) above(m []byte) bool {
 	return c > 0 || c == 0 && !b.excluded
 }
 
-// below says whether m lies on or before the bound, as the upper end of a range sees it.
-func (b *lexBound) below(m []byte) bool {
+// admitsAsMax reports whether m satisfies b as the upper bound of a range.
+func (b *lexBound) admitsAsMax(m []byte) bool {
 	if b.infinite != 0 {
 		return b.infinite > 0
 	}
@@ -119,29 +119,29 @@ func (b *lexBound) below(m []byte) bool {
 	return c < 0 || c == 0 && !b.excluded
 }
 
-// ranks is the part of z that s covers: from <= rank < to. reverse says from which end it is walked, which counts only
-// for ranges of members where scores differ.
+// ranks returns the ascending ranks [from, to) of z that s covers. If reverse is set, a range by rank counts from the
+// highest score, and a lexicographical range over mixed scores is searched from the end.
 func (s *zSpan) ranks(z *collection.ZSet, reverse bool) (from, to int) {
 	n := z.Len()
 	switch s.order {
 	case byRank:
-		from, to = s.places(n)
+		from, to = s.resolveIndexes(n)
 		if reverse {
 			from, to = n-to, n-from
 		}
 	case byScore:
-		from, to = z.Below(s.least.score, s.least.excluded), z.Below(s.greatest.score, !s.greatest.excluded)
+		from, to = z.Below(s.minScore.score, s.minScore.excluded), z.Below(s.maxScore.score, !s.maxScore.excluded)
 	case byLex:
-		if n <= fewMembers && mixedScores(z) {
-			return s.walk(z, reverse)
+		if n <= maxLinearLexMembers && hasMixedScores(z) {
+			return s.scanLexRange(z, reverse)
 		}
 		from, to = s.lower.rank(z, s.lower.excluded), s.upper.rank(z, !s.upper.excluded)
 	}
 	return from, max(from, to)
 }
 
-// places is the part of a sequence of n that first and last cover.
-func (s *zSpan) places(n int) (from, to int) {
+// resolveIndexes converts first and last to the range [from, to) of a sequence of n elements.
+func (s *zSpan) resolveIndexes(n int) (from, to int) {
 	first, last, size := s.first, s.last, int64(n)
 	if first < 0 {
 		first = max(0, first+size)
@@ -156,7 +156,7 @@ func (s *zSpan) places(n int) (from, to int) {
 	return int(first), int(last + 1)
 }
 
-// rank is how many members are below the bound, or on it too.
+// rank returns the number of members below the bound, including an equal member if orEqual is set.
 func (b *lexBound) rank(z *collection.ZSet, orEqual bool) int {
 	switch b.infinite {
 	case -1:
@@ -167,11 +167,13 @@ func (b *lexBound) rank(z *collection.ZSet, orEqual bool) int {
 	return z.BelowLex(b.member, orEqual)
 }
 
-// fewMembers is how many members a sorted set may have for walk to be used: as many as Redis walks through.
-const fewMembers = 128
+// maxLinearLexMembers is the size up to which ranks uses scanLexRange. Redis scans a sorted set linearly up to the same
+// size.
+const maxLinearLexMembers = 128
 
-// mixedScores says whether not all scores are equal: a range of members has no meaning then.
-func mixedScores(z *collection.ZSet) bool {
+// hasMixedScores reports whether the members do not all have the same score, in which case lexicographical ranges are
+// unspecified.
+func hasMixedScores(z *collection.ZSet) bool {
 	n := z.Len()
 	if n < 2 {
 		return false
@@ -181,36 +183,36 @@ func mixedScores(z *collection.ZSet) bool {
 	return lowest != highest
 }
 
-// walk is what Redis makes of a range of members where scores differ: it goes on to the first member after the near
-// end, and from there to the last that is before the far end.
-func (s *zSpan) walk(z *collection.ZSet, reverse bool) (from, to int) {
+// scanLexRange reproduces Redis's result for a lexicographical range over mixed scores. It scans to the first member
+// that satisfies the starting bound, and continues while members satisfy the other bound.
+func (s *zSpan) scanLexRange(z *collection.ZSet, reverse bool) (from, to int) {
 	n := z.Len()
 	first, _ := z.At(0)
-	outside := !s.upper.below(first)
+	outside := !s.upper.admitsAsMax(first)
 	last, _ := z.At(n - 1)
-	if outside || !s.lower.above(last) {
+	if outside || !s.lower.admitsAsMin(last) {
 		return 0, 0
 	}
 	if reverse {
 		for to = n; to > 0; to-- {
-			if m, _ := z.At(to - 1); s.upper.below(m) {
+			if m, _ := z.At(to - 1); s.upper.admitsAsMax(m) {
 				break
 			}
 		}
 		for from = to; from > 0; from-- {
-			if m, _ := z.At(from - 1); !s.lower.above(m) {
+			if m, _ := z.At(from - 1); !s.lower.admitsAsMin(m) {
 				break
 			}
 		}
 		return from, to
 	}
 	for ; from < n; from++ {
-		if m, _ := z.At(from); s.lower.above(m) {
+		if m, _ := z.At(from); s.lower.admitsAsMin(m) {
 			break
 		}
 	}
 	for to = from; to < n; to++ {
-		if m, _ := z.At(to); !s.upper.below(m) {
+		if m, _ := z.At(to); !s.upper.admitsAsMax(m) {
 			break
 		}
 	}

@@ -12,31 +12,31 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
-// combination says which members a combined set has.
+// combination is the kind of a set operation.
 type combination uint8
 
 const (
-	zUnited    combination = iota // those of any source
-	zCommon                       // those of all sources
-	zRemaining                    // those of the first source that no other has
+	zOpUnion combination = iota
+	zOpInter
+	zOpDiff
 )
 
-// aggregation says how the scores of one member in several sources become one.
+// aggregation is the AGGREGATE option: how a member's scores in several sources are combined.
 type aggregation uint8
 
 const (
-	sumOf aggregation = iota
-	lowestOf
-	highestOf
-	countOf // the sum of the weights of the sources that have it
+	aggregateSum aggregation = iota
+	aggregateMin
+	aggregateMax
+	aggregateCount // the sum of the weights of the sources that contain the member
 )
 
-// of is the combined score of a member that has the score sum so far. Infinities that cancel each other give 0.
-func (a aggregation) of(sum, score float64) float64 {
+// combine folds score into sum, the aggregate so far. Adding opposite infinities yields 0.
+func (a aggregation) combine(sum, score float64) float64 {
 	switch {
-	case a == lowestOf && score < sum, a == highestOf && score > sum:
+	case a == aggregateMin && score < sum, a == aggregateMax && score > sum:
 		return score
-	case a == sumOf, a == countOf:
+	case a == aggregateSum, a == aggregateCount:
 		return zeroIfNaN(sum + score)
 	}
 	return sum
@@ -49,40 +49,40 @@ func zeroIfNaN(f float64) float64 {
 	return f
 }
 
-// members returns the combined set, in order.
-func (a *zAlgebra) members(tx *keyspace.Tx) scoredList {
+// members returns the result of the operation in sorted set order.
+func (a *zSetOperation) members(tx *keyspace.Tx) scoredList {
 	found := newListByScore(tx)
 	switch a.combine {
-	case zRemaining:
-		a.eachRemaining(found.add)
-	case zCommon:
-		a.eachCommon(func(m []byte, score float64) bool {
+	case zOpDiff:
+		a.eachInDifference(found.add)
+	case zOpInter:
+		a.eachInIntersection(func(m []byte, score float64) bool {
 			found.add(m, score)
 			return true
 		})
 	default:
-		a.eachUnited(tx, found.add)
+		a.eachInUnion(tx, found.add)
 	}
 	return found
 }
 
-// countCommon is how many members all sources have, counted up to the limit.
-func (a *zAlgebra) countCommon() (n int64) {
-	a.eachCommon(func([]byte, float64) bool {
+// countIntersection returns the number of members that are in all sources, up to a.limit.
+func (a *zSetOperation) countIntersection() (n int64) {
+	a.eachInIntersection(func([]byte, float64) bool {
 		n++
 		return n != a.limit
 	})
 	return n
 }
 
-// smallestFirst orders the sources by size. That saves work, and it settles in which order scores are added up, which
-// can be seen in their last digits.
-func (a *zAlgebra) smallestFirst() {
+// sortSourcesBySize sorts the sources, smallest first. That saves work, and fixes the order in which scores are added,
+// which affects rounding.
+func (a *zSetOperation) sortSourcesBySize() {
 	slices.SortStableFunc(a.sources, func(x, y zSource) int { return cmp.Compare(x.size, y.size) })
 }
 
-// eachRemaining visits the members that only the first source has.
-func (a *zAlgebra) eachRemaining(visit func(m []byte, score float64)) {
+// eachInDifference calls visit for the members of the first source that are in no other source.
+func (a *zSetOperation) eachInDifference(visit func(m []byte, score float64)) {
 	first, others := &a.sources[0], a.sources[1:]
 	for m, score := range a.probes(first) {
 		has := func(s zSource) bool {
@@ -95,9 +95,9 @@ func (a *zAlgebra) eachRemaining(visit func(m []byte, score float64)) {
 	}
 }
 
-// eachCommon visits the members that all sources have, until visit wants no more.
-func (a *zAlgebra) eachCommon(visit func(m []byte, score float64) bool) {
-	a.smallestFirst()
+// eachInIntersection calls visit for the members that are in all sources, until visit returns false.
+func (a *zSetOperation) eachInIntersection(visit func(m []byte, score float64) bool) {
+	a.sortSourcesBySize()
 	first, others := &a.sources[0], a.sources[1:]
 members:
 	for m, score := range a.probes(first) {
@@ -107,7 +107,7 @@ members:
 			if !ok {
 				continue members
 			}
-			combined = a.aggregate.of(combined, score*others[i].weight)
+			combined = a.aggregate.combine(combined, score*others[i].weight)
 		}
 		if !visit(m, combined) {
 			return
@@ -115,17 +115,17 @@ members:
 	}
 }
 
-// probes yields the members of a source that are to be looked up in the others.
-func (a *zAlgebra) probes(s *zSource) iter.Seq2[[]byte, float64] {
-	if a.anyOrder && s.sorted != nil && !s.ones && s.sorted.Large() {
+// probes iterates over the members of s in the best permitted order for looking them up in the other sources.
+func (a *zSetOperation) probes(s *zSource) iter.Seq2[[]byte, float64] {
+	if a.anyOrder && s.sorted != nil && !s.unitScores && s.sorted.Large() {
 		return s.sorted.ByHash()
 	}
 	return s.all()
 }
 
-// eachUnited visits the members that any source has.
-func (a *zAlgebra) eachUnited(tx *keyspace.Tx, visit func(m []byte, score float64)) {
-	a.smallestFirst()
+// eachInUnion calls visit once for each member that is in any source, with its aggregated score.
+func (a *zSetOperation) eachInUnion(tx *keyspace.Tx, visit func(m []byte, score float64)) {
+	a.sortSourcesBySize()
 	largest := &a.sources[len(a.sources)-1]
 	if len(a.sources) == 1 || a.sources[len(a.sources)-2].size == 0 {
 		for m, score := range largest.all() {
@@ -133,37 +133,39 @@ func (a *zAlgebra) eachUnited(tx *keyspace.Tx, visit func(m []byte, score float6
 		}
 		return
 	}
-	found, limit := newListByMember(tx), largest.size*maxRepeats
+	found, limit := newListByMember(tx), largest.size*maxUnionGrowth
 	for i := range a.sources {
 		s := &a.sources[i]
-		if found.Len()+s.size > limit { // one large set may be named thousands of times
+		if found.Len()+s.size > limit { // merge early: the command may name one large set thousands of times
 			united := newListByMember(tx)
-			a.unite(found, united.add)
-			found, limit = united, max(limit, united.Len()*maxRepeats)
+			a.mergeDuplicates(found, united.add)
+			found, limit = united, max(limit, united.Len()*maxUnionGrowth)
 		}
 		for m, score := range s.all() {
 			found.add(m, zeroIfNaN(score*s.weight))
 		}
 	}
-	a.unite(found, visit)
+	a.mergeDuplicates(found, visit)
 }
 
-// maxRepeats bounds the members that a union gathers before it unites the equal ones, as a multiple of the largest source or the result.
-const maxRepeats = 4
+// maxUnionGrowth limits the records that a union collects before it merges duplicates, as a multiple of the size of the
+// largest source or of the result so far.
+const maxUnionGrowth = 4
 
-// newListByMember returns a list that yields equal members together, in the order of insertion.
+// newListByMember returns a list that yields equal members consecutively, in insertion order.
 func newListByMember(tx *keyspace.Tx) scoredList {
 	return scoredList{tx.Scratch().Sorted(compareMembers), func(m []byte, _ float64) uint64 { return xxh3.Hash(m) }}
 }
 
-// unite visits each member of a list by member once, with the aggregate of its scores, and closes the list.
-func (a *zAlgebra) unite(found scoredList, visit func(m []byte, score float64)) {
+// mergeDuplicates calls visit once for each member of a list from newListByMember, with its aggregated score, and
+// closes the list.
+func (a *zSetOperation) mergeDuplicates(found scoredList, visit func(m []byte, score float64)) {
 	defer found.Close()
 	var last scoredMember
 	started := false
 	for m, score := range found.all() {
 		if started && bytes.Equal(m, last.member) {
-			last.score = a.aggregate.of(last.score, score)
+			last.score = a.aggregate.combine(last.score, score)
 			continue
 		}
 		if started {
@@ -176,12 +178,12 @@ func (a *zAlgebra) unite(found scoredList, visit func(m []byte, score float64)) 
 	}
 }
 
-// all are the source's members with their scores, not weighted.
+// all iterates over the source's members with their unweighted scores.
 func (s *zSource) all() iter.Seq2[[]byte, float64] {
 	switch {
 	case s.size == 0:
 		return func(func([]byte, float64) bool) {}
-	case s.sorted != nil && !s.ones:
+	case s.sorted != nil && !s.unitScores:
 		return s.sorted.From(0)
 	}
 	return func(yield func([]byte, float64) bool) {
@@ -201,14 +203,14 @@ func (s *zSource) all() iter.Seq2[[]byte, float64] {
 	}
 }
 
-// score is a member's score, not weighted.
+// score returns the unweighted score of m, and whether the source contains m.
 func (s *zSource) score(m []byte) (float64, bool) {
 	switch {
 	case s.size == 0:
 		return 0, false
 	case s.sorted != nil:
 		score, ok := s.sorted.Score(m)
-		if s.ones {
+		if s.unitScores {
 			score = 1
 		}
 		return score, ok

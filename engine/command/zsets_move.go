@@ -10,42 +10,44 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// The commands that move members from sorted set to sorted set.
+// zsetMoveCommands move members from one sorted set to another.
 var zsetMoveCommands = []Command{
 	{
-		Name: "BZMOVE", Arity: -5, Flags: Write | DenyOOM | Blocking, Keys: twoKeys(RW|Access|Delete, RW|Update), Do: popAtOnce,
-		blocks: &blocking{pop: "ZMOVE", kind: value.ZSet, asks: isBetweenSets, read: readZMove},
-		Group:  "sorted-set", Since: "8.12.0", Summary: "Moves the members with the lowest or highest scores to another sorted set; waits for one if there is none.",
+		Name: "BZMOVE", Arity: -5, Flags: Write | DenyOOM | Blocking, Keys: twoKeys(RW|Access|Delete, RW|Update), Do: popWithoutBlocking,
+		blockSpec: &blockingSpec{popCommand: "ZMOVE", kind: value.ZSet, mayBlock: hasDistinctKeys, parse: parseBZMove},
+		Group:     "sorted-set", Since: "8.12.0", Summary: "Moves the lowest- or highest-scoring members to another sorted set. Blocks while the source is empty.",
 		Syntax: "source destination where{MIN|MAX} timeout [COUNT count]", Complexity: "O(K*(log(N)+log(M)))",
 	},
 	{
 		Name: "ZMOVE", Arity: -4, Flags: Write | DenyOOM, Keys: twoKeys(RW|Access|Delete, RW|Update), Do: zMove,
-		Group: "sorted-set", Since: "8.12.0", Summary: "Moves the members with the lowest or highest scores, or those in a range of scores, to another sorted set.",
+		Group: "sorted-set", Since: "8.12.0", Summary: "Moves the lowest- or highest-scoring members, or those in a score range, to another sorted set.",
 		Syntax: "source destination selection{MIN|MAX|BYSCORE score-range(score-min:double score-max:double)} [COUNT count]", Complexity: "O(log(N)+K*(log(N)+log(M)))",
 	},
 	{
 		Name: "ZMOVEMEMBER", Arity: -6, Flags: Write | DenyOOM, Keys: twoKeys(RW|Access|Delete, RW|Update), Do: zMoveMember,
-		Group: "sorted-set", Since: "8.12.0", Summary: "Moves members to another sorted set, if it has them, if it lacks them, or in any case.",
+		Group: "sorted-set", Since: "8.12.0", Summary: "Moves the given members to another sorted set, optionally only those that it has or lacks.",
 		Syntax: "source destination [condition{NX|XX}] MEMBERS members(num-members:integer member...)", Complexity: "O(K*(log(N)+log(M)))",
 	},
 }
 
-// isBetweenSets says whether BZMOVE may find something: it never moves within a sorted set.
-func isBetweenSets(args [][]byte) bool { return !bytes.Equal(args[1], args[2]) }
+// hasDistinctKeys reports whether the source and destination of BZMOVE differ. Otherwise the command can never move
+// anything, and does not block.
+func hasDistinctKeys(args [][]byte) bool { return !bytes.Equal(args[1], args[2]) }
 
-// readZMove reads BZMOVE.
-func readZMove(x *Wanted, args [][]byte, w reply.Writer) (timeoutAt int, ok bool) {
+// parseBZMove implements blockingSpec.parse for BZMOVE.
+func parseBZMove(x *Wanted, args [][]byte, w reply.Writer) (timeoutAt int, ok bool) {
 	if !isWord(args[3], "MIN") && !isWord(args[3], "MAX") {
 		w.Error(reply.Syntax)
 		return 0, false
 	}
-	x.Keys, x.options = args[1:2], slices.Concat(args[2:4], args[5:])
-	x.Most, ok = countArgs(w, args[5:])
+	x.Keys, x.popArgs = args[1:2], slices.Concat(args[2:4], args[5:])
+	x.Most, ok = countOptionArg(w, args[5:])
 	return 4, ok
 }
 
-// openMove opens both sets of a move. ok is false where nothing can be moved: then that, or the error, has been answered.
-func openMove(tx *keyspace.Tx, args [][]byte, w reply.Writer) (from, to *collection.ZSet, ok bool) {
+// openZMoveSets opens the source and destination of a move. If a key has the wrong type, it writes the error. If the
+// source is empty or equals the destination, it writes a null array. In both cases ok is false.
+func openZMoveSets(tx *keyspace.Tx, args [][]byte, w reply.Writer) (from, to *collection.ZSet, ok bool) {
 	if from, ok = openZSet(tx, args[1], w); !ok {
 		return nil, nil, false
 	}
@@ -57,7 +59,7 @@ func openMove(tx *keyspace.Tx, args [][]byte, w reply.Writer) (from, to *collect
 	return from, to, ok
 }
 
-// replyMoved answers with the members that were moved.
+// replyMoved replies with the moved members and their scores, or with a null array if there are none.
 func replyMoved(moved scoredList, w reply.Writer) {
 	if moved.Len() == 0 {
 		w.NullArray()
@@ -81,7 +83,7 @@ func zMove(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	)
 	switch {
 	case ranged && len(rest) > 1:
-		if span, ok = spanArgs(w, byScore, rest[0], rest[1]); !ok {
+		if span, ok = zSpanArgs(w, byScore, rest[0], rest[1]); !ok {
 			return
 		}
 		count, rest = int64(1)<<62, rest[2:]
@@ -90,11 +92,11 @@ func zMove(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		return
 	}
 	if len(rest) > 0 {
-		if count, ok = countArgs(w, rest); !ok {
+		if count, ok = countOptionArg(w, rest); !ok {
 			return
 		}
 	}
-	source, destination, ok := openMove(tx, args, w)
+	source, destination, ok := openZMoveSets(tx, args, w)
 	if !ok {
 		return
 	}
@@ -123,7 +125,7 @@ func zMove(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			destination.Set(m, score)
 		}
 		tx.TellChange(args[2], eventZAdd)
-		tellMovedMembers(tx, args[1], args[2], moved)
+		recordMovedMembers(tx, args[1], args[2], moved)
 	}
 	if highest {
 		moved.List = reversed(tx, moved.List)
@@ -131,20 +133,20 @@ func zMove(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	replyMoved(moved, w)
 }
 
-// memberMove is what ZMOVEMEMBER moves.
-type memberMove struct {
-	members         [][]byte
-	absent, present bool // only those that the destination lacks, or has
+// zMoveMemberArgs holds the parsed arguments of ZMOVEMEMBER.
+type zMoveMemberArgs struct {
+	members [][]byte
+	nx, xx  bool // NX and XX: move only members that the destination lacks, or has
 }
 
-// parseMemberMove reads what follows ZMOVEMEMBER's keys; where that is wrong, it answers the error and returns false.
-func parseMemberMove(args [][]byte, w reply.Writer) (x memberMove, ok bool) {
+// parseZMoveMember parses the arguments after the keys. On failure it writes the error and returns false.
+func parseZMoveMember(args [][]byte, w reply.Writer) (x zMoveMemberArgs, ok bool) {
 	for len(args) > 0 {
 		switch {
-		case !x.absent && isWord(args[0], "NX"):
-			x.absent, args = true, args[1:]
-		case !x.present && isWord(args[0], "XX"):
-			x.present, args = true, args[1:]
+		case !x.nx && isWord(args[0], "NX"):
+			x.nx, args = true, args[1:]
+		case !x.xx && isWord(args[0], "XX"):
+			x.xx, args = true, args[1:]
 		case x.members == nil && len(args) > 1 && isWord(args[0], "MEMBERS"):
 			n, ok := atLeastArg(w, args[1], 1, "ERR Number of members must be a positive integer")
 			if !ok {
@@ -164,7 +166,7 @@ func parseMemberMove(args [][]byte, w reply.Writer) (x memberMove, ok bool) {
 	case x.members == nil:
 		w.Error(reply.Syntax)
 		return x, false
-	case x.absent && x.present:
+	case x.nx && x.xx:
 		w.Error("ERR XX and NX options at the same time are not compatible")
 		return x, false
 	}
@@ -172,23 +174,23 @@ func parseMemberMove(args [][]byte, w reply.Writer) (x memberMove, ok bool) {
 }
 
 func zMoveMember(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	x, ok := parseMemberMove(args[3:], w)
+	x, ok := parseZMoveMember(args[3:], w)
 	if !ok {
 		return
 	}
-	source, destination, ok := openMove(tx, args, w)
+	source, destination, ok := openZMoveSets(tx, args, w)
 	if !ok {
 		return
 	}
 	moved := newListInOrder(tx)
 	taken := map[string]bool{}
 	for _, m := range x.members {
-		score, there := source.Score(m)
-		if !there || taken[string(m)] {
+		score, exists := source.Score(m)
+		if !exists || taken[string(m)] {
 			continue
 		}
-		if x.absent || x.present {
-			if _, has := destination.Score(m); has != x.present {
+		if x.nx || x.xx {
+			if _, has := destination.Score(m); has != x.xx {
 				continue
 			}
 		}
@@ -203,6 +205,6 @@ func zMoveMember(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		destination.Set(m, score)
 	}
 	tx.TellChange(args[2], eventZAdd)
-	tellMovedMembers(tx, args[1], args[2], moved)
+	recordMovedMembers(tx, args[1], args[2], moved)
 	replyMoved(moved, w)
 }

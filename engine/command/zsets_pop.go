@@ -6,21 +6,21 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// The commands that take members with the lowest or highest scores out of a sorted set.
+// zsetPopCommands remove and return the members with the lowest or highest scores.
 var zsetPopCommands = []Command{
 	{
-		Name: "ZMPOP", Arity: -4, Flags: Write | MovableKeys, Keys: numberedKeySpec(1, RW|Access|Delete), Do: zMPop,
-		Group: "sorted-set", Since: "7.0.0", Summary: "Pops members off the first of several sorted sets that has any.",
+		Name: "ZMPOP", Arity: -4, Flags: Write | MovableKeys, Keys: numKeysSpec(1, RW|Access|Delete), Do: zMPop,
+		Group: "sorted-set", Since: "7.0.0", Summary: "Pops the lowest- or highest-scoring members of the first non-empty sorted set.",
 		Syntax: "numkeys key... where{MIN|MAX} [COUNT count]", Complexity: "O(K+M*log(N))",
 	},
 	{
 		Name: "ZPOPMAX", Arity: -2, Flags: Write | Fast, Keys: oneKey(RW | Access | Delete), Do: zPopMax, Event: "zpopmax",
-		Group: "sorted-set", Since: "5.0.0", Summary: "Removes and returns the members with the highest scores.",
+		Group: "sorted-set", Since: "5.0.0", Summary: "Removes and returns the highest-scoring members of a sorted set.",
 		Syntax: "key [count]", Complexity: "O(M*log(N))",
 	},
 	{
 		Name: "ZPOPMIN", Arity: -2, Flags: Write | Fast, Keys: oneKey(RW | Access | Delete), Do: zPopMin, Event: "zpopmin",
-		Group: "sorted-set", Since: "5.0.0", Summary: "Removes and returns the members with the lowest scores.",
+		Group: "sorted-set", Since: "5.0.0", Summary: "Removes and returns the lowest-scoring members of a sorted set.",
 		Syntax: "key [count]", Complexity: "O(M*log(N))",
 	},
 }
@@ -29,6 +29,7 @@ func zPopMin(tx *keyspace.Tx, args [][]byte, w reply.Writer) { zPop(tx, args, fa
 
 func zPopMax(tx *keyspace.Tx, args [][]byte, w reply.Writer) { zPop(tx, args, true, w) }
 
+// zPop implements ZPOPMIN and, if highest is set, ZPOPMAX.
 func zPop(tx *keyspace.Tx, args [][]byte, highest bool, w reply.Writer) {
 	count, counted := int64(1), len(args) == 3
 	if len(args) > 3 {
@@ -37,7 +38,7 @@ func zPop(tx *keyspace.Tx, args [][]byte, highest bool, w reply.Writer) {
 	}
 	if counted {
 		var ok bool
-		if count, ok = positiveArg(w, args[2]); !ok {
+		if count, ok = nonNegativeArg(w, args[2]); !ok {
 			return
 		}
 	}
@@ -46,7 +47,7 @@ func zPop(tx *keyspace.Tx, args [][]byte, highest bool, w reply.Writer) {
 		return
 	}
 	n := int(min(count, int64(z.Len())))
-	if !counted && n == 1 { // one member and its score, which no version of the protocol nests
+	if !counted && n == 1 { // without a count, the reply is a flat pair in both RESP2 and RESP3
 		w.Array(2)
 		zPopOne(z, highest, w)
 		return
@@ -55,7 +56,7 @@ func zPop(tx *keyspace.Tx, args [][]byte, highest bool, w reply.Writer) {
 	zPopMany(z, n, highest, w.Pair, w)
 }
 
-// zPopOne takes the first or the last member out and writes it with its score.
+// zPopOne removes the lowest- or highest-scoring member, and writes it and its score.
 func zPopOne(z *collection.ZSet, highest bool, w reply.Writer) {
 	at := 0
 	if highest {
@@ -67,8 +68,9 @@ func zPopOne(z *collection.ZSet, highest bool, w reply.Writer) {
 	z.RemoveRange(at, at+1)
 }
 
-// zPopMany takes the first or the last n members out and writes each with its score, after what announce writes.
-func zPopMany(z *collection.ZSet, n int, highest bool, announce func(), w reply.Writer) {
+// zPopMany removes the n lowest- or highest-scoring members. For each, it calls beginPair and then writes the member
+// and its score.
+func zPopMany(z *collection.ZSet, n int, highest bool, beginPair func(), w reply.Writer) {
 	if n == 0 {
 		return
 	}
@@ -78,7 +80,7 @@ func zPopMany(z *collection.ZSet, n int, highest bool, announce func(), w reply.
 	}
 	left := n
 	for m, score := range members {
-		announce()
+		beginPair()
 		w.Bulk(m)
 		w.Double(score)
 		if left--; left == 0 {
@@ -89,7 +91,7 @@ func zPopMany(z *collection.ZSet, n int, highest bool, announce func(), w reply.
 }
 
 func zMPop(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	keys, rest, ok := numberedKeys(w, args[1:])
+	keys, rest, ok := numKeysArgs(w, args[1:])
 	if !ok {
 		return
 	}
@@ -98,7 +100,7 @@ func zMPop(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Error(reply.Syntax)
 		return
 	}
-	count, ok := countArgs(w, rest[1:])
+	count, ok := countOptionArg(w, rest[1:])
 	if !ok {
 		return
 	}

@@ -8,8 +8,8 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// zRandMember answers with one member, with a number of distinct ones, or, where the number is negative, with as many
-// that may repeat.
+// zRandMember implements ZRANDMEMBER. It replies with one member, with up to count distinct members or, if count is
+// negative, with -count members that may repeat.
 func zRandMember(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if len(args) == 2 {
 		z, ok := openZSet(tx, args[1], w)
@@ -18,12 +18,12 @@ func zRandMember(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		case z.Len() == 0:
 			w.Null()
 		default:
-			m, _ := z.At(draw(tx, z.Len()))
+			m, _ := z.At(randomIndex(tx, z.Len()))
 			w.Bulk(m)
 		}
 		return
 	}
-	count, ok := drawsArg(w, args[2])
+	count, ok := randomCountArg(w, args[2])
 	if !ok {
 		return
 	}
@@ -33,22 +33,23 @@ func zRandMember(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		return
 	}
 	if withScores && (count < -math.MaxInt64/2 || count > math.MaxInt64/2) {
-		w.Error(drawsOutOfRange)
+		w.Error(errRandomCountRange)
 		return
 	}
 	z, ok := openZSet(tx, args[1], w)
 	if !ok {
 		return
 	}
-	if count < -mostRepeats && z.Len() > 0 {
-		w.Error(drawsOutOfRange)
+	if count < -maxRandomCount && z.Len() > 0 {
+		w.Error(errRandomCountRange)
 		return
 	}
-	replyDrawnMembers(tx, z, count, withScores, w)
+	replyRandomMembers(tx, z, count, withScores, w)
 }
 
-// replyDrawnMembers answers with count members, or -count that may repeat.
-func replyDrawnMembers(tx *keyspace.Tx, z *collection.ZSet, count int64, withScores bool, w reply.Writer) {
+// replyRandomMembers replies with up to count distinct random members or, if count is negative, with -count members
+// that may repeat.
+func replyRandomMembers(tx *keyspace.Tx, z *collection.ZSet, count int64, withScores bool, w reply.Writer) {
 	size := z.Len()
 	n := int(min(max(count, -count), int64(size)))
 	if count < 0 && size > 0 {
@@ -72,9 +73,9 @@ func replyDrawnMembers(tx *keyspace.Tx, z *collection.ZSet, count int64, withSco
 	switch {
 	case count < 0:
 		for range n {
-			each(draw(tx, size))
+			each(randomIndex(tx, size))
 		}
-	case n == size: // in Redis's order, though it counts for nothing
+	case n == size: // match Redis's order, although it is unspecified
 		replyRanks(z, 0, n, true, withScores, w)
 	default:
 		sample(tx, n, size, each)

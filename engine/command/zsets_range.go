@@ -6,66 +6,66 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// The commands on ranges of sorted sets. zsets_bounds.go parses ranges.
+// zsetRangeCommands operate on ranges of sorted sets. The ranges are parsed in zsets_bounds.go.
 var zsetRangeCommands = []Command{
 	{
 		Name: "ZCOUNT", Arity: 4, Flags: ReadOnly | Fast, Keys: oneKey(RO | Access), Do: zCount,
-		Group: "sorted-set", Since: "2.0.0", Summary: "Counts the members whose scores are in a range.",
+		Group: "sorted-set", Since: "2.0.0", Summary: "Counts the members of a sorted set in a score range.",
 		Syntax: "key min:double max:double", Complexity: "O(log(N))",
 	},
 	{
 		Name: "ZLEXCOUNT", Arity: 4, Flags: ReadOnly | Fast, Keys: oneKey(RO | Access), Do: zLexCount,
-		Group: "sorted-set", Since: "2.8.9", Summary: "Counts the members that lie in a range of names, all scores being equal.",
+		Group: "sorted-set", Since: "2.8.9", Summary: "Counts the members of a sorted set in a lexicographical range.",
 		Syntax: "key min max", Complexity: "O(log(N))",
 	},
 	{
 		Name: "ZRANGE", Arity: -4, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: zRange,
-		Group: "sorted-set", Since: "1.2.0", Summary: "Lists the members in a range of places, scores or names.",
+		Group: "sorted-set", Since: "1.2.0", Summary: "Returns the members of a sorted set in a rank, score or lexicographical range.",
 		Syntax: "key start:string stop:string [sortby{BYSCORE|BYLEX}@6.2.0] [REV@6.2.0] [LIMIT offset_count(offset count)@6.2.0] [WITHSCORES]", Complexity: "O(log(N)+M)",
 	},
 	{
 		Name: "ZRANGEBYLEX", Arity: -4, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: zRangeByLex,
-		Group: "sorted-set", Since: "2.8.9", Summary: "Lists the members in a range of names, all scores being equal.",
+		Group: "sorted-set", Since: "2.8.9", Summary: "Returns the members of a sorted set in a lexicographical range.",
 		Syntax: "key min max [LIMIT offset_count(offset count)]", Complexity: "O(log(N)+M)",
 	},
 	{
 		Name: "ZRANGEBYSCORE", Arity: -4, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: zRangeByScore,
-		Group: "sorted-set", Since: "1.0.5", Summary: "Lists the members whose scores are in a range.",
+		Group: "sorted-set", Since: "1.0.5", Summary: "Returns the members of a sorted set in a score range.",
 		Syntax: "key min:double max:double [WITHSCORES@2.0.0] [LIMIT offset_count(offset count)]", Complexity: "O(log(N)+M)",
 	},
 	{
 		Name: "ZRANGESTORE", Arity: -5, Flags: Write | DenyOOM, Grows: GrowsByKeys, Keys: twoKeys(OW|Update, RO|Access), Do: zRangeStore,
-		Group: "sorted-set", Since: "6.2.0", Summary: "Stores the members in a range as a sorted set of their own.",
+		Group: "sorted-set", Since: "6.2.0", Summary: "Stores the members in a range of a sorted set at another key.",
 		Syntax: "dst src min max [sortby{BYSCORE|BYLEX}] [REV] [LIMIT offset_count(offset count)]", Complexity: "O(log(N)+M)",
 	},
 	{
 		Name: "ZREMRANGEBYLEX", Arity: 4, Flags: Write, Keys: oneKey(RW | Delete), Do: zRemRangeByLex, Event: "zremrangebylex",
-		Group: "sorted-set", Since: "2.8.9", Summary: "Removes the members in a range of names, all scores being equal.",
+		Group: "sorted-set", Since: "2.8.9", Summary: "Removes the members of a sorted set in a lexicographical range.",
 		Syntax: "key min max", Complexity: "O(log(N)+M)",
 	},
 	{
 		Name: "ZREMRANGEBYRANK", Arity: 4, Flags: Write, Keys: oneKey(RW | Delete), Do: zRemRangeByRank, Event: "zremrangebyrank",
-		Group: "sorted-set", Since: "2.0.0", Summary: "Removes the members in a range of places.",
+		Group: "sorted-set", Since: "2.0.0", Summary: "Removes the members of a sorted set in a rank range.",
 		Syntax: "key start stop", Complexity: "O(log(N)+M)",
 	},
 	{
 		Name: "ZREMRANGEBYSCORE", Arity: 4, Flags: Write, Keys: oneKey(RW | Delete), Do: zRemRangeByScore, Event: "zremrangebyscore",
-		Group: "sorted-set", Since: "1.2.0", Summary: "Removes the members whose scores are in a range.",
+		Group: "sorted-set", Since: "1.2.0", Summary: "Removes the members of a sorted set in a score range.",
 		Syntax: "key min:double max:double", Complexity: "O(log(N)+M)",
 	},
 	{
 		Name: "ZREVRANGE", Arity: -4, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: zRevRange,
-		Group: "sorted-set", Since: "1.2.0", Summary: "Lists the members in a range of places, the highest score first.",
+		Group: "sorted-set", Since: "1.2.0", Summary: "Returns the members of a sorted set in a rank range, highest score first.",
 		Syntax: "key start stop [WITHSCORES]", Complexity: "O(log(N)+M)",
 	},
 	{
 		Name: "ZREVRANGEBYLEX", Arity: -4, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: zRevRangeByLex,
-		Group: "sorted-set", Since: "2.8.9", Summary: "Lists the members in a range of names, the last one first.",
+		Group: "sorted-set", Since: "2.8.9", Summary: "Returns the members of a sorted set in a lexicographical range, in reverse order.",
 		Syntax: "key max min [LIMIT offset_count(offset count)]", Complexity: "O(log(N)+M)",
 	},
 	{
 		Name: "ZREVRANGEBYSCORE", Arity: -4, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: zRevRangeByScore,
-		Group: "sorted-set", Since: "2.2.0", Summary: "Lists the members whose scores are in a range, the highest first.",
+		Group: "sorted-set", Since: "2.2.0", Summary: "Returns the members of a sorted set in a score range, highest score first.",
 		Syntax: "key max:double min:double [WITHSCORES] [LIMIT offset_count(offset count)]", Complexity: "O(log(N)+M)",
 	},
 }
@@ -74,8 +74,9 @@ func zCount(tx *keyspace.Tx, args [][]byte, w reply.Writer) { countSpan(tx, args
 
 func zLexCount(tx *keyspace.Tx, args [][]byte, w reply.Writer) { countSpan(tx, args, byLex, w) }
 
+// countSpan implements ZCOUNT and ZLEXCOUNT.
 func countSpan(tx *keyspace.Tx, args [][]byte, order zOrder, w reply.Writer) {
-	span, ok := spanArgs(w, order, args[2], args[3])
+	span, ok := zSpanArgs(w, order, args[2], args[3])
 	if !ok {
 		return
 	}
@@ -95,8 +96,9 @@ func zRemRangeByScore(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 
 func zRemRangeByLex(tx *keyspace.Tx, args [][]byte, w reply.Writer) { removeSpan(tx, args, byLex, w) }
 
+// removeSpan implements ZREMRANGEBYRANK, ZREMRANGEBYSCORE and ZREMRANGEBYLEX.
 func removeSpan(tx *keyspace.Tx, args [][]byte, order zOrder, w reply.Writer) {
-	span, ok := spanArgs(w, order, args[2], args[3])
+	span, ok := zSpanArgs(w, order, args[2], args[3])
 	if !ok {
 		return
 	}
@@ -111,54 +113,54 @@ func removeSpan(tx *keyspace.Tx, args [][]byte, order zOrder, w reply.Writer) {
 	w.Int(int64(to - from))
 }
 
-// zQuery is what ZRANGE and its kin ask for.
-type zQuery struct {
+// zRangeQuery holds the parsed arguments of ZRANGE or one of its variants.
+type zRangeQuery struct {
 	span          zSpan
 	reverse       bool
 	withScores    bool
-	offset, limit int64 // limit < 0: no limit
+	offset, limit int64 // a negative limit means no limit
 }
 
-// zForm says what a command's name settles of a query.
-type zForm struct {
-	order      zOrder
-	reverse    bool
-	anyOrder   bool // BYSCORE and BYLEX choose the order
-	anyDir     bool // REV chooses the direction
-	scoreless  bool // there is no WITHSCORES
-	firstBound int  // the position of the range's first end
+// zRangeVariant describes the syntax of one range command.
+type zRangeVariant struct {
+	order        zOrder
+	reverse      bool
+	acceptsOrder bool // accepts BYSCORE and BYLEX
+	acceptsRev   bool // accepts REV
+	noWithScores bool // rejects WITHSCORES
+	firstBound   int  // position of the first range argument
 }
 
 func zRange(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	replySpan(tx, args, zForm{anyOrder: true, anyDir: true, firstBound: 2}, w)
+	replySpan(tx, args, zRangeVariant{acceptsOrder: true, acceptsRev: true, firstBound: 2}, w)
 }
 
 func zRangeByScore(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	replySpan(tx, args, zForm{order: byScore, firstBound: 2}, w)
+	replySpan(tx, args, zRangeVariant{order: byScore, firstBound: 2}, w)
 }
 
 func zRangeByLex(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	replySpan(tx, args, zForm{order: byLex, firstBound: 2}, w)
+	replySpan(tx, args, zRangeVariant{order: byLex, firstBound: 2}, w)
 }
 
 func zRevRange(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	replySpan(tx, args, zForm{order: byRank, reverse: true, firstBound: 2}, w)
+	replySpan(tx, args, zRangeVariant{order: byRank, reverse: true, firstBound: 2}, w)
 }
 
 func zRevRangeByScore(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	replySpan(tx, args, zForm{order: byScore, reverse: true, firstBound: 2}, w)
+	replySpan(tx, args, zRangeVariant{order: byScore, reverse: true, firstBound: 2}, w)
 }
 
 func zRevRangeByLex(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	replySpan(tx, args, zForm{order: byLex, reverse: true, firstBound: 2}, w)
+	replySpan(tx, args, zRangeVariant{order: byLex, reverse: true, firstBound: 2}, w)
 }
 
-// parse reads a command of the form; where it is wrong, it answers the error and returns false.
-func (f zForm) parse(args [][]byte, w reply.Writer) (q zQuery, ok bool) {
+// parse parses the range and options of a command. On failure it writes the error and returns false.
+func (f zRangeVariant) parse(args [][]byte, w reply.Writer) (q zRangeQuery, ok bool) {
 	q.limit = -1
 	for i := f.firstBound + 2; i < len(args); i++ {
 		switch arg := args[i]; {
-		case !f.scoreless && isWord(arg, "WITHSCORES"):
+		case !f.noWithScores && isWord(arg, "WITHSCORES"):
 			q.withScores = true
 		case isWord(arg, "LIMIT") && i+2 < len(args):
 			if q.offset, ok = intArg(w, args[i+1]); !ok {
@@ -168,12 +170,12 @@ func (f zForm) parse(args [][]byte, w reply.Writer) (q zQuery, ok bool) {
 				return q, false
 			}
 			i += 2
-		case f.anyDir && isWord(arg, "REV"):
-			f.reverse, f.anyDir = true, false
-		case f.anyOrder && isWord(arg, "BYLEX"):
-			f.order, f.anyOrder = byLex, false
-		case f.anyOrder && isWord(arg, "BYSCORE"):
-			f.order, f.anyOrder = byScore, false
+		case f.acceptsRev && isWord(arg, "REV"):
+			f.reverse, f.acceptsRev = true, false
+		case f.acceptsOrder && isWord(arg, "BYLEX"):
+			f.order, f.acceptsOrder = byLex, false
+		case f.acceptsOrder && isWord(arg, "BYSCORE"):
+			f.order, f.acceptsOrder = byScore, false
 		default:
 			w.Error(reply.Syntax)
 			return q, false
@@ -187,19 +189,19 @@ func (f zForm) parse(args [][]byte, w reply.Writer) (q zQuery, ok bool) {
 		w.Error("ERR syntax error, WITHSCORES not supported in combination with BYLEX")
 		return q, false
 	case f.order == byRank:
-		q.offset = 0 // it stood beside a limit of -1, which counts as none
+		q.offset = 0 // a LIMIT with a count of -1 is ignored, including its offset
 	}
 	from, to := args[f.firstBound], args[f.firstBound+1]
 	if f.reverse && f.order != byRank {
 		from, to = to, from
 	}
 	q.reverse = f.reverse
-	q.span, ok = spanArgs(w, f.order, from, to)
+	q.span, ok = zSpanArgs(w, f.order, from, to)
 	return q, ok
 }
 
-// ranks is the part of z that the query covers: from <= rank < to.
-func (q *zQuery) ranks(z *collection.ZSet) (from, to int) {
+// ranks returns the ascending ranks [from, to) of z that the query selects, after applying LIMIT.
+func (q *zRangeQuery) ranks(z *collection.ZSet) (from, to int) {
 	from, to = q.span.ranks(z, q.reverse)
 	size := int64(to - from)
 	if q.offset < 0 || q.offset >= size {
@@ -217,7 +219,8 @@ func (q *zQuery) ranks(z *collection.ZSet) (from, to int) {
 	return from, from + int(size)
 }
 
-func replySpan(tx *keyspace.Tx, args [][]byte, form zForm, w reply.Writer) {
+// replySpan implements ZRANGE and its read-only variants.
+func replySpan(tx *keyspace.Tx, args [][]byte, form zRangeVariant, w reply.Writer) {
 	q, ok := form.parse(args, w)
 	if !ok {
 		return
@@ -235,7 +238,8 @@ func replySpan(tx *keyspace.Tx, args [][]byte, form zForm, w reply.Writer) {
 	replyRanks(z, from, to, q.reverse, q.withScores, w)
 }
 
-// replyRanks writes the members of ranks from <= rank < to, as pairs with their scores or alone.
+// replyRanks writes the members with ranks in [from, to), optionally paired with their scores. The caller has written
+// the array header.
 func replyRanks(z *collection.ZSet, from, to int, reverse, withScores bool, w reply.Writer) {
 	left := to - from
 	if left == 0 {
@@ -260,7 +264,7 @@ func replyRanks(z *collection.ZSet, from, to int, reverse, withScores bool, w re
 }
 
 func zRangeStore(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	q, ok := zForm{anyOrder: true, anyDir: true, scoreless: true, firstBound: 3}.parse(args, w)
+	q, ok := zRangeVariant{acceptsOrder: true, acceptsRev: true, noWithScores: true, firstBound: 3}.parse(args, w)
 	if !ok {
 		return
 	}

@@ -39,7 +39,7 @@ func TestCommandsHaveTheirGeneration(t *testing.T) {
 	first := strings.Fields(string(list))
 	for _, name := range names {
 		if !slices.Contains(first, name) {
-			t.Errorf("%s is new: name it in generations (scripts_seen.go), or scripts in old logs will know it", name)
+			t.Errorf("%s is new: name it in generations (scripts_generations.go), or scripts in old logs will know it", name)
 		}
 	}
 	for _, name := range first {

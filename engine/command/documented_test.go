@@ -24,28 +24,28 @@ func alone(t *testing.T, proto int) *oracle {
 	return o
 }
 
-// isLater says whether redis-server 7.0 lacks a command: it came with Redis 7.4 or 8, or Valkey 9, or is our own.
-func isLater(c *Command) bool { return c.Since >= "7.4" || c.Since < "1" }
+// missingInRedis70 reports whether redis-server 7.0 lacks a command: it came with Redis 7.4 or 8, or Valkey 9, or is our own.
+func missingInRedis70(c *Command) bool { return c.Since >= "7.4" || c.Since < "1" }
 
-// TestLaterStrings compares replies with the documented ones. Lines without a reply prepare the next ones.
-func TestLaterStrings(t *testing.T) { testLater(t, "strings.txt") }
+// TestDocumentedStrings compares replies with the documented ones. Lines without a reply prepare the next ones.
+func TestDocumentedStrings(t *testing.T) { testDocumented(t, "strings.txt") }
 
 // TestDocumentedExamples runs the examples of Redis's documentation. The clock begins at the moment that the example of SPEXPIRETIME shows.
 func TestDocumentedExamples(t *testing.T) {
 	for _, file := range []string{"examples_json.txt", "examples_sketches.txt", "examples_core.txt"} {
-		t.Run(file, func(t *testing.T) { testLaterAt(t, file, 1_792_684_127_589) })
+		t.Run(file, func(t *testing.T) { testDocumentedAt(t, file, 1_792_684_127_589) })
 	}
 }
 
-func testLater(t *testing.T, file string) {
+func testDocumented(t *testing.T, file string) {
 	t.Helper()
-	testLaterAt(t, file, 0)
+	testDocumentedAt(t, file, 0)
 }
 
-// testLaterAt is testLater with a clock that begins at a given moment; 0: now.
-func testLaterAt(t *testing.T, file string, clock int64) {
+// testDocumentedAt is testDocumented with a clock that begins at a given moment; 0: now.
+func testDocumentedAt(t *testing.T, file string, clock int64) {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join("testdata", "later", file))
+	text, err := os.ReadFile(filepath.Join("testdata", "documented", file))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -200,8 +200,8 @@ var laterEvents = []struct{ setup, command, events string }{
 // untold are commands of which listeners are not told, as in Redis, or since they are about no key.
 var untold = map[string]bool{"IMPORT.SET": true, "XCFGSET": true, "XNACK": true}
 
-// TestLaterStringEvents: what listeners are told, in the order of SET and INCRBY.
-func TestLaterStringEvents(t *testing.T) {
+// TestDocumentedStringEvents: what listeners are told, in the order of SET and INCRBY.
+func TestDocumentedStringEvents(t *testing.T) {
 	told := map[string]bool{}
 	for _, x := range laterEvents {
 		o := alone(t, 2)
@@ -217,7 +217,7 @@ func TestLaterStringEvents(t *testing.T) {
 		told[args[0]] = told[args[0]] || got != ""
 	}
 	for _, row := range Table() {
-		if isLater(&row) && row.Flags&Write != 0 && !row.Internal() && !told[row.Name] && !untold[row.Name] {
+		if missingInRedis70(&row) && row.Flags&Write != 0 && !row.Internal() && !told[row.Name] && !untold[row.Name] {
 			t.Errorf("%s: no event", row.Name)
 		}
 	}
@@ -307,8 +307,8 @@ func TestRefusedSetsStayRefused(t *testing.T) {
 	}
 }
 
-// TestLaterRows compares the rows with what COMMAND INFO of later versions is documented to say.
-func TestLaterRows(t *testing.T) {
+// TestDocumentedDescriptors compares the rows with what COMMAND INFO of later versions is documented to say.
+func TestDocumentedDescriptors(t *testing.T) {
 	for _, x := range []struct{ name, arity, flags, categories, keys, line, positions string }{
 		{"DELEX", "-2", "write fast", "write string fast", "RW delete", "DELEX k IFEQ v", "[1]"},
 		{"DELIFEQ", "3", "write", "write string slow", "RM access delete", "DELIFEQ k v", "[1]"},
@@ -337,3 +337,9 @@ func TestLaterRows(t *testing.T) {
 		}
 	}
 }
+
+// TestDocumentedHashes compares replies with the documented ones.
+func TestDocumentedHashes(t *testing.T) { testDocumented(t, "hashes.txt") }
+
+// TestDocumentedZSets compares replies with the documented ones.
+func TestDocumentedZSets(t *testing.T) { testDocumented(t, "zsets.txt") }

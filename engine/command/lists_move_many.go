@@ -11,35 +11,36 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// The commands that move several elements from list to list.
+// listMoveCommands move several elements from one list to another.
 var listMoveCommands = []Command{
 	{
-		Name: "BLMOVEM", Arity: -6, Flags: Write | DenyOOM | Blocking, Keys: twoKeys(RW|Access|Delete, RW|Insert), Do: popAtOnce,
-		blocks: &blocking{pop: "LMOVEM", kind: value.List, read: readMoveMany},
-		Group:  "list", Since: "8.10.0", Summary: "Moves elements from an end of a list to an end of another; waits until there are enough.",
+		Name: "BLMOVEM", Arity: -6, Flags: Write | DenyOOM | Blocking, Keys: twoKeys(RW|Access|Delete, RW|Insert), Do: popWithoutBlocking,
+		blockSpec: &blockingSpec{popCommand: "LMOVEM", kind: value.List, parse: parseBLMoveM},
+		Group:     "list", Since: "8.10.0", Summary: "Moves multiple elements from one list to another. Blocks until the source has enough.",
 		Syntax: "source destination wherefrom{LEFT|RIGHT} whereto{LEFT|RIGHT} timeout [how-many(selector{COUNT count|EXACTLY exactly:integer} ordering{OBO|BULK})]", Complexity: "O(M*log(N))",
 	},
 	{
 		Name: "LMOVEM", Arity: -5, Flags: Write | DenyOOM, Keys: twoKeys(RW|Access|Delete, RW|Insert), Do: lMoveM,
-		Group: "list", Since: "8.10.0", Summary: "Moves elements from an end of a list to an end of another.",
+		Group: "list", Since: "8.10.0", Summary: "Moves multiple elements from one list to another.",
 		Syntax: "source destination wherefrom{LEFT|RIGHT} whereto{LEFT|RIGHT} [how-many(selector{COUNT count|EXACTLY exactly:integer} ordering{OBO|BULK})]", Complexity: "O(M*log(N))",
 	},
 }
 
-// moveOptions is how LMOVEM moves.
+// moveOptions are the options of LMOVEM and BLMOVEM.
 type moveOptions struct {
 	from, to listEnd
 	count    int64
-	exactly  bool // as many, or none
-	bulk     bool // the elements keep their order; otherwise they are moved one after the other
+	exactly  bool // EXACTLY: move count elements or none
+	bulk     bool // BULK: preserve the order; otherwise move the elements one by one
 }
 
-// parseMove reads the ends of LMOVEM, and what follows them; where one is wrong, it answers the error and returns false.
-func parseMove(w reply.Writer, from, to []byte, rest [][]byte) (o moveOptions, ok bool) {
-	if o.from, ok = endArg(w, from); !ok {
+// parseMoveOptions parses the two list ends and the remaining options. On failure it writes the error and returns
+// false.
+func parseMoveOptions(w reply.Writer, from, to []byte, rest [][]byte) (o moveOptions, ok bool) {
+	if o.from, ok = listEndArg(w, from); !ok {
 		return o, false
 	}
-	if o.to, ok = endArg(w, to); !ok {
+	if o.to, ok = listEndArg(w, to); !ok {
 		return o, false
 	}
 	if len(rest) == 0 {
@@ -61,10 +62,10 @@ func parseMove(w reply.Writer, from, to []byte, rest [][]byte) (o moveOptions, o
 	return o, true
 }
 
-// readMoveMany reads BLMOVEM.
-func readMoveMany(x *Wanted, args [][]byte, w reply.Writer) (timeoutAt int, ok bool) {
-	o, ok := parseMove(w, args[3], args[4], args[6:])
-	x.Keys, x.options, x.Most = args[1:2], slices.Concat(args[2:5], args[6:]), o.count
+// parseBLMoveM implements blockingSpec.parse for BLMOVEM.
+func parseBLMoveM(x *Wanted, args [][]byte, w reply.Writer) (timeoutAt int, ok bool) {
+	o, ok := parseMoveOptions(w, args[3], args[4], args[6:])
+	x.Keys, x.popArgs, x.Most = args[1:2], slices.Concat(args[2:5], args[6:]), o.count
 	if o.exactly {
 		x.Least = o.count
 	}
@@ -72,7 +73,7 @@ func readMoveMany(x *Wanted, args [][]byte, w reply.Writer) (timeoutAt int, ok b
 }
 
 func lMoveM(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	o, ok := parseMove(w, args[3], args[4], args[5:])
+	o, ok := parseMoveOptions(w, args[3], args[4], args[5:])
 	if !ok {
 		return
 	}
@@ -85,7 +86,7 @@ func lMoveM(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.NullArray()
 		return
 	}
-	block := o.taken(tx, s)
+	block := o.copyBlock(tx, s)
 	left := s.Len() - block.Len()
 	if bytes.Equal(source, destination) {
 		o.moveWithin(tx, s, block)
@@ -96,17 +97,18 @@ func lMoveM(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			return
 		}
 		o.from.drop(s, block.Len())
-		tellMovedElements(tx, source, destination, o.from, o.to, o.put(tx, d, block))
+		recordMovedElements(tx, source, destination, o.from, o.to, o.pushBlock(tx, d, block))
 	}
-	tellMoved(tx, source, destination, o.from, o.to, left == 0 && !bytes.Equal(source, destination))
+	emitMoveEvents(tx, source, destination, o.from, o.to, left == 0 && !bytes.Equal(source, destination))
 	w.Array(block.Len())
 	for v := range block.Values() {
 		w.Bulk(v)
 	}
 }
 
-// taken copies the elements that will be moved, in the order that they will have.
-func (o *moveOptions) taken(tx *keyspace.Tx, s *collection.List) *scratch.List {
+// copyBlock returns copies of the elements of s that will be moved, in the order that they will have in the
+// destination.
+func (o *moveOptions) copyBlock(tx *keyspace.Tx, s *collection.List) *scratch.List {
 	block, n := tx.Scratch().List(), int(min(o.count, int64(s.Len())))
 	elements := s.From(0)
 	if o.from == rightEnd {
@@ -125,8 +127,9 @@ func (o *moveOptions) taken(tx *keyspace.Tx, s *collection.List) *scratch.List {
 	return block
 }
 
-// put adds elements, which keep their order, at the end where they belong. It returns them in the order in which it has pushed them.
-func (o *moveOptions) put(tx *keyspace.Tx, d *collection.List, block *scratch.List) *scratch.List {
+// pushBlock adds block to the destination end of d, preserving its order. It returns the elements in the order in which
+// they were pushed.
+func (o *moveOptions) pushBlock(tx *keyspace.Tx, d *collection.List, block *scratch.List) *scratch.List {
 	push := d.Append
 	if o.to == leftEnd {
 		push, block = d.Prepend, reversed(tx, block)
@@ -137,11 +140,12 @@ func (o *moveOptions) put(tx *keyspace.Tx, d *collection.List, block *scratch.Li
 	return block
 }
 
-// moveWithin moves elements within a list, which is never empty meanwhile: its key would lose its time to live.
+// moveWithin moves block within one list. The list is never empty in between, which would delete the key and lose its
+// TTL.
 func (o *moveOptions) moveWithin(tx *keyspace.Tx, s *collection.List, block *scratch.List) {
 	if o.from != o.to && block.Len() < s.Len() {
 		o.from.drop(s, block.Len())
-		o.put(tx, s, block)
+		o.pushBlock(tx, s, block)
 		return
 	}
 	i := 0

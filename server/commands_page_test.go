@@ -1,10 +1,11 @@
 package server
 
-// docs/commands.md is made here, from what COMMAND DOCS tells. After a change to a command or to a note below, write it anew:
+// This file generates docs/commands.md from the reply of COMMAND DOCS. After changing a command or a note below, regenerate the page:
 //
 //	go test ./server -run TestCommandsPage -write-page
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"maps"
@@ -15,14 +16,14 @@ import (
 	"testing"
 )
 
-var writePage = flag.Bool("write-page", false, "write docs/commands.md anew")
+var writePage = flag.Bool("write-page", false, "regenerate docs/commands.md")
 
 const commandsPage = "../docs/commands.md"
 
-// commandGroups are the groups of COMMAND DOCS in the page's order, with their headings.
+// commandGroups lists the groups of COMMAND DOCS and their headings, in page order.
 var commandGroups = [][2]string{
 	{"string", "Strings"},
-	{"cache", "Caches, locks and limits"},
+	{"cache", "Caching, locks and rate limits"},
 	{"bitmap", "Bitmaps"},
 	{"hash", "Hashes"},
 	{"list", "Lists"},
@@ -33,130 +34,137 @@ var commandGroups = [][2]string{
 	{"bloom", "Bloom filters"},
 	{"cuckoo", "Cuckoo filters"},
 	{"cms", "Count-min sketches"},
-	{"topk", "Most frequent items"},
+	{"topk", "Top-K"},
 	{"tdigest", "T-digests"},
-	{"geo", "Geo"},
+	{"geo", "Geospatial indexes"},
 	{"hyperloglog", "HyperLogLog"},
 	{"generic", "Keys"},
 	{"transactions", "Transactions"},
 	{"scripting", "Scripts and functions"},
 	{"pubsub", "Publish and subscribe"},
 	{"connection", "Connections"},
-	{"server", "The server"},
+	{"server", "Server"},
 	{"cluster", "Cluster"},
 	{"sentinel", "Sentinel"},
 }
 
-// commandNote says in a few words where a command differs from Redis, and which section of docs/compatibility.md says more.
+// groupOverrides lists the commands that the page shows in a different group than COMMAND DOCS does.
+var groupOverrides = map[string]string{"restore-asking": "generic"} // next to RESTORE
+
+// commandNote summarizes how a command differs from Redis, and names the section of docs/compatibility.md that has the details.
 type commandNote struct {
-	section string // as in a link; empty: there is no more to say
+	section string // the link anchor, or empty for no link
 	text    string
 }
 
-// differences are by full name. This is their only place.
+// differences maps the full name of a command to its note.
 var differences = map[string]commandNote{
 	"acl|getuser":              {"users", "shows rules as they were given"},
 	"acl|list":                 {"users", "shows rules as they were given"},
-	"acl|load":                 {"users", "for all nodes"},
-	"acl|log":                  {"users", "is each node's own"},
-	"acl|setuser":              {"users", "on all nodes at once"},
+	"acl|load":                 {"users", "applies to all nodes"},
+	"acl|log":                  {"users", "is local to each node"},
+	"acl|setuser":              {"users", "applies to all nodes"},
 	"bgrewriteaof":             {"durability", "takes a checkpoint"},
-	"bgsave":                   {"durability", "takes a checkpoint; there is no RDB file"},
-	"bitcount":                 {"", "a start without an end is allowed"},
-	"bitfield":                 {"transactions", "counts as touching a watched key even if no bit changes"},
-	"cache.fetch":              {"", "is Larder's own: [cache.md](cache.md)"},
-	"cache.fill":               {"", "is Larder's own: [cache.md](cache.md)"},
-	"cache.limit":              {"", "is Larder's own: [rate-limits.md](rate-limits.md)"},
-	"cache.list":               {"", "is Larder's own: [cache.md](cache.md)"},
-	"cache.lock":               {"", "is Larder's own: [cache.md](cache.md)"},
-	"cl.throttle":              {"", "is redis-cell's: [rate-limits.md](rate-limits.md)"},
-	"client|import-source":     {"", "is Valkey's, and needs [`import-mode`](configuration.md#importing-from-a-server-in-use)"},
-	"client|kill":              {"", "has `MAXAGE`, of Redis 7.4"},
-	"client|pause":             {"the-protocol", "expired keys are still deleted where a read asks for them"},
-	"client|tracking":          {"the-protocol", "works at each node"},
-	"cluster|addslots":         {"several-nodes", "refused"},
-	"cluster|addslotsrange":    {"several-nodes", "refused"},
-	"cluster|bumpepoch":        {"several-nodes", "refused"},
-	"cluster|delslots":         {"several-nodes", "refused"},
-	"cluster|delslotsrange":    {"several-nodes", "refused"},
-	"cluster|failover":         {"several-nodes", "`FORCE` and `TAKEOVER` change nothing"},
-	"cluster|flushslots":       {"several-nodes", "refused"},
-	"cluster|forget":           {"several-nodes", "refused"},
-	"cluster|links":            {"several-nodes", "one connection to and one from each node"},
-	"cluster|meet":             {"several-nodes", "refused"},
-	"cluster|nodes":            {"several-nodes", "a node has the role that it has in its first shard"},
-	"cluster|replicate":        {"several-nodes", "refused"},
-	"cluster|reset":            {"several-nodes", "refused"},
-	"cluster|set-config-epoch": {"several-nodes", "refused"},
-	"cluster|setslot":          {"several-nodes", "refused"},
-	"cluster|shards":           {"several-nodes", "offsets are indexes of the log"},
-	"command|docs":             {"the-protocol", "has no history of commands"},
-	"config|set":               {"", "`port`, `bind`, `tls-port` and `dir` need a restart"},
-	"dbsize":                   {"cluster", "in a cluster, counts the shards that the node leads"},
-	"debug":                    {"memory", "has subcommands of its own; see `DEBUG HELP`"},
-	"delifeq":                  {"", "is Valkey's"},
-	"dump":                     {"collections", "the bytes may differ"},
-	"eval":                     {"scripts", "runs on every replica, with a budget"},
-	"exec":                     {"transactions", "is one entry of the log"},
-	"failover":                 {"several-nodes", "never makes a replica lead that lacks acknowledged writes"},
-	"fcall":                    {"scripts", "begins with the library as it was loaded"},
-	"flushall":                 {"cluster", "in a cluster, empties the shards that the node leads"},
-	"flushdb":                  {"cluster", "in a cluster, empties the shards that the node leads"},
-	"hotkeys|get":              {"", "answers as Redis after `START`, otherwise as Valkey: [cache.md](cache.md#hot-keys)"},
-	"hrandfield":               {"collections", "draws at most 1 048 576 with repetitions"},
-	"hscan":                    {"collections", "returns each field exactly once; has `NOVALUES`, of Redis 7.4"},
-	"import.get":               {"", "is Larder's own: [configuration.md](configuration.md#importing-from-a-server-in-use)"},
-	"import.set":               {"", "is Larder's own: [configuration.md](configuration.md#importing-from-a-server-in-use)"},
-	"increx":                   {"the-protocol", "has Valkey's `NX` and `XX` as well"},
-	"blpop":                    {"blocking-commands", "another client may come between push and pop"},
-	"brpop":                    {"blocking-commands", "another client may come between push and pop"},
-	"info":                     {"the-protocol", "has a section `larder`"},
-	"keys":                     {"keys-and-databases", "another order"},
-	"latency|histogram":        {"the-protocol", "classes double from 1.024 µs"},
-	"latency|latest":           {"the-protocol", "has the event `checkpoint`"},
-	"memory|stats":             {"memory", "tells of Larder's memory"},
-	"memory|usage":             {"memory", "tells of Larder's memory"},
-	"migrate":                  {"keys-and-databases", "does not stop the server; refused inside `MULTI`"},
-	"module|load":              {"", "refused"},
-	"module|loadex":            {"", "refused"},
-	"module|unload":            {"", "refused"},
-	"monitor":                  {"the-protocol", "shows commands when the node takes them"},
-	"object|encoding":          {"collections", "goes by the configured bounds, not by how a value is stored"},
-	"object|freq":              {"memory", "is 5 after a restart; a command counts once"},
-	"object|idletime":          {"memory", "begins anew with a restart"},
-	"randomkey":                {"cluster", "in a cluster, chooses from the shards that the node leads"},
-	"readonly":                 {"cluster", "`WATCH` still needs the leader"},
-	"psync":                    {"several-nodes", "not with several shards"},
-	"replicaof":                {"several-nodes", "only at a leader without keys"},
-	"restore":                  {"collections", "reads what Redis 2.6 to 7.4 wrote"},
-	"role":                     {"several-nodes", "offsets are indexes of the log"},
-	"save":                     {"durability", "takes a checkpoint; there is no RDB file"},
+	"bgsave":                   {"durability", "takes a checkpoint; writes no RDB file"},
+	"bitcount":                 {"", "accepts a start without an end"},
+	"bitfield":                 {"transactions", "counts as modifying a watched key even if no bit changes"},
+	"blpop":                    {"blocking-commands", "a push is delivered atomically, but another client may take an element that arrives by `RENAME` or `RESTORE`"},
+	"brpop":                    {"blocking-commands", "a push is delivered atomically, but another client may take an element that arrives by `RENAME` or `RESTORE`"},
+	"cache.fetch":              {"", "Larder only; see [caching](cache.md)"},
+	"cache.fill":               {"", "Larder only; see [caching](cache.md)"},
+	"cache.limit":              {"", "Larder only; see [rate limits](rate-limits.md)"},
+	"cache.list":               {"", "Larder only; see [caching](cache.md)"},
+	"cache.lock":               {"", "Larder only; see [caching](cache.md)"},
+	"cl.throttle":              {"", "from redis-cell; see [rate limits](rate-limits.md)"},
+	"client|import-source":     {"", "from Valkey; requires [`import-mode`](configuration.md#importing-from-a-server-in-use)"},
+	"client|kill":              {"", "supports `MAXAGE` (Redis 7.4)"},
+	"client|pause":             {"the-protocol", "expired keys are still deleted when a client reads them"},
+	"client|tracking":          {"the-protocol", "works on every node"},
+	"cluster|addslots":         {"several-nodes", "not supported"},
+	"cluster|addslotsrange":    {"several-nodes", "not supported"},
+	"cluster|bumpepoch":        {"several-nodes", "not supported"},
+	"cluster|delslots":         {"several-nodes", "not supported"},
+	"cluster|delslotsrange":    {"several-nodes", "not supported"},
+	"cluster|failover":         {"several-nodes", "`FORCE` and `TAKEOVER` have no effect"},
+	"cluster|flushslots":       {"several-nodes", "not supported"},
+	"cluster|forget":           {"several-nodes", "not supported"},
+	"cluster|links":            {"several-nodes", "shows one link to and one from each node"},
+	"cluster|meet":             {"several-nodes", "not supported"},
+	"cluster|migration":        {"several-nodes", "not supported"},
+	"cluster|nodes":            {"several-nodes", "a node that leads any shard is a master"},
+	"cluster|replicate":        {"several-nodes", "not supported"},
+	"cluster|reset":            {"several-nodes", "not supported"},
+	"cluster|set-config-epoch": {"several-nodes", "not supported"},
+	"cluster|setslot":          {"several-nodes", "not supported"},
+	"cluster|shards":           {"several-nodes", "offsets are log indexes"},
+	"command|docs":             {"the-protocol", "omits history and deprecation notes"},
+	"compact":                  {"", "Larder only"},
+	"config|set":               {"", "`port`, `bind`, `tls-port` and `dir` require a restart"},
+	"dbsize":                   {"cluster", "in cluster mode, covers the shards that the node leads"},
+	"debug":                    {"memory", "has different subcommands; see `DEBUG HELP`"},
+	"delifeq":                  {"", "from Valkey"},
+	"dump":                     {"collections", "the bytes may differ from Redis's"},
+	"eval":                     {"scripts", "runs on every replica, with step and memory limits"},
+	"exec":                     {"transactions", "is atomic even across a crash"},
+	"failover":                 {"several-nodes", "never promotes a replica that lacks acknowledged writes"},
+	"fcall":                    {"scripts", "library variables do not persist between calls"},
+	"flushall":                 {"cluster", "in cluster mode, covers the shards that the node leads"},
+	"flushdb":                  {"cluster", "in cluster mode, covers the shards that the node leads"},
+	"himport|pairs":            {"", "Larder only"},
+	"hotkeys|get":              {"", "replies like Redis after `START`, and otherwise like Valkey; see [hot keys](cache.md#hot-keys)"},
+	"hrandfield":               {"collections", "a negative count returns at most 1,048,576 elements"},
+	"hscan":                    {"collections", "returns each field exactly once; supports `NOVALUES` (Redis 7.4)"},
+	"import.get":               {"", "Larder only; see [importing](configuration.md#importing-from-a-server-in-use)"},
+	"import.set":               {"", "Larder only; see [importing](configuration.md#importing-from-a-server-in-use)"},
+	"increx":                   {"", "also supports Valkey's `NX` and `XX`"},
+	"info":                     {"the-protocol", "has an additional section, `larder`"},
+	"keys":                     {"keys-and-databases", "returns keys in a different order"},
+	"latency|histogram":        {"the-protocol", "buckets double from 1.024 µs"},
+	"latency|latest":           {"the-protocol", "has an additional event, `checkpoint`"},
+	"memory|stats":             {"memory", "reports Larder's memory layout"},
+	"memory|usage":             {"memory", "reports Larder's memory layout"},
+	"migrate":                  {"keys-and-databases", "does not block the server; not allowed in `MULTI`"},
+	"module|load":              {"", "not supported"},
+	"module|loadex":            {"", "not supported"},
+	"module|unload":            {"", "not supported"},
+	"monitor":                  {"the-protocol", "shows commands when the node accepts them"},
+	"object|encoding":          {"collections", "follows the configured thresholds, not the storage format"},
+	"object|freq":              {"memory", "is reset to 5 for most keys by a restart; a command counts as one access"},
+	"object|idletime":          {"memory", "is reset by a restart"},
+	"psync":                    {"several-nodes", "not available with several shards"},
+	"randomkey":                {"cluster", "in cluster mode, covers the shards that the node leads"},
+	"readonly":                 {"cluster", "`WATCH` still requires the leader"},
+	"replicaof":                {"several-nodes", "only on a leader that has no keys"},
+	"restore":                  {"collections", "reads payloads of Redis 2.6 to 8.12 and Valkey, except arrays, vector sets and time series"},
+	"restore-asking":           {"collections", "as `RESTORE`"},
+	"role":                     {"several-nodes", "offsets are log indexes"},
+	"save":                     {"durability", "takes a checkpoint; writes no RDB file"},
 	"scan":                     {"keys-and-databases", "returns each key exactly once; cursors survive restarts"},
-	"select":                   {"keys-and-databases", "knows at most 128 databases"},
-	"set":                      {"time", "`PXAT` with a past moment leaves no key; has `IFEQ`, `IFNE`, `IFDEQ` and `IFDNE`, of Redis 8.4"},
-	"setbit":                   {"transactions", "counts as touching a watched key even if the bit stays"},
-	"shutdown":                 {"durability", "`NOSAVE` loses nothing"},
-	"slaveof":                  {"several-nodes", "only at a leader without keys"},
-	"slowlog|get":              {"the-protocol", "waiting for the log is not part of the time"},
-	"sort":                     {"keys-and-databases", "compares bytes; works on at most 1 GB"},
-	"sort_ro":                  {"keys-and-databases", "compares bytes; works on at most 1 GB"},
-	"srandmember":              {"collections", "draws at most 1 048 576 with repetitions"},
+	"select":                   {"keys-and-databases", "at most 128 databases"},
+	"set":                      {"time", "`PXAT` in the past leaves no key; supports `IFEQ`, `IFNE`, `IFDEQ` and `IFDNE` (Redis 8.4)"},
+	"setbit":                   {"transactions", "counts as modifying a watched key even if the bit does not change"},
+	"shutdown":                 {"durability", "`NOSAVE` loses no data"},
+	"slaveof":                  {"several-nodes", "only on a leader that has no keys"},
+	"slowlog|get":              {"the-protocol", "durations exclude waiting for the log"},
+	"sort":                     {"keys-and-databases", "compares bytes; limited to 1 GB"},
+	"sort_ro":                  {"keys-and-databases", "compares bytes; limited to 1 GB"},
+	"srandmember":              {"collections", "a negative count returns at most 1,048,576 elements"},
 	"sscan":                    {"collections", "returns each member exactly once"},
-	"ssubscribe":               {"publish-and-subscribe", "in a cluster, needs the slot's leader"},
-	"wait":                     {"several-nodes", "a majority has a write before it is answered"},
-	"waitaof":                  {"several-nodes", "followers count if `appendfsync` is `always`"},
-	"watch":                    {"transactions", "at most 65 536 keys; in a cluster, all of one shard"},
-	"sync":                     {"several-nodes", "a file alone"},
-	"zrandmember":              {"collections", "draws at most 1 048 576 with repetitions"},
+	"ssubscribe":               {"publish-and-subscribe", "in cluster mode, requires the slot's leader, or a replica after `READONLY`"},
+	"sync":                     {"several-nodes", "sends only the RDB file"},
+	"wait":                     {"several-nodes", "a quorum has every acknowledged write"},
+	"waitaof":                  {"several-nodes", "followers count only with `appendfsync always`"},
+	"watch":                    {"transactions", "at most 65,536 keys; in cluster mode, all in one shard"},
 	"xadd":                     {"collections", "`MAXLEN ~` and `MINID ~` trim exactly"},
-	"xinfo|stream":             {"collections", "tells nothing of the tree that holds the entries"},
-	"xread":                    {"", "has `+`, of Redis 7.4"},
+	"xinfo|stream":             {"collections", "radix tree statistics assume full nodes"},
+	"xread":                    {"", "supports the ID `+` (Redis 7.4)"},
 	"xtrim":                    {"collections", "`MAXLEN ~` and `MINID ~` trim exactly"},
-	"zrank":                    {"", "has `WITHSCORE`, of Redis 7.2"},
-	"zrevrank":                 {"", "has `WITHSCORE`, of Redis 7.2"},
+	"zrandmember":              {"collections", "a negative count returns at most 1,048,576 elements"},
+	"zrank":                    {"", "supports `WITHSCORE` (Redis 7.2)"},
+	"zrevrank":                 {"", "supports `WITHSCORE` (Redis 7.2)"},
 }
 
-// TestCommandsPage compares docs/commands.md with the table of commands, or writes it.
+// TestCommandsPage checks that docs/commands.md matches the command table. With -write-page, it regenerates the page.
 func TestCommandsPage(t *testing.T) {
 	t.Parallel()
 	page := commandsPageOf(t, dictionary(parse(t, start(t).dial().Do("COMMAND", "DOCS"))))
@@ -170,27 +178,29 @@ func TestCommandsPage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	was, is := strings.Split(string(text), "\n"), strings.Split(page, "\n")
-	for i := range max(len(was), len(is)) {
-		if i >= len(was) || i >= len(is) || was[i] != is[i] {
-			t.Fatalf("line %d of docs/commands.md is not what the table of commands says: go test ./server -run TestCommandsPage -write-page", i+1)
+	got, want := strings.Split(string(text), "\n"), strings.Split(page, "\n")
+	for i := range max(len(got), len(want)) {
+		if i >= len(got) || i >= len(want) || got[i] != want[i] {
+			t.Fatalf("line %d of docs/commands.md does not match the command table; run go test ./server -run TestCommandsPage -write-page", i+1)
 		}
 	}
 }
 
-// commandsPageOf makes the page. It fails the test where a note is about nothing, or a group has no heading.
+// commandsPageOf renders the page. It fails the test if a note refers to an unknown command or a group has no heading.
 func commandsPageOf(t *testing.T, commands map[string]any) string {
 	t.Helper()
 	var b strings.Builder
 	b.WriteString(`# Commands
 
-Every command that Larder has, made from its table of commands. Syntax, replies and errors are those of
-[Redis's documentation](https://redis.io/docs/latest/commands/); the last column says where Larder differs. *Since* is the version of
-Redis that brought the command, or of Larder for its own. A command with subcommands also has ` + "`HELP`" + `, which lists them.
+This page lists every command that Larder implements, and is generated from the command table. For syntax, replies and errors, see
+[Redis's command reference](https://redis.io/docs/latest/commands/). The last column summarizes the differences from Redis;
+[Compatibility](compatibility.md) has the details.
+
+*Since* is the version that introduced the command: of Redis, or of Valkey or Larder for their own commands. ` + "`HELP`" + ` subcommands are not listed.
 `)
 	groups := map[string]map[string]any{}
 	for name, about := range commands {
-		group := dictionary(about)["group"].(string)
+		group := cmp.Or(groupOverrides[name], dictionary(about)["group"].(string))
 		if groups[group] == nil {
 			groups[group] = map[string]any{}
 		}
@@ -199,7 +209,7 @@ Redis that brought the command, or of Larder for its own. A command with subcomm
 	used := map[string]bool{}
 	for _, g := range commandGroups {
 		if len(groups[g[0]]) > 0 {
-			fmt.Fprintf(&b, "\n## %s\n\n| command | since | what it does | where it differs |\n|---|---|---|---|\n", g[1])
+			fmt.Fprintf(&b, "\n## %s\n\n| command | since | summary | differences from Redis |\n|---|---|---|---|\n", g[1])
 			writeCommandRows(&b, groups[g[0]], used)
 		}
 		delete(groups, g[0])
@@ -209,13 +219,13 @@ Redis that brought the command, or of Larder for its own. A command with subcomm
 	}
 	for name := range differences {
 		if !used[name] {
-			t.Errorf("differences has a note about %q, which is no command", name)
+			t.Errorf("differences has a note about %q, which is not a command", name)
 		}
 	}
 	return b.String()
 }
 
-// writeCommandRows writes a row for each command, in the order of names, and after it its subcommands.
+// writeCommandRows writes a table row for each command in name order, followed by the rows of its subcommands.
 func writeCommandRows(b *strings.Builder, commands map[string]any, used map[string]bool) {
 	for _, name := range slices.Sorted(maps.Keys(commands)) {
 		used[name] = true
@@ -233,7 +243,7 @@ func writeCommandRows(b *strings.Builder, commands map[string]any, used map[stri
 	}
 }
 
-// TestDifferencesHaveTheirSections follows the links of the notes.
+// TestDifferencesHaveTheirSections checks that each note links to an existing section.
 func TestDifferencesHaveTheirSections(t *testing.T) {
 	t.Parallel()
 	text, err := os.ReadFile("../docs/compatibility.md")

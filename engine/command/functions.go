@@ -22,7 +22,7 @@ var functionCommands = []Command{
 		Sub: []Command{
 			{
 				Name: "DELETE", Arity: 3, Flags: Write | NoScript | Libraries, Do: functionDelete,
-				Group: "scripting", Since: "7.0.0", Summary: "Deletes a library and its functions.", Syntax: "library-name", Complexity: "O(1)", Tips: allShardsTips,
+				Group: "scripting", Since: "7.0.0", Summary: "Deletes a library, including all its functions.", Syntax: "library-name", Complexity: "O(1)", Tips: allShardsTips,
 			},
 			{
 				Name: "DUMP", Arity: 2, Flags: ReadOnly | NoScript | Libraries, Do: functionDump,

@@ -24,7 +24,7 @@ var geoCommands = []Command{
 	},
 	{
 		Name: "GEODIST", Arity: -4, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: geoDist,
-		Group: "geo", Since: "3.2.0", Summary: "Returns the distance between two members of a geospatial index.",
+		Group: "geo", Since: "3.2.0", Summary: "Computes the distance between two members of a geospatial index.",
 		Syntax: "key member1 member2 [unit{M|KM|FT|MI}]", Complexity: "O(log(N))",
 	},
 	{

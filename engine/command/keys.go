@@ -30,7 +30,7 @@ var keyCommands = []Command{
 	},
 	{
 		Name: "MOVE", Arity: 3, Flags: Write | Fast, Keys: oneKey(RW | Access | Update), Do: moveKey,
-		Group: "generic", Since: "1.0.0", Summary: "Moves a key to another database.",
+		Group: "generic", Since: "1.0.0", Summary: "Moves a key from the selected database to another one.",
 		Syntax: "key db", Complexity: "O(1)",
 	},
 	{

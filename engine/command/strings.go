@@ -82,7 +82,7 @@ var stringCommands = []Command{
 	{
 		Name: "MSET", Arity: -3, Flags: Write | DenyOOM, Do: mSet,
 		Keys:  []KeySpec{{First: 1, Last: -1, Step: 2, Use: OW | Update}},
-		Group: "string", Since: "1.0.1", Summary: "Atomically sets multiple string keys.",
+		Group: "string", Since: "1.0.1", Summary: "Sets multiple string keys in one atomic step.",
 		Syntax: "key_value(key value)...", Complexity: "O(N)",
 		Tips: []string{"request_policy:multi_shard", "response_policy:all_succeeded"},
 	},

@@ -9,7 +9,7 @@ import (
 var blessCommands = []Command{
 	{
 		Name: "BLESS", Arity: -2,
-		Group: "generic", Since: "8.12.0", Summary: "Groups the commands that protect keys from eviction.",
+		Group: "generic", Since: "8.12.0", Summary: "Manages the protection of keys from eviction.",
 		Sub: []Command{
 			{
 				Name: "CLEAR", Arity: 4, Flags: Write | Fast, Keys: subcommandKey(RW), Do: blessClear,

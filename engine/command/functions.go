@@ -18,7 +18,7 @@ import (
 // The server implements FUNCTION HELP, KILL and STATS.
 var functionCommands = []Command{
 	{
-		Name: "FUNCTION", Arity: -2, Group: "scripting", Since: "7.0.0", Summary: "Groups the commands that manage function libraries.",
+		Name: "FUNCTION", Arity: -2, Group: "scripting", Since: "7.0.0", Summary: "Manages function libraries.",
 		Sub: []Command{
 			{
 				Name: "DELETE", Arity: 3, Flags: Write | NoScript | Libraries, Do: functionDelete,

@@ -10,7 +10,7 @@ import (
 var hashImportCommands = []Command{
 	{
 		Name: "HIMPORT", Arity: -2,
-		Group: "hash", Since: "8.10.0", Summary: "Groups the commands that bulk-load hashes with the same field names.",
+		Group: "hash", Since: "8.10.0", Summary: "Bulk-loads hashes with the same field names.",
 		Sub: []Command{
 			{
 				Name: "PAIRS", Arity: -5, Flags: Write | DenyOOM, Keys: subcommandKey(OW | Update), Do: hImportPairs,

@@ -34,7 +34,7 @@ var jsonCommands = []Command{
 		Group: "json", Since: "8.0.0", Summary: "Empties the arrays and objects at a path, and sets the numbers to 0.", Syntax: "key [path]", Complexity: "O(N)",
 	},
 	{
-		Name: "JSON.DEBUG", Arity: -2, Group: "json", Since: "8.0.0", Summary: "Groups the commands that inspect JSON documents.",
+		Name: "JSON.DEBUG", Arity: -2, Group: "json", Since: "8.0.0", Summary: "Inspects JSON documents.",
 		Sub: []Command{{
 			Name: "HELP", Arity: 2, Flags: Loading | Stale, Do: jsonDebugHelp,
 			Group: "json", Since: "8.0.0", Summary: "Lists the subcommands.", Complexity: "O(1)",

@@ -9,7 +9,7 @@ import (
 var objectCommands = []Command{
 	{
 		Name: "MEMORY", Arity: -2,
-		Group: "server", Since: "4.0.0", Summary: "Groups the commands that report memory usage.",
+		Group: "server", Since: "4.0.0", Summary: "Reports memory usage.",
 		Sub: []Command{
 			{
 				Name: "USAGE", Arity: -3, Flags: ReadOnly, Keys: subcommandKey(RO), Do: memoryUsage,
@@ -20,7 +20,7 @@ var objectCommands = []Command{
 	},
 	{
 		Name: "OBJECT", Arity: -2,
-		Group: "generic", Since: "2.2.3", Summary: "Groups the commands that inspect the internals of a key.",
+		Group: "generic", Since: "2.2.3", Summary: "Inspects the internals of a key.",
 		Sub: []Command{
 			{
 				Name: "ENCODING", Arity: 3, Flags: ReadOnly, Keys: subcommandKey(RO), Do: objectEncoding,

@@ -28,7 +28,7 @@ var streamGroupCommands = []Command{
 	},
 	{
 		Name: "XGROUP", Arity: -2,
-		Group: "stream", Since: "5.0.0", Summary: "Groups the commands that manage consumer groups and consumers.",
+		Group: "stream", Since: "5.0.0", Summary: "Manages consumer groups and consumers.",
 		Sub: []Command{
 			{
 				Name: "CREATE", Arity: -5, Flags: Write | DenyOOM, Keys: subcommandKey(RW | Insert), Do: xGroupCreate,

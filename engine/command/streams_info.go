@@ -14,7 +14,7 @@ import (
 var streamInfoCommands = []Command{
 	{
 		Name: "XINFO", Arity: -2,
-		Group: "stream", Since: "5.0.0", Summary: "Groups the commands that inspect streams and consumer groups.",
+		Group: "stream", Since: "5.0.0", Summary: "Inspects streams and consumer groups.",
 		Sub: []Command{
 			{
 				Name: "CONSUMERS", Arity: 4, Flags: ReadOnly, Keys: subcommandKey(RO | Access), Do: xInfoConsumers,

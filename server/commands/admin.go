@@ -50,7 +50,7 @@ func (p *Process) adminRows() []session.Row {
 			Sub: []session.Row{
 				adminSub("GET", -2, adminLoadingFlags|command.Tells, "2.2.12", "Returns the most recent entries of the slow log.", slowlogGet, "request_policy:all_nodes", "nondeterministic_output"),
 				adminSub("HELP", 2, command.Loading|command.Stale, "6.2.0", "Lists the subcommands.", slowlogHelp),
-				adminSub("LEN", 2, adminLoadingFlags|command.Tells, "2.2.12", "Returns the number of entries in the slow log.", slowlogLen,
+				adminSub("LEN", 2, adminLoadingFlags|command.Tells, "2.2.12", "Counts the entries of the slow log.", slowlogLen,
 					"request_policy:all_nodes", "response_policy:agg_sum", "nondeterministic_output"),
 				adminSub("RESET", 2, adminLoadingFlags, "2.2.12", "Clears the slow log.", slowlogReset, tipsAllNodes...),
 			},

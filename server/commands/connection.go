@@ -20,7 +20,7 @@ var connectionRows = []session.Row{
 	{Command: command.Command{Name: "SELECT", Arity: 2, Flags: command.Loading | command.Stale | command.Fast | command.Tells, Group: "connection", Since: "1.0.0",
 		Summary: "Selects the database for this connection."}, Run: selectDB, Anytime: true},
 	{Command: command.Command{Name: "QUIT", Arity: -1, Flags: command.AllowBusy | command.NoScript | command.Loading | command.Stale | command.Fast | command.NoAuth, Group: "connection", Since: "1.0.0",
-		Summary: "Closes the connection."}, Run: quit, InMulti: true, Subscribed: true},
+		Summary: "Closes this connection after sending its pending replies."}, Run: quit, InMulti: true, Subscribed: true},
 	{Command: command.Command{Name: "RESET", Arity: 1, Flags: command.NoScript | command.Loading | command.Stale | command.Fast | command.NoAuth | command.AllowBusy, Group: "connection", Since: "6.2.0",
 		Summary: "Resets this connection to its initial state."}, Run: reset, InMulti: true, Subscribed: true},
 	{Command: command.Command{Name: "AUTH", Arity: -2, Flags: command.NoScript | command.Loading | command.Stale | command.Fast | command.NoAuth | command.AllowBusy, Group: "connection", Since: "1.0.0",

@@ -52,10 +52,10 @@ func ExampleCache() {
 	ctx := context.Background()
 
 	users := client.NewCache[User](db, "user:", client.Keep{
-		Fresh: 5 * time.Minute,  // then one caller builds it anew …
-		Stale: time.Hour,        // … while all others are served the old one
-		None:  30 * time.Second, // what does not exist is not looked for again
-		Near:  10_000,           // so many are kept in this process, until they change
+		Fresh: 5 * time.Minute,  // after this, one caller reloads the value …
+		Stale: time.Hour,        // … while the others get the stale one
+		None:  30 * time.Second, // how long to remember that an item does not exist
+		Near:  10_000,           // values cached in this process, until they change
 	})
 
 	for range 2 {
@@ -97,11 +97,11 @@ func ExampleCache_Expire() {
 	ctx := context.Background()
 	users := client.NewCache[User](db, "changed:", client.Keep{Stale: time.Hour})
 
-	// The row has changed: the next reader builds it anew, and all are served the old one until then.
+	// The row has changed: the next reader reloads it, and the stale value is served until then.
 	if err := users.Expire(ctx, "42"); err != nil {
 		log.Print(err)
 	}
-	// The row is gone, or nobody may see the old one any more.
+	// The row was deleted, or the old value must not be served.
 	if err := users.Delete(ctx, "42"); err != nil {
 		log.Print(err)
 	}
@@ -119,7 +119,7 @@ func ExampleLimiter() {
 	for range 3 {
 		d, err := api.Allow(ctx, "customer 7")
 		if err != nil {
-			log.Print(err) // the server is away; d.OK is what api.OnError says
+			log.Print(err) // the server is unreachable, and api.OnError determines d.OK
 		}
 		fmt.Println(d.OK, d.Remaining, d.RetryAfter.Round(time.Minute))
 	}
@@ -178,9 +178,9 @@ func ExampleMutex() {
 func ExampleOpenWith() {
 	secret := func() string { return "from a file that is renewed" }
 	db, err := client.OpenWith("larder://cache-0", client.Options{
-		Logger: slog.Default(), // says when the server is away, and when it is back
+		Logger: slog.Default(), // logs when the server becomes unreachable, and when it recovers
 		Credentials: func(context.Context) (user, password string, err error) {
-			return "app", secret(), nil // for each connection
+			return "app", secret(), nil // called for each connection
 		},
 	})
 	if err != nil {
@@ -259,10 +259,10 @@ func ExampleErrHeld() {
 
 	_, err = report.TryLock(ctx)
 	if held, ok := errors.AsType[client.ErrHeld](err); ok {
-		fmt.Println("somebody has it for up to", held.For.Round(time.Minute))
+		fmt.Println("the lock is held for up to", held.For.Round(time.Minute))
 	}
 
-	// Output: somebody has it for up to 1h0m0s
+	// Output: the lock is held for up to 1h0m0s
 }
 
 func ExampleRing() {

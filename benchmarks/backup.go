@@ -178,9 +178,9 @@ func (b *bench) backupsUnderLoad(s *server) error {
 		ratios = append(ratios, with[round]/without[round])
 	}
 	work := fmt.Sprintf("p99 of a GET/SET mix at half load (%s/s)", number(rate))
-	b.report.figure(work+", no backups", "ms", median(without), 0, 0)
-	b.report.figure(work+", backups back to back and the log archived", "ms", median(with), 0, 0)
-	b.report.figure("how many times as long that is", "", median(ratios), 0, backupLatency)
+	b.report.figureOfRounds(work+", no backups", "ms", without, nil, 0)
+	b.report.figureOfRounds(work+", backups back to back and the log archived", "ms", with, nil, 0)
+	b.report.figureOfRounds("how many times as long that is", "", ratios, nil, backupLatency)
 	b.report.note("%d backups ended meanwhile.", taken)
 	return nil
 }

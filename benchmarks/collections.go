@@ -132,7 +132,7 @@ func (b *bench) compareCommands(p pair, commands [][]string, under string) error
 				name = "ZRANGE of 10 by score"
 			}
 		}
-		b.report.ratio(name+", pipeline 16"+under, "/s", median(rates[i][0]), median(rates[i][1]), collectionFloor, false)
+		b.report.ratioOfRounds(name+", pipeline 16"+under, "/s", rates[i][0], rates[i][1], collectionFloor, false)
 	}
 	return nil
 }
@@ -169,7 +169,7 @@ func (b *bench) combine(p pair) error {
 				rates[j] = append(rates[j], 1/took.Seconds())
 			}
 		}
-		b.report.ratio(work.name, "/s", median(rates[0]), median(rates[1]), 1, false)
+		b.report.ratioOfRounds(work.name, "/s", rates[0], rates[1], 1, false)
 	}
 	return nil
 }

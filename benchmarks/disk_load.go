@@ -15,8 +15,9 @@ import (
 	"time"
 )
 
-// workload is a stream of GETs and SETs. Every GET must find its value.
+// workload is a stream of GETs and SETs, or of one other command. Every read must find its value.
 type workload struct {
+	command     string // see newTemplate; if empty, GETs and SETs are mixed according to writeShare
 	keys        int
 	valueSize   int
 	connections int
@@ -63,6 +64,9 @@ func (b *bench) drive(s *server, w workload) (o outcome, err error) {
 	err = conns.all(func(i int, c *talker) error {
 		d := driver{workload: w, conn: c, in: bufio.NewReaderSize(c.Conn, 64<<10), value: make([]byte, (w.valueSize+7)&^7),
 			random: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))}
+		if w.command != "" {
+			d.template = newTemplate(w.command, w.valueSize, d.random)
+		}
 		for {
 			first := int(claimed.Add(int64(w.pipeline))) - w.pipeline
 			count := w.pipeline
@@ -94,7 +98,20 @@ type driver struct {
 	conn       *talker
 	in         *bufio.Reader
 	random     *rand.Rand
+	template   *template // nil for GETs and SETs
 	value, out []byte
+}
+
+// keyNumber returns the number of a key for the given request of the workload.
+func (d *driver) keyNumber(request int) int {
+	switch {
+	case d.sequential:
+		return d.firstKey + request
+	case d.zipf:
+		return zipfKey(d.random.Float64(), d.keys)
+	default:
+		return d.random.IntN(d.keys)
+	}
 }
 
 // exchange sends a pipeline of count requests, of which the first has the given number in the workload, and checks the replies.
@@ -102,18 +119,11 @@ func (d *driver) exchange(first, count int) (latency time.Duration, err error) {
 	d.out = d.out[:0]
 	key := []byte("key:000000000000")
 	for i := range count {
-		var n int
-		switch {
-		case d.sequential:
-			n = d.firstKey + first + i
-		case d.zipf:
-			n = zipfKey(d.random.Float64(), d.keys)
-		default:
-			n = d.random.IntN(d.keys)
+		if d.template != nil {
+			d.out = d.template.appendRequest(d.out, d.random, func() int { return d.keyNumber(first + i) })
+			continue
 		}
-		for at := len(key) - 1; key[at] != ':'; at, n = at-1, n/10 {
-			key[at] = '0' + byte(n%10)
-		}
+		putDigits(key[len(key)-numberDigits:], d.keyNumber(first+i))
 		if d.random.Float64() < d.writeShare {
 			randomise(d.random, d.value)
 			d.out = appendCommand(d.out, []byte("SET"), key, d.value[:d.valueSize])
@@ -128,6 +138,12 @@ func (d *driver) exchange(first, count int) (latency time.Duration, err error) {
 	var buffer [24]byte
 	valueHead := append(strconv.AppendInt(append(buffer[:0], '$'), int64(d.valueSize), 10), "\r\n"...)
 	for range count {
+		if d.template != nil {
+			if err := discardReply(d.in); err != nil {
+				return 0, err
+			}
+			continue
+		}
 		line, err := d.in.ReadSlice('\n')
 		switch {
 		case err != nil || string(line) == "+OK\r\n":
@@ -141,6 +157,32 @@ func (d *driver) exchange(first, count int) (latency time.Duration, err error) {
 		}
 	}
 	return time.Since(sent), nil
+}
+
+// discardReply consumes one reply without allocating. It fails if the reply contains an error or a null.
+func discardReply(in *bufio.Reader) error {
+	line, err := in.ReadSlice('\n')
+	if err != nil {
+		return err
+	}
+	switch line[0] {
+	case '+', ':':
+		return nil
+	case '$', '*':
+		n, err := strconv.Atoi(string(bytes.TrimSpace(line[1:])))
+		if err != nil || n < 0 {
+			break
+		}
+		if line[0] == '$' {
+			_, err = in.Discard(n + 2)
+			return err
+		}
+		for ; n > 0 && err == nil; n-- {
+			err = discardReply(in)
+		}
+		return err
+	}
+	return fmt.Errorf("answered %.120q", line)
 }
 
 // measure runs a workload and records it with the server's costs.

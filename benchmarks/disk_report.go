@@ -66,11 +66,8 @@ func (r *diskReport) addFigure(name, server string, value float64, t target) {
 }
 
 // column returns one field of a server's samples.
-func (w *diskWorkload) column(server string, field func(diskSample) float64) (values []float64) {
-	for _, s := range w.Samples[server] {
-		values = append(values, field(s))
-	}
-	return values
+func (w *diskWorkload) column(server string, field func(diskSample) float64) []float64 {
+	return column(w.Samples[server], field)
 }
 
 // medianAndRange formats the samples of the rounds.

@@ -1,13 +1,14 @@
-// Command benchmarks runs larder beside a real redis-server on the same machine, in interleaved rounds, and prints
-// medians as ratios with the floor that each has to reach:
+// Command benchmarks runs Larder beside other servers on the same machine, in interleaved rounds, and prints medians, ranges and
+// ratios as Markdown tables:
 //
 //	go run ./benchmarks [-quick] [-rounds n] [-only name,…] [-json file]
 //
-// Throughput and its latencies are taken by redis-benchmark, which treats both alike and costs one core at most; the
-// paced mix, whose latency counts from the moment a request was due, by a generator of our own (load.go). A round
-// measures one server at a time, once all servers have become idle. The parts from replication on run several nodes of
-// larder as processes of their own (cluster.go). Everything is on the loopback interface, ends what it started, and is
-// bounded in time.
+// The part "peers" compares in-memory throughput with Redis 8.8 and Valkey 9.1 (peers.go), and "disk" compares with Kvrocks (disk.go).
+// Both generate their own load (disk_load.go). The other parts compare with the installed redis-server, mostly through
+// redis-benchmark. Those from "replication" to "migration" run several Larder processes (cluster.go).
+//
+// One server is measured at a time, after the others have become idle. All traffic is on the loopback interface, the run has a time
+// limit, and every process that it starts is stopped.
 package main
 
 import (
@@ -37,12 +38,13 @@ type bench struct {
 	sizes  sizes
 	report report
 
+	peerOptions peerOptions
 	diskOptions diskOptions
 }
 
 // sizes is how much is measured.
 type sizes struct {
-	keys          int           // of the throughput table
+	keys          int           // of the parts that fill a server with strings
 	seconds       time.Duration // of each throughput measurement, about
 	manyKeys      int           // of memory per key and restart
 	overflowBytes int64
@@ -77,7 +79,7 @@ type measurement struct {
 }
 
 var measurements = []measurement{
-	{"throughput", (*bench).throughput},
+	{"peers", (*bench).peers},
 	{"memory", (*bench).memoryAndRestart},
 	{"tenfold", (*bench).tenfold},
 	{"overflow", (*bench).overflow},
@@ -123,7 +125,12 @@ func run() error {
 	program := flag.String("larder", "", "larder's binary; default: built from the sources here")
 	var disk diskOptions
 	disk.register()
+	var peers peerOptions
+	peers.register()
 	flag.Parse()
+	if err := peers.complete(*quick); err != nil {
+		return err
+	}
 	if err := disk.complete(*quick, *rounds); err != nil {
 		return err
 	}
@@ -136,7 +143,7 @@ func run() error {
 	ctx, cancel = context.WithTimeout(ctx, cmp.Or(*limit, 50*time.Minute))
 	defer cancel()
 
-	b := &bench{ctx: ctx, rounds: 5, sizes: fullSizes, larder: *program, diskOptions: disk}
+	b := &bench{ctx: ctx, rounds: 5, sizes: fullSizes, larder: *program, peerOptions: peers, diskOptions: disk}
 	if *quick {
 		b.rounds, b.sizes = 1, quickSizes
 	}
@@ -181,6 +188,9 @@ func choose(only string) ([]measurement, error) {
 	}
 	var chosen []measurement
 	for _, name := range strings.Split(only, ",") {
+		if name == "throughput" { // the former name
+			name = "peers"
+		}
 		before := len(chosen)
 		for _, m := range measurements {
 			if m.name == name {

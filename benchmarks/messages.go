@@ -62,26 +62,25 @@ func (b *bench) compare(p pair, name string, floor float64, measure func(*bench,
 	if err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
-	b.report.ratio(name, "/s", rates[0], rates[1], floor, false)
+	b.report.ratioOfRounds(name, "/s", rates[0], rates[1], floor, false)
 	return nil
 }
 
-// alternate takes a figure of both servers by turns, and returns the medians.
-func (b *bench) alternate(p pair, measure func(*bench, *server) (float64, error)) (medians [2]float64, err error) {
-	var figures [2][]float64
+// alternate measures both servers in turn, and returns the samples of each.
+func (b *bench) alternate(p pair, measure func(*bench, *server) (float64, error)) (figures [2][]float64, err error) {
 	for range b.rounds {
 		for i, s := range p.both() {
 			if err := b.rest(p.both()...); err != nil {
-				return medians, err
+				return figures, err
 			}
 			figure, err := measure(b, s)
 			if err != nil {
-				return medians, err
+				return figures, err
 			}
 			figures[i] = append(figures[i], figure)
 		}
 	}
-	return [2]float64{median(figures[0]), median(figures[1])}, nil
+	return figures, nil
 }
 
 // rate is how often a second redis-benchmark runs a command, in pipelines of 16.
@@ -222,7 +221,7 @@ func (b *bench) tracking(p pair) error {
 	if err != nil {
 		return err
 	}
-	ours, theirs := with[0]/without[0], with[1]/without[1]
+	ours, theirs := median(with[0])/median(without[0]), median(with[1])/median(without[1])
 	b.report.judge(row{Work: "GET, pipeline 16: connections that track their keys, beside others", Unit: "times", Larder: ours, Redis: theirs, Ratio: ours, Bound: messageFloor})
 	return nil
 }

@@ -70,8 +70,8 @@ func (b *bench) coldReads(s, alone *server, work string, n int) error {
 			}
 		}
 	}
-	b.report.ratio(work+", uniform random GETs, pipeline 1, beside a server of Pebble alone", "/s", median(rates[0]), median(rates[1]), coldFloor, false)
-	b.report.figure(work+", the same: p99", "ms", median(p99[0]), median(p99[1]), 0)
+	b.report.ratioOfRounds(work+", uniform random GETs, pipeline 1, beside a server of Pebble alone", "/s", rates[0], rates[1], coldFloor, false)
+	b.report.figureOfRounds(work+", the same: p99", "ms", p99[0], p99[1], 0)
 	b.report.note("Random GETs: the server used %.2f cores and read %.0f MB/s from the disk.", median(cores), median(disk))
 	return nil
 }

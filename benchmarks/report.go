@@ -15,7 +15,8 @@ type report struct {
 	Rows    []row    `json:"rows"`
 	Notes   []string `json:"notes"`
 
-	Disk *diskReport `json:"disk,omitempty"`
+	Peers []*peerReport `json:"peers,omitempty"`
+	Disk  *diskReport   `json:"disk,omitempty"`
 }
 
 // row is one line: a figure of larder's, redis-server's where there is one, and what is asked for.
@@ -29,6 +30,25 @@ type row struct {
 	Bound float64 `json:"bound,omitempty"`
 	Most  bool    `json:"at_most,omitempty"` // the bound is an upper one
 	Met   *bool   `json:"met,omitempty"`     // nil: the figure is only printed
+
+	// The samples of which Larder and Redis are the medians, if the figure was measured in rounds.
+	LarderRounds []float64 `json:"larder_rounds,omitempty"`
+	RedisRounds  []float64 `json:"redis_rounds,omitempty"`
+}
+
+// ratioOfRounds is like ratio for the medians of several rounds. The row also shows their ranges.
+func (r *report) ratioOfRounds(work, unit string, larder, redis []float64, bound float64, most bool) {
+	ours, theirs := median(larder), median(redis)
+	r.judge(row{Work: work, Unit: unit, Larder: ours, Redis: theirs, Ratio: ours / theirs, Bound: bound, Most: most, LarderRounds: larder, RedisRounds: redis})
+}
+
+// figureOfRounds is like figure for the medians of several rounds. The row also shows their ranges. redis may be nil.
+func (r *report) figureOfRounds(work, unit string, larder, redis []float64, most float64) {
+	w := row{Work: work, Unit: unit, Larder: median(larder), Ratio: median(larder), Bound: most, Most: true, LarderRounds: larder, RedisRounds: redis}
+	if len(redis) > 0 {
+		w.Redis = median(redis)
+	}
+	r.judge(w)
 }
 
 // ratio adds a figure that is judged by its ratio to redis-server's.
@@ -75,8 +95,9 @@ func (r *report) note(format string, args ...any) {
 
 func (w row) line() string {
 	redis, ratio, bound, verdict := "", "", "", "printed"
+	larder := cmp.Or(medianAndRange(w.LarderRounds), number(w.Larder))
 	if w.Redis != 0 {
-		redis = number(w.Redis) + " " + w.Unit
+		redis = cmp.Or(medianAndRange(w.RedisRounds), number(w.Redis)) + " " + w.Unit
 		ratio = fmt.Sprintf("%.2f", w.Larder/w.Redis)
 	}
 	if w.Met != nil {
@@ -89,7 +110,7 @@ func (w row) line() string {
 			verdict = "met"
 		}
 	}
-	return fmt.Sprintf("| %s | %s %s | %s | %s | %s | %s |", w.Work, number(w.Larder), w.Unit, redis, ratio, bound, verdict)
+	return fmt.Sprintf("| %s | %s %s | %s | %s | %s | %s |", w.Work, larder, w.Unit, redis, ratio, bound, verdict)
 }
 
 func (r *report) print(w io.Writer) {
@@ -99,6 +120,10 @@ func (r *report) print(w io.Writer) {
 	}
 	for _, row := range r.Rows {
 		fmt.Fprintln(w, row.line())
+	}
+	for _, peers := range r.Peers {
+		fmt.Fprintln(w)
+		peers.print(w)
 	}
 	if r.Disk != nil {
 		fmt.Fprintln(w)
@@ -133,6 +158,15 @@ func number(f float64) string {
 	default:
 		return fmt.Sprintf("%.2f", f)
 	}
+}
+
+// column returns one field of each sample.
+func column[S any](samples []S, field func(S) float64) []float64 {
+	values := make([]float64, len(samples))
+	for i, s := range samples {
+		values[i] = field(s)
+	}
+	return values
 }
 
 func median[T cmp.Ordered](values []T) T {

@@ -194,9 +194,13 @@ func (s *server) diskRead() (int64, error) {
 	return strconv.ParseInt(field, 10, 64)
 }
 
-// proc is the first word of a "name: value" line of a file in the process's folder in /proc.
 func (s *server) proc(file, name string) (string, error) {
-	b, err := os.ReadFile(filepath.Join("/proc", strconv.Itoa(s.cmd.Process.Pid), file))
+	return procField(s.cmd.Process.Pid, file, name)
+}
+
+// procField returns the first word of a "name: value" line of a file in /proc/pid.
+func procField(pid int, file, name string) (string, error) {
+	b, err := os.ReadFile(filepath.Join("/proc", strconv.Itoa(pid), file))
 	if err != nil {
 		return "", err
 	}
@@ -208,16 +212,16 @@ func (s *server) proc(file, name string) (string, error) {
 	return "", fmt.Errorf("no %s in /proc/…/%s", name, file)
 }
 
-// processorTime is what the process has used so far.
+// processorTime returns the CPU time of the process and of its finished children, such as those that rewrite the log of Redis.
 func (s *server) processorTime() (time.Duration, error) {
 	b, err := os.ReadFile(filepath.Join("/proc", strconv.Itoa(s.cmd.Process.Pid), "stat"))
 	if err != nil {
 		return 0, err
 	}
-	// The name in parentheses may hold blanks; utime and stime are the 14th and 15th fields of all.
+	// The name in parentheses may contain spaces. utime, stime, cutime and cstime are fields 14 to 17.
 	fields := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
 	var ticks int64
-	for _, f := range fields[11:13] {
+	for _, f := range fields[11:15] {
 		n, err := strconv.ParseInt(f, 10, 64)
 		if err != nil {
 			return 0, err

@@ -52,9 +52,9 @@ func (b *bench) smoothness() error {
 		added = append(added, with[len(with)-1]-without[len(without)-1])
 	}
 	work := fmt.Sprintf("p99.9 of a GET/SET mix at half load (%s/s)", number(rate))
-	b.report.figure(work+", no checkpoints", "ms", median(without), 0, 0)
-	b.report.figure(work+", checkpoints back to back", "ms", median(with), 0, 0)
-	b.report.figure("what checkpoints back to back add to that p99.9", "ms", median(added), 0, checkpointsAdd)
+	b.report.figureOfRounds(work+", no checkpoints", "ms", without, nil, 0)
+	b.report.figureOfRounds(work+", checkpoints back to back", "ms", with, nil, 0)
+	b.report.figureOfRounds("what checkpoints back to back add to that p99.9", "ms", added, nil, checkpointsAdd)
 	b.report.note("There were %.0f checkpoints in %v. The bound is meant with a core to spare: generator and server have %d together.",
 		median(asked), b.sizes.mix, runtime.NumCPU())
 	return nil

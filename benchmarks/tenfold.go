@@ -46,11 +46,11 @@ func (b *bench) tenfold() error {
 			}
 		}
 		work := fmt.Sprintf("%s, pipeline 16, everysec, %s keys beside %s", test, keys, number(float64(n)))
-		ours, theirs := medianOf(samples[0], sample.perSecond), medianOf(samples[1], sample.perSecond)
-		b.report.ratio(work, "/s", ours, theirs, tenfoldLeast, false)
-		b.report.ratio("p99 of "+work, "ms", medianOf(samples[0], sample.slow), medianOf(samples[1], sample.slow), tenfoldSlower, true)
+		ours, theirs := column(samples[0], sample.perSecond), column(samples[1], sample.perSecond)
+		b.report.ratioOfRounds(work, "/s", ours, theirs, tenfoldLeast, false)
+		b.report.ratioOfRounds("p99 of "+work, "ms", column(samples[0], sample.slow), column(samples[1], sample.slow), tenfoldSlower, true)
 		if test == "get" {
-			gets = ours
+			gets = median(ours)
 		}
 	}
 	if err := b.rest(large); err != nil {

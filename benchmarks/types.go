@@ -65,7 +65,7 @@ func (b *bench) types() error {
 					rates[i] = append(rates[i], one.rate)
 				}
 			}
-			b.report.ratio(fmt.Sprintf("%s, pipeline %d", x.name, pipeline), "/s", median(rates[0]), median(rates[1]), x.floor, false)
+			b.report.ratioOfRounds(fmt.Sprintf("%s, pipeline %d", x.name, pipeline), "/s", rates[0], rates[1], x.floor, false)
 		}
 	}
 	return nil

@@ -28,8 +28,8 @@ func (b *bench) handOver(p pair) error {
 		name    string
 		figures [2][]float64
 	}{{"median", p50}, {"p99", p99}} {
-		b.report.ratio("LPUSH to a blocked BRPOP until the worker has it, everysec: "+part.name, "ms",
-			median(part.figures[0]), median(part.figures[1]), handOverMost, true)
+		b.report.ratioOfRounds("LPUSH to a blocked BRPOP until the worker has it, everysec: "+part.name, "ms",
+			part.figures[0], part.figures[1], handOverMost, true)
 	}
 	return nil
 }

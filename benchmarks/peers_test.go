@@ -1,0 +1,78 @@
+package main
+
+import (
+	"bufio"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestPeerReport(t *testing.T) {
+	r := peerReport{Servers: []string{"Larder", "Redis", "Valkey"}}
+	for _, rate := range []float64{100, 900, 400} {
+		r.addSample("GET", "Larder", peerSample{Rate: rate, CPUMicros: rate / 100})
+		r.addSample("GET", "Redis", peerSample{Rate: 50})
+		r.addSample("GET", "Valkey", peerSample{Rate: 40})
+	}
+	for server, rate := range map[string]float64{"Larder": 50, "Redis": 60, "Valkey": 100} {
+		r.addSample("SET", server, peerSample{Rate: rate})
+	}
+	r.addSample("interrupted", "Larder", peerSample{Rate: 1})
+	var out strings.Builder
+	r.print(&out)
+	for _, want := range []string{
+		"| GET | 400 (100–900) | 50 (50–50) | 40 (40–40) | 8.00 |",
+		"| **geometric mean** | | | | **2.00** |",
+		"| **worst**: SET | | | | **0.50** |",
+		"| GET | 4.00 (1.00–9.00) |",
+	} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("the report lacks %q:\n%s", want, out.String())
+		}
+	}
+}
+
+func TestRowShowsRange(t *testing.T) {
+	var r report
+	r.ratioOfRounds("GET", "/s", []float64{30, 90, 40}, []float64{50}, 1, false)
+	if got, want := r.Rows[0].line(), "| GET | 40 (30–90) /s | 50 /s | 0.80 | at least 1.00 | **missed** |"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestPeerOptionsRejectBadValues(t *testing.T) {
+	for _, o := range []peerOptions{
+		{cores: "shared,both"}, {cores: coresShared, keys: -1}, {cores: coresShared, duration: -time.Second}, {cores: coresShared, match: "FLUSHALL"},
+	} {
+		if err := o.complete(false); err == nil {
+			t.Errorf("%+v was accepted", o)
+		}
+	}
+}
+
+func TestTemplate(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	n := 40
+	got := newTemplate("ZADD z # m:#", 0, random).appendRequest(nil, random, func() int { n++; return n })
+	if want := "*4\r\n$4\r\nZADD\r\n$1\r\nz\r\n$12\r\n000000000041\r\n$14\r\nm:000000000042\r\n"; string(got) != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	push := newTemplate("LPUSH l VALUE", 16, random)
+	first, second := string(push.appendRequest(nil, random, nil)), string(push.appendRequest(nil, random, nil))
+	if head := "*3\r\n$5\r\nLPUSH\r\n$1\r\nl\r\n$16\r\n"; first == second || !strings.HasPrefix(second, head) || len(second) != len(head)+18 {
+		t.Errorf("got %q and %q, want different values of 16 bytes after %q", first, second, head)
+	}
+}
+
+func TestDiscardReply(t *testing.T) {
+	for reply, wantOK := range map[string]bool{
+		"+OK\r\n": true, ":1\r\n": true, "*2\r\n$1\r\na\r\n$0\r\n\r\n": true,
+		"-ERR no\r\n": false, "$-1\r\n": false, "*2\r\n$1\r\na\r\n$-1\r\n": false, "$5\r\nab": false, "\n": false,
+	} {
+		in := bufio.NewReader(strings.NewReader(reply))
+		if err := discardReply(in); (err == nil) != wantOK || wantOK && in.Buffered() > 0 {
+			t.Errorf("%q: got error %v with %d bytes unread, want success: %v", reply, err, in.Buffered(), wantOK)
+		}
+	}
+}

@@ -167,7 +167,8 @@ func (c *Cache[T]) Get(ctx context.Context, id string, load Loader[T]) (T, error
 	}
 }
 
-// lookup joins the key's build if there is one, and otherwise queries the server.
+// lookup joins the key's build if there is one, and otherwise queries the server in a new goroutine. Its own error is
+// ErrClosed or the context's error; any other error is in the reply.
 func (c *Cache[T]) lookup(ctx context.Context, key, id string, load Loader[T]) (reply[T], error) {
 	if b, ok := c.builds.Load(key); ok {
 		if b := b.(*build[T]); b.tagDeletions == c.db.tagDeletions.Load() {
@@ -195,7 +196,8 @@ func joinBuild[T any](b *build[T]) reply[T] {
 }
 
 // fetchAndLoad fetches a key from the server and sends exactly one reply. It then does the remaining work: it runs the
-// loader, or waits for the process that holds the lease.
+// loader, or waits for the process that holds the lease. leave stops DB.Close from waiting for this goroutine; see
+// runLoader.
 func (c *Cache[T]) fetchAndLoad(ctx context.Context, key, id string, load Loader[T], replies chan<- reply[T], leave func()) {
 	f := c.fetchValue(ctx, key)
 	if f.err == nil || errors.Is(f.err, ErrNone) {
@@ -255,7 +257,8 @@ type decoded[T any] struct {
 	rejectPrefix string // the tag header of the invalidated value that the server had, if any
 }
 
-// fetchValues fetches and decodes several keys.
+// fetchValues fetches and decodes several keys, and returns the results in the same order. Unlike fetchValue, it does
+// not delete a value that cannot be decoded: that result has errUnreadable.
 func (c *Cache[T]) fetchValues(ctx context.Context, keys ...string) []decoded[T] {
 	counts := make([]uint64, len(keys))
 	for i, key := range keys {
@@ -299,8 +302,8 @@ func (c *Cache[T]) decodeAndCache(key string, f fetchResult, version uint64, ask
 // nearMaxLife is how long a value without a TTL stays in the near cache.
 const nearMaxLife = time.Hour
 
-// discard deletes a value that cannot be used, such as one from another version of the application. It is then reloaded
-// under a lease, so that invalidations apply to the load.
+// discard deletes a value that cannot be used, such as one from another version of the application, and ignores errors.
+// The caller then fetches the key again to get a lease, so that invalidations apply to the load.
 func (c *Cache[T]) discard(ctx context.Context, key string) {
 	c.link.sendDetached(ctx, command{args: []string{"DEL", key}, key: key, idempotent: true})
 }
@@ -466,7 +469,8 @@ func (c *Cache[T]) Peek(ctx context.Context, id string) (value T, err error) {
 	return value, err
 }
 
-// invalidate changes a key on the server by calling how, and then drops the key's build and near value.
+// invalidate changes a key on the server by calling how, and returns its error. It then drops the key's build and near
+// value, even after an error.
 func (c *Cache[T]) invalidate(ctx context.Context, id string, how func(*link, context.Context, string) error) error {
 	key := c.prefix + id
 	err := how(c.link, ctx, key)

@@ -49,6 +49,7 @@ func isText[T any]() bool {
 	return ok
 }
 
+// decodeOther is decode for types other than string.
 func decodeOther[T any](text string) (T, error) {
 	var value T
 	switch v := any(&value).(type) {

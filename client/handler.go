@@ -12,6 +12,9 @@ import (
 // Many Requests and Retry-After. Both responses get the headers RateLimit-Limit, RateLimit-Remaining and
 // RateLimit-Reset. The function by returns the ID under which a request is counted, such as an account or an IP
 // address.
+//
+// If the server cannot be queried, the request is passed on or answered with 503, depending on OnError. If the limits
+// are invalid, the status is 500.
 func (l *Limiter) Handler(next http.Handler, by func(*http.Request) string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		d, err := l.Allow(r.Context(), by(r))

@@ -59,7 +59,8 @@ func parseFetchReply(a answer) (fetchReply, error) {
 // maxPipeline is the maximum number of commands in one pipeline. The timeout applies to each pipeline separately.
 const maxPipeline = 1000
 
-// fetch requests the values of keys, and leases for those that need loading. It first sends any pending invalidations.
+// fetch requests the values of keys, and leases for those that need loading. It returns one result per request, in
+// order. It first sends any pending invalidations; if that fails, the results have that error.
 func (l *link) fetch(ctx context.Context, lease time.Duration, questions ...fetchRequest) []fetchResult {
 	all := make([]fetchResult, 0, len(questions))
 	plain := l.lacksFeature(ctx, leases)
@@ -85,7 +86,7 @@ func (l *link) fetch(ctx context.Context, lease time.Duration, questions ...fetc
 	return all
 }
 
-// fetchOne is a fast path of fetch for a single key.
+// fetchOne is a fast path of fetch for a single key. q must have no rejectPrefix.
 func (l *link) fetchOne(ctx context.Context, lease time.Duration, q fetchRequest) fetchResult {
 	if l.unsent.count.Load() != 0 || l.lacksFeature(ctx, leases) {
 		return l.fetch(ctx, lease, q)[0]
@@ -127,7 +128,8 @@ type fetchResult struct {
 	rejectPrefix string      // the tag header of the invalidated value that the server had, if any
 }
 
-// awaitValue fetches a value that another process is loading, and waits for it until the given time at most.
+// awaitValue fetches a value that another process is loading, and waits for it until the given time at most. It may
+// return earlier with the value still missing, or with the lease if the other process has given up.
 func (l *link) awaitValue(ctx context.Context, lease time.Duration, until time.Time, q fetchRequest) (fetchReply, error) {
 	if !l.lacksFeature(ctx, leases) {
 		c, err := l.getConn(ctx, false)
@@ -296,7 +298,7 @@ func (l *link) queueIfUnsent(key string, err error, isTag bool) {
 	l.requestProbe()
 }
 
-// put stores a value without a lease, and revokes any existing lease.
+// put stores a value without a lease, and revokes any existing lease. It retries and fails like invalidate.
 func (l *link) put(ctx context.Context, f fillRequest) error {
 	if !l.lacksFeature(ctx, leases) {
 		return l.invalidate(ctx, f.key, fillCommand(f).args...)

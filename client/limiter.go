@@ -95,6 +95,7 @@ func (l *Limiter) Err() error { return l.configErr }
 // maxLimits is the maximum number of limits that CACHE.LIMIT accepts.
 const maxLimits = 8
 
+// checkLimits returns an error that wraps ErrLimits if the limits are invalid.
 func checkLimits(limits []Limit) error {
 	if len(limits) == 0 || len(limits) > maxLimits {
 		return fmt.Errorf("%w: got %d limits, need 1 to %d", ErrLimits, len(limits), maxLimits)
@@ -128,6 +129,7 @@ func (l *Limiter) AllowN(ctx context.Context, id string, n int) (Decision, error
 	return d, err
 }
 
+// decide is AllowN without the metrics.
 func (l *Limiter) decide(ctx context.Context, id string, n int) (Decision, error) {
 	if l.configErr != nil {
 		return Decision{}, l.configErr

@@ -99,8 +99,8 @@ func (l *link) monitor(ctx context.Context) {
 	}
 }
 
-// probe checks that the server responds, and detects which of Larder's commands it has. The probing commands change
-// nothing.
+// probe returns an error if the server does not respond, is temporarily unavailable or rejects the credentials.
+// Otherwise it records which of Larder's commands the server lacks. The probing commands change nothing.
 func (l *link) probe(ctx context.Context, c conn) error {
 	ctx, cancel := context.WithTimeout(ctx, l.timeout)
 	defer cancel()
@@ -164,7 +164,8 @@ func (l *link) tracks() bool {
 }
 
 // getConn returns the current conn. It always waits for the first connection attempt to end. If wait is set, it also
-// waits while the server is unreachable.
+// waits while the server is unreachable, unless the server rejects the credentials. The error wraps ErrAway, ErrDenied
+// or ErrClosed.
 func (l *link) getConn(ctx context.Context, wait bool) (conn, error) {
 	for {
 		p := l.state.Load()
@@ -268,8 +269,9 @@ func (l *link) classifyError(err error) error {
 	return fmt.Errorf("%w: %w", ErrUnknown, err)
 }
 
-// retry calls ask until it gets a final reply or ctx is done. Each attempt has the link's timeout. repeated reports
-// that an earlier attempt may have been applied.
+// retry calls ask until it gets a final reply or ctx is done. It retries, with backoff, after connection errors and
+// temporary error replies. Each attempt has the link's timeout. repeated reports that an earlier attempt may have been
+// applied.
 func (l *link) retry(ctx context.Context, ask func(ctx context.Context) answer) (a answer, repeated bool) {
 	wait := minBackoff
 	for {

@@ -45,7 +45,8 @@ func (c *Cache[T]) newLoadOptions() *loadOptions {
 type insideKey struct{}
 
 // callLoader calls load with the timeout Keep.Load. If unleased is set, no lease prevents duplicate loads, so it first
-// takes one of Keep.Loads slots. It calls overdue if the loader keeps running after its context is done.
+// takes one of Keep.Loads slots; if none becomes free in time, it returns the context's error. It calls overdue if the
+// loader keeps running after its context is done.
 func callLoader[T, R any](ctx context.Context, c *Cache[T], unleased bool, options *loadOptions, overdue func(), load func(context.Context) (R, error)) (R, error) {
 	ctx, cancel := context.WithTimeout(context.WithValue(ctx, loadOptionsKey{}, options), c.keep.Load)
 	defer cancel()
@@ -100,7 +101,8 @@ func runGuarded[R any](ctx context.Context, overdue func(), load func(context.Co
 	return result, err
 }
 
-// prepareFill stores a loader's result in f, and returns the error for the callers.
+// prepareFill stores a loader's result in f, and returns the error for the callers: err, or an encoding error. After an
+// error other than ErrNone, f only releases the lease.
 func (c *Cache[T]) prepareFill(f *fillRequest, value T, err error, options *loadOptions) error {
 	f.options = options
 	if errors.Is(err, ErrNone) {

@@ -10,7 +10,9 @@ import (
 // lockReply is a reply to CACHE.LOCK.
 type lockReply struct {
 	token int64 // 0 if another owner holds the lock
-	left  time.Duration
+	// time until the lock expires
+	left time.Duration
+	// the current holder
 	owner string
 }
 
@@ -25,14 +27,16 @@ func parseLockReply(a answer) (lockReply, error) {
 	return lockReply{token: parts[0].number, left: time.Duration(parts[1].number) * time.Millisecond, owner: parts[2].text}, nil
 }
 
-// lockWithRetry acquires the lock if it is free, or renews it if owner holds it. token is the owner's current token, or
-// 0.
+// lockWithRetry acquires the lock if it is free, or renews it if owner holds it. It retries failed requests until ctx
+// is done, but does not wait for another owner: the reply's token is then 0. The token argument is the owner's current
+// token, or 0.
 func (l *link) lockWithRetry(ctx context.Context, key, owner string, life time.Duration, token int64) (lockReply, error) {
 	a, _ := l.retry(ctx, func(ctx context.Context) answer { return l.sendLock(ctx, key, owner, life, token) })
 	return parseLockReply(a)
 }
 
-// sendLock sends a non-blocking CACHE.LOCK, or its script.
+// sendLock sends one non-blocking CACHE.LOCK, or lockScript if the server lacks that command. Only the script uses
+// token.
 func (l *link) sendLock(ctx context.Context, key, owner string, life time.Duration, token int64) answer {
 	if l.lacksFeature(ctx, locks) {
 		return l.runScript(ctx, lockScript, true, []string{key}, owner, milliseconds(life), strconv.FormatInt(token, 10))
@@ -65,13 +69,14 @@ func (l *link) waitForLock(ctx context.Context, key, owner string, life time.Dur
 	}
 }
 
-// release releases the lock, with retries. It returns false if owner no longer held it.
+// release releases the lock, and retries failed requests until ctx is done. It reports whether owner still held the
+// lock, and assumes so if the reply to an earlier attempt was lost.
 func (l *link) release(ctx context.Context, key, owner string) (bool, error) {
 	a, repeated := l.retry(ctx, func(ctx context.Context) answer { return l.sendUnlock(ctx, key, owner) })
 	return a.value == int64(1) || repeated, a.err // an earlier attempt may have released it
 }
 
-// sendUnlock deletes the lock's key if owner holds it.
+// sendUnlock deletes the lock's key if owner holds it. The answer is 1 if the key was deleted, and 0 otherwise.
 func (l *link) sendUnlock(ctx context.Context, key, owner string) answer {
 	if l.lacksFeature(ctx, locks) {
 		return l.runScript(ctx, releaseScript, false, []string{key}, owner)
@@ -79,9 +84,9 @@ func (l *link) sendUnlock(ctx context.Context, key, owner string) answer {
 	return l.sendOne(ctx, false, "DELIFEQ", key, owner)
 }
 
-// releaseOnce is release with a single attempt. mine reports that owner held the lock, and lost that the outcome is
-// unknown.
-func (l *link) releaseOnce(key, owner string) (mine, lost bool, err error) {
+// releaseOnce is release with a single attempt. held reports that owner held the lock, and unknown that the attempt
+// failed but may have released it.
+func (l *link) releaseOnce(key, owner string) (held, unknown bool, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), l.timeout)
 	defer cancel()
 	a := l.sendUnlock(ctx, key, owner)

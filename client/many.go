@@ -129,7 +129,8 @@ func (m *getManyCall[T]) fetchMissing(ctx context.Context, late bool) (mine []le
 	return mine
 }
 
-// loadBatch calls the loader, adds the results to values unless that is nil, and queues them for the server.
+// loadBatch calls the loader and adds the results to values, unless that is nil. It queues the results that have a
+// lease for flushFills. It returns the loader's error or an encoding error.
 func (m *getManyCall[T]) loadBatch(ctx context.Context, mine []leasedID, values map[string]T) error {
 	ids := make([]string, len(mine))
 	unleased := false
@@ -160,7 +161,7 @@ func (m *getManyCall[T]) loadBatch(ctx context.Context, mine []leasedID, values 
 	return err
 }
 
-// flushFills sends the queued results to the server.
+// flushFills sends the queued results to the server, and ignores errors.
 func (m *getManyCall[T]) flushFills(ctx context.Context) {
 	if len(m.pendingFills) > 0 {
 		m.cache.fill(ctx, m.pendingFills...)

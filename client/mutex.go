@@ -183,15 +183,15 @@ func (l *Lock) renew() {
 	}
 }
 
-// release releases the lock on the server. It returns ErrLost if the lock was no longer held.
+// release releases the lock on the server, with retries. It returns ErrLost if the lock was no longer held.
 func (l *Lock) release() error {
-	mine, lost, err := l.link.releaseOnce(l.mutex.key, l.owner)
+	held, unknown, err := l.link.releaseOnce(l.mutex.key, l.owner)
 	if err != nil {
-		mine, err = l.releaseWithRetry()
-		mine = mine || lost
+		held, err = l.releaseWithRetry()
+		held = held || unknown
 	}
 	switch {
-	case context.Cause(l.ctx) == ErrLost || err == nil && !mine:
+	case context.Cause(l.ctx) == ErrLost || err == nil && !held:
 		return ErrLost
 	case err != nil:
 		return fmt.Errorf("client: could not release the lock %q, which will expire: %w", l.mutex.key, err)
@@ -199,8 +199,9 @@ func (l *Lock) release() error {
 	return nil
 }
 
-// releaseWithRetry retries the release for up to the lock's TTL, or for one more timeout once the DB is closing.
-func (l *Lock) releaseWithRetry() (mine bool, err error) {
+// releaseWithRetry retries the release for up to the lock's TTL, or for one more timeout once the DB is closing. held
+// reports that the lock was still held.
+func (l *Lock) releaseWithRetry() (held bool, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), l.life)
 	defer cancel()
 	defer context.AfterFunc(l.mutex.db.work.ctx, func() {

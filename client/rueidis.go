@@ -118,6 +118,7 @@ func (c *rueidisConn) do(ctx context.Context, commands []command, answers []answ
 	}
 }
 
+// build converts cmd to a rueidis command.
 func (c *rueidisConn) build(cmd command) rueidis.Completed {
 	arbitrary := c.client.B().Arbitrary(cmd.args...)
 	var built rueidis.Completed
@@ -135,6 +136,7 @@ func (c *rueidisConn) build(cmd command) rueidis.Completed {
 	return built
 }
 
+// rueidisAnswer converts a rueidis result to an answer, as described at conn.do.
 func rueidisAnswer(result rueidis.RedisResult) (a answer) {
 	if message, err := result.ToMessage(); err == nil && message.IsArray() {
 		if list, err := message.ToArray(); err == nil && a.setItems(list) {

@@ -84,7 +84,7 @@ var (
 )
 
 // tagVersions returns the current versions of tags, and creates the missing ones. It returns errTagDeleted if a tag was
-// deleted after begun.
+// deleted after begun, and errTagUnknown if a version cannot be read.
 func (l *link) tagVersions(ctx context.Context, known *knownTags, names []string, begun time.Time) (tags []tag, err error) {
 	commands := make([]command, 0, 3*len(names))
 	for _, name := range names {
@@ -162,7 +162,7 @@ func splitTagHeader(text string) (tags []tag, value string, ok bool) {
 
 // checkTags strips the tag headers from the values in all, and compares the tags with their current versions. It marks
 // an invalidated value as missing. Unless the caller holds the lease for it, voidHeader is then set to the value's
-// header.
+// header. If a version cannot be read, it sets the result's err. If known is not nil, it also sets the results' states.
 func (l *link) checkTags(ctx context.Context, known *knownTags, all []fetchResult) {
 	var commands []command
 	place := map[string]int{} // index of each tag's command
@@ -230,7 +230,8 @@ func (c *Cache[T]) fetch(ctx context.Context, keys ...string) []fetchResult {
 	return c.refetchInvalid(ctx, keys, all)
 }
 
-// refetchInvalid checks the tags of the results in all, and fetches the invalidated values again.
+// refetchInvalid checks the tags of the results in all, and fetches the invalidated values again, up to maxRefetches
+// times. It updates all in place and returns it.
 func (c *Cache[T]) refetchInvalid(ctx context.Context, keys []string, all []fetchResult) []fetchResult {
 	c.checkTags(ctx, all)
 	for range maxRefetches {
@@ -262,6 +263,7 @@ func (c *Cache[T]) refetchInvalid(ctx context.Context, keys []string, all []fetc
 	return all
 }
 
+// checkTags calls link.checkTags, and tracks the tags if the cache has a near cache.
 func (c *Cache[T]) checkTags(ctx context.Context, all []fetchResult) {
 	var known *knownTags
 	if c.near != nil {

@@ -8,10 +8,12 @@ import (
 
 // tasks is a group of goroutines. close waits for the running ones, and prevents new ones from starting.
 type tasks struct {
-	ctx       context.Context // cancelled by close
-	cancel    context.CancelFunc
-	running   atomic.Int64 // number of goroutines, plus closingBit after close
-	ended     chan struct{}
+	ctx     context.Context // cancelled by close
+	cancel  context.CancelFunc
+	running atomic.Int64 // number of goroutines, plus closingBit after close
+	// closed when the last goroutine has left after close
+	ended chan struct{}
+	// closes ended
 	once      sync.Once
 	closeOnce sync.Once
 }
@@ -47,6 +49,7 @@ func (t *tasks) startDetachable(run func(leave func())) bool {
 	return true
 }
 
+// leave decrements the number of running goroutines. After close, the last call lets close return.
 func (t *tasks) leave() {
 	if t.running.Add(-1) == closingBit {
 		t.once.Do(func() { close(t.ended) })

@@ -59,6 +59,7 @@ type operation struct {
 	succeeded  []metric.RecordOption
 }
 
+// operation returns the span name and the cached attributes for a command or a pipeline.
 func (t *telemetry) operation(commands []command) (name string, o *operation) {
 	if name = commands[0].args[0]; len(commands) > 1 {
 		name = "PIPELINE " + name
@@ -98,6 +99,7 @@ func (t *telemetry) begin(ctx context.Context, commands []command) (context.Cont
 	return ctx, measurement{t, o, span, began}
 }
 
+// end records the duration and the first error among answers, and ends the span.
 func (m measurement) end(ctx context.Context, answers []answer) {
 	options := m.operation.succeeded
 	for _, a := range answers {

@@ -26,6 +26,7 @@ func newPendingInvalidations() *pendingInvalidations {
 // they expire.
 const maxPendingInvalidations = 100_000
 
+// add queues the invalidation of key, unless the queue is full. isTag marks the key of a tag.
 func (u *pendingInvalidations) add(key string, isTag bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()

@@ -72,7 +72,7 @@ func cacheList(c session.Client, args [][]byte, w *resp.Writer) {
 	})
 }
 
-// listLocks returns up to limit held locks.
+// listLocks returns up to limit held locks of the shards that this node leads. It fails if stored data is unreadable.
 func listLocks(h *session.Host, limit int) (lines []cacheListItem, err error) {
 	for _, sh := range h.Node.Local() {
 		if !sh.Leads() {
@@ -101,7 +101,7 @@ func listBuilds(h *session.Host, limit int) (lines []cacheListItem, err error) {
 	return lines, nil
 }
 
-// listLimits returns the keys whose rate limits have refused requests, most recent first. It must not be called on a
+// listLimits returns all keys whose rate limits have refused requests, most recent first. It must not be called on a
 // loop.
 func listLimits(h *session.Host, _ int) (lines []cacheListItem, err error) {
 	type dbKey struct {

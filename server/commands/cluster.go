@@ -140,6 +140,7 @@ func clusterMyShardID(c session.Client, _ [][]byte, w *resp.Writer) {
 
 func clusterSaveConfig(_ session.Client, _ [][]byte, w *resp.Writer) { w.Simple(reply.OK) }
 
+// clusterFailureReports implements CLUSTER COUNT-FAILURE-REPORTS.
 func clusterFailureReports(c session.Client, args [][]byte, w *resp.Writer) {
 	n := c.Host().Topology.Map().Node(string(args[2]))
 	switch {
@@ -152,6 +153,7 @@ func clusterFailureReports(c session.Client, args [][]byte, w *resp.Writer) {
 	}
 }
 
+// unknownNode returns the error text for a node ID that is not in the cluster.
 func unknownNode(id []byte) string {
 	return "ERR Unknown node " + string(resp.Shortened(id, resp.ShownBytes))
 }

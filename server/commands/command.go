@@ -62,6 +62,7 @@ func commandCount(c session.Client, _ [][]byte, w *resp.Writer) {
 	w.Int(int64(len(c.Host().Table.All())))
 }
 
+// commandAll implements COMMAND without a subcommand.
 func commandAll(c session.Client, _ [][]byte, w *resp.Writer) {
 	t := c.Host().Table
 	all := t.All()

@@ -29,6 +29,7 @@ var debugRows = []session.Row{
 		Summary: "Runs a self-test of the HyperLogLog implementation."}, Run: hyperLogLogTest},
 }
 
+// hyperLogLogTest implements PFSELFTEST.
 func hyperLogLogTest(_ session.Client, _ [][]byte, w *resp.Writer) {
 	if err := hll.SelfTest(); err != nil {
 		w.Error("ERR " + err.Error())
@@ -89,6 +90,7 @@ func debugCommand(c session.Client, args [][]byte, w *resp.Writer) {
 	debugUnknown(args, w)
 }
 
+// debugUnknown writes the error for an unknown DEBUG subcommand or a wrong number of arguments.
 func debugUnknown(args [][]byte, w *resp.Writer) {
 	w.Error(fmt.Sprintf("ERR unknown subcommand or wrong number of arguments for '%s'. Try DEBUG HELP.", resp.Shortened(args[1], resp.ShownBytes)))
 }
@@ -148,7 +150,8 @@ func debugSetActiveExpire(c session.Client, args [][]byte, w *resp.Writer) {
 	w.Simple(reply.OK)
 }
 
-// inspectKeys runs do on a worker as a read of the keys args[2:], and replies with its output.
+// inspectKeys runs do on a worker as a read of the keys args[2:], and replies with its output. do also sees keys that
+// have expired but are not deleted yet. Unreadable data is fatal.
 func inspectKeys(c session.Client, args [][]byte, w *resp.Writer, do command.Handler) {
 	db := c.DB()
 	row := &command.Command{Name: "DEBUG", Arity: -2, Flags: command.ReadOnly, Do: do,
@@ -459,6 +462,7 @@ func debugProtocol(_ session.Client, args [][]byte, w *resp.Writer) {
 	}
 }
 
+// writeNumbers writes 0, 1 and 2, the elements of DEBUG PROTOCOL's sample array and set.
 func writeNumbers(w *resp.Writer) {
 	for i := range 3 {
 		w.Int(int64(i))

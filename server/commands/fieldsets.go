@@ -27,6 +27,7 @@ func fieldsetRows() []session.Row {
 	}}
 }
 
+// prepareFieldset implements HIMPORT PREPARE.
 func prepareFieldset(c session.Client, args [][]byte, w *resp.Writer) {
 	if why := c.Prepare(args[2], args[3:]); why != "" {
 		w.Error(why)
@@ -35,6 +36,7 @@ func prepareFieldset(c session.Client, args [][]byte, w *resp.Writer) {
 	w.Simple(reply.OK)
 }
 
+// discardFieldset implements HIMPORT DISCARD.
 func discardFieldset(c session.Client, args [][]byte, w *resp.Writer) {
 	if c.DiscardFieldset(args[2]) {
 		w.Int(1)
@@ -43,6 +45,7 @@ func discardFieldset(c session.Client, args [][]byte, w *resp.Writer) {
 	}
 }
 
+// discardFieldsets implements HIMPORT DISCARDALL.
 func discardFieldsets(c session.Client, _ [][]byte, w *resp.Writer) {
 	w.Int(int64(c.DiscardFieldsets()))
 }

@@ -94,7 +94,7 @@ func (o *importSource) writeInfo(f *infoSnapshot, b *infoText) {
 }
 
 // replicaOf implements REPLICAOF: it starts replicating from another server, or takes over from it with NO ONE. It does
-// not affect the Raft replication among Larder nodes.
+// not affect the Raft replication among Larder nodes, and is refused on a follower and in cluster mode.
 func replicaOf(c session.Client, args [][]byte, w *resp.Writer) {
 	if c.Host().Node.Clustered {
 		w.Error("ERR REPLICAOF not allowed in cluster mode.")

@@ -227,6 +227,7 @@ func infoServer(f *infoSnapshot, b *infoText) {
 // SetSupervisor sets the service manager that INFO reports in process_supervised.
 func (p *Process) SetSupervisor(name string) { p.supervisor.Store(&name) }
 
+// supervisedBy returns the name given to SetSupervisor, or "no".
 func (p *Process) supervisedBy() string {
 	if name := p.supervisor.Load(); name != nil {
 		return *name

@@ -108,7 +108,8 @@ func (c *keyMigration) run(ctx context.Context) {
 	}
 }
 
-// readBatch reads keys until a batch is full, skipping those that do not exist. n is the number of keys consumed.
+// readBatch reads keys until a batch is full, skipping those that do not exist. n is the number of keys consumed. On an
+// error it aborts the migration, and returns the keys read so far.
 func (c *keyMigration) readBatch(keys [][]byte) (batch []*migratingKey, n int) {
 	if !c.shard.Use() {
 		c.abort(session.TryAgain)
@@ -163,7 +164,7 @@ func (c *keyMigration) unreadable(err error) error {
 	return errors.New(session.Unreadable)
 }
 
-// watch starts watching p's key for modifications.
+// watch starts watching p's key for modifications. It fails if the key's stored data is unreadable.
 func (c *keyMigration) watch(p *migratingKey) error {
 	sh := c.shard
 	p.watcher = sh.Watch(sh.Group.LeaderTerm())
@@ -186,6 +187,7 @@ func (c *keyMigration) unwatch(list ...*migratingKey) {
 }
 
 // sendBatch sends a RESTORE for each key, connecting first if necessary, and returns the keys that the target accepted.
+// It records the error of a rejected key, and aborts the migration after a connection error.
 func (c *keyMigration) sendBatch(ctx context.Context, batch []*migratingKey) (arrived []*migratingKey) {
 	if c.target == nil {
 		var err error
@@ -231,8 +233,8 @@ const okLine = "+" + reply.OK
 const maxBatchDeleteAttempts = 8
 
 // deleteMigrated deletes the keys that the target accepted, and records an error for those that were modified since
-// they were read. It runs WATCH, MULTI, DEL and EXEC over an internal connection to this server, so that all checks for
-// ordinary clients apply.
+// they were read. Any other failure aborts the migration. With COPY it does nothing. It runs WATCH, MULTI, DEL and EXEC
+// over an internal connection to this server, so that all checks for ordinary clients apply.
 func (c *keyMigration) deleteMigrated(ctx context.Context, arrived []*migratingKey) {
 	if c.copy || len(arrived) == 0 {
 		return
@@ -419,7 +421,8 @@ func (g *migrateConn) readLine() (string, error) {
 	return string(bytes.TrimRight(line, "\r\n")), err
 }
 
-// expectReply sends a command and returns an error unless the reply line is want.
+// expectReply sends a command to this server and returns an error unless the reply line is want: the error reply if
+// there is one, and otherwise errNotRemoved.
 func (g *migrateConn) expectReply(want string, args ...string) error {
 	words := make([][]byte, len(args))
 	for i, a := range args {
@@ -442,8 +445,8 @@ func (g *migrateConn) expectReply(want string, args ...string) error {
 // down.
 var errNotRemoved = errors.New("CLUSTERDOWN the shard has no leader: the keys that reached the target also remain on this server")
 
-// deleteWatched deletes the watched keys in a transaction and marks them as removed. done is false if the transaction
-// aborted.
+// deleteWatched deletes keys in a transaction and marks them as removed. The caller must have sent WATCH for them. If a
+// key was modified since then, done is false and err is nil.
 func (g *migrateConn) deleteWatched(list []*migratingKey) (done bool, err error) {
 	if err = g.expectReply(okLine, "MULTI"); err != nil {
 		return false, err

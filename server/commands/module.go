@@ -30,6 +30,7 @@ var moduleRows = []session.Row{{
 
 func moduleList(_ session.Client, _ [][]byte, w *resp.Writer) { writeModules(w) }
 
+// writeModules writes the list of built-in modules for MODULE LIST and HELLO.
 func writeModules(w *resp.Writer) {
 	w.Array(len(builtInModules))
 	for _, m := range builtInModules {

@@ -245,6 +245,7 @@ type fieldTTLCommands struct {
 // maxFieldTTLBytes limits the size of fieldTTLCommands.
 const maxFieldTTLBytes = 256 << 20
 
+// add appends a command for database db. It fails once the commands exceed maxFieldTTLBytes.
 func (t *fieldTTLCommands) add(db int, args [][]byte) error {
 	if len(t.commands) == 0 || t.db != db {
 		t.commands, t.db = appendSelect(t.commands, db), db

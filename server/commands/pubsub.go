@@ -120,6 +120,7 @@ func subscribe(c session.Client, args [][]byte, w *resp.Writer) {
 	}
 }
 
+// subscribeToShard implements SSUBSCRIBE, which is refused inside a transaction.
 func subscribeToShard(c session.Client, args [][]byte, w *resp.Writer) {
 	if c.IsInExec() {
 		w.Error("ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client")

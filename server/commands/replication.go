@@ -261,7 +261,8 @@ func (p *Process) failoverCommand(c session.Client, args [][]byte, w *resp.Write
 	}
 }
 
-// startFailover starts transferring a shard's leadership in the background. An empty to selects any suitable replica.
+// startFailover starts transferring a shard's leadership in the background, unless a FAILOVER is already running. An
+// empty to selects any suitable replica, and a zero timeout the default. The outcome is only logged.
 func (p *Process) startFailover(h *session.Host, shard uint32, to string, timeout time.Duration) {
 	if !p.failover.running.CompareAndSwap(false, true) {
 		return // a concurrent FAILOVER on another loop has just started

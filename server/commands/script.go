@@ -69,8 +69,8 @@ func scriptFlush(c session.Client, args [][]byte, w *resp.Writer) {
 
 func scriptKill(c session.Client, _ [][]byte, w *resp.Writer) { killScripts(c, false, w) }
 
-// killScripts stops the scripts, or the functions, that run on workers. Scripts in the log cannot be killed: they have
-// a step budget, and no client is served until they end.
+// killScripts stops the scripts that run on workers, or the functions if functions is set. It replies OK, or NOTBUSY if
+// there are none. Scripts in the log cannot be killed: they have a step budget, and no client is served until they end.
 func killScripts(c session.Client, functions bool, w *resp.Writer) {
 	if c.Host().Running.Kill(functions) == 0 {
 		w.Error("NOTBUSY No scripts in execution right now.")
@@ -79,8 +79,8 @@ func killScripts(c session.Client, functions bool, w *resp.Writer) {
 	w.Simple(reply.OK)
 }
 
-// scriptDebug implements SCRIPT DEBUG by refusing it. redis-cli --ldb ignores that error, so the next EVAL is refused
-// too: it would make changes that redis-server's debugger rolls back.
+// scriptDebug implements SCRIPT DEBUG. It refuses YES and SYNC. redis-cli --ldb ignores that error, so the next EVAL is
+// refused too: it would make changes that redis-server's debugger rolls back. NO succeeds and lifts that refusal.
 func scriptDebug(c session.Client, args [][]byte, w *resp.Writer) {
 	switch {
 	case resp.IsWord(args[2], "NO"):

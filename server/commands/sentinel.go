@@ -113,6 +113,7 @@ func sentinelView(c session.Client) (m *node.ClusterMap, shard *node.ClusterShar
 	return m, shard, leader, leader != nil
 }
 
+// sentinelAddr implements SENTINEL GET-MASTER-ADDR-BY-NAME.
 func sentinelAddr(c session.Client, args [][]byte, w *resp.Writer) {
 	_, _, leader, ok := sentinelView(c)
 	if !ok || !isMasterName(c.Host(), args[2]) {
@@ -156,7 +157,7 @@ func (t sentinelFields) write(w *resp.Writer) {
 }
 
 // commonSentinelFields returns the fields that Sentinel reports for every kind of server. kind is "master", "slave" or
-// "sentinel".
+// "sentinel". If reached is false, the server is reported as down.
 func commonSentinelFields(c session.Client, n *node.ClusterNode, name, kind string, reached bool) (t sentinelFields) {
 	flags, down := kind, "0"
 	if !reached {

@@ -28,11 +28,12 @@ func slowlogGet(c session.Client, args [][]byte, w *resp.Writer) {
 	list := c.Host().Slow.Newest(count)
 	w.Array(len(list))
 	for i := range list {
-		writeSlow(w, &list[i])
+		writeSlowlogEntry(w, &list[i])
 	}
 }
 
-func writeSlow(w *resp.Writer, e *session.SlowEntry) {
+// writeSlowlogEntry writes one entry of a SLOWLOG GET reply.
+func writeSlowlogEntry(w *resp.Writer, e *session.SlowEntry) {
 	w.Array(6)
 	w.Int(e.ID)
 	w.Int(e.At.Unix())

@@ -205,7 +205,8 @@ func writeRDB(to io.Writer, shards []*node.Shard, mustLead, functionsOnly bool) 
 	return f.Close()
 }
 
-// saveShard writes the keys of one shard to f.
+// saveShard writes the keys of one shard to f. It returns session.NoLeader if the shard is closed, or if mustLead is
+// set and this node cannot confirm that it leads the shard.
 func saveShard(f *rdb.FileWriter, sh *node.Shard, mustLead bool) error {
 	if !sh.Use() {
 		return session.NoLeader

@@ -76,6 +76,7 @@ func buildRuleTable(t *Table) *rights.Table {
 	return rights.NewTable(list)
 }
 
+// ruleCommandOf returns the description of e that ACL rules are matched against.
 func ruleCommandOf(e *Entry) *rights.Command {
 	return &rights.Command{Name: e.Name, Categories: e.Categories(), Free: e.Row.Flags&command.NoAuth != 0}
 }

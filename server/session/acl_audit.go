@@ -40,7 +40,8 @@ func (h *Host) SetAudit(log *audit.Log, words []string) error {
 	return nil
 }
 
-// runAudited calls runMonitored and, if the command is selected for auditing, records it with its outcome.
+// runAudited calls runMonitored and returns its result. If the command is selected for auditing, it records it with its
+// outcome.
 func (s *session) runAudited(e *Entry, args [][]byte) (done bool) {
 	called := e
 	if e.Container() && len(args) > 1 {

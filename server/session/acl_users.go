@@ -19,7 +19,8 @@ import (
 
 // ChangeUsers modifies the cluster's ACL users. change receives all users, sorted by name, and returns the complete new
 // list in the same order. It runs on a worker, and runs again after a conflict with a concurrent change. answer writes
-// the reply once the change is in effect on this node and on all reachable nodes.
+// the reply once the change is in effect on this node and on all reachable nodes. If the change fails, the client gets
+// the error instead.
 func (c Client) ChangeUsers(change func([]*acl.User) ([]*acl.User, error), answer func(w *resp.Writer)) {
 	s := c.s
 	s.changingUsers = true
@@ -178,6 +179,7 @@ func (h *Host) WriteUsers() error {
 	return config.ReplaceFile(h.aclFile(), acl.WriteFile(h.Accounts.List()))
 }
 
+// aclFile returns the path of the aclfile, resolved against the data directory.
 func (h *Host) aclFile() string {
 	v := h.Config.Load()
 	if filepath.IsAbs(v.ACLFile) {

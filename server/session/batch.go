@@ -336,6 +336,7 @@ func (b *batch) settleRides() {
 	}
 }
 
+// full reports whether the batch has reached maxBatchBytes or maxBatchCalls.
 func (b *batch) full() bool {
 	return b.commands.Size() >= maxBatchBytes || len(b.pending) >= maxBatchCalls
 }

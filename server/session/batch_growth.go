@@ -40,6 +40,7 @@ func (ls *loopShard) estimateGrowth(row *command.Command, db int, args [][]byte,
 	return ls.reader.Growth(row, db, args)
 }
 
+// hashOf returns the hash of a script, or "" if p is nil.
 func hashOf(p *script.Program) string {
 	if p == nil {
 		return ""

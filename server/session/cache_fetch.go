@@ -36,7 +36,8 @@ var forValue = &waitKind{name: "value", blocked: true, timeout: writeBuildTimeou
 	return true
 }}
 
-// writeBuildTimeout writes the reply of a CACHE.FETCH whose wait has timed out.
+// writeBuildTimeout writes the reply of a CACHE.FETCH whose wait has timed out: a miss without a lease, and the
+// remaining time of the other client's lease.
 func writeBuildTimeout(_ *session, state any, w *resp.Writer) {
 	x, _ := state.(*buildWait)
 	w.Array(4)
@@ -65,7 +66,8 @@ func (s *session) releaseLeases() {
 
 // finishCacheFetch completes a CACHE.FETCH whose result the loop's reader has written to w. The reader must still hold
 // the shard's lock. If the value needs building, it requests a lease and patches the token into the reply, or blocks
-// the session. It returns false if the command must be retried later.
+// the session. A follower grants no lease, and redirects the client on a miss. It returns false if the command must be
+// retried later.
 func (s *session) finishCacheFetch(ls *loopShard, slot int, e *Entry, args [][]byte, w *resp.Writer) bool {
 	s.coldFetches = 0
 	s.loop.metrics.fetched.count(w.Output().Prefix(maxHeaderLine))
@@ -117,7 +119,8 @@ func (s *session) finishCacheFetch(ls *loopShard, slot int, e *Entry, args [][]b
 	return true
 }
 
-// runAgain ends the wait and requeues the command with its remaining timeout.
+// runAgain ends the wait and requeues the command with its remaining timeout. It does nothing if the wait has already
+// ended.
 func (x *buildWait) runAgain() {
 	s := x.session
 	if s.closed || s.buildWait != x {
@@ -141,7 +144,8 @@ func (s *session) handleColdCacheFetch(ls *loopShard, slot int, e *Entry, args [
 	s.warmKeyAndRetry(ls, e, args)
 }
 
-// warmKeyAndRetry loads the command's first key on a worker and then requeues the command.
+// warmKeyAndRetry blocks the session, loads the command's first key on a worker and then requeues the command. If the
+// stored data is unreadable, it replies with an error instead.
 func (s *session) warmKeyAndRetry(ls *loopShard, e *Entry, args [][]byte) {
 	s.loop.endRead()
 	args = resp.CloneArgs(args)
@@ -163,8 +167,9 @@ func (s *session) warmKeyAndRetry(ls *loopShard, e *Entry, args [][]byte) {
 	})
 }
 
-// tryReleaseLease handles a CACHE.FILL by which a client reports that it failed to build the value. ok is false for any
-// other CACHE.FILL. If ok is true and done is false, the command must be retried later.
+// tryReleaseLease handles a CACHE.FILL by which a client reports that it failed to build the value: it releases the
+// client's lease and replies 1, or 0 if the token does not hold it. ok is false for any other CACHE.FILL. If ok is true
+// and done is false, the command must be retried later.
 func (s *session) tryReleaseLease(e *Entry, args [][]byte) (done, ok bool) {
 	token, gives := command.GivesUp(args)
 	if !gives {

@@ -38,6 +38,7 @@ func (s *session) writeRefusal(sh *node.Shard, row *command.Command) string {
 	return writeRefusal(sh, row, s.isImporter())
 }
 
+// writeRefusal is session.writeRefusal for a caller without a session. importer is set if the client is an importer.
 func writeRefusal(sh *node.Shard, row *command.Command, importer bool) string {
 	if at := sh.Engine.Keys().Following(); at != nil && row.Flags&command.Write != 0 {
 		return fmt.Sprintf("%s It is a standby of cluster %.8s.", command.ReadOnlyReplica, at.Cluster)

@@ -137,7 +137,7 @@ func (s *session) reject(e *Entry, msg string) bool {
 }
 
 // deny rejects a command that cannot run on this node. If the client is forwarded and this node is not the leader, it
-// replies NOTLEADER instead, so that the forwarding node retries at the leader.
+// replies NOTLEADER instead, so that the forwarding node retries at the leader. It always returns true.
 func (s *session) deny(e *Entry, why error) bool {
 	if s.origin != nil && why == NoLeader {
 		return s.refuseForwarded()
@@ -184,7 +184,8 @@ func (s *session) finishCommand(e *Entry, w *resp.Writer) {
 	s.sendReply(w)
 }
 
-// write adds a write to the open batch of its shard. It returns false if the command must be retried later.
+// write adds a write to the open batch of its shard, or replies with an error if the write is misrouted, refused or too
+// large. It returns false if the command must be retried later.
 func (s *session) write(e *Entry, args [][]byte) bool { return s.writeScript(e, args, nil) }
 
 // writeScript is write for a command that may run a script. p is the compiled script, or nil.

@@ -46,8 +46,9 @@ func (s *session) route(row *command.Command, args [][]byte) (ls *loopShard, slo
 	return ls, slot, why
 }
 
-// localShard returns the loop's state for the shard of slot if this node may run a read or write on it, and the routing
-// error otherwise.
+// localShard returns the loop's state for the shard of slot if this node leads that shard, or if read is set, the
+// client is READONLY and this node has a replica. It also finds a local shard that has taken over the slot before the
+// routing table shows it. Otherwise it returns the error from redirection.
 func (s *session) localShard(r *node.Routing, slot int, read bool) (ls *loopShard, why error) {
 	o := &r.Owners[r.Slots[slot]]
 	if o.Local != nil && (o.Local.Leads() || read && s.readOnly) {
@@ -59,8 +60,8 @@ func (s *session) localShard(r *node.Routing, slot int, read bool) (ls *loopShar
 	return nil, redirection(r, o, slot, s.conn.Secure())
 }
 
-// anyShard returns a local shard for a command without keys. It prefers a shard that this node leads, and accepts a
-// follower only if allowStale is set.
+// anyShard returns a local shard for a command without keys, and noSlot. It prefers a shard that this node leads, and
+// accepts a follower only if allowStale is set. If there is none, why is NoLeader.
 func (s *session) anyShard(r *node.Routing, allowStale bool) (ls *loopShard, slot int, why error) {
 	if led := r.Led(); len(led) > 0 {
 		return s.loop.shardState(led[0]), noSlot, nil
@@ -86,7 +87,8 @@ func redirection(r *node.Routing, o *node.Owner, slot int, secure bool) error {
 	return movedTo{slot, address}
 }
 
-// notLeaderError returns the error for a command on slot, or noSlot, whose shard this node does not lead.
+// notLeaderError returns the error for a command on slot whose shard this node does not lead: MOVED if the leader is
+// known, and otherwise CLUSTERDOWN. For noSlot it is always NoLeader.
 func (s *session) notLeaderError(slot int) error {
 	if slot == noSlot {
 		return NoLeader
@@ -95,9 +97,10 @@ func (s *session) notLeaderError(slot int) error {
 	return redirection(r, &r.Owners[r.Slots[slot]], slot, s.conn.Secure())
 }
 
-// redirect replies with the routing error why to a command on slot, or noSlot. For EXEC it also discards the
-// transaction. If the shard is only temporarily leaderless, it blocks the session instead and returns false, so that
-// the command is retried.
+// redirect replies with the routing error why to a command on slot, or noSlot, and returns true. For EXEC it also
+// discards the transaction. There are two exceptions if why is NoLeader: a forwarded client gets notLeaderReply, and if
+// the shard is only temporarily leaderless, redirect blocks the session and returns false, so that the command is
+// retried.
 func (s *session) redirect(e *Entry, slot int, why error) bool {
 	if s.origin != nil && why == NoLeader {
 		return s.refuseForwarded()

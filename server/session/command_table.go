@@ -190,6 +190,7 @@ func (t *Table) Find(name []byte) *Entry { return lookUp(t.byName, name) }
 // FindOld is like Find, but uses the names from before rename-command.
 func (t *Table) FindOld(name []byte) *Entry { return lookUp(t.byOriginalName, name) }
 
+// lookUp returns the entry for name, ignoring case, or nil. The keys of names must be in lower case.
 func lookUp(names map[string]*Entry, name []byte) *Entry {
 	var lower [32]byte
 	if len(name) > len(lower) {

@@ -1,7 +1,7 @@
 package session
 
 // answerWhere replies to LARDER.WHERE with the addresses of the cluster port and the admin API, each empty if it is
-// disabled. The command is for nodes and Larder's own tools, and is not in the command table.
+// disabled. The command is for nodes and Larder's own tools, and is not in the command table. It always returns true.
 func (s *session) answerWhere() bool {
 	s.loop.endRead()
 	m := s.host.Node.Member

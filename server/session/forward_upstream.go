@@ -256,6 +256,7 @@ func (u *upstream) handleLinkEvent(k *uplink, fn func()) {
 	u.session.resumeCommands()
 }
 
+// onConnected sends the waiting calls on a link that has just connected.
 func (u *upstream) onConnected() {
 	u.connected, u.state = true, clientState{}
 	u.advanceAll()

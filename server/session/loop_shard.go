@@ -42,6 +42,7 @@ type loopShard struct {
 // before they are synced, or if the group pipelines proposals. Otherwise the limit is one.
 const maxPipelinedBatches = 4
 
+// maxInFlight returns how many batches the loop may currently have in flight for the shard; see maxPipelinedBatches.
 func (ls *loopShard) maxInFlight() int {
 	if ls.loop.host.SyncsAlways() && !ls.shard.Group.Pipelines() {
 		return 1

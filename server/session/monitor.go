@@ -49,7 +49,8 @@ func (s *session) endMonitor() {
 	}
 }
 
-// runMonitored calls execute, shows the command to the monitors, and ends the effect of CLIENT CACHING.
+// runMonitored calls execute and returns its result. It also shows the command to the monitors, and ends the effect of
+// CLIENT CACHING.
 func (s *session) runMonitored(e *Entry, args [][]byte) (done bool) {
 	if s.tracking != nil {
 		defer func() {

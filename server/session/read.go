@@ -183,7 +183,7 @@ func (s *session) checkLeaderRead(ls *loopShard, slot int, e *Entry) (ready, don
 }
 
 // failRead reports a fatal error, which ends the process, because state that Apply produced is unreadable. It also
-// rejects the command.
+// rejects the command, and always returns true.
 func (s *session) failRead(e *Entry, err error) bool {
 	s.loop.endRead()
 	s.host.Node.Fatal(fmt.Errorf("the data cannot be read: %w", err))
@@ -232,7 +232,8 @@ func expireArgs(at []int, args [][]byte) [][]byte {
 }
 
 // readOnWorker blocks the session and runs a read that may wait for the disk or take long on a worker. The read is
-// retried if its shard closes, its slot moves or its keys have expired.
+// retried if its shard closes, its slot moves or its keys have expired. Any other failure is an error reply, and is not
+// fatal.
 func (s *session) readOnWorker(ls *loopShard, slot int, e *Entry, args [][]byte) {
 	s.loop.endRead()
 	args = resp.CloneArgs(args)

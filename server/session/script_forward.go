@@ -10,6 +10,9 @@ import (
 //
 // A node therefore caches the scripts that it forwards, and records which leader has them. Before it sends an EVALSHA
 // to a different leader, it loads the script there. Scripts removed by SCRIPT FLUSH are not resent.
+//
+// Leaders are identified by an era: a counter (Scripts.era) that this node increments whenever the leader changes or a
+// link to it is lost.
 
 // forwardedScripts lists the hashes of the scripts that a forwarded call involves.
 type forwardedScripts struct {
@@ -37,6 +40,7 @@ func (x *forwardedScripts) record(s *session, e *Entry, args [][]byte) {
 	}
 }
 
+// addSource adds a script to the local cache and to x.loaded. It ignores a script that does not compile.
 func (x *forwardedScripts) addSource(s *session, source []byte) {
 	if p := script.ProgramOf(source); p.Wrong == "" {
 		s.host.Scripts.Load(p)
@@ -44,7 +48,8 @@ func (x *forwardedScripts) addSource(s *session, source []byte) {
 	}
 }
 
-// loadScripts sends SCRIPT LOAD for each script that c runs by hash, unless the current leader already has it.
+// loadScripts buffers a SCRIPT LOAD ahead of c for each script that c runs by hash, unless the current leader already
+// has it or it is not cached locally. The replies are discarded.
 func (u *upstream) loadScripts(c *forwardedCall) {
 	for _, hash := range c.scripts.byHash {
 		source, era := u.session.host.Scripts.sourceAndEra(hash)

@@ -55,6 +55,8 @@ const maxUnfinished = 65536
 // maxHeldBytes limits the replies that wait for earlier calls. Beyond it, further commands wait.
 const maxHeldBytes = 1 << 20
 
+// newSession creates the session of a new connection and registers it with its loop. A trusted connection carries a
+// forwarded client, and needs no login.
 func (h *Host) newSession(c *transport.Conn) *session {
 	l := h.loops[c.Loop().ID()]
 	v := h.Config.Load()
@@ -76,6 +78,7 @@ func (h *Host) newSession(c *transport.Conn) *session {
 	return s
 }
 
+// applyLimits sets the parser's limits from the configuration and the client's authentication state.
 func (s *session) applyLimits(v *config.Values) {
 	s.limits.MaxBulk = int(v.ProtoMaxBulkLen)
 	s.limits.QueryBuffer = v.ClientQueryBufferLimit

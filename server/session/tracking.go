@@ -120,6 +120,7 @@ func (t *Tracking) removeClient() {
 	t.count.Store(int64(t.mu.count))
 }
 
+// clear forgets all tracked keys without notifying their clients. BCAST subscriptions remain.
 func (t *Tracking) clear() {
 	for i := range t.stripes {
 		s := &t.stripes[i]
@@ -194,6 +195,8 @@ func (t *Tracking) trackKey(key []byte, c trackingClient) {
 // maxEvictionsPerKey limits the keys evicted for one new key. It matters after the table's limit was lowered.
 const maxEvictionsPerKey = 10
 
+// removeLocked deletes key, whose clients are list, from a stripe's keys and updates the counts. The caller holds the
+// stripe's lock.
 func (t *Tracking) removeLocked(keys map[string][]trackingClient, key string, list []trackingClient) {
 	delete(keys, key)
 	t.keys.Add(-1)

@@ -77,6 +77,7 @@ func (s *session) trackingClient() trackingClient {
 	return trackingClient{id: s.conn.ID(), loop: int32(s.loop.id), noLoop: s.tracking.NoLoop}
 }
 
+// untrack turns tracking off, if it is on, and ends the client's BCAST subscriptions.
 func (s *session) untrack() {
 	if s.tracking == nil {
 		return

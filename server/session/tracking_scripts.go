@@ -62,6 +62,7 @@ func (r *scriptReads) add(t *Tracking, row *command.Command, args [][]byte, view
 	}
 }
 
+// collect adds key to the keys for the follower, unless they exceed maxReportedReads.
 func (r *scriptReads) collect(key []byte) {
 	const overhead = 32 // bytes per key
 	r.mu.Lock()

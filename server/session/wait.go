@@ -283,6 +283,7 @@ func (l *Loop) addPolled(x polledWait) {
 	l.schedulePoll()
 }
 
+// schedulePoll schedules pollAll, unless it is already scheduled or there is nothing to poll.
 func (l *Loop) schedulePoll() {
 	if l.pollScheduled || len(l.polled) == 0 {
 		return
@@ -292,6 +293,7 @@ func (l *Loop) schedulePoll() {
 	time.AfterFunc(next, func() { l.transport.Post(l.pollAll) })
 }
 
+// pollAll polls each polled wait once, drops those that are done, and schedules the next poll.
 func (l *Loop) pollAll() {
 	list := l.polled
 	l.polled = nil

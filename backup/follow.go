@@ -89,7 +89,8 @@ func (f *logFetcher) shardLogs() []*shardLog {
 	return f.mu.shards[:len(f.mu.shards):len(f.mu.shards)]
 }
 
-// finish creates a restore point, fetches each shard's log up to it, and records both in the manifest.
+// finish stops the background fetching, creates a restore point, fetches each shard's log up to it, and records both in
+// the manifest. It returns ErrMoving if the set of shards has changed.
 func (f *logFetcher) finish(ctx context.Context) error {
 	f.stop()
 	m := f.job.manifest
@@ -154,8 +155,8 @@ func (f *logFetcher) fetchUpTo(ctx context.Context, s *shardLog, to uint64) erro
 	return nil
 }
 
-// fetchOnce makes one request for the log up to the given index and stores the entries as chunks. It returns the total
-// size of the entries received.
+// fetchOnce makes one request for the log up to the given index, stores the entries as chunks, and advances s past each
+// stored chunk, even if it fails later. It returns the total size of the entries received.
 func (f *logFetcher) fetchOnce(ctx context.Context, s *shardLog, to uint64) (total int, err error) {
 	stream, err := f.job.source.Log(ctx, s.shard.ID, s.last.Index+1, to)
 	if err != nil {

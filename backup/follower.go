@@ -138,6 +138,8 @@ func (f *Follower) Search(ctx context.Context, s Search) (found Found, err error
 	return found, nil
 }
 
+// isLogMissing reports whether err means that the stored log does not lead to a position, as opposed to a failure of
+// the bucket.
 func isLogMissing(err error) bool {
 	return errors.Is(err, ErrLogHole) || errors.Is(err, ErrLogShort) || errors.Is(err, ErrLogBranch)
 }

@@ -59,7 +59,8 @@ func (p *Place) History(ctx context.Context, clusterID, backup string) (*History
 }
 
 // Catalog is like History but does not list the log. Plan, Diff and ListSince list the parts that they need. Spans,
-// Holes, Proof and CheckOverlaps require a full History.
+// Holes, Proof and CheckOverlaps require a full History. The error wraps ErrNoBackup if no cluster matches, and
+// ErrClusters if several do.
 func (p *Place) Catalog(ctx context.Context, clusterID, backup string) (*History, error) {
 	all, err := p.List(ctx, clusterID)
 	if err != nil {

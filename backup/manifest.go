@@ -194,7 +194,8 @@ func decodeManifest(b []byte) (*Manifest, error) {
 	return m, nil
 }
 
-// validate checks the fields that other code relies on, especially those from which object names are built.
+// validate checks the fields that other code relies on, especially those from which object names are built. Its errors
+// do not wrap ErrManifest; decodeManifest adds that.
 func (m *Manifest) validate() error {
 	if m.Format < 1 || !backupNamePattern.MatchString(m.Name) {
 		return fmt.Errorf("format %d, name %.50q", m.Format, m.Name)
@@ -225,7 +226,7 @@ func (m *Manifest) validate() error {
 	return nil
 }
 
-// objects yields the name and size of each of the backup's objects except the manifest.
+// objects yields the full object name and the size of each of the backup's parts and log chunks.
 func (m *Manifest) objects() iter.Seq2[string, int64] {
 	return func(yield func(string, int64) bool) {
 		for _, s := range m.Shards {

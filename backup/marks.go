@@ -59,6 +59,8 @@ func CheckMarkName(name string) error {
 // ID returns the restore point's time and name, which distinguish it from others with the same name.
 func (m *Mark) ID() string { return time.UnixMilli(m.Time).UTC().Format(clockLayout) + "-" + m.Name }
 
+// validate returns an error unless the restore point has a valid name and time, and at least one shard, each with a
+// nonzero ID, index and term.
 func (m *Mark) validate() error {
 	if err := CheckMarkName(m.Name); err != nil {
 		return err
@@ -171,6 +173,8 @@ func (p *Place) Marks(ctx context.Context, clusterID string) (marks []Mark, err 
 	return marks, errors.Join(faults...)
 }
 
+// readMark fetches and decodes the restore point with the given object name. The error wraps ErrNotFound if it is
+// missing, and ErrDamaged if it is corrupt.
 func (p *Place) readMark(ctx context.Context, name string) (m *Mark, err error) {
 	_, err = p.bucket.get(ctx, name, func(text []byte) error {
 		m, err = decodeMark(text)
@@ -179,7 +183,8 @@ func (p *Place) readMark(ctx context.Context, name string) (m *Mark, err error) 
 	return m, err
 }
 
-// Mark returns the restore point with the given ID, or the newest one with the given name.
+// Mark returns the restore point with the given ID, or the newest one with the given name. The error wraps ErrNoMark if
+// no readable one matches.
 func (p *Place) Mark(ctx context.Context, clusterID, name string) (*Mark, error) {
 	marks, err := p.Marks(ctx, clusterID)
 	for _, m := range slices.Backward(marks) {

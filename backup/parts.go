@@ -115,7 +115,8 @@ func readParts(ctx context.Context, p *Place, dir string, s *Shard) io.ReadClose
 	return r
 }
 
-// getPart fetches a part and verifies its size and checksum, retrying on a mismatch.
+// getPart fetches a part and verifies its size and checksum, retrying on a mismatch. The error wraps ErrDamaged if the
+// part is missing or the mismatch persists.
 func getPart(ctx context.Context, bucket retryingBucket, name string, p Part) ([]byte, error) {
 	data, err := bucket.get(ctx, name, func(data []byte) error {
 		if int64(len(data)) != p.Size {

@@ -19,6 +19,7 @@ func Patient(b Bucket) Bucket { return timeoutBucket{b} }
 
 type timeoutBucket struct{ Bucket }
 
+// transferTimeout returns the timeout for uploading or downloading an object of the given size.
 func transferTimeout(bytes int) time.Duration {
 	return baseTimeout + time.Duration(bytes/minTransferRate)*time.Second
 }

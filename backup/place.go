@@ -49,7 +49,8 @@ var (
 	ErrClusters = errors.New("has backups of several clusters")
 )
 
-// Open opens an existing backup location for reading. Call Unlock to read encrypted objects.
+// Open opens an existing backup location for reading. The error wraps ErrNoPlace if the bucket is not a backup
+// location, and ErrNewer if its format is unknown. Call Unlock to read encrypted objects.
 func Open(ctx context.Context, b Bucket) (*Place, error) { return open(ctx, b, initialRetryDelay) }
 
 // open is Open with a configurable initial retry delay.
@@ -81,6 +82,7 @@ func open(ctx context.Context, b Bucket, pause time.Duration) (*Place, error) {
 	return p, nil
 }
 
+// markerText returns the content of larder.json that this build writes.
 func markerText() []byte {
 	text, _ := json.Marshal(marker{placeFormat}) // cannot fail
 	return text
@@ -167,6 +169,7 @@ var ErrEnded = errors.New("it has expired: its parts are deleted after a day")
 // expiredSuffix ends the name of an expired backup's manifest. The rest of the name is the time of expiry.
 const expiredSuffix = ".ended"
 
+// expiredManifestName returns the base name that a manifest gets when its backup expires at the given time.
 func expiredManifestName(now time.Time) string { return now.UTC().Format(nameLayout) + expiredSuffix }
 
 // findExpiredManifest returns the name and expiry time of the backup's most recently expired manifest, or "" if there
@@ -182,7 +185,8 @@ func (b *Backup) findExpiredManifest() (name string, ended time.Time) {
 	return name, ended
 }
 
-// List returns the backups of the clusters whose IDs begin with clusterID, ordered by cluster and then oldest first.
+// List returns the backups of the clusters whose IDs begin with clusterID, ordered by cluster and then oldest first. It
+// includes unfinished, damaged and expired backups; see Backup.Fault.
 func (p *Place) List(ctx context.Context, clusterID string) ([]*Backup, error) {
 	objects, err := p.backupObjects(ctx, clusterID)
 	if err != nil {

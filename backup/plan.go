@@ -94,8 +94,8 @@ var (
 	ErrBranch   = errors.New("the cluster lost these entries and replaced them with others")
 )
 
-// Plan determines how to restore the target, without reading any part or log chunk. It fails if the private key for the
-// backup is missing.
+// Plan determines how to restore the target, without reading any part or log chunk. The error wraps ErrNoMoment if the
+// stored data does not reach the target, and ErrLocked if the private key for the backup is missing.
 func (h *History) Plan(ctx context.Context, t Target) (*Plan, error) {
 	if !t.Now.IsZero() && t.At.After(t.Now) {
 		return nil, fmt.Errorf("%s: %w: it is in the future", t, ErrNoMoment)

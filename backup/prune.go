@@ -173,7 +173,8 @@ func (p *Place) deleteSelected(ctx context.Context, o PruneOptions, c pruneSelec
 	return done, nil
 }
 
-// expireBackup renames a backup's manifest to record the time of expiry.
+// expireBackup renames a backup's manifest to record the time of expiry. It deletes the manifest even if the renamed
+// copy cannot be stored, so that a full location can be pruned.
 func (p *Place) expireBackup(ctx context.Context, b *Backup, now time.Time) error {
 	dir := backupDir(b.Cluster, b.Name) + "/"
 	text, err := p.bucket.get(ctx, dir+manifestName, nil)

@@ -134,7 +134,8 @@ func (k *keyring) makeLock() ([]byte, error) {
 	return k.encrypt(nil)
 }
 
-// decrypt returns a reader for the plaintext of an object, which may or may not be encrypted. name is used in errors.
+// decrypt returns a reader for the plaintext of an object, which may or may not be encrypted. The error wraps ErrLocked
+// if no private key fits, and otherwise ErrDamaged. name is used in errors.
 func (k *keyring) decrypt(name string, object []byte) (io.Reader, error) {
 	from := io.Reader(bytes.NewReader(object))
 	if !bytes.HasPrefix(object, []byte(ageMagic)) {

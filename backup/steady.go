@@ -20,7 +20,7 @@ func (s retryingBucket) withRetries(ctx context.Context, do func() error) error 
 }
 
 // put stores a new object. An existing object with the same content counts as success, because an earlier attempt may
-// have stored it despite reporting an error.
+// have stored it despite reporting an error. With other content, the error wraps ErrExists.
 func (s retryingBucket) put(ctx context.Context, name string, data []byte) error {
 	err := s.withRetries(ctx, func() error { return s.Bucket.Put(ctx, name, data, true) })
 	if !errors.Is(err, ErrExists) {

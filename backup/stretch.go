@@ -114,6 +114,7 @@ func parseChunkName(clusterID string, shard uint32, name string) (s Stretch, ok 
 	return s, s.validate() == nil
 }
 
+// validate returns an error unless the indexes, terms, clock and piece numbers describe a possible chunk.
 func (s *Stretch) validate() error {
 	whole := s.Pieces == 0 && s.Piece == 0
 	piece := s.Pieces > 1 && s.Pieces <= maxPieces && s.Piece >= 1 && s.Piece <= s.Pieces && s.First == s.Last
@@ -124,7 +125,7 @@ func (s *Stretch) validate() error {
 }
 
 // encode returns the unencrypted object for the chunk's entries, calling throttle periodically. For a piece, entries is
-// one entry with that piece's data. The layout is:
+// one entry with that piece's data. It fails unless the entries match the chunk and fit into it. The layout is:
 //
 //	magic     7 bytes   "LARDLOG"
 //	version   1 byte    1
@@ -179,7 +180,8 @@ func (e *Entry) appendHeader(b []byte) []byte {
 	return binary.AppendUvarint(b, uint64(len(e.Data))+1)
 }
 
-// decode verifies and parses the output of encode, and checks the entries against the chunk's name.
+// decode verifies and parses the output of encode, and checks the entries against the chunk's name. The error wraps
+// ErrNewer for an unknown version, and ErrDamaged for invalid content.
 func (s *Stretch) decode(object []byte) ([]Entry, error) {
 	damaged := func(problem string) error { return fmt.Errorf("%w: %s %s", ErrDamaged, s.Name(), problem) }
 	if len(object) < chunkHeaderSize+sha256.Size || string(object[:len(chunkMagic)]) != chunkMagic {
@@ -236,7 +238,8 @@ func readUvarint(b []byte) (uint64, []byte, error) {
 }
 
 // PutLog stores consecutive entries of a shard's log in as many chunks as needed, and returns the chunks. template
-// supplies Cluster, Backup, Shard, Before and Clock. A chunk that already exists is left unchanged.
+// supplies Cluster, Backup, Shard, Before and Clock. A chunk that already exists is left unchanged. After an error,
+// earlier chunks remain stored, and the last one returned may not be.
 func (p *Place) PutLog(ctx context.Context, template Stretch, entries []Entry) (stored []Stretch, err error) {
 	for len(entries) > 0 {
 		n, size := 0, 0
@@ -313,7 +316,8 @@ func (p *Place) LogFrom(ctx context.Context, clusterID string, shard uint32, fir
 	return list, nil
 }
 
-// ReadLog fetches, decrypts and decodes a chunk. For a piece, it returns one entry with that piece's data.
+// ReadLog fetches, decrypts and decodes a chunk. For a piece, it returns one entry with that piece's data. The error
+// wraps ErrDamaged if the chunk is missing or corrupt, and ErrLocked if no key decrypts it.
 func (p *Place) ReadLog(ctx context.Context, s *Stretch) (entries []Entry, err error) {
 	_, err = p.bucket.get(ctx, s.Name(), func(object []byte) error {
 		content, err := p.keys.decrypt(s.Name(), object)

@@ -76,8 +76,8 @@ func (o *Options) Validate() (err error) {
 // other.
 var ErrMoving = errors.New("slots are moving between shards: wait until larder cluster status shows no migration, and take the backup again")
 
-// Take backs up a whole cluster to a bucket and returns the manifest. On failure it removes the objects that it stored,
-// as far as possible.
+// Take backs up a whole cluster to a bucket, which it initializes if it is empty, and returns the manifest. It fails
+// with ErrMoving if slots migrate in the meantime. On failure it removes the backup's objects, as far as possible.
 func Take(ctx context.Context, from Source, to Bucket, o Options) (_ *Manifest, err error) {
 	o.EnsureDefaults()
 	if err := o.Validate(); err != nil {
@@ -186,8 +186,8 @@ func (t *backupJob) run(ctx context.Context) (err error) {
 }
 
 // retryRequest calls do, a request to the cluster, and retries it for some minutes, so that a node's restart does not
-// fail a backup that took hours. Almost all errors count as transient: the cluster has responded before, so its address
-// and the credentials are correct.
+// fail a backup that took hours. Only a refusal, a lost log, ErrMoving and errNotStored are final. All other errors
+// count as transient: the cluster has responded before, so its address and the credentials are correct.
 func (t *backupJob) retryRequest(ctx context.Context, do func() error) error {
 	isFinal := func(err error) bool {
 		return isLogLost(err) || errors.Is(err, ErrMoving) || errors.Is(err, errNotStored) || errors.Is(err, cluster.ErrRefused)

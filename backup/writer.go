@@ -26,8 +26,10 @@ type Claim struct {
 var ErrOtherWriter = errors.New("another copy of this node's data directory has written there, and two histories must not mix: " +
 	"set backup-to to a new directory or prefix on this cluster")
 
+// claimDir returns the directory of a node's claims, with a trailing slash.
 func claimDir(clusterID, nodeID string) string { return path.Join(clusterID, "writers", nodeID) + "/" }
 
+// claimName returns the object name of a claim. Names sort by sequence number.
 func claimName(clusterID, nodeID string, sequence uint64) string {
 	return fmt.Sprintf("%s%020d", claimDir(clusterID, nodeID), sequence)
 }

@@ -59,6 +59,7 @@ func (a admin) registerMoves() {
 	register(a, http.MethodDelete, "/v1/moves/{move}", "cancel-move", "Cancel a move", about(func(id uint64) Op { return &CancelMove{id} }))
 }
 
+// startMove resolves the request's node names and applies MoveReplica. The response has the move's ID.
 func (a admin) startMove(ctx context.Context, in *body[StartMove]) (*body[Accepted], error) {
 	from, err := a.resolveNode(ctx, in.Body.From)
 	if err != nil {
@@ -106,6 +107,8 @@ func (a admin) registerMigrations() {
 		about(func(id uint64) Op { return &CancelMigration{id} }))
 }
 
+// startMigration applies MigrateSlots, provided that all nodes are in cluster mode. The response has the migration's
+// ID.
 func (a admin) startMigration(ctx context.Context, in *body[StartMigration]) (*body[Accepted], error) {
 	if err := a.checkClusterMode(ctx); err != nil {
 		return nil, err

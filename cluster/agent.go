@@ -288,6 +288,7 @@ func (a *Agent) inTransferCooldown(group uint32) bool {
 	return a.opts.Clock().Before(a.mu.nextTransfer[group])
 }
 
+// startTransferCooldown prevents further leadership transfers of the group for AgentOptions.Rest.
 func (a *Agent) startTransferCooldown(group uint32) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -295,7 +296,7 @@ func (a *Agent) startTransferCooldown(group uint32) {
 }
 
 // manageGroup applies membership changes to a group until none is possible, an error occurs, or leadership is
-// transferred.
+// transferred. Before each change it calls reportGroupState.
 func (a *Agent) manageGroup(group uint32, r Replica) {
 	for a.ctx.Err() == nil && r.CanRead() {
 		v := a.reportGroupState(a.opts.Meta.View(), group, r)
@@ -409,8 +410,8 @@ func (a *Agent) caughtUpReplicas(v *View, group uint32, r Replica, g *GroupView)
 	return ready
 }
 
-// reportGroupState records a shard's leader and its completed moves in the metadata, and returns the resulting view.
-// For the meta group it only fetches the latest view. It returns nil on failure.
+// reportGroupState records a shard's leader in the metadata, ends its completed moves, and returns the resulting view.
+// For the meta group it only fetches the latest view. It returns nil on failure, or if the shard is unknown.
 func (a *Agent) reportGroupState(v *View, group uint32, r Replica) *View {
 	ctx, cancel := context.WithTimeout(a.ctx, 5*a.opts.Call)
 	defer cancel()

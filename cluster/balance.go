@@ -38,7 +38,8 @@ type balanceShard struct {
 	nodes  []*balanceNode
 }
 
-// newBalancer returns a balancer for all replicas over all nodes that are up.
+// newBalancer returns a balancer that places all replicas of each shard, including read replicas, on the nodes that are
+// up.
 func newBalancer(w *planning) *balancer { return newBalancerFor(w, w.d.upNodes(), w.d.totalReplicas()) }
 
 // newBalancerFor returns a balancer that places factor replicas of each shard on the given nodes.
@@ -53,9 +54,9 @@ func newBalancerFor(w *planning, nodes []Node, factor int) *balancer {
 	return b
 }
 
-// run returns the nodes for the replicas of each shard for which free returns true, by shard ID and in no particular
-// order. Loads count moves in progress as completed.
-func (b *balancer) run(d *Document, free func(*Shard) bool) map[uint32][]NodeID {
+// run returns the nodes for the replicas of each shard for which mayMove returns true, by shard ID and in no particular
+// order. Other shards only add to the load. Loads count moves in progress as completed. A balancer can run only once.
+func (b *balancer) run(d *Document, mayMove func(*Shard) bool) map[uint32][]NodeID {
 	var shards []*balanceShard
 	for i := range d.Shards {
 		s := &d.Shards[i]
@@ -66,7 +67,7 @@ func (b *balancer) run(d *Document, free func(*Shard) bool) map[uint32][]NodeID 
 				p.nodes = append(p.nodes, n)
 			}
 		}
-		if free(s) {
+		if mayMove(s) {
 			shards = append(shards, p)
 		}
 	}
@@ -138,12 +139,12 @@ func (b *balancer) spreadOverZones(p *balanceShard) {
 	}
 }
 
-// leastLoaded returns the least loaded node that can take a replica of the shard and satisfies may, or nil. Ties are
-// broken by a hash of the shard and node IDs; otherwise the same few nodes would share all their shards.
-func (b *balancer) leastLoaded(p *balanceShard, may func(*balanceNode) bool) (found *balanceNode) {
+// leastLoaded returns the least loaded node that is alive, has no replica of the shard and is eligible, or nil. Ties
+// are broken by a hash of the shard and node IDs; otherwise the same few nodes would share all their shards.
+func (b *balancer) leastLoaded(p *balanceShard, eligible func(*balanceNode) bool) (found *balanceNode) {
 	var rank uint64
 	for _, n := range b.nodes {
-		if !n.alive || found != nil && n.load > found.load || slices.Contains(p.nodes, n) || !may(n) {
+		if !n.alive || found != nil && n.load > found.load || slices.Contains(p.nodes, n) || !eligible(n) {
 			continue
 		}
 		if m := p.tieBreak(n); found == nil || n.load < found.load || m < rank {
@@ -164,6 +165,7 @@ func (b *balancer) leastUseful(p *balanceShard) (found *balanceNode) {
 	return found
 }
 
+// dropReplica removes the shard's replica from a node, and lowers that node's load.
 func (b *balancer) dropReplica(p *balanceShard, n *balanceNode) {
 	p.nodes = slices.DeleteFunc(p.nodes, func(o *balanceNode) bool { return o == n })
 	n.load--

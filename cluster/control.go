@@ -241,6 +241,7 @@ func (c control) meta() (*Meta, error) {
 	return nil, errors.New("this node is not a member of a cluster yet")
 }
 
+// handlePing merges the caller's shared settings, if it sent any, and returns a Pong.
 func (c control) handlePing(r *http.Request) (any, error) {
 	p := Pong{Node: c.Self}
 	if c.Hear != nil {
@@ -262,6 +263,7 @@ func (c control) handlePing(r *http.Request) (any, error) {
 	return p, nil
 }
 
+// handleStatus returns this node's NodeStatus.
 func (c control) handleStatus(*http.Request) (any, error) {
 	s := localStatus(c.Self, c.Meta(), c.Replicas, c.Drives, c.Backups, c.Standby)
 	s.OneShard = c.OneShard

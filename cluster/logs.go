@@ -49,7 +49,8 @@ type logStream struct {
 	entries []raft.Log // the next entries to send
 }
 
-// openLog opens the entries from index from to index to, inclusive, of a shard that this node leads.
+// openLog opens the entries from index from to index to, inclusive, of a shard that this node leads, and makes the
+// shard retain its log from there for a while. The error wraps ErrLogGone if the entries have been truncated.
 func openLog(replicas Replicas, shard uint32, from, to uint64) (Snapshot, error) {
 	if from == 0 || to < from {
 		return nil, fmt.Errorf("%w: entries %d to %d", errInvalid, from, to)

@@ -178,7 +178,8 @@ type Marker struct {
 // ErrNoMark is returned when no restore point could be created. Writes continue normally.
 var ErrNoMark = errors.New("no restore point was created")
 
-// Cut creates a restore point, in up to maxMarkAttempts attempts.
+// Cut creates a restore point. After maxMarkAttempts failed attempts, or when ctx ends, the error wraps ErrNoMark. A
+// slot with two owners fails the call at once.
 func (m *Marker) Cut(ctx context.Context) (Cut, error) {
 	leaders := map[uint32]NodeID{}
 	pause := minMarkBackoff

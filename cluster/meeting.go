@@ -31,6 +31,7 @@ func (c *Client) Meet(ctx context.Context, address string, self Meeting) (other 
 	return other, err
 }
 
+// handleMeet serves another node's Client.Meet.
 func (c control) handleMeet(r *http.Request) (any, error) {
 	other, err := decodeBody[Meeting](r)
 	if err != nil {

@@ -106,8 +106,8 @@ func (v *GroupView) firstMissing() (NodeID, bool) {
 	return "", false
 }
 
-// promoteNext promotes one of the future voters fresh, once all of them have caught up. If the ready voters would then
-// lack a majority, it first tries to remove a surplus voter.
+// promoteNext returns the promotion of the first of the future voters in fresh, or ActNone until all of them have
+// caught up. If the ready voters would then lack a majority, it returns the result of shrink instead.
 func (v *GroupView) promoteNext(fresh []NodeID) Action {
 	for _, id := range fresh {
 		if !v.Ready[id] {
@@ -191,12 +191,12 @@ func (v *GroupView) allReady() bool {
 	return true
 }
 
-// hasReadyMajority reports whether the ready voters would be a majority after promoting more and removing less. Either
-// may be "".
-func (v *GroupView) hasReadyMajority(more, less NodeID) bool {
+// hasReadyMajority reports whether the ready voters would be a majority after the node promoted gains a vote and the
+// node removed loses its vote. Either may be "".
+func (v *GroupView) hasReadyMajority(promoted, removed NodeID) bool {
 	voters, ready := 0, 0
 	for id, votes := range v.Members {
-		if (votes || id == more) && id != less {
+		if (votes || id == promoted) && id != removed {
 			voters++
 			if v.Ready[id] || id == v.Self {
 				ready++

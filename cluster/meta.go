@@ -177,8 +177,8 @@ func (m *Meta) refresh() error {
 	return nil
 }
 
-// readStored reads the stored metadata, which is prefixed with its version. If known is not nil and the value starts
-// with it, the value is not copied and found is false.
+// readStored reads the stored metadata, which is prefixed with its version. found is false if there is none, or if
+// known is not nil and the value starts with it; the value is then not copied.
 func readStored(e DocumentStore, known []byte) (stored []byte, found bool, err error) {
 	text := bulkCapture{known: known}
 	row := command.Lookup([]byte("GET"))

@@ -147,6 +147,7 @@ func (m *Meta) storeBatch(batch []*update) *Document {
 	}
 }
 
+// failAll sets err as the result of each update. It does not wake their callers.
 func failAll(batch []*update, err error) {
 	for _, u := range batch {
 		u.result, u.err = nil, err

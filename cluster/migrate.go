@@ -445,14 +445,15 @@ const maxChangesPerRead = 4096
 // with clients.
 const frozenEntryFactor = 4
 
-// sendParts imports parts at the target in order, several per entry. The commands in behind are appended to the last
-// entry.
-func (r *migrationRun) sendParts(ctx context.Context, parts [][]byte, behind ...[][]byte) error {
+// sendParts imports parts at the target in order, several per entry, and updates pendingRemovals from the replies. A
+// nil part imports nothing, but lets the target continue its removals. The commands in trailing are appended to the
+// last entry.
+func (r *migrationRun) sendParts(ctx context.Context, parts [][]byte, trailing ...[][]byte) error {
 	entry := r.migrator.opts.Entry
 	if r.frozen {
 		entry *= frozenEntryFactor
 	}
-	for len(parts) > 0 || len(behind) > 0 {
+	for len(parts) > 0 || len(trailing) > 0 {
 		var commands [][][]byte
 		size := 0
 		for len(parts) > 0 && (size == 0 || size+len(parts[0]) <= entry) {
@@ -464,7 +465,7 @@ func (r *migrationRun) sendParts(ctx context.Context, parts [][]byte, behind ...
 		}
 		imports := len(commands)
 		if len(parts) == 0 {
-			commands, behind = append(commands, behind...), nil
+			commands, trailing = append(commands, trailing...), nil
 		}
 		replies, err := r.propose(ctx, r.target, commands...)
 		if err != nil {

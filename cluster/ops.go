@@ -253,7 +253,8 @@ func (o SetReadReplicas) Apply(d Document) (Document, error) {
 	return d, nil
 }
 
-// AddShards adds shards without slots. Migrations then move slots to them.
+// AddShards adds shards without slots, each with its founder as the only replica. Migrations then move slots to them.
+// It is refused on a standby.
 type AddShards struct {
 	Count int `json:"count"`
 }
@@ -282,7 +283,8 @@ func (o AddShards) Apply(d Document) (Document, error) {
 	return d, nil
 }
 
-// RemoveShard removes a shard that owns no slots.
+// RemoveShard removes a shard that owns no slots. It is refused on a standby, and while a move or migration involves
+// the shard.
 type RemoveShard struct {
 	Shard uint32 `json:"shard"`
 }

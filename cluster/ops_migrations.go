@@ -11,7 +11,9 @@ import (
 // the slot map. Once the source has dropped its copy, EndMigration deletes the record. The deciding steps name the
 // attempt, so that a deposed leader of the source cannot take them.
 
-// MigrateSlots starts a migration of slots from one shard to another.
+// MigrateSlots starts a migration of slots from one shard to another. It is refused on a standby, and unless both
+// shards are bootstrapped, From owns the slots, and none of them is already migrating. It is also refused while there
+// are too many migrations, or a very old one.
 type MigrateSlots struct {
 	From  uint32  `json:"from"`
 	To    uint32  `json:"to"`
@@ -81,7 +83,7 @@ func (o PauseMigration) Apply(d Document) (Document, error) {
 	})
 }
 
-// ResumeMigration resumes a paused migration.
+// ResumeMigration resumes a paused migration. It has no effect on one that is not paused.
 type ResumeMigration struct {
 	Migration uint64 `json:"migration"`
 }
@@ -94,7 +96,8 @@ func (o ResumeMigration) Apply(d Document) (Document, error) {
 	})
 }
 
-// CancelMigration cancels a migration that is still copying. The source keeps the slots.
+// CancelMigration cancels a migration that is still copying, even if it is paused. The source keeps the slots, and the
+// record stays until EndMigration. It is idempotent.
 type CancelMigration struct {
 	Migration uint64 `json:"migration"`
 }
@@ -127,7 +130,8 @@ func (o AttemptMigration) Apply(d Document) (Document, error) {
 	})
 }
 
-// OwnMigration commits a migration: the target has all data, and the source has stopped serving the slots.
+// OwnMigration commits a migration: the target has all data, and the source has stopped serving the slots. It is
+// idempotent, and is refused if the migration is paused, canceled or already flipped.
 type OwnMigration struct {
 	Migration uint64 `json:"migration"`
 	Attempt   uint64 `json:"attempt"`
@@ -151,7 +155,7 @@ func (o OwnMigration) Apply(d Document) (Document, error) {
 	})
 }
 
-// FlipMigration assigns a committed migration's slots to the target in the slot map.
+// FlipMigration assigns a committed migration's slots to the target in the slot map. It is idempotent.
 type FlipMigration struct {
 	Migration uint64 `json:"migration"`
 	Attempt   uint64 `json:"attempt"`
@@ -175,7 +179,8 @@ func (o FlipMigration) Apply(d Document) (Document, error) {
 	})
 }
 
-// EndMigration deletes the record of a migration after the obsolete copy of its slots has been dropped.
+// EndMigration deletes the record of a flipped or canceled migration after the obsolete copy of its slots has been
+// dropped. It has no effect if there is no such record.
 type EndMigration struct {
 	Migration uint64 `json:"migration"`
 }
@@ -198,7 +203,7 @@ func (o EndMigration) Apply(d Document) (Document, error) {
 }
 
 // changeMigration returns a copy of d in which change has modified one migration. If the migration becomes flipped, it
-// also updates the slot map.
+// also updates the slot map. It refuses an unknown ID.
 func (d Document) changeMigration(id uint64, change func(*Migration) error) (Document, error) {
 	if d.Migration(id) == nil {
 		return d, refuse("there is no migration %d in progress", id)

@@ -2,7 +2,8 @@ package cluster
 
 import "slices"
 
-// MoveReplica moves a shard's replica from one node to another. It pins the shard until the next Rebalance.
+// MoveReplica moves a shard's replica from one node to another. It pins the shard until the next Rebalance. It is
+// refused while the shard has another move, and unless To is up and has no replica of it.
 type MoveReplica struct {
 	Shard uint32 `json:"shard"`
 	From  NodeID `json:"from"`
@@ -69,6 +70,7 @@ type ResumeMove struct {
 // Apply implements Op.
 func (o ResumeMove) Apply(d Document) (Document, error) { return d.pauseMove(o.Move, false) }
 
+// pauseMove returns a copy of d with a move's Paused flag set to paused. It refuses an unknown ID.
 func (d Document) pauseMove(id uint64, paused bool) (Document, error) {
 	if d.Move(id) == nil {
 		return d, refuse("there is no move %d in progress", id)
@@ -79,7 +81,8 @@ func (d Document) pauseMove(id uint64, paused bool) (Document, error) {
 }
 
 // CancelMove reverses a move, so that the replica stays on its old node, and pins the shard until the next Rebalance.
-// The move's record remains until its changes have been undone.
+// The move's record remains until its changes have been undone. It is idempotent, and is refused if the old node is not
+// up or the move only adds or removes a replica.
 type CancelMove struct {
 	Move uint64 `json:"move"`
 }
@@ -156,6 +159,7 @@ func (o PreferLeader) Apply(d Document) (Document, error) {
 	return d, nil
 }
 
+// endMove deletes the record of a move from d, in place.
 func (d *Document) endMove(id uint64) {
 	d.Moves = slices.DeleteFunc(d.Moves, func(m Move) bool { return m.ID == id })
 	if len(d.Moves) == 0 {

@@ -2,7 +2,8 @@ package cluster
 
 import "slices"
 
-// Join adds a node, or updates the addresses and release of a member.
+// Join adds a node, or updates the addresses and release of a member. It is refused if the node belongs to another
+// cluster, has been removed (ErrRemoved), has another member's address, or fails checkCompatible.
 type Join struct {
 	// ClusterID is the cluster that the node already belongs to, or "".
 	ClusterID string `json:"cluster_id,omitempty"`
@@ -76,8 +77,9 @@ func (o Join) checkCompatible(d *Document, known *Node) error {
 	return nil
 }
 
-// Drain moves a node's replicas to other nodes. It is also useful for a gone node, which otherwise keeps its seats
-// until there is a replacement: once drained, it gives up its vote in the meta group regardless, and can be removed.
+// Drain moves a node's replicas to other nodes. It is refused if too few nodes would be left for them. It is also
+// useful for a gone node, which otherwise keeps its seats until there is a replacement: once drained, it gives up its
+// vote in the meta group regardless, and can be removed.
 type Drain struct {
 	Node NodeID `json:"node"`
 }

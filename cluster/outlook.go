@@ -48,6 +48,7 @@ type outlook struct {
 	metaLeaderless bool     // the meta group has no leader
 }
 
+// outlook derives the fault tolerance from the report. Only voters that answer and have caught up count as available.
 func (r *Report) outlook() (o outlook) {
 	o.tolerated = MaxReplicas
 	lone := map[NodeID]bool{}
@@ -143,6 +144,7 @@ func sentenceFor(list []string, one, several string) string {
 	return strings.ToUpper(text[:1]) + text[1:]
 }
 
+// pronounFor returns "it" for a list of one item, and otherwise "them".
 func pronounFor(list []string) string {
 	if len(list) == 1 {
 		return "it"

@@ -264,6 +264,7 @@ type moveCounts struct {
 	nodes  map[NodeID]int
 }
 
+// addShard counts a moving shard, both in the total and for the node that sends it.
 func (t *moveCounts) addShard(s *Shard) {
 	t.shards++
 	t.nodes[snapshotSender(s)]++
@@ -311,6 +312,7 @@ func (w *planning) placeShard(s *Shard, want []NodeID, hasRoom func(NodeID) bool
 	return fresh, true
 }
 
+// all reports whether every node in list satisfies is.
 func (w *planning) all(list []NodeID, is func(NodeID) bool) bool {
 	return !slices.ContainsFunc(list, func(id NodeID) bool { return !is(id) })
 }
@@ -334,13 +336,13 @@ func (w *planning) planLeaders() {
 	for _, n := range w.d.Nodes {
 		load[n.ID] = 0
 	}
-	free := map[NodeID][]*Shard{} // shards whose preferred leader may change, by voter
+	movable := map[NodeID][]*Shard{} // shards whose preferred leader may change, by voter
 	for i := range w.d.Shards {
 		s := &w.d.Shards[i]
 		load[s.Replicas[0]]++
 		if s.Born && w.d.activeMove(s.ID) == nil && !(s.Pinned && w.isUp(s.Replicas[0])) {
 			for _, id := range s.Replicas[:w.d.VotersIn(s)] {
-				free[id] = append(free[id], s)
+				movable[id] = append(movable[id], s)
 			}
 		}
 	}
@@ -355,7 +357,7 @@ func (w *planning) planLeaders() {
 			if w.mayLead(n.ID) && load[n.ID] < least+2 {
 				continue // no node leads two shards fewer
 			}
-			if chain := w.findChain(n.ID, load, free); chain != nil {
+			if chain := w.findChain(n.ID, load, movable); chain != nil {
 				improved = true
 				for _, link := range chain {
 					at := slices.Index(link.shard.Replicas, link.to)
@@ -380,11 +382,11 @@ type handoff struct {
 
 // findChain returns the shortest chain of handoffs from a node to one that leads at least two shards fewer, last
 // handoff first, or nil. If from may not lead at all, any eligible node qualifies.
-func (w *planning) findChain(from NodeID, load map[NodeID]int, free map[NodeID][]*Shard) []handoff {
+func (w *planning) findChain(from NodeID, load map[NodeID]int, movable map[NodeID][]*Shard) []handoff {
 	reached := map[NodeID]handoff{from: {}}
 	for queue := []NodeID{from}; len(queue) > 0; queue = queue[1:] {
 		at := queue[0]
-		for _, s := range free[at] {
+		for _, s := range movable[at] {
 			if s.Replicas[0] != at {
 				continue
 			}

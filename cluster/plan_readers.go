@@ -62,10 +62,10 @@ func (w *planning) countInZone(nodes []NodeID, zone string) (n int) {
 // mayLead reports whether a node may be the preferred leader of a shard.
 func (w *planning) mayLead(id NodeID) bool { return w.isUp(id) && !w.byID[id].ReadsOnly }
 
-// wantedReplicas returns the nodes for the replicas of each shard for which free returns true. Read-only nodes are
+// wantedReplicas returns the nodes for the replicas of each shard for which mayMove returns true. Read-only nodes are
 // balanced separately: they get the read replicas, and the other nodes get the rest. Either kind substitutes for the
 // other if that has too few nodes.
-func (w *planning) wantedReplicas(free func(*Shard) bool) map[uint32][]NodeID {
+func (w *planning) wantedReplicas(mayMove func(*Shard) bool) map[uint32][]NodeID {
 	var ordinary, readers []Node
 	for _, n := range w.d.upNodes() {
 		if n.ReadsOnly {
@@ -75,15 +75,15 @@ func (w *planning) wantedReplicas(free func(*Shard) bool) map[uint32][]NodeID {
 		}
 	}
 	if len(ordinary) == 0 || len(readers) == 0 {
-		return newBalancer(w).run(&w.d, free)
+		return newBalancer(w).run(&w.d, mayMove)
 	}
 	onReaders := min(len(readers), w.d.totalReplicas()-min(len(ordinary), w.d.ReplicationFactor))
-	unpinned := func(s *Shard) bool { return free(s) && !s.Pinned }
+	unpinned := func(s *Shard) bool { return mayMove(s) && !s.Pinned }
 	wanted := newBalancerFor(w, ordinary, w.d.totalReplicas()-onReaders).run(&w.d, unpinned)
 	for shard, nodes := range newBalancerFor(w, readers, onReaders).run(&w.d, unpinned) {
 		wanted[shard] = append(wanted[shard], nodes...)
 	}
-	maps.Copy(wanted, newBalancer(w).run(&w.d, func(s *Shard) bool { return free(s) && s.Pinned }))
+	maps.Copy(wanted, newBalancer(w).run(&w.d, func(s *Shard) bool { return mayMove(s) && s.Pinned }))
 	return wanted
 }
 

@@ -50,6 +50,7 @@ func (r *Ring) Place(shard uint32, n int) []NodeID { return r.place(shard, n, ni
 // Fill is like Place, but starts with the nodes in keep.
 func (r *Ring) Fill(shard uint32, n int, keep []NodeID) []NodeID { return r.place(shard, n, keep) }
 
+// place implements Place and Fill.
 func (r *Ring) place(shard uint32, n int, keep []NodeID) []NodeID {
 	out := slices.Clone(keep)
 	order := r.nodesInOrder(shard)

@@ -45,13 +45,13 @@ func (s *Source) openSnapshot(ctx context.Context, shard uint32) (Snapshot, erro
 		func(address string) (Snapshot, error) { return s.Client.Snapshot(ctx, address, shard) })
 }
 
-// openOnLeader opens a stream on a shard's leader: with here if that is this node, and otherwise with at. It retries
-// for up to changeTimeout while it finds no leader.
-func (s *Source) openOnLeader(ctx context.Context, shard uint32, here func() (Snapshot, error), at func(address string) (Snapshot, error)) (Snapshot, error) {
+// openOnLeader opens a stream on a shard's leader: with openLocal if that is this node, and otherwise with openRemote.
+// It retries for up to changeTimeout while it finds no leader.
+func (s *Source) openOnLeader(ctx context.Context, shard uint32, openLocal func() (Snapshot, error), openRemote func(address string) (Snapshot, error)) (Snapshot, error) {
 	retrying, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	for {
-		found, err := s.tryCandidates(shard, here, at)
+		found, err := s.tryCandidates(shard, openLocal, openRemote)
 		if err == nil || !errors.Is(err, raftfsm.ErrNotLeader) {
 			return found, err
 		}
@@ -63,9 +63,10 @@ func (s *Source) openOnLeader(ctx context.Context, shard uint32, here func() (Sn
 	}
 }
 
-// tryCandidates makes one pass of openOnLeader: it tries this node, and then each possible leader.
-func (s *Source) tryCandidates(shard uint32, here func() (Snapshot, error), at func(address string) (Snapshot, error)) (Snapshot, error) {
-	found, err := here()
+// tryCandidates makes one pass of openOnLeader: it tries this node, and then each possible leader. The error wraps
+// raftfsm.ErrNotLeader if none of them is reachable and leads; any other error ends the pass.
+func (s *Source) tryCandidates(shard uint32, openLocal func() (Snapshot, error), openRemote func(address string) (Snapshot, error)) (Snapshot, error) {
+	found, err := openLocal()
 	if err == nil || !errors.Is(err, raftfsm.ErrNotLeader) {
 		return found, err
 	}
@@ -77,17 +78,17 @@ func (s *Source) tryCandidates(shard uint32, here func() (Snapshot, error), at f
 	if known == nil {
 		return nil, refuse("there is no shard %d", shard)
 	}
-	may := append([]NodeID{known.Leader}, known.Replicas...)
+	candidates := append([]NodeID{known.Leader}, known.Replicas...)
 	if r := s.Replicas()[shard]; r != nil {
-		may = append([]NodeID{NodeID(r.Stats().LeaderID)}, may...)
+		candidates = append([]NodeID{NodeID(r.Stats().LeaderID)}, candidates...)
 	}
 	last := error(raftfsm.ErrNotLeader)
-	for i, id := range may {
+	for i, id := range candidates {
 		address := v.Address(id)
-		if address == "" || id == s.Self || slices.Contains(may[:i], id) {
+		if address == "" || id == s.Self || slices.Contains(candidates[:i], id) {
 			continue
 		}
-		there, err := at(address)
+		there, err := openRemote(address)
 		if _, unsent := errors.AsType[dialError](err); !unsent && !errors.Is(err, raftfsm.ErrNotLeader) {
 			return there, err
 		}
@@ -101,8 +102,9 @@ func (s *Source) Snapshot(ctx context.Context, shard uint32) (io.ReadCloser, err
 	return openAsReader(ctx, func(ctx context.Context) (Snapshot, error) { return s.openSnapshot(ctx, shard) })
 }
 
-// openAsReader adapts the Snapshot that open returns to an io.ReadCloser. One goroutine opens, writes and closes the
-// snapshot, because that goroutine holds the shard open.
+// openAsReader adapts the Snapshot that open returns to an io.ReadCloser. Reads fail once ctx ends, the shard closes,
+// or no data has moved for snapshotStallTimeout. One goroutine opens, writes and closes the snapshot, because that
+// goroutine holds the shard open.
 func openAsReader(ctx context.Context, open func(context.Context) (Snapshot, error)) (io.ReadCloser, error) {
 	r, w := io.Pipe()
 	opened := make(chan error, 1)

@@ -61,7 +61,9 @@ type Standby interface {
 	Hold()
 }
 
-// Promote is the Op that records a promotion, after which the shards stop following.
+// Promote is the Op that records a promotion, after which the shards stop following and the users copied from the
+// source become the cluster's own. It has no effect on a promoted cluster, and is refused if the metadata's restore
+// point is no longer Mark.
 type Promote struct {
 	Promotion
 	Mark int64 `json:"mark"` // timestamp of the metadata's restore point that the decision is based on

@@ -49,7 +49,7 @@ var (
 )
 
 // FollowMark is the Op that sets the next restore point for the shards of a standby cluster, and adds the shards that
-// are new in it.
+// are new in it. It is refused after a promotion, and unless Before is the time of the current restore point.
 type FollowMark struct{ StandbyMark }
 
 // Apply implements Op.

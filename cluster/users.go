@@ -42,6 +42,7 @@ func userName(line []byte) string {
 
 func (u User) same(other User) bool { return u.Born == other.Born && bytes.Equal(u.Line, other.Line) }
 
+// validateUsers checks the number, order and total size of the users.
 func (d *Document) validateUsers(f *problems) {
 	if d.Users == nil {
 		return
@@ -55,7 +56,8 @@ func (d *Document) validateUsers(f *problems) {
 	f.check(size <= maxUserText, "the users' rules have %d bytes, more than %d", size, maxUserText)
 }
 
-// ChangeUsers sets and removes users. It is refused if any user has changed since Version.
+// ChangeUsers sets and removes users. It is refused if any user has changed since Version, or if it names a user that a
+// standby has copied from its source.
 type ChangeUsers struct {
 	Version uint64   `json:"version"` // the version that the change is based on; 0 if there were no users
 	Set     [][]byte `json:"set,omitempty"`

@@ -13,6 +13,7 @@ func (c *Client) TakeUsers(ctx context.Context, address string) error {
 	return c.call(ctx, http.MethodPost, address, pathUsers, false, nil, &struct{}{})
 }
 
+// handleTakeUsers serves another node's Client.TakeUsers.
 func (c control) handleTakeUsers(r *http.Request) (any, error) {
 	if c.TakeUsers == nil {
 		return nil, errInvalid

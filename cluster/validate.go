@@ -97,6 +97,8 @@ func validateMembers(f *problems, owner string, list []NodeID, members map[NodeI
 	}
 }
 
+// validateShards checks the shards' IDs and replicas, and that every slot has exactly one owner. members is the set of
+// node IDs.
 func (d *Document) validateShards(f *problems, members map[NodeID]bool) {
 	f.check(len(d.Shards) > 0, "there are no shards")
 	ids := make(map[uint32]bool, len(d.Shards))
@@ -148,6 +150,7 @@ func validateRanges(f *problems, owner string, ranges []Range) {
 	}
 }
 
+// validateMoves checks that each move has a unique ID and that its shard's replicas show its outcome.
 func (d *Document) validateMoves(f *problems) {
 	type place struct {
 		shard uint32
@@ -172,6 +175,8 @@ func (d *Document) validateMoves(f *problems) {
 	}
 }
 
+// validateMigrations checks that each migration has a unique ID, that its slots have the owner that its state implies,
+// and that no slot is in two migrations.
 func (d *Document) validateMigrations(f *problems) {
 	if len(d.Migrations) == 0 {
 		return

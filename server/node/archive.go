@@ -75,7 +75,8 @@ func (sh *Shard) openArchive() {
 // archivingEnabled reports whether logs are uploaded to backup-to.
 func archivingEnabled(v *config.Backup) bool { return v.To != "" && v.LogInterval > 0 }
 
-// startDueUploads starts the uploads that are due, most overdue first, up to maxConcurrentUploads.
+// startDueUploads starts the uploads that are due, most overdue first, up to maxConcurrentUploads. It also updates how
+// much unarchived log each shard retains (none if archiving is disabled), and warns if uploads keep failing.
 func (n *Node) startDueUploads(v *config.Backup, now time.Time) {
 	a := &n.archives
 	if !archivingEnabled(v) {

@@ -82,7 +82,8 @@ func (c *claims) advance(path string) (backup.Claim, error) {
 	return next, config.ReplaceFile(path, string(text))
 }
 
-// claim checks that no copy of the data directory has written to a location, and stores a new claim. The caller has entered the location's gate.
+// claim checks that no copy of the data directory has written to a location, and stores a new claim. A failure to store
+// it is ignored, unless another writer or the end of ctx caused it. The caller has entered the location's gate.
 func (n *Node) claim(ctx context.Context, place *backup.Place) error {
 	path, clusterID, nodeID := filepath.Join(n.config.Load().Dir, claimFile), *n.Member.clusterID.Load(), n.Member.ID.Node
 	ctx = backup.WithRetries(ctx, &backup.Retries{Brief: true}) // other writers wait at the gate
@@ -126,7 +127,8 @@ func (n *Node) renewClaims(ctx context.Context) {
 	}
 }
 
-// renewClaim stores a new claim at backup-to, opening the location first if necessary.
+// renewClaim stores a new claim at backup-to, opening the location first if necessary. After backup.ErrOtherWriter it
+// drops the cached location, so that all writers get that error.
 func (n *Node) renewClaim(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(backup.WithRetries(ctx, &backup.Retries{Brief: true}), claimInterval)
 	defer cancel()

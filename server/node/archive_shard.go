@@ -323,7 +323,8 @@ func (a *logArchive) resumeAtOldestEntry(generation, term uint64, gap bool) erro
 	return nil
 }
 
-// shouldWarnOfGap reports whether there is a gap that should be logged now. It rate-limits the warnings.
+// shouldWarnOfGap reports whether gap is true and no gap was logged within archiveWarnDelay. If so, it records the
+// time.
 func (a *logArchive) shouldWarnOfGap(gap bool) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -334,9 +335,9 @@ func (a *logArchive) shouldWarnOfGap(gap bool) bool {
 	return true
 }
 
-// readChunk reads the entries for the next log chunk, which all have the same term, and returns them with the chunk's
-// description. It returns no entries if leadership was lost or the resume point has to change. more reports whether the
-// caller should try again at once.
+// readChunk reads the entries for the next log chunk, which all have the same term, records them as being uploaded, and
+// returns them with the chunk's description. It returns no entries if there are no new ones, leadership was lost, or
+// the resume point has to change. more reports whether the caller should try again at once.
 func (a *logArchive) readChunk(s *archiveState) (chunk backup.Stretch, entries []backup.Entry, more bool, err error) {
 	unuse, ok := a.use()
 	if !ok {

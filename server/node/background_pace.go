@@ -60,8 +60,8 @@ func (n *Node) newPace(baseCost float64) func() {
 	}
 }
 
-// newUrgentPace is like newPace, for work that frees memory or catches up on compactions. It only yields while clients
-// are waiting for such work (Node.urgent).
+// newUrgentPace is like newPace, for work that frees memory or catches up on compactions. While clients are waiting for
+// such work (Node.urgent), the function calls runtime.Gosched instead of sleeping.
 func (n *Node) newUrgentPace() func() {
 	pace := n.newPace(normalCost)
 	return func() {
@@ -73,8 +73,9 @@ func (n *Node) newUrgentPace() func() {
 	}
 }
 
-// newIdleAwarePace is like newPace, for work that benefits clients later. It only yields while no client is being
-// served. That is sufficient then, because idle event loops wait in the kernel and not in the Go scheduler.
+// newIdleAwarePace is like newPace, for work that benefits clients later. While no client is being served, the function
+// calls runtime.Gosched instead of sleeping. That is sufficient then, because idle event loops wait in the kernel and
+// not in the Go scheduler.
 func (n *Node) newIdleAwarePace() func() {
 	pace := n.newPace(normalCost)
 	return func() {

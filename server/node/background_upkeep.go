@@ -20,8 +20,9 @@ const (
 	segmentFillDelay = 25 * time.Millisecond // between steps of zero-filling the log's next segment
 )
 
-// manageMemory runs Shard.manageMemory on all shards until ctx ends. Once a second it also advances the recency clock,
-// divides the memory budget again, and checks for a full disk.
+// manageMemory runs Shard.manageMemory on all shards until ctx ends, and resumes held writes when no shard is short of
+// memory. Once a second it also advances the recency clock, divides the memory budget again, and calls checkDiskFull
+// and NoteDatabases.
 func (n *Node) manageMemory(ctx context.Context) {
 	poll := time.NewTicker(MemoryLook)
 	defer poll.Stop()

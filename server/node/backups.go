@@ -191,6 +191,7 @@ func (s *backupState) isDue(v *config.Backup, now time.Time) bool {
 	return v.Interval > 0 && (s.lastStart.IsZero() || now.Sub(s.lastStart) >= v.Interval || s.gaps.needBackup(now))
 }
 
+// isPruneDue reports whether backup-retention is set and pruneInterval has passed since the last pruning.
 func (s *backupState) isPruneDue(v *config.Backup, now time.Time) bool {
 	return v.Retention > 0 && now.Sub(s.lastPrune) >= pruneInterval
 }
@@ -411,6 +412,7 @@ func (b *backups) requestBackup(ctx context.Context) (string, error) {
 	}
 }
 
+// wakeUp makes the scheduler poll at once. It does not block.
 func (b *backups) wakeUp() {
 	select {
 	case b.wake <- struct{}{}:

@@ -45,7 +45,8 @@ var (
 	errRestorePointNeedsArchive  = errors.New("a restore point needs the cluster's log, which is not archived: backup-log-interval is 0")
 )
 
-// Takes implements cluster.Marks.
+// Takes implements cluster.Marks. It returns an error unless the name is valid, the log is archived and backup-to can
+// be opened.
 func (k restorePointService) Takes(ctx context.Context, name string) error {
 	if err := backup.CheckMarkName(name); err != nil {
 		return err
@@ -89,7 +90,7 @@ func (k restorePointService) Keep(ctx context.Context, m cluster.NamedCut) error
 	return place.PutMark(ctx, *k.clusterID.Load(), kept)
 }
 
-// List implements cluster.Marks.
+// List implements cluster.Marks. If only some restore points are unreadable, it logs that and returns the others.
 func (k restorePointService) List(ctx context.Context) ([]cluster.NamedCut, error) {
 	ctx, done, err := k.node.beginLocationRequest(ctx)
 	if err != nil {

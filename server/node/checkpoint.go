@@ -202,6 +202,7 @@ func (sh *Shard) checkpoint() error { return sh.beginAndRunCheckpoint(anyCheckpo
 // freshCheckpoint takes a checkpoint that contains all entries that have been applied.
 func (sh *Shard) freshCheckpoint() error { return sh.beginAndRunCheckpoint(freshCheckpoint) }
 
+// beginAndRunCheckpoint takes a checkpoint that no client requested, and waits for it.
 func (sh *Shard) beginAndRunCheckpoint(kind checkpointKind) error {
 	begun := time.Now()
 	if err := sh.Checkpoints.begin(begun, false); err != nil {
@@ -248,7 +249,8 @@ func (n *Node) StartCheckpoint() (run func() error, err error) {
 	}, nil
 }
 
-// runCheckpoint takes a checkpoint for which checkpoints.begin has been called, and records and logs the result.
+// runCheckpoint takes a checkpoint for which checkpoints.begin has been called, and records and logs the result. It
+// first applies the startup backlog. raftfsm.ErrBehind is returned, but does not count as a failure.
 func (sh *Shard) runCheckpoint(begun time.Time, kind checkpointKind) error {
 	n, c := sh.Node, &sh.Checkpoints
 	if err := sh.Engine.Settle(); err != nil { // otherwise the checkpoint would block Apply while the backlog is applied

@@ -62,6 +62,7 @@ func LoadIdentity(dir string) (id Identity, ok bool, err error) {
 
 var errDamagedIdentity = errors.New("node and cluster must have 40 hexadecimal digits")
 
+// isHex40 reports whether s consists of 40 lowercase hexadecimal digits.
 func isHex40(s string) bool {
 	if len(s) != 40 {
 		return false

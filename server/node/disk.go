@@ -20,9 +20,9 @@ type disk struct {
 	Full          atomic.Bool           // writes are refused because the bound is reached
 	aboveHigh     atomic.Bool           // usage is above the high watermark
 	overSince     atomic.Int64          // uptime at which usage exceeded the bound; 0 if it is within the bound
-	exhausted     atomic.Bool           // a complete round left usage above the high watermark
+	exhausted     atomic.Bool           // a complete round of makeRoom left usage above the high watermark
 	evictionsFail atomic.Bool           // recent eviction rounds freed no space
-	excessLog     atomic.Int64          // bytes by which the last round left the log above its share of the bound
+	excessLog     atomic.Int64          // bytes by which makeRoom last left the log above its share of the bound
 	wake          chan struct{}         // wakes evictForDisk
 	room          diskRoom
 

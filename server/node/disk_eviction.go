@@ -47,7 +47,8 @@ func (sh *Shard) outOfDisk() bool {
 	return d.exhausted.Load() || since != 0 && sh.Node.uptime()-since > maxDiskHold
 }
 
-// holdsForDisk reports whether batches must wait until a round has made room on the disk.
+// holdsForDisk reports whether batches must wait until a round has made room on the disk. If so, it sets Node.loopsHeld
+// so that the event loops are woken later.
 func (sh *Shard) holdsForDisk() bool {
 	n := sh.Node
 	if n.Disk.overSince.Load() == 0 || sh.outOfDisk() {
@@ -57,7 +58,8 @@ func (sh *Shard) holdsForDisk() bool {
 	return true
 }
 
-// evictForDisk runs rounds while disk usage is above the high watermark, until ctx ends.
+// evictForDisk calls makeRoom while disk usage is above the high watermark, until ctx ends. It records in Node.Disk
+// when rounds fail to make room, which causes writes to be refused, and then backs off.
 func (n *Node) evictForDisk(ctx context.Context) {
 	d := &n.Disk
 	futile, retryAt := 0, time.Duration(0)
@@ -127,7 +129,7 @@ func (n *Node) makeRoom(ctx context.Context) (evicted bool, err error) {
 	return evicted, err
 }
 
-// compactedSince reports whether a round has compacted a store since the log had the given position.
+// compactedSince reports whether a round has compacted a store since aof.Stats.Written had the given value.
 func (n *Node) compactedSince(position int64) (compacted bool) {
 	for _, sh := range n.Local() {
 		compacted = compacted || sh.compaction.logPosition >= position
@@ -174,7 +176,7 @@ func (sh *Shard) compactionIsDue(bound int64) bool {
 	return n.AOF.Stats().Written-last.logPosition >= compactionThreshold(bound) || n.uptime() >= last.nextAllowed
 }
 
-// freePinnedGarbage compacts the store once the view that kept evicted keys on disk is closed.
+// freePinnedGarbage checkpoints and compacts the store once the view that kept evicted keys on disk is closed.
 func (sh *Shard) freePinnedGarbage() {
 	if view := sh.compaction.view; view != 0 && view != sh.Engine.Store().Metrics().OldestView && sh.freshCheckpoint() == nil {
 		sh.compactForRoom()

@@ -174,7 +174,8 @@ type garbageBackoff struct {
 	delay time.Duration
 }
 
-// reclaimGarbage compacts the store if half of it is garbage, or a quarter on an idle node.
+// reclaimGarbage compacts the store if half of it is garbage, or a quarter on an idle node, and then backs off. If most
+// stored keys have been deleted since the last checkpoint, it takes a checkpoint instead.
 func (sh *Shard) reclaimGarbage(idle bool) {
 	n, b := sh.Node, &sh.garbageBackoff
 	if n.uptime() < b.until || sh.compactionsHeld.Load() {

@@ -11,8 +11,8 @@ import (
 // diskStall implements DEBUG LARDER-DISK, which simulates an unresponsive disk. Writes to the log and to Raft's stable
 // store block for a while. No write fails, and no data is lost.
 type diskStall struct {
-	until atomic.Int64 // uptime at which the stall ends; 0 if there has been none
-	delay func(Point)  // Options.Late
+	until    atomic.Int64 // uptime at which the stall ends; 0 if there has been none
+	lateHook func(Point)  // Options.Late
 }
 
 // stallPollInterval is how often a blocked writer checks whether the stall has ended.
@@ -27,8 +27,8 @@ func (j *diskStall) wait() {
 
 // waitBeforeVote calls the PointVote hook, and then blocks while the disk is stalled.
 func (j *diskStall) waitBeforeVote() {
-	if j.delay != nil {
-		j.delay(PointVote)
+	if j.lateHook != nil {
+		j.lateHook(PointVote)
 	}
 	j.wait()
 }
@@ -84,13 +84,13 @@ type stallingStable struct {
 	stall *diskStall
 }
 
-// Set implements raft.StableStore.
+// Set implements raft.StableStore. It first calls waitBeforeVote.
 func (s stallingStable) Set(key, value []byte) error {
 	s.stall.waitBeforeVote()
 	return s.StableStore.Set(key, value)
 }
 
-// SetUint64 implements raft.StableStore.
+// SetUint64 implements raft.StableStore. It first calls waitBeforeVote.
 func (s stallingStable) SetUint64(key []byte, v uint64) error {
 	s.stall.waitBeforeVote()
 	return s.StableStore.SetUint64(key, v)

@@ -28,15 +28,17 @@ func (n *Node) storeUsage() (total int64) {
 // diskUsage returns the bytes that the stores and the log occupy.
 func (n *Node) diskUsage() int64 { return n.storeUsage() + n.AOF.Stats().Bytes }
 
-// chargedUsage returns the usage that counts against the bound. Log files that the last round could not truncate count only up to
-// their share of the bound: no key is evicted, and no write refused, for the rest.
+// chargedUsage returns the bytes that count against disk.bound. It is diskUsage, except that log files which makeRoom
+// could not truncate count only up to 1/maxLogDivisor of the bound: no key is evicted, and no write refused, for the
+// rest.
 func (n *Node) chargedUsage() int64 {
 	log := n.AOF.Stats().Bytes
 	excess := min(n.Disk.excessLog.Load(), max(log-n.Disk.bound.Load()/maxLogDivisor, 0))
 	return n.storeUsage() + log - excess
 }
 
-// watchDisk polls disk usage, more often the closer it is to the bound.
+// watchDisk calls checkDiskUsage until ctx ends, more often the closer usage is to the high watermark. Each poll also
+// updates the log's segment size and number of spare segments from the configuration.
 func (n *Node) watchDisk(ctx context.Context) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -59,8 +61,9 @@ func (n *Node) watchDisk(ctx context.Context) {
 	}
 }
 
-// checkDiskUsage compares disk usage with its bound, updates the flags in Node.Disk, and wakes evictForDisk if
-// necessary. It returns chargedUsage.
+// checkDiskUsage recomputes the disk bound and compares chargedUsage, which it returns, with it. It records in
+// Node.Disk whether usage is above the high watermark or the bound, whether writes are refused, and how much room is
+// left. Above the high watermark it wakes evictForDisk.
 func (n *Node) checkDiskUsage(v *config.Values) (used int64) {
 	d := &n.Disk
 	used = n.chargedUsage()

@@ -140,7 +140,8 @@ func (n *Node) openMember(ctx context.Context) error {
 	return m.start(known)
 }
 
-// bootstrapOrJoin makes a new node a cluster member: it either becomes the founder under cluster-expect, or joins.
+// bootstrapOrJoin makes a new node a cluster member. The node either becomes the founder under cluster-expect,
+// restoring a backup first if one is configured, or joins.
 func (m *Member) bootstrapOrJoin(ctx context.Context, v *config.Values) (err error) {
 	founds := m.ID.Restoring != ""
 	if v.Cluster.Expect > 0 && !founds {
@@ -285,7 +286,8 @@ func (m *Member) self() cluster.Node {
 	}
 }
 
-// join tries the addresses in cluster-join in turn until the cluster admits this node, refuses it, or ctx ends.
+// join tries the addresses in cluster-join in turn until the cluster admits this node, refuses it, or ctx ends. On
+// success it saves the cluster's ID, seed and addresses in node.json.
 func (m *Member) join(ctx context.Context, v *config.Values) error {
 	if m.Endpoint == nil {
 		return errors.New("a node without a cluster port cannot join a cluster")
@@ -541,8 +543,8 @@ func (m *Member) warnIfAlone() {
 	}
 }
 
-// openAdmin serves the admin API and the console. If the port is unavailable and was not configured explicitly, the
-// node runs without them.
+// openAdmin writes the admin token file, and serves the admin API and the console. If the port is unavailable and was
+// not configured explicitly, the node runs without them.
 func (m *Member) openAdmin() error {
 	v := m.node.config.Load()
 	if m.At.Admin == "" {
@@ -593,8 +595,9 @@ func isLoopback(host string) bool {
 }
 
 // announce updates this node's entry in the cluster metadata if its addresses, release or other attributes have
-// changed. It retries after a refusal, because the member that is listed with the same address may be about to announce
-// a new one, or to be removed.
+// changed, and returns when the entry is current or ctx ends. It retries after a refusal, because the member that is
+// listed with the same address may be about to announce a new one, or to be removed. It is fatal if this node has been
+// removed.
 func (m *Member) announce(ctx context.Context) {
 	meta := m.Meta.Load()
 	lastErr := ""

@@ -86,6 +86,7 @@ func queryAddresses(ctx context.Context, on peer.Network, node string, secure *t
 	return peer, admin, nil
 }
 
+// readLine returns the next line without its CRLF. It fails if the line exceeds r's buffer.
 func readLine(r *bufio.Reader) (string, error) {
 	line, err := r.ReadSlice('\n') // bounded by the buffer size
 	return strings.TrimSuffix(string(line), "\r\n"), err

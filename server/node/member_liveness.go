@@ -65,6 +65,7 @@ func (m *Member) watchLiveness(ctx context.Context) {
 	}
 }
 
+// refreshUnresponsive stores the result of queryUnresponsive for unresponsiveNodes.
 func (m *Member) refreshUnresponsive(ctx context.Context) {
 	list := m.queryUnresponsive(ctx)
 	m.lastUnresponsive.Store(&list)

@@ -165,8 +165,8 @@ func (m *Member) watchRouting(ctx context.Context) {
 	}
 }
 
-// reconcileReplicas opens and removes replicas to match the metadata, and reports newly bootstrapped shards, until ctx
-// ends.
+// reconcileReplicas opens and removes replicas to match the metadata, updates the routing and the replica flags, and
+// reports newly bootstrapped shards, until ctx ends.
 func (m *Member) reconcileReplicas(ctx context.Context) {
 	lastErr := ""
 	for v := range m.Meta.Load().Views(ctx, replicaPollInterval) {

@@ -45,8 +45,9 @@ func (m *Member) watchSettings() {
 	}
 }
 
-// set records a value that a client has set at the Unix time now, in milliseconds. An unchanged value also gets a new
-// timestamp, so that it overrides a different value still in transit from another node.
+// set records a value that a client has set at the Unix time now, in milliseconds, and triggers a ping that spreads it.
+// An unchanged value also gets a new timestamp, so that it overrides a different value still in transit from another
+// node.
 func (a *sharedSettings) set(name, value string, now int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -119,7 +120,8 @@ func (a *sharedSettings) storeNewer(s cluster.Setting) bool {
 	return true
 }
 
-// exchangeSettings pings the node at an address. Both nodes send each other the values that CONFIG SET has set.
+// exchangeSettings pings the node at an address with this node's shared settings, and adopts the newer ones in the
+// reply.
 func (m *Member) exchangeSettings(ctx context.Context, address string) (cluster.Pong, error) {
 	p, err := m.client.Greet(ctx, address, m.sharedSettings.list())
 	if err == nil {

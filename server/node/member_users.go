@@ -112,6 +112,7 @@ func (m *Member) ChangeUsers(ctx context.Context, change func(*cluster.Users) (*
 	}
 }
 
+// sameUsers reports whether a and b have the same version or are both nil.
 func sameUsers(a, b *cluster.Users) bool {
 	return a == b || a != nil && b != nil && a.Version == b.Version
 }

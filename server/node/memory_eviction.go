@@ -153,7 +153,8 @@ func (n *Node) resumeProposals() {
 	}
 }
 
-// evictForMemory starts eviction jobs for shards above their low watermark, until ctx ends.
+// evictForMemory starts eviction jobs for shards above their low watermark, until ctx ends. Each poll also updates
+// ExceededTime, and lets the event loops retry the batches that they hold, for whatever reason.
 func (n *Node) evictForMemory(ctx context.Context) {
 	for range Every(ctx, evictPollInterval, n.evictNow) {
 		p, beyond := n.policy.Load(), false

@@ -145,7 +145,7 @@ func Open(ctx context.Context, c *config.Config, log *slog.Logger, fatal func(er
 // OpenWith is Open with options.
 func OpenWith(ctx context.Context, c *config.Config, log *slog.Logger, fatal func(error), o Options) (_ *Node, err error) {
 	n := newNode(c, log, fatal)
-	n.options, n.DiskStall.delay = o, o.Late
+	n.options, n.DiskStall.lateHook = o, o.Late
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, n.Close(ctx, false))

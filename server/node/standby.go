@@ -88,7 +88,8 @@ func (s *standby) activeHold(now time.Duration) uint64 {
 	return s.mu.holds
 }
 
-// recordChecked records that a search for these shards has succeeded during a hold.
+// recordChecked records that a search for these shards has succeeded during the given hold, and forgets all other
+// shards.
 func (s *standby) recordChecked(shards map[uint32]backup.Position, hold uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

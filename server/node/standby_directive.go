@@ -21,7 +21,8 @@ import (
 // standby.
 const followFromFile = "follow-from"
 
-// guardFollowFrom checks follow-from now, and whenever it changes.
+// guardFollowFrom calls checkFollowFrom now, if the node has the metadata, and registers it to reject later changes of
+// follow-from.
 func (m *Member) guardFollowFrom() error {
 	m.node.config.OnChange(func(_, v *config.Values) error { return m.checkFollowFrom(v, m.View()) }, "follow-from")
 	if view := m.View(); view != nil {

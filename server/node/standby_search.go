@@ -95,8 +95,8 @@ func (n *Node) ledPositions() map[uint32]backup.Position {
 	return positions
 }
 
-// recordSearch stores the result of a search, and returns for how long restore points have existed without any being
-// reachable.
+// recordSearch stores the result of a search, and wakes coordinateStandby if a restore point is reachable. It returns
+// for how long restore points have existed without any being reachable.
 func (s *standby) recordSearch(search backup.Search, found backup.Found, now time.Duration) (stalledFor time.Duration) {
 	if found.Reachable != 0 {
 		defer notify(s.progress)

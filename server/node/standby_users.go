@@ -13,8 +13,8 @@ import (
 
 var errNoUsers = errors.New("the source has an earlier release, which does not store them: upgrade it")
 
-// usersOpForRestorePoint returns the operation that gives the standby the users of a restore point, or nil if it
-// already has them.
+// usersOpForRestorePoint is usersOp for the users that a restore point holds. It fails with errNoUsers if the source
+// did not store any.
 func (n *Node) usersOpForRestorePoint(follower *backup.Follower, mark *backup.Mark) (*cluster.FollowUsers, error) {
 	if !mark.HasUsers() {
 		return nil, errNoUsers
@@ -26,7 +26,8 @@ func (n *Node) usersOpForRestorePoint(follower *backup.Follower, mark *backup.Ma
 	return n.usersOp(lines)
 }
 
-// usersOp returns the operation that gives the standby these users of its source, or nil if it already has them.
+// usersOp returns the operation that gives the standby the source's users, in the form of cluster.Users.Lines, or nil
+// if it already has them. It tries the operation on the local metadata, and fails if it would be refused.
 func (n *Node) usersOp(lines [][]byte) (*cluster.FollowUsers, error) {
 	d, o := n.Member.View().Document, &cluster.FollowUsers{Users: lines}
 	next, err := o.Apply(*d)
@@ -36,8 +37,9 @@ func (n *Node) usersOp(lines [][]byte) (*cluster.FollowUsers, error) {
 	return o, nil
 }
 
-// applyUsers applies the results of usersOp or usersOpForRestorePoint: it records problem, and executes o unless it is
-// nil. It returns only errors that are worth a retry.
+// applyUsers takes both results of usersOp or usersOpForRestorePoint. It records problem for the status report (nil
+// clears it), and commits o to the cluster metadata unless o is nil. It returns only the error of that commit, never
+// problem.
 func (n *Node) applyUsers(ctx context.Context, o *cluster.FollowUsers, problem error) error {
 	n.standby.setUsersProblem(problem)
 	if o == nil {

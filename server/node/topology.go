@@ -119,6 +119,7 @@ func (m *ClusterMap) LeaderOf(s *ClusterShard) string {
 // Leads reports whether the node currently leads the shard, as far as is known.
 func (s *ClusterShard) Leads(node string) bool { return s.Led && s.Leader == node }
 
+// holds reports whether the node has a replica of the shard.
 func (s *ClusterShard) holds(node string) bool {
 	for _, id := range s.Replicas {
 		if id == node {

@@ -19,6 +19,7 @@ func Commit() (id string, changed bool) {
 	return commitOf(info)
 }
 
+// commitOf is Commit for the given build information.
 func commitOf(info *debug.BuildInfo) (id string, changed bool) {
 	if match := regexp.MustCompile(`[-.]\d{14}-([0-9a-f]{8})[0-9a-f]{4}$`).FindStringSubmatch(info.Main.Version); match != nil {
 		id = match[1]

@@ -97,14 +97,14 @@ func (n *Node) NoteHot() {
 	}
 }
 
-// saveOwnHotList saves a list of the hot keys in the shard's front, unless nothing has changed. It gives up if pace
+// saveOwnHotList saves a list of the hot keys in the shard's front, unless nothing has changed. It gives up if more
 // returns false.
-func (sh *Shard) saveOwnHotList(pace func() bool) {
+func (sh *Shard) saveOwnHotList(more func() bool) {
 	now := hotListVersion{true, sh.Engine.Keys().LastUse(), sh.Engine.AppliedIndex()}
 	if now == sh.warmup.lastSaved {
 		return
 	}
-	list := sh.Engine.Keys().HotKeys(hotShare, maxHotEntries/max(len(sh.Node.Local()), 1), pace)
+	list := sh.Engine.Keys().HotKeys(hotShare, maxHotEntries/max(len(sh.Node.Local()), 1), more)
 	if list == nil {
 		return
 	}

@@ -186,6 +186,7 @@ func (f *fsm) apply(l *raft.Log, number uint64) {
 	f.afterEntry()
 }
 
+// batchOf returns the batch of p, or nil if p is nil.
 func batchOf(p *Proposal) *engine.Batch {
 	if p == nil {
 		return nil

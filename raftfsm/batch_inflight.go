@@ -254,6 +254,7 @@ func (f *inFlight) waitEmpty(ctx context.Context) error {
 	return fmt.Errorf("%d batches and %d barriers or configuration changes in flight: %w", len(f.mu.byNumber), f.mu.barriers, context.Cause(ctx))
 }
 
+// len returns the number of registered proposals, including expired ones that Raft may still hold.
 func (f *inFlight) len() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -45,8 +45,9 @@ func (g *Group) ProposeJudged(p *Proposal, judge func(term uint64)) {
 	g.propose(p, f)
 }
 
-// propose registers, seals and queues a batch, or arranges for it to fail. The caller holds proposeMu, so that batches
-// reach Raft in the order in which they enter the filter.
+// propose registers, seals and queues a batch whose footprint is f, and adds f to the keyFilter. If the batch is too
+// large, this replica does not lead or the registry rejects the batch, it arranges for Done to get the error instead.
+// The caller holds proposeMu, so that batches reach Raft in the order in which they enter the filter.
 func (g *Group) propose(p *Proposal, f engine.Footprint) {
 	now, since := g.clock.read(g.opts.Engine.Clock())
 	number, err := uint64(0), ErrNotLeader

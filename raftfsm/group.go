@@ -141,12 +141,13 @@ func (g *Group) WaitReady(ctx context.Context) error {
 // Close stops the group. It rejects new proposals and waits for Raft to resolve those in flight; a leader without a
 // quorum fails them when its lease expires. It then stops Raft and the transport, fails the remaining proposals with
 // ErrIndeterminate, and waits for all goroutines. It takes no checkpoint. If ctx ends while proposals are in flight,
-// Close still shuts down, and returns an error.
+// Close still shuts down, and returns an error. Further calls return the result of the first.
 func (g *Group) Close(ctx context.Context) error {
 	g.closeOnce.Do(func() { g.closeErr = g.close(ctx) })
 	return g.closeErr
 }
 
+// close implements Close, and runs only once.
 func (g *Group) close(ctx context.Context) error {
 	close(g.closing)
 	g.cancel()

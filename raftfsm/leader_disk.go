@@ -37,6 +37,7 @@ type pendingWrites struct {
 	earliest atomic.Int64
 }
 
+// begin registers a write with the given start time.
 func (u *pendingWrites) begin(at time.Duration) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -44,6 +45,7 @@ func (u *pendingWrites) begin(at time.Duration) {
 	u.updateEarliestLocked()
 }
 
+// end unregisters the write that begin registered with the same time.
 func (u *pendingWrites) end(at time.Duration) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -83,6 +85,7 @@ func (d *diskMonitor) isStalled() bool {
 	return d.log.isStalled(d) || d.stable.isStalled(d)
 }
 
+// isStalled reports whether the oldest write in progress has exceeded the timeout of d.
 func (u *pendingWrites) isStalled(d *diskMonitor) bool {
 	at, ok := u.oldest()
 	return ok && d.now()-at > d.timeout

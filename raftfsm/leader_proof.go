@@ -218,6 +218,7 @@ func (p *confirmer) takeWaitersLocked(match func(waiter) bool) (taken []waiter) 
 	return taken
 }
 
+// completeWaiters calls each waiter's done function with err.
 func completeWaiters(waiters []waiter, err error) {
 	for _, w := range waiters {
 		w.done(err)

@@ -116,6 +116,7 @@ func resolveAddress(resolve func(raft.ServerID) raft.ServerAddress, id raft.Serv
 	return PlaceAddress(configured, id)
 }
 
+// addressOf is resolveAddress with the Network's resolver.
 func (n *Network) addressOf(id raft.ServerID, configured raft.ServerAddress) raft.ServerAddress {
 	return resolveAddress(n.resolve, id, configured)
 }

@@ -57,7 +57,6 @@ type sentry struct {
 	goroutines sync.WaitGroup
 }
 
-
 var (
 	errStale     = errors.New("the message is from another term")
 	errSuspect   = errors.New("the replica may have lost entries and cannot start an election")
@@ -310,10 +309,12 @@ func (s *sentry) TimeoutNow(id raft.ServerID, to raft.ServerAddress, q *raft.Tim
 // termPrefix distinguishes an encoded term from a real address in RPCHeader.Addr.
 var termPrefix = []byte{0, 't'}
 
+// encodeTerm returns termPrefix followed by term as a big-endian 64-bit integer.
 func encodeTerm(term uint64) []byte {
 	return binary.BigEndian.AppendUint64(bytes.Clone(termPrefix), term)
 }
 
+// decodeTerm is the inverse of encodeTerm. It returns false if b is not an encoded term.
 func decodeTerm(b []byte) (uint64, bool) {
 	b, ok := bytes.CutPrefix(b, termPrefix)
 	if !ok || len(b) != 8 {

@@ -41,6 +41,7 @@ func (o *offer) write(w io.Writer) error {
 	return err
 }
 
+// readOffer reads an offer. It fails if the offer has an unknown version.
 func readOffer(r io.Reader) (o offer, err error) {
 	var b [offerSize]byte
 	if _, err := io.ReadFull(r, b[:]); err != nil {
@@ -74,6 +75,7 @@ type offerReply struct {
 
 func failedReply(err error) offerReply { return offerReply{kind: replyFailed, reason: err.Error()} }
 
+// write sends the reply, with its reason truncated to maxReasonBytes.
 func (v *offerReply) write(w io.Writer) error {
 	reason := v.reason[:min(len(v.reason), maxReasonBytes)]
 	b := []byte{v.kind}

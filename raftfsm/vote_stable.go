@@ -122,6 +122,7 @@ func (s *groupStable) GetUint64(key []byte) (uint64, error) {
 	return v, nil
 }
 
+// readVote returns the stored vote, or errNotFound if there is none.
 func (s *groupStable) readVote() (term uint64, candidate []byte, err error) {
 	b, err := s.read(keyVote)
 	if err != nil {

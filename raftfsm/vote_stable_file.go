@@ -72,6 +72,8 @@ func createStableFile(path string) error {
 	return errors.Join(dir.Sync(), dir.Close())
 }
 
+// openBolt opens or creates a bbolt file, waiting up to fileLockTimeout for its lock. If bbolt panics on the file, the
+// error wraps ErrStable.
 func openBolt(path string) (bolt *raftboltdb.BoltStore, err error) {
 	err = catchCorruption(func() (err error) {
 		bolt, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: &bbolt.Options{Timeout: fileLockTimeout}})

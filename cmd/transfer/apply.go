@@ -303,7 +303,8 @@ func (s *chunk) describeCommand(i int) string {
 	return fmt.Sprintf("%.100q", args[:min(len(args), 3)])
 }
 
-// execChunk sends a chunk as one transaction that also stores next under key, and returns the reply to EXEC.
+// execChunk sends a chunk as one transaction that also stores next under key, and returns the reply to EXEC. It records
+// the transaction's commands in h.sent.
 func (h *worker) execChunk(c *conn, s *chunk, key []byte, next *Stage) (r reply, err error) {
 	for _, call := range s.calls {
 		if !h.databases[call.db] {

@@ -69,8 +69,9 @@ func (f *follower) storeClaim(to *Target, next *Stage) error {
 	return to.storeSlotStages(func(uint16) string { return next.String() })
 }
 
-// renewClaim verifies that this run still owns the import before it changes any key. If the target holds nothing but
-// the partial copy of an earlier run, renewClaim also deletes that copy.
+// renewClaim verifies that this run still owns the import before it changes any key, and returns errImportLost if it
+// does not. If the target holds nothing but the partial copy of an earlier run, renewClaim also deletes that copy with
+// FLUSHALL.
 func (f *follower) renewClaim(to *Target) error {
 	next := f.stage
 	next.Offset++

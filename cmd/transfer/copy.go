@@ -91,7 +91,8 @@ func (f *follower) linkError() error {
 	return nil
 }
 
-// checkSnapshots reads and validates the snapshot of every master, and returns an importer for each.
+// checkSnapshots reads and validates the snapshot of every master, and returns an importer for each. A function library
+// that several snapshots contain is assigned only to the first importer.
 func (f *follower) checkSnapshots(ctx context.Context) (parts []*importer, err error) {
 	var libraries []string
 	for i, m := range f.masters {

@@ -47,6 +47,7 @@ const (
 	spreadCommands = 128 * maxChunkCommands
 )
 
+// add appends a command for database db, which ends at s.commandOffset in the stream.
 func (s *chunk) add(db int, args [][]byte) {
 	s.bytes = appendCommand(s.bytes, args...)
 	s.calls = append(s.calls, chunkCommand{db: db, end: len(s.bytes), endOffset: s.commandOffset})
@@ -136,6 +137,7 @@ func (t *countingReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
+// newFeed returns a feed for the stream of link, which starts with database db selected.
 func newFeed(link *psync.Link, db int, skipUnsupported bool) *feed {
 	return newFeedFromReader(link.Stream(), link.Start(), link.Arrived, db, skipUnsupported)
 }
@@ -183,7 +185,8 @@ func (f *feed) full(s *chunk) bool {
 	return len(s.bytes) >= f.maxBytes || len(s.calls) >= f.maxCommands
 }
 
-// put appends one command or one whole transaction to the pending chunk. It blocks while that chunk is full.
+// put appends one command or one whole transaction to the pending chunk. It blocks while that chunk is full, and
+// returns errStopped after stop. The caller must reset next before reusing it.
 func (f *feed) put(next *chunk) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -261,7 +264,8 @@ func (f *feed) parseCommand(next *chunk) error {
 }
 
 // addDataCommand rewrites a command into a form that Larder accepts and adds it to next. It drops commands that write
-// nothing, and makes relative TTLs absolute, based on the time at which the command arrived.
+// nothing, and makes relative TTLs absolute, based on the time at which the command arrived. It passes unsupported
+// commands to skipUnknown, and fails for a script or a key of another master.
 func (f *feed) addDataCommand(next *chunk, args [][]byte) error {
 	next.commandOffset = f.offset()
 	if args = withoutStorageHints(args); args == nil {

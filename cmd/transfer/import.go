@@ -236,7 +236,8 @@ func (m *importer) recordExisting(key []byte) {
 	}
 }
 
-// loadLibraries loads the function libraries on every master, since each has its own copy.
+// loadLibraries loads the function libraries on every master, since each has its own copy. With the Keep policy, an
+// existing library is counted and left unchanged.
 func (m *importer) loadLibraries() error {
 	for _, l := range m.survey.libraries {
 		args := [][]byte{[]byte("FUNCTION"), []byte("LOAD"), l.source}
@@ -258,6 +259,7 @@ func (m *importer) loadLibraries() error {
 	return nil
 }
 
+// hasLibrary reports whether a node has the named function library. It returns false if the query fails.
 func (m *importer) hasLibrary(n *node, name string) bool {
 	r, err := m.target.callNode(n, 0, []byte("FUNCTION"), []byte("LIST"), []byte("LIBRARYNAME"), []byte(name))
 	return err == nil && len(r.list) > 0

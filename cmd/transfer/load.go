@@ -13,7 +13,7 @@ import (
 // commandSink runs commands. It is implemented by Target, which documents the methods, and by replay.
 type commandSink interface {
 	Send(db int, args ...[]byte) error
-	Ask(db int, twice bool, args ...[]byte) (r reply, was bool, err error)
+	Ask(db int, idempotent bool, args ...[]byte) (r reply, repeated bool, err error)
 	AskAll(db int, key []byte, calls [][][]byte, done func(ServerError) bool) error
 }
 
@@ -21,9 +21,9 @@ type commandSink interface {
 type loader struct {
 	sink      commandSink
 	existing  Existing
-	now       func() int64         // Unix time in milliseconds; keys that have expired by then are skipped
-	onExists  func(sendKey []byte) // called when a multi-part key is skipped because it exists
-	onWritten func()               // called when all parts of a multi-part key have been sent
+	now       func() int64     // Unix time in milliseconds; keys that have expired by then are skipped
+	onExists  func(key []byte) // called when a multi-part key is skipped because it exists
+	onWritten func()           // called when all parts of a multi-part key have been sent
 
 	// numbers of skipped keys
 	expired, empty int
@@ -42,8 +42,8 @@ func (l *loader) sendItem(it *rdb.Item) error {
 	return l.sendKey(it)
 }
 
-// sendKey sends a key with its value, or with the first part of a large value. It skips expired keys and empty
-// collections.
+// sendKey sends a key with its value, or with the first part of a large value. It counts and skips expired keys and
+// empty collections. With the Replace policy, it deletes a large expired key from the target.
 func (l *loader) sendKey(it *rdb.Item) error {
 	l.skipParts = true
 	if it.Expire != 0 && it.Expire <= l.now() {
@@ -152,7 +152,8 @@ func (l *loader) sendNextPart(it *rdb.Item) error {
 	return partialKeyError(it, err)
 }
 
-// finishKey sets the eviction protection and the TTL of a key whose value is complete.
+// finishKey sets the eviction protection and the TTL of a key whose value is complete. It calls l.onWritten even if
+// that fails.
 func (l *loader) finishKey(it *rdb.Item) (err error) {
 	if it.Protected {
 		bless := [][]byte{[]byte("BLESS"), []byte("SET"), it.Key, []byte("NO-EVICT")}

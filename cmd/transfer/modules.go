@@ -143,7 +143,7 @@ type insertOptions struct {
 }
 
 // parseInsertOptions parses the options of BF.INSERT (if bloom is set) or CF.INSERT by their first letters, as Redis
-// does.
+// does. ok is false if an option is unknown or there are no items.
 func parseInsertOptions(args [][]byte, bloom bool) (o insertOptions, ok bool) {
 	for ; len(args) > 1; args = args[1:] {
 		operand := &o.expansion

@@ -142,7 +142,8 @@ func (p *pipeline) read() {
 	}
 }
 
-// readSelectReply reads the reply to the SELECT that precedes a batch.
+// readSelectReply reads the reply to the SELECT that precedes a batch. It returns an error reply as an error, which
+// breaks the pipeline.
 func (p *pipeline) readSelectReply() error {
 	err := p.conn.SetReadDeadline(time.Now().Add(replyTimeout))
 	if err == nil {

@@ -374,7 +374,8 @@ func (r *replay) AskAll(db int, _ []byte, calls [][][]byte, _ func(ServerError) 
 	return nil
 }
 
-// apply applies the pending batch to the engine, and takes a checkpoint if one is due.
+// apply applies the pending batch to the engine, and takes a checkpoint if one is due. It also returns the error that
+// End has recorded for a failed command.
 func (r *replay) apply() error {
 	if len(r.batch.Calls()) == 0 {
 		return r.err

@@ -48,7 +48,8 @@ func newChanges() *changes {
 	return c
 }
 
-// add queues a key unless it is already queued.
+// add queues a key unless it is already queued. If the queue would exceed maxChangesBytes, add discards it and sets the
+// incomplete flag.
 func (c *changes) add(name keyName) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -108,6 +109,7 @@ func (c *changes) drop(db int, keys [][]byte) {
 	}
 }
 
+// waiting returns the number of queued keys.
 func (c *changes) waiting() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -121,6 +123,7 @@ func (c *changes) beginPass() {
 	c.mu.incomplete = false
 }
 
+// isIncomplete reports whether a change may have been missed since the last pass began.
 func (c *changes) isIncomplete() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -224,7 +227,8 @@ func (c *changes) addMessage(channel, message []byte) {
 }
 
 // passDelay returns how long to wait after a pass of the given duration, for a source that is not known to report all
-// changes.
+// changes. The delay is passDelayFactor times that duration, and at least a second, or at least minNotifiedPassDelay
+// once the source has reported a write.
 func (c *changes) passDelay(took time.Duration) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -291,8 +295,10 @@ func withAllEvents(flags string) string {
 	return flags
 }
 
-// enableNotifications tries to enable keyspace notifications on the source and subscribes to them. It returns once the
-// subscription is confirmed or permanently rejected; a rejection is not an error. s.restoreSource undoes both steps.
+// enableNotifications tries to enable keyspace notifications on the source and subscribes to them. It sets
+// s.notifiesAll if both steps succeed, and otherwise advises the user; a rejection is not an error. It fails if ctx is
+// cancelled, or if the subscription is neither confirmed nor rejected within outageTimeout. s.restoreSource undoes both
+// steps.
 func (s *scanner) enableNotifications(ctx context.Context) error {
 	flags, had, why := "", "", error(nil)
 	r, err := s.from.call(0, "CONFIG", "GET", eventFlags)

@@ -16,9 +16,9 @@ import (
 // maxReadBytes is the approximate size of a batch of small keys that are read together.
 const maxReadBytes = 4 << 20
 
-// syncKeys copies the current values of keys from the source to the target. If compare is set, it writes only the keys
-// that differ. Each batch and each large key is retried separately, so a lost connection repeats little work. ctx is
-// checked between them.
+// syncKeys copies the current values of keys from the source to the target, and deletes those that the source no longer
+// has. If compare is set, it writes only the keys that differ. Each batch and each large key is retried separately, so
+// a lost connection repeats little work. ctx is checked between them.
 func (s *scanner) syncKeys(ctx context.Context, db int, keys [][]byte, compare bool) error {
 	s.changes.drop(db, keys) // the read below covers all changes reported so far
 	if len(keys) == 0 {
@@ -159,8 +159,8 @@ type keyDigest struct {
 	expire      int64
 }
 
-// sendDifferences compares keys between source and target, and copies those that differ. It returns the keys that must
-// be synced in parts instead.
+// sendDifferences compares keys between source and target, and copies those that differ. It ignores a key that only one
+// side has if the key is about to expire. It returns the keys that must be synced in parts instead.
 func (s *scanner) sendDifferences(db int, keys [][]byte) (inParts [][]byte, err error) {
 	there := make(map[string]keyDigest, len(keys))
 	if err := s.requestTargetDigests(db, keys, there); err != nil { // the replies arrive while the source is read

@@ -11,8 +11,8 @@ import (
 	// use at most its share of the source's time.
 )
 
-// origin is a source that is asked as its clients do: over one connection, some things at a time. After each answer it is left alone, so that
-// the rest of its time is for others.
+// origin is a connection to one source master, which is read with ordinary client commands. It pauses after each batch
+// of commands, so that the import uses only its share of the source's time.
 type origin struct {
 	dialer      *Dialer
 	address     string
@@ -90,7 +90,7 @@ func (o *origin) callBatch(db int, q *commandBatch, each replyHandler) error {
 // errSlotsMoved ends an import from a cluster whose slots have moved to other nodes.
 var errSlotsMoved = errors.New("slots of the source have moved to another node")
 
-// call sends a single command and returns its reply.
+// call sends a single command and returns its reply. An error reply is returned as a ServerError.
 func (o *origin) call(db int, words ...string) (reply, error) {
 	var q commandBatch
 	args := make([][]byte, len(words))
@@ -131,6 +131,7 @@ func (o *origin) connect() (err error) {
 	return nil
 }
 
+// disconnect closes the connection and cancels the pause before the next request.
 func (o *origin) disconnect() {
 	if o.conn != nil {
 		_ = o.conn.Close()

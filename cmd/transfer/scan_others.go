@@ -113,7 +113,8 @@ func (o *origin) missingKeys(db int, keys [][]byte) (gone [][]byte, err error) {
 }
 
 // syncLibraries copies the source's function libraries to all masters of the target, and deletes previously copied
-// libraries that the source no longer has.
+// libraries that the source no longer has. It is not an error if the source rejects FUNCTION LIST; a missing permission
+// is recorded in s.result.Secret.
 func (s *scanner) syncLibraries() error {
 	all, err := s.from.call(0, "FUNCTION", "LIST", "WITHCODE")
 	var refused ServerError

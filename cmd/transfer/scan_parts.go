@@ -57,53 +57,57 @@ func (p *partSize) adjust(list [][]byte) {
 	*p = max(1, min(*p*4, partSize(int(*p)*partBytes/size), maxPartElements))
 }
 
+// text returns p in decimal, as a command argument.
 func (p partSize) text() []byte { return strconv.AppendInt(nil, int64(p), 10) }
 
-// syncKeyInParts is syncKeys for a single key that is read with type-specific commands.
+// syncKeyInParts copies one key, which it reads with type-specific commands. It deletes the key from the target if the
+// source does not have it. If compare is set, it leaves a matching key alone. A key of an unsupported type fails with
+// errUnsupported or, with SkipUnsupported, is treated as missing.
 func (s *scanner) syncKeyInParts(db int, key []byte, compare bool) error {
 	from := valueReader{func(q *commandBatch, each replyHandler) error { return s.from.callBatch(db, q, each) }, &s.from.missingTTLs}
 	kind, err := from.call([]byte("TYPE"), key)
 	if err != nil {
 		return err
 	}
-	name := string(kind.text)
-	if name != "none" && readers[name] == nil {
-		s.unsupported.recordUnsupported(&rdb.Item{Key: key, Foreign: fmt.Sprintf("%.50q", name)})
+	typeName := string(kind.text)
+	if typeName != "none" && readers[typeName] == nil {
+		s.unsupported.recordUnsupported(&rdb.Item{Key: key, Foreign: fmt.Sprintf("%.50q", typeName)})
 		if !s.SkipUnsupported {
-			return fmt.Errorf("%w: key %.100q has type %.50q; use --skip-unsupported to skip it", errUnsupported, key, name)
+			return fmt.Errorf("%w: key %.100q has type %.50q; use --skip-unsupported to skip it", errUnsupported, key, typeName)
 		}
-		name = "none"
+		typeName = "none"
 	}
 	it := &rdb.Item{DB: db, Key: key}
-	if name != "none" {
+	if typeName != "none" {
 		if it.Expire, err = s.from.expireTime(db, key); err != nil {
 			return err
 		}
 	}
 	if compare {
-		if same, err := s.matchesTarget(from, it, name); err != nil || same {
+		if same, err := s.matchesTarget(from, it, typeName); err != nil || same {
 			return err
 		}
 		s.result.Mended++
 	}
 	s.copied++
-	if name != "string" { // SET overwrites a string, so it needs no DEL
-		if _, _, err := s.target.Ask(db, true, []byte("DEL"), key); err != nil || name == "none" {
+	if typeName != "string" { // SET overwrites a string, so it needs no DEL
+		if _, _, err := s.target.Ask(db, true, []byte("DEL"), key); err != nil || typeName == "none" {
 			return err
 		}
 	}
 	some := false
-	err = from.readValue(key, name, func(o rdb.Object) error {
+	err = from.readValue(key, typeName, func(o rdb.Object) error {
 		some = true
 		return s.loader.sendPart(it, o)
 	})
-	if err == nil && some && name != "string" && name != "stream" { // strings and streams already have their TTL
+	if err == nil && some && typeName != "string" && typeName != "stream" { // strings and streams already have their TTL
 		err = s.loader.finishKey(it)
 	}
 	return err
 }
 
-// expireTime returns the expiry time of a key in Unix milliseconds, or 0 if it has no TTL.
+// expireTime returns the expiry time of a key in Unix milliseconds, or 0 if the key has no TTL or does not exist. If
+// the source rejects PEXPIRETIME, it uses TIME and PTTL from then on.
 func (o *origin) expireTime(db int, key []byte) (at int64, err error) {
 	if o.noExpireTime {
 		r, err := o.call(db, "TIME")
@@ -125,17 +129,19 @@ func (o *origin) expireTime(db int, key []byte) (at int64, err error) {
 	return max(r.n, 0), err
 }
 
-// matchesTarget reports whether a source key of the given type has the same type, expiry time and value on the target.
-func (s *scanner) matchesTarget(from valueReader, it *rdb.Item, name string) (bool, error) {
+// matchesTarget reports whether the key it.Key has the same type, expiry time and value on the source and the target.
+// typeName and it.Expire are the source's type and expiry time, and from reads its value. A key that is missing on both
+// sides matches.
+func (s *scanner) matchesTarget(from valueReader, it *rdb.Item, typeName string) (bool, error) {
 	var ours, has fingerprint
 	to := valueReader{func(q *commandBatch, each replyHandler) error {
 		return s.target.withControlConn(s.target.nodeOf(it.Key), it.DB, func(c *conn) error { return c.callBatch(q, each) })
 	}, &missingTTLSupport{}}
 	kind, err := to.call([]byte("TYPE"), it.Key)
-	if err != nil || string(kind.text) != name {
+	if err != nil || string(kind.text) != typeName {
 		return false, err
 	}
-	if name == "none" {
+	if typeName == "none" {
 		return true, nil
 	}
 	end, err := to.call([]byte("PEXPIRETIME"), it.Key)
@@ -148,15 +154,15 @@ func (s *scanner) matchesTarget(from valueReader, it *rdb.Item, name string) (bo
 			return nil
 		}
 	}
-	if err := from.readValue(it.Key, name, sum(&ours)); err != nil {
+	if err := from.readValue(it.Key, typeName, sum(&ours)); err != nil {
 		return false, err
 	}
-	err = to.readValue(it.Key, name, sum(&has))
+	err = to.readValue(it.Key, typeName, sum(&has))
 	return ours == has, err
 }
 
 // sendPart writes the next part of a value to the target. Only lists, sets, hashes and sorted sets have more than one
-// part.
+// part, and the caller sets their TTL afterwards. Other types get their TTL here.
 func (l *loader) sendPart(it *rdb.Item, o rdb.Object) error {
 	switch {
 	case o.Kind == value.String:
@@ -192,10 +198,10 @@ var readers = map[string]func(a valueReader, key []byte, each func(o rdb.Object)
 	"ReJSON-RL": valueReader.readJSON, "MBbloom--": valueReader.readBloomFilter,
 }
 
-// readValue reads a value of the named type, and calls each for every part. A concurrent deletion or change of type is
-// not an error, because the key is then copied again.
-func (a valueReader) readValue(key []byte, name string, each func(o rdb.Object) error) error {
-	err := readers[name](a, key, each)
+// readValue reads a value of the named type, which must be in readers, and calls each for every part. A concurrent
+// deletion or change of type is not an error, because the key is then copied again.
+func (a valueReader) readValue(key []byte, typeName string, each func(o rdb.Object) error) error {
+	err := readers[typeName](a, key, each)
 	var refused ServerError
 	if errors.As(err, &refused) && (refused.code() == "WRONGTYPE" || refused.code() == "NOGROUP" || refused == noSuchKey) {
 		return nil
@@ -203,6 +209,7 @@ func (a valueReader) readValue(key []byte, name string, each func(o rdb.Object) 
 	return err
 }
 
+// readString reads a whole string with GET, and calls each once unless the key is missing.
 func (a valueReader) readString(key []byte, each func(o rdb.Object) error) error {
 	r, err := a.call([]byte("GET"), key)
 	if err != nil || r.null {
@@ -211,6 +218,7 @@ func (a valueReader) readString(key []byte, each func(o rdb.Object) error) error
 	return each(rdb.Object{Kind: value.String, String: r.text})
 }
 
+// readJSON reads a whole document with JSON.GET, and calls each once unless the key is missing.
 func (a valueReader) readJSON(key []byte, each func(o rdb.Object) error) error {
 	r, err := a.call([]byte("JSON.GET"), key)
 	if err != nil || r.null {
@@ -223,6 +231,7 @@ func (a valueReader) readJSON(key []byte, each func(o rdb.Object) error) error {
 	return each(o)
 }
 
+// readList reads a list with LRANGE, and calls each for every part, from head to tail.
 func (a valueReader) readList(key []byte, each func(o rdb.Object) error) error {
 	for from, n := 0, partSize(16); ; {
 		r, err := a.call([]byte("LRANGE"), key, strconv.AppendInt(nil, int64(from), 10), strconv.AppendInt(nil, int64(from+int(n)-1), 10))
@@ -238,6 +247,7 @@ func (a valueReader) readList(key []byte, each func(o rdb.Object) error) error {
 	}
 }
 
+// texts returns the text of each reply.
 func texts(list []reply) [][]byte {
 	all := make([][]byte, len(list))
 	for i, r := range list {
@@ -266,6 +276,7 @@ func (a valueReader) scan(command string, key []byte, each func(part [][]byte) e
 	}
 }
 
+// readSet reads a set with SSCAN, and calls each for every part. The parts include the members' deadlines.
 func (a valueReader) readSet(key []byte, each func(o rdb.Object) error) error {
 	return a.scan("SSCAN", key, func(part [][]byte) error {
 		members := make([]value.Field, len(part))
@@ -284,6 +295,7 @@ func (a valueReader) readSet(key []byte, each func(o rdb.Object) error) error {
 	})
 }
 
+// readSortedSet reads a sorted set with ZSCAN, and calls each for every part.
 func (a valueReader) readSortedSet(key []byte, each func(o rdb.Object) error) error {
 	return a.scan("ZSCAN", key, func(part [][]byte) error {
 		o, err := zsetOf(part)
@@ -294,6 +306,7 @@ func (a valueReader) readSortedSet(key []byte, each func(o rdb.Object) error) er
 	})
 }
 
+// readHash reads a hash with HSCAN, and calls each for every part. The parts include the fields' deadlines.
 func (a valueReader) readHash(key []byte, each func(o rdb.Object) error) error {
 	return a.scan("HSCAN", key, func(part [][]byte) error {
 		fields := fieldsOf(part)
@@ -305,10 +318,11 @@ func (a valueReader) readHash(key []byte, each func(o rdb.Object) error) error {
 	})
 }
 
-// readDeadlines sets the Deadline of hash fields or set members from the reply to command, and reports whether any of
-// them has one. If the server rejects the command, it sets *unknown and does not send it again.
-func (a valueReader) readDeadlines(command, keyword string, key []byte, fields []value.Field, unknown *bool) (some bool, err error) {
-	if *unknown {
+// readDeadlines sends "command key keyword count name...", such as HPEXPIRETIME with FIELDS, and sets the Deadline of
+// the hash fields or set members from the reply. It reports whether any of them has one. If the server rejects the
+// command permanently, it sets *unsupported and returns no error. It does nothing if *unsupported is set.
+func (a valueReader) readDeadlines(command, keyword string, key []byte, fields []value.Field, unsupported *bool) (some bool, err error) {
+	if *unsupported {
 		return false, nil
 	}
 	words := [][]byte{[]byte(command), key, []byte(keyword), strconv.AppendInt(nil, int64(len(fields)), 10)}
@@ -318,7 +332,7 @@ func (a valueReader) readDeadlines(command, keyword string, key []byte, fields [
 	r, err := a.call(words...)
 	var refused ServerError
 	if errors.As(err, &refused) && !isRetryable(refused) {
-		*unknown = true
+		*unsupported = true
 		return false, nil
 	}
 	for i := range r.list {

@@ -101,7 +101,7 @@ func (s *scanner) finish(ctx context.Context) error {
 	return catchUp()
 }
 
-// copyChanged copies one batch of changed keys and returns their number.
+// copyChanged copies one batch of changed keys and returns their number. After an error it queues the keys again.
 func (s *scanner) copyChanged(ctx context.Context) (n int, err error) {
 	s.reportProgress(nil)
 	db, keys := s.changes.take(batchKeys)
@@ -118,8 +118,9 @@ func (s *scanner) copyChanged(ctx context.Context) (n int, err error) {
 	return len(keys), nil
 }
 
-// runPass iterates over all keys of the source. In the step "copying" it copies them all; in the step "comparing" it
-// copies those that differ and removes extra keys. It starts over if the source was restarted.
+// runPass syncs the function libraries and iterates over all keys of the source. In the step "copying" it copies them
+// all; in the step "comparing" it copies those that differ and removes extra keys. It resets the per-pass counts in
+// s.result, and starts over if the source was restarted.
 func (s *scanner) runPass(ctx context.Context, step string) error {
 	for {
 		s.changes.beginPass()
@@ -157,7 +158,8 @@ func (s *scanner) runPass(ctx context.Context, step string) error {
 // errReplaced means that the source is now a different process, for which earlier SCAN cursors are invalid.
 var errReplaced = errors.New("the source has been restarted or replaced")
 
-// syncDatabase calls syncKeys for all keys of one database.
+// syncDatabase calls syncKeys for all keys of one database. It also copies changed keys while more than
+// maxChangesInPass are queued. It returns errReplaced if the source was restarted.
 func (s *scanner) syncDatabase(ctx context.Context, db int, compare bool) error {
 	for cursor := []byte("0"); ; {
 		next, keys := cursor, [][]byte(nil)

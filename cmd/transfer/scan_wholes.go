@@ -45,6 +45,7 @@ func (w wholeReader) toDump(r reply, expire int64) dumpedKey {
 	return dumpedKey{payload, expire, err != nil}
 }
 
+// documentOf parses JSON text into a document.
 func documentOf(text []byte) (rdb.Object, error) {
 	tree, err := document.Parse(nil, text)
 	return rdb.Object{Kind: value.JSON, String: tree}, err

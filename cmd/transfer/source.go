@@ -19,6 +19,7 @@ type source struct {
 	match   []byte                // if not nil, forEachItem visits only the keys that match this glob pattern
 }
 
+// openSource returns a source for the regular file at path. The file is opened for each read.
 func openSource(path string) (*source, error) {
 	info, err := os.Stat(path)
 	if err != nil {

@@ -38,6 +38,8 @@ type slotChunk struct {
 // spreadWorkers is the number of concurrent transactions, which is divided among the source's masters.
 const spreadWorkers = 48
 
+// newSpreader returns a spreader for the stream of master m, with the given number of workers. offsets holds the offset
+// in each slot's stage, and is updated in place.
 func newSpreader(to *Target, d *Dialer, offsets []uint64, m *master, workers int, refreshSem chan struct{}) *spreader {
 	x := &spreader{master: m, offsets: offsets, bySlot: make([]*slotChunk, keyspace.SlotCount)}
 	for range workers {

@@ -15,6 +15,7 @@ type Stage = psync.Stage
 // errBadStage means that the stored stage was not written by this release.
 var errBadStage = psync.ErrStage
 
+// parseStage decodes a stored stage. It returns errBadStage if the stage's database is out of range.
 func parseStage(text string) (*Stage, error) {
 	s, err := psync.ParseStage(text)
 	if err == nil && s.DB >= keyspace.Databases {

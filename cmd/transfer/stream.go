@@ -48,6 +48,7 @@ func alreadyApplied(refused ServerError) bool {
 	return refused.code() == "BUSYGROUP" || strings.Contains(string(refused), "equal or smaller than the target stream top item")
 }
 
+// flush sends the queued commands as one transaction, and records a failure in c.err. After an error it discards them.
 func (c *keyWriter) flush() {
 	if c.err == nil && len(c.list) > 0 {
 		c.err = c.sink.AskAll(c.item.DB, c.item.Key, c.list, alreadyApplied)

@@ -210,7 +210,8 @@ func (t *Target) Send(db int, args ...[]byte) error {
 	return t.waitForRoom()
 }
 
-// sendBatch passes a node's open batch to one of its pipelines.
+// sendBatch passes a node's open batch, if any, to one of its pipelines, which it reconnects if necessary. If the node
+// is unreachable, it schedules the commands for a retry.
 func (t *Target) sendBatch(n *node) {
 	b := n.open
 	if b == nil {
@@ -241,7 +242,7 @@ func (t *Target) sendBatch(n *node) {
 }
 
 // waitForRoom blocks while more than maxInFlightBytes are in flight, and calls Settle if too many commands wait for a
-// retry.
+// retry. It returns the Target's fatal error, if any.
 func (t *Target) waitForRoom() error {
 	t.mu.Lock()
 	for t.mu.inFlightBytes > maxInFlightBytes && t.mu.err == nil {
@@ -350,6 +351,7 @@ const (
 	classIndeterminate                   // the command may have been applied
 )
 
+// classifyError returns the class of an error reply. Unknown error codes are permanent.
 func classifyError(refused ServerError) errorClass {
 	switch refused.code() {
 	case "MOVED":

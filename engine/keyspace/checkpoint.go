@@ -39,7 +39,7 @@ var ErrCheckpointing = errors.New("a checkpoint is in progress")
 var ErrInterrupted = errors.New("the checkpoint was interrupted")
 
 // BeginCheckpoint starts a new dirty epoch and returns a checkpoint of all changes made so far. It must be called
-// between log entries, and takes microseconds.
+// between log entries, and takes microseconds. It returns ErrCheckpointing if another checkpoint is in progress.
 func (ks *Keyspace) BeginCheckpoint() (*Checkpoint, error) {
 	if !ks.checkpointing.CompareAndSwap(false, true) {
 		return nil, ErrCheckpointing
@@ -128,6 +128,7 @@ func (c *Checkpoint) write(m store.Meta) (err error) {
 	return out.Commit(m)
 }
 
+// pause calls c.Pace, if it is set.
 func (c *Checkpoint) pause() {
 	if c.Pace != nil {
 		c.Pace()
@@ -200,6 +201,7 @@ func (r *recordBatch) add(x front.Record) {
 	})
 }
 
+// write passes the batch's records and deletions to a store checkpoint.
 func (r *recordBatch) write(out *store.Checkpoint) error {
 	for _, x := range r.list {
 		key, record := r.buf[x.keyStart:x.keyStart+x.keyLen], r.buf[x.keyStart+x.keyLen:x.end]

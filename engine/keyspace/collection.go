@@ -80,6 +80,8 @@ func (tx *Tx) Lengthen(db int, key []byte) *collection.String {
 // protection at every feature level.
 func (tx *Tx) LengthenNew(db int, key []byte) *collection.String { return tx.lengthen(db, key, true) }
 
+// lengthen implements Lengthen. If keepsProtection is false, converting an existing string removes its eviction
+// protection.
 func (tx *Tx) lengthen(db int, key []byte, keepsProtection bool) *collection.String {
 	tx.beforeWrite()
 	l, it, live := tx.find(db, key)
@@ -153,6 +155,7 @@ func (o *collectionPools) reset() {
 // maxPooledCollections is the number of handles of each kind that are kept for reuse. SORT may open millions.
 const maxPooledCollections = 64
 
+// reset makes all handles available for reuse, and releases those beyond maxPooledCollections.
 func (p *collectionPool[T]) reset() {
 	p.used = 0
 	if len(p.all) > maxPooledCollections {
@@ -606,7 +609,7 @@ func (h *collectionHome) Hash(member []byte) uint64 { return h.tx.ks.hashMember(
 func (ks *Keyspace) hashMember(member []byte) uint64 { return xxh3.HashSeed(member, ks.mu.seed) >> 2 }
 
 // Copy copies the value at from to the key to, replacing any existing value. expire is the copy's expiry time in Unix
-// milliseconds, or 0 for none. The source must exist and differ from the destination.
+// milliseconds, or 0 for none. The source must exist and differ from the destination, which is deleted first.
 func (tx *Tx) Copy(fromDB int, from []byte, toDB int, to []byte, expire int64) {
 	tx.Delete(toDB, to)
 	e, ok := tx.Get(fromDB, from)
@@ -629,8 +632,8 @@ func (tx *Tx) Copy(fromDB int, from []byte, toDB int, to []byte, expire int64) {
 	}
 }
 
-// Move renames a key, keeping its TTL and replacing any value at the destination. If possible, the nodes of a large
-// collection stay where they are (placement.go).
+// Move renames a key, keeping its TTL and replacing any value at the destination. It does nothing if the key does not
+// exist. If possible, the nodes of a large collection stay where they are (placement.go).
 func (tx *Tx) Move(fromDB int, from []byte, toDB int, to []byte) {
 	tx.beforeWrite()
 	l, it, live := tx.find(fromDB, from)

@@ -23,6 +23,8 @@ func (ks *Keyspace) DetachPast(keys []Key, all bool, db int, now int64, seed uin
 	return err
 }
 
+// detach implements Detach and, if ignoreExpired is set, DetachPast. It copies small values in advance, and otherwise
+// reads from a view.
 func (ks *Keyspace) detach(keys []Key, all bool, db int, now int64, seed uint64, ignoreExpired bool, run func(tx *Tx)) (due bool, err error) {
 	tx := &Tx{}
 	tx.Begin(ks, Detached, db, now, seed)
@@ -322,6 +324,7 @@ func (v *nodeView) readStored(slot uint16, hash uint64, key []byte) ([]byte, err
 	return it.Value, nil
 }
 
+// close ends the walk and releases the store snapshot, unless they belong to another view.
 func (v *nodeView) close() error {
 	if v.shared {
 		return nil

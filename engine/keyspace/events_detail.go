@@ -48,6 +48,8 @@ func (tx *Tx) recordExpiredField(db int, key, field []byte) {
 	t.expiredFields = append(t.expiredFields, bytes.Clone(field))
 }
 
+// flushExpiredFields passes the buffered expired fields to the SubkeyListeners, and empties the buffer. It does not
+// emit the ExpiredFields event itself.
 func (tx *Tx) flushExpiredFields(db int, key []byte) {
 	tx.notifySubkeys(db, key, ExpiredFields, tx.notify.expiredFields)
 	tx.notify.expiredFields = nil

@@ -378,6 +378,7 @@ func (v *Victims) chooseFromColdRun(keys []Key, want int64, limit int) (_ []Key,
 	return keys, want, nil
 }
 
+// advanceDB is advanceDBLocked under the shared lock.
 func (v *Victims) advanceDB() int {
 	v.ks.mu.RLock()
 	defer v.ks.mu.RUnlock()

@@ -230,7 +230,7 @@ type storedRecord struct {
 }
 
 // readStoredKeys reads up to maxKeys keys of a namespace, starting at from. The only values that it reads are the roots
-// of large collections.
+// of large collections. While the store is being replaced, it returns no keys and no error.
 func (ks *Keyspace) readStoredKeys(from store.Position, maxKeys int) (list []storedRecord, err error) {
 	view, err := ks.store.View()
 	if errors.Is(err, store.ErrReplacing) {

@@ -235,6 +235,7 @@ type packer struct {
 	parts [][]byte
 }
 
+// add appends a record to the last part, or starts a new part if the record does not fit.
 func (p *packer) add(s *slotRecord) {
 	n := len(p.parts)
 	if n == 0 || len(p.parts[n-1])+len(s.key)+len(s.item.Value) > p.size {

@@ -40,7 +40,7 @@ func (tx *Tx) setFieldClock(now int64) {
 }
 
 // checkFieldExpired reports whether a field with this deadline has expired. If it has, but not yet by the log's clock,
-// the transaction becomes Due.
+// the transaction becomes Due. Inside Apply, an expired field starts the fieldExpiryLag for reads.
 func (tx *Tx) checkFieldExpired(deadline int64) bool {
 	if deadline == 0 || tx.fieldsNow <= deadline {
 		return false
@@ -146,6 +146,7 @@ type expiringCollection interface {
 	FirstDeadline() int64
 }
 
+// openExpiring opens the set at key if kind is value.Set, and otherwise the hash.
 func (tx *Tx) openExpiring(db int, key []byte, kind value.Kind) expiringCollection {
 	if kind == value.Set {
 		return tx.Set(db, key)

@@ -86,7 +86,8 @@ func (ks *Keyspace) Fetch(keys []Key) error {
 	return nil
 }
 
-// fetchChunk loads the cold keys among keys, and retries as long as each attempt halves their number.
+// fetchChunk loads the cold keys among keys, and retries as long as each attempt halves their number. It is not an
+// error if some keys stay cold.
 func (ks *Keyspace) fetchChunk(keys []Key) error {
 	var set ColdSet
 	for try, previous := 0, 0; try < maxFillAttempts; try++ {
@@ -221,6 +222,7 @@ func (x *loadedSlot) release() {
 }
 
 // fetchSlot fills all keys of a slot. If the slot is too large or has a corrupt record, it fills only the given key.
+// The slot stays cold if its epoch changes during every attempt.
 func (ks *Keyspace) fetchSlot(sp *front.Space, slot uint16, key []byte) error {
 	x := loadedPool.Get().(*loadedSlot)
 	defer x.release()
@@ -288,6 +290,7 @@ func (ks *Keyspace) insertLoadedLocked(sp *front.Space, slot uint16, x *loadedSl
 //	value   the remaining bytes
 const expireFlag = store.LongHead
 
+// appendRecord appends the store record of an item to b; see expireFlag for the layout.
 func appendRecord(b []byte, it front.Item) []byte {
 	head := byte(it.Kind) | byte(it.Enc)<<4
 	if it.Expire != 0 {

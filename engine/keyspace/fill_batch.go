@@ -25,6 +25,7 @@ type coldEntry struct {
 	headOnly  bool // a stub is sufficient
 }
 
+// fillKey returns the key under which concurrent requests for this fill are merged.
 func (e *coldEntry) fillKey() fillKey {
 	if e.wholeSlot {
 		return fillKey{space: e.space, slot: e.slot, wholeSlot: true}
@@ -106,7 +107,8 @@ const maxBatchBytes = 256 << 10
 
 var errBatchFull = errors.New("the batch's buffer is full")
 
-// fillBatch fills the entries of a batch. After an error, some of them may still be cold.
+// fillBatch fills the entries of a batch, in up to maxFillAttempts rounds without progress. Some of them may still be
+// cold afterwards, even without an error.
 func (ks *Keyspace) fillBatch(entries []coldEntry, b *fillBuffers) (err error) {
 	if first := &entries[0]; first.wholeSlot && ks.HasRoom() {
 		return ks.fetchSlot(first.space, first.slot, first.key)

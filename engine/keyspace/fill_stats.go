@@ -15,6 +15,7 @@ type ColdReadStats struct {
 	histogram [4 * 26]int64
 }
 
+// record counts the fills of one batch, each with the given latency.
 func (s *ColdReadStats) record(entries []coldEntry, latency time.Duration) {
 	for i := range entries {
 		if !entries[i].space.OfNodes() {

@@ -85,6 +85,7 @@ func (tx *Tx) LiftFollowed() {
 	tx.removeFollowed()
 }
 
+// removeFollowed removes the position note, if there is one. It does not change the result of Following.
 func (tx *Tx) removeFollowed() {
 	l := tx.keyLoc([]byte(followName))
 	if at, _, exists := tx.findNote(progressDB, &l); exists {

@@ -40,6 +40,7 @@ func (ks *Keyspace) DetachWhole(db int, now int64, seed uint64, stop func() erro
 	return tx.err
 }
 
+// newFullView returns a snapshot of all databases, which the caller must close. See fullView for reportsDue.
 func (ks *Keyspace) newFullView(reportsDue bool) (*fullView, error) {
 	ks.mu.Lock()
 	defer ks.mu.Unlock()
@@ -61,6 +62,7 @@ func (ks *Keyspace) newFullView(reportsDue bool) (*fullView, error) {
 	return w, nil
 }
 
+// close ends the walk and releases the store snapshot.
 func (w *fullView) close() error {
 	w.ks.mu.Lock()
 	w.walk.End()
@@ -71,7 +73,8 @@ func (w *fullView) close() error {
 // maxRetainedCopies is the number of key copies that are kept between commands. A script may access any number of keys.
 const maxRetainedCopies = 2 * maxLinearCopies
 
-// copyKey appends a copy of a key to tx.copies and returns it. The copy is valid for the current command.
+// copyKey appends a copy of a key to tx.copies and returns it. The copy is valid for the current command. An expired
+// key is copied as absent, and makes tx Due if w.reportsDue is set.
 func (w *fullView) copyKey(tx *Tx, db int, key []byte) (*keyCopy, error) {
 	e, err := w.readEntry(db, key)
 	if err != nil {

@@ -94,6 +94,7 @@ func (ks *Keyspace) Listen(classes Class, l Listener) (stop func()) {
 	return ks.hub.subscribe(&subscriber{listener: l, classes: classes})
 }
 
+// subscribe adds a subscriber, and returns the function that removes it.
 func (h *hub) subscribe(m *subscriber) (leave func()) {
 	h.updateSubscribers(func(members []*subscriber) []*subscriber { return append(members, m) })
 	return func() {
@@ -118,6 +119,7 @@ func (h *hub) updateSubscribers(edit func(members []*subscriber) []*subscriber) 
 	}
 }
 
+// newSubscriberSet groups subscribers by their kind. It returns nil if there are none.
 func newSubscriberSet(members []*subscriber) *subscriberSet {
 	if len(members) == 0 {
 		return nil
@@ -250,6 +252,7 @@ func (tx *Tx) TellChange(key []byte, e Event) {
 	}
 }
 
+// emitChange implements TellChange.
 func (tx *Tx) emitChange(key []byte, e Event) {
 	c := tx.notify.lastChange
 	tx.notify.lastChange = keyUnchanged

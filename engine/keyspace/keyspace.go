@@ -424,6 +424,7 @@ type checkpointState struct {
 	maxKind       value.Kind
 }
 
+// captureStateLocked returns the parts of the current state that a checkpoint stores as metadata.
 func (ks *Keyspace) captureStateLocked() checkpointState {
 	t := checkpointState{seed: ks.mu.seed, clock: ks.clock.Load(), nextSpace: ks.mu.nextSpace, dbs: ks.mu.dbs, lastCollection: ks.mu.lastCollection}
 	t.slots, t.migrations, t.lastForgotten = ks.Slots(), cloneMigrations(ks.mu.migrations), ks.mu.lastForgotten
@@ -528,6 +529,7 @@ type stateReader struct {
 	ok bool
 }
 
+// uvarint decodes the next integer. If that is malformed, it clears r.ok and returns 0.
 func (r *stateReader) uvarint() uint64 {
 	v, n := binary.Uvarint(r.b)
 	if n <= 0 {

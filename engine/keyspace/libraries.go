@@ -51,6 +51,7 @@ const (
 	functionBytes = 64
 )
 
+// size returns the bytes that the library counts toward MostLibraries.
 func (l *Library) size() int {
 	n := libraryBytes + len(l.Name) + len(l.Source)
 	for i := range l.Functions {
@@ -126,7 +127,8 @@ type FunctionExistsError struct{ Name string }
 
 func (e *FunctionExistsError) Error() string { return "Function " + e.Name + " already exists" }
 
-// With returns a new set that includes l in place of any library of the same name. It sorts l.Functions.
+// With returns a new set that includes l in place of any library of the same name. It sorts l.Functions. It fails with
+// ErrLibrariesFull or a FunctionExistsError.
 func (x *Libraries) With(l *Library) (*Libraries, error) {
 	x = x.Without(l.Name)
 	slices.SortStableFunc(l.Functions, func(a, b Function) int { return compareFold(a.Name, b.Name) })
@@ -209,6 +211,7 @@ func (x *Libraries) append(b []byte) []byte {
 	return b
 }
 
+// append encodes one library; see Libraries.append.
 func (l *Library) append(b []byte) []byte {
 	b = appendBytes(appendText(b, l.Name), l.Source)
 	b = appendNumbers(b, uint64(len(l.Functions)))
@@ -228,6 +231,7 @@ func appendText(b []byte, s string) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
 }
 
+// text decodes a length-prefixed string. If that is truncated, it clears r.ok and returns "".
 func (r *stateReader) text() string {
 	n := r.uvarint()
 	if n > uint64(len(r.b)) {
@@ -256,6 +260,7 @@ func (r *stateReader) libraries() (x *Libraries, err error) {
 	return x, nil
 }
 
+// library decodes the output of Library.append. The result is valid only if r.ok is still set.
 func (r *stateReader) library() *Library {
 	l := &Library{Name: r.text(), Source: []byte(r.text())}
 	for n := r.uvarint(); n > 0 && r.ok; n-- {

@@ -97,6 +97,7 @@ func (ks *Keyspace) Weigh(keys []Key) int64 { return ks.weigh(keys, coldWeight) 
 // InMemory is like Weigh, but cold keys count as zero.
 func (ks *Keyspace) InMemory(keys []Key) int64 { return ks.weigh(keys, 0) }
 
+// weigh implements Weigh. Each cold key counts as cold bytes.
 func (ks *Keyspace) weigh(keys []Key, cold int64) (total int64) {
 	ks.mu.RWMutex.RLock()
 	defer ks.mu.RUnlock()
@@ -148,7 +149,8 @@ func (ks *Keyspace) LoadEvery(db, from, step int, pace func()) (next int, ok boo
 	return from + step, true, ks.loadSlot(spaces[from/front.Slots], uint16(from%front.Slots), pace)
 }
 
-// loadSlot fills all keys of a slot, however many there are, in bounded steps.
+// loadSlot fills all keys of a slot, however many there are, in bounded steps. It stops early, without an error, if the
+// slot's epoch changes or its namespace is dropped.
 func (ks *Keyspace) loadSlot(sp *front.Space, slot uint16, pace func()) (err error) {
 	ks.mu.RLock()
 	epoch := sp.Epoch(slot)

@@ -349,6 +349,7 @@ func (tx *Tx) CachedInPieces(db int, key []byte) (c Cached, ok bool) {
 	return tx.cached(db, key, false)
 }
 
+// cached implements Cached and, if join is false, CachedInPieces.
 func (tx *Tx) cached(db int, key []byte, join bool) (c Cached, ok bool) {
 	if tx.mode == Detached {
 		e, found := tx.detachedEntry(db, key)

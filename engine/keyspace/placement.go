@@ -115,7 +115,8 @@ func (tx *Tx) canKeepNodes(l *front.Loc, root []byte, toDB int, to []byte) bool 
 		(displaced || len(ks.mu.placements) < maxDisplaced) && ks.Slots() == nil && len(ks.mu.migrations) == 0
 }
 
-// findDisplaced loads the root of a displaced collection, even if its TTL has expired.
+// findDisplaced loads the root of a displaced collection, even if its TTL has expired. If ok is false, the transaction
+// has failed.
 func (tx *Tx) findDisplaced(k displacedKey) (l front.Loc, ok bool) {
 	ks, key := tx.ks, []byte(k.key)
 	l = ks.front.Find(ks.spaceLocked(k.space), Slot(key), ks.hash(key), key)

@@ -52,7 +52,8 @@ func (tx *Tx) recordMiss(sp *front.Space, key []byte) {
 func (tx *Tx) mayWait() bool { return tx.mode != Reading && tx.mode != Trying }
 
 // WarmFor fetches the cold keys and nodes that the command handler run needs before its first write. stamp is the
-// timestamp of the command's log entry.
+// timestamp of the command's log entry. It calls run up to maxFillAttempts times. It is not an error if data is still
+// cold after that; a failed read of the store is.
 func (ks *Keyspace) WarmFor(db int, stamp int64, run func(tx *Tx)) error {
 	var tx Tx
 	defer func() { ks.fieldsToWarm -= tx.fieldsRemoved }()
@@ -70,7 +71,8 @@ func (ks *Keyspace) WarmFor(db int, stamp int64, run func(tx *Tx)) error {
 	return nil // fetched nodes keep being evicted; Apply loads them synchronously
 }
 
-// runTrial runs a command under the shared lock, up to its first write.
+// runTrial resets tx and runs a command under the shared lock, up to its first write or a limit. It leaves the misses
+// in tx.trialMisses. It returns the transaction's error only if the command ran to its end.
 func (ks *Keyspace) runTrial(tx *Tx, db int, stamp int64, run func(tx *Tx)) error {
 	ks.mu.RWMutex.RLock()
 	defer ks.mu.RUnlock()
@@ -122,6 +124,7 @@ func (ks *Keyspace) Bytes(keys []Key) (n int) {
 // HasColdNodes is AnyCold for a caller that holds the shared lock.
 func (ks *Keyspace) HasColdNodes(keys []Key) bool { return ks.anyLargeLocked(keys, true) }
 
+// anyLarge is anyLargeLocked under the shared lock.
 func (ks *Keyspace) anyLarge(keys []Key, onlyCold bool) bool {
 	ks.mu.RWMutex.RLock()
 	defer ks.mu.RUnlock()

@@ -17,6 +17,7 @@ const (
 	scanStep       = 512
 )
 
+// cursorOf encodes a position as a cursor. It returns 0, the end of the scan, for a slot beyond the last one.
 func cursorOf(slot uint16, hash uint64) uint64 {
 	if slot >= front.Slots {
 		return 0
@@ -183,6 +184,7 @@ func (tx *Tx) readRange(space func() *front.Space, slot uint16, hash uint64, fro
 	return mergeStore(v, list, from, to, mergeLimit, values)
 }
 
+// scannedOf returns a copy of a front entry, with its value if values is set.
 func scannedOf(r front.Record, values bool) scannedEntry {
 	s := scannedEntry{
 		position: store.Position{Namespace: r.Space, Slot: r.Slot, Hash: r.Hash},
@@ -310,6 +312,7 @@ func (m *merger) copyStored(values bool) (s scannedEntry, err error) {
 	return s, nil
 }
 
+// compareKeys orders two keys by position, and then by name.
 func compareKeys(p store.Position, key []byte, q store.Position, other []byte) int {
 	if c := p.Compare(q); c != 0 {
 		return c
@@ -503,7 +506,8 @@ const (
 	randomWindow   = 64  // in a larger slot, pick among this many keys after a random position
 )
 
-// RandomKey returns a random key of db. In very large slots the distribution is only roughly uniform.
+// RandomKey returns a random unexpired key of db. In very large slots the distribution is only roughly uniform. ok is
+// false if db is empty, if maxRandomTries attempts find only expired keys, or if the transaction fails or becomes Cold.
 func (tx *Tx) RandomKey(db int) (key []byte, ok bool) {
 	for range maxRandomTries {
 		slot, at, count := tx.randomSlotIndex(db)

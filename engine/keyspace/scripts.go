@@ -45,6 +45,7 @@ func (tx *Tx) KeptScript(hash []byte) *KeptScript {
 	return s
 }
 
+// useScript marks a script as the most recently used one.
 func (ks *Keyspace) useScript(s *KeptScript) {
 	ks.mu.scriptUses++
 	s.lastUse = ks.mu.scriptUses

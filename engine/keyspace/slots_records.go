@@ -62,6 +62,7 @@ type slotRecord struct {
 	library *Library
 }
 
+// append appends the encoded record to b.
 func (s *slotRecord) append(b []byte) []byte {
 	b = append(b, s.kind, byte(s.db))
 	switch s.kind {
@@ -136,6 +137,7 @@ func (r *recordReader) bytes() []byte {
 	return b
 }
 
+// slot decodes a slot number, and clears r.ok if it is out of range.
 func (r *recordReader) slot() uint16 {
 	n := r.number()
 	if n >= front.Slots {

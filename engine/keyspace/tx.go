@@ -340,7 +340,8 @@ func entryOf(it front.Item) Entry {
 	return Entry{Kind: it.Kind, Enc: it.Enc, Value: it.Value, Expire: it.Expire}
 }
 
-// Get looks up key in database db, and counts as an access of the key.
+// Get looks up key in database db, and reports whether it exists and has not expired. It counts as an access of the
+// key. A cold or expired key is handled according to the transaction's Mode.
 func (tx *Tx) Get(db int, key []byte) (Entry, bool) {
 	e, ok := tx.get(db, key)
 	tx.effort += len(e.Value)
@@ -357,6 +358,7 @@ func (tx *Tx) GetPart(db int, key []byte) (Entry, bool) {
 	return e, ok
 }
 
+// get is Get without charging effort.
 func (tx *Tx) get(db int, key []byte) (Entry, bool) {
 	if tx.mode == Detached {
 		return tx.detachedEntry(db, key)

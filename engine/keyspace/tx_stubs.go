@@ -2,7 +2,9 @@ package keyspace
 
 import "github.com/larder-db/larder/engine/front"
 
-// stubOf returns the stub of a cold key. If ok is false, the caller looks the key up as usual.
+// stubOf returns the location and stub of a cold key. If there is no stub yet and the transaction may block, it reads
+// the record's head from the store. ok is false if the key is resident or absent, or if its value must be loaded; the
+// caller then looks the key up as usual.
 func (tx *Tx) stubOf(db int, key []byte) (l front.Loc, s stub, ok bool) {
 	ks := tx.ks
 	sp := ks.mu.dbs[db]
@@ -35,6 +37,7 @@ func (tx *Tx) usesStubs() bool {
 	return tx.mode != Detached && !tx.ks.front.AllComplete() && tx.ks.store.HasValueFiles()
 }
 
+// expired reports whether the key of s has expired for this transaction.
 func (tx *Tx) expired(s *stub) bool { return s.expire != 0 && tx.expiryClock > s.expire }
 
 // skipValue is called before a key is replaced or deleted. If the key has a stub, it inserts a placeholder with an
@@ -50,14 +53,17 @@ func (tx *Tx) skipValue(db int, key []byte) {
 	}
 }
 
+// insertPlaceholder fills the cold key at l with the stub's type and TTL, and an empty value; see skipValue.
 func (tx *Tx) insertPlaceholder(l *front.Loc, s *stub) {
 	if err := tx.ks.front.Fill(l, s.item(), tx.ks.filledUse(l)); err != nil {
 		tx.fail(err)
 	}
 }
 
-// peekStub looks up a key by its stub, and returns its metadata and the size of its value. If done is false, the caller
-// looks the key up as usual.
+// peekStub looks up a key by its stub, and returns its metadata and the size of its value. live reports that the key
+// has not expired. If done is false, the caller looks the key up as usual. Like Peek, it counts the hit or miss, and an
+// expired key makes a Reading transaction Due. A Writing transaction leaves an expired key to the usual lookup, which
+// deletes it.
 func (tx *Tx) peekStub(db int, key []byte) (e Entry, size int, live, done bool) {
 	if !tx.usesStubs() {
 		return e, 0, false, false
@@ -116,7 +122,7 @@ func (tx *Tx) GetSize(db int, key []byte) (e Entry, size int, live bool) {
 }
 
 // skipExpiredValue is skipValue for a key that is removed only if it has expired. It returns true if the key has a stub
-// and has not expired; in that case it has also removed an expired note.
+// and has not expired. In that case it has also removed the key's note (notes.go) if the note has expired.
 func (tx *Tx) skipExpiredValue(db int, key []byte) (stays bool) {
 	if tx.mode != Writing || !tx.usesStubs() {
 		return false

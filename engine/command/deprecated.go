@@ -1,0 +1,11 @@
+package command
+
+import "strconv"
+
+// FieldDeadline returns a command that sets a hash field's expiry time, in Unix milliseconds. The command has no effect on a
+// Redis without field TTLs.
+//
+// Deprecated: Run the script [TimeField] with EVAL.
+func FieldDeadline(key, field []byte, at int64) [][]byte {
+	return [][]byte{[]byte("EVAL"), []byte(TimeField), []byte("1"), key, field, strconv.AppendInt(nil, at, 10)}
+}

@@ -1,0 +1,17 @@
+package certs
+
+import (
+	"crypto/tls"
+
+	"github.com/larder-db/larder/server/config"
+)
+
+// ForPeers returns the TLS configuration for connections between nodes, or nil without tls-cluster.
+//
+// Deprecated: Use [Settings.Peers], which picks up renewed certificates.
+func ForPeers(v *config.Values) (*tls.Config, error) {
+	if !v.Cluster.TLS {
+		return nil, nil
+	}
+	return forPeers(v.TLS)
+}

@@ -31,7 +31,7 @@ type layer struct {
 // layers encodes the import rules of docs/architecture.md. The first entry that matches a package applies. No other layer
 // may import integration, benchmarks or cmd. Every package may import lock and internal/textfile.
 var layers = []layer{
-	{dir: "cmd", imports: []string{"server", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine", "psync", "client"}, within: true},
+	{dir: "cmd", imports: []string{"server", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine", "psync", "client", "internal/diagnostics"}, within: true},
 	{dir: "server/commands", imports: []string{"server/acl", "server/session", "server/pubsub", "server/node", "server/waiting", "server/hotkeys", "server/config", "server/resp", "server/servertest", "cluster", "raftfsm", "engine", "psync"}},
 	{dir: "server/console", imports: []string{"server/acl", "server/session", "server/node", "server/waiting", "server/transport", "cluster", "engine/command"}},
 	{dir: "server/audit"},
@@ -49,7 +49,7 @@ var layers = []layer{
 	{dir: "server/transport", imports: []string{"server/resp", "server/internal/spool"}},
 	{dir: "server/resp", imports: []string{"server/escapes", "server/internal/spool", "engine/reply"}},
 	{dir: "server/escapes"},
-	{dir: "server", imports: []string{"backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}, within: true},
+	{dir: "server", imports: []string{"backup", "cluster", "raftfsm", "snapshot", "aof", "engine", "internal/diagnostics"}, within: true},
 	{dir: "backup", imports: []string{"cluster", "snapshot", "engine"}, within: true},
 	{dir: "cluster", imports: []string{"raftfsm", "snapshot", "aof", "engine"}, within: true},
 	{dir: "raftfsm", imports: []string{"snapshot", "aof", "engine"}, within: true},

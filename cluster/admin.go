@@ -25,6 +25,8 @@ type AdminOptions struct {
 	Standby  Standby                 // may be nil
 	Access
 	Release string
+	// Debug, if set, serves the paths under /debug/. They require the same permissions as changes.
+	Debug http.Handler
 }
 
 const (
@@ -80,6 +82,9 @@ func Admin(o AdminOptions) (http.Handler, error) {
 	a.registerMarks()
 	a.registerBackups()
 	a.registerStandby()
+	if o.Debug != nil {
+		mux.Handle(debugPrefix, o.Debug)
+	}
 	return a.guard(mux), nil
 }
 

@@ -55,7 +55,7 @@ func (a *Access) guard(next http.Handler) http.Handler {
 
 // authorize returns nil if the request is allowed, and otherwise the refusal.
 func (a *Access) authorize(r *http.Request) *Refusal {
-	changes := r.Method != http.MethodGet && r.Method != http.MethodHead || exposesAllData(r.URL.Path)
+	changes := r.Method != http.MethodGet && r.Method != http.MethodHead || exposesAllData(r.URL.Path) || strings.HasPrefix(r.URL.Path, debugPrefix)
 	if a.Users != nil {
 		if known, refusal := a.Users(r, changes); known || refusal != nil {
 			return refusal

@@ -21,6 +21,7 @@
 //	processors.go        how many processors the process uses
 //	health.go            the metrics port
 //	audit.go             the audit log
+//	diagnostics.go       profiles, INFO and the configuration on the admin port
 //	console.go           the console's ways to the server
 package server
 
@@ -75,6 +76,7 @@ type Server struct {
 
 	fileLimit atomic.Int64 // files that the process may have open
 
+	serving  atomic.Bool // the event loops are running, so INFO can be computed
 	stopping sync.Once
 	stopped  chan struct{} // closed when the server is asked to end
 	stop     chan stopRequest
@@ -131,6 +133,7 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 		return nil, err
 	}
 	options := node.Options{Network: peers(o.Network), Files: o.Files, Restore: recovery.Together, Late: o.Late, OneOfMany: o.OneOfMany, SmallFiles: o.SmallFiles}
+	options.Debug = srv.debugHandler()
 	if err := recovery.First(ctx, c, options, log); err != nil {
 		return nil, err
 	}
@@ -168,6 +171,7 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 		defer cancel()
 		return nil, errors.Join(err, srv.close(closing, false))
 	}
+	srv.serving.Store(true)
 	srv.openConsole(v)
 	background, stop := context.WithCancel(context.Background())
 	srv.end = stop
@@ -394,6 +398,7 @@ func (srv *Server) Wait() error {
 func (srv *Server) close(ctx context.Context, save bool) error {
 	var err error
 	srv.host.Node.Pause.End()
+	srv.serving.Store(false)
 	srv.closeConsole()
 	if srv.metrics != nil {
 		_ = srv.metrics.Close() // it only ends connections

@@ -569,6 +569,7 @@ func (m *Member) openAdmin() error {
 	handler, err := cluster.Admin(cluster.AdminOptions{
 		Source: m.backupSource(), Drives: m.migrationStatus, OneShard: !m.node.Clustered, Marks: restorePointService{m}, Backups: backupService{m}, Standby: standbyService{m.node}, Release: Version,
 		Access: cluster.Access{Token: v.Cluster.AdminToken, File: m.tokenFile, Users: m.node.authorizeUser, Default: m.node.authorizeDefault},
+		Debug:  m.node.options.Debug,
 	})
 	if err != nil {
 		return errors.Join(err, on.Close())

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"log/slog"
+	"net/http"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -31,6 +32,8 @@ type Options struct {
 	OneOfMany bool
 	// SmallFiles makes the stores use value files of a few KiB, for nearly all values. It is for simulations.
 	SmallFiles bool
+	// Debug, if set, serves the admin API's paths under /debug/.
+	Debug http.Handler
 }
 
 // applySmallFiles applies Options.SmallFiles to the options of a store.

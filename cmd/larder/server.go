@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/larder-db/larder/cmd/transfer"
 	"github.com/larder-db/larder/server"
 	"github.com/larder-db/larder/server/config"
 )
@@ -134,8 +135,8 @@ func serve(c *config.Config, log *slog.Logger, pid pidFile, m manager, l *launch
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	next := &successor{config: c, log: log}
-	srv, err := server.StartWith(ctx, c, log, server.Options{Successor: next.attach, SpareProcessors: os.Getenv("GOMAXPROCS") == ""})
+	next := transfer.NewSuccessor(c, log)
+	srv, err := server.StartWith(ctx, c, log, server.Options{Successor: next.Attach, SpareProcessors: os.Getenv("GOMAXPROCS") == ""})
 	if err != nil {
 		log.Error("the server cannot start", "error", err)
 		return err
@@ -148,7 +149,7 @@ func serve(c *config.Config, log *slog.Logger, pid pidFile, m manager, l *launch
 	for _, a := range srv.Addrs() {
 		log.Info("Ready to accept connections", "network", a.Network(), "addr", a.String())
 	}
-	attending.Go(next.run)
+	attending.Go(next.Run)
 	ready <- serverState{progressing: srv.Moves, stopping: srv.Stopping()}
 	if err := l.detach(); err != nil {
 		log.Warn("cannot detach from the terminal", "error", err)

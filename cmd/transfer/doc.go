@@ -15,6 +15,7 @@
 //
 //	follow.go     copies a source, then applies its replication stream
 //	masters.go    does so for all masters of a Redis Cluster
+//	replicaof.go  runs such an import inside the target, for REPLICAOF
 //	claim.go      keeps a second importer out
 //	copy.go       loads the masters' snapshots
 //	together.go   applies the masters' streams concurrently

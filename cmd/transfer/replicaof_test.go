@@ -1,4 +1,4 @@
-package main
+package transfer
 
 import (
 	"errors"
@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/larder-db/larder/cmd/transfer"
 	"github.com/larder-db/larder/psync"
 	"github.com/larder-db/larder/server/config"
 )
@@ -39,19 +38,19 @@ func (l *unreachableLeader) Dial() (net.Conn, error) {
 
 func (l *unreachableLeader) Stopping() <-chan struct{} { return nil }
 
-func newUnreachableLeader(t *testing.T) (*unreachableLeader, *successor) {
+func newUnreachableLeader(t *testing.T) (*unreachableLeader, *Successor) {
 	t.Helper()
 	c, _, err := config.Load(config.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	stage := psync.Stage{Source: "redis://127.0.0.1:1" + transfer.WithinMark}
+	stage := psync.Stage{Source: "redis://127.0.0.1:1" + WithinMark}
 	leader := &unreachableLeader{progress: stage.String()}
-	return leader, &successor{srv: leader, config: c, log: slog.New(slog.DiscardHandler)}
+	return leader, &Successor{srv: leader, config: c, log: slog.New(slog.DiscardHandler)}
 }
 
 // resumes reports whether a look starts a job.
-func resumes(leader *unreachableLeader, s *successor) bool {
+func resumes(leader *unreachableLeader, s *Successor) bool {
 	before := leader.dials.Load()
 	s.reconcile()
 	s.jobs.Wait()

@@ -1,4 +1,4 @@
-package main
+package transfer
 
 import (
 	"context"
@@ -12,7 +12,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/larder-db/larder/cmd/transfer"
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/psync"
 	"github.com/larder-db/larder/server"
@@ -20,9 +19,21 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// successor implements REPLICAOF: the leader runs the same import that larder import runs from outside. The source and
+// Successor implements REPLICAOF: the leader runs the same import that larder import runs from outside. The source and
 // the progress are stored in the log, so the import resumes after a leader change or a restart.
-type successor struct {
+//
+// Package server does not depend on this package, so a program that embeds a server enables REPLICAOF like this:
+//
+//	successor := transfer.NewSuccessor(c, log)
+//	srv, err := server.StartWith(ctx, c, log, server.Options{Successor: successor.Attach})
+//	if err != nil {
+//		return err
+//	}
+//	var wg sync.WaitGroup
+//	wg.Go(successor.Run)
+//	defer wg.Wait()
+//	return srv.Wait()
+type Successor struct {
 	srv    importingServer
 	config *config.Config
 	log    *slog.Logger
@@ -40,7 +51,7 @@ type successor struct {
 	}
 }
 
-// importingServer is the part of server.Server that a successor uses.
+// importingServer is the part of server.Server that a Successor uses.
 type importingServer interface {
 	Import() (progress string, leads bool)
 	Dial() (net.Conn, error)
@@ -71,8 +82,13 @@ func (f *importJob) hasBegun() bool {
 	}
 }
 
-// attach is the function for server.Options.Successor.
-func (s *successor) attach(srv *server.Server) session.Successor {
+// NewSuccessor returns a Successor for one server, which must use the same configuration.
+func NewSuccessor(c *config.Config, log *slog.Logger) *Successor {
+	return &Successor{config: c, log: log}
+}
+
+// Attach is the function for server.Options.Successor.
+func (s *Successor) Attach(srv *server.Server) session.Successor {
 	s.srv = srv
 	return s
 }
@@ -84,8 +100,9 @@ const (
 	takeOverTimeout   = time.Minute
 )
 
-// run calls reconcile periodically until the server stops. It then aborts the job and waits for it.
-func (s *successor) run() {
+// Run resumes a stored import whenever this node becomes the leader. Call it once the server has started. When the server
+// stops, Run aborts the running import, waits for it, and returns.
+func (s *Successor) Run() {
 	tick := time.NewTicker(reconcileInterval)
 	defer tick.Stop()
 	for ended := false; !ended; {
@@ -107,7 +124,7 @@ func (s *successor) run() {
 }
 
 // reconcile resumes a stored import if this node is the leader, and aborts the job if it is not.
-func (s *successor) reconcile() {
+func (s *Successor) reconcile() {
 	s.mu.Lock()
 	job, takeOvers := s.mu.job, s.mu.takeOversEnded
 	s.mu.Unlock()
@@ -131,7 +148,7 @@ func (s *successor) reconcile() {
 	if err != nil {
 		return
 	}
-	if at, within := strings.CutSuffix(stage.Source, transfer.WithinMark); within {
+	if at, within := strings.CutSuffix(stage.Source, WithinMark); within {
 		s.startJobLocked(strings.TrimPrefix(at, redisScheme), false)
 	}
 }
@@ -139,7 +156,7 @@ func (s *successor) reconcile() {
 const redisScheme = "redis://"
 
 // Follow implements session.Successor.
-func (s *successor) Follow(host string, port int) error {
+func (s *Successor) Follow(host string, port int) error {
 	address := net.JoinHostPort(host, strconv.Itoa(port))
 	if err := s.endGivenUp(); err != nil {
 		return err
@@ -168,7 +185,7 @@ func (s *successor) Follow(host string, port int) error {
 }
 
 // isGivenUp reports whether CONFIG SET import-mode no or FLUSHALL has deleted the job's progress.
-func (s *successor) isGivenUp(job *importJob) bool {
+func (s *Successor) isGivenUp(job *importJob) bool {
 	if !job.stored.Load() {
 		return false
 	}
@@ -177,7 +194,7 @@ func (s *successor) isGivenUp(job *importJob) bool {
 }
 
 // endGivenUp stops a job that has not yet noticed that its import was abandoned.
-func (s *successor) endGivenUp() error {
+func (s *Successor) endGivenUp() error {
 	s.mu.Lock()
 	job := s.mu.job
 	s.mu.Unlock()
@@ -194,7 +211,7 @@ func (s *successor) endGivenUp() error {
 }
 
 // TakeOver implements session.Successor.
-func (s *successor) TakeOver() error {
+func (s *Successor) TakeOver() error {
 	s.mu.Lock()
 	job := s.mu.job
 	s.mu.takeOversBegun++
@@ -210,7 +227,7 @@ func (s *successor) TakeOver() error {
 	job.finish()
 	select {
 	case <-job.done:
-		if errors.Is(job.err, transfer.ErrRefused) { // the import did not start or could not resume; the source may be dead
+		if errors.Is(job.err, ErrRefused) { // the import did not start or could not resume; the source may be dead
 			return s.giveUp()
 		}
 		return job.err
@@ -220,21 +237,21 @@ func (s *successor) TakeOver() error {
 }
 
 // giveUp abandons the stored import, if any, and keeps the data imported so far.
-func (s *successor) giveUp() error {
+func (s *Successor) giveUp() error {
 	if progress, _ := s.srv.Import(); progress == "" {
 		return nil
 	}
-	return transfer.GiveUp(s.target(), thisServer)
+	return GiveUp(s.target(), thisServer)
 }
 
 // thisServer is the target's name in error messages.
 const thisServer = "this server"
 
-func (s *successor) target() *transfer.Dialer { return &transfer.Dialer{Through: s.srv.Dial} }
+func (s *Successor) target() *Dialer { return &Dialer{Through: s.srv.Dial} }
 
 // startJobLocked starts an import from address. requested is true for a REPLICAOF command, and false when a stored
 // import is resumed.
-func (s *successor) startJobLocked(address string, requested bool) *importJob {
+func (s *Successor) startJobLocked(address string, requested bool) *importJob {
 	finish, end := context.WithCancel(context.Background())
 	abort, leave := context.WithCancel(context.Background())
 	job := &importJob{address: address, finish: end, abort: func() { leave(); end() }, begun: make(chan struct{}), done: make(chan struct{})}
@@ -265,7 +282,7 @@ func (s *successor) startJobLocked(address string, requested bool) *importJob {
 }
 
 // runJob runs the import, and retries after temporary errors, until it is finished, aborted or fails permanently.
-func (s *successor) runJob(job *importJob, finish, abort context.Context) error {
+func (s *Successor) runJob(job *importJob, finish, abort context.Context) error {
 	markStarted := sync.OnceFunc(func() {
 		s.log.Info("replicating from the source", "source", job.address)
 		job.stored.Store(true)
@@ -273,18 +290,18 @@ func (s *successor) runJob(job *importJob, finish, abort context.Context) error 
 	})
 	for {
 		v := s.config.Load()
-		done, err := transfer.Follow{
-			Import: transfer.Import{
-				Path: redisScheme + job.address, To: thisServer, Dialer: *s.target(), Existing: transfer.Refuse,
+		done, err := Follow{
+			Import: Import{
+				Path: redisScheme + job.address, To: thisServer, Dialer: *s.target(), Existing: Refuse,
 				Progress: func(step string, _, _ uint64, _ int64) {
-					if step != transfer.Awaits {
+					if step != Awaits {
 						markStarted()
 					}
 				},
 			},
-			From: job.address, Source: transfer.Dialer{User: v.MasterUser, Password: v.MasterAuth}, Spool: ".",
+			From: job.address, Source: Dialer{User: v.MasterUser, Password: v.MasterAuth}, Spool: v.Dir,
 			Within: true, Resumes: job.stored.Load(), Stays: job.hasBegun,
-			Following: func(transfer.Behind) { markStarted() },
+			Following: func(Behind) { markStarted() },
 		}.Run(finish, abort)
 		switch {
 		case abort.Err() != nil:
@@ -296,18 +313,18 @@ func (s *successor) runJob(job *importJob, finish, abort context.Context) error 
 			s.log.Info("took over from the source", "from", job.address, "keys", done.Keys, "commands", done.Commands, "offset", done.Offset)
 			return nil
 		}
-		if errors.Is(err, transfer.ErrForbidden) {
+		if errors.Is(err, ErrForbidden) {
 			err = fmt.Errorf("%w; larder import --by scan %s copies it key by key", err, redisScheme+job.address)
 		}
 		s.log.Warn("replication from the source failed", "source", job.address, "error", err)
 		if progress, _ := s.srv.Import(); progress == "" {
 			// FLUSHALL abandoned the import; disable import-mode so that keys expire
 			if job.stored.Load() && s.config.Load().ImportMode {
-				err = errors.Join(err, transfer.GiveUp(s.target(), thisServer))
+				err = errors.Join(err, GiveUp(s.target(), thisServer))
 			}
 			return err
 		}
-		if !job.hasBegun() || !transfer.MayGoOn(err) || finish.Err() != nil {
+		if !job.hasBegun() || !MayGoOn(err) || finish.Err() != nil {
 			return err
 		}
 		job.stored.Store(true)

@@ -88,7 +88,7 @@ var groupClasses = map[string]keyspace.Class{
 	"json": keyspace.ClassModule, "bloom": keyspace.ClassModule, "cms": keyspace.ClassModule, "topk": keyspace.ClassModule, "cuckoo": keyspace.ClassModule, "tdigest": keyspace.ClassModule,
 }
 
-// initEvents computes the event fields that Run needs, for c and its subcommands.
+// initEvents sets event and reportsMisses, which Run needs, for c and its subcommands.
 func (c *Command) initEvents() {
 	c.reportsMisses = c.Gets || slices.ContainsFunc(c.Keys, func(s KeySpec) bool { return s.Use&RO != 0 })
 	for i := range c.Sub {

@@ -109,6 +109,7 @@ type uvarintReader struct {
 	ok bool
 }
 
+// next decodes the next uvarint. If that is invalid, it clears h.ok and returns 0.
 func (h *uvarintReader) next() uint64 {
 	v, n := binary.Uvarint(h.b)
 	if n <= 0 {

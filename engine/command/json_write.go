@@ -221,7 +221,8 @@ func jsonMSet(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 }
 
-// storePending stores the documents that changed. Storing one may move the others in memory, so each is reopened first.
+// storePending stores the documents that changed, and emits their events. Storing one may move the others in memory, so
+// each is reopened first.
 func storePending(documents []*pendingDocument) {
 	for _, d := range documents {
 		if d.doc == d.stored {

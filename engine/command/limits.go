@@ -28,7 +28,9 @@ var limitCommands = []Command{
 }
 
 // cacheLimit implements CACHE.LIMIT key tokens limit [limit ...] [FORCE], where a limit is BUCKET count ms burst,
-// WINDOW count ms or FIXED count ms.
+// WINDOW count ms or FIXED count ms. It replies with the tokens granted, the tokens remaining, the milliseconds until a
+// retry can succeed (-1 for never), the milliseconds until the limit has fully recovered, and the number, from 1, of
+// the limit that these values describe.
 func cacheLimit(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	r, errMsg := parseLimits(args[2:])
 	if errMsg != "" {
@@ -108,14 +110,16 @@ func parseLimit(args [][]byte) (l limiter.Limit, rest [][]byte, errMsg string) {
 	return l, nil, reply.Syntax
 }
 
-// tokensArg parses a number of tokens to take or, if negative, to return.
+// tokensArg parses a number of tokens to take or, if negative, to return. ok is false unless it is an integer within
+// limiter.MostTokens of zero. It writes no error.
 func tokensArg(arg []byte) (n int64, ok bool) {
 	n, ok = value.ParseInt(arg)
 	return n, ok && n <= limiter.MostTokens && n >= -limiter.MostTokens
 }
 
-// applyRateLimit evaluates a request against the counters at key and stores the updated counters. ok is false if it has
-// written an error, or if the command must run again through the log; the caller then writes no reply.
+// applyRateLimit evaluates a request against the counters at key and stores the updated counters, or deletes the key if
+// none remain. ok is false if it has written an error, or if the command must run again through the log; the caller
+// then writes no reply.
 func applyRateLimit(tx *keyspace.Tx, key []byte, r limiter.Request, w reply.Writer) (v limiter.Verdict, ok bool) {
 	e, found, ok := lookupShortString(tx, key, w)
 	if !ok {
@@ -140,7 +144,8 @@ func applyRateLimit(tx *keyspace.Tx, key []byte, r limiter.Request, w reply.Writ
 }
 
 // clThrottle implements redis-cell's CL.THROTTLE key max-burst count seconds [tokens]. The bucket holds max-burst + 1
-// tokens.
+// tokens. It replies with 1 if the request was rejected and otherwise 0, the bucket's size, the tokens remaining, the
+// seconds until a retry can succeed (-1 if granted or impossible), and the seconds until the bucket is full.
 func clThrottle(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if len(args) > 6 {
 		w.Error("ERR wrong number of arguments for 'cl.throttle' command")

@@ -31,7 +31,8 @@ func newGlobMatcher(tx *keyspace.Tx, pattern keyPattern) *globMatcher {
 	return &globMatcher{tx: tx, pattern: pattern}
 }
 
-// matches reports whether name matches the pattern, and accounts for the work.
+// matches reports whether name matches the pattern, and accounts for the work. Once a limit is exceeded, it returns
+// false for all further names; see done and replyIfFailed.
 func (m *globMatcher) matches(name []byte) bool {
 	switch {
 	case m.pattern == nil:

@@ -258,6 +258,7 @@ type popCapture struct {
 	recording *Recording
 }
 
+// Bulk captures a popped member and passes it on.
 func (w popCapture) Bulk(b []byte) {
 	w.recording.popped = append(w.recording.popped, bytes.Clone(b))
 	w.Writer.Bulk(b)

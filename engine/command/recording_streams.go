@@ -111,6 +111,7 @@ func (d *deliveryRecorder) record(g collection.Group, moved bool) {
 	}
 }
 
+// appendIDs appends each ID to args as text.
 func appendIDs(args [][]byte, ids []value.EntryID) [][]byte {
 	for _, id := range ids {
 		args = append(args, []byte(id.String()))

@@ -96,11 +96,13 @@ type incrementCapture struct {
 	recording *Recording
 }
 
+// Int records that an increment succeeded, and passes the count on.
 func (w incrementCapture) Int(n int64) {
 	w.recording.incrementOK = append(w.recording.incrementOK, true)
 	w.Writer.Int(n)
 }
 
+// Error records that an increment failed, and passes the error on.
 func (w incrementCapture) Error(text string) {
 	w.recording.incrementOK = append(w.recording.incrementOK, false)
 	w.Writer.Error(text)

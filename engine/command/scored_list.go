@@ -49,6 +49,7 @@ func sortKeyOf(f float64) uint64 {
 	return 0
 }
 
+// add copies a member and its score into the list.
 func (l scoredList) add(m []byte, score float64) {
 	var head [scoreSize]byte
 	binary.LittleEndian.PutUint64(head[:], math.Float64bits(score))

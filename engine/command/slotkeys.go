@@ -15,6 +15,7 @@ var (
 	GetKeysInSlot = &Command{Name: "GETKEYSINSLOT", Arity: 4, Flags: ReadOnly, Do: getKeysInSlot}
 )
 
+// countKeysInSlot replies with the number of unexpired keys in a slot, which it counts by scanning.
 func countKeysInSlot(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	slot, _ := value.ParseInt(args[2]) // checked by the caller
 	count := int64(0)

@@ -87,8 +87,10 @@ func parseSortOptions(w reply.Writer, args [][]byte, mayStore bool) (o sortOptio
 	return o, true
 }
 
+// sortAny implements SORT.
 func sortAny(tx *keyspace.Tx, args [][]byte, w reply.Writer) { runSort(tx, args, w, true) }
 
+// sortReadOnly implements SORT_RO.
 func sortReadOnly(tx *keyspace.Tx, args [][]byte, w reply.Writer) { runSort(tx, args, w, false) }
 
 // runSort implements SORT and, if mayStore is false, SORT_RO.
@@ -150,7 +152,8 @@ func splitSortRecord(b []byte) (element, text []byte) {
 }
 
 // load copies the elements of the list, set or sorted set at key. It returns false if the key holds another type. If no
-// sorting is needed, it loads only the elements that LIMIT selects.
+// sorting is needed, it loads only the elements that LIMIT selects. It stops early, and returns true, if the copies
+// exceed maxSortBytes.
 func (s *sorter) load(tx *keyspace.Tx, key []byte, kind value.Kind) bool {
 	switch kind {
 	case value.None:
@@ -327,7 +330,8 @@ func (s *sorter) result() (elements iter.Seq[[]byte], n int) {
 	}, s.to - s.from
 }
 
-// reply writes the result: the elements, or the values of the GET patterns for each element.
+// reply writes the result: the elements, or the values of the GET patterns for each element, with null for a missing
+// value. It stops if a cold key invalidates the run.
 func (s *sorter) reply(tx *keyspace.Tx, w reply.Writer) {
 	elements, n := s.result()
 	w.Array(n * max(1, len(s.get)))
@@ -349,7 +353,8 @@ func (s *sorter) reply(tx *keyspace.Tx, w reply.Writer) {
 }
 
 // storeResult stores the result as a list at the destination, or deletes the destination if the result is empty, and
-// replies with the number of elements. A value that GET does not find is stored as an empty string.
+// replies with the number of elements. A value that GET does not find is stored as an empty string. If the values
+// exceed maxSortBytes, it writes an error and stores nothing.
 func (s *sorter) storeResult(tx *keyspace.Tx, w reply.Writer) {
 	result, n := s.result()
 	if len(s.get) > 0 {

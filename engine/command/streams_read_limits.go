@@ -165,7 +165,8 @@ func (r *streamRead) nextClaimable(tx *keyspace.Tx, p *streamTarget) (now bool, 
 	return in <= 0, in
 }
 
-// findClaimable collects in p.claimed the pending entries that XREADGROUP with CLAIM takes.
+// findClaimable collects in p.claimed the pending entries that XREADGROUP with CLAIM takes, and counts them toward the
+// limits. It first orders the group's pending entries by idle time, which is a write.
 func (r *streamRead) findClaimable(tx *keyspace.Tx, p *streamTarget) {
 	if !r.claims {
 		return

@@ -54,6 +54,7 @@ type groupRefs struct {
 	keepsMissing bool // ACKED reports a referenced ID as kept, even if the entry does not exist
 }
 
+// newGroupRefs reads the consumer groups of s, and determines the ID up to which all of them have read.
 func newGroupRefs(s *collection.Stream) groupRefs {
 	r := groupRefs{s: s, groups: groupsOf(s), readByAll: value.LastEntryID}
 	for _, g := range r.groups {

@@ -130,6 +130,7 @@ type nameKey struct {
 	length     int
 }
 
+// newNameIndex returns an index whose results point into commands.
 func newNameIndex(commands []Command) nameIndex {
 	n := bits.Len(uint(len(commands)) * 4)
 	x := nameIndex{slots: make([]nameSlot, 1<<n), shift: uint(64 - n)}

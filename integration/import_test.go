@@ -100,7 +100,7 @@ func TestImport(t *testing.T) {
 	for name, b := range map[string][]byte{
 		"cut off":       whole[:len(whole)-1000],
 		"the checksum":  append(append([]byte{}, whole[:len(whole)-1]...), whole[len(whole)-1]^1),
-		"trailing data": append(append([]byte{}, whole...), 'x'),
+		"after the end": append(append([]byte{}, whole...), 'x'),
 		"no RDB file":   []byte("hello, world\n"),
 	} {
 		if err := os.WriteFile(damaged, b, 0o644); err != nil {
@@ -110,7 +110,7 @@ func TestImport(t *testing.T) {
 	}
 	to.want(t, empty, "DEBUG", "DIGEST")
 
-	run(0, "1 libraries", file)
+	run(0, "1 function libraries", file)
 	digest := digestOf(t, from)
 	to.want(t, digest, "DEBUG", "DIGEST")
 	to.want(t, ":3\r\n", "FCALL", "add", "0", "1", "2")

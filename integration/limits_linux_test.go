@@ -81,7 +81,7 @@ func TestBoundedAddresses(t *testing.T) {
 	t.Parallel()
 	s := newLarder(t, t.TempDir())
 	bound(s, "-v 8000000")
-	if said := s.refused(); !strings.Contains(said, "this process may use 8000000 kB of addresses (ulimit -v), and Larder needs 68719476736 kB") {
+	if said := s.refused(); !strings.Contains(said, "this process may use 8000000 kB of address space (ulimit -v), but Larder needs 68719476736 kB") {
 		t.Errorf("it said:\n%s", said)
 	}
 }

@@ -29,7 +29,7 @@ func TestReplicaOf(t *testing.T) {
 	to.want(t, "+OK\r\n", "CONFIG", "SET", "masterauth", "secret")
 	to.want(t, "+OK\r\n", "REPLICAOF", host, port)
 	to.want(t, "+OK Already connected to specified master\r\n", "REPLICAOF", host, port)
-	if got := to.do(t, "REPLICAOF", host, "1"); !strings.HasPrefix(got, "-ERR this server follows ") {
+	if got := to.do(t, "REPLICAOF", host, "1"); !strings.HasPrefix(got, "-ERR this server is replicating ") {
 		t.Errorf("another one: %q", got)
 	}
 	awaitWord(t, from, to, "first")

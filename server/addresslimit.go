@@ -10,5 +10,5 @@ func checkAddresses(limit uint64) error {
 	if limit >= leastAddresses {
 		return nil
 	}
-	return fmt.Errorf("this process may use %d kB of addresses (ulimit -v), and Larder needs %d kB, nearly all of which takes up no memory: start it with ulimit -v unlimited, and bound its memory by maxmemory", limit>>10, uint64(leastAddresses)>>10)
+	return fmt.Errorf("this process may use %d kB of address space (ulimit -v), but Larder needs %d kB, nearly all of it not backed by memory: start it with ulimit -v unlimited, and limit its memory with maxmemory", limit>>10, uint64(leastAddresses)>>10)
 }

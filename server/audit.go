@@ -14,7 +14,7 @@ func (srv *Server) openAudit(v *config.Values) (err error) {
 		return nil
 	}
 	srv.audit, err = audit.Open(v.AuditLog, func(err error) {
-		srv.host.Log.Error("the audit log cannot be written: what happens meanwhile is lost there", "file", v.AuditLog, "error", err)
+		srv.host.Log.Error("cannot write the audit log: records are lost until it is writable again", "file", v.AuditLog, "error", err)
 	})
 	if err != nil {
 		return err
@@ -38,6 +38,6 @@ func (srv *Server) closeAudit() {
 	srv.host.Node.AdminCalled.Store(nil)
 	srv.audit.Close()
 	if lost := srv.audit.Lost.Load(); lost > 0 {
-		srv.host.Log.Warn("the audit log lacks what could not be written in time", "records", lost)
+		srv.host.Log.Warn("dropped audit records that could not be written in time", "records", lost)
 	}
 }

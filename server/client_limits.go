@@ -83,6 +83,6 @@ func (srv *Server) fitArguments() error {
 	if machine <= 0 || machine >= roomyMachine || wanted <= fit {
 		return nil
 	}
-	srv.host.Log.Warn("this process may use little memory: proto-max-bulk-len has been reduced", "memory", machine, "proto-max-bulk-len", fit)
+	srv.host.Log.Warn("reduced proto-max-bulk-len because the memory limit is low", "memory", machine, "proto-max-bulk-len", fit)
 	return srv.host.Config.Set([]config.Pair{{Name: "proto-max-bulk-len", Value: strconv.FormatInt(fit, 10)}}, true)
 }

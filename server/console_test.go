@@ -129,7 +129,7 @@ const withChanges = `"changes":true,`
 func TestConsoleRunsCommands(t *testing.T) {
 	t.Parallel()
 	ts, b := startWithConsole(t)
-	b.wants(http.StatusUnauthorized, "nobody is logged in", "GET", "/console/api/me", "")
+	b.wants(http.StatusUnauthorized, "not logged in", "GET", "/console/api/me", "")
 	b.logIn("default", "")
 	b.wants(http.StatusOK, `"every":10`, "GET", "/console/api/history", "")
 	b.wants(http.StatusOK, `"databases":16,"node":"`+ts.host.Node.Member.ID.Node+`"`, "GET", "/console/api/me", "")
@@ -155,14 +155,14 @@ func TestConsoleRunsCommands(t *testing.T) {
 		{`["ZSCORE","z","m"]`, `{"double":"1.5"}`},
 		{`["ZRANGE","z","0","-1","WITHSCORES"]`, `[["m",{"double":"1.5"}]]`},
 		{`["MEMORY","DOCTOR"]`, ``},
-		{`[]`, `{"error":"CONSOLE there is no command"}`},
-		{`["BLPOP","l","0"]`, `{"error":"CONSOLE blpop may wait for others, which the console does not"}`},
-		{`["XREAD","BLOCK","0","STREAMS","x","$"]`, `{"error":"CONSOLE xread may wait for others, which the console does not"}`},
+		{`[]`, `{"error":"CONSOLE empty command"}`},
+		{`["BLPOP","l","0"]`, `{"error":"CONSOLE blpop may block, and is not available in the console"}`},
+		{`["XREAD","BLOCK","0","STREAMS","x","$"]`, `{"error":"CONSOLE xread may block, and is not available in the console"}`},
 		{`["XREAD","STREAMS","x","0"]`, `null`},
-		{`["SUBSCRIBE","c"]`, `{"error":"CONSOLE subscribe does not answer once, and is not for the console"}`},
-		{`["MONITOR"]`, `{"error":"CONSOLE monitor does not answer once, and is not for the console"}`},
-		{`["CLIENT","REPLY","OFF"]`, `{"error":"CONSOLE client|reply does not answer once, and is not for the console"}`},
-		{`["AUTH","x"]`, `{"error":"CONSOLE auth is not for the console: log in or out on the page"}`},
+		{`["SUBSCRIBE","c"]`, `{"error":"CONSOLE subscribe does not return exactly one reply, and is not available in the console"}`},
+		{`["MONITOR"]`, `{"error":"CONSOLE monitor does not return exactly one reply, and is not available in the console"}`},
+		{`["CLIENT","REPLY","OFF"]`, `{"error":"CONSOLE client|reply does not return exactly one reply, and is not available in the console"}`},
+		{`["AUTH","x"]`, `{"error":"CONSOLE auth is not available in the console: log in or out on the page"}`},
 	} {
 		switch {
 		case strings.Contains(x[0], `,9007`):
@@ -233,7 +233,7 @@ func TestConsoleLogins(t *testing.T) {
 	if log := c.Do("ACL", "LOG"); !strings.Contains(log, "auth") || !strings.Contains(log, "ada") || !strings.Contains(log, "127.0.0.1") {
 		t.Errorf("ACL LOG has no failed login: %s", log)
 	}
-	b.wants(http.StatusUnauthorized, "nobody", "GET", "/console/api/me", "")
+	b.wants(http.StatusUnauthorized, "not logged in", "GET", "/console/api/me", "")
 	b.logIn("ada", "pw")
 	b.wants(http.StatusOK, `"user":"ada"`, "GET", "/console/api/me", "")
 	b.must("", `["GET","app:1"]`, `"v"`)
@@ -244,16 +244,16 @@ func TestConsoleLogins(t *testing.T) {
 	other := newBrowser(t, b.port)
 	other.logIn("ada", "pw")
 	b.wants(http.StatusOK, "{}", "POST", "/console/api/logout", "")
-	b.wants(http.StatusUnauthorized, "nobody", "GET", "/console/api/me", "")
+	b.wants(http.StatusUnauthorized, "not logged in", "GET", "/console/api/me", "")
 	other.must("", `["GET","app:1"]`, `"v"`)
 	c.Must("ACL SETUSER ada >new", "+OK\r\n")
 	other.must("", `["GET","app:1"]`, `"v"`)
 	c.Must("ACL SETUSER ada <pw", "+OK\r\n")
-	other.wants(http.StatusUnauthorized, "nobody", "POST", "/console/api/run", `{"commands":[["GET","app:1"]]}`)
+	other.wants(http.StatusUnauthorized, "not logged in", "POST", "/console/api/run", `{"commands":[["GET","app:1"]]}`)
 	other.logIn("ada", "new")
 	c.Must("ACL DELUSER ada", ":1\r\n")
 	c.Must("ACL SETUSER ada on >new ~* +@all", "+OK\r\n")
-	other.wants(http.StatusUnauthorized, "nobody", "GET", "/console/api/me", "") // that is another one
+	other.wants(http.StatusUnauthorized, "not logged in", "GET", "/console/api/me", "") // that is another one
 }
 
 // TestConsoleLoginsAreATabs: a cookie reaches whatever is at the same address, and is good for nothing without the key.
@@ -263,13 +263,13 @@ func TestConsoleLoginsAreATabs(t *testing.T) {
 	b.logIn("default", "")
 	tab := *b // with the same cookies
 	for _, key := range []string{"1", "none", b.key + "x"} {
-		b.wants(http.StatusUnauthorized, "nobody", "GET", "/console/api/me", "", "Larder-Console", key)
-		b.wants(http.StatusUnauthorized, "nobody", "GET", "/v1/status", "", "Larder-Console", key)
+		b.wants(http.StatusUnauthorized, "not logged in", "GET", "/console/api/me", "", "Larder-Console", key)
+		b.wants(http.StatusUnauthorized, "not logged in", "GET", "/v1/status", "", "Larder-Console", key)
 	}
 	tab.logIn("default", "")
 	b.must("", `["PING"]`, `{"status":"PONG"}`)
 	tab.wants(http.StatusOK, "{}", "POST", "/console/api/logout", "")
-	tab.wants(http.StatusUnauthorized, "nobody", "GET", "/console/api/me", "")
+	tab.wants(http.StatusUnauthorized, "not logged in", "GET", "/console/api/me", "")
 	b.must("", `["PING"]`, `{"status":"PONG"}`)
 }
 
@@ -281,11 +281,11 @@ func TestConsoleKeepsStrangersOut(t *testing.T) {
 	const run, body = "/console/api/run", `{"commands":[["PING"]]}`
 	b.wants(http.StatusOK, "PONG", "POST", run, body, "Origin", fmt.Sprint("http://127.0.0.1:", b.port))
 	b.wants(http.StatusForbidden, "Larder-Console", "POST", run, body, "Larder-Console", "")
-	b.wants(http.StatusForbidden, "others", "POST", run, body, "Origin", "http://example.com")
-	b.wants(http.StatusForbidden, "others", "POST", run, body, "Origin", "null")
-	b.wants(http.StatusForbidden, "others", "POST", run, body, "Sec-Fetch-Site", "same-site")
+	b.wants(http.StatusForbidden, "cross-origin", "POST", run, body, "Origin", "http://example.com")
+	b.wants(http.StatusForbidden, "cross-origin", "POST", run, body, "Origin", "null")
+	b.wants(http.StatusForbidden, "cross-origin", "POST", run, body, "Sec-Fetch-Site", "same-site")
 	b.wants(http.StatusForbidden, "loopback", "POST", run, body, "Host", "example.com")
-	b.wants(http.StatusForbidden, "others", "GET", "/v1/status", "", "Origin", "http://example.com")
+	b.wants(http.StatusForbidden, "cross-origin", "GET", "/v1/status", "", "Origin", "http://example.com")
 	b.wants(http.StatusForbidden, "loopback", "GET", "/v1/status", "", "Host", "example.com")
 	b.wants(http.StatusForbidden, "not for browsers", "GET", "/v1/status", "", "Larder-Console", "")
 }
@@ -320,7 +320,7 @@ func TestConsoleLimits(t *testing.T) {
 	b.wants(http.StatusBadRequest, "b64", "POST", "/console/api/run", `{"commands":[["ECHO","\ud800"]]}`)
 	b.wants(http.StatusBadRequest, "b64", "POST", "/console/api/run", `{"commands":[["ECHO",null]]}`)
 	b.wants(http.StatusRequestEntityTooLarge, "100000 arguments", "POST", "/console/api/run", `{"commands":[["PING"],["GET"`+strings.Repeat(`,""`, 3_000_000)+`]]}`)
-	b.wants(http.StatusBadRequest, "list", "POST", "/console/api/run", `{"commands":["PING"]}`)
+	b.wants(http.StatusBadRequest, "array", "POST", "/console/api/run", `{"commands":["PING"]}`)
 	b.must("", `["ECHO","\ufffd"]`, "\"\uFFFD\"")
 	c := ts.dial()
 	c.Do("SET", "big", strings.Repeat("x", 10<<20))
@@ -334,7 +334,7 @@ func TestConsoleLimits(t *testing.T) {
 	for range 30 { // the longest idle ones make room
 		newBrowser(t, b.port).logIn("default", "")
 	}
-	b.wants(http.StatusUnauthorized, "nobody", "GET", "/console/api/me", "")
+	b.wants(http.StatusUnauthorized, "not logged in", "GET", "/console/api/me", "")
 	servertest.Eventually(t, "there are only so many sessions", func() bool {
 		return strings.Count(c.Do("CLIENT", "LIST"), " name=console ") == 24
 	})

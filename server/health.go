@@ -33,12 +33,12 @@ func (srv *Server) listenMetrics(v *config.Values) error {
 		}
 		srv.running.Go(func() {
 			if err := api.Serve(on); !errors.Is(err, http.ErrServerClosed) {
-				srv.host.Log.Error("the metrics port has ended", "error", err)
+				srv.host.Log.Error("the metrics listener failed", "error", err)
 			}
 		})
 		return on.Addr(), nil
 	}, func(address string, err error) {
-		srv.host.Log.Debug("no metrics on an optional address", "addr", address, "error", err)
+		srv.host.Log.Debug("not serving metrics on an optional address", "addr", address, "error", err)
 	})
 }
 

@@ -246,7 +246,7 @@ func (srv *Server) watchConfig() {
 // reloadTLS applies the tls-* directives, and the files that they name, to new connections of clients and nodes.
 func (srv *Server) reloadTLS(_, new *config.Values) error {
 	if err := srv.host.Node.Certificates.Load(new); err != nil {
-		srv.host.Log.Warn("the TLS settings stay as they are", "error", err)
+		srv.host.Log.Warn("cannot update the TLS settings; keeping the previous ones", "error", err)
 		//lint:ignore ST1005 Redis's words
 		return errors.New("Unable to update TLS configuration. Check server logs.")
 	}
@@ -259,7 +259,7 @@ func (srv *Server) listen(v *config.Values) error {
 	if v.IOUring {
 		var told sync.Once
 		together = func(err error) {
-			told.Do(func() { srv.host.Log.Info("io_uring is not used: each read and write is a system call", "reason", err) })
+			told.Do(func() { srv.host.Log.Info("not using io_uring: each read and write is a system call", "reason", err) })
 		}
 	}
 	turnEnd := srv.host.TurnEnd
@@ -281,7 +281,7 @@ func (srv *Server) listen(v *config.Values) error {
 		OnTick:        srv.host.Tick,
 		KeepAlive:     v.TCPKeepAlive,
 		Backlog:       &v.TCPBacklog,
-		OnAcceptError: func(err error) { srv.host.Log.Error("connections cannot be accepted", "error", err) },
+		OnAcceptError: func(err error) { srv.host.Log.Error("cannot accept connections", "error", err) },
 	})
 	if err != nil {
 		return err
@@ -363,11 +363,11 @@ const ExitRemoved = 77
 // fatal ends the process: the state or the log cannot be trusted any more.
 func (srv *Server) fatal(err error) {
 	if errors.Is(err, cluster.ErrRemoved) {
-		srv.host.Log.Error("the server ends, and cannot start again with this data folder", "error", err)
+		srv.host.Log.Error("exiting: the node was removed from its cluster, and cannot restart with this data directory", "error", err)
 		srv.exit(ExitRemoved)
 		return
 	}
-	srv.host.Log.Error("the server ends at once, so that nothing wrong is served: see the error; every acknowledged write is in the log", "error", err)
+	srv.host.Log.Error("exiting after a fatal error to avoid serving wrong data; every acknowledged write is in the log", "error", err)
 	srv.exit(1)
 }
 

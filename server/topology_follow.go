@@ -83,7 +83,7 @@ func (srv *Server) dialForward(ctx context.Context, node string) (net.Conn, erro
 	m := srv.host.Node.Member
 	v := m.View()
 	if v == nil || v.Address(cluster.NodeID(node)) == "" || m.Endpoint == nil {
-		return nil, fmt.Errorf("the address of node %.40s is not known", node)
+		return nil, fmt.Errorf("the address of node %.40s is unknown", node)
 	}
 	return m.Endpoint.DialNode(ctx, v.Address(cluster.NodeID(node)), node, peer.Service{Kind: peer.Forward})
 }

@@ -79,7 +79,7 @@ func (w *watchdog) run(ctx context.Context) {
 func (w *watchdog) look() string {
 	late := w.late()
 	if moves := late == ""; w.moves.Swap(moves) && !moves {
-		w.log.Warn("something has not moved for seconds: a command takes long, a disk stands still, or it has stopped for good", "what", late)
+		w.log.Warn("no progress for several seconds: a slow command, a stalled disk, or a deadlock", "what", late)
 	}
 	if late == "" || w.working() {
 		w.quiet = 0
@@ -139,7 +139,7 @@ const handOverWithin = 2 * time.Second
 
 // endStuck ends the process with the stacks of all goroutines, which say what they wait for.
 func (srv *Server) endStuck(stuck string) {
-	srv.host.Log.Error("the server has stopped for good and ends: what its goroutines wait for follows; every acknowledged write is in the log", "stuck", stuck)
+	srv.host.Log.Error("exiting after a deadlock; a goroutine dump follows; every acknowledged write is in the log", "stuck", stuck)
 	handed := make(chan struct{})
 	go func() {
 		defer close(handed)
@@ -150,7 +150,7 @@ func (srv *Server) endStuck(stuck string) {
 	case <-time.After(handOverWithin):
 	}
 	debug.SetTraceback("all")
-	panic(stuck + " has stopped for good")
+	panic(stuck + " is deadlocked")
 }
 
 // mostStacks bounds what is read of the goroutines' stacks, bytes.

@@ -78,7 +78,7 @@ func TestWatchdogEndsTheProcess(t *testing.T) {
 	if exit := (*exec.ExitError)(nil); !errors.As(err, &exit) || ctx.Err() != nil {
 		t.Fatalf("the process ends with %v, and says\n%s", err, out)
 	}
-	for _, want := range []string{"has stopped for good", "server.TestWatchdogEndsTheProcess", "transport.(*Loop).run"} {
+	for _, want := range []string{"is deadlocked", "server.TestWatchdogEndsTheProcess", "transport.(*Loop).run"} {
 		if !bytes.Contains(out, []byte(want)) {
 			t.Errorf("%q is not among the last words:\n%s", want, out)
 		}

@@ -44,14 +44,14 @@ func TestLargeClusterIsShownInPortions(t *testing.T) {
 	b.until(`document.querySelector("main h1")`)
 	b.js(`(real => window.fetch = (path, ...more) => path !== "/v1/status" ? real(path, ...more)
 		: Promise.resolve(Response.json(` + string(status) + `)))(fetch.bind(window)), location.hash = "overview"`)
-	for _, alarm := range []string{"5 nodes do not answer.", "Shard 900 has no leader.", "25 shards lack replicas for reads.", "1.75 times its share of slots"} {
+	for _, alarm := range []string{"5 nodes are not responding.", "Shard 900 has no leader.", "25 shards are missing read replicas.", "1.75 times its share of slots"} {
 		b.sees(alarm)
 	}
 	b.sees("This is a standby of cluster 007a0000")
 	b.picture("overview")
 	b.js(`location.hash = "cluster"`)
 	b.sees("This is a standby of cluster 007a0000")
-	b.sees("Replicas for reads: 975 of 1 000. The slowest is 7 entries behind.")
+	b.sees("Read replicas: 975 of 1 000. The slowest is 7 entries behind.")
 	rows := func(table string, count int, first string) {
 		t.Helper()
 		b.until(fmt.Sprintf(`(rows => rows.length === %d && rows[0].cells[0].textContent.startsWith(%q))(document.querySelectorAll("[aria-label=%s] tbody tr"))`, count, first, table))
@@ -59,7 +59,7 @@ func TestLargeClusterIsShownInPortions(t *testing.T) {
 	rows("Nodes", 25, "10.0.0.195:6379")
 	rows("Shards", 25, "900")
 	b.picture("first")
-	b.press("Show more nodes: 175 are left")
+	b.press("Show more nodes: 175 remaining")
 	rows("Nodes", 100, "10.0.0.195:6379")
 	b.fill("Find", "417")
 	rows("Shards", 1, "417")

@@ -33,7 +33,7 @@ func TestSessionsAreDeletedByTheirPattern(t *testing.T) {
 	b.fill("Pattern", "session:*")
 	b.press("Delete by pattern…")
 	b.press("Count")
-	b.sees("12 345 keys fit session:* in database 0")
+	b.sees("12 345 keys match session:* in database 0")
 	b.sees("Changes are off")
 	b.press("Switch them on")
 	b.fill("Type 12345 to delete them", "1234")
@@ -46,7 +46,7 @@ func TestSessionsAreDeletedByTheirPattern(t *testing.T) {
 	if got := s.do([]string{"DBSIZE"}); got != ":3\r\n" {
 		t.Errorf("then there are %q keys", got)
 	}
-	b.sees("No key fits.")
+	b.sees("No matching keys.")
 	b.picture("done")
 }
 
@@ -71,7 +71,7 @@ func TestTheSlowestCommandIsOnTop(t *testing.T) {
 func TestTheOverviewWarnsOfSlowCommands(t *testing.T) {
 	s := start(t, "--slowlog-log-slower-than", "0", "--enable-debug-command", "yes")
 	b := open(t, s, "overview", 1200)
-	b.sees("Nothing is wrong.")
+	b.sees("No problems detected.")
 	slow := []string{"DEBUG", "SLEEP", "0.6"}
 	s.do(slow, []string{"SET", "a", "1"}, slow)
 	b = open(t, s, "overview", 1200)
@@ -106,7 +106,7 @@ func TestSlowCommandsAreAddedUp(t *testing.T) {
 func TestHotKeysAreCountedOnceAskedFor(t *testing.T) {
 	s := start(t)
 	b := open(t, s, "commands", 1200)
-	b.sees("Hot keys are not counted. CONFIG SET hotkeys-top-k 16 has")
+	b.sees("Hot keys are not counted. CONFIG SET hotkeys-top-k 16 makes")
 	b.press("Changes are off")
 	b.press("Count hot keys")
 	b.sees("Hot keys are counted until the nodes restart.")
@@ -127,7 +127,7 @@ func TestMemoryByPrefix(t *testing.T) {
 	long := strings.Repeat("x", 5000)
 	s.do([]string{"SET", "<b>page</b>:1", long}, []string{"SET", "<b>page</b>:2:a", long}, []string{"SET", "account:1", "Ada"}, []string{"SET", "counter", "1"})
 	b := open(t, s, "memory", 1200)
-	b.sees("The program itself")
+	b.sees("Runtime, indexes and scripts")
 	b.sees("Key accesses served from memory")
 	sample := func() { // the tables above may grow at any time, and the button then is elsewhere
 		t.Helper()
@@ -164,7 +164,7 @@ func TestMemoryByPrefixCountsLargeKeys(t *testing.T) {
 	b.sees("1 collection measured one by one.")
 	shares := ask[map[string]float64](b, `Object.fromEntries([...document.querySelectorAll("[aria-label='Memory by prefix'] tbody tr")]
 		.map(r => [r.cells[3].textContent.split(":")[0], parseFloat(r.cells[1].textContent)]))`)
-	for name, want := range map[string]float64{"queue": 25, "page": 25, "Not explained": 50} {
+	for name, want := range map[string]float64{"queue": 25, "page": 25, "Unattributed": 50} {
 		if got := shares[name]; got < want-8 || got > want+8 {
 			t.Errorf("%s has %v %%, want about %v: %v", name, got, want, shares)
 		}
@@ -269,13 +269,13 @@ func TestElementsAreChanged(t *testing.T) {
 	b.click(`.members tbody tr:nth-child(2) .danger`)
 	b.press("Yes")
 	b.until(`document.querySelectorAll(".members tbody tr").length === 2`)
-	b.fill("Value at the end", "last")
+	b.fill("Value to append", "last")
 	b.press("Add")
 	b.until(`document.querySelectorAll(".members tbody tr").length === 3`)
 	if got := s.do([]string{"LRANGE", "k:list", "0", "-1"}); got != "*3\r\n$3\r\nold\r\n$4\r\nsame\r\n$4\r\nlast\r\n" {
 		t.Errorf("the list has become %q", got)
 	}
-	b.fill("Value at the end", "one\ntwo")
+	b.fill("Value to append", "one\ntwo")
 	b.press("Add")
 	b.until(`document.querySelectorAll(".members tbody tr").length === 4`)
 	if got := s.do([]string{"LINDEX", "k:list", "-1"}); got != "$7\r\none\ntwo\r\n" {
@@ -284,7 +284,7 @@ func TestElementsAreChanged(t *testing.T) {
 	s.do([]string{"LPUSH", "k:list", "first"})
 	b.click(`.members tbody tr:nth-child(2) .danger`)
 	b.press("Yes")
-	b.sees("The list has changed meanwhile")
+	b.sees("The list was changed by another client")
 	if got := s.do([]string{"LLEN", "k:list"}); got != ":5\r\n" {
 		t.Errorf("another element is gone: there are %q", got)
 	}
@@ -303,7 +303,7 @@ func TestElementsAreChanged(t *testing.T) {
 	}
 	b.press("New key…")
 	b.fill("Name of the new key", `new: "ü"`)
-	b.press("Go on")
+	b.press("Continue")
 	b.sees("There is no such key.")
 	b.js(`{
 		const type = document.querySelector("select")
@@ -343,7 +343,7 @@ func TestUsersKeepTheirRights(t *testing.T) {
 	}
 	b.press("Cancel")
 	change(`binary`)
-	b.sees("These rules are not all text")
+	b.sees("These rules contain binary data")
 	if !ask[bool](b, `document.querySelector("form.panel .main").disabled`) {
 		t.Error("rules that are not shown can be saved")
 	}
@@ -432,11 +432,11 @@ func TestLoginAndRestart(t *testing.T) {
 	b.press("Log in")
 	b.sees("This database is empty.")
 	b.press("Users")
-	b.sees("No right to ACL")
+	b.sees("No permission for ACL")
 	b.press("Log out")
 	b.fill("Password", "secret")
 	b.press("Log in")
-	b.sees("Refused lately")
+	b.sees("Recent denials")
 	b.js(`{
 		const real = window.fetch
 		window.fetch = (path, options) => {
@@ -448,12 +448,12 @@ func TestLoginAndRestart(t *testing.T) {
 	b.until(`window.shown?.length > 20`)
 	b.do(chromedp.Reload())
 	b.until(`!window.shown`)
-	b.sees("Nobody holds a lock.")
+	b.sees("No locks are held.")
 	s.stop()
-	b.sees("The server does not answer.")
+	b.sees("The server is not responding.")
 	b.picture("gone")
 	s.start()
-	b.sees("The server has forgotten this login.")
+	b.sees("Your session has expired.")
 	b.fill("Password", "secret")
 	b.press("Log in")
 	b.until(`!document.querySelector(".login, .gone")`)
@@ -479,7 +479,7 @@ func TestViewsFit(t *testing.T) {
 			if ask[bool](b, `document.querySelector("[role=switch]")?.checked ?? false`) != changes {
 				b.click("[role=switch]")
 			}
-			b.until(`document.querySelector("main h1") && ![...document.querySelectorAll("[role=status]")].some(e => /^(Loading|Looking)/.test(e.textContent))`)
+			b.until(`document.querySelector("main h1") && ![...document.querySelectorAll("[role=status]")].some(e => /^(Loading|Scanning|Sampling)/.test(e.textContent))`)
 			if fault := ask[string](b, `[...document.querySelectorAll(".fault")].map(e => e.textContent).join("; ")`); fault != "" {
 				t.Errorf("%s: %s", view, fault)
 			}
@@ -524,7 +524,7 @@ func TestEscapesLeadBack(t *testing.T) {
 // TestTheHourIsDrawn gives the page an hour of figures, with a gap, since a server that has just started has none.
 func TestTheHourIsDrawn(t *testing.T) {
 	b := open(t, start(t), "locks", 1200)
-	b.sees("Nobody holds a lock.")
+	b.sees("No locks are held.")
 	b.js(`{
 		const real = window.fetch, hour = f => Array.from({length: 360}, (_, i) => i > 100 && i < 130 ? null : f(i))
 		const series = {
@@ -559,7 +559,7 @@ func TestKeysOfAllNodes(t *testing.T) {
 		"127.0.0.1:"+first.port)
 	b := open(t, second, "cluster", 1200)
 	b.until(`document.querySelectorAll("[aria-label=Nodes] tbody tr").length === 2`)
-	b.until(`[...document.querySelectorAll("[aria-label=Shards] tbody tr td:last-child")].every(e => e.textContent === "as it should be")`)
+	b.until(`[...document.querySelectorAll("[aria-label=Shards] tbody tr td:last-child")].every(e => e.textContent === "healthy")`)
 	b.picture("cluster")
 	for i := range 100 {
 		set := []string{"SET", fmt.Sprintf("session:%d", i), "x"}

@@ -208,7 +208,7 @@ func (p *process) start(ctx context.Context) (*server.Server, error) {
 // exit is called where the server would end its process.
 func (p *process) exit(status int) {
 	p.host.Kill()
-	if said := p.node.said.String(); endsWithoutRoom.MatchString(said[max(strings.LastIndex(said, "the server ends"), 0):]) {
+	if said := p.node.said.String(); endsWithoutRoom.MatchString(said[max(strings.LastIndex(said, "exiting after a fatal error"), 0):]) {
 		p.lackedRoom.Store(true)
 	}
 	if p.disk.broken() || status == server.ExitRemoved && p.node.leaves.Load() {

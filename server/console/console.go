@@ -1,20 +1,19 @@
-// Package console is what people see of a server in a browser, at the port of the administrators' API: a page, and what the page asks.
+// Package console serves the web console on the admin API's port: a single-page application and the API that it calls.
 //
-//	console.go   authentication of requests, and their time-outs
-//	logins.go    logins, and delays against guessing
-//	run.go       commands, as those of any client
-//	line.go      a client's connection within this process
-//	reply.go     replies as JSON
-//	elsewhere.go commands that other nodes run
-//	history.go   the last hour's figures
-//	users.go     users of the administrators' API
-//	page.go      the page's files
+//	console.go   request authentication and timeouts
+//	logins.go    logins, and throttling of password guesses
+//	run.go       running commands as an ordinary client
+//	line.go      in-process client connections
+//	reply.go     conversion of replies to JSON
+//	elsewhere.go forwarding of commands to other nodes
+//	history.go   metrics of the last hour
+//	users.go     authentication of admin API calls by ACL users
+//	page.go      static files
 //
-// Each login has a session of its own, with its user's rights, its lines in the audit log and its place in CLIENT LIST. So the server
-// decides about commands. This package authenticates requests. The page is a browser's, which also shows pages of strangers, and they
-// can have it send requests here. So each call needs a header that a strange page cannot send, with a key that the page alone has, and
-// a cookie. Where no password is needed, this machine has to be called by an address of its own: a name of a stranger may lead here,
-// too.
+// Each login has its own client session, with its user's permissions, audit log records and entry in CLIENT LIST. The
+// server therefore authorizes commands; this package only authenticates requests. To prevent cross-site request
+// forgery, each call needs a cookie, and a custom header with a key that only the console's page has. To prevent DNS
+// rebinding, the Host header must be a loopback address unless an admin-token is set.
 package console
 
 import (
@@ -35,60 +34,60 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// Options are what a console works with.
+// Options configures a Console.
 type Options struct {
 	Host *session.Host
-	// Dial connects to another node as sessions of its clients do.
+	// Dial connects to another node, as a client session does to forward commands.
 	Dial func(ctx context.Context, node string) (net.Conn, error)
-	// Guarded says that the administrators' API asks for a token. Else it answers this machine alone.
+	// Guarded reports that the admin API requires a token. Otherwise it serves only the local machine.
 	Guarded bool
 	Page    http.Handler
 }
 
 // Limits of a request.
 const (
-	patience    = 30 * time.Second
-	mostRequest = 16 << 20 // bytes
-	mostSmall   = 16 << 10 // of those that are no commands
+	requestTimeout  = 30 * time.Second
+	maxRequestBytes = 16 << 20 // bytes
+	maxSmallBytes   = 16 << 10 // limit for requests other than commands
 )
 
-// header is what each call has to have. Its value is the login's key, and anything before there is one.
-const header = "Larder-Console"
+// keyHeader is the header that every call must have. Its value is the login's key, or anything before a login.
+const keyHeader = "Larder-Console"
 
-// Console serves /console/, and authenticates calls of the administrators' API. Its methods may be called by any goroutine.
+// Console serves /console/, and authenticates calls to the admin API. It is safe for concurrent use.
 type Console struct {
 	Options
 	api     *http.ServeMux
 	logins  logins
 	history history
-	runs    chan struct{} // a place for each request that runs commands
+	runs    chan struct{} // semaphore for requests that run commands
 
-	ctx  context.Context // ends with Close
+	ctx  context.Context // cancelled by Close
 	stop context.CancelFunc
 
 	mu struct {
 		lock.Leaf
 		closed bool
 	}
-	running sync.WaitGroup // requests, and keep
+	running sync.WaitGroup // requests and sampleLoop
 }
 
-// New is a console, until it is closed.
+// New returns a running Console, which the caller must close.
 func New(o Options) *Console {
-	c := &Console{Options: o, api: http.NewServeMux(), runs: make(chan struct{}, mostRuns)}
+	c := &Console{Options: o, api: http.NewServeMux(), runs: make(chan struct{}, maxRuns)}
 	c.ctx, c.stop = context.WithCancel(context.Background())
 	c.logins.init()
 	c.api.HandleFunc("POST /console/api/login", c.logIn)
 	c.api.HandleFunc("POST /console/api/logout", c.logOut)
-	c.api.HandleFunc("GET /console/api/me", c.known(c.tellWho))
-	c.api.HandleFunc("POST /console/api/run", c.known(c.run))
-	c.api.HandleFunc("GET /console/api/history", c.known(c.tellHistory))
-	c.api.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) { refuse(w, http.StatusNotFound, "there is no such call") })
-	c.running.Go(c.keep)
+	c.api.HandleFunc("GET /console/api/me", c.requireLogin(c.serveMe))
+	c.api.HandleFunc("POST /console/api/run", c.requireLogin(c.run))
+	c.api.HandleFunc("GET /console/api/history", c.requireLogin(c.serveHistory))
+	c.api.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) { refuse(w, http.StatusNotFound, "no such endpoint") })
+	c.running.Go(c.sampleLoop)
 	return c
 }
 
-// Close ends all requests and logins. Nobody is answered any more.
+// Close cancels all requests, ends all logins, and rejects further requests.
 func (c *Console) Close() {
 	c.mu.Lock()
 	c.mu.closed = true
@@ -98,7 +97,7 @@ func (c *Console) Close() {
 	c.logins.endAll()
 }
 
-// enter lets a request in, unless the console is closed. The caller calls leave when it has been answered.
+// enter registers a request unless the console is closed. The caller must call leave when it is done.
 func (c *Console) enter() (leave func(), ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -117,22 +116,22 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer leave()
-	// Slow clients are disconnected, too. Later requests on the connection have their own time-outs.
+	// The deadlines also disconnect slow clients. Later requests on the connection set their own.
 	conn, begun := http.NewResponseController(w), time.Now()
-	end := begun.Add(patience)
-	_, _ = conn.SetReadDeadline(end), conn.SetWriteDeadline(end.Add(writePatience)) // a connection always has them
+	end := begun.Add(requestTimeout)
+	_, _ = conn.SetReadDeadline(end), conn.SetWriteDeadline(end.Add(writeGrace)) // supported by every real connection
 	defer func() {
-		_ = conn.Flush() // the client may have gone
+		_ = conn.Flush() // the client may have disconnected
 		_ = conn.SetWriteDeadline(time.Time{})
 	}()
 	ctx, cancel := context.WithDeadline(r.Context(), end)
 	defer cancel()
 	defer context.AfterFunc(c.ctx, func() {
 		cancel()
-		_, _ = conn.SetReadDeadline(begun), conn.SetWriteDeadline(begun) // likewise
+		_, _ = conn.SetReadDeadline(begun), conn.SetWriteDeadline(begun) // interrupts pending I/O
 	})()
 	r = r.WithContext(ctx)
-	if why := c.strange(r); why != "" {
+	if why := c.checkHost(r); why != "" {
 		refuse(w, http.StatusForbidden, why)
 		return
 	}
@@ -140,54 +139,55 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		c.Page.ServeHTTP(w, r)
 		return
 	}
-	if why := foreign(r); why != "" {
+	if why := checkOrigin(r); why != "" {
 		refuse(w, http.StatusForbidden, why)
 		return
 	}
 	c.api.ServeHTTP(w, r)
 }
 
-// writePatience is how long an answer may take to be read that was there in the last moment.
-const writePatience = 10 * time.Second
+// writeGrace is the extra time for writing a response that was ready just before the request's deadline.
+const writeGrace = 10 * time.Second
 
-// strange says why a request is not taken, whatever it asks, or "".
-func (c *Console) strange(r *http.Request) string {
+// checkHost returns the reason for rejecting a request because of its Host header, or "".
+func (c *Console) checkHost(r *http.Request) string {
 	if !c.Guarded && !cluster.IsLoopbackHost(r.Host) {
-		return "to be called by a loopback address unless admin-token is set"
+		return "the console must be opened at a loopback address unless admin-token is set"
 	}
 	return ""
 }
 
-// foreign says why a call cannot be the page's, or "".
-func foreign(r *http.Request) string {
+// checkOrigin returns the reason why a call cannot come from the console's own page, or "".
+func checkOrigin(r *http.Request) string {
 	origin, site := r.Header.Get("Origin"), r.Header.Get("Sec-Fetch-Site")
 	_, host, _ := strings.Cut(origin, "://")
 	switch {
-	case r.Header.Get(header) == "":
-		return "this is for the console's own page: the header " + header + " is missing"
+	case r.Header.Get(keyHeader) == "":
+		return "this endpoint is only for the console's page: the header " + keyHeader + " is missing"
 	case origin != "" && !strings.EqualFold(host, r.Host), site != "" && site != "same-origin":
-		return "not for pages of others"
+		return "cross-origin requests are not allowed"
 	}
 	return ""
 }
 
-// known calls do for requests that are logged in.
-func (c *Console) known(do func(w http.ResponseWriter, r *http.Request, who *login)) http.HandlerFunc {
+// requireLogin returns a handler that calls do for authenticated requests and rejects the others.
+func (c *Console) requireLogin(do func(w http.ResponseWriter, r *http.Request, who *login)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if why := c.unguarded(); why != "" {
+		if why := c.checkOpenAdmin(); why != "" {
 			refuse(w, http.StatusUnauthorized, why)
 			return
 		}
 		who := c.logins.find(r, c.cookie())
 		if who == nil {
-			refuse(w, http.StatusUnauthorized, nobody)
+			refuse(w, http.StatusUnauthorized, notLoggedIn)
 			return
 		}
 		do(w, r, who)
 	}
 }
 
-func (c *Console) tellWho(w http.ResponseWriter, _ *http.Request, who *login) {
+// serveMe returns the logged-in user and basic facts about the server.
+func (c *Console) serveMe(w http.ResponseWriter, _ *http.Request, who *login) {
 	h := c.Host
 	shards, databases := 1, h.Config.Load().Databases
 	if v := h.Node.Member.View(); v != nil {
@@ -197,26 +197,26 @@ func (c *Console) tellWho(w http.ResponseWriter, _ *http.Request, who *login) {
 		databases = 1
 	}
 	u := who.in.User()
-	if u == nil { // since it was found
-		refuse(w, http.StatusUnauthorized, nobody)
+	if u == nil { // the user was deleted or changed concurrently
+		refuse(w, http.StatusUnauthorized, notLoggedIn)
 		return
 	}
-	answer(w, map[string]any{
+	writeJSON(w, map[string]any{
 		"user": u.Name, "release": node.Version, "node": h.Node.Member.ID.Node, "shards": shards, "databases": databases,
-		"clustered": h.Node.Clustered, // else any node answers for all keys
+		"clustered": h.Node.Clustered, // if false, any node serves all keys
 	})
 }
 
-// read reads the request's JSON, or answers what is wrong with it and returns false.
-func read(w http.ResponseWriter, r *http.Request, most int64, to any) bool {
-	text, err := io.ReadAll(http.MaxBytesReader(w, r.Body, most))
+// readJSON decodes a request body of at most limit bytes. On failure it sends an error response and returns false.
+func readJSON(w http.ResponseWriter, r *http.Request, limit int64, to any) bool {
+	text, err := io.ReadAll(http.MaxBytesReader(w, r.Body, limit))
 	var long *http.MaxBytesError
 	switch {
 	case errors.As(err, &long):
-		refuse(w, http.StatusRequestEntityTooLarge, "a request may have "+strconv.FormatInt(most, 10)+" bytes")
+		refuse(w, http.StatusRequestEntityTooLarge, "a request is limited to "+strconv.FormatInt(limit, 10)+" bytes")
 		return false
 	case err != nil:
-		refuse(w, http.StatusBadRequest, "the request did not arrive whole")
+		refuse(w, http.StatusBadRequest, "incomplete request body")
 		return false
 	}
 	if err := json.Unmarshal(text, to); err != nil {
@@ -230,8 +230,8 @@ func read(w http.ResponseWriter, r *http.Request, most int64, to any) bool {
 	return true
 }
 
-// answer sends an object of a few fields.
-func answer(w http.ResponseWriter, fields map[string]any) {
+// writeJSON sends a JSON object with status 200.
+func writeJSON(w http.ResponseWriter, fields map[string]any) {
 	text, err := json.Marshal(fields)
 	if err != nil {
 		refuse(w, http.StatusInternalServerError, err.Error())
@@ -241,7 +241,7 @@ func answer(w http.ResponseWriter, fields map[string]any) {
 }
 
 func refuse(w http.ResponseWriter, status int, why string) {
-	text, _ := json.Marshal(map[string]string{"error": why}) // a string always has a form
+	text, _ := json.Marshal(map[string]string{"error": why}) // cannot fail for strings
 	send(w, status, text)
 }
 
@@ -252,5 +252,5 @@ func send(w http.ResponseWriter, status int, text []byte) {
 	h.Set("Cache-Control", "no-store")
 	h.Set("X-Content-Type-Options", "nosniff")
 	w.WriteHeader(status)
-	_, _ = w.Write(text) // the client may have gone
+	_, _ = w.Write(text) // the client may have disconnected
 }

@@ -6,21 +6,23 @@ import (
 	"time"
 )
 
-// Where slots decide, a node answers only for those that it leads, and tells a client where to ask. The console asks there itself.
-// Nodes trust each other: this node's session has checked the user's rights, before it said where the command belongs.
+// In cluster mode a node serves only the slots that it leads, and redirects clients for the others. The console follows
+// these redirections itself. Nodes trust each other: this node's session has checked the user's permissions before it
+// redirected the command.
 
 const (
-	mostMoves = 10 // how often a command is asked for again that is at another node by now
-	movePause = 100 * time.Millisecond
+	maxRedirects  = 10 // attempts for a command that keeps being redirected
+	redirectDelay = 100 * time.Millisecond
 )
 
-// follow has the calls answered by other nodes that this one has sent there. It returns those that have to be asked for once more.
-func (b *batch) follow(ctx context.Context, list []*call) (again []*call) {
+// followRedirects forwards the calls that got MOVED to the nodes named in the replies. It returns the calls that must
+// be retried.
+func (b *batch) followRedirects(ctx context.Context, list []*call) (again []*call) {
 	at := map[string][]*call{}
 	var order []string
 	for _, x := range list {
 		if b.console.groupOf(x) == "transactions" {
-			return nil // what belongs together is not run in parts
+			return nil // a transaction must not be split
 		}
 		if to := b.console.movedTo(x.fault); to != "" {
 			if at[to] == nil {
@@ -30,7 +32,7 @@ func (b *batch) follow(ctx context.Context, list []*call) (again []*call) {
 		}
 	}
 	for _, node := range order {
-		b.ask(ctx, node, at[node])
+		b.forward(ctx, node, at[node])
 		for _, x := range at[node] {
 			if x.fault == "NOTLEADER" || strings.HasPrefix(x.fault, "MOVED ") {
 				x.done = false
@@ -48,7 +50,7 @@ func (c *Console) groupOf(x *call) string {
 	return ""
 }
 
-// movedTo is the node that an error names as the one to ask; empty: it names none.
+// movedTo returns the ID of the node in a MOVED error, or "".
 func (c *Console) movedTo(fault string) string {
 	words := strings.Fields(fault)
 	v := c.Host.Node.Member.View()
@@ -63,19 +65,19 @@ func (c *Console) movedTo(fault string) string {
 	return ""
 }
 
-// ask has another node answer calls that this one has judged.
-func (b *batch) ask(ctx context.Context, node string, list []*call) {
+// forward runs calls that this node has authorized on another node.
+func (b *batch) forward(ctx context.Context, node string, list []*call) {
 	u := b.who.in.User()
 	if u == nil {
 		for _, x := range list {
-			x.end(own + nobody)
+			x.fail(errorPrefix + notLoggedIn)
 		}
 		return
 	}
 	conn, err := b.console.Dial(ctx, node)
 	if err != nil {
 		for _, x := range list {
-			x.end(own + "another node has to answer, and cannot be reached: " + err.Error())
+			x.fail(errorPrefix + "cannot reach the node that must run this command: " + err.Error())
 		}
 		return
 	}
@@ -85,21 +87,21 @@ func (b *batch) ask(ctx context.Context, node string, list []*call) {
 	for i, x := range list {
 		away[i] = &call{args: b.console.Host.Table.Original(x.args)}
 	}
-	err = l.within(ctx, func() error {
-		if _, _, err := l.ask(b.console.Host.Table.Introduce(u, b.who.from.String(), name, 0)); err != nil {
+	err = l.withContext(ctx, func() error {
+		if _, _, err := l.call(b.console.Host.Table.Introduce(u, b.who.from.String(), clientName, 0)); err != nil {
 			return err
 		}
 		return b.pipeline(l, away)
 	})
-	b.tellLost(ctx, away, err)
+	b.failUnanswered(ctx, away, err)
 	for i, x := range list {
 		x.reply, x.fault, x.took, x.done = away[i].reply, away[i].fault, x.took+away[i].took, true
 	}
 }
 
-// sendAway has a node that the page has chosen answer what it alone can tell: its slow log, its clients, the keys of its shards. It returns the
-// other calls, which are about keys, and go their ordinary way.
-func (b *batch) sendAway(ctx context.Context, node string, list []*call) (left []*call) {
+// forwardKeyless runs node-local commands, such as SLOWLOG, CLIENT LIST or SCAN, on the node that the page has
+// selected. It returns the other calls, which take the ordinary route.
+func (b *batch) forwardKeyless(ctx context.Context, node string, list []*call) (left []*call) {
 	h := b.console.Host
 	u := b.who.in.User()
 	var away []*call
@@ -114,13 +116,13 @@ func (b *batch) sendAway(ctx context.Context, node string, list []*call) (left [
 			continue
 		}
 		if why := h.Forbids(u, x.args); why != "" {
-			x.end(why)
+			x.fail(why)
 			continue
 		}
 		away = append(away, x)
 	}
 	if len(away) > 0 {
-		b.ask(ctx, node, away)
+		b.forward(ctx, node, away)
 	}
 	return left
 }

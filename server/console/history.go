@@ -10,42 +10,43 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// The last hour is kept in memory, in samples of what INFO tells. Nothing is counted for it alone.
+// The last hour is kept in memory as samples of metrics that INFO also reports. Nothing is counted only for the
+// console.
 const (
 	sampleEvery = 10 * time.Second
-	mostSamples = 360
+	maxSamples  = 360
 )
 
-// series are what a sample has, in its order.
+// series names the values of a sample, in order.
 var series = [...]string{"commands", "hits", "misses", "p50", "p99", "memory", "clients", "keys", "evicted", "expired"}
 
-// sample is the figures of an interval; NaN: there is none.
+// sample holds the metrics of one interval. NaN means no value.
 type sample struct {
-	number int64 // of the interval, from 1 on; 0: none was taken
+	number int64 // the interval's number, starting at 1; 0 for an unused slot
 	values [len(series)]float64
 }
 
-// history is a ring: the place of a sample follows from its number.
+// history is a ring buffer of samples, indexed by their number.
 type history struct {
 	mu struct {
 		lock.Leaf
-		samples [mostSamples]sample
+		samples [maxSamples]sample
 		last    int64     // number of the newest sample
 		end     time.Time // when it was taken
 	}
 }
 
-// counts is what only grows, until CONFIG RESETSTAT.
-type counts struct {
+// counters holds metrics that only increase until CONFIG RESETSTAT.
+type counters struct {
 	calls, hits, misses, evicted, expired uint64
-	times                                 session.CommandStat // of all commands together
+	times                                 session.CommandStat // latencies of all commands combined
 	at                                    time.Time
 }
 
-// keep takes samples, and ends logins that nobody uses, until the console closes.
-func (c *Console) keep() {
+// sampleLoop takes samples and expires idle logins until the console is closed.
+func (c *Console) sampleLoop() {
 	begun := time.Now()
-	before, _ := c.count()
+	before, _ := c.readMetrics()
 	for {
 		number := int64(time.Since(begun)/sampleEvery) + 1
 		t := time.NewTimer(time.Until(begun.Add(time.Duration(number) * sampleEvery)))
@@ -55,20 +56,20 @@ func (c *Console) keep() {
 			t.Stop()
 			return
 		}
-		now, s := c.count()
+		now, s := c.readMetrics()
 		s.number = number
-		s.rates(&now, &before)
+		s.setRates(&now, &before)
 		c.history.add(s, now.at)
 		before = now
 		c.logins.sweep()
 	}
 }
 
-// count takes the figures. Those of the sample that are differences are still to come.
-func (c *Console) count() (n counts, s sample) {
+// readMetrics returns the current counters, and a sample with only the gauges set.
+func (c *Console) readMetrics() (n counters, s sample) {
 	h := c.Host
 	t, m := h.Totals(), h.Node.Memory()
-	n = counts{
+	n = counters{
 		calls: t.Calls, hits: t.Hits, misses: t.Misses, evicted: uint64(h.Node.Evicted.Load()), expired: uint64(h.Node.Expired.Load()), at: time.Now(),
 	}
 	for i := range t.Stats {
@@ -78,26 +79,26 @@ func (c *Console) count() (n counts, s sample) {
 	return n, s
 }
 
-// grown is by how much a count has grown; one that is smaller began anew.
-func grown(now, before uint64) uint64 {
+// counterDelta returns the increase of a counter. A smaller value means that the counter was reset.
+func counterDelta(now, before uint64) uint64 {
 	if now < before {
 		return now
 	}
 	return now - before
 }
 
-// rates fills in what follows from two counts.
-func (s *sample) rates(now, before *counts) {
+// setRates computes the sample's rates and percentiles from two readings of the counters.
+func (s *sample) setRates(now, before *counters) {
 	span := max(now.at.Sub(before.at).Seconds(), 1)
 	for i, pair := range map[int][2]uint64{
 		0: {now.calls, before.calls}, 1: {now.hits, before.hits}, 2: {now.misses, before.misses},
 		8: {now.evicted, before.evicted}, 9: {now.expired, before.expired},
 	} {
-		s.values[i] = math.Round(float64(grown(pair[0], pair[1]))/span*100) / 100
+		s.values[i] = math.Round(float64(counterDelta(pair[0], pair[1]))/span*100) / 100
 	}
 	times := now.times
 	for i, n := range before.times.Histogram {
-		times.Histogram[i] = grown(times.Histogram[i], n)
+		times.Histogram[i] = counterDelta(times.Histogram[i], n)
 	}
 	s.values[3], s.values[4] = math.NaN(), math.NaN()
 	if times.Timed() > 0 {
@@ -110,19 +111,19 @@ func micros(d time.Duration) float64 { return float64(d.Nanoseconds()/100) / 10 
 func (h *history) add(s sample, at time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.mu.samples[s.number%mostSamples], h.mu.last, h.mu.end = s, s.number, at
+	h.mu.samples[s.number%maxSamples], h.mu.last, h.mu.end = s, s.number, at
 }
 
-// lists is the samples as the page has them, and when the last one was taken. Where an interval has none, there is null.
+// lists returns one list of values per series, with nil for missing values, and the time of the last sample.
 func (h *history) lists() (all map[string][]*float64, end time.Time) {
 	all = map[string][]*float64{}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	first := max(h.mu.last-mostSamples+1, 1)
+	first := max(h.mu.last-maxSamples+1, 1)
 	for i, name := range series {
 		list := make([]*float64, 0, h.mu.last-first+1)
 		for number := first; number <= h.mu.last; number++ {
-			s := &h.mu.samples[number%mostSamples]
+			s := &h.mu.samples[number%maxSamples]
 			if s.number != number || math.IsNaN(s.values[i]) {
 				list = append(list, nil)
 				continue
@@ -135,8 +136,8 @@ func (h *history) lists() (all map[string][]*float64, end time.Time) {
 	return all, h.mu.end
 }
 
-// tellHistory answers users with the right to run INFO.
-func (c *Console) tellHistory(w http.ResponseWriter, _ *http.Request, who *login) {
+// serveHistory returns the samples to users who may run INFO.
+func (c *Console) serveHistory(w http.ResponseWriter, _ *http.Request, who *login) {
 	if why := c.forbids(who, "INFO"); why != "" {
 		refuse(w, http.StatusForbidden, why)
 		return

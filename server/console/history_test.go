@@ -25,16 +25,16 @@ func TestHistoryIsAnHour(t *testing.T) {
 	}
 	all, end := h.lists()
 	keys := all["keys"]
-	if len(keys) != mostSamples || *keys[0] != 141 || keys[358] != nil || *keys[359] != 500 || end != now {
+	if len(keys) != maxSamples || *keys[0] != 141 || keys[358] != nil || *keys[359] != 500 || end != now {
 		t.Errorf("%d samples until %v", len(keys), end)
 	}
 }
 
 func TestRates(t *testing.T) {
-	before := counts{calls: 100, hits: 50, evicted: 7, at: time.Unix(0, 0)}
-	now := counts{calls: 300, hits: 10, evicted: 7, at: time.Unix(10, 0)}
+	before := counters{calls: 100, hits: 50, evicted: 7, at: time.Unix(0, 0)}
+	now := counters{calls: 300, hits: 10, evicted: 7, at: time.Unix(10, 0)}
 	var s sample
-	s.rates(&now, &before)
+	s.setRates(&now, &before)
 	text, err := json.Marshal([]float64{s.values[0], s.values[1], s.values[8]})
 	if err != nil || string(text) != "[20,1,0]" { // hits were counted from zero again
 		t.Errorf("%s %v", text, err)
@@ -43,7 +43,7 @@ func TestRates(t *testing.T) {
 		t.Errorf("p50 without a call: %v", s.values[3])
 	}
 	before.times.Histogram[3], now.times.Histogram[3], now.times.Histogram[5] = 10, 10, 4
-	s.rates(&now, &before)
+	s.setRates(&now, &before)
 	if from, to := float64(session.ClassEnd(4)), float64(session.ClassEnd(5)); s.values[3] < from || s.values[4] > to+1 {
 		t.Errorf("p50 %v and p99 %v are of calls of the interval: between %v and %v", s.values[3], s.values[4], from, to)
 	}

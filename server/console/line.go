@@ -12,33 +12,33 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// line is a client's connection within this process, or to another node. One request has it at a time.
+// line is a client connection, either in-process or to another node. One request uses it at a time.
 type line struct {
 	conn net.Conn
 	in   *bufio.Reader
 	db   int
 }
 
-// visitor is the server's end of a line. It shows where the browser is.
-type visitor struct {
+// browserConn is the server's end of a line. It reports the addresses of the browser's connection.
+type browserConn struct {
 	net.Conn
 	from, to net.Addr
 }
 
-func (v visitor) RemoteAddr() net.Addr { return v.from }
+func (v browserConn) RemoteAddr() net.Addr { return v.from }
 
-func (v visitor) LocalAddr() net.Addr { return v.to }
+func (v browserConn) LocalAddr() net.Addr { return v.to }
 
-// NetConn is the connection beneath, for the transport.
-func (v visitor) NetConn() net.Conn { return v.Conn }
+// NetConn returns the underlying connection, for the transport.
+func (v browserConn) NetConn() net.Conn { return v.Conn }
 
-// dial connects a client of the login.
+// dial opens an in-process client connection for a login.
 func (c *Console) dial(who *login) (*line, error) {
 	here, there, err := c.Host.Net.Pair()
 	if err != nil {
 		return nil, err
 	}
-	c.Host.Net.Admit(visitor{there, who.from, who.to}, who.in)
+	c.Host.Net.Admit(browserConn{there, who.from, who.to}, who.in)
 	return newLine(here), nil
 }
 
@@ -46,13 +46,13 @@ func newLine(conn net.Conn) *line { return &line{conn: conn, in: bufio.NewReader
 
 func (l *line) close() {
 	if l != nil {
-		_ = l.conn.Close() // nobody reads what is left
+		_ = l.conn.Close() // unread data is discarded
 	}
 }
 
-// within has do use the line until ctx ends. After an error the line is of no use any more.
-func (l *line) within(ctx context.Context, do func() error) error {
-	stop := context.AfterFunc(ctx, func() { _ = l.conn.SetDeadline(time.Unix(1, 0)) }) // it fails if the line is closed
+// withContext calls do, and interrupts its I/O when ctx is done. After an error the line is unusable.
+func (l *line) withContext(ctx context.Context, do func() error) error {
+	stop := context.AfterFunc(ctx, func() { _ = l.conn.SetDeadline(time.Unix(1, 0)) }) // fails if the line is closed
 	err := do()
 	if !stop() {
 		return context.Cause(ctx)
@@ -60,38 +60,38 @@ func (l *line) within(ctx context.Context, do func() error) error {
 	return err
 }
 
-// name is the client's in CLIENT LIST.
-const name = session.ConsoleName
+// clientName is the connection's name in CLIENT LIST.
+const clientName = session.ConsoleName
 
-// greet chooses the protocol, and logs in if it is given how. The error is the server's answer, if it has one.
-func (l *line) greet(how ...string) error {
-	words := append(append([]string{"HELLO", "3"}, how...), "SETNAME", name)
+// hello switches to RESP3. how holds further arguments of HELLO, such as AUTH. An error reply is returned as an error.
+func (l *line) hello(how ...string) error {
+	words := append(append([]string{"HELLO", "3"}, how...), "SETNAME", clientName)
 	args := make([][]byte, len(words))
 	for i, word := range words {
 		args[i] = []byte(word)
 	}
-	_, fault, err := l.ask(args)
+	_, fault, err := l.call(args)
 	if err == nil && fault != "" {
 		err = errors.New(fault)
 	}
 	return err
 }
 
-// ask sends one command and reads its reply, which is short, as JSON, or the error that it is.
-func (l *line) ask(args [][]byte) (reply []byte, fault string, err error) {
+// call sends one command, and returns its short reply as JSON, or the text of an error reply as fault.
+func (l *line) call(args [][]byte) (reply []byte, fault string, err error) {
 	r := replies{in: l.in}
 	err = l.pipeline([][][]byte{args}, func(int) (err error) {
-		fault, err = r.next(mostSmall)
+		fault, err = r.next(maxSmallBytes)
 		return err
 	})
 	return r.out, fault, err
 }
 
-// pipeline sends commands, and calls each for the replies as they come. Where that fails, the line is of no use any more.
+// pipeline sends commands and calls each to read every reply. After an error the line is unusable.
 func (l *line) pipeline(commands [][][]byte, each func(i int) error) error {
 	var writing sync.WaitGroup
 	defer writing.Wait()
-	writing.Go(func() { // while replies are read: neither side waits for the other with full hands
+	writing.Go(func() { // concurrently with reading, so that full buffers cannot deadlock
 		out := bufio.NewWriterSize(l.conn, 16<<10)
 		var head []byte
 		length := func(sign byte, n int) {
@@ -106,33 +106,34 @@ func (l *line) pipeline(commands [][][]byte, each func(i int) error) error {
 				_, _ = out.WriteString("\r\n")
 			}
 		}
-		_ = out.Flush() // an error stays until here, and reading returns it as well
+		_ = out.Flush() // write errors are sticky, and the reader fails too
 	})
 	for i := range commands {
 		if err := each(i); err != nil {
-			l.close() // the writer has to end, too
+			l.close() // unblocks the writer
 			return err
 		}
 	}
 	return nil
 }
 
-// line is a connection of the login in a database, for one request, which gives it back by put. denied is the server's word if there is none.
-func (c *Console) line(ctx context.Context, who *login, db int) (l *line, denied string, err error) {
+// acquireLine returns a connection of the login with database db selected. The caller returns it with put, or closes
+// it. denied is the error reply if SELECT fails.
+func (c *Console) acquireLine(ctx context.Context, who *login, db int) (l *line, denied string, err error) {
 	l = who.take()
-	if l != nil && (l.db != db && db == 0 || l.within(ctx, func() error { return l.greet() }) != nil) {
-		l.close() // not everybody may SELECT: a new one is in database 0. Or the server has closed it: it was idle for long, or killed
+	if l != nil && (l.db != db && db == 0 || l.withContext(ctx, func() error { return l.hello() }) != nil) {
+		l.close() // a new line starts in database 0, without SELECT, which may be denied; or the server closed this one
 		l = nil
 	}
 	if l == nil {
 		if l, err = c.dial(who); err != nil {
 			return nil, "", err
 		}
-		err = l.within(ctx, func() error { return l.greet() })
+		err = l.withContext(ctx, func() error { return l.hello() })
 	}
 	if err == nil && l.db != db {
-		err = l.within(ctx, func() (err error) {
-			_, denied, err = l.ask([][]byte{[]byte("SELECT"), strconv.AppendInt(nil, int64(db), 10)})
+		err = l.withContext(ctx, func() (err error) {
+			_, denied, err = l.call([][]byte{[]byte("SELECT"), strconv.AppendInt(nil, int64(db), 10)})
 			return err
 		})
 		l.db = db
@@ -151,7 +152,7 @@ func (who *login) take() (l *line) {
 	return l
 }
 
-// put keeps a line for the next request.
+// put keeps a line for the next request, or closes it.
 func (who *login) put(l *line) {
 	who.mu.Lock()
 	keeps := !who.mu.ended && who.mu.idle == nil

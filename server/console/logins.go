@@ -18,18 +18,20 @@ import (
 
 // Limits of logins.
 const (
-	mostLogins = 24 // the login that was idle for longest makes room
-	idleLogin  = 30 * time.Minute
-	// mostGuesses may be under way. One that was wrong is answered after guessPause, and keeps its place until then.
-	mostGuesses = 8
-	guessPause  = time.Second
+	maxLogins        = 24 // the longest-idle login is evicted
+	loginIdleTimeout = 30 * time.Minute
+	// At most maxGuesses password checks run concurrently. A failed one is answered after guessDelay, and keeps its
+	// slot until then.
+	maxGuesses = 8
+	guessDelay = time.Second
 )
 
-// nobody is what a call without a login is answered.
-const nobody = "nobody is logged in"
+// notLoggedIn is the error text for a call without a login.
+const notLoggedIn = "not logged in"
 
-// logins are the logins. Each call shows two secrets, and the hash of both together alone is kept. The cookie is the browser's, which
-// sends it to whatever else is at this address, since cookies know no ports. The key is the page's, which nothing else there can read.
+// logins holds the active logins. Each call presents two secrets, of which only the combined hash is stored. The
+// browser sends the cookie to every server on this host, because cookies ignore ports. The key is known only to the
+// console's page.
 type logins struct {
 	guesses chan struct{}
 
@@ -44,33 +46,33 @@ type secret [sha256.Size]byte
 
 func secretOf(cookie, key string) secret { return sha256.Sum256([]byte(cookie + " " + key)) }
 
-// login is one login. No password is kept.
+// login is the state of one login. It does not store the password.
 type login struct {
 	in       *session.Login
-	from, to net.Addr // of the connection on which it came
+	from, to net.Addr // addresses of the connection that logged in
 
 	mu struct {
 		lock.Leaf
 		used  time.Time
 		ended bool
-		idle  *line // connected, for the next request; nil: none
+		idle  *line // a connection for the next request, or nil
 	}
 }
 
 func (l *logins) init() {
-	l.guesses = make(chan struct{}, mostGuesses)
+	l.guesses = make(chan struct{}, maxGuesses)
 	l.mu.byKey = map[secret]*login{}
 }
 
-// cookie is the name of the console's cookie. Browsers do not tell ports apart, so that nodes on one machine need different ones.
+// cookie returns the name of the console's cookie. Cookies ignore ports, so nodes on one machine need different names.
 func (c *Console) cookie() string {
 	id := c.Host.Node.Member.ID.Node
 	return "larder-" + id[:min(len(id), 12)]
 }
 
-// find returns the login of a request, or nil.
+// find returns the valid login of a request and marks it as used, or returns nil.
 func (l *logins) find(r *http.Request, cookie string) *login {
-	key, who := l.shown(r, cookie)
+	key, who := l.lookup(r, cookie)
 	if who == nil {
 		return nil
 	}
@@ -84,22 +86,22 @@ func (l *logins) find(r *http.Request, cookie string) *login {
 	return who
 }
 
-// shown is the login whose secrets a request shows, or nil.
-func (l *logins) shown(r *http.Request, cookie string) (key secret, who *login) {
+// lookup returns the login whose secrets a request presents, or nil.
+func (l *logins) lookup(r *http.Request, cookie string) (key secret, who *login) {
 	shown, err := r.Cookie(cookie)
 	if err != nil {
 		return key, nil
 	}
-	key = secretOf(shown.Value, r.Header.Get(header))
+	key = secretOf(shown.Value, r.Header.Get(keyHeader))
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return key, l.mu.byKey[key]
 }
 
-// add keeps a login of a browser, and returns its key.
+// add registers a login and returns its key.
 func (l *logins) add(who *login, cookie string) (key string) {
 	key = rand.Text()
-	who.mu.used = time.Now() // nobody else has it yet
+	who.mu.used = time.Now() // not yet shared, so no lock is needed
 	l.mu.Lock()
 	l.mu.byKey[secretOf(cookie, key)] = who
 	l.mu.Unlock()
@@ -107,7 +109,7 @@ func (l *logins) add(who *login, cookie string) (key string) {
 	return key
 }
 
-// end ends a login, if there is one.
+// end removes and closes a login, if it exists.
 func (l *logins) end(key secret) {
 	l.mu.Lock()
 	who := l.mu.byKey[key]
@@ -118,7 +120,7 @@ func (l *logins) end(key secret) {
 	}
 }
 
-// end closes the connection that waits for the next request.
+// end marks the login as ended and closes its idle connection.
 func (who *login) end() {
 	who.mu.Lock()
 	idle := who.mu.idle
@@ -127,7 +129,7 @@ func (who *login) end() {
 	idle.close()
 }
 
-// sweep ends the logins that nobody uses any more, those of deleted or changed users, and those beyond the limit.
+// sweep ends idle logins, those of deleted or changed users, and the oldest ones beyond maxLogins.
 func (l *logins) sweep() {
 	for {
 		var oldest secret
@@ -142,7 +144,7 @@ func (l *logins) sweep() {
 			who.mu.Lock()
 			used := who.mu.used
 			who.mu.Unlock()
-			if time.Since(used) > idleLogin || who.in.User() == nil {
+			if time.Since(used) > loginIdleTimeout || who.in.User() == nil {
 				l.end(key)
 				continue
 			}
@@ -150,7 +152,7 @@ func (l *logins) sweep() {
 				oldest, since = key, used
 			}
 		}
-		if n <= mostLogins {
+		if n <= maxLogins {
 			return
 		}
 		l.end(oldest)
@@ -169,48 +171,50 @@ func (l *logins) endAll() {
 
 func (c *Console) logIn(w http.ResponseWriter, r *http.Request) {
 	var as struct{ User, Password string }
-	if !read(w, r, mostSmall, &as) {
+	if !readJSON(w, r, maxSmallBytes, &as) {
 		return
 	}
-	if why := c.unguarded(); why != "" {
+	if why := c.checkOpenAdmin(); why != "" {
 		refuse(w, http.StatusUnauthorized, why)
 		return
 	}
-	who, err := c.admit(r, as.User, as.Password)
+	who, err := c.authenticate(r, as.User, as.Password)
 	if err != nil {
 		refuse(w, http.StatusUnauthorized, err.Error())
 		return
 	}
 	user := who.in.User()
-	if user == nil { // since it was let in
+	if user == nil { // the user was deleted or changed concurrently
 		who.end()
-		refuse(w, http.StatusUnauthorized, nobody)
+		refuse(w, http.StatusUnauthorized, notLoggedIn)
 		return
 	}
 	cookie := rand.Text()
 	if shown, err := r.Cookie(c.cookie()); err == nil && len(shown.Value) == len(cookie) {
-		cookie = shown.Value // of another tab, which stays logged in
+		cookie = shown.Value // shared with another tab, which stays logged in
 	}
 	http.SetCookie(w, &http.Cookie{Name: c.cookie(), Value: cookie, Path: "/", HttpOnly: true, SameSite: http.SameSiteStrictMode})
-	answer(w, map[string]any{"user": user.Name, "key": c.logins.add(who, cookie)})
+	writeJSON(w, map[string]any{"user": user.Name, "key": c.logins.add(who, cookie)})
 }
 
-// logOut ends the login of one tab. The cookie stays, for the others; alone it is good for nothing.
+// logOut ends the login of one tab. The cookie is kept for other tabs; it grants nothing without a key.
 func (c *Console) logOut(w http.ResponseWriter, r *http.Request) {
-	if key, who := c.logins.shown(r, c.cookie()); who != nil {
+	if key, who := c.logins.lookup(r, c.cookie()); who != nil {
 		c.logins.end(key)
 	}
-	answer(w, map[string]any{})
+	writeJSON(w, map[string]any{})
 }
 
 var (
-	errDistant = errors.New("DENIED this user has no password: then the console is for this machine alone, by a loopback address")
-	// A proxy on this machine calls as anybody here does. So nobody is taken for a local user where others are let in.
-	errGuarded = errors.New("DENIED this user has no password: with an admin-token, the console is for users who have one")
+	errDistant = errors.New("DENIED this user has no password, so it can use the console only from the server's machine, at a loopback address")
+	// A local proxy is indistinguishable from a local user, so no request counts as local once remote access is
+	// allowed.
+	errGuarded = errors.New("DENIED this user has no password: when admin-token is set, the console requires a user with a password")
 )
 
-// admit logs in, as any client does. The default user without a password needs none: asking for that is no guess.
-func (c *Console) admit(r *http.Request, user, password string) (*login, error) {
+// authenticate logs in as an ordinary client does. An attempt as the default user with an empty password is not
+// throttled.
+func (c *Console) authenticate(r *http.Request, user, password string) (*login, error) {
 	who := &login{in: c.Host.NewLogin(), from: addressOf(r.RemoteAddr), to: &net.TCPAddr{}}
 	if to, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr); ok {
 		who.to = to
@@ -221,30 +225,30 @@ func (c *Console) admit(r *http.Request, user, password string) (*login, error) 
 		case c.logins.guesses <- struct{}{}:
 			defer func() { <-c.logins.guesses }()
 		case <-r.Context().Done():
-			return nil, errors.New("too many try to log in")
+			return nil, errors.New("too many concurrent login attempts")
 		}
 	}
 	l, err := c.dial(who)
 	if err != nil {
 		return nil, err
 	}
-	err = l.within(r.Context(), func() error {
+	err = l.withContext(r.Context(), func() error {
 		if guesses {
-			return l.greet("AUTH", user, password)
+			return l.hello("AUTH", user, password)
 		}
-		return l.greet()
+		return l.hello()
 	})
 	if u := who.in.User(); err == nil && u != nil && u.AnyPassword() {
 		if c.Guarded {
 			err = errGuarded
-		} else if !isOwnMachine(r) {
+		} else if !isLocalRequest(r) {
 			err = errDistant
 		}
 	}
 	if err != nil {
 		l.close()
 		if guesses {
-			rest(c.ctx, guessPause) // a caller that hangs up earlier would know that the password was wrong, and could go on at once
+			sleep(c.ctx, guessDelay) // not the request's context: a caller could disconnect early and guess again immediately
 		}
 		return nil, err
 	}
@@ -252,8 +256,8 @@ func (c *Console) admit(r *http.Request, user, password string) (*login, error) 
 	return who, nil
 }
 
-// rest waits, or until ctx ends.
-func rest(ctx context.Context, d time.Duration) {
+// sleep waits for d, or until ctx is done.
+func sleep(ctx context.Context, d time.Duration) {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {
@@ -262,17 +266,17 @@ func rest(ctx context.Context, d time.Duration) {
 	}
 }
 
-// isOwnMachine says whether a request comes from this machine, and was meant for it. A request that another program here passes on
-// does not count.
-func isOwnMachine(r *http.Request) bool {
+// isLocalRequest reports whether a request comes from this machine and is addressed to it. Proxied requests do not
+// count.
+func isLocalRequest(r *http.Request) bool {
 	return session.IsLocal(addressOf(r.RemoteAddr)) && cluster.IsLoopbackHost(r.Host) && r.Header.Get("X-Forwarded-For") == "" && r.Header.Get("Forwarded") == ""
 }
 
-// addressOf reads the address of a request.
+// addressOf parses a request's remote address.
 func addressOf(text string) net.Addr {
 	a, err := netip.ParseAddrPort(text)
 	if err != nil {
-		return &net.TCPAddr{} // no machine's own
+		return &net.TCPAddr{} // never counts as local
 	}
 	return net.TCPAddrFromAddrPort(netip.AddrPortFrom(a.Addr().Unmap(), a.Port()))
 }

@@ -12,18 +12,19 @@ import (
 	"time"
 )
 
-// files is the page: modules of JavaScript as browsers take them, with those of others in vendor. There is no build step.
+// files holds the page: JavaScript modules that browsers load directly, with third-party ones in vendor. There is no
+// build step.
 //
 //go:embed page
 var files embed.FS
 
-// policy lets the page load its own files and talk to its own server, and nothing else. So a script that somebody got into a
-// value could not run, even if the page were to take it for markup.
+// policy is the Content-Security-Policy. The page may load only its own files and call only its own server, so a script
+// injected through a value could not run even if the page treated it as markup.
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
-// kinds are the types of the page's files, by how their names end. The machine's own list of types does not count.
-var kinds = map[string]string{
+// contentTypes maps file extensions to MIME types, independently of the system's table.
+var contentTypes = map[string]string{
 	".html": "text/html; charset=utf-8",
 	".js":   "text/javascript; charset=utf-8",
 	".css":  "text/css; charset=utf-8",
@@ -31,14 +32,15 @@ var kinds = map[string]string{
 	".txt":  "text/plain; charset=utf-8",
 }
 
-// file is one of the page's files as it is sent.
+// file is a static file ready to be served.
 type file struct {
 	text []byte
 	tag  string // its ETag
 	kind string
 }
 
-// Page serves the page's files under /console/, to everybody: it has no data of its own. The root leads there.
+// Page returns a handler that serves the static files under /console/, and redirects / there. It needs no
+// authentication, because the files contain no data.
 func Page() http.Handler {
 	served := map[string]file{}
 	err := fs.WalkDir(files, "page", func(name string, entry fs.DirEntry, err error) error {
@@ -51,21 +53,21 @@ func Page() http.Handler {
 		}
 		sum := sha256.Sum256(text)
 		at := "/console/" + strings.TrimSuffix(strings.TrimPrefix(name, "page/"), "index.html")
-		served[at] = file{text, `"` + hex.EncodeToString(sum[:12]) + `"`, kinds[path.Ext(name)]}
+		served[at] = file{text, `"` + hex.EncodeToString(sum[:12]) + `"`, contentTypes[path.Ext(name)]}
 		return nil
 	})
 	if err != nil {
-		panic(err) // the files are in the program
+		panic(err) // the files are embedded
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
 		h.Set("Content-Security-Policy", policy)
 		h.Set("X-Content-Type-Options", "nosniff")
 		h.Set("Referrer-Policy", "no-referrer")
-		h.Set("Cache-Control", "no-cache") // each use asks whether the file is still the same
+		h.Set("Cache-Control", "no-cache") // revalidate on every use
 		if r.Method != http.MethodGet && r.Method != http.MethodHead {
 			h.Set("Allow", "GET, HEAD")
-			http.Error(w, "the page is only to be read", http.StatusMethodNotAllowed)
+			http.Error(w, "method not allowed", http.StatusMethodNotAllowed)
 			return
 		}
 		if r.URL.Path == "/" || r.URL.Path == "/console" {
@@ -74,7 +76,7 @@ func Page() http.Handler {
 		}
 		f, known := served[r.URL.Path]
 		if !known {
-			http.Error(w, "there is no such file", http.StatusNotFound)
+			http.Error(w, "file not found", http.StatusNotFound)
 			return
 		}
 		h.Set("Content-Type", f.kind)

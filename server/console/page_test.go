@@ -53,7 +53,7 @@ func TestThePageHasAllThatItLoads(t *testing.T) {
 		if err != nil || entry.IsDir() {
 			return err
 		}
-		if kinds[path.Ext(name)] == "" {
+		if contentTypes[path.Ext(name)] == "" {
 			t.Errorf("%s has no type to be sent as", name)
 		}
 		text, err := files.ReadFile(name)

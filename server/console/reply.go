@@ -25,25 +25,26 @@ type replies struct {
 	in  *bufio.Reader
 	out []byte
 
-	limit int  // of out, for the reply that is being read
-	over  bool // it is longer: the rest is only passed over
+	limit int  // maximum length of out for the current reply
+	over  bool // the reply exceeds limit, so the rest is discarded
 }
 
 // Limits of a reply.
 const (
-	mostDepth = 512
-	mostLine  = 64 << 10
+	maxDepth     = 512
+	maxLineBytes = 64 << 10
 )
 
-// mostExact is how large an integer may be that JavaScript can hold.
-const mostExact = 1 << 53
+// maxSafeInteger is the largest magnitude of an integer that JavaScript represents exactly.
+const maxSafeInteger = 1 << 53
 
-var errReply = errors.New("what the server has sent is no reply")
+var errReply = errors.New("malformed reply from the server")
 
-// next reads a reply of most bytes of JSON. An error is returned as fault, and is not written. Messages that come between replies are passed over.
-func (r *replies) next(most int) (fault string, err error) {
+// next converts one reply to at most limit bytes of JSON. An error reply is returned as fault and not written. Push
+// messages and attributes are skipped.
+func (r *replies) next(limit int) (fault string, err error) {
 	from := len(r.out)
-	r.limit, r.over = from+most, false
+	r.limit, r.over = from+limit, false
 	for {
 		kind, text, err := r.line()
 		switch {
@@ -65,12 +66,12 @@ func (r *replies) next(most int) (fault string, err error) {
 	}
 	if r.over {
 		r.out = r.out[:from]
-		return "CONSOLE the reply is too long: more than " + strconv.Itoa(most) + " bytes", nil
+		return "CONSOLE the reply is too long: more than " + strconv.Itoa(limit) + " bytes", nil
 	}
 	return "", nil
 }
 
-// line reads a line: its first byte, and the rest.
+// line reads a line, and returns its type byte and the rest.
 func (r *replies) line() (kind byte, text string, err error) {
 	var all []byte
 	for {
@@ -82,7 +83,7 @@ func (r *replies) line() (kind byte, text string, err error) {
 		if !errors.Is(err, bufio.ErrBufferFull) {
 			return 0, "", err
 		}
-		if len(all) > mostLine {
+		if len(all) > maxLineBytes {
 			return 0, "", errReply
 		}
 	}
@@ -92,7 +93,7 @@ func (r *replies) line() (kind byte, text string, err error) {
 	return all[0], string(all[1 : len(all)-2]), nil
 }
 
-// bulk reads a string whose length was read, or passes over it if it does not fit.
+// bulk reads the body of a bulk string, or discards it if it exceeds the limit.
 func (r *replies) bulk(length string) ([]byte, error) {
 	n, err := strconv.Atoi(length)
 	if err != nil || n < 0 {
@@ -107,7 +108,7 @@ func (r *replies) bulk(length string) ([]byte, error) {
 	return b[:n], err
 }
 
-// put writes a part of the reply.
+// put appends to the output, unless that would exceed the limit.
 func (r *replies) put(text ...string) {
 	for _, t := range text {
 		if r.over = r.over || len(r.out)+len(t) > r.limit; r.over {
@@ -117,9 +118,9 @@ func (r *replies) put(text ...string) {
 	}
 }
 
-// quoted is a text as JSON has it.
+// quoted returns text as a JSON string.
 func quoted(text string) string {
-	b, _ := json.Marshal(text) // a string always has a form
+	b, _ := json.Marshal(text) // cannot fail for a string
 	return string(b)
 }
 
@@ -134,9 +135,9 @@ func (r *replies) text(b []byte) {
 	}
 }
 
-// value writes a reply whose first line was read.
+// value converts a reply whose first line has been read.
 func (r *replies) value(kind byte, text string, depth int) error {
-	if depth > mostDepth {
+	if depth > maxDepth {
 		return errReply
 	}
 	switch kind {
@@ -165,7 +166,7 @@ func (r *replies) value(kind byte, text string, depth int) error {
 }
 
 func (r *replies) integer(text string) {
-	if n, err := strconv.ParseInt(text, 10, 64); err != nil || n > mostExact || n < -mostExact {
+	if n, err := strconv.ParseInt(text, 10, 64); err != nil || n > maxSafeInteger || n < -maxSafeInteger {
 		r.put(`{"int":`, quoted(text), "}")
 		return
 	}

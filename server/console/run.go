@@ -14,17 +14,17 @@ import (
 
 // Limits of a request that runs commands.
 const (
-	mostRuns     = 8 // requests at a time that are read and run; others wait
-	mostCommands = 1000
-	mostArgs     = 100_000  // of all commands together: each takes more memory than its text
-	mostReplies  = 16 << 20 // bytes of JSON, of all replies together
-	leastReply   = 1 << 10  // what each may have, whatever those before it took
+	maxRuns         = 8 // concurrent requests; others wait
+	maxCommands     = 1000
+	maxArgs         = 100_000  // in all commands together: each argument takes more memory than its text
+	maxRepliesBytes = 16 << 20 // bytes of JSON in all replies together
+	minReplyBytes   = 1 << 10  // bytes that each reply may have, regardless of earlier ones
 )
 
-// Replies of the console itself begin so.
-const own = "CONSOLE "
+// errorPrefix starts the error replies that the console itself generates.
+const errorPrefix = "CONSOLE "
 
-// argument is a string, or {"b64": "..."} for bytes that are no UTF-8.
+// argument is a JSON string, or {"b64": "..."} for bytes that are not UTF-8.
 type argument []byte
 
 // UnmarshalJSON implements json.Unmarshaler.
@@ -49,48 +49,48 @@ func (a *argument) UnmarshalJSON(text []byte) error {
 	if plain == nil {
 		return errors.New(`an argument is a string or {"b64": "..."}`)
 	}
-	// Invalid UTF-8 is read as U+FFFD. Storing that would change bytes that the page has not shown.
+	// Invalid UTF-8 is decoded as U+FFFD. Storing that would silently change the bytes.
 	const lost = "\uFFFD"
 	*a = argument(*plain)
 	if bytes.Contains(*a, []byte(lost)) && !bytes.Contains(text, []byte(lost)) && !bytes.Contains(bytes.ToLower(text), []byte(`\ufffd`)) {
-		return errors.New("an argument is no text: send its bytes as b64")
+		return errors.New("an argument is not valid UTF-8: send its bytes as b64")
 	}
 	return nil
 }
 
-// asked is a request for commands.
-type asked struct {
+// runRequest is the body of a request to run commands.
+type runRequest struct {
 	DB       int      `json:"db"`
 	Changes  bool     `json:"changes"`
-	Node     string   `json:"node"` // empty: this one
+	Node     string   `json:"node"` // empty means this node
 	Commands commands `json:"commands"`
 }
 
-// commands are counted while they are read.
+// commands enforces maxCommands and maxArgs while it is decoded.
 type commands [][]argument
 
 var (
-	errManyCommands  = errors.New("a request may have " + strconv.Itoa(mostCommands) + " commands")
-	errManyArguments = errors.New("the commands of a request may have " + strconv.Itoa(mostArgs) + " arguments")
+	errManyCommands  = errors.New("a request is limited to " + strconv.Itoa(maxCommands) + " commands")
+	errManyArguments = errors.New("the commands of a request are limited to " + strconv.Itoa(maxArgs) + " arguments")
 )
 
 // UnmarshalJSON implements json.Unmarshaler.
 func (c *commands) UnmarshalJSON(text []byte) error {
 	*c = nil
 	in := json.NewDecoder(bytes.NewReader(text))
-	if err := opens(in); err != nil {
+	if err := expectArray(in); err != nil {
 		return err
 	}
 	for n := 0; in.More(); {
-		if len(*c) == mostCommands {
+		if len(*c) == maxCommands {
 			return errManyCommands
 		}
-		if err := opens(in); err != nil {
+		if err := expectArray(in); err != nil {
 			return err
 		}
 		var args []argument
 		for ; in.More(); n++ {
-			if n == mostArgs {
+			if n == maxArgs {
 				return errManyArguments
 			}
 			var a argument
@@ -107,70 +107,70 @@ func (c *commands) UnmarshalJSON(text []byte) error {
 	return nil
 }
 
-// opens reads the beginning of a list.
-func opens(in *json.Decoder) error {
+// expectArray reads the start of a JSON array.
+func expectArray(in *json.Decoder) error {
 	if t, err := in.Token(); err != nil || t != json.Delim('[') {
-		return errors.New("commands are a list of lists of arguments")
+		return errors.New("commands must be an array of arrays of arguments")
 	}
 	return nil
 }
 
-// call is one of the commands.
+// call is one command of a request, and its result.
 type call struct {
 	args  [][]byte
 	reply []byte // JSON
-	fault string // instead of a reply
+	fault string // the text of an error reply
 	took  time.Duration
 	done  bool
 }
 
-// end answers a call with an error.
-func (x *call) end(fault string) { x.fault, x.done = fault, true }
+// fail completes a call with an error.
+func (x *call) fail(fault string) { x.fault, x.done = fault, true }
 
-// run runs commands as the login's user, one after the other, and answers all replies.
+// run runs commands in order as the login's user, and responds with all replies.
 func (c *Console) run(w http.ResponseWriter, r *http.Request, who *login) {
 	select {
 	case c.runs <- struct{}{}:
 		defer func() { <-c.runs }()
 	case <-r.Context().Done():
-		refuse(w, http.StatusServiceUnavailable, "too many requests run commands")
+		refuse(w, http.StatusServiceUnavailable, "too many concurrent requests")
 		return
 	}
-	var a asked
-	if !read(w, r, mostRequest, &a) {
+	var a runRequest
+	if !readJSON(w, r, maxRequestBytes, &a) {
 		return
 	}
 	calls := make([]call, len(a.Commands))
 	var list []*call
-	clean := true // nothing of it stays in the session
+	clean := true // the commands leave no state in the session
 	for i, args := range a.Commands {
 		x := &calls[i]
 		for _, arg := range args {
 			x.args = append(x.args, arg)
 		}
-		if why := c.unfit(x.args, a.Changes); why != "" {
-			x.end(own + why)
+		if why := c.checkCommand(x.args, a.Changes); why != "" {
+			x.fail(errorPrefix + why)
 			continue
 		}
-		clean = clean && c.leavesNothing(x.args)
+		clean = clean && c.isStateless(x.args)
 		list = append(list, x)
 	}
-	b := batch{console: c, who: who, left: mostReplies}
+	b := batch{console: c, who: who, left: maxRepliesBytes}
 	if a.Node != "" && a.Node != c.Host.Node.Member.ID.Node {
-		list = b.sendAway(r.Context(), a.Node, list)
+		list = b.forwardKeyless(r.Context(), a.Node, list)
 	}
 	if len(list) > 0 {
-		line, denied, err := c.line(r.Context(), who, a.DB)
+		line, denied, err := c.acquireLine(r.Context(), who, a.DB)
 		switch {
 		case err != nil && who.in.User() == nil:
-			refuse(w, http.StatusUnauthorized, nobody)
+			refuse(w, http.StatusUnauthorized, notLoggedIn)
 			return
 		case err != nil:
 			refuse(w, http.StatusServiceUnavailable, err.Error())
 			return
 		case denied != "":
 			for _, x := range list {
-				x.end(denied)
+				x.fail(denied)
 			}
 		case b.run(r.Context(), line, list) && clean:
 			who.put(line)
@@ -178,11 +178,11 @@ func (c *Console) run(w http.ResponseWriter, r *http.Request, who *login) {
 			line.close()
 		}
 	}
-	send(w, http.StatusOK, replyTo(calls))
+	send(w, http.StatusOK, encodeReplies(calls))
 }
 
-// replyTo is the answer to all calls.
-func replyTo(calls []call) []byte {
+// encodeReplies returns the response body for calls.
+func encodeReplies(calls []call) []byte {
 	size := 64
 	for i := range calls {
 		size += len(calls[i].reply) + len(calls[i].fault) + 32
@@ -208,13 +208,15 @@ func replyTo(calls []call) []byte {
 	return append(out, "]}"...)
 }
 
-// oneSided are commands after which the server sends more than one reply, or none. The console could not tell whose reply is whose.
-var oneSided = map[string]bool{"monitor": true, "sync": true, "psync": true, "replconf": true, "client|reply": true}
+// irregularReplies lists the commands after which the server sends several replies or none, so that replies could not
+// be matched to commands.
+var irregularReplies = map[string]bool{"monitor": true, "sync": true, "psync": true, "replconf": true, "client|reply": true}
 
-// unfit says why a command is not run here, or "". One that is unknown, or has too few arguments, is the server's to refuse.
-func (c *Console) unfit(args [][]byte, changes bool) string {
+// checkCommand returns the reason why the console does not run a command, or "". Unknown commands and wrong arities are
+// left for the server to reject.
+func (c *Console) checkCommand(args [][]byte, changes bool) string {
 	if len(args) == 0 {
-		return "there is no command"
+		return "empty command"
 	}
 	e := c.Host.Table.Called(args)
 	if e == nil || !e.Row.ArityOK(len(args)) {
@@ -224,46 +226,46 @@ func (c *Console) unfit(args [][]byte, changes bool) string {
 	_, waits := command.WantsEntries(row, args)
 	switch {
 	case row.Flags&command.NoAuth != 0:
-		return e.Name + " is not for the console: log in or out on the page"
+		return e.Name + " is not available in the console: log in or out on the page"
 	case row.Flags&command.Blocking != 0 && (waits || row.Group != "stream"):
-		return e.Name + " may wait for others, which the console does not"
-	case oneSided[e.Name] || row.Flags&command.PubSub != 0 && e.Own != nil && e.Own.Subscribed:
-		return e.Name + " does not answer once, and is not for the console"
+		return e.Name + " may block, and is not available in the console"
+	case irregularReplies[e.Name] || row.Flags&command.PubSub != 0 && e.Own != nil && e.Own.Subscribed:
+		return e.Name + " does not return exactly one reply, and is not available in the console"
 	case !changes && !e.OnlyTells(args):
 		return "changes are off"
 	}
 	return ""
 }
 
-// leavesNothing says whether the session is after a command what it was before.
-func (c *Console) leavesNothing(args [][]byte) bool {
+// isStateless reports whether a command leaves the session's state unchanged.
+func (c *Console) isStateless(args [][]byte) bool {
 	e := c.Host.Table.Called(args)
 	return e == nil || e.Own == nil || e.OnlyTells(args) && e.Row.Name != "SELECT"
 }
 
-// batch is the calls of a request on their way.
+// batch is the state of one request while its calls run.
 type batch struct {
 	console *Console
 	who     *login
-	left    int // bytes of replies
+	left    int // remaining budget for replies, in bytes
 }
 
-// run has the calls answered, here or where the server says. It returns false if the line is of no use any more.
+// run runs the calls and follows redirections. It returns false if the line has become unusable.
 func (b *batch) run(ctx context.Context, l *line, list []*call) bool {
 	for try := 1; ; try++ {
-		err := l.within(ctx, func() error { return b.pipeline(l, list) })
-		b.tellLost(ctx, list, err)
+		err := l.withContext(ctx, func() error { return b.pipeline(l, list) })
+		b.failUnanswered(ctx, list, err)
 		if err != nil {
 			return false
 		}
-		if list = b.follow(ctx, list); len(list) == 0 || try == mostMoves { // the last error stays
+		if list = b.followRedirects(ctx, list); len(list) == 0 || try == maxRedirects { // the last error is returned
 			return true
 		}
-		rest(ctx, movePause) // the slot is on its way, or the shard has no leader yet
+		sleep(ctx, redirectDelay) // the slot is migrating, or the shard has no leader yet
 	}
 }
 
-// pipeline sends calls on a line, and keeps their replies.
+// pipeline sends calls on a line and stores their replies.
 func (b *batch) pipeline(l *line, list []*call) error {
 	commands := make([][][]byte, len(list))
 	for i, x := range list {
@@ -272,7 +274,7 @@ func (b *batch) pipeline(l *line, list []*call) error {
 	begun := time.Now()
 	return l.pipeline(commands, func(i int) (err error) {
 		x, r := list[i], replies{in: l.in}
-		if x.fault, err = r.next(max(b.left, leastReply)); err != nil {
+		if x.fault, err = r.next(max(b.left, minReplyBytes)); err != nil {
 			return err
 		}
 		now := time.Now()
@@ -283,18 +285,18 @@ func (b *batch) pipeline(l *line, list []*call) error {
 	})
 }
 
-// tellLost answers the calls that the server has not answered.
-func (b *batch) tellLost(ctx context.Context, list []*call, err error) {
+// failUnanswered completes the calls that have no reply, if err is not nil.
+func (b *batch) failUnanswered(ctx context.Context, list []*call, err error) {
 	if err == nil {
 		return
 	}
-	why := "the server has closed the connection"
+	why := "the server closed the connection"
 	if ctx.Err() != nil && b.console.ctx.Err() == nil {
-		why = "the time limit of " + patience.String() + " has passed"
+		why = "the time limit of " + requestTimeout.String() + " has passed"
 	}
 	for _, x := range list {
 		if !x.done {
-			x.end(own + why + ": whether this was done is not known")
+			x.fail(errorPrefix + why + ": the command may or may not have been applied")
 		}
 	}
 }

@@ -8,11 +8,11 @@ import (
 	"github.com/larder-db/larder/cluster"
 )
 
-// forbids says why a login's user may not run a command without keys, or "".
+// forbids returns the reason why a login's user may not run a keyless command, or "".
 func (c *Console) forbids(who *login, words ...string) string {
 	u := who.in.User()
 	if u == nil {
-		return nobody
+		return notLoggedIn
 	}
 	args := make([][]byte, len(words))
 	for i, word := range words {
@@ -21,9 +21,9 @@ func (c *Console) forbids(who *login, words ...string) string {
 	return c.Host.Forbids(u, args)
 }
 
-// unguarded says why no user is taken at all, or "". Where anybody may make users or set passwords by the port of clients, the admin-token would
-// guard nothing.
-func (c *Console) unguarded() string {
+// checkOpenAdmin returns the reason for rejecting all logins, or "". If a user without a password can create users or
+// set passwords on the client port, logins would bypass the admin-token.
+func (c *Console) checkOpenAdmin() string {
 	if !c.Guarded {
 		return ""
 	}
@@ -37,17 +37,18 @@ func (c *Console) unguarded() string {
 				args[i] = []byte(word)
 			}
 			if c.Host.Forbids(u, args) == "" {
-				return "DENIED the user " + strconv.Quote(u.Name) + " needs no password and may change users: with an admin-token, nobody logs in here until that ends"
+				return "DENIED the user " + strconv.Quote(u.Name) + " has no password and may change users: when admin-token is set, logins are disabled until this is fixed"
 			}
 		}
 	}
 	return ""
 }
 
-// MayCall authenticates a call of the administrators' API as a user, by the console's cookie or by a name and a password.
+// MayCall authenticates and authorizes an admin API call by an ACL user, from a console login or from basic
+// authentication. known is false if the request has neither.
 func (c *Console) MayCall(r *http.Request, changes bool) (known bool, refusal *cluster.Refusal) {
-	user, password, basic := basicOf(r)
-	if !basic && r.Header.Get(header) == "" {
+	user, password, basic := basicAuth(r)
+	if !basic && r.Header.Get(keyHeader) == "" {
 		return false, nil
 	}
 	leave, ok := c.enter()
@@ -55,7 +56,7 @@ func (c *Console) MayCall(r *http.Request, changes bool) (known bool, refusal *c
 		return true, &cluster.Refusal{Status: http.StatusServiceUnavailable, Why: "the server is stopping"}
 	}
 	defer leave()
-	ctx, cancel := context.WithTimeout(r.Context(), patience)
+	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
 	who, refusal := c.caller(r.WithContext(ctx), user, password, basic)
 	if refusal != nil {
@@ -67,31 +68,33 @@ func (c *Console) MayCall(r *http.Request, changes bool) (known bool, refusal *c
 	return true, c.mayCall(who, changes)
 }
 
-// basicOf is the user and the password of a program. Those that the console's page sends along are for a proxy before this server.
-func basicOf(r *http.Request) (user, password string, ok bool) {
-	if r.Header.Get(header) != "" {
+// basicAuth returns the basic authentication credentials of a request. It ignores those sent with the console's own
+// calls, which are meant for a proxy.
+func basicAuth(r *http.Request) (user, password string, ok bool) {
+	if r.Header.Get(keyHeader) != "" {
 		return "", "", false
 	}
 	return r.BasicAuth()
 }
 
-// caller is the login by which the API is called.
+// caller returns the login that makes an admin API call.
 func (c *Console) caller(r *http.Request, user, password string, basic bool) (*login, *cluster.Refusal) {
-	why := c.strange(r)
+	why := c.checkHost(r)
 	if why == "" {
-		why = c.unguarded()
+		why = c.checkOpenAdmin()
 	}
 	if why == "" && !basic {
-		why = foreign(r)
+		why = checkOrigin(r)
 	}
-	if basic && (r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != "") { // a browser sends the passwords that it knows with requests of any page
-		why = "passwords are not for browsers: use the console"
+	// browsers attach saved passwords to requests from any page
+	if basic && (r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != "") {
+		why = "basic authentication is not accepted from browsers: use the console"
 	}
 	if why != "" {
 		return nil, &cluster.Refusal{Status: http.StatusForbidden, Why: why}
 	}
 	if basic {
-		who, err := c.admit(r, user, password)
+		who, err := c.authenticate(r, user, password)
 		if err != nil {
 			return nil, &cluster.Refusal{Status: http.StatusUnauthorized, Why: err.Error()}
 		}
@@ -99,18 +102,18 @@ func (c *Console) caller(r *http.Request, user, password string, basic bool) (*l
 	}
 	who := c.logins.find(r, c.cookie())
 	if who == nil {
-		return nil, &cluster.Refusal{Status: http.StatusUnauthorized, Why: nobody}
+		return nil, &cluster.Refusal{Status: http.StatusUnauthorized, Why: notLoggedIn}
 	}
 	return who, nil
 }
 
-// mayCall says why a login's user may not call the API, or nil.
+// mayCall returns the refusal if a login's user may not call the admin API, or nil.
 func (c *Console) mayCall(who *login, changes bool) *cluster.Refusal {
 	u := who.in.User()
 	switch {
 	case u == nil:
-		return &cluster.Refusal{Status: http.StatusUnauthorized, Why: nobody}
-	case c.Guarded && u.AnyPassword(): // else the token would guard nothing
+		return &cluster.Refusal{Status: http.StatusUnauthorized, Why: notLoggedIn}
+	case c.Guarded && u.AnyPassword(): // would bypass the token
 		return &cluster.Refusal{Status: http.StatusForbidden, Why: "a user without a password needs the admin-token here"}
 	}
 	if why := c.Host.ForbidsAdmin(u, changes); why != "" {
@@ -119,12 +122,12 @@ func (c *Console) mayCall(who *login, changes bool) *cluster.Refusal {
 	return nil
 }
 
-// UserOf is the name of the user by which the API was called; empty: nobody's.
+// UserOf returns the name of the user who makes an admin API call, or "".
 func (c *Console) UserOf(r *http.Request) string {
-	if user, _, basic := basicOf(r); basic {
+	if user, _, basic := basicAuth(r); basic {
 		return user
 	}
-	if who := c.logins.find(r, c.cookie()); who != nil && r.Header.Get(header) != "" {
+	if who := c.logins.find(r, c.cookie()); who != nil && r.Header.Get(keyHeader) != "" {
 		if u := who.in.User(); u != nil {
 			return u.Name
 		}

@@ -1,8 +1,8 @@
-// All that the page asks the server.
+// All requests from the page to the server.
 import {fromText, toText} from "./bytes.js"
 import {share, shared} from "./shared.js"
 
-// Refused is what the server says instead of an answer.
+// Refused is an error response or an error reply from the server.
 export class Refused extends Error {
   constructor(text, status) {
     super(text)
@@ -10,11 +10,11 @@ export class Refused extends Error {
   }
 }
 
-// The login's key is this tab's: a cookie alone would also be shown to other servers at this address.
+// The login's key is stored per tab: a cookie alone would also be sent to other servers on this host.
 const kept = "larder-key"
 const login = "/console/api/login"
 
-// call asks the server by HTTP and returns what it answers.
+// call sends an HTTP request and returns the decoded response.
 export async function call(method, path, body) {
   let answer, said
   const key = path !== login && sessionStorage.getItem(kept) || "1"
@@ -27,9 +27,9 @@ export async function call(method, path, body) {
     said = await answer.text()
   } catch {
     share({gone: true})
-    throw new Refused("The server does not answer.")
+    throw new Refused("The server is not responding.")
   }
-  if (answer.status === 502 || answer.status === 504) share({gone: true}) // says a proxy
+  if (answer.status === 502 || answer.status === 504) share({gone: true}) // from a proxy
   let value
   try {
     value = said ? JSON.parse(said) : {}
@@ -40,25 +40,25 @@ export async function call(method, path, body) {
   if (answer.ok) return value
   if (answer.status === 401 && shared.door === "open" && path !== "/console/api/me") share({door: "tried"}) // the session has ended
   const more = (value.errors ?? []).map(e => e.message).join(", ")
-  throw new Refused(value.error || [value.detail || value.title || `The server answers ${answer.status}.`,
+  throw new Refused(value.error || [value.detail || value.title || `The server returned status ${answer.status}.`,
     more].filter(Boolean).join(": "), answer.status)
 }
 
-// argument is bytes as the server takes them.
+// argument encodes bytes as a command argument.
 function argument(bytes) {
   const text = toText(String(bytes))
   return text === undefined ? {b64: btoa(bytes)} : text
 }
 
-// ask runs commands, whose arguments are bytes, and returns the replies as they come. What names no key is answered by the
-// given node, or else by the one that serves the page.
+// ask runs commands, whose arguments are bytes, and returns the raw replies. Keyless commands run on the given node, or else on the
+// node that serves the page.
 export async function ask(commands, db = shared.db, node) {
   const {replies} = await call("POST", "/console/api/run", {db, node, changes: shared.changes,
     commands: commands.map(c => c.map(argument))})
   return replies
 }
 
-// plainReply makes a reply simple: bytes, numbers, lists, pairs for maps, and Refused for errors.
+// plainReply converts a raw reply to bytes, numbers, arrays, pairs for maps, and Refused for errors.
 export function plainReply(r) {
   if (typeof r === "string") return fromText(r)
   if (r === null || typeof r !== "object") return r
@@ -71,7 +71,7 @@ export function plainReply(r) {
   return fromText(r.status ?? r.double ?? r.verbatim ?? "")
 }
 
-// run runs commands. An error of one of them is a Refused in its place.
+// run runs commands and returns their plain replies. An error reply becomes a Refused in the result.
 export const run = async (commands, db, node) => (await ask(commands, db, node)).map(plainReply)
 
 // one runs a command, and throws its error.
@@ -81,7 +81,7 @@ export async function one(...command) {
   return reply
 }
 
-// pairs lists the pairs of a map, which older forms of replies have as a flat list.
+// pairs returns the pairs of a map reply, which may also be a flat array.
 export function pairs(reply) {
   if (reply.length === 0 || Array.isArray(reply[0])) return reply
   return Array.from({length: reply.length / 2}, (_, i) => [reply[2 * i], reply[2 * i + 1]])
@@ -89,7 +89,7 @@ export function pairs(reply) {
 
 export const object = reply => Object.fromEntries(pairs(reply))
 
-// info is what INFO says, by field.
+// info parses an INFO reply into its fields.
 export function info(text) {
   return Object.fromEntries(text.split(/\r?\n/).filter(l => l && l[0] !== "#").map(l => {
     const colon = l.indexOf(":")
@@ -97,11 +97,11 @@ export function info(text) {
   }))
 }
 
-// reason is an error for people.
+// reason formats an error for display.
 export function reason(error) {
   const text = error?.message ?? String(error)
   if (!text.startsWith("NOPERM")) return text.replace(/^(ERR|CONSOLE|WRONGPASS) /, "").replace(/^./, c => c.toUpperCase())
   const command = /'([^']+)' (sub)?command/.exec(text)
-  if (command) return `No right to ${command[1].replace("|", " ").toUpperCase()}`
-  return /channel/.test(text) ? "No right to this channel" : /key/.test(text) ? "No right to this key" : text
+  if (command) return `No permission for ${command[1].replace("|", " ").toUpperCase()}`
+  return /channel/.test(text) ? "No permission for this channel" : /key/.test(text) ? "No permission for this key" : text
 }

@@ -1,4 +1,4 @@
-// The page: its frame, who is logged in, and which view the address's fragment names.
+// The page's frame, login and routing.
 import {call, reason} from "./api.js"
 import {html, render, useEffect, useRef, useState} from "./dom.js"
 import {share, shared, useShared} from "./shared.js"
@@ -26,7 +26,7 @@ const views = {
   shell: ["Command line", Shell],
 }
 
-// arrive finds out who is logged in. Where the default user has no password, that is everybody who may come here.
+// arrive determines who is logged in. If the default user has no password, it logs in automatically.
 async function arrive() {
   const enter = async () => {
     const me = await call("GET", "/console/api/me")
@@ -35,7 +35,7 @@ async function arrive() {
   try {
     return await enter()
   } catch (error) {
-    if (!error.status) return // the server is gone: this is tried again when it is back
+    if (!error.status) return // the server is unreachable: retried when it is back
     if (error.status !== 401) return share({door: "closed", gone: false, refusal: error})
   }
   const other = shared.me && shared.me.user !== "default"
@@ -58,7 +58,7 @@ function Login() {
     work(true)
     try {
       await call("POST", "/console/api/login", {user: form.get("user"), password: form.get("password")})
-      if (me && me.user !== form.get("user")) share({me: null}) // what the other one saw is not for this one
+      if (me && me.user !== form.get("user")) share({me: null}) // discard the previous user's data
       await arrive()
     } catch (e) {
       fail(e)
@@ -67,7 +67,7 @@ function Login() {
   }
   return html`<div class=${me ? "login over" : "login"}><form onSubmit=${login} aria-label="Log in">
       <h1>Larder</h1>
-      ${me && html`<p>The server has forgotten this login. What is on the page stays as it is.</p>`}
+      ${me && html`<p>Your session has expired. Log in again to continue where you were.</p>`}
       <label>User <input name="user" defaultValue=${me?.user ?? "default"} autocomplete="username" autocapitalize="off"
         spellcheck=${false} required /></label>
       <label>Password <input name="password" type="password" autocomplete="current-password" autofocus /></label>
@@ -76,7 +76,7 @@ function Login() {
     </form></div>`
 }
 
-// useRoute is the address's fragment, cut at its slashes. That of a key says which database is looked at.
+// useRoute returns the URL fragment split at its slashes. A key's fragment also selects the database.
 function useRoute() {
   const read = () => {
     const path = location.hash.slice(1).split("/")
@@ -128,7 +128,7 @@ function Page() {
   }, [view])
   useEffect(() => { if (door === "tried") arrive() }, [door])
   return html`
-    ${gone && html`<p class="gone" role="alert">The server does not answer. The page goes on by itself as soon as it does.</p>`}
+    ${gone && html`<p class="gone" role="alert">The server is not responding. The page will reconnect automatically.</p>`}
     ${door === "closed" && html`<${Login} />`}
     ${!me && door === "tried" && !gone && html`<p class="quiet" role="status">Loading…</p>`}
     ${me && html`<div class="page" inert=${door === "closed"} key=${me.user}><${Top} view=${view} />

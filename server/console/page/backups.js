@@ -1,4 +1,4 @@
-// The cluster's backups, and how far its log is kept beside them.
+// The cluster's backups and archived log.
 import {call} from "./api.js"
 import {html} from "./dom.js"
 import {count, moment, plural, size, span} from "./figures.js"
@@ -17,12 +17,12 @@ export function Backups() {
   const begin = () => act(async () => {
     const {name} = await call("POST", "/v1/backups")
     again()
-    return `Backup ${name} has begun.`
+    return `Backup ${name} started.`
   })
   const remove = name => act(async () => {
     await call("DELETE", `/v1/backups/${encodeURIComponent(name)}`)
     again()
-    return `Backup ${name} is deleted.`
+    return `Backup ${name} deleted.`
   })
   const {backups, logs = []} = status.value ?? {}
   const going = backups?.running
@@ -35,21 +35,21 @@ export function Backups() {
   ]
   return html`
     ${status.value && html`<p>${!backups
-      ? html`The cluster takes no backups by itself. The directive <code>backup-to</code> says where to keep them.`
+      ? html`Automatic backups are off. Set <code>backup-to</code> to a backup location to enable them.`
       : html`<span class=${backups.late ? "bad" : ""}>${backups.last_ok
-        ? `The last whole backup is ${span(Date.now() - backups.last_ok)} old.` : "There is no whole backup yet."}</span>${" "}
-        They are kept at <code>${backups.to}</code>.`}</p>`}
+        ? `The last complete backup is ${span(Date.now() - backups.last_ok)} old.` : "There is no complete backup yet."}</span>${" "}
+        Backup location: <code>${backups.to}</code>.`}</p>`}
     ${backups?.error && html`<p class="fault" role="alert">The last attempt failed: ${backups.error}</p>`}
-    ${going && html`<p role="status">One is being taken: ${going.done} of ${plural(going.shards, "shard")}, ${size(going.bytes)}
-      <progress max=${going.shards} value=${going.done} aria-label="Shards that are stored"></progress></p>`}
+    ${going && html`<p role="status">Backup in progress: ${going.done} of ${plural(going.shards, "shard")}, ${size(going.bytes)}
+      <progress max=${going.shards} value=${going.done} aria-label="Shards stored"></progress></p>`}
     <${Fault} of=${status.error} />
     ${changes && backups && html`<button type="button" class="main" disabled=${state.busy} onClick=${begin}>Take a backup now</button>`}
     <${Outcome} of=${state} />
-    ${backups && (list.value ? html`<${Table} caption="Backups" none="There are none yet."
-      heads=${["Backup", "Taken", "Keys ", "Size ", "State", ...changes ? ["Change"] : []]}
+    ${backups && (list.value ? html`<${Table} caption="Backups" none="No backups yet."
+      heads=${["Backup", "Taken", "Keys ", "Size ", "State", ...changes ? ["Actions"] : []]}
       rows=${list.value.toReversed().map(row)} />` : list.error ? html`<${Fault} of=${list.error} />` : html`<${Waiting} />`)}
-    ${logs.length > 0 && html`<h2>The log beside them</h2><${Table} caption="Logs"
-      heads=${["Shard", "Last write there", "Behind ", "State"]}
+    ${logs.length > 0 && html`<h2>Archived log</h2><${Table} caption="Logs"
+      heads=${["Shard", "Last archived write", "Lag ", "State"]}
       rows=${logs.map(l => [l.shard, l.time ? moment(l.time) : "–", span(1000 * l.behind),
-        html`<span class=${l.error ? "bad" : ""}>${l.error || (l.needs ? "waits for the next backup" : "is kept")}</span>`])} />`}`
+        html`<span class=${l.error ? "bad" : ""}>${l.error || (l.needs ? "waiting for the next backup" : "archiving")}</span>`])} />`}`
 }

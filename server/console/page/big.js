@@ -9,9 +9,9 @@ import {Bytes, Fault, Table} from "./parts.js"
 import {useShared} from "./shared.js"
 import {names, portions} from "./walk.js"
 
-const most = 50 // keys that are listed as large
+const most = 50 // number of keys listed
 
-// Big looks at every key, and keeps the largest. It goes on until it is stopped.
+// Big scans every key and lists the largest. The user can stop the scan.
 export function Big() {
   const {db} = useShared()
   const [state, set] = useState({step: "rests"})
@@ -46,10 +46,10 @@ export function Big() {
   }
   const {step, top, seen, all, error, of} = state
   return html`<div class="line"><${Database} />${step === "looks" && of === db
-      ? html`<button type="button" onClick=${stop}>Stop</button><span role="status">${count(seen)} of ${count(all ?? "…")} looked at</span>`
-      : html`<button type="button" class="main" onClick=${look}>Look for them</button><span class="quiet" role="status">${
-        step === "done" ? `${plural(seen, "key")} looked at` : "This asks for the size of every key."}</span>`}</div>
+      ? html`<button type="button" onClick=${stop}>Stop</button><span role="status">${count(seen)} of ${count(all ?? "…")} scanned</span>`
+      : html`<button type="button" class="main" onClick=${look}>Find big keys</button><span class="quiet" role="status">${
+        step === "done" ? `${plural(seen, "key")} scanned` : "This reads the size of every key."}</span>`}</div>
     <${Fault} of=${error} />
-    ${top?.length > 0 && html`<${Table} caption="Big keys" heads=${["Takes up ", "Key"]}
+    ${top?.length > 0 && html`<${Table} caption="Big keys" heads=${["Size ", "Key"]}
       rows=${top.map(k => [size(k.size), html`<a href=${address(of, k.name)}><${Bytes} of=${k.name} /></a>`])} />`}`
 }

@@ -1,11 +1,11 @@
-// Names and values are bytes, and need not be text. Within the page they are strings with one character per byte, so that they can be
-// cut, compared and used as keys of a Map. What a person typed goes through fromText first, and what he sees through pieces or escape.
+// Names and values are arbitrary bytes. The page represents them as strings with one character per byte, so that they can be sliced,
+// compared and used as Map keys. User input goes through fromText, and output through pieces or escape.
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder("utf-8", {fatal: true, ignoreBOM: true})
 const ascii = /^[\x00-\x7f]*$/
 
-// fromText makes bytes of text.
+// fromText encodes text as UTF-8 bytes.
 export function fromText(text) {
   if (ascii.test(text)) return text
   return fromArray(encoder.encode(text))
@@ -17,7 +17,7 @@ function fromArray(array) {
   return bytes
 }
 
-// toText is the text that the bytes are, or undefined if they are none.
+// toText decodes UTF-8 bytes, or returns undefined if they are invalid.
 export function toText(bytes) {
   if (ascii.test(bytes)) return bytes
   try {
@@ -27,11 +27,11 @@ export function toText(bytes) {
   }
 }
 
-// Sequences of UTF-8, and runs of bytes that are none.
+// Matches a run of valid UTF-8, or a single invalid byte.
 const sequences = new RegExp("((?:[\\x00-\\x7f]|[\\xc2-\\xdf][\\x80-\\xbf]" +
   "|\\xe0[\\xa0-\\xbf][\\x80-\\xbf]|[\\xe1-\\xec\\xee\\xef][\\x80-\\xbf]{2}|\\xed[\\x80-\\x9f][\\x80-\\xbf]" +
   "|\\xf0[\\x90-\\xbf][\\x80-\\xbf]{2}|[\\xf1-\\xf3][\\x80-\\xbf]{3}|\\xf4[\\x80-\\x8f][\\x80-\\xbf]{2})+)|[^]", "g")
-// Characters that cannot be seen, or that change the order of what is seen. The two joiners are part of ordinary words and emoji.
+// Characters that are invisible or change the text direction, except the two joiners, which occur in ordinary words and emoji.
 const hidden = /(?![\u200c\u200d])[\p{Cc}\p{Cf}\p{Zl}\p{Zp}\p{Cn}\p{Co}]/u
 const runs = new RegExp(`((?:${hidden.source})+)`, "u")
 const short = {"\n": "\\n", "\r": "\\r", "\t": "\\t", "\x07": "\\a", "\b": "\\b"}
@@ -39,7 +39,7 @@ const short = {"\n": "\\n", "\r": "\\r", "\t": "\\t", "\x07": "\\a", "\b": "\\b"
 const escapeByte = c => short[c] ?? "\\x" + c.charCodeAt(0).toString(16).padStart(2, "0")
 const escapeAll = bytes => bytes.replace(/[^]/g, escapeByte)
 
-// pieces cuts bytes into text, at even places, and redis-cli's escapes for what is none or cannot be seen, at odd ones.
+// pieces splits bytes into text, at even indexes, and redis-cli escapes for invalid or invisible characters, at odd indexes.
 export function pieces(bytes) {
   const list = [""]
   const add = (part, odd) => {
@@ -54,30 +54,30 @@ export function pieces(bytes) {
   return list
 }
 
-// plain says whether a text field can hold the bytes and give them back unharmed.
+// plain reports whether the bytes survive a round trip through a text field.
 export function plain(bytes) {
   const text = toText(bytes)
   return text !== undefined && !hidden.test(text.replace(/[\n\t]/g, ""))
 }
 
-// escape writes bytes on one line, so that unescape finds the same ones.
+// escape formats bytes on one line. It is the inverse of unescape.
 export const escape = bytes => pieces(bytes).map((part, i) => i % 2 ? part : part.replace(/\\/g, "\\\\")).join("")
 
-// unescape reads what escape has written, and a person may have changed.
+// unescape parses text with escapes, and throws if one is invalid.
 export function unescape(text) {
   const long = {n: "\n", r: "\r", t: "\t", a: "\x07", b: "\b", "\\": "\\", "\"": "\"", "'": "'"}
   return fromText(text).replace(/\\(x[0-9a-fA-F]{2}|[^]|$)/g, (all, what) => {
     if (what.length === 3) return String.fromCharCode(parseInt(what.slice(1), 16))
-    if (long[what] === undefined) throw new Error(`${all} is no escape: write \\\\ for a backslash, \\x and two digits for a byte`)
+    if (long[what] === undefined) throw new Error(`${all} is not a valid escape: use \\\\ for a backslash, or \\x and two hex digits for a byte`)
     return long[what]
   })
 }
 
-// quote writes bytes as redis-cli does.
+// quote formats bytes as redis-cli does.
 export const quote = bytes => `"${bytes.replace(/[^ !#-[\]-~]/g, c => c === "\"" || c === "\\" ? "\\" + c : escapeByte(c))}"`
 
-// split cuts a line into arguments as redis-cli does; undefined: a quotation mark is missing, or something follows one.
-// \s would cut at the byte a0, too, which "à" ends in.
+// split splits a line into arguments as redis-cli does. It returns undefined for an unbalanced or misplaced quote. It avoids \s,
+// which matches the byte a0 at the end of "à".
 export function split(line) {
   const args = []
   let rest = fromText(line).replace(/^[ \t-\r]+/, "")
@@ -93,5 +93,5 @@ export function split(line) {
   return args
 }
 
-// glob is a pattern that fits the bytes alone.
+// glob returns a pattern that matches exactly these bytes.
 export const glob = bytes => bytes.replace(/[*?[\]\\]/g, "\\$&")

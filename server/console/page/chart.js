@@ -1,4 +1,4 @@
-// A chart of the last hour. The figures in its head are those under the pointer, or else the last ones.
+// A chart of the last hour. Its heading shows the values under the pointer, or else the latest ones.
 import uPlot from "./vendor/uPlot.esm.js"
 import {html, useEffect, useRef, useState} from "./dom.js"
 import {clock} from "./figures.js"
@@ -41,7 +41,7 @@ export function Chart({title, times, series, write, top}) {
   const last = at ?? times.length - 1
   const said = series.map(s => {
     const known = s.values.filter(v => v != null)
-    return `${s.name || title}: now ${write(s.values.at(-1))}, at most ${write(known.length ? Math.max(...known) : null)}`
+    return `${s.name || title}: now ${write(s.values.at(-1))}, maximum ${write(known.length ? Math.max(...known) : null)}`
   }).join("; ")
   return html`<section class="chart"><h2>${title}
       ${series.map((s, i) => html`<span

@@ -1,4 +1,4 @@
-// The clients of all nodes, as CLIENT LIST describes them. Their names are text of strangers: each goes through Bytes.
+// The clients of all nodes, from CLIENT LIST. Their names are untrusted, so each is displayed through Bytes.
 import {Refused, run} from "./api.js"
 import {html, useState} from "./dom.js"
 import {count, plural, size, span} from "./figures.js"
@@ -6,9 +6,9 @@ import {onEach} from "./nodes.js"
 import {Bytes, Fault, Sure, Table, Waiting, useAct, useLoad} from "./parts.js"
 import {shared, useShared} from "./shared.js"
 
-const portion = 100 // clients that are shown more at a time
+const portion = 100 // rows added by "Show more"
 
-// read reads the lines of CLIENT LIST. A value may have a blank, such as the path of a socket.
+// read parses CLIENT LIST. A value may contain a space, as in the path of a socket.
 const read = text => text.split("\n").filter(Boolean).map(line => Object.fromEntries(line.split(/ (?=[a-z-]+=)/).map(field => {
   const at = field.indexOf("=")
   return [field.slice(0, at), field.slice(at + 1)]
@@ -23,7 +23,7 @@ async function load() {
 
 const command = c => c.cmd === "NULL" ? "" : c.cmd.replace("|", " ").toUpperCase()
 
-// A column has its head, what its rows are sorted by, and how that is shown.
+// Each column has a heading, a sort key, and a function that displays the key.
 const columns = [
   {head: "Address", by: c => c.addr, shows: text => html`<${Bytes} of=${text} />`},
   {head: "Name", by: c => c.name, shows: text => text && html`<${Bytes} of=${text} />`},
@@ -54,15 +54,15 @@ export function Clients() {
   const all = value.some(c => c.node) ? [...columns, onNode] : columns
   const by = (all[order.column] ?? columns[0]).by
   const list = value.map(client => ({client, key: by(client)})).sort((a, b) => order.down ? compare(b.key, a.key) : compare(a.key, b.key))
-  // Figures begin with the largest, and text with its first letter.
+  // Numbers sort in descending order first, and text in ascending order.
   const turn = column => sort({column, down: column === order.column ? !order.down : all[column].head.endsWith(" ")})
   const end = client => html`<${Sure} key=${`${client.on} ${client.id}`} label="Close" ask=${`Close the connection from ${client.addr}?`} yes="Close it" busy=${closing.busy}
     act=${() => act(() => close(client)).then(reload)} />`
   return html`<${Fault} of=${error ?? closing.error} />
-    <p class="quiet">${plural(value.length, "client")}. One that does not read its replies takes up much memory. ${!changes
+    <p class="quiet">${plural(value.length, "client")}. A client that does not read its replies can use a lot of memory. ${!changes
       && "To close connections, switch changes on."}</p>
     <${Table} caption="Clients" heads=${[...all.map(c => c.head), ...changes ? [""] : []]} order=${order} turn=${turn} none="There are no clients."
       rows=${list.slice(0, most).map(({client}) => [...all.map(c => c.shows(c.by(client))), ...changes ? [end(client)] : []])} />
     ${list.length > most && html`<button type="button" onClick=${() => show(most + portion)}>Show more: ${
-      count(list.length - most)} are left</button>`}`
+      count(list.length - most)} remaining</button>`}`
 }

@@ -1,4 +1,4 @@
-// Nodes, shards and slots, and what is on its way.
+// Nodes, shards, slots, and the moves and migrations in progress.
 import {call} from "./api.js"
 import {html, useState} from "./dom.js"
 import {count, moment, plural, size, span} from "./figures.js"
@@ -9,20 +9,20 @@ import {useShared} from "./shared.js"
 const slots = ranges => ranges.reduce((sum, r) => sum + r.to - r.from + 1, 0)
 const written = ranges => !ranges.length ? "none" : ranges.slice(0, 8).map(r => r.from === r.to ? r.from : `${r.from}–${r.to}`).join(", ") +
   (ranges.length > 8 ? ` and ${plural(ranges.length - 8, "more range")}` : "")
-const states = {up: "up", draining: "is drained", gone: "is replaced"}
+const states = {up: "up", draining: "draining", gone: "being replaced"}
 const State = ({bad, children}) => html`<span class=${bad ? "bad" : ""}>${children}</span>`
 
 const Share = ({of}) => html`<${State} bad=${of > uneven}>${of.toFixed(2)}<//>`
-const portion = 25 // rows that a table begins with
+const portion = 25 // rows shown initially
 
 // Standby shows how far a standby cluster is behind its source, and has the button that promotes it.
 function Standby({shards, changes, busy, promote}) {
   const oldest = shards.reduce((a, b) => b.moment < a.moment ? b : a)
   const failed = shards.find(s => s.error)
-  return html`<p>This is a standby of cluster <code>${oldest.source.slice(0, 8)}</code>, and takes no writes.${" "}
+  return html`<p>This is a standby of cluster <code>${oldest.source.slice(0, 8)}</code>. It does not accept writes.${" "}
       <span class=${failed ? "bad" : ""}>It has all writes up to ${moment(oldest.moment)}, ${span(Math.max(Date.now() - oldest.moment, 0))} ago.</span></p>
-    ${failed && html`<p class="fault" role="alert">It does not follow its source: ${failed.error}</p>`}
-    ${changes && html`<p><${Sure} label="Promote" ask="Take writes here from now on? The cluster that it follows is not stopped."
+    ${failed && html`<p class="fault" role="alert">Replication from the source is failing: ${failed.error}</p>`}
+    ${changes && html`<p><${Sure} label="Promote" ask="Accept writes here from now on? The source cluster is not stopped."
       yes="Yes, promote" busy=${busy} act=${promote} /></p>`}`
 }
 
@@ -32,18 +32,18 @@ function Portions({items, row, urgency = () => 0, ...table}) {
   const list = items.map(item => ({item, urgency: urgency(item)})).sort((a, b) => b.urgency - a.urgency)
   return html`<${Table} ...${table} rows=${list.slice(0, most).map(({item}) => row(item))} />
     ${list.length > most && html`<button type="button" onClick=${() => show(most * 4)}>Show more ${table.caption.toLowerCase()}: ${
-      count(list.length - most)} are left</button>`}`
+      count(list.length - most)} remaining</button>`}`
 }
 
-// readers are a shard's replicas for reads that can serve.
+// readers returns a shard's available read replicas.
 const readers = g => g.replicas.filter(r => r.reads && r.answers && r.role !== "missing")
 
-// Readers compares the replicas for reads that there are with those that there should be.
+// Readers compares the available read replicas with the configured number.
 function Readers({each, shards}) {
   const present = shards.flatMap(readers), wanted = each * shards.length
   const lag = present.reduce((most, r) => Math.max(most, r.lag), 0)
-  return html`<p>Replicas for reads: <${State} bad=${present.length < wanted}>${count(present.length)} of ${count(wanted)}<//>.${
-    present.length > 0 && (lag ? ` The slowest is ${plural(lag, "entry", "entries")} behind.` : " None is behind.")}</p>`
+  return html`<p>Read replicas: <${State} bad=${present.length < wanted}>${count(present.length)} of ${count(wanted)}<//>.${
+    present.length > 0 && (lag ? ` The slowest is ${plural(lag, "entry", "entries")} behind.` : " All are up to date.")}</p>`
 }
 
 export function Cluster() {
@@ -71,58 +71,58 @@ export function Cluster() {
     return n ? n.client || id.slice(0, 8) : id ? id.slice(0, 8) : "–"
   }
   const nodeRow = n => [
-    html`<b>${n.client}</b>${n.id === me.node && html` <small>this one</small>`}<br />
+    html`<b>${n.client}</b>${n.id === me.node && html` <small>this node</small>`}<br />
       <small><code>${n.id.slice(0, 8)}</code>${n.zone && ` in ${n.zone}`}</small>`,
-    html`<${State} bad=${!n.answers}>${n.answers ? states[n.state] ?? n.state : "does not answer"}<//>`,
+    html`<${State} bad=${!n.answers}>${n.answers ? states[n.state] ?? n.state : "unresponsive"}<//>`,
     n.leads, n.replicas, n.release,
     ...changes ? [n.state === "up"
       ? html`<${Sure} label="Drain" ask="Move its replicas to other nodes?" yes="Yes, drain" busy=${state.busy}
           act=${does("POST", `/v1/nodes/${n.id}/drain`, `${n.client} is being drained.`)} />`
       : html`<button type="button" disabled=${state.busy}
-        onClick=${does("POST", `/v1/nodes/${n.id}/undrain`, `${n.client} is in use again.`)}>Undrain</button>`] : [],
+        onClick=${does("POST", `/v1/nodes/${n.id}/undrain`, `${n.client} is back in service.`)}>Undrain</button>`] : [],
   ]
   const replica = r => html`<li><${State}
-    bad=${!r.answers || r.role === "missing"}>${node(r.node)}<//> <small>${r.reads && r.role === "learner" ? "for reads" : r.role}${!r.answers && ", does not answer"}${
+    bad=${!r.answers || r.role === "missing"}>${node(r.node)}<//> <small>${r.reads && r.role === "learner" ? "read replica" : r.role}${!r.answers && ", unresponsive"}${
     r.lag > 0 && `, ${plural(r.lag, "entry", "entries")} behind`}</small></li>`
   const shardRow = g => [
-    g.group || "the cluster's own", g.group ? count(slots(g.slots)) : "", g.group ? written(g.slots) : "",
+    g.group || "meta", g.group ? count(slots(g.slots)) : "", g.group ? written(g.slots) : "",
     html`<ul class="plain">${g.replicas.map(replica)}</ul>`,
-    html`<${State} bad=${trouble(g) > 1}>${["as it should be", "is changing", "lacks a replica", "no leader"][trouble(g)]}<//>`,
+    html`<${State} bad=${trouble(g) > 1}>${["healthy", "changing", "replica missing", "no leader"][trouble(g)]}<//>`,
   ]
   const under = (path, x) => changes ? [html`<span class="does">
     <button type="button" disabled=${state.busy} onClick=${does("POST",
-      `${path}/${x.id}/${x.paused ? "resume" : "pause"}`)}>${x.paused ? "Go on" : "Pause"}</button>
-    <${Sure} label="Take back" ask="Take it back?" yes="Yes" busy=${state.busy} act=${does("DELETE", `${path}/${x.id}`)} /></span>`] : []
-  const change = changes ? ["Change"] : []
+      `${path}/${x.id}/${x.paused ? "resume" : "pause"}`)}>${x.paused ? "Resume" : "Pause"}</button>
+    <${Sure} label="Cancel" ask="Cancel this operation?" yes="Yes" busy=${state.busy} act=${does("DELETE", `${path}/${x.id}`)} /></span>`] : []
+  const change = changes ? ["Actions"] : []
   return html`
     <${Fault} of=${error} /><${Outcome} of=${state} />
     ${standby.length > 0 && html`<${Standby} shards=${standby} changes=${changes} busy=${state.busy}
       promote=${() => act(async () => {
         const {moment: at, warnings = []} = await call("POST", "/v1/promote", {})
         reload()
-        return `The cluster takes writes. It has all that its source had at ${new Date(at).toISOString()}, and nothing later.` +
+        return `The cluster accepts writes. It has all writes of its source up to ${new Date(at).toISOString()}, and nothing later.` +
           warnings.map(text => ` Warning: ${text}.`).join("")
       })} />`}
-    ${(text || Math.max(nodes.size, shards.length) > portion) && html`<p class="line"><label class="grow">Find an address, a zone or a shard's number
+    ${(text || Math.max(nodes.size, shards.length) > portion) && html`<p class="line"><label class="grow">Find an address, zone or shard number
       <input type="search" value=${sought} autocapitalize="off" autocomplete="off" spellcheck=${false} onInput=${e => seek(e.target.value)} /></label></p>`}
     <h2>${plural(nodes.size, "node")}</h2>
     ${nodes.size > 1 && shards.length > 1 && html`<p>The fullest node has <${Share} of=${value.imbalance.replicas} /> times its share of replicas,
       and <${Share} of=${value.imbalance.slots} /> times its share of slots.</p>`}
-    <${Portions} caption="Nodes" none="No node fits." heads=${["Node", "State", "Leads ", "Shards ", "Release", ...change]}
+    <${Portions} caption="Nodes" none="No matching nodes." heads=${["Node", "State", "Leads ", "Shards ", "Release", ...change]}
       items=${foundNodes} row=${nodeRow} urgency=${n => !n.answers ? 2 : n.state === "up" ? 0 : 1} />
     <h2>${plural(shards.length, "shard")}</h2>
     ${value.read_replicas > 0 && html`<${Readers} each=${value.read_replicas} shards=${shards} />`}
-    <${Portions} caption="Shards" none="No shard fits." heads=${["Shard", "Slots ", "Which", "Replicas", "State"]}
+    <${Portions} caption="Shards" none="No matching shards." heads=${["Shard", "Slots ", "Ranges", "Replicas", "State"]}
       items=${foundShards} row=${shardRow} urgency=${trouble} />
-    <h2>Slots on their way</h2>
-    <${Portions} caption="Slots on their way" none="No slots are moving." heads=${["From", "To", "Slots ", "State", "Sent ",
+    <h2>Slot migrations</h2>
+    <${Portions} caption="Slot migrations" none="No slots are moving." heads=${["From", "To", "Slots ", "State", "Sent ",
       "Since", ...change]}
       items=${value.migrations} urgency=${m => m.trouble ? 1 : 0} row=${m => [`shard ${m.from}`, `shard ${m.to}`, count(slots(m.slots)),
         html`<${State} bad=${m.trouble}>${m.paused ? "paused" : m.state}${m.trouble && `: ${m.trouble}`}<//>`, size(m.sent),
           m.begun ? moment(m.begun) : "–",
         ...under("/v1/migrations", m)]} />
-    <h2>Replicas on their way</h2>
-    <${Portions} caption="Replicas on their way" none="No replicas are moving." heads=${["Shard", "From", "To", "Step", "Behind ",
+    <h2>Replica moves</h2>
+    <${Portions} caption="Replica moves" none="No replicas are moving." heads=${["Shard", "From", "To", "Step", "Lag ",
       "Since", ...change]}
       items=${value.moves} row=${m => [m.shard, node(m.from), node(m.to), m.step, plural(m.lag, "entry", "entries"),
         m.begun ? moment(m.begun) : "–",

@@ -1,4 +1,4 @@
-// What is in a hash, list, set, sorted set or stream: some of it at a time, and each element to be changed by itself.
+// A paginated view of a hash, list, set, sorted set or stream, with editing of single elements.
 import {one, pairs} from "./api.js"
 import {fromText, glob} from "./bytes.js"
 import {html, useEffect, useRef, useState} from "./dom.js"
@@ -9,39 +9,40 @@ import {useShared} from "./shared.js"
 
 const portion = 100
 
-// scanned goes on where a cursor of HSCAN and its like stands.
+// scanned returns a page loader that uses the cursor of HSCAN or SSCAN.
 const scanned = (command, row) => async (name, at, match) => {
   const reply = await one(command, name, at ?? "0", "MATCH", match || "*", "COUNT", portion)
   return {rows: row(reply[1]), next: String(reply[0]) === "0" ? undefined : String(reply[0])}
 }
 
-// ranged goes on at an index.
+// ranged returns a page loader that uses an index.
 const ranged = (command, row) => async (name, at = 0) => {
   const reply = await command(name, at, at + portion - 1)
   return {rows: reply.map((r, i) => row(r, at + i)), next: reply.length === portion ? at + portion : undefined}
 }
 
-// keepsEnd stores a field's value without taking its time to live, which HSET would.
+// keepsEnd sets a field's value and preserves its TTL, which HSET would remove.
 async function keepsEnd(name, field, value) {
   const [left] = await one("HPTTL", name, "FIELDS", 1, field)
   return left >= 0 ? one("HSETEX", name, "FXX", "KEEPTTL", "FIELDS", 1, field, value) : one("HSET", name, field, value)
 }
 
-// atIndex does something to a list's element if it is still there, in one step: an index may mean another element at any time.
+// atIndex runs a script atomically if the list element at index still has the old value. Indexes can shift at any time.
 async function atIndex(script, name, index, old, value) {
   const found = await one("EVAL", `if redis.call("LINDEX", KEYS[1], ARGV[1]) ~= ARGV[2] then return 0 end ${script} return 1`,
     1, name, index, old, value)
-  if (!found) throw new Error("The list has changed meanwhile: load it again.")
+  if (!found) throw new Error("The list was changed by another client: reload it.")
 }
 
 const setAt = `redis.call("LSET", KEYS[1], ARGV[1], ARGV[3])`
 
-// removeAt removes an element by its index, which Redis has no command for: it becomes a value that is nowhere else first.
+// removeAt removes an element by index. Redis has no command for that, so the element is first replaced with a unique value.
 const removeAt = (name, index, old) => atIndex(`${setAt} redis.call("LREM", KEYS[1], 1, ARGV[3])`, name, index, old,
   `deleted ${crypto.getRandomValues(new Uint32Array(4)).join("-")}`)
 
-// Of each type: how many elements there are; heads; rows, whose cells are bytes; which cell can be changed, and what does that; what
-// removes a row; what adds one, of which fields. found: a pattern can be looked for.
+// For each type: the length command, the column headings, the page loader (cells are bytes), the editable column and its edit
+// function, and the functions that remove and add a row, with the latter's fields. found means that the type supports a pattern
+// search.
 export const collections = {
   hash: {
     length: "HLEN", one: "field", heads: ["Field", "Value"], found: true, rows: scanned("HSCAN", pairs),
@@ -52,7 +53,7 @@ export const collections = {
     length: "LLEN", one: "element", heads: ["Index ", "Value"],
     rows: ranged((name, from, to) => one("LRANGE", name, from, to), (value, i) => [String(i), value]),
     edits: 1, edit: (name, [i, old], value) => atIndex(setAt, name, i, old, value),
-    remove: (name, [i, old]) => removeAt(name, i, old), fields: ["Value at the end"], add: (name, value) => one("RPUSH", name, value),
+    remove: (name, [i, old]) => removeAt(name, i, old), fields: ["Value to append"], add: (name, value) => one("RPUSH", name, value),
   },
   set: {
     length: "SCARD", one: "member", heads: ["Member"], found: true, rows: scanned("SSCAN", list => list.map(m => [m])),
@@ -67,7 +68,7 @@ export const collections = {
     fields: ["Score", "Member"], add: (name, score, member) => one("ZADD", name, score, member),
   },
   stream: {
-    length: "XLEN", one: "entry", many: "entries", heads: ["Number", "Fields"],
+    length: "XLEN", one: "entry", many: "entries", heads: ["ID", "Fields"],
     rows: async (name, at = "+") => {
       const reply = await one("XREVRANGE", name, at, "-", "COUNT", portion)
       return {rows: reply.map(([id, fields]) => [id, pairs(fields)]), next: reply.length === portion ? "(" + reply.at(-1)[0] : undefined}
@@ -103,7 +104,7 @@ function Row({kind, row, heads, changed, name}) {
       <${Fault} of=${state.error} /></td>`}</tr>`
 }
 
-// linesOf is the height of an element's field. One of a single line would lose line ends.
+// linesOf returns the height of an element's input field. A single-line field would lose line breaks.
 const linesOf = label => label === "Score" ? undefined : 3
 
 function Edit({label, value, busy, save, end}) {
@@ -117,7 +118,7 @@ function Edit({label, value, busy, save, end}) {
     <button class="main" disabled=${busy}>Save</button> <button type="button" onClick=${end}>Cancel</button></form>`
 }
 
-// Add has a form for one element more. A kind is one of collections, or has fields and add as they do.
+// Add is the form for adding an element. kind is one of collections, or any object with fields and add.
 export function Add({kind, name, changed}) {
   const fields = [useField(), useField()].slice(0, kind.fields.length)
   const [act, state] = useAct()
@@ -168,10 +169,10 @@ export function Collection({name, db, type, changed}) {
     <${Fault} of=${error} />
     ${length !== undefined && html`<p
       class="quiet">${plural(length, kind.one, kind.many)}${rows.length < length && `, ${rows.length} shown`}</p>`}
-    ${rows.length > 0 && html`<div class="wide" tabindex="0" role="region" aria-label="What is in it"><table class="members">
+    ${rows.length > 0 && html`<div class="wide" tabindex="0" role="region" aria-label="Contents"><table class="members">
       <thead><tr>${kind.heads.map(h => html`<th scope="col"
         class=${h.endsWith(" ") ? "figure" : ""}>${h.trim()}</th>`)}${changes && html`<th><span
-        class="unseen">Change</span></th>`}</tr></thead>
+        class="unseen">Actions</span></th>`}</tr></thead>
       <tbody>${rows.map(row => html`<${Row} key=${JSON.stringify(row)} kind=${kind} row=${row} heads=${kind.heads} name=${name}
         changed=${again} />`)}</tbody>
     </table></div>`}

@@ -1,4 +1,4 @@
-// What takes time, and which keys are asked for often.
+// Slow commands, the most expensive commands, and hot keys.
 import {info, one} from "./api.js"
 import {html} from "./dom.js"
 import {about, micros} from "./figures.js"
@@ -6,7 +6,7 @@ import {Fault, Table, Waiting, useLoad} from "./parts.js"
 import {Hot} from "./hot.js"
 import {Slow} from "./slow.js"
 
-// byTime lists commands by the time that all their calls have taken together.
+// byTime lists commands by the total time of their calls.
 function byTime(fields) {
   const list = []
   for (const [field, text] of Object.entries(fields)) {
@@ -22,7 +22,7 @@ function byTime(fields) {
 function Costly() {
   const {value, error} = useLoad(async () => byTime(info(await one("INFO", "commandstats", "latencystats"))), [], 10000)
   if (!value) return error ? html`<${Fault} of=${error} />` : html`<${Waiting} />`
-  return html`<${Table} caption="Commands by their time" heads=${["Command", "Calls ", "All together ", "One call ", "p99 "]}
+  return html`<${Table} caption="Commands by total time" heads=${["Command", "Calls ", "Total ", "Mean ", "p99 "]}
     none="Nothing yet."
     rows=${value.map(c => [html`<code>${c.name}</code>`, about(c.calls), micros(c.total), micros(c.each),
       c.p99 === undefined ? "–" : micros(Number(c.p99))])} />`
@@ -30,6 +30,6 @@ function Costly() {
 
 export function Commands() {
   return html`<h2>Slow commands</h2><${Slow} />
-    <h2>Commands by the time that they take together</h2><${Costly} />
+    <h2>Commands by total time</h2><${Costly} />
     <h2>Hot keys</h2><${Hot} />`
 }

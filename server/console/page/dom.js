@@ -1,4 +1,4 @@
-// The few names of preact and htm that the page uses. Whatever stands in a template becomes text or an attribute, never markup.
+// The parts of preact and htm that the page uses. Values in a template become text or attributes, never markup.
 import {h, render} from "./vendor/preact.module.js"
 import htm from "./vendor/htm.module.js"
 

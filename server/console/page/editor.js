@@ -1,11 +1,11 @@
-// A text field for bytes. What a text field would change or hide is written with redis-cli's escapes, so that it comes back as it was.
+// A text field for bytes. Bytes that a text field would change or hide are shown as redis-cli escapes, so that they survive editing.
 import {escape, fromText, plain, toText, unescape} from "./bytes.js"
 import {reason} from "./api.js"
 import {html, useEffect, useRef, useState} from "./dom.js"
 
 const written = (bytes, escapes) => escapes ? escape(bytes) : toText(bytes)
 
-// useField keeps what is typed. read returns its bytes, and throws where an escape is wrong.
+// useField holds the field's input. read returns its bytes, and throws if an escape is invalid.
 export function useField(bytes = "") {
   const [field, set] = useState(() => ({escapes: !plain(bytes), text: written(bytes, !plain(bytes))}))
   const read = () => field.escapes ? unescape(field.text) : fromText(field.text)

@@ -1,11 +1,11 @@
-// Figures as people read them. A blank that does not break stands between a number and its unit.
+// Formatting of numbers and times. A non-breaking space separates a number from its unit.
 
 const fixed = (n, digits) => n.toFixed(digits).replace(/\.?0+$/, match => match.startsWith(".") ? "" : match)
 
-// count writes a whole number with its thousands apart.
+// count formats an integer with thousands separators.
 export const count = n => String(n).replace(/\B(?=(\d{3})+$)/g, "\u202f")
 
-// about writes a number in three or four signs: 950, 12.3k, 4M.
+// about abbreviates a number: 950, 12.3k, 4M.
 export function about(n) {
   if (n == null) return "–"
   for (const [size, unit] of [[1e9, "G"], [1e6, "M"], [1e3, "k"]]) {
@@ -25,7 +25,7 @@ export function size(bytes) {
   return `${fixed(n, unit && n < 99.95 ? 1 : 0)}\u00a0${units[unit]}`
 }
 
-// micros writes a time that is given in microseconds.
+// micros formats a duration in microseconds.
 export function micros(us) {
   if (us == null) return "–"
   if (us < 999.5) return `${fixed(us, us < 10 ? 1 : 0)}\u00a0µs`
@@ -33,7 +33,7 @@ export function micros(us) {
   return span(us / 1e3)
 }
 
-// span writes a longer time, given in milliseconds, by its two largest units.
+// span formats a duration in milliseconds, using its two largest units.
 export function span(ms) {
   let s = Math.max(Number(ms), 0) / 1000
   if (s < 60) return `${fixed(s, s < 10 ? 1 : 0)}\u00a0s`
@@ -55,7 +55,7 @@ export const clock = ms => {
   return `${two(d.getHours())}:${two(d.getMinutes())}`
 }
 
-// moment writes a Unix time in milliseconds, without the date if that is today's.
+// moment formats a Unix time in milliseconds, omitting the date if it is today.
 export function moment(ms) {
   const d = new Date(Number(ms))
   const time = `${clock(d)}:${two(d.getSeconds())}`

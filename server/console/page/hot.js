@@ -1,4 +1,4 @@
-// Hot keys: those that are asked for most, as the nodes count them all the time once they are told to.
+// The most frequently accessed keys, which the nodes count continuously once that is enabled.
 import {address} from "./address.js"
 import {object, Refused} from "./api.js"
 import {html} from "./dom.js"
@@ -9,7 +9,7 @@ import {Bytes, Fault, Outcome, Table, Waiting, WithChanges, useAct, useLoad} fro
 const directive = "hotkeys-top-k"
 const counting = ["CONFIG", "SET", directive, "16"]
 
-// load returns the keys, and whether a node counts none. A user without the right to CONFIG cannot know that.
+// load returns the keys, and whether counting is off on some node. Without permission for CONFIG it assumes that counting is off.
 async function load() {
   const list = await everywhere(true, "HOTKEYS", "GET")
   if (list.length) return {list}
@@ -20,21 +20,21 @@ async function load() {
 export function Hot() {
   const {value, error, reload} = useLoad(load, [], 10000)
   const [act, state] = useAct()
-  if (/unknown command/.test(error?.message)) return html`<p class="quiet">Not all nodes know HOTKEYS yet.</p>`
+  if (/unknown command/.test(error?.message)) return html`<p class="quiet">Some nodes do not support HOTKEYS yet.</p>`
   if (!value) return error ? html`<${Fault} of=${error} />` : html`<${Waiting} />`
   const {list, off} = value
   if (list.some(v => !Array.isArray(v.one) || object(v.one).key === undefined)) {
-    return html`<p class="quiet">Somebody measures with HOTKEYS START. Until HOTKEYS RESET, HOTKEYS GET shows the result in the command
+    return html`<p class="quiet">A measurement was started with HOTKEYS START. Until HOTKEYS RESET, run HOTKEYS GET to see the result in the command
       line.</p>`
   }
   const count = () => act(async () => {
     const refused = (await onEach(false, ...counting)).find(r => r.reply instanceof Refused)
     if (refused) throw refused.reply
     reload()
-    return `Hot keys are counted until the nodes restart. CONFIG REWRITE keeps the setting, and ${directive} 0 ends it.`
+    return `Hot keys are counted until the nodes restart. CONFIG REWRITE keeps the setting, and ${directive} 0 disables it.`
   })
   if (off) {
-    return html`<p class="quiet">Hot keys are not counted. <code>${counting.join(" ")}</code> has each node look at one command in a hundred.</p>
+    return html`<p class="quiet">Hot keys are not counted. <code>${counting.join(" ")}</code> makes each node sample one command in a hundred.</p>
       <${WithChanges} to="count hot keys"><button type="button" class="main" disabled=${state.busy} onClick=${count}>Count hot keys</button><//>
       <${Fault} of=${state.error} />`
   }

@@ -1,4 +1,4 @@
-// One key: what it is, how long it lives, what is in it.
+// One key: its type, TTL and value.
 import {plain, toText} from "./bytes.js"
 import {one, reason, Refused, run} from "./api.js"
 import {Add, collections, Collection} from "./collection.js"
@@ -8,8 +8,8 @@ import {moment, size, span} from "./figures.js"
 import {Bytes, Fault, Outcome, Sure, Waiting, useAct, useLoad} from "./parts.js"
 import {share, shared, useShared} from "./shared.js"
 
-const whole = 256 << 10 // bytes of a string that are shown, and can be changed here
-const part = 16 << 10   // bytes that are shown of a longer one
+const whole = 256 << 10 // the longest string, in bytes, that is shown in full and can be edited
+const part = 16 << 10   // bytes shown of a longer string
 
 function Ends({name, db, ttl, reload}) {
   const [seconds, type] = useState("")
@@ -21,7 +21,7 @@ function Ends({name, db, ttl, reload}) {
       if (done instanceof Refused) throw done
       type("")
       reload()
-      return done ? "Set." : "The key is gone."
+      return done ? "Set." : "The key no longer exists."
     })
   }
   const keep = () => act(async () => {
@@ -30,24 +30,24 @@ function Ends({name, db, ttl, reload}) {
     reload()
   })
   return html`<form class="line" onSubmit=${set}>
-    <label class="short">Seconds to live <input type="number" min="1" required value=${seconds}
+    <label class="short">TTL in seconds <input type="number" min="1" required value=${seconds}
       onInput=${e => type(e.target.value)} /></label>
     <button disabled=${state.busy}>Set</button>
-    ${ttl >= 0 && html`<button type="button" disabled=${state.busy} onClick=${keep}>Keep for good</button>`}
+    ${ttl >= 0 && html`<button type="button" disabled=${state.busy} onClick=${keep}>Remove TTL</button>`}
     <${Outcome} of=${state} /></form>`
 }
 
-// Value shows the bytes of a string: lines as lines if it is text, and escaped otherwise.
+// Value shows a string as multi-line text if possible, and escaped otherwise.
 export const Value = ({of}) => html`<pre class="value" tabindex="0" aria-label="Value" dir="auto">${
   plain(of) ? toText(of) || html`<span class="quiet">(empty)</span>` : html`<${Bytes} of=${of} most=${whole} />`}</pre>`
 
-// texts are the types that are shown and changed as one text, with how they are read and written.
+// texts holds the read and write functions of the types that are edited as one text.
 const texts = {
   string: {read: name => one("GET", name), write: (name, value) => one("SET", name, value, "XX", "KEEPTTL")},
   "ReJSON-RL": {read: name => one("JSON.GET", name, "INDENT", "  ", "NEWLINE", "\n", "SPACE", " "), write: (name, value) => one("JSON.SET", name, "$", value, "XX")},
 }
 
-// first returns the length of a value and its bytes, or those at the beginning of a long one.
+// first returns the length of a value and its bytes, or only a prefix of a long value.
 async function first(type, name) {
   if (type === "string") {
     const length = await one("STRLEN", name)
@@ -64,15 +64,15 @@ function Edit({name, type, value, end}) {
     event.preventDefault()
     const saved = await act(async () => {
       const news = field.read()
-      if (!anyway && await texts[type].read(name) !== value) throw Object.assign(new Error("It has been changed meanwhile."), {other: true})
-      if (await texts[type].write(name, news) === null) throw new Error("The key is gone.")
+      if (!anyway && await texts[type].read(name) !== value) throw Object.assign(new Error("The value was changed by another client."), {other: true})
+      if (await texts[type].write(name, news) === null) throw new Error("The key no longer exists.")
     })
     if (saved) end(true)
   }
   return html`<form class="edit" onSubmit=${save} onKeyDown=${e => e.key === "Escape" && end()}>
     <${Field} label="Value" field=${field} lines="10" focus />
     <button class="main" disabled=${state.busy}>Save</button> <button type="button" onClick=${() => end()}>Cancel</button>
-    ${state.error?.other && html` <button type="button" class="danger" onClick=${e => save(e, true)}>Save mine all the same</button>`}
+    ${state.error?.other && html` <button type="button" class="danger" onClick=${e => save(e, true)}>Overwrite anyway</button>`}
     <${Fault} of=${state.error} /></form>`
 }
 
@@ -82,7 +82,7 @@ function Text({name, db, type}) {
   const {value, error, reload} = useLoad(() => first(type, name), [name, db, type])
   if (error) return html`<${Fault} of=${error} />`
   if (!value) return html`<${Waiting} />`
-  if (value.bytes === null) return html`<p class="quiet">The key is gone.</p>`
+  if (value.bytes === null) return html`<p class="quiet">The key no longer exists.</p>`
   const end = saved => {
     edit(false)
     if (saved) reload()
@@ -91,16 +91,16 @@ function Text({name, db, type}) {
   return html`<${Value} of=${value.bytes} />
     ${value.length > whole ? html`<p
       class="quiet">These are the first ${size(part)} of ${size(value.length)}. Values of more than ${size(whole)} cannot
-      be changed here.</p>` : changes && html`<button type="button" class="main" onClick=${() => edit(true)}>Edit</button>`}`
+      be edited here.</p>` : changes && html`<button type="button" class="main" onClick=${() => edit(true)}>Edit</button>`}`
 }
 
-// typeNames are for types whose names in Redis are those of its modules.
-const typeNames = {"ReJSON-RL": "JSON", "MBbloom--": "Bloom filter", MBbloomCF: "cuckoo filter", "CMSk-TYPE": "count-min sketch", "TopK-TYPE": "most frequent items", "TDIS-TYPE": "t-digest"}
+// typeNames holds display names for the types of Redis modules.
+const typeNames = {"ReJSON-RL": "JSON", "MBbloom--": "Bloom filter", MBbloomCF: "cuckoo filter", "CMSk-TYPE": "count-min sketch", "TopK-TYPE": "top-k", "TDIS-TYPE": "t-digest"}
 
 const kinds = {string: {fields: ["Value"], add: (name, value) => one("SET", name, value, "NX")},
   JSON: {fields: ["Value"], add: (name, value) => one("JSON.SET", name, "$", value, "NX")}, ...collections}
 
-// Create stores a first value under a name that has none.
+// Create is the form that stores the first value of a new key.
 function Create({name, made}) {
   const [type, choose] = useState("string")
   return html`<label class="short">Store as <select value=${type} onChange=${e => choose(e.target.value)}>
@@ -131,9 +131,9 @@ export function Key({name, db}) {
       ${changes && html`<${Create} name=${name} made=${() => share({round: shared.round + 1})} />`}` : html`
       <dl class="facts">
         <div><dt>Type</dt><dd>${typeNames[value.type] ?? value.type}</dd></div>
-        <div><dt>Takes up</dt><dd>${said(value.memory, m => m === null ? "–" : size(m))}</dd></div>
-        <div><dt>Lives</dt><dd>${said(value.ttl,
-          t => t < 0 ? "for good" : `${span(t)} more, until ${moment(Date.now() + Number(t))}`)}</dd></div>
+        <div><dt>Size</dt><dd>${said(value.memory, m => m === null ? "–" : size(m))}</dd></div>
+        <div><dt>TTL</dt><dd>${said(value.ttl,
+          t => t < 0 ? "none" : `${span(t)}, until ${moment(Date.now() + Number(t))}`)}</dd></div>
       </dl>
       ${changes && html`<div class="line"><${Ends} name=${name} db=${db} ttl=${value.ttl} reload=${reload} />
         <${Sure} label="Delete this key" ask="Delete it?" yes="Yes, delete" busy=${removal.busy} act=${remove} /><${Fault}

@@ -1,4 +1,4 @@
-// Keys: found by pattern or in a tree, seen, changed, and deleted by pattern.
+// The key browser: search, view, edit, and delete by pattern.
 import {address, named} from "./address.js"
 import {fromText, glob} from "./bytes.js"
 import {html, useState} from "./dom.js"
@@ -13,7 +13,7 @@ export function Database() {
   if (!(me.databases > 1)) return null
   const turn = event => {
     if (!event.target.checkValidity()) return
-    if (location.hash.startsWith("#keys/")) location.hash = "keys" // the key that is open is of the other one
+    if (location.hash.startsWith("#keys/")) location.hash = "keys" // the open key belongs to the previous database
     share({db: Number(event.target.value)})
   }
   return html`<label class="short">Database <input type="number" min="0" max=${me.databases - 1} value=${db} required
@@ -29,7 +29,7 @@ function New({db, close}) {
     close()
   }
   return html`<form class="line add" onSubmit=${go}><${Field} label="Name of the new key" field=${name} focus required /><button
-    class="main">Go on</button></form>`
+    class="main">Continue</button></form>`
 }
 
 export function Keys({path}) {
@@ -60,7 +60,7 @@ export function Keys({path}) {
       <${Tree} key=${`${db} ${round} ${pattern}`} db=${db} pattern=${pattern} open=${open}
         wider=${pattern && glob(pattern) === pattern && (() => { type(`*${typed}*`); search(`*${pattern}*`) })} />
     </section>
-    ${open === undefined ? html`<p class="quiet hint">Open a key to see what is in it.</p>`
+    ${open === undefined ? html`<p class="quiet hint">Select a key to see its value.</p>`
       : html`<${Key} key=${`${db} ${name}`} db=${db} name=${open} />`}
   </div>`
 }

@@ -1,4 +1,4 @@
-// Who holds which lock, what is being built, and who is being limited.
+// Held locks, cache loads in progress, and rate limits with recent rejections.
 import {address} from "./address.js"
 import {object} from "./api.js"
 import {html} from "./dom.js"
@@ -7,11 +7,11 @@ import {everywhere} from "./nodes.js"
 import {Bytes, Fault, Table, Waiting, useLoad} from "./parts.js"
 
 const lists = [
-  ["LOCKS", "Locks", "Nobody holds a lock.", ["Key", "Owner", "Token ", "Time left ", "Wait for it "],
+  ["LOCKS", "Locks", "No locks are held.", ["Key", "Owner", "Token ", "Time left ", "Waiters "],
     l => [html`<${Bytes} of=${l.owner} />`, String(l.token), span(l["ms-left"]), count(l.waiting)]],
-  ["BUILDS", "Values that are being built", "No value is being built.", ["Key", "By client", "For ", "Time left ", "Wait for it "],
+  ["BUILDS", "Cache loads in progress", "No value is being loaded.", ["Key", "Client", "Elapsed ", "Time left ", "Waiters "],
     l => [String(l.client), span(l["ms-since"]), span(l["ms-left"]), count(l.waiting)]],
-  ["LIMITS", "Limits that have refused requests lately", "No limit has refused anything lately.", ["Key", "Refused ", "Last "],
+  ["LIMITS", "Rate limits with recent rejections", "No recent rejections.", ["Key", "Rejected ", "Last "],
     l => [`about ${count(l.refused)}`, `${span(l["ms-ago"])} ago`]],
 ]
 
@@ -21,5 +21,5 @@ export function Locks() {
   return html`<${Fault} of=${error} />${lists.map(([what, title, none, heads, cells], i) => html`<h2 key=${what}>${title}</h2>
     <${Table} caption=${title} heads=${heads} none=${none}
       rows=${value[i].map(v => object(v.one)).map(l => [html`<a href=${address(l.db, l.key)}><${Bytes}
-        of=${l.key} /></a>${l.db > 0 && html` <small>in ${l.db}</small>`}`, ...cells(l)])} />`)}`
+        of=${l.key} /></a>${l.db > 0 && html` <small>in database ${l.db}</small>`}`, ...cells(l)])} />`)}`
 }

@@ -1,4 +1,4 @@
-// What uses the memory: kinds of things, prefixes of keys, and single keys.
+// Memory usage by category, by key prefix and by key.
 import {info, Refused} from "./api.js"
 import {Big} from "./big.js"
 import {html} from "./dom.js"
@@ -7,7 +7,7 @@ import {onEach} from "./nodes.js"
 import {Fault, Table, Waiting, useLoad} from "./parts.js"
 import {Prefixes} from "./prefixes.js"
 
-// parts adds up what the nodes tell of their memory.
+// parts sums the memory metrics of all nodes.
 async function parts() {
   const replies = await onEach(false, "INFO", "memory")
   const refused = replies.find(r => r.reply instanceof Refused)
@@ -16,10 +16,10 @@ async function parts() {
   const [used, data, live, cache, clients] = ["used_memory", "larder_front_data", "larder_front_live", "larder_cache", "mem_clients_normal"].map(sum)
   return [
     {name: "Keys and values", bytes: live},
-    {name: "Room left by deleted and changed values, which new ones fill", bytes: data - live},
-    {name: "Cache of the files on disk", bytes: cache},
-    {name: "Buffers of the clients' connections", bytes: clients},
-    {name: "The program itself, with indexes and scripts", bytes: Math.max(used - data - cache - clients, 0)},
+    {name: "Reusable space from deleted and changed values", bytes: data - live},
+    {name: "Disk cache", bytes: cache},
+    {name: "Client buffers", bytes: clients},
+    {name: "Runtime, indexes and scripts", bytes: Math.max(used - data - cache - clients, 0)},
   ].sort((a, b) => b.bytes - a.bytes)
 }
 
@@ -27,7 +27,7 @@ function Parts() {
   const {value, error} = useLoad(parts, [], 10000)
   if (!value) return error ? html`<${Fault} of=${error} />` : html`<${Waiting} />`
   const all = value.reduce((sum, p) => sum + p.bytes, 0)
-  return html`<${Table} caption="Parts of the memory" heads=${["Memory ", "Share ", "Used by"]}
+  return html`<${Table} caption="Memory breakdown" heads=${["Memory ", "Share ", "Used by"]}
     rows=${value.map(p => [html`<b>${size(p.bytes)}</b>`, `${(100 * p.bytes / all).toFixed(1)}\u00a0%`, p.name])} />`
 }
 

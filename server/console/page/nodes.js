@@ -1,25 +1,27 @@
-// What each node tells of itself alone is asked of several, and put together.
+// Runs node-local commands on several nodes and combines the replies.
 import {call, Refused, run} from "./api.js"
 import {shared} from "./shared.js"
 
-// nodes lists those that answer. leading: only those that lead shards; outside a cluster, this one.
+// nodes lists the responsive nodes. With leading, it lists only shard leaders, or just this node outside cluster mode.
 export async function nodes(leading) {
   if (leading && !shared.me.clustered) return [{}]
   try {
     return (await call("GET", "/v1/nodes")).filter(n => n.answers && (!leading || n.leads))
   } catch (error) {
     if (leading || error.status !== 403) throw error
-    return [{}] // who may not see the cluster sees what this node tells
+    return [{}] // without access to the admin API, use only this node
   }
 }
 
-// onEach runs a command on them, and returns each reply with its node's id and address. The address is left out where there is one alone.
+// onEach runs a command on those nodes, and returns each reply with its node's ID and address. The address is omitted for a single
+// node.
 export async function onEach(leading, ...command) {
   const list = await nodes(leading)
   return Promise.all(list.map(async ({id, client}) => ({id, reply: (await run([command], shared.db, id))[0], node: list.length > 1 ? client : undefined})))
 }
 
-// everywhere runs a command on them, whose replies are lists, and makes one list of these. Each element has its node beside it.
+// everywhere runs a command that returns an array on those nodes, and concatenates the replies. Each element is paired with its
+// node.
 export async function everywhere(leading, ...command) {
   const replies = await onEach(leading, ...command)
   const refused = replies.find(r => r.reply instanceof Refused)

@@ -1,4 +1,4 @@
-// The last hour, and what is wrong now.
+// The last hour's metrics and the current problems.
 import {call, info, one, reason} from "./api.js"
 import {Chart} from "./chart.js"
 import {html, useMemo} from "./dom.js"
@@ -9,17 +9,17 @@ import {lately, load as slowCommands, slowLately} from "./slow.js"
 // uneven is the imbalance above which deploy/alerts.yml warns, too.
 export const uneven = 1.5
 
-// each is a sentence for each of a few items, or one about them all.
+// each returns one sentence per item, or a summary if there are more than three.
 const each = (items, one, many) => items.length > 3 ? [many(count(items.length))] : items.map(one)
 
-// alarms lists the troubles of the cluster, as sentences.
+// alarms lists the cluster's problems as sentences.
 export function alarms(info = {}, status = {}) {
   const groups = status.groups ?? []
   const unread = groups.filter(g => g.group && g.replicas.filter(r => r.reads && r.answers).length < (status.read_replicas ?? 0))
   const list = [
-    ...each((status.nodes ?? []).filter(n => !n.answers), n => `Node ${n.client} does not answer.`, n => `${n} nodes do not answer.`),
-    ...each(groups.filter(g => !g.leader), g => `${g.group ? `Shard ${g.group}` : "The cluster's own group"} has no leader.`, n => `${n} shards have no leader.`),
-    ...each(unread, g => `Shard ${g.group} lacks replicas for reads.`, n => `${n} shards lack replicas for reads.`),
+    ...each((status.nodes ?? []).filter(n => !n.answers), n => `Node ${n.client} is not responding.`, n => `${n} nodes are not responding.`),
+    ...each(groups.filter(g => !g.leader), g => `${g.group ? `Shard ${g.group}` : "The meta group"} has no leader.`, n => `${n} shards have no leader.`),
+    ...each(unread, g => `Shard ${g.group} is missing read replicas.`, n => `${n} shards are missing read replicas.`),
   ]
   for (const what of ["replicas", "slots"]) {
     if (status.imbalance?.[what] > uneven) list.push(`A node has ${status.imbalance[what].toFixed(2)} times its share of ${what}.`)
@@ -31,14 +31,14 @@ export function alarms(info = {}, status = {}) {
   }
   if (backups?.error) list.push(`The last backup failed: ${backups.error}`)
   const standby = status.standby?.find(s => s.error)
-  if (standby) list.push(`This standby cluster does not follow its source: ${standby.error}`)
+  if (standby) list.push(`This standby cluster cannot replicate from its source: ${standby.error}`)
   const unstored = (status.logs ?? []).filter(l => l.error)
-  list.push(...each(unstored, l => `The log of shard ${l.shard} is not stored with the backups: ${l.error}`,
-    n => `The logs of ${n} shards are not stored with the backups: ${unstored[0].error}`))
+  list.push(...each(unstored, l => `The log of shard ${l.shard} is not being archived: ${l.error}`,
+    n => `The logs of ${n} shards are not being archived: ${unstored[0].error}`))
   if (info.larder_disk_full === "1") list.push("The disk is full: writes that add data are refused.")
-  if (info.larder_writes_held === "1") list.push("Writes wait for room, in memory or on the disk.")
+  if (info.larder_writes_held === "1") list.push("Writes are stalled, waiting for memory or disk space.")
   if (info.rdb_last_bgsave_status === "err") list.push("The last checkpoint failed: the log grows, and a restart takes longer.")
-  if (info.master_link_status === "down") list.push("This node follows, and its shard has no leader.")
+  if (info.master_link_status === "down") list.push("This node is a follower, and its shard has no leader.")
   return list
 }
 
@@ -57,7 +57,7 @@ function Charts({history}) {
   return html`<div class="charts">
     <${Chart} title="Commands per second" times=${times} series=${of.commands} write=${about} />
     <${Chart} title="Latency" times=${times} series=${of.latency} write=${micros} />
-    <${Chart} title="Reads that found their key" times=${times} series=${of.rate} write=${percent} top=${100} />
+    <${Chart} title="Hit rate" times=${times} series=${of.rate} write=${percent} top=${100} />
     <${Chart} title="Memory" times=${times} series=${of.memory} write=${size} />
   </div>`
 }
@@ -65,7 +65,7 @@ function Charts({history}) {
 const Figure = ({name, value, more, to}) => html`<div><dt>${to ? html`<a href=${"#" + to}>${name}</a>` : name}</dt>
   <dd>${value}${more && html`<small>${more}</small>`}</dd></div>`
 
-// keysIn adds up the keys of all databases, as INFO has them.
+// keysIn sums the key counts of all databases in INFO.
 const keysIn = info => Object.entries(info).filter(([field]) => /^db\d+$/.test(field))
   .reduce((sum, [, text]) => sum + Number(/keys=(\d+)/.exec(text)[1]), 0)
 
@@ -76,21 +76,21 @@ export function Overview() {
   const slow = useLoad(slowCommands, [], 10000)
   const wrong = [...alarms(figures.value, status.value), ...slowLately(slow.value, (figures.value?.server_time_usec ?? Infinity) / 1000)]
   const since = (figures.value?.server_time_usec ?? Infinity) / 1000 - lately
-  const slowest = slow.value?.find(c => c.at >= since) // they are in the order of their times
+  const slowest = slow.value?.find(c => c.at >= since) // sorted by duration
   const known = figures.value && status.value && (slow.value || slow.error)
   const i = figures.value
-  // The history has all nodes. It begins some seconds after the start: until then this node's figures have to do.
+  // The history covers all nodes. Until its first sample, this node's metrics are shown instead.
   const now = i && {commands: Number(i.instantaneous_ops_per_sec), keys: keysIn(i), clients: Number(i.connected_clients), memory: Number(i.used_memory)}
   const last = name => history.value?.series[name]?.at(-1) ?? now?.[name]
   const source = status.value?.standby?.find(s => !s.ended)?.source ?? i?.standby_of
   return html`
-    ${source && html`<p role="status"><b>This is a standby of cluster <code>${source.slice(0, 8)}</code>, and takes no writes.</b>${" "}
-      <a href="#cluster">How far it is behind</a></p>`}
+    ${source && html`<p role="status"><b>This is a standby of cluster <code>${source.slice(0, 8)}</code>. It does not accept writes.</b>${" "}
+      <a href="#cluster">Show replication lag</a></p>`}
     ${wrong.length > 0 && html`<ul class="alarms" role="alert">${wrong.map(w => html`<li>${w}</li>`)}</ul>`}
-    ${known && !wrong.length && html`<p class="well" role="status">Nothing is wrong.</p>`}
-    ${figures.error && html`<p class="quiet">Some figures are missing: ${reason(figures.error)}.</p>`}
-    ${status.error && html`<p class="quiet">How the cluster is cannot be told: ${reason(status.error)}.</p>`}
-    ${slow.error && html`<p class="quiet">Slow commands are missing: ${reason(slow.error)}.</p>`}
+    ${known && !wrong.length && html`<p class="well" role="status">No problems detected.</p>`}
+    ${figures.error && html`<p class="quiet">Some metrics are unavailable: ${reason(figures.error)}.</p>`}
+    ${status.error && html`<p class="quiet">The cluster's status is unavailable: ${reason(status.error)}.</p>`}
+    ${slow.error && html`<p class="quiet">The slow log is unavailable: ${reason(slow.error)}.</p>`}
     <dl class="numbers">
       <${Figure} name="Commands per second" to="commands" value=${about(last("commands"))} />
       <${Figure} name="Keys" to="keys" value=${last("keys") == null ? "–" : count(last("keys"))} />
@@ -104,6 +104,6 @@ export function Overview() {
     </dl>
     ${!history.value ? !history.error && html`<${Waiting} />`
       : history.value.series.commands?.some(v => v != null) ? html`<${Charts} history=${history.value} />`
-      : html`<p class="quiet">The server has just started: the charts begin within ${plural(history.value.every, "second")}.</p>`}
+      : html`<p class="quiet">The server has just started: charts will appear within ${plural(history.value.every, "second")}.</p>`}
     <${Fault} of=${history.error} />`
 }

@@ -1,12 +1,12 @@
-// Parts that several views are made of.
+// Components and hooks that several views share.
 import {pieces} from "./bytes.js"
 import {reason} from "./api.js"
 import {html, useEffect, useRef, useState} from "./dom.js"
 import {size} from "./figures.js"
 import {share, useShared} from "./shared.js"
 
-// useLoad keeps what load returns, and loads it again when one of the given things changes, every so many milliseconds while the page can
-// be seen, and when the caller says so. After an error the last value stays.
+// useLoad holds the result of load. It reloads when an element of given changes, at the interval every (in milliseconds) while the
+// page is visible, and when reload is called. After an error it keeps the last value.
 export function useLoad(load, given = [], every = 0) {
   const {round} = useShared()
   const [state, set] = useState({})
@@ -35,7 +35,7 @@ export function useLoad(load, given = [], every = 0) {
   return {value: fresh ? state.value : undefined, error: fresh ? state.error : undefined, reload: () => again(n => n + 1)}
 }
 
-// useAct runs what a button does: one thing at a time, with its error kept to be shown.
+// useAct runs a button's action, and holds its busy state and its result or error.
 export function useAct() {
   const [state, set] = useState({busy: false})
   const here = useRef(true)
@@ -54,7 +54,7 @@ export function useAct() {
   return [act, state]
 }
 
-// Bytes shows a name or a value. Escapes stand out, so that nobody takes them for what is there.
+// Bytes shows a name or a value. Escapes are highlighted, so that they cannot be mistaken for literal text.
 export function Bytes({of, most = 120}) {
   const rest = of.length - most
   const list = pieces(rest > 0 ? of.slice(0, most) : of)
@@ -64,13 +64,13 @@ export function Bytes({of, most = 120}) {
 
 export const Fault = ({of}) => of ? html`<p class="fault" role="alert">${reason(of)}</p>` : null
 
-// Outcome says how the last thing went that useAct did.
+// Outcome shows the result or error of the last action of useAct.
 export const Outcome = ({of}) => of.error ? html`<${Fault} of=${of.error} />` : html`<p class="said" role="status">${of.said}</p>`
 
 export const Waiting = () => html`<p class="quiet" role="status">Loading…</p>`
 
-// Table shows rows, whose cells are in the order of the heads. A head that ends in a blank has figures below it. With an order, each head is a
-// button that calls turn with its column: the caller sorts.
+// Table shows rows whose cells are in the order of heads. A heading that ends in a space marks a numeric column. If order is set,
+// each heading is a button that calls turn with its column; the caller sorts.
 export function Table({caption, heads, rows, none, order, turn}) {
   if (!rows.length) return html`<p class="quiet">${none}</p>`
   const figure = heads.map(h => h.endsWith(" "))
@@ -83,7 +83,7 @@ export function Table({caption, heads, rows, none, order, turn}) {
   </table></div>`
 }
 
-// Sure is a button that asks once more before it acts.
+// Sure is a button that asks for confirmation.
 export function Sure({label, ask, yes = label, busy, act}) {
   const [asks, set] = useState(false)
   const no = useRef(null), first = useRef(null)
@@ -98,7 +98,7 @@ export function Sure({label, ask, yes = label, busy, act}) {
     <button type="button" ref=${no} onClick=${back}>No</button></span>`
 }
 
-// WithChanges shows its children if changes are on, and else how to get there.
+// WithChanges shows its children if changes are on, and otherwise a button that turns them on.
 export function WithChanges({to, children}) {
   if (useShared().changes) return children
   return html`<p class="quiet">Changes are off. <button type="button" class="link"

@@ -1,5 +1,5 @@
-// How much memory the keys of each prefix take up, estimated from a sample: a database may have more keys than anybody wants to wait for.
-// A sample would miss the few keys that hold much of the memory, so collections are also searched for by type, and each one found counts once.
+// Memory usage by key prefix, estimated from a sample because a full scan may take too long. A sample would miss the few keys that
+// hold much of the memory, so collections are also searched for by type, and each one found counts once.
 import {info, Refused, run} from "./api.js"
 import {html, useEffect, useRef} from "./dom.js"
 import {about, count, plural, size} from "./figures.js"
@@ -9,8 +9,8 @@ import {Bytes, Fault, Table, useAct} from "./parts.js"
 import {useShared} from "./shared.js"
 import {names, portions} from "./walk.js"
 
-const sample = 2000    // keys that are looked at
-const patience = 10000 // milliseconds after which no more are asked for
+const sample = 2000    // sample size, in keys
+const patience = 10000 // time limit, in milliseconds
 const lines = 50       // prefixes that are shown
 
 const collections = ["list", "stream", "zset", "set", "hash"] // usually the rarest first
@@ -26,13 +26,13 @@ async function replies(commands, db, node) {
   return list
 }
 
-// measure returns the sizes of keys. Those that have gone have none.
+// measure returns the sizes of keys, omitting those that no longer exist.
 async function measure(keys, db) {
   const sizes = await replies(keys.map(key => ["MEMORY", "USAGE", key]), db)
   return keys.map((key, i) => ({key, size: Number(sizes[i])})).filter(k => k.size)
 }
 
-// draw picks keys of a node at random, and measures them, while goes returns true. Each stands for as many keys of the node.
+// draw measures random keys of a node while goes returns true. stands is the number of keys that each one represents.
 async function draw(db, node, has, wanted, goes) {
   let keys = [], drawn = 0
   while (drawn < wanted && goes()) {
@@ -104,7 +104,7 @@ async function look(db, open) {
   return {whole: true, all: keys.length, keys: keys.map(k => ({...k, stands: 1}))}
 }
 
-// byPrefix adds up the keys that are the same up to their first colon.
+// byPrefix groups keys by their prefix up to the first colon.
 function byPrefix(keys) {
   const groups = new Map()
   for (const {key, size, stands} of keys) {
@@ -127,10 +127,10 @@ function Sample({db}) {
   const total = Math.max(explained, found?.inMemory ?? 0)
   const row = (bytes, keys, name) => [html`<b>${size(bytes)}</b>`, `${(100 * bytes / total).toFixed(1)}\u00a0%`, keys, name]
   const rows = groups.slice(0, lines).map(g => row(g.bytes, about(Math.round(g.keys)), g.prefix ? html`<${Bytes} of=${g.prefix} />` : "none"))
-  if (total > explained) rows.push(row(total - explained, "–", html`<i>Not explained: large keys that were missed, and other databases</i>`))
+  if (total > explained) rows.push(row(total - explained, "–", html`<i>Unattributed: large keys that were missed, and other databases</i>`))
 
   return html`<div class="line"><${Database} /><button type="button" class="main" disabled=${busy} onClick=${() => act(() => look(db, open))}>Take
-      another sample</button><span class="quiet" role="status">${busy ? "Looking at some keys…" : !found ? ""
+      another sample</button><span class="quiet" role="status">${busy ? "Sampling keys…" : !found ? ""
         : found.whole ? `All ${plural(found.all, "key")} of the database.`
         : `Estimated from a sample: ${count(found.sampled)} of ${plural(found.all, "key")}, picked at random. ${
           plural(found.measured, "collection")} measured one by one.`}</span></div>
@@ -138,7 +138,7 @@ function Sample({db}) {
     ${groups.length > 0 && html`<${Table} caption="Memory by prefix" heads=${["Memory ", "Share ", "Keys ", "Prefix"]}
       rows=${rows} />`}
     ${groups.length > lines && html`<p class="quiet">and ${plural(groups.length - lines, "smaller prefix", "smaller prefixes")}</p>`}
-    ${found && !found.whole && html`<p class="quiet">Sizes include data that is only on disk. The search for big keys below looks at every key.</p>`}`
+    ${found && !found.whole && html`<p class="quiet">Sizes include data that is only on disk. The search for big keys below scans every key.</p>`}`
 }
 
 export function Prefixes() {

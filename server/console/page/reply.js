@@ -8,13 +8,13 @@ const list = (items, prefix, mark, none) => {
   return items.map((item, i) => `${i ? prefix : ""}${String(i + 1).padStart(width)}${mark} ${item(inner)}`).join("")
 }
 
-// below writes a map's value: on lines of its own if it takes several.
+// below formats a map's value, starting on a new line if it has several lines.
 function below(r, prefix) {
   const text = shown(r, prefix)
   return (Array.isArray(r) || r?.set || r?.map) && text.indexOf("\n") < text.length - 1 ? "\n" + prefix + text : text
 }
 
-// shown writes a reply of the server, with a line's end.
+// shown formats a reply, with a trailing newline.
 export function shown(r, prefix = "") {
   if (r === null) return "(nil)\n"
   if (typeof r === "boolean") return `(${r})\n`

@@ -1,15 +1,15 @@
-// What all views share. Changes are off whenever the page is loaded.
+// State that all views share. Changes are off whenever the page is loaded.
 import {useEffect, useState} from "./dom.js"
 
 export const shared = {
-  me: null,          // who is logged in, or was until the server forgot it, as the server says
-  door: "tried",     // open: somebody is logged in; closed: a login is asked for; tried: that is being found out
-  refusal: null,     // why the server lets nobody log in
-  left: false,       // the user has logged out, so nobody is logged in without being asked
-  gone: false,       // the server does not answer
+  me: null,          // the logged-in user, kept after the session expires
+  door: "tried",     // open: logged in; closed: the login form is shown; tried: not yet known
+  refusal: null,     // why the server rejects all logins
+  left: false,       // the user logged out, so do not log in automatically
+  gone: false,       // the server is not responding
   changes: false,    // the user has switched changes on
-  db: 0,             // the database that keys and commands are about
-  round: 0,          // grows when all that is shown has to be loaded again
+  db: 0,             // the selected database
+  round: 0,          // incremented to reload all views
 }
 
 const told = new Set()
@@ -19,7 +19,7 @@ export function share(news) {
   for (const tell of [...told]) tell()
 }
 
-// useShared draws a component again whenever something changes here.
+// useShared re-renders a component whenever the shared state changes.
 export function useShared() {
   const [, draw] = useState(0)
   useEffect(() => {

@@ -1,12 +1,12 @@
-// A command line that works as redis-cli does: its quoting, its history, and how it shows replies.
+// A command line with redis-cli's quoting, history and output format.
 import {ask, Refused} from "./api.js"
 import {split} from "./bytes.js"
 import {html, useEffect, useRef, useState} from "./dom.js"
 import {shown} from "./reply.js"
 import {share, shared, useShared} from "./shared.js"
 
-const most = 200 // answers that stay on the page
-const lines = [] // what was typed, for the arrow keys; it goes with the page, since there may be passwords in it
+const most = 200 // replies kept on the page
+const lines = [] // input history; not persisted, because it may contain passwords
 
 // transaction holds the commands since MULTI: they are sent together.
 let transaction = null
@@ -42,7 +42,7 @@ async function answer(line) {
   return [...wrong, replies.at(-1)].map(r => shown(r)).join("")
 }
 
-const past = [] // what has been asked and answered; it stays while one looks at other views
+const past = [] // past commands and replies; kept while other views are open
 
 export function Shell() {
   const {db, changes} = useShared()
@@ -85,8 +85,8 @@ export function Shell() {
     type(at.current === lines.length ? draft.current : lines[at.current])
   }
   return html`<div class="shell">
-    ${!changes && html`<p class="quiet">Changes are off: commands that write are refused.</p>`}
-    <div class="past" role="log" aria-label="Answers">${past.map(p => html`<div key=${p.id}><p
+    ${!changes && html`<p class="quiet">Changes are off: write commands are rejected.</p>`}
+    <div class="past" role="log" aria-label="Replies">${past.map(p => html`<div key=${p.id}><p
       class="line-sent">${p.prompt} ${p.line}</p><pre tabindex="0">${p.said}</pre></div>`)}
       <div ref=${end}></div></div>
     <form onSubmit=${send}><label><span class="prompt">${prompt}</span><span class="unseen">Command</span>

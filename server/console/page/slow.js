@@ -1,10 +1,10 @@
-// Slow commands, as the nodes' slow logs have them: added up by their names, and one by one.
+// The nodes' slow logs, grouped by command and as single calls.
 import {html, useState} from "./dom.js"
 import {count, micros, moment, plural, span} from "./figures.js"
 import {everywhere} from "./nodes.js"
 import {Bytes, Fault, Table, Waiting, useLoad} from "./parts.js"
 
-const most = 1000 // entries that are asked of each node
+const most = 1000 // entries requested from each node
 const first = 20  // commands that are shown at once
 
 const Line = ({args}) => html`<code class="command">${args.map((a, i) => html`${i > 0 && " "}<${Bytes} of=${a} most=${100} />`)}</code>`
@@ -21,10 +21,10 @@ function byName(entries) {
 }
 
 export const lately = 10 * 60 * 1000 // milliseconds
-const long = 100 * 1000       // microseconds that a call takes which others may notice
-const much = 1000 * 1000      // and that such calls of a command take together
+const long = 100 * 1000       // minimum duration of a call that counts, in microseconds
+const much = 1000 * 1000      // minimum total duration of a command's such calls
 
-// slowLately lists commands that have taken much time within the last minutes, as sentences. now is the server's time, Unix milliseconds.
+// slowLately returns a sentence for each command that was slow recently. now is the server's Unix time in milliseconds.
 export function slowLately(entries = [], now) {
   return byName(entries.filter(e => e.took >= long && now - e.at <= lately)).filter(c => c.total >= much).map(c =>
     `${c.name} was slow ${plural(c.times, "time")} in the last ${span(lately)}: it took up to ${micros(c.longest)}. “Commands” lists the calls.`)
@@ -40,18 +40,18 @@ export function Slow() {
   const [shown, show] = useState(first)
   const {value, error} = useLoad(load, [], 10000)
   if (!value) return error ? html`<${Fault} of=${error} />` : html`<${Waiting} />`
-  if (!value.length) return html`<p class="quiet">No command has taken longer than <code>slowlog-log-slower-than</code> says.</p>`
+  if (!value.length) return html`<p class="quiet">No command has taken longer than <code>slowlog-log-slower-than</code>.</p>`
   const several = value.some(e => e.node)
   const since = value.reduce((least, e) => Math.min(least, e.at), Infinity)
-  return html`<p class="quiet">${plural(value.length, "slow command")} since ${moment(since)}. <code>slowlog-max-len</code> says how many a
-      node remembers.</p>
-    <${Table} caption="Slow commands by name" heads=${["Command", "Times ", "All together ", "Longest ", "Last"]}
+  return html`<p class="quiet">${plural(value.length, "slow command")} since ${moment(since)}. <code>slowlog-max-len</code> sets how many each
+      node keeps.</p>
+    <${Table} caption="Slow commands by name" heads=${["Command", "Count ", "Total ", "Longest ", "Last"]}
       rows=${byName(value).slice(0, first).map(c => [html`<code><${Bytes} of=${c.name} /></code>`, count(c.times), html`<b>${micros(c.total)}</b>`,
         micros(c.longest), moment(c.last)])} />
-    <h2>The slowest of them</h2>
-    <${Table} caption="Slow commands" heads=${["Took ", "Command", "When", "Client", ...several ? ["On node"] : []]}
+    <h2>Slowest calls</h2>
+    <${Table} caption="Slow commands" heads=${["Duration ", "Command", "When", "Client", ...several ? ["On node"] : []]}
       rows=${value.slice(0, shown).map(e => [html`<b>${micros(e.took)}</b>`, html`<${Line} args=${e.args} />`, moment(e.at),
         html`<${Bytes} of=${e.client} />`, ...several ? [e.node] : []])} />
     ${value.length > shown && html`<button type="button" onClick=${() => show(shown + 100)}>Show more: ${
-      count(value.length - shown)} are left</button>`}`
+      count(value.length - shown)} remaining</button>`}`
 }

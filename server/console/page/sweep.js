@@ -1,4 +1,4 @@
-// Deleting all keys that fit a pattern: counted first, and then in steps that can be stopped.
+// Deletes all keys that match a pattern: counts them first, and then deletes in batches that can be stopped.
 import {Refused, run} from "./api.js"
 import {html, useEffect, useRef, useState} from "./dom.js"
 import {count, plural} from "./figures.js"
@@ -8,7 +8,7 @@ import {names, portions} from "./walk.js"
 
 const samples = 20
 
-// remove deletes keys, and says how many of them were there.
+// remove deletes keys and returns how many existed.
 async function remove(list, db) {
   let removed = 0
   for (const reply of await run(list.map(name => ["UNLINK", name]), db)) {
@@ -21,7 +21,7 @@ async function remove(list, db) {
 export function Sweep({pattern, db, close}) {
   const [state, set] = useState({step: "typing"})
   const [typed, type] = useState("")
-  const turn = useRef(0) // what began at another turn is over
+  const turn = useRef(0) // incremented to cancel the running operation
   const same = state.pattern === pattern && state.db === db
   useEffect(() => () => { turn.current++ }, [])
   const stop = step => {
@@ -73,21 +73,21 @@ export function Sweep({pattern, db, close}) {
   const asks = step === "counted" && same
   return html`<section class="sweep" aria-label="Delete by pattern">
     ${(step === "typing" || !same && step === "counted") && (pattern
-      ? html`<p>First the keys that fit <b><${Bytes} of=${pattern} /></b> are counted. <button type="button" class="main"
+      ? html`<p>First, the keys that match <b><${Bytes} of=${pattern} /></b> are counted. <button type="button" class="main"
         onClick=${look}>Count</button></p>`
-      : html`<p>Write a pattern above, such as <code>session:*</code>. The keys that fit it are counted first.</p>`)}
+      : html`<p>Enter a pattern above, such as <code>session:*</code>. The matching keys are counted first.</p>`)}
     ${step === "counting" && html`<p role="status">${plural(found, "key")} so far… <button type="button"
       onClick=${() => stop("typing")}>Stop</button></p>`}
-    ${asks && html`<p role="status"><b>${plural(found, "key fits", "keys fit")}</b> <${Bytes}
+    ${asks && html`<p role="status"><b>${plural(found, "key matches", "keys match")}</b> <${Bytes}
       of=${state.pattern} /> in database ${state.db}.</p>
-      ${found > 0 && html`<ul class="some" tabindex="0" aria-label="Some of them">${some.map(name => html`<li><${Bytes}
+      ${found > 0 && html`<ul class="some" tabindex="0" aria-label="Sample of matching keys">${some.map(name => html`<li><${Bytes}
         of=${name} /></li>`)}
         ${found > some.length && html`<li class="quiet">and ${count(found - some.length)} more</li>`}</ul>
       <${WithChanges} to="delete them"><form class="line" onSubmit=${sweep}>
         <label>Type ${found} to delete them <input inputmode="numeric" autocomplete="off" value=${typed}
           onInput=${e => type(e.target.value)} /></label>
         <button class="danger" disabled=${typed.trim() !== String(found)}>Delete ${plural(found, "key")}</button>
-      </form><p class="quiet">Keys that come meanwhile, and fit, are deleted too.</p><//>`}`}
+      </form><p class="quiet">Matching keys that are created in the meantime are deleted too.</p><//>`}`}
     ${step === "deleting" && html`<p role="status">${count(removed)} of ${count(found)} deleted…
       <progress max=${found} value=${removed} aria-label="Deleted"></progress>
       <button type="button" onClick=${() => stop("stopped")}>Stop</button></p>`}

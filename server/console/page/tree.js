@@ -1,4 +1,4 @@
-// The keys as a tree, cut at their colons. Each level looks for its own names when it is opened, some at a time.
+// The keys as a tree, split at colons. Each level scans for its own keys, in batches, when it is opened.
 import {address} from "./address.js"
 import {glob} from "./bytes.js"
 import {Refused, run} from "./api.js"
@@ -7,10 +7,10 @@ import {count, plural, size} from "./figures.js"
 import {Bytes, Fault} from "./parts.js"
 import {names, portions} from "./walk.js"
 
-const portion = 200   // lines that a level shows more at a time
-const patience = 1e5  // names that it goes through for them
+const portion = 200   // rows that a level adds at a time
+const patience = 1e5  // maximum number of keys scanned for them
 
-// sorted lists what is directly below a prefix: folders with how many names they have, and keys.
+// sorted lists the direct children of a prefix: folders with their key counts, and keys.
 function sorted(seen, prefix) {
   const folders = new Map(), keys = []
   for (const name of seen) {
@@ -24,12 +24,12 @@ function sorted(seen, prefix) {
     if (one) one.has++
     else folders.set(folder, {folder, rest: folder.slice(prefix.length), has: 1, only: name})
   }
-  // A folder of one is no help: its key stands here.
+  // A folder with a single key is replaced by that key.
   const lines = [...folders.values()].map(f => f.has > 1 ? f : {name: f.only, rest: f.only.slice(prefix.length)})
   return [...lines, ...keys].sort((a, b) => !a.folder - !b.folder || (a.rest < b.rest ? -1 : 1))
 }
 
-// useLevel finds the names below a prefix. More are looked for when next is called.
+// useLevel scans for the keys below a prefix. Calling next scans for more.
 function useLevel(db, prefix, pattern) {
   const [state, set] = useState({lines: [], busy: true, passed: 0})
   const own = useRef(null)
@@ -76,7 +76,7 @@ function useDetails(db, lines) {
       }
       if (unknown.length) set(found)
     }
-    load().catch(() => {}) // the names are worth showing without
+    load().catch(() => {}) // the names are useful without details
     return () => { over = true }
   }, [lines])
   return details
@@ -101,22 +101,22 @@ function Level({db, prefix, pattern, depth, open, wider}) {
           <span class="name"><${Bytes} of=${l.rest} most=${120} /></span>
           <span class="quiet">${details.get(l.name)?.[0]}</span><span
             class="quiet size">${details.get(l.name)?.[1] != null && size(details.get(l.name)[1])}</span></a>`)}
-    ${busy && html`<p class="quiet" role="status">Looking for keys…</p>`}
+    ${busy && html`<p class="quiet" role="status">Scanning keys…</p>`}
     ${!busy && !done && html`<button type="button" ...${item} class="go"
-      onClick=${next}>Look for more; ${plural(names, "key")} so far</button>`}
-    ${done && !error && !lines.length && html`<p class="quiet">${prefix || pattern ? "No key fits." : "This database is empty."}
-      ${wider && html` <button type="button" class="link" onClick=${wider}>Look for it anywhere in a name</button>`}</p>`}
+      onClick=${next}>Scan more; ${plural(names, "key")} so far</button>`}
+    ${done && !error && !lines.length && html`<p class="quiet">${prefix || pattern ? "No matching keys." : "This database is empty."}
+      ${wider && html` <button type="button" class="link" onClick=${wider}>Search anywhere in key names</button>`}</p>`}
     <${Fault} of=${error} />`
 }
 
-// Tree is used by keyboard as trees are: up and down, right opens, left closes or goes to the folder.
+// Tree supports the usual keyboard navigation: up and down move, right opens, and left closes or goes to the parent.
 export function Tree({db, pattern, open, wider}) {
   const root = useRef(null)
   const items = () => [...root.current.querySelectorAll("[role=treeitem]")]
   const enter = one => {
     for (const other of items()) other.tabIndex = other === one ? 0 : -1
   }
-  useEffect(() => { // one of the lines can be reached by the tab key, at any time
+  useEffect(() => { // keep one row reachable with the tab key
     const watch = new MutationObserver(() => {
       const all = items()
       if (all.length && !all.some(i => i.tabIndex === 0)) all[0].tabIndex = 0

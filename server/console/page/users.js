@@ -1,4 +1,4 @@
-// Who may log in, and do what; and who was refused.
+// ACL users and their permissions, and the log of denials.
 import {object, one, Refused, run} from "./api.js"
 import {fromText, plain, toText} from "./bytes.js"
 import {html, useEffect, useRef, useState} from "./dom.js"
@@ -6,10 +6,11 @@ import {moment, plural} from "./figures.js"
 import {Bytes, Fault, Sure, Table, Waiting, useAct, useLoad} from "./parts.js"
 import {useShared} from "./shared.js"
 
-// words cuts rules at their blanks, but for those within a selector's brackets. \S would cut at the byte a0, too, which "à" ends in.
+// words splits rules at spaces, except inside a selector's parentheses. It avoids \S, which would split at the byte a0 at the end of
+// "à".
 const words = rules => rules.match(/\([^)]*\)|[^ \t-\r]+/g) ?? []
 
-// read takes a line of ACL LIST apart: "user NAME on #hash … ~* +@all".
+// read parses a line of ACL LIST: "user NAME on #hash … ~* +@all".
 function read(line) {
   const [, name, ...rest] = words(line)
   const own = w => w === "on" || w === "off" || w === "nopass" || w[0] === "#" || w === "sanitize-payload"
@@ -22,7 +23,7 @@ function Change({user, end}) {
   const first = useRef(null)
   useEffect(() => first.current.focus(), [])
   const [open, ask] = useState(!!user?.open)
-  const shown = plain(user?.rules ?? "") // otherwise the field would not give them back, and saving would take rights away
+  const shown = plain(user?.rules ?? "") // otherwise the field would corrupt the rules, and saving would remove permissions
   const save = async event => {
     event.preventDefault()
     const form = new FormData(event.target), text = name => fromText(form.get(name) ?? "")
@@ -32,20 +33,20 @@ function Change({user, end}) {
     if (await act(() => one("ACL", "SETUSER", name, "reset", form.get("on") ? "on" : "off", ...secrets, ...words(text("rules"))))) end(true)
   }
   return html`<form class="panel" onSubmit=${save} onKeyDown=${e => e.key === "Escape" && end()}
-    aria-label=${user ? "Change a user" : "New user"}>
+    aria-label=${user ? "Edit user" : "New user"}>
     ${user ? html`<h3><${Bytes} of=${user.name} /></h3>
-      <input autocomplete="username" hidden readonly value=${toText(user.name) ?? ""} />` // for what keeps passwords
+      <input autocomplete="username" hidden readonly value=${toText(user.name) ?? ""} />` // for password managers
       : html`<label>Name <input name="name" required pattern="\\S+" ref=${first} autocomplete="off" autocapitalize="off"
         spellcheck=${false} /></label>`}
-    <label class="tick"><input type="checkbox" name="on" defaultChecked=${user?.on ?? true} ref=${user && first} /> may log in</label>
+    <label class="tick"><input type="checkbox" name="on" defaultChecked=${user?.on ?? true} ref=${user && first} /> enabled</label>
     <label class="tick"><input type="checkbox" checked=${open} onChange=${e => ask(e.target.checked)} /> needs no password</label>
-    ${!open && html`<label>${user?.hashes.length ? "New password, if it is to change" : "Password"}
+    ${!open && html`<label>${user?.hashes.length ? "New password (leave empty to keep it)" : "Password"}
       <input name="password" type="password" autocomplete="new-password" required=${!user?.hashes.length} /></label>`}
     ${shown ? html`<label>Rules <textarea name="rules" rows="3" spellcheck=${false} autocapitalize="off"
       defaultValue=${toText(user?.rules ?? "~app:* &* +@read")}></textarea></label>`
-      : html`<p class="fault" role="alert">These rules are not all text, so this user can only be changed by ACL SETUSER.</p>`}
+      : html`<p class="fault" role="alert">These rules contain binary data, so this user can only be changed with ACL SETUSER.</p>`}
     <p class="quiet"><code>~app:*</code> these keys, <code>%R~*</code> all keys for reading, <code>&*</code> all channels,${" "}
-      <code>+@read</code> commands that read, <code>+get</code> one command, <code>-@dangerous</code> none of these.</p>
+      <code>+@read</code> read commands, <code>+get</code> one command, <code>-@dangerous</code> no dangerous commands.</p>
     <button class="main" disabled=${state.busy || !shown}>Save</button> <button type="button" onClick=${() => end()}>Cancel</button>
     <${Fault} of=${state.error} /></form>`
 }
@@ -67,23 +68,23 @@ export function Users() {
     if (saved) reload()
   }
   const row = u => [
-    html`<b><${Bytes} of=${u.name} /></b>${fromText(me.user) === u.name && html` <small>you</small>`}`, u.on ? "may log in" : "is off",
+    html`<b><${Bytes} of=${u.name} /></b>${fromText(me.user) === u.name && html` <small>you</small>`}`, u.on ? "enabled" : "disabled",
     u.open ? html`<span class=${u.on ? "bad" : ""}>none needed</span>` : u.hashes.length ? plural(u.hashes.length, "password") : "none set",
     html`<code class="rules"><${Bytes} of=${u.rules} most=${1000} /></code>`,
-    ...changes ? [html`<span class="does"><button type="button" onClick=${() => edit(u.name)}>Change</button>
+    ...changes ? [html`<span class="does"><button type="button" onClick=${() => edit(u.name)}>Edit</button>
       ${u.name !== "default" && html`<${Sure} label="Delete" ask="Delete this user?" yes="Yes" busy=${state.busy}
         act=${() => remove(u.name)} />`}</span>`] : [],
   ]
   return html`<${Fault} of=${error || state.error} />
     ${list instanceof Refused ? html`<${Fault} of=${list} />` : html`<${Table} caption="Users"
-      heads=${["User", "State", "Password", "Rules", ...changes ? ["Change"] : []]} rows=${users.map(row)} />`}
+      heads=${["User", "State", "Password", "Rules", ...changes ? ["Actions"] : []]} rows=${users.map(row)} />`}
     ${changes && (edited === null ? html`<button type="button" class="main" onClick=${() => edit("")}>New user</button>`
       : html`<${Change} key=${edited} user=${users.find(u => u.name === edited)} end=${end} />`)}
-    <h2>Refused lately</h2>
-    ${log instanceof Refused ? html`<${Fault} of=${log} />` : html`<${Table} caption="Refused lately" none="Nobody has been refused."
-      heads=${["When", "User", "Why", "What", "Times "]}
+    <h2>Recent denials</h2>
+    ${log instanceof Refused ? html`<${Fault} of=${log} />` : html`<${Table} caption="Recent denials" none="No recent denials."
+      heads=${["When", "User", "Reason", "Object", "Count "]}
       rows=${log.map(object).map(l => [moment(Date.now() - 1000 * Number(l["age-seconds"])), html`<${Bytes} of=${l.username} />`,
-        {auth: "wrong password", command: "no right to the command", key: "no right to the key",
-          channel: "no right to the channel"}[l.reason] ?? l.reason,
+        {auth: "wrong password", command: "no permission for the command", key: "no permission for the key",
+          channel: "no permission for the channel"}[l.reason] ?? l.reason,
         l.reason === "auth" ? "" : html`<code><${Bytes} of=${l.object} /></code>`, String(l.count)])} />`}`
 }

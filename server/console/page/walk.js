@@ -1,10 +1,10 @@
-// Going through the keys of a database without keeping the server from anything else.
+// Iterates over the keys of a database without blocking the server.
 import {Refused, run} from "./api.js"
 import {nodes} from "./nodes.js"
 
-const step = 5000 // keys that the server looks at for one answer
+const step = 5000 // the COUNT of each SCAN
 
-// names yields, for each answer, the names that fit the pattern, and the type if one is given. A name may come twice.
+// names yields, for each SCAN reply, the keys that match the pattern and the optional type. A key may appear twice.
 export async function* names(match, db, type) {
   for (const {id} of await nodes(true)) {
     let cursor = "0"
@@ -17,7 +17,7 @@ export async function* names(match, db, type) {
   }
 }
 
-// portions cuts a list so that each part fits into one request.
+// portions splits a list into parts that each fit into one request.
 export function* portions(list, most = 1000) {
   for (let i = 0; i < list.length; i += most) yield list.slice(i, i + most)
 }

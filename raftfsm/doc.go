@@ -5,6 +5,7 @@
 //	batch     proposing, tracking, applying and completing batches
 //	log       Raft's view of the log, and log retention
 //	leader    leadership confirmation for reads, and leadership transfer
+//	lease     read leases, an optional substitute for the confirmation
 //	vote      persistent terms and votes, and voting after possible log loss
 //	net       messages between replicas
 //	snapshot  checkpoints, and sending them to followers as snapshots

@@ -29,6 +29,7 @@ type Group struct {
 	sentry        *sentry
 	stable        raft.StableStore // Options.Stable with the wrappers that Raft uses
 	confirmer     *confirmer
+	lease         *leaseHolder // nil without Options.LeaseReads
 	lossGuard     *lossGuard
 	disk          diskMonitor
 
@@ -87,9 +88,9 @@ func Open(o Options) (*Group, error) {
 	g.sentry = newSentry(o.Transport, g.confirmer)
 	g.stable = fencedStable{fatalStable{monitoredStable{o.Stable, &g.disk}, o.Fatal}, &g.sentry.fence}
 	g.lossGuard = newLossGuard(g, &g.sentry.fence)
+	storedPromise, err := g.setUpLeases()
 	g.sentry.start(g)
-	err := error(nil)
-	if o.TakeOver {
+	if err == nil && o.TakeOver {
 		err = takeOver(&g.opts)
 	}
 	if err == nil {
@@ -102,10 +103,14 @@ func Open(o Options) (*Group, error) {
 	g.goroutines.Go(func() { g.watchLeadership(g.leaderChanges) })
 	g.goroutines.Go(g.runReaper)
 	g.goroutines.Go(g.awaitFutures)
+	if k := g.sentry.promises; k != nil && storedPromise > k.duration {
+		g.goroutines.Go(func() { g.lowerStoredPromise(storedPromise) })
+	}
 	sole := g.IsSoleVoter()
 	g.lossGuard.logStartupLoss(sole)
 	if sole {
 		g.lossGuard.clearSuspicion("it is the only voter")
+		g.sentry.promises.discard()
 		g.goroutines.Go(g.electSelfNow)
 	}
 	return g, nil

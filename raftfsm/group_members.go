@@ -125,7 +125,9 @@ func (g *Group) checkRemovable(id raft.ServerID, index uint64) (uint64, error) {
 func (g *Group) changeConfiguration(action string, id raft.ServerID, change func(*raft.Raft) raft.Future) error {
 	err := ErrNotLeader
 	if g.inFlight.beginBarrier() {
+		resumeLease := g.lease.suspend()
 		err = g.awaitFuture(change(g.raft()))
+		resumeLease()
 		g.inFlight.endBarrier()
 	}
 	if err == nil {

@@ -74,6 +74,12 @@ type Options struct {
 	// Uptime returns monotonic time since an origin that all groups of the node share. The default is the time since
 	// Open, by Clock.
 	Uptime func() time.Duration
+	// LeaseReads makes this replica promise its leader not to vote for a heartbeat timeout after each heartbeat, and
+	// hold a read lease while it leads (lease_holder.go).
+	LeaseReads bool
+	// LeaseClock returns monotonic time for leases and promises. It must keep running while the process or the machine
+	// is suspended. The default is Uptime.
+	LeaseClock func() time.Duration
 	// WallShift, if set, returns how far the wall clock is ahead of Clock at the given time. It lets the wall clock
 	// jump without affecting monotonic time, which a time.Time cannot express.
 	WallShift func(time.Time) time.Duration
@@ -130,7 +136,7 @@ const barrierSlots = 8
 // fifth of it after another acknowledged message (net_sentry.go). A follower therefore gets a message at least every
 // 160 ms, and a busy machine can add 240 ms of delay before a healthy leader is deposed.
 //
-// The lease has its maximum value, the heartbeat timeout. Reads rely on leadership confirmations, not on the lease,
+// The lease has its maximum value, the heartbeat timeout. Reads do not rely on this lease of Raft's,
 // which only makes a leader without a quorum step down. With a shorter lease a leader would step down after pauses that
 // its followers do not notice.
 const defaultHeartbeat = 400 * time.Millisecond
@@ -165,6 +171,9 @@ func (o *Options) EnsureDefaults() {
 	if o.Uptime == nil && o.Clock != nil {
 		clock, start := o.Clock, o.Clock()
 		o.Uptime = func() time.Duration { return clock().Sub(start) }
+	}
+	if o.LeaseClock == nil {
+		o.LeaseClock = o.Uptime
 	}
 	if o.NodeClock == nil {
 		o.NodeClock = new(NodeClock)

@@ -73,7 +73,7 @@ func newConfirmer(g *Group) *confirmer {
 			return g.raft().GetConfiguration().Configuration() // does not block: the future is already resolved
 		},
 		send: func(to raft.Server, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error {
-			return g.opts.Transport.AppendEntries(to.ID, to.Address, q, a)
+			return g.lease.send(g.opts.Transport, to.ID, to.Address, q, a)
 		},
 	}
 }

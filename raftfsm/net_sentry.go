@@ -32,6 +32,7 @@ import (
 //     vote_ballot.go).
 //   - A replica with many entries to apply learns of commits in steps, so that Raft can still vote and store entries
 //     (log_backlog.go).
+//   - With lease reads, the response to a heartbeat carries a promise not to vote (lease_promise.go).
 //
 // The sentry skips a heartbeat if the follower has just acknowledged another message, which removes most of the cost of
 // idle shards. While the disk is stalled, it sends neither entries nor heartbeats (leader_disk.go).
@@ -45,6 +46,8 @@ type sentry struct {
 
 	lossGuard *lossGuard // nil before start
 	disk      *diskMonitor
+	promises  *promiseKeeper // nil unless lease reads are on, or were in the previous run
+	lease     *leaseHolder   // nil without lease reads
 	// Timeouts.Beat
 	skipWindow time.Duration
 	lastIndex  func() uint64 // returns the last index of this replica's log
@@ -152,7 +155,7 @@ func (s *sentry) receiveLoop() {
 				continue
 			}
 			bytes += n
-			waiting, sizes = append(waiting, s.markIfSuspect(rpc)), append(sizes, n)
+			waiting, sizes = append(waiting, s.markIfSuspect(s.promiseIfHeartbeat(rpc))), append(sizes, n)
 		case <-pollTimer.C:
 			timerArmed = false
 			if m := s.backlog.poll(len(waiting)); m != nil {
@@ -213,11 +216,16 @@ func (s *sentry) checkIncoming(command any) error {
 		}
 		s.observeLeader(m)
 		s.backlog.limitCommitIndex(m)
+	case *raft.RequestVoteRequest:
+		if term, ok := decodeTerm(m.Candidate); ok {
+			s.promises.release(term)
+		}
 	case *raft.TimeoutNowRequest:
 		term, ok := decodeTerm(m.Addr)
 		if current := s.fence.term.Load(); !ok || term != current {
 			return fmt.Errorf("%w: it is from term %d, this is term %d", errStale, term, current)
 		}
+		s.promises.release(term)
 		if s.lossGuard.suspect.Load() {
 			return errSuspect
 		}
@@ -248,14 +256,28 @@ func (s *sentry) markIfSuspect(rpc raft.RPC) raft.RPC {
 	if !s.lossGuard.suspect.Load() {
 		return rpc
 	}
+	return s.rewriteResponse(rpc, markSuspect)
+}
+
+// promiseIfHeartbeat returns rpc, arranging for its response to carry a promise if it is a heartbeat and this replica
+// makes promises.
+func (s *sentry) promiseIfHeartbeat(rpc raft.RPC) raft.RPC {
+	if !s.promises.promise(rpc.Command, s.fence.term.Load()) {
+		return rpc
+	}
+	return s.rewriteResponse(rpc, s.promises.attach)
+}
+
+// rewriteResponse returns a copy of rpc whose response passes through rewrite.
+func (s *sentry) rewriteResponse(rpc raft.RPC, rewrite func(response any) any) raft.RPC {
 	answer, asker := make(chan raft.RPCResponse, 1), rpc
 	rpc.RespChan = answer
 	s.goroutines.Go(func() {
 		select {
 		case a := <-answer:
-			asker.Respond(markSuspect(a.Response), a.Error)
+			asker.Respond(rewrite(a.Response), a.Error)
 		case <-s.stop:
-			asker.Respond(nil, errStopped)
+			asker.Respond(emptyResponse(asker.Command), errStopped)
 		}
 	})
 	return rpc
@@ -270,7 +292,7 @@ func (s *sentry) SetHeartbeatHandler(handle func(raft.RPC)) {
 			s.observeLeader(m)
 			s.backlog.noteLeaderMessage(0)
 		}
-		if !ok || !s.fence.runInTerm(m.Term, func() { handle(rpc) }) {
+		if !ok || !s.fence.runInTerm(m.Term, func() { s.handleHeartbeat(rpc, handle) }) {
 			s.deliver(rpc)
 			return
 		}
@@ -278,6 +300,22 @@ func (s *sentry) SetHeartbeatHandler(handle func(raft.RPC)) {
 			rpc.Respond(emptyResponse(rpc.Command), errStopped)
 		}
 	})
+}
+
+// handleHeartbeat calls Raft's fast path, which responds before it returns or not at all, and adds a promise to the
+// response if this replica makes promises.
+func (s *sentry) handleHeartbeat(rpc raft.RPC, handle func(raft.RPC)) {
+	if !s.promises.promise(rpc.Command, s.fence.term.Load()) {
+		handle(rpc)
+		return
+	}
+	answer := make(chan raft.RPCResponse, 1)
+	handle(raft.RPC{Command: rpc.Command, RespChan: answer})
+	select {
+	case a := <-answer:
+		rpc.Respond(s.promises.attach(a.Response), a.Error)
+	default:
+	}
 }
 
 // startElection delivers a TimeoutNow to the local Raft instance and waits for its response.
@@ -296,11 +334,13 @@ func (s *sentry) startElection(self raft.ServerID) error {
 }
 
 // TimeoutNow sends the request with this leader's term in the address field. It fails if this replica does not lead.
+// The read lease is revoked first.
 func (s *sentry) TimeoutNow(id raft.ServerID, to raft.ServerAddress, q *raft.TimeoutNowRequest, a *raft.TimeoutNowResponse) error {
 	term, leads := s.confirmer.leadingTerm()
 	if !leads {
 		return ErrNotLeader
 	}
+	s.lease.revoke(term)
 	m := *q
 	m.Addr = encodeTerm(term)
 	return s.inner.TimeoutNow(id, to, &m, a)
@@ -357,7 +397,8 @@ func (s *sentry) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.
 	}
 	s.confirmer.noteSend(q)
 	if isHeartbeat(q) {
-		if s.confirmer.ackedSince(id, q.Term, s.confirmer.now()-s.skipWindow) && s.skipped.trySkip(id) {
+		if s.confirmer.ackedSince(id, q.Term, s.confirmer.now()-s.skipWindow) && !s.lease.needsHeartbeat(id, q.Term, s.skipWindow) &&
+			s.skipped.trySkip(id) {
 			// Do not share the request's header: Raft reuses both values, and would decode the next response into its
 			// bytes.
 			*a = raft.AppendEntriesResponse{RPCHeader: raft.RPCHeader{ProtocolVersion: q.ProtocolVersion}, Term: q.Term, Success: true}
@@ -368,7 +409,7 @@ func (s *sentry) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.
 		q = &m
 	}
 	sent := s.confirmer.now()
-	err := s.inner.AppendEntries(id, to, q, a)
+	err := s.lease.send(s.inner, id, to, q, a)
 	if err == nil {
 		s.confirmer.noteResponse(id, sent, q, a)
 	}
@@ -394,7 +435,7 @@ func (s *sentry) LocalAddr() raft.ServerAddress { return s.inner.LocalAddr() }
 // unanimous election.
 func (s *sentry) RequestVote(id raft.ServerID, to raft.ServerAddress, q *raft.RequestVoteRequest, a *raft.RequestVoteResponse) error {
 	b := s.ballots.join(&s.ballots.mu.votes, q.Term, id)
-	return s.collectVote(b, &a.RPCHeader, &a.Granted, func() error { return s.inner.RequestVote(id, to, q, a) })
+	return s.collectVote(b, &a.RPCHeader, &a.Granted, func() error { return s.inner.RequestVote(id, to, s.promises.withRelease(q), a) })
 }
 
 // collectVote calls send, which fills in header and granted, and records the vote in the ballot. It clears granted if

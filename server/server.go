@@ -100,6 +100,8 @@ type Options struct {
 	Exit func(status int)
 	// Late, if set, is called where a busy processor or a slow disk may hold up the server, and may sleep there. It is for simulations.
 	Late func(point node.Point)
+	// LeaseClock replaces the system's clock for lease reads. It is for simulations.
+	LeaseClock func() time.Duration
 	// SpareProcessors has the server run its method of that name, and end it before the node closes.
 	SpareProcessors bool
 	// OneOfMany says that the process has other servers, too, as in tests. Then this one forces no garbage collections, which would scan the
@@ -132,7 +134,8 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 	if err := srv.fitArguments(); err != nil {
 		return nil, err
 	}
-	options := node.Options{Network: peers(o.Network), Files: o.Files, Restore: recovery.Together, Late: o.Late, OneOfMany: o.OneOfMany, SmallFiles: o.SmallFiles}
+	options := node.Options{Network: peers(o.Network), Files: o.Files, Restore: recovery.Together, Late: o.Late, LeaseClock: o.LeaseClock,
+		OneOfMany: o.OneOfMany, SmallFiles: o.SmallFiles}
 	options.Debug = srv.debugHandler()
 	if err := recovery.First(ctx, c, options, log); err != nil {
 		return nil, err

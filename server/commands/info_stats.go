@@ -33,6 +33,7 @@ func infoStats(f *infoSnapshot, b *infoText) {
 	infoExpiryAndEviction(f, b)
 	b.int("keyspace_hits", int64(f.loops.Hits))
 	b.int("keyspace_misses", int64(f.loops.Misses))
+	b.int("larder_lease_reads", int64(f.loops.LeaseReads))
 	b.int("pubsub_channels", int64(f.loops.Clients.Channels))
 	b.int("pubsub_patterns", int64(f.loops.Clients.Patterns))
 	b.int("pubsubshard_channels", int64(f.loops.Clients.ShardChannels))

@@ -172,6 +172,8 @@ var clusterTable = []Directive{
 		setting: at(yesNo{}, func(v *Values) *bool { return &v.Cluster.ReadReplicaNode })},
 	{Name: "read-replica-local-reads", Flags: Mutable, Default: "no", About: "Let a read replica answer reads from its own, possibly stale data without READONLY, as Sentinel clients require. Only with cluster-enabled no.",
 		setting: at(yesNo{}, func(v *Values) *bool { return &v.Cluster.LocalReads })},
+	{Name: "lease-reads", Default: "no", About: "Let a leader answer reads under a lease, without a round trip to its followers. Reads stay linearizable only while the nodes' clock rates differ by at most 10%. Set it on all nodes. Linux only.",
+		setting: at(yesNo{}, func(v *Values) *bool { return &v.Cluster.LeaseReads })},
 	{Name: "sentinel-master-name", Flags: Mutable, Default: "mymaster", About: "Master name under which Sentinel clients look up the leader. Only with cluster-enabled no.",
 		setting: at(anyText{}, func(v *Values) *string { return &v.Cluster.SentinelMasterName })},
 	{Name: "replace-after", Flags: Mutable, Default: "600", About: "Seconds after which the replicas of an unreachable node are recreated on other nodes; 0 means never. Use the same value on all nodes: that of the meta group's leader applies.",

@@ -153,6 +153,7 @@ type Cluster struct {
 	ReadReplicas       int    // likewise
 	ReadReplicaNode    bool
 	LocalReads         bool
+	LeaseReads         bool
 	ReplaceAfter       time.Duration
 	AdminPort          int // 0: Values.Port + 1000; -1: none
 	AdminBind          string

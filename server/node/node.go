@@ -146,6 +146,9 @@ func Open(ctx context.Context, c *config.Config, log *slog.Logger, fatal func(er
 func OpenWith(ctx context.Context, c *config.Config, log *slog.Logger, fatal func(error), o Options) (_ *Node, err error) {
 	n := newNode(c, log, fatal)
 	n.options, n.DiskStall.lateHook = o, o.Late
+	if err := n.chooseLeaseClock(); err != nil {
+		return nil, err
+	}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, n.Close(ctx, false))

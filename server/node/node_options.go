@@ -2,8 +2,10 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"net/http"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -27,6 +29,8 @@ type Options struct {
 	Restore func(ctx context.Context, c *config.Config, o Options, id Identity, self cluster.Node, log *slog.Logger) (Identity, error)
 	// Late, if set, is called at each Point. Tests sleep in it to inject delays.
 	Late func(Point)
+	// LeaseClock replaces the system's clock for lease reads. It is for simulations.
+	LeaseClock func() time.Duration
 	// OneOfMany indicates that the process hosts several nodes. The node then forces no garbage collections, keeps no
 	// disk reserve, and reserves only 16 GB of address space per shard.
 	OneOfMany bool
@@ -34,6 +38,17 @@ type Options struct {
 	SmallFiles bool
 	// Debug, if set, serves the admin API's paths under /debug/.
 	Debug http.Handler
+}
+
+// chooseLeaseClock sets Options.LeaseClock to the system's clock if lease reads are on and no other clock was given.
+func (n *Node) chooseLeaseClock() (err error) {
+	if !n.config.Load().Cluster.LeaseReads || n.options.LeaseClock != nil {
+		return nil
+	}
+	if n.options.LeaseClock, err = systemLeaseClock(); err != nil {
+		return fmt.Errorf("lease-reads: %w", err)
+	}
+	return nil
 }
 
 // applySmallFiles applies Options.SmallFiles to the options of a store.

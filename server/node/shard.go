@@ -158,10 +158,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 		return nil, errors.Join(fmt.Errorf("last index of the log of shard %d: %w", sh.ID, err), sh.Engine.Close())
 	}
 	sh.serving.Go(func() { logSlowEntries(sh.Ctx, n.log, uint32(sh.ID), sh.Engine.Running) }) // before the replay begins
-	timeouts, opening := raftfsm.Timeouts{Heartbeat: testHeartbeat()}, n.Random()
-	if o.isMeta {
-		timeouts.Commit = metaCommitTimeout
-	}
+	opening := n.Random()
 	sh.Group, err = raftfsm.Open(raftfsm.Options{
 		ID: o.Self, Group: o.ID, Opening: opening,
 		Bootstrap:    o.Bootstrap,
@@ -181,12 +178,14 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 		WallShift:    n.Wall.Offset,
 		NodeClock:    &n.clock,
 		Uptime:       n.uptime,
+		LeaseReads:   !o.isMeta && n.config.Load().Cluster.LeaseReads,
+		LeaseClock:   n.options.LeaseClock,
 		Random:       n.Random,
 		Level:        n.featureLevel,
 		Fatal:        n.Fatal,
 		OnLanded:     sh.wakeSessions,
 		OnApplied:    sh.Waiters.Serve,
-		Timeouts:     timeouts,
+		Timeouts:     raftTimeouts(o.isMeta),
 		Logger:       n.log,
 	})
 	if err != nil {
@@ -208,6 +207,15 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 	n.events.addShard(sh)
 	n.updateShards(func(list []*Shard) []*Shard { return append(list, sh) })
 	return sh, nil
+}
+
+// raftTimeouts returns the timeouts of a shard's Raft group, or of the meta group.
+func raftTimeouts(isMeta bool) raftfsm.Timeouts {
+	timeouts := raftfsm.Timeouts{Heartbeat: testHeartbeat()}
+	if isMeta {
+		timeouts.Commit = metaCommitTimeout
+	}
+	return timeouts
 }
 
 // logScript logs a message that a script passed to redis.log.
@@ -443,7 +451,7 @@ var MostEntry = raftfsm.MaxEntry
 // WaitProven waits for a leadership confirmation, after which reads that arrived before the call may be answered. It
 // returns false if this node does not lead the shard. It must not be called on an event loop.
 func (sh *Shard) WaitProven() bool {
-	if sh.Group.ServesAlone() {
+	if sh.Group.ServesAlone() || sh.Group.HoldsLease() {
 		return true
 	}
 	done := make(chan error, 1)

@@ -32,6 +32,7 @@ type loopShard struct {
 	awaitingCold []wait           // sessions that wait for those keys
 
 	confirmedUntil       time.Duration // group uptime up to which this node's leadership is confirmed
+	leasedUntil          time.Duration // group uptime after which the lease was last found valid
 	awaitingConfirmation []wait        // sessions whose confirmation has not been requested yet
 	confirmingBatch      *batch        // a read-only batch that waits for a confirmation, or nil
 
@@ -81,7 +82,9 @@ func (ls *loopShard) seal() {
 			return
 		}
 		ls.open = nil
-		if !ls.shard.Group.ServesAlone() {
+		if ls.shard.Group.HoldsLease() {
+			ls.loop.metrics.leaseReads += uint64(len(b.pending))
+		} else if !ls.shard.Group.ServesAlone() {
 			ls.confirmReadBatch(b)
 			return
 		}

@@ -172,11 +172,13 @@ func (s *session) addReadToBatch(ls *loopShard, slot int, e *Entry, row *command
 // checkLeaderRead reports whether this node may answer a read as the shard's leader now. If not, it blocks the session
 // or redirects the client, and done is the result that the command's handler must return.
 func (s *session) checkLeaderRead(ls *loopShard, slot int, e *Entry) (ready, done bool) {
-	switch ls.readiness(s.arrivedAt) {
-	case unconfirmed:
-		return false, s.awaitConfirmation(ls)
-	case notLeader:
-		return false, s.redirect(e, slot, s.notLeaderError(slot))
+	if !ls.shard.Group.LeaseReads() || !s.readsUnderLease(ls) {
+		switch ls.readiness(s.arrivedAt) {
+		case unconfirmed:
+			return false, s.awaitConfirmation(ls)
+		case notLeader:
+			return false, s.redirect(e, slot, s.notLeaderError(slot))
+		}
 	}
 	s.loop.leaderFound(ls.shard.ID)
 	return true, true

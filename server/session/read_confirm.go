@@ -20,6 +20,8 @@ import (
 //
 // Reads in a batch with writes are answered when the entry is applied. A read-only batch is confirmed as a whole
 // (confirmReadBatch), and no later batch overtakes it.
+//
+// With lease-reads, a valid lease takes the place of the confirmation, and nothing blocks (raftfsm/lease_holder.go).
 
 // justArrived is the arrival time of input that came after the last clock reading. It is later than any confirmed time.
 const justArrived = time.Duration(math.MaxInt64)
@@ -45,6 +47,21 @@ func (ls *loopShard) readiness(arrived time.Duration) readiness {
 		return unconfirmed
 	}
 	return notLeader
+}
+
+// readsUnderLease reports whether the shard's lease lets the session answer a read now, and counts the read if so. The
+// lease is checked once per input, so that pipelined reads share one reading of its clock.
+func (s *session) readsUnderLease(ls *loopShard) bool {
+	g := ls.shard.Group
+	if s.arrivedAt > ls.leasedUntil || !g.CanRead() {
+		now := g.Uptime()
+		if !g.HoldsLease() {
+			return false
+		}
+		s.arrivedAt, ls.leasedUntil = min(s.arrivedAt, now), now
+	}
+	s.loop.metrics.leaseReads++
+	return true
 }
 
 // awaitConfirmation blocks the session until this node's leadership of the shard is confirmed or lost. It always

@@ -13,6 +13,7 @@ import (
 // it.
 type loopMetrics struct {
 	hits, misses uint64 // key lookups by reads
+	leaseReads   uint64 // reads that a lease spared a leadership confirmation
 	fetched      Fetched
 	rates        rateSampler
 }
@@ -107,6 +108,7 @@ func (l *Loop) sampleRates() {
 type Totals struct {
 	Stats        []CommandStat
 	Hits, Misses uint64
+	LeaseReads   uint64
 	Fetched      Fetched
 	Calls        uint64
 	PerSecond    [rated]float64
@@ -150,6 +152,7 @@ func (t *Totals) add(l *Totals) {
 	}
 	t.Hits += l.Hits
 	t.Misses += l.Misses
+	t.LeaseReads += l.LeaseReads
 	t.Fetched.add(l.Fetched)
 	for i := range t.PerSecond {
 		t.PerSecond[i] += l.PerSecond[i]
@@ -179,7 +182,7 @@ func (t *Totals) add(l *Totals) {
 func (l *Loop) Totals() Totals {
 	t := Totals{
 		Stats: slices.Clone(l.stats), Hits: l.metrics.hits, Misses: l.metrics.misses, Fetched: l.metrics.fetched,
-		PerSecond: l.metrics.rates.perSecond(), Traffic: l.transport.Traffic(),
+		LeaseReads: l.metrics.leaseReads, PerSecond: l.metrics.rates.perSecond(), Traffic: l.transport.Traffic(),
 	}
 	c := &t.Clients
 	c.Sessions, c.Waiting = len(l.sessions), map[string]int{}

@@ -44,6 +44,8 @@ type Cluster struct {
 	pace    *pace
 	shards  int // 1: every node serves all clients; more: clients are redirected
 
+	leaseReads bool // the servers run with lease-reads yes
+
 	clients *Host
 	mu      sync.Mutex
 	faults  []error  // that no plan has made
@@ -52,16 +54,18 @@ type Cluster struct {
 
 // Node is a machine with a data folder. At most one server runs on it.
 type Node struct {
-	cluster *Cluster
-	index   int
-	ip      string
-	dir     string
-	disk    *disk       // of the next process, or of the one that runs
-	by      *Node       // by way of which it joins; nil: it is the first one
-	lives   int         // how often it began anew, with an empty disk
-	leaves  atomic.Bool // it is being removed, and may end by itself
-	said    said
-	more    []string // arguments of its servers
+	cluster    *Cluster
+	index      int
+	ip         string
+	dir        string
+	disk       *disk       // of the next process, or of the one that runs
+	by         *Node       // by way of which it joins; nil: it is the first one
+	lives      int         // how often it began anew, with an empty disk
+	leaves     atomic.Bool // it is being removed, and may end by itself
+	said       said
+	more       []string // arguments of its servers
+	leaseClock driftingClock
+	suspension suspension
 
 	up      bool     // a server runs, or is about to
 	process *process // the latest
@@ -146,6 +150,9 @@ func (n *Node) arguments() []string {
 	if n.cluster.shards > 1 {
 		args = append(args, "--cluster-enabled", "yes", "--shards", strconv.Itoa(n.cluster.shards))
 	}
+	if n.cluster.leaseReads {
+		args = append(args, "--lease-reads", "yes")
+	}
 	return append(args, n.more...)
 }
 
@@ -201,8 +208,9 @@ func (p *process) start(ctx context.Context) (*server.Server, error) {
 		return nil, err
 	}
 	c.Load().LogSegmentSize = segmentSize // no server reads the values yet
-	return server.StartWith(ctx, c, slog.New(slog.NewTextHandler(&p.node.said, nil)),
-		server.Options{Network: p.host, Files: p.disk, Exit: p.exit, Late: p.node.cluster.pace.late, OneOfMany: true, SmallFiles: true})
+	return server.StartWith(ctx, c, slog.New(suspendedLog{Handler: slog.NewTextHandler(&p.node.said, nil), suspension: &p.node.suspension}),
+		server.Options{Network: p.host, Files: p.disk, Exit: p.exit, Late: p.node.late, LeaseClock: p.node.leaseClock.now,
+			OneOfMany: true, SmallFiles: true})
 }
 
 // exit is called where the server would end its process.

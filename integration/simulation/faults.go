@@ -40,11 +40,12 @@ func faults(shards int) []fault {
 		{Fault: history.Fault{Name: "late", Weight: 2}, do: late},
 		{Fault: history.Fault{Name: "slow", Weight: 3}, do: slow},
 		{Fault: history.Fault{Name: "clients", Weight: 2}, do: clientLinks},
+		{Fault: history.Fault{Name: "suspend", Weight: 3}, do: suspend},
 		{Fault: history.Fault{Name: "wipe", Weight: 1, Alone: true}, do: wipe},
 	}
 	for _, f := range list {
 		switch f.Name {
-		case "kill", "power", "stall-disk", "isolate", "one-way", "late", "torn":
+		case "kill", "power", "stall-disk", "isolate", "one-way", "late", "torn", "suspend":
 			list = append(list, atLeader(f))
 		}
 	}

@@ -17,14 +17,15 @@ import (
 
 // Run is one history.
 type Run struct {
-	Seed    uint64
-	Length  time.Duration // of the plan, simulated
-	Count   int           // nodes
-	Shards  int           // with more than one, slots and replicas move
-	Faults  []string      // names of those that may come; nil: all
-	Backups time.Duration // between two backups, beside which the logs are archived; 0: there are none
-	Folder  string        // for the nodes' data; it is there
-	Keep    string        // where what went wrong is kept; "": nowhere
+	Seed       uint64
+	Length     time.Duration // of the plan, simulated
+	Count      int           // nodes
+	Shards     int           // with more than one, slots and replicas move
+	Faults     []string      // names of those that may come; nil: all
+	Backups    time.Duration // between two backups, beside which the logs are archived; 0: there are none
+	LeaseReads bool          // the servers use lease reads, and their lease clocks drift within the margin
+	Folder     string        // for the nodes' data; it is there
+	Keep       string        // where what went wrong is kept; "": nowhere
 }
 
 const (
@@ -74,6 +75,9 @@ func (r *Run) Do(t *testing.T) *Result {
 		time.Sleep(time.Until(present)) // a bubble begins in the year 2000, and servers count from when this program began
 		c = newCluster(r.Seed, r.Count, r.Shards, r.Folder)
 		defer c.close()
+		if r.LeaseReads {
+			c.useLeaseReads(r.Seed)
+		}
 		out.History, out.Err = r.run(c, steps)
 		out.Err = errors.Join(out.Err, c.Fault())
 	})
@@ -221,7 +225,7 @@ func (r *Run) keep(out *Result, steps []history.Step, c *Cluster) error {
 }
 
 func (r *Run) describe(steps []history.Step) string {
-	lines := []string{fmt.Sprintf("seed %d, %d nodes, %d shards, %v, backups every %v", r.Seed, r.Count, r.Shards, r.Length, r.Backups)}
+	lines := []string{fmt.Sprintf("seed %d, %d nodes, %d shards, %v, backups every %v, lease reads: %t", r.Seed, r.Count, r.Shards, r.Length, r.Backups, r.LeaseReads)}
 	for _, s := range steps {
 		lines = append(lines, s.String())
 	}

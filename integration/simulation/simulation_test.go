@@ -33,12 +33,12 @@ const planLength = 20 * time.Second // simulated
 
 // ordinary are the faults of make test. The others, and clusters with several shards, are for make simulate and make test-all.
 const ordinary = "kill power failed-sync full-disk restart save-kill clock stall-disk hand-over rolling isolate one-way bridge slow clients " +
-	"kill-leader power-leader stall-disk-leader isolate-leader one-way-leader"
+	"kill-leader power-leader stall-disk-leader isolate-leader one-way-leader suspend-leader"
 
 // newRun is the history of a seed. With wide set all faults may come, and one cluster in three has several shards, and moves. One in four
-// takes backups.
+// takes backups. Two seeds in five use lease reads.
 func newRun(seed uint64, wide bool) *Run {
-	r := &Run{Seed: seed, Length: planLength, Count: 3, Shards: 1, Faults: strings.Fields(ordinary)}
+	r := &Run{Seed: seed, Length: planLength, Count: 3, Shards: 1, Faults: strings.Fields(ordinary), LeaseReads: seed%5 < 2}
 	if wide {
 		r.Faults = strings.Fields(os.Getenv("LARDER_SIMULATION_FAULTS"))
 	}

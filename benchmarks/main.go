@@ -93,6 +93,7 @@ var measurements = []measurement{
 	{"backup", (*bench).backup},
 	{"standby", (*bench).standby},
 	{"replication", (*bench).replication},
+	{"lease", (*bench).leaseReads},
 	{"distance", (*bench).distance},
 	{"failover", (*bench).failover},
 	{"catchup", (*bench).catchup},

@@ -1,0 +1,55 @@
+package main
+
+import (
+	"fmt"
+	"strconv"
+)
+
+// leaseReadsFloor is the lowest acceptable throughput of lease reads, relative to reads on a single node.
+const leaseReadsFloor = 0.9
+
+// leaseReads compares one client's GET on the leader of three voters with lease reads to that on a single node.
+func (b *bench) leaseReads() error {
+	c, err := b.startCluster(voters, voters, "--lease-reads", "yes")
+	if err != nil {
+		return err
+	}
+	defer c.end()
+	single, err := b.startLarder("--appendfsync", "always")
+	if err != nil {
+		return err
+	}
+	defer single.end()
+	leader, err := c.leader()
+	if err != nil {
+		return err
+	}
+	for _, s := range []*server{leader, single} {
+		if err := b.fill(s, b.sizes.keys, keyOf, valueBytes); err != nil {
+			return err
+		}
+	}
+	requests := int(b.sizes.seconds.Seconds() * 10_000)
+	var samples [2][]sample // of the cluster and of the single node
+	for round := range b.rounds {
+		for turn := range 2 {
+			if err := b.rest(append([]*server{single}, c.nodes...)...); err != nil {
+				return err
+			}
+			if leader, err = c.leader(); err != nil {
+				return err
+			}
+			i := (round + turn) % 2
+			one, err := b.redisBenchmarkWith([]*server{leader, single}[i],
+				"-c", "1", "-t", "get", "-n", strconv.Itoa(requests), "-r", strconv.Itoa(b.sizes.keys))
+			if err != nil {
+				return fmt.Errorf("%w; %s", err, c.said())
+			}
+			samples[i] = append(samples[i], one)
+		}
+	}
+	leased, alone := medianOf(samples[0], sample.perSecond), medianOf(samples[1], sample.perSecond)
+	b.report.figure("three voters with lease reads: GET, one client", "/s", leased, 0, 0)
+	b.report.atLeast("three voters with lease reads: GET, one client, over a single node's", "", leased/alone, leaseReadsFloor)
+	return nil
+}

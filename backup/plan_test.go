@@ -178,3 +178,20 @@ func TestMomentsAreRead(t *testing.T) {
 		}
 	}
 }
+
+// The headers of many small entries count towards the size of a chunk.
+func TestLogOfManySmallEntries(t *testing.T) {
+	place, err := backup.CreateAtOnce(t.Context(), &buckettest.Memory{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	data := make([]byte, 50)
+	entries := make([]backup.Entry, backup.StretchSize/len(data))
+	for i := range entries {
+		entries[i] = backup.Entry{Index: uint64(i + 1), Term: 1, Data: data}
+	}
+	stored, err := place.PutLog(t.Context(), backup.Stretch{Cluster: "c", Shard: 1}, entries)
+	if err != nil || stored[len(stored)-1].Last != uint64(len(entries)) {
+		t.Fatalf("PutLog stored %+v, want all %d entries: %v", stored, len(entries), err)
+	}
+}

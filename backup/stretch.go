@@ -58,6 +58,7 @@ const (
 	// StretchSize limits the total data of a chunk's entries in bytes. A larger entry is split into pieces.
 	StretchSize      = 32 << 20
 	maxChunkBodySize = StretchSize + 1<<20 // uncompressed, including the entry headers
+	maxChunkEntries  = (maxChunkBodySize - StretchSize) / (binary.MaxVarintLen64 + binary.MaxVarintLen32)
 	maxPieces        = 1 << 10
 
 	maxWindowSize = 4 << 20 // limit on the zstd window, in bytes
@@ -243,7 +244,7 @@ func readUvarint(b []byte) (uint64, []byte, error) {
 func (p *Place) PutLog(ctx context.Context, template Stretch, entries []Entry) (stored []Stretch, err error) {
 	for len(entries) > 0 {
 		n, size := 0, 0
-		for n < len(entries) && (n == 0 || size+len(entries[n].Data) <= StretchSize && entries[n].Term == entries[0].Term) {
+		for n < min(len(entries), maxChunkEntries) && (n == 0 || size+len(entries[n].Data) <= StretchSize && entries[n].Term == entries[0].Term) {
 			size += len(entries[n].Data)
 			n++
 		}

@@ -103,7 +103,7 @@ func (r *lossGuard) observeLeader(m *raft.AppendEntriesRequest) {
 	r.clearIfCaughtUp()
 }
 
-const suspectWarning = "this replica may have forgotten entries that it acknowledged: it does not vote or start elections until it has caught up"
+const suspectWarning = "this replica may have forgotten entries that it acknowledged: until it has caught up, it votes only in unanimous elections"
 
 // beginSuspicion marks the running replica as suspect, logs the reason and persists the state.
 func (r *lossGuard) beginSuspicion(why string) {

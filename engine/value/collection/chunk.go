@@ -85,16 +85,11 @@ func (c chunk) insert(old, i int, e []byte) {
 	c.setCount(n + 1)
 }
 
-// move moves n bytes within b, piece by piece: a long copy that overlaps itself is several times slower on some
-// processors.
+// move moves n bytes within b. It moves them to a lower offset in pieces, because for a long forward copy the Go runtime may use
+// REP MOVS, which is several times slower on some CPUs if the ranges overlap. A backward copy uses vector instructions.
 func move(b []byte, to, from, n int) {
 	const piece = 256
-	if to > from {
-		for ; n > piece; n -= piece {
-			copy(b[to+n-piece:to+n], b[from+n-piece:from+n])
-		}
-	}
-	for ; n > piece; n -= piece {
+	for ; to < from && n > piece; n -= piece {
 		copy(b[to:to+piece], b[from:from+piece])
 		to, from = to+piece, from+piece
 	}

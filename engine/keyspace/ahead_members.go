@@ -15,6 +15,29 @@ type memberLookahead struct {
 	leaves   [Window]front.Loc
 	leafKeys [Window][front.NodeKeySize]byte // backing storage for the Key of each leaf
 	sink     uint64                          // keeps the compiler from removing the prefetching loads
+
+	// paths holds the paths of recent descents, indexed by the low bits of the member's hash. They save the commands
+	// the binary search in each page. Entries are never invalidated, because a search verifies the path.
+	paths [8 * Window]memberPath
+}
+
+type memberPath struct {
+	hash uint64
+	path collection.Path
+}
+
+func (m *memberLookahead) pathEntry(hash uint64) *memberPath {
+	return &m.paths[hash%uint64(len(m.paths))]
+}
+
+// PathTo returns the path that prefetchLeaves took to a member with this hash, or 0 if none is known.
+func (h *collectionHome) PathTo(hash uint64) collection.Path {
+	if a := h.tx.lookahead; a != nil {
+		if entry := a.members.pathEntry(hash); entry.hash == hash {
+			return entry.path
+		}
+	}
+	return 0
 }
 
 // guessMember returns the member that a single-member command names, given the arguments after its key. For other
@@ -41,7 +64,9 @@ func (tx *Tx) prefetchLeaves() {
 			continue
 		}
 		member := guessMember(it.Kind, rest)
-		if d, ok := collection.Descend(it.Kind, it.Enc, it.Value, member, tx.ks.hashMember(member)); ok && tx.descendToLeaf(k, &d) {
+		memberHash := tx.ks.hashMember(member)
+		if d, ok := collection.Descend(it.Kind, it.Enc, it.Value, member, memberHash); ok && tx.descendToLeaf(k, &d) {
+			*m.pathEntry(memberHash) = memberPath{memberHash, d.Path}
 			hash := front.NodeHash(d.Collection, d.Node)
 			m.descents[n] = d
 			m.leaves[n] = front.Loc{Space: k.Space.Nodes, Slot: k.Slot, Hash: hash, Key: front.AppendNodeKey(m.leafKeys[n][:0], k.Slot, hash)}

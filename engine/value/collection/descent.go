@@ -7,10 +7,24 @@ import "github.com/larder-db/larder/engine/value"
 type Descent struct {
 	Collection uint64 // the number under which the nodes stand
 	Node       uint32 // the next to be looked at
+	Path       Path   // the children taken so far
 
 	above       uint8 // pages that come before the leaf
 	probe       probe
 	least, most uint64 // the majors between which those below Node are
+}
+
+// Path records the child that a Descent took in each page, one byte per page, starting with the leaf's parent in the lowest byte.
+// It is only a hint. A search checks each step against the page, so a stale or truncated path cannot change its result.
+type Path uint64
+
+// child returns the child taken in the page of the given level. The parents of leaves have level 1.
+func (p Path) child(level uint8) int { return int(uint8(p >> (8 * (level - 1)))) }
+
+// pathSource is implemented by a Home that remembers recent descents.
+type pathSource interface {
+	// PathTo returns the path of a descent to a member with this hash, or 0 if none is known.
+	PathTo(hash uint64) Path
 }
 
 // Descend begins at the entry. hash is the member's, as Home has it. ok is false if the entry holds something else.
@@ -46,6 +60,7 @@ func (d *Descent) Pass(node []byte) bool {
 	d.least, d.most = p.between(i, d.least, d.most)
 	d.Node = p.id(i)
 	d.above--
+	d.Path |= Path(uint8(i)) << (8 * d.above)
 	return true
 }
 

@@ -71,6 +71,51 @@ func TestDescentEndsWhereTheSearchDoes(t *testing.T) {
 	}
 }
 
+// hintingHome is a home that suggests the same path for every member.
+type hintingHome struct {
+	*memory
+	path Path
+}
+
+func (h *hintingHome) PathTo(uint64) Path { return h.path }
+
+// A search finds the same position with its own path, another member's path, a random path, and none.
+func TestPathDoesNotChangeSearch(t *testing.T) {
+	home := &hintingHome{memory: newMemory(t)}
+	var h Hash
+	h.Open(home)
+	const fields = 3000
+	for i := range fields {
+		h.Set(fmt.Append(nil, "field", i), make([]byte, 400))
+	}
+	if h.look(); h.root.heights[0] < 3 {
+		t.Fatalf("the tree has height %d, want at least 3", h.root.heights[0])
+	}
+	random := rand.New(rand.NewPCG(1, 2))
+	tree := h.tree()
+	var previous Path
+	for i := range 2 * fields {
+		q := h.hashProbe(fmt.Append(nil, "field", i))
+		d, ok := Descend(value.Hash, home.enc, home.root, q.member, q.major)
+		for ok && !d.AtLeaf() {
+			ok = d.Pass(home.nodes[d.Node])
+		}
+		home.path = 0
+		want, _ := tree.seek(&q)
+		for depth, s := range want.pages[:want.depth] {
+			if got := d.Path.child(uint8(want.depth - depth)); got != int(s.at) {
+				t.Fatalf("%s: the path has child %d at depth %d, want %d", q.member, got, depth, s.at)
+			}
+		}
+		for _, home.path = range []Path{d.Path, d.Path + 1, d.Path - 1, previous, Path(random.Uint64())} {
+			if got, _ := tree.seek(&q); got.pages != want.pages || got.leaf != want.leaf || got.at != want.at {
+				t.Fatalf("%s with path %#x: got element %d of leaf %d, want %d of %d", q.member, home.path, got.at, got.leaf, want.at, want.leaf)
+			}
+		}
+		previous = d.Path
+	}
+}
+
 // TestDescentIntoLyingNodes: nodes that pass CheckNode but do not fit together make it end early, or anywhere within a node.
 func TestDescentIntoLyingNodes(t *testing.T) {
 	for seed := range uint64(20) {

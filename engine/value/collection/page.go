@@ -71,7 +71,7 @@ func (p page) rest(i int) []byte {
 func (p page) find(q *probe) int {
 	low, n := 0, p.children()
 	majors := p[pageHeader : pageHeader+8*n]
-	for n > 1 { // without a branch on what is compared: it could not be foreseen
+	for n > 1 {
 		half := n / 2
 		mid := low + half
 		if binary.LittleEndian.Uint64(majors[8*mid:]) <= q.major {
@@ -83,6 +83,12 @@ func (p page) find(q *probe) int {
 		return low
 	}
 	return p.findRest(low, q)
+}
+
+// covers reports whether major lies strictly between the majors that bound child i. If so, find would return i.
+func (p page) covers(i int, major uint64) bool {
+	n := p.children()
+	return i < n && (i == 0 || p.major(i) < major) && (i == n-1 || major < p.major(i+1))
 }
 
 // findRest is find where the last child whose major is not above the probe's has the probe's own: of those that have it,

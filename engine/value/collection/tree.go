@@ -59,15 +59,21 @@ func (t *tree) pageOf(id uint32) page {
 func (t *tree) seek(q *probe) (pl place, found bool) {
 	id := t.root.roots[t.run]
 	least, most := uint64(0), uint64(1)<<hashBits // the majors between which the leaf's are
+	var path Path
 	if t.shape == scored || t.shape == grouped {
 		most = math.MaxUint64
+	} else if source, ok := t.home.(pathSource); ok {
+		path = source.PathTo(q.major)
 	}
 	for h := t.root.heights[t.run]; h > 1; h-- {
 		p := t.pageOf(id)
 		if p == nil {
 			return pl, false
 		}
-		i := p.find(q)
+		i := path.child(h - 1)
+		if path == 0 || !p.covers(i, q.major) {
+			i = p.find(q)
+		}
 		least, most = p.between(i, least, most)
 		pl.push(id, i)
 		id = p.id(i)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/engine/value/document"
@@ -110,15 +111,15 @@ func (s *scanner) syncKeyInParts(db int, key []byte, compare bool) error {
 // the source rejects PEXPIRETIME, it uses TIME and PTTL from then on.
 func (o *origin) expireTime(db int, key []byte) (at int64, err error) {
 	if o.noExpireTime {
-		r, err := o.call(db, "TIME")
-		if err != nil || len(r.list) != 2 {
-			return 0, errors.Join(err, errBadReply)
+		now, err := o.currentTime(db)
+		if err != nil {
+			return 0, err
 		}
 		left, err := o.call(db, "PTTL", string(key))
 		if err != nil || left.n < 0 {
 			return 0, err
 		}
-		return timeReplyMillis(r) + left.n, nil
+		return now + left.n, nil
 	}
 	r, err := o.call(db, "PEXPIRETIME", string(key))
 	var refused ServerError
@@ -127,6 +128,22 @@ func (o *origin) expireTime(db int, key []byte) (at int64, err error) {
 		return o.expireTime(db, key)
 	}
 	return max(r.n, 0), err
+}
+
+// currentTime returns the source's time in Unix milliseconds. Like dumpKeys, it uses the local clock if the source
+// rejects TIME permanently.
+func (o *origin) currentTime(db int) (int64, error) {
+	r, err := o.call(db, "TIME")
+	var refused ServerError
+	switch {
+	case errors.As(err, &refused) && !isRetryable(refused):
+		return time.Now().UnixMilli(), nil
+	case err != nil:
+		return 0, err
+	case len(r.list) != 2:
+		return 0, errBadReply
+	}
+	return timeReplyMillis(r), nil
 }
 
 // matchesTarget reports whether the key it.Key has the same type, expiry time and value on the source and the target.
@@ -203,10 +220,21 @@ var readers = map[string]func(a valueReader, key []byte, each func(o rdb.Object)
 func (a valueReader) readValue(key []byte, typeName string, each func(o rdb.Object) error) error {
 	err := readers[typeName](a, key, each)
 	var refused ServerError
-	if errors.As(err, &refused) && (refused.code() == "WRONGTYPE" || refused.code() == "NOGROUP" || refused == noSuchKey) {
+	if errors.As(err, &refused) && isKeyChanged(refused) {
 		return nil
 	}
 	return err
+}
+
+// isKeyChanged reports whether an error reply means that a key was deleted or changed while it was being read.
+func isKeyChanged(refused ServerError) bool {
+	return refused.code() == "WRONGTYPE" || refused.code() == "NOGROUP" || refused == noSuchKey
+}
+
+// isUnsupportedCommand reports whether an error reply means that the server lacks the command. Services word that reply
+// in many ways, so every permanent error counts unless it is about the key or the user's permissions.
+func isUnsupportedCommand(refused ServerError) bool {
+	return !isRetryable(refused) && !isKeyChanged(refused) && refused.code() != "NOPERM" && refused.code() != "NOAUTH"
 }
 
 // readString reads a whole string with GET, and calls each once unless the key is missing.
@@ -319,8 +347,8 @@ func (a valueReader) readHash(key []byte, each func(o rdb.Object) error) error {
 }
 
 // readDeadlines sends "command key keyword count name...", such as HPEXPIRETIME with FIELDS, and sets the Deadline of
-// the hash fields or set members from the reply. It reports whether any of them has one. If the server rejects the
-// command permanently, it sets *unsupported and returns no error. It does nothing if *unsupported is set.
+// the hash fields or set members from the reply. It reports whether any of them has one. If the server lacks the
+// command, it sets *unsupported and returns no error. It does nothing if *unsupported is set.
 func (a valueReader) readDeadlines(command, keyword string, key []byte, fields []value.Field, unsupported *bool) (some bool, err error) {
 	if *unsupported {
 		return false, nil
@@ -331,7 +359,7 @@ func (a valueReader) readDeadlines(command, keyword string, key []byte, fields [
 	}
 	r, err := a.call(words...)
 	var refused ServerError
-	if errors.As(err, &refused) && !isRetryable(refused) {
+	if errors.As(err, &refused) && isUnsupportedCommand(refused) {
 		*unsupported = true
 		return false, nil
 	}

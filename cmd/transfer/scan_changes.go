@@ -279,15 +279,11 @@ func changedKey(channel, message []byte) (name keyName, ok bool) {
 
 const eventFlags = "notify-keyspace-events"
 
-// withAllEvents extends a value of notify-keyspace-events so that every change is reported.
+// withAllEvents extends a value of notify-keyspace-events so that every change is reported. The classes that
+// "A" stands for depend on the source's version, so no list of individual classes is taken to be complete.
 func withAllEvents(flags string) string {
 	if !strings.Contains(flags, "A") {
-		for _, kind := range "g$lshzxet" {
-			if !strings.ContainsRune(flags, kind) {
-				flags += "A"
-				break
-			}
-		}
+		flags += "A"
 	}
 	if !strings.ContainsAny(flags, "KE") {
 		flags += "K"

@@ -20,10 +20,10 @@ import (
 // TestEventFlags: the source is asked for all that is missing, and no more.
 func TestEventFlags(t *testing.T) {
 	for flags, want := range map[string]string{
-		"": "AK", "xE": "xEA", "AKE": "AKE", "AE": "AE", "g$lshzxetK": "g$lshzxetK", "g$lshzxeK": "g$lshzxeKA", "A": "AK",
+		"": "AK", "xE": "xEA", "AKE": "AKE", "AE": "AE", "g$lshzxetK": "g$lshzxetKA", "g$lshzxeK": "g$lshzxeKA", "A": "AK",
 	} {
 		if got := withAllEvents(flags); got != want {
-			t.Errorf("%q becomes %q", flags, got)
+			t.Errorf("withAllEvents(%q) = %q, want %q", flags, got, want)
 		}
 	}
 }

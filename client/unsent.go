@@ -14,8 +14,15 @@ import (
 type pendingInvalidations struct {
 	count   atomic.Int64
 	mu      sync.Mutex
-	keys    map[string]bool // true for a tag, which gets a new version instead of being deleted
-	sending chan struct{}   // semaphore, held during send; readers wait for it
+	keys    map[string]pendingInvalidation
+	lastSeq uint64        // sequence number of the latest add
+	sending chan struct{} // semaphore, held during send; readers wait for it
+}
+
+// pendingInvalidation is the latest queued invalidation of a key.
+type pendingInvalidation struct {
+	seq   uint64 // distinguishes it from an earlier invalidation that is being sent
+	isTag bool   // a tag gets a new version instead of being deleted
 }
 
 func newPendingInvalidations() *pendingInvalidations {
@@ -26,20 +33,22 @@ func newPendingInvalidations() *pendingInvalidations {
 // they expire.
 const maxPendingInvalidations = 100_000
 
-// add queues the invalidation of key, unless the queue is full. isTag marks the key of a tag.
+// add queues the invalidation of key, unless the key is new and the queue is full. isTag marks the key of a tag.
 func (u *pendingInvalidations) add(key string, isTag bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.keys == nil {
-		u.keys = map[string]bool{}
+		u.keys = map[string]pendingInvalidation{}
 	}
-	if len(u.keys) < maxPendingInvalidations {
-		u.keys[key] = isTag
+	if _, pending := u.keys[key]; pending || len(u.keys) < maxPendingInvalidations {
+		u.lastSeq++
+		u.keys[key] = pendingInvalidation{seq: u.lastSeq, isTag: isTag}
 	}
 	u.count.Store(int64(len(u.keys)))
 }
 
 // send invalidates the pending keys on the server, within the link's timeout. After an error, some remain pending.
+// So does a key that is added again during the call: the server may have executed the deletion before that.
 func (u *pendingInvalidations) send(ctx context.Context, l *link) error {
 	if u.count.Load() == 0 {
 		return nil
@@ -58,7 +67,7 @@ func (u *pendingInvalidations) send(ctx context.Context, l *link) error {
 	for part := range slices.Chunk(slices.Collect(maps.Keys(unsent)), maxPipeline) {
 		commands := make([]command, 0, 2*len(part))
 		for _, key := range part {
-			if unsent[key] {
+			if unsent[key].isTag {
 				commands = append(commands, command{args: deleteTagCommand(key), key: key, idempotent: true})
 				continue
 			}
@@ -74,7 +83,9 @@ func (u *pendingInvalidations) send(ctx context.Context, l *link) error {
 		}
 		u.mu.Lock()
 		for _, key := range part {
-			delete(u.keys, key)
+			if u.keys[key].seq == unsent[key].seq {
+				delete(u.keys, key)
+			}
 		}
 		u.count.Store(int64(len(u.keys)))
 		u.mu.Unlock()

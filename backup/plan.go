@@ -451,8 +451,10 @@ func (s *ShardPlan) trimLog() {
 // Size returns the number of bytes that the restore reads, including the log.
 func (p *Plan) Size() (n int64) {
 	for _, s := range p.Shards {
-		n += s.State.Size()
-		for _, l := range s.Log {
+		for _, part := range s.State.Parts {
+			n += part.Size
+		}
+		for _, l := range s.Log { // includes the backup's own chunks, if they are replayed
 			n += l.Size
 		}
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/larder-db/larder/internal/redact"
 	"github.com/larder-db/larder/lock"
 )
 
@@ -31,7 +32,7 @@ type Folder struct {
 func OpenFolder(fs vfs.FS, dir string) *Folder { return &Folder{fs: fs, dir: dir} }
 
 // Describe implements Bucket.
-func (f *Folder) Describe() string { return f.dir }
+func (f *Folder) Describe() string { return redact.Location(f.dir) } // dir may be a mistyped URL
 
 func (f *Folder) path(name string) string { return f.fs.PathJoin(f.dir, name) }
 

@@ -13,6 +13,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/minio/minio-go/v7"
+
+	"github.com/larder-db/larder/internal/redact"
 )
 
 // At returns the bucket for a location, which is a directory or
@@ -32,7 +34,7 @@ func At(location string, random func() uint64) (Bucket, error) {
 		}
 		return Patient(s), nil
 	}
-	return nil, fmt.Errorf("%s:// is not a supported backup location: specify a directory or s3://BUCKET/PREFIX", scheme)
+	return nil, fmt.Errorf("%s is not a supported backup location: specify a directory or s3://BUCKET/PREFIX", redact.Location(location))
 }
 
 // S3 is a Bucket in an S3-compatible store. Each object is uploaded in one request of known length. Multipart uploads
@@ -41,7 +43,7 @@ type S3 struct {
 	client   *minio.Client
 	bucket   string
 	prefix   string // of all names; ends with a slash, or is empty
-	location string
+	location string // redacted, for messages
 }
 
 const defaultEndpoint = "https://s3.amazonaws.com"
@@ -55,14 +57,18 @@ func openS3(location string) (*S3, error) {
 	if u.User != nil {
 		return nil, errors.New("credentials are not part of the URL, which others can see: they are taken from the environment")
 	}
+	shown := redact.Location(location)
 	prefix := strings.Trim(u.Path, "/")
 	if u.Host == "" || prefix != "" && CheckName(prefix) != nil {
-		return nil, fmt.Errorf("%s has no bucket or an invalid prefix: write s3://BUCKET/PREFIX", u.Redacted())
+		return nil, fmt.Errorf("%s has no bucket or an invalid prefix: write s3://BUCKET/PREFIX", shown)
 	}
 	query := u.Query()
 	for name := range query {
 		if name != "endpoint" && name != "region" && name != "path-style" {
-			return nil, fmt.Errorf("%s: unknown parameter %q; the parameters are endpoint, region and path-style", location, name)
+			if strings.Trim(query.Get(name), "=") == "" { // a name without a value may be a token
+				name = "(hidden)"
+			}
+			return nil, fmt.Errorf("%s: unknown parameter %q; the parameters are endpoint, region and path-style", shown, name)
 		}
 	}
 	endpoint := query.Get("endpoint")
@@ -71,7 +77,7 @@ func openS3(location string) (*S3, error) {
 	}
 	server, err := url.Parse(endpoint)
 	if err != nil || server.Host == "" || server.Scheme != "http" && server.Scheme != "https" || server.User != nil {
-		return nil, fmt.Errorf("the endpoint %.200q is not a URL like https://storage.example.com", endpoint)
+		return nil, fmt.Errorf("the endpoint %.200q is not a URL like https://storage.example.com", redact.Location(endpoint))
 	}
 	secrets, err := findCredentials()
 	if err != nil {
@@ -83,12 +89,12 @@ func openS3(location string) (*S3, error) {
 	}
 	client, err := minio.New(server.Host, o)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", location, err)
+		return nil, fmt.Errorf("%s: %w", shown, err)
 	}
 	if prefix != "" {
 		prefix += "/"
 	}
-	return &S3{client: client, bucket: u.Host, prefix: prefix, location: location}, nil
+	return &S3{client: client, bucket: u.Host, prefix: prefix, location: shown}, nil
 }
 
 // Describe implements Bucket.

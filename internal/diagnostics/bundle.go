@@ -9,6 +9,8 @@ import (
 	"io"
 	"path"
 	"time"
+
+	"github.com/larder-db/larder/internal/redact"
 )
 
 // maxFileBytes bounds one file of a bundle. Files are buffered, because a tar header holds the size.
@@ -55,7 +57,7 @@ func (b Bundle) Write(ctx context.Context, w io.Writer, dir string) (missing []e
 	archive := tar.NewWriter(compressed)
 	add := func(name string, content []byte) error {
 		if path.Ext(name) != ".pprof" {
-			content = redactURLs(content)
+			content = redact.URLs(content)
 		}
 		if err := archive.WriteHeader(&tar.Header{Name: path.Join(dir, name), Mode: 0o600, Size: int64(len(content)), ModTime: time.Now().Truncate(time.Second)}); err != nil {
 			return err

@@ -71,19 +71,6 @@ func TestOneRecordingAtATime(t *testing.T) {
 	}
 }
 
-func TestRedactURLs(t *testing.T) {
-	for text, want := range map[string]string{
-		"s3://bucket/prefix, a@b?":                    "s3://bucket/prefix, a@b?",
-		"to s3://id:se/c@r?et@bucket/prefix failed":   "to s3://(hidden)@bucket/prefix failed",
-		`{"to":"s3://b?key=1\u0026token=2","next":1}`: `{"to":"s3://b?(hidden)","next":1}`,
-		`{"error":"open \"s3://b?key=1\": denied"}`:   `{"error":"open \"s3://b?(hidden)\": denied"}`,
-	} {
-		if got := string(redactURLs([]byte(text))); got != want {
-			t.Errorf("redactURLs(%s) = %s, want %s", text, got, want)
-		}
-	}
-}
-
 func TestGoroutineDumpHasNoArguments(t *testing.T) {
 	dump := get(t.Context(), "/debug/pprof/goroutine?debug=2").Body.String()
 	if !strings.Contains(dump, "TestGoroutineDumpHasNoArguments(...)") || strings.Contains(dump, "(0x") || strings.Contains(dump, "{0x") {

@@ -16,6 +16,8 @@ import (
 	"strconv"
 	"sync/atomic"
 	"time"
+
+	"github.com/larder-db/larder/internal/redact"
 )
 
 // Routes of Handler.
@@ -74,7 +76,7 @@ func Handler(s Source) http.Handler {
 
 func writeText(w http.ResponseWriter, text string) {
 	beginResponse(w, "text/plain; charset=utf-8", writeTimeout)
-	_, _ = w.Write(redactURLs([]byte(text))) // fails only if the client is gone
+	_, _ = w.Write(redact.URLs([]byte(text))) // fails only if the client is gone
 }
 
 func beginResponse(w http.ResponseWriter, contentType string, timeout time.Duration) {

@@ -12,8 +12,8 @@ var (
 	// leadingName matches the directive's name even if a quote precedes it, or something other than a space follows it.
 	leadingName = regexp.MustCompile(`^["'-]*([A-Za-z0-9_-]*)`)
 	// secretMark matches signs of a secret in a line that does not begin with a Sensitive directive: a misspelled name,
-	// two lines that were joined, a password rule of a user, or credentials in a URL.
-	secretMark = regexp.MustCompile(`(?i)requ|pass|secret|token|(master|primary)[-_]?a|[\s\pZ][<>]\S|://[^@\s]*@`)
+	// two lines that were joined, a password rule of a user, or a URL with user information or a query string.
+	secretMark = regexp.MustCompile(`(?i)requ|pass|secret|token|(master|primary)[-_]?a|[\s\pZ][<>]\S|://.*[@?]`)
 	// validName matches a directive's name as the whole first word.
 	validName = regexp.MustCompile(`^[A-Za-z0-9_-]+([ \t]|$)`)
 )

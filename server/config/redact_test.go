@@ -32,6 +32,7 @@ func TestFaultsShowNoSecrets(t *testing.T) {
 	lines := []string{
 		"requirepas $", "requierpass $", "masterath $", "password $", "$", "usr ada on >$", "port 6379 requirepass $", "port 6379\u2028requirepass $",
 		"backup-to s3://key:$@bucket", "sentinel auth-pass mymaster $", "\u200brequirepass $",
+		"backup-to s3://bucket?sig=$ extra", "bakup-to s3://bucket?sig=$", "follow-from larder://host:1?sig=$", "follow-from larder://me:$?@host:1",
 	}
 	for _, d := range directives {
 		if d.Flags&Sensitive != 0 {

@@ -62,10 +62,13 @@ var backupTable = []Directive{
 
 // checkPlace refuses credentials in a place for backups: others see what a directive says.
 func checkPlace(place string) error {
-	_, rest, isURL := strings.Cut(place, "://")
-	path, _, _ := strings.Cut(rest, "?")
+	scheme, rest, isURL := strings.Cut(place, "://")
+	path, _, hasQuery := strings.Cut(rest, "?")
 	if isURL && strings.Contains(path, "@") {
 		return errors.New("the URL must not contain credentials: set them in the environment")
+	}
+	if isURL && scheme == "larder" && hasQuery { // the errors of net/http would quote it
+		return errors.New("a larder:// URL takes no parameters: set credentials in the environment")
 	}
 	return nil
 }

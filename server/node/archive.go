@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
+	"github.com/larder-db/larder/internal/redact"
 	"github.com/larder-db/larder/server/config"
 )
 
@@ -57,7 +58,7 @@ func (n *Node) archiveLogs(ctx context.Context) {
 	select {
 	case <-ended:
 	case <-time.After(remoteStopTimeout): // I/O on an unreachable file system cannot be cancelled
-		n.log.Warn("backup-to does not answer: the node stops without waiting for it", "to", a.settings.To)
+		n.log.Warn("backup-to does not answer: the node stops without waiting for it", "to", redact.Location(a.settings.To))
 	}
 }
 

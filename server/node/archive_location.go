@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/larder-db/larder/backup"
+	"github.com/larder-db/larder/internal/redact"
 	"github.com/larder-db/larder/server/config"
 )
 
@@ -16,7 +17,7 @@ import (
 // working directory is its data directory, so such a backup would be lost together with the data.
 var OpenBucket = func(place string) (backup.Bucket, error) {
 	if !strings.Contains(place, "://") && !filepath.IsAbs(place) {
-		return nil, fmt.Errorf("%.200q is not an absolute path", place)
+		return nil, fmt.Errorf("%.200q is not an absolute path", redact.Location(place))
 	}
 	return backup.At(place, RandomID)
 }

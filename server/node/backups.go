@@ -13,6 +13,7 @@ import (
 
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/internal/redact"
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/config"
@@ -127,7 +128,7 @@ func (b *backups) run(ctx context.Context) {
 	select {
 	case <-ended:
 	case <-time.After(backupStopTimeout): // I/O on an unreachable file system cannot be cancelled
-		b.log.Warn("backup-to does not answer: the node stops without waiting for it", "to", b.config().To)
+		b.log.Warn("backup-to does not answer: the node stops without waiting for it", "to", redact.Location(b.config().To))
 	}
 }
 
@@ -146,7 +147,7 @@ func (b *backups) resetLocked(why error) {
 func (b *backups) poll(ctx context.Context) {
 	v, now, leads := b.config(), b.clock(), b.leads()
 	if late := b.schedule(ctx, v, now, leads && v.To != ""); late != nil {
-		b.log.Warn("the cluster's backup is late", "to", late.location, "last", late.lastName, "begun", late.lastStart, "error", late.err)
+		b.log.Warn("the cluster's backup is late", "to", redact.Location(late.location), "last", late.lastName, "begun", late.lastStart, "error", late.err)
 	}
 }
 
@@ -222,7 +223,7 @@ func (b *backups) runRound(ctx context.Context, v config.Backup) {
 	err := b.backUpAndPrune(backup.WithRetries(ctx, &backup.Retries{
 		Random: rand.Float64,
 		Report: func(r backup.Retry) {
-			b.log.Warn("the backup location is unavailable; retrying", "to", v.To, "error", r.Err, "pause", r.Pause, "patience", r.Patience)
+			b.log.Warn("the backup location is unavailable; retrying", "to", redact.Location(v.To), "error", r.Err, "pause", r.Pause, "patience", r.Patience)
 			b.update(ctx, func(s *backupState) { s.err = oneLine(r.Err.Error()) })
 		},
 	}), &v)
@@ -251,7 +252,7 @@ func (b *backups) runRound(ctx context.Context, v config.Backup) {
 	case errors.Is(err, backup.ErrMoving):
 		b.log.Info("the backup is postponed: slots are moving between shards")
 	case oneLine(err.Error()) != previousErr:
-		b.log.Warn("the cluster's backup failed; retrying", "to", v.To, "error", err)
+		b.log.Warn("the cluster's backup failed; retrying", "to", redact.Location(v.To), "error", err)
 	}
 }
 
@@ -364,7 +365,7 @@ func (b *backups) status() *cluster.BackupStatus {
 	if s.location == "" {
 		return nil
 	}
-	out := &cluster.BackupStatus{To: s.location, Last: s.lastName, Late: s.isLate(v, now), Error: s.err}
+	out := &cluster.BackupStatus{To: redact.Location(s.location), Last: s.lastName, Late: s.isLate(v, now), Error: s.err}
 	if !s.lastStart.IsZero() {
 		out.LastOK = s.lastStart.UnixMilli()
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/internal/redact"
 	"github.com/larder-db/larder/server/config"
 )
 
@@ -102,7 +103,7 @@ func (b *backups) queryGaps(ctx context.Context, since time.Time, backups int) {
 	before := s.gaps.hasUncoveredGap()
 	s.gaps.add(needs)
 	if s.hasListed && !before && s.gaps.hasUncoveredGap() {
-		b.log.Info("the archived log at backup-to has a gap: the next backup is taken early", "to", s.location)
+		b.log.Info("the archived log at backup-to has a gap: the next backup is taken early", "to", redact.Location(s.location))
 		b.wakeUp()
 	}
 }

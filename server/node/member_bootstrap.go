@@ -134,7 +134,7 @@ func (m *Member) meetPeers(ctx context.Context, v *config.Values, wantPromise bo
 			m.bootstrap.warnOnce(m.node.log, "a node expects a different number of nodes: cluster-expect must be the same on all nodes", "addr", address, "there", other.Expect, "here", v.Cluster.Expect)
 		case other.Restores != restoreSpec(v) && !seen[other.Node]:
 			m.bootstrap.warnOnce(m.node.log, "a node would start with different data: restore-from, restore-at and the release must be the same on all nodes", "addr", address,
-				"there", other.Restores, "here", restoreSpec(v))
+				"there", redactRestoreSpec(other.Restores), "here", redactRestoreSpec(restoreSpec(v)))
 		case !seen[other.Node]:
 			met = append(met, other)
 		}

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
+	"github.com/larder-db/larder/internal/redact"
 	"github.com/larder-db/larder/server/config"
 )
 
@@ -32,6 +34,14 @@ func restoreSpec(v *config.Values) string {
 		return v.Backup.Founding()
 	}
 	return v.Backup.Founding() + " at " + v.Backup.RestoreAt
+}
+
+// redactRestoreSpec returns a result of restoreSpec as the log may show it.
+func redactRestoreSpec(spec string) string {
+	if at := strings.LastIndex(spec, " at "); at >= 0 {
+		return redact.Location(spec[:at]) + spec[at:]
+	}
+	return redact.Location(spec)
 }
 
 // bootstrapFromBackup restores the configured backup and makes this node the first member of a new cluster. It returns

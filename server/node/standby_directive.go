@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/internal/redact"
 	"github.com/larder-db/larder/server/config"
 )
 
@@ -63,7 +64,7 @@ func (m *Member) checkFollowFrom(v *config.Values, view *cluster.View) error {
 	case d.Promoted == nil:
 		return fmt.Errorf("follow-from is set, but %s belongs to cluster %.8s, which is not a standby: %s", v.Dir, d.ClusterID, remedy)
 	case len(recorded) > 0 && string(recorded) != from: // without a record, the node joined after the promotion or had an earlier release
-		return fmt.Errorf("follow-from is set, but %s belongs to a cluster that followed %s and was promoted: %s", v.Dir, recorded, remedy)
+		return fmt.Errorf("follow-from is set, but %s belongs to a cluster that followed %s and was promoted: %s", v.Dir, redact.Location(string(recorded)), remedy)
 	default:
 		m.node.log.Warn("follow-from has no effect, because this cluster was promoted and accepts writes: remove the directive")
 	}

@@ -155,6 +155,7 @@ func (k *promiseKeeper) withRelease(q *raft.RequestVoteRequest) *raft.RequestVot
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	m := *q
+	//lint:ignore SA1019 The unused field carries the released term.
 	m.Candidate = encodeTerm(k.mu.releasedTerm)
 	return &m
 }

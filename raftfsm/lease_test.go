@@ -287,6 +287,7 @@ func (v *loneVoter) heartbeat(term uint64) {
 // checkVoteDelay requests a vote for "c", as after a leadership transfer, and checks when it is granted.
 func (v *loneVoter) checkVoteDelay(term uint64, candidate []byte, want time.Duration) {
 	v.t.Helper()
+	//lint:ignore SA1019 The unused field carries the released term.
 	q := &raft.RequestVoteRequest{RPCHeader: peerHeader("c"), Term: term, Candidate: candidate, LastLogIndex: 9, LastLogTerm: 1, LeadershipTransfer: true}
 	var a raft.RequestVoteResponse
 	start := time.Now()

@@ -217,6 +217,7 @@ func (s *sentry) checkIncoming(command any) error {
 		s.observeLeader(m)
 		s.backlog.limitCommitIndex(m)
 	case *raft.RequestVoteRequest:
+		//lint:ignore SA1019 The unused field carries the released term.
 		if term, ok := decodeTerm(m.Candidate); ok {
 			s.promises.release(term)
 		}

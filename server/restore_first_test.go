@@ -28,7 +28,7 @@ func TestRestoreFrom(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	fails("larder.json is not there", directives...)
+	fails("larder.json is missing", directives...)
 	if err := os.CopyFS(place, os.DirFS(filepath.Join("..", "backup", "testdata", format))); err != nil {
 		t.Fatal(err)
 	}

@@ -164,7 +164,7 @@ var clusterTable = []Directive{
 		setting: at(number[int]{0, 65535, 1}, func(v *Values) *int { return &v.Cluster.AnnounceBusPort })},
 	{Name: "shards", Default: "1", About: "Number of shards in a new cluster. More than one requires cluster-enabled yes.",
 		setting: at(number[int]{1, 1024, 1}, func(v *Values) *int { return &v.Cluster.Shards })},
-	{Name: "replicas", Default: "3", About: "Number of voting replicas per shard in a new cluster, 1 to 7. They are added as nodes become available.",
+	{Name: "replicas", Default: "3", About: "Number of replicas per shard in a new cluster, 1 to 7, not counting read replicas. They are added as nodes become available.",
 		setting: at(replicaCount{}, func(v *Values) *int { return &v.Cluster.Replicas })},
 	{Name: "read-replicas", Default: "0", About: "Number of additional read replicas per shard in a new cluster. Writes do not wait for them. Together with replicas, at most 7.",
 		setting: at(number[int]{0, 6, 1}, func(v *Values) *int { return &v.Cluster.ReadReplicas })},

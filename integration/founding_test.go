@@ -143,7 +143,7 @@ func TestFoundingOutOfABackup(t *testing.T) {
 		t.Fatal(parts, err)
 	}
 	nodes := newFounders(t, 3, "--restore-from", place)
-	for _, missing := range []string{filepath.Join(place, "larder.json"), parts[0]} { // nothing is restored, or half
+	for _, missing := range []string{place, parts[0]} { // nothing is restored, or half
 		if err := os.Rename(missing, missing+".away"); err != nil {
 			t.Fatal(err)
 		}

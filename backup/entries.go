@@ -22,16 +22,16 @@ func (c Cut) includes(e *Entry) bool {
 	return err != nil || h.Clock <= c.Until // applying a malformed entry reports the error
 }
 
-// Limits on the chunks that Entries fetches ahead. A single chunk may exceed the byte limit.
+// Limits on the chunks that Entries fetches ahead. They stay compressed until their turn. A single chunk may exceed the byte limit.
 const (
 	maxPrefetchChunks = 16
 	maxPrefetchBytes  = 8 << 20
 )
 
-// fetchedChunk is the result of reading a log chunk.
+// fetchedChunk is the result of fetchChunk.
 type fetchedChunk struct {
-	entries []Entry
-	err     error
+	object []byte
+	err    error
 }
 
 // Entries yields the entries after index from a sequence of consecutive log chunks, each entry once. It fetches chunks
@@ -56,35 +56,40 @@ func (p *Place) Entries(ctx context.Context, log []Stretch, index uint64, clock 
 				results[begun] = done
 				size += s.Size
 				fetching.Go(func() {
-					entries, err := p.ReadLog(ctx, s)
-					done <- fetchedChunk{entries, err}
+					object, err := p.fetchChunk(ctx, s)
+					done <- fetchedChunk{object, err}
 				})
 			}
 			r := <-results[i]
 			results[i] = nil
 			s := &log[i]
 			size -= s.Size
-			if r.err != nil {
-				yield(Entry{}, withRestoreHint(r.err, clock))
+			var entries []Entry
+			err := r.err
+			if err == nil {
+				entries, err = s.decode(r.object)
+			}
+			if err != nil {
+				yield(Entry{}, withRestoreHint(err, clock))
 				return
 			}
 			if previous != nil && s.Pieces == 0 {
-				if err := compareOverlap(&log[i-1], previous, r.entries); err != nil {
+				if err := compareOverlap(&log[i-1], previous, entries); err != nil {
 					yield(Entry{}, err)
 					return
 				}
 			}
 			previous = nil
 			if s.Pieces == 0 && i+1 < len(log) && log[i+1].First <= s.Last {
-				previous = r.entries
+				previous = entries
 			}
 			if s.Pieces > 0 {
-				if whole = append(whole, r.entries[0].Data...); s.Piece < s.Pieces {
+				if whole = append(whole, entries[0].Data...); s.Piece < s.Pieces {
 					continue
 				}
-				r.entries[0].Data, whole = whole, nil
+				entries[0].Data, whole = whole, nil
 			}
-			for _, e := range r.entries {
+			for _, e := range entries {
 				if e.Index <= index {
 					continue
 				}

@@ -8,6 +8,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"math"
 	"math/bits"
 	"path"
@@ -181,23 +182,34 @@ func (e *Entry) appendHeader(b []byte) []byte {
 	return binary.AppendUvarint(b, uint64(len(e.Data))+1)
 }
 
-// decode verifies and parses the output of encode, and checks the entries against the chunk's name. The error wraps
-// ErrNewer for an unknown version, and ErrDamaged for invalid content.
-func (s *Stretch) decode(object []byte) ([]Entry, error) {
-	damaged := func(problem string) error { return fmt.Errorf("%w: %s %s", ErrDamaged, s.Name(), problem) }
+// damaged returns an error that wraps ErrDamaged and names the chunk.
+func (s *Stretch) damaged(problem string) error {
+	return fmt.Errorf("%w: %s %s", ErrDamaged, s.Name(), problem)
+}
+
+// verify checks the header and the checksum of the output of encode. The error wraps ErrNewer for an unknown version,
+// and otherwise ErrDamaged.
+func (s *Stretch) verify(object []byte) error {
 	if len(object) < chunkHeaderSize+sha256.Size || string(object[:len(chunkMagic)]) != chunkMagic {
-		return nil, damaged("is not a log chunk, or is truncated")
+		return s.damaged("is not a log chunk, or is truncated")
 	}
 	if v := object[len(chunkMagic)]; v > chunkVersion {
-		return nil, fmt.Errorf("%s: %w: it has version %d, this build knows %d", s.Name(), ErrNewer, v, chunkVersion)
+		return fmt.Errorf("%s: %w: it has version %d, this build knows %d", s.Name(), ErrNewer, v, chunkVersion)
 	}
 	body, sum := object[:len(object)-sha256.Size], object[len(object)-sha256.Size:]
 	if now := sha256InSteps(body); !bytes.Equal(now[:], sum) {
-		return nil, damaged("is corrupt: its SHA-256 does not match")
+		return s.damaged("is corrupt: its SHA-256 does not match")
 	}
+	return nil
+}
+
+// decode decompresses and parses a verified object, and checks the entries against the chunk's name. The error wraps
+// ErrDamaged for invalid content.
+func (s *Stretch) decode(object []byte) ([]Entry, error) {
+	body := object[:len(object)-sha256.Size]
 	size := binary.LittleEndian.Uint32(body[len(chunkMagic)+1:])
 	if size > maxChunkBodySize {
-		return nil, damaged("declares a size above the limit")
+		return nil, s.damaged("declares a size above the limit")
 	}
 	unpacker, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(maxChunkBodySize))
 	if err != nil {
@@ -206,7 +218,7 @@ func (s *Stretch) decode(object []byte) ([]Entry, error) {
 	defer unpacker.Close()
 	raw, err := unpacker.DecodeAll(body[chunkHeaderSize:], make([]byte, 0, size))
 	if err != nil || len(raw) != int(size) {
-		return nil, damaged("cannot be decompressed")
+		return nil, s.damaged("cannot be decompressed")
 	}
 	var entries []Entry
 	for at := s.First; len(raw) > 0; at++ {
@@ -216,7 +228,7 @@ func (s *Stretch) decode(object []byte) ([]Entry, error) {
 			n, raw, err = readUvarint(raw)
 		}
 		if err != nil || n > uint64(len(raw))+1 || at > s.Last || e.Term != s.Term {
-			return nil, damaged("has entries that do not match its name")
+			return nil, s.damaged("has entries that do not match its name")
 		}
 		if n > 0 {
 			e.Data, raw = raw[:n-1:n-1], raw[n-1:]
@@ -224,7 +236,7 @@ func (s *Stretch) decode(object []byte) ([]Entry, error) {
 		entries = append(entries, e)
 	}
 	if uint64(len(entries)) != s.Last-s.First+1 {
-		return nil, damaged("has entries that do not match its name")
+		return nil, s.damaged("has entries that do not match its name")
 	}
 	return entries, nil
 }
@@ -320,18 +332,32 @@ func (p *Place) LogFrom(ctx context.Context, clusterID string, shard uint32, fir
 // ReadLog fetches, decrypts and decodes a chunk. For a piece, it returns one entry with that piece's data. The error
 // wraps ErrDamaged if the chunk is missing or corrupt, and ErrLocked if no key decrypts it.
 func (p *Place) ReadLog(ctx context.Context, s *Stretch) (entries []Entry, err error) {
-	_, err = p.bucket.get(ctx, s.Name(), func(object []byte) error {
-		content, err := p.keys.decrypt(s.Name(), object)
-		if err == nil {
-			object, err = readObject(content, MaxObject)
+	object, err := p.fetchChunk(ctx, s)
+	if err != nil {
+		return nil, err
+	}
+	return s.decode(object)
+}
+
+// fetchChunk returns a chunk's object decrypted and verified, but still compressed. Its errors are those of ReadLog.
+func (p *Place) fetchChunk(ctx context.Context, s *Stretch) (object []byte, err error) {
+	_, err = p.bucket.get(ctx, s.Name(), func(stored []byte) error {
+		object = stored
+		if bytes.HasPrefix(stored, []byte(ageMagic)) {
+			content, err := p.keys.decrypt(s.Name(), stored)
+			if err != nil {
+				return err
+			}
+			plain := make(objectBuffer, 0, len(stored))
+			if _, err := io.Copy(&plain, content); err != nil {
+				return err
+			}
+			object = plain
 		}
-		if err == nil {
-			entries, err = s.decode(object)
-		}
-		return err
+		return s.verify(object)
 	})
 	if errors.Is(err, ErrNotFound) {
-		err = fmt.Errorf("%w: %s is missing", ErrDamaged, s.Name())
+		err = s.damaged("is missing")
 	}
-	return entries, err
+	return object, err
 }

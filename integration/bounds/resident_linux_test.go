@@ -245,6 +245,9 @@ func TestStandbyAppliesLargeCommands(t *testing.T) {
 	follower.await(t, "EXISTS first", "1")
 	c.fill(t, "many")
 	c.fill(t, "list")
+	for range 200 { // these entries are tiny in the archive
+		c.must(t, []string{"SET", "compressible", strings.Repeat("x", 1<<20)})
+	}
 	for _, line := range []string{"RENAME list renamed", "COPY renamed copy", "BF.RESERVE bloom 0.001 200000000", "BF.MADD bloom " + numbers(10_000), "SET last 1"} {
 		c.do(t, line)
 	}

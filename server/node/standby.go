@@ -34,7 +34,7 @@ import (
 const (
 	standbyPollInterval = time.Second
 	standbyMaxBackoff   = 30 * time.Second
-	standbyBatchBytes   = 4 << 20 // bytes of source entries per local log entry
+	standbyBatchBytes   = 1 << 20 // bytes of source entries per local log entry
 	// source entries per local log entry
 	standbyBatchEntries = 10_000
 	standbyConcurrency  = 4 // shards that advance concurrently

@@ -17,6 +17,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"github.com/larder-db/larder/internal/test/race"
 )
 
 // smallOptions make tables and value files of a few KiB, and separate values from 48 bytes on.
@@ -393,7 +395,7 @@ func TestLargeValuesNeedLittleMemory(t *testing.T) {
 		if got, _, err := s.Get(l.Position, l.Key, nil); err != nil || !bytes.Equal(got, value) {
 			t.Fatal(len(got), err)
 		}
-	}); n > size*5/4 {
+	}); n > size*5/4 && !race.Enabled { // with the race detector, slices.Grow allocates twice
 		t.Errorf("a read allocated %d bytes", n)
 	}
 }

@@ -14,6 +14,7 @@ type entries struct {
 type share struct {
 	segment *segment
 	live    int
+	end     int64 // highest offset at which one of the shard's entries has ended; exceeds the segment's size after a large entry
 }
 
 // freed says that so many entries of a segment have gone.
@@ -74,6 +75,7 @@ func (e *entries) join(s *segment, p place) {
 		e.shares[s.seq] = sh
 	}
 	sh.live++
+	sh.end = max(sh.end, p.offset()+p.size())
 }
 
 // follows returns whether an entry with this index may be pushed.

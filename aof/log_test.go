@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -580,6 +581,31 @@ func TestBehind(t *testing.T) {
 	}
 	if got := a.Behind(120, 1<<40); got != 120 {
 		t.Error("an entry that was cut: ", got)
+	}
+}
+
+// A burst of writes leaves segments that are shorter than the configured size, and a large entry makes one longer.
+func TestBehindCountsTheActualSizeOfSegments(t *testing.T) {
+	opts, _ := testOptions(vfs.NewMem())
+	l := mustOpen(t, opts)
+	defer func() { must(t, l.Close()) }()
+	s := l.Shard(1)
+	for i := uint64(1); i <= 100; i++ {
+		must(t, s.StoreLog(&raft.Log{Index: i, Data: make([]byte, 1000)}))
+	}
+	l.segmentSize.Store(maxSegmentSize)
+	got := s.Behind(100, 1<<20)
+	l.segmentSize.Store(opts.SegmentSize)
+	if got != 1 {
+		t.Errorf("Behind(100, 1 MiB) in a log of about 100 kB is %d, want 1", got)
+	}
+
+	incompressible := make([]byte, 2<<20)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(incompressible) // never fails
+	must(t, s.StoreLog(&raft.Log{Index: 101, Data: incompressible}))
+	must(t, s.StoreLog(&raft.Log{Index: 102}))
+	if got := s.Behind(102, 1<<20); got != 102 {
+		t.Errorf("Behind(102, 1 MiB) after an entry of 2 MiB is %d, want 102", got)
 	}
 }
 

@@ -76,7 +76,7 @@ func (s *ShardLog) Behind(index uint64, bytes int64) uint64 {
 	segments := slices.Sorted(maps.Keys(e.shares)) // their numbers have gaps
 	starts := make([]int64, len(segments)+1)
 	for n, seq := range segments {
-		starts[n+1] = starts[n] + max(e.shares[seq].segment.size, s.log.segmentSize.Load())
+		starts[n+1] = starts[n] + max(e.shares[seq].segment.size, e.shares[seq].end)
 	}
 	stands := func(i int) int64 {
 		p := e.places.at(i)

@@ -4,6 +4,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
+	"slices"
 )
 
 // stringCommands are the basic commands on strings. The options of SET and GETEX are parsed in strings_options.go. The
@@ -343,13 +344,16 @@ func getEx(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 
 func mGet(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	w.Array(len(args) - 1)
-	for _, key := range args[1:] {
-		if e, found := tx.Get(tx.DB(), key); found && e.Kind == value.String {
-			replyEntryString(tx, key, e, w)
-		} else {
-			w.Null()
+	for keys := range slices.Chunk(args[1:], keyspace.Window) {
+		tx.PrefetchKeys(keys)
+		for _, key := range keys {
+			if e, found := tx.Get(tx.DB(), key); found && e.Kind == value.String {
+				replyEntryString(tx, key, e, w)
+			} else {
+				w.Null()
+			}
+			tx.Recycle()
 		}
-		tx.Recycle()
 	}
 }
 

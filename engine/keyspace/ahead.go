@@ -63,6 +63,18 @@ func (tx *Tx) Approach() {
 	}
 }
 
+// PrefetchKeys locates up to Window keys of the selected database in one batch. A command that is about to look up
+// these keys in order calls it. It replaces the keys that were queued for later commands.
+func (tx *Tx) PrefetchKeys(keys [][]byte) {
+	if tx.mode == Detached || len(keys) < 2 { // a detached transaction does not hold the front's lock
+		return
+	}
+	for _, key := range keys {
+		tx.Expect(tx.db, key, nil)
+	}
+	tx.Approach()
+}
+
 // locateKey returns the location of a key in the front. It uses the result of Approach if that is still valid.
 func (tx *Tx) locateKey(sp *front.Space, key []byte) front.Loc {
 	f := tx.ks.front

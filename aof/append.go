@@ -12,6 +12,9 @@ const (
 	controlReserve = 4096
 	// maxWrite bounds one write of several entries, in bytes; a single entry may be larger.
 	maxWrite = 4 << 20
+	// earlySyncBytes is the amount of unsynced data that starts a sync in the background. It shortens the sync at the end
+	// of a segment, for which all appends wait.
+	earlySyncBytes = 16 << 20
 )
 
 // room says what an append does when the current segment is full and no other is prepared.
@@ -75,6 +78,12 @@ func (l *Log) appendLocked(buf []byte, entries int, how room) (written, error) {
 	}
 	s.live += entries
 	l.mu.content = l.mu.written
+	if l.mu.policy != Always && !l.mu.syncing && l.mu.written-l.mu.synced >= earlySyncBytes {
+		select {
+		case l.syncSoon <- struct{}{}:
+		default:
+		}
+	}
 	w.position = l.mu.written
 	return w, nil
 }

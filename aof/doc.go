@@ -35,7 +35,7 @@
 //
 // A folder holds NNNNNNNNNN.log (segments, numbered without gaps in the order of the log) and
 // spare-NNNNNNNNNN (files to be used as segments later, contents without meaning). A file is filled first
-// (with zeros, or with an earlier life's bytes), then gets its header, and both are synced. Only then is it
+// (with zeros, by Options.Allocate, or with an earlier life's bytes), then gets its header, and both are synced. Only then is it
 // named as a segment, so a bad header in a segment is always damage.
 //
 // # Segment
@@ -85,6 +85,6 @@
 // # Goroutines
 //
 // The keeper (keeper.go) prepares the next segment ahead of need and retires those that nobody needs. It also
-// replaces large files by small ones on request (shrink.go). The ticker (ticker.go) syncs once a second under EverySec
-// and writes vouchers. Both are started by Open and waited for by Close. Appends and syncs run on the goroutines of the callers.
+// replaces large files by small ones on request (shrink.go). The ticker (ticker.go) syncs once a second under EverySec,
+// syncs early if much is unsynced, and writes vouchers. Both are started by Open and waited for by Close. Appends and syncs run on the goroutines of the callers.
 package aof

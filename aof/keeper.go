@@ -138,6 +138,10 @@ func (l *Log) prepare(seq uint32, sp spare, size int64) (s *segment, named bool,
 // appends never wait for much of it. It rests between steps while it is well ahead of them: the disk and the
 // processors are theirs, and there is time until the segment is needed.
 func (l *Log) fill(s *segment, have, want int64) error {
+	// Syncs of space that was only allocated also have to write metadata, which matters if each append waits for one.
+	if have < want && l.opts.Allocate != nil && !l.syncsEachAppend.Load() && l.opts.Allocate(s.file, have, want) == nil {
+		have = want
+	}
 	enough := min(firstFill, want)
 	for have < want && (have < enough || !l.hurry.Load()) {
 		step := min(want-have, fillStep)

@@ -29,6 +29,10 @@ type Log struct {
 	background sync.WaitGroup
 	// hurry tells the keeper to stop filling the next segment: somebody waits for it.
 	hurry atomic.Bool
+	// syncSoon makes the ticker sync without waiting for its next tick.
+	syncSoon chan struct{}
+	// syncsEachAppend mirrors mu.policy == Always for the keeper, which fills segments without the lock.
+	syncsEachAppend atomic.Bool
 	// segmentSize starts as Options.SegmentSize; see SetSegmentSize.
 	segmentSize atomic.Int64
 	wantSpares  atomic.Int64 // see SetSpares
@@ -87,7 +91,7 @@ func Open(opts Options) (*Log, error) {
 	if err := opts.Validate(); err != nil {
 		return nil, fmt.Errorf("invalid log options: %w", err)
 	}
-	l := &Log{opts: opts, stop: make(chan struct{}), fatal: func(error) {}}
+	l := &Log{opts: opts, stop: make(chan struct{}), syncSoon: make(chan struct{}, 1), fatal: func(error) {}}
 	l.segmentSize.Store(opts.SegmentSize)
 	l.changed.L, l.work.L = &l.mu, &l.mu
 	l.shards.byID = make(map[uint64]*ShardLog)
@@ -128,7 +132,8 @@ func (l *Log) open() error {
 	for id, e := range ld.shards {
 		l.shards.byID[id] = newShardLog(l, id, *e)
 	}
-	l.mu.policy, l.mu.recorded = l.opts.Policy, l.opts.Policy
+	l.setPolicyLocked(l.opts.Policy)
+	l.mu.recorded = l.opts.Policy
 	l.mu.forgot = ld.mayHaveForgotten(l.opts.BootID)
 	return l.beginFirst(ld)
 }

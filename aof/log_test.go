@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
@@ -607,6 +608,63 @@ func TestBehindCountsTheActualSizeOfSegments(t *testing.T) {
 	if got := s.Behind(102, 1<<20); got != 102 {
 		t.Errorf("Behind(102, 1 MiB) after an entry of 2 MiB is %d, want 102", got)
 	}
+}
+
+func TestSegmentsAreAllocatedUnlessEachAppendSyncs(t *testing.T) {
+	for _, c := range []struct {
+		policy    SyncPolicy
+		err       error
+		wantCalls bool
+	}{{Always, nil, false}, {EverySec, nil, true}, {No, errors.ErrUnsupported, true}} {
+		opts, _ := testOptions(vfs.NewMem())
+		opts.Policy = c.policy
+		var called atomic.Bool
+		opts.Allocate = func(f vfs.File, size, newSize int64) error {
+			called.Store(true)
+			if c.err != nil {
+				return c.err
+			}
+			_, err := f.WriteAt(make([]byte, newSize-size), size)
+			return err
+		}
+		l := mustOpen(t, opts)
+		for i := uint64(1); i <= 100; i++ {
+			must(t, l.Shard(1).StoreLog(&raft.Log{Index: i, Data: make([]byte, 1000)}))
+		}
+		must(t, l.Close())
+		l = mustOpen(t, opts)
+		if last, _ := l.Shard(1).LastIndex(); last != 100 || called.Load() != c.wantCalls {
+			t.Errorf("%v: last index %d, Allocate called: %v; want 100 and %v", c.policy, last, called.Load(), c.wantCalls)
+		}
+		must(t, l.Close())
+	}
+}
+
+func TestMuchUnsyncedDataIsSyncedEarly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		opts, _ := testOptions(vfs.NewMem())
+		opts.Policy = EverySec
+		opts.SegmentSize = 2 * earlySyncBytes
+		l := mustOpen(t, opts)
+		defer func() { must(t, l.Close()) }()
+		data := make([]byte, earlySyncBytes/4)
+		_, _ = rand.NewChaCha8([32]byte{}).Read(data) // never fails
+		syncsAfter := func(from, to uint64) uint64 {
+			for i := from; i <= to; i++ {
+				synctest.Wait()
+				must(t, l.Shard(1).StoreLog(&raft.Log{Index: i, Data: data}))
+			}
+			synctest.Wait()
+			return l.Stats().Syncs
+		}
+		before := syncsAfter(1, 2) // the first segment is short, and ends with a sync
+		if got := syncsAfter(3, 3); got != before {
+			t.Errorf("%d syncs with little unsynced data, want 0", got-before)
+		}
+		if got := syncsAfter(4, 6); got != before+1 {
+			t.Errorf("%d syncs after earlySyncBytes, want 1", got-before)
+		}
+	})
 }
 
 // TestCarryBesideWriters: while old entries are read to be carried forward, the shard takes others, and may lose those that are read.

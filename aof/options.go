@@ -20,7 +20,7 @@ const (
 	Always SyncPolicy = iota
 	// EverySec syncs once a second in the background.
 	EverySec
-	// No leaves it to the operating system, except at the end of a segment, at Sync and at Close.
+	// No leaves it to the operating system, except after earlySyncBytes, at the end of a segment, at Sync and at Close.
 	No
 )
 
@@ -70,6 +70,9 @@ type Options struct {
 	Now func() time.Time
 	// Synced, if set, is told how long each sync took. The log's lock is held: it must be quick.
 	Synced func(took time.Duration)
+	// Allocate, if set, extends a file with reserved space that reads as zeros. Unless the policy is Always, segments are
+	// prepared with it instead of being written twice. If it fails, it must leave the size unchanged.
+	Allocate func(f vfs.File, size, newSize int64) error
 	// Rest, if set, is called between steps of filling a segment that is not needed for long.
 	Rest func()
 	// Ticks drives EverySec and the vouchers of an idle log; default: once a second.

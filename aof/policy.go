@@ -18,12 +18,12 @@ func (l *Log) SetPolicy(policy SyncPolicy) error {
 	// The log must never claim Always while entries are acknowledged without a sync: the promise gets
 	// stronger before the record, and weaker after it.
 	if policy == Always {
-		l.mu.policy = policy
+		l.setPolicyLocked(policy)
 	}
 	if err := l.recordStateLocked(policy, l.mu.forgot); err != nil {
 		return err
 	}
-	l.mu.policy = policy
+	l.setPolicyLocked(policy)
 	return nil
 }
 
@@ -32,6 +32,12 @@ func (l *Log) Policy() SyncPolicy {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.mu.policy
+}
+
+// setPolicyLocked puts a policy into force.
+func (l *Log) setPolicyLocked(policy SyncPolicy) {
+	l.mu.policy = policy
+	l.syncsEachAppend.Store(policy == Always)
 }
 
 // MayHaveForgotten returns whether the log may lack entries that this node has promised to have. That is so

@@ -14,6 +14,8 @@ func (l *Log) tick() {
 		select {
 		case <-l.stop:
 			return
+		case <-l.syncSoon:
+			_ = l.Sync() // a failure is passed to Options.Fatal
 		case <-ticks:
 			l.onTick()
 		}

@@ -210,7 +210,11 @@ func (n *Node) openFiles() (err error) {
 	}
 	n.openReserve(v.Dir)
 	logDir := LogFolder(n.files(), v.Dir)
-	n.AOF, err = aof.Open(aof.Options{NoRoom: n.reserve.release, FS: stallingFS{n.files(), &n.DiskStall}, Dir: logDir, Policy: LogPolicy(v.AppendFsync), SegmentSize: n.segmentSize(v), Logger: n.log, Fatal: n.Fatal,
+	allocate := allocateSegment
+	if n.options.Files != nil {
+		allocate = nil
+	}
+	n.AOF, err = aof.Open(aof.Options{NoRoom: n.reserve.release, FS: stallingFS{n.files(), &n.DiskStall}, Dir: logDir, Policy: LogPolicy(v.AppendFsync), SegmentSize: n.segmentSize(v), Logger: n.log, Fatal: n.Fatal, Allocate: allocate,
 		Synced: func(took time.Duration) { n.Delayed(EventSync, took) }, Rest: func() { time.Sleep(segmentFillDelay) }})
 	if err != nil {
 		return err

@@ -4,16 +4,20 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/lock"
 )
 
-// fsm applies committed entries to the engine and completes the proposals that this replica made. All methods except
-// StoreConfiguration run on Raft's FSM goroutine, so it needs no lock.
+// fsm applies committed entries to the engine and completes the proposals that this replica made. Entries come from
+// Raft's FSM goroutine, or from direct commits (direct.go).
 type fsm struct {
+	mu lock.Mutex[applyLock] // held while entries are applied or a checkpoint begins
+
 	engine Engine
 	group  uint32
 	// Options.Opening, which identifies the entries that this Group proposed
@@ -25,6 +29,8 @@ type fsm struct {
 	syncLog    func() error
 	fatal      func(error)
 	afterEntry func() // called after each entry
+	// called when the last entry of an ApplyBatch call is this Group's proposal, before the entries are applied
+	onOwnLast func(l *raft.Log, number uint64)
 
 	appliedIndex uint64 // entries up to this index are already in the state
 	lastAtOpen   uint64 // last log index at open; StoreLogs did not prefetch entries up to it
@@ -56,6 +62,7 @@ func newFSM(o *Options, f *inFlight, g *gate, lastAtOpen uint64) *fsm {
 		syncLog:      o.Sync,
 		fatal:        o.Fatal,
 		afterEntry:   func() {},
+		onOwnLast:    func(*raft.Log, uint64) {},
 		onFinished:   func(engine.Footprint) {},
 		appliedIndex: max(durable, o.Engine.AppliedIndex()),
 		lastAtOpen:   lastAtOpen,
@@ -67,6 +74,28 @@ func newFSM(o *Options, f *inFlight, g *gate, lastAtOpen uint64) *fsm {
 // ApplyBatch applies committed entries in order. Configuration entries are only recorded; they reach the store with the
 // next checkpoint.
 func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
+	if len(f.responses) < len(logs) {
+		f.responses = make([]any, 2*len(logs))
+	}
+	if slices.ContainsFunc(logs, func(l *raft.Log) bool { return !isReport(l) }) {
+		f.applyCommitted(logs)
+	}
+	return f.responses[:len(logs)]
+}
+
+// applyDirect applies the entries of a round that was committed directly. The caller holds mu.
+func (f *fsm) applyDirect(logs []*raft.Log, round []sealedBatch) {
+	f.callCount.Add(1)
+	defer f.callCount.Add(1)
+	for i, l := range logs {
+		f.apply(l, round[i].number)
+	}
+}
+
+// applyCommitted applies entries that Raft has committed.
+func (f *fsm) applyCommitted(logs []*raft.Log) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	f.callCount.Add(1)
 	defer f.callCount.Add(1)
 	for _, l := range logs {
@@ -75,6 +104,9 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		}
 	}
 	if own := f.findOwnProposals(logs); own > 0 {
+		if last := len(logs) - 1; f.proposalNumbers[last] != 0 {
+			f.onOwnLast(logs[last], f.proposalNumbers[last])
+		}
 		f.gate.noteCommitted(own) // let the next round be stored while this one is applied
 	}
 	for i, l := range logs {
@@ -95,10 +127,6 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 			f.recordConfiguration(l)
 		}
 	}
-	if len(f.responses) < len(logs) {
-		f.responses = make([]any, 2*len(logs))
-	}
-	return f.responses[:len(logs)]
 }
 
 // loadEntry returns the entry for a placeholder, and its proposal number. It returns the placeholder if apply will skip
@@ -205,6 +233,8 @@ func applyError(group uint32, l *raft.Log, err error) error {
 
 // Snapshot begins a checkpoint. Raft applies no entries during the call.
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	f.callCount.Add(1)
 	defer f.callCount.Add(1)
 	if f.applyFailed {

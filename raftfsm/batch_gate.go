@@ -17,7 +17,8 @@ import (
 // With distant followers a write would wait for the previous round and then for its own. In that case rounds are
 // pipelined: a new one starts while earlier ones are in flight (batch_latency.go).
 //
-// Batches are submitted in queue order, with the lock held.
+// Batches are submitted in queue order, with the lock held. While the group commits directly (direct.go), rounds go to
+// the session instead of Raft.
 type gate struct {
 	submit func(sealedBatch) // passes a batch to Raft; must not block or call the gate
 	now    func() time.Duration
@@ -34,6 +35,10 @@ type gate struct {
 		noProgress   bool          // nothing has advanced since the last resetIfStuck
 		transferring bool          // a leadership transfer blocks new rounds
 		holdNumber   uint64        // the Hold that blocks new rounds (log_mark.go), or 0
+
+		lastSubmitted     uint64         // proposal number of the last batch that was given to Raft
+		direct            *directSession // nil while rounds go through Raft
+		directSuspensions int            // no session begins while this is positive
 	}
 }
 
@@ -44,8 +49,8 @@ type sealedBatch struct {
 	jumpQueue bool // goes to the front of the queue
 }
 
-// enqueue queues a batch and starts a round if possible.
-func (g *gate) enqueue(s sealedBatch) {
+// enqueue queues a batch and starts a round if possible. inline is Proposal.Inline.
+func (g *gate) enqueue(s sealedBatch, inline func(commit func())) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	at := len(g.mu.queued)
@@ -53,6 +58,10 @@ func (g *gate) enqueue(s sealedBatch) {
 		at = 0
 	}
 	g.mu.queued = slices.Insert(g.mu.queued, at, s)
+	if g.mu.direct != nil {
+		g.startRoundLocked(inline)
+		return
+	}
 	g.tryStartRoundLocked()
 }
 
@@ -60,7 +69,7 @@ func (g *gate) enqueue(s sealedBatch) {
 // needed.
 func (g *gate) tryStartRoundLocked() {
 	if g.canStartRoundLocked() {
-		g.startRoundLocked()
+		g.startRoundLocked(nil)
 	} else {
 		g.armTimerLocked()
 	}
@@ -133,13 +142,16 @@ func (g *gate) noteCommitted(n int) {
 }
 
 // reset forgets the rounds in flight and submits the queued batches, unless the gate is blocked. It is used when Raft
-// may never deliver the outstanding entries to the FSM.
+// may never deliver the outstanding entries to the FSM, so it also ends a session of direct commits.
 func (g *gate) reset() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	if d := g.mu.direct; d != nil {
+		d.endLocked()
+	}
 	g.mu.outstanding, g.mu.unstored = 0, 0
 	g.mu.latency.reset()
-	g.startRoundLocked()
+	g.startRoundLocked(nil)
 }
 
 // resetIfStuck forgets the rounds in flight and submits the queued batches if nothing has advanced since the previous
@@ -153,7 +165,7 @@ func (g *gate) resetIfStuck() {
 		return
 	}
 	g.mu.outstanding, g.mu.unstored = 0, 0
-	g.startRoundLocked()
+	g.startRoundLocked(nil)
 }
 
 // beginTransfer blocks new rounds until endTransfer.
@@ -175,7 +187,7 @@ func (g *gate) endTransfer() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.mu.transferring = false
-	g.startRoundLocked()
+	g.startRoundLocked(nil)
 }
 
 // acquireHold blocks new rounds until releaseHold is called with the same number. It returns false if another hold is
@@ -210,11 +222,15 @@ func (g *gate) releaseHold(hold uint64) bool {
 	return true
 }
 
-// isBlockedLocked reports whether a leadership transfer or a hold blocks new rounds.
-func (g *gate) isBlockedLocked() bool { return g.mu.transferring || g.mu.holdNumber != 0 }
+// isBlockedLocked reports whether a leadership transfer, a hold or a session of direct commits blocks new rounds.
+func (g *gate) isBlockedLocked() bool {
+	d := g.mu.direct
+	return g.mu.transferring || g.mu.holdNumber != 0 || d != nil && (d.round != nil || d.ending)
+}
 
-// startRoundLocked submits all queued batches as one round, unless the gate is blocked.
-func (g *gate) startRoundLocked() {
+// startRoundLocked submits all queued batches as one round, unless the gate is blocked. inline, which may be nil, is
+// passed to a session of direct commits.
+func (g *gate) startRoundLocked(inline func(commit func())) {
 	if g.isBlockedLocked() {
 		return
 	}
@@ -222,7 +238,13 @@ func (g *gate) startRoundLocked() {
 	if len(round) == 0 {
 		return
 	}
+	if d := g.mu.direct; d != nil {
+		g.mu.queued = nil
+		d.startRoundLocked(round, inline)
+		return
+	}
 	g.countRoundLocked(len(round))
+	g.mu.lastSubmitted = round[len(round)-1].number
 	for _, s := range round {
 		g.submit(s)
 	}

@@ -22,7 +22,7 @@ func TestGate(t *testing.T) {
 		}
 	}
 	for n := range uint64(4) {
-		g.enqueue(sealedBatch{number: n})
+		g.enqueue(sealedBatch{number: n}, nil)
 	}
 	want(0)
 	if g.recall(0) {
@@ -33,12 +33,12 @@ func TestGate(t *testing.T) {
 	}
 	g.noteCommitted(1)
 	want(0, 1, 3)
-	g.enqueue(sealedBatch{number: 2})
+	g.enqueue(sealedBatch{number: 2}, nil)
 	g.noteCommitted(1)
 	want(0, 1, 3)
 	g.noteCommitted(1)
 	want(0, 1, 3, 2)
-	g.enqueue(sealedBatch{number: 5})
+	g.enqueue(sealedBatch{number: 5}, nil)
 	g.resetIfStuck()
 	want(0, 1, 3, 2)
 	g.resetIfStuck()

@@ -24,15 +24,15 @@ func TestPipelining(t *testing.T) {
 				var gone []uint64
 				g := newGate(func(s sealedBatch) { gone = append(gone, s.number) })
 				for range 2 * firstWindow {
-					g.enqueue(sealedBatch{})
+					g.enqueue(sealedBatch{}, nil)
 					time.Sleep(test.sync)
 					g.noteStored(1)
 					time.Sleep(test.trip)
 					g.noteCommitted(1)
 				}
 				gone = nil
-				g.enqueue(sealedBatch{number: 1})
-				g.enqueue(sealedBatch{number: 2})
+				g.enqueue(sealedBatch{number: 1}, nil)
+				g.enqueue(sealedBatch{number: 2}, nil)
 				time.Sleep(test.trip)
 				synctest.Wait()
 				if !slices.Equal(gone, []uint64{1}) {
@@ -44,7 +44,7 @@ func TestPipelining(t *testing.T) {
 				if len(gone) != test.gone {
 					t.Fatalf("%v went while the first was on its way, want %d", gone, test.gone)
 				}
-				g.enqueue(sealedBatch{number: 3})
+				g.enqueue(sealedBatch{number: 3}, nil)
 				g.noteStored(1)
 				time.Sleep(test.trip/maxRounds + 1)
 				synctest.Wait()
@@ -70,17 +70,17 @@ func TestOrder(t *testing.T) {
 		g := newGate(func(s sealedBatch) { gone = append(gone, s.number) })
 		g.now = func() time.Duration { return now }
 		for range 2 * firstWindow {
-			g.enqueue(sealedBatch{})
+			g.enqueue(sealedBatch{}, nil)
 			g.noteStored(1)
 			now += 10 * time.Millisecond
 			g.noteCommitted(1)
 		}
 		gone = nil
-		g.enqueue(sealedBatch{number: 1})
+		g.enqueue(sealedBatch{number: 1}, nil)
 		g.noteStored(1)
-		g.enqueue(sealedBatch{number: 2})
+		g.enqueue(sealedBatch{number: 2}, nil)
 		now += 10 * time.Millisecond // the gate's timer has not run yet
-		g.enqueue(sealedBatch{number: 3})
+		g.enqueue(sealedBatch{number: 3}, nil)
 		if !slices.Equal(gone, []uint64{1, 2, 3}) {
 			t.Errorf("gone: %v", gone)
 		}
@@ -88,13 +88,13 @@ func TestOrder(t *testing.T) {
 		if !g.acquireHold(7) {
 			t.Fatal("it is held")
 		}
-		g.enqueue(sealedBatch{number: 4})
-		g.enqueue(sealedBatch{number: 5, jumpQueue: true})
+		g.enqueue(sealedBatch{number: 4}, nil)
+		g.enqueue(sealedBatch{number: 5, jumpQueue: true}, nil)
 		if !g.releaseHold(7) {
 			t.Fatal("it was held")
 		}
 		now += 10 * time.Millisecond
-		g.enqueue(sealedBatch{number: 6})
+		g.enqueue(sealedBatch{number: 6}, nil)
 		if !slices.Equal(gone, []uint64{1, 2, 3, 5, 4, 6}) {
 			t.Errorf("gone: %v", gone)
 		}
@@ -107,9 +107,9 @@ func TestReaperAndLongCommits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGate(func(sealedBatch) {})
 		for range 2 * firstWindow {
-			g.enqueue(sealedBatch{})
+			g.enqueue(sealedBatch{}, nil)
 			g.noteStored(1)
-			g.enqueue(sealedBatch{})
+			g.enqueue(sealedBatch{}, nil)
 			for range 4 {
 				time.Sleep(20 * time.Millisecond)
 				g.resetIfStuck()
@@ -122,9 +122,9 @@ func TestReaperAndLongCommits(t *testing.T) {
 		if !g.pipelining.Load() || g.mu.latency.minLatency < 50*time.Millisecond {
 			t.Errorf("commits take %v", g.mu.latency.minLatency)
 		}
-		g.enqueue(sealedBatch{})
+		g.enqueue(sealedBatch{}, nil)
 		g.beginTransfer()
-		g.enqueue(sealedBatch{})
+		g.enqueue(sealedBatch{}, nil)
 		for range 3 {
 			g.resetIfStuck()
 		}

@@ -13,11 +13,15 @@ type Proposal struct {
 	Batch *engine.Batch
 	// Loop identifies the proposing event loop in the entry's origin.
 	Loop uint32
-	// Done is called exactly once: with nil by the FSM goroutine as soon as the replies are complete, or with an error,
+	// Done is called exactly once: with nil by the applying goroutine as soon as the replies are complete, or with an error,
 	// usually by another goroutine. Propose itself calls it only if the group is closed. Done must not block on the
 	// group. Afterwards the group uses neither the proposal nor its Replies. After ErrIndeterminate, however, Raft may
 	// still read the entry's bytes, so the batch must be dropped rather than Reset and reused.
 	Done func(p *Proposal, err error)
+	// Inline, if set, offers the proposer's goroutine for a direct commit (direct.go), which saves waking another one.
+	// Propose may call it once, with locks held, so it must only remember commit. The proposer must call commit soon
+	// after Propose has returned, without holding a lock. commit stores and applies the batch, and may block.
+	Inline func(commit func())
 
 	number    uint64 // key in the inFlight registry; 0 if the proposal was refused
 	jumpQueue bool   // goes to the front of the gate's queue
@@ -73,7 +77,7 @@ func (g *Group) propose(p *Proposal, f engine.Footprint) {
 		Origin: engine.Origin{Node: g.opts.Opening, Loop: p.Loop, Group: g.opts.Group, Batch: number},
 	})
 	p.number = number
-	g.gate.enqueue(sealedBatch{number, entry, p.jumpQueue}) // from here on p may already be done and reused
+	g.gate.enqueue(sealedBatch{number, entry, p.jumpQueue}, p.Inline) // from here on p may already be done and reused
 }
 
 // Recall withdraws a proposal that is still queued for the next round. On success Done is not called, and the caller
@@ -91,7 +95,7 @@ func (g *Group) Recall(p *Proposal) bool {
 	return taken != nil
 }
 
-// submitToRaft passes a batch from the gate to Raft and records its future. It is the only caller of raft.Apply.
+// submitToRaft passes a batch from the gate to Raft and records its future. No other function gives Raft a batch.
 func (g *Group) submitToRaft(s sealedBatch) {
 	future := g.raft().Apply(s.entry, 0)
 	g.inFlight.setFuture(s.number, future)

@@ -3,6 +3,7 @@
 //
 //	group     opening, membership changes and recovery of the group
 //	batch     proposing, tracking, applying and completing batches
+//	direct    committing batches without Raft, in a group with one member
 //	log       Raft's view of the log, and log retention
 //	leader    leadership confirmation for reads, and leadership transfer
 //	lease     read leases, an optional substitute for the confirmation
@@ -12,7 +13,7 @@
 //
 // A batch takes this path:
 //
-//	event loop      Propose: stamp the entry, register the batch under its number, raft.Apply (the only call site)
+//	event loop      Propose: stamp the entry, register the batch under its number, raft.Apply
 //	raft, main      logStore.StoreLogs: start prefetching the entry's keys, write and sync
 //	raft, FSM       fsm.ApplyBatch: take the batch from the registry; Engine.Apply writes the replies
 //	raft, FSM       Proposal.Done: return the batch to the event loop
@@ -41,6 +42,7 @@
 //	leader.go          watchLeadership; commitBarrier, for each term as leader; electSelfNow
 //	leader_proof.go    probe, for each voter that is being probed
 //	batch_reaper.go    runReaper, awaitFutures
+//	direct.go          run and its workers, for each session
 //	net_sentry.go      receiveLoop; one for each vote response that must be marked suspect
 //	net_pipeline.go    relayResponses, for each pipeline
 //

@@ -159,6 +159,7 @@ func (g *Group) close(ctx context.Context) error {
 	defer g.tasks.Wait()
 	g.restartMu.Lock() // wait for a snapshot install to finish or abort
 	defer g.restartMu.Unlock()
+	directEnded, _ := g.gate.suspendDirect()
 	g.inFlight.close()
 	wakeUp(g.wakeReaper)
 	drained := g.inFlight.waitEmpty(ctx)
@@ -179,5 +180,6 @@ func (g *Group) close(ctx context.Context) error {
 	close(g.stop)
 	g.failRemaining(fmt.Errorf("%w: %w", ErrIndeterminate, ErrClosed))
 	g.goroutines.Wait()
+	<-directEnded
 	return err
 }

@@ -126,7 +126,7 @@ func (g *Group) changeConfiguration(action string, id raft.ServerID, change func
 	err := ErrNotLeader
 	if g.inFlight.beginBarrier() {
 		resumeLease := g.lease.suspend()
-		err = g.awaitFuture(change(g.raft()))
+		err = g.withoutDirect(func() error { return g.awaitFuture(change(g.raft())) })
 		resumeLease()
 		g.inFlight.endBarrier()
 	}

@@ -65,6 +65,9 @@ type Options struct {
 	// Sync blocks until everything appended to the log is on stable storage.
 	Sync func() error
 
+	// DirectCommits lets the group commit entries without Raft while it has only one member (direct.go).
+	DirectCommits bool
+
 	// DiskFull, if set, reports whether the disk is full. While it is, a follower rejects command entries and catches
 	// up later. On a leader, the caller is expected to stop proposing.
 	DiskFull func() bool
@@ -100,7 +103,7 @@ type Options struct {
 	// OnLanded, if set, is called whenever a batch is applied, recalled or failed by Raft while SetWatched is on. It
 	// must not block.
 	OnLanded func()
-	// OnApplied, if set, is called on the FSM goroutine after each applied entry. It may call Propose, and must not
+	// OnApplied, if set, is called on the applying goroutine after each applied entry. It may call Propose, and must not
 	// block.
 	OnApplied func()
 

@@ -12,6 +12,8 @@ import (
 // fail with ErrNotLeader. The caller holds restartMu. An error means either that between was not called, or that the
 // new instance failed to start, which is fatal.
 func (g *Group) restart(ctx context.Context, between func(old *instance) *applyPacer) error {
+	_, resumeDirect := g.gate.suspendDirect() // the session counts as in flight until it has ended
+	defer resumeDirect()
 	idle := g.inFlight.pause()
 	defer func() {
 		g.inFlight.resume()
@@ -50,20 +52,24 @@ func (g *Group) onConfigRejected(i *instance) {
 	if g.running.Load() != i || i.raft.State() != raft.Leader {
 		return // a follower adopts only configurations that it has stored
 	}
-	i.cancel()
-	i.checkpoints.close()
-	g.tasks.Go(func() { g.replaceInstance(i) }) // Close waits for tasks after Raft has stopped
+	g.scheduleRestart(i, "the log rejected a configuration change; restarting Raft without it")
 }
 
-// replaceInstance restarts Raft to discard a rejected configuration, unless the group is closing or i was already
-// replaced.
-func (g *Group) replaceInstance(i *instance) {
+// scheduleRestart disables an instance whose state disagrees with the log, and replaces it in the background.
+func (g *Group) scheduleRestart(i *instance, warning string) {
+	i.cancel()
+	i.checkpoints.close()
+	g.tasks.Go(func() { g.replaceInstance(i, warning) }) // Close waits for tasks after Raft has stopped
+}
+
+// replaceInstance logs the warning and restarts Raft, unless the group is closing or i was already replaced.
+func (g *Group) replaceInstance(i *instance, warning string) {
 	g.restartMu.Lock()
 	defer g.restartMu.Unlock()
 	if g.context.Err() != nil || g.running.Load() != i {
 		return
 	}
-	g.opts.Logger.Warn("the log rejected a configuration change; restarting Raft without it", "shard", g.opts.Group)
+	g.opts.Logger.Warn(warning, "shard", g.opts.Group)
 	// on failure the group is closing or the process is exiting
 	_ = g.restart(g.context, func(*instance) *applyPacer { return nil })
 }

@@ -35,8 +35,8 @@ func (g *Group) Stats() Stats {
 		Leader:    address,
 		Heard:     g.raft().LastContact(),
 		Term:      g.raft().CurrentTerm(),
-		LastIndex: g.raft().LastIndex(),
-		Committed: g.raft().CommitIndex(),
+		LastIndex: g.LastIndex(),
+		Committed: max(g.raft().CommitIndex(), g.running.Load().lastDirectIndex()),
 		Applied:   g.opts.Engine.AppliedIndex(),
 		Durable:   durable,
 		InFlight:  g.inFlight.len(),
@@ -50,7 +50,7 @@ func (g *Group) Stats() Stats {
 	return s
 }
 
-// Applying reports, as its second result, whether the FSM goroutine is applying entries or beginning a checkpoint.
+// Applying reports, as its second result, whether the FSM is applying entries or beginning a checkpoint.
 // calls changes whenever it starts or finishes doing so.
 func (g *Group) Applying() (calls uint64, active bool) {
 	calls = g.running.Load().fsm.callCount.Load()
@@ -61,7 +61,10 @@ func (g *Group) Applying() (calls uint64, active bool) {
 func (g *Group) Term() uint64 { return g.raft().CurrentTerm() }
 
 // LastIndex returns the index of the last entry in this replica's log.
-func (g *Group) LastIndex() uint64 { return g.raft().LastIndex() }
+func (g *Group) LastIndex() uint64 {
+	i := g.running.Load()
+	return max(i.raft.LastIndex(), i.lastDirectIndex())
+}
 
 // State returns the replica's Raft state. A leader whose disk is stalled is reported as a follower.
 func (g *Group) State() raft.RaftState {

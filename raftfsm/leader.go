@@ -162,7 +162,7 @@ const barrierRetryDelay = 10 * time.Millisecond
 func (g *Group) commitBarrier() uint64 {
 	defer g.inFlight.endBarrier()
 	before := g.raft().CurrentTerm()
-	if g.awaitFuture(g.raft().Barrier(0)) != nil || g.raft().CurrentTerm() != before {
+	if g.withoutDirect(func() error { return g.awaitFuture(g.raft().Barrier(0)) }) != nil || g.raft().CurrentTerm() != before {
 		return 0
 	}
 	return before

@@ -354,7 +354,7 @@ func TestPromiseSurvivesANewRaftInstance(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newLoneVoter(t)
 		v.heartbeat(5)
-		v.group.replaceInstance(v.group.running.Load())
+		v.group.replaceInstance(v.group.running.Load(), "restarting")
 		v.checkVoteDelay(6, nil, testPromise)
 	})
 }

@@ -4,6 +4,7 @@ import "github.com/larder-db/larder/lock"
 
 type (
 	restartLock    struct{} // Group.restartMu
+	applyLock      struct{} // fsm.mu
 	checkpointLock struct{} // checkpointGate
 	holdsLock      struct{} // Group.holds
 	proposeLock    struct{} // Group.proposeMu
@@ -13,4 +14,4 @@ type (
 	stableLock     struct{} // groupStable.mu
 )
 
-var _ = lock.Order(restartLock{}, checkpointLock{}, holdsLock{}, proposeLock{}, gateLock{}, confirmerLock{}, fenceLock{}, stableLock{})
+var _ = lock.Order(restartLock{}, applyLock{}, checkpointLock{}, holdsLock{}, proposeLock{}, gateLock{}, confirmerLock{}, fenceLock{}, stableLock{})

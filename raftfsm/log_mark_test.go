@@ -15,17 +15,17 @@ import (
 func TestGateHeldForAMark(t *testing.T) {
 	var gone []uint64
 	g := newGate(func(s sealedBatch) { gone = append(gone, s.number) })
-	g.enqueue(sealedBatch{number: 1})
+	g.enqueue(sealedBatch{number: 1}, nil)
 	if !g.acquireHold(5) || g.acquireHold(6) || !g.isHeldBy(5) {
 		t.Fatal("one holds, and no other")
 	}
-	g.enqueue(sealedBatch{number: 2})
+	g.enqueue(sealedBatch{number: 2}, nil)
 	g.noteCommitted(1)
 	g.reset()
 	g.resetIfStuck()
 	g.resetIfStuck()
-	g.enqueue(sealedBatch{number: 3})
-	g.enqueue(sealedBatch{number: 4, jumpQueue: true})
+	g.enqueue(sealedBatch{number: 3}, nil)
+	g.enqueue(sealedBatch{number: 4, jumpQueue: true}, nil)
 	if !slices.Equal(gone, []uint64{1}) {
 		t.Fatalf("gone while it is held: %v", gone)
 	}

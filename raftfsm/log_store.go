@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
@@ -28,6 +29,7 @@ type logStore struct {
 	followerDiskFull func() bool                       // reports that the disk is full and this replica does not lead; may be nil
 	onStored         func(commands int)                // called after commands are stored; may be nil
 	onConfigRejected func()                            // called when a configuration entry could not be stored
+	checkReports     func([]*raft.Log) error           // validates reports of direct entries
 	suffixDeleted    bool                              // a suffix was deleted; Raft's last index is stale until the next append
 	truncatePrefix   func(below, durable uint64) error // truncates below a checkpoint; if nil, Log.CutBelow is used
 	unreadableIndex  atomic.Uint64                     // the last entry that load could not read
@@ -65,6 +67,9 @@ func (s *logStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{
 // that lost one could believe that it is the only voter. On a full disk a follower rejects commands, to save the
 // remaining space for Raft's own entries. A failure right after a suffix was deleted is fatal.
 func (s *logStore) StoreLogs(logs []*raft.Log) error {
+	if slices.ContainsFunc(logs, isReport) { // the entries are in the log already
+		return s.checkReports(logs)
+	}
 	bytes, configuration, commands := 0, false, 0
 	for _, l := range logs {
 		bytes += len(l.Data)
@@ -99,6 +104,14 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 		s.onConfigRejected()
 	}
 	return err
+}
+
+// storeDirect appends the commands of a direct round, and starts prefetching their keys.
+func (s *logStore) storeDirect(logs []*raft.Log) error {
+	for _, l := range logs {
+		s.prefetchKeys(l)
+	}
+	return s.Log.StoreLogs(logs)
 }
 
 // prefetchKeys starts loading the keys of a command entry, unless applying is throttled.

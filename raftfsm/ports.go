@@ -9,8 +9,8 @@ import (
 	"github.com/larder-db/larder/engine"
 )
 
-// Engine is the shard's state machine. Apply and BeginCheckpoint are called from one goroutine; the other methods may
-// be called from any.
+// Engine is the shard's state machine. Calls of Apply and BeginCheckpoint never overlap; the other methods may be
+// called at any time.
 type Engine interface {
 	// Apply executes the entry at index. If b, the proposer's batch, is not nil, the replies go to b.Replies. Apply
 	// must reject an entry that is corrupt or from a newer release. Any error is fatal for the process.

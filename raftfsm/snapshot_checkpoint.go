@@ -169,7 +169,7 @@ const raftBehindPrefix = "cannot take snapshot now, wait until the configuration
 func (g *Group) takeCheckpoint() error {
 	for {
 		i := g.running.Load()
-		err := i.raft.Snapshot().Error()
+		err := g.withoutDirect(func() error { return i.raft.Snapshot().Error() })
 		if err == nil || errors.Is(err, raft.ErrNothingNewToSnapshot) {
 			return nil
 		}

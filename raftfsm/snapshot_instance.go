@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"reflect"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 
@@ -17,6 +18,8 @@ import (
 type instance struct {
 	raft        *raft.Raft
 	fsm         *fsm
+	store       *logStore
+	direct      atomic.Pointer[directSession] // the latest session of direct commits, which may have ended
 	checkpoints *checkpointGate
 	ready       chan struct{}   // closed once Group.running points to this instance
 	context     context.Context // cancelled when the instance is about to stop
@@ -39,7 +42,7 @@ func (g *Group) startInstance(applyFailed bool, pacer *applyPacer) error {
 	store.prefetcher.spawn = g.tasks.Go
 	store.truncatePrefix = g.truncateLog
 	store.pacer = pacer
-	i := &instance{checkpoints: &checkpointGate{}, ready: make(chan struct{})}
+	i := &instance{store: store, checkpoints: &checkpointGate{}, ready: make(chan struct{})}
 	if o.DiskFull != nil {
 		store.followerDiskFull = func() bool {
 			running := g.running.Load()
@@ -47,6 +50,7 @@ func (g *Group) startInstance(applyFailed bool, pacer *applyPacer) error {
 		}
 	}
 	store.onStored = g.gate.noteStored
+	store.checkReports = func(logs []*raft.Log) error { return i.direct.Load().checkReports(logs) }
 	store.onConfigRejected = func() { g.onConfigRejected(i) }
 	i.context, i.cancel = context.WithCancel(context.Background())
 	if pacer != nil {
@@ -55,6 +59,7 @@ func (g *Group) startInstance(applyFailed bool, pacer *applyPacer) error {
 	transport := &instanceTransport{sentry: g.sentry, group: g, instance: i, store: store}
 	i.fsm = newFSM(o, g.inFlight, &g.gate, store.lastAtOpen)
 	i.fsm.onFinished, i.fsm.afterEntry = g.batchFinished, o.OnApplied
+	i.fsm.onOwnLast = func(l *raft.Log, number uint64) { g.beginDirect(i, l, number) }
 	i.fsm.applyFailed = applyFailed
 	i.fsm.pacer = pacer
 	i.fsm.load = store.load

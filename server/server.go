@@ -281,6 +281,7 @@ func (srv *Server) listen(v *config.Values) error {
 		Accept:        srv.accept,
 		Full:          srv.full,
 		OnTurnEnd:     turnEnd,
+		BusyPoll:      srv.host.BusyPoll,
 		OnTick:        srv.host.Tick,
 		KeepAlive:     v.TCPKeepAlive,
 		Backlog:       &v.TCPBacklog,

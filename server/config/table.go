@@ -54,6 +54,9 @@ var networkTable = []Directive{
 		setting: at(number[int]{1, 1024, 1}, func(v *Values) *int { return &v.DiskReadThreads })},
 	{Name: "io-uring", Default: "yes", About: "Batch the system calls of many clients with io_uring, if the system supports and allows it.",
 		setting: at(yesNo{}, func(v *Values) *bool { return &v.IOUring })},
+	{Name: "busy-poll", Flags: Mutable, Default: "50",
+		About:   "Microseconds for which an event loop polls for the next request before it sleeps, while requests arrive that quickly. This lowers the latency and costs CPU time; 0 disables it.",
+		setting: at(number[time.Duration]{0, 500, time.Microsecond}, func(v *Values) *time.Duration { return &v.BusyPoll })},
 	{Name: "announce-redis-version", Flags: Mutable, Default: "7.4.0", About: "Redis version that INFO and HELLO report. Clients use it to enable features; commands behave the same with any value.",
 		setting: at(anyText{checkVersion}, func(v *Values) *string { return &v.RedisVersion })},
 }

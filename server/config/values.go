@@ -28,6 +28,7 @@ type Values struct {
 	OutputLimits           [numClasses]OutputLimit // by ClientClass
 	IOThreads              int                     // event loops; 0: one per core
 	IOUring                bool
+	BusyPoll               time.Duration
 	RedisVersion           string // announced in INFO and HELLO
 	TLS                    TLS
 

@@ -90,7 +90,7 @@ func (h *Host) Open(net *transport.Server) {
 		l.stats, l.hotKeys = make([]CommandStat, len(h.Table.Names)), hotkeys.NewCounter(&h.HotKeys, tl.Now)
 		l.subscribers, l.uncheckedUnread, l.monitors = h.Messages.Index(i), maxIterationOutput, map[*session]struct{}{}
 		l.scriptCalls.host, l.out.Calls, l.out.Spool = h, &l.scriptCalls, h.Spool
-		l.deliverMessages = l.subscribers.Hear
+		l.deliverMessages, l.runAfterIteration = l.subscribers.Hear, tl.RunAfterTurn
 		l.invalidate, l.resumeSessions = l.sendInvalidations, l.resumeDeferred
 		h.loops = append(h.loops, l)
 	}

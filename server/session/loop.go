@@ -24,6 +24,7 @@ type Loop struct {
 	loopWaits
 	loopOutput
 	loopMonitors
+	loopLatency
 
 	needsConfirmation bool        // a local shard has several voters, so reads need a leadership confirmation
 	out               resp.Writer // shared buffer for the replies of reads and server commands
@@ -136,6 +137,7 @@ func (l *Loop) dropShard(sh *node.Shard) {
 // proposals and cold key fetches, and distributes its MONITOR lines.
 func (l *Loop) endIteration() {
 	l.iteration++
+	l.endingIteration = true
 	for _, ls := range l.shards {
 		if ls != nil {
 			ls.requestConfirmation()
@@ -144,6 +146,7 @@ func (l *Loop) endIteration() {
 			ls.fetchCold()
 		}
 	}
+	l.endingIteration = false
 	l.broadcastMonitorLines()
 }
 

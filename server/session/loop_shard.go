@@ -102,6 +102,10 @@ func (ls *loopShard) propose(b *batch) {
 	ls.lastProposed = b
 	ls.inFlight++
 	ls.shard.Spend(b.commands.Writes(), b.commands.EntrySize())
+	b.proposal.Inline = nil
+	if ls.mayCommitInline(b) {
+		b.proposal.Inline = ls.loop.runAfterIteration
+	}
 	if b.hasFills {
 		ls.shard.Group.ProposeJudged(&b.proposal, func(term uint64) { ls.shard.Leases.Judge(&b.commands, term) })
 		return

@@ -200,9 +200,24 @@ func (s *session) sendReply(w *resp.Writer) {
 		s.client.skipNext = false
 		w.Reset()
 	}
-	s.queueReply(w.Output())
+	if reply := w.Output(); len(reply.Bytes) >= minUncopiedReply && s.maySendNow(reply) {
+		s.loop.endRead() // writers need not wait for the system call
+		s.conn.WriteNow(reply.Bytes)
+	} else {
+		s.queueReply(reply)
+	}
 	w.Reset()
 	s.checkOutput()
+}
+
+// minUncopiedReply is the size from which a reply is written to the socket without a copy in the output buffer.
+const minUncopiedReply = 16 << 10
+
+// maySendNow reports whether a reply may bypass the output buffer: it is next in order, is not spooled, and is within
+// the client's output limit.
+func (s *session) maySendNow(reply resp.Reply) bool {
+	limit := s.outputLimit(s.host.Config.Load()).Hard
+	return s.unfinished() == 0 && reply.Spooled == nil && (limit == 0 || int64(len(reply.Bytes)) <= limit)
 }
 
 // repliesSuppressed reports whether CLIENT REPLY suppresses the next reply.

@@ -132,7 +132,8 @@ func (s *session) mustLogIn() bool {
 }
 
 // Data implements transport.Handler.
-func (s *session) Data(*transport.Conn) {
+func (s *session) Data(c *transport.Conn) {
+	s.loop.noteInput(c)
 	s.arrivedAt = justArrived
 	s.resumeCommands()
 }

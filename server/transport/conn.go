@@ -48,6 +48,8 @@ type link interface {
 	// settle writes as much of c.out as can be written without blocking. If the peer is too slow for all of it,
 	// drained is false, and settle will be called again. It makes reading stop or go on as c.wantsData says.
 	settle(c *Conn) (drained bool, err error)
+	// tryWrite writes a prefix of p without blocking, and returns its length. Errors are left for settle to find.
+	tryWrite(p []byte) int
 	// unsent returns the number of bytes taken from c.out that have not been written yet.
 	unsent() int
 	// fd returns the file descriptor, or -1.
@@ -120,6 +122,16 @@ func (c *Conn) Write(p []byte) {
 	c.touch()
 	tail := c.out.open()
 	*tail = append(*tail, p...)
+}
+
+// WriteNow is like Write. If p is the connection's first output of the turn, however, as much of it as possible is sent
+// immediately, which saves copying a large reply.
+func (c *Conn) WriteNow(p []byte) {
+	if !c.dirty && !c.Closing() && c.out.size() == 0 {
+		c.touch()
+		p = p[c.link.tryWrite(p):]
+	}
+	c.Write(p)
 }
 
 // WriteOwned appends p, which is the connection's from now on, to the output, without a copy if it is long.

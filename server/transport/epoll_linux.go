@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"syscall"
@@ -17,29 +18,20 @@ type pollee interface {
 
 // epoll is a loop's epoll instance.
 //
-// The loop waits for it by way of the Go runtime's own poller, which an epoll instance can be registered with like any
-// other file. While there is nothing to do, the loop is a parked goroutine, and holds no processor. Other goroutines
-// wake it by letting its read deadline expire, which readies it at once and needs no system call.
+// The loop waits through the Go runtime's poller, so an idle loop is a parked goroutine and holds no thread. Other
+// goroutines wake it by letting its read deadline expire, which needs no system call. A blocking epoll_wait is much
+// slower: the goroutine would keep its share of GOMAXPROCS until the runtime's monitor takes it away.
 //
-// Measured with redis-benchmark (50 connections, 64 bytes) on two cores shared with others: requests per second, lowest to
-// highest of four to seven runs. The server is that of turn_linux_test.go, whose every SET goes to a goroutine that posts its
-// completion. The processor time is the server's, for the SETs and GETs of a run:
-//
-//	way to wait                              P 1 SET      P 1 GET   s      P 16 SET      P 16 GET   s
-//	a blocking epoll_wait, eventfd to wake   28 to 46 k   44 to 63  5.7    479 to 711 k  495 to 905  2.6
-//	the same, after 4 times yielding         41 to 70 k   31 to 67  4.5    764 to 928 k  872 to 1071 2.0
-//	the runtime's poller, eventfd to wake    55 to 67 k   56 to 67  4.7    831 to 968 k  563 to 999  2.1
-//	the runtime's poller, deadline to wake   48 to 66 k   61 to 65  4.4    771 to 931 k  825 to 998  2.0
-//	redis-server 7.0 (two runs)              56 to 58 k   45 to 59         227 to 247 k  358 to 417
-//
-// A goroutine in a blocking epoll_wait keeps its processor until the runtime's monitor takes it away, and all else
-// waits. Yielding first hides that while there is load, but not when it ebbs.
+// The runtime does not poll the instance itself, but an outer instance that contains it. Otherwise every packet for a
+// busy loop would wake the thread that waits in the runtime's poller. A busy loop detaches from the outer instance.
 type epoll struct {
-	file         *os.File        // the epoll instance as the runtime knows it
-	raw          syscall.RawConn // of file
 	epfd         int
-	collectReady func(uintptr) bool // for raw: collect, and idle if there is nothing
-	idle         func()             // of the call of block under way
+	outerfd      int
+	file         *os.File           // of outerfd
+	raw          syscall.RawConn    // of file
+	collectReady func(uintptr) bool // collect, as the callback of raw
+	parked       bool               // the current call of block found no event at first
+	detached     bool               // the outer instance ignores epfd
 	pollees      []pollee           // by file descriptor
 	events       []unix.EpollEvent
 	n            int         // events collected and not yet dispatched
@@ -73,17 +65,16 @@ func newEpoll(single func(error)) (*epoll, error) {
 	if err != nil {
 		return nil, fmt.Errorf("transport: epoll_create1: %w", err)
 	}
-	if err := unix.SetNonblock(epfd, true); err != nil { // else the runtime would not poll it
+	outerfd, err := newOuterEpoll(epfd)
+	if err != nil {
 		unix.Close(epfd)
 		return nil, fmt.Errorf("transport: setting up epoll: %w", err)
 	}
-	p := &epoll{file: os.NewFile(uintptr(epfd), "epoll"), epfd: epfd, events: make([]unix.EpollEvent, maxEvents)}
+	p := &epoll{file: os.NewFile(uintptr(outerfd), "epoll"), outerfd: outerfd, epfd: epfd, events: make([]unix.EpollEvent, maxEvents)}
 	p.collectReady = func(uintptr) bool {
-		if p.collect() {
-			return true
-		}
-		p.idle()
-		return false
+		ready := p.collect()
+		p.parked = p.parked || !ready
+		return ready
 	}
 	p.raw, err = p.file.SyscallConn()
 	if err == nil {
@@ -100,6 +91,46 @@ func newEpoll(single func(error)) (*epoll, error) {
 	}
 	return p, nil
 }
+
+// newOuterEpoll returns a non-blocking epoll instance that is readable whenever inner is.
+func newOuterEpoll(inner int) (int, error) {
+	outer, err := unix.EpollCreate1(unix.EPOLL_CLOEXEC)
+	if err != nil {
+		return -1, err
+	}
+	// The runtime polls only non-blocking files.
+	err = errors.Join(unix.SetNonblock(outer, true), unix.EpollCtl(outer, unix.EPOLL_CTL_ADD, inner, &unix.EpollEvent{Events: unix.EPOLLIN}))
+	if err != nil {
+		unix.Close(outer)
+		return -1, err
+	}
+	return outer, nil
+}
+
+// detach implements poller.
+func (p *epoll) detach() {
+	if !p.detached {
+		p.detached = true
+		p.forward(0)
+	}
+}
+
+// forward sets the events of the inner instance that the outer one reports.
+func (p *epoll) forward(events uint32) {
+	// Modifying a registration allocates nothing, and fails only for descriptors that are closed or not registered.
+	_ = unix.EpollCtl(p.outerfd, unix.EPOLL_CTL_MOD, p.epfd, &unix.EpollEvent{Events: events})
+}
+
+// pollUntil implements busyPoller.
+func (p *epoll) pollUntil(stop func() bool) {
+	p.detach()
+	for !p.collect() && !stop() {
+		yieldThread() // the client may be waiting for this CPU
+	}
+}
+
+// hasEvents implements busyPoller.
+func (p *epoll) hasEvents() bool { return p.n > 0 }
 
 // add registers fd, level-triggered.
 func (p *epoll) add(fd int, events uint32, who pollee) error {
@@ -137,12 +168,20 @@ func (p *epoll) collect() bool {
 }
 
 // block implements poller.
-func (p *epoll) block(idle func()) {
-	p.idle = idle
+func (p *epoll) block() (parked bool) {
+	if p.detached {
+		if p.collect() {
+			return false
+		}
+		p.detached = false
+		p.forward(unix.EPOLLIN)
+	}
+	p.parked = false
 	// Any error is the deadline's: the file is open, and newPoller has made sure that the runtime polls it.
 	if p.raw.Read(p.collectReady) != nil {
 		_ = p.file.SetReadDeadline(time.Time{})
 	}
+	return p.parked
 }
 
 // dispatch calls the pollees of the collected events. A pollee that was removed meanwhile is not called, and none can
@@ -182,4 +221,5 @@ func (p *epoll) close() {
 		p.together = nil
 	}
 	_ = p.file.Close() // nothing was written to it that could be lost
+	unix.Close(p.epfd)
 }

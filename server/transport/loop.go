@@ -26,19 +26,19 @@ type Loop struct {
 	load   atomic.Int64
 	turned atomic.Uint64 // ticks so far
 	ended  atomic.Bool
+	jobs   jobs
 
 	// The rest belongs to the loop's goroutine.
-	running []func() // the other one of two slices that take turns with posted.fns
-	conns   map[uint64]*Conn
-	dirty   []*Conn
-	now     time.Time
-	busy    time.Time // since when the loop has neither waited nor posted the lookout
-	traffic traffic
-	tickFn  func()
-	idleFn  func()
-	waited  bool // in the wait under way, or the last one
-	again   bool // a handler was called after OnTurnEnd: turn once more before waiting
-	quit    bool
+	running     []func() // the other one of two slices that take turns with posted.fns
+	conns       map[uint64]*Conn
+	dirty       []*Conn
+	now         time.Time
+	nextLookout time.Time // when the loop posts the lookout, unless it parks first
+	polling     busyPolling
+	traffic     traffic
+	tickFn      func()
+	again       bool // a handler was called after OnTurnEnd: turn once more before waiting
+	quit        bool
 }
 
 func newLoop(id int, s *Server) (*Loop, error) {
@@ -47,7 +47,10 @@ func newLoop(id int, s *Server) (*Loop, error) {
 		return nil, err
 	}
 	l := &Loop{id: id, server: s, poll: p, conns: make(map[uint64]*Conn), now: time.Now()}
-	l.tickFn, l.idleFn, l.traffic.woke = l.tick, l.idle, l.now
+	l.tickFn, l.traffic.woke = l.tick, l.now
+	if b, ok := p.(busyPoller); ok && s.opts.BusyPoll != nil {
+		l.polling.poller, l.polling.stop = b, l.shouldStopPolling
+	}
 	return l, nil
 }
 
@@ -82,31 +85,39 @@ func (l *Loop) Post(fn func()) bool {
 	}
 	l.posted.fns = append(l.posted.fns, fn)
 	if l.asleep.Load() && l.asleep.CompareAndSwap(true, false) {
+		l.server.wakeups.Add(1)
 		l.poll.wake() // under the lock, so that it cannot meet a poller that is closed
 	}
 	l.posted.Unlock()
 	return true
 }
 
-// run is the loop's goroutine.
+// run serves the loop until it stops, or until the watchdog gives the loop to another goroutine.
 func (l *Loop) run() {
-	for !l.quit {
-		waited := l.wait()
-		l.now = time.Now()
-		l.traffic.Turns++
-		if waited {
-			l.busy, l.traffic.woke = l.now, l.now
-		} else if l.now.Sub(l.busy) > lookoutAfter {
-			l.busy = l.now
+	for {
+		if len(l.jobs.pending) > 0 {
+			if !l.runJobs() {
+				return
+			}
+			l.finishTurn() // delivers the results of the jobs without another system call
+			if !l.runJobs() {
+				return
+			}
+		}
+		if l.quit {
+			break
+		}
+		if l.wait() {
+			l.nextLookout = l.now.Add(lookoutAfter)
+		} else if l.now.After(l.nextLookout) {
+			l.nextLookout = l.now.Add(lookoutInterval)
+			l.poll.detach()
 			l.server.postLookout()
 		}
+		l.traffic.Turns++
 		l.runPosted()
 		l.poll.dispatch()
-		l.runPosted()
-		if l.server.opts.OnTurnEnd != nil {
-			l.server.opts.OnTurnEnd(l)
-		}
-		l.settle()
+		l.finishTurn()
 	}
 	l.ended.Store(true)
 	l.posted.Lock()
@@ -121,27 +132,35 @@ func (l *Loop) run() {
 	l.poll.close()
 }
 
-// wait returns when a socket is ready or something is posted, and whether the loop had to give up its processor for that.
-func (l *Loop) wait() (waited bool) {
-	l.waited = false
-	l.asleep.Store(true) // from here on a post wakes the loop
-	if l.again || l.hasPosted() {
-		l.asleep.Store(false)
-		l.again = false
-		l.poll.collect()
-		return false
+// finishTurn runs the posted functions and OnTurnEnd, and flushes the output.
+func (l *Loop) finishTurn() {
+	l.runPosted()
+	if l.server.opts.OnTurnEnd != nil {
+		l.server.opts.OnTurnEnd(l)
 	}
-	l.poll.block(l.idleFn)
-	l.asleep.Store(false)
-	return l.waited
+	l.settle()
 }
 
-// idle is called when there is nothing to do, before the loop gives up its processor.
-func (l *Loop) idle() {
-	if !l.waited {
-		l.waited = true
-		l.traffic.Busy += time.Since(l.traffic.woke)
+// wait returns when a socket is ready or a function is posted. It reports whether the loop's goroutine had to park.
+func (l *Loop) wait() (parked bool) {
+	if l.again || l.hasPosted() {
+		l.poll.collect()
+		l.again, l.now = false, time.Now()
+		return false
 	}
+	idleSince := time.Now()
+	l.traffic.Busy += idleSince.Sub(l.traffic.woke)
+	if !l.busyPoll(idleSince) {
+		l.asleep.Store(true) // from here on a post wakes the loop
+		if !l.hasPosted() {
+			parked = l.poll.block()
+		}
+		l.asleep.Store(false)
+	}
+	l.now = time.Now()
+	l.traffic.woke = l.now
+	l.noteWait(idleSince, parked)
+	return parked
 }
 
 func (l *Loop) hasPosted() bool {

@@ -4,8 +4,10 @@ package transport
 type poller interface {
 	// collect takes the events that are there, without waiting, and says whether there are any.
 	collect() bool
-	// block waits until there are events, and takes them, or until wake is called. It calls idle whenever there is nothing yet.
-	block(idle func())
+	// block waits until there are events, and takes them, or until wake is called. It reports whether the goroutine had to park.
+	block() (parked bool)
+	// detach stops events from waking the runtime's poller, until the next block.
+	detach()
 	// dispatch hands the collected events on.
 	dispatch()
 	// wake ends the wait, or the next one. Any goroutine may call it, but not after close.
@@ -26,10 +28,12 @@ func newPosts() posts { return posts{awake: make(chan struct{}, 1)} }
 
 func (p posts) collect() bool { return false }
 
-func (p posts) block(idle func()) {
-	idle()
+func (p posts) block() (parked bool) {
 	<-p.awake
+	return true
 }
+
+func (p posts) detach() {}
 
 func (p posts) dispatch() {}
 

@@ -26,21 +26,24 @@ var listenConfig = func() (c net.ListenConfig) {
 
 // Server owns the loops, the listeners and every goroutine of this package.
 type Server struct {
-	opts      Options
-	loops     []*Loop
-	keepAlive atomic.Int64 // time.Duration
-	lastID    atomic.Uint64
-	alive     atomic.Int64 // connections, those on their way to their loop included
-	trusted   atomic.Int64 // of these, those whose peers are trusted
-	unread    queueMemory  // of output that peers have not taken
-	spread    atomic.Int32 // over how many loops new connections are spread
-	closing   atomic.Bool
-	idle      chan struct{} // gets a token when the last connection has left while closing
-	stop      chan struct{} // closed when the loops end
+	opts         Options
+	loops        []*Loop
+	keepAlive    atomic.Int64 // time.Duration
+	lastID       atomic.Uint64
+	alive        atomic.Int64  // connections, those on their way to their loop included
+	trusted      atomic.Int64  // of these, those whose peers are trusted
+	unread       queueMemory   // of output that peers have not taken
+	spread       atomic.Int32  // over how many loops new connections are spread
+	pollingLoops atomic.Int32  // loops that are busy polling
+	wakeups      atomic.Uint64 // posts that found their loop asleep
+	closing      atomic.Bool
+	idle         chan struct{} // gets a token when the last connection has left while closing
+	stop         chan struct{} // closed when the loops end
 
 	stopAccepting chan struct{} // closed when the listeners end
 
 	lookout    chan struct{} // has the lookout run
+	watchdog   watchdog
 	goroutines sync.WaitGroup
 
 	mu struct {
@@ -63,6 +66,7 @@ func New(opts Options) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{opts: opts, idle: make(chan struct{}, 1), stop: make(chan struct{}), stopAccepting: make(chan struct{}), lookout: make(chan struct{}, 1)}
+	s.watchdog.wake = make(chan struct{}, 1)
 	s.unread.spool = opts.Spool
 	s.SetKeepAlive(opts.KeepAlive)
 	for id := range opts.Loops {
@@ -114,6 +118,7 @@ func (s *Server) Start() {
 	}
 	s.goFunc(s.runTicker)
 	s.goFunc(s.runLookout)
+	s.goFunc(s.runWatchdog)
 }
 
 // goFunc starts a goroutine that Close waits for.
@@ -140,8 +145,11 @@ func (s *Server) runTicker() {
 	}
 }
 
-// lookoutAfter is how long a loop may be busy before it has the lookout run.
-const lookoutAfter = 200 * time.Microsecond
+// A busy loop has the lookout run lookoutAfter after it last parked, and then once per lookoutInterval.
+const (
+	lookoutAfter    = 200 * time.Microsecond
+	lookoutInterval = 5 * time.Millisecond
+)
 
 // runLookout is a goroutine that does nothing: running it makes Go's scheduler look for ready sockets. A thread that gets
 // a loop from the runtime's poller leaves the poller to nobody. If the loop then stays busy, an idle processor sleeps

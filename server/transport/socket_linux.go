@@ -204,6 +204,15 @@ func (s *socket) writeChunks(chunks []chunk) (n int, errno unix.Errno) {
 	return n, 0
 }
 
+// tryWrite implements link.
+func (s *socket) tryWrite(p []byte) int {
+	n, _ := writeNonblock(s.sysfd, p[:min(len(p), maxFlush)])
+	if n > 0 {
+		s.c.wrote(n)
+	}
+	return n
+}
+
 // unsent implements link.
 func (s *socket) unsent() int { return 0 }
 

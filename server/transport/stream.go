@@ -261,6 +261,9 @@ func (st *stream) writeChunk(k *chunk) error {
 	return nil
 }
 
+// tryWrite implements link. A stream's writes may block, so only its goroutine makes them.
+func (st *stream) tryWrite([]byte) int { return 0 }
+
 // unsent implements link.
 func (st *stream) unsent() int {
 	st.mu.Lock()

@@ -34,3 +34,6 @@ func epollNow(epfd int, events []unix.EpollEvent) int {
 	}
 	return int(r)
 }
+
+// yieldThread lets the kernel run other threads that wait for this CPU.
+func yieldThread() { _, _, _ = unix.RawSyscall(unix.SYS_SCHED_YIELD, 0, 0, 0) }

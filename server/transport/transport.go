@@ -12,6 +12,7 @@
 //	run the functions posted meanwhile
 //	OnTurnEnd                         the owner seals its batches
 //	settle every dirty connection     flush its output (writev), change its interest, or take it down
+//	run the jobs of RunAfterTurn      another goroutine continues the loop if one blocks (jobs.go)
 //
 // The invariants:
 //
@@ -89,6 +90,9 @@ type Options struct {
 	Full func() bool
 	// OnTurnEnd, if set, is called in each turn after all ready connections were read and before output is flushed.
 	OnTurnEnd func(l *Loop)
+	// BusyPoll, if set, returns how long a loop that has run out of work may poll its sockets before it parks
+	// (busypoll.go). It is called on the loop.
+	BusyPoll func(l *Loop) time.Duration
 	// OnTick, if set, is called on each loop about every TickInterval.
 	OnTick func(l *Loop)
 	// TickInterval defaults to 100 ms.

@@ -1,0 +1,103 @@
+package transport
+
+import (
+	"sync/atomic"
+	"time"
+)
+
+// A job is work that usually takes microseconds, but may block. Waking another goroutine for it would cost more than the
+// work, so the loop's goroutine gives up the loop, runs the job, and takes the loop back. If the job takes too long, the
+// server's watchdog starts a new goroutine for the loop, and the old one exits after the job.
+
+const (
+	// watchInterval is how often the watchdog checks the loops. A job delays its loop for at most two intervals.
+	watchInterval = 5 * time.Millisecond
+	// idleWatches is the number of checks without any job after which the watchdog sleeps.
+	idleWatches = 100
+)
+
+// jobs holds a loop's pending jobs and the ownership of the loop.
+type jobs struct {
+	pending []func() // belongs to the loop
+	// state is odd while a job runs. The goroutine that makes it even again owns the loop.
+	state atomic.Uint64
+}
+
+// watchdog replaces the goroutines of loops whose jobs take too long.
+type watchdog struct {
+	awake atomic.Bool
+	wake  chan struct{}
+}
+
+// RunAfterTurn runs job once the output of the current turn is flushed. It must be called on the loop, but job does not
+// run on the loop: job may block, and may use only those methods that any goroutine may call.
+func (l *Loop) RunAfterTurn(job func()) { l.jobs.pending = append(l.jobs.pending, job) }
+
+// runJobs runs the pending jobs, and reports whether the calling goroutine still owns the loop.
+func (l *Loop) runJobs() (owner bool) {
+	for j := &l.jobs; len(j.pending) > 0; {
+		last := len(j.pending) - 1
+		job := j.pending[last]
+		j.pending[last], j.pending = nil, j.pending[:last]
+		running := j.state.Add(1)
+		if w := &l.server.watchdog; !w.awake.Load() && w.awake.CompareAndSwap(false, true) {
+			w.wake <- struct{}{}
+		}
+		job()
+		if !j.state.CompareAndSwap(running, running+1) {
+			return false
+		}
+	}
+	return true
+}
+
+// runWatchdog checks the loops while they run jobs, until the server stops.
+func (s *Server) runWatchdog() {
+	states := make([]uint64, len(s.loops))
+	for {
+		select {
+		case <-s.watchdog.wake:
+		case <-s.stop:
+			return
+		}
+		for s.watchUntilIdle(states) {
+			s.watchdog.awake.Store(false)
+			// A loop that has just begun a job may have found the watchdog awake.
+			if !s.rescueLoops(states) || !s.watchdog.awake.CompareAndSwap(false, true) {
+				break
+			}
+		}
+	}
+}
+
+// watchUntilIdle returns true after idleWatches checks without a job, or false when the server stops.
+func (s *Server) watchUntilIdle(states []uint64) bool {
+	ticker := time.NewTicker(watchInterval)
+	defer ticker.Stop()
+	for idle := 0; idle < idleWatches; idle++ {
+		select {
+		case <-ticker.C:
+		case <-s.stop:
+			return false
+		}
+		if s.rescueLoops(states) {
+			idle = 0
+		}
+	}
+	return true
+}
+
+// rescueLoops starts a goroutine for each loop that is in the same job as at the previous call, whose observations are
+// in states. It reports whether any job has run since that call.
+func (s *Server) rescueLoops(states []uint64) (active bool) {
+	for i, l := range s.loops {
+		state := l.jobs.state.Load()
+		if state != states[i] {
+			states[i], active = state, true
+		} else if state%2 == 1 && l.jobs.state.CompareAndSwap(state, state+1) {
+			s.goFunc(l.run)
+			active = true
+		}
+	}
+	return active
+}

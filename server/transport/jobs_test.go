@@ -1,0 +1,78 @@
+package transport
+
+import (
+	"bytes"
+	"io"
+	"testing"
+)
+
+func oneLoop(_ *house, o *Options) { o.Loops = 1 }
+
+func TestBlockedJobDoesNotBlockTheLoop(t *testing.T) {
+	eachTransport(t, func(t *testing.T, h *house) {
+		client := h.client()
+		loop := receive(t, "the connection", h.conns).Loop()
+		started, release, finished := make(chan struct{}, 2), make(chan struct{}), make(chan struct{}, 2)
+		job := func() {
+			started <- struct{}{}
+			<-release
+			finished <- struct{}{}
+		}
+		loop.Post(func() {
+			loop.RunAfterTurn(job)
+			loop.RunAfterTurn(job)
+		})
+		receive(t, "the first job", started)
+		receive(t, "the second job", started)
+		client.send("LEN abc\r\n")
+		client.expect(":3\r\n")
+
+		close(release)
+		receive(t, "the end of the first job", finished)
+		receive(t, "the end of the second job", finished)
+		client.send("LEN abcd\r\n")
+		client.expect(":4\r\n")
+	}, oneLoop)
+}
+
+func TestJobRunsAfterTheOutputIsFlushed(t *testing.T) {
+	eachTransport(t, func(t *testing.T, h *house) {
+		client := h.client()
+		conn := receive(t, "the connection", h.conns)
+		events := make(chan string, 2)
+		conn.Loop().Post(func() {
+			conn.Loop().RunAfterTurn(func() {
+				conn.Loop().Post(func() { conn.Write([]byte("+second\r\n")) })
+				events <- "job"
+			})
+			conn.Write([]byte("+first\r\n"))
+			events <- "turn"
+		})
+		client.expect("+first\r\n+second\r\n")
+		if first := receive(t, "an event", events); first != "turn" {
+			t.Errorf("the first event is the %s, want the turn", first)
+		}
+	})
+}
+
+func TestWriteNowKeepsTheOrder(t *testing.T) {
+	eachTransport(t, func(t *testing.T, h *house) {
+		client := h.client()
+		conn := receive(t, "the connection", h.conns)
+		var want []byte
+		for i, size := range []int{100, 8 << 20, 100} { // the second exceeds the socket's buffer
+			part := bytes.Repeat([]byte{'a' + byte(i)}, size)
+			want = append(append(want, part...), '.')
+			onLoop(t, conn, func() bool {
+				conn.WriteNow(part)
+				conn.WriteNow([]byte{'.'})
+				clear(part) // the caller keeps its buffer
+				return true
+			})
+		}
+		got := make([]byte, len(want))
+		if _, err := io.ReadFull(client.r, got); err != nil || !bytes.Equal(got, want) {
+			t.Errorf("the client did not receive the bytes in the order of the writes; error %v", err)
+		}
+	})
+}

@@ -6,7 +6,7 @@ WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
-RUN CGO_ENABLED=0 go build -trimpath -ldflags='-s -w' -o /larder ./cmd/larder
+RUN CGO_ENABLED=0 go build -pgo=cmd/larder/release.pgo -trimpath -ldflags='-s -w' -o /larder ./cmd/larder
 
 # The shell is for health checks and commands such as sh -c "redis-server --requirepass $PASSWORD".
 FROM busybox:musl

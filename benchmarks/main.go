@@ -162,7 +162,7 @@ func run() error {
 		return err
 	}
 	defer os.RemoveAll(b.dir)
-	if err := b.findPrograms(); err != nil {
+	if err := b.findPrograms(*quick); err != nil {
 		return err
 	}
 	if err := b.describeMachine(); err != nil {
@@ -205,7 +205,12 @@ func choose(only string) ([]measurement, error) {
 	return chosen, nil
 }
 
-func (b *bench) findPrograms() error {
+// releaseProfile is the profile of release builds, relative to the root of the repository.
+const releaseProfile = "cmd/larder/release.pgo"
+
+// findPrograms locates Redis, and builds Larder unless a binary was given. In the root of the repository that is an
+// optimized build like a release's, unless quick is set.
+func (b *bench) findPrograms(quick bool) error {
 	var err error
 	if b.redis, err = exec.LookPath("redis-server"); err != nil {
 		return errors.New("redis-server is not installed: make tools installs it")
@@ -217,7 +222,11 @@ func (b *bench) findPrograms() error {
 		return nil
 	}
 	b.larder = filepath.Join(b.dir, "larder")
-	build := exec.CommandContext(b.ctx, "go", "build", "-o", b.larder, "github.com/larder-db/larder/cmd/larder")
+	profile := "off"
+	if _, err := os.Stat(releaseProfile); err == nil && !quick {
+		profile = releaseProfile
+	}
+	build := exec.CommandContext(b.ctx, "go", "build", "-pgo="+profile, "-o", b.larder, "github.com/larder-db/larder/cmd/larder")
 	build.Stderr = os.Stderr
 	return build.Run()
 }

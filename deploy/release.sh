@@ -17,7 +17,7 @@ for target in $targets; do
   export GOOS=${target%/*} GOARCH=${target#*/}
   name=larder_${version}_${GOOS}_$GOARCH
   mkdir -p "$work/$name/deploy"
-  CGO_ENABLED=0 $go build -trimpath -ldflags='-s -w' -o "$work/$name/larder" ./cmd/larder
+  CGO_ENABLED=0 $go build -pgo=cmd/larder/release.pgo -trimpath -ldflags='-s -w' -o "$work/$name/larder" ./cmd/larder
   cp -R README.md CHANGELOG.md SECURITY.md docs "$work/$name"
   cp deploy/{larder.conf,larder.service,alerts.yml,grafana.json} "$work/$name/deploy"
   deploy/licences.sh >"$work/$name/LICENSE"

@@ -42,6 +42,7 @@ type fsm struct {
 	responses       []any    // all nil; reused as the result of every ApplyBatch
 	proposalNumbers []uint64 // result of findOwnProposals for the entries being applied
 
+	onSnapshot   atomic.Pointer[func()] // if set, the next Snapshot calls it once the checkpoint has begun
 	latestConfig atomic.Pointer[committedConfig]
 	callCount    atomic.Uint64 // incremented on entry to and exit from ApplyBatch and Snapshot; odd during a call
 }
@@ -243,6 +244,9 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	c, err := f.checkpoints.begin(f.engine.BeginCheckpoint)
 	if err != nil {
 		return nil, fmt.Errorf("begin a checkpoint: %w", err)
+	}
+	if begun := f.onSnapshot.Swap(nil); begun != nil {
+		(*begun)()
 	}
 	durable, _, _, _, _ := f.engine.Durable()
 	return &pendingCheckpoint{checkpoint: c, gate: f.checkpoints, syncLog: f.syncLog, durableIndex: durable, appliedIndex: f.appliedIndex}, nil

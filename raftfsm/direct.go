@@ -27,7 +27,7 @@ import (
 const (
 	// reportInterval is the number of direct entries that are reported together. Ending a session waits for at most
 	// about this many reports.
-	reportInterval = 256
+	reportInterval = 512
 	// directWorkers is the number of goroutines for rounds that no proposer commits. One stores a round while the other
 	// applies the previous one.
 	directWorkers = 2

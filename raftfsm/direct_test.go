@@ -151,6 +151,29 @@ func TestCheckpointIncludesDirectCommits(t *testing.T) {
 	})
 }
 
+func TestDirectCommitsContinueDuringACheckpoint(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newDirectNode(t)
+		want := n.mustWrite("a", 5)
+		index := n.engine.AppliedIndex()
+		release, result := make(chan struct{}), make(chan error)
+		n.engine.onCommit = func(*twinCheckpoint) error { <-release; return nil }
+		go func() { result <- n.group.Checkpoint() }()
+		synctest.Wait()
+		want = append(want, n.mustWrite("b", 5)...)
+		direct := n.inSession()
+		close(release)
+		if err := <-result; err != nil {
+			t.Fatal(err)
+		}
+		if durable, _, _, _, _ := n.engine.Durable(); durable != index || !direct {
+			t.Errorf("checkpoint at %d, direct commits during it: %v; want %d and true", durable, direct, index)
+		}
+		n.reopen()
+		n.wantCommands(want)
+	})
+}
+
 func TestDirectCommitsEndWhenALearnerJoins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newDirectNode(t)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 
 	"github.com/hashicorp/raft"
 )
@@ -164,12 +165,23 @@ func (g *Group) joinCheckpoint() (c *sharedCheckpoint, ours bool) {
 // raftBehindPrefix starts the text of Raft's equivalent of ErrBehind, for which Raft exports no error value.
 const raftBehindPrefix = "cannot take snapshot now, wait until the configuration entry"
 
+// snapshotInstance makes a Raft instance take a checkpoint and waits for it. Direct commits are suspended until the
+// checkpoint has begun, because Raft supplies its index.
+func (g *Group) snapshotInstance(i *instance) error {
+	ended, resume := g.gate.suspendDirect()
+	resume = sync.OnceFunc(resume)
+	defer resume()
+	<-ended
+	i.fsm.onSnapshot.Store(&resume)
+	return i.raft.Snapshot().Error()
+}
+
 // takeCheckpoint makes Raft take a checkpoint and waits for it. If Raft is restarted concurrently, it retries on the
 // new instance.
 func (g *Group) takeCheckpoint() error {
 	for {
 		i := g.running.Load()
-		err := g.withoutDirect(func() error { return i.raft.Snapshot().Error() })
+		err := g.snapshotInstance(i)
 		if err == nil || errors.Is(err, raft.ErrNothingNewToSnapshot) {
 			return nil
 		}

@@ -12,7 +12,7 @@ import (
 const (
 	// maxSpares is how many files are kept to be used again, besides the one that is prepared, unless SetSpares asks for more.
 	maxSpares = 2
-	// firstFill is how much of a new segment is filled with zeros at least, in bytes; the first segment after Open
+	// firstFill is how much of a new segment is filled at least, in bytes; the first segment after Open
 	// has no more.
 	firstFill = 1 << 20
 	// leastFill is the size of a segment that is made of the room that Options.NoRoom frees, in bytes.
@@ -134,9 +134,9 @@ func (l *Log) prepare(seq uint32, sp spare, size int64) (s *segment, named bool,
 	return s, false, nil
 }
 
-// fill extends the segment's file with zeros, in steps that are synced, so that the syncs of
-// appends never wait for much of it. It rests between steps while it is well ahead of them: the disk and the
-// processors are theirs, and there is time until the segment is needed.
+// fill extends the segment's file, with Options.Allocate or else with zeros. Zeros are written in steps that are
+// synced, so that the syncs of appends never wait for much of it. It rests between steps while it is well ahead of them:
+// the disk and the CPUs are theirs, and there is time until the segment is needed.
 func (l *Log) fill(s *segment, have, want int64) error {
 	// Syncs of space that was only allocated also have to write metadata, which matters if each append waits for one.
 	if have < want && l.opts.Allocate != nil && !l.syncsEachAppend.Load() && l.opts.Allocate(s.file, have, want) == nil {

@@ -11,8 +11,8 @@ func (l *Log) SetSegmentSize(size int64) {
 	l.segmentSize.Store(min(max(size-size%alignment, minSegmentSize), maxSegmentSize))
 }
 
-// SetSpares makes the log keep up to n retired files for reuse, if that is more than the default. A new file is filled with zeros first, so
-// a log whose checkpoints retire more files than it keeps writes everything twice.
+// SetSpares makes the log keep up to n retired files for reuse, if that is more than the default. A new file may be filled with zeros first, so
+// a log whose checkpoints retire more files than it keeps can write everything twice.
 func (l *Log) SetSpares(n int) { l.wantSpares.Store(int64(n)) }
 
 // Shrink frees the disk space that the log holds for future entries: it continues in a small segment, and keeps no spare files

@@ -155,10 +155,13 @@ func (g *gate) reset() {
 }
 
 // resetIfStuck forgets the rounds in flight and submits the queued batches if nothing has advanced since the previous
-// call.
+// call. It also keeps a direct round from waiting for its proposer.
 func (g *gate) resetIfStuck() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	if d := g.mu.direct; d != nil {
+		d.withdrawOfferLocked()
+	}
 	// a blocked gate must not appear drained to a goroutine that waits for that
 	if len(g.mu.queued) == 0 || !g.mu.noProgress || g.isBlockedLocked() {
 		g.mu.noProgress = true

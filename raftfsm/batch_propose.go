@@ -19,8 +19,9 @@ type Proposal struct {
 	// still read the entry's bytes, so the batch must be dropped rather than Reset and reused.
 	Done func(p *Proposal, err error)
 	// Inline, if set, offers the proposer's goroutine for a direct commit (direct.go), which saves waking another one.
-	// Propose may call it once, with locks held, so it must only remember commit. The proposer must call commit soon
-	// after Propose has returned, without holding a lock. commit stores and applies the batch, and may block.
+	// Propose may call it once, with locks held, so it must only remember commit. The proposer should call commit soon
+	// after Propose has returned, without holding a lock; otherwise another goroutine takes over. commit stores and
+	// applies the batch, and may block.
 	Inline func(commit func())
 
 	number    uint64 // key in the inFlight registry; 0 if the proposal was refused

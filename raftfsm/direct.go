@@ -45,7 +45,8 @@ type directSession struct {
 	term     uint64
 
 	lastIndex atomic.Uint64 // of the log
-	commit    func()        // commitRound; allocated once
+	offered   atomic.Bool   // the current round was offered to its proposer; the goroutine that clears this commits it
+	commit    func()        // commitOffered; allocated once
 	work      chan struct{} // makes a worker commit the current round
 	wake      chan struct{} // makes run report entries, or end the session
 	ended     chan struct{} // closed once rounds go through Raft again
@@ -70,7 +71,7 @@ func (g *Group) beginDirect(i *instance, l *raft.Log, number uint64) {
 		return
 	}
 	d := &directSession{group: g, instance: i, term: l.Term, work: make(chan struct{}, 1), wake: make(chan struct{}, 1), ended: make(chan struct{})}
-	d.commit = d.commitRound
+	d.commit = d.commitOffered
 	d.lastIndex.Store(l.Index)
 	gate.mu.direct = d
 	i.direct.Store(d)
@@ -109,6 +110,7 @@ func (g *Group) withoutDirect(f func() error) error {
 // endLocked makes the session end once its active rounds are applied.
 func (d *directSession) endLocked() {
 	d.ending = true
+	d.withdrawOfferLocked()
 	wakeUp(d.wake)
 }
 
@@ -118,10 +120,25 @@ func (d *directSession) startRoundLocked(round []sealedBatch, inline func(commit
 	d.round = round
 	d.active++
 	if inline != nil {
+		d.offered.Store(true)
 		inline(d.commit)
 		return
 	}
 	d.work <- struct{}{} // has room, because a worker has taken the previous round
+}
+
+// commitOffered commits the current round if it was offered to a proposer and no other goroutine has taken it.
+func (d *directSession) commitOffered() {
+	if d.offered.CompareAndSwap(true, false) {
+		d.commitRound()
+	}
+}
+
+// withdrawOfferLocked gives the current round to a worker if its proposer, which may be blocked, has not taken it yet.
+func (d *directSession) withdrawOfferLocked() {
+	if d.offered.CompareAndSwap(true, false) {
+		d.work <- struct{}{}
+	}
 }
 
 // commitRound stores and applies the current round. If Raft has left the term or the log rejects the entries,

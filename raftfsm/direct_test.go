@@ -227,6 +227,27 @@ func TestElectionBeforeReportsLosesNothing(t *testing.T) {
 	})
 }
 
+// A proposer may block on another shard before it gets to commit its round.
+func TestWorkerTakesOverARoundThatItsProposerDelays(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newDirectNode(t)
+		want := n.mustWrite("a", 3)
+		synctest.Wait()
+		b := &engine.Batch{Replies: &recorded{}}
+		b.AddWrite(row, 0, [][]byte{[]byte("delayed")})
+		var commit func()
+		n.group.Propose(&Proposal{Batch: b, Done: func(*Proposal, error) {}, Inline: func(c func()) { commit = c }})
+		next := n.propose("next")
+		time.Sleep(time.Second)
+		completed := next.times.Load() == 1
+		commit()
+		if err := next.wait(t); err != nil || !completed {
+			t.Errorf("the next write completed before the proposer's commit: %v, with error %v; want true and nil", completed, err)
+		}
+		n.wantCommands(append(want, "delayed", "next"))
+	})
+}
+
 func TestHoldBlocksDirectCommits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newDirectNode(t)

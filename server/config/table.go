@@ -212,7 +212,7 @@ var encodingTable = []Directive{
 
 var logTable = []Directive{
 	{Name: "appendfsync", Flags: Mutable, Default: "always",
-		About:   "When writes are synced to disk: always (before the reply), everysec, or no (left to the operating system).",
+		About:   "When writes are synced to disk: always (before the reply), everysec, or no (only after many megabytes, and at checkpoints).",
 		setting: at(fsyncKind, func(v *Values) *Fsync { return &v.AppendFsync })},
 	{Name: "appendonly", Flags: Mutable, Default: "yes", About: "Always yes: the write-ahead log cannot be disabled.",
 		setting: at(only[bool]{kind: yesNo{}, value: "yes", lenient: true, reason: "Larder's write-ahead log cannot be disabled: the value must be 'yes'"},

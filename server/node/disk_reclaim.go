@@ -148,7 +148,7 @@ func (n *Node) pinningShards() []uint64 {
 	pinned := n.AOF.Pinned(n.pinnedLogLimit(v) + kept)
 	if m := n.Member; v.MaxDisk == 0 && m != nil && m.metaShard.Load() != nil {
 		// The meta group is nearly always quiet, and its checkpoints are cheap. If it pinned as many segments as a shard may, more would
-		// be retired at once than the log reuses, and their successors would have to be filled with zeros.
+		// be retired at once than the log reuses, and their successors would have to be created again.
 		id := uint64(m.metaShard.Load().ID)
 		if !slices.Contains(pinned, id) && slices.Contains(n.AOF.Pinned(max(n.checkpointLogBytes(v), 2*n.segmentSize(v))+kept), id) {
 			pinned = append(pinned, id)

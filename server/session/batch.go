@@ -356,6 +356,7 @@ func entrySize(args [][]byte) int {
 // reset clears the batch for reuse.
 func (b *batch) reset() {
 	b.commands.Reset(maxRetainedBuffer)
+	b.proposal.Inline = nil
 	clear(b.pending)
 	b.pending = b.pending[:0]
 	b.err, b.owner, b.args, b.messages, b.denials, b.hasFills, b.voidsLeases = nil, nil, nil, nil, nil, false, false

@@ -62,6 +62,7 @@ func (ls *loopShard) openBatch(bytes int) *batch {
 	}
 	if ls.open == nil && ls.lastProposed != nil && !ls.lastProposed.full() && ls.lastProposed.hasRoomFor(bytes) && ls.shard.Group.Recall(&ls.lastProposed.proposal) {
 		ls.open, ls.lastProposed = ls.lastProposed, nil // it had not reached Raft yet, so new calls can join it
+		ls.open.proposal.Inline = nil
 		ls.inFlight--
 	}
 	if ls.open == nil {
@@ -102,7 +103,6 @@ func (ls *loopShard) propose(b *batch) {
 	ls.lastProposed = b
 	ls.inFlight++
 	ls.shard.Spend(b.commands.Writes(), b.commands.EntrySize())
-	b.proposal.Inline = nil
 	if ls.mayCommitInline(b) {
 		b.proposal.Inline = ls.loop.runAfterIteration
 	}

@@ -11,8 +11,8 @@ import (
 // (transport/busypoll.go). This file decides when either would delay other work.
 
 const (
-	// maxInlineBytes is the size of the largest entry that one of several loops commits itself. Applying a larger one
-	// on another CPU, while the loop continues, saves more than waking a thread costs.
+	// maxInlineBytes is the size of the largest entry that one of several loops commits itself. A larger one is
+	// applied on another CPU, so that the loop can continue to read requests.
 	maxInlineBytes = 16 << 10
 	// soleClientAfter is how long the other clients of a loop must have sent nothing before the loop waits for a sync.
 	soleClientAfter = 100 * time.Millisecond

@@ -35,7 +35,7 @@ func TestBlockedJobDoesNotBlockTheLoop(t *testing.T) {
 	}, oneLoop)
 }
 
-func TestJobRunsAfterTheOutputIsFlushed(t *testing.T) {
+func TestJobRunsAfterItsTurnAndCanPost(t *testing.T) {
 	eachTransport(t, func(t *testing.T, h *house) {
 		client := h.client()
 		conn := receive(t, "the connection", h.conns)

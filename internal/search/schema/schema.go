@@ -1,0 +1,70 @@
+// Package schema parses and describes the definition of a search index.
+package schema
+
+import (
+	"github.com/larder-db/larder/engine/value/document"
+	"github.com/larder-db/larder/internal/search/text"
+	"github.com/larder-db/larder/internal/search/vector"
+)
+
+// Definition is a parsed FT.CREATE command. It is immutable.
+type Definition struct {
+	Name      string
+	JSON      bool     // ON JSON; otherwise ON HASH
+	Prefixes  []string // never empty; "" matches every key
+	Language  text.Language
+	Score     float64 // the score of each document; 1 by default
+	StopWords *text.StopWords
+	// CustomStopWords is the list that STOPWORDS gave, or nil if the index has the default list.
+	CustomStopWords []string
+	Fields          []*Field
+}
+
+// FieldType is the type of a field.
+type FieldType uint8
+
+// The field types.
+const (
+	Text FieldType = iota
+	Tag
+	Numeric
+	Geo
+	Vector
+)
+
+// Field is one attribute of a schema.
+type Field struct {
+	Number     int            // position in Definition.Fields
+	Identifier string         // the hash field or JSON path
+	Name       string         // the name in queries
+	Path       *document.Path // the parsed Identifier; nil in an index on hashes
+	Type       FieldType
+
+	Sortable     bool
+	Unnormalized bool // UNF: sorting is case-sensitive
+	NoIndex      bool
+	IndexEmpty   bool
+	IndexMissing bool
+	SuffixTrie   bool // WITHSUFFIXTRIE, which only FT.INFO shows
+
+	Weight float64 // Text
+	NoStem bool    // Text
+
+	Separator     byte // Tag; 0 if values are not split, which is the default for JSON
+	CaseSensitive bool // Tag
+
+	Vector vector.Spec
+	// The parameters of an HNSW field, with Redis's defaults. Only EFRuntime and Epsilon affect searches.
+	M, EFConstruction, EFRuntime int
+	Epsilon                      float64
+}
+
+// Field returns the field with the given name, or nil.
+func (d *Definition) Field(name string) *Field {
+	for _, f := range d.Fields {
+		if f.Name == name {
+			return f
+		}
+	}
+	return nil
+}

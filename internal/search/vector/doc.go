@@ -1,0 +1,2 @@
+// Package vector computes distances between vectors, and finds nearest neighbors in an index on disk.
+package vector

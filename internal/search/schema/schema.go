@@ -2,6 +2,8 @@
 package schema
 
 import (
+	"slices"
+
 	"github.com/larder-db/larder/engine/value/document"
 	"github.com/larder-db/larder/internal/search/text"
 	"github.com/larder-db/larder/internal/search/vector"
@@ -31,6 +33,11 @@ const (
 	Geo
 	Vector
 )
+
+var fieldTypeNames = [...]string{"TEXT", "TAG", "NUMERIC", "GEO", "VECTOR"}
+
+// String returns the name of the type in FT.CREATE.
+func (t FieldType) String() string { return fieldTypeNames[t] }
 
 // Field is one attribute of a schema.
 type Field struct {
@@ -67,4 +74,11 @@ func (d *Definition) Field(name string) *Field {
 		}
 	}
 	return nil
+}
+
+// Covers reports whether key starts with one of the index's prefixes.
+func (d *Definition) Covers(key []byte) bool {
+	return slices.ContainsFunc(d.Prefixes, func(prefix string) bool {
+		return len(key) >= len(prefix) && string(key[:len(prefix)]) == prefix
+	})
 }

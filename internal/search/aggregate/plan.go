@@ -1,44 +1,66 @@
 package aggregate
 
-import (
-	"errors"
-
-	"github.com/larder-db/larder/internal/search/budget"
-)
-
 // Load is a property that LOAD names.
-type Load struct{ Identifier, Name string }
+type Load struct {
+	Identifier string // a field name, a hash field, a JSON path or __key, without the @
+	Name       string // the name of the cell
+}
 
-// Plan is a parsed pipeline.
+// Plan is a parsed pipeline. Run does not modify it.
 type Plan struct {
+	// Loads lists the properties of all LOAD steps, each name once. LoadAll is set by LOAD *.
 	Loads   []Load
 	LoadAll bool
-	Inputs  []string
-	Seed    uint64 // seeds RANDOM_SAMPLE; the caller sets it before Run
+	// Inputs lists the properties that are read up to and including the first GROUPBY, and that neither a LOAD nor an
+	// earlier APPLY produces. The caller checks them against the schema and supplies them.
+	Inputs []string
+	// Seed determines the choices of RANDOM_SAMPLE. The caller may set it before Run.
+	Seed uint64
+
+	steps  []step
+	params []*paramExpr
 }
 
-// Parse parses the arguments that follow the query string.
-func Parse(args [][]byte, option func(args [][]byte) (consumed int, err error)) (*Plan, error) {
-	return nil, errors.ErrUnsupported
+// step is one stage of a plan.
+type step interface {
+	// start returns the stage's output for the given input. It reads no rows.
+	start(input Source, r *run) Source
 }
 
-// Bind sets the parameters of expressions.
-func (p *Plan) Bind(params map[string][]byte) error { return nil }
+// Bind gives each $name in the plan's expressions its value, as a string. It copies the values that it keeps.
+func (p *Plan) Bind(params map[string][]byte) error {
+	copies := map[string]Value{}
+	for _, param := range p.params {
+		value, ok := copies[param.name]
+		if !ok {
+			text, ok := params[param.name]
+			if !ok {
+				return param.errUnbound()
+			}
+			value = StringValue(string(text))
+			copies[param.name] = value
+		}
+		param.value = value
+	}
+	return nil
+}
 
-// RowsNeeded returns the number of source rows that the plan reads, if it is limited.
-func (p *Plan) RowsNeeded() (n int, limited bool) { return 0, false }
-
-// Source returns the next row.
-type Source func() (row Row, ok bool, err error)
-
-// Pipeline is a running plan.
-type Pipeline struct{ next Source }
-
-// Run starts the plan.
-func (p *Plan) Run(src Source, b *budget.Budget) *Pipeline { return &Pipeline{src} }
-
-// Next returns the next result.
-func (p *Pipeline) Next() (row Row, ok bool, err error) { return p.next() }
-
-// Total returns the number that starts the reply.
-func (p *Pipeline) Total(matched int) int { return matched }
+// RowsNeeded reports whether the pipeline reads only the first n rows of its source.
+func (p *Plan) RowsNeeded() (n int, limited bool) {
+	for _, s := range p.steps {
+		switch s := s.(type) {
+		case *applyStep:
+		case *arrangeStep:
+			if s.countOnly {
+				return 0, true
+			}
+			if len(s.keys) > 0 {
+				return 0, false
+			}
+			return s.end(), true
+		default:
+			return 0, false
+		}
+	}
+	return 0, false
+}

@@ -6,6 +6,7 @@
 // The part "peers" compares in-memory throughput with Redis 8.8 and Valkey 9.1 (peers.go), and "disk" compares with Kvrocks (disk.go).
 // Both generate their own load (disk_load.go). The other parts compare with the installed redis-server, mostly through
 // redis-benchmark. Those from "replication" to "migration" run several Larder processes (cluster.go).
+// The part "search" measures FT.SEARCH beside hnswlib (search.go). It and "disk" run only if -only names them.
 //
 // One server is measured at a time, after the others have become idle. All traffic is on the loopback interface, the run has a time
 // limit, and every process that it starts is stopped.
@@ -38,8 +39,9 @@ type bench struct {
 	sizes  sizes
 	report report
 
-	peerOptions peerOptions
-	diskOptions diskOptions
+	peerOptions   peerOptions
+	diskOptions   diskOptions
+	searchOptions searchOptions
 }
 
 // sizes is how much is measured.
@@ -98,8 +100,14 @@ var measurements = []measurement{
 	{"failover", (*bench).failover},
 	{"catchup", (*bench).catchup},
 	{"migration", (*bench).migration},
-	{"disk", (*bench).disk}, // last, because it takes hours and runs only if it is named
+	{"search", (*bench).search},
+	{"disk", (*bench).disk},
 }
+
+// longMeasurements can take hours, and run only if -only names them.
+var longMeasurements = []string{"search", "disk"}
+
+func isLong(name string) bool { return slices.Contains(longMeasurements, name) }
 
 func main() {
 	do := run
@@ -122,20 +130,25 @@ func run() error {
 	only := flag.String("only", "", "comma-separated parts to run, of "+strings.Join(names, ", "))
 	jsonFile := flag.String("json", "", "file that gets the results as JSON")
 	folder := flag.String("dir", "", "folder for the data, on the disk to measure; default: the system's for temporary files")
-	limit := flag.Duration("limit", 0, "after this long everything is ended; default 50m, or 4h with -only disk")
+	limit := flag.Duration("limit", 0, "after this long everything is ended; default 50m, or 4h with -only disk or search")
 	program := flag.String("larder", "", "larder's binary; default: built from the sources here")
 	var disk diskOptions
 	disk.register()
 	var peers peerOptions
 	peers.register()
+	var search searchOptions
+	search.register()
 	flag.Parse()
+	if err := search.complete(*quick); err != nil {
+		return err
+	}
 	if err := peers.complete(*quick); err != nil {
 		return err
 	}
 	if err := disk.complete(*quick, *rounds); err != nil {
 		return err
 	}
-	if slices.Contains(strings.Split(*only, ","), "disk") {
+	if slices.ContainsFunc(strings.Split(*only, ","), isLong) {
 		*limit = cmp.Or(*limit, 4*time.Hour)
 	}
 
@@ -144,7 +157,7 @@ func run() error {
 	ctx, cancel = context.WithTimeout(ctx, cmp.Or(*limit, 50*time.Minute))
 	defer cancel()
 
-	b := &bench{ctx: ctx, rounds: 5, sizes: fullSizes, larder: *program, peerOptions: peers, diskOptions: disk}
+	b := &bench{ctx: ctx, rounds: 5, sizes: fullSizes, larder: *program, peerOptions: peers, diskOptions: disk, searchOptions: search}
 	if *quick {
 		b.rounds, b.sizes = 1, quickSizes
 	}
@@ -182,10 +195,10 @@ func run() error {
 	return nil
 }
 
-// choose picks the measurements that were named; none means all but the disk benchmark.
+// choose picks the measurements that were named; none means all but the long ones.
 func choose(only string) ([]measurement, error) {
 	if only == "" {
-		return measurements[:len(measurements)-1], nil
+		return slices.DeleteFunc(slices.Clone(measurements), func(m measurement) bool { return isLong(m.name) }), nil
 	}
 	var chosen []measurement
 	for _, name := range strings.Split(only, ",") {

@@ -335,7 +335,7 @@ func pinLoadGenerator() (launcher []string, unpin func() error, err error) {
 	}
 	cpus := strings.FieldsFunc(allowed, func(r rune) bool { return r == ',' || r == '-' })
 	if len(cpus) < 2 {
-		return nil, nil, errors.New("-peers-cores pinned needs two cores")
+		return nil, nil, errors.New("pinning the server and the load generator needs two cores")
 	}
 	pin := func(list string) error {
 		if output, err := exec.Command("taskset", "--all-tasks", "--cpu-list", "--pid", list, strconv.Itoa(os.Getpid())).CombinedOutput(); err != nil {

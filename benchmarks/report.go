@@ -15,8 +15,9 @@ type report struct {
 	Rows    []row    `json:"rows"`
 	Notes   []string `json:"notes"`
 
-	Peers []*peerReport `json:"peers,omitempty"`
-	Disk  *diskReport   `json:"disk,omitempty"`
+	Peers  []*peerReport `json:"peers,omitempty"`
+	Disk   *diskReport   `json:"disk,omitempty"`
+	Search *searchReport `json:"search,omitempty"`
 }
 
 // row is one line: a figure of larder's, redis-server's where there is one, and what is asked for.
@@ -128,6 +129,10 @@ func (r *report) print(w io.Writer) {
 	if r.Disk != nil {
 		fmt.Fprintln(w)
 		r.Disk.print(w)
+	}
+	if r.Search != nil {
+		fmt.Fprintln(w)
+		r.Search.print(w)
 	}
 	for _, note := range r.Notes {
 		fmt.Fprintf(w, "\n%s\n", note)

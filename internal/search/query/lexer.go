@@ -64,6 +64,9 @@ func (l *lexer) scan(i int) token {
 		switch {
 		case c == '@' && l.wordEnd(i+1) > i+1:
 			end := l.wordEnd(i + 1)
+			for l.byteAt(end) == '.' && l.wordEnd(end+1) > end+1 { // Redis requires these dots to be escaped
+				end = l.wordEnd(end + 1)
+			}
 			return token{kind: tokenField, text: l.input[i+1 : end], start: i, end: end}
 		case c == '=' && l.byteAt(i+1) == '>':
 			return token{kind: tokenSymbol, text: "=>", start: i, end: i + 2}

@@ -27,8 +27,10 @@ func Parse(args [][]byte, option func(args [][]byte) (consumed int, err error)) 
 			err = p.parseApply()
 		case p.args.accept("FILTER"):
 			err = p.parseFilter()
-		case p.args.accept("WITHCOUNT"), p.args.accept("WITHOUTCOUNT"):
-			// A sort always reads and counts all its input.
+		case p.args.accept("WITHCOUNT"):
+			p.plan.withCount = true
+		case p.args.accept("WITHOUTCOUNT"):
+			p.plan.withCount = false
 		default:
 			err = p.parseOption(option, len(args)-len(p.args))
 		}

@@ -18,7 +18,7 @@ type Pipeline struct {
 
 // Run returns a pipeline that reads src as its results are pulled. It calls src no more after the end or an error.
 func (p *Plan) Run(src Source, b *budget.Budget) *Pipeline {
-	pipeline := &Pipeline{run: run{budget: b, random: rand.New(rand.NewPCG(p.Seed, 0))}}
+	pipeline := &Pipeline{run: run{budget: b, withCount: p.withCount, random: rand.New(rand.NewPCG(p.Seed, 0))}}
 	pipeline.output = func() (Row, bool, error) {
 		if err := b.Tick(); err != nil {
 			return nil, false, err
@@ -48,6 +48,9 @@ func (p *Pipeline) Next() (row Row, ok bool, err error) {
 
 // Total returns the number that Redis puts first in the reply: the number of matching documents, or of groups in the
 // last GROUPBY, less the rows that later FILTER steps have dropped so far. Call it after pulling the reply's rows.
+//
+// A LIMIT leaves the rows after it unfiltered, so the total may be too high. With WITHCOUNT or LIMIT 0 0 it is exact once
+// Next has returned false.
 func (p *Pipeline) Total(matched int) int {
 	if p.run.grouped {
 		matched = p.run.groups
@@ -67,6 +70,7 @@ type run struct {
 
 	// totalDependsOnRows is set, while the steps are started in order, from the first FILTER or GROUPBY on.
 	totalDependsOnRows bool
+	withCount          bool // whether the total must be exact
 	grouped            bool // whether the plan has a GROUPBY
 	groups             int  // in the last GROUPBY that has read its input
 	filtered           int  // rows dropped since then

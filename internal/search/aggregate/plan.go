@@ -17,8 +17,9 @@ type Plan struct {
 	// Seed determines the choices of RANDOM_SAMPLE. The caller may set it before Run.
 	Seed uint64
 
-	steps  []step
-	params []*paramExpr
+	steps     []step
+	params    []*paramExpr
+	withCount bool
 }
 
 // step is one stage of a plan.

@@ -28,21 +28,13 @@ type arrangeStep struct {
 func (s *arrangeStep) end() int { return s.offset + s.count }
 
 func (s *arrangeStep) start(input Source, r *run) Source {
-	if s.countOnly {
-		mustRead := r.totalDependsOnRows
-		return func() (Row, bool, error) {
-			if !mustRead {
-				return nil, false, nil
-			}
-			return nil, false, forEach(input, func(Row) error { return nil })
-		}
-	}
-	if len(s.keys) > 0 {
+	mustReadAll := r.totalDependsOnRows && (s.countOnly || r.withCount)
+	if len(s.keys) > 0 && !s.countOnly {
 		input = (&sorter{input: input, run: r, limit: s.end(), rows: rowHeap{keys: s.keys}}).next
 	}
 	position := 0
 	return func() (Row, bool, error) {
-		for position < s.end() {
+		for position < s.end() && !s.countOnly {
 			row, ok, err := input()
 			if err != nil || !ok {
 				return nil, false, err
@@ -51,6 +43,9 @@ func (s *arrangeStep) start(input Source, r *run) Source {
 			if position > s.offset {
 				return row, true, nil
 			}
+		}
+		if mustReadAll {
+			return nil, false, forEach(input, func(Row) error { return nil })
 		}
 		return nil, false, nil
 	}

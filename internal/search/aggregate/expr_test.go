@@ -79,6 +79,7 @@ var exprCases = [][2]string{
 	{"geodistance(@place, '15.087269,37.502669')", "166274.26"}, {"geodistance(@place, 15.087269, 37.502669)", "166274.26"},
 	{"geodistance(15.087269, 37.502669, @place)", "166274.26"}, {"geodistance(13.361389, 38.115556, 15.087269, '37.502669')", "166274.26"},
 	{"geodistance('1 2', '1, 2')", "0"}, {"geodistance(@s, @place)", "nan"}, {"geodistance(1, 2)", "nan"},
+	{"geodistance(inf, 0, 0, 0)", "nan"}, {"geodistance(-180, 90, 180, -90)", "20020734"}, {"geodistance(0, 0, 180, 0)", "20020734"},
 
 	// Syntax errors.
 	{"", "error: Syntax error at offset 0 near ''"}, {"1 +", "error: Syntax error at offset 3 near ''"},

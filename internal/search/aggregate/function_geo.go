@@ -3,12 +3,9 @@ package aggregate
 import (
 	"math"
 	"strings"
+
+	"github.com/larder-db/larder/engine/value/geo"
 )
-
-const earthRadius = 6372797.560856 // in metres, as in Redis's GEO commands
-
-// point is a position in radians.
-type point struct{ longitude, latitude float64 }
 
 // callGeoDistance returns the distance between two points in metres, rounded to centimetres, or NaN if the arguments are
 // not two points. Each point is either one string "longitude,latitude" or two numbers.
@@ -22,15 +19,11 @@ func callGeoDistance(_ *evaluator, args []Value) (Value, error) {
 	if !okA || !okB {
 		return NumberValue(math.NaN()), nil
 	}
-	// The haversine formula.
-	u, v := math.Sin((b.latitude-a.latitude)/2), math.Sin((b.longitude-a.longitude)/2)
-	haversine := u*u + math.Cos(a.latitude)*math.Cos(b.latitude)*v*v
-	metres := 2 * earthRadius * math.Asin(math.Sqrt(min(haversine, 1)))
-	return NumberValue(math.Round(metres*100) / 100), nil
+	return NumberValue(math.Round(geo.Distance(a, b)*100) / 100), nil
 }
 
 // parsePoint returns the point that one or two arguments describe. A space may replace the comma in a string.
-func parsePoint(args []Value) (point, bool) {
+func parsePoint(args []Value) (geo.Point, bool) {
 	longitude, latitude := args[0], args[len(args)-1]
 	if len(args) == 1 {
 		s := strings.TrimSpace(args[0].Text)
@@ -39,10 +32,10 @@ func parsePoint(args []Value) (point, bool) {
 			i = strings.IndexByte(s, ' ')
 		}
 		if i < 0 {
-			return point{}, false
+			return geo.Point{}, false
 		}
 		longitude, latitude = StringValue(strings.TrimSpace(s[:i])), StringValue(strings.TrimSpace(s[i+1:]))
 	}
 	x, y, ok := toNumbers(longitude, latitude)
-	return point{x * math.Pi / 180, y * math.Pi / 180}, ok
+	return geo.Point{Longitude: x, Latitude: y}, ok && math.Abs(x) <= 180 && math.Abs(y) <= 90
 }

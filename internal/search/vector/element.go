@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"math"
 	"slices"
+
+	"github.com/larder-db/larder/internal/search/vector/kernel"
 )
 
 var elementBytes = [...]int{Float32: 4, Float64: 8, Float16: 2, BFloat16: 2, Int8: 1, Uint8: 1}
@@ -24,7 +26,7 @@ func (s Spec) Decode(dst []float32, blob []byte) ([]float32, error) {
 	dst = resize(dst, s.Dim)
 	switch s.Type {
 	case Float32:
-		decodeFloats(dst, blob)
+		decodeFloat32(dst, blob)
 	case Float64:
 		for i := range dst {
 			dst[i] = float32(math.Float64frombits(binary.LittleEndian.Uint64(blob[8*i:])))
@@ -50,6 +52,49 @@ func (s Spec) Decode(dst []float32, blob []byte) ([]float32, error) {
 		return nil, errNotFinite
 	}
 	return dst, nil
+}
+
+// Distance returns the distance between two finite vectors of the same length. The result is finite. Under Cosine, a zero
+// vector has distance 1 from every vector.
+func (s Spec) Distance(a, b []float32) float64 {
+	sums := kernel.Sum(a, b)
+	switch {
+	case s.Metric == L2:
+		return sums.SquaredL2
+	case s.Metric == IP:
+		return 1 - sums.AB
+	case sums.AA == 0 || sums.BB == 0:
+		return 1
+	}
+	return min(max(1-sums.AB/math.Sqrt(sums.AA*sums.BB), 0), 2)
+}
+
+// check returns an error unless v is a valid vector for s.
+func (s Spec) check(v []float32) error {
+	if len(v) != s.Dim {
+		return fmt.Errorf("the vector has %d elements, but the index expects %d", len(v), s.Dim)
+	}
+	if !allFinite(v) {
+		return errNotFinite
+	}
+	return nil
+}
+
+func allFinite(v []float32) bool { return isFinite(kernel.Sum(v, v).AA) }
+
+func isFinite(x float64) bool { return x-x == 0 }
+
+// decodeFloat32 fills dst from little-endian elements. It is unrolled because every exact distance depends on it.
+func decodeFloat32(dst []float32, blob []byte) {
+	for ; len(dst) >= 4 && len(blob) >= 16; dst, blob = dst[4:], blob[16:] {
+		dst[0] = math.Float32frombits(binary.LittleEndian.Uint32(blob))
+		dst[1] = math.Float32frombits(binary.LittleEndian.Uint32(blob[4:]))
+		dst[2] = math.Float32frombits(binary.LittleEndian.Uint32(blob[8:]))
+		dst[3] = math.Float32frombits(binary.LittleEndian.Uint32(blob[12:]))
+	}
+	for i := range dst {
+		dst[i] = math.Float32frombits(binary.LittleEndian.Uint32(blob[4*i:]))
+	}
 }
 
 // fromFloat16 converts an IEEE 754 half-precision number.

@@ -1,154 +1,101 @@
 package vector
 
 import (
-	"cmp"
-	"encoding/binary"
-	"math"
+	"fmt"
+	"math/bits"
 	"slices"
+	"sync/atomic"
 
-	"github.com/RoaringBitmap/roaring/v2"
 	"github.com/cockroachdb/pebble/v2"
-
-	"github.com/larder-db/larder/internal/search/budget"
 )
 
-func decodeFloats(dst []float32, src []byte) {
-	for i := range dst {
-		dst[i] = math.Float32frombits(binary.LittleEndian.Uint32(src[4*i:]))
-	}
-}
+const (
+	// maxSlots is the number of rows, live or dead, that a partition can hold.
+	maxSlots = 128
+	// maxGroupSize is the number of partitions that a group can hold.
+	maxGroupSize = 40
+)
 
-func allFinite(v []float32) bool {
-	return !slices.ContainsFunc(v, func(x float32) bool { return x-x != 0 })
-}
-
-// Distance returns the distance between two vectors of the same length.
-func (s Spec) Distance(a, b []float32) float64 {
-	var ab, aa, bb, l2 float64
-	for i := range a {
-		x, y := float64(a[i]), float64(b[i])
-		ab, aa, bb, l2 = ab+x*y, aa+x*x, bb+y*y, l2+(x-y)*(x-y)
-	}
-	switch {
-	case s.Metric == L2:
-		return l2
-	case s.Metric == IP:
-		return 1 - ab
-	case aa == 0 || bb == 0:
-		return 1
-	}
-	return max(0, 1-ab/math.Sqrt(aa*bb))
-}
-
-// Cache holds decoded partitions for all indexes of a node.
-type Cache struct{}
-
-// NewCache returns a cache without a limit.
-func NewCache() *Cache { return &Cache{} }
-
-// SetLimit sets the size of the cache. 0 means no limit.
-func (c *Cache) SetLimit(bytes int64) {}
-
-// Bytes returns the memory that the cache uses.
-func (c *Cache) Bytes() int64 { return 0 }
-
-// Index is an immutable version of an index.
+// Index is an immutable version of an index's directory. It is safe for concurrent use.
 type Index struct {
-	prefix []byte
-	spec   Spec
-	ids    *roaring.Bitmap
+	*lineage
+	version    uint64
+	origin     []float32 // subtracted from vectors before quantization; nil until the first split
+	groups     []*group
+	centers    matrix // of groups
+	vectors    int
+	partitions int
 }
 
-// Open loads the index that is stored under prefix.
+// lineage is the state that all versions of an index share.
+type lineage struct {
+	prefix    []byte
+	spec      Spec
+	cache     *Cache
+	forgotten atomic.Bool
+
+	// The remaining fields belong to the Writer, and describe the latest version.
+	latestVersion uint64
+	groupOf       map[uint32]int32 // by partition ID
+	nextPartition uint32
+}
+
+// A group is a set of nearby partitions.
+type group struct {
+	partitions []partition
+	centers    matrix // of partitions
+
+	// The versions that allocated partitions and centers. The Writer of that version may modify them in place.
+	version, centersVersion uint64
+}
+
+// A partition is the directory's entry for a set of nearby vectors.
+type partition struct {
+	id     uint32
+	slots  int32 // number of rows
+	dead   slotSet
+	radius float64
+	cached *cacheEntry
+}
+
+func (p *partition) live() int { return int(p.slots) - p.dead.len() }
+
+// A slotSet is a set of row indexes in a partition.
+type slotSet [maxSlots / 64]uint64
+
+func (s *slotSet) has(slot int) bool { return s[slot>>6]&(1<<(slot&63)) != 0 }
+func (s *slotSet) add(slot int)      { s[slot>>6] |= 1 << (slot & 63) }
+func (s *slotSet) len() int          { return bits.OnesCount64(s[0]) + bits.OnesCount64(s[1]) }
+
+// Open loads the directory that is stored under prefix. If there is none, the index is empty.
 func Open(r pebble.Reader, prefix []byte, spec Spec, cache *Cache) (*Index, error) {
-	x := &Index{prefix: slices.Clip(slices.Clone(prefix)), spec: spec, ids: roaring.New()}
-	it, err := r.NewIter(&pebble.IterOptions{LowerBound: append(x.prefix, 'i'), UpperBound: append(x.prefix, 'j')})
-	if err != nil {
+	if spec.Dim < 1 || spec.Dim > MaxDim || int(spec.Type) >= len(TypeNames) || int(spec.Metric) >= len(MetricNames) {
+		return nil, fmt.Errorf("invalid vector field %+v", spec)
+	}
+	x := &Index{lineage: &lineage{prefix: slices.Clone(prefix), spec: spec, cache: cache, groupOf: map[uint32]int32{}}}
+	x.centers = x.matrix(nil)
+	if err := x.readDirectory(r); err != nil {
 		return nil, err
 	}
-	for it.First(); it.Valid(); it.Next() {
-		x.ids.Add(binary.BigEndian.Uint32(it.Key()[len(it.Key())-4:]))
-	}
-	return x, it.Close()
+	return x, nil
 }
 
 // Len returns the number of vectors.
-func (x *Index) Len() int { return int(x.ids.GetCardinality()) }
+func (x *Index) Len() int { return x.vectors }
 
-// Bytes returns the heap size of the directory.
-func (x *Index) Bytes() int64 { return int64(x.ids.GetSizeInBytes()) }
-
-// Forget releases the index's cache entries.
-func (x *Index) Forget() {}
-
-// Writer builds the next version of an index.
-type Writer struct {
-	next  Index
-	batch *pebble.Batch
+// Bytes estimates the heap size of the directory.
+func (x *Index) Bytes() int64 {
+	const overhead = 128 // a partition with its cacheEntry and its element of groupOf, or a group
+	return int64(x.partitions+len(x.groups))*int64(x.stride()+overhead) + 4*int64(len(x.origin))
 }
 
-// Writer returns a writer that adds its changes to b.
-func (x *Index) Writer(b *pebble.Batch) *Writer {
-	return &Writer{Index{x.prefix, x.spec, x.ids.Clone()}, b}
+// Forget removes the partitions of all versions of the index from the cache. Searches still work, but cache nothing.
+func (x *Index) Forget() {
+	x.forgotten.Store(true)
+	x.cache.removeAll(x.lineage)
 }
 
-// Add inserts a vector whose ID is not in the index.
-func (w *Writer) Add(id uint32, v []float32) error { return w.Put(id, v) }
+// stride returns the size of a row.
+func (l *lineage) stride() int { return l.spec.Dim + trailerBytes }
 
-// Put inserts or replaces a vector.
-func (w *Writer) Put(id uint32, v []float32) error {
-	w.next.ids.Add(id)
-	return w.batch.Set(binary.BigEndian.AppendUint32(append(w.next.prefix, 'i'), id), nil, nil)
-}
-
-// Delete removes a vector, if it exists.
-func (w *Writer) Delete(id uint32) error {
-	w.next.ids.Remove(id)
-	return w.batch.Delete(binary.BigEndian.AppendUint32(append(w.next.prefix, 'i'), id), nil)
-}
-
-// Finish returns the new version.
-func (w *Writer) Finish() (*Index, error) { return &w.next, nil }
-
-// Request describes a search.
-type Request struct {
-	Vector          []float32
-	K               int // 0 for a range search
-	Radius, Epsilon float64
-	EFRuntime       int
-	Exact           bool
-	Allow, Deny     *roaring.Bitmap
-	Distance        func(id uint32) (d float64, ok bool, err error)
-}
-
-// Neighbor is a result of a search.
-type Neighbor struct {
-	ID       uint32
-	Distance float64
-}
-
-// Search returns neighbors by ascending distance, then ID.
-func (x *Index) Search(r pebble.Reader, req Request, b *budget.Budget) ([]Neighbor, error) {
-	var found []Neighbor
-	for it := x.ids.Iterator(); it.HasNext(); {
-		id := it.Next()
-		if req.Allow != nil && !req.Allow.Contains(id) || req.Deny != nil && req.Deny.Contains(id) {
-			continue
-		}
-		if err := b.Tick(); err != nil {
-			return nil, err
-		}
-		d, ok, err := req.Distance(id)
-		if err != nil {
-			return nil, err
-		}
-		if ok && (req.K > 0 || d <= req.Radius) {
-			found = append(found, Neighbor{id, d})
-		}
-	}
-	slices.SortFunc(found, func(a, b Neighbor) int { return cmp.Or(cmp.Compare(a.Distance, b.Distance), cmp.Compare(a.ID, b.ID)) })
-	if req.K > 0 {
-		found = found[:min(req.K, len(found))]
-	}
-	return found, nil
-}
+func (l *lineage) matrix(data []byte) matrix { return matrix{data, l.stride()} }

@@ -31,7 +31,7 @@ var generations = [][]string{
 		"JSON.FORGET", "JSON.GET", "JSON.MERGE", "JSON.MGET", "JSON.MSET", "JSON.NUMINCRBY", "JSON.NUMMULTBY", "JSON.NUMPOWBY", "JSON.OBJKEYS", "JSON.OBJLEN", "JSON.RESP",
 		"JSON.SET", "JSON.STRAPPEND", "JSON.STRLEN", "JSON.TOGGLE", "JSON.TYPE",
 	},
-	5: {"BF.DEBUG", "CF.DEBUG"},
+	5: {"BF.DEBUG", "CF.DEBUG", CreateIndex, DropIndex},
 }
 
 // firstGatedGeneration is the first generation that releases before levelGatedCommands lack. Those releases would stop

@@ -26,6 +26,7 @@ func commandFamilies() [][]Command {
 		metaCommands,
 		importCommands,
 		slotCommands,
+		indexCommands,
 		debugCommands,
 		stringCommands,
 		stringCompareCommands,

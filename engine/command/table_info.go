@@ -33,7 +33,7 @@ var useNames = []bitName[KeyUse]{
 var groupCategories = map[string]string{
 	"generic": "keyspace", "string": "string", "bitmap": "bitmap", "hash": "hash", "list": "list", "set": "set",
 	"sorted-set": "sortedset", "stream": "stream", "hyperloglog": "hyperloglog", "geo": "geo", "json": "json", "bloom": "bloom", "cms": "cms", "topk": "topk", "cuckoo": "cuckoo", "tdigest": "tdigest",
-	"connection": "connection", "cache": "string", "transactions": "transaction", "scripting": "scripting",
+	"connection": "connection", "cache": "string", "transactions": "transaction", "scripting": "scripting", "search": "search",
 }
 
 // namesOfBits returns the names of the bits in set.

@@ -64,9 +64,9 @@ func (ks *Keyspace) Behind(keys []Key) bool {
 }
 
 // MayWait reports whether the state allows single-key commands to be deferred to a backlog. It does not while any hash
-// field or set member has a TTL, because the number of expired fields that are removed is limited per log entry. The
-// caller holds the lock.
-func (ks *Keyspace) MayWait() bool { return !ks.timedFieldsLocked() }
+// field or set member has a TTL, because the number of expired fields that are removed is limited per log entry, or
+// while there are search indexes, which follow the changes in log order. The caller holds the lock.
+func (ks *Keyspace) MayWait() bool { return len(ks.mu.indexes) == 0 && !ks.timedFieldsLocked() }
 
 // Budget returns the memory budget of the front in bytes, or 0 if it is unlimited.
 func (ks *Keyspace) Budget() int64 { return ks.budget.Load() }

@@ -132,6 +132,7 @@ func (ks *Keyspace) copyKeys(tx *Tx, keys []Key, ignoreExpired bool) (due bool, 
 		read := Tx{}
 		ks.mu.RWMutex.RLock()
 		read.Begin(ks, Reading, tx.db, tx.beginTime(), tx.lfuRandState)
+		read.noTouch = tx.noTouch
 		large := tx.copyFrom(&read, keys)
 		ks.mu.RUnlock()
 		if large { // the nodes must be pinned atomically with the copies

@@ -33,6 +33,7 @@ type SlotExport struct {
 	tx     Tx
 
 	libraries  []*Library            // not sent yet; they precede all other records
+	indexes    []IndexDefinition     // likewise
 	numbers    map[slotNumber]uint64 // maps collection numbers to the numbers that are sent
 	lastNumber [front.Slots]uint64   // the highest number sent, for each slot
 
@@ -97,7 +98,7 @@ func (ks *Keyspace) ExportSlots(ranges []SlotRange) *SlotExport {
 			x.dead[id] = struct{}{}
 		}
 	}
-	x.libraries = ks.Libraries().All()
+	x.libraries, x.indexes = ks.Libraries().All(), ks.mu.indexes
 	ks.mu.exports = append(ks.mu.exports, x)
 	return x
 }
@@ -124,6 +125,12 @@ func (x *SlotExport) Next(size int) (parts [][]byte, more bool, err error) {
 		p := packer{size: size}
 		p.add(&slotRecord{kind: recordLibrary, library: x.libraries[0]})
 		x.libraries = x.libraries[1:]
+		return p.parts, true, nil
+	}
+	if len(x.indexes) > 0 {
+		p := packer{size: size}
+		p.add(&slotRecord{kind: recordIndex, index: x.indexes[0]})
+		x.indexes = x.indexes[1:]
 		return p.parts, true, nil
 	}
 	for len(parts) == 0 {

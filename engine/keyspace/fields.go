@@ -178,7 +178,7 @@ func (tx *Tx) fieldExpiryCallback(db int, key []byte, kind value.Kind) func(fiel
 // notifyExpiredFields notifies exports, observers and listeners that expired fields of a hash or set were removed.
 // keyDeleted indicates that the key was removed with its last field.
 func (tx *Tx) notifyExpiredFields(db int, key []byte, kind value.Kind, keyDeleted bool) {
-	tx.ks.trackKeyChange(db, key)
+	tx.keyChanged(db, key)
 	a := tx.notify.subscribers
 	if a == nil {
 		return

@@ -51,7 +51,7 @@ func (tx *Tx) Import(h ImportHead, records []byte) (left int, err error) {
 		if err != nil {
 			return 0, err
 		}
-		if s.kind == recordLibrary {
+		if s.kind == recordLibrary || s.kind == recordIndex {
 			continue
 		}
 		if t.State(s.slot) != Importing || t.migration[s.slot] != h.Migration {
@@ -123,6 +123,8 @@ func (tx *Tx) importRecord(m *migration, s *slotRecord) {
 		}
 	case recordLibrary:
 		tx.importLibrary(s.library)
+	case recordIndex:
+		tx.importIndex(s.index)
 	case recordDeletedCollection:
 		m.pendingRemovals = append(m.pendingRemovals, deletedCollection{s.db, s.slot, s.number + m.numberOffset})
 	}

@@ -39,6 +39,7 @@
 //	import.go      receiving slots from another shard
 //	libraries.go   function libraries
 //	scripts.go     scripts that the log refers to by hash
+//	indexes.go     definitions of search indexes, and notifications for their contents
 //	observe.go     change notifications for WATCH and other observers
 //	hub.go         subscriptions and keyspace events
 //
@@ -136,6 +137,9 @@ type Keyspace struct {
 
 		placements placements // collections that RENAME and MOVE have displaced
 
+		indexes       []IndexDefinition // sorted by name; replaced, never modified
+		indexListener IndexListener     // may be nil
+
 		migrations     []migration // current and past migrations of this shard, sorted by ID
 		lastForgotten  uint64      // highest ID that has been pruned from migrations
 		emptyingCursor emptyingCursor
@@ -213,7 +217,7 @@ func (ks *Keyspace) bootstrap() error {
 // checkpoint, and it creates an empty state.
 func (ks *Keyspace) rebuild(m store.Meta, ok bool) error {
 	ks.mu.droppedSpaces, ks.mu.toDrop, ks.mu.toFree, ks.mu.placements = nil, nil, nil, nil
-	ks.mu.dead = map[collectionID]struct{}{}
+	ks.mu.dead, ks.mu.indexes = map[collectionID]struct{}{}, nil
 	ks.mu.migrations, ks.mu.lastForgotten, ks.mu.emptyingCursor = nil, 0, emptyingCursor{}
 	if ok {
 		if err := ks.decodeState(m.State); err != nil {
@@ -305,7 +309,13 @@ func (ks *Keyspace) Reload(replay func() error) error {
 // It holds the exclusive lock throughout. If swap fails, nothing has changed. If Replace fails after swap, the keyspace
 // is unusable, so the caller must validate the new state with CheckState first.
 func (ks *Keyspace) Replace(swap func() error) error {
-	return ks.resetState(swap, func() error { return nil })
+	return ks.resetState(swap, func() error {
+		if l := ks.mu.indexListener; l != nil {
+			l.AllChanged(Installed)
+			l.DefinitionsChanged(Installed, ks.mu.indexes)
+		}
+		return nil
+	})
 }
 
 // CheckState returns an error if a store with this encoded state could not be opened.
@@ -375,6 +385,7 @@ var ErrViewed = errors.New("a long-running read is in progress")
 //	libraries   see libraries.go (from version 5)
 //	scripts     see scripts.go (from version 5)
 //	placements  see placement.go (from version 10)
+//	indexes     see indexes.go (from version 11)
 //
 // A checkpoint uses the lowest version that can represent the state, so that older releases can open it where possible.
 // Versions 1 and 2 are only read. The others are written in these cases:
@@ -387,8 +398,10 @@ var ErrViewed = errors.New("a long-running read is in progress")
 //	8   there are notes, or a token has been issued; the hidden databases follow the visible ones
 //	9   a JSON document, filter or sketch has been stored
 //	10  large collections are displaced
+//	11  search indexes are defined
 const (
-	stateVersion            = 10
+	stateVersion            = 11
+	stateWithoutIndexes     = 10
 	stateWithoutPlacements  = 9
 	stateWithoutDocuments   = 8
 	stateWithoutNotes       = 7
@@ -414,6 +427,7 @@ type checkpointState struct {
 	lastCollection uint64
 	lastToken      uint64
 	placements     placements
+	indexes        []IndexDefinition
 
 	slots         *SlotTable
 	migrations    []migration
@@ -430,6 +444,7 @@ func (ks *Keyspace) captureStateLocked() checkpointState {
 	t.slots, t.migrations, t.lastForgotten = ks.Slots(), cloneMigrations(ks.mu.migrations), ks.mu.lastForgotten
 	t.usedDBs, t.libraries, t.scripts = FirstDatabases, ks.Libraries(), ks.scripts.Load().list()
 	t.hasStreams, t.maxKind, t.lastToken, t.placements = ks.mu.hasStreams, ks.mu.maxKind, ks.mu.lastToken, ks.mu.placements
+	t.indexes = ks.mu.indexes
 	for db, sp := range t.dbs {
 		t.keysWithTTL[db], t.keysWithFieldTTLs[db] = sp.Timed(), sp.TimedFields()
 		t.totalWithFieldTTLs += t.keysWithFieldTTLs[db]
@@ -448,8 +463,10 @@ func (ks *Keyspace) captureStateLocked() checkpointState {
 func (t *checkpointState) encode(spaces []*front.Space, counts [][]uint32) []byte {
 	b := []byte{stateWithFirstDatabases}
 	switch {
-	case len(t.placements) > 0:
+	case len(t.indexes) > 0:
 		b[0] = stateVersion
+	case len(t.placements) > 0:
+		b[0] = stateWithoutIndexes
 	case t.maxKind > value.Stream:
 		b[0] = stateWithoutPlacements
 	case t.lastToken > 0 || t.usedDBs > Databases:
@@ -503,6 +520,9 @@ func (t *checkpointState) encode(spaces []*front.Space, counts [][]uint32) []byt
 	}
 	if b[0] > stateWithoutPlacements {
 		b = t.placements.append(b)
+	}
+	if b[0] > stateWithoutIndexes {
+		b = appendIndexes(b, t.indexes)
 	}
 	return b
 }
@@ -628,10 +648,14 @@ func (ks *Keyspace) decodeState(b []byte) error {
 	} else if err := ks.decodeSlots(r); err != nil {
 		return err
 	}
+	return ks.decodeSections(r, b[0])
+}
+
+// decodeSections decodes the parts of an encoded state that follow the slots.
+func (ks *Keyspace) decodeSections(r *stateReader, version byte) (err error) {
 	var libraries *Libraries
 	var scripts *keptScripts
-	if b[0] > stateWithoutLibraries {
-		var err error
+	if version > stateWithoutLibraries {
 		if libraries, err = r.libraries(); err != nil {
 			return err
 		}
@@ -643,10 +667,15 @@ func (ks *Keyspace) decodeState(b []byte) error {
 	}
 	ks.libraries.Store(libraries)
 	ks.scripts.Store(scripts)
-	if b[0] > stateWithoutPlacements {
-		return ks.decodePlacements(r)
+	if version > stateWithoutPlacements {
+		if err := ks.decodePlacements(r); err != nil {
+			return err
+		}
 	}
-	return nil
+	if version > stateWithoutIndexes {
+		ks.mu.indexes, err = r.indexes()
+	}
+	return err
 }
 
 // Stored returns the approximate number of keys in the store.

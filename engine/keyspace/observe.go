@@ -67,7 +67,7 @@ type Look func(db int, key []byte) (exists, due bool)
 // automatically. A handler calls it only where Redis counts a change although nothing changed.
 func (tx *Tx) Touched(db int, key []byte) {
 	tx.beforeWrite()
-	tx.ks.trackKeyChange(db, key)
+	tx.keyChanged(db, key)
 	if tx.expiringFields { // observers get Reaped instead
 		return
 	}
@@ -113,7 +113,7 @@ func (a *subscriberSet) notifyTouched(db int, key []byte) {
 
 // notifyExpired notifies exports, observers and listeners that an expired key was removed.
 func (tx *Tx) notifyExpired(db int, key []byte) {
-	tx.ks.trackKeyChange(db, key)
+	tx.keyChanged(db, key)
 	if a := tx.notify.subscribers; a != nil {
 		for _, o := range a.observers {
 			o.Reaped(db, key)

@@ -217,6 +217,9 @@ func (tx *Tx) StepSlots(step SlotStep, id, attempt uint64, ranges []SlotRange) e
 	if step == Freeze || step == Disown {
 		tx.notifyLeaving(ranges)
 	}
+	if l := tx.ks.indexListenerLocked(); l != nil && (step == Own || step == Disown) {
+		l.SlotsChanged(tx.index, ranges)
+	}
 	tx.ks.setSlots(next)
 	tx.ks.mu.emptyingCursor = emptyingCursor{}
 	return nil

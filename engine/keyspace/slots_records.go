@@ -35,6 +35,7 @@ import (
 //	  deleted node        slot, hash
 //	  deleted collection  slot, number
 //	  library             a byte string, encoded as in the state (libraries.go)
+//	  index               name, specification
 const (
 	recordKey = 1 + iota
 	recordDeletedKey
@@ -42,6 +43,7 @@ const (
 	recordDeletedNode
 	recordDeletedCollection
 	recordLibrary
+	recordIndex
 )
 
 // coldIdle is the idle time in seconds that is exported for a cold key.
@@ -60,6 +62,7 @@ type slotRecord struct {
 	number uint64 // of a collection
 
 	library *Library
+	index   IndexDefinition
 }
 
 // append appends the encoded record to b.
@@ -80,6 +83,8 @@ func (s *slotRecord) append(b []byte) []byte {
 		return appendNumbers(b, uint64(s.slot), s.hash)
 	case recordLibrary:
 		return appendBytes(b, s.library.append(nil))
+	case recordIndex:
+		return appendText(appendText(b, s.index.Name), s.index.Spec)
 	}
 	return appendNumbers(b, uint64(s.slot), s.number)
 }
@@ -172,6 +177,8 @@ func (r *recordReader) next() (s slotRecord, err error) {
 		l := stateReader{b: r.bytes(), ok: true}
 		s.library = l.library()
 		r.ok = r.ok && l.ok
+	case recordIndex:
+		s.index = IndexDefinition{Name: string(r.bytes()), Spec: string(r.bytes())}
 	default:
 		r.ok = false
 	}

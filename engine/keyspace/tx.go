@@ -513,7 +513,8 @@ func (ks *Keyspace) visibleLen(sp *front.Space) int64 {
 	return sp.LenOf(t.visible)
 }
 
-// Flush removes every key of db and returns how many there were. The memory is freed in the background.
+// Flush removes every key of db, and the search indexes on it, and returns how many keys there were. The memory is
+// freed in the background.
 func (tx *Tx) Flush(db int) int64 {
 	tx.beforeWrite()
 	n := tx.ks.mu.dbs[db].Len()
@@ -522,6 +523,9 @@ func (tx *Tx) Flush(db int) int64 {
 	}
 	if db == progressDB {
 		tx.flushProgress()
+	}
+	if db == IndexedDB && len(tx.ks.mu.indexes) > 0 {
+		tx.setIndexes(nil)
 	}
 	if n > 0 {
 		tx.resolveDisplaced(tx.ks.mu.dbs[db])
@@ -547,6 +551,9 @@ func (ks *Keyspace) replaceSpace(db int) {
 func (tx *Tx) Swap(a, b int) {
 	tx.beforeWrite()
 	tx.beforeSwap(a, b)
+	if l := tx.ks.indexListenerLocked(); l != nil && (a == IndexedDB || b == IndexedDB) {
+		l.AllChanged(tx.index)
+	}
 	dbs := &tx.ks.mu.dbs
 	dbs[a], dbs[b] = dbs[b], dbs[a]
 	if a, b = notesDB(a), notesDB(b); dbs[a].Len()+dbs[b].Len() > 0 {

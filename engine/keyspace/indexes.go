@@ -1,0 +1,180 @@
+package keyspace
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+)
+
+// The definitions of search indexes are part of a shard's state. The keyspace stores them without interpreting them.
+// The contents of the indexes are not: each replica derives them from the notifications of its IndexListener.
+
+// IndexedDB is the database that search indexes cover. Flushing it removes their definitions, as in Redis.
+const IndexedDB = 0
+
+// Limits on a shard's index definitions. Changing them would change the result of replaying a log.
+const (
+	MaxIndexes    = 1024
+	MaxIndexBytes = 8 << 20 // of all names and specifications
+)
+
+// Errors of CreateIndex.
+var (
+	ErrIndexExists    = errors.New("the index exists")
+	ErrTooManyIndexes = fmt.Errorf("there can be at most %d indexes, whose definitions take at most %d MB", MaxIndexes, MaxIndexBytes>>20)
+)
+
+// IndexDefinition is the name of a search index and its encoded specification.
+type IndexDefinition struct{ Name, Spec string }
+
+// IndexListener is notified of all changes that affect search indexes. Each call is made under the exclusive lock, with
+// the index of the log entry that causes it. The listener must not block or retain a key. Entries that Reload replays
+// cause no calls, because they restore the state that the listener already knows.
+type IndexListener interface {
+	// KeyChanged reports that a key of IndexedDB is about to change, or has changed. It is called only while there are
+	// definitions.
+	KeyChanged(entry uint64, key []byte)
+	// SlotsChanged reports that the keys of some slots have appeared or disappeared through a migration.
+	SlotsChanged(entry uint64, ranges []SlotRange)
+	// DefinitionsChanged passes the new list of definitions.
+	DefinitionsChanged(entry uint64, all []IndexDefinition)
+	// AllChanged reports that any key may have changed. entry is Installed if the whole state has been replaced.
+	AllChanged(entry uint64)
+}
+
+// Installed takes the place of a log index in notifications about a state that has been installed from a snapshot.
+const Installed = math.MaxUint64
+
+// SetIndexListener sets the listener, and returns the current definitions. It must be called before the first entry is
+// applied.
+func (ks *Keyspace) SetIndexListener(l IndexListener) []IndexDefinition {
+	ks.mu.Lock()
+	defer ks.mu.Unlock()
+	ks.mu.indexListener = l
+	return ks.mu.indexes
+}
+
+// Indexes returns the definitions, sorted by name. The caller must not modify the slice.
+func (ks *Keyspace) Indexes() []IndexDefinition {
+	ks.mu.RWMutex.RLock()
+	defer ks.mu.RUnlock()
+	return ks.mu.indexes
+}
+
+// Index returns the specification of the named index, and whether it exists. The caller holds the lock.
+func (tx *Tx) Index(name string) (spec string, exists bool) {
+	i, exists := searchIndexes(tx.ks.mu.indexes, name)
+	if !exists {
+		return "", false
+	}
+	return tx.ks.mu.indexes[i].Spec, true
+}
+
+func searchIndexes(all []IndexDefinition, name string) (i int, found bool) {
+	return slices.BinarySearchFunc(all, name, func(d IndexDefinition, name string) int { return cmp.Compare(d.Name, name) })
+}
+
+// CreateIndex adds a definition. It fails with ErrIndexExists or ErrTooManyIndexes.
+func (tx *Tx) CreateIndex(d IndexDefinition) error {
+	tx.beforeWrite()
+	all := tx.ks.mu.indexes
+	i, exists := searchIndexes(all, d.Name)
+	if exists {
+		return ErrIndexExists
+	}
+	size := len(d.Name) + len(d.Spec)
+	for _, other := range all {
+		size += len(other.Name) + len(other.Spec)
+	}
+	if len(all) >= MaxIndexes || size > MaxIndexBytes {
+		return ErrTooManyIndexes
+	}
+	tx.setIndexes(slices.Insert(slices.Clone(all), i, d))
+	return nil
+}
+
+// DropIndex removes a definition, and reports whether it existed.
+func (tx *Tx) DropIndex(name string) bool {
+	tx.beforeWrite()
+	i, exists := searchIndexes(tx.ks.mu.indexes, name)
+	if exists {
+		tx.setIndexes(slices.Delete(slices.Clone(tx.ks.mu.indexes), i, i+1))
+	}
+	return exists
+}
+
+// importIndex adds a definition that arrived with migrated slots, if the shard is new. Other shards have received the
+// commands that create and drop indexes themselves.
+func (tx *Tx) importIndex(d IndexDefinition) {
+	if t := tx.ks.Slots(); t != nil && !t.Any(Owned) {
+		_ = tx.CreateIndex(d) // the shard's own definitions take precedence
+	}
+}
+
+// setIndexes replaces the definitions. Running exports have sent the old ones, and must restart.
+func (tx *Tx) setIndexes(all []IndexDefinition) {
+	tx.ks.mu.indexes = all
+	tx.ks.invalidateExports()
+	if l := tx.ks.indexListenerLocked(); l != nil {
+		l.DefinitionsChanged(tx.index, all)
+	}
+}
+
+// indexListenerLocked returns the listener to notify, or nil.
+func (ks *Keyspace) indexListenerLocked() IndexListener {
+	if ks.mu.replaying {
+		return nil
+	}
+	return ks.mu.indexListener
+}
+
+// keyChanged reports a change of a key to the running exports and to the index listener.
+func (tx *Tx) keyChanged(db int, key []byte) {
+	tx.ks.trackKeyChange(db, key)
+	if len(tx.ks.mu.indexes) == 0 || db != IndexedDB {
+		return
+	}
+	if l := tx.ks.indexListenerLocked(); l != nil {
+		l.KeyChanged(tx.index, key)
+	}
+}
+
+// ReadKey runs a read of one key of IndexedDB, like DetachPast. The read counts as an access only if touch is set. At
+// time 0, nothing has expired.
+func (ks *Keyspace) ReadKey(key []byte, now int64, touch bool, run func(tx *Tx)) (err error) {
+	tx := &Tx{}
+	tx.Begin(ks, Detached, IndexedDB, now, uint64(now))
+	tx.noTouch = !touch
+	defer func() { err = errors.Join(err, tx.closeViews()) }()
+	if _, err := ks.copyKeys(tx, []Key{{IndexedDB, key}}, true); err != nil {
+		return err
+	}
+	tx.declaredCopies = len(tx.copies)
+	run(tx)
+	return tx.err
+}
+
+// appendIndexes encodes the definitions for a checkpoint: their number, then each name and specification, prefixed with
+// its length.
+func appendIndexes(b []byte, all []IndexDefinition) []byte {
+	b = appendNumbers(b, uint64(len(all)))
+	for _, d := range all {
+		b = appendText(appendText(b, d.Name), d.Spec)
+	}
+	return b
+}
+
+// indexes decodes the output of appendIndexes.
+func (r *stateReader) indexes() (all []IndexDefinition, err error) {
+	for n := r.uvarint(); n > 0 && r.ok; n-- {
+		d := IndexDefinition{Name: r.text(), Spec: r.text()}
+		r.ok = r.ok && (len(all) == 0 || all[len(all)-1].Name < d.Name)
+		all = append(all, d)
+	}
+	if !r.ok {
+		return nil, fmt.Errorf("%w: bad index definitions", ErrState)
+	}
+	return all, nil
+}

@@ -32,7 +32,8 @@ type layer struct {
 // may import integration, benchmarks or cmd. Every package may import lock, internal/redact and internal/textfile.
 var layers = []layer{
 	{dir: "cmd", imports: []string{"server", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine", "psync", "client", "internal/diagnostics"}, within: true},
-	{dir: "server/commands", imports: []string{"server/acl", "server/session", "server/pubsub", "server/node", "server/waiting", "server/hotkeys", "server/config", "server/resp", "server/servertest", "cluster", "raftfsm", "engine", "psync"}},
+	{dir: "server/commands", imports: []string{"server/internal/search", "server/acl", "server/session", "server/pubsub", "server/node", "server/waiting", "server/hotkeys", "server/config", "server/resp", "server/servertest", "cluster", "raftfsm", "engine", "psync"}},
+	{dir: "server/internal/search", imports: []string{"server/session", "server/node", "server/resp", "internal/search", "cluster", "raftfsm", "engine"}},
 	{dir: "server/console", imports: []string{"server/acl", "server/session", "server/node", "server/waiting", "server/transport", "cluster", "engine/command"}},
 	{dir: "server/audit"},
 	{dir: "server/session", imports: []string{"server/acl", "server/audit", "server/pubsub", "server/node", "server/waiting", "server/hotkeys", "server/config", "server/internal/spool", "server/transport", "server/resp", "server/servertest", "cluster", "raftfsm", "engine"}},
@@ -40,7 +41,7 @@ var layers = []layer{
 	{dir: "server/servertest", imports: []string{"server/node", "raftfsm", "internal/test"}}, // used only by tests
 	{dir: "server/hotkeys", imports: []string{"engine"}},
 	{dir: "server/waiting", imports: []string{"raftfsm", "engine"}},
-	{dir: "server/node", imports: []string{"server/waiting", "server/certs", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
+	{dir: "server/node", imports: []string{"internal/search", "server/waiting", "server/certs", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
 	{dir: "server/recovery", imports: []string{"server/node", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
 	{dir: "server/acl", imports: []string{"engine/rights"}},
 	{dir: "server/certs", imports: []string{"server/config"}, within: true},

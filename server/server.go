@@ -47,6 +47,7 @@ import (
 	"github.com/larder-db/larder/server/commands"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/console"
+	"github.com/larder-db/larder/server/internal/search"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/recovery"
 	"github.com/larder-db/larder/server/session"
@@ -60,6 +61,7 @@ type Server struct {
 	late    func(node.Point)  // Options.Late
 	exit    func(status int)
 	process *commands.Process
+	search  *search.Service // nil until the server listens
 	ports   []net.Addr
 	metrics *http.Server                    // nil: there is none
 	audit   *audit.Log                      // likewise
@@ -290,6 +292,7 @@ func (srv *Server) listen(v *config.Values) error {
 	if err != nil {
 		return err
 	}
+	srv.search = srv.process.StartSearch(srv.host)
 	srv.host.Open(srv.host.Net)
 	srv.host.Net.Start()
 	srv.watchConfig() // before anybody is answered: a CONFIG SET requirepass would change nothing but the directive
@@ -411,11 +414,17 @@ func (srv *Server) close(ctx context.Context, save bool) error {
 		srv.end()
 	}
 	srv.running.Wait()
+	if srv.search != nil {
+		srv.search.Stop()
+	}
 	if srv.host.Net != nil {
 		err = srv.host.Net.Close(ctx)
 	}
 	srv.process.Close()
 	srv.host.Close()
+	if srv.search != nil {
+		srv.search.Close()
+	}
 	err = errors.Join(err, srv.host.Node.Close(ctx, save))
 	srv.closeAudit()
 	if srv.endWatch != nil { // a server that stops has to move as well

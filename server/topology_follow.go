@@ -46,6 +46,7 @@ func (srv *Server) serveOthers() error {
 		return nil
 	}
 	srv.startRelay()
+	srv.search.Serve(m.Endpoint.Serve(peer.Service{Kind: peer.Search}))
 	return srv.host.ServeForwarded(m.Endpoint.Serve(peer.Service{Kind: peer.Forward}))
 }
 

@@ -8,7 +8,7 @@ import (
 // Rules may name commands and categories of Redis and Valkey that Larder lacks, so that their ACL files load. Such a rule is kept and
 // shown, and changes no permission. Other unknown names stay errors: a typing error in "-flushal" must not leave the command allowed.
 
-var absentCategories = []string{"array", "search", "timeseries"}
+var absentCategories = []string{"array", "timeseries"}
 
 var absentCommands = strings.Fields(`
 	arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop arring arscan arseek arset
@@ -17,7 +17,7 @@ var absentCommands = strings.Fields(`
 	cluster|cancelslotmigrations cluster|flushslot cluster|getslotmigrations cluster|migrateslots cluster|migration cluster|slot-stats cluster|syncslots
 	commandlog commandlog|get commandlog|help commandlog|len commandlog|reset`)
 
-// absentPrefixes begin the names of all commands of the search and time series modules.
+// absentPrefixes begin the names of all commands of the search and time series modules, of which Larder has only some.
 var absentPrefixes = []string{"ft.", "_ft.", "search.", "ts.", "timeseries."}
 
 // isAbsent reports whether name, in lower case, is a command or subcommand that Larder lacks.

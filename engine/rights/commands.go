@@ -8,7 +8,7 @@ import (
 // Categories are the names of the sets of commands that rules can name, in Redis's order.
 var Categories = []string{
 	"keyspace", "read", "write", "set", "sortedset", "list", "hash", "string", "bitmap", "hyperloglog", "geo",
-	"stream", "pubsub", "admin", "fast", "slow", "blocking", "dangerous", "connection", "transaction", "scripting", "json", "bloom", "cms", "topk", "cuckoo", "tdigest",
+	"stream", "pubsub", "admin", "fast", "slow", "blocking", "dangerous", "connection", "transaction", "scripting", "json", "bloom", "cms", "topk", "cuckoo", "tdigest", "search",
 }
 
 // Command is a command, or a subcommand, as rules name it.

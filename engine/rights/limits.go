@@ -205,6 +205,16 @@ func (l *Limits) ReadsAll(name string, args [][]byte) bool {
 	return slices.ContainsFunc(l.selectors, func(s limit) bool { return s.readsAll() && s.mayRun(name, args) })
 }
 
+// AllowsPrefix reports whether the named command may access every key that starts with prefix. It recognizes only
+// patterns that consist of plain text and a final star.
+func (l *Limits) AllowsPrefix(name string, args [][]byte, prefix string, access Access) bool {
+	return slices.ContainsFunc(l.selectors, func(s limit) bool {
+		return s.mayRun(name, args) && (s.allKeys || slices.ContainsFunc(s.keys, func(p keyPattern) bool {
+			return p.access&access == access && p.isPrefix && strings.HasPrefix(prefix, string(p.text[:len(p.text)-1]))
+		}))
+	})
+}
+
 func (l *limit) mayRun(name string, args [][]byte) bool {
 	on, ok := l.named[name]
 	container, _, isSub := strings.Cut(name, "|")

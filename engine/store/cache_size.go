@@ -1,5 +1,7 @@
 package store
 
+import "github.com/cockroachdb/pebble/v2"
+
 // SetSize makes the block cache hold at most the given number of bytes. It cannot grow beyond the size that it was made with. Calls
 // must not be concurrent.
 func (c *Cache) SetSize(bytes int64) {
@@ -21,3 +23,6 @@ func (c *Cache) Metrics() CacheMetrics {
 	m := c.blocks.Metrics()
 	return CacheMetrics{m.Size, m.Hits, m.Misses}
 }
+
+// Pebble returns the caches of blocks and of open tables, for other Pebble databases of the node to share.
+func (c *Cache) Pebble() (*pebble.Cache, *pebble.FileCache) { return c.blocks, c.tables }

@@ -18,6 +18,7 @@ const (
 	Raft     byte = 'r' // Raft messages of one group
 	Snapshot byte = 's' // snapshot transfers of one group
 	Forward  byte = 'f' // forwarded client sessions
+	Search   byte = 'q' // search requests to the leaders of shards
 	Control  byte = 'c' // cluster management requests; the only kind open to non-members
 )
 
@@ -29,6 +30,8 @@ func (s Service) String() string {
 		return fmt.Sprintf("snapshots of group %d", s.Group)
 	case Forward:
 		return "forwarding"
+	case Search:
+		return "search"
 	case Control:
 		return "control"
 	default:
@@ -36,8 +39,8 @@ func (s Service) String() string {
 	}
 }
 
-// Limits on the connections that wait for Accept; further ones are closed. Forwarded sessions can arrive by the
-// hundreds.
+// Limits on the connections that wait for Accept; further ones are closed. Forwarded sessions and searches can
+// arrive by the hundreds.
 const (
 	backlog        = 64
 	forwardBacklog = 1024
@@ -60,7 +63,7 @@ var _ net.Listener = (*listener)(nil)
 
 func newListener(e *Endpoint, s Service) *listener {
 	size := backlog
-	if s.Kind == Forward {
+	if s.Kind == Forward || s.Kind == Search {
 		size = forwardBacklog
 	}
 	return &listener{endpoint: e, service: s, queue: make(chan *Conn, size), closed: make(chan struct{})}

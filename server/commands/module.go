@@ -9,11 +9,11 @@ import (
 )
 
 // builtInModules lists the Redis modules whose commands Larder implements. Libraries and desktop tools check these
-// names and versions before they offer JSON or filters. Larder cannot load modules.
+// names and versions before they offer JSON, filters or search. Larder cannot load modules.
 var builtInModules = []struct {
 	name    string
 	version int64
-}{{"ReJSON", 80000}, {"bf", 80000}}
+}{{"ReJSON", 80000}, {"bf", 80000}, {"search", 80000}}
 
 const moduleLoadFlags = adminFlags | command.NoAsyncLoading
 

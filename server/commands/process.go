@@ -4,12 +4,15 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"github.com/larder-db/larder/server/internal/search"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/session"
 )
 
 // Process is the process-wide state of the server commands.
 type Process struct {
+	search *search.Service // see StartSearch
+
 	runID    string
 	Accepted atomic.Int64 // client connections accepted
 	// client connections refused
@@ -40,5 +43,5 @@ func (p *Process) Close() {
 // defines.
 func (p *Process) Families() [][]session.Row {
 	return [][]session.Row{connectionRows, aclRows, p.migrateRows(), clientRows, p.configRows(), commandRows, p.adminRows(), moduleRows, p.infoRows(), fieldsetRows(), debugRows,
-		scriptRows, functionRows, cacheRows, clusterRows, p.replicationRows(), p.syncRows(), waitRows, sentinelRows, pubsubRows}
+		scriptRows, functionRows, cacheRows, clusterRows, p.replicationRows(), p.syncRows(), waitRows, sentinelRows, pubsubRows, p.searchRows()}
 }

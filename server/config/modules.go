@@ -7,7 +7,8 @@ import (
 )
 
 // builtInModules are the file names of Redis's and Valkey's modules whose commands Larder has, without "lib" and the extension.
-var builtInModules = []string{"rejson", "redisjson", "json", "valkey_json", "valkeyjson", "redisbloom", "rebloom", "valkey_bloom", "valkeybloom", "valkeylua"}
+var builtInModules = []string{"rejson", "redisjson", "json", "valkey_json", "valkeyjson", "redisbloom", "rebloom", "valkey_bloom", "valkeybloom", "valkeylua",
+	"redisearch", "search", "valkey_search", "valkeysearch"}
 
 // loadModule handles a loadmodule line. The file is never opened. A module that is not built in stops the start, because
 // applications would otherwise fail at their first command of that module.
@@ -16,7 +17,7 @@ func (l *loader) loadModule(at Fault, file string, args []string) {
 	name = strings.ReplaceAll(strings.TrimPrefix(name, "lib"), "-", "_")
 	switch {
 	case !slices.Contains(builtInModules, name):
-		at.Reason = "Larder loads no modules, and only those for JSON and Bloom filters are built in: remove the line if no application uses this module"
+		at.Reason = "Larder loads no modules, and only those for JSON, Bloom filters and search are built in: remove the line if no application uses this module"
 		l.fault(at)
 	case len(args) > 0:
 		l.warn(at, "loadmodule", "no effect: the module is built in, and takes no arguments")
@@ -28,7 +29,7 @@ func (l *loader) loadModule(at Fault, file string, args []string) {
 func moduleSetting(name string) string {
 	switch {
 	case strings.HasPrefix(name, "search-"), strings.HasPrefix(name, "search."):
-		return "Larder has no search commands"
+		return "Larder's search has only the directives search-timeout, search-query-memory and search-default-dialect"
 	case strings.HasPrefix(name, "ts-"):
 		return "Larder has no time series"
 	case strings.HasPrefix(name, "bf."):

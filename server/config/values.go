@@ -29,6 +29,9 @@ type Values struct {
 	IOThreads              int                     // event loops; 0: one per core
 	IOUring                bool
 	BusyPoll               time.Duration
+	SearchTimeout          time.Duration
+	SearchQueryMemory      int64
+	SearchDialect          int
 	RedisVersion           string // announced in INFO and HELLO
 	TLS                    TLS
 

@@ -13,10 +13,10 @@ const (
 	maxFillRate = 1 << 30 // bytes per second by which disk usage is assumed to grow between two polls
 )
 
-// storeUsage returns the size of the shard's store, without space that is freed as soon as a compaction or a view ends.
+// storeUsage returns the size of the shard's store and search indexes, without space that is freed as soon as a compaction or a view ends.
 func (sh *Shard) storeUsage() int64 {
 	m := sh.Engine.Store().Metrics()
-	return max(m.DiskBytes-m.TransientBytes-sh.pinnedGarbage.Load(), 0)
+	return max(m.DiskBytes-m.TransientBytes-sh.pinnedGarbage.Load(), 0) + sh.Search.DiskBytes()
 }
 
 // storeUsage returns the sum of Shard.storeUsage.

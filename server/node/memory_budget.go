@@ -115,14 +115,15 @@ func (n *Node) divideMemory(shards []*Shard) {
 		used[i] = sh.Engine.Keys().Used()
 	}
 	list := make([]int64, len(shards))
+	forSearch := n.limitSearchMemory(shards, n.frontBudget(p))
 	if p.budget > 0 {
-		list = Shares(max(n.frontBudget(p)-n.Serving().Unread(), LeastFront), used)
+		list = Shares(max(n.frontBudget(p)-n.Serving().Unread()-forSearch, LeastFront), used)
 	}
 	var small []int64
 	if p.tiny {
 		small = Shares(p.tinyLimit, used)
 	}
-	onHeap := int64(0)
+	onHeap := forSearch
 	defer func() { n.coldKeyBytes.Store(onHeap) }()
 	for i, sh := range shards {
 		keys := sh.Engine.Keys()

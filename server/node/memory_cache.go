@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/store"
+	"github.com/larder-db/larder/internal/search/vector"
 	"github.com/larder-db/larder/lock"
 )
 
@@ -94,6 +95,7 @@ func (n *Node) openCache(maxmemory int64) {
 	n.cacheShare.capacity = max((front+cache)/maxCacheDivisor, cache)
 	n.cache = store.NewCache(n.cacheShare.capacity, int(n.Tables))
 	n.cache.SetSize(cache)
+	n.vectors = vector.NewCache()
 	n.cacheShare.size.Store(cache)
 }
 

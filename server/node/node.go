@@ -22,6 +22,8 @@ import (
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/store"
+	"github.com/larder-db/larder/internal/search/budget"
+	"github.com/larder-db/larder/internal/search/vector"
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/certs"
@@ -47,18 +49,20 @@ type Node struct {
 	Fatal   func(error)
 	options Options
 
-	dirLock   io.Closer
-	AOF       *aof.Log
-	stable    *raftfsm.StableFile
-	cache     *store.Cache
-	Tables    int64 // limit on the stores' open tables and value files
-	Threads   int   // number of event loops
-	Clustered bool  // cluster mode: commands are routed by slot, and clients are redirected
-	sessions  atomic.Pointer[Sessions]
-	Shards    atomic.Pointer[[]*Shard] // open shards except the meta group, sorted by ID; copy-on-write
-	Routing   atomic.Pointer[Routing]
-	Opening   lock.Mutex[openingLock] // held while a shard opens or closes
-	events    events
+	dirLock     io.Closer
+	AOF         *aof.Log
+	stable      *raftfsm.StableFile
+	cache       *store.Cache
+	QueryMemory budget.Pool // of searches
+	vectors     *vector.Cache
+	Tables      int64 // limit on the stores' open tables and value files
+	Threads     int   // number of event loops
+	Clustered   bool  // cluster mode: commands are routed by slot, and clients are redirected
+	sessions    atomic.Pointer[Sessions]
+	Shards      atomic.Pointer[[]*Shard] // open shards except the meta group, sorted by ID; copy-on-write
+	Routing     atomic.Pointer[Routing]
+	Opening     lock.Mutex[openingLock] // held while a shard opens or closes
+	events      events
 
 	Member       *Member
 	Certificates certs.Settings

@@ -20,6 +20,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/store"
+	"github.com/larder-db/larder/internal/search/replica"
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/waiting"
@@ -40,6 +41,7 @@ type Shard struct {
 
 	Engine  *engine.Engine
 	Group   *raftfsm.Group
+	Search  *replica.Replica // nil for the meta group
 	raftLog *aof.ShardLog
 	Watches *waiting.Watches
 	Waiters *waiting.Waiters
@@ -52,6 +54,10 @@ type Shard struct {
 
 	Ctx  context.Context // cancelled when the shard starts to close
 	stop context.CancelFunc
+	// Queries is cancelled with Ctx, or earlier by EndQueries.
+	Queries    context.Context
+	endQueries context.CancelFunc
+
 	uses struct {
 		lock.RWMutex[usesLock]      // held shared by users of the shard, exclusive to close it
 		closed                 bool // Use fails from now on
@@ -150,12 +156,13 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 	sh.victims, sh.diskVictims = keys.NewVictims(n.Random), keys.NewVictims(n.Random)
 	sh.Waiters, sh.Leases = waiting.NewWaiters(keys), waiting.NewLeases(keys, n.Random, Monotonic)
 	sh.Checkpoints.mu.last = time.Now()
-	if !o.isMeta {
-		n.divideMemory(append(n.Local()[:len(n.Local()):len(n.Local())], sh)) // the replay needs a memory budget
-	}
 	last, err := sh.raftLog.LastIndex()
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("last index of the log of shard %d: %w", sh.ID, err), sh.Engine.Close())
+	}
+	if !o.isMeta {
+		sh.openSearch(filepath.Join(n.config.Load().Dir, o.dirName), last, o.shardCount)
+		n.divideMemory(append(slices.Clip(n.Local()), sh)) // the replay needs a memory budget
 	}
 	sh.serving.Go(func() { logSlowEntries(sh.Ctx, n.log, uint32(sh.ID), sh.Engine.Running) }) // before the replay begins
 	opening := n.Random()
@@ -163,7 +170,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 		ID: o.Self, Group: o.ID, Opening: opening,
 		Bootstrap:     o.Bootstrap,
 		TakeOver:      o.takeOver,
-		Engine:        raftfsm.ForEngine(sh.Engine, n.Member.ID.Cluster, o.ID),
+		Engine:        sh.stateMachine(),
 		Log:           sh.raftLog,
 		Stable:        stallingStable{n.stable.Group(o.ID), &n.DiskStall},
 		Transport:     o.Transport,
@@ -190,7 +197,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 		Logger:        n.log,
 	})
 	if err != nil {
-		return nil, errors.Join(err, sh.Engine.Close())
+		return nil, errors.Join(err, sh.closeEngine())
 	}
 	if !o.isMeta && sh.Group.IsSoleVoter() { // with other replicas, peers serve during the replay, and this one may be read early
 		sh.Engine.PutOff(last, opening)
@@ -304,7 +311,7 @@ func (n *Node) CloseShard(ctx context.Context, sh *Shard) error {
 	}
 	err := sh.Group.Close(ctx)
 	sh.serving.Wait()
-	err = errors.Join(err, sh.Engine.Close())
+	err = errors.Join(err, sh.closeEngine())
 	n.divideMemory(n.Local())
 	return err
 }
@@ -371,11 +378,15 @@ func (sh *Shard) keyCount() (total int64) {
 }
 
 // HoldWrites reports whether batches must be held back instead of proposed: a checkpoint or evictions have to free
-// memory or disk space first, or checkpoints lag (checkpoint_throttle.go). The node calls Sessions.Room when they may
+// memory or disk space first, or checkpoints (checkpoint_throttle.go) or search indexes lag. The node calls Sessions.Room when they may
 // be retried.
 func (sh *Shard) HoldWrites() bool {
 	if sh.heldForMemory.Load() {
 		sh.Node.loopsHeld.Store(true)
+		return true
+	}
+	if sh.Search.HoldsWrites() {
+		sh.Node.loopsHeld.Store(true) // if the indexer's wake-up is missed, manageMemory repeats it
 		return true
 	}
 	return sh.isThrottled() || sh.holdsForMemory() || sh.holdsForDisk()

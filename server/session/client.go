@@ -83,6 +83,13 @@ func (c Client) User() *acl.User { return c.s.account.User() }
 // UserName returns the name of the client's user. For a forwarded client, that is the user on the forwarding node.
 func (c Client) UserName() string { return c.s.userName() }
 
+// Limits returns the permissions of the client's user in the format of rights.ReadLimits, or "" if it has all. Unlike
+// User, it also describes a forwarded client.
+func (c Client) Limits() string { return c.s.scriptLimits() }
+
+// IsImporter reports whether the client imports data from another server.
+func (c Client) IsImporter() bool { return c.s.isImporter() }
+
 // LogIn authenticates the client as the named user. It returns false if the user is unknown or disabled, or the
 // password is wrong. by is the command name to record in ACL LOG.
 func (c Client) LogIn(name, password, by []byte) bool {
@@ -124,6 +131,11 @@ func (c Client) Route(row *command.Command, args [][]byte) (*node.Shard, error) 
 // not use the Client.
 func (c Client) Slowly(args [][]byte, do func(args [][]byte, w *resp.Writer)) {
 	c.s.replyFromWorker(args, do)
+}
+
+// Search is Slowly for a search. Searches have workers of their own, so that they cannot delay other commands.
+func (c Client) Search(args [][]byte, do func(args [][]byte, w *resp.Writer)) {
+	c.s.replyFromPool(c.s.host.Workers.searches, args, do, func() {})
 }
 
 // Work runs do on a worker and then calls answer on the event loop to write the reply.

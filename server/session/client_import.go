@@ -35,11 +35,11 @@ func (s *session) tryRead(ls *loopShard, row *command.Command, args [][]byte) (w
 // During an import from a running server only the importer may write, because its commands would conflict with other
 // changes. FLUSHALL is allowed and abandons the import, whose state is deleted with the keys.
 func (s *session) writeRefusal(sh *node.Shard, row *command.Command) string {
-	return writeRefusal(sh, row, s.isImporter())
+	return WriteRefusal(sh, row, s.isImporter())
 }
 
-// writeRefusal is session.writeRefusal for a caller without a session. importer is set if the client is an importer.
-func writeRefusal(sh *node.Shard, row *command.Command, importer bool) string {
+// WriteRefusal is session.writeRefusal for a caller without a session. importer is set if the client is an importer.
+func WriteRefusal(sh *node.Shard, row *command.Command, importer bool) string {
 	if at := sh.Engine.Keys().Following(); at != nil && row.Flags&command.Write != 0 {
 		return fmt.Sprintf("%s It is a standby of cluster %.8s.", command.ReadOnlyReplica, at.Cluster)
 	}

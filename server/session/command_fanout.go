@@ -534,7 +534,7 @@ func (f *fanOutRun) writeAllShards(args [][]byte, w *resp.Writer) {
 func (f *fanOutRun) rejectIfUnwritable(w *resp.Writer) bool {
 	why := ""
 	f.snapshotShards().each(func(sh *node.Shard) bool {
-		why = writeRefusal(sh, f.row, f.importer)
+		why = WriteRefusal(sh, f.row, f.importer)
 		return why == ""
 	})
 	if why != "" {

@@ -12,6 +12,7 @@ type Workers struct {
 	replicaStreams chan struct{} // for Redis replicas
 	longScripts    chan struct{} // for long-running scripts
 	largeScript    chan struct{} // for the one script that may use all of script-max-memory
+	searches       chan struct{} // for searches, which may wait for an index or for other nodes
 	jobs           sync.WaitGroup
 	stopped        chan struct{} // closed by Close; long jobs stop at their next step
 }
@@ -32,7 +33,7 @@ const maxLongScripts = 8
 func NewWorkers() *Workers {
 	return &Workers{general: make(chan struct{}, maxWorkers), proposals: make(chan struct{}, maxWorkers), feeds: make(chan struct{}, maxFeeds),
 		replicaStreams: make(chan struct{}, maxReplicaStreams), longScripts: make(chan struct{}, maxLongScripts), largeScript: make(chan struct{}, 1),
-		stopped: make(chan struct{})}
+		searches: make(chan struct{}, maxWorkers), stopped: make(chan struct{})}
 }
 
 // Run runs job in the ordinary pool. It does not block.

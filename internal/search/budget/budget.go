@@ -38,7 +38,7 @@ type Budget struct {
 	pool           *Pool
 	used, reserved int64
 	deadline       time.Time
-	cancel         <-chan struct{}
+	cancel, end    <-chan struct{}
 	ticks          int
 }
 
@@ -92,10 +92,15 @@ func (b *Budget) SetDeadline(deadline time.Time) { b.deadline = deadline }
 // Cancelled returns the channel whose closing ends the query. It may be nil.
 func (b *Budget) Cancelled() <-chan struct{} { return b.cancel }
 
+// EndWith makes the closing of a second channel cancel the query as well.
+func (b *Budget) EndWith(end <-chan struct{}) { b.end = end }
+
 // Check returns ErrTimeout if the deadline has passed or the query is cancelled.
 func (b *Budget) Check() error {
 	select {
 	case <-b.cancel:
+		return ErrTimeout
+	case <-b.end:
 		return ErrTimeout
 	default:
 	}

@@ -1,0 +1,188 @@
+package index
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/search/vector"
+)
+
+// Batch is an atomic change of a Store. It may update each key of an index once. After an error, the caller must abandon
+// the Store.
+type Batch struct {
+	store   *Store
+	indexes []*Index
+	edits   map[uint32]*edit // by index number
+	dropped []*Index
+
+	writes       *pebble.Batch
+	vectorWrites *pebble.Batch     // indexed, which postings do not need; nil until a vector changes
+	chunks       map[string]*chunk // the changed chunks, by key
+	key, value   []byte            // buffers
+}
+
+// edit is the uncommitted state of an index.
+type edit struct {
+	*Index
+	ownsFree      bool // free is not shared with the previous state
+	lostFirst     bool // the expiry time at firstExpiry has been removed
+	slotsChanged  bool
+	vectorWriters map[int]*vector.Writer // by field number
+}
+
+// Begin starts a batch. It needs no cleanup if it is not committed.
+func (s *Store) Begin() *Batch {
+	return &Batch{store: s, indexes: slices.Clone(s.Indexes()), edits: map[uint32]*edit{}, writes: s.db.NewBatch(), chunks: map[string]*chunk{}}
+}
+
+// Indexes returns the indexes, sorted by name. Other methods take a position in this slice, which Create and Drop
+// invalidate.
+func (b *Batch) Indexes() []*Index { return b.indexes }
+
+// Bytes returns the approximate memory of the batch.
+func (b *Batch) Bytes() int {
+	n := b.writes.Len() + len(b.chunks)*2*chunkBytes
+	if b.vectorWrites != nil {
+		n += b.vectorWrites.Len()
+	}
+	return n
+}
+
+// Empty reports whether the batch changes nothing.
+func (b *Batch) Empty() bool { return len(b.edits) == 0 && len(b.dropped) == 0 }
+
+// edit returns a private copy of an index's state.
+func (b *Batch) edit(i int) *edit {
+	e := b.edits[b.indexes[i].number]
+	if e == nil {
+		x := *b.indexes[i]
+		e = &edit{Index: &x}
+		b.indexes[i], b.edits[x.number] = &x, e
+	}
+	return e
+}
+
+// Create adds an empty index, all of whose slots are unscanned. No index may have its name.
+func (b *Batch) Create(name, spec string) error {
+	s := b.store
+	x, err := openIndex(s.db, s.nextNumber, name, spec, s.options.Vectors)
+	if err != nil {
+		return err
+	}
+	s.nextNumber++
+	i, _ := Find(b.indexes, name)
+	b.indexes = slices.Insert(b.indexes, i, x)
+	b.MarkSlots(i, 0, keyspace.SlotCount, true)
+	return b.writes.Set(metaKey(kindDefinition, x.number), appendBytes(appendBytes(nil, name), spec), nil)
+}
+
+// Drop removes an index that the batch has not changed.
+func (b *Batch) Drop(i int) error {
+	x := b.indexes[i]
+	b.indexes, b.dropped = slices.Delete(b.indexes, i, i+1), append(b.dropped, x)
+	err := b.writes.DeleteRange(appendKey(nil, x.number, nil), appendKey(nil, x.number+1, nil), nil)
+	for _, kind := range []byte{kindDefinition, kindCounters, kindBackfill} {
+		err = errors.Join(err, b.writes.Delete(metaKey(kind, x.number), nil))
+	}
+	return err
+}
+
+// MarkSlots adds the slots in [from, to) to the unscanned slots of an index, or removes them.
+func (b *Batch) MarkSlots(i, from, to int, unscanned bool) {
+	e := b.edit(i)
+	slots := new(Slots)
+	if e.Unscanned != nil {
+		*slots = *e.Unscanned
+	}
+	if slots.Set(from, to, unscanned); slots.Len() == 0 {
+		slots = nil
+	}
+	e.Unscanned, e.slotsChanged = slots, true
+}
+
+// appendEntryKey appends the key of a document's entry.
+func appendEntryKey(b []byte, number uint32, slot int, key []byte) []byte {
+	return append(binary.BigEndian.AppendUint16(appendKey(b, number, []byte{kindKey}), uint16(slot)), key...)
+}
+
+// Keys returns up to limit keys that an index had before the batch in the slots [from, to), in the order of slot and
+// name. If after is not nil, the list starts after that key.
+func (b *Batch) Keys(i, from, to int, after []byte, limit int) (keys [][]byte, err error) {
+	number := b.indexes[i].number
+	lower := appendEntryKey(nil, number, from, nil)
+	if after != nil {
+		lower = append(appendEntryKey(nil, number, int(keyspace.Slot(after)), after), 0)
+	}
+	it, err := b.store.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: appendEntryKey(nil, number, to, nil)})
+	if err != nil {
+		return nil, err
+	}
+	for ok := it.First(); ok && len(keys) < limit; ok = it.Next() {
+		keys = append(keys, bytes.Clone(it.Key()[numberBytes+3:]))
+	}
+	return keys, it.Close()
+}
+
+// Commit applies the batch, and publishes a new view. The batch is durable after the next flush.
+func (b *Batch) Commit(p Progress) error {
+	s := b.store
+	s.progress = p
+	err := b.writes.Set(metaKey(kindProgress, 0), s.appendProgress(nil), nil)
+	for _, e := range b.edits {
+		err = errors.Join(err, b.finishEdit(e))
+	}
+	for key, c := range b.chunks {
+		if b.value = c.append(b.value[:0]); len(b.value) == 0 {
+			err = errors.Join(err, b.writes.Delete([]byte(key), nil))
+		} else {
+			err = errors.Join(err, b.writes.Set([]byte(key), b.value, nil))
+		}
+	}
+	if b.vectorWrites != nil {
+		err = errors.Join(err, b.writes.Apply(b.vectorWrites, nil), b.vectorWrites.Close())
+	}
+	s.unchecked += b.writes.Len()
+	if err == nil {
+		err = b.writes.Commit(pebble.NoSync)
+	}
+	for _, e := range b.edits {
+		if e.lostFirst && err == nil {
+			err = e.findFirstExpiry(s.db)
+		}
+	}
+	if err = errors.Join(err, b.writes.Close()); err != nil {
+		return err
+	}
+	s.publish(b.indexes)
+	for _, x := range b.dropped {
+		x.forget()
+	}
+	return nil
+}
+
+// finishEdit writes the state of a changed index.
+func (b *Batch) finishEdit(e *edit) (err error) {
+	if len(e.vectorWriters) > 0 {
+		e.vectors = slices.Clone(e.vectors)
+	}
+	for field, w := range e.vectorWriters {
+		if e.vectors[field], err = w.Finish(); err != nil {
+			return err
+		}
+	}
+	switch key := metaKey(kindBackfill, e.number); {
+	case !e.slotsChanged:
+	case e.Unscanned == nil:
+		err = b.writes.Delete(key, nil)
+	default:
+		if b.value, err = binary.Append(b.value[:0], binary.LittleEndian, e.Unscanned[:]); err == nil {
+			err = b.writes.Set(key, b.value, nil)
+		}
+	}
+	return errors.Join(err, b.writes.Set(metaKey(kindCounters, e.number), e.appendCounters(b.value[:0]), nil))
+}

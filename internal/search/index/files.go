@@ -1,0 +1,100 @@
+package index
+
+import (
+	"strings"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// tableRetryDelay is how long a failed write of a table blocks. Pebble retries flushes and compactions without a pause.
+const tableRetryDelay = 500 * time.Millisecond
+
+// files is the file system as Pebble sees it.
+//
+// Pebble ends the process if it cannot write its MANIFEST or sync its directory. That is out of proportion for derived
+// data, so these errors are hidden from Pebble and make the Store fail instead. Errors of tables reach Pebble, which
+// retries; a full disk thus costs no rebuild.
+type files struct {
+	vfs.FS
+	store *Store
+}
+
+// Unwrap implements vfs.FS.
+func (fs files) Unwrap() vfs.FS { return fs.FS }
+
+// Create implements vfs.FS.
+func (fs files) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	f, err := fs.FS.Create(name, category)
+	if strings.HasSuffix(name, ".sst") {
+		if err != nil {
+			return nil, fs.store.delayRetry(err)
+		}
+		return tableFile{f, fs.store}, nil
+	}
+	if err != nil {
+		fs.store.fail(err)
+		return vfs.NewMem().Create("discarded", category)
+	}
+	return metadataFile{f, fs.store}, nil
+}
+
+// OpenDir implements vfs.FS.
+func (fs files) OpenDir(name string) (vfs.File, error) {
+	f, err := fs.FS.OpenDir(name)
+	if err != nil {
+		return nil, err
+	}
+	return metadataFile{f, fs.store}, nil
+}
+
+// metadataFile is a directory, or a file other than a table.
+type metadataFile struct {
+	vfs.File
+	store *Store
+}
+
+func (f metadataFile) Write(p []byte) (int, error) {
+	if f.store.Err() == nil { // nothing may follow a lost write
+		_, err := f.File.Write(p)
+		f.store.fail(err)
+	}
+	return len(p), nil
+}
+
+func (f metadataFile) Sync() error {
+	f.store.fail(f.File.Sync())
+	return nil
+}
+
+func (f metadataFile) Close() error {
+	f.store.fail(f.File.Close())
+	return nil
+}
+
+// tableFile is a table that is being written.
+type tableFile struct {
+	vfs.File
+	store *Store
+}
+
+func (f tableFile) Write(p []byte) (int, error) {
+	if f.store.abandoned.Load() {
+		return 0, ErrClosed
+	}
+	f.store.options.Yield()
+	n, err := f.File.Write(p)
+	return n, f.store.delayRetry(err)
+}
+
+// delayRetry returns err, after a pause if it is not nil.
+func (s *Store) delayRetry(err error) error {
+	if err != nil {
+		s.writeErrors.Add(1)
+		select {
+		case <-time.After(tableRetryDelay):
+		case <-s.closing:
+		}
+	}
+	return err
+}

@@ -1,0 +1,70 @@
+package index
+
+import (
+	"github.com/RoaringBitmap/roaring/v2"
+
+	"github.com/larder-db/larder/internal/search/query"
+	"github.com/larder-db/larder/internal/search/schema"
+	"github.com/larder-db/larder/internal/search/vector"
+)
+
+// distanceEntryBytes is the memory of one entry of a map of distances.
+const distanceEntryBytes = 40
+
+// searchVectors completes req with the query vector and the source of exact distances, and runs it.
+func (s *Searcher) searchVectors(f *schema.Field, blob []byte, req vector.Request) (neighbors []vector.Neighbor, err error) {
+	if req.Vector, err = f.Vector.Decode(nil, blob); err != nil {
+		return nil, err
+	}
+	req.Distance = func(id uint32) (float64, bool, error) { return s.Distance(id, f, req.Vector) }
+	if s.snapshot != nil {
+		return s.index.vectors[f.Number].Search(s.snapshot, req, s.budget)
+	}
+	d, ok, err := req.Distance(0)
+	if ok && d <= req.Radius {
+		neighbors = []vector.Neighbor{{Distance: d}}
+	}
+	return neighbors, err
+}
+
+func (s *Searcher) matchVectorRange(n *query.VectorRange, within *roaring.Bitmap) (*roaring.Bitmap, error) {
+	neighbors, err := s.searchVectors(n.Field, n.Vector, vector.Request{Radius: n.Radius, Epsilon: n.Epsilon, EFRuntime: n.Field.EFRuntime, Allow: within})
+	if err != nil {
+		return nil, err
+	}
+	var matches collector
+	for _, x := range neighbors {
+		matches.add(x.ID)
+	}
+	if n.As == "" {
+		return matches.finish(), nil
+	}
+	if err := s.budget.Grow(len(neighbors) * distanceEntryBytes); err != nil {
+		return nil, err
+	}
+	distances := make(map[uint32]float64, len(neighbors))
+	for _, x := range neighbors {
+		distances[x.ID] = x.Distance
+	}
+	if s.distances == nil {
+		s.distances = map[*query.VectorRange]map[uint32]float64{}
+	}
+	s.distances[n] = distances
+	return matches.finish(), nil
+}
+
+// RangeDistance returns the distance that Match has found for a document, if it is within the range of n, and n has a
+// name for it.
+func (s *Searcher) RangeDistance(n *query.VectorRange, id uint32) (d float64, ok bool) {
+	d, ok = s.distances[n][id]
+	return d, ok
+}
+
+// Nearest returns the documents of allow that are nearest to the vector of n, in ascending distance. A nil allow stands
+// for all documents except those of deny.
+func (s *Searcher) Nearest(n *query.KNN, allow, deny *roaring.Bitmap) ([]vector.Neighbor, error) {
+	if n.K == 0 {
+		return nil, nil
+	}
+	return s.searchVectors(n.Field, n.Vector, vector.Request{K: n.K, EFRuntime: n.EFRuntime, Exact: n.Exact, Allow: allow, Deny: deny})
+}

@@ -1,0 +1,230 @@
+package index
+
+import (
+	"encoding/binary"
+	"fmt"
+	"math"
+	"strconv"
+
+	"github.com/larder-db/larder/internal/search/schema"
+	"github.com/larder-db/larder/internal/search/source"
+	"github.com/larder-db/larder/internal/search/text"
+)
+
+// MaxPostings is the number of distinct words, stems, tags, numbers and locations beyond which a document is not indexed.
+const MaxPostings = 100_000
+
+var errTooManyPostings = fmt.Errorf("the document has more than %d distinct words, tags and numbers", MaxPostings)
+
+// The posting of a word is the document's length, followed by the word's occurrences in field order. The first
+// occurrence in a field is 0, the field's number and the position. Each further one is the distance from the previous.
+//
+// A position is the number of a word within its field, not counting stop words. Each value of a field starts at a
+// multiple of valueStride, so that phrases do not span values.
+const valueStride = 1 << 24
+
+// posting is a document's membership in a list.
+type posting struct {
+	list  []byte
+	value []byte // the occurrences of a word
+
+	lastField    int
+	lastPosition uint64
+}
+
+// analysis is a document converted to the contents of an index.
+type analysis struct {
+	postings []posting
+	byList   map[string]int
+	length   uint64 // of the text: the sum of the weights of its words, rounded
+	cells    []byte
+	vectors  [][]float32 // by field number; nil if no vector field has a value
+	arrays   bool        // some numeric field has several values
+
+	weight float64
+	stems  *stemCache
+}
+
+// analyze converts a document. An error means that the document cannot be indexed.
+func analyze(def *schema.Definition, x *source.Fields, stems *stemCache) (*analysis, error) {
+	if x.Err != nil {
+		return nil, x.Err
+	}
+	a := &analysis{byList: map[string]int{}, stems: stems}
+	for _, f := range def.Fields {
+		if !x.Has(f) {
+			continue
+		}
+		if f.IndexMissing {
+			a.add(fieldList(kindPresent, f))
+		}
+		var err error
+		switch f.Type {
+		case schema.Text, schema.Tag:
+			err = a.addStrings(def, x, f)
+		case schema.Numeric:
+			err = a.addNumbers(x, f)
+		case schema.Geo:
+			err = a.addPoints(x, f)
+		case schema.Vector:
+			if a.vectors == nil {
+				a.vectors = make([][]float32, len(def.Fields))
+			}
+			a.vectors[f.Number], err = x.Vector(f, nil)
+		}
+		if err == nil && len(a.postings) > MaxPostings {
+			err = errTooManyPostings
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	a.length = uint64(min(math.Round(a.weight), math.MaxUint32))
+	return a, nil
+}
+
+// add returns the posting of a list, and creates it if necessary. The pointer is valid until the next call.
+func (a *analysis) add(list []byte) *posting {
+	i, ok := a.byList[string(list)]
+	if !ok {
+		if len(a.postings) > MaxPostings { // analyze rejects the document
+			return &posting{}
+		}
+		i = len(a.postings)
+		a.byList[string(list)] = i
+		a.postings = append(a.postings, posting{list: list, lastField: -1})
+	}
+	return &a.postings[i]
+}
+
+func (a *analysis) addStrings(def *schema.Definition, x *source.Fields, f *schema.Field) error {
+	values, err := x.Strings(f)
+	if err != nil || len(values) == 0 {
+		return err
+	}
+	if HasCells(f) {
+		a.cells = appendCell(a.cells, x, f, values[0])
+	}
+	for i, value := range values {
+		switch {
+		case f.NoIndex:
+		case f.Type == schema.Text:
+			a.addText(def, f, value, uint64(i)*valueStride)
+		default:
+			for tag := range text.Tags(value, f.Separator, f.CaseSensitive) {
+				if tag != "" || f.IndexEmpty {
+					a.add(tagList(f, tag))
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// addText adds the words of one value, and their stems where those differ.
+func (a *analysis) addText(def *schema.Definition, f *schema.Field, value string, position uint64) {
+	if value == "" && f.IndexEmpty {
+		a.add(wordList("")).addOccurrence(f, position)
+	}
+	for word := range text.Words(value) {
+		if def.StopWords.Has(word) {
+			continue
+		}
+		a.add(wordList(word)).addOccurrence(f, position)
+		if !f.NoStem {
+			if stem := a.stems.stem(def.Language, word); stem != word {
+				a.add(wordList(stemMark+stem)).addOccurrence(f, position)
+			}
+		}
+		a.weight += f.Weight
+		position++
+	}
+}
+
+func (p *posting) addOccurrence(f *schema.Field, position uint64) {
+	if p.lastField == f.Number {
+		p.value = binary.AppendUvarint(p.value, position-p.lastPosition)
+	} else {
+		p.value = appendUvarints(p.value, 0, uint64(f.Number), position)
+	}
+	p.lastField, p.lastPosition = f.Number, position
+}
+
+// appendValue appends the stored value of a posting that is not part of a set.
+func (a *analysis) appendValue(b []byte, p *posting) []byte {
+	if p.value == nil {
+		return b
+	}
+	return append(binary.AppendUvarint(b, a.length), p.value...)
+}
+
+// eachOccurrence decodes the posting of a word until visit returns false, and returns the document's length.
+func eachOccurrence(value []byte, visit func(field int, position uint64) bool) (length uint64) {
+	d := decoder{b: value}
+	length = d.uvarint()
+	field, position := 0, uint64(0)
+	for len(d.b) > 0 {
+		if step := d.uvarint(); step > 0 {
+			position += step
+		} else {
+			field, position = int(d.uvarint()), d.uvarint()
+		}
+		if !visit(field, position) {
+			break
+		}
+	}
+	return length
+}
+
+func (a *analysis) addNumbers(x *source.Fields, f *schema.Field) error {
+	numbers, err := x.Numbers(f)
+	if err != nil || len(numbers) == 0 {
+		return err
+	}
+	a.cells = appendCell(a.cells, x, f, strconv.FormatFloat(numbers[0], 'g', -1, 64))
+	a.arrays = a.arrays || len(numbers) > 1
+	for _, n := range numbers {
+		if !f.NoIndex {
+			a.add(appendNumber(fieldList(kindNumber, f), n))
+		}
+	}
+	return nil
+}
+
+func (a *analysis) addPoints(x *source.Fields, f *schema.Field) error {
+	points, err := x.Points(f)
+	for _, p := range points {
+		if !f.NoIndex {
+			a.add(appendNumber(appendNumber(fieldList(kindPoint, f), p.Latitude), p.Longitude))
+		}
+	}
+	return err
+}
+
+// maxCachedStems is the size at which a stemCache starts over.
+const maxCachedStems = 8192
+
+// stemCache remembers the stems of recent words, because stemming costs more than the rest of the analysis. A nil cache
+// remembers nothing.
+type stemCache struct{ stems map[stemKey]string }
+
+type stemKey struct {
+	language text.Language
+	word     string
+}
+
+func (c *stemCache) stem(language text.Language, word string) string {
+	if c == nil {
+		return language.Stem(word)
+	}
+	stem, ok := c.stems[stemKey{language, word}]
+	if !ok {
+		if c.stems == nil || len(c.stems) >= maxCachedStems {
+			c.stems = map[stemKey]string{}
+		}
+		word = string([]byte(word)) // a copy, which does not keep the document alive
+		stem = language.Stem(word)
+		c.stems[stemKey{language, word}] = stem
+	}
+	return stem
+}

@@ -1,0 +1,282 @@
+package index
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"math"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/bloom"
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/larder-db/larder/internal/search/vector"
+	"github.com/larder-db/larder/lock"
+)
+
+// ErrClosed is returned for a Store that has been closed.
+var ErrClosed = errors.New("the search index has been closed")
+
+// Options configures a Store.
+type Options struct {
+	FS  vfs.FS
+	Dir string
+	// Blocks and Tables are the node's caches. Memtables take their memory from Blocks. Both may be nil.
+	Blocks       *pebble.Cache
+	Tables       *pebble.FileCache
+	Vectors      *vector.Cache
+	MemTableSize uint64
+	Logger       *slog.Logger
+	Yield        func() // called between the blocks of a flush or compaction
+}
+
+// Progress relates the contents of a Store to a shard's log.
+type Progress struct {
+	// Complete is a log index. The indexes reflect all changes of entries up to it.
+	Complete uint64
+	// Checkpoint is the index of the last checkpoint, before which all changes are reflected as well. It exceeds Complete
+	// if the entries in between are Raft's own.
+	Checkpoint uint64
+	// Newest is the last entry of which the indexes may reflect a change.
+	Newest uint64
+}
+
+// Store is the database of one replica. Begin, Flush, Throttle and Close must not be called concurrently.
+type Store struct {
+	options    Options
+	db         *pebble.DB
+	progress   Progress
+	nextNumber uint32
+	stems      stemCache
+	unchecked  int // bytes written since Throttle last examined the database
+
+	closing     chan struct{}
+	abandoned   atomic.Bool  // tables are not written any more
+	writeErrors atomic.Int64 // failed writes of tables
+	failed      chan struct{}
+	failure     atomic.Pointer[error]
+	readers     sync.WaitGroup // calls between View.Enter and View.Leave
+
+	mu struct {
+		lock.Leaf
+		current *View // nil once the store is closing
+		views   map[*View]struct{}
+	}
+}
+
+const (
+	blockSize    = 8 << 10
+	filterBits   = 10
+	maxMemTables = 3  // Throttle waits while there are more
+	maxSublevels = 16 // likewise, for level 0
+)
+
+// Open opens the database in o.Dir, or creates an empty one. If it fails, the caller should Remove the directory.
+func Open(o Options) (_ *Store, err error) {
+	s := &Store{options: o, nextNumber: 1, closing: make(chan struct{}), failed: make(chan struct{})}
+	s.mu.views = map[*View]struct{}{}
+	if s.db, err = pebble.Open(o.Dir, s.pebbleOptions()); err != nil {
+		return nil, err
+	}
+	var indexes []*Index
+	err = get(s.db, metaKey(kindProgress, 0), s.decodeProgress)
+	if err == nil {
+		indexes, err = s.openIndexes()
+	}
+	if err = errors.Join(err, s.Err()); err != nil {
+		return nil, errors.Join(err, s.db.Close())
+	}
+	s.publish(indexes)
+	return s, nil
+}
+
+func (s *Store) pebbleOptions() *pebble.Options {
+	log := s.options.Logger.With("directory", s.options.Dir)
+	o := &pebble.Options{
+		FS:                 files{s.options.FS, s},
+		Cache:              s.options.Blocks,
+		FileCache:          s.options.Tables,
+		Logger:             pebbleLogger{s, log},
+		FormatMajorVersion: pebble.FormatValueSeparation,
+		DisableWAL:         true,
+		MemTableSize:       s.options.MemTableSize,
+		// Pebble's write stalls cannot be cancelled, so Throttle takes their place.
+		MemTableStopWritesThreshold: math.MaxInt16,
+		L0StopWritesThreshold:       math.MaxInt32,
+		L0CompactionThreshold:       8,
+		MaxManifestFileSize:         1 << 20,
+		FlushDelayDeleteRange:       time.Second, // frees the space of a dropped index
+		EventListener: &pebble.EventListener{
+			BackgroundError: func(err error) {
+				if !s.abandoned.Load() {
+					log.Warn("cannot write the search index; retrying", "error", err)
+				}
+			},
+			DataCorruption: func(info pebble.DataCorruptionInfo) {
+				s.fail(fmt.Errorf("%s is damaged: %w", info.Path, info.Details))
+			},
+		},
+	}
+	for i := range o.Levels {
+		o.Levels[i] = pebble.LevelOptions{BlockSize: blockSize, FilterPolicy: bloom.FilterPolicy(filterBits)}
+	}
+	return o
+}
+
+// pebbleLogger drops Pebble's informational messages.
+type pebbleLogger struct {
+	store *Store
+	log   *slog.Logger
+}
+
+func (l pebbleLogger) Infof(string, ...any) {}
+
+func (l pebbleLogger) Errorf(format string, args ...any) { l.log.Error(fmt.Sprintf(format, args...)) }
+
+// Fatalf reports a violated invariant of Pebble; files hides the I/O errors that would lead here. The directory is
+// removed, so that the next start succeeds.
+func (l pebbleLogger) Fatalf(format string, args ...any) {
+	_ = Remove(l.store.options.FS, l.store.options.Dir)
+	panic("search index: " + fmt.Sprintf(format, args...))
+}
+
+func (s *Store) appendProgress(b []byte) []byte {
+	return appendUvarints(b, formatVersion, s.progress.Complete, s.progress.Checkpoint, s.progress.Newest, uint64(s.nextNumber))
+}
+
+func (s *Store) decodeProgress(value []byte) error {
+	d := decoder{b: value}
+	if version := d.uvarint(); version != formatVersion {
+		return fmt.Errorf("the index has format %d, and this release uses format %d", version, formatVersion)
+	}
+	s.progress = Progress{Complete: d.uvarint(), Checkpoint: d.uvarint(), Newest: d.uvarint()}
+	s.nextNumber = uint32(d.uvarint())
+	return d.err()
+}
+
+func (s *Store) openIndexes() (indexes []*Index, err error) {
+	err = each(s.db, appendKey(nil, 0, []byte{kindDefinition}), func(key, value []byte) error {
+		_, number := splitPostingKey(key)
+		d := decoder{b: value}
+		x, err := openIndex(s.db, number, string(d.bytes()), string(d.bytes()), s.options.Vectors)
+		indexes = append(indexes, x)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	slices.SortFunc(indexes, func(a, b *Index) int { return strings.Compare(a.Name, b.Name) })
+	return indexes, nil
+}
+
+// Remove durably deletes the directory of a Store that is not open.
+func Remove(on vfs.FS, dir string) error {
+	if _, err := on.Stat(dir); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err := on.RemoveAll(dir); err != nil {
+		return err
+	}
+	parent, err := on.OpenDir(on.PathDir(dir))
+	if err != nil {
+		return err
+	}
+	return errors.Join(parent.Sync(), parent.Close())
+}
+
+// Progress returns the progress of the last Batch.
+func (s *Store) Progress() Progress { return s.progress }
+
+// fail records that the contents cannot be trusted, unless err is nil.
+func (s *Store) fail(err error) {
+	if err != nil && s.failure.CompareAndSwap(nil, &err) {
+		close(s.failed)
+	}
+}
+
+// Failed returns a channel that is closed when the Store turns out to be damaged. The owner must then close and remove it.
+func (s *Store) Failed() <-chan struct{} { return s.failed }
+
+// Err returns the reason why the Store has failed, or nil.
+func (s *Store) Err() error {
+	if err := s.failure.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// DiskBytes returns the size of the current tables.
+func (s *Store) DiskBytes() int64 { return int64(s.db.Metrics().Table.Local.LiveSize) }
+
+// pollInterval is how often Flush and Throttle check the database while they wait.
+const pollInterval = 5 * time.Millisecond
+
+// StartFlush begins to make all batches durable.
+func (s *Store) StartFlush() error {
+	_, err := s.db.AsyncFlush()
+	return err
+}
+
+// Flush makes all batches durable. It gives up if ctx ends or a table cannot be written.
+func (s *Store) Flush(ctx context.Context) error {
+	errorsBefore := s.writeErrors.Load()
+	done, err := s.db.AsyncFlush()
+	for err == nil {
+		select {
+		case <-done:
+			return s.Err()
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(pollInterval):
+		}
+		if s.writeErrors.Load() > errorsBefore {
+			err = errors.New("a table cannot be written")
+		}
+	}
+	return err
+}
+
+// Throttle waits while flushes or compactions are far behind.
+func (s *Store) Throttle(ctx context.Context) error {
+	if s.unchecked < int(s.options.MemTableSize/4) {
+		return s.Err()
+	}
+	for s.unchecked = 0; ; {
+		if m := s.db.Metrics(); m.MemTable.Count <= maxMemTables && m.Levels[0].Sublevels <= maxSublevels {
+			return s.Err()
+		}
+		select {
+		case <-s.failed:
+			return s.Err()
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(pollInterval):
+		}
+	}
+}
+
+// Close ends all queries and closes the database. Batches since the last flush are lost.
+func (s *Store) Close() error {
+	s.mu.Lock()
+	last, views := s.mu.current, s.mu.views
+	s.mu.current, s.mu.views = nil, nil
+	s.mu.Unlock()
+	close(s.closing)
+	s.readers.Wait()
+	var err error
+	for v := range views {
+		err = errors.Join(err, v.snapshot.Close())
+	}
+	for _, x := range last.indexes {
+		x.forget()
+	}
+	s.abandoned.Store(true)
+	return errors.Join(err, s.db.Close())
+}

@@ -1,0 +1,235 @@
+package index
+
+import (
+	"errors"
+	"math"
+
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/search/source"
+	"github.com/larder-db/larder/internal/search/vector"
+)
+
+// MaxDocs is the number of documents that an index can hold on one shard.
+const MaxDocs = math.MaxUint32
+
+var errFull = errors.New("the index has reached its maximum number of documents on this shard")
+
+// maxErrorKeyBytes is the length to which Stats.LastErrorKey is cut.
+const maxErrorKeyBytes = 1024
+
+// Update makes an index reflect the current values of a key. x is nil if the key holds no document for the index. A
+// document that cannot be indexed is removed, and counted in Stats.Failures.
+func (b *Batch) Update(i int, key []byte, x *source.Fields) error {
+	index := b.indexes[i]
+	entryKey := appendEntryKey(nil, index.number, int(keyspace.Slot(key)), key)
+	var old *entry
+	err := get(b.store.db, entryKey, func(value []byte) (err error) {
+		old, err = decodeEntry(value)
+		return err
+	})
+	if err != nil || old == nil && x == nil {
+		return err
+	}
+	if x == nil {
+		return b.remove(b.edit(i), entryKey, old)
+	}
+	next := entry{fingerprint: x.Fingerprint(index.Def), expire: x.Expire, fieldExpire: x.FieldExpire}
+	if old != nil && old.fingerprint == next.fingerprint && x.Err == nil {
+		if old.expire == next.expire && old.fieldExpire == next.fieldExpire {
+			return nil
+		}
+		next.id, next.length, next.lists = old.id, old.length, old.lists
+		return b.putEntry(b.edit(i), entryKey, old, &next)
+	}
+	e := b.edit(i)
+	a, failure := analyze(index.Def, x, &b.store.stems)
+	if failure == nil && old == nil && e.Docs == MaxDocs {
+		failure = errFull
+	}
+	if failure == nil {
+		return b.put(e, entryKey, key, old, &next, a)
+	}
+	e.Failures++
+	e.LastError, e.LastErrorKey = failure.Error(), string(key[:min(len(key), maxErrorKeyBytes)])
+	if old == nil {
+		return nil
+	}
+	return b.remove(e, entryKey, old)
+}
+
+// put adds a document, or replaces the one that old describes.
+func (b *Batch) put(e *edit, entryKey, key []byte, old, next *entry, a *analysis) (err error) {
+	isNew := old == nil
+	if isNew {
+		old = &entry{}
+		if old.id, err = b.allocateID(e); err != nil {
+			return err
+		}
+	}
+	next.id = old.id
+	err = b.putPostings(e, old, next, a)
+	if isNew || old.fingerprint.Vectors != next.fingerprint.Vectors {
+		err = errors.Join(err, b.putVectors(e, next.id, a.vectors, isNew))
+	}
+	r := Record{Key: key, Fingerprint: next.fingerprint, cells: a.cells}
+	b.key, b.value = appendPostingKey(b.key[:0], e.number, []byte{kindRecord}, next.id), r.append(b.value[:0])
+	err = errors.Join(err, b.writes.Set(b.key, b.value, nil))
+	return errors.Join(err, b.putEntry(e, entryKey, old, next))
+}
+
+// putPostings replaces the postings of old with those of a, and lists them in next.
+func (b *Batch) putPostings(e *edit, old, next *entry, a *analysis) error {
+	if err := b.removePostings(e, old, a.byList); err != nil {
+		return err
+	}
+	next.length, next.lists = a.length, nil
+	for i := range a.postings {
+		p := &a.postings[i]
+		next.lists = appendBytes(next.lists, p.list)
+		b.value = a.appendValue(b.value[:0], p)
+		if err := b.post(e, p.list, next.id, b.value, true); err != nil {
+			return err
+		}
+	}
+	e.Postings += int64(len(a.postings))
+	e.totalLength += a.length
+	e.hasArrays = e.hasArrays || a.arrays
+	return nil
+}
+
+// removePostings removes the postings of a document, except those in the lists that the caller is about to write again.
+func (b *Batch) removePostings(e *edit, old *entry, kept map[string]int) error {
+	e.totalLength -= old.length
+	for d := (decoder{b: old.lists}); len(d.b) > 0; {
+		list := d.bytes()
+		if len(list) == 0 {
+			return errDamaged
+		}
+		e.Postings--
+		if _, ok := kept[string(list)]; ok {
+			continue
+		}
+		if err := b.post(e, list, old.id, nil, false); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// post adds an ID to a list, or removes it.
+func (b *Batch) post(e *edit, list []byte, id uint32, value []byte, member bool) error {
+	if !isSet(list) {
+		b.key = appendPostingKey(b.key[:0], e.number, list, id)
+		if member {
+			return b.writes.Set(b.key, value, nil)
+		}
+		return b.writes.Delete(b.key, nil)
+	}
+	b.key = appendPostingKey(b.key[:0], e.number, list, id/chunkIDs)
+	c := b.chunks[string(b.key)]
+	if c == nil {
+		c = new(chunk)
+		b.chunks[string(b.key)] = c
+		err := get(b.store.db, b.key, func(value []byte) error {
+			c.decode(value)
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	c.set(id, member)
+	return nil
+}
+
+// putVectors stores the vectors of a document, and removes those that it lacks. vectors may be nil.
+func (b *Batch) putVectors(e *edit, id uint32, vectors [][]float32, isNew bool) (err error) {
+	for field, x := range e.vectors {
+		switch has := vectors != nil && vectors[field] != nil; {
+		case x == nil || !has && isNew:
+		case !has:
+			err = b.vectorWriter(e, field).Delete(id)
+		case isNew:
+			err = b.vectorWriter(e, field).Add(id, vectors[field])
+		default:
+			err = b.vectorWriter(e, field).Put(id, vectors[field])
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (b *Batch) vectorWriter(e *edit, field int) *vector.Writer {
+	if b.vectorWrites == nil {
+		b.vectorWrites = b.store.db.NewIndexedBatch()
+	}
+	if e.vectorWriters == nil {
+		e.vectorWriters = map[int]*vector.Writer{}
+	}
+	if e.vectorWriters[field] == nil {
+		e.vectorWriters[field] = e.vectors[field].Writer(b.vectorWrites)
+	}
+	return e.vectorWriters[field]
+}
+
+// putEntry stores next in place of old, with its expiry times.
+func (b *Batch) putEntry(e *edit, entryKey []byte, old, next *entry) error {
+	return errors.Join(
+		b.moveExpiry(e, next.id, keyExpiry, old.expire, next.expire),
+		b.moveExpiry(e, next.id, fieldExpiry, old.fieldExpire, next.fieldExpire),
+		b.writes.Set(entryKey, next.append(b.value[:0]), nil))
+}
+
+// moveExpiry replaces one expiry time of a document. Either time may be 0, for none.
+func (b *Batch) moveExpiry(e *edit, id uint32, kind byte, from, to int64) (err error) {
+	if from == to {
+		return nil
+	}
+	if from != 0 {
+		e.lostFirst = e.lostFirst || from == e.firstExpiry
+		err = b.post(e, expiryList(from, kind), id, nil, false)
+	}
+	if to != 0 {
+		e.firstExpiry = min(e.firstExpiry, to)
+		err = errors.Join(err, b.post(e, expiryList(to, kind), id, nil, true))
+	}
+	return err
+}
+
+// remove removes a document, and frees its ID.
+func (b *Batch) remove(e *edit, entryKey []byte, old *entry) error {
+	e.Docs--
+	return errors.Join(
+		b.removePostings(e, old, nil),
+		b.putVectors(e, old.id, nil, false),
+		b.moveExpiry(e, old.id, keyExpiry, old.expire, 0),
+		b.moveExpiry(e, old.id, fieldExpiry, old.fieldExpire, 0),
+		b.writes.Delete(appendPostingKey(nil, e.number, []byte{kindRecord}, old.id), nil),
+		b.writes.Delete(entryKey, nil),
+		b.setFree(e, old.id, true))
+}
+
+// allocateID returns the lowest unused ID.
+func (b *Batch) allocateID(e *edit) (uint32, error) {
+	e.Docs++
+	if e.free.IsEmpty() {
+		e.nextID++
+		return e.nextID - 1, nil
+	}
+	id := e.free.Minimum()
+	return id, b.setFree(e, id, false)
+}
+
+func (b *Batch) setFree(e *edit, id uint32, free bool) error {
+	if !e.ownsFree {
+		e.free, e.ownsFree = e.free.Clone(), true
+	}
+	if free {
+		e.free.Add(id)
+	} else {
+		e.free.Remove(id)
+	}
+	return b.post(e, []byte{kindFree}, id, nil, free)
+}

@@ -1,0 +1,392 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/search/index"
+	"github.com/larder-db/larder/internal/search/schema"
+	"github.com/larder-db/larder/internal/search/source"
+)
+
+const (
+	batchKeys  = 256     // a batch is committed after this many keys,
+	batchBytes = 1 << 20 // or at this size
+
+	// maxUnflushedWork is the indexing time after which the memtable is flushed. A restart repeats that work.
+	maxUnflushedWork = 400 * time.Millisecond
+
+	replayPollInterval = 5 * time.Millisecond
+	sizePollInterval   = 250 * time.Millisecond
+	readRetryDelay     = 50 * time.Millisecond
+	maxReadRetries     = 200
+
+	// After a failure, the indexes are rebuilt at once. Each further failure within a maxRebuildDelay doubles the delay.
+	minRebuildDelay = time.Second
+	maxRebuildDelay = 5 * time.Minute
+)
+
+// indexer is the state of the goroutine that writes a Replica's indexes.
+type indexer struct {
+	*Replica
+	progress    index.Progress
+	definitions []keyspace.IndexDefinition // that the store has been reconciled with
+	reconciled  bool
+	scans       map[uint32]*scan // by index number
+	unflushed   time.Duration
+
+	lastFailure  time.Time
+	rebuildDelay time.Duration
+}
+
+// openExisting opens the store that an earlier run has left, if it can follow the replay of the log.
+func (x *indexer) openExisting() {
+	o := &x.options.Store
+	if _, err := o.FS.Stat(o.Dir); err != nil {
+		return
+	}
+	s, err := index.Open(*o)
+	if err == nil {
+		p := s.Progress()
+		checkpoint, _, _, _, _ := x.options.Engine.Durable()
+		switch {
+		case max(p.Complete, p.Checkpoint) < checkpoint:
+			err = errors.Join(fmt.Errorf("they end at log index %d, before the checkpoint at %d", p.Complete, checkpoint), s.Close())
+		case max(p.Complete, p.Newest) > max(x.options.LastIndex, checkpoint):
+			err = errors.Join(errors.New("they reflect writes that the log has lost"), s.Close())
+		default:
+			x.progress = p
+			x.queue.skipThrough.Store(p.Complete)
+			x.store.Store(s)
+			return
+		}
+	}
+	o.Logger.Warn("rebuilding the search indexes", "directory", o.Dir, "reason", errors.Join(err, index.Remove(o.FS, o.Dir)))
+}
+
+// run is the indexer's goroutine.
+func (x *indexer) run() {
+	defer x.close()
+	sizePoll := time.NewTicker(sizePollInterval)
+	defer sizePoll.Stop()
+	for again := time.Duration(0); ; {
+		var flush *flushRequest
+		var timer, poll <-chan time.Time
+		var failed <-chan struct{}
+		if again >= 0 {
+			timer = time.After(again)
+		}
+		s := x.store.Load()
+		if s != nil {
+			poll, failed = sizePoll.C, s.Failed()
+		}
+		select {
+		case <-x.ctx.Done():
+			return
+		case req := <-x.flushes:
+			flush = &req
+		case <-poll:
+			x.diskBytes.Store(s.DiskBytes())
+			continue
+		case <-x.queue.wake:
+		case <-timer:
+		case <-failed:
+		}
+		again = x.step(flush)
+	}
+}
+
+// step indexes the queued changes, serves flush if that is not nil, and scans some keys. It returns after how long it
+// wants to run again even without changes, or a negative duration.
+func (x *indexer) step(flush *flushRequest) (again time.Duration) {
+	if x.options.Engine.AppliedIndex() < x.queue.skipThrough.Load() { // the keys are older than the indexes
+		if flush != nil {
+			flush.done <- nil
+		}
+		return replayPollInterval
+	}
+	err := x.round(flush)
+	if flush != nil {
+		flushErr := err
+		if s := x.store.Load(); s != nil && err == nil {
+			flushErr, x.unflushed = s.Flush(flush.ctx), 0
+			x.diskBytes.Store(s.DiskBytes())
+		}
+		flush.done <- flushErr
+	}
+	if err == nil {
+		again, err = x.backfill()
+	}
+	if err != nil && x.ctx.Err() == nil {
+		x.fail(err)
+	}
+	if x.store.Load() == nil && len(x.definitions) > 0 {
+		return max(x.rebuildDelay-time.Since(x.lastFailure), 0)
+	}
+	return again
+}
+
+// round brings the indexes up to date with the queue.
+func (x *indexer) round(flush *flushRequest) error {
+	begun := time.Now()
+	x.lastProgress.Store(int64(begun.Sub(x.opened)))
+	x.keys.RLock()
+	applied := x.options.Engine.AppliedIndex() // read first, and between entries: its changes are in the queue
+	x.keys.RUnlock()
+	c := x.queue.take()
+	defer func() {
+		x.queue.backlog.Add(-c.bytes)
+		x.reportProgress()
+	}()
+	s, err := x.prepareStore(&c)
+	if s == nil {
+		x.indexed.Store(c.sequence)
+		return err
+	}
+	b := s.Begin()
+	if err := x.reconcile(b, &c); err != nil {
+		return err
+	}
+	for keys := range slices.Chunk(c.keys, batchKeys) {
+		if b, err = x.update(b, nil, keys); err != nil {
+			return err
+		}
+		if len(c.keys) > batchKeys {
+			if b, err = x.commit(b); err != nil {
+				return err
+			}
+			for _, key := range keys {
+				c.bytes -= int64(len(key) + keyOverhead)
+				x.queue.backlog.Add(-int64(len(key) + keyOverhead))
+			}
+			x.reportProgress()
+		}
+	}
+	x.progress.Complete = applied
+	if flush != nil {
+		x.progress.Checkpoint = flush.checkpoint
+	}
+	if !b.Empty() || flush != nil || len(c.keys) > batchKeys {
+		if _, err := x.commit(b); err != nil {
+			return err
+		}
+	}
+	x.indexed.Store(c.sequence)
+	if x.unflushed += time.Since(begun); x.unflushed > maxUnflushedWork && len(c.keys) > 0 {
+		x.unflushed = 0
+		return errors.Join(x.commitProgress(s), s.StartFlush())
+	}
+	return s.Err()
+}
+
+// commitProgress stores the progress, which rounds without an effect have left in memory.
+func (x *indexer) commitProgress(s *index.Store) error {
+	if s.Progress().Complete == x.progress.Complete {
+		return nil
+	}
+	_, err := x.commit(s.Begin())
+	return err
+}
+
+// prepareStore returns the store for a round, or nil if there is nothing to index. It creates the store with the first
+// definition, and removes it with the last.
+func (x *indexer) prepareStore(c *changes) (*index.Store, error) {
+	x.reconciled = x.reconciled && slices.Equal(x.definitions, c.definitions)
+	x.definitions = c.definitions
+	o := &x.options.Store
+	if s := x.store.Load(); s != nil && len(c.definitions) > 0 {
+		return s, nil
+	} else if s != nil {
+		return nil, x.removeStore()
+	}
+	if len(c.definitions) == 0 || time.Since(x.lastFailure) < x.rebuildDelay {
+		return nil, nil
+	}
+	if err := index.Remove(o.FS, o.Dir); err != nil {
+		return nil, err
+	}
+	s, err := index.Open(*o)
+	if err != nil {
+		return nil, err
+	}
+	c.keys = nil // the scans find them
+	x.progress, x.reconciled = index.Progress{}, false
+	x.store.Store(s)
+	x.setFailure(nil)
+	return s, nil
+}
+
+func (x *indexer) setFailure(err error) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.mu.failure = err
+}
+
+// removeStore closes and deletes the store, if there is one.
+func (x *indexer) removeStore() error {
+	x.scans = nil
+	x.diskBytes.Store(0)
+	if s := x.store.Swap(nil); s != nil {
+		_ = s.Close() // its contents no longer matter
+	}
+	return index.Remove(x.options.Store.FS, x.options.Store.Dir)
+}
+
+// fail gives up the store after an error, and schedules the rebuild.
+func (x *indexer) fail(err error) {
+	if time.Since(x.lastFailure) > 2*maxRebuildDelay {
+		x.rebuildDelay = 0
+	} else {
+		x.rebuildDelay = min(max(2*x.rebuildDelay, minRebuildDelay), maxRebuildDelay)
+		x.setFailure(err)
+	}
+	x.lastFailure = time.Now()
+	o := &x.options.Store
+	o.Logger.Error("the search indexes have failed, and will be rebuilt from the data", "directory", o.Dir, "delay", x.rebuildDelay,
+		"error", errors.Join(err, x.removeStore()))
+	x.reportProgress()
+}
+
+// close flushes and closes the store. Changes that remain are repeated by the next start.
+func (x *indexer) close() {
+	s := x.store.Swap(nil)
+	if s == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
+	defer cancel()
+	if err := errors.Join(s.Flush(ctx), s.Close()); err != nil {
+		x.options.Store.Logger.Warn("the search indexes were not closed cleanly", "directory", x.options.Store.Dir, "error", err)
+	}
+}
+
+// checkDefinition returns an error if this release cannot build an index.
+func checkDefinition(d *keyspace.IndexDefinition) error {
+	if _, err := schema.Decode([]byte(d.Spec)); err != nil {
+		return fmt.Errorf("this node cannot read the definition of the index; upgrade it, or drop the index: %w", err)
+	}
+	return nil
+}
+
+// reconcile makes the store's indexes those of the definitions, and schedules the scans that the changes require.
+func (x *indexer) reconcile(b *index.Batch, c *changes) error {
+	if x.reconciled && !c.all && len(c.created) == 0 && c.slots == nil {
+		return nil
+	}
+	x.reconciled, x.scans = true, nil
+	for i, old := range slices.Backward(slices.Clone(b.Indexes())) {
+		if d := findDefinition(c.definitions, old.Name); d == nil || d.Spec != old.Spec || c.all || c.created[d.Name] {
+			if err := b.Drop(i); err != nil {
+				return err
+			}
+		}
+	}
+	for c.slots.Len() > 0 {
+		from, to := c.slots.FirstRange()
+		for i := range b.Indexes() {
+			b.MarkSlots(i, from, to, true)
+		}
+		c.slots.Set(from, to, false)
+	}
+	for _, d := range c.definitions {
+		if _, exists := index.Find(b.Indexes(), d.Name); !exists && checkDefinition(&d) == nil {
+			if err := b.Create(d.Name, d.Spec); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// commit commits a batch, and returns the next one.
+func (x *indexer) commit(b *index.Batch) (*index.Batch, error) {
+	s := x.store.Load()
+	x.progress.Newest = max(x.progress.Newest, x.queue.newest.Load()) // read after the keys
+	if err := b.Commit(x.progress); err != nil {
+		return nil, err
+	}
+	return s.Begin(), s.Throttle(x.ctx)
+}
+
+// update reads distinct keys and updates the indexes that cover them, or only the one at position *only. It commits the
+// batch whenever that is full, and returns the one in progress.
+func (x *indexer) update(b *index.Batch, only *int, names []string) (_ *index.Batch, err error) {
+	keys := make([]keyspace.Key, len(names))
+	for i, name := range names {
+		keys[i] = keyspace.Key{DB: keyspace.IndexedDB, Key: []byte(name)}
+	}
+	for window := range slices.Chunk(keys, x.keys.FetchWindow()) {
+		if len(window) > 1 && !x.keys.AllWarm() {
+			x.keys.Prefetch(window)
+		}
+		for _, k := range window {
+			if err := x.updateKey(b, only, k.Key); err != nil {
+				return nil, err
+			}
+			if b.Bytes() < batchBytes {
+				continue
+			}
+			if b, err = x.commit(b); err != nil {
+				return nil, err
+			}
+			x.reportProgress()
+		}
+	}
+	return b, x.ctx.Err()
+}
+
+// updateKey is update for one key. A read of the keyspace is retried, because it fails while a snapshot is installed.
+func (x *indexer) updateKey(b *index.Batch, only *int, key []byte) error {
+	type target struct {
+		position int
+		def      *schema.Definition
+		fields   *source.Fields
+	}
+	targets := make([]target, 0, 4)
+	for i, ix := range b.Indexes() {
+		if (only == nil || *only == i) && ix.Def.Covers(key) {
+			targets = append(targets, target{position: i, def: ix.Def})
+		}
+	}
+	if len(targets) == 0 {
+		return nil
+	}
+	err := x.retry(func() error {
+		for i := range targets {
+			targets[i].fields = nil
+		}
+		return source.Read(x.keys, key, 0, false, func(d *source.Document) error {
+			for i, t := range targets {
+				if d.IsFor(t.def) {
+					targets[i].fields = d.Fields(t.def)
+				}
+			}
+			return nil
+		})
+	})
+	for _, t := range targets {
+		if err == nil {
+			err = b.Update(t.position, key, t.fields)
+		}
+	}
+	return err
+}
+
+// retry calls read until it succeeds, at most maxReadRetries times.
+func (x *indexer) retry(read func() error) error {
+	for attempt := 1; ; attempt++ {
+		err := read()
+		if err == nil || attempt == maxReadRetries {
+			return err
+		}
+		select {
+		case <-time.After(readRetryDelay):
+		case <-x.ctx.Done():
+			return x.ctx.Err()
+		}
+	}
+}

@@ -1,0 +1,319 @@
+// Package replica maintains the search indexes of one replica of a shard, and answers queries from them.
+//
+// Apply only queues the names of changed keys. A goroutine, the indexer, reads their current values and updates the
+// indexes. Updating a key is idempotent, so neither the order nor the number of its changes matters.
+//
+// Invariants:
+//
+//   - A query starts only after the indexer has processed every notification that preceded it, and has scanned all slots.
+//   - The indexes on disk record a log index up to which they reflect all changes. A checkpoint flushes them first, so
+//     the replay after a restart repeats all other changes. If that does not hold at startup, they are rebuilt.
+//   - No failure of an index stops the shard. Writes and checkpoints wait for the indexer only for a limited time.
+//
+// A shard without indexes has no database, and its indexer sleeps.
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/search/budget"
+	"github.com/larder-db/larder/internal/search/index"
+	"github.com/larder-db/larder/lock"
+)
+
+// Options configures a Replica.
+type Options struct {
+	Engine *engine.Engine
+	Store  index.Options
+	// LastIndex is the index of the last entry in the replica's log.
+	LastIndex uint64
+	// Resume is called when HoldsWrites no longer applies.
+	Resume func()
+	// DiskFull reports whether the disk has no room for building an index.
+	DiskFull func() bool
+}
+
+// Replica is the search indexes of one replica. Its methods are safe for concurrent use.
+type Replica struct {
+	options Options
+	keys    *keyspace.Keyspace
+	queue   queue
+
+	store     atomic.Pointer[index.Store] // nil if there are no indexes, or after a failure
+	indexed   atomic.Uint64               // the number of notifications that the store reflects
+	diskBytes atomic.Int64
+	stalled   atomic.Bool // writes no longer wait for the indexer, until it makes progress
+	held      atomic.Bool // HoldsWrites has returned true since the last call of Resume
+	waiters   atomic.Int32
+	// lastProgress is when the indexer last committed a batch or began a round, relative to opened.
+	lastProgress atomic.Int64
+	opened       time.Time
+
+	flushes chan flushRequest
+	ctx     context.Context
+	stop    context.CancelFunc
+	running sync.WaitGroup
+
+	mu struct {
+		lock.Leaf
+		progressed chan struct{} // closed at the indexer's next progress; nil if no goroutine waits
+		failure    error         // why there is no store
+	}
+}
+
+// flushRequest asks the indexer to make the indexes durable for a checkpoint.
+type flushRequest struct {
+	ctx        context.Context
+	checkpoint uint64
+	done       chan error
+}
+
+const (
+	// stallTimeout is how long writes wait for an indexer that makes no progress.
+	stallTimeout = 5 * time.Second
+	// flushTimeout is how long a checkpoint waits for the indexes.
+	flushTimeout = 20 * time.Second
+	// closeTimeout is how long Close waits for the final flush.
+	closeTimeout = 2 * time.Second
+)
+
+// Open opens the indexes of a replica whose engine has not applied any entry yet. Indexes that are missing, damaged or
+// out of date are rebuilt in the background.
+func Open(o Options) *Replica {
+	r := &Replica{options: o, keys: o.Engine.Keys(), opened: time.Now(), flushes: make(chan flushRequest)}
+	r.ctx, r.stop = context.WithCancel(context.Background())
+	r.queue.wake = make(chan struct{}, 1)
+	r.queue.setDefinitions(r.keys.SetIndexListener(&r.queue))
+	r.queue.record(keyspace.Installed, func() {}) // queries wait for the first round
+	x := &indexer{Replica: r}
+	x.openExisting()
+	r.running.Go(x.run)
+	return r
+}
+
+// Close stops the indexer, and ends all queries. No entry may be applied afterwards.
+func (r *Replica) Close() {
+	r.stop()
+	r.running.Wait()
+}
+
+// progressed returns a channel that is closed at the indexer's next progress.
+func (r *Replica) progressed() <-chan struct{} {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.mu.progressed == nil {
+		r.mu.progressed = make(chan struct{})
+	}
+	return r.mu.progressed
+}
+
+// reportProgress wakes the goroutines that wait for the indexer, and the writes that are held back.
+func (r *Replica) reportProgress() {
+	r.lastProgress.Store(int64(time.Since(r.opened)))
+	r.stalled.Store(false)
+	r.mu.Lock()
+	waiting := r.mu.progressed
+	r.mu.progressed = nil
+	r.mu.Unlock()
+	if waiting != nil {
+		close(waiting)
+	}
+	if r.queue.backlog.Load() <= holdBacklog && r.held.Swap(false) {
+		r.options.Resume()
+	}
+}
+
+// HoldsWrites reports whether the shard's leader should hold back writes, because the indexer is behind.
+func (r *Replica) HoldsWrites() bool {
+	if r.queue.backlog.Load() <= holdBacklog || time.Since(r.opened)-time.Duration(r.lastProgress.Load()) > stallTimeout {
+		return false
+	}
+	r.held.Store(true)
+	return r.queue.backlog.Load() > holdBacklog // otherwise the indexer may have missed the flag
+}
+
+// BeforeApply blocks while the indexer is far behind. It slows down followers, and the replay of the log.
+func (r *Replica) BeforeApply() {
+	for r.queue.backlog.Load() > waitBacklog && !r.stalled.Load() {
+		progressed := r.progressed()
+		if r.queue.backlog.Load() <= waitBacklog {
+			return
+		}
+		select {
+		case <-progressed:
+		case <-r.ctx.Done():
+			return
+		case <-time.After(stallTimeout):
+			r.stalled.Store(true)
+		}
+	}
+}
+
+// BeforeCheckpoint makes the changes of all applied entries durable in the indexes, before the checkpoint at the given
+// log index truncates them. If it fails, the checkpoint may proceed, but a restart before the next one rebuilds the
+// indexes.
+func (r *Replica) BeforeCheckpoint(ctx context.Context, checkpoint uint64) error {
+	if r.store.Load() == nil && len(r.queue.definitions()) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
+	defer cancel()
+	req := flushRequest{ctx, checkpoint, make(chan error, 1)}
+	select {
+	case r.flushes <- req:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	select {
+	case err := <-req.done:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// Definitions returns the definitions as of the last applied entry, sorted by name.
+func (r *Replica) Definitions() []keyspace.IndexDefinition { return r.queue.definitions() }
+
+// Usage describes the resources of a replica's indexes.
+type Usage struct {
+	Indexes, Building int
+	Docs, Failures    int64
+	HeapBytes         int64 // without the caches, which all replicas of a node share
+	DiskBytes         int64
+	Backlog           int64 // approximate number of changed keys that have not been indexed yet
+}
+
+// DiskBytes returns the size of the indexes on disk.
+func (r *Replica) DiskBytes() int64 { return r.diskBytes.Load() }
+
+// Usage returns the current usage.
+func (r *Replica) Usage() Usage {
+	backlog := r.queue.backlog.Load()
+	u := Usage{DiskBytes: r.diskBytes.Load(), HeapBytes: backlog, Backlog: backlog / keyOverhead}
+	if s := r.store.Load(); s != nil {
+		for _, x := range s.Indexes() {
+			u.Indexes++
+			u.Docs, u.Failures, u.HeapBytes = u.Docs+x.Docs, u.Failures+x.Failures, u.HeapBytes+x.Bytes()
+			if x.Unscanned != nil {
+				u.Building++
+			}
+		}
+	}
+	return u
+}
+
+// ErrNoIndex is returned for a name that has no definition on the shard.
+var ErrNoIndex = errors.New("no such index")
+
+// awaitView returns a view that reflects all changes so far, and the named index in it. If complete is set, it also
+// waits until the index has been built. The caller must release the view.
+func (r *Replica) awaitView(name string, complete bool, b *budget.Budget) (*index.View, *index.Index, error) {
+	needed := r.queue.sequence.Load()
+	v, x, err := r.currentView(name, needed, complete)
+	if v != nil || err != nil {
+		return v, x, err
+	}
+	r.waiters.Add(1)
+	defer r.waiters.Add(-1)
+	timeout := time.NewTimer(time.Until(b.Deadline()))
+	defer timeout.Stop()
+	for {
+		progressed := r.progressed()
+		if v, x, err = r.currentView(name, needed, complete); v != nil || err != nil {
+			return v, x, err
+		}
+		select {
+		case <-progressed:
+		case <-r.ctx.Done():
+			return nil, nil, index.ErrClosed
+		case <-b.Cancelled():
+			return nil, nil, index.ErrClosed
+		case <-timeout.C:
+			if x == nil || x.Unscanned == nil {
+				return nil, nil, fmt.Errorf("%w: the index has not caught up with the writes", budget.ErrTimeout)
+			}
+			return nil, nil, fmt.Errorf("%w: the index is being built, and is %.0f%% complete; poll FT.INFO until indexing is 0",
+				budget.ErrTimeout, 100*builtFraction(x))
+		}
+	}
+}
+
+func builtFraction(x *index.Index) float64 { return 1 - float64(x.Unscanned.Len())/keyspace.SlotCount }
+
+// currentView is one attempt of awaitView. If it returns neither a view nor an error, the caller must wait; the index
+// may then be set.
+func (r *Replica) currentView(name string, needed uint64, complete bool) (*index.View, *index.Index, error) {
+	d := findDefinition(r.queue.definitions(), name)
+	if d == nil {
+		return nil, nil, ErrNoIndex
+	}
+	if r.indexed.Load() < needed {
+		return nil, nil, nil
+	}
+	s := r.store.Load()
+	if s == nil {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		if r.mu.failure != nil {
+			return nil, nil, fmt.Errorf("the index is unavailable, and will be rebuilt: %w", r.mu.failure)
+		}
+		return nil, nil, nil
+	}
+	v, err := s.View()
+	if err != nil {
+		return nil, nil, nil // the indexer is replacing the store
+	}
+	x := v.Index(name)
+	if x != nil && (x.Unscanned == nil || !complete) {
+		return v, x, nil
+	}
+	v.Release()
+	if x == nil {
+		return nil, nil, checkDefinition(d)
+	}
+	return nil, x, nil
+}
+
+// Info describes one index on one shard.
+type Info struct {
+	Spec string
+	index.Stats
+	Built                float64 // the fraction of the slots that have been scanned
+	HeapBytes, DiskBytes int64
+}
+
+// maxInfoWait is how long Info waits for the indexer before it reports the index as being built.
+const maxInfoWait = time.Second
+
+// Info describes an index. It waits briefly for the index to be built, so that a small one is complete at once.
+func (r *Replica) Info(name string, cancel <-chan struct{}) (Info, error) {
+	const buildWait = 50 * time.Millisecond
+	d := findDefinition(r.queue.definitions(), name)
+	if d == nil {
+		return Info{}, ErrNoIndex
+	}
+	v, x, err := r.awaitView(name, true, budget.New(nil, time.Now().Add(buildWait), cancel))
+	if errors.Is(err, budget.ErrTimeout) {
+		v, x, err = r.awaitView(name, false, budget.New(nil, time.Now().Add(maxInfoWait), cancel))
+	}
+	if errors.Is(err, ErrNoIndex) {
+		return Info{}, err
+	} else if err != nil {
+		return Info{Spec: d.Spec, Stats: index.Stats{LastError: err.Error()}}, nil
+	}
+	defer v.Release()
+	if err := v.Enter(); err != nil {
+		return Info{}, err
+	}
+	defer v.Leave()
+	disk, err := v.DiskBytes(x)
+	return Info{Spec: x.Spec, Stats: x.Stats, Built: builtFraction(x), HeapBytes: x.Bytes(), DiskBytes: disk}, err
+}

@@ -1,0 +1,207 @@
+package replica
+
+import (
+	"errors"
+
+	"github.com/RoaringBitmap/roaring/v2"
+
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/search/budget"
+	"github.com/larder-db/larder/internal/search/index"
+	"github.com/larder-db/larder/internal/search/query"
+	"github.com/larder-db/larder/internal/search/schema"
+	"github.com/larder-db/larder/internal/search/source"
+)
+
+// Permissions restricts the documents that a query sees.
+type Permissions interface {
+	// AllowsPrefix reports whether all keys with the prefix are allowed.
+	AllowsPrefix(prefix string) bool
+	AllowsKey(key []byte) bool
+}
+
+// Results is a query in progress. The index that it reads does not change, but documents are read when their page is.
+// It is not safe for concurrent use.
+type Results struct {
+	// Total is the number of matching documents.
+	Total int
+	// K is that of a KNN query, and -1 for other queries.
+	K int
+	// ByDistance reports that the hits of a KNN query are already in the order that the query asks for.
+	ByDistance bool
+
+	*plan
+	keys     *keyspace.Keyspace
+	view     *index.View
+	searcher *index.Searcher
+	budget   *budget.Budget
+	now      int64
+	allowed  Permissions // nil if all documents of the index are
+
+	// The hits come from ranked or, if the order does not matter, from unranked.
+	ranked   []candidate
+	unranked roaring.ManyIntIterable
+	left     int // hits that the caller still expects; negative for all
+
+	records   map[uint32]index.Record // that vector searches have read
+	stale     *roaring.Bitmap         // documents that are known to differ from their indexed version
+	vector    []float32               // buffer
+	pageBytes int                     // memory of the last page
+}
+
+// Search starts a query. It waits until the index reflects all applied entries, and matches documents as of the time
+// that now returns. allowed may be nil. The caller must close the results, and release b afterwards.
+func (r *Replica) Search(name string, q *Query, allowed Permissions, now func() int64, b *budget.Budget) (*Results, error) {
+	v, x, err := r.awaitView(name, true, b)
+	if err != nil {
+		return nil, err
+	}
+	b.EndWith(v.Closing())
+	res := &Results{K: -1, keys: r.keys, view: v, searcher: v.Searcher(x, b), budget: b, now: now(), stale: roaring.New(), left: q.Limit}
+	for _, prefix := range x.Def.Prefixes {
+		if allowed != nil && !allowed.AllowsPrefix(prefix) {
+			res.allowed = allowed
+		}
+	}
+	if res.plan, err = newPlan(q, x.Def); err == nil {
+		res.searcher.Language, res.searcher.Distance = res.language, res.distanceOf
+		err = res.withView(res.evaluate)
+	}
+	if err != nil {
+		v.Release()
+		return nil, err
+	}
+	return res, nil
+}
+
+// Close releases the view of the index.
+func (r *Results) Close() { r.view.Release() }
+
+// withView calls read while the index is kept open.
+func (r *Results) withView(read func() error) error {
+	if err := r.view.Enter(); err != nil {
+		return err
+	}
+	defer r.view.Leave()
+	err := errors.Join(read(), r.searcher.Pause())
+	if err != nil {
+		select {
+		case <-r.view.Closing():
+			return index.ErrClosed
+		default:
+		}
+	}
+	return err
+}
+
+// evaluate finds the matching documents, and orders them.
+func (r *Results) evaluate() error {
+	expired, changed, err := r.searcher.Expired(r.now)
+	if err != nil {
+		return err
+	}
+	r.stale.Or(changed)
+	if _, all := r.filter.(*query.All); all && r.knn != nil && !r.HasInKeys {
+		return r.rankNearest(nil, expired)
+	}
+	var within *roaring.Bitmap
+	if r.HasInKeys {
+		if within, err = r.searcher.Lookup(r.InKeys); err != nil {
+			return err
+		}
+		changed.And(within)
+	}
+	matches, err := r.searcher.Match(r.filter, within)
+	if err != nil {
+		return err
+	}
+	matches.AndNot(expired)
+	if err := r.rematch(matches, changed); err != nil {
+		return err
+	}
+	if err := r.budget.Grow(int(matches.GetSizeInBytes())); err != nil {
+		return err
+	}
+	if r.knn != nil {
+		return r.rankNearest(matches, nil)
+	}
+	if r.allowed != nil {
+		if matches, err = r.searcher.Select(matches, func(record *index.Record) bool { return r.allowed.AllowsKey(record.Key) }); err != nil {
+			return err
+		}
+	}
+	r.Total = int(matches.GetCardinality())
+	return r.rank(matches)
+}
+
+// rematch corrects matches for the documents whose hash fields have expired since they were indexed.
+func (r *Results) rematch(matches, changed *roaring.Bitmap) error {
+	matches.AndNot(changed)
+	for it := changed.Iterator(); it.HasNext(); {
+		id := it.Next()
+		record, err := r.searcher.Record(id)
+		if err != nil {
+			return err
+		}
+		err = r.read(record.Key, false, func(d *source.Document) error {
+			single, err := r.searcher.MatchDocument(r.filter, d.Fields(r.def))
+			if single != nil {
+				matches.Add(id)
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// read calls visit with the document at key, if it still exists and has the type of the index.
+func (r *Results) read(key []byte, touch bool, visit func(d *source.Document) error) error {
+	if err := r.budget.Check(); err != nil {
+		return err
+	}
+	return source.Read(r.keys, key, r.now, touch, func(d *source.Document) error {
+		if !d.IsFor(r.def) {
+			return nil
+		}
+		return visit(d)
+	})
+}
+
+// maxKeptRecords limits Results.records.
+const maxKeptRecords = 256
+
+// distanceOf implements index.Searcher.Distance. It reads the vector from the document.
+func (r *Results) distanceOf(id uint32, f *schema.Field, to []float32) (distance float64, ok bool, err error) {
+	record, err := r.searcher.Record(id)
+	if err != nil || r.allowed != nil && !r.allowed.AllowsKey(record.Key) {
+		return 0, false, err
+	}
+	if r.records == nil {
+		r.records = make(map[uint32]index.Record, 16)
+	}
+	if len(r.records) < maxKeptRecords {
+		r.records[id] = record
+	}
+	err = r.read(record.Key, false, func(d *source.Document) error {
+		fields := d.Fields(r.def)
+		if fields.Fingerprint(r.def) != record.Fingerprint {
+			r.stale.Add(id)
+		}
+		distance, ok = r.distanceIn(fields, f, to)
+		return nil
+	})
+	return distance, ok, err
+}
+
+// distanceIn returns the distance of a document's vector. ok is false if the document has no valid one.
+func (r *Results) distanceIn(fields *source.Fields, f *schema.Field, to []float32) (distance float64, ok bool) {
+	v, _ := fields.Vector(f, r.vector)
+	if v == nil {
+		return 0, false
+	}
+	r.vector = v
+	return f.Vector.Distance(to, v), true
+}

@@ -1,0 +1,73 @@
+package commands
+
+import (
+	"time"
+
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/server/internal/search"
+	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session"
+)
+
+// StartSearch creates the service behind the search commands, which the caller must close. It must be called before
+// clients connect.
+func (p *Process) StartSearch(host *session.Host) *search.Service {
+	p.search = search.NewService(host)
+	return p.search
+}
+
+const (
+	searchReadFlags  = command.ReadOnly | command.NoScript
+	searchWriteFlags = command.Write | command.NoScript
+	searchParams     = "[PARAMS nargs:integer parameter(name value)...] [DIALECT dialect:integer] [TIMEOUT milliseconds:integer]"
+)
+
+// searchRows describes the FT.* commands. They name no keys, so cluster clients may send them to any node.
+func (p *Process) searchRows() []session.Row {
+	return []session.Row{
+		p.searchRow((*search.Service).Create, command.Command{
+			Name: "FT.CREATE", Arity: -2, Flags: searchWriteFlags | command.DenyOOM, Summary: "Creates a search index on hashes or JSON documents.",
+			Syntax: "index [ON type{HASH|JSON}] [PREFIX count:integer prefix...] [LANGUAGE language] [STOPWORDS count:integer stopword...] SCHEMA field...", Complexity: "O(1), then O(N) in the background",
+		}),
+		p.searchRow((*search.Service).DropIndex, command.Command{
+			Name: "FT.DROPINDEX", Arity: -2, Flags: searchWriteFlags, Extra: "dangerous", Summary: "Deletes a search index and, with DD, its documents.",
+			Syntax: "index [DD]", Complexity: "O(1), or O(N) with DD",
+		}),
+		p.searchRow((*search.Service).List, command.Command{
+			Name: "FT._LIST", Arity: 1, Flags: searchReadFlags, Summary: "Lists the search indexes.", Complexity: "O(N)",
+		}),
+		p.searchRow((*search.Service).Info, command.Command{
+			Name: "FT.INFO", Arity: 2, Flags: searchReadFlags, Summary: "Returns the definition and the statistics of a search index.", Syntax: "index", Complexity: "O(1)",
+		}),
+		p.searchRow((*search.Service).Search, command.Command{
+			Name: "FT.SEARCH", Arity: -3, Flags: searchReadFlags, Summary: "Returns the documents that match a query.", Complexity: "O(N)",
+			Syntax: "index query [NOCONTENT] [VERBATIM] [WITHSCORES] [RETURN count:integer field...] [SCORER scorer] [SORTBY field] [order{ASC|DESC}] [LIMIT limit(offset:integer count:integer)] " + searchParams,
+		}),
+		p.searchRow((*search.Service).Aggregate, command.Command{
+			Name: "FT.AGGREGATE", Arity: -3, Flags: searchReadFlags, Summary: "Groups, transforms and sorts the documents that match a query.", Complexity: "O(N)",
+			Syntax: "index query [VERBATIM] [ADDSCORES] [step...] [WITHCURSOR] " + searchParams,
+		}),
+		{
+			Command: command.Command{Name: "FT.CURSOR", Arity: -2, Group: "search", Since: "8.0.0", Summary: "Reads and deletes the cursors of FT.AGGREGATE."},
+			Sub: []session.Row{
+				p.searchRow((*search.Service).DeleteCursor, command.Command{
+					Name: "DEL", Arity: 4, Flags: searchReadFlags, Summary: "Deletes a cursor.", Syntax: "index cursor-id:integer", Complexity: "O(1)",
+				}),
+				p.searchRow((*search.Service).ReadCursor, command.Command{
+					// A read advances the cursor, so a follower must not send it twice.
+					Name: "READ", Arity: -4, Flags: searchReadFlags | command.MayReplicate, Summary: "Returns the next rows of a cursor.",
+					Syntax: "index cursor-id:integer [COUNT count:integer]", Complexity: "O(M)",
+				}),
+			},
+		},
+	}
+}
+
+// searchRow completes the descriptor of a command that runs on a worker of the leader.
+func (p *Process) searchRow(h search.Handler, c command.Command) session.Row {
+	c.Group, c.Since = "search", "8.0.0"
+	return session.Row{Command: c, AtLeader: true, Run: func(c session.Client, args [][]byte, _ *resp.Writer) {
+		caller := search.Caller{User: c.UserName(), Limits: c.Limits(), DB: c.DB(), Importer: c.IsImporter(), Arrived: time.Now()}
+		c.Search(args, func(args [][]byte, w *resp.Writer) { p.search.Run(h, caller, args, w) })
+	}}
+}

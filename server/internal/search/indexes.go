@@ -1,0 +1,220 @@
+package search
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/engine/rights"
+	"github.com/larder-db/larder/internal/search/replica"
+	"github.com/larder-db/larder/internal/search/schema"
+	"github.com/larder-db/larder/server/resp"
+)
+
+func (c Caller) request(op operation, command string, index []byte) request {
+	return request{Op: op, Index: string(index), Command: command, Limits: c.Limits, Importer: c.Importer}
+}
+
+// partialWrite returns the error for a write that has failed after it changed some shards.
+func partialWrite(changed bool, err error) error {
+	if !changed {
+		return err
+	}
+	return replyError("INDETERMINATE the command has changed only some shards, and must be repeated: " + errorText(err))
+}
+
+// Create implements FT.CREATE. If only some shards have the index, with the same definition, it adds it to the others.
+func (s *Service) Create(c Caller, args [][]byte, w *resp.Writer) error {
+	if c.DB != keyspace.IndexedDB {
+		return replyError("Cannot create index on db != 0")
+	}
+	if _, err := schema.Parse(args[1:]); err != nil {
+		return err
+	}
+	req := c.request(opCreate, "ft.create", args[1])
+	req.Spec = schema.Encode(args[1:])
+	created := false
+	err := s.eachShard(func(shard uint32) error {
+		r, err := s.writeShard(shard, req)
+		switch {
+		case err != nil:
+			return partialWrite(created, err)
+		case r.Count < 0 && created:
+			return errors.New("some shards have another index of that name; run FT.DROPINDEX, and create the index again")
+		case r.Count < 0:
+			return errIndexExists
+		}
+		created = created || r.Count > 0
+		return nil
+	})
+	if err == nil && !created {
+		err = errIndexExists
+	}
+	if err == nil {
+		w.Simple(reply.OK)
+	}
+	return err
+}
+
+// DropIndex implements FT.DROPINDEX. With DD, it deletes the documents first, so that a failed command can be repeated.
+func (s *Service) DropIndex(c Caller, args [][]byte, w *resp.Writer) error {
+	// Some clients pass an empty argument in the place of DD.
+	withDocuments := len(args) == 3 && resp.IsWord(args[2], "DD")
+	if len(args) > 3 || len(args) == 3 && !withDocuments && len(args[2]) > 0 {
+		return unknownArgument(args[len(args)-1])
+	}
+	if withDocuments {
+		if err := s.deleteAllDocuments(c.request(opDeleteDocuments, "ft.dropindex", args[1])); err != nil {
+			return err
+		}
+	}
+	dropped := false
+	err := s.eachShard(func(shard uint32) error {
+		r, err := s.writeShard(shard, c.request(opDrop, "ft.dropindex", args[1]))
+		if err != nil {
+			return partialWrite(dropped, err)
+		}
+		dropped = dropped || r.Count > 0
+		return nil
+	})
+	if err == nil && !dropped {
+		err = errNoIndexToDrop
+	}
+	if err == nil {
+		w.Simple(reply.OK)
+	}
+	return err
+}
+
+// deleteAllDocuments empties an index. So that concurrent writers cannot keep it running, it stops on each shard after
+// twice the number of documents that the shard had at first.
+func (s *Service) deleteAllDocuments(req request) error {
+	deleted := false
+	return s.eachShard(func(shard uint32) error {
+		for left, first := int64(1), true; left > 0; first = false {
+			r, err := s.writeShard(shard, req)
+			if err != nil {
+				return partialWrite(deleted, err)
+			}
+			if deleted = deleted || r.Count > 0; r.Count >= int64(r.Total) {
+				break
+			}
+			if first {
+				left = 2 * int64(r.Total)
+			}
+			left -= max(r.Count, 1)
+		}
+		return nil
+	})
+}
+
+// List implements FT._LIST. It lists the indexes that all shards have.
+func (s *Service) List(c Caller, _ [][]byte, w *resp.Writer) error {
+	list, err := s.gather(c, request{Op: opList})
+	if err != nil {
+		return err
+	}
+	var names []string
+	for i, p := range list {
+		if i == 0 {
+			names = p.Names
+		}
+		names = slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+			_, found := slices.BinarySearch(p.Names, name)
+			return !found
+		})
+	}
+	w.Set(len(names))
+	for _, name := range names {
+		w.BulkString(name)
+	}
+	return nil
+}
+
+// Info implements FT.INFO.
+func (s *Service) Info(c Caller, args [][]byte, w *resp.Writer) error {
+	req := c.request(opInfo, "ft.info", args[1])
+	list, err := s.gather(c, req)
+	if err != nil {
+		return err
+	}
+	if len(list) == 0 || list.lackIndex() {
+		return errNoIndexToInspect
+	}
+	def, err := schema.Decode([]byte(list[0].Info.Spec))
+	if err != nil {
+		return fmt.Errorf("the definition of the index cannot be read: %w", err)
+	}
+	var sum replica.Info
+	allowed := permissionsOf(&req, rights.Read)
+	for _, p := range list {
+		x := &p.Info
+		sum.Docs, sum.Postings, sum.Failures = sum.Docs+x.Docs, sum.Postings+x.Postings, sum.Failures+x.Failures
+		sum.HeapBytes, sum.DiskBytes, sum.Built = sum.HeapBytes+x.HeapBytes, sum.DiskBytes+x.DiskBytes, sum.Built+x.Built
+		if x.LastError != "" && (allowed == nil || x.LastErrorKey == "" || allowed.AllowsKey([]byte(x.LastErrorKey))) {
+			sum.LastError, sum.LastErrorKey = x.LastError, x.LastErrorKey
+		}
+	}
+	sum.Built /= float64(len(list))
+	writeInfo(w, def, &sum, s.cursors.counts(def.Name))
+	return nil
+}
+
+// writeInfo writes those of Redis's fields that have a meaning here, and two sizes of Larder's own.
+func writeInfo(w *resp.Writer, def *schema.Definition, x *replica.Info, cursors cursorCounts) {
+	integer := func(name string, n int64) {
+		w.Simple(name)
+		w.Int(n)
+	}
+	orNone := func(name, text string) {
+		w.Simple(name)
+		if text == "" {
+			text = "N/A"
+		}
+		w.BulkString(text)
+	}
+	fields, indexing := 13, int64(0)
+	if def.CustomStopWords != nil {
+		fields++
+	}
+	if x.Built < 1 {
+		indexing = 1
+	}
+	w.Map(fields)
+	w.Simple("index_name")
+	w.BulkString(def.Name)
+	w.Simple("index_options")
+	w.Array(0)
+	w.Simple("index_definition")
+	def.WriteDefinition(w)
+	w.Simple("attributes")
+	def.WriteAttributes(w)
+	integer("num_docs", x.Docs)
+	integer("num_records", x.Postings)
+	integer("larder_memory_bytes", x.HeapBytes)
+	integer("larder_disk_bytes", x.DiskBytes)
+	integer("hash_indexing_failures", x.Failures)
+	integer("indexing", indexing)
+	w.Simple("percent_indexed")
+	w.Double(x.Built)
+	w.Simple("cursor_stats")
+	w.Map(4)
+	integer("global_idle", cursors.idle)
+	integer("global_total", cursors.all)
+	integer("index_capacity", MaxCursors)
+	integer("index_total", cursors.ofIndex)
+	if def.CustomStopWords != nil {
+		w.Simple("stopwords_list")
+		w.Array(len(def.CustomStopWords))
+		for _, word := range def.CustomStopWords {
+			w.BulkString(word)
+		}
+	}
+	w.Simple("Index Errors")
+	w.Map(3)
+	integer("indexing failures", x.Failures)
+	orNone("last indexing error", x.LastError)
+	orNone("last indexing error key", x.LastErrorKey)
+}

@@ -1,0 +1,291 @@
+package search
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/engine/rights"
+	"github.com/larder-db/larder/internal/search/budget"
+	"github.com/larder-db/larder/internal/search/index"
+	"github.com/larder-db/larder/internal/search/replica"
+	"github.com/larder-db/larder/internal/search/schema"
+	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session"
+)
+
+var (
+	errNoLeader   = retryError{replyError(session.NoLeader.Error())}
+	errSlotsMoved = retryError{replyError("TRYAGAIN slots have moved during the query")}
+	errReplaced   = retryError{replyError("TRYAGAIN the index was closed during the query")}
+)
+
+// execute runs a request on a shard that this node leads. For a query with more pages, it returns a pager, which the
+// caller must close.
+func (s *Service) execute(req *request, deadline time.Time) (r *response, rest pager, err error) {
+	sh := s.host.Node.Shard(req.Shard)
+	if sh == nil || sh.Search == nil || !sh.Use() {
+		return nil, nil, errNoLeader
+	}
+	defer sh.Unuse()
+	if !sh.Leads() || !sh.WaitProven() {
+		return nil, nil, errNoLeader
+	}
+	slots := s.slots.of(sh)
+	switch req.Op {
+	case opCreate:
+		r, err = write(sh, req, command.CreateIndex, [][]byte{[]byte(req.Index), req.Spec})
+	case opDrop:
+		r, err = write(sh, req, command.DropIndex, [][]byte{[]byte(req.Index)})
+	case opDeleteDocuments:
+		r, err = s.deleteDocuments(sh, req, deadline)
+	case opList:
+		r = &response{}
+		for _, d := range sh.Search.Definitions() {
+			r.Names = append(r.Names, d.Name)
+		}
+	case opInfo:
+		r = &response{}
+		r.Info, err = sh.Search.Info(req.Index, sh.Queries.Done())
+	case opQuery:
+		r, rest, err = s.startQuery(sh, req, slots, deadline)
+	default:
+		err = fmt.Errorf("a node does not know search operation %d; upgrade all nodes", req.Op)
+	}
+	if errors.Is(err, replica.ErrNoIndex) {
+		r, err = &response{NoIndex: true}, nil
+	}
+	if err != nil {
+		return nil, nil, shardError(sh, err)
+	}
+	r.Slots = slots
+	return r, rest, nil
+}
+
+// shardError explains the errors that the closing of a shard or of its indexes causes.
+func shardError(sh *node.Shard, err error) error {
+	if errors.Is(err, index.ErrClosed) || errors.Is(err, budget.ErrTimeout) && sh.Queries.Err() != nil {
+		return errReplaced
+	}
+	return err
+}
+
+// slotCache has the slots whose keys each shard lists, for the shard's latest slot table.
+type slotCache struct {
+	mu      lock.Leaf
+	byShard map[uint32]cachedSlots
+}
+
+type cachedSlots struct {
+	table *keyspace.SlotTable
+	slots *index.Slots
+}
+
+// of returns the owned and frozen slots of a shard, or nil if it owns all.
+func (c *slotCache) of(sh *node.Shard) *index.Slots {
+	table := sh.Engine.Keys().Slots()
+	if table == nil {
+		return nil
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if cached := c.byShard[sh.ID]; cached.table == table {
+		return cached.slots
+	}
+	slots := new(index.Slots)
+	for slot := range keyspace.SlotCount {
+		state := table.State(uint16(slot))
+		slots.Set(slot, slot+1, state == keyspace.Owned || state == keyspace.Frozen)
+	}
+	if c.byShard == nil {
+		c.byShard = map[uint32]cachedSlots{}
+	}
+	c.byShard[sh.ID] = cachedSlots{table, slots}
+	return slots
+}
+
+// write proposes one command for each list of arguments, in one entry. The response has the sum of their replies.
+func write(sh *node.Shard, req *request, name string, calls ...[][]byte) (*response, error) {
+	row := command.Lookup([]byte(name))
+	if why := session.WriteRefusal(sh, row, req.Importer); why != "" {
+		return nil, replyError(strings.Replace(why, name, strings.ToUpper(req.Command), 1))
+	}
+	var replies integerReplies
+	b := &engine.Batch{Replies: &replies}
+	for _, args := range calls {
+		b.AddWrite(row, keyspace.IndexedDB, append([][]byte{[]byte(name)}, args...))
+	}
+	if err := sh.ProposeAndWait(context.Background(), b); errors.Is(err, raftfsm.ErrNotLeader) && !errors.Is(err, raftfsm.ErrIndeterminate) {
+		return nil, errNoLeader
+	} else if err != nil {
+		return nil, encodedError(session.ErrorReply(err))
+	}
+	for i := range calls {
+		if _, refused := b.Refused(i); refused {
+			return nil, errSlotsMoved
+		}
+	}
+	return &response{Count: replies.sum}, replies.err
+}
+
+// encodedError converts an encoded error reply.
+func encodedError(b []byte) error { return replyError(strings.TrimSuffix(string(b[1:]), "\r\n")) }
+
+// integerReplies implements engine.Replies for commands that reply with an integer.
+type integerReplies struct {
+	w   resp.Writer
+	sum int64
+	err error
+}
+
+func (r *integerReplies) Begin(int) reply.Writer {
+	r.w.Reset()
+	return &r.w
+}
+
+func (r *integerReplies) End(int) {
+	n, err := strconv.ParseInt(strings.Trim(string(r.w.Buf), ":\r\n"), 10, 64)
+	if r.sum += n; err != nil {
+		r.err = encodedError(r.w.Buf)
+	}
+}
+
+// permissions implements replica.Permissions for a user's key patterns.
+type permissions struct {
+	limits  *rights.Limits
+	command string
+	call    rights.Call // the command, the index and a key
+}
+
+// permissionsOf returns the permissions of a request for a kind of access, or nil if it has all.
+func permissionsOf(req *request, access rights.Access) replica.Permissions {
+	if req.Limits == "" {
+		return nil
+	}
+	return &permissions{rights.ReadLimits([]byte(req.Limits)), req.Command,
+		rights.Call{Args: [][]byte{[]byte(req.Command), []byte(req.Index), nil}, Keys: []rights.Key{{At: 2, Access: access}}}}
+}
+
+func (p *permissions) AllowsPrefix(prefix string) bool {
+	return p.limits.AllowsPrefix(p.command, p.call.Args, prefix, p.call.Keys[0].Access)
+}
+
+func (p *permissions) AllowsKey(key []byte) bool {
+	p.call.Args[2] = key
+	denied, _ := p.limits.Check(p.command, &p.call)
+	return denied == rights.Allowed
+}
+
+// deletionKeys is the number of documents that one opDeleteDocuments deletes.
+const deletionKeys = 4096
+
+// deleteDocuments deletes some documents of an index. The response has the number of documents before that as Total.
+func (s *Service) deleteDocuments(sh *node.Shard, req *request, deadline time.Time) (*response, error) {
+	if err := checkDeletion(sh, req); err != nil {
+		return nil, err
+	}
+	b := budget.New(&s.host.Node.QueryMemory, deadline, sh.Queries.Done())
+	defer b.Release()
+	results, err := sh.Search.Search(req.Index, &replica.Query{Text: "*", Dialect: 2, Slop: -1, Limit: deletionKeys}, nil, sh.Group.Now, b)
+	if err != nil {
+		return nil, err
+	}
+	defer results.Close()
+	var calls [][][]byte
+	for size, more := 0, true; more && size < 1<<20; {
+		var hits []replica.Hit
+		if hits, more, err = results.Next(); err != nil {
+			return nil, err
+		}
+		for _, hit := range hits {
+			calls, size = append(calls, [][]byte{[]byte(hit.Key)}), size+len(hit.Key)
+		}
+	}
+	if len(calls) > 0 {
+		_, err = write(sh, req, "UNLINK", calls...)
+	}
+	return &response{Total: results.Total, Count: int64(len(calls))}, err
+}
+
+// checkDeletion returns an error unless the user may delete every key that the index could have.
+func checkDeletion(sh *node.Shard, req *request) error {
+	allowed := permissionsOf(req, rights.Write)
+	for _, d := range sh.Search.Definitions() {
+		if d.Name != req.Index || allowed == nil {
+			continue
+		}
+		def, err := schema.Decode([]byte(d.Spec))
+		if err != nil {
+			return err
+		}
+		for _, prefix := range def.Prefixes {
+			if !allowed.AllowsPrefix(prefix) {
+				return replyError(fmt.Sprintf("NOPERM DD needs permission to write all keys with the prefix %.100q", prefix))
+			}
+		}
+	}
+	return nil
+}
+
+// localQuery is a pager on a local shard.
+type localQuery struct {
+	service *Service
+	shard   *node.Shard
+	slots   *index.Slots // at the start
+	results *replica.Results
+	budget  *budget.Budget
+}
+
+func (s *Service) startQuery(sh *node.Shard, req *request, slots *index.Slots, deadline time.Time) (*response, pager, error) {
+	b := budget.New(&s.host.Node.QueryMemory, deadline, sh.Queries.Done())
+	results, err := sh.Search.Search(req.Index, req.Query, permissionsOf(req, rights.Read), sh.Group.Now, b)
+	if err != nil {
+		b.Release()
+		return nil, nil, err
+	}
+	q := &localQuery{s, sh, slots, results, b}
+	r, err := q.page()
+	if err != nil {
+		q.close()
+		return nil, nil, err
+	}
+	r.Total, r.K, r.ByDistance = results.Total, results.K, results.ByDistance
+	return r, q, nil // also after the last page, whose memory stays accounted for
+}
+
+// page reads the next page. The documents of slots that have left would be missing from it, so that is an error.
+func (q *localQuery) page() (r *response, err error) {
+	r = &response{}
+	if r.Hits, r.More, err = q.results.Next(); err != nil {
+		return nil, err
+	}
+	if now := q.service.slots.of(q.shard); now != q.slots && (now == nil || q.slots == nil || *now != *q.slots) {
+		return nil, errSlotsMoved
+	}
+	return r, nil
+}
+
+func (q *localQuery) next(deadline time.Time) (*response, error) {
+	if !q.shard.Use() {
+		return nil, errReplaced
+	}
+	defer q.shard.Unuse()
+	q.budget.SetDeadline(deadline)
+	r, err := q.page()
+	return r, shardError(q.shard, err)
+}
+
+func (q *localQuery) close() {
+	q.results.Close()
+	q.budget.Release()
+}

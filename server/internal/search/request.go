@@ -1,0 +1,86 @@
+package search
+
+import (
+	"errors"
+	"time"
+
+	"github.com/larder-db/larder/internal/search/index"
+	"github.com/larder-db/larder/internal/search/replica"
+)
+
+// operation is the kind of a request. Nodes of different releases exchange its values, and the fields of the messages.
+type operation uint8
+
+const (
+	opCreate operation = 1 + iota
+	opDrop
+	opDeleteDocuments // deletes some documents of the index
+	opList
+	opInfo
+	opQuery
+	opNextPage // of the connection's query
+	opEndQuery // has no response
+)
+
+func (op operation) writes() bool { return op == opCreate || op == opDrop || op == opDeleteDocuments }
+
+// request asks the leader of one shard to do its part of a command.
+type request struct {
+	Op       operation
+	Shard    uint32
+	Timeout  time.Duration
+	Index    string
+	Command  string // the client's, in lower case, for the check of Limits
+	Limits   string
+	Importer bool
+	Spec     []byte         // opCreate
+	Query    *replica.Query // opQuery
+}
+
+// response answers a request.
+type response struct {
+	Error string // the text of an error reply
+	Retry bool   // the request had no effect, and may succeed at another node or later
+
+	// Slots has the slots that a read covers, unless it covers all. NoIndex is set if the shard lacks the index.
+	Slots   *index.Slots
+	NoIndex bool
+
+	Count int64 // the reply of a write
+	Names []string
+	Info  replica.Info
+
+	// The first page of a query has Total, K and ByDistance; see replica.Results.
+	Total, K   int
+	ByDistance bool
+	Hits       []replica.Hit
+	More       bool
+}
+
+// pager has the remaining pages of a query on one shard.
+type pager interface {
+	next(deadline time.Time) (*response, error)
+	close()
+}
+
+// retryError is an error after which a request may be repeated.
+type retryError struct{ error }
+
+func (e retryError) Unwrap() error { return e.error }
+
+func mayRetry(err error) bool { return errors.As(err, new(retryError)) }
+
+// errorResponse and responseError convert an error to a response, and back.
+func errorResponse(err error) *response {
+	return &response{Error: errorText(err), Retry: mayRetry(err)}
+}
+
+func responseError(r *response) error {
+	switch {
+	case r.Error == "":
+		return nil
+	case r.Retry:
+		return retryError{replyError(r.Error)}
+	}
+	return replyError(r.Error)
+}

@@ -1,0 +1,232 @@
+package search
+
+import (
+	"math/bits"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/search/index"
+	"github.com/larder-db/larder/internal/search/replica"
+)
+
+const (
+	// maxRetryTime is how long a command waits for a leader, or for slots to stop moving, even if its timeout is longer.
+	maxRetryTime  = 10 * time.Second
+	minRetryDelay = 2 * time.Millisecond
+	maxRetryDelay = 100 * time.Millisecond
+	// maxConcurrentShards is the number of shards that work on one command at a time.
+	maxConcurrentShards = 16
+)
+
+// retry calls attempt until it returns an error that does not allow a retry, or time is up.
+func (s *Service) retry(deadline time.Time, attempt func() error) error {
+	var until time.Time
+	for delay := minRetryDelay; ; delay = min(2*delay, maxRetryDelay) {
+		err := attempt()
+		if err == nil || !mayRetry(err) {
+			return err
+		}
+		if until.IsZero() {
+			until = time.Now().Add(min(time.Until(deadline), maxRetryTime))
+		}
+		if time.Until(until) < delay {
+			return err
+		}
+		select {
+		case <-time.After(delay):
+		case <-s.ctx.Done():
+			return err
+		}
+	}
+}
+
+// shardIDs returns the shards of the cluster in ascending order, and the number of slots that are assigned to them.
+func (s *Service) shardIDs() (ids []uint32, slots int, err error) {
+	if sole := s.host.Node.Routing.Load().Sole; sole != nil {
+		return []uint32{sole.ID}, keyspace.SlotCount, nil
+	}
+	v := s.host.Node.Member.View()
+	if v == nil || len(v.Document.Shards) == 0 {
+		return nil, 0, errNoLeader
+	}
+	for i := range v.Document.Shards {
+		shard := &v.Document.Shards[i]
+		ids = append(ids, shard.ID)
+		for _, r := range shard.Slots {
+			slots += int(r.To) - int(r.From) + 1
+		}
+	}
+	slices.Sort(ids)
+	return ids, slots, nil
+}
+
+// call sends a request to the leader of a shard; see execute.
+func (s *Service) call(shard uint32, req request, deadline time.Time) (*response, pager, error) {
+	req.Shard = shard
+	if s.ctx.Err() != nil {
+		return nil, nil, replyError("ERR the server is shutting down")
+	}
+	if sh := s.host.Node.Shard(shard); sh != nil && sh.Leads() {
+		return s.execute(&req, deadline)
+	}
+	m := s.host.Node.Member
+	v := m.View()
+	if v == nil {
+		return nil, nil, errNoLeader
+	}
+	leader, _ := m.LeaderOf(v, shard)
+	if leader == "" || string(leader) == m.ID.Node {
+		return nil, nil, errNoLeader
+	}
+	return s.callNode(v, leader, &req, deadline)
+}
+
+// part is the result of a read on one shard. It has the current page of a query.
+type part struct {
+	*response
+	rest pager // may be nil
+}
+
+// peek returns the next hit, or nil at the end. It is valid until the hit is removed from Hits.
+func (p *part) peek(deadline time.Time) (*replica.Hit, error) {
+	for len(p.Hits) == 0 {
+		if !p.More {
+			return nil, nil
+		}
+		r, err := p.rest.next(deadline)
+		if err != nil {
+			return nil, err
+		}
+		p.Hits, p.More = r.Hits, r.More
+	}
+	return &p.Hits[0], nil
+}
+
+type parts []part
+
+func (list parts) close() {
+	for _, p := range list {
+		if p.rest != nil {
+			p.rest.close()
+		}
+	}
+}
+
+// lackIndex reports whether a shard lacks the index. That is usually true of all or none; otherwise FT.CREATE or
+// FT.DROPINDEX has failed halfway, and repeating either repairs it.
+func (list parts) lackIndex() bool {
+	return slices.ContainsFunc(list, func(p part) bool { return p.NoIndex })
+}
+
+// scatter sends a read to all shards, and returns the results of those that have slots. Together they cover each slot
+// once. build returns the request, given the number of shards. The caller must close the result.
+func (s *Service) scatter(deadline time.Time, build func(shards int) request) (parts, error) {
+	ids, assigned, err := s.shardIDs()
+	if err != nil {
+		return nil, err
+	}
+	req := build(len(ids))
+	list, errs := make(parts, len(ids)), make([]error, len(ids))
+	ask := func(i int) { list[i].response, list[i].rest, errs[i] = s.call(ids[i], req, deadline) }
+	if len(ids) == 1 {
+		ask(0)
+	} else {
+		var running sync.WaitGroup
+		turns := make(chan struct{}, maxConcurrentShards)
+		for i := range ids {
+			turns <- struct{}{}
+			running.Go(func() {
+				ask(i)
+				<-turns
+			})
+		}
+		running.Wait()
+	}
+	for _, e := range errs {
+		if e != nil && (err == nil || mayRetry(err)) {
+			err = e
+		}
+	}
+	if err == nil && !list.cover(assigned) {
+		err = errSlotsMoved
+	}
+	if err != nil {
+		list.close()
+		return nil, err
+	}
+	return slices.DeleteFunc(list, func(p part) bool {
+		empty := p.Slots != nil && p.Slots.Len() == 0
+		if empty {
+			parts{p}.close()
+		}
+		return empty
+	}), nil
+}
+
+// cover reports whether the parts have at least n slots, and none twice. During a migration, the shards may have
+// answered before and after a step.
+func (list parts) cover(n int) bool {
+	var seen index.Slots
+	for _, p := range list {
+		if p.Slots == nil && len(list) == 1 {
+			return true
+		}
+		for i := range seen {
+			word := ^uint64(0)
+			if p.Slots != nil {
+				word = p.Slots[i]
+			}
+			if seen[i]&word != 0 {
+				return false
+			}
+			seen[i] |= word
+			n -= bits.OnesCount64(word)
+		}
+	}
+	return n <= 0
+}
+
+// gather is scatter with retries, for a request without pages.
+func (s *Service) gather(c Caller, req request) (list parts, err error) {
+	deadline := c.Arrived.Add(max(s.timeout(), maxRetryTime))
+	err = s.retry(deadline, func() (err error) {
+		list, err = s.scatter(deadline, func(int) request { return req })
+		return err
+	})
+	return list, err
+}
+
+// eachShard calls do for one shard after the other, including those that appear in the meantime. The fixed order lets
+// the first shard decide between concurrent commands.
+func (s *Service) eachShard(do func(shard uint32) error) error {
+	done := map[uint32]bool{}
+	for {
+		var ids []uint32
+		err := s.retry(time.Now().Add(maxRetryTime), func() (err error) {
+			ids, _, err = s.shardIDs()
+			return err
+		})
+		ids = slices.DeleteFunc(ids, func(id uint32) bool { return done[id] })
+		if err != nil || len(ids) == 0 {
+			return err
+		}
+		for _, id := range ids {
+			if err := do(id); err != nil {
+				return err
+			}
+			done[id] = true
+		}
+	}
+}
+
+// writeShard sends a write to one shard, and retries it while it has had no effect.
+func (s *Service) writeShard(shard uint32, req request) (r *response, err error) {
+	deadline := time.Now().Add(max(s.timeout(), maxRetryTime))
+	err = s.retry(deadline, func() (err error) {
+		r, _, err = s.call(shard, req, deadline)
+		return err
+	})
+	return r, err
+}

@@ -39,7 +39,7 @@ func clientOf(t *testing.T, server *redistest.Server) *redis.Client {
 var larderDiffers = []string{"appendfsync", "appendonly", "bind", "dir", "io-threads", "maxmemory", "port", "save", "unixsocket"}
 
 var larderOnly = []string{"lease-reads", "read-replica-node", "read-replica-local-reads",
-	"admin-trust-loopback", "announce-redis-version", "script-max-memory", "script-max-steps",
+	"admin-trust-loopback", "announce-redis-version", "script-max-memory", "script-max-steps", "search-default-dialect", "search-query-memory", "search-timeout",
 	"admin-bind", "admin-port", "admin-token", "audit-commands", "audit-log", "backup-bandwidth", "backup-encrypt-to", "backup-interval",
 	"backup-log-interval", "backup-retention", "backup-to", "follow-delay", "follow-from", "read-replicas", "restore-at", "restore-from", "checkpoint-interval", "checkpoint-log-bytes", "cluster-announce-host", "cluster-expect", "cluster-join",
 	"cluster-secret", "cluster-zone", "disk-read-threads", "io-uring", "busy-poll", "log-format", "log-segment-size", "max-reply-spill", "maxdisk", "metrics-port", "overflow", "replace-after", "replicas", "sentinel-master-name", "shards"}

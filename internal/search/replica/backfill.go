@@ -41,14 +41,17 @@ func (x *indexer) backfill() (again time.Duration, err error) {
 	if x.options.DiskFull() {
 		return diskFullDelay, nil
 	}
+	if pause := time.Until(x.scanResumes); pause > 0 && x.waiters.Load() == 0 {
+		return pause, nil
+	}
 	begun, applied := time.Now(), x.options.Engine.AppliedIndex()
 	b := s.Begin()
 	if b, err = x.scanStep(b, i); err == nil && !b.Empty() {
 		_, err = x.commit(b)
 	}
 	x.reportProgress()
-	if x.waiters.Load() == 0 && x.options.Engine.AppliedIndex() != applied { // leave half of a CPU to the writers
-		return time.Since(begun), err
+	if x.options.Engine.AppliedIndex() != applied { // leave half of a CPU to the writers, unless a query waits
+		x.scanResumes = time.Now().Add(time.Since(begun))
 	}
 	return 0, err
 }

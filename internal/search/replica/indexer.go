@@ -37,6 +37,7 @@ type indexer struct {
 	definitions []keyspace.IndexDefinition // that the store has been reconciled with
 	reconciled  bool
 	scans       map[uint32]*scan // by index number
+	scanResumes time.Time        // scans pause until then
 	unflushed   time.Duration
 
 	lastFailure  time.Time
@@ -73,13 +74,12 @@ func (x *indexer) run() {
 	defer x.close()
 	sizePoll := time.NewTicker(sizePollInterval)
 	defer sizePoll.Stop()
-	for again := time.Duration(0); ; {
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	for {
 		var flush *flushRequest
-		var timer, poll <-chan time.Time
+		var poll <-chan time.Time
 		var failed <-chan struct{}
-		if again >= 0 {
-			timer = time.After(again)
-		}
 		s := x.store.Load()
 		if s != nil {
 			poll, failed = sizePoll.C, s.Failed()
@@ -93,10 +93,12 @@ func (x *indexer) run() {
 			x.diskBytes.Store(s.DiskBytes())
 			continue
 		case <-x.queue.wake:
-		case <-timer:
+		case <-timer.C:
 		case <-failed:
 		}
-		again = x.step(flush)
+		if again := x.step(flush); again >= 0 {
+			timer.Reset(again)
+		}
 	}
 }
 

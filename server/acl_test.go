@@ -103,3 +103,30 @@ func TestKeysAreFoundAsHandlersFindThem(t *testing.T) {
 		}
 	}
 }
+
+// TestRulesForSearch checks rules for search commands that Larder has, and for those that it lacks.
+func TestRulesForSearch(t *testing.T) {
+	t.Parallel()
+	c := start(t).dial()
+	for _, test := range []struct {
+		rules, command string
+		allowed        bool
+	}{
+		{"+@search", "FT.SEARCH a *", true},
+		{"+@all -@search", "FT.CURSOR READ a 1", false},
+		{"+@read", "FT.AGGREGATE a *", true},
+		{"+@read", "FT.CREATE a SCHEMA f TAG", false},
+		{"+@all -@dangerous", "FT.DROPINDEX a", false},
+		{"+ft.search|a", "FT.SEARCH a *", true},
+		{"+ft.search|a", "FT.SEARCH b *", false},
+		{"+ft.cursor|read", "FT.CURSOR READ a 1", true},
+		{"+ft.cursor|gc +ft.sugadd +ft.config|get +_ft.debug +search.clusterinfo +ft.explain|a +ft.search|a|b", "FT.SEARCH a *", false},
+		{"+@all -ft.cursor|gc -ft.sugadd -ft.config|set -ft.info|a", "FT.CURSOR READ a 1", true},
+	} {
+		c.Must("ACL SETUSER u reset on ~* "+test.rules, "+OK\r\n")
+		got := c.Do(strings.Fields("ACL DRYRUN u " + test.command)...)
+		if (got == "+OK\r\n") != test.allowed {
+			t.Errorf("%s with %s: got %q, want allowed = %v", test.command, test.rules, got, test.allowed)
+		}
+	}
+}

@@ -33,6 +33,8 @@ func (s *Selector) applyAbsent(name string, allow bool) bool {
 	switch {
 	case s.table.byName[name] != nil:
 		return false
+	case allow && s.table.takesFirstArg(container, firstArg):
+		return false
 	case isCategory && slices.Contains(absentCategories, category):
 	case isAbsent(name):
 	case allow && firstArg != "" && !HasSpace(firstArg) && s.table.byName[container] == nil && isAbsent(container):
@@ -41,4 +43,10 @@ func (s *Selector) applyAbsent(name string, allow bool) bool {
 	}
 	s.note(name, allow)
 	return true
+}
+
+// takesFirstArg reports whether "+name|arg" allows an existing command with a first argument, as "+ft.search|products" does.
+func (t *Table) takesFirstArg(name, arg string) bool {
+	c := t.byName[name]
+	return c != nil && len(c.Subs) == 0 && arg != "" && !strings.Contains(arg, "|")
 }

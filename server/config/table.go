@@ -57,14 +57,6 @@ var networkTable = []Directive{
 	{Name: "busy-poll", Flags: Mutable, Default: "50",
 		About:   "Microseconds for which an event loop polls for the next request before it sleeps, while requests arrive that quickly. This lowers the latency and costs CPU time; 0 disables it.",
 		setting: at(number[time.Duration]{0, 500, time.Microsecond}, func(v *Values) *time.Duration { return &v.BusyPoll })},
-	{Name: "search-timeout", Flags: Mutable, Default: "5000",
-		About:   "Milliseconds after which a search fails, unless it has the option TIMEOUT; 0 means the maximum, ten minutes.",
-		setting: at(number[time.Duration]{0, math.MaxInt32, time.Millisecond}, func(v *Values) *time.Duration { return &v.SearchTimeout })},
-	{Name: "search-query-memory", Flags: Mutable, Default: "0",
-		About:   "Memory for all running searches and open cursors together; 0 means an eighth of maxmemory, from 16 MB to 1 GB.",
-		setting: at(memory{0, math.MaxInt64}, func(v *Values) *int64 { return &v.SearchQueryMemory })},
-	{Name: "search-default-dialect", Flags: Mutable, Default: "1", About: "Query dialect of searches without the option DIALECT, 1 to 4.",
-		setting: at(number[int]{1, 4, 1}, func(v *Values) *int { return &v.SearchDialect })},
 	{Name: "announce-redis-version", Flags: Mutable, Default: "7.4.0", About: "Redis version that INFO and HELLO report. Clients use it to enable features; commands behave the same with any value.",
 		setting: at(anyText{checkVersion}, func(v *Values) *string { return &v.RedisVersion })},
 }
@@ -199,6 +191,17 @@ var clusterTable = []Directive{
 		setting: at(anyText{}, func(v *Values) *string { return &v.Cluster.AdminToken })},
 	{Name: "admin-trust-loopback", Flags: Mutable | Protected, Default: "no", About: "If there is no admin-token, give requests from this machine full access without credentials, including access to all data.",
 		setting: at(yesNo{}, func(v *Values) *bool { return &v.Cluster.AdminTrustLoopback })},
+}
+
+var searchTable = []Directive{
+	{Name: "search-timeout", Flags: Mutable, Default: "5000",
+		About:   "Milliseconds after which a search fails, unless it has the option TIMEOUT; 0 means the maximum, ten minutes.",
+		setting: at(number[time.Duration]{0, math.MaxInt32, time.Millisecond}, func(v *Values) *time.Duration { return &v.SearchTimeout })},
+	{Name: "search-query-memory", Flags: Mutable, Default: "0",
+		About:   "Memory for all running searches and open cursors together; 0 means an eighth of maxmemory, from 16 MB to 1 GB.",
+		setting: at(memory{0, math.MaxInt64}, func(v *Values) *int64 { return &v.SearchQueryMemory })},
+	{Name: "search-default-dialect", Flags: Mutable, Default: "1", About: "Query dialect of searches without the option DIALECT, 1 to 4.",
+		setting: at(number[int]{1, 4, 1}, func(v *Values) *int { return &v.SearchDialect })},
 }
 
 var encodingTable = []Directive{

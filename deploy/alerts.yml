@@ -57,7 +57,7 @@ groups:
         expr: larder_writes_held == 1
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "Writes on {{ $labels.instance }} are stalled, waiting for memory, disk space or a checkpoint."}
+        annotations: {summary: "Writes on {{ $labels.instance }} are stalled, waiting for memory, disk space, a checkpoint or search indexes."}
       - alert: LarderCheckpointFailed
         expr: redis_rdb_last_bgsave_status == 0
         for: 10m

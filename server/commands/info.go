@@ -34,7 +34,8 @@ func (p *Process) infoRows() []session.Row {
 // infoSection is a section of INFO.
 type infoSection struct {
 	name  string
-	extra bool // shown only if requested by name, or with "all" or "everything"
+	alias string // another section whose name also selects this one
+	extra bool   // shown only if requested by name, or with "all" or "everything"
 	write func(f *infoSnapshot, b *infoText)
 }
 
@@ -50,6 +51,7 @@ var infoSections = []infoSection{
 	{name: "Replication", write: infoReplication},
 	{name: "CPU", write: infoCPU},
 	{name: "Modules", write: infoModules},
+	{name: "Search", alias: "modules", extra: true, write: infoSearch}, // redis_exporter asks for INFO modules
 	{name: "Commandstats", extra: true, write: infoCommandStats},
 	{name: "Errorstats", write: infoErrorStats},
 	{name: "Latencystats", extra: true, write: infoLatencyStats},
@@ -135,7 +137,7 @@ func (s infoSection) matches(word string) bool {
 	case "all", "everything", strings.ToLower(s.name):
 		return true
 	}
-	return false
+	return s.alias != "" && strings.EqualFold(word, s.alias)
 }
 
 // infoText builds the text of INFO. Its methods append "name:value" lines.

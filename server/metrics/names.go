@@ -118,6 +118,10 @@ var redisNames = map[string]metric{
 	"used_cpu_sys":  counter("cpu_sys_seconds_total"),
 	"used_cpu_user": counter("cpu_user_seconds_total"),
 
+	"search_number_of_indexes":                 gauge("search_number_of_indexes"),
+	"search_number_of_active_indexes_indexing": gauge("search_number_of_active_indexes_indexing"),
+	"search_used_memory_indexes":               gauge("search_used_memory_indexes_bytes"),
+
 	"cluster_enabled":        gauge("cluster_enabled"),
 	"cluster_state":          gauge("cluster_state"),
 	"cluster_slots_assigned": gauge("cluster_slots_assigned"),
@@ -129,7 +133,7 @@ var redisNames = map[string]metric{
 	"cluster_current_epoch":  gauge("cluster_current_epoch"),
 }
 
-// larderNames maps the INFO fields that only Larder has to their metrics.
+// larderNames maps the other INFO fields of a node to their metrics.
 var larderNames = map[string]metric{
 	"larder_front_live":           gauge("front_bytes").withHelp("Memory used by the data in the front, in bytes."),
 	"larder_front_dirty":          gauge("front_dirty_bytes").withHelp("Bytes in the front that have changed since the last checkpoint."),
@@ -138,7 +142,7 @@ var larderNames = map[string]metric{
 	"larder_cache_budget":         gauge("store_cache_budget_bytes").withHelp("Current size limit of the block cache, in bytes."),
 	"front_has_cold_keys":         gauge("has_cold_keys").withHelp("Whether some keys may be on disk only."),
 	"larder_checkpoint_last_msec": gauge("checkpoint_last_seconds").in(millis).withHelp("Duration of the last checkpoint, in seconds."),
-	"larder_writes_held":          gauge("writes_held").withHelp("Whether writes are waiting for memory, disk space or a checkpoint."),
+	"larder_writes_held":          gauge("writes_held").withHelp("Whether writes are waiting for memory, disk space, a checkpoint or search indexes."),
 	"larder_disk_full":            gauge("disk_full").withHelp("Whether writes that add data are rejected because the disk is full or maxdisk is reached."),
 	"larder_disk_left":            gauge("disk_left_bytes").withHelp("Bytes left on the disk, or below maxdisk."),
 	"larder_disk_size":            gauge("disk_size_bytes").withHelp("Size of the disk, or maxdisk, in bytes."),
@@ -153,7 +157,7 @@ var larderNames = map[string]metric{
 	"log_syncs":                 counter("log_syncs_total").withHelp("Number of syncs of the write-ahead log."),
 	"log_last_sync_usec":        gauge("log_last_sync_seconds").in(micros).withHelp("Duration of the last log sync, in seconds."),
 	"log_slowest_sync_usec":     gauge("log_slowest_sync_seconds").in(micros).withHelp("Duration of the slowest log sync, in seconds."),
-	"store_bytes_on_disk":       gauge("store_bytes").withHelp("Disk space used by the stores, in bytes."),
+	"store_bytes_on_disk":       gauge("store_bytes").withHelp("Disk space used by the stores and search indexes, in bytes."),
 	"store_compaction_debt":     gauge("store_compaction_debt_bytes").withHelp("Estimated bytes that the stores still need to compact."),
 	"backup_last_ok_age":        gauge("backup_last_ok_age_seconds").withHelp("Age of the last complete backup, in seconds."),
 	"backup_log_behind_seconds": gauge("backup_log_behind_seconds").withHelp("Age in seconds of the oldest unarchived write in the shards that this node leads."),
@@ -176,6 +180,14 @@ var larderNames = map[string]metric{
 	"cache_leases_given":   counter("cache_leases_given_total").withHelp("Number of leases granted by CACHE.FETCH."),
 	"cache_fetches_waited": counter("cache_fetches_waited_total").withHelp("Number of CACHE.FETCH calls that waited for another client to build the value."),
 	"cache_fills_refused":  counter("cache_fills_refused_total").withHelp("Number of CACHE.FILL calls rejected because their lease was no longer valid."),
+
+	"search_total_num_docs_in_indexes": gauge("search_documents").withHelp("Number of documents in this node's search indexes."),
+	"search_errors_indexing_failures":  gauge("search_indexing_failures").withHelp("Failed attempts to index a document, since the existing indexes were built."),
+	"larder_search_backlog":            gauge("search_backlog_keys").withHelp("Approximate number of changed keys that wait to be indexed."),
+	"larder_search_vector_cache":       gauge("search_vector_cache_bytes").withHelp("Memory used by cached vectors, in bytes."),
+	"larder_search_query_memory":       gauge("search_query_memory_bytes").withHelp("Memory reserved by running searches and open cursors, in bytes."),
+	"larder_search_query_memory_limit": gauge("search_query_memory_limit_bytes").withHelp("Limit on the memory of searches and cursors, in bytes."),
+	"larder_search_bytes_on_disk":      gauge("search_disk_bytes").withHelp("Disk space used by the search indexes, in bytes."),
 }
 
 // clusterNames maps the INFO fields that are equal on all nodes of a cluster to their metrics. These have a cluster label, so that an alert
@@ -189,7 +201,7 @@ var clusterNames = map[string]metric{
 // shardNames maps the parts of a shard's line in INFO to their metrics.
 var shardNames = map[string]metric{
 	"keys":                 gauge("larder_shard_keys").withHelp("Number of keys in this node's replica of the shard."),
-	"store_bytes":          gauge("larder_shard_store_bytes").withHelp("Disk space used by the shard's store, in bytes."),
+	"store_bytes":          gauge("larder_shard_store_bytes").withHelp("Disk space used by the shard's store and search indexes, in bytes."),
 	"log_bytes":            gauge("larder_shard_log_bytes").withHelp("Size of the shard's entries in the write-ahead log, in bytes."),
 	"silent_replicas":      gauge("larder_shard_silent_replicas").withHelp("Number of the shard's replicas on unresponsive nodes, excluding read replicas."),
 	"read_replicas_wanted": gauge("larder_shard_read_replicas_wanted").withHelp("Configured number of read replicas for the shard."),

@@ -12,7 +12,7 @@ import (
 type ShardFigures struct {
 	ID      uint32
 	Raft    raftfsm.Stats
-	Store   store.Metrics
+	Store   store.Metrics // DiskBytes includes the search indexes
 	Keys    int64
 	Budget  int64
 	restart replayCost
@@ -28,6 +28,7 @@ type replayCost struct{ Commands, All time.Duration }
 func (n *Node) ShardFigures() (list []ShardFigures) {
 	n.Each(func(sh *Shard) {
 		f := ShardFigures{ID: sh.ID, Raft: sh.Group.Stats(), Store: sh.Engine.Store().Metrics(), Keys: sh.keyCount(), Budget: sh.Engine.Keys().Stats().Budget}
+		f.Store.DiskBytes += sh.Search.DiskBytes()
 		f.ColdReads = sh.Engine.Keys().ColdReads()
 		f.restart.Commands, f.restart.All = sh.Engine.ReplayCost()
 		list = append(list, f)

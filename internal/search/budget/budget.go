@@ -24,6 +24,9 @@ type Pool struct {
 // SetLimit sets the size of the pool in bytes. 0 means no limit.
 func (p *Pool) SetLimit(bytes int64) { p.limit.Store(bytes) }
 
+// Limit returns the size of the pool in bytes, or 0 if it has no limit.
+func (p *Pool) Limit() int64 { return p.limit.Load() }
+
 // Used returns the bytes that queries have reserved.
 func (p *Pool) Used() int64 { return p.used.Load() }
 

@@ -184,7 +184,7 @@ func (r *Replica) Definitions() []keyspace.IndexDefinition { return r.queue.defi
 
 // Usage describes the resources of a replica's indexes.
 type Usage struct {
-	Indexes, Building int
+	Indexes, Building int // Building counts the indexes that cannot answer queries yet
 	Docs, Failures    int64
 	HeapBytes         int64 // without the caches, which all replicas of a node share
 	DiskBytes         int64
@@ -198,15 +198,17 @@ func (r *Replica) DiskBytes() int64 { return r.diskBytes.Load() }
 func (r *Replica) Usage() Usage {
 	backlog := r.queue.backlog.Load()
 	u := Usage{DiskBytes: r.diskBytes.Load(), HeapBytes: backlog, Backlog: backlog / keyOverhead}
+	built := 0
 	if s := r.store.Load(); s != nil {
 		for _, x := range s.Indexes() {
-			u.Indexes++
 			u.Docs, u.Failures, u.HeapBytes = u.Docs+x.Docs, u.Failures+x.Failures, u.HeapBytes+x.Bytes()
-			if x.Unscanned != nil {
-				u.Building++
+			if x.Unscanned == nil {
+				built++
 			}
 		}
 	}
+	u.Indexes = len(r.queue.definitions()) // the store lacks new indexes, and does not exist after a failure
+	u.Building = max(u.Indexes-built, 0)
 	return u
 }
 

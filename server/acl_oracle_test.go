@@ -262,7 +262,7 @@ func TestUsersAreThoseOfRedis(t *testing.T) {
 		line = strings.TrimSpace(line)
 		theirs, ours := b.do(line)
 		if line == "ACL CAT" { // Redis 8 has categories for its newer types
-			theirs = strings.Replace(theirs, "*21", "*27", 1) + "$4\r\njson\r\n$5\r\nbloom\r\n$3\r\ncms\r\n$4\r\ntopk\r\n$6\r\ncuckoo\r\n$7\r\ntdigest\r\n"
+			theirs = strings.Replace(theirs, "*21", "*28", 1) + "$4\r\njson\r\n$5\r\nbloom\r\n$3\r\ncms\r\n$4\r\ntopk\r\n$6\r\ncuckoo\r\n$7\r\ntdigest\r\n$6\r\nsearch\r\n"
 		}
 		if theirs = newSentences(theirs); sorted(theirs) != sorted(ours) {
 			t.Errorf("%s\n ours   %q\n theirs %q", line, ours, theirs)

@@ -31,8 +31,10 @@ func infoHeads(reply string) (heads []string) {
 	return heads
 }
 
-// newer are the fields that came after redis-server 7.0, up to 7.4, and the lines of built-in modules.
+// newer are the fields that came after redis-server 7.0, up to 7.4, and the lines and fields of built-in modules.
 var newer = strings.Fields(`
+	search_number_of_indexes search_number_of_active_indexes_indexing search_total_num_docs_in_indexes search_errors_indexing_failures
+	search_used_memory_indexes search_used_memory_indexes_human
 	module pubsub_clients watching_clients total_watched_keys allocator_muzzy mem_overhead_db_hashtable_rehashing expired_subkeys evicted_scripts
 	client_query_buffer_limit_disconnections client_output_buffer_limit_disconnections
 	listener0 total_blocking_keys total_blocking_keys_on_nokey

@@ -122,7 +122,7 @@ Reading the configuration file, at line 4
 Unbalanced quotes in configuration line
 Reading the configuration file, at line 5
 >>> 'loadmodule a.so'
-Larder loads no modules, and only those for JSON and Bloom filters are built in: remove the line if no application uses this module
+Larder loads no modules, and only those for JSON, Bloom filters and search are built in: remove the line if no application uses this module
 Reading the configuration file, at line 6
 >>> 'replicaof h 1'
 replicaof is not supported at startup: send REPLICAOF once the server is running

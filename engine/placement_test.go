@@ -12,6 +12,9 @@ import (
 	"github.com/larder-db/larder/internal/test/race"
 )
 
+// stateWithPlacements is the version of a checkpoint that has displaced collections.
+const stateWithPlacements = 10
+
 // largeValue returns a command that creates a value of about 1.2 MB.
 func largeValue(kind int, key string) []string {
 	args := [][]string{{"RPUSH", key}, {"HSET", key}, {"ZADD", key}, {"SET", key, strings.Repeat("s", 1200<<10)}}[kind]
@@ -75,7 +78,7 @@ func TestMigrationRelocatesDisplacedCollections(t *testing.T) {
 	}
 	s.atLevel(0, 1, 0, "RENAME", "b", "c")
 	s.commit()
-	if m, _ := s.Store().Meta(); m.State[0] == StateVersion {
+	if m, _ := s.Store().Meta(); m.State[0] == stateWithPlacements {
 		t.Error("a collection was displaced after a migration")
 	}
 }
@@ -119,7 +122,7 @@ func TestDisplacedCollectionsAreTheirModel(t *testing.T) {
 		}
 		s.commit()
 		s.chill()
-		if m, _ := s.Store().Meta(); m.State[0] == StateVersion {
+		if m, _ := s.Store().Meta(); m.State[0] == stateWithPlacements {
 			displaced++
 		}
 		if got, want := digest(t, s.Engine), digest(t, model.Engine); got != want {

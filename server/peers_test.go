@@ -51,8 +51,8 @@ func TestAnnouncedVersion(t *testing.T) {
 		t.Errorf("a version that clients cannot parse: %q", got)
 	}
 	for _, ask := range []string{"MODULE LIST", "INFO modules", "HELLO"} {
-		if got := c.Do(strings.Fields(ask)...); !strings.Contains(got, "ReJSON") || !strings.Contains(got, "bf") {
-			t.Errorf("%s: %q, want ReJSON and bf", ask, got)
+		if got := c.Do(strings.Fields(ask)...); !strings.Contains(got, "ReJSON") || !strings.Contains(got, "bf") || !strings.Contains(got, "search") {
+			t.Errorf("%s: %q, want ReJSON, bf and search", ask, got)
 		}
 	}
 }

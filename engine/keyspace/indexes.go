@@ -113,6 +113,21 @@ func (tx *Tx) importIndex(d IndexDefinition) {
 	}
 }
 
+// dropUnusedIndexes removes the definitions of a shard without slots when migration id begins to import. They may stem
+// from an abandoned import, and the source sends the current ones.
+func (tx *Tx) dropUnusedIndexes(id uint64) {
+	t := tx.ks.Slots()
+	if t == nil || t.Any(Owned) || len(tx.ks.mu.indexes) == 0 {
+		return
+	}
+	for _, other := range t.migration {
+		if other != id {
+			return
+		}
+	}
+	tx.setIndexes(nil)
+}
+
 // setIndexes replaces the definitions. Running exports have sent the old ones, and must restart.
 func (tx *Tx) setIndexes(all []IndexDefinition) {
 	tx.ks.mu.indexes = all

@@ -206,6 +206,7 @@ func (tx *Tx) StepSlots(step SlotStep, id, attempt uint64, ranges []SlotRange) e
 	case step == BeginImport && imports && m.importAttempt == attempt:
 		return nil
 	case step == BeginImport:
+		tx.dropUnusedIndexes(id)
 		m.importAttempt, m.appliedEntries, m.numberOffset, m.spoiled, m.sealed, m.pendingRemovals = attempt, 0, tx.ks.mu.lastCollection, false, false, nil
 	case (step == Own && imports || step == Seal) && m.spoiled, step == Own && imports && !m.sealed && id != 0:
 		return ErrSpoiled

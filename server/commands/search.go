@@ -66,8 +66,12 @@ func (p *Process) searchRows() []session.Row {
 // searchRow completes the descriptor of a command that runs on a worker of the leader.
 func (p *Process) searchRow(h search.Handler, c command.Command) session.Row {
 	c.Group, c.Since = "search", "8.0.0"
+	start := session.Client.Coordinate // so that an index can be inspected and dropped while queries wait for it
+	if c.Name == "FT.SEARCH" || c.Name == "FT.AGGREGATE" || c.Name == "READ" {
+		start = session.Client.Search
+	}
 	return session.Row{Command: c, AtLeader: true, Run: func(c session.Client, args [][]byte, _ *resp.Writer) {
-		caller := search.Caller{User: c.UserName(), Limits: c.Limits(), DB: c.DB(), Importer: c.IsImporter(), Arrived: time.Now()}
-		c.Search(args, func(args [][]byte, w *resp.Writer) { p.search.Run(h, caller, args, w) })
+		caller := search.Caller{User: c.UserName(), Limits: c.Limits(), DB: c.DB(), Importer: c.IsImporter(), Arrived: time.Now(), Gone: c.Gone()}
+		start(c, args, func(args [][]byte, w *resp.Writer) { p.search.Run(h, caller, args, w) })
 	}}
 }

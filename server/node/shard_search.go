@@ -73,7 +73,7 @@ type indexedEngine struct {
 }
 
 func (e indexedEngine) Apply(index, term uint64, entry []byte, b *engine.Batch) error {
-	e.shard.Search.BeforeApply()
+	e.shard.Search.BeforeApply(index, term)
 	return e.shard.Engine.Apply(index, term, entry, b)
 }
 

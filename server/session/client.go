@@ -133,9 +133,23 @@ func (c Client) Slowly(args [][]byte, do func(args [][]byte, w *resp.Writer)) {
 	c.s.replyFromWorker(args, do)
 }
 
-// Search is Slowly for a search. Searches have workers of their own, so that they cannot delay other commands.
+// Search is Slowly for a query. Queries have workers of their own, so that they cannot delay other commands. A query
+// that still waits for a worker is dropped when the client disconnects.
 func (c Client) Search(args [][]byte, do func(args [][]byte, w *resp.Writer)) {
-	c.s.replyFromPool(c.s.host.Workers.searches, args, do, func() {})
+	c.s.replyFromPool(c.s.host.Workers.searches, c.Gone(), args, do, func() {})
+}
+
+// Coordinate is Slowly for a command that waits for log entries or for other nodes.
+func (c Client) Coordinate(args [][]byte, do func(args [][]byte, w *resp.Writer)) {
+	c.s.replyFromPool(c.s.host.Workers.proposals, nil, args, do, func() {})
+}
+
+// Gone returns a channel that is closed when the client has disconnected.
+func (c Client) Gone() <-chan struct{} {
+	if c.s.gone == nil {
+		c.s.gone = make(chan struct{})
+	}
+	return c.s.gone
 }
 
 // Work runs do on a worker and then calls answer on the event loop to write the reply.

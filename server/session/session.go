@@ -39,6 +39,7 @@ type session struct {
 
 	upstream      *upstream      // forwards commands to the leader; nil if they run locally
 	origin        *remoteClient  // the forwarded client; nil for a direct client
+	gone          chan struct{}  // closed on disconnect; nil until Client.Gone is called
 	replicaGone   chan struct{}  // non-nil for a Redis replica; closed on disconnect
 	runningScript *RunningScript // the script on a worker, or nil
 	lastWrites    writePositions // the writes that WAIT covers
@@ -174,6 +175,9 @@ func (s *session) Closed(c *transport.Conn, err error) {
 	s.unblock()
 	if s.runningScript != nil {
 		s.runningScript.stopReason.Store(&errClientGone)
+	}
+	if s.gone != nil {
+		close(s.gone)
 	}
 	s.unsubscribeAll()
 	s.untrack()

@@ -21,13 +21,13 @@ func (s *session) runOnWorker(do, finish func()) {
 // runOnWorkerInto is runOnWorker for a job that writes its reply to out. It resets out afterwards, even if the client
 // has disconnected.
 func (s *session) runOnWorkerInto(out *resp.Writer, do, finish func()) {
-	s.runInPoolInto(s.host.Workers.general, out, do, finish)
+	s.runInPoolInto(s.host.Workers.general, nil, out, do, finish)
 }
 
-// runInPoolInto is runOnWorkerInto for a worker of the given pool.
-func (s *session) runInPoolInto(pool chan struct{}, out *resp.Writer, do, finish func()) {
+// runInPoolInto is runOnWorkerInto for a worker of the given pool. The job does not start once cancel is closed.
+func (s *session) runInPoolInto(pool chan struct{}, cancel <-chan struct{}, out *resp.Writer, do, finish func()) {
 	w := s.block(forWork, nil)
-	s.host.Workers.runInPool(pool, nil, func() {
+	s.host.Workers.runInPool(pool, cancel, func() {
 		do()
 		s.loop.transport.Post(func() {
 			w.answer(finish)
@@ -101,16 +101,16 @@ func (s *session) replyFromWorker(args [][]byte, do func(args [][]byte, w *resp.
 
 // replyFromWorkerThen is like replyFromWorker, and also calls then on the loop before the reply is sent.
 func (s *session) replyFromWorkerThen(args [][]byte, do func(args [][]byte, w *resp.Writer), then func()) {
-	s.replyFromPool(s.host.Workers.general, args, do, then)
+	s.replyFromPool(s.host.Workers.general, nil, args, do, then)
 }
 
 // replyFromPool is replyFromWorkerThen for a worker of the given pool.
-func (s *session) replyFromPool(pool chan struct{}, args [][]byte, do func(args [][]byte, w *resp.Writer), then func()) {
+func (s *session) replyFromPool(pool chan struct{}, cancel <-chan struct{}, args [][]byte, do func(args [][]byte, w *resp.Writer), then func()) {
 	e := s.client.lastCommand
 	args = resp.CloneArgs(args)
 	w := s.host.newWriter(s.resp3)
 	var took time.Duration
-	s.runInPoolInto(pool, w, func() {
+	s.runInPoolInto(pool, cancel, w, func() {
 		begun := node.Monotonic()
 		do(args, w)
 		took = node.Monotonic() - begun

@@ -42,6 +42,7 @@ type Budget struct {
 	used, reserved int64
 	deadline       time.Time
 	cancel, end    <-chan struct{}
+	abandoned      <-chan struct{}
 	ticks          int
 }
 
@@ -98,12 +99,20 @@ func (b *Budget) Cancelled() <-chan struct{} { return b.cancel }
 // EndWith makes the closing of a second channel cancel the query as well.
 func (b *Budget) EndWith(end <-chan struct{}) { b.end = end }
 
+// SetAbandoned sets a channel that is closed when no client waits for the result any more. That cancels the query too.
+func (b *Budget) SetAbandoned(gone <-chan struct{}) { b.abandoned = gone }
+
+// Abandoned returns the channel of SetAbandoned, or nil.
+func (b *Budget) Abandoned() <-chan struct{} { return b.abandoned }
+
 // Check returns ErrTimeout if the deadline has passed or the query is cancelled.
 func (b *Budget) Check() error {
 	select {
 	case <-b.cancel:
 		return ErrTimeout
 	case <-b.end:
+		return ErrTimeout
+	case <-b.abandoned:
 		return ErrTimeout
 	default:
 	}

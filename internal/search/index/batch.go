@@ -21,9 +21,10 @@ type Batch struct {
 	dropped []*Index
 
 	writes       *pebble.Batch
-	vectorWrites *pebble.Batch     // indexed, which postings do not need; nil until a vector changes
-	chunks       map[string]*chunk // the changed chunks, by key
-	key, value   []byte            // buffers
+	vectorWrites *pebble.Batch          // indexed, which postings do not need; nil until a vector changes
+	chunks       map[string][]chunkEdit // by the key of the chunk
+	chunkEdits   int
+	key, value   []byte // buffers
 }
 
 // edit is the uncommitted state of an index.
@@ -37,7 +38,7 @@ type edit struct {
 
 // Begin starts a batch. It needs no cleanup if it is not committed.
 func (s *Store) Begin() *Batch {
-	return &Batch{store: s, indexes: slices.Clone(s.Indexes()), edits: map[uint32]*edit{}, writes: s.db.NewBatch(), chunks: map[string]*chunk{}}
+	return &Batch{store: s, indexes: slices.Clone(s.Indexes()), edits: map[uint32]*edit{}, writes: s.db.NewBatch(), chunks: map[string][]chunkEdit{}}
 }
 
 // Indexes returns the indexes, sorted by name. Other methods take a position in this slice, which Create and Drop
@@ -46,7 +47,8 @@ func (b *Batch) Indexes() []*Index { return b.indexes }
 
 // Bytes returns the approximate memory of the batch.
 func (b *Batch) Bytes() int {
-	n := b.writes.Len() + len(b.chunks)*2*chunkBytes
+	const chunkOverhead, editBytes = 128, 16
+	n := b.writes.Len() + len(b.chunks)*chunkOverhead + b.chunkEdits*editBytes
 	if b.vectorWrites != nil {
 		n += b.vectorWrites.Len()
 	}
@@ -136,11 +138,9 @@ func (b *Batch) Commit(p Progress) error {
 	for _, e := range b.edits {
 		err = errors.Join(err, b.finishEdit(e))
 	}
-	for key, c := range b.chunks {
-		if b.value = c.append(b.value[:0]); len(b.value) == 0 {
-			err = errors.Join(err, b.writes.Delete([]byte(key), nil))
-		} else {
-			err = errors.Join(err, b.writes.Set([]byte(key), b.value, nil))
+	for key, edits := range b.chunks {
+		if err == nil {
+			err = b.writeChunk([]byte(key), edits)
 		}
 	}
 	if b.vectorWrites != nil {
@@ -163,6 +163,31 @@ func (b *Batch) Commit(p Progress) error {
 		x.forget()
 	}
 	return nil
+}
+
+// chunkEdit adds an ID to a chunk, or removes it.
+type chunkEdit struct {
+	id     uint32
+	member bool
+}
+
+// writeChunk applies edits to a stored chunk.
+func (b *Batch) writeChunk(key []byte, edits []chunkEdit) error {
+	var c chunk
+	err := get(b.store.db, key, func(value []byte) error {
+		c.decode(value)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	for _, e := range edits {
+		c.set(e.id, e.member)
+	}
+	if b.value = c.append(b.value[:0]); len(b.value) == 0 {
+		return b.writes.Delete(key, nil)
+	}
+	return b.writes.Set(key, b.value, nil)
 }
 
 // finishEdit writes the state of a changed index.

@@ -25,8 +25,9 @@ const valueStride = 1 << 24
 
 // posting is a document's membership in a list.
 type posting struct {
-	list  []byte
-	value []byte // the occurrences of a word
+	list   []byte
+	value  []byte // the occurrences of a word
+	stored bool   // the previous version of the document is in the list too
 
 	lastField    int
 	lastPosition uint64

@@ -241,14 +241,14 @@ func (s *Searcher) Lookup(keys []string) (*roaring.Bitmap, error) {
 	return ids, nil
 }
 
-// Expired returns the documents whose keys have expired at the time now, and those in which a hash field has. The log
-// has not removed them yet.
-func (s *Searcher) Expired(now int64) (keys, fields *roaring.Bitmap, err error) {
+// Expired returns the documents whose keys have expired between the times since and now, and those in which a hash
+// field has. The log may not have removed them yet.
+func (s *Searcher) Expired(since, now int64) (keys, fields *roaring.Bitmap, err error) {
 	keys, fields = roaring.New(), roaring.New()
 	if s.index.firstExpiry >= now {
 		return keys, fields, nil
 	}
-	err = s.scan(s.key(expiryList(s.index.firstExpiry, keyExpiry)), s.key(expiryList(now, keyExpiry)), func(list []byte, id uint32, _ []byte) error {
+	err = s.scan(s.key(expiryList(max(s.index.firstExpiry, since), keyExpiry)), s.key(expiryList(now, keyExpiry)), func(list []byte, id uint32, _ []byte) error {
 		if list[len(list)-1] == keyExpiry {
 			keys.Add(id)
 		} else {

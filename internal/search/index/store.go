@@ -24,6 +24,8 @@ import (
 // ErrClosed is returned for a Store that has been closed.
 var ErrClosed = errors.New("the search index has been closed")
 
+var errUnwritable = errors.New("its tables cannot be written; the disk may be full")
+
 // Options configures a Store.
 type Options struct {
 	FS  vfs.FS
@@ -46,6 +48,8 @@ type Progress struct {
 	Checkpoint uint64
 	// Newest is the last entry of which the indexes may reflect a change.
 	Newest uint64
+	// Term is at least the term of all entries that the indexes reflect.
+	Term uint64
 }
 
 // Store is the database of one replica. Begin, Flush, Throttle and Close must not be called concurrently.
@@ -148,7 +152,7 @@ func (l pebbleLogger) Fatalf(format string, args ...any) {
 }
 
 func (s *Store) appendProgress(b []byte) []byte {
-	return appendUvarints(b, formatVersion, s.progress.Complete, s.progress.Checkpoint, s.progress.Newest, uint64(s.nextNumber))
+	return appendUvarints(b, formatVersion, s.progress.Complete, s.progress.Checkpoint, s.progress.Newest, s.progress.Term, uint64(s.nextNumber))
 }
 
 func (s *Store) decodeProgress(value []byte) error {
@@ -156,7 +160,7 @@ func (s *Store) decodeProgress(value []byte) error {
 	if version := d.uvarint(); version != formatVersion {
 		return fmt.Errorf("the index has format %d, and this release uses format %d", version, formatVersion)
 	}
-	s.progress = Progress{Complete: d.uvarint(), Checkpoint: d.uvarint(), Newest: d.uvarint()}
+	s.progress = Progress{Complete: d.uvarint(), Checkpoint: d.uvarint(), Newest: d.uvarint(), Term: d.uvarint()}
 	s.nextNumber = uint32(d.uvarint())
 	return d.err()
 }
@@ -237,18 +241,25 @@ func (s *Store) Flush(ctx context.Context) error {
 		case <-time.After(pollInterval):
 		}
 		if s.writeErrors.Load() > errorsBefore {
-			err = errors.New("a table cannot be written")
+			err = errUnwritable
 		}
 	}
 	return err
 }
 
-// Throttle waits while flushes or compactions are far behind.
+// maxWriteErrors is the number of failed writes of tables after which Throttle gives up.
+const maxWriteErrors = 8
+
+// Throttle waits while flushes or compactions are far behind. It fails if they cannot write.
 func (s *Store) Throttle(ctx context.Context) error {
 	if s.unchecked < int(s.options.MemTableSize/4) {
 		return s.Err()
 	}
-	for s.unchecked = 0; ; {
+	s.unchecked = 0
+	for errorsBefore := s.writeErrors.Load(); ; {
+		if s.writeErrors.Load()-errorsBefore >= maxWriteErrors {
+			return errUnwritable
+		}
 		if m := s.db.Metrics(); m.MemTable.Count <= maxMemTables && m.Levels[0].Sublevels <= maxSublevels {
 			return s.Err()
 		}

@@ -79,13 +79,16 @@ func (b *Batch) put(e *edit, entryKey, key []byte, old, next *entry, a *analysis
 
 // putPostings replaces the postings of old with those of a, and lists them in next.
 func (b *Batch) putPostings(e *edit, old, next *entry, a *analysis) error {
-	if err := b.removePostings(e, old, a.byList); err != nil {
+	if err := b.removePostings(e, old, a); err != nil {
 		return err
 	}
 	next.length, next.lists = a.length, nil
 	for i := range a.postings {
 		p := &a.postings[i]
 		next.lists = appendBytes(next.lists, p.list)
+		if isSet(p.list) && p.stored {
+			continue
+		}
 		b.value = a.appendValue(b.value[:0], p)
 		if err := b.post(e, p.list, next.id, b.value, true); err != nil {
 			return err
@@ -97,8 +100,8 @@ func (b *Batch) putPostings(e *edit, old, next *entry, a *analysis) error {
 	return nil
 }
 
-// removePostings removes the postings of a document, except those in the lists that the caller is about to write again.
-func (b *Batch) removePostings(e *edit, old *entry, kept map[string]int) error {
+// removePostings removes the postings of a document. Those that next has as well stay, and are marked as stored.
+func (b *Batch) removePostings(e *edit, old *entry, next *analysis) error {
 	e.totalLength -= old.length
 	for d := (decoder{b: old.lists}); len(d.b) > 0; {
 		list := d.bytes()
@@ -106,7 +109,8 @@ func (b *Batch) removePostings(e *edit, old *entry, kept map[string]int) error {
 			return errDamaged
 		}
 		e.Postings--
-		if _, ok := kept[string(list)]; ok {
+		if i, ok := next.byList[string(list)]; ok {
+			next.postings[i].stored = true
 			continue
 		}
 		if err := b.post(e, list, old.id, nil, false); err != nil {
@@ -126,19 +130,8 @@ func (b *Batch) post(e *edit, list []byte, id uint32, value []byte, member bool)
 		return b.writes.Delete(b.key, nil)
 	}
 	b.key = appendPostingKey(b.key[:0], e.number, list, id/chunkIDs)
-	c := b.chunks[string(b.key)]
-	if c == nil {
-		c = new(chunk)
-		b.chunks[string(b.key)] = c
-		err := get(b.store.db, b.key, func(value []byte) error {
-			c.decode(value)
-			return nil
-		})
-		if err != nil {
-			return err
-		}
-	}
-	c.set(id, member)
+	b.chunks[string(b.key)] = append(b.chunks[string(b.key)], chunkEdit{id, member})
+	b.chunkEdits++
 	return nil
 }
 
@@ -202,7 +195,7 @@ func (b *Batch) moveExpiry(e *edit, id uint32, kind byte, from, to int64) (err e
 func (b *Batch) remove(e *edit, entryKey []byte, old *entry) error {
 	e.Docs--
 	return errors.Join(
-		b.removePostings(e, old, nil),
+		b.removePostings(e, old, &analysis{}),
 		b.putVectors(e, old.id, nil, false),
 		b.moveExpiry(e, old.id, keyExpiry, old.expire, 0),
 		b.moveExpiry(e, old.id, fieldExpiry, old.fieldExpire, 0),

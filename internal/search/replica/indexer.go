@@ -58,9 +58,10 @@ func (x *indexer) openExisting() {
 		case max(p.Complete, p.Checkpoint) < checkpoint:
 			err = errors.Join(fmt.Errorf("they end at log index %d, before the checkpoint at %d", p.Complete, checkpoint), s.Close())
 		case max(p.Complete, p.Newest) > max(x.options.LastIndex, checkpoint):
-			err = errors.Join(errors.New("they reflect writes that the log has lost"), s.Close())
+			err = errors.Join(errLostWrites, s.Close())
 		default:
-			x.progress = p
+			x.progress, x.unverified = p, max(p.Complete, p.Newest)
+			x.term.Store(p.Term)
 			x.queue.skipThrough.Store(p.Complete)
 			x.store.Store(s)
 			return
@@ -169,6 +170,9 @@ func (x *indexer) round(flush *flushRequest) error {
 		}
 	}
 	x.progress.Complete = applied
+	if c.all {
+		x.progress.Newest = 0
+	}
 	if flush != nil {
 		x.progress.Checkpoint = flush.checkpoint
 	}
@@ -308,6 +312,7 @@ func (x *indexer) reconcile(b *index.Batch, c *changes) error {
 func (x *indexer) commit(b *index.Batch) (*index.Batch, error) {
 	s := x.store.Load()
 	x.progress.Newest = max(x.progress.Newest, x.queue.newest.Load()) // read after the keys
+	x.progress.Term = x.term.Load()
 	if err := b.Commit(x.progress); err != nil {
 		return nil, err
 	}
@@ -326,56 +331,41 @@ func (x *indexer) update(b *index.Batch, only *int, names []string) (_ *index.Ba
 			x.keys.Prefetch(window)
 		}
 		for _, k := range window {
-			if err := x.updateKey(b, only, k.Key); err != nil {
-				return nil, err
+			for i, ix := range b.Indexes() {
+				if only != nil && *only != i || !ix.Def.Covers(k.Key) {
+					continue
+				}
+				if b, err = x.updateKey(b, i, k.Key); err != nil {
+					return nil, err
+				}
 			}
-			if b.Bytes() < batchBytes {
-				continue
-			}
-			if b, err = x.commit(b); err != nil {
-				return nil, err
-			}
-			x.reportProgress()
 		}
 	}
 	return b, x.ctx.Err()
 }
 
-// updateKey is update for one key. A read of the keyspace is retried, because it fails while a snapshot is installed.
-func (x *indexer) updateKey(b *index.Batch, only *int, key []byte) error {
-	type target struct {
-		position int
-		def      *schema.Definition
-		fields   *source.Fields
-	}
-	targets := make([]target, 0, 4)
-	for i, ix := range b.Indexes() {
-		if (only == nil || *only == i) && ix.Def.Covers(key) {
-			targets = append(targets, target{position: i, def: ix.Def})
-		}
-	}
-	if len(targets) == 0 {
-		return nil
-	}
-	err := x.retry(func() error {
-		for i := range targets {
-			targets[i].fields = nil
-		}
+// updateKey is update for one key and one index. A read of the keyspace is retried, because it fails while a snapshot is
+// installed.
+func (x *indexer) updateKey(b *index.Batch, i int, key []byte) (_ *index.Batch, err error) {
+	def := b.Indexes()[i].Def
+	var fields *source.Fields
+	err = x.retry(func() error {
+		fields = nil
 		return source.Read(x.keys, key, 0, false, func(d *source.Document) error {
-			for i, t := range targets {
-				if d.IsFor(t.def) {
-					targets[i].fields = d.Fields(t.def)
-				}
+			if d.IsFor(def) {
+				fields = d.Fields(def)
 			}
 			return nil
 		})
 	})
-	for _, t := range targets {
-		if err == nil {
-			err = b.Update(t.position, key, t.fields)
-		}
+	if err == nil {
+		err = errors.Join(b.Update(i, key, fields), x.ctx.Err())
 	}
-	return err
+	if err != nil || b.Bytes() < batchBytes {
+		return b, err
+	}
+	defer x.reportProgress()
+	return x.commit(b)
 }
 
 // retry calls read until it succeeds, at most maxReadRetries times.

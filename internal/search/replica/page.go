@@ -9,10 +9,10 @@ import (
 	"github.com/larder-db/larder/internal/search/source"
 )
 
-// A page ends after pageHits hits, or when they have reached pageBytes.
+// A page ends after pageHits hits, or when they have reached PageBytes.
 const (
 	pageHits  = 256
-	pageBytes = 256 << 10
+	PageBytes = 256 << 10
 
 	hitBytes  = 128 // memory of a hit without its key and row
 	cellBytes = 96
@@ -25,13 +25,39 @@ const (
 // left out otherwise.
 func (r *Results) Next() (hits []Hit, more bool, err error) {
 	r.budget.Shrink(r.pageBytes)
-	before := r.budget.Used()
+	r.pageBytes = 0
 	err = r.withView(func() (err error) {
+		if err := r.preparePage(); err != nil {
+			return err
+		}
+		before := r.budget.Used()
 		hits, err = r.readPage()
+		r.pageBytes = r.budget.Used() - before
 		return err
 	})
-	r.pageBytes = r.budget.Used() - before
-	return hits, r.left != 0 && (len(r.ranked) > 0 || r.unranked != nil), err
+	return hits, r.left != 0 && (len(r.ranked) > 0 || r.unranked != nil || r.needsRefill()), err
+}
+
+// needsRefill reports whether further candidates have to replace those that have stopped matching.
+func (r *Results) needsRefill() bool { return len(r.ranked) == 0 && r.dropped > 0 && r.refill != nil }
+
+// preparePage advances the query's time, and finds more candidates if that is necessary.
+func (r *Results) preparePage() error {
+	if now := r.clock(); now > r.now {
+		keys, fields, err := r.searcher.Expired(r.now, now)
+		if err != nil {
+			return err
+		}
+		r.now = now
+		r.stale.Or(keys) // the TTL may have been renewed since
+		r.stale.Or(fields)
+	}
+	if !r.needsRefill() {
+		return nil
+	}
+	missing := r.dropped
+	r.dropped = 0
+	return r.refill(missing)
 }
 
 // pageCandidates returns the candidates of the next page, without consuming them.
@@ -108,7 +134,7 @@ func (r *Results) readPage() (hits []Hit, err error) {
 	hits = make([]Hit, 0, len(page))
 	start, prefetched := r.budget.Used(), 0
 	for i := range page {
-		if r.budget.Used()-start >= pageBytes {
+		if r.budget.Used()-start >= PageBytes {
 			break
 		}
 		c, e := &page[i], &entries[i]
@@ -134,6 +160,8 @@ func (r *Results) readPage() (hits []Hit, err error) {
 		if r.ranked = r.ranked[1:]; found {
 			hits = append(hits, hit)
 			r.left -= min(max(r.left, 0), 1)
+		} else {
+			r.dropped++
 		}
 	}
 	return hits, r.budget.Check()

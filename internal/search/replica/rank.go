@@ -24,6 +24,8 @@ const (
 	candidateBytes = 32
 	// spareCandidates are ranked beyond the limit. They replace documents that stop matching while the query runs.
 	spareCandidates = 16
+	// maxSpareCandidates limits their number, which grows each time that they run out.
+	maxSpareCandidates = 4096
 )
 
 func (c *candidate) sortKey() aggregate.Value {
@@ -32,20 +34,43 @@ func (c *candidate) sortKey() aggregate.Value {
 
 // rankNearest runs the KNN clause.
 func (r *Results) rankNearest(allow, deny *roaring.Bitmap) error {
-	neighbors, err := r.searcher.Nearest(r.knn, allow, deny)
+	if err := r.findNearest(r.knn.K, allow, deny); err != nil {
+		return err
+	}
+	r.Total, r.K = len(r.ranked), r.knn.K
+	r.ByDistance = r.SortBy == "" || r.SortBy == r.knn.As && !r.Descending
+	if !r.ByDistance && r.left != 0 {
+		r.left = -1
+	}
+	return nil
+}
+
+// findNearest makes the k nearest documents the candidates.
+func (r *Results) findNearest(k int, allow, deny *roaring.Bitmap) error {
+	knn := *r.knn
+	knn.K = k
+	neighbors, err := r.searcher.Nearest(&knn, allow, deny)
 	if err == nil {
 		err = r.budget.Grow(len(neighbors) * candidateBytes)
 	}
 	if err != nil {
 		return err
 	}
-	r.Total, r.K, r.ranked = len(neighbors), r.knn.K, make([]candidate, len(neighbors))
+	r.ranked, r.refill = make([]candidate, len(neighbors)), nil
 	for i, n := range neighbors {
 		r.ranked[i] = candidate{id: n.ID, number: n.Distance}
 	}
-	r.ByDistance = r.SortBy == "" || r.SortBy == r.knn.As && !r.Descending
-	if !r.ByDistance && r.left != 0 {
-		r.left = -1
+	if len(neighbors) == k {
+		r.refill = func(missing int) error {
+			for _, n := range neighbors {
+				if allow != nil {
+					allow.Remove(n.ID)
+				} else {
+					deny.Add(n.ID)
+				}
+			}
+			return r.findNearest(missing, allow, deny)
+		}
 	}
 	return nil
 }
@@ -72,20 +97,35 @@ func (r *Results) rank(matches *roaring.Bitmap) (err error) {
 		r.unranked = matches.ManyIterator()
 		return nil
 	}
-	top := topCandidates{Results: r, limit: min(r.Limit+spareCandidates, r.Total), descending: r.Descending || r.SortBy == ""}
-	if r.sortField != nil {
+	return r.findFirst(matches, r.Limit, r.Skip)
+}
+
+// findFirst makes the first n of the matches the candidates, except for the first skip.
+func (r *Results) findFirst(matches *roaring.Bitmap, n, skip int) error {
+	size := int(matches.GetCardinality())
+	top := topCandidates{Results: r, limit: min(n+spareCandidates, size), descending: r.Descending || r.SortBy == ""}
+	contenders := matches
+	if r.sortField != nil && r.stale.IsEmpty() {
 		first, err := r.searcher.FirstByNumber(r.sortField, r.Descending, matches, top.limit)
 		if err != nil {
 			return err
 		} else if first != nil {
-			matches = first
+			contenders = first
 		}
 	}
-	if err := index.EachWindow(matches, top.addWindow); err != nil {
+	if err := index.EachWindow(contenders, top.addWindow); err != nil {
 		return err
 	}
 	top.trim()
-	r.ranked = top.list[min(r.Skip, len(top.list)):]
+	r.ranked, r.refill = top.list[min(skip, len(top.list)):], nil
+	if top.limit < size {
+		r.refill = func(missing int) error {
+			for _, c := range top.list {
+				matches.Remove(c.id)
+			}
+			return r.findFirst(matches, missing+min(len(top.list)-skip, maxSpareCandidates), 0)
+		}
+	}
 	return nil
 }
 

@@ -49,12 +49,15 @@ type Replica struct {
 	store     atomic.Pointer[index.Store] // nil if there are no indexes, or after a failure
 	indexed   atomic.Uint64               // the number of notifications that the store reflects
 	diskBytes atomic.Int64
-	stalled   atomic.Bool // writes no longer wait for the indexer, until it makes progress
-	held      atomic.Bool // HoldsWrites has returned true since the last call of Resume
+	term      atomic.Uint64 // at least that of every entry that the indexes reflect
+	held      atomic.Bool   // HoldsWrites has returned true since the last call of Resume
 	waiters   atomic.Int32
 	// lastProgress is when the indexer last committed a batch or began a round, relative to opened.
 	lastProgress atomic.Int64
 	opened       time.Time
+	// unverified is the last entry that the indexes reflected at startup, until the replay has reached it. Only
+	// BeforeApply uses it.
+	unverified uint64
 
 	flushes chan flushRequest
 	ctx     context.Context
@@ -78,6 +81,8 @@ type flushRequest struct {
 const (
 	// stallTimeout is how long writes wait for an indexer that makes no progress.
 	stallTimeout = 5 * time.Second
+	// maxApplyDelay is how long one entry waits for the indexer. Apply may run on an event loop.
+	maxApplyDelay = 250 * time.Millisecond
 	// flushTimeout is how long a checkpoint waits for the indexes.
 	flushTimeout = 20 * time.Second
 	// closeTimeout is how long Close waits for the final flush.
@@ -117,7 +122,6 @@ func (r *Replica) progressed() <-chan struct{} {
 // reportProgress wakes the goroutines that wait for the indexer, and the writes that are held back.
 func (r *Replica) reportProgress() {
 	r.lastProgress.Store(int64(time.Since(r.opened)))
-	r.stalled.Store(false)
 	r.mu.Lock()
 	waiting := r.mu.progressed
 	r.mu.progressed = nil
@@ -130,31 +134,58 @@ func (r *Replica) reportProgress() {
 	}
 }
 
+// lags reports whether the backlog exceeds limit, and waiting for the indexer would help.
+func (r *Replica) lags(limit int64) bool {
+	return r.queue.backlog.Load() > limit && time.Since(r.opened)-time.Duration(r.lastProgress.Load()) <= stallTimeout
+}
+
 // HoldsWrites reports whether the shard's leader should hold back writes, because the indexer is behind.
 func (r *Replica) HoldsWrites() bool {
-	if r.queue.backlog.Load() <= holdBacklog || time.Since(r.opened)-time.Duration(r.lastProgress.Load()) > stallTimeout {
+	if !r.lags(holdBacklog) {
 		return false
 	}
 	r.held.Store(true)
 	return r.queue.backlog.Load() > holdBacklog // otherwise the indexer may have missed the flag
 }
 
-// BeforeApply blocks while the indexer is far behind. It slows down followers, and the replay of the log.
-func (r *Replica) BeforeApply() {
-	for r.queue.backlog.Load() > waitBacklog && !r.stalled.Load() {
-		progressed := r.progressed()
-		if r.queue.backlog.Load() <= waitBacklog {
-			return
-		}
+// BeforeApply must be called before each log entry is applied. It waits, for at most maxApplyDelay, while the indexer is
+// far behind. That slows down followers, the replay of the log, and the deletion of expired and evicted keys.
+func (r *Replica) BeforeApply(entry, term uint64) {
+	if r.unverified != 0 {
+		r.verifyLog(entry, term)
+	}
+	if r.term.Load() < term {
+		r.term.Store(term)
+	}
+	if !r.lags(waitBacklog) {
+		return
+	}
+	timeout := time.NewTimer(maxApplyDelay)
+	defer timeout.Stop()
+	for progressed := r.progressed(); r.lags(waitBacklog); progressed = r.progressed() {
 		select {
 		case <-progressed:
-		case <-r.ctx.Done():
+		case <-timeout.C:
 			return
-		case <-time.After(stallTimeout):
-			r.stalled.Store(true)
 		}
 	}
 }
+
+// verifyLog rebuilds the indexes if the entries that they reflect have been replaced. That happens only if a quorum has
+// lost them, in a power failure with appendfsync everysec or no. Their replacements have a later term.
+func (r *Replica) verifyLog(entry, term uint64) {
+	switch {
+	case r.options.Engine.AppliedIndex() >= r.unverified:
+	case entry > r.unverified || term > r.term.Load():
+		r.options.Store.Logger.Warn("rebuilding the search indexes", "directory", r.options.Store.Dir, "reason", errLostWrites)
+		r.queue.AllChanged(keyspace.Installed)
+	default:
+		return
+	}
+	r.unverified = 0
+}
+
+var errLostWrites = errors.New("they reflect writes that the log has lost")
 
 // BeforeCheckpoint makes the changes of all applied entries durable in the indexes, before the checkpoint at the given
 // log index truncates them. If it fails, the checkpoint may proceed, but a restart before the next one rebuilds the
@@ -238,6 +269,8 @@ func (r *Replica) awaitView(name string, complete bool, b *budget.Budget) (*inde
 			return nil, nil, index.ErrClosed
 		case <-b.Cancelled():
 			return nil, nil, index.ErrClosed
+		case <-b.Abandoned():
+			return nil, nil, budget.ErrTimeout
 		case <-timeout.C:
 			if x == nil || x.Unscanned == nil {
 				return nil, nil, fmt.Errorf("%w: the index has not caught up with the writes", budget.ErrTimeout)

@@ -35,13 +35,16 @@ type Results struct {
 	view     *index.View
 	searcher *index.Searcher
 	budget   *budget.Budget
-	now      int64
+	clock    func() int64
+	now      int64       // as of the current page
 	allowed  Permissions // nil if all documents of the index are
 
 	// The hits come from ranked or, if the order does not matter, from unranked.
 	ranked   []candidate
 	unranked roaring.ManyIntIterable
-	left     int // hits that the caller still expects; negative for all
+	left     int                     // hits that the caller still expects; negative for all
+	dropped  int                     // candidates that have turned out not to match any more
+	refill   func(missing int) error // replaces the used-up candidates with the next ones; nil if there are none
 
 	records   map[uint32]index.Record // that vector searches have read
 	stale     *roaring.Bitmap         // documents that are known to differ from their indexed version
@@ -57,7 +60,7 @@ func (r *Replica) Search(name string, q *Query, allowed Permissions, now func() 
 		return nil, err
 	}
 	b.EndWith(v.Closing())
-	res := &Results{K: -1, keys: r.keys, view: v, searcher: v.Searcher(x, b), budget: b, now: now(), stale: roaring.New(), left: q.Limit}
+	res := &Results{K: -1, keys: r.keys, view: v, searcher: v.Searcher(x, b), budget: b, clock: now, now: now(), stale: roaring.New(), left: q.Limit}
 	for _, prefix := range x.Def.Prefixes {
 		if allowed != nil && !allowed.AllowsPrefix(prefix) {
 			res.allowed = allowed
@@ -96,7 +99,7 @@ func (r *Results) withView(read func() error) error {
 
 // evaluate finds the matching documents, and orders them.
 func (r *Results) evaluate() error {
-	expired, changed, err := r.searcher.Expired(r.now)
+	expired, changed, err := r.searcher.Expired(0, r.now)
 	if err != nil {
 		return err
 	}

@@ -17,8 +17,9 @@ import (
 // Documents beyond these limits are not indexed, and count as indexing failures.
 const (
 	MaxKeyBytes     = 32 << 10
-	MaxJSONBytes    = 16 << 20 // of a JSON document in its stored form
-	MaxIndexedBytes = 8 << 20  // of the values that a schema selects
+	MaxJSONBytes    = 16 << 20  // of a JSON document in its stored form
+	MaxJSONValues   = 256 << 10 // that the paths of a schema, or of a query, select in one document
+	MaxIndexedBytes = 8 << 20   // of the values that a schema selects
 )
 
 // Document is a hash or JSON document. It is valid only during the call that it is passed to, but the values that its
@@ -28,6 +29,10 @@ type Document struct {
 	expire, fieldExpire int64
 	hash                *collection.Hash // nil for a JSON document
 	tree                []byte           // nil for a hash, or if the document exceeds MaxJSONBytes
+
+	// All paths together get the limits of one JSON command, and may select MaxJSONValues.
+	work     document.Budget
+	selected int
 }
 
 // Read calls visit with the document at key as of the time now, at which 0 means that nothing has expired. It does
@@ -70,10 +75,13 @@ func (d *Document) find(name string, path *document.Path) ([][]byte, error) {
 	if d.tree == nil {
 		return nil, fmt.Errorf("the document is larger than %d MB", MaxJSONBytes>>20)
 	}
-	work := 0
-	places, err := path.Find(d.tree, &work)
+	defer d.work.Release()
+	places, err := document.Open(d.tree, &d.work).Find(path)
 	if err != nil {
 		return nil, err
+	}
+	if d.selected += len(places); d.selected > MaxJSONValues {
+		return nil, fmt.Errorf("the paths select more than %d values of the document", MaxJSONValues)
 	}
 	nodes := make([][]byte, len(places))
 	for i, at := range places {
@@ -95,6 +103,9 @@ type Column struct {
 func (d *Document) Value(c *Column, b *budget.Budget) (v aggregate.Value, ok bool, err error) {
 	if d.hash == nil && c.Path == nil {
 		return v, false, nil
+	}
+	if err := b.Tick(); err != nil {
+		return v, false, err
 	}
 	found, err := d.find(c.Identifier, c.Path)
 	if err != nil || len(found) == 0 {

@@ -32,6 +32,7 @@ func (d *Document) Fields(def *schema.Definition) *Fields {
 		x.Err = fmt.Errorf("the key is longer than %d bytes", MaxKeyBytes)
 		return x
 	}
+	defer func() { d.work, d.selected = document.Budget{}, 0 }()
 	size := 0
 	for i, f := range def.Fields {
 		if x.values[i], x.Err = d.find(f.Identifier, f.Path); x.Err != nil {

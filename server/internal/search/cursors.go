@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/internal/search/replica"
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/server/resp"
 )
@@ -130,7 +131,16 @@ func (t *cursorTable) counts(index string) (n cursorCounts) {
 // openCursor writes the first rows of an aggregation, and keeps it as a cursor. If that fails, it closes a.
 func (s *Service) openCursor(caller Caller, args [][]byte, a *aggregation, rows *rowBuffer, w *resp.Writer) error {
 	c := &cursor{aggregation: a, index: string(args[1]), user: caller.User, limit: caller.Limits, opened: caller.Arrived}
-	err := a.budget.Grow(4 * argumentBytes(args)) // the arguments, and the parsed forms of the query
+	size, remote := 4*argumentBytes(args), false // the arguments, and the parsed forms of the query
+	for _, p := range a.merger.parts {
+		if _, ok := p.rest.(*remoteQuery); ok {
+			size, remote = size+replica.PageBytes, true
+		}
+	}
+	err := a.budget.Grow(size)
+	if err == nil && remote && s.conns.count() > maxConnections/2 {
+		err = fmt.Errorf("searches and cursors use more than %d connections of this node; read cursors to their end, or delete them with FT.CURSOR DEL", maxConnections/2)
+	}
 	if err == nil {
 		err = s.cursors.add(c, s.host.Node.Random)
 	}

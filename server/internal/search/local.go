@@ -248,6 +248,7 @@ type localQuery struct {
 
 func (s *Service) startQuery(sh *node.Shard, req *request, slots *index.Slots, deadline time.Time) (*response, pager, error) {
 	b := budget.New(&s.host.Node.QueryMemory, deadline, sh.Queries.Done())
+	b.SetAbandoned(req.gone)
 	results, err := sh.Search.Search(req.Index, req.Query, permissionsOf(req, rights.Read), sh.Group.Now, b)
 	if err != nil {
 		b.Release()
@@ -281,6 +282,7 @@ func (q *localQuery) next(deadline time.Time) (*response, error) {
 	}
 	defer q.shard.Unuse()
 	q.budget.SetDeadline(deadline)
+	q.budget.SetAbandoned(nil) // a cursor outlives its first client
 	r, err := q.page()
 	return r, shardError(q.shard, err)
 }

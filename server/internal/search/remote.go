@@ -96,6 +96,12 @@ func (p *connections) discard(conns ...*conn) {
 	}
 }
 
+func (p *connections) count() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.open)
+}
+
 // take returns an idle connection to a node, or nil.
 func (p *connections) take(node cluster.NodeID) *conn {
 	p.mu.Lock()

@@ -35,6 +35,8 @@ type request struct {
 	Importer bool
 	Spec     []byte         // opCreate
 	Query    *replica.Query // opQuery
+
+	gone <-chan struct{} // Caller.Gone, which other nodes do not get
 }
 
 // response answers a request.

@@ -74,7 +74,8 @@ type Caller struct {
 	Limits   string // the user's permissions, in the format of rights.ReadLimits; "" if there are no limits
 	DB       int
 	Importer bool
-	Arrived  time.Time // when the command arrived; its timeout counts from then
+	Arrived  time.Time       // when the command arrived; its timeout counts from then
+	Gone     <-chan struct{} // closed if the client disconnects during the command; may be nil
 }
 
 // timeout returns the configured timeout of queries.

@@ -82,6 +82,8 @@ type File struct {
 	valkey bool
 	// Version is the file's. Versions of Valkey are 80 and higher.
 	Version int
+	// Search describes the search indexes that have been read so far. It is complete at the end of the file.
+	Search SearchData
 
 	item   Item
 	key    []byte
@@ -173,13 +175,18 @@ func (f *File) next() error {
 			f.item.Library = f.key
 			return err
 		case typ == opcodeModule:
-			return f.moduleBeside()
+			if err = f.moduleBeside(); err != nil || f.item.Foreign != "" {
+				return err
+			}
 		case typ >= opcodeLeast:
 			if err = f.opcode(typ); err != nil {
 				return err
 			}
 		default:
-			return f.value(typ)
+			if err = f.value(typ); err != nil || typ != typeModule || !f.searchKey() {
+				return err
+			}
+			f.item = Item{DB: f.item.DB}
 		}
 	}
 }
@@ -220,7 +227,7 @@ func (f *File) opcode(opcode byte) (err error) {
 	case opcodeSlot:
 		err = passNumbers(3)(w)
 	case opcodeAux:
-		err = passStrings(2)(w)
+		err = f.auxField()
 	case opcodeNotes:
 		if f.valkey {
 			return fmt.Errorf("%w: the file was written while slots moved between nodes", ErrUnknown)
@@ -232,14 +239,17 @@ func (f *File) opcode(opcode byte) (err error) {
 	return err
 }
 
-// moduleBeside reads what a module keeps beside the keys.
+// moduleBeside reads what a module keeps beside the keys. It sets f.item.Foreign, unless the data is a search module's.
 func (f *File) moduleBeside() error {
 	number, err := f.w.number()
-	if err == nil {
-		err = passModule(f.w) // the two numbers are marked as parts are
+	if err != nil {
+		return err
+	}
+	if isSearch, err := f.searchAux(number); isSearch {
+		return err
 	}
 	f.item.Foreign = "data beside the keys, of module " + moduleName(number)
-	return err
+	return passModule(f.w) // the two numbers are marked as parts are
 }
 
 // value reads a key and its value, or the first part of that.

@@ -1,6 +1,7 @@
 package rdb
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -187,4 +188,36 @@ func (w *window) str(dst []byte) ([]byte, error) {
 	r := reader{b: w.buf[w.kept:w.at]}
 	s, err := r.str()
 	return append(dst, s...), err
+}
+
+// shortString returns a copy of the next string. If the string is longer than limit, it is skipped and fits is false.
+func (w *window) shortString(limit int) (s []byte, fits bool, err error) {
+	w.keep()
+	defer w.let()
+	stored, special, err := w.length()
+	size := stored
+	switch {
+	case err != nil || !special:
+	case stored <= formInt32:
+		stored = 1 << stored
+	case stored != formLZF:
+		err = fmt.Errorf("%w: string form %d", ErrFormat, stored)
+	default:
+		if stored, err = w.number(); err == nil {
+			size, err = w.number()
+		}
+	}
+	if err != nil {
+		return nil, false, err
+	}
+	if max(stored, size) > uint64(limit) {
+		w.let()
+		return nil, false, w.pass(stored)
+	}
+	if err := w.pass(stored); err != nil {
+		return nil, false, err
+	}
+	r := reader{b: w.buf[w.kept:w.at]}
+	s, err = r.str()
+	return bytes.Clone(s), err == nil, err
 }

@@ -31,7 +31,7 @@ type layer struct {
 // layers encodes the import rules of docs/architecture.md. The first entry that matches a package applies. No other layer
 // may import integration, benchmarks or cmd. Every package may import lock, internal/redact and internal/textfile.
 var layers = []layer{
-	{dir: "cmd", imports: []string{"server", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine", "psync", "client", "internal/diagnostics"}, within: true},
+	{dir: "cmd", imports: []string{"server", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine", "psync", "client", "internal/diagnostics", "internal/search/schema"}, within: true},
 	{dir: "server/commands", imports: []string{"server/internal/search", "server/acl", "server/session", "server/pubsub", "server/node", "server/waiting", "server/hotkeys", "server/config", "server/resp", "server/servertest", "cluster", "raftfsm", "engine", "psync"}},
 	{dir: "server/internal/search", imports: []string{"server/session", "server/node", "server/resp", "internal/search", "cluster", "raftfsm", "engine"}},
 	{dir: "server/console", imports: []string{"server/acl", "server/session", "server/node", "server/waiting", "server/transport", "cluster", "engine/command"}},

@@ -93,7 +93,7 @@ func (c *importCmd) follow() error {
 	o := transfer.Follow{
 		Import: transfer.Import{
 			Path: from.String(), To: c.To, Dialer: dialer, Existing: transfer.Existing(c.Existing), SkipUnsupported: c.SkipUnsupported,
-			Progress: new(progress).printStep,
+			Progress: new(progress).printStep, Warn: printWarning,
 		},
 		From: from.address, Source: from.Dialer, Spool: c.Spool, Room: c.SpoolSize << 30, Following: new(progress).printLag, Command: c.PsyncCommand,
 	}

@@ -72,6 +72,8 @@ they change. Stop all writes to the source before pressing Ctrl-C: a final pass 
 about 1.5 times as long as the copy. No other client may write to the target until the import has ended:
 Larder does not reject such writes in this mode, and the final pass undoes them.
 
+Search indexes never stop an import. Those that cannot be created are listed: run FT.CREATE again for each.
+
 Exit codes: 0 everything was imported; 1 the import failed partway; 2 nothing was changed;
 3 the import finished, but skipped some data, which is listed.`
 }
@@ -108,7 +110,8 @@ func (c *importCmd) Run() error {
 	return reportSkipped(done)
 }
 
-// reportSkipped prints what the import skipped. It returns an error if live data is missing as a result.
+// reportSkipped prints what the import skipped, and the outcome for search indexes. It returns an error if live data is
+// missing.
 func reportSkipped(done *transfer.Imported) error {
 	if done.Due > 0 {
 		fmt.Printf("%d keys were skipped because they had expired\n", done.Due)
@@ -127,6 +130,12 @@ func reportSkipped(done *transfer.Imported) error {
 	}
 	if done.Foreign != "" {
 		fmt.Println("skipped because Larder does not support it:" + done.Foreign)
+	}
+	if done.Indexes > 0 {
+		fmt.Printf("%d search indexes were created\n", done.Indexes)
+	}
+	for _, text := range done.IndexWarnings {
+		fmt.Println(text)
 	}
 	if !done.Whole() {
 		return exitError{errors.New("not everything was imported"), exitPartly}
@@ -161,6 +170,14 @@ func (p *progress) printStep(step string, read, size uint64, keys int64) {
 		line += fmt.Sprintf(", %s left", left.Round(time.Second))
 	}
 	printStatusLine(line)
+}
+
+// printWarning writes a warning to standard error. Progress lines do not overwrite it.
+func printWarning(text string) {
+	if stderrIsTerminal() {
+		fmt.Fprint(os.Stderr, "\r\x1b[K")
+	}
+	fmt.Fprintln(os.Stderr, "warning:", text)
 }
 
 // stderrIsTerminal reports whether standard error is a character device, such as a terminal.

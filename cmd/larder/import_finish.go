@@ -51,6 +51,9 @@ func (c *importCmd) finish() error {
 		fmt.Printf("writes on %s are paused until %s: %s\n", from, until.Format(time.TimeOnly), what)
 	}
 	c.copySettings(from, &dialer)
+	for _, text := range transfer.CompareIndexes(&from.Dialer, from.address, &dialer, c.To) {
+		printWarning(text)
+	}
 	return nil
 }
 

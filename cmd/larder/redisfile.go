@@ -26,5 +26,14 @@ func (c *exportFileCmd) Run() error {
 	if done.Nodes > 1 {
 		fmt.Printf("the file combines snapshots of %d nodes, each from a different point in time\n", done.Nodes)
 	}
+	if len(done.IndexCommands) > 0 {
+		fmt.Println("Redis and Valkey do not load the search indexes from this file; create them there with these commands:")
+		for _, command := range done.IndexCommands {
+			fmt.Println("  " + command)
+		}
+	}
+	for _, name := range done.OmittedIndexes {
+		fmt.Printf("search index %.100q was not exported: run its FT.CREATE command again\n", name)
+	}
 	return nil
 }

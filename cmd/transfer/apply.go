@@ -28,6 +28,7 @@ type applier struct {
 	link          *psync.Link
 	replicationID func() string // returns the source's current replication ID
 	stage         Stage         // the stage stored on the target
+	indexes       *indexTracker
 	// nil if the target is a cluster
 	worker *worker
 	spread *spreader // nil unless the target is a cluster
@@ -99,8 +100,8 @@ func (a *applier) run(abort context.Context) error {
 	return nil
 }
 
-// apply applies one chunk exactly once and advances the stage.
-func (a *applier) apply(abort context.Context, s *chunk) error {
+// applyWrites applies a chunk without index commands exactly once, and advances the stage.
+func (a *applier) applyWrites(abort context.Context, s *chunk) error {
 	next := a.stage
 	next.History, next.DB = a.replicationID(), s.db
 	if a.spread != nil {

@@ -71,14 +71,19 @@ func (f *follower) storeClaim(to *Target, next *Stage) error {
 
 // renewClaim verifies that this run still owns the import before it changes any key, and returns errImportLost if it
 // does not. If the target holds nothing but the partial copy of an earlier run, renewClaim also deletes that copy with
-// FLUSHALL.
+// FLUSHALL, and keeps the target's search indexes.
 func (f *follower) renewClaim(to *Target) error {
 	next := f.stage
 	next.Offset++
-	switch {
-	case f.initialStage == nil || !f.stage.Alone:
+	if f.initialStage == nil || !f.stage.Alone {
 		return f.advanceStage(&next, nil)
-	case !to.isCluster():
+	}
+	return f.keepingIndexes(to, func() error { return f.flushAndClaim(to, next) })
+}
+
+// flushAndClaim empties the target and stores next as this run's claim.
+func (f *follower) flushAndClaim(to *Target, next Stage) error {
+	if !to.isCluster() {
 		return f.advanceStage(&next, []string{"FLUSHALL"})
 	}
 	if err := f.advanceStage(&next, nil); err != nil {

@@ -59,8 +59,10 @@ func (f *follower) copySnapshots(finish context.Context) error {
 	for i := 0; i < len(parts) && err == nil; i++ {
 		err = parts[i].load()
 		f.copied.add(&parts[i].result)
+		f.indexes.addFile(&parts[i].survey.search)
 	}
 	if err == nil {
+		f.indexes.createPending(to)
 		err = f.storeInitialStages(to)
 	}
 	if cause := context.Cause(loading); err != nil && cause != nil { // report why the copy was cancelled

@@ -30,20 +30,28 @@ type Exported struct {
 	Bytes uint64
 	Nodes int // number of nodes read; each is a snapshot of a different point in time
 	Took  time.Duration
+
+	// IndexCommands has the FT.CREATE command of each of Larder's search indexes, in the syntax of redis-cli. Only
+	// larder import creates them from the file.
+	IndexCommands []string
+	// OmittedIndexes names the search indexes of a Redis or Valkey cluster, which the file lacks.
+	OmittedIndexes []string
 }
 
 // exporter is the state of a running Export.
 type exporter struct {
 	*Export
-	result     Exported
-	lastReport time.Time
+	withoutKeys bool          // request only functions and index definitions
+	indexes     *indexTracker // the indexes of the snapshots that have been read
+	result      Exported
+	lastReport  time.Time
 }
 
 // Run writes the file under a temporary name and renames it to o.Path when it is complete, so a failed export leaves an
 // existing file intact.
 func (o Export) Run() (*Exported, error) {
 	begun := time.Now()
-	x := &exporter{Export: &o, lastReport: begun}
+	x := &exporter{Export: &o, indexes: newIndexTracker(nil), lastReport: begun}
 	t, err := Connect(&o.Dialer, o.From)
 	if err != nil {
 		return nil, err
@@ -73,6 +81,10 @@ func (o Export) Run() (*Exported, error) {
 	}
 	if err != nil {
 		return nil, err
+	}
+	x.result.IndexCommands, x.result.OmittedIndexes = x.indexes.createCommands()
+	if x.result.Nodes == 1 { // the snapshot was copied unchanged
+		x.result.OmittedIndexes = nil
 	}
 	x.result.Took = time.Since(begun)
 	return &x.result, nil
@@ -127,7 +139,7 @@ func (x *exporter) exportCluster(file *os.File, t *Target, nodes []*node) error 
 	if out == nil {
 		out = rdb.NewFileWriter(file, rdb.FileVersion)
 	}
-	if err := out.Close(); err != nil {
+	if err := errors.Join(x.indexes.writePending(out), out.Close()); err != nil {
 		return err
 	}
 	at, err := file.Seek(0, io.SeekCurrent)
@@ -153,7 +165,11 @@ func (x *exporter) readSnapshot(n *node, copies io.Writer, visit func(f *rdb.Fil
 		return 0, err
 	}
 	defer func() { _ = c.Close() }()
-	for _, option := range [][]string{{"REPLCONF", "capa", "eof"}, {"REPLCONF", "rdb-only", "1"}} {
+	options := [][]string{{"REPLCONF", "capa", "eof"}, {"REPLCONF", "rdb-only", "1"}}
+	if x.withoutKeys {
+		options = append(options, []string{"REPLCONF", "rdb-filter-only", "functions"})
+	}
+	for _, option := range options {
 		var refused ServerError
 		// Redis before 7.0 rejects options that it does not know
 		if _, err := c.callStrings(option...); err != nil && !errors.As(err, &refused) {
@@ -186,6 +202,7 @@ func (x *exporter) readSnapshot(n *node, copies io.Writer, visit func(f *rdb.Fil
 		return 0, fmt.Errorf("%s: %w", n.address, err)
 	}
 	size = f.Offset()
+	x.indexes.addFile(&f.Search)
 	if mark != nil {
 		got := make([]byte, len(mark))
 		if _, err := io.ReadFull(f.Rest(), got); err != nil || !bytes.Equal(got, mark) {

@@ -35,6 +35,9 @@ type chunkCommand struct {
 	end       int    // end of the command in chunk.bytes
 	endOffset uint64 // replication offset after the command
 	keyless   bool   // the command has no keys, and the source is a cluster
+
+	indexAction    indexAction // the effect of a search module's command
+	flushesIndexes bool
 }
 
 const (
@@ -268,6 +271,13 @@ func (f *feed) parseCommand(next *chunk) error {
 // commands to skipUnknown, and fails for a script or a key of another master.
 func (f *feed) addDataCommand(next *chunk, args [][]byte) error {
 	next.commandOffset = f.offset()
+	if action := classifyIndexCommand(f.db, args); action != notIndexCommand {
+		if action != ignoreChange {
+			next.add(f.db, args)
+			next.calls[len(next.calls)-1].indexAction = action
+		}
+		return nil
+	}
 	if args = withoutStorageHints(args); args == nil {
 		return nil
 	}
@@ -299,7 +309,8 @@ func (f *feed) addDataCommand(next *chunk, args [][]byte) error {
 		}
 	default:
 		next.add(f.db, args)
-		next.calls[len(next.calls)-1].keyless = keyless
+		added := &next.calls[len(next.calls)-1]
+		added.keyless, added.flushesIndexes = keyless, flushesIndexes(f.db, args)
 	}
 	return nil
 }

@@ -98,6 +98,7 @@ type follower struct {
 	masters      []*master
 	stopLinks    context.CancelFunc // stops the goroutines that connect to the masters
 	copied       Imported
+	indexes      *indexTracker
 	stage        Stage  // the stage of slot 0 as stored on the target
 	endRequested bool   // larder import finish was called (finish.go)
 	initialStage *Stage // the stored stage when this run began; nil if there was none
@@ -110,7 +111,7 @@ type follower struct {
 // received so far and ends the import. Cancelling abort as well stops it without applying them. An import that stopped
 // before it was ended is resumed by the next Run. An error that wraps ErrRefused occurred before any key was changed.
 func (o Follow) Run(finish, abort context.Context) (done *Followed, err error) {
-	f := &follower{Follow: &o, startTime: time.Now(), importDialer: o.Dialer}
+	f := &follower{Follow: &o, startTime: time.Now(), importDialer: o.Dialer, indexes: newIndexTracker(o.Warn)}
 	f.importDialer.Importing = true
 	if o.Existing == Keep {
 		return nil, wrapRefused(errors.New("--existing keep works only for files: later writes from a running source would be applied to different values"))
@@ -240,6 +241,9 @@ func (f *follower) replicate(abort context.Context, resumed bool) (*Followed, er
 	for _, a := range all {
 		defer a.close()
 	}
+	if resumed { // the warnings of earlier runs are not stored
+		f.indexes.compare(&f.Source, f.From, f.target)
+	}
 	err = f.applyAll(abort, all)
 	done := &Followed{Imported: f.copied, GoesOn: resumed, Masters: len(all), Aborted: abort.Err() != nil}
 	foreign := map[string]*unsupported{}
@@ -254,6 +258,7 @@ func (f *follower) replicate(abort context.Context, resumed bool) (*Followed, er
 		mergeUnsupported(foreign, a.feed.skipped)
 	}
 	done.LeftOut = (&survey{skipped: foreign}).unsupportedList()
+	f.indexes.addTo(&done.Imported)
 	done.Took = time.Since(f.startTime)
 	advice := errResumable
 	switch {

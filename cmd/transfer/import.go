@@ -35,10 +35,13 @@ type Import struct {
 	Dialer          Dialer
 	Existing        Existing
 	SkipUnsupported bool
-	Match           string // if set, only keys that match this glob pattern are imported from a file, and no functions
+	Match           string // if set, only keys that match this glob pattern are imported from a file, and no functions or indexes
 	Scratch         string // directory in which a log is replayed; empty means the temporary directory
 	// Progress, if set, is called about once per second.
 	Progress func(step string, read, size uint64, keys int64)
+	// Warn, if set, receives each warning about search indexes when a Follow or a Scan first detects its cause. It may be
+	// called concurrently. The result lists the warnings that still apply at the end.
+	Warn func(text string)
 }
 
 // Imported is the result of an Import.
@@ -53,6 +56,10 @@ type Imported struct {
 	Unsealed bool   // the file has no checksum
 	CutOff   bool   // the log's last command was truncated, as after a crash
 	Took     time.Duration
+
+	Indexes int // search indexes created on the target
+	// IndexWarnings describes the search indexes that were not carried over, with the remedy. They do not affect Whole.
+	IndexWarnings []string
 }
 
 // Whole reports whether everything in the file that had not expired was imported.
@@ -83,6 +90,7 @@ type importer struct {
 func (o Import) Run() (*Imported, error) {
 	begun := time.Now()
 	m := &importer{Import: &o, ctx: context.Background(), now: func() int64 { return time.Now().UnixMilli() }, lastReport: begun}
+	indexes := newIndexTracker(nil)
 	logs, err := findLogs(o.Path)
 	if err != nil {
 		return nil, fmt.Errorf("%w; %w", err, ErrRefused)
@@ -96,7 +104,7 @@ func (o Import) Run() (*Imported, error) {
 		}
 		defer os.RemoveAll(scratch)
 		path = filepath.Join(scratch, "state.rdb")
-		if skipped, m.result.CutOff, err = replayToRDB(logs, scratch, path, m.reportProgress); err != nil {
+		if skipped, m.result.CutOff, err = replayToRDB(logs, scratch, path, indexes, m.reportProgress); err != nil {
 			return nil, fmt.Errorf("%w; %w", err, ErrRefused)
 		}
 	}
@@ -118,6 +126,11 @@ func (o Import) Run() (*Imported, error) {
 	}
 	if err = m.load(); err != nil {
 		return nil, fmt.Errorf("%w; %d keys had been imported: fix the cause, then import again with --existing replace", err, m.result.Keys)
+	}
+	if o.Match == "" {
+		indexes.addFile(&m.survey.search)
+		indexes.createPending(m.target)
+		indexes.addTo(&m.result)
 	}
 	m.result.Took = time.Since(begun)
 	return &m.result, nil

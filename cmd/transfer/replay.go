@@ -44,6 +44,7 @@ type replay struct {
 	queuedBytes int        // size of queue
 	inMulti     bool
 	skipped     map[string]*unsupported
+	indexes     *indexTracker
 	unknownKeys map[keyName]bool // keys that unsupported commands may have changed
 }
 
@@ -64,7 +65,8 @@ const (
 
 // replayToRDB replays logs in the directory scratch, and writes the resulting data to the RDB file rdbPath. skipped
 // lists the unsupported data, and truncated reports that the last log ends in an incomplete command or transaction.
-func replayToRDB(logs []string, scratch, rdbPath string, progress func(step string, read uint64)) (skipped map[string]*unsupported, truncated bool, err error) {
+// Search indexes are recorded in indexes instead of the file.
+func replayToRDB(logs []string, scratch, rdbPath string, indexes *indexTracker, progress func(step string, read uint64)) (skipped map[string]*unsupported, truncated bool, err error) {
 	quiet := slog.New(slog.DiscardHandler)
 	e, err := engine.Open(engine.Options{
 		Store: store.Options{Dir: filepath.Join(scratch, "store"), Logger: quiet}, Random: rand.Uint64, Budget: replayMemoryBudget, Logger: quiet,
@@ -73,7 +75,7 @@ func replayToRDB(logs []string, scratch, rdbPath string, progress func(step stri
 		return nil, false, err
 	}
 	defer func() { err = errors.Join(err, e.Close()) }()
-	r := &replay{engine: e, clock: time.Now().UnixMilli(), skipped: map[string]*unsupported{}, unknownKeys: map[keyName]bool{}}
+	r := &replay{engine: e, clock: time.Now().UnixMilli(), skipped: map[string]*unsupported{}, indexes: indexes, unknownKeys: map[keyName]bool{}}
 	r.batch.Replies = r
 	read := uint64(0)
 	for i, path := range logs {
@@ -177,6 +179,7 @@ func (r *replay) loadSnapshot(f *rdb.File) error {
 		it, err := f.Next()
 		switch {
 		case errors.Is(err, io.EOF):
+			r.indexes.addFile(&f.Search)
 			return r.apply()
 		case err != nil:
 			return err
@@ -306,6 +309,9 @@ func (r *replay) handleCommand(args [][]byte) error {
 // execute sends a write command to the engine, ignores a read-only command, and records any other command as
 // unsupported.
 func (r *replay) execute(args [][]byte) error {
+	if r.indexes.replayCommand(r.db, args) {
+		return nil
+	}
 	if args = withoutStorageHints(args); args == nil {
 		return nil
 	}

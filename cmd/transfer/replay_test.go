@@ -56,7 +56,7 @@ func replayed(t *testing.T, log string) (keys []string, left map[string]*unsuppo
 	t.Helper()
 	dir := t.TempDir()
 	to := filepath.Join(dir, "out.rdb")
-	left, cutOff, err = replayToRDB([]string{write(t, dir, "log.aof", log)}, dir, to, func(string, uint64) {})
+	left, cutOff, err = replayToRDB([]string{write(t, dir, "log.aof", log)}, dir, to, newIndexTracker(nil), func(string, uint64) {})
 	if err != nil {
 		return nil, nil, false, err
 	}
@@ -149,7 +149,7 @@ func TestTimesOfALog(t *testing.T) {
 		"XADD stream 5-1 f v", "XGROUP CREATE stream group 0", fmt.Sprintf("XCLAIM stream group worker 0 5-1 TIME %d RETRYCOUNT 1 FORCE JUSTID LASTID 5-1", delivered))
 	text += string(appendCommand(nil, []byte("EVAL"), []byte("return redis.call('SETEX', KEYS[1], 100, 'v')"), []byte("1"), []byte("script")))
 	to := filepath.Join(dir, "out.rdb")
-	if _, _, err := replayToRDB([]string{write(t, dir, "log.aof", text)}, dir, to, func(string, uint64) {}); err != nil {
+	if _, _, err := replayToRDB([]string{write(t, dir, "log.aof", text)}, dir, to, newIndexTracker(nil), func(string, uint64) {}); err != nil {
 		t.Fatal(err)
 	}
 	in, err := os.Open(to)

@@ -298,6 +298,9 @@ func (s *Successor) runJob(job *importJob, finish, abort context.Context) error 
 						markStarted()
 					}
 				},
+				Warn: func(text string) {
+					s.log.Warn("the search indexes differ from the source's", "source", job.address, "detail", text)
+				},
 			},
 			From: job.address, Source: Dialer{User: v.MasterUser, Password: v.MasterAuth}, Spool: v.Dir,
 			Within: true, Resumes: job.stored.Load(), Stays: job.hasBegun,

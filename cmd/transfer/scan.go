@@ -80,6 +80,7 @@ func (o Scan) Run(finish, abort context.Context) (done *Scanned, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w; %w", err, ErrRefused)
 	}
+	all[0].compareIndexes(o.Warn)
 	err = runScanners(finish, all, (*scanner).follow)
 	done = &Scanned{}
 	for _, s := range all {
@@ -98,6 +99,9 @@ func (o Scan) Run(finish, abort context.Context) (done *Scanned, err error) {
 	done = &Scanned{Aborted: abort.Err() != nil}
 	for _, s := range all {
 		done.add(s)
+	}
+	if err == nil && !done.Aborted {
+		all[0].compareIndexes(nil).addTo(&done.Imported)
 	}
 	if done.Took = time.Since(begun); done.Aborted {
 		err = nil

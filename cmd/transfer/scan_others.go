@@ -165,3 +165,13 @@ func (s *scanner) syncLibraries() error {
 	s.result.Libraries = len(sources)
 	return nil
 }
+
+// compareIndexes warns of the source's search indexes that the target lacks. They cannot be copied, because no command
+// returns the FT.CREATE command of an index.
+func (s *scanner) compareIndexes(warn func(text string)) *indexTracker {
+	x := newIndexTracker(warn)
+	if s.connect() == nil { // otherwise the next pass retries, or fails
+		x.compare(&s.Source, s.from.address, s.target)
+	}
+	return x
+}

@@ -18,6 +18,7 @@ type survey struct {
 	databases   map[int]int
 	skipped     map[string]*unsupported // unsupported data, by description
 	libraries   []library
+	search      rdb.SearchData
 	hasChecksum bool // the file has a checksum
 	version     int  // RDB version
 }
@@ -66,7 +67,7 @@ func (s *source) survey(progress func(read uint64)) (*survey, error) {
 	if err != nil {
 		return nil, err
 	}
-	v.hasChecksum, v.version = f.Sealed, f.Version
+	v.hasChecksum, v.version, v.search = f.Sealed, f.Version, f.Search
 	return v, nil
 }
 

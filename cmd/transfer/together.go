@@ -21,7 +21,7 @@ func (f *follower) newAppliers() (all []*applier, err error) {
 	for _, m := range f.masters {
 		stream := newFeed(m.link, m.stage.DB, f.SkipUnsupported)
 		stream.master, stream.defaults = m, defaults
-		a := &applier{feed: stream, link: m.link, replicationID: m.link.History, stage: m.stage, master: m}
+		a := &applier{feed: stream, link: m.link, replicationID: m.link.History, stage: m.stage, master: m, indexes: f.indexes}
 		if offsets == nil {
 			a.worker = newWorker(f.target, &f.importDialer, nil)
 		} else {

@@ -12,6 +12,7 @@ import (
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/engine/value/rdb"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/search"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session"
@@ -217,6 +218,8 @@ func (f *replicaSender) writeSnapshot(deadlines *fieldTTLCommands) error {
 	}
 	defer f.shard.Unuse()
 	keys, mark := f.shard.Engine.Keys(), randomHexID()
+	indexes := search.Definitions(f.shard)
+	search.WarnNotReplicated(f.logger, indexes)
 	err := command.SaveForReplica(keys, func() { f.backlog.attach(f.replica, keys) }, func() (*rdb.FileWriter, error) {
 		if _, err := fmt.Fprintf(f.stream, "+FULLRESYNC %s %d\r\n$EOF:%s\r\n", f.replica.id, f.replica.sentOffset, mark); err != nil {
 			return nil, err
@@ -226,7 +229,11 @@ func (f *replicaSender) writeSnapshot(deadlines *fieldTTLCommands) error {
 			version = rdb.Version
 		}
 		out := rdb.NewFileWriter(f.stream, version)
-		return out, out.Aux("larder-ver", node.Version)
+		err := out.Aux("larder-ver", node.Version)
+		for _, d := range indexes { // for larder import; Redis ignores them
+			err = errors.Join(err, out.Index(d.Spec))
+		}
+		return out, err
 	}, deadlines.add)
 	if err != nil {
 		return err

@@ -14,6 +14,7 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/engine/value/rdb"
+	"github.com/larder-db/larder/server/internal/search"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session"
@@ -163,9 +164,9 @@ func awaitCaughtUp(sh *node.Shard, stopped <-chan struct{}) bool {
 
 var errSlotsMoved = errors.New("slots were migrated during the transfer")
 
-// writeRDB writes an RDB file with the shards' function libraries and, unless functionsOnly is set, a point-in-time
-// snapshot of each shard. It uses the oldest RDB version that can hold the data. With mustLead, it fails unless this
-// node leads every shard.
+// writeRDB writes an RDB file with the shards' index definitions, function libraries and, unless functionsOnly is set, a
+// point-in-time snapshot of each shard. It uses the oldest RDB version that can hold the data. With mustLead, it fails
+// unless this node leads every shard.
 func writeRDB(to io.Writer, shards []*node.Shard, mustLead, functionsOnly bool) error {
 	var libraries []*keyspace.Library
 	names := map[string]bool{}
@@ -188,6 +189,9 @@ func writeRDB(to io.Writer, shards []*node.Shard, mustLead, functionsOnly bool) 
 	}
 	f := rdb.NewFileWriter(to, version)
 	err := f.Aux("larder-ver", node.Version)
+	for _, d := range search.Definitions(shards...) {
+		err = errors.Join(err, f.Index(d.Spec))
+	}
 	for _, l := range libraries {
 		err = errors.Join(err, f.Library(l.Source))
 	}

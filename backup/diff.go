@@ -44,7 +44,7 @@ type Change struct {
 type Changed struct {
 	Scope Scope
 	DB    int
-	Key   string // set only for OneKey
+	Key   string // the key for OneKey, and the name of the index for Index
 }
 
 // Scope is the extent of the data that a write may have changed.
@@ -56,6 +56,7 @@ const (
 	AllKeys           // FLUSHALL, FLUSHDB, SWAPDB
 	UnnamedKeys       // a script without keys among its arguments
 	Functions         // FUNCTION LOAD and the like
+	Index             // the definition of one search index
 )
 
 // Gap is a range of a shard's entries that is not stored.
@@ -242,6 +243,12 @@ func (d *differ) addCommand(clock int64, row *command.Command, db int, args [][]
 	case len(at) > 0:
 	case row.Flags&command.RunsScript != 0:
 		add(Changed{Scope: UnnamedKeys, DB: db})
+	case row.Name == command.CreateIndex && row.ArityOK(len(args)):
+		name = "FT.CREATE"
+		add(Changed{Scope: Index, Key: string(args[1])})
+	case row.Name == command.DropIndex && row.ArityOK(len(args)):
+		name = "FT.DROPINDEX"
+		add(Changed{Scope: Index, Key: string(args[1])})
 	case row.Flags&command.Libraries != 0:
 		add(Changed{Scope: Functions})
 	case row.Flags&command.TouchesAll != 0:

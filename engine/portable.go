@@ -76,7 +76,7 @@ func mayWait(args [][]byte) bool {
 
 // portable rewrites a logged command into commands for a Redis that gets them at another time. Times to live relative
 // to the entry's clock become absolute, and Larder's own commands become Redis's. A command that has no counterpart
-// gives none.
+// gives none. Neither do the commands on index definitions, because the engine cannot decode a definition.
 //
 // Read at the times at which they were applied, the commands do what they did. Read later, a deadline that lies between the
 // entry's clock and the time of reading hides the key from the commands that followed. A key that was then renewed, kept

@@ -71,6 +71,8 @@ func printDiff(w io.Writer, d *backup.Diff, after string) (err error) {
 			what = fmt.Sprintf("db=%d keys that the script does not name", c.DB)
 		case backup.Functions:
 			what = "functions"
+		case backup.Index:
+			what = fmt.Sprintf("search index %q", c.Key)
 		}
 		if _, err := fmt.Fprintf(w, "%s  %s  %s\n", backup.Moment(c.Clock), what, c.Command); err != nil {
 			return err

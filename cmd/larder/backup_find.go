@@ -158,6 +158,9 @@ func (f *finder) add(lines []string, db int, args [][]byte) []string {
 		return lines
 	}
 	row = row.Resolve(args)
+	if client, _ := clientIndexCommand(args); client != nil { // an unreadable definition is shown as it is logged
+		args = client
+	}
 	runs := ""
 	if row.Flags&command.RunsScript != 0 {
 		runs = ", a script with that name in its text"

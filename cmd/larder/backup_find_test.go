@@ -22,6 +22,7 @@ func TestFindCommands(t *testing.T) {
 	add("DEL", "cart:1", "cart:2")
 	add("DEL", "other")
 	add("EVAL", "return redis.call('FlushAll')", "0")
+	add(command.DropIndex, "products")
 	entry := b.Seal(engine.Header{Level: 1, Clock: 5000})
 	for _, c := range []struct {
 		find backupFindCmd
@@ -30,6 +31,7 @@ func TestFindCommands(t *testing.T) {
 		{backupFindCmd{}, []string{`db=0 "flushall"`, `db=0 "EVAL"`}},
 		{backupFindCmd{Match: "cart:*"}, []string{`db=0 "flushall"`, `db=0 "DEL" "cart:1"`, `db=0 "EVAL"`}},
 		{backupFindCmd{Commands: []string{"set"}}, []string{`db=0 "SET" "cart:1"`}},
+		{backupFindCmd{Commands: []string{"ft.dropindex"}}, []string{`db=0 "FT.DROPINDEX" "products"`}},
 		{backupFindCmd{Commands: []string{"HSET"}}, nil},
 	} {
 		lines, clock, err := c.find.finder().searchEntry(entry)

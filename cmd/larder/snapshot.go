@@ -9,11 +9,12 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/internal/search/schema"
 	"github.com/larder-db/larder/snapshot"
 )
 
 type snapshotCmd struct {
-	Inspect snapshotInspectCmd `cmd:"" help:"Show the shard, log position and key counts of a snapshot."`
+	Inspect snapshotInspectCmd `cmd:"" help:"Show the shard, log position, key counts and search indexes of a snapshot."`
 	Verify  snapshotVerifyCmd  `cmd:"" help:"Read a whole snapshot, and verify its checksums, counts and digest."`
 }
 
@@ -64,6 +65,9 @@ func (c *snapshotInspectCmd) Run() error {
 		time.UnixMilli(state.Clock).UTC().Format(time.DateTime+" UTC"))
 	for _, db := range slices.Sorted(maps.Keys(state.Keys)) {
 		fmt.Printf("db%d: %d keys\n", db, state.Keys[db])
+	}
+	for _, d := range state.Indexes {
+		fmt.Printf("search index: %s\n", schema.CreateCommand([]byte(d.Spec)))
 	}
 	return nil
 }

@@ -15,6 +15,7 @@ type StateSummary struct {
 	Seed    uint64
 	Clock   int64         // highest timestamp applied, Unix milliseconds
 	Keys    map[int]int64 // key counts of the non-empty databases, excluding importing and foreign slots
+	Indexes []IndexDefinition
 	slots   *SlotTable
 }
 
@@ -34,7 +35,7 @@ func SummarizeState(state []byte) (s StateSummary, err error) {
 	if err := ks.decodeState(state); err != nil {
 		return s, err
 	}
-	s = StateSummary{Version: int(state[0]), Seed: ks.mu.seed, Clock: ks.clock.Load(), Keys: map[int]int64{}, slots: ks.Slots()}
+	s = StateSummary{Version: int(state[0]), Seed: ks.mu.seed, Clock: ks.clock.Load(), Keys: map[int]int64{}, Indexes: ks.mu.indexes, slots: ks.Slots()}
 	for db, sp := range ks.mu.dbs[:Databases] {
 		if n := ks.visibleLen(sp); n > 0 {
 			s.Keys[db] = n

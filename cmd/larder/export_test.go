@@ -1,0 +1,33 @@
+package main
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/internal/search/schema"
+	"github.com/larder-db/larder/internal/test/redistest"
+)
+
+func TestExportIndexCommands(t *testing.T) {
+	create := [][]byte{[]byte(command.CreateIndex), []byte("i"), schema.Encode(bytes.Fields([]byte("i SCHEMA a TAG")))}
+	drop := [][]byte{[]byte(command.DropIndex), []byte("i")}
+	b := &engine.Batch{}
+	for _, args := range [][][]byte{create, create, drop, drop, create, {[]byte("FLUSHALL")}, create} { // as two shards log them
+		b.AddWrite(command.Lookup(args[0]), 0, args)
+	}
+	var out strings.Builder
+	x := exporter{w: &out, selected: -1}
+	if err := x.writeEntry(&raft.Log{Data: b.Seal(engine.Header{Level: engine.FeatureLevel})}); err != nil {
+		t.Fatal(err)
+	}
+	created := redistest.Line("FT.CREATE i SCHEMA a TAG")
+	want := redistest.Line("SELECT 0") + created + redistest.Line("FT.DROPINDEX i") + created + redistest.Line("FLUSHALL") + created
+	if out.String() != want {
+		t.Errorf("got %q, want %q", out.String(), want)
+	}
+}

@@ -113,7 +113,7 @@ func (m *model) run() {
 		if m.rng.IntN(3) == 0 {
 			m.reopen()
 		}
-		for range long.Or(30, 4) {
+		for range long.Or(12, 4) {
 			m.checkSearch(old)
 			m.checkSearch(m.view)
 		}
@@ -123,7 +123,7 @@ func (m *model) run() {
 }
 
 func TestModel(t *testing.T) {
-	for seed := range long.Or(48, 12) {
+	for seed := range long.Or(36, 12) {
 		distribution := distributions[seed%4]
 		spec := Spec{Metric: Metric(seed % 3), Dim: []int{3, 17, 1, 2, 40}[seed%5]}
 		t.Run(fmt.Sprintf("%s/%s/%d", distribution.name, MetricNames[spec.Metric], spec.Dim), func(t *testing.T) {

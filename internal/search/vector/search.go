@@ -115,7 +115,7 @@ func (x *Index) Search(r pebble.Reader, req Request, b *budget.Budget) ([]Neighb
 	if req.Allow != nil {
 		s.selectivity = min(1, float64(req.Allow.GetCardinality())/float64(x.vectors))
 	}
-	s.effort = newEffort(x.spec.Metric, req.EFRuntime, s.selectivity)
+	s.effort = newEffort(x.spec, req.EFRuntime, s.selectivity)
 	run := s.searchPartitions
 	if s.prefersAllowList() {
 		run = s.searchAllowList

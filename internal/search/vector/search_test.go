@@ -32,7 +32,9 @@ func checkRecall(t *testing.T, f *fixture, set *vectors.Set, req Request) {
 			}
 		}
 	}
-	if recall := float64(hits) / float64(total); !(recall >= 0.95) || calls > 2*total {
+	recall := float64(hits) / float64(total)
+	t.Logf("recall %.3f", recall)
+	if !(recall >= 0.95) || calls > 2*total {
 		t.Errorf("recall %.3f with %d exact distances, want at least 0.95 with at most %d", recall, calls, 2*total)
 	}
 }

@@ -13,7 +13,7 @@ const (
 	// bisectRounds limits the iterations of 2-means.
 	bisectRounds = 5
 	// splitNeighbors is the number of partitions around each half of a split whose rows may move into that half.
-	splitNeighbors = 12
+	splitNeighbors = 16
 )
 
 // bisect divides at least four rows in two by 2-means, and returns the side of each. Each side gets at least a quarter of

@@ -17,15 +17,20 @@ TEXT ·dotsSIMD(SB), NOSPLIT, $0-48
 	MOVQ rows+32(FP), R8
 	MOVQ stride+40(FP), BX
 
-	// Four rows at a time share the loads of the query. The hardware does not predict that access pattern, so each
-	// iteration prefetches one cache line of later rows.
+	// Take one row from each quarter of the matrix at a time. The rows share the loads of the query, and the CPU
+	// prefetches four sequential streams faster than one.
+	MOVQ  CX, R12
+	SHRQ  $2, R12       // rows left in each quarter
+	JZ    one
+	ANDQ  $3, CX        // rows after the quarters
+	MOVQ  R12, AX
+	IMULQ BX, AX
+	LEAQ  (R8)(AX*1), R9
+	LEAQ  (R8)(AX*2), R10
+	LEAQ  (R9)(AX*2), R11
+	MOVQ  R12, R13      // results per quarter
+
 four:
-	CMPQ  CX, $4
-	JLT   one
-	LEAQ  (R8)(BX*1), R9
-	LEAQ  (R8)(BX*2), R10
-	LEAQ  (R9)(BX*2), R11
-	LEAQ  (R8)(BX*8), R12
 	VPXOR Y0, Y0, Y0
 	VPXOR Y1, Y1, Y1
 	VPXOR Y2, Y2, Y2
@@ -33,28 +38,36 @@ four:
 	XORQ  AX, AX
 
 fourLoop:
-	PREFETCHT0 (R12)(AX*4)
-	VMOVDQU    (SI)(AX*2), Y4
+	VMOVDQU (SI)(AX*2), Y4
 	ACCUMULATE(R8, Y5, Y0)
 	ACCUMULATE(R9, Y6, Y1)
 	ACCUMULATE(R10, Y7, Y2)
 	ACCUMULATE(R11, Y8, Y3)
-	ADDQ       $16, AX
-	CMPQ       AX, DX
-	JLT        fourLoop
+	ADDQ    $16, AX
+	CMPQ    AX, DX
+	JLT     fourLoop
 
-	PREFETCHT0   (R12)(AX*4)
-	PREFETCHT0   64(R12)(AX*4)
 	VPHADDD      Y1, Y0, Y0
 	VPHADDD      Y3, Y2, Y2
 	VPHADDD      Y2, Y0, Y0
 	VEXTRACTI128 $1, Y0, X1
 	VPADDD       X1, X0, X0
-	VMOVDQU      X0, (DI)
-	ADDQ         $16, DI
-	LEAQ         (R8)(BX*4), R8
-	SUBQ         $4, CX
-	JMP          four
+	LEAQ         (DI)(R13*8), AX
+	VMOVD        X0, (DI)
+	VPEXTRD      $1, X0, (DI)(R13*4)
+	VPEXTRD      $2, X0, (AX)
+	VPEXTRD      $3, X0, (AX)(R13*4)
+	ADDQ         $4, DI
+	ADDQ         BX, R8
+	ADDQ         BX, R9
+	ADDQ         BX, R10
+	ADDQ         BX, R11
+	DECQ         R12
+	JNZ          four
+
+	// Continue after the last quarter.
+	MOVQ R11, R8
+	LEAQ 4(AX)(R13*4), DI
 
 one:
 	TESTQ CX, CX

@@ -11,7 +11,7 @@ func TestDotsAgreesWithPortable(t *testing.T) {
 	t.Logf("accelerated: %v", accelerated)
 	rng := rand.New(rand.NewPCG(1, 1))
 	for _, dim := range []int{16, 32, 48, 64, 80, 384, 784, 32768} {
-		for count := range 11 {
+		for count := range 18 {
 			stride, offset := dim+rng.IntN(40)-15, rng.IntN(32)
 			query := make([]int16, dim)
 			for i := range query {

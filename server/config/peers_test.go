@@ -71,6 +71,7 @@ func TestModuleDirectives(t *testing.T) {
 		"bf-error-rate 2":                                 "refused",
 		"cf-bucket-size 4":                                "warning",
 		"search-timeout 500":                              "accepted",
+		"search-timeout 9223372036854775807":              "accepted",
 		"search-timeout 0":                                "accepted",
 		"search-default-dialect 2":                        "accepted",
 		"search-on-timeout return":                        "warning",

@@ -196,7 +196,7 @@ var clusterTable = []Directive{
 var searchTable = []Directive{
 	{Name: "search-timeout", Flags: Mutable, Default: "5000",
 		About:   "Milliseconds after which a search fails, unless it has the option TIMEOUT; 0 means the maximum, ten minutes.",
-		setting: at(number[time.Duration]{0, math.MaxInt32, time.Millisecond}, func(v *Values) *time.Duration { return &v.SearchTimeout })},
+		setting: at(number[int64]{0, math.MaxInt64, 1}, func(v *Values) *int64 { return &v.SearchTimeoutMillis })},
 	{Name: "search-query-memory", Flags: Mutable, Default: "0",
 		About:   "Memory for all running searches and open cursors together; 0 means an eighth of maxmemory, from 16 MB to 1 GB.",
 		setting: at(memory{0, math.MaxInt64}, func(v *Values) *int64 { return &v.SearchQueryMemory })},

@@ -29,7 +29,7 @@ type Values struct {
 	IOThreads              int                     // event loops; 0: one per core
 	IOUring                bool
 	BusyPoll               time.Duration
-	SearchTimeout          time.Duration
+	SearchTimeoutMillis    int64 // may exceed the range of a time.Duration
 	SearchQueryMemory      int64
 	SearchDialect          int
 	RedisVersion           string // announced in INFO and HELLO

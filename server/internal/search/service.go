@@ -79,7 +79,10 @@ type Caller struct {
 }
 
 // timeout returns the configured timeout of queries.
-func (s *Service) timeout() time.Duration { return limitTimeout(s.host.Config.Load().SearchTimeout) }
+func (s *Service) timeout() time.Duration {
+	millis := min(s.host.Config.Load().SearchTimeoutMillis, MaxTimeout.Milliseconds())
+	return limitTimeout(time.Duration(millis) * time.Millisecond)
+}
 
 func limitTimeout(d time.Duration) time.Duration {
 	if d <= 0 || d > MaxTimeout {

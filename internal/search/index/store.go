@@ -109,6 +109,7 @@ func (s *Store) pebbleOptions() *pebble.Options {
 		FileCache:          s.options.Tables,
 		Logger:             pebbleLogger{s, log},
 		FormatMajorVersion: pebble.FormatValueSeparation,
+		Merger:             vector.Merger,
 		DisableWAL:         true,
 		MemTableSize:       s.options.MemTableSize,
 		// Pebble's write stalls cannot be cancelled, so Throttle takes their place.
@@ -128,8 +129,8 @@ func (s *Store) pebbleOptions() *pebble.Options {
 			},
 		},
 	}
-	for i := range o.Levels {
-		o.Levels[i] = pebble.LevelOptions{BlockSize: blockSize, FilterPolicy: bloom.FilterPolicy(filterBits)}
+	for i := range o.Levels { // with the threshold, a large value such as a partition of vectors starts its own block
+		o.Levels[i] = pebble.LevelOptions{BlockSize: blockSize, BlockSizeThreshold: 1, FilterPolicy: bloom.FilterPolicy(filterBits)}
 	}
 	return o
 }

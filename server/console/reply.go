@@ -15,7 +15,7 @@ import (
 //
 //	null, 1, true, [...]     as they are; an integer that JavaScript cannot hold is {"int": "9007199254740993"}
 //	"text"                   a string; {"b64": "..."} if it is no UTF-8
-//	{"status": "OK"}         a simple string
+//	{"status": "OK"}         a simple string; {"b64": "..."} if it is not UTF-8
 //	{"error": "ERR ..."}     an error
 //	{"double": "1.5"}        a floating-point number, in the server's digits
 //	{"verbatim": "text"}     a text that is to be shown as it is, such as INFO's
@@ -144,7 +144,7 @@ func (r *replies) value(kind byte, text string, depth int) error {
 	case '_':
 		r.put("null")
 	case '+':
-		r.put(`{"status":`, quoted(text), "}")
+		r.status(text)
 	case '-':
 		r.put(`{"error":`, quoted(text), "}")
 	case ':':
@@ -163,6 +163,15 @@ func (r *replies) value(kind byte, text string, depth int) error {
 		return errReply
 	}
 	return nil
+}
+
+// status writes a simple string. Those of FT.INFO hold field names and key prefixes, which may be any bytes.
+func (r *replies) status(text string) {
+	if !utf8.ValidString(text) {
+		r.text([]byte(text))
+		return
+	}
+	r.put(`{"status":`, quoted(text), "}")
 }
 
 func (r *replies) integer(text string) {

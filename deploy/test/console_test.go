@@ -470,9 +470,10 @@ func TestViewsFit(t *testing.T) {
 		"\x89PNG\r\n\x1a\n\x00\x00"},
 		[]string{"CACHE.LOCK", "lock:" + long, "worker-1", "600000"}, []string{"CACHE.LOCK", "lock:mail", "worker-2", "600000"},
 		[]string{"ACL", "SETUSER", "team-a", "on", ">x", "~a:*", "&*", "+@read", "+@write", "-@dangerous", "(~b:* +get)"},
-		[]string{"EVAL", "local n = 0 for i = 1, 300000 do n = n + i end return n", "0"}, []string{"AUTH", "team-a", "wrong"})
+		[]string{"EVAL", "local n = 0 for i = 1, 300000 do n = n + i end return n", "0"}, []string{"AUTH", "team-a", "wrong"},
+		[]string{"FT.CREATE", long[:100], "PREFIX", "2", "user:", long, "SCHEMA", "name", "TEXT", long[:100], "TAG"})
 	b := open(t, s, "overview", 1200)
-	for _, view := range []string{"overview", "cluster", "keys", "keys/0/user:2", "keys/0/" + long, "memory", "commands", "clients", "locks",
+	for _, view := range []string{"overview", "cluster", "keys", "keys/0/user:2", "keys/0/" + long, "search", "memory", "commands", "clients", "locks",
 		"users", "backups", "shell"} {
 		for _, changes := range []bool{false, true} {
 			b.js(`location.hash = ` + quoted(view))
@@ -594,6 +595,7 @@ func TestKeysOfAllNodes(t *testing.T) {
 	if got := first.do([]string{"LRANGE", list, "0", "-1"}); got != "*1\r\n$1\r\nb\r\n" {
 		t.Errorf("another node's list has become %q", got)
 	}
+	checkSearchAcrossNodes(b, first, second)
 }
 
 // TestKeysAtAFollower: a node that does not lead the only shard shows the keys of the one that does.

@@ -50,11 +50,13 @@ function argument(bytes) {
   return text === undefined ? {b64: btoa(bytes)} : text
 }
 
+const post = (commands, db, node) =>
+  call("POST", "/console/api/run", {db, node, changes: shared.changes, commands: commands.map(c => c.map(argument))})
+
 // ask runs commands, whose arguments are bytes, and returns the raw replies. Keyless commands run on the given node, or else on the
 // node that serves the page.
 export async function ask(commands, db = shared.db, node) {
-  const {replies} = await call("POST", "/console/api/run", {db, node, changes: shared.changes,
-    commands: commands.map(c => c.map(argument))})
+  const {replies} = await post(commands, db, node)
   return replies
 }
 
@@ -73,6 +75,12 @@ export function plainReply(r) {
 
 // run runs commands and returns their plain replies. An error reply becomes a Refused in the result.
 export const run = async (commands, db, node) => (await ask(commands, db, node)).map(plainReply)
+
+// timed runs a command, and returns its plain reply and the milliseconds that it took on the server.
+export async function timed(command, db) {
+  const {replies, took} = await post([command], db)
+  return {reply: plainReply(replies[0]), took: took[0]}
+}
 
 // one runs a command, and throws its error.
 export async function one(...command) {

@@ -10,6 +10,7 @@ import {Keys} from "./keys.js"
 import {Locks} from "./locks.js"
 import {Memory} from "./memory.js"
 import {Overview} from "./overview.js"
+import {Search} from "./search.js"
 import {Shell} from "./shell.js"
 import {Users} from "./users.js"
 
@@ -17,6 +18,7 @@ const views = {
   overview: ["Overview", Overview],
   cluster: ["Cluster", Cluster],
   keys: ["Keys", Keys],
+  search: ["Search", Search],
   memory: ["Memory", Memory],
   commands: ["Commands", Commands],
   clients: ["Clients", Clients],

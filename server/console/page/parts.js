@@ -6,7 +6,8 @@ import {size} from "./figures.js"
 import {share, useShared} from "./shared.js"
 
 // useLoad holds the result of load. It reloads when an element of given changes, at the interval every (in milliseconds) while the
-// page is visible, and when reload is called. After an error it keeps the last value.
+// page is visible, and when reload is called. After an error it keeps the last value. While it loads for changed elements of given,
+// the result for the former ones is available as previous.
 export function useLoad(load, given = [], every = 0) {
   const {round} = useShared()
   const [state, set] = useState({})
@@ -32,7 +33,8 @@ export function useLoad(load, given = [], every = 0) {
     }
   }, [current, round, asked])
   const fresh = state.of === current
-  return {value: fresh ? state.value : undefined, error: fresh ? state.error : undefined, reload: () => again(n => n + 1)}
+  return {value: fresh ? state.value : undefined, previous: fresh ? undefined : state.value, error: fresh ? state.error : undefined,
+    reload: () => again(n => n + 1)}
 }
 
 // useAct runs a button's action, and holds its busy state and its result or error.
@@ -57,7 +59,9 @@ export function useAct() {
 // Bytes shows a name or a value. Escapes are highlighted, so that they cannot be mistaken for literal text.
 export function Bytes({of, most = 120}) {
   const rest = of.length - most
-  const list = pieces(rest > 0 ? of.slice(0, most) : of)
+  let end = most
+  while (rest > 0 && end > most - 3 && /[\x80-\xbf]/.test(of[end])) end-- // do not cut a UTF-8 sequence
+  const list = pieces(of.slice(0, end))
   return html`<span class="bytes" dir="auto">${list.map((part, i) => i % 2 ? html`<span class="escape">${part}</span>` : part)}${
     !of.length && html`<span class="escape">""</span>`}${rest > 0 && html`<span class="more"> … ${size(of.length)}</span>`}</span>`
 }

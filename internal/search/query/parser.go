@@ -185,6 +185,14 @@ func (p *parser) value(t token) string {
 	return string(value)
 }
 
+// literal returns the unescaped text of a word or tag. As in Redis, escapes are also removed from a parameter.
+func (p *parser) literal(t token) string {
+	if t.kind == tokenParam {
+		return unescape(p.value(t))
+	}
+	return p.value(t)
+}
+
 // parseValue consumes a word, a number, quoted text or a parameter, and returns its value.
 func (p *parser) parseValue() string {
 	if !p.token.isPlain(tokenWord) && !p.token.isPlain(tokenQuoted) && !p.token.isPlain(tokenParam) {

@@ -22,7 +22,7 @@ func (p *parser) parseTags(name token) Node {
 		if t.kind == tokenWildcard {
 			pattern = Pattern{Kind: Wildcard, Text: p.wildcard(t)}
 		} else {
-			pattern.Text = p.value(t)
+			pattern.Text = p.literal(t)
 		}
 		if f == nil || pattern.tooShort() {
 			continue

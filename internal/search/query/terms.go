@@ -105,7 +105,7 @@ func (p *parser) word(t token) string {
 			return word
 		}
 	}
-	return text.Truncate(text.Fold(p.value(t)))
+	return text.Truncate(text.Fold(p.literal(t)))
 }
 
 // wildcard returns the pattern of a wildcard token, which may name a parameter.

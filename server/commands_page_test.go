@@ -114,7 +114,7 @@ var differences = map[string]commandNote{
 	"ft.aggregate":             {"", "a timeout is an error; not allowed in scripts; see [limits](limits.md#search)"},
 	"ft.create":                {"", "indexes are stored on disk; see [limits](limits.md#search)"},
 	"ft.dropindex":             {"", "`DD` needs [permission](security.md#search) to write all keys with the index's prefixes"},
-	"ft.info":                  {"", "omits statistics about Redis's data structures"},
+	"ft.info":                  {"", "statistics about Redis's data structures are 0 or missing"},
 	"ft.search":                {"", "a timeout is an error; not allowed in scripts; [key patterns filter the results](security.md#search)"},
 	"himport|pairs":            {"", "Larder only"},
 	"hotkeys|get":              {"", "replies like Redis after `START`, and otherwise like Valkey; see [hot keys](cache.md#hot-keys)"},

@@ -33,6 +33,10 @@ func (p *Process) searchRows() []session.Row {
 			Name: "FT.DROPINDEX", Arity: -2, Flags: searchWriteFlags, Extra: "dangerous", Summary: "Deletes a search index and, with DD, its documents.",
 			Syntax: "index [DD]", Complexity: "O(1), or O(N) with DD",
 		}),
+		p.searchRow((*search.Service).Drop, command.Command{
+			Name: "FT.DROP", Arity: -2, Flags: searchWriteFlags, Extra: "dangerous", Summary: "Deletes a search index and its documents. Superseded by FT.DROPINDEX.",
+			Syntax: "index [KEEPDOCS]", Complexity: "O(N), or O(1) with KEEPDOCS",
+		}),
 		p.searchRow((*search.Service).List, command.Command{
 			Name: "FT._LIST", Arity: 1, Flags: searchReadFlags, Summary: "Lists the search indexes.", Complexity: "O(N)",
 		}),

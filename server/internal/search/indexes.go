@@ -58,21 +58,35 @@ func (s *Service) Create(c Caller, args [][]byte, w *resp.Writer) error {
 	return err
 }
 
-// DropIndex implements FT.DROPINDEX. With DD, it deletes the documents first, so that a failed command can be repeated.
+// DropIndex implements FT.DROPINDEX.
 func (s *Service) DropIndex(c Caller, args [][]byte, w *resp.Writer) error {
 	// Some clients pass an empty argument in the place of DD.
 	withDocuments := len(args) == 3 && resp.IsWord(args[2], "DD")
 	if len(args) > 3 || len(args) == 3 && !withDocuments && len(args[2]) > 0 {
 		return unknownArgument(args[len(args)-1])
 	}
+	return s.dropIndex(c, "ft.dropindex", args[1], withDocuments, w)
+}
+
+// Drop implements FT.DROP, the predecessor of FT.DROPINDEX that redis-py 4 sends. It deletes the documents by default.
+func (s *Service) Drop(c Caller, args [][]byte, w *resp.Writer) error {
+	keepDocuments := len(args) == 3 && resp.IsWord(args[2], "KEEPDOCS")
+	if len(args) > 3 || len(args) == 3 && !keepDocuments && len(args[2]) > 0 {
+		return unknownArgument(args[len(args)-1])
+	}
+	return s.dropIndex(c, "ft.drop", args[1], !keepDocuments, w)
+}
+
+// dropIndex deletes an index. It deletes the documents first, so that a failed command can be repeated.
+func (s *Service) dropIndex(c Caller, command string, name []byte, withDocuments bool, w *resp.Writer) error {
 	if withDocuments {
-		if err := s.deleteAllDocuments(c.request(opDeleteDocuments, "ft.dropindex", args[1])); err != nil {
+		if err := s.deleteAllDocuments(c.request(opDeleteDocuments, command, name)); err != nil {
 			return err
 		}
 	}
 	dropped := false
 	err := s.eachShard(func(shard uint32) error {
-		r, err := s.writeShard(shard, c.request(opDrop, "ft.dropindex", args[1]))
+		r, err := s.writeShard(shard, c.request(opDrop, command, name))
 		if err != nil {
 			return partialWrite(dropped, err)
 		}
@@ -160,61 +174,4 @@ func (s *Service) Info(c Caller, args [][]byte, w *resp.Writer) error {
 	sum.Built /= float64(len(list))
 	writeInfo(w, def, &sum, s.cursors.counts(def.Name))
 	return nil
-}
-
-// writeInfo writes those of Redis's fields that have a meaning here, and two sizes of Larder's own.
-func writeInfo(w *resp.Writer, def *schema.Definition, x *replica.Info, cursors cursorCounts) {
-	integer := func(name string, n int64) {
-		w.Simple(name)
-		w.Int(n)
-	}
-	orNone := func(name, text string) {
-		w.Simple(name)
-		if text == "" {
-			text = "N/A"
-		}
-		w.BulkString(text)
-	}
-	fields, indexing := 13, int64(0)
-	if def.CustomStopWords != nil {
-		fields++
-	}
-	if x.Built < 1 {
-		indexing = 1
-	}
-	w.Map(fields)
-	w.Simple("index_name")
-	w.BulkString(def.Name)
-	w.Simple("index_options")
-	w.Array(0)
-	w.Simple("index_definition")
-	def.WriteDefinition(w)
-	w.Simple("attributes")
-	def.WriteAttributes(w)
-	integer("num_docs", x.Docs)
-	integer("num_records", x.Postings)
-	integer("larder_memory_bytes", x.HeapBytes)
-	integer("larder_disk_bytes", x.DiskBytes)
-	integer("hash_indexing_failures", x.Failures)
-	integer("indexing", indexing)
-	w.Simple("percent_indexed")
-	w.Double(x.Built)
-	w.Simple("cursor_stats")
-	w.Map(4)
-	integer("global_idle", cursors.idle)
-	integer("global_total", cursors.all)
-	integer("index_capacity", MaxCursors)
-	integer("index_total", cursors.ofIndex)
-	if def.CustomStopWords != nil {
-		w.Simple("stopwords_list")
-		w.Array(len(def.CustomStopWords))
-		for _, word := range def.CustomStopWords {
-			w.BulkString(word)
-		}
-	}
-	w.Simple("Index Errors")
-	w.Map(3)
-	integer("indexing failures", x.Failures)
-	orNone("last indexing error", x.LastError)
-	orNone("last indexing error key", x.LastErrorKey)
 }

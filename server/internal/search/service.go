@@ -6,7 +6,8 @@
 //	local.go        executing a request on a local shard
 //	remote.go       sending requests to other nodes, and serving theirs
 //	scatter.go      sending a request to all shards
-//	indexes.go      FT.CREATE, FT.DROPINDEX, FT._LIST and FT.INFO
+//	indexes.go      FT.CREATE, FT.DROP, FT.DROPINDEX, FT._LIST and FT.INFO
+//	info_reply.go   the reply of FT.INFO
 //	options.go      the options that FT.SEARCH and FT.AGGREGATE share
 //	merge.go        merging the hits of all shards
 //	rows.go         encoding results

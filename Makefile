@@ -23,9 +23,10 @@ SEED  ?=
 STAGES = tools lint vet-macos test-unit test-client test-deploy test-race-unit test-race-client test-race-processes test-race-history \
 	test-integration test-bounds
 
-# Redis 8.8 and Valkey 9.1 are optional. .ci/tools installs them if micromamba is available; otherwise their tests are skipped.
+# Redis 8.8, Valkey 9.1 and RedisVL are optional. .ci/tools installs them if micromamba is available; otherwise their tests are skipped.
 export LARDER_REDIS8 ?= $(CURDIR)/bin/redis8/bin/redis-server
 export LARDER_VALKEY ?= $(CURDIR)/bin/valkey/bin/valkey-server
+export LARDER_REDISVL ?= $(CURDIR)/bin/redisvl/bin/python
 
 # Each of these targets runs one suite of scripts/test-suite.sh. SERVER_SUITES share one build of the server.
 SERVER_SUITES = test-packages test-processes test-simulation test-integration test-bounds test-upgrade test-client test-race-client test-deploy

@@ -148,6 +148,11 @@ func checkGoRedisAggregations(t *testing.T, client redis.UniversalClient) {
 		t.Errorf("FT.AGGREGATE = %s, want %s", got, want)
 	}
 
+	if cluster, ok := client.(*redis.ClusterClient); ok { // a cursor must be read on the node that has it
+		if client, err = cluster.MasterForKey(ctx, "products"); err != nil {
+			t.Fatal(err)
+		}
+	}
 	// The typed commands of go-redis cannot parse the replies of cursors, which are pairs of rows and an ID.
 	var cursor int64
 	args := []any{"FT.AGGREGATE", "products", "*", "SORTBY", 1, "@price", "WITHCURSOR", "COUNT", 2}
@@ -157,7 +162,7 @@ func checkGoRedisAggregations(t *testing.T, client redis.UniversalClient) {
 			t.Fatalf("%v = %v, %v; want a page with %s", args, page, err, want)
 		}
 		cursor, _ = page[1].(int64)
-		args = []any{"FT.CURSOR", "READ", "products", int(cursor)} // the cluster client accepts only an int
+		args = []any{"FT.CURSOR", "READ", "products", cursor}
 	}
 	if cursor != 0 {
 		t.Errorf("the last page has the cursor %d, want 0", cursor)

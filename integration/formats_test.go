@@ -5,11 +5,15 @@ import (
 	"compress/gzip"
 	"errors"
 	"flag"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // Data that a released version has written is opened by every later one, whole, and goes on from there. testdata/format<N>
@@ -21,7 +25,10 @@ import (
 // Beside each is the listing of all keys that it must be opened with. Both files never change. A release whose data older
 // ones cannot open is a new format: it gets a folder of its own here, written by its own binary (-released), and a line in
 // docs/upgrading.md.
-var formats = []string{"format1", "format6"}
+//
+// format11 also covers the value files of format 10. It has the definitions of search indexes but not their contents,
+// which every release must be able to rebuild.
+var formats = []string{"format1", "format6", "format11"}
 
 var released = flag.String("released", "", "write the data of the last format anew with this binary of a release")
 
@@ -47,6 +54,9 @@ func TestDataOfReleases(t *testing.T) {
 func TestMembersOfReleases(t *testing.T) {
 	for _, format := range formats {
 		t.Run(format, func(t *testing.T) {
+			if format == "format11" && *released == "" {
+				long.Test(t, "rebuilds the indexes of three shards, which TestDataOfReleases covers for one")
+			}
 			t.Parallel()
 			keepData(t, format, "member", writeMember)
 			s := newMember(t, nil, "--cluster-enabled", "yes")
@@ -72,18 +82,38 @@ func goesOn(t *testing.T, s *server, file string) {
 	}
 	want := string(b)
 	s.start()
-	sameListing(t, "at the first start", want, listingOf(t, s).String())
+	sameListing(t, "at the first start", want, formatListing(t, s))
 	rewrite(t, s)
-	sameListing(t, "written anew", want, listingOf(t, s).String())
+	sameListing(t, "written anew", want, formatListing(t, s))
 	s.kill()
 	s.restart()
-	sameListing(t, "after a kill", want, listingOf(t, s).String())
+	sameListing(t, "after a kill", want, formatListing(t, s))
 	connect(t, s).save(t)
 	rewrite(t, s)
 	s.terminate()
 	s.restart()
-	sameListing(t, "after a checkpoint and a stop", want, listingOf(t, s).String())
+	sameListing(t, "after a checkpoint and a stop", want, formatListing(t, s))
 }
+
+// formatListing lists all keys, and then each search index with the documents that match indexQuery.
+func formatListing(t testing.TB, nodes ...*server) string {
+	t.Helper()
+	text := listingOf(t, nodes...).String()
+	l := listingOf(t, nodes...) // in database 0
+	for _, name := range l.texts(l.ask("FT._LIST")) {
+		found := l.nested("FT.SEARCH", name, indexQuery, "NOCONTENT", "LIMIT", "0", "100", "TIMEOUT", "0")
+		var keys []string
+		for _, key := range found.Elements[1:] {
+			keys = append(keys, plain(key))
+		}
+		slices.Sort(keys)
+		text += fmt.Sprintf("index %q %s\n", name, strings.Join(keys, " "))
+	}
+	return text
+}
+
+// indexQuery is valid for all indexes of the test data.
+const indexQuery = "@a:[1 3] | @a:[42 42] | @a:[88 +inf]"
 
 // rewrite changes every key and changes it back: what old data is made of is read, written and removed.
 func rewrite(t testing.TB, s *server) {
@@ -143,7 +173,8 @@ func keepData(t testing.TB, format, name string, write func(t testing.TB, progra
 	}
 }
 
-// pack writes the files below a folder into an archive that names neither people nor times.
+// pack writes the files below a folder into an archive that names neither people nor times. It omits the contents of
+// search indexes, and the admin token.
 func pack(t testing.TB, dir, archive string) {
 	t.Helper()
 	f, err := os.Create(archive)
@@ -157,7 +188,10 @@ func pack(t testing.TB, dir, archive string) {
 	}
 	out := tar.NewWriter(packed)
 	err = filepath.WalkDir(dir, func(path string, d os.DirEntry, err error) error {
-		if err != nil || d.IsDir() {
+		if err == nil && d.IsDir() && d.Name() == "search" {
+			return filepath.SkipDir
+		}
+		if err != nil || d.IsDir() || d.Name() == "admin.token" {
 			return err
 		}
 		name, err := filepath.Rel(dir, path)

@@ -62,6 +62,8 @@ XREADGROUP GROUP workers ada COUNT 500 STREAMS events >
 XADD events:capped MAXLEN 3 #-1 a # 10
 FUNCTION LOAD "\x23!lua name=kept\nredis.register_function('answer', function() return 42 end)"
 ACL SETUSER ada on "\x239f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08" ~app:* resetchannels &news +@read
+FT.CREATE kept PREFIX 1 hash: SCHEMA a NUMERIC SORTABLE b TAG field TEXT
+FT.CREATE dropped SCHEMA a NUMERIC
 HSET gone:hash field:# x 1000
 SET gone:string x
 SELECT 1
@@ -115,6 +117,8 @@ XSETID events 2000-0 ENTRIESADDED 5000 MAXDELETEDID 900-0
 XTRIM events MINID 6
 PFMERGE log:merged log:small log:large
 EVAL "redis.call('SET', KEYS[1], ARGV[1])" 1 by:script x
+FT.DROPINDEX dropped
+FT.CREATE later PREFIX 1 together: SCHEMA a NUMERIC
 DEL gone:hash gone:string
 SET gone:soon x PX 1
 MULTI
@@ -172,7 +176,7 @@ func writeNode(t testing.TB, program string) (dir, listing string) {
 	conn.want(t, "+OK\r\n", "SET", "another start", "x")
 	s.kill()
 	s.restart()
-	listing = listingOf(t, s).String()
+	listing = formatListing(t, s)
 	s.kill()
 	return s.dir, listing
 }
@@ -211,6 +215,7 @@ func writeMember(t testing.TB, program string) (dir, listing string) {
 		}
 	}
 	write(0, 60)
+	send(t, connect(t, nodes[0]), "FT.CREATE kept PREFIX 1 hash: SCHEMA a NUMERIC") // the third shard gets it with its slots
 	mustCluster(t, nodes[0], "add-shards", "1")
 	mustCluster(t, nodes[0], "wait", "--settled", "--timeout", patience.String())
 	mustCluster(t, nodes[0], "migrate-slots", "--from", "1", "--to", "3", "--slots", "0-2729", "--watch")
@@ -220,7 +225,7 @@ func writeMember(t testing.TB, program string) (dir, listing string) {
 	mustCluster(t, nodes[0], "migrate-slots", "--from", "2", "--to", "3", "--slots", "13654-16383", "--watch")
 	write(60, 90)
 	settle(t, nodes[0], 3)
-	listing = listingOf(t, nodes...).String()
+	listing = formatListing(t, nodes...)
 	for _, n := range nodes {
 		n.kill()
 	}

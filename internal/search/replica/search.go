@@ -77,6 +77,12 @@ func (r *Replica) Search(name string, q *Query, allowed Permissions, now func() 
 	return res, nil
 }
 
+// StillHas reports whether the index of a query still exists with the same definition.
+func (r *Replica) StillHas(res *Results) bool {
+	d := findDefinition(r.queue.definitions(), res.def.Name)
+	return d != nil && d.Spec == res.view.Index(d.Name).Spec
+}
+
 // Close releases the view of the index.
 func (r *Results) Close() { r.view.Release() }
 

@@ -35,12 +35,16 @@ func (s *Service) Create(c Caller, args [][]byte, w *resp.Writer) error {
 	}
 	req := c.request(opCreate, "ft.create", args[1])
 	req.Spec = schema.Encode(args[1:])
+	req.SkipEmpty = true
 	created := false
+	var emptyShards []uint32
 	err := s.eachShard(func(shard uint32) error {
 		r, err := s.writeShard(shard, req)
 		switch {
 		case err != nil:
 			return partialWrite(created, err)
+		case r.ownsNoSlots():
+			emptyShards = append(emptyShards, shard)
 		case r.Count < 0 && created:
 			return errors.New("some shards have another index of that name; run FT.DROPINDEX, and create the index again")
 		case r.Count < 0:
@@ -49,11 +53,33 @@ func (s *Service) Create(c Caller, args [][]byte, w *resp.Writer) error {
 		created = created || r.Count > 0
 		return nil
 	})
-	if err == nil && !created {
-		err = errIndexExists
+	if err != nil {
+		return err
 	}
-	if err == nil {
-		w.Simple(reply.OK)
+	for _, shard := range emptyShards {
+		if err := s.createOnEmptyShard(shard, req); err != nil {
+			return partialWrite(created, err)
+		}
+	}
+	if !created {
+		return errIndexExists
+	}
+	w.Simple(reply.OK)
+	return nil
+}
+
+// createOnEmptyShard gives a shard without slots the definition that all others have, because a migration to it may
+// be in progress. It replaces an outdated definition.
+func (s *Service) createOnEmptyShard(shard uint32, create request) error {
+	create.SkipEmpty = false
+	r, err := s.writeShard(shard, create)
+	if err != nil || r.Count >= 0 {
+		return err
+	}
+	drop := create
+	drop.Op = opDrop
+	if _, err = s.writeShard(shard, drop); err == nil {
+		_, err = s.writeShard(shard, create)
 	}
 	return err
 }
@@ -90,7 +116,7 @@ func (s *Service) dropIndex(c Caller, command string, name []byte, withDocuments
 		if err != nil {
 			return partialWrite(dropped, err)
 		}
-		dropped = dropped || r.Count > 0
+		dropped = dropped || r.Count > 0 && !r.ownsNoSlots()
 		return nil
 	})
 	if err == nil && !dropped {

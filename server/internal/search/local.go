@@ -44,6 +44,9 @@ func (s *Service) execute(req *request, deadline time.Time) (r *response, rest p
 	slots := s.slots.of(sh)
 	switch req.Op {
 	case opCreate:
+		if r = (&response{Slots: slots}); req.SkipEmpty && r.ownsNoSlots() {
+			break
+		}
 		r, err = write(sh, req, command.CreateIndex, [][]byte{[]byte(req.Index), req.Spec})
 	case opDrop:
 		r, err = write(sh, req, command.DropIndex, [][]byte{[]byte(req.Index)})
@@ -281,6 +284,9 @@ func (q *localQuery) next(deadline time.Time) (*response, error) {
 		return nil, errReplaced
 	}
 	defer q.shard.Unuse()
+	if !q.shard.Search.StillHas(q.results) { // its documents may be gone too, so the result would be partial
+		return nil, errReplaced
+	}
 	q.budget.SetDeadline(deadline)
 	q.budget.SetAbandoned(nil) // a cursor outlives its first client
 	r, err := q.page()

@@ -35,6 +35,8 @@ type request struct {
 	Importer bool
 	Spec     []byte         // opCreate
 	Query    *replica.Query // opQuery
+	// SkipEmpty makes opCreate do nothing on a shard without slots.
+	SkipEmpty bool
 
 	gone <-chan struct{} // Caller.Gone, which other nodes do not get
 }
@@ -58,6 +60,10 @@ type response struct {
 	Hits       []replica.Hit
 	More       bool
 }
+
+// ownsNoSlots reports whether the response is from a shard without slots. The definitions of such a shard do not count:
+// a new shard has none, and one that has been emptied misses FLUSHALL.
+func (r *response) ownsNoSlots() bool { return r.Slots != nil && r.Slots.Len() == 0 }
 
 // pager has the remaining pages of a query on one shard.
 type pager interface {

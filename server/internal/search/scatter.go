@@ -157,7 +157,7 @@ func (s *Service) scatter(deadline time.Time, build func(shards int) request) (p
 		return nil, err
 	}
 	return slices.DeleteFunc(list, func(p part) bool {
-		empty := p.Slots != nil && p.Slots.Len() == 0
+		empty := p.ownsNoSlots()
 		if empty {
 			parts{p}.close()
 		}

@@ -25,10 +25,10 @@ const (
 // searchRows describes the FT.* commands. They name no keys, so cluster clients may send them to any node.
 func (p *Process) searchRows() []session.Row {
 	return []session.Row{
-		p.searchRow((*search.Service).Create, command.Command{
+		afterUpgrade(p.searchRow((*search.Service).Create, command.Command{
 			Name: "FT.CREATE", Arity: -2, Flags: searchWriteFlags | command.DenyOOM, Summary: "Creates a search index on hashes or JSON documents.",
 			Syntax: "index [ON type{HASH|JSON}] [PREFIX count:integer prefix...] [LANGUAGE language] [STOPWORDS count:integer stopword...] SCHEMA field...", Complexity: "O(1), then O(N) in the background",
-		}),
+		})),
 		p.searchRow((*search.Service).DropIndex, command.Command{
 			Name: "FT.DROPINDEX", Arity: -2, Flags: searchWriteFlags, Extra: "dangerous", Summary: "Deletes a search index and, with DD, its documents.",
 			Syntax: "index [DD]", Complexity: "O(1), or O(N) with DD",
@@ -67,6 +67,22 @@ func (p *Process) searchRows() []session.Row {
 	}
 }
 
+// afterUpgrade makes the node that receives a command refuse it until all nodes support search. A leader of an earlier
+// release could only reply that the command is unknown.
+func afterUpgrade(row session.Row) session.Row {
+	row.Denied = func(c session.Client) string {
+		return c.Host().Node.RefuseUnsupported(command.Lookup([]byte(command.CreateIndex)), row.Name)
+	}
+	return row
+}
+
+// documentAccess has session.Row.AccessesData for the commands that read or delete documents.
+var documentAccess = map[string]func(args [][]byte) bool{
+	"FT.SEARCH":    func([][]byte) bool { return true },
+	"FT.AGGREGATE": func([][]byte) bool { return true },
+	"FT.DROPINDEX": func(args [][]byte) bool { return resp.IsWord(args[len(args)-1], "DD") },
+}
+
 // searchRow completes the descriptor of a command that runs on a worker of the leader.
 func (p *Process) searchRow(h search.Handler, c command.Command) session.Row {
 	c.Group, c.Since = "search", "8.0.0"
@@ -74,7 +90,7 @@ func (p *Process) searchRow(h search.Handler, c command.Command) session.Row {
 	if c.Name == "FT.SEARCH" || c.Name == "FT.AGGREGATE" || c.Name == "READ" {
 		start = session.Client.Search
 	}
-	return session.Row{Command: c, AtLeader: true, Run: func(c session.Client, args [][]byte, _ *resp.Writer) {
+	return session.Row{Command: c, AtLeader: true, AccessesData: documentAccess[c.Name], Run: func(c session.Client, args [][]byte, _ *resp.Writer) {
 		caller := search.Caller{User: c.UserName(), Limits: c.Limits(), DB: c.DB(), Importer: c.IsImporter(), Arrived: time.Now(), Gone: c.Gone()}
 		start(c, args, func(args [][]byte, w *resp.Writer) { p.search.Run(h, caller, args, w) })
 	}}

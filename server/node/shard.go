@@ -403,10 +403,18 @@ func (sh *Shard) Refuse(row *command.Command) string {
 	if sh.stopsWritesForCheckpointError() || sh.Node.reserve.full.Load() && (row.Flags&command.DenyOOM != 0 || sh.Node.config.Load().StopWritesOnBgsaveError) {
 		return command.Misconf
 	}
-	if row.Flags&command.Write != 0 && !sh.Node.allNodesSupport(row) {
-		return "ERR not all nodes of the cluster know " + row.Name + " yet: upgrade them to this release first"
+	if row.Flags&command.Write != 0 {
+		return sh.Node.RefuseUnsupported(row, row.Name)
 	}
 	return ""
+}
+
+// RefuseUnsupported returns the error for a client's command of the given name if some node cannot apply row, or "".
+func (n *Node) RefuseUnsupported(row *command.Command, name string) string {
+	if n.allNodesSupport(row) {
+		return ""
+	}
+	return "ERR not all nodes of the cluster know " + name + " yet: upgrade them to this release first"
 }
 
 // stopsWritesForCheckpointError reports whether checkpoints are failing and stop-writes-on-bgsave-error is on.

@@ -43,6 +43,9 @@ type Row struct {
 	Changes func(args [][]byte) bool
 	// Alone rejects the command inside MULTI, although Redis allows it there.
 	Alone bool
+	// AccessesData, if set, reports whether the command reads documents with these arguments, or changes them if it has
+	// the flag command.Write. EXEC runs it after all data commands, so MULTI rejects later ones that conflict with it.
+	AccessesData func(args [][]byte) bool
 	// InMulti runs the command immediately inside MULTI instead of queueing it.
 	InMulti bool
 	// AtLeader makes a follower forward the command to the leader.

@@ -35,6 +35,13 @@ type transaction struct {
 	// total size of the arguments
 	bytes       int
 	checkedUser *acl.User // the user whose permissions the queued commands passed
+	// dataAccess is a queued server command that accesses data, or nil. A write takes precedence over a read.
+	dataAccess *command.Command
+}
+
+// conflicts reports whether the outcome would change if e ran before the queued server commands.
+func (m *transaction) conflicts(e *Entry) bool {
+	return m.dataAccess != nil && e.Own == nil && (m.dataAccess.Flags&command.Write != 0 || !e.Row.IsRead())
 }
 
 // execHeaderBytes is an upper bound on the logged header of a transaction, and on that of each of its commands.
@@ -70,6 +77,9 @@ func (s *session) enqueue(e *Entry, args [][]byte) bool {
 	row, m := e.Row, s.multi
 	if row.Flags&command.NoMulti != 0 || e.Own != nil && e.Own.Alone {
 		return s.reject(e, "ERR Command not allowed inside a transaction")
+	}
+	if m.conflicts(e) {
+		return s.reject(e, "ERR this command cannot follow "+m.dataAccess.Name+" in a transaction, because it would run first")
 	}
 	var ls *loopShard
 	if e.Own == nil && !s.runsAtLeader() {
@@ -107,6 +117,9 @@ func (s *session) enqueue(e *Entry, args [][]byte) bool {
 	m.flags |= row.Flags
 	m.hasData, m.hasServer = m.hasData || e.Own == nil, m.hasServer || e.Own != nil
 	m.needsLeader = m.needsLeader || e.AtLeader()
+	if e.Own != nil && e.Own.AccessesData != nil && e.Own.AccessesData(q.args) && (m.dataAccess == nil || row.Flags&command.Write != 0) {
+		m.dataAccess = row
+	}
 	m.queue = append(m.queue, q)
 	w := s.writer()
 	w.Simple("QUEUED")

@@ -152,8 +152,12 @@ func TestRollingUpgrade(t *testing.T) {
 		for _, leader := range members {
 			transferLeadership(t, members, leader)
 			awaitWrites()
+			if i < len(members)-1 {
+				wantIndexRefused(t, m)
+			}
 		}
 	}
+	mustCreateNumbered(t, clientOf(t, members[0]))
 	stop()
 	running.Wait()
 
@@ -171,6 +175,15 @@ func TestRollingUpgrade(t *testing.T) {
 		}
 		return len(slices.Compact(digests)) == 1
 	})
+}
+
+// wantIndexRefused checks that an upgraded node refuses FT.CREATE while other nodes run the release.
+func wantIndexRefused(t *testing.T, upgraded *server) {
+	t.Helper()
+	err := clientOf(t, upgraded).Do(t.Context(), createNumbered...).Err()
+	if err == nil || !strings.Contains(err.Error(), "FT.CREATE yet: upgrade them") {
+		t.Errorf("FT.CREATE during the upgrade: got %v, want an error that asks to upgrade all nodes", err)
+	}
 }
 
 // awaitVersions waits until the cluster status shows the given number of upgraded nodes, and the release on all others.

@@ -1,0 +1,175 @@
+package server
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/server/internal/search"
+	"github.com/larder-db/larder/server/servertest"
+)
+
+// cursorReply splits the result of replyLine for a cursor into the rows and the cursor's ID.
+func cursorReply(t testing.TB, line string) (rows, id string) {
+	t.Helper()
+	at := strings.LastIndex(line, " :")
+	if !strings.HasPrefix(line, "*2 ") || at < 0 {
+		t.Fatalf("got %.200q, want rows and a cursor", line)
+	}
+	return line[len("*2 "):at], line[at+len(" :"):]
+}
+
+func TestSearchCursors(t *testing.T) {
+	t.Parallel()
+	ts, c := startFruit(t, "search-query-memory 1gb")
+	const aggregate = "FT.AGGREGATE fruit * SORTBY 1 @price WITHCURSOR COUNT 1"
+	open := func(options string) string {
+		t.Helper()
+		rows, id := cursorReply(t, replyLine(c, aggregate+options))
+		if want := "*2 :3 *2 price 1"; rows != want || id == "0" {
+			t.Fatalf("got %s and cursor %s, want %s and an open cursor", rows, id, want)
+		}
+		return id
+	}
+	runExchanges(ts.dial(), strings.ReplaceAll(`
+		ACL SETUSER other on nopass ~* +@all -> +OK
+		AUTH other x -> +OK
+		FT.CURSOR READ fruit ID -> -Cursor not found
+		FT.CURSOR DEL fruit ID -> -Cursor does not exist
+		RESET -> +RESET
+		FT.CURSOR READ other ID -> -Cursor not found
+		FT.CURSOR READ fruit ID -> *2 *2 :3 *2 price 2 :ID
+		FT.CURSOR READ fruit ID COUNT 5 -> *2 *2 :3 *2 price 3 :0
+		FT.CURSOR READ fruit ID -> -Cursor not found`, "ID", open("")))
+	runExchanges(c, strings.ReplaceAll(`
+		FT.CURSOR DEL fruit ID -> +OK
+		FT.CURSOR READ fruit ID -> -Cursor not found`, "ID", open("")))
+	id := open(" MAXIDLE 1")
+	awaitNoQueryMemory(t, ts)
+	c.Must("FT.CURSOR READ fruit "+id, "-Cursor not found\r\n")
+
+	for range search.MaxCursors {
+		open("")
+	}
+	runExchanges(c, fmt.Sprintf("%s -> -ERR this node has %d open cursors…", aggregate, search.MaxCursors))
+	if got, want := replyLine(c, "FT.INFO fruit"), fmt.Sprintf("+global_total :%d ", search.MaxCursors); !strings.Contains(got, want) {
+		t.Errorf("FT.INFO = %s, want %s in it", got, want)
+	}
+	ts.end(false)
+	awaitNoQueryMemory(t, ts)
+}
+
+// TestSearchCursorOutlivesIndex removes the index, and its documents, under a cursor that has pages left.
+func TestSearchCursorOutlivesIndex(t *testing.T) {
+	t.Parallel()
+	ts := start(t)
+	c := ts.dial()
+	runExchanges(c, "FT.CREATE unrelated PREFIX 1 other: SCHEMA n NUMERIC -> +OK")
+	for _, removal := range []string{"FT.DROPINDEX numbered DD", "FLUSHALL"} {
+		fillNumbered(c, 600, "")
+		_, id := cursorReply(t, replyLine(c, "FT.AGGREGATE numbered * LOAD 1 @padding WITHCURSOR COUNT 1"))
+		runExchanges(c, removal+" -> +OK\nFT.CURSOR READ numbered "+id+" COUNT 1000 -> -ERR the cursor has been closed; repeat the query…")
+		awaitNoQueryMemory(t, ts)
+	}
+}
+
+// slowAggregation takes about a second on the documents of startSlowSearches.
+var slowAggregation = "FT.AGGREGATE numbered * LOAD 1 @padding" + strings.Repeat(" APPLY strlen(lower(upper(@padding))) AS x", 50) + " GROUPBY 0 REDUCE SUM 1 @x"
+
+func startSlowSearches(t *testing.T, directives ...string) (*testServer, *servertest.Client) {
+	t.Helper()
+	ts := start(t, directives...)
+	c := ts.dial()
+	fillNumbered(c, 500, strings.Repeat("é", 2000))
+	return ts, c
+}
+
+func TestSearchLimits(t *testing.T) {
+	t.Parallel()
+	ts, c := startSlowSearches(t, "search-query-memory 1mb", smallSpool)
+	runExchanges(c, `
+		FT.SEARCH numbered * LIMIT 0 0 -> *1 :500
+		`+slowAggregation+` TIMEOUT 1 -> -ERR Timeout limit was reached…
+		FT.AGGREGATE numbered * LOAD 1 @padding SORTBY 1 @n MAX 500 -> -ERR the query needs too much memory…
+		CONFIG SET search-timeout 1 -> +OK
+		`+slowAggregation+` -> -ERR Timeout limit was reached…`)
+	awaitNoQueryMemory(t, ts)
+
+	// The reply is larger than the memory for queries.
+	want := "*1001\r\n:500\r\n"
+	for n := range 500 {
+		want += servertest.Bulk(fmt.Sprint("doc:", n)) + servertest.Encode("padding", strings.Repeat("é", 2000))
+	}
+	c.Send(servertest.Line("FT.SEARCH numbered * SORTBY n RETURN 1 padding LIMIT 0 500 TIMEOUT 0"))
+	servertest.Eventually(t, "the reply is in the spool", func() bool { return ts.host.Spool.OnDisk() > 0 })
+	wantLarge(t, "FT.SEARCH", c.Reply(), want)
+	awaitEmptySpool(t, ts)
+	awaitNoQueryMemory(t, ts)
+}
+
+func TestSearchInterrupted(t *testing.T) {
+	t.Parallel()
+	ts, c := startSlowSearches(t)
+	calls := 0
+	begin := func(options string) *servertest.Client {
+		searcher := ts.dial()
+		searcher.Send(servertest.Line(slowAggregation + options))
+		calls++
+		servertest.Eventually(t, "the search begins", func() bool {
+			return strings.Contains(c.Do("INFO", "commandstats"), fmt.Sprintf("cmdstat_ft.aggregate:calls=%d,", calls))
+		})
+		return searcher
+	}
+	begin(" TIMEOUT 0").Close()
+	servertest.Eventually(t, "the client is gone", func() bool { return infoOf(c, "connected_clients") == 1 })
+	awaitNoQueryMemory(t, ts)
+	begin(" TIMEOUT 0")
+	ts.end(false)
+	awaitNoQueryMemory(t, ts)
+}
+
+// TestSearchFollowsEviction writes several times as many documents as fit, and compares the index with the keys.
+func TestSearchFollowsEviction(t *testing.T) {
+	long.Test(t, "writes documents until many have been evicted")
+	for name, directives := range map[string][]string{
+		"maxmemory": policy("allkeys-lru"),
+		"maxdisk":   {"maxdisk 64mb", "maxmemory 64mb", "maxmemory-policy allkeys-lru", "appendfsync everysec"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := start(t, directives...).dial()
+			runExchanges(c, "FT.CREATE cache PREFIX 1 doc: SCHEMA n NUMERIC -> +OK")
+			written := 0
+			for ; written < 10_000 || infoOf(c, "evicted_keys") < int64(written/2); written += 500 {
+				var pipeline strings.Builder
+				for n := written; n < written+500; n++ {
+					pipeline.WriteString(servertest.Encode("HSET", fmt.Sprint("doc:", n), "n", fmt.Sprint(n), "padding", incompressible(n, 4000)))
+				}
+				c.Send(pipeline.String())
+				for range 500 {
+					c.Want(":2\r\n")
+				}
+			}
+			servertest.Eventually(t, "the index has exactly the remaining keys", func() bool {
+				keys := servertest.Elements(c.Do("KEYS", "*"))
+				found := servertest.Elements(c.Do("FT.SEARCH", "cache", "*", "NOCONTENT", "LIMIT", "0", "1000000"))
+				slices.Sort(keys)
+				slices.Sort(found)
+				return slices.Equal(keys, found)
+			})
+			if left := integerOf(c.Do("DBSIZE")); left < 100 {
+				t.Errorf("only %d of %d documents are left", left, written)
+			} else {
+				t.Logf("%d of %d documents are left", left, written)
+			}
+		})
+	}
+}
+
+func incompressible(seed, size int) string {
+	b := make([]byte, size)
+	_, _ = rand.NewChaCha8([32]byte{byte(seed), byte(seed >> 8), byte(seed >> 16)}).Read(b) // never fails
+	return string(b)
+}

@@ -121,14 +121,14 @@ func TestSearchReplies(t *testing.T) {
 		FT.SEARCH json "@n:[1 1]" -> *3 :1 j:1 *2 $ {"n":1,"s":"x"}
 		FT.SEARCH json * RETURN 2 n $.s -> *3 :1 j:1 *4 n 1 $.s x
 		FT.SEARCH json * RETURN 1 n DIALECT 3 -> *3 :1 j:1 *2 n [1]
-		FT.INFO json -> *28 +index_name json +index_options *0 +index_definition *…
+		FT.INFO json -> *64 +index_name json +index_options *0 +index_definition *…
 		HELLO 3 -> %7…
 		FT._LIST -> ~2 fruit json
 		FT.SEARCH fruit banana -> %5 +attributes *0 +format +STRING +results *0 +total_results :0 +warning *0
 		FT.SEARCH fruit cherry NOCONTENT -> %5 +attributes *0 +format +STRING +results *1 %2 +id f:3 +values *0 +total_results :1 +warning *0
 		FT.SEARCH fruit cherry WITHSCORES SCORER DOCSCORE WITHSORTKEYS RETURN 1 price -> %5 +attributes *0 +format +STRING +results *1 %5 +id f:3 +score ,1 +sortkey _ +extra_attributes %1 price 2 +values *0 +total_results :1 +warning *0
 		FT.AGGREGATE fruit cherry GROUPBY 0 REDUCE TOLIST 1 @color AS all WITHCURSOR -> *2 %5 +attributes *0 +format +STRING +results *1 %2 +extra_attributes %1 all *1 red +values *0 +total_results :1 +warning *0 :0
-		FT.INFO json -> %14 +index_name json +index_options *0 +index_definition %…
+		FT.INFO json -> %32 +index_name json +index_options *0 +index_definition %…
 		FT.DROPINDEX json "" -> +OK
 		FT.DROPINDEX fruit dd -> +OK
 		KEYS * -> *1 j:1`)
@@ -226,7 +226,7 @@ func checkSearchOrdering(c *servertest.Client) {
 		EXEC -> *1 *2 :1 *2 n 1`)
 	for _, conflict := range [][2]string{
 		{"FT.SEARCH ordered *", "DEL o:1"}, {"FT.AGGREGATE ordered *", `EVAL "return 1" 0`}, {"FT.DROPINDEX ordered DD", "HSET o:2 n 2"},
-		{"FT.DROPINDEX ordered DD", "EXISTS o:1"},
+		{"FT.DROPINDEX ordered DD", "EXISTS o:1"}, {"FT.DROP ordered", "HSET o:2 n 2"},
 	} {
 		runExchanges(c, "MULTI -> +OK\n"+conflict[0]+" -> +QUEUED\n"+conflict[1]+" -> -ERR this command cannot follow FT.…\nEXEC -> -EXECABORT…")
 	}

@@ -80,6 +80,7 @@ func afterUpgrade(row session.Row) session.Row {
 var documentAccess = map[string]func(args [][]byte) bool{
 	"FT.SEARCH":    func([][]byte) bool { return true },
 	"FT.AGGREGATE": func([][]byte) bool { return true },
+	"FT.DROP":      func(args [][]byte) bool { return len(args) < 3 || !resp.IsWord(args[2], "KEEPDOCS") },
 	"FT.DROPINDEX": func(args [][]byte) bool { return resp.IsWord(args[len(args)-1], "DD") },
 }
 

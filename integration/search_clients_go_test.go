@@ -135,11 +135,13 @@ func checkGoRedisQueries(t *testing.T, client redis.UniversalClient) {
 func checkGoRedisAggregations(t *testing.T, client redis.UniversalClient) {
 	ctx := t.Context()
 	result, err := client.FTAggregateWithArgs(ctx, "products", "*", &redis.FTAggregateOptions{
-		GroupBy: []redis.FTAggregateGroupBy{{
-			Fields: []any{"@brand"},
-			Reduce: []redis.FTAggregateReducer{{Reducer: redis.SearchSum, Args: []any{"@price"}, As: "sum"}},
-		}},
-		SortBy: []redis.FTAggregateSortBy{{FieldName: "@sum", Asc: true}},
+		Steps: []redis.FTAggregateStep{
+			{GroupBy: &redis.FTAggregateGroupBy{
+				Fields: []any{"@brand"},
+				Reduce: []redis.FTAggregateReducer{{Reducer: redis.SearchSum, Args: []any{"@price"}, As: "sum"}},
+			}},
+			{SortBy: &redis.FTAggregateSortByStep{Fields: []redis.FTAggregateSortBy{{FieldName: "@sum", Asc: true}}}},
+		},
 	}).Result()
 	if err != nil {
 		t.Fatal(err)

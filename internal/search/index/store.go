@@ -78,8 +78,8 @@ type Store struct {
 const (
 	blockSize    = 8 << 10
 	filterBits   = 10
-	maxMemTables = 3  // Throttle waits while there are more
-	maxSublevels = 16 // likewise, for level 0
+	maxMemTables = 3  // Throttle waits while all memtables exceed this many full ones
+	maxSublevels = 16 // or while level 0 has more
 )
 
 // Open opens the database in o.Dir, or creates an empty one. If it fails, the caller should Remove the directory.
@@ -261,7 +261,7 @@ func (s *Store) Throttle(ctx context.Context) error {
 		if s.writeErrors.Load()-errorsBefore >= maxWriteErrors {
 			return errUnwritable
 		}
-		if m := s.db.Metrics(); m.MemTable.Count <= maxMemTables && m.Levels[0].Sublevels <= maxSublevels {
+		if m := s.db.Metrics(); m.MemTable.Size <= maxMemTables*s.options.MemTableSize && m.Levels[0].Sublevels <= maxSublevels {
 			return s.Err()
 		}
 		select {

@@ -325,7 +325,7 @@ type Info struct {
 	HeapBytes, DiskBytes int64
 }
 
-// maxInfoWait is how long Info waits for the indexer before it reports the index as being built.
+// maxInfoWait is how long Info waits for the indexer before it reports older counters.
 const maxInfoWait = time.Second
 
 // Info describes an index. It waits briefly for the index to be built, so that a small one is complete at once.
@@ -338,6 +338,11 @@ func (r *Replica) Info(name string, cancel <-chan struct{}) (Info, error) {
 	v, x, err := r.awaitView(name, true, budget.New(nil, time.Now().Add(buildWait), cancel))
 	if errors.Is(err, budget.ErrTimeout) {
 		v, x, err = r.awaitView(name, false, budget.New(nil, time.Now().Add(maxInfoWait), cancel))
+	}
+	if errors.Is(err, budget.ErrTimeout) { // the counters lag behind the writes
+		if v, x, err = r.currentView(name, 0, false); v == nil && err == nil {
+			return Info{Spec: d.Spec}, nil
+		}
 	}
 	if errors.Is(err, ErrNoIndex) {
 		return Info{}, err

@@ -11,7 +11,7 @@ import {Locks} from "./locks.js"
 import {Memory} from "./memory.js"
 import {Overview} from "./overview.js"
 import {Search} from "./search.js"
-import {Shell} from "./shell.js"
+import {forgetShell, Shell} from "./shell.js"
 import {Users} from "./users.js"
 
 const views = {
@@ -98,6 +98,7 @@ function Top({view}) {
   const {me, changes} = useShared()
   const leave = async () => {
     share({left: true, changes: false})
+    forgetShell()
     try {
       await call("POST", "/console/api/logout", {})
     } finally {

@@ -44,6 +44,12 @@ async function answer(line) {
 
 const past = [] // past commands and replies; kept while other views are open
 
+// forgetShell drops the history, the replies and an open transaction, so that the next user of the page does not get them.
+export function forgetShell() {
+  lines.length = past.length = 0
+  transaction = null
+}
+
 export function Shell() {
   const {db, changes} = useShared()
   const [, draw] = useState(0)

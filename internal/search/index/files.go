@@ -39,6 +39,12 @@ func (fs files) Create(name string, category vfs.DiskWriteCategory) (vfs.File, e
 	return metadataFile{f, fs.store}, nil
 }
 
+// Rename implements vfs.FS. Pebble renames its OPTIONS file late in Open, where an error would leak a goroutine.
+func (fs files) Rename(from, to string) error {
+	fs.store.fail(fs.FS.Rename(from, to))
+	return nil
+}
+
 // OpenDir implements vfs.FS.
 func (fs files) OpenDir(name string) (vfs.File, error) {
 	f, err := fs.FS.OpenDir(name)
@@ -86,6 +92,17 @@ func (f tableFile) Write(p []byte) (int, error) {
 	n, err := f.File.Write(p)
 	return n, f.store.delayRetry(err)
 }
+
+func (f tableFile) Sync() error { return f.store.delayRetry(f.File.Sync()) }
+
+func (f tableFile) SyncData() error { return f.store.delayRetry(f.File.SyncData()) }
+
+func (f tableFile) SyncTo(length int64) (fullSync bool, err error) {
+	fullSync, err = f.File.SyncTo(length)
+	return fullSync, f.store.delayRetry(err)
+}
+
+func (f tableFile) Close() error { return f.store.delayRetry(f.File.Close()) }
 
 // delayRetry returns err, after a pause if it is not nil.
 func (s *Store) delayRetry(err error) error {

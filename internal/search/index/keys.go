@@ -72,9 +72,10 @@ func tagList(f *schema.Field, tag string) []byte {
 	return append(tagPrefix(f, tag), 0, 0)
 }
 
-// tagOf is the inverse of tagList.
+// tagOf is the inverse of tagList. Of a long tag, it returns the start without the hash.
 func tagOf(list []byte) string {
-	return strings.ReplaceAll(string(list[3:len(list)-2]), "\x00\xff", "\x00")
+	tag := strings.ReplaceAll(string(list[3:len(list)-2]), "\x00\xff", "\x00")
+	return tag[:min(len(tag), maxTagBytes)]
 }
 
 func expiryList(at int64, kind byte) []byte {

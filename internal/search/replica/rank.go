@@ -97,6 +97,9 @@ func (r *Results) rank(matches *roaring.Bitmap) (err error) {
 		r.unranked = matches.ManyIterator()
 		return nil
 	}
+	if r.Limit < 0 {
+		return r.findFirst(matches, r.Total, r.Skip)
+	}
 	return r.findFirst(matches, r.Limit, r.Skip)
 }
 

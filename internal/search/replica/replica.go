@@ -256,8 +256,10 @@ func (r *Replica) awaitView(name string, complete bool, b *budget.Budget) (*inde
 	}
 	r.waiters.Add(1)
 	defer r.waiters.Add(-1)
-	timeout := time.NewTimer(time.Until(b.Deadline()))
-	defer timeout.Stop()
+	var timeout <-chan time.Time
+	if deadline := b.Deadline(); !deadline.IsZero() {
+		timeout = time.After(time.Until(deadline))
+	}
 	for {
 		progressed := r.progressed()
 		if v, x, err = r.currentView(name, needed, complete); v != nil || err != nil {
@@ -271,7 +273,7 @@ func (r *Replica) awaitView(name string, complete bool, b *budget.Budget) (*inde
 			return nil, nil, index.ErrClosed
 		case <-b.Abandoned():
 			return nil, nil, budget.ErrTimeout
-		case <-timeout.C:
+		case <-timeout:
 			if x == nil || x.Unscanned == nil {
 				return nil, nil, fmt.Errorf("%w: the index has not caught up with the writes", budget.ErrTimeout)
 			}

@@ -197,3 +197,26 @@ func TestCrashAtEveryFileOperation(t *testing.T) {
 		}
 	})
 }
+
+// Random queries rarely test the edges of the plans for few candidates, and of sorting by a walk over the postings.
+func TestShortcutsAgreeWithScan(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, x := newShard(t, 8), modelIndexes[0]
+		s.create(x.definition())
+		for i := range 200 {
+			s.do("HSET", fmt.Sprint("h:", i), "price", fmt.Sprint(i%4), textFields[i%2], "cat")
+		}
+		docs := s.scan(x, 0)
+		o := &oracle{shard: s, index: x, stored: docs, live: docs}
+		few := Query{HasInKeys: true, InKeys: []string{"h:0", "h:1", "h:2", "h:3"}, Limit: -1}
+		for text, want := range map[string]int{"@price:[(0 (3]": 2, "@price:[0 3]": 4, "@body:cat": 2} {
+			few.Text = text
+			if _, total, err := s.search(x.name, few, nil); total != want || err != nil {
+				t.Errorf("%s: got %d documents and the error %v, want %d", text, total, err, want)
+			}
+		}
+		for _, descending := range []bool{false, true} {
+			s.must(o.check(&testCase{Query: Query{Text: "*", Ranked: true, SortBy: "price", Descending: descending, Limit: 5}, filter: matchAll, k: -1}))
+		}
+	})
+}

@@ -156,21 +156,6 @@ func (tx *Tx) keyChanged(db int, key []byte) {
 	}
 }
 
-// ReadKey runs a read of one key of IndexedDB, like DetachPast. The read counts as an access only if touch is set. At
-// time 0, nothing has expired.
-func (ks *Keyspace) ReadKey(key []byte, now int64, touch bool, run func(tx *Tx)) (err error) {
-	tx := &Tx{}
-	tx.Begin(ks, Detached, IndexedDB, now, uint64(now))
-	tx.noTouch = !touch
-	defer func() { err = errors.Join(err, tx.closeViews()) }()
-	if _, err := ks.copyKeys(tx, []Key{{IndexedDB, key}}, true); err != nil {
-		return err
-	}
-	tx.declaredCopies = len(tx.copies)
-	run(tx)
-	return tx.err
-}
-
 // appendIndexes encodes the definitions for a checkpoint: their number, then each name and specification, prefixed with
 // its length.
 func appendIndexes(b []byte, all []IndexDefinition) []byte {

@@ -40,6 +40,7 @@
 //	libraries.go   function libraries
 //	scripts.go     scripts that the log refers to by hash
 //	indexes.go     definitions of search indexes, and notifications for their contents
+//	read_key.go    reads of single keys for search indexes
 //	observe.go     change notifications for WATCH and other observers
 //	hub.go         subscriptions and keyspace events
 //
@@ -70,6 +71,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -170,6 +172,7 @@ type Keyspace struct {
 	fills              fillScheduler
 	stubs              stubTable
 	hub                hub
+	copiers            sync.Pool // of *keyCopier
 	due                dueScan
 	checkpointProgress checkpointProgress
 	evictedBytes       atomic.Int64

@@ -38,6 +38,7 @@ type indexer struct {
 	reconciled  bool
 	scans       map[uint32]*scan // by index number
 	scanResumes time.Time        // scans pause until then
+	values      []byte           // buffer for the values of a document
 	unflushed   time.Duration
 
 	lastFailure  time.Time
@@ -354,12 +355,16 @@ func (x *indexer) updateKey(b *index.Batch, i int, key []byte) (_ *index.Batch, 
 		return source.Read(x.keys, key, 0, false, func(d *source.Document) error {
 			if d.IsFor(def) {
 				fields = d.Fields(def)
+				x.values = fields.MoveTo(x.values[:0])
 			}
 			return nil
 		})
 	})
 	if err == nil {
 		err = errors.Join(b.Update(i, key, fields), x.ctx.Err())
+	}
+	if cap(x.values) > batchBytes {
+		x.values = nil
 	}
 	if err != nil || b.Bytes() < batchBytes {
 		return b, err

@@ -5,9 +5,6 @@ package source
 import (
 	"fmt"
 
-	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/engine/value"
-	"github.com/larder-db/larder/engine/value/collection"
 	"github.com/larder-db/larder/engine/value/document"
 	"github.com/larder-db/larder/internal/search/aggregate"
 	"github.com/larder-db/larder/internal/search/budget"
@@ -22,43 +19,16 @@ const (
 	MaxIndexedBytes = 8 << 20   // of the values that a schema selects
 )
 
-// Document is a hash or JSON document. It is valid only during the call that it is passed to, but the values that its
-// methods return stay valid.
+// Document is a hash or JSON document. It is valid only during the call that it is passed to, and so are its Fields.
 type Document struct {
 	key                 []byte
 	expire, fieldExpire int64
-	hash                *collection.Hash // nil for a JSON document
-	tree                []byte           // nil for a hash, or if the document exceeds MaxJSONBytes
+	hash                hashFields // nil for a JSON document
+	tree                []byte     // nil for a hash, or if the document exceeds MaxJSONBytes
 
 	// All paths together get the limits of one JSON command, and may select MaxJSONValues.
 	work     document.Budget
 	selected int
-}
-
-// Read calls visit with the document at key as of the time now, at which 0 means that nothing has expired. It does
-// nothing if the key is absent or has another type. The read counts as an access of the key only if touch is set.
-func Read(ks *keyspace.Keyspace, key []byte, now int64, touch bool, visit func(d *Document) error) error {
-	var visitErr error
-	err := ks.ReadKey(key, now, touch, func(tx *keyspace.Tx) {
-		e, _ := tx.Peek(keyspace.IndexedDB, key)
-		d := Document{key: key, expire: e.Expire}
-		switch {
-		case e.Kind == value.Hash:
-			d.hash = tx.Hash(keyspace.IndexedDB, key)
-			d.fieldExpire = value.FirstDeadline(e.Kind, e.Enc, e.Value)
-		case e.Kind != value.JSON:
-			return
-		case !e.Long() || tx.LongString(keyspace.IndexedDB, key).Len() <= MaxJSONBytes:
-			d.tree = tx.Whole(keyspace.IndexedDB, key, e)
-		}
-		if tx.Err() == nil {
-			visitErr = visit(&d)
-		}
-	})
-	if err != nil {
-		return err
-	}
-	return visitErr
 }
 
 // IsFor reports whether the document has the type that an index covers.

@@ -49,6 +49,20 @@ func (d *Document) Fields(def *schema.Definition) *Fields {
 	return x
 }
 
+// MoveTo copies the values to the end of buf, so that x outlives its Document. It returns the extended buffer.
+func (x *Fields) MoveTo(buf []byte) []byte {
+	if x.Err != nil {
+		clear(x.values)
+	}
+	for _, values := range x.values {
+		for i, v := range values {
+			buf = append(buf, v...)
+			values[i] = buf[len(buf)-len(v):]
+		}
+	}
+	return buf
+}
+
 // Fingerprint identifies the values of a document's vector fields, and those of its other fields.
 type Fingerprint struct{ Vectors, Others uint64 }
 

@@ -36,6 +36,7 @@ type Searcher struct {
 	Distance func(id uint32, f *schema.Field, to []float32) (d float64, ok bool, err error)
 
 	index    *Index
+	view     *View
 	snapshot *pebble.Snapshot // nil if the searcher examines a single document
 	budget   *budget.Budget
 	cursor   cursor // opened on first use; only one scan runs at a time
@@ -47,7 +48,7 @@ type Searcher struct {
 
 // Searcher returns a searcher for one of the view's indexes.
 func (v *View) Searcher(x *Index, b *budget.Budget) *Searcher {
-	return &Searcher{Language: x.Def.Language, index: x, snapshot: v.snapshot, budget: b}
+	return &Searcher{Language: x.Def.Language, index: x, view: v, snapshot: v.snapshot, budget: b}
 }
 
 // Pause releases the searcher's hold on memtables and files. It may be used again afterwards.
@@ -187,17 +188,20 @@ func EachWindow(set *roaring.Bitmap, visit func(ids []uint32) error) error {
 }
 
 // Record returns the record of a document.
-func (s *Searcher) Record(id uint32) (r Record, err error) {
-	found := false
-	err = get(s.snapshot, appendPostingKey(make([]byte, 0, 16), s.index.number, []byte{kindRecord}, id), func(value []byte) (err error) {
-		r, err = decodeRecord(bytes.Clone(value))
-		found = true
-		return err
-	})
-	if err == nil && !found {
-		err = errDamaged
+func (s *Searcher) Record(id uint32) (Record, error) {
+	cache, view := s.view.store.records, s.view.sequence
+	value := cache.get(view, s.index.number, id)
+	if value == nil {
+		err := get(s.snapshot, appendPostingKey(make([]byte, 0, 16), s.index.number, []byte{kindRecord}, id), func(stored []byte) error {
+			value = bytes.Clone(stored)
+			cache.put(view, s.index.number, id, value)
+			return nil
+		})
+		if err != nil {
+			return Record{}, err
+		}
 	}
-	return r, err
+	return decodeRecord(value)
 }
 
 // Records calls visit with the records of the ascending ids. A record is valid during the call, and visit must not use

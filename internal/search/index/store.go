@@ -34,7 +34,7 @@ type Options struct {
 	Blocks       *pebble.Cache
 	Tables       *pebble.FileCache
 	Vectors      *vector.Cache
-	MemTableSize uint64
+	MemTableSize uint64 // also the size of the cache of records
 	Logger       *slog.Logger
 	Yield        func() // called between the blocks of a flush or compaction
 }
@@ -59,7 +59,9 @@ type Store struct {
 	progress   Progress
 	nextNumber uint32
 	stems      stemCache
-	unchecked  int // bytes written since Throttle last examined the database
+	records    *recordCache
+	published  uint64 // the sequence of the current view
+	unchecked  int    // bytes written since Throttle last examined the database
 
 	closing     chan struct{}
 	abandoned   atomic.Bool  // tables are not written any more
@@ -85,7 +87,7 @@ const (
 // Open opens the database in o.Dir, or creates an empty one. If it fails, the caller should Remove the directory.
 func Open(o Options) (_ *Store, err error) {
 	s := &Store{options: o, nextNumber: 1, closing: make(chan struct{}), failed: make(chan struct{})}
-	s.mu.views = map[*View]struct{}{}
+	s.records, s.mu.views = newRecordCache(o.MemTableSize), map[*View]struct{}{}
 	if s.db, err = pebble.Open(o.Dir, s.pebbleOptions()); err != nil {
 		return nil, err
 	}
@@ -216,6 +218,9 @@ func (s *Store) Err() error {
 	}
 	return nil
 }
+
+// CacheBytes returns the size of the cache of records.
+func (s *Store) CacheBytes() int64 { return int64(len(s.records.slots)) * recordSlotBytes }
 
 // DiskBytes returns the size of the current tables.
 func (s *Store) DiskBytes() int64 { return int64(s.db.Metrics().Table.Local.LiveSize) }

@@ -71,6 +71,7 @@ func (b *Batch) put(e *edit, entryKey, key []byte, old, next *entry, a *analysis
 	if isNew || old.fingerprint.Vectors != next.fingerprint.Vectors {
 		err = errors.Join(err, b.putVectors(e, next.id, a.vectors, isNew))
 	}
+	b.store.records.invalidate(b.store.published+1, e.number, next.id)
 	r := Record{Key: key, Fingerprint: next.fingerprint, cells: a.cells}
 	b.key, b.value = appendPostingKey(b.key[:0], e.number, []byte{kindRecord}, next.id), r.append(b.value[:0])
 	err = errors.Join(err, b.writes.Set(b.key, b.value, nil))

@@ -12,12 +12,14 @@ type View struct {
 	store    *Store
 	snapshot *pebble.Snapshot
 	indexes  []*Index // sorted by name
+	sequence uint64   // counts the views of the store
 	refs     int      // guarded by store.mu
 }
 
 // publish makes the current state of the database the one that new queries see.
 func (s *Store) publish(indexes []*Index) {
-	v := &View{store: s, snapshot: s.db.NewSnapshot(), indexes: indexes, refs: 1}
+	s.published++
+	v := &View{store: s, snapshot: s.db.NewSnapshot(), indexes: indexes, sequence: s.published, refs: 1}
 	s.mu.Lock()
 	old := s.mu.current
 	s.mu.current, s.mu.views[v] = v, struct{}{}

@@ -231,6 +231,7 @@ func (r *Replica) Usage() Usage {
 	u := Usage{DiskBytes: r.diskBytes.Load(), HeapBytes: backlog, Backlog: backlog / keyOverhead}
 	built := 0
 	if s := r.store.Load(); s != nil {
+		u.HeapBytes += s.CacheBytes()
 		for _, x := range s.Indexes() {
 			u.Docs, u.Failures, u.HeapBytes = u.Docs+x.Docs, u.Failures+x.Failures, u.HeapBytes+x.Bytes()
 			if x.Unscanned == nil {

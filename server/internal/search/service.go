@@ -20,6 +20,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"runtime"
 	"sync"
 	"time"
 
@@ -124,7 +125,17 @@ type Handler func(s *Service, c Caller, args [][]byte, w *resp.Writer) error
 
 // Run calls h, and writes its error.
 func (s *Service) Run(h Handler, c Caller, args [][]byte, w *resp.Writer) {
+	growStack()
 	if err := h(s, c, args, w); err != nil {
 		w.Error(errorText(err))
 	}
+}
+
+// growStack grows the stack of a new goroutine to the size that a query needs. Growing it in steps would copy a deep
+// stack several times.
+//
+//go:noinline
+func growStack() {
+	var frame [24 << 10]byte
+	runtime.KeepAlive(&frame)
 }

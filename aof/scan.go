@@ -1,6 +1,7 @@
 package aof
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -106,18 +107,25 @@ func (sc *scanner) tail(fn func(offset int64, r *record) error) (int64, error) {
 	}
 }
 
+// zeroBlock is the run of zeros that refuteTail skips at a time.
+var zeroBlock [4096]byte
+
 // refuteTail looks past a bad record for a header that vouches for it. A header is enough: what
 // it says was true when it was written, whatever became of its payload.
 func (sc *scanner) refuteTail(bad int64) error {
 	for offset := bad + alignment; ; offset += alignment {
-		header, ok, err := sc.view(offset, recordHeaderSize)
+		header, ok, err := sc.view(offset, max(min(int64(len(zeroBlock)), sc.size-offset), recordHeaderSize))
 		if err != nil {
 			return err
 		}
 		if !ok {
 			return nil
 		}
-		if r, ok := decodeHeader(header, offset, sc.segment.incarnation); ok && r.vouched > bad {
+		if bytes.Equal(header, zeroBlock[:]) { // unwritten space: no header lies within it
+			offset += int64(len(zeroBlock)) - recordHeaderSize
+			continue
+		}
+		if r, ok := decodeHeader(header[:recordHeaderSize], offset, sc.segment.incarnation); ok && r.vouched > bad {
 			return sc.segment.damage(bad, fmt.Sprintf("a record is corrupt, but the record at offset %d shows that all data up to offset %d had been synced",
 				offset, r.vouched))
 		}

@@ -40,7 +40,10 @@ const (
 	targetReplayTime     = 900 * time.Millisecond
 	targetColdReplayTime = 1500 * time.Millisecond
 	minReplayTime        = 400 * time.Millisecond
-	defaultDirtyLimit    = 512 << 20 // dirty bytes that trigger a checkpoint if maxmemory is not set
+	// maxIndexingWork bounds the replay of search documents, which the estimate of the engine understates: most are large
+	// collections. Replaying one takes about a fifth of the time that indexing it took.
+	maxIndexingWork   = 2 * time.Second
+	defaultDirtyLimit = 512 << 20 // dirty bytes that trigger a checkpoint if maxmemory is not set
 )
 
 // scheduleCheckpoints starts the checkpoints that are due (see checkpointDue), and updates the write throttles and the
@@ -132,6 +135,7 @@ func (sh *Shard) checkpointDue(now time.Time, pinned bool) bool {
 	// a checkpoint frees the tombstones of evicted keys
 	case sh.Node.policy.Load().allInMemory && s.Budget > 0 && s.Tombstones > limit/4:
 	case sh.replayTooLong():
+	case applied > writes && sh.Search != nil && sh.Search.WorkSinceCheckpoint() > maxIndexingWork:
 	case applied > writes && sh.Group.LogSinceCheckpoint() > sh.Node.checkpointLogBytes(v):
 	case saveDue(v.Save, s.DirtyKeys, now.Sub(last)):
 	case applied > writes && v.CheckpointInterval > 0 && now.Sub(last) > v.CheckpointInterval:

@@ -18,7 +18,7 @@ const (
 	batchBytes = 1 << 20 // or at this size
 
 	// maxUnflushedWork is the indexing time after which the memtable is flushed. A restart repeats that work.
-	maxUnflushedWork = 400 * time.Millisecond
+	maxUnflushedWork = 300 * time.Millisecond
 
 	replayPollInterval = 5 * time.Millisecond
 	sizePollInterval   = 250 * time.Millisecond
@@ -183,6 +183,11 @@ func (x *indexer) round(flush *flushRequest) error {
 		}
 	}
 	x.indexed.Store(c.sequence)
+	if flush != nil {
+		x.work.Store(0)
+	} else if len(c.keys) > 0 {
+		x.work.Add(int64(time.Since(begun)))
+	}
 	if x.unflushed += time.Since(begun); x.unflushed > maxUnflushedWork && len(c.keys) > 0 {
 		x.unflushed = 0
 		return errors.Join(x.commitProgress(s), s.StartFlush())

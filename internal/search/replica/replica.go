@@ -49,6 +49,7 @@ type Replica struct {
 	store     atomic.Pointer[index.Store] // nil if there are no indexes, or after a failure
 	indexed   atomic.Uint64               // the number of notifications that the store reflects
 	diskBytes atomic.Int64
+	work      atomic.Int64  // see WorkSinceCheckpoint
 	term      atomic.Uint64 // at least that of every entry that the indexes reflect
 	held      atomic.Bool   // HoldsWrites has returned true since the last call of Resume
 	waiters   atomic.Int32
@@ -209,6 +210,9 @@ func (r *Replica) BeforeCheckpoint(ctx context.Context, checkpoint uint64) error
 		return ctx.Err()
 	}
 }
+
+// WorkSinceCheckpoint returns the time that the indexer has spent on changed keys since the last BeforeCheckpoint.
+func (r *Replica) WorkSinceCheckpoint() time.Duration { return time.Duration(r.work.Load()) }
 
 // Definitions returns the definitions as of the last applied entry, sorted by name.
 func (r *Replica) Definitions() []keyspace.IndexDefinition { return r.queue.definitions() }

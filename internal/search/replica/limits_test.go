@@ -54,7 +54,7 @@ func TestBacklogHoldsWritesAndOverflows(t *testing.T) {
 		}
 		fill(maxBacklog)
 		_, err := s.start("numbers", Query{Text: "*"}, nil, s.newBudget())
-		if u := s.replica.Usage(); !errors.Is(err, budget.ErrTimeout) || u.HeapBytes > holdBacklog {
+		if u := s.replica.Usage(); !errors.Is(err, budget.ErrTimeout) || u.Backlog > holdBacklog/keyOverhead {
 			t.Errorf("got the error %v and %+v, want a timeout and a dropped backlog", err, u)
 		}
 		close(gate)

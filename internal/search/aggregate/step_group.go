@@ -74,11 +74,17 @@ func (g *grouper) next() (Row, bool, error) {
 	return row, true, g.run.tick(first.bytes)
 }
 
+// maxKeptChoices limits the buffer that each key keeps between rows, which the budget does not count.
+const maxKeptChoices = 64
+
 // addRow adds a row to the group of every combination of its keys' choices.
 func (g *grouper) addRow(row Row) error {
 	combinations := 1
 	for i, name := range g.step.keys {
 		v, _ := row.Get(name)
+		if cap(g.choices[i]) > maxKeptChoices {
+			g.choices[i] = nil
+		}
 		g.choices[i] = appendChoices(g.choices[i][:0], v)
 		if len(g.choices[i]) > MaxGroupsPerRow/combinations {
 			return errorf("The arrays of a row may expand to at most %d groups", MaxGroupsPerRow)

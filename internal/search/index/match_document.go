@@ -2,6 +2,7 @@ package index
 
 import (
 	"bytes"
+	"errors"
 	"slices"
 
 	"github.com/RoaringBitmap/roaring/v2"
@@ -11,10 +12,18 @@ import (
 	"github.com/larder-db/larder/internal/search/source"
 )
 
+// analysisFactor is the approximate memory for analyzing a document, per byte of its values.
+const analysisFactor = 8
+
 // MatchDocument evaluates n against a document that differs from its indexed version. It does so by indexing the
 // document in memory, as ID 0. If the document matches, it returns a searcher whose RangeDistance describes that ID.
 func (s *Searcher) MatchDocument(n query.Node, x *source.Fields) (*Searcher, error) {
-	a, err := analyze(s.index.Def, x, nil)
+	before := s.budget.Used()
+	defer func() { s.budget.Shrink(s.budget.Used() - before) }()
+	if err := errors.Join(s.budget.Check(), s.budget.Grow(analysisFactor*x.Bytes())); err != nil {
+		return nil, err
+	}
+	a, err := analyze(s.index.Def, x, new(stemCache))
 	if err != nil {
 		return nil, nil // it will be removed from the index
 	}
@@ -38,9 +47,7 @@ func (s *Searcher) MatchDocument(n query.Node, x *source.Fields) (*Searcher, err
 			return f.Vector.Distance(to, a.vectors[f.Number]), true, nil
 		},
 	}
-	before := s.budget.Used()
 	matches, err := single.Match(n, nil)
-	s.budget.Shrink(s.budget.Used() - before)
 	if err != nil || matches.IsEmpty() {
 		return nil, err
 	}

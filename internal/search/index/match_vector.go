@@ -32,6 +32,9 @@ func (s *Searcher) matchVectorRange(n *query.VectorRange, within *roaring.Bitmap
 	if err != nil {
 		return nil, err
 	}
+	if s.snapshot != nil {
+		defer s.budget.Shrink(vector.ResultBytes(neighbors))
+	}
 	var matches collector
 	for _, x := range neighbors {
 		matches.add(x.ID)

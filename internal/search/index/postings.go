@@ -205,8 +205,7 @@ func (a *analysis) addPoints(x *source.Fields, f *schema.Field) error {
 // maxCachedStems is the size at which a stemCache starts over.
 const maxCachedStems = 8192
 
-// stemCache remembers the stems of recent words, because stemming costs more than the rest of the analysis. A nil cache
-// remembers nothing.
+// stemCache remembers the stems of recent words, because stemming costs more than the rest of the analysis.
 type stemCache struct{ stems map[stemKey]string }
 
 type stemKey struct {
@@ -215,9 +214,6 @@ type stemKey struct {
 }
 
 func (c *stemCache) stem(language text.Language, word string) string {
-	if c == nil {
-		return language.Stem(word)
-	}
 	stem, ok := c.stems[stemKey{language, word}]
 	if !ok {
 		if c.stems == nil || len(c.stems) >= maxCachedStems {

@@ -54,6 +54,9 @@ func (r Record) Clone() Record {
 	return r
 }
 
+// Bytes returns the size of the record's key and values.
+func (r *Record) Bytes() int { return len(r.Key) + len(r.cells) }
+
 // cell returns the cell of f, or nil.
 func (r *Record) cell(f *schema.Field) (value []byte, whole bool) {
 	for d := (decoder{b: r.cells}); len(d.b) > 0; {

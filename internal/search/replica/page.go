@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/larder-db/larder/engine/keyspace"
@@ -22,7 +23,7 @@ const (
 // call.
 //
 // A document that has changed since the query began is returned with its current values if it still matches, and is
-// left out otherwise.
+// left out otherwise. If the index has all values of a row, the document is not read, and the row has the earlier values.
 func (r *Results) Next() (hits []Hit, more bool, err error) {
 	r.budget.Shrink(r.pageBytes)
 	r.pageBytes = 0
@@ -62,7 +63,7 @@ func (r *Results) preparePage() error {
 
 // pageCandidates returns the candidates of the next page, without consuming them.
 func (r *Results) pageCandidates() []candidate {
-	n := pageHits
+	n := cmp.Or(r.pageLimit, pageHits)
 	if r.left >= 0 {
 		n = min(n, r.left)
 	}
@@ -121,7 +122,7 @@ func (r *Results) readEntries(page []candidate) ([]pageEntry, error) {
 	}
 	return entries, r.searcher.Records(ids, func(i int, record *index.Record) error {
 		entries[order[i]].record = record.Clone()
-		return nil
+		return r.budget.Grow(record.Bytes())
 	})
 }
 
@@ -133,8 +134,10 @@ func (r *Results) readPage() (hits []Hit, err error) {
 	}
 	hits = make([]Hit, 0, len(page))
 	start, prefetched := r.budget.Used(), 0
+	r.pageLimit = min(2*r.pageLimit, pageHits)
 	for i := range page {
 		if r.budget.Used()-start >= PageBytes {
+			r.pageLimit = i
 			break
 		}
 		c, e := &page[i], &entries[i]
@@ -252,7 +255,7 @@ func (r *Results) fillFromDocument(hit *Hit, id uint32, record *index.Record, d 
 			if err != nil {
 				return false, err
 			}
-			if hit.Distance, matches = r.distanceIn(fields, r.knn.Field, to); !matches {
+			if d, ok := r.distanceIn(fields, r.knn.Field, to); !ok || d != hit.Distance { // its rank is no longer right
 				return false, nil
 			}
 		}

@@ -49,6 +49,7 @@ type Results struct {
 	records   map[uint32]index.Record // that vector searches have read
 	stale     *roaring.Bitmap         // documents that are known to differ from their indexed version
 	vector    []float32               // buffer
+	pageLimit int                     // candidates for the next page, if large documents have cut pages short; otherwise 0
 	pageBytes int                     // memory of the last page
 }
 
@@ -179,8 +180,11 @@ func (r *Results) read(key []byte, touch bool, visit func(d *source.Document) er
 	})
 }
 
-// maxKeptRecords limits Results.records.
-const maxKeptRecords = 256
+// Limits on Results.records, which the budget does not count.
+const (
+	maxKeptRecords     = 128
+	maxKeptRecordBytes = 256
+)
 
 // distanceOf implements index.Searcher.Distance. It reads the vector from the document.
 func (r *Results) distanceOf(id uint32, f *schema.Field, to []float32) (distance float64, ok bool, err error) {
@@ -191,7 +195,7 @@ func (r *Results) distanceOf(id uint32, f *schema.Field, to []float32) (distance
 	if r.records == nil {
 		r.records = make(map[uint32]index.Record, 16)
 	}
-	if len(r.records) < maxKeptRecords {
+	if len(r.records) < maxKeptRecords && record.Bytes() <= maxKeptRecordBytes {
 		r.records[id] = record
 	}
 	err = r.read(record.Key, false, func(d *source.Document) error {

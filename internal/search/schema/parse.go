@@ -17,7 +17,12 @@ const (
 	MaxPrefixes  = 1024
 	MaxStopWords = 1024
 	MaxBytes     = 64 << 10 // of all arguments, counting one more byte for each
+	// MaxTotalDim limits the dimensions of all vector fields together, and thus the memory for indexing one document.
+	MaxTotalDim = 2 * vector.MaxDim
 )
+
+// maxWeight keeps the sums of a document's weights finite.
+const maxWeight = 1e30
 
 // Redis's defaults for an HNSW field.
 const (
@@ -29,7 +34,8 @@ const (
 
 type parser struct {
 	arguments
-	def *Definition
+	def      *Definition
+	totalDim int // of the vector fields so far
 }
 
 // Parse parses the arguments of FT.CREATE, starting with the index name. The definition shares no memory with args.
@@ -42,7 +48,7 @@ func Parse(args [][]byte) (*Definition, error) {
 	if size > MaxBytes {
 		return nil, fmt.Errorf("the index definition is larger than %d bytes", MaxBytes)
 	}
-	p := parser{arguments{rest: args}, &Definition{Score: 1, StopWords: text.DefaultStopWords()}}
+	p := parser{arguments: arguments{rest: args}, def: &Definition{Score: 1, StopWords: text.DefaultStopWords()}}
 	p.def.Name = p.value("the index name")
 	if p.def.Name == "" || len(p.def.Name) > MaxNameBytes {
 		p.failf("an index name must have 1 to %d bytes", MaxNameBytes)
@@ -141,6 +147,9 @@ func (p *parser) parseField() {
 		}
 		f.Path = path
 	}
+	if p.totalDim += f.Vector.Dim; p.totalDim > MaxTotalDim {
+		p.failf("the vector fields of an index may have at most %d dimensions together", MaxTotalDim)
+	}
 	p.def.Fields = append(p.def.Fields, f)
 }
 
@@ -189,7 +198,7 @@ func (p *parser) parseFieldOption(f *Field) bool {
 	case f.Type == Text && p.accept("NOSTEM"):
 		f.NoStem = true
 	case f.Type == Text && p.accept("WEIGHT"):
-		f.Weight = p.number("weight")
+		f.Weight = min(p.number("weight"), maxWeight)
 	case f.Type == Text && p.accept("PHONETIC"):
 		p.unsupported("PHONETIC")
 	case f.Type == Tag && p.accept("CASESENSITIVE"):

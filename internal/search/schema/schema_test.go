@@ -150,6 +150,8 @@ func TestParseErrors(t *testing.T) {
 		{flat + "2 TYPE INT32", "index `TYPE`"},
 		{flat + "2 M 16", "Bad arguments for algorithm FLAT: M"},
 		{"i SCHEMA" + fields.String(), "limited to 1024 fields"},
+		{"i SCHEMA a VECTOR FLAT 6 TYPE INT8 DIM 30000 DISTANCE_METRIC L2 b VECTOR FLAT 6 TYPE INT8 DIM 30000 DISTANCE_METRIC L2 " +
+			"c VECTOR FLAT 6 TYPE INT8 DIM 30000 DISTANCE_METRIC L2", "at most 65536 dimensions together"},
 		{strings.Repeat("i", MaxNameBytes+1) + " SCHEMA t TEXT", "an index name must have"},
 		{"i SCHEMA " + strings.Repeat("t", MaxNameBytes+1) + " TEXT", "a field name must have"},
 		{"i PREFIX 1 " + strings.Repeat("p", MaxBytes) + " SCHEMA t TEXT", "larger than 65536 bytes"},

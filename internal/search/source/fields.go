@@ -49,6 +49,16 @@ func (d *Document) Fields(def *schema.Definition) *Fields {
 	return x
 }
 
+// Bytes returns the size of the values.
+func (x *Fields) Bytes() (n int) {
+	for _, values := range x.values {
+		for _, v := range values {
+			n += len(v)
+		}
+	}
+	return n
+}
+
 // MoveTo copies the values to the end of buf, so that x outlives its Document. It returns the extended buffer.
 func (x *Fields) MoveTo(buf []byte) []byte {
 	if x.Err != nil {

@@ -127,9 +127,12 @@ func (x *Index) Search(r pebble.Reader, req Request, b *budget.Budget) ([]Neighb
 	if req.K > 0 {
 		s.found = s.found[:min(req.K, len(s.found))]
 	}
-	s.reserved -= cap(s.found) * neighborBytes
+	s.reserved -= ResultBytes(s.found)
 	return s.found, nil
 }
+
+// ResultBytes returns the memory of a result of Search, which stays charged to the budget.
+func ResultBytes(result []Neighbor) int { return cap(result) * neighborBytes }
 
 func (s *search) release() {
 	s.loader.release()
@@ -156,7 +159,7 @@ func (s *search) account() error {
 }
 
 // searchPartitions collects candidates from the partitions, and computes their exact distances. If Distance rejects so many
-// that a discarded row could belong to the result, it repeats both steps with more candidates.
+// that a discarded row could belong to the result, or a vector has moved away, it repeats both steps with more candidates.
 func (s *search) searchPartitions() error {
 	s.scorer.init(s.index, &s.Request)
 	if err := s.expandAllow(); err != nil {
@@ -170,7 +173,7 @@ func (s *search) searchPartitions() error {
 		if err := s.rescore(); err != nil {
 			return err
 		}
-		if s.K == 0 || s.rejected == 0 || s.scorer.score(s.kthDistance) <= cutoff || wanted > s.index.vectors {
+		if s.K == 0 || !s.Exact && s.rejected == 0 || s.scorer.score(s.kthDistance) <= cutoff || wanted > s.index.vectors {
 			return nil
 		}
 		if s.asked == nil {

@@ -21,20 +21,31 @@ const (
 	searchMemTableDivisor = 8 // of the block cache, for all shards together
 )
 
+// A shard's cache of search records takes 1/recordCacheDivisor of its part of the memory budget, within these bounds.
+const (
+	minRecordCache     = 256 << 10
+	maxRecordCache     = 32 << 20
+	recordCacheDivisor = 64
+)
+
 // openSearch opens the search indexes of a shard whose engine has not applied any entry yet.
 func (sh *Shard) openSearch(dir string, lastIndex uint64, shards int) {
 	n := sh.Node
 	blocks, tables := n.cache.Pebble()
 	memTable := min(max(n.policy.Load().baseCacheSize()/searchMemTableDivisor/int64(max(shards, 1)), minSearchMemTable), maxSearchMemTable)
-	if n.options.SmallFiles {
-		memTable = minSearchMemTable
+	records := int64(maxRecordCache / max(shards, 1))
+	if budget := n.policy.Load().budget; budget > 0 {
+		records = min(budget/recordCacheDivisor/int64(max(shards, 1)), maxRecordCache)
+	}
+	if n.options.SmallFiles || n.options.OneOfMany {
+		memTable, records = minSearchMemTable, minRecordCache
 	}
 	sh.Queries, sh.endQueries = context.WithCancel(sh.Ctx)
 	sh.Search = replica.Open(replica.Options{
 		Engine: sh.Engine,
 		Store: index.Options{
 			FS: reservingFS{n.files(), &n.reserve}, Dir: filepath.Join(dir, searchDir), Blocks: blocks, Tables: tables, Vectors: n.vectors,
-			MemTableSize: uint64(memTable), Logger: n.log, Yield: runtime.Gosched,
+			MemTableSize: uint64(memTable), RecordCacheSize: uint64(max(records, minRecordCache)), Logger: n.log, Yield: runtime.Gosched,
 		},
 		LastIndex: lastIndex,
 		Resume:    n.resumeProposals,

@@ -218,7 +218,7 @@ func (c *collector) finish() *roaring.Bitmap {
 }
 
 // postingsPerRecord is how many postings can be scanned in the time that one record takes to look up.
-const postingsPerRecord = 8
+const postingsPerRecord = 16
 
 // matchRange scans the range. If that turns out to cost more than reading the records of the candidates, it does that
 // instead.
@@ -232,7 +232,9 @@ func (s *Searcher) matchRange(n *query.Range, within *roaring.Bitmap) (*roaring.
 	}
 	left := int64(math.MaxInt64)
 	if within != nil && s.snapshot != nil && !s.index.hasArrays {
-		left = postingsPerRecord * int64(within.GetCardinality())
+		if left = int64(within.GetCardinality()); !s.fitsCache(within) {
+			left *= postingsPerRecord
+		}
 	}
 	var matches collector
 	err := s.scan(lower, upper, func(_ []byte, id uint32, _ []byte) error {

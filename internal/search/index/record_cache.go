@@ -1,10 +1,6 @@
 package index
 
-import (
-	"bytes"
-
-	"github.com/larder-db/larder/lock"
-)
+import "github.com/larder-db/larder/lock"
 
 // A vector search looks up the records of its results one by one, and each lookup in Pebble costs as much as scanning a
 // hundred vectors. The recordCache keeps recently used records. It is direct-mapped, and has no pointers.
@@ -37,14 +33,14 @@ func (c *recordCache) lock(index, id uint32) (*recordSlot, *lock.Leaf) {
 	return &c.slots[i], mu
 }
 
-// get returns a copy of an encoded record, or nil.
-func (c *recordCache) get(view uint64, index, id uint32) []byte {
+// get appends an encoded record to dst. It returns nil if the cache lacks the record.
+func (c *recordCache) get(dst []byte, view uint64, index, id uint32) []byte {
 	s, mu := c.lock(index, id)
 	defer mu.Unlock()
 	if view < s.validFrom || s.index != index || s.id != id {
 		return nil
 	}
-	return bytes.Clone(s.value[:s.size])
+	return append(dst, s.value[:s.size]...)
 }
 
 // put offers a record that a view has read.

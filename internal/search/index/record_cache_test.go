@@ -6,7 +6,7 @@ func TestRecordCacheSeparatesViews(t *testing.T) {
 	c := newRecordCache(4 * recordSlotBytes)
 	check := func(view uint64, id uint32, want string) {
 		t.Helper()
-		if got := string(c.get(view, 1, id)); got != want {
+		if got := string(c.get(nil, view, 1, id)); got != want {
 			t.Errorf("view %d reads %q for ID %d, want %q", view, got, id, want)
 		}
 	}

@@ -2,6 +2,7 @@ package index
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 
@@ -190,7 +191,7 @@ func EachWindow(set *roaring.Bitmap, visit func(ids []uint32) error) error {
 // Record returns the record of a document.
 func (s *Searcher) Record(id uint32) (Record, error) {
 	cache, view := s.view.store.records, s.view.sequence
-	value := cache.get(view, s.index.number, id)
+	value := cache.get(nil, view, s.index.number, id)
 	if value == nil {
 		err := get(s.snapshot, appendPostingKey(make([]byte, 0, 16), s.index.number, []byte{kindRecord}, id), func(stored []byte) error {
 			value = bytes.Clone(stored)
@@ -216,17 +217,44 @@ func (s *Searcher) Records(ids []uint32, visit func(i int, r *Record) error) err
 	})
 }
 
+// fitsCache reports whether the records of a set are few enough to be worth caching.
+func (s *Searcher) fitsCache(set *roaring.Bitmap) bool {
+	return set.GetCardinality() <= uint64(len(s.view.store.records.slots)/4)
+}
+
 // Select returns the documents of set whose records satisfy keep.
 func (s *Searcher) Select(set *roaring.Bitmap, keep func(r *Record) bool) (*roaring.Bitmap, error) {
-	kept := roaring.New()
-	return kept, EachWindow(set, func(ids []uint32) error {
-		return s.Records(ids, func(i int, r *Record) error {
-			if keep(r) {
-				kept.Add(ids[i])
+	cache, view, cached := s.view.store.records, s.view.sequence, s.fitsCache(set)
+	var kept collector
+	var missing []uint32
+	var r Record
+	check := func(id uint32, value []byte) (err error) {
+		if r, err = decodeRecord(value); err == nil && keep(&r) {
+			kept.add(id)
+		}
+		return err
+	}
+	buf := make([]byte, 0, recordSlotBytes)
+	err := EachWindow(set, func(ids []uint32) error {
+		if cached {
+			missing = missing[:0]
+			for _, id := range ids {
+				if value := cache.get(buf, view, s.index.number, id); value == nil {
+					missing = append(missing, id)
+				} else if err := check(id, value); err != nil {
+					return err
+				}
 			}
-			return nil
-		})
+			ids = missing
+		}
+		return cmp.Or(s.budget.Check(), s.scanIDs([]byte{kindRecord}, ids, func(i int, value []byte) error {
+			if cached {
+				cache.put(view, s.index.number, ids[i], value)
+			}
+			return check(ids[i], value)
+		}))
 	})
+	return kept.finish(), err
 }
 
 // Lookup returns the IDs of those keys that are indexed.

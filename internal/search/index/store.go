@@ -1,6 +1,7 @@
 package index
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
+	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/internal/search/vector"
@@ -31,12 +33,13 @@ type Options struct {
 	FS  vfs.FS
 	Dir string
 	// Blocks and Tables are the node's caches. Memtables take their memory from Blocks. Both may be nil.
-	Blocks       *pebble.Cache
-	Tables       *pebble.FileCache
-	Vectors      *vector.Cache
-	MemTableSize uint64 // also the size of the cache of records
-	Logger       *slog.Logger
-	Yield        func() // called between the blocks of a flush or compaction
+	Blocks          *pebble.Cache
+	Tables          *pebble.FileCache
+	Vectors         *vector.Cache
+	MemTableSize    uint64
+	RecordCacheSize uint64 // MemTableSize by default
+	Logger          *slog.Logger
+	Yield           func() // called between the blocks of a flush or compaction
 }
 
 // Progress relates the contents of a Store to a shard's log.
@@ -50,6 +53,8 @@ type Progress struct {
 	Newest uint64
 	// Term is at least the term of all entries that the indexes reflect.
 	Term uint64
+	// Work is the time spent on indexing changes since Checkpoint.
+	Work time.Duration
 }
 
 // Store is the database of one replica. Begin, Flush, Throttle and Close must not be called concurrently.
@@ -87,7 +92,7 @@ const (
 // Open opens the database in o.Dir, or creates an empty one. If it fails, the caller should Remove the directory.
 func Open(o Options) (_ *Store, err error) {
 	s := &Store{options: o, nextNumber: 1, closing: make(chan struct{}), failed: make(chan struct{})}
-	s.records, s.mu.views = newRecordCache(o.MemTableSize), map[*View]struct{}{}
+	s.records, s.mu.views = newRecordCache(cmp.Or(o.RecordCacheSize, o.MemTableSize)), map[*View]struct{}{}
 	if s.db, err = pebble.Open(o.Dir, s.pebbleOptions()); err != nil {
 		return nil, err
 	}
@@ -132,10 +137,14 @@ func (s *Store) pebbleOptions() *pebble.Options {
 		},
 	}
 	for i := range o.Levels { // with the threshold, a large value such as a partition of vectors starts its own block
-		o.Levels[i] = pebble.LevelOptions{BlockSize: blockSize, BlockSizeThreshold: 1, FilterPolicy: bloom.FilterPolicy(filterBits)}
+		o.Levels[i] = pebble.LevelOptions{BlockSize: blockSize, BlockSizeThreshold: 1, FilterPolicy: bloom.FilterPolicy(filterBits), Compression: noCompression}
 	}
 	return o
 }
+
+// noCompression keeps cold searches fast: decompressing vectors would take a third of their time. Pebble still removes
+// the common prefixes of keys, which make up most of the postings.
+func noCompression() *sstable.CompressionProfile { return sstable.NoCompression }
 
 // pebbleLogger drops Pebble's informational messages.
 type pebbleLogger struct {
@@ -155,7 +164,7 @@ func (l pebbleLogger) Fatalf(format string, args ...any) {
 }
 
 func (s *Store) appendProgress(b []byte) []byte {
-	return appendUvarints(b, formatVersion, s.progress.Complete, s.progress.Checkpoint, s.progress.Newest, s.progress.Term, uint64(s.nextNumber))
+	return appendUvarints(b, formatVersion, s.progress.Complete, s.progress.Checkpoint, s.progress.Newest, s.progress.Term, uint64(s.progress.Work), uint64(s.nextNumber))
 }
 
 func (s *Store) decodeProgress(value []byte) error {
@@ -163,7 +172,7 @@ func (s *Store) decodeProgress(value []byte) error {
 	if version := d.uvarint(); version != formatVersion {
 		return fmt.Errorf("the index has format %d, and this release uses format %d", version, formatVersion)
 	}
-	s.progress = Progress{Complete: d.uvarint(), Checkpoint: d.uvarint(), Newest: d.uvarint(), Term: d.uvarint()}
+	s.progress = Progress{Complete: d.uvarint(), Checkpoint: d.uvarint(), Newest: d.uvarint(), Term: d.uvarint(), Work: time.Duration(d.uvarint())}
 	s.nextNumber = uint32(d.uvarint())
 	return d.err()
 }

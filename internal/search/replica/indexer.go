@@ -63,6 +63,7 @@ func (x *indexer) openExisting() {
 		default:
 			x.progress, x.unverified = p, max(p.Complete, p.Newest)
 			x.term.Store(p.Term)
+			x.work.Store(int64(p.Work))
 			x.queue.skipThrough.Store(p.Complete)
 			x.store.Store(s)
 			return
@@ -176,6 +177,7 @@ func (x *indexer) round(flush *flushRequest) error {
 	}
 	if flush != nil {
 		x.progress.Checkpoint = flush.checkpoint
+		x.work.Store(0)
 	}
 	if !b.Empty() || flush != nil || len(c.keys) > batchKeys {
 		if _, err := x.commit(b); err != nil {
@@ -183,9 +185,7 @@ func (x *indexer) round(flush *flushRequest) error {
 		}
 	}
 	x.indexed.Store(c.sequence)
-	if flush != nil {
-		x.work.Store(0)
-	} else if len(c.keys) > 0 {
+	if flush == nil && len(c.keys) > 0 {
 		x.work.Add(int64(time.Since(begun)))
 	}
 	if x.unflushed += time.Since(begun); x.unflushed > maxUnflushedWork && len(c.keys) > 0 {
@@ -318,7 +318,7 @@ func (x *indexer) reconcile(b *index.Batch, c *changes) error {
 func (x *indexer) commit(b *index.Batch) (*index.Batch, error) {
 	s := x.store.Load()
 	x.progress.Newest = max(x.progress.Newest, x.queue.newest.Load()) // read after the keys
-	x.progress.Term = x.term.Load()
+	x.progress.Term, x.progress.Work = x.term.Load(), x.WorkSinceCheckpoint()
 	if err := b.Commit(x.progress); err != nil {
 		return nil, err
 	}

@@ -47,6 +47,14 @@ func TestSearchCursors(t *testing.T) {
 	runExchanges(c, strings.ReplaceAll(`
 		FT.CURSOR DEL fruit ID -> +OK
 		FT.CURSOR READ fruit ID -> -Cursor not found`, "ID", open("")))
+	runExchanges(c, strings.ReplaceAll(`
+		FT.CURSOR HELP -> *7 +FT.CURSOR <subcommand>…
+		CLIENT PAUSE 600000 WRITE -> +OK
+		FT.CURSOR READ fruit ID -> *2 *2 :3 *2 price 2 :ID
+		MULTI -> +OK
+		FT.CURSOR READ fruit ID COUNT 5 -> +QUEUED
+		EXEC -> *1 *2 *2 :3 *2 price 3 :0
+		CLIENT UNPAUSE -> +OK`, "ID", open("")))
 	id := open(" MAXIDLE 1")
 	awaitNoQueryMemory(t, ts)
 	c.Must("FT.CURSOR READ fruit "+id, "-Cursor not found\r\n")

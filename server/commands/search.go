@@ -57,14 +57,31 @@ func (p *Process) searchRows() []session.Row {
 				p.searchRow((*search.Service).DeleteCursor, command.Command{
 					Name: "DEL", Arity: 4, Flags: searchReadFlags, Summary: "Deletes a cursor.", Syntax: "index cursor-id:integer", Complexity: "O(1)",
 				}),
-				p.searchRow((*search.Service).ReadCursor, command.Command{
-					// A read advances the cursor, so a follower must not send it twice.
-					Name: "READ", Arity: -4, Flags: searchReadFlags | command.MayReplicate, Summary: "Returns the next rows of a cursor.",
+				{
+					Command: command.Command{Name: "HELP", Arity: 2, Flags: command.Loading | command.Stale, Group: "search", Since: "8.0.0", Summary: "Lists the subcommands."},
+					Run:     cursorHelp,
+				},
+				withoutResend(p.searchRow((*search.Service).ReadCursor, command.Command{
+					Name: "READ", Arity: -4, Flags: searchReadFlags, Summary: "Returns the next rows of a cursor.",
 					Syntax: "index cursor-id:integer [COUNT count:integer]", Complexity: "O(M)",
-				}),
+				})),
 			},
 		},
 	}
+}
+
+func cursorHelp(_ session.Client, _ [][]byte, w *resp.Writer) {
+	writeHelp(w, "FT.CURSOR",
+		"DEL <index> <cursor-id>",
+		"    Deletes a cursor.",
+		"READ <index> <cursor-id> [COUNT <count>]",
+		"    Returns the next rows of a cursor that FT.AGGREGATE WITHCURSOR opened, and its ID, or 0 after the last row.")
+}
+
+// withoutResend sets session.Row.NoResend. A repeated read of a cursor would silently skip rows.
+func withoutResend(row session.Row) session.Row {
+	row.NoResend = true
+	return row
 }
 
 // afterUpgrade makes the node that receives a command refuse it until all nodes support search. A leader of an earlier

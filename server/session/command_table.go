@@ -50,6 +50,9 @@ type Row struct {
 	InMulti bool
 	// AtLeader makes a follower forward the command to the leader.
 	AtLeader bool
+	// NoResend marks a read that changes state on the leader, such as the position of a cursor. A follower treats it like
+	// a write, and does not forward it again if its outcome is unknown.
+	NoResend bool
 	// Subscribed allows the command for RESP2 clients with subscriptions.
 	Subscribed bool
 	// Confirms marks the reply as a subscription confirmation, which CLIENT REPLY does not suppress.

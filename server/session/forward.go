@@ -160,6 +160,7 @@ func (s *session) forwardExec(e *Entry) bool {
 			continue
 		}
 		c.request = appendCommand(c.request, s.host.Table.withOriginalName(step.entry, step.args))
+		c.write = c.write || hasSideEffects(step.entry)
 		c.scripts.record(s, step.entry, step.args)
 		c.skippedReplies++
 		c.parts = append(c.parts, i)
@@ -175,8 +176,10 @@ func (s *session) forwardExec(e *Entry) bool {
 	return true
 }
 
-// hasSideEffects reports whether a command may write or publish, so that it must not be repeated.
-func hasSideEffects(e *Entry) bool { return e.Row.Flags&(command.Write|command.MayReplicate) != 0 }
+// hasSideEffects reports whether a command may write, publish or advance a cursor, so that it must not be repeated.
+func hasSideEffects(e *Entry) bool {
+	return e.Row.Flags&(command.Write|command.MayReplicate) != 0 || e.Own != nil && e.Own.NoResend
+}
 
 // pollUpstreams makes each forwarding session check whether the leader has changed.
 func (l *Loop) pollUpstreams() {

@@ -199,14 +199,20 @@ func (s *Searcher) matchPhraseIn(n *query.And, words [][]*query.Term, ids []uint
 		err := s.eachForm(terms, func(form *wordForm) error {
 			return s.scanIDs(form.list, ids, func(i int, value []byte) error {
 				list := &places[i*len(words)+w]
-				before := len(*list)
+				before, reserved := len(*list), len(value)*placeBytes // an occurrence takes at least a byte
+				if err := grow(reserved); err != nil {
+					return err
+				}
 				eachOccurrence(value, func(field int, position uint64) bool {
 					if form.fields.has(field) {
 						*list = append(*list, uint64(field)<<placeFieldShift|position)
 					}
 					return true
 				})
-				return grow((len(*list) - before) * placeBytes)
+				unused := reserved - (len(*list)-before)*placeBytes
+				s.budget.Shrink(unused)
+				held -= unused
+				return nil
 			})
 		})
 		if err != nil {

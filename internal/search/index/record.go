@@ -3,6 +3,7 @@ package index
 import (
 	"bytes"
 	"encoding/binary"
+	"strings"
 
 	"github.com/larder-db/larder/internal/search/aggregate"
 	"github.com/larder-db/larder/internal/search/schema"
@@ -30,7 +31,7 @@ func HasCells(f *schema.Field) bool {
 // appendCell appends the value of a field. first is its first string or number, by which the document is sorted.
 func appendCell(cells []byte, x *source.Fields, f *schema.Field, first string) []byte {
 	tag := 2 * uint64(f.Number)
-	if plain, ok := x.Plain(f); ok && len(plain) <= maxCellBytes {
+	if plain, ok := x.Plain(f, maxCellBytes); ok {
 		tag, first = tag+1, plain
 	}
 	return appendBytes(binary.AppendUvarint(cells, tag), first[:min(len(first), maxCellBytes)])
@@ -92,7 +93,7 @@ func SortKey(x *source.Fields, f *schema.Field) aggregate.Value {
 			return aggregate.NumberValue(numbers[0])
 		}
 	} else if values, _ := x.Strings(f); len(values) > 0 {
-		return sortKey(f, values[0][:min(len(values[0]), maxCellBytes)])
+		return sortKey(f, strings.Clone(values[0][:min(len(values[0]), maxCellBytes)]))
 	}
 	return aggregate.Value{}
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/larder-db/larder/internal/search/budget"
 	"github.com/larder-db/larder/internal/search/schema"
 )
 
@@ -26,7 +27,11 @@ type Options struct {
 	InFields    []*schema.Field // if not empty, words match only in these fields
 	Slop        int             // -1 for no limit; note that the zero value requires adjacent words
 	InOrder     bool
+	Budget      *budget.Budget // if not nil, it is charged for the parsed query
 }
+
+// nodeBytes is the approximate memory of an element of a query, including the state of its evaluation.
+const nodeBytes = 200
 
 // parser is a precedence-climbing parser. It keeps the first error, and sees the end of the input after one.
 //
@@ -158,6 +163,11 @@ func (p *parser) countNode() bool {
 	p.nodes++
 	if p.nodes > MaxNodes {
 		p.failf("the query has more than %d terms and operators", MaxNodes)
+	}
+	if b := p.options.Budget; b != nil && p.err == nil {
+		if err := b.Grow(nodeBytes); err != nil {
+			p.failf("%w", err)
+		}
 	}
 	return p.err == nil
 }

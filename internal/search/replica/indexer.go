@@ -357,7 +357,7 @@ func (x *indexer) updateKey(b *index.Batch, i int, key []byte) (_ *index.Batch, 
 	var fields *source.Fields
 	err = x.retry(func() error {
 		fields = nil
-		return source.Read(x.keys, key, 0, false, func(d *source.Document) error {
+		return source.Read(x.keys, key, 0, false, nil, func(d *source.Document) error {
 			if d.IsFor(def) {
 				fields = d.Fields(def)
 				x.values = fields.MoveTo(x.values[:0])

@@ -7,6 +7,7 @@ import (
 
 	"github.com/larder-db/larder/engine/value/document"
 	"github.com/larder-db/larder/internal/search/aggregate"
+	"github.com/larder-db/larder/internal/search/budget"
 	"github.com/larder-db/larder/internal/search/index"
 	"github.com/larder-db/larder/internal/search/query"
 	"github.com/larder-db/larder/internal/search/schema"
@@ -118,7 +119,7 @@ type column struct {
 	distance *distance
 }
 
-func newPlan(q *Query, def *schema.Definition) (*plan, error) {
+func newPlan(q *Query, def *schema.Definition, b *budget.Budget) (*plan, error) {
 	p := &plan{Query: q, def: def, language: def.Language}
 	if q.Language != "" {
 		var ok bool
@@ -127,7 +128,7 @@ func newPlan(q *Query, def *schema.Definition) (*plan, error) {
 			return nil, fmt.Errorf("No such language: %.40s", q.Language)
 		}
 	}
-	if err := p.parseFilter(); err != nil {
+	if err := p.parseFilter(b); err != nil {
 		return nil, err
 	}
 	p.terms = index.ScoringTerms(p.filter)
@@ -168,8 +169,8 @@ func (p *plan) typedField(option, name string, t schema.FieldType) (*schema.Fiel
 }
 
 // parseFilter parses the query string, and adds the conditions of the options.
-func (p *plan) parseFilter() error {
-	o := query.Options{Dialect: p.Dialect, Params: p.Params, Verbatim: p.Verbatim, NoStopWords: p.NoStopWords, Slop: p.Slop, InOrder: p.InOrder}
+func (p *plan) parseFilter(b *budget.Budget) error {
+	o := query.Options{Dialect: p.Dialect, Params: p.Params, Verbatim: p.Verbatim, NoStopWords: p.NoStopWords, Slop: p.Slop, InOrder: p.InOrder, Budget: b}
 	for _, name := range p.InFields {
 		f, err := p.typedField("INFIELDS", name, schema.Text)
 		if err != nil {

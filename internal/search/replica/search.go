@@ -56,6 +56,9 @@ type Results struct {
 // Search starts a query. It waits until the index reflects all applied entries, and matches documents as of the time
 // that now returns. allowed may be nil. The caller must close the results, and release b afterwards.
 func (r *Replica) Search(name string, q *Query, allowed Permissions, now func() int64, b *budget.Budget) (*Results, error) {
+	if err := b.Grow(len(q.Text)); err != nil {
+		return nil, err
+	}
 	v, x, err := r.awaitView(name, true, b)
 	if err != nil {
 		return nil, err
@@ -67,7 +70,7 @@ func (r *Replica) Search(name string, q *Query, allowed Permissions, now func() 
 			res.allowed = allowed
 		}
 	}
-	if res.plan, err = newPlan(q, x.Def); err == nil {
+	if res.plan, err = newPlan(q, x.Def, b); err == nil {
 		res.searcher.Language, res.searcher.Distance = res.language, res.distanceOf
 		err = res.withView(res.evaluate)
 	}
@@ -172,7 +175,7 @@ func (r *Results) read(key []byte, touch bool, visit func(d *source.Document) er
 	if err := r.budget.Check(); err != nil {
 		return err
 	}
-	return source.Read(r.keys, key, r.now, touch, func(d *source.Document) error {
+	return source.Read(r.keys, key, r.now, touch, r.budget, func(d *source.Document) error {
 		if !d.IsFor(r.def) {
 			return nil
 		}

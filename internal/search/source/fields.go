@@ -6,6 +6,7 @@ import (
 	"math"
 	"strconv"
 	"strings"
+	"unsafe"
 
 	"github.com/zeebo/xxh3"
 
@@ -100,16 +101,18 @@ func (x *Fields) Has(f *schema.Field) bool {
 	return false
 }
 
-// Plain returns the value of f as a query returns it, if that is a single string or number.
-func (x *Fields) Plain(f *schema.Field) (text string, ok bool) {
+// Plain returns the value of f as a query returns it, if that is a single string or number of at most maxBytes.
+func (x *Fields) Plain(f *schema.Field, maxBytes int) (text string, ok bool) {
+	const maxHeaderBytes = 32 // of a JSON node
 	values := x.values[f.Number]
 	switch {
-	case len(values) != 1:
+	case len(values) != 1 || len(values[0]) > maxBytes+maxHeaderBytes:
 		return "", false
 	case !x.json:
-		return string(values[0]), true
+		return string(values[0]), len(values[0]) <= maxBytes
 	case document.KindOf(values[0]) == document.String, document.IsNumeric(values[0]):
-		return jsonValue(values[0]).Text, true
+		text = jsonValue(values[0]).Text
+		return text, len(text) <= maxBytes
 	}
 	return "", false
 }
@@ -135,11 +138,12 @@ func typeError(f *schema.Field, node []byte) error {
 	return fmt.Errorf("field %s cannot index a JSON %v", f.Name, document.KindOf(node))
 }
 
-// Strings returns the values of a text, tag or geo field.
+// Strings returns the values of a text, tag or geo field. They share memory with x, so the caller must copy those that
+// it keeps.
 func (x *Fields) Strings(f *schema.Field) (list []string, err error) {
 	if !x.json {
 		for _, v := range x.values[f.Number] {
-			list = append(list, string(v))
+			list = append(list, unsafe.String(unsafe.SliceData(v), len(v)))
 		}
 		return list, nil
 	}

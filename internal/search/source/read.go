@@ -8,6 +8,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/engine/value/collection"
+	"github.com/larder-db/larder/internal/search/budget"
 )
 
 // Documents within these limits are copied whole, under the keyspace's shared lock. Larger ones are read from a
@@ -34,7 +35,10 @@ var readers = sync.Pool{New: func() any { return new(reader) }}
 
 // Read calls visit with the document at key as of the time now, at which 0 means that nothing has expired. It does
 // nothing if the key is absent or has another type. The read counts as an access of the key only if touch is set.
-func Read(ks *keyspace.Keyspace, key []byte, now int64, touch bool, visit func(d *Document) error) error {
+//
+// b is the budget of a query, which may have to wait for other reads of large documents. The indexer passes nil. visit
+// must not call Read.
+func Read(ks *keyspace.Keyspace, key []byte, now int64, touch bool, b *budget.Budget, visit func(d *Document) error) error {
 	r := readers.Get().(*reader)
 	defer func() {
 		r.document = Document{}
@@ -46,7 +50,7 @@ func Read(ks *keyspace.Keyspace, key []byte, now int64, touch bool, visit func(d
 	case err != nil:
 		return err
 	case !ok || !fits:
-		return readLarge(ks, key, now, touch, visit)
+		return readLarge(ks, key, now, touch, b, visit)
 	case r.found:
 		return visit(&r.document)
 	}
@@ -85,10 +89,16 @@ func (r *reader) copy(tx *keyspace.Tx, key []byte) (fits bool) {
 }
 
 // readLarge is Read from a snapshot of the key.
-func readLarge(ks *keyspace.Keyspace, key []byte, now int64, touch bool, visit func(d *Document) error) error {
+func readLarge(ks *keyspace.Keyspace, key []byte, now int64, touch bool, b *budget.Budget, visit func(d *Document) error) error {
 	var visitErr error
 	err := ks.ReadKey(key, now, touch, func(tx *keyspace.Tx) {
 		e, _ := tx.Peek(keyspace.IndexedDB, key)
+		release, err := admit(documentBytes(tx, key, e), b)
+		if err != nil {
+			visitErr = err
+			return
+		}
+		defer release()
 		d := Document{key: key, expire: e.Expire}
 		switch {
 		case e.Kind == value.Hash:
@@ -107,6 +117,18 @@ func readLarge(ks *keyspace.Keyspace, key []byte, now int64, touch bool, visit f
 		return err
 	}
 	return visitErr
+}
+
+// documentBytes returns the stored size of the document in e.
+func documentBytes(tx *keyspace.Tx, key []byte, e keyspace.Entry) int64 {
+	switch {
+	case e.Kind == value.JSON && e.Long():
+		return int64(tx.LongString(keyspace.IndexedDB, key).Len())
+	case e.Kind == value.Hash && e.Enc == value.Large:
+		_, _, size := collection.Nodes(e.Value)
+		return size
+	}
+	return int64(len(e.Value))
 }
 
 // copiedHash implements hashFields. data has each field followed by its value, and ends has the end of each.

@@ -8,7 +8,6 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/larder-db/larder/internal/search/source"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -141,8 +140,8 @@ func TestResidentSizeOfSearch(t *testing.T) {
 }
 
 // largeValueMB is the allowance for the copies of single large values, which the memory bound does not cover. It is four copies of the
-// largest document, and does not depend on the number of clients.
-const largeValueMB = 4 * source.MaxJSONBytes >> 20
+// largest document (16 MB), and does not depend on the number of clients.
+const largeValueMB = 4 * 16
 
 // TestResidentSizeOfLargeDocuments indexes documents at and beyond the limits, on a server whose memory is full.
 func TestResidentSizeOfLargeDocuments(t *testing.T) {

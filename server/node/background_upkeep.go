@@ -78,7 +78,7 @@ func (sh *Shard) manageMemory() (hold bool) {
 		sh.compactionsHeld.Store(false)
 		sh.Engine.Store().AllowCompactions()
 	}
-	if sh.warmup.loading.Load() && !sh.Engine.Behind() {
+	if sh.warmup.loading.Load() && !sh.Engine.Behind() && !sh.Search.Recovering() {
 		sh.startJob(jobWarm, sh.warmUp)
 	}
 	p := keys.Pressure()

@@ -107,14 +107,12 @@ func (b *Budget) Abandoned() <-chan struct{} { return b.abandoned }
 
 // Check returns ErrTimeout if the deadline has passed or the query is cancelled.
 func (b *Budget) Check() error {
-	select {
-	case <-b.cancel:
-		return ErrTimeout
-	case <-b.end:
-		return ErrTimeout
-	case <-b.abandoned:
-		return ErrTimeout
-	default:
+	for _, done := range [...]<-chan struct{}{b.cancel, b.end, b.abandoned} {
+		select { // with one case, this takes no lock
+		case <-done:
+			return ErrTimeout
+		default:
+		}
 	}
 	if !b.deadline.IsZero() && time.Until(b.deadline) <= 0 {
 		return ErrTimeout

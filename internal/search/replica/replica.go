@@ -211,6 +211,14 @@ func (r *Replica) BeforeCheckpoint(ctx context.Context, checkpoint uint64) error
 	}
 }
 
+// maxRecoveryTime limits how long after Open Recovering can be true.
+const maxRecoveryTime = 5 * time.Second
+
+// Recovering reports whether the indexer is still busy with the entries that a restart has replayed.
+func (r *Replica) Recovering() bool {
+	return r.queue.backlog.Load() > 0 && time.Since(r.opened) < maxRecoveryTime
+}
+
 // WorkSinceCheckpoint returns the time that the indexer has spent on changed keys since the last BeforeCheckpoint.
 func (r *Replica) WorkSinceCheckpoint() time.Duration { return time.Duration(r.work.Load()) }
 

@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"slices"
 	"time"
 
 	"github.com/larder-db/larder/engine/keyspace"
@@ -45,15 +44,46 @@ func (x *indexer) backfill() (again time.Duration, err error) {
 		return pause, nil
 	}
 	begun, applied := time.Now(), x.options.Engine.AppliedIndex()
-	b := s.Begin()
-	if b, err = x.scanStep(b, i); err == nil && !b.Empty() {
-		_, err = x.commit(b)
-	}
-	x.reportProgress()
+	err = x.commitScanStep(s, i)
 	if x.options.Engine.AppliedIndex() != applied { // leave half of a CPU to the writers, unless a query waits
 		x.scanResumes = time.Now().Add(time.Since(begun))
 	}
 	return 0, err
+}
+
+// startScans does the first step of the scans of new indexes, so that they are complete at once on a small shard.
+func (x *indexer) startScans(s *index.Store, created map[string]bool) error {
+	for i, ix := range s.Indexes() {
+		if !created[ix.Name] || x.options.DiskFull() {
+			continue
+		}
+		x.scanOf(ix).onKeys = true // the index has no outdated documents, and its first range starts at cursor 0
+		if err := x.commitScanStep(s, i); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// commitScanStep runs scanStep in a batch of its own.
+func (x *indexer) commitScanStep(s *index.Store, i int) error {
+	defer x.reportProgress()
+	b, err := x.scanStep(s.Begin(), i)
+	if err == nil && !b.Empty() {
+		_, err = x.commit(b)
+	}
+	return err
+}
+
+// scanOf returns the position of an index's scan.
+func (x *indexer) scanOf(ix *index.Index) *scan {
+	if x.scans == nil {
+		x.scans = map[uint32]*scan{}
+	}
+	if x.scans[ix.Number()] == nil {
+		x.scans[ix.Number()] = &scan{}
+	}
+	return x.scans[ix.Number()]
 }
 
 // nextToScan returns the position of the index that is closest to completion, or -1 if all are complete.
@@ -70,14 +100,7 @@ func (x *indexer) nextToScan(indexes []*index.Index) int {
 // scanStep advances the scan of the index at position i.
 func (x *indexer) scanStep(b *index.Batch, i int) (_ *index.Batch, err error) {
 	ix := b.Indexes()[i]
-	if x.scans == nil {
-		x.scans = map[uint32]*scan{}
-	}
-	at := x.scans[ix.Number()]
-	if at == nil {
-		at = &scan{}
-		x.scans[ix.Number()] = at
-	}
+	at := x.scanOf(ix)
 	from, to := ix.Unscanned.FirstRange()
 	var names []string
 	if !at.onKeys {
@@ -107,7 +130,7 @@ func (x *indexer) scanStep(b *index.Batch, i int) (_ *index.Batch, err error) {
 	if err != nil {
 		return nil, err
 	}
-	slices.Sort(names) // so that a small index lists its documents in the order of their names
+	x.queue.sortForIndexing(names)
 	if b, err = x.update(b, &i, names); err != nil {
 		return nil, err
 	}

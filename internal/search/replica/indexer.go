@@ -184,6 +184,9 @@ func (x *indexer) round(flush *flushRequest) error {
 			return err
 		}
 	}
+	if err := x.startScans(s, c.created); err != nil {
+		return err
+	}
 	x.indexed.Store(c.sequence)
 	if flush == nil && len(c.keys) > 0 {
 		x.work.Add(int64(time.Since(begun)))
@@ -225,7 +228,9 @@ func (x *indexer) prepareStore(c *changes) (*index.Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.keys = nil // the scans find them
+	if !c.needsKeys() {
+		c.keys = nil // the scans find them
+	}
 	x.progress, x.reconciled = index.Progress{}, false
 	x.store.Store(s)
 	x.setFailure(nil)

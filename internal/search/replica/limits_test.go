@@ -27,10 +27,8 @@ func newNumberShard(t *testing.T, docs int) *shard {
 
 func TestBacklogHoldsWritesAndOverflows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, gate := newNumberShard(t, 0), make(chan struct{})
-		s.gate.Store(&gate)
-		s.create("blocker PREFIX 1 none SCHEMA n NUMERIC")
-		synctest.Wait()
+		s := newNumberShard(t, 0)
+		release := s.stallIndexer()
 		key, keys := strings.Repeat("k", source.MaxKeyBytes-10), 0
 		fill := func(bytes int) {
 			for range bytes/len(key) + 1 {
@@ -57,7 +55,7 @@ func TestBacklogHoldsWritesAndOverflows(t *testing.T) {
 		if u := s.replica.Usage(); !errors.Is(err, budget.ErrTimeout) || u.Backlog > holdBacklog/keyOverhead {
 			t.Errorf("got the error %v and %+v, want a timeout and a dropped backlog", err, u)
 		}
-		close(gate)
+		release()
 		s.wantTotal("numbers", "@n:[1 1]", 3)
 		if s.resumes.Load() != 1 || s.replica.HoldsWrites() {
 			t.Errorf("got %d calls of Resume, want 1 and no held writes", s.resumes.Load())

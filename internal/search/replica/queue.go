@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -31,6 +32,10 @@ type changes struct {
 	definitions []keyspace.IndexDefinition
 	sequence    uint64 // the number of notifications so far
 }
+
+// needsKeys reports whether the keys must be indexed even if a scan would find them. A new index counts the writes that
+// follow its creation at once, as in Redis.
+func (c *changes) needsKeys() bool { return len(c.created) > 0 }
 
 // queue collects the notifications of a keyspace for the indexer. It implements keyspace.IndexListener.
 type queue struct {
@@ -96,7 +101,7 @@ func (q *queue) KeyChanged(entry uint64, key []byte) {
 		return
 	}
 	q.record(entry, func() {
-		if _, queued := q.mu.queued[string(key)]; queued || q.mu.all {
+		if _, queued := q.mu.queued[string(key)]; queued || q.mu.all && !q.mu.needsKeys() {
 			return
 		}
 		if q.mu.queued == nil {
@@ -194,6 +199,24 @@ func findDefinition(all []keyspace.IndexDefinition, name string) *keyspace.Index
 		return nil
 	}
 	return &all[i]
+}
+
+// sortForIndexing sorts keys that a scan has found: first those that are not queued, by name, and then the others in the
+// order of the queue. The order of a small index's documents thus does not depend on the timing of the indexer.
+func (q *queue) sortForIndexing(names []string) {
+	q.mu.Lock()
+	queued := q.mu.keys // its elements never change
+	q.mu.Unlock()
+	position := make(map[string]int, len(names))
+	for _, name := range names {
+		position[name] = -1
+	}
+	for i, name := range queued {
+		if _, found := position[name]; found {
+			position[name] = i
+		}
+	}
+	slices.SortFunc(names, func(a, b string) int { return cmp.Or(position[a]-position[b], strings.Compare(a, b)) })
 }
 
 // take removes and returns the queued changes. They stay part of the backlog until the caller subtracts them.

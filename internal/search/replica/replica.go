@@ -338,25 +338,23 @@ type Info struct {
 	index.Stats
 	Built                float64 // the fraction of the slots that have been scanned
 	HeapBytes, DiskBytes int64
+	Lags                 bool // the counters miss recent writes
 }
 
 // maxInfoWait is how long Info waits for the indexer before it reports older counters.
-const maxInfoWait = time.Second
+const maxInfoWait = 5 * time.Second
 
-// Info describes an index. It waits briefly for the index to be built, so that a small one is complete at once.
+// Info describes an index. Like a query, it waits for the indexer to process all earlier changes, but not for scans.
 func (r *Replica) Info(name string, cancel <-chan struct{}) (Info, error) {
-	const buildWait = 50 * time.Millisecond
 	d := findDefinition(r.queue.definitions(), name)
 	if d == nil {
 		return Info{}, ErrNoIndex
 	}
-	v, x, err := r.awaitView(name, true, budget.New(nil, time.Now().Add(buildWait), cancel))
-	if errors.Is(err, budget.ErrTimeout) {
-		v, x, err = r.awaitView(name, false, budget.New(nil, time.Now().Add(maxInfoWait), cancel))
-	}
-	if errors.Is(err, budget.ErrTimeout) { // the counters lag behind the writes
+	v, x, err := r.awaitView(name, false, budget.New(nil, time.Now().Add(maxInfoWait), cancel))
+	lags := errors.Is(err, budget.ErrTimeout)
+	if lags {
 		if v, x, err = r.currentView(name, 0, false); v == nil && err == nil {
-			return Info{Spec: d.Spec}, nil
+			return Info{Spec: d.Spec, Lags: true}, nil
 		}
 	}
 	if errors.Is(err, ErrNoIndex) {
@@ -370,5 +368,5 @@ func (r *Replica) Info(name string, cancel <-chan struct{}) (Info, error) {
 	}
 	defer v.Leave()
 	disk, err := v.DiskBytes(x)
-	return Info{Spec: x.Spec, Stats: x.Stats, Built: builtFraction(x), HeapBytes: x.Bytes(), DiskBytes: disk}, err
+	return Info{Spec: x.Spec, Stats: x.Stats, Built: builtFraction(x), HeapBytes: x.Bytes(), DiskBytes: disk, Lags: lags}, err
 }

@@ -193,6 +193,7 @@ func (s *Service) Info(c Caller, args [][]byte, w *resp.Writer) error {
 		x := &p.Info
 		sum.Docs, sum.Postings, sum.Failures = sum.Docs+x.Docs, sum.Postings+x.Postings, sum.Failures+x.Failures
 		sum.HeapBytes, sum.DiskBytes, sum.Built = sum.HeapBytes+x.HeapBytes, sum.DiskBytes+x.DiskBytes, sum.Built+x.Built
+		sum.Lags = sum.Lags || x.Lags
 		if x.LastError != "" && (allowed == nil || x.LastErrorKey == "" || allowed.AllowsKey([]byte(x.LastErrorKey))) {
 			sum.LastError, sum.LastErrorKey = x.LastError, x.LastErrorKey
 		}

@@ -21,7 +21,7 @@ type infoField struct {
 // New fields must follow them.
 func writeInfo(w *resp.Writer, def *schema.Definition, x *replica.Info, cursors cursorCounts) {
 	indexing := int64(0)
-	if x.Built < 1 {
+	if x.Built < 1 || x.Lags {
 		indexing = 1
 	}
 	fields := []infoField{

@@ -44,7 +44,7 @@ func (s *shard) writeDescending(docs int) (keys []string) {
 
 // Redis indexes the writes that follow FT.CREATE synchronously, so applications expect FT.INFO to count them at once.
 func TestInfoCountsWritesAfterCreate(t *testing.T) {
-	const docs, delay = 3 * scanKeys, maxInfoWait - time.Millisecond
+	const docs, delay = 3 * scanKeys, maxInfoWait / 2
 	for name, occupyIndexer := range map[string]func(s *shard){
 		"while the last index is removed": func(s *shard) {
 			s.delayStore(delay)

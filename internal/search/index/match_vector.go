@@ -63,6 +63,27 @@ func (s *Searcher) RangeDistance(n *query.VectorRange, id uint32) (d float64, ok
 	return d, ok
 }
 
+// CopyRangeDistances replaces the distances of a document with those of single, a result of MatchDocument.
+func (s *Searcher) CopyRangeDistances(id uint32, single *Searcher) error {
+	for _, distances := range s.distances {
+		delete(distances, id)
+	}
+	for n, distances := range single.distances {
+		d, ok := distances[0]
+		if !ok {
+			continue
+		}
+		if s.distances == nil {
+			s.distances = map[*query.VectorRange]map[uint32]float64{}
+		}
+		if s.distances[n] == nil {
+			s.distances[n] = map[uint32]float64{}
+		}
+		s.distances[n][id] = d
+	}
+	return s.budget.Grow(len(single.distances) * distanceEntryBytes)
+}
+
 // Nearest returns the documents of allow that are nearest to the vector of n, in ascending distance. A nil allow stands
 // for all documents except those of deny.
 func (s *Searcher) Nearest(n *query.KNN, allow, deny *roaring.Bitmap) ([]vector.Neighbor, error) {

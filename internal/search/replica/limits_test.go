@@ -101,6 +101,24 @@ func TestSortingIgnoresExpiredFields(t *testing.T) {
 	})
 }
 
+func TestRangeDistanceOfDocumentWithExpiredField(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newShard(t, 5)
+		s.create("points SCHEMA label TAG v VECTOR FLAT 6 TYPE INT8 DIM 1 DISTANCE_METRIC L2")
+		s.do("HSET", "far", "v", "\x03")
+		s.do("HSET", "near", "v", "\x01", "label", "hidden")
+		s.do("HPEXPIRE", "near", "10", "FIELDS", "1", "label")
+		s.clock += 20
+		hits, _, err := s.search("points", Query{
+			Text: "-@label:{hidden} @v:[VECTOR_RANGE 100 $p]=>{$yield_distance_as: d}", Params: map[string][]byte{"p": {0}},
+			Ranked: true, SortBy: "d", Limit: 1,
+		}, nil)
+		if err != nil || len(hits) != 1 || hits[0].Key != "near" || hits[0].SortKey.Number != 1 {
+			t.Fatalf("got %+v and the error %v, want near at the distance 1", hits, err)
+		}
+	})
+}
+
 func TestPagesReplaceDeletedDocuments(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newNumberShard(t, 100)

@@ -158,10 +158,11 @@ func (r *Results) rematch(matches, changed *roaring.Bitmap) error {
 		}
 		err = r.read(record.Key, false, func(d *source.Document) error {
 			single, err := r.searcher.MatchDocument(r.filter, d.Fields(r.def))
-			if single != nil {
-				matches.Add(id)
+			if single == nil {
+				return err
 			}
-			return err
+			matches.Add(id)
+			return r.searcher.CopyRangeDistances(id, single)
 		})
 		if err != nil {
 			return err

@@ -1,6 +1,7 @@
 package aof
 
 import (
+	"bytes"
 	"errors"
 	"maps"
 	"slices"
@@ -244,6 +245,23 @@ func TestVoucher(t *testing.T) {
 	}
 	if got := l.Stats().Written; got != written {
 		t.Fatalf("an idle log grew by %d bytes", got-written)
+	}
+}
+
+// TestVoucherAtEveryOffset covers the boundaries of the blocks that the search for vouchers examines.
+func TestVoucherAtEveryOffset(t *testing.T) {
+	const bad, size = 64, int64(2*len(zeroBlock) + 200)
+	for _, filler := range []byte{0, 0xaa} {
+		for offset := int64(bad + alignment); offset+recordHeaderSize <= size; offset += alignment {
+			file := bytes.Repeat([]byte{filler}, int(size))
+			voucher := appendControl(nil, record{kind: kindEntry})
+			seal(voucher, offset, 7, bad+alignment)
+			copy(file[offset:], voucher)
+			sc := scanner{segment: &segment{incarnation: 7}, file: bytes.NewReader(file), size: size}
+			if err := sc.refuteTail(bad); !errors.Is(err, ErrDamaged) {
+				t.Fatalf("filler %#x, voucher at %d: got %v, want %v", filler, offset, err, ErrDamaged)
+			}
+		}
 	}
 }
 

@@ -115,13 +115,14 @@ func checksumSeed(offset int64, incarnation uint64) uint32 {
 	return uint32(x) ^ uint32(x>>32)
 }
 
-// decodeHeader reads the header at offset, or returns false if it does not check out. The cheap tests
-// come first: a search for vouchers sees every eighth byte of a segment.
+// mayBeHeader does the cheap tests of a header. A search for vouchers runs it on every eighth byte of a segment.
+func mayBeHeader(header []byte) bool {
+	return len(header) >= recordHeaderSize && header[47] == 0 && header[44] != 0 && header[44] < byte(kindLimit) && header[46] < flagsLimit
+}
+
+// decodeHeader reads the header at offset, or returns false if it does not check out.
 func decodeHeader(header []byte, offset int64, incarnation uint64) (record, bool) {
-	if len(header) < recordHeaderSize || header[44] == 0 || header[44] >= byte(kindLimit) || header[46] >= flagsLimit || header[47] != 0 {
-		return record{}, false
-	}
-	if binary.LittleEndian.Uint32(header) != headerCRC(header, offset, incarnation) {
+	if !mayBeHeader(header) || binary.LittleEndian.Uint32(header) != headerCRC(header, offset, incarnation) {
 		return record{}, false
 	}
 	r := record{

@@ -107,29 +107,33 @@ func (sc *scanner) tail(fn func(offset int64, r *record) error) (int64, error) {
 	}
 }
 
-// zeroBlock is the run of zeros that refuteTail skips at a time.
+// zeroBlock is as long as the blocks that refuteTail examines.
 var zeroBlock [4096]byte
 
 // refuteTail looks past a bad record for a header that vouches for it. A header is enough: what
 // it says was true when it was written, whatever became of its payload.
 func (sc *scanner) refuteTail(bad int64) error {
-	for offset := bad + alignment; ; offset += alignment {
-		header, ok, err := sc.view(offset, max(min(int64(len(zeroBlock)), sc.size-offset), recordHeaderSize))
+	// Consecutive blocks overlap, so that each header lies wholly within one.
+	for start := bad + alignment; sc.size-start >= recordHeaderSize; start += int64(len(zeroBlock)) - recordHeaderSize + alignment {
+		block, _, err := sc.view(start, min(int64(len(zeroBlock)), sc.size-start))
 		if err != nil {
 			return err
 		}
-		if !ok {
-			return nil
-		}
-		if bytes.Equal(header, zeroBlock[:]) { // unwritten space: no header lies within it
-			offset += int64(len(zeroBlock)) - recordHeaderSize
+		if bytes.Equal(block, zeroBlock[:]) { // unwritten space
 			continue
 		}
-		if r, ok := decodeHeader(header[:recordHeaderSize], offset, sc.segment.incarnation); ok && r.vouched > bad {
-			return sc.segment.damage(bad, fmt.Sprintf("a record is corrupt, but the record at offset %d shows that all data up to offset %d had been synced",
-				offset, r.vouched))
+		for at := 0; at+recordHeaderSize <= len(block); at += alignment {
+			header, offset := block[at:at+recordHeaderSize], start+int64(at)
+			if !mayBeHeader(header) {
+				continue
+			}
+			if r, ok := decodeHeader(header, offset, sc.segment.incarnation); ok && r.vouched > bad {
+				return sc.segment.damage(bad, fmt.Sprintf("a record is corrupt, but the record at offset %d shows that all data up to offset %d had been synced",
+					offset, r.vouched))
+			}
 		}
 	}
+	return nil
 }
 
 // beginning reads the segment's first record. It returns false if the segment was prepared, but never

@@ -36,8 +36,12 @@ const (
 // shouldFillSlot reports whether a miss should load the whole slot, given its number of stored keys. If the data does
 // not fit into memory, the slot's other keys would only evict hotter ones.
 func (ks *Keyspace) shouldFillSlot(stored uint32) bool {
-	return stored <= SlotFill && !ks.memory.exceedsBudget.Load() && ks.HasRoom()
+	return stored <= SlotFill && !ks.memory.exceedsBudget.Load() && !ks.memory.slotFillsPaused.Load() && ks.HasRoom()
 }
+
+// PauseSlotFills sets whether a miss loads only its key, even if all data fits into memory. That is faster for a short
+// burst of misses, and slower in the long run.
+func (ks *Keyspace) PauseSlotFills(paused bool) { ks.memory.slotFillsPaused.Store(paused) }
 
 // HasRoom reports whether the front has room for data that no client has requested. It needs no lock.
 func (ks *Keyspace) HasRoom() bool {

@@ -36,6 +36,22 @@ func (h *house) coldAmong(keys []Key) *ColdSet {
 	return &set
 }
 
+func TestPauseSlotFills(t *testing.T) {
+	h := open(t, vfs.NewMem())
+	defer h.close()
+	keys, _ := h.storeCold([]int{1, 1, 1})
+	h.memory.exceedsBudget.Store(false)
+	for i, c := range []struct{ paused, lastIsCold bool }{{true, true}, {false, false}} {
+		h.PauseSlotFills(c.paused)
+		if err := h.Fetch(keys[i : i+1]); err != nil {
+			t.Fatal(err)
+		}
+		if cold := h.coldAmong(keys[2:]).Len() > 0; cold != c.lastIsCold {
+			t.Errorf("paused %t: another key of the slot is cold: %t, want %t", c.paused, cold, c.lastIsCold)
+		}
+	}
+}
+
 func TestBatchesFillEveryKey(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer h.close()

@@ -12,13 +12,14 @@ import (
 
 // memoryState publishes the front's memory use to readers without the lock, as of the last log entry or upkeep step.
 type memoryState struct {
-	allInMemory   atomic.Bool // see SetWhole
-	used          atomic.Int64
-	freeing       atomic.Bool
-	spilledDirty  atomic.Int64 // upper bound on the spilled bytes that await a checkpoint
-	avgEntrySize  atomic.Int64 // from the HotList saved before the restart; 0 if unknown
-	exceedsBudget atomic.Bool  // the whole data set would not fit into the budget
-	resets        atomic.Uint64
+	allInMemory     atomic.Bool // see SetWhole
+	used            atomic.Int64
+	freeing         atomic.Bool
+	spilledDirty    atomic.Int64 // upper bound on the spilled bytes that await a checkpoint
+	avgEntrySize    atomic.Int64 // from the HotList saved before the restart; 0 if unknown
+	exceedsBudget   atomic.Bool  // the whole data set would not fit into the budget
+	slotFillsPaused atomic.Bool  // see PauseSlotFills
+	resets          atomic.Uint64
 }
 
 // Anew returns the number of times that Reload or Replace has emptied the front.

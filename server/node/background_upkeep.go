@@ -79,6 +79,7 @@ func (sh *Shard) manageMemory() (hold bool) {
 		sh.Engine.Store().AllowCompactions()
 	}
 	if sh.warmup.loading.Load() && !sh.Engine.Behind() && !sh.Search.Recovering() {
+		keys.PauseSlotFills(false)
 		sh.startJob(jobWarm, sh.warmUp)
 	}
 	p := keys.Pressure()

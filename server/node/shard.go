@@ -201,8 +201,6 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 	}
 	if !o.isMeta && sh.Group.IsSoleVoter() { // with other replicas, peers serve during the replay, and this one may be read early
 		sh.Engine.PutOff(last, opening)
-		// A shard with search indexes cannot defer entries, so its replay loads keys. manageMemory ends the pause.
-		keys.PauseSlotFills(len(sh.Search.Definitions()) > 0)
 	}
 	sh.Watches = waiting.NewWatches(sh.Ctx, keys, sh.Group)
 	sh.Waiters.SetGroup(sh.Group)

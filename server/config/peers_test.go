@@ -26,6 +26,17 @@ func TestStockFileOfRedis8(t *testing.T) {
 	}
 }
 
+// hyphenatedWords returns the strings in a binary that look like directives. Matching the whole binary would be slow.
+func hyphenatedWords(binary string) (words []string) {
+	directive := regexp.MustCompile(`[a-z]{2,}(-[a-z0-9]+)+`)
+	for run := range strings.FieldsFuncSeq(binary, func(r rune) bool { return r != '-' && (r < 'a' || r > 'z') && (r < '0' || r > '9') }) {
+		if strings.Contains(run, "-") {
+			words = append(words, directive.FindAllString(run, -1)...)
+		}
+	}
+	return words
+}
+
 // TestDirectivesOfPeers loads every directive that a peer has, with its default and with each word that the peer offers for it.
 func TestDirectivesOfPeers(t *testing.T) {
 	refusedOnPurpose := []string{"tls-auth-clients-user CN", "tls-auth-clients-user URI"}
@@ -33,8 +44,7 @@ func TestDirectivesOfPeers(t *testing.T) {
 		t.Run(peer.Name, func(t *testing.T) {
 			c := peer.Start(t).Dial()
 			// CONFIG GET shows hidden directives only by their exact names, which are among the strings of the program.
-			ask := []string{"CONFIG", "GET", "*"}
-			ask = append(ask, regexp.MustCompile(`[a-z]{2,}(-[a-z0-9]+)+`).FindAllString(readFile(t, peer.Program(t)), -1)...)
+			ask := append([]string{"CONFIG", "GET", "*"}, hyphenatedWords(readFile(t, peer.Program(t)))...)
 			pairs := redistest.Elements(c.Do(ask...))
 			if len(pairs) < 2*200 {
 				t.Fatalf("the peer has only %d directives", len(pairs)/2)

@@ -138,6 +138,14 @@ func verdict(t *testing.T, what, name string, state, want []string, err error) (
 	return true
 }
 
+// isUnread reports whether name is a table whose contents no read needs. Depending on the timing of compactions, the
+// store still has such a table.
+func isUnread(t *testing.T, files map[string][]byte, name string, want []string) bool {
+	t.Helper()
+	state, _, err := reopened(t, mapWith(files, name, make([]byte, len(files[name]))))
+	return strings.HasSuffix(name, ".sst") && err == nil && slices.Equal(state, want)
+}
+
 func TestFlippedBytes(t *testing.T) {
 	files, want := damaged(t)
 	for name, data := range files {
@@ -150,7 +158,7 @@ func TestFlippedBytes(t *testing.T) {
 				reports++
 			}
 		}
-		if IsDataFile(name) && reports == 0 {
+		if IsDataFile(name) && reports == 0 && !isUnread(t, files, name, want) {
 			t.Errorf("%s: no flipped byte was noticed", name)
 		}
 	}

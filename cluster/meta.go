@@ -123,6 +123,12 @@ func (m *Meta) Poke() {
 	}
 }
 
+// Refresh returns after the view reflects all entries that the meta group has applied.
+func (m *Meta) Refresh() error {
+	m.invalidate()
+	return m.refresh()
+}
+
 // refreshLoop refreshes the view periodically and after each Poke, until Close.
 func (m *Meta) refreshLoop() {
 	tick := time.NewTicker(metaPollInterval)

@@ -386,6 +386,9 @@ func (m *Member) openMeta(ctx context.Context, v *config.Values) error {
 	if err := sh.Group.WaitReady(ctx); err != nil {
 		return err
 	}
+	if err := meta.Refresh(); err != nil { // the view may date from the middle of the replay
+		return err
+	}
 	if _, err := meta.Wait(Shortly(ctx, 20*time.Millisecond), func(*cluster.View) bool { return true }); err == nil {
 		return nil // the metadata was in the log
 	}

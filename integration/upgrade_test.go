@@ -23,8 +23,8 @@ import (
 
 // The last release, and the version that it reports.
 const (
-	releasedCommit  = "1cb021de"
-	releasedVersion = "0.1.0"
+	releasedCommit  = "416502cf"
+	releasedVersion = "0.4.0"
 )
 
 // releasedProgram returns the server binary of the last release. It skips the test if the Git history lacks that commit.
@@ -152,9 +152,6 @@ func TestRollingUpgrade(t *testing.T) {
 		for _, leader := range members {
 			transferLeadership(t, members, leader)
 			awaitWrites()
-			if i < len(members)-1 {
-				wantIndexRefused(t, m)
-			}
 		}
 	}
 	mustCreateNumbered(t, clientOf(t, members[0]))
@@ -175,15 +172,6 @@ func TestRollingUpgrade(t *testing.T) {
 		}
 		return len(slices.Compact(digests)) == 1
 	})
-}
-
-// wantIndexRefused checks that an upgraded node refuses FT.CREATE while other nodes run the release.
-func wantIndexRefused(t *testing.T, upgraded *server) {
-	t.Helper()
-	err := clientOf(t, upgraded).Do(t.Context(), createNumbered...).Err()
-	if err == nil || !strings.Contains(err.Error(), "FT.CREATE yet: upgrade them") {
-		t.Errorf("FT.CREATE during the upgrade: got %v, want an error that asks to upgrade all nodes", err)
-	}
 }
 
 // awaitVersions waits until the cluster status shows the given number of upgraded nodes, and the release on all others.

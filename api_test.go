@@ -11,6 +11,7 @@ import (
 	"maps"
 	"os"
 	"path"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,25 +19,30 @@ import (
 	"testing/fstest"
 )
 
-// apiFile lists the exported identifiers of the last release, one per line, grouped under "package" lines.
+// apiFile lists the exported identifiers of the releases, one per line, grouped under "package" lines.
 const apiFile = "testdata/api.txt"
 
-var writeAPI = flag.String("write-api", "", "rewrite "+apiFile+" from the release checked out in this directory")
+var writeAPI = flag.String("write-api", "", "add the release checked out in this directory to "+apiFile)
 
-// TestReleasedAPIIsKept checks that programs written against the last release still compile. It compares syntax, not
-// resolved types, so it does not see the inferred types of constants and variables, or whether a struct stays comparable.
+// TestReleasedAPIIsKept checks that programs written against a release still compile. It compares syntax, not resolved
+// types, so it does not see the inferred types of constants and variables.
 func TestReleasedAPIIsKept(t *testing.T) {
-	if *writeAPI != "" {
-		if err := os.WriteFile(apiFile, []byte(readAPI(t, os.DirFS(*writeAPI)).String()), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
 	released := parseAPI(document(t, apiFile))
 	if len(released) == 0 {
 		t.Fatalf("%s lists no packages", apiFile)
 	}
+	if *writeAPI != "" {
+		released = parseAPI(released.String() + readAPI(t, os.DirFS(*writeAPI)).String())
+		if err := os.WriteFile(apiFile, []byte(released.String()), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
 	for _, change := range released.brokenBy(readAPI(t, os.DirFS("."))) {
-		t.Errorf("%s; keep the released form, as an alias or wrapper in the package's deprecated.go", change)
+		remedy := "keep the released form, as an alias or wrapper in the package's deprecated.go"
+		if strings.Contains(change, `"comparable `) {
+			remedy = "== must still compile, so put new slices, maps and functions behind a pointer"
+		}
+		t.Errorf("%s; %s", change, remedy)
 	}
 }
 
@@ -56,6 +62,14 @@ func TestAPICheckFindsBreaks(t *testing.T) {
 		{"removed promoted method", "type T struct{ u }; type u int; func (u) M()", "type T struct{ u }; type u int", true},
 		{"new interface method", "type I interface{ M() }", "type I interface{ M(); N() }", true},
 		{"new unexported interface method", "type I interface{ M() }", "type I interface{ M(); n() }", true},
+		{"new slice field", "type T struct{}", "type T struct{ a []int }", true},
+		{"new function in a nested struct", "type T struct{ u }; type u struct{}", "type T struct{ u }; type u struct{ f func() }", true},
+		{"new array of maps", "type T struct{}", "type T struct{ a [2]m }; type m map[int]int", true},
+		{"new incomparable library type", "type T struct{}", `import "bytes"; type T struct{ b bytes.Buffer }`, true},
+		{"incomparable type argument", "type T struct{}", "type T struct{ g g[[]int] }; type g[E any] struct{ e E }", true},
+		{"type argument behind a pointer", "type T struct{}", `import "sync/atomic"; type T struct{ p atomic.Pointer[[]int] }`, false},
+		{"new comparable fields", "type T struct{}", `import "time"; type T struct{ t time.Time; p *[]int; e error; c chan []int }`, false},
+		{"second slice field", "type T struct{ a []int }", "type T struct{ a, b []int }", false},
 		{"renamed parameter", "func F(a func(x int))", "func F(b func(y int))", false},
 		{"additions", "type T struct{ A int }", "type T struct{ A, B int }; func (T) M(); type I interface{ M() }", false},
 		{"renamed type with alias", "type T struct{ A int }; func (T) M()", "type T = U; type U struct{ A int }; func (U) M()", false},
@@ -92,7 +106,9 @@ func parseAPI(text string) api {
 	for line := range strings.Lines(text) {
 		line = strings.TrimSpace(line)
 		if name, ok := strings.CutPrefix(line, "package "); ok {
-			dir, a[name] = name, map[string]bool{}
+			if dir = name; a[dir] == nil {
+				a[dir] = map[string]bool{}
+			}
 		} else if line != "" {
 			a[dir][line] = true
 		}
@@ -140,12 +156,13 @@ type apiReader struct {
 	api     api
 	types   map[typeName]typeDecl
 	methods map[typeName][]*ast.FuncDecl
+	parsed  map[string]bool // the tree's directories, and the import paths of the libraries read so far
 }
 
 // readAPI returns the exported declarations of the public packages in tree, for all platforms and build tags together.
 func readAPI(t *testing.T, tree fs.FS) api {
 	t.Helper()
-	r := apiReader{api{}, map[typeName]typeDecl{}, map[typeName][]*ast.FuncDecl{}}
+	r := apiReader{api{}, map[typeName]typeDecl{}, map[typeName][]*ast.FuncDecl{}, map[string]bool{}}
 	err := fs.WalkDir(tree, ".", func(name string, entry fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -169,9 +186,15 @@ func readAPI(t *testing.T, tree fs.FS) api {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name := range r.types {
-		if ast.IsExported(name.name) {
+	for _, name := range slices.Collect(maps.Keys(r.types)) {
+		if ast.IsExported(name.name) && isPublic(name.dir) {
 			r.addType(name, name, false, map[typeName]bool{})
+		}
+	}
+	// This reads libraries into r.types, so it comes last: their members are not part of the API.
+	for _, name := range slices.Collect(maps.Keys(r.types)) {
+		if ast.IsExported(name.name) && isPublic(name.dir) && r.isComposite(name) && r.isComparable(t, name, nil) {
+			r.add(name.dir, "comparable %s", name.name)
 		}
 	}
 	return r.api
@@ -187,16 +210,25 @@ func (r apiReader) add(dir, format string, args ...any) {
 	r.api[dir][strings.TrimSpace(fmt.Sprintf(format, args...))] = true
 }
 
-func (r apiReader) addFile(dir string, file *ast.File) {
+// importsOf maps the package names that file uses to directories of this module, or to import paths.
+func importsOf(file *ast.File) map[string]string {
 	imports := map[string]string{}
 	for _, spec := range file.Imports {
 		full, _ := strconv.Unquote(spec.Path.Value)
-		name := path.Base(full)
+		name := path.Base(majorVersion.ReplaceAllString(full, ""))
 		if spec.Name != nil {
 			name = spec.Name.Name
 		}
 		imports[name] = strings.TrimPrefix(full, module+"/")
 	}
+	return imports
+}
+
+var majorVersion = regexp.MustCompile(`/v\d+$`)
+
+func (r apiReader) addFile(dir string, file *ast.File) {
+	r.parsed[dir] = true
+	imports := importsOf(file)
 	for _, decl := range file.Decls {
 		switch d := decl.(type) {
 		case *ast.FuncDecl:

@@ -7,9 +7,9 @@ import "github.com/cockroachdb/pebble/v2"
 func (c *Cache) SetSize(bytes int64) {
 	c.size.Store(min(bytes, c.blocks.MaxSize()))
 	if c.releaseUnused != nil {
-		c.releaseUnused() // first, because two reservations together would empty the cache
+		(*c.releaseUnused)() // first, because two reservations together would empty the cache
 	}
-	c.releaseUnused = c.blocks.Reserve(int(max(c.blocks.MaxSize()-bytes, 0)))
+	c.releaseUnused = new(c.blocks.Reserve(int(max(c.blocks.MaxSize()-bytes, 0))))
 }
 
 // CacheMetrics describes the block cache.

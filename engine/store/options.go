@@ -109,7 +109,7 @@ type Cache struct {
 	shards  int64        // of blocks
 	filters filterSizes  // of all its stores
 
-	releaseUnused func() // ends the reservation by which SetSize limits the blocks
+	releaseUnused *func() // ends the reservation by which SetSize limits the blocks; a pointer keeps Cache comparable
 }
 
 // blockCacheShards returns the number of shards that Pebble divides a block cache into.

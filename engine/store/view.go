@@ -85,7 +85,7 @@ func (v *View) Iter(r Range) (it *Iter, err error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Iter{store: v.store, reader: reader}, nil
+	return &Iter{store: v.store, reader: reader, buffers: new(readBuffers)}, nil
 }
 
 // Records hands everything to fn in the store's order, but the meta record: stored key and value, valid during the call
@@ -118,7 +118,7 @@ func (v *View) Close() (err error) {
 type Iter struct {
 	store *Store
 	reader
-	buffers readBuffers
+	buffers *readBuffers // a pointer keeps Iter comparable
 	started bool
 	done    bool
 	err     error
@@ -150,7 +150,7 @@ func (it *Iter) Key() []byte { return keyOf(it.it.Key()) }
 // Value is the value, read when asked for, valid until the next call of Next.
 func (it *Iter) Value() (value []byte, err error) {
 	defer it.store.recovered("read", &err)
-	return it.value(&it.buffers)
+	return it.value(it.buffers)
 }
 
 // Head is the head of the value, valid until the next call of Next. It reads no value file.

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -15,10 +16,11 @@ import (
 // Batch is an atomic change of a Store. It may update each key of an index once. After an error, the caller must abandon
 // the Store.
 type Batch struct {
-	store   *Store
-	indexes []*Index
-	edits   map[uint32]*edit // by index number
-	dropped []*Index
+	store    *Store
+	indexes  []*Index
+	edits    map[uint32]*edit // by index number
+	dropped  []*Index
+	removals int64 // of documents
 
 	writes       *pebble.Batch
 	vectorWrites *pebble.Batch          // indexed, which postings do not need; nil until a vector changes
@@ -147,6 +149,9 @@ func (b *Batch) Commit(p Progress) error {
 		err = errors.Join(err, b.writes.Apply(b.vectorWrites, nil), b.vectorWrites.Close())
 	}
 	s.unchecked += b.writes.Len()
+	if !b.Empty() {
+		s.lastWrite.Store(int64(time.Since(s.opened)))
+	}
 	if err == nil {
 		err = b.writes.Commit(pebble.NoSync)
 	}
@@ -158,6 +163,7 @@ func (b *Batch) Commit(p Progress) error {
 	if err = errors.Join(err, b.writes.Close()); err != nil {
 		return err
 	}
+	s.unflushedRemovals.Add(b.removals)
 	s.publish(b.indexes)
 	for _, x := range b.dropped {
 		x.forget()
@@ -185,7 +191,7 @@ func (b *Batch) writeChunk(key []byte, edits []chunkEdit) error {
 		c.set(e.id, e.member)
 	}
 	if b.value = c.append(b.value[:0]); len(b.value) == 0 {
-		return b.writes.Delete(key, nil)
+		return b.writes.DeleteSized(key, 2, nil)
 	}
 	return b.writes.Set(key, b.value, nil)
 }

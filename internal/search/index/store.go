@@ -57,7 +57,7 @@ type Progress struct {
 	Work time.Duration
 }
 
-// Store is the database of one replica. Begin, Flush, Throttle and Close must not be called concurrently.
+// Store is the database of one replica. Begin, Flush, Throttle, Maintain and Close must not be called concurrently.
 type Store struct {
 	options    Options
 	db         *pebble.DB
@@ -67,6 +67,14 @@ type Store struct {
 	records    *recordCache
 	published  uint64 // the sequence of the current view
 	unchecked  int    // bytes written since Throttle last examined the database
+	liveBytes  int64  // the last estimate of Maintain
+
+	opened            time.Time
+	lastWrite         atomic.Int64 // relative to opened
+	unflushedRemovals atomic.Int64 // of documents
+	reclaimWake       chan struct{}
+	stopReclaimer     context.CancelFunc
+	reclaimer         sync.WaitGroup
 
 	closing     chan struct{}
 	abandoned   atomic.Bool  // tables are not written any more
@@ -87,6 +95,9 @@ const (
 	filterBits   = 10
 	maxMemTables = 3  // Throttle waits while all memtables exceed this many full ones
 	maxSublevels = 16 // or while level 0 has more
+	// A small base level and small tables keep each compaction short, and the space that it needs small.
+	baseLevelBytes  = 8 << 20
+	firstTableBytes = 1 << 20 // doubles with each level
 )
 
 // Open opens the database in o.Dir, or creates an empty one. If it fails, the caller should Remove the directory.
@@ -105,6 +116,9 @@ func Open(o Options) (_ *Store, err error) {
 		return nil, errors.Join(err, s.db.Close())
 	}
 	s.publish(indexes)
+	ctx, cancel := context.WithCancel(context.Background())
+	s.opened, s.reclaimWake, s.stopReclaimer = time.Now(), make(chan struct{}, 1), cancel
+	s.reclaimer.Go(func() { s.reclaim(ctx) })
 	return s, nil
 }
 
@@ -123,6 +137,7 @@ func (s *Store) pebbleOptions() *pebble.Options {
 		MemTableStopWritesThreshold: math.MaxInt16,
 		L0StopWritesThreshold:       math.MaxInt32,
 		L0CompactionThreshold:       8,
+		LBaseMaxBytes:               baseLevelBytes,
 		MaxManifestFileSize:         1 << 20,
 		FlushDelayDeleteRange:       time.Second, // frees the space of a dropped index
 		EventListener: &pebble.EventListener{
@@ -131,11 +146,13 @@ func (s *Store) pebbleOptions() *pebble.Options {
 					log.Warn("cannot write the search index; retrying", "error", err)
 				}
 			},
+			FlushBegin: func(pebble.FlushInfo) { s.unflushedRemovals.Store(0) },
 			DataCorruption: func(info pebble.DataCorruptionInfo) {
 				s.fail(fmt.Errorf("%s is damaged: %w", info.Path, info.Details))
 			},
 		},
 	}
+	o.TargetFileSizes[0] = firstTableBytes
 	for i := range o.Levels { // with the threshold, a large value such as a partition of vectors starts its own block
 		o.Levels[i] = pebble.LevelOptions{BlockSize: blockSize, BlockSizeThreshold: 1, FilterPolicy: bloom.FilterPolicy(filterBits), Compression: noCompression}
 	}
@@ -239,6 +256,7 @@ const pollInterval = 5 * time.Millisecond
 
 // StartFlush begins to make all batches durable.
 func (s *Store) StartFlush() error {
+	s.unflushedRemovals.Store(0)
 	_, err := s.db.AsyncFlush()
 	return err
 }
@@ -271,6 +289,7 @@ func (s *Store) Throttle(ctx context.Context) error {
 		return s.Err()
 	}
 	s.unchecked = 0
+	s.wakeReclaimer()
 	for errorsBefore := s.writeErrors.Load(); ; {
 		if s.writeErrors.Load()-errorsBefore >= maxWriteErrors {
 			return errUnwritable
@@ -304,5 +323,7 @@ func (s *Store) Close() error {
 		x.forget()
 	}
 	s.abandoned.Store(true)
+	s.stopReclaimer()
+	s.reclaimer.Wait()
 	return errors.Join(err, s.db.Close())
 }

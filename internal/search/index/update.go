@@ -17,6 +17,13 @@ var errFull = errors.New("the index has reached its maximum number of documents 
 // maxErrorKeyBytes is the length to which Stats.LastErrorKey is cut.
 const maxErrorKeyBytes = 1024
 
+// Tombstones carry the size of the value that they delete, from which Pebble estimates the garbage. These sizes stand in
+// where reading the value would cost a lookup.
+const (
+	typicalWordPostingBytes = 5
+	typicalRecordBytes      = 32 // without the key
+)
+
 // Update makes an index reflect the current values of a key. x is nil if the key holds no document for the index. A
 // document that cannot be indexed is removed, and counted in Stats.Failures.
 func (b *Batch) Update(i int, key []byte, x *source.Fields) error {
@@ -128,7 +135,10 @@ func (b *Batch) post(e *edit, list []byte, id uint32, value []byte, member bool)
 		if member {
 			return b.writes.Set(b.key, value, nil)
 		}
-		return b.writes.Delete(b.key, nil)
+		if list[0] == kindWord {
+			return b.writes.DeleteSized(b.key, typicalWordPostingBytes, nil)
+		}
+		return b.writes.DeleteSized(b.key, 0, nil)
 	}
 	b.key = appendPostingKey(b.key[:0], e.number, list, id/chunkIDs)
 	b.chunks[string(b.key)] = append(b.chunks[string(b.key)], chunkEdit{id, member})
@@ -195,13 +205,14 @@ func (b *Batch) moveExpiry(e *edit, id uint32, kind byte, from, to int64) (err e
 // remove removes a document, and frees its ID.
 func (b *Batch) remove(e *edit, entryKey []byte, old *entry) error {
 	e.Docs--
+	b.removals++
 	return errors.Join(
 		b.removePostings(e, old, &analysis{}),
 		b.putVectors(e, old.id, nil, false),
 		b.moveExpiry(e, old.id, keyExpiry, old.expire, 0),
 		b.moveExpiry(e, old.id, fieldExpiry, old.fieldExpire, 0),
-		b.writes.Delete(appendPostingKey(nil, e.number, []byte{kindRecord}, old.id), nil),
-		b.writes.Delete(entryKey, nil),
+		b.writes.DeleteSized(appendPostingKey(nil, e.number, []byte{kindRecord}, old.id), uint32(len(entryKey)+typicalRecordBytes), nil),
+		b.writes.DeleteSized(entryKey, uint32(len(old.append(b.value[:0]))), nil),
 		b.setFree(e, old.id, true))
 }
 

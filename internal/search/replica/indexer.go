@@ -93,7 +93,7 @@ func (x *indexer) run() {
 		case req := <-x.flushes:
 			flush = &req
 		case <-poll:
-			x.diskBytes.Store(s.DiskBytes())
+			x.setDiskUsage(s.Maintain())
 			continue
 		case <-x.queue.wake:
 		case <-timer.C:
@@ -119,7 +119,7 @@ func (x *indexer) step(flush *flushRequest) (again time.Duration) {
 		flushErr := err
 		if s := x.store.Load(); s != nil && err == nil {
 			flushErr, x.unflushed = s.Flush(flush.ctx), 0
-			x.diskBytes.Store(s.DiskBytes())
+			x.setDiskUsage(s.Maintain())
 		}
 		flush.done <- flushErr
 	}
@@ -246,7 +246,7 @@ func (x *indexer) setFailure(err error) {
 // removeStore closes and deletes the store, if there is one.
 func (x *indexer) removeStore() error {
 	x.scans = nil
-	x.diskBytes.Store(0)
+	x.setDiskUsage(index.DiskUsage{})
 	if s := x.store.Swap(nil); s != nil {
 		_ = s.Close() // its contents no longer matter
 	}

@@ -46,13 +46,14 @@ type Replica struct {
 	keys    *keyspace.Keyspace
 	queue   queue
 
-	store     atomic.Pointer[index.Store] // nil if there are no indexes, or after a failure
-	indexed   atomic.Uint64               // the number of notifications that the store reflects
-	diskBytes atomic.Int64
-	work      atomic.Int64  // see WorkSinceCheckpoint
-	term      atomic.Uint64 // at least that of every entry that the indexes reflect
-	held      atomic.Bool   // HoldsWrites has returned true since the last call of Resume
-	waiters   atomic.Int32
+	store        atomic.Pointer[index.Store] // nil if there are no indexes, or after a failure
+	indexed      atomic.Uint64               // the number of notifications that the store reflects
+	diskBytes    atomic.Int64
+	garbageBytes atomic.Int64
+	work         atomic.Int64  // see WorkSinceCheckpoint
+	term         atomic.Uint64 // at least that of every entry that the indexes reflect
+	held         atomic.Bool   // HoldsWrites has returned true since the last call of Resume
+	waiters      atomic.Int32
 	// lastProgress is when the indexer last committed a batch or began a round, relative to opened.
 	lastProgress atomic.Int64
 	opened       time.Time
@@ -236,6 +237,14 @@ type Usage struct {
 
 // DiskBytes returns the size of the indexes on disk.
 func (r *Replica) DiskBytes() int64 { return r.diskBytes.Load() }
+
+// GarbageBytes estimates the part of DiskBytes that belongs to removed documents. The indexes free it by themselves.
+func (r *Replica) GarbageBytes() int64 { return r.garbageBytes.Load() }
+
+func (r *Replica) setDiskUsage(u index.DiskUsage) {
+	r.diskBytes.Store(u.Bytes)
+	r.garbageBytes.Store(u.Garbage)
+}
 
 // Usage returns the current usage.
 func (r *Replica) Usage() Usage {

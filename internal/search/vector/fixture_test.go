@@ -42,7 +42,7 @@ func must(t testing.TB, err error) {
 }
 
 func newFixture(t testing.TB, spec Spec) *fixture {
-	db, err := pebble.Open("", &pebble.Options{FS: vfs.NewMem(), DisableWAL: true, Merger: Merger, Logger: silentLogger{pebble.DefaultLogger}})
+	db, err := pebble.Open("", &pebble.Options{FormatMajorVersion: pebble.FormatValueSeparation, FS: vfs.NewMem(), DisableWAL: true, Merger: Merger, Logger: silentLogger{pebble.DefaultLogger}})
 	must(t, err)
 	t.Cleanup(func() { must(t, db.Close()) })
 	f := &fixture{view: view{t: t, reader: db, vectors: map[uint32][]float32{}}, db: db, cache: NewCache()}

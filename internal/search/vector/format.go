@@ -22,6 +22,7 @@ const (
 	partitionKey  = "dp"
 	locationKey   = "l"
 	rowsKey       = "r"
+	rowsEnd       = "s"
 )
 
 // partitionHeaderBytes is the size of a partition's directory record without the center.

@@ -89,6 +89,23 @@ func (x *Index) Bytes() int64 {
 	return int64(x.partitions+len(x.groups))*int64(x.stride()+overhead) + 4*int64(len(x.origin))
 }
 
+// RowUsage describes the stored rows of an index.
+type RowUsage struct {
+	Lower, Upper         []byte // the bounds of their keys
+	LiveBytes, DeadBytes int64  // in the current partitions
+}
+
+// Rows returns the usage of the rows. Other bytes within its bounds belong to earlier versions of partitions.
+func (x *Index) Rows() RowUsage {
+	dead := 0
+	for _, g := range x.groups {
+		for i := range g.partitions {
+			dead += g.partitions[i].dead.len()
+		}
+	}
+	return RowUsage{x.plainKey(rowsKey), x.plainKey(rowsEnd), int64(x.vectors) * int64(x.stride()), int64(dead) * int64(x.stride())}
+}
+
 // Forget removes the partitions of all versions of the index from the cache. Searches still work, but cache nothing.
 func (x *Index) Forget() {
 	x.forgotten.Store(true)

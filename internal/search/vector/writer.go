@@ -13,6 +13,9 @@ import (
 // A partition that deletes leave with fewer than minLiveRows is dissolved.
 const minLiveRows = 12
 
+// A partition is rewritten when it has more than one dead row per liveRowsPerDead live ones.
+const liveRowsPerDead = 6
+
 // writeWindow is the router's window for placing rows.
 const writeWindow = 5
 
@@ -123,7 +126,7 @@ func (w *Writer) Delete(id uint32) error {
 	}
 	p.dead.add(slot)
 	w.next.vectors--
-	if err := w.batch.Delete(key, nil); err != nil {
+	if err := w.batch.DeleteSized(key, 4, nil); err != nil {
 		return err
 	}
 	return w.shrink(a)
@@ -165,7 +168,7 @@ func (w *Writer) Finish() (*Index, error) {
 func (w *Writer) write(kind string, id uint32, value []byte) error {
 	w.keyBuf = w.next.key(w.keyBuf, kind, id)
 	if value == nil {
-		return w.batch.Delete(w.keyBuf, nil)
+		return w.batch.DeleteSized(w.keyBuf, 0, nil) // Rows accounts for the garbage
 	}
 	return w.batch.Set(w.keyBuf, value, nil)
 }
@@ -239,11 +242,11 @@ func (w *Writer) liveRows(a address) (matrix, error) {
 	return live, nil
 }
 
-// shrink dissolves a partition that has few rows left, or rewrites one whose rows are mostly dead.
+// shrink dissolves a partition that has few rows left, or rewrites one that has many dead rows.
 func (w *Writer) shrink(a address) error {
 	p := w.next.partition(a)
 	dissolve := p.live() < minLiveRows && w.next.partitions > 1
-	if !dissolve && p.live() >= p.dead.len() {
+	if !dissolve && p.live() >= liveRowsPerDead*p.dead.len() {
 		return nil
 	}
 	rows, err := w.liveRows(a)

@@ -6,7 +6,8 @@
 // The part "peers" compares in-memory throughput with Redis 8.8 and Valkey 9.1 (peers.go), and "disk" compares with Kvrocks (disk.go).
 // Both generate their own load (disk_load.go). The other parts compare with the installed redis-server, mostly through
 // redis-benchmark. Those from "replication" to "migration" run several Larder processes (cluster.go).
-// The part "search" measures FT.SEARCH beside hnswlib (search.go). It and "disk" run only if -only names them.
+// The part "search" measures FT.SEARCH beside hnswlib (search.go), and "steady" a full cache at a fixed request rate (steady.go).
+// These two and "disk" run only if -only names them.
 //
 // One server is measured at a time, after the others have become idle. All traffic is on the loopback interface, the run has a time
 // limit, and every process that it starts is stopped.
@@ -42,6 +43,7 @@ type bench struct {
 	peerOptions   peerOptions
 	diskOptions   diskOptions
 	searchOptions searchOptions
+	steadyOptions steadyOptions
 }
 
 // sizes is how much is measured.
@@ -102,10 +104,11 @@ var measurements = []measurement{
 	{"migration", (*bench).migration},
 	{"search", (*bench).search},
 	{"disk", (*bench).disk},
+	{"steady", (*bench).steady},
 }
 
 // longMeasurements can take hours, and run only if -only names them.
-var longMeasurements = []string{"search", "disk"}
+var longMeasurements = []string{"search", "disk", "steady"}
 
 func isLong(name string) bool { return slices.Contains(longMeasurements, name) }
 
@@ -125,12 +128,12 @@ func run() error {
 	for _, m := range measurements {
 		names = append(names, m.name)
 	}
-	rounds := flag.Int("rounds", 0, "interleaved rounds of which the median counts; default 5, 3 for disk, or 1 with -quick")
+	rounds := flag.Int("rounds", 0, "interleaved rounds of which the median counts; default 5, 3 for disk and steady, or 1 with -quick")
 	quick := flag.Bool("quick", false, "one round with small sizes: shows that it works, measures little")
 	only := flag.String("only", "", "comma-separated parts to run, of "+strings.Join(names, ", "))
 	jsonFile := flag.String("json", "", "file that gets the results as JSON")
 	folder := flag.String("dir", "", "folder for the data, on the disk to measure; default: the system's for temporary files")
-	limit := flag.Duration("limit", 0, "after this long everything is ended; default 50m, or 4h with -only disk or search")
+	limit := flag.Duration("limit", 0, "after this long everything is ended; default 50m, or 4h with -only disk, search or steady")
 	program := flag.String("larder", "", "larder's binary; default: built from the sources here")
 	var disk diskOptions
 	disk.register()
@@ -138,7 +141,12 @@ func run() error {
 	peers.register()
 	var search searchOptions
 	search.register()
+	var steady steadyOptions
+	steady.register()
 	flag.Parse()
+	if err := steady.complete(*quick, *rounds); err != nil {
+		return err
+	}
 	if err := search.complete(*quick); err != nil {
 		return err
 	}
@@ -157,14 +165,14 @@ func run() error {
 	ctx, cancel = context.WithTimeout(ctx, cmp.Or(*limit, 50*time.Minute))
 	defer cancel()
 
-	b := &bench{ctx: ctx, rounds: 5, sizes: fullSizes, larder: *program, peerOptions: peers, diskOptions: disk, searchOptions: search}
+	b := &bench{ctx: ctx, rounds: 5, sizes: fullSizes, larder: *program, peerOptions: peers, diskOptions: disk, searchOptions: search, steadyOptions: steady}
 	if *quick {
 		b.rounds, b.sizes = 1, quickSizes
 	}
 	if *rounds > 0 {
 		b.rounds = *rounds
 	}
-	if *only == "disk" {
+	if *only == "disk" || *only == "steady" {
 		b.rounds = disk.rounds
 	}
 	chosen, err := choose(*only)
@@ -239,7 +247,10 @@ func (b *bench) findPrograms(quick bool) error {
 	if _, err := os.Stat(releaseProfile); err == nil && !quick {
 		profile = releaseProfile
 	}
-	build := exec.CommandContext(b.ctx, "go", "build", "-pgo="+profile, "-o", b.larder, "github.com/larder-db/larder/cmd/larder")
+	build := exec.CommandContext(b.ctx, "go", "build", "-pgo="+profile, "-trimpath", "-o", b.larder, "github.com/larder-db/larder/cmd/larder")
+	if !quick {
+		build.Env = append(os.Environ(), "CGO_ENABLED=0") // as in deploy/release.sh; with cgo, Pebble uses another allocator and zstd library
+	}
 	build.Stderr = os.Stderr
 	return build.Run()
 }

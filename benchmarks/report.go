@@ -18,6 +18,7 @@ type report struct {
 	Peers  []*peerReport `json:"peers,omitempty"`
 	Disk   *diskReport   `json:"disk,omitempty"`
 	Search *searchReport `json:"search,omitempty"`
+	Steady *steadyReport `json:"steady,omitempty"`
 }
 
 // row is one line: a figure of larder's, redis-server's where there is one, and what is asked for.
@@ -133,6 +134,10 @@ func (r *report) print(w io.Writer) {
 	if r.Search != nil {
 		fmt.Fprintln(w)
 		r.Search.print(w)
+	}
+	if r.Steady != nil {
+		fmt.Fprintln(w)
+		r.Steady.print(w)
 	}
 	for _, note := range r.Notes {
 		fmt.Fprintf(w, "\n%s\n", note)

@@ -1,0 +1,93 @@
+package main
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"time"
+)
+
+const (
+	smallKeysPerMB = 6_000_000 / 128 // of memory
+	jsonValueSize  = 400
+	jsonRow        = "bytes on disk per key, without the log"
+)
+
+// smallValueThroughput runs the workloads of the disk benchmark on values of 100 bytes, each for a tenth of the duration.
+func (s *steadySession) smallValueThroughput() error {
+	if err := s.startServer(); err != nil {
+		return err
+	}
+	steps := []struct {
+		name   string
+		change func(*workload)
+	}{
+		{"load, pipeline 16", func(w *workload) { w.writeShare, w.pipeline, w.sequential, w.requests = 1, 16, true, w.keys }},
+		{"GET, uniform", func(*workload) {}},
+		{"GET, uniform, pipeline 16", func(w *workload) { w.pipeline = 16 }},
+		{"GET, Zipf 0.99", func(w *workload) { w.zipf = true }},
+		{"half GET, half SET, Zipf 0.99", func(w *workload) { w.zipf, w.writeShare = true, 0.5 }},
+		{"overwrite, pipeline 16", func(w *workload) { w.writeShare, w.pipeline = 1, 16 }},
+	}
+	for _, step := range steps {
+		w := workload{keys: smallKeysPerMB * s.memoryMB(), valueSize: smallValueSize, connections: clients, pipeline: 1, duration: s.options.duration / 10}
+		step.change(&w)
+		o, err := s.drive(s.server, w)
+		if err != nil {
+			return fmt.Errorf("%s: %w", step.name, err)
+		}
+		s.add(step.name, o.rate(), goal{})
+		if w.sequential {
+			if err := s.restFor(s.options.settle, s.server); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// jsonDiskUse loads JSON documents, and measures the disk use after Larder's checkpoint or Kvrocks's full compaction.
+func (s *steadySession) jsonDiskUse() error {
+	if err := s.startServer(); err != nil {
+		return err
+	}
+	if s.serverName == "kvrocks" { // by default, a data set this small stays in levels that are not compressed
+		if err := s.once(s.server, '+', "CONFIG", "SET", "rocksdb.compression_start_level", "0"); err != nil {
+			return err
+		}
+	}
+	empty, _ := directoryUse(s.server.dir)
+	keys := s.dataBytes() / jsonValueSize
+	err := s.inParts(s.server, keys, func(out []byte, random *rand.Rand, value []byte, i int) []byte {
+		return appendCommand(out, []byte("SET"), keyOf(i), appendUserJSON(value[:0], random, i))
+	}, 2*jsonValueSize, func(reply []byte) bool { return reply[0] == '+' })
+	if err != nil {
+		return err
+	}
+	if err := s.once(s.server, '+', map[string]string{"larder": "SAVE", "kvrocks": "COMPACT"}[s.serverName]); err != nil {
+		return err
+	}
+	if err := s.restFor(30*time.Second, s.server); err != nil {
+		return err
+	}
+	data, _ := directoryUse(s.server.dir)
+	if s.serverName == "larder" { // without the file that reserves disk space
+		data -= empty
+	}
+	s.add(jsonRow, float64(data)/float64(keys), goal{})
+	return nil
+}
+
+// appendUserJSON appends a user profile of about jsonValueSize bytes, with fixed field names, enumerations, numbers and a random token.
+func appendUserJSON(out []byte, random *rand.Rand, id int) []byte {
+	pick := func(words ...string) string { return words[random.IntN(len(words))] }
+	first := pick("Ada", "Bruno", "Chen", "Dara", "Emil", "Fatima", "Goran", "Hana", "Ivan", "Jun", "Kofi", "Lena")
+	last := pick("Almeida", "Berg", "Costa", "Dubois", "Eriksen", "Fischer", "Garcia", "Haddad", "Ito", "Jensen")
+	return fmt.Appendf(out, `{"id":%d,"name":"%s %s","email":"%s.%s%d@example.com","status":"%s","plan":"%s","created_at":"2024-%02d-%02dT%02d:%02d:00Z",`+
+		`"address":{"street":"%d %s Street","city":"%s","postal_code":"%05d"},"preferences":{"language":"%s","theme":"%s","newsletter":%t,`+
+		`"notifications":{"email":%t,"push":%t}},"roles":["%s"],"login_count":%d,"token":"%08x"}`,
+		id, first, last, first, last, random.IntN(100), pick("active", "inactive", "pending"), pick("free", "team", "enterprise"),
+		1+random.IntN(12), 1+random.IntN(28), random.IntN(24), random.IntN(60),
+		1+random.IntN(200), pick("Main", "Station", "Church", "Market", "Harbor"), pick("Lisbon", "Oslo", "Osaka", "Accra", "Toronto", "Lyon"), random.IntN(100_000),
+		pick("en", "de", "fr", "ja"), pick("light", "dark"), random.IntN(2) == 0, random.IntN(2) == 0, random.IntN(2) == 0,
+		pick("viewer", "editor", "owner"), random.IntN(1000), random.Uint32())
+}

@@ -239,6 +239,20 @@ func TestMembersComeAndGo(t *testing.T) {
 		t.Errorf("a node that is removed ends with %v and says:\n%s", err, spare.output.String())
 	}
 	knows(t, nodes[0], "k", "v")
+
+	// With cluster-rejoin it returns as a new node, and deletes only its own files.
+	notes := filepath.Join(spare.dir, "hot-notes.txt")
+	if err := os.WriteFile(notes, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	args := spare.args
+	spare.args = func(port int) []string { return append(args(port), "--cluster-rejoin", "yes") }
+	spare.start()
+	mustCluster(t, nodes[0], "add", spare.addr())
+	knows(t, spare, "k", "v")
+	if _, err := os.Stat(notes); err != nil {
+		t.Error(err)
+	}
 }
 
 // TestDeadMembersAreShownDead: whichever node is asked, one that leads nothing too, and the last that is left.

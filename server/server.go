@@ -370,7 +370,7 @@ const ExitRemoved = 77
 // fatal ends the process: the state or the log cannot be trusted any more.
 func (srv *Server) fatal(err error) {
 	if errors.Is(err, cluster.ErrRemoved) {
-		srv.host.Log.Error("exiting: the node was removed from its cluster, and cannot restart with this data directory", "error", err)
+		srv.host.Log.Error("exiting: the node was removed from its cluster, and cannot restart with this data directory unless cluster-rejoin is set", "error", err)
 		srv.exit(ExitRemoved)
 		return
 	}

@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"time"
 )
@@ -18,14 +19,17 @@ func (e *Endpoint) Dial(ctx context.Context, addr string, s Service) (net.Conn, 
 
 // DialNode is like Dial, but fails with ErrOtherNode if node is not empty and the peer has a different ID.
 func (e *Endpoint) DialNode(ctx context.Context, addr, node string, s Service) (net.Conn, error) {
-	c, err := e.dial(ctx, addr, node, s)
+	c, err := e.dial(ctx, addr, node, s, e.opts.TLS != nil)
+	if e.opts.TLSOptional && errors.Is(err, errNoTLS) {
+		c, err = e.dial(ctx, addr, node, s, false)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("connect to peer %s: %w", addr, err)
 	}
 	return c, nil
 }
 
-func (e *Endpoint) dial(ctx context.Context, addr, node string, s Service) (*Conn, error) {
+func (e *Endpoint) dial(ctx context.Context, addr, node string, s Service, secure bool) (*Conn, error) {
 	deadline := e.opts.Clock().Add(e.opts.HandshakeTimeout)
 	if d, ok := ctx.Deadline(); ok && d.Before(deadline) {
 		deadline = d
@@ -38,7 +42,7 @@ func (e *Endpoint) dial(ctx context.Context, addr, node string, s Service) (*Con
 		_ = raw.Close()
 		return nil, ErrClosed
 	}
-	c, err := e.dialHandshake(ctx, raw, deadline, node, s)
+	c, err := e.dialHandshake(ctx, raw, deadline, node, s, secure)
 	if err != nil {
 		e.untrackConn(raw)
 		_ = raw.Close()
@@ -54,7 +58,7 @@ func (e *Endpoint) dial(ctx context.Context, addr, node string, s Service) (*Con
 }
 
 // dialHandshake runs the dialer's side of the TLS and peer handshakes on raw, and checks the peer's identity.
-func (e *Endpoint) dialHandshake(ctx context.Context, raw net.Conn, deadline time.Time, node string, s Service) (*Conn, error) {
+func (e *Endpoint) dialHandshake(ctx context.Context, raw net.Conn, deadline time.Time, node string, s Service, secure bool) (*Conn, error) {
 	self, err := e.localStatement()
 	if err != nil {
 		return nil, err
@@ -64,7 +68,7 @@ func (e *Endpoint) dialHandshake(ctx context.Context, raw net.Conn, deadline tim
 		return nil, err
 	}
 	interrupted := context.AfterFunc(ctx, func() { _ = raw.SetDeadline(time.Unix(1, 0)) })
-	c, binding, err := e.clientTLS(raw)
+	c, binding, err := e.clientTLS(raw, secure)
 	if err != nil {
 		interrupted()
 		return nil, err
@@ -114,6 +118,8 @@ func (e *Endpoint) newConn(raw, c net.Conn, self, peer statement, s Service) *Co
 		version: min(self.maxVersion, peer.maxVersion), counted: s.isReplication()}
 }
 
+var errNoTLS = errors.New("the peer closed the connection during the TLS handshake (does one of the two use TLS, and the other not?)")
+
 var errNoKeyingMaterial = errors.New("the TLS session offers no keying material: both ends have to speak TLS 1.3")
 
 // channelBinding exports keying material that only the two ends of the TLS session know.
@@ -132,6 +138,15 @@ func (e *Endpoint) serverTLS(raw net.Conn) (net.Conn, []byte, error) {
 	if e.opts.TLS == nil {
 		return raw, nil, nil
 	}
+	if e.opts.TLSOptional {
+		var first [1]byte
+		if _, err := io.ReadFull(raw, first[:]); err != nil {
+			return nil, nil, err
+		}
+		if raw = (&peekedConn{raw, first[:]}); first[0] == greeting[0] { // a TLS handshake starts with 0x16
+			return raw, nil, nil
+		}
+	}
 	config := e.opts.TLS().Clone()
 	config.MinVersion = tls.VersionTLS13
 	config.ClientAuth = tls.RequireAndVerifyClientCert
@@ -148,8 +163,8 @@ func (e *Endpoint) serverTLS(raw net.Conn) (net.Conn, []byte, error) {
 
 // clientTLS is like serverTLS for a dialed connection. It checks the certificate's host name only if ServerName is set,
 // because nodes change addresses. They are identified by the secret and by their certificate authority instead.
-func (e *Endpoint) clientTLS(raw net.Conn) (net.Conn, []byte, error) {
-	if e.opts.TLS == nil {
+func (e *Endpoint) clientTLS(raw net.Conn, secure bool) (net.Conn, []byte, error) {
+	if !secure {
 		return raw, nil, nil
 	}
 	config := e.opts.TLS().Clone()
@@ -159,7 +174,9 @@ func (e *Endpoint) clientTLS(raw net.Conn) (net.Conn, []byte, error) {
 		config.VerifyConnection = func(s tls.ConnectionState) error { return verifyChain(config, s.PeerCertificates) }
 	}
 	c := tls.Client(raw, config)
-	if err := c.Handshake(); err != nil {
+	if err := c.Handshake(); errors.Is(err, io.EOF) || isReset(err) {
+		return nil, nil, fmt.Errorf("%w: %w", errNoTLS, err)
+	} else if err != nil {
 		return nil, nil, err
 	}
 	b, err := channelBinding(c)
@@ -181,4 +198,19 @@ func verifyChain(config *tls.Config, chain []*x509.Certificate) error {
 	}
 	_, err := chain[0].Verify(o)
 	return err
+}
+
+// peekedConn is a connection whose first bytes have been read already.
+type peekedConn struct {
+	net.Conn
+	peeked []byte
+}
+
+func (c *peekedConn) Read(b []byte) (int, error) {
+	if len(c.peeked) == 0 {
+		return c.Conn.Read(b)
+	}
+	n := copy(b, c.peeked)
+	c.peeked = c.peeked[n:]
+	return n, nil
 }

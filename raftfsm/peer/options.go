@@ -25,6 +25,9 @@ type Options struct {
 	// An acceptor is verified against RootCAs, and a dialer against ClientCAs, which defaults to RootCAs. Host names
 	// are verified only if ServerName is set.
 	TLS func() *tls.Config
+	// TLSOptional makes an endpoint with TLS also accept connections without it, and dial without it if the peer closes
+	// the connection during the TLS handshake. It requires Secret.
+	TLSOptional bool
 
 	// NodeID returns this node's ID, of at most 255 bytes.
 	NodeID func() string
@@ -88,6 +91,7 @@ func (o *Options) Validate() error {
 	need(o.HandshakeTimeout > 0 && o.KeepAlive > 0, "a timeout is negative")
 	need(o.MaxHandshakes > 0, "MaxHandshakes is negative")
 	need(o.Secret != "" || o.TLS != nil, "neither a secret nor TLS: connections would not be authenticated")
+	need(o.Secret != "" || !o.TLSOptional, "TLSOptional without a secret: connections would not be authenticated")
 	return errors.Join(faults...)
 }
 

@@ -140,3 +140,46 @@ func TestMutualTLS(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// TestOptionalTLS connects every pair of modes. Neighboring modes must interoperate, with TLS if both ends have it.
+func TestOptionalTLS(t *testing.T) {
+	ours, s := newAuthority(t), Service{Raft, 1}
+	endpoint := func(mode string, signer *authority) *Endpoint {
+		o := options(mode)
+		if mode != "off" {
+			o.TLS, o.TLSOptional = always(signer.config(t, signer)), mode == "optional"
+		}
+		return listen(t, o)
+	}
+	modes := []string{"off", "optional", "required"}
+	for i, from := range modes {
+		for j, to := range modes {
+			b := endpoint(to, ours)
+			l := b.Serve(s)
+			dialed, err := dial(t, endpoint(from, ours), b, s)
+			if want := max(i-j, j-i) < 2; (err == nil) != want {
+				t.Fatalf("%s to %s: error %v, want success = %v", from, to, err, want)
+			} else if !want {
+				continue
+			}
+			accepted, err := l.Accept()
+			if err != nil {
+				t.Fatal(err)
+			}
+			talk(t, dialed, accepted)
+			if _, secure := dialed.(*Conn).Conn.(*tls.Conn); secure != (i > 0 && j > 0) {
+				t.Errorf("%s to %s: TLS = %v", from, to, secure)
+			}
+		}
+	}
+	stranger := endpoint("optional", newAuthority(t))
+	stranger.Serve(s)
+	if _, err := dial(t, endpoint("optional", ours), stranger, s); err == nil {
+		t.Error("an untrusted certificate led to a connection without TLS")
+	}
+	o := options("a")
+	o.Secret, o.TLS, o.TLSOptional = "", always(ours.config(t, ours)), true
+	if o.Validate() == nil {
+		t.Error("optional TLS is accepted without a secret")
+	}
+}

@@ -148,6 +148,8 @@ type Cluster struct {
 	Port               int    // 0: Values.Port + 10000; -1: none
 	Secret             string
 	TLS                bool
+	TLSOptional        bool
+	Rejoin             bool
 	Zone               string
 	AnnounceIP         string // "": found out
 	AnnouncePort       int    // 0: Values.Port

@@ -229,7 +229,7 @@ func (m *Member) listen(v *config.Values) error {
 		}
 		var err error
 		m.Endpoint, err = peer.Listen(peer.Options{
-			Bind: hosts, Port: port, Secret: v.Cluster.Secret, TLS: secure,
+			Bind: hosts, Port: port, Secret: v.Cluster.Secret, TLS: secure, TLSOptional: v.Cluster.TLSOptional,
 			NodeID:    func() string { return m.ID.Node },
 			ClusterID: func() string { return *m.clusterID.Load() },
 			Logger:    m.node.log,
@@ -617,7 +617,7 @@ func (m *Member) announce(ctx context.Context) {
 			}
 			_, err := meta.Do(Shortly(ctx, 10*time.Second), cluster.Join{ClusterID: m.ID.Cluster, Node: self})
 			if errors.Is(err, cluster.ErrRemoved) {
-				m.node.Fatal(err)
+				m.exitRemoved(err)
 				return
 			}
 			if errors.Is(err, cluster.ErrRefused) && err.Error() != lastErr {

@@ -44,7 +44,7 @@ func (m *Member) checkRemoved(ctx context.Context, logLimit *peer.Quiet) bool {
 			break
 		}
 		if errors.Is(err, cluster.ErrRemoved) {
-			m.node.Fatal(errors.Unwrap(err)) // the member's own message
+			m.exitRemoved(errors.Unwrap(err)) // the member's own message
 			return true
 		}
 		if advice := rejectionAdvice(err); advice != "" && logLimit.May(address) {

@@ -158,6 +158,9 @@ func OpenWith(ctx context.Context, c *config.Config, log *slog.Logger, fatal fun
 			err = errors.Join(err, n.Close(ctx, false))
 		}
 	}()
+	if err := n.resetIfRemoved(); err != nil {
+		return nil, err
+	}
 	if err := n.openFiles(); err != nil {
 		return nil, err
 	}

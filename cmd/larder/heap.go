@@ -9,7 +9,7 @@ import (
 	"github.com/larder-db/larder/server"
 )
 
-// tuneMemory keeps the Go heap small relative to the data, which is stored off-heap. It sets the runtime's soft memory
+// tuneMemory keeps the Go heap small relative to the fronts, which are off-heap. It sets the runtime's soft memory
 // limit to heapTarget, and updates it after each collection. maxLimit caps the soft limit; if it is 0, no limit is set.
 // GOGC and GOMEMLIMIT take precedence.
 func tuneMemory(maxmemory, maxLimit int64) {
@@ -29,7 +29,8 @@ func tuneMemory(maxmemory, maxLimit int64) {
 
 // heapTarget returns the soft limit for a runtime that has inUse bytes of live objects, stacks and metadata. It is the
 // runtime's share of the resident size limit, unless that leaves so little room for garbage that the collector would
-// run continuously.
+// run continuously. In builds without cgo, such as releases, inUse includes the block cache. That takes less than half of
+// maxmemory, so its allowance for garbage stays within the quarter by which the resident size may exceed maxmemory.
 func heapTarget(maxmemory, inUse int64) int64 {
 	return max(maxmemory/8+26<<20, inUse+inUse/2)
 }

@@ -100,7 +100,8 @@ func (o *Options) Validate() error {
 	return errors.Join(errs...)
 }
 
-// Cache is what the stores of a node share: blocks, whose memory is outside the Go heap, and open files.
+// Cache is what the stores of a node share: blocks and open files. The blocks are on the Go heap in builds without cgo,
+// such as releases (CacheOnHeap).
 type Cache struct {
 	blocks  *pebble.Cache
 	tables  *pebble.FileCache

@@ -52,8 +52,8 @@ func Budgets(maxmemory, machine int64) (front, cache int64) {
 	return max(front, LeastFront), cache
 }
 
-// HeapLimit returns the memory limit for the Go runtime in bytes, or 0 for no limit. The data is stored outside the Go
-// heap.
+// HeapLimit returns the memory limit for the Go runtime in bytes, or 0 for no limit. It covers neither the fronts, which
+// are outside the Go heap, nor the block cache, which HeapGrowth adds in builds without cgo.
 func HeapLimit(maxmemory, machine int64) int64 {
 	if maxmemory == 0 {
 		return 0

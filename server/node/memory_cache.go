@@ -31,11 +31,11 @@ type cacheShare struct {
 	mu       lock.Leaf    // serializes changes of the size
 }
 
-// heapGrowth is the number of bytes that have moved from the fronts' budget to the Go heap, summed over all nodes in
-// the process.
+// heapGrowth is the number of bytes of the fronts' and the block cache's budget that are on the Go heap, summed over
+// all nodes in the process.
 var heapGrowth atomic.Int64
 
-// HeapGrowth returns by how many bytes the Go heap may currently exceed HeapLimit, because the fronts use that much less.
+// HeapGrowth returns by how many bytes the Go heap may currently exceed HeapLimit, because other budgets cover them.
 func HeapGrowth() int64 { return heapGrowth.Load() }
 
 // storedData describes the stores of a node.
@@ -134,7 +134,7 @@ func (n *Node) adaptCache(ctx context.Context) {
 		misses = m.Misses
 		onHeap := n.coldKeyBytes.Load()
 		if store.CacheOnHeap {
-			onHeap += max(n.CacheSize()-p.cache, 0)
+			onHeap += n.CacheSize()
 		}
 		heapGrowth.Add(onHeap - growth)
 		growth = onHeap

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/engine/store"
 )
 
 // MemoryFigures is a breakdown of the node's memory usage. Sizes are in bytes.
@@ -14,8 +15,8 @@ type MemoryFigures struct {
 	Keys    keyspace.Stats
 	Front   int64           // resident memory of the fronts
 	Cache   int64           // the stores' block cache
-	Heap    int64           // objects on the Go heap
-	Runtime int64           // memory that the Go runtime has mapped and not released
+	Heap    int64           // objects on the Go heap, excluding Cache
+	Runtime int64           // memory that the Go runtime has mapped and not released, excluding Cache
 	Used    int64           // fronts, block cache, heap, and off-heap replies that clients have not read
 	Peak    int64           // highest value of Used in any call of Memory
 	RSS     int64           // the whole process
@@ -38,6 +39,9 @@ func (n *Node) Memory() MemoryFigures {
 		m.Cache = sh.Engine.Store().Metrics().CacheBytes // shared by all stores
 	})
 	m.Heap, m.Runtime = GoMemory()
+	if store.CacheOnHeap {
+		m.Heap, m.Runtime = max(m.Heap-m.Cache, 0), max(m.Runtime-m.Cache, 0)
+	}
 	m.Front, m.Dataset = m.Keys.Resident, m.Keys.Live
 	m.Used = m.Front + m.Cache + m.Heap + n.Serving().Mapped()
 	for m.Peak = n.memoryPeak.Load(); m.Used > m.Peak; m.Peak = n.memoryPeak.Load() {

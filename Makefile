@@ -27,10 +27,15 @@ STAGES = tools lint vet-macos test-unit test-client test-deploy test-race-unit t
 export LARDER_REDIS8 ?= $(CURDIR)/bin/redis8/bin/redis-server
 export LARDER_VALKEY ?= $(CURDIR)/bin/valkey/bin/valkey-server
 export LARDER_REDISVL ?= $(CURDIR)/bin/redisvl/bin/python
+# The same goes for a Kubernetes control plane, which only test-all needs.
+export LARDER_KUBERNETES ?= $(CURDIR)/bin/kubernetes/bin
 
 # Each of these targets runs one suite of scripts/test-suite.sh. SERVER_SUITES share one build of the server.
 SERVER_SUITES = test-packages test-processes test-simulation test-integration test-bounds test-upgrade test-client test-race-client test-deploy
 SUITES = $(SERVER_SUITES) test-unit test-history test-race-unit test-race-processes test-race-history
+
+# Releases are built without cgo, so tests run that configuration too. scripts/test-suite.sh turns cgo on for the race detector.
+build build-test-server lint test test-all test-client-and-history jepsen simulate $(SUITES): export CGO_ENABLED = 0
 
 # Compilers, linters and tests collect garbage half as often as by default, as the server does.
 test test-all lint simulate: export GOGC ?= 200

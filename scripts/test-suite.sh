@@ -4,7 +4,8 @@
 # Runs one test suite. Use it through the Makefile's test-* targets, which build the server and set the environment.
 #
 # Most suites use the lockorder build, whose mutexes check their order (see lock/lock.go). The race-* suites use the
-# production build. Timeouts apply to each package. They only exist to end a hung test, so they are generous.
+# production build. Only builds with the race detector use cgo: releases do not, which changes where Pebble allocates memory.
+# Timeouts apply to each package. They only exist to end a hung test, so they are generous.
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"
@@ -46,13 +47,13 @@ concurrent_packages() {
   done
 }
 
-# race_flag prints the flag that turns the race detector on if it is available, and off otherwise.
-race_flag() {
+# go_race runs a go subcommand with the race detector if that is available, and without it otherwise.
+go_race() {
   if has_c_compiler; then
-    echo -race
+    CGO_ENABLED=1 run "$GO" "$1" -race "${@:2}"
   else
     echo "no C compiler: running without the race detector" >&2
-    echo -race=false
+    run "$GO" "$@"
   fi
 }
 
@@ -80,7 +81,7 @@ packages)
   raced=$(concurrent_packages | grep -vxE "$module/(server|cluster|engine(/.*)?|internal/search/vector)")
   others=$(unit_packages | grep -vxF -e "$raced" -e "$module/server")
   go_test -tags lockorder -p 4 -parallel 16 -timeout 20m "$module/server" $others
-  go_test -tags lockorder "$(race_flag)" -p 4 -timeout 20m $raced
+  go_race test -vet=off -tags lockorder -p 4 -timeout 20m $raced
   ;;
 unit)
   packages=$(unit_packages)
@@ -90,7 +91,7 @@ processes)
   integration_test -timeout 25m -parallel 4 ./integration ./integration/nodes
   ;;
 history)
-  run "$GO" build -tags lockorder "$(race_flag)" -ldflags=-w -o bin/race-lockorder/ ./cmd/larder
+  go_race build -tags lockorder -ldflags=-w -o bin/race-lockorder/ ./cmd/larder
   export LARDER_PROGRAM=$PWD/bin/race-lockorder/larder
   integration_test -timeout 25m ./integration/history
   ;;
@@ -114,8 +115,8 @@ client)
   ;;
 deploy)
   # git diff also fails if the history is too short, and then everything runs.
-  if [ "${LARDER_TEST_ALL:-}" != 1 ] && git diff --quiet HEAD~10 -- deploy server/console 2>/dev/null; then
-    echo "deploy and server/console have not changed in the last ten commits: running only the quick tests of deploy/test"
+  if [ "${LARDER_TEST_ALL:-}" != 1 ] && git diff --quiet HEAD~10 -- deploy server/console Dockerfile .dockerignore 2>/dev/null; then
+    echo "deploy, server/console and Dockerfile have not changed in the last ten commits: running only the quick tests of deploy/test"
     cd deploy/test
     go_test -tags quick -count=1 -timeout 15m ./...
   else
@@ -123,7 +124,7 @@ deploy)
     cd deploy/test
     run "$GO" vet ./...
     run "$staticcheck" ./...
-    go_test -count=1 -timeout 30m ./...
+    go_test -count=1 -timeout 45m ./...
   fi
   ;;
 race-unit)

@@ -21,7 +21,16 @@ jobs:
           fetch-depth: 0 # The upgrade test builds the last release from the history.
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 22
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+          micromamba-binary-path: /usr/local/bin/micromamba
       - run: make test-all
+        env:
+          LARDER_REQUIRE_TOOLS: "1" # Fail rather than skip the tests with Redis 8.8, Valkey, RedisVL and Node.js.
       - if: failure()
         uses: actions/upload-artifact@v4
         with:

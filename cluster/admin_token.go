@@ -57,6 +57,29 @@ type localToken struct{ address, token string }
 // loadToken reads the token file at path, which the API at the address called has pointed to. It returns nil if the
 // file cannot be read or belongs to another API.
 func loadToken(path, called string) *localToken {
+	t := readToken(path)
+	if t == nil {
+		return nil
+	}
+	address, ok := sameListener(t.address, called)
+	if !ok {
+		return nil
+	}
+	return &localToken{address, t.token}
+}
+
+// LocalAdminClient returns a client for the admin API of the server that runs on the data directory dir. It returns nil
+// if the directory has no readable TokenFile.
+func LocalAdminClient(dir string) *AdminClient {
+	t := readToken(filepath.Join(dir, TokenFileName))
+	if t == nil {
+		return nil
+	}
+	return &AdminClient{Address: dialAddress(t.address), Token: t.token}
+}
+
+// readToken returns the content of the token file at path, or nil if it cannot be read.
+func readToken(path string) *localToken {
 	if info, err := os.Stat(path); filepath.Base(path) != TokenFileName || err != nil || !info.Mode().IsRegular() {
 		return nil
 	}
@@ -70,28 +93,30 @@ func loadToken(path, called string) *localToken {
 	if err != nil || len(words) != 3 || words[0] != tokenFileMagic {
 		return nil
 	}
-	address, ok := sameListener(words[1], called)
-	if !ok {
-		return nil
-	}
-	return &localToken{address, words[2]}
+	return &localToken{words[1], words[2]}
 }
 
 // sameListener reports whether called refers to this machine and to the port of the listen address listens. If so, it
 // returns the address to dial for that listener.
 func sameListener(listens, called string) (address string, ok bool) {
-	host, port, err := net.SplitHostPort(listens)
+	_, port, err := net.SplitHostPort(listens)
 	calledHost, calledPort, e := net.SplitHostPort(called)
 	if err != nil || e != nil || port != calledPort || !isOwnHost(calledHost) {
 		return "", false
 	}
+	return dialAddress(listens), true
+}
+
+// dialAddress replaces a wildcard host in a listen address with the loopback address.
+func dialAddress(listens string) string {
+	host, port, _ := net.SplitHostPort(listens) // dialing reports a malformed address
 	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
 		host = "127.0.0.1"
 		if ip != nil && ip.To4() == nil {
 			host = "::1"
 		}
 	}
-	return net.JoinHostPort(host, port), true
+	return net.JoinHostPort(host, port)
 }
 
 // isOwnHost reports whether host is "localhost" or an IP address of this machine.

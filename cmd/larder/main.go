@@ -21,6 +21,7 @@ type commands struct {
 	Restore  restoreCmd    `cmd:"" help:"Restore a backup as a new cluster."`
 	Snapshot snapshotCmd   `cmd:"" help:"Inspect or verify a shard snapshot from a backup."`
 	Health   healthCmd     `cmd:"" help:"Check whether a server responds."`
+	PreStop  preStopCmd    `cmd:"" help:"In a Kubernetes pod, wait until the node can stop without harm to its cluster."`
 	Debug    debugCmd      `cmd:"" help:"Collect diagnostics from a running server."`
 	Version  versionCmd    `cmd:"" help:"Print the version."`
 }

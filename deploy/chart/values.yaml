@@ -1,11 +1,11 @@
 # Build the image with the Dockerfile, and push it to your registry.
 image:
   repository: larder
-  tag: ""                    # defaults to the chart's appVersion
+  tag: ""                    # defaults to the chart's appVersion; quote a tag such as "1.10"
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# Number of nodes; use an odd number. Before lowering it, drain and remove the highest-numbered nodes (see docs/operations.md).
+# Number of nodes; use an odd number. Change it to scale (see docs/kubernetes.md).
 replicas: 3
 
 # amd64 or arm64. All nodes of a cluster must have the same CPU architecture.
@@ -25,6 +25,7 @@ cluster:
   existingSecret: ""
   key: cluster-secret
 
+# Changing these later takes extra steps (see docs/kubernetes.md).
 storage:
   size: 10Gi
   class: ""                  # defaults to the cluster's default StorageClass
@@ -42,6 +43,7 @@ tls:
   # Whether clients must present a certificate signed by ca.crt: yes, no or optional.
   authClients: "no"
   # Also use TLS between nodes. The certificate must be valid for both server and client authentication.
+  # To change this in a running cluster, first roll out the value "optional".
   cluster: false
 
 # Automatic backups (see docs/backup.md).
@@ -58,6 +60,32 @@ backup:
 service:
   type: ClusterIP
   annotations: {}
+
+# Port 6380, on which every node presents itself as a master. For clients that refuse to write to a replica. Not for cluster-enabled yes.
+primary:
+  enabled: false
+
+# Port 26379, which answers exactly as a Redis Sentinel does. Not for cluster-enabled yes.
+sentinel:
+  enabled: false
+
+# A deleted pod keeps running until the cluster has a quorum without it. After a scale-down it first hands over its data. This needs
+# a Role, which the chart creates, and a connection from the pods to the Kubernetes API.
+safeStop:
+  enabled: true
+  # The pod stops anyway after this time. It must suffice to copy one node's data.
+  timeoutSeconds: 21600
+
+serviceAccount:
+  create: true
+  name: ""                   # defaults to the release's name, or to "default" if create is false
+  annotations: {}            # for example, an IAM role for backups
+
+# "auto" leaves an ID to the platform, as OpenShift requires.
+securityContext:
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
 
 # ServiceMonitor for the Prometheus Operator. Other scrapers can use the pods' annotations.
 serviceMonitor:

@@ -1,6 +1,7 @@
 package test
 
 import (
+	"fmt"
 	"maps"
 	"net/http"
 	"os"
@@ -20,6 +21,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
 )
@@ -30,6 +32,9 @@ type manifests struct {
 	config   corev1.ConfigMap
 	secret   corev1.Secret
 	budget   policyv1.PodDisruptionBudget
+	account  corev1.ServiceAccount
+	role     rbacv1.Role
+	binding  rbacv1.RoleBinding
 	services map[string]corev1.Service
 	monitors int
 	rules    map[string]any // of Prometheus
@@ -62,6 +67,9 @@ func render(t *testing.T, values string) (m manifests) {
 			continue
 		}
 		for _, text := range separator.Split(files[name], -1) {
+			if strings.TrimSpace(text) == "" {
+				continue
+			}
 			var kind metav1.TypeMeta
 			if err := yaml.Unmarshal([]byte(text), &kind); err != nil {
 				t.Fatalf("%s: %v\n%s", name, err, text)
@@ -70,6 +78,7 @@ func render(t *testing.T, values string) (m manifests) {
 			into := map[string]any{
 				"StatefulSet": &m.nodes, "ConfigMap": &m.config, "Secret": &m.secret, "PodDisruptionBudget": &m.budget, "Service": &service,
 				"ServiceMonitor": &map[string]any{}, "PrometheusRule": &m.rules,
+				"ServiceAccount": &m.account, "Role": &m.role, "RoleBinding": &m.binding,
 			}[kind.Kind]
 			if into == nil {
 				t.Fatalf("%s: a manifest of kind %q:\n%s", name, kind.Kind, text)
@@ -151,6 +160,59 @@ func TestChartResources(t *testing.T) {
 		}
 		if got != want {
 			t.Errorf("%q: request and limit are %q, want %q", values, got, want)
+		}
+	}
+}
+
+func TestChartKeepsNumbers(t *testing.T) {
+	spec := render(t, `{image: {tag: 20261227}, extraArgs: [--maxdisk, 8000000000, --x, 0.5, --overflow, no],
+securityContext: {runAsUser: 1000680000, runAsGroup: 0, fsGroup: auto}, safeStop: {timeoutSeconds: 2000000}}`).nodes.Spec.Template.Spec
+	c := spec.Containers[0]
+	got := fmt.Sprintln(c.Image, c.Args[len(c.Args)-6:], *spec.SecurityContext.RunAsUser, *spec.SecurityContext.RunAsGroup, spec.SecurityContext.FSGroup,
+		*spec.TerminationGracePeriodSeconds, slices.Contains(c.Lifecycle.PreStop.Exec.Command, "2000000s"))
+	if want := "larder:20261227 [--maxdisk 8000000000 --x 0.5 --overflow no] 1000680000 0 <nil> 2000300 true\n"; got != want {
+		t.Errorf("got %swant %s", got, want)
+	}
+}
+
+func TestScalingKeepsThePodTemplate(t *testing.T) {
+	if three, five := render(t, "").nodes.Spec.Template, render(t, "replicas: 5").nodes.Spec.Template; !reflect.DeepEqual(three, five) {
+		t.Errorf("with 3 replicas:\n%+v\nwith 5:\n%+v", three, five)
+	}
+}
+
+func TestChartServiceAccount(t *testing.T) {
+	for values, want := range map[string]string{ // the pods' account, the created one, the bound one, and whether its token is mounted
+		"":                          "larder larder [larder] true",
+		"serviceAccount: {name: a}": "a a [a] true",
+		"serviceAccount: {name: a, create: false}":                      "a  [a] true",
+		"{serviceAccount: {create: false}, safeStop: {enabled: false}}": "default  [] false",
+	} {
+		m := render(t, values)
+		var bound []string
+		for _, s := range m.binding.Subjects {
+			bound = append(bound, s.Name)
+		}
+		spec := m.nodes.Spec.Template.Spec
+		if got := fmt.Sprintf("%s %s %v %v", spec.ServiceAccountName, m.account.Name, bound, *spec.AutomountServiceAccountToken); got != want {
+			t.Errorf("%q: got %q, want %q", values, got, want)
+		}
+	}
+}
+
+func TestChartClientPorts(t *testing.T) {
+	for secret, prefix := range map[string]string{`""`: "\n", "certificate": "\ntls-"} {
+		m := render(t, "{primary: {enabled: true}, sentinel: {enabled: true}, tls: {existingSecret: "+secret+"}}")
+		ports := m.services["larder"].Spec.Ports
+		if len(ports) != 3 {
+			t.Fatalf("the Service has the ports %v", ports)
+		}
+		for _, p := range ports[1:] {
+			line := fmt.Sprintf("%s%s-port %d\n", prefix, p.Name, p.Port)
+			target := corev1.ContainerPort{Name: p.TargetPort.StrVal, ContainerPort: p.Port}
+			if conf := m.config.Data["larder.conf"]; !strings.Contains(conf, line) || !slices.Contains(m.nodes.Spec.Template.Spec.Containers[0].Ports, target) {
+				t.Errorf("the container lacks %v, or its configuration lacks %q:\n%s", target, line, conf)
+			}
 		}
 	}
 }
@@ -240,7 +302,8 @@ func TestChartRefusesUnknownValues(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, values := range []string{"replica: 5", "replicas: many", "auth: {secret: x}", "backup: {interval: 1}", "architecture: x86"} {
+	for _, values := range []string{"replica: 5", "replicas: many", "auth: {secret: x}", "backup: {interval: 1}", "architecture: x86",
+		"tls: {cluster: maybe}", "securityContext: {runAsUser: me}", "extraArgs: [--maxdisk, 9007199254740993]"} {
 		given, err := chartutil.ReadValues([]byte(values))
 		if err != nil {
 			t.Fatal(err)

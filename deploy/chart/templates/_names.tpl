@@ -14,11 +14,33 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- end }}
 
+{{- define "larder.serviceAccount" -}}
+{{ .Values.serviceAccount.name | default (ternary (include "larder.name" .) "default" .Values.serviceAccount.create) }}
+{{- end }}
+
+{{- /* Helm reads numbers as floats, and would print 8000000000 as 8e+09. YAML reads yes and no as booleans. */}}
+{{- define "larder.word" -}}
+{{- if kindIs "float64" . }}{{ toJson . }}{{ else if kindIs "bool" . }}{{ ternary "yes" "no" . }}{{ else }}{{ . }}{{ end }}
+{{- end }}
+
+{{- /* How nodes talk to each other: "false" (without TLS), "optional" or "true". */}}
+{{- define "larder.clusterTLS" -}}
+{{ ternary (toString .Values.tls.cluster) "false" (not (empty .Values.tls.existingSecret)) }}
+{{- end }}
+
+{{- /* A change of these lines restarts the pods. */}}
 {{- define "larder.conf" -}}
 protected-mode no
 metrics-port 9121
-cluster-expect {{ .Values.replicas }}
 cluster-join {{ include "larder.name" . }}-nodes:6379
+cluster-rejoin yes
+{{- $prefix := ternary "" "tls-" (empty .Values.tls.existingSecret) }}
+{{- if .Values.primary.enabled }}
+{{ $prefix }}primary-port 6380
+{{- end }}
+{{- if .Values.sentinel.enabled }}
+{{ $prefix }}sentinel-port 26379
+{{- end }}
 {{- if .Values.tls.existingSecret }}
 port 0
 tls-port 6379
@@ -28,7 +50,10 @@ tls-cert-file /etc/larder-tls/tls.crt
 tls-key-file /etc/larder-tls/tls.key
 tls-ca-cert-file /etc/larder-tls/ca.crt
 tls-auth-clients {{ .Values.tls.authClients }}
-tls-cluster {{ ternary "yes" "no" .Values.tls.cluster }}
+tls-cluster {{ ternary "no" "yes" (eq (include "larder.clusterTLS" .) "false") }}
+{{- if eq (include "larder.clusterTLS" .) "optional" }}
+tls-cluster-optional yes
+{{- end }}
 {{- end }}
 {{- with .Values.backup }}
 {{- if .to }}

@@ -5,6 +5,8 @@ metadata:
   labels: {{- include "larder.labels" . | nindent 4 }}
 data:
   larder.conf: |
+    # Only new nodes read cluster-expect, so it is not part of the pods' checksum.
+    cluster-expect {{ int .Values.replicas }}
     {{- include "larder.conf" . | nindent 4 }}
 {{- if not .Values.cluster.existingSecret }}
 ---

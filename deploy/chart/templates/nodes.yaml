@@ -1,12 +1,17 @@
 {{- $name := include "larder.name" . }}
+{{- include "larder.checkUpgrade" . }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
   labels: {{- include "larder.labels" . | nindent 4 }}
+  annotations:
+    larder/storage: {{ include "larder.storage" . | quote }}
+    larder/cluster-tls: {{ include "larder.clusterTLS" . | quote }}
 spec:
-  replicas: {{ .Values.replicas }}
+  replicas: {{ int .Values.replicas }}
   serviceName: {{ $name }}-nodes
+  # A node becomes ready only with a quorum, so pods cannot start in order. The preStop hook keeps rollouts safe.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {{- include "larder.selector" . | nindent 6 }}
@@ -24,14 +29,18 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
     spec:
-      automountServiceAccountToken: false
+      serviceAccountName: {{ include "larder.serviceAccount" . }}
+      automountServiceAccountToken: {{ .Values.safeStop.enabled }}
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 300
+      terminationGracePeriodSeconds: {{ add 300 (ternary (int .Values.safeStop.timeoutSeconds) 0 .Values.safeStop.enabled) }}
       securityContext:
         runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
+        {{- range $field := list "runAsUser" "runAsGroup" "fsGroup" }}
+        {{- $id := get $.Values.securityContext $field }}
+        {{- if ne (toString $id) "auto" }}
+        {{ $field }}: {{ int64 $id }}
+        {{- end }}
+        {{- end }}
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
       {{- with .Values.image.pullSecrets }}
@@ -61,7 +70,7 @@ spec:
         {{- end }}
       containers:
         - name: larder
-          image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+          image: "{{ .Values.image.repository }}:{{ include "larder.word" (.Values.image.tag | default .Chart.AppVersion) }}"
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args:
             - server
@@ -73,7 +82,7 @@ spec:
             - --cluster-zone
             - $(ZONE)
             {{- range .Values.extraArgs }}
-            - {{ . | quote }}
+            - {{ include "larder.word" . | quote }}
             {{- end }}
           env:
             - name: POD
@@ -104,6 +113,18 @@ spec:
             - {name: redis, containerPort: 6379}
             - {name: cluster, containerPort: 16379}
             - {name: metrics, containerPort: 9121}
+            {{- if .Values.primary.enabled }}
+            - {name: primary, containerPort: 6380}
+            {{- end }}
+            {{- if .Values.sentinel.enabled }}
+            - {name: sentinel, containerPort: 26379}
+            {{- end }}
+          {{- if .Values.safeStop.enabled }}
+          lifecycle:
+            preStop:
+              exec:
+                command: [/larder, pre-stop, --dir, /data, --log, /proc/1/fd/2, --timeout, {{ int .Values.safeStop.timeoutSeconds }}s]
+          {{- end }}
           # Waiting for other nodes, loading data or restoring a backup can take any amount of time, and a node exits if it cannot
           # continue. So the probe effectively never gives up (68 years).
           startupProbe:
@@ -114,6 +135,7 @@ spec:
             httpGet: {path: /livez, port: metrics}
             timeoutSeconds: 5
             failureThreshold: 6
+            terminationGracePeriodSeconds: 30 # a stuck node must not wait for its preStop hook
           readinessProbe:
             httpGet: {path: /readyz, port: metrics}
             periodSeconds: 5

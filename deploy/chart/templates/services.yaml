@@ -11,6 +11,12 @@ spec:
   selector: {{- include "larder.selector" . | nindent 4 }}
   ports:
     - {name: redis, port: 6379, targetPort: redis}
+    {{- if .Values.primary.enabled }}
+    - {name: primary, port: 6380, targetPort: primary}
+    {{- end }}
+    {{- if .Values.sentinel.enabled }}
+    - {name: sentinel, port: 26379, targetPort: sentinel}
+    {{- end }}
 ---
 # DNS names of the individual nodes. Nodes must be able to discover each other before any of them is ready.
 apiVersion: v1
@@ -27,6 +33,9 @@ spec:
     - {name: redis, port: 6379, targetPort: redis}
     - {name: cluster, port: 16379, targetPort: cluster}
     - {name: metrics, port: 9121, targetPort: metrics}
+    {{- if .Values.sentinel.enabled }}
+    - {name: sentinel, port: 26379, targetPort: sentinel}
+    {{- end }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

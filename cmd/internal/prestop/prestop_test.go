@@ -1,0 +1,176 @@
+package prestop
+
+import (
+	"context"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/larder-db/larder/cluster"
+)
+
+// world is a StatefulSet "cache" and its cluster. Node N has the ID "N". The first three nodes vote in the only group.
+type world struct {
+	self        cluster.NodeID
+	report      cluster.Report
+	replicas    int
+	apiErr      error
+	terminating []string
+	calls       []string
+	onCall      func(call string) error
+}
+
+func newWorld(nodes, replicas int, down ...int) *world {
+	w := &world{replicas: replicas, report: cluster.Report{ReplicationFactor: 3, Groups: []cluster.GroupReport{{Group: 1}}}}
+	for i := range nodes {
+		id, up := cluster.NodeID(fmt.Sprint(i)), !slices.Contains(down, i)
+		n := cluster.Node{ID: id, Peer: fmt.Sprintf("cache-%d.cache-nodes.ns.svc:16379", i), State: cluster.NodeUp}
+		w.report.Nodes = append(w.report.Nodes, cluster.NodeReport{Node: n, Answers: up})
+		if g := &w.report.Groups[0]; i < 3 {
+			g.Replicas = append(g.Replicas, cluster.ReplicaReport{Node: id, Role: "voter", Answers: up})
+		}
+	}
+	return w
+}
+
+func (w *world) Replicas(context.Context, string) (int, error) { return w.replicas, w.apiErr }
+
+func (w *world) Terminating(_ context.Context, pod string) bool {
+	return slices.Contains(w.terminating, pod)
+}
+
+func (w *world) index(id cluster.NodeID) int {
+	return slices.IndexFunc(w.report.Nodes, func(n cluster.NodeReport) bool { return n.ID == id })
+}
+
+func (w *world) Status(context.Context) (cluster.Report, error) {
+	if w.index(w.self) < 0 {
+		return cluster.Report{}, syscall.ECONNREFUSED
+	}
+	r := w.report
+	r.Nodes = slices.Clone(r.Nodes)
+	return r, nil
+}
+
+func (w *world) Call(_ context.Context, method, path string, body, _ any) error {
+	id, verb, _ := strings.Cut(strings.TrimPrefix(path, "/v1/nodes/"), "/")
+	call := verb + " " + id
+	if set, ok := body.(cluster.SetReplicas); ok {
+		call, w.report.ReplicationFactor = fmt.Sprint("replicas ", set.Replicas), set.Replicas
+	} else if method == http.MethodDelete {
+		call = "remove " + id
+	}
+	if w.onCall != nil {
+		if err := w.onCall(call); err != nil {
+			return err
+		}
+	}
+	w.calls = append(w.calls, call)
+	if i := w.index(cluster.NodeID(id)); verb == "drain" {
+		w.report.Nodes[i].State = cluster.NodeDraining
+	} else if method == http.MethodDelete {
+		w.report.Nodes = slices.Delete(w.report.Nodes, i, i+1)
+	}
+	return nil
+}
+
+func TestRun(t *testing.T) {
+	with := func(w *world, change func(*world)) *world { change(w); return w }
+	refuse := func(prefix string, then func(*world)) func(*world) {
+		return func(w *world) {
+			w.onCall = func(call string) error {
+				if !strings.HasPrefix(call, prefix) {
+					return nil
+				}
+				then(w)
+				return errors.New("refused")
+			}
+		}
+	}
+	for _, c := range []struct {
+		name  string
+		world *world
+		pod   int
+		waits bool
+		calls string
+	}{
+		{"all up", newWorld(3, 3), 2, false, ""},
+		{"another voter is down", newWorld(3, 3, 0), 2, true, ""},
+		{"another voter is behind", with(newWorld(3, 3), func(w *world) { w.report.Groups[0].Replicas[0].Behind = true }), 2, true, ""},
+		{"the node does not vote", newWorld(4, 4, 0), 3, false, ""},
+		{"the quorum is lost already", newWorld(3, 3, 0, 1), 2, false, ""},
+		{"single node", newWorld(1, 1), 0, false, ""},
+		{"uninstall", newWorld(3, 0, 0), 2, false, ""},
+		{"a higher pod stops first", with(newWorld(3, 3), func(w *world) { w.terminating = []string{"cache-2"} }), 1, true, ""},
+		{"a lower pod stops later", with(newWorld(3, 3), func(w *world) { w.terminating = []string{"cache-0"} }), 1, false, ""},
+		{"no API, all up", with(newWorld(3, 0), func(w *world) { w.apiErr = errors.New("timeout") }), 2, false, ""},
+		{"no API, a voter is down", with(newWorld(3, 0, 0), func(w *world) { w.apiErr = errors.New("timeout") }), 2, true, ""},
+		{"scale down", newWorld(5, 3), 3, false, "drain 3, drain 4, remove 4, remove 3"},
+		{"another pod scales down", newWorld(5, 3), 4, true, ""},
+		{"a surplus pod is down", newWorld(5, 3, 3), 4, false, "drain 3, drain 4, remove 3, remove 4"},
+		{"a member of another set", with(newWorld(5, 3), func(w *world) { w.report.Nodes[4].Peer = "cache-4.cache-nodes.other.svc:16379" }), 3, false, "drain 3, remove 3"},
+		{"fewer nodes than replicas", newWorld(2, 1), 1, false, "replicas 1, drain 1, replicas 3, remove 1"},
+		{"the drain times out", with(newWorld(2, 1), refuse("drain", func(*world) {})), 1, true, "replicas 1, replicas 3"},
+		{"scaled up again", with(newWorld(4, 3), refuse("remove", func(w *world) { w.replicas = 4 })), 3, false, "drain 3, undrain 3"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+			defer cancel()
+			w := c.world
+			w.self = cluster.NodeID(fmt.Sprint(c.pod))
+			err := Run(ctx, Options{Pod: fmt.Sprint("cache-", c.pod), Node: w.self, Admin: w, Kubernetes: w, Log: slog.New(slog.DiscardHandler)})
+			if calls := strings.Join(w.calls, ", "); (err != nil) != c.waits || calls != c.calls {
+				t.Errorf("%s: got error %v and calls %q, want timeout = %v and calls %q", c.name, err, calls, c.waits, c.calls)
+			}
+		})
+	}
+}
+
+func TestAPI(t *testing.T) {
+	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Authorization") != "Bearer secret" {
+			t.Errorf("Authorization is %q", r.Header.Get("Authorization"))
+		}
+		switch strings.TrimPrefix(r.URL.Path, "/apis/apps/v1/namespaces/ns/statefulsets/") {
+		case "live":
+			_, _ = fmt.Fprint(w, `{"spec": {"replicas": 3}}`)
+		case "deleted", "/api/v1/namespaces/ns/pods/deleted":
+			_, _ = fmt.Fprint(w, `{"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z"}, "spec": {"replicas": 3}}`)
+		case "overloaded":
+			w.WriteHeader(http.StatusTooManyRequests)
+		default:
+			w.WriteHeader(http.StatusForbidden)
+		}
+	}))
+	defer server.Close()
+	dir := t.TempDir()
+	ca := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
+	for name, text := range map[string]string{"token": "secret\n", "namespace": "ns", "ca.crt": string(ca)} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	api := NewAPI(server.Listener.Addr().String(), dir)
+	for set, want := range map[string]int{"live": 3, "deleted": 0, "forbidden": 0} {
+		if got, err := api.Replicas(t.Context(), set); got != want || err != nil {
+			t.Errorf("%s: got %d, %v, want %d", set, got, err, want)
+		}
+	}
+	if _, err := api.Replicas(t.Context(), "overloaded"); err == nil {
+		t.Error("an overloaded API server is taken for a deleted StatefulSet")
+	}
+	if !api.Terminating(t.Context(), "deleted") || api.Terminating(t.Context(), "forbidden") {
+		t.Error("only the deleted pod is terminating")
+	}
+}

@@ -1,0 +1,50 @@
+package main
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"os"
+	"time"
+
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/cmd/internal/prestop"
+	"github.com/larder-db/larder/server/node"
+)
+
+// preStopCmd is the preStop hook of the Helm chart's pods.
+type preStopCmd struct {
+	Dir         string        `required:"" placeholder:"PATH" help:"Data directory of the pod's server."`
+	Pod         string        `required:"" env:"POD" placeholder:"NAME" help:"Name of the pod, which belongs to a StatefulSet."`
+	Credentials string        `default:"/var/run/secrets/kubernetes.io/serviceaccount" placeholder:"PATH" help:"Directory with the service account's token, ca.crt and namespace."`
+	Timeout     time.Duration `default:"1h" help:"Maximum time to wait (default: ${default})."`
+	Log         string        `placeholder:"FILE" help:"Existing file to log to instead of standard error, such as /proc/1/fd/2."`
+}
+
+// Help is shown below the options.
+func (*preStopCmd) Help() string {
+	return "If the StatefulSet has been scaled down, the node is drained and removed from its cluster. Otherwise the command waits until " +
+		"each of the node's Raft groups has a quorum without it."
+}
+
+func (c *preStopCmd) Run() error {
+	out := os.Stderr
+	if f, err := os.OpenFile(c.Log, os.O_WRONLY|os.O_APPEND, 0); err == nil { // the hook must work without its log
+		defer func() { _ = f.Close() }()
+		out = f
+	}
+	log := slog.New(slog.NewTextHandler(out, nil)).With("hook", "pre-stop")
+	id, known, err := node.LoadIdentity(c.Dir)
+	if err != nil {
+		return err
+	}
+	admin := cluster.LocalAdminClient(c.Dir)
+	if !known || admin == nil {
+		log.Warn("not waiting: the server has not started, or its admin-port is disabled")
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), c.Timeout)
+	defer cancel()
+	api := prestop.NewAPI(net.JoinHostPort(os.Getenv("KUBERNETES_SERVICE_HOST"), os.Getenv("KUBERNETES_SERVICE_PORT")), c.Credentials)
+	return prestop.Run(ctx, prestop.Options{Pod: c.Pod, Node: cluster.NodeID(id.Node), Admin: admin, Kubernetes: api, Log: log})
+}

@@ -50,8 +50,11 @@ func (s *steadySession) jsonDiskUse() error {
 	if err := s.startServer(); err != nil {
 		return err
 	}
-	if s.serverName == "kvrocks" { // by default, a data set this small stays in levels that are not compressed
+	if s.serverName == "kvrocks" { // it compresses only if configured to, and by default not the levels that hold a data set this small
 		if err := s.once(s.server, '+', "CONFIG", "SET", "rocksdb.compression_start_level", "0"); err != nil {
+			return err
+		}
+		if err := s.once(s.server, '+', "CONFIG", "SET", "rocksdb.compression", "snappy"); err != nil {
 			return err
 		}
 	}

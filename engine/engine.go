@@ -60,6 +60,7 @@ type Engine struct {
 	applied atomic.Uint64
 	saved   workCounter // of what runner has done, what the last checkpoint contains
 	runner              // Apply's
+	warmer  nodeWarmer
 	backlog backlog
 	running running
 }
@@ -420,50 +421,7 @@ func (e *Engine) warmFor(stamp int64, commands []byte, b *Batch) error {
 	if err := errors.Join(e.keys.Warm(keys), e.keys.WarmHeads(e.needs.heads)); err != nil || !e.keys.AnyCold(keys) && !e.keys.AnyCold(e.needs.heads) {
 		return err
 	}
-	return e.warmNodes(stamp, commands)
-}
-
-// warmNodes fetches the cold nodes of large collections that an entry's commands will need.
-func (e *Engine) warmNodes(stamp int64, commands []byte) (err error) {
-	for len(commands) > 0 {
-		var db int
-		importer := isImporters(commands)
-		if db, e.args, commands, err = NextCommand(commands, e.args[:0]); err != nil {
-			return nil // Apply reports it
-		}
-		row := command.Lookup(e.args[0])
-		if row == nil || db >= keyspace.Databases {
-			return nil // likewise
-		}
-		if row = row.Resolve(e.args); !row.ArityOK(len(e.args)) {
-			continue
-		}
-		if row != command.Exec() {
-			err = e.warmNodesOf(stamp, row, db, e.args, importer)
-		} else if err = command.EachNested(e.args, func(c command.Nested) error {
-			if c.Row == nil || c.Row == row || !c.Row.ArityOK(len(c.Args)) {
-				return nil
-			}
-			return e.warmNodesOf(stamp, c.Row, c.DB, c.Args, importer)
-		}); errors.Is(err, command.ErrExec) {
-			err = nil // likewise
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// warmNodesOf fetches the cold nodes of large collections that a command will need.
-func (e *Engine) warmNodesOf(stamp int64, row *command.Command, db int, args [][]byte, importer bool) error {
-	if keys := e.declare.add(e.declare.keys[:0], row, db, args); row.Do == nil || !e.keys.AnyCold(keys) {
-		return nil
-	}
-	return e.keys.WarmFor(db, stamp, func(tx *keyspace.Tx) {
-		tx.SetImporter(importer)
-		row.Do(tx, args, reply.Discard)
-	})
+	return e.warmer.warm(e.keys, stamp, commands)
 }
 
 // Warm fetches an entry's cold keys one after the other and calls step after each key, so that a caller in no hurry can do other things

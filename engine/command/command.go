@@ -147,6 +147,8 @@ type Command struct {
 	event         keyspace.Event // Event with its class
 	reportsMisses bool           // whether key misses emit events
 
+	probe func(tx *keyspace.Tx, args [][]byte) // replaces Do in trial runs (probes.go); may be nil
+
 	blockSpec *blockingSpec // nil unless the command blocks
 
 	legacyRejection *Command // used by Resolve to replay a call that older releases rejected; nil if the handler rejects it

@@ -37,7 +37,7 @@ var listCommands = []Command{
 		Syntax: "numkeys key... where{LEFT|RIGHT} [COUNT count]", Complexity: "O(K+M*log(N))",
 	},
 	{
-		Name: "LPOP", Arity: -2, Flags: Write | Fast, Keys: oneKey(RW | Access | Delete), Do: lPop, Event: "lpop",
+		Name: "LPOP", Arity: -2, Flags: Write | Fast, Keys: oneKey(RW | Access | Delete), Do: lPop, probe: leftEnd.probePop, Event: "lpop",
 		Group: "list", Since: "1.0.0", Summary: "Removes and returns elements from the head of a list.",
 		Syntax: "key [count@6.2.0]", Complexity: "O(M*log(N))",
 	},
@@ -47,12 +47,12 @@ var listCommands = []Command{
 		Syntax: "key element [RANK rank] [COUNT num-matches] [MAXLEN len]", Complexity: "O(N)",
 	},
 	{
-		Name: "LPUSH", Arity: -3, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Insert), Do: lPush, Event: "lpush",
+		Name: "LPUSH", Arity: -3, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Insert), Do: lPush, probe: leftEnd.probePush, Event: "lpush",
 		Group: "list", Since: "1.0.0", Summary: "Pushes elements to the head of a list, creating the list if needed.",
 		Syntax: "key element...", Complexity: "O(M*log(N))",
 	},
 	{
-		Name: "LPUSHX", Arity: -3, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Insert), Do: lPushX, Event: "lpush",
+		Name: "LPUSHX", Arity: -3, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Insert), Do: lPushX, probe: leftEnd.probePush, Event: "lpush",
 		Group: "list", Since: "2.2.0", Summary: "Pushes elements to the head of a list, only if the list exists.",
 		Syntax: "key element...", Complexity: "O(M*log(N))",
 	},
@@ -77,7 +77,7 @@ var listCommands = []Command{
 		Syntax: "key start stop", Complexity: "O(N)",
 	},
 	{
-		Name: "RPOP", Arity: -2, Flags: Write | Fast, Keys: oneKey(RW | Access | Delete), Do: rPop, Event: "rpop",
+		Name: "RPOP", Arity: -2, Flags: Write | Fast, Keys: oneKey(RW | Access | Delete), Do: rPop, probe: rightEnd.probePop, Event: "rpop",
 		Group: "list", Since: "1.0.0", Summary: "Removes and returns elements from the tail of a list.",
 		Syntax: "key [count@6.2.0]", Complexity: "O(M*log(N))",
 	},
@@ -87,12 +87,12 @@ var listCommands = []Command{
 		Syntax: "source destination", Complexity: "O(log(N))",
 	},
 	{
-		Name: "RPUSH", Arity: -3, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Insert), Do: rPush, Event: "rpush",
+		Name: "RPUSH", Arity: -3, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Insert), Do: rPush, probe: rightEnd.probePush, Event: "rpush",
 		Group: "list", Since: "1.0.0", Summary: "Pushes elements to the tail of a list, creating the list if needed.",
 		Syntax: "key element...", Complexity: "O(M*log(N))",
 	},
 	{
-		Name: "RPUSHX", Arity: -3, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Insert), Do: rPushX, Event: "rpush",
+		Name: "RPUSHX", Arity: -3, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Insert), Do: rPushX, probe: rightEnd.probePush, Event: "rpush",
 		Group: "list", Since: "2.2.0", Summary: "Pushes elements to the tail of a list, only if the list exists.",
 		Syntax: "key element...", Complexity: "O(M*log(N))",
 	},

@@ -12,7 +12,7 @@ import (
 // sets_algebra.go, sets_count.go and sets_random.go.
 var setCommands = []Command{
 	{
-		Name: "SADD", Arity: -3, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Insert), Do: sAdd, Event: "sadd",
+		Name: "SADD", Arity: -3, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Insert), Do: sAdd, probe: probeSetMembers, Event: "sadd",
 		Group: "set", Since: "1.0.0", Summary: "Adds members to a set, creating the set if needed.",
 		Syntax: "key member...", Complexity: "O(M*log(N))",
 	},
@@ -83,7 +83,7 @@ var setCommands = []Command{
 		Tips: []string{"nondeterministic_output"},
 	},
 	{
-		Name: "SREM", Arity: -3, Flags: Write | Fast, Keys: oneKey(RW | Delete), Do: sRem, Event: "srem",
+		Name: "SREM", Arity: -3, Flags: Write | Fast, Keys: oneKey(RW | Delete), Do: sRem, probe: probeSetMembers, Event: "srem",
 		Group: "set", Since: "1.0.0", Summary: "Removes members from a set. Deletes the key when the set becomes empty.",
 		Syntax: "key member...", Complexity: "O(M*log(N))",
 	},

@@ -10,7 +10,7 @@ import (
 // streamCommands operate on the entries of streams. The commands on consumer groups are in streams_groups.go.
 var streamCommands = []Command{
 	{
-		Name: "XADD", Arity: -5, Flags: Write | DenyOOM | Fast, Do: xAdd,
+		Name: "XADD", Arity: -5, Flags: Write | DenyOOM | Fast, Do: xAdd, probe: probeXAdd,
 		Keys: []KeySpec{{
 			First: 1, Last: 1, Step: 1, Use: RW | Update, Notes: "UPDATE instead of INSERT because of the optional trimming feature",
 		}},

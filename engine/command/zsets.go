@@ -13,7 +13,7 @@ import (
 // their own files.
 var zsetCommands = []Command{
 	{
-		Name: "ZADD", Arity: -4, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Update), Do: zAdd,
+		Name: "ZADD", Arity: -4, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Update), Do: zAdd, probe: probeZAdd,
 		Group: "sorted-set", Since: "1.2.0", Summary: "Adds members to a sorted set or updates their scores, creating the key if needed.",
 		Syntax: "key [condition{NX|XX}@3.0.2] [comparison{GT|LT}@6.2.0] [change=CH@3.0.2] [increment=INCR@3.0.2] score_member(score member)...", Complexity: "O(M*log(N))",
 	},
@@ -23,7 +23,7 @@ var zsetCommands = []Command{
 		Syntax: "key", Complexity: "O(1)",
 	},
 	{
-		Name: "ZINCRBY", Arity: 4, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Access | Update), Do: zIncrBy, Event: "zincr",
+		Name: "ZINCRBY", Arity: 4, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Access | Update), Do: zIncrBy, probe: probeZIncrBy, Event: "zincr",
 		Group: "sorted-set", Since: "1.2.0", Summary: "Increments the score of a sorted set member. A new member starts at 0.",
 		Syntax: "key increment member", Complexity: "O(log(N))",
 	},
@@ -44,7 +44,7 @@ var zsetCommands = []Command{
 		Syntax: "key member [WITHSCORE@7.2.0]", Complexity: "O(log(N))",
 	},
 	{
-		Name: "ZREM", Arity: -3, Flags: Write | Fast, Keys: oneKey(RW | Delete), Do: zRem, Event: "zrem",
+		Name: "ZREM", Arity: -3, Flags: Write | Fast, Keys: oneKey(RW | Delete), Do: zRem, probe: probeZSetMembers, Event: "zrem",
 		Group: "sorted-set", Since: "1.2.0", Summary: "Removes members from a sorted set and returns the number removed.",
 		Syntax: "key member...", Complexity: "O(M*log(N))",
 	},

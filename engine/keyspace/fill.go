@@ -112,6 +112,7 @@ func (ks *Keyspace) fetchChunk(keys []Key) error {
 
 // loadLocked synchronously loads the cold key or node at l, and updates l. The caller holds the exclusive lock.
 func (ks *Keyspace) loadLocked(l *front.Loc) error {
+	defer ks.fills.recordLoad(l.Space, ks.fills.now())
 	v, found, err := ks.store.Get(store.Position{Namespace: l.Space.Number, Slot: l.Slot, Hash: l.Hash}, l.Key, nil)
 	if err != nil {
 		return err

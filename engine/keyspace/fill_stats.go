@@ -3,9 +3,11 @@ package keyspace
 import (
 	"math/bits"
 	"time"
+
+	"github.com/larder-db/larder/engine/front"
 )
 
-// ColdReadStats counts completed fills. The latency of a fill includes the time spent waiting for a worker.
+// ColdReadStats counts completed fills, and the synchronous loads of Apply. The latency of a fill includes the time spent waiting for a worker.
 type ColdReadStats struct {
 	Keys    int64         // fills of keys
 	Reads   int64         // fills of keys and of nodes of large collections
@@ -27,6 +29,14 @@ func (s *ColdReadStats) record(entries []coldEntry, latency time.Duration) {
 	micros := uint64(max(latency.Microseconds(), 0))
 	shift := max(bits.Len64(micros)-3, 0)
 	s.histogram[min(4*shift+int(micros>>shift), len(s.histogram)-1)] += int64(len(entries))
+}
+
+// recordLoad counts a synchronous load inside Apply, which began at the given time.
+func (f *fillScheduler) recordLoad(sp *front.Space, began time.Duration) {
+	latency := f.now() - began
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.mu.stats.record([]coldEntry{{space: sp}}, latency)
 }
 
 // Add adds the counts of another keyspace.

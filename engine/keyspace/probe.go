@@ -9,7 +9,7 @@ import (
 
 // A command that is about to be applied may need cold nodes of large collections, and only running it reveals which. So
 // before Apply takes the exclusive lock, it runs the command as a trial: under the shared lock, up to its first write,
-// recording every miss. The missed nodes are fetched, and the trial is repeated until it has no misses.
+// recording every miss. The misses of an entry's commands are fetched together, and each trial is repeated until it has none.
 //
 // Nodes that the command needs after its first write are loaded synchronously during Apply. So are those that the trial
 // did not reach. A trial is bounded, because a command may run for a long time past its misses, or before its first
@@ -51,8 +51,38 @@ func (tx *Tx) recordMiss(sp *front.Space, key []byte) {
 // mayWait reports whether the transaction may block on the store.
 func (tx *Tx) mayWait() bool { return tx.mode != Reading && tx.mode != Trying }
 
-// WarmFor fetches the cold keys and nodes that the command handler run needs before its first write. stamp is the
-// timestamp of the command's log entry. It calls run up to maxFillAttempts times. It is not an error if data is still
+// Trials holds the misses of several trials until they are fetched together, and a transaction that all trials reuse. The zero
+// value is ready for use, by one goroutine.
+type Trials struct {
+	tx     Tx
+	misses []trialMiss
+}
+
+// Try runs the command handler run as a trial, and reports whether it missed keys or nodes. If so, the caller calls FetchMisses and
+// tries the command again. stamp is the timestamp of the command's log entry.
+func (ks *Keyspace) Try(t *Trials, db int, stamp int64, run func(tx *Tx)) (missed bool, err error) {
+	if err := ks.runTrial(&t.tx, db, stamp, run); err != nil {
+		return false, err
+	}
+	if t.tx.fieldsRemoved > 0 && len(t.tx.trialMisses) > 0 { // later trials need to know how much of fieldsToWarm this command uses
+		return false, ks.WarmFor(db, stamp, run)
+	}
+	ks.fieldsToWarm -= t.tx.fieldsRemoved
+	if len(t.misses)+len(t.tx.trialMisses) > maxFillsPerCall {
+		err = ks.FetchMisses(t)
+	}
+	t.misses = append(t.misses, t.tx.trialMisses...)
+	return len(t.tx.trialMisses) > 0, err
+}
+
+// FetchMisses concurrently loads the keys and nodes that trials have missed since the last call, and waits for them.
+func (ks *Keyspace) FetchMisses(t *Trials) error {
+	misses := t.misses
+	t.misses = nil
+	return ks.fetchMisses(misses)
+}
+
+// WarmFor alternates trials and fetches for a single command, up to maxFillAttempts times. It is not an error if data is still
 // cold after that; a failed read of the store is.
 func (ks *Keyspace) WarmFor(db int, stamp int64, run func(tx *Tx)) error {
 	var tx Tx

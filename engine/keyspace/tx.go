@@ -33,7 +33,7 @@ const (
 	// Detached runs on a worker without the lock, over copies of its keys or a snapshot of all keys.
 	Detached
 	// Trying runs a write under the shared lock, up to its first change, to find the cold data that it needs (see
-	// WarmFor).
+	// Try).
 	Trying
 )
 

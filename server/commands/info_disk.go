@@ -17,7 +17,7 @@ func infoDiskTier(f *infoSnapshot, b *infoText, stores *store.Metrics) {
 	accesses := int64(f.loops.Hits + f.loops.Misses + f.host.Table.WriteCalls(f.loops.Stats))
 	b.int("key_accesses", accesses)
 	b.int("cold_key_reads", cold.Keys)
-	b.text("memory_hit_ratio", fmt.Sprintf("%.4f", max(1-float64(cold.Keys)/float64(max(accesses, 1)), 0)))
+	b.text("memory_hit_ratio", fmt.Sprintf("%.4f", max(1-float64(cold.Reads)/float64(max(accesses, 1)), 0)))
 	b.int("cold_reads", cold.Reads)
 	b.int("cold_read_usec", cold.Latency.Microseconds())
 	b.int("cold_read_p50_usec", cold.Percentile(50).Microseconds())

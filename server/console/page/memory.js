@@ -42,7 +42,7 @@ async function diskTier() {
   const percent = share => `${(100 * share).toFixed(1)}\u00a0%`
   const [accesses, reads, stored, garbage] = ["key_accesses", "cold_reads", "store_checkpointed_bytes", "store_garbage_bytes"].map(sum)
   return [
-    [accesses ? percent(Math.max(1 - sum("cold_key_reads") / accesses, 0)) : "–", "Key accesses served from memory"],
+    [accesses ? percent(Math.max(1 - reads / accesses, 0)) : "–", "Key accesses served from memory"],
     [reads ? micros(sum("cold_read_usec") / reads) : "–", "Mean latency of reads from disk"],
     [reads ? micros(Math.max(...values("cold_read_p99_usec"))) : "–", "p99 latency of reads from disk, on the slowest node"],
     [stored ? (sum("store_written_bytes") / stored).toFixed(1) : "–", "Write amplification, without the log"],

@@ -1,0 +1,135 @@
+package engine
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/keyspace"
+)
+
+const (
+	// maxPendingTrials is the number of commands whose cold nodes are fetched together.
+	maxPendingTrials = 256
+	// maxTrialRounds bounds the fetches for one command. Each descends one level of a tree, unless fetched nodes are evicted again.
+	maxTrialRounds = 8
+)
+
+// nodeWarmer fetches the cold nodes of large collections that an entry's commands will need. It tries many commands before it fetches
+// their misses, so that the reads are concurrent.
+type nodeWarmer struct {
+	keyspace *keyspace.Keyspace
+	stamp    int64
+	trials   keyspace.Trials
+	declare  declared
+	args     [][]byte
+	pending  []upcoming // commands whose last trial missed nodes
+	listEnds []listEnd  // that the entry has probed; at most maxListEnds
+}
+
+// listEnd identifies a push or pop. All trials of an entry see the same state, so one trial serves a pipeline of them.
+type listEnd struct {
+	row *command.Command
+	db  int
+	key []byte
+}
+
+const maxListEnds = 8
+
+// repeats reports whether an earlier command of the entry had the same trial as c.
+func (w *nodeWarmer) repeats(c *upcoming) bool {
+	if !c.row.ProbesListEnd(c.args) {
+		return false
+	}
+	for _, end := range w.listEnds {
+		if end.row == c.row && end.db == c.db && bytes.Equal(end.key, c.args[1]) {
+			return true
+		}
+	}
+	if len(w.listEnds) < maxListEnds {
+		w.listEnds = append(w.listEnds, listEnd{c.row, c.db, c.args[1]})
+	}
+	return false
+}
+
+// warm fetches the nodes for the encoded commands of an entry with the given timestamp. Apply reports malformed commands.
+func (w *nodeWarmer) warm(ks *keyspace.Keyspace, stamp int64, commands []byte) (err error) {
+	w.keyspace, w.stamp, w.pending, w.listEnds = ks, stamp, nil, w.listEnds[:0]
+	for len(commands) > 0 {
+		c := upcoming{importer: isImporters(commands)}
+		if c.db, w.args, commands, err = NextCommand(commands, w.args[:0]); err != nil {
+			break
+		}
+		if c.row = command.Lookup(w.args[0]); c.row == nil || c.db >= keyspace.Databases {
+			break
+		}
+		if c.row, c.args = c.row.Resolve(w.args), w.args; !c.row.ArityOK(len(c.args)) {
+			continue
+		}
+		if c.row != command.Exec() {
+			err = w.add(c)
+		} else if err = command.EachNested(c.args, func(n command.Nested) error {
+			if n.Row == nil || n.Row == c.row || !n.Row.ArityOK(len(n.Args)) {
+				return nil
+			}
+			return w.add(upcoming{row: n.Row, db: n.DB, args: n.Args, importer: c.importer})
+		}); errors.Is(err, command.ErrExec) {
+			err = nil
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return w.finishPending()
+}
+
+// add runs the first trial of a command.
+func (w *nodeWarmer) add(c upcoming) error {
+	if w.repeats(&c) {
+		return nil
+	}
+	if missed, err := w.try(&c); err != nil || !missed {
+		return err
+	}
+	c.args = slices.Clone(c.args)
+	if w.pending = append(w.pending, c); len(w.pending) < maxPendingTrials {
+		return nil
+	}
+	return w.finishPending()
+}
+
+func (w *nodeWarmer) try(c *upcoming) (missed bool, err error) {
+	w.declare.keys = w.declare.add(w.declare.keys[:0], c.row, c.db, c.args)
+	if c.row.Do == nil || !w.keyspace.AnyCold(w.declare.keys) {
+		return false, nil
+	}
+	return w.keyspace.Try(&w.trials, c.db, w.stamp, func(tx *keyspace.Tx) {
+		tx.SetImporter(c.importer)
+		c.row.Try(tx, c.args)
+	})
+}
+
+// finishPending alternately fetches the misses of the pending commands and tries those again. Apply loads the nodes that are still
+// cold after the last round.
+func (w *nodeWarmer) finishPending() error {
+	pending := w.pending
+	w.pending = nil
+	for round := 1; len(pending) > 0; round++ {
+		if err := w.keyspace.FetchMisses(&w.trials); err != nil || round == maxTrialRounds {
+			return err
+		}
+		stillCold := pending[:0]
+		for i := range pending {
+			missed, err := w.try(&pending[i])
+			if err != nil {
+				return err
+			}
+			if missed {
+				stillCold = append(stillCold, pending[i])
+			}
+		}
+		pending = stillCold
+	}
+	return nil
+}

@@ -25,6 +25,7 @@ type Checkpoint struct {
 	stored  []byte // buffer for the stored key
 
 	droppedSlots *slotSet // of keys, not of nodes; nil if there are none
+	changes      changedKeys
 }
 
 // dueRecord is a DueKey in 24 bytes: a checkpoint holds one for each key with a time to live until it is committed.
@@ -67,6 +68,7 @@ func (s *Store) NewCheckpoint() (*Checkpoint, error) {
 		return nil, err
 	}
 	c := &Checkpoint{change: s.newChange(s.ingestDir)}
+	c.changes.tracked = c.values.base >= s.minUnlockedPass()
 	s.locations.beginChange()
 	if err := s.fs.MkdirAll(s.ingestDir, 0o755); err != nil {
 		c.end()
@@ -107,6 +109,7 @@ func (c *Checkpoint) drop(r Range) {
 		c.err = errors.New("store: a drop after the first record of a checkpoint")
 	}
 	c.tables.drops.add(r)
+	c.changes.dropped = append(c.changes.dropped, r)
 	c.changed += c.store.estimateKeys(r)
 }
 
@@ -177,6 +180,7 @@ func (c *Checkpoint) begin(p Position) error {
 	}
 	c.start()
 	c.changed++
+	c.changes.add(p)
 	return nil
 }
 
@@ -241,6 +245,7 @@ func (c *Checkpoint) commit(m Meta) error {
 		return err
 	}
 	s.collector.checkpointBytes.Store(valueBytes)
+	s.collector.noteCommit(&c.changes, valueBytes)
 	s.noteChanges(c.changed)
 	return s.committed(m)
 }

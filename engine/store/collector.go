@@ -46,10 +46,15 @@ type collector struct {
 	interrupts      atomic.Int64 // a pass ends when this changes
 	surveyCredit    atomic.Int64 // number of files whose garbage is to be estimated
 	checkpointBytes atomic.Int64 // of the value files of the last checkpoint
+	addedBytes      atomic.Int64 // of the value files of all checkpoints since the collector last read it
 	passes          atomic.Int64
 	copiedBytes     atomic.Int64
 
 	lastSurveyed uint64 // a file's number; belongs to the goroutine
+	fellBehind   bool   // checkpoints added more than the last unlocked pass freed; belongs to the goroutine
+
+	passLock chan struct{}             // serializes collectBest
+	watch    atomic.Pointer[passWatch] // of the unlocked pass; nil if there is none
 
 	mu struct {
 		lock.Leaf
@@ -129,9 +134,19 @@ func (s *Store) collectorRound(ctx context.Context) (more bool, err error) {
 	if err := s.survey(ctx); err != nil {
 		return false, err
 	}
-	if len(s.pickVictims(targetGarbage, math.MaxUint64)) == 0 {
+	best := s.pickVictims(targetGarbage, math.MaxUint64)
+	if len(best) == 0 {
+		c.addedBytes.Store(0)
+		c.fellBehind = false
 		return c.surveyCredit.Load() > 0, nil
 	}
+	if totalSize(best) >= s.minUnlockedPass() && !c.fellBehind {
+		freed, err := s.collectBest(ctx, targetGarbage)
+		garbage, total := s.values.current.Load().garbage()
+		c.fellBehind = c.addedBytes.Swap(0)*5/4 > freed && float64(garbage) > maxGarbage*float64(total)
+		return err == nil, err
+	}
+	c.fellBehind = false
 	if err := s.lockCommits(ctx, false); err != nil {
 		return false, err
 	}
@@ -264,9 +279,9 @@ func (s *Store) CollectGarbage(ctx context.Context, target float64) error {
 	}
 }
 
-// yieldInCollection throttles the collector, unless a commit waits for it.
+// yieldInCollection throttles the collector, unless a commit waits for it or has passed it.
 func (s *Store) yieldInCollection() {
-	if s.collector.urgentWaiters.Load() > 0 {
+	if w := s.collector.watch.Load(); s.collector.urgentWaiters.Load() > 0 || w != nil && w.committed.Load() {
 		runtime.Gosched()
 		return
 	}

@@ -15,9 +15,15 @@ import (
 // the bytes that this frees: none if it was interrupted or has found a damaged file. The caller holds the commit lock, so no key
 // changes between the check that its record is live and the ingestion of its new pointer.
 func (s *Store) collect(ctx context.Context, victims []*valueFile) (freed int64, err error) {
-	freed, err = s.runPass(ctx, victims)
+	s.collector.overtake(victims)
+	return s.collectWith(ctx, victims, s.runPass)
+}
+
+// collectWith runs a pass, and handles a full disk, an interruption and damage.
+func (s *Store) collectWith(ctx context.Context, victims []*valueFile, run func(context.Context, []*valueFile) (int64, error)) (freed int64, err error) {
+	freed, err = run(ctx, victims)
 	if isNoSpace(err) && len(victims) > 1 { // the best victim alone needs the least room
-		freed, err = s.runPass(ctx, victims[:1])
+		freed, err = run(ctx, victims[:1])
 	}
 	if errors.Is(err, errCollectionInterrupted) {
 		return 0, nil
@@ -40,33 +46,61 @@ type victimDamage struct {
 	file *valueFile
 }
 
+// asVictimDamage wraps err in a victimDamage if it reports corruption.
+func asVictimDamage(err error, f *valueFile) error {
+	if errors.Is(err, ErrCorrupt) {
+		return &victimDamage{err, f}
+	}
+	return err
+}
+
 // pass is one run of collect.
 type pass struct {
 	change
 	ctx        context.Context
 	interrupts int64 // the collector's count when the pass began
+	batch      recordBatch
+	buffers    readBuffers
+
+	// set if the pass runs without the commit lock
+	watch *passWatch
+	moves *moveLog
 }
 
-func (s *Store) runPass(ctx context.Context, victims []*valueFile) (freed int64, err error) {
+func (s *Store) newPass(ctx context.Context) (*pass, error) {
 	interrupts := s.collector.interrupts.Load()
 	if err := cmp.Or(s.usable(), s.refuseIfShut()); err != nil {
-		return 0, err
+		return nil, err
 	}
 	dir := s.options.FS.PathJoin(s.options.Dir, collectFolder)
 	if err := s.fs.MkdirAll(dir, 0o755); err != nil {
-		return 0, fmt.Errorf("store: %w", err)
+		return nil, fmt.Errorf("store: %w", err)
 	}
 	p := &pass{change: s.newChange(dir), ctx: ctx, interrupts: interrupts}
 	p.values.yield = s.yieldInCollection
+	return p, nil
+}
+
+func (s *Store) runPass(ctx context.Context, victims []*valueFile) (freed int64, err error) {
+	p, err := s.newPass(ctx)
+	if err != nil {
+		return 0, err
+	}
 	defer func() { err = errors.Join(err, p.discard()) }()
 	if err := s.copyLiveRecords(p, victims); err != nil {
 		return 0, err
 	}
-	kept := slices.DeleteFunc(slices.Clone(s.values.current.Load().files), func(f *valueFile) bool { return slices.Contains(victims, f) })
-	m, _ := s.Meta()
 	if err := p.finishValues(); err != nil {
 		return 0, err
 	}
+	return p.commit(victims)
+}
+
+// commit replaces the victims with the pass's finished value files. The caller holds the commit lock.
+func (p *pass) commit(victims []*valueFile) (freed int64, err error) {
+	s := p.store
+	kept := slices.DeleteFunc(slices.Clone(s.values.current.Load().files), func(f *valueFile) bool { return slices.Contains(victims, f) })
+	m, _ := s.Meta()
 	if err := p.finishTables(m, kept); err != nil {
 		return 0, err
 	}
@@ -76,21 +110,29 @@ func (s *Store) runPass(ctx context.Context, victims []*valueFile) (freed int64,
 	}
 	s.collector.passes.Add(1)
 	s.collector.copiedBytes.Add(copied)
-	for _, f := range victims {
-		freed += f.size()
+	return totalSize(victims) - copied, nil
+}
+
+func (p *pass) checkInterrupted() error {
+	if p.store.collector.interrupts.Load() != p.interrupts || p.watch != nil && p.watch.overtaken.Load() {
+		return errCollectionInterrupted
 	}
-	return freed - copied, nil
+	return p.ctx.Err()
 }
 
 // copyLiveRecords merges the victims in the order of their keys, so that lookups, new pointers and new records are all sequential.
 func (s *Store) copyLiveRecords(p *pass, victims []*valueFile) (err error) {
 	defer s.recovered("collect garbage", &err)
-	r, err := s.newLookupReader(nil)
-	if err != nil {
-		return err
+	readers := make([]reader, lookupReaders(victims, s.values.current.Load().bytes))
+	for i := range readers {
+		if readers[i], err = s.newLookupReader(nil); err != nil {
+			return err
+		}
+		defer readers[i].close(&err)
+		if len(readers) == 1 {
+			readers[i].unfiltered = true // the keys are so dense that each block is read anyway
+		}
 	}
-	defer r.close(&err)
-	r.unfiltered = true // the keys are so dense that each block is read anyway
 	var scanners scannerHeap
 	for _, f := range victims {
 		scanner := &valueScanner{store: s, file: f}
@@ -105,7 +147,7 @@ func (s *Store) copyLiveRecords(p *pass, victims []*valueFile) (err error) {
 			s.yieldInCollection()
 		}
 		scanner := scanners[0]
-		if err := p.copyIfLive(r, scanner); err != nil {
+		if err := p.consumeRecord(readers, scanner); err != nil {
 			return err
 		}
 		if scanner.atEnd() {
@@ -117,17 +159,25 @@ func (s *Store) copyLiveRecords(p *pass, victims []*valueFile) (err error) {
 		}
 		heap.Fix(&scanners, 0)
 	}
-	return nil
+	return p.copyBatch(readers)
 }
 
-// copyIfLive consumes the scanner's record. The checksum of a dead record is verified too: a damaged key makes a live one look dead.
-func (p *pass) copyIfLive(r reader, scanner *valueScanner) error {
-	if p.store.collector.interrupts.Load() != p.interrupts {
-		return errCollectionInterrupted
-	}
-	if err := p.ctx.Err(); err != nil {
+// consumeRecord adds the scanner's record to the batch or, if the record is large, copies it at once.
+func (p *pass) consumeRecord(readers []reader, scanner *valueScanner) error {
+	if err := p.checkInterrupted(); err != nil {
 		return err
 	}
+	if scanner.buffered() && !p.batch.add(scanner) {
+		return nil
+	}
+	if err := p.copyBatch(readers); err != nil || scanner.buffered() {
+		return err
+	}
+	return p.copyIfLive(readers[0], scanner)
+}
+
+// copyIfLive streams the scanner's record. The checksum of a dead record is verified too: a damaged key makes a live one look dead.
+func (p *pass) copyIfLive(r reader, scanner *valueScanner) error {
 	stored := scanner.key()
 	old, live, err := r.pointsTo(stored, scanner.file, scanner.offset)
 	if err != nil {
@@ -136,36 +186,49 @@ func (p *pass) copyIfLive(r reader, scanner *valueScanner) error {
 	if !live {
 		return scanner.copyRecord(func([]byte) error { return nil })
 	}
-	raw, err := p.values.beginRecord(stored, old)
-	if err != nil {
+	if err := p.values.prepareFile(); err != nil {
 		return err
 	}
+	raw := p.values.appendRecord(stored, old)
 	if err := scanner.copyRecord(p.values.write); err != nil {
 		return err
 	}
+	return p.noteMove(stored, old, raw)
+}
+
+// noteMove records that a key's record has been copied. raw is the new pointer.
+func (p *pass) noteMove(stored []byte, old pointer, raw []byte) error {
 	p.store.locations.noteMove(decodePosition(stored), old, raw)
+	if p.moves != nil {
+		return p.moves.add(stored, raw)
+	}
 	return p.tables.set(stored, raw)
 }
 
-// valueScanner reads the records of a value file in order. It holds a record's key, but never a whole value.
+// valueScanner reads the records of a value file in order. It holds a record's key, but never a large value.
 type valueScanner struct {
 	store *Store
 	file  *valueFile
 
-	offset uint64 // of the current record
-	header recordHeader
-	start  []byte // the current record up to its payload
+	offset  uint64 // of the current record
+	header  recordHeader
+	start   []byte // the current record up to its payload, or all of it if it is buffered
+	stored  []byte // its key, in start or decoded
+	decoded readBuffers
 
 	buffer   []byte
 	unread   []byte // the end of buffer
 	position uint64 // the file offset of unread
 }
 
-func (sc *valueScanner) key() []byte { return sc.start[sc.header.size:] }
+func (sc *valueScanner) key() []byte { return sc.stored }
+
+// buffered reports whether next has read and verified the whole record.
+func (sc *valueScanner) buffered() bool { return sc.header.recordSize() <= maxBufferedRecord }
 
 func (sc *valueScanner) atEnd() bool { return sc.position == sc.file.dataSize }
 
-// next reads the header and the key of the next record. The previous one has been consumed by copyRecord.
+// next reads the header and the key of the next record. The previous one was buffered, or has been consumed by copyRecord.
 func (sc *valueScanner) next() (err error) {
 	sc.offset = sc.position
 	left := sc.file.dataSize - sc.position
@@ -177,16 +240,28 @@ func (sc *valueScanner) next() (err error) {
 	if sc.header, err = decodeRecordHeader(sc.unread, left); err != nil {
 		return sc.corrupt(err)
 	}
+	size := sc.header.payloadOffset()
+	if sc.buffered() {
+		size = sc.header.recordSize()
+	}
 	sc.start = sc.start[:0]
-	return sc.read(sc.header.size+sc.header.keySize, func(part []byte) error {
+	if err := sc.read(size, func(part []byte) error {
 		sc.start = append(sc.start, part...)
 		return nil
-	})
+	}); err != nil {
+		return err
+	}
+	if !sc.buffered() {
+		sc.stored = sc.start[sc.header.size:]
+		return nil
+	}
+	sc.stored, _, _, err = sc.store.openRecord(sc.file, sc.offset, sc.start, &sc.decoded)
+	return asVictimDamage(err, sc.file)
 }
 
 // copyRecord passes the bytes of the current record to write, in parts, and then verifies its checksum.
 func (sc *valueScanner) copyRecord(write func(part []byte) error) error {
-	if err := write(sc.start); err != nil {
+	if err := write(sc.start); err != nil || sc.buffered() {
 		return err
 	}
 	checksum := crc32.Checksum(sc.start[checksumSize:], castagnoli)
@@ -223,11 +298,7 @@ func (sc *valueScanner) refill() error {
 	sc.store.yieldInCollection()
 	sc.buffer = resize(sc.buffer, min(valueBufferSize, sc.file.dataSize-sc.position))
 	sc.unread = sc.buffer
-	err := sc.store.readAt(sc.file, sc.buffer, sc.position)
-	if errors.Is(err, ErrCorrupt) {
-		return &victimDamage{err, sc.file}
-	}
-	return err
+	return asVictimDamage(sc.store.readAt(sc.file, sc.buffer, sc.position), sc.file)
 }
 
 func (sc *valueScanner) corrupt(cause error) error {

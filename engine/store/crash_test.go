@@ -21,6 +21,8 @@ type workload struct {
 	now    progress
 	states map[uint64][]string // what the store holds after each checkpoint
 	copied int64               // bytes that garbage collection has copied
+
+	dictionaries bool // a value file has had a dictionary
 }
 
 // progress says how far a workload is.
@@ -37,8 +39,11 @@ func (w *workload) progress() progress {
 
 const workloadCheckpoints = 6
 
-// workloadValue is long enough for a value file for every third key.
+// workloadValue is long enough for a value file for every third key. In even checkpoints, these values resemble each other.
 func workloadValue(i uint64, k int) []byte {
+	if k%3 == 0 && i%2 == 0 {
+		return similarValue(k, i)
+	}
 	if k%3 == 0 {
 		return noise(k, i, 100)
 	}
@@ -94,7 +99,7 @@ func (w *workload) run(t *testing.T, fs vfs.FS) error {
 			i++
 		}
 		if err == nil {
-			err = s.CollectGarbage(context.Background(), 0)
+			err = w.collect(s)
 			w.copied += s.Metrics().CollectedBytes
 		}
 		if err = errors.Join(err, s.Close()); err != nil {
@@ -102,6 +107,21 @@ func (w *workload) run(t *testing.T, fs vfs.FS) error {
 		}
 	}
 	return nil
+}
+
+// collect rewrites the oldest value file without the commit lock, and then collects all garbage.
+func (w *workload) collect(s *Store) (err error) {
+	s.collector.passLock <- struct{}{}
+	files := s.values.current.Load().files
+	w.dictionaries = w.dictionaries || slices.ContainsFunc(files, hasDictionary)
+	if len(files) > 0 {
+		_, err = s.collectWith(context.Background(), files[:1], s.runUnlockedPass)
+	}
+	<-s.collector.passLock
+	if err != nil {
+		return err
+	}
+	return s.CollectGarbage(context.Background(), 0)
 }
 
 // replaced is the checkpoint in whose place the whole store is replaced.
@@ -209,8 +229,8 @@ func reference(t *testing.T) *workload {
 	if err := w.run(t, vfs.NewMem()); err != nil {
 		t.Fatal(err)
 	}
-	if w.copied == 0 {
-		t.Fatal("garbage collection has copied no value")
+	if w.copied == 0 || !w.dictionaries {
+		t.Fatalf("garbage collection has copied %d bytes; dictionaries were written: %t", w.copied, w.dictionaries)
 	}
 	return w
 }

@@ -3,6 +3,7 @@ package store
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 )
 
 // Meta is what a checkpoint says about itself; it is durable exactly when the checkpoint's records are.
@@ -17,14 +18,16 @@ type Meta struct {
 //
 //	version  1 byte
 //	in version 2, the list of value files: its length in bytes; for each file its number, bytes of records, bytes of the footer, records
+//	in version 3, the same list, with the bytes of the dictionary after the records
 //	index, term, configuration index
 //	configuration: length, bytes
 //	state: the rest
 //
-// A store without value files has version 1. Releases that know no value files refuse version 2.
+// A store without value files has version 1, and one without dictionaries version 2. Releases refuse the versions that they do not know.
 const (
-	metaVersion           = 1
-	metaVersionValueFiles = 2
+	metaVersion             = 1
+	metaVersionValueFiles   = 2
+	metaVersionDictionaries = 3
 )
 
 func appendMeta(b []byte, m Meta, files ...*valueFile) []byte {
@@ -32,10 +35,17 @@ func appendMeta(b []byte, m Meta, files ...*valueFile) []byte {
 		b = append(b, metaVersion)
 	} else {
 		var list []byte
+		version := byte(metaVersionValueFiles)
+		if slices.ContainsFunc(files, func(f *valueFile) bool { return f.dictionarySize > 0 }) {
+			version = metaVersionDictionaries
+		}
 		for _, f := range files {
 			list = appendUvarints(list, f.number, f.dataSize, f.footerSize, f.records)
+			if version == metaVersionDictionaries {
+				list = appendUvarints(list, f.dictionarySize)
+			}
 		}
-		b = append(appendUvarints(append(b, metaVersionValueFiles), uint64(len(list))), list...)
+		b = append(appendUvarints(append(b, version), uint64(len(list))), list...)
 	}
 	b = binary.AppendUvarint(b, m.Index)
 	b = binary.AppendUvarint(b, m.Term)
@@ -52,8 +62,8 @@ func splitMeta(b []byte) (list, fields []byte, err error) {
 		return nil, nil, fmt.Errorf("%w: the meta record is empty", ErrCorrupt)
 	case b[0] == metaVersion:
 		return nil, b[1:], nil
-	case b[0] != metaVersionValueFiles:
-		return nil, nil, fmt.Errorf("store: meta record of version %d, this build knows %d: run the release that wrote it", b[0], metaVersionValueFiles)
+	case b[0] != metaVersionValueFiles && b[0] != metaVersionDictionaries:
+		return nil, nil, fmt.Errorf("store: meta record of version %d, this build knows %d: run the release that wrote it", b[0], metaVersionDictionaries)
 	}
 	var length uint64
 	b, ok := readUvarints(b[1:], &length)
@@ -69,6 +79,9 @@ func decodeValueFiles(b []byte) (files []*valueFile, err error) {
 	for len(list) > 0 {
 		f, ok := new(valueFile), false
 		list, ok = readUvarints(list, &f.number, &f.dataSize, &f.footerSize, &f.records)
+		if ok && b[0] == metaVersionDictionaries {
+			list, ok = readUvarints(list, &f.dictionarySize)
+		}
 		if !ok || f.dataSize == 0 || len(files) > 0 && f.number <= files[len(files)-1].number {
 			return nil, fmt.Errorf("%w: the meta record has a malformed list of value files", ErrCorrupt)
 		}

@@ -82,6 +82,7 @@ func Open(o Options) (_ *Store, err error) {
 		return nil, err
 	}
 	s := &Store{options: o, failing: make(chan struct{}), commitLock: make(chan struct{}, 1)}
+	s.collector.passLock = make(chan struct{}, 1)
 	s.collector.ctx, s.collector.cancel = context.WithCancel(context.Background())
 	s.ingestDir, s.stagingDir = o.FS.PathJoin(o.Dir, ingestFolder), o.FS.PathJoin(o.Dir, stagingFolder)
 	s.fs = newFiles(o.FS, s.fatal, s.failure, o.Yield)

@@ -14,19 +14,21 @@ import (
 
 // valueFile describes a complete value file.
 type valueFile struct {
-	number     uint64
-	dataSize   uint64 // bytes of all records
-	footerSize uint64
-	records    uint64
-	path       string
+	number         uint64
+	dataSize       uint64 // bytes of all records
+	footerSize     uint64
+	dictionarySize uint64 // 0 if the file has no dictionary
+	records        uint64
+	path           string
 
-	sets    atomic.Int32  // file sets that contain the file; it is removed when the last one is released
-	garbage atomic.Uint64 // estimated bytes of records that no key points to
-	damaged atomic.Bool   // garbage collection cannot read the file, and skips it
-	handle  *handle       // guarded by the lock of the handle cache; nil if the file is not open
+	sets       atomic.Int32               // file sets that contain the file; it is removed when the last one is released
+	garbage    atomic.Uint64              // estimated bytes of records that no key points to
+	damaged    atomic.Bool                // garbage collection cannot read the file, and skips it
+	dictionary atomic.Pointer[dictionary] // nil until a read needs it
+	handle     *handle                    // guarded by the lock of the handle cache; nil if the file is not open
 }
 
-func (f *valueFile) size() int64 { return int64(f.dataSize + f.footerSize) }
+func (f *valueFile) size() int64 { return int64(f.dataSize + f.footerSize + f.dictionarySize) }
 
 // corrupt returns the error that reports damage in the file.
 func (f *valueFile) corrupt(offset uint64, cause error) error {
@@ -76,6 +78,7 @@ type valueFiles struct {
 
 	diskBytes    atomic.Int64 // of all files that have been in a set and are not removed yet
 	pendingBytes atomic.Int64 // of files that are not committed yet
+	dictionaries atomic.Int64 // that are loaded
 
 	mu struct {
 		lock.Leaf
@@ -212,6 +215,9 @@ func (s *Store) removeObsolete() (err error) {
 			continue
 		}
 		v.diskBytes.Add(-f.size())
+		if f.dictionary.Swap(nil) != nil {
+			v.dictionaries.Add(-1)
+		}
 	}
 	return err
 }

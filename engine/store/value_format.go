@@ -10,13 +10,15 @@ import (
 	"strings"
 )
 
-// A value file is immutable. It holds records in the order of their stored keys, and then a footer. Integers are uvarints, except for
+// A value file is immutable. It holds records in the order of their stored keys, then a footer, and sometimes a dictionary
+// (value_dictionary.go). Integers are uvarints, except for
 // checksums, which are CRC-32C in 4 little-endian bytes.
 //
 //	record   checksum of the rest, codec(1), key length, payload length, stored key, payload
 //	footer   for each sample: weight, record offset, key length, stored key; then the checksum, seeded with the file's number
 //
-// A record does not depend on its position, so garbage collection copies it unchanged. In the tables, a pointer replaces the value:
+// With the dictionary's codecs, the stored key is left out, and the payload decodes to the key followed by the value. Other records do
+// not depend on their file, so garbage collection can copy them unchanged. In the tables, a pointer replaces the value:
 //
 //	pointer  0xff, file number, record offset, record length, value length, the head of the value
 //
@@ -26,9 +28,13 @@ const pointerTag = 0xff
 
 // The codecs of payloads.
 const (
-	codecNone   = 0
-	codecSnappy = 1
+	codecNone              = 0
+	codecSnappy            = 1
+	codecDictionary        = 2 // S2 with the file's dictionary
+	codecDictionaryHuffman = 3 // the same, followed by the file's Huffman code
 )
+
+func usesDictionary(codec byte) bool { return codec >= codecDictionary }
 
 const (
 	checksumSize        = 4
@@ -46,10 +52,11 @@ const (
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 var (
-	errPointer  = errors.New("malformed value pointer")
-	errRecord   = errors.New("malformed record")
-	errChecksum = errors.New("checksum mismatch")
-	errOtherKey = errors.New("the record belongs to another key")
+	errPointer    = errors.New("malformed value pointer")
+	errRecord     = errors.New("malformed record")
+	errDictionary = errors.New("malformed dictionary")
+	errChecksum   = errors.New("checksum mismatch")
+	errOtherKey   = errors.New("the record belongs to another key")
 )
 
 // IsDataFile reports whether a file of a store is a table or a value file. A failure to write one is harmless: the store stays as it was.
@@ -112,13 +119,23 @@ type recordHeader struct {
 	payloadSize uint64
 }
 
-func (h recordHeader) recordSize() uint64 { return h.size + h.keySize + h.payloadSize }
+// payloadOffset returns the size of the record up to its payload.
+func (h recordHeader) payloadOffset() uint64 {
+	if usesDictionary(h.codec) {
+		return h.size
+	}
+	return h.size + h.keySize
+}
+
+func (h recordHeader) recordSize() uint64 { return h.payloadOffset() + h.payloadSize }
 
 // appendRecordStart appends everything of a record but its payload.
 func appendRecordStart(b []byte, codec byte, stored, payload []byte) []byte {
 	start := len(b)
 	b = appendUvarints(append(b, 0, 0, 0, 0, codec), uint64(len(stored)), uint64(len(payload)))
-	b = append(b, stored...)
+	if !usesDictionary(codec) {
+		b = append(b, stored...)
+	}
 	checksum := crc32.Update(crc32.Checksum(b[start+checksumSize:], castagnoli), castagnoli, payload)
 	binary.LittleEndian.PutUint32(b[start:], checksum)
 	return b
@@ -132,7 +149,11 @@ func decodeRecordHeader(b []byte, maxSize uint64) (h recordHeader, err error) {
 	h.checksum, h.codec = binary.LittleEndian.Uint32(b), b[checksumSize]
 	rest, ok := readUvarints(b[checksumSize+1:], &h.keySize, &h.payloadSize)
 	h.size = uint64(len(b) - len(rest))
-	if !ok || h.codec > codecSnappy || h.keySize > maxSize || h.payloadSize > maxSize || h.recordSize() > maxSize {
+	maxPartSize := maxSize
+	if usesDictionary(h.codec) {
+		maxPartSize = maxDictionaryEntry
+	}
+	if !ok || h.codec > codecDictionaryHuffman || h.keySize > maxPartSize || h.payloadSize > maxPartSize || h.recordSize() > maxSize {
 		return recordHeader{}, errRecord
 	}
 	return h, nil

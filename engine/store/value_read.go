@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -19,9 +20,10 @@ const maxPooledBuffer = 128 << 10
 
 // readBuffers are the memory of one reader. A value that was read into them is valid until the next read.
 type readBuffers struct {
-	stored []byte // the key of a lookup
-	record []byte
-	value  []byte // decompressed
+	stored  []byte // the key of a lookup
+	record  []byte
+	value   []byte // decompressed
+	symbols []byte // the output of a Huffman decoder
 }
 
 var readBufferPool = sync.Pool{New: func() any { return new(readBuffers) }}
@@ -123,7 +125,7 @@ func (s *Store) readValue(at location, stored []byte, b *readBuffers) ([]byte, e
 	if err := s.readAt(at.valueFile, b.record, at.offset); err != nil {
 		return nil, err
 	}
-	return b.decodeValue(at, stored)
+	return s.decodeRecord(at, b.record, stored, b)
 }
 
 // readCachedValue is readValue if the record is in the page cache, or if the system cannot report whether it is. Otherwise it starts the
@@ -138,7 +140,7 @@ func (s *Store) readCachedValue(at location, stored []byte, b *readBuffers) (val
 		b.record = resize(b.record, at.recordSize)
 		complete, supported := readNoWait(h.file, b.record, int64(at.offset))
 		if complete {
-			value, err = b.decodeValue(at, stored)
+			value, err = s.decodeRecord(at, b.record, stored, b)
 			return value, true, err
 		}
 		if supported {
@@ -179,21 +181,40 @@ func (s *Store) readAt(f *valueFile, p []byte, offset uint64) error {
 	return fmt.Errorf("store: read %s: %w", f.path, err)
 }
 
-// decodeValue verifies the record in b.record, and returns its value.
-func (b *readBuffers) decodeValue(at location, stored []byte) (value []byte, err error) {
-	record := b.record
+// openRecord verifies the record at an offset of f, and returns its stored key and its payload. If the record uses the dictionary, the
+// payload has been decoded into b, and codec is codecNone.
+func (s *Store) openRecord(f *valueFile, offset uint64, record []byte, b *readBuffers) (stored, payload []byte, codec byte, err error) {
 	if len(record) < checksumSize || binary.LittleEndian.Uint32(record) != crc32.Checksum(record[checksumSize:], castagnoli) {
-		return nil, at.valueFile.corrupt(at.offset, errChecksum)
+		return nil, nil, 0, f.corrupt(offset, errChecksum)
 	}
-	h, err := decodeRecordHeader(record, at.recordSize)
-	if err != nil || h.recordSize() != at.recordSize {
-		return nil, at.valueFile.corrupt(at.offset, errRecord)
+	h, err := decodeRecordHeader(record, uint64(len(record)))
+	if err != nil || h.recordSize() != uint64(len(record)) {
+		return nil, nil, 0, f.corrupt(offset, errRecord)
 	}
-	if !bytes.Equal(record[h.size:h.size+h.keySize], stored) {
+	if !usesDictionary(h.codec) {
+		return record[h.size:h.payloadOffset()], record[h.payloadOffset():], h.codec, nil
+	}
+	d, err := s.loadDictionary(f)
+	if err != nil {
+		return nil, nil, 0, err
+	}
+	entry, err := d.decode(h.codec, record[h.size:], b)
+	if err != nil || uint64(len(entry)) < h.keySize {
+		return nil, nil, 0, f.corrupt(offset, cmp.Or(err, errRecord))
+	}
+	return entry[:h.keySize], entry[h.keySize:], codecNone, nil
+}
+
+// decodeRecord verifies the record of a stored key, and returns its value, which aliases record or b.
+func (s *Store) decodeRecord(at location, record, stored []byte, b *readBuffers) (value []byte, err error) {
+	key, value, codec, err := s.openRecord(at.valueFile, at.offset, record, b)
+	if err != nil {
+		return nil, err
+	}
+	if !bytes.Equal(key, stored) {
 		return nil, at.valueFile.corrupt(at.offset, errOtherKey)
 	}
-	value = record[h.size+h.keySize:]
-	if h.codec == codecSnappy {
+	if codec == codecSnappy {
 		if size, err := s2.DecodedLen(value); err != nil || size > maxCompressedValue {
 			return nil, at.valueFile.corrupt(at.offset, errRecord)
 		}

@@ -496,6 +496,7 @@ func FuzzValueFormats(f *testing.F) {
 		_, _ = decodePointer(append([]byte{pointerTag}, b...))
 		_, _ = decodeFooter(b, 1)
 		_, _ = decodeValueFiles(b)
+		fuzzDictionary(b)
 		if h, err := decodeRecordHeader(b, uint64(len(b))); err == nil && h.recordSize() > uint64(len(b)) {
 			t.Fatalf("a record of %d bytes in %d", h.recordSize(), len(b))
 		}

@@ -22,11 +22,12 @@ type valueWriter struct {
 	yield func()
 	base  int64 // bytes of the other value files that the store will have
 
-	files   []*valueFile
-	file    vfs.File // the last of files, while it is open
-	sampler sampler
-	written int64
-	buffer  []byte // not written to file yet
+	files      []*valueFile
+	file       vfs.File // the last of files, while it is open
+	sampler    sampler
+	dictionary dictionaryEncoder
+	written    int64
+	buffer     []byte // not written to file yet
 
 	start, compressed, pointer []byte
 }
@@ -41,51 +42,67 @@ func (w *valueWriter) add(stored, value []byte) ([]byte, error) {
 	if !w.store.separates(stored, value) {
 		return value, nil
 	}
-	codec, payload := w.compress(value)
+	if err := w.prepareFile(); err != nil {
+		return nil, err
+	}
+	return w.encodeRecord(stored, value, w.dictionary.accepts(uint64(len(stored)+len(value))))
+}
+
+// encodeRecord writes a record to the open file, and returns its pointer. accepted is the result of dictionaryEncoder.accepts.
+func (w *valueWriter) encodeRecord(stored, value []byte, accepted bool) ([]byte, error) {
+	var codec byte
+	var payload []byte
+	encoded := false
+	if accepted {
+		codec, payload, encoded = w.dictionary.encode(stored, value)
+	}
+	if !encoded {
+		if codec, payload = w.compress(value); accepted {
+			w.dictionary.train(stored, value, len(payload))
+		}
+	}
 	w.start = appendRecordStart(w.start[:0], codec, stored, payload)
 	p := pointer{recordSize: uint64(len(w.start) + len(payload)), valueSize: uint64(len(value)), head: headOf(value)}
-	raw, err := w.beginRecord(stored, p)
-	if err == nil {
-		err = w.write(w.start)
-	}
+	raw, err := w.appendRecord(stored, p), w.write(w.start)
 	if err == nil {
 		err = w.write(payload)
 	}
 	return raw, err
 }
 
-// compress compresses a value if that saves an eighth of it.
+// compress compresses a value on its own, if that saves an eighth of it.
 func (w *valueWriter) compress(value []byte) (codec byte, payload []byte) {
 	if len(value) > maxCompressedValue {
 		return codecNone, value
 	}
 	w.compressed = s2.EncodeSnappy(w.compressed[:cap(w.compressed)], value)
-	if len(w.compressed) > len(value)-len(value)/8 {
+	if !savesEnough(len(w.compressed), len(value)) {
 		return codecNone, value
 	}
 	return codecSnappy, w.compressed
 }
 
-// beginRecord assigns a file and an offset to the record that p describes, and returns the encoded pointer. The caller then writes the
-// record's bytes.
-func (w *valueWriter) beginRecord(stored []byte, p pointer) ([]byte, error) {
-	if w.file != nil && int64(w.last().dataSize) >= w.store.valueFileSize(w.base+w.written) {
-		if err := w.finish(); err != nil {
-			return nil, err
-		}
+// prepareFile opens the file for the next record, unless the open one has room.
+func (w *valueWriter) prepareFile() error {
+	if w.file != nil && int64(w.last().dataSize) < w.store.valueFileSize(w.base+w.written) {
+		return nil
 	}
-	if w.file == nil {
-		if err := w.create(); err != nil {
-			return nil, err
-		}
+	if err := w.finish(); err != nil {
+		return err
 	}
+	return w.create()
+}
+
+// appendRecord assigns the next offset of the open file to the record that p describes, and returns the encoded pointer. The caller then
+// writes the record's bytes.
+func (w *valueWriter) appendRecord(stored []byte, p pointer) []byte {
 	f := w.last()
 	p.file, p.offset = f.number, f.dataSize
 	w.sampler.add(stored, p.offset, p.recordSize)
 	f.dataSize += p.recordSize
 	f.records++
 	w.pointer = appendPointer(w.pointer[:0], p)
-	return w.pointer, nil
+	return w.pointer
 }
 
 func (w *valueWriter) last() *valueFile { return w.files[len(w.files)-1] }
@@ -101,6 +118,7 @@ func (w *valueWriter) create() error {
 	w.files = append(w.files, f)
 	w.file = vfs.NewSyncingFile(file, vfs.SyncingFileOptions{BytesPerSync: bytesPerSync})
 	w.sampler = newSampler(f.number)
+	w.dictionary.reset(int(min(max(s.options.ValueFileSize/256, s2.MinDictSize), maxDictionarySize)))
 	if w.buffer == nil {
 		w.buffer = make([]byte, 0, valueBufferSize)
 	}
@@ -144,8 +162,9 @@ func (w *valueWriter) finish() error {
 	}
 	f := w.last()
 	footer := appendFooter(nil, f.number, w.sampler.result())
-	f.footerSize = uint64(len(footer))
-	if err := w.write(footer); err != nil {
+	dictionary := w.dictionary.marshal(f.number)
+	f.footerSize, f.dictionarySize = uint64(len(footer)), uint64(len(dictionary))
+	if err := w.write(append(footer, dictionary...)); err != nil {
 		return err
 	}
 	if err := w.flush(); err != nil {

@@ -133,6 +133,7 @@ func (n *Node) divideMemory(shards []*Shard) {
 		}
 		historyBytes := keys.SetHistoryLimit(historyLimit)
 		locationBytes := sh.Engine.Store().SetLocationLimit(locationLimit(sh, p, list[i]))
+		locationBytes += min(sh.Engine.Store().DictionaryBytes(), list[i]/8)
 		onHeap += historyBytes + locationBytes
 		keys.SetBudget(list[i] - min(historyBytes, list[i]/4) - locationBytes)
 		keys.SetWhole(p.allInMemory)

@@ -10,15 +10,15 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// The last hour is kept in memory as samples of metrics that INFO also reports. Nothing is counted only for the
-// console.
+// The last hour is kept in memory as samples of metrics. Latencies are response times, which include waiting
+// (session.ResponseTimes).
 const (
 	sampleEvery = 10 * time.Second
 	maxSamples  = 360
 )
 
 // series names the values of a sample, in order.
-var series = [...]string{"commands", "hits", "misses", "p50", "p99", "memory", "clients", "keys", "evicted", "expired"}
+var series = [...]string{"commands", "hits", "misses", "p50", "p99", "memory", "clients", "keys", "evicted", "expired", "disk", "slowest"}
 
 // sample holds the metrics of one interval. NaN means no value.
 type sample struct {
@@ -39,7 +39,7 @@ type history struct {
 // counters holds metrics that only increase until CONFIG RESETSTAT.
 type counters struct {
 	calls, hits, misses, evicted, expired uint64
-	times                                 session.CommandStat // latencies of all commands combined
+	times                                 session.ResponseTimes
 	at                                    time.Time
 }
 
@@ -72,9 +72,8 @@ func (c *Console) readMetrics() (n counters, s sample) {
 	n = counters{
 		calls: t.Calls, hits: t.Hits, misses: t.Misses, evicted: uint64(h.Node.Evicted.Load()), expired: uint64(h.Node.Expired.Load()), at: time.Now(),
 	}
-	for i := range t.Stats {
-		n.times.Add(&t.Stats[i])
-	}
+	n.times = t.Responses
+	s.values[10] = float64(h.Node.DiskUsage())
 	s.values[5], s.values[6], s.values[7] = float64(m.Used), float64(t.Clients.Sessions), float64(m.Total)
 	return n, s
 }
@@ -97,12 +96,12 @@ func (s *sample) setRates(now, before *counters) {
 		s.values[i] = math.Round(float64(counterDelta(pair[0], pair[1]))/span*100) / 100
 	}
 	times := now.times
-	for i, n := range before.times.Histogram {
-		times.Histogram[i] = counterDelta(times.Histogram[i], n)
+	for i, n := range before.times {
+		times[i] = counterDelta(times[i], n)
 	}
-	s.values[3], s.values[4] = math.NaN(), math.NaN()
-	if times.Timed() > 0 {
-		s.values[3], s.values[4] = micros(times.Percentile(50)), micros(times.Percentile(99))
+	s.values[3], s.values[4], s.values[11] = math.NaN(), math.NaN(), math.NaN()
+	if times != (session.ResponseTimes{}) {
+		s.values[3], s.values[4], s.values[11] = micros(times.Percentile(50)), micros(times.Percentile(99)), micros(times.Percentile(100))
 	}
 }
 

@@ -42,9 +42,9 @@ func TestRates(t *testing.T) {
 	if s.values[3] == s.values[3] {
 		t.Errorf("p50 without a call: %v", s.values[3])
 	}
-	before.times.Histogram[3], now.times.Histogram[3], now.times.Histogram[5] = 10, 10, 4
+	before.times[3], now.times[3], now.times[5] = 10, 10, 4
 	s.setRates(&now, &before)
-	if from, to := float64(session.ClassEnd(4)), float64(session.ClassEnd(5)); s.values[3] < from || s.values[4] > to+1 {
+	if from, to := float64(session.ClassEnd(4)), float64(session.ClassEnd(5)); s.values[3] < from || s.values[4] > to+1 || s.values[11] < to {
 		t.Errorf("p50 %v and p99 %v are of calls of the interval: between %v and %v", s.values[3], s.values[4], from, to)
 	}
 }

@@ -30,5 +30,8 @@ func (r *diskRoom) update(d *disk, v *config.Values, used, bound int64) {
 	r.total.Store(of)
 }
 
+// DiskUsage returns the bytes that the stores, the search indexes and the log occupy.
+func (n *Node) DiskUsage() int64 { return n.diskUsage() }
+
 // DiskRoom returns the bytes that can still be written, and the capacity that they are part of. of is 0 if unknown.
 func (n *Node) DiskRoom() (left, of int64) { return n.Disk.room.left.Load(), n.Disk.room.total.Load() }

@@ -44,6 +44,7 @@ type session struct {
 	runningScript *RunningScript // the script on a worker, or nil
 	lastWrites    writePositions // the writes that WAIT covers
 	commandStart  time.Duration  // start of the running server command
+	response      responseTimer
 	client        Traits
 
 	fieldsets *fieldsets // from HIMPORT PREPARE, or nil
@@ -136,6 +137,7 @@ func (s *session) mustLogIn() bool {
 func (s *session) Data(c *transport.Conn) {
 	s.loop.noteInput(c)
 	s.arrivedAt = justArrived
+	s.startResponseTimer()
 	s.resumeCommands()
 }
 
@@ -216,6 +218,7 @@ func (s *session) resumeCommands() {
 		return
 	}
 	blocked := s.mustWait() || len(s.pendingCommands) > 0
+	s.advanceResponseTimer(blocked)
 	if blocked != s.readPaused {
 		s.readPaused = blocked
 		if blocked {

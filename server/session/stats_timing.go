@@ -52,8 +52,20 @@ func (c *CommandStat) Timed() (n uint64) {
 
 // Percentile estimates the given percentile of the call durations, interpolating linearly within a bucket.
 func (c *CommandStat) Percentile(percent float64) time.Duration {
-	wanted := max(percent/100*float64(c.Timed()), 1)
-	for class, n := range c.Histogram {
+	if d, ok := histogramPercentile(c.Histogram[:], percent); ok {
+		return d
+	}
+	return c.Spent
+}
+
+// histogramPercentile estimates a percentile from the counts of buckets. ok is false if all are empty.
+func histogramPercentile(buckets []uint64, percent float64) (d time.Duration, ok bool) {
+	total := uint64(0)
+	for _, n := range buckets {
+		total += n
+	}
+	wanted := max(percent/100*float64(total), 1)
+	for class, n := range buckets {
 		if float64(n) < wanted {
 			wanted -= float64(n)
 			continue
@@ -62,9 +74,9 @@ func (c *CommandStat) Percentile(percent float64) time.Duration {
 		if class > 0 {
 			begin = end / 2
 		}
-		return begin + time.Duration(float64(end-begin)*wanted/float64(n))
+		return begin + time.Duration(float64(end-begin)*wanted/float64(n)), true
 	}
-	return c.Spent
+	return 0, false
 }
 
 // Add adds the statistics of d to c.

@@ -16,6 +16,7 @@ type loopMetrics struct {
 	leaseReads   uint64 // reads that a lease spared a leadership confirmation
 	fetched      Fetched
 	rates        rateSampler
+	responses    ResponseTimes
 }
 
 // Fetched counts the replies of CACHE.FETCH by state.
@@ -114,6 +115,7 @@ type Totals struct {
 	PerSecond    [rated]float64
 	Traffic      transport.Traffic
 	Clients      clientTotals
+	Responses    ResponseTimes
 
 	OtherReads, OtherWrites uint64 // socket reads and writes of all loops except the first
 }
@@ -154,6 +156,7 @@ func (t *Totals) add(l *Totals) {
 	t.Misses += l.Misses
 	t.LeaseReads += l.LeaseReads
 	t.Fetched.add(l.Fetched)
+	t.Responses.add(&l.Responses)
 	for i := range t.PerSecond {
 		t.PerSecond[i] += l.PerSecond[i]
 	}
@@ -182,7 +185,7 @@ func (t *Totals) add(l *Totals) {
 func (l *Loop) Totals() Totals {
 	t := Totals{
 		Stats: slices.Clone(l.stats), Hits: l.metrics.hits, Misses: l.metrics.misses, Fetched: l.metrics.fetched,
-		LeaseReads: l.metrics.leaseReads, PerSecond: l.metrics.rates.perSecond(), Traffic: l.transport.Traffic(),
+		LeaseReads: l.metrics.leaseReads, PerSecond: l.metrics.rates.perSecond(), Traffic: l.transport.Traffic(), Responses: l.metrics.responses,
 	}
 	c := &t.Clients
 	c.Sessions, c.Waiting = len(l.sessions), map[string]int{}

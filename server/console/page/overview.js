@@ -51,14 +51,17 @@ function Charts({history}) {
     const one = (name, values) => ({name, values: values ?? times.map(() => null)})
     return {times, of: {
       commands: [one("", s.commands)], latency: [one("p50", s.p50), one("p99", s.p99)], rate: [one("", rate)], memory: [one("", s.memory)],
+      slowest: [one("", s.slowest)], disk: [one("", s.disk)],
     }}
   }, [history])
   const percent = v => v == null ? "–" : `${v.toFixed(1).replace(".0", "")}\u00a0%`
   return html`<div class="charts">
     <${Chart} title="Commands per second" times=${times} series=${of.commands} write=${about} />
-    <${Chart} title="Latency" times=${times} series=${of.latency} write=${micros} />
     <${Chart} title="Hit rate" times=${times} series=${of.rate} write=${percent} top=${100} />
+    <${Chart} title="Latency, with waiting" times=${times} series=${of.latency} write=${micros} />
+    <${Chart} title="Slowest reply" times=${times} series=${of.slowest} write=${micros} />
     <${Chart} title="Memory" times=${times} series=${of.memory} write=${size} />
+    <${Chart} title="Disk" times=${times} series=${of.disk} write=${size} />
   </div>`
 }
 
@@ -79,8 +82,9 @@ export function Overview() {
   const slowest = slow.value?.find(c => c.at >= since) // sorted by duration
   const known = figures.value && status.value && (slow.value || slow.error)
   const i = figures.value
-  // The history covers all nodes. Until its first sample, this node's metrics are shown instead.
-  const now = i && {commands: Number(i.instantaneous_ops_per_sec), keys: keysIn(i), clients: Number(i.connected_clients), memory: Number(i.used_memory)}
+  // Until the history has its first sample, the metrics of INFO are shown instead.
+  const now = i && {commands: Number(i.instantaneous_ops_per_sec), keys: keysIn(i), clients: Number(i.connected_clients), memory: Number(i.used_memory),
+    disk: Number(i.store_bytes_on_disk) + Number(i.log_bytes_on_disk)}
   const last = name => history.value?.series[name]?.at(-1) ?? now?.[name]
   const source = status.value?.standby?.find(s => !s.ended)?.source ?? i?.standby_of
   return html`
@@ -96,6 +100,7 @@ export function Overview() {
       <${Figure} name="Keys" to="keys" value=${last("keys") == null ? "–" : count(last("keys"))} />
       <${Figure} name="Clients" to="clients" value=${last("clients") == null ? "–" : count(last("clients"))} />
       <${Figure} name="Memory" to="memory" value=${size(last("memory"))} more=${i?.maxmemory > 0 && `of ${size(i.maxmemory)}`} />
+      <${Figure} name="Disk" to="memory" value=${size(last("disk"))} more=${i?.larder_disk_size > 0 && `${size(i.larder_disk_left)} left`} />
       ${slowest && html`<${Figure} name=${`Slowest command in ${span(lately)}`} to="commands" value=${micros(slowest.took)}
         more=${html`<${Bytes} of=${slowest.args[0].toUpperCase()} most=${20} />`} />`}
       ${status.value && html`<${Figure} name="Nodes" to="cluster" value=${status.value.nodes.length}

@@ -198,7 +198,7 @@ func (t *backupJob) retryRequest(ctx context.Context, do func() error) error {
 // maxStreamRestarts is how many times a shard's snapshot is restarted after a broken connection.
 const maxStreamRestarts = 5
 
-// backUpShard requests and stores a shard's snapshot, and starts over if the connection breaks.
+// backUpShard requests and stores a shard's snapshot, and starts over if the connection breaks or the sender is damaged.
 func (t *backupJob) backUpShard(ctx context.Context, s cluster.Shard) (*Shard, error) {
 	for broken := 0; ; broken++ {
 		var stream io.ReadCloser
@@ -210,7 +210,8 @@ func (t *backupJob) backUpShard(ctx context.Context, s cluster.Shard) (*Shard, e
 		}
 		noted := &errorTrackingReader{ReadCloser: stream}
 		taken, err := t.storeSnapshot(ctx, s, noted)
-		if err == nil || noted.err == nil || ctx.Err() != nil || broken == maxStreamRestarts {
+		retryable := noted.err != nil || errors.Is(err, snapshot.ErrSourceDamaged) // an intact replica takes over
+		if err == nil || !retryable || ctx.Err() != nil || broken == maxStreamRestarts {
 			return taken, err
 		}
 		if report := retriesOf(ctx).Report; report != nil {

@@ -49,6 +49,10 @@ type ReplicaStatus struct {
 	Behind    bool         `json:"behind,omitempty"`   // the replica has not yet applied recently committed entries
 	Doubtful  bool         `json:"doubtful,omitempty"` // it may have lost entries, so its vote counts only if all agree
 	Members   []MemberInfo `json:"members"`
+
+	Damage        string `json:"damage,omitempty"`         // the error by which damage was found, until it is repaired
+	RepairFailure string `json:"repair_failure,omitempty"` // why the latest attempt to repair it failed
+	Repairs       int64  `json:"repairs,omitempty"`
 }
 
 // MemberInfo is one member of a group's Raft configuration.
@@ -110,7 +114,11 @@ func StatusOf(group uint32, r Replica) ReplicaStatus {
 		LogBytes:  s.LogBytes,
 		Behind:    s.Behind,
 		Doubtful:  s.Doubtful,
-		Members:   []MemberInfo{},
+
+		Damage:        s.Damage.Cause,
+		RepairFailure: s.Damage.Failure,
+		Repairs:       s.Damage.Repairs,
+		Members:       []MemberInfo{},
 	}
 	servers, _ := r.Configuration()
 	for _, m := range servers {

@@ -14,6 +14,7 @@ const MaxBehind = 1000
 func (r *Report) Outlook() string {
 	o := r.outlook()
 	var b strings.Builder
+	b.WriteString(r.damageWarning())
 	if missing := r.unresponsiveNodes(); len(missing) > 0 {
 		fmt.Fprintf(&b, "%s: start %s again, or replace %s. ", sentenceFor(missing, "does not answer", "do not answer"), pronounFor(missing), pronounFor(missing))
 	}
@@ -58,7 +59,7 @@ func (r *Report) outlook() (o outlook) {
 			if v.Votes() {
 				voters++
 			}
-			if v.Votes() && v.Answers && !v.Behind && v.Lag <= MaxBehind {
+			if v.Votes() && v.Answers && !v.Behind && v.Damage == "" && v.Lag <= MaxBehind {
 				ready++
 			}
 		}

@@ -58,6 +58,10 @@ type ReplicaReport struct {
 	Applied uint64 `json:"applied"`
 	Behind  bool   `json:"behind" doc:"The replica is still applying its log, and could not take over yet"`
 	Lag     uint64 `json:"lag" doc:"Log entries that the leader has committed and the replica does not know of"`
+
+	Damage        string `json:"damage,omitempty" doc:"The error by which damage was found; empty once it is repaired"`
+	RepairFailure string `json:"repair_failure,omitempty" doc:"Why the latest attempt to repair the damage failed"`
+	Repairs       int64  `json:"repairs,omitempty" doc:"Repairs since the replica's node started"`
 }
 
 // Votes reports whether the replica is a voter of its group.
@@ -209,6 +213,7 @@ func (d *Document) reportGroup(group uint32, replicas map[NodeID]*ReplicaStatus)
 		}
 		if s := replicas[id]; s != nil {
 			one.Answers, one.Applied, one.Behind = true, s.Applied, s.Behind
+			one.Damage, one.RepairFailure, one.Repairs = s.Damage, s.RepairFailure, s.Repairs
 			if leader != nil && leader.Committed > s.Committed {
 				one.Lag = leader.Committed - s.Committed
 			}

@@ -55,6 +55,7 @@ func sendSnapshot(w http.ResponseWriter, r *http.Request, s Snapshot) {
 	line := http.NewResponseController(w)
 	defer context.AfterFunc(ctx, func() { _ = line.SetWriteDeadline(time.Unix(1, 0)) })() // interrupts a blocked write
 	if err := s.Write(ctx, progressWriter{w, func() { stall.Reset(snapshotStallTimeout) }}); err != nil {
+		_ = line.Flush() // the stream may end with the cause
 		panic(http.ErrAbortHandler)
 	}
 }

@@ -58,6 +58,10 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "Writes on {{ $labels.instance }} are stalled, waiting for memory, disk space, a checkpoint or search indexes."}
+      - alert: LarderReplicaIsDamaged
+        expr: larder_damaged_replicas > 0 or increase(larder_damage_found_total[15m]) > 0
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} has found damaged files. Check its disk. If the alert lasts, the repair cannot complete: see larder cluster status."}
       - alert: LarderCheckpointFailed
         expr: redis_rdb_last_bgsave_status == 0
         for: 10m

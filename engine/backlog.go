@@ -267,7 +267,7 @@ func (b *backlog) fetch(slots []uint16) error {
 	ks.RLock()
 	keys := b.firstKeys(slots)
 	ks.RUnlock()
-	if err := ks.Fetch(keys); err != nil {
+	if err := fetchAhead(ks.Fetch, keys); err != nil {
 		return err
 	}
 	keys = keys[:0]
@@ -281,7 +281,7 @@ func (b *backlog) fetch(slots []uint16) error {
 		}
 	}
 	ks.RUnlock()
-	return ks.FetchHeads(keys) // most commands overwrite; the others load a large value in place
+	return fetchAhead(ks.FetchHeads, keys) // most commands overwrite; the others load a large value in place
 }
 
 // firstKeys names a key of each slot's commands. The shared lock is held.
@@ -316,6 +316,7 @@ func (b *backlog) applyLocked(slot uint16) (more bool, err error) {
 	for left := settleStep; len(*s) > 0 && left > 0; {
 		some := (*s)[:min(len(*s), keyspace.Window)]
 		if b.err = b.apply(some); b.err != nil {
+			b.engine.broken.Store(true)
 			return false, b.err
 		}
 		*s, left = (*s)[len(some):], left-len(some)

@@ -57,6 +57,10 @@ type Engine struct {
 	pace  func()
 	fatal func(error)
 
+	options     Options     // for Fork
+	broken      atomic.Bool // an entry has been applied in part
+	entryFailed atomic.Bool // a new entry has named a damaged record
+
 	applied atomic.Uint64
 	saved   workCounter // of what runner has done, what the last checkpoint contains
 	runner              // Apply's
@@ -93,7 +97,7 @@ func Open(o Options) (*Engine, error) {
 	if err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
-	e := &Engine{store: s, pace: o.Pace, fatal: o.Store.Fatal, runner: runner{keys: ks, done: new(workCounter)}}
+	e := &Engine{options: o, store: s, pace: o.Pace, fatal: o.Store.Fatal, runner: runner{keys: ks, done: new(workCounter)}}
 	e.backlog.engine, e.backlog.runner = e, runner{keys: ks, done: e.done}
 	index, _, _, _, _ := e.Durable()
 	e.applied.Store(index)
@@ -173,7 +177,7 @@ func (e *Engine) Reload(replay func(from, to uint64, apply func(index, term uint
 // Apply runs the commands of an entry, in order. b is the batch that the entry was made from, whose replies are
 // wanted and whose reads run at their places, or nil. Entries at or below the applied index must not be given again.
 //
-// An error means that the state is not what the log says: the process has to end.
+// After an error no further entry may be applied. If the cause is damage, Repair or Rollback make the engine usable again.
 func (e *Engine) Apply(index, term uint64, entry []byte, b *Batch) error {
 	h, rest, err := DecodeHeader(entry)
 	if err != nil {
@@ -187,7 +191,7 @@ func (e *Engine) Apply(index, term uint64, entry []byte, b *Batch) error {
 	}
 	e.running.begin(index, rest, b)
 	defer e.running.end()
-	if err := errors.Join(e.settleFor(rest, b), e.warmFor(h.Clock, rest, b)); err != nil {
+	if err := e.prepare(h.Clock, rest, b); err != nil {
 		return fmt.Errorf("entry %d of term %d: %w", index, term, err)
 	}
 	e.keys.Lock()
@@ -228,6 +232,9 @@ func (e *Engine) runEntry(at logged, now int64, h Header, rest []byte, b *Batch)
 	}
 	if err == nil {
 		err = e.tx.Err()
+	}
+	if err != nil {
+		e.broken.Store(true)
 	}
 	return err
 }
@@ -305,7 +312,9 @@ func (e *Engine) run(rest []byte, b *Batch) (err error) {
 		for j := range e.next {
 			e.refusal = nil
 			e.running.call.Store(int32(i))
-			err = e.do(&e.next[j], b.Replies.Begin(i))
+			if err = e.do(&e.next[j], b.Replies.Begin(i)); err != nil {
+				err = e.failRead(b, i, err)
+			}
 			if e.refusal != nil {
 				b.refuse(i, *e.refusal)
 			}

@@ -14,12 +14,17 @@ import (
 //
 // If it fails the engine is as before, unless Durable has changed: then the state is not usable, and the process has to end.
 func (e *Engine) Install(ctx context.Context, r *store.Replacement) error {
+	if index, at := r.Meta().Index, e.applied.Load(); index < at {
+		return fmt.Errorf("install the state at %d: entry %d has been applied", index, at)
+	}
+	return e.install(ctx, r)
+}
+
+// install implements Install and Repair.
+func (e *Engine) install(ctx context.Context, r *store.Replacement) error {
 	m := r.Meta()
 	if err := keyspace.CheckState(m.State); err != nil {
 		return fmt.Errorf("install the state at %d: %w", m.Index, err)
-	}
-	if at := e.applied.Load(); m.Index < at {
-		return fmt.Errorf("install the state at %d: entry %d has been applied", m.Index, at)
 	}
 	if err := r.Shut(ctx); err != nil {
 		return fmt.Errorf("install the state at %d: %w", m.Index, err)
@@ -28,8 +33,7 @@ func (e *Engine) Install(ctx context.Context, r *store.Replacement) error {
 		if err := r.Commit(); err != nil {
 			return err
 		}
-		e.applied.Store(m.Index)
-		e.saved.store(e.done.load())
+		e.restartAt(m.Index)
 		return nil
 	})
 	if err != nil {

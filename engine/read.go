@@ -77,7 +77,7 @@ func (r *Reader) do(row *command.Command, db int, args [][]byte, past bool, w re
 	if r.refusal, refused = r.declare.refused(r.engine.keys.Slots(), row, args); refused {
 		return NotOwned, nil
 	}
-	if r.engine.Behind() && r.behind(row, db, args) {
+	if r.engine.Behind() && r.behind(row, db, args) || r.engine.broken.Load() {
 		return Cold, nil
 	}
 	row.Answer(&r.tx, args, w)
@@ -176,7 +176,7 @@ func (e *Engine) Detached(row *command.Command, db int, args [][]byte, now int64
 	before := e.keys.Slots()
 	var refusal error
 	due, err = e.keys.Detach(keys, all, db, now, seed, func(tx *keyspace.Tx) { refusal = e.runDetached(tx, d, before, row, args, w) })
-	return due, errors.Join(err, refusal)
+	return due, errors.Join(err, refusal, e.CheckIntact())
 }
 
 // DetachedPast is Detached for a replica, which cannot delete a key whose time has come: it counts as absent.
@@ -189,7 +189,7 @@ func (e *Engine) DetachedPast(row *command.Command, db int, args [][]byte, now i
 	before := e.keys.Slots()
 	var refusal error
 	err := e.keys.DetachPast(keys, all, db, now, seed, func(tx *keyspace.Tx) { refusal = e.runDetached(tx, d, before, row, args, w) })
-	return errors.Join(err, refusal)
+	return errors.Join(err, refusal, e.CheckIntact())
 }
 
 // DetachedScript is Detached for scripts, and transactions with scripts, which see all keys as of one moment; those whose time has come
@@ -204,7 +204,7 @@ func (e *Engine) DetachedScript(row *command.Command, db int, args [][]byte, now
 		row.Run(tx, args, w)
 		changes = tx.WouldChange()
 	})
-	return changes, errors.Join(err, refusal)
+	return changes, errors.Join(err, refusal, e.CheckIntact())
 }
 
 // KeepsScript says whether a later entry may name a script by its hash: the state has it, and so has the log that is left.

@@ -13,6 +13,8 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
+var errApplyStopped = errors.New("has stopped applying entries")
+
 // fsm applies committed entries to the engine and completes the proposals that this replica made. Entries come from
 // Raft's FSM goroutine, or from direct commits (direct.go).
 type fsm struct {
@@ -31,6 +33,9 @@ type fsm struct {
 	afterEntry func() // called after each entry
 	// called when the last entry of an ApplyBatch call is this Group's proposal, before the entries are applied
 	onOwnLast func(l *raft.Log, number uint64)
+	// called for the first entry that cannot be applied; pending reports that its proposal was in flight
+	onFailure       func(index uint64, pending bool, err error)
+	onConfiguration func() // called after each configuration entry
 
 	appliedIndex uint64 // entries up to this index are already in the state
 	lastAtOpen   uint64 // last log index at open; StoreLogs did not prefetch entries up to it
@@ -68,7 +73,9 @@ func newFSM(o *Options, f *inFlight, g *gate, lastAtOpen uint64) *fsm {
 		appliedIndex: max(durable, o.Engine.AppliedIndex()),
 		lastAtOpen:   lastAtOpen,
 
-		checkpoints: &checkpointGate{},
+		onFailure:       func(_ uint64, _ bool, err error) { o.Fatal(err) },
+		onConfiguration: func() {},
+		checkpoints:     &checkpointGate{},
 	}
 }
 
@@ -126,12 +133,13 @@ func (f *fsm) applyCommitted(logs []*raft.Log) {
 			}
 		case raft.LogConfiguration:
 			f.recordConfiguration(l)
+			f.onConfiguration()
 		}
 	}
 }
 
 // loadEntry returns the entry for a placeholder, and its proposal number. It returns the placeholder if apply will skip
-// the entry. An unreadable entry is fatal.
+// the entry. An unreadable entry stops the FSM.
 func (f *fsm) loadEntry(placeholder *raft.Log) (l *raft.Log, number uint64) {
 	if placeholder.Index <= f.appliedIndex {
 		return placeholder, 0
@@ -140,7 +148,7 @@ func (f *fsm) loadEntry(placeholder *raft.Log) (l *raft.Log, number uint64) {
 	if err != nil {
 		if !f.applyFailed {
 			f.applyFailed = true
-			f.fatal(applyError(f.group, placeholder, err))
+			f.onFailure(placeholder.Index, false, applyError(f.group, placeholder, err))
 		}
 		return placeholder, 0
 	}
@@ -187,7 +195,7 @@ func (f *fsm) Apply(l *raft.Log) any {
 func (f *fsm) StoreConfiguration(uint64, raft.Configuration) {}
 
 // apply runs an entry on the engine unless it was already applied. If number identifies a proposal in flight, the
-// proposal receives the replies and is completed. An engine error is fatal.
+// proposal receives the replies and is completed. An engine error stops the FSM.
 func (f *fsm) apply(l *raft.Log, number uint64) {
 	if l.Index <= f.appliedIndex {
 		return
@@ -197,7 +205,7 @@ func (f *fsm) apply(l *raft.Log, number uint64) {
 	if !f.applyFailed {
 		if err = f.engine.Apply(l.Index, l.Term, l.Data, batchOf(p)); err != nil {
 			f.applyFailed = true
-			f.fatal(applyError(f.group, l, err))
+			f.onFailure(l.Index, own, applyError(f.group, l, err))
 		}
 	}
 	if f.applyFailed {
@@ -239,7 +247,7 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	f.callCount.Add(1)
 	defer f.callCount.Add(1)
 	if f.applyFailed {
-		return nil, fmt.Errorf("shard %d has stopped applying entries", f.group)
+		return nil, fmt.Errorf("shard %d %w", f.group, errApplyStopped)
 	}
 	c, err := f.checkpoints.begin(f.engine.BeginCheckpoint)
 	if err != nil {

@@ -33,6 +33,10 @@ type Group struct {
 	lossGuard     *lossGuard
 	disk          diskMonitor
 
+	damage         damageState
+	abstention     abstention
+	repairSessions atomic.Int32 // repairs of other replicas for which this one is a source
+
 	// barrierTerm is the latest term in which this replica, as leader, has applied a Barrier; 0 before the first.
 	barrierTerm  atomic.Uint64
 	futures      chan watchedFuture // from runReaper to awaitFutures
@@ -81,6 +85,7 @@ func Open(o Options) (*Group, error) {
 		stop:          make(chan struct{}),
 	}
 	g.serving.changed = make(chan struct{})
+	g.damage.wakeRepair, g.damage.wakeHandover = make(chan struct{}, 1), make(chan struct{}, 1)
 	g.gate.submit, g.gate.now = g.submitToRaft, o.Uptime
 	g.context, g.cancel = context.WithCancel(context.Background())
 	g.confirmer = newConfirmer(g)
@@ -89,6 +94,9 @@ func Open(o Options) (*Group, error) {
 	g.stable = fencedStable{fatalStable{monitoredStable{o.Stable, &g.disk}, o.Fatal}, &g.sentry.fence}
 	g.lossGuard = newLossGuard(g, &g.sentry.fence)
 	storedPromise, err := g.setUpLeases()
+	if err == nil && o.Repair != nil {
+		err = errors.Join(g.loadAbstention(), g.loadDamage())
+	}
 	g.sentry.start(g)
 	if err == nil && o.TakeOver {
 		err = takeOver(&g.opts)
@@ -105,6 +113,10 @@ func Open(o Options) (*Group, error) {
 	g.goroutines.Go(g.awaitFutures)
 	if k := g.sentry.promises; k != nil && storedPromise > k.duration {
 		g.goroutines.Go(func() { g.lowerStoredPromise(storedPromise) })
+	}
+	if o.Repair != nil {
+		g.tasks.Go(g.runRepairs)
+		g.tasks.Go(g.runHandovers)
 	}
 	sole := g.IsSoleVoter()
 	g.lossGuard.logStartupLoss(sole)
@@ -132,6 +144,9 @@ func (g *Group) WaitReady(ctx context.Context) error {
 		changed := g.servingChanged()
 		if g.CanRead() {
 			return nil
+		}
+		if failure := g.damage.fatal.Load(); failure != nil {
+			return *failure
 		}
 		select {
 		case <-changed:

@@ -14,6 +14,12 @@ var (
 	keyCandidate   = []byte("LastVoteCand")
 )
 
+// ReplaceDataDirectory is the remedy for damage that neither other replicas nor `larder repair` can undo.
+const ReplaceDataDirectory = "move the data directory away; then start a member of a cluster again with cluster-join, " +
+	"or restore a single node with `larder restore`"
+
+var errStoreLost = errors.New("the store's directory was damaged, removed or replaced")
+
 // reconcile makes the log continue from the store's checkpoint at index A. It fails if starting would lose acknowledged
 // writes.
 //
@@ -40,8 +46,7 @@ func reconcile(o *Options) (lossReason string, err error) {
 	index, term, encoded, _, ok := o.Engine.Durable()
 	if !ok {
 		if first > 1 {
-			return "", fmt.Errorf("the log begins at entry %d but the store has no checkpoint: the store's directory was "+
-				"removed or replaced; restore it, or the whole data directory, from a backup", first)
+			return "", fmt.Errorf("the log begins at entry %d but the store has no checkpoint: %w", first, errStoreLost)
 		}
 		if last == 0 && len(o.Bootstrap) == 0 {
 			lossReason = reasonEmpty
@@ -56,7 +61,7 @@ func reconcile(o *Options) (lossReason string, err error) {
 	}
 	if first > index+1 {
 		return "", fmt.Errorf("the log begins at entry %d but the store's checkpoint is at %d: the entries between are "+
-			"missing, the store is older than the log; restore the whole data directory from a backup", first, index)
+			"missing, the store is older than the log: %w", first, index, errStoreLost)
 	}
 	var at raft.Log
 	switch err := o.Log.GetLog(index, &at); {
@@ -97,7 +102,7 @@ func checkTerm(o *Options, last, term uint64) error {
 	}
 	if current < term {
 		return fmt.Errorf("the stable store is in term %d but log and store are in term %d: its file was removed or "+
-			"replaced by an older one; restore it, or the whole data directory, from a backup", current, term)
+			"replaced by an older one; %s", current, term, ReplaceDataDirectory)
 	}
 	return nil
 }
@@ -120,7 +125,7 @@ func bootstrap(o *Options, config *raft.Config, log *logStore, snapshots raft.Sn
 	}
 	if term > 1 || voted > 0 {
 		return fmt.Errorf("the stable store is in term %d but log and store are empty: their files were removed; "+
-			"restore the whole data directory from a backup, or remove all of it to start over", term)
+			"%s", term, ReplaceDataDirectory)
 	}
 	if err := o.Stable.SetUint64(keyCurrentTerm, 0); err != nil {
 		return fmt.Errorf("reset the term: %w", err)

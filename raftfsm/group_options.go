@@ -65,6 +65,9 @@ type Options struct {
 	// Sync blocks until everything appended to the log is on stable storage.
 	Sync func() error
 
+	// Repair, if set, makes the replica repair damage instead of calling Fatal (repair.go).
+	Repair *RepairOptions
+
 	// DirectCommits lets the group commit entries without Raft while it has only one member (direct.go).
 	DirectCommits bool
 

@@ -33,7 +33,8 @@ func (g *Group) restart(ctx context.Context, between func(old *instance) *applyP
 	if err := old.stop().Error(); err != nil {
 		return fmt.Errorf("stop Raft: %w", err)
 	}
-	if err := g.startInstance(old.fsm.applyFailed, between(old)); err != nil {
+	pacer := between(old)
+	if err := g.startInstance(old.fsm.applyFailed, pacer); err != nil {
 		err = fmt.Errorf("shard %d: restart Raft: %w", g.opts.Group, err)
 		g.opts.Fatal(err)
 		return err

@@ -23,6 +23,7 @@ type Stats struct {
 	LogBytes  int64
 	Behind    bool // the negation of Group.IsCurrent
 	Doubtful  bool // see Group.MayHaveForgotten
+	Damage    DamageStatus
 }
 
 // Stats returns the replica's current state.
@@ -43,6 +44,7 @@ func (g *Group) Stats() Stats {
 		LogBytes:  g.opts.Log.Bytes(),
 		Behind:    !g.IsCurrent(),
 		Doubtful:  g.MayHaveForgotten(),
+		Damage:    g.Damage(),
 	}
 	if f := g.raft().GetConfiguration(); f.Error() == nil {
 		s.Servers = f.Configuration().Servers
@@ -66,10 +68,10 @@ func (g *Group) LastIndex() uint64 {
 	return max(i.raft.LastIndex(), i.lastDirectIndex())
 }
 
-// State returns the replica's Raft state. A leader whose disk is stalled is reported as a follower.
+// State returns the replica's Raft state. A leader that is halted or whose disk is stalled is reported as a follower.
 func (g *Group) State() raft.RaftState {
 	s := g.raft().State()
-	if s == raft.Leader && g.stalled() {
+	if s == raft.Leader && (g.stalled() || g.damage.halted.Load()) {
 		return raft.Follower
 	}
 	return s
@@ -78,6 +80,9 @@ func (g *Group) State() raft.RaftState {
 // Leader returns the known leader, or empty values if there is none. While the disk is stalled, it returns only a
 // leader of a later term from which a message has arrived.
 func (g *Group) Leader() (raft.ServerAddress, raft.ServerID) {
+	if g.damage.halted.Load() && g.raft().State() == raft.Leader {
+		return "", ""
+	}
 	if !g.stalled() {
 		return g.raft().LeaderWithID()
 	}

@@ -18,7 +18,7 @@ func (g *Group) CanRead() bool {
 // servingTerm returns the current term and whether CanRead is true.
 func (g *Group) servingTerm() (term uint64, ok bool) {
 	term, ok = g.leadingTerm()
-	return term, ok && g.barrierTerm.Load() == term
+	return term, ok && g.barrierTerm.Load() == term && !g.damage.halted.Load()
 }
 
 // leadingTerm returns the term in which this replica leads. ok is false if it does not lead or its disk is stalled.
@@ -67,10 +67,11 @@ func (g *Group) Votes() bool {
 	})
 }
 
-// IsSoleVoter reports whether this replica is the only voter in the latest configuration.
+// IsSoleVoter reports whether this replica is the only voter in the latest configuration. A replica that has lost its
+// log is not, whatever its outdated configuration says.
 func (g *Group) IsSoleVoter() bool {
 	f := g.raft().GetConfiguration() // does not block: the future is already resolved
-	if f.Error() != nil {
+	if f.Error() != nil || g.abstention.isActive() {
 		return false
 	}
 	voters, self := 0, false
@@ -86,7 +87,7 @@ func (g *Group) IsSoleVoter() bool {
 // electSelfNow starts an election on a sole voter, so that startup does not wait for the heartbeat timeout. If it
 // fails, that timeout starts the election.
 func (g *Group) electSelfNow() {
-	if g.State() == raft.Leader { // the timeout fired first, and another election would depose this leader
+	if g.State() == raft.Leader || g.damage.isHalted() { // the timeout fired first, and another election would depose this leader
 		return
 	}
 	if err := g.sentry.startElection(g.opts.ID); err != nil {

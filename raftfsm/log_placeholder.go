@@ -47,10 +47,28 @@ func (s *logStore) load(placeholder *raft.Log) (*raft.Log, error) {
 	l := new(raft.Log)
 	if err := s.Log.GetLog(placeholder.Index, l); err != nil {
 		s.unreadableIndex.Store(placeholder.Index)
+		if durable, _, _, _, _ := s.engine.Durable(); placeholder.Index >= durable && s.onUnreadable != nil {
+			s.onUnreadable(placeholder.Index, err)
+		}
 		return nil, fmt.Errorf("read entry %d of the log: %w", placeholder.Index, err)
 	}
 	if l.Term != placeholder.Term {
 		return nil, fmt.Errorf("entry %d of term %d has been replaced by one of term %d", l.Index, placeholder.Term, l.Term)
 	}
 	return l, nil
+}
+
+// damagedPlaceholder sets l to a placeholder for an unreadable entry, and reports whether the entry's term is known:
+// from its header, or because both neighbors have the same term.
+func (s *logStore) damagedPlaceholder(index uint64, l *raft.Log) bool {
+	h, ok := s.Log.(headReader)
+	if !ok {
+		return false
+	}
+	var head, next raft.Log
+	if h.GetHead(index, &head) != nil && (h.GetHead(index-1, &head) != nil || h.GetHead(index+1, &next) != nil || head.Term != next.Term) {
+		return false
+	}
+	*l = raft.Log{Index: index, Term: head.Term, Type: raft.LogCommand, Extensions: placeholderMark}
+	return true
 }

@@ -33,6 +33,9 @@ type logStore struct {
 	suffixDeleted    bool                              // a suffix was deleted; Raft's last index is stale until the next append
 	truncatePrefix   func(below, durable uint64) error // truncates below a checkpoint; if nil, Log.CutBelow is used
 	unreadableIndex  atomic.Uint64                     // the last entry that load could not read
+
+	damage       *damageState                       // may be nil
+	onUnreadable func(index uint64, err error) bool // reports whether the damage will be repaired; may be nil
 }
 
 var (
@@ -116,7 +119,7 @@ func (s *logStore) storeDirect(logs []*raft.Log) error {
 
 // prefetchKeys starts loading the keys of a command entry, unless applying is throttled.
 func (s *logStore) prefetchKeys(l *raft.Log) {
-	if l.Type == raft.LogCommand && !s.pacer.isActive() {
+	if l.Type == raft.LogCommand && !s.pacer.isActive() && !s.damage.isHalted() {
 		s.engine.Prefetch(l.Data)
 	}
 }
@@ -136,28 +139,33 @@ func (s *logStore) GetLog(index uint64, l *raft.Log) error {
 	var err error
 	switch applied := s.engine.AppliedIndex(); {
 	case s.cache.get(index, l):
-	case index <= applied || s.readAhead.isFull(index, applied):
+	case index <= applied || s.damage.isHalted() || s.readAhead.isFull(index, applied):
 		err = s.readOrPlaceholder(index, l)
 	case !s.prefetcher.get(index, l):
 		err = s.Log.GetLog(index, l)
 	}
 	if err != nil {
-		return s.handleReadError(index, err)
+		return s.handleReadError(index, l, err)
 	}
-	s.readAhead.add(l, s.engine.AppliedIndex)
+	if !s.damage.isHalted() {
+		s.readAhead.add(l, s.engine.AppliedIndex)
+	}
 	return nil
 }
 
 // handleReadError returns the error that Raft should see for an unreadable entry. An entry below the checkpoint is
-// reported as missing: only followers need it, and they get a snapshot instead. An entry that has yet to be applied is
-// fatal, since Raft would panic.
-func (s *logStore) handleReadError(index uint64, err error) error {
+// reported as missing: only followers need it, and they get a snapshot instead. Raft would panic at a later entry. It
+// gets a placeholder in l while the damage is repaired; failing that, an entry that has yet to be applied is fatal.
+func (s *logStore) handleReadError(index uint64, l *raft.Log, err error) error {
 	if errors.Is(err, raft.ErrLogNotFound) {
 		return err
 	}
 	if durable, _, _, _, ok := s.engine.Durable(); ok && index < durable {
 		s.logger.Error("a log entry cannot be read; followers that need it will be sent a snapshot", "index", index, "error", err)
 		return raft.ErrLogNotFound
+	}
+	if s.onUnreadable != nil && s.onUnreadable(index, err) && s.damagedPlaceholder(index, l) {
+		return nil
 	}
 	if index > s.engine.AppliedIndex() {
 		s.fatal(fmt.Errorf("entry %d of the log, which has to be applied, cannot be read: %w", index, err))

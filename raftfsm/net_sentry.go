@@ -32,6 +32,8 @@ import (
 //     vote_ballot.go).
 //   - A replica with many entries to apply learns of commits in steps, so that Raft can still vote and store entries
 //     (log_backlog.go).
+//   - A damaged replica rejects TimeoutNow, and a halted one learns of no commits (repair.go). A replica that has lost
+//     its log rejects vote requests (vote_abstain.go).
 //   - With lease reads, the response to a heartbeat carries a promise not to vote (lease_promise.go).
 //
 // The sentry skips a heartbeat if the follower has just acknowledged another message, which removes most of the cost of
@@ -46,6 +48,8 @@ type sentry struct {
 
 	lossGuard *lossGuard // nil before start
 	disk      *diskMonitor
+	damage    *damageState
+	abstains  *abstention
 	promises  *promiseKeeper // nil unless lease reads are on, or were in the previous run
 	lease     *leaseHolder   // nil without lease reads
 	// Timeouts.Beat
@@ -84,7 +88,7 @@ type observedLeader struct {
 // start connects the sentry to its group and starts receiveLoop. It must be called before any message is sent or
 // received.
 func (s *sentry) start(g *Group) {
-	s.lossGuard, s.disk = g.lossGuard, &g.disk
+	s.lossGuard, s.disk, s.damage, s.abstains = g.lossGuard, &g.disk, &g.damage, &g.abstention
 	s.lastIndex = func() uint64 {
 		index, _ := g.lossGuard.lastIndex()
 		return index
@@ -215,8 +219,19 @@ func (s *sentry) checkIncoming(command any) error {
 			m.LeaderCommitIndex = last
 		}
 		s.observeLeader(m)
+		if s.damage.isHalted() {
+			m.LeaderCommitIndex = 0
+			s.backlog.clearHeld()
+		}
 		s.backlog.limitCommitIndex(m)
+	case *raft.RequestPreVoteRequest:
+		if s.abstains.isActive() {
+			return errAbstains
+		}
 	case *raft.RequestVoteRequest:
+		if s.abstains.isActive() {
+			return errAbstains
+		}
 		//lint:ignore SA1019 The unused field carries the released term.
 		if term, ok := decodeTerm(m.Candidate); ok {
 			s.promises.release(term)
@@ -229,6 +244,12 @@ func (s *sentry) checkIncoming(command any) error {
 		s.promises.release(term)
 		if s.lossGuard.suspect.Load() {
 			return errSuspect
+		}
+		if s.damage.isDamaged() {
+			return errDamaged
+		}
+		if s.abstains.isActive() {
+			return errAbstains
 		}
 		if s.backlog.holdingBack.Load() {
 			return errBacklog
@@ -453,7 +474,7 @@ func (s *sentry) collectVote(b *ballot, header *raft.RPCHeader, granted *bool, s
 // this replica should yield to others, it reports a refusal without sending anything.
 func (s *sentry) RequestPreVote(id raft.ServerID, to raft.ServerAddress, q *raft.RequestPreVoteRequest,
 	a *raft.RequestPreVoteResponse) error {
-	if s.backlog.shouldYield() {
+	if s.backlog.shouldYield() || s.damage.shouldYield(&s.backlog) {
 		a.RPCHeader, a.Term = q.RPCHeader, q.Term // not granted
 		return nil
 	}

@@ -13,7 +13,7 @@ import (
 // called at any time.
 type Engine interface {
 	// Apply executes the entry at index. If b, the proposer's batch, is not nil, the replies go to b.Replies. Apply
-	// must reject an entry that is corrupt or from a newer release. Any error is fatal for the process.
+	// must reject an entry that is corrupt or from a newer release. After an error no further entry is applied.
 	Apply(index, term uint64, entry []byte, b *engine.Batch) error
 	// Prefetch starts loading the entry's declared keys into the front and returns immediately. It does not retain
 	// entry.

@@ -59,6 +59,8 @@ func (b *pendingCheckpoint) Release() { b.checkpoint.Cancel() }
 type snapshotStore struct {
 	engine Engine
 	pins   *logPins
+
+	standIn *raft.SnapshotMeta // listed instead of the checkpoint if set; see standInSnapshot
 }
 
 var _ raft.SnapshotStore = (*snapshotStore)(nil)
@@ -71,6 +73,9 @@ func (s *snapshotStore) Create(_ raft.SnapshotVersion, index, term uint64, confi
 
 // List returns the last completed checkpoint, if there is one.
 func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
+	if s.standIn != nil {
+		return []*raft.SnapshotMeta{s.standIn}, nil
+	}
 	index, term, encoded, configurationIndex, ok := s.engine.Durable()
 	if !ok {
 		return nil, nil
@@ -194,7 +199,7 @@ func (g *Group) takeCheckpoint() error {
 			}
 		}
 		// the instance is about to be replaced
-		if strings.HasPrefix(err.Error(), raftBehindPrefix) || i.checkpoints.isClosed() && g.context.Err() == nil || i.context.Err() != nil && g.context.Err() == nil {
+		if errors.Is(err, errApplyStopped) && g.damage.isDamaged() || strings.HasPrefix(err.Error(), raftBehindPrefix) || i.checkpoints.isClosed() && g.context.Err() == nil || i.context.Err() != nil && g.context.Err() == nil {
 			err = fmt.Errorf("%w: %w", ErrBehind, err)
 		}
 		return fmt.Errorf("checkpoint of shard %d: %w", g.opts.Group, err)

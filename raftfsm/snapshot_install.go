@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -59,8 +60,8 @@ func (r *receiveSlot) acquire(term uint64, abort func()) (release func(), ok boo
 	}, true
 }
 
-// ServeSnapshot handles the receiving end of a connection from a SnapshotDialer. It receives and installs the snapshot,
-// logs any failure and closes the connection. Closing the group aborts it.
+// ServeSnapshot handles the receiving end of a connection from a SnapshotDialer. It receives and installs the snapshot
+// or serves a repair, logs any failure and closes the connection. Closing the group aborts it.
 func (g *Group) ServeSnapshot(conn io.ReadWriteCloser) {
 	defer conn.Close()
 	if !g.beginTask() {
@@ -72,7 +73,18 @@ func (g *Group) ServeSnapshot(conn io.ReadWriteCloser) {
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	watch := newStallWatch(g.opts.Timeouts.Stall, cancel)
 	defer watch.stop()
-	o, err := readOffer(conn)
+	var version [1]byte
+	if _, err := io.ReadFull(conn, version[:]); err != nil {
+		return
+	}
+	request := io.MultiReader(bytes.NewReader(version[:]), conn)
+	if version[0] == repairVersion {
+		if err := g.serveRepair(ctx, cancel, request, conn, watch); err != nil && ctx.Err() == nil {
+			g.opts.Logger.Warn("failed to send records to a damaged replica", "shard", g.opts.Group, "error", err)
+		}
+		return
+	}
+	o, err := readOffer(request)
 	if err == nil {
 		err = g.receiveSnapshot(ctx, conn, o, watch)
 	}
@@ -169,16 +181,8 @@ func (g *Group) evaluateOffer(o offer) offerReply {
 // installSnapshot aborts open exports and restarts Raft, replacing the store with the staged snapshot while Raft is
 // stopped. It returns the reply for the sender.
 func (g *Group) installSnapshot(ctx context.Context, o offer, staged StagedCheckpoint) offerReply {
-	g.restartMu.Lock()
-	defer g.restartMu.Unlock()
-	if g.context.Err() != nil {
-		return failedReply(ErrClosed)
-	}
-	ctx, cancel := context.WithTimeout(ctx, g.opts.Timeouts.Drain)
-	defer cancel()
-	g.exports.cancelAll()
 	var v offerReply
-	err := g.restart(ctx, func(old *instance) (pace *applyPacer) {
+	err := g.restartForInstall(ctx, func(ctx context.Context, old *instance) (pace *applyPacer) {
 		if v = g.replaceStore(ctx, old, o, staged); v.kind == replyHave {
 			pace = g.newApplyPacer()
 		}
@@ -190,10 +194,23 @@ func (g *Group) installSnapshot(ctx context.Context, o offer, staged StagedCheck
 	return v
 }
 
+// restartForInstall aborts open exports and restarts Raft. install runs while Raft is stopped, within Timeouts.Drain.
+func (g *Group) restartForInstall(ctx context.Context, install func(ctx context.Context, old *instance) *applyPacer) error {
+	g.restartMu.Lock()
+	defer g.restartMu.Unlock()
+	if g.context.Err() != nil {
+		return ErrClosed
+	}
+	ctx, cancel := context.WithTimeout(ctx, g.opts.Timeouts.Drain)
+	defer cancel()
+	g.exports.cancelAll()
+	return g.restart(ctx, func(old *instance) *applyPacer { return install(ctx, old) })
+}
+
 // replaceStore evaluates the offer again, persists its term, and installs the staged snapshot if it is still needed.
 // Raft must be stopped.
 func (g *Group) replaceStore(ctx context.Context, old *instance, o offer, staged StagedCheckpoint) offerReply {
-	if old.fsm.applyFailed {
+	if old.fsm.applyFailed && !g.damage.isHalted() {
 		return failedReply(errors.New("this replica has stopped applying entries"))
 	}
 	v := g.evaluateOffer(o)
@@ -212,6 +229,8 @@ func (g *Group) replaceStore(ctx context.Context, old *instance, o offer, staged
 		}
 		return failedReply(err)
 	}
+	old.fsm.applyFailed = false
+	g.markIntact()
 	g.opts.Logger.Info("a snapshot has been installed", "shard", g.opts.Group, "index", o.index, "term", o.termAtIndex)
 	return offerReply{kind: replyHave, term: o.term, index: o.index}
 }

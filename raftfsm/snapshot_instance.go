@@ -30,7 +30,11 @@ type instance struct {
 // stopped. If applyFailed is set, the new instance applies no entries either. A non-nil pacer throttles applying.
 func (g *Group) startInstance(applyFailed bool, pacer *applyPacer) error {
 	o := &g.opts
+	snapshots := &snapshotStore{engine: o.Engine, pins: &g.pins}
 	lossReason, err := reconcile(o)
+	if errors.Is(err, errStoreLost) {
+		snapshots.standIn, err = g.standInSnapshot(err)
+	}
 	if err != nil {
 		return err
 	}
@@ -42,6 +46,7 @@ func (g *Group) startInstance(applyFailed bool, pacer *applyPacer) error {
 	store.prefetcher.spawn = g.tasks.Go
 	store.truncatePrefix = g.truncateLog
 	store.pacer = pacer
+	store.damage, store.onUnreadable = &g.damage, g.onUnreadableEntry
 	i := &instance{store: store, checkpoints: &checkpointGate{}, ready: make(chan struct{})}
 	if o.DiskFull != nil {
 		store.followerDiskFull = func() bool {
@@ -60,7 +65,9 @@ func (g *Group) startInstance(applyFailed bool, pacer *applyPacer) error {
 	i.fsm = newFSM(o, g.inFlight, &g.gate, store.lastAtOpen)
 	i.fsm.onFinished, i.fsm.afterEntry = g.batchFinished, o.OnApplied
 	i.fsm.onOwnLast = func(l *raft.Log, number uint64) { g.beginDirect(i, l, number) }
-	i.fsm.applyFailed = applyFailed
+	i.fsm.applyFailed = applyFailed || g.damage.isHalted()
+	i.fsm.onFailure = func(index uint64, pending bool, err error) { g.onApplyFailure(i, index, pending, err) }
+	i.fsm.onConfiguration = func() { wakeUp(g.damage.wakeRepair) }
 	i.fsm.pacer = pacer
 	i.fsm.load = store.load
 	i.fsm.checkpoints = i.checkpoints
@@ -71,7 +78,9 @@ func (g *Group) startInstance(applyFailed bool, pacer *applyPacer) error {
 	}
 	config := o.raftConfig()
 	config.NotifyCh = g.leaderChanges
-	snapshots := &snapshotStore{engine: o.Engine, pins: &g.pins}
+	if g.abstention.isActive() {
+		config.HeartbeatTimeout, config.ElectionTimeout = neverCampaign, neverCampaign
+	}
 	if err := bootstrap(o, config, store, snapshots); err != nil {
 		i.cancel()
 		return fmt.Errorf("bootstrap: %w", err)

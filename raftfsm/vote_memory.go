@@ -187,6 +187,7 @@ func newLossGuard(g *Group, fence *termFence) *lossGuard {
 			if suspect {
 				v = 1
 			}
+			defer wakeUp(g.damage.wakeRepair) // an abstention ends with the suspicion
 			return g.stable.SetUint64(keySuspect, v)
 		},
 		warn: func(msg string, args ...any) {
@@ -211,6 +212,8 @@ func (g *Group) detectLogLoss(lossReason string) error {
 		return err
 	}
 	switch {
+	case g.abstention.isActive():
+		lossReason = reasonLogLost
 	case lossReason != "":
 	case g.opts.Forgot:
 		lossReason = reasonPowerLoss

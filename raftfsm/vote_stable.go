@@ -214,7 +214,7 @@ type fatalStable struct {
 // fatalOnError calls fatal if err is not nil, and returns err with advice for the operator.
 func (l fatalStable) fatalOnError(err error) error {
 	if err != nil {
-		err = fmt.Errorf("terms and votes cannot be written; if the file is damaged, restore the data directory from a backup or a replica: %w", err)
+		err = fmt.Errorf("terms and votes cannot be written; if the file is damaged, %s: %w", ReplaceDataDirectory, err)
 		l.fatal(err)
 	}
 	return err

@@ -154,6 +154,7 @@ func provoke(t *testing.T) []alarm {
 		{alert: "LarderDiskIsFull", scrapes: []string{full}},
 		{alert: "LarderDiskIsNearlyFull", scrapes: []string{full}},
 		{alert: "LarderWritesAreHeld", scrapes: []string{scrape(alone, "larder_writes_held:0", "larder_writes_held:1")}},
+		{alert: "LarderReplicaIsDamaged", scrapes: []string{scrape(alone, "larder_damaged_replicas:0", "larder_damaged_replicas:1")}},
 		{alert: "LarderCheckpointFailed", scrapes: []string{scrape(alone, "rdb_last_bgsave_status:ok", "rdb_last_bgsave_status:err")}},
 		{alert: "LarderBackupIsOld", scrapes: []string{unsaved}},
 		{alert: "LarderBackupFails", scrapes: []string{unsaved}},

@@ -23,7 +23,8 @@
 //
 // One header, frames of records that hold whole ones (a record that is longer than a frame goes on), one trailer, and the
 // end. The digest is xxh3 with 128 bits over what the frames of records hold. Keys and values are those of engine/store,
-// whose layout never changes; the state is the key space's, with a version of its own.
+// whose layout never changes; the state is the key space's, with a version of its own. A writer that meets damage in its store
+// ends the stream with a frame of kind 4, which holds the error message, instead of the trailer.
 //
 // Followers are sent version 1, which nodes of earlier releases read too. Backups have version 2. It leaves out the position of a key,
 // which the header's seed and the key itself give again (store.AppendCompact). That is 11 bytes a key less, a sixth less processor

@@ -13,6 +13,9 @@ import (
 // ErrCorrupt is wrapped by every error about a stream that does not hold what was written to it.
 var ErrCorrupt = errors.New("snapshot is damaged")
 
+// ErrSourceDamaged is wrapped by the error for a stream whose writer has met damage in its store.
+var ErrSourceDamaged = errors.New("the node that sends the snapshot cannot read its data")
+
 const (
 	magic = "LARDSNAP"
 
@@ -23,6 +26,7 @@ const (
 	kindHeader  = 1
 	kindRecords = 2
 	kindTrailer = 3
+	kindDamage  = 4
 	goesOn      = 0x80
 
 	frameHead = 1 + 4 + 4 + 4

@@ -51,6 +51,9 @@ func (p *Pinned) write(to io.Writer, begin func(io.Writer, Header) (*Writer, err
 		return Totals{}, err
 	}
 	if err := p.view.Records(w.Add); err != nil {
+		if errors.Is(err, store.ErrCorrupt) {
+			_ = w.frames.write(kindDamage, []byte(err.Error())) // the reader fails either way
+		}
 		return Totals{}, err
 	}
 	return w.Close()

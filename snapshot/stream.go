@@ -185,6 +185,8 @@ func (r *Reader) record() (key, value []byte, err error) {
 			return nil, nil, err
 		case kind == kindTrailer:
 			return nil, nil, r.finish(raw)
+		case kind == kindDamage:
+			return nil, nil, fmt.Errorf("%w: %.1000s", ErrSourceDamaged, raw)
 		case kind != kindRecords || len(raw) == 0:
 			return nil, nil, fmt.Errorf("%w: unexpected frame of kind %d with %d bytes", ErrCorrupt, kind, len(raw))
 		}

@@ -189,6 +189,16 @@ func printReport(w io.Writer, r *cluster.Report) error {
 		}
 		p("%s\t%s\t%s\t%s\n", name, slots, term, formatReplicas(g.Replicas))
 	}
+	for _, g := range r.Groups {
+		for _, v := range g.Replicas {
+			if v.Damage != "" {
+				p("\nDamage in group %d on node %s: %s\n", g.Group, shortID(v.Node), v.Damage)
+			}
+			if v.RepairFailure != "" {
+				p("The last attempt to repair it failed: %s\n", v.RepairFailure)
+			}
+		}
+	}
 	if len(r.Moves) > 0 {
 		p("\nMOVE\tSHARD\tFROM\tTO\tSTEP\tENTRIES BEHIND\n")
 	}
@@ -264,6 +274,11 @@ func formatReplicas(list []cluster.ReplicaReport) string {
 		if !r.Answers {
 			text += " (silent)"
 		}
+		if r.Damage != "" {
+			text += " (damaged)"
+		} else if r.Repairs > 0 {
+			text += " (repaired)"
+		}
 		if r.Lag > 0 {
 			text += fmt.Sprintf(" (%d behind)", r.Lag)
 		}
@@ -321,6 +336,8 @@ func laggingVoter(r *cluster.Report) string {
 			case !v.Votes():
 			case !v.Answers:
 				return fmt.Sprintf("node %s, a voter in group %d, does not respond", shortID(v.Node), g.Group)
+			case v.Damage != "":
+				return fmt.Sprintf("the replica of group %d on node %s is damaged", g.Group, shortID(v.Node))
 			case v.Behind:
 				return fmt.Sprintf("node %s is still applying the log of group %d", shortID(v.Node), g.Group)
 			case v.Lag > cluster.MaxBehind:

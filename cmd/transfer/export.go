@@ -48,8 +48,44 @@ type exporter struct {
 }
 
 // Run writes the file under a temporary name and renames it to o.Path when it is complete, so a failed export leaves an
-// existing file intact.
+// existing file intact. If a node meets damage, the export starts over once, when an intact replica has taken over.
 func (o Export) Run() (*Exported, error) {
+	result, err := o.attempt()
+	if errors.Is(err, errNodeDamaged) {
+		time.Sleep(handoverDelay)
+		return o.attempt()
+	}
+	return result, err
+}
+
+// handoverDelay is how long a damaged node is given to transfer its leaderships.
+const handoverDelay = time.Second
+
+var errNodeDamaged = errors.New("the node has damaged files")
+
+// explainBreak returns the error for a snapshot that has broken off. The RDB format cannot carry the cause, so it asks
+// the node whether it has found damage.
+func (x *exporter) explainBreak(n *node, err error) error {
+	c, dialErr := x.Dialer.dial(n.address)
+	if dialErr != nil {
+		return err
+	}
+	defer func() { _ = c.Close() }()
+	info, infoErr := c.callStrings("INFO", "persistence")
+	if infoErr != nil {
+		return err
+	}
+	switch damage, repairs := infoField(string(info.text), "larder_damage"), infoField(string(info.text), "larder_repairs"); {
+	case damage != "":
+		return fmt.Errorf("%w: %s", errNodeDamaged, damage)
+	case repairs != "" && repairs != "0":
+		return fmt.Errorf("%w; %w, or has just repaired them", err, errNodeDamaged)
+	}
+	return err
+}
+
+// attempt is one attempt of Run.
+func (o Export) attempt() (*Exported, error) {
 	begun := time.Now()
 	x := &exporter{Export: &o, indexes: newIndexTracker(nil), lastReport: begun}
 	t, err := Connect(&o.Dialer, o.From)
@@ -199,7 +235,7 @@ func (x *exporter) readSnapshot(n *node, copies io.Writer, visit func(f *rdb.Fil
 		err = visit(f, it)
 	}
 	if !errors.Is(err, io.EOF) {
-		return 0, fmt.Errorf("%s: %w", n.address, err)
+		return 0, fmt.Errorf("%s: %w", n.address, x.explainBreak(n, err))
 	}
 	size = f.Offset()
 	x.indexes.addFile(&f.Search)

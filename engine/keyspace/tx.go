@@ -190,6 +190,9 @@ func (tx *Tx) Due() bool { return tx.due }
 // way, the state cannot be trusted.
 func (tx *Tx) Err() error { return tx.err }
 
+// ClearErr forgets the error of a read, which has changed nothing, so that the transaction can run further commands.
+func (tx *Tx) ClearErr() { tx.err = nil }
+
 // Work records that the command has cost as much as n additional short commands.
 func (tx *Tx) Work(n int) { tx.worked += n }
 

@@ -81,12 +81,12 @@ func (s *Store) getBatch(view *View, lookups []Lookup, fn func(i int, value []by
 		if !cached {
 			b.missed = append(b.missed, i)
 		} else if err := b.read(i, at, false); err != nil {
-			return err
+			return s.noteDamage(err)
 		}
 	}
 	for len(b.missed) > 0 || len(b.started) > 0 { // a started read may find another key's record
 		if err := b.finish(view); err != nil {
-			return err
+			return s.noteDamage(err)
 		}
 	}
 	return nil

@@ -290,4 +290,5 @@ func (s *Store) yieldInCollection() {
 
 func (s *Store) reportDamage(f *valueFile, err error) {
 	s.options.Logger.Error("a file is damaged: "+advice, "folder", s.options.Dir, "file", f.path, "error", err)
+	_ = s.noteDamage(err)
 }

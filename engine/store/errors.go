@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"runtime"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -18,7 +19,7 @@ var ErrCorrupt = errors.New("store is damaged")
 var ErrClosed = errors.New("store is closed")
 
 // advice ends every message about damage.
-const advice = "take the folder away and restore the shard from a backup or a replica"
+const advice = "a shard with other replicas is repaired automatically; otherwise stop the server and run `larder repair`"
 
 // errFailed is what Pebble's Fatalf becomes. It travels as a panic through Pebble's frames up to recovered.
 type errFailed struct{ message string }
@@ -45,10 +46,13 @@ func (s *Store) explain(doing string, err error) error {
 	return fmt.Errorf("store: %s: %s: %w", doing, s.options.Dir, err)
 }
 
-// recovered turns a panic of Pebble's into an error. Deferred around every call into Pebble.
+// recovered turns a panic of Pebble's into an error, and reports damage. Deferred around every call into Pebble.
 func (s *Store) recovered(doing string, err *error) {
 	r := recover()
 	if r == nil {
+		if *err != nil {
+			*err = s.noteDamage(*err)
+		}
 		return
 	}
 	cause, ok := r.(error)
@@ -64,7 +68,7 @@ func (s *Store) recovered(doing string, err *error) {
 		return
 	}
 	// Tables whose checksums are right are trusted by Pebble: what does not fit together ends in a panic.
-	*err = fmt.Errorf("store: %s: %w: %s: %w; %s", doing, ErrCorrupt, s.options.Dir, cause, advice)
+	*err = s.noteDamage(fmt.Errorf("store: %s: %w: %s: %w; %s", doing, ErrCorrupt, s.options.Dir, cause, advice))
 }
 
 // await makes one of the calls that wait for Pebble's own goroutines. Should one of those end in Fatalf, there is nothing
@@ -141,12 +145,17 @@ func (s *Store) fatal(message string) {
 
 // calledByStore looks for a method of Store, View or Iter below the frames of fatal.
 func calledByStore() bool {
+	return isCalledBy("engine/store.(*Store).", "engine/store.Open", "engine/store.(*Iter).", "engine/store.(*View).")
+}
+
+// isCalledBy reports whether the name of a function on the stack contains one of the texts. It skips its caller and
+// the caller of that.
+func isCalledBy(texts ...string) bool {
 	var pcs [128]uintptr
-	frames := runtime.CallersFrames(pcs[:runtime.Callers(3, pcs[:])])
+	frames := runtime.CallersFrames(pcs[:runtime.Callers(4, pcs[:])])
 	for {
 		frame, more := frames.Next()
-		if strings.Contains(frame.Function, "engine/store.(*Store).") || strings.Contains(frame.Function, "engine/store.Open") ||
-			strings.Contains(frame.Function, "engine/store.(*Iter).") || strings.Contains(frame.Function, "engine/store.(*View).") {
+		if slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(frame.Function, text) }) {
 			return true
 		}
 		if !more {

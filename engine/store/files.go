@@ -67,6 +67,13 @@ func (f *files) decide(keep bool) error {
 	return nil
 }
 
+// keepWaiting cancels the removals that wait for decide.
+func (f *files) keepWaiting() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.mu.waiting = nil
+}
+
 // Remove puts off what must not be decided yet.
 func (f *files) Remove(name string) error {
 	f.mu.Lock()
@@ -100,7 +107,7 @@ func (f *files) Create(name string, category vfs.DiskWriteCategory) (vfs.File, e
 	if err != nil {
 		return nil, err
 	}
-	return writtenFile{file, f, category == compactionCategory}, nil
+	return writtenFile{file, f, category == compactionCategory, !strings.HasSuffix(name, ".log")}, nil
 }
 
 // Open opens a file. Sequential reads are those of compactions, see Store.pebbleOptions.
@@ -136,6 +143,7 @@ type writtenFile struct {
 	vfs.File
 	files      *files
 	compaction bool // a compaction writes it
+	paced      bool // false for the empty write-ahead log, which Pebble writes while it holds its mutex
 }
 
 func (f writtenFile) Write(p []byte) (int, error) {
@@ -145,7 +153,9 @@ func (f writtenFile) Write(p []byte) (int, error) {
 	if f.compaction && f.files.abortCompactions.Load() {
 		return 0, errCompactionAborted
 	}
-	f.files.yield()
+	if f.paced {
+		f.files.yield()
+	}
 	n, err := f.File.Write(p)
 	f.files.written.Add(int64(n))
 	return n, err

@@ -35,6 +35,9 @@ type Options struct {
 	// should end: a sync is never tried twice. If Fatal returns, every later call on the store fails. Default: log only.
 	// It is called with Pebble's locks held: it must not call the store.
 	Fatal func(error)
+	// Damaged, if set, is called with every error about damage, also from background work. It must not block or call the
+	// store. With it, Open succeeds although tables or value files are missing or truncated; only reads of those fail.
+	Damaged func(error)
 	// TableSize is the length at which a checkpoint starts its next table, bytes.
 	TableSize int64
 	// MinValueSize is the length from which a value is stored in a value file instead of a table, in bytes.

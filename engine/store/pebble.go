@@ -4,6 +4,7 @@ import (
 	"errors"
 	"math"
 	"runtime"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
@@ -99,10 +100,17 @@ func (s *Store) events() *pebble.EventListener {
 			if errors.Is(err, errCompactionAborted) {
 				return
 			}
-			log.Error("compaction failed, it will be tried again", "error", s.explain("compact", err))
+			if err = s.noteDamage(s.explain("compact", err)); !errors.Is(err, ErrCorrupt) || s.mayLogDamage() {
+				log.Error("compaction failed, it will be tried again", "error", err)
+			}
+			if isCalledBy("collectTableStats") {
+				time.Sleep(tableStatsRetryDelay)
+			}
 		},
 		DataCorruption: func(info pebble.DataCorruptionInfo) {
-			log.Error("a file is damaged: "+advice, "file", info.Path, "error", info.Details.Error())
+			if s.mayLogDamage() {
+				log.Error("a file is damaged: "+advice, "file", info.Path, "error", info.Details.Error())
+			}
 		},
 	}
 }

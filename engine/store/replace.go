@@ -24,6 +24,8 @@ type Replacement struct {
 	meta     Meta
 	finished bool
 	over     bool
+
+	mayBeOlder bool // see AllowOlder
 }
 
 // NewReplacement begins a replacement. It fails while another one is under way.
@@ -170,7 +172,7 @@ func (r *Replacement) commit() error {
 	if !r.finished {
 		return errors.New("store: the replacement has no end")
 	}
-	if old, ok := s.Meta(); ok && r.meta.Index < old.Index {
+	if old, ok := s.Meta(); ok && r.meta.Index < old.Index && !r.mayBeOlder {
 		return fmt.Errorf("store: replacement at index %d, the store has %d", r.meta.Index, old.Index)
 	}
 	if err := s.hold(func(h *holds) error {
@@ -186,6 +188,9 @@ func (r *Replacement) commit() error {
 		return err
 	}
 	defer s.unlockCommits()
+	if err := s.lowerFloor(r.meta.Index); err != nil {
+		return err
+	}
 	s.locations.beginChange()
 	defer s.locations.endChange()
 	s.locations.removeSlots(nil)

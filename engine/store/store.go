@@ -46,6 +46,9 @@ type Store struct {
 	failed        atomic.Pointer[errFailed]
 	failing       chan struct{} // closed once failed is set
 	closed        atomic.Bool
+	tableErrors   atomic.Int64  // see mayLogDamage
+	openedDamaged bool          // see tolerate
+	clones        atomic.Uint64 // number of the latest clone
 
 	filters        filterSizes
 	largestFilters filterSizes
@@ -101,11 +104,9 @@ func Open(o Options) (_ *Store, err error) {
 	}()
 	defer s.recovered("open", &err)
 	settings := s.pebbleOptions(cache)
-	var db *pebble.DB
-	if err := s.await("open", func() (err error) { db, err = pebble.Open(o.Dir, settings); return err }); err != nil {
+	if s.db, err = s.openPebble(settings); err != nil {
 		return nil, err
 	}
-	s.db = db
 	settings.EnsureDefaults()
 	s.writerOptions = settings.MakeWriterOptions(0, formatVersion.MaxTableFormat())
 	s.writerOptions.DisableValueBlocks = true
@@ -117,10 +118,14 @@ func Open(o Options) (_ *Store, err error) {
 	if err != nil {
 		return nil, err
 	}
+	if s.openedDamaged {
+		leftovers = nil
+		s.fs.keepWaiting()
+	}
 	if err := s.fs.decide(false); err != nil {
 		return nil, s.explain("open", err)
 	}
-	for _, path := range append(leftovers, s.ingestDir, s.stagingDir, o.FS.PathJoin(o.Dir, collectFolder)) {
+	for _, path := range append(leftovers, s.ingestDir, s.stagingDir, o.FS.PathJoin(o.Dir, collectFolder), o.FS.PathJoin(o.Dir, cloneFolder)) {
 		if err := o.FS.RemoveAll(path); err != nil && !isNotExist(err) {
 			return nil, fmt.Errorf("store: open: %w", err)
 		}

@@ -172,12 +172,16 @@ func (s *Store) openValueFiles(files []*valueFile) (orphans []string, err error)
 		info, err := fs.Stat(f.path)
 		switch {
 		case isNotExist(err):
-			return nil, fmt.Errorf("store: open: %w: %s is missing; %s", ErrCorrupt, f.path, advice)
+			err = fmt.Errorf("store: open: %w: %s is missing; %s", ErrCorrupt, f.path, advice)
 		case err != nil:
 			return nil, fmt.Errorf("store: open: %w", err)
 		case info.Size() != f.size():
-			return nil, fmt.Errorf("store: open: %w: %s has %d bytes instead of %d; %s", ErrCorrupt, f.path, info.Size(), f.size(), advice)
+			err = fmt.Errorf("store: open: %w: %s has %d bytes instead of %d; %s", ErrCorrupt, f.path, info.Size(), f.size(), advice)
 		}
+		if err := s.tolerate(err); err != nil {
+			return nil, err
+		}
+		s.values.lastNumber.Store(f.number) // the number of a missing file must not be used again
 	}
 	s.publish(files)
 	names, err := fs.List(dir)

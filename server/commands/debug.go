@@ -179,7 +179,7 @@ func inspectKeys(c session.Client, args [][]byte, w *resp.Writer, do command.Han
 		case errors.As(err, &refusal):
 			w.Error(session.TryAgain.Error())
 		case err != nil:
-			sh.Node.Fatal(fmt.Errorf("the data cannot be read: %w", err))
+			sh.Node.FailUnlessDamaged(fmt.Errorf("the data cannot be read: %w", err))
 			w.Error("ERR the data cannot be read")
 		}
 	})

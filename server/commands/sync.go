@@ -219,5 +219,5 @@ func saveShard(f *rdb.FileWriter, sh *node.Shard, mustLead bool) error {
 	if !sh.WaitProven() && mustLead { // without mustLead, a follower sends the data that it has
 		return session.NoLeader
 	}
-	return command.Save(sh.Engine.Keys(), f)
+	return errors.Join(command.Save(sh.Engine.Keys(), f), sh.Engine.CheckIntact())
 }

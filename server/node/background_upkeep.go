@@ -130,7 +130,7 @@ func (n *Node) expireKeys(ctx context.Context) {
 			keys, err := sh.Due()
 			switch {
 			case err != nil:
-				n.Fatal(err)
+				n.FailUnlessDamaged(err)
 			case len(keys) > 0:
 				sh.startJob(jobExpire, func(ctx context.Context) { sh.deleteExpired(ctx, keys, begun) })
 			}
@@ -188,7 +188,7 @@ func (sh *Shard) deleteExpired(ctx context.Context, keys []keyspace.Key, begun t
 		}
 		var err error
 		if keys, err = sh.Due(); err != nil {
-			sh.Node.Fatal(err)
+			sh.Node.FailUnlessDamaged(err)
 			return
 		}
 		more = len(keys) >= expireBatchKeys

@@ -46,6 +46,9 @@ func (m *Member) openSnapshot(ctx context.Context, id uint32, hot *cluster.HotQu
 // export returns an up-to-date checkpoint for export. It first commits an empty entry, which confirms leadership and
 // that all acknowledged writes are applied, and then checkpoints until that entry is included.
 func (sh *Shard) export(ctx context.Context) (*raftfsm.Export, error) {
+	if sh.Group.IsDamaged() && sh.Group.AwaitHandover(ctx) {
+		return nil, raftfsm.ErrNotLeader
+	}
 	applied := make(chan error, 1)
 	sh.Group.Propose(&raftfsm.Proposal{Batch: &engine.Batch{}, Loop: exportLoop, Done: func(_ *raftfsm.Proposal, err error) { applied <- err }})
 	select {

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 
 	"github.com/larder-db/larder/backup"
+	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/config"
 )
 
@@ -55,7 +56,7 @@ func LoadIdentity(dir string) (id Identity, ok bool, err error) {
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.DisallowUnknownFields()
 	if err := d.Decode(&id); err != nil || !isHex40(id.Node) || id.Cluster != "" && !isHex40(id.Cluster) {
-		return id, false, fmt.Errorf("%s is not a valid node identity: it is damaged or from another release; restore it, or the whole data directory, from a backup: %w", path, errors.Join(err, errDamagedIdentity))
+		return id, false, fmt.Errorf("%s is not a valid node identity: it is damaged or from another release; %s: %w", path, raftfsm.ReplaceDataDirectory, errors.Join(err, errDamagedIdentity))
 	}
 	return id, true, nil
 }

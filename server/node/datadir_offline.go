@@ -31,7 +31,7 @@ type Offline struct {
 // the meaning of Options.Files.
 func OpenOffline(c *config.Config, log *slog.Logger, locked bool, files vfs.FS) (*Offline, error) {
 	n := newNode(c, log, func(err error) { log.Error("the data directory cannot be changed", "error", err) })
-	n.options.Files = files
+	n.options.Files, n.damage.offline = files, true
 	if locked {
 		n.dirLock = io.NopCloser(nil)
 	}
@@ -66,10 +66,15 @@ func (o *Offline) SyncLog() error { return o.node.AOF.Sync() }
 // WithEngine opens a group's engine without Raft, calls work, and closes the engine. front is its memory budget in
 // bytes. random supplies the hash seed if the store is new.
 func (o *Offline) WithEngine(group uint32, front int64, random func() uint64, work func(*engine.Engine) error) error {
+	return o.withEngineIn(groupDirName(group), front, random, nil, work)
+}
+
+// withEngineIn is WithEngine for the store in a subdirectory. damaged is store.Options.Damaged.
+func (o *Offline) withEngineIn(dirName string, front int64, random func() uint64, damaged func(error), work func(*engine.Engine) error) error {
 	n := o.node
 	e, err := engine.Open(engine.Options{
 		Random: random, Budget: front, Reserve: n.addressSpace(ShardOptions{isMeta: true}), Logger: n.log,
-		Store: store.Options{FS: n.files(), Dir: filepath.Join(n.config.Load().Dir, groupDirName(group)), Cache: n.cache, Logger: n.log, Fatal: n.Fatal, HoldCompactions: true},
+		Store: store.Options{FS: n.files(), Dir: filepath.Join(n.config.Load().Dir, dirName), Damaged: damaged, Cache: n.cache, Logger: n.log, Fatal: n.Fatal, HoldCompactions: true},
 	})
 	if err != nil {
 		return err

@@ -295,6 +295,7 @@ func (m *Member) removeReplica(ctx context.Context, sh *Shard) error {
 	if err != nil {
 		return fmt.Errorf("shard %d cannot be removed: %w", sh.ID, err)
 	}
+	m.node.removeSetAside(ShardFolder(sh.ID))
 	return nil
 }
 

@@ -163,7 +163,7 @@ func (n *Node) evictForMemory(ctx context.Context) {
 			if sh.mayEvict() && sh.BeyondLow() {
 				sh.startJob(JobEvict, func(ctx context.Context) {
 					if err := sh.evictToLowWatermark(ctx, p); err != nil {
-						n.Fatal(err)
+						n.FailUnlessDamaged(err)
 					}
 					n.resumeProposals()
 				})
@@ -313,7 +313,7 @@ func (sh *Shard) loadSlots(ctx context.Context, first, stride int, pace func(), 
 		for at, ok := first, true; ok && ctx.Err() == nil && !keys.AllWarm() && more(); {
 			var err error
 			if at, ok, err = keys.LoadEvery(db, at, stride, pace); err != nil {
-				sh.Node.Fatal(err)
+				sh.Node.FailUnlessDamaged(err)
 				return
 			}
 		}

@@ -42,6 +42,7 @@ import (
 //	dir/meta/        the store of the meta group
 //	dir/shard-<n>/   the store of shard n
 //	dir/gone-…/      the remains of a store that is being deleted
+//	dir/damaged-…/   a store or log that could not be opened, until it is repaired (datadir_damage.go)
 type Node struct {
 	config *config.Config
 	log    *slog.Logger
@@ -63,6 +64,7 @@ type Node struct {
 	Routing     atomic.Pointer[Routing]
 	Opening     lock.Mutex[openingLock] // held while a shard opens or closes
 	events      events
+	damage      nodeDamage
 
 	Member       *Member
 	Certificates certs.Settings
@@ -132,6 +134,7 @@ func newNode(c *config.Config, log *slog.Logger, fatal func(error)) *Node {
 	n.archives.wake, n.archives.inFlight = make(chan struct{}, 1), new(atomic.Int32)
 	n.standby.wake, n.standby.progress = make(chan struct{}, 1), make(chan struct{}, 1)
 	n.backupPacer.Rate, n.backupPacer.Clock = func() int64 { return c.Load().Backup.Bandwidth }, time.Now
+	n.damage.repaired = make(chan struct{}, 1)
 	n.Shards.Store(&[]*Shard{})
 	n.Serve(noSessions{})
 	n.SetRouting(soleRouting(nil))
@@ -179,6 +182,7 @@ func OpenWith(ctx context.Context, c *config.Config, log *slog.Logger, fatal fun
 	n.stop = stop
 	n.background.Go(func() { n.scheduleCheckpoints(background) })
 	n.background.Go(func() { n.manageMemory(background) })
+	n.background.Go(func() { n.removeDamagedFiles(background) })
 	n.background.Go(func() { n.adaptCache(background) })
 	n.background.Go(func() { n.returnIdleMemory(background) })
 	n.background.Go(func() { n.expireKeys(background) })
@@ -221,7 +225,7 @@ func (n *Node) openFiles() (err error) {
 	if n.options.Files != nil {
 		allocate = nil
 	}
-	n.AOF, err = aof.Open(aof.Options{NoRoom: n.reserve.release, FS: stallingFS{n.files(), &n.DiskStall}, Dir: logDir, Policy: LogPolicy(v.AppendFsync), SegmentSize: n.segmentSize(v), Logger: n.log, Fatal: n.Fatal, Allocate: allocate,
+	n.AOF, err = n.openLog(aof.Options{NoRoom: n.reserve.release, FS: stallingFS{n.files(), &n.DiskStall}, Dir: logDir, Policy: LogPolicy(v.AppendFsync), SegmentSize: n.segmentSize(v), Logger: n.log, Fatal: n.Fatal, Allocate: allocate,
 		Synced: func(took time.Duration) { n.Delayed(EventSync, took) }, Rest: func() { time.Sleep(segmentFillDelay) }})
 	if err != nil {
 		return err

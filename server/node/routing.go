@@ -233,6 +233,8 @@ func readReplicaUnreadyReason(s *raftfsm.Stats) string {
 	switch {
 	case s.Leader == "":
 		return "has no leader"
+	case s.Damage.Damaged:
+		return "is being repaired"
 	case s.Behind:
 		return "has not applied its log yet"
 	}
@@ -246,6 +248,8 @@ func followerUnreadyReason(s *raftfsm.Stats, self string) string {
 		return "has no leader"
 	case !slices.ContainsFunc(s.Servers, func(x raft.Server) bool { return string(x.ID) == self && x.Suffrage == raft.Voter }):
 		return "is still being copied"
+	case s.Damage.Damaged:
+		return "is being repaired"
 	case s.Behind:
 		return "has not applied its log yet"
 	}

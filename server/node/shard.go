@@ -49,6 +49,7 @@ type Shard struct {
 	Lanes   []atomic.Bool // by event loop: whether a transaction may be waiting there; see Sessions.Wake
 	Writer  atomic.Uint64 // ID of the local client whose command is being applied, for client tracking; otherwise 0
 
+	damage   shardDamage
 	incoming net.Listener   // accepts incoming snapshots; may be nil
 	serving  sync.WaitGroup // goroutines that serve snapshots and log slow entries
 
@@ -136,7 +137,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 		}
 	}()
 	pace := n.newUrgentPace() // shared by the engine and the store, because a checkpoint calls both in turn
-	sh.Engine, err = engine.Open(engine.Options{
+	sh.Engine, err = sh.openEngine(engine.Options{
 		Store:     n.applySmallFiles(store.Options{FS: reservingFS{n.files(), &n.reserve}, Dir: filepath.Join(n.config.Load().Dir, o.dirName), Cache: n.cache, Logger: n.log, Fatal: n.Fatal, HoldCompactions: true, Yield: pace, TableSize: tableSize(n.config.Load())}),
 		Random:    o.Seed,
 		Budget:    LeastFront,
@@ -179,6 +180,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 		MaxInFlight:   min(1000, max(120, 4*n.Threads+100)), // enough for all event loops plus background jobs
 		RetainLimits:  n.retainLimits,
 		Sync:          n.AOF.Sync,
+		Repair:        sh.repairOptions(),
 		DirectCommits: !o.isMeta,
 		DiskFull:      n.reserve.full.Load,
 		Forgot:        n.AOF.MayHaveForgotten(),
@@ -199,22 +201,29 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 	if err != nil {
 		return nil, errors.Join(err, sh.closeEngine())
 	}
-	if !o.isMeta && sh.Group.IsSoleVoter() { // with other replicas, peers serve during the replay, and this one may be read early
+	n.attachShard(sh, &o, last, opening)
+	return sh, nil
+}
+
+// attachShard connects a shard whose Raft group has started to the rest of the node. last is the last index that its log had,
+// and opening is raftfsm.Options.Opening.
+func (n *Node) attachShard(sh *Shard, o *ShardOptions, last, opening uint64) {
+	sh.damage.attach(sh.Group)
+	if !o.isMeta && sh.Group.IsSoleVoter() && !sh.Group.IsDamaged() { // with other replicas, peers serve during the replay, and this one may be read early
 		sh.Engine.PutOff(last, opening)
 	}
-	sh.Watches = waiting.NewWatches(sh.Ctx, keys, sh.Group)
+	sh.Watches = waiting.NewWatches(sh.Ctx, sh.Engine.Keys(), sh.Group)
 	sh.Waiters.SetGroup(sh.Group)
 	if sh.incoming = o.incoming; sh.incoming != nil {
 		sh.serving.Go(func() { sh.Group.ServeSnapshots(sh.incoming) })
 	}
 	if o.isMeta {
-		return sh, nil
+		return
 	}
 	sh.warmup.loading.Store(true) // manageMemory starts the warm-up
 	sh.openArchive()              // before the first checkpoint, which would truncate the log
 	n.events.addShard(sh)
 	n.updateShards(func(list []*Shard) []*Shard { return append(list, sh) })
-	return sh, nil
 }
 
 // raftTimeouts returns the timeouts of a shard's Raft group, or of the meta group.

@@ -38,11 +38,12 @@ func (n *Node) ImportGivenUp() (givenUp bool) {
 	return givenUp
 }
 
-// KeepsDue reports whether the deletion of expired keys is suspended, either for an import or because a full disk
-// leaves no room in the log. Such keys are still invisible to all clients except importers.
+// KeepsDue reports whether the deletion of expired keys is suspended, for an import, because a full disk leaves no
+// room in the log, or because of damage. Such keys are still invisible to all clients except importers.
 func (sh *Shard) KeepsDue() bool {
 	keys := sh.Engine.Keys()
-	return sh.Node.reserve.full.Load() || sh.Node.config.Load().ImportMode || keys.Importing() || sh.Group.Now()-keys.Imported() < importGraceMillis
+	return sh.Node.reserve.full.Load() || sh.Node.config.Load().ImportMode || keys.Importing() || sh.Group.Now()-keys.Imported() < importGraceMillis ||
+		sh.Group.DiscardedWithin(expiryPauseAfterDiscard)
 }
 
 // deleteImportProgress deletes the progress records of all importers from the shard.

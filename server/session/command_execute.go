@@ -20,7 +20,7 @@ func (s *session) runCommand(e *Entry, args [][]byte) (done bool) {
 	}
 	if done {
 		s.commandCount++
-		s.coldRounds = 0
+		s.coldRounds, s.writeChecked = 0, false
 	}
 	return done
 }
@@ -199,6 +199,9 @@ func (s *session) writeScript(e *Entry, args [][]byte, p *script.Program) bool {
 	}
 	if why := s.writeRefusal(ls.shard, e.Row); why != "" {
 		return s.reject(e, why)
+	}
+	if s.mustCheckWrite(ls, e, args) {
+		return s.checkWrite(ls, e, args)
 	}
 	row, args := e.Row, s.host.Table.loggedArgs(e, args)
 	leased := false

@@ -184,11 +184,11 @@ func (s *session) checkLeaderRead(ls *loopShard, slot int, e *Entry) (ready, don
 	return true, true
 }
 
-// failRead reports a fatal error, which ends the process, because state that Apply produced is unreadable. It also
-// rejects the command, and always returns true.
+// failRead rejects a command whose data is unreadable, and always returns true. Unless the cause is damage on disk,
+// state that Apply produced is unreadable, which ends the process.
 func (s *session) failRead(e *Entry, err error) bool {
 	s.loop.endRead()
-	s.host.Node.Fatal(fmt.Errorf("the data cannot be read: %w", err))
+	s.host.Node.FailUnlessDamaged(fmt.Errorf("the data cannot be read: %w", err))
 	return s.reject(e, "ERR the data cannot be read")
 }
 
@@ -265,6 +265,9 @@ func (s *session) readOnWorker(ls *loopShard, slot int, e *Entry, args [][]byte)
 			due, err = sh.Engine.Detached(e.Row, db, args, now, sh.Node.Random(), w)
 		}
 		took = node.Monotonic() - begun
+		if sh.FailsOver(err) {
+			err = errClosing
+		}
 	}, func() {
 		var refusal engine.Refusal
 		if due || errors.Is(err, errClosing) || errors.As(err, &refusal) {
@@ -280,7 +283,6 @@ func (s *session) readOnWorker(ls *loopShard, slot int, e *Entry, args [][]byte)
 				s.requeue(args)
 			}
 		case err != nil:
-			// Other data remains available. Only a write that needs the unreadable data ends the process.
 			s.reject(e, s.host.readFailure(e.Name, err))
 		case due && sh.Ctx.Err() != nil: // the loop has dropped the shard, so the deletion cannot be proposed
 			s.requeue(args)

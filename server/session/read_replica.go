@@ -13,8 +13,11 @@ import (
 // route finds the replica. This file handles the other cases: commands without keys, and read-only transactions, which
 // client libraries use to get a key's value and TTL atomically.
 
-// mayReadStale reports whether a replica may answer the session's reads.
-func (s *session) mayReadStale() bool { return s.readOnly || s.readsLocally() }
+// mayReadStale reports whether a replica may answer the session's reads. A node with damage leaves them to the
+// leaders.
+func (s *session) mayReadStale() bool {
+	return (s.readOnly || s.readsLocally()) && !s.host.Node.HasDamage()
+}
 
 // readsLocally reports whether read-replica-local-reads applies to the session. Reads after WATCH go to the leader, or EXEC could act on a value
 // that was stale before the WATCH.
@@ -89,6 +92,9 @@ func (s *session) execAtReplica(ls *loopShard, e *Entry) bool {
 			_, err = sh.Engine.DetachedScript(command.Exec(), db, x.args, now, sh.Node.Random(), nil, out)
 		} else {
 			err = sh.Engine.DetachedPast(command.Exec(), db, x.args, now, sh.Node.Random(), out)
+		}
+		if sh.FailsOver(err) {
+			err = errClosing
 		}
 	}, func() {
 		var refusal engine.Refusal

@@ -141,6 +141,9 @@ func (s *session) runScriptOnWorker(ls *loopShard, e *Entry, typed [][]byte, p *
 		args := command.WithScriptBudget(args, v.ScriptMaxSteps, v.ScriptMemory()/memoryShare)
 		begun := node.Monotonic()
 		changes, err = sh.Engine.DetachedScript(row, db, args, keyspace.Moment(sh.Group.Now(), imports), sh.Node.Random(), checkInterrupt, w)
+		if sh.FailsOver(err) {
+			err = errClosing
+		}
 		took = node.Monotonic() - begun
 		if sh.Ctx.Err() != nil {
 			err = errClosing

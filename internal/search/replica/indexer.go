@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/internal/search/index"
 	"github.com/larder-db/larder/internal/search/schema"
 	"github.com/larder-db/larder/internal/search/source"
@@ -370,6 +371,9 @@ func (x *indexer) updateKey(b *index.Batch, i int, key []byte) (_ *index.Batch, 
 			return nil
 		})
 	})
+	if errors.Is(err, store.ErrCorrupt) { // counts as a failure of this document; a repair rebuilds the index
+		fields, err = source.Failed(def, errDamagedDocument), nil
+	}
 	if err == nil {
 		err = errors.Join(b.Update(i, key, fields), x.ctx.Err())
 	}
@@ -383,11 +387,13 @@ func (x *indexer) updateKey(b *index.Batch, i int, key []byte) (_ *index.Batch, 
 	return x.commit(b)
 }
 
-// retry calls read until it succeeds, at most maxReadRetries times.
+var errDamagedDocument = errors.New("the document cannot be read from disk")
+
+// retry calls read until it succeeds or meets damage, at most maxReadRetries times.
 func (x *indexer) retry(read func() error) error {
 	for attempt := 1; ; attempt++ {
 		err := read()
-		if err == nil || attempt == maxReadRetries {
+		if err == nil || errors.Is(err, store.ErrCorrupt) || attempt == maxReadRetries {
 			return err
 		}
 		select {

@@ -26,6 +26,11 @@ type Fields struct {
 	values [][][]byte // by field number
 }
 
+// Failed returns the Fields of a document that cannot be read.
+func Failed(def *schema.Definition, err error) *Fields {
+	return &Fields{Err: err, json: def.JSON, values: make([][][]byte, len(def.Fields))}
+}
+
 // Fields selects the values of all fields of def.
 func (d *Document) Fields(def *schema.Definition) *Fields {
 	x := &Fields{Expire: d.expire, FieldExpire: d.fieldExpire, json: def.JSON, values: make([][][]byte, len(def.Fields))}

@@ -35,6 +35,10 @@ export function alarms(info = {}, status = {}) {
   const unstored = (status.logs ?? []).filter(l => l.error)
   list.push(...each(unstored, l => `The log of shard ${l.shard} is not being archived: ${l.error}`,
     n => `The logs of ${n} shards are not being archived: ${unstored[0].error}`))
+  const damaged = groups.flatMap(g => g.replicas.filter(r => r.damage).map(r => ({...r, group: g.group})))
+  list.push(...each(damaged, r => `A replica of ${r.group ? `shard ${r.group}` : "the meta group"} on node ${r.node.slice(0, 8)} is damaged: ${r.damage}`,
+    n => `${n} replicas are damaged: ${damaged[0].damage}`))
+  if (info.larder_repairs > 0) list.push(`Repairs of damage on this node since its start: ${info.larder_repairs}. Check its disk.`)
   if (info.larder_disk_full === "1") list.push("The disk is full: writes that add data are refused.")
   if (info.larder_writes_held === "1") list.push("Writes are stalled, waiting for memory or disk space.")
   if (info.rdb_last_bgsave_status === "err") list.push("The last checkpoint failed: the log grows, and a restart takes longer.")

@@ -1,0 +1,131 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"strconv"
+	"syscall"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// cloneFolder holds the clones of the store. Open removes it.
+const cloneFolder = "clones"
+
+// IsMediaError reports whether the operating system failed to read a file because of the device or the file system.
+func IsMediaError(err error) bool {
+	var failed *fs.PathError
+	return errors.As(err, &failed) && failed.Op == "read" && (errors.Is(err, syscall.EIO) || errors.Is(err, syscall.EBADMSG))
+}
+
+// noteDamage passes an error about damage to Options.Damaged. It returns err, wrapped in ErrCorrupt if it is a media error.
+func (s *Store) noteDamage(err error) error {
+	if err == nil {
+		return nil
+	}
+	if !errors.Is(err, ErrCorrupt) {
+		if !IsMediaError(err) {
+			return err
+		}
+		err = fmt.Errorf("%w: %w; %s", ErrCorrupt, err, advice)
+	}
+	if s.options.Damaged != nil {
+		s.options.Damaged(err)
+	}
+	return err
+}
+
+// tableStatsRetryDelay paces Pebble's collector of table statistics, which retries an unreadable table at once and forever.
+// The collector holds no lock when it reports the error.
+const tableStatsRetryDelay = 50 * time.Millisecond
+
+// damageLogInterval is how many errors about damaged tables share one log line. Background work repeats them.
+const damageLogInterval = 2048
+
+// mayLogDamage counts an error about a damaged table, and reports whether to log it.
+func (s *Store) mayLogDamage() bool { return s.tableErrors.Add(1)%damageLogInterval == 1 }
+
+// tolerate returns nil if Open may continue despite err, which is then reported. Such an Open removes no files: the
+// damage may be in the MANIFEST, and the files that look obsolete may be the intact ones.
+func (s *Store) tolerate(err error) error {
+	if s.options.Damaged == nil || !errors.Is(err, ErrCorrupt) {
+		return err
+	}
+	s.openedDamaged = true
+	s.options.Damaged(err)
+	return nil
+}
+
+// openPebble opens the tables. If some are missing or truncated, and damage is tolerated, only reads of those fail.
+func (s *Store) openPebble(settings *pebble.Options) (*pebble.DB, error) {
+	var db *pebble.DB
+	open := func() (err error) { db, err = pebble.Open(s.options.Dir, settings); return err }
+	err := s.await("open", open)
+	if err != nil && s.tolerate(err) == nil {
+		settings.DisableConsistencyCheck = true
+		err = s.await("open", open)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return db, nil
+}
+
+// RecordsAfter is Records for the stored keys above after. If after is empty, it begins with the first record.
+func (v *View) RecordsAfter(after []byte, fn func(stored, value []byte) error) error {
+	if len(after) == 0 {
+		return v.Records(fn)
+	}
+	if after[0] < kindKeys || after[0] >= kindMeta {
+		return errKey
+	}
+	return v.store.walk(v, Range{from: append(after[:len(after):len(after)], 0), to: metaKey}, fn)
+}
+
+// AllowOlder lets the replacement have a lower index than the store. The caller must still have the log in between.
+func (r *Replacement) AllowOlder() { r.mayBeOlder = true }
+
+// lowerFloor prepares the commit of a replacement with a lower index. The caller holds the commit lock.
+func (s *Store) lowerFloor(index uint64) (err error) {
+	if old, ok := s.Meta(); !ok || old.Index <= index {
+		return nil
+	}
+	defer s.recovered("mark the replacement", &err)
+	if err := s.floor.Move(strconv.FormatUint(index, 16)); err != nil {
+		return s.fail(fmt.Sprintf("mark index %d: %v", index, err))
+	}
+	return nil
+}
+
+// Clone copies the last checkpoint to a new directory inside the store's, with hard links where the file system has
+// them. Damaged files stay damaged. The caller opens the directory as a store and removes it afterwards; the clone does
+// not survive a crash.
+func (s *Store) Clone(ctx context.Context) (dir string, err error) {
+	if err := s.usable(); err != nil {
+		return "", err
+	}
+	if err := s.lockCommits(ctx, true); err != nil {
+		return "", err
+	}
+	defer s.unlockCommits()
+	on := s.options.FS
+	dir = on.PathJoin(s.options.Dir, cloneFolder, strconv.FormatUint(s.clones.Add(1), 10))
+	err = s.await("clone", func() error { return s.db.Checkpoint(dir) })
+	for _, f := range s.values.current.Load().files {
+		if err != nil {
+			break
+		}
+		if err = vfs.LinkOrCopy(on, f.path, on.PathJoin(dir, filepath.Base(f.path))); isNotExist(err) {
+			err = nil
+		}
+	}
+	if err != nil {
+		return "", errors.Join(err, on.RemoveAll(dir))
+	}
+	return dir, nil
+}

@@ -1,0 +1,121 @@
+package node
+
+import (
+	"errors"
+	"math"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/larder-db/larder/engine/store"
+	"github.com/larder-db/larder/raftfsm"
+)
+
+// shardDamage passes reports of damage to the shard's Raft group, which repairs the replica. The store may report
+// damage before the group is open.
+type shardDamage struct {
+	group atomic.Pointer[raftfsm.Group]
+	early atomic.Pointer[error]
+}
+
+// ReportDamage marks the replica as damaged and starts its repair. err should name the file. It does not block.
+func (sh *Shard) ReportDamage(err error) {
+	d := &sh.damage
+	if d.group.Load() == nil {
+		d.early.CompareAndSwap(nil, &err)
+	}
+	if g := d.group.Load(); g != nil {
+		g.ReportDamage(err)
+	}
+}
+
+// attach passes the reports so far, and all later ones, to g.
+func (d *shardDamage) attach(g *raftfsm.Group) {
+	d.group.Store(g)
+	if err := d.early.Load(); err != nil {
+		g.ReportDamage(*err)
+	}
+}
+
+// repairOptions returns the options with which the shard's group repairs it.
+func (sh *Shard) repairOptions() *raftfsm.RepairOptions {
+	n := sh.Node
+	return &raftfsm.RepairOptions{Engine: sh.Engine, Cluster: n.Member.ID.Cluster, FreeSpace: n.spaceForRepair, OnChange: func(damaged bool) {
+		if damaged {
+			n.damage.everFound.Store(true)
+			return
+		}
+		select {
+		case n.damage.repaired <- struct{}{}:
+		default:
+		}
+	}}
+}
+
+// A repair leaves 1/repairMarginDivisor of the disk free for the node's writes, but at most maxRepairMargin bytes.
+const (
+	repairMarginDivisor = 32
+	maxRepairMargin     = 256 << 20
+)
+
+// spaceForRepair implements raftfsm.RepairOptions.FreeSpace.
+func (n *Node) spaceForRepair() int64 {
+	free, err := n.Disk.free()
+	if err != nil {
+		return math.MaxInt64
+	}
+	return free - min(n.Disk.size/repairMarginDivisor, maxRepairMargin)
+}
+
+// expiryPauseAfterDiscard is how long expired keys stay after an entry has been removed from the log. The entry may have been
+// the deletion of a damaged key, and each repetition would fail the clients' writes behind it.
+const expiryPauseAfterDiscard = time.Minute
+
+// nodeDamage is the node's state for damage and repairs.
+type nodeDamage struct {
+	everFound atomic.Bool   // some replica has been damaged since startup
+	repaired  chan struct{} // wakes removeDamagedFiles
+	offline   bool          // no replica can be repaired, so no file is set aside
+}
+
+// HasDamage reports whether a replica of some shard on this node has unreadable records. It is cheap enough for every
+// command.
+func (n *Node) HasDamage() bool {
+	return n.damage.everFound.Load() && slices.ContainsFunc(n.Local(), func(sh *Shard) bool { return sh.Group.IsDamaged() })
+}
+
+// FailUnlessDamaged handles the error of a read. Damage has been reported by the store, and affects only that read. Any
+// other error ends the process.
+func (n *Node) FailUnlessDamaged(err error) {
+	if !errors.Is(err, store.ErrCorrupt) {
+		n.Fatal(err)
+	}
+}
+
+// FailsOver reports whether a request that has failed with err should be retried, because it has met damage and another
+// replica serves the shard now. It may wait for the transfer of leadership, so it must not be called on an event loop.
+func (sh *Shard) FailsOver(err error) bool {
+	return errors.Is(err, store.ErrCorrupt) && sh.Group.AwaitHandover(sh.Ctx)
+}
+
+// DamageFigures sums up the damage of a node's replicas, including that of the meta group.
+type DamageFigures struct {
+	Damaged, Halted int64  // replicas
+	Found, Repairs  int64  // since the replicas were opened
+	Cause           string // of one of the damaged replicas
+}
+
+// DamageFigures returns the figures for INFO.
+func (n *Node) DamageFigures() (f DamageFigures) {
+	for _, sh := range n.All() {
+		d := sh.Group.Damage()
+		f.Found, f.Repairs = f.Found+d.Found, f.Repairs+d.Repairs
+		if d.Damaged {
+			f.Damaged, f.Cause = f.Damaged+1, d.Cause
+		}
+		if d.Halted {
+			f.Halted++
+		}
+	}
+	return f
+}

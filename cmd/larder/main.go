@@ -19,6 +19,7 @@ type commands struct {
 	Cluster  clusterCmd    `cmd:"" help:"Inspect and change a cluster through a node's admin API."`
 	Backup   backupCmd     `cmd:"" help:"Take and manage backups of a cluster."`
 	Restore  restoreCmd    `cmd:"" help:"Restore a backup as a new cluster."`
+	Repair   repairCmd     `cmd:"" help:"Find and repair damage in the data directory of a stopped single node."`
 	Snapshot snapshotCmd   `cmd:"" help:"Inspect or verify a shard snapshot from a backup."`
 	Health   healthCmd     `cmd:"" help:"Check whether a server responds."`
 	PreStop  preStopCmd    `cmd:"" help:"In a Kubernetes pod, wait until the node can stop without harm to its cluster."`

@@ -2,6 +2,7 @@ package node
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -102,6 +103,9 @@ func (n *Node) openStable(dir string) (*raftfsm.StableFile, error) {
 	}
 	_, known, unreadable := LoadIdentity(dir)
 	if known || unreadable != nil || len(n.AOF.Shards()) > 0 {
+		if errors.Is(err, raftfsm.ErrStable) {
+			err = fmt.Errorf("%w; %s", err, raftfsm.ReplaceDataDirectory)
+		}
 		return nil, err
 	}
 	n.log.Warn("the first start was interrupted: recreating raft.db", "error", err)
@@ -132,7 +136,7 @@ func IsData(name string) bool {
 	case lockFile, logName, logNameBesideFile, metaDirName, reserveDirName:
 		return true
 	}
-	for _, prefix := range []string{"raft.db", identityFile, shardPrefix, deletedPrefix} {
+	for _, prefix := range []string{"raft.db", identityFile, shardPrefix, deletedPrefix, damagedPrefix, scratchPrefix} {
 		if strings.HasPrefix(name, prefix) {
 			return true
 		}

@@ -1,0 +1,268 @@
+package keyspace
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/larder-db/larder/engine/front"
+	"github.com/larder-db/larder/engine/store"
+	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/engine/value/collection"
+)
+
+// Salvage copies the readable part of a damaged checkpoint to another store. It is for a keyspace that has applied
+// nothing since it was opened, and that no other goroutine uses.
+//
+// A first walk finds the lost records, and the large collections that they make incomplete. A second one copies the
+// rest, and counts it for the new checkpoint's state.
+type Salvage struct {
+	ks     *Keyspace
+	view   *store.View
+	dbs    map[uint32]int // by namespace number
+	losses []store.Loss
+	large  map[collectionID]*salvagedCollection
+
+	lostKeys map[displacedKey]bool // overrides the ranges of losses
+	older    map[string][]byte     // records that replace lost ones, by stored key
+}
+
+// salvagedCollection is a large collection whose root is readable.
+type salvagedCollection struct {
+	key     displacedKey
+	missing int64 // nodes that the root counts and the walk has not met
+	broken  bool
+}
+
+// LostKeys names one unreadable key, or some slots in which unknown keys are unreadable.
+type LostKeys struct {
+	DB               int
+	Key              []byte // nil for slots
+	FromSlot, ToSlot uint16 // inclusive
+}
+
+// NewSalvage reads the whole checkpoint. The result must be closed.
+func (ks *Keyspace) NewSalvage() (*Salvage, error) {
+	view, err := ks.store.View()
+	if err != nil {
+		return nil, err
+	}
+	s := &Salvage{ks: ks, view: view, dbs: map[uint32]int{}, large: map[collectionID]*salvagedCollection{},
+		lostKeys: map[displacedKey]bool{}, older: map[string][]byte{}}
+	for db, sp := range ks.mu.dbs {
+		s.dbs[sp.Number] = db
+	}
+	if err := view.Salvage(s.noteRecord, s.noteLoss); err != nil {
+		return nil, errors.Join(err, view.Close())
+	}
+	for id, c := range s.large {
+		nodes := store.InRun(id.space, id.slot, id.number<<value.NodeBits, (id.number+1)<<value.NodeBits)
+		if c.broken = c.missing != 0 && slices.ContainsFunc(s.losses, func(l store.Loss) bool { return l.Overlaps(nodes) }); c.broken {
+			s.lostKeys[c.key] = true
+		}
+	}
+	return s, nil
+}
+
+// Close releases the checkpoint.
+func (s *Salvage) Close() error { return s.view.Close() }
+
+// Losses returns the unreadable runs of records. It is empty if the checkpoint is intact.
+func (s *Salvage) Losses() []store.Loss { return s.losses }
+
+func (s *Salvage) noteLoss(l store.Loss) error {
+	s.losses = append(s.losses, l)
+	if p, key, ok := store.SplitKey(l.From); ok && l.Single && p.Namespace&store.Nodes == 0 {
+		s.lostKeys[displacedKey{p.Namespace, string(key)}] = true
+	}
+	return nil
+}
+
+func (s *Salvage) noteRecord(stored, record []byte) error {
+	p, key, ok := store.SplitKey(stored)
+	if !ok {
+		return nil
+	}
+	if p.Namespace&store.Nodes != 0 {
+		if c := s.large[collectionOfNode(p)]; c != nil {
+			c.missing--
+		}
+		return nil
+	}
+	it, err := decodeRecord(record)
+	if db, known := s.dbs[p.Namespace]; err == nil && known && it.Enc == value.Large {
+		number, nodes, _ := collection.Nodes(it.Value)
+		at := s.ks.mu.placements.lookup(s.ks.mu.dbs[db], p.Slot, key)
+		s.large[collectionID{at.nodes.Number, at.slot, number}] = &salvagedCollection{key: displacedKey{p.Namespace, string(key)}, missing: int64(nodes)}
+	}
+	return err
+}
+
+func collectionOfNode(p store.Position) collectionID {
+	return collectionID{p.Namespace, p.Slot, p.Hash >> value.NodeBits}
+}
+
+// Lost lists the lost keys by database and name, and then the slots in which keys may be lost. It omits notes.
+func (s *Salvage) Lost() (list []LostKeys) {
+	for k, lost := range s.lostKeys {
+		if db, known := s.dbs[k.space]; lost && known && db < Databases {
+			list = append(list, LostKeys{DB: db, Key: []byte(k.key)})
+		}
+	}
+	slices.SortFunc(list, func(a, b LostKeys) int { return cmp.Or(cmp.Compare(a.DB, b.DB), bytes.Compare(a.Key, b.Key)) })
+	for _, l := range s.losses {
+		for db, sp := range s.ks.mu.dbs[:Databases] {
+			if l.Single || sp.Len() == 0 || !l.Overlaps(store.InNamespace(sp.Number)) {
+				continue
+			}
+			slots := LostKeys{DB: db, ToSlot: front.Slots - 1}
+			for !l.Overlaps(store.InSlot(sp.Number, slots.FromSlot)) && slots.FromSlot < slots.ToSlot {
+				slots.FromSlot++
+			}
+			for !l.Overlaps(store.InSlot(sp.Number, slots.ToSlot)) && slots.FromSlot < slots.ToSlot {
+				slots.ToSlot--
+			}
+			list = append(list, slots)
+		}
+	}
+	return list
+}
+
+// TakeOlder replaces the keys that are lost by name with their values in an earlier checkpoint of the shard, and
+// returns how many that has. It does not take large collections.
+func (s *Salvage) TakeOlder(earlier *store.View) (taken int, err error) {
+	for _, l := range s.losses {
+		p, key, ok := store.SplitKey(l.From)
+		if !ok || !l.Single || p.Namespace&store.Nodes != 0 {
+			continue
+		}
+		record, found, err := earlier.Get(p, key, nil)
+		if err != nil {
+			return taken, err
+		}
+		if it, err := decodeRecord(record); found && err == nil && it.Enc != value.Large {
+			s.older[string(l.From)], s.lostKeys[displacedKey{p.Namespace, string(key)}] = record, false
+			taken++
+		}
+	}
+	return taken, nil
+}
+
+// Complete writes the whole checkpoint to r, with the lost records from another copy at the same index.
+func (s *Salvage) Complete(r *store.Replacement, same *store.View) error {
+	m, _ := s.view.Meta()
+	if err := s.view.Salvage(r.Add, func(l store.Loss) error { return same.RecordsIn(l, r.Add) }); err != nil {
+		return err
+	}
+	return r.Finish(m)
+}
+
+var errDamageChanged = errors.New("other records are unreadable than a moment ago: the disk may be failing; copy the data directory to another disk, and repair the copy")
+
+// WriteRest writes the checkpoint without its lost keys to r.
+func (s *Salvage) WriteRest(r *store.Replacement) error {
+	w := salvageWriter{Salvage: s, to: r, state: s.ks.captureStateLocked(), counts: map[uint32][]uint32{}, roots: map[displacedKey]bool{}}
+	clear(w.state.keysWithTTL[:])
+	clear(w.state.keysWithFieldTTLs[:])
+	pending := s.losses
+	err := s.view.Salvage(w.add, func(l store.Loss) error {
+		if len(pending) == 0 || !bytes.Equal(pending[0].From, l.From) || !bytes.Equal(pending[0].To, l.To) {
+			return errDamageChanged
+		}
+		pending = pending[1:]
+		if record := s.older[string(l.From)]; record != nil && l.Single {
+			return w.add(l.From, record)
+		}
+		return nil
+	})
+	if err == nil && len(pending) > 0 {
+		err = errDamageChanged
+	}
+	if err != nil {
+		return err
+	}
+	w.state.placements = maps.Clone(w.state.placements)
+	maps.DeleteFunc(w.state.placements, func(k displacedKey, _ placement) bool { return !w.roots[k] })
+	var spaces []*front.Space
+	var counts [][]uint32
+	for _, sp := range s.ks.mu.dbs {
+		spaces, counts = append(spaces, sp, sp.Nodes), append(counts, w.counts[sp.Number], w.counts[sp.Nodes.Number])
+	}
+	m, _ := s.view.Meta()
+	m.State = w.state.encode(spaces, counts)
+	return r.Finish(m)
+}
+
+// salvageWriter copies and counts the records that WriteRest keeps.
+type salvageWriter struct {
+	*Salvage
+	to     *store.Replacement
+	state  checkpointState
+	counts map[uint32][]uint32   // records per slot, by namespace number
+	roots  map[displacedKey]bool // the large collections that are kept
+}
+
+func (w *salvageWriter) add(stored, record []byte) error {
+	p, key, ok := store.SplitKey(stored)
+	if !ok {
+		return w.to.Add(stored, record)
+	}
+	if p.Namespace&store.Nodes != 0 {
+		// The nodes of a slot that is being imported may precede their root.
+		if c := w.large[collectionOfNode(p)]; c == nil && !w.ks.Slots().hidden(p.Slot) || c != nil && c.broken {
+			return nil
+		}
+	} else if db, known := w.dbs[p.Namespace]; known {
+		it, err := decodeRecord(record)
+		if err != nil {
+			return fmt.Errorf("key %q: %w", key, err)
+		}
+		if it.Enc == value.Large {
+			k := displacedKey{p.Namespace, string(key)}
+			if w.lostKeys[k] {
+				return nil
+			}
+			w.roots[k] = true
+		}
+		if it.Expire != 0 {
+			w.state.keysWithTTL[db]++
+		}
+		if value.HasDeadlines(it.Kind, it.Enc, len(it.Value)) {
+			w.state.keysWithFieldTTLs[db]++
+		}
+	}
+	if w.counts[p.Namespace] == nil {
+		w.counts[p.Namespace] = make([]uint32, front.Slots)
+	}
+	w.counts[p.Namespace][p.Slot]++
+	return w.to.Add(stored, record)
+}
+
+// IsLost reports whether a key of now, a keyspace that continues from the salvaged checkpoint, may have a lost value.
+func (s *Salvage) IsLost(now *Keyspace, k Key) bool {
+	sp := now.mu.dbs[k.DB]
+	if lost, known := s.lostKeys[displacedKey{sp.Number, string(k.Key)}]; known {
+		return lost
+	}
+	p := now.position(sp, k.Key)
+	return slices.ContainsFunc(s.losses, func(l store.Loss) bool { return !l.Single && l.Contains(p, k.Key) })
+}
+
+// SetLost records whether the value of a key of now is unknown from here on.
+func (s *Salvage) SetLost(now *Keyspace, k Key, lost bool) {
+	s.lostKeys[displacedKey{now.mu.dbs[k.DB].Number, string(k.Key)}] = lost
+}
+
+// LostIn returns the keys of now that are lost by name.
+func (s *Salvage) LostIn(now *Keyspace) (keys []Key) {
+	for k, lost := range s.lostKeys {
+		if db := slices.IndexFunc(now.mu.dbs[:Databases], func(sp *front.Space) bool { return sp.Number == k.space }); lost && db >= 0 {
+			keys = append(keys, Key{DB: db, Key: []byte(k.key)})
+		}
+	}
+	slices.SortFunc(keys, func(a, b Key) int { return cmp.Or(cmp.Compare(a.DB, b.DB), bytes.Compare(a.Key, b.Key)) })
+	return keys
+}

@@ -1,0 +1,58 @@
+package engine
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/keyspace"
+)
+
+// TraceLoss updates the lost keys of s for an entry that is about to be applied to e, a salvaged copy in which those keys
+// are absent. A command that overwrites a lost key makes its value known again. A command that reads one makes the
+// values of all its keys unknown.
+func (e *Engine) TraceLoss(s *keyspace.Salvage, entry []byte) error {
+	_, commands, err := DecodeHeader(entry)
+	for err == nil && len(commands) > 0 {
+		var db int
+		var args [][]byte
+		if db, args, commands, err = NextCommand(commands, nil); err != nil || db >= keyspace.Databases {
+			break // Apply reports it
+		}
+		if row := command.Lookup(args[0]); row == command.Exec() {
+			err = command.EachNested(args, func(c command.Nested) error {
+				e.traceCommand(s, c.Row, c.DB, c.Args)
+				return nil
+			})
+		} else {
+			e.traceCommand(s, row, db, args)
+		}
+	}
+	return err
+}
+
+func (e *Engine) traceCommand(s *keyspace.Salvage, row *command.Command, db int, args [][]byte) {
+	if row == nil || row == command.Exec() || row.IsRead() || !row.ArityOK(len(args)) {
+		return
+	}
+	keys := new(declared).add(nil, row, db, args)
+	isLost := func(k keyspace.Key) bool { return s.IsLost(e.keys, k) }
+	if !slices.ContainsFunc(keys, isLost) {
+		return
+	}
+	for _, k := range keys {
+		if isLost(k) || !row.Blind(args) {
+			s.SetLost(e.keys, k, !overwrites(row, args))
+		}
+	}
+}
+
+// overwrites reports whether a command's effect is independent of the earlier state of its keys.
+func overwrites(row *command.Command, args [][]byte) bool {
+	if row.Name == "SET" {
+		return !slices.ContainsFunc(args[3:], func(option []byte) bool {
+			return bytes.EqualFold(option, []byte("NX")) || bytes.EqualFold(option, []byte("XX")) || bytes.EqualFold(option, []byte("KEEPTTL"))
+		}) && row.Blind(args)
+	}
+	return slices.Contains([]string{"SETEX", "PSETEX", "MSET", "DEL", "UNLINK"}, row.Name)
+}

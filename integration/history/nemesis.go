@@ -40,6 +40,8 @@ func allFaults() []Fault {
 		atLeader(Fault{Name: "stall-disk", Weight: 2, Nodes: 3, Do: stallDisk}),
 		{Name: "hand-over", Weight: 4, Nodes: 3, Do: handOver},
 		{Name: "wipe", Weight: 1, Alone: true, Nodes: 3, Do: wipe},
+		{Name: "damage-store", Weight: 3, Nodes: 3, Do: damageStore},
+		{Name: "damage-log", Weight: 1, Alone: true, Nodes: 3, Do: damageLog},
 		{Name: "rolling", Weight: 1, Alone: true, Nodes: 3, Do: rollingRestart},
 		{Name: "isolate", Weight: 4, Links: true, Nodes: 3, Do: isolate},
 		{Name: "one-way", Weight: 4, Links: true, Nodes: 3, Do: oneWay},

@@ -56,12 +56,15 @@ func (c *Cluster) AwaitWhole() error {
 	}
 }
 
-// silentVoter is an error if a voter does not answer.
+// silentVoter is an error if a voter does not answer, or a replica is damaged.
 func silentVoter(r *cluster.Report) error {
 	for _, g := range r.Groups {
 		for _, v := range g.Replicas {
 			if v.Votes() && !v.Answers {
 				return fmt.Errorf("%s, which votes in group %d, does not answer", v.Node, g.Group)
+			}
+			if v.Damage != "" {
+				return fmt.Errorf("%s is damaged in group %d: %s; %s", v.Node, g.Group, v.Damage, v.RepairFailure)
 			}
 		}
 	}

@@ -140,7 +140,7 @@ func (n *Node) name() string { return "n" + strconv.Itoa(n.index+1) }
 
 // arguments are the server's. Its parts are small, so that checkpoints and snapshots come often and opening is cheap.
 func (n *Node) arguments() []string {
-	args := []string{"--dir", filepath.Join(n.dir, strconv.Itoa(n.lives)), "--bind", n.ip, "--port", strconv.Itoa(clientPort), "--protected-mode", "no", "--save", "",
+	args := []string{"--dir", n.dataDir(), "--bind", n.ip, "--port", strconv.Itoa(clientPort), "--protected-mode", "no", "--save", "",
 		"--cluster-port", strconv.Itoa(peerPort), "--cluster-secret", secret, "--replicas", strconv.Itoa(n.cluster.replicas()), "--replace-after", "5",
 		"--admin-bind", n.ip, "--admin-port", strconv.Itoa(adminPort), "--admin-token", secret, "--enable-debug-command", "yes",
 		"--maxmemory", "64mb", "--io-threads", "2", "--checkpoint-log-bytes", "4mb", "--appendfsync", "always"}
@@ -295,6 +295,9 @@ func (c *Cluster) whole() error {
 		for _, v := range g.Replicas {
 			if v.Votes() && !v.Answers {
 				return fmt.Errorf("%s, which votes in group %d, does not answer", v.Node, g.Group)
+			}
+			if v.Damage != "" {
+				return fmt.Errorf("%s is damaged in group %d: %s; %s", v.Node, g.Group, v.Damage, v.RepairFailure)
 			}
 			if v.Votes() {
 				answer++

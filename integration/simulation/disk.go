@@ -1,6 +1,8 @@
 package simulation
 
 import (
+	"io/fs"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -27,6 +29,8 @@ type disk struct {
 	fails atomic.Bool  // the next sync fails
 	hit   atomic.Bool  // one has
 	pace  *pace
+
+	unreadable atomic.Pointer[map[string]bool] // paths whose reads fail
 }
 
 func newDisk(files *vfs.MemFS, pace *pace) *disk {
@@ -39,11 +43,18 @@ func newDisk(files *vfs.MemFS, pace *pace) *disk {
 func (d *disk) fault(op errorfs.Op) error {
 	switch op.Kind {
 	case errorfs.OpFileSync, errorfs.OpFileSyncData:
-		d.pace.sync()
+		// Pebble syncs its empty write-ahead log while it holds a mutex, and waiting for that would stop simulated time.
+		if filepath.Ext(op.Path) != ".log" || filepath.Base(filepath.Dir(op.Path)) == "log" {
+			d.pace.sync()
+		}
 		// A store that cannot sync while it opens or closes leaves goroutines behind, since the process is to end. Here they would stay.
 		if d.inUse.Load() && d.fails.CompareAndSwap(true, false) {
 			d.hit.Store(true)
 			return syscall.EIO
+		}
+	case errorfs.OpFileReadAt:
+		if bad := d.unreadable.Load(); bad != nil && (*bad)[op.Path] {
+			return &fs.PathError{Op: "read", Path: op.Path, Err: syscall.EIO}
 		}
 	case errorfs.OpCreate, errorfs.OpMkdirAll, errorfs.OpFileWrite, errorfs.OpFilePreallocate:
 		if d.full.Load() {

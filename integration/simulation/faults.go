@@ -42,6 +42,9 @@ func faults(shards int) []fault {
 		{Fault: history.Fault{Name: "clients", Weight: 2}, do: clientLinks},
 		{Fault: history.Fault{Name: "suspend", Weight: 3}, do: suspend},
 		{Fault: history.Fault{Name: "wipe", Weight: 1, Alone: true}, do: wipe},
+		{Fault: history.Fault{Name: "damage-store", Weight: 5}, do: damageStore},
+		{Fault: history.Fault{Name: "read-errors", Weight: 2}, do: readErrors},
+		{Fault: history.Fault{Name: "damage-log", Weight: 2, Alone: true}, do: damageLog},
 	}
 	for _, f := range list {
 		switch f.Name {

@@ -1,0 +1,290 @@
+package simulation
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/larder-db/larder/internal/test/damage"
+	"github.com/larder-db/larder/internal/test/long"
+)
+
+const damageKeys = 30
+
+// damageValue is the incompressible value of key i.
+func damageValue(i int) string {
+	b, rng := make([]byte, 200), rand.New(rand.NewPCG(uint64(i), 1))
+	for at := range b {
+		b[at] = byte(rng.Uint32())
+	}
+	return string(b)
+}
+
+func damageKey(i int) string { return "k" + strconv.Itoa(i) }
+
+// newFilledRegion starts a cluster whose keys are in the stores, and no longer in the logs.
+func newFilledRegion(t *testing.T, count int, directives ...string) *region {
+	r := newRegion(t, count, 1, directives...)
+	r.start()
+	for i := range damageKeys {
+		r.must("OK", "SET", damageKey(i), damageValue(i))
+	}
+	check(t, awaitSameData(r.Members))
+	for _, n := range r.Members {
+		r.on(n, "SAVE")
+		r.on(n, "COMPACT")
+		r.await("the compaction ends", func() bool { return n.info("larder_compact_in_progress") == "0" })
+	}
+	return r
+}
+
+func (r *region) on(n *Node, args ...string) {
+	r.t.Helper()
+	_, err := n.Command(args...)
+	check(r.t, err)
+}
+
+func (r *region) leader() (leader *Node) {
+	r.await("a node leads", func() bool {
+		i := slices.IndexFunc(r.Members, func(n *Node) bool { return n.up && n.Leads() })
+		leader = r.Members[max(i, 0)]
+		return i >= 0
+	})
+	return leader
+}
+
+// flip damages the value of key i on a node, and drops the node's cache. The node does not know of the damage yet.
+func (r *region) flip(n *Node, i int) {
+	r.t.Helper()
+	check(r.t, damage.Text(n.disk.files, damage.StoreFiles(n.disk.files, n.dataDir()), damageValue(i)))
+	r.on(n, "DEBUG", "RELOAD", "NOSAVE")
+}
+
+// awaitRepaired waits until the nodes have been repaired and hold the same data, and checks all keys from first on.
+func (r *region) awaitRepaired(first int, repaired ...*Node) {
+	r.t.Helper()
+	check(r.t, awaitSameData(r.Members))
+	check(r.t, r.AwaitWhole())
+	for _, n := range repaired {
+		if repairs := n.info("larder_repairs"); repairs == "0" || n.info("larder_damaged_replicas") != "0" {
+			r.t.Errorf("%s has %s repairs and the damage %q", n.name(), repairs, n.info("larder_damage"))
+		}
+		r.await("the damaged files are removed", func() bool {
+			names, _ := n.disk.files.List(n.dataDir())
+			return !slices.ContainsFunc(names, func(name string) bool { return strings.HasPrefix(name, "damaged-") })
+		})
+	}
+	for i := first; i < damageKeys; i++ {
+		r.must(damageValue(i), "GET", damageKey(i))
+	}
+}
+
+func TestDamagedLeaderIsRepaired(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		r := newFilledRegion(t, 3)
+		leader := r.leader()
+		r.flip(leader, 0)
+		if got, err := leader.Command("GET", damageKey(0)); err != nil || got.Text != damageValue(0) {
+			t.Errorf("GET on the damaged leader: %q, %v", got.Text, err)
+		}
+		r.awaitRepaired(0, leader)
+	})
+}
+
+// Each write halts one replica, until none applies entries and no store is intact.
+func TestReplicasWithDifferentDamageRepairEachOther(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		r := newFilledRegion(t, 3)
+		r.must("OK", "SET", "later", "than two of the checkpoints")
+		for i := range 300 {
+			r.ask("HSET", "large", strconv.Itoa(i), damageValue(1000+i))
+		}
+		check(t, awaitSameData(r.Members))
+		r.on(r.Members[1], "SAVE")
+		for i, n := range r.Members {
+			r.flip(n, i)
+		}
+		_, _ = r.do("EVAL", "for i = 1, 3 do redis.call('APPEND', KEYS[i], '+') end", "3", damageKey(0), damageKey(1), damageKey(2))
+		r.awaitRepaired(3, r.Members...)
+		for i := range r.Members {
+			r.must(damageValue(i)+"+", "GET", damageKey(i))
+		}
+		r.must("than two of the checkpoints", "GET", "later")
+		r.must(damageValue(1299), "HGET", "large", "299")
+	})
+}
+
+func TestKeyDamagedOnAllReplicasCostsOnlyThatKey(t *testing.T) {
+	long.Test(t, "waits for failed repairs")
+	simulated(t, func(t *testing.T) {
+		r := newFilledRegion(t, 3)
+		for _, n := range r.Members {
+			r.flip(n, 0)
+		}
+		r.refuses("ERR", "GET", damageKey(0))
+		r.await("the status explains why the repair fails", func() bool {
+			report := r.report()
+			return strings.Contains(report.Outlook(), "damaged") && strings.Contains(report.Groups[1].Replicas[0].RepairFailure, ".val")
+		})
+		r.refuses("ERR", "APPEND", damageKey(0), "+")
+		r.must(damageValue(1), "GET", damageKey(1))
+		r.must("1", "DEL", damageKey(0))
+		r.awaitRepaired(1, r.Members...)
+	})
+}
+
+func TestOnlyVoterIsRepairedFromItsLearner(t *testing.T) {
+	long.Test(t, "starts a cluster")
+	simulated(t, func(t *testing.T) {
+		r := newFilledRegion(t, 2)
+		leader := r.leader()
+		r.flip(leader, 0)
+		_, _ = r.do("APPEND", damageKey(0), "+")
+		r.awaitRepaired(1, leader)
+		r.must(damageValue(0)+"+", "GET", damageKey(0))
+	})
+}
+
+func TestDamageAtStartupIsRepaired(t *testing.T) {
+	patterns := long.Or([]string{"shard-1/*.val", "shard-1/*.sst", "shard-1/MANIFEST-*", "meta/MANIFEST-*", "log/*.log"}, []string{"shard-1/MANIFEST-*", "log/*.log"})
+	for _, pattern := range patterns {
+		for _, kind := range long.Or(damage.Kinds, []damage.Kind{damage.Truncate}) {
+			t.Run(fmt.Sprint(kind, " ", pattern), func(t *testing.T) {
+				simulated(t, func(t *testing.T) {
+					r := newFilledRegion(t, 3)
+					r.must("OK", "SET", "in the log", "only")
+					n, rng := r.Members[0], rand.New(rand.NewPCG(1, 1))
+					n.Stop()
+					dir, name := filepath.Split(pattern)
+					paths := damage.Files(n.disk.files, filepath.Join(n.dataDir(), dir), name)
+					if kind == damage.Remove && dir == "log/" {
+						paths = paths[:1]
+					}
+					for _, path := range paths {
+						check(t, damage.File(n.disk.files, path, kind, rng))
+					}
+					r.eventuallyOn(r.Members[1], "SET", "while it is down", "too")
+					r.start()
+					r.awaitRepaired(0, n)
+					r.must("only", "GET", "in the log")
+				})
+			})
+		}
+	}
+}
+
+// eventuallyOn repeats a command on a node until it succeeds.
+func (r *region) eventuallyOn(n *Node, args ...string) {
+	r.t.Helper()
+	check(r.t, eventually("the command fails", func() error {
+		_, err := n.Command(args...)
+		return err
+	}))
+}
+
+// A write is on two nodes, one of which loses its log. Until the other is back, no leader may be elected without the write.
+func TestVoterWithDamagedLogForgetsNothing(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		r := newFilledRegion(t, 3)
+		damaged, intact, behind := r.Members[0], r.Members[1], r.Members[2]
+		behind.Stop()
+		r.eventuallyOn(damaged, "SET", "acknowledged", damageValue(100))
+		r.eventuallyOn(damaged, "SET", "synced", "after it")
+		intact.Kill()
+		damaged.Stop()
+		check(t, damage.Text(damaged.disk.files, damage.LogFiles(damaged.disk.files, damaged.dataDir()), damageValue(100)))
+		damaged.Start()
+		behind.Start()
+		for end := time.Now().Add(10 * time.Second); time.Now().Before(end); time.Sleep(200 * time.Millisecond) {
+			if damaged.Leads() || behind.Leads() {
+				t.Fatal("a node leads without the acknowledged write")
+			}
+		}
+		r.start()
+		r.awaitRepaired(0, damaged)
+		r.must(damageValue(100), "GET", "acknowledged")
+	})
+}
+
+func TestLeaderWithDamagedLogCatchesUpAFollower(t *testing.T) {
+	long.Test(t, "writes more than the log's cache holds")
+	simulated(t, func(t *testing.T) {
+		r := newFilledRegion(t, 3)
+		r.Members[2].Stop()
+		r.eventuallyOn(r.Members[0], "SET", "missed", damageValue(100))
+		for i := range 2000 {
+			r.must("OK", "SET", "pad", strconv.Itoa(i))
+		}
+		leader := r.leader()
+		check(t, damage.Text(leader.disk.files, damage.LogFiles(leader.disk.files, leader.dataDir()), damageValue(100)))
+		r.start()
+		r.awaitRepaired(0, leader)
+		r.must(damageValue(100), "GET", "missed")
+	})
+}
+
+func TestSingleNodeServesItsIntactKeys(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		r := newFilledRegion(t, 1)
+		n := r.Members[0]
+		for i := range 3 {
+			r.flip(n, i)
+		}
+		// Neither write is known to need damaged data. The script has changed a key by the time it meets the damage.
+		r.refuses("INDETERMINATE", "EXPIRE", damageKey(0), "1000")
+		r.refuses("INDETERMINATE", "EVAL", "redis.call('SET', 'half', 'done'); redis.call('APPEND', 'k1', '+')", "0")
+		for range 2 {
+			r.must("0", "EXISTS", "half")
+			r.refuses("ERR", "GET", damageKey(0))
+			r.refuses("ERR", "APPEND", damageKey(1), "+")
+			conn, err := r.Dial(0)
+			check(t, err)
+			replies, err := conn.Do(commandPatience, []string{"SET", "other", "value"}, []string{"MGET", "k3", "k2"}, []string{"GET", "other"})
+			check(t, err)
+			if replies[0].Text != "OK" || !replies[1].IsError() || replies[2].Text != "value" {
+				t.Errorf("a pipeline with a damaged key: %v", replies)
+			}
+			check(t, conn.Close())
+			if cause := n.info("larder_damage"); cause == "" {
+				t.Error("INFO shows no damage")
+			}
+			n.Kill()
+			n.Start()
+			r.eventuallyOn(n, "GET", damageKey(3))
+		}
+		r.must("1", "DEL", damageKey(0))
+		r.must("OK", "SET", damageKey(1), "new")
+		r.must("OK", "SET", damageKey(2), damageValue(2))
+		r.must("new", "GET", damageKey(1))
+		r.awaitRepaired(2, n)
+	})
+}
+
+func TestIndexCountsADamagedDocumentAsAFailure(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		r := newRegion(t, 1, 1)
+		r.start()
+		for i := range 3 {
+			r.must("2", "HSET", "doc:"+strconv.Itoa(i), "n", "1", "body", damageValue(i))
+		}
+		r.must("OK", "SAVE")
+		r.flip(r.Members[0], 1)
+		r.must("OK", "FT.CREATE", "docs", "PREFIX", "1", "doc:", "SCHEMA", "n", "NUMERIC")
+		r.await("the other documents are indexed", func() bool {
+			found, err := r.do("FT.SEARCH", "docs", "@n:[1 1]", "NOCONTENT")
+			return err == nil && found.Elements[0].Text == "2"
+		})
+		info := r.ask("FT.INFO", "docs").Elements
+		for i := range info {
+			if info[i].Text == "hash_indexing_failures" && info[i+1].Text == "1" {
+				return
+			}
+		}
+		t.Errorf("FT.INFO counts no failure: %v", info)
+	})
+}

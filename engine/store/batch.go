@@ -36,13 +36,19 @@ func (v *View) GetBatch(lookups []Lookup, fn func(i int, value []byte) error) er
 
 // GetHeads is GetBatch for the heads of values. It reads no value file, and calls fn in the order of the lookups.
 func (s *Store) GetHeads(lookups []Lookup, fn func(i int, head Head) error) error {
+	done, err := s.directHeads(len(lookups), false,
+		func(b []byte, i int) []byte { return appendRecordKey(b, lookups[i].Position, lookups[i].Key) },
+		func(i int, _ []byte, head Head) error { return fn(i, head) })
+	if err != nil || done == len(lookups) {
+		return err
+	}
 	return s.withReader(nil, func(r reader, b *readBuffers) error {
-		return r.seekEach(lookups, b, func(i int) error {
+		return r.seekEach(lookups[done:], b, func(i int) error {
 			head, err := r.head()
 			if err != nil {
 				return err
 			}
-			return fn(i, head)
+			return fn(done+i, head)
 		})
 	})
 }
@@ -69,6 +75,7 @@ func (s *Store) getBatch(view *View, lookups []Lookup, fn func(i int, value []by
 	}
 	b := batch{store: s, lookups: lookups, fn: fn, buffers: newReadBuffers()}
 	defer b.buffers.recycle()
+	changes := s.locations.changes.Load()
 	files := s.values.acquire()
 	defer files.release()
 	useCache := view == nil && s.locations.bytes.Load() > 0
@@ -84,11 +91,46 @@ func (s *Store) getBatch(view *View, lookups []Lookup, fn func(i int, value []by
 			return s.noteDamage(err)
 		}
 	}
+	if view == nil && len(b.missed) > 0 {
+		if err := b.seekDirectly(files, changes); err != nil {
+			return err
+		}
+	}
 	for len(b.missed) > 0 || len(b.started) > 0 { // a started read may find another key's record
 		if err := b.finish(view); err != nil {
 			return s.noteDamage(err)
 		}
 	}
+	return nil
+}
+
+// seekDirectly looks the missed keys up without Pebble (direct.go), and keeps those in missed that are left to it. changes
+// is the location cache's count from before files was acquired.
+func (b *batch) seekDirectly(files *fileSet, changes uint64) (err error) {
+	s := b.store
+	defer s.recovered("read", &err)
+	r := s.newDirectReader(files, len(b.missed))
+	defer r.close()
+	left := b.missed[:0]
+	for _, i := range b.missed {
+		switch _, raw, result := r.seek(b.storedKey(i), false); {
+		case result == undecided:
+			left = append(left, i)
+		case result == absent:
+		case !isPointer(raw):
+			err = b.fn(i, raw)
+		default:
+			var at location
+			if at, err = files.locate(raw); err == nil {
+				s.locations.noteRead(b.lookups[i].Position, at.pointer, changes)
+				err = b.read(i, at, false)
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	b.missed = left
 	return nil
 }
 

@@ -15,14 +15,16 @@ var errCheckpointOver = errors.New("store: the checkpoint is over")
 // (position, key), then Commit or Abort. An error of any method is final: Abort is what is left. It belongs to one goroutine.
 type Checkpoint struct {
 	change
-	changed int64 // about how many keys it sets or deletes
-	due     []dueRecord
-	trim    bool
-	trimTo  int64
-	started bool // records have been written: too late for drops
-	over    bool
-	err     error
-	stored  []byte // buffer for the stored key
+	changed      int64 // about how many keys it sets or deletes
+	due          []dueRecord
+	deletions    deletionCounts // nil unless the store is crowded
+	changedBytes int64          // of the keys and values that it sets, and of the keys that it deletes
+	trim         bool
+	trimTo       int64
+	started      bool // records have been written: too late for drops
+	over         bool
+	err          error
+	stored       []byte // buffer for the stored key
 
 	droppedSlots *slotSet // of keys, not of nodes; nil if there are none
 	changes      changedKeys
@@ -35,6 +37,11 @@ type dueRecord struct {
 	hashLow   uint32
 	hashHigh  uint16
 	slot      uint16
+	deleted   bool
+}
+
+func newDueRecord(at int64, p Position, deleted bool) dueRecord {
+	return dueRecord{at, p.Namespace, uint32(p.Hash), uint16(p.Hash >> 32), p.Slot, deleted}
 }
 
 func (r dueRecord) compare(o dueRecord) int {
@@ -67,8 +74,8 @@ func (s *Store) NewCheckpoint() (*Checkpoint, error) {
 	}); err != nil {
 		return nil, err
 	}
-	c := &Checkpoint{change: s.newChange(s.ingestDir)}
-	c.changes.tracked = c.values.base >= s.minUnlockedPass()
+	c := &Checkpoint{change: s.newChange(s.ingestDir), deletions: s.prepareCheckpoint()}
+	c.changes.tracked, c.tables.limitOf = c.values.base >= s.minUnlockedPass(), s.space.tableLimit
 	s.locations.beginChange()
 	if err := s.fs.MkdirAll(s.ingestDir, 0o755); err != nil {
 		c.end()
@@ -138,6 +145,14 @@ func (c *Checkpoint) TrimDue(until int64) {
 	}
 }
 
+// DeleteDue removes a record from the deadline index, unless a Set of this checkpoint adds the same record. It may be
+// called at any time before Commit.
+func (c *Checkpoint) DeleteDue(k DueKey) {
+	if !c.trim || k.At > c.trimTo {
+		c.due = append(c.due, newDueRecord(k.At, k.Position, true))
+	}
+}
+
 // Set stores a key's record. With expire != 0 (Unix milliseconds) it also goes into the deadline index. Key and value
 // are copied.
 func (c *Checkpoint) Set(p Position, key, value []byte, expire int64) error {
@@ -145,10 +160,10 @@ func (c *Checkpoint) Set(p Position, key, value []byte, expire int64) error {
 		return err
 	}
 	if expire != 0 {
-		c.due = append(c.due, dueRecord{at: expire, namespace: p.Namespace, slot: p.Slot,
-			hashHigh: uint16(p.Hash >> 32), hashLow: uint32(p.Hash)})
+		c.due = append(c.due, newDueRecord(expire, p, false))
 	}
 	c.stored = appendRecordKey(c.stored[:0], p, key)
+	c.changedBytes += int64(len(key) + len(value))
 	c.store.checkpointedBytes.Add(int64(len(key) + len(value)))
 	raw, err := c.values.add(c.stored, value)
 	if err != nil {
@@ -165,6 +180,10 @@ func (c *Checkpoint) Delete(p Position, key []byte) error {
 	}
 	c.stored = appendRecordKey(c.stored[:0], p, key)
 	c.store.locations.noteWrite(p, nil)
+	if c.deletions != nil {
+		c.deletions.of(p.Namespace)[int(p.Slot)%slotCount/(slotCount/countedRanges)]++
+	}
+	c.changedBytes += int64(len(c.stored))
 	return c.note(c.tables.remove(c.stored))
 }
 
@@ -241,26 +260,47 @@ func (c *Checkpoint) commit(m Meta) error {
 	if err := c.finishTables(m, kept); err != nil {
 		return err
 	}
+	s.space.commits.Add(1)
+	defer s.space.commits.Add(1)
 	if err := c.apply(kept, s.ingest); err != nil {
 		return err
 	}
+	s.space.noteCheckpoint(c.deletions, c.changedBytes, c.tables.bytes+valueBytes)
 	s.collector.checkpointBytes.Store(valueBytes)
 	s.collector.noteCommit(&c.changes, valueBytes)
 	s.noteChanges(c.changed)
 	return s.committed(m)
 }
 
+// minDueTable is the number of index records from which a checkpoint gives them a table of their own. New deadlines are
+// mostly later than all others, so that table overlaps few others.
+const minDueTable = 256
+
 // writeDue writes the deadline index's records, which sort after all keys.
 func (c *Checkpoint) writeDue() error {
+	if len(c.due) >= minDueTable && c.tables.writer != nil {
+		if err := c.tables.closeTable([]byte{kindDue}); err != nil {
+			return err
+		}
+	}
 	if c.trim {
 		c.tables.drops.add(dueRange(c.trimTo))
 	}
 	slices.SortFunc(c.due, dueRecord.compare)
-	c.due = slices.Compact(c.due) // keys whose hashes collide share a record
-	for _, r := range c.due {
+	for i := 0; i < len(c.due); {
+		r := c.due[i]
+		for i++; i < len(c.due) && c.due[i].compare(r) == 0; i++ { // keys whose hashes collide share a record
+			r.deleted = r.deleted && c.due[i].deleted
+		}
 		c.stored = appendDue(c.stored[:0], DueKey{At: r.at, Position: Position{Namespace: r.namespace, Slot: r.slot,
 			Hash: uint64(r.hashHigh)<<32 | uint64(r.hashLow)}})
-		if err := c.tables.set(c.stored, nil); err != nil {
+		var err error
+		if r.deleted {
+			err = c.tables.remove(c.stored)
+		} else {
+			err = c.tables.set(c.stored, nil)
+		}
+		if err != nil {
 			return err
 		}
 	}

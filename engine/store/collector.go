@@ -45,6 +45,7 @@ type collector struct {
 	urgentWaiters   atomic.Int32 // for the commit lock
 	interrupts      atomic.Int64 // a pass ends when this changes
 	surveyCredit    atomic.Int64 // number of files whose garbage is to be estimated
+	surveying       atomic.Bool  // estimates are being updated
 	checkpointBytes atomic.Int64 // of the value files of the last checkpoint
 	addedBytes      atomic.Int64 // of the value files of all checkpoints since the collector last read it
 	passes          atomic.Int64
@@ -178,13 +179,17 @@ func (s *Store) noteChanges(keys int64) {
 		records += f.records
 	}
 	share := min(1, surveysPerCycle*float64(keys)/float64(records))
-	credit := &s.collector.surveyCredit
-	credit.Add(minSurveyFiles + int64(share*float64(len(files))))
+	// The garbage of value files matters less if they are a small part of the store.
+	values := float64(s.values.current.Load().bytes)
+	weight := min(1, 2*values/(values+float64(s.space.tableBytes.Load())+1))
+	s.collector.surveyCredit.Add(1 + int64(weight*(minSurveyFiles+share*float64(len(files)))))
 }
 
 // survey estimates the garbage of as many files as checkpoints have asked for, in rotation.
 func (s *Store) survey(ctx context.Context) error {
 	c := &s.collector
+	c.surveying.Store(true)
+	defer c.surveying.Store(false)
 	files := s.values.current.Load().files
 	next, _ := slices.BinarySearchFunc(files, c.lastSurveyed+1, func(f *valueFile, n uint64) int { return cmp.Compare(f.number, n) })
 	for i := range int(min(c.surveyCredit.Swap(0), int64(len(files)))) {

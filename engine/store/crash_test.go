@@ -65,9 +65,11 @@ func (w *workload) build(c *Checkpoint, i uint64) error {
 		put(2, 3, 20, int64(i))
 	case 1:
 		put(1, 3, 80, int64(i))
+		put(1, 5000, 90, 0) // in another table of a large namespace
 		put(2, 3, 80, 0)
 	case 2:
 		c.TrimDue(int64(i) - 1)
+		c.DeleteDue(DueKey{At: int64(i), Position: Position{1, 3, 11}})
 		put(1, 3, 10, 0)
 		for k := 10; k < 40; k++ {
 			errs = append(errs, c.Delete(Position{1, 3, uint64(k)}, fmt.Append(nil, "k", k)))
@@ -83,6 +85,7 @@ func (w *workload) run(t *testing.T, fs vfs.FS) error {
 		if err != nil {
 			return err
 		}
+		s.SetCrowded(1 << 20)
 		for range 2 {
 			w.mu.Lock()
 			w.now.begun = i
@@ -97,6 +100,9 @@ func (w *workload) run(t *testing.T, fs vfs.FS) error {
 			}
 			w.mu.Unlock()
 			i++
+		}
+		if err == nil {
+			_, err = s.CompactDeletions(context.Background())
 		}
 		if err == nil {
 			err = w.collect(s)

@@ -36,6 +36,7 @@ type files struct {
 	over  func() error         // why nothing may be written any more, or nil
 
 	written          atomic.Int64 // bytes, since Open
+	stepBytes        atomic.Int64 // see Store.SetCrowded
 	abortCompactions atomic.Bool  // reads and writes of compactions fail
 
 	mu struct {
@@ -107,6 +108,9 @@ func (f *files) Create(name string, category vfs.DiskWriteCategory) (vfs.File, e
 	if err != nil {
 		return nil, err
 	}
+	if IsDataFile(name) {
+		file = &bufferedFile{File: file}
+	}
 	return writtenFile{file, f, category == compactionCategory, !strings.HasSuffix(name, ".log")}, nil
 }
 
@@ -116,7 +120,7 @@ func (f *files) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	if err != nil || !slices.Contains(opts, vfs.SequentialReadsOption) {
 		return file, err
 	}
-	return compactedFile{file, f}, nil
+	return compactedFile{&readAheadFile{File: file}, f}, nil
 }
 
 func (f *files) syncFolder(name string) error {
@@ -134,6 +138,16 @@ func (f *files) OpenDir(name string) (vfs.File, error) {
 		return nil, err
 	}
 	return folder{file, name, f.fatal}, nil
+}
+
+// GetDiskUsage reports no more free space than a crowded store has. Pebble extends a compaction to neighboring tables only
+// as long as all concurrent compactions together take half of that space.
+func (f *files) GetDiskUsage(path string) (vfs.DiskUsage, error) {
+	u, err := f.FS.GetDiskUsage(path)
+	if room := uint64(f.stepBytes.Load()) * uint64(maxCompactions()); room > 0 && room < u.AvailBytes {
+		u = vfs.DiskUsage{AvailBytes: room, TotalBytes: room}
+	}
+	return u, err
 }
 
 // Unwrap is for vfs.Root.

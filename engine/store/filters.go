@@ -38,6 +38,10 @@ func (s *Store) setFilterSizes(last, upper int64) {
 	s.cache.filters.upper.Add(upper - s.filters.upper.Swap(upper))
 }
 
+// SetExpectHits declares whether nearly all lookups are for keys that exist. The filters of the last level are then not
+// consulted, because they save no read.
+func (s *Store) SetExpectHits(on bool) { s.expectHits.Store(on) }
+
 // filterUse returns the filters that fit into the cache.
 func (s *Store) filterUse() filterUse {
 	if s.tablesChanged.Load() && s.tablesChanged.Swap(false) {
@@ -48,7 +52,7 @@ func (s *Store) filterUse() filterUse {
 	switch {
 	case upper > room || s.largestFilters.upper.Load() > maxFilter:
 		return noFilters
-	case upper+s.cache.filters.last.Load() > room || s.largestFilters.last.Load() > maxFilter:
+	case upper+s.cache.filters.last.Load() > room || s.largestFilters.last.Load() > maxFilter || s.expectHits.Load():
 		return upperFilters
 	}
 	return allFilters
@@ -60,9 +64,10 @@ func (s *Store) measureFilters() {
 	if err != nil {
 		return // the previous estimate stays
 	}
-	var last, upper, largestLast, largestUpper int64
+	var last, upper, largestLast, largestUpper, tableBytes int64
 	for level, tables := range levels {
 		for i := range tables {
+			tableBytes += int64(tables[i].Size)
 			records := tables[i].TableStats.NumEntries
 			if records == 0 {
 				records = tables[i].Size / presumedRecordSize
@@ -74,6 +79,7 @@ func (s *Store) measureFilters() {
 			}
 		}
 	}
+	s.space.tableBytes.Store(tableBytes)
 	s.setFilterSizes(last, upper)
 	s.largestFilters.last.Store(largestLast)
 	s.largestFilters.upper.Store(largestUpper)

@@ -21,6 +21,8 @@ const (
 	DefaultValueFileSize = 64 << 20
 )
 
+const defaultBaseLevelSize = 4 << 20
+
 // Options says where a store is and what it may use.
 type Options struct {
 	// FS is the file system; default: the operating system's.
@@ -40,6 +42,9 @@ type Options struct {
 	Damaged func(error)
 	// TableSize is the length at which a checkpoint starts its next table, bytes.
 	TableSize int64
+	// BaseLevelSize is the size of the level into which level 0 is compacted, in bytes. It should be that of several
+	// checkpoints. The default is 4 MiB, or TableSize if that is less.
+	BaseLevelSize int64
 	// MinValueSize is the length from which a value is stored in a value file instead of a table, in bytes.
 	MinValueSize int
 	// ValueFileSize is the length at which a large store starts its next value file, in bytes. Small stores use as little as 1/32 of it.
@@ -71,6 +76,9 @@ func (o *Options) EnsureDefaults() {
 	if o.TableSize == 0 {
 		o.TableSize = DefaultTableSize
 	}
+	if o.BaseLevelSize <= 0 {
+		o.BaseLevelSize = min(o.TableSize, defaultBaseLevelSize)
+	}
 	if o.MinValueSize == 0 {
 		o.MinValueSize = DefaultMinValueSize
 	}
@@ -78,7 +86,7 @@ func (o *Options) EnsureDefaults() {
 		o.ValueFileSize = DefaultValueFileSize
 	}
 	if o.MaxSublevels == 0 {
-		o.MaxSublevels = 12
+		o.MaxSublevels = 20
 	}
 }
 

@@ -20,12 +20,11 @@ const (
 	filterBits    = 10
 	tableShards   = 2 // of the cache of open tables
 
-	// Level 0 is compacted when it has so many sublevels or tables. Each compaction rewrites the whole level below, and the tables of a
-	// checkpoint are small when its values are in value files.
-	l0Sublevels = 4
-	l0Tables    = 4
-	// maxBaseLevel is the size of that level, in bytes.
-	maxBaseLevel = 4 << 20
+	// Level 0 is compacted when it has so many sublevels. Each compaction rewrites the whole level below, whereas a
+	// sublevel adds only one probe of a filter to a direct lookup.
+	l0Sublevels = 8
+	// levelMultiplier is the largest ratio between the sizes of two levels. Each level adds to the cost of a lookup.
+	levelMultiplier = 20
 )
 
 // maxCompactions is the number of compactions that a store runs at a time when it is far behind.
@@ -51,9 +50,8 @@ func (s *Store) pebbleOptions(cache *Cache) *pebble.Options {
 		MemTableStopWritesThreshold: 2,
 		FileCache:                   cache.tables,
 		L0CompactionThreshold:       2 * l0Sublevels,
-		L0CompactionFileThreshold:   l0Tables,
 		L0StopWritesThreshold:       math.MaxInt32, // there are no writes to stop; Busy is the gate
-		LBaseMaxBytes:               min(s.options.TableSize, maxBaseLevel),
+		LBaseMaxBytes:               s.options.BaseLevelSize,
 		MaxManifestFileSize:         1 << 20,
 		CompactionConcurrencyRange:  func() (int, int) { return 1, maxCompactions() },
 	}
@@ -65,7 +63,11 @@ func (s *Store) pebbleOptions(cache *Cache) *pebble.Options {
 	// and may wait: see files.Open.
 	o.Local.ReadaheadConfig.Set(objstorageprovider.FadviseSequential, objstorageprovider.SysReadahead)
 	o.Experimental.ReadSamplingMultiplier = -1 // reads must not cause compactions: Get opens many iterators
-	o.Experimental.SpanPolicyFunc = valuesInPlace
+	o.Experimental.SpanPolicyFunc = s.spanPolicy
+	o.Experimental.LevelMultiplier = levelMultiplier
+	o.Experimental.MultiLevelCompactionHeuristic = pebble.WriteAmpHeuristic{AllowL0: true}
+	// Pebble would compact a few tombstones into many records. The garbage that they hide still counts in its choices.
+	o.Experimental.TombstoneDenseCompactionThreshold = -1
 	for i := range o.TargetFileSizes {
 		o.TargetFileSizes[i] = s.options.TableSize
 	}
@@ -80,13 +82,13 @@ func (s *Store) pebbleOptions(cache *Cache) *pebble.Options {
 	return o
 }
 
-// valuesInPlace keeps Pebble from taking records that share a prefix for versions of one key, of which all but the
-// first may be put away: here they are different keys, or neighbouring chunks.
-func valuesInPlace([]byte) (policy pebble.SpanPolicy, end []byte, err error) {
+// spanPolicy keeps Pebble from taking records that share a prefix for versions of one key, of which all but the first
+// may be stored apart: here they are different keys. It also determines where the tables of a compaction end.
+func (s *Store) spanPolicy(start []byte) (policy pebble.SpanPolicy, end []byte, err error) {
 	return pebble.SpanPolicy{
 		DisableValueSeparationBySuffix: true,
 		ValueStoragePolicy:             pebble.ValueStorageLowReadLatency,
-	}, nil, nil
+	}, s.space.tableLimit(start), nil
 }
 
 // events are what an operator should hear of. Damage is reported where it is met; compactions meet it too.
@@ -96,6 +98,7 @@ func (s *Store) events() *pebble.EventListener {
 		TableIngested:    func(pebble.TableIngestInfo) { s.tablesChanged.Store(true) },
 		CompactionEnd:    func(pebble.CompactionInfo) { s.tablesChanged.Store(true) },
 		TableStatsLoaded: func(pebble.TableStatsInfo) { s.tablesChanged.Store(true) },
+		TableDeleted:     s.tableDeleted,
 		BackgroundError: func(err error) {
 			if errors.Is(err, errCompactionAborted) {
 				return

@@ -28,7 +28,7 @@ func (s *Store) ReclaimTo(ctx context.Context, garbageShare float64) error {
 	}
 	from := []byte{0}
 	for _, to := range append(cuts, []byte{0xff}) {
-		if err := s.await("compact", func() error { return s.db.Compact(ctx, from, to, false) }); err != nil {
+		if err := s.compactRange(ctx, Range{from, to}); err != nil {
 			return err
 		}
 		from = to

@@ -41,6 +41,8 @@ type Store struct {
 	values        valueFiles
 	locations     locationCache
 	collector     collector
+	space         spaceState
+	direct        directTables
 	commitLock    chan struct{} // see lockCommits
 	meta          atomic.Pointer[Meta]
 	failed        atomic.Pointer[errFailed]
@@ -53,6 +55,7 @@ type Store struct {
 	filters        filterSizes
 	largestFilters filterSizes
 	tablesChanged  atomic.Bool // since filters was measured
+	expectHits     atomic.Bool // see SetExpectHits
 
 	checkpointedBytes atomic.Int64 // of the keys and values that checkpoints have set
 
@@ -245,6 +248,7 @@ func (s *Store) Close() (err error) {
 	s.setFilterSizes(0, 0)
 	_ = s.removeObsolete() // the next Open removes the files that are left
 	s.closeValueFiles()
+	s.installList(nil, nil)
 	err = s.await("close", s.db.Close)
 	if s.failed.Load() != nil {
 		return err

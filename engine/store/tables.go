@@ -20,9 +20,13 @@ type tables struct {
 	size    uint64
 	options sstable.WriterOptions
 	drops   drops
+	// limitOf returns the stored key before which a table with the given first key ends, or nil. It is optional.
+	limitOf func(start []byte) []byte
 
+	bytes  int64 // approximate size of the closed tables
 	paths  []string
 	writer *sstable.Writer
+	limit  []byte // of the open table
 	last   []byte // the stored key that was written last
 }
 
@@ -46,13 +50,19 @@ func (t *tables) advance(stored []byte) error {
 		return fmt.Errorf("store: records out of order: %x after %x", stored, t.last)
 	}
 	t.last = append(t.last[:0], stored...)
-	if t.writer != nil && t.writer.Raw().EstimatedSize() >= t.size {
-		if err := t.closeTable(stored); err != nil {
-			return err
-		}
+	var err error
+	switch {
+	case t.writer == nil:
+	case t.limit != nil && stored[0] == kindKeys && bytes.Compare(stored, t.limit) >= 0:
+		err = t.closeTable(t.limit)
+	case t.writer.Raw().EstimatedSize() >= t.size:
+		err = t.closeTable(stored)
 	}
-	if t.writer != nil {
-		return nil
+	if err != nil || t.writer != nil {
+		return err
+	}
+	if t.limitOf != nil {
+		t.limit = t.limitOf(stored)
 	}
 	path := t.fs.PathJoin(t.dir, fmt.Sprintf("%06d.sst", len(t.paths)))
 	f, err := t.fs.Create(path, vfs.WriteCategoryUnspecified)
@@ -69,6 +79,7 @@ func (t *tables) advance(stored []byte) error {
 func (t *tables) closeTable(bound []byte) error {
 	w := t.writer
 	t.writer = nil
+	t.bytes += int64(w.Raw().EstimatedSize())
 	err := t.drops.cut(bound, w.DeleteRange)
 	if closeErr := w.Close(); err == nil {
 		err = closeErr

@@ -112,10 +112,18 @@ func (h Head) Complete() bool { return len(h.Bytes) == h.Size }
 // head returns the head of the value at the iterator's position.
 func (r reader) head() (Head, error) {
 	raw, err := r.rawValue()
-	if err != nil || !isPointer(raw) {
-		return Head{Bytes: raw, Size: len(raw)}, err
+	if err != nil {
+		return Head{}, err
 	}
-	at, err := r.files.locate(raw)
+	return r.files.headOf(raw)
+}
+
+// headOf returns the head of an inline value or a pointer.
+func (set *fileSet) headOf(raw []byte) (Head, error) {
+	if !isPointer(raw) {
+		return Head{Bytes: raw, Size: len(raw)}, nil
+	}
+	at, err := set.locate(raw)
 	return Head{at.head, int(at.valueSize), at.file}, err
 }
 

@@ -1,0 +1,255 @@
+package store
+
+import (
+	"bytes"
+	"slices"
+	"sort"
+	"sync/atomic"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/larder-db/larder/lock"
+)
+
+// A lookup through Pebble opens an iterator on each level, and allocates and caches each block that it reads. Keys
+// are ordered by hash, so no block is hotter than another, and most of that work is wasted. A direct lookup instead searches an index that
+// stays in memory (direct_table.go), and reads one data block into a reused buffer.
+//
+// It uses a list of the tables. Compactions do not change the contents of the store, so the list stays correct until
+// the next ingestion, and each ingestion publishes a new set of value files. A list is therefore used only with the set
+// during which it was made.
+//
+// Direct lookups handle only the common case. They leave a key to Pebble if it is under a range deletion, if its table
+// is gone or in an unknown format, and after any error, which Pebble then reports.
+
+// directTables is the state of direct lookups.
+type directTables struct {
+	list    atomic.Pointer[tableList] // nil if there is none
+	limit   atomic.Int64              // see SetIndexLimit
+	changes atomic.Int64              // tables that Pebble has deleted
+	lookups atomic.Int64              // since the list was made
+	listing atomic.Bool               // a goroutine is making a list
+	hits    atomic.Int64              // lookups that did not need Pebble
+
+	mu struct {
+		lock.Leaf
+		tables map[uint64]*directTable // those of the list, by file number
+	}
+}
+
+// tableList has the tables of the store at one point in time.
+type tableList struct {
+	files   *fileSet
+	changes int64 // directTables.changes before it was made
+	count   int64
+	// runs has the tables in the order in which they are searched. Each run is sorted, and its tables do not overlap.
+	// It is empty if the indexes would exceed their limit.
+	runs [][]*directTable
+}
+
+// tablesPerLookup is the number of tables that can be listed in the time that one direct lookup saves.
+const tablesPerLookup = 8
+
+// SetIndexLimit bounds the memory for direct lookups, and returns the bytes in use, which are on the Go heap. The limit is
+// 0 after Open.
+func (s *Store) SetIndexLimit(bytes int64) (used int64) {
+	d := &s.direct
+	d.limit.Store(bytes)
+	d.mu.Lock()
+	for _, t := range d.mu.tables {
+		used += t.indexBytes()
+	}
+	d.mu.Unlock()
+	if used > bytes && d.listing.CompareAndSwap(false, true) {
+		defer d.listing.Store(false)
+		s.installList(nil, nil)
+		return 0
+	}
+	return used
+}
+
+// currentList returns a list that is valid together with files, or nil. lookups is the number of lookups that the caller
+// has. The list is renewed once they have paid for that.
+func (s *Store) currentList(files *fileSet, lookups int) *tableList {
+	d := &s.direct
+	list := d.list.Load()
+	if d.limit.Load() == 0 || files.uncommitted {
+		return nil
+	}
+	outdated := list == nil || list.files != files || list.changes != d.changes.Load()
+	if outdated && (list == nil || d.lookups.Add(int64(lookups))*tablesPerLookup >= list.count) && d.listing.CompareAndSwap(false, true) {
+		defer d.listing.Store(false)
+		s.listTables(files)
+		list = d.list.Load()
+	}
+	if list == nil || list.files != files || len(list.runs) == 0 {
+		return nil
+	}
+	return list
+}
+
+// listTables makes a new list, if files is still the current set. The caller has set directTables.listing.
+func (s *Store) listTables(files *fileSet) {
+	d := &s.direct
+	list := &tableList{files: files, changes: d.changes.Load()}
+	levels, err := s.db.SSTables()
+	if err != nil || s.values.current.Load() != files {
+		return
+	}
+	var indexBytes int64
+	usable := true
+	for level, tables := range levels {
+		for i := range tables {
+			t := &tables[i]
+			list.count, usable = list.count+1, usable && !t.Virtual
+			indexBytes += estimateIndexBytes(t, level < len(levels)-1)
+		}
+	}
+	if !usable || indexBytes > d.limit.Load() {
+		s.installList(list, nil)
+		return
+	}
+	known := make(map[uint64]*directTable, list.count)
+	d.mu.Lock()
+	for level, tables := range levels {
+		var run []*directTable
+		for i := range tables {
+			if info := &tables[i]; info.Smallest.UserKey[0] < kindDue {
+				t := d.mu.tables[uint64(info.FileNum)]
+				if t == nil {
+					t = s.newDirectTable(info, level < len(levels)-1)
+				}
+				known[uint64(info.FileNum)], run = t, append(run, t)
+			}
+		}
+		if level == 0 { // its tables overlap, and the newest comes last
+			for i := range slices.Backward(run) {
+				list.runs = append(list.runs, run[i:i+1])
+			}
+		} else if len(run) > 0 {
+			list.runs = append(list.runs, run)
+		}
+	}
+	d.mu.Unlock()
+	s.installList(list, known)
+}
+
+// installList makes list, which has the given tables, the current one, and closes all other tables.
+func (s *Store) installList(list *tableList, tables map[uint64]*directTable) {
+	d := &s.direct
+	d.mu.Lock()
+	old := d.mu.tables
+	d.mu.tables = tables
+	d.mu.Unlock()
+	d.list.Store(list)
+	d.lookups.Store(0)
+	for number, t := range old {
+		if tables[number] == nil {
+			s.closeDirect(t)
+		}
+	}
+}
+
+// tableDeleted closes a table that Pebble has deleted, so that its space is freed.
+func (s *Store) tableDeleted(info pebble.TableDeleteInfo) {
+	d := &s.direct
+	d.changes.Add(1)
+	d.mu.Lock()
+	t := d.mu.tables[uint64(info.FileNum)]
+	d.mu.Unlock()
+	if t != nil {
+		s.closeDirect(t)
+	}
+}
+
+// directReader looks keys up directly. Its results are valid until the next lookup.
+type directReader struct {
+	store  *Store
+	list   *tableList // nil if all lookups are left to Pebble
+	blocks *blockReader
+	hits   int64
+}
+
+// newDirectReader returns a reader for the given number of lookups. Their pointers refer to files, which the caller has
+// acquired and must not release before the reader is closed.
+func (s *Store) newDirectReader(files *fileSet, lookups int) directReader {
+	r := directReader{store: s, list: s.currentList(files, lookups)}
+	if r.list != nil {
+		r.blocks = blockReaders.Get().(*blockReader)
+	}
+	return r
+}
+
+func (r *directReader) close() {
+	if r.list != nil {
+		r.store.direct.hits.Add(r.hits)
+		blockReaders.Put(r.blocks)
+	}
+}
+
+// directResult is the outcome of a direct lookup.
+type directResult uint8
+
+const (
+	undecided directResult = iota // the lookup is left to Pebble
+	absent
+	present
+)
+
+// seek returns the stored key and the inline value or pointer of the record with the given stored key. If byPosition is
+// set, target is only a position, and the result is one of the records there.
+func (r *directReader) seek(target []byte, byPosition bool) (stored, raw []byte, result directResult) {
+	if r.list == nil {
+		return nil, nil, undecided
+	}
+	result = absent
+	for _, run := range r.list.runs {
+		i := sort.Search(len(run), func(i int) bool { return !run[i].endsBefore(target) })
+		if i == len(run) || run[i].beginsAfter(target) {
+			continue
+		}
+		e, ok := r.store.seekInTable(run[i], r.blocks, target)
+		if !ok {
+			return nil, nil, undecided
+		}
+		if e.stored != nil && (byPosition && bytes.HasPrefix(e.stored, target) || bytes.Equal(e.stored, target)) {
+			if !e.deleted {
+				stored, raw, result = e.stored, e.raw, present
+			}
+			break
+		}
+	}
+	r.hits++
+	return stored, raw, result
+}
+
+// directHeads looks up the heads of n records directly, until it meets one that is left to Pebble, and returns the
+// number of lookups that it has completed. target appends the argument of seek for the i-th record to b.
+func (s *Store) directHeads(n int, byPosition bool, target func(b []byte, i int) []byte, fn func(i int, key []byte, head Head) error) (done int, err error) {
+	if err := s.usable(); err != nil {
+		return 0, err
+	}
+	defer s.recovered("read", &err)
+	files, b := s.values.acquire(), newReadBuffers()
+	defer files.release()
+	defer b.recycle()
+	r := s.newDirectReader(files, n)
+	defer r.close()
+	for ; done < n; done++ {
+		b.stored = target(b.stored[:0], done)
+		stored, raw, result := r.seek(b.stored, byPosition)
+		if result == undecided {
+			break
+		}
+		if result == present {
+			head, err := files.headOf(raw)
+			if err == nil {
+				err = fn(done, keyOf(stored), head)
+			}
+			if err != nil {
+				return done, err
+			}
+		}
+	}
+	return done, nil
+}

@@ -1,0 +1,284 @@
+package store
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/bloom"
+	"github.com/cockroachdb/pebble/v2/sstable"
+	"github.com/cockroachdb/pebble/v2/sstable/block"
+	"github.com/cockroachdb/pebble/v2/sstable/colblk"
+)
+
+// keySchema is Pebble's default, with which all tables are written.
+var keySchema = colblk.DefaultKeySchema(comparer, 16)
+
+// directTable is a table for direct lookups. Its index is loaded by the first lookup.
+type directTable struct {
+	file              valueFile // only for its place in the cache of open files
+	smallest, largest []byte
+	endsOpen          bool // largest is the exclusive end of a range deletion
+	wantsFilter       bool
+
+	index   atomic.Pointer[tableIndex]
+	loading atomic.Bool // stays set: a table that cannot be loaded is left to Pebble
+	closed  atomic.Bool
+}
+
+// tableIndex locates the data blocks of a table with 12 bytes each.
+type tableIndex struct {
+	prefix []byte // which all keys of the table have; at most maxIndexPrefix bytes
+	// limits has, for each block, the 8 bytes after the prefix of a key that is at or above all of the block's keys, and
+	// below those of the next block.
+	limits    []uint64
+	offsets   []uint32 // of each block, and of the end of the last one
+	filter    []byte   // the table's Bloom filter, or nil
+	deletions []Range
+}
+
+const (
+	maxIndexPrefix  = positionSize - 8
+	bytesPerBlock   = 8 + 4
+	maxDirectRanges = 64 // range deletions in a table; further ones are joined with the last
+)
+
+var errNotDirect = errors.New("the table is not suited to direct lookups")
+
+func (s *Store) newDirectTable(info *pebble.SSTableInfo, wantsFilter bool) *directTable {
+	t := &directTable{smallest: bytes.Clone(info.Smallest.UserKey), largest: bytes.Clone(info.Largest.UserKey),
+		endsOpen: info.Largest.IsExclusiveSentinel(), wantsFilter: wantsFilter}
+	t.file.path = s.options.FS.PathJoin(s.options.Dir, fmt.Sprintf("%06d.sst", uint64(info.FileNum)))
+	return t
+}
+
+// estimateIndexBytes returns about how much memory the index of a table takes, if half of its bytes are saved by compression.
+func estimateIndexBytes(info *pebble.SSTableInfo, withFilter bool) int64 {
+	size := int64(info.Size) * 2 / blockSize * bytesPerBlock
+	if withFilter {
+		size += int64(info.TableStats.NumEntries) * filterBits / 8
+	}
+	return size
+}
+
+func (t *directTable) indexBytes() int64 {
+	x := t.index.Load()
+	if x == nil {
+		return 0
+	}
+	return int64(len(x.limits)*bytesPerBlock + len(x.filter))
+}
+
+func (t *directTable) endsBefore(target []byte) bool {
+	c := bytes.Compare(t.largest, target)
+	return c < 0 || c == 0 && t.endsOpen
+}
+
+// beginsAfter reports whether all keys of the table are above those that begin with target.
+func (t *directTable) beginsAfter(target []byte) bool {
+	return bytes.Compare(t.smallest[:min(len(t.smallest), len(target))], target) > 0
+}
+
+func (s *Store) closeDirect(t *directTable) {
+	t.closed.Store(true)
+	s.values.handles.evict(&t.file)
+}
+
+// window returns the 8 bytes of a key that follow the prefix. A key without the prefix is above all keys of the table.
+func (x *tableIndex) window(key []byte) uint64 {
+	rest, ok := bytes.CutPrefix(key, x.prefix)
+	if !ok {
+		return math.MaxUint64
+	}
+	var b [8]byte
+	copy(b[:], rest)
+	return binary.BigEndian.Uint64(b[:])
+}
+
+// tableEntry is an entry of a table. The zero value stands for none.
+type tableEntry struct {
+	stored, raw []byte
+	deleted     bool
+}
+
+// seekInTable returns the newest version of the first key at or above target. It may return no entry if that key has
+// another position. target is within the bounds of the table. ok is false if the lookup is left to Pebble.
+func (s *Store) seekInTable(t *directTable, r *blockReader, target []byte) (e tableEntry, ok bool) {
+	x := t.index.Load()
+	if x == nil {
+		if !t.loading.CompareAndSwap(false, true) {
+			return e, false
+		}
+		var err error
+		if x, err = s.loadIndex(t, r); err != nil {
+			return e, false
+		}
+		t.index.Store(x)
+	}
+	for _, d := range x.deletions {
+		if bytes.Compare(d.from, target) <= 0 && bytes.Compare(target, d.to) < 0 {
+			return e, false
+		}
+	}
+	if x.filter != nil && !bloom.FilterPolicy(filterBits).MayContain(pebble.TableFilter, x.filter, target[:split(target)]) {
+		return e, true
+	}
+	i, ambiguous := slices.BinarySearch(x.limits, x.window(target))
+	if ambiguous || i == len(x.limits) {
+		return e, !ambiguous
+	}
+	data, err := s.readBlock(t, r, block.Handle{Offset: uint64(x.offsets[i]), Length: uint64(x.offsets[i+1]-x.offsets[i]) - block.TrailerLen}, maxPooledBuffer)
+	if err != nil {
+		return e, false
+	}
+	return r.seek(data, target)
+}
+
+// blockReader has the buffers and the decoder for one block at a time.
+type blockReader struct {
+	stored, decompressed []byte
+	decoder              colblk.DataBlockDecoder
+	iter                 colblk.DataBlockIter
+}
+
+var blockReaders = sync.Pool{New: func() any {
+	r := new(blockReader)
+	r.iter.InitOnce(&keySchema, comparer, nil)
+	return r
+}}
+
+// seek is seekInTable within a data block.
+func (r *blockReader) seek(data, target []byte) (e tableEntry, ok bool) {
+	r.decoder.Init(&keySchema, data)
+	if r.iter.Init(&r.decoder, block.NoTransforms) != nil {
+		return e, false
+	}
+	kv := r.iter.SeekGE(target, 0)
+	if kv == nil {
+		return e, true
+	}
+	switch kv.K.Kind() {
+	case pebble.InternalKeyKindSet, pebble.InternalKeyKindSetWithDelete:
+		return tableEntry{stored: kv.K.UserKey, raw: kv.V.InPlaceValue()}, true
+	case pebble.InternalKeyKindDelete:
+		return tableEntry{stored: kv.K.UserKey, deleted: true}, true
+	}
+	return e, false
+}
+
+// readBlock reads, verifies and decompresses a block of up to maxSize bytes into the buffers of r.
+func (s *Store) readBlock(t *directTable, r *blockReader, h block.Handle, maxSize uint64) ([]byte, error) {
+	if h.Length > maxSize {
+		return nil, errNotDirect
+	}
+	file, err := s.values.handles.open(s.options.FS, &t.file)
+	if err != nil {
+		return nil, err
+	}
+	r.stored = resize(r.stored, h.Length+block.TrailerLen)
+	n, err := file.file.ReadAt(r.stored, int64(h.Offset))
+	file.release()
+	if t.closed.Load() { // the file may have been opened again
+		s.closeDirect(t)
+	}
+	if n < len(r.stored) {
+		return nil, errors.Join(errNotDirect, err)
+	}
+	if err := block.ValidateChecksum(block.ChecksumTypeCRC32c, r.stored, h); err != nil {
+		return nil, err
+	}
+	data, codec := r.stored[:h.Length], block.CompressionIndicator(r.stored[h.Length])
+	if codec == block.NoCompressionIndicator {
+		return data, nil
+	}
+	size, err := block.DecompressedLen(codec, data)
+	if err != nil || uint64(size) > maxSize {
+		return nil, errors.Join(errNotDirect, err)
+	}
+	r.decompressed = resize(r.decompressed, uint64(size))
+	return r.decompressed, block.DecompressInto(codec, data, r.decompressed)
+}
+
+// loadIndex reads the index of a table.
+func (s *Store) loadIndex(t *directTable, r *blockReader) (x *tableIndex, err error) {
+	x = &tableIndex{prefix: t.smallest[:0]}
+	for n := 0; n < min(len(t.smallest), len(t.largest), maxIndexPrefix) && t.smallest[n] == t.largest[n]; n++ {
+		x.prefix = t.smallest[:n+1]
+	}
+	layout, err := s.readLayout(t, x)
+	if err != nil {
+		return nil, err
+	}
+	x.limits, x.offsets = make([]uint64, 0, len(layout.Data)), append(make([]uint32, 0, len(layout.Data)+1), 0)
+	var iter colblk.IndexIter
+	for _, h := range layout.Index {
+		data, err := s.readBlock(t, r, h, maxPooledBuffer)
+		if err == nil {
+			err = iter.Init(comparer, data, block.NoTransforms)
+		}
+		if err != nil {
+			return nil, err
+		}
+		for ok := iter.First(); ok; ok = iter.Next() {
+			h, err := iter.BlockHandleWithProperties()
+			end := h.Offset + h.Length + block.TrailerLen
+			if err != nil || h.Offset != uint64(x.offsets[len(x.limits)]) || end > math.MaxUint32 {
+				return nil, errors.Join(errNotDirect, err)
+			}
+			x.limits, x.offsets = append(x.limits, x.window(iter.Separator())), append(x.offsets, uint32(end))
+		}
+	}
+	for _, f := range layout.Filter {
+		if t.wantsFilter && f.Name == "fullfilter."+bloom.FilterPolicy(filterBits).Name() {
+			if x.filter, err = s.readBlock(t, new(blockReader), f.Handle, math.MaxUint32); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return x, nil
+}
+
+// readLayout returns the places of a table's blocks, and adds its range deletions to x.
+func (s *Store) readLayout(t *directTable, x *tableIndex) (layout *sstable.Layout, err error) {
+	ctx := context.Background()
+	file, err := s.options.FS.Open(t.file.path)
+	if err != nil {
+		return nil, err
+	}
+	readable, err := sstable.NewSimpleReadable(file)
+	if err != nil {
+		return nil, errors.Join(err, file.Close())
+	}
+	reader, err := sstable.NewReader(ctx, readable, sstable.ReaderOptions{Comparer: comparer, Merger: pebble.DefaultMerger, KeySchemas: sstable.MakeKeySchemas(&keySchema)})
+	if err != nil {
+		return nil, errors.Join(err, readable.Close())
+	}
+	defer func() { err = errors.Join(err, reader.Close()) }()
+	if layout, err = reader.Layout(); err != nil {
+		return nil, err
+	}
+	if !layout.Format.BlockColumnar() || len(layout.ValueBlock) > 0 || layout.BlobReferenceIndex.Length > 0 {
+		return nil, errNotDirect
+	}
+	iter, err := reader.NewRawRangeDelIter(ctx, block.NoFragmentTransforms, sstable.NoReadEnv)
+	if err != nil || iter == nil {
+		return layout, err
+	}
+	defer iter.Close()
+	span, err := iter.First()
+	for ; span != nil && err == nil; span, err = iter.Next() {
+		if len(x.deletions) < maxDirectRanges {
+			x.deletions = append(x.deletions, Range{from: bytes.Clone(span.Start)})
+		}
+		last := &x.deletions[len(x.deletions)-1]
+		last.to = append(last.to[:0], span.End...)
+	}
+	return layout, err
+}

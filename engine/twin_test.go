@@ -640,7 +640,20 @@ func transfer(from, to *Engine) (err error) {
 	return to.Install(context.Background(), r)
 }
 
+// buildFilters lets the troubled twin build the filters of cold keys that its lookups have asked for.
+func (w *twins) buildFilters() {
+	keys := w.troubled.Keys()
+	keys.SetFilterLimit(1 << 20)
+	for more := true; more; {
+		var err error
+		if more, err = keys.BuildFilter(func() bool { return true }); err != nil {
+			w.t.Fatal(err)
+		}
+	}
+}
+
 func (w *twins) trouble() string {
+	defer w.buildFilters()
 	switch w.g.r.IntN(11) {
 	case 10:
 		return w.install()

@@ -46,7 +46,9 @@ func (f *Front) Find(sp *Space, slotNo uint16, hash uint64, key []byte) Loc {
 func (l *Loc) Known() bool { return l.cell >= 0 }
 
 // Final says whether a key without an entry is known to be absent.
-func (l *Loc) Final() bool { return l.slot == nil || l.slot.complete }
+func (l *Loc) Final() bool {
+	return l.slot == nil || l.slot.complete || l.Space.filterExcludes(l.Slot, l.Hash)
+}
 
 // Item is the contents of the entry that Find found.
 func (f *Front) Item(l *Loc) Item { return f.arena.item(l.ref) }
@@ -98,11 +100,13 @@ func (f *Front) Put(l *Loc, it Item, clock uint32) error {
 	size := f.arena.blockLen(l.ref)
 	f.countTombstone(whatOf(old) == whatTombstone, size, -1)
 	f.countTombstone(it.Tombstone, n, 1)
+	f.grow(l.Space, liveBytes(it.Tombstone, n)-liveBytes(whatOf(old) == whatTombstone, size))
+	f.supersede(l, old, due)
 	if !f.wanted(l, old) && blockSize(size) == blockSize(n) && long == (old&longBit != 0) && (it.Expire != 0) == (old&expireBit != 0) {
 		f.setTag(l.ref, old, size, Clean)
 		f.arena.write(l.ref, l.Key, it, len(it.Value), f.cur, clock)
 		f.count(n, f.cur, 1)
-		f.markDirty(l.seg)
+		f.markDirty(l.seg, l.Hash)
 		f.expires(l.seg, due)
 		return nil
 	}
@@ -122,7 +126,7 @@ func (f *Front) swap(l *Loc, old uint32, size int, r Ref, n int) {
 	f.count(n, f.cur, 1)
 	f.giveUp(l, old, true)
 	f.setCell(l, r)
-	f.markDirty(l.seg)
+	f.markDirty(l.seg, l.Hash)
 }
 
 func (f *Front) setCell(l *Loc, r Ref) {
@@ -152,10 +156,11 @@ func (f *Front) add(l *Loc, it Item, tag Tag, clock uint32) error {
 	f.countTombstone(it.Tombstone, n, 1)
 	if tag != Clean {
 		si := f.segmentOf(l.Space, l.slot, l.Hash)
-		f.markDirty(si)
+		f.markDirty(si, l.Hash)
 		f.expires(si, it.Due())
 		l.countLive(!it.Tombstone, it.Expire != 0, 1)
 		l.countFields(false, it.timedFields())
+		f.grow(l.Space, liveBytes(it.Tombstone, n))
 	}
 	return nil
 }
@@ -219,7 +224,7 @@ func (f *Front) Reserve(sp *Space, slotNo uint16, n int) error {
 			}
 			return err
 		}
-		list = append(list, segment{table: t, lo: lo, homes: homes, bits: bits, dirty: old.dirty, slot: slotNo, space: sp.index, due: old.due})
+		list = append(list, segment{table: t, lo: lo, homes: homes, bits: bits, dirty: old.dirty.spread(), slot: slotNo, space: sp.index, due: old.due})
 	}
 	refs := f.refs(&old)
 	if s.seg >= 0 {
@@ -240,6 +245,9 @@ func (f *Front) Fill(l *Loc, it Item, clock uint32) error {
 	if l.slot == nil {
 		l.slot = l.Space.slotFor(l.Slot)
 	}
+	if it.Tombstone {
+		f.noteWastedLookup(l)
+	}
 	return f.add(l, it, Clean, clock)
 }
 
@@ -249,9 +257,11 @@ func (f *Front) Remove(l *Loc, clock uint32) error {
 		m := f.arena.meta(l.ref)
 		l.countLive(true, m&expireBit != 0, -1)
 		l.countFields(f.arena.timedFields(l.ref, m), false)
+		f.grow(l.Space, -int64(f.arena.blockLen(l.ref)))
 		f.dropEntry(l)
 		return nil
 	}
+	l.Space.filters[l.Slot/pageSlots].changes++
 	return f.Put(l, Item{Tombstone: true}, clock)
 }
 
@@ -261,6 +271,7 @@ func (f *Front) RemoveStored(l *Loc, clock uint32) error {
 		return err
 	}
 	l.countLive(true, false, -1)
+	f.grow(l.Space, -coldNodeBytes)
 	return nil
 }
 
@@ -282,6 +293,7 @@ func (f *Front) dropEntry(l *Loc) {
 func (f *Front) Grow(l *Loc, n int, enc value.Encoding, clock uint32) ([]byte, error) {
 	old := f.arena.meta(l.ref)
 	at, k, have := f.arena.shape(l.ref, old)
+	f.supersede(l, old, 0) // the caller may change the deadlines of fields
 	if n == have && encOf(old) == enc && !f.wanted(l, old) {
 		f.soil(l, old, clock)
 		return f.arena.at(l.ref, at+k, n), nil
@@ -289,6 +301,7 @@ func (f *Front) Grow(l *Loc, n int, enc value.Encoding, clock uint32) ([]byte, e
 	it := f.arena.item(l.ref)
 	need, long := blockBytes(len(l.Key), n, it.Expire)
 	size := f.arena.blockLen(l.ref)
+	f.grow(l.Space, int64(need-size))
 	inPlace := !f.wanted(l, old) && long == (old&longBit != 0)
 	if inPlace && blockSize(size) != blockSize(need) {
 		inPlace = f.arena.resizeLarge(l.ref, need)
@@ -302,7 +315,7 @@ func (f *Front) Grow(l *Loc, n int, enc value.Encoding, clock uint32) ([]byte, e
 		f.setTag(l.ref, old, size, Clean)
 		f.arena.write(l.ref, l.Key, it, n, f.cur, clock)
 		f.count(need, f.cur, 1)
-		f.markDirty(l.seg)
+		f.markDirty(l.seg, l.Hash)
 	} else {
 		r, err := f.arena.alloc(need)
 		if err != nil {
@@ -324,7 +337,7 @@ func (f *Front) Grow(l *Loc, n int, enc value.Encoding, clock uint32) ([]byte, e
 func (f *Front) soil(l *Loc, m uint32, clock uint32) {
 	if tagOf(m) != f.cur {
 		f.setTag(l.ref, m, f.arena.blockLen(l.ref), f.cur)
-		f.markDirty(l.seg)
+		f.markDirty(l.seg, l.Hash)
 		f.expires(l.seg, f.arena.due(l.ref, m))
 	}
 	f.Touch(l, clock)
@@ -345,4 +358,8 @@ func (f *Front) setTag(r Ref, m uint32, size int, t Tag) {
 	f.arena.setMeta(r, withTag(m, t))
 }
 
-func (f *Front) markDirty(seg int32) { f.segments[seg].dirty |= 1 << (f.cur - 1) }
+// markDirty records that a segment has an entry with this hash and the current dirty tag.
+func (f *Front) markDirty(si int32, hash uint64) {
+	seg := &f.segments[si]
+	seg.dirty[f.cur-1] |= partOf(seg.fingerprint(hash))
+}

@@ -95,7 +95,8 @@ func (f *Front) evictFrom(si int32, rank func(use uint32) uint32) {
 		key := f.arena.key(r)
 		l := Loc{Space: sp, Slot: seg.slot, Hash: f.hash(sp, key), Key: key, slot: sp.slotFor(seg.slot), seg: si, cell: int32(i), ref: r}
 		if whatOf(m) == whatEntry {
-			f.setComplete(sp, l.slot, false)
+			f.markCold(&l)
+			f.ages.add(&l)
 			f.history.add(&l, use, rank)
 		}
 		f.dropEntry(&l)

@@ -61,6 +61,10 @@ type Front struct {
 	incomplete atomic.Int64 // slots of live name spaces with stored keys that have no entry
 	hand       evictHand
 	history    history
+	ages       ages
+	filters    filters
+	growth     Growth
+	superseded []Deadline // for the next checkpoint
 	discards   discards
 	emptying   int32 // slab being emptied, -1: none
 	emptied    int   // blocks of it that were looked at
@@ -80,6 +84,7 @@ type Space struct {
 	live   int64
 	timed  int64     // live keys with a time to live
 	fields int64     // live hashes some of whose fields have deadlines
+	growth int64     // bytes added minus bytes removed (growth.go)
 	gaps   int64     // slots that are not complete
 	multi  [][]int32 // segments of slots that have several, by first hash
 	dead   bool
@@ -92,6 +97,8 @@ type Space struct {
 type pageTable struct {
 	pages [Slots / pageSlots]*[pageSlots]slot
 	sums  [Slots / pageSlots]int64 // live keys per page
+
+	filters [Slots / pageSlots]pageFilter
 }
 
 var noPages pageTable
@@ -185,6 +192,8 @@ func (f *Front) addSpace(sp *Space, stored []uint32) *Space {
 // more.
 func (f *Front) DropSpace(sp *Space) {
 	sp.dead = true
+	f.growth.Dropped += sp.live
+	f.dropFilters(sp, 0)
 	f.incomplete.Add(-sp.gaps)
 	f.doomed = append(f.doomed, sp)
 	if sp.Nodes != nil {

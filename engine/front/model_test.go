@@ -72,6 +72,9 @@ type model struct {
 	settling   bool
 	durable    bool
 
+	build     *FilterBuild // in progress
+	unscanned []string     // the keys that it has yet to look for in the store
+
 	commits, evictions int
 }
 
@@ -91,6 +94,7 @@ func newModel(t testing.TB, pick func(int) int, keys int, hash func([]byte) uint
 	if err != nil {
 		t.Fatal(err)
 	}
+	f.SetFilterLimit(1 << 20)
 	m := &model{t: t, f: f, pick: pick}
 	for i := range keys {
 		m.keys = append(m.keys, fmt.Sprintf("key%0*d", 1+i%7*5, i))
@@ -183,6 +187,8 @@ func (m *model) step() {
 		if len(m.views) > 0 {
 			m.stepView(m.pick(len(m.views)))
 		}
+	case op < 83:
+		m.stepFilter()
 	case op < 88:
 		m.f.Compact(1 + m.pick(50))
 	case op == 88 && m.pick(20) == 0:
@@ -193,6 +199,29 @@ func (m *model) step() {
 		m.f.Free(1 + m.pick(30))
 	default:
 		m.checkKey(s, key)
+	}
+}
+
+// stepFilter advances the build of a filter by some keys, so that all other operations can come in between.
+func (m *model) stepFilter() {
+	if m.build == nil {
+		if b, ok := m.f.BeginFilterBuild(); ok {
+			m.build, m.unscanned = &b, m.keys
+		}
+		return
+	}
+	n := min(1+m.pick(len(m.keys)), len(m.unscanned))
+	if i := slices.IndexFunc(m.spaces, func(s *modelSpace) bool { return s.sp == m.build.Space }); i >= 0 {
+		for _, key := range m.unscanned[:n] {
+			l := m.find(m.spaces[i], key)
+			if _, stored := m.spaces[i].stored[key]; stored && l.Slot >= m.build.From && l.Slot < m.build.To {
+				m.f.AddToFilter(*m.build, l.Slot, l.Hash)
+			}
+		}
+	}
+	if m.unscanned = m.unscanned[n:]; len(m.unscanned) == 0 || m.pick(10) == 0 {
+		m.f.EndFilterBuild(*m.build, len(m.unscanned) == 0)
+		m.build = nil
 	}
 }
 
@@ -352,12 +381,13 @@ func (m *model) checkKey(s *modelSpace, key string) {
 func (m *model) checkAll() {
 	var complete = true
 	for _, s := range m.spaces {
-		var timed int64
+		var timed, size int64
 		slots := map[uint16]uint32{}
 		for _, key := range m.keys {
 			m.checkKey(s, key)
 			if c, ok := s.truth[key]; ok {
 				slots[modelSlot([]byte(key))]++
+				size += DataBytes(len(key), len(c.value), c.expire)
 				if c.expire != 0 {
 					timed++
 				}
@@ -365,6 +395,9 @@ func (m *model) checkAll() {
 		}
 		if s.sp.Len() != int64(len(s.truth)) || s.sp.Timed() != timed {
 			m.t.Fatalf("Len %d, want %d; Timed %d, want %d", s.sp.Len(), len(s.truth), s.sp.Timed(), timed)
+		}
+		if s.sp.growth != size {
+			m.t.Fatalf("the namespace has grown by %d bytes, want %d", s.sp.growth, size)
 		}
 		for n := range uint16(Slots) {
 			if s.sp.SlotLen(n) != slots[n] {
@@ -411,7 +444,7 @@ func checkAccounts(t testing.TB, f *Front) {
 			if tagOf(m) != Clean {
 				keys++
 				dirty += size
-				if s.dirty&(1<<(tagOf(m)-1)) == 0 {
+				if s.dirty[tagOf(m)-1]&partOf(cellFP(c)) == 0 {
 					t.Fatalf("segment %d holds an entry of dirty tag %d and does not say so", i, tagOf(m))
 				}
 			}

@@ -1,6 +1,9 @@
 package front
 
-import "slices"
+import (
+	"math"
+	"slices"
+)
 
 // A segment holds the keys of one slot whose hashes lie in one range: a power of two in length, halved when the
 // segment is full. Its table is a block of the arena:
@@ -21,10 +24,27 @@ type segment struct {
 	homes uint16 // cells that are a home; a few more stand after them
 	n     uint16 // cells in use
 	bits  uint8  // the range holds 1<<bits hashes
-	dirty uint8  // bit t-1: may hold entries with dirty tag t
 	slot  uint16
 	space uint32 // the name space's index in Front.spaces
-	due   int64  // no dirty entry has an earlier deadline, milliseconds; 0: none has one (due.go)
+	dirty dirtyParts
+	due   int64 // no dirty entry has an earlier deadline, milliseconds; 0: none has one (due.go)
+}
+
+// dirtyParts has a bitmap for each dirty tag, whose bits stand for 32 equal parts of a segment's range. A bit is set if
+// its part may have an entry with that tag. A checkpoint skips the other entries without reading them.
+type dirtyParts [2]uint32
+
+// partOf returns the bit of a fingerprint.
+func partOf(fp uint32) uint32 { return 1 << (fp >> (fpBits - 5)) }
+
+// spread returns the bitmaps for a segment with another range, which takes over some of the entries.
+func (d dirtyParts) spread() dirtyParts {
+	for i := range d {
+		if d[i] != 0 {
+			d[i] = math.MaxUint32
+		}
+	}
+	return d
 }
 
 const (
@@ -215,6 +235,7 @@ func (f *Front) split(si int32, hash uint64) (int32, error) {
 		f.giveTable(low)
 		return 0, err
 	}
+	s.dirty = s.dirty.spread()
 	ni := f.newSegment(segment{table: high, homes: highHomes, lo: mid, bits: s.bits - 1, slot: s.slot, space: s.space, dirty: s.dirty, due: s.due})
 	f.ownTable(high, ni)
 	f.ownTable(low, si)

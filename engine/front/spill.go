@@ -252,7 +252,8 @@ func (f *Front) drainBlock(r Ref, size int, maxResident int64) {
 			return
 		}
 		if whatOf(m) == whatEntry {
-			f.setComplete(l.Space, l.slot, false)
+			f.markCold(&l)
+			f.ages.add(&l)
 		}
 		f.dropEntry(&l)
 	}

@@ -3,6 +3,7 @@ package front
 import (
 	"bytes"
 	"cmp"
+	"math"
 	"slices"
 	"sync/atomic"
 
@@ -37,6 +38,8 @@ type Walk struct {
 	done   bool
 	refs   []found
 	scope  viewScope
+
+	superseded []Deadline // of a checkpoint
 
 	settling bool
 	slot     uint16
@@ -84,6 +87,7 @@ func (f *Front) BeginCheckpoint() *Walk {
 	}
 	w := f.newWalk(f.cur, f.Spaces())
 	f.cur = 3 - f.cur
+	w.superseded, f.superseded = f.superseded, nil
 	for _, sp := range w.spaces {
 		w.counts = append(w.counts, sp.Counts())
 	}
@@ -165,9 +169,13 @@ func (w *Walk) gather(sp *Space, si int32, end Position, budget *int, emit func(
 	w.refs = w.refs[:0]
 	if si >= 0 {
 		seg := &f.segments[si]
-		if seg.table != 0 && (w.old == Clean || seg.dirty&(1<<(w.old-1)) != 0) {
+		parts := uint32(math.MaxUint32)
+		if w.old != Clean {
+			parts = seg.dirty[w.old-1]
+		}
+		if seg.table != 0 && parts != 0 {
 			for _, c := range f.cells(seg) {
-				if c == 0 {
+				if c == 0 || parts&partOf(cellFP(c)) == 0 {
 					continue
 				}
 				r := cellRef(c)
@@ -320,20 +328,21 @@ func (w *Walk) settleSlot(durable bool) (n int) {
 	}
 	for _, si := range sp.list(s) {
 		seg := &f.segments[si]
-		if seg.dirty&(1<<(w.old-1)) == 0 {
+		parts := seg.dirty[w.old-1]
+		if parts == 0 {
 			continue
 		}
-		seg.dirty &^= 1 << (w.old - 1)
-		n += w.settleSegment(sp, s, si, durable)
+		seg.dirty[w.old-1] = 0
+		n += w.settleSegment(sp, si, parts, durable)
 	}
 	return n
 }
 
-func (w *Walk) settleSegment(sp *Space, s *slot, si int32, durable bool) (n int) {
+func (w *Walk) settleSegment(sp *Space, si int32, parts uint32, durable bool) (n int) {
 	f := w.f
 	var gone []Ref
 	for _, c := range f.cells(&f.segments[si]) {
-		if c == 0 {
+		if c == 0 || parts&partOf(cellFP(c)) == 0 {
 			continue
 		}
 		n++
@@ -345,7 +354,7 @@ func (w *Walk) settleSegment(sp *Space, s *slot, si int32, durable bool) (n int)
 		switch {
 		case !durable:
 			f.setTag(r, m, f.arena.blockLen(r), f.cur)
-			f.segments[si].dirty |= 1 << (f.cur - 1)
+			f.segments[si].dirty[f.cur-1] |= partOf(cellFP(c))
 		case whatOf(m) == whatTombstone:
 			gone = append(gone, r)
 		default:

@@ -3,6 +3,7 @@ package keyspace
 import (
 	"errors"
 	"maps"
+	"math"
 	"sync/atomic"
 
 	"github.com/larder-db/larder/engine/front"
@@ -20,9 +21,11 @@ type Checkpoint struct {
 	droppedCollections []deadCollection          // collections to remove from the store
 	deadCollections    map[collectionID]struct{} // deleted collections, whose nodes the walk skips
 	// the store's expiry index can be trimmed up to this time; 0 for no trimming
-	trimBound int64
-	ended     bool
-	Pace      func() // if not nil, called between bounded steps of work to throttle the checkpoint
+	trimBound        int64
+	earliestDeadline int64 // of the records that the checkpoint adds to that index
+	stored           StoredData
+	ended            bool
+	Pace             func() // if not nil, called between bounded steps of work to throttle the checkpoint
 
 	interrupted atomic.Bool
 }
@@ -47,7 +50,8 @@ func (ks *Keyspace) BeginCheckpoint() (*Checkpoint, error) {
 	ks.mu.Lock()
 	defer ks.mu.Unlock()
 	ks.checkpointProgress.begin(ks.front.Stats().DirtyKeys)
-	c := &Checkpoint{ks: ks, walk: ks.front.BeginCheckpoint(), state: ks.captureStateLocked(), droppedSpaces: ks.mu.droppedSpaces, trimBound: ks.due.trimBound()}
+	c := &Checkpoint{ks: ks, walk: ks.front.BeginCheckpoint(), state: ks.captureStateLocked(), droppedSpaces: ks.mu.droppedSpaces, trimBound: ks.due.progress().trim}
+	c.stored, c.earliestDeadline = ks.measureStoredLocked(), math.MaxInt64
 	c.droppedCollections, c.deadCollections = ks.mu.toDrop, maps.Clone(ks.mu.dead)
 	ks.mu.droppedSpaces, ks.mu.toDrop = nil, nil
 	return c, nil
@@ -64,6 +68,7 @@ func (c *Checkpoint) Commit(index, term uint64, configuration []byte, configurat
 	err := c.write(m)
 	if err == nil {
 		c.ks.storedKeys.Store(c.state.keys)
+		c.ks.publishStored(index, c.stored)
 	}
 	c.finish(err == nil)
 	return err
@@ -105,6 +110,9 @@ func (c *Checkpoint) write(m store.Meta) (err error) {
 	if c.trimBound > 0 {
 		out.TrimDue(c.trimBound)
 	}
+	for _, d := range c.walk.Superseded() {
+		out.DeleteDue(store.DueKey{At: d.At, Position: store.Position{Namespace: d.Space, Slot: d.Slot, Hash: d.Hash}})
+	}
 	batch := recordBatch{dead: c.deadCollections}
 	for more := true; more; {
 		if c.interrupted.Load() {
@@ -121,6 +129,11 @@ func (c *Checkpoint) write(m store.Meta) (err error) {
 		}
 		if err := batch.write(out); err != nil {
 			return err
+		}
+		for i := range batch.list {
+			if at := batch.list[i].expire; at != 0 {
+				c.earliestDeadline = min(c.earliestDeadline, at)
+			}
 		}
 		c.ks.checkpointProgress.addStep(len(batch.list), aside)
 		c.pause()
@@ -156,7 +169,7 @@ func (c *Checkpoint) finish(durable bool) {
 	}
 	if durable {
 		ks.pruneDead(c.droppedCollections)
-		ks.due.reset()
+		ks.due.added(c.earliestDeadline)
 	}
 	ks.checkpointing.Store(false)
 }

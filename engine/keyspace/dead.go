@@ -40,9 +40,10 @@ func (ks *Keyspace) abandonNodesLocked(l *front.Loc) {
 	if it.Tombstone || it.Enc != value.Large {
 		return
 	}
-	number, nodes, _ := collection.Nodes(it.Value)
+	number, nodes, size := collection.Nodes(it.Value)
 	at := ks.takePlacementLocked(l)
 	ks.front.Forget(at.nodes, at.slot, nodes)
+	ks.front.NoteRemoved(at.nodes, front.NodeDataBytes(nodes, size))
 	d := deadCollection{at.nodes, at.slot, number}
 	ks.mu.dead[d.id()] = struct{}{}
 	ks.trackCollectionDelete(d)

@@ -49,10 +49,19 @@ func (d *ttlStats) publish(endOfPass bool) {
 	}
 }
 
-// Survey updates the TTL statistics from about the given number of front segments per database. It takes the place of
-// Due on replicas that do not expire keys: followers, and leaders during an import. Survey and Due must not run
-// concurrently.
+const (
+	// surveyDelay is how long after its deadline Survey examines an index record, in milliseconds. The leader has
+	// usually deleted the key by then, and a checkpoint the record.
+	surveyDelay   = 60_000
+	surveyRecords = 128
+)
+
+// Survey updates the TTL statistics from about the given number of front segments per database, and lets checkpoints
+// trim the expiry index. It takes the place of FindExpired on replicas that do not expire keys: followers, and leaders
+// during an import. The two must not run concurrently.
 func (ks *Keyspace) Survey(now int64, segments int) {
+	search := indexSearch{ks: ks, limit: surveyRecords, pace: func() {}, survey: true}
+	search.run(now - surveyDelay) // an unreadable key only keeps its record in the index
 	for db := range min(ks.databasesWithTTL(), Databases) {
 		for left, timed := segments, true; timed && left > 0; left -= surveyStep {
 			timed = ks.surveyDB(db, now)

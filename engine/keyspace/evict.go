@@ -354,7 +354,7 @@ func (v *Victims) coldShare() float64 {
 // them. Under the TTL policy it offers them to the pool instead.
 func (v *Victims) chooseFromColdRun(keys []Key, want int64, limit int) (_ []Key, left int64, err error) {
 	db := v.advanceDB()
-	list, err := v.sampleStored(db)
+	list, err := v.sampleStored(db, coldRunLength)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -385,14 +385,14 @@ func (v *Victims) advanceDB() int {
 	return v.advanceDBLocked()
 }
 
-// sampleStored reads up to coldRunLength consecutive keys of a database from a random position in the store.
-func (v *Victims) sampleStored(db int) (list []storedRecord, err error) {
+// sampleStored reads up to n consecutive keys of a database from a random position in the store.
+func (v *Victims) sampleStored(db, n int) (list []storedRecord, err error) {
 	v.ks.mu.RLock()
 	sp := v.ks.mu.dbs[db]
 	at := store.Position{Namespace: sp.Number, Hash: v.random() >> (64 - cursorHashBits)}
-	if n := sp.Len(); n > 0 {
-		at.Slot, _ = sp.SlotAt(int64(v.random() % uint64(n)))
+	if keys := sp.Len(); keys > 0 {
+		at.Slot, _ = sp.SlotAt(int64(v.random() % uint64(keys)))
 	}
 	v.ks.mu.RUnlock()
-	return v.ks.readStoredKeys(at, coldRunLength)
+	return new(runReader).read(v.ks, at, n)
 }

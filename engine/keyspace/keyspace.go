@@ -24,7 +24,9 @@
 //	probe.go       trial runs that find the cold nodes of a write
 //	checkpoint.go  writing the front's changes to the store
 //	scan.go        iterating over keys in position order
-//	upkeep.go      dropping clean entries, compaction, freeing; finding expired keys
+//	upkeep.go      dropping clean entries, compaction, freeing
+//	expiry*.go     finding expired keys
+//	filter.go      building the filters that answer for absent keys
 //	fields.go      expiry of hash fields and set members
 //	notes.go       notes: cache, lock and eviction metadata of keys
 //	progress.go    progress of an import from a running server
@@ -33,7 +35,7 @@
 //	bounds.go      memory limits within one log entry
 //	placement.go   large collections whose nodes are outside their key's slot
 //	hot.go         lists of the hottest entries, for warm-up after a restart
-//	evict.go       choosing keys to evict
+//	evict*.go      choosing keys to evict
 //	slots.go       slot ownership and the steps of a migration
 //	export.go      copying slots to another shard
 //	import.go      receiving slots from another shard
@@ -177,6 +179,7 @@ type Keyspace struct {
 	checkpointProgress checkpointProgress
 	evictedBytes       atomic.Int64
 	storedKeys         atomic.Int64
+	stored             atomic.Pointer[StoredData]
 
 	checkpointing atomic.Bool
 }
@@ -226,6 +229,7 @@ func (ks *Keyspace) rebuild(m store.Meta, ok bool) error {
 		if err := ks.decodeState(m.State); err != nil {
 			return err
 		}
+		ks.publishStored(m.Index, ks.measureStoredLocked())
 		return errors.Join(ks.loadProgress(), ks.loadFollowed())
 	}
 	ks.importCount.Store(0)

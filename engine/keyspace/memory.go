@@ -19,6 +19,7 @@ type memoryState struct {
 	avgEntrySize    atomic.Int64 // from the HotList saved before the restart; 0 if unknown
 	exceedsBudget   atomic.Bool  // the whole data set would not fit into the budget
 	slotFillsPaused atomic.Bool  // see PauseSlotFills
+	needsFilters    atomic.Bool  // see NeedsFilters
 	resets          atomic.Uint64
 }
 
@@ -32,6 +33,9 @@ func (ks *Keyspace) publishMemoryLocked() {
 		ks.memory.spilledDirty.Store(min(spilled, ks.front.DirtyBytes()))
 	}
 	ks.memory.freeing.Store(ks.front.Doomed() || len(ks.mu.toFree) > 0)
+	if needs := ks.front.HasFilterBuilds(); needs != ks.memory.needsFilters.Load() {
+		ks.memory.needsFilters.Store(needs)
+	}
 }
 
 // minSampleEntries is the number of resident entries from which their average size is taken as representative.
@@ -75,6 +79,17 @@ func (ks *Keyspace) SetWhole(on bool) { ks.memory.allInMemory.Store(on) }
 // Used returns the memory used by the front's data in bytes. It excludes memory that the next checkpoint or the end of
 // a long read will release.
 func (ks *Keyspace) Used() int64 { return ks.memory.used.Load() }
+
+// DirtyShare returns the size of the entries that await a checkpoint as a share of the budget, or 0 without a budget.
+func (ks *Keyspace) DirtyShare() float64 {
+	budget := ks.budget.Load()
+	if budget == 0 {
+		return 0
+	}
+	ks.mu.RWMutex.RLock()
+	defer ks.mu.RUnlock()
+	return float64(withSlack(ks.front.DirtyBytes())) / float64(budget)
+}
 
 // Room returns the number of bytes left in the budget, or math.MaxInt64 if there is no budget.
 func (ks *Keyspace) Room() int64 {

@@ -16,6 +16,7 @@ type usageTracker struct {
 	decay   atomic.Uint32 // minutes
 
 	hasHistory atomic.Bool // SetHistoryLimit has turned the front's history on
+	hasAges    atomic.Bool // likewise for SetAgesLimit
 }
 
 // SetRecencyClock advances the local clock for access tracking. It counts seconds since an arbitrary whole minute. The
@@ -101,7 +102,7 @@ func (ks *Keyspace) filledUse(l *front.Loc) uint32 {
 const minHistoryKeys = 8192
 
 // SetHistoryLimit lets the keyspace use up to maxBytes of the Go heap to remember the recency of keys that leave the
-// front, for a Sweep. It returns the memory in use for that. A limit of 0 disables the history.
+// front, with their access counters, for a Hand. It returns the memory in use for that. A limit of 0 disables the history.
 func (ks *Keyspace) SetHistoryLimit(maxBytes int64) (used int64) {
 	if maxBytes == 0 && !ks.usage.hasHistory.Load() {
 		return 0
@@ -111,6 +112,20 @@ func (ks *Keyspace) SetHistoryLimit(maxBytes int64) (used int64) {
 	ks.usage.hasHistory.Store(maxBytes > 0)
 	ks.front.SetHistorySize(min(maxBytes, (ks.Stored()+minHistoryKeys)*front.HistoryBytesPerKey))
 	return ks.front.HistoryBytes()
+}
+
+// SetAgesLimit is like SetHistoryLimit for the order in which keys leave the front. That takes a quarter of the memory,
+// and is all that an LRU policy needs.
+func (ks *Keyspace) SetAgesLimit(maxBytes int64) (used int64) {
+	if maxBytes == 0 && !ks.usage.hasAges.Load() {
+		return 0
+	}
+	ks.mu.RWMutex.Lock()
+	defer ks.mu.Unlock()
+	ks.usage.hasAges.Store(maxBytes > 0)
+	keys := ks.Stored() + minHistoryKeys
+	ks.front.SetAgesSize(min(maxBytes, keys*front.AgeBytesPerKey), keys)
+	return ks.front.AgesBytes()
 }
 
 // counterParams returns the recency clock and the parameters of the access counters: the configured ones under an LFU

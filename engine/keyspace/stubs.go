@@ -223,6 +223,19 @@ func (ks *Keyspace) insertHeads(b *fillBuffers, sizes []int) (err error) {
 	return err
 }
 
+// maxKeptHead is the size to which a head is cut before it is copied for keepHeadLocked. Only earlier releases have
+// stored longer values inline.
+const maxKeptHead = store.DefaultMinValueSize
+
+// keepHeadLocked saves a later read of the current head of the cold key at l, by adding a stub or an entry.
+func (ks *Keyspace) keepHeadLocked(l *front.Loc, head store.Head) {
+	if s, ok := stubOf(head); ok {
+		ks.addStubLocked(l, s)
+	} else if head.Complete() {
+		_ = ks.insertRecordLocked(l, head.Bytes, true) // the key stays cold, and its next read reports the error
+	}
+}
+
 // loadHeadLocked is like loadLocked, but never reads a value file, and does not update l. If the value is in a value
 // file, it adds a stub if possible, and otherwise does nothing.
 func (ks *Keyspace) loadHeadLocked(l *front.Loc) error {

@@ -58,6 +58,7 @@ func (tx *Tx) insertPlaceholder(l *front.Loc, s *stub) {
 	if err := tx.ks.front.Fill(l, s.item(), tx.ks.filledUse(l)); err != nil {
 		tx.fail(err)
 	}
+	tx.ks.front.NoteRemoved(l.Space, front.DataBytes(len(l.Key), s.size, s.expire)-front.DataBytes(len(l.Key), 0, s.expire))
 }
 
 // peekStub looks up a key by its stub, and returns its metadata and the size of its value. live reports that the key

@@ -136,3 +136,109 @@ func TestScanDoesNotFlushTheFront(t *testing.T) {
 		t.Errorf("%d of %d hot keys are in memory after the scan, among %d entries", kept, hot, entries)
 	}
 }
+
+// evictByHand deletes n keys that the hand chooses, and returns them.
+func (h *house) evictByHand(hand *Hand, rule EvictionRule, n int) (evicted []Key) {
+	h.t.Helper()
+	for calls := 0; len(evicted) < n; calls++ {
+		c, err := hand.Next(rule, 1.0/8, 1<<40, min(n-len(evicted), 100))
+		if err != nil || c.Exhausted || calls > n {
+			h.t.Fatalf("after %d of %d keys: %+v, %v", len(evicted), n, c, err)
+		}
+		h.write(func(tx *Tx) {
+			for _, k := range c.Keys {
+				if !tx.Delete(k.DB, k.Key) {
+					h.t.Fatalf("%q is chosen and does not exist", k.Key)
+				}
+			}
+		})
+		evicted = append(evicted, c.Keys...)
+	}
+	return evicted
+}
+
+// A full cache of small values evicts its oldest keys, in one narrow range at a time, and keeps the keys that are read.
+func TestHandEvictsOldKeysFromOneRange(t *testing.T) {
+	const capacity, batch, hot = 12_000, 500, 100
+	h := open(t, vfs.NewMem())
+	defer h.close()
+	h.PauseSlotFills(true)
+	hand, young, total, spread := newVictims(h).NewHand(), 0, 0, 0
+	for next := 0; next < 2*capacity; next += batch {
+		h.setMany(0, next, next+batch, noTTL)
+		for i := range hot {
+			if _, ok := h.get(fmt.Sprint("k", i)); !ok {
+				young++
+			}
+		}
+		h.checkpoint()
+		h.SetAgesLimit(1 << 20)
+		h.evictAll()
+		if next < capacity {
+			continue
+		}
+		parts := map[uint16]bool{}
+		for _, k := range h.evictByHand(hand, EvictionRule{Prefer: LeastRecent, Samples: 5}, batch) {
+			parts[Slot(k.Key)/(front.Slots/16)] = true
+			if total++; numberOf(string(k.Key)) > next-capacity/2 {
+				young++
+			}
+		}
+		spread += len(parts)
+	}
+	if mean := spread * batch / total; mean > 6 {
+		t.Errorf("%d of %d keys are evicted from %d sixteenths of the slots on average", batch, capacity, mean)
+	}
+	if young > total/25 {
+		t.Errorf("%d of %d evicted keys were hot, or among the newer half", young, total)
+	}
+}
+
+// The oldest keys go first, even if they are all in one database, or all have one hash tag.
+func TestHandFindsClusteredVictims(t *testing.T) {
+	const old, recent = 3000, 15_000
+	for name, oldKey := range map[string]func(i int) Key{
+		"database": func(i int) Key { return Key{3, fmt.Append(nil, "old", i)} },
+		"hash tag": func(i int) Key { return Key{0, fmt.Append(nil, "old{a}", i)} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := open(t, vfs.NewMem())
+			defer h.close()
+			h.write(func(tx *Tx) {
+				for i := range old {
+					tx.Put(oldKey(i).DB, oldKey(i).Key, Entry{Kind: value.String, Value: make([]byte, 20)})
+				}
+			})
+			h.SetRecencyClock(100)
+			h.setMany(0, 0, recent, noTTL)
+			h.checkpoint()
+			for _, k := range h.evictByHand(newVictims(h).NewHand(), EvictionRule{Prefer: LeastRecent, Samples: 5}, old/4) {
+				if !strings.HasPrefix(string(k.Key), "old") {
+					t.Fatalf("%q is evicted before the old keys", k.Key)
+				}
+			}
+		})
+	}
+}
+
+// Growth follows cold values that are deleted without being read, and the nodes of large values.
+func TestGrowthReturnsToZero(t *testing.T) {
+	h := open(t, vfs.NewMem())
+	defer h.close()
+	sizes := []int{10, 300, 5000, 3 << 20}
+	for i, size := range sizes {
+		h.set(fmt.Sprint("k", i), strings.Repeat("v", size), int64(i%2)<<50)
+	}
+	h.checkpoint()
+	h.evictAll()
+	grown := h.Growth().Net()
+	if stored := h.StoredData(); grown < 3<<20 || stored.Growth != h.Growth() || stored.Index != h.index {
+		t.Fatalf("the data has grown by %d bytes, and the checkpoint is %+v", grown, stored)
+	}
+	for i := range sizes {
+		h.del(fmt.Sprint("k", i))
+	}
+	if left := h.Growth().Net(); max(left, -left) > grown/1000 {
+		t.Errorf("%d of %d bytes are left", left, grown)
+	}
+}

@@ -1,0 +1,325 @@
+package keyspace
+
+import (
+	"bytes"
+	"cmp"
+	"math"
+	"slices"
+
+	"github.com/larder-db/larder/engine/front"
+	"github.com/larder-db/larder/engine/store"
+)
+
+// Hand chooses the keys to evict from the disk. It moves through the stored keys of each database, and takes those
+// whose score is above a threshold. The threshold comes from a sample of all databases. Keys are ordered by hash, so
+// any range is a fair sample of its database, and no step depends on the size of the store. The victims of consecutive
+// steps are neighbors, so one small compaction frees their space.
+//
+// A key's recency comes from its entry in the front, or from the front's record of the keys that have left it. Keys that
+// are in neither are evicted first, in the order in which their value files were written.
+//
+// A Hand shares state with the Victims that created it, and is not safe for concurrent use.
+type Hand struct {
+	victims   *Victims
+	cursors   [Databases]store.Position
+	fruitless [Databases]bool // the last step in the database found next to no victim
+	plan      evictionPlan
+	reader    runReader
+	scored    []scoredRecord
+	// the value file of the most recent record that had one
+	lastFile uint64
+}
+
+// evictionPlan is the result of a sample.
+type evictionPlan struct {
+	rule  EvictionRule
+	share float64
+	// the sampled keys that may be chosen, in the order of databases and positions
+	targets []scoredRecord
+	// the average size of a sampled key, in bytes
+	keyBytes float64
+
+	threshold uint64
+	tieShare  float64 // the fraction of keys with a score equal to threshold that is chosen
+	tieCredit float64 // accumulates tieShare; a tied key is chosen whenever it reaches 1
+
+	madeAt  uint32 // by the recency clock
+	scanned int    // records that have been examined under this plan
+	fixed   bool   // the plan is never renewed
+}
+
+const (
+	sampleRuns   = 32  // runs of coldRunLength records each
+	handStep     = 256 // records that are scored under one acquisition of the lock
+	maxHandSteps = 32  // per call of Next
+	// A step is fruitless if it finds fewer than one victim in this many records.
+	fruitlessRatio = 128
+
+	// A plan is renewed after this many records or seconds.
+	planRecords = 1 << 16
+	planSeconds = 10
+
+	keepScore = 0 // the score of keys that must not be chosen
+)
+
+// scoredRecord is a stored key with its eviction score.
+type scoredRecord struct {
+	storedRecord
+	db    int
+	score uint64
+}
+
+// NewHand returns a Hand at the start of each database.
+func (v *Victims) NewHand() *Hand { return &Hand{victims: v} }
+
+// Choice is a batch of keys to evict.
+type Choice struct {
+	Keys  []Key
+	Bytes int64 // their estimated size
+	// Exhausted reports that no key can be evicted. If it is false and Keys is empty, another call may find some.
+	Exhausted bool
+}
+
+// Next chooses keys that take about want bytes, but at most maxKeys, and fewer after a bounded amount of work. They are
+// among the given share of all stored bytes that the rule rates worst. A smaller share follows the rule more closely,
+// and a larger one frees more space per compaction. The caller evicts the keys before it calls Next again.
+func (h *Hand) Next(rule EvictionRule, share float64, want int64, maxKeys int) (c Choice, err error) {
+	v, p := h.victims, &h.plan
+	if rule != v.rule {
+		v.rule, v.pool = rule, nil
+	}
+	stale := p.scanned >= planRecords || v.ks.usage.clock.Load()-p.madeAt >= planSeconds
+	if !p.fixed && (stale || p.rule != rule || p.share != share || len(p.targets) == 0) {
+		if err := h.makePlan(rule, share); err != nil {
+			return c, err
+		}
+	}
+	if len(p.targets) == 0 { // no stored key can be evicted, but keys that await their first checkpoint may be
+		c.Keys, c.Exhausted, err = v.Choose(rule, want, maxKeys)
+		c.Bytes = v.ks.InMemory(c.Keys) + int64(len(c.Keys))*front.EntryBytes(0, 0, 0)
+		return c, err
+	}
+	clear(v.chosen)
+	var left int64
+	c.Keys, left = v.chooseNotes(want, maxKeys)
+	c.Bytes = want - left
+	for step := 0; step < maxHandSteps && c.Bytes < want && len(c.Keys) < maxKeys; step++ {
+		if err := h.step(&c, want, maxKeys); err != nil {
+			return c, err
+		}
+	}
+	if len(c.Keys) == 0 {
+		p.targets = nil // the sample is outdated
+	}
+	return c, nil
+}
+
+// makePlan samples the stored keys, and sets the threshold above which the given share of their bytes lies.
+func (h *Hand) makePlan(rule EvictionRule, share float64) error {
+	v := h.victims
+	var sample []scoredRecord
+	for range sampleRuns {
+		db := v.randomDB()
+		list, err := v.sampleStored(db, coldRunLength)
+		if err != nil {
+			return err
+		}
+		sample = h.appendScored(sample, db, list)
+	}
+	slices.SortFunc(sample, func(a, b scoredRecord) int { return cmp.Compare(b.score, a.score) })
+	p := evictionPlan{rule: rule, share: share, madeAt: v.ks.usage.clock.Load(), tieCredit: 0.5}
+	var want float64
+	for _, r := range sample {
+		want += share * float64(r.bytes)
+		p.keyBytes += float64(r.bytes) / float64(len(sample))
+	}
+	chosen := 0
+	for chosen < len(sample) && sample[chosen].score != keepScore && want > 0 {
+		p.threshold = sample[chosen].score
+		size := 0.0
+		for ; chosen < len(sample) && sample[chosen].score == p.threshold; chosen++ {
+			size += float64(sample[chosen].bytes)
+		}
+		// The keys ahead of the hand have aged for a whole turn, so twice the share is above the threshold there.
+		// Keys that only tie are spread evenly, and are thinned out by as much.
+		p.tieShare = min(2*want/size, 1)
+		want -= size
+	}
+	p.targets = slices.Clone(sample[:chosen])
+	for i := range p.targets {
+		p.targets[i].key, p.targets[i].head = nil, store.Head{} // so that the plan does not retain the keys of the sample
+	}
+	slices.SortFunc(p.targets, compareTargets)
+	h.plan = p
+	return nil
+}
+
+func compareTargets(a, b scoredRecord) int {
+	return cmp.Or(cmp.Compare(a.db, b.db), cmp.Compare(a.position.Slot, b.position.Slot), cmp.Compare(a.position.Hash, b.position.Hash))
+}
+
+// nextTarget returns the position of the first sampled victim of a database at or after its cursor, or else that of its
+// first one. The database has one.
+func (h *Hand) nextTarget(db int) store.Position {
+	targets := h.plan.targets
+	i, _ := slices.BinarySearchFunc(targets, scoredRecord{storedRecord: storedRecord{position: h.cursors[db]}, db: db}, compareTargets)
+	if i == len(targets) || targets[i].db != db {
+		i, _ = slices.BinarySearchFunc(targets, scoredRecord{db: db}, compareTargets)
+	}
+	return targets[i].position
+}
+
+// step examines the next keys of one database, and adds the victims among them to c. Databases are chosen in proportion
+// to their sampled victims. If victims are rare, as with hash tags, the hand jumps to the next sampled one.
+func (h *Hand) step(c *Choice, want int64, maxKeys int) error {
+	v, p := h.victims, &h.plan
+	db := p.targets[v.random()%uint64(len(p.targets))].db
+	cursor := &h.cursors[db]
+	if h.fruitless[db] {
+		*cursor = h.nextTarget(db)
+	}
+	v.ks.mu.RLock()
+	cursor.Namespace = v.ks.mu.dbs[db].Number
+	v.ks.mu.RUnlock()
+	stored := v.ks.stored.Load()
+	list, err := h.reader.read(v.ks, *cursor, handStep+1)
+	if err != nil {
+		*cursor = store.Position{Slot: (cursor.Slot + front.Slots/64) % front.Slots} // get past a damaged block
+		return err
+	}
+	if *cursor = (store.Position{}); len(list) > handStep {
+		*cursor, list = list[handStep].position, list[:handStep]
+	}
+	p.scanned += len(list)
+	h.scored = h.appendScored(h.scored[:0], db, list)
+	chosen := h.scored[:0]
+	h.fruitless[db] = len(list) == handStep
+	for _, r := range h.scored {
+		if c.Bytes >= want || len(c.Keys) >= maxKeys {
+			*cursor, h.fruitless[db] = r.position, false
+			break
+		}
+		if p.shouldEvict(r.score) && v.markChosen(Key{db, r.key}) {
+			c.Keys, c.Bytes = append(c.Keys, Key{db, bytes.Clone(r.key)}), c.Bytes+r.bytes
+			chosen = append(chosen, r)
+		}
+	}
+	h.fruitless[db] = h.fruitless[db] && len(chosen)*fruitlessRatio < handStep
+	v.ks.keepHeads(chosen, stored)
+	return nil
+}
+
+// keepHeads keeps the heads of cold keys in memory, so that their eviction need not read them again. stored is the value
+// of Keyspace.stored from before they were read. While it is the same, no entry that is newer can have left the front.
+func (ks *Keyspace) keepHeads(records []scoredRecord, stored *StoredData) {
+	if len(records) == 0 {
+		return
+	}
+	ks.mu.RWMutex.Lock()
+	defer ks.Unlock()
+	sp := ks.mu.dbs[records[0].db]
+	if ks.stored.Load() != stored || sp.Number != records[0].position.Namespace {
+		return
+	}
+	for _, r := range records {
+		if l := ks.front.Find(sp, r.position.Slot, r.position.Hash, r.key); !l.Known() {
+			ks.keepHeadLocked(&l, r.head)
+		}
+	}
+}
+
+// shouldEvict reports whether a key with this score is chosen. Of the keys exactly at the threshold, it chooses the
+// fraction tieShare.
+func (p *evictionPlan) shouldEvict(score uint64) bool {
+	if score != p.threshold {
+		return score > p.threshold
+	}
+	p.tieCredit += p.tieShare
+	if p.tieCredit < 1 {
+		return false
+	}
+	p.tieCredit--
+	return true
+}
+
+// randomDB picks a database at random, weighted by its number of keys.
+func (v *Victims) randomDB() int {
+	v.ks.mu.RLock()
+	defer v.ks.mu.RUnlock()
+	var total int64
+	for _, sp := range v.ks.mu.dbs[:Databases] {
+		total += sp.Len()
+	}
+	n := int64(v.random() % uint64(max(total, 1)))
+	for db, sp := range v.ks.mu.dbs[:Databases] {
+		if n < sp.Len() {
+			return db
+		}
+		n -= sp.Len()
+	}
+	return 0
+}
+
+// appendScored scores stored keys of a database and appends them to out. It skips keys that have been deleted.
+func (h *Hand) appendScored(out []scoredRecord, db int, list []storedRecord) []scoredRecord {
+	v, f := h.victims, h.victims.ks.front
+	v.ks.mu.RLock()
+	defer v.ks.mu.RUnlock()
+	sp := v.ks.mu.dbs[db]
+	for _, r := range list {
+		l := f.Find(sp, r.position.Slot, r.position.Hash, r.key)
+		if l.Known() {
+			it := f.Item(&l)
+			if it.Tombstone {
+				continue
+			}
+			r.expire, r.bytes = it.Expire, front.EntryBytes(len(r.key), len(it.Value), it.Expire)+nodeBytes(it)
+		} else if sp.Complete(l.Slot) {
+			continue
+		}
+		// An inline value has no file. It borrows that of its neighbor in hash order, which is effectively a random key.
+		h.lastFile = cmp.Or(r.head.File, h.lastFile)
+		score := uint64(keepScore)
+		if (!v.rule.Timed || r.expire != 0) && v.ownsKey(r.key) && !v.isProtectedLocked(db, r.key) {
+			score = h.scoreLocked(&l, r.expire)
+		}
+		out = append(out, scoredRecord{r, db, score})
+	}
+	return out
+}
+
+// scoreLocked rates a key that may be evicted: first by the rule, and under LRU and LFU then by the age of its value
+// file. The result is above keepScore.
+func (h *Hand) scoreLocked(l *front.Loc, expire int64) uint64 {
+	switch h.victims.rule.Prefer {
+	case AnyKey:
+		return keepScore + 1
+	case SoonestDue:
+		return math.MaxUint64 - uint64(expire)
+	}
+	return uint64(h.rankLocked(l))<<32 | (math.MaxUint32 - min(h.lastFile, math.MaxUint32-1))
+}
+
+// rankLocked rates a key by its recency or frequency. Higher ranks are evicted first.
+func (h *Hand) rankLocked(l *front.Loc) uint32 {
+	const aboveIdleTimes = 1 << 24
+	u, f := &h.victims.ks.usage, h.victims.ks.front
+	var use uint32
+	known := l.Known()
+	if known {
+		use = f.Recency(l)
+	} else {
+		use, known = f.PastUse(l)
+	}
+	now, byFrequency := u.clock.Load(), h.victims.rule.Prefer == LeastFrequent
+	switch {
+	case known && byFrequency:
+		return (math.MaxUint8-uint32(u.lfuParams().Frequency(use, now)))*aboveIdleTimes | front.Idle(use, now)
+	case known:
+		return front.Idle(use, now)
+	}
+	if age, ok := f.ColdAge(l); ok && !byFrequency {
+		return aboveIdleTimes + age
+	}
+	return math.MaxUint32
+}

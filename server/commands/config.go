@@ -125,5 +125,7 @@ func (p *Process) resetStats(h *session.Host) {
 	}
 	h.Node.Expiry.Spent.Store(0)
 	h.Node.Expiry.Capped.Store(0)
+	h.Node.WriteDelays.Commands.Store(0)
+	h.Node.WriteDelays.Time.Store(0)
 	h.Node.Member.ResetTraffic()
 }

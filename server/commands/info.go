@@ -386,7 +386,7 @@ func infoPersistence(f *infoSnapshot, b *infoText) {
 	}
 	held := false
 	for _, sh := range n.Local() {
-		held = held || sh.HoldWrites()
+		held = held || sh.WritesStalled()
 	}
 	logs := n.AOF.Stats()
 	b.int("loading", 0)

@@ -1,6 +1,7 @@
 package commands
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/rights"
+	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/session"
 )
 
@@ -79,7 +81,13 @@ func infoExpiryAndEviction(f *infoSnapshot, b *infoText) {
 	}
 	b.int("expired_subkeys", fields)
 	b.int("expired_keys", n.Expired.Load())
-	b.float("expired_stale_perc", 100*ratio(keys.Stale, keys.Looked))
+	backlog, timed := n.ExpiryBacklog(), int64(0)
+	for _, count := range keys.Timed {
+		timed += count
+	}
+	b.float("expired_stale_perc", 100*min(max(ratio(keys.Stale, keys.Looked), ratio(backlog.Keys, timed)), 1))
+	b.int("larder_expiry_backlog_keys", backlog.Keys)
+	b.int("larder_expiry_lag_ms", backlog.Lag.Milliseconds())
 	b.int("expired_time_cap_reached_count", n.Expiry.Capped.Load())
 	b.int("expire_cycle_cpu_milliseconds", time.Duration(n.Expiry.Spent.Load()).Milliseconds())
 	b.int("evicted_keys", n.Evicted.Load())
@@ -89,6 +97,16 @@ func infoExpiryAndEviction(f *infoSnapshot, b *infoText) {
 	b.int("evicted_scripts", f.host.Scripts.Evicted.Load())
 	b.int("total_eviction_exceeded_time", total.Milliseconds())
 	b.int("current_eviction_exceeded_time", current.Milliseconds())
+	infoWriteDelays(n, b)
+}
+
+// infoWriteDelays writes the counters of delayed writes, and the current write pressure.
+func infoWriteDelays(n *node.Node, b *infoText) {
+	pressure := n.WritePressure()
+	b.int("larder_delayed_writes", n.WriteDelays.Commands.Load())
+	b.int("larder_write_delay_usec", time.Duration(n.WriteDelays.Time.Load()).Microseconds())
+	b.float("larder_write_pressure", pressure.Level)
+	b.text("larder_write_pressure_cause", cmp.Or(pressure.Cause, "none"))
 }
 
 // infoLoops writes the event loop statistics, summed over all loops. Writes are applied outside the loops, so the

@@ -17,6 +17,7 @@ var latencyAdvice = map[string]string{
 	node.EventFastCommand: "Constant-time commands are slow when the machine is overloaded or their keys are on disk. Check SLOWLOG GET, and give the server a dedicated CPU core.",
 	node.EventExpireCycle: "Many keys expire at the same time: add some jitter to their TTLs.",
 	node.EventSync:        "Each write waits for the disk: check for other processes that write to it, or consider appendfsync everysec.",
+	node.EventWriteDelay:  "Writes waited for background work to catch up. larder_write_pressure_cause in INFO stats names that work.",
 	node.EventCheckpoint:  "Checkpoints run in the background. Long ones indicate many changes or a slow disk.",
 }
 

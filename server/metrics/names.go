@@ -152,6 +152,12 @@ var larderNames = map[string]metric{
 	"larder_disk_size":            gauge("disk_size_bytes").withHelp("Size of the disk, or maxdisk, in bytes."),
 	"restart_msec":                gauge("restart_expected_seconds").in(millis).withHelp("Estimated duration of a restart, in seconds."),
 
+	"larder_delayed_writes":      counter("delayed_writes_total").withHelp("Number of write commands that waited for background work to catch up."),
+	"larder_write_delay_usec":    counter("write_delay_seconds_total").in(micros).withHelp("Total time for which batches of writes were held back, in seconds."),
+	"larder_write_pressure":      gauge("write_pressure").withHelp("How far background work is behind the writes: 0 if it keeps up, 1 at a hard limit."),
+	"larder_expiry_backlog_keys": gauge("expiry_backlog_keys").withHelp("Estimated number of expired keys on disk that remain to be deleted."),
+	"larder_expiry_lag_ms":       gauge("expiry_lag_seconds").in(millis).withHelp("Time since the oldest of those keys has expired, in seconds."),
+
 	"tls_certificate_expires":   gauge("tls_certificate_expires_timestamp_seconds").withHelp("Expiry time of the TLS certificate, in Unix seconds."),
 	"raft_term":                 gauge("raft_term").withHelp("Current Raft term."),
 	"raft_committed_index":      gauge("raft_committed_index").withHelp("Index of the last committed log entry."),

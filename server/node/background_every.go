@@ -26,3 +26,11 @@ func Every(ctx context.Context, period time.Duration, wake <-chan struct{}) func
 		}
 	}
 }
+
+// signal wakes the loop that receives from wake, unless a wake-up is already pending.
+func signal(wake chan<- struct{}) {
+	select {
+	case wake <- struct{}{}:
+	default:
+	}
+}

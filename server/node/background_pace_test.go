@@ -1,6 +1,7 @@
 package node
 
 import (
+	"sync"
 	"testing"
 	"time"
 )
@@ -15,7 +16,7 @@ func TestTheBackgroundSharesItsBudget(t *testing.T) {
 		{2, 2, normalCost, 0.8},
 		{5, 2, normalCost, 0.8},
 		{5, 1, normalCost, 0.8},
-		{1, 8, normalCost, 0.8}, // each has its shortest rest
+		{1, 8, normalCost, 1}, // the budget is larger than one task can use
 		{20, 8, normalCost, 3.2},
 		{1, 2, movingCost, 1. / movingCost},
 		{5, 2, movingCost, 1. / movingCost},
@@ -40,7 +41,7 @@ func TestTheBackgroundSharesItsBudget(t *testing.T) {
 			}
 			worked += workSlice
 			rest := b.charge(now, workSlice, c.cost, c.processors)
-			if rest < minPaceSleep || rest > maxPaceSleep {
+			if rest != 0 && rest < minPaceSleep || rest > maxPaceSleep {
 				t.Fatalf("a rest of %v", rest)
 			}
 			free[next] = now + rest
@@ -49,4 +50,27 @@ func TestTheBackgroundSharesItsBudget(t *testing.T) {
 			t.Errorf("%d at once on %d processors: %.2f in use, want %.2f", c.workers, c.processors, got, c.want)
 		}
 	}
+}
+
+func TestNetYielderReturns(t *testing.T) {
+	y := newNetYielder()
+	var workers sync.WaitGroup
+	for range 4 {
+		workers.Go(func() {
+			for range 500 {
+				y.yield()
+			}
+		})
+	}
+	workers.Wait()
+	if err := y.reader.SetReadDeadline(time.Now().Add(time.Millisecond)); err != nil {
+		t.Fatal(err)
+	}
+	if n, _ := y.reader.Read(make([]byte, 8)); n != 0 {
+		t.Errorf("%d bytes are left in the pipe, which would fill up", n)
+	}
+	if err := y.close(); err != nil {
+		t.Fatal(err)
+	}
+	y.yield() // a task may outlive the node's files
 }

@@ -2,11 +2,8 @@ package node
 
 import (
 	"context"
-	"sync/atomic"
 	"time"
 
-	"github.com/larder-db/larder/engine"
-	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 )
@@ -82,6 +79,9 @@ func (sh *Shard) manageMemory() (hold bool) {
 		keys.PauseSlotFills(false)
 		sh.startJob(jobWarm, sh.warmUp)
 	}
+	if keys.NeedsFilters() && !sh.Engine.Behind() {
+		sh.startJob(jobFilter, sh.buildFilters)
+	}
 	p := keys.Pressure()
 	if p != keyspace.Easy {
 		n.wakeCheckpointer()
@@ -91,122 +91,15 @@ func (sh *Shard) manageMemory() (hold bool) {
 	return hold
 }
 
-const (
-	expireBatchKeys  = 1000    // keys per proposal
-	maxExpireRepeats = 20      // consecutive entries for the same keys, while other keys wait
-	expireSegments   = 1 << 16 // front segments scanned per search, times active-expire-effort
-	surveySegments   = 8       // segments scanned when no key may be deleted, only for INFO's average TTL
-	// the internal command that deletes expired keys
-	ExpireCommand = "LARDER.EXPIRE"
-)
-
-// expireKeys searches for expired keys hz times a second and deletes them through the log, until ctx ends. On leaders
-// it also polls blocked clients and deletes the progress of cancelled imports.
-func (n *Node) expireKeys(ctx context.Context) {
-	repeatHz(ctx, func() int { return n.config.Load().HZ }, func() {
-		if n.ExpireOff.Load() || n.Pause.mode.Load() != pausedNothing {
-			return
-		}
-		n.Each(func(sh *Shard) {
-			if sh.Runs(jobExpire) {
-				return
-			}
-			leads := sh.Group.CanRead()
-			if leads {
-				sh.Waiters.Look()
-			}
-			if leads && n.importsCancelled.Load() && sh.Engine.Keys().Importing() {
-				sh.startJob(jobExpire, sh.deleteImportProgress)
-				return
-			}
-			if !leads || sh.KeepsDue() {
-				sh.Engine.Keys().Survey(sh.Group.Now(), surveySegments)
-				if leads {
-					sh.Waiters.ServeLocks()
-				}
-				return
-			}
-			begun := Monotonic()
-			keys, err := sh.Due()
-			switch {
-			case err != nil:
-				n.FailUnlessDamaged(err)
-			case len(keys) > 0:
-				sh.startJob(jobExpire, func(ctx context.Context) { sh.deleteExpired(ctx, keys, begun) })
-			}
-		})
-	})
-}
-
-// repeatHz calls do hz() times a second until ctx ends. The rate may change between calls.
-func repeatHz(ctx context.Context, hz func() int, do func()) {
-	rate := hz()
-	next := time.NewTicker(time.Second / time.Duration(rate))
-	defer next.Stop()
-	for {
-		if now := hz(); now != rate {
-			rate = now
-			next.Reset(time.Second / time.Duration(rate))
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-next.C:
-			do()
-		}
-	}
-}
-
-// expiry measures the cost of searching for expired keys.
-type expiry struct {
-	Spent  atomic.Int64 // total search time, as a time.Duration
-	Capped atomic.Int64 // searches that stopped at expireBatchKeys keys
-}
-
-// Due searches for a batch of expired keys, with the effort that active-expire-effort specifies.
-func (sh *Shard) Due() (keys []keyspace.Key, err error) {
-	begun, x := Monotonic(), &sh.Node.Expiry
-	keys, err = sh.Engine.Keys().Due(sh.Group.Now(), expireBatchKeys, expireSegments*sh.Node.config.Load().ActiveExpireEffort)
-	x.Spent.Add(int64(Monotonic() - begun))
-	if len(keys) >= expireBatchKeys {
-		x.Capped.Add(1)
-	}
-	return keys, err
-}
-
-// deleteExpired deletes the given expired keys, and keeps searching for more as long as it finds full batches. A hash
-// with many expired fields takes several entries. begun is the Monotonic time at which the first search started.
-func (sh *Shard) deleteExpired(ctx context.Context, keys []keyspace.Key, begun time.Duration) {
-	row := command.Lookup([]byte(ExpireCommand))
-	more := len(keys) >= expireBatchKeys // the last search may have left keys behind
-	for entries := 0; ctx.Err() == nil && len(keys) > 0 && !sh.KeepsDue() && sh.proposeExpiry(ctx, row, keys) == nil; entries++ {
-		if keys = sh.Engine.Keys().StillDue(keys, sh.Engine.Clock()); len(keys) > 0 && entries < maxExpireRepeats {
-			continue
-		}
-		if !more {
-			break
-		}
+// buildFilters builds the filters of cold keys that lookups have shown to be worthwhile.
+func (sh *Shard) buildFilters(ctx context.Context) {
+	pace := sh.Node.newUrgentPace()
+	for more := true; more && ctx.Err() == nil; {
 		var err error
-		if keys, err = sh.Due(); err != nil {
-			sh.Node.FailUnlessDamaged(err)
-			return
+		if more, err = sh.Engine.Keys().BuildFilter(func() bool { pace(); return ctx.Err() == nil }); err != nil {
+			sh.Node.log.Debug("a filter of cold keys could not be built; lookups read the store instead", "shard", sh.ID, "error", err)
 		}
-		more = len(keys) >= expireBatchKeys
 	}
-	sh.Node.Delayed(EventExpireCycle, Monotonic()-begun)
-}
-
-// proposeExpiry deletes expired keys through the log and waits until the entry is applied. row is the descriptor of
-// ExpireCommand.
-func (sh *Shard) proposeExpiry(ctx context.Context, row *command.Command, keys []keyspace.Key) (err error) {
-	var removed removedKeyCounter
-	b := &engine.Batch{Replies: &removed}
-	for _, k := range keys {
-		b.AddWrite(row, k.DB, [][]byte{[]byte(ExpireCommand), k.Key})
-	}
-	err = sh.ProposeAndWait(ctx, b)
-	sh.Node.Expired.Add(removed.keys)
-	return err
 }
 
 // backgroundLoop is the pseudo event loop ID in the origin of entries that background work proposes.

@@ -40,24 +40,25 @@ const (
 	targetReplayTime     = 900 * time.Millisecond
 	targetColdReplayTime = 1500 * time.Millisecond
 	minReplayTime        = 400 * time.Millisecond
+	urgentReplayTime     = 3 * targetReplayTime // checkpoints run unpaced above this replay time
 	// maxIndexingWork bounds the replay of search documents, which the estimate of the engine understates: most are large
 	// collections. Replaying one takes about a fifth of the time that indexing it took.
 	maxIndexingWork   = 2 * time.Second
 	defaultDirtyLimit = 512 << 20 // dirty bytes that trigger a checkpoint if maxmemory is not set
 )
 
-// scheduleCheckpoints starts the checkpoints that are due (see checkpointDue), and updates the write throttles and the
-// pace of background work, until ctx ends.
+// scheduleCheckpoints starts the checkpoints that are due (see checkpointDue), and updates the pace of background work,
+// until ctx ends.
 func (n *Node) scheduleCheckpoints(ctx context.Context) {
 	for range Every(ctx, checkpointPollInterval, n.checkNow) {
-		hurry := n.Disk.overSince.Load() != 0 && !n.Disk.Full.Load() // writes are waiting for a compaction
+		hurry := n.Disk.aboveHigh.Load() && !n.Disk.Full.Load() // writes are waiting for a compaction
 		pinned := n.pinningShards()
 		for _, sh := range n.All() {
-			sh.updateThrottle()
 			if sh.skipIdleCheck() {
 				continue
 			}
-			hurry = hurry || sh.Engine.Keys().Pressure() != keyspace.Easy || sh.Engine.Store().Busy() || sh.checkpointIsUrgent()
+			sh.sublevels.Store(int64(sh.Engine.Store().Sublevels()))
+			hurry = hurry || sh.Engine.Keys().Pressure() != keyspace.Easy || sh.sublevels.Load() >= throttleSublevels || sh.checkpointIsUrgent()
 			if !sh.Runs(jobCheckpoint) && sh.checkpointDue(time.Now(), slices.Contains(pinned, uint64(sh.ID))) {
 				sh.startJob(jobCheckpoint, func(context.Context) {
 					// runCheckpoint logs the error and records it for LASTSAVE and INFO.
@@ -97,12 +98,7 @@ type lastCheck struct {
 const pinnedFactor = 4
 
 // wakeCheckpointer wakes scheduleCheckpoints.
-func (n *Node) wakeCheckpointer() {
-	select {
-	case n.checkNow <- struct{}{}:
-	default:
-	}
-}
+func (n *Node) wakeCheckpointer() { signal(n.checkNow) }
 
 // checkpointDue reports whether the shard needs a checkpoint: because the last one failed, too much data is dirty, the
 // log is long or slow to replay, or enough time has passed. pinned reports whether the shard's old entries keep too
@@ -126,14 +122,15 @@ func (sh *Shard) checkpointDue(now time.Time, pinned bool) bool {
 	}
 	limit := int64(defaultDirtyLimit)
 	if s.Budget > 0 {
-		limit = s.Budget / 4
+		limit = s.Budget * 3 / 8 // larger checkpoints make compactions cheaper
 	}
 	applied := sh.Engine.AppliedIndex()
 	switch {
 	case s.DirtyBytes > limit:
-	case keys.Pressure() != keyspace.Easy && s.DirtyBytes > limit/4:
+	// otherwise dropping clean entries makes room, and a small checkpoint would only add to the work of compactions
+	case s.DirtyBytes > limit/6 && (keys.Pressure() == keyspace.Hard || keys.Pressure() == keyspace.Over && (s.Spilled > 0 || sh.Node.policy.Load().allInMemory)):
 	// a checkpoint frees the tombstones of evicted keys
-	case sh.Node.policy.Load().allInMemory && s.Budget > 0 && s.Tombstones > limit/4:
+	case sh.Node.policy.Load().allInMemory && s.Budget > 0 && s.Tombstones > limit/6:
 	case sh.replayTooLong():
 	case applied > writes && sh.Search != nil && sh.Search.WorkSinceCheckpoint() > maxIndexingWork:
 	case applied > writes && sh.Group.LogSinceCheckpoint() > sh.Node.checkpointLogBytes(v):

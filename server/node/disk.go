@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"math"
 	"sync/atomic"
 
@@ -14,17 +15,20 @@ import (
 // an eviction policy, it is bounded by a share of the space available to Larder. That is its own usage plus the free
 // space, so the files of other programs count too.
 type disk struct {
-	size          int64                 // size of the file system at startup, in bytes; 0 if unknown
-	free          func() (int64, error) // returns the free bytes
-	bound         atomic.Int64          // in bytes; 0 if there is none
-	Full          atomic.Bool           // writes are refused because the bound is reached
-	aboveHigh     atomic.Bool           // usage is above the high watermark
-	overSince     atomic.Int64          // uptime at which usage exceeded the bound; 0 if it is within the bound
-	exhausted     atomic.Bool           // a complete round of makeRoom left usage above the high watermark
-	evictionsFail atomic.Bool           // recent eviction rounds freed no space
-	excessLog     atomic.Int64          // bytes by which makeRoom last left the log above its share of the bound
-	wake          chan struct{}         // wakes evictForDisk
-	room          diskRoom
+	size       int64                 // size of the file system at startup, in bytes; 0 if unknown
+	free       func() (int64, error) // returns the free bytes
+	bound      atomic.Int64          // in bytes; 0 if there is none
+	charged    atomic.Int64          // bytes that count against the bound, as of the last poll
+	Full       atomic.Bool           // writes are refused because the bound is reached
+	aboveHigh  atomic.Bool           // usage is above the high watermark
+	overSince  atomic.Int64          // uptime at which usage exceeded the bound; 0 if it is within the bound
+	exhausted  atomic.Bool           // usage is above the high watermark, and makeRoom can free nothing
+	lowestOver atomic.Int64          // the lowest usage since overSince
+	progressAt atomic.Int64          // uptime at which lowestOver last fell
+	excessLog  atomic.Int64          // bytes by which makeRoom last left the log above its share of the bound
+	wake       chan struct{}         // wakes makeRoom
+	evictNow   chan struct{}         // wakes evictForDisk
+	room       diskRoom
 
 	compactNow           chan struct{} // wakes reclaimDisk
 	compactionsRequested atomic.Int64  // number of StartCompaction calls
@@ -57,11 +61,11 @@ func FreeOnDisk(dir string) int64 {
 // On a small disk, or with a small maxdisk, the log is smaller than configured, because it would leave no room for
 // data. Unless noted, the divisors apply to the smaller of the two sizes.
 const (
-	segmentDivisor     = 64 // for one log segment
-	replayLogDivisor   = 16 // for the entries since the last checkpoint
-	pinnedLogDivisor   = 8  // for the segments that a quiet shard's last entries keep on disk
-	retainedLogDivisor = 16 // of maxdisk, for entries that followers may still need
-	maxLogDivisor      = 4  // of the bound, for the whole log, and for the entries that follow a snapshot or backup in progress
+	segmentDivisor     = 128 // for one log segment
+	replayLogDivisor   = 32  // for the entries since the last checkpoint
+	pinnedLogDivisor   = 8   // for the segments that a quiet shard's last entries keep on disk
+	retainedLogDivisor = 16  // of maxdisk, for entries that followers may still need
+	maxLogDivisor      = 4   // of the bound, for the whole log, and for the entries that follow a snapshot or backup in progress
 
 	minLogBytes       = 1 << 20
 	minLogSegment     = 256 << 10
@@ -118,6 +122,17 @@ func tableSize(v *config.Values) int64 {
 		return store.DefaultTableSize
 	}
 	return min(max(v.MaxDisk/storeTableDivisor, minStoreTable), store.DefaultTableSize)
+}
+
+// baseLevelSize returns store.Options.BaseLevelSize. A checkpoint has about a third of the shard's memory. In a full
+// cache, the level should also hold the keys that are written during one turn of the eviction hand, which then merges
+// them into the last level.
+func (n *Node) baseLevelSize(o ShardOptions) int64 {
+	const minSize, maxSize = 4 << 20, 256 << 20
+	v := n.config.Load()
+	memory := cmp.Or(v.MaxMemory.Bytes, maxSize)
+	size := max(memory, min(v.MaxDisk/6, 2*memory)) / int64(max(o.shardCount, 1))
+	return min(max(size, minSize), maxSize)
 }
 
 // diskBound returns the limit for the stores and the log in bytes, given their current usage, or 0 for no limit.

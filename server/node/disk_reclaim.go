@@ -146,7 +146,7 @@ func (n *Node) pinningShards() []uint64 {
 		kept = min(kept, largest+keep)
 	}
 	pinned := n.AOF.Pinned(n.pinnedLogLimit(v) + kept)
-	if m := n.Member; v.MaxDisk == 0 && m != nil && m.metaShard.Load() != nil {
+	if m := n.Member; m != nil && m.metaShard.Load() != nil {
 		// The meta group is nearly always quiet, and its checkpoints are cheap. If it pinned as many segments as a shard may, more would
 		// be retired at once than the log reuses, and their successors would have to be created again.
 		id := uint64(m.metaShard.Load().ID)

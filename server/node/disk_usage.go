@@ -13,10 +13,26 @@ const (
 	maxFillRate = 1 << 30 // bytes per second by which disk usage is assumed to grow between two polls
 )
 
-// storeUsage returns the size of the shard's store and search indexes, without space that is freed as soon as a compaction or a view ends.
+// Watermarks of the disk usage, in ascending order. The first two apply to the live data and the log, and the others
+// include garbage.
+
+// diskLow returns the low watermark, at which eviction starts.
+func diskLow(bound int64) int64 { return bound - bound/64*8 }
+
+// diskTarget returns the size that eviction does not let the live data and the log exceed.
+func diskTarget(bound int64) int64 { return bound - bound/64*7 }
+
+// diskCompact returns the usage above which a node that may evict keys frees garbage.
+func diskCompact(bound int64) int64 { return bound - bound/64*6 }
+
+// diskHigh returns the high watermark, above which every node frees garbage, and writes are slowed down.
+func diskHigh(bound int64) int64 { return bound - bound/64*3 }
+
+// storeUsage returns the size of the shard's store and search indexes, without space that is freed as soon as a
+// compaction or a view ends.
 func (sh *Shard) storeUsage() int64 {
 	m := sh.Engine.Store().Metrics()
-	return max(m.DiskBytes-m.TransientBytes-sh.pinnedGarbage.Load(), 0) + sh.Search.DiskBytes()
+	return max(m.DiskBytes-m.TransientBytes-sh.space.pinned.Load(), 0) + sh.Search.DiskBytes()
 }
 
 // storeUsage returns the sum of Shard.storeUsage.
@@ -37,8 +53,8 @@ func (n *Node) chargedUsage() int64 {
 	return n.storeUsage() + log - excess
 }
 
-// watchDisk calls checkDiskUsage until ctx ends, more often the closer usage is to the high watermark. Each poll also
-// updates the log's segment size and number of spare segments from the configuration.
+// watchDisk calls checkDiskUsage until ctx ends, more often the closer usage is to the low watermark. Each poll also
+// updates the estimates of live data, and the log's segment size and number of spare segments.
 func (n *Node) watchDisk(ctx context.Context) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -51,41 +67,54 @@ func (n *Node) watchDisk(ctx context.Context) {
 		v := n.config.Load()
 		n.AOF.SetSegmentSize(n.segmentSize(v))
 		n.AOF.SetSpares(n.logSpares(v))
+		if n.Disk.bound.Load() > 0 {
+			n.Each((*Shard).estimateSpace)
+		}
 		used := n.checkDiskUsage(v)
 		wait := maxDiskPoll
 		if bound := n.Disk.bound.Load(); bound > 0 {
-			seconds := min(float64(diskHigh(bound)-used)/maxFillRate, maxDiskPoll.Seconds())
+			seconds := min(float64(diskLow(bound)-used)/maxFillRate, maxDiskPoll.Seconds())
 			wait = max(time.Duration(seconds*float64(time.Second)), minDiskPoll)
 		}
+		signal(n.Disk.evictNow)
 		timer.Reset(wait)
 	}
 }
 
 // checkDiskUsage recomputes the disk bound and compares chargedUsage, which it returns, with it. It records in
 // Node.Disk whether usage is above the high watermark or the bound, whether writes are refused, and how much room is
-// left. Above the high watermark it wakes evictForDisk.
+// left. It wakes makeRoom if that has work.
 func (n *Node) checkDiskUsage(v *config.Values) (used int64) {
 	d := &n.Disk
 	used = n.chargedUsage()
 	bound := n.diskBound(v, used)
 	d.bound.Store(bound)
+	d.charged.Store(used)
 	crowded, over := bound > 0 && used > diskHigh(bound), bound > 0 && used > bound
 	d.aboveHigh.Store(crowded)
 	if over {
-		d.overSince.CompareAndSwap(0, int64(max(n.uptime(), 1)))
+		now := int64(max(n.uptime(), 1))
+		if d.overSince.Load() == 0 || used < d.lowestOver.Load()-bound/256 {
+			d.lowestOver.Store(used)
+			d.progressAt.Store(now)
+		}
+		d.overSince.CompareAndSwap(0, now)
 	} else {
 		d.overSince.Store(0)
 	}
-	if crowded {
-		select {
-		case d.wake <- struct{}{}:
-		default:
-		}
-	} else {
+	if n.needsRoom() {
+		signal(d.wake)
+	}
+	if !crowded {
 		d.exhausted.Store(false)
 	}
 	refusing := d.exhausted.Load() && v.MaxMemoryPolicy == config.NoEviction
+	step := int64(0)
+	if bound > 0 && used > bound-bound/4 {
+		step = min(bound/stepDivisor, maxStepBytes)
+	}
 	for _, sh := range n.Local() {
+		sh.Engine.Store().SetCrowded(step)
 		refusing = refusing || sh.outOfDisk()
 	}
 	d.Full.Store(refusing)

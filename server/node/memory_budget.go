@@ -66,8 +66,26 @@ func HeapLimit(maxmemory, machine int64) int64 {
 	return limit
 }
 
-// Up to 1/historyDivisor of a shard's share holds the access history of cold keys.
-const historyDivisor = 12
+// Limits on the memory for cold keys, as divisors of a shard's share.
+const (
+	filterDivisor  = 3  // for the filters that answer for absent keys
+	indexDivisor   = 4  // for the indexes of the store's tables
+	agesDivisor    = 8  // for their ages, under an LRU policy
+	historyDivisor = 12 // for their access counters, under an LFU policy
+)
+
+// limitColdKeyMemory sets the limits on a shard's memory for cold keys, given its share, and returns the bytes in use.
+func (sh *Shard) limitColdKeyMemory(p *evictionPolicy, share int64) int64 {
+	var ages, history int64
+	if p.ranksColdKeysBy(keyspace.LeastRecent) {
+		ages = share / agesDivisor
+	} else if p.ranksColdKeysBy(keyspace.LeastFrequent) {
+		history = share / historyDivisor
+	}
+	keys := sh.Engine.Keys()
+	return keys.SetFilterLimit(share/filterDivisor) + keys.SetAgesLimit(ages) + keys.SetHistoryLimit(history) +
+		sh.Engine.Store().SetIndexLimit(share/indexDivisor)
+}
 
 // FloorPart sets the floor of Shares: a shard gets at least 1/FloorPart of an equal share.
 const FloorPart = 4
@@ -127,15 +145,11 @@ func (n *Node) divideMemory(shards []*Shard) {
 	defer func() { n.coldKeyBytes.Store(onHeap) }()
 	for i, sh := range shards {
 		keys := sh.Engine.Keys()
-		historyLimit := int64(0)
-		if p.needsAccessHistory() {
-			historyLimit = list[i] / historyDivisor
-		}
-		historyBytes := keys.SetHistoryLimit(historyLimit)
+		coldBytes := sh.limitColdKeyMemory(p, list[i])
 		locationBytes := sh.Engine.Store().SetLocationLimit(locationLimit(sh, p, list[i]))
 		locationBytes += min(sh.Engine.Store().DictionaryBytes(), list[i]/8)
-		onHeap += historyBytes + locationBytes
-		keys.SetBudget(list[i] - min(historyBytes, list[i]/4) - locationBytes)
+		onHeap += coldBytes + locationBytes
+		keys.SetBudget(list[i] - min(coldBytes+locationBytes, list[i]-list[i]/4))
 		keys.SetWhole(p.allInMemory)
 		keys.SetFillWorkers(n.config.Load().DiskReadThreads)
 		keys.CountUses(p.rule.Prefer == keyspace.LeastFrequent, p.lfu)

@@ -46,10 +46,10 @@ const (
 	EvictMost         = 512 // maximum number of keys evicted by one log entry
 )
 
-// needsAccessHistory reports whether cold keys are evicted by recency or frequency, which must then be remembered when
-// keys leave memory.
-func (p *evictionPolicy) needsAccessHistory() bool {
-	return p.evicts && !p.allInMemory && (p.rule.Prefer == keyspace.LeastRecent || p.rule.Prefer == keyspace.LeastFrequent)
+// ranksColdKeysBy reports whether cold keys are evicted by the given preference. Their recency or frequency must then be
+// remembered when they leave memory.
+func (p *evictionPolicy) ranksColdKeysBy(prefer keyspace.Preference) bool {
+	return p.evicts && !p.allInMemory && p.rule.Prefer == prefer
 }
 
 // evictionMargin returns how far below a limit eviction starts.
@@ -87,12 +87,7 @@ func (n *Node) SetEviction(v *config.Values) {
 }
 
 // wakeEvictor wakes evictForMemory.
-func (n *Node) wakeEvictor() {
-	select {
-	case n.evictNow <- struct{}{}:
-	default:
-	}
-}
+func (n *Node) wakeEvictor() { signal(n.evictNow) }
 
 // exceeds reports whether the shard's data in memory exceeds mark. If some data could not be loaded for lack of memory,
 // exceeding the low watermark is sufficient.

@@ -87,7 +87,7 @@ type Node struct {
 	background sync.WaitGroup
 
 	cacheShare   cacheShare
-	coldKeyBytes atomic.Int64 // heap used for the access history and the value locations of cold keys
+	coldKeyBytes atomic.Int64 // heap used for the filters, the access history and the value locations of cold keys
 
 	policy           atomic.Pointer[evictionPolicy]
 	checkNow         chan struct{} // wakes scheduleCheckpoints
@@ -100,7 +100,10 @@ type Node struct {
 	cpuBudget        cpuBudget     // shared by all background work
 	Moving           atomic.Bool   // slots or replicas are moving between nodes, so background work slows down
 	urgent           atomic.Bool   // memory is short or compactions lag, so urgent work runs unpaced
-	loopsHeld        atomic.Bool   // an event loop is holding back a batch; see resumeProposals
+	throttling       atomic.Bool   // the writes of some shard have a rate limit, which has the same effect
+	yielder          *netYielder
+	WriteDelays      WriteDelays
+	loopsHeld        atomic.Bool // an event loop is holding back a batch; see resumeProposals
 	Disk             disk
 	reserve          diskReserve
 	warnedFull       bool // checkDiskFull has logged that the disk is full
@@ -130,7 +133,7 @@ func LogPolicy(f config.Fsync) aof.SyncPolicy {
 
 func newNode(c *config.Config, log *slog.Logger, fatal func(error)) *Node {
 	n := &Node{config: c, log: log, Fatal: fatal, Threads: eventLoopCount(c.Load()), Clustered: c.Load().Cluster.Enabled, checkNow: make(chan struct{}, 1), evictNow: make(chan struct{}, 1)}
-	n.Disk.wake, n.Disk.compactNow = make(chan struct{}, 1), make(chan struct{}, 1)
+	n.Disk.wake, n.Disk.evictNow, n.Disk.compactNow = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1)
 	n.archives.wake, n.archives.inFlight = make(chan struct{}, 1), new(atomic.Int32)
 	n.standby.wake, n.standby.progress = make(chan struct{}, 1), make(chan struct{}, 1)
 	n.backupPacer.Rate, n.backupPacer.Clock = func() int64 { return c.Load().Backup.Bandwidth }, time.Now
@@ -189,6 +192,8 @@ func OpenWith(ctx context.Context, c *config.Config, log *slog.Logger, fatal fun
 	n.background.Go(func() { n.evictForMemory(background) })
 	n.background.Go(func() { n.watchDisk(background) })
 	n.background.Go(func() { n.evictForDisk(background) })
+	n.background.Go(func() { n.makeRoom(background) })
+	n.background.Go(func() { n.admitWrites(background) })
 	n.background.Go(func() { n.reclaimDisk(background) })
 	n.background.Go(func() { n.keepAllInMemory(background) })
 	n.background.Go(func() { n.archiveLogs(background) })
@@ -237,6 +242,7 @@ func (n *Node) openFiles() (err error) {
 	limit, _ := FileLimit(0)
 	n.Tables = TableFiles(limit, v.MaxClients)
 	n.openCache(v.MaxMemory.Bytes)
+	n.yielder = newNetYielder()
 	return nil
 }
 
@@ -251,7 +257,8 @@ func (n *Node) closeFiles() (err error) {
 	if n.AOF != nil {
 		err = errors.Join(err, n.AOF.Close())
 	}
-	n.cache, n.stable, n.AOF = nil, nil, nil
+	err = errors.Join(err, n.yielder.close())
+	n.cache, n.stable, n.AOF, n.yielder = nil, nil, nil, nil
 	return err
 }
 

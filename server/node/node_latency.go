@@ -15,6 +15,7 @@ const (
 	EventExpireCycle = "expire-cycle"     // from the search for expired keys until their deletion is applied
 	EventSync        = "aof-fsync-always" // a sync of the log, regardless of appendfsync
 	EventCheckpoint  = "checkpoint"       // from its start until it is durable; clients do not wait for it
+	EventWriteDelay  = "write-delay"      // a batch of writes waits for background work to catch up
 )
 
 // LatencySamples is the number of samples kept per event, at most one per second.

@@ -79,9 +79,11 @@ type Shard struct {
 	nothingToEvict       atomic.Bool // the last eviction for memory found no evictable key
 	nothingToEvictOnDisk atomic.Bool // the last eviction for disk space found no evictable key
 	victims              *keyspace.Victims
-	diskVictims          *keyspace.Victims
-	compaction           roomCompaction
-	pinnedGarbage        atomic.Int64 // estimated bytes of evicted keys that an open view keeps in tables
+	eviction             diskEviction
+	space                shardSpace
+	expiry               expiryBacklog
+	sublevels            atomic.Int64 // of the store's level 0, as of the last poll of scheduleCheckpoints
+	compactionBackoff    compactionBackoff
 	garbageBackoff       garbageBackoff
 }
 
@@ -138,7 +140,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 	}()
 	pace := n.newUrgentPace() // shared by the engine and the store, because a checkpoint calls both in turn
 	sh.Engine, err = sh.openEngine(engine.Options{
-		Store:     n.applySmallFiles(store.Options{FS: reservingFS{n.files(), &n.reserve}, Dir: filepath.Join(n.config.Load().Dir, o.dirName), Cache: n.cache, Logger: n.log, Fatal: n.Fatal, HoldCompactions: true, Yield: pace, TableSize: tableSize(n.config.Load())}),
+		Store:     n.applySmallFiles(store.Options{FS: reservingFS{n.files(), &n.reserve}, Dir: filepath.Join(n.config.Load().Dir, o.dirName), Cache: n.cache, Logger: n.log, Fatal: n.Fatal, HoldCompactions: true, Yield: pace, TableSize: tableSize(n.config.Load()), BaseLevelSize: n.baseLevelSize(o)}),
 		Random:    o.Seed,
 		Budget:    LeastFront,
 		Reserve:   n.addressSpace(o),
@@ -154,7 +156,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 	n.restrictPermissions(filepath.Join(n.config.Load().Dir, o.dirName))
 	keys := sh.Engine.Keys()
 	keys.SetRecencyClock(uint32(time.Now().Unix()))
-	sh.victims, sh.diskVictims = keys.NewVictims(n.Random), keys.NewVictims(n.Random)
+	sh.victims, sh.eviction.hand = keys.NewVictims(n.Random), keys.NewVictims(n.Random).NewHand()
 	sh.Waiters, sh.Leases = waiting.NewWaiters(keys), waiting.NewLeases(keys, n.Random, Monotonic)
 	sh.Checkpoints.mu.last = time.Now()
 	last, err := sh.raftLog.LastIndex()
@@ -357,6 +359,7 @@ const (
 	jobHot
 	jobWarm
 	jobFollow
+	jobFilter
 	jobKinds
 )
 
@@ -387,9 +390,12 @@ func (sh *Shard) keyCount() (total int64) {
 }
 
 // HoldWrites reports whether batches must be held back instead of proposed: a checkpoint or evictions have to free
-// memory or disk space first, or checkpoints (checkpoint_throttle.go) or search indexes lag. The node calls Sessions.Room when they may
+// memory or disk space first, the write rate is limited (write_admission.go), or search indexes lag. The node calls Sessions.Room when they may
 // be retried.
-func (sh *Shard) HoldWrites() bool {
+func (sh *Shard) HoldWrites() bool { return sh.WritesStalled() || sh.isThrottled() }
+
+// WritesStalled is HoldWrites without the short delays of the rate limit.
+func (sh *Shard) WritesStalled() bool {
 	if sh.heldForMemory.Load() {
 		sh.Node.loopsHeld.Store(true)
 		return true
@@ -398,7 +404,7 @@ func (sh *Shard) HoldWrites() bool {
 		sh.Node.loopsHeld.Store(true) // if the indexer's wake-up is missed, manageMemory repeats it
 		return true
 	}
-	return sh.isThrottled() || sh.holdsForMemory() || sh.holdsForDisk()
+	return sh.holdsForMemory() || sh.holdsForDisk()
 }
 
 // Refuse returns the error reply for a write command that cannot be accepted now, or "".

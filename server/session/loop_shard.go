@@ -27,6 +27,7 @@ type loopShard struct {
 	growthStalled  bool   // admitGrowth has refused a command since the last batch completed
 	stalled        []wait // sessions that wait for room in a batch
 	lane           lane
+	heldSince      time.Duration // Monotonic time since which the shard has held the open batch back, or 0
 
 	cold         keyspace.ColdSet // keys to fetch for the reads of this iteration
 	awaitingCold []wait           // sessions that wait for those keys
@@ -75,7 +76,7 @@ func (ls *loopShard) openBatch(bytes int) *batch {
 // is answered without a log entry if possible.
 func (ls *loopShard) seal() {
 	b := ls.open
-	if b == nil || len(b.pending) == 0 || ls.confirmingBatch != nil || ls.inFlight >= ls.maxInFlight() || ls.shard.HoldWrites() || ls.shard.Watches.Holding.Load() > 0 {
+	if b == nil || len(b.pending) == 0 || ls.confirmingBatch != nil || ls.inFlight >= ls.maxInFlight() || ls.mustHold(b) || ls.shard.Watches.Holding.Load() > 0 {
 		return
 	}
 	if b.commands.Writes() == 0 {
@@ -96,6 +97,19 @@ func (ls *loopShard) seal() {
 	ls.open = nil
 	b.dropAbandonedRides()
 	ls.propose(b)
+}
+
+// mustHold reports whether the shard holds writes back, and records how long it has held the open batch b.
+func (ls *loopShard) mustHold(b *batch) bool {
+	hold := ls.shard.HoldWrites()
+	switch {
+	case hold && ls.heldSince == 0:
+		ls.heldSince = node.Monotonic()
+	case !hold && ls.heldSince != 0:
+		ls.shard.Node.NoteDelayedWrites(b.commands.Writes(), node.Monotonic()-ls.heldSince)
+		ls.heldSince = 0
+	}
+	return hold
 }
 
 // propose submits a batch to the shard's Raft group.

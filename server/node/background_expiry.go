@@ -1,0 +1,196 @@
+package node
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/keyspace"
+)
+
+const (
+	expireBatchKeys  = 1000    // keys per proposal
+	maxExpireRepeats = 20      // consecutive entries for the same keys, while other keys wait
+	expireSegments   = 1 << 16 // front segments scanned per search, times active-expire-effort
+	surveySegments   = 8       // segments scanned when no key may be deleted, only for INFO's average TTL
+	// the internal command that deletes expired keys
+	ExpireCommand = "LARDER.EXPIRE"
+)
+
+// expireKeys searches for expired keys hz times a second and deletes them through the log, until ctx ends. On leaders
+// it also polls blocked clients and deletes the progress of cancelled imports.
+func (n *Node) expireKeys(ctx context.Context) {
+	pace := n.newUrgentPace()
+	repeatHz(ctx, func() int { return n.config.Load().HZ }, func() {
+		if n.expirySuspended() {
+			n.Each(func(sh *Shard) { sh.expiry.clear() })
+			return
+		}
+		n.Each(func(sh *Shard) {
+			leads := sh.Group.CanRead()
+			if leads {
+				sh.Waiters.Look()
+			}
+			if sh.Runs(jobExpire) {
+				return
+			}
+			if leads && n.importsCancelled.Load() && sh.Engine.Keys().Importing() {
+				sh.startJob(jobExpire, sh.deleteImportProgress)
+				return
+			}
+			if !leads || sh.KeepsDue() {
+				sh.expiry.clear()
+				sh.Engine.Keys().Survey(sh.Group.Now(), surveySegments)
+				if leads {
+					sh.Waiters.ServeLocks()
+				}
+				return
+			}
+			begun := Monotonic()
+			if keys, more := sh.findExpired(pace); len(keys) > 0 || more {
+				sh.startJob(jobExpire, func(ctx context.Context) { sh.deleteExpired(ctx, keys, more, begun) })
+			}
+		})
+	})
+}
+
+// repeatHz calls do hz() times a second until ctx ends. The rate may change between calls.
+func repeatHz(ctx context.Context, hz func() int, do func()) {
+	rate := hz()
+	next := time.NewTicker(time.Second / time.Duration(rate))
+	defer next.Stop()
+	for {
+		if now := hz(); now != rate {
+			rate = now
+			next.Reset(time.Second / time.Duration(rate))
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-next.C:
+			do()
+		}
+	}
+}
+
+// expiry measures the cost of searching for expired keys.
+type expiry struct {
+	Spent  atomic.Int64 // total search time, as a time.Duration
+	Capped atomic.Int64 // searches that stopped at a limit
+}
+
+// expirySuspended reports whether an operator has suspended active expiry.
+func (n *Node) expirySuspended() bool {
+	return n.ExpireOff.Load() || n.Pause.mode.Load() != pausedNothing
+}
+
+// expiryBacklog tracks how far a shard's expiry is behind.
+type expiryBacklog struct {
+	keys, lag atomic.Int64 // see keyspace.ExpiryBacklog
+	outrun    atomic.Bool  // expiry is far behind, and the number of keys with a TTL is growing
+
+	// Only the goroutine that searches uses the rest.
+	measuredAt time.Duration // uptime
+	timedKeys  int64
+}
+
+const backlogInterval = 250 * time.Millisecond
+
+func (b *expiryBacklog) clear() {
+	b.keys.Store(0)
+	b.lag.Store(0)
+	b.outrun.Store(false)
+}
+
+// measureExpiryBacklog updates the backlog after a search. more reports whether the search has left keys behind.
+func (sh *Shard) measureExpiryBacklog(more bool) {
+	b, now := &sh.expiry, sh.Node.uptime()
+	if !more {
+		b.clear()
+	}
+	if !more || now-b.measuredAt < backlogInterval {
+		return
+	}
+	keys := sh.Engine.Keys()
+	backlog, timed := keys.ExpiryBacklog(sh.Group.Now()), int64(0)
+	for _, count := range keys.Stats().Timed {
+		timed += count
+	}
+	b.keys.Store(backlog.Keys)
+	b.lag.Store(int64(backlog.Lag))
+	b.outrun.Store(backlog.Lag > throttleExpiryLag && timed > b.timedKeys)
+	b.measuredAt, b.timedKeys = now, timed
+}
+
+// ExpiryBacklog returns the sum of the backlogs of the shards that this node leads, and their longest lag.
+func (n *Node) ExpiryBacklog() (sum keyspace.ExpiryBacklog) {
+	for _, sh := range n.Local() {
+		sum.Keys += sh.expiry.keys.Load()
+		sum.Lag = max(sum.Lag, time.Duration(sh.expiry.lag.Load()))
+	}
+	return sum
+}
+
+// Due searches for a batch of expired keys, with the effort that active-expire-effort specifies.
+func (sh *Shard) Due() (keys []keyspace.Key, err error) {
+	keys, _, err = sh.searchExpired(func() {})
+	return keys, err
+}
+
+// searchExpired is Due with a pacing function. more reports whether the next search should follow at once.
+func (sh *Shard) searchExpired(pace func()) (keys []keyspace.Key, more bool, err error) {
+	begun, x := Monotonic(), &sh.Node.Expiry
+	segments := expireSegments * sh.Node.config.Load().ActiveExpireEffort
+	keys, more, err = sh.Engine.Keys().FindExpired(sh.Group.Now(), expireBatchKeys, segments, pace)
+	x.Spent.Add(int64(Monotonic() - begun))
+	if more {
+		x.Capped.Add(1)
+	}
+	return keys, more, err
+}
+
+// findExpired is searchExpired for active expiry. It handles errors, and updates the backlog.
+func (sh *Shard) findExpired(pace func()) (keys []keyspace.Key, more bool) {
+	keys, more, err := sh.searchExpired(pace)
+	if err != nil {
+		sh.Node.FailUnlessDamaged(err)
+	}
+	sh.measureExpiryBacklog(more)
+	return keys, more
+}
+
+// deleteExpired deletes the given expired keys. While more is set, it searches for further ones and deletes those, so
+// expiry gets as much time as its backlog needs. begun is the Monotonic time at which the first search started.
+func (sh *Shard) deleteExpired(ctx context.Context, keys []keyspace.Key, more bool, begun time.Duration) {
+	n := sh.Node
+	row, pace := command.Lookup([]byte(ExpireCommand)), n.newUrgentPace()
+	defer func() { n.Delayed(EventExpireCycle, Monotonic()-begun) }()
+	for {
+		// A hash with many expired fields takes several entries.
+		for entries := 0; len(keys) > 0 && entries <= maxExpireRepeats; entries++ {
+			if ctx.Err() != nil || sh.KeepsDue() || sh.proposeExpiry(ctx, row, keys) != nil {
+				return
+			}
+			keys = sh.Engine.Keys().StillDue(keys, sh.Engine.Clock())
+		}
+		if !more || ctx.Err() != nil || n.expirySuspended() || !sh.Group.CanRead() {
+			return
+		}
+		keys, more = sh.findExpired(pace)
+	}
+}
+
+// proposeExpiry deletes expired keys through the log and waits until the entry is applied. row is the descriptor of
+// ExpireCommand.
+func (sh *Shard) proposeExpiry(ctx context.Context, row *command.Command, keys []keyspace.Key) (err error) {
+	var removed removedKeyCounter
+	b := &engine.Batch{Replies: &removed}
+	for _, k := range keys {
+		b.AddWrite(row, k.DB, [][]byte{[]byte(ExpireCommand), k.Key})
+	}
+	err = sh.ProposeAndWait(ctx, b)
+	sh.Node.Expired.Add(removed.keys)
+	return err
+}

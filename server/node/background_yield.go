@@ -1,0 +1,61 @@
+package node
+
+import (
+	"errors"
+	"os"
+	"runtime"
+	"syscall"
+)
+
+// netYielder lets background work yield to clients without sleeping. runtime.Gosched is not enough: the goroutine stays
+// runnable, and a Go scheduler with runnable goroutines polls the sockets only every 10 ms. A sleep lasts at least a
+// millisecond on an idle server. So the goroutine instead waits for a pipe that it has just made readable. The scheduler
+// then runs all other goroutines, polls, and finds the pipe ready along with the sockets.
+//
+// A nil netYielder calls runtime.Gosched.
+type netYielder struct {
+	reader, writer *os.File
+	raw            syscall.RawConn // of reader
+}
+
+// newNetYielder returns nil if there can be no pipe.
+func newNetYielder() *netYielder {
+	reader, writer, err := os.Pipe()
+	if err != nil {
+		return nil
+	}
+	y := &netYielder{reader: reader, writer: writer}
+	if y.raw, err = reader.SyscallConn(); err != nil {
+		_ = y.close() // nothing has been written
+		return nil
+	}
+	return y
+}
+
+// yield returns after the scheduler has polled the sockets. Concurrent callers take turns.
+func (y *netYielder) yield() {
+	if y == nil {
+		runtime.Gosched()
+		return
+	}
+	var b [1]byte
+	written := false
+	if y.raw.Read(func(fd uintptr) (done bool) {
+		if written {
+			_, _ = syscall.Read(int(fd), b[:]) // the byte is there, and the descriptor does not block
+			return true
+		}
+		n, _ := y.writer.Write(b[:])
+		written = n > 0
+		return !written
+	}) != nil {
+		runtime.Gosched()
+	}
+}
+
+func (y *netYielder) close() error {
+	if y == nil {
+		return nil
+	}
+	return errors.Join(y.reader.Close(), y.writer.Close())
+}

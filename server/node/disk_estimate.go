@@ -1,0 +1,111 @@
+package node
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/larder-db/larder/engine/front"
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/engine/store"
+)
+
+// Files lag behind the keys: a write reaches the store with the next checkpoint, and a deletion frees its space only
+// after a compaction. Eviction therefore steers by a projection of the live data, which is the store's estimate for a
+// recent checkpoint plus the growth of the keyspace since that checkpoint. Each checkpoint corrects the projection, so
+// errors do not accumulate.
+
+const (
+	maxEstimateAge = time.Second // of an estimate for the current checkpoint
+	// estimateRest is how many times its own duration an estimate is kept at least. Its cost grows with the number of tables.
+	estimateRest = 50
+	// maxSettleTime is how long a node above the high watermark waits for the statistics of new files.
+	maxSettleTime = 5 * time.Second
+	// minPinTime is the age from which a view is taken for a long read, such as a backup.
+	minPinTime = time.Second
+)
+
+// spaceEstimate describes a shard's disk space as of one checkpoint.
+type spaceEstimate struct {
+	store.Usage
+	stored      keyspace.StoredData
+	searchRatio float64       // size of the search indexes per byte of the store
+	at          time.Duration // uptime
+}
+
+// shardSpace holds the estimates of a shard's disk space. Only watchDisk changes them.
+type shardSpace struct {
+	estimate atomic.Pointer[spaceEstimate] // nil until there is one
+	// pinned is the garbage in tables that a long read keeps on disk, or has left behind. It does not count against the
+	// bound: evicting keys or delaying writes would free nothing.
+	pinned atomic.Int64
+	viewed atomic.Bool // a long read is in progress
+
+	nextAt      time.Duration // uptime before which no estimate is made
+	compactions int64         // store.Metrics.Compactions plus Collections, at the last estimate
+	view        uint64        // store.Metrics.OldestView
+	viewSince   time.Duration // uptime
+	unsettledAt time.Duration // uptime of the first estimate in a row that had to be discarded; 0 if there is none
+}
+
+// storeBytes returns the size of the live data in the store, if it had all changes up to the given growth.
+func (e *spaceEstimate) storeBytes(g front.Growth) float64 {
+	kept := 1 - float64(g.Dropped-e.stored.Growth.Dropped)/float64(max(e.stored.Records, 1))
+	return max(float64(e.Live())*max(kept, 0)+float64(g.Net()-e.stored.Growth.Net())*e.Expansion, 0)
+}
+
+// project is storeBytes including the search indexes.
+func (e *spaceEstimate) project(g front.Growth) float64 { return e.storeBytes(g) * (1 + e.searchRatio) }
+
+// diskPerByte returns the disk space that one byte of front.Growth takes, including the search indexes.
+func (e *spaceEstimate) diskPerByte() float64 { return e.Expansion * (1 + e.searchRatio) }
+
+// estimateSpace renews the shard's estimate if the store has changed, once the statistics of its files are current.
+func (sh *Shard) estimateSpace() {
+	n, s, keys := sh.Node, &sh.space, sh.Engine.Keys()
+	now, old, stored := n.uptime(), s.estimate.Load(), keys.StoredData()
+	if now < s.nextAt {
+		return
+	}
+	m := sh.Engine.Store().Metrics()
+	if m.OldestView != s.view {
+		s.view, s.viewSince = m.OldestView, now
+	}
+	s.viewed.Store(s.view != 0 && (now-s.viewSince >= minPinTime || n.Disk.aboveHigh.Load()))
+	compactions := m.Compactions + m.Collections
+	if old != nil && old.stored == stored && compactions == s.compactions && now-old.at < maxEstimateAge {
+		sh.updatePinned(old)
+		return
+	}
+	began := n.uptime()
+	usage, ok := sh.Engine.Store().Usage(stored.Records)
+	s.nextAt = began + estimateRest*(n.uptime()-began)
+	if !ok || usage.Index != stored.Index {
+		return
+	}
+	if !usage.Settled {
+		if s.unsettledAt == 0 {
+			s.unsettledAt = now
+		}
+		if now-s.unsettledAt < maxSettleTime || !n.Disk.aboveHigh.Load() {
+			return
+		}
+	}
+	e := &spaceEstimate{Usage: usage, stored: stored, at: now}
+	// An index keeps up to a quarter of its live size as garbage. Its fixed size must not be charged to a few keys.
+	if search := float64(sh.Search.DiskBytes()-sh.Search.GarbageBytes()) * 5 / 4; search > 0 {
+		e.searchRatio = search / max(e.storeBytes(keys.Growth()), search/16)
+	}
+	s.compactions, s.unsettledAt = compactions, 0
+	s.estimate.Store(e)
+	sh.updatePinned(e)
+}
+
+// updatePinned updates shardSpace.pinned. After the long read has ended, it falls as compactions free the garbage.
+func (sh *Shard) updatePinned(e *spaceEstimate) {
+	s := &sh.space
+	if s.viewed.Load() {
+		s.pinned.Store(e.TableGarbage)
+	} else {
+		s.pinned.Store(min(s.pinned.Load(), max(e.TableGarbage-e.LiveTables/32, 0)))
+	}
+}

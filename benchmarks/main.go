@@ -93,6 +93,7 @@ var measurements = []measurement{
 	{"types", (*bench).types},
 	{"eviction", (*bench).eviction},
 	{"warmup", (*bench).warmup},
+	{"users", (*bench).users},
 	{"messages", (*bench).messages},
 	{"backup", (*bench).backup},
 	{"standby", (*bench).standby},

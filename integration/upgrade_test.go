@@ -149,6 +149,9 @@ func TestRollingUpgrade(t *testing.T) {
 		m.restart()
 		settle(t, m, 3)
 		awaitVersions(t, m, i+1)
+		if err := clientOf(t, m).Do(ctx, "ACL", "SETUSER", "bound", "db=1").Err(); (err == nil) != (i == len(members)-1 || releasedVersion != "0.4.0") {
+			t.Errorf("binding a user after the upgrade of %d nodes: %v", i+1, err)
+		}
 		for _, leader := range members {
 			transferLeadership(t, members, leader)
 			awaitWrites()

@@ -138,10 +138,10 @@ func TestSecurityPageIsTrue(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, ran := start(t).dial(), 0
+	ts, ran := start(t), 0
 	for _, found := range regexp.MustCompile("(?m)^    ((?:ACL|AUTH) .*)$").FindAllSubmatch(text, -1) {
 		ran++
-		c.Must(string(found[1]), "+OK\r\n")
+		ts.dial().Must(string(found[1]), "+OK\r\n")
 	}
 	if ran < 3 {
 		t.Errorf("only %d commands were found", ran)

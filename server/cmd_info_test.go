@@ -39,7 +39,8 @@ var newer = strings.Fields(`
 	client_query_buffer_limit_disconnections client_output_buffer_limit_disconnections
 	listener0 total_blocking_keys total_blocking_keys_on_nokey
 	eventloop_cycles eventloop_duration_sum eventloop_duration_cmd_sum instantaneous_eventloop_cycles_per_sec
-	instantaneous_eventloop_duration_usec acl_access_denied_auth acl_access_denied_cmd acl_access_denied_key acl_access_denied_channel`)
+	instantaneous_eventloop_duration_usec acl_access_denied_auth acl_access_denied_cmd acl_access_denied_key acl_access_denied_channel
+	acl_access_denied_db`)
 
 // ofOurOwn are fields without Redis's or our prefix.
 var ofOurOwn = strings.Fields("go_version backup_log_behind_seconds backup_log_last_error backup_last_ok_age backup_last_error backup_late backup_in_progress standby_of standby_age_seconds standby_late_seconds standby_last_error")
@@ -56,6 +57,7 @@ func TestInfoIsRedis(t *testing.T) {
 		ask := append([]string{"INFO"}, strings.Fields(section)...)
 		theirs, ours := infoHeads(a.Do(ask...)), infoHeads(b.Do(ask...))
 		ours = slices.DeleteFunc(ours, func(head string) bool { return head == "Larder" || head == "Hotkeys" || head == "Search" }) // of Valkey 9.2 and Redis 8
+		ours = slices.DeleteFunc(ours, func(head string) bool { return head == "Userstats" })
 		if !slices.Equal(theirs, ours) {
 			t.Errorf("INFO %s has the sections\n ours   %v\n theirs %v", section, ours, theirs)
 		}

@@ -631,3 +631,11 @@ func TestDocumentsAreShownAndChanged(t *testing.T) {
 	}
 	b.picture("changed")
 }
+
+func TestUsersShowTheirUsage(t *testing.T) {
+	s := start(t)
+	s.do([]string{"ACL", "SETUSER", "jobs:<b>", "on", ">x", "+ping", "max-connections=77"})
+	s.connect([]string{"AUTH", "jobs:<b>", "x"})
+	b := open(t, s, "users", 1200)
+	b.until(`[...document.querySelectorAll("[aria-label=Usage] tbody tr")].some(r => [...r.cells].slice(0, 3).map(c => c.textContent).join() === "jobs:<b>,1,77")`)
+}

@@ -120,6 +120,11 @@ func (r *release) await(n int) {
 	}
 	for i := range n {
 		eventually(r.t, "every node has all keys", func() bool { return r.ask(i, 6379, exists) == fmt.Sprint(":", r.written) })
+		if slices.Contains(r.values, "primary.enabled=true") {
+			eventually(r.t, "the primary and Sentinel ports answer", func() bool {
+				return r.ask(i, 6380, "SET 0 v") == "+OK" && r.ask(i, 26379, "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster") == "*2"
+			})
+		}
 	}
 }
 
@@ -157,7 +162,7 @@ func (r *release) install() {
 	} else {
 		r.await(3)
 	}
-	r.upgrade()
+	r.upgrade("primary.enabled=true", "sentinel.enabled=true")
 	r.await(3)
 }
 

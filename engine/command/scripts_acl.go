@@ -3,14 +3,16 @@ package command
 import (
 	"strings"
 
+	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/rights"
 )
 
 // legacyDenialErrors are the ACL errors of Redis 7.0 for scripts, used in entries of level 1.
 var legacyDenialErrors = map[rights.Denial]string{
-	rights.DeniedCommand: "ERR The user executing the script can't run this command or subcommand",
-	rights.DeniedKey:     "ERR The user executing the script can't access at least one of the keys mentioned in the command arguments",
-	rights.DeniedChannel: "ERR The user executing the script can't publish to the channel mentioned in the command",
+	rights.DeniedCommand:  "ERR The user executing the script can't run this command or subcommand",
+	rights.DeniedKey:      "ERR The user executing the script can't access at least one of the keys mentioned in the command arguments",
+	rights.DeniedChannel:  "ERR The user executing the script can't publish to the channel mentioned in the command",
+	rights.DeniedDatabase: "ERR The user executing the script can't access the database",
 }
 
 // maxDeniedNameBytes limits the reported length of a denied key or channel name, because one entry may cause many
@@ -29,7 +31,7 @@ func (r *scriptRunner) checkPermissions(cmd *Command, args [][]byte) string {
 		}
 		return "ERR ACL failure in script: " + r.denialMessage(d, object)
 	}
-	if errMsg := cmd.DeniedToLimited(args); errMsg != "" && !r.limits.ReadsAll(strings.ToLower(cmd.Name), args) {
+	if errMsg := cmd.DeniedToLimited(args); errMsg != "" && !r.limits.ReadsAllIn(r.db, strings.ToLower(cmd.Name), args) {
 		return errMsg
 	}
 	return ""
@@ -41,6 +43,8 @@ func (r *scriptRunner) denialMessage(d rights.Denial, object string) string {
 	switch d {
 	case rights.DeniedKey:
 		return "No permissions to access a key"
+	case rights.DeniedDatabase:
+		return "No permissions to access database"
 	case rights.DeniedChannel:
 		return "No permissions to access a channel"
 	}
@@ -71,11 +75,14 @@ func (r *scriptRunner) evaluateACL(cmd *Command, args [][]byte) (denied rights.D
 			}
 		}
 	}
+	if r.limits.Bound() && (cmd.Do != nil || cmd.Name == "SELECT") { // other server commands access no data
+		call.Databases = cmd.DatabaseAccess(args, r.db, keyspace.Databases, nil)
+	}
 	denied, at := r.limits.Check(name, &call)
 	if r.tx.Level() >= 2 {
 		r.state.Spend(call.Compared*costPerComparison/bytesPerStep, 0)
 	}
-	if denied == rights.DeniedKey || denied == rights.DeniedChannel {
+	if denied == rights.DeniedKey || denied == rights.DeniedChannel || denied == rights.DeniedDatabase && at > 0 {
 		name = string(args[at][:min(len(args[at]), maxDeniedNameBytes)])
 	}
 	return denied, name

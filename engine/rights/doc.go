@@ -8,6 +8,7 @@
 //	absent.go    commands and categories of Redis that Larder lacks
 //	selector.go  rules, one after the other
 //	scope.go     patterns of keys and channels
+//	databases.go  the databases that a selector is bound to
 //	verdict.go   what rights say of a command
 //	limits.go    rights as a log entry has them, for scripts: they need no table of commands
 package rights

@@ -17,6 +17,8 @@ import (
 //
 // A rule =old|new says that rename-command has given the command another name where the client is connected, or with =old| none. Releases that
 // do not know such rules pass over them. So they do with the rule @alice, the name of the user.
+//
+// A line has db= or resetdbs only if all nodes have feature level 5, because earlier releases would ignore those rules too.
 type Limits struct {
 	text      string
 	user      string
@@ -104,6 +106,9 @@ func (r *Rights) Limits() string {
 
 func (s *Selector) limits() []string {
 	rules := append(s.Keys(), s.Channels()...)
+	if s.databases.bound {
+		rules = append(rules, s.Databases())
+	}
 	sign := map[bool]string{true: "+", false: "-"}
 	rules = append(rules, sign[s.all]+"@all")
 	for _, c := range s.table.all {
@@ -167,6 +172,9 @@ func readLimit(line string) limit {
 			l.allChannels = true
 		case rule == "+@all" || rule == "-@all":
 			l.all = rule[0] == '+'
+		case rule == "resetdbs" || strings.HasPrefix(rule, "db="):
+			l.databases.bound = true
+			_, _ = l.databases.apply(rule) // a malformed rule allows no database
 		case rule[0] == '~' || rule[0] == '%':
 			_ = l.addKeys(rule) // one that cannot be read allows nothing
 		case rule[0] == '&':
@@ -180,20 +188,22 @@ func readLimit(line string) limit {
 
 // Check is that of Rights. name is the command's full name, in lower case.
 func (l *Limits) Check(name string, call *Call) (denied Denial, at int) {
-	denied = DeniedCommand
+	denied = DeniedDatabase
 	last := 0
 	most := call.comparisons()
 	left := most
 	defer func() { call.Compared = most - left }()
 	for i := range l.selectors {
 		s, why := &l.selectors[i], DeniedCommand
-		if s.mayRun(name, call.Args) {
+		if !s.databases.allows(call, &last) {
+			why = DeniedDatabase
+		} else if s.mayRun(name, call.Args) {
 			why = s.check(call, &last, &left)
 		}
 		if why == Allowed {
 			return Allowed, 0
 		}
-		if why > denied || why == denied && last > at {
+		if why.outranks(denied) || why == denied && last > at {
 			denied, at = why, last
 		}
 	}

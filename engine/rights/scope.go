@@ -57,12 +57,13 @@ func (k *keyPattern) String() string {
 	return "~" + string(k.text)
 }
 
-// scope is the keys and the channels that somebody may use.
+// scope holds the keys, channels and databases that a selector allows.
 type scope struct {
 	allKeys     bool
 	allChannels bool
 	keys        []keyPattern
 	channels    []pattern
+	databases   databaseSet
 }
 
 func (s *scope) mayUse(key []byte, access Access, left *int) bool {

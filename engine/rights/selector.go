@@ -17,8 +17,6 @@ var (
 	ErrAllChannels = errors.New("Adding a pattern after the * pattern (or the 'allchannels' flag) is not valid and does not have any effect. Try 'resetchannels' to start with an empty list of channels")
 )
 
-var errDatabases = errors.New("Larder cannot restrict a user to some databases: use key patterns, or deny SELECT")
-
 // Selector is what rules say of commands, keys and channels. It is changed by Apply alone.
 type Selector struct {
 	scope
@@ -70,15 +68,11 @@ func (s *Selector) Apply(rule string) error {
 	case "nocommands", "-@all":
 		s.setAll(false)
 		return nil
-	case "alldbs": // Valkey writes this for every user
-		return nil
-	case "resetdbs":
-		return errDatabases
 	case "":
 		return ErrSyntax
 	}
-	if strings.HasPrefix(strings.ToLower(rule), "db=") {
-		return errDatabases
+	if ok, err := s.databases.apply(rule); ok {
+		return err
 	}
 	switch rule[0] {
 	case '~', '%':
@@ -185,12 +179,18 @@ func (s *Selector) Commands() []string {
 }
 
 // String is rules that make the same selector of any other.
-func (s *Selector) String() string {
+func (s *Selector) String() string { return s.Describe(s.databases.bound) }
+
+// Describe is String, with the rule about databases only if withDatabases is set.
+func (s *Selector) Describe(withDatabases bool) string {
 	rules := s.Keys()
 	if s.allChannels {
 		rules = append(rules, "&*")
 	} else {
 		rules = append(append(rules, "resetchannels"), s.Channels()...)
+	}
+	if withDatabases {
+		rules = append(rules, s.Databases())
 	}
 	return strings.Join(append(rules, s.Commands()...), " ")
 }

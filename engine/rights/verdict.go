@@ -17,6 +17,7 @@ const (
 	DeniedKey
 	DeniedLogin // no verdict on a command
 	DeniedChannel
+	DeniedDatabase // ranks below the others
 )
 
 // Denied is redis-server's sentence on something that a user may not run or access.
@@ -35,6 +36,8 @@ type Call struct {
 	Unbounded bool
 	// Compared is how many the latest verdict took.
 	Compared int
+	// Databases lists the databases that the command accesses.
+	Databases []DatabaseUse
 }
 
 // mostCompared bounds the comparisons of bytes that a verdict takes: about half a second. Only patterns and names of thousands of
@@ -54,40 +57,44 @@ type Rights struct {
 	selectors []*Selector
 	// Unlimited says that everything is allowed: nobody needs to ask.
 	Unlimited bool
+	bound     bool
 }
 
 // New is the rights that selectors give, which are not changed any more.
 func New(selectors []*Selector) *Rights {
 	r := &Rights{selectors: selectors}
 	for _, s := range selectors {
-		r.Unlimited = r.Unlimited || s.free && s.allKeys && s.allChannels
+		r.Unlimited = r.Unlimited || s.free && s.allKeys && s.allChannels && !s.databases.bound
+		r.bound = r.bound || s.databases.bound
 	}
 	return r
 }
 
 // Check says whether a command is allowed. Of what is denied by all selectors, at is the place among the arguments.
 func (r *Rights) Check(c *Command, call *Call) (denied Denial, at int) {
-	denied = DeniedCommand
+	denied = DeniedDatabase
 	last := 0 // as in Redis, it stays from one selector to the next
 	most := call.comparisons()
 	left := most
 	defer func() { call.Compared = most - left }()
 	for _, s := range r.selectors {
 		why := DeniedCommand
-		if s.mayRun(c, call.Args) {
+		if !s.databases.allows(call, &last) {
+			why = DeniedDatabase
+		} else if s.mayRun(c, call.Args) {
 			why = s.check(call, &last, &left)
 		}
 		if why == Allowed {
 			return Allowed, 0
 		}
-		if why > denied || why == denied && last > at {
+		if why.outranks(denied) || why == denied && last > at {
 			denied, at = why, last
 		}
 	}
 	return denied, at
 }
 
-// AllowsKey says whether a command is allowed that names one key and nothing else to be judged.
+// AllowsKey says whether a command is allowed that names one key and nothing else to be judged. It ignores databases.
 func (r *Rights) AllowsKey(c *Command, key []byte, access Access) bool {
 	left := mostCompared
 	for _, s := range r.selectors {
@@ -141,11 +148,11 @@ func (s *scope) check(call *Call, at, left *int) Denial {
 	return Allowed
 }
 
-// RunsAll says whether one of the selectors allows all commands of a category.
+// RunsAll says whether one of the selectors allows all commands of a category, in all databases.
 func (r *Rights) RunsAll(category string) bool {
 	bit := categoryBit(category)
 	return slices.ContainsFunc(r.selectors, func(s *Selector) bool {
-		return !slices.ContainsFunc(s.table.all, func(c *Command) bool { return c.categories&bit != 0 && !s.allowed.has(c.id) })
+		return !s.databases.bound && !slices.ContainsFunc(s.table.all, func(c *Command) bool { return c.categories&bit != 0 && !s.allowed.has(c.id) })
 	})
 }
 

@@ -2,6 +2,7 @@
 // and all nodes read the same lines.
 //
 //	user.go  a user, and the rules that make one
+//	quota.go limits on connections and the command rate
 //	file.go  users in files, one to a line
 //	log.go   what was denied lately
 package acl

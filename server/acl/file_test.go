@@ -11,16 +11,22 @@ func TestFilesOfOtherServers(t *testing.T) {
 	r := Rules{Commands: rights.NewTable(commands())}
 	password := "#" + hashOf([]byte("a\u00a0b"))
 	for text, want := range map[string]string{
-		"# staff\n  #more\nuser a on\n":             "on resetchannels -@all",
-		"user a +@all -@array -@search -ft.search":  "off resetchannels +@all -@array -@search -ft.search",
-		"user a +@timeseries +TS.ADD +vadd +arop|x": "off resetchannels -@all +@timeseries +ts.add +vadd +arop|x",
-		"user a alldbs +get":                        "off resetchannels -@all +get",
-		"user a on >a\u00a0b ~k\u3000*":             "on " + password + " ~k\u3000* resetchannels -@all",
-		"user\u00a0a on\u00a0+get":                  "on resetchannels -@all +get",
-		"user a +@all -sett":                        "",
-		"user a +@all -@aray":                       "",
-		"user a db=1":                               "",
-		"user a +get>Hunter2":                       "",
+		"# staff\n  #more\nuser a on\n":                          "on resetchannels -@all",
+		"user a +@all -@array -@search -ft.search":               "off resetchannels +@all -@array -@search -ft.search",
+		"user a +@timeseries +TS.ADD +vadd +arop|x":              "off resetchannels -@all +@timeseries +ts.add +vadd +arop|x",
+		"user a alldbs +get":                                     "off resetchannels -@all +get",
+		"user a on >a\u00a0b ~k\u3000*":                          "on " + password + " ~k\u3000* resetchannels -@all",
+		"user\u00a0a on\u00a0+get":                               "on resetchannels -@all +get",
+		"user a +@all -sett":                                     "",
+		"user a +@all -@aray":                                    "",
+		"user a db=2,1 (+get) max-connections=3":                 "off max-connections=3 resetchannels db=1,2 -@all (resetchannels alldbs -@all +get)",
+		"user a resetdbs MAX-COMMANDS-PER-SECOND=5":              "off max-commands-per-second=5 resetchannels resetdbs -@all",
+		"user a max-connections=3 max-connections=0 db=1 alldbs": "off resetchannels -@all",
+		"user a db=x":                                            "",
+		"user a max-connections=-1":                              "",
+		"user a max-commands-per-second":                         "",
+		"user a (max-connections=1)":                             "",
+		"user a +get>Hunter2":                                    "",
 	} {
 		users, err := r.ReadFile("users.acl", text)
 		switch {

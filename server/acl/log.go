@@ -22,7 +22,7 @@ type Log struct {
 type Entry struct {
 	ID      int64 // from 0 on
 	Count   int64
-	Reason  string // "command", "key", "channel" or "auth"
+	Reason  string // "command", "key", "channel", "database" or "auth"
 	Context string // "toplevel", "multi" or "lua"
 	Object  string // the command, key or channel
 	User    string
@@ -43,7 +43,8 @@ const (
 
 // Reason is the word for a denial.
 func Reason(d rights.Denial) string {
-	return [...]string{rights.DeniedCommand: "command", rights.DeniedKey: "key", rights.DeniedLogin: "auth", rights.DeniedChannel: "channel"}[d]
+	return [...]string{rights.DeniedCommand: "command", rights.DeniedKey: "key", rights.DeniedLogin: "auth", rights.DeniedChannel: "channel",
+		rights.DeniedDatabase: "database"}[d]
 }
 
 // Add notes a denial, and keeps that many entries.

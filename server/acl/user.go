@@ -47,6 +47,8 @@ type User struct {
 	Name string
 	// Rights are what the user may do.
 	Rights *rights.Rights
+	// Quota limits the user's connections and command rate.
+	Quota Quota
 
 	on, noPass bool
 	sanitizing sanitizing
@@ -147,6 +149,9 @@ func (r Rules) apply(u *User, rule string) error {
 	case "reset":
 		*u = User{Name: u.Name, sanitizing: sanitize, selectors: r.New("").selectors}
 		return nil
+	}
+	if ok, err := u.Quota.apply(rule); ok {
+		return err
 	}
 	switch {
 	case strings.IndexByte(">#<!", rule[0]) >= 0:
@@ -253,9 +258,10 @@ func (u *User) describe() string {
 	for _, p := range u.passwords {
 		words = append(words, "#"+p)
 	}
-	words = append(words, u.selectors[0].String())
+	bound := u.Rights.Bound() // as in Redis, other users have no rules about databases
+	words = append(append(words, u.Quota.rules()...), u.selectors[0].Describe(bound))
 	for _, s := range u.selectors[1:] {
-		words = append(words, "("+s.String()+")")
+		words = append(words, "("+s.Describe(bound)+")")
 	}
 	return strings.Join(words, " ")
 }

@@ -135,7 +135,17 @@ func aclGetUser(c session.Client, args [][]byte, w *resp.Writer) {
 		w.Null()
 		return
 	}
-	w.Map(6)
+	// The reply has more fields than Redis's only for users that need them.
+	bound, selectorFields := u.Rights.Bound(), 3
+	if bound {
+		selectorFields++
+	}
+	limited := u.Quota != acl.Quota{}
+	if limited {
+		w.Map(5 + selectorFields)
+	} else {
+		w.Map(3 + selectorFields)
+	}
 	w.BulkString("flags")
 	flags := u.Flags()
 	w.Set(len(flags))
@@ -145,23 +155,33 @@ func aclGetUser(c session.Client, args [][]byte, w *resp.Writer) {
 	w.BulkString("passwords")
 	writeBulks(w, u.Passwords())
 	selectors := u.Selectors()
-	writeSelector(w, selectors[0])
+	writeSelector(w, selectors[0], bound)
 	w.BulkString("selectors")
 	w.Array(len(selectors) - 1)
 	for _, s := range selectors[1:] {
-		w.Map(3)
-		writeSelector(w, s)
+		w.Map(selectorFields)
+		writeSelector(w, s, bound)
+	}
+	if limited {
+		w.BulkString(acl.ConnectionsRule)
+		w.Int(int64(u.Quota.Connections))
+		w.BulkString(acl.RateRule)
+		w.Int(int64(u.Quota.Rate))
 	}
 }
 
-// writeSelector writes the commands, keys and channels fields of a selector for ACL GETUSER.
-func writeSelector(w *resp.Writer, s *rights.Selector) {
+// writeSelector writes the fields of a selector for ACL GETUSER.
+func writeSelector(w *resp.Writer, s *rights.Selector, withDatabases bool) {
 	for _, f := range []struct {
 		name  string
 		rules []string
 	}{{"commands", s.Commands()}, {"keys", s.Keys()}, {"channels", s.Channels()}} {
 		w.BulkString(f.name)
 		w.BulkString(strings.Join(f.rules, " "))
+	}
+	if withDatabases {
+		w.BulkString("databases")
+		w.BulkString(strings.TrimPrefix(s.Databases(), "resetdbs"))
 	}
 }
 
@@ -184,6 +204,8 @@ func aclDryRun(c session.Client, args [][]byte, w *resp.Writer) {
 	switch denied, at := c.Judge(u, e, args); denied {
 	case rights.Allowed:
 		w.Simple(reply.OK)
+	case rights.DeniedDatabase:
+		w.BulkString(fmt.Sprintf("User %s has no permissions to access database %s", u.Name, args[at]))
 	case rights.DeniedKey:
 		w.BulkString(u.Denied("access", string(args[at]), "key"))
 	case rights.DeniedChannel:

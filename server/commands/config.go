@@ -123,6 +123,8 @@ func (p *Process) resetStats(h *session.Host) {
 	for i := range h.Accounts.Denied {
 		h.Accounts.Denied[i].Store(0)
 	}
+	h.Accounts.DeniedDatabase.Store(0)
+	h.ResetUserUsage()
 	h.Node.Expiry.Spent.Store(0)
 	h.Node.Expiry.Capped.Store(0)
 	h.Node.WriteDelays.Commands.Store(0)

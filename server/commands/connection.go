@@ -92,8 +92,6 @@ func reset(c session.Client, _ [][]byte, w *resp.Writer) {
 	w.Simple("RESET")
 }
 
-const wrongPass = "WRONGPASS invalid username-password pair or user is disabled."
-
 func auth(c session.Client, args [][]byte, w *resp.Writer) {
 	user, password := []byte(acl.DefaultName), args[1]
 	switch len(args) {
@@ -108,8 +106,8 @@ func auth(c session.Client, args [][]byte, w *resp.Writer) {
 		w.Error(reply.Syntax)
 		return
 	}
-	if !c.LogIn(user, password, args[0]) {
-		w.Error(wrongPass)
+	if errText := c.Authenticate(user, password, args[0]); errText != "" {
+		w.Error(errText)
 		return
 	}
 	w.Simple(reply.OK)
@@ -151,9 +149,11 @@ func hello(c session.Client, args [][]byte, w *resp.Writer) {
 			return
 		}
 	}
-	if user != nil && !c.LogIn(user, password, args[0]) {
-		w.Error(wrongPass)
-		return
+	if user != nil {
+		if errText := c.Authenticate(user, password, args[0]); errText != "" {
+			w.Error(errText)
+			return
+		}
 	}
 	if c.MustLogIn() {
 		w.Error("NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time")

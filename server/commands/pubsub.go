@@ -2,6 +2,7 @@ package commands
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/larder-db/larder/engine/command"
@@ -172,13 +173,13 @@ func pubsubChannels(kind pubsub.Kind) func(session.Client, [][]byte, *resp.Write
 			w.Error(fmt.Sprintf("ERR unknown subcommand or wrong number of arguments for '%s'. Try PUBSUB HELP.", resp.Shortened(args[1], resp.ShownBytes)))
 			return
 		}
-		h := c.Host()
+		h, u := c.Host(), c.User()
 		c.Slowly(args, func(args [][]byte, w *resp.Writer) { // there may be a million channels
 			var pattern []byte
 			if len(args) == 3 {
 				pattern = args[2]
 			}
-			list := h.Messages.Names(kind, pattern)
+			list := slices.DeleteFunc(h.Messages.Names(kind, pattern), func(name string) bool { return session.HidesChannel(u, name) })
 			w.Array(len(list))
 			for _, name := range list {
 				w.BulkString(name)

@@ -147,6 +147,9 @@ func (s *scrape) field(section, field, value string) {
 	case section == "Commandstats":
 		s.command(field, value)
 		return
+	case section == "Userstats":
+		s.user(field, value)
+		return
 	case section == "Errorstats":
 		if n, ok := number(parts(value)["count"]); ok {
 			s.send("redis_errors_total", "Number of error replies, by error code.", prometheus.CounterValue, n, []label{{"err", strings.TrimPrefix(field, "errorstat_")}})

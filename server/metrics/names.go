@@ -108,6 +108,7 @@ var redisNames = map[string]metric{
 	"eventloop_duration_sum":         counter("eventloop_duration_sum_usec_total"),
 	"acl_access_denied_auth":         counter("acl_access_denied_auth_total"),
 	"acl_access_denied_cmd":          counter("acl_access_denied_cmd_total"),
+	"acl_access_denied_db":           counter("acl_access_denied_db_total"),
 	"acl_access_denied_key":          counter("acl_access_denied_key_total"),
 	"acl_access_denied_channel":      counter("acl_access_denied_channel_total"),
 

@@ -1,6 +1,7 @@
 package pubsub
 
 import (
+	"bytes"
 	"maps"
 	"slices"
 
@@ -198,15 +199,30 @@ func (x *Index) deliver(m *message) {
 
 // deliverTo goes backwards: a subscriber that is removed meanwhile gives its place to one that has the message.
 func (x *Index) deliverTo(kind Kind, name string, h *heads, m *message) {
-	list := x.names[kind][name]
+	list, reserved := x.names[kind][name], m.reservedChannel()
 	for i := len(list) - 1; i >= 0; i-- {
 		if m.here && list[i].Node {
 			continue
 		}
 		who, body := list[i].Who, m.body
+		if reserved != nil {
+			if screen, ok := who.(Screen); ok && screen.Hides(reserved) {
+				continue
+			}
+		}
 		if m.secure != nil && who.Secure() {
 			body = m.secure
 		}
 		who.Deliver(h.of(who), body)
 	}
+}
+
+// reservedChannel returns the channel that the message was published on if that starts with two underscores, and otherwise nil. It reads
+// the body, because m.channel is set only for the channel's own subscribers.
+func (m *message) reservedChannel() []byte {
+	if !bytes.HasPrefix(m.body[bytes.IndexByte(m.body, '\n')+1:], []byte("__")) {
+		return nil
+	}
+	_, channel := redcon.ReadNextRESP(m.body)
+	return channel.Data
 }

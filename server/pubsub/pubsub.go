@@ -34,6 +34,12 @@ type Subscriber interface {
 	Deliver(head, body []byte)
 }
 
+// Screen is implemented by subscribers that must not receive some of the server's own messages, whose channels start with two underscores.
+type Screen interface {
+	// Hides reports whether the messages of such a channel are withheld.
+	Hides(channel []byte) bool
+}
+
 // message is what is published, with the names that it reaches.
 type message struct {
 	kind     Kind // Channel or ShardChannel

@@ -20,8 +20,9 @@ import (
 type Accounts struct {
 	// Log is this node's ACL LOG.
 	Log acl.Log
-	// Denied counts denials, indexed by rights.Denial.
-	Denied [rights.DeniedChannel + 1]atomic.Int64
+	// Denied counts denials, indexed by rights.Denial. DeniedDatabase counts those of databases.
+	Denied         [rights.DeniedChannel + 1]atomic.Int64
+	DeniedDatabase atomic.Int64
 
 	commands       *rights.Table
 	defaultAccount *Account // the default user
@@ -45,6 +46,9 @@ type Account struct {
 	deleted        atomic.Bool
 	rulesLine      string // the rules that user was parsed from; guarded by Accounts.mu
 	createdVersion uint64 // distinguishes successive users of one name; guarded by Accounts.mu
+
+	_     [64]byte // keeps the writes to usage off the cache line of user
+	usage accountUsage
 }
 
 // User returns the current state of the user. A deleted user has no permissions.
@@ -61,14 +65,14 @@ func newAccounts(t *Table, password string) *Accounts {
 	return a
 }
 
-// buildRuleTable returns the table of commands that ACL rules refer to, and sets Entry.ruleCommand. Rules use the
-// original command names, regardless of rename-command.
+// buildRuleTable returns the table of commands that ACL rules refer to, and sets Entry.ruleCommand and
+// Entry.databases. Rules use the original command names, regardless of rename-command.
 func buildRuleTable(t *Table) *rights.Table {
 	var list []*rights.Command
 	for _, e := range slices.SortedFunc(maps.Values(t.byOriginalName), func(a, b *Entry) int { return a.ID - b.ID }) {
-		e.ruleCommand = ruleCommandOf(e)
+		e.ruleCommand, e.databases = ruleCommandOf(e), databaseScopeOf(e)
 		for _, sub := range e.subs {
-			sub.ruleCommand = ruleCommandOf(sub)
+			sub.ruleCommand, sub.databases = ruleCommandOf(sub), databaseScopeOf(sub)
 			e.ruleCommand.Subs = append(e.ruleCommand.Subs, sub.ruleCommand)
 		}
 		list = append(list, e.ruleCommand)
@@ -155,7 +159,10 @@ func (a *Accounts) applyUsers(users *cluster.Users) (changed bool) {
 			continue
 		}
 		account.rulesLine = rest
-		account.user.Store(rules.ReadKept(name, rest))
+		user := rules.ReadKept(name, rest)
+		if old := account.user.Swap(user); old != nil && old.Quota.Rate != user.Quota.Rate {
+			account.usage.schedule.Store(0)
+		}
 	}
 	if !hasDefault {
 		a.defaultAccount.rulesLine = ""

@@ -34,15 +34,17 @@ var channelArgsByCommand = map[string]channelArgs{
 const (
 	deniedKey     = "NOPERM No permissions to access a key"
 	deniedChannel = "NOPERM No permissions to access a channel"
+	wrongPassword = "WRONGPASS invalid username-password pair or user is disabled."
 )
 
-// checkPermissions returns the error text if u may not run the command, or "". It records denials in ACL LOG.
-func (s *session) checkPermissions(u *acl.User, e *Entry, args [][]byte) (why string) {
-	if e.oneKey && u.Rights.AllowsKey(e.ruleCommand, args[1], e.access) {
+// checkPermissions returns the error text if u may not run the command with db selected, or "". It records denials in
+// ACL LOG.
+func (s *session) checkPermissions(u *acl.User, db int, e *Entry, args [][]byte) (why string) {
+	if e.oneKey && e.databases == selectedDatabase && !e.namesDatabases && u.Rights.AllowsKeyIn(db, e.ruleCommand, args[1], e.access) {
 		return ""
 	}
-	denied, at := s.loop.checkACL(u, e, args)
-	why, object := describeDenial(denied, u, e, args, at)
+	denied, at := s.loop.checkACL(u, db, e, args)
+	why, object := describeDenial(denied, u, db, e, args, at)
 	if denied != rights.Allowed {
 		s.recordDenial(denied, s.aclLogContext(), object, u.Name)
 	}
@@ -51,10 +53,15 @@ func (s *session) checkPermissions(u *acl.User, e *Entry, args [][]byte) (why st
 
 // describeDenial turns the result of a permission check into the error text for the client ("" if allowed) and the
 // object for ACL LOG. at is the index of the denied argument.
-func describeDenial(denied rights.Denial, u *acl.User, e *Entry, args [][]byte, at int) (why, object string) {
+func describeDenial(denied rights.Denial, u *acl.User, db int, e *Entry, args [][]byte, at int) (why, object string) {
 	switch denied {
 	case rights.Allowed:
-		return sortDenied(u, e, args), ""
+		return sortDenied(u, db, e, args), ""
+	case rights.DeniedDatabase:
+		if at == 0 {
+			return deniedDatabase, e.Name
+		}
+		return deniedDatabase, string(args[at])
 	case rights.DeniedKey:
 		return deniedKey, string(args[at])
 	case rights.DeniedChannel:
@@ -63,21 +70,24 @@ func describeDenial(denied rights.Denial, u *acl.User, e *Entry, args [][]byte, 
 	return "NOPERM " + u.Denied("run", e.Name, "command"), e.Name
 }
 
-// Forbids returns the error text if u may not run the command, or "". It is for callers without a session, and records
-// nothing in ACL LOG.
+// Forbids returns the error text if u may not run the command in database 0, or "". It is for callers without a session,
+// and records nothing in ACL LOG.
 func (h *Host) Forbids(u *acl.User, args [][]byte) (why string) {
 	e := h.Table.Called(args)
 	if e == nil || !e.Row.ArityOK(len(args)) || u.Rights.Unlimited { // execution reports the error
 		return ""
 	}
-	denied, at := checkACL(&rights.Call{}, u, e, args)
-	why, _ = describeDenial(denied, u, e, args, at)
+	denied, at := h.checkACL(&rights.Call{}, u, 0, e, args)
+	why, _ = describeDenial(denied, u, 0, e, args, at)
 	return why
 }
 
 // ForbidsAdmin returns the error text if u may not call the admin API, or "". changes is set if the request modifies
 // state or returns all data.
 func (h *Host) ForbidsAdmin(u *acl.User, changes bool) (why string) {
+	if changes && u.Rights.Bound() && !u.Rights.RunsAll("admin") {
+		return "NOPERM this user needs all commands of @admin and @dangerous in all databases"
+	}
 	if changes && !(u.Rights.RunsAll("admin") && u.Rights.RunsAll("dangerous")) {
 		return "NOPERM this user needs all commands of @admin and @dangerous"
 	}
@@ -93,28 +103,31 @@ func (s *session) aclLogContext() string {
 }
 
 // sortDenied returns the error text if the command is a SORT with patterns and u may not read all keys, or "".
-func sortDenied(u *acl.User, e *Entry, args [][]byte) string {
+func sortDenied(u *acl.User, db int, e *Entry, args [][]byte) string {
 	why := e.Row.DeniedToLimited(args)
-	if why != "" && u.Rights.ReadsAll(e.ruleCommand, args) {
+	if why != "" && u.Rights.In(db).ReadsAll(e.ruleCommand, args) {
 		return ""
 	}
 	return why
 }
 
-// checkACL checks the command, its keys and its channels against the permissions of u. at is the index of the denied
-// argument.
-func (l *Loop) checkACL(u *acl.User, e *Entry, args [][]byte) (denied rights.Denial, at int) {
-	return checkACL(&l.aclCall, u, e, args)
+// checkACL checks the command, its databases, keys and channels against the permissions of u. db is the selected
+// database. at is the index of the denied argument.
+func (l *Loop) checkACL(u *acl.User, db int, e *Entry, args [][]byte) (denied rights.Denial, at int) {
+	return l.host.checkACL(&l.aclCall, u, db, e, args)
 }
 
 // checkACL implements Loop.checkACL, with call as scratch space.
-func checkACL(call *rights.Call, u *acl.User, e *Entry, args [][]byte) (denied rights.Denial, at int) {
+func (h *Host) checkACL(call *rights.Call, u *acl.User, db int, e *Entry, args [][]byte) (denied rights.Denial, at int) {
 	call.Args, call.Keys, call.Channels, call.Patterns = args, e.Row.KeyAccess(args, call.Keys[:0]), [2]int{}, e.channels == allPatterns
 	switch e.channels {
 	case oneChannel:
 		call.Channels = [2]int{1, 2}
 	case allChannels, allPatterns:
 		call.Channels = [2]int{1, len(args)}
+	}
+	if call.Databases = call.Databases[:0]; u.Rights.Bound() {
+		call.Databases = h.databaseAccess(e, args, db, call.Databases)
 	}
 	denied, at = u.Rights.Check(e.ruleCommand, call)
 	call.Args = nil
@@ -124,7 +137,7 @@ func checkACL(call *rights.Call, u *acl.User, e *Entry, args [][]byte) (denied r
 // Judge checks whether u may run a command, without running it or recording a denial. at is the index of the denied
 // argument.
 func (c Client) Judge(u *acl.User, e *Entry, args [][]byte) (denied rights.Denial, at int) {
-	return c.s.loop.checkACL(u, e, args)
+	return c.s.loop.checkACL(u, c.s.db, e, args)
 }
 
 // recheckQueuedPermissions checks the queued commands of a transaction again after the user has changed. Commands that
@@ -132,17 +145,19 @@ func (c Client) Judge(u *acl.User, e *Entry, args [][]byte) (denied rights.Denia
 func (s *session) recheckQueuedPermissions() {
 	m, u := s.multi, s.account.User()
 	m.checkedUser, m.flags, m.hasData, m.needsLeader, m.hasServer = u, 0, false, false, false
+	m.db = s.db
 	for i := range m.queue {
 		q := &m.queue[i]
 		q.entry, q.logged = q.original, nil // the logged form of a script includes the user's old limits
 		if q.entry.Row.Flags&command.RunsScript != 0 {
 			m.bytes += len(s.scriptLimits())
 		}
-		if denied, _ := s.loop.checkACL(u, q.entry, q.args); denied != rights.Allowed {
+		if denied, _ := s.loop.checkACL(u, m.db, q.entry, q.args); denied != rights.Allowed {
 			q.entry = deniedStep(q.entry, deniedLater+laterReasons[denied])
-		} else if why := sortDenied(u, q.entry, q.args); why != "" {
+		} else if why := sortDenied(u, m.db, q.entry, q.args); why != "" {
 			q.entry = deniedStep(q.entry, why)
 		}
+		s.followSelect(q)
 		m.flags |= q.entry.Row.Flags
 		m.hasData, m.hasServer = m.hasData || q.entry.Own == nil, m.hasServer || q.entry.Own != nil
 		m.needsLeader = m.needsLeader || q.entry.AtLeader()
@@ -152,9 +167,10 @@ func (s *session) recheckQueuedPermissions() {
 const deniedLater = "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. This command is no longer allowed for the following reason: "
 
 var laterReasons = map[rights.Denial]string{
-	rights.DeniedCommand: "no permission to execute the command or subcommand",
-	rights.DeniedKey:     "no permission to touch the specified keys",
-	rights.DeniedChannel: "no permission to access one of the channels used as arguments",
+	rights.DeniedCommand:  "no permission to execute the command or subcommand",
+	rights.DeniedKey:      "no permission to touch the specified keys",
+	rights.DeniedChannel:  "no permission to access one of the channels used as arguments",
+	rights.DeniedDatabase: "no permission",
 }
 
 // deniedStep returns a stand-in for e in a transaction that only replies with the error why.
@@ -168,7 +184,11 @@ func deniedStep(e *Entry, why string) *Entry {
 // recordDenial counts a denial and adds it to ACL LOG.
 func (s *session) recordDenial(denied rights.Denial, context, object, user string) {
 	a := s.host.Accounts
-	a.Denied[denied].Add(1)
+	if denied == rights.DeniedDatabase {
+		a.DeniedDatabase.Add(1)
+	} else {
+		a.Denied[denied].Add(1)
+	}
 	client := s.describe(nil)
 	a.Log.Add(acl.Entry{
 		Reason: acl.Reason(denied), Context: context, Object: object, User: user, Client: string(client[:len(client)-1]), At: time.Now(),
@@ -185,9 +205,9 @@ func (s *session) recordScriptDenials(list []resp.Denied) {
 	}
 }
 
-// logIn authenticates the session as the named user and reports whether that succeeded. by is the command name to
-// record in ACL LOG on failure.
-func (s *session) logIn(name string, password []byte, by string) bool {
+// logIn authenticates the session as the named user and returns an error text or "". by is the command name to record
+// in ACL LOG if the credentials are wrong.
+func (s *session) logIn(name string, password []byte, by string) (errText string) {
 	account, user := (*s.host.Accounts.byName.Load())[name], (*acl.User)(nil)
 	if account != nil {
 		user = account.User()
@@ -195,14 +215,19 @@ func (s *session) logIn(name string, password []byte, by string) bool {
 	if user == nil || !user.MayLogIn(password) {
 		s.recordDenial(rights.DeniedLogin, s.aclLogContext(), by, name)
 		s.auditLogin(name, false)
-		return false
+		return wrongPassword
+	}
+	if !s.countConnection(account) {
+		s.auditLogin(name, false)
+		return account.refuseConnection()
 	}
 	s.auditLogin(name, true)
+	s.flushUsage()
 	s.account, s.authenticated, s.limits.Authenticated = account, true, true
 	if s.login != nil {
 		s.login.identity.Store(&loggedIn{account, user})
 	}
-	return true
+	return ""
 }
 
 // userName returns the name of the client's user. For a forwarded client, that is the user on the forwarding node.
@@ -256,24 +281,28 @@ func (s *session) endForbiddenWait() {
 		return
 	}
 	if x := s.keyWait; x != nil && s.waits.isBlocked() {
-		if why := s.checkPermissions(u, x.entry, x.args); why != "" {
+		if why := s.checkPermissions(u, s.db, x.entry, x.args); why != "" {
 			s.cancelWait(func(_ *session, _ any, w *resp.Writer) { w.Error(why) })
 		}
 		return
 	}
 	if c := s.upstream.blockedCall(); c != nil {
-		if why := s.checkPermissions(u, c.entry, c.args()); why != "" {
+		if why := s.checkPermissions(u, c.state.db, c.entry, c.args()); why != "" {
 			s.upstream.unblock([]byte("-" + why + "\r\n"))
 		}
 	}
 }
 
-// mustDisconnect reports whether the session's user was deleted, or may no longer hold the session's subscriptions.
+// mustDisconnect reports whether the session's user was deleted, or may no longer receive the session's
+// messages.
 func (s *session) mustDisconnect() bool {
 	if s.account.deleted.Load() {
 		return true
 	}
 	u := s.account.User()
+	if s.lostStream(u) {
+		return true
+	}
 	if !s.subscribed.Any() {
 		return false
 	}

@@ -46,6 +46,10 @@ func (h *Host) changeUsers(change func([]*acl.User) ([]*acl.User, error)) error 
 		taken = h.Accounts.applyUsers(now) || taken
 		before := h.Accounts.List()
 		after, err := change(slices.Clone(before))
+		if err == nil {
+			modified := slices.DeleteFunc(slices.Clone(after), func(u *acl.User) bool { return u == h.Accounts.Find(u.Name) })
+			err = checkUserLevels(h.Node.Member.View(), h.Node.Member.ID.Node, modified)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -106,6 +110,9 @@ func (h *Host) SeedUsers(ctx context.Context) error {
 		users, err = h.ReadUsers()
 	} else {
 		users, err = h.configuredUsers(v.Users)
+	}
+	if err == nil && h.Node.Member.Users() == nil { // otherwise the cluster keeps its users, or has only this node
+		err = checkUserLevels(h.Node.Member.View(), h.Node.Member.ID.Node, users)
 	}
 	if err != nil {
 		return err

@@ -23,7 +23,7 @@ func TestFailedChangeEndsWhoIsGone(t *testing.T) {
 	c.Must("GET a", "$-1\r\n")
 	logIn := func(l *Loop) (done bool) {
 		for _, s := range l.sessions {
-			done = s.logIn("bob", nil, "AUTH")
+			done = s.logIn("bob", nil, "AUTH") == ""
 		}
 		return done
 	}

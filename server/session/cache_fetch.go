@@ -200,7 +200,7 @@ func (s *session) tryReleaseLease(e *Entry, args [][]byte) (done, ok bool) {
 // disableLeaseIfReadOnly appends LEASE 0 to a CACHE.FETCH if the user may not write the key. A lease that cannot be
 // filled would keep other clients from building the value.
 func (s *session) disableLeaseIfReadOnly(e *Entry, args [][]byte) [][]byte {
-	if u := s.account.User(); s.origin != nil || u.Rights.Unlimited || len(args) < 2 || u.Rights.AllowsKey(e.ruleCommand, args[1], rights.Write) {
+	if u := s.account.User(); s.origin != nil || u.Rights.Unlimited || len(args) < 2 || u.Rights.AllowsKeyIn(s.nextDB(), e.ruleCommand, args[1], rights.Write) {
 		return args
 	}
 	if n := len(args); n > 3 && string(args[n-2]) == "LEASE" && string(args[n-1]) == "0" { // already appended before a retry

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/rights"
 	"github.com/larder-db/larder/server/acl"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/pubsub"
@@ -84,8 +85,14 @@ func (c Client) User() *acl.User { return c.s.account.User() }
 func (c Client) UserName() string { return c.s.userName() }
 
 // Limits returns the permissions of the client's user in the format of rights.ReadLimits, or "" if it has all. Unlike
-// User, it also describes a forwarded client.
-func (c Client) Limits() string { return c.s.scriptLimits() }
+// User, it also describes a forwarded client. It has only the selectors that apply in the running command's database.
+func (c Client) Limits() string {
+	db := c.s.db
+	if e := c.s.client.lastCommand; e != nil && e.databases == firstDatabase {
+		db = 0
+	}
+	return rights.LimitsIn(c.s.scriptLimits(), db)
+}
 
 // IsImporter reports whether the client imports data from another server.
 func (c Client) IsImporter() bool { return c.s.isImporter() }
@@ -93,6 +100,11 @@ func (c Client) IsImporter() bool { return c.s.isImporter() }
 // LogIn authenticates the client as the named user. It returns false if the user is unknown or disabled, or the
 // password is wrong. by is the command name to record in ACL LOG.
 func (c Client) LogIn(name, password, by []byte) bool {
+	return c.Authenticate(name, password, by) == ""
+}
+
+// Authenticate is like LogIn, but returns the error text, or "". It also fails if the user has too many connections.
+func (c Client) Authenticate(name, password, by []byte) (errText string) {
 	return c.s.logIn(string(name), password, string(by))
 }
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/server/acl"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 )
@@ -18,12 +19,18 @@ func (s *session) admit(e *Entry, args [][]byte) (_ *Entry, _ [][]byte, done boo
 	if s.origin != nil && s.handlePeerCommand(args) {
 		return nil, nil, true
 	}
+	u := s.account.User()
+	if u.Quota != (acl.Quota{}) {
+		if ok, done := s.enforceQuota(u, e); !ok {
+			return nil, nil, done
+		}
+	}
 	if e = s.resolveCommand(e, args); e == nil {
 		return nil, nil, true
 	}
 	row := e.Row
-	if u := s.account.User(); !u.Rights.Unlimited {
-		if why := s.checkPermissions(u, e, args); why != "" {
+	if !u.Rights.Unlimited {
+		if why := s.checkPermissions(u, s.nextDB(), e, args); why != "" {
 			return nil, nil, s.reject(e, why)
 		}
 		if row.Builds {

@@ -87,6 +87,8 @@ type Entry struct {
 	access rights.Access
 	// channels specifies which arguments need channel permissions.
 	channels channelArgs
+	// databases specifies which databases the command needs permission for.
+	databases databaseScope
 }
 
 // Table looks up commands by name, taking rename-command into account.

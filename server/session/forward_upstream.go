@@ -215,7 +215,7 @@ func (u *upstream) recheckPermissions(c *forwardedCall) string {
 	if c.state.user = now; c.exec != nil {
 		return ""
 	}
-	return u.session.checkPermissions(now, c.entry, c.args())
+	return u.session.checkPermissions(now, c.state.db, c.entry, c.args())
 }
 
 // hasUnsent reports whether a call is waiting to be sent.

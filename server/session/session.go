@@ -74,6 +74,7 @@ func (h *Host) newSession(c *transport.Conn) *session {
 	if login, ok := c.User.(*Login); ok {
 		s.joinLogin(login)
 	}
+	s.countAnonymous()
 	s.applyLimits(v)
 	s.client.connectedAt = c.Loop().Now()
 	l.sessions[c.ID()] = s
@@ -121,8 +122,10 @@ func (s *session) reset() {
 	s.client.NoEvict, s.client.NoTouch, s.client.ImportSource, s.client.Debugs = false, false, false, false
 	if s.origin == nil {
 		s.loggedOut = s.loggedOut || s.limits.Authenticated
+		s.leaveAccount()
 		s.account = s.host.Accounts.defaultAccount
 		s.authenticated = s.host.Accounts.allowsAnonymous()
+		s.countAnonymous()
 		s.limits.Authenticated = !s.mustLogIn()
 	}
 }
@@ -166,6 +169,7 @@ func (s *session) Drained(*transport.Conn) {
 // Closed implements transport.Handler. It releases all state of the session.
 func (s *session) Closed(c *transport.Conn, err error) {
 	s.closed = true
+	s.leaveAccount()
 	if s.runningExec != nil {
 		s.runningExec.publishRemaining()
 		s.runningExec.reply.Release()

@@ -14,6 +14,7 @@ type identityState struct {
 	account       *Account
 	login         *Login // shared with other sessions, or nil
 	changingUsers bool   // the session waits for its own change to the ACL users
+	quotaState
 }
 
 // inputState is the state of a session's input.

@@ -242,6 +242,7 @@ func integerReply(reply []byte) int64 {
 // ResetStats clears the loop's statistics. It must run on the loop.
 func (l *Loop) ResetStats() {
 	clear(l.stats)
+	l.flushUsage()
 	l.metrics = loopMetrics{}
 	l.transport.ResetTraffic()
 }

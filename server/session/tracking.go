@@ -56,6 +56,7 @@ const trackingStripes = 64
 // trackingClient identifies a client that tracks a key or a prefix.
 type trackingClient struct {
 	id                uint64
+	account           *Account // the user at the time of the registration
 	loop              int32
 	noLoop            bool // NOLOOP: the client is not notified of its own changes
 	keepAfterOwnWrite bool // a read may follow a pending write of its own, so that write does not end the tracking
@@ -80,6 +81,7 @@ type invalidation struct {
 	key       string
 	prefix    string // the matching prefix, if broadcast is set
 	broadcast bool   // caused by a BCAST subscription
+	db        int    // the key's database, if broadcast is set
 }
 
 func newTracking(h *Host, loops int) *Tracking {
@@ -204,8 +206,9 @@ func (t *Tracking) removeLocked(keys map[string][]trackingClient, key string, li
 }
 
 // invalidateKey queues invalidations for the clients that track a changed key, and reports whether there were any. by
-// is the ID of the client that changed it, or 0 if that client is not connected to this node.
-func (t *Tracking) invalidateKey(key []byte, by uint64) (notified bool) {
+// is the ID of the client that changed it, or 0 if that client is not connected to this node. As in Redis, a key
+// is tracked in all databases, except those that the client's user may not access.
+func (t *Tracking) invalidateKey(db int, key []byte, by uint64) (notified bool) {
 	t.changeTimes.record(key)
 	s := &t.stripes[t.stripeIndex(key)]
 	s.Lock()
@@ -213,10 +216,18 @@ func (t *Tracking) invalidateKey(key []byte, by uint64) (notified bool) {
 	if known {
 		t.removeLocked(s.keys, string(key), list)
 	}
-	if i := slices.IndexFunc(list, func(x trackingClient) bool { return x.id == by && x.noLoop && x.keepAfterOwnWrite }); i >= 0 {
-		s.keys[string(key)] = []trackingClient{list[i]}
+	var kept []trackingClient
+	list = slices.DeleteFunc(list, func(c trackingClient) bool {
+		hidden := c.hides(db, key)
+		if hidden || c.id == by && c.noLoop && c.keepAfterOwnWrite {
+			kept = append(kept, c)
+		}
+		return hidden
+	})
+	if len(kept) > 0 {
+		s.keys[string(key)] = kept
 		t.keys.Add(1)
-		t.items.Add(1)
+		t.items.Add(int64(len(kept)))
 	}
 	s.Unlock()
 	for _, c := range list {
@@ -235,7 +246,7 @@ func (t *Tracking) invalidateKey(key []byte, by uint64) (notified bool) {
 		}
 		for _, c := range p.clients[string(key[:n])] {
 			if !c.noLoop || c.id != by {
-				t.enqueue(int(c.loop), invalidation{id: c.id, key: string(key), prefix: string(key[:n]), broadcast: true})
+				t.enqueue(int(c.loop), invalidation{id: c.id, key: string(key), prefix: string(key[:n]), broadcast: true, db: db})
 				notified = true
 			}
 		}
@@ -254,17 +265,18 @@ const (
 
 // repeatedKey is a key whose invalidation is sent a second time.
 type repeatedKey struct {
+	db  int
 	key string
 	at  time.Time
 }
 
 // repeatLater schedules the second invalidation of a key.
-func (t *Tracking) repeatLater(key []byte) {
+func (t *Tracking) repeatLater(db int, key []byte) {
 	t.repeats.Lock()
 	defer t.repeats.Unlock()
 	at := time.Now().Add(repeatDelay)
 	if len(t.repeats.list) < maxRepeats {
-		t.repeats.list = append(t.repeats.list, repeatedKey{string(key), at})
+		t.repeats.list = append(t.repeats.list, repeatedKey{db, string(key), at})
 		return
 	}
 	if t.repeats.last = at; t.repeats.due.IsZero() {
@@ -291,7 +303,7 @@ func (t *Tracking) sendRepeats(now time.Time) {
 		return
 	}
 	for _, e := range due {
-		t.invalidateKey([]byte(e.key), 0)
+		t.invalidateKey(e.db, []byte(e.key), 0)
 	}
 }
 
@@ -381,14 +393,14 @@ type shardTracker struct {
 }
 
 // Touched implements keyspace.Observer.
-func (x *shardTracker) Touched(_ int, key []byte) {
-	if x.tracking.invalidateKey(key, x.shard.Writer.Load()) && !x.shard.Leads() {
-		x.tracking.repeatLater(key)
+func (x *shardTracker) Touched(db int, key []byte) {
+	if x.tracking.invalidateKey(db, key, x.shard.Writer.Load()) && !x.shard.Leads() {
+		x.tracking.repeatLater(db, key)
 	}
 }
 
 // Reaped implements keyspace.Observer.
-func (x *shardTracker) Reaped(_ int, key []byte) { x.tracking.invalidateKey(key, 0) }
+func (x *shardTracker) Reaped(db int, key []byte) { x.tracking.invalidateKey(db, key, 0) }
 
 // Flushing implements keyspace.Observer.
 func (x *shardTracker) Flushing(int, keyspace.Look) { x.tracking.invalidateAll() }
@@ -427,6 +439,10 @@ func (l *Loop) sendInvalidations() {
 				}
 			}
 		case x.broadcast:
+			if s := l.sessions[x.id]; s == nil || !s.mayKnowKey(x.db, x.key) {
+				continue
+			}
+			x.db = 0 // a message names a key once, even if it changed in several databases
 			g := group{x.id, x.prefix}
 			if len(broad[g]) == 0 {
 				order = append(order, g)
@@ -442,20 +458,15 @@ func (l *Loop) sendInvalidations() {
 	}
 	for _, g := range order {
 		if s := l.sessions[g.id]; s != nil && s.tracking != nil {
-			if keys := s.filterVisibleKeys(broad[g]); len(keys) > 0 {
-				s.sendInvalidation(keys)
-			}
+			s.sendInvalidation(broad[g])
 		}
 	}
 }
 
-// filterVisibleKeys removes, in place, the keys for which the client's user has no permission at all.
-func (s *session) filterVisibleKeys(keys []string) []string {
-	u := s.account.User()
-	if u.Rights.Unlimited {
-		return keys
-	}
-	return slices.DeleteFunc(keys, func(key string) bool { return !u.Rights.MayKnow([]byte(key)) })
+// mayKnowKey reports whether the client's user has any permission for a key.
+func (s *session) mayKnowKey(db int, key string) bool {
+	r := s.account.User().Rights
+	return r.Unlimited || r.MayKnowIn(db, []byte(key))
 }
 
 // overlaps reports whether one prefix starts with the other.

@@ -74,7 +74,7 @@ func OverlappingPrefix(prefix string, others []string) (string, bool) {
 }
 
 func (s *session) trackingClient() trackingClient {
-	return trackingClient{id: s.conn.ID(), loop: int32(s.loop.id), noLoop: s.tracking.NoLoop}
+	return trackingClient{id: s.conn.ID(), account: s.account, loop: int32(s.loop.id), noLoop: s.tracking.NoLoop}
 }
 
 // untrack turns tracking off, if it is on, and ends the client's BCAST subscriptions.

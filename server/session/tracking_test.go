@@ -49,10 +49,10 @@ func TestLostEchosComeLate(t *testing.T) {
 	ts.onLoop(func() {
 		table, begun := ts.host.Tracking, time.Now()
 		for range maxRepeats {
-			table.repeatLater([]byte("k"))
+			table.repeatLater(0, []byte("k"))
 		}
 		table.repeats.list[0].at = time.Time{} // the first one is due
-		table.repeatLater([]byte("lost"))
+		table.repeatLater(0, []byte("lost"))
 		if table.sendRepeats(begun.Add(repeatDelay)); len(table.queues[0].list) > 0 { // however long the above took
 			t.Error("clients are told before it is due")
 		}

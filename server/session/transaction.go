@@ -34,6 +34,7 @@ type transaction struct {
 	args int
 	// total size of the arguments
 	bytes       int
+	db          int       // the selected database after the queued commands
 	checkedUser *acl.User // the user whose permissions the queued commands passed
 	// dataAccess is a queued server command that accesses data, or nil. A write takes precedence over a read.
 	dataAccess *command.Command
@@ -121,6 +122,7 @@ func (s *session) enqueue(e *Entry, args [][]byte) bool {
 		m.dataAccess = row
 	}
 	m.queue = append(m.queue, q)
+	s.followSelect(&q)
 	w := s.writer()
 	w.Simple("QUEUED")
 	s.sendReply(w)

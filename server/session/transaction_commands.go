@@ -41,7 +41,7 @@ func multiCommand(s *session, _ [][]byte, w *resp.Writer) {
 		w.Error("ERR MULTI calls can not be nested")
 		return
 	}
-	s.multi = &transaction{slot: noSlot, checkedUser: s.account.User()}
+	s.multi = &transaction{slot: noSlot, db: s.db, checkedUser: s.account.User()}
 	w.Simple(reply.OK)
 }
 

@@ -1,8 +1,8 @@
 // ACL users and their permissions, and the log of denials.
-import {object, one, Refused, run} from "./api.js"
+import {info, object, one, Refused, run} from "./api.js"
 import {fromText, plain, toText} from "./bytes.js"
 import {html, useEffect, useRef, useState} from "./dom.js"
-import {moment, plural} from "./figures.js"
+import {count, micros, moment, plural} from "./figures.js"
 import {Bytes, Fault, Sure, Table, Waiting, useAct, useLoad} from "./parts.js"
 import {useShared} from "./shared.js"
 
@@ -46,18 +46,30 @@ function Change({user, end}) {
       defaultValue=${toText(user?.rules ?? "~app:* &* +@read")}></textarea></label>`
       : html`<p class="fault" role="alert">These rules contain binary data, so this user can only be changed with ACL SETUSER.</p>`}
     <p class="quiet"><code>~app:*</code> these keys, <code>%R~*</code> all keys for reading, <code>&*</code> all channels,${" "}
-      <code>+@read</code> read commands, <code>+get</code> one command, <code>-@dangerous</code> no dangerous commands.</p>
+      <code>+@read</code> read commands, <code>+get</code> one command, <code>-@dangerous</code> no dangerous commands,${" "}
+      <code>db=1,2</code> these databases, <code>max-connections=50</code> and <code>max-commands-per-second=1000</code> limits per node.</p>
     <button class="main" disabled=${state.busy || !shown}>Save</button> <button type="button" onClick=${() => end()}>Cancel</button>
     <${Fault} of=${state.error} /></form>`
+}
+
+// usageRows converts INFO userstats, whose user names are percent-encoded, to the rows of a table.
+function usageRows(text) {
+  return Object.entries(info(text)).map(([field, line]) => {
+    const name = field.slice("userstat_".length).replace(/%(..)/g, (_, hex) => String.fromCharCode(parseInt(hex, 16)))
+    const u = Object.fromEntries(line.split(",").map(part => part.split("=")))
+    const limit = n => n === "0" ? "none" : count(n)
+    return [html`<b><${Bytes} of=${name} /></b>`, count(u.connections), limit(u.max_connections), count(u.rejected_connections),
+      count(u.commands), limit(u.max_commands_per_second), count(u.delayed_commands), micros(Number(u.delay_usec))]
+  })
 }
 
 export function Users() {
   const {changes, me} = useShared()
   const [edited, edit] = useState(null) // a user's name; "": a new one
   const [act, state] = useAct()
-  const {value, error, reload} = useLoad(() => run([["ACL", "LIST"], ["ACL", "LOG", 50]]), [], 10000)
+  const {value, error, reload} = useLoad(() => run([["ACL", "LIST"], ["ACL", "LOG", 50], ["INFO", "userstats"]]), [], 10000)
   if (!value) return error ? html`<${Fault} of=${error} />` : html`<${Waiting} />`
-  const [list, log] = value
+  const [list, log, usage] = value
   const users = list instanceof Refused ? [] : list.map(read)
   const remove = name => act(async () => {
     await one("ACL", "DELUSER", name)
@@ -80,11 +92,14 @@ export function Users() {
       heads=${["User", "State", "Password", "Rules", ...changes ? ["Actions"] : []]} rows=${users.map(row)} />`}
     ${changes && (edited === null ? html`<button type="button" class="main" onClick=${() => edit("")}>New user</button>`
       : html`<${Change} key=${edited} user=${users.find(u => u.name === edited)} end=${end} />`)}
+    <h2>Usage on this node</h2>
+    ${usage instanceof Refused ? html`<${Fault} of=${usage} />` : html`<${Table} caption="Usage" rows=${usageRows(usage)}
+      heads=${["User", "Connections ", "Limit ", "Refused ", "Commands ", "Limit per second ", "Delayed ", "Total delay "]} />`}
     <h2>Recent denials</h2>
     ${log instanceof Refused ? html`<${Fault} of=${log} />` : html`<${Table} caption="Recent denials" none="No recent denials."
       heads=${["When", "User", "Reason", "Object", "Count "]}
       rows=${log.map(object).map(l => [moment(Date.now() - 1000 * Number(l["age-seconds"])), html`<${Bytes} of=${l.username} />`,
         {auth: "wrong password", command: "no permission for the command", key: "no permission for the key",
-          channel: "no permission for the channel"}[l.reason] ?? l.reason,
+          channel: "no permission for the channel", database: "no permission for the database"}[l.reason] ?? l.reason,
         l.reason === "auth" ? "" : html`<code><${Bytes} of=${l.object} /></code>`, String(l.count)])} />`}`
 }

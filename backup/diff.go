@@ -226,6 +226,12 @@ func (d *differ) addEntry(entry []byte) error {
 // has its own slot map.
 var housekeepingCommands = []string{"LARDER.EXPIRE", "LARDER.EVICT", "LARDER.SLOTS", "LARDER.IMPORT", "LARDER.META"}
 
+// indexCommands has the client's command for each logged change of an index or alias.
+var indexCommands = map[string]string{
+	command.CreateIndex: "FT.CREATE", command.DropIndex: "FT.DROPINDEX", command.AlterIndex: "FT.ALTER",
+	command.SetAlias: "FT.ALIASUPDATE", command.DropAlias: "FT.ALIASDEL",
+}
+
 // addCommand records the keys or the scope that a write command affects. It ignores reads and housekeeping.
 func (d *differ) addCommand(clock int64, row *command.Command, db int, args [][]byte) {
 	if row == nil || row.Flags&command.Write == 0 || slices.Contains(housekeepingCommands, row.Name) {
@@ -243,11 +249,8 @@ func (d *differ) addCommand(clock int64, row *command.Command, db int, args [][]
 	case len(at) > 0:
 	case row.Flags&command.RunsScript != 0:
 		add(Changed{Scope: UnnamedKeys, DB: db})
-	case row.Name == command.CreateIndex && row.ArityOK(len(args)):
-		name = "FT.CREATE"
-		add(Changed{Scope: Index, Key: string(args[1])})
-	case row.Name == command.DropIndex && row.ArityOK(len(args)):
-		name = "FT.DROPINDEX"
+	case indexCommands[row.Name] != "" && row.ArityOK(len(args)):
+		name = indexCommands[row.Name]
 		add(Changed{Scope: Index, Key: string(args[1])})
 	case row.Flags&command.Libraries != 0:
 		add(Changed{Scope: Functions})

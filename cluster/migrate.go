@@ -173,6 +173,9 @@ func (r *migrationRun) copyAndCommit(ctx context.Context) error {
 		return err
 	}
 	defer x.Close()
+	if err := r.awaitIndexes(ctx, x); err != nil {
+		return err
+	}
 	if _, err := r.migrator.opts.Document.Do(ctx, Look{}); err != nil { // do not freeze if the decision could not be committed
 		return fmt.Errorf("look for the meta group's leader: %w", err)
 	}

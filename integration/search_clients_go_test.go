@@ -2,6 +2,7 @@ package integration
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -60,6 +61,7 @@ func checkGoRedisSearch(t *testing.T, client redis.UniversalClient) {
 		len(info.Attributes) != 4 || !info.Attributes[2].Sortable || info.Attributes[3].Dim != 2 {
 		t.Errorf("FT.INFO = %+v, %v; want 3 documents, 4 fields and a failure for product:bad", info, err)
 	}
+	checkGoRedisChanges(t, client)
 	if names, err := client.FT_List(ctx).Result(); err != nil || !slices.Equal(names, []string{"products"}) {
 		t.Errorf("FT._LIST = %v, %v; want products", names, err)
 	}
@@ -68,6 +70,36 @@ func checkGoRedisSearch(t *testing.T, client redis.UniversalClient) {
 	}
 	if n, err := client.Exists(ctx, "product:1").Result(); err != nil || n != 0 {
 		t.Errorf("EXISTS after FT.DROPINDEX DD = %d, %v; want 0", n, err)
+	}
+}
+
+// checkGoRedisChanges adds a field and an alias, and uses both in a hybrid query.
+func checkGoRedisChanges(t *testing.T, client redis.UniversalClient) {
+	ctx := t.Context()
+	err := errors.Join(client.HSet(ctx, "product:3", "color", "Red").Err(), client.FTAlter(ctx, "products", false, []any{"color", "TAG"}).Err(),
+		client.FTAliasAdd(ctx, "products", "old").Err(), client.FTAliasUpdate(ctx, "products", "shop").Err(), client.FTAliasDel(ctx, "old").Err())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if tags, err := client.FTTagVals(ctx, "shop", "color").Result(); err != nil || !slices.Equal(tags, []string{"red"}) {
+		t.Errorf("FT.TAGVALS = %v, %v; want red", tags, err)
+	}
+	result, err := client.FTHybridWithArgs(ctx, "shop", &redis.FTHybridOptions{
+		SearchExpressions: []redis.FTHybridSearchExpression{{Query: "hiking"}},
+		VectorExpressions: []redis.FTHybridVectorExpression{{
+			VectorField: "v", VectorData: &redis.VectorFP32{Val: goRedisVector(0, 0)}, Method: "KNN", MethodParams: []any{"K", 2}, Filter: "-@color:{red}",
+		}},
+		Combine: &redis.FTHybridCombineOptions{Method: redis.FTHybridCombineRRF},
+		Load:    []string{"@__key", "@price"},
+	}).Result()
+	if want := "[map[__key:product:2 price:120] map[__key:product:1 price:80]]"; err != nil || result.TotalResults != 2 || fmt.Sprint(result.Results) != want {
+		t.Errorf("FT.HYBRID = %+v, %v; want %s", result, err, want)
+	}
+	if plan, err := client.FTExplain(ctx, "shop", "@color:{red}").Result(); err != nil || plan != "TAG:@color {\n  red\n}\n" {
+		t.Errorf("FT.EXPLAIN = %q, %v", plan, err)
+	}
+	if options, err := client.FTConfigGet(ctx, "MINPREFIX").Result(); err != nil || options["MINPREFIX"] != "2" {
+		t.Errorf("FT.CONFIG GET = %v, %v; want MINPREFIX 2", options, err)
 	}
 }
 

@@ -18,10 +18,10 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// The tests in this file use the index "numbered". Its document doc:N has the number N, and the vector (N).
+// The tests in this file use the index "numbered". Its document doc:N has the number N, and the vector (N). The vector
+// field comes from FT.ALTER, and searches use an alias, so that each test also covers those definitions.
 
-var createNumbered = []any{"FT.CREATE", "numbered", "PREFIX", 1, "doc:", "SCHEMA", "n", "NUMERIC", "word", "TEXT",
-	"v", "VECTOR", "HNSW", 6, "TYPE", "FLOAT32", "DIM", 1, "DISTANCE_METRIC", "L2"}
+var createNumbered = []any{"FT.CREATE", "numbered", "PREFIX", 1, "doc:", "SCHEMA", "n", "NUMERIC", "word", "TEXT"}
 
 func numberedKey(n int) string { return "doc:" + strconv.Itoa(n) }
 
@@ -64,19 +64,22 @@ func searchClientOf(t *testing.T, addr string) *redis.Client {
 
 func mustCreateNumbered(t *testing.T, c *redis.Client) {
 	t.Helper()
-	var err error
-	eventually(t, "all nodes are known to support search", func() bool {
-		err = c.Do(t.Context(), createNumbered...).Err()
-		return err == nil || !strings.Contains(err.Error(), "upgrade")
-	})
-	if err != nil {
-		t.Fatal(err)
+	alter := []any{"FT.ALTER", "numbered", "SCHEMA", "ADD", "v", "VECTOR", "HNSW", 6, "TYPE", "FLOAT32", "DIM", 1, "DISTANCE_METRIC", "L2"}
+	for _, args := range [][]any{createNumbered, alter, {"FT.ALIASADD", "alias", "numbered"}} {
+		var err error
+		eventually(t, "all nodes are known to support the command", func() bool {
+			err = c.Do(t.Context(), args...).Err()
+			return err == nil || !strings.Contains(err.Error(), "upgrade")
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
 	}
 }
 
 // searchKeys runs FT.SEARCH, and returns the total and the keys.
 func searchKeys(ctx context.Context, c *redis.Client, query string, options ...any) (total int, keys []string, err error) {
-	reply, err := c.Do(ctx, append([]any{"FT.SEARCH", "numbered", query, "NOCONTENT", "LIMIT", 0, 1_000_000}, options...)...).Slice()
+	reply, err := c.Do(ctx, append([]any{"FT.SEARCH", "alias", query, "NOCONTENT", "LIMIT", 0, 1_000_000}, options...)...).Slice()
 	if err != nil {
 		return 0, nil, err
 	}

@@ -22,7 +22,7 @@ func TestSearchPage(t *testing.T) {
 	t.Run("redis-cli", func(t *testing.T) {
 		t.Parallel()
 		cli := spawn.Program(t, "redis-cli") + " --no-raw -p " + strconv.Itoa(startLarder(t).port)
-		for _, step := range strings.Split(searchPageBlocks(t, "console", 1)[0], "$ redis-cli")[1:] {
+		for _, step := range strings.Split(strings.Join(searchPageBlocks(t, "console", 3), ""), "$ redis-cli")[1:] {
 			args, want, _ := strings.Cut(step, "\n")
 			if got, err := runTool(t, nil, "sh", "-c", cli+args); err != nil || got != want {
 				t.Errorf("redis-cli%s: %v; got:\n%swant:\n%s", args, err, got, want)

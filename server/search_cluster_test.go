@@ -6,7 +6,9 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/larder-db/larder/internal/search/budget"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/servertest"
@@ -85,6 +87,7 @@ func TestSearchAcrossShards(t *testing.T) {
 		"FT.AGGREGATE numbered * LIMIT 0 3",
 		"FT.AGGREGATE numbered * LOAD * FILTER @n>1190 SORTBY 2 @n DESC MAX 3",
 		`FT.AGGREGATE numbered "*=>[KNN 5 @v $p AS d]" LOAD 1 @__key` + params,
+		"FT.TAGVALS numbered parity", "FT.TAGVALS numbered n", "FT.EXPLAIN numbered @parity:{1}",
 		"FT.SEARCH numbered (", "FT.SEARCH numbered * SORTBY x", "FT.SEARCH other *", "FT.INFO other", "FT.DROPINDEX other",
 	}
 	for i, ts := range list {
@@ -112,6 +115,17 @@ func TestSearchAcrossShards(t *testing.T) {
 		_, id := cursorReply(t, replyLine(c, "FT.AGGREGATE numbered * WITHCURSOR COUNT 1"))
 		c.Must("FT.CURSOR DEL numbered "+id, "+OK\r\n")
 	}
+
+	// The part of an idle cursor on another node yields its memory to the queries there.
+	reader, other := list[0].dial(), &list[1].host.Node.QueryMemory
+	awaitNoQueryMemory(t, list...)
+	_, yielding := cursorReply(t, replyLine(reader, "FT.AGGREGATE numbered * WITHCURSOR COUNT 1"))
+	servertest.Eventually(t, "the cursor yields", func() bool {
+		b := budget.New(other, time.Time{}, nil)
+		defer b.Release()
+		return b.Grow(int(other.Limit())) == nil
+	})
+	runExchanges(reader, "FT.CURSOR READ numbered "+yielding+" COUNT 5000 -> -ERR the cursor has been closed; repeat the query…")
 
 	// A cursor fails when another node stops, and releases its memory on the others when its own node stops.
 	survivor := list[0].dial()

@@ -113,7 +113,7 @@ func (c *exportCmd) Run() error {
 			fmt.Fprintf(os.Stderr, "larder: %d commands need a newer Redis: conditions on digests need 8.4, and INCREX BYFLOAT with bounds needs 8.8\n", x.newer)
 		}
 		if x.search > 0 {
-			fmt.Fprintf(os.Stderr, "larder: %d FT.CREATE and FT.DROPINDEX commands need a server with search\n", x.search)
+			fmt.Fprintf(os.Stderr, "larder: %d FT.* commands need a server with search\n", x.search)
 		}
 		return err
 	})

@@ -2,17 +2,13 @@ package main
 
 import (
 	"bytes"
-	"fmt"
 	"io"
-	"slices"
 	"strconv"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/engine"
-	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/internal/search/schema"
 )
 
 // exporter writes log entries as RESP commands. It rewrites them so that a Redis that runs them later ends up with the
@@ -23,8 +19,8 @@ type exporter struct {
 	now      int64 // the latest entry timestamp so far
 	inexact  int   // number of commands whose effect the log does not fully determine
 	newer    int   // number of commands that Redis 7.0 does not support
-	search   int   // number of FT.CREATE and FT.DROPINDEX commands
-	// lastIndexChange has the last exported definition of each index, or "" if the index has been dropped.
+	search   int   // number of FT.* commands
+	// lastIndexChange has the last exported definition of each index and alias, or "" if it has been dropped.
 	lastIndexChange map[string]string
 }
 
@@ -70,39 +66,6 @@ func (x *exporter) writeEntry(l *raft.Log) error {
 		}
 	}
 	return nil
-}
-
-// indexChange returns the FT.CREATE or FT.DROPINDEX command to export for a logged command, or nil. Every shard logs
-// such a change, but it is exported only once.
-func (x *exporter) indexChange(logged [][]byte) ([][]byte, error) {
-	args, err := clientIndexCommand(logged)
-	if args == nil {
-		return nil, err
-	}
-	name, spec := string(logged[1]), string(slices.Concat(logged[2:]...))
-	if last, known := x.lastIndexChange[name]; known && last == spec {
-		return nil, nil
-	}
-	if x.lastIndexChange == nil {
-		x.lastIndexChange = map[string]string{}
-	}
-	x.lastIndexChange[name] = spec
-	return args, nil
-}
-
-// clientIndexCommand returns the FT.CREATE or FT.DROPINDEX command that caused a logged command, or nil if there is none.
-func clientIndexCommand(logged [][]byte) ([][]byte, error) {
-	switch name := string(logged[0]); {
-	case name == command.DropIndex && len(logged) == 2:
-		return [][]byte{[]byte("FT.DROPINDEX"), logged[1]}, nil
-	case name == command.CreateIndex && len(logged) == 3:
-		args, err := schema.Args(logged[2])
-		if err != nil {
-			return nil, fmt.Errorf("search index %.100q: %w", logged[1], err)
-		}
-		return append([][]byte{[]byte("FT.CREATE")}, args...), nil
-	}
-	return nil, nil
 }
 
 func writeCommand(w io.Writer, args [][]byte) error {

@@ -16,8 +16,10 @@ import (
 func TestExportIndexCommands(t *testing.T) {
 	create := [][]byte{[]byte(command.CreateIndex), []byte("i"), schema.Encode(bytes.Fields([]byte("i SCHEMA a TAG")))}
 	drop := [][]byte{[]byte(command.DropIndex), []byte("i")}
+	alter := [][]byte{[]byte(command.AlterIndex), []byte("i"), schema.Alter(string(create[2]), bytes.Fields([]byte("b TEXT")))}
+	alias, unalias := bytes.Fields([]byte(command.SetAlias+" a i ADD")), bytes.Fields([]byte(command.DropAlias+" a"))
 	b := &engine.Batch{}
-	for _, args := range [][][]byte{create, create, drop, drop, create, {[]byte("FLUSHALL")}, create} { // as two shards log them
+	for _, args := range [][][]byte{create, create, alter, alter, alias, alias, unalias, unalias, drop, drop, create, {[]byte("FLUSHALL")}, create} { // as two shards log them
 		b.AddWrite(command.Lookup(args[0]), 0, args)
 	}
 	var out strings.Builder
@@ -26,7 +28,8 @@ func TestExportIndexCommands(t *testing.T) {
 		t.Fatal(err)
 	}
 	created := redistest.Line("FT.CREATE i SCHEMA a TAG")
-	want := redistest.Line("SELECT 0") + created + redistest.Line("FT.DROPINDEX i") + created + redistest.Line("FLUSHALL") + created
+	want := redistest.Line("SELECT 0") + created + redistest.Line("FT.ALTER i SCHEMA ADD b TEXT") + redistest.Line("FT.ALIASADD a i") + redistest.Line("FT.ALIASDEL a") +
+		redistest.Line("FT.DROPINDEX i") + created + redistest.Line("FLUSHALL") + created
 	if out.String() != want {
 		t.Errorf("got %q, want %q", out.String(), want)
 	}

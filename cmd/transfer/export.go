@@ -31,7 +31,7 @@ type Exported struct {
 	Nodes int // number of nodes read; each is a snapshot of a different point in time
 	Took  time.Duration
 
-	// IndexCommands has the FT.CREATE command of each of Larder's search indexes, in the syntax of redis-cli. Only
+	// IndexCommands has the commands that create Larder's search indexes and aliases, in the syntax of redis-cli. Only
 	// larder import creates them from the file.
 	IndexCommands []string
 	// OmittedIndexes names the search indexes of a Redis or Valkey cluster, which the file lacks.

@@ -21,6 +21,9 @@ const (
 	createIndex
 	dropIndex
 	dropIndexWithDocuments
+	alterIndex
+	setAlias
+	dropAlias
 	changeIndex  // Larder cannot make this change to the index in the first argument
 	changeSearch // Larder cannot make this change, which names no index in its first argument
 	ignoreChange // the command has no effect on anything that Larder has
@@ -33,10 +36,11 @@ var indexActions = map[string]indexAction{
 	"CREATE": createIndex, "_CREATEIFNX": createIndex,
 	"DROPINDEX": dropIndex, "_DROPINDEXIFX": dropIndex,
 	"DROP": dropIndexWithDocuments, "_DROPIFX": dropIndexWithDocuments,
-	"ALTER": changeIndex, "_ALTERIFNX": changeIndex, "SYNUPDATE": changeIndex, "SYNFORCEUPDATE": changeIndex, "SYNADD": changeIndex,
-	"ALIASADD": changeSearch, "_ALIASADDIFNX": changeSearch, "ALIASUPDATE": changeSearch, "DICTADD": changeSearch,
-	"_RESTOREIFNX": changeSearch, "INTERNAL_UPDATE": changeSearch,
-	"ALIASDEL": ignoreChange, "_ALIASDELIFX": ignoreChange, "DICTDEL": ignoreChange, "CONFIG": ignoreChange,
+	"ALTER": alterIndex, "_ALTERIFNX": alterIndex,
+	"ALIASADD": setAlias, "_ALIASADDIFNX": setAlias, "ALIASUPDATE": setAlias, "ALIASDEL": dropAlias, "_ALIASDELIFX": dropAlias,
+	"SYNUPDATE": changeIndex, "SYNFORCEUPDATE": changeIndex, "SYNADD": changeIndex,
+	"DICTADD": changeSearch, "_RESTOREIFNX": changeSearch, "INTERNAL_UPDATE": changeSearch,
+	"DICTDEL": ignoreChange, "CONFIG": ignoreChange,
 }
 
 // classifyIndexCommand returns the effect of a command that the source ran in database db.
@@ -49,7 +53,7 @@ func classifyIndexCommand(db int, args [][]byte) indexAction {
 	switch action := indexActions[verb]; {
 	case action == notIndexCommand:
 		return action
-	case len(args) < 2:
+	case len(args) < 2, action == setAlias && len(args) != 3:
 		return ignoreChange
 	case action == createIndex && db != keyspace.IndexedDB: // Valkey has indexes in every database
 		return changeSearch
@@ -69,7 +73,7 @@ func flushesIndexes(db int, args [][]byte) bool {
 	return indexOfWord(args[:1], "FLUSHALL") == 0 || db == keyspace.IndexedDB && indexOfWord(args[:1], "FLUSHDB") == 0
 }
 
-// skipChange warns of a command whose action is changeIndex or changeSearch.
+// skipChange warns of a command that is not applied.
 func (x *indexTracker) skipChange(action indexAction, db int, args [][]byte) {
 	const maxShownBytes = 1000
 	var shown [][]byte
@@ -77,9 +81,8 @@ func (x *indexTracker) skipChange(action indexAction, db int, args [][]byte) {
 		shown = append(shown, arg[:min(len(arg), maxShownBytes)])
 	}
 	text := schema.FormatCommand(shown)
-	if action == changeIndex {
-		x.warnf(string(args[1]), "a change to search index %.100q was not imported: %.*s; for new fields, drop the index and run FT.CREATE again with all fields",
-			args[1], maxShownBytes, text)
+	if action != changeSearch {
+		x.warnf(string(args[1]), "a change to search index %.100q was not imported: %.*s", args[1], maxShownBytes, text)
 		return
 	}
 	x.warnf("", "a search command in database %d was not imported, because Larder does not support it: %.*s", db, maxShownBytes, text)
@@ -97,7 +100,14 @@ func (x *indexTracker) replayCommand(db int, args [][]byte) (handled bool) {
 		return false
 	case createIndex:
 		x.addPending(string(args[1]), schema.Encode(args[1:]))
-	case dropIndex:
+	case alterIndex:
+		if fields, err := schema.AddedFields(args[2:]); err != nil || !x.alterPending(string(args[1]), fields) {
+			x.skipChange(action, db, args)
+		}
+	case setAlias:
+		x.dropped(string(args[1]))
+		x.addPending(string(args[1]), []byte(keyspace.AliasDefinition(string(args[1]), string(args[2])).Spec))
+	case dropIndex, dropAlias:
 		x.dropped(string(args[1]))
 	case dropIndexWithDocuments:
 		x.dropped(string(args[1]))
@@ -157,10 +167,26 @@ func (a *applier) applyIndexCommand(abort context.Context, call chunkCommand, ar
 	switch call.indexAction {
 	case createIndex:
 		spec := schema.Encode(args[1:])
-		refused, err := h.runIndexCommand(abort, createCommand(spec))
+		refused, err := h.runIndexCommand(abort, append([][]byte{[]byte("FT.CREATE")}, args[1:]...))
 		if err == nil {
 			a.indexes.finishCreate(name, spec, refused)
 		}
+		return err
+	case alterIndex:
+		refused, err := h.runIndexCommand(abort, append([][]byte{[]byte("FT.ALTER")}, args[1:]...))
+		if refused != nil && !strings.Contains(refused.Error(), "Duplicate field") {
+			a.indexes.skipChange(call.indexAction, call.db, args)
+		}
+		return err
+	case setAlias:
+		refused, err := h.runIndexCommand(abort, [][]byte{[]byte("FT.ALIASUPDATE"), args[1], args[2]})
+		if err == nil {
+			a.indexes.finishCreate(name, []byte(keyspace.AliasDefinition(name, string(args[2])).Spec), refused)
+		}
+		return err
+	case dropAlias:
+		_, err := h.runIndexCommand(abort, [][]byte{[]byte("FT.ALIASDEL"), args[1]}) // the alias may not exist
+		a.indexes.dropped(name)
 		return err
 	case dropIndexWithDocuments:
 		// One master of a cluster has deleted only its own documents, but the target would delete those of all.

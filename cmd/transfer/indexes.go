@@ -22,7 +22,7 @@ type indexTracker struct {
 
 	mu struct {
 		lock.Leaf
-		// pending has the indexes that createPending has not handled yet, by name. A value is the encoded definition, or
+		// pending has the indexes and aliases that createPending has not handled yet. A value is the encoded definition, or
 		// nil if only the name is known.
 		pending      map[string][]byte
 		pendingBytes int
@@ -49,8 +49,11 @@ const (
 	warnOverflow = "further warnings about search indexes are omitted: compare FT._LIST on the source and the target"
 )
 
-// indexExists is the reply to FT.CREATE for a name that is taken.
-const indexExists ServerError = "Index already exists"
+// The replies to FT.CREATE and FT.ALIASADD for a name that is taken.
+const (
+	indexExists ServerError = "Index already exists"
+	aliasExists ServerError = "Alias already exists"
+)
 
 func newIndexTracker(warn func(text string)) *indexTracker {
 	x := &indexTracker{warn: warn}
@@ -94,8 +97,8 @@ func (x *indexTracker) addPending(name string, spec []byte) {
 // addFile records the search indexes of an RDB file.
 func (x *indexTracker) addFile(d *rdb.SearchData) {
 	for _, spec := range d.Definitions {
-		if args, err := schema.Args(spec); err == nil && len(args) > 0 {
-			x.addPending(string(args[0]), spec)
+		if commands, err := schema.Commands(spec); err == nil {
+			x.addPending(string(commands[0][1]), spec)
 		} else {
 			x.warnf("", warnUnnamed)
 		}
@@ -103,7 +106,7 @@ func (x *indexTracker) addFile(d *rdb.SearchData) {
 	for _, index := range d.Named {
 		x.addPending(index.Name, nil)
 		for _, alias := range index.Aliases {
-			x.warnf(index.Name, "alias %.100q of search index %.100q was not imported: use the name of the index instead", alias, index.Name)
+			x.addPending(alias, []byte(keyspace.AliasDefinition(alias, index.Name).Spec))
 		}
 	}
 	if d.Unnamed {
@@ -114,14 +117,16 @@ func (x *indexTracker) addFile(d *rdb.SearchData) {
 	}
 }
 
-// dropped forgets an index that the source has dropped.
+// dropped forgets an alias, or an index and its aliases, that the source has dropped.
 func (x *indexTracker) dropped(name string) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if spec, exists := x.mu.pending[name]; exists {
-		x.mu.pendingBytes -= len(name) + len(spec)
+	for other, spec := range x.mu.pending {
+		if _, index, isAlias := keyspace.ParseAlias(string(spec)); other == name || isAlias && index == name {
+			x.mu.pendingBytes -= len(other) + len(spec)
+			delete(x.mu.pending, other)
+		}
 	}
-	delete(x.mu.pending, name)
 	delete(x.mu.created, name)
 	x.mu.warnings = slices.DeleteFunc(x.mu.warnings, func(w indexWarning) bool { return w.index == name })
 }
@@ -145,14 +150,51 @@ func (x *indexTracker) documentsRemain(name string) {
 	x.warnf("", "the source dropped search index %.100q with its documents, which remain on the target: delete them there", name)
 }
 
-// finishCreate records the outcome of the FT.CREATE command for a definition.
+// alterPending adds fields to a pending index, and reports whether it knows the definition and the fields are valid.
+func (x *indexTracker) alterPending(name string, fields [][]byte) bool {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	old := x.mu.pending[name]
+	if old == nil || schema.EndsWith(string(old), fields) {
+		return old != nil
+	}
+	spec := schema.Alter(string(old), fields)
+	if _, err := schema.Decode(spec); err != nil {
+		return false
+	}
+	x.mu.pending[name], x.mu.pendingBytes = spec, x.mu.pendingBytes+len(spec)-len(old)
+	return true
+}
+
+func isAlias(spec []byte) bool {
+	_, _, ok := keyspace.ParseAlias(string(spec))
+	return ok
+}
+
+// creationOrder returns the names of pending definitions in ascending order, those of aliases last.
+func creationOrder(pending map[string][]byte) []string {
+	var indexes, aliases []string
+	for _, name := range slices.Sorted(maps.Keys(pending)) {
+		if isAlias(pending[name]) {
+			aliases = append(aliases, name)
+		} else {
+			indexes = append(indexes, name)
+		}
+	}
+	return append(indexes, aliases...)
+}
+
+// finishCreate records the outcome of the commands for a definition.
 func (x *indexTracker) finishCreate(name string, spec []byte, err error) {
 	switch {
+	case errors.Is(err, indexExists), errors.Is(err, aliasExists), err == nil && isAlias(spec):
 	case err == nil:
 		x.mu.Lock()
 		defer x.mu.Unlock()
 		x.mu.created[name] = true
-	case !errors.Is(err, indexExists):
+	case isAlias(spec):
+		x.warnf(name, "alias %.100q was not imported: %v; run this command once its index exists: %s", name, err, schema.CreateCommand(spec))
+	default:
 		x.warnf(name, "search index %.100q was not imported: %v; correct this command and run it again: %.*s",
 			name, err, schema.MaxBytes, schema.CreateCommand(spec))
 	}
@@ -169,7 +211,7 @@ func (x *indexTracker) createPending(t *Target) {
 	}
 	existing, _ := t.indexNames() // after an error, all indexes count as missing
 	var outage error
-	for _, name := range slices.Sorted(maps.Keys(pending)) {
+	for _, name := range creationOrder(pending) {
 		spec := pending[name]
 		switch {
 		case slices.Contains(existing, name):
@@ -178,19 +220,16 @@ func (x *indexTracker) createPending(t *Target) {
 		case outage != nil: // do not wait for the target once per index
 			x.finishCreate(name, spec, outage)
 		default:
-			_, _, err := t.Ask(keyspace.IndexedDB, true, createCommand(spec)...)
+			commands, err := schema.Commands(spec)
+			for i := 0; i < len(commands) && err == nil; i++ {
+				_, _, err = t.Ask(keyspace.IndexedDB, true, commands[i]...)
+			}
 			if err != nil && isRetryable(err) {
 				outage = err
 			}
 			x.finishCreate(name, spec, err)
 		}
 	}
-}
-
-// createCommand returns the FT.CREATE command for a definition that schema.Args can read.
-func createCommand(spec []byte) [][]byte {
-	args, _ := schema.Args(spec)
-	return append([][]byte{[]byte("FT.CREATE")}, args...)
 }
 
 // addListed records the indexes of a running source from its reply to FT._LIST. Most errors mean that the source has no
@@ -288,14 +327,14 @@ func describeCause(err error) string {
 	return fmt.Sprintf(" (its definition could not be read: %v)", err)
 }
 
-// createCommands returns the FT.CREATE commands of the pending indexes whose definitions are known, and the names of
+// createCommands returns the commands that create the pending indexes and aliases whose definitions are known, and the names of
 // the others. Both are sorted by name.
 func (x *indexTracker) createCommands() (commands, names []string) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	for _, name := range slices.Sorted(maps.Keys(x.mu.pending)) {
+	for _, name := range creationOrder(x.mu.pending) {
 		if spec := x.mu.pending[name]; spec != nil {
-			commands = append(commands, schema.CreateCommand(spec))
+			commands = append(commands, schema.CommandLines(spec)...)
 		} else {
 			names = append(names, name)
 		}

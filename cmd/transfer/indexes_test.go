@@ -120,9 +120,10 @@ func TestIndexesInFiles(t *testing.T) {
 	}
 
 	r = run(write(t, dir, "log.aof", fileWithIndexes("flushed")+log("FLUSHALL", "HSET doc:1 n 2", "SET kept 1",
-		"FT._CREATEIFNX kept SCHEMA n NUMERIC", "FT._ALTERIFNX kept SCHEMA ADD m TAG", "FT.CREATE refused FILTER 1 SCHEMA n NUMERIC",
-		"FT.CREATE gone SCHEMA n TAG", "FT.ALTER gone SCHEMA ADD m TAG", "MULTI", "FT._DROPINDEXIFX gone _FORCEKEEPDOCS", "EXEC")))
-	wantWarnings(t, r.IndexWarnings, "FT._ALTERIFNX kept SCHEMA ADD m TAG", "FT.CREATE refused FILTER 1 SCHEMA n NUMERIC")
+		"FT._CREATEIFNX kept SCHEMA n NUMERIC", "FT._ALTERIFNX kept SCHEMA ADD m TAG", "FT._ALIASADDIFNX alias kept", "FT.CREATE refused FILTER 1 SCHEMA n NUMERIC",
+		"FT.CREATE gone SCHEMA n TAG", "FT.ALTER gone SCHEMA ADD m TAG", "FT.ALIASADD former gone", "MULTI", "FT._DROPINDEXIFX gone _FORCEKEEPDOCS", "EXEC")))
+	wantWarnings(t, r.IndexWarnings, "FT.CREATE refused FILTER 1 SCHEMA n NUMERIC")
+	target.Must("FT.SEARCH alias @m:{x} DIALECT 2", "*1\r\n:0\r\n")
 	if r.Keys != 2 || r.Indexes != 1 || !r.Whole() {
 		t.Errorf("got %+v, want two keys, one index and a complete import", r)
 	}
@@ -134,7 +135,7 @@ func TestIndexesInFiles(t *testing.T) {
 	target.Do("FT.CREATE", "a \"b\"\n", "PREFIX", "1", "", "SCHEMA", "n", "TAG")
 	path := filepath.Join(dir, "export.rdb")
 	exported, err := Export{Path: path, From: address}.Run()
-	want := []string{`FT.CREATE "a \"b\"\x0a" PREFIX 1 "" SCHEMA n TAG`, "FT.CREATE kept SCHEMA n NUMERIC"}
+	want := []string{`FT.CREATE "a \"b\"\x0a" PREFIX 1 "" SCHEMA n TAG`, "FT.CREATE kept SCHEMA n NUMERIC", "FT.ALTER kept SCHEMA ADD m TAG", "FT.ALIASADD alias kept"}
 	if err != nil || !slices.Equal(exported.IndexCommands, want) {
 		t.Fatalf("got %+v and error %v, want the commands %q", exported, err, want)
 	}
@@ -142,7 +143,7 @@ func TestIndexesInFiles(t *testing.T) {
 	if r = run(path); r.Indexes != 2 || len(r.IndexWarnings) > 0 {
 		t.Errorf("got %+v, want two indexes from the exported file", r)
 	}
-	target.Must("FT.SEARCH kept * NOCONTENT", "*2\r\n:1\r\n$5\r\ndoc:1\r\n")
+	target.Must("FT.SEARCH alias -@m:{x} NOCONTENT DIALECT 2", "*2\r\n:1\r\n$5\r\ndoc:1\r\n")
 }
 
 // startSearchSource starts a mock that sends a snapshot and a stream to a replica, and has no keys for a scan.
@@ -171,6 +172,7 @@ func TestIndexesInStream(t *testing.T) {
 		stream := log("SELECT 0", "INCR n", "FT._CREATEIFNX first SCHEMA n TAG", "FT._ALIASADDIFNX old first", "FLUSHALL",
 			"HSET doc:1 n 1", "HSET tmp:1 n 1", "INCR n", "_FT._CREATEIFNX docs PREFIX 1 doc: SCHEMA n NUMERIC", "FT.CREATE docs SCHEMA n TAG",
 			"FT.CREATE tmp PREFIX 1 tmp: SCHEMA n TAG", "FT.CREATE refused TEMPORARY 5 SCHEMA n TAG", "FT._ALIASADDIFNX new docs",
+			"FT._ALTERIFNX docs SCHEMA ADD m TAG", "FT._ALTERIFNX docs SCHEMA ADD m TAG", "FT.ALIASUPDATE other docs", "FT._ALIASDELIFX other", "FT.ALIASADD lost refused",
 			"MULTI", "INCR n", "FT._DROPINDEXIFX tmp DD", "FT._DROPINDEXIFX unknown _FORCEKEEPDOCS", "INCR n", "EXEC", "SET end 1")
 		var warnings []string
 		finish, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -194,8 +196,10 @@ func TestIndexesInStream(t *testing.T) {
 		if <-last; err != nil || r.Indexes != 1 || !r.Whole() {
 			t.Fatalf("got %+v and error %v, want a complete import with one index", r, err)
 		}
-		wantWarnings(t, warnings, `"copied" was not imported`, "old first", `"refused" was not imported`, "new docs")
-		wantWarnings(t, r.IndexWarnings, `"refused" was not imported`, "new docs")
+		wantWarnings(t, warnings, `"copied" was not imported`, `"refused" was not imported`, "FT.ALIASADD lost refused")
+		wantWarnings(t, r.IndexWarnings, `"refused" was not imported`, "FT.ALIASADD lost refused")
+		target.Must("FT.SEARCH new -@m:{x} NOCONTENT DIALECT 2", "*2\r\n:1\r\n$5\r\ndoc:1\r\n")
+		target.Must("FT.SEARCH other *", "-no such index\r\n")
 		target.Must("GET n", "$1\r\n3\r\n")
 		target.Must("EXISTS tmp:1", ":0\r\n")
 		target.Must("FT._LIST", "*1\r\n$4\r\ndocs\r\n")

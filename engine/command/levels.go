@@ -64,4 +64,6 @@ const (
 	// levelHashOrderProbes: ZINTER, ZDIFF and their variants read their first source in hash order in scripts too,
 	// which changes the script cost.
 	levelHashOrderProbes = 4
+	// levelGeneration6: commands of generation 6 may be logged, and scripts can call them.
+	levelGeneration6 = 5
 )

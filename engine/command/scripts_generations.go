@@ -32,6 +32,7 @@ var generations = [][]string{
 		"JSON.SET", "JSON.STRAPPEND", "JSON.STRLEN", "JSON.TOGGLE", "JSON.TYPE",
 	},
 	5: {"BF.DEBUG", "CF.DEBUG", CreateIndex, DropIndex},
+	6: {AlterIndex, SetAlias, DropAlias},
 }
 
 // firstGatedGeneration is the first generation that releases before levelGatedCommands lack. Those releases would stop
@@ -42,6 +43,8 @@ const firstGatedGeneration = 4
 // Level returns the feature level that all nodes must support before the command may be logged.
 func (c *Command) Level() uint8 {
 	switch {
+	case c.generation > firstGatedGeneration+1:
+		return levelGeneration6
 	case c.generation > firstGatedGeneration:
 		return levelExactModules
 	case c.generation == firstGatedGeneration:

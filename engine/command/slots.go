@@ -187,7 +187,12 @@ func Imports(args [][]byte) bool {
 
 // BeginsImport reports whether args is a LARDER.SLOTS that begins an import, and returns its migration ID.
 func BeginsImport(args [][]byte) (migration uint64, begins bool) {
-	if len(args) < 5 || !strings.EqualFold(string(args[0]), internalPrefix+"SLOTS") || !strings.EqualFold(string(args[1]), SlotsBeginImport) {
+	return SlotStepOf(args, SlotsBeginImport)
+}
+
+// SlotStepOf reports whether args is a LARDER.SLOTS with the given step, and returns its migration ID.
+func SlotStepOf(args [][]byte, step string) (migration uint64, ok bool) {
+	if len(args) < 5 || !strings.EqualFold(string(args[0]), internalPrefix+"SLOTS") || !strings.EqualFold(string(args[1]), step) {
 		return 0, false
 	}
 	migration, err := strconv.ParseUint(string(args[2]), 10, 64)

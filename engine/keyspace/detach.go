@@ -132,7 +132,7 @@ func (ks *Keyspace) copyKeys(tx *Tx, keys []Key, ignoreExpired bool) (due bool, 
 		read := Tx{}
 		ks.mu.RWMutex.RLock()
 		read.Begin(ks, Reading, tx.db, tx.beginTime(), tx.lfuRandState)
-		read.noTouch = tx.noTouch
+		read.noTouch, read.seesImporting = tx.noTouch, tx.seesImporting
 		large := tx.copyFrom(&read, keys)
 		ks.mu.RUnlock()
 		if large { // the nodes must be pinned atomically with the copies
@@ -200,7 +200,7 @@ func (ks *Keyspace) copyExclusive(tx *Tx, keys []Key) error {
 	defer ks.mu.Unlock()
 	var read Tx
 	read.Begin(ks, Riding, tx.db, tx.beginTime(), 0)
-	read.fieldsNow, read.fieldsLogClock = tx.fieldsNow, tx.fieldsLogClock
+	read.fieldsNow, read.fieldsLogClock, read.seesImporting = tx.fieldsNow, tx.fieldsLogClock, tx.seesImporting
 	for _, k := range keys {
 		e, ok := read.Peek(k.DB, k.Key)
 		e.Value = bytes.Clone(e.Value)

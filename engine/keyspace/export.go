@@ -314,10 +314,10 @@ func (x *SlotExport) Changes(limit, size int) (parts [][]byte, err error) {
 			break
 		}
 		limit, bytesLeft = limit-n, bytesLeft-bytes
-		if err := x.packChanged(p, false, keys); err != nil {
+		if err := x.packChanged(p, true, nodes); err != nil {
 			return nil, err
 		}
-		if err := x.packChanged(p, true, nodes); err != nil {
+		if err := x.packChanged(p, false, keys); err != nil {
 			return nil, err
 		}
 		for _, g := range deleted {
@@ -353,30 +353,31 @@ type rereadRecord struct {
 }
 
 // takeChanges removes and returns up to limit tracked keys and nodes, or fewer if their records reach maxBytes, and up
-// to limit deleted collections. The order does not matter, because each record is read in its latest version.
+// to limit deleted collections. It takes no key while a node remains, so that the target's search indexes see a
+// key after its nodes.
 func (x *SlotExport) takeChanges(limit, maxBytes int) (keys, nodes []changedRecord, deleted []deletedCollection, size int, err error) {
 	x.ks.mu.Lock()
 	defer x.ks.mu.Unlock()
 	if x.lost {
 		return nil, nil, nil, 0, ErrExportLost
 	}
-	for name := range x.changedKeys {
-		if len(keys) == limit || size >= maxBytes {
-			break
-		}
-		c := changedKey(x.ks, name)
-		keys, size = append(keys, c), size+x.sizeOf(c, false)
-		delete(x.changedKeys, name)
-		x.trackedBytes -= len(name) + trackedKeyBytes
-	}
 	for n := range x.changedNodes {
-		if len(keys)+len(nodes) >= limit || size >= maxBytes {
+		if len(nodes) == limit || size >= maxBytes {
 			break
 		}
 		c := n.record()
 		nodes, size = append(nodes, c), size+x.sizeOf(c, true)
 		delete(x.changedNodes, n)
 		x.trackedBytes -= trackedNodeBytes
+	}
+	for name := range x.changedKeys {
+		if len(keys)+len(nodes) == limit || size >= maxBytes {
+			break
+		}
+		c := changedKey(x.ks, name)
+		keys, size = append(keys, c), size+x.sizeOf(c, false)
+		delete(x.changedKeys, name)
+		x.trackedBytes -= len(name) + trackedKeyBytes
 	}
 	n := min(len(x.deletedCollections), limit)
 	deleted, x.deletedCollections = x.deletedCollections[:n:n], x.deletedCollections[n:]

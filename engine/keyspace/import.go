@@ -65,6 +65,7 @@ func (tx *Tx) Import(h ImportHead, records []byte) (left int, err error) {
 		s, _ := r.next()
 		tx.importRecord(m, &s)
 	}
+	tx.notifyImported(m, records)
 	m.appliedEntries, m.sealed = h.Entry, false
 	tx.ks.mu.emptyingCursor = emptyingCursor{}
 	for budget := removeStep; len(m.pendingRemovals) > 0 && tx.err == nil; {

@@ -2,13 +2,14 @@ package keyspace
 
 import (
 	"cmp"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
 	"slices"
 )
 
-// The definitions of search indexes are part of a shard's state. The keyspace stores them without interpreting them.
+// The definitions of search indexes are part of a shard's state. The keyspace interprets only those of aliases.
 // The contents of the indexes are not: each replica derives them from the notifications of its IndexListener.
 
 // IndexedDB is the database that search indexes cover. Flushing it removes their definitions, as in Redis.
@@ -26,7 +27,7 @@ var (
 	ErrTooManyIndexes = fmt.Errorf("there can be at most %d indexes, whose definitions take at most %d MB", MaxIndexes, MaxIndexBytes>>20)
 )
 
-// IndexDefinition is the name of a search index and its encoded specification.
+// IndexDefinition is the name of a search index or alias, and its encoded specification.
 type IndexDefinition struct{ Name, Spec string }
 
 // IndexListener is notified of all changes that affect search indexes. Each call is made under the exclusive lock, with
@@ -36,7 +37,8 @@ type IndexListener interface {
 	// KeyChanged reports that a key of IndexedDB is about to change, or has changed. It is called only while there are
 	// definitions.
 	KeyChanged(entry uint64, key []byte)
-	// SlotsChanged reports that the keys of some slots have appeared or disappeared through a migration.
+	// SlotsChanged reports that the keys of some slots have changed through a migration, or that slots have become
+	// visible or hidden. In the latter case, ranges may be empty.
 	SlotsChanged(entry uint64, ranges []SlotRange)
 	// DefinitionsChanged passes the new list of definitions.
 	DefinitionsChanged(entry uint64, all []IndexDefinition)
@@ -79,30 +81,64 @@ func searchIndexes(all []IndexDefinition, name string) (i int, found bool) {
 // CreateIndex adds a definition. It fails with ErrIndexExists or ErrTooManyIndexes.
 func (tx *Tx) CreateIndex(d IndexDefinition) error {
 	tx.beforeWrite()
-	all := tx.ks.mu.indexes
-	i, exists := searchIndexes(all, d.Name)
-	if exists {
+	if _, exists := searchIndexes(tx.ks.mu.indexes, d.Name); exists {
 		return ErrIndexExists
 	}
-	size := len(d.Name) + len(d.Spec)
+	return tx.ReplaceIndex(d)
+}
+
+// ReplaceIndex adds a definition, or replaces the one of that name. It fails with ErrTooManyIndexes.
+func (tx *Tx) ReplaceIndex(d IndexDefinition) error {
+	tx.beforeWrite()
+	all := slices.Clone(tx.ks.mu.indexes)
+	if i, exists := searchIndexes(all, d.Name); exists {
+		all[i] = d
+	} else {
+		all = slices.Insert(all, i, d)
+	}
+	size := 0
 	for _, other := range all {
 		size += len(other.Name) + len(other.Spec)
 	}
-	if len(all) >= MaxIndexes || size > MaxIndexBytes {
+	if len(all) > MaxIndexes || size > MaxIndexBytes {
 		return ErrTooManyIndexes
 	}
-	tx.setIndexes(slices.Insert(slices.Clone(all), i, d))
+	tx.setIndexes(all)
 	return nil
 }
 
-// DropIndex removes a definition, and reports whether it existed.
+// DropIndex removes a definition and its aliases, and reports whether it existed.
 func (tx *Tx) DropIndex(name string) bool {
 	tx.beforeWrite()
-	i, exists := searchIndexes(tx.ks.mu.indexes, name)
+	_, exists := searchIndexes(tx.ks.mu.indexes, name)
 	if exists {
-		tx.setIndexes(slices.Delete(slices.Clone(tx.ks.mu.indexes), i, i+1))
+		tx.setIndexes(slices.DeleteFunc(slices.Clone(tx.ks.mu.indexes), func(d IndexDefinition) bool {
+			_, index, isAlias := ParseAlias(d.Spec)
+			return d.Name == name || isAlias && index == name
+		}))
 	}
 	return exists
+}
+
+// An alias is a definition whose specification is a zero byte, the length of the alias as a uvarint, the alias, and the
+// name of its index. It is thus stored, migrated and limited like an index, and cannot share its name with one.
+
+// AliasDefinition returns the definition of an alias of an index.
+func AliasDefinition(alias, index string) IndexDefinition {
+	return IndexDefinition{Name: alias, Spec: string(binary.AppendUvarint([]byte{0}, uint64(len(alias)))) + alias + index}
+}
+
+// ParseAlias decodes the specification of an alias. ok is false for any other specification.
+func ParseAlias(spec string) (alias, index string, ok bool) {
+	if spec == "" || spec[0] != 0 {
+		return "", "", false
+	}
+	length, n := binary.Uvarint([]byte(spec[1:min(len(spec), 1+binary.MaxVarintLen64)]))
+	if n <= 0 || length > uint64(len(spec)-1-n) {
+		return "", "", false
+	}
+	names := spec[1+n:]
+	return names[:length], names[length:], true
 }
 
 // importIndex adds a definition that arrived with migrated slots, if the shard is new. Other shards have received the

@@ -135,7 +135,9 @@ func (tx *Tx) readVisibleRange(db int, slot uint16, hash uint64, frontLimit, mer
 		slots = tx.ks.Slots()
 		return tx.ks.mu.dbs[db]
 	}, slot, hash, frontLimit, mergeLimit, false)
-	slots.markHidden(list)
+	if !tx.seesImporting {
+		slots.markHidden(list)
+	}
 	return list, to, err
 }
 

@@ -113,6 +113,7 @@ type migration struct {
 	spoiled         bool   // the imported data no longer matches what the source sent
 	sealed          bool   // the source has sent all records
 	pendingRemovals []deletedCollection
+	catchesUp       bool // see ImportCatchesUp; not part of the replicated state
 }
 
 // deletedCollection identifies a large collection that was deleted during an export, and whose nodes the target must
@@ -196,6 +197,9 @@ func (tx *Tx) StepSlots(step SlotStep, id, attempt uint64, ranges []SlotRange) e
 	if err == nil && id != 0 && tx.relocateSome() {
 		err = ErrRelocating
 	}
+	if err == nil && step == Announce {
+		m.catchesUp = m.importAttempt == attempt
+	}
 	if err != nil || step == Announce {
 		return err
 	}
@@ -207,6 +211,7 @@ func (tx *Tx) StepSlots(step SlotStep, id, attempt uint64, ranges []SlotRange) e
 		return nil
 	case step == BeginImport:
 		tx.dropUnusedIndexes(id)
+		m.catchesUp = false
 		m.importAttempt, m.appliedEntries, m.numberOffset, m.spoiled, m.sealed, m.pendingRemovals = attempt, 0, tx.ks.mu.lastCollection, false, false, nil
 	case (step == Own && imports || step == Seal) && m.spoiled, step == Own && imports && !m.sealed && id != 0:
 		return ErrSpoiled
@@ -218,7 +223,9 @@ func (tx *Tx) StepSlots(step SlotStep, id, attempt uint64, ranges []SlotRange) e
 	if step == Freeze || step == Disown {
 		tx.notifyLeaving(ranges)
 	}
-	if l := tx.ks.indexListenerLocked(); l != nil && (step == Own || step == Disown) {
+	if l := tx.ks.indexListenerLocked(); l != nil && step == Own && id != 0 {
+		l.SlotsChanged(tx.index, nil) // the import has reported its records
+	} else if l != nil && (step == Own || step == Disown || step == BeginImport) {
 		l.SlotsChanged(tx.index, ranges)
 	}
 	tx.ks.setSlots(next)

@@ -61,7 +61,8 @@ type Tx struct {
 	countedHash     uint64 // hash of the key whose access this command counted last
 	noTouch         bool   // see SetNoTouch
 
-	importer bool // see SetImporter
+	importer      bool // see SetImporter
+	seesImporting bool // see SeeImporting
 
 	cold bool
 	due  bool
@@ -276,7 +277,7 @@ func (tx *Tx) find(db int, key []byte) (l front.Loc, it front.Item, live bool) {
 		l = tx.lastFound.loc
 		l.Key = key
 		fieldsChecked = fieldsChecked || tx.lastFound.liveAt == tx.fieldsNow
-	} else if l = tx.locateKey(sp, key); ks.Slots().hidden(l.Slot) {
+	} else if l = tx.locateKey(sp, key); tx.hides(l.Slot) {
 		return l, it, false // only an undeclared key can be in a hidden slot
 	} else if l.Known() {
 		tx.lastFound = lastFound{loc: l, moves: f.Moves()}

@@ -1,6 +1,7 @@
 package commands
 
 import (
+	"slices"
 	"time"
 
 	"github.com/larder-db/larder/engine/command"
@@ -24,8 +25,8 @@ const (
 
 // searchRows describes the FT.* commands. They name no keys, so cluster clients may send them to any node.
 func (p *Process) searchRows() []session.Row {
-	return []session.Row{
-		afterUpgrade(p.searchRow((*search.Service).Create, command.Command{
+	return append(p.newerSearchRows(), []session.Row{
+		afterUpgrade(command.CreateIndex, p.searchRow((*search.Service).Create, command.Command{
 			Name: "FT.CREATE", Arity: -2, Flags: searchWriteFlags | command.DenyOOM, Summary: "Creates a search index on hashes or JSON documents.",
 			Syntax: "index [ON type{HASH|JSON}] [PREFIX count:integer prefix...] [LANGUAGE language] [STOPWORDS count:integer stopword...] SCHEMA field...", Complexity: "O(1), then O(N) in the background",
 		})),
@@ -67,7 +68,44 @@ func (p *Process) searchRows() []session.Row {
 				})),
 			},
 		},
+		searchConfigRow(),
+	}...)
+}
+
+// newerSearchRows describes the FT.* commands that need feature level 5.
+func (p *Process) newerSearchRows() []session.Row {
+	rows := []session.Row{
+		p.searchRow((*search.Service).Alter, command.Command{
+			Name: "FT.ALTER", Arity: -5, Flags: searchWriteFlags | command.DenyOOM, Summary: "Adds fields to a search index.",
+			Syntax: "index [SKIPINITIALSCAN] SCHEMA ADD field...", Complexity: "O(1), then O(N) in the background",
+		}),
+		p.searchRow((*search.Service).AddAlias, command.Command{
+			Name: "FT.ALIASADD", Arity: 3, Flags: searchWriteFlags, Summary: "Gives a search index another name.", Syntax: "alias index", Complexity: "O(1)",
+		}),
+		p.searchRow((*search.Service).UpdateAlias, command.Command{
+			Name: "FT.ALIASUPDATE", Arity: 3, Flags: searchWriteFlags, Summary: "Points an alias at a search index, and creates the alias if necessary.", Syntax: "alias index", Complexity: "O(1)",
+		}),
+		p.searchRow((*search.Service).DeleteAlias, command.Command{
+			Name: "FT.ALIASDEL", Arity: 2, Flags: searchWriteFlags, Summary: "Deletes an alias of a search index.", Syntax: "alias", Complexity: "O(1)",
+		}),
+		p.searchRow((*search.Service).Hybrid, command.Command{
+			Name: "FT.HYBRID", Arity: -7, Flags: searchReadFlags, Summary: "Combines the best hits of a text query and a vector query.", Complexity: "O(N)",
+			Syntax: "index SEARCH query [SCORER scorer] VSIM field vector [clause...] [step...] " + searchParams,
+		}),
+		p.searchRow((*search.Service).TagValues, command.Command{
+			Name: "FT.TAGVALS", Arity: 3, Flags: searchReadFlags, Extra: "dangerous", Summary: "Lists the distinct tags of a field.", Syntax: "index field", Complexity: "O(N)",
+		}),
+		p.searchRow((*search.Service).Explain, command.Command{
+			Name: "FT.EXPLAIN", Arity: -3, Flags: searchReadFlags, Summary: "Shows how a query is parsed.", Syntax: "index query " + searchParams, Complexity: "O(1)",
+		}),
+		p.searchRow((*search.Service).ExplainLines, command.Command{
+			Name: "FT.EXPLAINCLI", Arity: -3, Flags: searchReadFlags, Summary: "Shows how a query is parsed, as an array of lines.", Syntax: "index query " + searchParams, Complexity: "O(1)",
+		}),
 	}
+	for i := range rows {
+		rows[i] = afterUpgrade(command.AlterIndex, rows[i])
+	}
+	return rows
 }
 
 func cursorHelp(_ session.Client, _ [][]byte, w *resp.Writer) {
@@ -84,11 +122,11 @@ func withoutResend(row session.Row) session.Row {
 	return row
 }
 
-// afterUpgrade makes the node that receives a command refuse it until all nodes support search. A leader of an earlier
-// release could only reply that the command is unknown.
-func afterUpgrade(row session.Row) session.Row {
+// afterUpgrade makes the node that receives a command refuse it until all nodes support a logged command of the same
+// release. A leader of an earlier release could only reply that the command is unknown.
+func afterUpgrade(logged string, row session.Row) session.Row {
 	row.Denied = func(c session.Client) string {
-		return c.Host().Node.RefuseUnsupported(command.Lookup([]byte(command.CreateIndex)), row.Name)
+		return c.Host().Node.RefuseUnsupported(command.Lookup([]byte(logged)), row.Name)
 	}
 	return row
 }
@@ -97,6 +135,8 @@ func afterUpgrade(row session.Row) session.Row {
 var documentAccess = map[string]func(args [][]byte) bool{
 	"FT.SEARCH":    func([][]byte) bool { return true },
 	"FT.AGGREGATE": func([][]byte) bool { return true },
+	"FT.HYBRID":    func([][]byte) bool { return true },
+	"FT.TAGVALS":   func([][]byte) bool { return true },
 	"FT.DROP":      func(args [][]byte) bool { return len(args) < 3 || !resp.IsWord(args[2], "KEEPDOCS") },
 	"FT.DROPINDEX": func(args [][]byte) bool { return resp.IsWord(args[len(args)-1], "DD") },
 }
@@ -105,7 +145,7 @@ var documentAccess = map[string]func(args [][]byte) bool{
 func (p *Process) searchRow(h search.Handler, c command.Command) session.Row {
 	c.Group, c.Since = "search", "8.0.0"
 	start := session.Client.Coordinate // so that an index can be inspected and dropped while queries wait for it
-	if c.Name == "FT.SEARCH" || c.Name == "FT.AGGREGATE" || c.Name == "READ" {
+	if slices.Contains([]string{"FT.SEARCH", "FT.AGGREGATE", "FT.HYBRID", "FT.TAGVALS", "READ"}, c.Name) {
 		start = session.Client.Search
 	}
 	return session.Row{Command: c, AtLeader: true, AccessesData: documentAccess[c.Name], Run: func(c session.Client, args [][]byte, _ *resp.Writer) {

@@ -214,6 +214,9 @@ func (m *Member) Brake(sh *Shard, commands [][][]byte) error {
 				return cluster.Busy("shard %d answers: %.80s", sh.ID, why)
 			}
 		}
+		if id, ok := command.SlotStepOf(args, command.SlotsState); ok && sh.Engine.Keys().ImportCatchesUp(id) && sh.Search.ScansSlots() {
+			return cluster.Busy("shard %d is adding the keys to its search indexes", sh.ID)
+		}
 		if id, begins := command.BeginsImport(args); begins {
 			v := m.View()
 			if v == nil {

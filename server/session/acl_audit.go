@@ -84,7 +84,7 @@ func (s *session) runAudited(e *Entry, args [][]byte) (done bool) {
 // auditSubjects returns the directive or user names that a CONFIG or ACL command refers to. It never returns values.
 func auditSubjects(name string, args [][]byte) (names [][]byte) {
 	switch name {
-	case "config|set":
+	case "config|set", "ft.config|set":
 		for i := 2; i < len(args); i += 2 {
 			names = append(names, args[i])
 		}

@@ -10,6 +10,7 @@ import zlib
 from datetime import datetime, timezone
 
 import redis
+from redis.commands.search.field import TagField
 from redisvl.exceptions import RedisSearchError
 from redisvl.extensions.cache.embeddings import EmbeddingsCache
 from redisvl.extensions.cache.llm import SemanticCache
@@ -20,6 +21,7 @@ from redisvl.query import (
     AggregateHybridQuery,
     CountQuery,
     FilterQuery,
+    HybridQuery,
     MultiVectorQuery,
     TextQuery,
     Vector,
@@ -34,8 +36,8 @@ CLUSTER = sys.argv[1] == "cluster"
 URL = "redis://" + sys.argv[2]
 client = (redis.RedisCluster if CLUSTER else redis.Redis).from_url(URL)
 if CLUSTER:
-    # redis-py 7.1 has no routing policy for this command.
-    client.command_flags["FT._LIST"] = client.DEFAULT_NODE
+    # redis-py 7.1 has no routing policy for these commands.
+    client.command_flags["FT._LIST"] = client.command_flags["FT.HYBRID"] = client.DEFAULT_NODE
 
 
 def embed(text, **_):
@@ -250,6 +252,35 @@ class HashIndexTest(unittest.TestCase):
             self.assertAlmostEqual(float(row["hybrid_score"]), 0.3 * float(row["text_score"]) + 0.7 * float(row["vector_similarity"]))
         vectors = [Vector(vector=[1, 0, 0], field_name="v", weight=0.6), Vector(vector=[0, 1, 0], field_name="v", weight=0.4)]
         self.assertEqual(self.names(MultiVectorQuery(vectors, ["name"], num_results=2)), "bob ann")
+
+    def test_hybrid(self):
+        arguments = ("doctor", "job", [1, 0, 0], "v")
+        self.assertEqual(self.names(HybridQuery(*arguments, num_results=1, return_fields=["name"], stopwords=None)), "bob")
+        query = HybridQuery(
+            *arguments,
+            vector_search_method="KNN",
+            filter_expression=Num("age") < 50,
+            combination_method="LINEAR",
+            yield_text_score_as="text",
+            yield_vsim_score_as="similarity",
+            yield_combined_score_as="score",
+            return_fields=["name"],
+            stopwords=None,
+        )
+        rows = self.index.query(query)
+        self.assertEqual(column(rows, "name"), ["bob", "ann", "di"])
+        for row in rows:
+            self.assertAlmostEqual(float(row["score"]), 0.3 * float(row["text"]) + 0.7 * float(row["similarity"]))
+
+    def test_alter_and_alias(self):
+        search = client.ft("people")
+        search.alter_schema_add([TagField("$.job" if self.storage == "json" else "job", as_name="role")])
+        search.aliasadd("staff")
+        schema = self.schema()
+        schema["index"]["name"] = "staff"
+        staff = SearchIndex.from_dict(schema, redis_client=client)
+        self.assertEqual(column(staff.query(FilterQuery(Tag("role") == "dentist", ["name"])), "name"), ["di"])
+        self.assertIn("role", staff.info()["attributes"][-1])
 
     def test_pages_and_batches(self):
         pages = self.index.paginate(FilterQuery(return_fields=["name"], sort_by="age"), page_size=3)

@@ -50,7 +50,7 @@ var exprCases = [][2]string{
 	{"log(exp(2))", "2"}, {"log2(8)", "3"}, {"ABS(-3)", "3"}, {"ceil(1.2)", "2"}, {"floor(-1.2)", "-2"}, {"sqrt('16')", "4"}, {"sqrt(@s)", "nan"},
 
 	// String functions.
-	{"upper(@s)", "HELLO"}, {"lower('ÄB')", "Äb"}, {"upper(1)", "null"}, {"strlen('ä')", "2"},
+	{"upper(@s)", "HELLO"}, {"lower('ÄB')", "äb"}, {"upper(1)", "null"}, {"strlen('ä')", "2"},
 	{"startswith(@s, 'He')", "1"}, {"startswith(@s, 'he')", "0"}, {"contains('aaaa', 'aa')", "3"}, {"contains(@s, '')", "6"}, {"contains(@s, 'x')", "0"},
 	{"strlen(@n)", "error: Invalid type for argument 0 in function 'strlen'. Expected string"},
 	{"substr(@s, 1, 3)", "ell"}, {"substr(@s, -3, 2)", "ll"}, {"substr(@s, 1, -1)", "ell"}, {"substr(@s, 9, 1)", ""}, {"substr(@s, -inf, inf)", "Hello"},

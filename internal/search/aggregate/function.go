@@ -3,6 +3,8 @@ package aggregate
 import (
 	"math"
 	"time"
+
+	"github.com/larder-db/larder/internal/search/text"
 )
 
 // function describes a function that expressions can call.
@@ -27,14 +29,14 @@ var functions = map[string]function{
 
 	"contains":   {2, 2, 2, callContains},
 	"format":     {1, math.MaxInt, 1, callFormat},
-	"lower":      caseFunction(lowerASCII),
+	"lower":      caseFunction(text.Fold),
 	"split":      {1, 3, 3, callSplit},
 	"startswith": {2, 2, 2, callStartsWith},
 	"strlen":     {1, 1, 1, callStrlen},
 	"substr":     {3, 3, 1, callSubstr},
 	"to_number":  {1, 1, 0, callToNumber},
 	"to_str":     {1, 1, 0, callToStr},
-	"upper":      caseFunction(upperASCII),
+	"upper":      caseFunction(text.Upper),
 
 	"timefmt":     {1, 2, 0, callTimeFormat},
 	"parsetime":   {2, 2, 2, callParseTime},

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// As in Redis, the string functions work on bytes, and change the case of ASCII letters only. They copy the parts of a
+// As in Redis, the string functions work on bytes, except for upper and lower. They copy the parts of a
 // string that they return, so that a small value never keeps a large one in memory.
 
 // nullText is the text of null in format and to_str.
@@ -20,7 +20,8 @@ func caseFunction(convert func(string) string) function {
 		if err := e.reserve(len(args[0].Text)); err != nil {
 			return Value{}, err
 		}
-		return StringValue(convert(args[0].Text)), nil
+		converted := convert(args[0].Text)
+		return StringValue(converted), e.reserve(max(len(converted)-len(args[0].Text), 0))
 	}}
 }
 

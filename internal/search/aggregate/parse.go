@@ -42,6 +42,7 @@ func Parse(args [][]byte, option func(args [][]byte) (consumed int, err error)) 
 		}
 	}
 	p.plan.Inputs = slices.DeleteFunc(p.plan.Inputs, func(name string) bool { return p.loaded[name] })
+	p.plan.arranged = p.lastArrange != nil
 	return p.plan, nil
 }
 

@@ -20,6 +20,7 @@ type Plan struct {
 	steps     []step
 	params    []*paramExpr
 	withCount bool
+	arranged  bool // a SORTBY or LIMIT follows the last GROUPBY
 }
 
 // step is one stage of a plan.
@@ -44,6 +45,13 @@ func (p *Plan) Bind(params map[string][]byte) error {
 		param.value = value
 	}
 	return nil
+}
+
+// LimitByDefault limits the results to n, unless a SORTBY or LIMIT follows the last GROUPBY.
+func (p *Plan) LimitByDefault(n int) {
+	if !p.arranged {
+		p.steps, p.arranged = append(p.steps, &arrangeStep{count: n}), true
+	}
 }
 
 // RowsNeeded reports whether the pipeline reads only the first n rows of its source.

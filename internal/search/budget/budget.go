@@ -2,10 +2,13 @@
 package budget
 
 import (
+	"container/list"
 	"errors"
 	"fmt"
 	"sync/atomic"
 	"time"
+
+	"github.com/larder-db/larder/lock"
 )
 
 // ErrTimeout is returned once a query's deadline has passed. Its text is Redis's.
@@ -19,6 +22,9 @@ var ErrMemory = errors.New("the query needs too much memory")
 // Pool is the memory that the queries of a node share. The zero value has no limit.
 type Pool struct {
 	limit, used atomic.Int64
+
+	mu   lock.Leaf
+	idle list.List // of *Idle, the most recently parked last
 }
 
 // SetLimit sets the size of the pool in bytes. 0 means no limit.
@@ -52,14 +58,16 @@ func New(pool *Pool, deadline time.Time, cancel <-chan struct{}) *Budget {
 	return &Budget{pool: pool, deadline: deadline, cancel: cancel}
 }
 
-// Grow accounts for n more bytes. If the pool lacks them, it accounts for nothing and returns an error that wraps
-// ErrMemory.
+// Grow accounts for n more bytes. If the pool lacks them even after it has closed its idle queries, Grow accounts for
+// nothing and returns an error that wraps ErrMemory. The caller must hold no lock.
 func (b *Budget) Grow(n int) error {
 	if missing := b.used + int64(n) - b.reserved; missing > 0 && b.pool != nil {
 		missing = max(missing, reserveStep)
-		if used, limit := b.pool.used.Add(missing), b.pool.limit.Load(); limit > 0 && used > limit {
+		for limit := b.pool.limit.Load(); b.pool.used.Add(missing) > limit && limit > 0; {
 			b.pool.used.Add(-missing)
-			return fmt.Errorf("%w: running queries and open cursors may use %d bytes in total; narrow the query, or raise search-query-memory", ErrMemory, limit)
+			if b.reserved+missing > limit || !b.pool.closeIdlest() {
+				return fmt.Errorf("%w: running queries may use %d bytes in total; narrow the query, or raise search-query-memory", ErrMemory, limit)
+			}
 		}
 		b.reserved += missing
 	}

@@ -35,8 +35,12 @@ type edit struct {
 	ownsFree      bool // free is not shared with the previous state
 	lostFirst     bool // the expiry time at firstExpiry has been removed
 	slotsChanged  bool
-	vectorWriters map[int]*vector.Writer // by field number
+	ownsHidden    bool
+	vectorWriters map[vectorLayer]*vector.Writer // if it is not nil, vectors is not shared
 }
+
+// vectorLayer is a position in Index.vectors.
+type vectorLayer struct{ field, layer int }
 
 // Begin starts a batch. It needs no cleanup if it is not committed.
 func (s *Store) Begin() *Batch {
@@ -81,8 +85,12 @@ func (b *Batch) Create(name, spec string) error {
 	s.nextNumber++
 	i, _ := Find(b.indexes, name)
 	b.indexes = slices.Insert(b.indexes, i, x)
-	b.MarkSlots(i, 0, keyspace.SlotCount, true)
-	return b.writes.Set(metaKey(kindDefinition, x.number), appendBytes(appendBytes(nil, name), spec), nil)
+	b.MarkSlots(i, SlotRange(0, keyspace.SlotCount))
+	return b.putDefinition(x)
+}
+
+func (b *Batch) putDefinition(x *Index) error {
+	return b.writes.Set(metaKey(kindDefinition, x.number), appendBytes(appendBytes(nil, x.Name), x.Spec), nil)
 }
 
 // Drop removes an index that the batch has not changed.
@@ -96,17 +104,16 @@ func (b *Batch) Drop(i int) error {
 	return err
 }
 
-// MarkSlots adds the slots in [from, to) to the unscanned slots of an index, or removes them.
-func (b *Batch) MarkSlots(i, from, to int, unscanned bool) {
+// MarkSlots adds slots to the unscanned slots of an index.
+func (b *Batch) MarkSlots(i int, slots *Slots) {
 	e := b.edit(i)
-	slots := new(Slots)
-	if e.Unscanned != nil {
-		*slots = *e.Unscanned
-	}
-	if slots.Set(from, to, unscanned); slots.Len() == 0 {
-		slots = nil
-	}
-	e.Unscanned, e.slotsChanged = slots, true
+	e.Unscanned, e.slotsChanged = e.Unscanned.Union(slots), true
+}
+
+// UnmarkSlots removes slots from the unscanned slots of an index.
+func (b *Batch) UnmarkSlots(i int, slots *Slots) {
+	e := b.edit(i)
+	e.Unscanned, e.slotsChanged = e.Unscanned.Without(slots), true
 }
 
 // appendEntryKey appends the key of a document's entry.
@@ -198,13 +205,13 @@ func (b *Batch) writeChunk(key []byte, edits []chunkEdit) error {
 
 // finishEdit writes the state of a changed index.
 func (b *Batch) finishEdit(e *edit) (err error) {
-	if len(e.vectorWriters) > 0 {
-		e.vectors = slices.Clone(e.vectors)
-	}
-	for field, w := range e.vectorWriters {
-		if e.vectors[field], err = w.Finish(); err != nil {
+	for at, w := range e.vectorWriters {
+		if e.vectors[at.field][at.layer], err = w.Finish(); err != nil {
 			return err
 		}
+	}
+	if e.Missing = 0; e.Unscanned != nil {
+		e.Missing = e.Unscanned.Without(e.hidden.slots).Len()
 	}
 	switch key := metaKey(kindBackfill, e.number); {
 	case !e.slotsChanged:

@@ -1,8 +1,8 @@
 // Package index stores the search indexes of one replica in a Pebble database, and evaluates queries against them.
 //
 // The database holds derived data only. It has no write-ahead log: after a crash it is in the state of some earlier
-// Batch, whose Progress tells the owner which changes to repeat. A database that cannot be opened, or that has another
-// format, is deleted.
+// Batch, whose Progress tells the owner which changes to repeat. A database that cannot be opened, or that has an
+// unknown format, is deleted.
 //
 // One goroutine writes. Each Batch publishes a View, which pairs a Pebble snapshot with the immutable in-memory state of
 // each index. Queries run on a View without locks.
@@ -16,7 +16,7 @@
 //
 //	index 0   P                       format, Progress, the next index number
 //	          D number                name, specification
-//	          S number                counters
+//	          S number                counters, and the Refresh if there is one
 //	          B number                the slots that remain to be scanned, as a bitmap
 //
 //	index n   k slot key              ID, fingerprint, expiry times, and the document's postings, for their removal
@@ -26,7 +26,8 @@
 //	          g field lat lon ID
 //	          e time kind ID          expiry of the key, or of a hash field
 //	          t field tag 0 0 chunk   a set of IDs (idset.go); a zero byte in the tag is followed by 0xff
-//	          p field chunk           the documents that have the field, if it has INDEXMISSING
+//	          p field chunk           the documents that have the field, if it is text or has INDEXMISSING
 //	          f chunk                 the IDs that are free
-//	          v field …               see package vector
+//	          v field …               each document's first vector; see package vector
+//	          x field n …             each document's vector number n, from 1
 package index

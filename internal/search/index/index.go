@@ -4,12 +4,11 @@ import (
 	"encoding/binary"
 	"errors"
 	"math"
-	"math/bits"
+	"slices"
 
 	"github.com/RoaringBitmap/roaring/v2"
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/search/schema"
 	"github.com/larder-db/larder/internal/search/vector"
 )
@@ -19,16 +18,20 @@ type Index struct {
 	Name, Spec string
 	Def        *schema.Definition
 	Stats
-	// Unscanned has the slots whose keys may differ from the index. Queries must wait until it is empty.
+	// Unscanned has the slots whose keys may differ from the index. It is nil if there are none.
 	Unscanned *Slots
+	// Missing counts the unscanned slots that are not hidden. Queries must wait until it is 0.
+	Missing int
+	Refresh *Refresh // nil if none is in progress
+	hidden  hiddenDocs
 
 	number      uint32
 	nextID      uint32
-	free        *roaring.Bitmap // the unused IDs below nextID
-	totalLength uint64          // of all documents
-	hasArrays   bool            // a numeric field of some document has had several values
-	firstExpiry int64           // a lower bound of all expiry times
-	vectors     []*vector.Index // by field number; nil for other fields
+	free        *roaring.Bitmap   // the unused IDs below nextID
+	totalLength uint64            // of all documents
+	hasArrays   bool              // a numeric field of some document has had several values
+	firstExpiry int64             // a lower bound of all expiry times
+	vectors     [][]*vector.Index // by field number, then by the vector's position in its field; nil for other fields
 }
 
 // Stats are the counters of an index.
@@ -45,60 +48,27 @@ func (x *Index) Number() uint32 { return x.number }
 // Bytes returns the approximate heap size of the index.
 func (x *Index) Bytes() int64 {
 	n := int64(len(x.Spec)) + int64(x.free.GetSizeInBytes())
-	for _, v := range x.vectors {
-		if v != nil {
-			n += v.Bytes()
-		}
+	for v := range x.eachVectorIndex {
+		n += v.Bytes()
 	}
 	return n
+}
+
+func (x *Index) eachVectorIndex(yield func(*vector.Index) bool) {
+	for _, layers := range x.vectors {
+		for _, v := range layers {
+			if !yield(v) {
+				return
+			}
+		}
+	}
 }
 
 // forget releases the cached parts of the vector indexes.
 func (x *Index) forget() {
-	for _, v := range x.vectors {
-		if v != nil {
-			v.Forget()
-		}
+	for v := range x.eachVectorIndex {
+		v.Forget()
 	}
-}
-
-// Slots is a set of slots.
-type Slots [keyspace.SlotCount / 64]uint64
-
-// Has reports whether slot is in the set.
-func (s *Slots) Has(slot int) bool { return s[slot/64]>>(slot%64)&1 != 0 }
-
-// Set adds or removes the slots in [from, to).
-func (s *Slots) Set(from, to int, member bool) {
-	for slot := from; slot < to; slot++ {
-		if member {
-			s[slot/64] |= 1 << (slot % 64)
-		} else {
-			s[slot/64] &^= 1 << (slot % 64)
-		}
-	}
-}
-
-// Len returns the number of slots in the set, which may be nil.
-func (s *Slots) Len() (n int) {
-	if s == nil {
-		return 0
-	}
-	for _, word := range s {
-		n += bits.OnesCount64(word)
-	}
-	return n
-}
-
-// FirstRange returns the first run [from, to) of consecutive slots.
-func (s *Slots) FirstRange() (from, to int) {
-	for from < keyspace.SlotCount && !s.Has(from) {
-		from++
-	}
-	for to = from; to < keyspace.SlotCount && s.Has(to); {
-		to++
-	}
-	return from, to
 }
 
 func (x *Index) appendCounters(b []byte) []byte {
@@ -107,7 +77,7 @@ func (x *Index) appendCounters(b []byte) []byte {
 		arrays = 1
 	}
 	b = appendUvarints(b, uint64(x.nextID), x.totalLength, arrays, uint64(x.Docs), uint64(x.Postings), uint64(x.Failures))
-	return appendBytes(appendBytes(b, x.LastError), x.LastErrorKey)
+	return x.Refresh.append(appendBytes(appendBytes(b, x.LastError), x.LastErrorKey))
 }
 
 func (x *Index) decodeCounters(value []byte) error {
@@ -115,6 +85,7 @@ func (x *Index) decodeCounters(value []byte) error {
 	x.nextID, x.totalLength, x.hasArrays = uint32(d.uvarint()), d.uvarint(), d.uvarint() == 1
 	x.Docs, x.Postings, x.Failures = int64(d.uvarint()), int64(d.uvarint()), int64(d.uvarint())
 	x.LastError, x.LastErrorKey = string(d.bytes()), string(d.bytes())
+	x.Refresh = decodeRefresh(&d)
 	return d.err()
 }
 
@@ -124,7 +95,7 @@ func openIndex(r pebble.Reader, number uint32, name, spec string, cache *vector.
 	if err != nil {
 		return nil, err
 	}
-	x := &Index{Name: name, Spec: spec, Def: def, number: number, free: roaring.New(), vectors: make([]*vector.Index, len(def.Fields))}
+	x := &Index{Name: name, Spec: spec, Def: def, number: number, free: roaring.New()}
 	err = errors.Join(
 		get(r, metaKey(kindCounters, number), x.decodeCounters),
 		get(r, metaKey(kindBackfill, number), func(value []byte) error {
@@ -138,12 +109,30 @@ func openIndex(r pebble.Reader, number uint32, name, spec string, cache *vector.
 			return nil
 		}),
 		x.findFirstExpiry(r))
-	for _, f := range def.Fields {
-		if f.Type == schema.Vector && err == nil {
-			x.vectors[f.Number], err = vector.Open(r, appendKey(nil, number, fieldList(kindVector, f)), f.Vector, cache)
-		}
+	if x.Missing = x.Unscanned.Len(); err == nil {
+		err = x.openVectors(r, cache)
 	}
 	return x, err
+}
+
+// openVectors opens the vector indexes of the fields that x.vectors lacks. A document's vectors occupy consecutive
+// layers, so the first empty layer is the last.
+func (x *Index) openVectors(r pebble.Reader, cache *vector.Cache) error {
+	for _, f := range x.Def.Fields[len(x.vectors):] {
+		var layers []*vector.Index
+		for f.Type == schema.Vector {
+			v, err := vector.Open(r, appendKey(nil, x.number, layerList(f, len(layers))), f.Vector, cache)
+			if err != nil {
+				return err
+			}
+			if v.Len() == 0 && len(layers) > 0 {
+				break
+			}
+			layers = append(layers, v)
+		}
+		x.vectors = append(slices.Clip(x.vectors), layers)
+	}
+	return nil
 }
 
 // findFirstExpiry raises firstExpiry to the earliest expiry time. Queries then skip the tombstones of expired documents.

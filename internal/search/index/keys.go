@@ -13,7 +13,11 @@ import (
 )
 
 // formatVersion changes with the layout, and with the way in which values become postings.
-const formatVersion = 1
+const formatVersion = 2
+
+// upgradableVersion lacks the segments of compounds, the sets of documents that have a text field, documents with several
+// vectors in a field, and the documents of importing slots. Batch.Upgrade adds them.
+const upgradableVersion = 1
 
 // The kinds of keys; see the package comment.
 const (
@@ -32,6 +36,7 @@ const (
 	kindPresent = 'p'
 	kindFree    = 'f'
 	kindVector  = 'v'
+	kindLayer   = 'x'
 )
 
 // The kinds of expiry times.
@@ -50,6 +55,14 @@ var errDamaged = errors.New("a record of the search index is damaged")
 
 func fieldList(kind byte, f *schema.Field) []byte {
 	return binary.BigEndian.AppendUint16(append(make([]byte, 0, 32), kind), uint16(f.Number))
+}
+
+// layerList returns the prefix of the vector index that has each document's vector at one position of a field.
+func layerList(f *schema.Field, layer int) []byte {
+	if layer == 0 {
+		return fieldList(kindVector, f)
+	}
+	return binary.BigEndian.AppendUint16(fieldList(kindLayer, f), uint16(layer))
 }
 
 func wordList(word string) []byte {

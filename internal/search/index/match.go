@@ -10,12 +10,8 @@ import (
 
 	"github.com/larder-db/larder/engine/value/geo"
 	"github.com/larder-db/larder/internal/search/query"
+	"github.com/larder-db/larder/internal/search/schema"
 )
-
-// MaxExpansions is the number of words and tags that the patterns of a query may match on one shard.
-const MaxExpansions = 10_000
-
-var errExpansions = fmt.Errorf("the patterns of the query match more than %d different words or tags; use longer patterns", MaxExpansions)
 
 // Match returns the documents of within that match n. A nil within stands for all documents. The caller owns the result.
 func (s *Searcher) Match(n query.Node, within *roaring.Bitmap) (matches *roaring.Bitmap, err error) {
@@ -40,6 +36,8 @@ func (s *Searcher) Match(n query.Node, within *roaring.Bitmap) (matches *roaring
 	case *query.Missing:
 		matches = roaring.New()
 		return s.complement(matches, within, s.readSet(matches, fieldList(kindPresent, n.Field)))
+	case *query.Present:
+		matches, err = s.matchPresent(n.Field)
 	case *query.Term:
 		matches, err = s.matchTerm(n, within)
 	case *query.Tags:
@@ -154,42 +152,62 @@ func (s *Searcher) readSet(set *roaring.Bitmap, list []byte) error {
 	})
 }
 
-// countExpansion accounts for a word or tag that a pattern has matched.
-func (s *Searcher) countExpansion(list []byte) error {
-	if s.expanded++; s.expanded > MaxExpansions {
-		return errExpansions
-	}
-	return s.budget.Grow(len(list) + expansionOverhead)
+// readSets adds the IDs of the lists that scanLists selects to set. They must be stored in chunks.
+func (s *Searcher) readSets(set *roaring.Bitmap, prefix []byte, accept func(list []byte) bool) error {
+	var ids []uint32
+	return s.scanLists(prefix, accept, func(_ []byte, number uint32, value []byte) error {
+		ids = appendChunkIDs(ids[:0], number, value)
+		set.AddMany(ids)
+		return nil
+	})
 }
 
-const expansionOverhead = 128
+func anyList([]byte) bool { return true }
 
-func (s *Searcher) matchTags(n *query.Tags) (*roaring.Bitmap, error) {
-	var lists [][]byte
+func (s *Searcher) matchTags(n *query.Tags) (_ *roaring.Bitmap, err error) {
+	matches := roaring.New()
 	for _, p := range n.Patterns {
 		if p.Kind == query.Literal {
-			lists = append(lists, tagList(n.Field, p.Text))
-			continue
+			err = s.readSet(matches, tagList(n.Field, p.Text))
+		} else {
+			prefix := p.LiteralPrefix()
+			err = s.readSets(matches, tagPrefix(n.Field, prefix[:min(len(prefix), maxTagBytes)]), func(list []byte) bool { return p.Matches(tagOf(list)) })
 		}
-		prefix := p.LiteralPrefix()
-		err := s.scanLists(tagPrefix(n.Field, prefix[:min(len(prefix), maxTagBytes)]), func(list []byte) error {
-			if !p.Matches(tagOf(list)) {
-				return nil
-			}
-			lists = append(lists, slices.Clone(list))
-			return s.countExpansion(list)
-		})
 		if err != nil {
 			return nil, err
 		}
 	}
-	matches := roaring.New()
-	for _, list := range lists {
-		if err := s.readSet(matches, list); err != nil {
-			return nil, err
-		}
-	}
 	return matches, nil
+}
+
+func (s *Searcher) matchPresent(f *schema.Field) (*roaring.Bitmap, error) {
+	matches := roaring.New()
+	switch {
+	case hasPresence(f):
+		return matches, s.readSet(matches, fieldList(kindPresent, f))
+	case f.Type == schema.Tag:
+		return matches, s.readSets(matches, tagPrefix(f, ""), anyList)
+	}
+	var points collector
+	err := s.scanList(fieldList(kindPoint, f), func(_ []byte, id uint32, _ []byte) error {
+		points.add(id)
+		return nil
+	})
+	return points.finish(), err
+}
+
+// Tags returns the distinct tags that the documents of set have in a field, in ascending order.
+func (s *Searcher) Tags(f *schema.Field, set *roaring.Bitmap) (tags []string, err error) {
+	const stringBytes = 32
+	var ids []uint32
+	err = s.scanLists(tagPrefix(f, ""), anyList, func(list []byte, number uint32, value []byte) error {
+		if ids = appendChunkIDs(ids[:0], number, value); !slices.ContainsFunc(ids, set.Contains) {
+			return nil
+		}
+		tags = append(tags, tagOf(list))
+		return cmp.Or(s.budget.Grow(len(list)+stringBytes), errNextList)
+	})
+	return slices.Compact(tags), err
 }
 
 // collector builds a set from IDs that arrive in any order. Sorting them first makes the insertions much cheaper.

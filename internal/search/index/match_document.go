@@ -41,10 +41,8 @@ func (s *Searcher) MatchDocument(n query.Node, x *source.Fields) (*Searcher, err
 		Language: s.Language, budget: s.budget, cursor: c,
 		index: &Index{Def: s.index.Def, Stats: Stats{Docs: 1}, nextID: 1, free: roaring.New()},
 		Distance: func(_ uint32, f *schema.Field, to []float32) (float64, bool, error) {
-			if a.vectors == nil || a.vectors[f.Number] == nil {
-				return 0, false, nil
-			}
-			return f.Vector.Distance(to, a.vectors[f.Number]), true, nil
+			d, ok := x.Distance(f, to, new([]float32))
+			return d, ok, nil
 		},
 	}
 	matches, err := single.Match(n, nil)

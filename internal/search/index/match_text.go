@@ -1,6 +1,7 @@
 package index
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/RoaringBitmap/roaring/v2"
@@ -49,30 +50,38 @@ func (f *wordForm) occursIn(value []byte) (found bool) {
 	return found
 }
 
-// expand returns the words that a term matches.
-func (s *Searcher) expand(n *query.Term) (groups []*wordGroup, err error) {
-	if groups, ok := s.expansions[n]; ok {
-		return groups, nil
-	}
-	all := selectFields(n.Fields, func(*schema.Field) bool { return true })
+func fieldsOf(n *query.Term) fieldSet {
+	return selectFields(n.Fields, func(*schema.Field) bool { return true })
+}
+
+// scanPattern is scan for the words that a pattern matches, in any field.
+func (s *Searcher) scanPattern(n *query.Term, visit func(list []byte, id uint32, value []byte) error) error {
+	return s.scanLists(append([]byte{kindWord}, n.LiteralPrefix()...), func(list []byte) bool {
+		word := string(list[1 : len(list)-1])
+		return word != "" && word[:1] != stemMark && n.Matches(word)
+	}, visit)
+}
+
+// expansionBytes is the memory of a word that a pattern has matched, besides its text.
+const expansionBytes = 128
+
+// expand returns the words that a term matches. For a pattern, these are only the words that a document of within has in
+// the term's fields. A nil within stands for all documents.
+func (s *Searcher) expand(n *query.Term, within *roaring.Bitmap) (groups []*wordGroup, err error) {
+	form := wordForm{fields: fieldsOf(n)}
 	switch {
 	case n.Kind == query.Literal && n.Stem && n.Text != "":
-		groups = []*wordGroup{s.stemGroup(n, all)}
+		return []*wordGroup{s.stemGroup(n, form.fields)}, nil
 	case n.Kind == query.Literal:
-		groups = []*wordGroup{{forms: []wordForm{{wordList(n.Text), all}}}}
-	default:
-		err = s.scanLists(append([]byte{kindWord}, n.LiteralPrefix()...), func(list []byte) error {
-			if word := string(list[1 : len(list)-1]); word == "" || word[:1] == stemMark || !n.Matches(word) {
-				return nil
-			}
-			groups = append(groups, &wordGroup{forms: []wordForm{{slices.Clone(list), all}}})
-			return s.countExpansion(list)
-		})
+		return []*wordGroup{{forms: []wordForm{{wordList(n.Text), form.fields}}}}, nil
 	}
-	if s.expansions == nil {
-		s.expansions = map[*query.Term][]*wordGroup{}
-	}
-	s.expansions[n] = groups
+	err = s.scanPattern(n, func(list []byte, id uint32, value []byte) error {
+		if within != nil && !within.Contains(id) || !form.occursIn(value) {
+			return nil
+		}
+		groups = append(groups, &wordGroup{forms: []wordForm{{slices.Clone(list), form.fields}}})
+		return cmp.Or(s.budget.Grow(len(list)+expansionBytes), errNextList)
+	})
 	return groups, err
 }
 
@@ -101,34 +110,32 @@ func (s *Searcher) stemGroup(n *query.Term, all fieldSet) *wordGroup {
 const sparseCandidates = 16
 
 func (s *Searcher) matchTerm(n *query.Term, within *roaring.Bitmap) (*roaring.Bitmap, error) {
-	groups, err := s.expand(n)
+	var matches collector
+	form := wordForm{fields: fieldsOf(n)}
+	visit := func(_ []byte, id uint32, value []byte) error {
+		if form.occursIn(value) {
+			matches.add(id)
+		}
+		return nil
+	}
+	if n.Kind != query.Literal {
+		err := s.scanPattern(n, visit)
+		return matches.finish(), err
+	}
+	groups, err := s.expand(n, nil)
 	if err != nil {
 		return nil, err
 	}
-	seeks := within != nil && len(groups) == 1 && int64(within.GetCardinality())*sparseCandidates < s.index.Docs
-	var matches collector
-	for _, g := range groups {
-		for _, form := range g.forms {
-			if seeks {
-				err = EachWindow(within, func(ids []uint32) error {
-					return s.scanIDs(form.list, ids, func(i int, value []byte) error {
-						if form.occursIn(value) {
-							matches.add(ids[i])
-						}
-						return nil
-					})
-				})
-			} else {
-				err = s.scanList(form.list, func(_ []byte, id uint32, value []byte) error {
-					if form.occursIn(value) {
-						matches.add(id)
-					}
-					return nil
-				})
-			}
-			if err != nil {
-				return nil, err
-			}
+	for _, form = range groups[0].forms {
+		if within != nil && int64(within.GetCardinality())*sparseCandidates < s.index.Docs {
+			err = EachWindow(within, func(ids []uint32) error {
+				return s.scanIDs(form.list, ids, func(i int, value []byte) error { return visit(nil, ids[i], value) })
+			})
+		} else {
+			err = s.scanList(form.list, visit)
+		}
+		if err != nil {
+			return nil, err
 		}
 	}
 	return matches.finish(), nil
@@ -159,14 +166,26 @@ const phraseWindow = 256
 
 // matchPhrase returns the candidates in which the words of n are close enough, and in order if that is required.
 func (s *Searcher) matchPhrase(n *query.And, candidates *roaring.Bitmap) (*roaring.Bitmap, error) {
-	var words [][]*query.Term
+	var positional [][]*query.Term
 	for _, child := range n.Children {
 		if terms := phraseTerms(child); terms != nil {
-			words = append(words, terms)
+			positional = append(positional, terms)
 		}
 	}
-	if len(words) < 2 {
+	if len(positional) < 2 || candidates.IsEmpty() {
 		return candidates, nil
+	}
+	words := make([][]wordForm, len(positional))
+	for w, terms := range positional {
+		for _, term := range terms {
+			groups, err := s.expand(term, candidates)
+			if err != nil {
+				return nil, err
+			}
+			for _, g := range groups {
+				words[w] = append(words[w], g.forms...)
+			}
+		}
 	}
 	matches := roaring.New()
 	return matches, EachWindow(candidates, func(window []uint32) error {
@@ -180,7 +199,7 @@ func (s *Searcher) matchPhrase(n *query.And, candidates *roaring.Bitmap) (*roari
 }
 
 // matchPhraseIn adds those of ids that have the phrase to matches.
-func (s *Searcher) matchPhraseIn(n *query.And, words [][]*query.Term, ids []uint32, matches *roaring.Bitmap) error {
+func (s *Searcher) matchPhraseIn(n *query.And, words [][]wordForm, ids []uint32, matches *roaring.Bitmap) error {
 	const sliceBytes, placeBytes = 24, 16 // a place counts twice, for the spare capacity of its slice
 	held := 0
 	grow := func(bytes int) error {
@@ -195,9 +214,9 @@ func (s *Searcher) matchPhraseIn(n *query.And, words [][]*query.Term, ids []uint
 		return err
 	}
 	places := make([][]uint64, len(ids)*len(words)) // by document, then by word
-	for w, terms := range words {
-		err := s.eachForm(terms, func(form *wordForm) error {
-			return s.scanIDs(form.list, ids, func(i int, value []byte) error {
+	for w, forms := range words {
+		for _, form := range forms {
+			err := s.scanIDs(form.list, ids, func(i int, value []byte) error {
 				list := &places[i*len(words)+w]
 				before, reserved := len(*list), len(value)*placeBytes // an occurrence takes at least a byte
 				if err := grow(reserved); err != nil {
@@ -214,9 +233,9 @@ func (s *Searcher) matchPhraseIn(n *query.And, words [][]*query.Term, ids []uint
 				held -= unused
 				return nil
 			})
-		})
-		if err != nil {
-			return err
+			if err != nil {
+				return err
+			}
 		}
 	}
 	for i, id := range ids {
@@ -230,24 +249,6 @@ func (s *Searcher) matchPhraseIn(n *query.And, words [][]*query.Term, ids []uint
 		}
 		if found {
 			matches.Add(id)
-		}
-	}
-	return nil
-}
-
-// eachForm calls visit for all forms of all words that the terms match.
-func (s *Searcher) eachForm(terms []*query.Term, visit func(form *wordForm) error) error {
-	for _, term := range terms {
-		groups, err := s.expand(term)
-		if err != nil {
-			return err
-		}
-		for _, g := range groups {
-			for i := range g.forms {
-				if err := visit(&g.forms[i]); err != nil {
-					return err
-				}
-			}
 		}
 	}
 	return nil
@@ -275,7 +276,7 @@ func (s *Searcher) hasPhrase(places [][]uint64, slop int, inOrder bool) (bool, e
 			}
 		}
 		start := places[first][0]
-		if start/valueStride == last/valueStride && (slop < 0 || int(last-start)+1-len(places) <= slop) {
+		if start/segmentsOffset == last/segmentsOffset && (slop < 0 || int(last-start)+1-len(places) <= slop) {
 			return true, nil
 		}
 		places[first] = places[first][1:]

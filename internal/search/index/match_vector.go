@@ -1,6 +1,9 @@
 package index
 
 import (
+	"cmp"
+	"slices"
+
 	"github.com/RoaringBitmap/roaring/v2"
 
 	"github.com/larder-db/larder/internal/search/query"
@@ -18,13 +21,40 @@ func (s *Searcher) searchVectors(f *schema.Field, blob []byte, req vector.Reques
 	}
 	req.Distance = func(id uint32) (float64, bool, error) { return s.Distance(id, f, req.Vector) }
 	if s.snapshot != nil {
-		return s.index.vectors[f.Number].Search(s.snapshot, req, s.budget)
+		return s.searchLayers(s.index.vectors[f.Number], req)
 	}
 	d, ok, err := req.Distance(0)
 	if ok && d <= req.Radius {
 		neighbors = []vector.Neighbor{{Distance: d}}
 	}
 	return neighbors, err
+}
+
+// searchLayers runs req on each layer of a field, and merges the results. Distance returns that of a document's nearest
+// vector, and each result is among the nearest in the layer of that vector.
+func (s *Searcher) searchLayers(layers []*vector.Index, req vector.Request) ([]vector.Neighbor, error) {
+	all, err := layers[0].Search(s.snapshot, req, s.budget)
+	for _, layer := range layers[1:] {
+		if err != nil {
+			return nil, err
+		}
+		if req.K > 0 && len(all) == req.K {
+			req.MaxDistance = &all[req.K-1].Distance
+		}
+		var more []vector.Neighbor
+		if more, err = layer.Search(s.snapshot, req, s.budget); len(more) == 0 {
+			continue
+		}
+		merged := slices.Concat(all, more)
+		s.budget.Shrink(vector.ResultBytes(all) + vector.ResultBytes(more))
+		slices.SortFunc(merged, func(a, b vector.Neighbor) int { return cmp.Or(cmp.Compare(a.ID, b.ID), vector.CompareNeighbors(a, b)) })
+		all = slices.CompactFunc(merged, func(a, b vector.Neighbor) bool { return a.ID == b.ID })
+		if slices.SortFunc(all, vector.CompareNeighbors); req.K > 0 {
+			all = all[:min(len(all), req.K)]
+		}
+		err = s.budget.Grow(vector.ResultBytes(all))
+	}
+	return all, err
 }
 
 func (s *Searcher) matchVectorRange(n *query.VectorRange, within *roaring.Bitmap) (*roaring.Bitmap, error) {

@@ -2,6 +2,7 @@ package index
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"math"
 	"strconv"
@@ -21,7 +22,13 @@ var errTooManyPostings = fmt.Errorf("the document has more than %d distinct word
 //
 // A position is the number of a word within its field, not counting stop words. Each value of a field starts at a
 // multiple of valueStride, so that phrases do not span values.
-const valueStride = 1 << 24
+//
+// A value with compounds is indexed twice: by its words, and from segmentsOffset on by their segments. A phrase matches
+// within either half, so it can be written with whole compounds or with their segments.
+const (
+	valueStride    = 1 << 24
+	segmentsOffset = valueStride / 2
+)
 
 // posting is a document's membership in a list.
 type posting struct {
@@ -39,11 +46,12 @@ type analysis struct {
 	byList   map[string]int
 	length   uint64 // of the text: the sum of the weights of its words, rounded
 	cells    []byte
-	vectors  [][]float32 // by field number; nil if no vector field has a value
-	arrays   bool        // some numeric field has several values
+	vectors  [][][]float32 // by field number; nil if no vector field has a value
+	arrays   bool          // some numeric field has several values
 
-	weight float64
-	stems  *stemCache
+	weight     float64
+	stems      *stemCache
+	wholeWords bool // compounds are not split
 }
 
 // analyze converts a document. An error means that the document cannot be indexed.
@@ -51,13 +59,21 @@ func analyze(def *schema.Definition, x *source.Fields, stems *stemCache) (*analy
 	if x.Err != nil {
 		return nil, x.Err
 	}
-	a := &analysis{byList: map[string]int{}, stems: stems}
+	a, err := (&analysis{byList: map[string]int{}, stems: stems}).addFields(def, x)
+	if errors.Is(err, errTooManyPostings) { // it may fit without the segments
+		return (&analysis{byList: map[string]int{}, stems: stems, wholeWords: true}).addFields(def, x)
+	}
+	return a, err
+}
+
+// hasPresence reports whether the index has the set of documents with a value in f.
+func hasPresence(f *schema.Field) bool { return f.IndexMissing || f.Type == schema.Text && !f.NoIndex }
+
+// addFields adds all values of a document, and returns a.
+func (a *analysis) addFields(def *schema.Definition, x *source.Fields) (*analysis, error) {
 	for _, f := range def.Fields {
 		if !x.Has(f) {
 			continue
-		}
-		if f.IndexMissing {
-			a.add(fieldList(kindPresent, f))
 		}
 		var err error
 		switch f.Type {
@@ -69,15 +85,22 @@ func analyze(def *schema.Definition, x *source.Fields, stems *stemCache) (*analy
 			err = a.addPoints(x, f)
 		case schema.Vector:
 			if a.vectors == nil {
-				a.vectors = make([][]float32, len(def.Fields))
+				a.vectors = make([][][]float32, len(def.Fields))
 			}
-			a.vectors[f.Number], err = x.Vector(f, nil)
+			var buf []float32
+			err = x.EachVector(f, &buf, func(v []float32) { a.vectors[f.Number], buf = append(a.vectors[f.Number], v), nil })
 		}
 		if err == nil && len(a.postings) > MaxPostings {
 			err = errTooManyPostings
 		}
 		if err != nil {
 			return nil, err
+		}
+	}
+	for _, f := range def.Fields { // these do not count towards MaxPostings
+		if hasPresence(f) && x.Has(f) {
+			list := fieldList(kindPresent, f)
+			a.byList[string(list)], a.postings = len(a.postings), append(a.postings, posting{list: list})
 		}
 	}
 	a.length = uint64(min(math.Round(a.weight), math.MaxUint32))
@@ -122,24 +145,41 @@ func (a *analysis) addStrings(def *schema.Definition, x *source.Fields, f *schem
 	return nil
 }
 
-// addText adds the words of one value, and their stems where those differ.
-func (a *analysis) addText(def *schema.Definition, f *schema.Field, value string, position uint64) {
+// addText adds the words of one value that starts at a position, and the segments of its compounds.
+func (a *analysis) addText(def *schema.Definition, f *schema.Field, value string, start uint64) {
 	if value == "" && f.IndexEmpty {
-		a.add(wordList("")).addOccurrence(f, position)
+		a.add(wordList("")).addOccurrence(f, start)
 	}
+	position := start
 	for word := range text.Words(value) {
-		if def.StopWords.Has(word) {
-			continue
-		}
-		a.add(wordList(word)).addOccurrence(f, position)
-		if !f.NoStem {
-			if stem := a.stems.stem(def.Language, word); stem != word {
-				a.add(wordList(stemMark+stem)).addOccurrence(f, position)
+		position = a.addWord(def, f, word, position, !f.NoStem)
+	}
+	if !a.wholeWords && text.HasCompound(value) {
+		start += segmentsOffset
+		position = start
+		for word := range text.WholeWords(value) {
+			for s := range text.Segments(word) {
+				for token := range s.Tokens() {
+					position = a.addWord(def, f, token, position, !f.NoStem && !s.Unspaced)
+				}
 			}
 		}
-		a.weight += f.Weight
-		position++
 	}
+	a.weight += f.Weight * float64(position-start)
+}
+
+// addWord adds a word, and its stem if that differs. It returns the position of the next word.
+func (a *analysis) addWord(def *schema.Definition, f *schema.Field, word string, position uint64, stem bool) uint64 {
+	if def.StopWords.Has(word) {
+		return position
+	}
+	a.add(wordList(word)).addOccurrence(f, position)
+	if stem {
+		if stem := a.stems.stem(def.Language, word); stem != word {
+			a.add(wordList(stemMark+stem)).addOccurrence(f, position)
+		}
+	}
+	return position + 1
 }
 
 func (p *posting) addOccurrence(f *schema.Field, position uint64) {

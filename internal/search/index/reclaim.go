@@ -70,10 +70,7 @@ func (s *Store) takeCensus() (c tableCensus, err error) {
 		c.totalBytes, c.pinnedBytes = c.totalBytes+int64(c.bottom[i].Size), c.pinnedBytes+deletedBytes(&c.bottom[i])
 	}
 	for _, x := range s.Indexes() {
-		for _, v := range x.vectors {
-			if v == nil {
-				continue
-			}
+		for v := range x.eachVectorIndex {
 			rows := v.Rows()
 			stored, err := s.db.EstimateDiskUsage(rows.Lower, rows.Upper)
 			if err != nil {

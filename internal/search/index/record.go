@@ -123,10 +123,16 @@ func (e *entry) append(b []byte) []byte {
 }
 
 func decodeEntry(value []byte) (*entry, error) {
+	e := &entry{}
+	lists, err := e.decodeHead(value)
+	e.lists = bytes.Clone(lists)
+	return e, err
+}
+
+// decodeHead decodes all but the lists, which it returns.
+func (e *entry) decodeHead(value []byte) (lists []byte, err error) {
 	d := decoder{b: value}
-	e := &entry{id: uint32(d.uvarint())}
-	e.fingerprint.Vectors, e.fingerprint.Others = d.uvarint(), d.uvarint()
+	e.id, e.fingerprint.Vectors, e.fingerprint.Others = uint32(d.uvarint()), d.uvarint(), d.uvarint()
 	e.expire, e.fieldExpire, e.length = int64(d.uvarint()), int64(d.uvarint()), d.uvarint()
-	e.lists = bytes.Clone(d.b)
-	return e, d.err()
+	return d.b, d.err()
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/larder-db/larder/internal/search/query"
+	"github.com/larder-db/larder/internal/search/schema"
 )
 
 // Scorer is a function that rates how well a document matches the words of a query.
@@ -57,12 +58,12 @@ func (s *Searcher) Scores(scorer Scorer, terms []*query.Term, ids []uint32) ([]f
 	scores := make([]float64, len(ids))
 	found := make([]frequency, len(ids))
 	for _, term := range terms {
-		groups, err := s.expand(term)
+		groups, err := s.scoringGroups(term)
 		if err != nil {
 			return nil, err
 		}
 		for _, g := range groups {
-			if err := s.addScores(scores, found, scorer, term.Weight, g, ids); err != nil {
+			if err := s.addScores(scores, found, scorer, term, g, ids); err != nil {
 				return nil, err
 			}
 		}
@@ -75,35 +76,65 @@ func (s *Searcher) Scores(scorer Scorer, terms []*query.Term, ids []uint32) ([]f
 	return scores, nil
 }
 
+// scoringGroups is expand within s.Scored, and remembers the result.
+func (s *Searcher) scoringGroups(n *query.Term) (groups []*wordGroup, err error) {
+	groups, known := s.expansions[n]
+	if known {
+		return groups, nil
+	}
+	if s.expansions == nil {
+		s.expansions = map[*query.Term][]*wordGroup{}
+	}
+	groups, err = s.expand(n, s.Scored)
+	s.expansions[n] = groups
+	return groups, err
+}
+
+// frequencyIn decodes a posting of the form's word. In a value that is indexed both by words and by segments, the
+// occurrences of only one kind count.
+func (f *wordForm) frequencyIn(value []byte, fields []*schema.Field) (found frequency) {
+	var counts [2]float64 // in the current value: among its words, and among its segments
+	var current uint64
+	length := eachOccurrence(value, func(field int, position uint64) bool {
+		if at := uint64(field)<<placeFieldShift | position/valueStride; at != current {
+			found.count, counts, current = found.count+max(counts[0], counts[1]), [2]float64{}, at
+		}
+		if f.fields.has(field) {
+			counts[position/segmentsOffset%2] += fields[field].Weight
+		}
+		return true
+	})
+	return frequency{found.count + max(counts[0], counts[1]), float64(length)}
+}
+
 // frequency is how often a word occurs in a document, weighted by field, and the length of that document.
 type frequency struct{ count, length float64 }
 
 // addScores adds the contribution of one group of words to scores. found is a buffer that is left zeroed.
-func (s *Searcher) addScores(scores []float64, found []frequency, scorer Scorer, weight float64, g *wordGroup, ids []uint32) error {
-	fields := s.index.Def.Fields
+func (s *Searcher) addScores(scores []float64, found []frequency, scorer Scorer, term *query.Term, g *wordGroup, ids []uint32) error {
+	fields, weight := s.index.Def.Fields, term.Weight
 	var hits []int
 	for _, form := range g.forms {
 		err := s.scanIDs(form.list, ids, func(i int, value []byte) error {
 			hits = append(hits, i)
-			found[i].length = float64(eachOccurrence(value, func(field int, _ uint64) bool {
-				if form.fields.has(field) {
-					found[i].count += fields[field].Weight
-				}
-				return true
-			}))
+			f := form.frequencyIn(value, fields)
+			found[i] = frequency{found[i].count + f.count, f.length}
 			return nil
 		})
 		if err != nil {
 			return err
 		}
 	}
-	if len(hits) > 0 && g.docs == 0 {
-		if err := s.estimateDocs(g); err != nil {
+	if len(hits) == 0 {
+		return nil
+	}
+	if g.docs == 0 {
+		if err := s.setDocs(term, g); err != nil {
 			return err
 		}
 	}
-	docs := float64(s.index.Docs)
-	meanLength := max(float64(s.index.totalLength), 1) / docs
+	docs, length := s.totals()
+	meanLength := max(length, 1) / docs
 	bm25IDF, plainIDF := math.Log(1+(docs-g.docs+0.5)/(g.docs+0.5)), math.Log2(1+docs/g.docs)
 	for _, i := range hits {
 		switch f := found[i]; {
@@ -117,31 +148,5 @@ func (s *Searcher) addScores(scores []float64, found []frequency, scorer Scorer,
 		}
 		found[i] = frequency{}
 	}
-	return nil
-}
-
-// maxCountedPostings is the number of postings of a list that estimateDocs reads.
-const maxCountedPostings = 4096
-
-// estimateDocs sets g.docs. It is exact for rare words. For frequent ones it extrapolates from the lowest IDs.
-func (s *Searcher) estimateDocs(g *wordGroup) error {
-	var seen collector
-	end := s.index.nextID // all lists have been read up to this ID
-	for _, form := range g.forms {
-		n := 0
-		err := s.scanList(form.list, func(_ []byte, id uint32, _ []byte) error {
-			if n++; n > maxCountedPostings || id >= end {
-				end = min(end, id)
-				return errStop
-			}
-			seen.add(id)
-			return nil
-		})
-		if err != nil {
-			return err
-		}
-	}
-	counted := float64(seen.finish().Rank(end - 1))
-	g.docs = min(max(counted*float64(s.index.nextID)/float64(end), 1), float64(s.index.Docs))
 	return nil
 }

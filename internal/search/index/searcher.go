@@ -35,6 +35,10 @@ type Searcher struct {
 	// Distance returns the exact distance between a query vector and the vector of a document. ok is false if the
 	// document has none. The caller must set it for queries on vectors.
 	Distance func(id uint32, f *schema.Field, to []float32) (d float64, ok bool, err error)
+	// Scored, unless nil, contains all documents that are passed to Scores. Patterns ignore the words of others.
+	Scored *roaring.Bitmap
+	// Global, unless nil, has the statistics of all shards, for Scores.
+	Global *Statistics
 
 	index    *Index
 	view     *View
@@ -43,7 +47,6 @@ type Searcher struct {
 	cursor   cursor // opened on first use; only one scan runs at a time
 
 	expansions map[*query.Term][]*wordGroup
-	expanded   int                                       // words and tags that patterns have matched
 	distances  map[*query.VectorRange]map[uint32]float64 // of the documents within range
 }
 
@@ -151,21 +154,38 @@ func (s *Searcher) scanIDs(list []byte, ids []uint32, visit func(i int, value []
 	return s.cursor.Error()
 }
 
-// scanLists calls visit with each list that starts with prefix, without reading its postings.
-func (s *Searcher) scanLists(prefix []byte, visit func(list []byte) error) error {
+// errNextList makes scanLists skip the remaining postings of a list.
+var errNextList = errors.New("the list has been skipped")
+
+// scanLists is scan for the lists that start with prefix, and that accept selects.
+func (s *Searcher) scanLists(prefix []byte, accept func(list []byte) bool, visit func(list []byte, id uint32, value []byte) error) error {
 	lower := s.key(prefix)
 	ok, err := s.seek(lower, successor(lower))
-	for ok && err == nil {
-		list, _ := splitPostingKey(s.cursor.Key())
-		next := successor(s.key(list))
-		if err = visit(list); err == nil {
-			err = s.budget.Tick()
+	var current []byte
+	for wanted := false; ok && err == nil; {
+		list, id := splitPostingKey(s.cursor.Key())
+		if !bytes.Equal(list, current) {
+			current, wanted = append(current[:0], list...), accept(list)
+		} else if !wanted {
+			ok = s.cursor.SeekGE(successor(s.key(current)))
+			continue
 		}
-		if ok = s.cursor.Next(); ok && bytes.Compare(s.cursor.Key(), next) < 0 {
-			ok = s.cursor.SeekGE(next)
+		if wanted {
+			var value []byte
+			if value, err = s.cursor.ValueAndErr(); err == nil {
+				err = visit(list, id, value)
+			}
+		}
+		if errors.Is(err, errNextList) {
+			wanted, err = false, nil
+		}
+		if err == nil {
+			ok, err = s.cursor.Next(), s.budget.Tick()
 		}
 	}
-	if err != nil {
+	if errors.Is(err, errStop) {
+		return nil
+	} else if err != nil {
 		return err
 	}
 	return s.cursor.Error()

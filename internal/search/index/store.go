@@ -63,6 +63,7 @@ type Store struct {
 	db         *pebble.DB
 	progress   Progress
 	nextNumber uint32
+	upgradable bool // see NeedsUpgrade
 	stems      stemCache
 	records    *recordCache
 	published  uint64 // the sequence of the current view
@@ -186,7 +187,8 @@ func (s *Store) appendProgress(b []byte) []byte {
 
 func (s *Store) decodeProgress(value []byte) error {
 	d := decoder{b: value}
-	if version := d.uvarint(); version != formatVersion {
+	version := d.uvarint()
+	if s.upgradable = version == upgradableVersion; version != formatVersion && !s.upgradable {
 		return fmt.Errorf("the index has format %d, and this release uses format %d", version, formatVersion)
 	}
 	s.progress = Progress{Complete: d.uvarint(), Checkpoint: d.uvarint(), Newest: d.uvarint(), Term: d.uvarint(), Work: time.Duration(d.uvarint())}

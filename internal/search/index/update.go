@@ -3,6 +3,7 @@ package index
 import (
 	"errors"
 	"math"
+	"slices"
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/search/source"
@@ -27,8 +28,8 @@ const (
 // Update makes an index reflect the current values of a key. x is nil if the key holds no document for the index. A
 // document that cannot be indexed is removed, and counted in Stats.Failures.
 func (b *Batch) Update(i int, key []byte, x *source.Fields) error {
-	index := b.indexes[i]
-	entryKey := appendEntryKey(nil, index.number, int(keyspace.Slot(key)), key)
+	index, slot := b.indexes[i], int(keyspace.Slot(key))
+	entryKey := appendEntryKey(nil, index.number, slot, key)
 	var old *entry
 	err := get(b.store.db, entryKey, func(value []byte) (err error) {
 		old, err = decodeEntry(value)
@@ -38,10 +39,10 @@ func (b *Batch) Update(i int, key []byte, x *source.Fields) error {
 		return err
 	}
 	if x == nil {
-		return b.remove(b.edit(i), entryKey, old)
+		return b.remove(b.edit(i), slot, entryKey, old)
 	}
 	next := entry{fingerprint: x.Fingerprint(index.Def), expire: x.Expire, fieldExpire: x.FieldExpire}
-	if old != nil && old.fingerprint == next.fingerprint && x.Err == nil {
+	if old != nil && old.fingerprint == next.fingerprint && x.Err == nil && !index.Refresh.reanalyzes(slot) {
 		if old.expire == next.expire && old.fieldExpire == next.fieldExpire {
 			return nil
 		}
@@ -54,14 +55,16 @@ func (b *Batch) Update(i int, key []byte, x *source.Fields) error {
 		failure = errFull
 	}
 	if failure == nil {
-		return b.put(e, entryKey, key, old, &next, a)
+		err = b.put(e, entryKey, key, old, &next, a)
+		e.trackHidden(slot, old, &next)
+		return err
 	}
 	e.Failures++
 	e.LastError, e.LastErrorKey = failure.Error(), string(key[:min(len(key), maxErrorKeyBytes)])
 	if old == nil {
 		return nil
 	}
-	return b.remove(e, entryKey, old)
+	return b.remove(e, slot, entryKey, old)
 }
 
 // put adds a document, or replaces the one that old describes.
@@ -147,35 +150,52 @@ func (b *Batch) post(e *edit, list []byte, id uint32, value []byte, member bool)
 }
 
 // putVectors stores the vectors of a document, and removes those that it lacks. vectors may be nil.
-func (b *Batch) putVectors(e *edit, id uint32, vectors [][]float32, isNew bool) (err error) {
-	for field, x := range e.vectors {
-		switch has := vectors != nil && vectors[field] != nil; {
-		case x == nil || !has && isNew:
-		case !has:
-			err = b.vectorWriter(e, field).Delete(id)
-		case isNew:
-			err = b.vectorWriter(e, field).Add(id, vectors[field])
-		default:
-			err = b.vectorWriter(e, field).Put(id, vectors[field])
+func (b *Batch) putVectors(e *edit, id uint32, vectors [][][]float32, isNew bool) error {
+	for field := range e.vectors {
+		for layer, found := 0, !isNew; found && layer < len(e.vectors[field]); layer++ {
+			w, err := b.vectorWriter(e, vectorLayer{field, layer})
+			if err == nil {
+				found, err = w.Remove(id)
+			}
+			if err != nil {
+				return err
+			}
 		}
-		if err != nil {
-			return err
+		for layer := 0; vectors != nil && layer < len(vectors[field]); layer++ {
+			w, err := b.vectorWriter(e, vectorLayer{field, layer})
+			if err == nil {
+				err = w.Add(id, vectors[field][layer])
+			}
+			if err != nil {
+				return err
+			}
 		}
 	}
 	return nil
 }
 
-func (b *Batch) vectorWriter(e *edit, field int) *vector.Writer {
+// vectorWriter returns the writer of a layer, which may be the one after the last.
+func (b *Batch) vectorWriter(e *edit, at vectorLayer) (*vector.Writer, error) {
 	if b.vectorWrites == nil {
 		b.vectorWrites = b.store.db.NewIndexedBatch()
 	}
 	if e.vectorWriters == nil {
-		e.vectorWriters = map[int]*vector.Writer{}
+		e.vectorWriters, e.vectors = map[vectorLayer]*vector.Writer{}, slices.Clone(e.vectors)
+		for field := range e.vectors {
+			e.vectors[field] = slices.Clone(e.vectors[field])
+		}
 	}
-	if e.vectorWriters[field] == nil {
-		e.vectorWriters[field] = e.vectors[field].Writer(b.vectorWrites)
+	if f := e.Def.Fields[at.field]; at.layer == len(e.vectors[at.field]) {
+		v, err := vector.Open(b.store.db, appendKey(nil, e.number, layerList(f, at.layer)), f.Vector, b.store.options.Vectors)
+		if err != nil {
+			return nil, err
+		}
+		e.vectors[at.field] = append(e.vectors[at.field], v)
 	}
-	return e.vectorWriters[field]
+	if e.vectorWriters[at] == nil {
+		e.vectorWriters[at] = e.vectors[at.field][at.layer].Writer(b.vectorWrites)
+	}
+	return e.vectorWriters[at], nil
 }
 
 // putEntry stores next in place of old, with its expiry times.
@@ -203,7 +223,8 @@ func (b *Batch) moveExpiry(e *edit, id uint32, kind byte, from, to int64) (err e
 }
 
 // remove removes a document, and frees its ID.
-func (b *Batch) remove(e *edit, entryKey []byte, old *entry) error {
+func (b *Batch) remove(e *edit, slot int, entryKey []byte, old *entry) error {
+	e.trackHidden(slot, old, nil)
 	e.Docs--
 	b.removals++
 	return errors.Join(

@@ -59,6 +59,11 @@ func (p *parser) parseFieldClause() Node {
 		return p.parseTags(name)
 	case len(names) == 1 && p.accept("["):
 		return p.parseBrackets(name)
+	case len(names) == 1 && p.token.is("*"):
+		if f := p.def.Field(unescape(name.text)); f != nil && f.Type != schema.Text && f.Type != schema.Vector {
+			p.advance()
+			return present([]*schema.Field{f})
+		}
 	}
 	var fields []*schema.Field
 	for _, name := range names {
@@ -69,6 +74,24 @@ func (p *parser) parseFieldClause() Node {
 	n := p.parseExpression(p.levels.field)
 	p.scope = outer
 	return n
+}
+
+// present returns the node for the documents that have a value in any of the fields.
+func present(fields []*schema.Field) Node {
+	var nodes []Node
+	for _, f := range fields {
+		switch {
+		case f.NoIndex:
+		case f.Type == schema.Numeric:
+			nodes = append(nodes, &Range{Field: f, Min: math.Inf(-1), Max: math.Inf(1)})
+		default:
+			nodes = append(nodes, &Present{f})
+		}
+	}
+	if len(nodes) == 0 {
+		return &None{}
+	}
+	return union(nodes)
 }
 
 func (p *parser) parseComparison(name token, operator string) Node {

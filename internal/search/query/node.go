@@ -64,6 +64,7 @@ type Term struct {
 	Fields []*schema.Field // never empty; all indexed text fields if the query names none
 	Stem   bool            // a Literal also matches the words with the same stem, except in NOSTEM fields
 	Weight float64         // the product of the $weight attributes of the term and its ancestors
+	Named  bool            // the query names the fields
 }
 
 // Tags matches the documents that have a tag which matches any of the patterns.
@@ -87,6 +88,9 @@ type Radius struct {
 
 // Missing matches the documents that lack a field with INDEXMISSING.
 type Missing struct{ Field *schema.Field }
+
+// Present matches the documents that have a value in a text, tag or geo field.
+type Present struct{ Field *schema.Field }
 
 // VectorRange matches the documents whose vector has at most the distance Radius from Vector.
 type VectorRange struct {
@@ -118,4 +122,5 @@ func (*Tags) isNode()        {}
 func (*Range) isNode()       {}
 func (*Radius) isNode()      {}
 func (*Missing) isNode()     {}
+func (*Present) isNode()     {}
 func (*VectorRange) isNode() {}

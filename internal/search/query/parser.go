@@ -275,7 +275,10 @@ func (p *parser) parseOperand() Node {
 			return &Optional{child}
 		}
 		return nil
-	case !p.scope.named && p.accept("*"):
+	case p.accept("*"):
+		if p.scope.named {
+			return present(p.scope.fields)
+		}
 		return &All{}
 	case p.token.kind == tokenField:
 		return p.parseFieldClause()

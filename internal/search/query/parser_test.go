@@ -188,7 +188,6 @@ func TestErrors(t *testing.T) {
 		{"x | | y", "Syntax error at offset 4 near |"},
 		{`x "y`, `Syntax error at offset 2 near "`},
 		{"@t:()", "Syntax error at offset 4"},
-		{"@t:*", "Syntax error at offset 3"},
 		{"@t", "Syntax error at offset 0 near t"},
 		{"%x", "Syntax error"},
 		{"%%%%x%%%%", "Syntax error"},

@@ -92,20 +92,20 @@ func (p *parser) parseText() Node {
 	case t.isPlain(tokenQuoted) && t.text != "":
 		return p.phrase(p.advance().text)
 	case t.kind == tokenWord, t.kind == tokenQuoted, t.kind == tokenParam:
-		return p.term(Pattern{Kind: t.affix, Text: p.word(p.advance())}, true)
+		return p.wordOrSegments(t.affix, p.wholeWord(p.advance()))
 	}
 	p.syntaxError()
 	return nil
 }
 
-// word returns the value of t as one normalized word.
-func (p *parser) word(t token) string {
+// wholeWord returns the value of t as one normalized word that is not truncated.
+func (p *parser) wholeWord(t token) string {
 	if t.kind == tokenWord && strings.Contains(t.text, `\`) {
-		for word := range text.Words(t.text) { // the lexer has ensured that there is exactly one
+		for word := range text.WholeWords(t.text) { // the lexer has ensured that there is exactly one
 			return word
 		}
 	}
-	return text.Truncate(text.Fold(p.literal(t)))
+	return text.Fold(p.literal(t))
 }
 
 // wildcard returns the pattern of a wildcard token, which may name a parameter.
@@ -121,23 +121,23 @@ func (p *parser) wildcard(t token) string {
 }
 
 func (p *parser) isStopWord(word string) bool {
-	return !p.options.NoStopWords && p.def.StopWords.Has(word)
+	return !p.options.NoStopWords && p.def.StopWords.Has(text.Truncate(word))
 }
 
 // parseWords consumes a word. In dialect 1, consecutive words up to a stop word are one operand.
 func (p *parser) parseWords() Node {
-	word := p.word(p.advance())
+	word := p.wholeWord(p.advance())
 	if p.isStopWord(word) {
 		return nil
 	}
-	terms := []Node{p.term(Pattern{Text: word}, true)}
+	terms := []Node{p.wordOrSegments(Literal, word)}
 	for p.dialect1 && p.token.isPlain(tokenWord) && !p.atMissing() {
-		word = p.word(p.token)
+		word = p.wholeWord(p.token)
 		if p.isStopWord(word) || !p.countNode() {
 			break
 		}
 		p.advance()
-		terms = append(terms, p.term(Pattern{Text: word}, true))
+		terms = append(terms, p.wordOrSegments(Literal, word))
 	}
 	return p.intersection(terms)
 }
@@ -153,6 +153,14 @@ func (p *parser) phrase(quoted string) Node {
 			terms = append(terms, p.term(Pattern{Text: word}, false))
 		}
 	}
+	if text.HasCompound(quoted) {
+		return p.either(p.sequence(terms), p.segmentPhrase(p.segments(text.WholeWords(quoted))))
+	}
+	return p.sequence(terms)
+}
+
+// sequence returns the node for terms that must follow each other.
+func (p *parser) sequence(terms []Node) Node {
 	switch {
 	case len(terms) == 0 || len(p.scope.fields) == 0:
 		return &None{}
@@ -176,7 +184,7 @@ func (p *parser) parseFuzzy() Node {
 		p.syntaxError()
 		return nil
 	}
-	word := p.word(p.advance())
+	word := text.Truncate(p.wholeWord(p.advance()))
 	for range distance {
 		p.expect("%")
 	}
@@ -195,5 +203,5 @@ func (p *parser) term(pattern Pattern, stem bool) Node {
 	if len(fields) == 0 || pattern.tooShort() || slices.ContainsFunc([]byte(pattern.Text), text.IsControl) {
 		return &None{}
 	}
-	return &Term{Pattern: pattern, Fields: fields, Stem: stem && pattern.Kind == Literal && !p.options.Verbatim, Weight: 1}
+	return &Term{Pattern: pattern, Fields: fields, Stem: stem && pattern.Kind == Literal && !p.options.Verbatim, Weight: 1, Named: p.scope.named}
 }

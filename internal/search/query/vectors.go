@@ -1,6 +1,7 @@
 package query
 
 import (
+	"fmt"
 	"strconv"
 	"strings"
 
@@ -65,11 +66,19 @@ func (p *parser) parseVector(f *schema.Field) []byte {
 	if f == nil {
 		return blob
 	}
-	if want := f.Vector.Bytes(); len(blob) != want {
-		p.failf("Error parsing vector similarity query: query vector blob size (%d) does not match index's expected size (%d).",
-			len(blob), want)
+	if err := CheckVector(f, blob); err != nil {
+		p.failf("%w", err)
 	}
 	return blob
+}
+
+// CheckVector returns an error unless blob has the size of a vector of f.
+func CheckVector(f *schema.Field, blob []byte) error {
+	if want := f.Vector.Bytes(); len(blob) != want {
+		//lint:ignore ST1005 Redis's text
+		return fmt.Errorf("Error parsing vector similarity query: query vector blob size (%d) does not match index's expected size (%d).", len(blob), want)
+	}
+	return nil
 }
 
 func (p *parser) applyKNNAttribute(knn *KNN, a attribute) {

@@ -1,5 +1,7 @@
 package query
 
+import "github.com/larder-db/larder/internal/search/schema"
+
 // Walk calls visit for n and, if visit returns true, walks each child of n in order.
 func Walk(n Node, visit func(Node) bool) {
 	if !visit(n) {
@@ -19,4 +21,27 @@ func Walk(n Node, visit func(Node) bool) {
 	case *Optional:
 		Walk(n.Child, visit)
 	}
+}
+
+// Fields returns the fields that n itself names, without those of its children.
+func Fields(n Node) []*schema.Field {
+	switch n := n.(type) {
+	case *Term:
+		if n.Named {
+			return n.Fields
+		}
+	case *Tags:
+		return []*schema.Field{n.Field}
+	case *Range:
+		return []*schema.Field{n.Field}
+	case *Radius:
+		return []*schema.Field{n.Field}
+	case *Missing:
+		return []*schema.Field{n.Field}
+	case *Present:
+		return []*schema.Field{n.Field}
+	case *VectorRange:
+		return []*schema.Field{n.Field}
+	}
+	return nil
 }

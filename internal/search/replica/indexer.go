@@ -37,9 +37,11 @@ type indexer struct {
 	progress    index.Progress
 	definitions []keyspace.IndexDefinition // that the store has been reconciled with
 	reconciled  bool
-	scans       map[uint32]*scan // by index number
-	scanResumes time.Time        // scans pause until then
-	values      []byte           // buffer for the values of a document
+	scans       map[uint32]*scan    // by index number
+	slotTable   *keyspace.SlotTable // as of the last round
+	hidden      *index.Slots        // of slotTable
+	scanResumes time.Time           // scans pause until then
+	values      []byte              // buffer for the values of a document
 	unflushed   time.Duration
 
 	lastFailure  time.Time
@@ -66,11 +68,25 @@ func (x *indexer) openExisting() {
 			x.term.Store(p.Term)
 			x.work.Store(int64(p.Work))
 			x.queue.skipThrough.Store(p.Complete)
-			x.store.Store(s)
-			return
+			if err = x.upgrade(s); err == nil {
+				x.store.Store(s)
+				return
+			}
+			x.queue.skipThrough.Store(0)
+			x.progress, x.unverified, err = index.Progress{}, 0, errors.Join(err, s.Close())
 		}
 	}
 	o.Logger.Warn("rebuilding the search indexes", "directory", o.Dir, "reason", errors.Join(err, index.Remove(o.FS, o.Dir)))
+}
+
+// upgrade starts to bring the store of an earlier release to the current format. Queries continue meanwhile.
+func (x *indexer) upgrade(s *index.Store) error {
+	if !s.NeedsUpgrade() {
+		return nil
+	}
+	b := s.Begin()
+	b.Upgrade(hiddenSlots(x.keys.Slots()))
+	return b.Commit(s.Progress())
 }
 
 // run is the indexer's goroutine.
@@ -157,6 +173,9 @@ func (x *indexer) round(flush *flushRequest) error {
 	if err := x.reconcile(b, &c); err != nil {
 		return err
 	}
+	if err := x.followSlots(b, &c); err != nil {
+		return err
+	}
 	for keys := range slices.Chunk(c.keys, batchKeys) {
 		if b, err = x.update(b, nil, keys); err != nil {
 			return err
@@ -185,7 +204,7 @@ func (x *indexer) round(flush *flushRequest) error {
 			return err
 		}
 	}
-	if err := x.startScans(s, c.created); err != nil {
+	if err := x.startScans(s, &c); err != nil {
 		return err
 	}
 	x.indexed.Store(c.sequence)
@@ -290,25 +309,27 @@ func checkDefinition(d *keyspace.IndexDefinition) error {
 	return nil
 }
 
-// reconcile makes the store's indexes those of the definitions, and schedules the scans that the changes require.
+// reconcile makes the store's indexes those of the definitions. An index that is ahead of its definition stays: the replay
+// of the log is about to repeat its FT.ALTER.
 func (x *indexer) reconcile(b *index.Batch, c *changes) error {
-	if x.reconciled && !c.all && len(c.created) == 0 && c.slots == nil {
+	if x.reconciled && !c.all && len(c.created) == 0 {
 		return nil
 	}
-	x.reconciled, x.scans = true, nil
+	x.reconciled, x.scans, c.altered = true, nil, map[string]bool{}
 	for i, old := range slices.Backward(slices.Clone(b.Indexes())) {
-		if d := findDefinition(c.definitions, old.Name); d == nil || d.Spec != old.Spec || c.all || c.created[d.Name] {
-			if err := b.Drop(i); err != nil {
-				return err
-			}
+		var err error
+		switch d := findDefinition(c.definitions, old.Name); {
+		case d == nil || c.all || c.created[d.Name]:
+			err = b.Drop(i)
+		case d.Spec == old.Spec || schema.Extends(old.Spec, d.Spec):
+		case schema.Extends(d.Spec, old.Spec) && checkDefinition(d) == nil:
+			c.altered[d.Name], err = true, b.Alter(i, d.Spec)
+		default:
+			err = b.Drop(i)
 		}
-	}
-	for c.slots.Len() > 0 {
-		from, to := c.slots.FirstRange()
-		for i := range b.Indexes() {
-			b.MarkSlots(i, from, to, true)
+		if err != nil {
+			return err
 		}
-		c.slots.Set(from, to, false)
 	}
 	for _, d := range c.definitions {
 		if _, exists := index.Find(b.Indexes(), d.Name); !exists && checkDefinition(&d) == nil {
@@ -361,15 +382,22 @@ func (x *indexer) update(b *index.Batch, only *int, names []string) (_ *index.Ba
 func (x *indexer) updateKey(b *index.Batch, i int, key []byte) (_ *index.Batch, err error) {
 	def := b.Indexes()[i].Def
 	var fields *source.Fields
+	visit := func(d *source.Document) error {
+		if d.IsFor(def) {
+			fields = d.Fields(def)
+			x.values = fields.MoveTo(x.values[:0])
+		}
+		return nil
+	}
 	err = x.retry(func() error {
-		fields = nil
-		return source.Read(x.keys, key, 0, false, nil, func(d *source.Document) error {
-			if d.IsFor(def) {
-				fields = d.Fields(def)
-				x.values = fields.MoveTo(x.values[:0])
-			}
-			return nil
-		})
+		if fields = nil; x.hidden == nil || !x.hidden.Has(int(keyspace.Slot(key))) {
+			return source.Read(x.keys, key, 0, false, nil, visit)
+		}
+		complete, err := source.ReadImporting(x.keys, key, visit)
+		if !complete {
+			fields = nil
+		}
+		return err
 	})
 	if errors.Is(err, store.ErrCorrupt) { // counts as a failure of this document; a repair rebuilds the index
 		fields, err = source.Failed(def, errDamagedDocument), nil

@@ -255,7 +255,7 @@ func (r *Results) fillFromDocument(hit *Hit, id uint32, record *index.Record, d 
 			if err != nil {
 				return false, err
 			}
-			if d, ok := r.distanceIn(fields, r.knn.Field, to); !ok || d != hit.Distance { // its rank is no longer right
+			if d, ok := fields.Distance(r.knn.Field, to, &r.vector); !ok || d != hit.Distance { // its rank is no longer right
 				return false, nil
 			}
 		}

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/larder-db/larder/internal/search/schema"
 	"github.com/larder-db/larder/internal/search/source"
 	"github.com/larder-db/larder/internal/search/text"
+	"github.com/larder-db/larder/internal/search/vector"
 )
 
 // Query is the part of FT.SEARCH or FT.AGGREGATE that one shard executes. Nodes send it to each other, so its fields
@@ -31,6 +33,14 @@ type Query struct {
 
 	Scorer index.Scorer
 	Scores bool // hits need their scores
+	// With several shards, a query is first sent with SharesStatistics. If the shards answer with statistics, it is sent
+	// again with their sum as Global.
+	SharesStatistics bool
+	Global           *index.Statistics
+	// Similar adds a vector clause that is not part of Text. Its distance has the name SimilarityName.
+	Similar *Similarity
+	// TagsOf asks for the tags that the matching documents have in a field, in the place of hits.
+	TagsOf string
 
 	// Ranked orders the hits by SortBy, or else by score. The hits of a KNN query are always ordered by distance; they
 	// only carry the key for SortBy.
@@ -47,6 +57,15 @@ type Query struct {
 	Inputs []string
 	// Distances adds all named distances to the rows, also if they are not among the Loads.
 	Distances bool
+}
+
+// Similarity is the VSIM clause of FT.HYBRID.
+type Similarity struct {
+	Field           string
+	Vector          []byte
+	K, EFRuntime    int // K is 0 for a range
+	Exact           bool
+	Radius, Epsilon float64
 }
 
 // RangeFilter is the FILTER option of FT.SEARCH.
@@ -100,10 +119,12 @@ type plan struct {
 	language text.Language
 	terms    []*query.Term // that add to the score
 
-	distances []distance
-	sortField *schema.Field
-	sortBy    *distance // set instead of sortField
-	columns   []column
+	distances    []distance
+	sortField    *schema.Field
+	tagField     *schema.Field
+	similarField *schema.Field
+	sortBy       *distance // set instead of sortField
+	columns      []column
 }
 
 // distance is a vector distance that a query has named.
@@ -141,6 +162,13 @@ func newPlan(q *Query, def *schema.Definition, b *budget.Budget) (*plan, error) 
 		}
 		return true
 	})
+	if q.TagsOf != "" {
+		if p.tagField = def.Field(q.TagsOf); p.tagField == nil {
+			return nil, ErrNoField
+		} else if p.tagField.Type != schema.Tag {
+			return nil, ErrNoTagField
+		}
+	}
 	if q.SortBy != "" {
 		if p.sortBy = p.findDistance(q.SortBy); p.sortBy == nil {
 			p.sortField = def.Field(q.SortBy)
@@ -152,6 +180,51 @@ func newPlan(q *Query, def *schema.Definition, b *budget.Budget) (*plan, error) 
 		}
 	}
 	return p, p.resolveColumns()
+}
+
+// The errors of Query.TagsOf, with Redis's texts.
+var (
+	//lint:ignore ST1005 Redis's text
+	ErrNoField = errors.New("No such field")
+	//lint:ignore ST1005 Redis's text
+	ErrNoTagField = errors.New("Not a tag field")
+)
+
+// Explain returns the lines that describe how a query is understood.
+func Explain(q *Query, def *schema.Definition, b *budget.Budget) ([]string, error) {
+	p, err := newPlan(q, def, b)
+	if err != nil {
+		return nil, err
+	}
+	return query.Explain(&query.Query{Filter: p.filter, KNN: p.knn}, p.language, b)
+}
+
+// needsStatistics reports whether the hits depend on how frequent their words are.
+func (p *plan) needsStatistics() bool {
+	return len(p.terms) > 0 && p.Limit != 0 && p.Scorer != index.DocScore && p.Scorer != index.DisMax &&
+		(p.Scores || p.Ranked && p.SortBy == "" && p.knn == nil)
+}
+
+// awaits reports whether the query needs the result of a refresh, which may be nil. Words without a field name do not:
+// they match a new text field as far as that has been indexed.
+func (p *plan) awaits(r *index.Refresh) (needed bool) {
+	if r == nil {
+		return false
+	}
+	fields := []*schema.Field{p.sortField, p.tagField}
+	for _, name := range p.InFields {
+		fields = append(fields, p.def.Field(name))
+	}
+	if p.knn != nil {
+		fields = append(fields, p.knn.Field)
+	}
+	isNew := func(f *schema.Field) bool { return f != nil && f.Number >= r.Fields }
+	query.Walk(p.filter, func(n query.Node) bool {
+		present, ok := n.(*query.Present)
+		needed = needed || slices.ContainsFunc(query.Fields(n), isNew) || ok && r.Format && present.Field.Type == schema.Text
+		return !needed
+	})
+	return needed || slices.ContainsFunc(fields, isNew)
 }
 
 func unknownProperty(name string) error {
@@ -198,10 +271,46 @@ func (p *plan) parseFilter(b *budget.Budget) error {
 		}
 		all = append(all, &query.Radius{Field: f, Lon: c.Lon, Lat: c.Lat, Meters: c.Meters})
 	}
+	if p.Similar != nil {
+		if all, err = p.addSimilarity(all); err != nil {
+			return err
+		}
+	}
 	if len(all) > 1 {
 		p.filter = &query.And{Children: all, Slop: -1}
 	}
 	return nil
+}
+
+// SimilarityName is the name of the distance of Query.Similar.
+const SimilarityName = "__vector_distance"
+
+// addSimilarity makes Query.Similar the KNN clause, or appends it to the conditions if it is a range.
+func (p *plan) addSimilarity(conditions []query.Node) (_ []query.Node, err error) {
+	s := p.Similar
+	f, err := p.typedField("VSIM", s.Field, schema.Vector)
+	if err != nil {
+		return nil, err
+	}
+	if p.similarField = f; p.knn != nil {
+		return nil, errors.New("the FILTER of VSIM cannot have a KNN clause")
+	}
+	if err := query.CheckVector(f, s.Vector); err != nil {
+		return nil, err
+	}
+	if s.K == 0 {
+		return append(conditions, &query.VectorRange{Field: f, Vector: s.Vector, Radius: s.Radius, Epsilon: cmp.Or(s.Epsilon, f.Epsilon), As: SimilarityName}), nil
+	}
+	p.knn = &query.KNN{Field: f, Vector: s.Vector, K: s.K, EFRuntime: cmp.Or(s.EFRuntime, f.EFRuntime), Exact: s.Exact, As: SimilarityName}
+	return conditions, nil
+}
+
+// Metric returns the metric of the field of Query.Similar, if there is one.
+func (p *plan) Metric() (m vector.Metric) {
+	if p.similarField != nil {
+		m = p.similarField.Vector.Metric
+	}
+	return m
 }
 
 func (p *plan) findDistance(name string) *distance {
@@ -221,6 +330,9 @@ func (p *plan) resolveColumns() error {
 	}
 	if p.Scores && !p.Ranked {
 		loads = append(loads, aggregate.Load{Identifier: scoreProperty, Name: scoreProperty})
+	}
+	if f := p.sortField; f != nil && p.LoadAll && p.Ranked && (p.def.JSON || f.Name != f.Identifier) { // as in Redis
+		loads = append(loads, aggregate.Load{Identifier: f.Name, Name: f.Name})
 	}
 	loads = append(loads, p.Loads...)
 	for _, name := range p.Inputs {

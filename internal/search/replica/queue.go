@@ -27,6 +27,7 @@ type changes struct {
 	bytes   int64
 	slots   *index.Slots    // whose keys have changed through a migration; nil if there are none
 	created map[string]bool // indexes whose contents are void, because changes went unrecorded while they did not exist
+	altered map[string]bool // indexes that the round has given new fields
 	all     bool            // the contents of all indexes are void
 
 	definitions []keyspace.IndexDefinition
@@ -44,8 +45,9 @@ type queue struct {
 	// sequence counts notifications. It is read without the lock, so that searches do not contend with Apply.
 	sequence atomic.Uint64
 	// Entries up to skipThrough are ignored, because the indexes on disk reflect them.
-	skipThrough atomic.Uint64
-	newest      atomic.Uint64 // the last entry that has caused a notification
+	skipThrough    atomic.Uint64
+	newest         atomic.Uint64 // the last entry that has caused a notification
+	lastSlotChange atomic.Uint64 // the sequence of the last notification about slots
 
 	// These fields are guarded by the keyspace's lock.
 	prefixes    []string // sorted; none is a prefix of another
@@ -54,7 +56,8 @@ type queue struct {
 	mu struct {
 		lock.Leaf
 		changes
-		queued map[string]struct{} // the elements of keys
+		queued  map[string]struct{} // the elements of keys
+		aliases map[string]string   // the index of each; replaced, never modified
 	}
 }
 
@@ -137,9 +140,10 @@ func (q *queue) SlotsChanged(entry uint64, ranges []keyspace.SlotRange) {
 		return
 	}
 	q.record(entry, func() {
-		if q.mu.slots == nil {
+		if q.mu.slots == nil && len(ranges) > 0 {
 			q.mu.slots = new(index.Slots)
 		}
+		q.lastSlotChange.Store(q.mu.sequence + 1)
 		for _, r := range ranges {
 			q.mu.slots.Set(int(r.From), min(int(r.To)+1, keyspace.SlotCount), true)
 		}
@@ -149,20 +153,35 @@ func (q *queue) SlotsChanged(entry uint64, ranges []keyspace.SlotRange) {
 // DefinitionsChanged implements keyspace.IndexListener.
 func (q *queue) DefinitionsChanged(entry uint64, all []keyspace.IndexDefinition) {
 	old := q.definitions()
+	indexes, aliases := splitDefinitions(all)
 	q.record(entry, func() {
 		created := map[string]bool{}
-		for _, d := range all {
+		for _, d := range indexes {
 			if q.mu.created[d.Name] || findDefinition(old, d.Name) == nil {
 				created[d.Name] = true
 			}
 		}
-		q.mu.created, q.mu.definitions = created, all
+		q.mu.created, q.mu.definitions, q.mu.aliases = created, indexes, aliases
 	})
 	q.setDefinitions(all)
 }
 
+// splitDefinitions separates the definitions of indexes from the aliases.
+func splitDefinitions(all []keyspace.IndexDefinition) (indexes []keyspace.IndexDefinition, aliases map[string]string) {
+	aliases = map[string]string{}
+	for _, d := range all {
+		if _, index, ok := keyspace.ParseAlias(d.Spec); ok {
+			aliases[d.Name] = index
+		} else {
+			indexes = append(indexes, d)
+		}
+	}
+	return indexes, aliases
+}
+
 // setDefinitions installs definitions without voiding any index.
 func (q *queue) setDefinitions(all []keyspace.IndexDefinition) {
+	all, aliases := splitDefinitions(all)
 	parsed := make(map[string][]string, len(all))
 	var prefixes []string
 	for _, d := range all {
@@ -182,11 +201,11 @@ func (q *queue) setDefinitions(all []keyspace.IndexDefinition) {
 		}
 	}
 	q.mu.Lock()
-	q.mu.definitions = all
+	q.mu.definitions, q.mu.aliases = all, aliases
 	q.mu.Unlock()
 }
 
-// definitions returns the definitions as of the last applied entry.
+// definitions returns the definitions of indexes as of the last applied entry.
 func (q *queue) definitions() []keyspace.IndexDefinition {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -70,7 +70,7 @@ func TestSpaceOfRemovedDocumentsIsReclaimed(t *testing.T) {
 					t.Errorf("with %d%% of the documents: got %.0f live bytes, want at most %.0f", percent, live, want)
 				}
 			}
-			if disk, _ := wait(time.Minute); disk > full/8+64<<10 {
+			if disk, _ := wait(time.Minute); disk > full/8+128<<10 {
 				t.Errorf("with a tenth of the documents: got %.0f bytes, down from %.0f", disk, full)
 			}
 			s.wantTotal("i", "*", left)

@@ -5,7 +5,8 @@
 //
 // Invariants:
 //
-//   - A query starts only after the indexer has processed every notification that preceded it, and has scanned all slots.
+//   - A query starts only after the indexer has processed every notification that preceded it, and has scanned the slots
+//     that the shard serves.
 //   - The indexes on disk record a log index up to which they reflect all changes. A checkpoint flushes them first, so
 //     the replay after a restart repeats all other changes. If that does not hold at startup, they are rebuilt.
 //   - No failure of an index stops the shard. Writes and checkpoints wait for the indexer only for a limited time.
@@ -138,7 +139,7 @@ func (r *Replica) reportProgress() {
 
 // lags reports whether the backlog exceeds limit, and waiting for the indexer would help.
 func (r *Replica) lags(limit int64) bool {
-	return r.queue.backlog.Load() > limit && time.Since(r.opened)-time.Duration(r.lastProgress.Load()) <= stallTimeout
+	return r.queue.backlog.Load() > limit && !r.stalled()
 }
 
 // HoldsWrites reports whether the shard's leader should hold back writes, because the indexer is behind.
@@ -223,8 +224,15 @@ func (r *Replica) Recovering() bool {
 // WorkSinceCheckpoint returns the time that the indexer has spent on changed keys since the last BeforeCheckpoint.
 func (r *Replica) WorkSinceCheckpoint() time.Duration { return time.Duration(r.work.Load()) }
 
-// Definitions returns the definitions as of the last applied entry, sorted by name.
+// Definitions returns the definitions of indexes as of the last applied entry, sorted by name.
 func (r *Replica) Definitions() []keyspace.IndexDefinition { return r.queue.definitions() }
+
+// Aliases returns the index of each alias, as of the last applied entry. The caller must not modify the map.
+func (r *Replica) Aliases() map[string]string {
+	r.queue.mu.Lock()
+	defer r.queue.mu.Unlock()
+	return r.queue.mu.aliases
+}
 
 // Usage describes the resources of a replica's indexes.
 type Usage struct {
@@ -250,29 +258,48 @@ func (r *Replica) setDiskUsage(u index.DiskUsage) {
 func (r *Replica) Usage() Usage {
 	backlog := r.queue.backlog.Load()
 	u := Usage{DiskBytes: r.diskBytes.Load(), HeapBytes: backlog, Backlog: backlog / keyOverhead}
-	built := 0
+	ready := 0
 	if s := r.store.Load(); s != nil {
 		u.HeapBytes += s.CacheBytes()
 		for _, x := range s.Indexes() {
-			u.Docs, u.Failures, u.HeapBytes = u.Docs+x.Docs, u.Failures+x.Failures, u.HeapBytes+x.Bytes()
-			if x.Unscanned == nil {
-				built++
+			u.Docs, u.Failures, u.HeapBytes = u.Docs+x.VisibleDocs(), u.Failures+x.Failures, u.HeapBytes+x.Bytes()
+			if x.Missing == 0 {
+				ready++
 			}
 		}
 	}
 	u.Indexes = len(r.queue.definitions()) // the store lacks new indexes, and does not exist after a failure
-	u.Building = max(u.Indexes-built, 0)
+	u.Building = max(u.Indexes-ready, 0)
 	return u
 }
 
 // ErrNoIndex is returned for a name that has no definition on the shard.
 var ErrNoIndex = errors.New("no such index")
 
-// awaitView returns a view that reflects all changes so far, and the named index in it. If complete is set, it also
-// waits until the index has been built. The caller must release the view.
-func (r *Replica) awaitView(name string, complete bool, b *budget.Budget) (*index.View, *index.Index, error) {
+// readiness is how far the scans of an index have come.
+type readiness uint8
+
+const (
+	unbuilt readiness = iota
+	built             // it has all documents, but a refresh may be in progress
+	refreshed
+)
+
+func readinessOf(x *index.Index) readiness {
+	switch {
+	case x.Missing > 0:
+		return unbuilt
+	case x.Refresh != nil:
+		return built
+	}
+	return refreshed
+}
+
+// awaitView returns a view that reflects all changes so far, and the named index in it, once that has the given
+// readiness. The caller must release the view.
+func (r *Replica) awaitView(name string, want readiness, b *budget.Budget) (*index.View, *index.Index, error) {
 	needed := r.queue.sequence.Load()
-	v, x, err := r.currentView(name, needed, complete)
+	v, x, err := r.currentView(name, needed, want)
 	if v != nil || err != nil {
 		return v, x, err
 	}
@@ -284,7 +311,7 @@ func (r *Replica) awaitView(name string, complete bool, b *budget.Budget) (*inde
 	}
 	for {
 		progressed := r.progressed()
-		if v, x, err = r.currentView(name, needed, complete); v != nil || err != nil {
+		if v, x, err = r.currentView(name, needed, want); v != nil || err != nil {
 			return v, x, err
 		}
 		select {
@@ -296,7 +323,7 @@ func (r *Replica) awaitView(name string, complete bool, b *budget.Budget) (*inde
 		case <-b.Abandoned():
 			return nil, nil, budget.ErrTimeout
 		case <-timeout:
-			if x == nil || x.Unscanned == nil {
+			if x == nil {
 				return nil, nil, fmt.Errorf("%w: the index has not caught up with the writes", budget.ErrTimeout)
 			}
 			return nil, nil, fmt.Errorf("%w: the index is being built, and is %.0f%% complete; poll FT.INFO until indexing is 0",
@@ -305,11 +332,17 @@ func (r *Replica) awaitView(name string, complete bool, b *budget.Budget) (*inde
 	}
 }
 
-func builtFraction(x *index.Index) float64 { return 1 - float64(x.Unscanned.Len())/keyspace.SlotCount }
+func builtFraction(x *index.Index) float64 {
+	left := x.Missing
+	if x.Refresh != nil {
+		left = max(left, keyspace.SlotCount-x.Refresh.Slot)
+	}
+	return 1 - float64(left)/keyspace.SlotCount
+}
 
 // currentView is one attempt of awaitView. If it returns neither a view nor an error, the caller must wait; the index
 // may then be set.
-func (r *Replica) currentView(name string, needed uint64, complete bool) (*index.View, *index.Index, error) {
+func (r *Replica) currentView(name string, needed uint64, want readiness) (*index.View, *index.Index, error) {
 	d := findDefinition(r.queue.definitions(), name)
 	if d == nil {
 		return nil, nil, ErrNoIndex
@@ -331,7 +364,7 @@ func (r *Replica) currentView(name string, needed uint64, complete bool) (*index
 		return nil, nil, nil // the indexer is replacing the store
 	}
 	x := v.Index(name)
-	if x != nil && (x.Unscanned == nil || !complete) {
+	if x != nil && readinessOf(x) >= want {
 		return v, x, nil
 	}
 	v.Release()
@@ -359,10 +392,10 @@ func (r *Replica) Info(name string, cancel <-chan struct{}) (Info, error) {
 	if d == nil {
 		return Info{}, ErrNoIndex
 	}
-	v, x, err := r.awaitView(name, false, budget.New(nil, time.Now().Add(maxInfoWait), cancel))
+	v, x, err := r.awaitView(name, unbuilt, budget.New(nil, time.Now().Add(maxInfoWait), cancel))
 	lags := errors.Is(err, budget.ErrTimeout)
 	if lags {
-		if v, x, err = r.currentView(name, 0, false); v == nil && err == nil {
+		if v, x, err = r.currentView(name, 0, unbuilt); v == nil && err == nil {
 			return Info{Spec: d.Spec, Lags: true}, nil
 		}
 	}
@@ -377,5 +410,7 @@ func (r *Replica) Info(name string, cancel <-chan struct{}) (Info, error) {
 	}
 	defer v.Leave()
 	disk, err := v.DiskBytes(x)
-	return Info{Spec: x.Spec, Stats: x.Stats, Built: builtFraction(x), HeapBytes: x.Bytes(), DiskBytes: disk, Lags: lags}, err
+	stats := x.Stats
+	stats.Docs = x.VisibleDocs()
+	return Info{Spec: x.Spec, Stats: stats, Built: builtFraction(x), HeapBytes: x.Bytes(), DiskBytes: disk, Lags: lags}, err
 }

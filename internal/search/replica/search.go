@@ -29,6 +29,10 @@ type Results struct {
 	K int
 	// ByDistance reports that the hits of a KNN query are already in the order that the query asks for.
 	ByDistance bool
+	// Statistics is set, in the place of any hits, if the query offers to share them and its scores depend on them.
+	Statistics *index.Statistics
+	// Tags answers Query.TagsOf.
+	Tags []string
 
 	*plan
 	keys     *keyspace.Keyspace
@@ -59,32 +63,47 @@ func (r *Replica) Search(name string, q *Query, allowed Permissions, now func() 
 	if err := b.Grow(len(q.Text)); err != nil {
 		return nil, err
 	}
-	v, x, err := r.awaitView(name, true, b)
+	v, x, p, err := r.awaitPlan(name, q, built, b)
+	if err == nil && p.awaits(x.Refresh) {
+		v.Release()
+		v, x, p, err = r.awaitPlan(name, q, refreshed, b)
+	}
 	if err != nil {
 		return nil, err
 	}
 	b.EndWith(v.Closing())
-	res := &Results{K: -1, keys: r.keys, view: v, searcher: v.Searcher(x, b), budget: b, clock: now, now: now(), stale: roaring.New(), left: q.Limit}
+	res := &Results{K: -1, plan: p, keys: r.keys, view: v, searcher: v.Searcher(x, b), budget: b, clock: now, now: now(), stale: roaring.New(), left: q.Limit}
 	for _, prefix := range x.Def.Prefixes {
 		if allowed != nil && !allowed.AllowsPrefix(prefix) {
 			res.allowed = allowed
 		}
 	}
-	if res.plan, err = newPlan(q, x.Def, b); err == nil {
-		res.searcher.Language, res.searcher.Distance = res.language, res.distanceOf
-		err = res.withView(res.evaluate)
-	}
-	if err != nil {
+	res.searcher.Language, res.searcher.Distance, res.searcher.Global = res.language, res.distanceOf, q.Global
+	if err = res.withView(res.evaluate); err != nil {
 		v.Release()
 		return nil, err
 	}
 	return res, nil
 }
 
-// StillHas reports whether the index of a query still exists with the same definition.
+// awaitPlan is awaitView, and resolves a query against the index.
+func (r *Replica) awaitPlan(name string, q *Query, want readiness, b *budget.Budget) (*index.View, *index.Index, *plan, error) {
+	v, x, err := r.awaitView(name, want, b)
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	p, err := newPlan(q, x.Def, b)
+	if err != nil {
+		v.Release()
+		return nil, nil, nil, err
+	}
+	return v, x, p, nil
+}
+
+// StillHas reports whether the index of a query still exists with the same definition, or with further fields.
 func (r *Replica) StillHas(res *Results) bool {
-	d := findDefinition(r.queue.definitions(), res.def.Name)
-	return d != nil && d.Spec == res.view.Index(d.Name).Spec
+	d, spec := findDefinition(r.queue.definitions(), res.def.Name), res.view.Index(res.def.Name).Spec
+	return d != nil && (d.Spec == spec || schema.Extends(d.Spec, spec))
 }
 
 // Close releases the view of the index.
@@ -108,11 +127,17 @@ func (r *Results) withView(read func() error) error {
 }
 
 // evaluate finds the matching documents, and orders them.
-func (r *Results) evaluate() error {
+func (r *Results) evaluate() (err error) {
+	if r.SharesStatistics && r.needsStatistics() {
+		r.Statistics, err = r.searcher.Statistics(r.terms)
+		return err
+	}
 	expired, changed, err := r.searcher.Expired(0, r.now)
 	if err != nil {
 		return err
 	}
+	r.searcher.AddHidden(expired)
+	changed.AndNot(expired)
 	r.stale.Or(changed)
 	if _, all := r.filter.(*query.All); all && r.knn != nil && !r.HasInKeys {
 		return r.rankNearest(nil, expired)
@@ -135,7 +160,7 @@ func (r *Results) evaluate() error {
 	if err := r.budget.Grow(int(matches.GetSizeInBytes())); err != nil {
 		return err
 	}
-	if r.knn != nil {
+	if r.searcher.Scored = matches; r.knn != nil {
 		return r.rankNearest(matches, nil)
 	}
 	if r.allowed != nil {
@@ -143,7 +168,10 @@ func (r *Results) evaluate() error {
 			return err
 		}
 	}
-	r.Total = int(matches.GetCardinality())
+	if r.Total = int(matches.GetCardinality()); r.tagField != nil {
+		r.Tags, err = r.searcher.Tags(r.tagField, matches)
+		return err
+	}
 	return r.rank(matches)
 }
 
@@ -207,18 +235,8 @@ func (r *Results) distanceOf(id uint32, f *schema.Field, to []float32) (distance
 		if fields.Fingerprint(r.def) != record.Fingerprint {
 			r.stale.Add(id)
 		}
-		distance, ok = r.distanceIn(fields, f, to)
+		distance, ok = fields.Distance(f, to, &r.vector)
 		return nil
 	})
 	return distance, ok, err
-}
-
-// distanceIn returns the distance of a document's vector. ok is false if the document has no valid one.
-func (r *Results) distanceIn(fields *source.Fields, f *schema.Field, to []float32) (distance float64, ok bool) {
-	v, _ := fields.Vector(f, r.vector)
-	if v == nil {
-		return 0, false
-	}
-	r.vector = v
-	return f.Vector.Distance(to, v), true
 }

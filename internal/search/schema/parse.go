@@ -3,6 +3,7 @@ package schema
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 
 	"github.com/larder-db/larder/engine/value/document"
@@ -40,10 +41,13 @@ type parser struct {
 
 // Parse parses the arguments of FT.CREATE, starting with the index name. The definition shares no memory with args.
 // Errors have no error code.
-func Parse(args [][]byte) (*Definition, error) {
-	size := len(args)
-	for _, arg := range args {
-		size += len(arg)
+func Parse(args [][]byte) (*Definition, error) { return parse(args, nil) }
+
+// parse is Parse, followed by the fields of each FT.ALTER.
+func parse(args [][]byte, additions [][][]byte) (*Definition, error) {
+	size := 0
+	for _, arg := range append(slices.Concat(additions...), args...) {
+		size += len(arg) + 1
 	}
 	if size > MaxBytes {
 		return nil, fmt.Errorf("the index definition is larger than %d bytes", MaxBytes)
@@ -56,11 +60,12 @@ func Parse(args [][]byte) (*Definition, error) {
 	for p.err == nil && !p.accept("SCHEMA") {
 		p.parseIndexOption()
 	}
-	if !p.more() {
-		p.failf("Fields arguments are missing")
-	}
-	for p.more() {
-		p.parseField()
+	p.parseFields()
+	for _, fields := range additions {
+		if p.err == nil {
+			p.rest = fields
+			p.parseFields()
+		}
 	}
 	if p.err != nil {
 		return nil, p.err
@@ -114,6 +119,15 @@ func (p *parser) parseIndexOption() {
 		p.unsupported(option)
 	default:
 		p.failf("Unknown argument `%s`", printable(arg))
+	}
+}
+
+func (p *parser) parseFields() {
+	if !p.more() {
+		p.failf("Fields arguments are missing")
+	}
+	for p.more() {
+		p.parseField()
 	}
 }
 

@@ -210,32 +210,67 @@ func (x *Fields) Points(f *schema.Field) (list []geo.Point, err error) {
 	return list, err
 }
 
-// Vector decodes the value of a vector field into dst. It returns nil if the document has none.
-func (x *Fields) Vector(f *schema.Field, dst []float32) (v []float32, err error) {
-	if !x.Has(f) {
-		return nil, nil
+// MaxVectors is the number of vectors that a field of one document can have.
+const MaxVectors = 256
+
+// EachVector calls visit with each vector of a field. The vectors are decoded into *buf, which visit may replace.
+func (x *Fields) EachVector(f *schema.Field, buf *[]float32, visit func(v []float32)) (err error) {
+	encoded := x.values[f.Number]
+	if x.json {
+		encoded = x.arrays(f)
 	}
-	if values := x.values[f.Number]; x.json {
-		v, err = decodeArray(f, values, dst)
-	} else {
-		v, err = f.Vector.Decode(dst[:0], values[0])
+	if len(encoded) > MaxVectors {
+		return fmt.Errorf("field %s has more than %d vectors", f.Name, MaxVectors)
 	}
-	if err != nil {
-		return nil, fmt.Errorf("field %s: %w", f.Name, err)
+	for _, value := range encoded {
+		if x.json {
+			*buf, err = decodeArray(f, value, *buf)
+		} else {
+			*buf, err = f.Vector.Decode((*buf)[:0], value)
+		}
+		if err != nil {
+			return fmt.Errorf("field %s: %w", f.Name, err)
+		}
+		visit(*buf)
 	}
-	return v, nil
+	return nil
+}
+
+// arrays returns the JSON values of a vector field, with arrays of arrays replaced by their elements, and without nulls.
+func (x *Fields) arrays(f *schema.Field) (nodes [][]byte) {
+	for _, v := range x.values[f.Number] {
+		before := len(nodes)
+		if document.KindOf(v) == document.Array {
+			document.Each(v, func(_, element []byte) {
+				if document.KindOf(element) == document.Array && len(nodes) <= MaxVectors {
+					nodes = append(nodes, element)
+				}
+			})
+		}
+		if len(nodes) == before && document.KindOf(v) != document.Null {
+			nodes = append(nodes, v)
+		}
+	}
+	return nodes
+}
+
+// Distance returns the distance to the nearest vector of a field. ok is false if the field has none, or an invalid one.
+func (x *Fields) Distance(f *schema.Field, to []float32, buf *[]float32) (distance float64, ok bool) {
+	err := x.EachVector(f, buf, func(v []float32) {
+		if d := f.Vector.Distance(to, v); !ok || d < distance {
+			distance, ok = d, true
+		}
+	})
+	return distance, ok && err == nil
 }
 
 // decodeArray converts a JSON array of numbers to a vector.
-func decodeArray(f *schema.Field, nodes [][]byte, dst []float32) (v []float32, err error) {
-	if len(nodes) > 1 {
-		return nil, errors.New("several vectors in one field are not supported")
-	}
-	if document.KindOf(nodes[0]) != document.Array || document.Len(nodes[0]) != f.Vector.Dim {
+func decodeArray(f *schema.Field, node []byte, dst []float32) (v []float32, err error) {
+	if document.KindOf(node) != document.Array || document.Len(node) != f.Vector.Dim {
 		return nil, fmt.Errorf("expected an array of %d numbers", f.Vector.Dim)
 	}
 	v = dst[:0]
-	document.Each(nodes[0], func(_, element []byte) {
+	document.Each(node, func(_, element []byte) {
 		if !document.IsNumeric(element) || math.Abs(document.Float(element)) > math.MaxFloat32 {
 			err = errors.New("an element of the vector is not a number in the range of FLOAT32")
 			return

@@ -2,6 +2,7 @@ package source
 
 import (
 	"bytes"
+	"cmp"
 	"iter"
 	"sync"
 
@@ -88,14 +89,28 @@ func (r *reader) copy(tx *keyspace.Tx, key []byte) (fits bool) {
 	return true
 }
 
+// ReadImporting is Read for the indexer, and for a slot that may be importing. If complete is false, some nodes of the
+// document have not arrived, and the caller must discard the values that visit has seen.
+func ReadImporting(ks *keyspace.Keyspace, key []byte, visit func(d *Document) error) (complete bool, err error) {
+	var visitErr error
+	complete, err = ks.ReadImportingKey(key, readSnapshot(key, nil, visit, &visitErr))
+	return complete, cmp.Or(err, visitErr)
+}
+
 // readLarge is Read from a snapshot of the key.
 func readLarge(ks *keyspace.Keyspace, key []byte, now int64, touch bool, b *budget.Budget, visit func(d *Document) error) error {
 	var visitErr error
-	err := ks.ReadKey(key, now, touch, func(tx *keyspace.Tx) {
+	err := ks.ReadKey(key, now, touch, readSnapshot(key, b, visit, &visitErr))
+	return cmp.Or(err, visitErr)
+}
+
+// readSnapshot returns a function that passes the document in a snapshot of key to visit, and stores the error.
+func readSnapshot(key []byte, b *budget.Budget, visit func(d *Document) error, visitErr *error) func(tx *keyspace.Tx) {
+	return func(tx *keyspace.Tx) {
 		e, _ := tx.Peek(keyspace.IndexedDB, key)
 		release, err := admit(documentBytes(tx, key, e), b)
 		if err != nil {
-			visitErr = err
+			*visitErr = err
 			return
 		}
 		defer release()
@@ -110,13 +125,9 @@ func readLarge(ks *keyspace.Keyspace, key []byte, now int64, touch bool, b *budg
 			d.tree = tx.Whole(keyspace.IndexedDB, key, e)
 		}
 		if tx.Err() == nil {
-			visitErr = visit(&d)
+			*visitErr = visit(&d)
 		}
-	})
-	if err != nil {
-		return err
 	}
-	return visitErr
 }
 
 // documentBytes returns the stored size of the document in e.

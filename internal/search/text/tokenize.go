@@ -50,9 +50,17 @@ func IsControl(c byte) bool { return c < ' ' || c == 0x7f }
 func Words(value string) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for word, rest := nextWord(value); word != ""; word, rest = nextWord(rest) {
-			if !yield(word) {
+			if !yield(Truncate(word)) {
 				return
 			}
+		}
+	}
+}
+
+// WholeWords is Words without the truncation.
+func WholeWords(value string) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for word, rest := nextWord(value); word != "" && yield(word); word, rest = nextWord(rest) {
 		}
 	}
 }
@@ -84,7 +92,7 @@ func nextWord(s string) (word, rest string) {
 	if escaped || foldable {
 		word = Fold(word)
 	}
-	return Truncate(word), s[end:]
+	return word, s[end:]
 }
 
 // isEscape reports whether s[i] is a backslash that escapes the next byte.
@@ -138,19 +146,24 @@ func Tags(value string, separator byte, caseSensitive bool) iter.Seq[string] {
 }
 
 // Fold maps s to lower case. Bytes that are not valid UTF-8 are preserved. It allocates only if s changes.
-func Fold(s string) string {
+func Fold(s string) string { return mapRunes(s, unicode.ToLower) }
+
+// Upper is Fold for upper case.
+func Upper(s string) string { return mapRunes(s, unicode.ToUpper) }
+
+func mapRunes(s string, convert func(rune) rune) string {
 	var b strings.Builder
 	copied := 0
 	for i, r := range s {
-		lower := unicode.ToLower(r)
-		if lower == r {
+		converted := convert(r)
+		if converted == r {
 			continue
 		}
 		if copied == 0 {
 			b.Grow(len(s))
 		}
 		b.WriteString(s[copied:i])
-		b.WriteRune(lower)
+		b.WriteRune(converted)
 		copied = i + utf8.RuneLen(r)
 	}
 	if copied == 0 {

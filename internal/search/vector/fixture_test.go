@@ -141,11 +141,11 @@ func (v view) bruteForce(req Request, hidden func(id uint32) bool) []Neighbor {
 			found = append(found, Neighbor{id, d})
 		}
 		if req.K > 0 && len(found) > 2*req.K {
-			slices.SortFunc(found, compareNeighbors)
+			slices.SortFunc(found, CompareNeighbors)
 			found, limit = found[:req.K], found[req.K-1].Distance
 		}
 	}
-	slices.SortFunc(found, compareNeighbors)
+	slices.SortFunc(found, CompareNeighbors)
 	if req.K > 0 {
 		found = found[:min(req.K, len(found))]
 	}

@@ -88,7 +88,7 @@ func (m *model) checkSearch(v view) {
 	got, _ := v.search(req, hidden)
 	ok := slices.Equal(got, want)
 	if !req.Exact && len(v.vectors) > MaxExactLen {
-		ok = slices.IsSortedFunc(got, compareNeighbors) && (len(got) == len(want) || req.K == 0 && len(got) < len(want))
+		ok = slices.IsSortedFunc(got, CompareNeighbors) && (len(got) == len(want) || req.K == 0 && len(got) < len(want))
 	}
 	if !ok {
 		m.t.Fatalf("K %d, radius %g, exact %v: got %d results %v, want %d results %v",

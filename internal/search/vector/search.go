@@ -29,6 +29,8 @@ type Request struct {
 	// K is the number of neighbors. If it is 0, the search returns the vectors whose distance is at most Radius.
 	K      int
 	Radius float64
+	// MaxDistance, unless nil, is the distance beyond which a KNN search needs no neighbors.
+	MaxDistance *float64
 	// Epsilon makes an approximate range search continue while it finds vectors within Radius*(1+Epsilon).
 	Epsilon float64
 	// EFRuntime is the effort of an approximate search. Larger values increase recall.
@@ -39,7 +41,8 @@ type Request struct {
 	Allow *roaring.Bitmap
 	// Deny, unless nil, has IDs that must not be returned.
 	Deny *roaring.Bitmap
-	// Distance returns Spec.Distance between Vector and a vector of the index, optionally rounded to float32. If ok is
+	// Distance returns Spec.Distance between Vector and a vector of the index, optionally rounded to float32. It may
+	// return less, for a document that has a nearer vector in another index. If ok is
 	// false, the search proceeds as if the ID were denied. Distance is called at most once per ID.
 	Distance func(id uint32) (d float64, ok bool, err error)
 }
@@ -52,7 +55,8 @@ type Neighbor struct {
 
 const neighborBytes = 16
 
-func compareNeighbors(a, b Neighbor) int {
+// CompareNeighbors orders neighbors by distance, then by ID.
+func CompareNeighbors(a, b Neighbor) int {
 	return cmp.Or(cmp.Compare(a.Distance, b.Distance), cmp.Compare(a.ID, b.ID))
 }
 
@@ -111,6 +115,9 @@ func (x *Index) Search(r pebble.Reader, req Request, b *budget.Budget) ([]Neighb
 	s := searchPool.Get().(*search)
 	defer s.release()
 	s.Request, s.index, s.reader, s.budget, s.kthDistance = req, x, r, b, math.Inf(1)
+	if req.MaxDistance != nil {
+		s.kthDistance = *req.MaxDistance
+	}
 	s.selectivity = 1
 	if req.Allow != nil {
 		s.selectivity = min(1, float64(req.Allow.GetCardinality())/float64(x.vectors))
@@ -123,7 +130,7 @@ func (x *Index) Search(r pebble.Reader, req Request, b *budget.Budget) ([]Neighb
 	if err := run(); err != nil {
 		return nil, err
 	}
-	slices.SortFunc(s.found, compareNeighbors)
+	slices.SortFunc(s.found, CompareNeighbors)
 	if req.K > 0 {
 		s.found = s.found[:min(req.K, len(s.found))]
 	}

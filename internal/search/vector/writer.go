@@ -98,11 +98,22 @@ func (w *Writer) Add(id uint32, v []float32) error {
 
 // Delete removes a vector, if it exists.
 func (w *Writer) Delete(id uint32) error {
+	_, err := w.Remove(id)
+	return err
+}
+
+// Remove is Delete, and reports whether the vector existed.
+func (w *Writer) Remove(id uint32) (found bool, err error) {
 	key := w.base.key(nil, locationKey, id)
 	partitionID, found, err := readLocation(w.batch, key)
 	if err != nil || !found {
-		return err
+		return false, err
 	}
+	return true, w.removeRow(id, partitionID, key)
+}
+
+// removeRow removes a vector from its partition, and deletes the key of its location.
+func (w *Writer) removeRow(id, partitionID uint32, key []byte) error {
 	if err := w.begin(); err != nil {
 		return err
 	}

@@ -133,13 +133,12 @@ func (s *Service) Aggregate(c Caller, args [][]byte, w *resp.Writer) error {
 	deadline := c.Arrived.Add(x.timeout)
 	return s.retry(deadline, func() error {
 		req := c.request(opQuery, "ft.aggregate", args[1])
-		req.Query = &x.query
-		list, err := s.scatter(deadline, func(int) request { return req })
+		req.Query, req.Cursor = &x.query, x.withCursor
+		list, err := s.read(deadline, func(int) request { return req })
 		if err != nil {
 			return err
 		}
-		if len(list) == 0 || list.lackIndex() {
-			list.close()
+		if len(list) == 0 {
 			return errNoIndex
 		}
 		a := &aggregation{aggregateCommand: x, merger: newMerger(list, &x.query), budget: s.newBudget(deadline)}

@@ -7,12 +7,14 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/internal/search/budget"
 	"github.com/larder-db/larder/internal/search/replica"
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/server/resp"
 )
 
 // A cursor is a paused aggregation on the node that began it. It keeps a view of each shard's index, and its memory.
+// Between reads, a running query that needs the memory closes it.
 const (
 	MaxCursors    = 1024 // of a node
 	MaxCursorIdle = 5 * time.Minute
@@ -34,12 +36,14 @@ type cursor struct {
 	opened      time.Time
 	// expiry closes the cursor. It is nil while a command uses the cursor. The table's lock guards it.
 	expiry *time.Timer
+	idle   *budget.Idle // set with expiry
 }
 
 // cursorTable has the open cursors of a node.
 type cursorTable struct {
-	mu   lock.Leaf
-	byID map[int64]*cursor
+	memory *budget.Pool
+	mu     lock.Leaf
+	byID   map[int64]*cursor
 }
 
 // add registers a cursor that is in use, under a random ID that any client can represent exactly.
@@ -66,27 +70,30 @@ func (t *cursorTable) add(c *cursor, random func() uint64) error {
 // take returns an idle cursor for the caller's use, or nil.
 func (t *cursorTable) take(id int64, matches func(c *cursor) bool) *cursor {
 	t.mu.Lock()
-	defer t.mu.Unlock()
 	c := t.byID[id]
 	if c == nil || c.expiry == nil || !matches(c) {
+		t.mu.Unlock()
 		return nil
 	}
 	c.expiry.Stop()
 	c.expiry = nil
+	t.mu.Unlock()
+	t.memory.Resume(c.idle) // if the pool is calling Close, that finds the cursor in use
 	return c
 }
 
 // park makes a cursor that is in use idle.
 func (t *cursorTable) park(c *cursor) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	var timer *time.Timer
-	timer = time.AfterFunc(min(c.maxIdle, MaxCursorAge-time.Since(c.opened)), func() {
-		if t.take(c.id, func(c *cursor) bool { return c.expiry == timer }) != nil {
+	idle := &budget.Idle{}
+	idle.Close = func() {
+		if t.take(c.id, func(c *cursor) bool { return c.idle == idle }) != nil {
 			t.remove(c)
 		}
-	})
-	c.expiry = timer
+	}
+	t.mu.Lock()
+	c.idle, c.expiry = idle, time.AfterFunc(min(c.maxIdle, MaxCursorAge-time.Since(c.opened)), idle.Close)
+	t.mu.Unlock()
+	t.memory.Park(idle)
 }
 
 // remove closes a cursor that is in use.

@@ -105,14 +105,21 @@ func (s *Service) Drop(c Caller, args [][]byte, w *resp.Writer) error {
 
 // dropIndex deletes an index. It deletes the documents first, so that a failed command can be repeated.
 func (s *Service) dropIndex(c Caller, command string, name []byte, withDocuments bool, w *resp.Writer) error {
+	list, err := s.gather(c, request{Op: opList})
+	if err != nil {
+		return err
+	}
+	req := c.request(opDeleteDocuments, command, name)
+	req.Target = list.indexToDrop(req.Index)
 	if withDocuments {
-		if err := s.deleteAllDocuments(c.request(opDeleteDocuments, command, name)); err != nil {
+		if err := s.deleteAllDocuments(req); err != nil {
 			return err
 		}
 	}
+	req.Op = opDrop
 	dropped := false
-	err := s.eachShard(func(shard uint32) error {
-		r, err := s.writeShard(shard, c.request(opDrop, command, name))
+	err = s.eachShard(func(shard uint32) error {
+		r, err := s.writeShard(shard, req)
 		if err != nil {
 			return partialWrite(dropped, err)
 		}
@@ -126,6 +133,20 @@ func (s *Service) dropIndex(c Caller, command string, name []byte, withDocuments
 		w.Simple(reply.OK)
 	}
 	return err
+}
+
+// indexToDrop returns the index for which a name stands, given the responses to opList. After a drop that has failed
+// halfway, only later shards know the name.
+func (list parts) indexToDrop(name string) string {
+	for _, p := range list {
+		if slices.Contains(p.Names, name) {
+			break
+		}
+		if index, ok := p.Aliases[name]; ok {
+			return index
+		}
+	}
+	return name
 }
 
 // deleteAllDocuments empties an index. So that concurrent writers cannot keep it running, it stops on each shard after
@@ -176,11 +197,11 @@ func (s *Service) List(c Caller, _ [][]byte, w *resp.Writer) error {
 // Info implements FT.INFO.
 func (s *Service) Info(c Caller, args [][]byte, w *resp.Writer) error {
 	req := c.request(opInfo, "ft.info", args[1])
-	list, err := s.gather(c, req)
+	list, err := s.inspect(c, req)
 	if err != nil {
 		return err
 	}
-	if len(list) == 0 || list.lackIndex() {
+	if len(list) == 0 {
 		return errNoIndexToInspect
 	}
 	def, err := schema.Decode([]byte(list[0].Info.Spec))

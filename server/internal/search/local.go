@@ -1,6 +1,7 @@
 package search
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -42,43 +43,87 @@ func (s *Service) execute(req *request, deadline time.Time) (r *response, rest p
 		return nil, nil, errNoLeader
 	}
 	slots := s.slots.of(sh)
-	switch req.Op {
-	case opCreate:
-		if r = (&response{Slots: slots}); req.SkipEmpty && r.ownsNoSlots() {
-			break
-		}
-		r, err = write(sh, req, command.CreateIndex, [][]byte{[]byte(req.Index), req.Spec})
-	case opDrop:
-		r, err = write(sh, req, command.DropIndex, [][]byte{[]byte(req.Index)})
-	case opDeleteDocuments:
-		r, err = s.deleteDocuments(sh, req, deadline)
-	case opList:
+	target := req.target(sh)
+	name := cmp.Or(target, req.Index)
+	switch op := req.Op; {
+	case req.SkipEmpty && slots != nil && slots.Len() == 0:
 		r = &response{}
+	case op == opDeleteDocuments:
+		r, err = s.deleteDocuments(sh, req, name, deadline)
+	case op.writes():
+		r, err = changeDefinitions(sh, req)
+	case op == opList:
+		r = &response{Aliases: sh.Search.Aliases()}
 		for _, d := range sh.Search.Definitions() {
 			r.Names = append(r.Names, d.Name)
 		}
-	case opInfo:
+	case op == opDefinition:
 		r = &response{}
-		r.Info, err = sh.Search.Info(req.Index, sh.Queries.Done())
-	case opQuery:
-		r, rest, err = s.startQuery(sh, req, slots, deadline)
+		r.Info.Spec, err = specOf(sh, name)
+	case op == opInfo:
+		r = &response{}
+		r.Info, err = sh.Search.Info(name, sh.Queries.Done())
+	case op == opQuery:
+		r, rest, err = s.startQuery(sh, req, name, slots, deadline)
 	default:
 		err = fmt.Errorf("a node does not know search operation %d; upgrade all nodes", req.Op)
 	}
-	if errors.Is(err, replica.ErrNoIndex) {
+	if errors.Is(err, replica.ErrNoIndex) && req.target(sh) != target {
+		err = errReplaced
+	} else if errors.Is(err, replica.ErrNoIndex) {
 		r, err = &response{NoIndex: true}, nil
 	}
 	if err != nil {
 		return nil, nil, shardError(sh, err)
 	}
-	r.Slots = slots
+	r.Slots, r.Target = slots, target
 	return r, rest, nil
+}
+
+// target returns the index for which the request's name stands on a shard, or "" if the name is no alias.
+func (req *request) target(sh *node.Shard) string {
+	if req.Target != "" {
+		return req.Target
+	}
+	return sh.Search.Aliases()[req.Index]
+}
+
+// specOf returns the specification of an index, or replica.ErrNoIndex.
+func specOf(sh *node.Shard, name string) (string, error) {
+	for _, d := range sh.Search.Definitions() {
+		if d.Name == name {
+			return d.Spec, nil
+		}
+	}
+	return "", replica.ErrNoIndex
+}
+
+// changeDefinitions logs the command for a write other than opDeleteDocuments.
+func changeDefinitions(sh *node.Shard, req *request) (*response, error) {
+	index, mode := []byte(cmp.Or(req.Target, req.Index)), "ADD"
+	switch req.Op {
+	case opCreate:
+		return write(sh, req, command.CreateIndex, [][]byte{index, req.Spec})
+	case opAlter:
+		return write(sh, req, command.AlterIndex, [][]byte{index, req.Spec})
+	case opSetAlias:
+		if req.Replace {
+			mode = "UPDATE"
+		}
+		return write(sh, req, command.SetAlias, [][]byte{[]byte(req.Index), []byte(req.Target), []byte(mode)})
+	case opDropAlias:
+		return write(sh, req, command.DropAlias, [][]byte{index})
+	}
+	return write(sh, req, command.DropIndex, [][]byte{index})
 }
 
 // shardError explains the errors that the closing of a shard or of its indexes causes.
 func shardError(sh *node.Shard, err error) error {
 	if errors.Is(err, index.ErrClosed) || errors.Is(err, budget.ErrTimeout) && sh.Queries.Err() != nil {
 		return errReplaced
+	}
+	if errors.Is(err, replica.ErrNoField) || errors.Is(err, replica.ErrNoTagField) {
+		return replyError(err.Error())
 	}
 	return err
 }
@@ -193,13 +238,13 @@ func (p *permissions) AllowsKey(key []byte) bool {
 const deletionKeys = 4096
 
 // deleteDocuments deletes some documents of an index. The response has the number of documents before that as Total.
-func (s *Service) deleteDocuments(sh *node.Shard, req *request, deadline time.Time) (*response, error) {
-	if err := checkDeletion(sh, req); err != nil {
+func (s *Service) deleteDocuments(sh *node.Shard, req *request, name string, deadline time.Time) (*response, error) {
+	if err := checkDeletion(sh, req, name); err != nil {
 		return nil, err
 	}
 	b := budget.New(&s.host.Node.QueryMemory, deadline, sh.Queries.Done())
 	defer b.Release()
-	results, err := sh.Search.Search(req.Index, &replica.Query{Text: "*", Dialect: 2, Slop: -1, Limit: deletionKeys}, nil, sh.Group.Now, b)
+	results, err := sh.Search.Search(name, &replica.Query{Text: "*", Dialect: 2, Slop: -1, Limit: deletionKeys}, nil, sh.Group.Now, b)
 	if err != nil {
 		return nil, err
 	}
@@ -221,20 +266,19 @@ func (s *Service) deleteDocuments(sh *node.Shard, req *request, deadline time.Ti
 }
 
 // checkDeletion returns an error unless the user may delete every key that the index could have.
-func checkDeletion(sh *node.Shard, req *request) error {
+func checkDeletion(sh *node.Shard, req *request, name string) error {
 	allowed := permissionsOf(req, rights.Write)
-	for _, d := range sh.Search.Definitions() {
-		if d.Name != req.Index || allowed == nil {
-			continue
-		}
-		def, err := schema.Decode([]byte(d.Spec))
-		if err != nil {
-			return err
-		}
-		for _, prefix := range def.Prefixes {
-			if !allowed.AllowsPrefix(prefix) {
-				return replyError(fmt.Sprintf("NOPERM DD needs permission to write all keys with the prefix %.100q", prefix))
-			}
+	spec, err := specOf(sh, name)
+	if err != nil || allowed == nil {
+		return err
+	}
+	def, err := schema.Decode([]byte(spec))
+	if err != nil {
+		return err
+	}
+	for _, prefix := range def.Prefixes {
+		if !allowed.AllowsPrefix(prefix) {
+			return replyError(fmt.Sprintf("NOPERM DD needs permission to write all keys with the prefix %.100q", prefix))
 		}
 	}
 	return nil
@@ -249,10 +293,10 @@ type localQuery struct {
 	budget  *budget.Budget
 }
 
-func (s *Service) startQuery(sh *node.Shard, req *request, slots *index.Slots, deadline time.Time) (*response, pager, error) {
+func (s *Service) startQuery(sh *node.Shard, req *request, name string, slots *index.Slots, deadline time.Time) (*response, pager, error) {
 	b := budget.New(&s.host.Node.QueryMemory, deadline, sh.Queries.Done())
 	b.SetAbandoned(req.gone)
-	results, err := sh.Search.Search(req.Index, req.Query, permissionsOf(req, rights.Read), sh.Group.Now, b)
+	results, err := sh.Search.Search(name, req.Query, permissionsOf(req, rights.Read), sh.Group.Now, b)
 	if err != nil {
 		b.Release()
 		return nil, nil, err
@@ -264,6 +308,7 @@ func (s *Service) startQuery(sh *node.Shard, req *request, slots *index.Slots, d
 		return nil, nil, err
 	}
 	r.Total, r.K, r.ByDistance = results.Total, results.K, results.ByDistance
+	r.Statistics, r.Metric, r.Names = results.Statistics, results.Metric(), results.Tags
 	return r, q, nil // also after the last page, whose memory stays accounted for
 }
 

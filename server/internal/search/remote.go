@@ -246,35 +246,59 @@ func (s *Service) accept(ln net.Listener) {
 	}
 }
 
+// errYielded answers the next read of a cursor whose part on this node has been closed.
+var errYielded = retryError{replyError("TRYAGAIN another query has needed the memory of the idle cursor")}
+
+// receive waits for the next request of a connection. If idle is not nil, a query that needs its memory may close it
+// meanwhile, which is reported as yielded.
+func (s *Service) receive(c *conn, idle pager, req *request) (yielded bool, err error) {
+	if idle != nil {
+		parked := &budget.Idle{Close: idle.close}
+		s.host.Node.QueryMemory.Park(parked)
+		defer func() { yielded = !s.host.Node.QueryMemory.Resume(parked) }()
+	}
+	if err := c.SetDeadline(time.Now().Add(maxServeIdle)); err != nil {
+		return false, err
+	}
+	return false, c.decoder.Decode(req)
+}
+
 // serveConn answers the requests of one connection.
 func (s *Service) serveConn(c *conn) {
-	var query pager
+	var query, cursor pager // cursor is the query if that belongs to one
 	endQuery := func() {
 		if query != nil {
 			query.close()
-			query = nil
+			query, cursor = nil, nil
 		}
 	}
 	defer s.conns.discard(c)
 	defer endQuery()
 	for {
 		var req request
-		if c.SetDeadline(time.Now().Add(maxServeIdle)) != nil || c.decoder.Decode(&req) != nil {
+		yielded, err := s.receive(c, cursor, &req)
+		if yielded {
+			query, cursor = nil, nil
+		}
+		if err != nil {
 			return
 		}
 		deadline := time.Now().Add(min(req.Timeout, MaxTimeout))
 		var r *response
-		var err error
 		switch {
 		case req.Op == opEndQuery:
 			endQuery()
 			continue
+		case req.Op == opNextPage && yielded:
+			err = errYielded
 		case req.Op == opNextPage && query != nil:
 			r, err = query.next(deadline)
 		case req.Op == opQuery && req.Query == nil || query != nil:
 			return // no coordinator sends this
 		default:
-			r, query, err = s.execute(&req, deadline)
+			if r, query, err = s.execute(&req, deadline); req.Cursor {
+				cursor = query
+			}
 		}
 		if err != nil {
 			r = errorResponse(err)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/larder-db/larder/internal/search/index"
 	"github.com/larder-db/larder/internal/search/replica"
+	"github.com/larder-db/larder/internal/search/vector"
 )
 
 // operation is the kind of a request. Nodes of different releases exchange its values, and the fields of the messages.
@@ -20,23 +21,33 @@ const (
 	opQuery
 	opNextPage // of the connection's query
 	opEndQuery // has no response
+	// The remaining operations need feature level 5.
+	opDefinition
+	opAlter
+	opSetAlias
+	opDropAlias
 )
 
-func (op operation) writes() bool { return op == opCreate || op == opDrop || op == opDeleteDocuments }
+func (op operation) writes() bool {
+	return op == opCreate || op == opDrop || op == opDeleteDocuments || op == opAlter || op == opSetAlias || op == opDropAlias
+}
 
 // request asks the leader of one shard to do its part of a command.
 type request struct {
 	Op       operation
 	Shard    uint32
 	Timeout  time.Duration
-	Index    string
+	Index    string // as the client has named it; may be an alias
+	Target   string // if set, the index for which Index stands, or is to stand
 	Command  string // the client's, in lower case, for the check of Limits
 	Limits   string
 	Importer bool
-	Spec     []byte         // opCreate
+	Spec     []byte         // opCreate and opAlter
 	Query    *replica.Query // opQuery
-	// SkipEmpty makes opCreate do nothing on a shard without slots.
+	// SkipEmpty makes a change of the definitions do nothing on a shard without slots.
 	SkipEmpty bool
+	Replace   bool // opSetAlias may change an existing alias
+	Cursor    bool // the query belongs to a cursor, so it is idle between pages
 
 	gone <-chan struct{} // Caller.Gone, which other nodes do not get
 }
@@ -49,14 +60,18 @@ type response struct {
 	// Slots has the slots that a read covers, unless it covers all. NoIndex is set if the shard lacks the index.
 	Slots   *index.Slots
 	NoIndex bool
+	Target  string // the index that a read has used, if the request has named an alias
 
-	Count int64 // the reply of a write
-	Names []string
-	Info  replica.Info
+	Count   int64             // the reply of a write
+	Names   []string          // of indexes for opList, and of tags for a query
+	Aliases map[string]string // opList
+	Info    replica.Info      // opDefinition sets only its Spec
 
-	// The first page of a query has Total, K and ByDistance; see replica.Results.
+	// The first page of a query has Total, K, ByDistance, Statistics and Metric; see replica.Results.
 	Total, K   int
 	ByDistance bool
+	Statistics *index.Statistics
+	Metric     vector.Metric
 	Hits       []replica.Hit
 	More       bool
 }

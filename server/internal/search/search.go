@@ -142,7 +142,7 @@ func (s *Service) Search(c Caller, args [][]byte, w *resp.Writer) error {
 	deadline := c.Arrived.Add(x.timeout)
 	return s.retry(deadline, func() error {
 		skipped := 0
-		list, err := s.scatter(deadline, func(shards int) request {
+		list, err := s.read(deadline, func(shards int) request {
 			req, q := c.request(opQuery, "ft.search", args[1]), x.query
 			if shards == 1 {
 				q.Skip, skipped = x.offset, x.offset
@@ -154,7 +154,7 @@ func (s *Service) Search(c Caller, args [][]byte, w *resp.Writer) error {
 			return err
 		}
 		defer list.close()
-		if len(list) == 0 || list.lackIndex() {
+		if len(list) == 0 {
 			return errNoIndex
 		}
 		b := s.newBudget(deadline)

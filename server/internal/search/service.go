@@ -6,6 +6,9 @@
 //	local.go        executing a request on a local shard
 //	remote.go       sending requests to other nodes, and serving theirs
 //	scatter.go      sending a request to all shards
+//	read.go         making the shards agree on an alias and on the statistics of words
+//	alter.go        FT.ALTER and FT.ALIAS*
+//	inspect.go      FT.TAGVALS and FT.EXPLAIN
 //	indexes.go      FT.CREATE, FT.DROP, FT.DROPINDEX, FT._LIST and FT.INFO
 //	info_reply.go   the reply of FT.INFO
 //	options.go      the options that FT.SEARCH and FT.AGGREGATE share
@@ -13,6 +16,7 @@
 //	rows.go         encoding results
 //	search.go       FT.SEARCH
 //	aggregate.go    FT.AGGREGATE
+//	hybrid*.go      FT.HYBRID
 //	cursors.go      FT.CURSOR
 package search
 
@@ -47,6 +51,7 @@ type Service struct {
 // NewService returns a service for the shards of host's node. The caller must close it.
 func NewService(host *session.Host) *Service {
 	s := &Service{host: host}
+	s.cursors.memory = &host.Node.QueryMemory
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	return s
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/raftfsm"
 )
@@ -101,7 +102,7 @@ func OpenMeta(o MetaOptions) (*Meta, error) {
 	}
 	m := &Meta{opts: o, queue: make(chan *update), urgent: make(chan *update), wake: make(chan struct{}, 1), stop: make(chan struct{})}
 	m.mu.changed = make(chan struct{})
-	if err := m.refresh(); err != nil {
+	if err := m.refresh(); err != nil && !errors.Is(err, store.ErrCorrupt) { // the group repairs damage
 		return nil, err
 	}
 	m.loops.Go(m.refreshLoop)

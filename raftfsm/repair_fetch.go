@@ -237,6 +237,9 @@ func (r *repairAttempt) replaceStore(ctx context.Context, base *repairSource, mi
 	if base.index < minIndex {
 		return fmt.Errorf("replica %s: its checkpoint is too old for this replica's log", base.id)
 	}
+	if err := g.awaitLogEntry(ctx, base.index, base.term); err != nil {
+		return err
+	}
 	a, err := snapshot.NewAssembly(g.opts.Repair.Engine, g.opts.Repair.Cluster, g.opts.Group)
 	if err != nil {
 		return err
@@ -248,6 +251,28 @@ func (r *repairAttempt) replaceStore(ctx context.Context, base *repairSource, mi
 		err = g.installRepair(ctx, a)
 	}
 	return errors.Join(err, a.Discard())
+}
+
+// logCatchUpWait is how many election timeouts a repair waits for the log to reach a source's checkpoint.
+const logCatchUpWait = 5
+
+var errLogBehind = errors.New("this replica's log has not reached the source's checkpoint yet")
+
+// hasLogEntry reports whether the log has the entry with the given index and term.
+func (g *Group) hasLogEntry(index, term uint64) bool {
+	found, err := g.TermAt(index)
+	return err == nil && found == term
+}
+
+// awaitLogEntry waits until replication has brought a committed entry. A checkpoint beyond the log would reset the log
+// without the leader's knowledge, and the leader would search for a common entry only below it.
+func (g *Group) awaitLogEntry(ctx context.Context, index, term uint64) (err error) {
+	for range logCatchUpWait {
+		if err = g.pollUntil(errLogBehind, func() (bool, error) { return g.hasLogEntry(index, term), ctx.Err() }); err != errLogBehind {
+			break
+		}
+	}
+	return err
 }
 
 // assemble reads parts from the sources in turn, beginning with base, until one reaches the end of the shard or none
@@ -308,14 +333,11 @@ func (g *Group) installRepair(ctx context.Context, a *snapshot.Assembly) error {
 // installAssembly replaces the store. Raft must be stopped.
 func (g *Group) installAssembly(ctx context.Context, old *instance, a *snapshot.Assembly) error {
 	h := a.Header()
-	if minIndex, err := g.minRepairIndex(); err != nil || h.Index < minIndex {
+	if minIndex, err := g.minRepairIndex(); err != nil || h.Index < minIndex || !g.hasLogEntry(h.Index, h.Term) {
 		return errors.Join(errors.New("the log was truncated during the transfer"), err)
 	}
 	if old.fsm.applyFailed && !g.damage.isHalted() {
 		return errors.New("this replica has stopped applying entries")
-	}
-	if err := g.raiseTerm(h.Term); err != nil {
-		return err
 	}
 	before, _, _, _, _ := g.opts.Engine.Durable()
 	if err := a.Install(ctx); err != nil {

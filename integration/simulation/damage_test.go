@@ -169,6 +169,8 @@ func TestDamageAtStartupIsRepaired(t *testing.T) {
 						check(t, damage.File(n.disk.files, path, kind, rng))
 					}
 					r.eventuallyOn(r.Members[1], "SET", "while it is down", "too")
+					r.on(r.Members[1], "SAVE") // the sources' checkpoints are beyond the end of its log
+					r.on(r.Members[2], "SAVE")
 					r.start()
 					r.awaitRepaired(0, n)
 					r.must("only", "GET", "in the log")

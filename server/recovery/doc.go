@@ -9,6 +9,8 @@
 //	standby.go             initializes a standby cluster from its source's backup
 //	prove.go               verifies the archived log by rebuilding one backup from the previous one
 //	recover.go             turns a survivor into a one-node cluster after the majority is permanently lost
+//	repair.go              replaces the damaged stores and log of a single node, which keeps its cluster
+//	repair_log.go          replays backups and the node's log for a repair
 //
 // The package modifies the directory through node.Offline. A restore or recovery can be interrupted at any step, and
 // running it again completes it.

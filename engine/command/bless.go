@@ -111,7 +111,7 @@ func blessScan(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	var noted keyList
 	found := reply.NewList(w)
 	defer found.Close()
-	next := tx.ScanNotes(tx.DB(), cursor, int(min(count, 1<<20)), noted.add)
+	next := tx.EncodeCursor(tx.ScanNotes(tx.DB(), tx.DecodeCursor(cursor), int(min(count, 1<<20)), noted.add))
 	for key := range noted.all {
 		if _, exists := tx.Peek(tx.DB(), key); exists && tx.IsKept(tx.DB(), key) {
 			found.Add(key)

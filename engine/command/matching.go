@@ -63,16 +63,17 @@ func (m *globMatcher) matches(name []byte) bool {
 }
 
 // scan calls step repeatedly, starting at cursor, until about count names were visited or the work limit is reached. It
-// returns the next cursor.
+// takes and returns a client's cursor, whereas step works on positions.
 func (m *globMatcher) scan(cursor uint64, count int, step func(cursor uint64, count int) (next uint64)) uint64 {
+	cursor = m.tx.DecodeCursor(cursor)
 	if m.pattern == nil || m.tx.Level() < 2 {
-		return step(cursor, count)
+		return m.tx.EncodeCursor(step(cursor, count))
 	}
 	for {
 		part := min(count, scanBatchSize)
 		cursor = step(cursor, part)
 		if count -= part; cursor == 0 || count == 0 || m.done() || m.work > maxScanComparisons {
-			return cursor
+			return m.tx.EncodeCursor(cursor)
 		}
 	}
 }

@@ -126,6 +126,9 @@ type Keyspace struct {
 
 	scriptLog func(level int, message string) // may be nil
 
+	shortCursors func() bool // see SetShortCursors; may be nil
+	longScripts  LongScripts
+
 	mu struct {
 		stateLock
 		dbs           [totalDatabases]*front.Space

@@ -12,6 +12,7 @@ import (
 
 // A scan cursor encodes a position, slot and hash, in 62 bits. It is stateless, so it survives restarts and failovers,
 // and a key that exists throughout a scan is visited exactly once. Cursor 0 starts a scan, and is returned at its end.
+// Clients get a shorter form; see scan_cursors.go.
 const (
 	cursorHashBits = 48
 	scanStep       = 512
@@ -41,7 +42,7 @@ type scannedEntry struct {
 	use    uint32 // recency word; 0 for a cold key
 }
 
-// Scan visits the keys of db in position order, starting at cursor (0 for the start). It stops at the first position
+// Scan visits the keys of db in position order, starting at cursor (0 for the start). It stops at the first group
 // boundary after at least count entries, and returns the cursor to resume from, or 0 at the end. Expired keys are
 // skipped, but hashes whose fields have all expired are not. Scan loads no values: the entry's Kind and Expire are set,
 // but its Value is empty. visit must not use the transaction.
@@ -56,8 +57,9 @@ func (tx *Tx) Scan(db int, cursor uint64, count int, visit func(key []byte, e En
 	if tx.mode == Writing {
 		return tx.scanDeterministic(db, slot, hash, count, visit)
 	}
+	bits, last := tx.cursorGroupBits(), cursor
 	for n := 0; ; {
-		entries, to, err := tx.readVisibleRange(db, slot, hash, count-n, count-n)
+		entries, to, err := tx.readVisibleRange(db, slot, hash, max(count-n, 1), max(count-n, 1))
 		if err != nil {
 			tx.fail(err)
 			return 0
@@ -69,10 +71,11 @@ func (tx *Tx) Scan(db int, cursor uint64, count int, visit func(key []byte, e En
 			if !s.absent && !(s.entry.Expire != 0 && tx.expiryClock > s.entry.Expire) {
 				visit(s.key, s.entry)
 			}
+			last = cursorOf(s.position.Slot, s.position.Hash)
 			n++
 		}
-		if n >= count || to.Slot == front.Slots {
-			return cursorOf(to.Slot, to.Hash)
+		if next := cursorOf(to.Slot, to.Hash) >> bits; to.Slot == front.Slots || n >= count && next != last>>bits {
+			return next << bits
 		}
 		slot, hash = to.Slot, to.Hash
 	}
@@ -80,10 +83,12 @@ func (tx *Tx) Scan(db int, cursor uint64, count int, visit func(key []byte, e En
 
 // scanDeterministic implements Scan inside Apply, where a script may write based on the result. Range boundaries and
 // tombstones differ between replicas, so only live keys count toward count, and the returned cursor directly follows
-// the last key visited.
+// the group of the last key visited.
 func (tx *Tx) scanDeterministic(db int, slot uint16, hash uint64, count int, visit func(key []byte, e Entry)) (next uint64) {
 	last, from := store.Position{Slot: front.Slots}, slot // unless a key ends the scan, it is charged up to the last slot
 	defer func() { tx.effort += effortOfSlot * int(last.Slot-from) }()
+	bits := tx.cursorGroupBits()
+	inLastGroup := func(slot uint16, hash uint64) bool { return slot == last.Slot && hash>>bits == last.Hash>>bits }
 	for n := 0; ; {
 		entries, to, err := tx.readVisibleRange(db, slot, hash, count, count)
 		if err != nil {
@@ -94,7 +99,7 @@ func (tx *Tx) scanDeterministic(db int, slot uint16, hash uint64, count int, vis
 			if s.absent || s.entry.Expire != 0 && tx.expiryClock > s.entry.Expire {
 				continue
 			}
-			if n >= count && s.position != last {
+			if n >= count && !inLastGroup(s.position.Slot, s.position.Hash) {
 				break
 			}
 			visit(s.key, s.entry)
@@ -104,7 +109,8 @@ func (tx *Tx) scanDeterministic(db int, slot uint16, hash uint64, count int, vis
 			n++
 		}
 		switch {
-		case n >= count:
+		case n >= count && (bits == 0 || to.Slot == front.Slots || !inLastGroup(to.Slot, to.Hash)):
+			last.Hash |= 1<<bits - 1
 			return cursorAfter(last)
 		case to.Slot == front.Slots:
 			last.Slot = front.Slots

@@ -84,6 +84,8 @@ type Tx struct {
 	fullView       *fullView // Detached: snapshot for lookups by name
 	stop           func() error
 
+	yieldedModes uint8 // see Yielded
+
 	wouldChange bool
 	pools       collectionPools // collection handles, for reuse
 	nodeCache   *nodeCache

@@ -90,6 +90,13 @@ func (n *Node) featureLevel() uint8 {
 	return 1
 }
 
+// ShortCursors reports whether reads return the scan cursors of feature level 5. They do unless the cluster is known to
+// have a node that would misread them.
+func (n *Node) ShortCursors() bool {
+	r := n.Routing.Load()
+	return r == nil || r.View == nil || r.View.Level >= 5
+}
+
 // allNodesSupport reports whether all nodes of the cluster can apply a command. A node with an older release would stop
 // at an unknown one.
 func (n *Node) allNodesSupport(row *command.Command) bool {

@@ -155,9 +155,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 	}
 	n.restrictPermissions(filepath.Join(n.config.Load().Dir, o.dirName))
 	keys := sh.Engine.Keys()
-	keys.SetRecencyClock(uint32(time.Now().Unix()))
-	sh.victims, sh.eviction.hand = keys.NewVictims(n.Random), keys.NewVictims(n.Random).NewHand()
-	sh.Waiters, sh.Leases = waiting.NewWaiters(keys), waiting.NewLeases(keys, n.Random, Monotonic)
+	sh.attachKeyspace(keys)
 	sh.Checkpoints.mu.last = time.Now()
 	last, err := sh.raftLog.LastIndex()
 	if err != nil {
@@ -205,6 +203,15 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 	}
 	n.attachShard(sh, &o, last, opening)
 	return sh, nil
+}
+
+// attachKeyspace configures the keyspace of a newly opened engine, and creates the parts of the shard that observe it.
+func (sh *Shard) attachKeyspace(keys *keyspace.Keyspace) {
+	n := sh.Node
+	keys.SetRecencyClock(uint32(time.Now().Unix()))
+	keys.SetShortCursors(n.ShortCursors)
+	sh.victims, sh.eviction.hand = keys.NewVictims(n.Random), keys.NewVictims(n.Random).NewHand()
+	sh.Waiters, sh.Leases = waiting.NewWaiters(keys), waiting.NewLeases(keys, n.Random, Monotonic)
 }
 
 // attachShard connects a shard whose Raft group has started to the rest of the node. last is the last index that its log had,

@@ -351,7 +351,7 @@ func (f *fanOutRun) scan(args [][]byte, w *resp.Writer) {
 	for range maxScanRanges {
 		step := slices.Clone(args)
 		step[at] = strconv.AppendUint(nil, cursor, 10)
-		slot, table := keyspace.CursorSlot(cursor), sh.Engine.Keys().Slots()
+		slot, table := cursorSlot(cursor), sh.Engine.Keys().Slots()
 		end := f.rangeEnd(sh, table, slot)
 		var part []byte
 		if f.leaderLost = !sh.Use(); !f.leaderLost {
@@ -380,7 +380,7 @@ func (f *fanOutRun) scan(args [][]byte, w *resp.Writer) {
 				n++
 			}
 		}
-		if next == 0 || keyspace.CursorSlot(next) > end {
+		if next == 0 || cursorSlot(next) > end {
 			next = keyspace.SlotCursor(end + 1)
 		}
 		if cursor = next; cursor == 0 {
@@ -390,17 +390,23 @@ func (f *fanOutRun) scan(args [][]byte, w *resp.Writer) {
 			break
 		}
 	}
+	if f.host.Node.ShortCursors() {
+		cursor = keyspace.ShortCursor(cursor)
+	}
 	w.Array(2)
 	w.BulkString(strconv.FormatUint(cursor, 10))
 	w.Array(n)
 	w.Buf = append(w.Buf, found...)
 }
 
+// cursorSlot returns the slot at which a client's cursor resumes.
+func cursorSlot(cursor uint64) int { return keyspace.CursorSlot(keyspace.CursorPosition(cursor)) }
+
 // advanceCursor returns the local shard that holds the cursor's slot. If there is none, it first advances the cursor to
 // the next slot that is held locally. After the last such slot it sets the cursor to 0 and returns nil.
 func (f *fanOutRun) advanceCursor(cursor *uint64) *node.Shard {
 	f.routing = f.host.Node.Routing.Load()
-	slot := keyspace.CursorSlot(*cursor)
+	slot := cursorSlot(*cursor)
 	for at := slot; at < cluster.Slots; at++ {
 		sh := f.shardForSlot(at)
 		if sh == nil {

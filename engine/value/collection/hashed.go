@@ -177,19 +177,24 @@ func (h *hashed) elementAt(i int) []byte {
 }
 
 // scan is what the Scan methods do. A cursor is the hash from which on to go; only a large collection has any but 0.
+// If the home has a method CursorGroupBits, so many low bits of the returned cursor are zero.
 func (h *hashed) scan(cursor uint64, count int, visit func(e []byte)) (next uint64) {
 	if !h.Large() {
 		h.each(func(e []byte) bool { visit(e); return true })
 		return 0
+	}
+	var bits uint
+	if home, ok := h.home.(interface{ CursorGroupBits() uint }); ok {
+		bits = home.CursorGroupBits()
 	}
 	q := probe{cursor, nil}
 	t := h.tree()
 	pl, _ := t.seek(&q)
 	n, last := 0, uint64(0)
 	t.walk(pl, 1, func(e []byte) bool {
-		hash := h.home.Hash(h.shape.keyOf(e))
+		hash := h.home.Hash(h.shape.keyOf(e)) >> bits
 		if n >= count && hash != last {
-			next = hash
+			next = hash << bits
 			return false
 		}
 		visit(e)

@@ -1,0 +1,32 @@
+package keyspace
+
+import "sync/atomic"
+
+// LongScripts publishes the progress of scripts inside Apply, for SCRIPT KILL and the watchdog. Apply never reads it.
+type LongScripts struct {
+	Current atomic.Pointer[LongScript] // the script that is running; nil if there is none, or it has only just started
+	Polls   atomic.Uint64              // increases while a script runs
+	Yields  atomic.Uint64              // number of scripts that have yielded
+}
+
+// LongScript describes a script that runs inside Apply.
+type LongScript struct {
+	Function bool
+	MayYield bool // it has not written yet, and yields unless it writes soon
+}
+
+// LongScripts returns the progress of the keyspace's scripts.
+func (ks *Keyspace) LongScripts() *LongScripts { return &ks.longScripts }
+
+// LongScripts returns the progress of the keyspace's scripts.
+func (tx *Tx) LongScripts() *LongScripts { return &tx.ks.longScripts }
+
+// SetYielded records that a script of the current log entry has yielded.
+func (tx *Tx) SetYielded() {
+	tx.ks.longScripts.Yields.Add(1)
+	tx.yieldedModes |= 1 << tx.mode
+}
+
+// Yielded reports whether an earlier script of the log entry has yielded in the current mode. Other replicas do not run
+// Riding scripts, so those must not affect Writing ones.
+func (tx *Tx) Yielded() bool { return tx.yieldedModes&(1<<tx.mode) != 0 }

@@ -138,7 +138,7 @@ func newLoader(machine int64, start string) (*loader, error) {
 		machine:  machine,
 		start:    start,
 	}
-	l.values.Dir = start
+	l.values.Dir, l.values.machineMemory = start, machine
 	if machine > 0 {
 		if err := Lookup("maxmemory").setDefault(l.values, machine); err != nil {
 			return nil, fmt.Errorf("default of maxmemory: %w", err)

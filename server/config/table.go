@@ -301,7 +301,7 @@ var runTable = []Directive{
 		setting: at(textList{checkPercentiles}, func(v *Values) *[]string { return &v.LatencyPercentiles })},
 	{Name: "script-max-steps", Flags: Mutable, Default: "1500000000", About: "Steps after which a script is aborted, rounded up to a multiple of one million. The default allows about 30 seconds of typical work.",
 		setting: at(number[int64]{1, 100_000_000_000, 1}, func(v *Values) *int64 { return &v.ScriptMaxSteps })},
-	{Name: "script-max-memory", Flags: Mutable, Default: "0", About: "Maximum memory that a script may hold at a time; 0 means 16mb plus an eighth of maxmemory, up to 256mb.",
+	{Name: "script-max-memory", Flags: Mutable, Default: "0", About: "Maximum memory that a script may hold at a time; 0 means 256mb, or less if the machine or container lacks room for that beside maxmemory.",
 		setting: at(memory{0, 8 << 30}, func(v *Values) *int64 { return &v.ScriptMaxMemory })},
 	{Name: "busy-reply-threshold", Aliases: []string{"lua-time-limit"}, Flags: Mutable, Default: "5000",
 		Inert: true, About: noScripts,

@@ -113,6 +113,8 @@ type Values struct {
 	TrackingTableMaxKeys      int64
 	NotifyKeyspaceEvents      NotifyClass
 
+	machineMemory int64 // bytes; 0 if unknown
+
 	// inert holds the directives without effect, by name, as CONFIG GET shows them.
 	inert map[string]string
 }
@@ -171,7 +173,8 @@ type Cluster struct {
 // Text is a directive's value in the form of CONFIG GET.
 func (v *Values) Text(name string) string { return byName[name].setting.get(v) }
 
-// ScriptMemory returns how many bytes a script may hold at a time.
+// ScriptMemory returns how many bytes a script may hold at a time. The default is 256 MB if the machine has room for
+// that, and its garbage, beside the largest resident size of the server.
 func (v *Values) ScriptMemory() int64 {
 	const base, limit = 16 * mib, 256 * mib
 	switch {
@@ -180,7 +183,11 @@ func (v *Values) ScriptMemory() int64 {
 	case v.MaxMemory.Bytes == 0:
 		return limit
 	}
-	return min(base+v.MaxMemory.Bytes/8, limit)
+	room := v.machineMemory - v.MaxMemory.Bytes - v.MaxMemory.Bytes/4 - 100*mib
+	if v.MaxMemory.Bytes > v.machineMemory { // the subtraction may have overflowed
+		room = 0
+	}
+	return min(max(base+v.MaxMemory.Bytes/8, room/2), limit)
 }
 
 func (v *Values) clone() *Values {

@@ -170,6 +170,7 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 	}
 	watching, endWatch := context.WithCancel(context.Background())
 	srv.watchdog, srv.endWatch = newWatchdog(log, srv.subjects, srv.endStuck), endWatch
+	srv.watchdog.scriptPolls = srv.scriptPolls
 	srv.watched.Go(func() { srv.watchdog.run(watching) })
 	if err := srv.listenMetrics(v); err != nil {
 		closing, cancel := context.WithTimeout(context.Background(), 10*time.Second)

@@ -30,6 +30,9 @@ type watchdog struct {
 	working  func() bool // some goroutine is at work
 	end      func(stuck string)
 
+	scriptPolls func() uint64 // changes while a script runs inside Apply; may be nil
+	lastPolls   uint64
+
 	seen  map[string]sighting
 	quiet int // looks in a row in which something was late and nobody at work
 	moves atomic.Bool
@@ -78,6 +81,9 @@ func (w *watchdog) run(ctx context.Context) {
 // look returns the name of what has stopped for good, or "".
 func (w *watchdog) look() string {
 	late := w.late()
+	if w.scriptRuns() { // it blocks its shard and the event loops, but will end; a restart would only run it again
+		late = ""
+	}
 	if moves := late == ""; w.moves.Swap(moves) && !moves {
 		w.log.Warn("no progress for several seconds: a slow command, a stalled disk, or a deadlock", "what", late)
 	}
@@ -91,6 +97,24 @@ func (w *watchdog) look() string {
 		return ""
 	}
 	return late
+}
+
+// scriptRuns reports whether a script in a log entry has made progress since the last call.
+func (w *watchdog) scriptRuns() bool {
+	if w.scriptPolls == nil {
+		return false
+	}
+	before := w.lastPolls
+	w.lastPolls = w.scriptPolls()
+	return w.lastPolls != before
+}
+
+// scriptPolls implements watchdog.scriptPolls.
+func (srv *Server) scriptPolls() (sum uint64) {
+	for _, sh := range srv.host.Node.Local() {
+		sum += sh.Engine.Keys().LongScripts().Polls.Load()
+	}
+	return sum
 }
 
 // late returns the name of something that has not moved for long, or "".

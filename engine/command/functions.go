@@ -108,6 +108,7 @@ func callFunction(tx *keyspace.Tx, args [][]byte, o scriptContext, readOnly bool
 		tx.Again(keyspace.Riding, tx.DB())
 	}
 	r := newScriptRunner(tx, o, flags, readOnly, w)
+	r.isFunction = true
 	if len(keys) > 0 {
 		r.slot = int(keyspace.Slot(keys[0]))
 	}

@@ -63,6 +63,7 @@ func WithScriptBudget(args [][]byte, steps, memory int64) [][]byte {
 func parseScriptContext(tx *keyspace.Tx, arg []byte) scriptContext {
 	n, _ := value.ParseInt(arg)
 	o := scriptContext{ScriptOptions: ScriptOptions(n)}
+	o.takeAllowance(tx)
 	if tx.Level() >= levelLoggedBudgets {
 		o.budget = script.Budget{Steps: int(n>>stepsShift&maxStepUnits) * stepsUnit, Bytes: int(n>>memoryShift&maxMemoryUnits) * memoryUnit}
 	}
@@ -81,6 +82,10 @@ func (r *scriptRunner) selectLimits() script.Limits {
 		l.Budget, l.Reclaims = trialBudget, false
 	case tx.Mode() == keyspace.Reading:
 		l.Budget, l.Reclaims = eventLoopBudget, false
+	case tx.Mode() == keyspace.Writing || tx.Mode() == keyspace.Riding:
+		if l.Poll = r.pollInApply; tx.Yielded() {
+			r.allowance = min(r.allowance, MinScriptAllowance)
+		}
 	case r.readOnly && tx.Stop() != nil:
 		l.Budget.Steps = max(l.Budget.Steps, minReaderSteps)
 	}

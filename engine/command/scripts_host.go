@@ -37,6 +37,12 @@ type scriptRunner struct {
 	reclaims   bool          // see script.Limits
 	written    int           // total size of the arguments of write commands, in bytes
 	aborted    bool          // the script was aborted because it must run elsewhere
+
+	// See scripts_yield.go.
+	out        reply.Writer // receives the script's reply
+	allowance  int
+	isFunction bool
+	progress   *keyspace.LongScript // as last published, or nil
 }
 
 // newScriptRunner returns a runner for a script with flags f, and borrows a Lua state for it. The caller must call
@@ -51,6 +57,7 @@ func newScriptRunner(tx *keyspace.Tx, o scriptContext, f script.Flags, readOnly 
 	} else if tx.Level() < levelExactModules {
 		r.generation = min(r.generation, firstGatedGeneration)
 	}
+	r.out, r.allowance = w, o.allowance
 	r.messages, _ = w.(reply.Publisher)
 	r.denials, _ = w.(reply.Denials)
 	r.calls, _ = w.(reply.Calls)
@@ -71,6 +78,8 @@ func (r *scriptRunner) finish(err error) (mustReply bool) {
 	}
 	r.tx.Again(r.mode, r.tx.DB())
 	switch {
+	case r.endInApply(err):
+		return false
 	case err != nil && r.mode == keyspace.Reading:
 		r.tx.GiveUp()
 		return false

@@ -21,7 +21,8 @@ import (
 // options is in decimal. The second form is for a user with restricted permissions. A plain EVAL in the log comes from
 // a release that omitted the options if none were set.
 //
-// The bits from generationShift upward hold the script's command generation (scripts_generations.go).
+// The bits from generationShift upward hold the script's command generation (scripts_generations.go), and those
+// from allowanceShift its allowance (scripts_yield.go).
 type ScriptOptions uint32
 
 const (
@@ -85,6 +86,8 @@ type scriptContext struct {
 	ScriptOptions
 	limits *rights.Limits // the user's ACL permissions; nil means unrestricted
 	budget script.Budget  // zero if the entry has none
+
+	allowance int // steps before the script yields; 0 for no limit
 }
 
 // scriptHandler runs a script or a function. Its methods adapt it to a Handler for each logged form.

@@ -82,6 +82,12 @@ type Denials interface {
 	Denied(denial uint8, object string)
 }
 
+// Yields is a Writer whose client can run a script again after it has yielded.
+type Yields interface {
+	// Yield is called before the error of a script that has yielded. A script cannot imitate the call.
+	Yield()
+}
+
 // Builder is a Writer whose client may be given the right to build a value.
 type Builder interface {
 	// MayBuild is called before the token of that right is written, as 0, and then a time. missing: there is no value; left: for how many

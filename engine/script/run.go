@@ -23,7 +23,7 @@ type Limits struct {
 	Measured bool
 	// Reclaims makes Budget.Bytes a limit of the memory that the script holds at a time (memory.go).
 	Reclaims bool
-	// Poll is asked now and then whether to go on; nil is yes. It is for scripts outside of the log alone.
+	// Poll is asked now and then whether to go on; nil is yes. For a script in the log, its result must be deterministic.
 	Poll func() error
 }
 

@@ -69,14 +69,29 @@ func scriptFlush(c session.Client, args [][]byte, w *resp.Writer) {
 
 func scriptKill(c session.Client, _ [][]byte, w *resp.Writer) { killScripts(c, false, w) }
 
-// killScripts stops the scripts that run on workers, or the functions if functions is set. It replies OK, or NOTBUSY if
-// there are none. Scripts in the log cannot be killed: they have a step budget, and no client is served until they end.
+// killScripts stops the scripts that have not written, or the functions if functions is set. If one of them is being
+// applied, the reply waits until it has yielded.
 func killScripts(c session.Client, functions bool, w *resp.Writer) {
-	if c.Host().Running.Kill(functions) == 0 {
-		w.Error("NOTBUSY No scripts in execution right now.")
+	wait, outcome := c.Host().KillInLog(functions), session.NotBusy
+	if c.Host().Running.Kill(functions) > 0 {
+		w.Simple(reply.OK)
 		return
 	}
-	w.Simple(reply.OK)
+	answer := func(w *resp.Writer) {
+		switch outcome {
+		case session.Killed:
+			w.Simple(reply.OK)
+		case session.Unkillable:
+			w.Error("UNKILLABLE Sorry the script already executed write commands against the dataset, or is part of a transaction. It ends after script-max-steps at the latest.")
+		default:
+			w.Error("NOTBUSY No scripts in execution right now.")
+		}
+	}
+	if wait == nil {
+		answer(w)
+		return
+	}
+	c.Work(func() { outcome = wait() }, answer)
 }
 
 // scriptDebug implements SCRIPT DEBUG. It refuses YES and SYNC. redis-cli --ldb ignores that error, so the next EVAL is

@@ -32,6 +32,7 @@ type Writer struct {
 	denied       []Denied
 	offer        Offer
 	offered      bool
+	yielded      bool
 
 	// Calls is told of the commands that scripts call; nil: nobody is.
 	Calls Calls
@@ -114,6 +115,15 @@ func (w *Writer) Denied(denial uint8, object string) {
 func (w *Writer) TakeDenied() (list []Denied) {
 	list, w.denied = w.denied, nil
 	return list
+}
+
+// Yield implements reply.Yields.
+func (w *Writer) Yield() { w.yielded = true }
+
+// TakeYielded reports whether Yield was called since the last call of TakeYielded.
+func (w *Writer) TakeYielded() (yielded bool) {
+	yielded, w.yielded = w.yielded, false
+	return yielded
 }
 
 // MayBuild implements reply.Builder: it keeps the offer.

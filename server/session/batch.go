@@ -54,6 +54,7 @@ type pendingReply struct {
 	entry       *Entry
 	resp3       bool
 	failed      bool
+	yielded     bool  // the call is a script that has yielded
 	silent      bool  // the reply is suppressed by CLIENT REPLY
 	growthIndex int32 // 1-based index into batch.scriptGrowths, or 0
 	end         int   // offset in batch.out at which the reply ends
@@ -130,8 +131,8 @@ func (b *batch) End(i int) {
 		b.denials = append(b.denials, scriptDenials{i, list})
 	}
 	if b.out.Errors() > 0 {
-		b.pending[i].failed = true
-		if _, refused := b.commands.Refused(i); !refused {
+		b.pending[i].failed, b.pending[i].yielded = true, b.out.TakeYielded()
+		if _, refused := b.commands.Refused(i); !refused && !b.pending[i].yielded {
 			b.loop.host.Errors.count(b.out.ErrorCode())
 		}
 	}
@@ -200,7 +201,13 @@ func (b *batch) answerSessions() {
 				b.handleRefusal(i, r)
 				continue
 			}
+			if n.yielded && b.handleYield(i) {
+				continue
+			}
 			l.stats[n.entry.ID].Failed++
+		}
+		if n.seq+1 == n.session.holdUntil && !n.yielded {
+			l.rateScript(n.session.script.probed, true)
 		}
 		if !calls[i].Local {
 			n.session.lastWrites.record(at)

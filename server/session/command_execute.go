@@ -203,13 +203,17 @@ func (s *session) writeScript(e *Entry, args [][]byte, p *script.Program) bool {
 	if s.mustCheckWrite(ls, e, args) {
 		return s.checkWrite(ls, e, args)
 	}
+	name := args[0]
 	row, args := e.Row, s.host.Table.loggedArgs(e, args)
+	var plan scriptPlan
 	leased := false
 	if row.Fills {
 		row, args, leased = row.Leased(args)
 	}
 	if row.Flags&command.RunsScript != 0 {
+		plan = s.planScript(e, args, p)
 		row, args = s.loggedScript(ls, row, args, p, s.hashOptions(ls, row, p))
+		args = command.WithScriptAllowance(args, plan.allowance)
 	}
 	size := entrySize(args)
 	if size > node.MostEntry {
@@ -232,6 +236,9 @@ func (s *session) writeScript(e *Entry, args [][]byte, p *script.Program) bool {
 	}
 	b.addWrite(engine.Call{Row: row, DB: s.db, Importer: s.isImporter()}, args, leased)
 	s.expectReply(b, slot, e)
+	if plan.allowance > 0 {
+		s.noteBatchedScript(e, name, plan)
+	}
 	if grows > 0 || row.Grows == command.GrowsByScript {
 		b.reserveGrowth(grows, row, p)
 	}

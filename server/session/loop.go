@@ -39,6 +39,8 @@ type loopBatches struct {
 	reading        *loopShard   // the shard whose read lock the loop holds, or nil
 	freeBatches    []*batch
 	growthByScript map[string]int64 // recent memory growth in bytes by script hash; "" for all functions
+
+	quickScripts map[scriptName]bool // whether a script has written or ended within probeAllowance
 }
 
 // loopCommand is a loop's scratch state for the current command.

@@ -19,7 +19,8 @@ import (
 //	a worker   Scripts from the loop that take too long or need the disk. They read a point-in-time view while other
 //	           clients are served, can be stopped by SCRIPT KILL, and also restart in the log on a write. After a
 //	           million steps they restart in a separate pool, which leaves the ordinary workers to reads.
-//	the log    All other scripts (writeScript).
+//	the log    All other scripts (writeScript). One that runs long before its first write moves to a worker
+//	           (script_yield.go).
 
 // runScript runs a script or function on the loop, on a worker or through the log. It returns false if the command must
 // be retried later.
@@ -29,7 +30,11 @@ func (s *session) runScript(e *Entry, args [][]byte) bool {
 	if p != nil && p.Flags&script.NoWrites != 0 || row.ByFunction() && s.isReadOnlyScript(row, args) {
 		row = command.ReadingScript(row)
 	}
-	if !row.IsRead() && (s.unfinished() > 0 || p == nil || !p.Reads()) {
+	resumes := s.script.resumesNext
+	if resumes && s.unfinished() > 0 {
+		return false
+	}
+	if !resumes && !row.IsRead() && (s.unfinished() > 0 || p == nil || !p.Reads()) {
 		return s.writeScript(e, args, p)
 	}
 	ls, slot, why := s.route(row, args)
@@ -38,12 +43,18 @@ func (s *session) runScript(e *Entry, args [][]byte) bool {
 	}
 	logged, asLogged := s.loggedScript(ls, row, s.host.Table.loggedArgs(e, args), p, 0)
 	if s.unfinished() > 0 {
-		return s.addReadToBatch(ls, slot, e, logged, asLogged)
+		return s.addScriptToBatch(ls, slot, e, args, p, logged, asLogged)
 	}
 	if ls.shard.Leads() || !s.mayReadStale() {
 		if ready, done := s.checkLeaderRead(ls, slot, e); !ready {
 			return done
 		}
+	}
+	if resumes {
+		s.script.resumesNext = false
+		s.loop.stats[e.ID].Calls++
+		s.runScriptOnWorker(ls, e, args, p, logged, asLogged)
+		return true
 	}
 	s.loop.beginRead(ls)
 	s.loop.scriptCalls.reads = s.scriptReads
@@ -73,7 +84,7 @@ func (s *session) runScript(e *Entry, args [][]byte) bool {
 			s.runScriptOnWorker(ls, e, args, p, logged, asLogged)
 			return true
 		case row.IsRead():
-			return s.addReadToBatch(ls, slot, e, logged, asLogged)
+			return s.addScriptToBatch(ls, slot, e, args, p, logged, asLogged)
 		}
 		return s.writeScript(e, args, p)
 	}
@@ -128,6 +139,7 @@ func (s *session) runScriptOnWorker(ls *loopShard, e *Entry, typed [][]byte, p *
 	var changes bool
 	var err error
 	var took time.Duration
+	var checks int64
 	w, resp3, host := new(resp.Writer), s.resp3, s.host
 	v, reads := host.Config.Load(), s.scriptReads
 	s.runInScriptPools(running, func(checkInterrupt func() error, memoryShare int64) (needsMemory bool) {
@@ -140,7 +152,12 @@ func (s *session) runScriptOnWorker(ls *loopShard, e *Entry, typed [][]byte, p *
 		defer sh.Unuse()
 		args := command.WithScriptBudget(args, v.ScriptMaxSteps, v.ScriptMemory()/memoryShare)
 		begun := node.Monotonic()
-		changes, err = sh.Engine.DetachedScript(row, db, args, keyspace.Moment(sh.Group.Now(), imports), sh.Node.Random(), checkInterrupt, w)
+		checks = 0
+		countCheck := func() error {
+			checks++
+			return checkInterrupt()
+		}
+		changes, err = sh.Engine.DetachedScript(row, db, args, keyspace.Moment(sh.Group.Now(), imports), sh.Node.Random(), countCheck, w)
 		if sh.FailsOver(err) {
 			err = errClosing
 		}
@@ -157,9 +174,15 @@ func (s *session) runScriptOnWorker(ls *loopShard, e *Entry, typed [][]byte, p *
 			s.loop.stats[e.ID].Calls--
 			s.requeue(typed)
 		case changes:
-			p.Ran(true)
+			if p != nil {
+				p.Ran(true)
+			}
+			s.script.stepsToWrite = checks * stepsPerCheck
+			s.commandCount-- // the command is counted when it starts again
 			s.loop.stats[e.ID].Calls--
-			if !s.writeScript(e, typed, p) {
+			if s.writeScript(e, typed, p) {
+				s.commandCount++
+			} else {
 				s.requeue(typed)
 			}
 		case errors.As(err, &refusal):
@@ -179,9 +202,12 @@ func (s *session) runScriptOnWorker(ls *loopShard, e *Entry, typed [][]byte, p *
 	})
 }
 
-// maxShortScriptChecks is the number of interruption checks after which a script counts as long. There is one check
-// every 10,000 steps.
-const maxShortScriptChecks = 100
+const (
+	// stepsPerCheck is the number of steps between two interruption checks of a script.
+	stepsPerCheck = 10_000
+	// maxShortScriptChecks is the number of interruption checks after which a script counts as long.
+	maxShortScriptChecks = 100
+)
 
 // runInScriptPools blocks the session, calls run on a worker, and then calls finish on the loop. A script that turns
 // out to be long or to need more memory restarts in a smaller pool, where it gets a larger share (1/memoryShare) of

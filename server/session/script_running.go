@@ -13,6 +13,8 @@ import (
 
 // Running is the set of scripts that are running on workers. SCRIPT KILL and FUNCTION KILL can stop them.
 type Running struct {
+	scriptKills, functionKills atomic.Uint64 // see killRequests
+
 	mu struct {
 		lock.Leaf
 		list map[*RunningScript]struct{}
@@ -77,6 +79,14 @@ func (x *Running) Kill(functions bool) (n int) {
 		}
 	}
 	return n
+}
+
+// killRequests returns the number of times that scripts in batches, or functions, were asked to end when they yield.
+func (x *Running) killRequests(functions bool) *atomic.Uint64 {
+	if functions {
+		return &x.functionKills
+	}
+	return &x.scriptKills
 }
 
 // Longest returns the longest-running function, or the longest-running script if function is false. It returns nil if

@@ -42,6 +42,7 @@ type session struct {
 	gone          chan struct{}  // closed on disconnect; nil until Client.Gone is called
 	replicaGone   chan struct{}  // non-nil for a Redis replica; closed on disconnect
 	runningScript *RunningScript // the script on a worker, or nil
+	script        batchedScript  // the latest script in a batch
 	lastWrites    writePositions // the writes that WAIT covers
 	commandStart  time.Duration  // start of the running server command
 	response      responseTimer
@@ -240,10 +241,13 @@ func (s *session) resumeCommands() {
 	}
 }
 
-// mustWait reports whether the session may not start another command now: it is blocked, has calls to retry, or has
-// reached a limit on calls or output.
+// mustWait reports whether the session may not start another command now: it is blocked, has calls to retry, waits
+// for a script that may yield, or has reached a limit on calls or output.
 func (s *session) mustWait() bool {
 	if s.waits.kind != nil || len(s.refusedCalls) > 0 || s.unfinished() >= maxUnfinished || s.upstream.full() || s.heldBytes > maxHeldBytes {
+		return true
+	}
+	if s.finished < s.holdUntil {
 		return true
 	}
 	unread := s.conn.OutputBuffered()

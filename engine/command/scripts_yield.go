@@ -1,0 +1,83 @@
+package command
+
+import (
+	"errors"
+	"math/bits"
+	"slices"
+	"strconv"
+
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/engine/value"
+)
+
+// A script inside Apply cannot be killed, because every replica must stop at the same step. Its entry may instead give
+// it an allowance: a number of steps within which it must write, publish or end. Otherwise it yields: it ends without
+// any effect, and the client's session runs it again on a worker, where it blocks nobody and can be killed.
+//
+// The allowance is a power of two. Its exponent is in ScriptOptions from allowanceShift upward; 0 means no limit.
+const (
+	allowanceShift = 24
+	allowanceMask  = 1<<6 - 1
+
+	// MinScriptAllowance is the allowance of the scripts that follow a yielded script in the same entry, so that many
+	// clients with the same endless script block the shard little longer than one.
+	MinScriptAllowance = 1 << 20
+)
+
+// ScriptYielded is the reply of a script that has yielded.
+const ScriptYielded = "TRYAGAIN The script ran unusually long before its first write, and was stopped without any effect. Send it again."
+
+var errYielded = errors.New("the script has yielded")
+
+// WithScriptAllowance adds an allowance of at least the given steps to a command that LoggedScript returned.
+func WithScriptAllowance(args [][]byte, steps int64) [][]byte {
+	if extraScriptArgs(args[0]) == 0 {
+		return args
+	}
+	options, _ := value.ParseInt(args[1])
+	exponent := int64(bits.Len64(uint64(max(steps, MinScriptAllowance) - 1)))
+	args = slices.Clone(args)
+	args[1] = strconv.AppendInt(nil, options&^(allowanceMask<<allowanceShift)|exponent<<allowanceShift, 10)
+	return args
+}
+
+// takeAllowance moves the allowance from the options to its own field. Earlier feature levels ignore it.
+func (o *scriptContext) takeAllowance(tx *keyspace.Tx) {
+	exponent := o.ScriptOptions >> allowanceShift & allowanceMask
+	o.ScriptOptions &^= allowanceMask << allowanceShift
+	if exponent > 0 && tx.Level() >= levelYieldingScripts {
+		o.allowance = 1 << min(exponent, 62)
+	}
+}
+
+// pollInApply is called at fixed intervals of steps while a script runs inside Apply. It publishes the script's
+// progress, and returns errYielded once the allowance is used up.
+func (r *scriptRunner) pollInApply() error {
+	progress := r.tx.LongScripts()
+	progress.Polls.Add(1)
+	now := keyspace.LongScript{Function: r.isFunction, MayYield: r.allowance > 0 && !r.wrote && !r.published}
+	if r.progress == nil || *r.progress != now {
+		r.progress = new(now)
+		progress.Current.Store(r.progress)
+	}
+	if now.MayYield && r.state.Steps() > r.allowance {
+		return errYielded
+	}
+	return nil
+}
+
+// endInApply withdraws the script's published progress. If err is errYielded, it writes the reply and returns true.
+func (r *scriptRunner) endInApply(err error) (yielded bool) {
+	if yielded = errors.Is(err, errYielded); yielded {
+		r.tx.SetYielded()
+		if y, ok := r.out.(reply.Yields); ok {
+			y.Yield()
+		}
+		r.out.Error(ScriptYielded)
+	}
+	if r.progress != nil {
+		r.tx.LongScripts().Current.Store(nil)
+	}
+	return yielded
+}

@@ -156,6 +156,8 @@ type ControlOptions struct {
 	TakeUsers func(ctx context.Context) error
 	// Markable returns this node's replica of a shard for creating restore points, or nil if it has none.
 	Markable func(shard uint32) *Markable
+	// SyncLog syncs the node's log, and returns the last entry of a shard that this covers.
+	SyncLog func(shard uint32) (SyncedEntry, error)
 }
 
 // Control returns the HTTP handler of the control API. It can be served before the node has joined a cluster.
@@ -168,6 +170,7 @@ func Control(o ControlOptions) http.Handler {
 		"POST " + pathOp:       c.handleOp,
 		"POST " + pathJoin:     c.handleJoin,
 		"POST " + pathTransfer: c.handleTransfer,
+		"POST " + pathSync:     c.handleSync,
 		"POST " + pathMeet:     c.handleMeet,
 		"POST " + pathUsers:    c.handleTakeUsers,
 		"POST " + pathBackups:  c.handleBackup,

@@ -162,7 +162,7 @@ var differences = map[string]commandNote{
 	"ssubscribe":               {"publish-and-subscribe", "in cluster mode, requires the slot's leader, or a replica after `READONLY`"},
 	"sync":                     {"several-nodes", "sends only the RDB file"},
 	"wait":                     {"several-nodes", "a quorum has every acknowledged write"},
-	"waitaof":                  {"several-nodes", "followers count only with `appendfsync always`"},
+	"waitaof":                  {"several-nodes", "makes the nodes sync at once"},
 	"watch":                    {"transactions", "at most 65,536 keys; in cluster mode, all in one shard"},
 	"xadd":                     {"collections", "`MAXLEN ~` and `MINID ~` trim exactly"},
 	"xinfo|stream":             {"collections", "radix tree statistics assume full nodes"},

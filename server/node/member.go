@@ -252,6 +252,7 @@ func (m *Member) listen(v *config.Values) error {
 	m.control = &http.Server{Handler: cluster.Control(cluster.ControlOptions{
 		Self: cluster.NodeID(m.ID.Node), Meta: m.Meta.Load, Replicas: m.replicas, Log: m.localLog, Drives: m.migrationStatus, OneShard: !m.node.Clustered, Silent: m.unresponsiveFollowers, Hear: m.mergeSettings,
 		Snapshots: m.openSnapshot, Markable: m.markable, Backups: backupService{m}, Standby: standbyService{m.node}, Meet: m.handleMeet, TakeUsers: m.loadLatestUsers,
+		SyncLog: m.syncLog,
 	}), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute}
 	on := m.Endpoint.Serve(peer.Service{Kind: peer.Control})
 	m.running.Go(func() {

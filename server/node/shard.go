@@ -43,6 +43,7 @@ type Shard struct {
 	Group   *raftfsm.Group
 	Search  *replica.Replica // nil for the meta group
 	raftLog *aof.ShardLog
+	syncs   syncRequests
 	Watches *waiting.Watches
 	Waiters *waiting.Waiters
 	Leases  *waiting.Leases

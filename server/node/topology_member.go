@@ -82,8 +82,8 @@ func (m *Member) Progress(id uint32) ShardProgress {
 	always := m.node.config.Load().AppendFsync == config.FsyncAlways
 	for _, f := range sh.Group.Followers() {
 		r := ReplicaProgress{Node: string(f.ID), Held: f.Match, Behind: f.Silent, Online: f.Silent < unresponsiveAfter, Learner: f.Suffrage != raft.Voter}
-		if always { // otherwise followers do not report when they have synced
-			r.Synced = f.Match
+		if r.Synced = f.Match; !always {
+			r.Synced = sh.syncs.syncedIndex(r.Node, sh.Group.Term())
 		}
 		p.Replicas = append(p.Replicas, r)
 	}

@@ -120,6 +120,7 @@ func (s *session) awaitAcks(w *resp.Writer, a *ackSnapshot, x *Acknowledgement, 
 		x.Answer(w, local, replicas)
 		return
 	}
+	a.requestSyncs(x)
 	s.blockUntil(forReplicas, x, until)
 }
 
@@ -129,6 +130,9 @@ func pollAcks(s *session, state any, _ time.Time) bool {
 	x, _ := state.(*Acknowledgement)
 	a := s.loop.currentAcks()
 	_, _, enough := a.count(x)
+	if !enough {
+		a.requestSyncs(x)
+	}
 	return enough || !a.leadsAll(x.positions)
 }
 
@@ -211,4 +215,22 @@ func (a *ackSnapshot) count(x *Acknowledgement) (local, replicas int64, enough b
 		}
 	}
 	return local, replicas, replicas >= x.Replicas && (!x.Local || local > 0)
+}
+
+// requestSyncs asks the nodes that have the writes of x, but are not known to have synced them, to do so now.
+func (a *ackSnapshot) requestSyncs(x *Acknowledgement) {
+	if !x.Synced {
+		return
+	}
+	member := a.host.Node.Member
+	for _, pos := range x.positions {
+		if x.Local && a.synced < x.logged {
+			member.RequestSync(pos.shard, member.ID.Node)
+		}
+		for _, r := range a.shardProgress(pos.shard).Replicas {
+			if x.Replicas > 0 && r.Held >= pos.index && r.Synced < pos.index {
+				member.RequestSync(pos.shard, r.Node)
+			}
+		}
+	}
 }

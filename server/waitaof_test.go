@@ -1,0 +1,29 @@
+package server
+
+import (
+	"testing"
+
+	"github.com/larder-db/larder/server/servertest"
+)
+
+// With appendfsync no, nothing but WAITAOF makes the nodes sync.
+func TestWaitAOFMakesFollowersSync(t *testing.T) {
+	t.Parallel()
+	nodes := startThree(t, "cluster-enabled no", "appendfsync no")
+	c := nodes[1].dial()
+	for range 3 {
+		c.Must("SET lock owner", "+OK\r\n")
+		written := map[*testServer]int64{}
+		c.Must("WAIT 2 0", ":2\r\n")
+		for _, ts := range nodes {
+			written[ts] = ts.host.Node.AOF.Stats().Written
+		}
+		c.Must("WAITAOF 1 2 0", "*2\r\n:1\r\n:2\r\n")
+		for i, ts := range nodes {
+			if st := ts.host.Node.AOF.Stats(); st.Written-st.Unsynced < written[ts] {
+				t.Errorf("node %d has synced %d of %d bytes", i, st.Written-st.Unsynced, written[ts])
+			}
+		}
+	}
+	c.Must("GET lock", servertest.Bulk("owner"))
+}

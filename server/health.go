@@ -99,7 +99,8 @@ func (srv *Server) readiness() []metrics.Check {
 		}
 	}
 	shards.Fault = strings.Join(faults, ", ")
-	return []metrics.Check{started, cluster, shards}
+	keys := metrics.Check{Name: "keys", Fault: n.RoutingFault(), Warning: n.HiddenDatabases()}
+	return []metrics.Check{started, cluster, shards, keys}
 }
 
 // eachAddress listens on all bind addresses, which may be none. One with a leading dash may be missing on this machine: then missing is told.

@@ -88,8 +88,8 @@ func TestHealth(t *testing.T) {
 		"/livez":                          "ok",
 		"/readyz":                         "ok",
 		"/livez?verbose":                  "[+]moves ok\nlivez check passed\n",
-		"/readyz?verbose":                 "[+]started ok\n[+]cluster ok\n[+]shards ok\nreadyz check passed\n",
-		"/readyz?verbose&exclude=cluster": "[+]started ok\n[+]cluster excluded: ok\n[+]shards ok\nreadyz check passed\n",
+		"/readyz?verbose":                 "[+]started ok\n[+]cluster ok\n[+]shards ok\n[+]keys ok\nreadyz check passed\n",
+		"/readyz?verbose&exclude=cluster": "[+]started ok\n[+]cluster excluded: ok\n[+]shards ok\n[+]keys ok\nreadyz check passed\n",
 	} {
 		if status, text := get(t, port, path); status != http.StatusOK || text != want {
 			t.Errorf("%s: %d, %q", path, status, text)

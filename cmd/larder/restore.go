@@ -84,7 +84,11 @@ func (c *restoreCmd) Run() error {
 	if err := server.Restore(ctx, conf, server.RestoreOptions{Plan: plan, Out: os.Stdout}, log); err != nil {
 		return fmt.Errorf("nothing was restored: %w%s", err, alternativeHint(err, plan, history))
 	}
-	fmt.Printf("Restored in %s. Start the node with --dir %s, then let other nodes join it with empty data directories.\n", time.Since(begun).Round(time.Millisecond), c.Dir)
+	flags := "--dir " + c.Dir
+	if len(plan.Shards) > 1 {
+		flags += " --cluster-enabled yes"
+	}
+	fmt.Printf("Restored in %s. Start the node with %s, then let other nodes join it with empty data directories.\n", time.Since(begun).Round(time.Millisecond), flags)
 	return nil
 }
 

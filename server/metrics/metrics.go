@@ -39,6 +39,8 @@ type Check struct {
 	Name  string
 	Fault string // why it is not met; "": it is
 	Asked bool   // it counts only where ?NAME asks for it
+
+	Warning string // a problem that is always shown, but does not fail the check
 }
 
 const (
@@ -69,12 +71,15 @@ func Handler(s Source) http.Handler {
 // answer tells the outcome of checks as Kubernetes does.
 func answer(w http.ResponseWriter, r *http.Request, name string, checks []Check) {
 	q := r.URL.Query()
-	ready, text := true, strings.Builder{}
+	ready, verbose, text := true, q.Has("verbose"), strings.Builder{}
 	for _, c := range checks {
 		switch {
 		case c.Asked && !q.Has(c.Name):
 		case slices.Contains(q["exclude"], c.Name):
 			fmt.Fprintf(&text, "[+]%s excluded: ok\n", c.Name)
+		case c.Fault == "" && c.Warning != "":
+			fmt.Fprintf(&text, "[+]%s warning: %s\n", c.Name, c.Warning)
+			verbose = true
 		case c.Fault == "":
 			fmt.Fprintf(&text, "[+]%s ok\n", c.Name)
 		default:
@@ -90,7 +95,7 @@ func answer(w http.ResponseWriter, r *http.Request, name string, checks []Check)
 		outcome = "failed"
 		w.WriteHeader(http.StatusServiceUnavailable)
 	}
-	if ready && !q.Has("verbose") {
+	if ready && !verbose {
 		fmt.Fprint(w, "ok")
 		return
 	}

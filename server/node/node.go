@@ -74,7 +74,8 @@ type Node struct {
 	// DefaultMayCall is cluster.Access.Default; nil until the users are known.
 	DefaultMayCall atomic.Pointer[func(changes bool) *cluster.Refusal]
 
-	WarnedDatabases atomic.Bool // NoteDatabases has logged its warning
+	WarnedDatabases atomic.Bool  // NoteDatabases has logged its warning
+	usedDatabases   atomic.Int32 // see HiddenDatabases
 
 	backupLocation   atomic.Pointer[openedLocation] // nil until the location is opened
 	archives         archives

@@ -25,6 +25,8 @@ type Routing struct {
 	View *cluster.View // the metadata that the routing was built from
 	// the value of Node.Shards that it was built from
 	List *[]*Shard
+
+	fault string // see Node.RoutingFault
 }
 
 // Owner is a shard's entry in a Routing.
@@ -70,12 +72,18 @@ func (n *Node) updateRouting(view func() *cluster.View, self cluster.NodeID) {
 			r = ViewRouting(v, *list, self)
 		} else {
 			r = soleRouting(nil)
-			if !n.Clustered && len(*list) == 1 {
+			if !n.Clustered {
+				r.fault = routingFault(v, len(*list))
+			}
+			if !n.Clustered && len(*list) == 1 && r.fault == "" {
 				r.Sole = (*list)[0]
 			}
 		}
 		r.View, r.List = v, list
 		if n.Routing.CompareAndSwap(now, r) {
+			if r.fault != "" && now.fault == "" {
+				n.log.Error("all keys are unreachable", "reason", r.fault)
+			}
 			return
 		}
 	}

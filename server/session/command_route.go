@@ -124,3 +124,14 @@ func (s *session) redirect(e *Entry, slot int, why error) bool {
 	s.sendReply(w)
 	return true
 }
+
+// routingError returns the error reply for all data commands if the node's directives keep it from serving any key, or "".
+func (h *Host) routingError() string {
+	if why := h.Node.RoutingFault(); why != "" {
+		return "CLUSTERDOWN " + why
+	}
+	return ""
+}
+
+// RoutingError returns the error reply that all data commands get because of the node's directives, or "".
+func (c Client) RoutingError() string { return c.s.host.routingError() }

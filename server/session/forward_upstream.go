@@ -190,6 +190,8 @@ func (u *upstream) advanceAll() {
 func (u *upstream) advanceCall(c *forwardedCall, now time.Time) {
 	switch {
 	case c.status != callUnsent:
+	case u.session.host.Node.RoutingFault() != "":
+		c.decide([]byte("-" + u.session.host.routingError() + "\r\n"))
 	case u.connected && !u.refused && !u.halfClosed && u.wrongLeaderSince.IsZero():
 		if why := u.recheckPermissions(c); why != "" {
 			c.decide([]byte("-" + why + "\r\n"))

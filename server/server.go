@@ -41,7 +41,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/cluster"
-	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/audit"
 	"github.com/larder-db/larder/server/commands"
@@ -126,7 +125,7 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 	}
 	srv := &Server{network: o.Network, late: o.Late, exit: o.Exit, stopped: make(chan struct{}), stop: make(chan stopRequest, 1)}
 	srv.process = commands.NewProcess(srv.Stop)
-	srv.host = session.NewHost(c, log, session.NewTable(renames(v.RenameCommands), func() command.Thresholds { return session.Thresholds(c.Load()) }, srv.process.Families()...))
+	srv.host = session.NewHost(c, log, newCommandTable(c, srv.process))
 	if err := checkAddresses(addressLimit()); err != nil {
 		return nil, err
 	}
@@ -310,11 +309,12 @@ func (srv *Server) listen(v *config.Values) error {
 		others = append(others, addr)
 	}
 	if v.TLS.Port != 0 {
-		if err := srv.listenTCP(v.Bind, v.TLS.Port, func(network, addr string) (net.Addr, error) {
-			return srv.host.Net.ListenTLS(network, addr, srv.host.Node.Certificates.Listening())
-		}); err != nil {
+		if err := srv.listenTCP(v.Bind, v.TLS.Port, srv.listenTLS); err != nil {
 			return err
 		}
+	}
+	if err := srv.listenExtraPorts(v); err != nil {
+		return err
 	}
 	others, srv.ports = append(srv.ports, others...), nil
 	if v.Port != 0 {
@@ -323,7 +323,7 @@ func (srv *Server) listen(v *config.Values) error {
 		}
 	}
 	if srv.ports = append(srv.ports, others...); len(srv.ports) == 0 {
-		return errors.New("configured to not listen anywhere: set bind and port, tls-port or unixsocket")
+		return errNoListener
 	}
 	return nil
 }

@@ -130,4 +130,10 @@ func (srv *Server) leaderChanged(from, to *node.ClusterNode) {
 		return fmt.Sprintf("%s %s %d %s %d", srv.host.Config.Load().Cluster.SentinelMasterName, from.Host, from.ClientPort(secure), to.Host, to.ClientPort(secure))
 	}
 	srv.host.Messages.PublishHere([]byte("+switch-master"), []byte(message(false)), []byte(message(true)))
+	// node-redis misses +switch-master. It asks for the master again after this event, which a Sentinel sends next.
+	demoted := func(secure bool) []byte {
+		port := from.ClientPort(secure)
+		return fmt.Appendf(nil, "slave %s %s %d @ %s %s %d", node.HostPort(from.Host, port), from.Host, port, srv.host.Config.Load().Cluster.SentinelMasterName, to.Host, to.ClientPort(secure))
+	}
+	srv.host.Messages.PublishHere([]byte("+slave"), demoted(false), demoted(true))
 }

@@ -13,6 +13,7 @@ import (
 
 type commands struct {
 	Server   serverCmd     `cmd:"" passthrough:"" help:"Run a server: larder server [larder.conf] [--directive value …]"`
+	Config   configCmd     `cmd:"" help:"Check a configuration."`
 	AOF      aofCmd        `cmd:"" name:"aof" help:"Check, print or export the log in a data directory."`
 	Import   importCmd     `cmd:"" help:"Import data from Redis files or from a running Redis server."`
 	Export   exportFileCmd `cmd:"" help:"Export a server's data to an RDB file that redis-server can load."`
@@ -43,7 +44,7 @@ func main() {
 		fmt.Fprintln(os.Stderr, "larder:", err)
 		os.Exit(1)
 	}
-	run, err := k.Parse(args)
+	run, err := k.Parse(withHelpFlag(args))
 	k.FatalIfErrorf(err)
 	if err := run.Run(); err != nil {
 		fmt.Fprintln(os.Stderr, "larder:", err)
@@ -54,4 +55,12 @@ func main() {
 // parser returns the command-line parser that fills c.
 func parser(c *commands, options ...kong.Option) (*kong.Kong, error) {
 	return kong.New(c, append(options, kong.Name("larder"), kong.Description("A durable, Redis-compatible cache."), kong.ShortUsageOnError())...)
+}
+
+// withHelpFlag turns "help [command …]" into "[command …] --help". Other arguments are returned unchanged.
+func withHelpFlag(args []string) []string {
+	if len(args) == 0 || args[0] != "help" {
+		return args
+	}
+	return append(args[1:len(args):len(args)], "--help")
 }

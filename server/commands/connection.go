@@ -14,7 +14,7 @@ import (
 
 var connectionRows = []session.Row{
 	{Command: command.Command{Name: "PING", Arity: -1, Flags: command.Fast | command.Tells, Group: "connection", Since: "1.0.0",
-		Summary: "Returns PONG, or the given message.", Tips: []string{"request_policy:all_shards", "response_policy:all_succeeded"}}, Run: ping, Anytime: true, Subscribed: true},
+		Summary: "Returns PONG, or the given message.", Tips: []string{"request_policy:all_shards", "response_policy:all_succeeded"}}, Run: ping, Denied: session.Client.RoutingError, Anytime: true, Subscribed: true},
 	{Command: command.Command{Name: "ECHO", Arity: 2, Flags: command.Loading | command.Stale | command.Fast | command.Tells, Group: "connection", Since: "1.0.0",
 		Summary: "Returns the given message."}, Run: echo, Anytime: true},
 	{Command: command.Command{Name: "SELECT", Arity: 2, Flags: command.Loading | command.Stale | command.Fast | command.Tells, Group: "connection", Since: "1.0.0",
@@ -179,7 +179,12 @@ func writeHelloReply(c session.Client, w *resp.Writer) {
 	if c.RESP3() {
 		proto = 3
 	}
-	w.Map(7)
+	sentinel := c.Port() == session.SentinelPort
+	if sentinel {
+		w.Map(6)
+	} else {
+		w.Map(7)
+	}
 	w.BulkString("server")
 	w.BulkString("redis")
 	w.BulkString("version")
@@ -189,9 +194,14 @@ func writeHelloReply(c session.Client, w *resp.Writer) {
 	w.BulkString("id")
 	w.Int(int64(c.ID()))
 	w.BulkString("mode")
-	w.BulkString(modeOf(c.Host()))
+	w.BulkString(modeOf(c.Host(), c.Port()))
+	if sentinel {
+		w.BulkString("modules")
+		w.Array(0)
+		return
+	}
 	w.BulkString("role")
-	w.BulkString(roleOf(c.Host()))
+	w.BulkString(roleOf(c.Host(), c.Port()))
 	w.BulkString("modules")
 	writeModules(w)
 }
@@ -208,11 +218,11 @@ func validName(name []byte) bool {
 	return true
 }
 
-// roleOf returns this node's role for HELLO: "master" if it leads the shard that represents it or has no shard, and
-// otherwise "replica".
-func roleOf(h *session.Host) string {
+// roleOf returns this node's role for HELLO: "master" if it leads the shard that represents it or has no shard, or on
+// the primary port, and otherwise "replica".
+func roleOf(h *session.Host, port session.PortKind) string {
 	m := h.Topology.Map()
-	if own := m.ShardOf(m.Self); own == nil || own.Leads(m.Self) {
+	if own := m.ShardOf(m.Self); own == nil || own.Leads(m.Self) || port == session.PrimaryPort {
 		return "master"
 	}
 	return "replica"

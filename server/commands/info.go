@@ -73,23 +73,24 @@ type infoSnapshot struct {
 	raft    raftfsm.Stats // summed over all shards
 	loops   session.Totals
 	peers   peer.Traffic
+	viewer  infoViewer
 }
 
 func (p *Process) info(c session.Client, args [][]byte, _ *resp.Writer) {
-	srv := c.Host()
+	srv, viewer := c.Host(), infoViewer{c.Port(), c.IsSecure()}
 	c.Slowly(args, func(args [][]byte, w *resp.Writer) {
 		wanted := make([]string, len(args)-1)
 		for i, a := range args[1:] {
 			wanted[i] = string(a)
 		}
-		w.Verbatim("txt", p.renderInfo(srv, wanted))
+		w.Verbatim("txt", p.renderInfo(srv, wanted, viewer))
 	})
 }
 
 // Figures returns the text of INFO everything, followed by CLUSTER INFO in cluster mode. It must not be called on a
 // loop.
 func (p *Process) Figures(h *session.Host) string {
-	text := p.renderInfo(h, []string{"everything"})
+	text := p.renderInfo(h, []string{"everything"}, infoViewer{})
 	if h.Node.Clustered {
 		text += "\r\n# Cluster Info\r\n" + clusterInfoText(h)
 	}
@@ -97,14 +98,18 @@ func (p *Process) Figures(h *session.Host) string {
 }
 
 // renderInfo returns the text of the INFO sections named in wanted. It must not be called on a loop.
-func (p *Process) renderInfo(h *session.Host, wanted []string) string {
-	list := selectSections(wanted)
+func (p *Process) renderInfo(h *session.Host, wanted []string, viewer infoViewer) string {
+	sections := infoSections
+	if viewer.port == session.SentinelPort {
+		sections = sentinelInfoSections
+	}
+	list := selectSections(sections, wanted)
 	if len(list) == 0 {
 		return ""
 	}
 	f := &infoSnapshot{host: h, process: p, config: h.Config.Load(), now: time.Now(), memory: h.Node.Memory(), shards: h.Node.ShardFigures(), loops: h.Totals()}
 	f.raft = node.SumStats(f.shards)
-	f.peers = h.Node.Member.Traffic()
+	f.peers, f.viewer = h.Node.Member.Traffic(), viewer
 	var b infoText
 	for i, s := range list {
 		if i > 0 {
@@ -117,12 +122,12 @@ func (p *Process) renderInfo(h *session.Host, wanted []string) string {
 }
 
 // selectSections returns the sections that the arguments of INFO request, in output order.
-func selectSections(wanted []string) []infoSection {
+func selectSections(sections []infoSection, wanted []string) []infoSection {
 	if len(wanted) == 0 {
 		wanted = []string{"default"}
 	}
 	var list []infoSection
-	for _, s := range infoSections {
+	for _, s := range sections {
 		if slices.ContainsFunc(wanted, s.matches) {
 			list = append(list, s)
 		}
@@ -200,7 +205,7 @@ func infoServer(f *infoSnapshot, b *infoText) {
 	b.text("redis_git_sha1", cmp.Or(commit, "00000000"))
 	b.flag("redis_git_dirty", changed)
 	b.text("redis_build_id", "0")
-	b.text("redis_mode", modeOf(f.host))
+	b.text("redis_mode", modeOf(f.host, f.viewer.port))
 	b.text("larder_version", node.Version)
 	b.text("larder_cluster", f.host.Node.Member.ClusterID())
 	b.text("go_version", runtime.Version())
@@ -213,7 +218,7 @@ func infoServer(f *infoSnapshot, b *infoText) {
 	b.int("process_id", int64(os.Getpid()))
 	b.text("process_supervised", f.process.supervisedBy())
 	b.text("run_id", f.process.runID)
-	b.int("tcp_port", int64(f.config.Port))
+	b.int("tcp_port", int64(f.tcpPort()))
 	b.int("server_time_usec", f.now.UnixMicro())
 	b.int("uptime_in_seconds", seconds(up))
 	b.int("uptime_in_days", seconds(up)/(24*3600))
@@ -257,8 +262,11 @@ func infoListeners(v *config.Values, b *infoText) {
 	add(v.TLS.Port != 0, "tls", v.Bind, ",port="+strconv.Itoa(v.TLS.Port))
 }
 
-// modeOf returns the server mode for INFO and HELLO: "cluster" or "standalone".
-func modeOf(h *session.Host) string {
+// modeOf returns the server mode for INFO and HELLO: "sentinel", "cluster" or "standalone".
+func modeOf(h *session.Host, port session.PortKind) string {
+	if port == session.SentinelPort {
+		return "sentinel"
+	}
 	if h.Node.Clustered {
 		return "cluster"
 	}
@@ -552,6 +560,7 @@ func infoLarder(f *infoSnapshot, b *infoText) {
 	b.int("document_bytes", int64(document.Bytes))
 	b.text("replica_imbalance", fmt.Sprintf("%.2f", document.Replicas))
 	b.text("slot_imbalance", fmt.Sprintf("%.2f", document.Slots))
+	b.text("unreachable_keys", cmp.Or(f.host.Node.RoutingFault(), f.host.Node.HiddenDatabases()))
 	b.int("shards", int64(len(f.shards)))
 	for i := range f.shards {
 		writeShardInfo(&f.shards[i], f.host.Node.Member.ReplicaFigures(&f.shards[i]), b)

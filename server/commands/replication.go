@@ -32,9 +32,13 @@ func (p *Process) replicationRows() []session.Row {
 
 // role implements ROLE. Redis has one role per server, so the reply describes the shard that represents this node.
 func (p *Process) role(c session.Client, _ [][]byte, w *resp.Writer) {
+	if c.Port() == session.SentinelPort {
+		writeSentinelRole(c, w)
+		return
+	}
 	m := c.Host().Topology.Map()
 	own, leads := m.Own()
-	if own == nil {
+	if own == nil || c.Port() == session.PrimaryPort {
 		w.Array(3)
 		w.BulkString("master")
 		w.Int(0)
@@ -103,10 +107,13 @@ func infoReplication(f *infoSnapshot, b *infoText) {
 	p := srv.Topology.Progress(own.ID)
 	var followers []node.ReplicaProgress
 	old := currentImportSource(srv)
-	if leads {
+	primary := f.viewer.port == session.PrimaryPort
+	if leads && !primary {
 		followers = p.Online(m)
 	}
 	switch {
+	case primary:
+		b.text("role", "master")
 	case leads && old != nil:
 		old.writeInfo(f, b)
 	case leads:
@@ -139,7 +146,9 @@ func infoReplication(f *infoSnapshot, b *infoText) {
 		n := m.Node(r.Node)
 		list = append(list, replicaState{n.Host, n.ClientPort(false), onlineState, redis.reportedOffset(p, int64(r.Held)), seconds(r.Behind)})
 	}
-	list = append(list, redis.list...)
+	if !primary {
+		list = append(list, redis.list...)
+	}
 	b.int("connected_slaves", int64(len(list)))
 	for i, r := range list {
 		fmt.Fprintf(b, "slave%d:ip=%s,port=%d,state=%s,offset=%d,lag=%d\r\n", i, r.host, r.port, r.state, r.offset, r.lag)

@@ -165,7 +165,11 @@ func commonSentinelFields(c session.Client, n *node.ClusterNode, name, kind stri
 	}
 	t.add("name", name)
 	t.add("ip", n.Host)
-	t.add("port", strconv.Itoa(n.ClientPort(c.IsSecure())))
+	port := n.ClientPort(c.IsSecure())
+	if kind == "sentinel" {
+		port = sentinelPortOf(c, n)
+	}
+	t.add("port", strconv.Itoa(port))
 	t.add("runid", n.ID)
 	t.add("flags", flags)
 	t.add("link-pending-commands", "0")

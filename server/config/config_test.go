@@ -231,7 +231,7 @@ func TestDebianFile(t *testing.T) {
 	for _, w := range warnings {
 		about = append(about, w.Name)
 	}
-	if want := []string{"appendonly"}; !slices.Equal(about, want) {
+	if want := []string{"appendonly", "appendfsync"}; !slices.Equal(about, want) {
 		t.Errorf("warnings about %q, want %q", about, want)
 	}
 	v := c.Load()

@@ -63,6 +63,7 @@ func Load(o Options) (*Config, []Warning, error) {
 	}
 	l.load(commandLine, options, 0)
 	l.checkUsers()
+	l.checkExtraPorts()
 	if o.Memory <= 0 && !l.seen["maxmemory"] {
 		return nil, nil, fmt.Errorf("%w: set maxmemory", errNoMemory)
 	}
@@ -119,8 +120,9 @@ func splitCommandLine(args []string) (file string, stdin bool, options string) {
 // loader gathers one configuration from several texts.
 type loader struct {
 	values   *Values
-	seen     map[string]bool // directives that were set, by name
-	included map[string]bool // those of them that an included file set
+	seen     map[string]bool  // directives that were set, by name
+	included map[string]bool  // those of them that an included file set
+	setAt    map[string]Fault // where each directive was last set, without a reason
 	faults   []Fault
 	dropped  int
 	warnings []Warning
@@ -135,6 +137,7 @@ func newLoader(machine int64, start string) (*loader, error) {
 		values:   defaults.clone(),
 		seen:     make(map[string]bool),
 		included: make(map[string]bool),
+		setAt:    make(map[string]Fault),
 		machine:  machine,
 		start:    start,
 	}
@@ -218,12 +221,12 @@ func (l *loader) directive(at Fault, name string, args []string, depth int) {
 		return
 	}
 	if d == nil {
-		at.Reason = errBadDirective.Error()
+		at.Reason = errBadDirective.Error() + suggestion(name)
 		l.fault(at)
 		return
 	}
 	err := d.load(l.values, input{args: args, again: l.seen[d.Name], machine: l.machine, find: l.find})
-	l.seen[d.Name] = true
+	l.seen[d.Name], l.setAt[d.Name] = true, at
 	if depth > 0 {
 		l.included[d.Name] = true
 	}
@@ -313,9 +316,12 @@ func (l *loader) warn(at Fault, name, reason string) {
 	}
 }
 
-// warnCombinations tells of directives that have no effect beside others.
+// warnCombinations warns of directives that weaken durability, or have no effect beside others.
 func (l *loader) warnCombinations() {
 	v := l.values
+	if v.AppendFsync != FsyncAlways {
+		l.warn(l.setAt["appendfsync"], "appendfsync", "with "+v.AppendFsync.String()+", a power failure can lose acknowledged writes; remove the directive to sync each write before its reply")
+	}
 	if v.Overflow && v.MaxDisk == 0 && v.MaxMemoryPolicy != NoEviction {
 		l.warn(Fault{}, "maxmemory-policy", "evicts keys only when the disk is nearly full: with overflow yes, data that exceeds maxmemory stays on disk; set maxdisk, or overflow no, to evict earlier")
 	}

@@ -21,8 +21,8 @@ func TestStockFileOfRedis8(t *testing.T) {
 		t.Skipf("this installation of Redis has no stock file: %v", err)
 	}
 	_, warnings, err := Load(Options{Args: []string{file}, Memory: testMemory})
-	if err != nil || len(warnings) != 1 || warnings[0].Name != "appendonly" {
-		t.Errorf("got %v, %v; want only a warning about appendonly", warnings, err)
+	if err != nil || len(warnings) != 2 || warnings[0].Name != "appendonly" || warnings[1].Name != "appendfsync" {
+		t.Errorf("got %v, %v; want only warnings about appendonly and appendfsync", warnings, err)
 	}
 }
 

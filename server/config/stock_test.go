@@ -62,7 +62,7 @@ func TestStockFiles(t *testing.T) {
 				t.Errorf("%s %s: %v", []string{"Redis", "Valkey"}[column], release, err)
 				continue
 			}
-			if len(warnings) != 1 || warnings[0].Name != "appendonly" {
+			if len(warnings) != 2 || warnings[0].Name != "appendonly" || warnings[1].Name != "appendfsync" {
 				t.Errorf("%s %s: %v", []string{"Redis", "Valkey"}[column], release, warnings)
 			}
 			if v := c.Load(); v.Port != 6379 || v.Databases != 16 || v.AppendFsync != FsyncEverySec || v.SlowlogMaxLen != 128 {

@@ -34,6 +34,7 @@ type Values struct {
 	SearchDialect          int
 	RedisVersion           string // announced in INFO and HELLO
 	TLS                    TLS
+	ExtraPorts             ExtraPorts
 
 	// Rights.
 	RequirePass            string

@@ -69,14 +69,16 @@ func bit(loop int) uint64 { return 1 << (loop % 64) }
 // Publish sends a message to all subscribers of a channel, or of a shard channel, and returns their number. Any goroutine may call it.
 // It keeps neither channel nor text.
 func (h *Hub) Publish(kind Kind, channel, text []byte) (receivers int) {
-	return h.publish(kind, channel, text, nil)
+	return h.publish(kind, channel, text, nil, false)
 }
 
-// PublishHere sends a message to this node's clients alone, with another text for those that use TLS.
-func (h *Hub) PublishHere(channel, text, secure []byte) { h.publish(Channel, channel, text, secure) }
+// PublishHere sends a Sentinel event to this node's clients alone, with another text for those that use TLS.
+func (h *Hub) PublishHere(channel, text, secure []byte) {
+	h.publish(Channel, channel, text, secure, true)
+}
 
 // PublishOwn sends a message to this node's clients alone.
-func (h *Hub) PublishOwn(channel, text []byte) { h.publish(Channel, channel, text, text) }
+func (h *Hub) PublishOwn(channel, text []byte) { h.publish(Channel, channel, text, text, false) }
 
 // Anybody says whether a message to a channel may have a receiver.
 func (h *Hub) Anybody() bool { return h.anybody.Load() }
@@ -96,7 +98,7 @@ func (h *Hub) pass(kind Kind, name, channel, text []byte) {
 	h.wakeAll(woken)
 }
 
-func (h *Hub) publish(kind Kind, channel, text, secure []byte) (receivers int) {
+func (h *Hub) publish(kind Kind, channel, text, secure []byte, sentinel bool) (receivers int) {
 	var woken uint64
 	h.mu.Lock()
 	to, direct := h.mu.names[kind][string(channel)]
@@ -113,7 +115,7 @@ func (h *Hub) publish(kind Kind, channel, text, secure []byte) (receivers int) {
 	if to.own+to.nodes > 0 {
 		m := message{kind: kind, channel: to.name, direct: direct, patterns: patterns, body: h.mu.encode(channel, text)}
 		if secure != nil {
-			m.secure, m.here = h.mu.encode(channel, secure), true
+			m.secure, m.here, m.sentinel = h.mu.encode(channel, secure), true, sentinel
 		}
 		woken = h.sendLocked(&m, to.loops)
 	}

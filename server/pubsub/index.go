@@ -31,6 +31,9 @@ type Subscriptions struct {
 	Node  bool // it is another node, which passes messages on to its clients
 	names [kinds]map[string]place
 	count uint32 // of the subscriptions so far
+
+	// SentinelOnly limits the client to the Sentinel events of Hub.PublishHere.
+	SentinelOnly bool
 }
 
 // place is where a subscription stands.
@@ -201,7 +204,7 @@ func (x *Index) deliver(m *message) {
 func (x *Index) deliverTo(kind Kind, name string, h *heads, m *message) {
 	list, reserved := x.names[kind][name], m.reservedChannel()
 	for i := len(list) - 1; i >= 0; i-- {
-		if m.here && list[i].Node {
+		if m.here && list[i].Node || list[i].SentinelOnly && !m.sentinel {
 			continue
 		}
 		who, body := list[i].Who, m.body

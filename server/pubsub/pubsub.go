@@ -49,6 +49,7 @@ type message struct {
 	body     []byte // the push's last two elements
 	here     bool   // it is for this node's clients alone
 	secure   []byte // for clients that use TLS; nil: body
+	sentinel bool   // it is a Sentinel event
 }
 
 // encoder makes bodies of pushes. Short ones share a buffer, which lives until the last of them has been delivered.

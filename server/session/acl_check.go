@@ -44,6 +44,9 @@ func (s *session) checkPermissions(u *acl.User, db int, e *Entry, args [][]byte)
 		return ""
 	}
 	denied, at := s.loop.checkACL(u, db, e, args)
+	if denied == rights.DeniedChannel && s.port == SentinelPort { // it carries no messages of applications
+		return ""
+	}
 	why, object := describeDenial(denied, u, db, e, args, at)
 	if denied != rights.Allowed {
 		s.recordDenial(denied, s.aclLogContext(), object, u.Name)
@@ -309,7 +312,7 @@ func (s *session) mustDisconnect() bool {
 	if s.mustLogIn() { // it was admitted while the users were outdated
 		return true
 	}
-	if u.Rights.Unlimited {
+	if u.Rights.Unlimited || s.port == SentinelPort {
 		return false
 	}
 	for _, kind := range []pubsub.Kind{pubsub.Channel, pubsub.Pattern, pubsub.ShardChannel} {

@@ -104,13 +104,7 @@ func diffUsers(now *cluster.Users, before, after []*acl.User) *cluster.ChangeUse
 // them, and then installs the cluster's users.
 func (h *Host) SeedUsers(ctx context.Context) error {
 	v := h.Config.Load()
-	var users []*acl.User
-	var err error
-	if v.ACLFile != "" {
-		users, err = h.ReadUsers()
-	} else {
-		users, err = h.configuredUsers(v.Users)
-	}
+	users, err := h.initialUsers()
 	if err == nil && h.Node.Member.Users() == nil { // otherwise the cluster keeps its users, or has only this node
 		err = checkUserLevels(h.Node.Member.View(), h.Node.Member.ID.Node, users)
 	}
@@ -169,6 +163,14 @@ func (h *Host) configuredUsers(list []config.User) (users []*acl.User, err error
 		}
 	}
 	return users, nil
+}
+
+// initialUsers returns the users of the aclfile, or else those of the user directives.
+func (h *Host) initialUsers() ([]*acl.User, error) {
+	if h.Config.Load().ACLFile != "" {
+		return h.ReadUsers()
+	}
+	return h.configuredUsers(h.Config.Load().Users)
 }
 
 // ReadUsers reads and parses the aclfile, without installing its users.

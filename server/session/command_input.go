@@ -77,6 +77,9 @@ func (s *session) findCommand(name []byte) *Entry {
 	if s.origin != nil { // other nodes send the original names
 		return s.host.Table.FindOld(name)
 	}
+	if s.port != MainPort {
+		return s.port.filter(s.host.Table.Find(name))
+	}
 	last := &s.loop.lastLookup
 	if string(name) == string(last.name[:last.length]) {
 		return last.entry

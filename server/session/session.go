@@ -26,6 +26,7 @@ type session struct {
 	db       int
 	resp3    bool
 	readOnly bool // READONLY: replicas may answer
+	port     PortKind
 
 	// These parts are defined in session_state.go. The first ones are used by every command.
 	identityState    // authentication
@@ -67,7 +68,8 @@ func (h *Host) newSession(c *transport.Conn) *session {
 	s.limits.MaxArgs = engine.MaxArgs // the limit of a log entry
 	s.account = h.Accounts.defaultAccount
 	s.authenticated = h.Accounts.allowsAnonymous() || c.Trusted()
-	s.subscribed.Who = subscriber{s}
+	s.port = portKindOf(c, v.ExtraPorts)
+	s.subscribed.Who, s.subscribed.SentinelOnly = subscriber{s}, s.port == SentinelPort
 	if c.Trusted() {
 		s.account = h.Accounts.peerAccount
 		s.origin = &remoteClient{}

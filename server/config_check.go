@@ -1,0 +1,41 @@
+package server
+
+import (
+	"errors"
+	"path/filepath"
+
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/server/certs"
+	"github.com/larder-db/larder/server/commands"
+	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/session"
+)
+
+// CheckConfig returns the errors that a start would find in a loaded configuration, its users and its certificates. It
+// opens no port, and does not access the data.
+func CheckConfig(c *config.Config) error {
+	v := *c.Load()
+	for _, path := range []*string{&v.TLS.CertFile, &v.TLS.KeyFile, &v.TLS.CACertFile, &v.TLS.CACertDir} {
+		if *path != "" && !filepath.IsAbs(*path) { // a server runs in its data directory
+			*path = filepath.Join(v.Dir, *path)
+		}
+	}
+	process := commands.NewProcess(func(bool) {})
+	defer process.Close()
+	errs := []error{node.MayHavePeers(&v), new(certs.Settings).Load(&v), session.CheckUsers(c, newCommandTable(c, process))}
+	if v.Cluster.Shards > 1 && !v.Cluster.Enabled {
+		errs = append(errs, errors.New("more than one shard needs cluster-enabled yes"))
+	}
+	if v.UnixSocket == "" && (len(v.Bind) == 0 || v.Port == 0 && v.TLS.Port == 0) {
+		errs = append(errs, errNoListener)
+	}
+	return errors.Join(errs...)
+}
+
+var errNoListener = errors.New("configured to not listen anywhere: set bind and port, tls-port or unixsocket")
+
+// newCommandTable returns the table of all commands under the configuration's names.
+func newCommandTable(c *config.Config, p *commands.Process) *session.Table {
+	return session.NewTable(renames(c.Load().RenameCommands), func() command.Thresholds { return session.Thresholds(c.Load()) }, p.Families()...)
+}

@@ -61,6 +61,8 @@ const (
 	// levelRedis8Checks: XDELEX, XACKDEL, XCFGSET, XNACK and INCREX make the same checks as Redis 8.8, in the same
 	// order.
 	levelRedis8Checks = 4
+	// levelPackedTopK: Top-K commands read the top items only if needed, which changes the script cost.
+	levelPackedTopK = 5
 	// levelYieldingScripts: a script that has not written within its allowance ends without effect.
 	levelYieldingScripts = 5
 	// levelHashOrderProbes: ZINTER, ZDIFF and their variants read their first source in hash order in scripts too,

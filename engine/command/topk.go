@@ -44,14 +44,14 @@ var topKCommands = []Command{
 	},
 }
 
-// requireTopK opens the sketch at key, including its items. If the key is missing or holds no valid sketch, it writes
-// the error and returns false.
+// requireTopK opens the sketch at key for adding or looking up items. If the key is missing or holds no valid sketch, it
+// writes the error and returns false. The caller should close the sketch.
 func requireTopK(tx *keyspace.Tx, key []byte, w reply.Writer) (*topk.Top, bool) {
-	t, _, ok := openTopK(tx, key, true, w)
+	t, _, ok := openTopK(tx, key, tx.Level() < levelPackedTopK, w)
 	return t, ok
 }
 
-// openTopK is like requireTopK, but reads the items only if withItems is set. It also returns the sketch's k.
+// openTopK is like requireTopK, but decodes the items only if withItems is set. It also returns the sketch's k.
 func openTopK(tx *keyspace.Tx, key []byte, withItems bool, w reply.Writer) (t *topk.Top, k uint32, ok bool) {
 	b, ok := lookupSketchStore(tx, key, value.Top, w)
 	if !ok {
@@ -117,13 +117,13 @@ func topKReserve(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 const (
 	// slotsPerStep is the number of top items that can be compared with a new item in one step.
 	slotsPerStep = 64
-	// maxTopBytes limits the total size of the top items, which every command reads.
+	// maxTopBytes limits the total size of the top items, which a command may have to read.
 	maxTopBytes = 16 << 20
 )
 
 // topKSteps returns the number of steps needed to look up every stride-th item.
 func topKSteps(t *topk.Top, items [][]byte, stride int) int {
-	return hashingSteps(items, stride, int(t.Depth)) + len(items)/stride*(len(t.Heap)/slotsPerStep)
+	return hashingSteps(items, stride, int(t.Depth)) + len(items)/stride*(t.K()/slotsPerStep)
 }
 
 // checkTopKAdd reports whether adding every stride-th item stays within the size and step limits. Otherwise it writes
@@ -133,7 +133,7 @@ func checkTopKAdd(tx *keyspace.Tx, t *topk.Top, items [][]byte, stride, decaySte
 	for i := 0; i < len(items); i += stride {
 		total, longest = total+len(items[i]), max(longest, len(items[i]))
 	}
-	if enforcesLimits(tx) && t.HeapBytes()+min(total, longest*len(t.Heap)) > maxTopBytes {
+	if enforcesLimits(tx) && t.HeapBytes()+min(total, longest*t.K()) > maxTopBytes {
 		w.Error(fmt.Sprintf("TopK: the listed items may have %d MB together", maxTopBytes>>20))
 		return false
 	}
@@ -142,7 +142,7 @@ func checkTopKAdd(tx *keyspace.Tx, t *topk.Top, items [][]byte, stride, decaySte
 
 // addToTopK adds n occurrences of item, and replies with the item that this expels from the top list, or null.
 func addToTopK(tx *keyspace.Tx, t *topk.Top, item []byte, n uint32, w reply.Writer) {
-	tx.StriveMore(len(item)*int(t.Depth) + len(t.Heap)*costPerVisit)
+	tx.StriveMore(len(item)*int(t.Depth) + t.K()*costPerVisit)
 	switch expelled, err := t.Add(item, n, tx.Rand); {
 	case err != nil:
 		w.Error("TopK: " + err.Error())
@@ -163,6 +163,7 @@ func topKAdd(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		addToTopK(tx, t, item, 1, w)
 	}
 	t.Save()
+	t.Close()
 }
 
 // maxTopKIncrement limits each increment of TOPK.INCRBY.
@@ -196,6 +197,7 @@ func topKIncrBy(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		addToTopK(tx, t, pairs[2*i], n, w)
 	}
 	t.Save()
+	t.Close()
 }
 
 func topKQuery(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
@@ -215,9 +217,10 @@ func replyPerTopKItem(tx *keyspace.Tx, args [][]byte, w reply.Writer, answer fun
 	}
 	w.Array(len(args) - 2)
 	for _, item := range args[2:] {
-		tx.StriveMore(len(item)*int(t.Depth) + len(t.Heap)*costPerVisit)
+		tx.StriveMore(len(item)*int(t.Depth) + t.K()*costPerVisit)
 		answer(t, item)
 	}
+	t.Close()
 }
 
 func topKList(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
@@ -226,7 +229,7 @@ func topKList(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Error("WITHCOUNT keyword expected")
 		return
 	}
-	t, ok := requireTopK(tx, args[1], w)
+	t, _, ok := openTopK(tx, args[1], true, w)
 	if !ok {
 		return
 	}

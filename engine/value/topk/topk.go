@@ -22,10 +22,11 @@ import (
 )
 
 const (
-	version    = 1
-	headerSize = 32
-	cellSize   = 8
-	slotSize   = 12
+	version     = 1
+	headerSize  = 32
+	heapBytesAt = 24 // offset of the heap's length in the header
+	cellSize    = 8
+	slotSize    = 12
 	// MostBytes is how large cells and items together may be.
 	MostBytes = 512 << 20
 	// MostItems is how many items a list may have: each new one is looked for in all of them.
@@ -56,7 +57,14 @@ type Top struct {
 	heapBytes    int
 	changed      bool // the heap is not as the store has it
 	store        value.Store
+
+	// Used instead of Heap if that is nil.
+	k      int
+	packed *packedHeap // nil until it is needed
 }
+
+// K returns the number of slots in the heap.
+func (t *Top) K() int { return max(t.k, len(t.Heap)) }
 
 // Create makes an empty list in an empty store.
 func Create(s value.Store, k, width, depth uint32, decay float64) (*Top, error) {
@@ -85,7 +93,7 @@ func (t *Top) save() {
 		binary.LittleEndian.PutUint32(b[4*(i+1):], n)
 	}
 	binary.LittleEndian.PutUint64(b[16:], math.Float64bits(t.Decay))
-	binary.LittleEndian.PutUint64(b[24:], uint64(t.heapBytes))
+	binary.LittleEndian.PutUint64(b[heapBytesAt:], uint64(t.heapBytes))
 	t.store.Write(0, b)
 }
 
@@ -101,7 +109,8 @@ func Open(s value.Store) (*Top, error) {
 	return t, nil
 }
 
-// OpenHeader reads the dimensions of a list of k items. It leaves Heap empty.
+// OpenHeader reads the dimensions of a list of k items. It leaves Heap empty: Add, Has and Count then read only as much of
+// the heap as they need, and List must not be called.
 func OpenHeader(s value.Store) (t *Top, k uint32, err error) {
 	size := s.Size()
 	b := s.Part(0, headerSize)
@@ -109,13 +118,16 @@ func OpenHeader(s value.Store) (t *Top, k uint32, err error) {
 		return nil, 0, errDamaged
 	}
 	number := func(i int) uint32 { return binary.LittleEndian.Uint32(b[4*i:]) }
-	k, heapBytes := number(1), binary.LittleEndian.Uint64(b[24:])
+	k, heapBytes := number(1), binary.LittleEndian.Uint64(b[heapBytesAt:])
 	t = &Top{Width: number(2), Depth: number(3), Decay: math.Float64frombits(binary.LittleEndian.Uint64(b[16:])), store: s}
 	if k == 0 || k > MostItems || t.Width == 0 || t.Depth == 0 || t.Depth > MostRows || uint64(t.Width)*uint64(t.Depth) > MostBytes/cellSize || heapBytes > MostBytes ||
 		uint64(t.heapAt())+heapBytes > uint64(size) || !(t.Decay > 0 && t.Decay <= 1) {
 		return nil, 0, errDamaged
 	}
-	t.heapBytes = int(heapBytes)
+	if heapBytes < uint64(k)*slotSize {
+		return nil, 0, errDamaged
+	}
+	t.heapBytes, t.k = int(heapBytes), int(k)
 	return t, k, nil
 }
 
@@ -144,12 +156,28 @@ func fingerprint(item []byte) uint32 { return value.Murmur2(item, fingerprintSee
 
 // find is the place of an item in the heap, or -1.
 func (t *Top) find(item []byte, print uint32) int {
+	if t.Heap == nil {
+		if h, err := t.loadPacked(); err == nil {
+			return h.find(item, print)
+		}
+	}
 	for i := range t.Heap {
 		if s := &t.Heap[i]; s.Print == print && !s.free() && bytes.Equal(s.Item, item) {
 			return i
 		}
 	}
 	return -1
+}
+
+// lowestCount returns the count of the heap's first slot.
+func (t *Top) lowestCount() uint32 {
+	switch {
+	case t.Heap != nil:
+		return t.Heap[0].Count
+	case t.packed != nil:
+		return t.packed.count(0)
+	}
+	return binary.LittleEndian.Uint32(t.store.Part(t.heapAt()+4, t.heapAt()+8))
 }
 
 func (s *Slot) free() bool { return s.Count == 0 && s.Print == 0 && len(s.Item) == 0 }
@@ -169,7 +197,7 @@ func (t *Top) Count(item []byte) (most uint32) {
 	print := fingerprint(item)
 	listed := t.find(item, print) >= 0
 	for row := range t.Depth {
-		if _, p, count := t.cell(item, row); p == print && (!listed || count >= t.Heap[0].Count) {
+		if _, p, count := t.cell(item, row); p == print && (!listed || count >= t.lowestCount()) {
 			most = max(most, count)
 		}
 	}
@@ -260,31 +288,48 @@ func (t *Top) Add(item []byte, n uint32, random func() uint64) (expelled []byte,
 			t.store.Write(at, binary.LittleEndian.AppendUint32(binary.LittleEndian.AppendUint32(nil, owner), count))
 		}
 	}
-	if most < t.Heap[0].Count {
+	if most < t.lowestCount() {
 		return nil, nil
 	}
-	at := t.find(item, print)
+	slot := Slot{Print: print, Count: most, Item: item}
+	if t.Heap != nil {
+		return t.promote(slot), nil
+	}
+	h, err := t.loadPacked()
+	if err != nil {
+		return nil, err
+	}
+	expelled = h.promote(slot)
+	t.heapBytes = len(h.bytes)
+	return expelled, nil
+}
+
+// promote updates the count of an item in the heap, or replaces the item with the lowest count and returns that.
+func (t *Top) promote(s Slot) (expelled []byte) {
+	at := t.find(s.Item, s.Print)
 	switch {
-	case at >= 0 && t.Heap[at].Count == most:
-		return nil, nil
+	case at >= 0 && t.Heap[at].Count == s.Count:
+		return nil
 	case at >= 0:
-		t.Heap[at].Count = most
+		t.Heap[at].Count = s.Count
 	default:
 		at = 0
-		t.heapBytes += len(item) - len(t.Heap[0].Item)
+		t.heapBytes += len(s.Item) - len(t.Heap[0].Item)
 		if !t.Heap[0].free() {
 			expelled = t.Heap[0].Item
 		}
-		t.Heap[0] = Slot{Print: print, Count: most, Item: item}
+		t.Heap[0] = s
 	}
 	t.sink(at)
 	t.changed = true
-	return expelled, nil
+	return expelled
 }
 
 // Save stores what Add has changed in the list.
 func (t *Top) Save() {
-	if t.changed {
+	if t.packed != nil {
+		t.savePacked()
+	} else if t.changed {
 		t.save()
 	}
 }

@@ -61,6 +61,8 @@ type Engine struct {
 	broken      atomic.Bool // an entry has been applied in part
 	entryFailed atomic.Bool // a new entry has named a damaged record
 
+	savedChanges atomic.Int64 // the keyspace's changes at the last checkpoint
+
 	applied atomic.Uint64
 	saved   workCounter // of what runner has done, what the last checkpoint contains
 	runner              // Apply's
@@ -134,8 +136,9 @@ func (e *Engine) Durable() (index, term uint64, configuration []byte, configurat
 // Checkpoint is the key space's, and knows how much of the log it saves from being replayed.
 type Checkpoint struct {
 	*keyspace.Checkpoint
-	engine *Engine
-	work   replayWork
+	engine  *Engine
+	work    replayWork
+	changes int64
 }
 
 // BeginCheckpoint turns the dirty epoch; it is called with Apply at rest.
@@ -145,7 +148,7 @@ func (e *Engine) BeginCheckpoint() (*Checkpoint, error) {
 		return nil, err
 	}
 	c.Pace = e.pace
-	return &Checkpoint{Checkpoint: c, engine: e, work: e.done.load()}, nil
+	return &Checkpoint{Checkpoint: c, engine: e, work: e.done.load(), changes: e.keys.Changes()}, nil
 }
 
 // Commit writes the checkpoint; see keyspace.Checkpoint.
@@ -153,8 +156,15 @@ func (c *Checkpoint) Commit(index, term uint64, configuration []byte, configurat
 	err := c.Checkpoint.Commit(index, term, configuration, configurationIndex)
 	if err == nil {
 		c.engine.saved.store(c.work)
+		c.engine.savedChanges.Store(c.changes)
 	}
 	return err
+}
+
+// UnsavedChanges returns the number of changes that no checkpoint contains, counted as Redis does.
+func (e *Engine) UnsavedChanges() int64 {
+	saved := e.savedChanges.Load()
+	return e.keys.Changes() - saved
 }
 
 // Reload drops the front, goes back to the last checkpoint, and applies again what has been applied since. For

@@ -114,6 +114,7 @@ options:
 			changed++
 		}
 	}
+	tx.CountChanges(int(added + changed))
 	if o.ch {
 		added += changed
 	}

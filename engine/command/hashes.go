@@ -125,6 +125,7 @@ func storeFields(tx *keyspace.Tx, args [][]byte, w reply.Writer, command string)
 		}
 	}
 	addFieldsOfPairs(tx, args[2:])
+	tx.CountChanges(len(args)/2 - 1)
 	return added, true
 }
 
@@ -180,6 +181,7 @@ func hDel(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			n++
 		}
 	}
+	tx.CountChanges(int(n))
 	w.Int(n)
 }
 

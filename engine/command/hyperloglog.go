@@ -80,6 +80,7 @@ func pfAdd(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	var s hll.Sketch
 	if !found {
 		s.Bytes = hll.New()
+		tx.CountChanges(1)
 	}
 	for _, element := range args[2:] {
 		register, run := hll.Place(element)
@@ -94,7 +95,10 @@ func pfAdd(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			w.Error(errCorruptHyperLogLog)
 			return
 		}
-		changed = changed || raised
+		if raised {
+			changed = true
+			tx.CountChanges(1)
+		}
 	}
 	if !changed {
 		w.Int(0)

@@ -82,6 +82,7 @@ func del(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			n++
 		}
 	}
+	tx.CountChanges(int(n))
 	w.Int(n)
 }
 

@@ -220,6 +220,7 @@ func pushElements(tx *keyspace.Tx, args [][]byte, w reply.Writer, e listEnd, onl
 	for _, v := range args[2:] {
 		n = e.push(l, v)
 	}
+	tx.CountChanges(len(args) - 2)
 	w.Int(int64(n))
 }
 
@@ -245,6 +246,7 @@ func popElements(tx *keyspace.Tx, args [][]byte, w reply.Writer, e listEnd, comm
 	case counted && l.Len() == 0:
 		w.NullArray()
 	case counted:
+		tx.CountChanges(int(min(limit, int64(l.Len()))))
 		e.popAndReply(l, limit, w)
 	case l.Len() == 0:
 		w.Null()

@@ -89,6 +89,7 @@ func lMPop(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		if l, ok := openList(tx, key, w); ok {
 			w.Array(2)
 			w.Bulk(key)
+			tx.CountChanges(int(min(limit, int64(l.Len()))))
 			e.popAndReply(l, limit, w)
 			tx.TellChange(key, e.popEvent())
 		}

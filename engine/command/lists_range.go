@@ -157,6 +157,7 @@ func lTrim(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		return
 	}
 	from, to := elementRange(first, last, l.Len())
+	tx.CountChanges(l.Len() - (to - from))
 	switch n := l.Len(); {
 	case to-from < n:
 		l.Keep(from, to)
@@ -179,11 +180,14 @@ func lRem(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Int(0)
 		return
 	}
+	var removed int64
 	if limit >= 0 {
-		w.Int(removeFirst(tx, l, args[3], limit))
+		removed = removeFirst(tx, l, args[3], limit)
 	} else {
-		w.Int(removeLast(tx, l, args[3], -limit)) // math.MinInt64 negates to itself, which means no limit
+		removed = removeLast(tx, l, args[3], -limit) // math.MinInt64 negates to itself, which means no limit
 	}
+	tx.CountChanges(int(removed))
+	w.Int(removed)
 }
 
 // elementRun is the index range [from, to).

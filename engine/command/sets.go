@@ -129,6 +129,7 @@ func sAdd(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			n++
 		}
 	}
+	tx.CountChanges(int(n))
 	w.Int(n)
 }
 
@@ -143,6 +144,7 @@ func sRem(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			n++
 		}
 	}
+	tx.CountChanges(int(n))
 	w.Int(n)
 }
 

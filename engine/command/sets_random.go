@@ -25,6 +25,7 @@ func sPop(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		return
 	}
 	size := int64(s.Len())
+	tx.CountChanges(int(min(max(count, -count), size)))
 	switch {
 	case count < 0 && size == 0:
 		w.Null()

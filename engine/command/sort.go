@@ -376,6 +376,9 @@ func (s *sorter) storeResult(tx *keyspace.Tx, w reply.Writer) {
 	}
 	exists := tx.Clear(tx.DB(), s.store) // only after the last lookup, because BY and GET may read the destination
 	tx.List(tx.DB(), s.store).Fill(result)
+	if n > 0 {
+		tx.CountChanges(n)
+	}
 	emitStoreEvent(tx, s.store, eventSortStore, n > 0, exists)
 	w.Int(int64(n))
 }

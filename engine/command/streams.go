@@ -214,6 +214,7 @@ func xDel(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			deleted++
 		}
 	}
+	tx.CountChanges(deleted)
 	w.Int(int64(deleted))
 }
 

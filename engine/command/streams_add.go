@@ -140,7 +140,9 @@ func xTrim(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	case s == nil:
 		w.Int(0)
 	default:
-		w.Int(int64(t.apply(s)))
+		removed := t.apply(s)
+		tx.CountChanges(int(removed))
+		w.Int(int64(removed))
 	}
 }
 

@@ -47,6 +47,7 @@ func (x *claimer) claim(p collection.Pending, isNew bool) bool {
 	x.s.Deliver(x.g, x.c, p)
 	x.recorder.addDelivered(p)
 	x.claimed.Add(p.ID)
+	x.tx.CountChanges(1)
 	return true
 }
 

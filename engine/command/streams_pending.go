@@ -35,6 +35,7 @@ func xAck(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			n++
 		}
 	}
+	tx.CountChanges(n)
 	w.Int(int64(n))
 }
 

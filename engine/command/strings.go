@@ -383,6 +383,7 @@ func mSetNX(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 
 // storePairs stores a list of alternating keys and values as strings without a TTL.
 func storePairs(tx *keyspace.Tx, pairs [][]byte) {
+	tx.CountChanges(len(pairs) / 2)
 	for i := 0; i < len(pairs); i += 2 {
 		putString(tx, pairs[i], pairs[i+1], 0, false)
 	}

@@ -154,5 +154,6 @@ func zRem(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			removed++
 		}
 	}
+	tx.CountChanges(int(removed))
 	w.Int(removed)
 }

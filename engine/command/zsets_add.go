@@ -90,6 +90,7 @@ func zAdd(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		}
 	}
 	tx.TellChange(args[1], eventZAdd)
+	tx.CountChanges(int(added + changed))
 	if o.ch {
 		added += changed
 	}

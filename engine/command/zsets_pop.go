@@ -47,6 +47,7 @@ func zPop(tx *keyspace.Tx, args [][]byte, highest bool, w reply.Writer) {
 		return
 	}
 	n := int(min(count, int64(z.Len())))
+	tx.CountChanges(n)
 	if !counted && n == 1 { // without a count, the reply is a flat pair in both RESP2 and RESP3
 		w.Array(2)
 		zPopOne(z, highest, w)
@@ -113,6 +114,7 @@ func zMPop(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			continue
 		}
 		n := int(min(count, int64(z.Len())))
+		tx.CountChanges(n)
 		w.Array(2)
 		w.Bulk(key)
 		w.Array(n)

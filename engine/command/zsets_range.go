@@ -109,6 +109,7 @@ func removeSpan(tx *keyspace.Tx, args [][]byte, order zOrder, w reply.Writer) {
 	from, to := span.ranks(z, false)
 	if from < to {
 		z.RemoveRange(from, to)
+		tx.CountChanges(to - from)
 	}
 	w.Int(int64(to - from))
 }

@@ -151,8 +151,9 @@ func (tx *Tx) Scratch() scratch.Space {
 	return scratch.Space{Dir: tx.ks.spillDir, MaxMemory: int(size), Owner: tx.scratch}
 }
 
-// EndCommand closes the temporary files of a command whose handler has returned.
+// EndCommand closes the temporary files of a command whose handler has returned, and counts its changes.
 func (tx *Tx) EndCommand() {
+	tx.endChanges()
 	if tx.scratch != nil {
 		tx.scratch.Close()
 	}

@@ -135,6 +135,7 @@ type Keyspace struct {
 		nextSpace     uint32   // number of the next new namespace
 		droppedSpaces []uint32 // namespaces that the next checkpoint removes from the store
 		seed          uint64
+		changes       int64 // see Changes
 
 		lastCollection   uint64                    // number of the most recently created large collection
 		dead             map[collectionID]struct{} // deleted collections with nodes left in the front or store

@@ -71,7 +71,7 @@ func (tx *Tx) Touched(db int, key []byte) {
 	if tx.expiringFields { // observers get Reaped instead
 		return
 	}
-	tx.notify.lastChange = keyModified
+	tx.notify.lastChange, tx.changes.touched = keyModified, true
 	if a := tx.notify.subscribers; a != nil {
 		if tx.notify.streamChange != changesAnything {
 			a.notifyRegrouped(db, key, tx.notify.streamChange == removesGroup)

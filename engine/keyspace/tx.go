@@ -85,6 +85,7 @@ type Tx struct {
 	stop           func() error
 
 	yieldedModes uint8 // see Yielded
+	changes      changeCount
 
 	wouldChange bool
 	pools       collectionPools // collection handles, for reuse
@@ -524,6 +525,7 @@ func (ks *Keyspace) visibleLen(sp *front.Space) int64 {
 func (tx *Tx) Flush(db int) int64 {
 	tx.beforeWrite()
 	n := tx.ks.mu.dbs[db].Len()
+	tx.CountChanges(int(n))
 	if n+tx.ks.mu.dbs[notesDB(db)].Len() > 0 {
 		tx.beforeFlush(db)
 	}

@@ -291,17 +291,18 @@ func infoClients(f *infoSnapshot, b *infoText) {
 	b.int("blocked_clients", int64(c.Blocked))
 	tracking, _, _, _ := f.host.Tracking.Figures()
 	b.int("tracking_clients", tracking)
-	clients, keys, awaited := 0, 0, 0
+	clients, keys, awaited, byGroups := 0, 0, 0, 0
 	for _, sh := range f.host.Node.Local() {
 		c, k := sh.Watches.Figures()
 		clients, keys, awaited = clients+c, keys+k, awaited+sh.Waiters.Figures()
+		byGroups += sh.Waiters.GroupKeys()
 	}
 	b.int("pubsub_clients", int64(c.Subscribers))
 	b.int("watching_clients", int64(clients))
 	b.int("clients_in_timeout_table", int64(c.Timed))
 	b.int("total_watched_keys", int64(keys))
 	b.int("total_blocking_keys", int64(awaited))
-	b.int("total_blocking_keys_on_nokey", 0)
+	b.int("total_blocking_keys_on_nokey", int64(byGroups))
 	var waiting []string
 	for _, kind := range slices.Sorted(maps.Keys(c.Waiting)) {
 		waiting = append(waiting, fmt.Sprintf("%s=%d", kind, c.Waiting[kind]))
@@ -314,6 +315,8 @@ func infoClients(f *infoSnapshot, b *infoText) {
 func infoMemory(f *infoSnapshot, b *infoText) {
 	m := &f.memory
 	fromSystem := m.Front + m.Cache + m.Runtime
+	// Only the fronts fragment. The rest of the RSS is the program and the Go heap, which do not grow with the data.
+	fragmented := min(max(m.Front-(m.Keys.Live-m.Keys.Spilled), 0), m.RSS-1)
 	b.size("used_memory", m.Used)
 	b.size("used_memory_rss", m.RSS)
 	b.size("used_memory_peak", m.Peak)
@@ -322,7 +325,7 @@ func infoMemory(f *infoSnapshot, b *infoText) {
 	b.int("used_memory_startup", m.Startup)
 	b.int("used_memory_dataset", m.Dataset)
 	b.text("used_memory_dataset_perc", fmt.Sprintf("%.2f%%", 100*ratio(m.Dataset, m.Used)))
-	b.int("allocator_allocated", m.Used)
+	b.int("allocator_allocated", fromSystem-fragmented)
 	b.int("allocator_active", fromSystem)
 	b.int("allocator_resident", m.RSS)
 	b.int("allocator_muzzy", 0)
@@ -332,14 +335,14 @@ func infoMemory(f *infoSnapshot, b *infoText) {
 	infoScripts(f, b)
 	b.size("maxmemory", f.config.MaxMemory.Bytes)
 	b.text("maxmemory_policy", f.config.MaxMemoryPolicy.String())
-	b.float("allocator_frag_ratio", ratio(fromSystem, m.Used))
-	b.int("allocator_frag_bytes", fromSystem-m.Used)
+	b.float("allocator_frag_ratio", ratio(fromSystem, fromSystem-fragmented))
+	b.int("allocator_frag_bytes", fragmented)
 	b.float("allocator_rss_ratio", ratio(m.RSS, fromSystem))
 	b.int("allocator_rss_bytes", m.RSS-fromSystem)
 	b.float("rss_overhead_ratio", 1) // the allocators' resident size is reported as that of the process
 	b.int("rss_overhead_bytes", 0)
-	b.float("mem_fragmentation_ratio", ratio(m.RSS, m.Used))
-	b.int("mem_fragmentation_bytes", m.RSS-m.Used)
+	b.float("mem_fragmentation_ratio", ratio(m.RSS, m.RSS-fragmented))
+	b.int("mem_fragmentation_bytes", fragmented)
 	b.int("mem_not_counted_for_evict", 0)
 	b.int("mem_replication_backlog", 0) // followers get their entries from the log
 	b.int("mem_total_replication_buffers", 0)
@@ -401,7 +404,7 @@ func infoPersistence(f *infoSnapshot, b *infoText) {
 	b.int("loading", 0)
 	b.int("async_loading", 0)
 	infoCheckpointProgress(f.memory.Saving, current, b)
-	b.int("rdb_changes_since_last_save", f.memory.Keys.DirtyKeys)
+	b.int("rdb_changes_since_last_save", f.memory.Changes)
 	b.flag("rdb_bgsave_in_progress", c.Running)
 	b.int("rdb_last_save_time", c.Last.Unix())
 	b.status("rdb_last_bgsave_status", !c.Failed)

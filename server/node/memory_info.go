@@ -25,6 +25,7 @@ type MemoryFigures struct {
 	Total   int64           // number of live keys
 	Saving  keyspace.Saving // checkpoint progress of all shards
 	Startup int64           // size of the Go heap after the data was opened
+	Changes int64           // changes that no checkpoint contains
 	Clients int64           // client sessions and their buffers; filled in by callers that need it
 }
 
@@ -35,6 +36,7 @@ func (n *Node) Memory() MemoryFigures {
 		keys := sh.Engine.Keys()
 		m.Keys = addStats(m.Keys, keys.Stats())
 		m.Data += keys.Used()
+		m.Changes += sh.Engine.UnsavedChanges()
 		m.Saving = addSaving(m.Saving, keys.Saving())
 		m.Cache = sh.Engine.Store().Metrics().CacheBytes // shared by all stores
 	})

@@ -109,12 +109,12 @@ func (b *batch) End(i int) {
 	if len(b.scriptGrowths) > 0 {
 		b.measureScriptGrowth(i, true)
 	}
+	if !b.onLoop && b.owner.shard.Writer.Load() != 0 {
+		b.owner.shard.Writer.Store(0)
+	}
 	if b.pending[i].ride != nil {
 		b.pending[i].end, b.lastCallEnd = b.out.Len(), node.Monotonic()
 		return
-	}
-	if !b.onLoop && b.owner.shard.Writer.Load() != 0 {
-		b.owner.shard.Writer.Store(0)
 	}
 	x := b.pending[i].exec
 	if x != nil {

@@ -81,7 +81,7 @@ func (s *session) deniedWhileSubscribed(e *Entry) (why string) {
 
 // isAnswering reports whether a reply is being assembled. Push messages must wait until it is complete.
 func (s *session) isAnswering() bool {
-	return s.confirming || s.runningExec != nil || s.waits.kind != nil && s.waits.kind.running
+	return s.confirming || s.runningExec != nil || s.waits.kind != nil && s.waits.kind.running || s.keyWait != nil && s.keyWait.changedKeys
 }
 
 // Confirming delays push messages to the client until after the reply of the running command. The caller must call end

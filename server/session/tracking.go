@@ -82,6 +82,7 @@ type invalidation struct {
 	prefix    string // the matching prefix, if broadcast is set
 	broadcast bool   // caused by a BCAST subscription
 	db        int    // the key's database, if broadcast is set
+	own       bool   // caused by the client's own command
 }
 
 func newTracking(h *Host, loops int) *Tracking {
@@ -232,7 +233,7 @@ func (t *Tracking) invalidateKey(db int, key []byte, by uint64) (notified bool) 
 	s.Unlock()
 	for _, c := range list {
 		if !c.noLoop || c.id != by {
-			t.enqueue(int(c.loop), invalidation{id: c.id, key: string(key)})
+			t.enqueue(int(c.loop), invalidation{id: c.id, key: string(key), own: c.id == by})
 		}
 	}
 	notified = len(list) > 0
@@ -246,7 +247,7 @@ func (t *Tracking) invalidateKey(db int, key []byte, by uint64) (notified bool) 
 		}
 		for _, c := range p.clients[string(key[:n])] {
 			if !c.noLoop || c.id != by {
-				t.enqueue(int(c.loop), invalidation{id: c.id, key: string(key), prefix: string(key[:n]), broadcast: true, db: db})
+				t.enqueue(int(c.loop), invalidation{id: c.id, key: string(key), prefix: string(key[:n]), broadcast: true, db: db, own: c.id == by})
 				notified = true
 			}
 		}
@@ -431,6 +432,10 @@ func (l *Loop) sendInvalidations() {
 	var order []group
 	for i := range list {
 		x := &list[i]
+		if s := l.sessions[x.id]; x.own && s != nil && s.keyWait != nil {
+			s.keyWait.changedKeys = true
+		}
+		x.own = false // a key appears once in a broadcast, whoever has changed it
 		switch {
 		case x.id == 0:
 			for _, s := range l.sessions {

@@ -265,7 +265,7 @@ func execCommand(s *session, e *Entry, _ [][]byte) bool {
 			return s.answerError(e, tooLarge)
 		}
 		return execCommand(s, e, nil)
-	case s.host.Node.Pause.Holds(&command.Command{Flags: m.flags}):
+	case s.host.Node.Pause.Holds(&command.Command{Flags: m.flags}) && (s.host.Node.Pause.HoldsAll() || s.queuedWrites()):
 		s.loop.endRead()
 		return s.awaitUnpause()
 	}

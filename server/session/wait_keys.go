@@ -37,6 +37,7 @@ type keyWait struct {
 	reply         resp.Writer
 	deferredReply func(s *session, state any, w *resp.Writer) // writes the reply if the claim in flight yields nothing
 	deferredClose bool                                        // close the client if that claim yields nothing
+	changedKeys   bool                                        // the command has invalidated keys that the client tracks, so its reply is imminent
 	earlyEnding   *waiting.Ending                             // set if the wait ended before the session blocked
 
 	stream streamWait // for XREAD and XREADGROUP; see wait_streams.go
@@ -247,8 +248,14 @@ func (x *keyWait) runAgain() {
 func (x *keyWait) Reply() reply.Writer {
 	x.reply.Reset()
 	x.reply.ResetErrors()
+	if x.session.host.Tracking.count.Load() > 0 {
+		x.shard.Writer.Store(x.session.id())
+	}
 	return &x.reply
 }
+
+// EndReply is called by the applying goroutine after the command that takes an element for the client.
+func (x *keyWait) EndReply() { x.shard.Writer.Store(0) }
 
 // Ended implements waiting.Client.
 func (x *keyWait) Ended(how waiting.Ending) {

@@ -42,3 +42,10 @@ func (l *Loop) resumePaused() {
 	slices.SortFunc(paused, func(a, b wait) int { return cmp.Compare(a.id, b.id) })
 	endAll(paused)
 }
+
+// queuedWrites reports whether the open transaction has a command that CLIENT PAUSE WRITE holds back.
+func (s *session) queuedWrites() bool {
+	return slices.ContainsFunc(s.multi.queue, func(q queuedCommand) bool {
+		return s.host.Node.Pause.Holds(q.entry.Row) && !s.isReadOnlyScript(q.entry.Row, q.args)
+	})
+}

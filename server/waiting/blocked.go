@@ -114,6 +114,7 @@ type queue struct {
 	ready       bool // it is in Waiters.mu.ready
 	seeDeletion int  // waiters to notify when the key is deleted: with Reads, or Gone
 	locking     int  // those with Gone
+	inGroups    int  // those with Group
 }
 
 // place is a waiter's place in a queue.
@@ -179,6 +180,9 @@ func (r *Waiters) enter(w *Waiter, holdings []keyspace.Holding) Entered {
 		q.last = &w.places[i]
 		if w.seesDeletion() {
 			q.seeDeletion++
+		}
+		if w.Group != "" {
+			q.inGroups++
 		}
 		if w.Wanted.Gone {
 			q.locking++
@@ -268,6 +272,9 @@ func (r *Waiters) removeLocked(w *Waiter) {
 		if w.seesDeletion() {
 			q.seeDeletion--
 		}
+		if w.Group != "" {
+			q.inGroups--
+		}
 		if w.Wanted.Gone {
 			q.locking--
 			r.locks.Add(-1)
@@ -327,6 +334,20 @@ func (r *Waiters) Figures() (keys int) {
 	defer r.mu.Unlock()
 	for _, queues := range r.mu.queues {
 		keys += len(queues)
+	}
+	return keys
+}
+
+// GroupKeys returns the number of keys on which clients are blocked in XREADGROUP, which a deletion unblocks.
+func (r *Waiters) GroupKeys() (keys int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, queues := range r.mu.queues {
+		for _, q := range queues {
+			if q.inGroups > 0 {
+				keys++
+			}
+		}
 	}
 	return keys
 }

@@ -163,8 +163,12 @@ func (c *claim) begin() reply.Writer {
 	return c.answer
 }
 
-// End implements engine.Replies.
-func (r *Waiters) End(int) {}
+// End implements engine.Replies. It calls the client's method EndReply, if it has one.
+func (r *Waiters) End(i int) {
+	if c, ok := r.claims[i].waiter.Client.(interface{ EndReply() }); ok {
+		c.EndReply()
+	}
+}
 
 // settle is the proposal's Done.
 func (r *Waiters) settle(p *raftfsm.Proposal, err error) {

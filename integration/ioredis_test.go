@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/larder-db/larder/internal/test/spawn"
 )
@@ -25,6 +26,12 @@ func ofIoredis(t *testing.T, kind string, members []*server) []keeper {
 	}
 	cmd := exec.Command("node", append([]string{"testdata/ioredis.js", kind}, addrsOf(members)...)...)
 	cmd.Env = append(os.Environ(), "NODE_PATH="+filepath.Join(folder, "node_modules"))
+	return []keeper{driverKeeper("ioredis", startDriver(t, "ioredis", cmd))}
+}
+
+// startDriver starts a program that speaks the protocol of testdata/ioredis.js, and returns a function that has it run a command.
+func startDriver(t *testing.T, name string, cmd *exec.Cmd) (ask func(words ...string) (string, error)) {
+	t.Helper()
 	cmd.Stderr = os.Stderr
 	in, err := cmd.StdinPipe()
 	if err != nil {
@@ -41,11 +48,11 @@ func ofIoredis(t *testing.T, kind string, members []*server) []keeper {
 		_ = in.Close() // then it ends
 		_, _ = io.Copy(io.Discard, out)
 		if err := cmd.Wait(); err != nil {
-			t.Error("ioredis: ", err)
+			t.Error(name, ": ", err)
 		}
 	})
 	answers := bufio.NewReader(out)
-	ask := func(words ...string) (string, error) {
+	return func(words ...string) (string, error) {
 		text, err := json.Marshal(words)
 		if err != nil {
 			return "", err
@@ -53,6 +60,8 @@ func ofIoredis(t *testing.T, kind string, members []*server) []keeper {
 		if _, err := in.Write(append(text, '\n')); err != nil {
 			return "", err
 		}
+		hang := time.AfterFunc(patience, func() { _ = cmd.Process.Kill() })
+		defer hang.Stop()
 		line, err := answers.ReadBytes('\n')
 		if err != nil {
 			return "", err
@@ -63,9 +72,13 @@ func ofIoredis(t *testing.T, kind string, members []*server) []keeper {
 		}
 		return answer.Value, err
 	}
-	return []keeper{{
-		name: "ioredis",
+}
+
+// driverKeeper returns a keeper that runs its commands with ask.
+func driverKeeper(name string, ask func(words ...string) (string, error)) keeper {
+	return keeper{
+		name: name,
 		set:  func(key, value string) error { _, err := ask("SET", key, value); return err },
 		get:  func(key string) (string, error) { return ask("GET", key) },
-	}}
+	}
 }

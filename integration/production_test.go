@@ -1,6 +1,8 @@
 package integration
 
 import (
+	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"os"
 	"os/exec"
@@ -8,6 +10,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/spawn"
@@ -43,7 +47,7 @@ func (p *productionPage) readPage(name string) string {
 		p.t.Fatal(err)
 	}
 	return strings.NewReplacer(
-		"10.0.0.", "127.0.0.", "16379", "1"+p.base+"1", "6379", p.base+"1", "6380", p.base+"2", "9121", p.base+"3",
+		"10.0.0.", "127.0.0.", "16379", "1"+p.base+"1", "6379", p.base+"1", "26380", p.base+"4", "6380", p.base+"2", "9121", p.base+"3",
 		"s3://bucket/larder?region=eu-central-1", filepath.Join(p.dir, "backups"), "s3://other-bucket/larder?region=eu-west-1", filepath.Join(p.dir, "other"),
 	).Replace(string(page))
 }
@@ -114,8 +118,8 @@ func (p *productionPage) kill() {
 	}
 }
 
-// TestProductionAsWritten takes certificates, configuration and commands from docs/production.md, and starts the three nodes. They have
-// loopback addresses and free ports; the backups go to a directory.
+// TestProductionAsWritten takes certificates, configuration and commands from docs/production.md, starts the three nodes, and kills
+// their leader under the application's client. They have loopback addresses and free ports; the backups go to a directory.
 func TestProductionAsWritten(t *testing.T) {
 	long.Test(t, "starts a cluster with the time-outs of production")
 	p := newProductionPage(t, t.TempDir())
@@ -125,7 +129,46 @@ func TestProductionAsWritten(t *testing.T) {
 	if out := p.asShop("SET shop:1 apple", "GET shop:1", "SET other 1", "CONFIG GET dir"); !strings.Contains(out, "apple") || strings.Count(out, "NOPERM") != 2 {
 		t.Errorf("the program's user is answered\n%s", out)
 	}
+
+	sentinel, shop := p.connectShop()
+	switches := sentinel.Subscribe(t.Context(), "+switch-master")
+	defer switches.Close()
+	if _, err := switches.Receive(t.Context()); err != nil {
+		t.Fatal("the application's user cannot hear of failovers: ", err)
+	}
+	if role, err := shop.Do(t.Context(), "ROLE").Slice(); err != nil || role[0] != "master" {
+		t.Errorf("ROLE returns %v, %v", role, err)
+	}
+	all := atWork(t, ofGoRedis(t, "shop", shop))
+	all.more("at first")
+	master, err := sentinel.GetMasterAddrByName(t.Context(), "mymaster").Result()
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.nodes[master[0][len(master[0])-1]-'1'].kill() // the first drill of step 9
+	all.more("when the leader is gone")
+	all.check(isFailover)
 	p.kill()
+}
+
+// connectShop follows step 7. It returns a connection to one Sentinel, and the application's client.
+func (p *productionPage) connectShop() (*redis.SentinelClient, *redis.Client) {
+	p.t.Helper()
+	ca, err := os.ReadFile(filepath.Join(p.dir, "ca.crt"))
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	secure := &tls.Config{RootCAs: x509.NewCertPool()}
+	secure.RootCAs.AppendCertsFromPEM(ca)
+	const user, password = "shop", "another-long-password"
+	var addrs []string
+	for i := range p.nodes {
+		addrs = append(addrs, fmt.Sprintf("127.0.0.%d:%s4", i+1, p.base))
+	}
+	sentinel := redis.NewSentinelClient(&redis.Options{Addr: addrs[0], Username: user, Password: password, TLSConfig: secure})
+	p.t.Cleanup(func() { _ = sentinel.Close() })
+	return sentinel, redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "mymaster", SentinelAddrs: addrs, TLSConfig: secure,
+		Username: user, Password: password, SentinelUsername: user, SentinelPassword: password})
 }
 
 // TestDisasterRecoveryAsWritten follows docs/production.md and then docs/standby.md. The application's user is created after the first backup, and the standby

@@ -3,11 +3,13 @@ package server
 import (
 	"testing"
 
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/servertest"
 )
 
 // With appendfsync no, nothing but WAITAOF makes the nodes sync.
 func TestWaitAOFMakesFollowersSync(t *testing.T) {
+	long.Test(t, "waits for a cluster of three nodes to form")
 	t.Parallel()
 	nodes := startThree(t, "cluster-enabled no", "appendfsync no")
 	c := nodes[1].dial()

@@ -199,7 +199,8 @@ func (g *Group) takeCheckpoint() error {
 			}
 		}
 		// the instance is about to be replaced
-		if errors.Is(err, errApplyStopped) && g.damage.isDamaged() || strings.HasPrefix(err.Error(), raftBehindPrefix) || i.checkpoints.isClosed() && g.context.Err() == nil || i.context.Err() != nil && g.context.Err() == nil {
+		halted := g.opts.Repair != nil && strings.HasSuffix(err.Error(), errApplyStopped.Error()) // Raft keeps only the text
+		if halted || strings.HasPrefix(err.Error(), raftBehindPrefix) || i.checkpoints.isClosed() && g.context.Err() == nil || i.context.Err() != nil && g.context.Err() == nil {
 			err = fmt.Errorf("%w: %w", ErrBehind, err)
 		}
 		return fmt.Errorf("checkpoint of shard %d: %w", g.opts.Group, err)

@@ -138,6 +138,33 @@ func TestKeyDamagedOnAllReplicasCostsOnlyThatKey(t *testing.T) {
 	})
 }
 
+// No replica can apply a write. All keep running, with their stores, until one of the copies is readable again.
+func TestHaltedReplicasWaitForAnIntactCopy(t *testing.T) {
+	long.Test(t, "waits for failed repairs")
+	simulated(t, func(t *testing.T) {
+		r := newFilledRegion(t, 3)
+		for _, n := range r.Members {
+			r.flip(n, 0)
+		}
+		_, _ = r.do("EVAL", "redis.call('APPEND', 'k0', '+')", "0")
+		for _, n := range r.Members {
+			r.await("the replica is halted", func() bool { return n.info("larder_halted_replicas") == "1" })
+			_, _ = n.Command("SAVE")
+			if status := n.info("rdb_last_bgsave_status"); status != "ok" {
+				t.Errorf("a postponed checkpoint has the status %q, which would reject writes after the repair", status)
+			}
+		}
+		r.Members[1].Kill()
+		r.Members[1].Start()
+		time.Sleep(10 * time.Second)
+		flipped, n := []byte(damageValue(0)), r.Members[2]
+		flipped[len(flipped)/2] ^= 1
+		check(t, damage.Text(n.disk.files, damage.StoreFiles(n.disk.files, n.dataDir()), string(flipped)))
+		r.awaitRepaired(1, r.Members...)
+		r.must(damageValue(0)+"+", "GET", damageKey(0))
+	})
+}
+
 func TestOnlyVoterIsRepairedFromItsLearner(t *testing.T) {
 	long.Test(t, "starts a cluster")
 	simulated(t, func(t *testing.T) {

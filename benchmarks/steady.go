@@ -218,12 +218,13 @@ func (s *steadySession) startServer() (err error) {
 }
 
 // startMemcached starts memcached with extstore. Every key keeps a header in memory, so memory limits the number of small values.
+// Each size class keeps some megabytes free, so fewer classes (-f) leave more of a small memory for keys.
 func (s *steadySession) startMemcached() (*server, error) {
 	m, err := s.prepare("memcached", nil)
 	if err != nil {
 		return nil, err
 	}
-	m.args = []string{s.program, "-l", "127.0.0.1", "-p", strconv.Itoa(m.port), "-m", strconv.Itoa(s.memoryMB()), "-t", "2", "-o",
+	m.args = []string{s.program, "-l", "127.0.0.1", "-p", strconv.Itoa(m.port), "-m", strconv.Itoa(s.memoryMB()), "-t", "2", "-f", "2", "-o",
 		fmt.Sprintf("ext_page_size=8,ext_wbuf_size=2,ext_item_size=128,ext_path=%s:%dM", filepath.Join(m.dir, "extstore"), s.dataBytes()>>20)}
 	if os.Geteuid() == 0 {
 		m.args = append(m.args, "-u", "root")

@@ -15,6 +15,9 @@ import (
 //
 //	dictionary   checksum of the rest, seeded with the file's number; length of the Huffman table; the table; the content, in Snappy
 //
+// The payload of such a record is the part of the stored key that has its slot and hash, followed by the compressed entry. An entry is
+// the rest of the stored key, and the value.
+//
 // A dictionary has data of its own file only. Rewriting a file therefore leaves no trace of its dead records.
 
 const (
@@ -30,6 +33,17 @@ const (
 	maxDictionaryFailures = 16
 	dictionaryPause       = 512
 )
+
+// Bytes randomStart to randomEnd of a stored key are its slot and its hash, which do not compress.
+const (
+	randomStart = slotSize - 2
+	randomEnd   = positionSize
+	randomSize  = randomEnd - randomStart
+)
+
+func appendEntry(b, stored, value []byte) []byte {
+	return append(append(append(b, stored[:randomStart]...), stored[randomEnd:]...), value...)
+}
 
 // savesEnough reports whether a compressed size is at least an eighth below the original one.
 func savesEnough(compressed, original int) bool { return compressed <= original-original/8 }
@@ -51,12 +65,12 @@ type dictionaryEncoder struct {
 	failures int
 	skip     int // entries to be ignored
 
-	entry, output []byte
+	entry, output, payload []byte
 }
 
 // reset starts a new dictionary, and keeps the buffers.
 func (e *dictionaryEncoder) reset(size int) {
-	*e = dictionaryEncoder{size: size, content: e.content[:0], trialOutput: e.trialOutput[:0], entry: e.entry, output: e.output}
+	*e = dictionaryEncoder{size: size, content: e.content[:0], trialOutput: e.trialOutput[:0], entry: e.entry, output: e.output, payload: e.payload}
 }
 
 // accepts reports whether the encoder has a use for the next entry, which has the given size. It is called once per entry.
@@ -69,7 +83,7 @@ func (e *dictionaryEncoder) accepts(size uint64) bool {
 }
 
 func (e *dictionaryEncoder) compressEntry(stored, value []byte) []byte {
-	e.entry = append(append(e.entry[:0], stored...), value...)
+	e.entry = appendEntry(e.entry[:0], stored, value)
 	e.output = e.dict.Encode(e.output[:cap(e.output)], e.entry)
 	return e.output
 }
@@ -87,7 +101,8 @@ func (e *dictionaryEncoder) encode(stored, value []byte) (codec byte, payload []
 	}
 	if savesEnough(len(payload), len(e.entry)) {
 		e.used, e.failures = true, 0
-		return codec, payload, true
+		e.payload = append(append(e.payload[:0], stored[randomStart:randomEnd]...), payload...)
+		return codec, e.payload, true
 	}
 	if e.failures++; e.failures == maxDictionaryFailures {
 		e.failures, e.skip = 0, dictionaryPause
@@ -100,14 +115,14 @@ func (e *dictionaryEncoder) train(stored, value []byte, payloadSize int) {
 	switch {
 	case e.active:
 	case e.dict == nil:
-		if e.content = append(append(e.content, stored...), value...); len(e.content) >= e.size {
+		if e.content = appendEntry(e.content, stored, value); len(e.content) >= e.size {
 			e.content = e.content[:e.size]
 			e.dict = s2.MakeDict(e.content, nil)
 		}
 	default:
 		e.trialOutput = append(e.trialOutput, e.compressEntry(stored, value)...)
-		e.trialBaseline += len(stored) + payloadSize
-		if e.trialBytes += len(e.entry); e.trialBytes >= e.size*3/2 {
+		e.trialBaseline += len(stored) - randomSize + payloadSize
+		if e.trialBytes += len(e.entry); e.trialBytes >= e.size {
 			e.finishTrial()
 		}
 	}
@@ -115,13 +130,14 @@ func (e *dictionaryEncoder) train(stored, value []byte, payloadSize int) {
 
 // finishTrial activates the encoder, or starts over after a pause.
 func (e *dictionaryEncoder) finishTrial() {
-	size := len(e.trialOutput)
-	for symbol := range 256 { // every byte needs a code
-		e.trialOutput = append(e.trialOutput, byte(symbol))
+	const weight = 4 // of the trial's bytes, over those that are added so that every byte gets a code
+	size, sample := len(e.trialOutput), slices.Repeat(e.trialOutput, weight)
+	for symbol := range 256 {
+		sample = append(sample, byte(symbol))
 	}
 	huffman := new(huff0.Scratch)
-	if _, _, err := huff0.Compress1X(e.trialOutput, huffman); err == nil {
-		size = min(size, len(huffman.OutData))
+	if _, _, err := huff0.Compress1X(sample, huffman); err == nil {
+		size = min(size, len(huffman.OutData)/weight)
 		huffman.Reuse = huff0.ReusePolicyMust
 		e.huffman, e.table = huffman, slices.Clone(huffman.OutTable)
 	}
@@ -177,7 +193,11 @@ func decodeDictionary(b []byte, number uint64) (*dictionary, error) {
 }
 
 // decode returns the key and the value in a record's payload, concatenated in b.value.
-func (d *dictionary) decode(codec byte, payload []byte, b *readBuffers) (entry []byte, err error) {
+func (d *dictionary) decode(codec byte, payload []byte, b *readBuffers) (keyAndValue []byte, err error) {
+	if len(payload) <= randomSize {
+		return nil, errRecord
+	}
+	random, payload := payload[:randomSize], payload[randomSize:]
 	if codec == codecDictionaryHuffman {
 		if d.huffman == nil {
 			return nil, errRecord
@@ -187,11 +207,17 @@ func (d *dictionary) decode(codec byte, payload []byte, b *readBuffers) (entry [
 			return nil, err
 		}
 	}
-	if size, err := s2.DecodedLen(payload); err != nil || size > maxDictionaryEntry {
+	size, err := s2.DecodedLen(payload)
+	if err != nil || size < randomStart || size > maxDictionaryEntry {
 		return nil, errRecord
 	}
-	b.value, err = d.dict.Decode(b.value[:cap(b.value)], payload)
-	return b.value, err
+	b.value = resize(b.value, uint64(randomSize+size))
+	if _, err := d.dict.Decode(b.value[randomSize:], payload); err != nil {
+		return nil, err
+	}
+	copy(b.value, b.value[randomSize:randomEnd])
+	copy(b.value[randomStart:], random)
+	return b.value, nil
 }
 
 // loadDictionary returns the dictionary of a value file. The first call reads it, and it stays in memory until the file is removed.

@@ -17,8 +17,8 @@ import (
 //	record   checksum of the rest, codec(1), key length, payload length, stored key, payload
 //	footer   for each sample: weight, record offset, key length, stored key; then the checksum, seeded with the file's number
 //
-// With the dictionary's codecs, the stored key is left out, and the payload decodes to the key followed by the value. Other records do
-// not depend on their file, so garbage collection can copy them unchanged. In the tables, a pointer replaces the value:
+// With the dictionary's codecs, the stored key is part of the payload. Other records do not depend on their file, so garbage collection
+// can copy them unchanged. In the tables, a pointer replaces the value:
 //
 //	pointer  0xff, file number, record offset, record length, value length, the head of the value
 //

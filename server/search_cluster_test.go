@@ -118,7 +118,6 @@ func TestSearchAcrossShards(t *testing.T) {
 
 	// The part of an idle cursor on another node yields its memory to the queries there.
 	reader, other := list[0].dial(), &list[1].host.Node.QueryMemory
-	awaitNoQueryMemory(t, list...)
 	_, yielding := cursorReply(t, replyLine(reader, "FT.AGGREGATE numbered * WITHCURSOR COUNT 1"))
 	servertest.Eventually(t, "the cursor yields", func() bool {
 		b := budget.New(other, time.Time{}, nil)

@@ -6,9 +6,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/larder-db/larder/internal/search/budget"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/servertest"
@@ -119,11 +117,14 @@ func TestSearchAcrossShards(t *testing.T) {
 	// The part of an idle cursor on another node yields its memory to the queries there.
 	reader, other := list[0].dial(), &list[1].host.Node.QueryMemory
 	_, yielding := cursorReply(t, replyLine(reader, "FT.AGGREGATE numbered * WITHCURSOR COUNT 1"))
+	neighbor := list[1].dial()
+	neighbor.Must("CONFIG SET search-query-memory 64kb", "+OK\r\n")
 	servertest.Eventually(t, "the cursor yields", func() bool {
-		b := budget.New(other, time.Time{}, nil)
-		defer b.Release()
-		return b.Grow(int(other.Limit())) == nil
+		neighbor.Do("FT.SEARCH", "numbered", "*", "LIMIT", "0", "0")
+		return other.Used() == 0
 	})
+	neighbor.Must("CONFIG SET search-query-memory 1gb", "+OK\r\n")
+	servertest.Eventually(t, "the limit is raised", func() bool { return other.Limit() == 1<<30 })
 	runExchanges(reader, "FT.CURSOR READ numbered "+yielding+" COUNT 5000 -> -ERR the cursor has been closed; repeat the query…")
 
 	// A cursor fails when another node stops, and releases its memory on the others when its own node stops.

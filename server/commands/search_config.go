@@ -7,7 +7,6 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
-	"github.com/larder-db/larder/internal/search/query"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/search"
 	"github.com/larder-db/larder/server/resp"
@@ -28,7 +27,7 @@ func searchOptions(v *config.Values) []searchOption {
 		{"MAXEXPANSIONS", "unlimited", ""},
 		{"MAXPREFIXEXPANSIONS", "unlimited", ""},
 		{"MAXSEARCHRESULTS", strconv.Itoa(search.MaxResults), ""},
-		{"MINPREFIX", strconv.Itoa(query.MinAffixBytes), ""},
+		{"MINPREFIX", strconv.Itoa(search.MinPrefixBytes), ""},
 		{"ON_TIMEOUT", "fail", ""},
 		{"TIMEOUT", strconv.FormatInt(v.SearchTimeoutMillis, 10), "search-timeout"},
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/internal/search/index"
+	"github.com/larder-db/larder/internal/search/query"
 	"github.com/larder-db/larder/internal/search/replica"
 )
 
@@ -18,6 +19,8 @@ const (
 	MaxParams  = 65536     // arguments of PARAMS and INKEYS
 	// MaxArgumentBytes is the size of all arguments.
 	MaxArgumentBytes = 16 << 20
+	// MinPrefixBytes is the length below which a prefix matches nothing.
+	MinPrefixBytes = query.MinAffixBytes
 )
 
 // arguments reads the options of a command. After the first error, it returns zeros.

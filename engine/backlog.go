@@ -20,7 +20,7 @@ import (
 // It makes no difference to the state (E6, E8):
 //
 //   - Each command sees what it would have seen: its entry's clock, seed, index and term, and its slot after all commands before it.
-//   - It draws no random number, numbers no collection, and leaves slots, libraries and scripts alone.
+//   - It draws no random number, numbers no collection, and leaves slots, libraries, scripts and feeds alone.
 //   - Whatever else is applied, or looks at the state, has the slots of its keys settled first, or all of them if it names no keys.
 //     keyspace.stateLock applies the backlog for all other callers.
 //
@@ -118,11 +118,12 @@ func (e *Engine) putOff(index, term uint64, h Header, commands []byte) bool {
 		return false
 	}
 	b.places = b.places[:0]
+	feeds := e.keys.Feeds() // their records are in log order
 	for rest := commands; len(rest) > 0; {
 		at := len(commands) - len(rest)
 		var db int
 		var err error
-		if db, e.args, rest, err = NextCommand(rest, e.args[:0]); err != nil || db >= keyspace.Databases || !putsOff(e.args) {
+		if db, e.args, rest, err = NextCommand(rest, e.args[:0]); err != nil || db >= keyspace.Databases || !putsOff(e.args) || feeds.Concerns(db, e.args[1]) {
 			return false
 		}
 		b.places = append(b.places, place{uint32(at), uint16(db), keyspace.Slot(e.args[1])})

@@ -11,7 +11,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
-// Digest is a fingerprint of all that clients can see: keys with their databases, deadlines, values and notes, libraries and index definitions. It does not
+// Digest is a fingerprint of all that clients can see: keys with their databases, deadlines, values and notes, libraries, and the definitions of indexes and feeds. It does not
 // depend on how collections are cut in storage, nor on the order of keys: it is the sum of their fingerprints, modulo 2^128.
 func (e *Engine) Digest() (sum [16]byte, err error) {
 	var high, low uint64
@@ -40,6 +40,9 @@ func (e *Engine) Digest() (sum [16]byte, err error) {
 	for _, d := range e.keys.Indexes() {
 		text = binary.BigEndian.AppendUint32(append(text[:0], "index "...), uint32(len(d.Name)))
 		add(append(append(text, d.Name...), d.Spec...))
+	}
+	for _, d := range e.keys.Feeds().Definitions() {
+		add(append(append(text[:0], "feed "...), d.Encode()...))
 	}
 	binary.BigEndian.PutUint64(sum[:], high)
 	binary.BigEndian.PutUint64(sum[8:], low)

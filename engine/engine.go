@@ -240,6 +240,7 @@ func (e *Engine) runEntry(at logged, now int64, h Header, rest []byte, b *Batch)
 	} else {
 		err = e.run(rest, b)
 	}
+	e.tx.CommitRecords()
 	if err == nil {
 		err = e.tx.Err()
 	}
@@ -428,7 +429,7 @@ func (e *Engine) warmFor(stamp int64, commands []byte, b *Batch) error {
 	if e.keys.AllWarm() {
 		return nil
 	}
-	e.needs.ofEntry(commands)
+	e.needs.ofEntry(commands, e.keys.Feeds())
 	if b != nil {
 		for i := range b.calls {
 			if c := &b.calls[i]; c.Local && c.DB < keyspace.Databases {
@@ -453,7 +454,7 @@ func (e *Engine) Warm(entry []byte, step func()) {
 	if err != nil {
 		return
 	}
-	e.needs.ofEntry(commands)
+	e.needs.ofEntry(commands, e.keys.Feeds())
 	for i := range e.needs.values {
 		if e.keys.Warm(e.needs.values[i:i+1]) != nil {
 			return
@@ -475,7 +476,7 @@ func (e *Engine) Prefetch(entry []byte) {
 	}
 	if _, commands, err := DecodeHeader(entry); err == nil {
 		var n needs
-		n.ofEntry(commands)
+		n.ofEntry(commands, e.keys.Feeds())
 		e.keys.Prefetch(n.values)
 		e.keys.PrefetchHeads(n.heads)
 	}

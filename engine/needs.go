@@ -1,6 +1,8 @@
 package engine
 
 import (
+	"slices"
+
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 )
@@ -14,9 +16,12 @@ type needs struct {
 
 func (n *needs) reset() { n.values, n.heads = n.values[:0], n.heads[:0] }
 
-// ofEntry replaces the keys with those of an entry's commands.
-func (n *needs) ofEntry(commands []byte) {
+// ofEntry replaces the keys with those of an entry's commands. It fetches the values that feeds record as old ones.
+func (n *needs) ofEntry(commands []byte, feeds *keyspace.FeedSet) {
 	n.reset()
+	if feeds != nil {
+		defer n.promoteOldValues(feeds)
+	}
 	for d := &n.finder; len(commands) > 0; {
 		var db int
 		var err error
@@ -27,6 +32,17 @@ func (n *needs) ofEntry(commands []byte) {
 			n.add(row, db, d.args)
 		}
 	}
+}
+
+// promoteOldValues moves the keys whose old values a feed records from heads to values.
+func (n *needs) promoteOldValues(feeds *keyspace.FeedSet) {
+	n.heads = slices.DeleteFunc(n.heads, func(k keyspace.Key) bool {
+		old := feeds.NeedsOldValue(k.DB, k.Key)
+		if old {
+			n.values = append(n.values, k)
+		}
+		return old
+	})
 }
 
 func (n *needs) add(row *command.Command, db int, args [][]byte) {

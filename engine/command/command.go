@@ -29,6 +29,12 @@
 // Key misses are reported automatically if a key specification has RO or the descriptor sets Gets. Otherwise the
 // handler calls Tx.TellMisses. TestEveryWriteHasEvents finds commands without events, and every test that compares
 // replies with redis-server also compares events.
+//
+// # Change feeds
+//
+// Feeds record a command's changes automatically (feeds_run.go). A handler that changes an unbounded number of keys
+// calls Tx.Recycle or Tx.RecordChanges between them. A command that changes only the fields or members that it names
+// belongs in namedElements, or else its records have the whole collection.
 package command
 
 import (
@@ -150,6 +156,7 @@ type Command struct {
 	probe func(tx *keyspace.Tx, args [][]byte) // replaces Do in trial runs (probes.go); may be nil
 
 	blockSpec *blockingSpec // nil unless the command blocks
+	feed      feedTraits
 
 	legacyRejection *Command // used by Resolve to replay a call that older releases rejected; nil if the handler rejects it
 
@@ -168,6 +175,15 @@ type Command struct {
 // Run calls the handler and emits the descriptor's event. If the command is a read or sets Gets, and w implements
 // reply.Lookups, Run also reports the key hits and misses to w.
 func (c *Command) Run(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
+	if tx.TracksChanges() {
+		c.runWithFeeds(tx, args, w)
+		return
+	}
+	c.run(tx, args, w)
+}
+
+// run is Run without the records of feeds.
+func (c *Command) run(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if c.reportsMisses {
 		tx.TellMisses(true)
 	}

@@ -257,6 +257,7 @@ func populate(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			val = resized(val, int(size))
 		}
 		tx.Put(tx.DB(), key, keyspace.Entry{Kind: value.String, Value: val})
+		tx.RecordChanges()
 	}
 	w.Simple(reply.OK)
 }

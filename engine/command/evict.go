@@ -10,8 +10,8 @@ import (
 //	LARDER.EVICT ALLKEYS|VOLATILE key [key ...]
 //
 // It removes keys that the leader has chosen according to maxmemory-policy, so Apply does not depend on the policy. It
-// skips keys in slots that the shard does not own, keys protected by BLESS and, with VOLATILE, keys that no longer have
-// a TTL.
+// skips keys in slots that the shard does not own, keys protected by BLESS, the streams of feeds and, with VOLATILE,
+// keys that no longer have a TTL.
 var evictCommands = []Command{
 	{
 		Name: internalPrefix + "EVICT", Arity: -3, Flags: Write, Keys: []KeySpec{{First: 2, Last: -1, Step: 1, Use: RM | Delete}}, Do: evict,
@@ -36,7 +36,8 @@ func EvictsTimed(args [][]byte) bool { return isWord(args[1], "VOLATILE") }
 func evict(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	timed, n := EvictsTimed(args), int64(0)
 	for _, key := range args[2:] {
-		if !tx.Owns(key) {
+		tx.RecordChanges()
+		if !tx.Owns(key) || tx.Feeds().IsStream(tx.DB(), key) {
 			continue
 		}
 		if e, found := tx.PeekHead(tx.DB(), key); !found || timed && e.Expire == 0 {

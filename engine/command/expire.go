@@ -235,6 +235,7 @@ func deleteExpired(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	for _, key := range args[1:] {
 		if tx.Owns(key) {
 			tx.Expire(tx.DB(), key)
+			tx.RecordChanges()
 		}
 	}
 	w.Int(before - tx.Len(tx.DB()))

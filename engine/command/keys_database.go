@@ -78,6 +78,10 @@ func swapDB(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Error(reply.DBOutOfRange)
 		return
 	}
+	if a != b && (tx.Feeds().InDatabase(int(a)) || tx.Feeds().InDatabase(int(b))) {
+		w.Error(errFeedSwap)
+		return
+	}
 	if a != b {
 		tx.Swap(int(a), int(b))
 	}

@@ -149,6 +149,11 @@ func (r *Recording) run(c *Command, tx *keyspace.Tx, args [][]byte, w reply.Writ
 		r.record(mode, db, args)
 	}
 	r.changed, r.names, r.popped = r.changed[:0], r.names[:0], r.popped[:0]
+	r.endCommand()
+}
+
+// endCommand leaves one level of nesting. The effects of the outermost command are complete then.
+func (r *Recording) endCommand() {
 	if r.depth--; r.depth == 0 && r.hasEffects {
 		r.hasEffects = false
 		r.to.Applied()

@@ -32,7 +32,7 @@ var generations = [][]string{
 		"JSON.SET", "JSON.STRAPPEND", "JSON.STRLEN", "JSON.TOGGLE", "JSON.TYPE",
 	},
 	5: {"BF.DEBUG", "CF.DEBUG", CreateIndex, DropIndex},
-	6: {AlterIndex, SetAlias, DropAlias},
+	6: {AlterIndex, SetAlias, DropAlias, CreateFeed, DropFeed, TrimFeeds},
 }
 
 // firstGatedGeneration is the first generation that releases before levelGatedCommands lack. Those releases would stop

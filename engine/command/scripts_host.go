@@ -56,6 +56,8 @@ func newScriptRunner(tx *keyspace.Tx, o scriptContext, f script.Flags, readOnly 
 		r.generation = min(r.generation, firstGatedGeneration-1)
 	} else if tx.Level() < levelExactModules {
 		r.generation = min(r.generation, firstGatedGeneration)
+	} else if tx.Level() < levelGeneration6 {
+		r.generation = min(r.generation, firstGatedGeneration+1)
 	}
 	r.out, r.allowance = w, o.allowance
 	r.messages, _ = w.(reply.Publisher)

@@ -386,5 +386,6 @@ func storePairs(tx *keyspace.Tx, pairs [][]byte) {
 	tx.CountChanges(len(pairs) / 2)
 	for i := 0; i < len(pairs); i += 2 {
 		putString(tx, pairs[i], pairs[i+1], 0, false)
+		tx.RecordChanges()
 	}
 }

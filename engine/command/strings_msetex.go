@@ -49,6 +49,7 @@ func mSetEx(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			expire = old.Expire
 		}
 		putString(tx, pairs[i], pairs[i+1], expire, o.expiry != nil)
+		tx.RecordChanges()
 	}
 	w.Int(1)
 }

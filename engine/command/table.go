@@ -27,6 +27,7 @@ func commandFamilies() [][]Command {
 		importCommands,
 		slotCommands,
 		indexCommands,
+		feedCommands,
 		debugCommands,
 		stringCommands,
 		stringCompareCommands,
@@ -89,6 +90,7 @@ func init() {
 	commandTable = append(commandTable, loggedScriptCommands(commandTable)...)
 	for i := range commandTable {
 		commandTable[i].initEvents()
+		commandTable[i].initFeeds()
 		commandTable[i].initGeneration()
 		commandTable[i].initLegacyRejection()
 	}

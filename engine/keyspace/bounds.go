@@ -55,6 +55,7 @@ const (
 // has returned and all collections that it has opened. Handlers call it in loops over an unbounded number of keys.
 func (tx *Tx) Recycle() {
 	tx.pools.reset()
+	tx.RecordChanges()
 	switch tx.mode {
 	case Writing, Riding:
 		if tx.ks.frontFull() {

@@ -84,6 +84,7 @@ func (tx *Tx) LengthenNew(db int, key []byte) *collection.String { return tx.len
 // protection.
 func (tx *Tx) lengthen(db int, key []byte, keepsProtection bool) *collection.String {
 	tx.beforeWrite()
+	tx.beforeChange(db, key)
 	l, it, live := tx.find(db, key)
 	var e Entry
 	if live {
@@ -165,6 +166,7 @@ func (p *collectionPool[T]) reset() {
 
 // openCollection takes a handle from p and binds it to key by calling into.
 func openCollection[T any](tx *Tx, p *collectionPool[T], db int, key []byte, kind value.Kind, into func(*T, collection.Home)) *T {
+	tx.beforeChange(db, key)
 	if p.used == len(p.all) {
 		p.all = append(p.all, &pooledCollection[T]{})
 	}
@@ -636,6 +638,7 @@ func (tx *Tx) Copy(fromDB int, from []byte, toDB int, to []byte, expire int64) {
 // exist. If possible, the nodes of a large collection stay where they are (placement.go).
 func (tx *Tx) Move(fromDB int, from []byte, toDB int, to []byte) {
 	tx.beforeWrite()
+	tx.beforeReplace(fromDB, from)
 	l, it, live := tx.find(fromDB, from)
 	if !live {
 		return

@@ -143,6 +143,10 @@ func (v *Victims) ownsKey(key []byte) bool {
 // isProtectedLocked reports whether a resident note protects the key from eviction. A key whose note is cold may
 // therefore be chosen. Apply then keeps the key and loads the note, so the key is not chosen again.
 func (v *Victims) isProtectedLocked(db int, key []byte) bool {
+	if v.ks.Feeds().IsStream(db, key) {
+		v.sawProtected = true
+		return true
+	}
 	sp := v.ks.mu.dbs[notesDB(db)]
 	if sp.Len() == 0 {
 		return false

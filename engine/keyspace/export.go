@@ -34,6 +34,7 @@ type SlotExport struct {
 
 	libraries  []*Library            // not sent yet; they precede all other records
 	indexes    []IndexDefinition     // likewise
+	sentFeeds  *FeedSet              // see packFeeds
 	numbers    map[slotNumber]uint64 // maps collection numbers to the numbers that are sent
 	lastNumber [front.Slots]uint64   // the highest number sent, for each slot
 
@@ -304,6 +305,7 @@ func (x *SlotExport) sizeOf(c changedRecord, nodes bool) int {
 // after maxChangesBytes. It returns no parts if no change remains.
 func (x *SlotExport) Changes(limit, size int) (parts [][]byte, err error) {
 	p := &packer{size: size}
+	x.packFeeds(p)
 	for bytesLeft := maxChangesBytes; limit > 0 && bytesLeft > 0; {
 		keys, nodes, deleted, bytes, err := x.takeChanges(min(limit, changesStep), bytesLeft)
 		n := len(keys) + len(nodes) + len(deleted)

@@ -80,6 +80,7 @@ func (tx *Tx) findWithExpiredFields(db int, key []byte) (l front.Loc, it front.I
 	allExpired := tx.allFieldsHaveExpired(db, key)
 	if allExpired && tx.mode == Writing {
 		tx.recordAllFieldsExpired(db, key)
+		tx.beforeReplace(db, key)
 	}
 	l, it, live = tx.findIgnoringFields(db, key)
 	switch {
@@ -89,6 +90,7 @@ func (tx *Tx) findWithExpiredFields(db int, key []byte) (l front.Loc, it front.I
 	case allExpired && tx.mode == Writing:
 		tx.remove(db, &l)
 		tx.notifyExpiredFields(db, key, it.Kind, true)
+		tx.afterExpiry(db, key)
 	}
 	return l, it, live && !allExpired
 }
@@ -129,7 +131,7 @@ func (tx *Tx) Expire(db int, key []byte) {
 		return
 	}
 	tx.expiringFields = true
-	removed := h.Expire(maxFieldsPerEntry-tx.fieldsRemoved, tx.fieldExpiryCallback(db, key, kind))
+	removed := tx.expireFields(db, key, h, maxFieldsPerEntry-tx.fieldsRemoved, tx.fieldExpiryCallback(db, key, kind))
 	tx.fieldsRemoved += removed
 	if kind == value.Hash {
 		tx.ks.hub.expiredFields.Add(int64(removed))
@@ -142,6 +144,7 @@ func (tx *Tx) Expire(db int, key []byte) {
 type expiringCollection interface {
 	Approach(limit int) int
 	Expire(limit int, removed func(field []byte)) int
+	ExpireWithValues(limit int, removed func(field, val []byte)) int
 	Over() bool
 	FirstDeadline() int64
 }

@@ -199,6 +199,11 @@ func (tx *Tx) Tell(db int, key []byte, e Event) {
 
 // emitWithDetail emits e together with the overwrite and subkey notifications that belong to it.
 func (tx *Tx) emitWithDetail(db int, key []byte, e Event) {
+	if tx.feeds != nil {
+		if tx.feeds.event(db, key, e); tx.notify.classes == classFeeds {
+			return
+		}
+	}
 	if tx.WantsOverwrites() {
 		tx.emitWithOverwrite(db, key, e)
 	} else {

@@ -51,7 +51,7 @@ func (tx *Tx) Import(h ImportHead, records []byte) (left int, err error) {
 		if err != nil {
 			return 0, err
 		}
-		if s.kind == recordLibrary || s.kind == recordIndex {
+		if s.kind == recordLibrary || s.kind == recordIndex || s.kind == recordFeed {
 			continue
 		}
 		if t.State(s.slot) != Importing || t.migration[s.slot] != h.Migration {
@@ -126,6 +126,8 @@ func (tx *Tx) importRecord(m *migration, s *slotRecord) {
 		tx.importLibrary(s.library)
 	case recordIndex:
 		tx.importIndex(s.index)
+	case recordFeed:
+		tx.importFeed(m.id, s.feed)
 	case recordDeletedCollection:
 		m.pendingRemovals = append(m.pendingRemovals, deletedCollection{s.db, s.slot, s.number + m.numberOffset})
 	}

@@ -181,9 +181,12 @@ func (ks *Keyspace) indexListenerLocked() IndexListener {
 	return ks.mu.indexListener
 }
 
-// keyChanged reports a change of a key to the running exports and to the index listener.
+// keyChanged reports a change of a key to the running exports, the feeds and the index listener.
 func (tx *Tx) keyChanged(db int, key []byte) {
 	tx.ks.trackKeyChange(db, key)
+	if tx.feeds != nil {
+		tx.feeds.keyChanged(db, key, tx.notify.streamChange != changesAnything)
+	}
 	if len(tx.ks.mu.indexes) == 0 || db != IndexedDB {
 		return
 	}

@@ -42,6 +42,7 @@
 //	libraries.go   function libraries
 //	scripts.go     scripts that the log refers to by hash
 //	indexes.go     definitions of search indexes, and notifications for their contents
+//	feeds*.go      change feeds
 //	read_key.go    reads of single keys for search indexes
 //	observe.go     change notifications for WATCH and other observers
 //	hub.go         subscriptions and keyspace events
@@ -148,6 +149,8 @@ type Keyspace struct {
 		indexes       []IndexDefinition // sorted by name; replaced, never modified
 		indexListener IndexListener     // may be nil
 
+		feedTracker *feedTracker // nil until there is a feed
+
 		migrations     []migration // current and past migrations of this shard, sorted by ID
 		lastForgotten  uint64      // highest ID that has been pruned from migrations
 		emptyingCursor emptyingCursor
@@ -172,6 +175,7 @@ type Keyspace struct {
 
 	libraries atomic.Pointer[Libraries]   // written under the exclusive lock; nil if there are none
 	scripts   atomic.Pointer[keptScripts] // likewise
+	feeds     atomic.Pointer[FeedSet]     // likewise
 
 	usage              usageTracker
 	memory             memoryState
@@ -228,6 +232,7 @@ func (ks *Keyspace) bootstrap() error {
 func (ks *Keyspace) rebuild(m store.Meta, ok bool) error {
 	ks.mu.droppedSpaces, ks.mu.toDrop, ks.mu.toFree, ks.mu.placements = nil, nil, nil, nil
 	ks.mu.dead, ks.mu.indexes = map[collectionID]struct{}{}, nil
+	ks.feeds.Store(nil)
 	ks.mu.migrations, ks.mu.lastForgotten, ks.mu.emptyingCursor = nil, 0, emptyingCursor{}
 	if ok {
 		if err := ks.decodeState(m.State); err != nil {
@@ -397,6 +402,7 @@ var ErrViewed = errors.New("a long-running read is in progress")
 //	scripts     see scripts.go (from version 5)
 //	placements  see placement.go (from version 10)
 //	indexes     see indexes.go (from version 11)
+//	feeds       see feeds_state.go (from version 12)
 //
 // A checkpoint uses the lowest version that can represent the state, so that older releases can open it where possible.
 // Versions 1 and 2 are only read. The others are written in these cases:
@@ -410,8 +416,10 @@ var ErrViewed = errors.New("a long-running read is in progress")
 //	9   a JSON document, filter or sketch has been stored
 //	10  large collections are displaced
 //	11  search indexes are defined
+//	12  change feeds are defined
 const (
-	stateVersion            = 11
+	stateVersion            = 12
+	stateWithoutFeeds       = 11
 	stateWithoutIndexes     = 10
 	stateWithoutPlacements  = 9
 	stateWithoutDocuments   = 8
@@ -439,6 +447,7 @@ type checkpointState struct {
 	lastToken      uint64
 	placements     placements
 	indexes        []IndexDefinition
+	feeds          *FeedSet
 
 	slots         *SlotTable
 	migrations    []migration
@@ -455,7 +464,7 @@ func (ks *Keyspace) captureStateLocked() checkpointState {
 	t.slots, t.migrations, t.lastForgotten = ks.Slots(), cloneMigrations(ks.mu.migrations), ks.mu.lastForgotten
 	t.usedDBs, t.libraries, t.scripts = FirstDatabases, ks.Libraries(), ks.scripts.Load().list()
 	t.hasStreams, t.maxKind, t.lastToken, t.placements = ks.mu.hasStreams, ks.mu.maxKind, ks.mu.lastToken, ks.mu.placements
-	t.indexes = ks.mu.indexes
+	t.indexes, t.feeds = ks.mu.indexes, ks.Feeds()
 	for db, sp := range t.dbs {
 		t.keysWithTTL[db], t.keysWithFieldTTLs[db] = sp.Timed(), sp.TimedFields()
 		t.totalWithFieldTTLs += t.keysWithFieldTTLs[db]
@@ -474,8 +483,10 @@ func (ks *Keyspace) captureStateLocked() checkpointState {
 func (t *checkpointState) encode(spaces []*front.Space, counts [][]uint32) []byte {
 	b := []byte{stateWithFirstDatabases}
 	switch {
-	case len(t.indexes) > 0:
+	case t.feeds != nil:
 		b[0] = stateVersion
+	case len(t.indexes) > 0:
+		b[0] = stateWithoutFeeds
 	case len(t.placements) > 0:
 		b[0] = stateWithoutIndexes
 	case t.maxKind > value.Stream:
@@ -534,6 +545,9 @@ func (t *checkpointState) encode(spaces []*front.Space, counts [][]uint32) []byt
 	}
 	if b[0] > stateWithoutIndexes {
 		b = appendIndexes(b, t.indexes)
+	}
+	if b[0] > stateWithoutFeeds {
+		b = t.feeds.append(b)
 	}
 	return b
 }
@@ -685,6 +699,9 @@ func (ks *Keyspace) decodeSections(r *stateReader, version byte) (err error) {
 	}
 	if version > stateWithoutIndexes {
 		ks.mu.indexes, err = r.indexes()
+	}
+	if version > stateWithoutFeeds && err == nil {
+		err = ks.decodeFeeds(r)
 	}
 	return err
 }

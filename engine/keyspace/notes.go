@@ -256,6 +256,7 @@ func (tx *Tx) expireKey(db int, l *front.Loc, it *front.Item, expiredAt int64) {
 // Lapse expires a key immediately, which starts any grace period. It reports whether the key existed.
 func (tx *Tx) Lapse(db int, key []byte) bool {
 	tx.beforeWrite()
+	tx.beforeReplace(db, key)
 	l, it, live := tx.find(db, key)
 	if !live {
 		return false

@@ -82,8 +82,8 @@ func (tx *Tx) Touched(db int, key []byte) {
 }
 
 // SetUnheard suppresses notifications of the transaction's changes until the next Begin. It is for changes that all
-// observers already regard as applied.
-func (tx *Tx) SetUnheard() { tx.notify = notifyState{} }
+// observers already regard as applied, and that no feed records.
+func (tx *Tx) SetUnheard() { tx.notify, tx.feeds = notifyState{}, nil }
 
 // StoresLater records that the command stores data that releases before data format 8 cannot read. It raises the
 // version of the stored state, so that those releases refuse to open it.

@@ -228,7 +228,9 @@ func (tx *Tx) StepSlots(step SlotStep, id, attempt uint64, ranges []SlotRange) e
 	} else if l != nil && (step == Own || step == Disown || step == BeginImport) {
 		l.SlotsChanged(tx.index, ranges)
 	}
+	before := tx.ks.Slots()
 	tx.ks.setSlots(next)
+	tx.stepFeeds(step, id, ranges, before)
 	tx.ks.mu.emptyingCursor = emptyingCursor{}
 	return nil
 }

@@ -36,6 +36,7 @@ import (
 //	  deleted collection  slot, number
 //	  library             a byte string, encoded as in the state (libraries.go)
 //	  index               name, specification
+//	  feed                a byte string, encoded as in the state (feeds_state.go)
 const (
 	recordKey = 1 + iota
 	recordDeletedKey
@@ -44,6 +45,7 @@ const (
 	recordDeletedCollection
 	recordLibrary
 	recordIndex
+	recordFeed
 )
 
 // coldIdle is the idle time in seconds that is exported for a cold key.
@@ -63,6 +65,7 @@ type slotRecord struct {
 
 	library *Library
 	index   IndexDefinition
+	feed    *feed
 }
 
 // append appends the encoded record to b.
@@ -85,6 +88,8 @@ func (s *slotRecord) append(b []byte) []byte {
 		return appendBytes(b, s.library.append(nil))
 	case recordIndex:
 		return appendText(appendText(b, s.index.Name), s.index.Spec)
+	case recordFeed:
+		return appendBytes(b, s.feed.append(nil))
 	}
 	return appendNumbers(b, uint64(s.slot), s.number)
 }
@@ -179,6 +184,10 @@ func (r *recordReader) next() (s slotRecord, err error) {
 		r.ok = r.ok && l.ok
 	case recordIndex:
 		s.index = IndexDefinition{Name: string(r.bytes()), Spec: string(r.bytes())}
+	case recordFeed:
+		f := stateReader{b: r.bytes(), ok: true}
+		s.feed = f.feed()
+		r.ok = r.ok && f.ok
 	default:
 		r.ok = false
 	}

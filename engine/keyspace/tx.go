@@ -96,7 +96,8 @@ type Tx struct {
 	lookahead   *lookahead
 
 	notify  notifyState
-	noteBuf []byte // buffer for encoding a note
+	feeds   *feedTracker // nil unless the transaction began as Writing in a shard with feeds
+	noteBuf []byte       // buffer for encoding a note
 
 	trialMisses []trialMiss // Trying: the cold keys and nodes found so far
 	collected   *ColdSet    // Reading: see CollectMisses
@@ -145,6 +146,9 @@ func (tx *Tx) Begin(ks *Keyspace, mode Mode, db int, now int64, seed uint64) {
 	tx.resetExpiryClock()
 	tx.SetImporter(importer)
 	tx.notify.begin(ks, mode)
+	if mode == Writing && ks.Feeds() != nil {
+		tx.trackChanges()
+	}
 }
 
 // Again prepares tx for the next command of the same log entry or read batch. It sets the mode and database and resets
@@ -297,8 +301,12 @@ func (tx *Tx) find(db int, key []byte) (l front.Loc, it front.Item, live bool) {
 		case Reading:
 			tx.due = true
 		case Writing:
+			if tx.feeds != nil {
+				it = tx.beforeExpiry(db, &l)
+			}
 			tx.expireKey(db, &l, &it, it.Expire)
 			tx.notifyExpired(db, key)
+			tx.afterExpiry(db, key)
 		}
 		return l, it, false
 	}
@@ -414,6 +422,7 @@ func (tx *Tx) remove(db int, l *front.Loc) {
 func (tx *Tx) Put(db int, key []byte, e Entry) {
 	tx.beforeWrite()
 	tx.effort += effortOfWriting * len(e.Value)
+	tx.beforeReplace(db, key)
 	tx.skipValue(db, key)
 	l, _, live := tx.find(db, key)
 	tx.Touched(db, key)
@@ -456,6 +465,7 @@ var emptyValue = []byte{}
 // until the next call on the transaction. If the value can grow in place, the cost is proportional to the change.
 func (tx *Tx) Grow(db int, key []byte, n int, enc value.Encoding) []byte {
 	tx.beforeWrite()
+	tx.beforeChange(db, key)
 	l, _, live := tx.find(db, key)
 	if !live {
 		return make([]byte, n) // unreachable if the handler has checked the key
@@ -473,6 +483,7 @@ func (tx *Tx) Grow(db int, key []byte, n int, enc value.Encoding) []byte {
 // key exists.
 func (tx *Tx) SetExpire(db int, key []byte, at int64) bool {
 	tx.beforeWrite()
+	tx.beforeChange(db, key)
 	l, it, live := tx.find(db, key)
 	if !live {
 		return false
@@ -490,6 +501,7 @@ func (tx *Tx) SetExpire(db int, key []byte, at int64) bool {
 
 // Delete removes a key and its note, and reports whether the key existed.
 func (tx *Tx) Delete(db int, key []byte) bool {
+	tx.beforeReplace(db, key)
 	tx.skipValue(db, key)
 	l, _, live := tx.find(db, key)
 	if !live {
@@ -520,8 +532,8 @@ func (ks *Keyspace) visibleLen(sp *front.Space) int64 {
 	return sp.LenOf(t.visible)
 }
 
-// Flush removes every key of db, and the search indexes on it, and returns how many keys there were. The memory is
-// freed in the background.
+// Flush removes every key of db other than the streams of feeds, and the search indexes on it, and returns how many
+// keys there were. The memory is freed in the background.
 func (tx *Tx) Flush(db int) int64 {
 	tx.beforeWrite()
 	n := tx.ks.mu.dbs[db].Len()
@@ -538,7 +550,11 @@ func (tx *Tx) Flush(db int) int64 {
 	if n > 0 {
 		tx.resolveDisplaced(tx.ks.mu.dbs[db])
 	}
-	tx.ks.replaceSpace(db)
+	if tx.Feeds().InDatabase(db) {
+		tx.flushExceptFeeds(db)
+	} else {
+		tx.ks.replaceSpace(db)
+	}
 	tx.ks.replaceSpace(notesDB(db))
 	return n
 }

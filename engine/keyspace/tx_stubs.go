@@ -19,7 +19,7 @@ func (tx *Tx) stubOf(db int, key []byte) (l front.Loc, s stub, ok bool) {
 		tx.lastFound = lastFound{loc: l, moves: ks.front.Moves()}
 		return l, s, false
 	}
-	if l.Final() {
+	if l.Final() || tx.feeds != nil && tx.feeds.set.NeedsOldValue(db, key) {
 		return l, s, false
 	}
 	if s, ok = ks.findStubLocked(&l); !ok && tx.mayWait() {

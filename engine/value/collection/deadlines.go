@@ -378,6 +378,19 @@ func (h *Hash) Over() bool {
 // Expire removes fields that have ended, those of the earliest deadlines first and about most of them, and returns how many. With the last
 // field the key goes.
 func (h *Hash) Expire(most int, gone func(field []byte)) (n int) {
+	return h.ExpireWithValues(most, withoutValue(gone))
+}
+
+// withoutValue adapts a callback of Expire, which may be nil, to ExpireWithValues.
+func withoutValue(gone func(field []byte)) func(field, val []byte) {
+	if gone == nil {
+		return nil
+	}
+	return func(field, _ []byte) { gone(field) }
+}
+
+// ExpireWithValues is like Expire, but also passes the value of each removed field to gone.
+func (h *Hash) ExpireWithValues(most int, gone func(field, val []byte)) (n int) {
 	small, large := h.look()
 	switch {
 	case !h.someEnded(large):
@@ -395,12 +408,12 @@ func (h *Hash) Expire(most int, gone func(field []byte)) (n int) {
 			break
 		}
 		for _, field := range fields {
-			if gone != nil {
-				gone(field)
-			}
 			q := h.hashProbe(field)
 			t := h.tree()
 			if pl, found := t.seek(&q); found {
+				if gone != nil {
+					gone(field, valueOf(pl.elem()))
+				}
 				t.remove(&pl, 1)
 				h.root.count--
 			}
@@ -412,11 +425,11 @@ func (h *Hash) Expire(most int, gone func(field []byte)) (n int) {
 }
 
 // expireSmall is Expire for a small hash, some of whose fields stay.
-func (h *Hash) expireSmall(small chunk, gone func(field []byte)) int {
+func (h *Hash) expireSmall(small chunk, gone func(field, val []byte)) int {
 	left := slices.DeleteFunc(small.copies(), func(e []byte) bool {
 		ended := h.ended(e)
 		if ended && gone != nil {
-			gone(pairs.keyOf(e))
+			gone(pairs.keyOf(e), valueOf(e))
 		}
 		return ended
 	})

@@ -132,8 +132,13 @@ func (s *Set) Members() iter.Seq[value.Field] {
 
 // Expire removes members that have ended, about most of them, and returns how many. With the last member the key goes.
 func (s *Set) Expire(most int, gone func(m []byte)) (n int) {
+	return s.ExpireWithValues(most, withoutValue(gone))
+}
+
+// ExpireWithValues is Expire with the callback of Hash.ExpireWithValues. The values are empty.
+func (s *Set) ExpireWithValues(most int, gone func(m, val []byte)) (n int) {
 	if _, large := s.look(); s.isTimed(large) {
-		n = s.pairs.Expire(most, gone)
+		n = s.pairs.ExpireWithValues(most, gone)
 		s.settle()
 	}
 	return n

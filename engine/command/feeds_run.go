@@ -1,0 +1,210 @@
+package command
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/engine/value/rdb"
+)
+
+const (
+	errFeedStream = "ERR the key is the stream of a feed, which can only be read, acknowledged and trimmed; FEED.DROP deletes it"
+	errFeedSwap   = "ERR a database with a feed cannot be swapped; run FEED.DROP first"
+	errFeedFull   = "FEEDFULL the feed %q has reached its MAXLEN with unacknowledged records; retry when its consumers have caught up"
+)
+
+// runWithFeeds is Run for a shard with feeds. It refuses the writes that a feed does not allow, and appends the records
+// of the others.
+func (c *Command) runWithFeeds(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
+	if !c.feed.ignoresStreams {
+		tx.CommitRecords()
+	}
+	if tx.Mode() != keyspace.Writing || c.feed.singleKey && !tx.Feeds().Concerns(tx.DB(), args[1]) {
+		c.run(tx, args, w)
+		return
+	}
+	r := recordingOf(tx)
+	if r != nil {
+		r.depth++ // the records are atomic with the command's own effects
+	}
+	changes := keyspace.FeedCommand{Event: c.feed.fallback, Formats: feedFormats, Partial: c.feed.elements != nil}
+	if changes.Partial {
+		changes.Elements, changes.Step = c.feed.elements(args)
+	}
+	tx.BeginChanges(changes)
+	if errMsg := c.feedRefusal(tx, tx.DB(), args, c.feed.guardsStreams); errMsg != "" {
+		w.Error(errMsg)
+	} else {
+		c.run(tx, args, w)
+	}
+	tx.EndChanges()
+	if r != nil {
+		r.endCommand()
+	}
+}
+
+var feedFormats = &keyspace.FeedFormats{Score: reply.AppendDouble, Dump: appendDump}
+
+func appendDump(dst []byte, tx *keyspace.Tx, db int, key []byte, e keyspace.Entry) ([]byte, error) {
+	return rdb.AppendDump(dst, objectAt(tx, db, key, e))
+}
+
+// feedRefusal returns the error for a command that would write a key of a full feed or, if guardStreams is set, the
+// stream of a feed. Otherwise it returns "". Transactions, and scripts with declared keys, are refused as a whole.
+func (c *Command) feedRefusal(tx *keyspace.Tx, db int, args [][]byte, guardStreams bool) (errMsg string) {
+	switch {
+	case !c.feed.refusable:
+		return ""
+	case c == execCommand:
+		return execFeedRefusal(tx, args)
+	case c.feed.crossesDatabases:
+		to, key := c.destination(db, args)
+		if errMsg = keyFeedRefusal(tx, to, key, guardStreams); errMsg != "" || c.Arity < 0 { // COPY leaves its source alone
+			return errMsg
+		}
+	}
+	for i := range c.Keys {
+		s := &c.Keys[i]
+		if s.Use&(RO|NotKey) != 0 || s.hasNoPositions() {
+			continue
+		}
+		first, last, _ := s.bounds(args) // the handler reports invalid arguments
+		for at := first; at <= last; at += max(1, s.Step) {
+			if errMsg = keyFeedRefusal(tx, db, args[at], guardStreams); errMsg != "" {
+				return errMsg
+			}
+		}
+	}
+	return ""
+}
+
+func execFeedRefusal(tx *keyspace.Tx, args [][]byte) (errMsg string) {
+	_ = EachNested(args, func(n Nested) error { // CheckExec has accepted it
+		if errMsg == "" {
+			errMsg = n.Row.feedRefusal(tx, n.DB, n.Args, false)
+		}
+		return nil
+	})
+	return errMsg
+}
+
+func keyFeedRefusal(tx *keyspace.Tx, db int, key []byte, guardStreams bool) string {
+	if guardStreams && tx.Feeds().IsStream(db, key) {
+		return errFeedStream
+	}
+	if name := tx.FullFeed(db, key); name != "" {
+		return fmt.Sprintf(errFeedFull, name)
+	}
+	return ""
+}
+
+// destination returns the key that COPY or MOVE writes.
+func (c *Command) destination(db int, args [][]byte) (to int, key []byte) {
+	plain := Lookup([]byte(strings.TrimPrefix(c.Name, internalPrefix)))
+	for _, i := range plain.databaseArgs(args) {
+		if n, ok := value.ParseInt(args[i]); ok && n >= 0 && n < keyspace.Databases {
+			db = int(n)
+		}
+	}
+	if plain.Name == "MOVE" {
+		return db, args[1]
+	}
+	return db, args[2]
+}
+
+// feedTraits describes how feeds treat a command.
+type feedTraits struct {
+	fallback         keyspace.Event // names a change for which the command emits no event
+	refusable        bool           // a full feed refuses the command
+	guardsStreams    bool           // the command must not name the stream of a feed as a key that it writes
+	crossesDatabases bool
+	singleKey        bool         // the command uses no key but its first argument
+	ignoresStreams   bool         // the command itself never reads the entries of a stream
+	elements         elementsFunc // nil if the command may change any part of a collection
+}
+
+// elementsFunc returns the fields or members that a command names, which are at every step-th index of the list.
+type elementsFunc func(args [][]byte) (list [][]byte, step int)
+
+// The frequent commands that need not wait for buffered records; see keyspace.Tx.CommitRecords.
+var (
+	streamlessGroups   = []string{"string", "bitmap", "hash", "list", "set", "sorted-set", "json", "scripting", "transactions"}
+	streamlessCommands = []string{"DEL", "UNLINK", "EXISTS", "PEXPIRE", "PEXPIREAT", "EXPIRE", "EXPIREAT"}
+)
+
+// initFeeds sets the feedTraits of c and its subcommands.
+func (c *Command) initFeeds() {
+	for i := range c.Sub {
+		c.Sub[i].initFeeds()
+	}
+	name := strings.TrimPrefix(c.Name, internalPrefix)
+	background := c.Internal() && (strings.HasPrefix(name, "EVICT") || strings.HasPrefix(name, "EXPIRE"))
+	consumes := c.Group == "stream" && name != "XADD" && name != "XSETID" && name != "XCFGSET"
+	c.feed = feedTraits{
+		fallback:         keyspace.Event{Class: max(groupClasses[c.Group], keyspace.ClassGeneric), Name: name},
+		refusable:        c.Flags&Write != 0 && !background,
+		guardsStreams:    !consumes && c.Flags&RunsScript == 0,
+		crossesDatabases: name == "COPY" || name == "MOVE",
+		elements:         namedElements(name),
+	}
+	c.feed.singleKey = len(c.Keys) == 1 && c.Keys[0].isSingleKey() && !c.feed.crossesDatabases
+	c.feed.ignoresStreams = background || slices.Contains(streamlessGroups, c.Group) || slices.Contains(streamlessCommands, name)
+}
+
+// namedElements returns the elementsFunc of a command that changes only the elements that it names, or only a TTL.
+func namedElements(name string) elementsFunc {
+	switch name {
+	case "EXPIRE", "EXPIREAT", "PEXPIRE", "PEXPIREAT", "PERSIST":
+		return func([][]byte) ([][]byte, int) { return nil, 1 }
+	case "HDEL", "SADD", "SREM", "ZREM":
+		return elementsFrom(2, 1)
+	case "HSET", "HMSET", "HSETNX", "HINCRBY", "HINCRBYFLOAT":
+		return elementsFrom(2, 2)
+	case "SMOVE", "ZINCRBY":
+		return elementsFrom(3, 1)
+	case "HSETEX":
+		return elementsAfter("FIELDS", 2)
+	case "HGETEX", "HGETDEL", "HEXPIRE", "HEXPIREAT", "HPEXPIRE", "HPEXPIREAT", "HPERSIST":
+		return elementsAfter("FIELDS", 1)
+	case "SADDEX", "SEXPIRE", "SEXPIREAT", "SPEXPIRE", "SPEXPIREAT", "SPERSIST":
+		return elementsAfter("MEMBERS", 1)
+	case "ZADD":
+		return func(args [][]byte) ([][]byte, int) {
+			_, pairs := parseZAddOptions(args[2:])
+			return pairs[min(len(pairs), 1):], 2
+		}
+	}
+	return nil
+}
+
+func elementsFrom(first, step int) elementsFunc {
+	return func(args [][]byte) ([][]byte, int) { return args[first:], step }
+}
+
+// elementsAfter returns the elementsFunc of a command whose elements follow a keyword and their number.
+func elementsAfter(keyword string, step int) elementsFunc {
+	return func(args [][]byte) ([][]byte, int) {
+		rest := args[2:]
+		i := slices.IndexFunc(rest, func(a []byte) bool { return isWord(a, keyword) })
+		if i < 0 || i+2 > len(rest) {
+			return nil, step
+		}
+		n, _ := value.ParseInt(rest[i+1])
+		rest = rest[i+2:]
+		return rest[:min(len(rest), int(min(max(n, 0), int64(len(rest))))*step)], step
+	}
+}
+
+// RecordAppended implements keyspace.FeedRecorder.
+func (r *Recording) RecordAppended(db int, key []byte, id value.EntryID, fields [][]byte) {
+	r.effect(db, append([][]byte{[]byte("XADD"), key, id.AppendText(nil)}, fields...)...)
+}
+
+// RecordsTrimmed implements keyspace.FeedRecorder.
+func (r *Recording) RecordsTrimmed(db int, key []byte, length int) {
+	r.effect(db, []byte("XTRIM"), key, []byte("MAXLEN"), []byte("="), decimal(length))
+}

@@ -1,0 +1,363 @@
+package keyspace
+
+import (
+	"bytes"
+	"fmt"
+	"strconv"
+
+	"github.com/larder-db/larder/engine/front"
+	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/engine/value/collection"
+)
+
+// FeedRecorder is a Recorder that is told how a feed changes its stream. It gets no call of Touched for these changes.
+type FeedRecorder interface {
+	RecordAppended(db int, key []byte, id value.EntryID, fields [][]byte)
+	RecordsTrimmed(db int, key []byte, length int)
+}
+
+var (
+	eventAppended = Event{ClassStream, "xadd"}
+	eventTrimmed  = Event{ClassStream, "xtrim"}
+)
+
+const (
+	// maxTrimSlack is the number of records that are trimmed together, because trimming one moves a whole leaf.
+	maxTrimSlack = 256
+	// maxRetainedFields is the capacity of the field list that is kept for later records.
+	maxRetainedFields = 1 << 10
+)
+
+// trimSlack returns by how many records a stream's length may differ from MaxLen.
+func (d *FeedDefinition) trimSlack() int64 { return min(d.MaxLen/16, maxTrimSlack) }
+
+// feedTail holds the latest records of a feed until they are committed to its active stream.
+type feedTail struct {
+	collection.StreamTail
+	key []byte
+}
+
+// CommitRecords moves the buffered records into their streams. It must be called before a command that may read a
+// stream, and at the end of the log entry. Further calls do not affect the state.
+func (tx *Tx) CommitRecords() {
+	// A read's error may be cleared, but not that of a commit which the read has caused.
+	if t := tx.feeds; t != nil && (t.openTails != 0 || t.sidesBegun && t.writer.err != nil) {
+		t.commitTails()
+	}
+}
+
+func (t *feedTracker) commitTails() {
+	for ; t.openTails != 0; t.openTails &= t.openTails - 1 {
+		i := t.openTails.first()
+		t.writer.Stream(t.set.all[i].DB, t.tails[i].key).CommitTail(&t.tails[i].StreamTail)
+	}
+	t.endSide(&t.writer)
+}
+
+// openStream opens a feed's stream for writing, and leaves its key in t.streamKey. The caller calls endSide afterwards.
+func (t *feedTracker) openStream(db int, key string) *collection.Stream {
+	t.beginSides()
+	t.commitTails()
+	t.streamKey = append(t.streamKey[:0], key...)
+	return t.writer.Stream(db, t.streamKey)
+}
+
+// tailOf returns the open tail of the i-th feed.
+func (t *feedTracker) tailOf(i int) *feedTail {
+	tail := &t.tails[i]
+	if t.openTails&(1<<i) == 0 {
+		t.beginSides()
+		tail.key = append(tail.key[:0], t.set.all[i].active...)
+		t.writer.Stream(t.set.all[i].DB, tail.key).OpenTail(&tail.StreamTail)
+		t.endSide(&t.writer)
+		t.openTails |= 1 << i
+	}
+	return tail
+}
+
+// number fills in the sequence number of a record from beginRecord, and returns the record's ID.
+func (t *feedTracker) number(fields [][]byte, past collection.StreamPast) value.EntryID {
+	fields[1] = strconv.AppendUint(t.seqText[:0], past.Added+1, 10)
+	if now := uint64(t.tx.now); now > past.Last.Ms {
+		return value.EntryID{Ms: now}
+	}
+	id, _ := past.Last.Next() // adoptStream has left enough IDs
+	return id
+}
+
+// bufferRecord adds a record to the tail of the i-th feed, or appends it directly if it needs a new leaf.
+func (t *feedTracker) bufferRecord(i int, fields [][]byte) {
+	f, tail := t.set.all[i], t.tailOf(i)
+	id := t.number(fields, tail.Past())
+	if !tail.Add(id, fields) {
+		t.appendRecord(f, fields)
+		return
+	}
+	t.afterAppend(f.DB, tail.key, id, fields)
+	if f.MaxLen > 0 && int64(tail.Len())-f.MaxLen > f.trimSlack() {
+		t.applyMaxLen(f, t.openStream(f.DB, f.active))
+		t.endSide(&t.writer)
+	}
+}
+
+// appendRecord appends a record to the feed's active stream immediately, and returns its sequence number and ID.
+func (t *feedTracker) appendRecord(f *feed, fields [][]byte) (seq uint64, id value.EntryID) {
+	s := t.openStream(f.DB, f.active)
+	past := s.Past()
+	id = t.number(fields, past)
+	s.Append(id, fields)
+	t.afterAppend(f.DB, t.streamKey, id, fields)
+	if f.MaxLen > 0 {
+		t.applyMaxLen(f, s)
+	}
+	t.endSide(&t.writer)
+	return past.Added + 1, id
+}
+
+// afterAppend charges a script for a new record, and notifies the subscribers.
+func (t *feedTracker) afterAppend(db int, key []byte, id value.EntryID, fields [][]byte) {
+	for _, text := range fields {
+		t.tx.effort += effortOfWriting * len(text)
+	}
+	if r, ok := t.tx.notify.recorder.(FeedRecorder); ok {
+		r.RecordAppended(db, key, id, fields)
+	}
+	t.notifyStream(db, key, eventAppended)
+	if t.fields = fields; cap(fields) > maxRetainedFields {
+		t.fields = nil
+	}
+}
+
+// applyMaxLen trims a stream that has outgrown MaxLen.
+func (t *feedTracker) applyMaxLen(f *feed, s *collection.Stream) {
+	switch excess := int64(s.Len()) - f.MaxLen; {
+	case excess <= f.trimSlack():
+	case !f.Reject:
+		t.trim(f, s, int(excess))
+	case excess%(f.trimSlack()+1) == 0: // the records of expiry and eviction are never refused
+		t.trim(f, s, min(int(excess), acknowledged(s)))
+	}
+}
+
+// trim removes the n oldest records of the stream that openStream has opened.
+func (t *feedTracker) trim(f *feed, s *collection.Stream, n int) {
+	if n <= 0 {
+		return
+	}
+	s.Trim(n)
+	if r, ok := t.tx.notify.recorder.(FeedRecorder); ok {
+		r.RecordsTrimmed(f.DB, t.streamKey, s.Len())
+	}
+	t.notifyStream(f.DB, t.streamKey, eventTrimmed)
+}
+
+// notifyStream notifies the subscribers, other than the recorder, of a change of a stream.
+func (t *feedTracker) notifyStream(db int, key []byte, e Event) {
+	n := &t.tx.notify
+	for _, o := range n.subscribers.observers {
+		if _, isRecorder := o.(FeedRecorder); !isRecorder {
+			o.Touched(db, key)
+		}
+	}
+	if n.classes&e.Class != 0 {
+		t.tx.emit(db, key, e)
+	}
+}
+
+// oldestUnacknowledged returns the lowest ID that some consumer group has not read, or has not acknowledged. Without
+// groups, that is the lowest of all IDs.
+func oldestUnacknowledged(s *collection.Stream) (oldest value.EntryID) {
+	first := true
+	for _, g := range s.Groups() {
+		id, ok := g.Last.Next()
+		if !ok {
+			id = g.Last
+		}
+		for p := range s.PendingFrom(g, value.EntryID{}) {
+			if p.ID.Compare(id) < 0 {
+				id = p.ID
+			}
+			break
+		}
+		if first || id.Compare(oldest) < 0 {
+			oldest, first = id, false
+		}
+	}
+	return oldest
+}
+
+// acknowledged returns the number of records at the start of a stream that all its groups have acknowledged.
+func acknowledged(s *collection.Stream) int { return s.Before(oldestUnacknowledged(s)) }
+
+// FullFeed returns the name of a feed that refuses a write to key, or "". It first makes room by trimming acknowledged
+// records. A feed that has admitted one write of a transaction or script admits the others too.
+func (tx *Tx) FullFeed(db int, key []byte) (name string) {
+	t := tx.feeds
+	if m := t.set.candidates(db, key); m == 0 || m&t.set.rejecting&^t.admitted == 0 {
+		return ""
+	}
+	matching, _ := t.set.match(db, key)
+	for m := matching & t.set.rejecting &^ t.admitted; m != 0; m &= m - 1 {
+		if f := t.set.all[m.first()]; f.active != "" && int64(t.tailOf(m.first()).Len()) >= f.MaxLen && !t.makeRoom(f) {
+			return f.Name
+		}
+		t.admitted |= m & -m
+	}
+	return ""
+}
+
+// makeRoom trims acknowledged records from the active stream, and reports whether it is shorter than MaxLen then.
+func (t *feedTracker) makeRoom(f *feed) bool {
+	defer t.endSide(&t.writer)
+	s := t.openStream(f.DB, f.active)
+	t.trim(f, s, min(s.Len()-int(f.MaxLen-f.trimSlack())+1, acknowledged(s)))
+	return int64(s.Len()) < f.MaxLen
+}
+
+// outdated returns the number of records at the start of a stream that Retain allows to trim at the time now.
+func (d *FeedDefinition) outdated(s *collection.Stream, now int64) int {
+	if d.Retain == 0 || now <= d.Retain {
+		return 0
+	}
+	n := s.Before(value.EntryID{Ms: uint64(now - d.Retain)})
+	if n > 0 && d.Reject {
+		n = min(n, acknowledged(s))
+	}
+	return n
+}
+
+// TrimFeeds removes the records that are older than their feed's Retain, and returns their number.
+func (tx *Tx) TrimFeeds() (removed int) {
+	tx.beforeWrite()
+	for _, f := range tx.Feeds().list() {
+		for _, key := range f.streams {
+			if f.Retain > 0 && tx.Owns([]byte(key)) {
+				s := tx.feeds.openStream(f.DB, key)
+				n := f.outdated(s, tx.now)
+				tx.feeds.trim(f, s, n)
+				tx.feeds.endSide(&tx.feeds.writer)
+				removed += n
+			}
+		}
+	}
+	return removed
+}
+
+// adoptStream makes an existing empty stream with the name of a new feed its active one. Consumers often create their
+// group with MKSTREAM before the feed exists.
+func (tx *Tx) adoptStream(f *feed) error {
+	key := []byte(f.Name)
+	if !tx.Owns(key) {
+		return nil
+	}
+	e, exists := tx.Peek(f.DB, key)
+	if !exists {
+		return nil
+	}
+	if e.Kind != value.Stream || tx.Stream(f.DB, key).Len() > 0 {
+		return ErrFeedKeyInUse
+	}
+	if past := tx.Stream(f.DB, key).Past(); past.Last.Ms > uint64(tx.now) || past.Added >= 1<<62 { // XSETID has used up IDs or numbers
+		return ErrFeedKeyInUse
+	}
+	k := displacedKey{tx.ks.mu.dbs[f.DB].Number, f.Name}
+	if _, displaced := tx.ks.mu.placements[k]; displaced {
+		tx.relocate(k)
+	}
+	if e.Expire != 0 {
+		tx.SetExpire(f.DB, key, 0)
+		tx.Tell(f.DB, key, Event{ClassGeneric, "persist"})
+	}
+	f.streams, f.active = []string{f.Name}, f.Name
+	return nil
+}
+
+// activateStream gives a feed without an active stream one in an owned slot, and returns the updated feed. It prefers
+// a stream that the shard already has. A new stream gets the given consumer groups.
+func (tx *Tx) activateStream(f *feed, groups []string) *feed {
+	if table := tx.Slots(); f.active != "" || table != nil && !table.Any(Owned) {
+		return f
+	}
+	f = f.clone()
+	for _, key := range f.streams {
+		if tx.Owns([]byte(key)) {
+			f.active = key
+			tx.putFeed(f)
+			return f
+		}
+	}
+	key := tx.unusedStreamKey(f)
+	f.active = string(key)
+	f.addStream(f.active)
+	tx.putFeed(f)
+	s := tx.Stream(f.DB, key)
+	s.Create()
+	for _, name := range groups {
+		s.AddGroup([]byte(name), value.EntryID{}, 0)
+	}
+	return f
+}
+
+// unusedStreamKey returns a key in an owned slot for a new stream: the feed's name, or the name with a hash tag.
+func (tx *Tx) unusedStreamKey(f *feed) []byte {
+	key := []byte(f.Name)
+	if exists, _ := tx.inspectKey(f.DB, key); !exists && tx.Owns(key) {
+		return key
+	}
+	for tag := 0; ; tag++ { // the tags cover all slots evenly
+		key = fmt.Appendf(key[:len(f.Name)], "{%d}", tag)
+		if !tx.Owns(key) {
+			continue
+		}
+		if exists, _ := tx.inspectKey(f.DB, key); !exists {
+			return key
+		}
+	}
+}
+
+// flushExceptFeeds removes all keys of a database other than the streams of its feeds, and records that. The streams
+// are copied, because a flush drops the database's whole namespace.
+func (tx *Tx) flushExceptFeeds(db int) {
+	ks := tx.ks
+	var streams [][]byte
+	for _, f := range tx.Feeds().list() {
+		for _, key := range f.streams {
+			if f.DB != db || !tx.Owns([]byte(key)) {
+				continue
+			}
+			if exists, _ := tx.inspectKey(db, []byte(key)); exists { // a repair may have lost it
+				streams = append(streams, []byte(key))
+			}
+		}
+	}
+	if old := ks.mu.dbs[db]; old.Len() > int64(len(streams)) {
+		fresh := ks.newSpace()
+		for _, key := range streams {
+			tx.copyStream(old, fresh, key)
+		}
+		ks.front.DropSpace(old)
+		ks.mu.dbs[db], ks.mu.droppedSpaces = fresh, append(ks.mu.droppedSpaces, old.Number)
+		for _, f := range tx.Feeds().list() {
+			if f.DB == db && f.active != "" {
+				tx.recordSlots(f, "flush", tx.ownedRanges(), nil)
+			}
+		}
+	}
+	for _, key := range streams {
+		tx.Touched(db, key) // observers have been told that it was flushed
+	}
+}
+
+// copyStream copies the stream at key to another namespace.
+func (tx *Tx) copyStream(from, to *front.Space, key []byte) {
+	f, slot, hash := tx.ks.front, Slot(key), tx.ks.hash(key)
+	l := f.Find(from, slot, hash, key)
+	if tx.ensureLoaded(&l); tx.err != nil {
+		return
+	}
+	it := f.Item(&l)
+	it.Value = bytes.Clone(it.Value)
+	number := collection.Number(it.Value)
+	tx.copyNodes(placement{from.Nodes, slot}, number, placement{to.Nodes, slot}, number)
+	tx.putRaw(f.Find(to, slot, hash, key), it, tx.freshUse())
+}

@@ -86,6 +86,16 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "The standby cluster of {{ $labels.instance }} lags its source by {{ $value }} seconds more than follow-delay. Check standby_last_error in INFO persistence."}
+      - alert: LarderFeedLags
+        expr: max by (cluster, db, feed) (larder_feed_lag_seconds) > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "A consumer group of the feed {{ $labels.feed }} is {{ $value }} seconds behind. Check its consumers, or remove an abandoned group with XGROUP DESTROY."}
+      - alert: LarderFeedIsFull
+        expr: max by (cluster, db, feed) (larder_feed_full) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "The feed {{ $labels.feed }} has reached its MAXLEN, and rejects writes until its consumers catch up."}
       - alert: LarderCertificateEnds
         expr: larder_tls_certificate_expires_timestamp_seconds - time() < 7 * 86400
         for: 1h

@@ -155,6 +155,9 @@ func TestRollingUpgrade(t *testing.T) {
 		for _, leader := range members {
 			transferLeadership(t, members, leader)
 			awaitWrites()
+			if i < len(members)-1 {
+				wantFeedRefused(t, m)
+			}
 		}
 	}
 	mustCreateNumbered(t, clientOf(t, members[0]))
@@ -175,6 +178,15 @@ func TestRollingUpgrade(t *testing.T) {
 		}
 		return len(slices.Compact(digests)) == 1
 	})
+}
+
+// wantFeedRefused checks that an upgraded node refuses FEED.CREATE while other nodes run the release.
+func wantFeedRefused(t *testing.T, upgraded *server) {
+	t.Helper()
+	err := clientOf(t, upgraded).Do(t.Context(), "FEED.CREATE", "changes").Err()
+	if err == nil || !strings.Contains(err.Error(), "FEED.CREATE yet: upgrade them") {
+		t.Errorf("FEED.CREATE during the upgrade: got %v, want an error that asks to upgrade all nodes", err)
+	}
 }
 
 // awaitVersions waits until the cluster status shows the given number of upgraded nodes, and the release on all others.

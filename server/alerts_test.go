@@ -131,6 +131,12 @@ func provoke(t *testing.T) []alarm {
 	archives := start(t, "backup-to /proc/no-such-folder", "backup-interval 1")
 	archives.dial().Must("SET a 1", "+OK\r\n")
 	unsaved := scrapeUntil(t, archives, "larder_backup_late 1", "larder_backup_failed 1", "larder_backup_log_behind_seconds [1-9].*")
+	feeding := start(t)
+	runExchanges(feeding.dial(), `
+		FEED.CREATE f MAXLEN 1 ONFULL REJECT -> +OK
+		XGROUP CREATE f g 0 -> +OK
+		SET a 1 -> +OK`)
+	stuck := scrapeUntil(t, feeding, `larder_feed_full{.*,feed="f"} 1`, `larder_feed_lag_records{.*} 1`)
 
 	three := startThree(t)
 	if _, err := three[0].host.Node.Member.Meta.Load().Do(t.Context(), cluster.SetReadReplicas{Replicas: 1}); err != nil { // there is no node for it
@@ -160,6 +166,8 @@ func provoke(t *testing.T) []alarm {
 		{alert: "LarderBackupFails", scrapes: []string{unsaved}},
 		{alert: "LarderLogIsNotArchived", scrapes: []string{unsaved}, later: map[string]string{"larder_backup_log_behind_seconds": "1+60x120"}},
 		{alert: "LarderStandbyIsLate", scrapes: []string{scrape(alone, "standby_late_seconds:-1", "standby_late_seconds:400")}},
+		{alert: "LarderFeedLags", scrapes: []string{stuck}, later: map[string]string{"larder_feed_lag_seconds": "1+60x120"}},
+		{alert: "LarderFeedIsFull", scrapes: []string{stuck}},
 		{alert: "LarderCertificateEnds", scrapes: []string{scrape(alone, "tls_certificate_expires:0", "tls_certificate_expires:86400")}},
 		{alert: "LarderServesStaleValues", scrapes: []string{healthy}, later: map[string]string{"larder_cache_fetch_total": "0+60x120"}},
 	}

@@ -473,7 +473,7 @@ func TestViewsFit(t *testing.T) {
 		[]string{"EVAL", "local n = 0 for i = 1, 300000 do n = n + i end return n", "0"}, []string{"AUTH", "team-a", "wrong"},
 		[]string{"FT.CREATE", long[:100], "PREFIX", "2", "user:", long, "SCHEMA", "name", "TEXT", long[:100], "TAG"})
 	b := open(t, s, "overview", 1200)
-	for _, view := range []string{"overview", "cluster", "keys", "keys/0/user:2", "keys/0/" + long, "search", "memory", "commands", "clients", "locks",
+	for _, view := range []string{"overview", "cluster", "keys", "keys/0/user:2", "keys/0/" + long, "search", "feeds", "memory", "commands", "clients", "locks",
 		"users", "backups", "shell"} {
 		for _, changes := range []bool{false, true} {
 			b.js(`location.hash = ` + quoted(view))

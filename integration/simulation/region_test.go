@@ -136,9 +136,12 @@ func (r *region) info(field string) string { return r.Members[0].info(field) }
 type regionClient struct {
 	cluster *Cluster
 	conns   map[int]history.Conn
+	first   int // the node that gets each command first
 }
 
-func (r *region) client() *regionClient { return &regionClient{r.Cluster, map[int]history.Conn{}} }
+func (r *region) client() *regionClient {
+	return &regionClient{cluster: r.Cluster, conns: map[int]history.Conn{}}
+}
 
 func (c *regionClient) close() {
 	for _, conn := range c.conns {
@@ -148,7 +151,7 @@ func (c *regionClient) close() {
 
 // do sends a command to the first node, and again while it is redirected or is to be tried again.
 func (c *regionClient) do(args ...string) (nodes.Reply, error) {
-	for at, end := 0, time.Now().Add(commandPatience); ; {
+	for at, end := c.first, time.Now().Add(commandPatience); ; {
 		if c.conns[at] == nil {
 			conn, err := c.cluster.Dial(at)
 			if err != nil {

@@ -52,6 +52,7 @@ var infoSections = []infoSection{
 	{name: "CPU", write: infoCPU},
 	{name: "Modules", write: infoModules},
 	{name: "Search", alias: "modules", extra: true, write: infoSearch}, // redis_exporter asks for INFO modules
+	{name: "Feeds", extra: true, write: infoFeeds},
 	{name: "Commandstats", extra: true, write: infoCommandStats},
 	{name: "Errorstats", write: infoErrorStats},
 	{name: "Latencystats", extra: true, write: infoLatencyStats},

@@ -14,6 +14,7 @@ import (
 // clients connect.
 func (p *Process) StartSearch(host *session.Host) *search.Service {
 	p.search = search.NewService(host)
+	p.search.WatchFeeds()
 	return p.search
 }
 

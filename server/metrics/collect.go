@@ -155,6 +155,9 @@ func (s *scrape) field(section, field, value string) {
 			s.send("redis_errors_total", "Number of error replies, by error code.", prometheus.CounterValue, n, []label{{"err", strings.TrimPrefix(field, "errorstat_")}})
 		}
 		return
+	case section == "Feeds" && field != "feeds":
+		s.feed(value)
+		return
 	case section == "Keyspace":
 		s.database(field, value)
 		return

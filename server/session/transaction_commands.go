@@ -1,6 +1,8 @@
 package session
 
 import (
+	"slices"
+
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
@@ -141,6 +143,11 @@ func watchKeys(s *session, args [][]byte, w *resp.Writer) {
 		return
 	}
 	sh := ls.shard
+	// an entry's footprint lacks the streams that it appends to
+	if slices.ContainsFunc(args[1:], func(key []byte) bool { return sh.Engine.Keys().Feeds().IsStream(s.db, key) }) {
+		w.Error("ERR the stream of a feed cannot be watched")
+		return
+	}
 	if s.watcher == nil {
 		s.watcher = sh.Watch(term)
 	}

@@ -6,6 +6,7 @@ import {Backups} from "./backups.js"
 import {Clients} from "./clients.js"
 import {Cluster} from "./cluster.js"
 import {Commands} from "./commands.js"
+import {Feeds} from "./feeds.js"
 import {Keys} from "./keys.js"
 import {Locks} from "./locks.js"
 import {Memory} from "./memory.js"
@@ -19,6 +20,7 @@ const views = {
   cluster: ["Cluster", Cluster],
   keys: ["Keys", Keys],
   search: ["Search", Search],
+  feeds: ["Feeds", Feeds],
   memory: ["Memory", Memory],
   commands: ["Commands", Commands],
   clients: ["Clients", Clients],

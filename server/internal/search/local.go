@@ -50,6 +50,8 @@ func (s *Service) execute(req *request, deadline time.Time) (r *response, rest p
 		r = &response{}
 	case op == opDeleteDocuments:
 		r, err = s.deleteDocuments(sh, req, name, deadline)
+	case op == opCreateFeed || op == opDropFeed || op == opListFeeds:
+		r, err = executeFeedOp(sh, req)
 	case op.writes():
 		r, err = changeDefinitions(sh, req)
 	case op == opList:

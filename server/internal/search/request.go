@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/search/index"
 	"github.com/larder-db/larder/internal/search/replica"
 	"github.com/larder-db/larder/internal/search/vector"
@@ -26,10 +27,14 @@ const (
 	opAlter
 	opSetAlias
 	opDropAlias
+	opCreateFeed
+	opDropFeed
+	opListFeeds
 )
 
 func (op operation) writes() bool {
-	return op == opCreate || op == opDrop || op == opDeleteDocuments || op == opAlter || op == opSetAlias || op == opDropAlias
+	return op == opCreate || op == opDrop || op == opDeleteDocuments || op == opAlter || op == opSetAlias || op == opDropAlias ||
+		op == opCreateFeed || op == opDropFeed
 }
 
 // request asks the leader of one shard to do its part of a command.
@@ -42,7 +47,7 @@ type request struct {
 	Command  string // the client's, in lower case, for the check of Limits
 	Limits   string
 	Importer bool
-	Spec     []byte         // opCreate and opAlter
+	Spec     []byte         // opCreate, opAlter and opCreateFeed: the definition; opDropFeed: the database
 	Query    *replica.Query // opQuery
 	// SkipEmpty makes a change of the definitions do nothing on a shard without slots.
 	SkipEmpty bool
@@ -66,6 +71,7 @@ type response struct {
 	Names   []string          // of indexes for opList, and of tags for a query
 	Aliases map[string]string // opList
 	Info    replica.Info      // opDefinition sets only its Spec
+	Feeds   []keyspace.FeedStatus
 
 	// The first page of a query has Total, K, ByDistance, Statistics and Metric; see replica.Results.
 	Total, K   int

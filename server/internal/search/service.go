@@ -18,6 +18,7 @@
 //	aggregate.go    FT.AGGREGATE
 //	hybrid*.go      FT.HYBRID
 //	cursors.go      FT.CURSOR
+//	feeds.go        creating, dropping and polling the change feeds of all shards
 package search
 
 import (
@@ -26,6 +27,7 @@ import (
 	"net"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/larder-db/larder/internal/search/budget"
@@ -46,6 +48,8 @@ type Service struct {
 	slots   slotCache
 	conns   connections
 	cursors cursorTable
+
+	ledFeeds atomic.Pointer[[]Feed]
 }
 
 // NewService returns a service for the shards of host's node. The caller must close it.

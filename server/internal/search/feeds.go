@@ -1,0 +1,193 @@
+package search
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/session"
+)
+
+// Like indexes, change feeds are defined on every shard, so the FEED.* commands share this package's requests.
+
+var errShardNotBorn = retryError{replyError("TRYAGAIN a new shard is still starting")}
+
+// executeFeedOp is execute for the operations on feeds.
+func executeFeedOp(sh *node.Shard, req *request) (*response, error) {
+	switch req.Op {
+	case opCreateFeed:
+		return write(sh, req, command.CreateFeed, [][]byte{req.Spec})
+	case opDropFeed:
+		return write(sh, req, command.DropFeed, [][]byte{req.Spec, []byte(req.Index)})
+	}
+	feeds, err := sh.Engine.Keys().FeedStatuses(sh.Group.Now())
+	return &response{Feeds: feeds}, err
+}
+
+// CreateFeed adds a feed to the shards that lack it.
+func (s *Service) CreateFeed(c Caller, d *keyspace.FeedDefinition) error {
+	req := c.request(opCreateFeed, "feed.create", nil)
+	req.Spec = d.Encode()
+	created := false
+	create := func(shard uint32) error {
+		r, err := s.writeBornShard(shard, req)
+		if err != nil {
+			return partialWrite(created, err)
+		}
+		created = created || r.Count > 0
+		return nil
+	}
+	// The shard that may have a key of the same name refuses before any other has changed.
+	if r := s.host.Node.Routing.Load(); r.Sole == nil && r.Slots[keyspace.Slot([]byte(d.Name))] != node.Nobody {
+		if err := create(r.Owners[r.Slots[keyspace.Slot([]byte(d.Name))]].Shard); err != nil {
+			return err
+		}
+	}
+	return s.eachShard(create)
+}
+
+// writeBornShard is writeShard, once the shard has given up the slots of the others. It could not do so with a stream
+// in one of them.
+func (s *Service) writeBornShard(shard uint32, req request) (*response, error) {
+	err := s.retry(time.Now().Add(maxRetryTime), func() error {
+		if !s.host.Node.Clustered {
+			return nil
+		}
+		if v := s.host.Node.Member.View(); v != nil {
+			if described := v.Document.Shard(shard); described == nil || described.Born {
+				return nil
+			}
+		}
+		return errShardNotBorn
+	})
+	if err != nil {
+		return nil, err
+	}
+	return s.writeShard(shard, req)
+}
+
+// maxDropPasses limits how often DropFeed visits the shards.
+const maxDropPasses = 8
+
+// DropFeed removes a feed of the caller's database from all shards, and reports whether any had it. A migration may
+// bring the feed back to a shard that has been visited, so it repeats until no shard has it.
+func (s *Service) DropFeed(c Caller, name []byte) (dropped bool, err error) {
+	req := c.request(opDropFeed, "feed.drop", name)
+	req.Spec = strconv.AppendInt(nil, int64(c.DB), 10)
+	for range maxDropPasses {
+		found := false
+		err := s.eachShard(func(shard uint32) error {
+			r, err := s.writeShard(shard, req)
+			if err != nil {
+				return partialWrite(dropped, err)
+			}
+			if r.Count > 0 {
+				found, dropped = true, true
+			}
+			return nil
+		})
+		if err != nil || !found || !s.host.Node.Clustered {
+			return dropped, err
+		}
+	}
+	return true, partialWrite(true, errSlotsMoved)
+}
+
+// Feed describes a feed with the streams of all shards.
+type Feed struct {
+	keyspace.FeedStatus
+	MissingShards int // shards with slots that lack the feed, because FEED.CREATE or FEED.DROP has failed halfway
+}
+
+// Feeds returns the feeds of the caller's database, sorted by name.
+func (s *Service) Feeds(c Caller) ([]Feed, error) {
+	list, err := s.gather(c, request{Op: opListFeeds})
+	if err != nil {
+		return nil, err
+	}
+	var all []keyspace.FeedStatus
+	for _, p := range list {
+		all = append(all, slices.DeleteFunc(p.Feeds, func(f keyspace.FeedStatus) bool { return f.DB != c.DB })...)
+	}
+	return mergeFeeds(all, len(list)), nil
+}
+
+// mergeFeeds joins the statuses that a number of shards have returned.
+func mergeFeeds(statuses []keyspace.FeedStatus, shards int) (feeds []Feed) {
+	slices.SortStableFunc(statuses, func(a, b keyspace.FeedStatus) int {
+		return cmp.Or(cmp.Compare(a.DB, b.DB), cmp.Compare(a.Name, b.Name))
+	})
+	for _, status := range statuses {
+		if n := len(feeds); n == 0 || feeds[n-1].DB != status.DB || feeds[n-1].Name != status.Name {
+			feeds = append(feeds, Feed{keyspace.FeedStatus{FeedDefinition: status.FeedDefinition}, shards})
+		}
+		f := &feeds[len(feeds)-1]
+		f.Streams = append(f.Streams, status.Streams...)
+		f.MissingShards--
+	}
+	for _, f := range feeds {
+		slices.SortFunc(f.Streams, func(a, b keyspace.FeedStreamStatus) int { return cmp.Compare(a.Key, b.Key) })
+	}
+	return feeds
+}
+
+// feedPollInterval is how often a node updates the status of the feeds in the shards that it leads.
+const feedPollInterval = time.Second
+
+// WatchFeeds starts the goroutine that updates LedFeeds and applies RETAIN, until Stop.
+func (s *Service) WatchFeeds() {
+	s.running.Go(func() {
+		for range node.Every(s.ctx, feedPollInterval, nil) {
+			var all []keyspace.FeedStatus
+			for _, sh := range s.host.Node.Local() {
+				if sh.Engine.Keys().Feeds() != nil && sh.Use() {
+					all = append(all, s.pollFeeds(sh)...)
+					sh.Unuse()
+				}
+			}
+			s.ledFeeds.Store(new(mergeFeeds(all, 0)))
+		}
+	})
+}
+
+// pollFeeds returns the status of a shard's feeds if this node leads it, and trims the records that are outdated.
+func (s *Service) pollFeeds(sh *node.Shard) []keyspace.FeedStatus {
+	if !sh.Group.CanRead() {
+		return nil
+	}
+	list, err := sh.Engine.Keys().FeedStatuses(sh.Group.Now())
+	if err != nil {
+		s.host.Log.Warn("cannot read the status of feeds", "shard", sh.ID, "error", err)
+	}
+	for _, f := range list {
+		if slices.ContainsFunc(f.Streams, func(stream keyspace.FeedStreamStatus) bool { return stream.Outdated > 0 }) {
+			s.trimFeeds(sh)
+			break
+		}
+	}
+	return list
+}
+
+// trimFeeds proposes LARDER.TRIMFEEDS, unless the shard accepts no writes now.
+func (s *Service) trimFeeds(sh *node.Shard) {
+	row := command.Lookup([]byte(command.TrimFeeds))
+	if session.WriteRefusal(sh, row, false) != "" || s.host.Node.Pause.Holds(row) {
+		return
+	}
+	b := &engine.Batch{Replies: &integerReplies{}}
+	b.AddWrite(row, 0, [][]byte{[]byte(row.Name)})
+	_ = sh.ProposeAndWait(s.ctx, b) // the next poll tries again
+}
+
+// LedFeeds returns the feeds with their streams in the shards that this node leads, as of the last poll.
+func (s *Service) LedFeeds() []Feed {
+	if list := s.ledFeeds.Load(); list != nil {
+		return *list
+	}
+	return nil
+}

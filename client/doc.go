@@ -3,6 +3,7 @@
 //
 // A [DB] is a handle to a server or a cluster. Use it to create a [Cache], a [Limiter] or a [Mutex]. All of them are
 // safe for concurrent use.
+// A [Feed] consumes one of Larder's change feeds.
 //
 // # Guarantees
 //

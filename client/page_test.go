@@ -45,18 +45,25 @@ func OnEachServer(t *testing.T, test func(t *testing.T, connect func() *DB, fail
 
 // TestPageShowsTheExamples: all Go code of the page stands in the examples, which run.
 func TestPageShowsTheExamples(t *testing.T) {
-	page, err := os.ReadFile("../docs/go-client.md")
+	checkPageExamples(t, "go-client.md", "example_test.go", 5)
+	checkPageExamples(t, "feeds.md", "example_feed_test.go", 1)
+}
+
+// checkPageExamples checks that a page has at least count blocks of Go code, and that a file contains all of them.
+func checkPageExamples(t *testing.T, name, file string, count int) {
+	t.Helper()
+	page, err := os.ReadFile("../docs/" + name)
 	if err != nil {
 		t.Fatal(err)
 	}
-	examples, err := os.ReadFile("example_test.go")
+	examples, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
 	indent := regexp.MustCompile(`(?m)^\t+`)
 	plain := func(text string) string { return indent.ReplaceAllString(text, "") }
 	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(string(page), -1)
-	if len(blocks) < 5 {
+	if len(blocks) < count {
 		t.Fatalf("the page has only %d pieces of code", len(blocks))
 	}
 	for _, block := range blocks {

@@ -22,7 +22,7 @@ func TestSearchPage(t *testing.T) {
 	t.Run("redis-cli", func(t *testing.T) {
 		t.Parallel()
 		cli := spawn.Program(t, "redis-cli") + " --no-raw -p " + strconv.Itoa(startLarder(t).port)
-		for _, step := range strings.Split(strings.Join(searchPageBlocks(t, "console", 3), ""), "$ redis-cli")[1:] {
+		for _, step := range strings.Split(strings.Join(pageBlocks(t, "search.md", "console", 3), ""), "$ redis-cli")[1:] {
 			args, want, _ := strings.Cut(step, "\n")
 			if got, err := runTool(t, nil, "sh", "-c", cli+args); err != nil || got != want {
 				t.Errorf("redis-cli%s: %v; got:\n%swant:\n%s", args, err, got, want)
@@ -31,19 +31,19 @@ func TestSearchPage(t *testing.T) {
 	})
 	t.Run("python", func(t *testing.T) {
 		t.Parallel()
-		runSearchExamples(t, "python", "main.py", redisVLPython(t))
+		runPageExamples(t, "search.md", "python", "main.py", redisVLPython(t))
 	})
 	t.Run("go", func(t *testing.T) {
 		long.Test(t, "compiles programs")
 		t.Parallel()
-		runSearchExamples(t, "go", "main.go", "go", "run")
+		runPageExamples(t, "search.md", "go", "main.go", "go", "run")
 	})
 }
 
-// searchPageBlocks returns the page's code blocks in a language, of which there must be count.
-func searchPageBlocks(t *testing.T, language string, count int) []string {
+// pageBlocks returns a page's code blocks in a language, of which there must be count.
+func pageBlocks(t *testing.T, name, language string, count int) []string {
 	t.Helper()
-	page, err := os.ReadFile(filepath.Join("..", "docs", "search.md"))
+	page, err := os.ReadFile(filepath.Join("..", "docs", name))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -57,10 +57,10 @@ func searchPageBlocks(t *testing.T, language string, count int) []string {
 	return blocks
 }
 
-// runSearchExamples runs the examples in a language. The first block is the start of each of the others.
-func runSearchExamples(t *testing.T, language, fileName, program string, args ...string) {
+// runPageExamples runs a page's examples in a language. The first block is the start of each of the others.
+func runPageExamples(t *testing.T, page, language, fileName, program string, args ...string) {
 	t.Helper()
-	blocks := searchPageBlocks(t, language, 3)
+	blocks := pageBlocks(t, page, language, 3)
 	start := strings.ReplaceAll(blocks[0], "6379", strconv.Itoa(startLarder(t).port))
 	for _, example := range blocks[1:] {
 		file := filepath.Join(t.TempDir(), fileName)

@@ -13,6 +13,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/larder-db/larder/cluster"
 )
 
 // Mark is a restore point: a named, consistent cut through the logs of all shards. If it includes a write, it includes
@@ -25,7 +27,8 @@ type Mark struct {
 	// stored object.
 	SHA256 string `json:"sha256"`
 
-	users []byte // markTrailer.Users
+	users     []byte                   // markTrailer.Users
+	databases []cluster.DatabaseConfig // markTrailer.Databases
 }
 
 // Position identifies an entry of a shard's log.
@@ -91,7 +94,7 @@ func (m Mark) encode() (text []byte, err error) {
 	if text, err = json.Marshal(m); err != nil || !m.HasUsers() {
 		return text, err
 	}
-	trailer, err := json.Marshal(markTrailer{m.users})
+	trailer, err := json.Marshal(markTrailer{m.users, m.databases})
 	return slices.Concat(text, []byte("\n"), trailer), err
 }
 
@@ -118,7 +121,7 @@ func decodeMark(text []byte) (*Mark, error) {
 		if err := json.Unmarshal(rest, &trailer); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrDamaged, err)
 		}
-		m.users = trailer.Users
+		m.users, m.databases = trailer.Users, trailer.Databases
 	}
 	if sum, err := m.checksum(); err != nil || sum != m.SHA256 {
 		return nil, fmt.Errorf("%w: its SHA-256 does not match", ErrDamaged)

@@ -8,6 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/larder-db/larder/cluster"
 )
 
 // markTrailer carries the ACL users, which are cluster metadata and so appear in no shard's log. Each complete restore
@@ -18,6 +20,8 @@ import (
 // Readers that do not know the second value ignore it.
 type markTrailer struct {
 	Users []byte `json:"users"`
+	// Databases has the limits and policies of databases, which are cluster metadata too.
+	Databases []cluster.DatabaseConfig `json:"databases,omitempty"`
 }
 
 // maxUserBytes limits the decompressed size of a restore point's users. It exceeds the limit in the cluster metadata.
@@ -71,14 +75,39 @@ func (p *Place) UsersOf(m *Mark) (users [][]byte, err error) {
 
 // Users returns the users at the restored point in time. found is false if the backup's manifest has the newest known ones.
 func (p *Plan) Users(ctx context.Context) (users [][]byte, found bool, err error) {
-	since := p.Backup.Manifest.Ended
-	if p.Goal.UsersAt <= since {
-		return nil, false, nil
-	}
-	m, err := p.place.Complete(ctx, p.Backup.Cluster, time.UnixMilli(since), time.UnixMilli(p.Goal.UsersAt))
-	if err != nil || m == nil || !m.HasUsers() {
+	m, err := p.markWithMetadata(ctx)
+	if m == nil {
 		return nil, false, err
 	}
 	users, err = p.place.UsersOf(m)
 	return users, err == nil, err
 }
+
+// Databases is like Users, for the limits and policies of databases.
+func (p *Plan) Databases(ctx context.Context) (list []cluster.DatabaseConfig, found bool, err error) {
+	m, err := p.markWithMetadata(ctx)
+	if m == nil {
+		return nil, false, err
+	}
+	return m.databases, true, nil
+}
+
+// markWithMetadata returns the last complete restore point between the backup and the restored point in time, or nil if
+// there is none with a markTrailer.
+func (p *Plan) markWithMetadata(ctx context.Context) (*Mark, error) {
+	since := p.Backup.Manifest.Ended
+	if p.Goal.UsersAt <= since {
+		return nil, nil
+	}
+	m, err := p.place.Complete(ctx, p.Backup.Cluster, time.UnixMilli(since), time.UnixMilli(p.Goal.UsersAt))
+	if err != nil || m == nil || !m.HasUsers() {
+		return nil, err
+	}
+	return m, nil
+}
+
+// SetDatabases sets the limits and policies of databases that PutCompleteWithUsers stores with the restore point.
+func (m *Mark) SetDatabases(list []cluster.DatabaseConfig) { m.databases = list }
+
+// Databases returns the limits and policies of databases at a complete restore point.
+func (m *Mark) Databases() []cluster.DatabaseConfig { return m.databases }

@@ -61,6 +61,8 @@ type Document struct {
 	Shards     []Shard     `json:"shards"`
 	Moves      []Move      `json:"moves,omitempty"`
 	Migrations []Migration `json:"migrations,omitempty"`
+	// Databases has the databases with a limit or a policy, sorted by number. It is never modified in place.
+	Databases []DatabaseConfig `json:"databases,omitempty"`
 	// Users is nil until users are defined. It is never modified in place.
 	Users *Users `json:"users,omitempty"`
 	// Source is the ID of the cluster that this one follows as a standby, or "".
@@ -217,7 +219,7 @@ func strictJSON(b []byte, v any) error {
 	return nil
 }
 
-// Clone returns a copy that can be modified. Users, Mark and Promoted remain shared.
+// Clone returns a copy that can be modified. Databases, Users, Mark and Promoted remain shared.
 func (d Document) Clone() Document {
 	d.Voters = slices.Clone(d.Voters)
 	d.Nodes = slices.Clone(d.Nodes)

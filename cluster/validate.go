@@ -45,6 +45,7 @@ func (d *Document) Validate() error {
 	d.validateMoves(&f)
 	d.validateMigrations(&f)
 	d.validateUsers(&f)
+	d.validateDatabases(&f)
 	return errors.Join(f...)
 }
 

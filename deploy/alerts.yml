@@ -28,6 +28,11 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "A read replica of shard {{ $labels.shard }} is {{ $value }} log entries behind and returns stale values. The Cluster view of the console shows its node."}
+      - alert: LarderDatabaseIsFull
+        expr: max by (cluster, db) (larder_db_full) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.db }} has reached its MAXBYTES and refuses writes. Delete keys, or raise the limit with DB.CONFIG."}
       - alert: LarderReplicasAreUneven
         expr: max by (cluster) (larder_cluster_replica_imbalance) > 1.5
         for: 30m

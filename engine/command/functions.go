@@ -93,7 +93,7 @@ func callFunction(tx *keyspace.Tx, args [][]byte, o scriptContext, readOnly bool
 	keys, rest, errMsg := scriptArgs(args)
 	switch errMsg {
 	case "":
-		errMsg = o.checkFlags(flags, readOnly)
+		errMsg = o.checkFlags(flags, readOnly, tx.DB())
 	case reply.NotInteger:
 		errMsg = "ERR Bad number of keys provided"
 	}

@@ -99,7 +99,7 @@ func runScript(tx *keyspace.Tx, args [][]byte, o scriptContext, readOnly bool, w
 	case p.Wrong != "":
 		errMsg = p.Wrong
 	default:
-		errMsg = o.checkFlags(p.Flags, readOnly)
+		errMsg = o.checkFlags(p.Flags, readOnly, tx.DB())
 	}
 	if errMsg != "" {
 		w.Error(errMsg)

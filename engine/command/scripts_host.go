@@ -18,6 +18,7 @@ type scriptRunner struct {
 	tx         *keyspace.Tx
 	state      *script.State
 	db         int
+	firstDB    int // selected when the script started
 	mode       keyspace.Mode
 	options    ScriptOptions
 	generation ScriptOptions  // the newest command generation that the script can call
@@ -51,7 +52,7 @@ func newScriptRunner(tx *keyspace.Tx, o scriptContext, f script.Flags, readOnly 
 	if f&script.AllowOOM != 0 {
 		o.ScriptOptions &^= NoRoom
 	}
-	r := &scriptRunner{tx: tx, db: tx.DB(), mode: tx.Mode(), limits: o.limits, budget: o.budget, slot: -1, hasClient: w != reply.Discard}
+	r := &scriptRunner{tx: tx, db: tx.DB(), firstDB: tx.DB(), mode: tx.Mode(), limits: o.limits, budget: o.budget, slot: -1, hasClient: w != reply.Discard}
 	if r.options, r.generation = o.split(); tx.Level() < levelGatedCommands {
 		r.generation = min(r.generation, firstGatedGeneration-1)
 	} else if tx.Level() < levelExactModules {
@@ -215,6 +216,10 @@ func (r *scriptRunner) checkState(cmd *Command, args [][]byte) string {
 		return ""
 	case !r.wrote && cmd.Flags&Write != 0 && r.options&NoSaving != 0:
 		return Misconf
+	case !r.wrote && cmd.Flags&DenyOOM != 0 && r.options&NoRoom != 0 && r.options&NoDatabaseRoom != 0:
+		if r.db == r.firstDB {
+			return DatabaseFull(r.db)
+		}
 	case !r.wrote && cmd.Flags&DenyOOM != 0 && r.options&NoRoom != 0:
 		if r.options&NoDisk != 0 && r.tx.Level() >= levelDiskLimitError {
 			return OutOfDisk

@@ -38,7 +38,19 @@ const (
 	ByHash
 	// NoDisk accompanies NoRoom if the cause is maxdisk. It changes only the text of the error.
 	NoDisk
+	// NoDatabaseRoom accompanies NoRoom if the cause is the limit of the database in which the script starts. Commands
+	// in other databases are then not rejected.
+	NoDatabaseRoom
 )
+
+// DatabaseFullLevel is the feature level from which replicas understand NoDatabaseRoom.
+const DatabaseFullLevel = 5
+
+// DatabaseFull returns the error for commands that add data to a database that has reached its limit.
+func DatabaseFull(db int) string {
+	return "OOM command not allowed when the size of database " + strconv.Itoa(db) +
+		" > 'maxbytes'. Delete keys, or raise the limit or set a policy that evicts with DB.CONFIG."
+}
 
 // OutOfDisk is the error for commands that add data when maxdisk is reached. It has the same code as OutOfMemory, which
 // clients recognize.
@@ -61,9 +73,9 @@ const (
 	errScriptOOM       = "OOM allow-oom flag is not set on the script, can not run it when used memory > 'maxmemory'"
 )
 
-// checkFlags returns the error that prevents a script with flags f from starting, or "". A script that declares no
+// checkFlags returns the error that prevents a script with flags f from starting in db, or "". A script that declares no
 // flags is checked at each call instead.
-func (o ScriptOptions) checkFlags(f script.Flags, readOnly bool) string {
+func (o ScriptOptions) checkFlags(f script.Flags, readOnly bool, db int) string {
 	writes := f&script.NoWrites == 0
 	switch {
 	case f&script.Declared == 0:
@@ -73,6 +85,8 @@ func (o ScriptOptions) checkFlags(f script.Flags, readOnly bool) string {
 		return errScriptMisconf
 	case writes && readOnly:
 		return errScriptWriteFlag
+	case writes && f&script.AllowOOM == 0 && o&NoDatabaseRoom != 0:
+		return DatabaseFull(db)
 	case writes && f&script.AllowOOM == 0 && o&NoDisk != 0:
 		return OutOfDisk
 	case writes && f&script.AllowOOM == 0 && o&NoRoom != 0:

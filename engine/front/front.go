@@ -90,6 +90,9 @@ type Space struct {
 	dead   bool
 	frees  int // progress of freeing it: next slot
 
+	initialSize int64 // in bytes (growth_space.go)
+	accuracy    Accuracy
+
 	*pageTable
 }
 
@@ -156,6 +159,9 @@ func (f *Front) AddNodes(of *Space, number uint32, stored []uint32) {
 	of.Nodes = f.addSpace(&Space{Number: number, nodes: true}, stored)
 }
 
+// AllComplete reports whether all keys of the namespace are in the front.
+func (sp *Space) AllComplete() bool { return sp.gaps == 0 }
+
 // OfNodes says whether it is a name space of nodes.
 func (sp *Space) OfNodes() bool { return sp.nodes }
 
@@ -184,6 +190,9 @@ func (f *Front) addSpace(sp *Space, stored []uint32) *Space {
 		f.setComplete(sp, s, false)
 		sp.live += int64(n)
 		sp.sums[i/pageSlots] += int64(n)
+	}
+	if sp.live == 0 {
+		sp.accuracy = Counted
 	}
 	return sp
 }

@@ -49,6 +49,9 @@ type Victims struct {
 	usedDBs    int                    // one more than the highest non-empty database
 	// buffer for setKeyName
 	keyName []byte
+
+	restricted bool // only keys of onlyDB are chosen
+	onlyDB     int
 }
 
 // victim is a candidate for eviction. Higher scores are evicted first.
@@ -69,6 +72,22 @@ const (
 // NewVictims returns a Victims that draws random numbers from random.
 func (ks *Keyspace) NewVictims(random func() uint64) *Victims {
 	return &Victims{ks: ks, random: random, chosen: map[string]struct{}{}}
+}
+
+// RestrictTo makes v and its hands choose keys of one database only. It must be called before they are used.
+func (v *Victims) RestrictTo(db int) { v.restricted, v.onlyDB = true, db }
+
+// covers reports whether keys of a database may be chosen.
+func (v *Victims) covers(db int) bool { return !v.restricted || db == v.onlyDB }
+
+// AllWarm reports whether all keys that may be chosen are in memory.
+func (v *Victims) AllWarm() bool {
+	if all := v.ks.AllWarm(); all || !v.restricted {
+		return all
+	}
+	v.ks.mu.RLock()
+	defer v.ks.mu.RUnlock()
+	return v.ks.mu.dbs[v.onlyDB].AllComplete()
 }
 
 // Choose returns up to limit keys that the rule allows to evict, or fewer if those free want bytes. If it returns no
@@ -102,7 +121,7 @@ func (v *Victims) chooseNotes(want int64, limit int) (keys []Key, left int64) {
 	f := v.ks.front
 	for db := range Databases {
 		sp := v.ks.mu.dbs[notesDB(db)]
-		for miss := 0; sp.Timed() > 0 && miss < maxFruitlessSamples && want > 0 && len(keys) < limit; miss++ {
+		for miss := 0; v.covers(db) && sp.Timed() > 0 && miss < maxFruitlessSamples && want > 0 && len(keys) < limit; miss++ {
 			f.SampleFrom(sp, f.RandomPlace(sp, v.random(), v.random()), pickStep, maxSampleScan, true, func(s front.Sampled) {
 				if want > 0 && len(keys) < limit && v.ownsKey(s.Key) && v.markChosen(Key{db, s.Key}) {
 					keys, want, miss = append(keys, Key{db, bytes.Clone(s.Key)}), want-s.Bytes, -1
@@ -126,8 +145,8 @@ func nodeBytes(it front.Item) int64 {
 func (v *Victims) noCandidates() bool {
 	v.ks.mu.RLock()
 	defer v.ks.mu.RUnlock()
-	for _, sp := range v.ks.mu.dbs[:Databases] {
-		if v.candidateCount(sp) > 0 && v.ks.visibleLen(sp) > 0 {
+	for db, sp := range v.ks.mu.dbs[:Databases] {
+		if v.candidateCount(db) > 0 && v.ks.visibleLen(sp) > 0 {
 			return false
 		}
 	}
@@ -161,12 +180,16 @@ func (v *Victims) isProtectedLocked(db int, key []byte) bool {
 	return kept
 }
 
-// candidateCount returns the number of keys in a namespace that the rule applies to.
-func (v *Victims) candidateCount(sp *front.Space) int64 {
-	if v.rule.Timed {
+// candidateCount returns the number of keys in a database that may be chosen under the rule.
+func (v *Victims) candidateCount(db int) int64 {
+	switch sp := v.ks.mu.dbs[db]; {
+	case !v.covers(db):
+		return 0
+	case v.rule.Timed:
 		return sp.Timed()
+	default:
+		return sp.Len()
 	}
-	return sp.Len()
 }
 
 // chooseResident appends resident keys, under the shared lock, until there are limit keys or want bytes are covered.
@@ -213,9 +236,12 @@ func (v *Victims) nextVictimLocked() (victim, bool) {
 
 // advanceDBLocked moves on to the next database that has candidates, in round-robin order, and returns it.
 func (v *Victims) advanceDBLocked() int {
+	if v.restricted {
+		return v.onlyDB
+	}
 	for range Databases {
 		v.currentDB = (v.currentDB + 1) % Databases
-		if v.candidateCount(v.ks.mu.dbs[v.currentDB]) > 0 {
+		if v.candidateCount(v.currentDB) > 0 {
 			break
 		}
 	}
@@ -268,7 +294,7 @@ func (v *Victims) score(use uint32, expire int64) uint64 {
 // sampleLocked offers a sample of a database's resident keys to the pool.
 func (v *Victims) sampleLocked(db, samples int) {
 	f, sp := v.ks.front, v.ks.mu.dbs[db]
-	n := v.candidateCount(sp)
+	n := v.candidateCount(db)
 	if n == 0 {
 		return
 	}
@@ -313,7 +339,7 @@ func (v *Victims) offerToPool(db int, s front.Sampled) {
 // they are chosen in proportion to their share of all keys. Under the TTL policy they are only offered to the pool.
 func (v *Victims) chooseCold(keys []Key, want int64, limit int) (_ []Key, left int64, err error) {
 	switch {
-	case v.ks.AllWarm():
+	case v.AllWarm():
 		return keys, want, nil
 	case v.rule.Prefer == SoonestDue:
 		return v.chooseFromColdRun(keys, want, limit)
@@ -325,7 +351,7 @@ func (v *Victims) chooseCold(keys []Key, want int64, limit int) (_ []Key, left i
 
 // chooseFromColdRuns calls chooseFromColdRun until there are enough keys, or no more are found.
 func (v *Victims) chooseFromColdRuns(keys []Key, want int64, limit int) (_ []Key, left int64, err error) {
-	if v.ks.AllWarm() {
+	if v.AllWarm() {
 		return keys, want, nil
 	}
 	for miss := 0; miss < maxFruitlessSamples && len(keys) < limit && want > 0; miss++ {

@@ -244,6 +244,9 @@ func (p *evictionPlan) shouldEvict(score uint64) bool {
 
 // randomDB picks a database at random, weighted by its number of keys.
 func (v *Victims) randomDB() int {
+	if v.restricted {
+		return v.onlyDB
+	}
 	v.ks.mu.RLock()
 	defer v.ks.mu.RUnlock()
 	var total int64

@@ -7,15 +7,17 @@ import (
 	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/engine/value/collection"
 )
 
 // storedRecord describes a key in the store, without its value unless that is inline.
 type storedRecord struct {
-	key      []byte
-	head     store.Head
-	position store.Position
-	expire   int64
-	bytes    int64 // the memory that it would occupy in the front
+	key       []byte
+	head      store.Head
+	position  store.Position
+	expire    int64
+	bytes     int64 // the memory that it would occupy in the front
+	dataBytes int64 // its size in front.Growth
 }
 
 // runReader reads runs of stored keys. Each read invalidates the result of the previous one.
@@ -38,12 +40,14 @@ func (r *runReader) read(ks *Keyspace, from store.Position, maxKeys int) (_ []st
 		if it, err = decodeRecord(head.Bytes); err != nil {
 			return false
 		}
-		size := front.EntryBytes(len(key), len(it.Value)+head.Size-len(head.Bytes), it.Expire)
+		valueSize := len(it.Value) + head.Size - len(head.Bytes)
+		size, dataSize := front.EntryBytes(len(key), valueSize, it.Expire), front.DataBytes(len(key), valueSize, it.Expire)
 		if it.Enc == value.Large {
-			size += ks.storedNodeBytes(p, key, head)
+			nodes, bytes := ks.storedNodes(p, key, head)
+			size, dataSize = size+bytes, dataSize+front.NodeDataBytes(nodes, bytes)
 		}
 		head.Bytes = r.clone(head.Bytes[:min(len(head.Bytes), maxKeptHead)])
-		r.list = append(r.list, storedRecord{r.clone(key), head, p, it.Expire, size})
+		r.list = append(r.list, storedRecord{r.clone(key), head, p, it.Expire, size, dataSize})
 		return len(r.list) < maxKeys
 	})
 	return r.list, cmp.Or(scanErr, err)
@@ -54,15 +58,16 @@ func (r *runReader) clone(b []byte) []byte {
 	return slices.Clip(r.buffer[len(r.buffer)-len(b):])
 }
 
-// storedNodeBytes returns the size of the nodes of a stored large collection, or 0 if its root cannot be read.
-func (ks *Keyspace) storedNodeBytes(p store.Position, key []byte, head store.Head) int64 {
+// storedNodes returns the number and size of the nodes of a stored large collection, or 0 if its root cannot be read.
+func (ks *Keyspace) storedNodes(p store.Position, key []byte, head store.Head) (nodes uint32, bytes int64) {
 	record := head.Bytes
 	if !head.Complete() {
 		record, _, _ = ks.store.Get(p, key, nil) // without a record, decoding fails
 	}
 	it, err := decodeRecord(record)
 	if err != nil {
-		return 0
+		return 0, 0
 	}
-	return nodeBytes(it)
+	_, nodes, bytes = collection.Nodes(it.Value)
+	return nodes, bytes
 }

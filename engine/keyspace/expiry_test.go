@@ -86,7 +86,7 @@ func TestExpiryFindsKeysBehindItsCursor(t *testing.T) {
 		h.checkpoint()
 		h.evictAll()
 		if keys, err := h.Due(h.now, 10, 0); len(keys) != 1 || err != nil {
-			t.Fatalf("found %q (%v), want the expired key", keys, err)
+			t.Fatalf("found %v (%v), want the expired key", keys, err)
 		}
 	}
 	h.Survey(h.now+2*surveyDelay, 1) // as a follower, which deletes nothing

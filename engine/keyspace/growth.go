@@ -7,6 +7,26 @@ type StoredData struct {
 	Index   uint64       // of the checkpoint
 	Records int64        // keys, notes and nodes
 	Growth  front.Growth // as Keyspace.Growth returned it then
+
+	spaces *[]spaceGrowth // the namespaces whose size had changed; a pointer, so that the struct is comparable
+}
+
+// spaceGrowth is the result of front.Space.Growth for the namespace with a given number.
+type spaceGrowth struct {
+	number uint32
+	bytes  int64
+}
+
+// growthOf returns the growth of a namespace as of the checkpoint.
+func (d *StoredData) growthOf(sp *front.Space) int64 {
+	if d.spaces != nil {
+		for _, g := range *d.spaces {
+			if g.number == sp.Number {
+				return g.bytes
+			}
+		}
+	}
+	return 0
 }
 
 // StoredData returns the description of the last checkpoint. It needs no lock.
@@ -21,9 +41,12 @@ func (ks *Keyspace) Growth() front.Growth {
 
 // measureStoredLocked describes the current data, for a checkpoint that begins now.
 func (ks *Keyspace) measureStoredLocked() StoredData {
-	d := StoredData{Growth: ks.front.Growth()}
+	d := StoredData{Growth: ks.front.Growth(), spaces: new([]spaceGrowth)}
 	for _, sp := range ks.mu.dbs {
 		d.Records += sp.Len() + sp.Nodes.Len()
+		if bytes := sp.Growth(); bytes != 0 {
+			*d.spaces = append(*d.spaces, spaceGrowth{sp.Number, bytes})
+		}
 	}
 	return d
 }

@@ -188,6 +188,7 @@ type Keyspace struct {
 	evictedBytes       atomic.Int64
 	storedKeys         atomic.Int64
 	stored             atomic.Pointer[StoredData]
+	watched            watchedSizes
 
 	checkpointing atomic.Bool
 }

@@ -32,6 +32,7 @@ func (ks *Keyspace) publishMemoryLocked() {
 	if spilled := ks.front.Spilled(); spilled > 0 || ks.memory.spilledDirty.Load() > 0 {
 		ks.memory.spilledDirty.Store(min(spilled, ks.front.DirtyBytes()))
 	}
+	ks.publishSizesLocked()
 	ks.memory.freeing.Store(ks.front.Doomed() || len(ks.mu.toFree) > 0)
 	if needs := ks.front.HasFilterBuilds(); needs != ks.memory.needsFilters.Load() {
 		ks.memory.needsFilters.Store(needs)

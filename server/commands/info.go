@@ -56,6 +56,7 @@ var infoSections = []infoSection{
 	{name: "Commandstats", extra: true, write: infoCommandStats},
 	{name: "Errorstats", write: infoErrorStats},
 	{name: "Latencystats", extra: true, write: infoLatencyStats},
+	{name: "Dbstats", extra: true, write: infoDatabaseStats},
 	{name: "Userstats", extra: true, write: infoUserStats},
 	{name: "Hotkeys", extra: true, write: infoHotkeys},
 	{name: "Cluster", write: func(f *infoSnapshot, b *infoText) { b.flag("cluster_enabled", f.host.Node.Clustered) }},

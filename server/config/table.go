@@ -128,6 +128,8 @@ var dataTable = []Directive{
 		setting: at(memory{0, math.MaxInt64}, func(v *Values) *int64 { return &v.MaxDisk })},
 	{Name: "maxmemory-policy", Flags: Mutable, Default: "noeviction", About: "Which keys to evict when data reaches its limit: maxdisk with overflow yes, or maxmemory with overflow no.",
 		setting: at(policyKind, func(v *Values) *Policy { return &v.MaxMemoryPolicy })},
+	{Name: "db-config", Flags: FileOnly, About: "Size limit and eviction policy of a database, with the arguments of DB.CONFIG. It applies at startup if the database has no settings, or if the node is the only one. May be repeated.",
+		setting: at[[]Database](databaseList{}, func(v *Values) *[]Database { return &v.DatabaseConfigs })},
 	{Name: "maxmemory-samples", Flags: Mutable, Default: "5", About: "Number of keys that are sampled to choose one for eviction.",
 		setting: at(number[int]{1, maxInt, 1}, func(v *Values) *int { return &v.MaxMemorySamples })},
 	{Name: "lfu-log-factor", Flags: Mutable, Default: "10", About: "Logarithmic factor of the LFU access counter. Higher values make it grow more slowly.",

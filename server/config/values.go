@@ -55,6 +55,7 @@ type Values struct {
 	MaxMemory          MemorySize
 	MaxMemoryClients   MemorySize // a percentage is one of MaxMemory
 	MaxMemoryPolicy    Policy
+	DatabaseConfigs    []Database
 	MaxMemorySamples   int
 	Overflow           bool
 	MaxDisk            int64

@@ -147,6 +147,9 @@ func (s *scrape) field(section, field, value string) {
 	case section == "Commandstats":
 		s.command(field, value)
 		return
+	case section == "Dbstats":
+		s.databaseStats(field, value)
+		return
 	case section == "Userstats":
 		s.user(field, value)
 		return

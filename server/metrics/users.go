@@ -7,12 +7,15 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// userMetrics maps the parts of a line of INFO userstats to metrics.
-var userMetrics = []struct {
+// partMetric describes the metric for one part of a line of INFO.
+type partMetric struct {
 	part, name, help string
 	kind             prometheus.ValueType
 	scale            float64
-}{
+}
+
+// userMetrics maps the parts of a line of INFO userstats to metrics.
+var userMetrics = []partMetric{
 	{"connections", "larder_user_connections", "Number of connections, by user.", prometheus.GaugeValue, 1},
 	{"commands", "larder_user_commands_total", "Number of commands, by user.", prometheus.CounterValue, 1},
 	{"rejected_connections", "larder_user_rejected_connections_total", "Number of refusals because of max-connections, by user.", prometheus.CounterValue, 1},
@@ -27,10 +30,15 @@ func (s *scrape) user(field, value string) {
 	if err != nil {
 		return
 	}
-	of := parts(value)
-	for _, m := range userMetrics {
+	s.sendParts(userMetrics, value, label{"user", name})
+}
+
+// sendParts sends the metrics for the parts of a line.
+func (s *scrape) sendParts(metrics []partMetric, line string, l label) {
+	of := parts(line)
+	for _, m := range metrics {
 		if n, ok := number(of[m.part]); ok {
-			s.send(m.name, m.help, m.kind, n*m.scale, []label{{"user", name}})
+			s.send(m.name, m.help, m.kind, n*m.scale, []label{l})
 		}
 	}
 }

@@ -109,7 +109,9 @@ func (m *Member) createRestorePoint(ctx context.Context, last *backup.Mark) (*ba
 	if err != nil {
 		return nil, err
 	}
-	return made, place.PutCompleteWithUsers(ctx, *m.clusterID.Load(), *made, users.Lines())
+	mark := *made
+	mark.SetDatabases(m.View().Document.Databases) // at least as recent as the users
+	return made, place.PutCompleteWithUsers(ctx, *m.clusterID.Load(), mark, users.Lines())
 }
 
 // pruneRestorePoints deletes obsolete complete restore points, even if backups are kept forever. lastRun is the start

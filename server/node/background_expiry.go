@@ -185,10 +185,11 @@ func (sh *Shard) deleteExpired(ctx context.Context, keys []keyspace.Key, more bo
 // proposeExpiry deletes expired keys through the log and waits until the entry is applied. row is the descriptor of
 // ExpireCommand.
 func (sh *Shard) proposeExpiry(ctx context.Context, row *command.Command, keys []keyspace.Key) (err error) {
-	var removed removedKeyCounter
+	removed := removedKeyCounter{byDatabase: &sh.Node.ExpiredIn, databases: make([]int, 0, len(keys))}
 	b := &engine.Batch{Replies: &removed}
 	for _, k := range keys {
 		b.AddWrite(row, k.DB, [][]byte{[]byte(ExpireCommand), k.Key})
+		removed.databases = append(removed.databases, k.DB)
 	}
 	err = sh.ProposeAndWait(ctx, b)
 	sh.Node.Expired.Add(removed.keys)

@@ -105,12 +105,6 @@ func (sh *Shard) buildFilters(ctx context.Context) {
 // backgroundLoop is the pseudo event loop ID in the origin of entries that background work proposes.
 const backgroundLoop = 1 << 16
 
-// removedKeyCounter receives the replies of a batch, and sums the numbers of keys that its commands removed.
-type removedKeyCounter struct{ keys int64 }
-
-func (e *removedKeyCounter) Begin(int) reply.Writer { return intSummer{reply.Discard, &e.keys} }
-func (e *removedKeyCounter) End(int)                {}
-
 // intSummer is a reply.Writer that adds integer replies to a total.
 type intSummer struct {
 	reply.Writer

@@ -137,7 +137,7 @@ func (n *Node) baseLevelSize(o ShardOptions) int64 {
 
 // diskBound returns the limit for the stores and the log in bytes, given their current usage, or 0 for no limit.
 func (n *Node) diskBound(v *config.Values, used int64) int64 {
-	if v.MaxDisk > 0 || v.MaxMemoryPolicy == config.NoEviction {
+	if v.MaxDisk > 0 || n.neverEvicts(v) {
 		return v.MaxDisk
 	}
 	free, err := n.Disk.free()

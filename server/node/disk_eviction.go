@@ -38,7 +38,7 @@ type diskEviction struct {
 	lag atomic.Uint64 // the bits of the result of pressure
 
 	// Only evictForDisk uses the rest.
-	hand     *keyspace.Hand
+	choosers chooserSet
 	estimate *spaceEstimate
 	growth   front.Growth // at the last step
 	bytes    float64      // projected size at the last step
@@ -141,7 +141,9 @@ func (sh *Shard) evictFromDisk(ctx context.Context, p *evictionPolicy) (more boo
 	if e.estimate.LiveValues > e.estimate.LiveTables {
 		share = valueVictimShare
 	}
-	choice, err := e.hand.Next(p.rule, share, int64(e.debt/e.estimate.diskPerByte())+1, EvictMost)
+	choice, timed, err := sh.chooseForNode(&e.choosers, p, func(c *chooser, rule keyspace.EvictionRule) (keyspace.Choice, error) {
+		return c.hand.Next(rule, share, int64(e.debt/e.estimate.diskPerByte())+1, EvictMost)
+	})
 	if err != nil && ctx.Err() == nil {
 		n.log.Error("keys to evict could not be read from the store; eviction continues with other keys", "shard", sh.ID, "error", err)
 	}
@@ -153,7 +155,7 @@ func (sh *Shard) evictFromDisk(ctx context.Context, p *evictionPolicy) (more boo
 		return false
 	}
 	_ = sh.Engine.Keys().FetchHeads(choice.Keys) // so that Apply need not wait for them; it reports the errors
-	if n.policy.Load() != p || sh.proposeEviction(ctx, p.rule.Timed, choice.Keys) != nil {
+	if n.isOutdated(p) || sh.proposeEviction(ctx, timed, choice.Keys) != nil {
 		return false
 	}
 	e.debt -= float64(choice.Bytes) * e.estimate.diskPerByte()

@@ -2,8 +2,6 @@ package node
 
 import (
 	"sync/atomic"
-
-	"github.com/larder-db/larder/server/config"
 )
 
 // diskRoom tracks how much more the node can write, so that alerts can fire before the disk is full. A bound that
@@ -14,7 +12,7 @@ type diskRoom struct {
 
 // update recomputes the remaining space from the current usage and bound. It uses the file system's free space, or the
 // distance to maxdisk if that is smaller and the policy is noeviction.
-func (r *diskRoom) update(d *disk, v *config.Values, used, bound int64) {
+func (r *diskRoom) update(d *disk, neverEvicts bool, used, bound int64) {
 	left, of := int64(0), d.size
 	if of > 0 {
 		free, err := d.free()
@@ -23,7 +21,7 @@ func (r *diskRoom) update(d *disk, v *config.Values, used, bound int64) {
 		}
 		left = free
 	}
-	if bound > 0 && v.MaxMemoryPolicy == config.NoEviction && (of == 0 || bound-used < left) {
+	if bound > 0 && neverEvicts && (of == 0 || bound-used < left) {
 		left, of = max(bound-used, 0), bound
 	}
 	r.left.Store(left)

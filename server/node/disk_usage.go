@@ -108,7 +108,7 @@ func (n *Node) checkDiskUsage(v *config.Values) (used int64) {
 	if !crowded {
 		d.exhausted.Store(false)
 	}
-	refusing := d.exhausted.Load() && v.MaxMemoryPolicy == config.NoEviction
+	refusing := d.exhausted.Load() && n.neverEvicts(v)
 	step := int64(0)
 	if bound > 0 && used > bound-bound/4 {
 		step = min(bound/stepDivisor, maxStepBytes)
@@ -119,9 +119,9 @@ func (n *Node) checkDiskUsage(v *config.Values) (used int64) {
 	}
 	d.Full.Store(refusing)
 	if refusing {
-		d.room.update(d, v, bound, bound)
+		d.room.update(d, n.neverEvicts(v), bound, bound)
 	} else {
-		d.room.update(d, v, used, bound)
+		d.room.update(d, n.neverEvicts(v), used, bound)
 	}
 	return used
 }

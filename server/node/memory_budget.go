@@ -79,7 +79,8 @@ func (sh *Shard) limitColdKeyMemory(p *evictionPolicy, share int64) int64 {
 	var ages, history int64
 	if p.ranksColdKeysBy(keyspace.LeastRecent) {
 		ages = share / agesDivisor
-	} else if p.ranksColdKeysBy(keyspace.LeastFrequent) {
+	}
+	if p.ranksColdKeysBy(keyspace.LeastFrequent) {
 		history = share / historyDivisor
 	}
 	keys := sh.Engine.Keys()

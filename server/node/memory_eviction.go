@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"runtime"
+	"slices"
 	"sync"
 	"time"
 
+	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/front"
@@ -24,14 +26,16 @@ import (
 
 // evictionPolicy is an immutable digest of the memory and eviction directives.
 type evictionPolicy struct {
-	allInMemory bool // overflow no, or a tiny maxmemory
-	evicts      bool // the policy is not noeviction, and import-mode is off
-	rule        keyspace.EvictionRule
-	lfu         front.LFU // parameters of the access counters, for the LFU policies
-	budget      int64     // bytes for all fronts; 0 for no limit
-	cache       int64     // initial bytes for the block cache (memory_cache.go)
-	tiny        bool      // maxmemory is below LeastFront
-	tinyLimit   int64     // bytes of data that such a maxmemory allows
+	allInMemory     bool // overflow no, or a tiny maxmemory
+	evicts          bool // the policy of the node or of some database is not noeviction, and import-mode is off
+	evictsByDefault bool // maxmemory-policy is not noeviction
+	databases       []cluster.DatabaseConfig
+	rule            keyspace.EvictionRule
+	lfu             front.LFU // parameters of the access counters, for the LFU policies
+	budget          int64     // bytes for all fronts; 0 for no limit
+	cache           int64     // initial bytes for the block cache (memory_cache.go)
+	tiny            bool      // maxmemory is below LeastFront
+	tinyLimit       int64     // bytes of data that such a maxmemory allows
 }
 
 // overLimitTimer measures how long the data has exceeded its memory limit.
@@ -49,7 +53,11 @@ const (
 // ranksColdKeysBy reports whether cold keys are evicted by the given preference. Their recency or frequency must then be
 // remembered when they leave memory.
 func (p *evictionPolicy) ranksColdKeysBy(prefer keyspace.Preference) bool {
-	return p.evicts && !p.allInMemory && p.rule.Prefer == prefer
+	return p.evicts && !p.allInMemory && (p.evictsByDefault && p.rule.Prefer == prefer ||
+		slices.ContainsFunc(p.databases, func(c cluster.DatabaseConfig) bool {
+			d := p.database(c.DB)
+			return d.evicts && d.rule.Prefer == prefer
+		}))
 }
 
 // evictionMargin returns how far below a limit eviction starts.
@@ -70,7 +78,8 @@ var evictionRules = map[config.Policy]keyspace.EvictionRule{
 func (n *Node) SetEviction(v *config.Values) {
 	rule, evicts := evictionRules[v.MaxMemoryPolicy]
 	rule.Samples = v.MaxMemorySamples
-	p := &evictionPolicy{allInMemory: !v.Overflow, evicts: evicts && !v.ImportMode, rule: rule, lfu: front.LFU{LogFactor: uint32(v.LFULogFactor), DecayMinutes: uint32(v.LFUDecayTime)}}
+	p := &evictionPolicy{allInMemory: !v.Overflow, evictsByDefault: evicts, databases: n.Databases(), rule: rule, lfu: front.LFU{LogFactor: uint32(v.LFULogFactor), DecayMinutes: uint32(v.LFUDecayTime)}}
+	p.evicts = (evicts || slices.ContainsFunc(p.databases, hasOwnEvictingPolicy)) && !v.ImportMode
 	if p.tinyLimit, p.tiny = tinyDataLimit(v.MaxMemory.Bytes); p.tiny {
 		p.allInMemory = true
 	}
@@ -179,15 +188,17 @@ func (sh *Shard) evictToLowWatermark(ctx context.Context, p *evictionPolicy) err
 		if want <= 0 || m.bound == 0 {
 			break
 		}
-		list, none, err := sh.victims.Choose(p.rule, want, EvictMost)
+		choice, timed, err := sh.chooseForNode(&sh.memoryChoosers, p, func(c *chooser, rule keyspace.EvictionRule) (keyspace.Choice, error) {
+			return c.chooseInMemory(rule, want)
+		})
 		if err != nil {
 			return err
 		}
-		if sh.Node.policy.Load() != p { // the list may contain keys that were written under the new policy
+		if sh.Node.isOutdated(p) { // the list may contain keys that were written under the new policy
 			break
 		}
-		sh.nothingToEvict.Store(none)
-		if len(list) == 0 || sh.proposeEviction(ctx, p.rule.Timed, list) != nil {
+		sh.nothingToEvict.Store(choice.Exhausted)
+		if len(choice.Keys) == 0 || sh.proposeEviction(ctx, timed, choice.Keys) != nil {
 			break
 		}
 		if !sh.overMemoryLimit() {
@@ -200,7 +211,7 @@ func (sh *Shard) evictToLowWatermark(ctx context.Context, p *evictionPolicy) err
 // proposeEviction deletes keys through the log and waits until the entry is applied. timed is true for the volatile
 // policies, which evict only keys that have a TTL.
 func (sh *Shard) proposeEviction(ctx context.Context, timed bool, keys []keyspace.Key) (err error) {
-	var removed removedKeyCounter
+	removed := removedKeyCounter{byDatabase: &sh.Node.EvictedIn}
 	b := &engine.Batch{Replies: &removed}
 	args := map[int][][]byte{}
 	for _, k := range keys {
@@ -211,6 +222,7 @@ func (sh *Shard) proposeEviction(ctx context.Context, timed bool, keys []keyspac
 	}
 	for db, a := range args {
 		b.AddWrite(command.Lookup(a[0]), db, a)
+		removed.databases = append(removed.databases, db)
 	}
 	err = sh.ProposeAndWait(ctx, b)
 	sh.Node.Evicted.Add(removed.keys)
@@ -258,6 +270,7 @@ func (n *Node) ExceededTime() (total, current time.Duration) {
 // ResetEvictions resets the eviction statistics.
 func (n *Node) ResetEvictions() {
 	n.Evicted.Store(0)
+	n.EvictedIn.Reset()
 	e := &n.overLimit
 	e.Lock()
 	defer e.Unlock()

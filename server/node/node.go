@@ -110,15 +110,20 @@ type Node struct {
 	warnedFull       bool // checkDiskFull has logged that the disk is full
 	Expiry           expiry
 	Expired          atomic.Int64 // number of keys deleted by active expiry
-	Evicted          atomic.Int64 // number of keys evicted
-	overLimit        overLimitTimer
-	memoryPeak       atomic.Int64 // highest usage that Memory has seen
-	StartHeap        int64        // size of the Go heap after the data was opened
-	Latency          LatencyMonitor
-	Wall             WallClock
-	clock            raftfsm.NodeClock
-	DiskStall        diskStall
-	Pause            pause
+
+	ExpiredIn, EvictedIn RemovedKeys
+	databasesSeeded      atomic.Bool        // the cluster has accepted the db-config directives
+	databaseChanges      chan chan struct{} // asks limitDatabases to apply new settings, and to close the channel then
+
+	Evicted    atomic.Int64 // number of keys evicted
+	overLimit  overLimitTimer
+	memoryPeak atomic.Int64 // highest usage that Memory has seen
+	StartHeap  int64        // size of the Go heap after the data was opened
+	Latency    LatencyMonitor
+	Wall       WallClock
+	clock      raftfsm.NodeClock
+	DiskStall  diskStall
+	Pause      pause
 }
 
 // LogPolicy converts an appendfsync value to the log's sync policy.
@@ -134,6 +139,7 @@ func LogPolicy(f config.Fsync) aof.SyncPolicy {
 
 func newNode(c *config.Config, log *slog.Logger, fatal func(error)) *Node {
 	n := &Node{config: c, log: log, Fatal: fatal, Threads: eventLoopCount(c.Load()), Clustered: c.Load().Cluster.Enabled, checkNow: make(chan struct{}, 1), evictNow: make(chan struct{}, 1)}
+	n.databaseChanges = make(chan chan struct{})
 	n.Disk.wake, n.Disk.evictNow, n.Disk.compactNow = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1)
 	n.archives.wake, n.archives.inFlight = make(chan struct{}, 1), new(atomic.Int32)
 	n.standby.wake, n.standby.progress = make(chan struct{}, 1), make(chan struct{}, 1)
@@ -175,6 +181,7 @@ func OpenWith(ctx context.Context, c *config.Config, log *slog.Logger, fatal fun
 	if err := n.openMember(ctx); err != nil {
 		return nil, err
 	}
+	n.refreshDatabasePolicies()
 	n.warnOfLostWrites()
 	if err := n.AOF.ClearForgotten(); err != nil { // each replica has recorded the possible loss by now
 		return nil, err
@@ -193,6 +200,8 @@ func OpenWith(ctx context.Context, c *config.Config, log *slog.Logger, fatal fun
 	n.background.Go(func() { n.evictForMemory(background) })
 	n.background.Go(func() { n.watchDisk(background) })
 	n.background.Go(func() { n.evictForDisk(background) })
+	n.background.Go(func() { n.seedDatabases(background) })
+	n.background.Go(func() { n.limitDatabases(background) })
 	n.background.Go(func() { n.makeRoom(background) })
 	n.background.Go(func() { n.admitWrites(background) })
 	n.background.Go(func() { n.reclaimDisk(background) })

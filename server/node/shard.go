@@ -79,7 +79,8 @@ type Shard struct {
 	limits               atomic.Pointer[memoryLimits]
 	nothingToEvict       atomic.Bool // the last eviction for memory found no evictable key
 	nothingToEvictOnDisk atomic.Bool // the last eviction for disk space found no evictable key
-	victims              *keyspace.Victims
+	memoryChoosers       chooserSet  // for JobEvict
+	databases            databaseLimits
 	eviction             diskEviction
 	space                shardSpace
 	expiry               expiryBacklog
@@ -211,7 +212,6 @@ func (sh *Shard) attachKeyspace(keys *keyspace.Keyspace) {
 	n := sh.Node
 	keys.SetRecencyClock(uint32(time.Now().Unix()))
 	keys.SetShortCursors(n.ShortCursors)
-	sh.victims, sh.eviction.hand = keys.NewVictims(n.Random), keys.NewVictims(n.Random).NewHand()
 	sh.Waiters, sh.Leases = waiting.NewWaiters(keys), waiting.NewLeases(keys, n.Random, Monotonic)
 }
 
@@ -368,6 +368,8 @@ const (
 	jobWarm
 	jobFollow
 	jobFilter
+	jobLimitDatabases
+	jobMeasureDatabases
 	jobKinds
 )
 

@@ -95,6 +95,9 @@ func (n *Node) catchUpDirect(ctx context.Context, source string, api *cluster.Ad
 	if err := n.applyUsers(Shortly(ctx, directTimeout), users, problem); err != nil {
 		return fmt.Errorf("the users of the source: %w", err)
 	}
+	if err := n.followDatabases(Shortly(ctx, directTimeout), d.Databases); err != nil {
+		return fmt.Errorf("the limits and policies of the source's databases: %w", err)
+	}
 	for {
 		before := sh.Engine.Keys().Following()
 		if before == nil {

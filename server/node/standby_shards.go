@@ -57,6 +57,9 @@ func (m *Member) advanceMetadata(background context.Context, v *cluster.View) er
 	if err := m.node.applyUsers(ctx, users, problem); err != nil {
 		return err
 	}
+	if err := m.node.followDatabases(ctx, mark.Databases()); err != nil {
+		return err
+	}
 	o := cluster.FollowMark{StandbyMark: cluster.StandbyMark{Cut: cluster.Cut{Time: next, Shards: map[uint32]cluster.Position{}}, Before: d.Mark.Moment()}}
 	for shard, at := range mark.Shards {
 		o.Shards[shard] = cluster.Position(at)

@@ -60,6 +60,7 @@ func (sh *Shard) writePressure() (p WritePressure) {
 		}
 		p.raise("eviction", sh.eviction.pressure())
 	}
+	p.raise("eviction", sh.databases.pressure())
 	if sh.expiry.outrun.Load() {
 		p.raise("expiry", expiryPressure)
 	}

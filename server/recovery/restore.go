@@ -343,6 +343,9 @@ func (r *restoreJob) createMetaGroup(ctx context.Context, before *cluster.Docume
 	if err != nil {
 		return fmt.Errorf("the cluster metadata: %w", err)
 	}
+	if d, err = r.withRestoredDatabases(ctx, d); err != nil {
+		return fmt.Errorf("the limits and policies of databases: %w", err)
+	}
 	if d, err = r.withRestoredUsers(ctx, d); err != nil {
 		return err
 	}
@@ -360,6 +363,19 @@ func (r *restoreJob) createMetaGroup(ctx context.Context, before *cluster.Docume
 		return fmt.Errorf("the cluster metadata: %w", err)
 	}
 	return nil
+}
+
+// withRestoredDatabases returns d with the limits and policies of databases at the restored point in time. If their
+// record is damaged, it keeps the backup's, and withRestoredUsers prints the warning.
+func (r *restoreJob) withRestoredDatabases(ctx context.Context, d cluster.Document) (cluster.Document, error) {
+	list, found, err := r.plan.Databases(ctx)
+	switch {
+	case found:
+		return d.WithDatabases(list)
+	case errors.Is(err, backup.ErrDamaged):
+		return d, nil
+	}
+	return d, err
 }
 
 // withRestoredUsers returns d with the ACL users of the restored point in time, which may differ from the backup's. If

@@ -59,6 +59,8 @@ type pendingReply struct {
 	growthIndex int32 // 1-based index into batch.scriptGrowths, or 0
 	end         int   // offset in batch.out at which the reply ends
 	took        time.Duration
+	hits        int32
+	misses      int32
 	reads       *scriptReads  // tracks the keys that the call's scripts read, or nil
 	exec        *execution    // the transaction that the call executes, or nil
 	ride        *waiting.Ride // the blocked client that the call serves, or nil
@@ -124,6 +126,8 @@ func (b *batch) End(i int) {
 		x.replyLost = true
 	}
 	b.pending[i].end = b.out.Len()
+	hits, misses := b.out.TakeLookups()
+	b.pending[i].hits, b.pending[i].misses = int32(hits), int32(misses)
 	if list := b.out.TakeMessages(); len(list) > 0 {
 		b.messages = append(b.messages, scriptMessages{i, list})
 	}
@@ -155,7 +159,6 @@ func (b *batch) answerSessions() {
 	l, start := b.loop, 0
 	if b.err == nil {
 		l.leaderFound(b.owner.shard.ID)
-		l.countLookups(b.out.TakeLookups())
 		l.mergeScriptCalls(&b.scriptCalls)
 		l.flushScriptLines()
 	}
@@ -191,6 +194,7 @@ func (b *batch) answerSessions() {
 		}
 		reply := b.out.Output().Slice(start, n.end)
 		start = n.end
+		l.metrics.lookups[calls[i].DB].add(int(n.hits), int(n.misses))
 		b.publishScriptMessages(i)
 		if len(b.denials) > 0 && b.denials[0].call == i {
 			n.session.recordScriptDenials(b.denials[0].list)
@@ -225,7 +229,9 @@ func (b *batch) answerSessions() {
 			continue
 		}
 		if n.entry == l.host.expireEntry {
-			l.host.Node.Expired.Add(integerReply(reply.Prefix(maxHeaderLine)))
+			expired := integerReply(reply.Prefix(maxHeaderLine))
+			l.host.Node.Expired.Add(expired)
+			l.host.Node.ExpiredIn[calls[i].DB].Add(expired)
 		}
 		if n.silent {
 			reply = resp.Reply{}

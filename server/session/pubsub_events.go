@@ -109,8 +109,8 @@ func (h *Host) publishMisses(keys []keyspace.Key) {
 }
 
 // recordLookups counts the hits and misses of a read that ran on a worker, and publishes its keymiss events.
-func (l *Loop) recordLookups(w *resp.Writer) {
-	l.countLookups(w.TakeLookups())
+func (l *Loop) recordLookups(db int, w *resp.Writer) {
+	l.metrics.lookups[db].add(w.TakeLookups())
 	for _, m := range w.TakeMissed() {
 		l.host.Happened(m.DB, m.Key, keyspace.Missed)
 	}

@@ -117,7 +117,7 @@ func (s *session) finishLoopRead(ls *loopShard, e *Entry, args [][]byte, w *resp
 	took := s.loop.lap()
 	s.recordDuration(e, args, took)
 	s.countKeys(s.db, e, args, took, w.Len())
-	s.loop.countLookups(ls.reader.Lookups())
+	s.loop.metrics.lookups[s.db].add(ls.reader.Lookups())
 	s.host.publishMisses(ls.reader.Missed())
 	s.finishCommand(e, w)
 }
@@ -296,7 +296,7 @@ func (s *session) readOnWorker(ls *loopShard, slot int, e *Entry, args [][]byte)
 				s.loop.stats[e.ID].Failed++
 				s.host.Errors.count(w.ErrorCode())
 			}
-			s.loop.recordLookups(w)
+			s.loop.recordLookups(db, w)
 			s.countKeys(db, e, args, took, w.Len())
 			if s.repliesSuppressed() {
 				s.client.skipNext = false

@@ -118,7 +118,7 @@ func (s *session) loggedScript(ls *loopShard, row *command.Command, args [][]byt
 	if row.Do == nil || len(args) < 3 {
 		return row, args
 	}
-	o := hashOptions | ls.shard.ScriptOptions()
+	o := hashOptions | ls.shard.ScriptOptionsIn(s.nextDB())
 	if s.inCluster() {
 		o |= command.InCluster
 	}

@@ -92,7 +92,7 @@ func (s *session) runScript(e *Entry, args [][]byte) bool {
 	took := s.loop.lap()
 	s.recordDuration(e, args, took)
 	s.countKeys(s.db, e, args, took, w.Len())
-	s.loop.countLookups(ls.reader.Lookups())
+	s.loop.metrics.lookups[s.db].add(ls.reader.Lookups())
 	s.host.publishMisses(ls.reader.Missed())
 	s.recordScriptDenials(w.TakeDenied())
 	s.finishCommand(e, w)
@@ -195,7 +195,7 @@ func (s *session) runScriptOnWorker(ls *loopShard, e *Entry, typed [][]byte, p *
 		default:
 			s.recordDuration(e, typed, took)
 			s.countKeys(db, e, typed, took, w.Len())
-			s.loop.recordLookups(w)
+			s.loop.recordLookups(db, w)
 			s.recordScriptDenials(w.TakeDenied())
 			s.finishCommand(e, w)
 		}

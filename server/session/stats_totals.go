@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/pubsub"
 	"github.com/larder-db/larder/server/transport"
 )
@@ -12,11 +13,11 @@ import (
 // loopMetrics holds a loop's counters other than command statistics and network traffic. Only the loop's goroutine uses
 // it.
 type loopMetrics struct {
-	hits, misses uint64 // key lookups by reads
-	leaseReads   uint64 // reads that a lease spared a leadership confirmation
-	fetched      Fetched
-	rates        rateSampler
-	responses    ResponseTimes
+	lookups    [keyspace.Databases]Lookups
+	leaseReads uint64 // reads that a lease spared a leadership confirmation
+	fetched    Fetched
+	rates      rateSampler
+	responses  ResponseTimes
 }
 
 // Fetched counts the replies of CACHE.FETCH by state.
@@ -109,6 +110,7 @@ func (l *Loop) sampleRates() {
 type Totals struct {
 	Stats        []CommandStat
 	Hits, Misses uint64
+	Lookups      [keyspace.Databases]Lookups // by database
 	LeaseReads   uint64
 	Fetched      Fetched
 	Calls        uint64
@@ -154,6 +156,10 @@ func (t *Totals) add(l *Totals) {
 	}
 	t.Hits += l.Hits
 	t.Misses += l.Misses
+	for db, n := range l.Lookups {
+		t.Lookups[db].Hits += n.Hits
+		t.Lookups[db].Misses += n.Misses
+	}
 	t.LeaseReads += l.LeaseReads
 	t.Fetched.add(l.Fetched)
 	t.Responses.add(&l.Responses)
@@ -184,8 +190,11 @@ func (t *Totals) add(l *Totals) {
 // Totals returns the loop's statistics. It must run on the loop.
 func (l *Loop) Totals() Totals {
 	t := Totals{
-		Stats: slices.Clone(l.stats), Hits: l.metrics.hits, Misses: l.metrics.misses, Fetched: l.metrics.fetched,
+		Stats: slices.Clone(l.stats), Lookups: l.metrics.lookups, Fetched: l.metrics.fetched,
 		LeaseReads: l.metrics.leaseReads, PerSecond: l.metrics.rates.perSecond(), Traffic: l.transport.Traffic(), Responses: l.metrics.responses,
+	}
+	for _, n := range t.Lookups {
+		t.Hits, t.Misses = t.Hits+n.Hits, t.Misses+n.Misses
 	}
 	c := &t.Clients
 	c.Sessions, c.Waiting = len(l.sessions), map[string]int{}
@@ -219,12 +228,6 @@ func (l *Loop) totalCalls() (n uint64) {
 		n += l.stats[i].Calls
 	}
 	return n
-}
-
-// countLookups adds to the loop's keyspace hits and misses.
-func (l *Loop) countLookups(hits, misses int) {
-	l.metrics.hits += uint64(hits)
-	l.metrics.misses += uint64(misses)
 }
 
 // integerReply returns the value of an encoded integer reply, or 0 for any other reply.

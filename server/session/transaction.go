@@ -152,7 +152,7 @@ func (s *session) checkQueueable(e *Entry, args [][]byte) (ls *loopShard, slot i
 		m.addSlot(slot)
 	}
 	if e.Row.Flags&command.Write != 0 {
-		if refused := s.writeRefusal(ls.shard, e.Row); refused != "" {
+		if refused := s.callRefusal(ls.shard, e.Row, args); refused != "" {
 			return nil, slot, DenialText(refused)
 		}
 	}

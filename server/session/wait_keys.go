@@ -131,7 +131,7 @@ func (s *session) awaitKeys(e *Entry, args [][]byte) bool {
 	if r, lacks := ls.lacksSlot(slot); lacks {
 		return s.awaitSlot(e, ls.shard, r)
 	}
-	if why := s.writeRefusal(ls.shard, e.Row); why != "" {
+	if why := s.callRefusal(ls.shard, e.Row, args); why != "" {
 		return s.reject(e, why)
 	}
 	if ready, done := s.checkLeaderRead(ls, slot, e); !ready {

@@ -2,7 +2,7 @@
 import {info, Refused} from "./api.js"
 import {Big} from "./big.js"
 import {html} from "./dom.js"
-import {micros, size} from "./figures.js"
+import {count, micros, size} from "./figures.js"
 import {onEach} from "./nodes.js"
 import {Fault, Table, Waiting, useLoad} from "./parts.js"
 import {Prefixes} from "./prefixes.js"
@@ -57,8 +57,31 @@ function DiskTier() {
   return html`<${Table} caption="Memory and disk" heads=${["Value ", "Metric"]} rows=${value.map(([v, name]) => [html`<b>${v}</b>`, name])} />`
 }
 
+// databases returns a table row for each line of each node's INFO dbstats.
+async function databases() {
+  const replies = await onEach(false, "INFO", "dbstats")
+  const refused = replies.find(r => r.reply instanceof Refused)
+  if (refused) throw refused.reply
+  return replies.flatMap(r => Object.entries(info(r.reply)).map(([field, line]) => {
+    const d = Object.fromEntries(line.split(",").map(part => part.split("=")))
+    const lookups = Number(d.hits) + Number(d.misses), limit = Number(d.max_bytes)
+    return [html`<b>${field.slice("dbstat_".length)}</b>`, r.node ?? "this one", count(d.keys),
+      (d.estimated === "1" ? "about " : "") + size(Number(d.bytes)),
+      d.full === "1" ? html`<span class="bad">${size(limit)}, full</span>` : limit ? size(limit) : "none", d.policy,
+      lookups ? `${(100 * d.hits / lookups).toFixed(1)}\u00a0%` : "–", count(d.evicted_keys), count(d.expired_keys)]
+  }))
+}
+
+function Databases() {
+  const {value, error} = useLoad(databases, [], 10000)
+  if (!value) return error ? html`<${Fault} of=${error} />` : html`<${Waiting} />`
+  return html`<${Table} caption="Databases" none="No database is in use." rows=${value}
+    heads=${["Database", "Node", "Keys ", "Size ", "Limit ", "Policy", "Hit ratio ", "Evicted ", "Expired "]} />`
+}
+
 export function Memory() {
   return html`<${Parts} />
+    <h2>Databases</h2><${Databases} />
     <h2>Memory and disk</h2><${DiskTier} />
     <h2>Keys by prefix</h2><${Prefixes} />
     <h2>Big keys</h2><${Big} />`

@@ -1,0 +1,53 @@
+package cluster
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestDatabaseOps(t *testing.T) {
+	self := Node{ID: NodeID(strings.Repeat("a", 40)), Client: "127.0.0.1:1", Peer: "127.0.0.1:2", FeatureLevel: databaseConfigLevel}
+	alone, err := Found(strings.Repeat("c", 40), 7, self, 1, 3)
+	if err != nil {
+		t.Fatal(err)
+	}
+	cache := DatabaseConfig{DB: 1, MaxBytes: 100, Policy: "allkeys-lru"}
+	alone.Databases = []DatabaseConfig{cache}
+	several, standby := alone.Clone(), alone.Clone()
+	several.Nodes = append(several.Nodes, Node{ID: "b", FeatureLevel: databaseConfigLevel})
+	mixed := several.Clone()
+	mixed.Nodes[1].FeatureLevel--
+	standby.Source = strings.Repeat("d", 40)
+	size, negative := int64(7), int64(-1)
+	seed := SeedDatabases{self.ID, []DatabaseConfig{{DB: 1, MaxBytes: 5}, {DB: 0, MaxBytes: 6}}}
+
+	for name, c := range map[string]struct {
+		d       Document
+		op      Op
+		want    []DatabaseConfig
+		refused bool
+	}{
+		"one option":         {d: alone, op: ConfigureDatabase{DB: 1, MaxBytes: &size}, want: []DatabaseConfig{{1, 7, "allkeys-lru"}}},
+		"another database":   {d: alone, op: ConfigureDatabase{DB: 0, MaxBytes: &size}, want: []DatabaseConfig{{0, 7, ""}, cache}},
+		"defaults":           {d: alone, op: ConfigureDatabase{DB: 1, MaxBytes: new(int64), Policy: new(string)}},
+		"negative limit":     {d: alone, op: ConfigureDatabase{DB: 1, MaxBytes: &negative}, refused: true},
+		"unknown database":   {d: alone, op: ConfigureDatabase{DB: 128, MaxBytes: &size}, refused: true},
+		"during an upgrade":  {d: mixed, op: ConfigureDatabase{DB: 1, MaxBytes: &size}, refused: true},
+		"on a standby":       {d: standby, op: ConfigureDatabase{DB: 1, MaxBytes: &size}, refused: true},
+		"seed a single node": {d: alone, op: seed, want: []DatabaseConfig{{0, 6, ""}, {1, 5, ""}}},
+		"seed a cluster":     {d: several, op: seed, want: []DatabaseConfig{{0, 6, ""}, cache}},
+		"seed a standby":     {d: standby, op: seed, want: []DatabaseConfig{cache}},
+		"follow":             {d: standby, op: FollowDatabases{}},
+		"follow no source":   {d: alone, op: FollowDatabases{}, refused: true},
+	} {
+		next, err := c.op.Apply(c.d)
+		if errors.Is(err, ErrRefused) != c.refused || !c.refused && !slices.Equal(next.Databases, c.want) {
+			t.Errorf("%s: got %v, %v; want %v", name, next.Databases, err, c.want)
+		}
+		if !slices.Equal(c.d.Databases, []DatabaseConfig{cache}) {
+			t.Errorf("%s: the original was modified", name)
+		}
+	}
+}

@@ -1,0 +1,33 @@
+package front
+
+// The size of a namespace is its growth since the front was created, plus the size that it had then. That size is zero
+// unless the store had keys, in which case the caller measures it later.
+
+// Accuracy specifies how the size of a namespace was determined.
+type Accuracy uint8
+
+// The values of Accuracy, from the least to the most accurate.
+const (
+	Unmeasured Accuracy = iota
+	Extrapolated
+	Counted
+)
+
+// Growth returns the bytes by which a namespace of keys, including its nodes, has grown since the front was created.
+func (sp *Space) Growth() int64 { return sp.growth + sp.Nodes.growth }
+
+// Size returns the bytes of a namespace of keys, including its nodes, in the unit of Growth.
+func (sp *Space) Size() (bytes int64, accuracy Accuracy) {
+	switch {
+	case sp.live == 0:
+		return 0, Counted
+	case sp.accuracy == Unmeasured:
+		return 0, Unmeasured
+	}
+	return max(sp.initialSize+sp.Growth(), 0), sp.accuracy
+}
+
+// SetInitialSize records the size of a namespace at the time when its Growth was zero.
+func (sp *Space) SetInitialSize(bytes int64, accuracy Accuracy) {
+	sp.initialSize, sp.accuracy = bytes, accuracy
+}

@@ -1,0 +1,130 @@
+package integration
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hibiken/asynq"
+	"github.com/redis/go-redis/v9"
+
+	"github.com/larder-db/larder/internal/test/long"
+)
+
+// oomDetector is a hook that fails the test if a command is refused for lack of space.
+type oomDetector struct{ t *testing.T }
+
+func (oomDetector) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (oomDetector) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return next
+}
+
+func (d oomDetector) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		err := next(ctx, cmd)
+		if err != nil && strings.Contains(err.Error(), "OOM") {
+			d.t.Errorf("%s: %v", cmd.Name(), err)
+		}
+		return err
+	}
+}
+
+// A cache receives ten times its limit beside a job queue and sessions, through a failover and a restart.
+func TestCacheBesideQueueAndSessions(t *testing.T) {
+	long.Test(t, "writes 160 MB to three nodes, and kills the leader")
+	t.Parallel()
+	const limit, valueSize, batch = 16 << 20, 1000, 50
+	nodes := startMembers(t, 3, failover, "--maxmemory", "32mb", "--maxmemory-policy", "allkeys-lru")
+	ctx, cancel := context.WithTimeout(context.Background(), 4*patience)
+	defer cancel()
+	var clients [3]*redis.Client
+	for db := range clients {
+		clients[db] = redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "mymaster", SentinelAddrs: addrsOf(nodes), DB: db,
+			DialerRetries: 1, DialTimeout: time.Second, ReadTimeout: patience})
+		clients[db].AddHook(oomDetector{t})
+		t.Cleanup(func() { _ = clients[db].Close() })
+	}
+	cache, queue, sessions := clients[0], clients[1], clients[2]
+	must := func(do func() error) {
+		t.Helper()
+		if err := persist(ctx, do); err != nil {
+			t.Fatal(err)
+		}
+	}
+	must(func() error { return cache.Do(ctx, "DB.CONFIG", 0, "MAXBYTES", limit).Err() })
+	must(func() error { return cache.Do(ctx, "DB.CONFIG", 1, "POLICY", "noeviction").Err() })
+	must(func() error { return cache.Do(ctx, "DB.CONFIG", 2, "POLICY", "noeviction").Err() })
+
+	o := &office{t: t, client: queue, enqueuer: asynq.NewClientFromRedisClient(queue), inspector: asynq.NewInspectorFromRedisClient(queue)}
+	endWorkers := o.open()
+	var jobs int
+	var stop atomic.Bool
+	var producer sync.WaitGroup
+	producer.Go(func() {
+		for ; !stop.Load(); jobs++ {
+			id := fmt.Sprint("job", jobs)
+			err := o.give(ctx, id, "plain")
+			if err == nil {
+				err = persist(ctx, func() error { return sessions.Set(ctx, id, "session", time.Hour).Err() })
+			}
+			if err != nil {
+				t.Error(id, ": ", err)
+				return
+			}
+		}
+	})
+	stopProducer := func() { stop.Store(true); producer.Wait() }
+	defer stopProducer()
+
+	size := regexp.MustCompile(`dbstat_0:keys=\d+,bytes=(\d+),estimated=0`)
+	lowest, highest := 2*limit, 0
+	var killed *server
+	for written, rounds := 0, 10*limit/valueSize/batch; written < rounds; written++ {
+		var pairs []any
+		for i := range batch {
+			pairs = append(pairs, fmt.Sprint("page:", written*batch+i), strings.Repeat("v", valueSize))
+		}
+		must(func() error { return cache.MSet(ctx, pairs...).Err() })
+		switch written {
+		case rounds / 3:
+			killed, _ = leaderOf(t, nodes)
+			killed.kill()
+		case rounds / 2:
+			killed.start()
+		}
+		if written > rounds/8 && written%10 == 0 {
+			if found := size.FindStringSubmatch(cache.Info(ctx, "dbstats").Val()); found != nil {
+				bytes, _ := strconv.Atoi(found[1]) // the pattern admits only digits
+				lowest, highest = min(lowest, bytes), max(highest, bytes)
+			}
+		}
+	}
+	stopProducer()
+	t.Logf("the cache had %.3f to %.3f of its limit, beside %d jobs", float64(lowest)/limit, float64(highest)/limit, jobs)
+	if lowest < limit*85/100 || highest > limit*105/100 || highest == 0 {
+		t.Error("the cache has left the range from 0.85 to 1.05")
+	}
+
+	endWorkers()
+	leased, err := queue.ZRange(ctx, "asynq:{default}:lease", 0, -1).Result() // handed out as the leader died
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, id := range leased {
+		queue.ZAddXX(ctx, "asynq:{default}:lease", redis.Z{Score: 1, Member: id})
+	}
+	o.open()
+	for i := range jobs {
+		o.isDone(fmt.Sprint("job", i))
+	}
+	if n, err := sessions.DBSize(ctx).Result(); err != nil || n != int64(jobs) {
+		t.Errorf("%d of %d sessions are left: %v", n, jobs, err)
+	}
+}

@@ -1,0 +1,239 @@
+package node
+
+import (
+	"context"
+	"math"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/front"
+	"github.com/larder-db/larder/engine/keyspace"
+)
+
+// A shard's leader enforces the size limits of databases: it evicts keys through the log, or refuses writes before they
+// are logged. Replicas therefore need not agree on sizes. Each shard has a part of a limit in proportion to its slots.
+
+const (
+	limitPollInterval     = 10 * time.Millisecond
+	idleLimitPollInterval = 250 * time.Millisecond
+
+	// Eviction starts and ends at these fractions of a limit.
+	evictionStart = 0.98
+	evictionEnd   = 0.97
+	// maxOvershoot is the fraction of a limit by which writes may outrun eviction before the pressure is highest.
+	maxOvershoot = 0.05
+
+	// A limited database is counted again, because the sizes of some deleted collections are estimates. The interval is
+	// at least minRecountInterval, and recountFactor times as long as the last count took.
+	minRecountInterval = 10 * time.Minute
+	recountFactor      = 100
+	measureBackoff     = time.Minute // after an error
+)
+
+// databaseLimits is the state with which a shard enforces the limits of databases.
+type databaseLimits struct {
+	limits    [keyspace.Databases]atomic.Int64 // the shard's part of each limit, in bytes; 0 for none
+	cannotFit [keyspace.Databases]atomic.Bool  // no key of the database can be evicted, so writes beyond the limit are refused
+	lag       atomic.Uint64                    // the bits of the result of pressure
+	any       atomic.Bool                      // some database has a limit
+
+	// Only limitDatabases uses these.
+	limited   []int
+	lowWater  map[int]int64 // the smallest size of each database since it has exceeded its limit
+	surveyed  time.Duration // uptime at which the need to measure was last checked
+	measureAt atomic.Int64  // uptime before which no database is measured
+
+	recountAt [keyspace.Databases]atomic.Int64 // uptime
+	choosers  chooserSet                       // for jobLimitDatabases
+}
+
+// pressure returns the write pressure from databases that grow beyond their limits faster than they are evicted.
+func (l *databaseLimits) pressure() float64 { return math.Float64frombits(l.lag.Load()) }
+
+// IsDatabaseFull reports whether writes that add data to a database must be refused because of its size limit.
+func (sh *Shard) IsDatabaseFull(db int) bool {
+	l := &sh.databases
+	if !l.any.Load() || !l.cannotFit[db].Load() {
+		return false
+	}
+	limit := l.limits[db].Load()
+	return limit > 0 && sh.Engine.Keys().WatchedBytes(db) > limit
+}
+
+// HasDatabaseLimits reports whether any database has a size limit.
+func (sh *Shard) HasDatabaseLimits() bool { return sh.databases.any.Load() }
+
+// ScriptOptionsIn is ScriptOptions for a script that starts in the given database.
+func (sh *Shard) ScriptOptionsIn(db int) command.ScriptOptions {
+	o := sh.ScriptOptions()
+	if o&command.NoRoom == 0 && sh.IsDatabaseFull(db) && sh.Node.featureLevel() >= command.DatabaseFullLevel {
+		o |= command.NoRoom | command.NoDatabaseRoom
+	}
+	return o
+}
+
+// limitDatabases measures databases and enforces their limits until ctx ends.
+func (n *Node) limitDatabases(ctx context.Context) {
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	for {
+		var done chan struct{}
+		select {
+		case <-ctx.Done():
+			return
+		case done = <-n.databaseChanges:
+		case <-timer.C:
+		}
+		n.refreshDatabasePolicies()
+		p, interval := n.policy.Load(), idleLimitPollInterval
+		n.Each(func(sh *Shard) {
+			if sh.updateDatabaseLimits(p); sh.HasDatabaseLimits() {
+				interval = limitPollInterval
+			}
+			sh.surveyDatabases(p, done != nil)
+		})
+		if done != nil {
+			close(done)
+		}
+		timer.Reset(interval)
+	}
+}
+
+// slotShare returns the fraction of all slots that the shard owns.
+func (sh *Shard) slotShare() float64 {
+	if v := sh.Node.Member.View(); v != nil && len(v.Document.Shards) > 1 {
+		if s := v.Document.Shard(sh.ID); s != nil {
+			return float64(cluster.CountSlots(s.Slots)) / cluster.Slots
+		}
+		return 0
+	}
+	return 1
+}
+
+// updateDatabaseLimits publishes the shard's limits and the write pressure, and starts eviction if it is needed.
+func (sh *Shard) updateDatabaseLimits(p *evictionPolicy) {
+	l, keys := &sh.databases, sh.Engine.Keys()
+	var limited []int
+	for _, c := range p.databases {
+		if c.MaxBytes > 0 {
+			limited = append(limited, c.DB)
+		}
+	}
+	if !slices.Equal(limited, l.limited) {
+		for _, db := range l.limited {
+			l.limits[db].Store(0)
+		}
+		keys.WatchSizes(limited)
+		l.limited, l.lowWater = limited, map[int]int64{}
+		l.any.Store(len(limited) > 0)
+	}
+	pressure, canEvict := 0.0, sh.canEvictForLimits()
+	for _, db := range limited {
+		d, size := p.database(db), keys.DatabaseSize(db)
+		// Keys that are being migrated in or out take space, but do not count against the limit.
+		limit := int64(min(float64(d.maxBytes)*sh.slotShare()/size.Owned, math.MaxInt64/2))
+		if size.Owned == 0 {
+			limit = 0
+		}
+		l.limits[db].Store(limit)
+		bytes := keys.WatchedBytes(db)
+		switch excess := float64(bytes) > evictionStart*float64(limit) && limit > 0; {
+		case !d.evicts || d.rule.Timed && size.Timed == 0:
+			l.cannotFit[db].Store(true)
+		case excess && canEvict:
+			sh.startJob(jobLimitDatabases, func(ctx context.Context) { sh.evictToLimits(ctx, p, limited) })
+			pressure = max(pressure, l.overshoot(db, bytes, limit))
+			continue
+		case !excess:
+			l.cannotFit[db].Store(false)
+		}
+		delete(l.lowWater, db)
+	}
+	l.lag.Store(math.Float64bits(pressure))
+}
+
+// overshoot returns the write pressure for a database that is being evicted. There is none while its size falls, as
+// after its limit was lowered.
+func (l *databaseLimits) overshoot(db int, bytes, limit int64) float64 {
+	low, seen := l.lowWater[db]
+	if !seen || bytes < low || l.cannotFit[db].Load() {
+		low = bytes
+	}
+	low = max(low, limit)
+	l.lowWater[db] = low
+	return ramp(float64(bytes), float64(low), float64(low)+maxOvershoot*float64(limit))
+}
+
+// canEvictForLimits reports whether this replica decides on evictions now.
+func (sh *Shard) canEvictForLimits() bool {
+	return sh.mayEvict() && sh.Group.CanRead() && !sh.Engine.Behind() && sh.Engine.Keys().Following() == nil
+}
+
+// evictToLimits evicts batches of keys from the given databases in turn, until each is below its limit or yields none.
+func (sh *Shard) evictToLimits(ctx context.Context, p *evictionPolicy, databases []int) {
+	l, keys := &sh.databases, sh.Engine.Keys()
+	for more := true; more && ctx.Err() == nil && sh.canEvictForLimits(); {
+		more = false
+		for _, db := range databases {
+			d, limit := p.database(db), l.limits[db].Load()
+			want := keys.WatchedBytes(db) - int64(evictionEnd*float64(limit))
+			if !d.evicts || limit == 0 || float64(want) < (evictionStart-evictionEnd)/2*float64(limit) {
+				continue
+			}
+			choice, err := l.choosers.of(sh, db).chooseAnywhere(d.rule, want)
+			if err != nil && ctx.Err() == nil {
+				sh.Node.log.Debug("keys to evict could not be read from the store", "shard", sh.ID, "database", db, "error", err)
+			}
+			l.cannotFit[db].Store(choice.Exhausted)
+			if len(choice.Keys) == 0 {
+				continue
+			}
+			_ = keys.FetchHeads(choice.Keys) // so that Apply need not wait for them; it reports the errors
+			if sh.Node.isOutdated(p) || sh.proposeEviction(ctx, d.rule.Timed, choice.Keys) != nil {
+				return
+			}
+			more = true
+		}
+	}
+}
+
+// surveyDatabases starts to measure a database whose size is not known well enough. Unless now is set, it checks only
+// occasionally. Followers measure too, so that a new leader can enforce the limits at once.
+func (sh *Shard) surveyDatabases(p *evictionPolicy, now bool) {
+	l, uptime := &sh.databases, sh.Node.uptime()
+	if !now && uptime-l.surveyed < idleLimitPollInterval/2 || int64(uptime) < l.measureAt.Load() || sh.Engine.Behind() {
+		return
+	}
+	l.surveyed = uptime
+	wanted := map[int]front.Accuracy{}
+	for db, size := range sh.Engine.Keys().DatabaseSizes() {
+		recountAt := &l.recountAt[db]
+		recountAt.CompareAndSwap(0, int64(uptime+minRecountInterval))
+		switch {
+		case p.database(db).maxBytes > 0 && (size.Accuracy < front.Counted || int64(uptime) > recountAt.Load()):
+			wanted[db] = front.Counted
+		case size.Accuracy == front.Unmeasured:
+			wanted[db] = front.Extrapolated
+		}
+	}
+	if len(wanted) > 0 {
+		sh.startJob(jobMeasureDatabases, func(ctx context.Context) { sh.measureDatabases(ctx, wanted) })
+	}
+}
+
+// measureDatabases determines the sizes of databases with the given accuracy.
+func (sh *Shard) measureDatabases(ctx context.Context, wanted map[int]front.Accuracy) {
+	n, l, pace := sh.Node, &sh.databases, sh.Node.newUrgentPace()
+	for db, accuracy := range wanted {
+		begun := n.uptime()
+		if err := sh.Engine.Keys().MeasureDatabase(db, accuracy, func() bool { pace(); return ctx.Err() == nil }); err != nil {
+			n.log.Warn("the size of a database could not be determined; the node will retry", "shard", sh.ID, "database", db, "error", err)
+			l.measureAt.Store(int64(n.uptime() + measureBackoff))
+			continue
+		}
+		l.recountAt[db].Store(int64(n.uptime() + max(minRecountInterval, recountFactor*(n.uptime()-begun))))
+	}
+}

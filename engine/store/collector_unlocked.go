@@ -187,17 +187,39 @@ func (p *pass) writeValidMoves() (err error) {
 	}
 	defer r.close(&err)
 	return p.moves.replay(func(stored, raw []byte) error {
-		if p.watch.mayHaveChanged(stored) {
-			if found, err := r.seek(stored); !found {
-				return err
-			}
-			head, err := r.head()
-			if err != nil || !slices.ContainsFunc(p.watch.victims, func(f *valueFile) bool { return f.number == head.File }) {
-				return err
-			}
+		if !p.watch.mayHaveChanged(stored) {
+			return p.tables.set(stored, raw)
 		}
-		return p.tables.set(stored, raw)
+		switch valid, err := r.pointsInto(stored, p.watch.victims); {
+		case err != nil:
+			return err
+		case valid:
+			return p.tables.set(stored, raw)
+		}
+		return p.noteSuperseded(raw)
 	})
+}
+
+// pointsInto reports whether the value of a stored key is in one of the files.
+func (r reader) pointsInto(stored []byte, files []*valueFile) (bool, error) {
+	if found, err := r.seek(stored); !found {
+		return false, err
+	}
+	head, err := r.head()
+	return slices.ContainsFunc(files, func(f *valueFile) bool { return f.number == head.File }), err
+}
+
+// noteSuperseded counts a copy as garbage of its new file. Sampling could miss it, and CollectGarbage would then leave a deleted value
+// on disk whose old file it had expected to rewrite.
+func (p *pass) noteSuperseded(raw []byte) error {
+	at, err := decodePointer(raw)
+	for _, f := range p.values.files {
+		if f.number == at.file {
+			f.superseded += at.recordSize
+			f.garbage.Store(f.superseded)
+		}
+	}
+	return err
 }
 
 // moveLog is a temporary file of keys and their new pointers. Each entry is a checksum, two lengths, the stored key and the pointer,

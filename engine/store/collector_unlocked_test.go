@@ -78,6 +78,14 @@ func TestCommitsDuringAnUnlockedPass(t *testing.T) {
 			if err := <-done; err != nil || (s.collector.passes.Load() > passes) != c.completes {
 				t.Fatalf("the pass returned %v; passes went from %d to %d", err, passes, s.collector.passes.Load())
 			}
+			superseded := slices.ContainsFunc(s.values.current.Load().files, func(f *valueFile) bool { return f.superseded > 0 })
+			if want := c.completes && name != "nothing"; superseded != want {
+				t.Errorf("the pass has counted superseded copies: %t, want %t", superseded, want)
+			}
+			collectAll(t, s)
+			if i := slices.IndexFunc(s.values.current.Load().files, func(f *valueFile) bool { return f.superseded > 0 }); i >= 0 {
+				t.Errorf("value file %d keeps copies of changed keys after a full collection", i)
+			}
 			if err := s.removeObsolete(); err != nil || len(valueFileNames(t, o.FS)) != s.Metrics().ValueFiles {
 				t.Errorf("%d value files are listed, and these exist: %v (%v)", s.Metrics().ValueFiles, valueFileNames(t, o.FS), err)
 			}

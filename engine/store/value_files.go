@@ -19,6 +19,7 @@ type valueFile struct {
 	footerSize     uint64
 	dictionarySize uint64 // 0 if the file has no dictionary
 	records        uint64
+	superseded     uint64 // bytes of records that were already dead when an unlocked pass committed the file
 	path           string
 
 	sets       atomic.Int32               // file sets that contain the file; it is removed when the last one is released

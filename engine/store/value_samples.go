@@ -90,7 +90,7 @@ func (s *Store) estimateGarbage(f *valueFile) (err error) {
 			s.yieldInCollection()
 		}
 	}
-	f.garbage.Store(f.dataSize * dead / max(total, 1))
+	f.garbage.Store(max(f.dataSize*dead/max(total, 1), f.superseded))
 	return nil
 }
 

@@ -119,7 +119,7 @@ var dataTable = []Directive{
 	{Name: "databases", Default: "16", About: "Number of databases available to SELECT, at most 128.",
 		setting: at(number[int]{1, 128, 1}, func(v *Values) *int { return &v.Databases })},
 	{Name: "maxmemory", Flags: Mutable, Default: "60%",
-		About:   "Limit on the resident memory of the process, in bytes or as a percentage of the machine's or container's memory; 0 means no limit.",
+		About:   "Target for the resident memory of the process, in bytes or as a percentage of the machine's or container's memory; 0 means no limit.",
 		setting: at(memoryShare{}, func(v *Values) *MemorySize { return &v.MaxMemory })},
 	{Name: "overflow", Flags: Mutable, Default: "yes",
 		About:   "Keep data that exceeds maxmemory on disk. With no, maxmemory-policy applies to it instead.",

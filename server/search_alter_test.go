@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -96,6 +98,44 @@ func TestSearchContinuesWhileIndexIsReplaced(t *testing.T) {
 	})
 }
 
+// TestSearchAfterPartialChanges sets the last shard back, as if FT.ALTER and FT.ALIASUPDATE had failed before they reached it.
+func TestSearchAfterPartialChanges(t *testing.T) {
+	t.Parallel()
+	ts, c := startFruit(t, "cluster-enabled yes", "shards 3")
+	last := ts.host.Node.Shard(3)
+	logOnLast := func(words ...string) {
+		var args [][]byte
+		for _, word := range words {
+			args = append(args, []byte(word))
+		}
+		b := &engine.Batch{Replies: unheard{}}
+		b.AddWrite(command.Lookup(args[0]), 0, args)
+		if err := last.ProposeAndWait(t.Context(), b); err != nil {
+			t.Fatal(err)
+		}
+	}
+	original := last.Search.Definitions()[0].Spec
+	runExchanges(c, `
+		FT.CREATE none PREFIX 1 none: SCHEMA name TEXT -> +OK
+		FT.ALTER fruit SCHEMA ADD x TAG -> +OK
+		FT.ALIASADD live fruit -> +OK`)
+	logOnLast(command.DropIndex, "fruit")
+	runExchanges(c, "FT.SEARCH live * -> -no such index")
+	logOnLast(command.CreateIndex, "fruit", original)
+	runExchanges(c, "FT.SEARCH live * LIMIT 0 0 -> *1 :3")
+	logOnLast(command.SetAlias, "live", "none", "ADD")
+	runExchanges(c, `
+		FT.SEARCH live apple|cherry NOCONTENT -> *4 :3 …
+		FT.SEARCH live @x:{a} DIALECT 2 -> -ERR Unknown field…
+		FT.ALTER live SCHEMA ADD x TAG -> +OK
+		FT.ALTER live SCHEMA ADD x TAG -> -ERR Duplicate field in schema - x
+		FT.ALIASUPDATE live fruit -> +OK
+		FT.SEARCH live @x:{a} DIALECT 2 -> *1 :0`)
+	if got := last.Search.Aliases()["live"]; got != "fruit" {
+		t.Errorf("the last shard's alias stands for %q, want fruit", got)
+	}
+}
+
 func TestSearchInspection(t *testing.T) {
 	onOneAndSeveralShards(t, func(t *testing.T, ts *testServer, c *servertest.Client) {
 		runExchanges(c, `
@@ -178,11 +218,11 @@ func TestSearchScoresDoNotDependOnShards(t *testing.T) {
 		sharded.Do(args...)
 	}
 	for _, query := range []string{"w1", `"w2|w17"`, `"@b:w1* ~w3"`, `"w0 -w4" SCORER TFIDF`} {
-		command := "FT.AGGREGATE i " + query + " ADDSCORES SORTBY 4 @__score DESC @n ASC MAX 100"
-		wantLarge(t, command, replyLine(sharded, command), replyLine(single, command))
-		command = "FT.SEARCH i " + query + " NOCONTENT WITHSCORES LIMIT 0 1"
-		if got, want := strings.Fields(replyLine(sharded, command)), strings.Fields(replyLine(single, command)); got[3] != want[3] {
-			t.Errorf("%s: got %q, want %q", command, got, want)
+		line := "FT.AGGREGATE i " + query + " ADDSCORES SORTBY 4 @__score DESC @n ASC MAX 100"
+		wantLarge(t, line, replyLine(sharded, line), replyLine(single, line))
+		line = "FT.SEARCH i " + query + " NOCONTENT WITHSCORES LIMIT 0 1"
+		if got, want := strings.Fields(replyLine(sharded, line)), strings.Fields(replyLine(single, line)); got[3] != want[3] {
+			t.Errorf("%s: got %q, want %q", line, got, want)
 		}
 	}
 }

@@ -175,6 +175,9 @@ func (n *Node) evictForMemory(ctx context.Context) {
 		}
 		n.trackOverLimit(beyond)
 		n.resumeProposals()
+		if beyond { // a resumed loop that must still hold its batch wakes this goroutine again at once
+			time.Sleep(minThrottleDelay)
+		}
 	}
 }
 

@@ -1,30 +1,42 @@
 package main
 
 import (
+	"math"
 	"os"
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
 
 	"github.com/larder-db/larder/server"
+	"github.com/larder-db/larder/server/config"
 )
 
 // tuneMemory keeps the Go heap small relative to the fronts, which are off-heap. It sets the runtime's soft memory
-// limit to heapTarget, and updates it after each collection. maxLimit caps the soft limit; if it is 0, no limit is set.
-// GOGC and GOMEMLIMIT take precedence.
-func tuneMemory(maxmemory, maxLimit int64) {
+// limit, and updates it after each collection and when maxmemory changes. GOGC and GOMEMLIMIT take precedence.
+func tuneMemory(c *config.Config) {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(200)
 	}
-	if maxLimit == 0 || os.Getenv("GOMEMLIMIT") != "" {
+	if os.Getenv("GOMEMLIMIT") != "" {
 		return
 	}
+	machine := c.Memory()
+	apply := func(v *config.Values) { debug.SetMemoryLimit(softHeapLimit(v.MaxMemory.Bytes, machine)) }
+	c.OnSet(apply, "maxmemory")
 	var adjust func(struct{})
 	adjust = func(struct{}) {
-		debug.SetMemoryLimit(min(heapTarget(maxmemory, runtimeInUse()), maxLimit+server.HeapGrowth()))
+		apply(c.Load())
 		runtime.AddCleanup(new([32]byte), adjust, struct{}{}) // runs after the next collection
 	}
 	adjust(struct{}{})
+}
+
+// softHeapLimit returns heapTarget, capped by server.HeapLimit. Without maxmemory there is no limit.
+func softHeapLimit(maxmemory, machine int64) int64 {
+	if maxmemory == 0 {
+		return math.MaxInt64
+	}
+	return min(heapTarget(maxmemory, runtimeInUse()), server.HeapLimit(maxmemory, machine)+server.HeapGrowth())
 }
 
 // heapTarget returns the soft limit for a runtime that has inUse bytes of live objects, stacks and metadata. It is the

@@ -119,7 +119,7 @@ func serve(c *config.Config, log *slog.Logger, pid pidFile, m manager, l *launch
 	if v.DisableTHP {
 		disableHugePages()
 	}
-	tuneMemory(v.MaxMemory.Bytes, server.HeapLimit(v.MaxMemory.Bytes, c.Memory()))
+	tuneMemory(c)
 	ready, ended := make(chan serverState, 1), make(chan struct{})
 	var attending sync.WaitGroup
 	attending.Go(func() { m.run(ready, ended) })

@@ -421,6 +421,7 @@ func TestMachineMemory(t *testing.T) {
 		"machine": {fstest.MapFS{}, 1 << 20},
 		"v2": {fstest.MapFS{"proc/self/cgroup": file("0::/a/b\n"),
 			"sys/fs/cgroup/a/b/memory.max": file("max\n"), "sys/fs/cgroup/a/memory.max": file("4096\n")}, 4096},
+		"v2 high":      {fstest.MapFS{"proc/self/cgroup": file("0::/a\n"), "sys/fs/cgroup/a/memory.max": file("8192\n"), "sys/fs/cgroup/a/memory.high": file("4096\n")}, 4096},
 		"v2 container": {fstest.MapFS{"proc/self/cgroup": file("0::/\n"), "sys/fs/cgroup/memory.max": file("8192\n")}, 8192},
 		"v2 hidden":    {fstest.MapFS{"proc/self/cgroup": file("0::/../x\n"), "sys/fs/cgroup/memory.max": file("8192\n")}, 8192},
 		"v1": {fstest.MapFS{"proc/self/cgroup": file("5:cpu:/c\n4:hugetlb,memory:/a\n0::/\n"),

@@ -116,8 +116,10 @@ func limitFiles(root fs.FS) []string {
 		}
 		switch {
 		case parts[0] == "0" && parts[1] == "":
-			files = append(files, upwards("sys/fs/cgroup", parts[2], "memory.max")...)
-			files = append(files, upwards("sys/fs/cgroup/unified", parts[2], "memory.max")...)
+			for _, name := range []string{"memory.max", "memory.high"} { // above memory.high the kernel throttles the process
+				files = append(files, upwards("sys/fs/cgroup", parts[2], name)...)
+				files = append(files, upwards("sys/fs/cgroup/unified", parts[2], name)...)
+			}
 		case strings.Contains(","+parts[1]+",", ",memory,"):
 			files = append(files, upwards("sys/fs/cgroup/memory", parts[2], "memory.limit_in_bytes")...)
 		}

@@ -33,6 +33,9 @@ type arena struct {
 	slabs []slab               // by address / slabUnit; the entry of a slab's first unit counts
 	class []class
 
+	private bool                 // the file is mapped privately (spill_private.go)
+	holes   [maxRangeBits]ranges // free ranges of the file that have no disk space
+
 	freedBytes int64        // of the ranges in freed
 	live       int64        // bytes in blocks in use, as rounded to their class, spilled ones included
 	resident   atomic.Int64 // bytes that the system has given us, as far as we know: slabs by touched blocks, large blocks by pages
@@ -343,6 +346,14 @@ func (a *arena) takeRange(n int64) (int64, error) {
 		if discard(a.mem[at:at+size]) == nil {
 			return at, nil
 		}
+	}
+	if l := len(a.holes[b]); l > 0 {
+		at := a.holes[b][l-1]
+		if err := a.allocateRange(at, size); err != nil {
+			return 0, fmt.Errorf("front: allocate a range of the file of spilled data: %w", err)
+		}
+		a.holes[b] = a.holes[b][:l-1]
+		return at, nil
 	}
 	if a.top+size > int64(len(a.mem)) {
 		return 0, fmt.Errorf("front: the address space reserved for data, %d bytes, is used up", len(a.mem))

@@ -29,11 +29,14 @@ func unreserve(b []byte) error { return unix.Munmap(b) }
 // discard gives the pages of b back to the system; they read as zero afterwards, unless they are a file's. b starts and ends at page bounds.
 func discard(b []byte) error { return unix.Madvise(b, unix.MADV_DONTNEED) }
 
-// mapFile makes b, a part of a reservation, a shared mapping of a file from an offset on. Readahead is off: with it, one access can map
+// mapFile makes b, a part of a reservation, a shared or private mapping of a file from an offset on. Readahead is off: with it, one access can map
 // megabytes.
-func mapFile(b []byte, f *os.File, offset int64) error {
-	at := unsafe.Pointer(unsafe.SliceData(b))
-	if _, err := unix.MmapPtr(int(f.Fd()), offset, at, uintptr(len(b)), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED|unix.MAP_FIXED); err != nil {
+func mapFile(b []byte, f *os.File, offset int64, private bool) error {
+	at, flags := unsafe.Pointer(unsafe.SliceData(b)), unix.MAP_SHARED
+	if private {
+		flags = unix.MAP_PRIVATE | unix.MAP_NORESERVE
+	}
+	if _, err := unix.MmapPtr(int(f.Fd()), offset, at, uintptr(len(b)), unix.PROT_READ|unix.PROT_WRITE, flags|unix.MAP_FIXED); err != nil {
 		return fmt.Errorf("front: map the file of spilled data: %w", err)
 	}
 	return unix.Madvise(b, unix.MADV_RANDOM)

@@ -12,7 +12,7 @@ import (
 
 // Dirty entries must stay in the front until a checkpoint, which comes only after the log entry that made them. One entry can make any
 // amount of them. So once the arena has reached its limit, new blocks are spilled: they come from a second arena at the end of the same
-// reservation, whose pages are a shared mapping of a temporary file. A spilled block is addressed like any other.
+// reservation, whose pages are a shared mapping of a temporary file (but see spill_private.go). A spilled block is addressed like any other.
 //
 // The system can write such pages to the file, does not count them against "ulimit -d", and keeps their contents when they are unmapped.
 // They count as resident while they are mapped, so accesses are counted, and the pages are unmapped whenever spillWindow bytes of them
@@ -36,6 +36,8 @@ type spillZone struct {
 	baseline  atomic.Int64 // the process's mapped file pages at that time, in bytes
 	drained   int          // the slab at which Drain continues; 0: no pass is in progress
 	needsPass bool         // blocks were spilled or have become clean since the last pass began
+
+	writingBack atomic.Bool // unmapPrivatePages is running
 }
 
 const (
@@ -135,6 +137,7 @@ func (s *spillZone) open() (err error) {
 		return err
 	}
 	s.arena = newZone(s.space, s.file)
+	s.arena.private = mapsPrivately(s.file)
 	s.isOpen.Store(true)
 	s.accesses.Store(0)
 	s.baseline.Store(mappedFileBytes())
@@ -156,10 +159,48 @@ func (s *spillZone) closeIfEmpty() *os.File {
 // extendFile makes a range of the arena accessible as the same range of its file. The disk space is allocated first, because a full disk
 // could otherwise be reported only by a signal.
 func (a *arena) extendFile(from, to int64) error {
-	if err := allocateFile(a.file, from, to-from); err != nil {
+	err := a.allocateRange(from, to-from)
+	if a.private {
+		err = a.file.Truncate(to)
+	}
+	if err != nil {
 		return fmt.Errorf("front: extend the file of spilled data to %d bytes: %w", to, err)
 	}
-	return mapFile(a.mem[from:to], a.file, from)
+	return mapFile(a.mem[from:to], a.file, from, a.private)
+}
+
+// allocateRange reserves disk space for a range of the arena's file, if it has one with a shared mapping.
+func (a *arena) allocateRange(at, n int64) error {
+	if a.file == nil || a.private {
+		return nil
+	}
+	return allocateFile(a.file, at, n)
+}
+
+// releaseStep is the number of free ranges whose disk space one call of ReleaseSpillSpace returns.
+const releaseStep = 16
+
+// ReleaseSpillSpace returns the disk space of some free ranges of the spill file, and reports whether more are left. It
+// needs the exclusive lock.
+func (f *Front) ReleaseSpillSpace() (more bool) {
+	a, released := f.arena.spill.arena, 0
+	if a == nil {
+		return false
+	}
+	for b := range a.free {
+		for len(a.free[b]) > 0 {
+			if released++; released > releaseStep {
+				return true
+			}
+			last := len(a.free[b]) - 1
+			at, size := a.free[b][last], int64(1)<<b
+			if discard(a.mem[at:at+size]) != nil || punchHole(a.file, at, size) != nil {
+				return false
+			}
+			a.free[b], a.holes[b] = a.free[b][:last], append(a.holes[b], at)
+		}
+	}
+	return false
 }
 
 // accessed counts an access to a spilled block. The shared lock is enough.
@@ -176,6 +217,10 @@ func (a *arena) accessed(r Ref) {
 
 // count notes an access to n bytes, and unmaps the pages if too many are mapped.
 func (s *spillZone) count(n int) {
+	if s.private {
+		s.countPrivate(n)
+		return
+	}
 	weight := int64(1 + n/accessBytes)
 	total := s.accesses.Add(weight)
 	if total/checkInterval == (total-weight)/checkInterval {
@@ -192,6 +237,10 @@ func (s *spillZone) count(n int) {
 
 // unmapPages takes the file's pages out of the process's resident set. Their contents stay, so other goroutines may be reading them.
 func (s *spillZone) unmapPages() {
+	if s.private {
+		s.unmapPrivatePages()
+		return
+	}
 	_ = discard(s.space[:s.arena.open]) // on failure the pages stay resident
 	s.accesses.Store(0)
 	s.baseline.Store(mappedFileBytes())

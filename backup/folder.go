@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"iter"
 	"path"
 	"slices"
 	"strings"
@@ -26,6 +25,7 @@ type Folder struct {
 	tempCounter atomic.Uint64   // suffix for temporary files; At seeds it randomly, since nodes may share the directory
 	mu          lock.Leaf       // held while directories are created or removed
 	syncedDirs  map[string]bool // directories whose entries in their parents are known to be durable
+	stuck       *atomic.Int32   // abandoned operations (folder_timeout.go); nil if operations are never abandoned
 }
 
 // OpenFolder returns a bucket for dir. The directory is created when the first object is stored.
@@ -36,8 +36,8 @@ func (f *Folder) Describe() string { return redact.Location(f.dir) } // dir may 
 
 func (f *Folder) path(name string) string { return f.fs.PathJoin(f.dir, name) }
 
-// Put implements Bucket.
-func (f *Folder) Put(ctx context.Context, name string, data []byte, ifAbsent bool) error {
+// put is Put without a timeout.
+func (f *Folder) put(ctx context.Context, name string, data []byte, ifAbsent bool) error {
 	if err := errors.Join(CheckName(name), ctx.Err()); err != nil {
 		return err
 	}
@@ -48,7 +48,8 @@ func (f *Folder) Put(ctx context.Context, name string, data []byte, ifAbsent boo
 		return fmt.Errorf("store %s: %w", f.path(name), err)
 	}
 	tmpPath := f.path(path.Join(path.Dir(name), fmt.Sprintf(".%s.%d", path.Base(name), f.tempCounter.Add(1))))
-	if err := f.writeFile(tmpPath, data); err != nil {
+	// Once ctx has ended, the caller may have left and reused data.
+	if err := errors.Join(f.writeFile(tmpPath, data), ctx.Err()); err != nil {
 		return errors.Join(fmt.Errorf("store %s: %w", f.path(name), err), f.removeFile(tmpPath))
 	}
 	err = f.publish(tmpPath, f.path(name), ifAbsent)
@@ -141,8 +142,8 @@ func (f *Folder) syncDir(dir string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// Get implements Bucket.
-func (f *Folder) Get(ctx context.Context, name string) ([]byte, error) {
+// get is Get without a timeout.
+func (f *Folder) get(ctx context.Context, name string) ([]byte, error) {
 	if err := errors.Join(CheckName(name), ctx.Err()); err != nil {
 		return nil, err
 	}
@@ -168,23 +169,13 @@ func (f *Folder) Get(ctx context.Context, name string) ([]byte, error) {
 	return data, nil
 }
 
-// List implements Bucket.
-func (f *Folder) List(ctx context.Context, prefix, after string) iter.Seq2[Object, error] {
-	return func(yield func(Object, error) bool) {
-		_, err := f.walk(ctx, "", prefix, after, func(o Object) bool { return yield(o, nil) })
-		if err != nil {
-			yield(Object{}, err)
-		}
-	}
-}
-
 // lostAndFound exists on a freshly formatted volume and is readable only by root, so listings skip it.
 const lostAndFound = "lost+found"
 
 // walk recursively visits the objects below dir whose names begin with prefix and sort after the name after. more is
 // false once visit has returned false.
 func (f *Folder) walk(ctx context.Context, dir, prefix, after string, visit func(Object) bool) (more bool, err error) {
-	names, err := f.fs.List(f.path(dir))
+	names, err := callOrAbandon(ctx, f, f.fs.List, f.path(dir))
 	if errors.Is(err, fs.ErrNotExist) {
 		return true, nil
 	}
@@ -198,7 +189,7 @@ func (f *Folder) walk(ctx context.Context, dir, prefix, after string, visit func
 		if CheckName(name) != nil || name == lostAndFound || !mayHold && !strings.HasPrefix(name, prefix) || name+"/\xff" < after {
 			continue // neither this name nor any below it can match
 		}
-		i, err := f.fs.Stat(f.path(name))
+		i, err := callOrAbandon(ctx, f, f.fs.Stat, f.path(name))
 		if errors.Is(err, fs.ErrNotExist) {
 			continue // removed concurrently
 		}
@@ -217,8 +208,8 @@ func (f *Folder) walk(ctx context.Context, dir, prefix, after string, visit func
 	return true, nil
 }
 
-// Delete implements Bucket. It also removes directories that become empty.
-func (f *Folder) Delete(ctx context.Context, names ...string) error {
+// delete is Delete without a timeout.
+func (f *Folder) delete(ctx context.Context, names []string) error {
 	for _, name := range names {
 		if err := errors.Join(CheckName(name), ctx.Err()); err != nil {
 			return err

@@ -18,7 +18,7 @@ import (
 )
 
 // At returns the bucket for a location, which is a directory or
-// s3://BUCKET/PREFIX?endpoint=URL&region=REGION&path-style=yes. Operations on S3 have timeouts. random seeds the names
+// s3://BUCKET/PREFIX?endpoint=URL&region=REGION&path-style=yes. Its operations have timeouts. random seeds the names
 // of a directory's temporary files.
 func At(location string, random func() uint64) (Bucket, error) {
 	scheme, _, isURL := strings.Cut(location, "://")
@@ -26,6 +26,7 @@ func At(location string, random func() uint64) (Bucket, error) {
 	case !isURL:
 		f := OpenFolder(vfs.Default, location)
 		f.tempCounter.Store(random())
+		f.abandonHungOperations()
 		return f, nil
 	case scheme == "s3":
 		s, err := openS3(location)

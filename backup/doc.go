@@ -14,6 +14,7 @@
 //	<cluster>/marks/<time>-<name>.json              a named restore point (marks.go)
 //	<cluster>/standby/<time>.json                   a complete restore point, with the ACL users (standby.go, users.go)
 //	<cluster>/writers/<node>/<sequence>             the claim of the data directory that writes as this node (writer.go)
+//	<cluster>/predecessor                           the cluster from which this one was restored (lineage.go)
 //
 // <cluster> is the cluster ID, 40 hexadecimal digits. A backup's name is its start time and four random hexadecimal
 // digits, such as 20261218T033657Z-7f3a. The parts of a shard, concatenated, form one stream in the format of package

@@ -36,6 +36,8 @@ type Options struct {
 	Random  func() uint64
 	// EncryptTo lists age public keys, or paths of files with such keys. If it is empty, the backup is not encrypted.
 	EncryptTo []string
+	// Name, if set, is the backup's name, from NewName. By default it is chosen when the backup starts.
+	Name string
 	// Begins, if set, is called with the backup's name and number of shards before any of its objects is stored.
 	Begins func(name string, shards int)
 	// Told, if set, is called after each shard's snapshot is stored.
@@ -98,13 +100,21 @@ func Take(ctx context.Context, from Source, to Bucket, o Options) (_ *Manifest, 
 	}
 	t := &backupJob{source: from, place: place, opts: o, manifest: &Manifest{
 		Format: Format, Release: o.Release, FeatureLevel: engine.FeatureLevel, Begun: begun.UnixMilli(), Document: d, Lock: lock,
-		Name: fmt.Sprintf("%s-%04x", begun.Format(nameLayout), uint16(o.Random())),
+		Name: o.Name,
 	}}
+	if o.Name == "" {
+		t.manifest.Name = NewName(begun, o.Random())
+	}
 	o.Begins(t.manifest.Name, len(d.Shards))
 	if err := t.run(ctx); err != nil {
 		return nil, errors.Join(err, t.cleanUp(ctx))
 	}
 	return t.manifest, nil
+}
+
+// NewName returns a name for a backup that starts at the given time, or later.
+func NewName(now time.Time, random uint64) string {
+	return fmt.Sprintf("%s-%04x", now.UTC().Format(nameLayout), uint16(random))
 }
 
 // fetchMetadata returns the cluster metadata, or ErrMoving if a slot migration is in progress.

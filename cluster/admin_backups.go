@@ -23,6 +23,7 @@ type BackupStatus struct {
 	Late    bool            `json:"late,omitempty" doc:"The next backup is overdue by a quarter of backup-interval"`
 	Error   string          `json:"error,omitempty" doc:"Error of the last attempt"`
 	Running *BackupProgress `json:"running,omitempty" doc:"The backup in progress"`
+	Queued  string          `json:"queued,omitempty" doc:"Name of the requested backup that starts after the one in progress"`
 }
 
 // BackupProgress is the progress of a running backup.
@@ -62,7 +63,7 @@ type Backups interface {
 	Status() *BackupStatus
 	// List returns the backups at the backup location, oldest first.
 	List(ctx context.Context) ([]BackupReport, error)
-	// Begin starts a backup, unless one is running, and returns its name. Remove cancels the running backup or deletes
+	// Begin starts a backup, or queues it behind the running one, and returns its name. Remove cancels the running backup or deletes
 	// a stored one. Both return raftfsm.ErrNotLeader unless this node leads the meta group.
 	Begin(ctx context.Context) (name string, err error)
 	Remove(ctx context.Context, name string) error
@@ -173,7 +174,7 @@ func (a admin) registerBackups() {
 			}
 			return nil, huma.NewError(http.StatusNotFound, "there is no such backup")
 		})
-	register(a, http.MethodPost, "/v1/backups", "begin-backup", "Start a backup, unless one is running",
+	register(a, http.MethodPost, "/v1/backups", "begin-backup", "Start a backup, or queue it behind the running one",
 		func(ctx context.Context, _ *noInput) (*body[BackupBegun], error) {
 			done, err := a.runBackupRequest(ctx, backupRequest{})
 			if err != nil {
@@ -216,6 +217,9 @@ func (a admin) listBackups(ctx context.Context) ([]BackupReport, error) {
 		return nil, adminError(err)
 	}
 	s := a.backupStatus(ctx)
+	if s != nil && s.Queued != "" {
+		list = append(list, BackupReport{Name: s.Queued, State: "running"})
+	}
 	if s == nil || s.Running == nil || s.Running.Name == "" {
 		return list, nil
 	}

@@ -32,7 +32,7 @@ func (c *backupNowCmd) runOnCluster() error {
 		return fmt.Errorf("backup failed: %w", err)
 	}
 	fmt.Printf("backup %s begins\n", begun.Name)
-	for done := 0; ; {
+	for done, waits := 0, false; ; {
 		select {
 		case <-time.After(backupPollInterval):
 		case <-ctx.Done():
@@ -46,6 +46,11 @@ func (c *backupNowCmd) runOnCluster() error {
 		case s.Last == begun.Name:
 			fmt.Printf("backup %s is taken\n", begun.Name)
 			return nil
+		case s.Queued == begun.Name:
+			if !waits {
+				waits = true
+				fmt.Println("it waits for the backup in progress")
+			}
 		case s.Running != nil && s.Running.Name == begun.Name:
 			if s.Running.Done > done {
 				done = s.Running.Done

@@ -28,6 +28,8 @@ const (
 type claims struct {
 	gate   atomic.Pointer[claimGate]
 	fileMu lock.Leaf // held while claimFile is replaced
+
+	published atomic.Pointer[backup.Place] // the location at which publishPredecessor has succeeded
 }
 
 // claimGate admits one claim at a time to a backup location. Each location has its own, since a request to the previous one may hang.
@@ -94,6 +96,7 @@ func (n *Node) claim(ctx context.Context, place *backup.Place) error {
 	if err != nil {
 		return err
 	}
+	n.publishPredecessor(ctx, place, clusterID)
 	next, err := n.claims.advance(path)
 	if err != nil {
 		n.log.Debug("the claim at backup-to is not renewed", "error", err)

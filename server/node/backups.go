@@ -82,6 +82,7 @@ type backupState struct {
 	lastName    string         // name of the newest known complete backup
 	lastStart   time.Time      // start time of that backup; zero if there is none
 	request     *backupRequest // pending request for an immediate backup, or nil
+	queued      string         // name of the backup that was requested during the running one, or ""
 	retryAt     time.Time      // no scheduled round starts before this time
 	failures    int            // consecutive failed rounds
 	err         string         // error of the last round
@@ -175,7 +176,7 @@ func (b *backups) schedule(ctx context.Context, v *config.Backup, now time.Time,
 		since, backups := s.since, s.gaps.backups
 		b.rounds.Go(func() { b.queryGaps(ctx, since, backups) })
 	}
-	if s.cancelRound != nil || s.request == nil && (now.Before(s.retryAt) || s.hasListed && !s.isDue(v, now) && !s.isPruneDue(v, now)) {
+	if s.cancelRound != nil || s.request == nil && s.queued == "" && (now.Before(s.retryAt) || s.hasListed && !s.isDue(v, now) && !s.isPruneDue(v, now)) {
 		return late
 	}
 	round, end := context.WithCancelCause(ctx)
@@ -220,6 +221,7 @@ func (b *backups) update(ctx context.Context, change func(s *backupState)) bool 
 
 // runRound runs one round, records its result, and schedules a retry if it failed.
 func (b *backups) runRound(ctx context.Context, v config.Backup) {
+	queued := b.queuedName()
 	err := b.backUpAndPrune(backup.WithRetries(ctx, &backup.Retries{
 		Random: rand.Float64,
 		Report: func(r backup.Retry) {
@@ -234,6 +236,9 @@ func (b *backups) runRound(ctx context.Context, v config.Backup) {
 		s.cancelRound, s.progress = nil, nil
 		if err != nil { // on success, the next round serves requests that arrived during this one
 			s.answerRequest("", err)
+		}
+		if err != nil && queued != "" && s.queued == queued { // it could not start
+			s.queued, s.err = "", oneLine(err.Error())
 		}
 		switch {
 		case err == nil:
@@ -280,7 +285,7 @@ func (b *backups) backUpAndPrune(ctx context.Context, v *config.Backup) error {
 		if s.lastStart.After(now) { // clock skew between nodes
 			s.lastStart = now
 		}
-		take, tidy, room = s.request != nil || s.isDue(v, now), s.isPruneDue(v, now), now.Sub(s.lastPrune) >= pruneIntervalOnFailure
+		take, tidy, room = s.request != nil || s.queued != "" || s.isDue(v, now), s.isPruneDue(v, now), now.Sub(s.lastPrune) >= pruneIntervalOnFailure
 	}) {
 		return context.Cause(ctx)
 	}
@@ -321,10 +326,11 @@ func (b *backups) takeBackup(ctx context.Context, v *config.Backup, to backup.Bu
 	begun := b.clock()
 	b.storedBytes.Store(0)
 	m, err := backup.Take(ctx, b.source(), countedBucket{to, &b.storedBytes}, backup.Options{
-		Release: Version, Clock: b.clock, Random: b.random, EncryptTo: v.EncryptTo, PartSize: partSize(v),
+		Release: Version, Clock: b.clock, Random: b.random, EncryptTo: v.EncryptTo, PartSize: partSize(v), Name: b.queuedName(),
 		Begins: func(name string, shards int) {
 			b.update(ctx, func(s *backupState) {
 				s.progress = &cluster.BackupProgress{Name: name, Begun: begun.UnixMilli(), Shards: shards}
+				s.queued = ""
 				s.answerRequest(name, nil)
 			})
 		},
@@ -339,6 +345,13 @@ func (b *backups) takeBackup(ctx context.Context, v *config.Backup, to backup.Bu
 		s.gaps.noteBackupTaken(m, b.clock())
 	})
 	return nil
+}
+
+// queuedName returns the name of the queued backup, or "".
+func (b *backups) queuedName() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.mu.queued
 }
 
 // countedBucket is a bucket that counts the bytes successfully stored in it.
@@ -365,7 +378,7 @@ func (b *backups) status() *cluster.BackupStatus {
 	if s.location == "" {
 		return nil
 	}
-	out := &cluster.BackupStatus{To: redact.Location(s.location), Last: s.lastName, Late: s.isLate(v, now), Error: s.err}
+	out := &cluster.BackupStatus{To: redact.Location(s.location), Last: s.lastName, Late: s.isLate(v, now), Error: s.err, Queued: s.queued}
 	if !s.lastStart.IsZero() {
 		out.LastOK = s.lastStart.UnixMilli()
 	}
@@ -377,8 +390,8 @@ func (b *backups) status() *cluster.BackupStatus {
 	return out
 }
 
-// requestBackup requests an immediate backup and returns its name once it has started. If a backup is already in
-// progress, it returns that one's name.
+// requestBackup requests an immediate backup and returns its name once it has started. A backup that is already in
+// progress may lack recent writes, so the new one is then queued behind it, and its name is returned at once.
 func (b *backups) requestBackup(ctx context.Context) (string, error) {
 	switch {
 	case b.config().To == "":
@@ -393,9 +406,12 @@ func (b *backups) requestBackup(ctx context.Context) (string, error) {
 		b.wakeUp()
 		return "", raftfsm.ErrNotLeader
 	}
-	if s.progress != nil {
+	if s.progress != nil || s.queued != "" {
 		defer b.mu.Unlock()
-		return s.progress.Name, nil
+		if s.queued == "" {
+			s.queued = backup.NewName(b.clock(), b.random())
+		}
+		return s.queued, nil
 	}
 	if s.request == nil {
 		s.request = &backupRequest{done: make(chan struct{})}
@@ -463,13 +479,17 @@ func (b *backups) forgetBackup(name string) {
 	}
 }
 
-// abort cancels the named backup and reports whether it was in progress. The next backup starts in an hour, or on
+// abort cancels the named backup and reports whether it was queued or in progress. The next backup starts in an hour, or on
 // request.
 func (b *backups) abort(name string) bool {
 	now := b.clock()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	s := &b.mu.backupState
+	if s.queued == name && name != "" {
+		s.queued, s.err = "", errBackupAborted.Error()
+		return true
+	}
 	if s.progress == nil || s.progress.Name != name {
 		return false
 	}

@@ -221,9 +221,10 @@ func TestBackupsOnRequest(t *testing.T) {
 	first, err := b.requestBackup(t.Context())
 	w.must(err)
 	again, err := b.requestBackup(t.Context())
-	if s := b.status(); err != nil || again != first || s.Running == nil || s.Running.Shards != 1 {
+	if s := b.status(); err != nil || again == first || s.Queued != again || s.Running == nil || s.Running.Shards != 1 {
 		t.Errorf("%s and %s, %v, %+v", first, again, err, s)
 	}
+	w.must(b.remove(t.Context(), again))
 	w.must(b.remove(t.Context(), first))
 	if s := b.status(); s.Running != nil || !strings.Contains(s.Error, "request") {
 		t.Errorf("ended: %+v", s)
@@ -233,11 +234,18 @@ func TestBackupsOnRequest(t *testing.T) {
 	}
 	second, err := b.requestBackup(t.Context())
 	w.must(err)
+	queued, err := b.requestBackup(t.Context()) // the running backup may lack writes from before this request
+	w.must(err)
+	if joined, err := b.requestBackup(t.Context()); err != nil || joined != queued || queued == second {
+		t.Errorf("requests during backup %s got %s and %s (%v), want one new name", second, queued, joined, err)
+	}
 	close(w.hold)
-	for b.status().Last != second {
+	for b.status().Last != queued {
+		b.wakeUp()
 		time.Sleep(time.Millisecond)
 	}
 	w.must(b.remove(t.Context(), second))
+	w.must(b.remove(t.Context(), queued))
 	if n := w.count(); n != 0 {
 		t.Errorf("%d backups are left", n)
 	}

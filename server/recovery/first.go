@@ -97,7 +97,7 @@ func withRetries(ctx context.Context, log *slog.Logger) context.Context {
 // planInitialRestore calls findInitialPlan, checks that the configuration supports the backup's number of shards, and
 // logs the plan.
 func planInitialRestore(ctx context.Context, c *config.Config, network peer.Network, log *slog.Logger) (*backup.Plan, error) {
-	p, err := findInitialPlan(ctx, c, network)
+	p, err := findInitialPlan(ctx, c, network, log)
 	if err != nil {
 		return nil, err
 	}
@@ -111,7 +111,7 @@ func planInitialRestore(ctx context.Context, c *config.Config, network peer.Netw
 
 // findInitialPlan opens the configured backup location and plans the restore: to the time in restore-at, to the newest
 // state or, for a standby, to the state of one backup.
-func findInitialPlan(ctx context.Context, c *config.Config, network peer.Network) (*backup.Plan, error) {
+func findInitialPlan(ctx context.Context, c *config.Config, network peer.Network, log *slog.Logger) (*backup.Plan, error) {
 	v := c.Load()
 	at, clusterID := node.PlaceOf(v.Backup.Founding())
 	target := backup.Target{Now: time.Now()}
@@ -129,6 +129,15 @@ func findInitialPlan(ctx context.Context, c *config.Config, network peer.Network
 	if err != nil {
 		return nil, err
 	}
+	switch {
+	case v.Backup.FollowFrom != "":
+	case id.Restoring != "":
+		clusterID = "" // the backup's name identifies its cluster, which may be a successor
+	default:
+		if clusterID, err = latestCluster(ctx, place, clusterID, target.At, log); err != nil {
+			return nil, err
+		}
+	}
 	h, err := place.Catalog(ctx, clusterID, id.Restoring)
 	if errors.Is(err, backup.ErrClusters) {
 		err = fmt.Errorf("%w; in the configuration, write %s PLACE#ID", err, v.Backup.FoundingName())
@@ -144,6 +153,24 @@ func findInitialPlan(ctx context.Context, c *config.Config, network peer.Network
 		target = backup.Target{Backup: name}
 	}
 	return PlanRestore(ctx, c, h, target)
+}
+
+// latestCluster returns the ID of the last successor of the cluster that restore-from selects with prefix, which may be
+// empty. If the choice is not clear, it returns a prefix for which Place.Catalog reports that.
+func latestCluster(ctx context.Context, place *backup.Place, prefix string, at time.Time, log *slog.Logger) (string, error) {
+	s, err := place.Latest(ctx, prefix, at)
+	if err != nil || len(s.Chain) == 0 || len(s.Rivals) > 0 && prefix == "" {
+		return prefix, err
+	}
+	latest := s.Chain[len(s.Chain)-1]
+	if len(s.Chain) > 1 {
+		log.Info("restore-from: the cluster was restored before; using the backups of its successor", "cluster", s.Chain[0], "successor", latest)
+	}
+	if len(s.Rivals) > 0 {
+		log.Warn("restore-from: other clusters were restored from this one and have backups of their own, which are not used",
+			"cluster", latest, "others", strings.Join(s.Rivals, ", "))
+	}
+	return latest, nil
 }
 
 // openSource opens the backup location from which a new cluster is restored, and loads the private keys. If at names a

@@ -199,6 +199,11 @@ func (r *recoveryJob) run(ctx context.Context) error {
 			return err
 		}
 	}
+	if r.oldMetadata.ClusterID != r.id.Cluster { // otherwise an interrupted recovery has got further
+		if err := node.SavePredecessor(dir, r.id.Cluster, r.oldMetadata.ClusterID); err != nil {
+			return err
+		}
+	}
 	n.SetIdentity(r.id, r.oldMetadata.Node(cluster.NodeID(r.id.Node)).Peer)
 	var held []uint32
 	for _, g := range r.replicas {

@@ -167,6 +167,11 @@ func restoreAs(ctx context.Context, c *config.Config, id node.Identity, self clu
 	if err := id.Save(dir); err != nil {
 		return err
 	}
+	if c.Load().Backup.FollowFrom == "" { // a standby does not replace its source
+		if err := node.SavePredecessor(dir, id.Cluster, o.Plan.Backup.Cluster); err != nil {
+			return err
+		}
+	}
 	n, err := node.OpenOffline(c, log, true, o.Files)
 	if err == nil {
 		r := &restoreJob{config: c, node: n, id: id, self: self, plan: o.Plan, out: o.Out}

@@ -1,0 +1,150 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+	"time"
+)
+
+// A restore or a recovery creates a cluster with a new ID, which usually backs up to the same location. It stores the
+// ID of the cluster that it came from there:
+//
+//	<cluster>/predecessor    40 hexadecimal digits
+//
+// A successor replaces its predecessor if it has a complete backup, and the predecessor had stopped by then. Otherwise
+// the two ran side by side, as after a trial restore, and only an operator knows which one matters.
+
+const predecessorName = "predecessor"
+
+// overlapTolerance is how long a predecessor may seem to have outlived its successor's first backup, because of clock skew.
+const overlapTolerance = 2 * time.Minute
+
+// PutPredecessor records from which cluster a cluster was created.
+func (p *Place) PutPredecessor(ctx context.Context, clusterID, predecessorID string) error {
+	return p.bucket.put(ctx, path.Join(clusterID, predecessorName), []byte(predecessorID))
+}
+
+// clusterRecord summarizes one cluster's objects at a location.
+type clusterRecord struct {
+	predecessor string    // "" if none is recorded
+	first, last time.Time // of its complete backups; zero if it has none
+}
+
+// lineage holds the records of all clusters at a location, by ID.
+type lineage map[string]*clusterRecord
+
+func (p *Place) loadLineage(ctx context.Context) (lineage, error) {
+	ids, err := p.listClusters(ctx, "")
+	if err != nil {
+		return nil, err
+	}
+	l := lineage{}
+	for _, id := range ids {
+		text, err := p.bucket.get(ctx, path.Join(id, predecessorName), nil)
+		if err != nil && !errors.Is(err, ErrNotFound) {
+			return nil, err
+		}
+		backups, err := p.List(ctx, id)
+		if err != nil {
+			return nil, err
+		}
+		r := &clusterRecord{predecessor: string(text)}
+		for _, b := range backups {
+			// A damaged backup counts: to fail on it is better than to restore the predecessor's older data.
+			if errors.Is(b.Fault, ErrUnfinished) {
+				continue
+			}
+			if r.last = b.startTime(); r.first.IsZero() {
+				r.first = r.last
+			}
+		}
+		l[id] = r
+	}
+	return l, nil
+}
+
+// ancestor returns the nearest predecessor of a cluster that has backups, or "".
+func (l lineage) ancestor(id string) string {
+	for range len(l) { // damaged records may form a cycle
+		if id = l[id].predecessor; l[id] == nil {
+			break
+		}
+		if !l[id].first.IsZero() {
+			return id
+		}
+	}
+	return ""
+}
+
+// withBackups returns the sorted IDs of the clusters that have backups and satisfy the condition.
+func (l lineage) withBackups(condition func(id string) bool) (ids []string) {
+	for id, r := range l {
+		if !r.first.IsZero() && condition(id) {
+			ids = append(ids, id)
+		}
+	}
+	slices.Sort(ids)
+	return ids
+}
+
+// Succession is the result of Place.Latest.
+type Succession struct {
+	// Chain lists the cluster that was selected and the successors that replaced it, in order. It is empty if no single
+	// cluster was selected.
+	Chain []string
+	// Rivals are successors of the last cluster in Chain that did not clearly replace it.
+	Rivals []string
+}
+
+// Latest follows the successors of the cluster whose ID begins with prefix or, without a prefix, of the only cluster that has no
+// predecessor here. If at is not zero, it ignores successors that have no backup from before that time.
+func (p *Place) Latest(ctx context.Context, prefix string, at time.Time) (s Succession, err error) {
+	l, err := p.loadLineage(ctx)
+	if err != nil {
+		return s, err
+	}
+	next := l.withBackups(func(id string) bool { return strings.HasPrefix(id, prefix) && (prefix != "" || l.ancestor(id) == "") })
+	if len(next) != 1 {
+		return s, nil
+	}
+	for {
+		current := next[0]
+		s.Chain = append(s.Chain, current)
+		next = l.withBackups(func(id string) bool {
+			return l.ancestor(id) == current && !slices.Contains(s.Chain, id) && (at.IsZero() || !l[id].first.After(at))
+		})
+		if len(next) != 1 {
+			s.Rivals = next
+			return s, nil
+		}
+		active, err := p.lastActivity(ctx, current, l[current].last)
+		if err != nil {
+			return s, err
+		}
+		if active.Sub(l[next[0]].first) > overlapTolerance {
+			s.Rivals = next
+			return s, nil
+		}
+	}
+}
+
+// lastActivity returns the later of lastBackup and the last time at which a node of the cluster renewed its claim.
+func (p *Place) lastActivity(ctx context.Context, clusterID string, lastBackup time.Time) (last time.Time, err error) {
+	last = lastBackup
+	err = p.bucket.withRetries(ctx, func() error {
+		for o, err := range p.bucket.List(ctx, path.Join(clusterID, "writers")+"/", "") {
+			if err != nil {
+				return fmt.Errorf("%s cannot be listed: %w", p.bucket.Describe(), err)
+			}
+			if o.Stored.After(last) {
+				last = o.Stored
+			}
+		}
+		return nil
+	})
+	return last, err
+}

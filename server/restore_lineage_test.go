@@ -1,0 +1,48 @@
+package server
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/larder-db/larder/server/servertest"
+)
+
+func TestRestoreFromFollowsSuccessors(t *testing.T) {
+	t.Parallel()
+	place := filepath.Join(t.TempDir(), "place")
+	// generation restores a cluster, checks and changes its data, backs it up, and stops it. It returns the cluster's ID.
+	generation := func(restoreFrom, want, value string) string {
+		t.Helper()
+		ts := start(t, `restore-from "`+restoreFrom+`"`, "enable-protected-configs yes", "backup-log-interval 0")
+		defer ts.end(false)
+		c, id := ts.dial(), ts.host.Node.Member.ID.Cluster
+		c.Must("SET key "+value+" GET", want)
+		if value != "unsaved" {
+			c.Must("CONFIG SET backup-to "+place, "+OK\r\n")
+			servertest.Eventually(t, "a backup is taken", func() bool {
+				manifests, _ := filepath.Glob(filepath.Join(place, id, "backups", "*", "manifest.json"))
+				return len(manifests) > 0
+			})
+		}
+		return id
+	}
+	first := generation("", "$-1\r\n", "first")
+	generation(place, servertest.Bulk("first"), "second")
+	generation(place, servertest.Bulk("second"), "third")
+	generation(place, servertest.Bulk("third"), "unsaved")
+	generation(place+"#"+first[:8], servertest.Bulk("third"), "unsaved")
+
+	// If the first cluster has outlived the restore, its successor was only a trial.
+	claims, _ := filepath.Glob(filepath.Join(place, first, "writers", "*", "*"))
+	later := time.Now().Add(time.Hour)
+	if len(claims) == 0 || os.Chtimes(claims[0], later, later) != nil {
+		t.Fatalf("cannot renew one of the claims %v", claims)
+	}
+	if _, err := tryStart(t, "restore-from "+place); err == nil || !strings.Contains(err.Error(), "several clusters") {
+		t.Errorf("got %v, want an error about several clusters", err)
+	}
+	generation(place+"#"+first[:8], servertest.Bulk("first"), "unsaved")
+}

@@ -19,8 +19,7 @@ func (p *Process) configRows() []session.Row {
 				configRow("HELP", 2, command.Loading|command.Stale, "5.0.0", "Lists the subcommands.", configHelp),
 				configRow("RESETSTAT", 2, adminConnectionFlags, "2.0.0", "Resets the statistics that INFO reports.", p.configResetStat),
 				configRow("REWRITE", 2, adminConnectionFlags, "2.8.0", "Writes the current configuration to the configuration file.", configRewrite),
-				configRow("SET", -4, adminConnectionFlags, "2.0.0", "Sets one or more directives atomically.", configSet,
-					"request_policy:all_nodes", "response_policy:all_succeeded"),
+				configSetRow(),
 			},
 		},
 	}
@@ -30,6 +29,18 @@ func (p *Process) configRows() []session.Row {
 func configRow(name string, arity int, flags command.Flags, since, summary string, run func(session.Client, [][]byte, *resp.Writer), tips ...string) session.Row {
 	row := clientRow(name, arity, flags, since, summary, run, tips...)
 	row.Group = "server"
+	return row
+}
+
+// configSetRow returns the descriptor of CONFIG SET.
+func configSetRow() session.Row {
+	row := configRow("SET", -4, adminConnectionFlags, "2.0.0", "Sets one or more directives atomically.", configSet,
+		"request_policy:all_nodes", "response_policy:all_succeeded")
+	row.Secret = func(args [][]byte) func(int) bool {
+		return func(i int) bool {
+			return i > 2 && config.IsSecret(string(args[i-1]), string(args[i])) && (i%2 == 1 || len(args)%2 == 1)
+		}
+	}
 	return row
 }
 

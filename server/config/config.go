@@ -83,7 +83,7 @@ func (c *Config) OnRewrite(users func() []User) {
 }
 
 // Get returns the directives whose names or aliases match any of the glob patterns, in order of name, each name once,
-// in the form of CONFIG GET. A pattern without wildcards comes back as it was spelled.
+// in the form of CONFIG GET. A pattern without wildcards comes back as it was spelled. Backup locations are redacted.
 func (c *Config) Get(patterns ...string) []Pair {
 	v := c.Load()
 	var pairs []Pair
@@ -93,7 +93,7 @@ func (c *Config) Get(patterns ...string) []Pair {
 		}
 		for _, name := range append([]string{d.Name}, d.Aliases...) {
 			if spelled, ok := firstMatch(patterns, name); ok {
-				pairs = append(pairs, Pair{spelled, d.setting.get(v)})
+				pairs = append(pairs, Pair{spelled, shownValue(d.Name, d.setting.get(v))})
 			}
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"math"
 	"strings"
 	"time"
+
+	urlredact "github.com/larder-db/larder/internal/redact"
 )
 
 // Backup is what a cluster does of its backups by itself. All nodes are to have the same.
@@ -58,6 +60,23 @@ var backupTable = []Directive{
 		setting: at(anyText{checkPlace}, func(v *Values) *string { return &v.Backup.FollowFrom })},
 	{Name: "follow-delay", Flags: Mutable, Default: "0", About: "Seconds by which a standby deliberately lags behind its source.",
 		setting: at(number[time.Duration]{0, maxInt, time.Second}, func(v *Values) *time.Duration { return &v.Backup.FollowDelay })},
+}
+
+// shownValue returns the value of a directive without the parts of a backup location that may be secret.
+func shownValue(name, value string) string {
+	if name == "backup-to" || name == "restore-from" || name == "follow-from" {
+		return urlredact.Location(value)
+	}
+	return value
+}
+
+// IsSecret reports whether logs must hide an argument of CONFIG SET, given the name before it.
+func IsSecret(name, value string) bool {
+	d := Lookup(strings.ToLower(name))
+	if d == nil {
+		return secretMark.MatchString(name + " " + value)
+	}
+	return d.Flags&Sensitive != 0 || shownValue(d.Name, value) != value
 }
 
 // checkPlace refuses credentials in a place for backups: others see what a directive says.

@@ -146,7 +146,7 @@ func (s *segment) erase(from, n int64) error {
 // makeRoomLocked returns when the current segment has room, turning to the next one if needed. A record that is larger than a segment
 // goes to the beginning of a new one, which grows.
 func (l *Log) makeRoomLocked(need int64, how room) error {
-	for {
+	for hurried := false; ; {
 		if l.mu.failed != nil {
 			return l.mu.failed
 		}
@@ -171,12 +171,16 @@ func (l *Log) makeRoomLocked(need int64, how room) error {
 			if err := l.turnLocked(); err != nil {
 				return err
 			}
+		case IsNoSpace(l.mu.prepareErr) && !hurried: // the keeper uses Options.NoRoom only if an append waits
+			l.mu.prepareErr = nil
+			l.work.Signal()
 		case l.mu.prepareErr != nil:
 			err := l.mu.prepareErr
 			l.mu.prepareErr = nil
 			l.work.Signal()
 			return fmt.Errorf("%w: %w", ErrNoRoom, err)
 		default:
+			hurried = true
 			l.hurry.Store(true)
 			l.changed.Wait()
 		}

@@ -220,7 +220,7 @@ func (l *Log) retireLocked() {
 		return
 	}
 	keep := max(0, max(maxSpares, int(l.wantSpares.Load()))-len(l.mu.spares))
-	if l.mu.lean {
+	if l.mu.lean || dead[0].seq <= l.mu.erasedThrough {
 		keep = 0
 	}
 	l.mu.Unlock()

@@ -65,11 +65,13 @@ type Log struct {
 		prepareErr error
 		retireErr  error
 
-		retiring    bool   // retireLocked is running
-		retirements uint64 // finished calls of retireLocked
-		shrink      bool   // Shrink was called
-		shrinking   bool   // shrinkLocked is running
-		lean        bool   // no spare files are kept: no segment has filled up since Shrink
+		retiring      bool   // retireLocked is running
+		retirements   uint64 // finished calls of retireLocked
+		shrink        bool   // Shrink was called
+		shrinking     bool   // shrinkLocked is running
+		erase         bool   // Erase was called, and eraseLocked has not succeeded since
+		erasedThrough uint32 // the last segment whose file must not be reused
+		lean          bool   // no spare files are kept: no segment has filled up since Shrink
 
 		writes, syncs   uint64
 		lastSync        time.Duration

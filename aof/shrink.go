@@ -45,6 +45,12 @@ func (l *Log) shrinkLocked() {
 	small := min(firstFill, size)
 	turn := l.currentLocked().onDisk() > small
 	l.mu.lean = true
+	if l.mu.erase {
+		if err := l.eraseLocked(small); err != nil {
+			l.opts.Logger.Warn("cannot continue the log in a new file", "dir", l.opts.Dir, "error", err)
+		}
+		return
+	}
 	err := l.removeSparesLocked(0)
 	if next := l.mu.next; err == nil && next != nil && (turn || next.size > size) {
 		err = l.withdrawNextLocked()

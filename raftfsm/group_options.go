@@ -74,6 +74,11 @@ type Options struct {
 	// DiskFull, if set, reports whether the disk is full. While it is, a follower rejects command entries and catches
 	// up later. On a leader, the caller is expected to stop proposing.
 	DiskFull func() bool
+	// ShortOfSpace, if set, reports whether the disk is full or nearly full. The leader learns of it; see FollowerSpace.
+	ShortOfSpace func() bool
+	// OnSnapshotNoSpace, if set, is called if the disk has no room for an incoming snapshot. index and term are those of
+	// the snapshot's last entry. It must not block.
+	OnSnapshotNoSpace func(index, term uint64)
 
 	// Clock is the wall clock, with a monotonic reading if it has one.
 	Clock func() time.Time

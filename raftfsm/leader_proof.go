@@ -86,6 +86,8 @@ type voterContact struct {
 	probeSentAt   time.Duration // send time of the probe in flight
 	retryAt       time.Duration // no probe is sent before this time
 	matchIndex    uint64        // last acknowledged index; as durable as appendfsync makes it
+
+	shortOfSpace bool // see leader_space.go
 }
 
 // waiter is a pending call of Prove. It completes once leadership is confirmed up to the time after.
@@ -152,7 +154,7 @@ func (p *confirmer) noteResponse(id raft.ServerID, sent time.Duration, q *raft.A
 		return
 	}
 	c := p.contactLocked(id)
-	c.lastAckedSend = max(c.lastAckedSend, sent)
+	c.lastAckedSend, c.shortOfSpace = max(c.lastAckedSend, sent), a.NoRetryBackoff
 	c.matchIndex = max(c.matchIndex, q.PrevLogEntry+uint64(len(q.Entries)))
 	p.invalidateVotersLocked()
 	ready := p.takeConfirmedLocked()

@@ -227,6 +227,20 @@ func (g *Group) CutLogTo(maxKeep int64) error {
 	return nil
 }
 
+// CutLogBelow removes the entries below index, even if lagging followers may need them. It keeps the entries that
+// CutLogTo always keeps.
+func (g *Group) CutLogBelow(index uint64) error {
+	durable, _, _, _, ok := g.opts.Engine.Durable()
+	if !ok {
+		return nil
+	}
+	defer g.updateRetainedBytes()
+	if err := g.opts.Log.CutBelow(min(index, g.firstRetainedIndex(durable, 0))); err != nil {
+		return fmt.Errorf("shard %d: %w", g.opts.Group, err)
+	}
+	return nil
+}
+
 // updateRetainedBytes recomputes the size of the log below the last checkpoint.
 func (g *Group) updateRetainedBytes() {
 	durable, _, _, _, _ := g.opts.Engine.Durable()

@@ -60,6 +60,8 @@ type sentry struct {
 	backlog    backlog
 	newLeader  atomic.Pointer[observedLeader]
 
+	shortOfSpace func() bool // Options.ShortOfSpace; see leader_space.go
+
 	stop       chan struct{}
 	goroutines sync.WaitGroup
 }
@@ -89,6 +91,7 @@ type observedLeader struct {
 // received.
 func (s *sentry) start(g *Group) {
 	s.lossGuard, s.disk, s.damage, s.abstains = g.lossGuard, &g.disk, &g.damage, &g.abstention
+	s.shortOfSpace = g.opts.ShortOfSpace
 	s.lastIndex = func() uint64 {
 		index, _ := g.lossGuard.lastIndex()
 		return index
@@ -159,7 +162,7 @@ func (s *sentry) receiveLoop() {
 				continue
 			}
 			bytes += n
-			waiting, sizes = append(waiting, s.markIfSuspect(s.promiseIfHeartbeat(rpc))), append(sizes, n)
+			waiting, sizes = append(waiting, s.markIfShortOfSpace(s.markIfSuspect(s.promiseIfHeartbeat(rpc)))), append(sizes, n)
 		case <-pollTimer.C:
 			timerArmed = false
 			if m := s.backlog.poll(len(waiting)); m != nil {
@@ -325,9 +328,10 @@ func (s *sentry) SetHeartbeatHandler(handle func(raft.RPC)) {
 }
 
 // handleHeartbeat calls Raft's fast path, which responds before it returns or not at all, and adds a promise to the
-// response if this replica makes promises.
+// response if this replica makes promises, and a report if it is short of disk space.
 func (s *sentry) handleHeartbeat(rpc raft.RPC, handle func(raft.RPC)) {
-	if !s.promises.promise(rpc.Command, s.fence.term.Load()) {
+	promised, short := s.promises.promise(rpc.Command, s.fence.term.Load()), s.shortOfSpace != nil && s.shortOfSpace()
+	if !promised && !short {
 		handle(rpc)
 		return
 	}
@@ -335,7 +339,13 @@ func (s *sentry) handleHeartbeat(rpc raft.RPC, handle func(raft.RPC)) {
 	handle(raft.RPC{Command: rpc.Command, RespChan: answer})
 	select {
 	case a := <-answer:
-		rpc.Respond(s.promises.attach(a.Response), a.Error)
+		if promised {
+			a.Response = s.promises.attach(a.Response)
+		}
+		if short {
+			a.Response = markShortOfSpace(a.Response)
+		}
+		rpc.Respond(a.Response, a.Error)
 	default:
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/larder-db/larder/aof"
 	"github.com/larder-db/larder/lock"
 )
 
@@ -126,6 +127,9 @@ func (g *Group) receiveSnapshot(ctx context.Context, conn io.ReadWriteCloser, o 
 		return err
 	}
 	staged, err := g.opts.Engine.Stage(&watchedReader{conn, watch})
+	if aof.IsNoSpace(err) && g.opts.OnSnapshotNoSpace != nil {
+		g.opts.OnSnapshotNoSpace(o.index, o.termAtIndex)
+	}
 	if err != nil {
 		return err
 	}

@@ -19,6 +19,8 @@ type Metrics struct {
 	GarbageBytes int64
 	// OldestView identifies the oldest open view, which keeps deleted records on disk. It is 0 if no view is open.
 	OldestView uint64
+	// Level0Bytes is the size of the tables in level 0, which one compaction may rewrite together.
+	Level0Bytes int64
 
 	ValueFiles        int
 	ValueBytes        int64 // of the value files that keys point to, garbage included
@@ -54,6 +56,7 @@ func (s *Store) Metrics() Metrics {
 	}
 	m.TransientBytes = p.Compact.InProgressBytes + int64(p.Table.Local.ObsoleteSize+p.Table.Local.ZombieSize)
 	m.GarbageBytes = int64(p.Table.Garbage.PointDeletionsBytesEstimate + p.Table.Garbage.RangeDeletionsBytesEstimate)
+	m.Level0Bytes = p.Levels[0].TablesSize
 	if p.Snapshots.Count > 0 {
 		m.OldestView = uint64(p.Snapshots.EarliestSeqNum)
 	}

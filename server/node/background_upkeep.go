@@ -88,7 +88,7 @@ func (sh *Shard) manageMemory() (hold bool) {
 	}
 	hold = p == keyspace.Hard && keys.Stats().DirtyBytes > 0
 	sh.heldForMemory.Store(hold)
-	return hold
+	return hold && !sh.Checkpoints.Failing.Load()
 }
 
 // buildFilters builds the filters of cold keys that lookups have shown to be worthwhile.

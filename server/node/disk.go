@@ -30,9 +30,13 @@ type disk struct {
 	evictNow   chan struct{}         // wakes evictForDisk
 	room       diskRoom
 
+	capacity atomic.Int64 // bytes that the stores and the log use, plus the free space; 0 if unknown
+	low      atomic.Bool  // the free space is not enough for the next checkpoint and a compaction (disk_full.go)
+
 	compactNow           chan struct{} // wakes reclaimDisk
 	compactionsRequested atomic.Int64  // number of StartCompaction calls
 	compactionsDone      atomic.Int64  // how many of them have been served
+	compactionIncomplete atomic.Bool   // the last one has failed
 }
 
 // measureDisk determines the size of the file system that holds a directory, and sets up disk.free.
@@ -64,13 +68,14 @@ const (
 	segmentDivisor     = 128 // for one log segment
 	replayLogDivisor   = 32  // for the entries since the last checkpoint
 	pinnedLogDivisor   = 8   // for the segments that a quiet shard's last entries keep on disk
-	retainedLogDivisor = 16  // of maxdisk, for entries that followers may still need
+	retainedLogDivisor = 16  // for entries that followers may still need
 	maxLogDivisor      = 4   // of the bound, for the whole log, and for the entries that follow a snapshot or backup in progress
 
 	minLogBytes       = 1 << 20
 	minLogSegment     = 256 << 10
 	minStoreTable     = 1 << 20
-	storeTableDivisor = 64 // of maxdisk, for one table of a store; a compaction needs room for several
+	baseLevelDivisor  = 8  // of the disk, for the level below level 0; a compaction rewrites all of it
+	storeTableDivisor = 64 // for one table of a store; a compaction needs room for several
 )
 
 // capLogSize caps the configured size wanted at 1/divisor of the disk size and of maxdisk. The cap is at least floor.
@@ -107,21 +112,28 @@ func (n *Node) pinnedLogLimit(v *config.Values) int64 {
 	return n.capLogSize(v, pinnedFactor*v.CheckpointLogBytes, pinnedLogDivisor, minLogBytes)
 }
 
-// retainLimits implements raftfsm.Options.RetainLimits.
-func (n *Node) retainLimits() (keep, pin int64) {
-	bound := n.config.Load().MaxDisk
-	if bound == 0 {
-		return math.MaxInt64, math.MaxInt64
+// logSpace returns the size from which the limits of the retained log are derived: the smaller of maxdisk and the space
+// that the file system has for this node.
+func (n *Node) logSpace() int64 {
+	space := int64(math.MaxInt64)
+	for _, size := range []int64{n.Disk.size, n.Disk.capacity.Load(), n.config.Load().MaxDisk} {
+		if size > 0 {
+			space = min(space, size)
+		}
 	}
-	return max(bound/retainedLogDivisor, minLogBytes), max(bound/maxLogDivisor, minLogBytes)
+	return space
+}
+
+// retainLimits implements raftfsm.Options.RetainLimits. The limits apply to one shard. pinningShards applies keep to all
+// shards together.
+func (n *Node) retainLimits() (keep, pin int64) {
+	space := n.logSpace()
+	return max(space/retainedLogDivisor, minLogBytes), max(space/maxLogDivisor, minLogBytes)
 }
 
 // tableSize returns store.Options.TableSize.
-func tableSize(v *config.Values) int64 {
-	if v.MaxDisk == 0 {
-		return store.DefaultTableSize
-	}
-	return min(max(v.MaxDisk/storeTableDivisor, minStoreTable), store.DefaultTableSize)
+func (n *Node) tableSize(v *config.Values) int64 {
+	return n.capLogSize(v, store.DefaultTableSize, storeTableDivisor, minStoreTable)
 }
 
 // baseLevelSize returns store.Options.BaseLevelSize. A checkpoint has about a third of the shard's memory. In a full
@@ -131,7 +143,7 @@ func (n *Node) baseLevelSize(o ShardOptions) int64 {
 	const minSize, maxSize = 4 << 20, 256 << 20
 	v := n.config.Load()
 	memory := cmp.Or(v.MaxMemory.Bytes, maxSize)
-	size := max(memory, min(v.MaxDisk/6, 2*memory)) / int64(max(o.shardCount, 1))
+	size := n.capLogSize(&config.Values{}, max(memory, min(v.MaxDisk/6, 2*memory)), baseLevelDivisor, minSize) / int64(max(o.shardCount, 1))
 	return min(max(size, minSize), maxSize)
 }
 

@@ -30,7 +30,7 @@ const (
 	carriedLogBytes = 512 << 10
 )
 
-// StartCompaction requests that the node checkpoint, shrink its log and compact all its stores in the background.
+// StartCompaction requests that the node remove all deleted data from its files, in the background (disk_erase.go).
 func (n *Node) StartCompaction() {
 	n.Disk.compactionsRequested.Add(1)
 	select {
@@ -49,7 +49,7 @@ func (n *Node) reclaimDisk(ctx context.Context) {
 	activity := logActivity{since: n.uptime(), shrunkAt: -smallSegment}
 	for range Every(ctx, time.Second, n.Disk.compactNow) {
 		if requested := n.Disk.compactionsRequested.Load(); requested != n.Disk.compactionsDone.Load() {
-			n.compactAll()
+			n.compactAll(ctx)
 			n.Disk.compactionsDone.Store(requested)
 			continue
 		}
@@ -63,11 +63,14 @@ func (n *Node) reclaimDisk(ctx context.Context) {
 }
 
 // compactAll does the work that StartCompaction requests.
-func (n *Node) compactAll() {
+func (n *Node) compactAll(ctx context.Context) {
 	began, before := n.uptime(), n.diskUsage()
-	ok := n.truncateLog(true, true) == nil
-	n.Each(func(sh *Shard) { ok = sh.reclaim(0) && ok })
-	n.log.Info("the requested compaction has ended", "complete", ok, "bytes_before", before, "bytes_after", n.diskUsage(),
+	err := n.eraseDeleted(ctx)
+	n.Disk.compactionIncomplete.Store(err != nil)
+	if err != nil && ctx.Err() == nil {
+		n.log.Warn("the requested compaction has left deleted data on disk; send COMPACT again", "error", err)
+	}
+	n.log.Info("the requested compaction has ended", "complete", err == nil, "bytes_before", before, "bytes_after", n.diskUsage(),
 		"took", (n.uptime() - began).Round(time.Millisecond))
 }
 
@@ -133,18 +136,13 @@ func (sh *Shard) cutLog(maxKeep int64) {
 
 // pinningShards returns the shards whose oldest entries keep more log segments than the configuration allows.
 func (n *Node) pinningShards() []uint64 {
-	v, kept := n.config.Load(), int64(0)
+	v, kept, largest := n.config.Load(), int64(0), int64(0)
 	for _, sh := range n.All() {
-		kept += sh.Group.LogKept()
+		limit := sh.Group.LogKept()
+		kept, largest = kept+limit, max(largest, limit)
 	}
-	if v.MaxDisk > 0 { // the shards' retained entries are interleaved, and usually share their segments
-		keep, _ := n.retainLimits()
-		largest := int64(0)
-		for _, sh := range n.All() {
-			largest = max(largest, sh.Group.LogKept())
-		}
-		kept = min(kept, largest+keep)
-	}
+	keep, _ := n.retainLimits()
+	kept = min(kept, largest+keep) // however many shards retain entries
 	pinned := n.AOF.Pinned(n.pinnedLogLimit(v) + kept)
 	if m := n.Member; m != nil && m.metaShard.Load() != nil {
 		// The meta group is nearly always quiet, and its checkpoints are cheap. If it pinned as many segments as a shard may, more would

@@ -20,14 +20,17 @@ import (
 
 // diskReserve holds disk space in placeholder files for writes that must not fail: those to the log, raft.db and a
 // store's MANIFEST, and those needed to start. When such a write finds the disk full, one file is deleted and the write
-// is retried. Client writes are then refused until all files have been recreated. Store tables cannot use the reserve:
-// a checkpoint that runs out of space fails and is retried, and the log still has its data.
+// is retried. Client writes are then refused until all files have been recreated. Tables and value files can use a part
+// of the reserve, and only while the node is freeing space (disk_full.go). Otherwise a checkpoint that runs out of space
+// fails and is retried, and the log still has its data.
 type diskReserve struct {
 	dir              string
 	fileSize         int64                 // bytes per file; 0 if there is no reserve
 	free             func() (int64, error) // returns the free bytes on the disk
 	full             atomic.Bool           // a write found the disk full, and the reserve has not been refilled
 	tableWriteFailed atomic.Bool           // a write to a table or value file found the disk full
+	filesLeft        atomic.Int32          // the files from 0 up to this number exist
+	tableFiles       atomic.Int32          // how many files, counted from the last, tables and value files may use
 	filesMu          lock.Leaf             // held while files are deleted or created
 }
 
@@ -40,6 +43,35 @@ const (
 	maxReserveBytes  = 64 << 20
 	minFreeBytes     = 1 << 20 // bytes that must be free besides the reserve before writes are accepted again
 )
+
+// The numbers of reserve files that a consumer must leave. The last ones are for Raft's state and for a restart.
+const (
+	checkpointReserveFloor = 24 // a large checkpoint, which may keep the space; the rest is for deletions
+	deletionReserveFloor   = 16 // deletions other than FLUSHDB and FLUSHALL
+	followerReserveFloor   = 12 // the entries that a follower receives
+	transientReserveFloor  = 4  // compactions and small checkpoints, which free more than they take
+)
+
+// lendToTables calls do, during which writes to tables and value files may use all but floor files. Calls must not overlap.
+func (r *diskReserve) lendToTables(floor int32, do func()) {
+	r.tableFiles.Store(reserveFileCount - floor)
+	defer r.tableFiles.Store(0)
+	do()
+}
+
+// retryTableWrite is retryWithReserve for a table or value file. It records a final lack of space.
+func (r *diskReserve) retryTableWrite(do func() error) error {
+	for {
+		err := do()
+		if !aof.IsNoSpace(err) {
+			return err
+		}
+		if files := int(r.tableFiles.Load()); files == 0 || !r.releaseAbove(reserveFileCount-files) {
+			r.tableWriteFailed.Store(true)
+			return err
+		}
+	}
+}
 
 // open creates the reserve in a data directory. disk is the size of the file system in bytes, or 0 if unknown.
 func (r *diskReserve) open(dir string, disk int64, free func() (int64, error)) error {
@@ -54,12 +86,16 @@ func (r *diskReserve) filePath(i int) string { return filepath.Join(r.dir, strco
 
 // release marks the disk as full, which refuses client writes, and deletes one reserve file. It returns false if none
 // is left.
-func (r *diskReserve) release() bool {
+func (r *diskReserve) release() bool { return r.releaseAbove(0) }
+
+// releaseAbove is like release, but leaves floor files.
+func (r *diskReserve) releaseAbove(floor int) bool {
 	r.full.Store(true)
 	r.filesMu.Lock()
 	defer r.filesMu.Unlock()
-	for i := reserveFileCount - 1; i >= 0 && r.fileSize > 0; i-- {
+	for i := reserveFileCount - 1; i >= floor && r.fileSize > 0; i-- {
 		if os.Remove(r.filePath(i)) == nil {
+			r.filesLeft.Store(int32(i))
 			return true
 		}
 	}
@@ -86,7 +122,9 @@ func (r *diskReserve) refill() error {
 	if err := os.Mkdir(r.dir, 0o750); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	for i := range reserveFileCount {
+	i := 0
+	defer func() { r.filesLeft.Store(int32(i)) }()
+	for ; i < reserveFileCount; i++ {
 		if _, err := os.Stat(r.filePath(i)); err == nil {
 			continue
 		} else if !errors.Is(err, fs.ErrNotExist) {
@@ -177,7 +215,7 @@ func (n *Node) openReserve(dir string) {
 	}
 }
 
-const diskIsFull = "the disk is full: writes are refused, and reads are served. Writes resume automatically once space is freed"
+const diskIsFull = "the disk is full: writes are refused, and reads are served. Delete keys or free space; writes then resume automatically"
 
 // If no new log segment can be created, the disk counts as full once less than 1/minLogRoomDivisor of a segment is
 // left.
@@ -196,7 +234,7 @@ func (n *Node) checkDiskFull() {
 	if !slices.ContainsFunc(n.All(), func(sh *Shard) bool { return sh.Checkpoints.Failing.Load() }) {
 		r.tableWriteFailed.Store(false)
 	}
-	if full := r.full.Load(); full != n.warnedFull {
+	if full := r.full.Load() || n.Disk.low.Load(); full != n.warnedFull {
 		n.warnedFull = full
 		if full {
 			n.log.Error(diskIsFull, "dir", n.config.Load().Dir)
@@ -207,13 +245,12 @@ func (n *Node) checkDiskFull() {
 }
 
 // DiskFull reports whether the data has reached its disk bound or the file system is full.
-func (n *Node) DiskFull() bool { return n.Disk.Full.Load() || n.reserve.outOfSpace() }
+func (n *Node) DiskFull() bool { return n.Disk.Full.Load() || n.shortOfSpace() }
 
 // outOfSpace reports whether a write has failed for lack of space, and the node has not recovered from that yet.
 func (r *diskReserve) outOfSpace() bool { return r.full.Load() || r.tableWriteFailed.Load() }
 
-// reservingFS wraps a store's file system so that all operations may use the reserve, except writes to tables and value
-// files.
+// reservingFS wraps a store's file system so that its operations may use the reserve.
 type reservingFS struct {
 	vfs.FS
 	reserve *diskReserve
@@ -225,7 +262,7 @@ func (fs reservingFS) Unwrap() vfs.FS { return fs.FS }
 // Create implements vfs.FS.
 func (fs reservingFS) Create(name string, category vfs.DiskWriteCategory) (f vfs.File, err error) {
 	if store.IsDataFile(name) {
-		f, err := fs.FS.Create(name, category)
+		err = fs.reserve.retryTableWrite(func() (err error) { f, err = fs.FS.Create(name, category); return err })
 		return tableFile{f, fs.reserve}, err
 	}
 	err = fs.reserve.retryWithReserve(func() (err error) { f, err = fs.FS.Create(name, category); return err })
@@ -260,19 +297,34 @@ func (fs reservingFS) MkdirAll(name string, perm os.FileMode) error {
 	return fs.reserve.retryWithReserve(func() error { return fs.FS.MkdirAll(name, perm) })
 }
 
-// tableFile is a table or value file. It cannot use the reserve, and only records that a write found the disk full.
+// tableFile is a table or value file. See diskReserve.retryTableWrite.
 type tableFile struct {
 	vfs.File
 	reserve *diskReserve
 }
 
 // Write implements vfs.File.
-func (f tableFile) Write(b []byte) (int, error) {
-	n, err := f.File.Write(b)
+func (f tableFile) Write(b []byte) (written int, err error) {
+	err = f.reserve.retryTableWrite(func() error {
+		n, err := f.File.Write(b[written:])
+		written += n
+		return err
+	})
+	return written, err
+}
+
+// Sync implements vfs.File.
+func (f tableFile) Sync() error { return f.noteNoSpace(f.File.Sync()) }
+
+// SyncData implements vfs.File.
+func (f tableFile) SyncData() error { return f.noteNoSpace(f.File.SyncData()) }
+
+// noteNoSpace records a full disk that a network file system reports only on a sync.
+func (f tableFile) noteNoSpace(err error) error {
 	if aof.IsNoSpace(err) {
 		f.reserve.tableWriteFailed.Store(true)
 	}
-	return n, err
+	return err
 }
 
 // reservingFile is a file whose writes may use the reserve. A failed sync is not retried, because the kernel may have

@@ -170,6 +170,7 @@ func (m *Member) watchRouting(ctx context.Context) {
 func (m *Member) reconcileReplicas(ctx context.Context) {
 	lastErr := ""
 	for v := range m.Meta.Load().Views(ctx, replicaPollInterval) {
+		m.dropOutdatedReplicas(ctx)
 		// A shard that fails to open is not fatal. Its other replicas keep serving, and the next poll retries.
 		if err := m.OpenAll(ctx, v); err != nil && err.Error() != lastErr {
 			lastErr = err.Error()
@@ -272,13 +273,18 @@ func (m *Member) confirmDrop(ctx context.Context, id uint32) bool {
 // first: a store without a log is a valid state, but a log without its store would be corrupt. The term and vote are
 // kept, because other replicas rely on them.
 func (m *Member) removeReplica(ctx context.Context, sh *Shard) error {
+	return m.removeReplicaIf(ctx, sh, func() bool { return m.confirmDrop(ctx, sh.ID) })
+}
+
+// removeReplicaIf is removeReplica with another condition, which is evaluated once the shard is closed.
+func (m *Member) removeReplicaIf(ctx context.Context, sh *Shard, confirm func() bool) error {
 	closing, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	err := m.node.CloseShard(closing, sh)
 	if aof.IsNoSpace(err) { // the store is left as after a crash; deleting it frees space
 		err = nil
 	}
-	if err == nil && !m.confirmDrop(ctx, sh.ID) {
+	if err == nil && !confirm() {
 		return nil
 	}
 	first, e := sh.raftLog.FirstIndex()

@@ -205,6 +205,8 @@ func OpenWith(ctx context.Context, c *config.Config, log *slog.Logger, fatal fun
 	n.background.Go(func() { n.makeRoom(background) })
 	n.background.Go(func() { n.admitWrites(background) })
 	n.background.Go(func() { n.reclaimDisk(background) })
+	n.background.Go(func() { n.watchFreeSpace(background) })
+	n.background.Go(func() { n.recoverSpace(background) })
 	n.background.Go(func() { n.keepAllInMemory(background) })
 	n.background.Go(func() { n.archiveLogs(background) })
 	n.background.Go(func() { n.saveHotListsPeriodically(background) })

@@ -70,6 +70,9 @@ type Shard struct {
 
 	archive *logArchive // nil for the meta group
 
+	followerSpace followerSpace
+	unfitSnapshot atomic.Pointer[logPosition] // of a snapshot for which the disk had no room; see shard_outdated.go
+
 	compactionsHeld      atomic.Bool // compactions are held until the backlog is applied (applyBacklog)
 	Checkpoints          checkpoints
 	warmup               warmup
@@ -116,6 +119,16 @@ type ShardOptions struct {
 	Seed       func() uint64          // returns the hash seed of a new shard; random if nil
 }
 
+// ensureDefaults sets the options that were left out.
+func (o *ShardOptions) ensureDefaults(n *Node) {
+	if o.dirName == "" {
+		o.dirName = ShardFolder(o.ID)
+	}
+	if o.Seed == nil {
+		o.Seed = n.Random
+	}
+}
+
 // metaCommitTimeout is how soon the meta group's followers learn of a commit. It is short because redirections depend
 // on the metadata.
 const metaCommitTimeout = 50 * time.Millisecond
@@ -127,12 +140,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 	if slices.ContainsFunc(n.Local(), func(other *Shard) bool { return other.ID == o.ID }) {
 		return nil, fmt.Errorf("shard %d is open already", o.ID)
 	}
-	if o.dirName == "" {
-		o.dirName = ShardFolder(o.ID)
-	}
-	if o.Seed == nil {
-		o.Seed = n.Random
-	}
+	o.ensureDefaults(n)
 	sh := &Shard{Node: n, ID: o.ID, Place: n.unusedShardIndex(), raftLog: n.AOF.Shard(uint64(o.ID)), Lanes: make([]atomic.Bool, n.Threads)}
 	sh.Ctx, sh.stop = context.WithCancel(context.Background())
 	defer func() {
@@ -142,7 +150,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 	}()
 	pace := n.newUrgentPace() // shared by the engine and the store, because a checkpoint calls both in turn
 	sh.Engine, err = sh.openEngine(engine.Options{
-		Store:     n.applySmallFiles(store.Options{FS: reservingFS{n.files(), &n.reserve}, Dir: filepath.Join(n.config.Load().Dir, o.dirName), Cache: n.cache, Logger: n.log, Fatal: n.Fatal, HoldCompactions: true, Yield: pace, TableSize: tableSize(n.config.Load()), BaseLevelSize: n.baseLevelSize(o)}),
+		Store:     n.applySmallFiles(store.Options{FS: reservingFS{n.files(), &n.reserve}, Dir: filepath.Join(n.config.Load().Dir, o.dirName), Cache: n.cache, Logger: n.log, Fatal: n.Fatal, HoldCompactions: true, Yield: pace, TableSize: n.tableSize(n.config.Load()), BaseLevelSize: n.baseLevelSize(o)}),
 		Random:    o.Seed,
 		Budget:    LeastFront,
 		Reserve:   n.addressSpace(o),
@@ -184,7 +192,8 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 		Sync:          n.AOF.Sync,
 		Repair:        sh.repairOptions(),
 		DirectCommits: !o.isMeta,
-		DiskFull:      n.reserve.full.Load,
+		DiskFull:      n.rejectsEntries,
+		ShortOfSpace:  n.shortOfSpace,
 		Forgot:        n.AOF.MayHaveForgotten(),
 		Clock:         time.Now,
 		WallShift:     n.Wall.Offset,
@@ -199,6 +208,8 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 		OnApplied:     sh.Waiters.Serve,
 		Timeouts:      raftTimeouts(o.isMeta),
 		Logger:        n.log,
+
+		OnSnapshotNoSpace: sh.noteSnapshotTooLarge,
 	})
 	if err != nil {
 		return nil, errors.Join(err, sh.closeEngine())
@@ -406,6 +417,9 @@ func (sh *Shard) HoldWrites() bool { return sh.WritesStalled() || sh.isThrottled
 
 // WritesStalled is HoldWrites without the short delays of the rate limit.
 func (sh *Shard) WritesStalled() bool {
+	if sh.Checkpoints.Failing.Load() && (sh.heldForMemory.Load() || sh.Node.shortOfSpace()) {
+		return false // waiting would not help; Refuse admits only deletions or writes that add no data
+	}
 	if sh.heldForMemory.Load() {
 		sh.Node.loopsHeld.Store(true)
 		return true
@@ -425,7 +439,7 @@ func (sh *Shard) Refuse(row *command.Command) string {
 	if row.Flags&command.DenyOOM != 0 && sh.outOfDisk() {
 		return command.OutOfDisk
 	}
-	if sh.stopsWritesForCheckpointError() || sh.Node.reserve.full.Load() && (row.Flags&command.DenyOOM != 0 || sh.Node.config.Load().StopWritesOnBgsaveError) {
+	if sh.cannotPersist(row) {
 		return command.Misconf
 	}
 	if row.Flags&command.Write != 0 {
@@ -454,7 +468,7 @@ func (sh *Shard) ScriptOptions() (o command.ScriptOptions) {
 	} else if sh.outOfDisk() {
 		o |= command.NoRoom | command.NoDisk
 	}
-	if sh.stopsWritesForCheckpointError() || sh.Node.reserve.full.Load() {
+	if sh.stopsWritesForCheckpointError() || sh.refusesGrowth() {
 		o |= command.NoSaving
 	}
 	return o

@@ -109,6 +109,8 @@ func (x *indexer) run() {
 			return
 		case req := <-x.flushes:
 			flush = &req
+		case done := <-x.reopens:
+			done <- x.reopen()
 		case <-poll:
 			x.setDiskUsage(s.Maintain())
 			continue

@@ -63,6 +63,7 @@ type Replica struct {
 	unverified uint64
 
 	flushes chan flushRequest
+	reopens chan chan error // see reopenStore
 	ctx     context.Context
 	stop    context.CancelFunc
 	running sync.WaitGroup
@@ -95,7 +96,7 @@ const (
 // Open opens the indexes of a replica whose engine has not applied any entry yet. Indexes that are missing, damaged or
 // out of date are rebuilt in the background.
 func Open(o Options) *Replica {
-	r := &Replica{options: o, keys: o.Engine.Keys(), opened: time.Now(), flushes: make(chan flushRequest)}
+	r := &Replica{options: o, keys: o.Engine.Keys(), opened: time.Now(), flushes: make(chan flushRequest), reopens: make(chan chan error)}
 	r.ctx, r.stop = context.WithCancel(context.Background())
 	r.queue.wake = make(chan struct{}, 1)
 	r.queue.setDefinitions(r.keys.SetIndexListener(&r.queue))

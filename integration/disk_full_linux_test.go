@@ -1,0 +1,217 @@
+package integration
+
+import (
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/larder-db/larder/internal/test/long"
+)
+
+// smallDisk mounts a file system of the given size, and returns its directory.
+func smallDisk(t *testing.T, size string) string {
+	dir := t.TempDir()
+	if err := syscall.Mount("larder-test", dir, "tmpfs", 0, "size="+size); err != nil {
+		t.Skipf("no small disk can be mounted: %v", err)
+	}
+	t.Cleanup(func() { _ = syscall.Unmount(dir, syscall.MNT_DETACH) })
+	return dir
+}
+
+// occupyDisk fills a disk with another file, except for the given number of bytes.
+func occupyDisk(t *testing.T, disk string, leave int64) {
+	f, err := os.Create(filepath.Join(disk, "other"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	size, _ := io.Copy(f, rand.NewChaCha8([32]byte{})) // ends with ENOSPC
+	if err := f.Truncate(size - leave); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func randomValue(size int) string {
+	value := make([]byte, size)
+	_, _ = rand.NewChaCha8([32]byte([]byte(fmt.Sprintf("%032d", rand.Int64())))).Read(value) // it never fails
+	return string(value)
+}
+
+// keysPerBatch is the number of keys that one command of setBatches or deleteBatches covers.
+const keysPerBatch = 200
+
+// setBatches writes batches of keys until one is refused or limit is reached, and returns the number written.
+func setBatches(t *testing.T, conn *wire, valueSize, limit int) int {
+	for batch := range limit {
+		args := []string{"MSET"}
+		for i := range keysPerBatch {
+			args = append(args, fmt.Sprint("key:", batch, ":", i), randomValue(valueSize))
+		}
+		if reply := conn.do(t, args...); reply != "+OK\r\n" {
+			if !strings.HasPrefix(reply, "-MISCONF") && !strings.HasPrefix(reply, "-INDETERMINATE") {
+				t.Fatalf("MSET: %q", reply)
+			}
+			return batch
+		}
+	}
+	return limit
+}
+
+// deletion returns the command that deletes a batch.
+func deletion(batch int) []string {
+	args := []string{"DEL"}
+	for i := range keysPerBatch {
+		args = append(args, fmt.Sprint("key:", batch, ":", i))
+	}
+	return args
+}
+
+func deleteBatches(t *testing.T, conn *wire, count int) {
+	for batch := range count {
+		eventually(t, "DEL is accepted", func() bool { return conn.do(t, deletion(batch)...)[0] == ':' })
+	}
+}
+
+// awaitService waits until the server accepts a megabyte of writes and can take a checkpoint.
+func awaitService(t *testing.T, conn *wire) {
+	eventually(t, "writes are accepted again", func() bool {
+		return conn.do(t, "SET", "new", randomValue(1<<20)) == "+OK\r\n" && conn.do(t, "SAVE") == "+OK\r\n"
+	})
+}
+
+func TestDeletingKeysRecoversAFullDisk(t *testing.T) {
+	long.Test(t, "fills disks")
+	for name, valueSize := range map[string]int{"value files": 2000, "tables": 200} {
+		for _, otherFiles := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, ", other files: ", otherFiles), func(t *testing.T) {
+				disk := smallDisk(t, "96m")
+				s := startLarderIn(t, filepath.Join(disk, "data"), "--maxmemory", "32mb")
+				conn := connect(t, s)
+				batches := 0
+				if otherFiles {
+					batches = setBatches(t, conn, valueSize, 20<<20/keysPerBatch/valueSize)
+					conn.want(t, "+OK\r\n", "SAVE")
+					occupyDisk(t, disk, 0)
+				}
+				for range 3 { // a checkpoint frees log space, so the first refusal is not final
+					batches = max(batches, setBatches(t, conn, valueSize, 1<<20))
+					conn.do(t, "SAVE")
+				}
+				if otherFiles && name == "tables" { // the tombstones of so many keys exceed the reserve of so small a disk
+					for batch := 0; batch < batches && conn.do(t, deletion(batch)...)[0] == ':'; batch++ {
+					}
+					conn.want(t, "+OK\r\n", "FLUSHALL")
+					awaitService(t, conn)
+					return
+				}
+				deleteBatches(t, conn, batches*9/10)
+				awaitService(t, conn)
+				conn.want(t, ":1\r\n", "EXISTS", fmt.Sprint("key:", batches-1, ":0"))
+			})
+		}
+	}
+}
+
+// The spill file of a large copy takes the space that its checkpoint needs.
+func TestDeletingASpilledKeyRecoversAFullDisk(t *testing.T) {
+	long.Test(t, "fills a disk")
+	disk := smallDisk(t, "200m")
+	s := startLarderIn(t, filepath.Join(disk, "data"), "--maxmemory", "16mb")
+	conn := connect(t, s)
+	for range 40 {
+		args := []string{"RPUSH", "list"}
+		for range 333 {
+			args = append(args, randomValue(3000))
+		}
+		conn.do(t, args...)
+	}
+	conn.want(t, "+OK\r\n", "SAVE")
+	occupyDisk(t, disk, 50<<20)
+	eventually(t, "COPY is accepted", func() bool { return conn.do(t, "COPY", "list", "copy") == ":1\r\n" })
+	conn.do(t, "SAVE")
+	s.kill()
+	s.start()
+	conn = connect(t, s)
+	conn.do(t, "SAVE")
+	conn.want(t, ":1\r\n", "DEL", "copy")
+	awaitService(t, conn)
+}
+
+// startOnSmallDisks starts three nodes, of which the first leads.
+func startOnSmallDisks(t *testing.T, sizes [3]string) (nodes []*server) {
+	admin := 0
+	for _, size := range sizes {
+		admin = freePort(t)
+		directives := []string{"--maxmemory", "32mb", "--cluster-secret", "test", "--admin-token", "test", "--cluster-announce-ip", "127.0.0.1",
+			"--cluster-port", fmt.Sprint(freePort(t)), "--admin-port", fmt.Sprint(admin)}
+		if len(nodes) > 0 {
+			directives = append(directives, "--cluster-join", nodes[0].addr())
+		}
+		nodes = append(nodes, startLarderIn(t, filepath.Join(smallDisk(t, size), "data"), directives...))
+	}
+	wait := exec.Command(larderProgram, "cluster", "wait", "--admin", fmt.Sprint("127.0.0.1:", admin), "--voters", "3", "--settled", "--timeout", "2m")
+	wait.Env = append(os.Environ(), "LARDER_ADMIN_TOKEN=test")
+	if out, err := wait.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	return nodes
+}
+
+// awaitKey waits until a node's own replica has a key.
+func awaitKey(t *testing.T, s *server, key string) {
+	conn := connect(t, s)
+	eventually(t, s.addr()+" has caught up", func() bool {
+		conn.do(t, "READONLY")
+		return conn.do(t, "EXISTS", key) == ":1\r\n"
+	})
+}
+
+func TestDeletingKeysRecoversFullReplicas(t *testing.T) {
+	long.Test(t, "fills three disks")
+	for name, sizes := range map[string][3]string{
+		"all":          {"64m", "64m", "64m"},
+		"followers":    {"256m", "64m", "64m"},
+		"one follower": {"96m", "96m", "40m"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			nodes := startOnSmallDisks(t, sizes)
+			conn := connect(t, nodes[0])
+			deleteBatches(t, conn, setBatches(t, conn, 2000, 1<<20)*9/10)
+			awaitService(t, conn)
+			for _, s := range nodes {
+				awaitKey(t, s, "new")
+			}
+		})
+	}
+}
+
+func TestRetainedLogFitsTheDisk(t *testing.T) {
+	long.Test(t, "writes 120 MB to three nodes")
+	conn := connect(t, startOnSmallDisks(t, [3]string{"64m", "64m", "64m"})[0])
+	for i := range 300 {
+		if setBatches(t, conn, 2000, 1) != 1 {
+			t.Fatalf("overwrite %d of the same keys was refused", i)
+		}
+	}
+}
+
+func TestSnapshotReplacesACopyThatFillsMostOfTheDisk(t *testing.T) {
+	long.Test(t, "fills three disks")
+	nodes := startOnSmallDisks(t, [3]string{"128m", "128m", "64m"})
+	conn := connect(t, nodes[0])
+	setBatches(t, conn, 2000, 90)
+	conn.want(t, "+OK\r\n", "SET", "old", "x")
+	awaitKey(t, nodes[2], "old")
+	nodes[2].terminate()
+	setBatches(t, conn, 2000, 50)
+	awaitService(t, conn)
+	nodes[2].restart()
+	awaitKey(t, nodes[2], "new")
+	nodes[2].awaitLog(t, "outdated copy")
+}

@@ -1,0 +1,103 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/larder-db/larder/engine"
+)
+
+// COMPACT removes from the node's files all values that were deleted or overwritten before it, so that operators can
+// honor a request for erasure. It proceeds in this order:
+//
+//  1. Checkpoint, and remove the entries so far from the log.
+//  2. Rewrite the stores' and the indexes' files that hold dead records.
+//  3. Continue the log in a new file, and delete the earlier files. This comes after step 1 because the log copies live
+//     entries into its newest file.
+
+const (
+	// followerGrace is how long followers get to store the entries that are about to be removed from the log, and to
+	// receive the entry that follows them.
+	followerGrace = 2 * time.Second
+	// eraseViewTimeout is how long COMPACT waits for backups, snapshots and long reads.
+	eraseViewTimeout = 30 * time.Second
+)
+
+// eraseDeleted performs these steps. After an error it continues with the others, to free as much space as possible.
+func (n *Node) eraseDeleted(ctx context.Context) error {
+	err := n.dropLogEntries(ctx)
+	n.Each(func(sh *Shard) {
+		if e := errors.Join(sh.Engine.Store().Erase(sh.Ctx, eraseViewTimeout), sh.Search.Erase(sh.Ctx)); e != nil {
+			err = errors.Join(err, fmt.Errorf("shard %d: %w", sh.ID, e))
+		}
+	})
+	n.AOF.Erase()
+	err = errors.Join(err, n.truncateLog(false, true))
+	if !n.AOF.Erased() { // writes in the meantime are retained for followers
+		_ = n.dropLogEntries(ctx) // only the result matters
+		if n.truncateLog(false, true) != nil || !n.AOF.Erased() {
+			err = errors.Join(err, errors.New("old log segments are still in use"))
+		}
+	}
+	return err
+}
+
+// dropLogEntries removes the entries that have been applied so far from the shards' logs.
+func (n *Node) dropLogEntries(ctx context.Context) (err error) {
+	applied := map[*Shard]uint64{}
+	n.Each(func(sh *Shard) {
+		applied[sh] = sh.Engine.AppliedIndex()
+		if sh.Group.CanRead() { // the log always keeps its last entry, so another one must follow
+			proposing, cancel := context.WithTimeout(ctx, followerGrace)
+			defer cancel()
+			_ = sh.ProposeAndWait(proposing, &engine.Batch{}) // dropEntriesThrough reports the consequence
+		}
+	})
+	if n.Replicated.Load() {
+		select {
+		case <-time.After(followerGrace):
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+	n.Each(func(sh *Shard) {
+		if index, ok := applied[sh]; ok {
+			err = errors.Join(err, sh.dropEntriesThrough(index))
+		}
+	})
+	return err
+}
+
+// emptyEntrySize is the size of a log entry without commands.
+var emptyEntrySize = len(new(engine.Batch).Seal(engine.Header{}))
+
+// dropEntriesThrough takes a checkpoint and removes the entries up to index from the log. It fails if one of them that
+// has commands must stay.
+func (sh *Shard) dropEntriesThrough(index uint64) error {
+	if err := sh.freshCheckpoint(); err != nil {
+		return err
+	}
+	if err := sh.Group.CutLogBelow(index + 1); err != nil {
+		return err
+	}
+	first, err := sh.raftLog.FirstIndex()
+	if err != nil {
+		return err
+	}
+	durable, _, _, _, _ := sh.Engine.Durable()
+	if first < min(index+1, durable) {
+		return fmt.Errorf("shard %d: log archiving, a backup or a follower that catches up still needs the log", sh.ID)
+	}
+	var l raft.Log
+	if first <= index && sh.raftLog.GetLog(first, &l) == nil && l.Type == raft.LogCommand && len(l.Data) > emptyEntrySize {
+		return fmt.Errorf("shard %d: the log keeps its last entry until the next write, or a COMPACT on the leader", sh.ID)
+	}
+	return nil
+}
+
+// CompactionIncomplete reports whether the last requested compaction has left deleted data on disk.
+func (n *Node) CompactionIncomplete() bool { return n.Disk.compactionIncomplete.Load() }

@@ -23,6 +23,7 @@ type AdminOptions struct {
 	Marks    Marks                   // nil if named restore points are not supported
 	Backups  Backups                 // may be nil
 	Standby  Standby                 // may be nil
+	Scrubber Scrubber                // may be nil
 	Access
 	Release string
 	// Debug, if set, serves the paths under /debug/. They require the same permissions as changes.
@@ -82,6 +83,7 @@ func Admin(o AdminOptions) (http.Handler, error) {
 	a.registerMarks()
 	a.registerBackups()
 	a.registerStandby()
+	a.registerScrub()
 	if o.Debug != nil {
 		mux.Handle(debugPrefix, o.Debug)
 	}
@@ -172,7 +174,7 @@ func (a admin) survey(ctx context.Context) (*Report, error) {
 	}
 	local := func() NodeStatus {
 		s := localStatus(a.Self, a.Meta, a.Replicas, a.Drives, a.Backups, a.Standby)
-		s.OneShard = a.OneShard
+		s.OneShard, s.Scrub = a.OneShard, scrubStatusOf(a.Scrubber)
 		return s
 	}
 	r := Survey(ctx, v, a.Self, local, a.Client, surveyTimeout)

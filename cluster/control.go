@@ -70,6 +70,7 @@ type NodeStatus struct {
 	Logs     []ArchivedLog    `json:"logs,omitempty"`      // archiving status of the shards that it leads
 	Standby  []StandbyShard   `json:"standby,omitempty"`   // standby status of the shards that it leads
 	OneShard bool             `json:"one_shard,omitempty"` // the node has cluster-enabled no
+	Scrub    *ScrubStatus     `json:"scrub,omitempty"`
 }
 
 // Drive is the status of a migration on the node that leads its source.
@@ -158,6 +159,8 @@ type ControlOptions struct {
 	Markable func(shard uint32) *Markable
 	// SyncLog syncs the node's log, and returns the last entry of a shard that this covers.
 	SyncLog func(shard uint32) (SyncedEntry, error)
+	// Scrubber starts scrubs, and takes part in comparisons of replicas.
+	Scrubber Scrubber
 }
 
 // Control returns the HTTP handler of the control API. It can be served before the node has joined a cluster.
@@ -175,6 +178,8 @@ func Control(o ControlOptions) http.Handler {
 		"POST " + pathUsers:    c.handleTakeUsers,
 		"POST " + pathBackups:  c.handleBackup,
 		"POST " + pathStandby:  c.handleHold,
+		"POST " + pathScrub:    c.handleScrub,
+		"POST " + pathDigest:   c.handleDigest,
 
 		"POST " + pathLog + "{shard}": c.handlePropose,
 
@@ -277,7 +282,7 @@ func (c control) handlePing(r *http.Request) (any, error) {
 // handleStatus returns this node's NodeStatus.
 func (c control) handleStatus(*http.Request) (any, error) {
 	s := localStatus(c.Self, c.Meta(), c.Replicas, c.Drives, c.Backups, c.Standby)
-	s.OneShard = c.OneShard
+	s.OneShard, s.Scrub = c.OneShard, scrubStatusOf(c.Scrubber)
 	return s, nil
 }
 

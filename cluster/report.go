@@ -34,6 +34,8 @@ type NodeReport struct {
 	OneShard bool `json:"one_shard,omitempty" doc:"The node has cluster-enabled no, and so serves clients only while there is one shard"`
 	Replicas int  `json:"replicas" doc:"Number of shards that the node should hold"`
 	Leads    int  `json:"leads" doc:"Number of shards that the node leads"`
+
+	Scrub *ScrubStatus `json:"scrub,omitempty" doc:"Absent if the node does not answer, or its release cannot scrub"`
 }
 
 // GroupReport is the status of a Raft group.
@@ -118,6 +120,7 @@ func Survey(ctx context.Context, v *View, self NodeID, local func() NodeStatus, 
 		statuses[n.ID] = answers[i]
 		r.Nodes = append(r.Nodes, NodeReport{Node: n, Answers: answers[i] != nil, OneShard: answers[i] != nil && answers[i].OneShard})
 		if answers[i] != nil {
+			r.Nodes[i].Scrub = answers[i].Scrub
 			r.Logs = append(r.Logs, answers[i].Logs...)
 			r.Standby = append(r.Standby, answers[i].Standby...)
 			for j, one := range answers[i].Replicas {

@@ -72,6 +72,18 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "The last checkpoint on {{ $labels.instance }} failed. Its write-ahead log keeps growing, and a restart will take longer."}
+      - alert: LarderReplicasDiffer
+        expr: larder_scrub_mismatches > 0
+        labels: {severity: critical}
+        annotations: {summary: "Replicas of a shard on {{ $labels.instance }} hold different data. Check larder cluster status, and see docs/damage.md."}
+      - alert: LarderScrubFoundDamage
+        expr: larder_scrub_damaged_files > 0
+        labels: {severity: warning}
+        annotations: {summary: "The last scrub found damaged files on {{ $labels.instance }}. Check its disk, and larder cluster status."}
+      - alert: LarderScrubIsLate
+        expr: larder_scrub_late == 1
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} has not verified its files for three times scrub-interval. Check larder cluster status."}
       - alert: LarderBackupIsOld
         expr: larder_backup_late == 1
         labels: {severity: warning}

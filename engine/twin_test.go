@@ -488,6 +488,7 @@ func (w *twins) compare(what string) {
 	if x, y := digest(w.t, w.plain.Engine), digest(w.t, w.troubled.Engine); x != y { // first: figures leave out what is put off
 		w.t.Fatalf("E8: after %s: digests %x and %x", what, x, y)
 	}
+	compareRanges(w.t, w.plain.Keys(), w.troubled.Keys(), what)
 	a, b := w.plain.Keys().Stats(), w.troubled.Keys().Stats()
 	if a.Keys != b.Keys || a.Timed != b.Timed || a.Fields != b.Fields {
 		w.t.Fatalf("after %s: keys %v and %v, timed %v and %v, with timed fields %v and %v", what, a.Keys, b.Keys, a.Timed, b.Timed, a.Fields, b.Fields)

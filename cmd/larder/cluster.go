@@ -38,6 +38,7 @@ type clusterCmd struct {
 	Pause        clusterPauseCmd     `cmd:"" help:"Pause a move or a migration."`
 	Resume       clusterResumeCmd    `cmd:"" help:"Resume a move or a migration."`
 	Cancel       clusterCancelCmd    `cmd:"" help:"Cancel a move or a migration."`
+	Scrub        clusterScrubCmd     `cmd:"" help:"Verify the files of all nodes, and compare the replicas."`
 	Promote      clusterPromoteCmd   `cmd:"" help:"Promote a standby cluster so that it accepts writes."`
 	Recover      clusterRecoverCmd   `cmd:"" help:"Bootstrap a new cluster from one node after the permanent loss of a majority. Loses writes."`
 }
@@ -167,6 +168,9 @@ func printReport(w io.Writer, r *cluster.Report) error {
 	}
 	p("cluster %s, epoch %d, %d replicas%s, %s\n", r.ClusterID, r.Epoch, r.ReplicationFactor, readers, settled)
 	if line := backupLine(&r.BackupsReport, time.Now()); line != "" {
+		p("%s\n", line)
+	}
+	for _, line := range scrubLines(r, time.Now()) {
 		p("%s\n", line)
 	}
 	if line := standbyLine(r, time.Now()); line != "" {

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"io"
 	"slices"
 )
 
@@ -207,8 +208,9 @@ func (p *pass) noteMove(stored []byte, old pointer, raw []byte) error {
 
 // valueScanner reads the records of a value file in order. It holds a record's key, but never a large value.
 type valueScanner struct {
-	store *Store
-	file  *valueFile
+	store  *Store
+	file   *valueFile
+	source io.ReaderAt // if set, it replaces the store's handles, and records are only verified, not decoded
 
 	offset  uint64 // of the current record
 	header  recordHeader
@@ -224,7 +226,9 @@ type valueScanner struct {
 func (sc *valueScanner) key() []byte { return sc.stored }
 
 // buffered reports whether next has read and verified the whole record.
-func (sc *valueScanner) buffered() bool { return sc.header.recordSize() <= maxBufferedRecord }
+func (sc *valueScanner) buffered() bool {
+	return sc.source == nil && sc.header.recordSize() <= maxBufferedRecord
+}
 
 func (sc *valueScanner) atEnd() bool { return sc.position == sc.file.dataSize }
 
@@ -295,9 +299,15 @@ func (sc *valueScanner) read(size uint64, fn func(part []byte) error) error {
 }
 
 func (sc *valueScanner) refill() error {
-	sc.store.yieldInCollection()
 	sc.buffer = resize(sc.buffer, min(valueBufferSize, sc.file.dataSize-sc.position))
 	sc.unread = sc.buffer
+	if sc.source != nil {
+		if _, err := sc.source.ReadAt(sc.buffer, int64(sc.position)); err != nil {
+			return sc.corrupt(err)
+		}
+		return nil
+	}
+	sc.store.yieldInCollection()
 	return asVictimDamage(sc.store.readAt(sc.file, sc.buffer, sc.position), sc.file)
 }
 

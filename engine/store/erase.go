@@ -54,8 +54,8 @@ func pollUntil(ctx context.Context, timeout time.Duration, done func() bool) err
 	return nil
 }
 
-// listTables returns the tables by level.
-func (s *Store) listTables(options ...pebble.SSTablesOption) (levels [][]pebble.SSTableInfo, err error) {
+// tablesByLevel returns the tables by level.
+func (s *Store) tablesByLevel(options ...pebble.SSTablesOption) (levels [][]pebble.SSTableInfo, err error) {
 	defer s.recovered("list tables", &err)
 	levels, err = s.db.SSTables(options...)
 	return levels, s.explain("list tables", err)
@@ -63,7 +63,7 @@ func (s *Store) listTables(options ...pebble.SSTablesOption) (levels [][]pebble.
 
 // awaitOlderViews waits until no open view predates the current tables.
 func (s *Store) awaitOlderViews(ctx context.Context, timeout time.Duration) error {
-	levels, err := s.listTables()
+	levels, err := s.tablesByLevel()
 	if err != nil {
 		return err
 	}
@@ -158,7 +158,7 @@ func (s *Store) rewriteFilesWithGarbage(ctx context.Context) error {
 // rewriteBottomTables rewrites the tables of the lowest level that hold deleted records, which happens if a view was
 // open when they were written. Pebble compacts such a table only together with one above it.
 func (s *Store) rewriteBottomTables(ctx context.Context) error {
-	levels, err := s.listTables(pebble.WithProperties())
+	levels, err := s.tablesByLevel(pebble.WithProperties())
 	if err != nil {
 		return err
 	}

@@ -449,6 +449,7 @@ func infoPersistence(f *infoSnapshot, b *infoText) {
 	b.text("larder_damage", damage.Cause)
 	b.flag("larder_compact_in_progress", n.Compacting())
 	b.flag("larder_compact_incomplete", n.CompactionIncomplete())
+	infoScrub(n, b)
 	behind, failed := n.ArchiveFigures()
 	b.int("backup_log_behind_seconds", behind)
 	b.text("backup_log_last_error", failed)

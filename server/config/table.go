@@ -242,6 +242,8 @@ var logTable = []Directive{
 		setting: at(number[time.Duration]{0, maxInt, time.Second}, func(v *Values) *time.Duration { return &v.CheckpointInterval })},
 	{Name: "checkpoint-log-bytes", Flags: Mutable, Default: "128mb", About: "Amount of log since the last checkpoint that triggers a new one.",
 		setting: at(memory{mib, math.MaxInt64}, func(v *Values) *int64 { return &v.CheckpointLogBytes })},
+	{Name: "scrub-interval", Flags: Mutable, Default: "604800", About: "Seconds between background verifications of all files and replicas; 0 disables them.",
+		setting: at(number[time.Duration]{0, maxInt, time.Second}, func(v *Values) *time.Duration { return &v.ScrubInterval })},
 	{Name: "log-segment-size", Default: "64mb", About: "Size of each segment file of the write-ahead log.",
 		setting: at(memory{mib, 1 << 30}, func(v *Values) *int64 { return &v.LogSegmentSize })},
 	{Name: "stop-writes-on-bgsave-error", Flags: Mutable, Default: "yes", About: "Reject writes while checkpoints are failing.",

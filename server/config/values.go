@@ -80,6 +80,7 @@ type Values struct {
 	AppendFsync             Fsync
 	AppendOnly              bool // always true
 	Save                    []SavePoint
+	ScrubInterval           time.Duration
 	CheckpointInterval      time.Duration
 	CheckpointLogBytes      int64
 	LogSegmentSize          int64

@@ -176,6 +176,13 @@ var larderNames = map[string]metric{
 	"standby_age_seconds":       gauge("standby_age_seconds").withHelp("Seconds by which this standby lags behind its source."),
 	"standby_late_seconds":      gauge("standby_late_seconds").withHelp("Seconds by which this standby's lag exceeds follow-delay."),
 
+	"larder_scrub_in_progress":       gauge("scrub_in_progress").withHelp("Whether the node is verifying its files, or comparing replicas."),
+	"larder_scrub_last_time":         gauge("scrub_last_timestamp_seconds").withHelp("End of the last complete verification of the node's files, in Unix seconds; 0 if there was none."),
+	"larder_scrub_last_compare_time": gauge("scrub_last_compare_timestamp_seconds").withHelp("End of the oldest last comparison of the node's shards with their other replicas, in Unix seconds; 0 if one had none."),
+	"larder_scrub_late":              gauge("scrub_late").withHelp("Whether no verification has been completed for three times scrub-interval."),
+	"larder_scrub_damaged_files":     gauge("scrub_damaged_files").withHelp("Damaged files that the last or current scrub has found."),
+	"larder_scrub_mismatches":        gauge("scrub_mismatches").withHelp("Ranges of keys in which the replicas of the node's shards differed, in the last or current scrub."),
+
 	"key_accesses":             counter("key_accesses_total").withHelp("Number of key accesses: keys read, plus write commands."),
 	"cold_key_reads":           counter("cold_key_reads_total").withHelp("Number of keys loaded from disk."),
 	"cold_reads":               counter("cold_reads_total").withHelp("Number of keys and parts of collections loaded from disk."),

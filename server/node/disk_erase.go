@@ -35,15 +35,20 @@ func (n *Node) eraseDeleted(ctx context.Context) error {
 			err = errors.Join(err, fmt.Errorf("shard %d: %w", sh.ID, e))
 		}
 	})
+	return errors.Join(err, n.replaceLogFiles(ctx))
+}
+
+// replaceLogFiles continues the log in a new file, and deletes the earlier ones.
+func (n *Node) replaceLogFiles(ctx context.Context) error {
 	n.AOF.Erase()
-	err = errors.Join(err, n.truncateLog(false, true))
-	if !n.AOF.Erased() { // writes in the meantime are retained for followers
-		_ = n.dropLogEntries(ctx) // only the result matters
-		if n.truncateLog(false, true) != nil || !n.AOF.Erased() {
-			err = errors.Join(err, errors.New("old log segments are still in use"))
-		}
+	err := n.truncateLog(false, true)
+	if !n.AOF.Erased() { // recent entries are retained for followers
+		err = errors.Join(n.dropLogEntries(ctx), n.truncateLog(false, true))
 	}
-	return err
+	if !n.AOF.Erased() {
+		return errors.Join(errors.New("old log segments are still in use"), err)
+	}
+	return nil
 }
 
 // dropLogEntries removes the entries that have been applied so far from the shards' logs.

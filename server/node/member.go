@@ -252,7 +252,8 @@ func (m *Member) listen(v *config.Values) error {
 	m.control = &http.Server{Handler: cluster.Control(cluster.ControlOptions{
 		Self: cluster.NodeID(m.ID.Node), Meta: m.Meta.Load, Replicas: m.replicas, Log: m.localLog, Drives: m.migrationStatus, OneShard: !m.node.Clustered, Silent: m.unresponsiveFollowers, Hear: m.mergeSettings,
 		Snapshots: m.openSnapshot, Markable: m.markable, Backups: backupService{m}, Standby: standbyService{m.node}, Meet: m.handleMeet, TakeUsers: m.loadLatestUsers,
-		SyncLog: m.syncLog,
+		SyncLog:  m.syncLog,
+		Scrubber: scrubService{m.node},
 	}), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute}
 	on := m.Endpoint.Serve(peer.Service{Kind: peer.Control})
 	m.running.Go(func() {
@@ -573,7 +574,7 @@ func (m *Member) openAdmin() error {
 	handler, err := cluster.Admin(cluster.AdminOptions{
 		Source: m.backupSource(), Drives: m.migrationStatus, OneShard: !m.node.Clustered, Marks: restorePointService{m}, Backups: backupService{m}, Standby: standbyService{m.node}, Release: Version,
 		Access: cluster.Access{Token: v.Cluster.AdminToken, File: m.tokenFile, Users: m.node.authorizeUser, Default: m.node.authorizeDefault},
-		Debug:  m.node.options.Debug,
+		Debug:  m.node.options.Debug, Scrubber: scrubService{m.node},
 	})
 	if err != nil {
 		return errors.Join(err, on.Close())

@@ -107,6 +107,7 @@ type Node struct {
 	loopsHeld        atomic.Bool // an event loop is holding back a batch; see resumeProposals
 	Disk             disk
 	reserve          diskReserve
+	scrubber         scrubber
 	warnedFull       bool // checkDiskFull has logged that the disk is full
 	Expiry           expiry
 	Expired          atomic.Int64 // number of keys deleted by active expiry
@@ -178,6 +179,7 @@ func OpenWith(ctx context.Context, c *config.Config, log *slog.Logger, fatal fun
 		return nil, err
 	}
 	n.SetEviction(c.Load())
+	n.openScrubber()
 	if err := n.openMember(ctx); err != nil {
 		return nil, err
 	}
@@ -207,6 +209,8 @@ func OpenWith(ctx context.Context, c *config.Config, log *slog.Logger, fatal fun
 	n.background.Go(func() { n.reclaimDisk(background) })
 	n.background.Go(func() { n.watchFreeSpace(background) })
 	n.background.Go(func() { n.recoverSpace(background) })
+	n.background.Go(func() { n.runScrubs(background, &n.scrubber.files, n.scrubFiles) })
+	n.background.Go(func() { n.runScrubs(background, &n.scrubber.digests, n.compareReplicas) })
 	n.background.Go(func() { n.keepAllInMemory(background) })
 	n.background.Go(func() { n.archiveLogs(background) })
 	n.background.Go(func() { n.saveHotListsPeriodically(background) })

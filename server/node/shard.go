@@ -70,6 +70,7 @@ type Shard struct {
 
 	archive *logArchive // nil for the meta group
 
+	digests       digestJobs
 	followerSpace followerSpace
 	unfitSnapshot atomic.Pointer[logPosition] // of a snapshot for which the disk had no room; see shard_outdated.go
 

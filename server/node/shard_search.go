@@ -87,7 +87,11 @@ type indexedEngine struct {
 
 func (e indexedEngine) Apply(index, term uint64, entry []byte, b *engine.Batch) error {
 	e.shard.Search.BeforeApply(index, term)
-	return e.shard.Engine.Apply(index, term, entry, b)
+	if err := e.shard.Engine.Apply(index, term, entry, b); err != nil {
+		return err
+	}
+	e.shard.captureIfMarker(index, entry)
+	return nil
 }
 
 func (e indexedEngine) BeginCheckpoint() (raftfsm.Checkpoint, error) {

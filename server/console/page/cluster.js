@@ -46,6 +46,16 @@ function Readers({each, shards}) {
     present.length > 0 && (lag ? ` The slowest is ${plural(lag, "entry", "entries")} behind.` : " All are up to date.")}</p>`
 }
 
+// Scrub shows when all nodes had last verified their files and compared their replicas, and what they found.
+function Scrub({nodes, replicated}) {
+  const list = nodes.filter(n => n.scrub)
+  const ago = times => Math.min(...times) ? `${span(Math.max(Date.now() - Math.min(...times), 0))} ago` : "not yet"
+  const compared = list.filter(n => n.replicas).map(n => n.scrub.compared ?? 0)
+  return list.length > 0 && html`<p>Scrub: files verified <${State} bad=${list.some(n => n.scrub.late)}>${ago(list.map(n => n.scrub.verified ?? 0))}<//>${
+    replicated && compared.length > 1 && `, replicas compared ${ago(compared)}`}.${list.some(n => n.scrub.running) && " One is running."}</p>
+    ${list.filter(n => n.scrub.problem).slice(0, 5).map(n => html`<p class="fault">${n.client}: ${n.scrub.problem}</p>`)}`
+}
+
 export function Cluster() {
   const {changes, me} = useShared()
   const {value, error, reload} = useLoad(() => call("GET", "/v1/status"), [], 3000)
@@ -108,6 +118,7 @@ export function Cluster() {
     <h2>${plural(nodes.size, "node")}</h2>
     ${nodes.size > 1 && shards.length > 1 && html`<p>The fullest node has <${Share} of=${value.imbalance.replicas} /> times its share of replicas,
       and <${Share} of=${value.imbalance.slots} /> times its share of slots.</p>`}
+    <${Scrub} nodes=${value.nodes} replicated=${value.replication_factor + (value.read_replicas ?? 0) > 1} />
     <${Portions} caption="Nodes" none="No matching nodes." heads=${["Node", "State", "Leads ", "Shards ", "Release", ...change]}
       items=${foundNodes} row=${nodeRow} urgency=${n => !n.answers ? 2 : n.state === "up" ? 0 : 1} />
     <h2>${plural(shards.length, "shard")}</h2>

@@ -1,0 +1,137 @@
+package cluster
+
+import (
+	"context"
+	"net/http"
+	"sync"
+
+	"github.com/larder-db/larder/engine/keyspace"
+)
+
+// Each node verifies its own files, and each shard's leader compares the replicas' digests (server/node/scrub.go).
+
+// ScrubStatus is the status of a node's scrubbing.
+type ScrubStatus struct {
+	Running      bool   `json:"running,omitempty" doc:"The node is verifying its files, or comparing the replicas of a shard that it leads"`
+	Requested    bool   `json:"requested,omitempty" doc:"A requested scrub has not ended yet"`
+	Verified     int64  `json:"verified,omitempty" doc:"End of the last complete verification of the node's files, in Unix milliseconds"`
+	Compared     int64  `json:"compared,omitempty" doc:"End of the oldest of the last complete comparisons of the node's replicated shards, in Unix milliseconds"`
+	Late         bool   `json:"late,omitempty" doc:"No verification has been completed for three times scrub-interval"`
+	DamagedFiles int64  `json:"damaged_files,omitempty" doc:"Damaged files that the last or current verification has found"`
+	Mismatches   int64  `json:"mismatches,omitempty" doc:"Ranges of keys in which the replicas of the node's shards differed, in the last or current comparison"`
+	Problem      string `json:"problem,omitempty" doc:"The latest finding or failure"`
+}
+
+// DigestStep is a step of the comparison of a shard's replicas.
+type DigestStep string
+
+// The steps. For each range the leader sends DigestPrepare, proposes a marker entry, and sends DigestCollect.
+const (
+	DigestPrepare  DigestStep = "prepare"  // capture the range at the first marker entry above Index
+	DigestCollect  DigestStep = "collect"  // return the digest of that range
+	DigestDiverged DigestStep = "diverged" // the receiver differs from the majority at Index
+	DigestFinish   DigestStep = "finish"   // the comparison is complete
+)
+
+// DigestRequest is a leader's request to a replica.
+type DigestRequest struct {
+	Step       DigestStep              `json:"step"`
+	Shard      uint32                  `json:"shard"`
+	From       keyspace.DigestPosition `json:"from"`
+	Index      uint64                  `json:"index"`
+	Mismatches int64                   `json:"mismatches"` // in this comparison so far
+}
+
+// DigestResponse is the response to DigestCollect.
+type DigestResponse struct {
+	keyspace.RangeDigest
+	Index   uint64 `json:"index"`   // of the marker entry
+	Release string `json:"release"` // different releases may encode the same value differently
+	CPU     int64  `json:"cpu"`     // nanoseconds spent
+}
+
+// Scrubber is a node's interface to its scrubbing.
+type Scrubber interface {
+	Status() ScrubStatus
+	// Start starts a scrub of this node's files, and of the shards that it leads.
+	Start()
+	Digest(ctx context.Context, q DigestRequest) (DigestResponse, error)
+}
+
+// Paths of the control API.
+const (
+	pathScrub  = "/v1/scrub"
+	pathDigest = "/v1/digest"
+)
+
+var errNoScrubber = refusal{"this node cannot scrub"}
+
+func (c control) handleScrub(*http.Request) (any, error) {
+	if c.Scrubber == nil {
+		return nil, errNoScrubber
+	}
+	c.Scrubber.Start()
+	return struct{}{}, nil
+}
+
+func (c control) handleDigest(r *http.Request) (any, error) {
+	q, err := decodeBody[DigestRequest](r)
+	if err != nil {
+		return nil, err
+	}
+	if c.Scrubber == nil {
+		return nil, errNoScrubber
+	}
+	return c.Scrubber.Digest(r.Context(), q)
+}
+
+// Digest sends a step of a comparison to the node at an address.
+func (c *Client) Digest(ctx context.Context, address string, q DigestRequest) (a DigestResponse, err error) {
+	err = c.call(ctx, http.MethodPost, address, pathDigest, false, q, &a)
+	return a, err
+}
+
+// scrubStatusOf returns the status of s, which may be nil.
+func scrubStatusOf(s Scrubber) *ScrubStatus {
+	if s == nil {
+		return nil
+	}
+	status := s.Status()
+	return &status
+}
+
+// ScrubStarted is the response to a request for a scrub.
+type ScrubStarted struct {
+	Skipped []NodeID `json:"skipped" doc:"Nodes that did not answer, or whose release cannot scrub"`
+}
+
+func (a admin) registerScrub() {
+	register(a, http.MethodPost, pathScrub, "scrub", "Verify the files of all nodes, and compare the replicas; the status shows the results",
+		func(ctx context.Context, _ *noInput) (*body[ScrubStarted], error) {
+			v, err := a.waitView(ctx)
+			if err != nil {
+				return nil, err
+			}
+			ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+			defer cancel()
+			started := make([]bool, len(v.Document.Nodes))
+			var calls sync.WaitGroup
+			for i, n := range v.Document.Nodes {
+				if n.ID != a.Self {
+					calls.Go(func() {
+						started[i] = a.Client.call(ctx, http.MethodPost, n.Peer, pathScrub, true, nil, &struct{}{}) == nil
+					})
+				} else if started[i] = a.Scrubber != nil; started[i] {
+					a.Scrubber.Start()
+				}
+			}
+			calls.Wait()
+			out := ScrubStarted{Skipped: []NodeID{}}
+			for i, n := range v.Document.Nodes {
+				if !started[i] {
+					out.Skipped = append(out.Skipped, n.ID)
+				}
+			}
+			return &body[ScrubStarted]{out}, nil
+		})
+}

@@ -1,0 +1,114 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/larder-db/larder/cluster"
+)
+
+type clusterScrubCmd struct {
+	adminTarget
+	NoWait bool `help:"Only start the scrub; larder cluster status shows its results."`
+}
+
+const scrubPollInterval = 200 * time.Millisecond
+
+func (c *clusterScrubCmd) Run() error {
+	client, err := c.client()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := interruptible()
+	defer cancel()
+	var started cluster.ScrubStarted
+	if err := client.Call(ctx, http.MethodPost, "/v1/scrub", nil, &started); err != nil {
+		return err
+	}
+	fmt.Println("the scrub has started")
+	if c.NoWait {
+		return skippedError(started.Skipped)
+	}
+	var r cluster.Report
+	for polls := 0; polls < 2; polls++ { // a status in which the scrub has just ended may lack the last results
+		select {
+		case <-time.After(scrubPollInterval):
+		case <-ctx.Done():
+			return errors.New("the scrub continues on the cluster; see larder cluster status for its results")
+		}
+		r = cluster.Report{}
+		if err := client.Call(ctx, http.MethodGet, "/v1/status", nil, &r); err != nil {
+			return err
+		}
+		if slices.ContainsFunc(r.Nodes, func(n cluster.NodeReport) bool { return n.Scrub != nil && n.Scrub.Requested }) {
+			polls = -1
+		}
+	}
+	problems := false
+	for _, n := range r.Nodes {
+		switch s := n.Scrub; {
+		case s == nil || s.Running && s.Problem == "": // the latter has restarted, and continues at the scheduled pace
+			if !slices.Contains(started.Skipped, n.ID) {
+				started.Skipped = append(started.Skipped, n.ID)
+			}
+		case s.DamagedFiles > 0 || s.Mismatches > 0 || s.Problem != "":
+			problems = true
+		}
+	}
+	for _, line := range scrubLines(&r, time.Now()) {
+		fmt.Println(line)
+	}
+	if problems {
+		err = errors.New("the scrub has found problems: see docs/damage.md, and run it again once they are repaired")
+	}
+	return errors.Join(err, skippedError(started.Skipped))
+}
+
+// skippedError returns an error that lists the nodes, or nil if there are none.
+func skippedError(nodes []cluster.NodeID) (err error) {
+	for _, id := range nodes {
+		err = errors.Join(err, fmt.Errorf("node %s is not scrubbed: it is down, has restarted, or runs a release before 0.5.0", shortID(id)))
+	}
+	return err
+}
+
+// scrubLines summarizes the last scrub of the nodes that answer, and lists their problems. It returns nothing before the
+// first scrub.
+func scrubLines(r *cluster.Report, now time.Time) (lines []string) {
+	var verified, compared []int64
+	state := ""
+	for _, n := range r.Nodes {
+		s := n.Scrub
+		if s == nil {
+			continue
+		}
+		if verified = append(verified, s.Verified); n.Replicas > 0 {
+			compared = append(compared, s.Compared)
+		}
+		if s.Late {
+			state = ", LATE"
+		} else if s.Running && state == "" {
+			state = ", running"
+		}
+		if s.DamagedFiles > 0 || s.Mismatches > 0 || s.Problem != "" {
+			lines = append(lines, fmt.Sprintf("scrub of node %s: %d damaged files, %d mismatches%s", shortID(n.ID), s.DamagedFiles, s.Mismatches, errorSuffix(s.Problem)))
+		}
+	}
+	if len(verified) == 0 || slices.Max(verified) == 0 && state == "" {
+		return lines
+	}
+	ago := func(times []int64) string {
+		if slices.Min(times) == 0 {
+			return "not yet"
+		}
+		return max(now.Sub(time.UnixMilli(slices.Min(times))), 0).Round(time.Second).String() + " ago"
+	}
+	summary := "scrub: files verified " + ago(verified)
+	if len(compared) > 1 && r.ReplicationFactor+r.ReadReplicas > 1 {
+		summary += ", replicas compared " + ago(compared)
+	}
+	return append([]string{summary + state}, lines...)
+}

@@ -1,0 +1,97 @@
+// Package uncached reads files from the disk itself, for verification. Where the system supports direct I/O, the reads
+// neither use the page cache nor change it.
+package uncached
+
+import (
+	"errors"
+	"io"
+	"syscall"
+	"unsafe"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+const (
+	alignment  = 4096 // of the offsets, lengths and buffers of direct I/O
+	windowSize = 256 << 10
+)
+
+// Pace is called after each read from the disk, with its size in bytes. It may sleep. An error ends the reading.
+type Pace func(bytes int) error
+
+// File is a file that is read mostly in order. It is not safe for concurrent use.
+type File struct {
+	file   vfs.File
+	size   int64
+	pace   Pace
+	direct bool
+	buffer []byte
+	window []byte // the part of buffer that holds the file's bytes from start on
+	start  int64
+	err    error
+}
+
+// Open opens a file for reading.
+func Open(fs vfs.FS, path string, pace Pace) (*File, error) {
+	file, err := fs.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	info, err := file.Stat()
+	if err != nil {
+		return nil, errors.Join(err, file.Close())
+	}
+	buffer := make([]byte, windowSize+alignment)
+	skip := int(-uintptr(unsafe.Pointer(&buffer[0])) & (alignment - 1))
+	return &File{file: file, size: info.Size(), pace: pace, direct: setDirect(file, true), buffer: buffer[skip : skip+windowSize]}, nil
+}
+
+// Size returns the size that the file had when it was opened.
+func (f *File) Size() int64 { return f.size }
+
+// Err returns the error that has ended the reading for a reason other than damage, or nil. That is an error of Pace, or
+// one of the system that does not indicate a failing device.
+func (f *File) Err() error { return f.err }
+
+// ReadAt implements io.ReaderAt.
+func (f *File) ReadAt(p []byte, offset int64) (n int, err error) {
+	for n < len(p) {
+		at := offset + int64(n)
+		if at < 0 || at >= f.size {
+			return n, io.EOF
+		}
+		if at < f.start || at >= f.start+int64(len(f.window)) {
+			if err := f.fill(at &^ (alignment - 1)); err != nil {
+				return n, err
+			}
+		}
+		n += copy(p[n:], f.window[at-f.start:])
+	}
+	return n, nil
+}
+
+// fill moves the window to an aligned offset.
+func (f *File) fill(start int64) error {
+	f.window = nil
+	want := int(min(windowSize, f.size-start))
+	n, err := f.file.ReadAt(f.buffer, start)
+	if n < want && f.direct && errors.Is(err, syscall.EINVAL) { // the device needs a larger alignment
+		f.direct = !setDirect(f.file, false)
+		n, err = f.file.ReadAt(f.buffer, start)
+	}
+	if n < want {
+		if !errors.Is(err, io.EOF) && !errors.Is(err, syscall.EIO) && !errors.Is(err, syscall.EBADMSG) {
+			f.err = err
+		}
+		return err
+	}
+	f.start, f.window = start, f.buffer[:want]
+	if err := f.pace(want); err != nil {
+		f.err = err
+		return err
+	}
+	return nil
+}
+
+// Close closes the file.
+func (f *File) Close() error { return f.file.Close() }

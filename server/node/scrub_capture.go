@@ -1,0 +1,144 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/raftfsm"
+)
+
+// digestLoop is the pseudo event loop ID in the origin of the marker entries of a comparison.
+const digestLoop = 1<<32 - 16
+
+// captureTimeout is how long a replica waits for a marker entry.
+const captureTimeout = 2 * digestTimeout
+
+// digestJobs is a replica's part in a comparison (scrub_digests.go).
+type digestJobs struct {
+	waiting atomic.Pointer[digestJob] // for its marker; whoever removes a job from here must send to its captured
+	latest  atomic.Pointer[digestJob]
+}
+
+// digestJob computes the digest of one range.
+type digestJob struct {
+	from     keyspace.DigestPosition
+	after    uint64 // earlier markers belong to other ranges
+	captured chan capturedRange
+
+	done     chan struct{} // closed when response and err are set
+	response cluster.DigestResponse
+	err      error
+}
+
+type capturedRange struct {
+	*keyspace.RangeCapture
+	index uint64
+	took  time.Duration
+	err   error
+}
+
+var errNoMarker = errors.New("the marker entry has not been applied")
+
+// serveDigest executes a step of a comparison.
+func (n *Node) serveDigest(ctx context.Context, q cluster.DigestRequest) (none cluster.DigestResponse, _ error) {
+	sh := n.Shard(q.Shard)
+	if sh == nil {
+		return none, fmt.Errorf("this node has no replica of shard %d", q.Shard)
+	}
+	switch q.Step {
+	case cluster.DigestPrepare:
+		n.updateDigestPass(sh.ID, func(p *digestPass) {
+			if !p.Running || q.From == (keyspace.DigestPosition{}) {
+				p.begin(time.Now())
+			}
+			p.Next, p.Findings = q.From, q.Mismatches
+		})
+		if sh.Group.IsDamaged() {
+			return none, errors.New("the replica is damaged")
+		}
+		sh.prepareDigest(q.From, q.Index)
+	case cluster.DigestCollect:
+		job := sh.digests.latest.Load()
+		if job == nil || job.from != q.From {
+			return none, errNoMarker
+		}
+		select {
+		case <-job.done:
+			return job.response, job.err
+		case <-ctx.Done():
+			return none, context.Cause(ctx)
+		}
+	case cluster.DigestDiverged:
+		sh.ReportDamage(fmt.Errorf("%w at log index %d", raftfsm.ErrDiverged, q.Index))
+	case cluster.DigestFinish:
+		n.updateDigestPass(sh.ID, func(p *digestPass) {
+			p.Findings = q.Mismatches
+			p.complete(time.Now())
+		})
+	default:
+		return none, fmt.Errorf("unknown step %.20q", q.Step)
+	}
+	return none, nil
+}
+
+// prepareDigest starts a job that waits for the next marker entry after an index. It replaces a job that still waits.
+func (sh *Shard) prepareDigest(from keyspace.DigestPosition, after uint64) {
+	job := &digestJob{from: from, after: after, captured: make(chan capturedRange, 1), done: make(chan struct{})}
+	sh.digests.latest.Store(job)
+	waits := make(chan struct{})
+	sh.Node.background.Go(func() {
+		defer close(job.done)
+		if !sh.Use() {
+			job.err = raftfsm.ErrClosed
+			close(waits)
+			return
+		}
+		defer sh.Unuse()
+		if old := sh.digests.waiting.Swap(job); old != nil {
+			old.captured <- capturedRange{err: errNoMarker}
+		}
+		close(waits)
+		job.response, job.err = sh.computeDigest(job)
+	})
+	<-waits
+}
+
+// computeDigest waits for the job's range to be captured, and reads it.
+func (sh *Shard) computeDigest(job *digestJob) (a cluster.DigestResponse, err error) {
+	ctx, cancel := context.WithTimeout(sh.Ctx, captureTimeout)
+	defer cancel()
+	defer context.AfterFunc(ctx, func() {
+		if sh.digests.waiting.CompareAndSwap(job, nil) {
+			job.captured <- capturedRange{err: errNoMarker}
+		}
+	})()
+	c := <-job.captured
+	if c.err != nil {
+		return a, c.err
+	}
+	cpu := sh.Node.startCPUMeter()
+	defer cpu.stop()
+	a.RangeDigest, err = c.Digest()
+	a.Index, a.Release, a.CPU = c.index, Version, int64(c.took+cpu.lap())
+	return a, errors.Join(err, c.Close())
+}
+
+// captureIfMarker is called after each log entry has been applied, and before the next one.
+func (sh *Shard) captureIfMarker(index uint64, entry []byte) {
+	job := sh.digests.waiting.Load()
+	if job == nil || index <= job.after {
+		return
+	}
+	if h, _, err := engine.DecodeHeader(entry); err != nil || h.Origin.Loop != digestLoop || !sh.digests.waiting.CompareAndSwap(job, nil) {
+		return
+	}
+	begun := sh.Node.uptime()
+	c, err := sh.Engine.Keys().CaptureRange(job.from)
+	job.captured <- capturedRange{c, index, sh.Node.uptime() - begun, err}
+}

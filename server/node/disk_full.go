@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -194,6 +195,9 @@ func (n *Node) freeSpace(r *spaceRecovery) {
 	log := n.AOF.Stats()
 	shrink := r.log.shouldShrink(log, n.segmentSize(n.config.Load()))
 	n.reserve.lendToTables(floor, func() {
+		if slices.ContainsFunc(n.All(), func(sh *Shard) bool { return sh.Checkpoints.Failing.Load() }) {
+			defer n.reserve.compactions.pause()()
+		}
 		if n.truncateLog(shrink, true) == nil && shrink {
 			r.log.shrunkAt = log.Written
 		}

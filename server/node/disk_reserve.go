@@ -31,7 +31,8 @@ type diskReserve struct {
 	tableWriteFailed atomic.Bool           // a write to a table or value file found the disk full
 	filesLeft        atomic.Int32          // the files from 0 up to this number exist
 	tableFiles       atomic.Int32          // how many files, counted from the last, tables and value files may use
-	filesMu          lock.Leaf             // held while files are deleted or created
+	compactions      compactionGate
+	filesMu          lock.Leaf // held while files are deleted or created
 }
 
 // reserveDirName is the name of the reserve's directory in the data directory.
@@ -262,7 +263,13 @@ func (fs reservingFS) Unwrap() vfs.FS { return fs.FS }
 // Create implements vfs.FS.
 func (fs reservingFS) Create(name string, category vfs.DiskWriteCategory) (f vfs.File, err error) {
 	if store.IsDataFile(name) {
+		if category == compactionCategory {
+			fs.reserve.compactions.wait()
+		}
 		err = fs.reserve.retryTableWrite(func() (err error) { f, err = fs.FS.Create(name, category); return err })
+		if category == compactionCategory {
+			return compactionFile{tableFile{f, fs.reserve}, &fs.reserve.compactions}, err
+		}
 		return tableFile{f, fs.reserve}, err
 	}
 	err = fs.reserve.retryWithReserve(func() (err error) { f, err = fs.FS.Create(name, category); return err })

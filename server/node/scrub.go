@@ -193,7 +193,7 @@ func (n *Node) ScrubStatus() cluster.ScrubStatus {
 		pass := s.digestPass(sh.ID)
 		status.Running = status.Running || pass.Running && interval > 0 && sh.Group.CanRead()
 		status.Mismatches += max(pass.Findings, pass.LastFindings)
-		if pass.Problem != "" {
+		if status.Problem == "" {
 			status.Problem = pass.Problem
 		}
 		if at := pass.Completed.UnixMilli(); pass.Completed.IsZero() {

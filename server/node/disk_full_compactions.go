@@ -16,7 +16,7 @@ import (
 const (
 	compactionCategory vfs.DiskWriteCategory = "pebble-compaction"
 
-	compactionBackoff      = time.Second
+	fullDiskBackoff        = time.Second
 	compactionPollInterval = 20 * time.Millisecond
 	maxCompactionDelay     = 30 * time.Second
 	// compactionAbortTime is how long an aborted compaction gets to remove its files.
@@ -32,7 +32,7 @@ type compactionGate struct {
 // wait returns when a compaction may create a file.
 func (g *compactionGate) wait() {
 	if g.failed.Swap(false) {
-		time.Sleep(compactionBackoff)
+		time.Sleep(fullDiskBackoff)
 	}
 	for waited := time.Duration(0); g.paused.Load() && waited < maxCompactionDelay; waited += compactionPollInterval {
 		time.Sleep(compactionPollInterval)

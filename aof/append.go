@@ -7,43 +7,44 @@ import (
 )
 
 const (
-	// controlReserve is kept free at a segment's end for records that let space be freed when the disk
-	// is full, in bytes.
+	// controlReserve is the number of bytes at the end of a segment that are reserved for control records, which are
+	// needed to free space when the disk is full.
 	controlReserve = 4096
-	// maxWrite bounds one write of several entries, in bytes; a single entry may be larger.
+	// maxWrite is the maximum size in bytes of a write of several entries. A single entry may be larger.
 	maxWrite = 4 << 20
 	// earlySyncBytes is the amount of unsynced data that starts a sync in the background. It shortens the sync at the end
 	// of a segment, for which all appends wait.
 	earlySyncBytes = 16 << 20
 )
 
-// room says what an append does when the current segment is full and no other is prepared.
+// room selects how an append behaves when the current segment is full and the next one is not prepared.
 type room uint8
 
 const (
-	waitForRoom room = iota // for entries
-	useReserve              // for small records; waits once the reserve is used up too
-	onlyIfRoom              // for small records; never waits, returns errNoRoom
+	waitForRoom room = iota // for entries: waits for the next segment
+	useReserve              // for control records: uses controlReserve, and waits once that is exhausted
+	onlyIfRoom              // for control records: returns errSegmentFull instead of waiting for the next segment
 )
 
-// ErrNoRoom says that entries were not written, none of them, since no further segment can be made.
+// ErrNoRoom is returned when there is no disk space for the entries or for a new segment. None of the entries was
+// stored.
 var ErrNoRoom = errors.New("no disk space for the log")
 
 var (
-	errNoRoom = errors.New("the segment is full")
-	errTurned = errors.New("the log has switched to another segment")
+	errSegmentFull = errors.New("the segment is full")
+	errRotated     = errors.New("the log has switched to another segment")
 )
 
-// written says where an append has put its records.
-type written struct {
+// appendResult describes where an append wrote its records.
+type appendResult struct {
 	segment  *segment
 	offset   int64 // in the segment
-	position int64 // after the last byte
+	position int64 // log position after the last byte
 }
 
-// append writes finished records, entries of which are entries, as one write. If acknowledge is set it
-// returns only when the policy in force allows to acknowledge them.
-func (l *Log) append(buf []byte, entries int, how room, acknowledge bool) (written, error) {
+// append writes the finished records in buf with a single write. entries is the number of those records that are
+// entries. If acknowledge is set, append returns only when the records are as durable as the sync policy requires.
+func (l *Log) append(buf []byte, entries int, how room, acknowledge bool) (appendResult, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	w, err := l.appendLocked(buf, entries, how)
@@ -53,31 +54,32 @@ func (l *Log) append(buf []byte, entries int, how room, acknowledge bool) (writt
 	return w, err
 }
 
-// appendIn appends like append, unacknowledged, but only to the segment with this number.
-func (l *Log) appendIn(seq uint32, buf []byte, entries int) (written, error) {
+// appendIn is like append without acknowledge, but returns errRotated unless the records would go to segment seq.
+func (l *Log) appendIn(seq uint32, buf []byte, entries int) (appendResult, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := l.makeRoomLocked(int64(len(buf)), waitForRoom); err != nil {
-		return written{}, err
+		return appendResult{}, err
 	}
 	if l.currentLocked().seq != seq {
-		return written{}, errTurned
+		return appendResult{}, errRotated
 	}
 	return l.appendLocked(buf, entries, waitForRoom)
 }
 
-// appendLocked may release the lock while it waits for room, but not after it has made the records' place.
-func (l *Log) appendLocked(buf []byte, entries int, how room) (written, error) {
+// appendLocked writes the records to the current segment without syncing them. It may release the lock while it waits
+// for space, but holds it from choosing the offset until the write completes.
+func (l *Log) appendLocked(buf []byte, entries int, how room) (appendResult, error) {
 	if err := l.makeRoomLocked(int64(len(buf)), how); err != nil {
-		return written{}, err
+		return appendResult{}, err
 	}
 	s := l.currentLocked()
-	w := written{segment: s, offset: s.end}
+	w := appendResult{segment: s, offset: s.end}
 	if err := l.writeLocked(buf); err != nil {
-		return written{}, err
+		return appendResult{}, err
 	}
 	s.live += entries
-	l.mu.content = l.mu.written
+	l.mu.contentEnd = l.mu.written
 	if l.mu.policy != Always && !l.mu.syncing && l.mu.written-l.mu.synced >= earlySyncBytes {
 		select {
 		case l.syncSoon <- struct{}{}:
@@ -93,35 +95,35 @@ func (l *Log) currentLocked() *segment { return l.mu.segments[len(l.mu.segments)
 // writeLocked seals the records and writes them at the end of the current segment.
 func (l *Log) writeLocked(buf []byte) error {
 	s := l.currentLocked()
-	vouched := max(l.mu.synced-s.base, segmentHeaderSize)
-	seal(buf, s.end, s.incarnation, vouched)
+	watermark := max(l.mu.synced-s.base, segmentHeaderSize)
+	seal(buf, s.end, s.incarnation, watermark)
 	if err := l.writeAtLocked(s, buf); err != nil {
 		return err
 	}
 	s.end += int64(len(buf))
 	l.mu.written += int64(len(buf))
-	l.mu.vouched = l.mu.synced
+	l.mu.watermark = l.mu.synced
 	l.mu.writes++
 	return nil
 }
 
-// writeAtLocked writes sealed records at the end of a segment. A file system that never overwrites blocks in place needs room for
-// them although the segment is filled. If there is none, nothing of the records stays, and the error is ErrNoRoom. All other
-// failures end the log.
+// writeAtLocked writes sealed records at the end of a segment. On a copy-on-write file system this needs free space
+// even though the segment is preallocated. If the disk is full, the partial write is erased and the error wraps
+// ErrNoRoom. Any other error fails the log.
 func (l *Log) writeAtLocked(s *segment, buf []byte) error {
 	n, err := s.file.WriteAt(buf, s.end)
-	partly := n
+	maxWritten := n
 	for IsNoSpace(err) && l.opts.NoRoom() {
 		n, err = s.file.WriteAt(buf, s.end)
-		partly = max(partly, n)
+		maxWritten = max(maxWritten, n)
 	}
 	if err == nil {
 		return nil
 	}
 	err = fmt.Errorf("writing %s at offset %d: %w", s.path, s.end, err)
 	if IsNoSpace(err) {
-		// Whole records may be among the bytes that were written: a restart would find them.
-		erased := s.erase(s.end, int64(partly))
+		// The partial write may contain complete records, which a restart would replay.
+		erased := s.erase(s.end, int64(maxWritten))
 		if erased == nil {
 			return fmt.Errorf("%w: %w", ErrNoRoom, err)
 		}
@@ -130,7 +132,7 @@ func (l *Log) writeAtLocked(s *segment, buf []byte) error {
 	return l.failLocked(err)
 }
 
-// erase overwrites so many bytes of the segment with zeros, and syncs them.
+// erase overwrites n bytes at offset from with zeros, and syncs the file.
 func (s *segment) erase(from, n int64) error {
 	if n == 0 {
 		return nil
@@ -143,8 +145,8 @@ func (s *segment) erase(from, n int64) error {
 	return s.file.SyncData()
 }
 
-// makeRoomLocked returns when the current segment has room, turning to the next one if needed. A record that is larger than a segment
-// goes to the beginning of a new one, which grows.
+// makeRoomLocked waits until the current segment can take need bytes, rotating to the next segment if necessary. A
+// record larger than a segment is written at the start of a new segment, which grows to hold it.
 func (l *Log) makeRoomLocked(need int64, how room) error {
 	for hurried := false; ; {
 		if l.mu.failed != nil {
@@ -163,12 +165,12 @@ func (l *Log) makeRoomLocked(need int64, how room) error {
 		}
 		switch {
 		case l.mu.next == nil && how == onlyIfRoom:
-			return errNoRoom
+			return errSegmentFull
 		case l.mu.syncing:
 			l.changed.Wait()
 		case l.mu.next != nil:
 			l.mu.lean = false
-			if err := l.turnLocked(); err != nil {
+			if err := l.rotateLocked(); err != nil {
 				return err
 			}
 		case IsNoSpace(l.mu.prepareErr) && !hurried: // the keeper uses Options.NoRoom only if an append waits
@@ -187,14 +189,15 @@ func (l *Log) makeRoomLocked(need int64, how room) error {
 	}
 }
 
-// fresh returns whether the segment has nothing but its beginning.
+// fresh reports whether the segment is no longer than its header plus the largest possible begin record.
 func (s *segment) fresh() bool {
-	return s.end <= segmentHeaderSize+recordSize(beginningFixedSize+maxBootIDLength)
+	return s.end <= segmentHeaderSize+recordSize(beginInfoFixedSize+maxBootIDLength)
 }
 
-// turnLocked goes on to the next segment. The old one is synced first (L3), with the lock held: once per
-// segment, everybody waits. Nobody else may be syncing it, or the system might report a failure to them only.
-func (l *Log) turnLocked() error {
+// rotateLocked switches to the prepared segment. It first syncs the current one (L3) with the lock held, so all
+// appends stall once per segment. No other sync may be in flight, because the operating system might report a failure
+// only to that sync.
+func (l *Log) rotateLocked() error {
 	if err := l.syncCurrentLocked(); err != nil {
 		return err
 	}
@@ -202,12 +205,12 @@ func (l *Log) turnLocked() error {
 	return l.beginNextLocked(l.mu.segments[0].seq)
 }
 
-// syncCurrentLocked syncs the current segment without giving up the lock.
+// syncCurrentLocked syncs the current segment without releasing the lock.
 func (l *Log) syncCurrentLocked() error {
 	s := l.currentLocked()
 	began := l.opts.Now()
 	if err := s.file.SyncData(); err != nil {
-		if err = l.syncAgainLocked(s, err); err != nil {
+		if err = l.retrySyncLocked(s, err); err != nil {
 			return l.failLocked(fmt.Errorf("syncing %s: %w", s.path, err))
 		}
 	}
@@ -215,10 +218,11 @@ func (l *Log) syncCurrentLocked() error {
 	return nil
 }
 
-// syncAgainLocked goes on after a sync of the current segment has failed for want of room, as network file systems report it, if NoRoom frees some.
-// The system may have dropped what it could not write, and a second sync would not say so. So all records since the last sync are read back, checked
-// and written again before that.
-func (l *Log) syncAgainLocked(s *segment, failed error) error {
+// retrySyncLocked retries a sync of the current segment that failed because the disk is full, as happens on network
+// file systems, for as long as Options.NoRoom frees space. The operating system may have dropped the pages that it
+// could not write, and a second sync would not report that. So all records since the last sync are read back,
+// verified and rewritten first. Any other error is returned unchanged.
+func (l *Log) retrySyncLocked(s *segment, failed error) error {
 	from := max(l.mu.synced-s.base, segmentHeaderSize)
 	for IsNoSpace(failed) && l.opts.NoRoom() {
 		records := make([]byte, s.end-from)
@@ -242,6 +246,7 @@ func (l *Log) syncAgainLocked(s *segment, failed error) error {
 	return failed
 }
 
+// countSyncLocked records a completed sync: it updates the metrics, advances the synced position and wakes waiters.
 func (l *Log) countSyncLocked(position int64, took time.Duration) {
 	l.mu.syncs++
 	l.mu.syncTime += took
@@ -256,7 +261,7 @@ func (l *Log) countSyncLocked(position int64, took time.Duration) {
 
 // beginNextLocked makes the prepared segment the current one and writes its first record, unsynced.
 func (l *Log) beginNextLocked(start uint32) error {
-	b := beginning{start: start, policy: l.mu.recorded, forgot: l.mu.forgot, bootID: l.opts.BootID}
+	b := beginInfo{start: start, policy: l.mu.recorded, forgot: l.mu.forgot, bootID: l.opts.BootID}
 	if n := len(l.mu.segments); n > 0 {
 		b.prevIncarnation, b.prevEnd = l.mu.segments[n-1].incarnation, l.mu.segments[n-1].end
 	}
@@ -266,19 +271,19 @@ func (l *Log) beginNextLocked(start uint32) error {
 	l.mu.segments = append(l.mu.segments, s)
 	l.mu.next = nil
 	l.hurry.Store(false)
-	if err := l.writeLocked(appendBeginning(nil, &b)); err != nil {
-		if l.mu.failed == nil { // the disk has no room for the record, and a segment without it takes no others: the next append tries again
+	if err := l.writeLocked(appendBeginRecord(nil, &b)); err != nil {
+		if l.mu.failed == nil { // no disk space for the begin record, which must come first; the next append retries
 			l.mu.segments, l.mu.next = l.mu.segments[:len(l.mu.segments)-1], s
 		}
 		return err
 	}
-	l.mu.content = l.mu.written
+	l.mu.contentEnd = l.mu.written
 	l.work.Signal()
 	return nil
 }
 
-// awaitSyncLocked returns when everything up to position is on stable storage. The first caller syncs for all writes so far; the next
-// sync covers those that come meanwhile.
+// awaitSyncLocked waits until the log is on stable storage up to position. The first caller syncs all writes so far,
+// with the lock released; writes that arrive during that sync share the next one.
 func (l *Log) awaitSyncLocked(position int64) error {
 	for l.mu.synced < position {
 		if l.mu.failed != nil {
@@ -297,7 +302,7 @@ func (l *Log) awaitSyncLocked(position int64) error {
 		l.mu.Lock()
 		l.mu.syncing = false
 		if err != nil {
-			if err = l.syncAgainLocked(s, err); err != nil {
+			if err = l.retrySyncLocked(s, err); err != nil {
 				l.changed.Broadcast()
 				return l.failLocked(fmt.Errorf("syncing %s: %w", s.path, err))
 			}
@@ -308,7 +313,8 @@ func (l *Log) awaitSyncLocked(position int64) error {
 	return nil
 }
 
-// failLocked ends the log and tells the owner, with the lock released.
+// failLocked marks the log as permanently failed and returns its error. On the first failure it calls Options.Fatal,
+// with the lock released.
 func (l *Log) failLocked(err error) error {
 	if l.mu.failed != nil {
 		return l.mu.failed
@@ -324,7 +330,7 @@ func (l *Log) failLocked(err error) error {
 	return failed
 }
 
-// Sync returns when everything that has been appended so far is on stable storage, whatever the policy.
+// Sync waits until all records appended so far are on stable storage, regardless of the policy.
 func (l *Log) Sync() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -334,8 +340,9 @@ func (l *Log) Sync() error {
 	return l.awaitSyncLocked(l.mu.written)
 }
 
-// release takes entries out of their segments' accounts and lets the keeper look for segments to retire.
-func (l *Log) release(out []freed) {
+// release subtracts removed entries from their segments' live counts, and wakes the keeper if the first segment can
+// be retired.
+func (l *Log) release(out []freedEntries) {
 	if len(out) == 0 {
 		return
 	}
@@ -350,8 +357,8 @@ func (l *Log) release(out []freed) {
 	}
 }
 
-// bytesBefore returns the size of the files from a segment up to the current one, without it, and the
-// number of the current one.
+// bytesBefore returns the total file size of the segments from oldest up to but excluding the current one, and the
+// number of the current segment.
 func (l *Log) bytesBefore(oldest uint32) (bytes int64, current uint32) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// systemBootID returns the random number that Linux draws at every boot, or "" if it is hidden.
+// systemBootID returns the random ID that Linux generates at each boot, or "" if it is unavailable.
 func systemBootID() string {
 	id, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil || len(id) > maxBootIDLength {

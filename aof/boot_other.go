@@ -2,5 +2,5 @@
 
 package aof
 
-// systemBootID is unknown here: every unclean stop then counts as a loss of power, which is safe.
+// systemBootID returns "" on this platform. Every unclean shutdown is then treated as a power loss, which is safe.
 func systemBootID() string { return "" }

@@ -7,34 +7,34 @@ import (
 )
 
 const (
-	// carryFactor is how many times their own size entries must keep on disk to be worth carrying.
+	// Entries are carried only if the segments that they pin are at least carryFactor times their size.
 	carryFactor = 4
-	// maxCarry bounds, in bytes, how much is carried at once; a single entry may be larger. It all goes into one
-	// write, so that all copies are in one segment, and every shard's writers wait for that.
+	// maxCarry is the maximum number of bytes carried at once; a single entry may be larger. The copies go into a
+	// single write, so that they share a segment, and that write blocks the writers of all shards.
 	maxCarry = 2 << 20
-	// maxRun bounds, in bytes, how much is read at once of entries that lie next to each other.
+	// maxRun is the maximum size in bytes of one read of adjacent entries.
 	maxRun = 256 << 10
 )
 
-// carryAttempts is how often carry starts anew because the log has changed meanwhile.
+// carryAttempts is the maximum number of attempts that carry makes while the log changes concurrently.
 const carryAttempts = 3
 
-// errChanged says that entries are no longer where they were.
-var errChanged = errors.New("the entries were removed or moved")
+// errEntriesMoved means that entries were removed or relocated while they were being copied.
+var errEntriesMoved = errors.New("the entries were removed or moved")
 
-// carry copies the shard's entries from old segments to the current one, if they are few. The entry of a
-// quiet shard's last checkpoint has to stay readable forever, and would pin the log otherwise. The shard takes
-// entries meanwhile, but for the moment in which the copies are written: the caller does not hold write.
+// carry copies the shard's entries from old segments to the current one, if they are small enough. The entry of an
+// idle shard's last checkpoint must stay readable indefinitely, and would otherwise pin all later segments. Appends
+// to the shard are blocked only while the copies are written. The caller must not hold s.write.
 //
-// Afterwards the shard has no entry in a segment before that of the copies. This must be so: otherwise a segment
-// between could go later (its entries truncated), and what is read after that would have a gap.
+// After a copy, the shard must have no entry in an earlier segment than the copies. Otherwise a segment in between
+// could be retired once its entries are truncated, and replay would find a gap.
 func (s *ShardLog) carry() error {
 	for range carryAttempts {
-		first, n, current := s.old()
+		first, n, current := s.entriesToCarry()
 		if n == 0 {
 			return nil
 		}
-		if err := s.carryTo(current, first, n); !errors.Is(err, errTurned) && !errors.Is(err, errChanged) {
+		if err := s.carryTo(current, first, n); !errors.Is(err, errRotated) && !errors.Is(err, errEntriesMoved) {
 			if err != nil {
 				err = fmt.Errorf("copying old entries of shard %d to the current segment: %w", s.id, err)
 			}
@@ -44,8 +44,9 @@ func (s *ShardLog) carry() error {
 	return nil
 }
 
-// old counts the entries at the front that are not in the current segment; n is 0 if they are not worth carrying.
-func (s *ShardLog) old() (first uint64, n int, current uint32) {
+// entriesToCarry returns the first index and the count of the shard's leading entries that are outside the current
+// segment, and that segment's number. n is 0 if the entries are not worth carrying.
+func (s *ShardLog) entriesToCarry() (first uint64, n int, current uint32) {
 	s.mu.RLock()
 	oldest := s.mu.entries.oldest()
 	s.mu.RUnlock()
@@ -55,9 +56,9 @@ func (s *ShardLog) old() (first uint64, n int, current uint32) {
 	pinned, current := s.log.bytesBefore(oldest.seq)
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	places, bytes := &s.mu.entries.places, int64(0)
-	for ; n < places.n && places.at(n).segment != current; n++ {
-		bytes += places.at(n).size()
+	locations, bytes := &s.mu.entries.locations, int64(0)
+	for ; n < locations.n && locations.at(n).segment != current; n++ {
+		bytes += locations.at(n).size()
 		if bytes > pinned/carryFactor || bytes > maxCarry && n > 0 {
 			return 0, 0, current
 		}
@@ -65,34 +66,35 @@ func (s *ShardLog) old() (first uint64, n int, current uint32) {
 	return s.mu.entries.firstIndex(), n, current
 }
 
-// carryTo copies n entries to the current segment, or returns errTurned if that is another by now.
+// carryTo copies the n entries starting at first to segment current. It returns errRotated if that segment is no
+// longer the current one, and errEntriesMoved if the entries changed concurrently.
 func (s *ShardLog) carryTo(current uint32, first uint64, n int) error {
 	b, run := pool.Get().(*buffers), pool.Get().(*buffers)
 	defer b.free()
 	defer run.free()
-	// From the last to the first: if the originals are gone when the log is read again, each copy
-	// joins those that were read before it.
-	for len(b.places) < n {
-		if err := s.copyRun(first, first+uint64(n-len(b.places))-1, b, run); err != nil {
+	// Copy in descending order, so that each copy is contiguous with the copies before it if the log is replayed
+	// after the originals are gone.
+	for len(b.locations) < n {
+		if err := s.copyRun(first, first+uint64(n-len(b.locations))-1, b, run); err != nil {
 			return err
 		}
 	}
 	s.write.Lock()
 	defer s.write.Unlock()
-	for i, p := range b.places {
+	for i, p := range b.locations {
 		if now, _, ok := s.mu.entries.find(first + uint64(n-i) - 1); !ok || now != p {
-			return errChanged
+			return errEntriesMoved
 		}
 	}
 	w, err := s.log.appendIn(current, b.bytes, n)
 	if err != nil {
 		return err
 	}
-	var out []freed
+	var out []freedEntries
 	offset := w.offset
 	s.mu.Lock()
-	for i, p := range b.places {
-		moved := newPlace(w.segment.seq, offset, p.size())
+	for i, p := range b.locations {
+		moved := newLocation(w.segment.seq, offset, p.size())
 		out, _ = s.mu.entries.carry(first+uint64(n-i)-1, w.segment, moved, out)
 		offset += p.size()
 	}
@@ -101,13 +103,14 @@ func (s *ShardLog) carryTo(current uint32, first uint64, n int) error {
 	return nil
 }
 
-// copyRun appends the records of an entry and of those before it that lie next to it, down to first, as carried ones. Their payloads
-// stay as they are. They are read at once into run: there may be tens of thousands of them.
+// copyRun appends to b the record of entry last and those of the physically adjacent entries before it, down to first
+// at most, marked as carried. The payloads are unchanged. There may be tens of thousands of records, so they are
+// fetched with a single read, using run as the buffer.
 func (s *ShardLog) copyRun(first, last uint64, b, run *buffers) error {
-	from := len(b.places)
+	from := len(b.locations)
 	segment, size := s.findRun(first, last, b)
 	if segment == nil {
-		return errChanged
+		return errEntriesMoved
 	}
 	defer segment.pin.RUnlock()
 	if segment.file == nil {
@@ -116,11 +119,11 @@ func (s *ShardLog) copyRun(first, last uint64, b, run *buffers) error {
 	if int64(cap(run.bytes)) < size {
 		run.bytes = make([]byte, size)
 	}
-	raw, start := run.bytes[:size], b.places[len(b.places)-1].offset()
+	raw, start := run.bytes[:size], b.locations[len(b.locations)-1].offset()
 	if _, err := segment.file.ReadAt(raw, start); err != nil {
 		return fmt.Errorf("reading %s at offset %d: %w", segment.path, start, err)
 	}
-	for i, p := range b.places[from:] {
+	for i, p := range b.locations[from:] {
 		at := len(b.bytes)
 		b.bytes = append(b.bytes, raw[p.offset()-start:][:p.size()]...)
 		header := b.bytes[at:]
@@ -129,16 +132,17 @@ func (s *ShardLog) copyRun(first, last uint64, b, run *buffers) error {
 			return err
 		}
 		header[44] = byte(kindCarried)
-		if r.kind == kindStandIn {
-			header[45] = standInType
+		if r.kind == kindPlaceholder {
+			header[45] = placeholderType
 		}
-		binary.LittleEndian.PutUint32(header[12:], 0) // the voucher of its old place
+		binary.LittleEndian.PutUint32(header[12:], 0) // clear the original's watermark
 	}
 	return nil
 }
 
-// findRun appends the places of a run of entries, the last one first, and pins their segment, which the caller unpins; nil: there is no
-// such entry.
+// findRun appends to b, in descending order, the locations of the physically adjacent entries that end with last. It
+// returns their total size and their segment, which is pinned and must be unpinned by the caller. The segment is nil
+// if entry last does not exist.
 func (s *ShardLog) findRun(first, last uint64, b *buffers) (in *segment, size int64) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -146,12 +150,12 @@ func (s *ShardLog) findRun(first, last uint64, b *buffers) (in *segment, size in
 	if !ok {
 		return nil, 0
 	}
-	for b.places, size = append(b.places, p), p.size(); last > first; last-- {
+	for b.locations, size = append(b.locations, p), p.size(); last > first; last-- {
 		before, _, ok := s.mu.entries.find(last - 1)
 		if !ok || before.segment != p.segment || before.offset()+before.size() != p.offset() || size+before.size() > maxRun {
 			break
 		}
-		b.places, size, p = append(b.places, before), size+before.size(), before
+		b.locations, size, p = append(b.locations, before), size+before.size(), before
 	}
 	in.pin.RLock()
 	return in, size

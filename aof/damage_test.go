@@ -118,13 +118,13 @@ func lastRecord(t *testing.T, im image, name string) int64 {
 
 // vouchedUpTo returns the offset up to which a segment's records vouch.
 func vouchedUpTo(im image, name string) int64 {
-	data, vouched := im[name], int64(segmentHeaderSize)
-	for offset := vouched; ; {
+	data, watermark := im[name], int64(segmentHeaderSize)
+	for offset := watermark; ; {
 		r, ok := decodeHeader(data[offset:], offset, incarnationOf(data))
 		if !ok {
-			return vouched
+			return watermark
 		}
-		vouched = max(vouched, r.vouched)
+		watermark = max(watermark, r.watermark)
 		offset += r.size()
 	}
 }
@@ -258,7 +258,7 @@ func TestVoucherAtEveryOffset(t *testing.T) {
 			seal(voucher, offset, 7, bad+alignment)
 			copy(file[offset:], voucher)
 			sc := scanner{segment: &segment{incarnation: 7}, file: bytes.NewReader(file), size: size}
-			if err := sc.refuteTail(bad); !errors.Is(err, ErrDamaged) {
+			if err := sc.checkTornTail(bad); !errors.Is(err, ErrDamaged) {
 				t.Fatalf("filler %#x, voucher at %d: got %v, want %v", filler, offset, err, ErrDamaged)
 			}
 		}

@@ -1,51 +1,51 @@
-// Package aof is a node's log: one append-only sequence of records, kept in segment files, that holds
-// the Raft entries of all the node's shards. Each shard sees its part through a ShardLog, which is a
-// monotonic raft.LogStore.
+// Package aof implements a node's write-ahead log: a single append-only sequence of records, stored in segment files,
+// that holds the Raft entries of all the node's shards. Each shard accesses its entries through a ShardLog, which is
+// a monotonic raft.LogStore.
 //
-// # What must be true
+// # Invariants
 //
-//   - L1 An acknowledged entry survives what its policy promises: stable storage (Always), the operating
-//     system (EverySec, No). The write system call is done before StoreLogs returns, whatever the policy.
-//   - L2 Records are appended by one write per call under one lock; syncs are shared. A goroutine that needs a sync
-//     and finds none running does it for all writes so far; the others wait for it.
-//   - L3 A segment is synced completely before the first record goes into its successor. So only the last
-//     segment can have a torn tail.
-//   - L4 A segment's bytes are only ever read with the incarnation of its header. That is a random number,
-//     drawn anew each time the file is put to use. It seeds every checksum, together with the record's own
-//     offset. Bytes of an earlier life, or copies of a record inside a value, do not check out.
-//   - L5 Segments are dropped from the front only, after a synced record says where the log now starts.
-//     From there to the end their numbers have no gap; a missing one is damage.
-//   - L6 A failed write or sync ends the log. It is never tried again, since the system may have dropped
-//     the pages that it could not write. The one exception is a disk without room, if Options.NoRoom frees some: the write
-//     is repeated, and before a sync is, so are all writes since the last one. Otherwise what was written of a refused
-//     write is erased, and a sync that has failed ends the log.
+//   - L1 An acknowledged entry has reached stable storage (policy Always) or the operating system (EverySec, No).
+//     Under every policy, the write system call completes before StoreLogs returns.
+//   - L2 Each append is one write under one lock; syncs are shared. A goroutine that needs a sync and finds none in
+//     flight syncs all writes so far, and the other goroutines wait for it.
+//   - L3 A segment is fully synced before the first record is written to its successor, so only the last segment can
+//     have a torn tail.
+//   - L4 A segment's records are valid only under the incarnation in its header, a random number that is generated
+//     each time the file becomes a segment. The incarnation and the record's offset seed each header checksum, so
+//     stale records in a recycled file, and copies of a record inside a value, fail verification.
+//   - L5 Segments are dropped only from the front, and only after a record with the log's new start has been synced.
+//     From the start onward, segment numbers are contiguous; a missing segment is damage.
+//   - L6 A failed write or sync fails the log permanently. It is not retried, because the operating system may have
+//     dropped the pages that it could not write. The only exception is a full disk. If Options.NoRoom frees space, a
+//     write is retried, and a sync is retried after rewriting all records since the last sync. Otherwise the partial
+//     write is erased and rejected, while a failed sync still fails the log.
 //
-// # The torn tail
+// # Torn tails
 //
-// Every record says up to which offset its segment was synced when it was written (its voucher). Reading
-// stops at the first record that does not check out. If any later header in the segment checks out and
-// vouches for an offset beyond that place, synced bytes were lost. That is damage, and the log refuses to
-// open. Otherwise the rest was never synced, nobody was told that it was, and it is cut off. When the log
-// falls idle, and when it is closed, an empty record vouches for what came last.
+// Every record carries a sync watermark: the offset up to which its segment was synced when the record was written.
+// Reading stops at the first invalid record. If a later valid header in the segment has a watermark beyond that
+// record's offset, synced data was lost; this is damage, and Open fails. Otherwise the remainder was never synced or
+// reported as synced, and is discarded. When the log becomes idle, and when it is closed, it writes an empty record
+// whose watermark covers the preceding records.
 //
-// Each time a log is opened it starts a new segment, whose first record says where the one before
-// ended; what was cut off once stays cut off.
+// Every Open starts a new segment, whose first record stores the end offset of the previous segment, so a discarded
+// tail never reappears.
 //
 // # Files
 //
-// A folder holds NNNNNNNNNN.log (segments, numbered without gaps in the order of the log) and
-// spare-NNNNNNNNNN (files to be used as segments later, contents without meaning). A file is filled first
-// (with zeros, by Options.Allocate, or with an earlier life's bytes), then gets its header, and both are synced. Only then is it
-// named as a segment, so a bad header in a segment is always damage.
+// The directory contains NNNNNNNNNN.log (segments, numbered consecutively in log order) and spare-NNNNNNNNNN (files
+// kept for reuse as segments, whose contents are meaningless). A file is first preallocated (with zeros, with
+// Options.Allocate, or by its previous use), then gets its header, and is synced. Only then is it renamed to a
+// segment name, so an invalid segment header is always damage.
 //
 // # Segment
 //
 //	offset      size
 //	0           8      magic "LARDRAOF"
-//	8           4      version of the format (1)
-//	12          4      number of the segment
+//	8           4      format version (1)
+//	12          4      segment number
 //	16          8      incarnation
-//	24          8      size of the file when it got this header; a shorter file is damaged
+//	24          8      file size when this header was written; a shorter file is damaged
 //	32          4      CRC-32C of bytes 0 to 31
 //	4096               records
 //
@@ -57,34 +57,36 @@
 //	0           4      CRC-32C of bytes 4 to 47, seeded with incarnation and offset in the file
 //	4           4      CRC-32C of the payload with its padding
 //	8           4      length of the payload
-//	12          4      voucher: offset up to which the segment was synced, in units of 8 bytes
+//	12          4      watermark: offset up to which the segment was synced, in units of 8 bytes
 //	16          8      shard
 //	24          8      index
 //	32          8      term
 //	40          4      length of the entry's extensions
 //	44          1      kind
-//	45          1      Raft's type of the entry
-//	46          1      flags: 1 the data is compressed (s2), 2 the payload begins with a time
+//	45          1      Raft entry type
+//	46          1      flags: 1 the data is compressed (s2), 2 the payload begins with a timestamp
 //	47          1      zero
-//	48                 payload: time (8 bytes, Unix nanoseconds), extensions, data; zeros up to a multiple of 8
+//	48                 payload: timestamp (8 bytes, Unix nanoseconds), extensions, data; zeros up to a multiple of 8
 //
-// The header has a checksum of its own so that a search for vouchers after a torn record costs time
-// proportional to the segment, whatever its values imitate.
+// The header has its own checksum so that the search for watermarks after a torn record takes time linear in the
+// segment size, even if values contain data that resembles records.
 //
-// The kinds of records:
+// The record kinds are:
 //
-//	entry
-//	carried entry       a copy of an old one, written so that its segment can go
-//	stand-in            the shard is emptied, and its log goes on after this index and term
-//	truncation, cut     of a suffix, of a prefix
-//	beginning           of a segment
-//	start, state        the log's new start, a change of its state
-//	voucher             nothing but that
-//	clean close
+//	entry               a Raft entry
+//	carried entry       a copy of an old entry, written so that the original's segment can be retired
+//	placeholder         empties the shard's log, which continues after this index and term
+//	truncate, cut       removes a suffix, or a prefix, of the shard's log
+//	begin               the first record of a segment
+//	start               the log's new first segment
+//	state               a change of the sync policy or of the MayHaveForgotten flag
+//	watermark           carries only the sync watermark
+//	closed              marks a clean shutdown
 //
 // # Goroutines
 //
-// The keeper (keeper.go) prepares the next segment ahead of need and retires those that nobody needs. It also
-// replaces large files by small ones on request (shrink.go). The ticker (ticker.go) syncs once a second under EverySec,
-// syncs early if much is unsynced, and writes vouchers. Both are started by Open and waited for by Close. Appends and syncs run on the goroutines of the callers.
+// The keeper (keeper.go) preallocates the next segment and retires segments without live entries. On request it also
+// replaces large files with small ones (shrink.go). The ticker (ticker.go) syncs once a second under EverySec, syncs
+// early when much data is unsynced, and writes watermark records. Open starts both, and Close waits for them. Appends
+// and their syncs run on the callers' goroutines.
 package aof

@@ -2,33 +2,34 @@ package aof
 
 import "fmt"
 
-// entries says where a shard's live entries lie: indexes first to last, without a gap.
+// entries is the in-memory index of a shard's live entries, whose Raft indexes are contiguous.
 type entries struct {
-	first  uint64 // meaningless while empty
-	places places
-	bytes  int64
-	// shares counts the entries in each segment that has any.
-	shares map[uint32]*share
+	first     uint64 // meaningless while empty
+	locations locations
+	bytes     int64
+	// bySegment has an element for each segment that holds live entries of the shard.
+	bySegment map[uint32]*segmentUsage
 }
 
-type share struct {
+// segmentUsage describes a shard's live entries in one segment.
+type segmentUsage struct {
 	segment *segment
 	live    int
-	end     int64 // highest offset at which one of the shard's entries has ended; exceeds the segment's size after a large entry
+	end     int64 // highest end offset of any of the shard's entries; exceeds the segment's size after a large entry
 }
 
-// freed says that so many entries of a segment have gone.
-type freed struct {
+// freedEntries is the number of entries that were removed from a segment.
+type freedEntries struct {
 	segment *segment
 	count   int
 }
 
-func newEntries() entries { return entries{shares: make(map[uint32]*share)} }
+func newEntries() entries { return entries{bySegment: make(map[uint32]*segmentUsage)} }
 
-func (e *entries) count() uint64 { return uint64(e.places.n) }
-func (e *entries) empty() bool   { return e.places.n == 0 }
+func (e *entries) count() uint64 { return uint64(e.locations.n) }
+func (e *entries) empty() bool   { return e.locations.n == 0 }
 
-// firstIndex returns 0 if there are no entries, and so does lastIndex.
+// firstIndex returns the first entry's index. Like lastIndex, it returns 0 if there are no entries.
 func (e *entries) firstIndex() uint64 {
 	if e.empty() {
 		return 0
@@ -47,19 +48,19 @@ func (e *entries) has(index uint64) bool {
 	return !e.empty() && index >= e.first && index-e.first < e.count()
 }
 
-// find returns where an entry lies.
-func (e *entries) find(index uint64) (place, *segment, bool) {
+// find returns an entry's location and segment, and whether the entry exists.
+func (e *entries) find(index uint64) (location, *segment, bool) {
 	if !e.has(index) {
-		return place{}, nil, false
+		return location{}, nil, false
 	}
-	p := *e.places.at(int(index - e.first))
-	return p, e.shares[p.segment].segment, true
+	p := *e.locations.at(int(index - e.first))
+	return p, e.bySegment[p.segment].segment, true
 }
 
 // oldest returns the first segment that holds an entry, or nil.
 func (e *entries) oldest() *segment {
 	var oldest *segment
-	for _, s := range e.shares {
+	for _, s := range e.bySegment {
 		if oldest == nil || s.segment.seq < oldest.seq {
 			oldest = s.segment
 		}
@@ -67,111 +68,114 @@ func (e *entries) oldest() *segment {
 	return oldest
 }
 
-func (e *entries) join(s *segment, p place) {
+// addUsage accounts for a new entry at p in segment s.
+func (e *entries) addUsage(s *segment, p location) {
 	e.bytes += p.size()
-	sh := e.shares[s.seq]
+	sh := e.bySegment[s.seq]
 	if sh == nil {
-		sh = &share{segment: s}
-		e.shares[s.seq] = sh
+		sh = &segmentUsage{segment: s}
+		e.bySegment[s.seq] = sh
 	}
 	sh.live++
 	sh.end = max(sh.end, p.offset()+p.size())
 }
 
-// follows returns whether an entry with this index may be pushed.
-func (e *entries) follows(index uint64) bool {
+// canAppend reports whether an entry with this index may be pushed.
+func (e *entries) canAppend(index uint64) bool {
 	return index > 0 && (e.empty() || index == e.lastIndex()+1)
 }
 
-// push adds the entry after the last.
-func (e *entries) push(index uint64, s *segment, p place) {
+// push appends an entry.
+func (e *entries) push(index uint64, s *segment, p location) {
 	if e.empty() {
 		e.first = index
 	}
-	e.places.pushBack(p)
-	e.join(s, p)
+	e.locations.pushBack(p)
+	e.addUsage(s, p)
 }
 
-// carry moves an entry to a new place, or adds it before the first, where the log's beginning has gone. It returns
-// false if the entry is not next to the others.
-func (e *entries) carry(index uint64, s *segment, p place, out []freed) ([]freed, bool) {
+// carry moves an entry to a new location, or prepends it if the original's segment has been retired. It appends the
+// freed original to out, and returns false if the entry is not contiguous with the others.
+func (e *entries) carry(index uint64, s *segment, p location, out []freedEntries) ([]freedEntries, bool) {
 	switch {
 	case e.has(index):
-		old := e.places.at(int(index - e.first))
-		out = e.leave(*old, 1, out)
+		old := e.locations.at(int(index - e.first))
+		out = e.subtractUsage(*old, 1, out)
 		*old = p
 	case e.empty() && index > 0:
 		e.push(index, s, p)
 		return out, true
 	case index > 0 && index == e.first-1:
-		e.places.pushFront(p)
+		e.locations.pushFront(p)
 		e.first = index
 	default:
 		return out, false
 	}
-	e.join(s, p)
+	e.addUsage(s, p)
 	return out, true
 }
 
-// leave takes count entries, the first or only one of which is at p, out of the accounts of p's segment.
-func (e *entries) leave(p place, count int, out []freed) []freed {
+// subtractUsage subtracts count entries from the usage of p's segment and adds them to out. It subtracts only the
+// size of p from e.bytes; the caller subtracts the sizes of the other entries.
+func (e *entries) subtractUsage(p location, count int, out []freedEntries) []freedEntries {
 	e.bytes -= p.size()
-	sh := e.shares[p.segment]
+	sh := e.bySegment[p.segment]
 	sh.live -= count
 	if sh.live == 0 {
-		delete(e.shares, p.segment)
+		delete(e.bySegment, p.segment)
 	}
 	if n := len(out); n > 0 && out[n-1].segment == sh.segment {
 		out[n-1].count += count
 		return out
 	}
-	return append(out, freed{segment: sh.segment, count: count})
+	return append(out, freedEntries{segment: sh.segment, count: count})
 }
 
-// cutBelow drops the entries below index. It appends the freed space to out.
-func (e *entries) cutBelow(index uint64, out []freed) []freed {
+// cutBelow drops the entries below index, and appends their per-segment counts to out.
+func (e *entries) cutBelow(index uint64, out []freedEntries) []freedEntries {
 	if e.empty() || index <= e.first {
 		return out
 	}
 	k := int(min(index-e.first, e.count()))
-	out = e.leaveAll(0, k, out)
-	e.places.dropFront(k)
+	out = e.subtractRange(0, k, out)
+	e.locations.dropFront(k)
 	e.first += uint64(k)
 	return out
 }
 
-// truncateFrom drops the entries from index on.
-func (e *entries) truncateFrom(index uint64, out []freed) []freed {
+// truncateFrom drops the entries at and after index, and appends their per-segment counts to out.
+func (e *entries) truncateFrom(index uint64, out []freedEntries) []freedEntries {
 	if e.empty() || index > e.lastIndex() {
 		return out
 	}
 	k := int(e.lastIndex() - max(index, e.first) + 1)
-	out = e.leaveAll(e.places.n-k, k, out)
-	e.places.dropBack(k)
+	out = e.subtractRange(e.locations.n-k, k, out)
+	e.locations.dropBack(k)
 	return out
 }
 
-// leaveAll takes the k entries from the i-th on out of the accounts, a run of one segment at a time.
-func (e *entries) leaveAll(i, k int, out []freed) []freed {
+// subtractRange calls subtractUsage for the k entries starting at position i, once per run of entries in the same
+// segment.
+func (e *entries) subtractRange(i, k int, out []freedEntries) []freedEntries {
 	for k > 0 {
-		head := *e.places.at(i)
+		head := *e.locations.at(i)
 		run := 1
-		for run < k && e.places.at(i+run).segment == head.segment {
-			e.bytes -= e.places.at(i + run).size()
+		for run < k && e.locations.at(i+run).segment == head.segment {
+			e.bytes -= e.locations.at(i + run).size()
 			run++
 		}
-		out = e.leave(head, run, out)
+		out = e.subtractUsage(head, run, out)
 		i, k = i+run, k-run
 	}
 	return out
 }
 
-// replay applies a record of the shard that is read back when the log is opened.
+// replay applies one of the shard's records while the log is being loaded.
 func (e *entries) replay(s *segment, offset int64, r *record) error {
-	p := newPlace(s.seq, offset, r.size())
+	p := newLocation(s.seq, offset, r.size())
 	switch r.kind {
 	case kindEntry:
-		if !e.follows(r.index) {
+		if !e.canAppend(r.index) {
 			return s.damage(offset, fmt.Sprintf("entry %d of shard %d follows entry %d", r.index, r.shard, e.lastIndex()))
 		}
 		e.push(r.index, s, p)
@@ -180,7 +184,7 @@ func (e *entries) replay(s *segment, offset int64, r *record) error {
 			return s.damage(offset, fmt.Sprintf("copied entry %d of shard %d is not contiguous with entries %d to %d",
 				r.index, r.shard, e.firstIndex(), e.lastIndex()))
 		}
-	case kindStandIn:
+	case kindPlaceholder:
 		if r.index == 0 {
 			return s.damage(offset, fmt.Sprintf("a placeholder record of shard %d has index 0", r.shard))
 		}

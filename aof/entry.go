@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	// MaxEntrySize bounds an entry's data and extensions together, in bytes.
+	// MaxEntrySize is the maximum combined size of an entry's data and extensions, in bytes.
 	MaxEntrySize = 1 << 30
-	// compressAbove is the size of data, in bytes, from which compression is tried.
+	// Compression is attempted for data larger than compressAbove bytes.
 	compressAbove = 4 << 10
 )
 
@@ -49,7 +49,7 @@ func appendEntry(buf []byte, shard uint64, log *raft.Log) []byte {
 	return finishRecord(append(buf, log.Data...), start)
 }
 
-// encodedBound is the most bytes that appendEntry may add for an entry.
+// encodedBound returns an upper bound of the number of bytes that appendEntry appends for an entry.
 func encodedBound(log *raft.Log) int {
 	data := len(log.Data)
 	if data > compressAbove {
@@ -60,7 +60,7 @@ func encodedBound(log *raft.Log) int {
 
 var errEntryFormat = errors.New("the record's payload does not match its header")
 
-// decodeEntry fills log from an entry's record. Nothing in log points into the record.
+// decodeEntry decodes an entry record into log. The result does not alias the record.
 func decodeEntry(r *record, log *raft.Log) error {
 	rest := r.payload
 	*log = raft.Log{Index: r.index, Term: r.term, Type: raft.LogType(r.raftType)}
@@ -112,5 +112,5 @@ func decodedSize(r *record) int {
 	return len(r.payload)
 }
 
-// isEntry returns whether records of the kind can be read as entries.
-func (k kind) isEntry() bool { return k == kindEntry || k == kindCarried || k == kindStandIn }
+// isEntry reports whether records of this kind can be read as entries.
+func (k kind) isEntry() bool { return k == kindEntry || k == kindCarried || k == kindPlaceholder }

@@ -7,25 +7,25 @@ import (
 )
 
 var (
-	// ErrDamaged is what every report of damage wraps; see DamageError.
+	// ErrDamaged is wrapped by every error that reports damage; see DamageError.
 	ErrDamaged = errors.New("the log is damaged")
 	// ErrDead is returned by every call after a write or a sync has failed.
 	ErrDead = errors.New("the log has failed and accepts no more entries")
 	// ErrClosed is returned by every call after Close.
 	ErrClosed = errors.New("the log is closed")
-	// ErrNotContiguous is returned for entries that do not follow the shard's last one, and for the
-	// deletion of a range inside the log.
+	// ErrNotContiguous is returned for entries that do not directly follow the shard's last entry, and for an attempt
+	// to delete a range in the middle of the log.
 	ErrNotContiguous = errors.New("the log would have a gap")
 	// ErrTooLarge is returned for an entry above MaxEntrySize.
 	ErrTooLarge = errors.New("the entry is too large for the log")
 )
 
-// IsNoSpace returns whether a write failed because the disk is full, or the quota of the user, group or project is used up.
+// IsNoSpace reports whether err means that the disk is full or a user, group or project quota is exhausted.
 func IsNoSpace(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
-// DamageError says where the log's files contradict what was once synced.
+// DamageError describes the location of synced data that is corrupt or missing.
 type DamageError struct {
 	Path   string
 	Offset int64 // bytes from the start of the file

@@ -24,7 +24,7 @@ func fuzzSegment(body []byte) image {
 }
 
 func sealedBeginning() []byte {
-	buf := appendBeginning(nil, &beginning{start: 1, bootID: "boot"})
+	buf := appendBeginRecord(nil, &beginInfo{start: 1, bootID: "boot"})
 	seal(buf, segmentHeaderSize, fuzzIncarnation, segmentHeaderSize)
 	return buf
 }

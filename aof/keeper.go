@@ -10,31 +10,34 @@ import (
 )
 
 const (
-	// maxSpares is how many files are kept to be used again, besides the one that is prepared, unless SetSpares asks for more.
+	// maxSpares is the number of files kept for reuse in addition to the prepared segment, unless SetSpares raises
+	// it.
 	maxSpares = 2
-	// firstFill is how much of a new segment is filled at least, in bytes; the first segment after Open
-	// has no more.
+	// firstFill is the number of bytes of a new segment that are preallocated even if an append is waiting. It is
+	// also the size of the first segment after Open.
 	firstFill = 1 << 20
-	// leastFill is the size of a segment that is made of the room that Options.NoRoom frees, in bytes.
-	leastFill = 16 << 10
-	// fillStep is how much is written and synced at once, in bytes: what an append's sync may have to wait for.
+	// minFill is the size in bytes of a segment created in the space that Options.NoRoom frees.
+	minFill = 16 << 10
+	// fillStep is the number of zero bytes written and synced at once. It bounds the I/O that an append's sync may
+	// queue behind.
 	fillStep = 256 << 10
-	// mostRests is how many rests there are between two steps at most.
-	mostRests = 4
+	// maxPauses is the maximum number of calls to Options.Rest between two fill steps.
+	maxPauses = 4
 )
 
 var zeros [fillStep]byte
 
-// spare is a file to be used as a segment. Its bytes mean nothing.
+// spare is a file kept for reuse as a segment. Its contents are meaningless.
 type spare struct {
 	name string
 	file vfs.File
 	size int64
 }
 
-// keep is the keeper: it retires old segments and prepares the next one until the log is closed or fails. Retiring comes
-// first unless somebody waits for room: it is quick, and a file that is used again need not be filled.
-func (l *Log) keep() {
+// runKeeper is the keeper goroutine. It retires old segments and prepares the next one until the log is closed or
+// fails. Retiring has priority unless an append is waiting for space: it is quick, and a recycled file needs no
+// filling.
+func (l *Log) runKeeper() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	warned := false
@@ -52,7 +55,7 @@ func (l *Log) keep() {
 			l.mu.prepareErr = l.prepareLocked(seq, l.segmentSize.Load())
 			if l.mu.prepareErr != nil && !l.mu.closing && !warned {
 				l.opts.Logger.Warn("cannot preallocate the next log segment; writes will be rejected once the current one is full. "+
-					"Free up disk space; retrying every second", "folder", l.opts.Dir, "error", l.mu.prepareErr)
+					"Free up disk space; retrying every second", "dir", l.opts.Dir, "error", l.mu.prepareErr)
 			}
 			warned = l.mu.prepareErr != nil
 		default:
@@ -66,7 +69,8 @@ func (l *Log) keep() {
 
 func (l *Log) shouldPrepareLocked() bool { return l.mu.next == nil && l.mu.prepareErr == nil }
 
-// prepareLocked sets next to a new segment with this number. The lock is released meanwhile.
+// prepareLocked prepares segment seq, from a spare file if there is one, and stores it in l.mu.next. It releases the
+// lock during I/O.
 func (l *Log) prepareLocked(seq uint32, size int64) error {
 	sp := spare{name: spareName(seq)}
 	if n := len(l.mu.spares); n > 0 {
@@ -76,7 +80,7 @@ func (l *Log) prepareLocked(seq uint32, size int64) error {
 	return l.prepareFromLocked(seq, sp, size)
 }
 
-// prepareFromLocked is prepareLocked with a given file, which is created if it is not open.
+// prepareFromLocked is like prepareLocked but uses the file sp, which it creates if sp.file is nil.
 func (l *Log) prepareFromLocked(seq uint32, sp spare, size int64) error {
 	if seq == 0 {
 		return errors.New("the log has run out of segment numbers")
@@ -84,11 +88,11 @@ func (l *Log) prepareFromLocked(seq uint32, sp spare, size int64) error {
 	l.mu.Unlock()
 	s, named, err := l.prepare(seq, sp, size)
 	for IsNoSpace(err) && !named && l.hurry.Load() && l.opts.NoRoom() {
-		s, named, err = l.prepare(seq, spare{name: spareName(seq)}, leastFill)
+		s, named, err = l.prepare(seq, spare{name: spareName(seq)}, minFill)
 	}
 	l.mu.Lock()
 	if err != nil && named {
-		// The folder could not be synced. A second sync may succeed without the name being there.
+		// The directory sync failed. A retry could succeed without making the new name durable.
 		return l.failLocked(err)
 	}
 	if err == nil {
@@ -97,8 +101,8 @@ func (l *Log) prepareFromLocked(seq uint32, sp spare, size int64) error {
 	return err
 }
 
-// prepare makes a segment of a spare file: filled up to size, or as far as it got when somebody is
-// waiting for it; then headed, synced and named. If it fails, named says whether the file already has its name.
+// prepare turns a spare file into a segment. It fills the file up to size, or less if an append is waiting, then
+// writes the header, syncs the file and renames it. On failure, named reports whether the rename has happened.
 func (l *Log) prepare(seq uint32, sp spare, size int64) (s *segment, named bool, err error) {
 	fs := l.opts.FS
 	from := fs.PathJoin(l.opts.Dir, sp.name)
@@ -125,7 +129,7 @@ func (l *Log) prepare(seq uint32, sp spare, size int64) (s *segment, named bool,
 		err = fs.Rename(from, s.path)
 	}
 	if err != nil {
-		// A file under the spare's name is removed here or, if that fails too, by the next Open.
+		// If the spare file cannot be removed here, the next Open cleans it up.
 		return nil, false, fmt.Errorf("preparing segment %s: %w", s.path, errors.Join(err, s.file.Close(), fs.Remove(from)))
 	}
 	if err := l.dir.Sync(); err != nil {
@@ -134,11 +138,12 @@ func (l *Log) prepare(seq uint32, sp spare, size int64) (s *segment, named bool,
 	return s, false, nil
 }
 
-// fill extends the segment's file, with Options.Allocate or else with zeros. Zeros are written in steps that are
-// synced, so that the syncs of appends never wait for much of it. It rests between steps while it is well ahead of them:
-// the disk and the CPUs are theirs, and there is time until the segment is needed.
+// fill extends the segment's file from have to want bytes, with Options.Allocate or else by writing zeros. Zeros are
+// written and synced in steps, so that an append's sync never queues behind much I/O. While fill is well ahead of the
+// appends it pauses between steps, to leave the disk and the CPUs to them. It stops early if an append is waiting.
 func (l *Log) fill(s *segment, have, want int64) error {
-	// Syncs of space that was only allocated also have to write metadata, which matters if each append waits for one.
+	// Syncing space that is allocated but unwritten also writes metadata, which is costly if every append waits for a
+	// sync.
 	if have < want && l.opts.Allocate != nil && !l.syncsEachAppend.Load() && l.opts.Allocate(s.file, have, want) == nil {
 		have = want
 	}
@@ -152,23 +157,23 @@ func (l *Log) fill(s *segment, have, want int64) error {
 			return err
 		}
 		if have += step; have < want {
-			l.betweenSteps(have)
+			l.throttleFill(have)
 		}
 	}
 	s.size = have
 	return nil
 }
 
-// betweenSteps is called between the steps of filling a segment, once so many bytes are done. The keeper does what else waits
-// for it, and rests. So it is ahead of the appends without taking much more of the disk than they do. Replicas, which may
-// share one, all do it at the same time.
-func (l *Log) betweenSteps(filled int64) {
+// throttleFill runs between fill steps, when filled bytes are done. It retires segments if that is pending, and then
+// pauses. This keeps the keeper ahead of the appends without using much more disk bandwidth than they do, which
+// matters because replicas that may share a disk all fill segments at the same time.
+func (l *Log) throttleFill(filled int64) {
 	l.mu.Lock()
 	if l.mu.retire && !l.mu.closing && l.mu.failed == nil {
 		l.retireLocked()
 	}
-	rests := l.restsLocked(filled)
-	if l.mu.shrink || l.mu.shrinking { // a caller of Shrink waits
+	rests := l.pauseCountLocked(filled)
+	if l.mu.shrink || l.mu.shrinking { // a caller of Shrink is waiting
 		rests = 0
 	}
 	l.mu.Unlock()
@@ -177,17 +182,17 @@ func (l *Log) betweenSteps(filled int64) {
 	}
 }
 
-// restsLocked is how often to rest after so many bytes of the next segment. The further they are ahead of what the
-// current one holds, the more often. It is 0 until they are twice as many.
-func (l *Log) restsLocked(filled int64) int64 {
+// pauseCountLocked returns the number of pauses to take when filled bytes of the next segment are done. It grows with
+// the ratio of filled to the used size of the current segment, and is 0 while that ratio is below 2.
+func (l *Log) pauseCountLocked(filled int64) int64 {
 	if len(l.mu.segments) == 0 {
 		return 0
 	}
-	return min(filled/(2*l.currentLocked().end), mostRests)
+	return min(filled/(2*l.currentLocked().end), maxPauses)
 }
 
-// retireLocked drops the segments from the front that hold no live entry. It first makes the log's
-// new start last (L5). The lock is released meanwhile.
+// retireLocked drops the leading segments that have no live entries, after making the log's new start durable (L5).
+// It releases the lock during I/O.
 func (l *Log) retireLocked() {
 	l.mu.retire, l.mu.retiring = false, true
 	defer func() {
@@ -206,9 +211,10 @@ func (l *Log) retireLocked() {
 	start := l.mu.segments[k].seq
 	w, err := l.appendLocked(appendControl(nil, record{kind: kindStart, index: uint64(start)}), 0, onlyIfRoom)
 	if err != nil {
-		return // no room: the next turn asks again; or the log has failed
+		return // the log has failed, or the segment is full and the next rotation retries
 	}
-	// Taken out before the lock is released, so that a segment begun meanwhile names the new start too.
+	// Remove the segments before releasing the lock, so that a segment started concurrently also records the new
+	// start.
 	dead := slices.Clone(l.mu.segments[:k])
 	l.mu.segments = slices.Delete(l.mu.segments, 0, k)
 	var errs []error
@@ -226,7 +232,7 @@ func (l *Log) retireLocked() {
 	l.mu.Unlock()
 	var spares []spare
 	for _, s := range dead {
-		sp, err := l.takeAway(s, len(spares) < keep)
+		sp, err := l.recycleOrRemove(s, len(spares) < keep)
 		if err != nil {
 			errs = append(errs, err)
 		} else if sp.file != nil {
@@ -238,13 +244,14 @@ func (l *Log) retireLocked() {
 	l.mu.segmentsRetired += uint64(k)
 	if l.mu.retireErr = errors.Join(errs...); l.mu.retireErr != nil {
 		l.opts.Logger.Warn("cannot remove old log segments; retrying at the next start",
-			"folder", l.opts.Dir, "error", l.mu.retireErr)
+			"dir", l.opts.Dir, "error", l.mu.retireErr)
 	}
 	l.mu.prepareErr = nil // there may be space now
 }
 
-// takeAway waits for the segment's readers, then makes it a spare or removes it.
-func (l *Log) takeAway(s *segment, keep bool) (spare, error) {
+// recycleOrRemove waits for the segment's readers, then turns its file into a spare if keep is set and the file is
+// not oversized. Otherwise it removes the file.
+func (l *Log) recycleOrRemove(s *segment, keep bool) (spare, error) {
 	s.pin.Lock()
 	file := s.file
 	s.file = nil
@@ -263,14 +270,14 @@ func (l *Log) takeAway(s *segment, keep bool) (spare, error) {
 	return spare{}, nil
 }
 
-// collectSpares sorts out, at open, the files that hold nothing of the log: a few become spares, the rest
-// is removed. A segment that was prepared or torn at its beginning must not be begun under its old
-// incarnation, so it loses its name too.
-func (l *Log) collectSpares(ld *loaded) error {
+// collectSpares is called by Open for the files that hold no log data. It keeps up to maxSpares as spares and removes
+// the rest. Segments that were only prepared, or whose begin record is torn, are renamed too, because they must not
+// be started under their old incarnation.
+func (l *Log) collectSpares(ld *loadedLog) error {
 	fs, dir := l.opts.FS, l.opts.Dir
 	names := ld.spares
-	// The last unbegun segment goes first: a stop in between must not look like a missing segment.
-	for _, seq := range slices.Concat(ld.unbegun, ld.dead) {
+	// Rename unstarted segments in descending order, so that a crash in between leaves no gap in the numbers.
+	for _, seq := range slices.Concat(ld.unstarted, ld.dead) {
 		name := spareName(seq)
 		if err := fs.Rename(fs.PathJoin(dir, segmentName(seq)), fs.PathJoin(dir, name)); err != nil {
 			return fmt.Errorf("recycling segment %d: %w", seq, err)
@@ -279,7 +286,7 @@ func (l *Log) collectSpares(ld *loaded) error {
 			names = append(names, name)
 		}
 	}
-	if len(ld.unbegun) > 0 {
+	if len(ld.unstarted) > 0 {
 		if err := l.dir.Sync(); err != nil {
 			return fmt.Errorf("syncing the log directory: %w", err)
 		}

@@ -24,16 +24,16 @@ func TestFillingRests(t *testing.T) {
 	}
 	size := l.mu.next.size
 	l.mu.Unlock()
-	if rests != mostRests*(steps-1) || size != steps*fillStep {
+	if rests != maxPauses*(steps-1) || size != steps*fillStep {
 		t.Errorf("%d rests, %d bytes are filled", rests, size)
 	}
 	l.mu.Lock()
 	for _, c := range []struct {
 		end, want int64
-	}{{1000, mostRests}, {fillStep / 3, 3}, {fillStep, 1}, {fillStep + 1, 0}} {
+	}{{1000, maxPauses}, {fillStep / 3, 3}, {fillStep, 1}, {fillStep + 1, 0}} {
 		end := l.currentLocked().end
 		l.currentLocked().end = c.end
-		got := l.restsLocked(2 * fillStep)
+		got := l.pauseCountLocked(2 * fillStep)
 		l.currentLocked().end = end
 		if got != c.want {
 			t.Errorf("%+v: %d rests", c, got)
@@ -56,7 +56,7 @@ func TestFillingRestsWhileSegmentsRetire(t *testing.T) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		rests++
-		if rests%mostRests == 1 {
+		if rests%maxPauses == 1 {
 			if l.mu.retire {
 				waiting++
 			}
@@ -66,7 +66,7 @@ func TestFillingRestsWhileSegmentsRetire(t *testing.T) {
 	l = mustOpen(t, o)
 	close(opened)
 	l.settle()
-	if rests != mostRests*(steps-1) || waiting > 0 {
+	if rests != maxPauses*(steps-1) || waiting > 0 {
 		t.Errorf("%d rests, at %d of which segments still wait to be retired", rests, waiting)
 	}
 	must(t, l.Close())
@@ -82,7 +82,7 @@ func TestTurningUsesWhatItRetires(t *testing.T) {
 	must(t, s.DeleteRange(1, 1))
 	l.mu.Lock()
 	first := l.currentLocked().seq
-	if err := l.turnLocked(); err != nil {
+	if err := l.rotateLocked(); err != nil {
 		t.Error(err)
 	}
 	l.mu.Unlock()

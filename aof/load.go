@@ -9,33 +9,33 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// maxUnbegun is how many segments without a record an unclean stop may leave: the one that was being begun
-// and the one prepared after it.
-const maxUnbegun = 2
+// maxUnstarted is the number of segments without records that a crash can leave: the one being started and the one
+// prepared after it.
+const maxUnstarted = 2
 
-// loaded is what a folder's files say.
-type loaded struct {
+// loadedLog is the state read from a log directory.
+type loadedLog struct {
 	fs  vfs.FS
 	dir string
 
-	segments []*segment // of the log, in order; the last one is the tail
-	shards   map[uint64]*entries
-	unbegun  []uint32 // segments after the tail that hold nothing, the last one first
-	dead     []uint32 // segments before the log's start, left behind by an unclean stop
-	spares   []string
+	segments  []*segment // of the log, in order; the last one is the tail
+	shards    map[uint64]*entries
+	unstarted []uint32 // segments after the tail that have no records, in descending order
+	dead      []uint32 // segments before the log's start, left behind by a crash
+	spares    []string
 
-	last    beginning // of the tail, as changed by later records: policy, start, forgot
-	closed  bool      // the log was closed in order
+	last    beginInfo // the tail's begin record, with policy, start and forgot updated by later records
+	closed  bool      // the log was closed cleanly
 	records int
 }
 
 // opener opens a file of the log, for reading or for reading and writing.
 type opener func(path string) (vfs.File, error)
 
-// load reads the whole log in a folder. It changes nothing. The caller closes what it leaves open in
-// segments, also after an error.
-func load(fs vfs.FS, dir string, open opener) (*loaded, error) {
-	ld := &loaded{fs: fs, dir: dir, shards: make(map[uint64]*entries)}
+// load reads the whole log in a directory without modifying it. The caller must close the files of the returned
+// segments, even after an error.
+func load(fs vfs.FS, dir string, open opener) (*loadedLog, error) {
+	ld := &loadedLog{fs: fs, dir: dir, shards: make(map[uint64]*entries)}
 	names, err := fs.List(dir)
 	if err != nil {
 		return ld, fmt.Errorf("listing the log directory %s: %w", dir, err)
@@ -52,7 +52,7 @@ func load(fs vfs.FS, dir string, open opener) (*loaded, error) {
 	slices.Sort(ld.spares)
 	numbers, err = ld.findTail(numbers, open)
 	if err == nil {
-		err = ld.checkUnbegun()
+		err = ld.checkUnstarted()
 	}
 	if err != nil || len(ld.segments) == 0 {
 		return ld, err
@@ -60,20 +60,21 @@ func load(fs vfs.FS, dir string, open opener) (*loaded, error) {
 	if err := ld.readTailState(); err != nil {
 		return ld, err
 	}
-	if err := ld.openRest(numbers, open); err != nil {
+	if err := ld.openEarlierSegments(numbers, open); err != nil {
 		return ld, err
 	}
 	return ld, ld.replay()
 }
 
-// close closes the files. It is for readers, so what Close returns does not matter.
-func (ld *loaded) close() {
+// close closes the segment files. It is for read-only use, so it ignores errors.
+func (ld *loadedLog) close() {
 	for _, s := range ld.segments {
 		s.file.Close()
 	}
 }
 
-func (ld *loaded) open(seq uint32, open opener) (*segment, error) {
+// open opens segment seq and verifies its header.
+func (ld *loadedLog) open(seq uint32, open opener) (*segment, error) {
 	s := &segment{seq: seq, path: ld.fs.PathJoin(ld.dir, segmentName(seq))}
 	var err error
 	if s.file, err = open(s.path); err != nil {
@@ -85,8 +86,8 @@ func (ld *loaded) open(seq uint32, open opener) (*segment, error) {
 	return s, nil
 }
 
-// findTail looks from the end for the last segment that was begun, and returns the numbers before it.
-func (ld *loaded) findTail(numbers []uint32, open opener) ([]uint32, error) {
+// findTail searches backward for the last segment that has a begin record, and returns the segment numbers before it.
+func (ld *loadedLog) findTail(numbers []uint32, open opener) ([]uint32, error) {
 	for i := len(numbers) - 1; i >= 0; i-- {
 		s, err := ld.open(numbers[i], open)
 		if err != nil {
@@ -97,7 +98,7 @@ func (ld *loaded) findTail(numbers []uint32, open opener) ([]uint32, error) {
 		if err != nil {
 			return nil, err
 		}
-		first, begun, err := sc.beginning()
+		first, begun, err := sc.readBeginInfo()
 		if err != nil {
 			return nil, err
 		}
@@ -105,10 +106,10 @@ func (ld *loaded) findTail(numbers []uint32, open opener) ([]uint32, error) {
 			ld.last = first
 			return numbers[:i], nil
 		}
-		if len(ld.unbegun) == maxUnbegun {
+		if len(ld.unstarted) == maxUnstarted {
 			return nil, s.damage(segmentHeaderSize, "the segment has no first record")
 		}
-		ld.unbegun = append(ld.unbegun, s.seq)
+		ld.unstarted = append(ld.unstarted, s.seq)
 		ld.segments = nil
 		if err := s.file.Close(); err != nil {
 			return nil, fmt.Errorf("closing %s: %w", s.path, err)
@@ -117,13 +118,14 @@ func (ld *loaded) findTail(numbers []uint32, open opener) ([]uint32, error) {
 	return nil, nil
 }
 
-// checkUnbegun returns an error unless the segments that hold nothing follow the tail, or are the log's first.
-func (ld *loaded) checkUnbegun() error {
+// checkUnstarted returns an error unless the segments without records directly follow the tail or, if there is no
+// tail, are numbered from 1.
+func (ld *loadedLog) checkUnstarted() error {
 	next := uint32(1)
 	if len(ld.segments) > 0 {
 		next = ld.segments[0].seq + 1
 	}
-	for _, seq := range slices.Backward(ld.unbegun) {
+	for _, seq := range slices.Backward(ld.unstarted) {
 		if seq != next {
 			return &DamageError{
 				Path:   ld.fs.PathJoin(ld.dir, segmentName(next)),
@@ -135,9 +137,9 @@ func (ld *loaded) checkUnbegun() error {
 	return nil
 }
 
-// readTailState reads the tail once to learn where it ends and where the log starts: only then is it
-// known which other segments must be there.
-func (ld *loaded) readTailState() error {
+// readTailState scans the tail to find its end, the log's state and the log's start, which determines the other
+// segments that must exist.
+func (ld *loadedLog) readTailState() error {
 	tail := ld.segments[0]
 	sc, err := newScanner(tail)
 	if err != nil {
@@ -165,8 +167,9 @@ func (ld *loaded) readTailState() error {
 	return err
 }
 
-// openRest opens the segments from the log's start to the tail, and learns from each one's successor where it ends.
-func (ld *loaded) openRest(numbers []uint32, open opener) error {
+// openEarlierSegments opens the segments from the log's start up to the tail. It takes each segment's end offset from
+// the begin record of its successor.
+func (ld *loadedLog) openEarlierSegments(numbers []uint32, open opener) error {
 	next, successor := ld.segments[0], ld.last
 	for i := len(numbers) - 1; i >= 0; i-- {
 		if numbers[i] < ld.last.start {
@@ -189,7 +192,7 @@ func (ld *loaded) openRest(numbers []uint32, open opener) error {
 		if err != nil {
 			return err
 		}
-		first, begun, err := sc.beginning()
+		first, begun, err := sc.readBeginInfo()
 		if err != nil {
 			return err
 		}
@@ -204,15 +207,16 @@ func (ld *loaded) openRest(numbers []uint32, open opener) error {
 	return nil
 }
 
-func (ld *loaded) missing(seq uint32) error {
+// missing returns the DamageError for a missing segment.
+func (ld *loadedLog) missing(seq uint32) error {
 	return &DamageError{
 		Path:   ld.fs.PathJoin(ld.dir, segmentName(seq)),
 		Detail: fmt.Sprintf("the segment is missing, and the log needs all segments from %s onward", segmentName(ld.last.start)),
 	}
 }
 
-// replay builds the shards' entries from all records.
-func (ld *loaded) replay() error {
+// replay rebuilds each shard's entry index from the records of all segments.
+func (ld *loadedLog) replay() error {
 	for _, s := range ld.segments {
 		sc, err := newScanner(s)
 		if err != nil {
@@ -221,7 +225,7 @@ func (ld *loaded) replay() error {
 		err = sc.all(s.end, func(offset int64, r *record) error {
 			ld.records++
 			switch r.kind {
-			case kindEntry, kindCarried, kindStandIn, kindTruncate, kindCut:
+			case kindEntry, kindCarried, kindPlaceholder, kindTruncate, kindCut:
 				return ld.shard(r.shard).replay(s, offset, r)
 			case kindBegin:
 				if offset != segmentHeaderSize {
@@ -235,14 +239,14 @@ func (ld *loaded) replay() error {
 		}
 	}
 	for _, e := range ld.shards {
-		for _, sh := range e.shares {
+		for _, sh := range e.bySegment {
 			sh.segment.live += sh.live
 		}
 	}
 	return nil
 }
 
-func (ld *loaded) shard(id uint64) *entries {
+func (ld *loadedLog) shard(id uint64) *entries {
 	e := ld.shards[id]
 	if e == nil {
 		fresh := newEntries()
@@ -252,9 +256,9 @@ func (ld *loaded) shard(id uint64) *entries {
 	return e
 }
 
-// mayHaveForgotten returns whether the log may lack entries that the node has promised. That is so if it did
-// not sync before it promised, was not closed, and the machine has started anew since.
-func (ld *loaded) mayHaveForgotten(bootID string) bool {
+// mayHaveForgotten reports whether the log may have lost acknowledged entries: either the flag is already recorded,
+// or the policy was not Always, the log was not closed cleanly, and the machine may have rebooted since.
+func (ld *loadedLog) mayHaveForgotten(bootID string) bool {
 	if len(ld.segments) == 0 {
 		return false
 	}
@@ -262,12 +266,13 @@ func (ld *loaded) mayHaveForgotten(bootID string) bool {
 	return ld.last.forgot || (ld.last.policy != Always && !ld.closed && !sameBoot)
 }
 
-// openForReading is the opener of the tools.
+// openForReading returns the read-only opener that the offline tools use.
 func openForReading(fs vfs.FS) opener {
 	return func(path string) (vfs.File, error) { return fs.Open(path) }
 }
 
-// openForAppending is the opener of the log itself: old segments may become new ones.
+// openForAppending returns the opener that Open uses. It opens all segments for writing, because they may be
+// recycled.
 func openForAppending(fs vfs.FS) opener {
 	return func(path string) (vfs.File, error) {
 		return fs.OpenReadWrite(path, vfs.WriteCategoryUnspecified)

@@ -17,7 +17,7 @@ import (
 type Log struct {
 	opts Options
 	dir  vfs.File
-	// fatal is Options.Fatal once the log is open: a failure to open is just returned.
+	// fatal is a no-op during Open, which returns its errors, and Options.Fatal afterwards.
 	fatal func(error)
 
 	shards struct {
@@ -27,7 +27,7 @@ type Log struct {
 
 	stop       chan struct{}
 	background sync.WaitGroup
-	// hurry tells the keeper to stop filling the next segment: somebody waits for it.
+	// hurry makes the keeper stop filling the next segment, because an append is waiting or the log is shutting down.
 	hurry atomic.Bool
 	// syncSoon makes the ticker sync without waiting for its next tick.
 	syncSoon chan struct{}
@@ -42,26 +42,26 @@ type Log struct {
 	mu struct {
 		lock.Mutex[logLock]
 		segments []*segment // in order; the last one is current
-		next     *segment   // prepared to follow, or nil
+		next     *segment   // the prepared next segment, or nil
 		spares   []spare
 
-		// Positions count the bytes of records that this process has written, over all segments.
-		written int64
-		synced  int64 // everything up to here is on stable storage
-		vouched int64 // the last written record vouches up to here
-		content int64 // where the last record ends that is no voucher
-		atTick  int64 // written at the last tick
+		// A position is a count of the record bytes written since Open, across all segments.
+		written       int64
+		synced        int64 // everything up to here is on stable storage
+		watermark     int64 // the sync watermark of the last written record
+		contentEnd    int64 // the end of the last record that is not a watermark record
+		writtenAtTick int64 // the value of written at the last tick
 
-		syncing bool // somebody syncs the current segment without holding the lock
+		syncing bool // a goroutine is syncing the current segment without holding the lock
 		closing bool
-		failed  error // not nil once the log takes no more
+		failed  error // non-nil once the log has failed or is closed
 
 		policy   SyncPolicy
-		recorded SyncPolicy // as the log's records say
+		recorded SyncPolicy // the policy stored in the log's records
 		forgot   bool
 
-		retire     bool // the first segments may be needed by nobody
-		keeping    bool // the keeper is at work without holding the lock
+		retire     bool // the leading segments may have no live entries
+		keeping    bool // the keeper is busy, and may have released the lock
 		prepareErr error
 		retireErr  error
 
@@ -79,15 +79,15 @@ type Log struct {
 		slowestSync     time.Duration
 		segmentsRetired uint64
 	}
-	figures atomic.Pointer[Stats] // the newest ones
+	lastStats atomic.Pointer[Stats] // the last result of Stats
 
 	// changed is signalled when a sync ends, a segment is prepared, or the log fails or closes.
 	changed sync.Cond
-	// work is signalled when the keeper may have something to do.
+	// work is signalled when the keeper may have work.
 	work sync.Cond
 }
 
-// Open reads the log in the folder, or makes one, and starts a new segment.
+// Open loads the log in opts.Dir, creating it if necessary, and starts a new segment.
 func Open(opts Options) (*Log, error) {
 	opts.EnsureDefaults()
 	if err := opts.Validate(); err != nil {
@@ -101,8 +101,8 @@ func Open(opts Options) (*Log, error) {
 		return nil, errors.Join(err, l.closeFiles())
 	}
 	l.fatal = opts.Fatal
-	l.background.Go(l.keep)
-	l.background.Go(l.tick)
+	l.background.Go(l.runKeeper)
+	l.background.Go(l.runTicker)
 	return l, nil
 }
 
@@ -125,7 +125,7 @@ func (l *Log) open() error {
 			return err
 		}
 	} else if err := ld.segments[len(ld.segments)-1].file.Sync(); err != nil {
-		// The entries may be in the system's cache only, and Raft will rely on them.
+		// The entries may be only in the page cache, and Raft will assume that they are durable.
 		return fmt.Errorf("syncing the log's last segment: %w", err)
 	}
 	if err := l.collectSpares(ld); err != nil {
@@ -140,7 +140,7 @@ func (l *Log) open() error {
 	return l.beginFirst(ld)
 }
 
-// syncParent makes the folder itself last.
+// syncParent syncs the parent directory, to make the creation of the log directory durable.
 func (l *Log) syncParent() error {
 	parent, err := l.opts.FS.OpenDir(l.opts.FS.PathDir(l.opts.Dir))
 	if err != nil {
@@ -152,9 +152,9 @@ func (l *Log) syncParent() error {
 	return nil
 }
 
-// beginFirst prepares this run's first segment, filled only a little so that opening takes no time, and
-// writes its beginning. From here on, what was cut off stays cut off.
-func (l *Log) beginFirst(ld *loaded) error {
+// beginFirst prepares the first segment after Open, which is small so that Open is fast, and writes and syncs its
+// begin record. That record makes the discarding of a torn tail permanent.
+func (l *Log) beginFirst(ld *loadedLog) error {
 	seq, start := uint32(1), uint32(1)
 	if n := len(ld.segments); n > 0 {
 		tail := ld.segments[n-1]
@@ -175,7 +175,7 @@ func (l *Log) beginFirst(ld *loaded) error {
 	return l.awaitSyncLocked(l.mu.written)
 }
 
-// Shard returns the log of a shard. It need not have entries yet.
+// Shard returns the log of a shard, creating an empty one if necessary.
 func (l *Log) Shard(id uint64) *ShardLog {
 	l.shards.RLock()
 	s := l.shards.byID[id]
@@ -192,7 +192,7 @@ func (l *Log) Shard(id uint64) *ShardLog {
 	return s
 }
 
-// Shards returns the shards that the log knows, those without entries included, in order.
+// Shards returns the IDs of all known shards in ascending order, including those without entries.
 func (l *Log) Shards() []uint64 {
 	l.shards.RLock()
 	defer l.shards.RUnlock()
@@ -204,7 +204,7 @@ func (l *Log) Shards() []uint64 {
 	return ids
 }
 
-// Close syncs everything, marks the log as closed in order, waits for the background and closes the files.
+// Close stops the background goroutines, syncs the log, marks it as cleanly closed and closes its files.
 func (l *Log) Close() error {
 	l.mu.Lock()
 	if l.mu.closing {
@@ -231,7 +231,8 @@ func (l *Log) Close() error {
 	return errors.Join(err, l.closeFiles())
 }
 
-// writeClosedLocked leaves the mark of a clean stop. Without room for it, as on a full disk, there is none.
+// writeClosedLocked syncs the log, then writes and syncs the record that marks a clean shutdown. The record is
+// omitted if there is no space for it.
 func (l *Log) writeClosedLocked() error {
 	if l.mu.failed != nil {
 		return l.mu.failed
@@ -240,7 +241,7 @@ func (l *Log) writeClosedLocked() error {
 		return err
 	}
 	_, err := l.appendLocked(appendControl(nil, record{kind: kindClosed}), 0, onlyIfRoom)
-	if errors.Is(err, errNoRoom) || errors.Is(err, ErrNoRoom) {
+	if errors.Is(err, errSegmentFull) || errors.Is(err, ErrNoRoom) {
 		return nil
 	}
 	if err != nil {
@@ -276,35 +277,35 @@ func (l *Log) closeFiles() error {
 	return errors.Join(errs...)
 }
 
-// Stats are figures about the log since it was opened.
+// Stats holds the log's metrics. Counters start at Open.
 type Stats struct {
-	Segments        int   // of the log, without spares and the one prepared
-	Spares          int   // files kept to be used again, the one prepared included
-	Bytes           int64 // on disk, all files
+	Segments        int   // excluding spares and the prepared segment
+	Spares          int   // files kept for reuse, including the prepared segment
+	Bytes           int64 // total size of all files
 	Shards          int
 	Writes          uint64 // system calls that appended records
 	Written         int64  // bytes of records
-	Unsynced        int64  // of these, not yet on stable storage
-	Room            int64  // bytes that the current segment and the next one, if it is prepared, still take
+	Unsynced        int64  // bytes of Written that are not yet on stable storage
+	Room            int64  // free bytes in the current segment and the prepared one
 	Syncs           uint64
-	SyncTime        time.Duration // of all of them
+	SyncTime        time.Duration // total duration of all syncs
 	LastSync        time.Duration
 	SlowestSync     time.Duration
 	SegmentsRetired uint64
-	// PrepareErr says why the next segment could not be prepared, for want of space for instance: when the
-	// current one is full, entries will be refused. It is tried again once a second.
+	// PrepareErr is the error from preparing the next segment, such as a full disk. While it persists, entries are
+	// rejected once the current segment is full. Preparation is retried every second.
 	PrepareErr error
-	// RetireErr says why a segment that nobody needs is still there.
+	// RetireErr is the error from removing obsolete segments.
 	RetireErr error
 }
 
-// diskPatience bounds how long Stats and Pinned wait for a write that is under way.
-const diskPatience = 100 * time.Millisecond
+// statsLockTimeout is how long Stats and Pinned wait for the log's lock, which is held during writes.
+const statsLockTimeout = 100 * time.Millisecond
 
-// tryLock locks the log unless a disk that does not answer keeps it locked.
+// tryLock acquires l.mu, or returns false after statsLockTimeout, as happens when the disk is unresponsive.
 func (l *Log) tryLock() bool {
 	for waited := time.Duration(0); !l.mu.TryLock(); waited += time.Millisecond {
-		if waited >= diskPatience {
+		if waited >= statsLockTimeout {
 			return false
 		}
 		time.Sleep(time.Millisecond)
@@ -312,13 +313,13 @@ func (l *Log) tryLock() bool {
 	return true
 }
 
-// Stats returns the log's figures; while the disk does not answer, those of the last call.
+// Stats returns the log's metrics. While the disk is unresponsive, it returns the previous result.
 func (l *Log) Stats() Stats {
 	l.shards.RLock()
 	shards := len(l.shards.byID)
 	l.shards.RUnlock()
 	if !l.tryLock() {
-		if last := l.figures.Load(); last != nil {
+		if last := l.lastStats.Load(); last != nil {
 			return *last
 		}
 		return Stats{Shards: shards}
@@ -353,16 +354,16 @@ func (l *Log) Stats() Stats {
 		st.Room += l.mu.next.size
 		st.Bytes += l.mu.next.onDisk()
 	}
-	l.figures.Store(&st)
+	l.lastStats.Store(&st)
 	return st
 }
 
-// onDisk is the size of the segment's file in bytes. The caller holds Log.mu.
+// onDisk returns the size of the segment's file in bytes. The caller must hold Log.mu.
 func (s *segment) onDisk() int64 { return max(s.size, s.end) }
 
-// Pinned returns the shards whose oldest entries keep more than bound bytes of files in the log, the current
-// segment included. Their owners should take a checkpoint and then call CutBelow, even if
-// the checkpoint found nothing new: that carries what is left of a quiet shard forward. While the disk does not answer, it returns none.
+// Pinned returns the shards whose oldest entries pin more than bound bytes of segments, including the current one.
+// The caller should checkpoint these shards and then call CutBelow even if the checkpoint had no changes, because
+// that carries an idle shard's remaining entries forward. While the disk is unresponsive, Pinned returns nil.
 func (l *Log) Pinned(bound int64) []uint64 {
 	if !l.tryLock() {
 		return nil

@@ -84,17 +84,17 @@ func (s *ShardLog) matchesBytes() error {
 	e := &s.mu.entries
 	var bytes int64
 	live := make(map[uint32]int)
-	for i := range e.places.n {
-		p := *e.places.at(i)
+	for i := range e.locations.n {
+		p := *e.locations.at(i)
 		bytes += p.size()
 		live[p.segment]++
 	}
-	if bytes != s.Bytes() || len(live) != len(e.shares) {
-		return fmt.Errorf("%d bytes in %d segments, counted %d in %d", s.Bytes(), len(e.shares), bytes, len(live))
+	if bytes != s.Bytes() || len(live) != len(e.bySegment) {
+		return fmt.Errorf("%d bytes in %d segments, counted %d in %d", s.Bytes(), len(e.bySegment), bytes, len(live))
 	}
 	for seq, n := range live {
-		if e.shares[seq].live != n || e.shares[seq].segment.seq != seq {
-			return fmt.Errorf("segment %d: %d live entries, counted %d", seq, e.shares[seq].live, n)
+		if e.bySegment[seq].live != n || e.bySegment[seq].segment.seq != seq {
+			return fmt.Errorf("segment %d: %d live entries, counted %d", seq, e.bySegment[seq].live, n)
 		}
 	}
 	return nil

@@ -2,8 +2,8 @@ package aof
 
 import "golang.org/x/sys/unix"
 
-// reserve makes room for a record of n bytes in an empty buffer. A buffer that is too large for the pool is mapped outside the Go heap,
-// so that its memory is freed right after the write.
+// reserve prepares an empty buffer for a record of n bytes. A buffer that is too large for the pool is mapped outside
+// the Go heap, so that its memory is freed right after the write. For smaller records reserve does nothing.
 func (b *buffers) reserve(n int) {
 	if n <= maxPooled || n <= cap(b.bytes) {
 		return

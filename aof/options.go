@@ -12,7 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// SyncPolicy says when entries reach stable storage.
+// SyncPolicy determines when entries reach stable storage.
 type SyncPolicy uint8
 
 const (
@@ -20,11 +20,12 @@ const (
 	Always SyncPolicy = iota
 	// EverySec syncs once a second in the background.
 	EverySec
-	// No leaves it to the operating system, except after earlySyncBytes, at the end of a segment, at Sync and at Close.
+	// No leaves syncing to the operating system, except after earlySyncBytes, at the end of a segment, and in Sync
+	// and Close.
 	No
 )
 
-// String returns the policy as the configuration spells it.
+// String returns the policy's name in the configuration.
 func (p SyncPolicy) String() string {
 	switch p {
 	case Always:
@@ -44,42 +45,43 @@ const (
 	maxBootIDLength    = 128
 )
 
-// Options are what Open needs. The zero value of every field but Dir is usable.
+// Options configures Open. Only Dir is required.
 type Options struct {
 	FS  vfs.FS // default: the operating system's
 	Dir string
-	// Policy at the start; SetPolicy changes it later.
+	// Policy is the initial sync policy; see SetPolicy.
 	Policy SyncPolicy
-	// SegmentSize in bytes, 16 KiB to 1 GiB, default 64 MiB. A segment that is needed before it is
-	// completely filled with zeros is used as far as it is.
+	// SegmentSize is the size of a segment in bytes, from 16 KiB to 1 GiB. The default is 64 MiB. A segment that is
+	// needed before it is fully preallocated is used at the size that it has reached.
 	SegmentSize int64
-	// Random draws incarnations; default: the system's random source.
+	// Random generates segment incarnations. The default is the system's random source.
 	Random func() uint64
-	// Fatal is called once, when a write or a sync fails. The log is dead from then on. By default the
-	// process ends with a line in the log.
+	// Fatal is called once, when a write or sync fails. The log is unusable afterwards. The default logs the error
+	// and exits the process.
 	Fatal func(error)
-	// NoRoom, if set, is called when the disk has no room for records or for a segment that they wait for. It returns
-	// true if it has freed some, so that the write is worth repeating. The log's lock may be held: it must not call the log.
+	// NoRoom, if set, is called when there is no disk space for records, or for a segment that an append is waiting
+	// for. It reports whether it freed space, in which case the write is retried. It may run with the log's lock
+	// held, and must not call the log.
 	NoRoom func() bool
-	// Logger, default slog.Default().
+	// Logger defaults to slog.Default().
 	Logger *slog.Logger
-	// BootID names the current run of the machine; by default the system is asked. If it is unknown,
-	// every unclean stop counts as a loss of power.
+	// BootID identifies the current boot of the machine. The default comes from the operating system. If it is
+	// unknown, every unclean shutdown is treated as a power loss.
 	BootID string
-	// Now measures how long syncs take; default time.Now.
+	// Now is the clock for timing syncs. The default is time.Now.
 	Now func() time.Time
-	// Synced, if set, is told how long each sync took. The log's lock is held: it must be quick.
+	// Synced, if set, is called with the duration of each sync. It runs with the log's lock held, and must be fast.
 	Synced func(took time.Duration)
 	// Allocate, if set, extends a file with reserved space that reads as zeros. Unless the policy is Always, segments are
 	// prepared with it instead of being written twice. If it fails, it must leave the size unchanged.
 	Allocate func(f vfs.File, size, newSize int64) error
-	// Rest, if set, is called between steps of filling a segment that is not needed for long.
+	// Rest, if set, is called to pause between the steps of filling a segment that will not be needed soon.
 	Rest func()
-	// Ticks drives EverySec and the vouchers of an idle log; default: once a second.
+	// Ticks triggers the syncs of EverySec and the watermark records of an idle log. The default ticks once a second.
 	Ticks <-chan time.Time
 }
 
-// EnsureDefaults fills in what is not set.
+// EnsureDefaults sets unset fields to their defaults.
 func (o *Options) EnsureDefaults() {
 	if o.FS == nil {
 		o.FS = vfs.Default
@@ -112,7 +114,7 @@ func (o *Options) EnsureDefaults() {
 	}
 }
 
-// Validate reports every fault of the options.
+// Validate returns an error that lists every invalid option.
 func (o *Options) Validate() error {
 	var faults []error
 	if o.Dir == "" {
@@ -131,7 +133,8 @@ func (o *Options) Validate() error {
 	return errors.Join(faults...)
 }
 
-// systemRandom never fails: crypto/rand ends the process if the system has no random source.
+// systemRandom returns a random number. It cannot fail: crypto/rand terminates the process if there is no random
+// source.
 func systemRandom() uint64 {
 	var b [8]byte
 	rand.Read(b[:])

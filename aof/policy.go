@@ -2,8 +2,7 @@ package aof
 
 import "fmt"
 
-// SetPolicy changes when entries reach stable storage. When it returns, the new policy is in force and
-// the log says so.
+// SetPolicy changes the sync policy. On success, the new policy is in effect and durably recorded in the log.
 func (l *Log) SetPolicy(policy SyncPolicy) error {
 	if policy > No {
 		return fmt.Errorf("unknown sync policy %d", policy)
@@ -15,8 +14,8 @@ func (l *Log) SetPolicy(policy SyncPolicy) error {
 	if l.mu.policy == policy {
 		return nil
 	}
-	// The log must never claim Always while entries are acknowledged without a sync: the promise gets
-	// stronger before the record, and weaker after it.
+	// The log must never record Always while entries are acknowledged without a sync. So Always takes effect before
+	// the record is written, and a weaker policy after it.
 	if policy == Always {
 		l.setPolicyLocked(policy)
 	}
@@ -27,30 +26,30 @@ func (l *Log) SetPolicy(policy SyncPolicy) error {
 	return nil
 }
 
-// Policy returns the policy in force.
+// Policy returns the current sync policy.
 func (l *Log) Policy() SyncPolicy {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.mu.policy
 }
 
-// setPolicyLocked puts a policy into force.
+// setPolicyLocked changes the policy in memory, without recording it.
 func (l *Log) setPolicyLocked(policy SyncPolicy) {
 	l.mu.policy = policy
 	l.syncsEachAppend.Store(policy == Always)
 }
 
-// MayHaveForgotten returns whether the log may lack entries that this node has promised to have. That is so
-// if it did not run under Always, was not closed in order, and the machine has started anew since. It stays
-// so, over further starts, until ClearForgotten. Until then a node that is not its group's only voter must
-// neither vote nor stand.
+// MayHaveForgotten reports whether the log may have lost entries that this node acknowledged. That is the case if the
+// policy was not Always, the log was not closed cleanly, and the machine has rebooted since. The flag persists across
+// restarts until ClearForgotten is called. Until then, a node that is not its group's only voter must neither vote
+// nor become a candidate.
 func (l *Log) MayHaveForgotten() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.mu.forgot
 }
 
-// ClearForgotten notes that all shards have caught up with a leader.
+// ClearForgotten durably clears the MayHaveForgotten flag. Call it once all shards have caught up with a leader.
 func (l *Log) ClearForgotten() error {
 	l.policyChange.Lock()
 	defer l.policyChange.Unlock()
@@ -62,7 +61,7 @@ func (l *Log) ClearForgotten() error {
 	return l.recordStateLocked(l.mu.recorded, false)
 }
 
-// recordStateLocked writes what the log says about itself and syncs it.
+// recordStateLocked writes and syncs a state record with the given policy and MayHaveForgotten flag.
 func (l *Log) recordStateLocked(policy SyncPolicy, forgot bool) error {
 	r := record{kind: kindState, index: uint64(policy)}
 	if forgot {

@@ -10,21 +10,21 @@ const (
 	alignment        = 8
 )
 
-// kind says what a record means. The numbers are part of the format.
+// kind is the type of a record. The values are part of the file format.
 type kind uint8
 
 const (
-	kindBegin    kind = 1 + iota // the first record of a segment: payload is a beginning
-	kindEntry                    // an entry of a shard
-	kindCarried                  // a copy of an older entry of a shard
-	kindStandIn                  // the shard is emptied; this index and term stand for all before
-	kindTruncate                 // the shard's entries from index on are dropped
-	kindCut                      // the shard's entries below index are dropped
-	kindStart                    // the log starts with segment number index
-	kindState                    // index: sync policy; term: 1 if the log may have forgotten entries
-	kindVoucher                  // nothing but the voucher
-	kindClosed                   // the log was closed in order
-	kindLimit                    // one more than the greatest kind
+	kindBegin       kind = 1 + iota // the first record of a segment; the payload is a beginInfo
+	kindEntry                       // an entry of a shard
+	kindCarried                     // a copy of an older entry of a shard
+	kindPlaceholder                 // empties the shard's log; index and term replace all earlier entries
+	kindTruncate                    // the shard's entries from index on are dropped
+	kindCut                         // the shard's entries below index are dropped
+	kindStart                       // the log starts with segment number index
+	kindState                       // index: sync policy; term: 1 if the log may have forgotten entries
+	kindWatermark                   // carries only the sync watermark
+	kindClosed                      // the log was closed cleanly
+	kindLimit                       // one more than the greatest kind
 )
 
 const (
@@ -45,19 +45,19 @@ type record struct {
 	term       uint64
 	extensions uint32 // length in bytes
 	length     uint32 // of the payload, in bytes, without padding
-	vouched    int64  // offset in the segment, in bytes
+	watermark  int64  // the segment was synced up to this byte offset when the record was written
 	payloadCRC uint32
 	payload    []byte
 }
 
-// size returns how many bytes the record takes in the segment.
+// size returns the number of bytes that the record occupies in its segment.
 func (r *record) size() int64 { return recordSize(r.length) }
 
 func recordSize(length uint32) int64 { return recordHeaderSize + align(int64(length)) }
 
 func align(n int64) int64 { return (n + alignment - 1) &^ (alignment - 1) }
 
-// beginRecord appends the header of a record to buf, all of it but the payload's length and the checksums.
+// beginRecord appends a record header to buf, leaving the payload length, the watermark and the checksums zero.
 func beginRecord(buf []byte, r *record) []byte {
 	start := len(buf)
 	buf = append(buf, make([]byte, recordHeaderSize)...)
@@ -72,8 +72,8 @@ func beginRecord(buf []byte, r *record) []byte {
 	return buf
 }
 
-// finishRecord pads the record that begins at start and fills in its length and the payload's checksum. seal fills in the fields that
-// depend on the place in the segment.
+// finishRecord pads the record that begins at start, and fills in its length and payload checksum. The fields that
+// depend on the position in the segment are left to seal.
 func finishRecord(buf []byte, start int) []byte {
 	length := len(buf) - start - recordHeaderSize
 	buf = append(buf, make([]byte, align(int64(length))-int64(length))...)
@@ -89,12 +89,12 @@ func appendControl(buf []byte, r record) []byte {
 	return finishRecord(beginRecord(buf, &r), start)
 }
 
-// seal completes the finished records in buf for the place where they are about to be written. It runs
-// under the log's lock, so it touches headers only.
-func seal(buf []byte, offset int64, incarnation uint64, vouched int64) {
+// seal fills in the watermark and header checksum of each finished record in buf, which is about to be written at
+// offset. It runs under the log's lock, so it touches only the headers.
+func seal(buf []byte, offset int64, incarnation uint64, watermark int64) {
 	for len(buf) > 0 {
 		size := recordSize(binary.LittleEndian.Uint32(buf[8:]))
-		binary.LittleEndian.PutUint32(buf[12:], uint32(vouched/alignment))
+		binary.LittleEndian.PutUint32(buf[12:], uint32(watermark/alignment))
 		binary.LittleEndian.PutUint32(buf, headerCRC(buf, offset, incarnation))
 		buf = buf[size:]
 		offset += size
@@ -115,12 +115,13 @@ func checksumSeed(offset int64, incarnation uint64) uint32 {
 	return uint32(x) ^ uint32(x>>32)
 }
 
-// mayBeHeader does the cheap tests of a header. A search for vouchers runs it on every eighth byte of a segment.
+// mayBeHeader reports whether header passes the checks that need no checksum. checkTornTail calls it at every eighth
+// byte of a segment, so it must be cheap.
 func mayBeHeader(header []byte) bool {
 	return len(header) >= recordHeaderSize && header[47] == 0 && header[44] != 0 && header[44] < byte(kindLimit) && header[46] < flagsLimit
 }
 
-// decodeHeader reads the header at offset, or returns false if it does not check out.
+// decodeHeader decodes a header that was read from offset, and reports whether it is valid.
 func decodeHeader(header []byte, offset int64, incarnation uint64) (record, bool) {
 	if !mayBeHeader(header) || binary.LittleEndian.Uint32(header) != headerCRC(header, offset, incarnation) {
 		return record{}, false
@@ -134,13 +135,14 @@ func decodeHeader(header []byte, offset int64, incarnation uint64) (record, bool
 		term:       binary.LittleEndian.Uint64(header[32:]),
 		extensions: binary.LittleEndian.Uint32(header[40:]),
 		length:     binary.LittleEndian.Uint32(header[8:]),
-		vouched:    int64(binary.LittleEndian.Uint32(header[12:])) * alignment,
+		watermark:  int64(binary.LittleEndian.Uint32(header[12:])) * alignment,
 		payloadCRC: binary.LittleEndian.Uint32(header[4:]),
 	}
-	return r, r.vouched <= offset
+	return r, r.watermark <= offset
 }
 
-// setPayload takes the bytes after the header, padding included, and returns whether they check out.
+// setPayload verifies the length and checksum of the padded payload. If they match, it sets r.payload and returns
+// true.
 func (r *record) setPayload(padded []byte) bool {
 	if int64(len(padded)) != align(int64(r.length)) || crc32.Update(0, castagnoli, padded) != r.payloadCRC {
 		return false
@@ -149,7 +151,7 @@ func (r *record) setPayload(padded []byte) bool {
 	return true
 }
 
-// decodeRecord reads the record that fills buf exactly.
+// decodeRecord decodes a record that fills buf exactly, and reports whether it is valid.
 func decodeRecord(buf []byte, offset int64, incarnation uint64) (record, bool) {
 	r, ok := decodeHeader(buf, offset, incarnation)
 	if !ok || !r.setPayload(buf[recordHeaderSize:]) {

@@ -22,8 +22,8 @@ type salvagedShard struct {
 }
 
 type salvagedEntry struct {
-	segment *segment
-	place   place
+	segment  *segment
+	location location
 }
 
 // NewSalvage reads all records in a directory that pass their checksums, and skips everything else. It changes nothing.
@@ -60,7 +60,8 @@ func (s *Salvage) Close() (err error) {
 	return err
 }
 
-// scan notes a segment's records. It does not verify the header: with a wrong incarnation no record passes.
+// scan indexes a segment's valid records. It does not verify the segment header: with a wrong incarnation, no record
+// is valid.
 func (s *Salvage) scan(seg *segment) error {
 	sc, err := newScanner(seg)
 	if err != nil {
@@ -76,19 +77,20 @@ func (s *Salvage) scan(seg *segment) error {
 		case !ok:
 			offset += alignment
 		default:
-			s.note(&r, salvagedEntry{seg, newPlace(seg.seq, offset, r.size())})
+			s.applyRecord(&r, salvagedEntry{seg, newLocation(seg.seq, offset, r.size())})
 			offset += r.size()
 		}
 	}
 	return nil
 }
 
-func (s *Salvage) note(r *record, at salvagedEntry) {
+// applyRecord updates a shard's entries for an entry or truncate record, and ignores other kinds.
+func (s *Salvage) applyRecord(r *record, at salvagedEntry) {
 	if !r.kind.isEntry() && r.kind != kindTruncate {
 		return
 	}
 	sh := s.shards[r.shard]
-	if sh == nil || r.kind == kindStandIn {
+	if sh == nil || r.kind == kindPlaceholder {
 		sh = &salvagedShard{entries: map[uint64]salvagedEntry{}}
 		s.shards[r.shard] = sh
 	}
@@ -111,7 +113,7 @@ func (s *Salvage) Entries(shard, index, term uint64, fn func(*raft.Log) error) (
 	for last = index; ; last++ {
 		var l raft.Log
 		at, ok := sh.entries[last+1]
-		if !ok || readEntry(at.segment, at.place, shard, last+1, &l) != nil || l.Term < term {
+		if !ok || readEntry(at.segment, at.location, shard, last+1, &l) != nil || l.Term < term {
 			return last, max(last, sh.last), nil
 		}
 		if err := fn(&l); err != nil {

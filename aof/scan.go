@@ -7,11 +7,11 @@ import (
 	"io"
 )
 
-// windowSize is how much of a segment a scanner reads at once, in bytes.
+// windowSize is the number of bytes that a scanner reads at once.
 const windowSize = 1 << 20
 
-// scanner reads a segment's records in order. It holds a window of the file, which grows to the largest
-// record and never beyond the file.
+// scanner reads a segment's records in order. It buffers a window of the file, which grows to fit the largest record
+// but never exceeds the file size.
 type scanner struct {
 	segment *segment
 	file    io.ReaderAt
@@ -28,7 +28,8 @@ func newScanner(s *segment) (*scanner, error) {
 	return &scanner{segment: s, file: s.file, size: info.Size()}, nil
 }
 
-// view returns n bytes at offset, or false if the file ends before. It is valid until the next call.
+// view returns the n bytes at offset, or false if they extend past the end of the file. The slice is valid until the
+// next call.
 func (sc *scanner) view(offset, n int64) ([]byte, bool, error) {
 	if offset < 0 || n > sc.size-offset {
 		return nil, false, nil
@@ -48,7 +49,7 @@ func (sc *scanner) view(offset, n int64) ([]byte, bool, error) {
 	return sc.buf[from : from+n], true, nil
 }
 
-// record reads the record at offset, or returns false if what lies there does not check out.
+// record reads the record at offset, and reports whether it is valid.
 func (sc *scanner) record(offset int64) (record, bool, error) {
 	header, ok, err := sc.view(offset, recordHeaderSize)
 	if err != nil || !ok {
@@ -65,8 +66,8 @@ func (sc *scanner) record(offset int64) (record, bool, error) {
 	return r, r.setPayload(whole[recordHeaderSize:]), nil
 }
 
-// all calls fn for every record from the segment's first to the one that ends at end, and reports damage
-// if the records do not end there.
+// all calls fn for each record before offset end. It returns a DamageError if a record is invalid or the last record
+// does not end exactly there.
 func (sc *scanner) all(end int64, fn func(offset int64, r *record) error) error {
 	offset := int64(segmentHeaderSize)
 	for offset < end {
@@ -88,8 +89,8 @@ func (sc *scanner) all(end int64, fn func(offset int64, r *record) error) error 
 	return nil
 }
 
-// tail calls fn for every good record from the segment's first on, and returns where they end. It reports
-// damage if a later record vouches for more.
+// tail calls fn for each record before the first invalid one, and returns that record's offset. It returns a
+// DamageError if a later watermark shows that the invalid record had been synced.
 func (sc *scanner) tail(fn func(offset int64, r *record) error) (int64, error) {
 	offset := int64(segmentHeaderSize)
 	for {
@@ -98,7 +99,7 @@ func (sc *scanner) tail(fn func(offset int64, r *record) error) (int64, error) {
 			return 0, err
 		}
 		if !ok {
-			return offset, sc.refuteTail(offset)
+			return offset, sc.checkTornTail(offset)
 		}
 		if err := fn(offset, &r); err != nil {
 			return 0, err
@@ -107,12 +108,12 @@ func (sc *scanner) tail(fn func(offset int64, r *record) error) (int64, error) {
 	}
 }
 
-// zeroBlock is as long as the blocks that refuteTail examines.
+// zeroBlock has the size of the blocks that checkTornTail examines.
 var zeroBlock [4096]byte
 
-// refuteTail looks past a bad record for a header that vouches for it. A header is enough: what
-// it says was true when it was written, whatever became of its payload.
-func (sc *scanner) refuteTail(bad int64) error {
+// checkTornTail returns a DamageError if a header after the invalid record at offset bad has a watermark beyond bad.
+// A valid header suffices: its watermark was correct when written, even if its payload is torn.
+func (sc *scanner) checkTornTail(bad int64) error {
 	// Consecutive blocks overlap, so that each header lies wholly within one.
 	for start := bad + alignment; sc.size-start >= recordHeaderSize; start += int64(len(zeroBlock)) - recordHeaderSize + alignment {
 		block, _, err := sc.view(start, min(int64(len(zeroBlock)), sc.size-start))
@@ -127,28 +128,28 @@ func (sc *scanner) refuteTail(bad int64) error {
 			if !mayBeHeader(header) {
 				continue
 			}
-			if r, ok := decodeHeader(header, offset, sc.segment.incarnation); ok && r.vouched > bad {
+			if r, ok := decodeHeader(header, offset, sc.segment.incarnation); ok && r.watermark > bad {
 				return sc.segment.damage(bad, fmt.Sprintf("a record is corrupt, but the record at offset %d shows that all data up to offset %d had been synced",
-					offset, r.vouched))
+					offset, r.watermark))
 			}
 		}
 	}
 	return nil
 }
 
-// beginning reads the segment's first record. It returns false if the segment was prepared, but never
-// written to so that it lasted.
-func (sc *scanner) beginning() (beginning, bool, error) {
+// readBeginInfo reads the segment's begin record. It returns false if the segment was prepared but no write to it
+// became durable.
+func (sc *scanner) readBeginInfo() (beginInfo, bool, error) {
 	r, ok, err := sc.record(segmentHeaderSize)
 	if err != nil {
-		return beginning{}, false, err
+		return beginInfo{}, false, err
 	}
 	if !ok {
-		return beginning{}, false, sc.refuteTail(segmentHeaderSize)
+		return beginInfo{}, false, sc.checkTornTail(segmentHeaderSize)
 	}
-	b, ok := decodeBeginning(r.payload)
+	b, ok := decodeBeginInfo(r.payload)
 	if r.kind != kindBegin || !ok {
-		return beginning{}, false, sc.segment.damage(segmentHeaderSize, "the segment's first record is not a begin record")
+		return beginInfo{}, false, sc.segment.damage(segmentHeaderSize, "the segment's first record is not a begin record")
 	}
 	return b, true, nil
 }

@@ -29,7 +29,7 @@ const (
 func segmentName(seq uint32) string { return fmt.Sprintf("%0*d%s", numberDigits, seq, segmentSuffix) }
 func spareName(seq uint32) string   { return fmt.Sprintf("%s%0*d", sparePrefix, numberDigits, seq) }
 
-// parseSegmentName returns the number of the segment that a file's name gives, or false.
+// parseSegmentName returns the segment number in a file name, or false if the name is not a segment's.
 func parseSegmentName(name string) (uint32, bool) {
 	digits, found := strings.CutSuffix(name, segmentSuffix)
 	if !found || len(digits) != numberDigits {
@@ -43,22 +43,22 @@ func parseSegmentName(name string) (uint32, bool) {
 type segment struct {
 	seq         uint32
 	incarnation uint64
-	size        int64 // of the file when it got its header, in bytes
+	size        int64 // file size in bytes when the header was written
 	path        string
 
-	// end is where its records end, in bytes: final for all segments but the current one.
+	// end is the offset at which the records end. It changes only for the current segment.
 	end int64
-	// base is the log's position (Log.mu.written) of the segment's offset 0. It may be below zero.
+	// base is the log position (Log.mu.written) that corresponds to offset 0. It may be negative.
 	base int64
-	// live counts the entries in it that some shard still has. Guarded by Log.mu.
+	// live is the number of entries in the segment that a shard still references. Guarded by Log.mu.
 	live int
 
-	// pin is held for reading by readers of the file, and for writing to remove it.
+	// pin is read-locked while the file is read, and write-locked to close or recycle the file.
 	pin  lock.RWMutex[pinLock]
-	file vfs.File // nil once taken away; guarded by pin for readers
+	file vfs.File // nil once retired or closed; readers must hold pin
 }
 
-// encodeHeader returns the segment's first bytes.
+// encodeHeader returns the encoded segment header.
 func (s *segment) encodeHeader() []byte {
 	b := make([]byte, 0, segmentHeaderContent)
 	b = append(b, segmentMagic...)
@@ -69,8 +69,8 @@ func (s *segment) encodeHeader() []byte {
 	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 }
 
-// readHeader fills in incarnation and size from the file and checks that the file is the segment that
-// its name says, and as long as it was.
+// readHeader sets incarnation and size from the file's header. It verifies that the header matches the file name and
+// that the file has not been truncated.
 func (s *segment) readHeader() error {
 	b := make([]byte, segmentHeaderContent)
 	if _, err := s.file.ReadAt(b, 0); err != nil {
@@ -105,9 +105,9 @@ func (s *segment) damage(offset int64, detail string) error {
 	return &DamageError{Path: s.path, Offset: offset, Detail: detail}
 }
 
-// read reads the record at the place into buf, which it grows if needed, and checks that it is the
-// entry. The record is a view of the returned buffer. The caller holds pin.
-func (s *segment) read(p place, shard, index uint64, buf []byte) (record, []byte, error) {
+// read reads the record at p into buf, growing buf if necessary, and verifies that it is the given entry. The record
+// aliases the returned buffer. The caller must hold pin.
+func (s *segment) read(p location, shard, index uint64, buf []byte) (record, []byte, error) {
 	if s.file == nil {
 		return record{}, buf, ErrClosed
 	}
@@ -123,8 +123,8 @@ func (s *segment) read(p place, shard, index uint64, buf []byte) (record, []byte
 	return r, buf, err
 }
 
-// check decodes the record that was read from a place, and checks that it is the entry.
-func (s *segment) check(b []byte, p place, shard, index uint64) (record, error) {
+// check decodes the record b, which was read from p, and verifies that it is the given entry.
+func (s *segment) check(b []byte, p location, shard, index uint64) (record, error) {
 	r, ok := decodeRecord(b, p.offset(), s.incarnation)
 	if !ok || r.size() != p.size() || !r.kind.isEntry() || r.shard != shard || r.index != index {
 		return record{}, s.damage(p.offset(), fmt.Sprintf("entry %d of shard %d is corrupt", index, shard))
@@ -132,8 +132,8 @@ func (s *segment) check(b []byte, p place, shard, index uint64) (record, error) 
 	return r, nil
 }
 
-// readHead is read for the record's header alone. The caller holds pin.
-func (s *segment) readHead(p place, shard, index uint64) (record, error) {
+// readHead is like read but reads and verifies only the record header. The caller must hold pin.
+func (s *segment) readHead(p location, shard, index uint64) (record, error) {
 	if s.file == nil {
 		return record{}, ErrClosed
 	}
@@ -153,20 +153,20 @@ func (s *segment) readHead(p place, shard, index uint64) (record, error) {
 	return r, nil
 }
 
-// beginning is what the first record of a segment says.
-type beginning struct {
-	prevIncarnation uint64 // of the segment before, 0 if there is none
-	prevEnd         int64  // where its records end, in bytes
+// beginInfo is the payload of a begin record, the first record of each segment.
+type beginInfo struct {
+	prevIncarnation uint64 // incarnation of the previous segment, or 0 if there is none
+	prevEnd         int64  // offset at which the previous segment's records end
 	start           uint32 // the log's first segment
 	policy          SyncPolicy
-	forgot          bool   // the log may have forgotten entries that it promised
-	bootID          string // of the machine's run that wrote it
+	forgot          bool   // the log may have lost acknowledged entries
+	bootID          string // the machine's boot ID when the record was written
 }
 
-const beginningFixedSize = 22
+const beginInfoFixedSize = 22
 
-// appendBeginning appends the finished first record of a segment.
-func appendBeginning(buf []byte, b *beginning) []byte {
+// appendBeginRecord appends a finished begin record to buf.
+func appendBeginRecord(buf []byte, b *beginInfo) []byte {
 	start := len(buf)
 	buf = beginRecord(buf, &record{kind: kindBegin})
 	buf = binary.LittleEndian.AppendUint64(buf, b.prevIncarnation)
@@ -181,18 +181,18 @@ func appendBeginning(buf []byte, b *beginning) []byte {
 	return finishRecord(buf, start)
 }
 
-// decodeBeginning returns false if the payload is not one that appendBeginning writes.
-func decodeBeginning(payload []byte) (beginning, bool) {
-	if len(payload) < beginningFixedSize || len(payload) > beginningFixedSize+maxBootIDLength {
-		return beginning{}, false
+// decodeBeginInfo decodes the payload of a begin record, and reports whether it is valid.
+func decodeBeginInfo(payload []byte) (beginInfo, bool) {
+	if len(payload) < beginInfoFixedSize || len(payload) > beginInfoFixedSize+maxBootIDLength {
+		return beginInfo{}, false
 	}
-	b := beginning{
+	b := beginInfo{
 		prevIncarnation: binary.LittleEndian.Uint64(payload),
 		prevEnd:         int64(binary.LittleEndian.Uint64(payload[8:])),
 		start:           binary.LittleEndian.Uint32(payload[16:]),
 		policy:          SyncPolicy(payload[20]),
 		forgot:          payload[21] == 1,
-		bootID:          string(payload[beginningFixedSize:]),
+		bootID:          string(payload[beginInfoFixedSize:]),
 	}
 	return b, b.policy <= No && payload[21] <= 1 && b.prevEnd >= 0 && b.start > 0
 }

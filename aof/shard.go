@@ -18,8 +18,8 @@ type ShardLog struct {
 	log *Log
 	id  uint64
 
-	// write is held during a change of the shard's log, from the record to the entry in mu; so records are in the order of the
-	// changes. It is taken before mu, and mu before Log.mu.
+	// write is held throughout a change to the shard's log, from appending the record to updating mu.entries, so that
+	// records are in the order of the changes. The lock order is write, mu, Log.mu.
 	write lock.Mutex[changeLock]
 	mu    struct {
 		lock.RWMutex[entriesLock]
@@ -38,7 +38,7 @@ func newShardLog(l *Log, id uint64, e entries) *ShardLog {
 	return s
 }
 
-// IsMonotonic tells Raft that the log has no gaps.
+// IsMonotonic implements raft.MonotonicLogStore. The log never has gaps.
 func (s *ShardLog) IsMonotonic() bool { return true }
 
 // FirstIndex returns the first entry's index, or 0 if there is none.
@@ -62,9 +62,10 @@ func (s *ShardLog) Bytes() int64 {
 	return s.mu.entries.bytes
 }
 
-// Behind returns the first entry from which the log is up to about so many bytes long until the entry at index. Entries of other
-// shards in between count. Segments that hold nothing of this shard do not, and entries that were carried forward count where they
-// stand now. It is never beyond index, and 0 if there are no entries.
+// Behind returns the index of the earliest entry that is within approximately the given number of log bytes before
+// the entry at index. The distance includes interleaved entries of other shards, but not segments that hold no entry
+// of this shard. Carried entries count at their new location. The result is at most index, and 0 if there are no
+// entries.
 func (s *ShardLog) Behind(index uint64, bytes int64) uint64 {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -73,22 +74,23 @@ func (s *ShardLog) Behind(index uint64, bytes int64) uint64 {
 		return min(index, e.firstIndex())
 	}
 	end := int(min(index, e.lastIndex()) - e.first)
-	segments := slices.Sorted(maps.Keys(e.shares)) // their numbers have gaps
+	segments := slices.Sorted(maps.Keys(e.bySegment)) // their numbers have gaps
 	starts := make([]int64, len(segments)+1)
 	for n, seq := range segments {
-		starts[n+1] = starts[n] + max(e.shares[seq].segment.size, e.shares[seq].end)
+		starts[n+1] = starts[n] + max(e.bySegment[seq].segment.size, e.bySegment[seq].end)
 	}
-	stands := func(i int) int64 {
-		p := e.places.at(i)
+	positionOf := func(i int) int64 {
+		p := e.locations.at(i)
 		n, _ := slices.BinarySearch(segments, p.segment)
 		return starts[n] + p.offset()
 	}
-	to := stands(end) - bytes
-	return e.first + uint64(sort.Search(end, func(i int) bool { return stands(i) >= to }))
+	to := positionOf(end) - bytes
+	return e.first + uint64(sort.Search(end, func(i int) bool { return positionOf(i) >= to }))
 }
 
-// Span returns the last of the entries after an index that are no more than so many, and have no more than so many bytes, but for one that is
-// larger by itself. Without any it is the index.
+// Span returns the last index of the longest run of entries that follows index after and stays within the given
+// limits on count and bytes. The run always includes its first entry, whatever its size. If no entry follows, Span
+// returns after.
 func (s *ShardLog) Span(after uint64, entries int, bytes int64) uint64 {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -98,9 +100,9 @@ func (s *ShardLog) Span(after uint64, entries int, bytes int64) uint64 {
 		return after
 	}
 	to := from
-	bytes -= e.places.at(int(to - e.first)).size()
+	bytes -= e.locations.at(int(to - e.first)).size()
 	for to < e.lastIndex() && to-from+1 < uint64(entries) {
-		if bytes -= e.places.at(int(to + 1 - e.first)).size(); bytes < 0 {
+		if bytes -= e.locations.at(int(to + 1 - e.first)).size(); bytes < 0 {
 			break
 		}
 		to++
@@ -108,10 +110,10 @@ func (s *ShardLog) Span(after uint64, entries int, bytes int64) uint64 {
 	return to
 }
 
-// countStep is how many entries are counted under the lock at a time.
+// countStep is the number of entries that BytesBelow sums per acquisition of the lock.
 const countStep = 4096
 
-// BytesBelow returns the size of the live entries below index, the way Bytes counts.
+// BytesBelow is like Bytes but counts only the entries below index.
 func (s *ShardLog) BytesBelow(index uint64) (bytes int64) {
 	for from := uint64(0); from < index; {
 		s.mu.RLock()
@@ -121,7 +123,7 @@ func (s *ShardLog) BytesBelow(index uint64) (bytes int64) {
 		}
 		to := min(index, from+countStep, e.lastIndex()+1)
 		for i := from; i < to; i++ {
-			bytes += e.places.at(int(i - e.first)).size()
+			bytes += e.locations.at(int(i - e.first)).size()
 		}
 		s.mu.RUnlock()
 		if to <= from {
@@ -132,17 +134,17 @@ func (s *ShardLog) BytesBelow(index uint64) (bytes int64) {
 	return bytes
 }
 
-// buffers are what encoding and reading need, kept to be used again.
+// buffers is pooled scratch space for encoding and reading records.
 type buffers struct {
-	bytes  []byte
-	places []place
-	mapped []byte // backs bytes; nil: they are in the heap
+	bytes     []byte
+	locations []location
+	mapped    []byte // the mapping that backs bytes, or nil if bytes is on the Go heap
 }
 
-// standInType is the type that a stand-in reads as.
-const standInType = uint8(raft.LogNoop)
+// placeholderType is the Raft entry type that a placeholder has when read.
+const placeholderType = uint8(raft.LogNoop)
 
-// maxPooled bounds the buffer that is kept, in bytes.
+// maxPooled is the capacity in bytes of the largest buffer kept in the pool.
 const maxPooled = 2 * maxWrite
 
 var pool = sync.Pool{New: func() any { return new(buffers) }}
@@ -152,13 +154,13 @@ func (b *buffers) free() {
 	if cap(b.bytes) > maxPooled {
 		b.bytes = nil
 	}
-	b.bytes, b.places = b.bytes[:0], b.places[:0]
+	b.bytes, b.locations = b.bytes[:0], b.locations[:0]
 	pool.Put(b)
 }
 
 // GetLog reads an entry, or returns raft.ErrLogNotFound.
 func (s *ShardLog) GetLog(index uint64, log *raft.Log) error {
-	p, segment, ok := s.pinned(index)
+	p, segment, ok := s.findAndPin(index)
 	if !ok {
 		return raft.ErrLogNotFound
 	}
@@ -166,8 +168,8 @@ func (s *ShardLog) GetLog(index uint64, log *raft.Log) error {
 	return readEntry(segment, p, s.id, index, log)
 }
 
-// pinned finds an entry and pins its segment, which the caller unpins.
-func (s *ShardLog) pinned(index uint64) (p place, segment *segment, ok bool) {
+// findAndPin looks up an entry and pins its segment. If ok is true, the caller must unpin the segment.
+func (s *ShardLog) findAndPin(index uint64) (p location, segment *segment, ok bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if p, segment, ok = s.mu.entries.find(index); ok {
@@ -176,10 +178,10 @@ func (s *ShardLog) pinned(index uint64) (p place, segment *segment, ok bool) {
 	return p, segment, ok
 }
 
-// GetHead is GetLog without the data of a command: index, term and type are what the record's header says. It costs a
-// read of a few bytes, whatever the entry's size, and checks the header only.
+// GetHead is like GetLog, but for a command it sets only the index, term and type. It then reads and verifies only
+// the record header, so its cost does not depend on the entry's size.
 func (s *ShardLog) GetHead(index uint64, log *raft.Log) error {
-	p, segment, ok := s.pinned(index)
+	p, segment, ok := s.findAndPin(index)
 	if !ok {
 		return raft.ErrLogNotFound
 	}
@@ -188,7 +190,7 @@ func (s *ShardLog) GetHead(index uint64, log *raft.Log) error {
 	if err != nil {
 		return err
 	}
-	if r.kind == kindStandIn || r.raftType != byte(raft.LogCommand) {
+	if r.kind == kindPlaceholder || r.raftType != byte(raft.LogCommand) {
 		return readEntry(segment, p, s.id, index, log)
 	}
 	*log = raft.Log{Index: r.index, Term: r.term, Type: raft.LogType(r.raftType)}
@@ -198,7 +200,7 @@ func (s *ShardLog) GetHead(index uint64, log *raft.Log) error {
 // GetSmallLog is GetLog for entries with at most maxSize bytes of data. For a larger command it sets only the index,
 // the term and the type, and reports false.
 func (s *ShardLog) GetSmallLog(index uint64, maxSize int, log *raft.Log) (complete bool, err error) {
-	p, segment, ok := s.pinned(index)
+	p, segment, ok := s.findAndPin(index)
 	if !ok {
 		return false, raft.ErrLogNotFound
 	}
@@ -217,14 +219,14 @@ func (s *ShardLog) GetSmallLog(index uint64, maxSize int, log *raft.Log) (comple
 	if err != nil {
 		return false, err
 	}
-	if r.kind == kindStandIn || r.raftType != byte(raft.LogCommand) {
+	if r.kind == kindPlaceholder || r.raftType != byte(raft.LogCommand) {
 		return true, readEntry(segment, p, s.id, index, log)
 	}
 	*log = raft.Log{Index: r.index, Term: r.term, Type: raft.LogCommand}
 	return false, nil
 }
 
-func readEntry(segment *segment, p place, shard, index uint64, log *raft.Log) error {
+func readEntry(segment *segment, p location, shard, index uint64, log *raft.Log) error {
 	b := pool.Get().(*buffers)
 	defer b.free()
 	r, buf, err := segment.read(p, shard, index, b.bytes)
@@ -235,9 +237,9 @@ func readEntry(segment *segment, p place, shard, index uint64, log *raft.Log) er
 	return decodeEntryAt(segment, p, &r, log)
 }
 
-func decodeEntryAt(segment *segment, p place, r *record, log *raft.Log) error {
-	if r.kind == kindStandIn {
-		r.raftType = standInType
+func decodeEntryAt(segment *segment, p location, r *record, log *raft.Log) error {
+	if r.kind == kindPlaceholder {
+		r.raftType = placeholderType
 	}
 	if err := decodeEntry(r, log); err != nil {
 		return segment.damage(p.offset(), err.Error())
@@ -248,15 +250,15 @@ func decodeEntryAt(segment *segment, p place, r *record, log *raft.Log) error {
 // StoreLog stores an entry.
 func (s *ShardLog) StoreLog(log *raft.Log) error { return s.StoreLogs([]*raft.Log{log}) }
 
-// StoreLogs stores entries that follow the last one. When it returns nil, all of them are as safe as
-// the policy promises; if it returns an error, none has been stored, or the log is dead.
+// StoreLogs appends entries, which must directly follow the last entry. On success, all of them are as durable as the
+// sync policy requires. On error, either none was stored or the log has failed.
 func (s *ShardLog) StoreLogs(logs []*raft.Log) error {
 	if len(logs) == 0 {
 		return nil
 	}
 	s.write.Lock()
 	defer s.write.Unlock()
-	if err := s.admit(logs); err != nil {
+	if err := s.validateBatch(logs); err != nil {
 		return err
 	}
 	b := pool.Get().(*buffers)
@@ -267,10 +269,11 @@ func (s *ShardLog) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
-// admit checks a batch before anything of it is written.
-func (s *ShardLog) admit(logs []*raft.Log) error {
+// validateBatch checks that the entries are contiguous with the log and with each other, and that none exceeds
+// MaxEntrySize.
+func (s *ShardLog) validateBatch(logs []*raft.Log) error {
 	for i, log := range logs {
-		if i == 0 && !s.mu.entries.follows(log.Index) || i > 0 && log.Index != logs[i-1].Index+1 {
+		if i == 0 && !s.mu.entries.canAppend(log.Index) || i > 0 && log.Index != logs[i-1].Index+1 {
 			before := s.mu.entries.lastIndex()
 			if i > 0 {
 				before = logs[i-1].Index
@@ -284,61 +287,63 @@ func (s *ShardLog) admit(logs []*raft.Log) error {
 	return nil
 }
 
-// writeEntries appends the batch, in one write if it is not very large, and lets readers see
-// it once it is acknowledged.
+// writeEntries appends the batch, in a single write unless it exceeds maxWrite, and makes it visible to readers once
+// it can be acknowledged.
 func (s *ShardLog) writeEntries(logs []*raft.Log, b *buffers) error {
 	var segments [1]*segment
-	used := segments[:0] // the segment of each write; hardly ever more than one
+	used := segments[:0] // the segment of each write; there is rarely more than one
 	for i := 0; i < len(logs); {
 		b.bytes = b.bytes[:0]
 		b.reserve(encodedBound(logs[i]))
-		from := len(b.places)
+		from := len(b.locations)
 		for i < len(logs) && (len(b.bytes) == 0 || len(b.bytes)+encodedBound(logs[i]) <= maxWrite) {
 			start := len(b.bytes)
 			b.bytes = appendEntry(b.bytes, s.id, logs[i])
-			b.places = append(b.places, newPlace(0, int64(start), int64(len(b.bytes)-start)))
+			b.locations = append(b.locations, newLocation(0, int64(start), int64(len(b.bytes)-start)))
 			i++
 		}
-		w, err := s.log.append(b.bytes, len(b.places)-from, waitForRoom, i == len(logs))
+		w, err := s.log.append(b.bytes, len(b.locations)-from, waitForRoom, i == len(logs))
 		if err != nil {
 			if from > 0 {
-				err = s.takeBack(logs[0].Index, b.places[:from], used, err)
+				err = s.rollBackBatch(logs[0].Index, b.locations[:from], used, err)
 			}
 			return err
 		}
-		for j := range b.places[from:] {
-			p := &b.places[from+j]
+		for j := range b.locations[from:] {
+			p := &b.locations[from+j]
 			p.segment = w.segment.seq
 			p.start += uint32(w.offset / alignment)
 		}
 		used = append(used, w.segment)
 	}
-	s.publish(logs[0].Index, b.places, used)
+	s.publish(logs[0].Index, b.locations, used)
 	return nil
 }
 
-// takeBack voids the first part of a batch, which is written, since the rest cannot be: a restart must not find it. No reader has seen it.
-func (s *ShardLog) takeBack(first uint64, places []place, used []*segment, cause error) error {
+// rollBackBatch appends a truncate record for the written part of a batch whose remainder failed, so that a restart
+// does not replay it. No reader has seen these entries. It returns cause, or fails the log if the record cannot be
+// written.
+func (s *ShardLog) rollBackBatch(first uint64, locations []location, used []*segment, cause error) error {
 	r := record{kind: kindTruncate, shard: s.id, index: first}
 	if _, err := s.log.append(appendControl(nil, r), 0, useReserve, true); err != nil {
 		return s.log.fail(fmt.Errorf("cannot complete or roll back a partially written batch: %w", errors.Join(cause, err)))
 	}
-	var out []freed
-	for _, p := range places {
+	var out []freedEntries
+	for _, p := range locations {
 		for used[0].seq != p.segment {
 			used = used[1:]
 		}
-		out = append(out, freed{used[0], 1})
+		out = append(out, freedEntries{used[0], 1})
 	}
 	s.log.release(out)
 	return cause
 }
 
-// publish adds written entries to those that readers see. used holds their segments, in order.
-func (s *ShardLog) publish(first uint64, places []place, used []*segment) {
+// publish makes written entries visible to readers. used lists their segments in order.
+func (s *ShardLog) publish(first uint64, locations []location, used []*segment) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for i, p := range places {
+	for i, p := range locations {
 		for used[0].seq != p.segment {
 			used = used[1:]
 		}
@@ -346,7 +351,7 @@ func (s *ShardLog) publish(first uint64, places []place, used []*segment) {
 	}
 }
 
-// fail ends the log.
+// fail marks the log as permanently failed; see failLocked.
 func (l *Log) fail(err error) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -362,6 +367,7 @@ func (s *ShardLog) DeleteRange(min, max uint64) error {
 	return err
 }
 
+// deleteRange performs the deletion for DeleteRange, and reports whether it removed a proper prefix.
 func (s *ShardLog) deleteRange(min, max uint64) (prefix bool, err error) {
 	s.write.Lock()
 	defer s.write.Unlock()
@@ -378,7 +384,7 @@ func (s *ShardLog) deleteRange(min, max uint64) (prefix bool, err error) {
 		min, max, s.id, e.firstIndex(), e.lastIndex(), ErrNotContiguous)
 }
 
-// truncate drops the entries from index on.
+// truncate drops the entries at and after index. The caller must hold s.write.
 func (s *ShardLog) truncate(index uint64) error {
 	r := record{kind: kindTruncate, shard: s.id, index: index}
 	if _, err := s.log.append(appendControl(nil, r), 0, useReserve, true); err != nil {
@@ -391,9 +397,9 @@ func (s *ShardLog) truncate(index uint64) error {
 	return nil
 }
 
-// CutBelow drops the entries strictly below index, which must not be beyond the last entry. Old entries that remain
-// and keep much more than themselves from being removed are carried forward. A cut is not synced: after a
-// crash older entries may be there again.
+// CutBelow drops the entries below index, which must not exceed the last index. Remaining old entries that pin much
+// more space than their own size are copied to the current segment. A cut is not synced, so the dropped entries may
+// reappear after a crash.
 func (s *ShardLog) CutBelow(index uint64) error {
 	if err := s.cutBelow(index); err != nil {
 		return err
@@ -413,6 +419,7 @@ func (s *ShardLog) cutBelow(index uint64) error {
 	return s.cut(index)
 }
 
+// cut appends an unsynced cut record and drops the entries below index. The caller must hold s.write.
 func (s *ShardLog) cut(index uint64) error {
 	if index > s.mu.entries.firstIndex() {
 		r := record{kind: kindCut, shard: s.id, index: index}
@@ -427,15 +434,15 @@ func (s *ShardLog) cut(index uint64) error {
 	return nil
 }
 
-// Reset drops all entries and leaves a stand-in, which reads as a no-op entry with this index and term, so that
-// the next entry can follow it. It is on stable storage on return, whatever the policy.
+// Reset replaces all entries with a placeholder, which reads as a no-op entry with the given index and term, so that
+// the log can continue at index+1. The change is on stable storage when Reset returns, regardless of the policy.
 func (s *ShardLog) Reset(index, term uint64) error {
 	if index == 0 {
 		return fmt.Errorf("resetting shard %d to entry 0: %w", s.id, ErrNotContiguous)
 	}
 	s.write.Lock()
 	defer s.write.Unlock()
-	buf := appendControl(nil, record{kind: kindStandIn, shard: s.id, index: index, term: term})
+	buf := appendControl(nil, record{kind: kindPlaceholder, shard: s.id, index: index, term: term})
 	w, err := s.log.append(buf, 1, useReserve, true)
 	if err == nil {
 		err = s.log.Sync()
@@ -445,7 +452,7 @@ func (s *ShardLog) Reset(index, term uint64) error {
 	}
 	s.mu.Lock()
 	out := s.mu.entries.truncateFrom(0, nil)
-	s.mu.entries.push(index, w.segment, newPlace(w.segment.seq, w.offset, int64(len(buf))))
+	s.mu.entries.push(index, w.segment, newLocation(w.segment.seq, w.offset, int64(len(buf))))
 	s.mu.Unlock()
 	s.log.release(out)
 	return nil

@@ -83,7 +83,7 @@ func (l *Log) withdrawNextLocked() error {
 	return nil
 }
 
-// turnToNewLocked continues the log in a new file of the given size. No segment is prepared when it is called.
+// turnToNewLocked rotates the log to a new file of the given size. l.mu.next must be nil.
 func (l *Log) turnToNewLocked(size int64) error {
 	seq := l.currentLocked().seq + 1
 	if err := l.prepareFromLocked(seq, spare{name: spareName(seq)}, size); err != nil {
@@ -93,10 +93,10 @@ func (l *Log) turnToNewLocked(size int64) error {
 	for l.mu.syncing && l.mu.failed == nil {
 		l.changed.Wait()
 	}
-	if l.mu.next == nil || l.mu.failed != nil { // an append has turned to the new segment
+	if l.mu.next == nil || l.mu.failed != nil { // the log has failed, or an append has already rotated to the new segment
 		return nil
 	}
-	return l.turnLocked()
+	return l.rotateLocked()
 }
 
 // removeSparesLocked removes the spare files that are larger than maxSize.

@@ -2,8 +2,9 @@ package aof
 
 import "time"
 
-// tick is the ticker: once a second it syncs what EverySec owes and sees whether the log is idle.
-func (l *Log) tick() {
+// runTicker is the ticker goroutine. Until the log is closed, it calls onTick on every tick and performs the early
+// syncs requested through syncSoon.
+func (l *Log) runTicker() {
 	ticks := l.opts.Ticks
 	if ticks == nil {
 		ticker := time.NewTicker(time.Second)
@@ -22,7 +23,8 @@ func (l *Log) tick() {
 	}
 }
 
-// onTick does a second's work. A failure has been handed to Options.Fatal, so there is nobody to return it to.
+// onTick retries a failed segment preparation, syncs under EverySec, and writes a watermark record if the log is
+// idle. It returns no error because failures are reported through Options.Fatal.
 func (l *Log) onTick() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -33,25 +35,26 @@ func (l *Log) onTick() {
 		l.mu.prepareErr = nil
 		l.work.Signal()
 	}
-	idle := l.mu.written == l.mu.atTick
-	l.mu.atTick = l.mu.written
+	idle := l.mu.written == l.mu.writtenAtTick
+	l.mu.writtenAtTick = l.mu.written
 	if l.mu.policy == EverySec {
 		if l.awaitSyncLocked(l.mu.written) != nil {
 			return
 		}
 	}
-	// The last record is synced but no other vouches for it.
-	if idle && l.mu.synced >= l.mu.content && l.mu.vouched < l.mu.content {
-		l.writeVoucherLocked()
+	// The last record is synced, but no watermark covers it yet.
+	if idle && l.mu.synced >= l.mu.contentEnd && l.mu.watermark < l.mu.contentEnd {
+		l.writeWatermarkLocked()
 	}
 }
 
-func (l *Log) writeVoucherLocked() {
+// writeWatermarkLocked writes and syncs a watermark record, if the current segment has space for it.
+func (l *Log) writeWatermarkLocked() {
 	if l.currentLocked().end+recordHeaderSize > l.currentLocked().size {
-		return // the next turn vouches
+		return // the next segment's begin record will cover this segment
 	}
-	if l.writeLocked(appendControl(nil, record{kind: kindVoucher})) == nil {
-		l.mu.atTick = l.mu.written
+	if l.writeLocked(appendControl(nil, record{kind: kindWatermark})) == nil {
+		l.mu.writtenAtTick = l.mu.written
 		_ = l.awaitSyncLocked(l.mu.written)
 	}
 }

@@ -12,10 +12,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// The tools read a folder and change nothing. They are for the folder of a stopped node: one that runs
-// may take files away while they are read.
+// The functions in this file read a log directory without modifying it. The node must be stopped, because a running
+// node may remove files while they are being read.
 
-// Check verifies the whole log and writes what it found. It returns the first damage.
+// Check verifies the whole log and writes a report to w. It returns the first damage found.
 func Check(fs vfs.FS, dir string, w io.Writer) error {
 	ld, err := load(fs, dir, openForReading(fs))
 	defer ld.close()
@@ -27,7 +27,7 @@ func Check(fs vfs.FS, dir string, w io.Writer) error {
 		}
 		note := ""
 		if i == len(ld.segments)-1 && !ld.closed {
-			note = ", not closed in order: what came after this was not yet on stable storage, and is not used"
+			note = ", not closed cleanly: any later data was not synced and is ignored"
 		}
 		out.printf("%s: incarnation %016x, records up to offset %d%s\n", fs.PathBase(s.path), s.incarnation, s.end, note)
 	}
@@ -44,12 +44,12 @@ func Check(fs vfs.FS, dir string, w io.Writer) error {
 			return errors.Join(err, out.err)
 		}
 	}
-	out.printf("%d records in %d segments check out\n", ld.records, len(ld.segments))
+	out.printf("%d records in %d segments are valid\n", ld.records, len(ld.segments))
 	return out.err
 }
 
-// Records calls fn for every live entry, shard by shard in order of their numbers, each in order of index.
-// Entries at the end may never have been committed. A stand-in is a no-op.
+// Records calls fn for every live entry, ordered by shard ID and then by index. A shard's last entries may be
+// uncommitted. A placeholder (see ShardLog.Reset) is passed as a no-op entry.
 func Records(fs vfs.FS, dir string, fn func(shard uint64, log *raft.Log) error) error {
 	ld, err := load(fs, dir, openForReading(fs))
 	defer ld.close()
@@ -65,9 +65,9 @@ func Records(fs vfs.FS, dir string, fn func(shard uint64, log *raft.Log) error) 
 }
 
 // each calls fn for the shard's live entries in order.
-func (ld *loaded) each(id uint64, fn func(log *raft.Log) error) error {
+func (ld *loadedLog) each(id uint64, fn func(log *raft.Log) error) error {
 	e := ld.shards[id]
-	for i := range e.places.n {
+	for i := range e.locations.n {
 		index := e.first + uint64(i)
 		p, segment, _ := e.find(index)
 		var log raft.Log
@@ -81,8 +81,8 @@ func (ld *loaded) each(id uint64, fn func(log *raft.Log) error) error {
 	return nil
 }
 
-// Cat writes a line for every live entry: shard, index, term, type, time, size, and what decode makes of a command.
-// If decode is nil, commands are not shown.
+// Cat writes one line per live entry: shard, index, term, type, timestamp, size and, for a command, the text that
+// decode returns. If decode is nil, that text is omitted.
 func Cat(fs vfs.FS, dir string, w io.Writer, decode func(shard uint64, log *raft.Log) (string, error)) error {
 	return Records(fs, dir, func(shard uint64, log *raft.Log) error {
 		text := ""
@@ -103,7 +103,7 @@ func Cat(fs vfs.FS, dir string, w io.Writer, decode func(shard uint64, log *raft
 	})
 }
 
-// report remembers the first error of writing to w.
+// report writes formatted output to w and retains the first write error.
 type report struct {
 	w   io.Writer
 	err error

@@ -46,7 +46,7 @@ func (tr *trace) MaybeError(op errorfs.Op) error {
 	stack = stack[:runtime.Stack(stack, false)]
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
-	if strings.Contains(string(stack), "(*Log).keep(") {
+	if strings.Contains(string(stack), "(*Log).runKeeper(") {
 		tr.keeper = append(tr.keeper, line)
 	} else {
 		tr.caller = append(tr.caller, line)

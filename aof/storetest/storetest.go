@@ -1,5 +1,5 @@
-// Package storetest checks that a raft.LogStore behaves as Raft and this project rely on. The log, Raft's own
-// in-memory store and raft-boltdb all pass.
+// Package storetest is a conformance suite for the raft.LogStore behavior that Raft and this project rely on. Package
+// aof, Raft's in-memory store and raft-boltdb all pass it.
 package storetest
 
 import (
@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Entry returns the entry that the suite stores at index: its contents follow from index and term.
+// Entry returns the entry that the suite stores at index. Its contents are derived from index and term.
 func Entry(index, term uint64) *raft.Log {
 	log := &raft.Log{
 		Index:      index,
@@ -43,7 +43,7 @@ func Entries(first, last, term uint64) []*raft.Log {
 	return logs
 }
 
-// Same returns an error if the two entries differ in anything that a log has to keep.
+// Same returns an error if the two entries differ in any field that a log must preserve.
 func Same(got, want *raft.Log) error {
 	switch {
 	case got.Index != want.Index || got.Term != want.Term || got.Type != want.Type:
@@ -77,7 +77,7 @@ func Run(t *testing.T, open func(t *testing.T) raft.LogStore) {
 	}
 }
 
-// Want checks that the store has exactly the entries first to last of the term; 0, 0 stands for none.
+// Want checks that the store holds exactly the entries first to last, with the given term. 0, 0 means an empty store.
 func Want(t *testing.T, s raft.LogStore, first, last, term uint64) {
 	t.Helper()
 	gotFirst, err := s.FirstIndex()

@@ -6,7 +6,7 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// Loc is where a key stands, or would stand. It is valid until the next change of the front.
+// Loc is the location of a key's entry, or of its insertion point. It is valid until the front is next modified.
 type Loc struct {
 	Space *Space
 	Slot  uint16
@@ -19,7 +19,7 @@ type Loc struct {
 	ref  Ref
 }
 
-// Find looks a key up.
+// Find returns the location of a key.
 func (f *Front) Find(sp *Space, slotNo uint16, hash uint64, key []byte) Loc {
 	l := Loc{Space: sp, Slot: slotNo, Hash: hash, Key: key, seg: -1, cell: -1}
 	s := sp.slot(slotNo)
@@ -42,49 +42,50 @@ func (f *Front) Find(sp *Space, slotNo uint16, hash uint64, key []byte) Loc {
 	return l
 }
 
-// Known says whether the front has an entry for the key, live or tombstone.
+// Known reports whether the front has an entry for the key, live or tombstone.
 func (l *Loc) Known() bool { return l.cell >= 0 }
 
-// Final says whether a key without an entry is known to be absent.
+// Final reports whether the key, if it has no entry, is known to be absent from the store too.
 func (l *Loc) Final() bool {
 	return l.slot == nil || l.slot.complete || l.Space.filterExcludes(l.Slot, l.Hash)
 }
 
-// Item is the contents of the entry that Find found.
+// Item returns the contents of the entry at l.
 func (f *Front) Item(l *Loc) Item { return f.arena.item(l.ref) }
 
-// Value is Item's value alone; live says that it is no tombstone.
+// Value returns the value of the entry at l. live is false for a tombstone.
 func (f *Front) Value(l *Loc) (v []byte, live bool) {
 	m := f.arena.meta(l.ref)
-	at, k, n := f.arena.shape(l.ref, m)
-	return f.arena.at(l.ref, at+k, n), whatOf(m) != whatTombstone
+	at, k, n := f.arena.layout(l.ref, m)
+	return f.arena.at(l.ref, at+k, n), blockType(m) != blockTombstone
 }
 
-// Plain is Item without Tombstone and Expire; ok says that the entry has neither.
+// Plain returns the kind, encoding and value of the entry at l. ok reports whether the entry is live and has no TTL.
 func (f *Front) Plain(l *Loc) (kind value.Kind, enc value.Encoding, v []byte, ok bool) {
 	m := f.arena.meta(l.ref)
-	at, k, n := f.arena.shape(l.ref, m)
-	return kindOf(m), encOf(m), f.arena.at(l.ref, at+k, n), whatOf(m) == whatEntry && m&expireBit == 0
+	at, k, n := f.arena.layout(l.ref, m)
+	return kindOf(m), encOf(m), f.arena.at(l.ref, at+k, n), blockType(m) == blockEntry && m&expireBit == 0
 }
 
-// Key is the key of the entry that Find found, as the arena has it.
+// Key returns the key of the entry at l. The result aliases the arena.
 func (f *Front) Key(l *Loc) []byte { return f.arena.key(l.ref) }
 
-// Dirty says whether the entry that Find found differs from its stored form.
+// Dirty reports whether the entry at l has changed since it was last checkpointed.
 func (f *Front) Dirty(l *Loc) bool { return tagOf(f.arena.meta(l.ref)) != Clean }
 
-// Touch sets the entry's recency word, as all parameters called clock do. The shared lock is enough.
+// Touch sets the entry's recency word to clock. Throughout this package, a parameter named clock is a recency word.
+// The shared lock is sufficient.
 func (f *Front) Touch(l *Loc, clock uint32) {
 	if r := f.arena.recency(l.ref); atomic.LoadUint32(r) != clock {
 		atomic.StoreUint32(r, clock)
 	}
 }
 
-// Recency is the entry's recency word.
+// Recency returns the recency word of the entry at l.
 func (f *Front) Recency(l *Loc) uint32 { return atomic.LoadUint32(f.arena.recency(l.ref)) }
 
-// Put makes it the key's dirty contents. it.Value may alias the entry's own bytes. The caller has made sure that a
-// key without an entry is absent from the store.
+// Put sets the key's contents and marks the entry dirty. it.Value may alias the entry's own bytes. If the key has no
+// entry, the caller must have verified that it is absent from the store.
 func (f *Front) Put(l *Loc, it Item, clock uint32) error {
 	if l.slot == nil {
 		l.slot = l.Space.slotFor(l.Slot)
@@ -93,21 +94,21 @@ func (f *Front) Put(l *Loc, it Item, clock uint32) error {
 		return f.add(l, it, f.cur, clock)
 	}
 	old, due := f.arena.meta(l.ref), it.Due()
-	l.countLive(whatOf(old) == whatEntry, old&expireBit != 0, -1)
+	l.countLive(blockType(old) == blockEntry, old&expireBit != 0, -1)
 	l.countLive(!it.Tombstone, it.Expire != 0, 1)
 	l.countFields(f.arena.timedFields(l.ref, old), it.timedFields())
 	n, long := blockBytes(len(l.Key), len(it.Value), it.Expire)
 	size := f.arena.blockLen(l.ref)
-	f.countTombstone(whatOf(old) == whatTombstone, size, -1)
+	f.countTombstone(blockType(old) == blockTombstone, size, -1)
 	f.countTombstone(it.Tombstone, n, 1)
-	f.grow(l.Space, liveBytes(it.Tombstone, n)-liveBytes(whatOf(old) == whatTombstone, size))
+	f.grow(l.Space, liveBytes(it.Tombstone, n)-liveBytes(blockType(old) == blockTombstone, size))
 	f.supersede(l, old, due)
-	if !f.wanted(l, old) && blockSize(size) == blockSize(n) && long == (old&longBit != 0) && (it.Expire != 0) == (old&expireBit != 0) {
+	if !f.neededByWalk(l, old) && blockSize(size) == blockSize(n) && long == (old&longBit != 0) && (it.Expire != 0) == (old&expireBit != 0) {
 		f.setTag(l.ref, old, size, Clean)
 		f.arena.write(l.ref, l.Key, it, len(it.Value), f.cur, clock)
 		f.count(n, f.cur, 1)
 		f.markDirty(l.seg, l.Hash)
-		f.expires(l.seg, due)
+		f.noteDeadline(l.seg, due)
 		return nil
 	}
 	r, err := f.arena.alloc(n)
@@ -116,15 +117,16 @@ func (f *Front) Put(l *Loc, it Item, clock uint32) error {
 	}
 	f.arena.write(r, l.Key, it, len(it.Value), f.cur, clock)
 	f.swap(l, old, size, r, n)
-	f.expires(l.seg, due)
+	f.noteDeadline(l.seg, due)
 	return nil
 }
 
-// swap puts block r, of n bytes, in the place of the entry at l and gives the old block up.
+// swap replaces the entry at l, which has meta word old and length size, with the dirty block r of n bytes. The old
+// block is released, or saved for a walk.
 func (f *Front) swap(l *Loc, old uint32, size int, r Ref, n int) {
 	f.count(size, tagOf(old), -1)
 	f.count(n, f.cur, 1)
-	f.giveUp(l, old, true)
+	f.releaseOrSave(l, old, true)
 	f.setCell(l, r)
 	f.markDirty(l.seg, l.Hash)
 }
@@ -136,9 +138,9 @@ func (f *Front) setCell(l *Loc, r Ref) {
 	l.ref = r
 }
 
-// add enters a key that has no entry.
+// add inserts an entry for a key that has none.
 func (f *Front) add(l *Loc, it Item, tag Tag, clock uint32) error {
-	f.keepAbsence(l, tag)
+	f.saveAbsence(l, tag)
 	n, _ := blockBytes(len(l.Key), len(it.Value), it.Expire)
 	r, err := f.arena.alloc(n)
 	if err != nil {
@@ -157,7 +159,7 @@ func (f *Front) add(l *Loc, it Item, tag Tag, clock uint32) error {
 	if tag != Clean {
 		si := f.segmentOf(l.Space, l.slot, l.Hash)
 		f.markDirty(si, l.Hash)
-		f.expires(si, it.Due())
+		f.noteDeadline(si, it.Due())
 		l.countLive(!it.Tombstone, it.Expire != 0, 1)
 		l.countFields(false, it.timedFields())
 		f.grow(l.Space, liveBytes(it.Tombstone, n))
@@ -165,7 +167,8 @@ func (f *Front) add(l *Loc, it Item, tag Tag, clock uint32) error {
 	return nil
 }
 
-// firstSegment makes the segment of a slot that has none for hash: that of the whole slot, or of a collection's nodes.
+// firstSegment creates a segment for a hash that no segment covers. It spans the whole slot or, in a node namespace,
+// the collection's range.
 func (f *Front) firstSegment(sp *Space, slotNo uint16, hash uint64) int32 {
 	x := segment{bits: keyHashBits, slot: slotNo, space: sp.index}
 	if sp.nodes {
@@ -176,7 +179,8 @@ func (f *Front) firstSegment(sp *Space, slotNo uint16, hash uint64) int32 {
 	return si
 }
 
-// countLive keeps the numbers of live keys when one comes (d is 1) or goes (-1).
+// countLive adds d, which is 1 or -1, to the counts of live keys and, if timed is set, of keys with a TTL. It does
+// nothing unless live is set.
 func (l *Loc) countLive(live, timed bool, d int32) {
 	if !live {
 		return
@@ -187,7 +191,8 @@ func (l *Loc) countLive(live, timed bool, d int32) {
 	}
 }
 
-// countFields keeps the number of hashes some of whose fields have deadlines, where an entry was one, or is one now.
+// countFields updates the TimedFields count, given whether the entry had field deadlines before a change and has them
+// after it.
 func (l *Loc) countFields(was, is bool) {
 	switch {
 	case was == is:
@@ -198,7 +203,8 @@ func (l *Loc) countFields(was, is bool) {
 	}
 }
 
-// Reserve makes a slot with few entries ready for n of them, so that its tables neither grow step by step nor are split.
+// Reserve presizes a nearly empty slot for n entries, so that inserting them does not grow or split its tables
+// repeatedly.
 func (f *Front) Reserve(sp *Space, slotNo uint16, n int) error {
 	s := sp.slotFor(slotNo)
 	if s.seg < -1 || n == 0 || sp.nodes {
@@ -218,7 +224,7 @@ func (f *Front) Reserve(sp *Space, slotNo uint16, n int) error {
 	var list []segment
 	for lo := uint64(0); lo < 1<<keyHashBits; lo += 1 << bits {
 		t, err := f.newTable(0, homes)
-		if err != nil { // before anything has changed
+		if err != nil { // nothing has been modified yet
 			for _, x := range list {
 				f.arena.release(x.table)
 			}
@@ -230,17 +236,17 @@ func (f *Front) Reserve(sp *Space, slotNo uint16, n int) error {
 	if s.seg >= 0 {
 		f.removeSegment(sp, s, s.seg)
 	}
-	f.giveTable(old.table)
+	f.releaseTable(old.table)
 	for _, x := range list {
 		si := f.newSegment(x)
-		f.ownTable(x.table, si)
+		f.setTableOwner(x.table, si)
 		sp.addSegment(f, slotNo, si)
 	}
 	return f.insertAll(sp, s, refs)
 }
 
-// Fill enters what the store has of a key that has no entry: a clean entry, or a clean tombstone if the store has
-// none. The caller has made sure that it is no old news (see Space.Epoch).
+// Fill caches the result of a store lookup for a key without an entry: a clean entry, or a clean tombstone if the key
+// is absent. The caller must have verified that the result is not stale (see Space.Epoch).
 func (f *Front) Fill(l *Loc, it Item, clock uint32) error {
 	if l.slot == nil {
 		l.slot = l.Space.slotFor(l.Slot)
@@ -251,7 +257,8 @@ func (f *Front) Fill(l *Loc, it Item, clock uint32) error {
 	return f.add(l, it, Clean, clock)
 }
 
-// Remove deletes a live key: it leaves a dirty tombstone where the store may have the key, nothing otherwise.
+// Remove deletes a live key. It leaves a dirty tombstone if the store may have the key, and otherwise drops the
+// entry.
 func (f *Front) Remove(l *Loc, clock uint32) error {
 	if l.slot.stored == 0 && !f.checkpointing() {
 		m := f.arena.meta(l.ref)
@@ -265,7 +272,7 @@ func (f *Front) Remove(l *Loc, clock uint32) error {
 	return f.Put(l, Item{Tombstone: true}, clock)
 }
 
-// RemoveStored deletes a live key, without a time to live, that the store has and the front has no entry for.
+// RemoveStored deletes a live key without a TTL that is in the store but has no entry in the front.
 func (f *Front) RemoveStored(l *Loc, clock uint32) error {
 	if err := f.add(l, Item{Tombstone: true}, f.cur, clock); err != nil {
 		return err
@@ -275,14 +282,14 @@ func (f *Front) RemoveStored(l *Loc, clock uint32) error {
 	return nil
 }
 
-// dropEntry takes the entry at l out of the front.
+// dropEntry removes the entry at l from the front.
 func (f *Front) dropEntry(l *Loc) {
 	old := f.arena.meta(l.ref)
 	size := f.arena.blockLen(l.ref)
 	f.count(size, tagOf(old), -1)
-	f.countTombstone(whatOf(old) == whatTombstone, size, -1)
+	f.countTombstone(blockType(old) == blockTombstone, size, -1)
 	f.entries--
-	f.giveUp(l, old, false)
+	f.releaseOrSave(l, old, false)
 	f.removeCell(l.seg, int(l.cell))
 	l.slot.epoch++
 	l.cell, l.ref = -1, 0
@@ -292,17 +299,17 @@ func (f *Front) dropEntry(l *Loc) {
 // writable. New bytes are zero.
 func (f *Front) Grow(l *Loc, n int, enc value.Encoding, clock uint32) ([]byte, error) {
 	old := f.arena.meta(l.ref)
-	at, k, have := f.arena.shape(l.ref, old)
+	at, k, have := f.arena.layout(l.ref, old)
 	f.supersede(l, old, 0) // the caller may change the deadlines of fields
-	if n == have && encOf(old) == enc && !f.wanted(l, old) {
-		f.soil(l, old, clock)
+	if n == have && encOf(old) == enc && !f.neededByWalk(l, old) {
+		f.makeDirty(l, old, clock)
 		return f.arena.at(l.ref, at+k, n), nil
 	}
 	it := f.arena.item(l.ref)
 	need, long := blockBytes(len(l.Key), n, it.Expire)
 	size := f.arena.blockLen(l.ref)
 	f.grow(l.Space, int64(need-size))
-	inPlace := !f.wanted(l, old) && long == (old&longBit != 0)
+	inPlace := !f.neededByWalk(l, old) && long == (old&longBit != 0)
 	if inPlace && blockSize(size) != blockSize(need) {
 		inPlace = f.arena.resizeLarge(l.ref, need)
 	}
@@ -325,7 +332,7 @@ func (f *Front) Grow(l *Loc, n int, enc value.Encoding, clock uint32) ([]byte, e
 		copy(f.arena.item(r).Value, v)
 		f.swap(l, old, size, r, need)
 	}
-	f.expires(l.seg, due)
+	f.noteDeadline(l.seg, due)
 	out := f.arena.item(l.ref).Value
 	if n > have {
 		clear(out[have:])
@@ -333,17 +340,18 @@ func (f *Front) Grow(l *Loc, n int, enc value.Encoding, clock uint32) ([]byte, e
 	return out, nil
 }
 
-// soil makes the entry at l, whose meta is m and which no walk wants, a dirty one.
-func (f *Front) soil(l *Loc, m uint32, clock uint32) {
+// makeDirty gives the entry at l, whose meta word is m, the current dirty tag, and sets its recency word. No walk may
+// need the entry.
+func (f *Front) makeDirty(l *Loc, m uint32, clock uint32) {
 	if tagOf(m) != f.cur {
 		f.setTag(l.ref, m, f.arena.blockLen(l.ref), f.cur)
 		f.markDirty(l.seg, l.Hash)
-		f.expires(l.seg, f.arena.due(l.ref, m))
+		f.noteDeadline(l.seg, f.arena.due(l.ref, m))
 	}
 	f.Touch(l, clock)
 }
 
-// count keeps the figures of entries with a dirty tag.
+// count adds (sign 1) or subtracts (sign -1) an entry in the dirty totals of tag t. It does nothing for Clean.
 func (f *Front) count(bytes int, t Tag, sign int64) {
 	if t != Clean {
 		f.dirtyBytes[t] += sign * int64(blockSize(bytes))
@@ -351,7 +359,7 @@ func (f *Front) count(bytes int, t Tag, sign int64) {
 	}
 }
 
-// setTag changes the tag of an entry of size bytes whose meta is m.
+// setTag changes the tag of the entry at r, which has meta word m and length size, and updates the dirty totals.
 func (f *Front) setTag(r Ref, m uint32, size int, t Tag) {
 	f.count(size, tagOf(m), -1)
 	f.count(size, t, 1)

@@ -1,11 +1,13 @@
 package front
 
-// Window is how many keys FindTogether is given at a time, at most: a processor has about so many loads under way at once.
+// Window is the maximum number of keys to pass to FindTogether. It is roughly the number of memory loads that a CPU
+// can have in flight.
 const Window = 16
 
-// FindTogether is Find for a few keys, of which Space, Slot, Hash and Key are set. A lookup waits for memory four times in a row
-// (slot, segment, table, entry). Here one step is done for all keys before the next, so that their waits pass together. The first
-// bytes of their values are fetched as well. The result has no meaning, but keeps these loads from being optimised away.
+// FindTogether performs Find for several keys, whose Space, Slot, Hash and Key must be set. A lookup has four
+// dependent memory loads (slot, segment, table, entry). FindTogether runs each step for all keys before the next, so
+// that their cache misses overlap. It also prefetches the first bytes of the values. The result is meaningless; it
+// only keeps the compiler from eliminating the loads.
 func (f *Front) FindTogether(keys []Loc) (sum uint64) {
 	for i := range keys {
 		k := &keys[i]
@@ -23,7 +25,7 @@ func (f *Front) FindTogether(keys []Loc) (sum uint64) {
 	}
 	for i := range keys {
 		if k := &keys[i]; k.cell >= 0 {
-			f.findLikely(k)
+			f.findFingerprint(k)
 		}
 	}
 	for i := range keys {
@@ -36,19 +38,20 @@ func (f *Front) FindTogether(keys []Loc) (sum uint64) {
 		if k.cell < 0 {
 			continue
 		}
-		if string(f.arena.key(k.ref)) != string(k.Key) { // another key has its fingerprint
+		if string(f.arena.key(k.ref)) != string(k.Key) { // fingerprint collision
 			*k = f.Find(k.Space, k.Slot, k.Hash, k.Key)
 			continue
 		}
-		if !k.Space.nodes { // of a node, a search reads little
+		if !k.Space.nodes { // a search reads only a small part of a node
 			sum += f.arena.fetch(k.ref)
 		}
 	}
 	return sum
 }
 
-// findLikely goes on from the home of a key's fingerprint to the first cell that has it.
-func (f *Front) findLikely(k *Loc) {
+// findFingerprint advances k.cell from the home cell to the first cell with the key's fingerprint, or sets it to -1.
+// It does not compare keys.
+func (f *Front) findFingerprint(k *Loc) {
 	s := &f.segments[k.seg]
 	fp := s.fingerprint(k.Hash)
 	cells := f.cells(s)
@@ -63,10 +66,10 @@ func (f *Front) findLikely(k *Loc) {
 	k.cell = -1
 }
 
-// fetch reads of the entry at r a byte of each cache line after the first, up to fetchMost.
+// fetch prefetches up to maxPrefetch bytes of the entry at r, by reading one byte of each cache line after the first.
 func (a *arena) fetch(r Ref) (sum uint64) {
-	const line, fetchMost = 64, 256
-	n := min(a.blockLen(r), fetchMost)
+	const line, maxPrefetch = 64, 256
+	n := min(a.blockLen(r), maxPrefetch)
 	for at := line; at < n; at += line {
 		sum += uint64(a.at(r, at, 1)[0])
 	}

@@ -8,29 +8,31 @@ import (
 	"unsafe"
 )
 
-// The arena is the memory that entries and tables live in: one reservation of address space outside the Go heap,
-// so the garbage collector never sees it.
+// arena allocates the blocks for entries and tables from a single reservation of address space. The reservation is
+// outside the Go heap, so the garbage collector never scans it.
 //
-// Blocks up to maxSmall bytes come from slabs of equal blocks. A slab's free blocks form a list through their first
-// word; blocks never used yet are not touched, so they cost no memory. Larger blocks have an address range of their
-// own, a power of two in size, of which only the pages in use are resident: they grow in place up to it. The pages of
-// a range that is given up go back to the system (discard.go), and its addresses are used again for the next one of its size.
+// Blocks of up to maxSmall bytes come from slabs of equal-sized blocks. A slab's free blocks are linked through their
+// first word. Blocks that were never allocated are not touched, so they use no memory. A larger block has its own
+// address range, whose size is a power of two; only the pages in use are resident, and the block can grow in place
+// within the range. The pages of a released range are returned to the operating system (discard.go), and its
+// addresses are reused for the next range of that size.
 //
-// Every live block's first byte is not zero; that is how a slab is walked when it is emptied (see compact.go).
+// The first byte of an allocated block is never zero, which lets compaction find the live blocks of a slab
+// (compact.go).
 //
-// Why slabs and not a log of segments: a cache's values change in place far more often than their sizes drift, and then slabs move
-// nothing, while a log-structured arena at the wanted 87 % of live bytes moves several bytes for each one written. When sizes drift,
-// compaction regains room by emptying the sparsest slabs.
+// Slabs are preferred to a log-structured arena because a cache's values are overwritten far more often than their
+// size distribution shifts. Slabs then move nothing, whereas a log at the target utilization of 87% moves several
+// bytes for each byte written. When sizes do shift, compaction reclaims space by emptying the sparsest slabs.
 type arena struct {
 	mem   []byte
 	base  unsafe.Pointer
 	spill spillZone            // the blocks beyond the memory limit (spill.go)
 	file  *os.File             // backs the pages of a spill's arena; nil: they are anonymous memory
 	top   int64                // bytes of the reservation handed out so far
-	open  int64                // bytes of it that may be touched
-	free  [maxRangeBits]ranges // address ranges given back, by the logarithm of their size
-	freed [maxRangeBits]ranges // likewise, but the system still has to take their pages (discard.go)
-	slabs []slab               // by address / slabUnit; the entry of a slab's first unit counts
+	open  int64                // bytes of the reservation that are readable and writable
+	free  [maxRangeBits]ranges // free address ranges, indexed by the logarithm of their size
+	freed [maxRangeBits]ranges // like free, but the pages have not been discarded yet (discard.go)
+	slabs []slab               // indexed by offset / slabUnit; only the element for a slab's first unit is used
 	class []class
 
 	private bool                 // the file is mapped privately (spill_private.go)
@@ -38,7 +40,7 @@ type arena struct {
 
 	freedBytes int64        // of the ranges in freed
 	live       int64        // bytes in blocks in use, as rounded to their class, spilled ones included
-	resident   atomic.Int64 // bytes that the system has given us, as far as we know: slabs by touched blocks, large blocks by pages
+	resident   atomic.Int64 // estimated resident bytes: the touched blocks of slabs, and the pages of large blocks
 }
 
 type ranges []int64
@@ -50,19 +52,19 @@ const (
 	maxSmall     = 32 << 10
 	pageSize     = 4 << 10
 	maxRangeBits = 44
-	manySlabs    = 16 // of a class that is likely to fill one more: its pages are had at once
+	manySlabs    = 16 // a class with more slabs is likely to fill a new one, so its pages are prefaulted
 )
 
 // slab is the state of one slab. It holds no pointers.
 type slab struct {
 	class   int16  // index into arena.class, largeBlock for a large block's range, noSlab for none
 	used    uint16 // blocks in use
-	carved  uint16 // blocks ever used: those after are untouched
+	carved  uint16 // blocks ever allocated; the later ones are untouched
 	free    uint16 // first free block + 1, 0: none
 	next    int32  // next slab with room in its class, -1: none; meaningful while listed
 	prev    int32
 	listed  bool
-	retired bool // being emptied: no block is taken from it
+	retired bool // being emptied by compaction, so not used for allocation
 	pages   int32
 }
 
@@ -71,7 +73,7 @@ const (
 	largeBlock = -1
 )
 
-// class is one size of block. Class 0 is not used.
+// class is a size class of blocks. Class 0 is unused.
 type class struct {
 	size   int32
 	per    int32 // blocks per slab
@@ -81,19 +83,19 @@ type class struct {
 	blocks int64 // blocks in use
 }
 
-// Ref names a block: its offset in the arena divided by 8. Zero is no block. It has at most 40 bits.
+// Ref identifies a block by its offset in the arena divided by 8. It has at most 40 bits. Zero means no block.
 type Ref uint64
 
 const refBits = 40
 
-// classOf maps a size rounded up to 8 bytes, divided by 8, to its class.
+// classSizes has the block size of each class. classIndex maps a size, in units of 8 bytes rounded up, to its class.
 var (
 	classSizes = sizes()
 	classIndex = index(classSizes)
 )
 
-// sizes are the block sizes: every multiple of 8 up to 512 bytes, then about an eighth apart, each cut so that a
-// slab holds a whole number of blocks with little left over.
+// sizes returns the block sizes of the classes: multiples of 8 up to 512 bytes, then steps of about one eighth,
+// chosen so that little of a slab is left over.
 func sizes() []int32 {
 	out := []int32{0}
 	for n := int32(16); n <= 512; n += 8 {
@@ -184,7 +186,7 @@ func (a *arena) bytes(r Ref, n int) []byte { return unsafe.Slice((*byte)(a.ptr(r
 
 func (a *arena) word(r Ref) *uint64 { return (*uint64)(a.ptr(r)) }
 
-// blockSize is what a request of n bytes takes up.
+// blockSize returns the size of the block that is allocated for a request of n bytes.
 func blockSize(n int) int {
 	if n <= maxSmall {
 		return int(classSizes[classIndex[(n+7)>>3]])
@@ -237,7 +239,7 @@ func (a *arena) takeBlock(c *class) Ref {
 	return r
 }
 
-// release gives a block back.
+// release frees a block.
 func (a *arena) release(r Ref) {
 	if r >= a.spill.first {
 		a.releaseSpilled(r)
@@ -255,7 +257,7 @@ func (a *arena) release(r Ref) {
 	}
 	c := &a.class[s.class]
 	i := (int64(r)<<3 - int64(si)*slabUnit) / int64(c.size)
-	*a.word(r) = uint64(s.free) << 8 // the first byte zero: a free block
+	*a.word(r) = uint64(s.free) << 8 // a zero first byte marks a free block
 	s.free = uint16(i + 1)
 	s.used--
 	c.blocks--
@@ -293,9 +295,10 @@ func (a *arena) dropSlab(si int32) {
 	c.slabs--
 	a.resident.Add(-int64(s.carved) * int64(c.size))
 	*s = slab{}
-	a.giveRange(int64(si)*slabUnit, int64(c.units)*slabUnit)
+	a.releaseRange(int64(si)*slabUnit, int64(c.units)*slabUnit)
 }
 
+// list adds a slab to its class's list of slabs with free blocks.
 func (a *arena) list(si int32) {
 	s := &a.slabs[si]
 	c := &a.class[s.class]
@@ -306,6 +309,7 @@ func (a *arena) list(si int32) {
 	c.room = si
 }
 
+// unlist removes a slab from its class's list of slabs with free blocks.
 func (a *arena) unlist(si int32) {
 	s := &a.slabs[si]
 	if s.prev >= 0 {
@@ -319,6 +323,7 @@ func (a *arena) unlist(si int32) {
 	s.listed, s.next, s.prev = false, -1, -1
 }
 
+// rangeBits returns the base-2 logarithm of the size of the address range for n bytes.
 func rangeBits(n int64) int {
 	b := 16
 	for int64(1)<<b < n {
@@ -327,11 +332,12 @@ func rangeBits(n int64) int {
 	return b
 }
 
-// takeRange returns the offset of an address range of at least n bytes. Its pages read as zero, unless they are a file's.
+// takeRange allocates an address range of at least n bytes and returns its offset. Its pages read as zero, unless
+// they are backed by a file.
 func (a *arena) takeRange(n int64) (int64, error) {
 	b := rangeBits(n)
 	if b >= maxRangeBits {
-		return 0, fmt.Errorf("front: a block of %d bytes is beyond what the arena can address", n)
+		return 0, fmt.Errorf("front: a block of %d bytes exceeds the arena's maximum block size", n)
 	}
 	if l := len(a.free[b]); l > 0 {
 		at := a.free[b][l-1]
@@ -339,7 +345,7 @@ func (a *arena) takeRange(n int64) (int64, error) {
 		return at, nil
 	}
 	size := int64(1) << b
-	if l := len(a.freed[b]); l > 0 { // else what is written over and over would take up more and more
+	if l := len(a.freed[b]); l > 0 { // otherwise repeated overwrites would use more and more memory
 		at := a.freed[b][l-1]
 		a.freed[b] = a.freed[b][:l-1]
 		a.freedBytes -= size
@@ -369,10 +375,10 @@ func (a *arena) takeRange(n int64) (int64, error) {
 	return at, nil
 }
 
-// extension is by how much more of the reservation is opened at a time.
+// extension is the step in bytes by which the accessible part of the reservation grows.
 const extension = 16 << 20
 
-// extend opens the reservation up to an offset.
+// extend makes the reservation readable and writable up to at least offset to.
 func (a *arena) extend(to int64) error {
 	if to <= a.open {
 		return nil
@@ -386,14 +392,15 @@ func (a *arena) extend(to int64) error {
 		if err := a.extendFile(a.open, end); err != nil {
 			return err
 		}
-	} else if err := allow(a.mem[a.open:end]); err != nil {
-		return fmt.Errorf("front: the system gives no more memory for data than %d bytes: %w", a.open, err)
+	} else if err := makeAccessible(a.mem[a.open:end]); err != nil {
+		return fmt.Errorf("front: cannot allocate more than %d bytes of memory for data: %w", a.open, err)
 	}
 	a.open = end
 	return nil
 }
 
-func (a *arena) giveRange(at, n int64) {
+// releaseRange frees an address range. A range of anonymous memory is queued to have its pages discarded.
+func (a *arena) releaseRange(at, n int64) {
 	b := rangeBits(n)
 	if a.file != nil {
 		a.free[b] = append(a.free[b], at)
@@ -421,11 +428,11 @@ func (a *arena) releaseLarge(si int32) {
 	a.live -= n
 	a.resident.Add(-n)
 	*s = slab{}
-	a.giveRange(int64(si)*slabUnit, n)
+	a.releaseRange(int64(si)*slabUnit, n)
 }
 
-// resizeLarge makes a large block n bytes long in place, if its address range allows: what is cut off is given back
-// to the system, what is added reads as zero.
+// resizeLarge resizes a large block to n bytes in place, and reports whether that was possible within its address
+// range. Removed pages are returned to the operating system, and added pages read as zero.
 func (a *arena) resizeLarge(r Ref, n int) bool {
 	if r >= a.spill.first {
 		return false

@@ -2,27 +2,28 @@ package front
 
 import "slices"
 
-// Compaction keeps resident memory near live bytes after sizes have drifted: it picks the sparsest slab among some,
-// moves its blocks to other slabs of the class, and gives it back to the system. Tables name their segment, entries
-// are found by their key, so a block can be moved by changing one reference. Blocks that a walk has put aside cannot
-// be moved, and where one stands cannot be told beforehand: while there are any, compaction rests.
+// Compaction keeps resident memory close to the live bytes after the size distribution has shifted. It picks the
+// sparsest of a sample of slabs, moves its blocks to other slabs of the same class, and returns it to the operating
+// system. A table records its segment and an entry can be found by its key, so moving a block updates a single
+// reference. Blocks saved for a walk cannot be moved, and their slabs are not known in advance, so compaction pauses
+// while any exist.
 
-// sampleSlabs is how many slabs compaction looks at to find a sparse one.
+// sampleSlabs is the number of slabs that compaction examines to find a sparse one.
 const sampleSlabs = 512
 
-// Wasteful says whether resident memory is so far above live bytes that Compact should run.
+// Wasteful reports whether resident memory exceeds the live bytes by enough that Compact should run.
 func (f *Front) Wasteful() bool {
 	a := f.arena
 	return a.resident.Load()+f.Spilled()-a.live > a.live/12+1<<20
 }
 
-// Compact moves about most blocks and says whether it found anything to do.
-func (f *Front) Compact(most int) bool {
+// Compact moves up to maxCount blocks, and reports whether it found any work.
+func (f *Front) Compact(maxCount int) bool {
 	a := f.arena
 	if slices.ContainsFunc(f.walks, func(w *Walk) bool { return w.held > 0 }) {
 		return false
 	}
-	if f.emptying < 0 {
+	if f.compactSlab < 0 {
 		si := f.pickSlab()
 		if si < 0 {
 			return false
@@ -32,38 +33,39 @@ func (f *Front) Compact(most int) bool {
 		if s.listed {
 			a.unlist(si)
 		}
-		f.emptying, f.emptied = si, 0
+		f.compactSlab, f.compactCursor = si, 0
 	}
-	si := f.emptying
+	si := f.compactSlab
 	s := &a.slabs[si]
-	if s.class <= noSlab || !s.retired { // its last blocks were released, and its addresses may be something else's now
-		f.emptying = -1
+	if s.class <= noSlab || !s.retired { // its last block was released, and its address range may have been reused
+		f.compactSlab = -1
 		return true
 	}
 	size := int64(a.class[s.class].size)
-	for ; most > 0 && s.used > 0 && f.emptied < int(s.carved); f.emptied++ {
-		r := Ref((int64(si)*slabUnit + int64(f.emptied)*size) >> 3)
-		if whatOf(a.meta(r)) == 0 {
+	for ; maxCount > 0 && s.used > 0 && f.compactCursor < int(s.carved); f.compactCursor++ {
+		r := Ref((int64(si)*slabUnit + int64(f.compactCursor)*size) >> 3)
+		if blockType(a.meta(r)) == 0 {
 			continue
 		}
-		most--
+		maxCount--
 		if !f.move(r, int(size)) {
-			f.keepSlab(si)
+			f.abortCompaction(si)
 			return true
 		}
 		s = &a.slabs[si]
 	}
-	if s.class == noSlab || !s.retired { // given back with its last block
-		f.emptying = -1
-	} else if f.emptied >= int(s.carved) {
-		f.keepSlab(si)
+	if s.class == noSlab || !s.retired { // the slab was released with its last block
+		f.compactSlab = -1
+	} else if f.compactCursor >= int(s.carved) {
+		f.abortCompaction(si)
 	}
 	return true
 }
 
-// keepSlab ends the emptying of a slab that holds a block which cannot be moved.
-func (f *Front) keepSlab(si int32) {
-	f.emptying = -1
+// abortCompaction stops emptying a slab that holds an unmovable block, and makes the slab available for allocation
+// again.
+func (f *Front) abortCompaction(si int32) {
+	f.compactSlab = -1
 	s := &f.arena.slabs[si]
 	if s.class <= noSlab || !s.retired {
 		return
@@ -78,7 +80,8 @@ func (f *Front) keepSlab(si int32) {
 	}
 }
 
-// pickSlab finds a slab whose blocks fit into the free blocks of its class's other slabs.
+// pickSlab returns the sparsest sampled slab whose blocks fit into the other slabs of its class, or -1 if none is
+// sparse enough.
 func (f *Front) pickSlab() int32 {
 	a := f.arena
 	best, bestShare := int32(-1), 0.85
@@ -102,10 +105,10 @@ func (f *Front) pickSlab() int32 {
 	return best
 }
 
-// move copies a block elsewhere and changes the one reference to it; false if it cannot be moved.
+// move relocates a block and updates the single reference to it. It returns false if the block cannot be moved.
 func (f *Front) move(r Ref, size int) bool {
 	a := f.arena
-	if whatOf(a.meta(r)) == whatTable {
+	if blockType(a.meta(r)) == blockTable {
 		seg := &f.segments[a.owner(r)]
 		if seg.table != r {
 			return false
@@ -133,7 +136,7 @@ func (f *Front) move(r Ref, size int) bool {
 	return true
 }
 
-// locate finds the entry whose block is r. There is none if a walk has put the block aside.
+// locate finds the entry whose block is r. found is false if the block is an old version saved for a walk.
 func (f *Front) locate(r Ref) (l Loc, found bool) {
 	key := f.arena.key(r)
 	for _, sp := range f.spaces {

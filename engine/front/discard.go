@@ -2,13 +2,14 @@ package front
 
 import "github.com/larder-db/larder/lock"
 
-// The system takes its time to take pages back: tens of microseconds for a slab, seconds for a value of gigabytes. So a freed range is
-// only noted, and Discard gives the pages back without the owner's lock. The range is not used again before Reuse.
+// Returning pages to the operating system is slow, and can take seconds for a value of several gigabytes. So a freed
+// range is only recorded, and Discard returns its pages without holding the owner's lock. A range that Freed hands
+// out is not reused until it is passed to Reuse.
 
-// Freed is an address range whose pages are still to be given back.
+// Freed is a free address range whose pages have not yet been returned to the operating system.
 type Freed struct{ at, size int64 }
 
-// discards guards the reservation while pages of it are given back: nobody may return it meanwhile.
+// discards prevents Close from unmapping the reservation while Discard is returning its pages.
 type discards struct {
 	mu struct {
 		lock.Leaf
@@ -17,11 +18,12 @@ type discards struct {
 }
 
 const (
-	discardAtOnce = 1 << 20  // bytes: while the system takes them back, the process gets no further address space
-	discardStep   = 16 << 20 // bytes that Freed hands out at a time, and one range at least
+	maxDiscardBytes = 1 << 20  // bytes per system call, during which the process cannot map more address space
+	discardStep     = 16 << 20 // bytes after which Freed stops adding ranges
 )
 
-// Freed takes some of the ranges that are still to be given back; none: there are none. It needs the exclusive lock.
+// Freed removes and returns a batch of the ranges that await Discard, or nil if there are none. It needs the
+// exclusive lock.
 func (f *Front) Freed() (list []Freed) {
 	a, n := f.arena, int64(0)
 	for b := range a.freed {
@@ -35,7 +37,8 @@ func (f *Front) Freed() (list []Freed) {
 	return list
 }
 
-// discardOne gives the pages of one freed range back at once, and reports whether there was such a range.
+// discardOne returns the pages of one freed range to the operating system immediately, and reports whether there was
+// such a range.
 func (a *arena) discardOne() bool {
 	for b := len(a.freed) - 1; b >= 0 && a.freedBytes > 0; b-- {
 		last := len(a.freed[b]) - 1
@@ -53,16 +56,16 @@ func (a *arena) discardOne() bool {
 	return false
 }
 
-// Discard gives pages back to the system, without any lock of the front's owner. It returns the ranges that may be used again: one that
-// the system does not take back is lost, since its pages are not zero.
+// Discard returns the pages of the ranges to the operating system. It needs none of the owner's locks. It returns the
+// ranges that may be reused; a range that could not be discarded is leaked, because its pages are not zero.
 func (f *Front) Discard(list []Freed) (empty []Freed) {
 	for _, r := range list {
-		for at, end := r.at, r.at+r.size; ; at += discardAtOnce {
+		for at, end := r.at, r.at+r.size; ; at += maxDiscardBytes {
 			if at >= end {
 				empty = append(empty, r)
 				break
 			}
-			if !f.discard(at, min(at+discardAtOnce, end)) {
+			if !f.discard(at, min(at+maxDiscardBytes, end)) {
 				break
 			}
 		}
@@ -77,7 +80,7 @@ func (f *Front) discard(from, to int64) bool {
 	return !d.mu.closed && discard(f.arena.mem[from:to]) == nil
 }
 
-// Reuse makes ranges usable again that Discard returned. It needs the exclusive lock.
+// Reuse makes the ranges that Discard returned available for allocation. It needs the exclusive lock.
 func (f *Front) Reuse(list []Freed) {
 	for _, r := range list {
 		b := rangeBits(r.size)
@@ -85,7 +88,7 @@ func (f *Front) Reuse(list []Freed) {
 	}
 }
 
-// Close gives all memory back. Nothing obtained from the front may be used afterwards.
+// Close releases all memory. Nothing obtained from the front may be used afterwards.
 func (f *Front) Close() error {
 	d := &f.discards
 	d.mu.Lock()

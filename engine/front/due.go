@@ -2,34 +2,35 @@ package front
 
 import "sync/atomic"
 
-// Each segment knows the first deadline among its entries that no checkpoint contains: the store's index has those of the others. So a
-// search looks at segments whose time has come, and passes by the rest. That deadline may be too early, never too late. An entry's
-// deadline is its key's, or an earlier one of a hash's fields.
+// Each segment tracks the earliest deadline of its dirty entries; the store's expiry index covers the clean ones. An
+// expiry scan therefore searches only the segments whose deadline has passed. The tracked deadline may be too early,
+// but never too late. An entry's deadline is the earliest of its key's and its fields' deadlines.
 
-// expires notes that an entry of a segment has a deadline.
-func (f *Front) expires(seg int32, expire int64) {
+// noteDeadline lowers a segment's earliest deadline to expire, unless expire is 0.
+func (f *Front) noteDeadline(seg int32, expire int64) {
 	if s := &f.segments[seg]; expire != 0 && (s.due == 0 || expire < s.due) {
 		s.due = expire
 	}
 }
 
-// Expires notes that the bytes that Grow returned for the hash at l name a field's deadline now.
-func (f *Front) Expires(l *Loc, at int64) { f.expires(l.seg, at) }
+// Expires records a field deadline that the caller wrote into the bytes that Grow returned for the entry at l.
+func (f *Front) Expires(l *Loc, at int64) { f.noteDeadline(l.seg, at) }
 
 const (
-	searchCost = 64   // segments could be passed by while one is searched
-	dueAtOnce  = 1000 // keys
+	searchCost = 64   // cost of searching a segment, relative to skipping one
+	maxDueKeys = 1000 // accepted keys after which Due returns
 )
 
-// Due emits the keys of a name space whose time has come at now and whose deadline the store may not have, slot by slot from a slot on. It
-// looks at about most segments, and returns the slot where to go on; Slots: the end. It ends early with dueAtOnce keys that emit has taken:
-// then the slot is looked at again. One caller at a time; the shared lock is enough.
-func (f *Front) Due(sp *Space, from int, now int64, most int, emit func(slot uint16, key []byte) (taken bool)) (next int) {
+// Due calls emit for the dirty keys of a namespace whose deadline is before now; the store's index may lack these
+// deadlines. It starts at slot from, visits about maxCount segments, and returns the slot at which to resume, or
+// Slots at the end. It stops early once emit has accepted maxDueKeys keys, and then returns the current slot so that
+// it is scanned again. The shared lock is sufficient, but calls must not be concurrent.
+func (f *Front) Due(sp *Space, from int, now int64, maxCount int, emit func(slot uint16, key []byte) (taken bool)) (next int) {
 	taken := 0
-	for next = from; next < Slots && most > 0; next++ {
+	for next = from; next < Slots && maxCount > 0; next++ {
 		if next%pageSlots == 0 && sp.pages[next/pageSlots] == nil {
 			next += pageSlots - 1
-			most--
+			maxCount--
 			continue
 		}
 		s := sp.slot(uint16(next))
@@ -38,11 +39,11 @@ func (f *Front) Due(sp *Space, from int, now int64, most int, emit func(slot uin
 		}
 		for _, si := range sp.list(s) {
 			seg := &f.segments[si]
-			if most--; seg.due == 0 || now <= seg.due || seg.table == 0 {
+			if maxCount--; seg.due == 0 || now <= seg.due || seg.table == 0 {
 				continue
 			}
-			most -= searchCost
-			if taken += f.dueIn(seg, now, emit); taken >= dueAtOnce {
+			maxCount -= searchCost
+			if taken += f.dueIn(seg, now, emit); taken >= maxDueKeys {
 				return next
 			}
 		}
@@ -50,7 +51,8 @@ func (f *Front) Due(sp *Space, from int, now int64, most int, emit func(slot uin
 	return next
 }
 
-// dueIn is Due for one segment, whose first deadline it finds anew.
+// dueIn performs Due for one segment and recomputes its earliest deadline. It returns the number of keys that emit
+// accepted.
 func (f *Front) dueIn(seg *segment, now int64, emit func(slot uint16, key []byte) (taken bool)) (taken int) {
 	first := int64(0)
 	for _, c := range f.cells(seg) {
@@ -60,7 +62,7 @@ func (f *Front) dueIn(seg *segment, now int64, emit func(slot uint16, key []byte
 		r := cellRef(c)
 		m := f.arena.meta(r)
 		expire := f.arena.due(r, m)
-		if expire == 0 || whatOf(m) != whatEntry || tagOf(m) == Clean {
+		if expire == 0 || blockType(m) != blockEntry || tagOf(m) == Clean {
 			continue
 		}
 		if first == 0 || expire < first {

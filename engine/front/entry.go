@@ -8,20 +8,20 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// Layout of an entry's block, from its first byte, little-endian:
+// Layout of an entry's block (little-endian):
 //
 //	meta    4 bytes  see below
-//	recency 4 bytes  when and how often it is used (recency.go), changed atomically by readers
+//	recency 4 bytes  time and frequency of use (recency.go); readers update it atomically
 //	long    8 bytes  only with the long bit: key length (4), value length (4)
 //	expire  8 bytes  only with the expire bit: Unix milliseconds
 //	key, value       back to back
 //
-// Bits of meta: 0–3 what the block is (zero: free), 4–7 kind of value, 8–9 dirty tag, 10–11 encoding, 12 expire,
-// 13 long, 14–21 key length and 22–31 value length of the short form.
+// Bits of meta: 0–3 block type (zero: free), 4–7 value kind, 8–9 dirty tag, 10–11 encoding, 12 expire, 13 long.
+// Without the long bit, 14–21 are the key length and 22–31 the value length.
 const (
-	whatEntry     = 1 // a live key
-	whatTombstone = 2 // a key that is absent: deleted since A if dirty, known not to be in the store if clean
-	whatTable     = 3 // a segment's table, see segment.go
+	blockEntry     = 1 // a live key
+	blockTombstone = 2 // an absent key: deleted since the last checkpoint if dirty, known not to be in the store if clean
+	blockTable     = 3 // a segment's table, see segment.go
 
 	kindShift  = 4
 	tagShift   = 8
@@ -38,14 +38,14 @@ const (
 	entryHeader = 8
 )
 
-// Tag says whether an entry differs from its stored form: Clean, or changed in one of two dirty epochs. While a
-// checkpoint is written one epoch is the checkpoint's, the other takes new changes.
+// Tag is an entry's dirty state: Clean, or changed in one of two dirty epochs. While a checkpoint is being written,
+// one epoch belongs to the checkpoint and new changes get the other.
 type Tag uint8
 
 // Clean is the tag of an entry that equals its stored form; the dirty tags are 1 and 2.
 const Clean Tag = 0
 
-// Item is an entry's contents, for going in and out of the front. Value aliases the arena when it comes out.
+// Item is the contents of an entry. In an Item that the front returns, Value aliases the arena.
 type Item struct {
 	Kind      value.Kind
 	Enc       value.Encoding
@@ -54,7 +54,7 @@ type Item struct {
 	Value     []byte
 }
 
-// Due is the first moment at which something of the entry ends: the key, or a field of a hash. Unix milliseconds; 0: none does.
+// Due returns the earliest deadline of the key or of any of its fields, in Unix milliseconds, or 0 if there is none.
 func (it *Item) Due() int64 {
 	fields := value.FirstDeadline(it.Kind, it.Enc, it.Value)
 	if it.Expire == 0 || fields != 0 && fields < it.Expire {
@@ -63,9 +63,11 @@ func (it *Item) Due() int64 {
 	return it.Expire
 }
 
-// timedFields says whether it is a hash some of whose fields have deadlines.
+// timedFields reports whether the item is a hash or set with field or member deadlines.
 func (it *Item) timedFields() bool { return value.HasDeadlines(it.Kind, it.Enc, len(it.Value)) }
 
+// blockBytes returns the unrounded block size for the given key and value lengths, and whether the entry needs the
+// long form.
 func blockBytes(key, val int, expire int64) (n int, long bool) {
 	n = entryHeader + key + val
 	if key > shortKey || val > shortValue {
@@ -78,16 +80,17 @@ func blockBytes(key, val int, expire int64) (n int, long bool) {
 	return n, long
 }
 
-// EntryBytes is the memory that an entry takes up with its share of its segment's table.
+// EntryBytes returns the memory that an entry uses, including its share of the segment's table.
 func EntryBytes(key, val int, expire int64) int64 {
 	n, _ := blockBytes(key, val, expire)
 	return int64(blockSize(n)) + cellShare
 }
 
-// cellShare is an entry's share of its segment's table, bytes.
+// cellShare is an entry's share of its segment's table, in bytes.
 const cellShare = 11
 
-// meta returns a block's first word. Every access to an entry begins with it.
+// meta returns a block's first word. Every access to an entry starts here, so it also counts accesses to spilled
+// blocks.
 func (a *arena) meta(r Ref) uint32 {
 	if r >= a.spill.first {
 		a.accessed(r)
@@ -100,14 +103,14 @@ func (a *arena) recency(r Ref) *uint32   { return (*uint32)(unsafe.Add(a.ptr(r),
 func tagOf(m uint32) Tag                 { return Tag(m >> tagShift & 3) }
 func kindOf(m uint32) value.Kind         { return value.Kind(m >> kindShift & 15) }
 func encOf(m uint32) value.Encoding      { return value.Encoding(m >> encShift & 3) }
-func whatOf(m uint32) uint32             { return m & 15 }
+func blockType(m uint32) uint32          { return m & 15 }
 func withTag(m uint32, t Tag) uint32     { return m&^tagMask | uint32(t)<<tagShift }
 func (a *arena) at(r Ref, off, n int) []byte {
 	return unsafe.Slice((*byte)(unsafe.Add(a.ptr(r), off)), n)
 }
 
-// shape gives where an entry's key begins and how long key and value are.
-func (a *arena) shape(r Ref, m uint32) (keyAt, key, val int) {
+// layout returns the offset of an entry's key and the lengths of its key and value.
+func (a *arena) layout(r Ref, m uint32) (keyAt, key, val int) {
 	keyAt = entryHeader
 	if m&longBit != 0 {
 		l := a.at(r, entryHeader, 8)
@@ -123,7 +126,7 @@ func (a *arena) shape(r Ref, m uint32) (keyAt, key, val int) {
 }
 
 func (a *arena) key(r Ref) []byte {
-	at, k, _ := a.shape(r, a.meta(r))
+	at, k, _ := a.layout(r, a.meta(r))
 	return a.at(r, at, k)
 }
 
@@ -138,7 +141,7 @@ func (a *arena) expire(r Ref, m uint32) int64 {
 	return int64(binary.LittleEndian.Uint64(a.at(r, off, 8)))
 }
 
-// due is Item.Due of an entry whose meta is m.
+// due returns Item.Due for the entry at r, whose meta word is m.
 func (a *arena) due(r Ref, m uint32) int64 {
 	if kind := kindOf(m); kind != value.Hash && (kind != value.Set || encOf(m) == value.Natural) {
 		return a.expire(r, m)
@@ -147,38 +150,39 @@ func (a *arena) due(r Ref, m uint32) int64 {
 	return it.Due()
 }
 
-// timedFields says whether the entry whose meta is m is a hash or set some of whose fields or members have deadlines.
+// timedFields reports whether the entry at r, whose meta word is m, is a hash or set with field or member deadlines.
 func (a *arena) timedFields(r Ref, m uint32) bool {
 	if kind := kindOf(m); kind != value.Hash && kind != value.Set || encOf(m) == value.Natural {
 		return false
 	}
-	_, _, n := a.shape(r, m)
+	_, _, n := a.layout(r, m)
 	return value.HasDeadlines(kindOf(m), encOf(m), n)
 }
 
 func (a *arena) item(r Ref) Item {
 	m := a.meta(r)
-	at, k, v := a.shape(r, m)
+	at, k, v := a.layout(r, m)
 	return Item{
 		Kind:      kindOf(m),
 		Enc:       encOf(m),
-		Tombstone: whatOf(m) == whatTombstone,
+		Tombstone: blockType(m) == blockTombstone,
 		Expire:    a.expire(r, m),
 		Value:     a.at(r, at+k, v),
 	}
 }
 
-// blockLen is the length that the entry at r asked for.
+// blockLen returns the length of the entry at r, before rounding to its size class.
 func (a *arena) blockLen(r Ref) int {
-	at, k, v := a.shape(r, a.meta(r))
+	at, k, v := a.layout(r, a.meta(r))
 	return at + k + v
 }
 
-// write fills block r with an entry. The value may be nil with n > 0: then its bytes are left as they are.
+// write encodes an entry with a value of n bytes into block r. If it.Value is nil, the value bytes are left
+// unchanged.
 func (a *arena) write(r Ref, key []byte, it Item, n int, tag Tag, recency uint32) {
-	m := uint32(whatEntry)
+	m := uint32(blockEntry)
 	if it.Tombstone {
-		m = whatTombstone
+		m = blockTombstone
 	}
 	m |= uint32(it.Kind)<<kindShift | uint32(tag)<<tagShift | uint32(it.Enc)<<encShift
 	off := entryHeader

@@ -5,12 +5,13 @@ import (
 	"slices"
 )
 
-// evictHand goes round over the segments, and drops the clean entries that rank above a threshold. The threshold is common to all segments: a
-// segment may have a single entry, which is the hottest of the front. It is set from a sample so that a round drops a part of the
-// entries, and is renewed several times per round.
+// evictHand is a clock hand that cycles over the segments and drops the clean entries that rank above a threshold.
+// All segments share the threshold, because a segment's only entry may be the hottest of the front. The threshold is
+// derived from a sample so that one cycle drops a fixed fraction of the entries, and is renewed several times per
+// cycle.
 type evictHand struct {
 	next int
-	idle int // segments passed since one had anything to drop
+	idle int // segments visited since an entry was last dropped
 
 	threshold uint32  // a recency word, because ranks change with the clock
 	dropsAll  bool    // the sample had no clean entry, so there is no threshold
@@ -25,7 +26,7 @@ type evictHand struct {
 type rankedUse struct{ rank, use uint32 }
 
 const (
-	droppedPart       = 4 // a round drops one in so many clean entries
+	droppedPart       = 4 // a cycle drops 1/droppedPart of the clean entries
 	sampleSize        = 128
 	maxSampleEntries  = 1024      // that are examined for a sample, dirty ones included
 	maxSampleSegments = 1 << 15   // likewise, empty ones included
@@ -33,12 +34,13 @@ const (
 	sampleStride      = 1<<31 - 1 // between segments; a prime, so that all are visited
 )
 
-// emptySegments is how many segments without entries the hand passes as cheaply as it looks at one with entries.
+// emptySegments is the number of empty segments that cost as much to skip as one nonempty segment costs to examine.
 const emptySegments = 64
 
-// Evict drops clean entries of high rank until about want bytes are free,
-// and looks at no more than the given number of segments. rank judges recency words; nil: only tombstones go, all of them. It
-// returns the bytes freed. Dropping is local: nothing is lost, since a clean entry equals its stored form (E2). Spilled entries are left to Drain.
+// Evict drops clean entries of high rank until about want bytes are freed or it has examined the given number of
+// segments, and returns the bytes freed. rank maps a recency word to a rank; if it is nil, Evict drops all clean
+// tombstones and nothing else. Eviction is local to the replica and loses nothing, because a clean entry equals its
+// stored form (E2). Spilled entries are left to Drain.
 func (f *Front) Evict(want int64, segments int, rank func(use uint32) uint32) (freed int64) {
 	before := f.arena.live
 	for steps := segments * emptySegments; steps > 0 && before-f.arena.live < want && len(f.segments) > 0; {
@@ -61,7 +63,7 @@ func (f *Front) Evict(want int64, segments int, rank func(use uint32) uint32) (f
 	return before - f.arena.live
 }
 
-// Evictable says whether Evict may find more to drop: it has not gone round in vain.
+// Evictable reports whether Evict may find more to drop. It is false after a full cycle that dropped nothing.
 func (f *Front) Evictable() bool { return f.hand.idle <= len(f.segments) }
 
 // evictFrom drops the clean entries of a segment that rank above the threshold.
@@ -81,7 +83,7 @@ func (f *Front) evictFrom(si int32, rank func(use uint32) uint32) {
 	sp := f.spaces[seg.space]
 	for i := cellsOf(seg.homes) - 1; i >= 0; i-- {
 		if seg.table == 0 || i >= cellsOf(seg.homes) {
-			return // the table became smaller: the rest next time
+			return // the table shrank; the next cycle handles the remaining cells
 		}
 		c := f.cells(seg)[i]
 		if c == 0 || f.arena.isSpilled(cellRef(c)) {
@@ -89,12 +91,12 @@ func (f *Front) evictFrom(si int32, rank func(use uint32) uint32) {
 		}
 		r := cellRef(c)
 		m, use := f.arena.meta(r), *f.arena.recency(r)
-		if tagOf(m) != Clean || rank == nil && whatOf(m) != whatTombstone || rank != nil && !h.drops(rank(use), limit) {
+		if tagOf(m) != Clean || rank == nil && blockType(m) != blockTombstone || rank != nil && !h.drops(rank(use), limit) {
 			continue
 		}
 		key := f.arena.key(r)
 		l := Loc{Space: sp, Slot: seg.slot, Hash: f.hash(sp, key), Key: key, slot: sp.slotFor(seg.slot), seg: si, cell: int32(i), ref: r}
-		if whatOf(m) == whatEntry {
+		if blockType(m) == blockEntry {
 			f.markCold(&l)
 			f.ages.add(&l)
 			f.history.add(&l, use, rank)
@@ -174,47 +176,47 @@ func (f *Front) sampleClean(rank func(use uint32) uint32) {
 	}
 }
 
-// Free gives memory of dropped name spaces back, about most entries a call, and says whether more is left to do.
-func (f *Front) Free(most int) (more bool) {
-	for i, sp := range f.doomed {
-		if f.needed(sp) {
+// Free frees about maxCount entries of dropped namespaces, and reports whether more can be freed now.
+func (f *Front) Free(maxCount int) (more bool) {
+	for i, sp := range f.droppedSpaces {
+		if f.spaceInUse(sp) {
 			continue
 		}
-		if f.freeSome(sp, most) {
+		if f.freeSome(sp, maxCount) {
 			return true
 		}
-		f.doomed = slices.Delete(f.doomed, i, i+1)
+		f.droppedSpaces = slices.Delete(f.droppedSpaces, i, i+1)
 		f.freed += sp.keys()
 		f.spaces[sp.index] = nil
 		f.vacant++
-		return slices.ContainsFunc(f.doomed, func(sp *Space) bool { return !f.needed(sp) })
+		return slices.ContainsFunc(f.droppedSpaces, func(sp *Space) bool { return !f.spaceInUse(sp) })
 	}
 	return false
 }
 
-// needed says whether a walk has yet to read a dropped name space.
-func (f *Front) needed(sp *Space) bool {
+// spaceInUse reports whether a walk may still read a dropped namespace.
+func (f *Front) spaceInUse(sp *Space) bool {
 	return slices.ContainsFunc(f.walks, func(w *Walk) bool { return !w.settling && w.covers(sp) })
 }
 
-// freeSome frees about most entries of a dropped name space; false when nothing is left.
-func (f *Front) freeSome(sp *Space, most int) bool {
-	for ; sp.frees < Slots; sp.frees++ {
-		if most <= 0 {
+// freeSome frees about maxCount entries of a dropped namespace, and reports whether it stopped before the end.
+func (f *Front) freeSome(sp *Space, maxCount int) bool {
+	for ; sp.freeCursor < Slots; sp.freeCursor++ {
+		if maxCount <= 0 {
 			return true
 		}
-		if sp.frees = int(sp.usedFrom(uint16(sp.frees))); sp.frees == Slots {
+		if sp.freeCursor = int(sp.nextAllocatedSlot(uint16(sp.freeCursor))); sp.freeCursor == Slots {
 			break
 		}
-		s := sp.slot(uint16(sp.frees))
+		s := sp.slot(uint16(sp.freeCursor))
 		if s.seg == -1 {
 			continue
 		}
 		list := sp.list(s)
-		for len(list) > 0 && most > 0 {
+		for len(list) > 0 && maxCount > 0 {
 			si := list[len(list)-1]
 			list = list[:len(list)-1]
-			most -= int(f.segments[si].n)
+			maxCount -= int(f.segments[si].n)
 			f.freeSegment(si)
 		}
 		if len(list) > 0 {
@@ -237,7 +239,7 @@ func (f *Front) freeSegment(si int32) {
 			r := cellRef(c)
 			n, m := f.arena.blockLen(r), f.arena.meta(r)
 			f.count(n, tagOf(m), -1)
-			f.countTombstone(whatOf(m) == whatTombstone, n, -1)
+			f.countTombstone(blockType(m) == blockTombstone, n, -1)
 			f.arena.release(r)
 			f.entries--
 		}
@@ -247,8 +249,8 @@ func (f *Front) freeSegment(si int32) {
 	f.unused = append(f.unused, si)
 }
 
-// Clear drops every name space, and frees at once what no view needs any more; later calls of Free do the rest. No
-// checkpoint may be under way.
+// Clear drops every namespace and immediately frees those that no view needs. Later calls to Free release the rest.
+// No checkpoint may be in progress.
 func (f *Front) Clear() {
 	for _, sp := range f.spaces {
 		if sp != nil && !sp.dead && !sp.nodes {
@@ -257,7 +259,7 @@ func (f *Front) Clear() {
 	}
 	for f.Free(1 << 62) {
 	}
-	if len(f.doomed) == 0 {
+	if len(f.droppedSpaces) == 0 {
 		f.spaces, f.vacant, f.segments, f.unused = nil, 0, nil, nil
 	}
 }

@@ -1,17 +1,19 @@
-// Package front is the memory front of one shard: what changed since the last checkpoint, and what is hot.
+// Package front implements the in-memory tier of one shard. It holds the entries that changed since the last
+// checkpoint, and caches hot entries.
 //
-// Invariants (the numbers are those of docs/architecture.md):
+// Invariants (numbered as in docs/architecture.md):
 //
-//	E1  an entry here, live or tombstone, is the truth about its key; without one, the store is
-//	E2  a clean entry equals its stored form and may be dropped at any moment
+//	E1  an entry in the front, live or tombstone, is authoritative for its key; without one, the store is
+//	E2  a clean entry equals its stored form and may be dropped at any time
 //	E3  a dirty entry is dropped only after a checkpoint that contains it
 //
-// Keys are ordered by position: name space, slot, hash. A name space has 16384 slots, a slot one or more segments
-// (segment.go), a segment a few hundred entries (entry.go), all of them blocks of the arena (arena.go), outside the Go
-// heap. Walks (walk.go) read the whole in order, a bounded step at a time, as it was when they began.
+// Keys are ordered by position: namespace, slot, hash. A namespace has 16384 slots, a slot has one or more segments
+// (segment.go), and a segment has up to a few hundred entries (entry.go). Entries and segment tables are blocks of
+// the arena (arena.go), which is outside the Go heap. A walk (walk.go) iterates over a point-in-time state of the
+// front in position order, in bounded steps.
 //
-// A Front has no lock of its own: methods that change it need its owner's exclusive lock, those that read the shared
-// one. Recency alone is written under the shared lock, atomically.
+// A Front has no lock of its own. Methods that modify it require the owner's exclusive lock, and methods that read it
+// require the shared lock. Recency words are the exception: they are written atomically under the shared lock.
 package front
 
 import (
@@ -23,72 +25,73 @@ import (
 	"unsafe"
 )
 
-// Slots is the number of slots of a name space.
+// Slots is the number of slots in a namespace.
 const Slots = 16384
 
 const pageSlots = 256
 
 var errFull = errors.New("front: too many keys with equal hashes")
 
-// Options say how a front is made.
+// Options configures a Front.
 type Options struct {
-	Reserve int64                   // address space to reserve, bytes; default 1 TiB
-	Hash    func(key []byte) uint64 // the position's hash, 48 bits; required
-	Slot    func(key []byte) uint16 // the key's slot; required
+	Reserve int64                   // bytes of address space to reserve; default 1 TiB
+	Hash    func(key []byte) uint64 // returns the 48-bit hash that orders a key within its slot; required
+	Slot    func(key []byte) uint16 // returns a key's slot; required
 
 	// SpillDir is the directory of the temporary file for entries beyond the limit (SetLimit). Without it, all entries stay in memory.
 	SpillDir string
 }
 
-// Front is the memory front of one shard.
+// Front is the in-memory tier of one shard.
 type Front struct {
-	arena    *arena
-	opts     Options
-	segments []segment
-	unused   []int32 // numbers of segments that can be used again
-	spaces   []*Space
-	vacant   int // places in spaces that nobody has
-	walks    []*Walk
-	doomed   []*Space
-	freed    int64 // keys of name spaces that were dropped and freed
+	arena         *arena
+	opts          Options
+	segments      []segment
+	unused        []int32 // free indexes in segments
+	spaces        []*Space
+	vacant        int // number of nil elements in spaces
+	walks         []*Walk
+	droppedSpaces []*Space
+	freed         int64 // total keys of the dropped namespaces that have been freed
 
-	moves      uint64 // rises whenever an entry may have got another place: what Find returned before is not to be used
-	cur        Tag    // the tag that changes get now
-	dirtyBytes [3]int64
-	dirtyKeys  [3]int64
-	entries    int64
-	tombstones int64        // bytes
-	incomplete atomic.Int64 // slots of live name spaces with stored keys that have no entry
-	hand       evictHand
-	history    history
-	ages       ages
-	filters    filters
-	growth     Growth
-	superseded []Deadline // for the next checkpoint
-	discards   discards
-	emptying   int32 // slab being emptied, -1: none
-	emptied    int   // blocks of it that were looked at
-	sample     int   // the slab that was looked at last
+	moves         uint64 // incremented whenever an entry may have moved, which invalidates earlier results of Find
+	cur           Tag    // the dirty tag for new changes
+	dirtyBytes    [3]int64
+	dirtyKeys     [3]int64
+	entries       int64
+	tombstones    int64        // bytes
+	incomplete    atomic.Int64 // number of slots in live namespaces that have stored keys without an entry
+	hand          evictHand
+	history       history
+	ages          ages
+	filters       filters
+	growth        Growth
+	superseded    []Deadline // for the next checkpoint
+	discards      discards
+	compactSlab   int32 // the slab that Compact is emptying, or -1
+	compactCursor int   // the next block of that slab to examine
+	sample        int   // the slab that pickSlab examined last
 }
 
-// Space is one name space's part of the front: of keys, or of the nodes of its large collections.
+// Space is the part of the front that belongs to one namespace. It holds either keys, or the nodes of large
+// collections.
 //
-// Keys' hashes are spread evenly, so a slot's segments share all of their range. Nodes have their collection's number in
-// the upper bits instead, so that a collection is one range: each has segments of its own, and what lies between belongs
-// to none.
+// Key hashes are uniformly distributed, so the segments of a slot cover its whole hash range. A node's hash has its
+// collection's number in the upper bits, so each collection is a contiguous range with its own segments, and the
+// ranges between collections have no segment.
 type Space struct {
-	Number uint32
-	Nodes  *Space // that of the nodes of its large collections; nil in one of nodes
-	nodes  bool
-	index  uint32
-	live   int64
-	timed  int64     // live keys with a time to live
-	fields int64     // live hashes some of whose fields have deadlines
-	growth int64     // bytes added minus bytes removed (growth.go)
-	gaps   int64     // slots that are not complete
-	multi  [][]int32 // segments of slots that have several, by first hash
-	dead   bool
-	frees  int // progress of freeing it: next slot
+	Number          uint32
+	Nodes           *Space // the namespace for the nodes of large collections; nil in a node namespace
+	nodes           bool
+	index           uint32
+	live            int64
+	timed           int64     // live keys with a TTL
+	fields          int64     // live hashes and sets with field or member deadlines
+	growth          int64     // bytes added minus bytes removed (growth.go)
+	incompleteSlots int64     // number of slots that are not complete
+	multi           [][]int32 // segment lists of the slots that have several segments, ordered by first hash
+	dead            bool
+	freeCursor      int // the next slot to free after the namespace is dropped
 
 	initialSize int64 // in bytes (growth_space.go)
 	accuracy    Accuracy
@@ -96,7 +99,7 @@ type Space struct {
 	*pageTable
 }
 
-// pageTable has a name space's slots. Most name spaces belong to unused databases, and share noPages.
+// pageTable holds a namespace's slots. Most namespaces belong to unused databases, and share noPages.
 type pageTable struct {
 	pages [Slots / pageSlots]*[pageSlots]slot
 	sums  [Slots / pageSlots]int64 // live keys per page
@@ -106,16 +109,16 @@ type pageTable struct {
 
 var noPages pageTable
 
-// slot is what a name space knows of one slot. It holds no pointers.
+// slot is the state of one slot of a namespace. It contains no pointers.
 type slot struct {
-	seg      int32  // -1: none; at least 0: its one segment; below -1: Space.multi[-seg-2]
+	seg      int32  // -1: no segment; 0 or more: the only segment; below -1: the list Space.multi[-seg-2]
 	count    uint32 // live keys, in front and store together
 	stored   uint32 // keys in the store
-	epoch    uint32 // rises whenever an entry leaves the front: a fill begun before must look again
-	complete bool   // every key that the store has of this slot has an entry here: a miss is final
+	epoch    uint32 // incremented whenever an entry leaves the front, so that fills in flight retry
+	complete bool   // every stored key of the slot has an entry, so a miss needs no store lookup
 }
 
-// New makes an empty front.
+// New returns an empty front.
 func New(o Options) (*Front, error) {
 	if o.Reserve == 0 {
 		o.Reserve = 1 << 40
@@ -124,10 +127,10 @@ func New(o Options) (*Front, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Front{arena: a, opts: o, cur: 1, emptying: -1}, nil
+	return &Front{arena: a, opts: o, cur: 1, compactSlab: -1}, nil
 }
 
-// hash is a key's place within its slot.
+// hash returns the hash that orders a key within its slot.
 func (f *Front) hash(sp *Space, key []byte) uint64 {
 	if sp.nodes {
 		return nodeHash(key)
@@ -142,30 +145,31 @@ func (f *Front) slotOf(sp *Space, key []byte) uint16 {
 	return f.opts.Slot(key)
 }
 
-// Moves rises whenever an entry may have got another place. A result of Find is valid while it stays the same.
+// Moves returns a counter that increases whenever an entry may have moved. A result of Find is valid while the
+// counter is unchanged.
 func (f *Front) Moves() uint64 { return f.moves }
 
-// Unsettle makes Moves rise: what was found before has to be looked up again.
+// Unsettle increments Moves, which forces callers to repeat earlier lookups.
 func (f *Front) Unsettle() { f.moves++ }
 
-// AddSpace makes the part for a name space of keys. stored is the number of keys that the store has per slot, nil for
-// none; timed is how many of them have a time to live.
+// AddSpace adds a key namespace. stored has the number of stored keys per slot, or is nil if there are none. timed is
+// the number of those keys that have a TTL.
 func (f *Front) AddSpace(number uint32, stored []uint32, timed int64) *Space {
 	return f.addSpace(&Space{Number: number, timed: timed}, stored)
 }
 
-// AddNodes makes the part for the nodes of a name space of keys.
+// AddNodes adds the node namespace of the key namespace of. stored is as for AddSpace.
 func (f *Front) AddNodes(of *Space, number uint32, stored []uint32) {
 	of.Nodes = f.addSpace(&Space{Number: number, nodes: true}, stored)
 }
 
 // AllComplete reports whether all keys of the namespace are in the front.
-func (sp *Space) AllComplete() bool { return sp.gaps == 0 }
+func (sp *Space) AllComplete() bool { return sp.incompleteSlots == 0 }
 
-// OfNodes says whether it is a name space of nodes.
+// OfNodes reports whether sp is a node namespace.
 func (sp *Space) OfNodes() bool { return sp.nodes }
 
-// Place is where a key stands in a name space.
+// Place returns the slot and hash of a key in a namespace.
 func (f *Front) Place(sp *Space, key []byte) (slot uint16, hash uint64) {
 	return f.slotOf(sp, key), f.hash(sp, key)
 }
@@ -197,20 +201,19 @@ func (f *Front) addSpace(sp *Space, stored []uint32) *Space {
 	return sp
 }
 
-// DropSpace forgets a name space and its nodes: the memory is freed by later calls of Free, once no walk needs it any
-// more.
+// DropSpace drops a namespace and its node namespace. Later calls to Free release the memory, once no walk needs it.
 func (f *Front) DropSpace(sp *Space) {
 	sp.dead = true
 	f.growth.Dropped += sp.live
 	f.dropFilters(sp, 0)
-	f.incomplete.Add(-sp.gaps)
-	f.doomed = append(f.doomed, sp)
+	f.incomplete.Add(-sp.incompleteSlots)
+	f.droppedSpaces = append(f.droppedSpaces, sp)
 	if sp.Nodes != nil {
 		f.DropSpace(sp.Nodes)
 	}
 }
 
-// Spaces are the name spaces that are not dropped, by number.
+// Spaces returns the namespaces that have not been dropped, ordered by number.
 func (f *Front) Spaces() []*Space {
 	var out []*Space
 	for _, sp := range f.spaces {
@@ -222,6 +225,7 @@ func (f *Front) Spaces() []*Space {
 	return out
 }
 
+// slot returns slot n, or nil if its page is not allocated.
 func (sp *Space) slot(n uint16) *slot {
 	if p := sp.pages[n/pageSlots]; p != nil {
 		return &p[n%pageSlots]
@@ -229,15 +233,16 @@ func (sp *Space) slot(n uint16) *slot {
 	return nil
 }
 
-// usedFrom is the first slot from n on whose page there is; Slots: there is none. Most name spaces belong to unused databases, and
-// loops over all slots skip them.
-func (sp *Space) usedFrom(n uint16) uint16 {
+// nextAllocatedSlot returns the first slot at or after n whose page is allocated, or Slots if there is none. It lets
+// loops over all slots skip the namespaces of unused databases, which are the majority.
+func (sp *Space) nextAllocatedSlot(n uint16) uint16 {
 	for n < Slots && sp.pages[n/pageSlots] == nil {
 		n = n/pageSlots*pageSlots + pageSlots
 	}
 	return n
 }
 
+// slotFor returns slot n, allocating its page if necessary.
 func (sp *Space) slotFor(n uint16) *slot {
 	p := sp.pages[n/pageSlots]
 	if p == nil {
@@ -253,10 +258,10 @@ func (sp *Space) slotFor(n uint16) *slot {
 	return &p[n%pageSlots]
 }
 
-// Len is the number of live keys, in front and store together.
+// Len returns the number of live keys in the front and the store together.
 func (sp *Space) Len() int64 { return sp.live }
 
-// SlotLen is the number of live keys of one slot.
+// SlotLen returns the number of live keys in slot n.
 func (sp *Space) SlotLen(n uint16) uint32 {
 	if s := sp.slot(n); s != nil {
 		return s.count
@@ -264,7 +269,7 @@ func (sp *Space) SlotLen(n uint16) uint32 {
 	return 0
 }
 
-// Counts are the live keys of every slot; nil where there are none.
+// Counts returns the number of live keys per slot, or nil if the namespace is empty.
 func (sp *Space) Counts() []uint32 {
 	if sp.live == 0 {
 		return nil
@@ -276,7 +281,8 @@ func (sp *Space) Counts() []uint32 {
 	return out
 }
 
-// SlotAt returns the slot in which the n-th live key stands when they are counted slot by slot, and its place there.
+// SlotAt returns the slot that contains the n-th live key, counting slot by slot, and the key's index within that
+// slot.
 func (sp *Space) SlotAt(n int64) (slot uint16, at int64) {
 	for p, sum := range sp.sums {
 		if n >= sum {
@@ -294,7 +300,7 @@ func (sp *Space) SlotAt(n int64) (slot uint16, at int64) {
 	return 0, 0
 }
 
-// LenOf is the number of live keys of those slots that in names.
+// LenOf returns the number of live keys in the slots for which in returns true.
 func (sp *Space) LenOf(in func(slot uint16) bool) (n int64) {
 	for p, sum := range sp.sums {
 		if sum == 0 {
@@ -309,7 +315,7 @@ func (sp *Space) LenOf(in func(slot uint16) bool) (n int64) {
 	return n
 }
 
-// SlotAtOf is SlotAt among the keys of those slots that in names.
+// SlotAtOf is like SlotAt but counts only the slots for which in returns true.
 func (sp *Space) SlotAtOf(n int64, in func(slot uint16) bool) (slot uint16, at int64) {
 	for p, sum := range sp.sums {
 		if sum == 0 {
@@ -329,14 +335,14 @@ func (sp *Space) SlotAtOf(n int64, in func(slot uint16) bool) (slot uint16, at i
 	return 0, 0
 }
 
-// Complete says whether a key of the slot that has no entry here is absent from the store as well.
+// Complete reports whether every stored key of slot n has an entry in the front.
 func (sp *Space) Complete(n uint16) bool {
 	s := sp.slot(n)
 	return s == nil || s.complete
 }
 
-// Epoch is a number that rises whenever an entry of the slot leaves the front. If it stayed the same during a read of the store, and
-// there is still no entry, the record is current.
+// Epoch returns a counter that increases whenever an entry of slot n leaves the front. A record read from the store
+// is current if the counter did not change during the read and the key still has no entry.
 func (sp *Space) Epoch(n uint16) uint32 {
 	if s := sp.slot(n); s != nil {
 		return s.epoch
@@ -344,7 +350,7 @@ func (sp *Space) Epoch(n uint16) uint32 {
 	return 0
 }
 
-// Stored is how many keys of the slot the store has.
+// Stored returns the number of keys of slot n in the store.
 func (sp *Space) Stored(n uint16) uint32 {
 	if s := sp.slot(n); s != nil {
 		return s.stored
@@ -352,7 +358,7 @@ func (sp *Space) Stored(n uint16) uint32 {
 	return 0
 }
 
-// SetComplete notes that every stored key of the slot has an entry now.
+// SetComplete records that every stored key of slot n now has an entry.
 func (f *Front) SetComplete(sp *Space, n uint16) { f.setComplete(sp, sp.slotFor(n), true) }
 
 func (f *Front) setComplete(sp *Space, s *slot, complete bool) {
@@ -364,16 +370,16 @@ func (f *Front) setComplete(sp *Space, s *slot, complete bool) {
 	if complete {
 		d = -1
 	}
-	sp.gaps += d
+	sp.incompleteSlots += d
 	if !sp.dead {
 		f.incomplete.Add(d)
 	}
 }
 
-// AllComplete says whether no key can be in the store alone. It needs no lock.
+// AllComplete reports whether every stored key has an entry in the front. It needs no lock.
 func (f *Front) AllComplete() bool { return f.incomplete.Load() == 0 }
 
-// keys is the number of live keys, none in a name space of nodes.
+// keys returns the number of live keys, or 0 for a node namespace.
 func (sp *Space) keys() int64 {
 	if sp.nodes {
 		return 0
@@ -381,25 +387,27 @@ func (sp *Space) keys() int64 {
 	return sp.live
 }
 
-// Timed is the number of live keys with a time to live, in front and store together.
+// Timed returns the number of live keys with a TTL in the front and the store together.
 func (sp *Space) Timed() int64 { return sp.timed }
 
-// TimedFields is the number of live hashes some of whose fields have deadlines, in front and store together.
+// TimedFields returns the number of live hashes and sets with field or member deadlines, in the front and the store
+// together.
 func (sp *Space) TimedFields() int64 { return sp.fields }
 
-// SetTimedFields says how many there are in the store, for a name space that has just been added.
+// SetTimedFields initializes TimedFields with the store's count, for a namespace that has just been added.
 func (sp *Space) SetTimedFields(n int64) { sp.fields = n }
 
-// Dead says whether the name space was dropped.
+// Dead reports whether the namespace has been dropped.
 func (sp *Space) Dead() bool { return sp.dead }
 
+// change adds d to the live key counts of slot n, its page and the namespace.
 func (sp *Space) change(n uint16, s *slot, d int32) {
 	s.count = uint32(int32(s.count) + d)
 	sp.live += int64(d)
 	sp.sums[n/pageSlots] += int64(d)
 }
 
-// segmentOf is the number of the segment of a slot that covers hash, or -1.
+// segmentOf returns the index of the slot's segment that covers hash, or -1.
 func (f *Front) segmentOf(sp *Space, s *slot, hash uint64) int32 {
 	if s.seg >= -1 && !sp.nodes {
 		return s.seg
@@ -408,7 +416,8 @@ func (f *Front) segmentOf(sp *Space, s *slot, hash uint64) int32 {
 	return si
 }
 
-// segmentAt is segmentOf; where no segment covers hash, next is where the next one begins, 0 if there is none.
+// segmentAt is like segmentOf. If no segment covers hash, it also returns the first hash of the next segment, or 0 if
+// there is none.
 func (f *Front) segmentAt(sp *Space, s *slot, hash uint64) (si int32, next uint64) {
 	list := sp.list(s)
 	low, high := 0, len(list) // the first segment that begins after hash
@@ -431,7 +440,7 @@ func (f *Front) segmentAt(sp *Space, s *slot, hash uint64) (si int32, next uint6
 	return -1, 0
 }
 
-// list is the segments of a slot, by first hash.
+// list returns the indexes of a slot's segments, ordered by first hash.
 func (sp *Space) list(s *slot) []int32 {
 	switch {
 	case s.seg == -1:
@@ -442,10 +451,10 @@ func (sp *Space) list(s *slot) []int32 {
 	return sp.multi[-s.seg-2]
 }
 
-// single is list for a slot with one segment.
+// single returns the segment list of a slot with one segment, without allocating.
 func (sp *Space) single(s *slot) []int32 { return unsafe.Slice(&s.seg, 1) }
 
-// hashBits is how long the range of a slot's hashes is.
+// hashBits returns the number of bits in the namespace's hashes.
 func (sp *Space) hashBits() uint8 {
 	if sp.nodes {
 		return NodeHashBits
@@ -464,7 +473,7 @@ func (f *Front) newSegment(s segment) int32 {
 	return int32(len(f.segments) - 1)
 }
 
-// addSegment enters a new segment into its slot's list.
+// addSegment inserts segment ni into the list of slot n.
 func (sp *Space) addSegment(f *Front, n uint16, ni int32) {
 	s := sp.slotFor(n)
 	if s.seg == -1 {
@@ -484,25 +493,25 @@ func (sp *Space) addSegment(f *Front, n uint16, ni int32) {
 	sp.multi[-s.seg-2] = list
 }
 
-// Stats are figures about a front.
+// Stats holds a front's metrics.
 type Stats struct {
 	Entries    int64 // entries, tombstones included
 	DirtyKeys  int64
 	DirtyBytes int64
 	Live       int64 // bytes in blocks in use
-	Resident   int64 // bytes that the system has given for blocks
+	Resident   int64 // bytes of resident memory for blocks
 	Segments   int64
-	Doomed     int64 // name spaces that wait to be freed
-	Freeing    int64 // keys that they had
-	Freed      int64 // keys of those that have been freed
-	Tombstones int64 // bytes of entries that say of a key that it is absent
+	Doomed     int64 // dropped namespaces that have not been freed yet
+	Freeing    int64 // keys in those namespaces
+	Freed      int64 // keys in the dropped namespaces that have been freed
+	Tombstones int64 // bytes of tombstones
 	Spilled    int64 // bytes of Live that are in the temporary file
 }
 
-// Stats returns the front's figures.
+// Stats returns the front's metrics.
 func (f *Front) Stats() Stats {
 	freeing := int64(0)
-	for _, sp := range f.doomed {
+	for _, sp := range f.droppedSpaces {
 		freeing += sp.keys()
 	}
 	return Stats{
@@ -512,7 +521,7 @@ func (f *Front) Stats() Stats {
 		Live:       f.arena.live,
 		Resident:   f.arena.resident.Load(),
 		Segments:   int64(len(f.segments) - len(f.unused)),
-		Doomed:     int64(len(f.doomed)),
+		Doomed:     int64(len(f.droppedSpaces)),
 		Freeing:    freeing,
 		Freed:      f.freed,
 		Tombstones: f.tombstones,
@@ -520,10 +529,10 @@ func (f *Front) Stats() Stats {
 	}
 }
 
-// Resident is the memory that the front's blocks take up, bytes. It needs no lock.
+// Resident returns the resident memory of the front's blocks in bytes. It needs no lock.
 func (f *Front) Resident() int64 { return f.arena.resident.Load() }
 
-// DirtyBytes is the size of all entries that no checkpoint contains yet.
+// DirtyBytes returns the total size of the entries that no checkpoint contains yet.
 func (f *Front) DirtyBytes() int64 { return f.dirtyBytes[1] + f.dirtyBytes[2] }
 
 func cellSlice(b []byte, n int) []cell {

@@ -132,7 +132,7 @@ func TestCompactionOutlivesItsSlab(t *testing.T) {
 			remove(t, f, sp, number(i))
 		}
 	}
-	for f.emptying < 0 {
+	for f.compactSlab < 0 {
 		if !f.Compact(1) {
 			t.Fatal("nothing to compact")
 		}
@@ -204,7 +204,7 @@ func TestRangeBeginsAmidASegment(t *testing.T) {
 func TestUnusedPagesArePassedBy(t *testing.T) {
 	f := newFront(t, strongHash, func(key []byte) uint16 { return binary.BigEndian.Uint16(key[2:]) })
 	sp := f.AddSpace(0, nil, 0)
-	if got := sp.usedFrom(0); got != Slots {
+	if got := sp.nextAllocatedSlot(0); got != Slots {
 		t.Errorf("slot %d of a name space that nobody uses", got)
 	}
 	for _, slot := range []int{300, Slots - 1} {
@@ -212,7 +212,7 @@ func TestUnusedPagesArePassedBy(t *testing.T) {
 	}
 	const last = Slots - pageSlots
 	for from, want := range map[uint16]uint16{0: pageSlots, pageSlots: pageSlots, 511: 511, 512: last, last - 1: last, Slots - 1: Slots - 1} {
-		if got := sp.usedFrom(from); got != want {
+		if got := sp.nextAllocatedSlot(from); got != want {
 			t.Errorf("from slot %d on it is %d, not %d", from, got, want)
 		}
 	}

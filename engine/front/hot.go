@@ -6,17 +6,18 @@ import (
 	"sync/atomic"
 )
 
-// Heat is an entry's place within its slot, and how its use ranks: the lower, the hotter.
+// Heat is an entry's hash within its slot and its recency rank. A lower rank is hotter.
 type Heat struct {
 	Hash uint64
 	Rank uint32
 }
 
-// Hot goes on from a hash of a slot to the end of the next segment. It appends the live entries there that rank no higher than limit,
-// in order. more is false if the slot ends there. Rank judges recency words. It needs the shared lock.
+// Hot appends to out, in hash order, the live in-memory entries with a rank of at most limit in the segment that
+// covers from. rank maps a recency word to a rank. Hot returns the hash at which to continue; more is false at the
+// end of the slot. It needs the shared lock.
 func (f *Front) Hot(sp *Space, slotNo uint16, from uint64, limit uint32, rank func(use uint32) uint32, out []Heat) (_ []Heat, next uint64, more bool) {
 	w := Walk{f: f, cursor: Position{Space: sp.Number, Slot: slotNo, Hash: from}}
-	si, end := w.stretch(sp)
+	si, end := w.currentRange(sp)
 	if more = end.Slot == slotNo; more {
 		next = end.Hash
 	}
@@ -29,7 +30,7 @@ func (f *Front) Hot(sp *Space, slotNo uint16, from uint64, limit uint32, rank fu
 			continue
 		}
 		r := cellRef(c)
-		if x := rank(atomic.LoadUint32(f.arena.recency(r))); x <= limit && whatOf(f.arena.meta(r)) == whatEntry {
+		if x := rank(atomic.LoadUint32(f.arena.recency(r))); x <= limit && blockType(f.arena.meta(r)) == blockEntry {
 			out = append(out, Heat{f.hash(sp, f.arena.key(r)), x})
 		}
 	}
@@ -40,7 +41,8 @@ func (f *Front) Hot(sp *Space, slotNo uint16, from uint64, limit uint32, rank fu
 	return out, next, more
 }
 
-// At looks up what stands at a place, whatever its key: of two keys with equal hashes it finds one. It needs the shared lock.
+// At looks up an entry by position alone. If several keys have the same hash, it finds one of them. It needs the
+// shared lock.
 func (f *Front) At(sp *Space, slotNo uint16, hash uint64) Loc {
 	l := f.Find(sp, slotNo, hash, nil)
 	if l.Known() || l.seg < 0 || f.segments[l.seg].table == 0 {
@@ -58,5 +60,5 @@ func (f *Front) At(sp *Space, slotNo uint16, hash uint64) Loc {
 	return l
 }
 
-// Size is what the entry that was found takes up, bytes.
+// Size returns the block size of the entry at l in bytes.
 func (f *Front) Size(l *Loc) int64 { return int64(blockSize(f.arena.blockLen(l.ref))) }

@@ -438,7 +438,7 @@ func checkAccounts(t testing.TB, f *Front) {
 			entries++
 			size := int64(blockSize(f.arena.blockLen(r)))
 			live += size
-			if whatOf(m) == whatTombstone {
+			if blockType(m) == blockTombstone {
 				tombstones += size
 			}
 			if tagOf(m) != Clean {

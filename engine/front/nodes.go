@@ -6,41 +6,42 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// Nodes of large collections are entries like any other, in name spaces of their own. A node's key is its slot and its
-// hash, big-endian, so that a slot's nodes stand collection by collection, in the order in which the store has them.
+// The nodes of large collections are ordinary entries in separate namespaces. A node's key is its slot followed by
+// its hash, both big-endian, so that a slot's nodes are grouped by collection and have the same order as in the
+// store.
 
-// NodeKeySize is the length of a node's key, bytes.
+// NodeKeySize is the length of a node's key in bytes.
 const NodeKeySize = 2 + 8
 
-// AppendNodeKey makes the key of a node.
+// AppendNodeKey appends the key of a node to b.
 func AppendNodeKey(b []byte, slot uint16, hash uint64) []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint16(b, slot), hash)
 }
 
-// isNodeKey says whether a key, which may be a client's, could be a node's.
+// isNodeKey reports whether key has the form of a node key. A client's key may have that form too.
 func isNodeKey(key []byte) bool { return len(key) == NodeKeySize && nodeSlot(key) < Slots }
 
 func nodeHash(key []byte) uint64 { return binary.BigEndian.Uint64(key[2:]) }
 
 func nodeSlot(key []byte) uint16 { return binary.BigEndian.Uint16(key) }
 
-// NodeHash is the hash of a collection's node. Nodes are spread over the collection's range by an odd factor, so that
-// segments halve it evenly.
+// NodeHash returns the hash of a collection's node. Multiplying by an odd constant spreads the node IDs over the
+// collection's range, so that segments split evenly.
 func NodeHash(collection uint64, id uint32) uint64 {
 	return collection<<value.NodeBits | uint64(id*0x9e3779b1)&(1<<value.NodeBits-1)
 }
 
-// Forget takes n nodes of a collection that is gone out of a slot's count. Their entries are freed by FreeNodes.
+// Forget subtracts the n nodes of a deleted collection from a slot's count. FreeNodes frees their entries.
 func (f *Front) Forget(sp *Space, slotNo uint16, n uint32) {
 	sp.change(slotNo, sp.slotFor(slotNo), -int32(n))
 }
 
-// Outdate makes the fills of a slot that are under way look again.
+// Outdate advances a slot's epoch, so that its fills in flight retry.
 func (sp *Space) Outdate(slotNo uint16) { sp.slotFor(slotNo).epoch++ }
 
-// FreeNodes drops entries of a collection that is gone, about most of them, without a trace, and says whether more are left.
-// Walks that have yet to read them put them aside.
-func (f *Front) FreeNodes(sp *Space, slotNo uint16, collection uint64, most int) (more bool) {
+// FreeNodes drops about maxCount entries of a deleted collection without leaving tombstones, and reports whether more
+// remain. Entries that a walk has yet to read are saved for it.
+func (f *Front) FreeNodes(sp *Space, slotNo uint16, collection uint64, maxCount int) (more bool) {
 	s := sp.slot(slotNo)
 	if s == nil {
 		return false
@@ -54,20 +55,20 @@ func (f *Front) FreeNodes(sp *Space, slotNo uint16, collection uint64, most int)
 			from = next
 			continue
 		}
-		if most <= 0 {
+		if maxCount <= 0 {
 			return true
 		}
-		most -= 1 + f.emptySegment(sp, s, si, most)
+		maxCount -= 1 + f.emptySegment(sp, s, si, maxCount)
 		if f.segments[si].n == 0 {
 			f.removeSegment(sp, s, si)
 		}
 	}
 }
 
-// emptySegment drops up to most entries of a segment and returns how many that were.
-func (f *Front) emptySegment(sp *Space, s *slot, si int32, most int) (n int) {
+// emptySegment drops up to maxCount entries of a segment and returns the number dropped.
+func (f *Front) emptySegment(sp *Space, s *slot, si int32, maxCount int) (n int) {
 	seg := &f.segments[si]
-	for n < most && seg.table != 0 {
+	for n < maxCount && seg.table != 0 {
 		cells := f.cells(seg)
 		i := len(cells) - 1
 		for i >= 0 && cells[i] == 0 {
@@ -85,7 +86,7 @@ func (f *Front) emptySegment(sp *Space, s *slot, si int32, most int) (n int) {
 	return n
 }
 
-// removeSegment takes an empty segment out of its slot.
+// removeSegment removes a segment from its slot and frees its index. It does not release the segment's table.
 func (f *Front) removeSegment(sp *Space, s *slot, si int32) {
 	if s.seg >= 0 {
 		s.seg = -1

@@ -2,6 +2,6 @@ package front
 
 import "golang.org/x/sys/unix"
 
-// populate has the system give the pages of b, which will be written to soon, all at once: that takes half as long as one after the other.
-// Where it does not know how (before Linux 5.14), they come when they are touched.
+// populate prefaults the pages of b, which are about to be written; that is faster than faulting them in one by one.
+// Before Linux 5.14 the call fails, and the pages are faulted in on first use.
 func populate(b []byte) { _ = unix.Madvise(b, unix.MADV_POPULATE_WRITE) }

@@ -2,5 +2,5 @@
 
 package front
 
-// populate does nothing: pages come when they are touched.
+// populate does nothing on this platform; pages are faulted in on first use.
 func populate([]byte) {}

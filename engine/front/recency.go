@@ -2,67 +2,70 @@ package front
 
 import "math/bits"
 
-// The recency word of an entry tells of its use, for LRU and LFU policies alike:
+// An entry's recency word records its use, for both LRU and LFU policies:
 //
-//	bits 8–31  time of the last use, seconds modulo 2^24 (194 days)
-//	bits 0–7   how often it is used, on a logarithmic scale
+//	bits 8–31  time of the last use, in seconds modulo 2^24 (194 days)
+//	bits 0–7   frequency of use, on a logarithmic scale
 //
-// It is local and no part of the state. Readers under the shared lock load and store it whole: of two uses at the same
-// moment one may go uncounted.
+// The word is local to the replica and is not part of the replicated state. Readers load and store the whole word
+// under the shared lock, so one of two concurrent uses may go uncounted.
 
-// NewFrequency is the counter of a key that was just made, so that it does not go before it had its chance.
+// NewFrequency is the initial frequency counter. It is above zero so that a new key is not evicted before it can be
+// used again.
 const NewFrequency = 5
 
 const (
-	secondsShift  = 8
-	secondsMask   = 1<<24 - 1
-	mostFrequency = 1<<8 - 1
+	secondsShift = 8
+	secondsMask  = 1<<24 - 1
+	maxFrequency = 1<<8 - 1
 )
 
-// FreshUse is the recency word of what is used for the first time at now, seconds.
+// FreshUse returns the recency word of an entry that is first used at now, in seconds.
 func FreshUse(now uint32) uint32 { return now<<secondsShift | NewFrequency }
 
-// UsedAt is the recency word with the time of its last use set to now; the counter stays.
-func UsedAt(use, now uint32) uint32 { return now<<secondsShift | use&mostFrequency }
+// UsedAt returns use with the time of last use set to now and the counter unchanged.
+func UsedAt(use, now uint32) uint32 { return now<<secondsShift | use&maxFrequency }
 
-// WithFrequency is the recency word of what is used at now so often.
+// WithFrequency returns the recency word with the given time of last use and counter.
 func WithFrequency(now uint32, frequency uint8) uint32 { return now<<secondsShift | uint32(frequency) }
 
-// Idle is how long ago the last use was at now, seconds; 194 days at most.
+// Idle returns the seconds from the last use until now, modulo 194 days.
 func Idle(use, now uint32) uint32 { return (now - use>>secondsShift) & secondsMask }
 
-// Reused is the recency word of an entry that was used again in a later second: its counter is above that of a new entry.
-func Reused(use uint32) uint32 { return use&^mostFrequency | max(use&mostFrequency, NewFrequency+1) }
+// Reused returns use with its counter raised above that of a new entry. It marks an entry that was used again in a
+// later second.
+func Reused(use uint32) uint32 { return use&^maxFrequency | max(use&maxFrequency, NewFrequency+1) }
 
-// WeightedIdle is the idle time in 64ths of a second for an entry that was used in one second only, as by a scan. Each step of its
-// counter above that makes an entry age four times more slowly, for up to three steps. So a scan displaces other scans' entries first, and
-// entries that are no longer used still leave in the end.
+// WeightedIdle returns the idle time weighted by frequency. For an entry used within a single second only, as by a
+// scan, the unit is 1/64 second. Each counter step above NewFrequency, up to three, makes an entry age four times
+// more slowly. A scan therefore displaces the entries of other scans first, while unused entries are still evicted
+// eventually.
 func WeightedIdle(use, now uint32) uint32 {
-	steps := min(max(use&mostFrequency, NewFrequency)-NewFrequency, 3)
+	steps := min(max(use&maxFrequency, NewFrequency)-NewFrequency, 3)
 	return (Idle(use, now) + 1) << (6 - 2*steps)
 }
 
-// LFU says how the counter of uses grows and falls. The formulas are those of redis.conf's lfu-log-factor and
-// lfu-decay-time.
+// LFU configures how the frequency counter grows and decays. The formulas are those of lfu-log-factor and
+// lfu-decay-time in redis.conf.
 type LFU struct {
 	LogFactor    uint32 // a counter c > 5 grows with probability 1/((c-5)*LogFactor+1)
-	DecayMinutes uint32 // without a use it falls by one for so many minutes; 0: never
+	DecayMinutes uint32 // the counter decreases by one per this many idle minutes; 0: never
 }
 
-// Frequency is the counter at now, for what has not been used since.
+// Frequency returns the counter of use after decaying it until now.
 func (p LFU) Frequency(use, now uint32) uint8 {
-	n := use & mostFrequency
+	n := use & maxFrequency
 	if p.DecayMinutes == 0 {
 		return uint8(n)
 	}
-	minutes := (Idle(use, now) + 59 - now%60) / 60 // full minutes on the clock that have begun since
+	minutes := (Idle(use, now) + 59 - now%60) / 60 // minute boundaries crossed since the last use
 	return uint8(n - min(n, minutes/p.DecayMinutes))
 }
 
-// Used is the recency word after a use at now. draw is a random number.
+// Used returns the recency word after a use at now. draw must be a uniformly random number.
 func (p LFU) Used(use, now uint32, draw uint64) uint32 {
 	n := uint32(p.Frequency(use, now))
-	if n < mostFrequency {
+	if n < maxFrequency {
 		above := max(n, NewFrequency) - NewFrequency
 		// draw * x stays below 2^64 with probability 1/x.
 		if carry, _ := bits.Mul64(draw, uint64(above)*uint64(p.LogFactor)+1); carry == 0 {

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// reserve asks for n bytes of address space, of which nothing may be touched yet. Where the system counts what a process could
-// write to (vm.overcommit_memory=2, ulimit -d) it does not count this.
+// reserve maps n bytes of inaccessible address space. The mapping does not count against limits on writable memory
+// (vm.overcommit_memory=2, ulimit -d).
 func reserve(n int64) ([]byte, error) {
 	b, err := unix.Mmap(-1, 0, int(n), unix.PROT_NONE, unix.MAP_PRIVATE|unix.MAP_ANON|unix.MAP_NORESERVE)
 	if err != nil {
@@ -20,13 +20,14 @@ func reserve(n int64) ([]byte, error) {
 	return b, nil
 }
 
-// allow has b, a part of a reservation, be read and written; memory is taken only for pages that are touched.
-func allow(b []byte) error { return unix.Mprotect(b, unix.PROT_READ|unix.PROT_WRITE) }
+// makeAccessible makes b, a part of a reservation, readable and writable. Only touched pages use memory.
+func makeAccessible(b []byte) error { return unix.Mprotect(b, unix.PROT_READ|unix.PROT_WRITE) }
 
-// unreserve gives the whole reservation back.
+// unreserve unmaps a whole reservation.
 func unreserve(b []byte) error { return unix.Munmap(b) }
 
-// discard gives the pages of b back to the system; they read as zero afterwards, unless they are a file's. b starts and ends at page bounds.
+// discard returns the pages of b, which must be page-aligned, to the operating system. They read as zero afterwards,
+// unless they are backed by a file.
 func discard(b []byte) error { return unix.Madvise(b, unix.MADV_DONTNEED) }
 
 // mapFile makes b, a part of a reservation, a shared or private mapping of a file from an offset on. Readahead is off: with it, one access can map

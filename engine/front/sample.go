@@ -2,23 +2,24 @@ package front
 
 import "sync/atomic"
 
-// Sampled is a live entry that a sample met. Key aliases the arena.
+// Sampled is a live entry found by SampleFrom. Key aliases the arena.
 type Sampled struct {
 	Key []byte
 	Item
 	Use   uint32 // recency word
-	Bytes int64  // what the entry takes up
+	Bytes int64  // memory used, including the entry's share of the table
 }
 
-// Place is a place in a name space's part of the front. One that is out of date is as good as any other.
+// Place is a sampling cursor within a namespace. It remains usable after the front changes, as an arbitrary starting
+// point.
 type Place struct {
 	slot uint16
 	seg  int // among the slot's segments
 	cell int
 }
 
-// RandomPlace picks a place by two random numbers: each key of front and store stands after it with about the same
-// probability.
+// RandomPlace derives a cursor from two random numbers. Slots are weighted by their live keys in the front and the
+// store, so every key is about equally likely to follow the cursor.
 func (f *Front) RandomPlace(sp *Space, key, cell uint64) Place {
 	if sp.live == 0 {
 		return Place{}
@@ -37,22 +38,22 @@ func (f *Front) RandomPlace(sp *Space, key, cell uint64) Place {
 	return p
 }
 
-// sampling is a walk from a place once round the name space.
+// sampling holds the remaining budgets, the filter and the callback of a SampleFrom call.
 type sampling struct {
-	want, look int
-	timed      bool
-	visit      func(Sampled)
+	want, maxExamined int
+	timed             bool
+	visit             func(Sampled)
 }
 
-// SampleFrom visits live entries from a place on, only those with a time to live if timed is set: want of them, unless
-// it has come round or has looked at look entries before. It returns where it ended. The shared lock is enough; what
-// visit gets is valid during the call.
-func (f *Front) SampleFrom(sp *Space, at Place, want, look int, timed bool, visit func(Sampled)) (to Place) {
-	w := sampling{want, look, timed, visit}
+// SampleFrom calls visit for live entries starting at the cursor at; if timed is set, only for entries with a TTL. It
+// stops after visiting want entries, examining maxExamined entries, or wrapping around the namespace, and returns the
+// cursor at which it stopped. The argument of visit is valid only during the call. The shared lock is sufficient.
+func (f *Front) SampleFrom(sp *Space, at Place, want, maxExamined int, timed bool, visit func(Sampled)) (to Place) {
+	w := sampling{want, maxExamined, timed, visit}
 	start := at
 	for passed := 0; passed <= Slots; {
 		page := at.slot / pageSlots
-		if sp.sums[page] == 0 { // nothing lives there
+		if sp.sums[page] == 0 { // the page has no live keys
 			n := pageSlots - int(at.slot%pageSlots)
 			passed += n
 			at = Place{slot: uint16((int(at.slot) + n) % Slots)}
@@ -63,7 +64,7 @@ func (f *Front) SampleFrom(sp *Space, at Place, want, look int, timed bool, visi
 			end = start
 		}
 		if s := sp.slot(at.slot); s.seg != -1 {
-			if at = f.sampleSlot(sp.list(s), at, end, &w); w.want == 0 || w.look == 0 {
+			if at = f.sampleSlot(sp.list(s), at, end, &w); w.want == 0 || w.maxExamined == 0 {
 				return at
 			}
 		}
@@ -73,7 +74,7 @@ func (f *Front) SampleFrom(sp *Space, at Place, want, look int, timed bool, visi
 	return start
 }
 
-// sampleSlot goes on within a slot, up to end.
+// sampleSlot samples a slot's segments from at up to end, and returns the cursor at which it stopped.
 func (f *Front) sampleSlot(list []int32, at, end Place, w *sampling) Place {
 	for ; at.seg < len(list) && at.seg <= end.seg; at.seg, at.cell = at.seg+1, 0 {
 		seg := &f.segments[list[at.seg]]
@@ -94,29 +95,30 @@ func (f *Front) sampleSlot(list []int32, at, end Place, w *sampling) Place {
 	return at
 }
 
-// sampleEntry looks at one entry and says whether that was the last.
+// sampleEntry examines one entry, and reports whether a budget is now exhausted.
 func (f *Front) sampleEntry(r Ref, w *sampling) (last bool) {
 	m := f.arena.meta(r)
-	w.look--
-	if whatOf(m) == whatEntry && (!w.timed || m&expireBit != 0) {
+	w.maxExamined--
+	if blockType(m) == blockEntry && (!w.timed || m&expireBit != 0) {
 		w.want--
 		w.visit(Sampled{
 			Key: f.arena.key(r), Use: atomic.LoadUint32(f.arena.recency(r)), Item: f.arena.item(r),
 			Bytes: int64(blockSize(f.arena.blockLen(r))) + cellShare,
 		})
 	}
-	return w.want == 0 || w.look == 0
+	return w.want == 0 || w.maxExamined == 0
 }
 
-// countTombstone keeps the figure of tombstones when one of a request of n bytes comes or goes.
+// countTombstone adds (sign 1) or subtracts (sign -1) an entry of n bytes in the tombstone total, if the entry is a
+// tombstone.
 func (f *Front) countTombstone(is bool, n int, sign int64) {
 	if is {
 		f.tombstones += sign * int64(blockSize(n))
 	}
 }
 
-// Returning is the memory that comes back by itself: tombstones go with the checkpoint that contains them, and what
-// walks have put aside goes with them.
+// Returning returns the bytes that will be freed without eviction: tombstones, which the next checkpoint drops, and
+// old versions saved for walks, which are freed when the walks end.
 func (f *Front) Returning() int64 {
 	n := f.tombstones
 	for _, w := range f.walks {
@@ -125,8 +127,8 @@ func (f *Front) Returning() int64 {
 	return n
 }
 
-// Live is the size of the blocks in use, bytes.
+// Live returns the total size of the allocated blocks in bytes.
 func (f *Front) Live() int64 { return f.arena.live }
 
-// Doomed says whether dropped name spaces wait to be freed.
-func (f *Front) Doomed() bool { return len(f.doomed) > 0 }
+// Doomed reports whether any dropped namespace has yet to be freed.
+func (f *Front) Doomed() bool { return len(f.droppedSpaces) > 0 }

@@ -5,29 +5,30 @@ import (
 	"slices"
 )
 
-// A segment holds the keys of one slot whose hashes lie in one range: a power of two in length, halved when the
-// segment is full. Its table is a block of the arena:
+// A segment holds the keys of one slot whose hashes are in one range. The length of the range is a power of two, and
+// a full segment is split in half. Its hash table is a block of the arena:
 //
-//	meta   4 bytes  whatTable
-//	owner  4 bytes  the segment's number
+//	meta   4 bytes  blockTable
+//	owner  4 bytes  the segment's index
 //	cells  8 bytes each
 //
-// A cell is zero, or a fingerprint of 24 bits over a Ref of 40. The fingerprint is the first bits of the hash that
-// differ within the segment's range, so cells can be ordered by it. The table is open addressing with linear probing
-// in order of fingerprint: a cell stands at its home (fingerprint scaled to the table) or after it with no empty cell
-// between, and all cells are in order. Walking it yields hash order; insertion and deletion move a few cells.
+// A cell is either zero or a 24-bit fingerprint above a 40-bit Ref. The fingerprint consists of the leading hash bits
+// that vary within the segment's range, so it preserves hash order. The table uses ordered linear probing: a cell is
+// at its home (the fingerprint scaled to the table size) or after it with no empty cell in between, and all cells are
+// sorted by fingerprint. A scan of the table therefore follows hash order, and an insertion or deletion shifts only a
+// few cells.
 //
-// segment itself holds no pointers, so a slice of millions costs the garbage collector nothing.
+// segment contains no pointers, so the garbage collector does not scan a slice of millions of them.
 type segment struct {
 	table Ref
 	lo    uint64 // first hash of the range
-	homes uint16 // cells that are a home; a few more stand after them
+	homes uint16 // number of home cells; a few overflow cells follow them
 	n     uint16 // cells in use
 	bits  uint8  // the range holds 1<<bits hashes
 	slot  uint16
-	space uint32 // the name space's index in Front.spaces
+	space uint32 // the namespace's index in Front.spaces
 	dirty dirtyParts
-	due   int64 // no dirty entry has an earlier deadline, milliseconds; 0: none has one (due.go)
+	due   int64 // lower bound of the dirty entries' deadlines in Unix milliseconds; 0 if they have none (due.go)
 }
 
 // dirtyParts has a bitmap for each dirty tag, whose bits stand for 32 equal parts of a segment's range. A bit is set if
@@ -56,13 +57,15 @@ const (
 	tableHeader  = 8
 )
 
-// capacities are the table sizes, about a fifth apart: the finer they are, the fewer cells stand empty.
+// capacities lists the table sizes, in steps of about one fifth. Finer steps leave fewer cells empty.
 var capacities = [...]uint16{4, 6, 8, 10, 12, 14, 16, 20, 24, 28, 32, 40, 48, 56, 64, 80, 96, 112, 128, 160, 192, 224, 256, 288, 320, 384, 448, maxHomes}
 
-func spill(homes uint16) int { return 3 + int(homes)/32 }
+// overflowCells returns the number of cells that follow a table's home cells.
+func overflowCells(homes uint16) int { return 3 + int(homes)/32 }
 
-func cellsOf(homes uint16) int { return int(homes) + spill(homes) }
+func cellsOf(homes uint16) int { return int(homes) + overflowCells(homes) }
 
+// room returns the maximum number of entries in a table with the given number of home cells.
 func room(homes uint16) int { return int(homes) * 7 / 8 }
 
 type cell = uint64
@@ -71,7 +74,7 @@ func makeCell(fp uint32, r Ref) cell { return uint64(fp)<<refBits | uint64(r) }
 func cellFP(c cell) uint32           { return uint32(c >> refBits) }
 func cellRef(c cell) Ref             { return Ref(c & (1<<refBits - 1)) }
 
-// fingerprint is monotonic in the hash within a segment's range.
+// fingerprint returns the fingerprint of a hash. It is monotonic within the segment's range.
 func (s *segment) fingerprint(hash uint64) uint32 {
 	d := hash - s.lo
 	if s.bits > fpBits {
@@ -109,8 +112,9 @@ func (f *Front) find(s *segment, hash uint64, key []byte) int {
 	return -1
 }
 
-// place inserts a cell into cells in order; false if there is no room after its place.
-func place(cells []cell, homes uint16, c cell) bool {
+// insertCell inserts c in fingerprint order. It returns false if there is no empty cell at or after the insertion
+// point.
+func insertCell(cells []cell, homes uint16, c cell) bool {
 	fp := cellFP(c)
 	i := home(fp, homes)
 	for i < len(cells) && cells[i] != 0 && cellFP(cells[i]) <= fp {
@@ -128,8 +132,8 @@ func place(cells []cell, homes uint16, c cell) bool {
 	return true
 }
 
-// displace removes cell i and moves those after it that are not at home.
-func displace(cells []cell, homes uint16, i int) {
+// deleteCell removes cell i and shifts back the following cells that are not at their home.
+func deleteCell(cells []cell, homes uint16, i int) {
 	for i+1 < len(cells) && cells[i+1] != 0 && home(cellFP(cells[i+1]), homes) <= i {
 		cells[i] = cells[i+1]
 		i++
@@ -146,12 +150,12 @@ func (f *Front) newTable(owner int32, homes uint16) (Ref, error) {
 	}
 	b := f.arena.bytes(r, n)
 	clear(b)
-	b[0] = whatTable
+	b[0] = blockTable
 	putOwner(b, owner)
 	return r, nil
 }
 
-// insert puts a cell for hash into the slot's segment that si names, growing or splitting it when it is full.
+// insert adds a cell for the entry r to segment si, growing or splitting the segment if it is full.
 func (f *Front) insert(si int32, hash uint64, r Ref) error {
 	f.moves++
 	for {
@@ -163,7 +167,7 @@ func (f *Front) insert(si int32, hash uint64, r Ref) error {
 			}
 			s.table, s.homes, s.n = t, capacities[0], 0
 		}
-		if int(s.n) < room(s.homes) && place(f.cells(s), s.homes, makeCell(s.fingerprint(hash), r)) {
+		if int(s.n) < room(s.homes) && insertCell(f.cells(s), s.homes, makeCell(s.fingerprint(hash), r)) {
 			s.n++
 			return nil
 		}
@@ -189,7 +193,8 @@ func (f *Front) enlarge(si int32, hash uint64) (int32, error) {
 	return f.split(si, hash)
 }
 
-// rebuild moves a segment's cells into a table of homes cells; false if they do not fit that way.
+// rebuild moves a segment's cells into a new table with the given number of home cells. If they do not fit, it keeps
+// the old table and returns false.
 func (f *Front) rebuild(si int32, homes uint16) (bool, error) {
 	t, err := f.newTable(si, homes)
 	if err != nil {
@@ -199,7 +204,7 @@ func (f *Front) rebuild(si int32, homes uint16) (bool, error) {
 	old := f.cells(s)
 	cells := cellSlice(f.arena.at(t, tableHeader, cellsOf(homes)*8), cellsOf(homes))
 	for _, c := range old {
-		if c != 0 && !place(cells, homes, c) {
+		if c != 0 && !insertCell(cells, homes, c) {
 			f.arena.release(t)
 			return false, nil
 		}
@@ -209,17 +214,18 @@ func (f *Front) rebuild(si int32, homes uint16) (bool, error) {
 	return true, nil
 }
 
-// split halves a segment's range. The upper half becomes a new segment.
+// split halves a segment's range, moving the upper half to a new segment. It returns the segment that covers hash
+// afterwards.
 func (f *Front) split(si int32, hash uint64) (int32, error) {
 	s := &f.segments[si]
 	sp := f.spaces[s.space]
 	refs := f.refs(s)
-	// Some hash has to differ, or halving the range would not tell keys apart.
+	// Splitting separates the keys only if some of their hashes differ.
 	apart := slices.ContainsFunc(refs, func(r Ref) bool { return f.hash(sp, f.arena.key(r)) != hash })
 	if s.bits == 0 || !apart && int(s.n) >= room(maxHomes) {
-		return 0, errFull // before anything has changed
+		return 0, errFull // nothing has been modified yet
 	}
-	// Both tables are had before anything changes: if there was no memory for one, entries would be lost.
+	// Allocate both tables before modifying anything, so that a failed allocation loses no entries.
 	mid, below := s.lo+1<<(s.bits-1), 0
 	for _, r := range refs {
 		if f.hash(sp, f.arena.key(r)) < mid {
@@ -232,13 +238,13 @@ func (f *Front) split(si int32, hash uint64) (int32, error) {
 	}
 	high, highHomes, err := f.tableFor(len(refs) - below)
 	if err != nil {
-		f.giveTable(low)
+		f.releaseTable(low)
 		return 0, err
 	}
 	s.dirty = s.dirty.spread()
 	ni := f.newSegment(segment{table: high, homes: highHomes, lo: mid, bits: s.bits - 1, slot: s.slot, space: s.space, dirty: s.dirty, due: s.due})
-	f.ownTable(high, ni)
-	f.ownTable(low, si)
+	f.setTableOwner(high, ni)
+	f.setTableOwner(low, si)
 	s = &f.segments[si]
 	slotNo := s.slot
 	sp.addSegment(f, slotNo, ni)
@@ -252,7 +258,7 @@ func (f *Front) split(si int32, hash uint64) (int32, error) {
 	return f.segmentOf(sp, slot, hash), nil
 }
 
-// tableFor makes a table that has room for n entries and one more; without any there is none.
+// tableFor allocates a table with room for n+1 entries. It allocates nothing if n is 0.
 func (f *Front) tableFor(n int) (t Ref, homes uint16, err error) {
 	if n == 0 {
 		return 0, 0, nil
@@ -262,7 +268,7 @@ func (f *Front) tableFor(n int) (t Ref, homes uint16, err error) {
 	return t, homes, err
 }
 
-// homesFor is the size of the smallest table with room for n entries, or the largest one.
+// homesFor returns the smallest table size with room for n entries, or maxHomes if there is none.
 func homesFor(n int) uint16 {
 	for _, c := range capacities {
 		if room(c) >= n {
@@ -272,19 +278,19 @@ func homesFor(n int) uint16 {
 	return maxHomes
 }
 
-func (f *Front) ownTable(t Ref, owner int32) {
+func (f *Front) setTableOwner(t Ref, owner int32) {
 	if t != 0 {
 		putOwner(f.arena.bytes(t, tableHeader), owner)
 	}
 }
 
-func (f *Front) giveTable(t Ref) {
+func (f *Front) releaseTable(t Ref) {
 	if t != 0 {
 		f.arena.release(t)
 	}
 }
 
-// refs are the entries of a segment.
+// refs returns the blocks of a segment's entries.
 func (f *Front) refs(s *segment) []Ref {
 	if s.table == 0 {
 		return nil
@@ -298,7 +304,8 @@ func (f *Front) refs(s *segment) []Ref {
 	return refs
 }
 
-// insertAll puts cells for entries into a slot's segments. Where hashes crowd, an insertion splits one: each looks for its segment afresh.
+// insertAll inserts the entries into a slot's segments. It looks up the segment for each entry, because an insertion
+// may split a segment if hashes are clustered.
 func (f *Front) insertAll(sp *Space, s *slot, refs []Ref) error {
 	for _, r := range refs {
 		h := f.hash(sp, f.arena.key(r))
@@ -309,11 +316,11 @@ func (f *Front) insertAll(sp *Space, s *slot, refs []Ref) error {
 	return nil
 }
 
-// removeCell takes cell i out of a segment and makes the table smaller when it has become sparse.
+// removeCell removes cell i from a segment, and shrinks the table if it has become sparse.
 func (f *Front) removeCell(si int32, i int) {
 	f.moves++
 	s := &f.segments[si]
-	displace(f.cells(s), s.homes, i)
+	deleteCell(f.cells(s), s.homes, i)
 	s.n--
 	if s.n == 0 {
 		f.arena.release(s.table)
@@ -323,7 +330,7 @@ func (f *Front) removeCell(si int32, i int) {
 	if int(s.n) < int(s.homes)/2 && s.homes > capacities[0] {
 		for _, c := range capacities {
 			if room(c) > int(s.n)+int(s.n)/4 && c < s.homes {
-				// A table that cannot be had is no loss: the old one goes on.
+				// If the rebuild fails, the old table remains in use.
 				_, _ = f.rebuild(si, c)
 				return
 			}

@@ -208,8 +208,8 @@ func (f *Front) ReleaseSpillSpace() (more bool) {
 //go:noinline
 func (a *arena) accessed(r Ref) {
 	n := 0
-	if m := atomic.LoadUint32((*uint32)(a.ptr(r))); m&longBit != 0 && whatOf(m) == whatEntry {
-		_, key, val := a.shape(r, m)
+	if m := atomic.LoadUint32((*uint32)(a.ptr(r))); m&longBit != 0 && blockType(m) == blockEntry {
+		_, key, val := a.layout(r, m)
 		n = key + val
 	}
 	a.spill.count(n)
@@ -292,15 +292,15 @@ func (f *Front) drainSlab(si int, maxResident int64) (cost int) {
 
 func (f *Front) drainBlock(r Ref, size int, maxResident int64) {
 	switch m := f.arena.meta(r); {
-	case whatOf(m) == 0:
-	case whatOf(m) == whatTable || f.arena.resident.Load() < maxResident:
+	case blockType(m) == 0:
+	case blockType(m) == blockTable || f.arena.resident.Load() < maxResident:
 		f.move(r, size)
 	case tagOf(m) == Clean:
 		l, found := f.locate(r)
 		if !found || l.Space.dead {
 			return
 		}
-		if whatOf(m) == whatEntry {
+		if blockType(m) == blockEntry {
 			f.markCold(&l)
 			f.ages.add(&l)
 		}

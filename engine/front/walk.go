@@ -10,9 +10,9 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// Position is a place in the order of keys within a front: name space, slot, hash.
+// Position is a point in the front's key order: namespace, slot, hash.
 type Position struct {
-	Space uint32 // number
+	Space uint32 // the namespace's number
 	Slot  uint16 // Slots: after the last one
 	Hash  uint64
 }
@@ -21,17 +21,17 @@ func (p Position) compare(q Position) int {
 	return cmp.Or(cmp.Compare(p.Space, q.Space), cmp.Compare(p.Slot, q.Slot), cmp.Compare(p.Hash, q.Hash))
 }
 
-// Walk reads the front in the order of positions, step by step, as it was when the walk began, while it goes on changing: a writer
-// that changes something before the walk has passed it puts the old version aside first.
+// Walk iterates in position order over the state that the front had when the walk began, while the front continues to
+// change. A writer that modifies an entry that the walk has not reached first saves the old version for it.
 //
-// A checkpoint's walk sees the entries that were dirty; a view sees all entries. A view's reader looks up in the
-// store, as it was when the view began, what the view does not have.
+// A checkpoint walk sees the entries that were dirty, and a view sees all entries. For keys that a view lacks, its
+// reader consults a snapshot of the store taken when the view began.
 type Walk struct {
 	f      *Front
-	old    Tag // the dirty epoch that a checkpoint reads; Clean: a view
+	old    Tag // the dirty tag that a checkpoint reads, or Clean for a view
 	spaces []*Space
 	counts [][]uint32 // checkpoint: live keys per slot of each space
-	cursor Position   // everything before has been read
+	cursor Position   // all earlier positions have been read
 	at     int        // index into spaces
 	kept   *btree.BTreeG[kept]
 	held   int64 // bytes of blocks in kept
@@ -46,7 +46,7 @@ type Walk struct {
 	failed   error
 }
 
-// kept is an old version that a walk still needs. ref 0: the front had no entry.
+// kept is an old version saved for a walk. A ref of 0 means that the reader must consult the store.
 type kept struct {
 	pos Position
 	key []byte
@@ -60,7 +60,7 @@ func keptLess(a, b kept) bool {
 	return bytes.Compare(a.key, b.key) < 0
 }
 
-// Record is an entry that a walk meets.
+// Record is an entry that a walk emits.
 type Record struct {
 	Position
 	Key []byte
@@ -77,10 +77,11 @@ func (f *Front) newWalk(old Tag, spaces []*Space) *Walk {
 	return w
 }
 
-// BeginView starts a walk over all entries of the given name spaces, which stand in the order of their numbers.
+// BeginView starts a walk over all entries of the given namespaces, which must be sorted by number.
 func (f *Front) BeginView(spaces []*Space) *Walk { return f.newWalk(Clean, spaces) }
 
-// BeginCheckpoint turns the dirty epoch and starts a walk over what was dirty before. One at a time.
+// BeginCheckpoint switches to the other dirty tag and starts a walk over the entries that have the previous one. Only
+// one checkpoint may be in progress at a time.
 func (f *Front) BeginCheckpoint() *Walk {
 	for _, view := range f.walks {
 		view.scope.cleanIsStored = false
@@ -94,16 +95,16 @@ func (f *Front) BeginCheckpoint() *Walk {
 	return w
 }
 
-// Counts are the name spaces of a checkpoint and the number of live keys per slot of each, as of its beginning.
+// Counts returns a checkpoint's namespaces and, for each, the number of live keys per slot when the checkpoint began.
 func (w *Walk) Counts() ([]*Space, [][]uint32) { return w.spaces, w.counts }
 
-// Held is the memory of old versions put aside for the walk, bytes.
+// Held returns the size in bytes of the old versions saved for the walk.
 func (w *Walk) Held() int64 { return w.held }
 
-// Step emits the records of the next stretch, at most about most of them, and returns its bounds: from is included,
-// to is not. more is false at the end. The records are valid until the lock is given up. It needs the shared lock,
-// and is never called concurrently for one walk.
-func (w *Walk) Step(most int, emit func(Record)) (from, to Position, more bool) {
+// Step emits the next records, roughly maxCount at most, and returns the range [from, to) that it covered. more is
+// false at the end of the walk. The records are valid until the lock is released. Step needs the shared lock, and
+// must not be called concurrently for one walk.
+func (w *Walk) Step(maxCount int, emit func(Record)) (from, to Position, more bool) {
 	from = w.cursor
 	if w.at >= len(w.spaces) {
 		return from, from, false
@@ -111,9 +112,9 @@ func (w *Walk) Step(most int, emit func(Record)) (from, to Position, more bool) 
 	sp := w.spaces[w.at]
 	n := 0
 	budget := stepBytes
-	for visited := 0; n < most && budget > 0 && visited < 1024; visited++ {
-		si, end := w.stretch(sp)
-		met, end := w.gather(sp, si, end, &budget, emit)
+	for visited := 0; n < maxCount && budget > 0 && visited < 1024; visited++ {
+		si, end := w.currentRange(sp)
+		met, end := w.emitRange(sp, si, end, &budget, emit)
 		n += met
 		w.cursor = end
 		if end.Slot == Slots {
@@ -127,13 +128,14 @@ func (w *Walk) Step(most int, emit func(Record)) (from, to Position, more bool) 
 	return from, w.cursor, true
 }
 
-// stretch is the segment that the cursor stands in, -1 for none, and where that or the gap ends.
-func (w *Walk) stretch(sp *Space) (si int32, end Position) {
+// currentRange returns the segment that contains the cursor, or -1 if the cursor is in a gap, and the end of that
+// segment or gap.
+func (w *Walk) currentRange(sp *Space) (si int32, end Position) {
 	c := w.cursor
 	next := Position{Space: c.Space, Slot: c.Slot + 1}
 	s := sp.slot(c.Slot)
-	if s == nil { // nothing has ever been in any slot up to there
-		return -1, Position{Space: c.Space, Slot: sp.usedFrom(c.Slot)}
+	if s == nil { // skip the unallocated pages
+		return -1, Position{Space: c.Space, Slot: sp.nextAllocatedSlot(c.Slot)}
 	}
 	if s.seg == -1 {
 		return -1, next
@@ -152,6 +154,7 @@ func (w *Walk) stretch(sp *Space) (si int32, end Position) {
 	return si, next
 }
 
+// found is a candidate record of a step: a current entry or, if kept is set, a saved version.
 type found struct {
 	hash uint64
 	key  []byte
@@ -159,12 +162,13 @@ type found struct {
 	kept bool
 }
 
-// stepBytes bounds the keys and values that one step emits, but for the last: its reader copies them under the lock.
+// stepBytes limits the key and value bytes that one step emits, because the reader copies them under the lock. The
+// last record may exceed it.
 const stepBytes = 1 << 20
 
-// gather emits what the walk sees between the cursor and end, or, when the budget of bytes is used up, the next hash
-// before it. It returns how many records that were, and where it stopped.
-func (w *Walk) gather(sp *Space, si int32, end Position, budget *int, emit func(Record)) (int, Position) {
+// emitRange emits the walk's records from the cursor up to end. If the byte budget runs out, it stops at the next
+// change of hash. It returns the number of records emitted and the position at which it stopped.
+func (w *Walk) emitRange(sp *Space, si int32, end Position, budget *int, emit func(Record)) (int, Position) {
 	f := w.f
 	w.refs = w.refs[:0]
 	if si >= 0 {
@@ -183,7 +187,7 @@ func (w *Walk) gather(sp *Space, si int32, end Position, budget *int, emit func(
 					continue
 				}
 				key := f.arena.key(r)
-				if hash := f.hash(sp, key); hash >= w.cursor.Hash { // the cursor may stand amid a segment
+				if hash := f.hash(sp, key); hash >= w.cursor.Hash { // the cursor may be in the middle of a segment
 					w.refs = append(w.refs, found{hash: hash, key: key, ref: r})
 				}
 			}
@@ -244,8 +248,9 @@ func (w *Walk) appendKept(refs []found, end Position) ([]found, Position) {
 	return refs, end
 }
 
-// Lookup finds an entry as it was when the walk, which nobody steps, began. known is false where the front had none; the
-// store as it was then has the answer. It needs the shared lock; the item aliases the arena.
+// Lookup returns an entry as it was when the walk began. The walk must not have been advanced with Step. If known is
+// false, the caller must consult its snapshot of the store. Lookup needs the shared lock, and the item aliases the
+// arena.
 func (w *Walk) Lookup(sp *Space, slotNo uint16, hash uint64, key []byte) (it Item, known bool) {
 	if k, ok := w.kept.Get(kept{pos: Position{sp.Number, slotNo, hash}, key: key}); ok {
 		if k.ref == 0 {
@@ -260,7 +265,7 @@ func (w *Walk) Lookup(sp *Space, slotNo uint16, hash uint64, key []byte) (it Ite
 	return w.f.Item(&l), true
 }
 
-// End gives up a view, or what a checkpoint has put aside. It needs the exclusive lock.
+// End finishes the walk and releases the old versions saved for it. It needs the exclusive lock.
 func (w *Walk) End() {
 	if w.done {
 		return
@@ -278,15 +283,15 @@ func (w *Walk) End() {
 	f.arena.spill.needsPass = true // a checkpoint has made entries clean
 }
 
-// Settle goes through a checkpoint's name spaces after its walk, a bounded step for each call under the exclusive
-// lock: with durable set its entries become clean and its tombstones go, else they are dirty again. It returns false
-// when all is done; then the walk has ended.
-func (w *Walk) Settle(durable bool, most int) (more bool) {
+// Settle applies the outcome of a checkpoint after its walk, in steps of about maxCount entries. If durable is set,
+// the checkpoint's entries become clean and its tombstones are dropped; otherwise they get the current dirty tag.
+// When it is done, Settle ends the walk and returns false. It needs the exclusive lock.
+func (w *Walk) Settle(durable bool, maxCount int) (more bool) {
 	if !w.settling {
-		w.settling, w.at, w.cursor = true, 0, Position{Space: ^uint32(0)} // nothing is put aside for it any more
+		w.settling, w.at, w.cursor = true, 0, Position{Space: ^uint32(0)} // writers stop saving versions for this walk
 		w.slot = 0
 	}
-	for n := 0; n < most; {
+	for n := 0; n < maxCount; {
 		if w.at >= len(w.spaces) {
 			w.f.hand.idle = 0 // there are clean entries again
 			w.End()
@@ -297,7 +302,7 @@ func (w *Walk) Settle(durable bool, most int) (more bool) {
 		case sp.dead:
 			w.slot = Slots
 		case sp.slot(w.slot) == nil:
-			w.slot = sp.usedFrom(w.slot)
+			w.slot = sp.nextAllocatedSlot(w.slot)
 		default:
 			n += w.settleSlot(durable)
 			w.slot++
@@ -310,7 +315,7 @@ func (w *Walk) Settle(durable bool, most int) (more bool) {
 	return true
 }
 
-// settleSlot settles one slot and returns what that took, in entries that stay.
+// settleSlot performs Settle for the current slot, and returns the cost in units of one retained entry.
 func (w *Walk) settleSlot(durable bool) (n int) {
 	f, sp := w.f, w.spaces[w.at]
 	s := sp.slot(w.slot)
@@ -355,7 +360,7 @@ func (w *Walk) settleSegment(sp *Space, si int32, parts uint32, durable bool) (n
 		case !durable:
 			f.setTag(r, m, f.arena.blockLen(r), f.cur)
 			f.segments[si].dirty[f.cur-1] |= partOf(cellFP(c))
-		case whatOf(m) == whatTombstone:
+		case blockType(m) == blockTombstone:
 			gone = append(gone, r)
 		default:
 			f.setTag(r, m, f.arena.blockLen(r), Clean)
@@ -366,38 +371,38 @@ func (w *Walk) settleSegment(sp *Space, si int32, parts uint32, durable bool) (n
 		l := f.Find(sp, f.segments[si].slot, f.hash(sp, key), key)
 		f.dropEntry(&l)
 	}
-	return n + goneCost*len(gone)
+	return n + dropCost*len(gone)
 }
 
-// goneCost is how many entries that stay could be settled beside one that goes.
-const goneCost = 4
+// dropCost is the cost of dropping a tombstone in Settle, relative to retagging an entry.
+const dropCost = 4
 
-// Range emits the entries of a name space between from and the bound that it returns, tombstones included, about most
-// of them, in order. The records are valid until the lock is given up.
-func (f *Front) Range(sp *Space, slotNo uint16, hash uint64, most int, emit func(Record)) (to Position) {
+// Range emits in order about maxCount current entries of a namespace, including tombstones, starting at the given
+// slot and hash. It returns the exclusive end of the range covered. The records are valid until the lock is released.
+func (f *Front) Range(sp *Space, slotNo uint16, hash uint64, maxCount int, emit func(Record)) (to Position) {
 	w := &Walk{f: f, spaces: []*Space{sp}, cursor: Position{sp.Number, slotNo, hash}}
-	_, to, _ = w.Step(most, emit)
+	_, to, _ = w.Step(maxCount, emit)
 	return to
 }
 
-// wanted says whether a walk still needs the entry at l, whose meta is m.
-func (f *Front) wanted(l *Loc, m uint32) bool {
+// neededByWalk reports whether any walk still needs the current version of the entry at l, whose meta word is m.
+func (f *Front) neededByWalk(l *Loc, m uint32) bool {
 	for _, w := range f.walks {
-		if w.wants(l, m) {
+		if w.needsEntry(l, m) {
 			return true
 		}
 	}
 	return false
 }
 
-func (w *Walk) wants(l *Loc, m uint32) bool {
+func (w *Walk) needsEntry(l *Loc, m uint32) bool {
 	if w.old != Clean {
 		return tagOf(m) == w.old && !w.passed(l)
 	}
 	return w.needsVersion(l)
 }
 
-// passed says whether the walk has read l's position.
+// passed reports whether the walk has already read the position of l.
 func (w *Walk) passed(l *Loc) bool {
 	return w.settling || w.at >= len(w.spaces) || w.position(l).compare(w.cursor) < 0
 }
@@ -406,17 +411,18 @@ func (w *Walk) covers(sp *Space) bool { return slices.Contains(w.spaces, sp) }
 
 func (w *Walk) position(l *Loc) Position { return Position{l.Space.Number, l.Slot, l.Hash} }
 
+// has reports whether a version of the key at l has been saved for the walk.
 func (w *Walk) has(l *Loc) bool {
 	_, ok := w.kept.Get(kept{pos: w.position(l), key: l.Key})
 	return ok
 }
 
-// giveUp releases the block at l, whose meta is m, or hands it to the walks that need it. replaced is false if the entry
-// leaves the front.
-func (f *Front) giveUp(l *Loc, m uint32, replaced bool) {
+// releaseOrSave saves the block at l, whose meta word is m, for the walks that need it, and releases it if none does.
+// replaced is false if the entry is leaving the front.
+func (f *Front) releaseOrSave(l *Loc, m uint32, replaced bool) {
 	taken := false
 	for _, w := range f.walks {
-		if !w.wants(l, m) {
+		if !w.needsEntry(l, m) {
 			continue
 		}
 		if w.findsInStore(tagOf(m)) {
@@ -426,7 +432,7 @@ func (f *Front) giveUp(l *Loc, m uint32, replaced bool) {
 			continue
 		}
 		r := l.ref
-		if taken { // the second walk that needs it gets a copy
+		if taken { // each further walk gets its own copy
 			n := f.arena.blockLen(r)
 			c, err := f.arena.alloc(n)
 			if err != nil {
@@ -445,8 +451,9 @@ func (f *Front) giveUp(l *Loc, m uint32, replaced bool) {
 	}
 }
 
-// keepAbsence tells the views that have not passed l that the front had no entry there before one with this tag.
-func (f *Front) keepAbsence(l *Loc, tag Tag) {
+// saveAbsence records, for the views that have not reached l, that the key had no entry. tag is the tag of the entry
+// being added.
+func (f *Front) saveAbsence(l *Loc, tag Tag) {
 	for _, w := range f.walks {
 		if w.old == Clean && !w.findsInStore(tag) && w.needsVersion(l) {
 			w.save(kept{pos: w.position(l), key: bytes.Clone(l.Key)})
@@ -458,8 +465,8 @@ func (f *Front) checkpointing() bool {
 	return slices.ContainsFunc(f.walks, func(w *Walk) bool { return w.old != Clean })
 }
 
-// Walked says whether a walk is under way.
+// Walked reports whether any walk is in progress.
 func (f *Front) Walked() bool { return len(f.walks) > 0 }
 
-// Err is what went wrong while old versions were put aside; the walk's result is then not to be used.
+// Err returns the error that occurred while saving old versions, if any. The walk's results are then invalid.
 func (w *Walk) Err() error { return w.failed }

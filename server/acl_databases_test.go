@@ -171,7 +171,7 @@ func TestBoundUserCannotReachOtherDatabases(t *testing.T) {
 	admin := ts.dial()
 	c := boundClient(admin, ts)
 	for _, command := range []string{
-		"MONITOR", "SLOWLOG GET", "HOTKEYS GET", "ACL LOG", "FUNCTION STATS", "CACHE.LIST LOCKS", "DEBUG RELOAD", "SYNC", "PSYNC ? -1", "REPLICAOF NO ONE",
+		"MONITOR", "SLOWLOG GET", "HOTKEYS GET", "ACL LOG", "FUNCTION STATS", "CACHE.LIST LOCKS", "DB.CONFIG 0", "DEBUG RELOAD", "SYNC", "PSYNC ? -1", "REPLICAOF NO ONE",
 		"FT._LIST", "FT.SEARCH index *", "CLUSTER GETKEYSINSLOT 0 1", "SELECT +0", "SELECT 00", "COPY a b REPLACE DB 0", "COPY a b DB 1 DB 0",
 	} {
 		c.Must(command, noDatabase)
@@ -184,8 +184,8 @@ func TestBoundUserCannotReachOtherDatabases(t *testing.T) {
 	if log := admin.Do("ACL", "LOG", "1"); !strings.Contains(log, "\r\ndatabase\r\n") || !strings.Contains(log, "memory|usage") {
 		t.Errorf("ACL LOG is %q", log)
 	}
-	if stats := admin.Do("INFO", "stats"); !strings.Contains(stats, "acl_access_denied_db:24\r\n") {
-		t.Errorf("want 24 denials in %s", stats)
+	if stats := admin.Do("INFO", "stats"); !strings.Contains(stats, "acl_access_denied_db:25\r\n") {
+		t.Errorf("want 25 denials in %s", stats)
 	}
 	if why := ts.host.ForbidsAdmin(ts.host.Accounts.Find("bound"), true); why == "" {
 		t.Error("a bound user may take backups")

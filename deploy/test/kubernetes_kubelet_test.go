@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -175,7 +176,8 @@ func (k *kubelet) sync(pod *corev1.Pod, ready bool) (deleted bool) {
 	status := map[bool]string{true: "True", false: "False"}[ready]
 	patch := object{"status": object{"phase": "Running", "conditions": []object{{"type": "Ready", "status": status}}}}
 	var now corev1.Pod
-	if k.call("GET", podsPath+"/"+pod.Name, nil, &now) == nil && (len(now.Status.Conditions) != 1 || string(now.Status.Conditions[0].Status) != status) {
+	reported := func(c corev1.PodCondition) bool { return c.Type == corev1.PodReady && string(c.Status) == status }
+	if k.call("GET", podsPath+"/"+pod.Name, nil, &now) == nil && !slices.ContainsFunc(now.Status.Conditions, reported) {
 		_ = k.call("PATCH", podsPath+"/"+pod.Name+"/status", patch, nil) // the next poll retries
 	}
 	return now.DeletionTimestamp != nil

@@ -9,20 +9,20 @@ import (
 	"slices"
 )
 
-var errCheckpointOver = errors.New("store: the checkpoint is over")
+var errCheckpointClosed = errors.New("store: the checkpoint is closed")
 
-// Checkpoint builds the tables of one change of the store. Drops come first, then Set and Delete in the order of
-// (position, key), then Commit or Abort. An error of any method is final: Abort is what is left. It belongs to one goroutine.
+// Checkpoint builds the tables of one atomic update of the store. Call the Drop methods first, then Set and Delete in (position,
+// key) order, then Commit or Abort. After any error, the checkpoint can only be aborted. It is not safe for concurrent use.
 type Checkpoint struct {
 	change
-	changed      int64 // about how many keys it sets or deletes
+	changed      int64 // estimated number of keys that it sets or deletes
 	due          []dueRecord
 	deletions    deletionCounts // nil unless the store is crowded
 	changedBytes int64          // of the keys and values that it sets, and of the keys that it deletes
 	trim         bool
 	trimTo       int64
-	started      bool // records have been written: too late for drops
-	over         bool
+	started      bool // records have been written, so drops are no longer allowed
+	closed       bool
 	err          error
 	stored       []byte // buffer for the stored key
 
@@ -30,7 +30,7 @@ type Checkpoint struct {
 	changes      changedKeys
 }
 
-// dueRecord is a DueKey in 24 bytes: a checkpoint holds one for each key with a time to live until it is committed.
+// dueRecord is a DueKey packed into 24 bytes. An open checkpoint holds one in memory for each key with a TTL.
 type dueRecord struct {
 	at        int64
 	namespace uint32
@@ -65,7 +65,7 @@ func (s *Store) NewCheckpoint() (*Checkpoint, error) {
 	if err := s.usable(); err != nil {
 		return nil, err
 	}
-	if err := s.hold(func(h *holds) error {
+	if err := s.withHandles(func(h *openHandles) error {
 		if h.checkpoint {
 			return errors.New("store: another checkpoint is open")
 		}
@@ -84,8 +84,8 @@ func (s *Store) NewCheckpoint() (*Checkpoint, error) {
 	return c, nil
 }
 
-// DropNamespace removes all that the store has in a name space. Set in the same checkpoint survives: it is as if drops
-// came first. Must come before the first Set or Delete.
+// DropNamespace removes all existing records of a namespace. Records that the same checkpoint sets survive. It must be called
+// before the first Set or Delete.
 func (c *Checkpoint) DropNamespace(ns uint32) {
 	c.drop(InNamespace(ns))
 	if ns&Nodes == 0 {
@@ -93,10 +93,10 @@ func (c *Checkpoint) DropNamespace(ns uint32) {
 	}
 }
 
-// DropSlot removes all that the store has in one slot of a name space, as DropNamespace does.
+// DropSlot is like DropNamespace, for one slot of a namespace.
 func (c *Checkpoint) DropSlot(ns uint32, slot uint16) { c.dropInSlot(ns, slot, InSlot(ns, slot)) }
 
-// DropRun removes what the store has between two hashes of one slot, the second excluded, as DropNamespace does.
+// DropRun is like DropNamespace, for the records of one slot whose hashes are in [from, to).
 func (c *Checkpoint) DropRun(ns uint32, slot uint16, from, to uint64) {
 	c.dropInSlot(ns, slot, InRun(ns, slot, from, to))
 }
@@ -120,10 +120,11 @@ func (c *Checkpoint) drop(r Range) {
 	c.changed += c.store.estimateKeys(r)
 }
 
-// estimateKeys returns about how many keys of a range point to value files, erring on the high side.
+// estimateKeys returns a high estimate of the number of keys in a range that point to value files. It returns 0 if the store has
+// so few value files that all are surveyed anyway.
 func (s *Store) estimateKeys(r Range) int64 {
 	if len(s.values.current.Load().files) <= minSurveyFiles || s.usable() != nil {
-		return 0 // every checkpoint has all files surveyed
+		return 0 // all files are surveyed after every checkpoint
 	}
 	size, err := s.tableBytes(r)
 	if err != nil {
@@ -137,8 +138,8 @@ func (s *Store) tableBytes(r Range) (size uint64, err error) {
 	return s.db.EstimateDiskUsage(r.from, r.to)
 }
 
-// TrimDue removes the index records with a deadline <= until that earlier checkpoints wrote; those of this one stay.
-// May come at any time before Commit.
+// TrimDue removes the records with a deadline <= until that earlier checkpoints wrote to the deadline index. Those of this
+// checkpoint are kept. It may be called at any time before Commit.
 func (c *Checkpoint) TrimDue(until int64) {
 	if !c.trim || until > c.trimTo {
 		c.trim, c.trimTo = true, until
@@ -153,10 +154,10 @@ func (c *Checkpoint) DeleteDue(k DueKey) {
 	}
 }
 
-// Set stores a key's record. With expire != 0 (Unix milliseconds) it also goes into the deadline index. Key and value
-// are copied.
+// Set stores a key's record. If expire (Unix milliseconds) is not 0, it also adds the key to the deadline index. The key and the
+// value are copied.
 func (c *Checkpoint) Set(p Position, key, value []byte, expire int64) error {
-	if err := c.begin(p); err != nil {
+	if err := c.beginRecord(p); err != nil {
 		return err
 	}
 	if expire != 0 {
@@ -167,15 +168,15 @@ func (c *Checkpoint) Set(p Position, key, value []byte, expire int64) error {
 	c.store.checkpointedBytes.Add(int64(len(key) + len(value)))
 	raw, err := c.values.add(c.stored, value)
 	if err != nil {
-		return c.note(err)
+		return c.recordError(err)
 	}
 	c.store.locations.noteWrite(p, raw)
-	return c.note(c.tables.set(c.stored, raw))
+	return c.recordError(c.tables.set(c.stored, raw))
 }
 
 // Delete removes a key's record, if there is one.
 func (c *Checkpoint) Delete(p Position, key []byte) error {
-	if err := c.begin(p); err != nil {
+	if err := c.beginRecord(p); err != nil {
 		return err
 	}
 	c.stored = appendRecordKey(c.stored[:0], p, key)
@@ -184,47 +185,50 @@ func (c *Checkpoint) Delete(p Position, key []byte) error {
 		c.deletions.of(p.Namespace)[int(p.Slot)%slotCount/(slotCount/countedRanges)]++
 	}
 	c.changedBytes += int64(len(c.stored))
-	return c.note(c.tables.remove(c.stored))
+	return c.recordError(c.tables.remove(c.stored))
 }
 
-// begin checks what every record needs, and settles the drops before the first.
-func (c *Checkpoint) begin(p Position) error {
+// beginRecord validates the checkpoint's state and the position of the next record, and counts the record as a change.
+func (c *Checkpoint) beginRecord(p Position) error {
 	switch {
-	case c.over:
-		return errCheckpointOver
+	case c.closed:
+		return errCheckpointClosed
 	case c.err != nil:
 		return c.err
 	case p.Hash > maxNodeHash || p.Hash > maxHash && p.Namespace&Nodes == 0:
-		return c.note(fmt.Errorf("store: hash %x has too many bits for name space %x", p.Hash, p.Namespace))
+		return c.recordError(fmt.Errorf("store: hash %x has too many bits for namespace %x", p.Hash, p.Namespace))
 	}
-	c.start()
+	c.finishDrops()
 	c.changed++
 	c.changes.add(p)
 	return nil
 }
 
-func (c *Checkpoint) start() {
+// finishDrops merges the dropped ranges, and removes the dropped slots from the location cache. Only the first call has an
+// effect.
+func (c *Checkpoint) finishDrops() {
 	if !c.started {
 		c.started = true
-		c.tables.drops.settle()
+		c.tables.drops.merge()
 		if c.droppedSlots != nil {
 			c.store.locations.removeSlots(c.droppedSlots)
 		}
 	}
 }
 
-func (c *Checkpoint) note(err error) error {
+// recordError saves the checkpoint's first error, and returns err.
+func (c *Checkpoint) recordError(err error) error {
 	if err != nil && c.err == nil {
 		c.err = err
 	}
 	return err
 }
 
-// Commit writes what is left, syncs, and brings everything in at once. When it returns nil the checkpoint is durable
-// and visible. When it fails, the store is as before, unless Options.Fatal was called. The checkpoint is over either way.
+// Commit finishes and syncs the checkpoint's files, and ingests them atomically. If it returns nil, the checkpoint is durable and
+// visible. If it fails, the store is unchanged, unless Options.Fatal was called. It closes the checkpoint in either case.
 func (c *Checkpoint) Commit(m Meta) error {
-	if c.over {
-		return errCheckpointOver
+	if c.closed {
+		return errCheckpointClosed
 	}
 	err := c.err
 	if err == nil {
@@ -245,7 +249,7 @@ func (c *Checkpoint) commit(m Meta) error {
 	if old, ok := s.Meta(); ok && m.Index < old.Index {
 		return fmt.Errorf("store: checkpoint at index %d, the store has %d", m.Index, old.Index)
 	}
-	c.start()
+	c.finishDrops()
 	if err := c.writeDue(); err != nil {
 		return err
 	}
@@ -269,7 +273,7 @@ func (c *Checkpoint) commit(m Meta) error {
 	s.collector.checkpointBytes.Store(valueBytes)
 	s.collector.noteCommit(&c.changes, valueBytes)
 	s.noteChanges(c.changed)
-	return s.committed(m)
+	return s.publishMeta(m)
 }
 
 // minDueTable is the number of index records from which a checkpoint gives them a table of their own. New deadlines are
@@ -308,9 +312,9 @@ func (c *Checkpoint) writeDue() error {
 	return nil
 }
 
-// Abort removes the files. After Commit it does nothing, so it may be deferred.
+// Abort closes the checkpoint and removes its files. It does nothing after Commit, so it may be deferred.
 func (c *Checkpoint) Abort() error {
-	if c.over {
+	if c.closed {
 		return nil
 	}
 	err := c.discard()
@@ -318,10 +322,11 @@ func (c *Checkpoint) Abort() error {
 	return err
 }
 
+// end marks the checkpoint as closed, which allows the next one to start.
 func (c *Checkpoint) end() {
-	c.over = true
+	c.closed = true
 	c.due = nil
 	c.store.locations.endChange()
-	_ = c.store.hold(func(h *holds) error { h.checkpoint = false; return nil })
+	_ = c.store.withHandles(func(h *openHandles) error { h.checkpoint = false; return nil })
 	c.store.wakeCollector() // also after a failure: the disk may be full
 }

@@ -120,7 +120,7 @@ func (s *Store) runCollector() {
 		}
 		if err != nil && !errors.Is(err, ErrReplacing) && c.ctx.Err() == nil && s.failure() == nil {
 			s.options.Logger.Error("garbage collection of value files failed; it is retried after the next checkpoint",
-				"folder", s.options.Dir, "error", err)
+				"dir", s.options.Dir, "error", err)
 			c.mu.Lock()
 			c.mu.woken = false // the failed pass has released its own files
 			c.mu.Unlock()
@@ -294,6 +294,6 @@ func (s *Store) yieldInCollection() {
 }
 
 func (s *Store) reportDamage(f *valueFile, err error) {
-	s.options.Logger.Error("a file is damaged: "+advice, "folder", s.options.Dir, "file", f.path, "error", err)
+	s.options.Logger.Error("a file is damaged: "+advice, "dir", s.options.Dir, "file", f.path, "error", err)
 	_ = s.noteDamage(err)
 }

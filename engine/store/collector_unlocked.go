@@ -95,7 +95,7 @@ func (c *collector) noteCommit(changes *changedKeys, valueBytes int64) {
 		*word |= mask
 	}
 	w.dropped.ranges = append(w.dropped.ranges, changes.dropped...)
-	w.dropped.settle()
+	w.dropped.merge()
 }
 
 // overtake ends the unlocked pass, if there is one and it has one of the victims.

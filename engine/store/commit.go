@@ -24,13 +24,13 @@ func (s *Store) newChange(dir string) change {
 	}
 }
 
-// finishValues makes the value files durable, names included.
+// finishValues syncs the value files and their directory entries.
 func (c *change) finishValues() error {
 	s := c.store
 	if err := c.values.finish(); err != nil || len(c.values.files) == 0 {
 		return err
 	}
-	return s.await("sync", func() error { return s.fs.syncFolder(s.options.Dir) })
+	return s.await("sync", func() error { return s.fs.syncDir(s.options.Dir) })
 }
 
 // finishTables writes the meta record and makes the tables durable. The record lists the change's value files, and those in kept.
@@ -53,7 +53,7 @@ func (c *change) apply(kept []*valueFile, ingest func(paths []string) error) err
 		}
 		return err
 	}
-	c.tables.paths = nil // they are Pebble's now
+	c.tables.paths = nil // Pebble owns the tables now
 	s.publish(joinFiles(kept, added))
 	return nil
 }
@@ -86,7 +86,7 @@ func (s *Store) lockCommits(ctx context.Context, urgent bool) error {
 
 func (s *Store) unlockCommits() { <-s.commitLock }
 
-// ingest hands the tables to Pebble: one version edit, so all of them or none, and they hold the meta record.
+// ingest ingests the tables, which include the meta record, atomically in one version edit.
 func (s *Store) ingest(paths []string) error {
 	return s.await("ingest", func() error { return s.db.Ingest(context.Background(), paths) })
 }

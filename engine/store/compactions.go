@@ -8,23 +8,23 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// compactions is Pebble's compaction scheduler: as many compactions at a time as Pebble's backlog calls for, and none before Open is
-// through, for an Open that fails late frees what a compaction uses. It needs no goroutine and no clock: a compaction that was refused is
-// remembered by Pebble and asked for when there is room.
+// compactions implements pebble.CompactionScheduler. It allows as many concurrent compactions as Pebble's backlog requires, but
+// none until Open has succeeded, because a failed Open frees resources that compactions use. It needs no goroutine or timer:
+// Pebble remembers a refused compaction, and grant starts it when there is capacity.
 type compactions struct {
 	db    pebble.DBForCompaction // set before all other calls
 	yield func()                 // likewise
 	mu    struct {
 		lock.Leaf
 		open     bool // between allow and Unregister
-		stopped  bool // allow has no effect any more
+		stopped  bool // allow no longer has an effect
 		running  int
-		refusals int // calls of TrySchedule that were turned away
+		refusals int // number of refused calls of TrySchedule
 		grants   sync.WaitGroup
 	}
 }
 
-// allow ends the wait for Open.
+// allow enables compactions, unless stop has been called, and starts those that are waiting.
 func (c *compactions) allow() {
 	c.mu.Lock()
 	c.mu.open = !c.mu.stopped
@@ -32,7 +32,7 @@ func (c *compactions) allow() {
 	c.grant()
 }
 
-// stop lets no further compaction start.
+// stop permanently prevents new compactions from starting.
 func (c *compactions) stop() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -43,7 +43,7 @@ func (c *compactions) hasRoomLocked() bool {
 	return c.mu.open && c.mu.running < max(c.db.GetAllowedWithoutPermission(), 1)
 }
 
-// grant starts the compactions that wait, as far as there is room.
+// grant starts waiting compactions, up to the concurrency limit.
 func (c *compactions) grant() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -51,7 +51,7 @@ func (c *compactions) grant() {
 		refusals := c.mu.refusals
 		c.mu.running++
 		c.mu.grants.Add(1)
-		c.mu.Unlock() // Pebble's locks come before ours
+		c.mu.Unlock() // Pebble's locks are ordered before c.mu
 		waiting, _ := c.db.GetWaitingCompaction()
 		started := waiting && c.db.Schedule(c)
 		c.mu.Lock()
@@ -66,10 +66,10 @@ func (c *compactions) grant() {
 	}
 }
 
-// Register is called once, in Open.
+// Register records the database. Pebble calls it once, in Open.
 func (c *compactions) Register(_ int, db pebble.DBForCompaction) { c.db = db }
 
-// Unregister returns when no compaction will be started any more.
+// Unregister disables new compactions, and waits for grants in progress.
 func (c *compactions) Unregister() {
 	c.mu.Lock()
 	c.mu.open = false
@@ -77,7 +77,7 @@ func (c *compactions) Unregister() {
 	c.mu.grants.Wait()
 }
 
-// TrySchedule asks for leave to compact.
+// TrySchedule reports whether a compaction may start now, and if so counts it as running.
 func (c *compactions) TrySchedule() (bool, pebble.CompactionGrantHandle) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -92,16 +92,16 @@ func (c *compactions) TrySchedule() (bool, pebble.CompactionGrantHandle) {
 // UpdateGetAllowedWithoutPermission does nothing: Pebble calls TrySchedule after each ingestion and compaction anyway.
 func (c *compactions) UpdateGetAllowedWithoutPermission() {}
 
-// Started, MeasureCPU, CumulativeStats and Done hear of a compaction that runs.
+// Started does nothing. With MeasureCPU, CumulativeStats and Done, it implements pebble.CompactionGrantHandle.
 func (c *compactions) Started() {}
 
-// MeasureCPU is called at every block or so.
+// MeasureCPU does nothing. Pebble calls it about once per block.
 func (c *compactions) MeasureCPU(pebble.CompactionGoroutineKind) {}
 
-// CumulativeStats is called now and then: a place to let others run.
+// CumulativeStats yields the CPU. Pebble calls it periodically during a compaction.
 func (c *compactions) CumulativeStats(pebble.CompactionGrantHandleStats) { c.yield() }
 
-// Done ends a compaction.
+// Done records the end of a compaction.
 func (c *compactions) Done() {
 	c.mu.Lock()
 	c.mu.running--

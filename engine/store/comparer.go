@@ -2,9 +2,9 @@ package store
 
 import "github.com/cockroachdb/pebble/v2"
 
-// comparer orders stored keys as bytes. Only Split is special: the prefix that bloom filters hold is the position of a key's record, a
-// node's key, and next to nothing for the deadline index, which is never looked up by key. The split of a stored key must never
-// change: tables on disk were written by it. Hence the version in the name.
+// comparer orders stored keys bytewise. Only Split is customized. The prefix that bloom filters hold is the position for a key's
+// record, the whole stored key for a node, and the kind for the deadline index, which is never looked up by key. Tables on disk
+// depend on Split, so it must never change; the comparer's name includes a version for this reason.
 var comparer = func() *pebble.Comparer {
 	c := *pebble.DefaultComparer
 	c.Name = "larder.store.v1"

@@ -218,7 +218,7 @@ func (w *workload) recover(t *testing.T, fs *vfs.MemFS, committed, begun uint64,
 	if got := state(t, s); ok && !slices.Equal(got, w.states[m.Index]) || !ok && len(got) != 1 {
 		t.Fatalf("%s: not the state of checkpoint %d", what, m.Index)
 	}
-	for _, folder := range []string{ingestFolder, stagingFolder, collectFolder} {
+	for _, folder := range []string{ingestDirName, stagingDirName, collectFolder} {
 		if left, err := fs.List("shard/" + folder); err == nil && len(left) > 0 {
 			t.Fatalf("%s: left behind: %v", what, left)
 		}

@@ -14,8 +14,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// cloneFolder holds the clones of the store. Open removes it.
-const cloneFolder = "clones"
+// cloneDirName holds the clones of the store. Open removes it.
+const cloneDirName = "clones"
 
 // IsMediaError reports whether the operating system failed to read a file because of the device or the file system.
 func IsMediaError(err error) bool {
@@ -114,7 +114,7 @@ func (s *Store) Clone(ctx context.Context) (dir string, err error) {
 	}
 	defer s.unlockCommits()
 	on := s.options.FS
-	dir = on.PathJoin(s.options.Dir, cloneFolder, strconv.FormatUint(s.clones.Add(1), 10))
+	dir = on.PathJoin(s.options.Dir, cloneDirName, strconv.FormatUint(s.clones.Add(1), 10))
 	err = s.await("clone", func() error { return s.db.Checkpoint(dir) })
 	for _, f := range s.values.current.Load().files {
 		if err != nil {

@@ -5,17 +5,17 @@ import (
 	"slices"
 )
 
-// drops are the ranges that a checkpoint deletes: sorted, apart from each other, and cut where a table ends. Pebble
-// refuses tables that overlap, range deletions included, so no range may reach into the next table.
+// drops holds the ranges that a checkpoint deletes. They are sorted, merged, and then split at table boundaries: Pebble rejects
+// overlapping tables, range deletions included, so no range may extend into the next table.
 type drops struct {
 	ranges []Range
 }
 
-// add puts a range in; it may overlap others.
+// add adds a range, which may overlap others.
 func (d *drops) add(r Range) { d.ranges = append(d.ranges, r) }
 
-// settle sorts what was added and joins what overlaps or touches.
-func (d *drops) settle() {
+// merge sorts the ranges, and merges those that overlap or are adjacent.
+func (d *drops) merge() {
 	slices.SortFunc(d.ranges, func(a, b Range) int { return bytes.Compare(a.from, b.from) })
 	joined := d.ranges[:0]
 	for _, r := range d.ranges {
@@ -30,8 +30,8 @@ func (d *drops) settle() {
 	d.ranges = joined
 }
 
-// cut takes away what lies below bound and hands it to fn in order.
-func (d *drops) cut(bound []byte, fn func(from, to []byte) error) error {
+// takeBelow removes the parts of the ranges that are below bound, and passes them to fn in order.
+func (d *drops) takeBelow(bound []byte, fn func(from, to []byte) error) error {
 	for len(d.ranges) > 0 {
 		r := &d.ranges[0]
 		if bytes.Compare(r.from, bound) >= 0 {

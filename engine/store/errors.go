@@ -12,42 +12,45 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// ErrCorrupt is wrapped by every error about files that do not hold what was written to them.
+// ErrCorrupt is wrapped by every error about corrupt or missing files.
 var ErrCorrupt = errors.New("store is damaged")
 
-// ErrClosed is returned by calls that come after Close.
+// ErrClosed is returned by calls after Close.
 var ErrClosed = errors.New("store is closed")
 
-// advice ends every message about damage.
+// advice is the remedy that is appended to messages about corruption.
 const advice = "a shard with other replicas is repaired automatically; otherwise stop the server and run `larder repair`"
 
-// errFailed is what Pebble's Fatalf becomes. It travels as a panic through Pebble's frames up to recovered.
-type errFailed struct{ message string }
+// fatalError is an unrecoverable error, such as one passed to Pebble's Fatalf. It unwinds Pebble's frames as a panic, which
+// Store.recovered catches.
+type fatalError struct{ message string }
 
-func (e *errFailed) Error() string {
-	return "store can not be used any more, its state on disk is unknown until it is opened again: " + e.message
+func (e *fatalError) Error() string {
+	return "store is unusable, its state on disk is unknown until it is reopened: " + e.message
 }
 
-// explain turns an error of Pebble's into one that names the file and says what to do about damage.
-func (s *Store) explain(doing string, err error) error {
+// explain wraps a Pebble error with the operation op and the affected path. If the error indicates corruption, the result also
+// wraps ErrCorrupt and includes the remedy. It returns nil if err is nil.
+func (s *Store) explain(op string, err error) error {
 	if err == nil || errors.Is(err, ErrCorrupt) {
 		return err
 	}
 	if info := pebble.ExtractDataCorruptionInfo(err); info != nil {
-		return fmt.Errorf("store: %s: %w: %s: %w; %s", doing, ErrCorrupt, info.Path, err, advice)
+		return fmt.Errorf("store: %s: %w: %s: %w; %s", op, ErrCorrupt, info.Path, err, advice)
 	}
-	// A file whose length is not what the MANIFEST says has no error value of its own.
+	// Pebble has no sentinel error for a file whose size differs from that in the MANIFEST.
 	if pebble.IsCorruptionError(err) || isNotExist(err) || strings.Contains(err.Error(), "object size mismatch") {
-		return fmt.Errorf("store: %s: %w: %s: %w; %s", doing, ErrCorrupt, s.options.Dir, err, advice)
+		return fmt.Errorf("store: %s: %w: %s: %w; %s", op, ErrCorrupt, s.options.Dir, err, advice)
 	}
 	if errors.Is(err, syscall.EAGAIN) || strings.Contains(err.Error(), "lock held by current process") {
-		return fmt.Errorf("store: %s: %s is in use, by another process or twice in this one: %w", doing, s.options.Dir, err)
+		return fmt.Errorf("store: %s: %s is in use, by another process or twice in this one: %w", op, s.options.Dir, err)
 	}
-	return fmt.Errorf("store: %s: %s: %w", doing, s.options.Dir, err)
+	return fmt.Errorf("store: %s: %s: %w", op, s.options.Dir, err)
 }
 
-// recovered turns a panic of Pebble's into an error, and reports damage. Deferred around every call into Pebble.
-func (s *Store) recovered(doing string, err *error) {
+// recovered converts a panic in Pebble into an error in *err, and reports corruption to Options.Damaged. It must be deferred
+// around every call into Pebble.
+func (s *Store) recovered(op string, err *error) {
 	r := recover()
 	if r == nil {
 		if *err != nil {
@@ -56,7 +59,7 @@ func (s *Store) recovered(doing string, err *error) {
 		return
 	}
 	cause, ok := r.(error)
-	var failed *errFailed
+	var failed *fatalError
 	switch {
 	case !ok:
 		cause = fmt.Errorf("%v", r)
@@ -64,44 +67,45 @@ func (s *Store) recovered(doing string, err *error) {
 		*err = ErrClosed
 		return
 	case errors.As(cause, &failed):
-		*err = fmt.Errorf("store: %s: %w", doing, failed)
+		*err = fmt.Errorf("store: %s: %w", op, failed)
 		return
 	}
-	// Tables whose checksums are right are trusted by Pebble: what does not fit together ends in a panic.
-	*err = s.noteDamage(fmt.Errorf("store: %s: %w: %s: %w; %s", doing, ErrCorrupt, s.options.Dir, cause, advice))
+	// Pebble trusts tables with valid checksums, and panics if their contents are inconsistent.
+	*err = s.noteDamage(fmt.Errorf("store: %s: %w: %s: %w; %s", op, ErrCorrupt, s.options.Dir, cause, advice))
 }
 
-// await makes one of the calls that wait for Pebble's own goroutines. Should one of those end in Fatalf, there is nothing
-// left to wait for: the call is left behind.
-func (s *Store) await(doing string, call func() error) error {
+// await runs a call that waits for Pebble's background goroutines, and returns its error. If the store fails first, await
+// abandons the call, which may never return, and returns the failure.
+func (s *Store) await(op string, call func() error) error {
 	done := make(chan error, 1)
 	go func() {
 		var err error
 		defer func() { done <- err }()
-		defer s.recovered(doing, &err)
-		err = s.explain(doing, call())
+		defer s.recovered(op, &err)
+		err = s.explain(op, call())
 	}()
 	select {
 	case err := <-done:
 		return err
 	case <-s.failing:
-		return fmt.Errorf("store: %s: %w", doing, s.failed.Load())
+		return fmt.Errorf("store: %s: %w", op, s.failed.Load())
 	}
 }
 
-// fail makes every later call fail, and tells the owner.
-func (s *Store) fail(message string) *errFailed {
-	e := &errFailed{message: message}
+// fail marks the store as failed, so that all later calls fail, and returns the first failure. The first call logs the message
+// and calls Options.Fatal.
+func (s *Store) fail(message string) *fatalError {
+	e := &fatalError{message: message}
 	if s.failed.CompareAndSwap(nil, e) {
 		s.options.Logger.Error("store failed: the process should end; the next start recovers",
-			"folder", s.options.Dir, "error", message)
+			"dir", s.options.Dir, "error", message)
 		close(s.failing)
 		s.options.Fatal(e)
 	}
 	return s.failed.Load()
 }
 
-// failure is what made the store fail, or nil.
+// failure returns the error that made the store fail, or nil.
 func (s *Store) failure() error {
 	if e := s.failed.Load(); e != nil {
 		return e
@@ -109,7 +113,7 @@ func (s *Store) failure() error {
 	return nil
 }
 
-// usable says whether calls may still go to Pebble.
+// usable returns an error if the store has failed or is closed, in which case Pebble must not be called.
 func (s *Store) usable() error {
 	if e := s.failed.Load(); e != nil {
 		return fmt.Errorf("store: %w", e)
@@ -120,21 +124,23 @@ func (s *Store) usable() error {
 	return nil
 }
 
-// pebbleLogger is what Pebble logs to. Information is dropped: what an operator should know comes as events.
+// pebbleLogger is the store's pebble.Logger. It drops informational messages; eventListener logs the events that matter to
+// operators.
 type pebbleLogger struct{ store *Store }
 
 func (l pebbleLogger) Infof(string, ...any) {}
 
 func (l pebbleLogger) Errorf(format string, args ...any) {
-	l.store.options.Logger.Error(fmt.Sprintf(format, args...), "folder", l.store.options.Dir)
+	l.store.options.Logger.Error(fmt.Sprintf(format, args...), "dir", l.store.options.Dir)
 }
 
-// Fatalf reports what Pebble does not come back from: that the MANIFEST could not be written, above all.
+// Fatalf handles an unrecoverable error, typically a failed write of the MANIFEST. It does not return.
 func (l pebbleLogger) Fatalf(format string, args ...any) { l.store.fatal(fmt.Sprintf(format, args...)) }
 
-// fatal does not return: Pebble would go on, and even remove tables that the MANIFEST may already name. If the owner's
-// Fatal does return, a call of ours unwinds to recovered, with a panic; a goroutine of Pebble's own just ends, with
-// its deferred calls, for a panic there would take the process down. Hence await.
+// fatal marks the store as failed. It must not return, because Pebble would continue, and might remove tables that the MANIFEST
+// already lists. If Options.Fatal returns, fatal panics on a goroutine that entered through the store's API, where recovered
+// catches the panic. On one of Pebble's goroutines a panic would crash the process, so fatal calls runtime.Goexit instead. This
+// is why calls that wait for those goroutines use await.
 func (s *Store) fatal(message string) {
 	e := s.fail(message)
 	if calledByStore() {
@@ -143,7 +149,7 @@ func (s *Store) fatal(message string) {
 	runtime.Goexit()
 }
 
-// calledByStore looks for a method of Store, View or Iter below the frames of fatal.
+// calledByStore reports whether fatal was reached from Open or from a method of Store, View or Iter.
 func calledByStore() bool {
 	return isCalledBy("engine/store.(*Store).", "engine/store.Open", "engine/store.(*Iter).", "engine/store.(*View).")
 }

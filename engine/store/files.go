@@ -11,29 +11,29 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// files is the file system as Pebble sees it. It adds five things.
+// files wraps the file system that Pebble uses. It adds five behaviors.
 //
-// Nothing is removed before Open has checked that the MANIFEST is whole: Pebble reads a MANIFEST up to the first bad
-// record, takes every table that it has not heard of by then for a leftover, and removes it.
+// Removals are deferred until Open has verified that the MANIFEST is complete. Pebble reads a MANIFEST up to the first bad
+// record, and removes as obsolete every table that is not listed by then.
 //
-// The writer of a table lets other goroutines run between blocks: compactions and checkpoints are long stretches of computing, and on
-// few cores a client would wait for the scheduler's time slice (10 ms) to end. So does a compaction that reads: it may read millions
-// of deleted records without a write.
+// Table writers yield between blocks. Compactions and checkpoints are CPU-bound, so on a machine with few cores a client would
+// otherwise wait for the end of the scheduler's time slice (10 ms). Compactions also yield on reads, because they may read
+// millions of deleted records without a write.
 //
-// The name of a new MANIFEST is durable before the marker that points to it is made. Pebble makes both durable with one sync
-// of the folder, and a machine that stops before it might keep the later name and lose the earlier: there would be no store to
-// open. Journals of ext4, xfs and btrfs keep the order of names, and the MANIFEST has been synced itself by then; others
-// need not.
+// The directory entry of a new MANIFEST is synced before the marker that points to it is created. Pebble covers both with one
+// directory sync, so a power failure could persist the marker but not the MANIFEST, and the store could not be opened. The
+// journals of ext4, XFS and Btrfs preserve the order of directory entries, and the MANIFEST itself has been synced by then, but
+// other file systems give no such guarantee.
 //
-// A folder that can not be synced is fatal. Pebble would panic, in part of the cases and on goroutines of its own.
+// A failed directory sync is fatal. Pebble would panic in some of these cases, on its own goroutines.
 //
-// Once the store has failed nothing is written any more. Pebble's state in memory may be behind the MANIFEST then: another
-// version edit on top of it (one that removes a table for the second time, say) would make a MANIFEST that can not be read.
+// All writes fail once the store has failed. Pebble's in-memory state may then lag behind the MANIFEST, and a further version
+// edit (for example, one that removes a table again) would make the MANIFEST unreadable.
 type files struct {
 	vfs.FS
-	yield func()               // called before each write of a table, and each read of a compaction
-	fatal func(message string) // does not return
-	over  func() error         // why nothing may be written any more, or nil
+	yield   func()               // called before each write of a table, and each read of a compaction
+	fatal   func(message string) // does not return
+	failure func() error         // returns the error that forbids further writes, or nil
 
 	written          atomic.Int64 // bytes, since Open
 	stepBytes        atomic.Int64 // see Store.SetCrowded
@@ -41,26 +41,27 @@ type files struct {
 
 	mu struct {
 		lock.Leaf
-		checked bool     // Open has decided
-		keep    bool     // what it decided: nothing is removed, ever
-		waiting []string // to be removed if it decides so
+		checked bool     // resolveRemovals has been called
+		keep    bool     // Open has failed, so no file is ever removed
+		pending []string // paths whose removal is deferred
 	}
 }
 
-func newFiles(fs vfs.FS, fatal func(string), over func() error, yield func()) *files {
-	return &files{FS: fs, fatal: fatal, over: over, yield: yield}
+func newFiles(fs vfs.FS, fatal func(string), failure func() error, yield func()) *files {
+	return &files{FS: fs, fatal: fatal, failure: failure, yield: yield}
 }
 
-// decide ends the wait: what Pebble wanted to remove goes, or is kept.
-func (f *files) decide(keep bool) error {
+// resolveRemovals stops deferring removals. It removes the pending files, unless keep is set, in which case all pending and
+// future removals are ignored.
+func (f *files) resolveRemovals(keep bool) error {
 	f.mu.Lock()
-	waiting := f.mu.waiting
-	f.mu.checked, f.mu.keep, f.mu.waiting = true, keep, nil
+	pending := f.mu.pending
+	f.mu.checked, f.mu.keep, f.mu.pending = true, keep, nil
 	f.mu.Unlock()
 	if keep {
 		return nil
 	}
-	for _, name := range waiting {
+	for _, name := range pending {
 		if err := f.FS.Remove(name); err != nil && !isNotExist(err) {
 			return err
 		}
@@ -68,22 +69,22 @@ func (f *files) decide(keep bool) error {
 	return nil
 }
 
-// keepWaiting cancels the removals that wait for decide.
-func (f *files) keepWaiting() {
+// cancelRemovals discards the removals that have been deferred so far.
+func (f *files) cancelRemovals() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.mu.waiting = nil
+	f.mu.pending = nil
 }
 
-// Remove puts off what must not be decided yet.
+// Remove removes a file. Before resolveRemovals it only queues the removal, and after a failed Open it does nothing.
 func (f *files) Remove(name string) error {
 	f.mu.Lock()
 	if !f.mu.checked {
-		f.mu.waiting = append(f.mu.waiting, name)
+		f.mu.pending = append(f.mu.pending, name)
 	}
-	wait := !f.mu.checked || f.mu.keep
+	skip := !f.mu.checked || f.mu.keep
 	f.mu.Unlock()
-	if wait {
+	if skip {
 		return nil
 	}
 	return f.FS.Remove(name)
@@ -94,13 +95,13 @@ const compactionCategory vfs.DiskWriteCategory = "pebble-compaction"
 
 var errCompactionAborted = errors.New("the store is closing")
 
-// manifestMarker begins the names of the files that say which MANIFEST is the current one.
+// manifestMarker is the name prefix of the marker files that identify the current MANIFEST.
 const manifestMarker = "marker.manifest."
 
-// Create makes a file whose writer yields.
+// Create creates a file whose writes yield the CPU. It syncs the directory before it creates a MANIFEST marker.
 func (f *files) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	if strings.HasPrefix(f.PathBase(name), manifestMarker) {
-		if err := f.syncFolder(f.PathDir(name)); err != nil {
+		if err := f.syncDir(f.PathDir(name)); err != nil {
 			return nil, err
 		}
 	}
@@ -114,7 +115,8 @@ func (f *files) Create(name string, category vfs.DiskWriteCategory) (vfs.File, e
 	return writtenFile{file, f, category == compactionCategory, !strings.HasSuffix(name, ".log")}, nil
 }
 
-// Open opens a file. Sequential reads are those of compactions, see Store.pebbleOptions.
+// Open opens a file. Only compactions open files for sequential reads (see Store.pebbleOptions), so such files read ahead, yield
+// the CPU and can be aborted.
 func (f *files) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	file, err := f.FS.Open(name, opts...)
 	if err != nil || !slices.Contains(opts, vfs.SequentialReadsOption) {
@@ -123,7 +125,7 @@ func (f *files) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	return compactedFile{&readAheadFile{File: file}, f}, nil
 }
 
-func (f *files) syncFolder(name string) error {
+func (f *files) syncDir(name string) error {
 	dir, err := f.OpenDir(name)
 	if err != nil {
 		return err
@@ -131,13 +133,13 @@ func (f *files) syncFolder(name string) error {
 	return errors.Join(dir.Sync(), dir.Close())
 }
 
-// OpenDir opens a folder for syncing.
+// OpenDir opens a directory for syncing. A failed sync is fatal.
 func (f *files) OpenDir(name string) (vfs.File, error) {
 	file, err := f.FS.OpenDir(name)
 	if err != nil {
 		return nil, err
 	}
-	return folder{file, name, f.fatal}, nil
+	return directory{file, name, f.fatal}, nil
 }
 
 // GetDiskUsage reports no more free space than a crowded store has. Pebble extends a compaction to neighboring tables only
@@ -150,9 +152,10 @@ func (f *files) GetDiskUsage(path string) (vfs.DiskUsage, error) {
 	return u, err
 }
 
-// Unwrap is for vfs.Root.
+// Unwrap returns the underlying file system, for vfs.Root.
 func (f *files) Unwrap() vfs.FS { return f.FS }
 
+// writtenFile is a file that is open for writing. Its writes are counted, yield the CPU, and fail once the store has failed.
 type writtenFile struct {
 	vfs.File
 	files      *files
@@ -161,7 +164,7 @@ type writtenFile struct {
 }
 
 func (f writtenFile) Write(p []byte) (int, error) {
-	if err := f.files.over(); err != nil {
+	if err := f.files.failure(); err != nil {
 		return 0, err
 	}
 	if f.compaction && f.files.abortCompactions.Load() {
@@ -175,6 +178,7 @@ func (f writtenFile) Write(p []byte) (int, error) {
 	return n, err
 }
 
+// compactedFile is an input file of a compaction. Its reads yield the CPU, and fail once compactions are aborted.
 type compactedFile struct {
 	vfs.File
 	files *files
@@ -188,15 +192,16 @@ func (f compactedFile) ReadAt(p []byte, offset int64) (int, error) {
 	return f.File.ReadAt(p, offset)
 }
 
-type folder struct {
+// directory is an open directory whose Sync treats errors as fatal.
+type directory struct {
 	vfs.File
 	name  string
 	fatal func(message string)
 }
 
-func (f folder) Sync() error {
+func (f directory) Sync() error {
 	if err := f.File.Sync(); err != nil {
-		f.fatal("sync folder " + f.name + ": " + err.Error())
+		f.fatal("sync directory " + f.name + ": " + err.Error())
 	}
 	return nil
 }

@@ -6,27 +6,27 @@ import (
 	"fmt"
 )
 
-// The first byte of a stored key says what it is.
+// The first byte of a stored key is its kind.
 const (
-	kindKeys  = 0x10 // records of keys and, later, of their chunks
+	kindKeys  = 0x10 // records of keys and nodes
 	kindDue   = 0x20 // the index of deadlines
-	kindMeta  = 0x30 // the one meta record, after everything: it is known last
+	kindMeta  = 0x30 // the meta record, which sorts last because it is written last
 	kindAbove = 0x31 // greater than any stored key
 )
 
-// Nodes is the bit of a name space's number that says that it holds the nodes of large collections.
+// Nodes is the bit that marks a namespace as holding the nodes of large collections.
 const Nodes = uint32(1) << 31
 
-// tagKey leads a key's hash.
+// tagKey is the byte that precedes a key's hash.
 const tagKey = 0x00
 
-// Lengths of the parts of stored keys, bytes.
+// Sizes of the parts of stored keys, in bytes, and the largest hashes.
 const (
-	slotSize      = 1 + 4 + 2         // kind, name space, slot
-	positionSize  = slotSize + 1 + 6  // and tag and hash: the prefix that bloom filters hold
-	nodeSize      = slotSize + 8      // a node's key is all there is
-	duePrefixSize = 1                 // deadlines are walked, never looked up: they cost the filters one entry
-	dueSize       = 1 + 8 + 4 + 2 + 6 // kind, deadline, name space, slot, hash
+	slotSize      = 1 + 4 + 2         // kind, namespace, slot
+	positionSize  = slotSize + 1 + 6  // plus tag and hash: the prefix that bloom filters hold
+	nodeSize      = slotSize + 8      // the whole stored key of a node
+	duePrefixSize = 1                 // the deadline index is only scanned, so all its records share one filter entry
+	dueSize       = 1 + 8 + 4 + 2 + 6 // kind, deadline, namespace, slot, hash
 	maxHash       = uint64(1)<<HashBits - 1
 	maxNodeHash   = uint64(1)<<NodeHashBits - 1
 )
@@ -58,10 +58,10 @@ func appendRecordKey(b []byte, p Position, key []byte) []byte {
 	return append(b, key...)
 }
 
-// isNode says whether a stored key is that of a node's record.
+// isNode reports whether a stored key belongs to a node's record.
 func isNode(stored []byte) bool { return stored[1]&(1<<7) != 0 }
 
-// wellFormed says whether a stored key has all its parts.
+// wellFormed reports whether the stored key of a key or a node has a valid length.
 func wellFormed(stored []byte) bool {
 	if len(stored) > slotSize && isNode(stored) {
 		return len(stored) == nodeSize
@@ -69,7 +69,7 @@ func wellFormed(stored []byte) bool {
 	return len(stored) >= positionSize
 }
 
-// keyOf is a record's key: of a node, its slot and hash.
+// keyOf returns the user key within a stored key. For a node, it returns the slot and the hash.
 func keyOf(stored []byte) []byte {
 	if isNode(stored) {
 		return stored[slotSize-2:]
@@ -82,7 +82,7 @@ func appendHash(b []byte, hash uint64) []byte {
 	return binary.BigEndian.AppendUint32(b, uint32(hash))
 }
 
-// decodePosition reads the first bytes of a record's key: positionSize, or nodeSize.
+// decodePosition decodes the position from the first positionSize bytes of a stored key, or nodeSize bytes for a node.
 func decodePosition(stored []byte) Position {
 	if isNode(stored) {
 		return Position{
@@ -124,7 +124,7 @@ func decodeDue(stored []byte) (DueKey, error) {
 	}, nil
 }
 
-// upperBound is the smallest key that does not begin with prefix. No prefix here is all 0xff.
+// upperBound returns the smallest key above all keys that begin with prefix. The prefix must not consist only of 0xff bytes.
 func upperBound(prefix []byte) []byte {
 	b := append([]byte(nil), prefix...)
 	for i := len(b) - 1; i >= 0; i-- {

@@ -6,14 +6,14 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// Get looks a key up and appends its value to buf. A key that is not there costs no read of a data block, but for one
-// in a hundred: filters are asked first, if they fit into the cache.
+// Get looks up a key and appends its value to buf. If the bloom filters fit into the cache, about 99% of the lookups of missing
+// keys read no data block.
 func (s *Store) Get(p Position, key, buf []byte) (value []byte, found bool, err error) {
 	return s.get(nil, p, key, buf)
 }
 
-// get opens an iterator for one lookup. A kept one would save 0.5 of 1.3 µs, but it would also keep tables that
-// compactions have replaced from being removed.
+// get implements Get for the view, or for the store if view is nil. It does not reuse iterators: that would be faster, but would
+// prevent the removal of tables that compactions have replaced.
 func (s *Store) get(view *View, p Position, key, buf []byte) (value []byte, found bool, err error) {
 	if err := s.usable(); err != nil {
 		return buf, false, err

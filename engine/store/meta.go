@@ -6,12 +6,12 @@ import (
 	"slices"
 )
 
-// Meta is what a checkpoint says about itself; it is durable exactly when the checkpoint's records are.
+// Meta is the metadata of a checkpoint. It becomes durable atomically with the checkpoint's records.
 type Meta struct {
 	Index, Term        uint64 // A, the last entry that the store contains, and its term
 	Configuration      []byte // the Raft configuration at A, opaque here
 	ConfigurationIndex uint64
-	State              []byte // the key space's own state at A, opaque here
+	State              []byte // the keyspace's own state at A, opaque here
 }
 
 // Layout of the meta record; integers are uvarints:
@@ -90,7 +90,7 @@ func decodeValueFiles(b []byte) (files []*valueFile, err error) {
 	return files, err
 }
 
-// decodeMeta copies out of b.
+// decodeMeta decodes a meta record. The result does not alias b.
 func decodeMeta(b []byte) (m Meta, err error) {
 	if _, b, err = splitMeta(b); err != nil {
 		return m, err

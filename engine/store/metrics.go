@@ -1,12 +1,12 @@
 package store
 
-// Metrics are for operators; reading them takes a lock of Pebble's for some microseconds.
+// Metrics describes a store for monitoring. Collecting the metrics holds Pebble's mutex for a few microseconds.
 type Metrics struct {
-	DiskBytes      int64 // tables, value files, MANIFEST and all
+	DiskBytes      int64 // all files: tables, value files, the MANIFEST and others
 	Tables         int
-	Sublevels      int   // of level 0: what a lookup has to ask one after the other
-	CompactionDebt int64 // bytes that compactions have still to rewrite
-	Compactions    int64 // done since Open
+	Sublevels      int   // of level 0; a lookup checks them in turn
+	CompactionDebt int64 // bytes that compactions still have to rewrite
+	Compactions    int64 // completed since Open
 	Compacting     bool
 	CacheBytes     int64 // of the block cache, which other stores may share
 	TableCache     int   // tables held open
@@ -37,7 +37,7 @@ type Metrics struct {
 	CollectedBytes    int64 // part of BytesWritten that garbage collection wrote to value files
 }
 
-// Metrics reports the store's figures.
+// Metrics returns the store's metrics.
 func (s *Store) Metrics() Metrics {
 	if s.usable() != nil {
 		return Metrics{}
@@ -87,11 +87,11 @@ func (s *Store) addValueMetrics(m *Metrics) {
 // HasValueFiles reports whether any value may be in a value file. It takes no lock.
 func (s *Store) HasValueFiles() bool { return len(s.values.current.Load().files) > 0 }
 
-// Sublevels is the number of sublevels of level 0.
+// Sublevels returns the number of sublevels of level 0.
 func (s *Store) Sublevels() int { return s.Metrics().Sublevels }
 
-// Busy says that the next checkpoint should wait: compactions are behind (ingestion itself is never held back).
+// Busy reports whether compactions are so far behind that the next checkpoint should wait. Ingestion itself never stalls.
 func (s *Store) Busy() bool { return s.Sublevels() >= s.options.MaxSublevels }
 
-// DiskUsage is the size of all files, bytes.
+// DiskUsage returns the total size of the store's files, in bytes.
 func (s *Store) DiskUsage() int64 { return s.Metrics().DiskBytes }

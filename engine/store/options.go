@@ -23,19 +23,19 @@ const (
 
 const defaultBaseLevelSize = 4 << 20
 
-// Options says where a store is and what it may use.
+// Options configures a store.
 type Options struct {
 	// FS is the file system; default: the operating system's.
 	FS vfs.FS
-	// Dir is the store's folder; it is made if it is not there.
+	// Dir is the store's directory. It is created if it does not exist.
 	Dir string
 	// Cache is the node's block cache. Without one, the store has DefaultCacheSize and DefaultTables of its own.
 	Cache *Cache
-	// Logger hears of compactions that failed and the like; default: slog.Default().
+	// Logger receives background errors, such as failed compactions. The default is slog.Default().
 	Logger *slog.Logger
-	// Fatal is called when the state on disk can no longer be known (the MANIFEST could not be written). The process
-	// should end: a sync is never tried twice. If Fatal returns, every later call on the store fails. Default: log only.
-	// It is called with Pebble's locks held: it must not call the store.
+	// Fatal is called when the state on disk becomes unknown, for example after a failed write of the MANIFEST. The process should
+	// exit, because a failed sync is never retried. If Fatal returns, every later call on the store fails. By default the error is
+	// only logged. Fatal is called with Pebble's locks held, so it must not call the store.
 	Fatal func(error)
 	// Damaged, if set, is called with every error about damage, also from background work. It must not block or call the
 	// store. With it, Open succeeds although tables or value files are missing or truncated; only reads of those fail.
@@ -51,15 +51,15 @@ type Options struct {
 	ValueFileSize int64
 	// MaxSublevels is how many sublevels of level 0 make the store Busy.
 	MaxSublevels int
-	// HoldCompactions keeps compactions and garbage collection from running until AllowCompactions: a start that replays the log has better uses
-	// for the processor.
+	// HoldCompactions delays compactions and garbage collection until AllowCompactions is called, which leaves the CPU to log replay
+	// at startup.
 	HoldCompactions bool
 	// Yield is called every few dozen microseconds by compactions and checkpoints, to let other goroutines run. Default:
 	// runtime.Gosched.
 	Yield func()
 }
 
-// EnsureDefaults fills in what was left out.
+// EnsureDefaults sets unset options to their defaults.
 func (o *Options) EnsureDefaults() {
 	if o.FS == nil {
 		o.FS = vfs.Default
@@ -90,7 +90,7 @@ func (o *Options) EnsureDefaults() {
 	}
 }
 
-// Validate reports every fault at once.
+// Validate returns an error that lists all invalid options, or nil.
 func (o *Options) Validate() error {
 	var errs []error
 	if o.Dir == "" {
@@ -111,14 +111,14 @@ func (o *Options) Validate() error {
 	return errors.Join(errs...)
 }
 
-// Cache is what the stores of a node share: blocks and open files. The blocks are on the Go heap in builds without cgo,
+// Cache holds the blocks and open files that the stores of a node share. The blocks are on the Go heap in builds without cgo,
 // such as releases (CacheOnHeap).
 type Cache struct {
 	blocks  *pebble.Cache
 	tables  *pebble.FileCache
 	values  *handleCache
-	size    atomic.Int64 // bytes of blocks that it may hold
-	shards  int64        // of blocks
+	size    atomic.Int64 // capacity of the block cache, in bytes
+	shards  int64        // number of shards of the block cache
 	filters filterSizes  // of all its stores
 
 	releaseUnused *func() // ends the reservation by which SetSize limits the blocks; a pointer keeps Cache comparable
@@ -133,9 +133,9 @@ func blockCacheShards(bytes int64) int64 {
 	return shards
 }
 
-// NewCache makes a cache of that many bytes of blocks and so many open files, DefaultTables unless they are given: half for tables, half for
-// value files. Those that are in use at the moment may be more.
-// Close it after the stores that use it.
+// NewCache creates a cache for the given number of bytes of blocks. The optional second argument limits the number of open files,
+// half for tables and half for value files; the default is DefaultTables. Files that are in use may exceed the limit. Close the
+// cache after the stores that use it.
 func NewCache(bytes int64, tables ...int) *Cache {
 	open := DefaultTables
 	if len(tables) > 0 {
@@ -151,7 +151,7 @@ func NewCache(bytes int64, tables ...int) *Cache {
 	return c
 }
 
-// Close gives up the owner's hold on the memory.
+// Close releases the caller's reference to the cache.
 func (c *Cache) Close() {
 	c.tables.Unref()
 	c.blocks.Unref()

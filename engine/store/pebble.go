@@ -13,15 +13,15 @@ import (
 )
 
 const (
-	// formatVersion is named, not the newest, so that a newer Pebble converts nothing by itself: there is no way back. It is
-	// raised one release after the first that can read the next one, and docs/upgrading.md lists it.
+	// formatVersion is pinned, so that a newer Pebble does not upgrade stores automatically, which is irreversible. It is raised one
+	// release after the first release that can read the next format, and docs/upgrading.md lists it.
 	formatVersion = pebble.FormatValueSeparation
 	blockSize     = 4 << 10
 	filterBits    = 10
 	tableShards   = 2 // of the cache of open tables
 
-	// Level 0 is compacted when it has so many sublevels. Each compaction rewrites the whole level below, whereas a
-	// sublevel adds only one probe of a filter to a direct lookup.
+	// l0Sublevels is the number of sublevels at which level 0 is compacted. Each compaction rewrites the whole level below, whereas
+	// a sublevel adds only one filter probe to a direct lookup.
 	l0Sublevels = 8
 	// levelMultiplier is the largest ratio between the sizes of two levels. Each level adds to the cost of a lookup.
 	levelMultiplier = 20
@@ -33,34 +33,34 @@ func maxCompactions() int { return min(max(runtime.GOMAXPROCS(0)/2, 1), maxConcu
 // maxConcurrentCompactions bounds the files that the compactions of one store have open for writing.
 const maxConcurrentCompactions = 4
 
-// compression of all blocks.
+// compression is the compression profile of all blocks.
 var compression = sstable.SnappyCompression
 
-// pebbleOptions are chosen for a store that is only read and ingested into.
+// pebbleOptions returns Pebble's options, tuned for a database that is written only by ingestion.
 func (s *Store) pebbleOptions(cache *Cache) *pebble.Options {
 	o := &pebble.Options{
 		FS:                          s.fs,
 		Cache:                       cache.blocks,
 		Comparer:                    comparer,
 		Logger:                      pebbleLogger{s},
-		EventListener:               s.events(),
+		EventListener:               s.eventListener(),
 		FormatMajorVersion:          formatVersion,
 		DisableWAL:                  true,
-		MemTableSize:                16 << 10, // never written to, but Pebble takes it off the block cache
+		MemTableSize:                16 << 10, // never written to, but Pebble subtracts it from the block cache
 		MemTableStopWritesThreshold: 2,
 		FileCache:                   cache.tables,
 		L0CompactionThreshold:       2 * l0Sublevels,
-		L0StopWritesThreshold:       math.MaxInt32, // there are no writes to stop; Busy is the gate
+		L0StopWritesThreshold:       math.MaxInt32, // never stall; callers check Busy instead
 		LBaseMaxBytes:               s.options.BaseLevelSize,
 		MaxManifestFileSize:         1 << 20,
 		CompactionConcurrencyRange:  func() (int, int) { return 1, maxCompactions() },
 	}
 	o.Experimental.CompactionScheduler = &s.compactions
-	o.Experimental.L0CompactionConcurrency = l0Sublevels + 1                    // one more compaction for so many sublevels,
+	o.Experimental.L0CompactionConcurrency = l0Sublevels + 1                    // one more compaction per this many sublevels,
 	o.Experimental.CompactionDebtConcurrency = uint64(16 * s.options.TableSize) // or bytes of debt
 	o.Local.ReadaheadConfig = objstorageprovider.NewReadaheadConfig()
-	// A long sequential read reads ahead by calls of its own. So a file that is opened for sequential reads is opened by a compaction,
-	// and may wait: see files.Open.
+	// Long sequential reads use explicit readahead calls. Only compactions therefore open files for sequential reads, and such reads
+	// may be throttled: see files.Open.
 	o.Local.ReadaheadConfig.Set(objstorageprovider.FadviseSequential, objstorageprovider.SysReadahead)
 	o.Experimental.ReadSamplingMultiplier = -1 // reads must not cause compactions: Get opens many iterators
 	o.Experimental.SpanPolicyFunc = s.spanPolicy
@@ -82,8 +82,8 @@ func (s *Store) pebbleOptions(cache *Cache) *pebble.Options {
 	return o
 }
 
-// spanPolicy keeps Pebble from taking records that share a prefix for versions of one key, of which all but the first
-// may be stored apart: here they are different keys. It also determines where the tables of a compaction end.
+// spanPolicy stops Pebble from treating records with a common prefix as versions of one key, and from storing all but the first
+// separately: here they are distinct keys. It also determines where the tables of a compaction end.
 func (s *Store) spanPolicy(start []byte) (policy pebble.SpanPolicy, end []byte, err error) {
 	return pebble.SpanPolicy{
 		DisableValueSeparationBySuffix: true,
@@ -91,9 +91,10 @@ func (s *Store) spanPolicy(start []byte) (policy pebble.SpanPolicy, end []byte, 
 	}, s.space.tableLimit(start), nil
 }
 
-// events are what an operator should hear of. Damage is reported where it is met; compactions meet it too.
-func (s *Store) events() *pebble.EventListener {
-	log := s.options.Logger.With("folder", s.options.Dir)
+// eventListener returns a listener that tracks changes to the set of tables, and logs background errors and corruption, including
+// corruption that compactions find.
+func (s *Store) eventListener() *pebble.EventListener {
+	log := s.options.Logger.With("dir", s.options.Dir)
 	return &pebble.EventListener{
 		TableIngested:    func(pebble.TableIngestInfo) { s.tablesChanged.Store(true) },
 		CompactionEnd:    func(pebble.CompactionInfo) { s.tablesChanged.Store(true) },
@@ -104,7 +105,7 @@ func (s *Store) events() *pebble.EventListener {
 				return
 			}
 			if err = s.noteDamage(s.explain("compact", err)); !errors.Is(err, ErrCorrupt) || s.mayLogDamage() {
-				log.Error("compaction failed, it will be tried again", "error", err)
+				log.Error("compaction failed and will be retried", "error", err)
 			}
 			if isCalledBy("collectTableStats") {
 				time.Sleep(tableStatsRetryDelay)

@@ -2,17 +2,17 @@ package store
 
 import "cmp"
 
-// HashBits is how many bits of a key's hash its position has.
+// HashBits is the number of bits of a key's hash that its position holds.
 const HashBits = 48
 
-// NodeHashBits is how many bits the hash of a node has: its collection's number, then what tells its nodes apart.
+// NodeHashBits is the width of a node's hash, which consists of the collection's number and the node's ID within the collection.
 const NodeHashBits = 63
 
-// Position is a key's place in the one order that the whole engine goes by: name space, slot, hash of the key.
+// Position locates a key in the sort order that the whole engine uses: by namespace, slot and hash of the key.
 type Position struct {
 	Namespace uint32
 	Slot      uint16
-	Hash      uint64 // HashBits wide; NodeHashBits in name spaces of nodes
+	Hash      uint64 // HashBits wide; NodeHashBits in namespaces of nodes
 }
 
 // Compare orders positions; it returns -1, 0 or +1.
@@ -26,34 +26,34 @@ func (p Position) Compare(q Position) int {
 	return cmp.Compare(p.Hash, q.Hash)
 }
 
-// Range is a contiguous part of the order. The zero Range is empty.
+// Range is a contiguous range of stored keys. The zero Range is empty.
 type Range struct {
 	from, to []byte // stored keys: from included, to excluded
 }
 
-// All is the whole order.
+// All returns the range of all keys and nodes.
 func All() Range {
 	return Range{from: appendNamespace(nil, 0), to: []byte{kindKeys + 1}}
 }
 
-// InNamespace is everything in one name space.
+// InNamespace returns the range of one namespace.
 func InNamespace(ns uint32) Range {
 	from := appendNamespace(nil, ns)
 	return Range{from: from, to: upperBound(from)}
 }
 
-// InSlot is everything in one slot of a name space.
+// InSlot returns the range of one slot of a namespace.
 func InSlot(ns uint32, slot uint16) Range {
 	from := appendSlot(nil, ns, slot)
 	return Range{from: from, to: upperBound(from)}
 }
 
-// InRun is what stands in one slot between two hashes, the second excluded.
+// InRun returns the range of the records in one slot whose hashes are in [from, to).
 func InRun(ns uint32, slot uint16, from, to uint64) Range {
 	return Range{from: appendPosition(nil, Position{ns, slot, from}), to: appendPosition(nil, Position{ns, slot, to})}
 }
 
-// From cuts off what comes before p; p itself stays.
+// From returns the part of r at or after p.
 func (r Range) From(p Position) Range {
 	from := appendPosition(nil, p)
 	if string(from) > string(r.from) {

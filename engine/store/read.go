@@ -8,13 +8,13 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// DueKey is a record of the deadline index. It is a hint: the key may have got another deadline since, or be gone.
+// DueKey is a record of the deadline index. It is only a hint: the key may have been deleted or given another deadline since.
 type DueKey struct {
 	At int64 // Unix milliseconds
 	Position
 }
 
-// dueRange are the index records with a deadline <= until.
+// dueRange returns the range of the deadline index's records with a deadline <= until.
 func dueRange(until int64) Range {
 	from := []byte{kindDue}
 	return Range{from: from, to: upperBound(appendDeadline(nil, until))}
@@ -23,8 +23,8 @@ func dueRange(until int64) Range {
 // errStop ends a walk early.
 var errStop = errors.New("stop")
 
-// LoadSlot hands all records of a slot to fn, in order, but at most max of them; complete says that there were no more.
-// Key and value are valid during the call only. An error of fn ends the walk and is returned.
+// LoadSlot calls fn for up to max records of a slot, in order; complete reports whether the slot has no further records. The key
+// and the value are valid only during the call. An error from fn stops the iteration and is returned.
 func (s *Store) LoadSlot(ns uint32, slot uint16, max int, fn func(hash uint64, key, value []byte) error) (complete bool, err error) {
 	from := appendSlot(nil, ns, slot)
 	n := 0
@@ -41,7 +41,7 @@ func (s *Store) LoadSlot(ns uint32, slot uint16, max int, fn func(hash uint64, k
 	return err == nil, err
 }
 
-// KeyAt hands all records at a position to fn: one, none, or several if hashes collide. As in LoadSlot.
+// KeyAt calls fn for each record at a position. There are several if hashes collide. The rules for fn are those of LoadSlot.
 func (s *Store) KeyAt(p Position, fn func(key, value []byte) error) error {
 	from := appendPosition(nil, p)
 	return s.walk(nil, Range{from: from, to: upperBound(from)}, func(stored, value []byte) error {
@@ -73,8 +73,9 @@ func (s *Store) HeadsAt(p Position, fn func(key []byte, head Head) error) (err e
 	return nil
 }
 
-// KeysAt hands the records at positions to fn, in order; the positions ascend. i is the position's index. All records are from one
-// moment. Each position costs less than a call of KeyAt does, the less the closer they are.
+// KeysAt calls fn, in order, for each record at the positions in list, which must be ascending. i is the position's index in
+// list. All records are read at one point in time. It is cheaper than calling KeyAt for each position, especially if the
+// positions are close together.
 func (s *Store) KeysAt(list []Position, fn func(i int, key, value []byte) error) (err error) {
 	if err := s.usable(); err != nil {
 		return err
@@ -105,8 +106,8 @@ func (s *Store) KeysAt(list []Position, fn func(i int, key, value []byte) error)
 	return nil
 }
 
-// Due returns up to max records of the deadline index in order: those with a deadline <= until that come after
-// the given one (the zero DueKey stands before all).
+// Due returns, in order, up to max records of the deadline index that have a deadline <= until and sort above after. The zero
+// DueKey sorts before all records.
 func (s *Store) Due(until int64, after DueKey, max int) ([]DueKey, error) {
 	r := dueRange(until)
 	if after != (DueKey{}) {
@@ -132,7 +133,7 @@ func (s *Store) Due(until int64, after DueKey, max int) ([]DueKey, error) {
 	return keys, nil
 }
 
-// walk hands the records of a range to fn: those of the view, or of the store if view is nil. An error of fn is returned as it is.
+// walk calls fn for each record of a range in the view, or in the store if view is nil. An error from fn is returned unwrapped.
 func (s *Store) walk(view *View, bounds Range, fn func(stored, value []byte) error) (err error) {
 	if err := s.usable(); err != nil {
 		return err

@@ -6,12 +6,12 @@ import (
 	"fmt"
 )
 
-// reclaimTables is how many tables of the lowest level Reclaim rewrites at a time: so much room it needs on the disk.
+// reclaimTables is the number of tables of the lowest level that Reclaim rewrites at a time. It determines the free disk space
+// that Reclaim needs.
 const reclaimTables = 4
 
-// Reclaim rewrites what deletions have left behind in value files and tables, so that the space of records that are gone comes back, part by part.
-// It takes as long as reading and writing the whole store, shares the turn with the other compactions, and ends early with
-// ctx.
+// Reclaim frees the disk space of deleted records by rewriting value files and tables, one range at a time. It takes as long as
+// reading and writing the whole store, shares the concurrency limit with other compactions, and returns early when ctx is done.
 func (s *Store) Reclaim(ctx context.Context) error { return s.ReclaimTo(ctx, 0) }
 
 // ReclaimTo is Reclaim, but leaves up to the given share of garbage in value files. The last garbage costs the most copying.
@@ -22,7 +22,7 @@ func (s *Store) ReclaimTo(ctx context.Context, garbageShare float64) error {
 	if err := s.CollectGarbage(ctx, garbageShare); err != nil {
 		return err
 	}
-	cuts, err := s.cuts()
+	cuts, err := s.reclaimBounds()
 	if err != nil {
 		return err
 	}
@@ -36,8 +36,8 @@ func (s *Store) ReclaimTo(ctx context.Context, garbageShare float64) error {
 	return nil
 }
 
-// cuts are stored keys, ascending, between which the lowest level has reclaimTables tables each.
-func (s *Store) cuts() (keys [][]byte, err error) {
+// reclaimBounds returns ascending stored keys that divide the lowest level into ranges of reclaimTables tables.
+func (s *Store) reclaimBounds() (keys [][]byte, err error) {
 	levels, err := s.db.SSTables()
 	if err != nil {
 		return nil, fmt.Errorf("store: list tables: %w", s.explain("list tables", err))

@@ -251,7 +251,7 @@ func (s *Store) densestRange(ns uint32, maxBytes int64) (r deletedRange, size in
 func (s *Store) hasViews() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.mu.holds.views > 0
+	return s.mu.openHandles.views > 0
 }
 
 // CompactNext compacts the next few tables of the last level, and all levels above them. Successive calls cycle through
@@ -260,7 +260,7 @@ func (s *Store) CompactNext(ctx context.Context) (wrapped bool, err error) {
 	if err := s.usable(); err != nil {
 		return false, err
 	}
-	cuts, err := s.cuts()
+	cuts, err := s.reclaimBounds()
 	if err != nil {
 		return false, err
 	}

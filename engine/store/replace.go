@@ -8,34 +8,35 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// stagingFolder holds the tables of a replacement that is being built. Like ingestFolder, it is on the store's file system.
-const stagingFolder = "staging"
+// stagingDirName is the subdirectory for the tables of the open replacement. Like ingestDirName, it must be on the store's file
+// system.
+const stagingDirName = "staging"
 
-// ErrReplacing is returned by View while a replacement waits for the views that are open.
-var ErrReplacing = errors.New("store: it is about to be replaced")
+// ErrReplacing is returned by View while a replacement waits for the open views to be closed.
+var ErrReplacing = errors.New("store: the store is about to be replaced")
 
-// Replacement is a whole other store, built beside this one out of the records of a View (of another replica's store, say),
-// which takes the place of everything that this one holds in one version edit. Until Commit nothing of it shows, and
-// checkpoints go on; one that is never committed leaves nothing behind. It belongs to one goroutine.
+// Replacement builds new contents for a store from the records of a View, typically of another replica, and replaces all existing
+// contents in one version edit. Its records are invisible until Commit, and checkpoints continue while it is built. An
+// uncommitted replacement leaves no files behind. It is not safe for concurrent use. The order of calls is:
 //
 //	Add …, Finish, Shut, Commit; or Abort at any point
 type Replacement struct {
 	change
 	meta     Meta
 	finished bool
-	over     bool
+	closed   bool
 
 	mayBeOlder bool // see AllowOlder
 }
 
-// NewReplacement begins a replacement. It fails while another one is under way.
+// NewReplacement starts a replacement. It fails while another one is open.
 func (s *Store) NewReplacement() (*Replacement, error) {
 	if err := s.usable(); err != nil {
 		return nil, err
 	}
-	if err := s.hold(func(h *holds) error {
+	if err := s.withHandles(func(h *openHandles) error {
 		if h.replacement {
-			return errors.New("store: another replacement is under way")
+			return errors.New("store: another replacement is open")
 		}
 		h.replacement = true
 		return nil
@@ -51,10 +52,11 @@ func (s *Store) NewReplacement() (*Replacement, error) {
 	return r, nil
 }
 
-// Add takes the next record as View.Records gave it: stored keys ascend strictly. Key and value are copied.
+// Add adds the next record, in the form that View.Records produces. Stored keys must be strictly ascending. The key and the value
+// are copied.
 func (r *Replacement) Add(stored, value []byte) error {
-	if r.over || r.finished {
-		return errors.New("store: a record after the end of a replacement")
+	if r.closed || r.finished {
+		return errors.New("store: record added to a finished replacement")
 	}
 	if err := checkRecord(stored, value); err != nil {
 		return err
@@ -66,7 +68,7 @@ func (r *Replacement) Add(stored, value []byte) error {
 	return r.tables.set(stored, raw)
 }
 
-// checkRecord refuses what can not be a record of a store.
+// checkRecord returns an error unless the record is a well-formed record of a key, a node or the deadline index.
 func checkRecord(stored, value []byte) error {
 	ok := false
 	switch {
@@ -82,10 +84,10 @@ func checkRecord(stored, value []byte) error {
 	return nil
 }
 
-// Finish writes what is left and syncs. m is the meta record of the store that the records come from.
+// Finish completes and syncs the replacement's files. m is the meta record of the source store.
 func (r *Replacement) Finish(m Meta) error {
-	if r.over || r.finished {
-		return errors.New("store: the replacement is finished")
+	if r.closed || r.finished {
+		return errors.New("store: the replacement is already finished")
 	}
 	if err := r.finishValues(); err != nil {
 		return err
@@ -97,11 +99,11 @@ func (r *Replacement) Finish(m Meta) error {
 	return nil
 }
 
-// Meta is what Finish was given.
+// Meta returns the meta record that was passed to Finish.
 func (r *Replacement) Meta() Meta { return r.meta }
 
-// Shut has new views refused and waits until those that are open have been closed: what is replaced would vanish from
-// under them. If it fails, views are let in again. It also suspends garbage collection, so that Commit need not wait for a pass.
+// Shut blocks new views and waits until the open ones are closed, because Commit would remove their data. If it fails, new views
+// are allowed again. It also suspends garbage collection, so that Commit need not wait for a pass.
 func (r *Replacement) Shut(ctx context.Context) error {
 	s := r.store
 	err := s.shutViews(ctx)
@@ -112,14 +114,14 @@ func (r *Replacement) Shut(ctx context.Context) error {
 			return nil
 		}
 	}
-	_ = s.hold(func(h *holds) error { h.shut, h.viewsClosed = false, nil; return nil })
+	_ = s.withHandles(func(h *openHandles) error { h.shut, h.viewsClosed = false, nil; return nil })
 	s.wakeCollector()
 	return err
 }
 
 // refuseIfShut returns ErrReplacing between a replacement's Shut and its end.
 func (s *Store) refuseIfShut() error {
-	return s.hold(func(h *holds) error {
+	return s.withHandles(func(h *openHandles) error {
 		if h.shut {
 			return ErrReplacing
 		}
@@ -127,10 +129,11 @@ func (s *Store) refuseIfShut() error {
 	})
 }
 
+// shutViews blocks new views, and waits until all open views are closed or ctx is done.
 func (s *Store) shutViews(ctx context.Context) error {
 	for {
 		var closed chan struct{}
-		_ = s.hold(func(h *holds) error {
+		_ = s.withHandles(func(h *openHandles) error {
 			h.shut = true
 			if h.views > 0 {
 				closed = make(chan struct{})
@@ -149,12 +152,12 @@ func (s *Store) shutViews(ctx context.Context) error {
 	}
 }
 
-// Commit puts the replacement in the store's place, after Finish and Shut. When it returns nil the replacement is durable
-// and all that is visible. When it fails, the store is as before, unless Options.Fatal was called. The replacement is over
-// either way.
+// Commit replaces the store's contents. It must follow Finish and Shut. If it returns nil, the new contents are durable, and no
+// old record is visible. If it fails, the store is unchanged, unless Options.Fatal was called. It closes the replacement in
+// either case.
 func (r *Replacement) Commit() error {
-	if r.over {
-		return errors.New("store: the replacement is over")
+	if r.closed {
+		return errors.New("store: the replacement is closed")
 	}
 	err := r.commit()
 	if err != nil {
@@ -170,12 +173,12 @@ func (r *Replacement) commit() error {
 		return err
 	}
 	if !r.finished {
-		return errors.New("store: the replacement has no end")
+		return errors.New("store: the replacement is not finished")
 	}
 	if old, ok := s.Meta(); ok && r.meta.Index < old.Index && !r.mayBeOlder {
 		return fmt.Errorf("store: replacement at index %d, the store has %d", r.meta.Index, old.Index)
 	}
-	if err := s.hold(func(h *holds) error {
+	if err := s.withHandles(func(h *openHandles) error {
 		if !h.shut || h.views > 0 || h.checkpoint {
 			return fmt.Errorf("store: replace: %d views are open, a checkpoint: %t", h.views, h.checkpoint)
 		}
@@ -202,12 +205,12 @@ func (r *Replacement) commit() error {
 	}); err != nil {
 		return err
 	}
-	return s.committed(r.meta)
+	return s.publishMeta(r.meta)
 }
 
-// Abort removes the files. After Commit it does nothing, so it may be deferred.
+// Abort closes the replacement and removes its files. It does nothing after Commit, so it may be deferred.
 func (r *Replacement) Abort() error {
-	if r.over {
+	if r.closed {
 		return nil
 	}
 	err := r.discard()
@@ -215,8 +218,9 @@ func (r *Replacement) Abort() error {
 	return err
 }
 
+// end marks the replacement as closed, and allows views and garbage collection again.
 func (r *Replacement) end() {
-	r.over = true
-	_ = r.store.hold(func(h *holds) error { h.replacement, h.shut = false, false; return nil })
+	r.closed = true
+	_ = r.store.withHandles(func(h *openHandles) error { h.replacement, h.shut = false, false; return nil })
 	r.store.wakeCollector()
 }

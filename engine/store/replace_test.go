@@ -97,7 +97,7 @@ func TestReplacementGivenUpLeavesTheStore(t *testing.T) {
 	if err := r.Abort(); err != nil {
 		t.Fatal(err)
 	}
-	if left, _ := fs.List("shard/" + stagingFolder); len(left) > 0 || !slices.Equal(state(t, target), before) {
+	if left, _ := fs.List("shard/" + stagingDirName); len(left) > 0 || !slices.Equal(state(t, target), before) {
 		t.Fatal(left)
 	}
 	if err := r.Commit(); err == nil {

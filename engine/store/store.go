@@ -14,19 +14,19 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// ingestFolder holds the tables of the checkpoint that is being built. It must be on the store's file system: an
-// ingestion links.
-const ingestFolder = "ingest"
+// ingestDirName is the subdirectory for the tables of the open checkpoint. It must be on the store's file system, because
+// ingestion creates hard links.
+const ingestDirName = "ingest"
 
-// collectFolder holds the tables of the garbage collection that is running.
+// collectFolder is the subdirectory for the tables of the running garbage collection.
 const collectFolder = "collect"
 
-// floorMarker names the index below which the store can not be, once a checkpoint has said so. It is no second truth,
-// only a check: a MANIFEST that lost its tail looks like an older store.
+// floorMarker is the name of the marker file that records the floor: the index of the last completed checkpoint. The meta record
+// is authoritative. The floor only detects a truncated MANIFEST, which would otherwise look like an older store.
 const floorMarker = "checkpoint"
 
-// Store is one shard's sorted levels. All methods may be called concurrently, but only one checkpoint is open at a
-// time, and Close comes last.
+// Store is the on-disk state of one shard. Its methods are safe for concurrent use, except for Close, which must be the last
+// call. Only one checkpoint can be open at a time.
 type Store struct {
 	options       Options
 	fs            *files
@@ -45,7 +45,7 @@ type Store struct {
 	direct        directTables
 	commitLock    chan struct{} // see lockCommits
 	meta          atomic.Pointer[Meta]
-	failed        atomic.Pointer[errFailed]
+	failed        atomic.Pointer[fatalError]
 	failing       chan struct{} // closed once failed is set
 	closed        atomic.Bool
 	tableErrors   atomic.Int64  // see mayLogDamage
@@ -57,31 +57,31 @@ type Store struct {
 	tablesChanged  atomic.Bool // since filters was measured
 	expectHits     atomic.Bool // see SetExpectHits
 
-	checkpointedBytes atomic.Int64 // of the keys and values that checkpoints have set
+	checkpointedBytes atomic.Int64 // total size of the keys and values that checkpoints have set
 
 	mu struct {
 		lock.Leaf
-		holds holds
+		openHandles openHandles
 	}
 }
 
-// holds are what keeps a store from being closed or replaced.
-type holds struct {
+// openHandles tracks the open views, checkpoint and replacement, which prevent a store from being closed or replaced.
+type openHandles struct {
 	views       int
 	checkpoint  bool
 	replacement bool
-	shut        bool          // a replacement is about to be committed: no new views
-	viewsClosed chan struct{} // if set, closed with the last view
+	shut        bool          // a replacement is about to be committed, so new views are refused
+	viewsClosed chan struct{} // if not nil, closed when the last view is closed
 }
 
-// hold changes the holds under their lock.
-func (s *Store) hold(change func(*holds) error) error {
+// withHandles calls change with s.mu held, and returns its error.
+func (s *Store) withHandles(change func(*openHandles) error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return change(&s.mu.holds)
+	return change(&s.mu.openHandles)
 }
 
-// Open opens the store in o.Dir, or makes an empty one, and removes what a crashed checkpoint or replacement left behind.
+// Open opens the store in o.Dir, or creates an empty one. It removes the files left by an interrupted checkpoint or replacement.
 func Open(o Options) (_ *Store, err error) {
 	o.EnsureDefaults()
 	if err := o.Validate(); err != nil {
@@ -90,7 +90,7 @@ func Open(o Options) (_ *Store, err error) {
 	s := &Store{options: o, failing: make(chan struct{}), commitLock: make(chan struct{}, 1)}
 	s.collector.passLock = make(chan struct{}, 1)
 	s.collector.ctx, s.collector.cancel = context.WithCancel(context.Background())
-	s.ingestDir, s.stagingDir = o.FS.PathJoin(o.Dir, ingestFolder), o.FS.PathJoin(o.Dir, stagingFolder)
+	s.ingestDir, s.stagingDir = o.FS.PathJoin(o.Dir, ingestDirName), o.FS.PathJoin(o.Dir, stagingDirName)
 	s.fs = newFiles(o.FS, s.fatal, s.failure, o.Yield)
 	s.compactions.yield = o.Yield
 	cache := o.Cache
@@ -114,7 +114,7 @@ func Open(o Options) (_ *Store, err error) {
 	s.writerOptions = settings.MakeWriterOptions(0, formatVersion.MaxTableFormat())
 	s.writerOptions.DisableValueBlocks = true
 	var files []*valueFile
-	if err := s.check(&files); err != nil {
+	if err := s.loadMeta(&files); err != nil {
 		return nil, err
 	}
 	leftovers, err := s.openValueFiles(files)
@@ -123,12 +123,12 @@ func Open(o Options) (_ *Store, err error) {
 	}
 	if s.openedDamaged {
 		leftovers = nil
-		s.fs.keepWaiting()
+		s.fs.cancelRemovals()
 	}
-	if err := s.fs.decide(false); err != nil {
+	if err := s.fs.resolveRemovals(false); err != nil {
 		return nil, s.explain("open", err)
 	}
-	for _, path := range append(leftovers, s.ingestDir, s.stagingDir, o.FS.PathJoin(o.Dir, collectFolder), o.FS.PathJoin(o.Dir, cloneFolder)) {
+	for _, path := range append(leftovers, s.ingestDir, s.stagingDir, o.FS.PathJoin(o.Dir, collectFolder), o.FS.PathJoin(o.Dir, cloneDirName)) {
 		if err := o.FS.RemoveAll(path); err != nil && !isNotExist(err) {
 			return nil, fmt.Errorf("store: open: %w", err)
 		}
@@ -140,8 +140,9 @@ func Open(o Options) (_ *Store, err error) {
 	return s, nil
 }
 
-// check reads the meta record, with its value files, and compares it with the floor.
-func (s *Store) check(files *[]*valueFile) error {
+// loadMeta loads the meta record, and stores its list of value files in *files. It returns ErrCorrupt if the record's index is
+// below the floor.
+func (s *Store) loadMeta(files *[]*valueFile) error {
 	marker, value, err := atomicfs.LocateMarker(s.fs, s.options.Dir, floorMarker)
 	if err != nil {
 		return s.explain("open", err)
@@ -157,7 +158,7 @@ func (s *Store) check(files *[]*valueFile) error {
 			return fmt.Errorf("store: open: %w: %s: marker of index %q; %s", ErrCorrupt, s.options.Dir, value, advice)
 		}
 		if !ok || meta.Index < floor {
-			return fmt.Errorf("store: open: %w: %s: the MANIFEST has lost its end: it leads to index %d, but a checkpoint at %d was completed; %s",
+			return fmt.Errorf("store: open: %w: %s: the MANIFEST is truncated: it ends at index %d, but a checkpoint at %d was completed; %s",
 				ErrCorrupt, s.options.Dir, meta.Index, floor, advice)
 		}
 	}
@@ -170,15 +171,15 @@ func (s *Store) check(files *[]*valueFile) error {
 	return nil
 }
 
-// abandon gives everything back after a failed Open. Nothing is removed from the folder.
+// abandon releases the store's resources after a failed Open. It removes no files.
 func (s *Store) abandon() {
 	s.stopCollector()
-	_ = s.fs.decide(true) // it keeps everything: there is nothing that can fail
+	_ = s.fs.resolveRemovals(true) // cannot fail, because it removes nothing
 	if s.db != nil {
-		_ = s.await("close", s.db.Close) // the error that made us give up is the one that counts
+		_ = s.await("close", s.db.Close) // Open returns the original error
 	}
 	if s.failed.Load() != nil {
-		return // Pebble's goroutines may still use what is left
+		return // Pebble's goroutines may still use the remaining resources
 	}
 	if s.floor != nil {
 		_ = s.floor.Close()
@@ -188,7 +189,8 @@ func (s *Store) abandon() {
 	}
 }
 
-// readMeta reads the meta record as r sees it, and its list of value files unless files is nil.
+// readMeta reads the meta record from r; ok is false if there is none. Unless files is nil, it stores the record's list of value
+// files in *files.
 func (s *Store) readMeta(r pebble.Reader, files *[]*valueFile) (m Meta, ok bool, err error) {
 	b, closer, err := r.Get(metaKey)
 	if errors.Is(err, pebble.ErrNotFound) {
@@ -207,7 +209,8 @@ func (s *Store) readMeta(r pebble.Reader, files *[]*valueFile) (m Meta, ok bool,
 	return m, true, nil
 }
 
-// Meta is that of the last completed checkpoint; ok is false if there was none yet. Its slices must not be changed.
+// Meta returns the meta record of the last completed checkpoint; ok is false if there is none. The caller must not modify its
+// slices.
 func (s *Store) Meta() (m Meta, ok bool) {
 	if p := s.meta.Load(); p != nil {
 		return *p, true
@@ -215,9 +218,9 @@ func (s *Store) Meta() (m Meta, ok bool) {
 	return Meta{}, false
 }
 
-// committed makes a checkpoint that is in the levels the one that readers see, and raises the floor. That it can not
-// raise the floor means that the disk is failing: as with the MANIFEST, nothing is tried twice.
-func (s *Store) committed(m Meta) (err error) {
+// publishMeta makes m the result of Meta after an ingestion, and moves the floor to its index. A failure to move the floor is
+// fatal: the disk is failing and, as with the MANIFEST, the write is not retried.
+func (s *Store) publishMeta(m Meta) (err error) {
 	m.Configuration = append([]byte(nil), m.Configuration...)
 	m.State = append([]byte(nil), m.State...)
 	s.meta.Store(&m)
@@ -228,10 +231,10 @@ func (s *Store) committed(m Meta) (err error) {
 	return nil
 }
 
-// Close closes the store. It fails, and leaves the store open, while a view, a checkpoint or a replacement is open. No other call may
-// be under way. A store that has failed lets go of its memory only with the process.
+// Close closes the store. If a view, a checkpoint or a replacement is open, it returns an error and leaves the store open. It
+// must not run concurrently with other calls. The memory of a failed store is not released until the process exits.
 func (s *Store) Close() (err error) {
-	if err := s.hold(func(h *holds) error {
+	if err := s.withHandles(func(h *openHandles) error {
 		if h.views > 0 || h.checkpoint || h.replacement {
 			return fmt.Errorf("store: close: %d views are open, a checkpoint: %t, a replacement: %t",
 				h.views, h.checkpoint, h.replacement)
@@ -262,15 +265,15 @@ func (s *Store) Close() (err error) {
 	return err
 }
 
-// StopBackground aborts compactions and garbage collection for good, and does not wait for them. Reads and checkpoints still work. It
-// leaves the CPU and the disk to the last checkpoint before Close.
+// StopBackground permanently aborts compactions and garbage collection, without waiting for them. Reads and checkpoints still
+// work. It frees the CPU and the disk for the last checkpoint before Close.
 func (s *Store) StopBackground() {
 	s.collector.cancel()
 	s.compactions.stop()
 	s.fs.abortCompactions.Store(true)
 }
 
-// AllowCompactions ends what Options.HoldCompactions began.
+// AllowCompactions starts the compactions and garbage collection that Options.HoldCompactions has delayed.
 func (s *Store) AllowCompactions() {
 	s.compactions.allow()
 	s.allowCollector()

@@ -392,7 +392,7 @@ func TestCheckpointMisuse(t *testing.T) {
 	if err := c.Abort(); err != nil {
 		t.Error(err)
 	}
-	if left, err := fs.List("shard/" + ingestFolder); err != nil || len(left) > 0 {
+	if left, err := fs.List("shard/" + ingestDirName); err != nil || len(left) > 0 {
 		t.Error("left behind:", left, err)
 	}
 	if got := contents(t, s); len(got) > 0 {

@@ -9,11 +9,11 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// bytesPerSync spreads the writing of a table over the time it is built, so that the sync at its end is short.
+// bytesPerSync is the interval at which a table is flushed while it is written, so that its final sync is short.
 const bytesPerSync = 512 << 10
 
-// tables writes one ordered run of records, cut into tables of about size bytes. Every table is synced when it is
-// closed: an ingestion makes durable that it happened, not what the tables hold.
+// tables writes a sorted run of records, split into tables of about size bytes. Each table is synced when it is closed, because
+// an ingestion syncs only the version edit, not the tables' contents.
 type tables struct {
 	fs      vfs.FS
 	dir     string
@@ -30,7 +30,7 @@ type tables struct {
 	last   []byte // the stored key that was written last
 }
 
-// set and remove write a record; stored keys must ascend strictly.
+// set writes a record. Stored keys must be strictly ascending across calls of set and remove.
 func (t *tables) set(stored, value []byte) error {
 	if err := t.advance(stored); err != nil {
 		return err
@@ -38,6 +38,7 @@ func (t *tables) set(stored, value []byte) error {
 	return t.writer.Set(stored, value)
 }
 
+// remove writes a tombstone.
 func (t *tables) remove(stored []byte) error {
 	if err := t.advance(stored); err != nil {
 		return err
@@ -45,6 +46,8 @@ func (t *tables) remove(stored []byte) error {
 	return t.writer.Delete(stored)
 }
 
+// advance checks the order of the next stored key, and ensures that a table is open for it. It starts a new table when the
+// current one reaches its size or its key limit.
 func (t *tables) advance(stored []byte) error {
 	if bytes.Compare(stored, t.last) <= 0 {
 		return fmt.Errorf("store: records out of order: %x after %x", stored, t.last)
@@ -67,7 +70,7 @@ func (t *tables) advance(stored []byte) error {
 	path := t.fs.PathJoin(t.dir, fmt.Sprintf("%06d.sst", len(t.paths)))
 	f, err := t.fs.Create(path, vfs.WriteCategoryUnspecified)
 	if err != nil {
-		return fmt.Errorf("store: make a table: %w", err)
+		return fmt.Errorf("store: create a table: %w", err)
 	}
 	f = vfs.NewSyncingFile(f, vfs.SyncingFileOptions{BytesPerSync: bytesPerSync})
 	t.paths = append(t.paths, path)
@@ -75,12 +78,12 @@ func (t *tables) advance(stored []byte) error {
 	return nil
 }
 
-// closeTable ends the open table before bound: all range deletions below bound are its own.
+// closeTable writes all range deletions below bound to the open table, and closes the table.
 func (t *tables) closeTable(bound []byte) error {
 	w := t.writer
 	t.writer = nil
 	t.bytes += int64(w.Raw().EstimatedSize())
-	err := t.drops.cut(bound, w.DeleteRange)
+	err := t.drops.takeBelow(bound, w.DeleteRange)
 	if closeErr := w.Close(); err == nil {
 		err = closeErr
 	}
@@ -90,19 +93,19 @@ func (t *tables) closeTable(bound []byte) error {
 	return nil
 }
 
-// finish closes the last table, which takes the range deletions that are left.
+// finish writes the remaining range deletions to the last table, and closes it.
 func (t *tables) finish() error { return t.closeTable([]byte{kindAbove}) }
 
-// discard closes what is open and removes the files.
+// discard closes the open table, if any, and removes all tables.
 func (t *tables) discard() error {
 	if t.writer != nil {
-		_ = t.writer.Close() // the file goes
+		_ = t.writer.Close() // the file is removed below
 		t.writer = nil
 	}
 	var first error
 	for _, path := range t.paths {
 		if err := t.fs.Remove(path); err != nil && !isNotExist(err) && first == nil {
-			first = fmt.Errorf("store: remove a table of a checkpoint given up: %w", err)
+			first = fmt.Errorf("store: remove a table of an aborted change: %w", err)
 		}
 	}
 	t.paths = nil

@@ -7,9 +7,9 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// View is the store at one point in time. Checkpoints that complete later do not show in it. It is a plain Pebble
-// snapshot: compactions keep the records it can see, and only those. (The eventually-file-only kind would keep whole
-// tables instead, up to the size of the store; it guards against excises, which here wait for all views: Replacement.)
+// View is a point-in-time view of the store, in which later checkpoints are invisible. It is a plain Pebble snapshot, so
+// compactions retain only the records that it can see. An eventually-file-only snapshot would pin whole tables, up to the size of
+// the store. Its protection against excises is not needed, because a Replacement waits for all views.
 type View struct {
 	store    *Store
 	snapshot *pebble.Snapshot
@@ -19,12 +19,12 @@ type View struct {
 	close    sync.Once
 }
 
-// View pins the store as it is now.
+// View returns a view of the store's current state. The caller must close it.
 func (s *Store) View() (v *View, err error) {
 	if err := s.usable(); err != nil {
 		return nil, err
 	}
-	if err := s.hold(func(h *holds) error {
+	if err := s.withHandles(func(h *openHandles) error {
 		if h.shut {
 			return ErrReplacing
 		}
@@ -67,7 +67,7 @@ func (v *View) unpin() (err error) {
 	return err
 }
 
-// Meta is that of the last checkpoint the view contains.
+// Meta returns the meta record of the last checkpoint in the view; ok is false if there is none.
 func (v *View) Meta() (m Meta, ok bool) { return v.meta, v.hasMeta }
 
 // Get is Store.Get in the view.
@@ -75,7 +75,7 @@ func (v *View) Get(p Position, key, buf []byte) (value []byte, found bool, err e
 	return v.store.get(v, p, key, buf)
 }
 
-// Iter walks the keys' records of a range: All(), InNamespace(ns), InSlot(ns, slot), each with .From(p) if wanted.
+// Iter returns an iterator over the records of a range, such as All(), InNamespace(ns) or InSlot(ns, slot).From(p).
 func (v *View) Iter(r Range) (it *Iter, err error) {
 	if err := v.store.usable(); err != nil {
 		return nil, err
@@ -88,17 +88,17 @@ func (v *View) Iter(r Range) (it *Iter, err error) {
 	return &Iter{store: v.store, reader: reader, buffers: new(readBuffers)}, nil
 }
 
-// Records hands everything to fn in the store's order, but the meta record: stored key and value, valid during the call
-// only. Replacement.Add takes them. An error of fn ends the walk and is returned.
+// Records calls fn, in order, for every record except the meta record, in the form that Replacement.Add accepts. The stored key
+// and the value are valid only during the call. An error from fn stops the iteration and is returned.
 func (v *View) Records(fn func(stored, value []byte) error) error {
 	return v.store.walk(v, Range{from: []byte{kindKeys}, to: metaKey}, fn)
 }
 
-// Close lets the view go; its iterators must have been closed. Closing twice does nothing.
+// Close releases the view. Its iterators must have been closed. Further calls do nothing.
 func (v *View) Close() (err error) {
 	v.close.Do(func() {
 		defer v.store.recovered("close a view", &err)
-		err = errors.Join(v.unpin(), v.store.hold(func(h *holds) error {
+		err = errors.Join(v.unpin(), v.store.withHandles(func(h *openHandles) error {
 			if h.views--; h.views == 0 && h.viewsClosed != nil {
 				close(h.viewsClosed)
 				h.viewsClosed = nil
@@ -109,12 +109,12 @@ func (v *View) Close() (err error) {
 	return err
 }
 
-// Iter is a walk over keys' records in order:
+// Iter iterates over records in order:
 //
 //	for it.Next() { … it.Position(), it.Key(), it.Value() … }
 //	err := it.Close()
 //
-// It belongs to one goroutine.
+// It is not safe for concurrent use.
 type Iter struct {
 	store *Store
 	reader
@@ -124,7 +124,7 @@ type Iter struct {
 	err     error
 }
 
-// Next moves to the first or next record; false at the end or on an error, which Close returns.
+// Next advances to the first or next record. It returns false at the end or on an error, which Close returns.
 func (it *Iter) Next() (ok bool) {
 	if it.done {
 		return false
@@ -141,25 +141,25 @@ func (it *Iter) Next() (ok bool) {
 	return it.it.First()
 }
 
-// Position is where the record stands.
+// Position returns the position of the current record.
 func (it *Iter) Position() Position { return decodePosition(it.it.Key()) }
 
-// Key is the key, valid until the next call of Next.
+// Key returns the current key, which is valid until the next call of Next.
 func (it *Iter) Key() []byte { return keyOf(it.it.Key()) }
 
-// Value is the value, read when asked for, valid until the next call of Next.
+// Value reads and returns the current value, which is valid until the next call of Next.
 func (it *Iter) Value() (value []byte, err error) {
 	defer it.store.recovered("read", &err)
 	return it.value(it.buffers)
 }
 
-// Head is the head of the value, valid until the next call of Next. It reads no value file.
+// Head returns the head of the current value, which is valid until the next call of Next. It reads no value file.
 func (it *Iter) Head() (head Head, err error) {
 	defer it.store.recovered("read", &err)
 	return it.head()
 }
 
-// Close ends the walk and returns what went wrong in it. Closing twice does nothing.
+// Close releases the iterator, and returns any error of the iteration. Further calls do nothing.
 func (it *Iter) Close() (err error) {
 	if it.it == nil {
 		return nil

@@ -13,94 +13,98 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// A start reads the log that no checkpoint contains, and answers as soon as it has. It need not have applied all of it: what depends
-// on nothing but its key, and changes nothing else, is sorted by slot. A slot's commands are applied, in their order, when somebody
-// asks for the slot, and those of the others behind that.
+// At startup, a replica reads the entries that follow its last checkpoint, and serves clients as soon as it has read them, even
+// if some are not applied yet. Commands that read and change only their own key are deferred, and queued by slot. A slot's
+// commands are applied in log order when the slot is first accessed, and the remaining slots in the background.
 //
-// It makes no difference to the state (E6, E8):
+// Deferral does not change the resulting state (E6, E8):
 //
-//   - Each command sees what it would have seen: its entry's clock, seed, index and term, and its slot after all commands before it.
-//   - It draws no random number, numbers no collection, and leaves slots, libraries, scripts and feeds alone.
-//   - Whatever else is applied, or looks at the state, has the slots of its keys settled first, or all of them if it names no keys.
-//     keyspace.stateLock applies the backlog for all other callers.
+//   - A deferred command sees the same inputs: its entry's clock, seed, index and term, and its slot after all earlier commands.
+//   - It uses no random numbers, allocates no collection number, and does not change slot states, libraries, scripts or feeds.
+//   - Before any other command or read runs, the backlog of its keys' slots is applied, or the whole backlog if it does not name
+//     its keys. keyspace.stateLock applies the backlog for all other callers.
 //
-// A checkpoint holds all that was applied, so it begins with an empty backlog.
+// A checkpoint must contain every entry up to the applied index, so the backlog is drained before one begins.
 
-// backlog is what is not applied yet. The key space's lock guards all but the atomics, vain and places.
+// backlog holds the deferred commands. The keyspace's lock guards all fields except the atomics, fullDrains and offsets.
 type backlog struct {
 	engine *Engine
 	runner
-	allowed atomic.Pointer[putOffs]
-	vain    int         // how often all had to be applied for one entry; only for the caller of Apply
-	atOnce  atomic.Bool // the last such entry was not
-	places  []place     // of an entry's commands, reused; only for the caller of Apply
-	waiting atomic.Bool // there is something
+	allowed         atomic.Pointer[deferralLimit]
+	fullDrains      int             // number of entries that forced the whole backlog to be applied; used only by the caller of Apply
+	lastNotDeferred atomic.Bool     // the last entry passed to tryDefer could not be deferred
+	offsets         []commandOffset // of the current entry's commands, reused; used only by the caller of Apply
+	waiting         atomic.Bool     // the backlog is not empty
 
-	entries []entryPutOff
-	slots   [][]putOff               // by slot; nil: nothing waits
-	left    int                      // slots with commands
-	used    [keyspace.Databases]bool // by the commands
-	bytes   int64                    // of the entries
-	fetched byte                     // keeps loads from being optimised away
-	err     error                    // the state is not what the log says
+	entries []deferredEntry
+	slots   [][]deferredCommand      // indexed by slot; nil if the backlog is empty
+	left    int                      // number of slots with deferred commands
+	used    [keyspace.Databases]bool // databases that the deferred commands use
+	bytes   int64                    // memory charged for the entries
+	fetched byte                     // keeps the compiler from eliminating the prefetching loads in apply
+	err     error                    // a deferred command has failed, so the state does not match the log
 }
 
-// putOffs says which entries may be put off: up to an index, if they are not of an origin.
-type putOffs struct{ until, opening uint64 }
+// deferralLimit defines which entries may be deferred: those with an index <= until whose Origin.Node differs from opening.
+type deferralLimit struct{ until, opening uint64 }
 
-// entryPutOff is an entry of whose commands some are still to be applied.
-type entryPutOff struct {
+// deferredEntry is an entry that has deferred commands.
+type deferredEntry struct {
 	index, term, seed uint64
 	now               int64
 	level             uint8
 	commands          []byte
 }
 
-// place is where a command of an entry begins, its database and its slot.
-type place struct {
+// commandOffset holds a command's offset in its entry, its database and its slot.
+type commandOffset struct {
 	at       uint32
 	db, slot uint16
 }
 
-// putOff is a command: its entry, and where it begins there.
-type putOff struct{ entry, at uint32 }
+// deferredCommand locates a command by its entry's index in backlog.entries, and its offset in that entry.
+type deferredCommand struct{ entry, at uint32 }
 
 const (
-	backlogMost  = 1 << 30 // bytes of entries that are put off at a time, at most,
-	backlogShare = 8       // and this part of the front's budget
-	settleSlots  = 64      // whose keys are fetched together
-	settleStep   = 256     // commands that are applied before the lock is given back
-	mostVain     = 64      // entries that need everything, after which nothing is put off any more
-	entryRoom    = 96      // bytes that are kept for an entry beside its commands
-	commandRoom  = 16      // and for a command
+	maxBacklogBytes  = 1 << 30 // limit on the size of the deferred entries
+	backlogShare     = 8       // they are also limited to the front's budget divided by this
+	settleBatchSlots = 64      // number of slots whose keys are fetched together
+	settleStep       = 256     // number of commands applied per acquisition of the lock
+	maxFullDrains    = 64      // deferral ends once this many entries have needed the whole backlog
+	entryOverhead    = 96      // bytes charged per entry, in addition to its commands
+	commandOverhead  = 16      // bytes charged per command
 )
 
-// PutOff allows entries up to index to be applied later than Apply returns, which keeps their bytes. Those that were proposed by this
-// opening of the replica are left out: their bytes are used again. Nobody may read the state before all up to index has come.
-func (e *Engine) PutOff(index, opening uint64) { e.backlog.allowed.Store(&putOffs{index, opening}) }
-
-// mayPutOff says whether an entry may be put off, as far as its index tells.
-func (e *Engine) mayPutOff(index uint64) bool {
-	may := e.backlog.allowed.Load()
-	return may != nil && index <= may.until
+// PutOff allows Apply to defer entries up to index, which means that it retains their bytes and executes them after it has
+// returned. Entries whose Origin.Node equals opening are not deferred: this instance of the replica proposed them, and reuses
+// their buffers. The state must not be read until all entries up to index have been passed to Apply.
+func (e *Engine) PutOff(index, opening uint64) {
+	e.backlog.allowed.Store(&deferralLimit{index, opening})
 }
 
-// Behind says whether something of the log is still to be applied.
+// mayDefer reports whether index is within the limit that PutOff has set.
+func (e *Engine) mayDefer(index uint64) bool {
+	allowed := e.backlog.allowed.Load()
+	return allowed != nil && index <= allowed.until
+}
+
+// Behind reports whether any deferred commands are not applied yet.
 func (e *Engine) Behind() bool { return e.backlog.waiting.Load() }
 
-// Settle applies all that was put off.
+// Settle applies all deferred commands.
 func (e *Engine) Settle() error { return e.backlog.settleAll() }
 
-// putsOff says whether a command may wait. Such a command draws nothing and numbers no collection.
-func putsOff(args [][]byte) bool {
+// isDeferrable reports whether a command may be deferred. Such a command has one key, uses no random numbers, and allocates no
+// collection number.
+func isDeferrable(args [][]byte) bool {
 	if len(args) < 2 {
 		return false
 	}
-	row := command.Lookup(args[0])
-	if row == nil || !row.ArityOK(len(args)) {
+	cmd := command.Lookup(args[0])
+	if cmd == nil || !cmd.ArityOK(len(args)) {
 		return false
 	}
-	switch row.Name {
+	switch cmd.Name {
 	case "SET", "SETEX", "PSETEX", "SETNX", "GETSET", "GETDEL", "INCR", "INCRBY", "DECR", "DECRBY",
 		"EXPIRE", "PEXPIRE", "EXPIREAT", "PEXPIREAT", "PERSIST":
 		return !slices.ContainsFunc(args[1:], func(a []byte) bool { return len(a) > collection.LargeString })
@@ -110,51 +114,52 @@ func putsOff(args [][]byte) bool {
 	return false
 }
 
-// putOff has an entry wait, if all of its commands may.
-func (e *Engine) putOff(index, term uint64, h Header, commands []byte) bool {
+// tryDefer adds an entry to the backlog and advances the applied index, if all its commands are deferrable and the backlog has
+// room. It reports whether it did so.
+func (e *Engine) tryDefer(index, term uint64, h Header, commands []byte) bool {
 	b := &e.backlog
-	b.atOnce.Store(true)
-	if may := b.allowed.Load(); may == nil || len(commands) > math.MaxUint32 || h.Origin.Node == may.opening {
+	b.lastNotDeferred.Store(true)
+	if allowed := b.allowed.Load(); allowed == nil || len(commands) > math.MaxUint32 || h.Origin.Node == allowed.opening {
 		return false
 	}
-	b.places = b.places[:0]
-	feeds := e.keys.Feeds() // their records are in log order
+	b.offsets = b.offsets[:0]
+	feeds := e.keys.Feeds() // feed records must be written in log order
 	for rest := commands; len(rest) > 0; {
 		at := len(commands) - len(rest)
 		var db int
 		var err error
-		if db, e.args, rest, err = NextCommand(rest, e.args[:0]); err != nil || db >= keyspace.Databases || !putsOff(e.args) || feeds.Concerns(db, e.args[1]) {
+		if db, e.args, rest, err = NextCommand(rest, e.args[:0]); err != nil || db >= keyspace.Databases || !isDeferrable(e.args) || feeds.Concerns(db, e.args[1]) {
 			return false
 		}
-		b.places = append(b.places, place{uint32(at), uint16(db), keyspace.Slot(e.args[1])})
+		b.offsets = append(b.offsets, commandOffset{uint32(at), uint16(db), keyspace.Slot(e.args[1])})
 	}
 	e.keys.Lock()
 	defer e.keys.Unlock()
-	most := int64(backlogMost)
+	maxBytes := int64(maxBacklogBytes)
 	if budget := e.keys.Budget(); budget > 0 {
-		most = min(most, budget/backlogShare)
+		maxBytes = min(maxBytes, budget/backlogShare)
 	}
-	size := int64(len(commands) + entryRoom + commandRoom*len(b.places))
-	if !e.keys.MayWait() || b.err != nil || b.bytes+size > most {
+	size := int64(len(commands) + entryOverhead + commandOverhead*len(b.offsets))
+	if !e.keys.MayWait() || b.err != nil || b.bytes+size > maxBytes {
 		return false
 	}
-	b.atOnce.Store(false)
+	b.lastNotDeferred.Store(false)
 	now := e.advance(h.Clock)
-	if len(b.places) == 0 { // reads alone, or a mark: there is nothing to apply
+	if len(b.offsets) == 0 { // the entry has no commands, so there is nothing to apply
 		e.applied.Store(index)
 		return true
 	}
-	b.entries = append(b.entries, entryPutOff{index: index, term: term, seed: h.Seed, now: now, level: h.Level, commands: commands})
+	b.entries = append(b.entries, deferredEntry{index: index, term: term, seed: h.Seed, now: now, level: h.Level, commands: commands})
 	b.bytes += size
 	if b.slots == nil {
-		b.slots = make([][]putOff, front.Slots)
+		b.slots = make([][]deferredCommand, front.Slots)
 	}
-	for _, c := range b.places {
+	for _, c := range b.offsets {
 		s := &b.slots[c.slot]
 		if len(*s) == 0 {
 			b.left++
 		}
-		*s = append(*s, putOff{uint32(len(b.entries) - 1), c.at})
+		*s = append(*s, deferredCommand{uint32(len(b.entries) - 1), c.at})
 		b.used[c.db] = true
 	}
 	e.done.bytes.Add(int64(len(commands)))
@@ -165,8 +170,8 @@ func (e *Engine) putOff(index, term uint64, h Header, commands []byte) bool {
 	return true
 }
 
-// emptyLocked forgets everything if nothing waits.
-func (b *backlog) emptyLocked() {
+// releaseIfEmptyLocked frees the entries and detaches the backlog from the keyspace, if no deferred commands remain.
+func (b *backlog) releaseIfEmptyLocked() {
 	if b.left > 0 {
 		return
 	}
@@ -175,8 +180,8 @@ func (b *backlog) emptyLocked() {
 	b.engine.keys.SetBacklog(nil)
 }
 
-// of is what waits on a slot.
-func (b *backlog) of(slot uint16) []putOff {
+// slotCommands returns the deferred commands of a slot.
+func (b *backlog) slotCommands(slot uint16) []deferredCommand {
 	if b.slots == nil {
 		return nil
 	}
@@ -185,7 +190,7 @@ func (b *backlog) of(slot uint16) []putOff {
 
 // Holds implements keyspace.Backlog.
 func (b *backlog) Holds(keys []keyspace.Key) bool {
-	return slices.ContainsFunc(keys, func(k keyspace.Key) bool { return len(b.of(keyspace.Slot(k.Key))) > 0 })
+	return slices.ContainsFunc(keys, func(k keyspace.Key) bool { return len(b.slotCommands(keyspace.Slot(k.Key))) > 0 })
 }
 
 // SettleAll implements keyspace.Backlog.
@@ -195,6 +200,7 @@ func (b *backlog) SettleAll() {
 	}
 }
 
+// settleAll applies all deferred commands.
 func (b *backlog) settleAll() error {
 	for {
 		if more, err := b.engine.SettleSome(); err != nil || !more {
@@ -208,46 +214,46 @@ func (b *backlog) Settle(keys []keyspace.Key) error {
 	var slots []uint16
 	b.engine.keys.RLock()
 	for _, k := range keys {
-		if slot := keyspace.Slot(k.Key); len(b.of(slot)) > 0 {
+		if slot := keyspace.Slot(k.Key); len(b.slotCommands(slot)) > 0 {
 			slots = append(slots, slot)
 		}
 	}
 	b.engine.keys.RUnlock()
-	return b.settle(slots)
+	return b.settleSlots(slots)
 }
 
-// SettleSome applies what waits on some slots, and says whether there is more.
+// SettleSome applies the deferred commands of a limited number of slots, and reports whether more remain.
 func (e *Engine) SettleSome() (more bool, err error) {
 	b := &e.backlog
 	if !b.waiting.Load() {
 		return false, nil
 	}
 	e.keys.RLock()
-	slots := make([]uint16, 0, 2*settleSlots)
+	slots := make([]uint16, 0, 2*settleBatchSlots)
 	for slot := 0; slot < front.Slots && len(slots) < cap(slots); slot++ {
-		if len(b.of(uint16(slot))) > 0 {
+		if len(b.slotCommands(uint16(slot))) > 0 {
 			slots = append(slots, uint16(slot))
 		}
 	}
-	now := min(len(slots), settleSlots)
+	now := min(len(slots), settleBatchSlots)
 	slots, then := slots[:now], slots[now:]
 	ahead := b.firstKeys(then)
 	e.keys.RUnlock()
 	e.keys.Prefetch(ahead)
-	return len(then) > 0, b.settle(slots)
+	return len(then) > 0, b.settleSlots(slots)
 }
 
-// settle applies what waits on slots.
-func (b *backlog) settle(slots []uint16) error {
+// settleSlots applies all deferred commands of the given slots. It releases the lock between steps.
+func (b *backlog) settleSlots(slots []uint16) error {
 	if len(slots) == 0 {
 		return nil
 	}
 	ks := b.engine.keys
-	for some := range slices.Chunk(slots, settleSlots) {
-		if err := b.fetch(some); err != nil {
+	for chunk := range slices.Chunk(slots, settleBatchSlots) {
+		if err := b.fetch(chunk); err != nil {
 			return err
 		}
-		for _, slot := range some {
+		for _, slot := range chunk {
 			for more := true; more; {
 				var err error
 				ks.Lock()
@@ -262,7 +268,7 @@ func (b *backlog) settle(slots []uint16) error {
 	return nil
 }
 
-// fetch has the store bring the keys of the slots' commands: the whole slots, where they are small enough.
+// fetch loads the keys of the slots' deferred commands from the store. Slots that are small enough are loaded whole.
 func (b *backlog) fetch(slots []uint16) error {
 	ks := b.engine.keys
 	ks.RLock()
@@ -285,7 +291,7 @@ func (b *backlog) fetch(slots []uint16) error {
 	return fetchAhead(ks.FetchHeads, keys) // most commands overwrite; the others load a large value in place
 }
 
-// firstKeys names a key of each slot's commands. The shared lock is held.
+// firstKeys returns the key of each slot's first deferred command. The caller holds the shared lock.
 func (b *backlog) firstKeys(slots []uint16) (keys []keyspace.Key) {
 	for _, slot := range slots {
 		b.visit(slot, func(k keyspace.Key) bool {
@@ -296,72 +302,72 @@ func (b *backlog) firstKeys(slots []uint16) (keys []keyspace.Key) {
 	return keys
 }
 
-// visit names the keys of a slot's commands until fn returns false. The shared lock is held.
+// visit calls fn with the key of each deferred command of a slot, until fn returns false. The caller holds the shared lock.
 func (b *backlog) visit(slot uint16, fn func(k keyspace.Key) bool) {
-	var room [8][]byte
-	for _, c := range b.of(slot) {
-		db, args, _, err := NextCommand(b.entries[c.entry].commands[c.at:], room[:0])
+	var buf [8][]byte
+	for _, c := range b.slotCommands(slot) {
+		db, args, _, err := NextCommand(b.entries[c.entry].commands[c.at:], buf[:0])
 		if err != nil || !fn(keyspace.Key{DB: db, Key: args[1]}) {
-			return // putOff has decoded it
+			return // err is not expected: tryDefer has decoded the command
 		}
 	}
 }
 
-// applyLocked applies the next commands of a slot, and says whether there are more.
+// applyLocked applies the next settleStep or so deferred commands of a slot, and reports whether more remain.
 func (b *backlog) applyLocked(slot uint16) (more bool, err error) {
-	if len(b.of(slot)) == 0 || b.err != nil {
+	if len(b.slotCommands(slot)) == 0 || b.err != nil {
 		return false, b.err
 	}
 	s := &b.slots[slot]
 	b.tx.Begin(b.keys, keyspace.Writing, 0, 0, 0)
 	for left := settleStep; len(*s) > 0 && left > 0; {
-		some := (*s)[:min(len(*s), keyspace.Window)]
-		if b.err = b.apply(some); b.err != nil {
+		chunk := (*s)[:min(len(*s), keyspace.Window)]
+		if b.err = b.apply(chunk); b.err != nil {
 			b.engine.broken.Store(true)
 			return false, b.err
 		}
-		*s, left = (*s)[len(some):], left-len(some)
+		*s, left = (*s)[len(chunk):], left-len(chunk)
 	}
 	if len(*s) > 0 {
 		return true, nil
 	}
 	*s = nil
 	b.left--
-	b.emptyLocked()
+	b.releaseIfEmptyLocked()
 	return false, nil
 }
 
-// apply applies commands of one slot, no more than a transaction expects.
-func (b *backlog) apply(some []putOff) error {
+// apply executes up to keyspace.Window deferred commands of one slot.
+func (b *backlog) apply(chunk []deferredCommand) error {
 	b.next, b.args, b.fetched = b.next[:0], b.args[:0], 0
-	for _, c := range some { // each stands elsewhere in memory: their waits pass together
+	for _, c := range chunk { // touch all commands first, so that their CPU cache misses overlap
 		b.fetched += b.entries[c.entry].commands[c.at]
 	}
-	for _, c := range some {
-		u := upcoming{mode: keyspace.Writing}
+	for _, c := range chunk {
+		u := queuedCommand{mode: keyspace.Writing}
 		if _, err := b.decode(&u, b.entries[c.entry].commands[c.at:]); err != nil {
 			return err
 		}
-		u.row = command.Lookup(u.args[0])
-		b.comes(u)
+		u.cmd = command.Lookup(u.args[0])
+		b.enqueue(u)
 	}
 	b.tx.Approach()
-	for i, c := range some {
+	for i, c := range chunk {
 		x := &b.entries[c.entry]
 		b.tx.Begin(b.keys, keyspace.Writing, 0, x.now, mixSeed(x.seed, x.index))
 		b.tx.SetTerm(x.term)
 		b.tx.SetIndex(x.index)
 		b.tx.SetLevel(x.level)
 		b.tx.SetUnheard()
-		if err := b.do(&b.next[i], reply.Discard); err != nil {
+		if err := b.runCommand(&b.next[i], reply.Discard); err != nil {
 			return fmt.Errorf("entry %d of term %d: %w", x.index, x.term, err)
 		}
 	}
 	return nil
 }
 
-// settleFor has the state hold all that an entry's commands look at, and those of the reads that ride along: what they name is
-// settled with what is cold (warmFor).
+// settleFor applies the whole backlog if an entry's commands, or the batch's local reads, may depend on keys that they do not
+// name. The slots of named keys are settled when warmFor loads them.
 func (e *Engine) settleFor(commands []byte, b *Batch) error {
 	if !e.Behind() {
 		return nil
@@ -372,8 +378,8 @@ func (e *Engine) settleFor(commands []byte, b *Batch) error {
 		if _, e.args, commands, err = NextCommand(commands, e.args[:0]); err != nil {
 			return nil // Apply reports it
 		}
-		row := command.Lookup(e.args[0])
-		all = row != nil && (!row.Resolve(e.args).NamesAll(e.args) || mayDisplace(row, e.args) && e.keys.AnyDisplaced())
+		cmd := command.Lookup(e.args[0])
+		all = cmd != nil && (!cmd.Resolve(e.args).NamesAll(e.args) || mayDisplace(cmd, e.args) && e.keys.AnyDisplaced())
 	}
 	if b != nil {
 		all = all || slices.ContainsFunc(b.calls, func(c Call) bool { return c.Local && !c.Row.Resolve(c.Args).NamesAll(c.Args) })
@@ -381,7 +387,7 @@ func (e *Engine) settleFor(commands []byte, b *Batch) error {
 	if !all {
 		return nil
 	}
-	if e.backlog.vain++; e.backlog.vain == mostVain {
+	if e.backlog.fullDrains++; e.backlog.fullDrains == maxFullDrains {
 		e.backlog.allowed.Store(nil)
 	}
 	return e.backlog.settleAll()
@@ -389,13 +395,13 @@ func (e *Engine) settleFor(commands []byte, b *Batch) error {
 
 // mayDisplace reports whether a command may displace a large collection. Whether it does depends on how many are displaced, which a
 // postponed deletion in any slot may change.
-func mayDisplace(row *command.Command, args [][]byte) (may bool) {
-	if row != command.Exec() {
-		return slices.Contains([]string{"RENAME", "RENAMENX", "MOVE", "LARDER.MOVE"}, row.Name)
+func mayDisplace(cmd *command.Command, args [][]byte) (displaces bool) {
+	if cmd != command.Exec() {
+		return slices.Contains([]string{"RENAME", "RENAMENX", "MOVE", "LARDER.MOVE"}, cmd.Name)
 	}
 	_ = command.EachNested(args, func(c command.Nested) error { // Apply reports the error
-		may = may || c.Row != nil && c.Row != row && mayDisplace(c.Row, c.Args)
+		displaces = displaces || c.Row != nil && c.Row != cmd && mayDisplace(c.Row, c.Args)
 		return nil
 	})
-	return may
+	return displaces
 }

@@ -7,26 +7,26 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 )
 
-// Replies takes the replies of a batch, one call after the other, on the goroutine that applies.
+// Replies receives the replies of a batch in call order, on the goroutine that calls Apply.
 type Replies interface {
-	// Begin gives the writer for the reply of the i-th call.
+	// Begin returns the writer for the reply of the i-th call.
 	Begin(i int) reply.Writer
-	// End says that the reply of the i-th call is complete.
+	// End marks the reply of the i-th call as complete.
 	End(i int)
 }
 
-// Call is one command of a batch, in the order in which they run.
+// Call is one command of a batch.
 type Call struct {
 	Row   *command.Command
 	DB    int
-	Local bool // a read that rides along: it runs at its place but is not in the log
+	Local bool // a local read: it runs in order with the writes, but is not logged
 	Args  [][]byte
 
-	Importer bool // no key is due for it (keyspace.Tx.SetImporter)
+	Importer bool // the command treats no key as expired (keyspace.Tx.SetImporter)
 }
 
-// Batch collects commands into one log entry. Writes are encoded straight into the entry's bytes, the only copy;
-// reads that must see them in order are kept beside it. It belongs to one event loop until it is proposed.
+// Batch collects commands into one log entry. Writes are encoded directly into the entry, which is their only copy. Local reads,
+// which must run in order with the writes, are stored separately. A batch is owned by one event loop until it is proposed.
 type Batch struct {
 	Replies Replies
 
@@ -35,15 +35,15 @@ type Batch struct {
 	writes int
 	level  uint8    // importerLevel if one of the writes is an importer's
 	args   [][]byte // the arguments of local calls, back to back
-	bytes  []byte   // what args alias
+	bytes  []byte   // backing storage of args
 
-	all  [][][]byte // what AllArgs has returned,
-	flat [][]byte   // and the arguments of those that are not local, back to back
+	all  [][][]byte // the last result of AllArgs
+	flat [][]byte   // backing storage of the writes' argument lists in all
 
-	refused map[int]Refusal // by call; nil: none was
+	refused map[int]Refusal // by call index; nil if no call was refused
 }
 
-// Refused says why the i-th call was not run; false: it was. It is known when the batch was applied.
+// Refused reports whether the i-th call was refused, and why. The result is valid once the batch has been applied.
 func (b *Batch) Refused(i int) (r Refusal, refused bool) {
 	r, refused = b.refused[i]
 	return r, refused
@@ -56,12 +56,12 @@ func (b *Batch) refuse(i int, r Refusal) {
 	b.refused[i] = r
 }
 
-// AddWrite appends a command that goes through the log. The arguments are copied.
-func (b *Batch) AddWrite(row *command.Command, db int, args [][]byte) {
-	b.Add(Call{Row: row, DB: db}, args)
+// AddWrite appends a logged command. The arguments are copied.
+func (b *Batch) AddWrite(cmd *command.Command, db int, args [][]byte) {
+	b.Add(Call{Row: cmd, DB: db}, args)
 }
 
-// Add appends a call that says all but its arguments, which are copied: a write, or a local read at this place.
+// Add appends c, a write or a local read, with a copy of args as its arguments.
 func (b *Batch) Add(c Call, args [][]byte) {
 	if c.Local {
 		b.addRead(c, args)
@@ -80,7 +80,7 @@ func (b *Batch) Add(c Call, args [][]byte) {
 	b.writes++
 }
 
-// Omit takes out the calls that omit names, by their places. Raft must not have seen the entry.
+// Omit removes the calls for whose index omit returns true. The entry must not have been proposed yet.
 func (b *Batch) Omit(omit func(i int) bool) {
 	kept, rest := b.calls[:0], b.entry[min(entryHeader, len(b.entry)):]
 	b.entry = b.entry[:len(b.entry)-len(rest)]
@@ -89,12 +89,12 @@ func (b *Batch) Omit(omit func(i int) bool) {
 		var command []byte
 		if !c.Local {
 			command = rest
-			_, args, rest, _ = NextCommand(rest, args[:0]) // the batch has encoded it itself
+			_, args, rest, _ = NextCommand(rest, args[:0]) // cannot fail: the batch encoded it
 			command = command[:len(command)-len(rest)]
 		}
 		if !omit(i) {
 			kept = append(kept, c)
-			b.entry = append(b.entry, command...) // it moves towards the beginning, if at all
+			b.entry = append(b.entry, command...) // compacts in place; the destination is never after the source
 		} else if !c.Local {
 			b.writes--
 		}
@@ -103,22 +103,22 @@ func (b *Batch) Omit(omit func(i int) bool) {
 	b.calls = kept
 }
 
-// EachWrite calls fn for each command that goes through the log. Its arguments alias the entry, which fn may change in place before Raft has
-// seen it.
-func (b *Batch) EachWrite(fn func(row *command.Command, db int, args [][]byte)) {
+// EachWrite calls fn for each logged command. The arguments alias the entry, and fn may modify them in place if the entry has not
+// been proposed yet.
+func (b *Batch) EachWrite(fn func(cmd *command.Command, db int, args [][]byte)) {
 	rest := b.entry[min(entryHeader, len(b.entry)):]
 	var args [][]byte
 	for _, c := range b.calls {
 		if !c.Local {
-			_, args, rest, _ = NextCommand(rest, args[:0]) // the batch has encoded it itself
+			_, args, rest, _ = NextCommand(rest, args[:0]) // cannot fail: the batch encoded it
 			fn(c.Row, c.DB, args)
 		}
 	}
 }
 
-// AddRead appends a local read at this place. The arguments are copied.
-func (b *Batch) AddRead(row *command.Command, db int, args [][]byte) {
-	b.addRead(Call{Row: row, DB: db, Local: true}, args)
+// AddRead appends a local read. The arguments are copied.
+func (b *Batch) AddRead(cmd *command.Command, db int, args [][]byte) {
+	b.addRead(Call{Row: cmd, DB: db, Local: true}, args)
 }
 
 func (b *Batch) addRead(c Call, args [][]byte) {
@@ -132,10 +132,10 @@ func (b *Batch) addRead(c Call, args [][]byte) {
 	b.calls = append(b.calls, c)
 }
 
-// Calls is what the batch holds, in order.
+// Calls returns the batch's calls in execution order.
 func (b *Batch) Calls() []Call { return b.calls }
 
-// AllArgs are the arguments of all calls, until Reset.
+// AllArgs returns the arguments of every call. They are valid until Reset.
 func (b *Batch) AllArgs() [][][]byte {
 	all, flat := b.all[:0], b.flat[:0]
 	rest := b.entry[min(entryHeader, len(b.entry)):]
@@ -143,7 +143,7 @@ func (b *Batch) AllArgs() [][][]byte {
 		args := b.calls[i].Args
 		if !b.calls[i].Local {
 			from := len(flat)
-			_, flat, rest, _ = NextCommand(rest, flat) // the batch has encoded it itself
+			_, flat, rest, _ = NextCommand(rest, flat) // cannot fail: the batch encoded it
 			args = flat[from:len(flat):len(flat)]
 		}
 		all = append(all, args)
@@ -152,7 +152,7 @@ func (b *Batch) AllArgs() [][][]byte {
 	return all
 }
 
-// Args are the arguments of the i-th call. They are looked for from the beginning, so this is for exceptions.
+// Args returns the arguments of the i-th call. It decodes the entry from the start, so it should not be used on hot paths.
 func (b *Batch) Args(i int) [][]byte {
 	if b.calls[i].Local {
 		return b.calls[i].Args
@@ -161,28 +161,28 @@ func (b *Batch) Args(i int) [][]byte {
 	var args [][]byte
 	for _, c := range b.calls[:i+1] {
 		if !c.Local {
-			_, args, rest, _ = NextCommand(rest, args[:0]) // the batch has encoded it itself
+			_, args, rest, _ = NextCommand(rest, args[:0]) // cannot fail: the batch encoded it
 		}
 	}
 	return args
 }
 
-// Writes is how many of the calls go through the log.
+// Writes returns the number of logged calls.
 func (b *Batch) Writes() int { return b.writes }
 
-// Size is the length of the entry so far, bytes, with what rides along.
+// Size returns the current size of the entry plus the arguments of the local reads, in bytes.
 func (b *Batch) Size() int { return len(b.entry) + len(b.bytes) }
 
-// EntrySize is the length of the entry so far, bytes.
+// EntrySize returns the current size of the entry, in bytes.
 func (b *Batch) EntrySize() int { return len(b.entry) }
 
-// WriteBound is the most that an entry of one write takes, bytes, with so many arguments of so many bytes together.
+// WriteBound returns an upper bound on the size of an entry with one write, given the number and the total size of its arguments.
 func WriteBound(args, bytes int) int {
 	return entryHeader + (args+2)*binary.MaxVarintLen64 + bytes
 }
 
-// Seal stamps the entry and returns its bytes, which stay the batch's: they are valid until Reset. Without a level in the header, the entry
-// has FeatureLevel.
+// Seal writes the header and returns the entry. The bytes are owned by the batch, and are valid until Reset. If h.Level is 0, the
+// entry gets FeatureLevel.
 func (b *Batch) Seal(h Header) []byte {
 	if len(b.entry) == 0 {
 		b.entry = append(b.entry, make([]byte, entryHeader)...)
@@ -195,7 +195,7 @@ func (b *Batch) Seal(h Header) []byte {
 	return b.entry
 }
 
-// Reset empties the batch for its next use; buffers that grew beyond keep bytes are given up.
+// Reset empties the batch for reuse. It releases buffers that are larger than keep bytes.
 func (b *Batch) Reset(keep int) {
 	clear(b.calls)
 	clear(b.args)

@@ -131,8 +131,8 @@ func fetchAhead(fetch func([]keyspace.Key) error, keys []keyspace.Key) error {
 
 // writeNeeds returns the keys of a write that CheckReadable reads. Overwriting a value reads only its head, from a
 // table. That is checked only once an entry has failed, because it would slow down most writes.
-func (e *Engine) writeNeeds(row *command.Command, db int, args [][]byte) (n needs) {
-	n.add(row, db, args)
+func (e *Engine) writeNeeds(cmd *command.Command, db int, args [][]byte) (n needs) {
+	n.add(cmd, db, args)
 	if !e.entryFailed.Load() {
 		n.heads = nil
 	}
@@ -140,8 +140,8 @@ func (e *Engine) writeNeeds(row *command.Command, db int, args [][]byte) (n need
 }
 
 // NeedsStore reports whether CheckReadable would read the store. It does not wait for the disk.
-func (e *Engine) NeedsStore(row *command.Command, db int, args [][]byte) bool {
-	n := e.writeNeeds(row, db, args)
+func (e *Engine) NeedsStore(cmd *command.Command, db int, args [][]byte) bool {
+	n := e.writeNeeds(cmd, db, args)
 	var cold keyspace.ColdSet
 	e.keys.RLock()
 	defer e.keys.RUnlock()
@@ -152,7 +152,7 @@ func (e *Engine) NeedsStore(row *command.Command, db int, args [][]byte) bool {
 
 // CheckReadable loads the cold keys that a write names, and returns the error with which Apply would fail on them. It
 // does not read the nodes of large collections.
-func (e *Engine) CheckReadable(row *command.Command, db int, args [][]byte) error {
-	n := e.writeNeeds(row, db, args)
+func (e *Engine) CheckReadable(cmd *command.Command, db int, args [][]byte) error {
+	n := e.writeNeeds(cmd, db, args)
 	return errors.Join(e.keys.Warm(n.values), e.keys.WarmHeads(n.heads))
 }

@@ -1,9 +1,9 @@
-// Package engine is one shard's state machine. It knows entries, commands and keys; it knows nothing of network or
-// Raft.
+// Package engine implements the state machine of one shard. It applies log entries to the keyspace and serves reads. It is
+// independent of the network and of Raft.
 //
-// Apply is a pure function of state and entry (invariant E6): no wall clock, no random source, no configuration, no
-// memory pressure and no residency changes what it does. Everything that differs between replicas (what is in the
-// front, when checkpoints happen) stays below what a command can observe.
+// Apply is a pure function of the state and the entry (invariant E6). Its result does not depend on the wall clock, a random
+// source, configuration, memory pressure, or which keys are in memory. Commands cannot observe anything that differs between
+// replicas, such as the contents of the front (the in-memory layer) or the timing of checkpoints.
 package engine
 
 import (
@@ -21,14 +21,14 @@ import (
 	"github.com/larder-db/larder/engine/store"
 )
 
-// Options say what an engine works on.
+// Options configures an Engine.
 type Options struct {
 	Store   store.Options
-	Random  func() uint64 // draws the hash seed of a new shard; required
-	Budget  int64         // bytes that the front may hold; 0: no bound
-	Reserve int64         // address space for the front, bytes; 0: its default
+	Random  func() uint64 // generates the hash seed of a new shard; required
+	Budget  int64         // memory limit of the front, in bytes; 0 means unlimited
+	Reserve int64         // address space to reserve for the front, in bytes; 0 means the default
 	Logger  *slog.Logger
-	Pace    func() // called between the bounded steps of a checkpoint; nil: none
+	Pace    func() // if set, called between the bounded steps of a checkpoint
 
 	// SpillDir is the directory of the temporary files for data beyond the budget. The default is the store's directory, if that is on the
 	// operating system's file system.
@@ -37,11 +37,11 @@ type Options struct {
 	// Clock is keyspace.Options.Clock.
 	Clock func() time.Duration
 
-	// ScriptLog, if set, is told what scripts give to redis.log, at the levels of package script.
+	// ScriptLog, if set, receives the messages that scripts pass to redis.log, with the log levels of package script.
 	ScriptLog func(level int, message string)
 }
 
-// EnsureDefaults fills in what was left out.
+// EnsureDefaults sets unset options to their defaults.
 func (o *Options) EnsureDefaults() {
 	if o.Logger == nil {
 		o.Logger = slog.Default()
@@ -58,33 +58,33 @@ type Engine struct {
 	fatal func(error)
 
 	options     Options     // for Fork
-	broken      atomic.Bool // an entry has been applied in part
-	entryFailed atomic.Bool // a new entry has named a damaged record
+	broken      atomic.Bool // an entry has been partially applied
+	entryFailed atomic.Bool // a new entry has accessed a damaged record
 
-	savedChanges atomic.Int64 // the keyspace's changes at the last checkpoint
+	savedChanges atomic.Int64 // the keyspace's change count at the last checkpoint
 
 	applied atomic.Uint64
-	saved   workCounter // of what runner has done, what the last checkpoint contains
-	runner              // Apply's
+	saved   workCounter // the part of runner.done that the last checkpoint contains
+	runner              // used by Apply
 	warmer  nodeWarmer
 	backlog backlog
 	running running
 }
 
-// runner runs commands of the log. What it keeps is used again.
+// runner executes logged commands. Its buffers are reused between entries.
 type runner struct {
 	keys    *keyspace.Keyspace
-	done    *workCounter // since the engine was opened
+	done    *workCounter // work since the engine was opened
 	tx      keyspace.Tx
 	args    [][]byte
-	next    []upcoming
-	refusal *Refusal // why do did not run its last command; nil: it did
-	stands  bool     // by: the shard follows another cluster, and the entry is not one of that cluster's
-	declare declared
+	next    []queuedCommand
+	refusal *Refusal // why runCommand refused the last command; nil if it ran
+	standby bool     // the shard follows another cluster and the entry is local, so writes are rejected
+	finder  keyFinder
 	needs   needs
 }
 
-// Open opens or makes the shard in its folder.
+// Open opens the shard in o.Store.Dir, or creates an empty one.
 func Open(o Options) (*Engine, error) {
 	o.EnsureDefaults()
 	o.Store.EnsureDefaults()
@@ -106,25 +106,26 @@ func Open(o Options) (*Engine, error) {
 	return e, nil
 }
 
-// Close closes the store and gives the memory back. Nothing may run on the engine any more.
+// Close closes the store and frees the engine's memory. No other call may be in progress or follow.
 func (e *Engine) Close() error {
-	e.keys.SetBacklog(nil) // the log has it
+	e.keys.SetBacklog(nil) // the log still has the deferred entries
 	return errors.Join(e.keys.Close(), e.store.Close())
 }
 
-// Keys is the key space, for what is not a command: figures, upkeep, walks.
+// Keys returns the keyspace, for uses other than commands: metrics, maintenance and iteration.
 func (e *Engine) Keys() *keyspace.Keyspace { return e.keys }
 
-// Store is the store, for its figures.
+// Store returns the underlying store, for example to read its metrics.
 func (e *Engine) Store() *store.Store { return e.store }
 
-// AppliedIndex is the index of the last entry applied.
+// AppliedIndex returns the index of the last applied entry.
 func (e *Engine) AppliedIndex() uint64 { return e.applied.Load() }
 
-// Clock is the greatest time stamp applied, Unix milliseconds.
+// Clock returns the highest timestamp applied so far, in Unix milliseconds.
 func (e *Engine) Clock() int64 { return e.keys.Clock() }
 
-// Durable describes the last completed checkpoint; ok is false while there is none but the empty one.
+// Durable returns the log position and the Raft configuration of the last completed checkpoint. ok is false if there is no
+// checkpoint other than the initial empty one.
 func (e *Engine) Durable() (index, term uint64, configuration []byte, configurationIndex uint64, ok bool) {
 	m, ok := e.store.Meta()
 	if !ok || m.Index == 0 {
@@ -133,7 +134,7 @@ func (e *Engine) Durable() (index, term uint64, configuration []byte, configurat
 	return m.Index, m.Term, m.Configuration, m.ConfigurationIndex, true
 }
 
-// Checkpoint is the key space's, and knows how much of the log it saves from being replayed.
+// Checkpoint wraps a keyspace checkpoint, and records how much replay work it saves.
 type Checkpoint struct {
 	*keyspace.Checkpoint
 	engine  *Engine
@@ -141,7 +142,7 @@ type Checkpoint struct {
 	changes int64
 }
 
-// BeginCheckpoint turns the dirty epoch; it is called with Apply at rest.
+// BeginCheckpoint starts a checkpoint of the current state, and a new epoch for later changes. Apply must not be running.
 func (e *Engine) BeginCheckpoint() (*Checkpoint, error) {
 	c, err := e.keys.BeginCheckpoint()
 	if err != nil {
@@ -167,9 +168,9 @@ func (e *Engine) UnsavedChanges() int64 {
 	return e.keys.Changes() - saved
 }
 
-// Reload drops the front, goes back to the last checkpoint, and applies again what has been applied since. For
-// that, replay gives it the entries after index from, up to and with index to. Everybody waits meanwhile. It is
-// refused while a checkpoint is under way.
+// Reload discards the front, returns to the last checkpoint, and reapplies the entries since then. replay must call apply for
+// each entry with an index in (from, to]. All other operations block until Reload returns. It fails while a checkpoint is in
+// progress.
 func (e *Engine) Reload(replay func(from, to uint64, apply func(index, term uint64, entry []byte) error) error) error {
 	return e.keys.Reload(func() error {
 		to := e.applied.Load()
@@ -184,8 +185,9 @@ func (e *Engine) Reload(replay func(from, to uint64, apply func(index, term uint
 	})
 }
 
-// Apply runs the commands of an entry, in order. b is the batch that the entry was made from, whose replies are
-// wanted and whose reads run at their places, or nil. Entries at or below the applied index must not be given again.
+// Apply executes the commands of an entry in order. b is the batch from which the entry was built, or nil. With a batch, Apply
+// writes the replies to it, and runs its local reads at their positions between the writes. index must be above the applied
+// index.
 //
 // After an error no further entry may be applied. If the cause is damage, Repair or Rollback make the engine usable again.
 func (e *Engine) Apply(index, term uint64, entry []byte, b *Batch) error {
@@ -196,7 +198,7 @@ func (e *Engine) Apply(index, term uint64, entry []byte, b *Batch) error {
 	if h.followed {
 		return e.follow(index, h, rest, false)
 	}
-	if b == nil && e.keys.Following() == nil && e.mayPutOff(index) && e.putOff(index, term, h, rest) {
+	if b == nil && e.keys.Following() == nil && e.mayDefer(index) && e.tryDefer(index, term, h, rest) {
 		return nil
 	}
 	e.running.begin(index, rest, b)
@@ -209,11 +211,12 @@ func (e *Engine) Apply(index, term uint64, entry []byte, b *Batch) error {
 	return e.applyLocked(index, term, h, rest, b)
 }
 
+// applyLocked implements Apply after the header is decoded. The caller holds the keyspace's exclusive lock.
 func (e *Engine) applyLocked(index, term uint64, h Header, rest []byte, b *Batch) (err error) {
 	if h.followed {
 		return e.follow(index, h, rest, true)
 	}
-	if err = e.runEntry(logged{here: index, index: index, term: term}, e.advance(h.Clock), h, rest, b); err != nil {
+	if err = e.runEntry(entryID{localIndex: index, index: index, term: term}, e.advance(h.Clock), h, rest, b); err != nil {
 		return fmt.Errorf("entry %d of term %d: %w", index, term, err)
 	}
 	e.done.bytes.Add(int64(len(rest)))
@@ -221,24 +224,24 @@ func (e *Engine) applyLocked(index, term uint64, h Header, rest []byte, b *Batch
 	return nil
 }
 
-// logged says where an entry is.
-type logged struct {
-	here        uint64 // its index in this cluster's log
-	index, term uint64 // in the log of the cluster whose entry it is
-	foreign     bool   // that is another one
+// entryID identifies an entry in the local log, and in the log in which it originated.
+type entryID struct {
+	localIndex  uint64 // index in this cluster's log
+	index, term uint64 // in the log of the originating cluster
+	foreign     bool   // the entry originated in another cluster
 }
 
-// runEntry runs the commands of an entry.
-func (e *Engine) runEntry(at logged, now int64, h Header, rest []byte, b *Batch) (err error) {
+// runEntry executes the commands of an entry at time now. An error marks the engine as broken.
+func (e *Engine) runEntry(at entryID, now int64, h Header, rest []byte, b *Batch) (err error) {
 	e.tx.Begin(e.keys, keyspace.Writing, 0, now, mixSeed(h.Seed, at.index))
 	e.tx.SetTerm(at.term)
-	e.tx.SetIndex(at.here)
+	e.tx.SetIndex(at.localIndex)
 	e.tx.SetLevel(h.Level)
-	e.stands = !at.foreign && e.keys.Following() != nil
+	e.standby = !at.foreign && e.keys.Following() != nil
 	if b == nil {
 		err = e.replay(rest)
 	} else {
-		err = e.run(rest, b)
+		err = e.runBatch(rest, b)
 	}
 	e.tx.CommitRecords()
 	if err == nil {
@@ -250,12 +253,12 @@ func (e *Engine) runEntry(at logged, now int64, h Header, rest []byte, b *Batch)
 	return err
 }
 
-// mixSeed joins an entry's seed and its index, so that a repeated seed does not repeat what is drawn.
+// mixSeed combines an entry's seed with its index, so that entries with equal seeds get different random numbers.
 func mixSeed(seed, index uint64) uint64 { return seed ^ index*0xd6e8feb86659fd93 }
 
-// upcoming is a command that is about to run.
-type upcoming struct {
-	row  *command.Command
+// queuedCommand is a decoded command that is about to run.
+type queuedCommand struct {
+	cmd  *command.Command
 	db   int
 	args [][]byte
 	mode keyspace.Mode
@@ -263,23 +266,23 @@ type upcoming struct {
 	importer bool
 }
 
-// replay runs an entry whose proposer is not here.
+// replay executes the commands of an entry without a batch, and discards the replies.
 func (e *Engine) replay(rest []byte) (err error) {
 	for len(rest) > 0 {
 		e.next, e.args = e.next[:0], e.args[:0]
 		for len(rest) > 0 && len(e.next) < keyspace.Window {
-			c := upcoming{mode: keyspace.Writing}
+			c := queuedCommand{mode: keyspace.Writing}
 			if rest, err = e.decode(&c, rest); err != nil {
 				return err
 			}
-			if c.row = command.Lookup(c.args[0]); c.row == nil {
+			if c.cmd = command.Lookup(c.args[0]); c.cmd == nil {
 				return fmt.Errorf("%w: it holds the unknown command %q", ErrFeatureLevel, c.args[0])
 			}
-			e.comes(c)
+			e.enqueue(c)
 		}
 		e.tx.Approach()
 		for i := range e.next {
-			if err := e.do(&e.next[i], reply.Discard); err != nil {
+			if err := e.runCommand(&e.next[i], reply.Discard); err != nil {
 				return err
 			}
 			e.running.call.Add(1)
@@ -288,42 +291,42 @@ func (e *Engine) replay(rest []byte) (err error) {
 	return nil
 }
 
-// decode splits the first command off the commands' bytes; its arguments stand in e.args.
-func (e *runner) decode(c *upcoming, b []byte) (rest []byte, err error) {
+// decode decodes the first command of b into c, and returns the remaining bytes. The arguments are appended to e.args.
+func (e *runner) decode(c *queuedCommand, b []byte) (rest []byte, err error) {
 	from := len(e.args)
-	c.importer = isImporters(b)
+	c.importer = isImporterCommand(b)
 	c.db, e.args, rest, err = NextCommand(b, e.args)
 	c.args = e.args[from:len(e.args):len(e.args)]
 	return rest, err
 }
 
-// comes puts a command into the window of those that run next.
-func (e *runner) comes(c upcoming) {
+// enqueue adds a command to the window of commands that run next, and announces its first key for prefetching.
+func (e *runner) enqueue(c queuedCommand) {
 	e.next = append(e.next, c)
-	if c.db < keyspace.Databases && len(c.args) > 1 && c.row.FirstKey() == 1 {
+	if c.db < keyspace.Databases && len(c.args) > 1 && c.cmd.FirstKey() == 1 {
 		e.tx.Expect(c.db, c.args[1], c.args[2:])
 	}
 }
 
-// run runs an entry with its batch: the commands of the log and the reads between them.
-func (e *Engine) run(rest []byte, b *Batch) (err error) {
+// runBatch executes an entry's commands, interleaved with the local reads of its batch, and writes the replies to the batch.
+func (e *Engine) runBatch(rest []byte, b *Batch) (err error) {
 	for i := 0; i < len(b.calls); {
 		e.next, e.args = e.next[:0], e.args[:0]
 		for _, c := range b.calls[i:min(i+keyspace.Window, len(b.calls))] {
-			u := upcoming{row: c.Row, db: c.DB, args: c.Args, mode: keyspace.Riding, importer: c.Importer}
+			u := queuedCommand{cmd: c.Row, db: c.DB, args: c.Args, mode: keyspace.Riding, importer: c.Importer}
 			if !c.Local {
 				u.mode = keyspace.Writing
 				if rest, err = e.decode(&u, rest); err != nil {
 					return err
 				}
 			}
-			e.comes(u)
+			e.enqueue(u)
 		}
 		e.tx.Approach()
 		for j := range e.next {
 			e.refusal = nil
 			e.running.call.Store(int32(i))
-			if err = e.do(&e.next[j], b.Replies.Begin(i)); err != nil {
+			if err = e.runCommand(&e.next[j], b.Replies.Begin(i)); err != nil {
 				err = e.failRead(b, i, err)
 			}
 			if e.refusal != nil {
@@ -342,13 +345,16 @@ func (e *Engine) run(rest []byte, b *Batch) (err error) {
 	return nil
 }
 
-func (e *runner) do(c *upcoming, w reply.Writer) error {
-	row := c.row.Resolve(c.args)
-	if c.db >= keyspace.Databases || !row.ArityOK(len(c.args)) || row.Do == nil {
-		return fmt.Errorf("%w: %s with %d arguments on database %d", ErrEntry, row.Name, len(c.args), c.db)
+// runCommand executes one command, and writes its reply to w. It replies with an error instead if the shard does not own the
+// command's slots, if the command is a local write on a standby, or if it adds data and collection numbers are exhausted. The
+// returned error reports a malformed entry or a failure of the keyspace, not an error reply.
+func (e *runner) runCommand(c *queuedCommand, w reply.Writer) error {
+	cmd := c.cmd.Resolve(c.args)
+	if c.db >= keyspace.Databases || !cmd.ArityOK(len(c.args)) || cmd.Do == nil {
+		return fmt.Errorf("%w: %s with %d arguments on database %d", ErrEntry, cmd.Name, len(c.args), c.db)
 	}
 	commands := 1
-	if row == command.Exec() {
+	if cmd == command.Exec() {
 		n, err := command.CheckExec(c.args)
 		if err != nil {
 			return execError(err)
@@ -357,34 +363,34 @@ func (e *runner) do(c *upcoming, w reply.Writer) error {
 	}
 	e.tx.Again(c.mode, c.db)
 	e.tx.SetImporter(c.importer)
-	if r, ok := e.declare.refused(e.keys.Slots(), row, c.args); ok {
+	if r, ok := e.finder.refused(e.keys.Slots(), cmd, c.args); ok {
 		refusal := r // r itself stays off the heap
 		e.refusal = &refusal
 		w.Error(r.String())
-	} else if e.stands && c.mode == keyspace.Writing {
+	} else if e.standby && c.mode == keyspace.Writing {
 		w.Error(command.ReadOnlyReplica)
-	} else if e.keys.NumbersUsedUp() && addsData(row, c.args) {
+	} else if e.keys.NumbersUsedUp() && addsData(cmd, c.args) {
 		w.Error(command.NumbersUsedUp)
 	} else {
-		row.Run(&e.tx, c.args, w)
+		cmd.Run(&e.tx, c.args, w)
 	}
 	e.done.commands.Add(int64(commands + e.tx.Worked()))
 	return e.tx.Err()
 }
 
-// addsData says whether a command, or one of a transaction's, is for storing more.
-func addsData(row *command.Command, args [][]byte) (adds bool) {
-	if row != command.Exec() {
-		return row.Flags&command.DenyOOM != 0
+// addsData reports whether a command, or any command of a transaction, may add data (command.DenyOOM).
+func addsData(cmd *command.Command, args [][]byte) (adds bool) {
+	if cmd != command.Exec() {
+		return cmd.Flags&command.DenyOOM != 0
 	}
-	_ = command.EachNested(args, func(c command.Nested) error { // do has checked it
+	_ = command.EachNested(args, func(c command.Nested) error { // runCommand has validated the transaction
 		adds = adds || c.Row != nil && c.Row.Flags&command.DenyOOM != 0
 		return nil
 	})
 	return adds
 }
 
-// execError says what is wrong with an entry that holds a bad transaction.
+// execError wraps the error of an invalid transaction in ErrFeatureLevel if it has an unknown command, and otherwise in ErrEntry.
 func execError(err error) error {
 	if errors.Is(err, command.ErrUnknown) {
 		return fmt.Errorf("%w: %w", ErrFeatureLevel, err)
@@ -392,28 +398,29 @@ func execError(err error) error {
 	return fmt.Errorf("%w: %w", ErrEntry, err)
 }
 
-// declared finds the keys that commands name.
-type declared struct {
+// keyFinder extracts the keys from commands' arguments. Its buffers are reused.
+type keyFinder struct {
 	at   []int
 	keys []keyspace.Key
 	args [][]byte
 }
 
-func (d *declared) add(keys []keyspace.Key, row *command.Command, db int, args [][]byte) []keyspace.Key {
-	row = row.Resolve(args)
-	if !row.ArityOK(len(args)) {
+// add appends the keys of a command, or of all commands of a transaction, to keys. It skips commands with invalid arguments.
+func (d *keyFinder) add(keys []keyspace.Key, cmd *command.Command, db int, args [][]byte) []keyspace.Key {
+	cmd = cmd.Resolve(args)
+	if !cmd.ArityOK(len(args)) {
 		return keys
 	}
-	if row == command.Exec() {
+	if cmd == command.Exec() {
 		_ = command.EachNested(args, func(c command.Nested) error { // Apply reports the error
-			if c.Row != nil && c.Row != row {
+			if c.Row != nil && c.Row != cmd {
 				keys = d.add(keys, c.Row, c.DB, c.Args)
 			}
 			return nil
 		})
 		return keys
 	}
-	at, err := row.KeyPositions(args, d.at[:0])
+	at, err := cmd.KeyPositions(args, d.at[:0])
 	if err != nil {
 		return keys
 	}
@@ -424,7 +431,8 @@ func (d *declared) add(keys []keyspace.Key, row *command.Command, db int, args [
 	return keys
 }
 
-// warmFor fetches the cold keys of an entry's commands, and of the reads that ride along, before the lock is taken.
+// warmFor loads the cold keys and nodes that an entry's commands need, and the cold keys of the batch's local reads. It is called
+// before the lock is taken.
 func (e *Engine) warmFor(stamp int64, commands []byte, b *Batch) error {
 	if e.keys.AllWarm() {
 		return nil
@@ -444,8 +452,8 @@ func (e *Engine) warmFor(stamp int64, commands []byte, b *Batch) error {
 	return e.warmer.warm(e.keys, stamp, commands)
 }
 
-// Warm fetches an entry's cold keys one after the other and calls step after each key, so that a caller in no hurry can do other things
-// in between. It is called by whom Apply is called by, which reports what goes wrong.
+// Warm loads an entry's cold keys one at a time, and calls step after each key, so that the caller can interleave other work. It
+// must be called on the goroutine that calls Apply. It ignores errors, which Apply reports.
 func (e *Engine) Warm(entry []byte, step func()) {
 	if e.keys.AllWarm() {
 		return
@@ -469,9 +477,9 @@ func (e *Engine) Warm(entry []byte, step func()) {
 	}
 }
 
-// Prefetch starts the fetches of an entry's cold keys and returns at once. The bytes are not kept.
+// Prefetch starts loading an entry's cold keys, and returns without waiting. It does not retain entry.
 func (e *Engine) Prefetch(entry []byte) {
-	if e.keys.AllWarm() || e.mayPutOff(e.applied.Load()+1) && !e.backlog.atOnce.Load() {
+	if e.keys.AllWarm() || e.mayDefer(e.applied.Load()+1) && !e.backlog.lastNotDeferred.Load() {
 		return
 	}
 	if _, commands, err := DecodeHeader(entry); err == nil {

@@ -16,17 +16,18 @@ import (
 //	level   1 byte    feature level: how a replica applies the entry (keyspace/level.go); plus importerLevel if it has an importer's commands,
 //	                  or followedLevel if it has another cluster's entries
 //	clock   8 bytes   the proposer's clock, Unix milliseconds
-//	seed    8 bytes   random number that seeds what the commands draw
+//	seed    8 bytes   seed of the commands' random numbers
 //	origin 24 bytes   its proposer: node, start, loop and batch
 //	then, until the end, one record per command:
-//	db      uvarint   selected database; plus importerDB if no key is due for the command (keyspace.Tx.SetImporter)
+//	db      uvarint   selected database; plus importerDB if the command treats no key as expired (keyspace.Tx.SetImporter)
 //	argc    uvarint   number of arguments, the command's name included
 //	args              each: length as uvarint, bytes
 const (
-	// FeatureLevel is the highest level that this build can apply. It writes that level once all nodes of the cluster know it.
+	// FeatureLevel is the highest level that this build can apply. Entries get this level once all nodes of the cluster support it.
 	FeatureLevel = keyspace.NewestLevel
 
-	// importerLevel has releases refuse an entry that do not know importers. All other entries are still theirs.
+	// importerLevel marks an entry with an importer's commands, so that releases without importer support reject it. They can still
+	// apply all other entries.
 	importerLevel = 0x80
 
 	// followedLevel marks an entry with another cluster's entries (follow.go).
@@ -42,16 +43,16 @@ const (
 	MaxArgs = 1 << 20
 )
 
-// ErrEntry is wrapped by every error about bytes that are no entry.
+// ErrEntry is wrapped by every error about a malformed entry.
 var ErrEntry = errors.New("malformed log entry")
 
 // ErrFeatureLevel reports an entry written by a newer release.
 var ErrFeatureLevel = errors.New("log entry needs a newer release of larder")
 
-// Origin names a batch: unique to the opened replica that has proposed it, the event loop and the batch on it. The node that
-// proposed an entry finds the waiting sessions by it, whatever its role has become meanwhile.
+// Origin uniquely identifies a batch by the replica instance that proposed it, the event loop, and the batch's number on that
+// loop. The proposing node uses it to find the waiting sessions, even if its Raft role has changed since.
 type Origin struct {
-	Node  uint64 // random, drawn each time a node opens the shard, so that it names both in one
+	Node  uint64 // random, generated each time a node opens the shard, so it identifies both the node and the start
 	Loop  uint32
 	Group uint32 // the shard, since a loop has one batch stream for each
 	Batch uint64
@@ -64,7 +65,7 @@ type Header struct {
 	Seed   uint64
 	Origin Origin
 
-	followed bool // it has another cluster's entries (follow.go)
+	followed bool // the entry wraps another cluster's entries (follow.go)
 }
 
 func putHeader(b []byte, h Header) {
@@ -77,7 +78,7 @@ func putHeader(b []byte, h Header) {
 	binary.LittleEndian.PutUint64(b[33:], h.Origin.Batch)
 }
 
-// DecodeHeader reads the fixed part of an entry and returns the commands' bytes.
+// DecodeHeader decodes an entry's header, and returns the encoded commands that follow it.
 func DecodeHeader(entry []byte) (h Header, commands []byte, err error) {
 	if len(entry) < entryHeader {
 		return h, nil, fmt.Errorf("%w: %d bytes, the header alone has %d", ErrEntry, len(entry), entryHeader)
@@ -97,7 +98,7 @@ func DecodeHeader(entry []byte) (h Header, commands []byte, err error) {
 	return h, entry[entryHeader:], nil
 }
 
-// NextCommand splits the first command off the commands' bytes. The arguments are appended to args and alias b.
+// NextCommand decodes the first command of b, and returns the remaining bytes. The arguments are appended to args and alias b.
 func NextCommand(b []byte, args [][]byte) (db int, _ [][]byte, rest []byte, err error) {
 	d, b, err := uvarint(b, math.MaxInt32, "database")
 	if err != nil {
@@ -127,8 +128,8 @@ func NextCommand(b []byte, args [][]byte) (db int, _ [][]byte, rest []byte, err 
 	return int(d) &^ importerDB, args, b, nil
 }
 
-// isImporters says whether the command that b begins with is an importer's.
-func isImporters(b []byte) bool {
+// isImporterCommand reports whether the first command of b was sent by an importer.
+func isImporterCommand(b []byte) bool {
 	db, _ := binary.Uvarint(b)
 	return db&importerDB != 0
 }
@@ -136,7 +137,7 @@ func isImporters(b []byte) bool {
 // longArgument is the length from which copying an argument costs more than measuring the command.
 const longArgument = 64 << 10
 
-// encodedBound returns the most bytes that the arguments occupy in an entry.
+// encodedBound returns an upper bound on the encoded size of the arguments.
 func encodedBound(args [][]byte) (n int) {
 	for _, a := range args {
 		n += binary.MaxVarintLen32 + len(a)
@@ -144,7 +145,7 @@ func encodedBound(args [][]byte) (n int) {
 	return n
 }
 
-// appendCommand adds one command to b.
+// appendCommand appends the encoding of a command to b.
 func appendCommand(b []byte, db int, args [][]byte) []byte {
 	b = binary.AppendUvarint(b, uint64(db))
 	b = binary.AppendUvarint(b, uint64(len(args)))
@@ -158,10 +159,11 @@ func appendCommand(b []byte, db int, args [][]byte) []byte {
 	return b
 }
 
-func uvarint(b []byte, most uint64, what string) (uint64, []byte, error) {
+// uvarint decodes a uvarint of at most limit from b, and returns the remaining bytes. field names the value in errors.
+func uvarint(b []byte, limit uint64, field string) (uint64, []byte, error) {
 	v, n := binary.Uvarint(b)
-	if n <= 0 || v > most {
-		return 0, nil, fmt.Errorf("%w: bad %s", ErrEntry, what)
+	if n <= 0 || v > limit {
+		return 0, nil, fmt.Errorf("%w: bad %s", ErrEntry, field)
 	}
 	return v, b[n:], nil
 }

@@ -9,17 +9,17 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
-// A shard of a standby cluster applies the entries of another cluster's log. They go through the standby's own log, so that all of its replicas
-// have them. An entry with such entries (followedLevel) has one command:
+// A shard of a standby cluster applies the entries of another cluster's log. They are wrapped in entries of the standby's own
+// log, so that all its replicas receive them. A wrapper entry has the followedLevel flag and one command:
 //
-//	LARDER.FOLLOW after position [place entry]...
+//	LARDER.FOLLOW after position [id entry]...
 //
-//	after     index of the last entry that the shard must have applied before; otherwise the command does nothing, as it was logged twice.
-//	          0: the shard begins to follow
-//	position  keyspace.Followed as of the last entry; empty: the following ends
-//	place     index and term that the entry has in the source's log, as uvarints
+//	after     index of the last source entry that the shard must have applied; on a mismatch the command is a duplicate and is ignored.
+//	          0: the shard starts following
+//	position  keyspace.Followed as of the last entry; empty: the shard stops following
+//	id        index and term of the entry in the source's log, as uvarints
 //
-// Each entry is applied as the source has applied it: its own index, term, clock and seed determine the outcome.
+// Each entry is applied exactly as on the source: its original index, term, clock and seed determine the outcome.
 
 const followCommand = "LARDER.FOLLOW"
 
@@ -29,8 +29,8 @@ type Foreign struct {
 	Data        []byte
 }
 
-// Follow makes a batch that applies entries which come after the one at index after. to is the position after them; nil: the shard ends the
-// following, and becomes one of a normal cluster.
+// Follow returns a batch that applies the source's entries that follow index after. to is the position after those entries. If to
+// is nil, the shard stops following and becomes a shard of a normal cluster.
 func Follow(after uint64, entries []Foreign, to *keyspace.Followed) *Batch {
 	position := []byte{}
 	if to != nil {
@@ -45,23 +45,23 @@ func Follow(after uint64, entries []Foreign, to *keyspace.Followed) *Batch {
 	return b
 }
 
-// isFollowed says whether an entry has another cluster's entries.
+// isFollowed reports whether an entry wraps another cluster's entries.
 func isFollowed(entry []byte) bool { return len(entry) > 0 && entry[0]&followedLevel != 0 }
 
-// following is an entry with another cluster's entries, taken apart.
-type following struct {
+// followEntry is a decoded wrapper entry.
+type followEntry struct {
 	after   uint64
-	to      *keyspace.Followed // nil: the following ends
+	to      *keyspace.Followed // nil if the shard stops following
 	entries []Foreign
 }
 
-// openFollowed takes the commands' bytes of such an entry apart.
-func openFollowed(commands []byte) (f following, err error) {
+// decodeFollowEntry decodes the LARDER.FOLLOW command of a wrapper entry.
+func decodeFollowEntry(commands []byte) (f followEntry, err error) {
 	_, args, rest, err := NextCommand(commands, nil)
 	if err != nil {
 		return f, err
 	}
-	bad := fmt.Errorf("%w: no entries of another cluster", ErrEntry)
+	bad := fmt.Errorf("%w: invalid LARDER.FOLLOW command", ErrEntry)
 	if len(args) < 3 || len(args)%2 == 0 || len(rest) > 0 || string(args[0]) != followCommand {
 		return f, bad
 	}
@@ -88,9 +88,10 @@ func openFollowed(commands []byte) (f following, err error) {
 	return f, nil
 }
 
-// follow applies an entry with another cluster's entries. Readers may come in between two of those, unless the lock is held already.
+// follow applies a wrapper entry. If locked is set, the caller holds the exclusive lock. Otherwise follow takes the lock for each
+// wrapped entry, so reads may run between them.
 func (e *Engine) follow(index uint64, h Header, commands []byte, locked bool) error {
-	f, err := openFollowed(commands)
+	f, err := decodeFollowEntry(commands)
 	if err != nil {
 		return fmt.Errorf("entry %d: %w", index, err)
 	}
@@ -98,16 +99,16 @@ func (e *Engine) follow(index uint64, h Header, commands []byte, locked bool) er
 	if locked {
 		lock, unlock = func() {}, func() {}
 	}
-	own := func() { // for changes of the note, which have this cluster's index
+	beginLocal := func() { // changes of the stored position use this cluster's index
 		e.tx.Begin(e.keys, keyspace.Writing, 0, e.keys.Clock(), h.Seed)
 		e.tx.SetIndex(index)
 		e.tx.SetLevel(h.Level)
 	}
 	lock()
 	before := e.keys.Following()
-	applies := before == nil && f.after == 0 && len(f.entries) == 0 || before != nil && before.Index == f.after // otherwise it was logged twice
+	applies := before == nil && f.after == 0 && len(f.entries) == 0 || before != nil && before.Index == f.after // otherwise it is a duplicate
 	if applies && before != nil {
-		own()
+		beginLocal()
 		e.tx.LiftFollowed()
 	}
 	unlock()
@@ -122,7 +123,7 @@ func (e *Engine) follow(index uint64, h Header, commands []byte, locked bool) er
 		}
 		if err == nil {
 			lock()
-			err = e.runEntry(logged{index, x.Index, x.Term, true}, e.keys.Advance(h.Clock), h, rest, nil)
+			err = e.runEntry(entryID{index, x.Index, x.Term, true}, e.keys.Advance(h.Clock), h, rest, nil)
 			unlock()
 		}
 		e.running.end()
@@ -132,7 +133,7 @@ func (e *Engine) follow(index uint64, h Header, commands []byte, locked bool) er
 	}
 	lock()
 	defer unlock()
-	own()
+	beginLocal()
 	if applies && (before != nil || e.tx.MayFollow(f.to)) {
 		e.tx.SetFollowed(f.to)
 	}
@@ -144,7 +145,8 @@ func (e *Engine) follow(index uint64, h Header, commands []byte, locked bool) er
 	return nil
 }
 
-// advance is the time that the commands of an entry of this cluster see. The clock of a shard that follows is the source's.
+// advance moves the shard's clock forward to a local entry's timestamp, and returns the time that the entry's commands see. On a
+// standby it ignores the timestamp, because only the source's entries move the clock.
 func (e *Engine) advance(stamp int64) (now int64) {
 	if e.keys.Following() != nil {
 		stamp = 0
@@ -152,10 +154,11 @@ func (e *Engine) advance(stamp int64) (now int64) {
 	return e.keys.Advance(stamp)
 }
 
-// ErrFollows says that a cluster followed another one itself when an entry was logged.
-var ErrFollows = errors.New("the source was a standby itself at that time: this cluster has to begin with a backup from after its promotion")
+// ErrFollows reports that the source cluster was itself a standby when it logged an entry.
+var ErrFollows = errors.New("the source was itself a standby at that time: start this cluster from a backup taken after the source's promotion")
 
-// CheckForeign says whether an entry of another cluster's log can be applied. One that cannot must not be logged: it would stop all replicas.
+// CheckForeign returns an error if an entry of another cluster's log cannot be applied. Such an entry must not be logged, because
+// it would stop all replicas.
 func CheckForeign(entry []byte) error {
 	h, rest, err := DecodeHeader(entry)
 	if err == nil && h.followed {
@@ -167,14 +170,14 @@ func CheckForeign(entry []byte) error {
 		if db, args, rest, err = NextCommand(rest, args[:0]); err != nil {
 			break
 		}
-		row := command.Lookup(args[0])
-		if row == nil {
+		cmd := command.Lookup(args[0])
+		if cmd == nil {
 			return fmt.Errorf("%w: it holds the unknown command %q", ErrFeatureLevel, args[0])
 		}
-		if row = row.Resolve(args); db >= keyspace.Databases || !row.ArityOK(len(args)) || row.Do == nil {
-			return fmt.Errorf("%w: %s with %d arguments on database %d", ErrFeatureLevel, row.Name, len(args), db)
+		if cmd = cmd.Resolve(args); db >= keyspace.Databases || !cmd.ArityOK(len(args)) || cmd.Do == nil {
+			return fmt.Errorf("%w: %s with %d arguments on database %d", ErrFeatureLevel, cmd.Name, len(args), db)
 		}
-		if row == command.Exec() {
+		if cmd == command.Exec() {
 			if _, err = command.CheckExec(args); err != nil {
 				err = execError(err)
 			}

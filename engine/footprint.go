@@ -7,23 +7,24 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
-// Footprint is what a batch may change, as cells of a filter. A key's cell is the same in every database, since some
-// commands reach into a second one. Keys may share a cell. It says too much at times, never too little.
+// Footprint is the set of keys that a batch may change, hashed to the cells of a filter. A key has the same cell in every
+// database, because some commands access a second database. Keys may share a cell, so a footprint has false positives, but no
+// false negatives.
 type Footprint struct {
-	Cells []uint16 // with repetitions
-	All   bool     // it may change any key
+	Cells []uint16 // may contain duplicates
+	All   bool     // the batch may change any key
 }
 
-// FootprintCells is how many cells there are.
+// FootprintCells is the number of distinct cells.
 const FootprintCells = 1 << 16
 
-// mostCells bounds a footprint: what touches more keys touches all.
-const mostCells = 1 << 16
+// maxCells limits the length of Footprint.Cells. A footprint with more keys covers all keys.
+const maxCells = 1 << 16
 
-// CellOf is a key's cell.
+// CellOf returns a key's cell.
 func CellOf(key []byte) uint16 { return uint16(xxh3.Hash(key)) }
 
-// Footprint is what the batch may change.
+// Footprint returns the footprint of the batch's writes.
 func (b *Batch) Footprint() (f Footprint) {
 	if b.writes == 0 {
 		return f
@@ -43,14 +44,14 @@ func (b *Batch) Footprint() (f Footprint) {
 	return f
 }
 
-// Add takes in what a command may change.
-func (f *Footprint) Add(row *command.Command, args [][]byte) {
+// Add adds the keys that a command may change.
+func (f *Footprint) Add(cmd *command.Command, args [][]byte) {
 	if f.All {
 		return
 	}
-	if row = row.Resolve(args); row == command.Exec() {
+	if cmd = cmd.Resolve(args); cmd == command.Exec() {
 		if command.EachNested(args, func(c command.Nested) error {
-			if c.Row == nil || c.Row == row {
+			if c.Row == nil || c.Row == cmd {
 				return command.ErrExec
 			}
 			if c.Row.Flags&command.Write != 0 {
@@ -62,9 +63,9 @@ func (f *Footprint) Add(row *command.Command, args [][]byte) {
 		}
 		return
 	}
-	var d declared
-	keys, known := d.known(row, args)
-	if !known || len(f.Cells)+len(keys) > mostCells {
+	var d keyFinder
+	keys, known := d.completeKeys(cmd, args)
+	if !known || len(f.Cells)+len(keys) > maxCells {
 		f.all()
 		return
 	}
@@ -75,18 +76,18 @@ func (f *Footprint) Add(row *command.Command, args [][]byte) {
 
 func (f *Footprint) all() { f.Cells, f.All = nil, true }
 
-// known is the keys that a command names, and whether it can change no others.
-func (d *declared) known(row *command.Command, args [][]byte) (keys []keyspace.Key, known bool) {
-	if row.Flags&(command.TouchesAll|command.RunsScript) != 0 || row.Flags&command.MovableKeys != 0 && len(row.Keys) == 0 {
+// completeKeys returns the keys that a command names. known is false if the command may also change other keys.
+func (d *keyFinder) completeKeys(cmd *command.Command, args [][]byte) (keys []keyspace.Key, known bool) {
+	if cmd.Flags&(command.TouchesAll|command.RunsScript) != 0 || cmd.Flags&command.MovableKeys != 0 && len(cmd.Keys) == 0 {
 		return nil, false
 	}
-	for i := range row.Keys {
-		if row.Keys[i].Use&command.Incomplete != 0 {
+	for i := range cmd.Keys {
+		if cmd.Keys[i].Use&command.Incomplete != 0 {
 			return nil, false
 		}
 	}
-	if _, err := row.KeyPositions(args, nil); err != nil {
+	if _, err := cmd.KeyPositions(args, nil); err != nil {
 		return nil, false
 	}
-	return d.add(nil, row, 0, args), true
+	return d.add(nil, cmd, 0, args), true
 }

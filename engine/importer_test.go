@@ -53,7 +53,7 @@ func TestEntriesOfImporters(t *testing.T) {
 		importer bool
 		key      string
 	}{{5, false, "a"}, {keyspace.Databases - 1, true, "b"}, {keyspace.Databases - 1, false, "c"}} {
-		importer := isImporters(rest)
+		importer := isImporterCommand(rest)
 		var db int
 		var args [][]byte
 		if db, args, rest, err = NextCommand(rest, nil); err != nil || db != want.db || importer != want.importer || string(args[1]) != want.key {

@@ -8,11 +8,12 @@ import (
 	"github.com/larder-db/larder/engine/store"
 )
 
-// Install goes over to another replica's state, which r has been given completely (Finish). Nobody reads or applies
-// meanwhile; long reads under way are waited for until ctx ends, new ones are refused. Holders of the engine continue with
-// the new state. No Apply and no checkpoint may be under way.
+// Install replaces the shard's state with another replica's, which r holds; r.Finish must have been called. It refuses new long
+// reads, and waits for running ones until ctx is done. Reads block during the switch, and existing references to the engine then
+// see the new state. No Apply or checkpoint may be in progress.
 //
-// If it fails the engine is as before, unless Durable has changed: then the state is not usable, and the process has to end.
+// If Install fails, the engine is unchanged, unless the result of Durable has changed. In that case the state is unusable, and
+// the process must exit.
 func (e *Engine) Install(ctx context.Context, r *store.Replacement) error {
 	if index, at := r.Meta().Index, e.applied.Load(); index < at {
 		return fmt.Errorf("install the state at %d: entry %d has been applied", index, at)
@@ -42,10 +43,10 @@ func (e *Engine) install(ctx context.Context, r *store.Replacement) error {
 	return nil
 }
 
-// Seed is the hash seed that a checkpoint's state has.
+// Seed returns the hash seed in a checkpoint's state.
 func Seed(state []byte) (uint64, error) { return keyspace.StateSeed(state) }
 
-// SummarizeState says what a checkpoint's state tells of its shard. It fails if this build cannot open it.
+// SummarizeState returns a summary of the shard from a checkpoint's state. It fails if this build cannot open the state.
 func SummarizeState(state []byte) (keyspace.StateSummary, error) {
 	return keyspace.SummarizeState(state)
 }

@@ -11,7 +11,7 @@ import (
 type needs struct {
 	values []keyspace.Key
 	heads  []keyspace.Key // of blind commands
-	finder declared
+	finder keyFinder
 }
 
 func (n *needs) reset() { n.values, n.heads = n.values[:0], n.heads[:0] }
@@ -28,8 +28,8 @@ func (n *needs) ofEntry(commands []byte, feeds *keyspace.FeedSet) {
 		if db, d.args, commands, err = NextCommand(commands, d.args[:0]); err != nil || db >= keyspace.Databases {
 			return // Apply reports it
 		}
-		if row := command.Lookup(d.args[0]); row != nil {
-			n.add(row, db, d.args)
+		if cmd := command.Lookup(d.args[0]); cmd != nil {
+			n.add(cmd, db, d.args)
 		}
 	}
 }
@@ -45,18 +45,18 @@ func (n *needs) promoteOldValues(feeds *keyspace.FeedSet) {
 	})
 }
 
-func (n *needs) add(row *command.Command, db int, args [][]byte) {
+func (n *needs) add(cmd *command.Command, db int, args [][]byte) {
 	switch {
-	case row == command.Exec() && row.ArityOK(len(args)):
+	case cmd == command.Exec() && cmd.ArityOK(len(args)):
 		_ = command.EachNested(args, func(c command.Nested) error { // Apply reports the error
-			if c.Row != nil && c.Row != row {
+			if c.Row != nil && c.Row != cmd {
 				n.add(c.Row, c.DB, c.Args)
 			}
 			return nil
 		})
-	case row.Blind(args):
-		n.heads = n.finder.add(n.heads, row, db, args)
+	case cmd.Blind(args):
+		n.heads = n.finder.add(n.heads, cmd, db, args)
 	default:
-		n.values = n.finder.add(n.values, row, db, args)
+		n.values = n.finder.add(n.values, cmd, db, args)
 	}
 }

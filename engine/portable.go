@@ -9,33 +9,33 @@ import (
 	"github.com/larder-db/larder/engine/command"
 )
 
-// Exact says whether a command of Portable does elsewhere what it did here. SPOP draws members by the entry's seed and the order of
-// the set, which the log does not have. Elsewhere it removes as many members, but other ones.
+// Exact reports whether a command returned by Portable has the same effect on another server. SPOP does not: it picks members by
+// the entry's seed and the set's order, which is not logged, so another server removes as many members, but different ones.
 func Exact(args [][]byte) bool { return !bytes.EqualFold(args[0], []byte("SPOP")) }
 
-// NeedsNewer says whether a command of Portable does nothing on Redis 7.0: a condition on a digest, INCREX BYFLOAT with
-// bounds, the deadline of a hash's field, or RESTORE of what Redis 7.4 has written.
+// NeedsNewer reports whether a command returned by Portable has no effect on Redis 7.0. This applies to conditions on a digest,
+// INCREX BYFLOAT with bounds, deadlines of hash fields, and RESTORE of a payload in the format of Redis 7.4.
 func NeedsNewer(args [][]byte) bool {
 	return len(args) > 1 && string(args[0]) == "EVAL" && string(args[1]) == command.OnlyNewer
 }
 
-// PortableCommand is a command for a Redis.
+// PortableCommand is a command that can be sent to a Redis server.
 type PortableCommand struct {
-	DB   int // that has to be selected; -1: any
+	DB   int // the database to select first, or -1 for any
 	Args [][]byte
 }
 
-// Portable rewrites a logged command, and a transaction into its MULTI, its commands and EXEC. Reads of the transaction are left out,
-// and all of it if it did nothing. A command that could block elsewhere, such as an importer's BLPOP, becomes a transaction too. term
-// is the entry's, and now the time by which it was applied: the greatest clock of an entry so far.
+// Portable translates a logged command into commands for Redis. A transaction becomes MULTI, its writes and EXEC, or nothing if
+// it had no effect. A command that could block on another server, such as an importer's BLPOP, is also wrapped in a transaction.
+// clock and term are the entry's, and now is the time at which it was applied: the highest clock of any entry so far.
 func Portable(db int, args [][]byte, clock, now int64, term uint64) (out []PortableCommand) {
 	if !command.FillHolds(args, term) {
 		return nil
 	}
 	if string(bytes.ToUpper(args[0])) != command.Exec().Name {
 		for _, a := range portable(args, clock, now) {
-			if mayWait(a) {
-				out = append(out, begins, PortableCommand{db, a}, ends)
+			if mayBlock(a) {
+				out = append(out, multiCommand, PortableCommand{db, a}, execCommand)
 				continue
 			}
 			out = append(out, PortableCommand{db, a})
@@ -46,7 +46,7 @@ func Portable(db int, args [][]byte, clock, now int64, term uint64) (out []Porta
 	if err != nil || g.Term != 0 && g.Term != term || g.Deadline != 0 && now > g.Deadline {
 		return nil
 	}
-	out = append(out, begins)
+	out = append(out, multiCommand)
 	err = command.EachNested(args, func(c command.Nested) error {
 		if c.Row != nil && c.Row.Flags&command.Write != 0 && command.FillHolds(c.Args, term) {
 			for _, a := range portable(c.Args, clock, now) {
@@ -58,35 +58,35 @@ func Portable(db int, args [][]byte, clock, now int64, term uint64) (out []Porta
 	if err != nil || len(out) == 1 {
 		return nil
 	}
-	return append(out, ends)
+	return append(out, execCommand)
 }
 
-// begins and ends stand around commands between which nothing waits.
-var begins, ends = PortableCommand{-1, [][]byte{[]byte("MULTI")}}, PortableCommand{-1, [][]byte{[]byte("EXEC")}}
+// multiCommand and execCommand enclose a transaction, in which no command blocks.
+var multiCommand, execCommand = PortableCommand{-1, [][]byte{[]byte("MULTI")}}, PortableCommand{-1, [][]byte{[]byte("EXEC")}}
 
-// mayWait says whether a Redis may have a client wait that sends it this command.
-func mayWait(args [][]byte) bool {
-	row := command.Lookup(args[0])
-	if row == nil || row.Flags&command.Blocking == 0 || !row.ArityOK(len(args)) {
+// mayBlock reports whether Redis may block a client that sends this command.
+func mayBlock(args [][]byte) bool {
+	cmd := command.Lookup(args[0])
+	if cmd == nil || cmd.Flags&command.Blocking == 0 || !cmd.ArityOK(len(args)) {
 		return false
 	}
-	_, entries := command.WantsEntries(row, args)
-	return entries || row.Waits(args)
+	_, entries := command.WantsEntries(cmd, args)
+	return entries || cmd.Waits(args)
 }
 
-// portable rewrites a logged command into commands for a Redis that gets them at another time. Times to live relative
-// to the entry's clock become absolute, and Larder's own commands become Redis's. A command that has no counterpart
-// gives none. Neither do the commands on index definitions, because the engine cannot decode a definition.
+// portable translates one logged command into commands for a Redis server that runs them at a later time. TTLs relative to the
+// entry's clock become absolute, and Larder's internal commands become their Redis equivalents. It returns nothing for a command
+// without an equivalent, or for commands on index definitions, which the engine cannot decode.
 //
-// Read at the times at which they were applied, the commands do what they did. Read later, a deadline that lies between the
-// entry's clock and the time of reading hides the key from the commands that followed. A key that was then renewed, kept
-// (PERSIST) or copied is lost, and what was added to it begins anew. To say otherwise takes the state, not the log alone:
-// whether EXPIRE GT or SET KEEPTTL change a deadline depends on it, and the log begins after a checkpoint. For the same
-// reason SPOP is passed on as it is: another server removes as many members, drawn anew. An importer's command may be for a key that had
-// ended by the entry's clock, too: elsewhere it finds none.
+// If the commands run at their original times, they have their original effects. If they run later, a deadline between the
+// entry's clock and that time hides the key from subsequent commands. A key that was then renewed, persisted or copied is lost,
+// and additions to it start from an empty key. Avoiding this would require the state as well as the log: whether EXPIRE GT or SET
+// KEEPTTL changes a deadline depends on the state, and the log starts after a checkpoint. For the same reason SPOP is passed on
+// unchanged, and another server removes as many members, chosen again at random. An importer's command may also refer to a key
+// that had expired by the entry's clock, which another server does not find.
 func portable(args [][]byte, clock, now int64) [][][]byte {
-	row := command.Lookup(args[0])
-	if row != nil && row.RefusedAsLogged(args) {
+	cmd := command.Lookup(args[0])
+	if cmd != nil && cmd.RefusedAsLogged(args) {
 		return nil
 	}
 	if out, lacks := command.ForRedis7(args, clock); lacks {
@@ -101,38 +101,38 @@ func portable(args [][]byte, clock, now int64) [][][]byte {
 	case "LARDER.POPULATE":
 		return [][][]byte{append([][]byte{[]byte("DEBUG"), []byte("POPULATE")}, args[1:]...)}
 	case "EXPIRE", "PEXPIRE":
-		return [][][]byte{absolute(args, 2, "PEXPIREAT", clock, unit(name == "PEXPIRE"))}
+		return [][][]byte{absolute(args, 2, "PEXPIREAT", clock, unitMillis(name == "PEXPIRE"))}
 	case "SEXPIRE", "SPEXPIRE":
-		return [][][]byte{absolute(args, 2, "SPEXPIREAT", clock, unit(name == "SPEXPIRE"))}
-	case "HIMPORT": // PAIRS: no Redis has it
+		return [][][]byte{absolute(args, 2, "SPEXPIREAT", clock, unitMillis(name == "SPEXPIRE"))}
+	case "HIMPORT": // HIMPORT PAIRS does not exist in Redis
 		if len(args) > 4 {
 			return [][][]byte{{[]byte("DEL"), args[2]}, append([][]byte{[]byte("HSET")}, args[2:]...)}
 		}
 	case "SETEX", "PSETEX":
 		if len(args) == 4 {
-			return [][][]byte{absolute([][]byte{[]byte("SET"), args[1], args[3], []byte("PXAT"), args[2]}, 4, "SET", clock, unit(name == "PSETEX"))}
+			return [][][]byte{absolute([][]byte{[]byte("SET"), args[1], args[3], []byte("PXAT"), args[2]}, 4, "SET", clock, unitMillis(name == "PSETEX"))}
 		}
 	case "SET", "GETEX", "SADDEX":
 		return [][][]byte{absoluteOption(args, clock)}
 	case "XADD":
-		return [][][]byte{datedEntry(args, clock)}
+		return [][][]byte{timestampedXAdd(args, clock)}
 	case "LARDER.RESTORE", "LARDER.RESTORE-ASKING":
 		return [][][]byte{command.RestoreForRedis7(absoluteRestore(append([][]byte{[]byte("RESTORE")}, args[1:]...), clock))}
 	case "RESTORE", "RESTORE-ASKING":
 		return [][][]byte{absoluteRestore(append([][]byte{[]byte("RESTORE")}, args[1:]...), clock)}
 	}
 	switch {
-	case row == nil:
-	case row.Beyond():
+	case cmd == nil:
+	case cmd.Beyond():
 		args = command.Unlogged(args)
-	case row.Internal():
+	case cmd.Internal():
 		return nil
 	}
 	return [][][]byte{args}
 }
 
-// portableEviction tells an eviction as a DEL. Of keys that had to have a time to live, each is moved into the past if it
-// has one.
+// portableEviction translates an eviction into DEL. If the eviction applies only to keys with a TTL, each key instead gets a
+// PEXPIREAT in the past, with XX.
 func portableEviction(args [][]byte) (out [][][]byte) {
 	if len(args) < 3 {
 		return nil
@@ -146,15 +146,16 @@ func portableEviction(args [][]byte) (out [][][]byte) {
 	return out
 }
 
-func unit(millis bool) int64 {
+// unitMillis returns the length of a command's time unit in milliseconds: 1 if millis is set, otherwise 1000.
+func unitMillis(millis bool) int64 {
 	if millis {
 		return 1
 	}
 	return 1000
 }
 
-// absolute replaces the relative time at position at by an absolute one, and the command's name. A number that is no
-// number stays: the command was refused, and will be again.
+// absolute returns a copy of args with the given command name, in which the relative time args[at] is replaced by Unix
+// milliseconds. If that argument is missing or not an integer, it returns args: the command failed, and will fail again.
 func absolute(args [][]byte, at int, name string, clock, unit int64) [][]byte {
 	if len(args) <= at {
 		return args
@@ -180,14 +181,14 @@ func absoluteOption(args [][]byte, clock int64) [][]byte {
 		if !seconds && !bytes.EqualFold(args[i], []byte("PX")) {
 			continue
 		}
-		out := absolute(args, i+1, string(args[0]), clock, unit(!seconds))
+		out := absolute(args, i+1, string(args[0]), clock, unitMillis(!seconds))
 		out[i] = []byte("PXAT")
 		return out
 	}
 	return args
 }
 
-// absoluteRestore adds ABSTTL to a RESTORE with a relative time to live.
+// absoluteRestore converts the relative TTL of a RESTORE into a deadline, and adds ABSTTL.
 func absoluteRestore(args [][]byte, clock int64) [][]byte {
 	for _, a := range args[min(len(args), 4):] {
 		if bytes.EqualFold(a, []byte("ABSTTL")) {
@@ -200,8 +201,8 @@ func absoluteRestore(args [][]byte, clock int64) [][]byte {
 	return append(absolute(args, 2, string(args[0]), clock, 1), []byte("ABSTTL"))
 }
 
-// datedEntry is an XADD that gives its entry the time at which it was applied, where the server was to choose the ID.
-func datedEntry(args [][]byte, clock int64) [][]byte {
+// timestampedXAdd replaces the ID "*" of an XADD with "<clock>-*", so that the stream entry keeps its original timestamp.
+func timestampedXAdd(args [][]byte, clock int64) [][]byte {
 	at := 2
 options:
 	for ; at < len(args); at++ {

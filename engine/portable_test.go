@@ -110,7 +110,7 @@ func TestPortableKeepsUntimedKeys(t *testing.T) {
 			_, entry := g.batch()
 			_, rest, err := DecodeHeader(entry)
 			for err == nil && len(rest) > 0 {
-				var d declared
+				var d keyFinder
 				var args [][]byte
 				if _, args, rest, err = NextCommand(rest, nil); err != nil {
 					t.Fatal(err)

@@ -8,79 +8,80 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 )
 
-// Reader answers reads at once, on an event loop: it takes the shared lock once for a run of commands. It belongs to
-// one loop.
+// Reader serves reads from memory on an event loop. It takes the shared lock once for a series of commands. It is owned by one
+// loop.
 type Reader struct {
 	engine  *Engine
 	tx      keyspace.Tx
-	declare declared
+	finder  keyFinder
 	needs   needs
 	refusal Refusal
 }
 
-// NewReader makes a reader.
+// NewReader returns a new Reader.
 func (e *Engine) NewReader() *Reader { return &Reader{engine: e} }
 
-// Begin takes the shared lock. now is the time by which keys are judged, Unix milliseconds; seed is what RANDOMKEY and
-// its kin draw from.
+// Begin takes the shared lock. now is the time against which deadlines are checked, in Unix milliseconds. seed seeds commands
+// such as RANDOMKEY.
 func (r *Reader) Begin(now int64, seed uint64) {
 	r.engine.keys.RLock()
 	r.tx.Begin(r.engine.keys, keyspace.Reading, 0, now, seed)
 }
 
-// Expect notes, between Begin and End, that a command will run soon.
-func (r *Reader) Expect(row *command.Command, db int, args [][]byte) {
-	if at := row.FirstKey(); at > 0 && at < len(args) {
+// Expect announces a command that will run soon, so that Approach can prefetch its key. It is called between Begin and End.
+func (r *Reader) Expect(cmd *command.Command, db int, args [][]byte) {
+	if at := cmd.FirstKey(); at > 0 && at < len(args) {
 		r.tx.Expect(db, args[at], args[at+1:])
 	}
 }
 
-// Approach finds the expected commands' keys, for all of them together.
+// Approach looks up the keys of all announced commands together.
 func (r *Reader) Approach() { r.tx.Approach() }
 
-// SetNoTouch says whether the reads that follow do not count as uses of their keys.
+// SetNoTouch sets whether subsequent reads leave the access statistics of their keys unchanged.
 func (r *Reader) SetNoTouch(on bool) { r.tx.SetNoTouch(on) }
 
-// SetImporter says whether the reads that follow are an importer's: nothing is Due for them.
+// SetImporter sets whether subsequent reads come from an importer, for which no key is Due.
 func (r *Reader) SetImporter(on bool) { r.tx.SetImporter(on) }
 
-// Outcome says what became of a read.
+// Outcome is the result of an attempt to serve a read from memory.
 type Outcome int
 
 const (
-	// Answered: the reply is complete.
+	// Answered means that the reply is complete.
 	Answered Outcome = iota
-	// Cold: the store has to be asked; the reply is not to be used. Engine.Detached answers.
+	// Cold means that the read needs data that is not in memory. The caller must discard the reply, and use Engine.Detached.
 	Cold
-	// Due: a key has to be deleted first because its time has come; the reply is not to be used.
+	// Due means that an expired key must be deleted first. The caller must discard the reply.
 	Due
-	// NotOwned: the shard does not own the slot of one of the keys; nothing was written. Reader.Refusal says which.
+	// NotOwned means that the shard does not own the slot of one of the keys. No reply was written. Reader.Refusal returns the slot.
 	NotOwned
-	// Changes: the command is a script that would change something. It has to go to the log; the reply is not to be used.
+	// Changes means that the command is a script that tried to write, and must go through the log. The caller must discard the
+	// reply.
 	Changes
 )
 
 // Do runs one read between Begin and End.
-func (r *Reader) Do(row *command.Command, db int, args [][]byte, w reply.Writer) (Outcome, error) {
-	return r.do(row, db, args, false, w)
+func (r *Reader) Do(cmd *command.Command, db int, args [][]byte, w reply.Writer) (Outcome, error) {
+	return r.do(cmd, db, args, false, w)
 }
 
-// DoPast is Do for a replica, which cannot delete a key whose time has come: it counts as absent, and nothing is Due.
-func (r *Reader) DoPast(row *command.Command, db int, args [][]byte, w reply.Writer) (Outcome, error) {
-	return r.do(row, db, args, true, w)
+// DoPast is like Do for a replica, which cannot delete expired keys. It treats them as absent, and never returns Due.
+func (r *Reader) DoPast(cmd *command.Command, db int, args [][]byte, w reply.Writer) (Outcome, error) {
+	return r.do(cmd, db, args, true, w)
 }
 
-func (r *Reader) do(row *command.Command, db int, args [][]byte, past bool, w reply.Writer) (Outcome, error) {
+func (r *Reader) do(cmd *command.Command, db int, args [][]byte, past bool, w reply.Writer) (Outcome, error) {
 	r.tx.Again(keyspace.Reading, db)
-	row = row.Resolve(args)
+	cmd = cmd.Resolve(args)
 	var refused bool
-	if r.refusal, refused = r.declare.refused(r.engine.keys.Slots(), row, args); refused {
+	if r.refusal, refused = r.finder.refused(r.engine.keys.Slots(), cmd, args); refused {
 		return NotOwned, nil
 	}
-	if r.engine.Behind() && r.behind(row, db, args) || r.engine.broken.Load() {
+	if r.engine.Behind() && r.behind(cmd, db, args) || r.engine.broken.Load() {
 		return Cold, nil
 	}
-	row.Answer(&r.tx, args, w)
+	cmd.Answer(&r.tx, args, w)
 	switch {
 	case r.tx.Err() != nil:
 		return Answered, r.tx.Err()
@@ -88,154 +89,158 @@ func (r *Reader) do(row *command.Command, db int, args [][]byte, past bool, w re
 		return Changes, nil
 	case r.tx.Due() && !past:
 		return Due, nil
-	case r.tx.Cold(), r.tx.Due() && (row.Flags&command.RunsScript != 0 || row == command.Exec()): // these end where they meet a key that is due
+	case r.tx.Cold(), r.tx.Due() && (cmd.Flags&command.RunsScript != 0 || cmd == command.Exec()): // scripts and transactions stop at an expired key
 		return Cold, nil
 	}
 	return Answered, nil
 }
 
-// behind says whether something that the read may look at is not applied yet.
-func (r *Reader) behind(row *command.Command, db int, args [][]byte) bool {
-	if !row.NamesAll(args) {
+// behind reports whether the read may depend on deferred commands that are not applied yet.
+func (r *Reader) behind(cmd *command.Command, db int, args [][]byte) bool {
+	if !cmd.NamesAll(args) {
 		return true
 	}
-	r.declare.keys = r.declare.add(r.declare.keys[:0], row, db, args)
-	return r.engine.keys.Behind(r.declare.keys)
+	r.finder.keys = r.finder.add(r.finder.keys[:0], cmd, db, args)
+	return r.engine.keys.Behind(r.finder.keys)
 }
 
 // CollectCold adds the cold keys that a read names to a set. If there are none, it adds the first cold nodes that a read of a few elements
 // needs. It is called between Begin and End.
-func (r *Reader) CollectCold(set *keyspace.ColdSet, row *command.Command, db int, args [][]byte) {
+func (r *Reader) CollectCold(set *keyspace.ColdSet, cmd *command.Command, db int, args [][]byte) {
 	before := set.Len()
 	r.needs.reset()
-	r.needs.add(row, db, args)
+	r.needs.add(cmd, db, args)
 	r.engine.keys.CollectCold(set, r.needs.values)
 	r.engine.keys.CollectColdHeads(set, r.needs.heads)
-	row = row.Resolve(args)
-	if set.Len() > before || row.Flags&(command.Fast|command.Write) != command.Fast || !r.engine.keys.HasColdNodes(r.needs.values) {
+	cmd = cmd.Resolve(args)
+	if set.Len() > before || cmd.Flags&(command.Fast|command.Write) != command.Fast || !r.engine.keys.HasColdNodes(r.needs.values) {
 		return
 	}
 	r.tx.Again(keyspace.Reading, db)
-	r.tx.CollectMisses(set, func() { row.Do(&r.tx, args, reply.Discard) })
+	r.tx.CollectMisses(set, func() { cmd.Do(&r.tx, args, reply.Discard) })
 }
 
-// Refusal says why the read that was NotOwned was not run.
+// Refusal returns the reason for the last NotOwned outcome.
 func (r *Reader) Refusal() Refusal { return r.refusal }
 
-// Lookups is how many keys the last read has looked up that were there, and that were not.
+// Lookups returns the numbers of keys that the last read found and did not find.
 func (r *Reader) Lookups() (hits, misses int) { return r.tx.Lookups() }
 
-// Missed are the keys that the last read has not found, if a listener wants to know of such.
+// Missed returns the keys that the last read did not find. They are collected only if a listener has subscribed to key misses.
 func (r *Reader) Missed() []keyspace.Key { return r.tx.Missed() }
 
-// Bulky says whether a read's keys hold a large collection: then the read may take long, and should not ride in an entry,
-// under the exclusive lock.
-func (r *Reader) Bulky(row *command.Command, db int, args [][]byte) bool {
-	r.declare.keys = r.declare.add(r.declare.keys[:0], row, db, args)
-	return r.engine.keys.AnyLarge(r.declare.keys)
+// Bulky reports whether any of a read's keys holds a large collection. Such a read may be slow, and should not be added to a
+// batch, where it would run under the exclusive lock.
+func (r *Reader) Bulky(cmd *command.Command, db int, args [][]byte) bool {
+	r.finder.keys = r.finder.add(r.finder.keys[:0], cmd, db, args)
+	return r.engine.keys.AnyLarge(r.finder.keys)
 }
 
-// Bytes is how many bytes a read's keys hold, as far as they are in memory. It is not for a reader that has begun.
-func (r *Reader) Bytes(row *command.Command, db int, args [][]byte) int {
-	r.declare.keys = r.declare.add(r.declare.keys[:0], row, db, args)
-	return r.engine.keys.Bytes(r.declare.keys)
+// Bytes returns the size of those of a read's keys that are in memory. It must not be called between Begin and End.
+func (r *Reader) Bytes(cmd *command.Command, db int, args [][]byte) int {
+	r.finder.keys = r.finder.add(r.finder.keys[:0], cmd, db, args)
+	return r.engine.keys.Bytes(r.finder.keys)
 }
 
-// leastOffset is up to which position in a string nobody looks how long the string is, bytes.
-const leastOffset = 4 << 10
+// minCheckedOffset is the offset into a string, in bytes, up to which Growth does not check the string's current length.
+const minCheckedOffset = 4 << 10
 
-// Growth is how many bytes a write may add to memory beside its arguments. It takes the lock, so it is not called between Begin and End.
-func (r *Reader) Growth(row *command.Command, db int, args [][]byte) int64 {
-	n := row.Growth(args)
+// Growth returns the number of bytes that a write may add to memory, in addition to its arguments. It takes the lock, so it must
+// not be called between Begin and End.
+func (r *Reader) Growth(cmd *command.Command, db int, args [][]byte) int64 {
+	n := cmd.Growth(args)
 	switch {
 	case n == command.UnknownGrowth:
-	case row.Copies(args):
-		r.declare.keys = r.declare.add(r.declare.keys[:0], row, db, args)
-		n += r.engine.keys.Weigh(r.declare.keys)
-	case row.Grows == command.GrowsToOffset && n > leastOffset:
-		r.declare.keys = r.declare.add(r.declare.keys[:0], row, db, args)
-		if r.engine.keys.InMemory(r.declare.keys) >= row.Offset(args) { // the string is as long already
+	case cmd.Copies(args):
+		r.finder.keys = r.finder.add(r.finder.keys[:0], cmd, db, args)
+		n += r.engine.keys.Weigh(r.finder.keys)
+	case cmd.Grows == command.GrowsToOffset && n > minCheckedOffset:
+		r.finder.keys = r.finder.add(r.finder.keys[:0], cmd, db, args)
+		if r.engine.keys.InMemory(r.finder.keys) >= cmd.Offset(args) { // the string is already long enough
 			n = 0
 		}
 	}
 	return n
 }
 
-// End gives the lock back.
+// End releases the shared lock.
 func (r *Reader) End() { r.engine.keys.RUnlock() }
 
-// Detached answers a read without holding the lock while it runs: one that may take long, or whose keys are cold. It
-// may wait for the disk, so it is not called on an event loop. due: a key, or a field of a hash, has to be deleted first, and what
-// was written to w is not to be used. Where the shard does not own a key's slot, nothing is written either, and the error is a Refusal.
-func (e *Engine) Detached(row *command.Command, db int, args [][]byte, now int64, seed uint64, w reply.Writer) (due bool, err error) {
-	if command.RunsScripts(row, args) {
-		_, err = e.DetachedScript(row, db, args, now, seed, nil, w)
+// Detached serves a slow read, or one with cold keys, without holding the lock while the command runs. It may block on disk I/O,
+// so it must not be called on an event loop. If due is true, an expired key or hash field must be deleted first, and the caller
+// must discard the reply. If the shard does not own a key's slot, no reply is written, and the error wraps a Refusal.
+func (e *Engine) Detached(cmd *command.Command, db int, args [][]byte, now int64, seed uint64, w reply.Writer) (due bool, err error) {
+	if command.RunsScripts(cmd, args) {
+		_, err = e.DetachedScript(cmd, db, args, now, seed, nil, w)
 		return false, err
 	}
-	d, keys, all := detachable(&row, db, args)
+	d, keys, all := detachedKeys(&cmd, db, args)
 	before := e.keys.Slots()
 	var refusal error
-	due, err = e.keys.Detach(keys, all, db, now, seed, func(tx *keyspace.Tx) { refusal = e.runDetached(tx, d, before, row, args, w) })
+	due, err = e.keys.Detach(keys, all, db, now, seed, func(tx *keyspace.Tx) { refusal = e.runDetached(tx, d, before, cmd, args, w) })
 	return due, errors.Join(err, refusal, e.CheckIntact())
 }
 
-// DetachedPast is Detached for a replica, which cannot delete a key whose time has come: it counts as absent.
-func (e *Engine) DetachedPast(row *command.Command, db int, args [][]byte, now int64, seed uint64, w reply.Writer) error {
-	if command.RunsScripts(row, args) {
-		_, err := e.DetachedScript(row, db, args, now, seed, nil, w)
+// DetachedPast is like Detached for a replica, which cannot delete expired keys. It treats them as absent.
+func (e *Engine) DetachedPast(cmd *command.Command, db int, args [][]byte, now int64, seed uint64, w reply.Writer) error {
+	if command.RunsScripts(cmd, args) {
+		_, err := e.DetachedScript(cmd, db, args, now, seed, nil, w)
 		return err
 	}
-	d, keys, all := detachable(&row, db, args)
+	d, keys, all := detachedKeys(&cmd, db, args)
 	before := e.keys.Slots()
 	var refusal error
-	err := e.keys.DetachPast(keys, all, db, now, seed, func(tx *keyspace.Tx) { refusal = e.runDetached(tx, d, before, row, args, w) })
+	err := e.keys.DetachPast(keys, all, db, now, seed, func(tx *keyspace.Tx) { refusal = e.runDetached(tx, d, before, cmd, args, w) })
 	return errors.Join(err, refusal, e.CheckIntact())
 }
 
-// DetachedScript is Detached for scripts, and transactions with scripts, which see all keys as of one moment; those whose time has come
-// are absent. changes: a script has come to a change, and the reply is not to be used. stop is asked now and then whether to go on.
-func (e *Engine) DetachedScript(row *command.Command, db int, args [][]byte, now int64, seed uint64, stop func() error, w reply.Writer) (changes bool, err error) {
+// DetachedScript is like Detached for scripts, and for transactions with scripts. They see all keys at one point in time, and
+// treat expired keys as absent. If changes is true, a script tried to write, and the caller must discard the reply. stop is
+// polled periodically, and aborts the script by returning an error.
+func (e *Engine) DetachedScript(cmd *command.Command, db int, args [][]byte, now int64, seed uint64, stop func() error, w reply.Writer) (changes bool, err error) {
 	var refusal error
 	err = e.keys.DetachWhole(db, now, seed, stop, func(tx *keyspace.Tx) {
-		if r, refused := new(declared).refused(tx.Slots(), row, args); refused {
+		if r, refused := new(keyFinder).refused(tx.Slots(), cmd, args); refused {
 			refusal = r
 			return
 		}
-		row.Run(tx, args, w)
+		cmd.Run(tx, args, w)
 		changes = tx.WouldChange()
 	})
 	return changes, errors.Join(err, refusal, e.CheckIntact())
 }
 
-// KeepsScript says whether a later entry may name a script by its hash: the state has it, and so has the log that is left.
+// KeepsScript reports whether a later entry may refer to a script by its hash: the state has the script, and its source is in an
+// entry after the last checkpoint.
 func (e *Engine) KeepsScript(hash string) bool {
 	durable, _, _, _, _ := e.Durable()
 	return e.keys.KeepsScript(hash, durable)
 }
 
-// FunctionReads says whether there is a function of that name that says of itself that it changes nothing.
+// FunctionReads reports whether a function with this name exists and is declared read-only.
 func (e *Engine) FunctionReads(name []byte) bool {
 	return command.FunctionReads(e.keys.Libraries(), name)
 }
 
-// detachable resolves the row, and says what has to be at hand for it.
-func detachable(row **command.Command, db int, args [][]byte) (d *declared, keys []keyspace.Key, all bool) {
-	d = &declared{}
-	*row = (*row).Resolve(args)
-	return d, d.add(nil, *row, db, args), (*row).Flags&command.LongRead != 0 && len((*row).Keys) == 0
+// detachedKeys resolves *cmd to its subcommand, and returns the keys that a detached read needs. all is true if it needs the
+// whole keyspace.
+func detachedKeys(cmd **command.Command, db int, args [][]byte) (d *keyFinder, keys []keyspace.Key, all bool) {
+	d = &keyFinder{}
+	*cmd = (*cmd).Resolve(args)
+	return d, d.add(nil, *cmd, db, args), (*cmd).Flags&command.LongRead != 0 && len((*cmd).Keys) == 0
 }
 
-// runDetached runs the read over its copies. They are younger than the table of slots before. A slot that this table and
-// the present one count as owned was owned when they were made.
-func (e *Engine) runDetached(tx *keyspace.Tx, d *declared, before *keyspace.SlotTable, row *command.Command, args [][]byte, w reply.Writer) error {
+// runDetached runs a read on its copies of the keys, or returns a Refusal. before is the slot table from before the copies were
+// made. A slot that is owned both in before and in the current table was owned when they were made.
+func (e *Engine) runDetached(tx *keyspace.Tx, d *keyFinder, before *keyspace.SlotTable, cmd *command.Command, args [][]byte, w reply.Writer) error {
 	t := e.keys.Slots()
-	r, refused := d.refused(t, row, args)
+	r, refused := d.refused(t, cmd, args)
 	if !refused && t != before {
-		r, refused = d.refused(before, row, args)
+		r, refused = d.refused(before, cmd, args)
 	}
 	if refused {
 		return r
 	}
-	row.Run(tx, args, w)
+	cmd.Run(tx, args, w)
 	return nil
 }

@@ -8,12 +8,12 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
-// replayWork is what Apply has done, as far as it would have to be done again to replay it.
+// replayWork measures the work of Apply that a replay would have to repeat.
 type replayWork struct {
 	commands, bytes int64
 }
 
-// workCounter is a replayWork that is counted while others read it.
+// workCounter is a replayWork that can be read while it is updated.
 type workCounter struct {
 	commands, bytes atomic.Int64
 }
@@ -27,8 +27,8 @@ func (c *workCounter) store(w replayWork) {
 	c.bytes.Store(w.bytes)
 }
 
-// Costs of a replay, measured on a two-core machine. 6 million SETs of 64 bytes took 4 s. Loading a cold slot takes about
-// 0.45 µs a key, shared by two cores, and a cold key alone takes some 4 µs.
+// Estimated costs of a replay on a two-core machine: per command, per byte of an entry, per key of a cold slot that is loaded
+// whole, and per cold key that is loaded individually.
 const (
 	commandCost = 600 * time.Nanosecond
 	byteCost    = time.Nanosecond
@@ -36,14 +36,13 @@ const (
 	coldKeyCost = 4 * time.Microsecond
 )
 
-// ApplyCost estimates how long Apply takes for so many commands of so many bytes together.
+// ApplyCost estimates how long Apply takes for the given number of commands, with the given total size.
 func ApplyCost(commands, bytes int) time.Duration {
 	return time.Duration(commands)*commandCost + time.Duration(bytes)*byteCost
 }
 
-// ReplayCost estimates how long a restart would take to apply again what no checkpoint contains. It gives the
-// time for the commands themselves, and for all of it with the cold data that they touch: after a restart
-// everything is cold.
+// ReplayCost estimates how long a restart would take to replay the entries after the last checkpoint. commands is the execution
+// time alone. all includes loading the keys that the commands access, which are all cold after a restart.
 func (e *Engine) ReplayCost() (commands, all time.Duration) {
 	done, saved := e.done.load(), e.saved.load()
 	n := done.commands - saved.commands

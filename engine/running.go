@@ -7,8 +7,8 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// running publishes the entry that is being applied, so that another goroutine can tell which command takes long. Apply pays for two uncontended locks for
-// each entry, and one store for each command.
+// running publishes the entry that is being applied, so that another goroutine can identify a slow command. It costs Apply two
+// uncontended lock acquisitions per entry, and one atomic store per command.
 type running struct {
 	call atomic.Int32 // index of the command, among the batch's calls if there is a batch
 	mu   struct {
@@ -87,12 +87,12 @@ func (r *RunningEntry) describe(db int, args [][]byte) {
 	if len(args) == 0 {
 		return
 	}
-	row := command.Lookup(args[0])
-	if row == nil || !row.ArityOK(len(args)) {
+	cmd := command.Lookup(args[0])
+	if cmd == nil || !cmd.ArityOK(len(args)) {
 		return
 	}
-	r.Command, r.DB = row.Name, db
-	if row == command.Exec() {
+	r.Command, r.DB = cmd.Name, db
+	if cmd == command.Exec() {
 		r.Command = "EXEC"
 		if _, _, rest, err := command.OpenExec(args); err == nil {
 			if first, _, err := command.NextNested(cloneArgs(rest)); err == nil && first.Row != nil {
@@ -100,7 +100,7 @@ func (r *RunningEntry) describe(db int, args [][]byte) {
 			}
 		}
 	}
-	if keys := new(declared).add(nil, row, db, cloneArgs(args)); len(keys) > 0 {
+	if keys := new(keyFinder).add(nil, cmd, db, cloneArgs(args)); len(keys) > 0 {
 		r.DB, r.Key = keys[0].DB, string(keys[0].Key[:min(len(keys[0].Key), maxReportedKey)])
 	}
 }

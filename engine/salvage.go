@@ -19,40 +19,40 @@ func (e *Engine) TraceLoss(s *keyspace.Salvage, entry []byte) error {
 		if db, args, commands, err = NextCommand(commands, nil); err != nil || db >= keyspace.Databases {
 			break // Apply reports it
 		}
-		if row := command.Lookup(args[0]); row == command.Exec() {
+		if cmd := command.Lookup(args[0]); cmd == command.Exec() {
 			err = command.EachNested(args, func(c command.Nested) error {
 				e.traceCommand(s, c.Row, c.DB, c.Args)
 				return nil
 			})
 		} else {
-			e.traceCommand(s, row, db, args)
+			e.traceCommand(s, cmd, db, args)
 		}
 	}
 	return err
 }
 
-func (e *Engine) traceCommand(s *keyspace.Salvage, row *command.Command, db int, args [][]byte) {
-	if row == nil || row == command.Exec() || row.IsRead() || !row.ArityOK(len(args)) {
+func (e *Engine) traceCommand(s *keyspace.Salvage, cmd *command.Command, db int, args [][]byte) {
+	if cmd == nil || cmd == command.Exec() || cmd.IsRead() || !cmd.ArityOK(len(args)) {
 		return
 	}
-	keys := new(declared).add(nil, row, db, args)
+	keys := new(keyFinder).add(nil, cmd, db, args)
 	isLost := func(k keyspace.Key) bool { return s.IsLost(e.keys, k) }
 	if !slices.ContainsFunc(keys, isLost) {
 		return
 	}
 	for _, k := range keys {
-		if isLost(k) || !row.Blind(args) {
-			s.SetLost(e.keys, k, !overwrites(row, args))
+		if isLost(k) || !cmd.Blind(args) {
+			s.SetLost(e.keys, k, !overwrites(cmd, args))
 		}
 	}
 }
 
 // overwrites reports whether a command's effect is independent of the earlier state of its keys.
-func overwrites(row *command.Command, args [][]byte) bool {
-	if row.Name == "SET" {
+func overwrites(cmd *command.Command, args [][]byte) bool {
+	if cmd.Name == "SET" {
 		return !slices.ContainsFunc(args[3:], func(option []byte) bool {
 			return bytes.EqualFold(option, []byte("NX")) || bytes.EqualFold(option, []byte("XX")) || bytes.EqualFold(option, []byte("KEEPTTL"))
-		}) && row.Blind(args)
+		}) && cmd.Blind(args)
 	}
-	return slices.Contains([]string{"SETEX", "PSETEX", "MSET", "DEL", "UNLINK"}, row.Name)
+	return slices.Contains([]string{"SETEX", "PSETEX", "MSET", "DEL", "UNLINK"}, cmd.Name)
 }

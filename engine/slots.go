@@ -9,26 +9,26 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
-// Refusal says that a command was not run, since the shard does not own the slot of one of its keys. Or a whole database
-// was to be changed while a slot was frozen, which then is that slot. A transaction is refused as a whole.
+// Refusal reports that a command was not run because the shard does not own the slot of one of its keys. A command that changes a
+// whole database is also refused while any slot is frozen; Slot is then a frozen slot. A transaction is refused as a whole.
 type Refusal struct {
 	Slot  uint16
 	State keyspace.SlotState
 }
 
-// Error makes a refusal the error of a read that was not run.
+// Error implements error, so that a refused read can return its Refusal.
 func (r Refusal) Error() string { return r.String() }
 
-// RefusalCode leads the text of the error reply that stands for a refusal. The owner of the batch goes by Batch.Refused, since a reply
-// may hold any text.
+// RefusalCode is the prefix of the error reply to a refused command. The owner of a batch should use Batch.Refused instead,
+// because a reply may contain any text.
 const RefusalCode = "LARDERSLOT"
 
-// String is the text of the error reply of a command that was refused in an entry.
+// String returns the text of the error reply to a refused command.
 func (r Refusal) String() string {
 	return fmt.Sprintf("%s %d %v", RefusalCode, r.Slot, r.State)
 }
 
-// ParseRefusal reads the text of an error reply; false: it is none of a refusal.
+// ParseRefusal parses the text of an error reply. ok is false if the text is not a refusal.
 func ParseRefusal(text string) (r Refusal, ok bool) {
 	rest, ok := strings.CutPrefix(text, RefusalCode+" ")
 	if !ok {
@@ -47,43 +47,44 @@ func ParseRefusal(text string) (r Refusal, ok bool) {
 	return r, false
 }
 
-// SlotState is what the shard has to do with a slot as of the last entry.
+// SlotState returns the shard's ownership state for a slot, as of the last applied entry.
 func (e *Engine) SlotState(slot uint16) keyspace.SlotState { return e.keys.Slots().State(slot) }
 
-// selects says of a row of the server's own whether it passes over keys that are not owned, by itself.
-func selects(row *command.Command) bool {
-	return row.Internal() && row != command.Exec() && !row.Beyond() && !row.Fills
+// skipsUnownedKeys reports whether cmd is an internal command that itself skips the keys of slots that the shard does not own.
+func skipsUnownedKeys(cmd *command.Command) bool {
+	return cmd.Internal() && cmd != command.Exec() && !cmd.Beyond() && !cmd.Fills
 }
 
-// refused says whether a command may not run, and why. While the shard owns all slots it is no more than a look.
-func (d *declared) refused(t *keyspace.SlotTable, row *command.Command, args [][]byte) (r Refusal, refused bool) {
+// refused reports whether a command must be refused, and why. t is nil if the shard owns all slots, which is the fast path.
+func (d *keyFinder) refused(t *keyspace.SlotTable, cmd *command.Command, args [][]byte) (r Refusal, refused bool) {
 	if t == nil {
 		return r, false
 	}
-	return d.refusedBy(t, row, args)
+	return d.refusedBy(t, cmd, args)
 }
 
-func (d *declared) refusedBy(t *keyspace.SlotTable, row *command.Command, args [][]byte) (r Refusal, refused bool) {
-	if row == command.Exec() {
+// refusedBy implements refused for a table that is not nil.
+func (d *keyFinder) refusedBy(t *keyspace.SlotTable, cmd *command.Command, args [][]byte) (r Refusal, refused bool) {
+	if cmd == command.Exec() {
 		_ = command.EachNested(args, func(c command.Nested) error { // Apply has reported the error
-			if !refused && c.Row != nil && c.Row != row {
+			if !refused && c.Row != nil && c.Row != cmd {
 				r, refused = d.refusedBy(t, c.Row, c.Args)
 			}
 			return nil
 		})
 		return r, refused
 	}
-	if row.Flags&command.TouchesAll != 0 {
+	if cmd.Flags&command.TouchesAll != 0 {
 		slot, frozen := t.First(keyspace.Frozen)
 		return Refusal{slot, keyspace.Frozen}, frozen
 	}
-	if selects(row) || !row.ArityOK(len(args)) {
+	if skipsUnownedKeys(cmd) || !cmd.ArityOK(len(args)) {
 		return r, false
 	}
-	at, err := row.KeyPositions(args, d.at[:0])
+	at, err := cmd.KeyPositions(args, d.at[:0])
 	d.at = at
 	if err != nil {
-		return r, false // the handler says what is wrong
+		return r, false // the handler reports the error
 	}
 	for _, i := range at {
 		if slot := keyspace.Slot(args[i]); t.State(slot) != keyspace.Owned {
@@ -93,20 +94,20 @@ func (d *declared) refusedBy(t *keyspace.SlotTable, row *command.Command, args [
 	return r, false
 }
 
-// SlotExport begins to copy slots, which it tells to LARDER.IMPORT of another shard.
+// SlotExport starts an export of slots, which produces the input for LARDER.IMPORT on another shard.
 func (e *Engine) SlotExport(ranges []keyspace.SlotRange) *keyspace.SlotExport {
 	return e.keys.ExportSlots(ranges)
 }
 
-// CountKeysInSlot is how many keys of a database a slot has; none that shows nowhere.
+// CountKeysInSlot returns the number of keys of a database in a slot, or 0 if the slot is importing or foreign.
 func (e *Engine) CountKeysInSlot(db int, slot uint16) int64 {
 	var tx keyspace.Tx
 	tx.Begin(e.keys, keyspace.Detached, db, 0, 0)
 	return tx.CountInSlot(db, slot)
 }
 
-// KeysInSlot names up to most keys of a slot, those whose time has come at now not. It may wait for the disk.
-func (e *Engine) KeysInSlot(db int, slot uint16, most int, now int64) (keys [][]byte, err error) {
-	_, err = e.keys.Detach(nil, false, db, now, 0, func(tx *keyspace.Tx) { keys = tx.KeysInSlot(db, slot, most) })
+// KeysInSlot returns up to limit keys of a database in a slot, without those that have expired at now. It may block on disk I/O.
+func (e *Engine) KeysInSlot(db int, slot uint16, limit int, now int64) (keys [][]byte, err error) {
+	_, err = e.keys.Detach(nil, false, db, now, 0, func(tx *keyspace.Tx) { keys = tx.KeysInSlot(db, slot, limit) })
 	return keys, err
 }

@@ -22,15 +22,15 @@ type nodeWarmer struct {
 	keyspace *keyspace.Keyspace
 	stamp    int64
 	trials   keyspace.Trials
-	declare  declared
+	finder   keyFinder
 	args     [][]byte
-	pending  []upcoming // commands whose last trial missed nodes
-	listEnds []listEnd  // that the entry has probed; at most maxListEnds
+	pending  []queuedCommand // commands whose last trial missed nodes
+	listEnds []listEnd       // that the entry has probed; at most maxListEnds
 }
 
 // listEnd identifies a push or pop. All trials of an entry see the same state, so one trial serves a pipeline of them.
 type listEnd struct {
-	row *command.Command
+	cmd *command.Command
 	db  int
 	key []byte
 }
@@ -38,17 +38,17 @@ type listEnd struct {
 const maxListEnds = 8
 
 // repeats reports whether an earlier command of the entry had the same trial as c.
-func (w *nodeWarmer) repeats(c *upcoming) bool {
-	if !c.row.ProbesListEnd(c.args) {
+func (w *nodeWarmer) repeats(c *queuedCommand) bool {
+	if !c.cmd.ProbesListEnd(c.args) {
 		return false
 	}
 	for _, end := range w.listEnds {
-		if end.row == c.row && end.db == c.db && bytes.Equal(end.key, c.args[1]) {
+		if end.cmd == c.cmd && end.db == c.db && bytes.Equal(end.key, c.args[1]) {
 			return true
 		}
 	}
 	if len(w.listEnds) < maxListEnds {
-		w.listEnds = append(w.listEnds, listEnd{c.row, c.db, c.args[1]})
+		w.listEnds = append(w.listEnds, listEnd{c.cmd, c.db, c.args[1]})
 	}
 	return false
 }
@@ -57,23 +57,23 @@ func (w *nodeWarmer) repeats(c *upcoming) bool {
 func (w *nodeWarmer) warm(ks *keyspace.Keyspace, stamp int64, commands []byte) (err error) {
 	w.keyspace, w.stamp, w.pending, w.listEnds = ks, stamp, nil, w.listEnds[:0]
 	for len(commands) > 0 {
-		c := upcoming{importer: isImporters(commands)}
+		c := queuedCommand{importer: isImporterCommand(commands)}
 		if c.db, w.args, commands, err = NextCommand(commands, w.args[:0]); err != nil {
 			break
 		}
-		if c.row = command.Lookup(w.args[0]); c.row == nil || c.db >= keyspace.Databases {
+		if c.cmd = command.Lookup(w.args[0]); c.cmd == nil || c.db >= keyspace.Databases {
 			break
 		}
-		if c.row, c.args = c.row.Resolve(w.args), w.args; !c.row.ArityOK(len(c.args)) {
+		if c.cmd, c.args = c.cmd.Resolve(w.args), w.args; !c.cmd.ArityOK(len(c.args)) {
 			continue
 		}
-		if c.row != command.Exec() {
+		if c.cmd != command.Exec() {
 			err = w.add(c)
 		} else if err = command.EachNested(c.args, func(n command.Nested) error {
-			if n.Row == nil || n.Row == c.row || !n.Row.ArityOK(len(n.Args)) {
+			if n.Row == nil || n.Row == c.cmd || !n.Row.ArityOK(len(n.Args)) {
 				return nil
 			}
-			return w.add(upcoming{row: n.Row, db: n.DB, args: n.Args, importer: c.importer})
+			return w.add(queuedCommand{cmd: n.Row, db: n.DB, args: n.Args, importer: c.importer})
 		}); errors.Is(err, command.ErrExec) {
 			err = nil
 		}
@@ -85,7 +85,7 @@ func (w *nodeWarmer) warm(ks *keyspace.Keyspace, stamp int64, commands []byte) (
 }
 
 // add runs the first trial of a command.
-func (w *nodeWarmer) add(c upcoming) error {
+func (w *nodeWarmer) add(c queuedCommand) error {
 	if w.repeats(&c) {
 		return nil
 	}
@@ -99,14 +99,14 @@ func (w *nodeWarmer) add(c upcoming) error {
 	return w.finishPending()
 }
 
-func (w *nodeWarmer) try(c *upcoming) (missed bool, err error) {
-	w.declare.keys = w.declare.add(w.declare.keys[:0], c.row, c.db, c.args)
-	if c.row.Do == nil || !w.keyspace.AnyCold(w.declare.keys) {
+func (w *nodeWarmer) try(c *queuedCommand) (missed bool, err error) {
+	w.finder.keys = w.finder.add(w.finder.keys[:0], c.cmd, c.db, c.args)
+	if c.cmd.Do == nil || !w.keyspace.AnyCold(w.finder.keys) {
 		return false, nil
 	}
 	return w.keyspace.Try(&w.trials, c.db, w.stamp, func(tx *keyspace.Tx) {
 		tx.SetImporter(c.importer)
-		c.row.Try(tx, c.args)
+		c.cmd.Try(tx, c.args)
 	})
 }
 

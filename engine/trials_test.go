@@ -43,8 +43,8 @@ func openColdCollections(t *testing.T) *testEngine {
 }
 
 // coldCommand parses a command in which each @ stands for another existing element.
-func coldCommand(text string, next *int) upcoming {
-	var c upcoming
+func coldCommand(text string, next *int) queuedCommand {
+	var c queuedCommand
 	for word := range strings.FieldsSeq(text) {
 		if word == "@" {
 			*next += 397
@@ -52,7 +52,7 @@ func coldCommand(text string, next *int) upcoming {
 		}
 		c.args = append(c.args, []byte(word))
 	}
-	c.row = command.Lookup(c.args[0])
+	c.cmd = command.Lookup(c.args[0])
 	return c
 }
 
@@ -61,7 +61,7 @@ func coldCommand(text string, next *int) upcoming {
 func TestTrialsFetchTogether(t *testing.T) {
 	e := openColdCollections(t)
 	w := &nodeWarmer{keyspace: e.Keys(), stamp: e.clock}
-	var commands []upcoming
+	var commands []queuedCommand
 	next := 0
 	for _, text := range []string{
 		"HSET hash @ 2 @ 3 @ 4", "HINCRBY hash @ 1", "HDEL hash @ @", "HGETDEL hash FIELDS 1 @", "SREM set @ @ @", "SADD set @ @",

@@ -413,7 +413,7 @@ func (g *generator) batch() (*Batch, []byte) {
 		n = 0 // reads alone
 	}
 	for n > 0 {
-		if args := byteArgs(g.command()...); !short || putsOff(args) {
+		if args := byteArgs(g.command()...); !short || isDeferrable(args) {
 			addAs(b, !g.portable && (g.clock+int64(n))%5 == 0, g.db(), args) // some are an importer's
 			g.drawn++
 			n--

@@ -2,10 +2,10 @@ package server
 
 import "fmt"
 
-// leastAddresses is what the shards of a node reserve at most, and as much again for all else, bytes.
+// leastAddresses is the required address space in bytes: twice the maximum that a node's shards reserve.
 const leastAddresses = 1 << 46
 
-// checkAddresses refuses to start with an address space that could be used up while data is loaded.
+// checkAddresses returns an error if the address space limit is so low that loading data could exhaust it.
 func checkAddresses(limit uint64) error {
 	if limit >= leastAddresses {
 		return nil

@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// addressLimit is how many bytes of address space this process may use.
+// addressLimit returns the process's address space limit in bytes.
 func addressLimit() uint64 {
 	var limit unix.Rlimit
 	if unix.Getrlimit(unix.RLIMIT_AS, &limit) != nil {

@@ -4,5 +4,5 @@ package server
 
 import "math"
 
-// addressLimit knows of no limit here.
+// addressLimit reports no limit on systems other than Linux.
 func addressLimit() uint64 { return math.MaxUint64 }

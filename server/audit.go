@@ -30,7 +30,7 @@ func (srv *Server) openAudit(v *config.Values) (err error) {
 	return srv.host.SetAudit(srv.audit, strings.Fields(v.AuditCommands))
 }
 
-// closeAudit is called once there are no clients any more.
+// closeAudit closes the audit log. It must be called after all clients have disconnected.
 func (srv *Server) closeAudit() {
 	if srv.audit == nil {
 		return

@@ -8,7 +8,7 @@ import (
 	"github.com/larder-db/larder/server/node"
 )
 
-// fitMaxClients lowers maxclients at the start to what the system allows.
+// fitMaxClients lowers maxclients at startup to fit the open file limit. It fails if not even one client fits.
 func (srv *Server) fitMaxClients() error {
 	wanted := srv.host.Config.Load().MaxClients
 	needed := wanted + node.LoneFiles + node.LeastTables
@@ -29,7 +29,7 @@ func (srv *Server) fitMaxClients() error {
 	return srv.host.Config.Set([]config.Pair{{Name: "maxclients", Value: strconv.FormatInt(fit, 10)}}, true)
 }
 
-// checkMaxClients refuses more clients than the system allows.
+// checkMaxClients tries to raise the open file limit for the wanted number of clients, and fails if it stays too low.
 func (srv *Server) checkMaxClients(wanted int64) error {
 	others := node.LoneFiles + srv.host.Node.Tables
 	limit, _ := node.FileLimit(wanted + others)
@@ -41,17 +41,17 @@ func (srv *Server) checkMaxClients(wanted int64) error {
 	return fmt.Errorf("The operating system is not able to handle the specified number of clients, try with %d", max(limit-others, 1))
 }
 
-// fileUse is what the node's files are used for.
+// fileUse holds the open file limit and the node's consumers of file descriptors.
 type fileUse struct {
 	limit     int64
 	tables    int64
-	stores    int64 // the cluster's included
-	peers     int64 // other nodes, which have replicas of what is here; 0: none have
-	sockets   int64 // connections of clients, and of other nodes' clients
-	strangers int64 // of these, clients that may need a connection to another node
+	stores    int64 // including the cluster metadata store
+	peers     int64 // other nodes that replicate local shards
+	sockets   int64 // client connections, including forwarded ones
+	strangers int64 // subset of sockets that may need a forwarding connection
 }
 
-// room is how many more sockets there may be, less than 0 if there are too many.
+// room returns how many more sockets may be opened. It is negative if too many are open.
 func (u fileUse) room() int64 {
 	return u.limit - node.NodeFiles - node.Refusals - node.WebFiles - u.tables - u.stores*(node.StoreFiles+node.PeerFiles*u.peers) - u.sockets - u.strangers
 }
@@ -68,15 +68,15 @@ func (srv *Server) fileRoom() int64 {
 	return u.room()
 }
 
-// full reports that there is no file descriptor even for a refusal: new connections wait until others are closed.
+// full reports whether no file descriptor is left even to reject a client. New connections then wait in the backlog.
 func (srv *Server) full() bool { return srv.fileRoom() < -node.Refusals }
 
 const (
-	roomyMachine = 1 << 30 // bytes of memory from which on arguments may be as long as the configuration says
-	argumentPart = 16      // of less memory, the part that one argument may have: there are several copies of it for a moment
+	roomyMachine = 1 << 30 // with at least this many bytes of memory, proto-max-bulk-len is not lowered
+	argumentPart = 16      // otherwise an argument, which is briefly held in several copies, may use 1/16 of memory
 )
 
-// fitArguments lowers proto-max-bulk-len at the start to what a small machine has memory for.
+// fitArguments lowers proto-max-bulk-len at startup if the machine has little memory.
 func (srv *Server) fitArguments() error {
 	machine, wanted := srv.host.Config.Memory(), srv.host.Config.Load().ProtoMaxBulkLen
 	fit := max(machine/argumentPart, 1<<20)

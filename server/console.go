@@ -11,7 +11,7 @@ import (
 	"github.com/larder-db/larder/server/node"
 )
 
-// openConsole opens the console where there is a port for administrators.
+// openConsole starts the web console if the node has an admin port.
 func (srv *Server) openConsole(v *config.Values) {
 	n := srv.host.Node
 	if n.Member.At.Admin == "" {
@@ -23,7 +23,7 @@ func (srv *Server) openConsole(v *config.Values) {
 	n.Console.Store(&shown)
 }
 
-// closeConsole ends what it does, while there still are sessions.
+// closeConsole stops the web console. It must be called before the sessions are closed.
 func (srv *Server) closeConsole() {
 	if c := srv.console.Load(); c != nil {
 		srv.host.Node.Console.Store(nil)
@@ -31,12 +31,12 @@ func (srv *Server) closeConsole() {
 	}
 }
 
-// admitDefault has calls of the administrators' API without credentials judged as client connections are: by the rights of the user default, if that
-// needs no password.
+// admitDefault installs the check for admin API calls without credentials. Like client connections, they get the
+// permissions of the default user, provided that it needs no password.
 func (srv *Server) admitDefault() {
 	judge := func(changes bool) *cluster.Refusal {
 		if srv.host.Config.Load().Cluster.AdminTrustLoopback {
-			return nil // cluster.Access has refused other machines and browsers
+			return nil // cluster.Access has already rejected remote hosts and browsers
 		}
 		u := srv.host.NewLogin().User()
 		if u == nil {
@@ -52,7 +52,7 @@ func (srv *Server) admitDefault() {
 	srv.host.Node.DefaultMayCall.Store(&judge)
 }
 
-// callerOf is the user by whose rights the administrators' API was called; empty: it was a token's.
+// callerOf returns the name of the user who made an admin API call, or "" if the call used a token.
 func (srv *Server) callerOf(r *http.Request) string {
 	if r.Header.Get("Authorization") == "" && r.Header.Get("Larder-Console") == "" {
 		return acl.DefaultName

@@ -15,7 +15,7 @@ import (
 	"github.com/larder-db/larder/server/node"
 )
 
-// listenMetrics serves /metrics, /livez and /readyz where clients are waited for, at a port of their own.
+// listenMetrics serves /metrics, /livez and /readyz on the metrics port of each bind address.
 func (srv *Server) listenMetrics(v *config.Values) error {
 	if v.MetricsPort == 0 {
 		return nil
@@ -42,7 +42,7 @@ func (srv *Server) listenMetrics(v *config.Values) error {
 	})
 }
 
-// listenWeb opens a port that speaks HTTP.
+// listenWeb opens a listener for an HTTP server.
 func (srv *Server) listenWeb(network, address string) (net.Listener, error) {
 	if srv.network != nil {
 		return srv.network.Listen(context.Background(), network, address)
@@ -50,7 +50,7 @@ func (srv *Server) listenWeb(network, address string) (net.Listener, error) {
 	return net.Listen(network, address)
 }
 
-// figures is what the metrics port tells.
+// figures returns the data source of the metrics port.
 func (srv *Server) figures() metrics.Source {
 	return metrics.Source{
 		Info:     func() string { return srv.process.Figures(srv.host) },
@@ -70,7 +70,7 @@ func (srv *Server) commandTimes() (list []metrics.Command) {
 	return list
 }
 
-// stuck names what has stopped for good, as far as the watchdog can tell; "": nothing has.
+// stuck returns the name of the event loop or shard that the watchdog considers deadlocked, or "".
 func (srv *Server) stuck() string {
 	if w := srv.watchdog; w != nil {
 		if what := w.stuck.Load(); what != nil {
@@ -80,7 +80,7 @@ func (srv *Server) stuck() string {
 	return ""
 }
 
-// readiness says whether clients should be sent here.
+// readiness runs the checks that decide whether clients should be routed to this node.
 func (srv *Server) readiness() []metrics.Check {
 	started, cluster, shards := metrics.Check{Name: "started"}, metrics.Check{Name: "cluster"}, metrics.Check{Name: "shards"}
 	select {
@@ -103,7 +103,8 @@ func (srv *Server) readiness() []metrics.Check {
 	return []metrics.Check{started, cluster, shards, keys}
 }
 
-// eachAddress listens on all bind addresses, which may be none. One with a leading dash may be missing on this machine: then missing is told.
+// eachAddress calls listen for each bind address; the list may be empty. An address with a leading dash is optional:
+// its error is passed to missing. At least one address of a non-empty list must succeed.
 func eachAddress(bind []string, port int, listen func(network, address string) (net.Addr, error), missing func(address string, err error)) error {
 	n := 0
 	for _, b := range bind {

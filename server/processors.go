@@ -9,42 +9,39 @@ import (
 	"github.com/larder-db/larder/server/node"
 )
 
-// A command of a shard with several replicas is handed on from goroutine to goroutine, on its leader and on its followers: a
-// loop, Raft, the log, the connections of its peers. Where processors stand idle each of these wakes a thread, which costs
-// more than the work that it wakes for. So a node that has such shards makes do with half of its processors, for the event
-// loops and for Go's scheduler, as long as those are not kept busy; the kernel has the others for the network and the disk.
-// Three voters and their load on two cores did a fifth more for it, with half as many switches between threads.
+// A command on a replicated shard passes through several goroutines on the leader and the followers: an event loop,
+// Raft, the log and the peer connections. With idle CPUs, each handoff wakes a thread, which costs more than the work
+// itself. A node with replicated shards therefore limits its event loops and GOMAXPROCS to half of its CPUs unless
+// those are saturated. The kernel can use the rest for network and disk I/O.
 //
-// While slots or replicas are on their way a node that leads uses all: that is much work with files, and a goroutine that waits for a
-// file keeps its processor for up to 10 ms, until the runtime's monitor takes it away. Where there is no other, all wait with it: the
-// clients' p99 while a node joined was 14 ms with one processor, 7 with two. A node that leads nothing delays clients at most as one
-// of several voters, and with all processors it would take some from other programs of the machine. All are used also where the log's
-// disk is slow: with syncs of 2 ms one after the other, 95 in 100 reads were answered within 2.2 ms by one processor, within 0.8 by
-// two.
+// A leader uses all CPUs while slots or replicas are moving. Moves do much file I/O, and a goroutine blocked on a file
+// holds its P for up to 10 ms, until the runtime's monitor retakes it. Without a spare P, clients wait too. A node that
+// leads no shard keeps the limit: it delays clients only as one of several voters, and would otherwise take CPU time
+// from other programs. All CPUs are also used while log syncs are slow, because these delay reads in the same way.
 const (
 	processorLook = 100 * time.Millisecond
-	busyShare     = 0.95 // of the few processors that is used: they do not suffice
-	easyShare     = 0.9  // of them that would be used: they suffice
-	busyLooks     = 3    // in a row until all are used
-	easyLooks     = 20   // in a row until few are
+	busyShare     = 0.95 // utilization of the reduced CPU count above which it is too low
+	easyShare     = 0.9  // utilization of the reduced CPU count below which it suffices
+	busyLooks     = 3    // consecutive busy samples before the limit is lifted
+	easyLooks     = 20   // consecutive quiet samples before the limit is applied
 
 	slowSync    = 500 * time.Microsecond
-	slowShare   = 0.1 // of the time is spent in slow syncs: all are used
-	slowInertia = 8   // looks that are remembered, as it were
+	slowShare   = 0.1 // fraction of time in slow syncs above which all CPUs are used
+	slowInertia = 8   // smoothing factor of the moving average, in samples
 )
 
-// processorLimit decides how many processors a node uses.
+// processorLimit decides how many CPUs a node uses.
 type processorLimit struct {
 	few, all int
 	limited  bool
-	looks    int     // in a row that spoke for a change
-	slow     float64 // share of the time that is spent in slow syncs
+	looks    int     // consecutive samples in favor of a change
+	slow     float64 // moving average of the fraction of time spent in slow syncs
 }
 
 func newProcessorLimit(all int) *processorLimit { return &processorLimit{all: all, few: (all + 1) / 2} }
 
-// synced is called before each look with how many syncs there were since the last one, how long they took together, and how long
-// ago that is. It returns whether the log's disk is slow.
+// synced records that n log syncs took a total of took during the last interval, whose length is since. It reports
+// whether the log's disk is slow. It is called before each call of look.
 func (t *processorLimit) synced(n uint64, took, since time.Duration) bool {
 	share := 0.0
 	if took > slowSync*time.Duration(n) {
@@ -54,7 +51,7 @@ func (t *processorLimit) synced(n uint64, took, since time.Duration) bool {
 	return t.slow > slowShare
 }
 
-// look is called now and then with the processors that were used since, and returns how many to use: all unless it may be few.
+// look records a sample of CPU usage, in CPUs, and returns how many CPUs to use. If may is false, that is all of them.
 func (t *processorLimit) look(may bool, used float64) int {
 	few, enough := float64(t.few), easyLooks
 	change := may && used < easyShare*few
@@ -75,9 +72,9 @@ func (t *processorLimit) look(may bool, used float64) int {
 	return t.all
 }
 
-// SpareProcessors has the process use no more processors than it needs, until ctx is done. It changes GOMAXPROCS: it is for
-// a process that is this server and nothing else. Once it has, Go no longer follows a container's limit that changes. It must return before the
-// server stops; Options.SpareProcessors sees to that.
+// SpareProcessors adjusts GOMAXPROCS to the load until ctx is done. It is meant for a process that runs only this
+// server. After the first adjustment, the Go runtime no longer tracks changes of a container's CPU limit. It must
+// return before the server stops, which Options.SpareProcessors ensures.
 func (srv *Server) SpareProcessors(ctx context.Context) {
 	t := newProcessorLimit(runtime.GOMAXPROCS(0))
 	spread := srv.host.Config.Load().IOThreads == 0
@@ -107,7 +104,7 @@ func (srv *Server) SpareProcessors(ctx context.Context) {
 	}
 }
 
-// processorTime is what the process has used, seconds.
+// processorTime returns the CPU time that the process has used, in seconds.
 func processorTime() (s float64) {
 	for _, c := range commands.CPUUse() {
 		if c.Name == "used_cpu_sys" || c.Name == "used_cpu_user" {

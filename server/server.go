@@ -1,28 +1,28 @@
-// Package server starts and stops everything, and listens. The parts that it starts have packages of their own:
+// Package server starts and stops a server and opens its listeners. The components have their own packages:
 //
-//	node       what the process keeps on disk: shards, routing, checkpoints, eviction, its part in the cluster
+//	node       persistent state: shards, routing, checkpoints, eviction, cluster membership
 //	session    one client on its event loop
 //	commands   the server's own commands
-//	metrics    figures and health for other programs
+//	metrics    metrics and health endpoints
 //	audit      the audit log
-//	console    a page for people, at the port of the administrators' API
+//	console    the web console on the admin port
 //	pubsub     channels and their subscribers
 //	certs      TLS
 //	config     directives
 //	transport  event loops and connections
 //	resp       the protocol
 //
-// References go down: session knows node, and commands know both. The node reaches the event loops by node.Sessions, and nothing else
-// calls back up.
+// Dependencies point downward: session imports node, and commands imports both. The only upward calls are those from the
+// node to the event loops, through node.Sessions.
 //
 //	server.go            Start, Wait, Stop; admission of clients
-//	topology_follow.go   changes of leaders, for sessions and for Sentinel's clients
-//	watchdog.go          ends the process when it has stopped for good
-//	processors.go        how many processors the process uses
+//	topology_follow.go   forwarding, and leader changes for sessions and Sentinel clients
+//	watchdog.go          exits the process after a deadlock
+//	processors.go        how many CPUs the process uses
 //	health.go            the metrics port
 //	audit.go             the audit log
 //	diagnostics.go       profiles, INFO and the configuration on the admin port
-//	console.go           the console's ways to the server
+//	console.go           console setup and admin API permissions
 package server
 
 import (
@@ -56,63 +56,65 @@ import (
 // Server is one running server.
 type Server struct {
 	host    *session.Host
-	network transport.Network // nil: the system's
+	network transport.Network // nil means the system's network
 	late    func(node.Point)  // Options.Late
 	exit    func(status int)
 	process *commands.Process
 	search  *search.Service // nil until the server listens
 	ports   []net.Addr
-	metrics *http.Server                    // nil: there is none
-	audit   *audit.Log                      // likewise
-	console atomic.Pointer[console.Console] // likewise
+	metrics *http.Server                    // nil if disabled
+	audit   *audit.Log                      // nil if disabled
+	console atomic.Pointer[console.Console] // nil if disabled
 
-	announced atomic.Pointer[node.ClusterNode] // the leader that Sentinel's clients were told of last
+	announced atomic.Pointer[node.ClusterNode] // the leader last announced to Sentinel clients
 
-	end     context.CancelFunc // of what the server does in the background
+	end     context.CancelFunc // cancels the background goroutines
 	running sync.WaitGroup
 
 	watchdog *watchdog
-	endWatch context.CancelFunc // nil: it does not run
+	endWatch context.CancelFunc // nil if the watchdog is not running
 	watched  sync.WaitGroup
 
-	fileLimit atomic.Int64 // files that the process may have open
+	fileLimit atomic.Int64 // open file limit of the process
 
 	serving  atomic.Bool // the event loops are running, so INFO can be computed
 	stopping sync.Once
-	stopped  chan struct{} // closed when the server is asked to end
+	stopped  chan struct{} // closed by Stop
 	stop     chan stopRequest
 }
 
-// stopRequest says how the server is to end.
+// stopRequest holds the arguments of Stop.
 type stopRequest struct {
 	save bool
 }
 
-// Options are what the server is given beside its configuration.
+// Options holds the server's settings that are not configuration directives.
 type Options struct {
-	// Successor makes the follower of another server, for REPLICAOF; nil: that is refused.
+	// Successor creates the importer that replicates from another server for REPLICAOF. If nil, REPLICAOF is rejected.
 	Successor func(srv *Server) session.Successor
-	// Network is what all connections of clients and nodes go through; nil: the system's.
+	// Network carries all client and peer connections. Nil means the system's network.
 	Network transport.Network
-	// Files has the log and the stores; nil: the system's files.
+	// Files is the file system for the log and the stores. Nil means the system's file system.
 	Files vfs.FS
-	// Exit ends the process where the server cannot go on, with the status. Default: os.Exit. If it returns, nothing that the server does
-	// any more may reach anybody.
+	// Exit terminates the process with the given status after a fatal error. The default is os.Exit. If it returns, it
+	// must ensure that no later action of the server is externally visible.
 	Exit func(status int)
-	// Late, if set, is called where a busy processor or a slow disk may hold up the server, and may sleep there. It is for simulations.
+	// Late, if set, is called at points where a busy CPU or a slow disk could delay the server, and may sleep. It is
+	// for simulations.
 	Late func(point node.Point)
 	// LeaseClock replaces the system's clock for lease reads. It is for simulations.
 	LeaseClock func() time.Duration
-	// SpareProcessors has the server run its method of that name, and end it before the node closes.
+	// SpareProcessors runs Server.SpareProcessors in the background, and stops it before the node closes.
 	SpareProcessors bool
-	// OneOfMany says that the process has other servers, too, as in tests. Then this one forces no garbage collections, which would scan the
-	// memory of all, keeps no reserve on the disk, and takes 16 GB of address space for a shard.
+	// OneOfMany indicates that the process runs other servers too, as in tests. The server then forces no garbage
+	// collections, which would scan the memory of all servers, keeps no disk reserve, and reserves 16 GB of address
+	// space per shard.
 	OneOfMany bool
 	// SmallFiles makes the stores use value files of a few KiB, for nearly all values. It is for simulations.
 	SmallFiles bool
 }
 
-// Start opens the data folder and listens. The server runs until Wait returns.
+// Start opens the data directory and starts listening. The server runs until Wait returns.
 func Start(ctx context.Context, c *config.Config, log *slog.Logger) (*Server, error) {
 	return StartWith(ctx, c, log, Options{})
 }
@@ -192,10 +194,10 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 	return srv, nil
 }
 
-// peers is the network as nodes use it.
+// peers converts n to the network interface of package peer.
 func peers(n transport.Network) peer.Network {
 	if n == nil {
-		return nil // and no interface that holds nil
+		return nil // not an interface value that holds nil
 	}
 	return n
 }
@@ -211,7 +213,7 @@ func renames(list []config.Rename) func(string) (string, bool) {
 	}
 }
 
-// watchConfig makes CONFIG SET take effect where a value is not read anew each time.
+// watchConfig registers the hooks that apply CONFIG SET to directives that are not re-read on each use.
 func (srv *Server) watchConfig() {
 	srv.host.Config.OnRewrite(srv.host.Accounts.Configured)
 	srv.host.Config.OnChange(func(_, new *config.Values) error {
@@ -244,7 +246,8 @@ func (srv *Server) watchConfig() {
 	srv.host.Config.OnChange(func(_, new *config.Values) error { return srv.checkMaxClients(new.MaxClients) }, "maxclients")
 	srv.host.Config.OnChange(srv.reloadTLS, "tls-cert-file", "tls-key-file", "tls-key-file-pass", "tls-ca-cert-file", "tls-ca-cert-dir",
 		"tls-auth-clients", "tls-protocols", "tls-ciphers", "tls-ciphersuites", "tls-session-caching")
-	// The last one: it is never undone, since the users' document may have had another password than the configuration.
+	// This hook must be last so that it is never rolled back: the stored users may have had a different password than
+	// the configuration.
 	srv.host.Config.OnChange(func(_, new *config.Values) error { srv.host.SetPassword(new); return nil }, "requirepass")
 }
 
@@ -295,11 +298,11 @@ func (srv *Server) listen(v *config.Values) error {
 	srv.search = srv.process.StartSearch(srv.host)
 	srv.host.Open(srv.host.Net)
 	srv.host.Net.Start()
-	srv.watchConfig() // before anybody is answered: a CONFIG SET requirepass would change nothing but the directive
+	srv.watchConfig() // before any client is served, or CONFIG SET requirepass would change only the directive
 	if err := srv.startForwarding(); err != nil {
 		return err
 	}
-	// The plain port comes last: when it answers, the others are open.
+	// Open the plain port last, so that all other ports are open once it responds.
 	var others []net.Addr
 	if v.UnixSocket != "" {
 		addr, err := srv.host.Net.ListenUnix(v.UnixSocket, os.FileMode(v.UnixSocketPerm))
@@ -346,7 +349,7 @@ const (
 	tooMany = "-ERR max number of clients reached\r\n"
 )
 
-// accept decides about a new connection.
+// accept admits a new connection, or returns the error reply to reject it with.
 func (srv *Server) accept(c *transport.Conn) (reply []byte, ok bool) {
 	room := srv.fileRoom() >= 0
 	if c.Trusted() {
@@ -358,17 +361,17 @@ func (srv *Server) accept(c *transport.Conn) (reply []byte, ok bool) {
 		srv.process.Refused.Add(1)
 		return []byte(denied), false
 	}
-	if !room || int64(srv.host.Net.Strangers()) > v.MaxClients { // clients of other nodes count there
+	if !room || int64(srv.host.Net.Strangers()) > v.MaxClients { // forwarded clients count on their own node
 		srv.process.Refused.Add(1)
 		return []byte(tooMany), false
 	}
 	return nil, true
 }
 
-// ExitRemoved is the exit code of a node that was removed from its cluster: no restart helps.
+// ExitRemoved is the exit code of a node that was removed from its cluster. Restarting the node does not help.
 const ExitRemoved = 77
 
-// fatal ends the process: the state or the log cannot be trusted any more.
+// fatal logs err and exits. It is called when the node was removed, or its state or log can no longer be trusted.
 func (srv *Server) fatal(err error) {
 	if errors.Is(err, cluster.ErrRemoved) {
 		srv.host.Log.Error("exiting: the node was removed from its cluster, and cannot restart with this data directory unless cluster-rejoin is set", "error", err)
@@ -379,7 +382,7 @@ func (srv *Server) fatal(err error) {
 	srv.exit(1)
 }
 
-// Stop asks the server to end; with save it takes a checkpoint first. Wait returns afterwards.
+// Stop requests a shutdown, which Wait carries out. If save is true, a checkpoint is taken first.
 func (srv *Server) Stop(save bool) {
 	srv.stopping.Do(func() {
 		close(srv.stopped)
@@ -387,10 +390,10 @@ func (srv *Server) Stop(save bool) {
 	})
 }
 
-// Stopping returns a channel that is closed as soon as the server is asked to end.
+// Stopping returns a channel that is closed as soon as a shutdown is requested.
 func (srv *Server) Stopping() <-chan struct{} { return srv.stopped }
 
-// Wait waits until the server was asked to end, and ends it.
+// Wait blocks until Stop is called, and then shuts the server down.
 func (srv *Server) Wait() error {
 	r := <-srv.stop
 	srv.host.Log.Info("stopping", "checkpoint", r.save)
@@ -409,7 +412,7 @@ func (srv *Server) close(ctx context.Context, save bool) error {
 	srv.serving.Store(false)
 	srv.closeConsole()
 	if srv.metrics != nil {
-		_ = srv.metrics.Close() // it only ends connections
+		_ = srv.metrics.Close() // only closes connections
 	}
 	if srv.end != nil {
 		srv.end()
@@ -428,15 +431,15 @@ func (srv *Server) close(ctx context.Context, save bool) error {
 	}
 	err = errors.Join(err, srv.host.Node.Close(ctx, save))
 	srv.closeAudit()
-	if srv.endWatch != nil { // a server that stops has to move as well
+	if srv.endWatch != nil { // last, because the shutdown can deadlock too
 		srv.endWatch()
 		srv.watched.Wait()
 	}
 	return err
 }
 
-// Addrs are the addresses that the server listens on.
+// Addrs returns the addresses that the server listens on.
 func (srv *Server) Addrs() []net.Addr { return srv.ports }
 
-// SetSupervisor tells INFO which service manager has started the process.
+// SetSupervisor sets the name of the service manager that INFO reports.
 func (srv *Server) SetSupervisor(name string) { srv.process.SetSupervisor(name) }

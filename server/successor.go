@@ -2,7 +2,7 @@ package server
 
 import "net"
 
-// Dial connects a client within this process, which may do everything.
+// Dial opens an in-process client connection with all permissions.
 func (srv *Server) Dial() (net.Conn, error) {
 	here, there, err := srv.host.Net.Pair()
 	if err != nil {
@@ -12,8 +12,8 @@ func (srv *Server) Dial() (net.Conn, error) {
 	return here, nil
 }
 
-// Import is what an import into this server has noted of how far it is; empty: there is none. leads says whether this node leads, and thus is
-// the one to go on with it.
+// Import returns the recorded progress of an import into this server, or "" if there is none. leads reports whether
+// this node is the leader, and therefore responsible for resuming the import.
 func (srv *Server) Import() (progress string, leads bool) {
 	sh := srv.host.Node.Sole()
 	if sh == nil || srv.host.Node.Clustered {

@@ -13,8 +13,9 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// startForwarding has the sessions of a node that is no leader reach the one that is. A node that has nobody else is none for a
-// moment, too, when its disk is full: its sessions wait until it leads again.
+// startForwarding sets up the forwarding of sessions to the leader, except in cluster mode, and starts serving other
+// nodes. A single node needs forwarding too: it loses leadership while its disk is full, and its sessions wait until it
+// leads again.
 func (srv *Server) startForwarding() error {
 	m := srv.host.Node.Member
 	if srv.host.Node.Clustered {
@@ -39,7 +40,7 @@ func (srv *Server) startForwarding() error {
 	return srv.serveOthers()
 }
 
-// serveOthers takes other nodes' sessions, and begins to hear messages from them.
+// serveOthers starts the pub/sub relay, and serves search requests and forwarded sessions from other nodes.
 func (srv *Server) serveOthers() error {
 	m := srv.host.Node.Member
 	if m.Endpoint == nil {
@@ -50,8 +51,8 @@ func (srv *Server) serveOthers() error {
 	return srv.host.ServeForwarded(m.Endpoint.Serve(peer.Service{Kind: peer.Forward}))
 }
 
-// startRelay has messages that are published on other nodes come to this one's clients: where clients are not redirected, those of the leader,
-// on which all publish, and otherwise those of all others.
+// startRelay relays messages published on other nodes to local subscribers. In cluster mode it subscribes to all other
+// nodes, and otherwise only to the leader, where all messages are published.
 func (srv *Server) startRelay() {
 	m := srv.host.Node.Member
 	sources := func() []string {
@@ -79,7 +80,7 @@ func (srv *Server) startRelay() {
 	srv.host.StartRelay(pubsub.RelayOptions{Sources: sources, Dial: srv.dialForward, Counts: !srv.host.Node.Clustered, Log: srv.host.Log})
 }
 
-// dialForward connects to another node as sessions of its clients do.
+// dialForward connects to another node's service for forwarded sessions.
 func (srv *Server) dialForward(ctx context.Context, node string) (net.Conn, error) {
 	m := srv.host.Node.Member
 	v := m.View()
@@ -89,10 +90,10 @@ func (srv *Server) dialForward(ctx context.Context, node string) (net.Conn, erro
 	return m.Endpoint.DialNode(ctx, v.Address(cluster.NodeID(node)), node, peer.Service{Kind: peer.Forward})
 }
 
-// leaderLook is how often the server looks whether its one shard has another leader.
+// leaderLook is how often the server checks whether its only shard has a new leader.
 const leaderLook = 50 * time.Millisecond
 
-// followTopology tells clients of changes of the map.
+// followTopology polls the cluster map and notifies clients of changes until ctx is done.
 func (srv *Server) followTopology(ctx context.Context, known node.Topology) {
 	before := known.Map()
 	for range node.Every(ctx, leaderLook, nil) {
@@ -111,7 +112,7 @@ func (srv *Server) topologyChanged(before, after *node.ClusterMap) {
 	a, b := &before.Shards[0], &after.Shards[0]
 	if to := after.Node(b.Leader); b.Led && to != nil {
 		from := srv.announced.Swap(to)
-		if from == nil { // nobody has been told of anybody
+		if from == nil { // no leader has been announced yet
 			from = before.Node(a.Leader)
 		}
 		srv.leaderChanged(from, to)

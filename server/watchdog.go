@@ -14,41 +14,41 @@ import (
 	"github.com/larder-db/larder/server/node"
 )
 
-// watchdog ends the process when an event loop, or what applies a shard's entries, has stopped for good: clients would wait forever,
-// and the other nodes would keep to a leader that does nothing. The service manager starts it again.
+// watchdog exits the process when an event loop or a shard's apply loop is deadlocked. Otherwise clients would wait
+// forever, and other nodes would keep following an unresponsive leader. The service manager restarts the process.
 //
-//  1. Once a second it looks whether each of them has moved.
-//  2. After mostLooks looks in which one has not, it also looks at the goroutines. A command may take long, and a disk may stand
-//     still: then some goroutine runs, or is in a system call, and the watchdog waits for it.
-//  3. After as many looks in a row in which all goroutines wait for each other, nothing will move again.
+// Once a second, the watchdog checks each subject for progress. After mostLooks checks without progress, it also
+// inspects the goroutines. During a slow command or a disk stall, some goroutine is running or in a system call, and
+// the watchdog keeps waiting. After another mostLooks consecutive checks in which all goroutines are blocked, it
+// declares a deadlock.
 //
-// A look that comes late says that the process itself stood still, so the count begins anew.
+// A late check means that the whole process was suspended, so the counts are reset.
 type watchdog struct {
 	every    time.Duration
 	log      *slog.Logger
 	subjects func() []subject
-	working  func() bool // some goroutine is at work
+	working  func() bool // reports whether any goroutine is active
 	end      func(stuck string)
 
 	scriptPolls func() uint64 // changes while a script runs inside Apply; may be nil
 	lastPolls   uint64
 
 	seen  map[string]sighting
-	quiet int // looks in a row in which something was late and nobody at work
+	quiet int // consecutive checks with a stalled subject and no active goroutine
 	moves atomic.Bool
-	stuck atomic.Pointer[string] // what is late while nobody is at work; nil: nothing is
+	stuck atomic.Pointer[string] // name of the stalled subject while no goroutine is active, or nil
 }
 
-// subject is something that has to move.
+// subject is an event loop or a shard that must make progress.
 type subject struct {
 	name string
-	at   uint64 // another number than at the look before: it has moved
-	idle bool   // it has nothing to do
+	at   uint64 // progress counter
+	idle bool   // the subject has no work
 }
 
 type sighting struct {
 	at   uint64
-	late int // looks in a row without a move
+	late int // consecutive checks without progress
 }
 
 const (
@@ -62,7 +62,7 @@ func newWatchdog(log *slog.Logger, subjects func() []subject, end func(stuck str
 	return w
 }
 
-// run looks until ctx ends.
+// run checks periodically until ctx is done or a deadlock is found.
 func (w *watchdog) run(ctx context.Context) {
 	last := time.Now()
 	for range node.Every(ctx, w.every, nil) {
@@ -78,7 +78,7 @@ func (w *watchdog) run(ctx context.Context) {
 	}
 }
 
-// look returns the name of what has stopped for good, or "".
+// look performs one check, and returns the name of a deadlocked subject, or "".
 func (w *watchdog) look() string {
 	late := w.late()
 	if w.scriptRuns() { // it blocks its shard and the event loops, but will end; a restart would only run it again
@@ -117,7 +117,7 @@ func (srv *Server) scriptPolls() (sum uint64) {
 	return sum
 }
 
-// late returns the name of something that has not moved for long, or "".
+// late samples the subjects, and returns the name of one that has made no progress for mostLooks checks, or "".
 func (w *watchdog) late() (name string) {
 	seen := make(map[string]sighting, len(w.seen))
 	for _, s := range w.subjects() {
@@ -135,17 +135,17 @@ func (w *watchdog) late() (name string) {
 	return name
 }
 
-// Moves says whether all event loops and shards move, as far as is known: the watchdog looks once a second.
+// Moves reports whether all event loops and shards were making progress at the watchdog's last check.
 func (srv *Server) Moves() bool { return srv.watchdog.moves.Load() }
 
-// subjects are the event loops and the shards that are open here.
+// subjects returns the event loops and the open local shards.
 func (srv *Server) subjects() (list []subject) {
 	for _, l := range srv.host.Net.Loops() {
 		ticks, ended := l.Ticks()
 		list = append(list, subject{name: "event loop " + strconv.Itoa(l.ID()), at: ticks, idle: ended})
 	}
 	for _, sh := range srv.host.Node.All() {
-		if !sh.Use() { // it is about to close
+		if !sh.Use() { // the shard is closing
 			continue
 		}
 		calls, applying := sh.Group.Applying()
@@ -158,10 +158,10 @@ func (srv *Server) subjects() (list []subject) {
 	return list
 }
 
-// handOverWithin bounds how long a server that has stopped for good tries to hand its leadership on.
+// handOverWithin bounds how long a deadlocked server tries to transfer leadership.
 const handOverWithin = 2 * time.Second
 
-// endStuck ends the process with the stacks of all goroutines, which say what they wait for.
+// endStuck tries to transfer leadership, and then panics with a dump of all goroutines.
 func (srv *Server) endStuck(stuck string) {
 	srv.host.Log.Error("exiting after a deadlock; a goroutine dump follows; every acknowledged write is in the log", "stuck", stuck)
 	handed := make(chan struct{})
@@ -177,15 +177,15 @@ func (srv *Server) endStuck(stuck string) {
 	panic(stuck + " is deadlocked")
 }
 
-// mostStacks bounds what is read of the goroutines' stacks, bytes.
+// mostStacks is the maximum size of a goroutine dump in bytes.
 const mostStacks = 64 << 20
 
-// stackSamples is how often in a row a goroutine must be seen at work. The server's tickers have periods that divide the watchdog's, so one of them may
-// wake its goroutine for a moment at every look.
+// stackSamples is how many consecutive dumps must show an active goroutine. The periods of the server's tickers divide
+// the watchdog's period, so a ticker may briefly wake its goroutine at every check.
 const stackSamples = 3
 
-// anyAtWork says whether any goroutine but the caller's runs, or waits for the system or for a time. All others wait for
-// channels, sockets or locks.
+// anyAtWork reports whether any goroutine other than the caller is running, in a system call or sleeping, as opposed to
+// blocked on a channel, socket or lock.
 func anyAtWork() bool {
 	for range stackSamples {
 		runtime.Gosched()
@@ -205,10 +205,10 @@ func allStacks() []byte {
 	}
 }
 
-// signals is where the runtime's own goroutine waits in a system call for the next signal, always.
+// signals identifies the runtime's signal goroutine, which is always in a system call.
 var signals = []byte("os/signal.signal_recv(")
 
-// atWork reads what runtime.Stack wrote: the caller's goroutine is the first.
+// atWork reports whether the output of runtime.Stack shows an active goroutine other than the first, the caller's.
 func atWork(stacks []byte) bool {
 	for i, stack := range bytes.Split(stacks, []byte("\n\n")) {
 		header, calls, _ := bytes.Cut(stack, []byte("\n"))

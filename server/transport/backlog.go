@@ -9,7 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// openSocket listens. Go's library asks for the longest backlog that the system allows; to listen once more changes it.
+// openSocket opens a listener with the configured backlog. Package net always requests the system's maximum, so the
+// backlog is set by a second listen call.
 func (s *Server) openSocket(network, addr string) (net.Listener, error) {
 	if s.opts.Network != nil {
 		return s.opts.Network.Listen(context.Background(), network, addr)

@@ -9,11 +9,11 @@ import (
 	"github.com/larder-db/larder/server/resp"
 )
 
-// Conn is one client's connection. Its methods are for its loop's goroutine, unless they say otherwise.
+// Conn is a client connection. Unless noted otherwise, its methods must be called on its loop.
 type Conn struct {
-	// Parser splits what arrived into commands.
+	// Parser splits the input into commands.
 	Parser resp.Parser
-	// User is the owner's.
+	// User holds arbitrary data for the user of this package.
 	User any
 
 	id      uint64
@@ -24,29 +24,29 @@ type Conn struct {
 	local   net.Addr
 	secure  bool
 	trusted bool
-	sysfd   int // the socket's, while the connection is open; -1: not known
+	sysfd   int // the socket's descriptor, valid while the connection is open; -1 if unknown
 
 	out  output
 	last time.Time
 
 	received uint64 // bytes
-	sent     uint64 // likewise, and what the link has taken to send
+	sent     uint64 // bytes, including those queued in the link
 
 	dirty    bool // in loop.dirty
 	paused   bool
-	ended    bool  // the peer has ended its side: there is nothing to read
-	hungUp   bool  // the peer has ended its side, and the handler was told while reading was paused
-	waited   bool  // output had to wait for the peer since the handler was last told that it is drained
+	ended    bool  // the peer has closed its write side and all input has been read
+	hungUp   bool  // the peer has closed its write side, and HungUp was called during a pause
+	waited   bool  // output has backed up since the last Drained call
 	flushing bool  // close once the output is flushed
 	closing  bool  // close at the end of the turn
 	closed   bool  // Closed has been called
 	reason   error // for Closed
 }
 
-// A link is what carries a connection's bytes. Its methods are called on the loop.
+// A link carries a connection's bytes. Its methods are called on the loop.
 type link interface {
-	// settle writes as much of c.out as can be written without blocking. If the peer is too slow for all of it,
-	// drained is false, and settle will be called again. It makes reading stop or go on as c.wantsData says.
+	// settle writes as much of c.out as possible without blocking. If output remains, drained is false and settle will
+	// be called again. It also pauses or resumes reading according to c.wantsData.
 	settle(c *Conn) (drained bool, err error)
 	// tryWrite writes a prefix of p without blocking, and returns its length. Errors are left for settle to find.
 	tryWrite(p []byte) int
@@ -54,11 +54,11 @@ type link interface {
 	unsent() int
 	// fd returns the file descriptor, or -1.
 	fd() int
-	// close takes the link down. It does not block.
+	// close closes the link without blocking.
 	close()
 }
 
-// adopt makes c a connection of its loop. It runs on the loop.
+// adopt registers c with its loop and creates its handler, unless c is rejected. It runs on the loop.
 func (c *Conn) adopt() {
 	l := c.loop
 	c.last = l.now
@@ -90,16 +90,16 @@ func (c *Conn) RemoteAddr() net.Addr { return c.remote }
 // LocalAddr returns this side's address. Any goroutine may call it.
 func (c *Conn) LocalAddr() net.Addr { return c.local }
 
-// Secure says whether the connection is a TLS one. Any goroutine may call it.
+// Secure reports whether the connection uses TLS. Any goroutine may call it.
 func (c *Conn) Secure() bool { return c.secure }
 
-// Trusted reports whether the peer was authenticated before the connection came here. Any goroutine may call it.
+// Trusted reports whether the peer was authenticated before the server got the connection. Any goroutine may call it.
 func (c *Conn) Trusted() bool { return c.trusted }
 
-// Fd returns the socket's file descriptor for show, or -1 if the transport does not know it.
+// Fd returns the socket's file descriptor for display only, or -1 if it is unknown.
 func (c *Conn) Fd() int { return c.link.fd() }
 
-// Traffic returns how many bytes have come from the peer, and how many were sent to it. Of TLS they are those inside.
+// Traffic returns the number of bytes received and sent. For TLS, it counts plaintext bytes.
 func (c *Conn) Traffic() (received, sent uint64) {
 	return c.received, c.sent - uint64(c.link.unsent())
 }
@@ -107,8 +107,8 @@ func (c *Conn) Traffic() (received, sent uint64) {
 // LastInteraction returns when bytes last arrived.
 func (c *Conn) LastInteraction() time.Time { return c.last }
 
-// Out returns the slice that output is appended to and has it flushed at the end of the turn. The pointer is good
-// until the next call of any method.
+// Out returns the buffer to append output to, and schedules a flush at the end of the turn. The pointer is valid until
+// the next call of any method.
 func (c *Conn) Out() *[]byte {
 	c.touch()
 	return c.out.open()
@@ -134,7 +134,7 @@ func (c *Conn) WriteNow(p []byte) {
 	c.Write(p)
 }
 
-// WriteOwned appends p, which is the connection's from now on, to the output, without a copy if it is long.
+// WriteOwned appends p to the output and takes ownership of it. A large p is not copied.
 func (c *Conn) WriteOwned(p []byte) {
 	if len(p) < smallOwned {
 		c.Write(p)
@@ -147,7 +147,7 @@ func (c *Conn) WriteOwned(p []byte) {
 	c.out.pushOwned(p)
 }
 
-// WriteSpooled appends the bytes of b to the output, without a copy if they are many. The caller keeps its references to b.
+// WriteSpooled appends the bytes of b to the output. A large b is not copied. The caller keeps its references to b.
 func (c *Conn) WriteSpooled(b *spool.Buffer) {
 	if c.closed {
 		return
@@ -163,10 +163,10 @@ func (c *Conn) WriteSpooled(b *spool.Buffer) {
 	c.out.push(chunk{spooled: b.Clone(), from: fromOwner})
 }
 
-// OutputBuffered returns how many bytes of output the peer has not taken yet (client-output-buffer-limit).
+// OutputBuffered returns the number of output bytes not yet written to the socket (client-output-buffer-limit).
 func (c *Conn) OutputBuffered() int { return c.out.size() + c.link.unsent() }
 
-// PauseReading stops reading from the peer: its bytes stay in the kernel, and it slows down. Data is not called
+// PauseReading stops reading from the peer. Input stays in the kernel, which applies backpressure. Data is not called
 // while reading is paused.
 func (c *Conn) PauseReading() {
 	if !c.paused {
@@ -175,8 +175,8 @@ func (c *Conn) PauseReading() {
 	}
 }
 
-// ResumeReading ends the pause. Commands that are already in the parser are the handler's to take: Data is called
-// only when more bytes arrive.
+// ResumeReading resumes reading. The handler must itself consume commands that are already in the parser, because Data
+// is called only when more bytes arrive.
 func (c *Conn) ResumeReading() {
 	if c.paused {
 		c.paused = false
@@ -184,7 +184,7 @@ func (c *Conn) ResumeReading() {
 	}
 }
 
-// ReadingPaused says whether reading is paused.
+// ReadingPaused reports whether reading is paused.
 func (c *Conn) ReadingPaused() bool { return c.paused }
 
 // CloseAfterFlush closes the connection as soon as all output has been written. Nothing more is read.
@@ -199,17 +199,17 @@ func (c *Conn) Close() {
 	c.touch()
 }
 
-// Closing says whether the connection is closed or about to be: Data will not be called any more.
+// Closing reports whether the connection is closed or about to close. If so, Data will not be called again.
 func (c *Conn) Closing() bool { return c.closing || c.flushing || c.closed }
 
-// HasHungUp asks the system whether the peer has ended its side, which the loop may not have seen yet. Any goroutine may call it. Of a
-// connection that is closed already, the answer may be about another one that has its descriptor now.
+// HasHungUp asks the kernel whether the peer has closed its write side, which the loop may not have seen yet. Any
+// goroutine may call it. If c is already closed, the result may refer to another connection that reuses the descriptor.
 func (c *Conn) HasHungUp() bool { return c.sysfd >= 0 && hasHungUp(c.sysfd) }
 
-// wantsData says whether bytes from the peer are to be read.
+// wantsData reports whether the connection should be read from.
 func (c *Conn) wantsData() bool { return !c.paused && !c.ended && !c.Closing() }
 
-// touch has the loop settle the connection at the end of the turn.
+// touch marks the connection dirty, so that the loop settles it at the end of the turn.
 func (c *Conn) touch() {
 	if !c.dirty && !c.closed {
 		c.dirty = true
@@ -217,7 +217,7 @@ func (c *Conn) touch() {
 	}
 }
 
-// arrived tells the handler that n more bytes are in the parser.
+// arrived notifies the handler that n more bytes are in the parser.
 func (c *Conn) arrived(n int) {
 	l := c.loop
 	c.count(n)
@@ -228,7 +228,7 @@ func (c *Conn) arrived(n int) {
 	}
 }
 
-// count notes that n bytes have arrived.
+// count records a read of n bytes.
 func (c *Conn) count(n int) {
 	c.last = c.loop.now
 	c.received += uint64(n)
@@ -236,7 +236,7 @@ func (c *Conn) count(n int) {
 	c.loop.traffic.Reads++
 }
 
-// end says that the peer has ended its side.
+// end handles EOF: it notifies an EOFHandler, or else closes the connection after flushing.
 func (c *Conn) end() {
 	if c.ended || c.Closing() {
 		return
@@ -251,7 +251,7 @@ func (c *Conn) end() {
 	c.flushing = true
 }
 
-// hangUp says that the peer has ended its side, before all that it sent was read.
+// hangUp notifies a HangUpHandler, once, that the peer has closed its write side while input may still be unread.
 func (c *Conn) hangUp() {
 	if c.hungUp || c.ended || c.Closing() {
 		return
@@ -271,7 +271,7 @@ func (c *Conn) fail(err error) {
 	c.touch()
 }
 
-// settle flushes the output and closes the connection if that is due.
+// settle flushes the output, and then completes a pending close or notifies a DrainHandler.
 func (c *Conn) settle() {
 	if c.closed {
 		return
@@ -299,7 +299,7 @@ func (c *Conn) settle() {
 	}
 }
 
-// closeForServer closes the connection because the server closes.
+// closeForServer closes the connection after flushing, because the server is shutting down.
 func (c *Conn) closeForServer() {
 	if c.reason == nil && !c.Closing() {
 		c.reason = ErrServerClosed
@@ -307,7 +307,7 @@ func (c *Conn) closeForServer() {
 	c.CloseAfterFlush()
 }
 
-// takeDown ends the connection.
+// takeDown closes the link, frees the buffers and calls Handler.Closed.
 func (c *Conn) takeDown() {
 	c.closing, c.closed = true, true
 	c.link.close()

@@ -10,9 +10,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A pollee is something with a file descriptor that a loop waits for.
+// A pollee handles the events of a file descriptor that is registered with a loop.
 type pollee interface {
-	// ready is called with what epoll said.
+	// ready is called with the events that epoll reported.
 	ready(events uint32)
 }
 
@@ -35,9 +35,9 @@ type epoll struct {
 	pollees      []pollee           // by file descriptor
 	events       []unix.EpollEvent
 	n            int         // events collected and not yet dispatched
-	atTick       []func()    // to be called at the next tick
-	together     *together   // nil: each call is made for itself
-	single       func(error) // hears why
+	atTick       []func()    // callbacks for the next tick
+	together     *together   // io_uring batching; nil if not in use
+	single       func(error) // called with the reason when io_uring cannot be used
 }
 
 const maxEvents = 512
@@ -56,10 +56,11 @@ func newPoller(o Options) (poller, error) {
 	return p, nil
 }
 
-// epollOf is what a loop of the system's network waits with.
+// epollOf returns the poller of a loop that uses the system's network.
 func epollOf(l *Loop) *epoll { return l.poll.(*epoll) }
 
-// newEpoll makes one that is to make calls together, unless single is nil. That hears why it does not.
+// newEpoll creates a poller. If single is not nil, the poller batches I/O with io_uring, or calls single with the
+// reason why it cannot.
 func newEpoll(single func(error)) (*epoll, error) {
 	epfd, err := unix.EpollCreate1(unix.EPOLL_CLOEXEC)
 	if err != nil {
@@ -145,7 +146,7 @@ func (p *epoll) add(fd int, events uint32, who pollee) error {
 	return nil
 }
 
-// modify changes what fd is waited for. Errors and hang-ups are always reported.
+// modify changes the events that fd is registered for. Errors and hang-ups are always reported.
 func (p *epoll) modify(fd int, events uint32) error {
 	ev := unix.EpollEvent{Events: events, Fd: int32(fd)}
 	if err := unix.EpollCtl(p.epfd, unix.EPOLL_CTL_MOD, fd, &ev); err != nil {
@@ -154,9 +155,9 @@ func (p *epoll) modify(fd int, events uint32) error {
 	return nil
 }
 
-// remove forgets fd, which the caller is about to close or keeps for itself.
+// remove unregisters fd without closing it.
 func (p *epoll) remove(fd int) {
-	// The only errors possible say that it was not registered.
+	// The call can fail only if fd was not registered.
 	_ = unix.EpollCtl(p.epfd, unix.EPOLL_CTL_DEL, fd, &unix.EpollEvent{})
 	p.pollees[fd] = nil
 }
@@ -177,15 +178,15 @@ func (p *epoll) block() (parked bool) {
 		p.forward(unix.EPOLLIN)
 	}
 	p.parked = false
-	// Any error is the deadline's: the file is open, and newPoller has made sure that the runtime polls it.
+	// Any error is an expired deadline: the file is open, and newEpoll has verified that the runtime polls it.
 	if p.raw.Read(p.collectReady) != nil {
 		_ = p.file.SetReadDeadline(time.Time{})
 	}
 	return p.parked
 }
 
-// dispatch calls the pollees of the collected events. A pollee that was removed meanwhile is not called, and none can
-// have been added under its number, because adding is done by posted functions.
+// dispatch calls the pollees of the collected events, skipping those removed since. A descriptor cannot have been
+// reused for a new pollee, because only posted functions add pollees.
 func (p *epoll) dispatch() {
 	n, ahead := p.n, 0
 	p.n = 0
@@ -206,7 +207,7 @@ func (p *epoll) wake() {
 	_ = p.file.SetReadDeadline(expired)
 }
 
-// tick calls what was put off.
+// tick runs the callbacks in atTick.
 func (p *epoll) tick() {
 	fns := p.atTick
 	p.atTick = nil

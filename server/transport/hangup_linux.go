@@ -6,17 +6,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A stream's reader does not read on while reading is paused and something is held, so it does not meet the end. From the
-// first such time on the loop's epoll instance waits for the end, too. It tells once, and costs one system call.
+// A stream's reader blocks while reading is paused and input is pending, so it cannot see EOF. The first time this
+// happens, the socket is registered with the loop's epoll instance for a one-shot hang-up event, at the cost of one
+// system call.
 
-// hasHungUp says whether the peer of an open socket has ended its side, whatever there is to be read before that.
+// hasHungUp reports whether the peer of an open socket has closed its write side, even if input is still unread.
 func hasHungUp(fd int) bool {
 	list := [1]unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}
 	n, err := unix.Poll(list[:], 0)
 	return err == nil && n > 0
 }
 
-// watch has the loop learn that the peer has ended its side.
+// watch registers the stream with its loop for a hang-up event.
 func (st *stream) watch() {
 	p, ok := st.c.loop.poll.(*epoll)
 	if st.watched || !ok {
@@ -24,13 +25,13 @@ func (st *stream) watch() {
 	}
 	st.watched = true
 	withDescriptor(st.conn, func(fd int) {
-		if p.add(fd, unix.EPOLLRDHUP|unix.EPOLLONESHOT, st) == nil { // else the end is met when reading goes on
+		if p.add(fd, unix.EPOLLRDHUP|unix.EPOLLONESHOT, st) == nil { // on failure, EOF is seen when reading resumes
 			st.watchedAs = fd
 		}
 	})
 }
 
-// unwatch is for close. The connection may be closed already: then its number may belong to another one.
+// unwatch undoes watch. The socket may already be closed, and its descriptor reused by another connection.
 func (st *stream) unwatch() {
 	if st.watchedAs == 0 {
 		return

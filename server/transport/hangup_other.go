@@ -4,7 +4,7 @@ package transport
 
 import "golang.org/x/sys/unix"
 
-// hasHungUp says whether the peer of an open socket has ended its side, and all that it sent before was read.
+// hasHungUp reports whether the peer of an open socket has closed its write side and all input has been read.
 func hasHungUp(fd int) bool {
 	var b [1]byte
 	n, _, err := unix.Recvfrom(fd, b[:], unix.MSG_PEEK|unix.MSG_DONTWAIT)

@@ -80,7 +80,7 @@ func (a *acceptor) ready(uint32) {
 		case errors.Is(err, unix.EAGAIN):
 			return
 		case errors.Is(err, unix.EINTR) || errors.Is(err, unix.ECONNABORTED):
-		default: // no descriptors, most likely: the socket stays ready, and must not keep the loop turning
+		default: // probably out of descriptors; the socket stays ready, so the loop would spin
 			a.server.acceptError(fmt.Errorf("transport: accept: %w", err))
 			a.rest()
 			return
@@ -104,7 +104,7 @@ func (a *acceptor) rest() {
 	})
 }
 
-// take gives a new socket to a loop.
+// take assigns an accepted socket to a loop.
 func (a *acceptor) take(fd int, peer unix.Sockaddr) {
 	s := a.server
 	local := a.ln.Addr()
@@ -128,7 +128,7 @@ func (a *acceptor) take(fd int, peer unix.Sockaddr) {
 	})
 }
 
-// tune sets a TCP socket's options. A refusal does no harm that anyone could mend.
+// tune sets TCP_NODELAY and the keep-alive options. Errors are ignored, because they are harmless and have no remedy.
 func (s *Server) tune(fd int) {
 	_ = unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_NODELAY, 1)
 	idle := int(time.Duration(s.keepAlive.Load()) / time.Second)

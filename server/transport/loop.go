@@ -9,7 +9,7 @@ import (
 
 // Loop is one event loop: a goroutine that serves its connections turn by turn.
 type Loop struct {
-	// User is the owner's. Set it between New and Start, or on the loop.
+	// User holds arbitrary data for the user of this package. Set it between New and Start, or on the loop.
 	User any
 
 	id     int
@@ -21,7 +21,7 @@ type Loop struct {
 		fns     []func()
 		stopped bool
 	}
-	asleep atomic.Bool // the loop waits, or is about to, and nobody has woken it yet
+	asleep atomic.Bool // the loop is waiting or about to wait, and has not been woken yet
 	ticks  atomic.Bool // a tick is queued
 	load   atomic.Int64
 	turned atomic.Uint64 // ticks so far
@@ -29,7 +29,7 @@ type Loop struct {
 	jobs   jobs
 
 	// The rest belongs to the loop's goroutine.
-	running     []func() // the other one of two slices that take turns with posted.fns
+	running     []func() // swapped with posted.fns to reuse both slices
 	conns       map[uint64]*Conn
 	dirty       []*Conn
 	now         time.Time
@@ -57,10 +57,10 @@ func newLoop(id int, s *Server) (*Loop, error) {
 // ID returns the loop's number, from 0. It may be called from any goroutine.
 func (l *Loop) ID() int { return l.id }
 
-// Asleep says whether the loop has nothing to do. It may be called from any goroutine.
+// Asleep reports whether the loop is idle. It may be called from any goroutine.
 func (l *Loop) Asleep() bool { return l.asleep.Load() }
 
-// Now returns the time at which the turn under way began.
+// Now returns the start time of the current turn.
 func (l *Loop) Now() time.Time { return l.now }
 
 // Conns calls visit for each connection of the loop, in no order, until it returns false.
@@ -75,8 +75,8 @@ func (l *Loop) Conns(visit func(c *Conn) bool) {
 // Conn returns the loop's connection of that ID, or nil.
 func (l *Loop) Conn(id uint64) *Conn { return l.conns[id] }
 
-// Post has fn run on the loop, after all that was posted before. It may be called from any goroutine, the loop's own
-// included. It returns false, and fn will not run, once the loop has stopped.
+// Post queues fn to run on the loop after all previously posted functions. It may be called from any goroutine,
+// including the loop's. Once the loop has stopped, Post returns false and fn does not run.
 func (l *Loop) Post(fn func()) bool {
 	l.posted.Lock()
 	if l.posted.stopped {
@@ -86,7 +86,7 @@ func (l *Loop) Post(fn func()) bool {
 	l.posted.fns = append(l.posted.fns, fn)
 	if l.asleep.Load() && l.asleep.CompareAndSwap(true, false) {
 		l.server.wakeups.Add(1)
-		l.poll.wake() // under the lock, so that it cannot meet a poller that is closed
+		l.poll.wake() // under the lock, so that the poller cannot be closed concurrently
 	}
 	l.posted.Unlock()
 	return true
@@ -169,7 +169,7 @@ func (l *Loop) hasPosted() bool {
 	return len(l.posted.fns) > 0
 }
 
-// runPosted runs what has been posted so far, and not what those functions post in turn.
+// runPosted runs the functions posted so far. Functions that these post are left for the next call.
 func (l *Loop) runPosted() {
 	l.posted.Lock()
 	l.running, l.posted.fns = l.posted.fns, l.running[:0]
@@ -180,8 +180,8 @@ func (l *Loop) runPosted() {
 	}
 }
 
-// Ticks is how many ticks have run on the loop. A loop that runs adds one each TickInterval, or each turn that takes longer.
-// ended says that there will be none any more. It may be called from any goroutine.
+// Ticks returns the number of ticks so far, and whether the loop has exited. A running loop ticks once per
+// TickInterval, or once per turn if turns take longer. It may be called from any goroutine.
 func (l *Loop) Ticks() (n uint64, ended bool) { return l.turned.Load(), l.ended.Load() }
 
 func (l *Loop) tick() {
@@ -200,7 +200,7 @@ func (l *Loop) requestTick() {
 	}
 }
 
-// settle brings every connection that changed in this turn to rest.
+// settle flushes or closes every connection that was marked dirty in this turn.
 func (l *Loop) settle() {
 	l.poll.sendAhead(l.dirty)
 	for i := 0; i < len(l.dirty); i++ { // handlers may make more connections dirty

@@ -5,17 +5,18 @@ import (
 	"net"
 )
 
-// Network is what a server's connections go through. Its connections need no file descriptor.
+// Network provides a server's connections. They need not have file descriptors.
 type Network interface {
-	// Listen is that of net.ListenConfig.
+	// Listen behaves like net.ListenConfig.Listen.
 	Listen(ctx context.Context, network, address string) (net.Listener, error)
-	// DialContext is that of net.Dialer.
+	// DialContext behaves like net.Dialer.DialContext.
 	DialContext(ctx context.Context, network, address string) (net.Conn, error)
 	// Pair returns the two ends of a connection within this process. Each has CloseWrite.
 	Pair() (a, b net.Conn, err error)
 }
 
-// Pair returns the two ends of a connection within this process, for the server to Adopt or Admit one. Either may end its side with EndWriting.
+// Pair returns both ends of an in-process connection, one of which can be passed to Adopt or Admit. Both support
+// EndWriting.
 func (s *Server) Pair() (a, b net.Conn, err error) {
 	if s.opts.Network != nil {
 		return s.opts.Network.Pair()

@@ -5,9 +5,9 @@ import "sync"
 const (
 	// outChunk is the size of recycled output buffers.
 	outChunk = 16 << 10
-	// tailLimit is the length from which on the tail is not appended to, so that growing it stays cheap.
+	// tailLimit is the length at which the tail is sealed, so that growing it stays cheap.
 	tailLimit = 64 << 10
-	// smallOwned is the length below which copying beats keeping a buffer of its own.
+	// smallOwned is the length below which WriteOwned copies, because that is cheaper than a separate chunk.
 	smallOwned = 4 << 10
 	// minSharedSpool is the length below which spooled bytes are copied: a reference pins whole blocks, and needs a write of its own.
 	minSharedSpool = 64 << 10
@@ -15,7 +15,7 @@ const (
 
 var outPool = sync.Pool{New: func() any { return new([outChunk]byte) }}
 
-// output is what waits to be written: the queue first, then the tail that is still appended to.
+// output holds unwritten bytes: the queue, followed by the tail, to which new output is appended.
 type output struct {
 	queue
 	tail []byte
@@ -55,7 +55,7 @@ func (o *output) pushOwned(p []byte) {
 
 func (o *output) size() int { return o.bytes + len(o.tail) }
 
-// drop forgets all output.
+// drop discards all output.
 func (o *output) drop() {
 	o.queue.drop()
 	o.recycleTail()

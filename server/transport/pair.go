@@ -9,9 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Pair returns the two ends of a connection within this process. Either may end its side with EndWriting.
+// Pair returns both ends of an in-process connection. Both support EndWriting.
 func Pair() (a, b net.Conn, err error) {
-	syscall.ForkLock.RLock() // no program that is started meanwhile is to have them
+	syscall.ForkLock.RLock() // keep child processes from inheriting the descriptors
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM, 0)
 	if err == nil {
 		unix.CloseOnExec(fds[0])
@@ -24,7 +24,7 @@ func Pair() (a, b net.Conn, err error) {
 	var ends [2]net.Conn
 	for i, fd := range fds {
 		f := os.NewFile(uintptr(fd), "pair")
-		conn, wrong := net.FileConn(f) // of a copy of the descriptor
+		conn, wrong := net.FileConn(f) // duplicates the descriptor
 		_ = f.Close()                  // nothing was written to it
 		if wrong != nil {
 			err = fmt.Errorf("transport: socketpair: %w", wrong)
@@ -35,7 +35,7 @@ func Pair() (a, b net.Conn, err error) {
 	if err != nil {
 		for _, conn := range ends {
 			if conn != nil {
-				_ = conn.Close() // nobody has used it
+				_ = conn.Close() // never used
 			}
 		}
 		return nil, nil, err
@@ -43,12 +43,12 @@ func Pair() (a, b net.Conn, err error) {
 	return ends[0], ends[1], nil
 }
 
-// EndWriting tells the peer that nothing more will come; what the peer sends can still be read. It returns false if the
-// connection has no such thing.
+// EndWriting closes the write side of conn and of the connections that it wraps; reading remains possible. It returns
+// false if none of them supports that.
 func EndWriting(conn net.Conn) (told bool) {
 	for ; conn != nil; conn = beneath(conn) {
 		if c, ok := conn.(interface{ CloseWrite() error }); ok {
-			_ = c.CloseWrite() // a peer that is gone need not be told
+			_ = c.CloseWrite() // fails only if the peer is gone
 			told = true
 		}
 	}

@@ -1,16 +1,17 @@
 package transport
 
-// A poller lets a loop wait. Only the loop's goroutine calls it, but for wake.
+// A poller waits for a loop's events. Except for wake, its methods must be called on the loop.
 type poller interface {
-	// collect takes the events that are there, without waiting, and says whether there are any.
+	// collect fetches pending events without blocking, and reports whether there are any.
 	collect() bool
-	// block waits until there are events, and takes them, or until wake is called. It reports whether the goroutine had to park.
+	// block waits for events and collects them, or returns when wake is called. It reports whether the goroutine had to
+	// park.
 	block() (parked bool)
 	// detach stops events from waking the runtime's poller, until the next block.
 	detach()
-	// dispatch hands the collected events on.
+	// dispatch delivers the collected events.
 	dispatch()
-	// wake ends the wait, or the next one. Any goroutine may call it, but not after close.
+	// wake interrupts the current or next wait. Any goroutine may call it, but not after close.
 	wake()
 	// tick is called about every TickInterval.
 	tick()
@@ -19,7 +20,7 @@ type poller interface {
 	close()
 }
 
-// posts is the poller of a loop that only posted functions reach: its connections are served by goroutines.
+// posts is a poller that waits only for posted functions. Its loop's connections are served by goroutines.
 type posts struct {
 	awake chan struct{}
 }

@@ -6,21 +6,21 @@ import (
 	"github.com/larder-db/larder/server/internal/spool"
 )
 
-// A queue is output that the peer has not taken yet. Pieces that came turn by turn are put together, so that many short ones take up
-// little more than their bytes. A long queue is kept in the spool, outside of Go's heap.
+// A queue holds output that has not been written yet. Small chunks are coalesced to limit their overhead. A long queue
+// is kept in the spool, outside the Go heap.
 type queue struct {
 	chunks []chunk
-	bytes  int // in chunks, without what was written
+	bytes  int // unwritten bytes in chunks
 	memory *queueMemory
 }
 
-// queueMemory is the memory of all queues of a server.
+// queueMemory tracks the memory of all queues of a server.
 type queueMemory struct {
 	heap  atomic.Int64 // bytes
 	spool *spool.Pool
 }
 
-// count adds a chunk, or with sign -1 takes it away.
+// count adds a chunk's heap memory to the total, or subtracts it if sign is -1.
 func (m *queueMemory) count(k *chunk, sign int64) {
 	m.heap.Add(sign * int64(cap(k.b)))
 }
@@ -54,20 +54,20 @@ func (k *chunk) peek(use func(data []byte)) error {
 	return nil
 }
 
-// origin says where a chunk's memory came from, and so where it goes.
+// origin identifies the source of a chunk's memory, which determines how it is freed.
 type origin uint8
 
 const (
 	fromHeap  origin = iota
 	fromPool         // outPool
-	fromOwner        // the caller's of WriteOwned or WriteSpooled, which others may read: nothing is appended to it
+	fromOwner        // passed to WriteOwned or WriteSpooled; may be shared, so never appended to
 	fromSpool        // spooled by the queue itself
 )
 
-// spooledFrom is the length from which on a queue grows in the spool.
+// spooledFrom is the queue length at which further output goes to the spool.
 const spooledFrom = 256 << 10
 
-// originOf says where a buffer that began in outPool is by now.
+// originOf returns the origin of a buffer from outPool, which append may have reallocated on the heap.
 func originOf(b []byte) origin {
 	if cap(b) == outChunk {
 		return fromPool
@@ -75,7 +75,7 @@ func originOf(b []byte) origin {
 	return fromHeap
 }
 
-// push takes a chunk, none of which was written.
+// push appends an entirely unwritten chunk, coalescing or spooling it where possible.
 func (q *queue) push(k chunk) {
 	if k.from == fromOwner || k.from == fromSpool {
 		q.add(k)
@@ -143,19 +143,19 @@ func (q *queue) take(n int) {
 // moveTo hands all chunks to another queue.
 func (q *queue) moveTo(other *queue) {
 	for _, k := range q.chunks {
-		q.memory.count(&k, -1) // push counts it anew, where it stays one
+		q.memory.count(&k, -1) // push counts it again unless it is coalesced
 		other.push(k)
 	}
 	q.empty()
 }
 
-// empty forgets chunks whose memory is not the queue's any more.
+// empty removes all chunks without freeing them.
 func (q *queue) empty() {
 	clear(q.chunks)
 	q.chunks, q.bytes = q.chunks[:0], 0
 }
 
-// drop forgets all chunks.
+// drop removes and frees all chunks.
 func (q *queue) drop() {
 	for i := range q.chunks {
 		q.free(&q.chunks[i])
@@ -163,13 +163,13 @@ func (q *queue) drop() {
 	q.chunks, q.bytes = nil, 0
 }
 
-// free gives a chunk's memory back.
+// free subtracts a chunk's memory from the total and releases it.
 func (q *queue) free(k *chunk) {
 	q.memory.count(k, -1)
 	k.recycle()
 }
 
-// recycle gives memory back that was not counted, or is not any more.
+// recycle releases a chunk's memory without updating the total.
 func (k *chunk) recycle() {
 	if k.from == fromPool {
 		outPool.Put((*[outChunk]byte)(k.b[:outChunk]))

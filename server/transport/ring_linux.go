@@ -10,20 +10,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A ring has the kernel make many calls for one entry into it (io_uring). None of them waits for a peer: all are over when submit
-// returns. It belongs to a loop's goroutine, whichever thread runs that.
+// A ring is an io_uring instance, which performs many socket operations in one system call. The operations are
+// non-blocking, and all are complete when submit returns. A ring belongs to a loop's goroutine, on whichever thread
+// that runs.
 //
-// The kernel and this side share three pieces of memory: the calls, an array that says in which order they are taken, and the
-// results. Each side moves an index of its own.
+// Three memory regions are shared with the kernel: the submission entries (calls), the array that orders them, and the
+// completion entries (results). Each side advances its own index of each queue.
 type ring struct {
 	fd       int
 	mapped   [][]byte // calls, order, results
 	calls    []ringCall
 	results  []ringResult
-	taken    *uint32 // of the calls, by the kernel
-	given    *uint32 // to the kernel
-	read     *uint32 // of the results, by this side
-	written  *uint32 // by the kernel
+	taken    *uint32 // submission head, advanced by the kernel
+	given    *uint32 // submission tail
+	read     *uint32 // completion head
+	written  *uint32 // completion tail, advanced by the kernel
 	callMask uint32
 	lastMask uint32
 	next     uint32 // index of the next call
@@ -61,18 +62,18 @@ type ringParams struct {
 }
 
 const (
-	ringCalls = 128 // calls that one submit makes at most
+	ringCalls = 128 // maximum operations per submit
 
 	ringSend = 26
 	ringRecv = 27
 
-	ringOrderAt   = 0 // where mmap finds what is shared
+	ringOrderAt   = 0 // mmap offsets of the shared regions
 	ringResultsAt = 0x8000000
 	ringCallsAt   = 0x10000000
 
-	ringCoopTaskrun = 1 << 8 // the kernel interrupts no thread: all is over by the end of a call
+	ringCoopTaskrun = 1 << 8 // do not interrupt threads; all operations complete within the system call
 	ringGetEvents   = 1
-	ringTries       = 100 // while the kernel is short of something
+	ringTries       = 100 // attempts without progress before submit fails
 )
 
 var errRing = errors.New("transport: io_uring failed the self-test of its socket operations")
@@ -111,7 +112,7 @@ func newRing() (_ *ring, err error) {
 	r.read, r.written, r.lastMask = number(results, p.result.head), number(results, p.result.tail), *number(results, p.result.mask)
 	r.calls = unsafe.Slice((*ringCall)(unsafe.Pointer(&calls[0])), p.calls)
 	r.results = unsafe.Slice((*ringResult)(unsafe.Pointer(&results[p.result.entries])), p.results)
-	for i := range p.calls { // they are always taken in the order in which they stand
+	for i := range p.calls { // entries are always submitted in index order
 		*number(order, p.call.order+4*i) = i
 	}
 	r.next = atomic.LoadUint32(r.given)
@@ -127,7 +128,7 @@ func (r *ring) share(at int64, size int) ([]byte, error) {
 	return b, nil
 }
 
-// try sends something, receives it, and then finds nothing more, by way of the ring.
+// try tests the ring on a socket pair: a send, a receive, and a receive that must fail with EAGAIN.
 func (r *ring) try() error {
 	ends, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
 	if err != nil {
@@ -157,10 +158,11 @@ func (r *ring) try() error {
 	return nil
 }
 
-// full says that submit has to be called before the next add.
+// full reports whether submit must be called before the next add.
 func (r *ring) full() bool { return r.waiting == len(r.calls) }
 
-// add prepares a call. b has to be on the heap, where it stays, and somebody has to keep it until submit has returned.
+// add queues an operation. b must be on the heap, so that it cannot move, and the caller must keep it alive until
+// submit returns.
 func (r *ring) add(opcode uint8, fd int, b []byte, who int) {
 	r.calls[r.next&r.callMask] = ringCall{
 		opcode: opcode, fd: int32(fd), address: uint64(uintptr(unsafe.Pointer(unsafe.SliceData(b)))), length: uint32(len(b)),
@@ -170,14 +172,14 @@ func (r *ring) add(opcode uint8, fd int, b []byte, who int) {
 	r.waiting++
 }
 
-// submit makes the calls, and hands the result of each to done: a length, or an errno below zero. After an error the ring is of no
-// use any more, and the calls without a result were not made.
+// submit performs the queued operations, and calls done with each result: a length or a negated errno. After an error
+// the ring is unusable, and operations without a result were not performed.
 func (r *ring) submit(done func(who int, result int32)) error {
 	left := r.waiting
 	r.waiting = 0
 	atomic.StoreUint32(r.given, r.next)
 	for tries := 0; left > 0; {
-		// As in syscall_linux.go: it never blocks, and the scheduler need not know.
+		// The call never blocks, so it bypasses the scheduler (see syscall_linux.go).
 		_, _, errno := unix.RawSyscall6(unix.SYS_IO_URING_ENTER, uintptr(r.fd), uintptr(r.next-atomic.LoadUint32(r.taken)), uintptr(left), ringGetEvents, 0, 0)
 		before := left
 		at := *r.read
@@ -201,7 +203,7 @@ func (r *ring) submit(done func(who int, result int32)) error {
 
 func (r *ring) close() {
 	for _, b := range r.mapped {
-		_ = unix.Munmap(b) // it is mapped
+		_ = unix.Munmap(b) // cannot fail for a valid mapping
 	}
 	unix.Close(r.fd)
 }

@@ -14,10 +14,12 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// keepAliveProbes is how many probes a silent peer may miss. As in Redis, they come a third of the idle time apart.
+// keepAliveProbes is how many probes an unresponsive peer may miss. As in Redis, they are a third of the idle time
+// apart.
 const keepAliveProbes = 3
 
-// listenConfig leaves keep-alive to each connection, and multipath TCP (which costs, and which no client asks for) off.
+// listenConfig disables the default keep-alive, which is set per connection, and multipath TCP, which adds overhead and
+// which clients do not use.
 var listenConfig = func() (c net.ListenConfig) {
 	c.KeepAlive = -1
 	c.SetMultipathTCP(false)
@@ -30,19 +32,19 @@ type Server struct {
 	loops        []*Loop
 	keepAlive    atomic.Int64 // time.Duration
 	lastID       atomic.Uint64
-	alive        atomic.Int64  // connections, those on their way to their loop included
-	trusted      atomic.Int64  // of these, those whose peers are trusted
-	unread       queueMemory   // of output that peers have not taken
-	spread       atomic.Int32  // over how many loops new connections are spread
+	alive        atomic.Int64  // connections, including those not yet adopted by their loop
+	trusted      atomic.Int64  // subset of alive with trusted peers
+	unread       queueMemory   // memory of unwritten output
+	spread       atomic.Int32  // number of loops that receive new connections
 	pollingLoops atomic.Int32  // loops that are busy polling
 	wakeups      atomic.Uint64 // posts that found their loop asleep
 	closing      atomic.Bool
-	idle         chan struct{} // gets a token when the last connection has left while closing
+	idle         chan struct{} // signaled when the last connection closes during shutdown
 	stop         chan struct{} // closed when the loops end
 
 	stopAccepting chan struct{} // closed when the listeners end
 
-	lookout    chan struct{} // has the lookout run
+	lookout    chan struct{} // wakes runLookout
 	watchdog   watchdog
 	goroutines sync.WaitGroup
 
@@ -54,12 +56,12 @@ type Server struct {
 	}
 }
 
-// A listener brings new connections until it is closed; close returns when no more can come.
+// A listener accepts connections until it is closed. None is accepted after close returns.
 type listener interface {
 	close() error
 }
 
-// New makes a server with its loops, which do not run yet.
+// New creates a server and its loops, but does not start them.
 func New(opts Options) (*Server, error) {
 	opts.EnsureDefaults()
 	if err := opts.Validate(); err != nil {
@@ -90,19 +92,19 @@ func (s *Server) Loops() []*Loop { return s.loops }
 // call it.
 func (s *Server) Connections() int { return int(s.alive.Load()) }
 
-// Strangers returns how many of them are not trusted. Any goroutine may call it.
+// Strangers returns the number of untrusted connections. Any goroutine may call it.
 func (s *Server) Strangers() int { return int(s.alive.Load() - s.trusted.Load()) }
 
-// Unread returns how much memory the output takes up that peers have not taken yet, bytes. Any goroutine may call it.
+// Unread returns the bytes of memory that unwritten output occupies. Any goroutine may call it.
 func (s *Server) Unread() int64 { return s.unread.heap.Load() + s.Mapped() }
 
-// UnreadInHeap returns how much of that memory is in Go's heap, bytes. Any goroutine may call it.
+// UnreadInHeap returns the part of Unread that is on the Go heap. Any goroutine may call it.
 func (s *Server) UnreadInHeap() int64 { return s.unread.heap.Load() }
 
-// Mapped returns how much of that memory is outside of Go's heap, bytes. Any goroutine may call it.
+// Mapped returns the part of Unread that is outside the Go heap. Any goroutine may call it.
 func (s *Server) Mapped() int64 { return s.unread.spool.InMemory() }
 
-// SetKeepAlive changes Options.KeepAlive for connections to come. Any goroutine may call it.
+// SetKeepAlive changes Options.KeepAlive for new connections. Any goroutine may call it.
 func (s *Server) SetKeepAlive(d time.Duration) { s.keepAlive.Store(int64(d)) }
 
 // Start starts the loops.
@@ -145,16 +147,16 @@ func (s *Server) runTicker() {
 	}
 }
 
-// A busy loop has the lookout run lookoutAfter after it last parked, and then once per lookoutInterval.
+// A busy loop wakes the lookout goroutine lookoutAfter after it last parked, and then once per lookoutInterval.
 const (
 	lookoutAfter    = 200 * time.Microsecond
 	lookoutInterval = 5 * time.Millisecond
 )
 
-// runLookout is a goroutine that does nothing: running it makes Go's scheduler look for ready sockets. A thread that gets
-// a loop from the runtime's poller leaves the poller to nobody. If the loop then stays busy, an idle processor sleeps
-// through what becomes ready for the other loops. Only the runtime's monitor polls for them, 10 to 20 ms later. The
-// thread that is woken to run this one finds nothing else to do, and waits for sockets.
+// runLookout does no work: waking it makes the Go scheduler poll the network. When a thread leaves the runtime's poller
+// to run a loop, no other thread takes its place. If that loop stays busy, events for other loops go unnoticed despite
+// idle CPUs, until the runtime's monitor polls 10 to 20 ms later. The thread that is woken for this goroutine finds no
+// other work, and blocks in the poller.
 func (s *Server) runLookout() {
 	for {
 		select {
@@ -165,11 +167,11 @@ func (s *Server) runLookout() {
 	}
 }
 
-// postLookout has the lookout run where a processor is idle.
+// postLookout wakes the lookout goroutine, which runs if a CPU is idle.
 func (s *Server) postLookout() {
 	select {
 	case s.lookout <- struct{}{}:
-	default: // it has not run since: no processor is idle
+	default: // the previous wake-up is still pending, so no CPU is idle
 	}
 }
 
@@ -191,7 +193,7 @@ func (s *Server) ListenUnix(path string, perm fs.FileMode) (net.Addr, error) {
 	return addr, nil
 }
 
-// addListener keeps what open makes, unless the server is not running.
+// addListener calls open and registers the listener. It returns ErrServerClosed if the server is not running.
 func (s *Server) addListener(open func() (listener, net.Addr, error)) (net.Addr, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -214,11 +216,11 @@ func (s *Server) acceptError(err error) {
 	}
 }
 
-// Spread has new connections go to the first so many loops, and those that there are stay where they are. Until it is called
-// they go to all. It may be called from any goroutine.
+// Spread assigns new connections only to the given number of loops, by default all. Existing connections do not move.
+// It may be called from any goroutine.
 func (s *Server) Spread(loops int) { s.spread.Store(int32(max(1, min(loops, len(s.loops))))) }
 
-// newConn makes a connection for the loop that has the fewest.
+// newConn creates a connection on the eligible loop with the fewest connections.
 func (s *Server) newConn(remote, local net.Addr, trusted bool) *Conn {
 	best := s.loops[0]
 	for _, l := range s.loops[1:s.spread.Load()] {
@@ -227,7 +229,7 @@ func (s *Server) newConn(remote, local net.Addr, trusted bool) *Conn {
 		}
 	}
 	best.load.Add(1)
-	if trusted { // before it counts: at no moment it is a stranger
+	if trusted { // before alive, so that Strangers never counts it
 		s.trusted.Add(1)
 	}
 	s.alive.Add(1)
@@ -237,7 +239,7 @@ func (s *Server) newConn(remote, local net.Addr, trusted bool) *Conn {
 	return c
 }
 
-// left counts a connection that is gone.
+// left updates the counts for a closed connection, and wakes Close after the last one.
 func (s *Server) left(c *Conn) {
 	c.loop.load.Add(-1)
 	last := s.alive.Add(-1) == 0
@@ -252,8 +254,8 @@ func (s *Server) left(c *Conn) {
 	}
 }
 
-// Close stops accepting, lets every connection write out what it has, closes it, and ends all goroutines. When ctx
-// is done first, what has not been written is dropped, and the context's error is returned.
+// Close stops accepting, flushes and closes every connection, and waits for all goroutines. If ctx is done first,
+// unwritten output is dropped and the context's error is returned.
 func (s *Server) Close(ctx context.Context) error {
 	s.mu.Lock()
 	if s.mu.closed {
@@ -287,7 +289,7 @@ func (s *Server) Close(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// eachConn has fn called for all connections, each on its loop.
+// eachConn asynchronously calls fn for every connection, on that connection's loop.
 func (s *Server) eachConn(fn func(c *Conn)) {
 	for _, l := range s.loops {
 		l.Post(func() {
@@ -298,7 +300,7 @@ func (s *Server) eachConn(fn func(c *Conn)) {
 	}
 }
 
-// waitIdle waits until all connections are gone, the hard way once ctx is done.
+// waitIdle waits until all connections are closed. Once ctx is done, it closes them without flushing.
 func (s *Server) waitIdle(ctx context.Context) error {
 	var err error
 	done := ctx.Done()

@@ -10,7 +10,7 @@ import (
 const (
 	// maxRead bounds what is read from one connection in one turn.
 	maxRead = 64 << 10
-	// eagerRead is the room wanted for the next read once a read has filled all there was.
+	// eagerRead is the buffer size requested after a read that filled its buffer.
 	eagerRead = 32 << 10
 	// maxFlush bounds what is written to one connection in one turn.
 	maxFlush = 1 << 20
@@ -23,11 +23,11 @@ type socket struct {
 	c       *Conn
 	poll    *epoll
 	sysfd   int
-	events  uint32 // what the socket is registered for; what comes while it is not wanted ends its own part
-	roomFor int    // the room wanted for the next read
-	asked   int    // the room that the last read had
+	events  uint32 // registered events; an input event is unregistered when it fires during a pause
+	roomFor int    // minimum buffer size for the next read
+	asked   int    // buffer size of the last read
 
-	received, sent madeCall // ahead of the socket's turn
+	received, sent madeCall // results of batched io_uring operations
 }
 
 // attach registers the socket.
@@ -37,7 +37,7 @@ func (s *socket) attach() error {
 	return s.poll.add(s.sysfd, s.events, s)
 }
 
-// input is what says that there is something to read, be it the end.
+// input is the set of events that signal readable data or EOF.
 const input = unix.EPOLLIN | unix.EPOLLRDHUP
 
 // ready implements pollee.
@@ -50,9 +50,9 @@ func (s *socket) ready(events uint32) {
 	switch {
 	case s.received.made || c.wantsData() && events&(input|dead) != 0:
 		s.read()
-	case events&dead != 0: // reported forever, wanted or not; nobody is there to talk to
+	case events&dead != 0: // the peer is gone; epoll reports this regardless of the registration
 		c.fail(s.lastError())
-	case events&input != 0: // most pauses are over before anything comes, and cost no system call
+	case events&input != 0: // unregister lazily: most pauses end before input arrives
 		if err := s.register(s.events &^ (events & input)); err != nil {
 			c.fail(err)
 		}
@@ -81,7 +81,7 @@ func (s *socket) lastError() error {
 	return io.EOF
 }
 
-// room is where the next read goes.
+// room returns the buffer for the next read.
 func (s *socket) room() []byte {
 	room := s.c.Parser.Buffer(s.roomFor)
 	room = room[:min(len(room), maxRead)]
@@ -133,7 +133,7 @@ func (s *socket) settle(c *Conn) (drained bool, err error) {
 	return drained, s.register(want)
 }
 
-// flush writes until all is written, the socket is full, or it has been enough for one turn.
+// flush writes until the output is empty, the socket is full, or maxFlush bytes have been written.
 func (s *socket) flush(out *output) error {
 	n, errno, written := s.sent.take()
 	if !written && len(out.chunks) == 0 && len(out.tail) > 0 { // the common case: one short buffer
@@ -141,7 +141,7 @@ func (s *socket) flush(out *output) error {
 		written = true
 	}
 	if written {
-		if errno == 0 && n == len(out.tail) && len(out.chunks) == 0 { // handlers may have added more meanwhile
+		if errno == 0 && n == len(out.tail) && len(out.chunks) == 0 { // handlers may have appended since a batched send
 			out.recycleTail()
 			s.c.wrote(n)
 			return nil
@@ -173,7 +173,7 @@ func (s *socket) flush(out *output) error {
 	return nil
 }
 
-// blocked returns nil if errno only says that the socket is full.
+// blocked converts a write's errno to an error, or to nil if the socket is merely full.
 func blocked(errno unix.Errno) error {
 	if errno == unix.EAGAIN {
 		return nil
@@ -199,7 +199,7 @@ func (s *socket) writeChunks(chunks []chunk) (n int, errno unix.Errno) {
 	}
 	n, err := unix.Writev(s.sysfd, vector)
 	if err != nil {
-		return 0, err.(unix.Errno) // all that it returns
+		return 0, err.(unix.Errno) // Writev returns no other error type
 	}
 	return n, 0
 }

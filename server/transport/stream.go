@@ -16,12 +16,12 @@ import (
 )
 
 const (
-	// idleRead is the buffer in which a reader waits for a quiet peer, busyRead the one for a busy peer.
+	// idleRead and busyRead are the read buffer sizes for a quiet and a busy peer.
 	idleRead = 1 << 10
 	busyRead = 32 << 10
-	// maxWrite bounds one write, so that what is unsent is known to that precision.
+	// maxWrite bounds one write, and thereby the granularity of the unsent count.
 	maxWrite = 256 << 10
-	// softUnsent is how much a writer may have left without the connection counting as slow.
+	// softUnsent is the number of unsent bytes at which the connection counts as slow.
 	softUnsent = 64 << 10
 )
 
@@ -34,14 +34,14 @@ type stream struct {
 	conn   net.Conn
 	sysfd  int
 
-	in      []byte        // arrived and not yet in the parser
+	in      []byte        // input not yet copied to the parser
 	holding bool          // the loop owns in, and reading is paused
-	left    bool          // the peer has ended its side, as far as was seen without reading
-	more    chan struct{} // capacity 1: the reader may go on
+	left    bool          // epoll has reported a hang-up
+	more    chan struct{} // capacity 1; lets the reader continue
 	gone    chan struct{} // closed by close
 
 	watched   bool // watch was called
-	watchedAs int  // the descriptor that the loop waits for; 0: none
+	watchedAs int  // descriptor registered with the loop, or 0
 
 	arrivedFn func()
 	settleFn  func()
@@ -50,8 +50,8 @@ type stream struct {
 		lock.Mutex[streamLock]
 		wake   sync.Cond // the writer waits for the queue, or for closed
 		queue  queue
-		unsent int  // bytes not yet written, those in the writer's hands included
-		notify bool // the loop wants to know when unsent is 0
+		unsent int  // bytes not yet written, including those the writer has dequeued
+		notify bool // notify the loop when unsent reaches 0
 		closed bool
 		broken bool // a write has failed, and the writer has ended
 	}
@@ -69,7 +69,7 @@ func startStream(s *Server, conn net.Conn, trusted bool, user any) {
 	st.arrivedFn, st.settleFn = st.arrived, c.touch
 	if t, ok := conn.(*tls.Conn); ok {
 		c.secure = true
-		// For the reader and the writer alike: a write before the handshake makes it, too.
+		// The deadline covers reads and writes, because either can start the handshake.
 		_ = t.SetDeadline(time.Now().Add(s.opts.HandshakeTimeout)) // fails if closed: so will the handshake
 	}
 	c.link, c.sysfd = st, st.sysfd
@@ -80,14 +80,14 @@ func startStream(s *Server, conn net.Conn, trusted bool, user any) {
 	})
 }
 
-// descriptor returns the file descriptor under conn, for show, or -1.
+// descriptor returns the file descriptor underlying conn, for display only, or -1.
 func descriptor(conn net.Conn) int {
 	fd := -1
 	withDescriptor(conn, func(open int) { fd = open })
 	return fd
 }
 
-// withDescriptor calls fn with the file descriptor under conn, which stays open meanwhile, if there is one.
+// withDescriptor calls fn with the file descriptor underlying conn, if any. It stays open during the call.
 func withDescriptor(conn net.Conn, fn func(fd int)) {
 	for conn != nil {
 		if sc, ok := conn.(syscall.Conn); ok {
@@ -100,7 +100,7 @@ func withDescriptor(conn net.Conn, fn func(fd int)) {
 	}
 }
 
-// beneath is the connection that carries conn, as that of TLS does, or nil.
+// beneath returns the connection that conn wraps, as a TLS connection does, or nil.
 func beneath(conn net.Conn) net.Conn {
 	if w, ok := conn.(interface{ NetConn() net.Conn }); ok {
 		return w.NetConn()
@@ -150,10 +150,10 @@ func (st *stream) read() {
 	}
 }
 
-// failed tells the loop why nothing more will be read.
+// failed posts a read error or EOF to the loop.
 func (st *stream) failed(err error) {
 	st.c.loop.Post(func() {
-		if err == io.EOF { // wrapped, it is another matter: a handshake cut short
+		if err == io.EOF { // a wrapped EOF is a failure: a truncated handshake
 			st.c.end()
 			return
 		}
@@ -161,7 +161,8 @@ func (st *stream) failed(err error) {
 	})
 }
 
-// arrived takes what the reader has read into the parser. It runs on the loop.
+// arrived copies the reader's input to the parser, and lets the reader continue once all is consumed. It runs on the
+// loop.
 func (st *stream) arrived() {
 	c := st.c
 	st.holding = false
@@ -203,14 +204,14 @@ func (st *stream) settle(c *Conn) (drained bool, err error) {
 	st.mu.Unlock()
 	if st.holding && c.wantsData() {
 		st.holding = false
-		c.loop.Post(st.arrivedFn) // not here: Data comes before the end of a turn
+		c.loop.Post(st.arrivedFn) // posted, because Data must be called before OnTurnEnd
 	}
 	return drained, nil
 }
 
 // write is the writing goroutine.
 func (st *stream) write() {
-	taken := queue{memory: &st.server.unread} // only this goroutine's
+	taken := queue{memory: &st.server.unread} // private to this goroutine
 	defer taken.drop()
 	for {
 		st.mu.Lock()
@@ -286,7 +287,7 @@ func (st *stream) close() {
 	st.mu.Unlock()
 	close(st.gone)
 	st.server.goFunc(func() {
-		_ = st.conn.Close() // the peer may be gone: nobody is left to tell
+		_ = st.conn.Close() // there is no caller to report an error to
 	})
 }
 
@@ -307,8 +308,8 @@ func (s *Server) ListenTLS(network, addr string, config *tls.Config) (net.Addr, 
 	return s.addListener(func() (listener, net.Addr, error) { return s.openStreamListener(network, addr, config) })
 }
 
-// ServeTrusted takes connections from a listener that has authenticated the peers: Conn.Trusted is true. The listener is closed with
-// the server, which must have been started.
+// ServeTrusted accepts connections from a listener that authenticates its peers, so Conn.Trusted is true for them. The
+// server must have been started, and closes the listener when it closes.
 func (s *Server) ServeTrusted(ln net.Listener) error {
 	_, err := s.addListener(func() (listener, net.Addr, error) {
 		sl := &streamListener{server: s, ln: ln, trusted: true, done: make(chan struct{})}
@@ -318,18 +319,18 @@ func (s *Server) ServeTrusted(ln net.Listener) error {
 	return err
 }
 
-// Adopt takes a connection whose peer is trusted, or closes it if the server is not running.
+// Adopt serves a connection with a trusted peer, or closes it if the server is not running.
 func (s *Server) Adopt(conn net.Conn) { s.take(conn, true, nil) }
 
-// Admit takes a connection of a client that has come on another way than through a listener, or closes it if the server is not
-// running. user is its Conn.User.
+// Admit serves an untrusted connection that did not come from a listener, or closes it if the server is not running.
+// user becomes its Conn.User.
 func (s *Server) Admit(conn net.Conn, user any) { s.take(conn, false, user) }
 
 func (s *Server) take(conn net.Conn, trusted bool, user any) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.closed || !s.mu.started {
-		_ = conn.Close() // nobody has used it yet
+		_ = conn.Close() // never used
 		return
 	}
 	startStream(s, conn, trusted, user)
@@ -359,7 +360,7 @@ func (sl *streamListener) run() {
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
-		if err != nil { // no descriptors, most likely: wait for some to be freed
+		if err != nil { // probably out of descriptors; wait for some to be freed
 			s.acceptError(fmt.Errorf("transport: accept: %w", err))
 			if !s.pause() {
 				return
@@ -367,7 +368,7 @@ func (sl *streamListener) run() {
 			continue
 		}
 		if t, ok := conn.(*net.TCPConn); ok {
-			_ = t.SetKeepAliveConfig(s.keepAliveConfig()) // a refusal does no harm
+			_ = t.SetKeepAliveConfig(s.keepAliveConfig()) // failure is harmless
 		}
 		if sl.config != nil {
 			conn = tls.Server(conn, sl.config)
@@ -381,7 +382,7 @@ func (s *Server) keepAliveConfig() net.KeepAliveConfig {
 	return net.KeepAliveConfig{Enable: d > 0, Idle: d, Interval: max(d/keepAliveProbes, time.Second), Count: keepAliveProbes}
 }
 
-// pause waits for a tick and returns false if the server closes meanwhile.
+// pause sleeps for TickInterval. It returns false if the server closes first.
 func (s *Server) pause() bool {
 	t := time.NewTimer(s.opts.TickInterval)
 	defer t.Stop()

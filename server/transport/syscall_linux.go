@@ -6,8 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The calls below never block, so they are made without telling the scheduler. That would cost more than most of
-// them take, and would let it hand the loop's processor to another goroutine in their middle.
+// The system calls below never block, so they bypass the scheduler. Notifying it would cost more than most of the
+// calls, and would let it hand the loop's P to another goroutine during a call.
 
 func readNonblock(fd int, b []byte) (n int, errno unix.Errno) {
 	r, _, errno := unix.RawSyscall(unix.SYS_READ, uintptr(fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)))
@@ -25,7 +25,7 @@ func writeNonblock(fd int, b []byte) (n int, errno unix.Errno) {
 	return int(r), 0
 }
 
-// epollNow takes the events that are there.
+// epollNow fills events without blocking, and returns their number.
 func epollNow(epfd int, events []unix.EpollEvent) int {
 	r, _, errno := unix.RawSyscall6(unix.SYS_EPOLL_PWAIT, uintptr(epfd),
 		uintptr(unsafe.Pointer(unsafe.SliceData(events))), uintptr(len(events)), 0, 0, 0)

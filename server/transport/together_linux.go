@@ -2,19 +2,19 @@ package transport
 
 import "golang.org/x/sys/unix"
 
-// together makes the reads of a turn by one call into the kernel, and the writes of its short replies by another. A socket finds
-// what became of its own when its turn comes.
+// together batches the reads of a turn into one io_uring submission, and the writes of short replies into another. Each
+// socket picks up its result when the loop processes it.
 type together struct {
 	ring     *ring
-	sockets  []*socket // of the calls under way
+	sockets  []*socket // sockets of the queued operations
 	received func(i int, result int32)
 	sent     func(i int, result int32)
 }
 
-// A madeCall is what became of a call that was made ahead of a socket's turn.
+// A madeCall is the result of a batched operation that its socket has not processed yet.
 type madeCall struct {
 	made   bool
-	result int32 // a length, or an errno below zero
+	result int32 // a length or a negated errno
 }
 
 // take returns the call's result, once.
@@ -38,7 +38,7 @@ func newTogether() (*together, error) {
 	t.received = func(i int, result int32) {
 		s := t.sockets[i]
 		s.received = madeCall{true, result}
-		if result > 0 { // at once: ending another client's wait may make the parser go on
+		if result > 0 { // immediately: unblocking a client may run its parser before the socket is processed
 			s.c.Parser.Wrote(int(result))
 		}
 	}
@@ -46,7 +46,7 @@ func newTogether() (*together, error) {
 	return t, nil
 }
 
-// submit makes the calls. After an error the ring is of no use any more.
+// submit performs the queued operations. After an error the ring is unusable.
 func (t *together) submit(done func(i int, result int32)) error {
 	err := t.ring.submit(done)
 	clear(t.sockets)
@@ -54,7 +54,8 @@ func (t *together) submit(done func(i int, result int32)) error {
 	return err
 }
 
-// readAhead reads from those sockets that have something, until the ring is full, and returns how many events it has looked at.
+// readAhead reads from readable sockets in one batch, up to the ring's capacity, and returns how many events it
+// examined.
 func (p *epoll) readAhead(events []unix.EpollEvent) int {
 	t, looked := p.together, 0
 	for ; looked < len(events) && !t.ring.full(); looked++ {
@@ -71,7 +72,7 @@ func (p *epoll) readAhead(events []unix.EpollEvent) int {
 	return looked
 }
 
-// sendAhead writes the replies of those connections that have a short one.
+// sendAhead writes the output of connections with short replies in one batch.
 func (p *epoll) sendAhead(dirty []*Conn) {
 	t := p.together
 	if t == nil || len(dirty) < 2 {
@@ -79,7 +80,7 @@ func (p *epoll) sendAhead(dirty []*Conn) {
 	}
 	for _, c := range dirty {
 		s, ok := c.link.(*socket)
-		// Nothing else has the processor during a call, so it must not have much to copy.
+		// The goroutine cannot be preempted during the system call, so limit the bytes to copy.
 		if n := len(c.out.tail); !ok || c.closed || c.closing || len(c.out.chunks) > 0 || n == 0 || n > outChunk {
 			continue
 		}
@@ -92,7 +93,7 @@ func (p *epoll) sendAhead(dirty []*Conn) {
 	p.call(t.sent)
 }
 
-// call makes the calls that were added.
+// call submits the queued operations. After an error it disables io_uring and reports the reason.
 func (p *epoll) call(done func(i int, result int32)) {
 	t := p.together
 	if len(t.sockets) == 0 {

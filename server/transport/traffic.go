@@ -5,28 +5,28 @@ import (
 	"time"
 )
 
-// Traffic is what a loop has counted. A TLS connection's bytes are those inside.
+// Traffic holds a loop's I/O statistics. For TLS, it counts plaintext bytes.
 type Traffic struct {
 	In, Out       uint64 // bytes
-	Reads, Writes uint64 // pieces in which they came and went
+	Reads, Writes uint64 // number of operations
 	Turns         uint64
-	Busy          time.Duration // spent in turns, and not waiting
+	Busy          time.Duration // time spent in turns, excluding waits
 
-	// The largest that stayed in a connection's buffers after a turn in the last seconds, bytes. A command that has not
-	// arrived whole stays, and so do replies that the peer has not taken.
+	// LargestIn and LargestOut are the most bytes left in one connection's buffers after a turn in the last
+	// recentSeconds: incomplete commands and unwritten replies, respectively.
 	LargestIn, LargestOut int
 }
 
-// traffic counts for one loop. But for written, it belongs to the loop's goroutine.
+// traffic holds a loop's counters. Except for written, only the loop's goroutine accesses them.
 type traffic struct {
 	Traffic
-	woke                time.Time // when the loop last ceased to wait
+	woke                time.Time // end of the loop's last wait
 	recentIn, recentOut recentMax
 
-	written struct{ bytes, pieces atomic.Uint64 } // by goroutines that write for a connection
+	written struct{ bytes, pieces atomic.Uint64 } // updated by the streams' writer goroutines
 }
 
-// Traffic returns what was counted since the loop began, or since ResetTraffic. It is for the loop's goroutine.
+// Traffic returns the statistics since the loop started or since ResetTraffic. It must be called on the loop.
 func (l *Loop) Traffic() Traffic {
 	t := l.traffic.Traffic
 	t.Out += l.traffic.written.bytes.Load()
@@ -36,7 +36,7 @@ func (l *Loop) Traffic() Traffic {
 	return t
 }
 
-// ResetTraffic has the counting begin anew. It is for the loop's goroutine.
+// ResetTraffic resets the statistics. It must be called on the loop.
 func (l *Loop) ResetTraffic() {
 	t := &l.traffic
 	t.Traffic, t.woke, t.recentIn, t.recentOut = Traffic{}, time.Now(), recentMax{}, recentMax{}
@@ -44,17 +44,17 @@ func (l *Loop) ResetTraffic() {
 	t.written.pieces.Store(0)
 }
 
-// wrote counts what was written to the connection's socket on the loop.
+// wrote records that the loop wrote n bytes to the connection's socket.
 func (c *Conn) wrote(n int) {
 	c.sent += uint64(n)
 	c.loop.traffic.Out += uint64(n)
 	c.loop.traffic.Writes++
 }
 
-// recentSeconds is for how long a recentMax remembers.
+// recentSeconds is the length of a recentMax's window.
 const recentSeconds = 8
 
-// recentMax is the highest of the numbers noted in the last seconds.
+// recentMax tracks the maximum value over a sliding window.
 type recentMax [recentSeconds]struct {
 	second int64
 	most   int

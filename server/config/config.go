@@ -13,20 +13,20 @@ import (
 type Config struct {
 	file   string // absolute; "" if the server was started without one
 	memory int64
-	start  string // the folder where the server was started
+	start  string // working directory at startup
 	values atomic.Pointer[Values]
 
 	mu struct {
 		lock.Mutex[setLock] // serializes Set, Rewrite and OnChange
 		hooks               []registration
-		afterChange         []registration // once a change counts
-		users               func() []User  // nil: those that were loaded
+		afterChange         []registration // called after a change is committed
+		users               func() []User  // if nil, Rewrite writes the loaded users
 	}
 }
 
-// Hook makes a change take effect. It is called before the new values are published, so it must look at its
-// arguments and not call methods of Config. If it returns an error, or one called after it does, the change does not
-// happen, and it is called again the other way round if it had succeeded.
+// Hook applies a change. It is called before the new values are published, so it must use its arguments and not call
+// methods of Config. If a hook fails, the change is abandoned, and the hooks that have already succeeded are called
+// again with old and new swapped.
 type Hook func(old, new *Values) error
 
 type registration struct {
@@ -37,17 +37,17 @@ type registration struct {
 // Pair is a directive's name and value.
 type Pair struct{ Name, Value string }
 
-// Load returns the values in force. They never change; take them once per piece of work.
+// Load returns the current values, which are immutable. Call it once per operation for a consistent view.
 func (c *Config) Load() *Values { return c.values.Load() }
 
-// Memory returns how many bytes of memory the process may use, as far as is known; else it is not above 0.
+// Memory returns the bytes of memory that the process may use. The result is not positive if that is unknown.
 func (c *Config) Memory() int64 { return c.memory }
 
 // File returns the path of the configuration file, "" if there is none.
 func (c *Config) File() string { return c.file }
 
-// OnChange has hook called, once per Set, when any of the named directives changes. It panics if there is no such
-// directive.
+// OnChange registers a hook that is called once per Set that changes any of the named directives. It panics if a
+// directive does not exist.
 func (c *Config) OnChange(hook Hook, names ...string) {
 	r := registrationOf(hook, names)
 	c.mu.Lock()
@@ -55,7 +55,8 @@ func (c *Config) OnChange(hook Hook, names ...string) {
 	c.mu.hooks = append(c.mu.hooks, r)
 }
 
-// OnSet has told called, once per Set, when any of the named directives was set. Nothing undoes that any more.
+// OnSet registers a callback that is called once per Set that includes any of the named directives, after the change is
+// committed.
 func (c *Config) OnSet(told func(v *Values), names ...string) {
 	r := registrationOf(func(_, v *Values) error { told(v); return nil }, names)
 	c.mu.Lock()
@@ -75,7 +76,7 @@ func registrationOf(hook Hook, names []string) registration {
 	return r
 }
 
-// OnRewrite has Rewrite write the users that users returns. It must not call methods of Config but Load.
+// OnRewrite registers the function that returns the users for Rewrite. It must not call methods of Config except Load.
 func (c *Config) OnRewrite(users func() []User) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -113,10 +114,10 @@ func firstMatch(patterns []string, name string) (spelled string, ok bool) {
 	return "", false
 }
 
-// SetError says why Set changed nothing. Its text is the whole error reply of CONFIG SET, code included.
+// SetError describes why Set failed. Its text is the complete error reply of CONFIG SET, including the code.
 type SetError struct {
-	Name   string // the argument to blame, as the client wrote it
-	Reason error  // nil: there is no such directive
+	Name   string // the offending argument, as the client wrote it
+	Reason error  // nil if the directive does not exist
 }
 
 func (e *SetError) Error() string {
@@ -134,28 +135,28 @@ var (
 	errDuplicate = errors.New("duplicate parameter")
 )
 
-// Set changes all the pairs or none. local says whether the client is on this machine, for
-// enable-protected-configs. The error is a *SetError; if a hook could not undo what it had done, that error is
-// joined to it.
+// Set applies all pairs or none. local indicates that the client is on this machine, for enable-protected-configs. The
+// error is a *SetError, joined with the errors of any hooks that failed to roll back.
 func (c *Config) Set(pairs []Pair, local bool) (err error) {
 	c.Alone(func(set func(pairs []Pair, local bool) error) { err = set(pairs, local) })
 	return err
 }
 
-// Alone calls change while nobody else can set anything. set is Set; change must not call methods of Config but Load.
+// Alone calls change while other updates are locked out. set behaves like Set. change must not call methods of Config
+// except Load.
 func (c *Config) Alone(change func(set func(pairs []Pair, local bool) error)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	change(c.setLocked)
 }
 
-// Check says whether Set would refuse the pairs at once. It changes nothing.
+// Check validates the pairs as Set does, without calling hooks or changing anything.
 func (c *Config) Check(pairs []Pair, local bool) error {
 	_, _, err := c.change(c.Load(), pairs, local)
 	return err
 }
 
-// change is what the pairs make of the old values, and which directives they are about.
+// change returns the directives that the pairs name, and a copy of old with the pairs applied.
 func (c *Config) change(old *Values, pairs []Pair, local bool) (targets []*Directive, next *Values, err error) {
 	if targets, err = resolve(pairs, old, local); err != nil {
 		return nil, nil, err
@@ -185,13 +186,13 @@ func (c *Config) setLocked(pairs []Pair, local bool) error {
 	}
 	for _, r := range c.mu.afterChange {
 		if r.first(names) != "" {
-			_ = r.hook(old, next) // it has no error
+			_ = r.hook(old, next) // OnSet callbacks cannot fail
 		}
 	}
 	return nil
 }
 
-// Idle returns a warning for each of the pairs, which Set has taken, that asks for something and has no effect.
+// Idle returns a warning for each pair, already accepted by Set, that gives an inert directive a non-default value.
 func (c *Config) Idle(pairs []Pair) (warnings []Warning) {
 	v := c.Load()
 	for _, p := range pairs {
@@ -202,7 +203,7 @@ func (c *Config) Idle(pairs []Pair) (warnings []Warning) {
 	return warnings
 }
 
-// resolve finds the directives of the pairs and refuses what must not be changed.
+// resolve looks up the directives of the pairs, and rejects unknown, immutable, protected and duplicate ones.
 func resolve(pairs []Pair, v *Values, local bool) ([]*Directive, error) {
 	targets := make([]*Directive, len(pairs))
 	seen := make(map[*Directive]bool, len(pairs))
@@ -224,7 +225,7 @@ func resolve(pairs []Pair, v *Values, local bool) ([]*Directive, error) {
 	return targets, nil
 }
 
-// applyLocked calls the hooks of what changed; when one fails, it has those before it undo their work.
+// applyLocked calls the hooks of the changed directives. If one fails, the earlier ones are rolled back.
 func (c *Config) applyLocked(targets []*Directive, old, next *Values) error {
 	changed := make(map[string]bool)
 	var order []string

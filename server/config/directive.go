@@ -9,32 +9,33 @@ import (
 	"strings"
 )
 
-// Flags say how a directive may be changed and shown.
+// Flags control how a directive may be changed and displayed.
 type Flags uint8
 
 const (
 	// Mutable directives can be changed with CONFIG SET.
 	Mutable Flags = 1 << iota
-	// Protected ones only if enable-protected-configs allows it to the connection.
+	// Protected directives can be changed only by connections that enable-protected-configs allows.
 	Protected
-	// Volatile ones have their hooks called even if the value is the same (a certificate's file may be new, or another node's value).
+	// Volatile directives run their hooks even if the value is unchanged: a certificate file may have been replaced, or
+	// another node may have changed the value.
 	Volatile
-	// Sensitive ones hold secrets: keep their values out of logs.
+	// Sensitive directives hold secrets, and their values must not be logged.
 	Sensitive
-	// FileOnly ones are no part of CONFIG GET and SET.
+	// FileOnly directives are not available to CONFIG GET and CONFIG SET.
 	FileOnly
 )
 
-// Directive is one row of the table.
+// Directive describes a configuration directive.
 type Directive struct {
 	Name    string
 	Aliases []string
 	Flags   Flags
-	// Default is the value as a file would spell it.
+	// Default is the default value in file syntax.
 	Default string
 	// About is a one-line description.
 	About string
-	// Inert directives have no effect; About then tells why.
+	// Inert directives have no effect, and About gives the reason.
 	Inert bool
 
 	also    string // the default of another release, which needs no warning either
@@ -46,7 +47,7 @@ var (
 	errBadDirective = errors.New("Bad directive or wrong number of arguments")
 )
 
-// directives holds all rows by name; byName finds them by alias too.
+// directives lists all directives sorted by name. byName indexes them by name and alias.
 var (
 	directives = makeTable()
 	byName     = index(directives)
@@ -85,7 +86,7 @@ func index(table []*Directive) map[string]*Directive {
 	return m
 }
 
-// makeDefaults sets every directive to its default but those that depend on the machine (maxmemory, dir).
+// makeDefaults returns the default values, except those that depend on the machine (maxmemory, dir).
 func makeDefaults() *Values {
 	v := &Values{inert: make(map[string]string)}
 	for _, d := range directives {
@@ -112,7 +113,7 @@ func (d *Directive) setDefault(v *Values, machine int64) error {
 	return d.setting.set(v, input{args: args, machine: machine})
 }
 
-// load sets the directive from words of a file.
+// load sets the directive from the arguments of a configuration line.
 func (d *Directive) load(v *Values, in input) error {
 	in.loading = true
 	if !d.setting.isList() {
@@ -141,7 +142,7 @@ func (d *Directive) same(a, b *Values) bool {
 	return slices.Equal(d.setting.lines(a), d.setting.lines(b))
 }
 
-// idle says why a value that asks for something has no effect; "" if it has one, or asks for nothing.
+// idle returns a warning if the directive is inert and has a non-default value, and otherwise "".
 func (d *Directive) idle(v *Values) string {
 	if !d.Inert || d.same(v, defaults) || d.setting.get(v) == d.also {
 		return ""
@@ -149,7 +150,7 @@ func (d *Directive) idle(v *Values) string {
 	return "no effect: " + d.About
 }
 
-// Lookup finds a directive by its name or an alias, in letters of either case; nil if there is none.
+// Lookup returns the directive with the given name or alias, ignoring case, or nil.
 func Lookup(name string) *Directive { return byName[strings.ToLower(name)] }
 
 // Directives returns the table in order of name. It must not be changed.

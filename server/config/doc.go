@@ -1,19 +1,18 @@
-// Package config reads, changes and writes back a server's configuration, in the syntax of redis.conf.
+// Package config loads, updates and rewrites a server's configuration, in the syntax of redis.conf.
 //
-// The table (table.go, table_inert.go) has one row per directive. A row's kind (number, memory, choice, ...) says
-// how its words are read, how CONFIG GET shows it and how a file spells it. Rows of two sorts exist. Those that
-// steer Larder are bound to a field of Values. Inert ones are directives of Redis that do no harm here: they are
-// checked, kept and shown, and change nothing. A third sort is refused, with the reason: directives that would
-// promise what Larder does not do.
+// The table (table.go, table_inert.go) has one row per directive. A row's kind (number, memory, choice, ...) defines
+// how its arguments are parsed, and how its value is formatted for CONFIG GET and for a file. Directives that affect
+// Larder are bound to a field of Values. Inert directives are harmless Redis directives that are validated, stored and
+// displayed, but have no effect. Directives that would promise behavior that Larder lacks are rejected with a reason.
 //
 // Invariants:
 //
-//   - A *Values that was handed out never changes. Readers take Config.Load() once and need no lock.
-//   - Set changes everything it was asked to change, or nothing.
-//   - A kind's file form is lossless: reading it again gives the same value. Two values are the same if and only
-//     if their file forms are.
-//   - Rewrite only writes a file that, read again, gives the configuration in force.
-//   - Loading any bytes ends: included files are bounded in number, depth and size.
+//   - A published *Values is immutable. Readers call Config.Load once and need no lock.
+//   - Set applies all of its changes or none.
+//   - A kind's file form is lossless: parsing it yields the same value. Two values are equal if and only if their
+//     file forms are.
+//   - Rewrite writes a file only if loading it yields the current configuration.
+//   - Loading terminates for any input: included files are bounded in number, depth and size.
 //
-// The messages are redis-server 7.0's wherever it has one for the case.
+// Error messages match those of redis-server 7.0 where it has one.
 package config

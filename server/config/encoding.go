@@ -2,7 +2,7 @@ package config
 
 import "os"
 
-// ReadText reads a file that people write, whatever program has saved it.
+// ReadText reads a text file of bounded size, and decodes it with textfile.Decode.
 func ReadText(path string) (string, error) {
 	f, err := os.Open(path)
 	if err != nil {

@@ -6,12 +6,13 @@ import (
 	"strings"
 )
 
-// EnvironmentPrefix begins the names of environment variables that set directives: LARDER_CONF_METRICS_PORT is metrics-port. With _FILE behind the
-// name, the value is that of a file, as containers are given secrets: LARDER_CONF_REQUIREPASS_FILE. No other program gives variables such names;
-// Kubernetes gives a Service's name to some.
+// EnvironmentPrefix is the prefix of environment variables that set directives: LARDER_CONF_METRICS_PORT sets
+// metrics-port. With the suffix _FILE, as in LARDER_CONF_REQUIREPASS_FILE, the value is read from a file, which is how
+// containers receive secrets. The prefix avoids collisions with other variables, such as those that Kubernetes derives
+// from a Service's name.
 const EnvironmentPrefix = "LARDER_CONF_"
 
-// environment loads the directives that environment variables set. They are defaults: any other place may set them anew.
+// environment loads directives from environment variables. Every other source overrides them.
 func (l *loader) environment(variables []string) {
 	values := map[string]string{}
 	for _, v := range variables {
@@ -25,7 +26,7 @@ func (l *loader) environment(variables []string) {
 			l.warn(Fault{Source: environment}, d.Name, variable+" is empty, so it sets no secret")
 		}
 	}
-	for name := range l.seen { // a directive that may stand several times does not add to these
+	for name := range l.seen { // repeatable directives replace these values instead of appending
 		l.seen[name] = name == "maxmemory"
 	}
 }

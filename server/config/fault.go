@@ -7,15 +7,15 @@ import (
 	"strings"
 )
 
-// Fault is one thing wrong in what was loaded.
+// Fault is an error in the loaded configuration.
 type Fault struct {
 	Source string // "" for the configuration file itself, else the included file, "standard input", "command line" or "environment"
 	Line   int    // from 1; 0 for the command line and the environment
-	Text   string // the line; secrets are left out
+	Text   string // the line, with secrets redacted
 	Reason string
 }
 
-// place is where the fault stands, for other messages.
+// place returns the fault's location for use in messages.
 func (f Fault) place() string {
 	if f.Source == commandLine || f.Source == environment {
 		return f.Source
@@ -23,7 +23,7 @@ func (f Fault) place() string {
 	return fmt.Sprintf("%s, line %d", cmp.Or(f.Source, "the configuration file"), f.Line)
 }
 
-// LoadError holds all faults that were found, and names the server as redis-server names itself.
+// LoadError holds the faults that Load found. Its message follows the format of redis-server.
 type LoadError struct {
 	Version string
 	Faults  []Fault
@@ -56,7 +56,7 @@ func (e *LoadError) Error() string {
 	return b.String()
 }
 
-// Warning tells of a directive that was accepted and has no effect as written.
+// Warning describes a directive that was accepted but may not have the intended effect.
 type Warning struct {
 	Source string // as in Fault
 	Line   int
@@ -75,7 +75,7 @@ func (w Warning) String() string {
 	return fmt.Sprintf("%s: %s: %s", where, w.Name, w.Reason)
 }
 
-// Limits of a load, against files that include themselves and worse.
+// Limits of a load, which guard against recursive includes and oversized input.
 const (
 	maxIncludeDepth = 16
 	maxFiles        = 256

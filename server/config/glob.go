@@ -2,8 +2,8 @@ package config
 
 import "strings"
 
-// matchName says whether name matches a glob pattern of CONFIG GET: * ? [abc] [^a-z] and \ to escape, letters of
-// either case. Only the last star is ever tried again, so the work is bounded by the product of both lengths.
+// matchName reports whether name matches a glob pattern of CONFIG GET, ignoring case. Patterns support *, ?, [abc],
+// [^a-z] and \ escapes. It backtracks only to the last star, so the work is bounded by the product of the two lengths.
 func matchName(pattern, name string) bool {
 	pattern, name = strings.ToLower(pattern), strings.ToLower(name)
 	p, n := 0, 0
@@ -46,7 +46,7 @@ func matchOne(pattern string, c byte) (width int, ok bool) {
 	return 1, pattern[0] == c
 }
 
-// matchClass reads a [class]; one that is not closed reaches to the pattern's end, as in Redis.
+// matchClass is matchOne for a [class]. An unclosed class extends to the end of the pattern, as in Redis.
 func matchClass(pattern string, c byte) (width int, ok bool) {
 	i := 1
 	negate := i < len(pattern) && pattern[i] == '^'

@@ -9,17 +9,17 @@ import (
 	"strings"
 )
 
-// input is what a directive is given: the words after its name.
+// input holds a directive's arguments and the context for parsing them.
 type input struct {
 	args    []string
 	loading bool                     // from a file or the command line, not from CONFIG SET
-	again   bool                     // the directive came before in this load, so lists go on where they were
+	again   bool                     // the directive already appeared in this load, so lists append
 	machine int64                    // bytes of memory that percentages refer to
 	find    func(path string) string // makes a relative path absolute
 }
 
-// kind reads and shows values of type T. A kind whose words are counted by itself also has the method list. One
-// whose file form is not simply the quoted CONFIG GET form also has the method file.
+// kind parses and formats values of type T. A kind that checks its own argument count also implements listKind. A kind
+// whose file form is not the quoted CONFIG GET form also implements fileKind.
 type kind[T any] interface {
 	parse(old T, in input) (T, error)
 	show(T) string
@@ -29,11 +29,11 @@ type listKind interface{ list() }
 
 type fileKind[T any] interface{ file(T) []string }
 
-// setting is a kind tied to its place in Values.
+// setting binds a kind to a field of Values.
 type setting interface {
 	set(v *Values, in input) error
 	get(v *Values) string
-	// lines are what stands after the directive's name in a file, one element per line.
+	// lines returns the directive's arguments in file syntax, one element per line.
 	lines(v *Values) []string
 	isList() bool
 }
@@ -69,7 +69,7 @@ func fileForm[T any](k kind[T], value T) []string {
 	return []string{Quote(text)}
 }
 
-// wordsLine spells a list; an empty one is a single empty word.
+// wordsLine formats a list in file syntax. An empty list becomes one empty word.
 func wordsLine(words []string) string {
 	if len(words) == 0 {
 		return `""`
@@ -111,7 +111,7 @@ func (k number[T]) parse(_ T, in input) (T, error) {
 
 func (k number[T]) show(v T) string { return strconv.FormatInt(int64(v/max(k.unit, 1)), 10) }
 
-// frequency is hz: out of range means the nearest that is in it.
+// frequency is the kind of hz. Values are clamped to the range 1 to 500.
 type frequency struct{}
 
 func (frequency) parse(_ int, in input) (int, error) {
@@ -121,8 +121,8 @@ func (frequency) parse(_ int, in input) (int, error) {
 
 func (frequency) show(v int) string { return strconv.Itoa(v) }
 
-// replicaCount is how many replicas a shard has. A cluster takes no more than mostReplicas; up to acceptedReplicas mean that many,
-// since nodes that are members already have always started with them.
+// replicaCount is the kind of a shard's replica count, at most mostReplicas. Values up to acceptedReplicas are clamped
+// rather than rejected, because existing members may be configured with them.
 type replicaCount struct{}
 
 const mostReplicas, acceptedReplicas = 7, 9
@@ -153,7 +153,7 @@ func (k octal) parse(_ uint32, in input) (uint32, error) {
 
 func (octal) show(v uint32) string { return strconv.FormatUint(uint64(v), 8) }
 
-// yesNo is a truth value.
+// yesNo is a boolean.
 type yesNo struct{}
 
 func (yesNo) parse(_ bool, in input) (bool, error) {
@@ -181,7 +181,7 @@ type option[T comparable] struct {
 	value T
 }
 
-// words makes a choice whose values are its words.
+// words returns a choice whose values are the names themselves.
 func words(names ...string) choice[string] {
 	var k choice[string]
 	for _, name := range names {
@@ -217,7 +217,7 @@ func (k choice[T]) show(v T) string {
 	return ""
 }
 
-// newer is a choice with words that later releases of Redis and Valkey know; errors name the others alone.
+// newer is a choice that also accepts words from later releases of Redis and Valkey. Error messages do not list those.
 type newer[T comparable] struct{ choice, more choice[T] }
 
 func (k newer[T]) parse(old T, in input) (T, error) {
@@ -234,7 +234,7 @@ func (k newer[T]) show(v T) string {
 	return k.more.show(v)
 }
 
-// anyText is a string; check, if given, may refuse it.
+// anyText is a string, validated by check if that is set.
 type anyText struct{ check func(string) error }
 
 func (k anyText) parse(_ string, in input) (string, error) {
@@ -248,7 +248,7 @@ func (k anyText) parse(_ string, in input) (string, error) {
 
 func (anyText) show(v string) string { return v }
 
-// textList is a list of words; check, if given, may refuse it.
+// textList is a list of words, validated by check if that is set.
 type textList struct{ check func([]string) error }
 
 func (textList) list() {}
@@ -273,11 +273,11 @@ func (textList) show(v []string) string { return strings.Join(v, " ") }
 
 func (textList) file(v []string) []string { return []string{wordsLine(v)} }
 
-// only is a kind with a single lawful value; reason tells why nothing else will do.
+// only is a kind with a single valid value. reason is the error message for other values.
 type only[T any] struct {
 	kind[T]
 	value, reason string
-	// lenient takes other values from a file, where they stay without effect, with a warning.
+	// lenient ignores other values during a load, with a warning.
 	lenient bool
 }
 
@@ -295,7 +295,7 @@ func (k only[T]) parse(old T, in input) (T, error) {
 	return v, errors.New(k.reason)
 }
 
-// warning is a fault that does not stop the load: what was asked for has been ignored.
+// warning is a non-fatal error: the value is ignored, and the load continues.
 type warning string
 
 func (w warning) Error() string { return string(w) }
@@ -306,13 +306,13 @@ type inert struct {
 	textKind
 }
 
-// textKind is a kind that has been reduced to texts.
+// textKind is a kind whose values are stored as text.
 type textKind interface {
 	canonical(in input) (string, error)
 	isList() bool
 }
 
-// asText reduces any kind that does not need the old value.
+// asText adapts a kind that does not need the old value to textKind.
 type asText[T any] struct{ kind kind[T] }
 
 func text[T any](k kind[T]) textKind { return asText[T]{k} }

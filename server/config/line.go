@@ -30,7 +30,7 @@ func SplitArgs(line string) ([]string, error) {
 	}
 }
 
-// nextWord takes the first word off a line that does not begin with white space.
+// nextWord splits the first word off a line that has no leading whitespace.
 func nextWord(line string) (word, rest string, err error) {
 	var b strings.Builder
 	for i := 0; i < len(line); {
@@ -52,7 +52,7 @@ func nextWord(line string) (word, rest string, err error) {
 	return b.String(), "", nil
 }
 
-// quoted unescapes s up to the closing quote and says how many bytes it used, that quote included.
+// quoted unescapes s into b up to the closing quote, and returns the bytes consumed, including that quote.
 func quoted(b *strings.Builder, s string, quote byte) (used int, ok bool) {
 	for i := 0; i < len(s); {
 		if c, n := escapes.Read(s[i:]); n > 0 && quote == '"' {
@@ -74,7 +74,7 @@ func quoted(b *strings.Builder, s string, quote byte) (used int, ok bool) {
 	return len(s), false
 }
 
-// Quote spells a word so that SplitArgs reads it back, with quotes only where they are needed.
+// Quote quotes a word, if necessary, so that SplitArgs reads it back unchanged.
 func Quote(word string) string {
 	plain := word != "" && word[0] != '#'
 	for i := 0; i < len(word) && plain; i++ {

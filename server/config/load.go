@@ -12,9 +12,9 @@ import (
 	"github.com/larder-db/larder/internal/textfile"
 )
 
-// Options say where a configuration comes from.
+// Options specifies the sources of a configuration.
 type Options struct {
-	// Version of the server, for the head of error messages.
+	// Version is the server's version, shown in the heading of error messages.
 	Version string
 	// Args are what redis-server would be given: [file] [-] [--directive value ...]. "-" reads standard input; it
 	// may stand first or last.
@@ -23,16 +23,16 @@ type Options struct {
 	Stdin io.Reader
 	// Environ are environment variables, as name=value. Those that begin with EnvironmentPrefix set directives.
 	Environ []string
-	// Memory is the machine's memory in bytes, which percentages refer to; 0 asks the machine.
+	// Memory is the machine's memory in bytes, which percentages refer to. If it is 0, Load detects it.
 	Memory int64
 }
 
-// Load reads the environment, then the configuration file, then standard input, then the command line; what comes later wins. The error is
-// a *LoadError if the configuration is at fault.
+// Load reads the environment, the configuration file, standard input and the command line, in that order. Later
+// settings override earlier ones. An invalid configuration yields a *LoadError.
 func Load(o Options) (*Config, []Warning, error) {
 	file, stdin, options := splitCommandLine(o.Args)
 	if o.Memory == 0 {
-		// An unknown size is a fault only where a percentage needs it.
+		// An unknown size is an error only if a percentage needs it.
 		o.Memory, _ = MachineMemory(os.DirFS("/"))
 	}
 	start, err := os.Getwd()
@@ -117,7 +117,7 @@ func splitCommandLine(args []string) (file string, stdin bool, options string) {
 	return file, stdin, b.String()
 }
 
-// loader gathers one configuration from several texts.
+// loader builds one configuration from several sources.
 type loader struct {
 	values   *Values
 	seen     map[string]bool  // directives that were set, by name
@@ -127,7 +127,7 @@ type loader struct {
 	dropped  int
 	warnings []Warning
 	machine  int64
-	start    string // the folder where the server was started
+	start    string // working directory at startup
 	files    int
 	bytes    int
 }
@@ -164,7 +164,7 @@ func readBounded(r io.Reader) (string, error) {
 	return textfile.Decode(b)
 }
 
-// load reads a text line by line. Faults do not stop it: all of them are worth telling at once.
+// load parses a text line by line. It continues after faults, so that all are reported together.
 func (l *loader) load(source, text string, depth int) {
 	l.bytes += len(text)
 	if l.bytes > maxLoadBytes {
@@ -258,8 +258,7 @@ func (l *loader) nearestPolicy(at Fault, policy string) string {
 	return scope + "-lru"
 }
 
-// include loads the files that a pattern names, in order of name. A pattern that names none is no fault, a missing
-// file without a pattern is.
+// include loads the files that match a pattern, in name order. A glob may match nothing, but a plain path must exist.
 func (l *loader) include(at Fault, pattern string, depth int) {
 	fail := func(format string, a ...any) {
 		at.Reason = fmt.Sprintf(format, a...)
@@ -316,7 +315,7 @@ func (l *loader) warn(at Fault, name, reason string) {
 	}
 }
 
-// warnCombinations warns of directives that weaken durability, or have no effect beside others.
+// warnCombinations warns about settings that weaken durability, or that other settings make ineffective.
 func (l *loader) warnCombinations() {
 	v := l.values
 	if v.AppendFsync != FsyncAlways {
@@ -327,7 +326,7 @@ func (l *loader) warnCombinations() {
 	}
 }
 
-// cause takes the name of the operation and the path off an error of the file system, as C's strerror would have it.
+// cause strips the operation and the path from a file system error, like C's strerror.
 func cause(err error) error {
 	var pathError *os.PathError
 	if errors.As(err, &pathError) {

@@ -12,13 +12,13 @@ import (
 
 var errNoMemory = errors.New("cannot determine this machine's memory size")
 
-// MachineMemory returns the bytes of memory that this process may use. That is the machine's, or less if its control group (v1
-// or v2), or one above it, says so. It is less, too, if the system counts what the process could write to. root is the root of
-// the file system: os.DirFS("/").
+// MachineMemory returns the bytes of memory that this process may use: the minimum of the machine's memory, the limits
+// of its cgroup (v1 or v2) and that group's ancestors, and any limit on writable memory. root is the root of the file
+// system, normally os.DirFS("/").
 //
-// Linux: proc/meminfo; proc/self/cgroup names the group, sys/fs/cgroup holds its limits. In a container the named
-// group may be hidden and its limit stand at the root of sys/fs/cgroup, so every folder up to there is asked.
-// Elsewhere the system is asked.
+// On Linux, it reads proc/meminfo, the group's name from proc/self/cgroup, and the limits from sys/fs/cgroup. A
+// container may hide the named group and expose its limit at the root of sys/fs/cgroup, so every directory up to there
+// is checked. On other systems, it queries the operating system.
 func MachineMemory(root fs.FS) (int64, error) {
 	total, err := totalMemory(root)
 	if err != nil {
@@ -36,13 +36,13 @@ func MachineMemory(root fs.FS) (int64, error) {
 }
 
 const (
-	threadStacks = 256 << 20 // what the process could write to and never does
-	leastMemory  = 48 << 20  // what a writable memory that is bounded counts for at least
+	threadStacks = 256 << 20 // allowance for memory that is writable but never touched
+	leastMemory  = 48 << 20  // lower bound of writableMemory's result
 )
 
-// writableMemory is what this process may use where the system bounds not the memory in use, but what could be written to.
-// "ulimit -d" does so, and so does vm.overcommit_memory=2, by what other processes leave. Half of it is for what is only
-// written to in part.
+// writableMemory returns the usable memory if the system limits writable mappings rather than resident memory, as
+// "ulimit -d" and vm.overcommit_memory=2 do. For the latter, the limit is the commit space that other processes leave.
+// Half of the limit is set aside for partly used mappings.
 func writableMemory(root fs.FS) (limit int64, ok bool) {
 	limit = math.MaxInt64
 	if text, err := fs.ReadFile(root, "proc/self/limits"); err == nil {
@@ -62,7 +62,7 @@ func writableMemory(root fs.FS) (limit int64, ok bool) {
 	return max((limit-threadStacks)/2, leastMemory), limit < math.MaxInt64
 }
 
-// figure finds the first number after a name at the start of a line.
+// figure returns the first number after name on the line that starts with name.
 func figure(text, name string) (n int64, ok bool) {
 	for line := range strings.Lines(text) {
 		if rest, found := strings.CutPrefix(line, name); found {
@@ -101,7 +101,7 @@ func totalMemory(root fs.FS) (int64, error) {
 	return 0, fmt.Errorf("%w: proc/meminfo has no MemTotal", errNoMemory)
 }
 
-// limitFiles names every file that may hold a limit for this process.
+// limitFiles lists the cgroup files that may hold a memory limit for this process.
 func limitFiles(root fs.FS) []string {
 	groups, err := fs.ReadFile(root, "proc/self/cgroup")
 	if err != nil {
@@ -127,7 +127,7 @@ func limitFiles(root fs.FS) []string {
 	return files
 }
 
-// upwards lists name in the group's folder and in each above it, up to base.
+// upwards returns the path of name in the group's directory and in each ancestor up to base.
 func upwards(base, group, name string) []string {
 	var files []string
 	for group = path.Clean("/" + group); ; group = path.Dir(group) {
@@ -138,7 +138,7 @@ func upwards(base, group, name string) []string {
 	}
 }
 
-// readLimit reads one limit; "max", 0 and numbers beyond int64 are none.
+// readLimit reads a limit from a file. "max", 0 and numbers beyond int64 mean no limit.
 func readLimit(root fs.FS, file string) (int64, bool) {
 	text, err := fs.ReadFile(root, file)
 	if err != nil {

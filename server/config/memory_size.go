@@ -7,10 +7,10 @@ import (
 	"strings"
 )
 
-// MemorySize is a number of bytes, and how it was given: as a number, or as so many percent of the machine.
+// MemorySize is a size that was given in bytes or as a percentage.
 type MemorySize struct {
 	Bytes   int64
-	Percent int // 0: the bytes were given
+	Percent int // 0 if the size was given in bytes
 }
 
 var errMemory = errors.New("argument must be a memory value")
@@ -20,7 +20,7 @@ var memoryUnits = []struct {
 	bytes  int64
 }{{"", 1}, {"b", 1}, {"k", 1000}, {"kb", 1 << 10}, {"m", 1e6}, {"mb", 1 << 20}, {"g", 1e9}, {"gb", 1 << 30}}
 
-// parseMemory reads digits and a unit; 1k is 1000 and 1kb is 1024. Nothing at all is 0.
+// parseMemory parses a number with an optional unit: 1k is 1000 and 1kb is 1024. The empty string is 0.
 func parseMemory(s string) (int64, error) {
 	digits := strings.TrimLeft(s, "0123456789")
 	n := uint64(0)
@@ -104,7 +104,7 @@ func (memoryShare) file(v MemorySize) []string {
 	return []string{formatMemory(v.Bytes)}
 }
 
-// memoryOrPercent is a number of bytes or a percentage of maxmemory, of which Bytes says nothing.
+// memoryOrPercent is a number of bytes or a percentage of maxmemory. For a percentage, Bytes is not set.
 type memoryOrPercent struct{}
 
 func (memoryOrPercent) parse(_ MemorySize, in input) (MemorySize, error) {

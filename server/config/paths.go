@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// find says where a path leads. A relative one begins at the folder that dir has named so far, as in redis-server, which goes there as
-// soon as it reads the line. A missing file is also looked for in the folder where the server was started.
+// find makes a path absolute. A relative path is resolved against the current value of dir, as in redis-server, which
+// changes directory as soon as it reads that line. If the file is not there, the working directory at startup is tried.
 func (l *loader) find(path string) string {
 	if filepath.IsAbs(path) {
 		return filepath.Clean(path)
@@ -24,10 +24,10 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// plainPath takes their meaning in patterns from the signs of a path.
+// plainPath escapes the glob metacharacters in a path.
 var plainPath = strings.NewReplacer(`\`, `\\`, "*", `\*`, "?", `\?`, "[", `\[`)
 
-// glob lists the files that a pattern names, in the folders of find.
+// glob lists the files that match a pattern, searching the same directories as find.
 func (l *loader) glob(pattern string) ([]string, error) {
 	if filepath.IsAbs(pattern) {
 		return filepath.Glob(pattern)
@@ -39,8 +39,8 @@ func (l *loader) glob(pattern string) ([]string, error) {
 	return paths, err
 }
 
-// findFiles has the tls-* directives and aclfile name their files in full where dir does not lead to them. All else that is relative is
-// taken from dir when it is used.
+// findFiles makes the paths of aclfile and the tls-* directives absolute if their files are found only in the working
+// directory at startup. Other relative paths are resolved against dir when they are used.
 func (l *loader) findFiles() {
 	t := &l.values.TLS
 	for _, path := range []*string{&l.values.ACLFile, &t.CertFile, &t.KeyFile, &t.CACertFile, &t.CACertDir} {

@@ -78,8 +78,8 @@ const (
 	numClasses
 )
 
-// OutputLimit bounds, in bytes, the replies that wait for a client: Hard at once, Soft when exceeded for
-// SoftSeconds on end. 0 means no bound.
+// OutputLimit bounds a client's pending replies in bytes. Hard applies immediately, and Soft once it has been exceeded
+// continuously for SoftSeconds. 0 means no limit.
 type OutputLimit struct{ Hard, Soft, SoftSeconds int64 }
 
 type outputLimits struct{}
@@ -193,7 +193,7 @@ next:
 	return classes, nil
 }
 
-// show is what CONFIG GET answers: redis-server 7.0 leaves out n beside A.
+// show formats v for CONFIG GET. Like redis-server 7.0, it omits n if A is set.
 func (k notifyClasses) show(v NotifyClass) string {
 	if v&NotifyAll == NotifyAll {
 		v &^= NotifyNew | NotifyArray
@@ -217,7 +217,7 @@ func (notifyClasses) letters(v NotifyClass) string {
 	return b.String()
 }
 
-// ShutdownOptions is what a signal to stop means. The zero value is Redis's "default".
+// ShutdownOptions specifies how a signal shuts the server down. The zero value is Redis's "default".
 type ShutdownOptions struct{ Save, NoSave, Now, Force bool }
 
 type shutdownOptions struct{}
@@ -263,7 +263,7 @@ func (shutdownOptions) show(v ShutdownOptions) string {
 	return strings.Join(on, " ")
 }
 
-// folder is a path, made absolute where it is read: it must not change its meaning later.
+// folder is a directory path. It is made absolute when parsed, so that its meaning cannot change later.
 type folder struct{}
 
 func (folder) parse(_ string, in input) (string, error) {
@@ -325,7 +325,7 @@ func checkTLSProtocols(s string) error {
 	return nil
 }
 
-// checkAddresses accepts several of host:port with commas between them, or nothing.
+// checkAddresses accepts a comma-separated list of host:port, or the empty string.
 func checkAddresses(s string) error {
 	for address := range strings.SplitSeq(s, ",") {
 		if err := checkAddress(address); err != nil || address == "" && s != "" {
@@ -343,7 +343,7 @@ func checkHost(s string) error {
 	return nil
 }
 
-// checkAddress accepts host:port, or nothing.
+// checkAddress accepts host:port, or the empty string.
 func checkAddress(s string) error {
 	if s == "" {
 		return nil

@@ -9,21 +9,21 @@ import (
 	urlredact "github.com/larder-db/larder/internal/redact"
 )
 
-// Backup is what a cluster does of its backups by itself. All nodes are to have the same.
+// Backup holds the settings for automatic backups, restores and standbys. They should be the same on all nodes.
 type Backup struct {
-	To          string        // a place for backups; "" is none
-	Interval    time.Duration // between backups; 0: none are taken
-	LogInterval time.Duration // between parts of the log; 0: the log is not kept there
-	Retention   time.Duration // back to which any moment can be restored; 0: forever
+	To          string        // backup location; "" for none
+	Interval    time.Duration // time between backups; 0 disables them
+	LogInterval time.Duration // time between log uploads; 0 disables log archiving
+	Retention   time.Duration // point-in-time restore window; 0 means forever
 	EncryptTo   []string      // public keys
-	Bandwidth   int64         // bytes a second; 0 is no bound
-	RestoreFrom string        // a place for backups, for a new cluster; "" is none
-	RestoreAt   string        // a moment, as larder restore --at takes it; "": the newest state
-	FollowFrom  string        // a place with the backups and log of the cluster that a standby cluster follows; "": it follows none
-	FollowDelay time.Duration // by which it stays behind
+	Bandwidth   int64         // bytes per second; 0 means no limit
+	RestoreFrom string        // backup location to bootstrap a new cluster from; "" for none
+	RestoreAt   string        // point in time, as for larder restore --at; "" for the latest state
+	FollowFrom  string        // backup location of the cluster that this standby follows; "" for none
+	FollowDelay time.Duration // how far the standby stays behind
 }
 
-// Founding is the place that a new cluster takes its data from; "": it begins empty.
+// Founding returns the backup location that a new cluster is bootstrapped from, or "" if it starts empty.
 func (b *Backup) Founding() string {
 	if b.FollowFrom != "" {
 		return b.FollowFrom
@@ -31,7 +31,7 @@ func (b *Backup) Founding() string {
 	return b.RestoreFrom
 }
 
-// FoundingName is the directive that says so.
+// FoundingName returns the name of the directive that Founding's result comes from.
 func (b *Backup) FoundingName() string {
 	if b.FollowFrom != "" {
 		return "follow-from"
@@ -79,7 +79,7 @@ func IsSecret(name, value string) bool {
 	return d.Flags&Sensitive != 0 || shownValue(d.Name, value) != value
 }
 
-// checkPlace refuses credentials in a place for backups: others see what a directive says.
+// checkPlace rejects credentials in a backup location, because the directive's value is not kept secret.
 func checkPlace(place string) error {
 	scheme, rest, isURL := strings.Cut(place, "://")
 	path, _, hasQuery := strings.Cut(rest, "?")

@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// inertRow is a directive of Redis that is checked, kept and shown, and changes nothing.
+// inertRow is a Redis directive that is validated, stored and displayed, but has no effect.
 type inertRow struct {
 	name    string
 	value   string // the default, as CONFIG GET shows it in redis-server 7.0 (quoted where it must be)
@@ -23,7 +23,7 @@ const (
 	filterDefaults = "the defaults for filters are fixed: pass other values to BF.RESERVE or CF.RESERVE"
 )
 
-// inertTable groups the rows by the reason that makes them needless.
+// inertTable groups the inert directives by the reason why they have no effect.
 var inertTable = []struct {
 	reason string
 	rows   []inertRow
@@ -257,7 +257,7 @@ var clusterRows = []inertRow{
 	{"slot-migration-max-failover-repl-bytes", "0", Mutable, anyWord, nil},
 }
 
-// otherDefaults are what some release of Redis or Valkey says in its own redis.conf where that is not 7.0's default.
+// otherDefaults holds values from the redis.conf of other Redis or Valkey releases that differ from 7.0's defaults.
 var otherDefaults = map[string]string{
 	"always-show-logo":             "yes",
 	"aof-use-rdb-preamble":         "no",
@@ -294,7 +294,7 @@ var refused = map[string]string{
 	"sentinel": "Larder is not a Sentinel",
 }
 
-// noMaster is replicaof: only "no one" can be asked for.
+// noMaster is the kind of replicaof, which accepts only "no one".
 type noMaster struct{}
 
 func (noMaster) list() {}

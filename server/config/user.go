@@ -15,7 +15,7 @@ import (
 type User struct {
 	Name  string
 	Rules []string
-	At    string // where it stands, for messages
+	At    string // source location, for messages
 }
 
 // maxUsers bounds the user directives.
@@ -49,8 +49,8 @@ func (users) file(v []User) []string {
 	return lines
 }
 
-// repeatsPassword says whether a user directive is that of the default user and says no more than requirepass does. redis-server writes one
-// with every CONFIG REWRITE. It is passed over, so that requirepass goes on to count.
+// repeatsPassword reports whether u defines the default user exactly as requirepass does. redis-server writes such a
+// line with every CONFIG REWRITE. It is ignored, so that requirepass stays effective.
 func repeatsPassword(u User, requirePass string) bool {
 	if u.Name != "default" {
 		return false
@@ -81,7 +81,7 @@ func withoutRepeated(list []User, requirePass string) []User {
 	return slices.DeleteFunc(slices.Clone(list), func(u User) bool { return repeatsPassword(u, requirePass) })
 }
 
-// checkUsers ends the reading of users.
+// checkUsers drops a user directive that only repeats requirepass, and rejects user directives combined with aclfile.
 func (l *loader) checkUsers() {
 	v := l.values
 	v.Users = withoutRepeated(v.Users, v.RequirePass)

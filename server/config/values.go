@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// Values is one state of the whole configuration. It never changes once it was handed out.
+// Values is a snapshot of the whole configuration. It is immutable once published.
 //
-// Sizes are bytes; 0 means "no bound" unless the directive's description says otherwise.
+// Sizes are in bytes, and 0 means no limit unless the directive's description states otherwise.
 type Values struct {
 	// Network.
 	Port                   int
@@ -16,7 +16,7 @@ type Values struct {
 	Bind                   []string // a leading "-" marks an address that may be missing; "*" and "::*" are any; none: no TCP
 	ProtectedMode          bool
 	UnixSocket             string // "" is none
-	UnixSocketPerm         uint32 // 0: as the umask says
+	UnixSocketPerm         uint32 // 0 leaves the mode to the umask
 	Timeout                time.Duration
 	TCPKeepAlive           time.Duration
 	TCPBacklog             int
@@ -36,15 +36,15 @@ type Values struct {
 	TLS                    TLS
 	ExtraPorts             ExtraPorts
 
-	// Rights.
+	// Access control.
 	RequirePass            string
 	MasterAuth             string
 	MasterUser             string
 	ACLFile                string // absolute; "" is none
 	ACLLogMaxLen           int64
-	ACLPubSubDefault       string   // "allchannels" or "resetchannels": what new users may hear
+	ACLPubSubDefault       string   // "allchannels" or "resetchannels": channel permissions of new users
 	Users                  []User   // in the file's order
-	UserLines              bool     // there are user directives, though they may say no more than requirepass
+	UserLines              bool     // user directives exist, even if they only repeat requirepass
 	RenameCommands         []Rename // in the file's order
 	EnableDebugCommand     Access
 	EnableProtectedConfigs Access
@@ -53,7 +53,7 @@ type Values struct {
 	Dir                string // absolute
 	Databases          int
 	MaxMemory          MemorySize
-	MaxMemoryClients   MemorySize // a percentage is one of MaxMemory
+	MaxMemoryClients   MemorySize // a percentage refers to MaxMemory
 	MaxMemoryPolicy    Policy
 	DatabaseConfigs    []Database
 	MaxMemorySamples   int
@@ -86,12 +86,12 @@ type Values struct {
 	LogSegmentSize          int64
 	StopWritesOnBgsaveError bool
 
-	// Running and watching.
+	// Process management and monitoring.
 	LogLevel                  LogLevel
 	LogFile                   string // "" is standard output
 	LogFormat                 LogFormat
 	Syslog                    Syslog
-	AuditLog                  string // "": there is none
+	AuditLog                  string // "" disables the audit log
 	AuditCommands             string
 	PIDFile                   string
 	Daemonize                 bool
@@ -129,7 +129,7 @@ type Syslog struct {
 	Facility int // the code of RFC 3164
 }
 
-// TLS is what the tls-* directives say.
+// TLS holds the tls-* directives.
 type TLS struct {
 	Port                int // 0 is off
 	CertFile            string
@@ -145,23 +145,23 @@ type TLS struct {
 	SessionCaching      bool
 }
 
-// Cluster is what concerns the other nodes.
+// Cluster holds the cluster and replication directives.
 type Cluster struct {
 	Enabled            bool
-	Join               string // host:port of members, for clients, with commas between them; "": found a cluster
-	Expect             int    // nodes that found a cluster together; 0: cluster-join names members of one
+	Join               string // comma-separated client addresses of members; "" bootstraps a cluster
+	Expect             int    // number of nodes that bootstrap together; 0 if Join names an existing cluster
 	Port               int    // 0: Values.Port + 10000; -1: none
 	Secret             string
 	TLS                bool
 	TLSOptional        bool
 	Rejoin             bool
 	Zone               string
-	AnnounceIP         string // "": found out
+	AnnounceIP         string // "" means detected automatically
 	AnnouncePort       int    // 0: Values.Port
 	AnnounceBusPort    int    // 0: Port
 	Shards             int    // of a new cluster
 	Replicas           int    // of a new cluster
-	ReadReplicas       int    // likewise
+	ReadReplicas       int    // of a new cluster
 	ReadReplicaNode    bool
 	LocalReads         bool
 	LeaseReads         bool
@@ -173,7 +173,7 @@ type Cluster struct {
 	SentinelMasterName string
 }
 
-// Text is a directive's value in the form of CONFIG GET.
+// Text returns a directive's value as CONFIG GET shows it.
 func (v *Values) Text(name string) string { return byName[name].setting.get(v) }
 
 // ScriptMemory returns how many bytes a script may hold at a time. The default is 256 MB if the machine has room for
@@ -199,7 +199,7 @@ func (v *Values) clone() *Values {
 	return &c
 }
 
-// Access says which clients may use something dangerous.
+// Access specifies which clients may use a dangerous feature.
 type Access int
 
 const (
@@ -208,7 +208,7 @@ const (
 	AccessLocal // connections over loopback or a Unix socket
 )
 
-// Allows says whether a connection, local or not, may.
+// Allows reports whether a local or remote connection has access.
 func (a Access) Allows(local bool) bool { return a == AccessYes || a == AccessLocal && local }
 
 // Fsync is appendfsync: when the log is synced.
@@ -220,7 +220,7 @@ const (
 	FsyncNo
 )
 
-// Policy is maxmemory-policy: which keys go when data must be evicted.
+// Policy is maxmemory-policy, which selects the keys to evict.
 type Policy int
 
 const (
@@ -234,7 +234,7 @@ const (
 	AllKeysRandom
 )
 
-// LogLevel is loglevel, most talkative first.
+// LogLevel is loglevel, from most to least verbose.
 type LogLevel int
 
 const (
@@ -253,7 +253,7 @@ const (
 	LogJSON
 )
 
-// Supervisor is supervised: which service manager wants to hear when the server is ready.
+// Supervisor is supervised: the service manager to notify when the server is ready.
 type Supervisor int
 
 const (
@@ -263,7 +263,7 @@ const (
 	SupervisedUpstart
 )
 
-// TLSAuth is tls-auth-clients: whether clients must show a certificate.
+// TLSAuth is tls-auth-clients: whether clients must present a certificate.
 type TLSAuth int
 
 const (

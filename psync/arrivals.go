@@ -8,13 +8,13 @@ import (
 )
 
 const (
-	// arrivalStep is how exactly it is known when a byte came, and mostArrivals how many such moments are kept. Where there are more,
-	// every second one is forgotten.
+	// arrivalStep is the resolution of arrival times, and mostArrivals the maximum number of samples. At the maximum,
+	// every second sample is dropped.
 	arrivalStep  = 100 * time.Millisecond
 	mostArrivals = 1 << 15
 )
 
-// arrivals knows when the bytes came that wait to be applied.
+// arrivals records the arrival times of bytes that have not been applied yet.
 type arrivals struct {
 	mu struct {
 		lock.Leaf
@@ -22,7 +22,7 @@ type arrivals struct {
 	}
 }
 
-// arrival says that the bytes up to an offset, and behind the arrival before it, came at about that time.
+// arrival is the approximate arrival time of the bytes after the previous sample, up to offset to.
 type arrival struct {
 	to uint64
 	at time.Time
@@ -44,7 +44,7 @@ func (a *arrivals) add(to uint64, at time.Time) {
 	a.mu.list = append(a.mu.list, arrival{to, at})
 }
 
-// of says when a byte came. Those before it are forgotten.
+// of returns the arrival time of the byte at offset, and discards earlier samples.
 func (a *arrivals) of(offset uint64) (at time.Time, known bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -1,31 +1,31 @@
-// Package psync follows a running Redis or Valkey as its replicas do: first comes an RDB file, and then every command that changes data, for
-// as long as one likes.
+// Package psync replicates from a running Redis or Valkey server, as a replica would. It receives an RDB file, and then
+// the stream of write commands for as long as the caller wants.
 //
-//	link.go       the connection: the file, the commands, acknowledgements, and a new connection when one is lost
-//	handshake.go  what is said before the file, and what refusals mean
-//	header.go     the file's length, or the mark behind it
-//	spool.go      commands wait on disk, so that the source is never kept waiting
-//	growing.go    a file that is read while it is written
-//	arrivals.go   when what has come
+//	link.go       the connection: RDB file, command stream, acknowledgements and reconnection
+//	handshake.go  the handshake, and the meaning of its error replies
+//	header.go     the RDB file's length or end marker
+//	spool.go      buffers commands on disk, so that the source is not blocked
+//	growing.go    a file that can be read while it is written
+//	arrivals.go   arrival times of stream offsets
 //
-// A source is asked like this, → being sent:
+// The protocol is as follows (→ sent, ← received):
 //
 //	→ AUTH user password            if there is a password
 //	→ PING
-//	→ REPLCONF version 9.0.0            of Valkey, whose files are understood
+//	→ REPLCONF version 9.0.0        the Valkey release whose RDB files are supported
 //	→ REPLCONF capa eof capa psync2
-//	→ PSYNC ? -1                    or PSYNC id offset, to go on with the byte at that offset
-//	← line breaks                   while the source has not begun to send
-//	← +FULLRESYNC id offset         or +CONTINUE [id]: the commands follow at once
-//	← $length, or $EOF:mark         and the file, and the mark of 40 letters once more
-//	→ REPLCONF ACK offset           at once, then every second, and when REPLCONF GETACK asks for it
+//	→ PSYNC ? -1                    or PSYNC id offset, to resume with the byte at that offset
+//	← line breaks                   until the source starts sending
+//	← +FULLRESYNC id offset         or +CONTINUE [id], followed directly by the commands
+//	← $length, or $EOF:mark         then the file, then the 40-byte mark again if one was sent
+//	→ REPLCONF ACK offset           immediately, then every second, and in response to REPLCONF GETACK
 //	← commands
 //
 // Invariants:
 //
-//   - The offset counts every byte that comes after the file. It says where a new connection has to go on, and nothing comes twice.
-//   - What is acknowledged has been applied, and not only received: WAIT at the source means what it says.
-//   - The source is read from at full speed. If it had to wait, it would end the connection.
-//   - No port is announced. Sentinels would take whatever listens there for a replica, and give it orders.
-//   - Every wait has an end, and so has what a source can make grow.
+//   - The offset counts every byte after the file. A new connection resumes from it, so no byte is received twice.
+//   - Only applied commands are acknowledged, so WAIT on the source keeps its meaning.
+//   - The source is read at full speed, because it disconnects replicas that fall behind.
+//   - No port is announced. Sentinels would treat its listener as a replica and send it commands.
+//   - Every wait has a timeout, and everything that a source can grow has a limit.
 package psync

@@ -5,15 +5,15 @@ import (
 	"strings"
 )
 
-// ErrForbidden is wrapped by errors about sources that serve, but let nobody follow them.
+// ErrForbidden is wrapped by errors for sources that are reachable but do not allow replication.
 var ErrForbidden = errors.New("whoever runs the source lets nobody follow it")
 
-// forbidding are words of refusals, in small letters. Services have their own for commands that they do not offer.
+// forbidding lists lowercase phrases with which servers and hosted services reject a command that they do not offer.
 var forbidding = []string{
 	"unknown command", "unsupported command", "disallowed", "not available", "not supported", "not support", "not allowed", "noperm",
 }
 
-// forbids says whether an answer to PSYNC means that nobody may follow, now or later.
+// forbids reports whether an error reply to PSYNC means that replication is permanently disallowed.
 func forbids(refused Refused) bool {
 	text := strings.ToLower(string(refused))
 	for _, words := range forbidding {

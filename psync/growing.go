@@ -9,7 +9,8 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// File is a file that is read while it is written. It has no name, so that nothing is left of it when the process ends.
+// File is a temporary file that can be read while it is written. It is unlinked, so it disappears when the process
+// exits.
 type File struct {
 	file    *os.File
 	changed *sync.Cond // mu
@@ -17,12 +18,12 @@ type File struct {
 		lock.Leaf
 		size  int64
 		ended bool
-		err   error // why it is not whole
+		err   error // why the file is incomplete
 	}
 }
 
-// ScratchFolder is the folder for temporary files, and the one in which the process works where there is none: a container's image may have the
-// program alone.
+// ScratchFolder returns the temporary directory, or the working directory if the former is unusable, as in a container
+// image that holds only the program.
 func ScratchFolder() string {
 	dir := os.TempDir()
 	if file, err := os.CreateTemp(dir, "larder-import-*"); err == nil {
@@ -45,7 +46,7 @@ func newFile(dir string) (*File, error) {
 	return f, nil
 }
 
-// Write appends to the file. One goroutine does so.
+// Write appends to the file. Only one goroutine may call it.
 func (f *File) Write(b []byte) (int, error) {
 	n, err := f.file.Write(b)
 	f.mu.Lock()
@@ -55,7 +56,7 @@ func (f *File) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// end says that nothing follows. With an error, readers get that instead of io.EOF.
+// end marks the end of the file. If err is not nil, readers get it instead of io.EOF.
 func (f *File) end(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -65,17 +66,18 @@ func (f *File) end(err error) {
 	f.changed.Broadcast()
 }
 
-// Size is how much of the file is there.
+// Size returns the number of bytes written so far.
 func (f *File) Size() int64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.mu.size
 }
 
-// Close gives back the room on the disk. Nobody may read any more.
+// Close frees the file's disk space. The file must not be read afterwards.
 func (f *File) Close() error { return f.file.Close() }
 
-// Reader reads the file from its beginning, and waits for what is not there yet.
+// Reader returns a reader that starts at the beginning of the file, and blocks until more data is written or the file
+// ends.
 func (f *File) Reader() io.Reader { return &fileReader{of: f} }
 
 type fileReader struct {

@@ -16,17 +16,18 @@ import (
 const (
 	dialTime  = 10 * time.Second
 	readBytes = 256 << 10
-	// longestSave bounds how long a source may take until its file begins. One that writes its file to disk first does so for all that time.
+	// longestSave bounds the wait for the start of the RDB file. A source that first saves the file to disk sends none
+	// of it until then.
 	longestSave = 12 * time.Hour
-	// idBytes bounds what a source calls its history. Redis has 40 letters.
+	// idBytes is the maximum length of a replication ID. Redis uses 40 characters.
 	idBytes = 64
 )
 
-// wire is a connection to a source, which may not be silent for too long. It ends with the context that it was made with.
+// wire is a connection to a source with an I/O timeout. It is closed when the context passed to connect is done.
 type wire struct {
 	net.Conn
 	in      *bufio.Reader
-	psyncAs string // what the source calls PSYNC
+	psyncAs string // the source's name for PSYNC
 	silence time.Duration
 	unhook  func() bool
 }
@@ -57,7 +58,7 @@ func (w *wire) say(words ...string) error {
 	return err
 }
 
-// lines returns what reads lines, until some time.
+// lines returns a function that reads one line, and that fails if it is called after until.
 func (w *wire) lines(until time.Time) func() ([]byte, error) {
 	return func() ([]byte, error) {
 		if time.Now().After(until) {
@@ -74,7 +75,7 @@ func (w *wire) lines(until time.Time) func() ([]byte, error) {
 	}
 }
 
-// ask sends a command whose answer is one line.
+// ask sends a command and reads a one-line reply. An error reply is returned as Refused.
 func (w *wire) ask(words ...string) error {
 	if err := w.say(words...); err != nil {
 		return err
@@ -91,7 +92,7 @@ func (w *wire) ask(words ...string) error {
 	return nil
 }
 
-// connect logs in and says what this end understands.
+// connect dials the source, authenticates, and announces this replica's capabilities.
 func (o *Options) connect(ctx context.Context) (*wire, error) {
 	limited, cancel := context.WithTimeout(ctx, dialTime)
 	defer cancel()
@@ -127,7 +128,7 @@ func (o *Options) logIn(w *wire) (err error) {
 		return err
 	}
 	for _, words := range [][]string{{"version", valkeyVersion}, {"capa", "eof", "capa", "psync2"}} {
-		// Old servers know less, and send all the same what is needed.
+		// Older servers reject these options but can still be replicated.
 		if err = w.ask(append([]string{"REPLCONF"}, words...)...); err != nil && !errors.As(err, &refused) {
 			return err
 		}
@@ -135,17 +136,18 @@ func (o *Options) logIn(w *wire) (err error) {
 	return nil
 }
 
-// valkeyVersion is the release of Valkey whose files are understood. To a replica that does not name one, a Valkey sends no hashes whose fields
-// have deadlines, and breaks off.
+// valkeyVersion is the Valkey release whose RDB files are supported. If a replica announces no version, Valkey aborts
+// the transfer rather than send hashes with expiring fields.
 const valkeyVersion = "9.0.0"
 
-// Position is a place in the history of a source.
+// Position is a position in a source's replication stream.
 type Position struct {
-	History string // its name: every source that went the same way has it
-	Offset  uint64 // of the last byte before it
+	History string // replication ID, shared by all servers with the same history
+	Offset  uint64 // offset of the last byte before the position
 }
 
-// psync asks for what follows a position; nil: for everything. whole says that everything comes, from the position that is returned.
+// psync requests the stream after from, or a full resynchronization if from is nil. whole reports whether the source
+// starts a full resynchronization, at the returned position.
 func (w *wire) psync(from *Position, until time.Time) (at Position, whole bool, err error) {
 	if from == nil {
 		err = w.say(w.psyncAs, "?", "-1")
@@ -168,7 +170,7 @@ func (w *wire) psync(from *Position, until time.Time) (at Position, whole bool, 
 			}
 			return at, false, Refused(refused)
 		}
-		if text[0] == '$' { // a redis-server that has renamed PSYNC goes by the name, and takes every other one for SYNC
+		if text[0] == '$' { // redis-server compares the command's name, and treats a renamed PSYNC as SYNC
 			return at, false, fmt.Errorf("%w: it takes %.100q for SYNC, behind which nobody can go on", ErrForbidden, w.psyncAs)
 		}
 		words := strings.Fields(text)
@@ -190,7 +192,7 @@ func (w *wire) psync(from *Position, until time.Time) (at Position, whole bool, 
 	return at, false, err
 }
 
-// remedies are what one can do about refusals, by what they say in small letters. The first that fits counts.
+// remedies maps lowercase phrases in error replies to advice. The first match is used.
 var remedies = []struct{ says, do string }{
 	{"wrongpass", "the source knows no such user, or the password is another one"},
 	{"invalid password", "the password of the source is another one"},
@@ -202,7 +204,7 @@ var remedies = []struct{ says, do string }{
 	{"masterdown", "the source is a replica without its master: follow the master, or wait until the source has found it again"},
 }
 
-// explain adds to a refusal what one can do.
+// explain appends advice to a known error reply.
 func explain(err error) error {
 	var refused Refused
 	if !errors.As(err, &refused) {
@@ -217,7 +219,7 @@ func explain(err error) error {
 	return err
 }
 
-// passes says whether a source may answer otherwise a little later.
+// passes reports whether err may be transient.
 func passes(err error) bool {
 	var refused Refused
 	if !errors.As(err, &refused) {

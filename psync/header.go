@@ -9,18 +9,18 @@ import (
 	"strconv"
 )
 
-// Refused is an error that a server has replied.
+// Refused is an error reply from a server.
 type Refused string
 
 func (r Refused) Error() string { return string(r) }
 
-// errReply is wrapped by errors about servers that do not speak as a source does.
+// errReply is wrapped by errors for replies that violate the replication protocol.
 var errReply = errors.New("the reply makes no sense")
 
 const markBytes = 40
 
-// FileHeader reads what goes before an RDB file: how long it is, or the mark that follows it. next returns a line. Empty ones say that the
-// server is not ready yet.
+// FileHeader reads the line that precedes an RDB file, and returns the file's size or its end marker. next returns one
+// line. Empty lines, which the server sends until it is ready, are skipped.
 func FileHeader(next func() ([]byte, error)) (size int64, mark []byte, err error) {
 	for {
 		line, err := next()
@@ -44,7 +44,7 @@ func FileHeader(next func() ([]byte, error)) (size int64, mark []byte, err error
 	}
 }
 
-// copyToMark copies what comes before a mark, which may arrive in pieces. The mark is read too, and nothing behind it.
+// copyToMark copies in to out up to mark, which may span reads. It consumes the mark, but nothing after it.
 func copyToMark(out io.Writer, in *bufio.Reader, mark []byte) error {
 	for {
 		if _, err := in.Peek(len(mark)); err != nil {
@@ -54,7 +54,7 @@ func copyToMark(out io.Writer, in *bufio.Reader, mark []byte) error {
 		at := bytes.Index(have, mark)
 		found := at >= 0
 		if !found {
-			at = len(have) - len(mark) + 1 // it may have begun behind that
+			at = len(have) - len(mark) + 1 // the remaining bytes may be a prefix of the mark
 		}
 		if _, err := out.Write(have[:at]); err != nil {
 			return err

@@ -15,26 +15,26 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// Options say which server to follow, and how patiently.
+// Options specifies the source and the timeouts of a Link.
 type Options struct {
-	// Dial connects to the source, before the context ends.
+	// Dial connects to the source. It must respect the context.
 	Dial     func(ctx context.Context) (net.Conn, error)
-	User     string // empty: the password alone is sent
-	Password string // empty: nobody logs in
-	Command  string // what the source calls PSYNC; empty: that
+	User     string // if empty, only the password is sent
+	Password string // if empty, AUTH is skipped
+	Command  string // the source's name for PSYNC; default PSYNC
 
-	// From is where to go on; nil: the whole file comes first.
+	// From is the position to resume from. Nil requests a full resynchronization.
 	From *Position
 
-	Dir  string // for what has come and is not read yet
-	Room int64  // bytes of commands that wait there at most; then the source has to wait, which it does not do for long
+	Dir  string // directory for received data that has not been read yet
+	Room int64  // maximum bytes of spooled commands; beyond that the source is blocked, and soon disconnects
 
-	Silence  time.Duration // how long the source may say nothing; it says something every ten seconds
-	Patience time.Duration // how long a lost connection is tried again
+	Silence  time.Duration // I/O timeout; the source pings every ten seconds
+	Patience time.Duration // how long to retry a lost connection
 	Pause    time.Duration // between acknowledgements, and between attempts to connect
 }
 
-// EnsureDefaults sets what was left out.
+// EnsureDefaults sets unset options to their defaults.
 func (o *Options) EnsureDefaults() {
 	if o.Command == "" {
 		o.Command = "PSYNC"
@@ -56,28 +56,28 @@ func (o *Options) EnsureDefaults() {
 	}
 }
 
-// ErrGone is wrapped by errors about sources that do not have any more what a lost connection has missed.
+// ErrGone is wrapped by errors for sources whose backlog no longer has the commands missed during a disconnection.
 var ErrGone = errors.New("the source no longer has the commands that came while the connection was lost")
 
-// Link follows a source. Its file is read first, if one comes, and then its stream.
+// Link replicates from a source. The caller reads File first, if there is one, and then Stream.
 type Link struct {
 	o       Options
 	ctx     context.Context
 	cancel  context.CancelFunc
 	running sync.WaitGroup
-	failed  context.Context // ends when the link does, but not if that was wanted
+	failed  context.Context // cancelled when the link fails, but not when it is stopped
 	fail    context.CancelCauseFunc
 
-	file     *File // nil: none comes
+	file     *File // nil after a partial resynchronization
 	size     int64
 	start    uint64
 	spool    *spool
 	arrivals arrivals
 
-	at      Position      // of the history, the offset left out
-	offset  atomic.Uint64 // of the last byte that came
-	applied atomic.Uint64 // up to which the commands are applied
-	asked   chan struct{} // the source wants to know that
+	at      Position      // replication ID; the current offset is in offset
+	offset  atomic.Uint64 // offset of the last byte received
+	applied atomic.Uint64 // offset up to which commands have been applied
+	asked   chan struct{} // requests an immediate acknowledgement
 
 	mu struct {
 		lock.Leaf
@@ -86,8 +86,8 @@ type Link struct {
 	}
 }
 
-// Follow connects to a source and waits until it begins to send. When the context ends, no more is received: the stream ends behind what
-// has come.
+// Follow connects to a source and waits until it starts sending. When ctx is done, the link stops receiving, and the
+// stream ends after the bytes already received.
 func Follow(ctx context.Context, o Options) (*Link, error) {
 	o.EnsureDefaults()
 	l := &Link{o: o, asked: make(chan struct{}, 1)}
@@ -127,52 +127,56 @@ func Follow(ctx context.Context, o Options) (*Link, error) {
 	return l, nil
 }
 
-// goneBehind says that a source cannot go on behind an offset.
+// goneBehind returns the error for a source that cannot resume after offset.
 func goneBehind(offset uint64) error {
 	return fmt.Errorf("%w: it was started anew, or more than its repl-backlog-size has come since offset %d", ErrGone, offset)
 }
 
-// File is the RDB file, nil if none comes. It can be read while it comes. Close gives back its room before the link ends.
+// File returns the RDB file, or nil if the source sends none. The file can be read while it is received. Closing it
+// frees its disk space before the link is closed.
 func (l *Link) File() *File { return l.file }
 
-// FileSize is how long the file will be; 0: the source has not said.
+// FileSize returns the final size of the RDB file, or 0 if the source did not announce it.
 func (l *Link) FileSize() int64 { return l.size }
 
-// Stream is what follows the file. It ends with io.EOF once the context has ended, perhaps in the middle of a command.
+// Stream returns the command stream that follows the file. It ends with io.EOF once the context is done, possibly in
+// the middle of a command.
 func (l *Link) Stream() io.Reader { return l.spool }
 
-// Start is the offset behind which the stream begins.
+// Start returns the offset after which the stream begins.
 func (l *Link) Start() uint64 { return l.start }
 
-// History is the name that the source has for what has led to its present state. It may change with each connection, and the last one is
-// right for all that has come.
+// History returns the source's replication ID. It may change with each connection, and the latest ID is valid for all
+// received data.
 func (l *Link) History() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.mu.history
 }
 
-// Received is the offset up to which the stream has come.
+// Received returns the offset of the last byte received.
 func (l *Link) Received() uint64 { return l.offset.Load() }
 
-// Arrived says when the byte at an offset came, if it has. After that, earlier ones seem to have come at the same time.
+// Arrived returns the arrival time of the byte at offset, if it has arrived. Later calls for earlier offsets return the
+// same time.
 func (l *Link) Arrived(offset uint64) (at time.Time, known bool) { return l.arrivals.of(offset) }
 
-// Failed ends when the source cannot be followed any more, with the reason as its cause. The stream ends with that error too, but behind all
-// that has come.
+// Failed returns a context that is cancelled when replication fails permanently, with the error as its cause. The
+// stream ends with the same error, but only after all received data.
 func (l *Link) Failed() context.Context { return l.failed }
 
-// Lost says why something that the source has sent is missing just now; nil: all of it has come. At the end it stays as it was.
+// Lost returns the error that currently keeps the link from receiving, or nil. After the link ends, the result no
+// longer changes.
 func (l *Link) Lost() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.mu.lost
 }
 
-// Applied tells the source within a second up to which offset its commands are applied.
+// Applied records the offset up to which commands are applied. The next periodic acknowledgement reports it.
 func (l *Link) Applied(offset uint64) { l.applied.Store(offset) }
 
-// Acknowledge tells it at once.
+// Acknowledge triggers an immediate acknowledgement of the applied offset.
 func (l *Link) Acknowledge() {
 	select {
 	case l.asked <- struct{}{}:
@@ -180,10 +184,10 @@ func (l *Link) Acknowledge() {
 	}
 }
 
-// Stop has no more received, as the end of the context does.
+// Stop stops receiving, as cancelling the context does.
 func (l *Link) Stop() { l.cancel() }
 
-// Close ends the link. Nobody may read any more.
+// Close stops the link and frees its files. File and Stream must not be read afterwards.
 func (l *Link) Close() {
 	l.cancel()
 	l.running.Wait()
@@ -193,7 +197,7 @@ func (l *Link) Close() {
 	l.spool.close()
 }
 
-// run receives everything.
+// run receives the RDB file, if any, and then the command stream.
 func (l *Link) run(w *wire, mark []byte) {
 	var err error
 	if l.file != nil {
@@ -230,7 +234,7 @@ func (l *Link) copyFile(w *wire, mark []byte) (err error) {
 	return fmt.Errorf("the source's file is not complete: %w", err)
 }
 
-// follow receives commands, over one connection after the other.
+// follow receives commands, and reconnects whenever the connection is lost.
 func (l *Link) follow(w *wire) error {
 	for {
 		lost, err := l.receive(w)
@@ -238,7 +242,7 @@ func (l *Link) follow(w *wire) error {
 			l.setLost(err)
 			return err
 		}
-		if l.ctx.Err() != nil { // that has ended the connection
+		if l.ctx.Err() != nil { // the cancellation closed the connection
 			return l.ctx.Err()
 		}
 		l.setLost(lost)
@@ -255,7 +259,7 @@ func (l *Link) setLost(why error) {
 	l.mu.lost = why
 }
 
-// receive takes what comes until the connection is lost, and returns why that is. Any other error ends the link.
+// receive spools the stream until the connection fails, and returns that failure as lost. A non-nil err ends the link.
 func (l *Link) receive(w *wire) (lost, err error) {
 	done := make(chan struct{})
 	var acks sync.WaitGroup
@@ -279,13 +283,14 @@ func (l *Link) receive(w *wire) (lost, err error) {
 	}
 }
 
-// acknowledge tells the source how far its commands are applied.
+// acknowledge sends the applied offset periodically and on request, until done is closed or a write fails.
 func (l *Link) acknowledge(w *wire, done <-chan struct{}) {
 	tick := time.NewTicker(l.o.Pause)
 	defer tick.Stop()
 	for {
 		if err := w.say("REPLCONF", "ACK", strconv.FormatUint(l.applied.Load(), 10)); err != nil {
-			// A source that has gone may have sent something before, which nobody could get from it again: receive reads up to the end.
+			// Close only after a timeout. A source that has exited may have sent data that cannot be fetched again, so
+			// receive must read to the end.
 			if errors.Is(err, os.ErrDeadlineExceeded) {
 				_ = w.Close()
 			}
@@ -300,7 +305,7 @@ func (l *Link) acknowledge(w *wire, done <-chan struct{}) {
 	}
 }
 
-// resume makes another connection that goes on where the last one has ended.
+// resume reconnects and continues after the last byte received. It retries transient errors for Options.Patience.
 func (l *Link) resume() (*wire, error) {
 	for until := time.Now().Add(l.o.Patience); ; {
 		w, err := l.o.connect(l.ctx)

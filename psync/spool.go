@@ -8,30 +8,30 @@ import (
 	"time"
 )
 
-// errFull is the error of a spool that has had no room for too long.
+// errFull is returned when a spool has been full for too long.
 var errFull = errors.New("what waits to be applied takes up all the room that it may, and for long nothing of it was applied")
 
-// segmentBytes is the size from which on a file of a link's spool is full.
+// segmentBytes is the file size at which a link's spool starts a new file.
 const segmentBytes = 32 << 20
 
-// spool is a queue of bytes on disk, in files that are gone once they are read. One goroutine writes, and another reads.
+// spool is a byte queue on disk, whose files are deleted once they have been read. It has one writer and one reader.
 type spool struct {
 	dir     string
-	segment int64      // the size from which on a file is full
-	files   chan *File // as many as there is room for
+	segment int64      // file size at which a new file is started
+	files   chan *File // its capacity enforces the size limit
 	last    *File
 	size    int64 // of last
 
 	reading *File
 	from    io.Reader
-	err     error // what comes after the last byte; set before files is closed
+	err     error // returned after the last byte; set before files is closed
 }
 
 func newSpool(dir string, room, segment int64) *spool {
 	return &spool{dir: dir, segment: segment, files: make(chan *File, max(room/segment, 2)-1)}
 }
 
-// write appends. It waits while there is no room, and for so long at most if it is the disk that is full.
+// write appends b. If the spool or the disk is full, it waits for up to patience.
 func (s *spool) write(ctx context.Context, b []byte, patience time.Duration) error {
 	if s.last == nil || s.size >= s.segment {
 		next, err := newFile(s.dir)
@@ -53,7 +53,7 @@ func (s *spool) write(ctx context.Context, b []byte, patience time.Duration) err
 		if !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT) || time.Now().After(until) {
 			return err
 		}
-		select { // the reader may give some room back
+		select { // the reader may free some space
 		case <-time.After(time.Second):
 		case <-ctx.Done():
 			return ctx.Err()
@@ -64,7 +64,7 @@ func (s *spool) write(ctx context.Context, b []byte, patience time.Duration) err
 // queue passes a new file to the reader. If the queue stays full for longer than patience, it returns errFull.
 func (s *spool) queue(ctx context.Context, next *File, patience time.Duration) error {
 	select {
-	case s.files <- next: // first: after a pause of the process the time may be over though there is room
+	case s.files <- next: // try first: after a process pause, the timeout could fire although there is room
 		return nil
 	default:
 	}
@@ -78,7 +78,7 @@ func (s *spool) queue(ctx context.Context, next *File, patience time.Duration) e
 	}
 }
 
-// end says what the reader gets after the last byte.
+// end closes the spool for writing. The reader gets err after the last byte.
 func (s *spool) end(err error) {
 	if s.last != nil {
 		s.last.end(nil)
@@ -87,7 +87,7 @@ func (s *spool) end(err error) {
 	close(s.files)
 }
 
-// Read implements io.Reader. It waits until there is something.
+// Read implements io.Reader. It blocks until data is available or the spool ends.
 func (s *spool) Read(b []byte) (int, error) {
 	for {
 		if s.reading == nil {
@@ -108,7 +108,7 @@ func (s *spool) Read(b []byte) (int, error) {
 	}
 }
 
-// close gives back the room on the disk. Nobody may write or read any more, and end was called.
+// close frees the spool's disk space. It must be called after end, and after the last read.
 func (s *spool) close() {
 	if s.reading != nil {
 		_ = s.reading.Close()

@@ -7,25 +7,25 @@ import (
 	"strings"
 )
 
-// Stage is the progress of an import from a server in use. The target stores it, in the same transaction as the commands that it
-// covers (IMPORT.SET). So an importer that continues knows what is done.
+// Stage is the progress of an import from a live server. The target stores it in the same transaction as the commands
+// that it covers (IMPORT.SET), so an importer can resume at the exact position.
 type Stage struct {
-	Source string // as messages name it; behind a # may stand what importers tell each other
-	Alone  bool   // all keys are the import's: there were none before
+	Source string // the source's name in messages, optionally followed by # and data for other importers
+	Alone  bool   // the target was empty, so all keys belong to the import
 	Position
-	DB int // that the source's next commands are for
+	DB int // database selected in the source's stream
 }
 
-// Copies says that the source's data is still being copied, so that the import cannot go on, but has to begin anew.
+// Copies reports whether the initial copy is still in progress. Such an import cannot resume, and must restart.
 func (s *Stage) Copies() bool { return s.History == "" }
 
-// URL is the source without what stands behind a #.
+// URL returns Source without its # suffix.
 func (s *Stage) URL() string {
 	url, _, _ := strings.Cut(s.Source, "#")
 	return url
 }
 
-// String is the stage as the server has it.
+// String returns the encoding that the server stores.
 func (s *Stage) String() string {
 	history, alone := s.History, "with-others"
 	if history == "" {
@@ -37,13 +37,13 @@ func (s *Stage) String() string {
 	return fmt.Sprintf("%s %d %d %s %s", history, s.Offset, s.DB, alone, s.Source)
 }
 
-// ErrStage is the error of a stage that this release cannot have written.
+// ErrStage is returned for a stage that this release cannot have written.
 var ErrStage = errors.New("the server has noted an import of another release of larder: go on with that one, or end it by CONFIG SET import-mode no")
 
 // ImportGivenUp is the reply to CLIENT IMPORT-SOURCE ON between CONFIG SET import-mode no and the deletion of the import's stage.
 const ImportGivenUp = "ERR Server is not in import mode: the import was given up"
 
-// ParseStage reads what String has written.
+// ParseStage parses the result of Stage.String.
 func ParseStage(text string) (*Stage, error) {
 	words := strings.SplitN(text, " ", 5)
 	if len(words) < 5 {

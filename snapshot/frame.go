@@ -10,7 +10,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// ErrCorrupt is wrapped by every error about a stream that does not hold what was written to it.
+// ErrCorrupt is wrapped by every error for a corrupt or truncated stream.
 var ErrCorrupt = errors.New("snapshot is damaged")
 
 // ErrSourceDamaged is wrapped by the error for a stream whose writer has met damage in its store.
@@ -30,14 +30,14 @@ const (
 	goesOn      = 0x80
 
 	frameHead = 1 + 4 + 4 + 4
-	maxRaw    = 1 << 20         // bytes in a frame
-	frameSize = 64 << 10        // bytes that are put into one: what a frame takes to make keeps a core from others
-	maxPacked = maxRaw + 64<<10 // what does not compress grows a little
+	maxRaw    = 1 << 20         // maximum payload of a frame in bytes
+	frameSize = 64 << 10        // payload size when writing; small, because compressing a frame occupies a CPU
+	maxPacked = maxRaw + 64<<10 // incompressible data grows slightly
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// check is a frame's checksum: its number makes sure that no frame stands in another's place.
+// check returns a frame's checksum. It covers the frame's number, so reordered or missing frames are detected.
 func check(number uint64, head, packed []byte) uint32 {
 	sum := crc32.Checksum(binary.LittleEndian.AppendUint64(nil, number), castagnoli)
 	sum = crc32.Update(sum, castagnoli, head[:frameHead-4])
@@ -64,7 +64,7 @@ func newFrameWriter(w io.Writer, version byte) (*frameWriter, error) {
 	return &frameWriter{w: w, encoder: encoder}, nil
 }
 
-// write writes what a frame of some kind holds, in as many frames as it takes.
+// write writes a payload of the given kind, split into as many frames as needed.
 func (f *frameWriter) write(kind byte, raw []byte) error {
 	for len(raw) > frameSize {
 		if err := f.frame(kind|goesOn, raw[:frameSize]); err != nil {
@@ -97,7 +97,7 @@ type frameReader struct {
 	head    [frameHead]byte
 	packed  []byte
 	raw     []byte
-	copy    io.Writer // gets each frame that has been checked; nil: nobody does
+	copy    io.Writer // receives each verified frame; may be nil
 }
 
 func newFrameReader(r io.Reader, to io.Writer) (*frameReader, error) {
@@ -163,7 +163,7 @@ func (f *frameReader) next() (kind byte, raw []byte, err error) {
 
 func (f *frameReader) close() { f.decoder.Close() }
 
-// cutOff tells an end that comes too early.
+// cutOff converts an EOF into an error for a truncated snapshot, and returns other errors unchanged.
 func cutOff(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return fmt.Errorf("%w: it is truncated: %w", ErrCorrupt, io.ErrUnexpectedEOF)

@@ -5,19 +5,19 @@ import (
 	"fmt"
 )
 
-// Header says what a snapshot is of.
+// Header identifies a snapshot's shard and log position.
 type Header struct {
-	Cluster string // the cluster's ID; empty outside of one
+	Cluster string // cluster ID; empty outside a cluster
 	Shard   uint32
-	Seed    uint64 // of the hash that orders keys, as State has it
+	Seed    uint64 // seed of the hash that orders keys; also contained in State
 
 	Index, Term        uint64 // the last entry that it contains, and its term
 	Configuration      []byte // the Raft configuration at Index
 	ConfigurationIndex uint64
-	State              []byte // the key space's own state
+	State              []byte // encoded keyspace state
 }
 
-// maxHeader bounds a header, bytes: the counts of 16 384 slots for each database are a few MiB.
+// maxHeader is the maximum header size in bytes. The counts of 16,384 slots for each database take a few MiB.
 const maxHeader = 64 << 20
 
 func (h *Header) append(b []byte) []byte {
@@ -33,7 +33,7 @@ func (h *Header) append(b []byte) []byte {
 	return append(b, h.State...)
 }
 
-// parser takes fields off bytes.
+// parser decodes fields from a byte slice, and sets bad if the input is malformed.
 type parser struct {
 	b   []byte
 	bad bool
@@ -68,7 +68,7 @@ func (p *parser) uint64() uint64 {
 
 func (p *parser) bytes() []byte { return p.take(p.uvarint()) }
 
-// parseHeader keeps b.
+// parseHeader decodes a header. The result aliases b.
 func parseHeader(b []byte) (h Header, err error) {
 	p := parser{b: b}
 	h.Cluster = string(p.bytes())
@@ -84,7 +84,7 @@ func parseHeader(b []byte) (h Header, err error) {
 	return h, nil
 }
 
-// Totals are what a snapshot ends with.
+// Totals holds the counts and the digest of a snapshot's trailer.
 type Totals struct {
 	Records uint64
 	Bytes   uint64 // of keys and values

@@ -10,13 +10,13 @@ import (
 	"github.com/larder-db/larder/engine/store"
 )
 
-// Pinned is a shard's last completed checkpoint, held as it is while checkpoints go on.
+// Pinned is a stable view of a shard's last completed checkpoint, unaffected by later checkpoints.
 type Pinned struct {
 	header Header
 	view   *store.View
 }
 
-// Pin holds what the engine's store has. Cluster and shard are for the header.
+// Pin pins the last completed checkpoint of the engine's store. cluster and shard are recorded in the header.
 func Pin(e *engine.Engine, cluster string, shard uint32) (*Pinned, error) {
 	view, err := e.Store().View()
 	if err != nil {
@@ -36,13 +36,13 @@ func Pin(e *engine.Engine, cluster string, shard uint32) (*Pinned, error) {
 	}}, nil
 }
 
-// Header says what it is of.
+// Header returns the snapshot's header.
 func (p *Pinned) Header() Header { return p.header }
 
 // Write writes the whole snapshot.
 func (p *Pinned) Write(to io.Writer) (Totals, error) { return p.write(to, NewWriter) }
 
-// WriteCompact writes it so that it takes less room.
+// WriteCompact writes the whole snapshot in the compact format (version 2).
 func (p *Pinned) WriteCompact(to io.Writer) (Totals, error) { return p.write(to, NewCompactWriter) }
 
 func (p *Pinned) write(to io.Writer, begin func(io.Writer, Header) (*Writer, error)) (Totals, error) {
@@ -59,17 +59,18 @@ func (p *Pinned) write(to io.Writer, begin func(io.Writer, Header) (*Writer, err
 	return w.Close()
 }
 
-// Close lets the checkpoint go.
+// Close releases the checkpoint.
 func (p *Pinned) Close() error { return p.view.Close() }
 
-// Staged is a snapshot that has been read and checked, beside what a shard holds.
+// Staged is a snapshot that has been read and verified, but not yet installed.
 type Staged struct {
 	header      Header
 	engine      *engine.Engine
 	replacement *store.Replacement
 }
 
-// Stage reads a snapshot of this shard, all of it, and keeps it aside. If it fails nothing is left.
+// Stage reads and verifies a whole snapshot of the given shard, and stores it beside the shard's data. On failure it
+// leaves nothing behind.
 func Stage(e *engine.Engine, cluster string, shard uint32, from io.Reader) (_ *Staged, err error) {
 	r, err := NewReader(from)
 	if err != nil {
@@ -113,11 +114,11 @@ func Stage(e *engine.Engine, cluster string, shard uint32, from io.Reader) (_ *S
 	return &Staged{header: h, engine: e, replacement: x}, nil
 }
 
-// Header says what it is of.
+// Header returns the snapshot's header.
 func (s *Staged) Header() Header { return s.header }
 
-// Install puts it in the place of what the shard holds: see engine.Install.
+// Install replaces the shard's data with the snapshot; see engine.Install.
 func (s *Staged) Install(ctx context.Context) error { return s.engine.Install(ctx, s.replacement) }
 
-// Discard removes it. After Install it does nothing, so it may be deferred.
+// Discard removes the staged data. After Install it does nothing, so it may be deferred.
 func (s *Staged) Discard() error { return s.replacement.Abort() }

@@ -12,13 +12,13 @@ import (
 	"github.com/larder-db/larder/engine/store"
 )
 
-// MaxRecord bounds a record's key and value together, bytes: no entry of the log is longer.
+// MaxRecord is the maximum combined size of a record's key and value in bytes. No log entry is larger.
 const MaxRecord = 1 << 30
 
-// Writer writes one snapshot. It belongs to one goroutine; an error of any method is final.
+// Writer writes one snapshot. It is not safe for concurrent use, and must not be used after an error.
 type Writer struct {
 	frames *frameWriter
-	place  store.Place // of a compact snapshot; or nil
+	place  store.Place // nil unless the snapshot is compact
 	key    []byte
 	raw    []byte
 	totals Totals
@@ -28,7 +28,7 @@ type Writer struct {
 // NewWriter begins a snapshot on w.
 func NewWriter(w io.Writer, h Header) (*Writer, error) { return newWriter(w, h, plain) }
 
-// NewCompactWriter begins a snapshot that takes less room. Releases before it cannot read it.
+// NewCompactWriter begins a snapshot in the compact format (version 2), which older releases cannot read.
 func NewCompactWriter(w io.Writer, h Header) (*Writer, error) { return newWriter(w, h, compact) }
 
 func newWriter(w io.Writer, h Header, version byte) (*Writer, error) {
@@ -47,7 +47,7 @@ func newWriter(w io.Writer, h Header, version byte) (*Writer, error) {
 	return x, frames.write(kindHeader, header)
 }
 
-// Add writes a record; keys ascend. Key and value are copied.
+// Add writes a record, copying key and value. Keys must be added in ascending order.
 func (w *Writer) Add(key, value []byte) error {
 	size := len(key) + len(value)
 	if size > MaxRecord {
@@ -83,7 +83,7 @@ func (w *Writer) flush() error {
 	return err
 }
 
-// Close writes what is left and the trailer. The stream beneath stays open.
+// Close writes the buffered records and the trailer. It does not close the underlying writer.
 func (w *Writer) Close() (Totals, error) {
 	if len(w.raw) > 0 {
 		if err := w.flush(); err != nil {
@@ -94,24 +94,24 @@ func (w *Writer) Close() (Totals, error) {
 	return w.totals, w.frames.write(kindTrailer, w.totals.append(nil))
 }
 
-// Reader reads one snapshot. It belongs to one goroutine.
+// Reader reads one snapshot. It is not safe for concurrent use.
 type Reader struct {
 	frames *frameReader
 	header Header
-	place  store.Place // of a compact snapshot; or nil
-	key    []byte      // the last one of it
-	left   parser      // of the records at hand
-	long   []byte      // what several frames hold
+	place  store.Place // nil unless the snapshot is compact
+	key    []byte      // last expanded key of a compact snapshot
+	left   parser      // unread records of the current payload
+	long   []byte      // payload that spans several frames
 	totals Totals
 	digest *xxh3.Hasher
 	err    error
 }
 
-// NewReader reads the header. It reads nothing after the snapshot's end.
+// NewReader reads the header and returns a Reader, which never reads past the snapshot's end.
 func NewReader(r io.Reader) (*Reader, error) { return newReader(r, nil) }
 
-// NewCopier is NewReader for a stream that is to be kept as it is: what has been checked is written to to. Each call of Write is a
-// whole frame, but for the first one, which is what stands before the frames.
+// NewCopier is like NewReader, but also copies the verified stream unchanged to to. The first Write holds the magic and
+// the version, and each later Write holds one whole frame.
 func NewCopier(r io.Reader, to io.Writer) (*Reader, error) { return newReader(r, to) }
 
 func newReader(r io.Reader, to io.Writer) (*Reader, error) {
@@ -137,10 +137,10 @@ func newReader(r io.Reader, to io.Writer) (*Reader, error) {
 	return x, nil
 }
 
-// Header says what the snapshot is of.
+// Header returns the snapshot's header.
 func (r *Reader) Header() Header { return r.header }
 
-// next reads frames up to one that does not go on.
+// next reads one payload. If it spans several frames, its size must not exceed limit.
 func (r *Reader) next(limit int) (kind byte, raw []byte, err error) {
 	if cap(r.long) > 2*maxRaw {
 		r.long = nil
@@ -168,8 +168,8 @@ func (r *Reader) next(limit int) (kind byte, raw []byte, err error) {
 	}
 }
 
-// Next returns the next record, valid until the next call, and io.EOF after the last one, if all of the snapshot is there
-// and right.
+// Next returns the next record, which is valid until the next call. After the last record it returns io.EOF if the
+// snapshot is complete and intact.
 func (r *Reader) Next() (key, value []byte, err error) {
 	if r.err == nil {
 		key, value, r.err = r.record()
@@ -208,7 +208,7 @@ func (r *Reader) record() (key, value []byte, err error) {
 	return key, value, nil
 }
 
-// finish compares the trailer with what was read.
+// finish verifies the trailer against the records read, and returns io.EOF if they match.
 func (r *Reader) finish(raw []byte) error {
 	r.totals.Digest = r.digest.Sum128().Bytes()
 	told, err := parseTotals(raw)
@@ -221,13 +221,13 @@ func (r *Reader) finish(raw []byte) error {
 	return io.EOF
 }
 
-// Totals are what has been read; after io.EOF, those of the whole snapshot.
+// Totals returns the totals read so far. After io.EOF, they cover the whole snapshot.
 func (r *Reader) Totals() Totals { return r.totals }
 
-// Close gives back what the reader holds. The stream beneath stays open.
+// Close releases the reader's resources. It does not close the underlying reader.
 func (r *Reader) Close() { r.frames.close() }
 
-// Verify reads a snapshot to its end.
+// Verify reads and verifies a whole snapshot, and returns its header and totals.
 func Verify(from io.Reader) (Header, Totals, error) {
 	r, err := NewReader(from)
 	if err != nil {

@@ -1,8 +1,8 @@
-// Package acl has Redis's users: their passwords and their rights. It is pure. The cluster's document has the users as lines of text,
-// and all nodes read the same lines.
+// Package acl implements Redis's ACL users: their passwords and permissions. It performs no I/O. The cluster metadata
+// stores users as lines of text, so all nodes parse the same lines.
 //
-//	user.go  a user, and the rules that make one
-//	quota.go limits on connections and the command rate
-//	file.go  users in files, one to a line
-//	log.go   what was denied lately
+//	user.go   users, and the rules that define them
+//	quota.go  limits on connections and the command rate
+//	file.go   ACL files, with one user per line
+//	log.go    the log of recent denials
 package acl

@@ -11,17 +11,17 @@ import (
 	"github.com/larder-db/larder/engine/rights"
 )
 
-// MaxUsers is how many users there may be.
+// MaxUsers is the maximum number of users.
 const MaxUsers = 4096
 
-// maxFaults bounds what is told of a file at once.
+// maxFaults is the maximum number of errors reported for one file.
 const maxFaults = 20
 
-// Read makes the user of a line that String has written.
+// Read parses a user from the result of User.String.
 func (r Rules) Read(name, line string) (*User, error) { return r.readWords(name, splitWords(line)) }
 
-// ReadDirective makes the user of a user directive. A quoted word is one rule, such as a password with spaces. If that gives no
-// valid user, it is several rules.
+// ReadDirective parses the rules of a user directive. A quoted word is one rule, such as a password with spaces. If
+// that yields no valid user, quoted words are split into several rules.
 func (r Rules) ReadDirective(name string, words []string) (*User, error) {
 	u, err := r.readWords(name, words)
 	if err == nil {
@@ -41,8 +41,8 @@ func (r Rules) readWords(name string, words []string) (*User, error) {
 	return r.Apply(r.New(name), rules)
 }
 
-// ReadKept reads a line that this cluster keeps. Another release may have written it: what this one does not know is passed over, as long as
-// the user can do no more for that. Otherwise the user may do nothing here.
+// ReadKept parses a user from the cluster metadata, which another release may have written. Unknown rules are skipped
+// if that cannot widen the user's permissions. Otherwise the user gets no access on this node.
 func (r Rules) ReadKept(name, line string) *User {
 	u, err := r.Read(name, line)
 	if err == nil {
@@ -62,8 +62,8 @@ func (r Rules) ReadKept(name, line string) *User {
 	return u
 }
 
-// ReadFile reads the users of a file's text, whose name is for messages. The error names the lines that are at fault. Blank lines and
-// comments are skipped.
+// ReadFile parses the text of an ACL file, skipping blank lines and comments. The error lists the invalid lines, with
+// name as the file's name.
 func (r Rules) ReadFile(name, text string) ([]*User, error) {
 	var users []*User
 	var faults []string
@@ -127,7 +127,7 @@ func (r Rules) wordsOfLine(line string) []string {
 // Redacted returns the reason, and the rule unless it may be a password. It is for rules from files, whose errors are logged.
 func (e *RuleError) Redacted() string { return reasonFor(e) }
 
-// reasonFor says what is wrong with a rule, and which it is unless it may be a password.
+// reasonFor returns the error's reason, followed by the rule unless that may be a password.
 func reasonFor(e *RuleError) string {
 	if e.Rule == "" || strings.ContainsAny(e.Rule, "><") || errors.Is(e, rights.ErrSyntax) && !strings.ContainsAny(e.Rule[:1], "~%&+-(") {
 		return e.Reason.Error()
@@ -137,10 +137,10 @@ func reasonFor(e *RuleError) string {
 
 const maxName = 255
 
-// CheckName says what is wrong with the name of a user.
+// CheckName returns an error if name is not a valid user name.
 func CheckName(name string) error {
 	switch {
-	case name == "": // files cannot have it
+	case name == "": // an ACL file could not represent it
 		return errors.New("Usernames can't be empty")
 	case rights.HasSpace(name):
 		return errors.New("Usernames can't contain spaces or null characters")
@@ -150,7 +150,7 @@ func CheckName(name string) error {
 	return nil
 }
 
-// WriteFile is the text of a file that has the users.
+// WriteFile returns the text of an ACL file that defines the users.
 func WriteFile(users []*User) string {
 	var b strings.Builder
 	for _, u := range users {

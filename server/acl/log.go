@@ -9,47 +9,47 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// Log is what was denied. Equal denials within a minute are one entry.
+// Log records denials for ACL LOG. Matching denials within a minute are merged into one entry.
 type Log struct {
 	mu struct {
 		lock.Leaf
-		entries []Entry // the latest last
-		next    int64   // ID
+		entries []Entry // oldest first
+		next    int64   // ID of the next entry
 	}
 }
 
-// Entry is something that was denied.
+// Entry describes a denial, or several merged ones.
 type Entry struct {
-	ID      int64 // from 0 on
+	ID      int64 // starts at 0
 	Count   int64
 	Reason  string // "command", "key", "channel", "database" or "auth"
 	Context string // "toplevel", "multi" or "lua"
 	Object  string // the command, key or channel
 	User    string
-	Client  string // as CLIENT LIST has it
+	Client  string // in the format of CLIENT LIST
 	At      time.Time
-	Created time.Time // when the first of these denials was
+	Created time.Time // time of the first merged denial
 }
 
 const (
 	together = time.Minute
-	// lookBack is how many entries are compared with a new one.
+	// lookBack is the number of recent entries that a new denial may be merged with.
 	lookBack = 10
-	// maxText bounds what is kept of a key, of a name and of a client, bytes each.
+	// maxText is the length in bytes to which an entry's Object, User and Client are truncated.
 	maxText = 1 << 10
-	// maxEntries bounds the log, whatever acllog-max-len says.
+	// maxEntries bounds the log regardless of acllog-max-len.
 	maxEntries = 1 << 16
 )
 
-// Reason is the word for a denial.
+// Reason returns the Entry.Reason for a denial.
 func Reason(d rights.Denial) string {
 	return [...]string{rights.DeniedCommand: "command", rights.DeniedKey: "key", rights.DeniedLogin: "auth", rights.DeniedChannel: "channel",
 		rights.DeniedDatabase: "database"}[d]
 }
 
-// Add notes a denial, and keeps that many entries.
+// Add records a denial, and trims the log to the given number of entries.
 func (l *Log) Add(e Entry, most int64) {
-	for _, text := range []*string{&e.Object, &e.User, &e.Client} { // clients give them, of any length
+	for _, text := range []*string{&e.Object, &e.User, &e.Client} { // client-supplied, so of any length
 		*text = strings.Clone((*text)[:min(len(*text), maxText)])
 	}
 	e.Count, e.Created = 1, e.At
@@ -80,7 +80,7 @@ func (e *Entry) isLike(other *Entry) bool {
 		other.At.Sub(e.At).Abs() <= together
 }
 
-// List returns the latest entries, the last one first.
+// List returns up to the given number of entries, newest first.
 func (l *Log) List(most int64) []Entry {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -90,7 +90,7 @@ func (l *Log) List(most int64) []Entry {
 	return list
 }
 
-// Reset forgets all entries.
+// Reset removes all entries.
 func (l *Log) Reset() {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -14,10 +14,10 @@ import (
 	"github.com/larder-db/larder/engine/rights"
 )
 
-// DefaultName is the user that clients are before they log in. It always exists.
+// DefaultName is the name of the user that clients have before they authenticate. That user always exists.
 const DefaultName = "default"
 
-// maxRules bounds the text of a user's rules, bytes.
+// maxRules is the maximum length of a user's rules in bytes.
 const maxRules = 64 << 10
 
 var (
@@ -26,14 +26,14 @@ var (
 	errTooMuch    = fmt.Errorf("The rules of a user must not exceed %d bytes", maxRules)
 )
 
-// Rules is what rules go by, besides themselves.
+// Rules holds the context in which ACL rules are interpreted.
 type Rules struct {
 	Commands *rights.Table
 	// AllChannels gives new users all channels (acl-pubsub-default).
 	AllChannels bool
 }
 
-// sanitizing is what DUMP's payloads of a user are said to need. Larder always checks them whole.
+// sanitizing is a user's sanitize-payload flag. It has no effect: Larder always fully validates DUMP payloads.
 type sanitizing uint8
 
 const (
@@ -42,30 +42,30 @@ const (
 	sanitize
 )
 
-// User is a user as it is at a moment. It never changes: Apply makes another one.
+// User is an immutable ACL user. Rules.Apply returns a modified copy.
 type User struct {
 	Name string
-	// Rights are what the user may do.
+	// Rights holds the user's permissions.
 	Rights *rights.Rights
 	// Quota limits the user's connections and command rate.
 	Quota Quota
 
 	on, noPass bool
 	sanitizing sanitizing
-	passwords  []string // their SHA-256 in hexadecimal digits
+	passwords  []string // SHA-256 hashes in hexadecimal
 	selectors  []*rights.Selector
 	limits     string
 	text       string
 }
 
-// New is a user that cannot log in and has no rights.
+// New returns a disabled user without permissions for any command or key.
 func (r Rules) New(name string) *User {
 	u := &User{Name: name, selectors: []*rights.Selector{rights.NewSelector(r.Commands, r.AllChannels)}}
 	u.seal()
 	return u
 }
 
-// Default is the default user as it is where nobody has said anything else. An empty password is none.
+// Default returns the default user with all permissions. An empty password means nopass.
 func (r Rules) Default(password string) *User {
 	login := "nopass"
 	if password != "" {
@@ -78,14 +78,14 @@ func (r Rules) Default(password string) *User {
 	return u
 }
 
-// seal makes what is asked for often.
+// seal precomputes the fields that derive from the user's rules.
 func (u *User) seal() {
 	u.Rights = rights.New(u.selectors)
 	u.limits = rights.Named(u.Rights.Limits(), u.Name)
 	u.text = u.describe()
 }
 
-// RuleError says which rule cannot be applied, and why.
+// RuleError describes a rule that cannot be applied.
 type RuleError struct {
 	Rule   string
 	Reason error
@@ -97,7 +97,7 @@ func (e *RuleError) Error() string {
 
 func (e *RuleError) Unwrap() error { return e.Reason }
 
-// Apply is the user with all rules applied to it, one after the other. The error is a *RuleError.
+// Apply returns a copy of u with the rules applied in order. The error is a *RuleError.
 func (r Rules) Apply(u *User, list []string) (*User, error) {
 	said := 0
 	for _, rule := range list {
@@ -120,7 +120,7 @@ func (r Rules) Apply(u *User, list []string) (*User, error) {
 	return &next, nil
 }
 
-// apply applies a rule to a user that nobody else has.
+// apply applies one rule in place. u must not be shared.
 func (r Rules) apply(u *User, rule string) error {
 	switch strings.ToLower(rule) {
 	case "":
@@ -159,7 +159,7 @@ func (r Rules) apply(u *User, rule string) error {
 	case rule[0] == '(' && rule[len(rule)-1] == ')':
 		s := rights.NewSelector(r.Commands, r.AllChannels)
 		for _, inner := range splitWords(rule[1 : len(rule)-1]) {
-			if strings.HasSuffix(inner, ")") { // read again, the selector would end here
+			if strings.HasSuffix(inner, ")") { // when parsed again, the selector would end here
 				return rights.ErrSyntax
 			}
 			if err := s.Apply(inner); err != nil {
@@ -172,7 +172,7 @@ func (r Rules) apply(u *User, rule string) error {
 	return u.selectors[0].Apply(rule)
 }
 
-// applyPassword adds a password, given as such or as its hash, or takes it away.
+// applyPassword adds or removes a password, given in plain text or as a hash.
 func (u *User) applyPassword(rule string) error {
 	hash := rule[1:]
 	if rule[0] == '>' || rule[0] == '<' {
@@ -200,21 +200,21 @@ func hashOf(password []byte) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// Denied is redis-server's sentence on something that the user may not run or access.
+// Denied returns redis-server's message for an object that the user may not run or access.
 func (u *User) Denied(verb, object, kind string) string {
 	return rights.Denied(u.Name, verb, object, kind)
 }
 
-// Open says whether every password is right, so that nobody needs to log in as this user.
+// Open reports whether the user is enabled and needs no password.
 func (u *User) Open() bool { return u.on && u.noPass }
 
-// IsOn says whether the user may log in at all.
+// IsOn reports whether the user is enabled.
 func (u *User) IsOn() bool { return u.on }
 
-// AnyPassword says whether the user needs no password. A user that is off cannot log in in any case.
+// AnyPassword reports whether the user has the nopass flag. A disabled user still cannot authenticate.
 func (u *User) AnyPassword() bool { return u.noPass }
 
-// MayLogIn says whether the password is right. It takes the same time however much of it is.
+// MayLogIn reports whether the user is enabled and accepts the password. The comparison takes constant time.
 func (u *User) MayLogIn(password []byte) bool {
 	hash, right := []byte(hashOf(password)), 0
 	for _, p := range u.passwords {
@@ -223,10 +223,10 @@ func (u *User) MayLogIn(password []byte) bool {
 	return u.on && (u.noPass || right == 1)
 }
 
-// Limits is what scripts that the user runs are held to, as rights.ReadLimits reads it; empty: nothing.
+// Limits returns the permissions for the user's scripts, encoded for rights.ReadLimits, or "" if they are unrestricted.
 func (u *User) Limits() string { return u.limits }
 
-// Flags are the words for what the user is, beside rights.
+// Flags returns the user's flags, such as on and nopass.
 func (u *User) Flags() []string {
 	flags := []string{"off"}
 	if u.on {
@@ -244,13 +244,13 @@ func (u *User) Flags() []string {
 	return flags
 }
 
-// Passwords are the hashes of the passwords.
+// Passwords returns the password hashes.
 func (u *User) Passwords() []string { return u.passwords }
 
-// Selectors are the user's own rights, and then those that were added in parentheses.
+// Selectors returns the user's root selector, followed by those added in parentheses.
 func (u *User) Selectors() []*rights.Selector { return u.selectors }
 
-// String is the rules that make the same user of one that was reset.
+// String returns the rules that recreate the user after a reset.
 func (u *User) String() string { return u.text }
 
 func (u *User) describe() string {
@@ -266,11 +266,11 @@ func (u *User) describe() string {
 	return strings.Join(words, " ")
 }
 
-// Line is the user as files have it.
+// Line returns the user's line in an ACL file.
 func (u *User) Line() string { return "user " + u.Name + " " + u.String() }
 
-// Merge puts the words of selectors together that clients and files have as several. open is the word with which one begins that has no end;
-// empty: there is none.
+// Merge joins the words of each parenthesized selector into one rule. If a selector is not closed, open is its first
+// word.
 func Merge(words []string) (rules []string, open string) {
 	at := -1
 	for i, word := range words {

@@ -5,31 +5,31 @@ import (
 	"strings"
 )
 
-// Categories are the names of the sets of commands that rules can name, in Redis's order.
+// Categories lists the ACL command categories in Redis's order.
 var Categories = []string{
 	"keyspace", "read", "write", "set", "sortedset", "list", "hash", "string", "bitmap", "hyperloglog", "geo",
 	"stream", "pubsub", "admin", "fast", "slow", "blocking", "dangerous", "connection", "transaction", "scripting", "json", "bloom", "cms", "topk", "cuckoo", "tdigest", "search",
 }
 
-// Command is a command, or a subcommand, as rules name it.
+// Command is a command or subcommand that rules can refer to.
 type Command struct {
-	Name       string   // in lower case; that of a subcommand is "config|get"
-	Categories []string // without the sign
+	Name       string   // lowercase; for a subcommand, such as "config|get"
+	Categories []string // without the leading @
 	Subs       []*Command
-	Free       bool // nobody needs a right to it: AUTH, HELLO and the like
+	Free       bool // needs no permission, like AUTH and HELLO
 
 	id         int
 	categories uint32
 	isSub      bool
 }
 
-// Table is all commands that rules can name.
+// Table holds all commands that rules can refer to.
 type Table struct {
-	all    []*Command // by id: a command is before its subcommands
+	all    []*Command // indexed by id; a command precedes its subcommands
 	byName map[string]*Command
 }
 
-// NewTable makes the table of some commands and their subcommands, which belong to it from then on.
+// NewTable builds a table of the commands and their subcommands, and takes ownership of them.
 func NewTable(commands []*Command) *Table {
 	t := &Table{byName: map[string]*Command{}}
 	for _, c := range commands {
@@ -51,7 +51,7 @@ func (t *Table) add(c *Command) {
 	t.byName[c.Name] = c
 }
 
-// categoryBit is 0 for a name that no category has.
+// categoryBit returns the bit mask of a category, or 0 if it does not exist.
 func categoryBit(name string) uint32 {
 	at := slices.Index(Categories, strings.ToLower(name))
 	if at < 0 {

@@ -1,14 +1,14 @@
-// Package rights says which commands, keys and channels somebody may use. It has Redis's rules for that, but knows neither users nor
-// passwords. All of it is pure: the same rules and the same command give the same verdict everywhere.
+// Package rights decides which commands, keys and channels a user may access. It implements Redis's ACL rules, but not
+// users or passwords. It is deterministic: the same rules and command give the same result on every node.
 //
-// A Selector is what rules say of commands, keys and channels. Rights are several selectors: a command is allowed if one of them allows
-// all of it.
+// A Selector is a set of permissions built from rules. Rights is a list of selectors, and allows a command if a single
+// selector allows the command and all of its arguments.
 //
-//	commands.go  the commands that rules can name, and their categories
-//	absent.go    commands and categories of Redis that Larder lacks
-//	selector.go  rules, one after the other
-//	scope.go     patterns of keys and channels
+//	commands.go   the command table and categories
+//	absent.go     commands and categories of Redis that Larder lacks
+//	selector.go   parsing and formatting of rules
+//	scope.go      key and channel patterns
 //	databases.go  the databases that a selector is bound to
-//	verdict.go   what rights say of a command
-//	limits.go    rights as a log entry has them, for scripts: they need no table of commands
+//	verdict.go    permission checks
+//	limits.go     permissions as encoded in log entries for scripts, independent of the command table
 package rights

@@ -8,33 +8,33 @@ import (
 	"sync/atomic"
 )
 
-// Limits are rights that name each command, and no categories: a check needs no table of commands, and all releases come to the same
-// verdict. The text of Limits has a line for each selector:
+// Limits holds permissions that name individual commands instead of categories. A check therefore needs no command table,
+// and gives the same result in every release. The encoding has one line per selector:
 //
 //	~keys:* resetchannels &news -@all +get +config|get
 //
-// A command goes by the rule with its full name, then by that of its container, then by the one about all commands.
+// A command is matched by its full name first, then by its container's name, then by +@all or -@all.
 //
-// A rule =old|new says that rename-command has given the command another name where the client is connected, or with =old| none. Releases that
-// do not know such rules pass over them. So they do with the rule @alice, the name of the user.
+// The rule =old|new records a rename-command on the client's node, and =old| a disabled command. The rule @alice gives the
+// user's name. Releases that do not know these rules ignore them.
 //
 // A line has db= or resetdbs only if all nodes have feature level 5, because earlier releases would ignore those rules too.
 type Limits struct {
 	text      string
 	user      string
 	selectors []limit
-	originals map[string]string // of commands, by their names there; "": there is no such command
+	originals map[string]string // original command names by new name; "" if the name was renamed away
 }
 
-// Renamed is the rule for a command with another name, or with none.
+// Renamed returns the rule for a renamed command. An empty to disables the command.
 func Renamed(from, to string) string {
-	if HasSpace(to) { // what no rule can say, no script can call
+	if HasSpace(to) { // a rule cannot represent this name, so scripts cannot call it
 		to = ""
 	}
 	return "=" + strings.ToLower(from) + "|" + strings.ToLower(to)
 }
 
-// Named is the text of limits with the name of the user whose they are.
+// Named adds the user's name to encoded limits, unless they are empty.
 func Named(limits, user string) string {
 	if limits == "" || HasSpace(user) {
 		return limits
@@ -42,10 +42,10 @@ func Named(limits, user string) string {
 	return "@" + user + " " + limits
 }
 
-// User is the name of the user, if the text has it.
+// User returns the user's name, or "" if the limits do not include it.
 func (l *Limits) User() string { return l.user }
 
-// WithRenames is the text of limits with rules of Renamed, separated by spaces.
+// WithRenames adds space-separated rules from Renamed to encoded limits.
 func WithRenames(limits, rules string) string {
 	switch {
 	case rules == "":
@@ -60,7 +60,7 @@ func WithRenames(limits, rules string) string {
 	return first
 }
 
-// Original is the name that a command has where nobody renamed it; ok is false if there is no command of that name.
+// Original returns a command's name before rename-command. ok is false if the name was disabled or renamed away.
 func (l *Limits) Original(name []byte) (original []byte, ok bool) {
 	if len(l.originals) == 0 {
 		return name, true
@@ -72,13 +72,13 @@ func (l *Limits) Original(name []byte) (original []byte, ok bool) {
 	return []byte(old), old != ""
 }
 
-// rename reads a rule of Renamed.
+// rename records a rule from Renamed, given without its leading "=".
 func (l *Limits) rename(rule string) {
 	from, to, _ := strings.Cut(rule, "|")
 	if l.originals == nil {
 		l.originals = map[string]string{}
 	}
-	if _, taken := l.originals[from]; !taken { // another command may have the name now
+	if _, taken := l.originals[from]; !taken { // another command may have been renamed to this name
 		l.originals[from] = ""
 	}
 	if to != "" {
@@ -92,7 +92,7 @@ type limit struct {
 	named map[string]bool
 }
 
-// Limits is the text of the limits that the rights set; empty: none.
+// Limits encodes the permissions for ReadLimits. It returns "" if they are unrestricted.
 func (r *Rights) Limits() string {
 	if r.Unlimited {
 		return ""
@@ -133,13 +133,13 @@ func (s *Selector) limits() []string {
 	return rules
 }
 
-// recent are limits that were read lately, at places that follow from their texts.
+// recent caches parsed limits, indexed by a hash of their text.
 var (
 	recent     [64]atomic.Pointer[Limits]
 	recentSeed = maphash.MakeSeed()
 )
 
-// ReadLimits reads the text of limits. Malformed rules allow nothing.
+// ReadLimits parses encoded limits. Malformed rules allow nothing.
 func ReadLimits(text []byte) *Limits {
 	at := &recent[maphash.Bytes(recentSeed, text)%uint64(len(recent))]
 	if l := at.Load(); l != nil && l.text == string(text) {
@@ -176,7 +176,7 @@ func readLimit(line string) limit {
 			l.databases.bound = true
 			_, _ = l.databases.apply(rule) // a malformed rule allows no database
 		case rule[0] == '~' || rule[0] == '%':
-			_ = l.addKeys(rule) // one that cannot be read allows nothing
+			_ = l.addKeys(rule) // a malformed rule allows nothing
 		case rule[0] == '&':
 			_ = l.addChannels(rule)
 		case rule[0] == '+' || rule[0] == '-':
@@ -186,7 +186,7 @@ func readLimit(line string) limit {
 	return l
 }
 
-// Check is that of Rights. name is the command's full name, in lower case.
+// Check is like Rights.Check. name is the command's full name in lower case.
 func (l *Limits) Check(name string, call *Call) (denied Denial, at int) {
 	denied = DeniedDatabase
 	last := 0
@@ -210,7 +210,7 @@ func (l *Limits) Check(name string, call *Call) (denied Denial, at int) {
 	return denied, at
 }
 
-// ReadsAll is that of Rights.
+// ReadsAll is like Rights.ReadsAll.
 func (l *Limits) ReadsAll(name string, args [][]byte) bool {
 	return slices.ContainsFunc(l.selectors, func(s limit) bool { return s.readsAll() && s.mayRun(name, args) })
 }
@@ -237,5 +237,5 @@ func (l *limit) mayRun(name string, args [][]byte) bool {
 	return on || !isSub && len(args) > 1 && len(args[1]) < maxFirst && l.named[name+"|"+string(bytes.ToLower(args[1]))]
 }
 
-// maxFirst bounds the first arguments that rules have.
+// maxFirst bounds the length of a first argument that is matched against rules.
 const maxFirst = 1 << 10

@@ -7,7 +7,7 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// Access is what a command does with a key, or a pattern allows.
+// Access is the kind of key access that a command needs or a pattern allows.
 type Access uint8
 
 const (
@@ -15,9 +15,9 @@ const (
 	Write
 )
 
-// Key is a key that a command names.
+// Key is a key argument of a command.
 type Key struct {
-	At     int // its place among the arguments
+	At     int // argument index
 	Access Access
 }
 
@@ -31,9 +31,10 @@ func newPattern(text string) pattern {
 	return pattern{[]byte(text), strings.IndexAny(text, `*?[\`) == len(text)-1 && strings.HasSuffix(text, "*")}
 }
 
-// matches says whether the pattern has the name. It takes the comparisons of bytes that it makes from left, and says no if they do not suffice.
+// matches reports whether name matches the pattern. It subtracts its byte comparisons from the budget left, and returns
+// false if the budget runs out.
 func (p *pattern) matches(name []byte, left *int) bool {
-	if p.isPrefix && len(name) > 0 { // Glob has nothing match an empty name
+	if p.isPrefix && len(name) > 0 { // in Glob, an empty name does not match
 		return bytes.HasPrefix(name, p.text[:len(p.text)-1])
 	}
 	ok, work := value.GlobWithin(p.text, name, *left)
@@ -46,7 +47,7 @@ type keyPattern struct {
 	access Access
 }
 
-// String is the rule that adds the pattern.
+// String returns the rule that adds the pattern.
 func (k *keyPattern) String() string {
 	switch k.access {
 	case Read:
@@ -78,7 +79,7 @@ func (s *scope) mayUse(key []byte, access Access, left *int) bool {
 	return false
 }
 
-// readsAll says whether all keys may be read, whatever they are called.
+// readsAll reports whether every key may be read.
 func (s *scope) readsAll() bool {
 	if s.allKeys {
 		return true
@@ -91,7 +92,8 @@ func (s *scope) readsAll() bool {
 	return false
 }
 
-// mayHear says whether a channel may be used. A pattern of channels may be if it is one of those of the rules, to the letter.
+// mayHear reports whether a channel is allowed. A channel pattern is allowed only if it equals a rule's pattern
+// exactly.
 func (s *scope) mayHear(channel []byte, isPattern bool, left *int) bool {
 	if s.allChannels {
 		return true
@@ -130,7 +132,7 @@ func (s *scope) addKeys(rule string) error {
 	}
 	for i := range s.keys {
 		if k := &s.keys[i]; string(k.text) == text {
-			if k.access |= access; text == "*" && k.access == Read|Write { // as ~*, which is how it is written
+			if k.access |= access; text == "*" && k.access == Read|Write { // equivalent to ~*, and formatted as that
 				s.allKeys, s.keys = true, nil
 			}
 			return nil
@@ -158,7 +160,7 @@ func (s *scope) addChannels(rule string) error {
 	return nil
 }
 
-// Keys are the rules about keys.
+// Keys returns the key rules.
 func (s *scope) Keys() []string {
 	if s.allKeys {
 		return []string{"~*"}
@@ -170,7 +172,7 @@ func (s *scope) Keys() []string {
 	return rules
 }
 
-// Channels are the rules about channels.
+// Channels returns the channel rules.
 func (s *scope) Channels() []string {
 	if s.allChannels {
 		return []string{"&*"}
@@ -182,5 +184,5 @@ func (s *scope) Channels() []string {
 	return rules
 }
 
-// HasSpace says whether a name or a pattern has bytes that neither may have: white space and NUL.
+// HasSpace reports whether text contains whitespace or NUL, which are invalid in names and patterns.
 func HasSpace(text string) bool { return strings.ContainsAny(text, " \t\n\v\f\r\x00") }

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// Why a rule cannot be applied. The texts are redis-server's.
+// Errors for invalid rules. The texts are redis-server's.
 var (
 	ErrSyntax      = errors.New("Syntax error")
 	ErrUnknown     = errors.New("Unknown command or category name in ACL")
@@ -17,23 +17,23 @@ var (
 	ErrAllChannels = errors.New("Adding a pattern after the * pattern (or the 'allchannels' flag) is not valid and does not have any effect. Try 'resetchannels' to start with an empty list of channels")
 )
 
-// Selector is what rules say of commands, keys and channels. It is changed by Apply alone.
+// Selector is a set of permissions for commands, keys, channels and databases. Only Apply modifies it.
 type Selector struct {
 	scope
 	table   *Table
-	all     bool     // the last rule about all commands allows them; those that later releases add are allowed, too
-	rules   []string // about commands, since then
+	all     bool     // the base rule is +@all, which includes commands of later releases
+	rules   []string // command rules since the last +@all or -@all
 	allowed bits
-	first   map[int][]string // of commands that are not allowed: first arguments with which they are, in lower case
+	first   map[int][]string // allowed first arguments (lowercase) of otherwise denied commands, by id
 	free    bool             // all commands are allowed
 }
 
-// NewSelector is a selector that allows nothing, but all channels if that is asked for.
+// NewSelector returns a selector that allows no commands or keys, and either all channels or none.
 func NewSelector(t *Table, allChannels bool) *Selector {
 	return &Selector{scope: scope{allChannels: allChannels}, table: t, allowed: make(bits, len(t.all)/64+1)}
 }
 
-// Clone is a copy that may be changed.
+// Clone returns a copy that can be modified independently.
 func (s *Selector) Clone() *Selector {
 	c := *s
 	c.keys, c.channels = slices.Clone(s.keys), slices.Clone(s.channels)
@@ -47,7 +47,7 @@ func (s *Selector) Clone() *Selector {
 	return &c
 }
 
-// Apply applies a rule, or changes nothing and says what is wrong with it.
+// Apply applies a rule. After an error, the selector is unchanged.
 func (s *Selector) Apply(rule string) error {
 	switch strings.ToLower(rule) {
 	case "allkeys", "~*":
@@ -96,7 +96,7 @@ func (s *Selector) setAll(on bool) {
 	}
 }
 
-// applyCommand applies a rule about commands. name is what it names, in lower case.
+// applyCommand applies a + or - rule. name is the rest of the rule in lower case.
 func (s *Selector) applyCommand(name string, allow bool) error {
 	if s.applyAbsent(name, allow) {
 		return nil
@@ -158,7 +158,8 @@ func (s *Selector) addFirst(c *Command, arg string) {
 	}
 }
 
-// note keeps a rule about commands, in the place of earlier ones that it makes void: those about the same, and about parts of it.
+// note records a command rule, and drops the earlier rules that it supersedes: those for the same name or its
+// subcommands.
 func (s *Selector) note(name string, allow bool) {
 	s.rules = slices.DeleteFunc(s.rules, func(rule string) bool {
 		return rule[1:] == name || strings.HasPrefix(rule[1:], name+"|")
@@ -170,7 +171,7 @@ func (s *Selector) note(name string, allow bool) {
 	s.rules = append(s.rules, sign+name)
 }
 
-// Commands are the rules about commands, all or none first.
+// Commands returns the command rules, starting with +@all or -@all.
 func (s *Selector) Commands() []string {
 	if s.all {
 		return append([]string{"+@all"}, s.rules...)
@@ -178,7 +179,7 @@ func (s *Selector) Commands() []string {
 	return append([]string{"-@all"}, s.rules...)
 }
 
-// String is rules that make the same selector of any other.
+// String returns the rules that recreate the selector.
 func (s *Selector) String() string { return s.Describe(s.databases.bound) }
 
 // Describe is String, with the rule about databases only if withDatabases is set.

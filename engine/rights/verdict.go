@@ -8,43 +8,44 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// Denial says what of a command is not allowed. A later one is told rather than an earlier one.
+// Denial identifies the part of a command that is denied. Among selectors, the higher value is reported.
 type Denial uint8
 
 const (
 	Allowed Denial = iota
 	DeniedCommand
 	DeniedKey
-	DeniedLogin // no verdict on a command
+	DeniedLogin // failed authentication; never returned by Check
 	DeniedChannel
 	DeniedDatabase // ranks below the others
 )
 
-// Denied is redis-server's sentence on something that a user may not run or access.
+// Denied returns redis-server's message for an object that a user may not run or access.
 func Denied(user, verb, object, kind string) string {
 	return "User " + user + " has no permissions to " + verb + " the '" + object + "' " + kind
 }
 
-// Call is a command with its arguments, as it is judged.
+// Call describes a command invocation for a permission check.
 type Call struct {
 	Args [][]byte
 	Keys []Key
-	// Channels are the places of the channels among the arguments, from the first to before the last; Patterns says that they are patterns.
+	// Channels is the half-open range of the channel arguments. Patterns indicates that they are patterns.
 	Channels [2]int
 	Patterns bool
-	// Unbounded says that the verdict may take any number of comparisons of bytes with patterns, as in entries of level 1.
+	// Unbounded lifts the limit on byte comparisons in pattern matching, as log entries of feature level 1 require.
 	Unbounded bool
-	// Compared is how many the latest verdict took.
+	// Compared is the number of byte comparisons that the last check made.
 	Compared int
 	// Databases lists the databases that the command accesses.
 	Databases []DatabaseUse
 }
 
-// mostCompared bounds the comparisons of bytes that a verdict takes: about half a second. Only patterns and names of thousands of
-// bytes each can take more, or thousands of patterns and a million names. Names that have not been compared by then are denied.
+// mostCompared limits a check's byte comparisons to about half a second of work. Only patterns and names of thousands
+// of bytes each, or thousands of patterns and a million names, can exceed it. Names that are unmatched at the limit are
+// denied.
 const mostCompared = 4 * value.MostCompared
 
-// comparisons are how many the verdict may take.
+// comparisons returns the check's budget of byte comparisons.
 func (c *Call) comparisons() int {
 	if c.Unbounded {
 		return math.MaxInt
@@ -52,15 +53,15 @@ func (c *Call) comparisons() int {
 	return mostCompared
 }
 
-// Rights are selectors, the first of which is the user's own. They are not changed.
+// Rights is a user's immutable list of selectors, starting with the root selector.
 type Rights struct {
 	selectors []*Selector
-	// Unlimited says that everything is allowed: nobody needs to ask.
+	// Unlimited indicates that everything is allowed, so checks can be skipped.
 	Unlimited bool
 	bound     bool
 }
 
-// New is the rights that selectors give, which are not changed any more.
+// New returns the permissions that the selectors grant. The selectors must not be modified afterwards.
 func New(selectors []*Selector) *Rights {
 	r := &Rights{selectors: selectors}
 	for _, s := range selectors {
@@ -70,10 +71,11 @@ func New(selectors []*Selector) *Rights {
 	return r
 }
 
-// Check says whether a command is allowed. Of what is denied by all selectors, at is the place among the arguments.
+// Check returns Allowed if any selector allows the call. Otherwise it returns the highest-ranking denial, and the index
+// of the denied argument.
 func (r *Rights) Check(c *Command, call *Call) (denied Denial, at int) {
 	denied = DeniedDatabase
-	last := 0 // as in Redis, it stays from one selector to the next
+	last := 0 // as in Redis, not reset between selectors
 	most := call.comparisons()
 	left := most
 	defer func() { call.Compared = most - left }()
@@ -94,7 +96,7 @@ func (r *Rights) Check(c *Command, call *Call) (denied Denial, at int) {
 	return denied, at
 }
 
-// AllowsKey says whether a command is allowed that names one key and nothing else to be judged. It ignores databases.
+// AllowsKey reports whether a command with one key and no channels is allowed. It ignores databases.
 func (r *Rights) AllowsKey(c *Command, key []byte, access Access) bool {
 	left := mostCompared
 	for _, s := range r.selectors {
@@ -105,13 +107,13 @@ func (r *Rights) AllowsKey(c *Command, key []byte, access Access) bool {
 	return false
 }
 
-// MayKnow says whether the user may read or write a key with any command, and so may see its name.
+// MayKnow reports whether the user may read or write a key with any command, and therefore may see its name.
 func (r *Rights) MayKnow(key []byte) bool {
 	left := mostCompared
 	return slices.ContainsFunc(r.selectors, func(s *Selector) bool { return s.mayUse(key, 0, &left) })
 }
 
-// mayRun says whether the selector allows a command, whatever its keys.
+// mayRun reports whether the selector allows a command, regardless of its keys.
 func (s *Selector) mayRun(c *Command, args [][]byte) bool {
 	if c.Free || s.allowed.has(c.id) {
 		return true
@@ -127,7 +129,8 @@ func (s *Selector) mayRun(c *Command, args [][]byte) bool {
 	return false
 }
 
-// check judges the keys and the channels of a command. at is set to the place of one that is denied, and left is what comparisons remain.
+// check checks a call's keys and channels. On a denial, it sets at to the argument's index. left is the remaining
+// budget of byte comparisons.
 func (s *scope) check(call *Call, at, left *int) Denial {
 	if !s.allKeys {
 		for _, k := range call.Keys {
@@ -148,7 +151,7 @@ func (s *scope) check(call *Call, at, left *int) Denial {
 	return Allowed
 }
 
-// RunsAll says whether one of the selectors allows all commands of a category, in all databases.
+// RunsAll reports whether a single selector allows all commands of a category in all databases.
 func (r *Rights) RunsAll(category string) bool {
 	bit := categoryBit(category)
 	return slices.ContainsFunc(r.selectors, func(s *Selector) bool {
@@ -156,7 +159,8 @@ func (r *Rights) RunsAll(category string) bool {
 	})
 }
 
-// ReadsAll says whether a command is allowed by a selector that allows all keys to be read, as SORT needs for keys that no argument names.
+// ReadsAll reports whether a selector allows both the command and reading every key. SORT needs this for keys that it
+// derives from patterns.
 func (r *Rights) ReadsAll(c *Command, args [][]byte) bool {
 	for _, s := range r.selectors {
 		if s.readsAll() && s.mayRun(c, args) {

@@ -7,8 +7,10 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -168,4 +170,23 @@ func TestNodeLimitSparesProtectedDatabases(t *testing.T) {
 			t.Errorf("%q: %s", directives, c.Do("INFO", "dbstats"))
 		}
 	}
+}
+
+// Keys that are spread over many databases make the front's overhead exceed its hard limit. Writes must not wait for a
+// checkpoint that is not due.
+func TestWritesContinueWhenOverheadFillsTheFront(t *testing.T) {
+	t.Parallel()
+	c := start(t, "maxmemory 8mb", `save ""`).dial()
+	for db := range 8 {
+		args := []string{"MSET"}
+		for i := range 8000 {
+			args = append(args, strconv.Itoa(i), "v")
+		}
+		c.Must(fmt.Sprint("SELECT ", db), "+OK\r\n")
+		c.Do(args...)
+	}
+	c.Must("SAVE", "+OK\r\n")
+	c.Must("SET a 1", "+OK\r\n")
+	time.Sleep(5 * node.MemoryLook) // lets the node notice the dirty entry; a shorter wait could only hide a failure
+	c.Must("SET b 1", "+OK\r\n")
 }

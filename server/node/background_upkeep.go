@@ -86,7 +86,10 @@ func (sh *Shard) manageMemory() (hold bool) {
 	if p != keyspace.Easy {
 		n.wakeCheckpointer()
 	}
-	hold = p == keyspace.Hard && keys.Stats().DirtyBytes > 0
+	if p == keyspace.Hard { // the front's own overhead can cause that, and then no checkpoint would end the wait
+		s := keys.Stats()
+		hold = s.DirtyBytes > minCheckpointBytes(s.Budget)
+	}
 	sh.heldForMemory.Store(hold)
 	return hold && !sh.Checkpoints.Failing.Load()
 }

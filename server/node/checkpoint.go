@@ -128,7 +128,7 @@ func (sh *Shard) checkpointDue(now time.Time, pinned bool) bool {
 	switch {
 	case s.DirtyBytes > limit:
 	// otherwise dropping clean entries makes room, and a small checkpoint would only add to the work of compactions
-	case s.DirtyBytes > limit/6 && (keys.Pressure() == keyspace.Hard || keys.Pressure() == keyspace.Over && (s.Spilled > 0 || sh.Node.policy.Load().allInMemory)):
+	case s.DirtyBytes > minCheckpointBytes(s.Budget) && (keys.Pressure() == keyspace.Hard || keys.Pressure() == keyspace.Over && (s.Spilled > 0 || sh.Node.policy.Load().allInMemory)):
 	// a checkpoint frees the tombstones of evicted keys
 	case sh.Node.policy.Load().allInMemory && s.Budget > 0 && s.Tombstones > limit/6:
 	case sh.replayTooLong():
@@ -142,6 +142,10 @@ func (sh *Shard) checkpointDue(now time.Time, pinned bool) bool {
 	}
 	return true
 }
+
+// minCheckpointBytes returns the size of the dirty entries up to which lack of memory causes no checkpoint, given the
+// front's budget. Writes must not wait for memory below that size.
+func minCheckpointBytes(budget int64) int64 { return budget / 16 }
 
 // saveDue reports whether a save directive calls for a checkpoint, given the number of changed keys and the time since
 // the last checkpoint.

@@ -34,6 +34,13 @@ func (p *evictionPolicy) database(db int) databasePolicy {
 	return databasePolicy{c.MaxBytes, known && evicts && p.evicts, rule}
 }
 
+// countsUses reports whether the policy of the node or of a database needs LFU access counters.
+func (p *evictionPolicy) countsUses() bool {
+	return p.rule.Prefer == keyspace.LeastFrequent || slices.ContainsFunc(p.databases, func(c cluster.DatabaseConfig) bool {
+		return p.database(c.DB).rule.Prefer == keyspace.LeastFrequent
+	})
+}
+
 // hasOwnEvictingPolicy reports whether a database has a policy of its own that evicts.
 func hasOwnEvictingPolicy(c cluster.DatabaseConfig) bool {
 	return c.Policy != "" && c.Policy != config.NoEviction.String()

@@ -123,6 +123,10 @@ func Shares(budget int64, used []int64) []int64 {
 	return list
 }
 
+// minReducedBudget is the size below which the memory for cold keys does not reduce a front's budget. The overhead of a
+// smaller front would keep it at its hard limit.
+const minReducedBudget = 6 << 20
+
 // divideMemory assigns each shard its share of the memory budget, and applies the memory and eviction directives to it.
 func (n *Node) divideMemory(shards []*Shard) {
 	if len(shards) == 0 {
@@ -150,10 +154,10 @@ func (n *Node) divideMemory(shards []*Shard) {
 		locationBytes := sh.Engine.Store().SetLocationLimit(locationLimit(sh, p, list[i]))
 		locationBytes += min(sh.Engine.Store().DictionaryBytes(), list[i]/8)
 		onHeap += coldBytes + locationBytes
-		keys.SetBudget(list[i] - min(coldBytes+locationBytes, list[i]-list[i]/4))
+		keys.SetBudget(max(list[i]-coldBytes-locationBytes, list[i]/4, min(list[i], minReducedBudget)))
 		keys.SetWhole(p.allInMemory)
 		keys.SetFillWorkers(n.config.Load().DiskReadThreads)
-		keys.CountUses(p.rule.Prefer == keyspace.LeastFrequent, p.lfu)
+		keys.CountUses(p.countsUses(), p.lfu)
 		m := &memoryLimits{}
 		if p.tiny {
 			m = tinyLimits(small[i])

@@ -175,7 +175,7 @@ func (sh *Shard) deleteExpired(ctx context.Context, keys []keyspace.Key, more bo
 			}
 			keys = sh.Engine.Keys().StillDue(keys, sh.Engine.Clock())
 		}
-		if !more || ctx.Err() != nil || n.expirySuspended() || !sh.Group.CanRead() {
+		if !more || ctx.Err() != nil || n.Pause.mode.Load() != pausedNothing || !sh.Group.CanRead() {
 			return
 		}
 		keys, more = sh.findExpired(pace)

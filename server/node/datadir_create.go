@@ -126,7 +126,7 @@ func (n *Node) restrictPermissions(path string) {
 		err = os.Chmod(path, info.Mode().Perm()&^0o007)
 	}
 	if err != nil {
-		n.log.Warn("other users of this machine may be able to read the data", "folder", path, "error", err)
+		n.log.Warn("other users of this machine may be able to read the data", "dir", path, "error", err)
 	}
 }
 

@@ -6,8 +6,8 @@ import (
 )
 
 // Near the bound, every replica frees garbage in steps of a few files, starting with the garbage that is cheapest to
-// free. Writes are slowed down above the high watermark (write_pressure.go), and wait at the bound. They are refused only
-// if no room can be made.
+// free. Writes are slowed down above the high watermark (write_pressure.go), and wait at or just above the bound. They
+// are refused only if no room can be made.
 
 const (
 	maxDiskHold   = 10 * time.Second // how long writes wait at the bound without progress
@@ -16,6 +16,10 @@ const (
 	checkpointBackoff = 500 * time.Millisecond
 	// deletionsWait is how long after a compaction of deleted keys the next one is expected.
 	deletionsWait = time.Second
+
+	// A cache may exceed the bound by 1/overshootDivisor, at the lowest write rate. The steps that free its garbage
+	// have to wait for a large compaction now and then, and writes would otherwise stop for as long.
+	overshootDivisor = 16
 
 	// One step compacts at most 1/stepDivisor of the bound, because its output needs that much additional space.
 	stepDivisor  = 14
@@ -47,6 +51,9 @@ func (sh *Shard) outOfDisk() bool {
 func (sh *Shard) holdsForDisk() bool {
 	n := sh.Node
 	if n.Disk.overSince.Load() == 0 || sh.outOfDisk() {
+		return false
+	}
+	if bound := n.Disk.bound.Load(); sh.evictsFromDisk() && n.Disk.charged.Load() <= bound+bound/overshootDivisor {
 		return false
 	}
 	n.loopsHeld.Store(true)

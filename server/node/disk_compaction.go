@@ -17,10 +17,6 @@ const (
 	// deletionsWait is how long after a compaction of deleted keys the next one is expected.
 	deletionsWait = time.Second
 
-	// A cache may exceed the bound by 1/overshootDivisor, at the lowest write rate. The steps that free its garbage
-	// have to wait for a large compaction now and then, and writes would otherwise stop for as long.
-	overshootDivisor = 16
-
 	// One step compacts at most 1/stepDivisor of the bound, because its output needs that much additional space.
 	stepDivisor  = 14
 	maxStepBytes = 1 << 30
@@ -53,7 +49,7 @@ func (sh *Shard) holdsForDisk() bool {
 	if n.Disk.overSince.Load() == 0 || sh.outOfDisk() {
 		return false
 	}
-	if bound := n.Disk.bound.Load(); sh.evictsFromDisk() && n.Disk.charged.Load() <= bound+bound/overshootDivisor {
+	if sh.evictsFromDisk() && n.Disk.charged.Load() <= diskOvershoot(n.Disk.bound.Load()) {
 		return false
 	}
 	n.loopsHeld.Store(true)

@@ -28,6 +28,11 @@ func diskCompact(bound int64) int64 { return bound - bound/64*6 }
 // diskHigh returns the high watermark, above which every node frees garbage, and writes are slowed down.
 func diskHigh(bound int64) int64 { return bound - bound/64*3 }
 
+// diskOvershoot returns the usage up to which a cache accepts writes, at the lowest rate. The steps that free its garbage
+// sometimes wait for a large compaction, and writes would otherwise stop for as long. Only above it can a lack of
+// progress lead to refusals.
+func diskOvershoot(bound int64) int64 { return bound + bound/16 }
+
 // storeUsage returns the size of the shard's store and search indexes, without space that is freed as soon as a
 // compaction or a view ends.
 func (sh *Shard) storeUsage() int64 {
@@ -90,18 +95,9 @@ func (n *Node) checkDiskUsage(v *config.Values) (used int64) {
 	bound := n.diskBound(v, used)
 	d.bound.Store(bound)
 	d.charged.Store(used)
-	crowded, over := bound > 0 && used > diskHigh(bound), bound > 0 && used > bound
+	crowded := bound > 0 && used > diskHigh(bound)
 	d.aboveHigh.Store(crowded)
-	if over {
-		now := int64(max(n.uptime(), 1))
-		if d.overSince.Load() == 0 || used < d.lowestOver.Load()-bound/256 {
-			d.lowestOver.Store(used)
-			d.progressAt.Store(now)
-		}
-		d.overSince.CompareAndSwap(0, now)
-	} else {
-		d.overSince.Store(0)
-	}
+	d.trackExcess(n.uptime(), used, bound)
 	if n.needsRoom() {
 		signal(d.wake)
 	}
@@ -124,4 +120,19 @@ func (n *Node) checkDiskUsage(v *config.Values) (used int64) {
 		d.room.update(d, n.neverEvicts(v), used, bound)
 	}
 	return used
+}
+
+// trackExcess records since when usage exceeds the bound, and when freeing space has last made progress.
+func (d *disk) trackExcess(uptime time.Duration, used, bound int64) {
+	if bound == 0 || used <= bound {
+		d.overSince.Store(0)
+		return
+	}
+	now := int64(max(uptime, 1))
+	lowest, overshoot := d.lowestOver.Load(), diskOvershoot(bound)
+	if d.overSince.Load() == 0 || min(used, lowest) <= overshoot || used < lowest-bound/256 {
+		d.lowestOver.Store(used)
+		d.progressAt.Store(now)
+	}
+	d.overSince.CompareAndSwap(0, now)
 }

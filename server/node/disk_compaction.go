@@ -103,6 +103,10 @@ func (n *Node) makeRoom(ctx context.Context) {
 			n.checkDiskUsage(n.config.Load())
 			break
 		}
+		select {
+		case <-d.wake: // from checkDiskUsage above, which would make this loop spin; the next poll signals again
+		default:
+		}
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 
 // A script inside Apply cannot be killed, because every replica must stop at the same step. Its entry may instead give
 // it an allowance: a number of steps within which it must write, publish or end. Otherwise it yields: it ends without
-// any effect, and the client's session runs it again on a worker, where it blocks nobody and can be killed.
+// any effect, and the client's session runs it again on a worker, where it blocks no shard and can be killed.
 //
 // The allowance is a power of two. Its exponent is in ScriptOptions from allowanceShift upward; 0 means no limit.
 const (

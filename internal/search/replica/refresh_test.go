@@ -38,6 +38,7 @@ func TestQueriesContinueDuringAlter(t *testing.T) {
 			s.do("HSET", fmt.Sprint(i), "title", "old", "weight", fmt.Sprint(i), "body", "new", "v", "\x00\x00\x80\x3f")
 		}
 		s.wantTotal("i", "old", docs)
+		s.must(s.checkpoint()) // otherwise the crash loses the index, and the full disk also pauses its rebuild
 		open, err := s.start("i", Query{Text: "old", Limit: -1, LoadAll: true}, nil, s.newBudget())
 		s.must(err)
 		s.diskFull.Store(true) // pauses the refresh

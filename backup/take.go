@@ -29,6 +29,11 @@ type Source interface {
 	Log(ctx context.Context, shard uint32, from, to uint64) (io.ReadCloser, error)
 }
 
+// logLeaseSource is a Source that supports cluster.WithLogLease.
+type logLeaseSource interface {
+	EndLogLease(ctx context.Context, name string)
+}
+
 // Options configures Take.
 type Options struct {
 	Release string
@@ -42,6 +47,9 @@ type Options struct {
 	Begins func(name string, shards int)
 	// Told, if set, is called after each shard's snapshot is stored.
 	Told func(s *Shard)
+	// ReleaseLog lets the cluster truncate the log after the snapshots as soon as Take returns. By default the log is
+	// retained for some minutes, so that a standby can continue from the backup.
+	ReleaseLog bool
 
 	PartSize int           // maximum size of a part; the default is MaxObject
 	Pause    time.Duration // initial retry delay; the default is 200 ms
@@ -106,6 +114,10 @@ func Take(ctx context.Context, from Source, to Bucket, o Options) (_ *Manifest, 
 		t.manifest.Name = NewName(begun, o.Random())
 	}
 	o.Begins(t.manifest.Name, len(d.Shards))
+	if source, ok := from.(logLeaseSource); ok && o.ReleaseLog {
+		defer source.EndLogLease(context.WithoutCancel(ctx), t.manifest.Name)
+		ctx = cluster.WithLogLease(ctx, t.manifest.Name)
+	}
 	if err := t.run(ctx); err != nil {
 		return nil, errors.Join(err, t.cleanUp(ctx))
 	}

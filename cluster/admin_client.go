@@ -94,6 +94,7 @@ func (c *AdminClient) sendOnce(ctx context.Context, method, path string, body []
 		return nil, fmt.Errorf("call the admin API: %w", err)
 	}
 	r.Header.Set("Content-Type", "application/json")
+	setLogLeaseHeader(r)
 	switch {
 	case c.User != "" || c.Password != "" && c.Token == "":
 		r.SetBasicAuth(cmp.Or(c.User, "default"), c.Password)

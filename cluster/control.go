@@ -183,6 +183,8 @@ func Control(o ControlOptions) http.Handler {
 
 		"POST " + pathLog + "{shard}": c.handlePropose,
 
+		"DELETE " + pathLogLeases + "{name}": c.handleEndLogLease,
+
 		"POST " + pathHold:    c.markStepHandler(pathHold),
 		"POST " + pathMark:    c.markStepHandler(pathMark),
 		"POST " + pathRelease: c.markStepHandler(pathRelease),
@@ -201,7 +203,7 @@ func Control(o ControlOptions) http.Handler {
 		if err != nil {
 			return nil, err
 		}
-		return openLog(c.Replicas, shard, from, to)
+		return openLog(r.Context(), c.Replicas, shard, from, to)
 	}))
 	return mux
 }

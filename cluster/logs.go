@@ -51,7 +51,7 @@ type logStream struct {
 
 // openLog opens the entries from index from to index to, inclusive, of a shard that this node leads, and makes the
 // shard retain its log from there for a while. The error wraps ErrLogGone if the entries have been truncated.
-func openLog(replicas Replicas, shard uint32, from, to uint64) (Snapshot, error) {
+func openLog(ctx context.Context, replicas Replicas, shard uint32, from, to uint64) (Snapshot, error) {
 	if from == 0 || to < from {
 		return nil, fmt.Errorf("%w: entries %d to %d", errInvalid, from, to)
 	}
@@ -59,7 +59,7 @@ func openLog(replicas Replicas, shard uint32, from, to uint64) (Snapshot, error)
 	if group == nil || shard == MetaGroup || !group.CanRead() {
 		return nil, raftfsm.ErrNotLeader
 	}
-	group.LendLog(from - 1)
+	lendLog(ctx, group, from-1)
 	p := &logStream{group: group, from: from, to: to}
 	var err error
 	if p.before, p.entries, err = group.ReadSettled(from-1, logReadBytes, func() {}); errors.Is(err, raft.ErrLogNotFound) {
@@ -142,11 +142,12 @@ type logPath struct {
 	Shard uint32 `path:"shard"`
 	From  uint64 `query:"from" required:"true" minimum:"1" doc:"Index of the first entry"`
 	To    uint64 `query:"to" required:"true" minimum:"1" doc:"Index of the last entry"`
+	Lease string `header:"Larder-Log-Lease" maxLength:"64" doc:"Name of the lease that retains the later entries"`
 }
 
 // openLog opens a range of a shard's log on the shard's leader.
 func (s *Source) openLog(ctx context.Context, shard uint32, from, to uint64) (Snapshot, error) {
-	return s.openOnLeader(ctx, shard, func() (Snapshot, error) { return openLog(s.Replicas, shard, from, to) },
+	return s.openOnLeader(ctx, shard, func() (Snapshot, error) { return openLog(ctx, s.Replicas, shard, from, to) },
 		func(address string) (Snapshot, error) {
 			there, err := s.Client.stream(ctx, address, pathLog+strconv.FormatUint(uint64(shard), 10)+logRangeQuery(from, to))
 			if err != nil {

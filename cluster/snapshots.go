@@ -81,7 +81,7 @@ func (c control) streamHandler(open func(r *http.Request, shard uint32) (Snapsho
 			respond(w, nil, fmt.Errorf("%w: %w", errInvalid, err))
 			return
 		}
-		s, err := open(r, uint32(shard))
+		s, err := open(r.WithContext(WithLogLease(r.Context(), r.Header.Get(headerLogLease))), uint32(shard))
 		if err != nil {
 			respond(w, nil, err)
 			return
@@ -99,7 +99,7 @@ func (c control) snapshotHandler(hot func(*http.Request) *HotQuery) http.Handler
 		if c.Snapshots == nil {
 			return nil, raftfsm.ErrNotLeader
 		}
-		return c.Snapshots(r.Context(), shard, hot(r))
+		return c.Snapshots.openLeased(r.Context(), shard, hot(r))
 	})
 }
 
@@ -114,6 +114,7 @@ func (c *Client) stream(ctx context.Context, address, path string) (Snapshot, er
 	if err != nil {
 		return nil, fmt.Errorf("call node %s: %w", address, err)
 	}
+	setLogLeaseHeader(request)
 	response, err := c.http.Do(request)
 	if err != nil {
 		return nil, fmt.Errorf("call node %s: %w", address, err)
@@ -152,6 +153,11 @@ func exposesAllData(path string) bool {
 	return path == "/v1/document" || strings.HasSuffix(path, "/snapshot") || strings.HasSuffix(path, "/log")
 }
 
+type snapshotPath struct {
+	Shard uint32 `path:"shard"`
+	Lease string `header:"Larder-Log-Lease" maxLength:"64" doc:"Name of the lease that retains the log after the snapshot"`
+}
+
 func (a admin) registerSnapshots() {
 	register(a, http.MethodGet, "/v1/document", "read-document", "Get the cluster metadata, including all committed changes",
 		func(ctx context.Context, _ *noInput) (*body[Document], error) {
@@ -163,14 +169,15 @@ func (a admin) registerSnapshots() {
 		})
 	registerStream(a, "/v1/shards/{shard}/snapshot", "read-snapshot", "Stream a snapshot of a shard that includes all acknowledged writes",
 		"The stream; larder snapshot verify reads it",
-		func(ctx context.Context, in *shardPath) (Snapshot, error) {
-			return a.Source.openSnapshot(ctx, in.Shard)
+		func(ctx context.Context, in *snapshotPath) (Snapshot, error) {
+			return a.Source.openSnapshot(WithLogLease(ctx, in.Lease), in.Shard)
 		})
 	registerStream(a, "/v1/shards/{shard}/log", "read-log", "Stream entries of a shard's log",
 		"The term of the previous entry; for each entry its term, then 0 or its data length + 1, then its data; finally 0. Numbers are uvarints. If the stream ends early, request the rest",
 		func(ctx context.Context, in *logPath) (Snapshot, error) {
-			return a.Source.openLog(ctx, in.Shard, in.From, in.To)
+			return a.Source.openLog(WithLogLease(ctx, in.Lease), in.Shard, in.From, in.To)
 		})
+	a.registerLogLeases()
 }
 
 // registerStream adds an admin API operation whose response is streamed like a snapshot.

@@ -41,7 +41,7 @@ func (s *Source) openSnapshot(ctx context.Context, shard uint32) (Snapshot, erro
 	if s.Snapshots == nil {
 		return nil, errors.New("this node does not serve snapshots")
 	}
-	return s.openOnLeader(ctx, shard, func() (Snapshot, error) { return s.Snapshots(ctx, shard, nil) },
+	return s.openOnLeader(ctx, shard, func() (Snapshot, error) { return s.Snapshots.openLeased(ctx, shard, nil) },
 		func(address string) (Snapshot, error) { return s.Client.Snapshot(ctx, address, shard) })
 }
 

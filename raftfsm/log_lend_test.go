@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"fmt"
 	"testing"
 	"time"
 )
@@ -72,4 +73,35 @@ func TestLogStaysForABackup(t *testing.T) {
 	if before, entries, err := n.group.ReadSettled(state, 1<<20, func() {}); err != nil || before == 0 || len(entries) < 10 {
 		t.Errorf("%d entries after %d of term %d, %v", len(entries), state, before, err)
 	}
+}
+
+func TestNamedLeases(t *testing.T) {
+	var now time.Duration
+	g := &Group{opts: Options{Uptime: func() time.Duration { return now }}}
+	want := func(index uint64, ok bool) {
+		t.Helper()
+		if gotIndex, gotOK := g.backupPins.lowest(now); gotIndex != index || gotOK != ok {
+			t.Fatalf("the log is retained from %d (%v), want %d (%v)", gotIndex, gotOK, index, ok)
+		}
+	}
+	g.RenewLogLease("a", 5)
+	g.RenewLogLease("b", 7)
+	want(5, true)
+	g.RenewLogLease("a", 9)
+	want(7, true)
+	g.EndLogLease("b")
+	want(9, true)
+	g.RenewLogLease("b", 8) // a request that was in progress
+	g.EndLogLease("a")
+	want(0, false)
+
+	for i := range uint64(2 * maxLogLeases) {
+		g.RenewLogLease(fmt.Sprint(i), 1000-i)
+	}
+	if got := len(g.backupPins.named); got != maxLogLeases {
+		t.Errorf("%d names are remembered, want %d", got, maxLogLeases)
+	}
+	want(1000-2*maxLogLeases+1, true)
+	now += LendTime
+	want(0, false)
 }

@@ -14,6 +14,7 @@ type Export struct {
 	group   *Group
 	pinned  PinnedCheckpoint
 	context context.Context // cancelled when a snapshot is about to replace the store
+	lease   string          // see SetLogLease
 }
 
 // exportCanceler aborts the open exports, which would otherwise prevent the installation of a snapshot.
@@ -77,9 +78,12 @@ func (x *Export) Write(ctx context.Context, w io.Writer) error {
 // that, as with context.AfterFunc.
 func (x *Export) WhenReplaced(f func()) (stop func() bool) { return context.AfterFunc(x.context, f) }
 
+// SetLogLease names the lease that retains the log after Close. It must not be called concurrently with Close.
+func (x *Export) SetLogLease(name string) { x.lease = name }
+
 // Close unpins the checkpoint. The log after it is retained for another LendTime.
 func (x *Export) Close() error {
-	x.group.LendLog(x.Index())
+	x.group.RenewLogLease(x.lease, x.Index())
 	x.group.backupPins.unpinExport(x)
 	return x.pinned.Close()
 }

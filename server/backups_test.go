@@ -3,11 +3,15 @@ package server
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/server/servertest"
 )
@@ -58,4 +62,37 @@ func TestBackupTo(t *testing.T) {
 	waitFor("a place that is none", func() bool { return strings.Contains(info()["backup_last_error"], "larder.json") })
 	s.end(false)
 	start(t, "restore-from "+place).dial().Must("GET key", "$5\r\nvalue\r\n")
+}
+
+// A full cache evicts keys to make room for retained log, so a backup must not leave any behind.
+func TestBackupReleasesTheLog(t *testing.T) {
+	port := servertest.TCPPort(t)
+	s := start(t, fmt.Sprintf("admin-port %d", port), "enable-protected-configs yes")
+	c, sh := s.dial(), s.host.Node.Sole()
+	api := &cluster.AdminClient{Address: fmt.Sprintf("127.0.0.1:%d", port)}
+	retainsLog := func() bool {
+		c.Must("SET key value", "+OK\r\n")
+		c.Must("SAVE", "+OK\r\n")
+		return sh.Group.LogKept() > 0
+	}
+	take := func(release bool) {
+		t.Helper()
+		c.Must("SET key value", "+OK\r\n")
+		o := backup.Options{Clock: time.Now, Random: rand.Uint64, ReleaseLog: release}
+		if _, err := backup.Take(t.Context(), api, backup.OpenFolder(vfs.Default, t.TempDir()), o); err != nil {
+			t.Fatal(err)
+		}
+	}
+	take(true)
+	servertest.Eventually(t, "the log is released after a client's backup", func() bool { return !retainsLog() })
+
+	c.Must("CONFIG SET backup-log-interval 0 backup-to "+t.TempDir(), "+OK\r\n")
+	servertest.Eventually(t, "the log is released after a scheduled backup", func() bool {
+		return infoFields(c.Do("INFO", "persistence"))["backup_last_ok_age"] != "-1" && !retainsLog()
+	})
+
+	take(false)
+	if !retainsLog() {
+		t.Error("the log is not retained for a standby that continues from the backup")
+	}
 }

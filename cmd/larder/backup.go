@@ -59,7 +59,7 @@ func (c *backupNowCmd) Run() error {
 	defer cancel()
 	begun := time.Now()
 	m, err := backup.Take(ctx, client, to, backup.Options{
-		Release: server.Version, Clock: time.Now, Random: rand.Uint64, EncryptTo: c.EncryptTo,
+		Release: server.Version, Clock: time.Now, Random: rand.Uint64, EncryptTo: c.EncryptTo, ReleaseLog: true,
 		Told: func(s *backup.Shard) { fmt.Printf("shard %d: %d keys, %s\n", s.ID, s.Keys, formatSize(s.Size())) },
 	})
 	if err != nil {

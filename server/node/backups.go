@@ -326,7 +326,7 @@ func (b *backups) takeBackup(ctx context.Context, v *config.Backup, to backup.Bu
 	begun := b.clock()
 	b.storedBytes.Store(0)
 	m, err := backup.Take(ctx, b.source(), countedBucket{to, &b.storedBytes}, backup.Options{
-		Release: Version, Clock: b.clock, Random: b.random, EncryptTo: v.EncryptTo, PartSize: partSize(v), Name: b.queuedName(),
+		Release: Version, Clock: b.clock, Random: b.random, EncryptTo: v.EncryptTo, PartSize: partSize(v), Name: b.queuedName(), ReleaseLog: true,
 		Begins: func(name string, shards int) {
 			b.update(ctx, func(s *backupState) {
 				s.progress = &cluster.BackupProgress{Name: name, Begun: begun.UnixMilli(), Shards: shards}
@@ -500,7 +500,7 @@ func (b *backups) abort(name string) bool {
 
 // pacedSource is a backup source whose snapshots are read at the pace of background work.
 type pacedSource struct {
-	backup.Source
+	*cluster.Source
 	pace func()
 }
 

@@ -10,84 +10,92 @@ import (
 	"unsafe"
 )
 
-// holder is what a goroutine holds. Nobody else looks at it, but the next goroutine in the same place may. The race detector
-// does not know that the first has ended, so it is told to look away.
-type holder struct {
-	last  *held // each leads to the one that was taken before it
-	spare *held // to be used again: to take a lock allocates nothing, as without the check
+// goroutineLocks records the locks that one goroutine holds. Only that goroutine accesses it, but a later goroutine with the same
+// identity inherits it. The race detector does not know that the earlier goroutine has exited, so the methods are marked go:norace.
+type goroutineLocks struct {
+	newest   *heldLock // list of the held locks, most recently acquired first
+	freeList *heldLock // entries for reuse, so that locking does not allocate, as in the unchecked build
 }
 
-type held struct {
-	before *held
+// heldLock is an entry in a goroutine's list of held locks.
+type heldLock struct {
+	next   *heldLock
 	lock   unsafe.Pointer
-	class  *class     // nil: a leaf
-	at     [1]uintptr // the caller; 0 after Simulate, since histories would take a seventh longer
+	class  *class     // nil for a leaf
+	caller [1]uintptr // where the lock was acquired; 0 after Simulate, because recording it slows simulations noticeably
 }
 
-// holders are found by what identify says. The runtime uses a goroutine's place again for another once it has ended, so
-// there are no more of them than there ever were goroutines at a time.
-var holders sync.Map
+// locksByGoroutine maps the result of identify to a *goroutineLocks. The runtime reuses the descriptors of goroutines that have
+// exited, so the map never has more entries than the peak number of goroutines.
+var locksByGoroutine sync.Map
 
-func current() *holder {
+// currentLocks returns the record of the calling goroutine, and creates it on first use.
+func currentLocks() *goroutineLocks {
 	id := identify()
-	if h, ok := holders.Load(id); ok {
-		return h.(*holder)
+	if h, ok := locksByGoroutine.Load(id); ok {
+		return h.(*goroutineLocks)
 	}
-	h := &holder{}
-	holders.Store(id, h)
+	h := &goroutineLocks{}
+	locksByGoroutine.Store(id, h)
 	return h
 }
 
-// mayTake ends the process if the goroutine must not wait for a lock of this class, nil for a leaf.
+// checkAcquire calls fail if acquiring a lock of class c (nil for a leaf) would violate the lock order, given the locks that the
+// goroutine holds. It adds the orderings that it observes to globalOrder.
 //
 //go:norace
-func (h *holder) mayTake(c *class) {
-	for above := h.last; above != nil; above = above.before {
+func (h *goroutineLocks) checkAcquire(c *class) {
+	for held := h.newest; held != nil; held = held.next {
 		report := ""
 		switch {
-		case above.class == nil:
-			report = "a lock is taken while the goroutine holds a leaf:\n" + stack()
+		case held.class == nil:
+			report = "a lock is taken while the goroutine holds a leaf:\n" + callerStack()
 		case c != nil:
-			report = theOrder.connect(above.class, c, stack)
+			report = globalOrder.addEdge(held.class, c, callerStack)
 		}
 		if report != "" {
-			if above.at[0] != 0 {
-				f, _ := runtime.CallersFrames(above.at[:]).Next()
-				report += fmt.Sprintf("The goroutine holds what it took at\n\t%s\n\t\t%s:%d\n", f.Function, f.File, f.Line)
+			if held.caller[0] != 0 {
+				f, _ := runtime.CallersFrames(held.caller[:]).Next()
+				report += fmt.Sprintf("The goroutine acquired the held lock at\n\t%s\n\t\t%s:%d\n", f.Function, f.File, f.Line)
 			}
 			fail(report)
 		}
 	}
 }
 
+// recordAcquire adds lock to the goroutine's held locks. It must be called directly by the lock's exported method, whose caller it
+// records.
+//
 //go:norace
-func (h *holder) took(lock unsafe.Pointer, c *class) {
-	taken := h.spare
-	if taken == nil {
-		taken = &held{}
+func (h *goroutineLocks) recordAcquire(lock unsafe.Pointer, c *class) {
+	entry := h.freeList
+	if entry == nil {
+		entry = &heldLock{}
 	}
-	h.spare = taken.before
-	taken.before, taken.lock, taken.class = h.last, lock, c
-	if taken.at[0] = 0; !simulated {
-		runtime.Callers(3, taken.at[:])
+	h.freeList = entry.next
+	entry.next, entry.lock, entry.class = h.newest, lock, c
+	if entry.caller[0] = 0; !simulated {
+		runtime.Callers(3, entry.caller[:])
 	}
-	h.last = taken
+	h.newest = entry
 }
 
+// recordRelease removes lock from the goroutine's held locks, and calls fail if it is not among them.
+//
 //go:norace
-func (h *holder) gives(lock unsafe.Pointer) {
-	for place := &h.last; *place != nil; place = &(*place).before {
-		if given := *place; given.lock == lock {
-			*place = given.before
-			given.before, given.lock = h.spare, nil
-			h.spare = given
+func (h *goroutineLocks) recordRelease(lock unsafe.Pointer) {
+	for link := &h.newest; *link != nil; link = &(*link).next {
+		if entry := *link; entry.lock == lock {
+			*link = entry.next
+			entry.next, entry.lock = h.freeList, nil
+			h.freeList = entry
 			return
 		}
 	}
-	fail("a lock is given back by a goroutine that does not hold it:\n" + stack())
+	fail("a lock is released by a goroutine that does not hold it:\n" + callerStack())
 }
 
-// fail ends the process: what was found may be a dead-lock on another day. Tests replace it.
+// fail prints a report and exits the process, because a violation of the order could deadlock in another run. Tests replace it.
 var fail = func(report string) {
 	fmt.Fprintf(os.Stderr, "lock order: %s", report)
 	os.Exit(ExitStatus)

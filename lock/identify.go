@@ -2,6 +2,6 @@
 
 package lock
 
-// identify returns the address of the runtime's record of the calling goroutine. No two have the same at a time, and it
-// never moves.
+// identify returns the address of the runtime's descriptor of the calling goroutine. The address is unique among live goroutines,
+// and does not change.
 func identify() uintptr

@@ -1,22 +1,23 @@
-// Package lock has the mutexes of the whole project, and says in which order they are taken.
+// Package lock provides the mutexes of the whole project, and checks the order in which they are acquired.
 //
-//	Leaf                  its holder takes no other lock: most are leaves
-//	Shared                a leaf in a variable of a package: all servers of a process share it, and its holder never sleeps
-//	Mutex[C], RWMutex[C]  others are taken while it is held; C is its class, a type made for nothing else
-//	Order                 a package's classes: the holder of one takes only leaves, and classes further down the list
+//	Leaf                  a mutex whose holder acquires no other lock; most mutexes are leaves
+//	Shared                a leaf in a package-level variable, shared by all servers in a process; its holder never sleeps
+//	Mutex[C], RWMutex[C]  a mutex that is held while others are acquired; its class C is a type declared for that purpose
+//	Order                 a package's list of classes; the holder of one may acquire only later classes, and leaves
 //
-// In ordinary builds these are sync's own types, and cost nothing more. With the build tag lockorder every lock is checked
-// when it is taken, whether or not anybody waits at that moment: the process ends with a report if
+// In ordinary builds these types are aliases of those in package sync, and add no cost. With the build tag lockorder, every
+// acquisition is checked, whether or not the lock is contended. The process prints a report and exits if
 //
-//   - a goroutine takes a lock against its package's order, or any lock while it holds a leaf;
-//   - two orders of classes of different packages contradict each other, over any number of classes;
-//   - a goroutine takes a class that it holds, for reading too: a reader waits behind a writer that waits for the first;
-//   - a class is in no order, or a lock is given back by a goroutine that does not hold it.
+//   - a goroutine acquires a lock against its package's order, or any lock while it holds a leaf;
+//   - the orders in which classes of different packages are acquired form a cycle of any length;
+//   - a goroutine acquires a class that it already holds, even for reading, since the second read lock could queue behind a writer
+//     that waits for the first;
+//   - a class is not listed in any Order, or a goroutine releases a lock that it does not hold.
 //
-// In the checked build, Simulate lets simulated time go on while goroutines wait for a lock.
+// In the checked build, Simulate lets simulated time advance while goroutines wait for a lock.
 //
-// TryLock waits for nobody, so only what is taken after it counts. A lock that belongs to a library is not seen.
+// TryLock never blocks, so it is not checked, but the locks acquired after it are. Locks inside libraries are not tracked.
 package lock
 
-// ExitStatus is what a process of the checked build ends with after such a report.
+// ExitStatus is the status with which a process of the checked build exits after it has reported a violation.
 const ExitStatus = 67

@@ -4,22 +4,23 @@ package lock
 
 import "sync"
 
-// Checked says that the order of locks is checked.
+// Checked reports whether this build checks the lock order.
 const Checked = false
 
-// Leaf is a mutex whose holder takes no other lock.
+// Leaf is a mutex whose holder acquires no other lock.
 type Leaf = sync.Mutex
 
-// Shared is a leaf in a variable of a package.
+// Shared is a leaf in a package-level variable.
 type Shared = sync.Mutex
 
 // Mutex is a mutex of class C.
 type Mutex[C any] = sync.Mutex
 
-// RWMutex is a mutex of class C for many readers or one writer.
+// RWMutex is a reader/writer mutex of class C.
 type RWMutex[C any] = sync.RWMutex
 
-// Order lists a package's classes by a value of each, the outermost first. It belongs into a variable's declaration.
+// Order declares the lock order of a package. It takes one value of each class, outermost first. Call it in the declaration of a
+// package-level variable.
 func Order(...any) struct{} { return struct{}{} }
 
 // Simulate does nothing in this build.

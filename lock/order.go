@@ -11,60 +11,65 @@ import (
 	"sync/atomic"
 )
 
-// mostClasses is how many bits below has.
-const mostClasses = 64
+// maxClasses is the number of bits in class.reachable.
+const maxClasses = 64
 
-// class is a kind of lock under which others are taken.
+// class is a kind of lock that may be held while others are acquired.
 type class struct {
-	name   string
-	number int
-	// below has a bit for each class that may be taken under this one, as far as is known. It only grows.
-	below atomic.Uint64
+	name  string
+	index int
+	// reachable has a bit for each class that is known to come after this one, directly or transitively. Bits are never cleared.
+	reachable atomic.Uint64
 }
 
-func (c *class) bit() uint64 { return 1 << c.number }
+// bit returns the bit that represents c in reachable.
+func (c *class) bit() uint64 { return 1 << c.index }
 
-func (c *class) leadsTo(other *class) bool { return c.below.Load()&other.bit() != 0 }
+// precedes reports whether other is known to come after c in the lock order.
+func (c *class) precedes(other *class) bool { return c.reachable.Load()&other.bit() != 0 }
 
-// order is the graph of all classes of the process. An edge says that its second class was taken under its first, or
-// that a package's order says so. There is never a cycle.
-type order struct {
+// orderGraph is the graph of all lock classes in the process. An edge from A to B means that B was acquired while A was held, or
+// that an Order lists B after A. The graph is always acyclic.
+type orderGraph struct {
 	mu      sync.Mutex
 	byType  map[reflect.Type]*class
 	classes []*class
-	edges   map[[2]*class]string // by which the class's below came to be: why each is there
+	edges   map[[2]*class]string // the reason for each edge that extended a reachable set: a stack trace or an Order
 }
 
-var theOrder = &order{byType: map[reflect.Type]*class{}, edges: map[[2]*class]string{}}
+var globalOrder = &orderGraph{byType: map[reflect.Type]*class{}, edges: map[[2]*class]string{}}
 
-// Order lists a package's classes by a value of each, the outermost first. It belongs into a variable's declaration.
+// Order declares the lock order of a package. It takes one value of each class, outermost first. Call it in the declaration of a
+// package-level variable.
 func Order(classes ...any) struct{} {
-	var above *class
+	var previous *class
 	for _, value := range classes {
-		c := theOrder.add(reflect.TypeOf(value))
-		if above != nil {
-			theOrder.connect(above, c, func() string { return "\tis written in the package's order\n" })
+		c := globalOrder.register(reflect.TypeOf(value))
+		if previous != nil {
+			globalOrder.addEdge(previous, c, func() string { return "\tis declared in the package's order\n" })
 		}
-		above = c
+		previous = c
 	}
 	return struct{}{}
 }
 
-func (o *order) add(t reflect.Type) *class {
+// register creates the class for type t. It panics if t is already registered, or if there are too many classes.
+func (o *orderGraph) register(t reflect.Type) *class {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.byType[t] != nil {
 		panic(fmt.Sprintf("lock: %v is in two orders, or twice in one", t))
 	}
-	if len(o.classes) == mostClasses {
+	if len(o.classes) == maxClasses {
 		panic("lock: too many classes")
 	}
-	c := &class{name: t.String(), number: len(o.classes)}
+	c := &class{name: t.String(), index: len(o.classes)}
 	o.byType[t], o.classes = c, append(o.classes, c)
 	return c
 }
 
-func (o *order) class(t reflect.Type) *class {
+// class returns the class for type t. It panics if no Order lists t.
+func (o *orderGraph) class(t reflect.Type) *class {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	c := o.byType[t]
@@ -74,46 +79,46 @@ func (o *order) class(t reflect.Type) *class {
 	return c
 }
 
-// connect notes that the class below is taken under the one above; why is asked only if that is news. It returns a report
-// if that contradicts what is known.
-func (o *order) connect(above, below *class, why func() string) (report string) {
-	if above.leadsTo(below) {
+// addEdge records that class later is acquired while class earlier is held. If that would create a cycle, it returns a report of
+// the violation instead. It calls reason only if the ordering is not yet known.
+func (o *orderGraph) addEdge(earlier, later *class, reason func() string) (report string) {
+	if earlier.precedes(later) {
 		return ""
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if above == below {
-		return fmt.Sprintf("%s is taken while the same goroutine holds it, or another of its class:\n%s", above.name, why())
+	if earlier == later {
+		return fmt.Sprintf("%s is taken while the same goroutine holds it, or another of its class:\n%s", earlier.name, reason())
 	}
-	if below.leadsTo(above) {
-		return fmt.Sprintf("%s is taken under %s:\n%sbut", below.name, above.name, why()) + o.path(below, above)
+	if later.precedes(earlier) {
+		return fmt.Sprintf("%s is taken under %s:\n%sbut", later.name, earlier.name, reason()) + o.describePath(later, earlier)
 	}
-	o.edges[[2]*class{above, below}] = why()
+	o.edges[[2]*class{earlier, later}] = reason()
 	for _, c := range o.classes {
-		if c == above || c.leadsTo(above) {
-			c.below.Or(below.below.Load() | below.bit())
+		if c == earlier || c.precedes(earlier) {
+			c.reachable.Or(later.reachable.Load() | later.bit())
 		}
 	}
 	return ""
 }
 
-// path tells the edges that lead from one class to another: there is such a way.
-func (o *order) path(from, to *class) string {
-	for edge, why := range o.edges {
-		if edge[0] != from || edge[1] != to && !edge[1].leadsTo(to) {
+// describePath returns the edges that lead from one class to another, with their reasons. Such a path must exist.
+func (o *orderGraph) describePath(from, to *class) string {
+	for edge, reason := range o.edges {
+		if edge[0] != from || edge[1] != to && !edge[1].precedes(to) {
 			continue
 		}
-		step := fmt.Sprintf(" %s under %s:\n%s", edge[1].name, from.name, why)
+		step := fmt.Sprintf(" %s under %s:\n%s", edge[1].name, from.name, reason)
 		if edge[1] == to {
 			return step
 		}
-		return step + "and" + o.path(edge[1], to)
+		return step + "and" + o.describePath(edge[1], to)
 	}
 	return ""
 }
 
-// stack tells where the goroutine is, from the caller of the lock's method on.
-func stack() string {
+// callerStack returns the current stack trace, without the frames of this package's implementation.
+func callerStack() string {
 	var pcs [64]uintptr
 	frames := runtime.CallersFrames(pcs[:runtime.Callers(2, pcs[:])])
 	var text strings.Builder

@@ -4,135 +4,143 @@ package lock
 
 import "sync"
 
-// simulated says that locks wait on a condition.
+// simulated reports whether Simulate was called, so that locks wait on a sync.Cond.
 var simulated bool
 
-// Simulate lets simulated time go on while goroutines wait for a lock. A bubble of testing/synctest counts a goroutine as waiting if it
-// waits for a sync.Cond, but not if it waits for a sync.Mutex: its time stands still for good if the mutex's holder sleeps.
+// Simulate lets simulated time advance while goroutines wait for a lock. A testing/synctest bubble considers a goroutine durably
+// blocked when it waits for a sync.Cond, but not when it waits for a sync.Mutex. The bubble's clock would therefore stop forever if
+// the holder of a contended mutex slept.
 //
-// A TestMain calls it, before any lock is taken. It holds for all locks but Shared.
+// Call it in TestMain, before any lock is acquired. It affects all locks except Shared.
 func Simulate() { simulated = true }
 
-// mutex is sync's own, or a turnstile after Simulate.
+// mutex is a sync.Mutex, or a ticketLock after Simulate.
 type mutex struct {
-	own sync.Mutex
-	turnstile
+	native sync.Mutex
+	ticketLock
 }
 
 func (m *mutex) lock() {
 	if simulated {
-		m.enter(true)
+		m.acquire(true)
 		return
 	}
-	m.own.Lock()
+	m.native.Lock()
 }
 
 func (m *mutex) tryLock() bool {
 	if simulated {
-		return m.tryEnter(true)
+		return m.tryAcquire(true)
 	}
-	return m.own.TryLock()
+	return m.native.TryLock()
 }
 
 func (m *mutex) unlock() {
 	if simulated {
-		m.leave(true)
+		m.release(true)
 		return
 	}
-	m.own.Unlock()
+	m.native.Unlock()
 }
 
-// rwMutex is sync's own, or a turnstile after Simulate.
+// rwMutex is a sync.RWMutex, or a ticketLock after Simulate.
 type rwMutex struct {
-	own sync.RWMutex
-	turnstile
+	native sync.RWMutex
+	ticketLock
 }
 
-func (m *rwMutex) lock(alone bool) {
+func (m *rwMutex) lock(exclusive bool) {
 	switch {
 	case simulated:
-		m.enter(alone)
-	case alone:
-		m.own.Lock()
+		m.acquire(exclusive)
+	case exclusive:
+		m.native.Lock()
 	default:
-		m.own.RLock()
+		m.native.RLock()
 	}
 }
 
-func (m *rwMutex) tryLock(alone bool) bool {
+func (m *rwMutex) tryLock(exclusive bool) bool {
 	switch {
 	case simulated:
-		return m.tryEnter(alone)
-	case alone:
-		return m.own.TryLock()
+		return m.tryAcquire(exclusive)
+	case exclusive:
+		return m.native.TryLock()
 	default:
-		return m.own.TryRLock()
+		return m.native.TryRLock()
 	}
 }
 
-func (m *rwMutex) unlock(alone bool) {
+func (m *rwMutex) unlock(exclusive bool) {
 	switch {
 	case simulated:
-		m.leave(alone)
-	case alone:
-		m.own.Unlock()
+		m.release(exclusive)
+	case exclusive:
+		m.native.Unlock()
 	default:
-		m.own.RUnlock()
+		m.native.RUnlock()
 	}
 }
 
-// turnstile lets in any number of readers, or one writer, in the order in which they came. So nobody starves.
-type turnstile struct {
-	mu      sync.Mutex // held for a moment only
-	moved   sync.Cond
-	tickets uint64 // that were given out
-	next    uint64 // the ticket whose turn it is
-	readers int    // inside
-	writer  bool   // is inside
+// ticketLock is a reader/writer lock that waits on a sync.Cond. It admits goroutines in their order of arrival, so none starves.
+type ticketLock struct {
+	mu         sync.Mutex // guards the other fields; held only briefly
+	changed    sync.Cond
+	nextTicket uint64 // the number of tickets issued
+	nowServing uint64 // the ticket to be admitted next
+	readers    int    // the number of read locks held
+	writer     bool   // whether the write lock is held
 }
 
-func (t *turnstile) enter(alone bool) {
+// acquire blocks until the caller has the write lock if exclusive is set, and a read lock otherwise.
+func (t *ticketLock) acquire(exclusive bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.moved.L = &t.mu
-	ticket := t.tickets
-	t.tickets++
-	for ticket != t.next || !t.free(alone) {
-		t.moved.Wait()
+	t.changed.L = &t.mu
+	ticket := t.nextTicket
+	t.nextTicket++
+	for ticket != t.nowServing || !t.available(exclusive) {
+		t.changed.Wait()
 	}
-	t.admit(alone)
+	t.grant(exclusive)
 }
 
-func (t *turnstile) tryEnter(alone bool) bool {
+// tryAcquire acquires the lock if that requires no waiting, and reports whether it did.
+func (t *ticketLock) tryAcquire(exclusive bool) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.tickets != t.next || !t.free(alone) {
+	if t.nextTicket != t.nowServing || !t.available(exclusive) {
 		return false
 	}
-	t.tickets++
-	t.admit(alone)
+	t.nextTicket++
+	t.grant(exclusive)
 	return true
 }
 
-func (t *turnstile) free(alone bool) bool { return !t.writer && (t.readers == 0 || !alone) }
+// available reports whether the current holders permit another one in the given mode. The caller holds t.mu.
+func (t *ticketLock) available(exclusive bool) bool {
+	return !t.writer && (t.readers == 0 || !exclusive)
+}
 
-func (t *turnstile) admit(alone bool) {
-	t.next++
-	if alone {
+// grant gives the lock to the current ticket, and advances to the next ticket. The caller holds t.mu.
+func (t *ticketLock) grant(exclusive bool) {
+	t.nowServing++
+	if exclusive {
 		t.writer = true
 		return
 	}
 	t.readers++
-	t.moved.Broadcast() // the next may be a reader, too
+	t.changed.Broadcast() // the next waiter may also be a reader
 }
 
-func (t *turnstile) leave(alone bool) {
+// release releases the write lock or one read lock, and wakes the waiters.
+func (t *ticketLock) release(exclusive bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if alone {
+	if exclusive {
 		t.writer = false
 	} else {
 		t.readers--
 	}
-	t.moved.Broadcast()
+	t.changed.Broadcast()
 }

@@ -1,27 +1,27 @@
 package value
 
-// BitField is an integer of Bits bits inside a string, its most significant bit first: signed ones have 1 to 64 bits,
-// unsigned ones 1 to 63. Values travel as int64, which holds both.
+// BitField is the type of an integer of Bits bits inside a string, stored most significant bit first. Signed fields have 1 to 64
+// bits and unsigned fields 1 to 63, so an int64 holds the values of both.
 type BitField struct {
 	Signed bool
 	Bits   uint
 }
 
-// Overflow says what happens to a value that a field cannot hold.
+// Overflow is the policy for a value that is out of a field's range.
 type Overflow uint8
 
-// The ways to treat an overflow.
+// The overflow policies of BITFIELD.
 const (
 	Wrap     Overflow = iota // keep the low bits
-	Saturate                 // the nearest value that the field can hold
+	Saturate                 // use the field's minimum or maximum
 	Fail                     // change nothing
 )
 
-// Get reads the field at bit offset of b; bits after the end are zero.
+// Get returns the field at the given bit offset of b. Bits beyond the end of b read as zero.
 func (f BitField) Get(b []byte, offset uint64) int64 {
 	var v uint64
 	for n := offset; n < offset+uint64(f.Bits); {
-		// The rest of this byte, or as much of it as belongs to the field.
+		// Take the rest of this byte, or as much of it as belongs to the field.
 		take := min(8-n&7, offset+uint64(f.Bits)-n)
 		var c byte
 		if n>>3 < uint64(len(b)) {
@@ -33,24 +33,24 @@ func (f BitField) Get(b []byte, offset uint64) int64 {
 	return f.wrap(v)
 }
 
-// Put writes the low bits of v to the field at bit offset of b, which must reach that far.
+// Put writes the low bits of v to the field at the given bit offset of b. b must be long enough to hold the field.
 func (f BitField) Put(b []byte, offset uint64, v int64) {
 	for n := uint64(0); n < uint64(f.Bits); n++ {
 		PutBit(b, offset+n, v>>(uint64(f.Bits)-1-n)&1 == 1)
 	}
 }
 
-// Convert brings v into the field's range as o says; ok is false where o is Fail and v does not fit.
+// Convert brings v into the field's range according to o. ok is false if o is Fail and v does not fit.
 func (f BitField) Convert(v int64, o Overflow) (_ int64, ok bool) {
-	// As a 64-bit pattern a negative number is above an unsigned field's range, and so it counts as too large.
+	// A negative number overflows an unsigned field upwards, because its 64-bit pattern is above the field's range.
 	if f.wrap(uint64(v)) == v {
 		return v, true
 	}
 	return f.overflow(uint64(v), !f.Signed || v > 0, o)
 }
 
-// Add is v, a value of the field, plus by, brought into the field's range as o says; ok is false where o is Fail and
-// the sum does not fit.
+// Add returns v + by, brought into the field's range according to o. v must be in that range. ok is false if o is Fail and the sum
+// does not fit.
 func (f BitField) Add(v, by int64, o Overflow) (_ int64, ok bool) {
 	sum, fits := AddInts(v, by)
 	if fits && f.wrap(uint64(sum)) == sum {
@@ -59,7 +59,8 @@ func (f BitField) Add(v, by int64, o Overflow) (_ int64, ok bool) {
 	return f.overflow(uint64(v)+uint64(by), by > 0, o)
 }
 
-// overflow is the outcome for a sum beyond the field's range, given modulo 2^64, above it or below it.
+// overflow applies policy o to an out-of-range sum, which is given modulo 2^64. above is set if the true sum exceeds the field's
+// maximum, and clear if it is below the minimum.
 func (f BitField) overflow(sum uint64, above bool, o Overflow) (int64, bool) {
 	switch {
 	case o == Fail:
@@ -73,7 +74,7 @@ func (f BitField) overflow(sum uint64, above bool, o Overflow) (int64, bool) {
 	}
 }
 
-// wrap is the value that the low bits of v stand for.
+// wrap truncates v to the field's width, and sign-extends the result if the field is signed.
 func (f BitField) wrap(v uint64) int64 {
 	unused := 64 - f.Bits
 	if f.Signed {

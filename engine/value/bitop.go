@@ -2,36 +2,36 @@ package value
 
 import "encoding/binary"
 
-// BitOp is a bitwise operation on whole strings, the shorter ones extended with zeros.
+// BitOp is a bitwise operation on whole strings. Shorter strings are padded with zeros.
 type BitOp uint8
 
-// The operations. BitNot takes one string.
+// The operations of BITOP. BitNot takes one string.
 const (
 	BitAnd BitOp = iota
 	BitOr
 	BitXor
 	BitNot
-	BitDiff  // bits of the first string that no other has
-	BitDiff1 // bits of the others that the first one lacks
-	BitAndOr // bits of the first string that another has, too
-	BitOne   // bits that exactly one string has
+	BitDiff  // bits set in the first string and in no other
+	BitDiff1 // bits set in another string but not in the first
+	BitAndOr // bits set in the first string and in at least one other
+	BitOne   // bits set in exactly one string
 )
 
-// BitFold combines strings, one after another, by any operation.
+// BitFold computes a BitOp incrementally, one operand at a time. It supports all operations.
 type BitFold struct {
 	Op BitOp
 
-	begun bool
-	spare []byte // memory for acc
-	acc   []byte // of the first string for the operations that treat it unlike the others, else the result so far
-	other []byte // the others' bits; of BitOne: those that several strings have
+	started bool
+	buf     []byte // reusable memory for acc
+	acc     []byte // the first operand for BitDiff, BitDiff1 and BitAndOr; otherwise the result so far
+	others  []byte // the OR of all operands but the first; for BitOne, the bits set in more than one operand
 }
 
-// Add takes the next string, which is only read.
+// Add folds in the next operand. It neither modifies nor retains s.
 func (f *BitFold) Add(s []byte) {
 	switch {
-	case !f.begun:
-		f.begun, f.acc = true, append(f.spare, s...)
+	case !f.started:
+		f.started, f.acc = true, append(f.buf, s...)
 		if f.acc == nil {
 			f.acc = []byte{}
 		}
@@ -43,22 +43,22 @@ func (f *BitFold) Add(s []byte) {
 	case f.Op == BitOne:
 		both := append([]byte{}, s...)
 		both = BitAnd.Fold(both, f.acc)
-		f.other = BitOr.Fold(f.other, both)
+		f.others = BitOr.Fold(f.others, both)
 		f.acc = BitXor.Fold(f.acc, s)
 	default:
-		f.other = BitOr.Fold(f.other, s)
+		f.others = BitOr.Fold(f.others, s)
 	}
 }
 
-// Reset prepares for other strings, and keeps the memory of the result.
-func (f *BitFold) Reset() { *f = BitFold{Op: f.Op, spare: f.acc[:0]} }
+// Reset prepares f for a new set of operands. It reuses the memory of the previous result.
+func (f *BitFold) Reset() { *f = BitFold{Op: f.Op, buf: f.acc[:0]} }
 
-// Result is what the strings give. It is as long as the longest of them. Add must not follow.
+// Result returns the result, which is as long as the longest operand. Add must not be called afterwards without a Reset.
 func (f *BitFold) Result() []byte {
-	if f.Op < BitDiff || f.other == nil {
+	if f.Op < BitDiff || f.others == nil {
 		return f.acc
 	}
-	first, other := f.acc, f.other
+	first, other := f.acc, f.others
 	if n := max(len(first), len(other)); n > len(first) {
 		first = append(first, make([]byte, n-len(first))...)
 	} else {
@@ -77,8 +77,8 @@ func (f *BitFold) Result() []byte {
 	return first
 }
 
-// Fold combines acc with the next string and returns the result, which may have acc's memory and is never shorter.
-// acc is nil before the first string. s is only read.
+// Fold combines acc with the next operand s, and returns the result, which may alias acc and is never shorter. acc is nil for the
+// first operand. s is not modified. Fold supports BitAnd, BitOr, BitXor and BitNot; the other operations need a BitFold.
 func (op BitOp) Fold(acc, s []byte) []byte {
 	if acc == nil {
 		acc = append([]byte{}, s...)
@@ -102,7 +102,7 @@ func (op BitOp) Fold(acc, s []byte) []byte {
 	return acc
 }
 
-// The loops below work on 64 bits at a time, then on the bytes that are left; out is at least as long as s.
+// The functions below modify out in place, 64 bits at a time and then byte by byte. out must be at least as long as s.
 
 func and(out, s []byte) {
 	i := 0

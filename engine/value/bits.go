@@ -5,9 +5,9 @@ import (
 	"math/bits"
 )
 
-// Bits are numbered as Redis does: bit 0 is the most significant of byte 0.
+// Bits are numbered as in Redis: bit 0 is the most significant bit of byte 0.
 
-// Bit is bit n of b; bits after the end are zero.
+// Bit returns bit n of b. Bits beyond the end of b read as zero.
 func Bit(b []byte, n uint64) int {
 	if n>>3 >= uint64(len(b)) {
 		return 0
@@ -15,24 +15,24 @@ func Bit(b []byte, n uint64) int {
 	return int(b[n>>3]>>(7-n&7)) & 1
 }
 
-// PutBit sets bit n of b, which must reach that far, and returns what it was.
-func PutBit(b []byte, n uint64, on bool) (was int) {
-	was = Bit(b, n)
+// PutBit sets or clears bit n of b, and returns its previous value. b must be long enough to hold the bit.
+func PutBit(b []byte, n uint64, on bool) (old int) {
+	old = Bit(b, n)
 	mask := byte(0x80) >> (n & 7)
 	if on {
 		b[n>>3] |= mask
 	} else {
 		b[n>>3] &^= mask
 	}
-	return was
+	return old
 }
 
-// edgeMasks are the bits that count in the first and in the last byte of the bits from first to last.
+// edgeMasks returns the masks that select the bits of the inclusive range [first, last] in its first and last byte.
 func edgeMasks(first, last uint64) (head, tail byte) {
 	return 0xff >> (first & 7), 0xff << (7 - last&7)
 }
 
-// CountBits is the number of ones among the bits from first to last, both included and inside b.
+// CountBits returns the number of set bits in the inclusive range [first, last], which must lie within b.
 func CountBits(b []byte, first, last uint64) int64 {
 	head, tail := edgeMasks(first, last)
 	from, to := first>>3, last>>3
@@ -57,10 +57,10 @@ func countOnes(b []byte) (n int64) {
 	return n
 }
 
-// FindBit is the number of the first bit among those from first to last, both included and inside b, that is one (on)
-// or zero; -1 if there is none.
+// FindBit returns the number of the first set bit (or clear bit, if on is false) in the inclusive range [first, last], or -1 if
+// there is none. The range must lie within b.
 func FindBit(b []byte, on bool, first, last uint64) int64 {
-	// Look for ones; zeros are the ones of the complement.
+	// To find a clear bit, search the complement for a set bit.
 	var flip byte
 	if !on {
 		flip = 0xff
@@ -77,7 +77,7 @@ func FindBit(b []byte, on bool, first, last uint64) int64 {
 	if from == to {
 		return -1
 	}
-	if i := skipBytes(b[from+1:to], flip); i >= 0 {
+	if i := indexNotByte(b[from+1:to], flip); i >= 0 {
 		at := from + 1 + uint64(i)
 		return bitNumber(at, b[at]^flip)
 	}
@@ -87,13 +87,13 @@ func FindBit(b []byte, on bool, first, last uint64) int64 {
 	return -1
 }
 
-// bitNumber is the number of the most significant one of c, which stands at byte at.
+// bitNumber returns the number of the most significant set bit of c, given that c is the byte at offset at.
 func bitNumber(at uint64, c byte) int64 {
 	return int64(at<<3) + int64(bits.LeadingZeros8(c))
 }
 
-// skipBytes is the index of the first byte that differs from fill; -1 if there is none.
-func skipBytes(b []byte, fill byte) int {
+// indexNotByte returns the index of the first byte that differs from fill, or -1 if there is none.
+func indexNotByte(b []byte, fill byte) int {
 	words := uint64(fill) * 0x0101010101010101
 	i := 0
 	for ; len(b)-i >= 8; i += 8 {

@@ -6,13 +6,13 @@ import (
 	"strconv"
 )
 
-// EntryID names an entry of a stream: a time in Unix milliseconds, and a number among the entries of that time.
+// EntryID identifies a stream entry by a timestamp in Unix milliseconds and a sequence number within that millisecond.
 type EntryID struct{ Ms, Seq uint64 }
 
-// LastEntryID is the greatest of all.
+// LastEntryID is the greatest possible ID.
 var LastEntryID = EntryID{math.MaxUint64, math.MaxUint64}
 
-// Compare is negative if a comes before b, and positive if it comes after it.
+// Compare returns -1, 0 or +1 as a is less than, equal to or greater than b.
 func (a EntryID) Compare(b EntryID) int {
 	if a.Ms != b.Ms {
 		return cmp.Compare(a.Ms, b.Ms)
@@ -20,7 +20,7 @@ func (a EntryID) Compare(b EntryID) int {
 	return cmp.Compare(a.Seq, b.Seq)
 }
 
-// Next is the ID after a; false if a is the last of all.
+// Next returns the ID after a, or false if a is the greatest possible ID.
 func (a EntryID) Next() (EntryID, bool) {
 	switch {
 	case a.Seq < math.MaxUint64:
@@ -31,7 +31,7 @@ func (a EntryID) Next() (EntryID, bool) {
 	return a, false
 }
 
-// Previous is the ID before a; false if a is the first of all.
+// Previous returns the ID before a, or false if a is 0-0.
 func (a EntryID) Previous() (EntryID, bool) {
 	switch {
 	case a.Seq > 0:
@@ -42,10 +42,10 @@ func (a EntryID) Previous() (EntryID, bool) {
 	return a, false
 }
 
-// MaxEntryIDText is the length of the longest text of an ID.
+// MaxEntryIDText is the maximum length of a formatted ID.
 const MaxEntryIDText = 2*20 + 1
 
-// AppendText appends the ID as clients see it.
+// AppendText appends the ID to b in the form "ms-seq".
 func (a EntryID) AppendText(b []byte) []byte {
 	b = append(strconv.AppendUint(b, a.Ms, 10), '-')
 	return strconv.AppendUint(b, a.Seq, 10)

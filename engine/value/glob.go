@@ -2,31 +2,31 @@ package value
 
 import "math"
 
-// Glob says whether s matches pattern, in Redis's dialect: * is any run of bytes, ? any one byte, [abc], [a-z] and
-// [^x] one byte of a class, and a backslash takes the next byte literally. Malformed patterns have a meaning too: a
-// class that is not closed reaches to the pattern's end, and a backslash at the end is itself.
+// Glob reports whether s matches a Redis glob pattern: * matches any run of bytes, ? any one byte, and [abc], [a-z] and [^x] one
+// byte of a class. A backslash escapes the next byte. No pattern is invalid: an unclosed class extends to the end of the pattern,
+// and a trailing backslash matches itself.
 //
-// Every element but * takes exactly one byte, so a mismatch need only be retried from the last * on. The work is
-// therefore bounded by len(pattern) × len(s), whatever the number of stars.
+// Every element except * matches exactly one byte, so a mismatch needs to backtrack only to the last *. The work is therefore
+// bounded by len(pattern) × len(s), regardless of the number of stars.
 func Glob(pattern, s []byte) bool {
 	matches, _ := GlobWithin(pattern, s, math.MaxInt)
 	return matches
 }
 
-// MostCompared bounds the work of one comparison with a pattern for callers that others wait for: some 0.1 s. Only a pattern and a name of
-// thousands of bytes each can take more.
+// MostCompared is the work limit for GlobWithin in callers that block other clients. It takes about 0.1 s. A match can exceed it
+// only if both the pattern and the name are thousands of bytes long.
 const MostCompared = 1 << 25
 
-// GlobWithin is Glob with at most so many comparisons of bytes, about, and returns how many it took. If they do not suffice, s does not match,
-// and work exceeds most.
-func GlobWithin(pattern, s []byte, most int) (matches bool, work int) {
+// GlobWithin is like Glob, but gives up after about maxWork byte comparisons. It also returns the number of comparisons made. If it
+// gives up, matches is false and work exceeds maxWork.
+func GlobWithin(pattern, s []byte, maxWork int) (matches bool, work int) {
 	if len(s) == 0 {
-		return len(pattern) == 0, 0 // not even a star: so Redis has it
+		return len(pattern) == 0, 0 // as in Redis, even "*" does not match the empty string
 	}
 	p, at := 0, 0
-	star, starAt := -1, 0 // where the pattern goes on after the last star, and from where in s that is tried
+	star, starAt := -1, 0 // backtracking point: the pattern offset after the last star, and the offset in s being tried
 	for at < len(s) {
-		if work++; work > most {
+		if work++; work > maxWork {
 			return false, work
 		}
 		if p < len(pattern) && pattern[p] == '*' {
@@ -38,8 +38,8 @@ func GlobWithin(pattern, s []byte, most int) (matches bool, work int) {
 			continue
 		}
 		if p < len(pattern) {
-			next, ok := globByte(pattern, p, s[at])
-			work += next - p - 1 // a class takes longer than a byte
+			next, ok := matchElement(pattern, p, s[at])
+			work += next - p - 1 // a class costs its length
 			if ok {
 				p = next
 				at++
@@ -55,6 +55,7 @@ func GlobWithin(pattern, s []byte, most int) (matches bool, work int) {
 	return skipStars(pattern, p) == len(pattern), work
 }
 
+// skipStars returns the offset of the first byte at or after p that is not a star, or len(pattern).
 func skipStars(pattern []byte, p int) int {
 	for p < len(pattern) && pattern[p] == '*' {
 		p++
@@ -62,13 +63,14 @@ func skipStars(pattern []byte, p int) int {
 	return p
 }
 
-// globByte matches c against the element of pattern at p, which is not a star, and returns where the next begins.
-func globByte(pattern []byte, p int, c byte) (next int, ok bool) {
+// matchElement matches c against the pattern element at offset p, which must not be a star. It also returns the offset of the next
+// element.
+func matchElement(pattern []byte, p int, c byte) (next int, ok bool) {
 	switch pattern[p] {
 	case '?':
 		return p + 1, true
 	case '[':
-		return globClass(pattern, p+1, c)
+		return matchClass(pattern, p+1, c)
 	case '\\':
 		if p+1 < len(pattern) {
 			p++
@@ -77,8 +79,8 @@ func globByte(pattern []byte, p int, c byte) (next int, ok bool) {
 	return p + 1, pattern[p] == c
 }
 
-// globClass matches c against the class whose content begins at p.
-func globClass(pattern []byte, p int, c byte) (next int, ok bool) {
+// matchClass matches c against the class whose contents begin at offset p. It also returns the offset after the class.
+func matchClass(pattern []byte, p int, c byte) (next int, ok bool) {
 	negated := p < len(pattern) && pattern[p] == '^'
 	if negated {
 		p++
@@ -98,13 +100,13 @@ func globClass(pattern []byte, p int, c byte) (next int, ok bool) {
 		}
 	}
 	if p < len(pattern) {
-		p++ // the bracket
+		p++ // skip the closing bracket
 	}
 	return p, found != negated
 }
 
-// inRange says whether c lies between two bytes given in either order. The bytes are signed, as they are in Redis on
-// the processors that most people run it on, which shows in ranges that leave ASCII.
+// inRange reports whether c lies between a and b inclusive, which may be in either order. The bytes are compared as signed, as
+// Redis does on x86. That matters only for ranges with non-ASCII bytes.
 func inRange(c, a, b byte) bool {
 	lo, hi, x := int8(a), int8(b), int8(c)
 	if lo > hi {

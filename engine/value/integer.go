@@ -2,11 +2,11 @@ package value
 
 import "math"
 
-// MaxIntDigits is the length of the longest canonical 64-bit integer, the sign included.
+// MaxIntDigits is the length of the longest canonical 64-bit integer, including the sign.
 const MaxIntDigits = 20
 
-// ParseInt reads a canonical signed 64-bit integer: what strconv.FormatInt writes and nothing else. No leading
-// zeros, no plus sign, no spaces, no "-0".
+// ParseInt parses a canonical signed 64-bit integer, that is, exactly the output of strconv.FormatInt. It rejects leading zeros, a
+// plus sign, spaces and "-0".
 func ParseInt(b []byte) (n int64, ok bool) {
 	if len(b) == 0 || len(b) > MaxIntDigits {
 		return 0, false
@@ -21,7 +21,7 @@ func ParseInt(b []byte) (n int64, ok bool) {
 	if b[0] == '0' {
 		return 0, len(b) == 1 && !negative
 	}
-	// At most 20 digits: the sum can pass 64 bits only with the last of them.
+	// An int64 has at most 19 digits. The checks in the loop keep sum from overflowing.
 	var sum uint64
 	for i, c := range b {
 		d := uint64(c - '0')
@@ -39,7 +39,7 @@ func ParseInt(b []byte) (n int64, ok bool) {
 	return int64(sum), sum <= math.MaxInt64
 }
 
-// AddInts adds and says whether the sum fits 64 bits.
+// AddInts returns a + b, and reports whether the sum fits in an int64.
 func AddInts(a, b int64) (sum int64, fits bool) {
 	sum = a + b
 	return sum, (sum > a) == (b > 0)

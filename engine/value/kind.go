@@ -1,4 +1,4 @@
-// Package value holds the data types as pure data structures: no protocol, no key space, no I/O.
+// Package value implements the data types as pure data structures, independent of the protocol, the keyspace and I/O.
 package value
 
 // Kind is the type of a key's value. The numbers are part of the stored format.
@@ -23,7 +23,8 @@ const (
 	Newest = TDigest
 )
 
-// IsWhole says whether a value is bytes in one piece, or in pieces of equal length, and no collection.
+// IsWhole reports whether values of this kind are flat byte sequences, stored in one piece or in pieces of equal length, rather
+// than collections.
 func (k Kind) IsWhole() bool { return k == String || k >= JSON }
 
 var kindNames = [...]string{
@@ -31,7 +32,7 @@ var kindNames = [...]string{
 	Counts: "CMSk-TYPE", Top: "TopK-TYPE", Cuckoo: "MBbloomCF", TDigest: "TDIS-TYPE",
 }
 
-// String is the kind's name as the TYPE command gives it.
+// String returns the kind's name as the TYPE command reports it.
 func (k Kind) String() string {
 	if int(k) < len(kindNames) {
 		return kindNames[k]
@@ -39,23 +40,23 @@ func (k Kind) String() string {
 	return "unknown"
 }
 
-// Encoding says how a value is stored, and refines what OBJECT ENCODING reports, since Redis lets a value's history show
-// there. It is stored with the value. The numbers are part of the stored format.
+// Encoding describes how a value is stored. It also refines the reply of OBJECT ENCODING, which in Redis depends on a value's
+// history. It is stored with the value, and the numbers are part of the stored format.
 type Encoding uint8
 
 // The encodings of a string.
 const (
 	Natural Encoding = 0 // by content: int if it is a canonical 64-bit integer, else embstr up to 44 bytes, else raw
-	Raw     Encoding = 1 // raw whatever its content: it was grown or patched in place
+	Raw     Encoding = 1 // raw regardless of content, because the string was extended or modified in place
 	NotInt  Encoding = 2 // embstr or raw by length, though the content may be an integer (INCRBYFLOAT)
 )
 
-// The encodings of a collection; a small one is Natural.
+// The encodings of a collection. A small collection is Natural unless one of these applies.
 const (
-	Timed    Encoding = 1 // a small hash some of whose fields, or a small set some of whose members, have deadlines
-	Integers Encoding = 2 // a small set of integers alone, ordered by number
-	Large    Encoding = 3 // the value is a root, whose elements stand in nodes of their own
+	Timed    Encoding = 1 // a small hash or set in which some fields or members have deadlines
+	Integers Encoding = 2 // a small set that contains only integers, in numeric order
+	Large    Encoding = 3 // the value is a root, and the elements are stored in separate nodes
 )
 
-// NodeBits is how many bits the number of a node within its collection has.
+// NodeBits is the width of the number that identifies a node within its collection.
 const NodeBits = 27

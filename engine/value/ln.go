@@ -2,8 +2,8 @@ package value
 
 import "math"
 
-// Ln is the natural logarithm of a positive number, to about a unit in the last place. All processors calculate the same, which math.Log does not
-// promise.
+// Ln returns the natural logarithm of a positive number, accurate to about one unit in the last place. Unlike math.Log, it gives
+// the same result on every CPU.
 func Ln(x float64) float64 {
 	f, e := math.Frexp(x)
 	if f < math.Sqrt2/2 {

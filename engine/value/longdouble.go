@@ -6,9 +6,9 @@ import (
 	"math/big"
 )
 
-// LongDouble is a floating point number as Redis on x86-64 calculates INCRBYFLOAT with: the 80-bit format of the x87,
-// with 64 bits of mantissa, rounded to nearest even. It is done in software, so that every architecture gets the
-// same digits. Denormal numbers keep their whole mantissa here: they are too small to show in what Human writes.
+// LongDouble is the floating-point type that Redis uses for INCRBYFLOAT on x86-64: the 80-bit x87 format, with a 64-bit mantissa
+// and rounding to nearest even. It is implemented in software, so that every architecture produces the same digits. Subnormal
+// numbers keep their full precision here, which is harmless because they are too small to show in the output of AppendHuman.
 type LongDouble struct{ f *big.Float }
 
 const (
@@ -16,15 +16,15 @@ const (
 	longDoubleMaxExp   = 16384  // numbers are below 2^16384
 	longDoubleMinExp   = -16446 // anything up to 2^-16446 rounds to zero
 
-	// MaxLongDoubleText is the length, in bytes, that a number's text must stay below.
+	// MaxLongDoubleText is the exclusive upper bound on the length of a number's text, in bytes.
 	MaxLongDoubleText = 5 * 1024
 
-	// A decimal exponent beyond this is out of range, or zero, whatever the up to 5119 digits before it say.
+	// A decimal exponent of greater magnitude overflows or underflows with any mantissa of up to 5119 digits.
 	maxDecimalExp = 20000
 )
 
-// ParseLongDouble reads a number as C's strtold does, with nothing before or after it: decimal or hexadecimal, or an
-// infinity. It refuses NaN, and what overflows or vanishes.
+// ParseLongDouble parses a decimal or hexadecimal number, or an infinity, as C's strtold does. It rejects leading and trailing
+// characters, NaN, and numbers that overflow or underflow to zero.
 func ParseLongDouble(text []byte) (LongDouble, bool) {
 	if len(text) == 0 || len(text) >= MaxLongDoubleText {
 		return LongDouble{}, false
@@ -35,14 +35,14 @@ func ParseLongDouble(text []byte) (LongDouble, bool) {
 	}
 	var f *big.Float
 	switch {
-	case isFold(text, "inf"), isFold(text, "infinity"):
+	case equalFold(text, "inf"), equalFold(text, "infinity"):
 		return LongDouble{new(big.Float).SetPrec(longDoubleMantissa).SetInf(negative)}, true
 	case len(text) > 2 && text[0] == '0' && (text[1] == 'x' || text[1] == 'X'):
-		f = parseScaled(text[2:], 16)
+		f = parseUnsignedFloat(text[2:], 16)
 	default:
-		f = parseScaled(text, 10)
+		f = parseUnsignedFloat(text, 10)
 	}
-	if f == nil || !inLongDouble(f) {
+	if f == nil || !fitsLongDouble(f) {
 		return LongDouble{}, false
 	}
 	if negative {
@@ -51,9 +51,9 @@ func ParseLongDouble(text []byte) (LongDouble, bool) {
 	return LongDouble{f}, true
 }
 
-// parseScaled reads digits with at most one point and an optional exponent (decimal: powers of ten after an e;
-// hexadecimal: powers of two after a p) and rounds the exact number once. It returns nil for anything else.
-func parseScaled(text []byte, base int) *big.Float {
+// parseUnsignedFloat parses digits in base 10 or 16, with at most one point and an optional exponent: a power of ten after "e" in
+// base 10, or a power of two after "p" in base 16. The exact value is rounded once. It returns nil if the syntax is invalid.
+func parseUnsignedFloat(text []byte, base int) *big.Float {
 	digits := make([]byte, 0, len(text))
 	point, scale, i := false, 0, 0
 	for ; i < len(text); i++ {
@@ -95,7 +95,8 @@ func parseScaled(text []byte, base int) *big.Float {
 	return scaleDecimal(f, mantissa, exponent+scale)
 }
 
-// scaleDecimal sets f to mantissa · 10^exponent. Both operands are exact, so that there is one rounding.
+// scaleDecimal sets f to mantissa · 10^exponent and returns f. Both operands are exact, so the result is rounded only once. An
+// exponent beyond maxDecimalExp gives a number that fitsLongDouble rejects.
 func scaleDecimal(f *big.Float, mantissa *big.Int, exponent int) *big.Float {
 	if exponent > maxDecimalExp {
 		return f.SetInf(false)
@@ -111,8 +112,8 @@ func scaleDecimal(f *big.Float, mantissa *big.Int, exponent int) *big.Float {
 	return f.Quo(new(big.Float).SetInt(mantissa), new(big.Float).SetInt(power))
 }
 
-// parseExponent reads the exponent's letter, an optional sign and at least one digit. Absurd ones are cut to a value
-// that is out of range as surely, since a number's text is far shorter.
+// parseExponent parses the exponent's letter, an optional sign and at least one digit. It clamps huge exponents to a value that is
+// still out of range for any mantissa of the permitted length.
 func parseExponent(text []byte, base int) (int, bool) {
 	letter := byte('e')
 	if base == 16 {
@@ -142,8 +143,8 @@ func parseExponent(text []byte, base int) (int, bool) {
 	return n, true
 }
 
-// inLongDouble says whether f is zero or a finite number that the format can hold.
-func inLongDouble(f *big.Float) bool {
+// fitsLongDouble reports whether f is zero or a finite number within the range of the 80-bit format.
+func fitsLongDouble(f *big.Float) bool {
 	if f.IsInf() {
 		return false
 	}
@@ -154,14 +155,14 @@ func inLongDouble(f *big.Float) bool {
 	if exp > longDoubleMaxExp || exp <= longDoubleMinExp {
 		return false
 	}
-	// 2^-16446 itself lies half way between zero and the least number, and goes to zero, the even one.
+	// 2^-16446 itself is halfway between zero and the smallest subnormal number, and rounds to even, which is zero.
 	return exp > longDoubleMinExp+1 || f.MinPrec() > 1
 }
 
-// IsInf says whether the number is an infinity.
+// IsInf reports whether d is an infinity.
 func (d LongDouble) IsInf() bool { return d.f.IsInf() }
 
-// Add is the sum, and whether it is a finite number.
+// Add returns d + e, or false if an operand or the sum is not finite.
 func (d LongDouble) Add(e LongDouble) (LongDouble, bool) {
 	if d.f.IsInf() || e.f.IsInf() {
 		return LongDouble{}, false
@@ -190,8 +191,8 @@ func isDigit(c byte, base int) bool {
 	return '0' <= c && c <= '9' || base == 16 && ('a' <= c|0x20 && c|0x20 <= 'f')
 }
 
-// isFold says whether text is the lower-case ASCII word, in either case.
-func isFold(text []byte, word string) bool {
+// equalFold reports whether text equals word, ignoring case. word must consist of lower-case ASCII letters.
+func equalFold(text []byte, word string) bool {
 	if len(text) != len(word) {
 		return false
 	}

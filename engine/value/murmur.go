@@ -2,7 +2,7 @@ package value
 
 import "encoding/binary"
 
-// Murmur is MurmurHash64A of Austin Appleby's.
+// Murmur returns Austin Appleby's MurmurHash64A of b.
 func Murmur(b []byte, seed uint64) uint64 {
 	const (
 		m = 0xc6a4a7935bd1e995
@@ -22,7 +22,7 @@ func Murmur(b []byte, seed uint64) uint64 {
 	return h ^ h>>r
 }
 
-// Murmur2 is MurmurHash2 of Austin Appleby's.
+// Murmur2 returns Austin Appleby's 32-bit MurmurHash2 of b.
 func Murmur2(b []byte, seed uint32) uint32 {
 	const m = 0x5bd1e995
 	h := seed ^ uint32(len(b))

@@ -1,12 +1,15 @@
-// Package bloom has Bloom filters that grow, with the hashes and sizes of RedisBloom, so that filters can move between the two.
+// Package bloom implements scalable Bloom filters. It uses the hash functions and sizing of RedisBloom, so that filters can be
+// exchanged with it.
 //
-// A filter is a chain of parts. When one has as many items as it was made for, the next one follows, with half its error rate. Its bytes are:
+// A filter is a chain of sub-filters, called parts. When the last part reaches its capacity, a new part with half its error rate is
+// appended. The stored layout is as follows, with sizes in bytes and little-endian numbers:
 //
-//	header   version, options (1 byte each), 2 of 0, growth, number of parts (4 bytes each), items (8), 8 of 0
-//	parts    items, for how many items, error rate, bytes of bits (8 bytes each), hashes (4), 4 of 0; then the bits, the lowest of a byte first
+//	header     version (1), options (1), zero (2), growth factor (4), number of parts (4), items (8), zero (12)
+//	each part  items (8), capacity (8), error rate (8), size of the bit array (8), number of hashes (4), zero (4),
+//	           bit array, least significant bit of each byte first
 //
-// Numbers are little-endian. How large a part is, and how many hashes it has, is calculated once, on the processor of each replica. So ln here has
-// operations alone that give the same result on all of them.
+// Each replica computes the size and number of hashes of a new part for itself. The computation therefore uses value.Ln, which
+// gives the same result on every CPU.
 package bloom
 
 import (
@@ -18,54 +21,54 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// Store is where the bytes of a filter are.
+// Store holds the bytes of a filter. Bit positions count from the start of the store.
 type Store interface {
 	value.Store
-	// Has says whether all bits are set, which are given by their places from the beginning.
-	Has(places []uint64) bool
-	// Set sets bits.
-	Set(places []uint64)
+	// Has reports whether all bits at the given positions are set.
+	Has(positions []uint64) bool
+	// Set sets the bits at the given positions.
+	Set(positions []uint64)
 }
 
 const (
-	version    = 1
-	headerSize = 32
-	partHeader = 40
-	// NonScaling filters have one part.
+	version        = 1
+	headerSize     = 32
+	partHeaderSize = 40
+	// NonScaling is the option that restricts a filter to one part.
 	NonScaling = 1
-	// MostBytes is how large a filter may be.
+	// MostBytes is the maximum size of a filter.
 	MostBytes = 512 << 20
-	mostParts = 256
-	// mostWork is how many hashes all parts may have together: an item is looked up in all of them.
-	mostWork = 40_000
+	maxParts  = 256
+	// maxTotalHashes limits the number of hashes summed over all parts, because a lookup may probe every part.
+	maxTotalHashes = 40_000
 )
 
 var (
-	// ErrFull says that a filter which does not grow has as many items as it was made for.
+	// ErrFull is returned when a non-scaling filter has reached its capacity.
 	ErrFull = errors.New("non scaling filter is full")
-	// ErrTooLarge says that a filter would be larger than it may be.
-	ErrTooLarge = errors.New("could not create filter")
-	errDamaged  = errors.New("malformed Bloom filter")
+	// ErrTooLarge is returned when a filter would exceed the limit on its size, parts or hashes.
+	ErrTooLarge  = errors.New("could not create filter")
+	errMalformed = errors.New("malformed Bloom filter")
 )
 
-// Part is one of a filter's parts.
+// Part describes one sub-filter.
 type Part struct {
 	Items, Capacity uint64
 	Error           float64
 	Bytes           uint64
 	Hashes          uint32
-	at              int // where its bits begin
+	bitsOffset      int // offset of the bit array in the store
 }
 
-// Filter is a filter that was opened.
+// Filter is an open Bloom filter. Its methods read and write the store directly.
 type Filter struct {
-	Options byte
-	Growth  uint32
-	Items   uint64
-	Parts   []Part
-	room    [4]Part
-	hashed  [16]uint64
-	store   Store
+	Options     byte
+	Growth      uint32
+	Items       uint64
+	Parts       []Part
+	inlineParts [4]Part    // backs Parts, to avoid an allocation
+	positionBuf [16]uint64 // backs the result of bitPositions
+	store       Store
 }
 
 const (
@@ -73,53 +76,55 @@ const (
 	ln2Square = 0.480453013918201
 )
 
-// newPart says how large a part is for so many items with an error rate.
+// newPart computes the size and number of hashes of a part with the given capacity and error rate. ok is false if the rate is not
+// between 0 and 1, or if the part would be too large.
 func newPart(capacity uint64, rate float64) (p Part, ok bool) {
-	each := -value.Ln(rate) / ln2Square // bits for an item
-	size := float64(float64(capacity) * each)
+	bitsPerItem := -value.Ln(rate) / ln2Square
+	size := float64(float64(capacity) * bitsPerItem)
 	if !(rate > 0 && rate < 1 && size < MostBytes*8) {
 		return p, false
 	}
-	p = Part{Capacity: capacity, Error: rate, Hashes: uint32(math.Ceil(float64(ln2 * each)))}
+	p = Part{Capacity: capacity, Error: rate, Hashes: uint32(math.Ceil(float64(ln2 * bitsPerItem)))}
 	p.Bytes = (max(uint64(size), 1) + 63) / 64 * 8
 	return p, true
 }
 
-// BitsEach is how many bits the part has for an item.
+// BitsEach returns the number of bits per item that the part's error rate requires.
 func (p *Part) BitsEach() float64 { return -value.Ln(p.Error) / ln2Square }
 
-// Create makes an empty filter in an empty store.
+// Create writes an empty filter to s, which must be empty.
 func Create(s Store, capacity uint64, rate float64, growth uint32, options byte) (*Filter, error) {
 	f := &Filter{Options: options, Growth: growth, store: s}
-	f.Parts = f.room[:0]
+	f.Parts = f.inlineParts[:0]
 	if options&NonScaling == 0 {
 		rate /= 2
 	}
-	if err := f.append(capacity, rate); err != nil {
+	if err := f.grow(capacity, rate); err != nil {
 		return nil, err
 	}
 	return f, nil
 }
 
-func (f *Filter) append(capacity uint64, rate float64) error {
+// grow adds a part with the given capacity and error rate, or returns ErrTooLarge.
+func (f *Filter) grow(capacity uint64, rate float64) error {
 	p, ok := newPart(capacity, rate)
 	at := max(f.store.Size(), headerSize)
-	work := p.Hashes
+	totalHashes := p.Hashes
 	for _, other := range f.Parts {
-		work += other.Hashes
+		totalHashes += other.Hashes
 	}
-	if !ok || uint64(at)+partHeader+p.Bytes > MostBytes || len(f.Parts) == mostParts || work > mostWork {
+	if !ok || uint64(at)+partHeaderSize+p.Bytes > MostBytes || len(f.Parts) == maxParts || totalHashes > maxTotalHashes {
 		return ErrTooLarge
 	}
-	f.add(p, at)
+	f.appendPart(p, at)
 	return nil
 }
 
-// add writes a part without items.
-func (f *Filter) add(p Part, at int) {
-	p.at = at + partHeader
+// appendPart writes p with an all-zero bit array at offset at, and updates the filter's header.
+func (f *Filter) appendPart(p Part, at int) {
+	p.bitsOffset = at + partHeaderSize
 	f.Parts = append(f.Parts, p)
-	f.store.Write(p.at+int(p.Bytes)-1, []byte{0})
+	f.store.Write(p.bitsOffset+int(p.Bytes)-1, []byte{0})
 	f.writePart(&p)
 	f.writeHeader()
 }
@@ -133,15 +138,16 @@ func (f *Filter) writeHeader() {
 	f.store.Write(0, b)
 }
 
+// writePart writes the header of p.
 func (f *Filter) writePart(p *Part) {
-	b := make([]byte, partHeader)
+	b := make([]byte, partHeaderSize)
 	for i, n := range []uint64{p.Items, p.Capacity, math.Float64bits(p.Error), p.Bytes, uint64(p.Hashes)} {
 		binary.LittleEndian.PutUint64(b[8*i:], n)
 	}
-	f.store.Write(p.at-partHeader, b)
+	f.store.Write(p.bitsOffset-partHeaderSize, b)
 }
 
-// Bytes is a Store in memory.
+// Bytes is an in-memory Store.
 type Bytes []byte
 
 // Size implements Store.
@@ -159,8 +165,8 @@ func (b *Bytes) Write(at int, part []byte) {
 }
 
 // Has implements Store.
-func (b *Bytes) Has(places []uint64) bool {
-	for _, x := range places {
+func (b *Bytes) Has(positions []uint64) bool {
+	for _, x := range positions {
 		if (*b)[x>>3]>>(x&7)&1 == 0 {
 			return false
 		}
@@ -169,19 +175,19 @@ func (b *Bytes) Has(places []uint64) bool {
 }
 
 // Set implements Store.
-func (b *Bytes) Set(places []uint64) {
-	for _, x := range places {
+func (b *Bytes) Set(positions []uint64) {
+	for _, x := range positions {
 		(*b)[x>>3] |= 1 << (x & 7)
 	}
 }
 
-// Check says whether bytes are a filter.
+// Check returns an error if filter is not a well-formed Bloom filter.
 func Check(filter []byte) error {
 	_, err := Open((*Bytes)(&filter))
 	return err
 }
 
-// Open reads a filter.
+// Open reads and validates the headers of the filter in s.
 func Open(s Store) (*Filter, error) {
 	f := &Filter{}
 	if err := f.Open(s); err != nil {
@@ -190,79 +196,82 @@ func Open(s Store) (*Filter, error) {
 	return f, nil
 }
 
-// Open reads a filter in place of the one that f was. It allocates nothing for one of few parts.
+// Open is like the function Open, but reuses f. It does not allocate if the filter has at most four parts.
 func (f *Filter) Open(s Store) error {
 	size := s.Size()
-	b := s.Part(0, headerSize+partHeader) // most filters have one part
-	if len(b) < headerSize+partHeader || b[0] != version {
-		return errDamaged
+	b := s.Part(0, headerSize+partHeaderSize) // most filters have one part
+	if len(b) < headerSize+partHeaderSize || b[0] != version {
+		return errMalformed
 	}
 	f.Options, f.Growth, f.Items, f.store = b[1], binary.LittleEndian.Uint32(b[4:]), binary.LittleEndian.Uint64(b[12:]), s
 	n := int(binary.LittleEndian.Uint32(b[8:]))
-	f.Parts = f.room[:0]
+	f.Parts = f.inlineParts[:0]
 	b = b[headerSize:]
-	work := uint32(0)
-	for at := headerSize; ; b = s.Part(at, at+partHeader) {
-		if len(b) < partHeader || n > mostParts {
-			return errDamaged
+	totalHashes := uint32(0)
+	for at := headerSize; ; b = s.Part(at, at+partHeaderSize) {
+		if len(b) < partHeaderSize || n > maxParts {
+			return errMalformed
 		}
-		number := func(i int) uint64 { return binary.LittleEndian.Uint64(b[8*i:]) }
-		p := Part{Items: number(0), Capacity: number(1), Error: math.Float64frombits(number(2)), Bytes: number(3), Hashes: uint32(number(4)), at: at + partHeader}
-		if p.Bytes == 0 || p.Bytes > MostBytes || p.Hashes == 0 || p.Hashes > mostHashes || p.at+int(p.Bytes) > size {
-			return errDamaged
+		field := func(i int) uint64 { return binary.LittleEndian.Uint64(b[8*i:]) }
+		p := Part{Items: field(0), Capacity: field(1), Error: math.Float64frombits(field(2)), Bytes: field(3), Hashes: uint32(field(4)), bitsOffset: at + partHeaderSize}
+		if p.Bytes == 0 || p.Bytes > MostBytes || p.Hashes == 0 || p.Hashes > maxHashes || p.bitsOffset+int(p.Bytes) > size {
+			return errMalformed
 		}
 		f.Parts = append(f.Parts, p)
-		if work += p.Hashes; work > mostWork {
-			return errDamaged
+		if totalHashes += p.Hashes; totalHashes > maxTotalHashes {
+			return errMalformed
 		}
-		if at = p.at + int(p.Bytes); len(f.Parts) >= n {
+		if at = p.bitsOffset + int(p.Bytes); len(f.Parts) >= n {
 			if n == 0 || at != size {
-				return errDamaged
+				return errMalformed
 			}
 			return nil
 		}
 	}
 }
 
-// mostHashes is more than the smallest error rate leads to.
-const mostHashes = 1100
+// maxHashes limits the hashes of one part. It exceeds the number that the smallest error rate requires.
+const maxHashes = 1100
 
-type hashes struct{ a, b uint64 }
+// hashPair holds the two hashes of an item. The item's i-th hash is a + i*b (double hashing).
+type hashPair struct{ a, b uint64 }
 
-func hashesOf(item []byte) hashes {
-	a := value.Murmur(item, usualSeed)
-	return hashes{a, value.Murmur(item, a)}
+func hashItem(item []byte) hashPair {
+	a := value.Murmur(item, defaultSeed)
+	return hashPair{a, value.Murmur(item, a)}
 }
 
-// places are some of the bits that belong to an item in a part, from a hash on. They are good until the next call.
-func (f *Filter) places(h hashes, p *Part, from uint32) []uint64 {
-	list := f.hashed[:min(p.Hashes-from, uint32(len(f.hashed)))]
-	first, size := uint64(p.at)*8, p.Bytes*8
+// bitPositions returns the positions of an item's bits in p, for up to len(f.positionBuf) hashes starting at index from. The result
+// is valid until the next call.
+func (f *Filter) bitPositions(h hashPair, p *Part, from uint32) []uint64 {
+	list := f.positionBuf[:min(p.Hashes-from, uint32(len(f.positionBuf)))]
+	first, size := uint64(p.bitsOffset)*8, p.Bytes*8
 	inverse := math.MaxUint64 / size
 	x := h.a + uint64(from)*h.b
 	for i := range list {
-		list[i] = first + remainder(x, size, inverse)
+		list[i] = first + barrettMod(x, size, inverse)
 		x += h.b
 	}
 	return list
 }
 
-// remainder is x % n by Barrett's reduction, where inverse is MaxUint64 / n: a division costs as much as all else that a place needs. The quotient
-// that it estimates is too small by 1 at most.
-func remainder(x, n, inverse uint64) uint64 {
+// barrettMod returns x % n by Barrett reduction, given inverse = MaxUint64 / n. A division would cost as much as the rest of
+// computing a bit position. The estimated quotient is too small by at most 1.
+func barrettMod(x, n, inverse uint64) uint64 {
 	quotient, _ := bits.Mul64(x, inverse)
-	rest := x - quotient*n
-	return min(rest, rest-n) // which wraps around if rest < n
+	rem := x - quotient*n
+	return min(rem, rem-n) // rem-n wraps around if rem < n
 }
 
-// Has says whether an item may have been added. false is certain.
-func (f *Filter) Has(item []byte) bool { return f.find(hashesOf(item)) }
+// Has reports whether item may have been added. There are no false negatives.
+func (f *Filter) Has(item []byte) bool { return f.contains(hashItem(item)) }
 
-func (f *Filter) find(h hashes) bool {
+// contains reports whether any part has all bits of the item set. It probes the newest part first.
+func (f *Filter) contains(h hashPair) bool {
 	for i := len(f.Parts) - 1; i >= 0; i-- {
 		p, has := &f.Parts[i], true
-		for from := uint32(0); from < p.Hashes && has; from += uint32(len(f.hashed)) {
-			has = f.store.Has(f.places(h, p, from))
+		for from := uint32(0); from < p.Hashes && has; from += uint32(len(f.positionBuf)) {
+			has = f.store.Has(f.bitPositions(h, p, from))
 		}
 		if has {
 			return true
@@ -271,10 +280,11 @@ func (f *Filter) find(h hashes) bool {
 	return false
 }
 
-// Add adds an item. It returns false if the item may have been added before.
+// Add adds item, and grows the filter if the last part is full. It returns false, and changes nothing, if the item already appears
+// to be present.
 func (f *Filter) Add(item []byte) (added bool, err error) {
-	h := hashesOf(item)
-	if f.find(h) {
+	h := hashItem(item)
+	if f.contains(h) {
 		return false, nil
 	}
 	last := &f.Parts[len(f.Parts)-1]
@@ -286,31 +296,31 @@ func (f *Filter) Add(item []byte) (added bool, err error) {
 		if high > 0 || capacity == 0 {
 			return false, ErrTooLarge
 		}
-		if err := f.append(capacity, last.Error/2); err != nil {
+		if err := f.grow(capacity, last.Error/2); err != nil {
 			return false, err
 		}
 		last = &f.Parts[len(f.Parts)-1]
 	}
-	for from := uint32(0); from < last.Hashes; from += uint32(len(f.hashed)) {
-		f.store.Set(f.places(h, last, from))
+	for from := uint32(0); from < last.Hashes; from += uint32(len(f.positionBuf)) {
+		f.store.Set(f.bitPositions(h, last, from))
 	}
 	last.Items++
 	f.Items++
-	f.store.Write(last.at-partHeader, binary.LittleEndian.AppendUint64(nil, last.Items))
+	f.store.Write(last.bitsOffset-partHeaderSize, binary.LittleEndian.AppendUint64(nil, last.Items))
 	f.store.Write(12, binary.LittleEndian.AppendUint64(nil, f.Items))
 	return true, nil
 }
 
-// Bits are those of the i-th part.
+// Bits returns the bit array of part i.
 func (f *Filter) Bits(i int) []byte { return f.store.Part(f.BitsRange(i)) }
 
 // BitsRange returns the offsets of Bits in the store.
 func (f *Filter) BitsRange(i int) (from, to int) {
 	p := &f.Parts[i]
-	return p.at, p.at + int(p.Bytes)
+	return p.bitsOffset, p.bitsOffset + int(p.Bytes)
 }
 
-// Capacity is for how many items the filter's parts were made.
+// Capacity returns the total capacity of all parts.
 func (f *Filter) Capacity() (n uint64) {
 	for _, p := range f.Parts {
 		n += p.Capacity
@@ -324,10 +334,10 @@ func (f *Filter) Steps() int { return 2*len(f.Parts) + int(f.Parts[len(f.Parts)-
 // Size returns the size of the filter in bytes.
 func (f *Filter) Size() int {
 	last := &f.Parts[len(f.Parts)-1]
-	return last.at + int(last.Bytes)
+	return last.bitsOffset + int(last.Bytes)
 }
 
-// Estimate returns about what Steps and Size would be for a new filter.
+// Estimate returns the approximate Steps and Size of a new filter with the given capacity and error rate.
 func Estimate(capacity uint64, rate float64) (steps, size int) {
 	p, _ := newPart(capacity, rate) // Create refuses a part that is too large
 	return 3 + int(p.Hashes), int(p.Bytes)

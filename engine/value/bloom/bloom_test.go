@@ -135,7 +135,7 @@ func TestRemainder(t *testing.T) {
 	for _, n := range []uint64{8, 64, 1152, 1<<32 - 64, 1 << 32} {
 		last := math.MaxUint64 / n * n
 		for _, x := range []uint64{0, n - 1, n, n + 1, 1 << 63, last - 1, last, math.MaxUint64} {
-			if got := remainder(x, n, math.MaxUint64/n); got != x%n {
+			if got := barrettMod(x, n, math.MaxUint64/n); got != x%n {
 				t.Errorf("%d %% %d is %d, not %d", x, n, x%n, got)
 			}
 		}

@@ -6,33 +6,34 @@ import (
 	"math"
 )
 
-// BF.SCANDUMP gives a filter out in chunks: first a header with the number 1, then the bits of all parts one after the other, each chunk with the
-// number of bytes up to its end, and one. BF.LOADCHUNK takes them in the same order. The layout is RedisBloom's.
+// BF.SCANDUMP returns a filter as a sequence of chunks, in RedisBloom's format, and BF.LOADCHUNK accepts them in the same order.
+// Each chunk has a cursor. The first chunk is a header, with cursor 1. The others hold the concatenated bit arrays of all parts,
+// and their cursor is 1 plus the offset at which the chunk ends in that concatenation.
 
 const (
-	chunkHeader = 20
-	chunkPart   = 53
-	// chunkBytes is how long a chunk of bits is, at most.
-	chunkBytes = 16 << 20
+	dumpHeaderSize = 20
+	dumpPartSize   = 53
+	// maxChunkBytes is the maximum size of a chunk of bits.
+	maxChunkBytes = 16 << 20
 
-	// Options in a chunk.
-	notRounded, force64, notScaling = 1, 4, 8
-	withSeed                        = 1 << 31
-	usualSeed                       = 0xc6a4a7935bd1e995
+	// RedisBloom's option flags, as stored in the header chunk.
+	optNoRound, optForce64, optNoScaling = 1, 4, 8
+	optHasSeed                           = 1 << 31
+	defaultSeed                          = 0xc6a4a7935bd1e995
 )
 
-// ErrChunk says that a chunk does not fit.
+// ErrChunk is returned for a chunk that is malformed or does not fit the filter.
 var ErrChunk = errors.New("received bad data")
 
-// RedisOptions are the filter's options as RedisBloom stores them.
+// RedisOptions returns the filter's options as RedisBloom stores them.
 func (f *Filter) RedisOptions() uint32 {
 	if f.Options&NonScaling != 0 {
-		return notRounded | force64 | notScaling
+		return optNoRound | optForce64 | optNoScaling
 	}
-	return notRounded | force64
+	return optNoRound | optForce64
 }
 
-// Header is the first chunk.
+// Header returns the header chunk of a dump.
 func (f *Filter) Header() []byte {
 	b := binary.LittleEndian.AppendUint64(nil, f.Items)
 	for _, n := range []uint32{uint32(len(f.Parts)), f.RedisOptions(), f.Growth} {
@@ -48,97 +49,98 @@ func (f *Filter) Header() []byte {
 	return b
 }
 
-// Chunk returns the bits that follow a number, and the next number; 0: there are no more.
-func (f *Filter) Chunk(number int64) (next int64, chunk []byte) {
-	next, from, to := f.ChunkRange(number)
+// Chunk returns the chunk that follows cursor, and its own cursor. next is 0 at the end of the dump.
+func (f *Filter) Chunk(cursor int64) (next int64, chunk []byte) {
+	next, from, to := f.ChunkRange(cursor)
 	if next == 0 {
 		return 0, nil
 	}
 	return next, f.store.Part(from, to)
 }
 
-// ChunkRange is Chunk, which returns the chunk's offsets in the store.
-func (f *Filter) ChunkRange(number int64) (next int64, from, to int) {
-	if number < 1 {
+// ChunkRange is like Chunk, but returns the chunk's offsets in the store instead of its bytes.
+func (f *Filter) ChunkRange(cursor int64) (next int64, from, to int) {
+	if cursor < 1 {
 		return 0, 0, 0
 	}
-	skipped := uint64(number - 1)
+	skipped := uint64(cursor - 1)
 	for _, p := range f.Parts {
 		if skipped < p.Bytes {
-			n := min(chunkBytes, p.Bytes-skipped)
-			return number + int64(n), p.at + int(skipped), p.at + int(skipped+n)
+			n := min(maxChunkBytes, p.Bytes-skipped)
+			return cursor + int64(n), p.bitsOffset + int(skipped), p.bitsOffset + int(skipped+n)
 		}
 		skipped -= p.Bytes
 	}
 	return 0, 0, 0
 }
 
-// Load makes a filter without bits of a first chunk, in an empty store.
+// Load creates the filter that a header chunk describes in s, which must be empty. All its bits are clear until LoadBits is called.
 func Load(s Store, header []byte) error {
-	if len(header) < chunkHeader {
+	if len(header) < dumpHeaderSize {
 		return ErrChunk
 	}
-	number := binary.LittleEndian.Uint32
-	n, options := int(number(header[8:])), number(header[12:])
-	seed := uint64(usualSeed)
-	if options&withSeed != 0 && len(header) >= chunkHeader+8 {
+	readUint32 := binary.LittleEndian.Uint32
+	n, options := int(readUint32(header[8:])), readUint32(header[12:])
+	seed := uint64(defaultSeed)
+	if options&optHasSeed != 0 && len(header) >= dumpHeaderSize+8 {
 		seed = binary.LittleEndian.Uint64(header[len(header)-8:])
 		header = header[:len(header)-8]
 	}
-	if len(header) != chunkHeader+n*chunkPart || seed != usualSeed {
+	if len(header) != dumpHeaderSize+n*dumpPartSize || seed != defaultSeed {
 		return ErrChunk
 	}
 	var parts []Part
-	for b := header[chunkHeader:]; len(b) > 0; b = b[chunkPart:] {
-		long := func(at int) uint64 { return binary.LittleEndian.Uint64(b[at:]) }
-		if long(8) != long(0)*8 || b[52] != 0 {
+	for b := header[dumpHeaderSize:]; len(b) > 0; b = b[dumpPartSize:] {
+		uint64At := func(at int) uint64 { return binary.LittleEndian.Uint64(b[at:]) }
+		if uint64At(8) != uint64At(0)*8 || b[52] != 0 {
 			return ErrChunk
 		}
-		parts = append(parts, Part{Bytes: long(0), Items: long(16), Error: math.Float64frombits(long(24)), Hashes: number(b[40:]), Capacity: long(44)})
+		parts = append(parts, Part{Bytes: uint64At(0), Items: uint64At(16), Error: math.Float64frombits(uint64At(24)), Hashes: readUint32(b[40:]), Capacity: uint64At(44)})
 	}
-	_, err := Build(s, binary.LittleEndian.Uint64(header), uint64(options&^withSeed), uint64(number(header[16:])), parts)
+	_, err := Build(s, binary.LittleEndian.Uint64(header), uint64(options&^optHasSeed), uint64(readUint32(header[16:])), parts)
 	return err
 }
 
-// Build makes a filter of parts whose bits follow, in an empty store. The options are RedisBloom's.
+// Build creates a filter with the given parts in s, which must be empty. All bits are clear, and the caller loads them afterwards.
+// options are in RedisBloom's format.
 func Build(s Store, items, options, growth uint64, parts []Part) (*Filter, error) {
-	if len(parts) == 0 || len(parts) > mostParts || options&^notScaling != notRounded|force64 || growth > math.MaxUint32 {
+	if len(parts) == 0 || len(parts) > maxParts || options&^optNoScaling != optNoRound|optForce64 || growth > math.MaxUint32 {
 		return nil, ErrChunk
 	}
-	size, sum, work := uint64(headerSize), uint64(0), uint32(0)
+	size, sum, totalHashes := uint64(headerSize), uint64(0), uint32(0)
 	for _, p := range parts {
-		if p.Bytes == 0 || p.Bytes > MostBytes || p.Hashes == 0 || p.Hashes > mostHashes || !(p.Error > 0 && p.Error < 1) {
+		if p.Bytes == 0 || p.Bytes > MostBytes || p.Hashes == 0 || p.Hashes > maxHashes || !(p.Error > 0 && p.Error < 1) {
 			return nil, ErrChunk
 		}
-		size += partHeader + p.Bytes
+		size += partHeaderSize + p.Bytes
 		sum += p.Items
-		work += p.Hashes
+		totalHashes += p.Hashes
 	}
-	if size > MostBytes || sum != items || work > mostWork {
+	if size > MostBytes || sum != items || totalHashes > maxTotalHashes {
 		return nil, ErrChunk
 	}
 	f := &Filter{Growth: uint32(growth), Items: items, store: s}
-	if options&notScaling != 0 {
+	if options&optNoScaling != 0 {
 		f.Options = NonScaling
 	}
 	for _, p := range parts {
-		f.add(p, max(s.Size(), headerSize))
+		f.appendPart(p, max(s.Size(), headerSize))
 	}
 	return f, nil
 }
 
-// LoadBits writes a chunk of bits, whose number is that of its end.
-func (f *Filter) LoadBits(number int64, chunk []byte) error {
-	if number < 1 || int64(len(chunk)) >= number {
+// LoadBits writes a chunk of bits, given the cursor that Chunk returned with it. The chunk must lie within one part.
+func (f *Filter) LoadBits(cursor int64, chunk []byte) error {
+	if cursor < 1 || int64(len(chunk)) >= cursor {
 		return ErrChunk
 	}
-	from := uint64(number - 1 - int64(len(chunk)))
+	from := uint64(cursor - 1 - int64(len(chunk)))
 	for _, p := range f.Parts {
 		if from < p.Bytes {
 			if uint64(len(chunk)) > p.Bytes-from {
 				return ErrChunk
 			}
-			f.store.Write(p.at+int(from), chunk)
+			f.store.Write(p.bitsOffset+int(from), chunk)
 			return nil
 		}
 		from -= p.Bytes

@@ -1,11 +1,11 @@
-// Package countmin has count-min sketches, with the hashes and sizes of RedisBloom's, so that sketches can move between the two.
+// Package countmin implements count-min sketches. It uses the hash functions and sizing of RedisBloom, so that sketches can be
+// exchanged with it.
 //
-// A sketch has rows of cells. An item has a cell in each row, and its count is the least of them. Its bytes are:
+// A sketch is a matrix of counters, called cells. An item hashes to one cell in each row, and its estimated count is the minimum of
+// those cells. The stored layout is as follows, with sizes in bytes and little-endian numbers:
 //
-//	header   version, bytes of a cell (0 stands for 4), 2 of 0, rows (4 bytes), cells of a row (8), sum of all counts (8)
-//	cells    1, 2, 4 or 8 bytes each, row by row
-//
-// Numbers are little-endian.
+//	header  version (1), cell size (1; 0 means 4), zero (2), depth (4), width (8), sum of all counts (8)
+//	cells   depth rows of width cells, each of 1, 2, 4 or 8 bytes
 package countmin
 
 import (
@@ -22,45 +22,46 @@ import (
 const (
 	version    = 1
 	headerSize = 24
-	// UsualCell is the size of a cell in bytes, unless a client asks for another one.
+	// UsualCell is the default cell size in bytes.
 	UsualCell = 4
-	// MostBytes is how large a sketch may be.
+	// MostBytes is the maximum size of a sketch.
 	MostBytes = 512 << 20
-	// MostRows is how many rows a sketch may have: an item is looked up in all of them. No probability needs more than 150.
+	// MostRows is the maximum depth of a sketch, because every operation visits all rows. No probability needs more than 150.
 	MostRows = 256
 )
 
 var (
-	// ErrTooLarge says that a sketch would be larger than it may be.
+	// ErrTooLarge is returned when the dimensions of a new sketch are invalid or exceed the limits.
 	ErrTooLarge = errors.New("invalid init arguments")
-	// ErrOverflow says that a count would exceed its cell, or the sum of all counts 63 bits.
+	// ErrOverflow is returned when a count would not fit in its cell, or the sum of all counts in an int64.
 	ErrOverflow = errors.New("overflow")
-	// ErrUnderflow says that a count would become negative.
+	// ErrUnderflow is returned when a count would become negative.
 	ErrUnderflow = errors.New("underflow")
-	errDamaged   = errors.New("malformed count-min sketch")
+	errMalformed = errors.New("malformed count-min sketch")
 )
 
-// Sketch is a sketch that was opened.
+// Sketch is an open count-min sketch. Its methods read and write the store directly.
 type Sketch struct {
 	Width, Depth uint64
-	Cell         uint64 // bytes
+	Cell         uint64 // cell size in bytes
 	Sum          int64
 	store        value.Store
 }
 
-// IsCell reports whether cells may have n bytes.
+// IsCell reports whether n is a valid cell size in bytes.
 func IsCell(n uint64) bool { return n == 1 || n == 2 || n == 4 || n == 8 }
 
-// Dimensions are those for which counts are too high by more than a share of the sum only with the given probability.
-func Dimensions(share, probability float64) (width, depth uint64) {
+// Dimensions returns the width and depth at which an estimate exceeds the true count by more than errorRate times the sum of all
+// counts with at most the given probability. It returns zeros if the probability is too small for a float32.
+func Dimensions(errorRate, probability float64) (width, depth uint64) {
 	if float32(probability) == 0 {
 		return 0, 0
 	}
-	log := func(x float64) float32 { return float32(value.Ln(float64(float32(x))) / math.Ln10) } // RedisBloom calculates with 32 bits
-	return uint64(min(math.Ceil(2/share), MostBytes)), uint64(math.Ceil(float64(log(probability) / log(0.5))))
+	log := func(x float64) float32 { return float32(value.Ln(float64(float32(x))) / math.Ln10) } // RedisBloom uses float32
+	return uint64(min(math.Ceil(2/errorRate), MostBytes)), uint64(math.Ceil(float64(log(probability) / log(0.5))))
 }
 
-// Create makes an empty sketch in an empty store.
+// Create writes a sketch whose cells are all zero to s, which must be empty.
 func Create(s value.Store, width, depth, cell uint64, sum int64) (*Sketch, error) {
 	if !IsCell(cell) || width == 0 || depth == 0 || depth > MostRows || width > MostBytes || depth > (MostBytes-headerSize)/cell/width {
 		return nil, ErrTooLarge
@@ -83,42 +84,43 @@ func (k *Sketch) writeHeader() {
 	k.store.Write(0, b)
 }
 
-// Open reads a sketch.
+// Open reads and validates the header of the sketch in s.
 func Open(s value.Store) (*Sketch, error) {
 	size := s.Size()
 	b := s.Part(0, headerSize)
 	if len(b) < headerSize || b[0] != version {
-		return nil, errDamaged
+		return nil, errMalformed
 	}
 	k := &Sketch{Depth: uint64(binary.LittleEndian.Uint32(b[4:])), Width: binary.LittleEndian.Uint64(b[8:]), Sum: int64(binary.LittleEndian.Uint64(b[16:])), store: s}
 	k.Cell = cmp.Or(uint64(b[1]), UsualCell)
 	if !IsCell(k.Cell) || k.Depth == 0 || k.Depth > MostRows || k.Width == 0 || k.Width > MostBytes || k.Sum < 0 || uint64(size) != headerSize+k.Width*k.Depth*k.Cell {
-		return nil, errDamaged
+		return nil, errMalformed
 	}
 	return k, nil
 }
 
-// at is where the cell of an item in a row begins.
-func (k *Sketch) at(item []byte, row uint64) int {
+// cellOffset returns the offset in the store of item's cell in the given row.
+func (k *Sketch) cellOffset(item []byte, row uint64) int {
 	return headerSize + int(row*k.Width+uint64(value.Murmur2(item, uint32(row)))%k.Width)*int(k.Cell)
 }
 
-// places are where the cells of an item begin.
-func (k *Sketch) places(item []byte) []int {
+// cellOffsets returns the offsets of item's cells in all rows.
+func (k *Sketch) cellOffsets(item []byte) []int {
 	list := make([]int, k.Depth)
 	for row := range list {
-		list[row] = k.at(item, uint64(row))
+		list[row] = k.cellOffset(item, uint64(row))
 	}
 	return list
 }
 
-// most is the greatest count of a cell.
-func (k *Sketch) most() int64 {
+// maxCount returns the largest count that a cell can hold.
+func (k *Sketch) maxCount() int64 {
 	return int64(min(uint64(math.MaxUint64)>>(64-8*k.Cell), math.MaxInt64))
 }
 
-// decode reads the cell that b begins with. A cell of 8 bytes that no command can have written counts as the greatest one.
-func (k *Sketch) decode(b []byte) int64 {
+// decodeCell returns the count of the cell at the start of b. An 8-byte cell above MaxInt64, which no command writes, reads as
+// MaxInt64.
+func (k *Sketch) decodeCell(b []byte) int64 {
 	switch k.Cell {
 	case 1:
 		return int64(b[0])
@@ -130,23 +132,24 @@ func (k *Sketch) decode(b []byte) int64 {
 	return int64(min(binary.LittleEndian.Uint64(b), math.MaxInt64))
 }
 
-// encode appends a cell.
-func (k *Sketch) encode(dst []byte, n int64) []byte {
+// appendCell appends a cell with count n to dst.
+func (k *Sketch) appendCell(dst []byte, n int64) []byte {
 	return binary.LittleEndian.AppendUint64(dst, uint64(n))[:len(dst)+int(k.Cell)]
 }
 
-func (k *Sketch) cell(at int) int64 { return k.decode(k.store.Part(at, at+int(k.Cell))) }
+func (k *Sketch) readCell(at int) int64 { return k.decodeCell(k.store.Part(at, at+int(k.Cell))) }
 
-// Count is how often an item was counted, or more.
+// Count returns the estimated count of item, which may be too high.
 func (k *Sketch) Count(item []byte) int64 {
-	least := k.most()
+	count := k.maxCount()
 	for row := range k.Depth {
-		least = min(least, k.cell(k.at(item, row)))
+		count = min(count, k.readCell(k.cellOffset(item, row)))
 	}
-	return least
+	return count
 }
 
-// Add adds n, which may be negative, to the count of an item. After ErrOverflow or ErrUnderflow, nothing has changed.
+// Add adds n, which may be negative, to the count of item, and returns the new estimate. It changes nothing if it returns
+// ErrOverflow or ErrUnderflow.
 func (k *Sketch) Add(item []byte, n int64) (count int64, err error) {
 	switch {
 	case n > math.MaxInt64-k.Sum:
@@ -154,10 +157,10 @@ func (k *Sketch) Add(item []byte, n int64) (count int64, err error) {
 	case k.Sum+n < 0:
 		return 0, ErrUnderflow
 	}
-	places, count := k.places(item), k.most()
-	for _, at := range places {
-		switch c := k.cell(at); {
-		case n > k.most()-c:
+	offsets, count := k.cellOffsets(item), k.maxCount()
+	for _, at := range offsets {
+		switch c := k.readCell(at); {
+		case n > k.maxCount()-c:
 			return 0, ErrOverflow
 		case c+n < 0:
 			return 0, ErrUnderflow
@@ -168,32 +171,32 @@ func (k *Sketch) Add(item []byte, n int64) (count int64, err error) {
 	if n == 0 {
 		return count, nil
 	}
-	for _, at := range places {
-		k.store.Write(at, k.encode(nil, k.cell(at)+n))
+	for _, at := range offsets {
+		k.store.Write(at, k.appendCell(nil, k.readCell(at)+n))
 	}
 	k.Sum += n
 	k.writeHeader()
 	return count, nil
 }
 
-// mostMerged is how many cells all sources of Merge may have together.
-const mostMerged = 1 << 30
+// maxMergeCells limits the total number of cells in the sources of a Merge.
+const maxMergeCells = 1 << 30
 
-var errMerge = errors.New("the sketches are too large to be merged at once")
+var errMergeTooLarge = errors.New("the sketches are too large to be merged at once")
 
-// mergedAtOnce is how many cells are merged in one step.
-const mergedAtOnce = 16 << 10
+// mergeBatchCells is the number of cells that are merged in one step.
+const mergeBatchCells = 16 << 10
 
-// Source is a sketch of the same dimensions and size of cells, whose counts are multiplied.
+// Source is an input of Merge, whose counts are multiplied by Weight. It must have the dimensions and cell size of the destination.
 type Source struct {
-	// Open opens the sketch again, since opening another ends its use.
+	// Open opens the sketch. It is called before each access, because opening one sketch invalidates the others.
 	Open   func() (*Sketch, error)
 	Sum    int64
 	Weight int64
 }
 
-// times is a sum with a product. ok is false where 64 bits are too few.
-func times(sum, a, b int64) (int64, bool) {
+// addProduct returns sum + a*b, or false on overflow.
+func addProduct(sum, a, b int64) (int64, bool) {
 	product := a * b
 	if (a != int64(int32(a)) || b != int64(int32(b))) && a != 0 && (product/a != b || a == -1 && b == math.MinInt64) {
 		return 0, false
@@ -202,11 +205,12 @@ func times(sum, a, b int64) (int64, bool) {
 	return total, (total > sum) == (product > 0)
 }
 
-// Merge replaces a sketch's counts by the sum of others'. ok is false if a cell has no room for one: then nothing has changed.
+// Merge replaces the counts of the sketch that open returns with the weighted sums of the sources' counts. If a sum is negative or
+// too large, it returns false and changes nothing: a first pass checks all cells, and a second pass writes them.
 func Merge(open func() (*Sketch, error), sources []Source) (ok bool, err error) {
 	sum := int64(0)
 	for _, s := range sources {
-		if sum, ok = times(sum, s.Sum, s.Weight); !ok {
+		if sum, ok = addProduct(sum, s.Sum, s.Weight); !ok {
 			return false, nil
 		}
 	}
@@ -215,13 +219,13 @@ func Merge(open func() (*Sketch, error), sources []Source) (ok bool, err error) 
 		return false, err
 	}
 	cells := int(k.Width * k.Depth)
-	if len(sources) > mostMerged/cells {
-		return false, errMerge
+	if len(sources) > maxMergeCells/cells {
+		return false, errMergeTooLarge
 	}
-	m := merger{sums: make([]int64, min(cells, mergedAtOnce))}
+	m := merger{sums: make([]int64, min(cells, mergeBatchCells))}
 	for _, writes := range []bool{false, true} {
-		for from := 0; from < cells; from += mergedAtOnce {
-			merged, ok, err := m.mergePart(k, sources, from, min(from+mergedAtOnce, cells))
+		for from := 0; from < cells; from += mergeBatchCells {
+			merged, ok, err := m.mergeRange(k, sources, from, min(from+mergeBatchCells, cells))
 			if err != nil || !ok {
 				return false, err
 			}
@@ -241,7 +245,7 @@ func Merge(open func() (*Sketch, error), sources []Source) (ok bool, err error) 
 	return true, nil
 }
 
-// merger has the buffers of Merge.
+// merger holds the buffers of a Merge.
 type merger struct {
 	sums   []int64
 	merged []byte
@@ -249,8 +253,9 @@ type merger struct {
 
 func isZero(b []byte) bool { return bytes.Count(b, []byte{0}) == len(b) }
 
-// mergePart returns the merged cells from <= i < to, which are good until the next call.
-func (m *merger) mergePart(k *Sketch, sources []Source, from, to int) (merged []byte, ok bool, err error) {
+// mergeRange returns the encoded weighted sums of the cells in the range [from, to). They are valid until the next call. ok is
+// false if a sum does not fit in a cell of k.
+func (m *merger) mergeRange(k *Sketch, sources []Source, from, to int) (merged []byte, ok bool, err error) {
 	sums, size, empty := m.sums[:to-from], int(k.Cell), true
 	for _, s := range sources {
 		source, err := s.Open()
@@ -266,7 +271,7 @@ func (m *merger) mergePart(k *Sketch, sources []Source, from, to int) (merged []
 			clear(sums)
 		}
 		for i := range sums {
-			if sums[i], ok = times(sums[i], k.decode(part[i*size:]), s.Weight); !ok {
+			if sums[i], ok = addProduct(sums[i], k.decodeCell(part[i*size:]), s.Weight); !ok {
 				return nil, false, nil
 			}
 		}
@@ -278,17 +283,17 @@ func (m *merger) mergePart(k *Sketch, sources []Source, from, to int) (merged []
 		clear(merged)
 		return merged, true, nil
 	}
-	most := k.most()
+	maxCount := k.maxCount()
 	for _, n := range sums {
-		if n < 0 || n > most {
+		if n < 0 || n > maxCount {
 			return nil, false, nil
 		}
-		merged = k.encode(merged, n)
+		merged = k.appendCell(merged, n)
 	}
 	return merged, true, nil
 }
 
-// Cells are the bytes of all cells.
+// Cells returns the stored bytes of all cells.
 func (k *Sketch) Cells() []byte { return k.store.Part(k.CellsRange()) }
 
 // CellsRange returns the offsets of Cells in the store.

@@ -6,16 +6,17 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// CF.SCANDUMP gives a filter out in chunks: first a header with the number 1, then the buckets of all parts one after the other, each chunk with the
-// number of bytes up to its end, and one. CF.LOADCHUNK takes them in the same order. The layout is RedisBloom's.
+// CF.SCANDUMP returns a filter as a sequence of chunks, in RedisBloom's format, and CF.LOADCHUNK accepts them in the same order.
+// Each chunk has a cursor. The first chunk is a header, with cursor 1. The others hold the concatenated buckets of all parts, and
+// their cursor is 1 plus the offset at which the chunk ends in that concatenation.
 
 const (
-	chunkHeader = 38
-	// chunkBytes is how long a chunk of buckets is, at most.
-	chunkBytes = 16 << 20
+	dumpHeaderSize = 38
+	// maxChunkBytes is the maximum size of a chunk of buckets.
+	maxChunkBytes = 16 << 20
 )
 
-// Header is the first chunk.
+// Header returns the header chunk of a dump.
 func (f *Filter) Header() []byte {
 	var b []byte
 	for _, n := range []uint64{f.Items, f.Buckets, f.Removed, uint64(len(f.Parts))} {
@@ -27,56 +28,57 @@ func (f *Filter) Header() []byte {
 	return b
 }
 
-// Load makes a filter without items of a first chunk, in an empty store.
+// Load creates the filter that a header chunk describes in s, which must be empty. Its buckets are empty until LoadBuckets is
+// called.
 func Load(s value.Store, header []byte) error {
-	if len(header) != chunkHeader {
+	if len(header) != dumpHeaderSize {
 		return ErrDamaged
 	}
-	long := func(i int) uint64 { return binary.LittleEndian.Uint64(header[8*i:]) }
-	short := func(i int) uint16 { return binary.LittleEndian.Uint16(header[32+2*i:]) }
-	_, err := Create(s, Shape{long(1), short(0), short(1), short(2)}, int(min(long(3), MostParts+1)), long(0), long(2))
+	uint64Field := func(i int) uint64 { return binary.LittleEndian.Uint64(header[8*i:]) }
+	uint16Field := func(i int) uint16 { return binary.LittleEndian.Uint16(header[32+2*i:]) }
+	_, err := Create(s, Shape{uint64Field(1), uint16Field(0), uint16Field(1), uint16Field(2)}, int(min(uint64Field(3), MostParts+1)), uint64Field(0), uint64Field(2))
 	return err
 }
 
-// Chunk returns the buckets that follow a number, and the next number; 0: there are no more. A chunk ends where a part does.
-func (f *Filter) Chunk(number int64) (next int64, chunk []byte) {
-	next, from, to := f.ChunkRange(number)
+// Chunk returns the chunk that follows cursor, and its own cursor. next is 0 at the end of the dump. A chunk never spans two parts.
+func (f *Filter) Chunk(cursor int64) (next int64, chunk []byte) {
+	next, from, to := f.ChunkRange(cursor)
 	if next == 0 {
 		return 0, nil
 	}
 	return next, f.store.Part(from, to)
 }
 
-// ChunkRange is Chunk, which returns the chunk's offsets in the store.
-func (f *Filter) ChunkRange(number int64) (next int64, from, to int) {
-	if number < 1 || number > int64(f.end()-headerSize) {
+// ChunkRange is like Chunk, but returns the chunk's offsets in the store instead of its bytes.
+func (f *Filter) ChunkRange(cursor int64) (next int64, from, to int) {
+	if cursor < 1 || cursor > int64(f.end()-headerSize) {
 		return 0, 0, 0
 	}
-	from, to = headerSize+int(number-1), f.end()
+	from, to = headerSize+int(cursor-1), f.end()
 	for _, p := range f.Parts {
-		if p.at > from {
-			to = p.at
+		if p.offset > from {
+			to = p.offset
 			break
 		}
 	}
-	to = min(to, from+chunkBytes)
-	return number + int64(to-from), from, to
+	to = min(to, from+maxChunkBytes)
+	return cursor + int64(to-from), from, to
 }
 
-// LoadBuckets writes a chunk of buckets, whose number is that of its end.
-func (f *Filter) LoadBuckets(number int64, chunk []byte) error {
-	if len(chunk) == 0 || number-1 > int64(f.end()-headerSize) || number-1 < int64(len(chunk)) {
+// LoadBuckets writes a chunk of buckets, given the cursor that Chunk returned with it.
+func (f *Filter) LoadBuckets(cursor int64, chunk []byte) error {
+	if len(chunk) == 0 || cursor-1 > int64(f.end()-headerSize) || cursor-1 < int64(len(chunk)) {
 		return ErrDamaged
 	}
-	f.store.Write(headerSize+int(number-1)-len(chunk), chunk)
+	f.store.Write(headerSize+int(cursor-1)-len(chunk), chunk)
 	return nil
 }
 
-// Bytes are the buckets of the i-th part.
+// Bytes returns the buckets of part i.
 func (f *Filter) Bytes(i int) []byte { return f.store.Part(f.BytesRange(i)) }
 
 // BytesRange returns the offsets of Bytes in the store.
 func (f *Filter) BytesRange(i int) (from, to int) {
 	p := &f.Parts[i]
-	return p.at, p.at + int(p.Buckets)*int(f.BucketSize)
+	return p.offset, p.offset + int(p.Buckets)*int(f.BucketSize)
 }

@@ -1,73 +1,75 @@
-// Package geo has places on earth as Redis keeps them in sorted sets: a place's score is the number of its cell.
+// Package geo implements the geohash encoding with which Redis stores locations in sorted sets. A point's score is the number of
+// the grid cell that contains it.
 //
-// The map goes from 180° west to 180° east and from 85.05112878° south to 85.05112878° north. It is halved 26 times in each
-// direction. Each halving gives a cell one bit for the longitude and, below it, one for the latitude: 52 bits, which a score holds
-// exactly. So the cells within a larger one are a range of scores.
+// The map extends from 180° west to 180° east, and from 85.05112878° south to 85.05112878° north. Both axes are bisected 26 times,
+// and the number of bisections is called the depth. Each bisection adds a longitude bit and, below it, a latitude bit to the cell
+// number. The resulting 52 bits fit exactly in a float64, and the cells within a larger cell form a contiguous range of scores.
 //
-// All that is calculated here is the same on every processor (trig.go), since searches can be stored.
+// All computations give the same result on every CPU (see trig.go), because commands can store the results of searches.
 package geo
 
 import "math"
 
-// The map's borders, degrees.
+// The limits of the map, in degrees.
 const (
 	MaxLongitude = 180
 	MaxLatitude  = 85.05112878
 )
 
 const (
-	// finest is how often the map is halved for a score.
-	finest      = 26
+	// maxDepth is the depth of the cells that scores represent.
+	maxDepth    = 26
 	earthRadius = 6372797.560856 // metres
 	radian      = math.Pi / 180
 )
 
-// Point is a place, in degrees.
+// Point is a location, in degrees.
 type Point struct{ Longitude, Latitude float64 }
 
-// OnMap says whether a place can be kept.
+// OnMap reports whether p is within the limits of the map, and can therefore be stored.
 func (p Point) OnMap() bool {
 	return p.Longitude >= -MaxLongitude && p.Longitude <= MaxLongitude && p.Latitude >= -MaxLatitude && p.Latitude <= MaxLatitude
 }
 
-// grid is a way to cut the earth into cells.
+// grid is a coordinate range, symmetric around zero, that is divided into cells.
 type grid struct{ maxLongitude, maxLatitude float64 }
 
 var (
-	scores = grid{MaxLongitude, MaxLatitude}
-	common = grid{180, 90} // of geohashes as others write them
+	scoreGrid   = grid{MaxLongitude, MaxLatitude}
+	geohashGrid = grid{180, 90} // the range of standard geohash strings
 )
 
-// cell is the number of the cell that a place is in, after so many halvings.
-func (g grid) cell(p Point, halvings int) uint64 {
-	return interleave(part(p.Longitude, g.maxLongitude, halvings), part(p.Latitude, g.maxLatitude, halvings))
+// cell returns the number of the cell at the given depth that contains p.
+func (g grid) cell(p Point, depth int) uint64 {
+	return interleave(intervalIndex(p.Longitude, g.maxLongitude, depth), intervalIndex(p.Latitude, g.maxLatitude, depth))
 }
 
-// part is in which of the equal parts from -most to most a number is.
-func part(x, most float64, halvings int) uint32 {
-	return uint32(float64((x+most)/(most+most)) * float64(uint64(1)<<halvings))
+// intervalIndex divides [-limit, limit] into 2^depth equal intervals, and returns the index of the one that contains x.
+func intervalIndex(x, limit float64, depth int) uint32 {
+	return uint32(float64((x+limit)/(limit+limit)) * float64(uint64(1)<<depth))
 }
 
-// area is what a cell covers.
+// area is a bounding box, in degrees.
 type area struct{ west, south, east, north float64 }
 
-func (g grid) area(cell uint64, halvings int) (a area) {
-	longitude, latitude := separate(cell)
-	a.west, a.east = between(longitude, g.maxLongitude, halvings)
-	a.south, a.north = between(latitude, g.maxLatitude, halvings)
+// area returns the bounding box of a cell at the given depth.
+func (g grid) area(cell uint64, depth int) (a area) {
+	longitude, latitude := deinterleave(cell)
+	a.west, a.east = intervalBounds(longitude, g.maxLongitude, depth)
+	a.south, a.north = intervalBounds(latitude, g.maxLatitude, depth)
 	return a
 }
 
-// between are the ends of a part.
-func between(at uint32, most float64, halvings int) (low, high float64) {
-	parts := float64(uint64(1) << halvings)
-	low = -most + float64(float64(at)/parts*(most+most))
-	high = -most + float64(float64(uint64(at)+1)/parts*(most+most))
+// intervalBounds returns the ends of an interval of intervalIndex.
+func intervalBounds(index uint32, limit float64, depth int) (low, high float64) {
+	parts := float64(uint64(1) << depth)
+	low = -limit + float64(float64(index)/parts*(limit+limit))
+	high = -limit + float64(float64(uint64(index)+1)/parts*(limit+limit))
 	return low, high
 }
 
-// spread puts a zero above each bit.
-func spread(x uint32) uint64 {
+// spreadBits moves bit i of x to bit 2i of the result.
+func spreadBits(x uint32) uint64 {
 	b := uint64(x)
 	b = (b | b<<16) & 0x0000ffff0000ffff
 	b = (b | b<<8) & 0x00ff00ff00ff00ff
@@ -76,8 +78,8 @@ func spread(x uint32) uint64 {
 	return (b | b<<1) & 0x5555555555555555
 }
 
-// gather undoes spread.
-func gather(b uint64) uint32 {
+// gatherBits is the inverse of spreadBits. It ignores the odd bits of b.
+func gatherBits(b uint64) uint32 {
 	b &= 0x5555555555555555
 	b = (b | b>>1) & 0x3333333333333333
 	b = (b | b>>2) & 0x0f0f0f0f0f0f0f0f
@@ -86,22 +88,27 @@ func gather(b uint64) uint32 {
 	return uint32(b | b>>16)
 }
 
-func interleave(longitude, latitude uint32) uint64 { return spread(longitude)<<1 | spread(latitude) }
+// interleave returns the cell number for two interval indexes, with the longitude in the odd bits.
+func interleave(longitude, latitude uint32) uint64 {
+	return spreadBits(longitude)<<1 | spreadBits(latitude)
+}
 
-func separate(cell uint64) (longitude, latitude uint32) { return gather(cell >> 1), gather(cell) }
+func deinterleave(cell uint64) (longitude, latitude uint32) {
+	return gatherBits(cell >> 1), gatherBits(cell)
+}
 
-// Score is what a sorted set has for a place on the map.
-func (p Point) Score() float64 { return float64(scores.cell(p, finest)) }
+// Score returns the sorted-set score of p, which must be on the map.
+func (p Point) Score() float64 { return float64(scoreGrid.cell(p, maxDepth)) }
 
-// At is the middle of the cell that a score names. Scores of other sorted sets give places too, of no meaning.
+// At returns the centre of the cell that score represents. A score that is not a geohash yields a valid but meaningless point.
 func At(score float64) Point {
-	a := scores.area(cellOf(score), finest)
+	a := scoreGrid.area(scoreToCell(score), maxDepth)
 	return Point{clamp((a.west+a.east)/2, MaxLongitude), clamp((a.south+a.north)/2, MaxLatitude)}
 }
 
-// cellOf is a score as a cell's number. For those that are none it says what redis-server's processor does, so that all processors
-// agree.
-func cellOf(score float64) uint64 {
+// scoreToCell converts a score to a cell number. The conversion of out-of-range values depends on the CPU in Go, so this function
+// spells out the results that redis-server gets on x86-64.
+func scoreToCell(score float64) uint64 {
 	switch {
 	case score >= 1<<64:
 		return 0
@@ -113,24 +120,25 @@ func cellOf(score float64) uint64 {
 	return 1 << 63
 }
 
-func clamp(x, most float64) float64 { return max(-most, min(most, x)) }
+// clamp restricts x to [-limit, limit].
+func clamp(x, limit float64) float64 { return max(-limit, min(limit, x)) }
 
-// Hash is the place as a geohash of 11 signs, as others write it. Its last sign is always 0, since a score has no more bits.
+// Hash returns p as a standard geohash of 11 characters. The last character is always '0', because a score has too few bits for it.
 func (p Point) Hash() string {
-	const signs = "0123456789bcdefghjkmnpqrstuvwxyz"
-	cell := common.cell(p, finest)
+	const alphabet = "0123456789bcdefghjkmnpqrstuvwxyz"
+	cell := geohashGrid.cell(p, maxDepth)
 	text := []byte("00000000000")
 	for i := range text[:10] {
-		text[i] = signs[cell>>(47-5*i)&31]
+		text[i] = alphabet[cell>>(47-5*i)&31]
 	}
 	return string(text)
 }
 
-// Distance is how far two places are from each other on a sphere, metres.
+// Distance returns the great-circle distance between a and b in metres, by the haversine formula.
 func Distance(a, b Point) float64 {
 	v := sine((float64(b.Longitude*radian) - float64(a.Longitude*radian)) / 2)
 	if v == 0 {
-		return alongMeridian(a.Latitude, b.Latitude)
+		return meridianDistance(a.Latitude, b.Latitude)
 	}
 	from, to := float64(a.Latitude*radian), float64(b.Latitude*radian)
 	u := sine((to - from) / 2)
@@ -138,7 +146,7 @@ func Distance(a, b Point) float64 {
 	return 2 * earthRadius * arcsine(math.Sqrt(h))
 }
 
-// alongMeridian is how far two latitudes are from each other, metres.
-func alongMeridian(a, b float64) float64 {
+// meridianDistance returns the distance between two latitudes along a meridian, in metres.
+func meridianDistance(a, b float64) float64 {
 	return earthRadius * math.Abs(float64(b*radian)-float64(a*radian))
 }

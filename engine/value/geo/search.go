@@ -2,116 +2,118 @@ package geo
 
 import "math"
 
-// Shape is what a search looks through: a circle around a place, or a box whose sides point to north and east.
+// Shape is the area of a search: a circle or an axis-aligned box around Centre.
 type Shape struct {
 	Centre Point
-	// Radius is that of the circle, metres.
+	// Radius is the radius of the circle, in metres.
 	Radius float64
-	// Box says that it is a box, and Width and Height are its sides, metres.
+	// Box selects a box of Width by Height metres instead of a circle.
 	Box           bool
 	Width, Height float64
 }
 
-// Range is some scores: from From on, below To.
+// Range is the half-open range of scores [From, To).
 type Range struct{ From, To float64 }
 
 const (
-	mercator = 20037726.37 // half of the equator on the map, metres
-	allBits  = 2 * finest
+	mercatorMax = 20037726.37 // half the length of the equator in the Mercator projection, in metres
+	scoreBits   = 2 * maxDepth
 )
 
-// Distance is how far a place is from the centre, metres; false: it lies outside.
+// Distance returns the distance of p from the centre in metres, and reports whether p is within the shape. The distance is
+// meaningful only if it is.
 func (s *Shape) Distance(p Point) (metres float64, within bool) {
 	if !s.Box {
 		metres = Distance(s.Centre, p)
 		return metres, metres <= s.Radius
 	}
-	if alongMeridian(p.Latitude, s.Centre.Latitude) > s.Height/2 || Distance(p, Point{s.Centre.Longitude, p.Latitude}) > s.Width/2 {
+	if meridianDistance(p.Latitude, s.Centre.Latitude) > s.Height/2 || Distance(p, Point{s.Centre.Longitude, p.Latitude}) > s.Width/2 {
 		return 0, false
 	}
 	return Distance(s.Centre, p), true
 }
 
-// bounds is the box around the shape, degrees. The side that is nearer to a pole is the wider one.
+// bounds returns the shape's bounding box. The range of longitudes is computed at the edge nearer to the pole, where it is widest.
 func (s *Shape) bounds() (a area) {
 	height, width := s.Radius, s.Radius
 	if s.Box {
 		height, width = s.Height/2, s.Width/2
 	}
-	up := height / earthRadius / radian
-	a.south, a.north = s.Centre.Latitude-up, s.Centre.Latitude+up
+	deltaLatitude := height / earthRadius / radian
+	a.south, a.north = s.Centre.Latitude-deltaLatitude, s.Centre.Latitude+deltaLatitude
 	edge := a.north
 	if s.Centre.Latitude < 0 {
 		edge = a.south
 	}
-	aside := width / earthRadius / cosine(clamp(edge, 180)*radian) / radian
-	a.west, a.east = s.Centre.Longitude-aside, s.Centre.Longitude+aside
+	deltaLongitude := width / earthRadius / cosine(clamp(edge, 180)*radian) / radian
+	a.west, a.east = s.Centre.Longitude-deltaLongitude, s.Centre.Longitude+deltaLongitude
 	return a
 }
 
-// halvings is how small cells may be for nine of them to cover the shape.
-func (s *Shape) halvings() int {
-	reach := s.Radius
+// searchDepth estimates the greatest depth at which a block of 3×3 cells covers the shape.
+func (s *Shape) searchDepth() int {
+	radius := s.Radius
 	if s.Box {
-		reach = math.Sqrt(float64(s.Width/2*(s.Width/2)) + float64(s.Height/2*(s.Height/2)))
+		radius = math.Sqrt(float64(s.Width/2*(s.Width/2)) + float64(s.Height/2*(s.Height/2)))
 	}
-	if reach == 0 {
-		return finest
+	if radius == 0 {
+		return maxDepth
 	}
 	n := 1
-	for ; reach < mercator; reach *= 2 {
+	for ; radius < mercatorMax; radius *= 2 {
 		n++
 	}
 	n -= 2
-	switch far := math.Abs(s.Centre.Latitude); { // where the map is stretched
-	case far > 80:
+	switch latitude := math.Abs(s.Centre.Latitude); { // cells are narrower near the poles
+	case latitude > 80:
 		n -= 2
-	case far > 66:
+	case latitude > 66:
 		n--
 	}
-	return max(1, min(finest, n))
+	return max(1, min(maxDepth, n))
 }
 
-// around are the steps from a cell to itself and its neighbours, in the order in which Redis looks through them.
-var around = [...]struct{ east, north int }{{0, 0}, {0, 1}, {0, -1}, {1, 0}, {-1, 0}, {1, 1}, {-1, 1}, {1, -1}, {-1, -1}}
+// neighbourOffsets are the offsets from a cell to itself and its eight neighbours, in the order in which Redis searches them.
+var neighbourOffsets = [...]struct{ east, north int }{{0, 0}, {0, 1}, {0, -1}, {1, 0}, {-1, 0}, {1, 1}, {-1, 1}, {1, -1}, {-1, -1}}
 
-// Ranges are the scores among which all places within the shape are, in the order in which Redis looks through them.
+// Ranges returns ranges of scores that together contain all points within the shape, in the order in which Redis searches them.
+// They may also contain points outside it.
 func (s *Shape) Ranges() (list []Range) {
-	bounds, halvings := s.bounds(), s.halvings()
-	if halvings > 1 && s.exceeds(bounds, halvings) {
-		halvings--
+	bounds, depth := s.bounds(), s.searchDepth()
+	if depth > 1 && s.exceedsNeighbours(bounds, depth) {
+		depth--
 	}
-	middle := scores.cell(s.Centre, halvings)
-	covers := scores.area(middle, halvings)
+	middle := scoreGrid.cell(s.Centre, depth)
+	middleArea := scoreGrid.area(middle, depth)
 	last := middle
-	for _, to := range around {
-		if halvings >= 2 && (to.north < 0 && covers.south < bounds.south || to.north > 0 && covers.north > bounds.north ||
-			to.east < 0 && covers.west < bounds.west || to.east > 0 && covers.east > bounds.east) {
+	for _, offset := range neighbourOffsets {
+		if depth >= 2 && (offset.north < 0 && middleArea.south < bounds.south || offset.north > 0 && middleArea.north > bounds.north ||
+			offset.east < 0 && middleArea.west < bounds.west || offset.east > 0 && middleArea.east > bounds.east) {
 			continue
 		}
-		cell := neighbour(middle, halvings, to.east, to.north)
-		if cell == last && last != middle { // where cells are large, a neighbour is so on both sides
+		cell := neighbour(middle, depth, offset.east, offset.north)
+		if cell == last && last != middle { // with very large cells, two neighbours can be the same cell
 			continue
 		}
 		last = cell
-		shift := allBits - 2*halvings
+		shift := scoreBits - 2*depth
 		list = append(list, Range{float64(cell << shift), float64((cell + 1) << shift)})
 	}
 	return list
 }
 
-// exceeds says whether the shape goes beyond the neighbours of the cell with its centre.
-func (s *Shape) exceeds(bounds area, halvings int) bool {
-	middle := scores.cell(s.Centre, halvings)
-	at := func(east, north int) area { return scores.area(neighbour(middle, halvings, east, north), halvings) }
+// exceedsNeighbours reports whether bounds extends beyond the neighbours of the cell that contains the centre.
+func (s *Shape) exceedsNeighbours(bounds area, depth int) bool {
+	middle := scoreGrid.cell(s.Centre, depth)
+	at := func(east, north int) area { return scoreGrid.area(neighbour(middle, depth, east, north), depth) }
 	return at(0, 1).north < bounds.north || at(0, -1).south > bounds.south || at(1, 0).east < bounds.east || at(-1, 0).west > bounds.west
 }
 
-// neighbour is the cell so many cells away. Beyond the map's border it goes on at the other one. The border in the east and that in the
-// north lie in cells of their own, which a step along them does not leave.
-func neighbour(cell uint64, halvings, east, north int) uint64 {
-	longitude, latitude := separate(cell)
-	mask := uint32(1)<<halvings - 1
+// neighbour returns the cell at the given offset from cell, wrapping around at the edges of the map. Points exactly on the eastern
+// or northern edge have cells of their own, and a move along such an edge stays on it.
+func neighbour(cell uint64, depth, east, north int) uint64 {
+	longitude, latitude := deinterleave(cell)
+	mask := uint32(1)<<depth - 1
 	if east != 0 {
 		longitude = (longitude + uint32(east)) & mask
 	}

@@ -1,9 +1,9 @@
 package geo
 
-// angle has the sine and the cosine of an angle, each as a sum of two numbers.
-type angle struct{ at, sin, sinRest, cos, cosRest float64 }
+// angle holds an angle with its sine and cosine in extended precision: sin + sinLow and cos + cosLow.
+type angle struct{ radians, sin, sinLow, cos, cosLow float64 }
 
-// angles are the numbers nearest to the multiples of π/32. A test calculates them.
+// angles has an entry for the float64 nearest to each multiple of π/32 from 0 to π. A test recomputes the table.
 var angles = [...]angle{
 	{0, 0, 0, 1, 0},
 	{0x1.921fb54442d18p-4, 0x1.917a6bc29b42cp-4, -0x1.91a2ad6623582p-58, 0x1.fd88da3d12526p-1, -0x1.8469ad2a3ea26p-55},

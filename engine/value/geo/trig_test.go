@@ -40,10 +40,10 @@ func nearest(x *big.Float) (near, rest float64) {
 
 func TestAngles(t *testing.T) {
 	for i, a := range angles {
-		sin, cos := bigSinCos(a.at)
+		sin, cos := bigSinCos(a.radians)
 		s, sRest := nearest(sin)
 		c, cRest := nearest(cos)
-		if want := (angle{a.at, s, sRest, c, cRest}); a != want || math.Abs(a.at-float64(i)*step) > 1e-15 {
+		if want := (angle{a.radians, s, sRest, c, cRest}); a != want || math.Abs(a.radians-float64(i)*angleStep) > 1e-15 {
 			t.Errorf("%d: %+v, not %+v", i, a, want)
 		}
 	}

@@ -1,21 +1,21 @@
-// Package hll estimates how many different elements a set has, with HyperLogLog, and keeps what it knows in Redis's own form. So a
-// string that redis-server made goes on here, and the other way round, byte by byte.
+// Package hll implements HyperLogLog, which estimates the number of distinct elements in a set. Sketches are byte for byte in
+// Redis's format, so that each server can continue with a string that the other wrote.
 //
-// An element's hash chooses one of 16384 registers, and how many zeros follow in it: the register keeps the greatest such run, plus 1.
-// A sketch is one of two kinds of string. Integers are little-endian:
+// An element's hash selects one of 16384 registers. The register holds 1 plus the longest run of trailing zeros seen in the
+// remaining bits of such hashes. A sketch is a string in one of two encodings. Integers are little-endian:
 //
 //	magic     4 bytes   "HYLL"
 //	encoding  1 byte    0 dense, 1 sparse
 //	unused    3 bytes
-//	count     8 bytes   the estimate when it was last stored; its highest bit says that it is out of date
+//	count     8 bytes   the cached estimate; the highest bit is set if it is stale
 //	dense:    registers of 6 bits each, the first in the lowest bits of the first byte
 //	sparse:   runs of registers
 //	  00nnnnnn            n+1 registers that are 0
-//	  01nnnnnn nnnnnnnn   likewise
+//	  01nnnnnn nnnnnnnn   likewise, with a 14-bit n
 //	  1vvvvvnn            n+1 registers that are v+1
 //
-// A sketch begins sparse, and becomes dense when it would have more than 3000 bytes, or a register above 32. redis-server can be
-// configured to have another bound; here it is part of what the log means.
+// A sketch starts sparse, and becomes dense when it would exceed 3000 bytes or a register would exceed 32. The size limit is
+// configurable in redis-server. Here it is fixed, because the results of log entries depend on it.
 package hll
 
 import (
@@ -28,74 +28,74 @@ import (
 )
 
 const (
-	magic     = "HYLL"
-	dense     = 0
-	sparse    = 1
-	headSize  = 16
-	registers = 1 << indexBits
-	indexBits = 14
-	runBits   = 64 - indexBits // of the hash, that runs are looked for in
-	width     = 6              // of a dense register, bits
-	denseSize = headSize + registers*width/8
-	maxSparse = 3000
-	outdated  = 0x80 // in the last byte of the header
+	magic          = "HYLL"
+	dense          = 0
+	sparse         = 1
+	headerSize     = 16
+	numRegisters   = 1 << indexBits
+	indexBits      = 14
+	runBits        = 64 - indexBits // bits of the hash in which zeros are counted
+	registerBits   = 6              // in the dense encoding
+	denseSize      = headerSize + numRegisters*registerBits/8
+	maxSparseBytes = 3000
+	staleFlag      = 0x80 // in the last byte of the header
 )
 
-// ErrDamaged says that the runs of a sketch are not those of its registers.
+// ErrDamaged is returned when the runs of a sparse sketch are truncated or do not add up to the number of registers.
 var ErrDamaged = errors.New("the sketch is damaged")
 
-// Registers are those of a sketch, or the greatest of several.
-type Registers [registers]uint8
+// Registers holds the decoded registers of a sketch, or of the union of several.
+type Registers [numRegisters]uint8
 
-// New is the sketch of no elements.
+// New returns an empty sparse sketch.
 func New() []byte {
-	b := append(make([]byte, 0, headSize+2), magic...)
+	b := append(make([]byte, 0, headerSize+2), magic...)
 	b = append(b, sparse)
-	b = b[:headSize]
-	return appendZeros(b, registers)
+	b = b[:headerSize]
+	return appendZeros(b, numRegisters)
 }
 
-// Is says whether a string has the form of a sketch. Its runs may be damaged all the same.
+// Is reports whether b has a valid header and, if it is dense, the right length. It does not check the runs of a sparse sketch.
 func Is(b []byte) bool {
-	return len(b) >= headSize && string(b[:len(magic)]) == magic && b[4] <= sparse && (b[4] == sparse || len(b) == denseSize)
+	return len(b) >= headerSize && string(b[:len(magic)]) == magic && b[4] <= sparse && (b[4] == sparse || len(b) == denseSize)
 }
 
-// IsDense says whether a sketch has a place for each register.
+// IsDense reports whether the sketch b has the dense encoding.
 func IsDense(b []byte) bool { return b[4] == dense }
 
-// seed is Redis's.
+// seed is the hash seed that Redis uses.
 const seed = 0xadc83b19
 
-// Place is the register that an element belongs to, and what the register has to have at least.
+// Place hashes element, and returns the index of its register and the value to which that register must be raised.
 func Place(element []byte) (register int, run uint8) {
 	h := value.Murmur(element, seed)
-	return int(h % registers), uint8(bits.TrailingZeros64(h>>indexBits|1<<runBits)) + 1
+	return int(h % numRegisters), uint8(bits.TrailingZeros64(h>>indexBits|1<<runBits)) + 1
 }
 
-// Get is a register of a dense sketch.
+// Get returns a register of the dense sketch b.
 func Get(b []byte, register int) uint8 {
-	at, shift := headSize+register*width/8, register*width%8
+	at, shift := headerSize+register*registerBits/8, register*registerBits%8
 	v := uint(b[at]) >> shift
-	if shift > 8-width {
+	if shift > 8-registerBits {
 		v |= uint(b[at+1]) << (8 - shift)
 	}
-	return uint8(v & (1<<width - 1))
+	return uint8(v & (1<<registerBits - 1))
 }
 
-// Put sets a register of a dense sketch.
+// Put sets a register of the dense sketch b.
 func Put(b []byte, register int, run uint8) {
-	const mask = 1<<width - 1
-	at, shift := headSize+register*width/8, register*width%8
+	const mask = 1<<registerBits - 1
+	at, shift := headerSize+register*registerBits/8, register*registerBits%8
 	b[at] = b[at]&^byte(mask<<shift) | run<<shift
-	if shift > 8-width {
+	if shift > 8-registerBits {
 		b[at+1] = b[at+1]&^byte(mask>>(8-shift)) | run>>(8-shift)
 	}
 }
 
-// Outdate says in a sketch that the estimate that it has is not that of its registers.
-func Outdate(b []byte) { b[headSize-1] |= outdated }
+// Outdate marks the cached estimate of the sketch b as stale.
+func Outdate(b []byte) { b[headerSize-1] |= staleFlag }
 
-// Merge raises the registers to those of a sketch.
+// Merge sets each register to the maximum of itself and the corresponding register of the sketch b.
 func (r *Registers) Merge(b []byte) error {
 	if IsDense(b) {
 		for i := range r {
@@ -104,9 +104,9 @@ func (r *Registers) Merge(b []byte) error {
 		return nil
 	}
 	at := 0
-	for runs := b[headSize:]; len(runs) > 0; {
+	for runs := b[headerSize:]; len(runs) > 0; {
 		run, size, ok := readRun(runs)
-		if !ok || at+run.length > registers {
+		if !ok || at+run.length > numRegisters {
 			return ErrDamaged
 		}
 		if run.value > 0 {
@@ -116,16 +116,17 @@ func (r *Registers) Merge(b []byte) error {
 		}
 		at, runs = at+run.length, runs[size:]
 	}
-	if at != registers {
+	if at != numRegisters {
 		return ErrDamaged
 	}
 	return nil
 }
 
-// Count is the estimate of a sketch.
+// Count returns the estimated cardinality of the sketch b. It uses the cached estimate unless that is stale, and does not update
+// it.
 func Count(b []byte) (uint64, error) {
-	if b[headSize-1]&outdated == 0 {
-		return binary.LittleEndian.Uint64(b[headSize-8:]), nil
+	if b[headerSize-1]&staleFlag == 0 {
+		return binary.LittleEndian.Uint64(b[headerSize-8:]), nil
 	}
 	var r Registers
 	if err := r.Merge(b); err != nil {
@@ -134,45 +135,47 @@ func Count(b []byte) (uint64, error) {
 	return r.Count(), nil
 }
 
-// Count estimates the number of elements by the estimator of Otmar Ertl's "New cardinality estimation algorithms for HyperLogLog
-// sketches", 2017, as Redis does.
+// Count returns the estimated cardinality. Like Redis, it uses the estimator of Otmar Ertl's "New cardinality estimation algorithms
+// for HyperLogLog sketches", 2017.
 func (r *Registers) Count() uint64 {
 	const alpha = 0.721347520444481703680 // 1 / (2 ln 2)
-	var have [1 << width]int
+	var histogram [1 << registerBits]int
 	for _, v := range r {
-		have[v]++
+		histogram[v]++
 	}
-	const m = float64(registers)
-	z := m * tau((m-float64(have[runBits+1]))/m)
+	const m = float64(numRegisters)
+	z := m * tau((m-float64(histogram[runBits+1]))/m)
 	for k := runBits; k > 0; k-- {
-		z = (z + float64(have[k])) * 0.5
+		z = (z + float64(histogram[k])) * 0.5
 	}
-	z += float64(m * sigma(float64(have[0])/m))
+	z += float64(m * sigma(float64(histogram[0])/m))
 	return uint64(math.Round(alpha * m * m / z))
 }
 
+// tau is the estimator's correction for saturated registers. x is the fraction of registers that are not saturated.
 func tau(x float64) float64 {
 	if x == 0 || x == 1 {
 		return 0
 	}
 	for y, z := 1.0, 1-x; ; {
 		x = math.Sqrt(x)
-		before := z
+		last := z
 		y *= 0.5
-		if z -= float64((1 - x) * (1 - x) * y); z == before {
+		if z -= float64((1 - x) * (1 - x) * y); z == last {
 			return z / 3
 		}
 	}
 }
 
+// sigma is the estimator's correction for registers that are zero. x is their fraction of all registers.
 func sigma(x float64) float64 {
 	if x == 1 {
 		return math.Inf(1)
 	}
 	for y, z := 1.0, x; ; {
 		x *= x
-		before := z
-		if z += float64(x * y); z == before {
+		last := z
+		if z += float64(x * y); z == last {
 			return z
 		}
 		y += y

@@ -5,7 +5,8 @@ import (
 	"fmt"
 )
 
-// SelfTest counts elements whose number is known, for PFSELFTEST. The estimate is off by 0.8 % on average.
+// SelfTest implements PFSELFTEST. It adds a known number of elements to a sketch, and returns an error if an estimate is off by
+// more than 5 %. The standard error is 0.8 %.
 func SelfTest() error {
 	const elements, tolerance = 50_000, 5 // percent
 	s := Sketch{Bytes: New()}
@@ -23,8 +24,8 @@ func SelfTest() error {
 		if err != nil {
 			return err
 		}
-		if off := int64(got) - int64(n); off*100 > int64(n)*tolerance || off*100 < -int64(n)*tolerance {
-			return fmt.Errorf("%d elements are taken for %d", n, got)
+		if diff := int64(got) - int64(n); diff*100 > int64(n)*tolerance || diff*100 < -int64(n)*tolerance {
+			return fmt.Errorf("%d elements were estimated as %d", n, got)
 		}
 	}
 	return nil

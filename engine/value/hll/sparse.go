@@ -6,19 +6,19 @@ import (
 )
 
 const (
-	mostZeros = 64 // in a run of one byte
-	mostEqual = 4  // in a run of a value
-	mostValue = 32 // that a run can have
-	reach     = 5  // runs that are looked through for equal neighbours after a change
+	maxShortZeroRun = 64 // longest run of zeros that is encoded in one byte
+	maxValueRun     = 4  // longest run of a nonzero value
+	maxSparseValue  = 32 // largest register value in the sparse encoding
+	mergeWindow     = 5  // number of runs that mergeRuns examines after a change
 )
 
-// run is some registers one after the other with the same value.
+// run is a sequence of consecutive registers with the same value.
 type run struct {
 	length int
 	value  uint8
 }
 
-// readRun reads the first run, and says how many bytes it takes.
+// readRun decodes the first run in b, which must not be empty, and returns its encoded size. ok is false if the run is truncated.
 func readRun(b []byte) (r run, size int, ok bool) {
 	switch c := b[0]; {
 	case c&0x80 != 0:
@@ -32,17 +32,18 @@ func readRun(b []byte) (r run, size int, ok bool) {
 	}
 }
 
+// appendZeros appends a run of n zero registers, or nothing if n is 0.
 func appendZeros(b []byte, n int) []byte {
 	switch {
 	case n == 0:
 		return b
-	case n <= mostZeros:
+	case n <= maxShortZeroRun:
 		return append(b, byte(n-1))
 	}
 	return append(b, 0x40|byte((n-1)>>8), byte(n-1))
 }
 
-// appendRun appends a run of at most four registers, or of zeros.
+// appendRun appends the encoding of r, or nothing if r is empty. A run of a nonzero value must not be longer than maxValueRun.
 func appendRun(b []byte, r run) []byte {
 	if r.value == 0 || r.length == 0 {
 		return appendZeros(b, r.length)
@@ -50,17 +51,19 @@ func appendRun(b []byte, r run) []byte {
 	return append(b, 0x80|(r.value-1)<<2|byte(r.length-1))
 }
 
-// Sketch is a sketch that is being changed. The runs come out as redis-server would have them.
+// Sketch modifies a sketch. It produces the same sparse encoding as redis-server.
 type Sketch struct {
-	// Bytes may be replaced by a change.
+	// Bytes is the encoded sketch. A change may replace the slice.
 	Bytes []byte
-	// Ascending says that no register is below the one before, so that a search goes on where the last one ended.
+	// Ascending promises that Raise is called in non-decreasing order of registers, so that each search can resume near the last
+	// change.
 	Ascending bool
 
-	at, first int // a run that is two before the last change, and its first register
+	resumeOffset, resumeRegister int // the offset and first register of the second run before the last change
 }
 
-// Raise sets a register unless it has as much, and says whether it has been set.
+// Raise sets a register to value if it is currently lower, and reports whether it changed. It converts the sketch to the dense
+// encoding if necessary.
 func (s *Sketch) Raise(register int, value uint8) (bool, error) {
 	if IsDense(s.Bytes) {
 		if Get(s.Bytes, register) >= value {
@@ -69,15 +72,15 @@ func (s *Sketch) Raise(register int, value uint8) (bool, error) {
 		Put(s.Bytes, register, value)
 		return true, nil
 	}
-	if value > mostValue {
+	if value > maxSparseValue {
 		return true, s.raiseDense(register, value)
 	}
-	at, first := headSize, 0
-	if s.Ascending && s.at > 0 {
-		at, first = s.at, s.first
+	at, first := headerSize, 0
+	if s.Ascending && s.resumeOffset > 0 {
+		at, first = s.resumeOffset, s.resumeRegister
 	}
 	var old run
-	size, before := 0, [2][2]int{{at, first}, {at, first}} // where the last two runs begin
+	size, previous := 0, [2][2]int{{at, first}, {at, first}} // offset and first register of the two preceding runs
 	for ; ; at, first = at+size, first+old.length {
 		if at >= len(s.Bytes) {
 			return false, ErrDamaged
@@ -89,25 +92,25 @@ func (s *Sketch) Raise(register int, value uint8) (bool, error) {
 		if register < first+old.length {
 			break
 		}
-		before[0], before[1] = before[1], [2]int{at, first}
+		previous[0], previous[1] = previous[1], [2]int{at, first}
 	}
 	if old.value >= value {
 		return false, nil
 	}
-	var room [5]byte
-	runs := appendRun(room[:0], run{register - first, old.value})
+	var buf [5]byte
+	runs := appendRun(buf[:0], run{register - first, old.value})
 	runs = appendRun(runs, run{1, value})
 	runs = appendRun(runs, run{first + old.length - 1 - register, old.value})
-	if len(runs) > size && len(s.Bytes)+len(runs)-size > maxSparse {
+	if len(runs) > size && len(s.Bytes)+len(runs)-size > maxSparseBytes {
 		return true, s.raiseDense(register, value)
 	}
 	s.Bytes = slices.Replace(s.Bytes, at, at+size, runs...)
-	s.join(before[1][0])
-	s.at, s.first = before[0][0], before[0][1]
+	s.mergeRuns(previous[1][0])
+	s.resumeOffset, s.resumeRegister = previous[0][0], previous[0][1]
 	return true, nil
 }
 
-// raiseDense makes the sketch dense, and sets a register that has less.
+// raiseDense converts the sketch to the dense encoding, and raises a register to value.
 func (s *Sketch) raiseDense(register int, value uint8) error {
 	if err := s.MakeDense(); err != nil {
 		return err
@@ -116,13 +119,13 @@ func (s *Sketch) raiseDense(register int, value uint8) error {
 	return nil
 }
 
-// join makes one run of neighbours that have the same value, from the run at an offset on.
-func (s *Sketch) join(at int) {
-	for n := 0; n < reach && at < len(s.Bytes); n++ {
-		r, size, _ := readRun(s.Bytes[at:]) // they have been read before
+// mergeRuns merges adjacent runs of the same nonzero value, for up to mergeWindow steps from the run at offset at.
+func (s *Sketch) mergeRuns(at int) {
+	for n := 0; n < mergeWindow && at < len(s.Bytes); n++ {
+		r, size, _ := readRun(s.Bytes[at:]) // a truncated run decodes as empty
 		if r.value > 0 && at+1 < len(s.Bytes) {
 			next, _, _ := readRun(s.Bytes[at+1:])
-			if next.value == r.value && r.length+next.length <= mostEqual {
+			if next.value == r.value && r.length+next.length <= maxValueRun {
 				s.Bytes = slices.Delete(s.Bytes, at, at+1)
 				s.Bytes[at] = appendRun(nil, run{r.length + next.length, r.value})[0]
 				continue
@@ -132,7 +135,7 @@ func (s *Sketch) join(at int) {
 	}
 }
 
-// MakeDense gives each register its place.
+// MakeDense converts the sketch to the dense encoding if it is sparse.
 func (s *Sketch) MakeDense() error {
 	if IsDense(s.Bytes) {
 		return nil
@@ -142,7 +145,7 @@ func (s *Sketch) MakeDense() error {
 		return err
 	}
 	b := make([]byte, denseSize)
-	copy(b, s.Bytes[:headSize])
+	copy(b, s.Bytes[:headerSize])
 	b[4] = dense
 	for i, v := range r {
 		if v > 0 {
@@ -153,10 +156,10 @@ func (s *Sketch) MakeDense() error {
 	return nil
 }
 
-// Runs describes a sparse sketch as redis-server's PFDEBUG does.
+// Runs formats the runs of a sparse sketch as redis-server's PFDEBUG DECODE does.
 func Runs(b []byte) string {
 	var text []byte
-	for runs := b[headSize:]; len(runs) > 0; {
+	for runs := b[headerSize:]; len(runs) > 0; {
 		r, size, ok := readRun(runs)
 		if !ok {
 			break

@@ -1,23 +1,25 @@
-// Package limiter counts what is let through under limits of several kinds, in a short string that is the value of a key. It is a pure
-// function of that string, a request and a clock.
+// Package limiter implements rate limits: token buckets, sliding windows and fixed windows. Their state is a short string, which is
+// stored as the value of a key. Each decision is a pure function of that string, the request and the current time.
 //
 // Invariants:
 //
-//	a request that is refused changes nothing
-//	a request is granted under all of its limits, or under none
-//	a Window never lets more than Count through in any Every milliseconds; it may hold a request back for a 32nd of that longer
-//	a string that is not one of ours is told apart by its first bytes; one that is damaged is refused, and never grows
+//   - A denied request changes nothing.
+//   - A request is granted under all of its limits, or under none.
+//   - A Window never grants more than Count tokens in any interval of Every milliseconds. It may delay a request by up to 1/32 of
+//     that interval longer than necessary.
+//   - The magic prefix distinguishes the state from other strings. A malformed state is rejected, and never grows.
 //
-// Layout: magic, then a record for each limit. All numbers are uvarints.
+// The state is the magic prefix, followed by one record per limit. All numbers are uvarints.
 //
-//	record   kind in the low 4 bits of a byte, above them how many equal limits come before it; every; what it counts
-//	bucket   Count; when that was, Unix milliseconds; tokens that are missing, each of them counted as every
-//	fixed    the number of the stretch of time, tokens taken in it
-//	window   how many slices have any tokens; for each, newest first, its number (the later ones: how much older it is), tokens
+//	record  a byte with the kind in its low 4 bits and the ordinal in its high 4 bits; Every; the fields for the kind
+//	bucket  Count; time of the last refill in Unix milliseconds; missing tokens, multiplied by Every
+//	fixed   index of the current window; tokens taken in it
+//	window  number of non-empty time slices; for each, newest first: its index (for all but the first, the distance
+//	        from the preceding slice), and its tokens
 //
-// A limit is known by its kind and Every, and by its place among equal ones of a request: with another Count or Burst, a limit keeps
-// its counter. Limits that a request does not name stay until nothing is left of them, so that callers with other limits do not reset
-// them.
+// A limit is identified by its kind, its Every, and its ordinal among the request's limits that share both. It therefore keeps its
+// counter when Count or Burst changes. The records of limits that a request does not mention are kept until they expire, so that
+// callers with different limits do not reset each other's counters.
 package limiter
 
 import (
@@ -26,15 +28,15 @@ import (
 	"math/bits"
 )
 
-// Kind is how a limit counts.
+// Kind is the algorithm of a limit.
 type Kind byte
 
 const (
-	// Bucket refills Count tokens every Every milliseconds, up to Burst.
+	// Bucket is a token bucket that refills Count tokens per Every milliseconds, up to Burst.
 	Bucket Kind = 1 + iota
-	// Window lets at most Count through in any Every milliseconds.
+	// Window is a sliding window that grants at most Count tokens in any interval of Every milliseconds.
 	Window
-	// Fixed lets at most Count through in each stretch of Every milliseconds, counted from 1970 on.
+	// Fixed grants at most Count tokens in each window of Every milliseconds. The windows are aligned to the Unix epoch.
 	Fixed
 )
 
@@ -43,31 +45,31 @@ type Limit struct {
 	Kind  Kind
 	Count int64
 	Every int64 // milliseconds
-	Burst int64 // Bucket
+	Burst int64 // Bucket only
 }
 
-// Bounds of what a request may ask for.
+// Upper bounds for the parameters of a request.
 const (
-	MostLimits = 8
-	MostTokens = 1 << 53 // as Count, as Burst, and at a time
-	MostEvery  = 1 << 40 // milliseconds: 34 years
-	mostUnits  = 1 << 62 // Burst times Every
-	mostKept   = 2 * MostLimits
+	MostLimits     = 8
+	MostTokens     = 1 << 53        // for Count, Burst and Tokens
+	MostEvery      = 1 << 40        // milliseconds: 34 years
+	maxBucketUnits = 1 << 62        // for Burst times Every
+	maxRecords     = 2 * MostLimits // in a state, including those of limits that the request does not mention
 )
 
-// Validate says what is wrong with a limit.
+// Validate returns an error if a parameter of the limit is out of range.
 func (l *Limit) Validate() error {
-	within := func(n, most int64) bool { return n >= 1 && n <= most }
+	within := func(n, hi int64) bool { return n >= 1 && n <= hi }
 	if !within(l.Count, MostTokens) || !within(l.Every, MostEvery) || l.Kind == Bucket && !within(l.Burst, MostTokens) {
 		return errors.New("limit is out of range")
 	}
-	if high, low := bits.Mul64(uint64(l.capacity()), uint64(l.Every)); l.Kind == Bucket && (high != 0 || low > mostUnits) {
+	if high, low := bits.Mul64(uint64(l.capacity()), uint64(l.Every)); l.Kind == Bucket && (high != 0 || low > maxBucketUnits) {
 		return errors.New("burst is too large for so long a time")
 	}
 	return nil
 }
 
-// capacity is the most that may be had at once.
+// capacity returns the largest number of tokens that can be available at once.
 func (l *Limit) capacity() int64 {
 	if l.Kind == Bucket {
 		return l.Burst
@@ -75,57 +77,57 @@ func (l *Limit) capacity() int64 {
 	return l.Count
 }
 
-// Verdict is the answer to a request. Times are in milliseconds from now.
+// Verdict is the result of a request. Times are in milliseconds from now.
 type Verdict struct {
 	Granted   bool
-	Which     int   // the limit that the rest is about, from 0: the tightest, or the one that holds the request back for longest
-	Remaining int64 // tokens that may be had at once
-	Retry     int64 // until the request may be granted; -1: never, since it asks for more than there can be
-	Reset     int64 // until all of the limit may be had again
+	Which     int   // index of the limit that the fields below describe: the tightest one, or the one with the longest Retry
+	Remaining int64 // tokens that are available now
+	Retry     int64 // time until the request can be granted, or -1 if it exceeds the limit's capacity
+	Reset     int64 // time until the limit's full capacity is available again
 }
 
-// Request is what somebody asks for.
+// Request asks for tokens under one or more limits.
 type Request struct {
 	Limits []Limit
-	Tokens int64 // 0: whether one may be had; negative: so many are given back
-	Force  bool  // they are taken in any case
+	Tokens int64 // 0 only checks whether one token is available; a negative number returns tokens
+	Force  bool  // take the tokens even if that exceeds the limits
 	Now    int64 // Unix milliseconds
 }
 
-// Decide answers a request. If something has changed, next is the new string, and until the moment from which on it says nothing any more,
-// Unix milliseconds; it is empty if that is now.
+// Decide evaluates a request against state. If changed is true, next is the new state, and until is the time in Unix milliseconds
+// at which it expires. next is empty if no limit has tokens in use.
 func Decide(state []byte, r Request) (v Verdict, next []byte, until int64, changed bool, err error) {
-	kept, err := decode(state)
+	others, err := decode(state)
 	if err != nil {
 		return v, nil, 0, false, err
 	}
-	named := make([]*record, len(r.Limits))
+	requested := make([]*record, len(r.Limits))
 	for i := range r.Limits {
-		named[i], kept = kept.take(&r.Limits[i], equals(r.Limits[:i], &r.Limits[i]))
-		named[i].advance(&r.Limits[i], r.Now)
+		requested[i], others = others.extract(&r.Limits[i], countSimilar(r.Limits[:i], &r.Limits[i]))
+		requested[i].advance(&r.Limits[i], r.Now)
 	}
 	granted := r.Force || r.Tokens < 0
 	if !granted {
 		granted = true
-		for i, rec := range named {
-			granted = granted && rec.wait(&r.Limits[i], max(r.Tokens, 1), r.Now) == 0
+		for i, rec := range requested {
+			granted = granted && rec.retryAfter(&r.Limits[i], max(r.Tokens, 1), r.Now) == 0
 		}
 	}
 	if granted && r.Tokens != 0 {
-		for i, rec := range named {
-			changed = rec.take(&r.Limits[i], r.Tokens, r.Now) || changed
+		for i, rec := range requested {
+			changed = rec.consume(&r.Limits[i], r.Tokens, r.Now) || changed
 		}
 	}
-	v = judge(named, r, granted)
+	v = buildVerdict(requested, r, granted)
 	if !changed {
 		return v, nil, 0, false, nil
 	}
-	next, until = encode(named, kept, r.Now)
+	next, until = encode(requested, others, r.Now)
 	return v, next, until, true, nil
 }
 
-// equals is how many of the limits are of the same kind and time.
-func equals(limits []Limit, l *Limit) (n uint8) {
+// countSimilar returns the number of limits that have the same Kind and Every as l.
+func countSimilar(limits []Limit, l *Limit) (n uint8) {
 	for i := range limits {
 		if limits[i].Kind == l.Kind && limits[i].Every == l.Every {
 			n++
@@ -134,18 +136,19 @@ func equals(limits []Limit, l *Limit) (n uint8) {
 	return n
 }
 
-// judge chooses the limit that the answer is about.
-func judge(named []*record, r Request, granted bool) (v Verdict) {
+// buildVerdict returns the verdict for the most restrictive limit: the one with the fewest remaining tokens if the request was
+// granted, and the one with the longest wait otherwise. requested holds the records of r.Limits.
+func buildVerdict(requested []*record, r Request, granted bool) (v Verdict) {
 	v.Granted = granted && r.Tokens != 0
-	for i, rec := range named {
+	for i, rec := range requested {
 		l := &r.Limits[i]
-		x := Verdict{Granted: v.Granted, Which: i, Remaining: rec.remaining(l), Reset: max(rec.end()-r.Now, 0)}
+		x := Verdict{Granted: v.Granted, Which: i, Remaining: rec.remaining(l), Reset: max(rec.resetTime()-r.Now, 0)}
 		if !granted {
-			x.Retry = rec.wait(l, max(r.Tokens, 1), r.Now)
+			x.Retry = rec.retryAfter(l, max(r.Tokens, 1), r.Now)
 		}
 		tighter := x.Remaining < v.Remaining || x.Remaining == v.Remaining && x.Reset > v.Reset
 		if !granted {
-			tighter = uint64(x.Retry) > uint64(v.Retry) // -1 is longest
+			tighter = uint64(x.Retry) > uint64(v.Retry) // -1 compares as the longest wait
 		}
 		if i == 0 || tighter {
 			v = x
@@ -154,153 +157,156 @@ func judge(named []*record, r Request, granted bool) (v Verdict) {
 	return v
 }
 
-// record is what is known of one limit.
+// record is the state of one limit.
 type record struct {
-	kind  Kind
-	nth   uint8 // among equals
-	every int64
-	at    int64   // Bucket: when used was true; Fixed: the stretch's number
-	used  int64   // Bucket: tokens that are missing, times every; Fixed: tokens
-	count int64   // Bucket: by how much it refills, as it was last asked for
-	taken []slice // Window, newest first
+	kind    Kind
+	ordinal uint8 // distinguishes limits with the same kind and interval
+	every   int64
+	at      int64       // Bucket: time of the last refill; Fixed: index of the window
+	used    int64       // Bucket: missing tokens, multiplied by every; Fixed: tokens taken
+	refill  int64       // Bucket: the Count of the most recent request
+	window  []timeSlice // Window: the non-empty slices, newest first
 }
 
-// slice is a 32nd of a window.
-type slice struct{ number, tokens int64 }
+// timeSlice counts the tokens taken during 1/32 of a sliding window. Slices are indexed from the Unix epoch.
+type timeSlice struct{ index, tokens int64 }
 
 const slicesPerWindow = 32
 
-// length is how long a slice is.
-func (r *record) length() int64 { return (r.every + slicesPerWindow - 1) / slicesPerWindow }
+// sliceLength returns the duration of a time slice in milliseconds.
+func (r *record) sliceLength() int64 { return (r.every + slicesPerWindow - 1) / slicesPerWindow }
 
-// leaves is when a slice is no part of the window any more: when the last moment in it is.
-func (r *record) leaves(s slice) int64 { return (s.number+1)*r.length() - 1 + r.every }
+// sliceExpiry returns the time at which the last millisecond of s leaves the sliding window.
+func (r *record) sliceExpiry(s timeSlice) int64 { return (s.index+1)*r.sliceLength() - 1 + r.every }
 
-// advance forgets what is over.
+// advance brings the record up to time now: it refills a bucket, drops expired slices, or starts a new fixed window.
 func (r *record) advance(l *Limit, now int64) {
 	switch r.kind {
 	case Bucket:
-		r.count = l.Count
-		if gone := now - r.at; gone > 0 {
+		r.refill = l.Count
+		if elapsed := now - r.at; elapsed > 0 {
 			r.at = now
-			if gone > r.used/l.Count {
+			if elapsed > r.used/l.Count {
 				r.used = 0
 			} else {
-				r.used -= gone * l.Count
+				r.used -= elapsed * l.Count
 			}
 		}
 	case Window:
-		for n := len(r.taken); n > 0 && r.leaves(r.taken[n-1]) <= now; n-- {
-			r.taken = r.taken[:n-1]
+		for n := len(r.window); n > 0 && r.sliceExpiry(r.window[n-1]) <= now; n-- {
+			r.window = r.window[:n-1]
 		}
 	case Fixed:
-		if stretch := now / r.every; stretch > r.at {
-			r.at, r.used = stretch, 0
+		if period := now / r.every; period > r.at {
+			r.at, r.used = period, 0
 		}
 	}
 }
 
-// tokens is how many are taken.
-func (r *record) tokens() (n int64) {
+// usedTokens returns the number of tokens that currently count against the limit.
+func (r *record) usedTokens() (n int64) {
 	switch r.kind {
 	case Bucket:
-		return (r.used + r.every - 1) / r.every // a part of one is not there
+		return (r.used + r.every - 1) / r.every // a partially refilled token is still in use
 	case Fixed:
 		return r.used
 	}
-	for _, s := range r.taken {
-		n = add(n, s.tokens)
+	for _, s := range r.window {
+		n = saturatingAdd(n, s.tokens)
 	}
 	return n
 }
 
-func (r *record) remaining(l *Limit) int64 { return max(l.capacity()-r.tokens(), 0) }
+// remaining returns the number of tokens that are available.
+func (r *record) remaining(l *Limit) int64 { return max(l.capacity()-r.usedTokens(), 0) }
 
-// wait is how long it takes until n tokens may be had; -1: they never may.
-func (r *record) wait(l *Limit, n, now int64) int64 {
+// retryAfter returns the milliseconds until n tokens are available: 0 if they are now, and -1 if n exceeds the capacity.
+func (r *record) retryAfter(l *Limit, n, now int64) int64 {
 	if n > l.capacity() {
 		return -1
 	}
 	switch r.kind {
 	case Bucket:
-		if lacking := r.used - (l.Burst-n)*l.Every; lacking > 0 {
-			return (lacking + l.Count - 1) / l.Count
+		if deficit := r.used - (l.Burst-n)*l.Every; deficit > 0 {
+			return (deficit + l.Count - 1) / l.Count
 		}
 	case Fixed:
 		if r.used > l.Count-n {
 			return (r.at+1)*r.every - now
 		}
 	case Window:
-		lacking := r.tokens() - (l.Count - n)
-		for i := len(r.taken) - 1; i >= 0 && lacking > 0; i-- {
-			if lacking -= r.taken[i].tokens; lacking <= 0 {
-				return r.leaves(r.taken[i]) - now
+		deficit := r.usedTokens() - (l.Count - n)
+		for i := len(r.window) - 1; i >= 0 && deficit > 0; i-- {
+			if deficit -= r.window[i].tokens; deficit <= 0 {
+				return r.sliceExpiry(r.window[i]) - now
 			}
 		}
 	}
 	return 0
 }
 
-// take counts n tokens, or gives them back, and says whether that changes anything.
-func (r *record) take(l *Limit, n, now int64) (changed bool) {
+// consume takes n tokens, or returns them if n is negative, without checking the limit. It reports whether the record changed.
+func (r *record) consume(l *Limit, n, now int64) (changed bool) {
 	switch r.kind {
 	case Bucket:
 		before := r.used
 		high, low := bits.Mul64(uint64(max(n, -n)), uint64(r.every))
-		units := int64(min(low, mostUnits))
+		units := int64(min(low, maxBucketUnits))
 		if high != 0 {
-			units = mostUnits
+			units = maxBucketUnits
 		}
 		if n > 0 {
-			r.used += min(units, mostUnits-r.used)
+			r.used += min(units, maxBucketUnits-r.used)
 		} else {
 			r.used -= min(units, r.used)
 		}
 		return r.used != before
 	case Fixed:
 		before := r.used
-		r.used = max(add(r.used, n), 0)
+		r.used = max(saturatingAdd(r.used, n), 0)
 		return r.used != before
 	}
 	if n < 0 {
-		return r.giveBack(-n)
+		return r.refund(-n)
 	}
-	number := now / r.length()
-	if len(r.taken) == 0 || number > r.taken[0].number { // a clock that was set back counts in the newest slice
-		r.taken = append([]slice{{number: number}}, r.taken...)
+	index := now / r.sliceLength()
+	if len(r.window) == 0 || index > r.window[0].index { // if the clock went backwards, count in the newest slice
+		r.window = append([]timeSlice{{index: index}}, r.window...)
 	}
-	r.taken[0].tokens = add(r.taken[0].tokens, n)
+	r.window[0].tokens = saturatingAdd(r.window[0].tokens, n)
 	return true
 }
 
-// giveBack takes n tokens out of the oldest slices: whichever they were taken from, what is left counts for long enough.
-func (r *record) giveBack(n int64) (changed bool) {
-	for last := len(r.taken) - 1; last >= 0 && n > 0; last-- {
+// refund removes n tokens from a sliding window, and reports whether the record changed. It starts with the oldest slice, so the
+// remaining tokens never expire too early, whichever slice the refunded ones came from.
+func (r *record) refund(n int64) (changed bool) {
+	for last := len(r.window) - 1; last >= 0 && n > 0; last-- {
 		changed = true
-		if s := &r.taken[last]; s.tokens > n {
+		if s := &r.window[last]; s.tokens > n {
 			s.tokens -= n
 			return changed
 		}
-		n -= r.taken[last].tokens
-		r.taken = r.taken[:last]
+		n -= r.window[last].tokens
+		r.window = r.window[:last]
 	}
 	return changed
 }
 
-// end is when all of the limit may be had; 0: it may.
-func (r *record) end() int64 {
+// resetTime returns the time at which the full capacity is available again, or 0 if no tokens are in use.
+func (r *record) resetTime() int64 {
 	switch {
 	case r.kind == Bucket && r.used > 0:
-		return r.at + (r.used+r.count-1)/r.count
+		return r.at + (r.used+r.refill-1)/r.refill
 	case r.kind == Fixed && r.used > 0:
 		return (r.at + 1) * r.every
-	case r.kind == Window && len(r.taken) > 0:
-		return r.leaves(r.taken[0])
+	case r.kind == Window && len(r.window) > 0:
+		return r.sliceExpiry(r.window[0])
 	}
 	return 0
 }
 
-// mostTaken is the most that is counted as taken, by requests that take tokens in any case: sums of all slices fit.
-const mostTaken = math.MaxInt64 / (4 * slicesPerWindow)
+// maxUsedTokens caps the counters, which forced requests can raise beyond any limit, so that the sum of all slices cannot overflow.
+const maxUsedTokens = math.MaxInt64 / (4 * slicesPerWindow)
 
-func add(a, b int64) int64 { return min(a+b, mostTaken) }
+// saturatingAdd returns a + b, capped at maxUsedTokens.
+func saturatingAdd(a, b int64) int64 { return min(a+b, maxUsedTokens) }

@@ -7,71 +7,74 @@ import (
 	"slices"
 )
 
-// magic begins every string of this package. No text does, and no number.
+// magic is the prefix of every state. No text or number begins with it.
 const magic = "\x00lim\x01"
 
-// ErrNotOurs reports a string that is no limiter's.
-var ErrNotOurs = errors.New("the string counts no limits")
+// ErrNotOurs is returned for a string that is not a valid limiter state.
+var ErrNotOurs = errors.New("the string is not a rate limiter's state")
 
-// records are those of limits that no limit of the request was found to be yet.
+// records holds the stored records that have not been matched to a limit of the request.
 type records []*record
 
-// take finds the record of a limit, or makes one, and returns the others.
-func (k records) take(l *Limit, nth uint8) (*record, records) {
+// extract removes the record for l and ordinal from k, and returns it and the remaining records. It returns a new record if k has
+// none.
+func (k records) extract(l *Limit, ordinal uint8) (*record, records) {
 	for i, r := range k {
-		if r.kind == l.Kind && r.every == l.Every && r.nth == nth {
+		if r.kind == l.Kind && r.every == l.Every && r.ordinal == ordinal {
 			return r, slices.Delete(k, i, i+1)
 		}
 	}
-	return &record{kind: l.Kind, nth: nth, every: l.Every}, k
+	return &record{kind: l.Kind, ordinal: ordinal, every: l.Every}, k
 }
 
-// encode makes a string of the limits that were named, and of those others that still count. until is when nothing is left of any.
-func encode(named []*record, others records, now int64) (state []byte, until int64) {
-	slices.SortStableFunc(others, func(a, b *record) int { return int(min(max(b.end()-a.end(), -1), 1)) })
-	others = others[:min(len(others), mostKept-len(named))]
-	for _, r := range append(slices.Clone(named), others...) {
-		end := r.end()
+// encode serializes the unexpired records, and returns the time at which the last of them expires. Beyond maxRecords, it drops
+// those of others that expire first. state is nil if no record remains.
+func encode(requested []*record, others records, now int64) (state []byte, until int64) {
+	slices.SortStableFunc(others, func(a, b *record) int { return int(min(max(b.resetTime()-a.resetTime(), -1), 1)) })
+	others = others[:min(len(others), maxRecords-len(requested))]
+	for _, r := range append(slices.Clone(requested), others...) {
+		end := r.resetTime()
 		if end <= now {
 			continue
 		}
 		if until = max(until, end); state == nil {
 			state = append(make([]byte, 0, 64), magic...)
 		}
-		state = r.append(state)
+		state = r.appendTo(state)
 	}
 	return state, until
 }
 
-func (r *record) append(b []byte) []byte {
-	number := func(n int64) { b = binary.AppendUvarint(b, uint64(n)) }
-	b = append(b, byte(r.kind)|r.nth<<4)
-	number(r.every)
+// appendTo appends the encoding of r to b.
+func (r *record) appendTo(b []byte) []byte {
+	appendNumber := func(n int64) { b = binary.AppendUvarint(b, uint64(n)) }
+	b = append(b, byte(r.kind)|r.ordinal<<4)
+	appendNumber(r.every)
 	switch r.kind {
 	case Bucket:
-		number(r.count)
-		number(r.at)
-		number(r.used)
+		appendNumber(r.refill)
+		appendNumber(r.at)
+		appendNumber(r.used)
 	case Fixed:
-		number(r.at)
-		number(r.used)
+		appendNumber(r.at)
+		appendNumber(r.used)
 	case Window:
-		number(int64(len(r.taken)))
+		appendNumber(int64(len(r.window)))
 		last := int64(0)
-		for i, s := range r.taken {
+		for i, s := range r.window {
 			if i == 0 {
-				number(s.number)
+				appendNumber(s.index)
 			} else {
-				number(last - s.number)
+				appendNumber(last - s.index)
 			}
-			number(s.tokens)
-			last = s.number
+			appendNumber(s.tokens)
+			last = s.index
 		}
 	}
 	return b
 }
 
-// decode reads what encode has made; nothing at all is a limiter that has counted nothing.
+// decode parses the output of encode. An empty state has no records.
 func decode(state []byte) (all records, err error) {
 	if len(state) == 0 {
 		return nil, nil
@@ -79,65 +82,66 @@ func decode(state []byte) (all records, err error) {
 	if len(state) < len(magic) || string(state[:len(magic)]) != magic {
 		return nil, ErrNotOurs
 	}
-	in := input{b: state[len(magic):]}
-	for len(in.b) > 0 && !in.bad {
-		if len(all) == mostKept {
+	d := decoder{b: state[len(magic):]}
+	for len(d.b) > 0 && !d.failed {
+		if len(all) == maxRecords {
 			return nil, ErrNotOurs
 		}
-		all = append(all, in.record())
+		all = append(all, d.readRecord())
 	}
-	if in.bad {
+	if d.failed {
 		return nil, ErrNotOurs
 	}
 	return all, nil
 }
 
-// input is what is left to read. Once something is wrong, everything is.
-type input struct {
-	b   []byte
-	bad bool
+// decoder reads records from b. After the first error, failed stays set and the results are meaningless.
+type decoder struct {
+	b      []byte
+	failed bool
 }
 
-// number reads one that is within bounds.
-func (in *input) number(least, most int64) int64 {
-	n, size := binary.Uvarint(in.b)
-	if size <= 0 || n > uint64(most) || int64(n) < least {
-		in.bad = true
-		return least
+// readNumber reads a uvarint in the range [lo, hi]. On failure it sets failed and returns lo.
+func (d *decoder) readNumber(lo, hi int64) int64 {
+	n, size := binary.Uvarint(d.b)
+	if size <= 0 || n > uint64(hi) || int64(n) < lo {
+		d.failed = true
+		return lo
 	}
-	in.b = in.b[size:]
+	d.b = d.b[size:]
 	return int64(n)
 }
 
-func (in *input) record() *record {
-	r := &record{kind: Kind(in.b[0] & 15), nth: in.b[0] >> 4}
-	in.b = in.b[1:]
-	r.every = in.number(1, MostEvery)
-	const latest = math.MaxInt64 / 4 // a moment after which times can still be added
+// readRecord reads and validates one record. d.b must not be empty.
+func (d *decoder) readRecord() *record {
+	r := &record{kind: Kind(d.b[0] & 15), ordinal: d.b[0] >> 4}
+	d.b = d.b[1:]
+	r.every = d.readNumber(1, MostEvery)
+	const maxTime = math.MaxInt64 / 4 // leaves room to add durations without overflow
 	switch r.kind {
 	case Bucket:
-		r.count, r.at, r.used = in.number(1, MostTokens), in.number(0, latest), in.number(0, mostUnits)
+		r.refill, r.at, r.used = d.readNumber(1, MostTokens), d.readNumber(0, maxTime), d.readNumber(0, maxBucketUnits)
 	case Fixed:
-		r.at, r.used = in.number(0, latest/r.every-1), in.number(0, mostTaken)
+		r.at, r.used = d.readNumber(0, maxTime/r.every-1), d.readNumber(0, maxUsedTokens)
 	case Window:
-		n := in.number(1, slicesPerWindow+2)
+		n := d.readNumber(1, slicesPerWindow+2)
 		last := int64(0)
 		for i := range n {
-			s := slice{}
+			s := timeSlice{}
 			if i == 0 {
-				s.number = in.number(0, latest/r.length()-1)
+				s.index = d.readNumber(0, maxTime/r.sliceLength()-1)
 			} else {
-				s.number = last - in.number(1, max(last, 1))
+				s.index = last - d.readNumber(1, max(last, 1))
 			}
-			s.tokens = in.number(1, mostTaken)
-			if in.bad || s.number < 0 {
-				in.bad = true
+			s.tokens = d.readNumber(1, maxUsedTokens)
+			if d.failed || s.index < 0 {
+				d.failed = true
 				return r
 			}
-			r.taken, last = append(r.taken, s), s.number
+			r.window, last = append(r.window, s), s.index
 		}
 	default:
-		in.bad = true
+		d.failed = true
 	}
 	return r
 }

@@ -5,45 +5,46 @@ import (
 	"sort"
 )
 
-// Estimate answers questions about the values of a sketch.
+// Estimate answers quantile and rank queries on a snapshot of a digest.
 //
-// Half of a node's values count as smaller than its mean, and half as greater, at even distances up to the next node. A node of one value is that
-// value, and the sketch knows its least and greatest value.
+// Half of a node's values are assumed to lie below its mean and half above, evenly spaced towards the adjacent nodes. A node of
+// weight 1 is an exact value, and so are the minimum and the maximum.
 type Estimate struct {
-	nodes    []Node
-	before   []float64 // how many values the nodes before each have
-	min, max float64
-	all      float64
+	nodes        []Node
+	weightBefore []float64 // total weight of the nodes before each node
+	min, max     float64
+	totalWeight  float64
 }
 
-// Estimate reads the sketch for questions.
+// Estimate loads the digest's nodes for queries.
 func (d *Digest) Estimate() *Estimate {
-	e := &Estimate{nodes: d.Nodes(), min: d.Min, max: d.Max, all: float64(d.Count())}
-	e.before = make([]float64, len(e.nodes))
+	e := &Estimate{nodes: d.Nodes(), min: d.Min, max: d.Max, totalWeight: float64(d.Count())}
+	e.weightBefore = make([]float64, len(e.nodes))
 	for i := 1; i < len(e.nodes); i++ {
-		e.before[i] = e.before[i-1] + float64(e.nodes[i-1].Weight)
+		e.weightBefore[i] = e.weightBefore[i-1] + float64(e.nodes[i-1].Weight)
 	}
 	return e
 }
 
-// Count is how many values there are.
-func (e *Estimate) Count() float64 { return e.all }
+// Count returns the number of values in the digest.
+func (e *Estimate) Count() float64 { return e.totalWeight }
 
-// Nodes is how many nodes each question may go through.
+// Nodes returns the number of nodes, which bounds the work of a query.
 func (e *Estimate) Nodes() int { return len(e.nodes) }
 
-// Quantile is the value that a share of all values is smaller than, or NaN without values.
-func (e *Estimate) Quantile(share float64) float64 { return e.At(share * e.all) }
+// Quantile returns the estimated value below which the fraction q of all values lies, or NaN if the digest is empty.
+func (e *Estimate) Quantile(q float64) float64 { return e.At(q * e.totalWeight) }
 
-// inner are the half of a node's values that is next to the following node, without the value of a node that has one.
-func inner(n Node) float64 {
+// halfWeight returns the weight of n that is spread towards each adjacent node. It is 0 for a node of weight 1, whose value is
+// exact.
+func halfWeight(n Node) float64 {
 	if n.Weight == 1 {
 		return 0
 	}
 	return float64(n.Weight) / 2
 }
 
-// At is the value that so many others are smaller than, or NaN without values.
+// At returns the estimated value that is greater than rank other values, or NaN if the digest is empty.
 func (e *Estimate) At(rank float64) float64 {
 	if len(e.nodes) == 0 {
 		return math.NaN()
@@ -52,27 +53,27 @@ func (e *Estimate) At(rank float64) float64 {
 	switch {
 	case rank < 1:
 		return e.min
-	case rank >= e.all-1:
+	case rank >= e.totalWeight-1:
 		return e.max
 	case rank < float64(first.Weight)/2:
-		return between(e.min, float64(first.Weight)/2-rank, first.Mean, rank-1)
-	case e.all-rank <= float64(last.Weight)/2:
-		return between(last.Mean, e.all-rank-1, e.max, float64(last.Weight)/2-(e.all-rank))
+		return weightedMean(e.min, float64(first.Weight)/2-rank, first.Mean, rank-1)
+	case e.totalWeight-rank <= float64(last.Weight)/2:
+		return weightedMean(last.Mean, e.totalWeight-rank-1, e.max, float64(last.Weight)/2-(e.totalWeight-rank))
 	}
-	to := func(i int) float64 { return e.before[i+1] + inner(e.nodes[i+1]) }
+	to := func(i int) float64 { return e.weightBefore[i+1] + halfWeight(e.nodes[i+1]) }
 	i := sort.Search(len(e.nodes)-1, func(i int) bool { return rank < to(i) })
 	if i == len(e.nodes)-1 {
 		return last.Mean
 	}
 	n, next := e.nodes[i], e.nodes[i+1]
-	from := e.before[i+1] - inner(n)
+	from := e.weightBefore[i+1] - halfWeight(n)
 	if rank < from {
 		return n.Mean
 	}
-	return between(n.Mean, to(i)-rank, next.Mean, rank-from)
+	return weightedMean(n.Mean, to(i)-rank, next.Mean, rank-from)
 }
 
-// Below is how many values are smaller than one, and half of those that are equal.
+// Below returns the estimated number of values less than v, plus half of those equal to v, or NaN if the digest is empty.
 func (e *Estimate) Below(v float64) float64 {
 	switch {
 	case len(e.nodes) == 0:
@@ -80,54 +81,54 @@ func (e *Estimate) Below(v float64) float64 {
 	case v < e.min:
 		return 0
 	case v > e.max:
-		return e.all
+		return e.totalWeight
 	}
 	first, last := e.nodes[0], e.nodes[len(e.nodes)-1]
 	switch {
 	case v < first.Mean && v == e.min:
 		return 0.5
 	case v < first.Mean:
-		return part(v, e.min, 1, first.Mean, float64(first.Weight)/2)
+		return interpolate(v, e.min, 1, first.Mean, float64(first.Weight)/2)
 	case v > last.Mean && v == e.max:
-		return e.all - 0.5
+		return e.totalWeight - 0.5
 	case v > last.Mean:
-		return part(v, last.Mean, e.all-float64(last.Weight)/2, e.max, e.all-1)
+		return interpolate(v, last.Mean, e.totalWeight-float64(last.Weight)/2, e.max, e.totalWeight-1)
 	}
 	at := sort.Search(len(e.nodes), func(i int) bool { return e.nodes[i].Mean >= v })
 	after := sort.Search(len(e.nodes), func(i int) bool { return e.nodes[i].Mean > v })
 	switch {
 	case after == len(e.nodes):
-		return (e.before[at] + e.all) / 2
+		return (e.weightBefore[at] + e.totalWeight) / 2
 	case at < after:
-		return (e.before[at] + e.before[after]) / 2
+		return (e.weightBefore[at] + e.weightBefore[after]) / 2
 	}
 	n, previous := e.nodes[at], e.nodes[at-1]
-	return part(v, previous.Mean, e.before[at]-inner(previous), n.Mean, e.before[at]+inner(n))
+	return interpolate(v, previous.Mean, e.weightBefore[at]-halfWeight(previous), n.Mean, e.weightBefore[at]+halfWeight(n))
 }
 
-// part is the number that belongs to v, where one belongs to low and one to high, which is greater.
-func part(v, low, atLow, high, atHigh float64) float64 {
-	share := (v - low) / (high - low)
+// interpolate evaluates at v the line through (low, atLow) and (high, atHigh). high must be greater than low.
+func interpolate(v, low, atLow, high, atHigh float64) float64 {
+	fraction := (v - low) / (high - low)
 	if math.IsInf(high-low, 0) {
-		share = (v/2 - low/2) / (high/2 - low/2)
+		fraction = (v/2 - low/2) / (high/2 - low/2)
 	}
-	return atLow + float64((atHigh-atLow)*share)
+	return atLow + float64((atHigh-atLow)*fraction)
 }
 
-// tiny keeps sums from overflowing. As a power of two, it changes no digit.
-const tiny = 1.0 / (1 << 64)
+// sumScale scales values down so that their sum cannot overflow. It is a power of two, so the mantissas do not change.
+const sumScale = 1.0 / (1 << 64)
 
-// Mean is the mean of the values between two quantiles, or NaN without values.
+// Mean returns the trimmed mean of the values between the quantiles low and high, or NaN if there are none.
 func (e *Estimate) Mean(low, high float64) float64 {
-	from, to := math.Floor(e.all*low), math.Ceil(e.all*high)
+	from, to := math.Floor(e.totalWeight*low), math.Ceil(e.totalWeight*high)
 	before, count, sum := 0.0, 0.0, 0.0
 	for _, n := range e.nodes {
 		after := before + float64(n.Weight)
-		if within := min(after, to) - max(before, from); within > 0 {
-			sum += float64(n.Mean * tiny * within)
-			count += within
+		if overlap := min(after, to) - max(before, from); overlap > 0 {
+			sum += float64(n.Mean * sumScale * overlap)
+			count += overlap
 		}
 		before = after
 	}
-	return sum / count / tiny
+	return sum / count / sumScale
 }

@@ -86,7 +86,7 @@ func TestExtremes(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		for d.Count() < mostValues/2 {
+		for d.Count() < maxTotalWeight/2 {
 			if err := d.Add(d.Nodes()); err != nil {
 				t.Fatal(err)
 			}

@@ -27,17 +27,17 @@ func (t *Top) loadPacked() (*packedHeap, error) {
 		return t.packed, nil
 	}
 	h, _ := packedHeaps.Get().(*packedHeap)
-	b := append(h.bytes[:0], t.store.Part(t.heapAt(), t.heapAt()+t.heapBytes)...)
+	b := append(h.bytes[:0], t.store.Part(t.heapOffset(), t.heapOffset()+t.heapBytes)...)
 	starts, at := slices.Grow(h.starts[:0], t.k+1)[:t.k+1], 0
 	for i := range t.k {
 		if at > len(b)-slotSize {
-			return nil, errDamaged
+			return nil, errMalformed
 		}
 		starts[i] = int32(at)
 		at += slotSize + int(binary.LittleEndian.Uint32(b[at+8:]))
 	}
 	if at != len(b) {
-		return nil, errDamaged
+		return nil, errMalformed
 	}
 	starts[t.k] = int32(at)
 	*h = packedHeap{bytes: b, starts: starts, dirtyFrom: len(b)}
@@ -63,9 +63,9 @@ func (h *packedHeap) slot(i int) Slot {
 
 // find returns the index of an item, or -1. It searches all bytes for the fingerprint, which is faster than visiting the
 // slots.
-func (h *packedHeap) find(item []byte, print uint32) int {
+func (h *packedHeap) find(item []byte, fp uint32) int {
 	var pattern [4]byte
-	binary.LittleEndian.PutUint32(pattern[:], print)
+	binary.LittleEndian.PutUint32(pattern[:], fp)
 	for from := 0; ; {
 		n := bytes.Index(h.bytes[from:], pattern[:])
 		if n < 0 {
@@ -73,7 +73,7 @@ func (h *packedHeap) find(item []byte, print uint32) int {
 		}
 		i, isStart := slices.BinarySearch(h.starts, int32(from+n))
 		if isStart {
-			if s := h.slot(i); !s.free() && bytes.Equal(s.Item, item) {
+			if s := h.slot(i); !s.isEmpty() && bytes.Equal(s.Item, item) {
 				return i
 			}
 			i++
@@ -90,11 +90,11 @@ func (h *packedHeap) promote(s Slot) (expelled []byte) {
 	}
 	if at < 0 {
 		at = 0
-		if first := h.slot(0); !first.free() {
+		if first := h.slot(0); !first.isEmpty() {
 			expelled = append([]byte{}, first.Item...)
 		}
 	}
-	for from, k := at, len(h.starts)-1; ; { // the same steps as in Top.sink
+	for from, k := at, len(h.starts)-1; ; { // the same steps as in Top.siftDown
 		child := 2*at + 1
 		if child+1 < k && h.count(child) > h.count(child+1) {
 			child++
@@ -134,8 +134,8 @@ func (h *packedHeap) set(i int, s Slot) {
 // savePacked writes the changed part of the packed heap, and its length.
 func (t *Top) savePacked() {
 	if h := t.packed; h.dirtyFrom < h.dirtyTo {
-		t.store.Write(t.heapAt()+h.dirtyFrom, h.bytes[h.dirtyFrom:h.dirtyTo])
-		t.store.Write(heapBytesAt, binary.LittleEndian.AppendUint64(nil, uint64(len(h.bytes))))
+		t.store.Write(t.heapOffset()+h.dirtyFrom, h.bytes[h.dirtyFrom:h.dirtyTo])
+		t.store.Write(heapBytesOffset, binary.LittleEndian.AppendUint64(nil, uint64(len(h.bytes))))
 		h.dirtyFrom, h.dirtyTo = len(h.bytes), 0
 	}
 }

@@ -1,13 +1,15 @@
-// Package topk finds the most frequent items of a stream, with the hashes and sizes of RedisBloom's, so that lists can move between the two.
+// Package topk tracks the k most frequent items of a stream with the HeavyKeeper algorithm. It uses the hash functions and sizing
+// of RedisBloom, so that sketches can be exchanged with it.
 //
-// Items share cells, which belong to the item that came most often lately: others wear its count down, by chance. The items with the highest
-// counts are kept in a heap. The bytes are:
+// An item hashes to one cell in each row. A cell holds the fingerprint and count of one item. Other items that hash to the cell
+// decay its count at random, and take the cell over when the count reaches zero. The k items with the highest counts are kept in a
+// min-heap. The stored layout is as follows, with sizes in bytes and little-endian numbers:
 //
-//	header   version, 3 of 0, k, width, depth (4 bytes each), decay (8), bytes of the heap (8)
-//	cells    fingerprint and count of an item (4 bytes each), row by row
-//	heap     k items, the one with the lowest count first: fingerprint, count, length (4 bytes each), the item; what follows is not used
+//	header  version (1), zero (3), k (4), width (4), depth (4), decay (8), size of the heap (8)
+//	cells   depth rows of width cells, each a fingerprint (4) and a count (4)
+//	heap    k slots in heap order, each a fingerprint (4), a count (4), the item's length (4) and the item
 //
-// Numbers are little-endian.
+// Any bytes after the heap are unused.
 package topk
 
 import (
@@ -22,43 +24,44 @@ import (
 )
 
 const (
-	version     = 1
-	headerSize  = 32
-	heapBytesAt = 24 // offset of the heap's length in the header
-	cellSize    = 8
-	slotSize    = 12
-	// MostBytes is how large cells and items together may be.
+	version         = 1
+	headerSize      = 32
+	heapBytesOffset = 24 // offset of the heap's length in the header
+	cellSize        = 8
+	slotSize        = 12
+	// MostBytes is the maximum size of a sketch, including its cells and items.
 	MostBytes = 512 << 20
-	// MostItems is how many items a list may have: each new one is looked for in all of them.
+	// MostItems is the maximum k, because finding an item takes a linear search of the heap.
 	MostItems = 100_000
-	// MostRows is how many rows of cells there may be: an item is looked up in all of them.
+	// MostRows is the maximum depth, because adding an item visits every row.
 	MostRows = 256
-	// fingerprintSeed is RedisBloom's.
+	// fingerprintSeed is the hash seed that RedisBloom uses for fingerprints.
 	fingerprintSeed = 1919
 )
 
 var (
-	// ErrTooLarge says that a list would be larger than it may be.
-	ErrTooLarge = errors.New("the list would be too large")
-	errDamaged  = errors.New("malformed list of frequent items")
+	// ErrTooLarge is returned when the dimensions of a sketch are invalid, or its size would exceed MostBytes.
+	ErrTooLarge  = errors.New("the list would be too large")
+	errMalformed = errors.New("malformed list of frequent items")
 )
 
-// Slot is an item in the heap. Without a count it has none, unless it came 0 times.
+// Slot is an entry of the heap. Print is the fingerprint of Item. An unused slot is all zero, whereas an item that was added with
+// an increment of 0 has a fingerprint but no count.
 type Slot struct {
 	Print, Count uint32
 	Item         []byte
 }
 
-// Top is a list that was opened.
+// Top is an open top-k sketch. Cells are read and written in the store directly, and changes to the heap are buffered until Save.
 type Top struct {
 	Width, Depth uint32
 	Decay        float64
 	Heap         []Slot
 	heapBytes    int
-	changed      bool // the heap is not as the store has it
+	dirty        bool // Heap has unsaved changes
 	store        value.Store
 
-	// Used instead of Heap if that is nil.
+	// These fields are used instead of Heap if it is nil.
 	k      int
 	packed *packedHeap // nil until it is needed
 }
@@ -66,7 +69,7 @@ type Top struct {
 // K returns the number of slots in the heap.
 func (t *Top) K() int { return max(t.k, len(t.Heap)) }
 
-// Create makes an empty list in an empty store.
+// Create writes an empty sketch to s, which must be empty.
 func Create(s value.Store, k, width, depth uint32, decay float64) (*Top, error) {
 	if k == 0 || k > MostItems || width == 0 || depth == 0 || depth > MostRows || uint64(width)*uint64(depth) > (MostBytes-headerSize)/cellSize-uint64(k)*2 {
 		return nil, ErrTooLarge
@@ -76,7 +79,7 @@ func Create(s value.Store, k, width, depth uint32, decay float64) (*Top, error) 
 	return t, nil
 }
 
-func (t *Top) heapAt() int { return headerSize + int(t.Width)*int(t.Depth)*cellSize }
+func (t *Top) heapOffset() int { return headerSize + int(t.Width)*int(t.Depth)*cellSize }
 
 // save writes the header and the heap.
 func (t *Top) save() {
@@ -86,18 +89,18 @@ func (t *Top) save() {
 		heap = append(binary.LittleEndian.AppendUint32(heap, uint32(len(s.Item))), s.Item...)
 	}
 	t.heapBytes = len(heap)
-	t.store.Write(t.heapAt(), heap)
+	t.store.Write(t.heapOffset(), heap)
 	b := make([]byte, headerSize)
 	b[0] = version
 	for i, n := range []uint32{uint32(len(t.Heap)), t.Width, t.Depth} {
 		binary.LittleEndian.PutUint32(b[4*(i+1):], n)
 	}
 	binary.LittleEndian.PutUint64(b[16:], math.Float64bits(t.Decay))
-	binary.LittleEndian.PutUint64(b[heapBytesAt:], uint64(t.heapBytes))
+	binary.LittleEndian.PutUint64(b[heapBytesOffset:], uint64(t.heapBytes))
 	t.store.Write(0, b)
 }
 
-// Open reads a list.
+// Open reads the header of the sketch in s, and decodes its heap into Heap.
 func Open(s value.Store) (*Top, error) {
 	t, k, err := OpenHeader(s)
 	if err == nil {
@@ -109,60 +112,61 @@ func Open(s value.Store) (*Top, error) {
 	return t, nil
 }
 
-// OpenHeader reads the dimensions of a list of k items. It leaves Heap empty: Add, Has and Count then read only as much of
-// the heap as they need, and List must not be called.
+// OpenHeader reads only the header of the sketch in s, and also returns its k. It leaves Heap empty: Add, Has and Count then read
+// only as much of the heap as they need, and List must not be called.
 func OpenHeader(s value.Store) (t *Top, k uint32, err error) {
 	size := s.Size()
 	b := s.Part(0, headerSize)
 	if len(b) < headerSize || b[0] != version {
-		return nil, 0, errDamaged
+		return nil, 0, errMalformed
 	}
-	number := func(i int) uint32 { return binary.LittleEndian.Uint32(b[4*i:]) }
-	k, heapBytes := number(1), binary.LittleEndian.Uint64(b[heapBytesAt:])
-	t = &Top{Width: number(2), Depth: number(3), Decay: math.Float64frombits(binary.LittleEndian.Uint64(b[16:])), store: s}
+	uint32Field := func(i int) uint32 { return binary.LittleEndian.Uint32(b[4*i:]) }
+	k, heapBytes := uint32Field(1), binary.LittleEndian.Uint64(b[heapBytesOffset:])
+	t = &Top{Width: uint32Field(2), Depth: uint32Field(3), Decay: math.Float64frombits(binary.LittleEndian.Uint64(b[16:])), store: s}
 	if k == 0 || k > MostItems || t.Width == 0 || t.Depth == 0 || t.Depth > MostRows || uint64(t.Width)*uint64(t.Depth) > MostBytes/cellSize || heapBytes > MostBytes ||
-		uint64(t.heapAt())+heapBytes > uint64(size) || !(t.Decay > 0 && t.Decay <= 1) {
-		return nil, 0, errDamaged
+		uint64(t.heapOffset())+heapBytes > uint64(size) || !(t.Decay > 0 && t.Decay <= 1) {
+		return nil, 0, errMalformed
 	}
 	if heapBytes < uint64(k)*slotSize {
-		return nil, 0, errDamaged
+		return nil, 0, errMalformed
 	}
 	t.heapBytes, t.k = int(heapBytes), int(k)
 	return t, k, nil
 }
 
+// readHeap decodes the k stored slots into t.Heap.
 func (t *Top) readHeap(k uint32) error {
-	heap := bytes.Clone(t.store.Part(t.heapAt(), t.heapAt()+t.heapBytes))
+	heap := bytes.Clone(t.store.Part(t.heapOffset(), t.heapOffset()+t.heapBytes))
 	t.Heap = make([]Slot, 0, k)
 	for range k {
 		if len(heap) < slotSize {
-			return errDamaged
+			return errMalformed
 		}
 		slot := Slot{Print: binary.LittleEndian.Uint32(heap), Count: binary.LittleEndian.Uint32(heap[4:])}
 		n := binary.LittleEndian.Uint32(heap[8:])
 		if heap = heap[slotSize:]; uint64(n) > uint64(len(heap)) {
-			return errDamaged
+			return errMalformed
 		}
 		slot.Item, heap = heap[:n:n], heap[n:]
 		t.Heap = append(t.Heap, slot)
 	}
 	if len(heap) > 0 {
-		return errDamaged
+		return errMalformed
 	}
 	return nil
 }
 
 func fingerprint(item []byte) uint32 { return value.Murmur2(item, fingerprintSeed) }
 
-// find is the place of an item in the heap, or -1.
-func (t *Top) find(item []byte, print uint32) int {
+// find returns the index of item in the heap, or -1. fp is the item's fingerprint.
+func (t *Top) find(item []byte, fp uint32) int {
 	if t.Heap == nil {
 		if h, err := t.loadPacked(); err == nil {
-			return h.find(item, print)
+			return h.find(item, fp)
 		}
 	}
 	for i := range t.Heap {
-		if s := &t.Heap[i]; s.Print == print && !s.free() && bytes.Equal(s.Item, item) {
+		if s := &t.Heap[i]; s.Print == fp && !s.isEmpty() && bytes.Equal(s.Item, item) {
 			return i
 		}
 	}
@@ -177,34 +181,35 @@ func (t *Top) lowestCount() uint32 {
 	case t.packed != nil:
 		return t.packed.count(0)
 	}
-	return binary.LittleEndian.Uint32(t.store.Part(t.heapAt()+4, t.heapAt()+8))
+	return binary.LittleEndian.Uint32(t.store.Part(t.heapOffset()+4, t.heapOffset()+8))
 }
 
-func (s *Slot) free() bool { return s.Count == 0 && s.Print == 0 && len(s.Item) == 0 }
+func (s *Slot) isEmpty() bool { return s.Count == 0 && s.Print == 0 && len(s.Item) == 0 }
 
-// Has says whether an item is in the list.
+// Has reports whether item is among the top k.
 func (t *Top) Has(item []byte) bool { return t.find(item, fingerprint(item)) >= 0 }
 
-// cell is where the cell of an item in a row begins, and what it has.
-func (t *Top) cell(item []byte, row uint32) (at int, print, count uint32) {
+// readCell returns the offset and contents of the cell to which item hashes in the given row.
+func (t *Top) readCell(item []byte, row uint32) (at int, fp, count uint32) {
 	at = headerSize + (int(row)*int(t.Width)+int(value.Murmur2(item, row)%t.Width))*cellSize
 	b := t.store.Part(at, at+cellSize)
 	return at, binary.LittleEndian.Uint32(b), binary.LittleEndian.Uint32(b[4:])
 }
 
-// Count is how often an item came, or less.
-func (t *Top) Count(item []byte) (most uint32) {
-	print := fingerprint(item)
-	listed := t.find(item, print) >= 0
+// Count returns the estimated count of item, which may be too low.
+func (t *Top) Count(item []byte) (maxCount uint32) {
+	fp := fingerprint(item)
+	inHeap := t.find(item, fp) >= 0
 	for row := range t.Depth {
-		if _, p, count := t.cell(item, row); p == print && (!listed || count >= t.lowestCount()) {
-			most = max(most, count)
+		if _, p, count := t.readCell(item, row); p == fp && (!inHeap || count >= t.lowestCount()) {
+			maxCount = max(maxCount, count)
 		}
 	}
-	return most
+	return maxCount
 }
 
-// power is a number between 0 and 1 to the power of n. The conversions keep processors from joining operations, which would round differently.
+// power returns x to the power of n, for x between 0 and 1. The explicit conversions prevent fused operations, which would round
+// differently on some CPUs.
 func power(x float64, n uint32) float64 {
 	result := 1.0
 	for ; n > 0; n >>= 1 {
@@ -216,9 +221,10 @@ func power(x float64, n uint32) float64 {
 	return result
 }
 
-// wear lets another item come n times to a cell with a count. Each time the count falls by one, with a chance that is smaller the higher the
-// count is. left is how many times remain when it has reached 0. Instead of drawing for each time, it draws how many pass until the count falls.
-func (t *Top) wear(count, n uint32, random func() uint64) (rest, left uint32) {
+// applyDecay simulates n occurrences of an item in a cell that another item owns. Each occurrence decrements count with probability
+// Decay^count. It returns the new count and, if that is 0, the number of occurrences that remain, including the one that emptied
+// the cell. Instead of drawing a random number per occurrence, it draws the number of occurrences until the next decrement.
+func (t *Top) applyDecay(count, n uint32, random func() uint64) (newCount, remaining uint32) {
 	switch {
 	case t.Decay < 1:
 	case n < count:
@@ -228,15 +234,15 @@ func (t *Top) wear(count, n uint32, random func() uint64) (rest, left uint32) {
 	}
 	for n > 0 {
 		if chance := power(t.Decay, count); chance < 1 {
-			never := value.Ln(1 - chance)
-			passed := math.Inf(1)
-			if never < 0 {
-				passed = value.Ln(float64(random()>>11+1)/(1<<53)) / never
+			logMiss := value.Ln(1 - chance)
+			misses := math.Inf(1)
+			if logMiss < 0 {
+				misses = value.Ln(float64(random()>>11+1)/(1<<53)) / logMiss
 			}
-			if passed >= float64(n) {
+			if misses >= float64(n) {
 				return count, 0
 			}
-			n -= uint32(passed)
+			n -= uint32(misses)
 		}
 		if count--; count == 0 {
 			return 0, n
@@ -246,8 +252,8 @@ func (t *Top) wear(count, n uint32, random func() uint64) (rest, left uint32) {
 	return count, 0
 }
 
-// WearSteps estimates how often wear may lower the count of one cell when an item comes n times. A count c falls with the chance decay^c, so one far above
-// 1 / (1 - decay) hardly falls at all.
+// WearSteps estimates the maximum number of decrements of one cell when an item is added n times. A count c is decremented with
+// probability decay^c, so a count far above 1 / (1 - decay) hardly changes.
 func (t *Top) WearSteps(n uint32) int {
 	if t.Decay == 1 {
 		return 0
@@ -256,42 +262,43 @@ func (t *Top) WearSteps(n uint32) int {
 }
 
 // CellBytes returns the size of the cells.
-func (t *Top) CellBytes() int { return t.heapAt() - headerSize }
+func (t *Top) CellBytes() int { return t.heapOffset() - headerSize }
 
-// HeapBytes returns the size of the listed items, with their counts.
+// HeapBytes returns the stored size of the heap.
 func (t *Top) HeapBytes() int { return t.heapBytes }
 
-// Add lets an item come n times. It returns the item that has left the list for it, or nil. Save has to follow, once for all items.
+// Add counts n occurrences of item. It returns the item that this expels from the top k, or nil. The caller must call Save after
+// the last Add.
 func (t *Top) Add(item []byte, n uint32, random func() uint64) (expelled []byte, err error) {
-	if t.heapAt()+t.heapBytes+len(item) > MostBytes {
+	if t.heapOffset()+t.heapBytes+len(item) > MostBytes {
 		return nil, ErrTooLarge
 	}
-	print, most := fingerprint(item), uint32(0)
+	fp, maxCount := fingerprint(item), uint32(0)
 	for row := range t.Depth {
-		at, owner, count := t.cell(item, row)
-		before, was := count, owner
+		at, owner, count := t.readCell(item, row)
+		oldCount, oldOwner := count, owner
 		switch {
 		case count == 0:
-			owner, count = print, n
-		case owner == print:
+			owner, count = fp, n
+		case owner == fp:
 			count = uint32(min(uint64(count)+uint64(n), math.MaxUint32))
 		default:
-			rest, left := t.wear(count, n, random)
-			if count = rest; rest == 0 {
-				owner, count = print, left
+			newCount, remaining := t.applyDecay(count, n, random)
+			if count = newCount; newCount == 0 {
+				owner, count = fp, remaining
 			}
 		}
-		if owner == print {
-			most = max(most, count)
+		if owner == fp {
+			maxCount = max(maxCount, count)
 		}
-		if count != before || owner != was {
+		if count != oldCount || owner != oldOwner {
 			t.store.Write(at, binary.LittleEndian.AppendUint32(binary.LittleEndian.AppendUint32(nil, owner), count))
 		}
 	}
-	if most < t.lowestCount() {
+	if maxCount < t.lowestCount() {
 		return nil, nil
 	}
-	slot := Slot{Print: print, Count: most, Item: item}
+	slot := Slot{Print: fp, Count: maxCount, Item: item}
 	if t.Heap != nil {
 		return t.promote(slot), nil
 	}
@@ -304,7 +311,8 @@ func (t *Top) Add(item []byte, n uint32, random func() uint64) (expelled []byte,
 	return expelled, nil
 }
 
-// promote updates the count of an item in the heap, or replaces the item with the lowest count and returns that.
+// promote updates the count of s.Item if it is in the heap. Otherwise it replaces the item with the lowest count, and returns that
+// item, or nil if the slot was unused.
 func (t *Top) promote(s Slot) (expelled []byte) {
 	at := t.find(s.Item, s.Print)
 	switch {
@@ -315,27 +323,27 @@ func (t *Top) promote(s Slot) (expelled []byte) {
 	default:
 		at = 0
 		t.heapBytes += len(s.Item) - len(t.Heap[0].Item)
-		if !t.Heap[0].free() {
+		if !t.Heap[0].isEmpty() {
 			expelled = t.Heap[0].Item
 		}
 		t.Heap[0] = s
 	}
-	t.sink(at)
-	t.changed = true
+	t.siftDown(at)
+	t.dirty = true
 	return expelled
 }
 
-// Save stores what Add has changed in the list.
+// Save writes the changes that Add has made to the heap.
 func (t *Top) Save() {
 	if t.packed != nil {
 		t.savePacked()
-	} else if t.changed {
+	} else if t.dirty {
 		t.save()
 	}
 }
 
-// sink moves a slot whose count has grown down the heap.
-func (t *Top) sink(from int) {
+// siftDown restores the heap order after the count of the slot at index from has grown.
+func (t *Top) siftDown(from int) {
 	for at := from; ; {
 		child := 2*at + 1
 		if child+1 < len(t.Heap) && t.Heap[child].Count > t.Heap[child+1].Count {
@@ -352,23 +360,23 @@ func (t *Top) sink(from int) {
 	}
 }
 
-// List has the items that came, the most frequent ones first.
+// List returns the slots with a nonzero count, in descending order of count.
 func (t *Top) List() []Slot {
 	list := slices.DeleteFunc(slices.Clone(t.Heap), func(s Slot) bool { return s.Count == 0 })
 	slices.SortStableFunc(list, func(a, b Slot) int { return cmp.Compare(b.Count, a.Count) })
 	return list
 }
 
-// Cells are the bytes of all cells.
+// Cells returns the stored bytes of all cells.
 func (t *Top) Cells() []byte { return t.store.Part(t.CellsRange()) }
 
 // CellsRange returns the offsets of Cells in the store.
-func (t *Top) CellsRange() (from, to int) { return headerSize, t.heapAt() }
+func (t *Top) CellsRange() (from, to int) { return headerSize, t.heapOffset() }
 
-// Restore makes a list of its cells and its heap.
+// Restore writes a sketch with the given cells and heap to s, which must be empty.
 func Restore(s value.Store, width, depth uint32, decay float64, cells []byte, heap []Slot) error {
 	if uint64(width)*uint64(depth)*cellSize != uint64(len(cells)) {
-		return errDamaged
+		return errMalformed
 	}
 	t, err := Create(s, uint32(min(len(heap), math.MaxUint32)), width, depth, decay)
 	if err != nil {
@@ -378,8 +386,8 @@ func Restore(s value.Store, width, depth uint32, decay float64, cells []byte, he
 	for _, slot := range heap {
 		size += slotSize + len(slot.Item)
 	}
-	if !(decay > 0 && decay <= 1) || t.heapAt()+size > MostBytes {
-		return errDamaged
+	if !(decay > 0 && decay <= 1) || t.heapOffset()+size > MostBytes {
+		return errMalformed
 	}
 	t.store.Write(headerSize, cells)
 	t.Heap = heap

@@ -56,7 +56,7 @@ func TestWear(t *testing.T) {
 		top := &Top{Decay: x.decay}
 		var ours, theirs [2]float64
 		for range tries {
-			count, left := top.wear(x.count, x.n, r.Uint64)
+			count, left := top.applyDecay(x.count, x.n, r.Uint64)
 			ours[0] += float64(count)
 			ours[1] += float64(left)
 			if x.count == 1000 {

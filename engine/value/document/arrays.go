@@ -2,56 +2,57 @@ package document
 
 import "slices"
 
-// Insert puts elements, so many nodes one after the other, before the i-th of the array that dst has from a place on.
+// Insert inserts elements before index i of the array at dst[from:], which must be the last node in dst. nodes holds count
+// concatenated nodes.
 func Insert(dst []byte, from, i int, nodes []byte, count int) []byte {
 	n := Len(dst[from:])
-	dst = slices.Insert(dst, nth(dst, from, i), nodes...)
-	end(dst, from, n+count)
+	dst = slices.Insert(dst, elementOffset(dst, from, i), nodes...)
+	endContainer(dst, from, n+count)
 	return dst
 }
 
-// Cut keeps the elements from <= i < to of the array that dst has from a place on.
+// Cut trims the array at dst[at:] to the elements in the range [from, to). The array must be the last node in dst.
 func Cut(dst []byte, at, from, to int) []byte {
-	first, last := nth(dst, at, from), nth(dst, at, to)
+	first, last := elementOffset(dst, at, from), elementOffset(dst, at, to)
 	n := copy(dst[at+headerSize:], dst[first:last])
 	dst = dst[:at+headerSize+n]
-	end(dst, at, to-from)
+	endContainer(dst, at, to-from)
 	return dst
 }
 
-// Take removes the i-th element of the array that dst has from a place on.
+// Take removes element i from the array at dst[from:], which must be the last node in dst.
 func Take(dst []byte, from, i int) []byte {
-	n, first := Len(dst[from:]), nth(dst, from, i)
+	n, first := Len(dst[from:]), elementOffset(dst, from, i)
 	dst = slices.Delete(dst, first, first+Size(dst[first:]))
-	end(dst, from, n-1)
+	endContainer(dst, from, n-1)
 	return dst
 }
 
-// Element is the i-th element of an array.
+// Element returns element i of an array.
 func Element(node []byte, i int) []byte {
-	at := nth(node, 0, i)
+	at := elementOffset(node, 0, i)
 	return node[at : at+Size(node[at:])]
 }
 
-// Index is where the array has an equal value first, from <= i < to; -1: nowhere.
+// Index returns the index of the first array element in the range [from, to) that equals value, or -1.
 func Index(node, value []byte, from, to int) int {
 	return Open(node, &Budget{Legacy: true}).Index(0, value, from, to)
 }
 
-// Names calls yield with the names of an object's members.
+// Names calls yield with the name of each member of an object.
 func Names(node []byte, yield func(name []byte)) {
-	children(node, 0, func(name, _ int) bool {
-		yield(word(node[name:]))
+	forEachChild(node, 0, func(name, _ int) bool {
+		yield(readLengthPrefixed(node[name:]))
 		return true
 	})
 }
 
-// Each calls yield with each element, or each name and value.
+// Each calls yield for each child of a container. name is nil for array elements.
 func Each(node []byte, yield func(name, value []byte)) {
-	children(node, 0, func(name, value int) bool {
+	forEachChild(node, 0, func(name, value int) bool {
 		var n []byte
 		if name >= 0 {
-			n = word(node[name:])
+			n = readLengthPrefixed(node[name:])
 		}
 		yield(n, node[value:])
 		return true

@@ -8,17 +8,18 @@ import (
 	"sync"
 )
 
-// strconv.ParseFloat needs some 15 µs for a subnormal number, and for a long one with a large exponent that lies near the middle between two floats.
-// An array of those would block a shard for minutes. decimalParser gives the same, correctly rounded results by integer arithmetic.
+// decimalParser converts decimal numbers to correctly rounded floats by integer arithmetic. It replaces strconv.ParseFloat where
+// that takes about 15 µs: for subnormal numbers, and for long numbers with a large exponent that are nearly halfway between two
+// floats. An array of those could block a shard for minutes.
 type decimalParser struct {
 	numerator, quotient, remainder, chunk big.Int
 	float                                 big.Float
 }
 
 const (
-	maxDecimalText     = 300 // longer numbers take little time for their size
-	maxDecimalExponent = 700 // beyond it, a number is 0 or too large
-	fastDigits         = 19  // fit in 64 bits
+	maxDecimalText     = 300 // strconv is fast enough on longer numbers, relative to their size
+	maxDecimalExponent = 700 // beyond it, a number underflows or overflows
+	fastDigits         = 19  // this many digits always fit in a uint64
 )
 
 var powersOfTen = sync.OnceValue(func() []*big.Int {
@@ -29,8 +30,8 @@ var powersOfTen = sync.OnceValue(func() []*big.Int {
 	return powers
 })
 
-// float converts a valid JSON number. ok is false if it is too large.
-func (p *parser) float(text string) (f float64, ok bool) {
+// parseFloat converts a syntactically valid JSON number. ok is false on overflow.
+func (p *parser) parseFloat(text string) (f float64, ok bool) {
 	digits, exponent, slow := splitSlowDecimal(text)
 	if !slow {
 		f, err := strconv.ParseFloat(text, 64)
@@ -46,7 +47,7 @@ func (p *parser) float(text string) (f float64, ok bool) {
 	return f, !math.IsInf(f, 0)
 }
 
-// splitSlowDecimal returns a number as digits times a power of ten, without its sign, if strconv may be slow for it.
+// splitSlowDecimal reports whether strconv may be slow for text. If so, it returns the number's magnitude as digits × 10^exponent.
 func splitSlowDecimal(text string) (digits string, exponent int, slow bool) {
 	at := strings.LastIndexAny(text, "eE")
 	if at < 0 || len(text) > maxDecimalText {
@@ -66,7 +67,7 @@ func (d *decimalParser) convert(digits string, exponent int) float64 {
 	n, powers := d.numerator.SetUint64(0), powersOfTen()
 	for len(digits) > 0 {
 		size := min(len(digits), fastDigits)
-		chunk, _ := strconv.ParseUint(digits[:size], 10, 64) // they are digits
+		chunk, _ := strconv.ParseUint(digits[:size], 10, 64) // the digits have been validated
 		n.Add(d.quotient.Mul(n, powers[size]), d.chunk.SetUint64(chunk))
 		digits = digits[size:]
 	}
@@ -74,7 +75,8 @@ func (d *decimalParser) convert(digits string, exponent int) float64 {
 	if exponent >= 0 {
 		d.quotient.Mul(n, powers[exponent])
 	} else {
-		// The quotient gets more bits than a float has. Its lowest bit records a remainder, so that it is rounded correctly.
+		// The quotient has more bits than a float64. Its lowest bit records whether there is a remainder, so that it rounds
+		// correctly.
 		shift = max(62+powers[-exponent].BitLen()-n.BitLen(), 0)
 		d.quotient.QuoRem(n.Lsh(n, uint(shift)), powers[-exponent], &d.remainder)
 		if d.remainder.Sign() != 0 {

@@ -192,7 +192,7 @@ func TestLimitsOfExpressions(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		work := mostWork - 2_000_000
+		work := maxWork - 2_000_000
 		if _, _, err := path.Project(doc, &work); err != ErrWork {
 			t.Errorf("%.30s: %v, after %d", text, err, work)
 		}
@@ -326,8 +326,8 @@ func TestLimits(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		work := mostWork / 2
-		if _, err := path.Find(doc, &work); err != nil && err != ErrWork || work > 2*mostWork {
+		work := maxWork / 2
+		if _, err := path.Find(doc, &work); err != nil && err != ErrWork || work > 2*maxWork {
 			t.Errorf("%.30s: %v, after %d", text, err, work)
 		}
 	}

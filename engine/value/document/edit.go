@@ -5,25 +5,26 @@ import (
 	"slices"
 )
 
-// ErrTooLarge says that a change would make a document larger than it may be, or deeper.
+// ErrTooLarge is returned when a change would make a document exceed MostBytes or, under the legacy rules, MostDepth.
 var ErrTooLarge = errors.New("the document would be too large or too deep")
 
-// ErrTooDeep reports that a change would make a document deeper than it may be. The legacy rules report ErrTooLarge instead.
+// ErrTooDeep is returned when a change would make a document exceed MostDepth. The legacy rules return ErrTooLarge instead.
 var ErrTooDeep = errors.New("recursion limit exceeded")
 
-// Change changes the node that dst has from a place on, up to its end, and returns dst. If keep is false, the node is removed.
+// A Change modifies the node at dst[from:], which is the last node in dst, and returns the updated dst. i is the node's index in
+// the list of offsets being edited. If keep is false, the node is removed.
 type Change func(i int, dst []byte, from int) (_ []byte, keep bool)
 
-// Edit copies a document and changes the given places, each once. A place within another one is changed first. i is the number of a place in the
-// sorted list of all; Places makes such a list. Without a node left, the result is empty.
-func Edit(doc []byte, places []int, change Change) ([]byte, error) {
-	e := editor{doc: doc, places: places, change: change, depth: depth}
+// Edit returns a copy of doc in which change has been applied to the node at each offset. The offsets must be sorted and distinct,
+// as Places returns them. A nested node is changed before the node that contains it. The result is empty if the root is removed.
+func Edit(doc []byte, offsets []int, change Change) ([]byte, error) {
+	e := editor{doc: doc, offsets: offsets, change: change, depthOf: nestingDepth}
 	return e.run(0)
 }
 
-// run edits a node that so many containers are around.
+// run returns the edited copy of e.doc, or nil if its root is removed. level is the number of containers that enclose e.doc.
 func (e *editor) run(level int) ([]byte, error) {
-	out, keep := e.copy(make([]byte, 0, len(e.doc)+len(e.doc)/8+64), 0, level)
+	out, keep := e.copyNode(make([]byte, 0, len(e.doc)+len(e.doc)/8+64), 0, level)
 	if !keep {
 		return nil, nil
 	}
@@ -33,62 +34,65 @@ func (e *editor) run(level int) ([]byte, error) {
 	return out, nil
 }
 
-// Places sorts places and leaves out those that are there twice.
+// Places returns a sorted copy of the offsets in found, without duplicates.
 func Places(found []int) []int {
-	places := slices.Clone(found)
-	slices.Sort(places)
-	return slices.Compact(places)
+	offsets := slices.Clone(found)
+	slices.Sort(offsets)
+	return slices.Compact(offsets)
 }
 
-// Outermost leaves out the sorted places that lie within others.
-func Outermost(doc []byte, places []int) []int {
-	return Open(doc, &Budget{Legacy: true}).Outermost(slices.Clone(places))
+// Outermost returns those of the sorted offsets whose nodes are not nested in the node at another of them.
+func Outermost(doc []byte, offsets []int) []int {
+	return Open(doc, &Budget{Legacy: true}).Outermost(slices.Clone(offsets))
 }
 
+// editor holds the state of an edit that copies a document in memory.
 type editor struct {
-	doc    []byte
-	places []int
-	next   int
-	change Change
-	depth  func(changed []byte) int // of a node that has been changed, as far as it is new
+	doc     []byte
+	offsets []int
+	next    int // index of the first offset that has not been visited
+	change  Change
+	depthOf func(changed []byte) int // returns the nesting depth of the new parts of a changed node
 
 	tooDeep  bool
-	tooLarge bool // or too deep: then the rest is not copied
+	tooLarge bool // also set with tooDeep; stops the copying
 }
 
-// depth is how many levels of containers a node has.
-func depth(node []byte) (most int) {
+// nestingDepth returns the number of container levels in node, which is 0 for a scalar. It stops early once the result exceeds
+// MostDepth.
+func nestingDepth(node []byte) (deepest int) {
 	if !isContainer(KindOf(node)) {
 		return 0
 	}
-	children(node, 0, func(_, value int) bool {
-		most = max(most, depth(node[value:]))
-		return most < MostDepth
+	forEachChild(node, 0, func(_, value int) bool {
+		deepest = max(deepest, nestingDepth(node[value:]))
+		return deepest < MostDepth
 	})
-	return most + 1
+	return deepest + 1
 }
 
-// copy appends the node at a place, changed, which so many containers are around.
-func (e *editor) copy(dst []byte, at, level int) ([]byte, bool) {
+// copyNode appends the node at offset at to dst, with the changes to it and its descendants applied. level is the number of
+// containers that enclose the node. It returns false if the node is to be removed.
+func (e *editor) copyNode(dst []byte, at, level int) ([]byte, bool) {
 	last := at + Size(e.doc[at:])
-	if e.next == len(e.places) || e.places[e.next] >= last {
+	if e.next == len(e.offsets) || e.offsets[e.next] >= last {
 		return append(dst, e.doc[at:last]...), true
 	}
-	mine := -1
-	if e.places[e.next] == at {
-		mine = e.next
+	index := -1
+	if e.offsets[e.next] == at {
+		index = e.next
 		e.next++
 	}
 	from := len(dst)
-	if e.next < len(e.places) && e.places[e.next] < last {
-		dst = begin(dst, KindOf(e.doc[at:]))
+	if e.next < len(e.offsets) && e.offsets[e.next] < last {
+		dst = beginContainer(dst, KindOf(e.doc[at:]))
 		count := 0
-		children(e.doc, at, func(name, value int) bool {
+		forEachChild(e.doc, at, func(name, value int) bool {
 			start, keep := len(dst), false
 			if name >= 0 {
 				dst = append(dst, e.doc[name:value]...)
 			}
-			if dst, keep = e.copy(dst, value, level+1); keep {
+			if dst, keep = e.copyNode(dst, value, level+1); keep {
 				count++
 			} else {
 				dst = dst[:start]
@@ -96,61 +100,61 @@ func (e *editor) copy(dst []byte, at, level int) ([]byte, bool) {
 			e.tooLarge = e.tooLarge || len(dst) > MostBytes
 			return !e.tooLarge
 		})
-		end(dst, from, count)
+		endContainer(dst, from, count)
 	} else {
 		dst = append(dst, e.doc[at:last]...)
 	}
-	if mine < 0 {
+	if index < 0 {
 		return dst, true
 	}
 	if e.tooLarge {
 		return dst, true
 	}
-	dst, keep := e.change(mine, dst, from)
-	e.tooDeep = keep && level+e.depth(dst[from:]) > MostDepth
+	dst, keep := e.change(index, dst, from)
+	e.tooDeep = keep && level+e.depthOf(dst[from:]) > MostDepth
 	e.tooLarge = e.tooDeep
 	return dst, keep
 }
 
-// Replace is a Change to another node.
+// Replace returns a Change that replaces its target with node.
 func Replace(node []byte) Change {
 	return func(_ int, dst []byte, from int) ([]byte, bool) { return append(dst[:from], node...), true }
 }
 
-// Remove is a Change that removes a place.
+// Remove is a Change that removes its target.
 func Remove(_ int, dst []byte, from int) ([]byte, bool) { return dst[:from], false }
 
-// Add appends a member to the object that dst has from a place on.
+// Add appends a member to the object at dst[from:], which must be the last node in dst.
 func Add(dst []byte, from int, name, node []byte) []byte {
 	n := Len(dst[from:])
-	dst = append(appendWord(dst, name), node...)
-	end(dst, from, n+1)
+	dst = append(appendLengthPrefixed(dst, name), node...)
+	endContainer(dst, from, n+1)
 	return dst
 }
 
-// Members says of each of the sorted places whether the node there is a member of an object.
-func Members(doc []byte, places []int) []bool {
-	list, next := make([]bool, len(places)), 0
-	var look func(at int)
-	look = func(at int) {
+// Members reports, for each of the sorted offsets, whether the node there is a member of an object.
+func Members(doc []byte, offsets []int) []bool {
+	isMember, next := make([]bool, len(offsets)), 0
+	var visit func(at int)
+	visit = func(at int) {
 		if !isContainer(KindOf(doc[at:])) {
 			return
 		}
-		children(doc, at, func(name, value int) bool {
+		forEachChild(doc, at, func(name, value int) bool {
 			last := value + Size(doc[value:])
-			if next < len(places) && places[next] == value {
-				list[next] = name >= 0
+			if next < len(offsets) && offsets[next] == value {
+				isMember[next] = name >= 0
 				next++
 			}
-			if next < len(places) && places[next] < last {
-				look(value)
+			if next < len(offsets) && offsets[next] < last {
+				visit(value)
 			}
-			return next < len(places)
+			return next < len(offsets)
 		})
 	}
-	if len(places) > 0 && places[0] == 0 {
+	if len(offsets) > 0 && offsets[0] == 0 {
 		next++
 	}
-	look(0)
-	return list
+	visit(0)
+	return isMember
 }

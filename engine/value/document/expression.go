@@ -2,13 +2,13 @@ package document
 
 import "strings"
 
-// An expression is one of four things: a literal, a path, a condition in parentheses, or a call. Operators are calls too.
+// An expression is a literal, a path, a parenthesized condition, or a function call. Arithmetic operators are represented as calls.
 type expression struct {
-	literal [][]byte // one node
-	pattern *pattern // of the literal, where it is used as a regular expression
+	literal [][]byte // holds exactly one node
+	pattern *pattern // the compiled literal, if it is used as a regular expression
 
-	here  bool // the path begins at the value that a condition looks at (@), not at the document ($)
-	steps []step
+	relative bool // the path starts at the value being filtered (@) rather than at the root ($)
+	steps    []step
 
 	test *condition
 
@@ -16,28 +16,32 @@ type expression struct {
 	args []*expression
 }
 
-// A result is the values of an expression. It has none if a path selects nothing, or if a call cannot be evaluated: that is not an error.
+// A result holds the values of an expression. It is empty if a path selects nothing or a call cannot be evaluated, neither of which
+// is an error.
 type result struct {
 	nodes [][]byte
-	list  bool // a function has made the nodes, and other functions take them as the elements of one array
+	list  bool // the nodes were produced by a function, and other functions treat them as the elements of one array
 }
 
-func (e *expression) isText() bool { return e.literal != nil && KindOf(e.literal[0]) == String }
-
-// expression reads sums of products; nil: it is wrong.
-func (p *pathParser) expression() *expression {
-	return p.operations("+-", func() *expression { return p.operations("*/%", p.signed) })
+func (e *expression) isStringLiteral() bool {
+	return e.literal != nil && KindOf(e.literal[0]) == String
 }
 
-// operations reads operands with the given operators between them, which bind from the left.
-func (p *pathParser) operations(signs string, operand func() *expression) *expression {
+// parseExpression parses an arithmetic expression, in which *, / and % bind more tightly than + and -. Like the other parse methods
+// that return a pointer, it records an error in p.err and returns nil on failure.
+func (p *pathParser) parseExpression() *expression {
+	return p.parseBinary("+-", func() *expression { return p.parseBinary("*/%", p.parseUnary) })
+}
+
+// parseBinary parses a sequence of operands separated by left-associative operators, each of which is a byte of symbols.
+func (p *pathParser) parseBinary(symbols string, operand func() *expression) *expression {
 	left := operand()
 	for left != nil {
-		if p.blanks(); p.at == len(p.text) || strings.IndexByte(signs, p.text[p.at]) < 0 {
+		if p.skipBlanks(); p.pos == len(p.text) || strings.IndexByte(symbols, p.text[p.pos]) < 0 {
 			break
 		}
-		call := arithmetic(p.text[p.at])
-		p.at++
+		call := arithmeticFunc(p.text[p.pos])
+		p.pos++
 		right := operand()
 		if right == nil {
 			return nil
@@ -47,117 +51,118 @@ func (p *pathParser) operations(signs string, operand func() *expression) *expre
 	return left
 }
 
-// signed reads an operand with any signs before it.
-func (p *pathParser) signed() *expression {
-	p.blanks()
-	digit := p.at+1 < len(p.text) && p.text[p.at+1] >= '0' && p.text[p.at+1] <= '9'
+// parseUnary parses an operand with its leading signs and trailing method calls.
+func (p *pathParser) parseUnary() *expression {
+	p.skipBlanks()
+	digit := p.pos+1 < len(p.text) && p.text[p.pos+1] >= '0' && p.text[p.pos+1] <= '9'
 	factor := int64(1)
 	switch {
-	case !digit && p.take('-'):
+	case !digit && p.accept('-'):
 		factor = -1
-	case !p.take('+'):
-		return p.methods(p.operand())
+	case !p.accept('+'):
+		return p.parseMethodCalls(p.parseOperand())
 	}
-	if !p.nest() {
+	if !p.enterNested() {
 		return nil
 	}
-	defer func() { p.nested-- }()
-	in := p.signed()
-	if in == nil {
+	defer func() { p.nesting-- }()
+	inner := p.parseUnary()
+	if inner == nil {
 		return nil
 	}
-	return &expression{call: arithmetic('*'), args: []*expression{in, {literal: [][]byte{AppendInt(nil, factor)}}}}
+	return &expression{call: arithmeticFunc('*'), args: []*expression{inner, {literal: [][]byte{AppendInt(nil, factor)}}}}
 }
 
-// methods reads the calls that follow an operand: a.f(b) is f(a, b), and a~ is keys(a).
-func (p *pathParser) methods(e *expression) *expression {
-	if e != nil && p.take('~') {
+// parseMethodCalls parses the method calls that follow the operand e. a.f(b) means f(a, b), and a~ means keys(a).
+func (p *pathParser) parseMethodCalls(e *expression) *expression {
+	if e != nil && p.accept('~') {
 		return &expression{call: functions["keys"], args: []*expression{e}}
 	}
-	for e != nil && p.is('.') && p.functionAt(p.at+1) != "" {
-		p.at++
-		e = p.call(e)
+	for e != nil && p.nextIs('.') && p.functionNameAt(p.pos+1) != "" {
+		p.pos++
+		e = p.parseCall(e)
 	}
 	return e
 }
 
-func (p *pathParser) operand() *expression {
+// parseOperand parses a path, a parenthesized condition or expression, a function call, or a literal.
+func (p *pathParser) parseOperand() *expression {
 	switch {
-	case p.at == len(p.text):
+	case p.pos == len(p.text):
 		p.fail("a condition ends too early")
-	case p.is('@') || p.is('$'):
-		e := &expression{here: p.is('@')}
-		if p.at++; p.steps(&e.steps) {
+	case p.nextIs('@') || p.nextIs('$'):
+		e := &expression{relative: p.nextIs('@')}
+		if p.pos++; p.parseSteps(&e.steps) {
 			return e
 		}
-	case p.take('('):
-		c := p.condition()
-		switch p.blanks(); {
+	case p.accept('('):
+		c := p.parseCondition()
+		switch p.skipBlanks(); {
 		case c == nil:
-		case !p.take(')'):
+		case !p.accept(')'):
 			p.fail("expected )")
-		case c.op == exists:
+		case c.op == opExists:
 			return c.a
 		default:
 			return &expression{test: c}
 		}
-	case p.functionAt(p.at) != "":
-		return p.call()
+	case p.functionNameAt(p.pos) != "":
+		return p.parseCall()
 	default:
-		if node, ok := p.literal(nil); ok {
+		if node, ok := p.parseLiteral(nil); ok {
 			return &expression{literal: [][]byte{node}}
 		}
 	}
 	return nil
 }
 
-// literal appends a JSON value. Strings may have single quotation marks, except within objects.
-func (p *pathParser) literal(dst []byte) ([]byte, bool) {
+// parseLiteral parses a JSON value, and appends its node to dst. Strings may be in single quotes, except within objects.
+func (p *pathParser) parseLiteral(dst []byte) ([]byte, bool) {
 	switch {
-	case p.is('"') || p.is('\''):
-		text, ok := p.quoted()
+	case p.nextIs('"') || p.nextIs('\''):
+		text, ok := p.parseQuoted()
 		return AppendString(dst, text), ok
-	case p.take('['):
+	case p.accept('['):
 		from, count := len(dst), 0
-		dst = begin(dst, Array)
-		ok := p.list(']', func() (ok bool) {
+		dst = beginContainer(dst, Array)
+		ok := p.parseList(']', func() (ok bool) {
 			count++
-			dst, ok = p.literal(dst)
+			dst, ok = p.parseLiteral(dst)
 			return ok
 		})
 		if ok {
-			end(dst, from, count)
+			endContainer(dst, from, count)
 		}
 		return dst, ok
 	}
-	in := parser{text: p.text, at: p.at, dst: dst, most: MostBytes}
-	if !in.value(mostTests) {
+	jsonParser := parser{text: p.text, pos: p.pos, dst: dst, maxSize: MostBytes}
+	if !jsonParser.parseValue(maxPathNesting) {
 		return nil, p.fail("expected a value")
 	}
-	p.at = in.at
-	return in.dst, true
+	p.pos = jsonParser.pos
+	return jsonParser.dst, true
 }
 
-// list reads items with commas between them, up to a closing bracket.
-func (p *pathParser) list(closing byte, item func() bool) bool {
-	if !p.nest() {
+// parseList parses comma-separated items up to and including the closing bracket. It calls item to parse each of them.
+func (p *pathParser) parseList(closing byte, item func() bool) bool {
+	if !p.enterNested() {
 		return false
 	}
-	defer func() { p.nested-- }()
-	if p.blanks(); p.take(closing) {
+	defer func() { p.nesting-- }()
+	if p.skipBlanks(); p.accept(closing) {
 		return true
 	}
 	for item() {
-		if p.blanks(); !p.take(',') {
-			return p.take(closing) || p.fail("expected "+string(rune(closing)))
+		if p.skipBlanks(); !p.accept(',') {
+			return p.accept(closing) || p.fail("expected "+string(rune(closing)))
 		}
-		p.blanks()
+		p.skipBlanks()
 	}
 	return false
 }
 
-// functionAt returns the name at a byte of the text if a parenthesis follows it.
-func (p *pathParser) functionAt(from int) string {
+// functionNameAt returns the lower-case name at offset from if an opening parenthesis follows it, and "" otherwise.
+func (p *pathParser) functionNameAt(from int) string {
 	to := from
 	for to < len(p.text) && p.text[to] >= 'a' && p.text[to] <= 'z' {
 		to++
@@ -168,106 +173,108 @@ func (p *pathParser) functionAt(from int) string {
 	return string(p.text[from:to])
 }
 
-// call reads a function's name and its arguments, which follow the given ones.
-func (p *pathParser) call(args ...*expression) *expression {
-	name := p.functionAt(p.at)
+// parseCall parses a function's name and argument list. The parsed arguments are appended to args, which holds the receiver of a
+// method call.
+func (p *pathParser) parseCall(args ...*expression) *expression {
+	name := p.functionNameAt(p.pos)
 	if functions[name] == nil {
 		p.fail("unknown function")
 		return nil
 	}
-	p.at += len(name) + 1
-	if !p.list(')', func() bool {
-		args = append(args, p.expression())
+	p.pos += len(name) + 1
+	if !p.parseList(')', func() bool {
+		args = append(args, p.parseExpression())
 		return args[len(args)-1] != nil
 	}) {
 		return nil
 	}
 	e := &expression{call: functions[name], args: args}
-	if (name == "match" || name == "search") && len(args) == 2 && args[1].isText() {
-		compiled := p.pattern(anchored(Text(args[1].literal[0]), name == "match"))
+	if (name == "match" || name == "search") && len(args) == 2 && args[1].isStringLiteral() {
+		compiled := p.compilePattern(anchored(Text(args[1].literal[0]), name == "match"))
 		if compiled == nil {
 			return nil
 		}
-		e.call = matching(name == "match", compiled)
+		e.call = matchFunc(name == "match", compiled)
 	}
 	return e
 }
 
-// evaluate computes an expression for the value at a place of the document.
+// evaluate computes e, with @ bound to the node at offset at.
 func (f *finder) evaluate(e *expression, at int) result {
 	switch {
 	case e.literal != nil:
 		return result{nodes: e.literal}
-	case f.Work > mostWork:
+	case f.Work > maxWork:
 		return result{}
 	case e.test != nil:
-		return truth(f.meets(e.test, at))
+		return boolResult(f.evaluateCondition(e.test, at))
 	case e.call != nil:
 		args := make([]result, len(e.args))
 		for i, arg := range e.args {
 			args[i] = f.evaluate(arg, at)
 		}
-		if f.Work += workOfCall + len(args); f.Work > mostWork {
+		if f.Work += workPerCall + len(args); f.Work > maxWork {
 			return result{}
 		}
 		return e.call(f, args)
 	}
-	if !e.here {
-		return f.fromRoot(e)
+	if !e.relative {
+		return f.evaluateRootPath(e)
 	}
-	return f.operands(at, e.steps)
+	return f.evaluatePath(at, e.steps)
 }
 
-// operands returns the nodes that steps select from an offset on.
-func (f *finder) operands(at int, steps []step) result {
-	places, last := f.places, f.last
-	f.places, f.last = nil, nil
+// evaluatePath returns the nodes that steps select, starting from the node at offset at.
+func (f *finder) evaluatePath(at int, steps []step) result {
+	offsets, last := f.offsets, f.lastPattern
+	f.offsets, f.lastPattern = nil, nil
 	f.walk(at, steps)
-	found := f.places
-	f.places, f.last = places, last
-	if f.Work += workOfNode * max(len(found)-1, 0); f.Work > mostWork || !f.Hold(sliceSize*len(found)) {
+	found := f.offsets
+	f.offsets, f.lastPattern = offsets, last
+	if f.Work += workPerNode * max(len(found)-1, 0); f.Work > maxWork || !f.Hold(sliceSize*len(found)) {
 		return result{}
 	}
 	nodes := make([][]byte, len(found))
-	for i, place := range found {
-		nodes[i] = f.operand(place)
+	for i, offset := range found {
+		nodes[i] = f.operandAt(offset)
 	}
 	return result{nodes: nodes}
 }
 
-// cachedResult is the result of a path that begins with $, and the work that it took.
+// cachedResult is the result of a path that begins with $, and the work that its evaluation took.
 type cachedResult struct {
 	result
 	work int
 }
 
-// maxCached is how much memory a cachedResult may take, in bytes.
-const maxCached = 1 << 10
+// maxCachedBytes is the maximum memory of a cachedResult.
+const maxCachedBytes = 1 << 10
 
-// fromRoot evaluates a path that begins with $. A condition has the same result for every value, so the path is followed once if that result is small.
-func (f *finder) fromRoot(e *expression) result {
-	cached, ok := f.fromRoots[e]
+// evaluateRootPath evaluates a path that begins with $. Its result is the same for every value that a condition tests, so a small
+// result is cached.
+func (f *finder) evaluateRootPath(e *expression) result {
+	cached, ok := f.rootResults[e]
 	switch {
 	case ok && !f.Legacy:
 		f.Work++
 		return cached.result
-	case ok && f.Work+cached.work <= mostWork: // the legacy rules count the work each time
+	case ok && f.Work+cached.work <= maxWork: // the legacy rules count the work each time
 		f.Work += cached.work
 		return cached.result
 	}
 	work, memory := f.Work, f.memory
-	r := f.operands(0, e.steps)
-	if f.memory-memory <= maxCached && sliceSize*len(r.nodes) <= maxCached && f.Work <= mostWork {
-		if f.fromRoots == nil {
-			f.fromRoots = map[*expression]cachedResult{}
+	r := f.evaluatePath(0, e.steps)
+	if f.memory-memory <= maxCachedBytes && sliceSize*len(r.nodes) <= maxCachedBytes && f.Work <= maxWork {
+		if f.rootResults == nil {
+			f.rootResults = map[*expression]cachedResult{}
 		}
-		f.fromRoots[e] = cachedResult{r, f.Work - work}
+		f.rootResults[e] = cachedResult{r, f.Work - work}
 	}
 	return r
 }
 
-// The work of expressions, in values that a path looks at. It bounds their memory too.
+// The cost of expressions, in the units of Budget.Work. It also bounds their memory.
 const (
-	workOfCall = 4
-	workOfNode = 4 // for each node in a result
+	workPerCall = 4
+	workPerNode = 4 // per node in a result
 )

@@ -6,68 +6,71 @@ import (
 	"slices"
 )
 
-// condition is what stands between ?( and ): of two others, of one, or a comparison of two expressions.
+// condition is a Boolean expression of a filter, as in [?(…)]: a logical operation, a comparison of two expressions, or a test for
+// existence.
 type condition struct {
 	op          operator
-	left, right *condition  // of and, or and not, which has only left
-	a, b        *expression // of comparisons, and of exists, which has only a
+	left, right *condition  // operands of opAnd and opOr; opNot has only left
+	a, b        *expression // operands of a comparison; opExists has only a
 }
 
 type operator uint8
 
 const (
-	and operator = iota
-	or
-	not
-	exists
-	equal
-	unequal
-	less
-	atMost
-	more
-	atLeast
-	matches
-	among
-	notAmong
-	subsetOf
-	anyOf
-	noneOf
-	hasSize
-	isEmpty
+	opAnd operator = iota
+	opOr
+	opNot
+	opExists
+	opEqual
+	opNotEqual
+	opLess
+	opLessEqual
+	opGreater
+	opGreaterEqual
+	opMatches
+	opIn
+	opNotIn
+	opSubsetOf
+	opAnyOf
+	opNoneOf
+	opSize
+	opEmpty
 )
 
-// operators are tried in this order, so one that begins another stands after it.
+// operators lists the comparison operators in the order in which the parser tries them. An operator must precede any operator that
+// is a prefix of it.
 var operators = []struct {
 	text string
 	op   operator
 }{
-	{"==", equal}, {"!=", unequal}, {"<=", atMost}, {">=", atLeast}, {"=~", matches}, {"<", less}, {">", more},
-	{"in", among}, {"nin", notAmong}, {"subsetof", subsetOf}, {"anyof", anyOf}, {"noneof", noneOf},
-	{"sizeof", hasSize}, {"size", hasSize}, {"empty", isEmpty},
+	{"==", opEqual}, {"!=", opNotEqual}, {"<=", opLessEqual}, {">=", opGreaterEqual}, {"=~", opMatches}, {"<", opLess}, {">", opGreater},
+	{"in", opIn}, {"nin", opNotIn}, {"subsetof", opSubsetOf}, {"anyof", opAnyOf}, {"noneof", opNoneOf},
+	{"sizeof", opSize}, {"size", opSize}, {"empty", opEmpty},
 }
 
-// condition reads one with && and ||, of which && binds more tightly; nil: it is wrong.
-func (p *pathParser) condition() *condition {
-	if !p.nest() {
+// parseCondition parses a condition, in which && binds more tightly than ||. It returns nil on failure.
+func (p *pathParser) parseCondition() *condition {
+	if !p.enterNested() {
 		return nil
 	}
-	inside := p.inside
-	p.inside = true
+	saved := p.inExpression
+	p.inExpression = true
 	defer func() {
-		p.nested--
-		p.inside = inside
+		p.nesting--
+		p.inExpression = saved
 	}()
-	return p.chain("||", or, func() *condition { return p.chain("&&", and, p.term) })
+	return p.parseLogical("||", opOr, func() *condition { return p.parseLogical("&&", opAnd, p.parseTerm) })
 }
 
-func (p *pathParser) chain(word string, op operator, part func() *condition) *condition {
-	left := part()
+// parseLogical parses a sequence of operands separated by symbol, and combines them with op from left to right.
+func (p *pathParser) parseLogical(symbol string, op operator, operand func() *condition) *condition {
+	left := operand()
 	for left != nil {
-		if p.blanks(); !bytes.HasPrefix(p.text[p.at:], []byte(word)) {
+		if p.skipBlanks(); !bytes.HasPrefix(p.text[p.pos:], []byte(symbol)) {
 			return left
 		}
-		p.at += len(word)
-		right := part()
+		p.pos += len(symbol)
+		right := operand()
 		if right == nil {
 			return nil
 		}
@@ -76,48 +79,49 @@ func (p *pathParser) chain(word string, op operator, part func() *condition) *co
 	return nil
 }
 
-// nest counts one more level of recursion, which the caller takes back. It fails if there are too many.
-func (p *pathParser) nest() bool {
-	p.nested++
-	return p.nested <= mostTests || p.fail("too many conditions within one another")
+// enterNested increments the nesting level, and fails if it exceeds maxPathNesting. The caller must decrement p.nesting afterwards.
+func (p *pathParser) enterNested() bool {
+	p.nesting++
+	return p.nesting <= maxPathNesting || p.fail("too many conditions within one another")
 }
 
-func (p *pathParser) term() *condition {
-	if p.blanks(); p.take('!') {
-		if !p.nest() {
+// parseTerm parses a negation, a comparison, a parenthesized condition, or a bare expression, which is a test for existence.
+func (p *pathParser) parseTerm() *condition {
+	if p.skipBlanks(); p.accept('!') {
+		if !p.enterNested() {
 			return nil
 		}
-		defer func() { p.nested-- }()
-		if in := p.term(); in != nil {
-			return &condition{op: not, left: in}
+		defer func() { p.nesting-- }()
+		if inner := p.parseTerm(); inner != nil {
+			return &condition{op: opNot, left: inner}
 		}
 		return nil
 	}
-	a := p.expression()
+	a := p.parseExpression()
 	if a == nil {
 		return nil
 	}
-	p.blanks()
+	p.skipBlanks()
 	for _, o := range operators {
-		if bytes.HasPrefix(p.text[p.at:], []byte(o.text)) {
-			p.at += len(o.text)
-			return p.comparison(a, o.op)
+		if bytes.HasPrefix(p.text[p.pos:], []byte(o.text)) {
+			p.pos += len(o.text)
+			return p.parseComparison(a, o.op)
 		}
 	}
 	if a.test != nil {
 		return a.test
 	}
-	return &condition{op: exists, a: a}
+	return &condition{op: opExists, a: a}
 }
 
-// comparison reads what follows an operator.
-func (p *pathParser) comparison(a *expression, op operator) *condition {
-	b := p.expression()
+// parseComparison parses the right operand of a comparison whose left operand is a. It compiles a literal regular expression.
+func (p *pathParser) parseComparison(a *expression, op operator) *condition {
+	b := p.parseExpression()
 	if b == nil {
 		return nil
 	}
-	if op == matches && b.isText() {
-		if b.pattern = p.pattern(Text(b.literal[0])); b.pattern == nil {
+	if op == opMatches && b.isStringLiteral() {
+		if b.pattern = p.compilePattern(Text(b.literal[0])); b.pattern == nil {
 			return nil
 		}
 		if b.pattern.re == nil {
@@ -128,53 +132,54 @@ func (p *pathParser) comparison(a *expression, op operator) *condition {
 	return &condition{op: op, a: a, b: b}
 }
 
-// passes is meets for the condition of a step. The operands are garbage afterwards.
-func (f *finder) passes(c *condition, at int) bool {
+// passesFilter evaluates the condition of a filter step, and then releases the memory that was charged for its operands.
+func (f *finder) passesFilter(c *condition, at int) bool {
 	memory := f.memory
-	passed := f.meets(c, at)
+	passed := f.evaluateCondition(c, at)
 	f.memory = memory
 	return passed
 }
 
-// meets says whether the value at a place of the document meets a condition. A comparison holds if it holds for any pair of the values that
-// its two sides have.
-func (f *finder) meets(c *condition, at int) bool {
+// evaluateCondition reports whether the node at offset at satisfies c. A comparison is true if it holds for any pair of values of
+// its two operands.
+func (f *finder) evaluateCondition(c *condition, at int) bool {
 	f.Work++
 	switch c.op {
-	case and:
-		return f.meets(c.left, at) && f.meets(c.right, at)
-	case or:
-		return f.meets(c.left, at) || f.meets(c.right, at)
-	case not:
-		return !f.meets(c.left, at)
+	case opAnd:
+		return f.evaluateCondition(c.left, at) && f.evaluateCondition(c.right, at)
+	case opOr:
+		return f.evaluateCondition(c.left, at) || f.evaluateCondition(c.right, at)
+	case opNot:
+		return !f.evaluateCondition(c.left, at)
 	}
 	a := f.evaluate(c.a, at).nodes
-	if c.op == exists { // a member that is false exists, but a function that returns false does not hold
+	if c.op == opExists { // a member whose value is false exists, but a function that returns false fails the test
 		return len(a) > 0 && (c.a.call == nil || KindOf(a[0]) != False)
 	}
 	right := f.evaluate(c.b, at)
 	b := right.nodes
-	if right.list && c.op >= among && c.op <= noneOf {
-		b = f.array(b).nodes
+	if right.list && c.op >= opIn && c.op <= opNoneOf {
+		b = f.buildArray(b).nodes
 	}
 	switch {
 	case len(a) == 0 && c.a.call != nil, len(b) == 0 && c.b.call != nil:
 		return false
-	case c.op == unequal && (len(a) == 0 || len(b) == 0):
+	case c.op == opNotEqual && (len(a) == 0 || len(b) == 0):
 		return len(a)+len(b) > 0
-	case c.op == notAmong:
-		return !f.holdsForAny(among, a, b, nil)
+	case c.op == opNotIn:
+		return !f.anyPairSatisfies(opIn, a, b, nil)
 	}
-	return f.holdsForAny(c.op, a, b, c.b.pattern)
+	return f.anyPairSatisfies(c.op, a, b, c.b.pattern)
 }
 
-func (f *finder) holdsForAny(op operator, left, right [][]byte, pattern *pattern) bool {
+// anyPairSatisfies reports whether op holds for any pair of a node from left and a node from right.
+func (f *finder) anyPairSatisfies(op operator, left, right [][]byte, pattern *pattern) bool {
 	for _, a := range left {
 		for _, b := range right {
-			if f.Work++; f.Work > mostWork {
+			if f.Work++; f.Work > maxWork {
 				return false
 			}
-			if f.holds(op, a, b, pattern) {
+			if f.satisfies(op, a, b, pattern) {
 				return true
 			}
 		}
@@ -182,39 +187,41 @@ func (f *finder) holdsForAny(op operator, left, right [][]byte, pattern *pattern
 	return false
 }
 
-// holds compares two nodes. pattern is b as a regular expression, if it is compiled already.
-func (f *finder) holds(op operator, a, b []byte, pattern *pattern) bool {
+// satisfies reports whether the comparison "a op b" holds. For opMatches, pattern is the compiled form of b, or nil if b is not a
+// literal.
+func (f *finder) satisfies(op operator, a, b []byte, pattern *pattern) bool {
 	switch op {
-	case equal, unequal:
-		return f.equal(a, b) == (op == equal)
-	case matches:
+	case opEqual, opNotEqual:
+		return f.equal(a, b) == (op == opEqual)
+	case opMatches:
 		if KindOf(a) != String || KindOf(b) != String {
 			return false
 		}
 		if pattern == nil {
-			pattern = f.pattern(Text(b))
+			pattern = f.compileCached(Text(b))
 		}
 		return f.matches(pattern, Text(a))
-	case among:
+	case opIn:
 		return KindOf(b) == Array && f.contains(b, a)
-	case subsetOf, anyOf, noneOf:
+	case opSubsetOf, opAnyOf, opNoneOf:
 		if KindOf(a) != Array || KindOf(b) != Array {
 			return false
 		}
-		found := slices.ContainsFunc(f.elements(a), func(e []byte) bool { return f.contains(b, e) != (op == subsetOf) })
-		return found == (op == anyOf)
-	case hasSize:
+		found := slices.ContainsFunc(f.elements(a), func(e []byte) bool { return f.contains(b, e) != (op == opSubsetOf) })
+		return found == (op == opAnyOf)
+	case opSize:
 		n, ok := f.length(a)
-		return ok && IsNumeric(b) && wholePart(b) == n
-	case isEmpty:
+		return ok && IsNumeric(b) && truncatedInt(b) == n
+	case opEmpty:
 		n, ok := f.length(a)
 		return ok && (KindOf(b) == True && n == 0 || KindOf(b) == False && n > 0)
 	}
 	f.Work += min(Size(a), Size(b)) / 16
 	order, ok := f.compare(a, b)
-	return ok && (order < 0 && (op == less || op == atMost) || order == 0 && (op == atMost || op == atLeast) || order > 0 && (op == more || op == atLeast))
+	return ok && (order < 0 && (op == opLess || op == opLessEqual) || order == 0 && (op == opLessEqual || op == opGreaterEqual) || order > 0 && (op == opGreater || op == opGreaterEqual))
 }
 
+// equal is like Budget.equal, but also accepts stubs, which it loads.
 func (f *finder) equal(a, b []byte) bool {
 	f.Work += min(Size(a), Size(b)) / 16
 	if isContainer(KindOf(a)) {
@@ -222,29 +229,29 @@ func (f *finder) equal(a, b []byte) bool {
 			return false
 		}
 		memory := f.memory
-		a, b = f.load(a), f.load(b)
+		a, b = f.loadStub(a), f.loadStub(b)
 		f.memory = memory
 	}
 	return f.Budget.equal(a, b)
 }
 
-// contains reports whether an array has an element that equals the node.
+// contains reports whether array has an element that equals node.
 func (f *finder) contains(array, node []byte) (found bool) {
-	f.each(array, func(_, element []byte) bool {
+	f.forEachOperand(array, func(_, element []byte) bool {
 		f.Work++
-		found = f.Work <= mostWork && f.equal(element, node)
-		return !found && f.Work <= mostWork
+		found = f.Work <= maxWork && f.equal(element, node)
+		return !found && f.Work <= maxWork
 	})
 	return found
 }
 
-// compare orders numbers and strings; ok is false of others.
+// compare orders two numbers or two strings. ok is false for any other pair of nodes.
 func (b *Budget) compare(x, y []byte) (order int, ok bool) {
 	switch {
 	case KindOf(x) == Integer && KindOf(y) == Integer:
 		return cmp.Compare(Int(x), Int(y)), true
 	case IsInteger(x) && IsInteger(y) && !b.Legacy: // every Large is greater than every Integer
-		return cmp.Or(cmp.Compare(KindOf(x), KindOf(y)), cmp.Compare(bitsOf(x), bitsOf(y))), true
+		return cmp.Or(cmp.Compare(KindOf(x), KindOf(y)), cmp.Compare(numberBits(x), numberBits(y))), true
 	case IsNumeric(x) && IsNumeric(y):
 		return cmp.Compare(Float(x), Float(y)), true
 	case KindOf(x) == String && KindOf(y) == String:
@@ -253,10 +260,11 @@ func (b *Budget) compare(x, y []byte) (order int, ok bool) {
 	return 0, false
 }
 
-// Equal says whether two nodes are the same value: numbers by what they amount to, objects whatever the order of their members.
+// Equal reports whether two nodes have the same value. Numbers are compared numerically, and the order of an object's members is
+// ignored.
 func Equal(a, b []byte) bool { return (&Budget{Legacy: true}).equal(a, b) }
 
-// equal is Equal within a budget.
+// equal is like Equal, but charges its work to b.
 func (b *Budget) equal(x, y []byte) bool {
 	if KindOf(x) == String && KindOf(y) == String {
 		return Len(x) == Len(y) && b.Spend(Len(x)/256) && bytes.Equal(Text(x), Text(y))
@@ -275,7 +283,7 @@ func (b *Budget) equal(x, y []byte) bool {
 	}
 	same, next, compared := true, headerSize, 0
 	if KindOf(x) == Array {
-		children(x, 0, func(_, value int) bool {
+		forEachChild(x, 0, func(_, value int) bool {
 			same = b.equal(x[value:], y[next:])
 			next += Size(y[next:])
 			compared++
@@ -283,11 +291,11 @@ func (b *Budget) equal(x, y []byte) bool {
 		})
 		return b.Spend(compared/4) && same
 	}
-	var index nameIndex // of y, once its members turn out to be in another order
-	children(x, 0, func(name, value int) bool {
-		text, other := word(x[name:]), next
-		if index.slots == nil && bytes.Equal(text, word(y[next:])) {
-			next += wordSize(y[next:])
+	var index nameIndex // of y; built only if its members are in a different order than those of x
+	forEachChild(x, 0, func(name, value int) bool {
+		text, other := readLengthPrefixed(x[name:]), next
+		if index.slots == nil && bytes.Equal(text, readLengthPrefixed(y[next:])) {
+			next += lengthPrefixedSize(y[next:])
 			next += Size(y[next:])
 		} else {
 			if index.slots == nil {
@@ -296,7 +304,7 @@ func (b *Budget) equal(x, y []byte) bool {
 			}
 			other = int(index.slots[index.slot(text)])
 		}
-		same = other != 0 && b.Spend(1+len(text)/256) && b.equal(x[value:], y[other+wordSize(y[other:]):])
+		same = other != 0 && b.Spend(1+len(text)/256) && b.equal(x[value:], y[other+lengthPrefixedSize(y[other:]):])
 		return same
 	})
 	return same

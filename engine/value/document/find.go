@@ -5,125 +5,128 @@ import (
 	"slices"
 )
 
-// Find returns the places in a document that the path selects, in the order in which it comes to them. It adds to work how many values it has
-// looked at, which a command has for all its paths together. It follows the legacy rules of a Budget.
+// Find returns the offsets of the nodes in doc that the path selects, in traversal order. It adds the number of visited values to
+// *work, which a command shares among all its paths. It uses the legacy rules of a Budget.
 func (p *Path) Find(doc []byte, work *int) ([]int, error) {
 	budget := Budget{Work: *work, Legacy: true}
 	defer func() { *work = budget.Work }()
 	return Open(doc, &budget).Find(p)
 }
 
-// Project computes the values of a projection. It returns an array of them, and their places in it. work is as for Find.
-func (p *Path) Project(doc []byte, work *int) (array []byte, places []int, err error) {
+// Project evaluates a projection on doc. It returns an array of the resulting values, and their offsets in that array. work is as
+// for Find.
+func (p *Path) Project(doc []byte, work *int) (array []byte, offsets []int, err error) {
 	budget := Budget{Work: *work, Legacy: true}
 	defer func() { *work = budget.Work }()
-	results, places, err := Open(doc, &budget).Project(p)
+	results, offsets, err := Open(doc, &budget).Project(p)
 	if err != nil {
 		return nil, nil, err
 	}
-	return results.flat, places, nil
+	return results.flat, offsets, nil
 }
 
-// Find returns the offsets of the nodes that a path selects, in the order in which it comes to them.
+// Find returns the offsets of the nodes that p selects, in traversal order.
 func (t *Tree) Find(p *Path) ([]int, error) {
 	f := finder{tree: t, Budget: t.budget}
 	f.walk(0, p.steps)
 	if err := f.Err(); err != nil {
 		return nil, err
 	}
-	return f.places, nil
+	return f.offsets, nil
 }
 
-// Project computes the values of a projection. It returns an array of them, and their offsets in it.
-func (t *Tree) Project(p *Path) (array *Tree, places []int, err error) {
+// Project evaluates the projection p. It returns an array of the resulting values, and their offsets in that array.
+func (t *Tree) Project(p *Path) (array *Tree, offsets []int, err error) {
 	f := finder{tree: t, Budget: t.budget}
-	result := f.array(f.evaluate(p.projection, 0).nodes)
+	result := f.buildArray(f.evaluate(p.projection, 0).nodes)
 	if err := f.Err(); err != nil {
 		return nil, nil, err
 	}
-	children(result.nodes[0], 0, func(_, value int) bool {
-		places = append(places, value)
+	forEachChild(result.nodes[0], 0, func(_, value int) bool {
+		offsets = append(offsets, value)
 		return true
 	})
-	return Open(result.nodes[0], t.budget), places, nil
+	return Open(result.nodes[0], t.budget), offsets, nil
 }
 
+// finder evaluates paths and expressions on a tree, and charges the work to its Budget.
 type finder struct {
 	*Budget
-	tree      *Tree
-	places    []int
-	last      *pattern // that was made of a value
-	fromRoots map[*expression]cachedResult
+	tree        *Tree
+	offsets     []int    // the nodes selected so far
+	lastPattern *pattern // the regular expression most recently compiled from a value
+	rootResults map[*expression]cachedResult
 }
 
-// offsetSize is the memory that an element of a list of offsets takes.
+// offsetSize is the memory that is charged for each element of a list of offsets.
 const offsetSize = 8
 
-// walk follows the steps from a place on.
+// walk applies steps to the node at offset at, and appends the selected nodes to f.offsets.
 func (f *finder) walk(at int, steps []step) {
-	if f.Work++; f.Work > mostWork {
+	if f.Work++; f.Work > maxWork {
 		return
 	}
 	if len(steps) == 0 {
 		f.Hold(offsetSize)
-		f.places = append(f.places, at)
+		f.offsets = append(f.offsets, at)
 		return
 	}
 	if !isContainer(KindOf(f.tree.Head(at))) {
 		return
 	}
-	f.choose(at, &steps[0], steps[1:])
-	if steps[0].deep {
-		f.tree.children(at, func(_, value int) bool {
+	f.selectChildren(at, &steps[0], steps[1:])
+	if steps[0].recursive {
+		f.tree.forEachChild(at, func(_, value int) bool {
 			f.walk(value, steps)
-			return f.Work <= mostWork
+			return f.Work <= maxWork
 		})
 	}
 }
 
-// choose goes on with the children of a container that the step selects.
-func (f *finder) choose(at int, s *step, rest []step) {
+// selectChildren walks the steps in rest from each child of the container at offset at that s selects.
+func (f *finder) selectChildren(at int, s *step, rest []step) {
 	object := KindOf(f.tree.Head(at)) == Object
 	switch s.kind {
-	case byName:
+	case stepNames:
 		for _, name := range s.names {
 			if !object {
 				return
 			}
-			if value := f.member(at, name); value >= 0 {
+			if value := f.findMember(at, name); value >= 0 {
 				f.walk(value, rest)
 			}
-			if f.Work > mostWork {
+			if f.Work > maxWork {
 				return
 			}
 		}
-	case byIndex:
-		for _, i := range s.index {
+	case stepIndexes:
+		for _, i := range s.indexes {
 			if object {
 				return
 			}
-			if value := f.element(at, i); value >= 0 {
+			if value := f.findElement(at, i); value >= 0 {
 				f.walk(value, rest)
 			}
-			if f.Work > mostWork {
+			if f.Work > maxWork {
 				return
 			}
 		}
-	case bySlice:
+	case stepSlice:
 		if !object {
-			f.slice(at, s.slice, rest)
+			f.selectSlice(at, s.slice, rest)
 		}
-	case all, byTest:
-		f.tree.children(at, func(_, value int) bool {
-			if f.Work++; s.kind == all || f.passes(s.test, value) {
+	case stepWildcard, stepFilter:
+		f.tree.forEachChild(at, func(_, value int) bool {
+			if f.Work++; s.kind == stepWildcard || f.passesFilter(s.test, value) {
 				f.walk(value, rest)
 			}
-			return f.Work <= mostWork
+			return f.Work <= maxWork
 		})
 	}
 }
 
-func (f *finder) member(at int, name []byte) int {
+// findMember returns the offset of the named member's value in the object at offset at, or -1. It charges the work of the search.
+func (f *finder) findMember(at int, name []byte) int {
 	f.Work += 1 + Len(f.tree.Head(at))/16
 	if !f.Spend(len(name) / 256 * Len(f.tree.Head(at))) {
 		return -1
@@ -131,11 +134,11 @@ func (f *finder) member(at int, name []byte) int {
 	return f.tree.member(at, name)
 }
 
-// memberOf is the place of a member's value, or -1.
-func memberOf(doc []byte, at int, name []byte) int {
+// memberOffset returns the offset of the named member's value in the object at doc[at:], or -1.
+func memberOffset(doc []byte, at int, name []byte) int {
 	found := -1
-	children(doc, at, func(n, value int) bool {
-		if bytes.Equal(word(doc[n:]), name) {
+	forEachChild(doc, at, func(n, value int) bool {
+		if bytes.Equal(readLengthPrefixed(doc[n:]), name) {
 			found = value
 			return false
 		}
@@ -144,8 +147,8 @@ func memberOf(doc []byte, at int, name []byte) int {
 	return found
 }
 
-// element is the place of the i-th element, from the end if i is negative; -1: there is none.
-func (f *finder) element(at, i int) int {
+// findElement returns the offset of element i of the array at offset at, or -1 if there is none. A negative i counts from the end.
+func (f *finder) findElement(at, i int) int {
 	f.Work++
 	n := Len(f.tree.Head(at))
 	if i < 0 {
@@ -158,8 +161,9 @@ func (f *finder) element(at, i int) int {
 	return f.tree.Element(at, i)
 }
 
-// nth is the place of the i-th element, which is there, or that of the end.
-func nth(doc []byte, at, i int) int {
+// elementOffset returns the offset of element i of the array at doc[at:]. If i is the array's length, it returns the array's end. i
+// must not be greater.
+func elementOffset(doc []byte, at, i int) int {
 	if i == Len(doc[at:]) {
 		return at + Size(doc[at:])
 	}
@@ -170,7 +174,9 @@ func nth(doc []byte, at, i int) int {
 	return p
 }
 
-func (f *finder) slice(at int, s slice, rest []step) {
+// selectSlice walks the steps in rest from each element of the array at offset at that s selects. Negative bounds count from the
+// end.
+func (f *finder) selectSlice(at int, s sliceSelector, rest []step) {
 	n := Len(f.tree.Head(at))
 	from, to := s.from, n
 	if s.hasTo {
@@ -187,30 +193,31 @@ func (f *finder) slice(at int, s slice, rest []step) {
 		return
 	}
 	i := 0
-	f.tree.children(at, func(_, value int) bool {
-		if i >= from && i < to && (i-from)%s.by == 0 {
+	f.tree.forEachChild(at, func(_, value int) bool {
+		if i >= from && i < to && (i-from)%s.stride == 0 {
 			f.walk(value, rest)
 		}
 		i++
-		return i < to && f.Work <= mostWork
+		return i < to && f.Work <= maxWork
 	})
 }
 
-// Parent splits the path into that of an object and the name of a member, where a member can be made; ok is false of all others.
+// Parent splits a path into the path of an object and the name of a member, so that the member can be created. ok is false unless
+// the path is static and ends with a name.
 func (p *Path) Parent() (object *Path, name []byte, ok bool) {
 	if len(p.steps) == 0 || !p.IsStatic() {
 		return nil, nil, false
 	}
 	last := p.steps[len(p.steps)-1]
-	if last.kind != byName {
+	if last.kind != stepNames {
 		return nil, nil, false
 	}
 	return &Path{Old: p.Old, steps: p.steps[:len(p.steps)-1]}, last.names[0], true
 }
 
-// IsStatic says whether the path can select one place at most.
+// IsStatic reports whether the path can select at most one node.
 func (p *Path) IsStatic() bool {
 	return !slices.ContainsFunc(p.steps, func(s step) bool {
-		return s.deep || s.kind > byIndex || len(s.names)+len(s.index) != 1
+		return s.recursive || s.kind > stepIndexes || len(s.names)+len(s.indexes) != 1
 	})
 }

@@ -8,54 +8,57 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-// A function computes a result of its arguments. The result is empty if their number or their types do not fit.
+// A function computes a result from its arguments. The result is empty if their number or types are wrong.
 //
-// Functions run in Apply. So they use only operations that IEEE 754 defines exactly, and round each product before they add it.
+// Functions run in Apply, and must be deterministic. They therefore use only operations that IEEE 754 defines exactly, and round
+// each product before adding it.
 type function func(f *finder, args []result) result
 
 var functions = map[string]function{
-	"length": length, "count": count, "value": onlyValue, "keys": keys, "concat": concat, "append": appendValues,
-	"match": matching(true, nil), "search": matching(false, nil),
-	"abs": absolute, "ceiling": rounding(math.Ceil), "floor": rounding(math.Floor),
-	"first": fixedElement(0), "last": fixedElement(-1), "index": element,
-	"min": aggregate(slices.Min), "max": aggregate(slices.Max), "sum": aggregate(sum), "avg": aggregate(mean), "stddev": aggregate(deviation),
+	"length": funcLength, "count": funcCount, "value": funcValue, "keys": funcKeys, "concat": funcConcat, "append": funcAppend,
+	"match": matchFunc(true, nil), "search": matchFunc(false, nil),
+	"abs": funcAbs, "ceiling": roundingFunc(math.Ceil), "floor": roundingFunc(math.Floor),
+	"first": fixedIndexFunc(0), "last": fixedIndexFunc(-1), "index": funcIndex,
+	"min": aggregateFunc(slices.Min), "max": aggregateFunc(slices.Max), "sum": aggregateFunc(sum), "avg": aggregateFunc(mean), "stddev": aggregateFunc(standardDeviation),
 }
 
-func single(node []byte) result { return result{nodes: [][]byte{node}} }
+func singleResult(node []byte) result { return result{nodes: [][]byte{node}} }
 
-func integer(n int64) result { return single(AppendInt(nil, n)) }
+func intResult(n int64) result { return singleResult(AppendInt(nil, n)) }
 
-func truth(yes bool) result {
-	if yes {
-		return single([]byte{byte(True)})
+func boolResult(b bool) result {
+	if b {
+		return singleResult([]byte{byte(True)})
 	}
-	return single([]byte{byte(False)})
+	return singleResult([]byte{byte(False)})
 }
 
-func finite(x float64) result {
+// floatResult returns x as a result, or an empty result if x is infinite or NaN.
+func floatResult(x float64) result {
 	if math.IsInf(x, 0) || math.IsNaN(x) {
 		return result{}
 	}
-	return single(AppendFloat(nil, x))
+	return singleResult(AppendFloat(nil, x))
 }
 
-// is reports whether the result is one node of a kind.
-func (r result) is(kind Kind) bool { return r.isSingle() && KindOf(r.nodes[0]) == kind }
+// isKind reports whether r is a single node of the given kind.
+func (r result) isKind(kind Kind) bool { return r.isSingle() && KindOf(r.nodes[0]) == kind }
 
+// isSingle reports whether r is exactly one node, and not a list.
 func (r result) isSingle() bool { return len(r.nodes) == 1 && !r.list }
 
 func (r result) isNumber() bool { return r.isSingle() && IsNumeric(r.nodes[0]) }
 
-// wholePart is a number without its fraction, limited to a range that is wider than any length.
-func wholePart(node []byte) int { return int(max(min(Float(node), math.MaxInt32), math.MinInt32)) }
+// truncatedInt returns a numeric node's value without its fraction, clamped to the range of an int32, which covers every length.
+func truncatedInt(node []byte) int { return int(max(min(Float(node), math.MaxInt32), math.MinInt32)) }
 
-// elements lists the elements of an array.
+// elements returns the elements of array, or nil if the budget is exhausted.
 func (f *finder) elements(array []byte) (nodes [][]byte) {
-	if f.Work += workOfNode * Len(array); f.Work > mostWork || !f.Hold(sliceSize*Len(array)) {
+	if f.Work += workPerNode * Len(array); f.Work > maxWork || !f.Hold(sliceSize*Len(array)) {
 		return nil
 	}
 	nodes = make([][]byte, 0, Len(array))
-	f.each(array, func(_, node []byte) bool {
+	f.forEachOperand(array, func(_, node []byte) bool {
 		nodes = append(nodes, node)
 		return !isStub(array) || f.Hold(len(node))
 	})
@@ -71,50 +74,51 @@ func (f *finder) eachElement(r result, yield func(node []byte) bool) {
 				return
 			}
 		}
-	case r.is(Array):
-		if f.Work += workOfNode * Len(r.nodes[0]); f.Work <= mostWork {
-			f.each(r.nodes[0], func(_, node []byte) bool { return yield(node) })
+	case r.isKind(Array):
+		if f.Work += workPerNode * Len(r.nodes[0]); f.Work <= maxWork {
+			f.forEachOperand(r.nodes[0], func(_, node []byte) bool { return yield(node) })
 		}
 	}
 }
 
-// fits charges for a new value of a size, and reports whether it may be made.
-func (f *finder) fits(size int) bool {
+// reserve charges the work and memory for a new value of size bytes, and reports whether the value may be created.
+func (f *finder) reserve(size int) bool {
 	if f.Work += size / 8; size > MostBytes {
-		f.Work += mostWork
+		f.Work += maxWork
 	}
-	return f.Work <= mostWork && f.Hold(size)
+	return f.Work <= maxWork && f.Hold(size)
 }
 
-// array makes an array of nodes. The result is empty only if the work is used up.
-func (f *finder) array(nodes [][]byte) result {
+// buildArray returns an array of the given nodes, with stubs replaced by their contents. The result is empty only if the budget is
+// exhausted or the document is malformed.
+func (f *finder) buildArray(nodes [][]byte) result {
 	size := headerSize
 	for _, node := range nodes {
 		size += Size(node)
 	}
-	if !f.fits(size) {
+	if !f.reserve(size) {
 		return result{}
 	}
-	array := begin(make([]byte, 0, size), Array)
+	array := beginContainer(make([]byte, 0, size), Array)
 	for _, node := range nodes {
 		if isStub(node) {
 			at := stubOffset(node)
-			f.tree.parts(at, at+Size(node), func(part []byte) { array = append(array, part...) })
+			f.tree.forEachPart(at, at+Size(node), func(part []byte) { array = append(array, part...) })
 		} else {
 			array = append(array, node[:Size(node)]...)
 		}
 	}
-	end(array, 0, len(nodes))
+	endContainer(array, 0, len(nodes))
 	if f.tree.flat == nil {
-		if _, ok := check(array, math.MaxInt); !ok {
-			f.fail(errDamaged)
+		if _, ok := checkNode(array, math.MaxInt); !ok {
+			f.fail(errMalformed)
 			return result{}
 		}
 	}
-	return single(array)
+	return singleResult(array)
 }
 
-// length counts the characters of a string, or the children of a container.
+// length returns the number of characters in a string, or of children in a container. ok is false for other nodes.
 func (f *finder) length(node []byte) (n int, ok bool) {
 	switch KindOf(node) {
 	case String:
@@ -126,97 +130,102 @@ func (f *finder) length(node []byte) (n int, ok bool) {
 	return 0, false
 }
 
-// arithmetic makes one of + - * / %. Two integers give an integer, except in a division and where 64 bits are too few.
-func arithmetic(sign byte) function {
+// arithmeticFunc returns the function for one of the operators + - * / %. Two integers give an integer, except in a division and on
+// overflow.
+func arithmeticFunc(symbol byte) function {
 	return func(f *finder, args []result) result {
 		if !args[0].isNumber() || !args[1].isNumber() {
 			return result{}
 		}
 		a, b := args[0].nodes[0], args[1].nodes[0]
 		if KindOf(a) == Integer && KindOf(b) == Integer {
-			if n, ok := calculateInts(sign, Int(a), Int(b)); ok {
-				return integer(n)
+			if n, ok := intArithmetic(symbol, Int(a), Int(b)); ok {
+				return intResult(n)
 			}
 		}
-		switch x, y := Float(a), Float(b); sign {
+		switch x, y := Float(a), Float(b); symbol {
 		case '+':
-			return finite(x + y)
+			return floatResult(x + y)
 		case '-':
-			return finite(x - y)
+			return floatResult(x - y)
 		case '*':
-			return finite(x * y)
+			return floatResult(x * y)
 		case '/':
-			return finite(x / y)
+			return floatResult(x / y)
 		default:
 			_, high := math.Frexp(x)
 			_, low := math.Frexp(y)
 			f.Work += max(high-low, 0) // math.Mod takes a step for each bit of the quotient
-			f.Spend(max(high-low, 0) * slowness(y))
-			return finite(math.Mod(x, y))
+			f.Spend(max(high-low, 0) * subnormalPenalty(y))
+			return floatResult(math.Mod(x, y))
 		}
 	}
 }
 
-// slowness is the further work of an operation on a number. CPUs calculate slowly with subnormal numbers.
-func slowness(x float64) int {
+// subnormalPenalty returns the extra work of an operation on x. CPUs are slow on subnormal numbers.
+func subnormalPenalty(x float64) int {
 	if math.Abs(x) < 0x1p-1022 {
 		return 3
 	}
 	return 0
 }
 
-func calculateInts(sign byte, a, b int64) (n int64, ok bool) {
+// intArithmetic applies the operator symbol to two integers. ok is false for a division, for a remainder modulo 0, and on overflow.
+func intArithmetic(symbol byte, a, b int64) (n int64, ok bool) {
 	switch {
-	case sign == '+':
+	case symbol == '+':
 		return value.AddInts(a, b)
-	case sign == '-':
+	case symbol == '-':
 		return a - b, (a-b < a) == (b > 0)
-	case sign == '*':
+	case symbol == '*':
 		return value.MultiplyInts(a, b)
-	case sign == '%' && b != 0:
+	case symbol == '%' && b != 0:
 		return a % b, true
 	}
 	return 0, false
 }
 
-func length(f *finder, args []result) result {
+// funcLength implements length(): the length of a string, a container or a list.
+func funcLength(f *finder, args []result) result {
 	if len(args) == 1 && args[0].list {
-		return count(f, args)
+		return funcCount(f, args)
 	}
 	if len(args) == 1 && args[0].isSingle() {
 		if n, ok := f.length(args[0].nodes[0]); ok {
-			return integer(int64(n))
+			return intResult(int64(n))
 		}
 	}
 	return result{}
 }
 
-func count(_ *finder, args []result) result {
+// funcCount implements count(): the number of nodes in its argument.
+func funcCount(_ *finder, args []result) result {
 	if len(args) != 1 {
 		return result{}
 	}
-	return integer(int64(len(args[0].nodes)))
+	return intResult(int64(len(args[0].nodes)))
 }
 
-func onlyValue(_ *finder, args []result) result {
+// funcValue implements value(): the only node of its argument, or nothing if there is not exactly one.
+func funcValue(_ *finder, args []result) result {
 	if len(args) != 1 || len(args[0].nodes) != 1 {
 		return result{}
 	}
-	return single(args[0].nodes[0])
+	return singleResult(args[0].nodes[0])
 }
 
-// keys lists the names of the members of all objects among the nodes.
-func keys(f *finder, args []result) result {
+// funcKeys implements keys(): a list of the member names of all objects in its argument.
+func funcKeys(f *finder, args []result) result {
 	if len(args) != 1 {
 		return result{}
 	}
 	names := result{list: true}
 	for _, node := range args[0].nodes {
-		if KindOf(node) != Object || f.Work > mostWork {
+		if KindOf(node) != Object || f.Work > maxWork {
 			continue
 		}
-		f.each(node, func(name, _ []byte) bool {
-			if f.Work += workOfNode; f.fits(len(name)) && f.Hold(sliceSize) {
+		f.forEachOperand(node, func(name, _ []byte) bool {
+			if f.Work += workPerNode; f.reserve(len(name)) && f.Hold(sliceSize) {
 				names.nodes = append(names.nodes, AppendString(nil, name))
 			}
 			return true
@@ -225,36 +234,38 @@ func keys(f *finder, args []result) result {
 	return names
 }
 
-func concat(f *finder, args []result) result {
+// funcConcat implements concat(): the concatenation of one or more strings.
+func funcConcat(f *finder, args []result) result {
 	texts, size := make([][]byte, len(args)), 0
 	for i, arg := range args {
-		if !arg.is(String) {
+		if !arg.isKind(String) {
 			return result{}
 		}
 		texts[i] = Text(arg.nodes[0])
 		size += len(texts[i])
 	}
-	if len(args) == 0 || !f.fits(size) {
+	if len(args) == 0 || !f.reserve(size) {
 		return result{}
 	}
-	return single(AppendString(nil, slices.Concat(texts...)))
+	return singleResult(AppendString(nil, slices.Concat(texts...)))
 }
 
-// appendValues lists the elements of an array, or the nodes of any other result, and then the further arguments.
-func appendValues(f *finder, args []result) result {
+// funcAppend implements append(). It returns a list of the first argument's elements (or its nodes, if it is not an array),
+// followed by one value for each further argument. An argument with several nodes is appended as an array.
+func funcAppend(f *finder, args []result) result {
 	if len(args) < 2 {
 		return result{}
 	}
 	nodes := args[0].nodes
-	if args[0].is(Array) {
+	if args[0].isKind(Array) {
 		nodes = f.elements(nodes[0])
 	}
-	f.Work += workOfNode * len(nodes)
+	f.Work += workPerNode * len(nodes)
 	f.Hold(sliceSize * len(nodes))
-	nodes = slices.Clip(nodes) // they may be a literal's
+	nodes = slices.Clip(nodes) // the slice may belong to a literal
 	for _, arg := range args[1:] {
 		if arg.list || len(arg.nodes) > 1 {
-			arg = f.array(arg.nodes)
+			arg = f.buildArray(arg.nodes)
 		}
 		if len(arg.nodes) == 0 {
 			return result{}
@@ -264,7 +275,7 @@ func appendValues(f *finder, args []result) result {
 	return result{nodes: nodes, list: true}
 }
 
-// anchored is a regular expression that, if whole is set, matches only a whole string.
+// anchored returns the regular expression text, anchored at both ends if whole is set.
 func anchored(text []byte, whole bool) []byte {
 	if !whole {
 		return text
@@ -272,70 +283,73 @@ func anchored(text []byte, whole bool) []byte {
 	return slices.Concat([]byte(`\A(?:`), text, []byte(`)\z`))
 }
 
-// matching makes match and search. compiled is the pattern where it is a literal.
-func matching(whole bool, compiled *pattern) function {
+// matchFunc returns the implementation of match() if whole is set, and of search() otherwise. compiled is the pattern if that is a
+// literal, and nil if it must be compiled for each call.
+func matchFunc(whole bool, compiled *pattern) function {
 	return func(f *finder, args []result) result {
-		if len(args) != 2 || !args[0].is(String) || !args[1].is(String) {
+		if len(args) != 2 || !args[0].isKind(String) || !args[1].isKind(String) {
 			return result{}
 		}
 		pattern := compiled
-		if text := Text(args[1].nodes[0]); len(text) > mostPattern {
-			return truth(false)
+		if text := Text(args[1].nodes[0]); len(text) > maxPatternBytes {
+			return boolResult(false)
 		} else if pattern == nil {
-			pattern = f.pattern(anchored(text, whole))
+			pattern = f.compileCached(anchored(text, whole))
 		}
-		return truth(f.matches(pattern, Text(args[0].nodes[0])))
+		return boolResult(f.matches(pattern, Text(args[0].nodes[0])))
 	}
 }
 
-func absolute(_ *finder, args []result) result {
+// funcAbs implements abs(). The result is empty for MinInt64.
+func funcAbs(_ *finder, args []result) result {
 	if len(args) != 1 || !args[0].isNumber() {
 		return result{}
 	}
 	switch node := args[0].nodes[0]; {
 	case KindOf(node) == Number:
-		return finite(math.Abs(Float(node)))
+		return floatResult(math.Abs(Float(node)))
 	case Float(node) >= 0:
 		return args[0]
 	case Int(node) == math.MinInt64:
 		return result{}
 	default:
-		return integer(-Int(node))
+		return intResult(-Int(node))
 	}
 }
 
-// rounding makes ceiling and floor, which return a number of the kind that they get.
-func rounding(round func(float64) float64) function {
+// roundingFunc returns the implementation of ceiling() or floor(). The result has the same kind as the argument.
+func roundingFunc(round func(float64) float64) function {
 	return func(_ *finder, args []result) result {
 		switch {
 		case len(args) != 1 || !args[0].isNumber():
 			return result{}
-		case args[0].is(Number):
-			return finite(round(Float(args[0].nodes[0])))
+		case args[0].isKind(Number):
+			return floatResult(round(Float(args[0].nodes[0])))
 		}
 		return args[0]
 	}
 }
 
-func fixedElement(i int64) function {
-	index := integer(i)
-	return func(f *finder, args []result) result { return element(f, append(args, index)) }
+// fixedIndexFunc returns a function that selects element i of its argument, for first() and last().
+func fixedIndexFunc(i int64) function {
+	index := intResult(i)
+	return func(f *finder, args []result) result { return funcIndex(f, append(args, index)) }
 }
 
-// element is the element of an array at an index, which counts from the end if it is negative.
-func element(f *finder, args []result) result {
+// funcIndex implements index(): the element of an array or list at an index, which counts from the end if it is negative.
+func funcIndex(f *finder, args []result) result {
 	if len(args) != 2 || !args[1].isNumber() {
 		return result{}
 	}
-	i, found := wholePart(args[1].nodes[0]), result{}
-	if i < 0 && args[0].is(Array) {
+	i, found := truncatedInt(args[1].nodes[0]), result{}
+	if i < 0 && args[0].isKind(Array) {
 		i += Len(args[0].nodes[0])
 	} else if i < 0 {
 		i += len(args[0].nodes)
 	}
 	f.eachElement(args[0], func(node []byte) bool {
 		if i == 0 {
-			found = single(node)
+			found = singleResult(node)
 		}
 		i--
 		return i >= 0
@@ -346,8 +360,9 @@ func element(f *finder, args []result) result {
 	return found
 }
 
-// aggregate makes a function of an array that has at least one number, and nothing else.
-func aggregate(of func([]float64) float64) function {
+// aggregateFunc returns a function that applies reduce to an array or list. The result is empty unless there is at least one
+// element and all are numbers.
+func aggregateFunc(reduce func([]float64) float64) function {
 	return func(f *finder, args []result) result {
 		if len(args) != 1 {
 			return result{}
@@ -364,7 +379,7 @@ func aggregate(of func([]float64) float64) function {
 		if len(numbers) == 0 {
 			return result{}
 		}
-		return finite(of(numbers))
+		return floatResult(reduce(numbers))
 	}
 }
 
@@ -377,11 +392,11 @@ func sum(numbers []float64) (total float64) {
 
 func mean(numbers []float64) float64 { return sum(numbers) / float64(len(numbers)) }
 
-// deviation is the standard deviation of a population.
-func deviation(numbers []float64) float64 {
-	middle, squares := mean(numbers), 0.0
+// standardDeviation returns the population standard deviation of numbers.
+func standardDeviation(numbers []float64) float64 {
+	average, squares := mean(numbers), 0.0
 	for _, x := range numbers {
-		squares += float64((x - middle) * (x - middle))
+		squares += float64((x - average) * (x - average))
 	}
 	return math.Sqrt(squares / float64(len(numbers)))
 }

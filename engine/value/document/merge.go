@@ -6,66 +6,68 @@ import (
 	"math/bits"
 )
 
-// nameIndex is a hash table of the members of an object.
+// nameIndex is an open-addressing hash table of the member names of an object.
 type nameIndex struct {
 	object []byte
-	slots  []uint32 // the offset of a name, or 0
+	slots  []uint32 // the offset of a name in object, or 0 if the slot is free
 }
 
 // nameSeed keeps clients from choosing names that collide. No result depends on it.
 var nameSeed = maphash.MakeSeed()
 
+// indexNames builds the index of an object.
 func indexNames(object []byte) nameIndex {
 	n := Len(object)
 	x := nameIndex{object, make([]uint32, 1<<bits.Len(uint(n+n/2)))}
-	children(object, 0, func(name, _ int) bool {
-		x.slots[x.slot(word(object[name:]))] = uint32(name)
+	forEachChild(object, 0, func(name, _ int) bool {
+		x.slots[x.slot(readLengthPrefixed(object[name:]))] = uint32(name)
 		return true
 	})
 	return x
 }
 
-// slot returns the slot that has a name, or a free one.
+// slot returns the index of the slot that holds name, or of the free slot where it would be inserted.
 func (x *nameIndex) slot(name []byte) int {
 	mask := len(x.slots) - 1
 	i := int(maphash.Bytes(nameSeed, name)) & mask
-	for x.slots[i] != 0 && !bytes.Equal(word(x.object[x.slots[i]:]), name) {
+	for x.slots[i] != 0 && !bytes.Equal(readLengthPrefixed(x.object[x.slots[i]:]), name) {
 		i = (i + 1) & mask
 	}
 	return i
 }
 
-// A patch is a merge patch (RFC 7396) that is applied to any number of nodes. Its indexes are built once, so applying it costs time in proportion to the
-// node and the result, whatever the size of the patch.
+// A patch is a merge patch (RFC 7396) that can be applied to any number of target nodes. Its indexes are built once, so the time to
+// apply it is proportional to the target and the result, regardless of the size of the patch.
 type patch struct {
 	node   []byte
 	budget *Budget
 
-	// Of an object, once prepared:
+	// If node is an object, the first beginRound initializes these fields.
 	index     nameIndex
-	additions []uint32       // the slots of the members that are not null, in their order
+	additions []uint32       // the slots of the non-null members, in the order of the patch
 	matched   []uint32       // by slot: the last round in which the target had this member
-	round     uint32         // counts the targets
+	round     uint32         // incremented for each target
 	nested    map[int]*patch // by slot, for members that are objects
 }
 
-// begin starts a round, in which the patch is applied to one object.
-func (p *patch) begin() {
+// beginRound prepares to apply the patch to another target, and builds the indexes on first use.
+func (p *patch) beginRound() {
 	p.round++
 	if p.matched != nil {
 		return
 	}
 	p.index = indexNames(p.node)
 	p.matched = make([]uint32, len(p.index.slots))
-	children(p.node, 0, func(name, value int) bool {
+	forEachChild(p.node, 0, func(name, value int) bool {
 		if KindOf(p.node[value:]) != Null {
-			p.additions = append(p.additions, uint32(p.index.slot(word(p.node[name:]))))
+			p.additions = append(p.additions, uint32(p.index.slot(readLengthPrefixed(p.node[name:]))))
 		}
 		return true
 	})
 }
 
-// match looks up a member of the target. It returns the patch's value for it, or nil.
+// match looks up the name of a target's member in the patch, and marks it as matched in this round. value is nil if the patch has
+// no such member.
 func (p *patch) match(name []byte) (slot int, value []byte) {
 	p.budget.Spend(1 + len(name)/256)
 	slot = p.index.slot(name)
@@ -80,18 +82,18 @@ func (p *patch) match(name []byte) (slot int, value []byte) {
 // member returns the name and the value in a slot.
 func (p *patch) member(slot int) (name, value []byte) {
 	b := p.node[p.index.slots[slot]:]
-	value = b[wordSize(b):]
-	return word(b), value[:Size(value)]
+	value = b[lengthPrefixedSize(b):]
+	return readLengthPrefixed(b), value[:Size(value)]
 }
 
-// child returns the patch for the member in a slot, which is an object.
+// child returns the nested patch for the member in slot, whose value must be an object.
 func (p *patch) child(slot int) *patch {
 	if c := p.nested[slot]; c != nil {
 		return c
 	}
 	_, value := p.member(slot)
 	c := &patch{node: value, budget: p.budget}
-	if Len(value) > few { // smaller ones cost less to prepare again than to keep
+	if Len(value) > smallObjectLen { // smaller patches are cheaper to index again than to cache
 		if p.nested == nil {
 			p.nested = map[int]*patch{}
 		}
@@ -102,7 +104,7 @@ func (p *patch) child(slot int) *patch {
 	return c
 }
 
-// applyMember appends what the member in a slot makes of a node, which is nil if there is none.
+// applyMember appends the result of applying the patch's member in slot to node. node is nil if the target lacks the member.
 func (p *patch) applyMember(dst []byte, slot int, node []byte) []byte {
 	if _, value := p.member(slot); KindOf(value) != Object {
 		return append(dst, value...)
@@ -110,30 +112,30 @@ func (p *patch) applyMember(dst []byte, slot int, node []byte) []byte {
 	return p.child(slot).apply(dst, node)
 }
 
-// appendAdditions appends the members that the target of this round lacks, and returns their number.
+// appendAdditions appends the patch's non-null members that this round's target lacks, and returns their number.
 func (p *patch) appendAdditions(dst []byte) (_ []byte, count int) {
 	p.budget.Spend(len(p.additions) / 4)
 	for _, slot := range p.additions {
 		if p.matched[slot] != p.round {
 			name, _ := p.member(int(slot))
-			dst = p.applyMember(appendWord(dst, name), int(slot), nil)
+			dst = p.applyMember(appendLengthPrefixed(dst, name), int(slot), nil)
 			count++
 		}
 	}
 	return dst, count
 }
 
-// apply appends what the patch makes of a node, which is nil if there is none.
+// apply appends the result of applying the patch to node. node is nil if there is no target.
 func (p *patch) apply(dst, node []byte) []byte {
 	if KindOf(p.node) != Object {
 		return append(dst, p.node[:Size(p.node)]...)
 	}
-	p.begin()
+	p.beginRound()
 	from, count := len(dst), 0
-	dst = begin(dst, Object)
+	dst = beginContainer(dst, Object)
 	if node != nil && KindOf(node) == Object {
-		children(node, 0, func(name, value int) bool {
-			switch slot, other := p.match(word(node[name:])); {
+		forEachChild(node, 0, func(name, value int) bool {
+			switch slot, other := p.match(readLengthPrefixed(node[name:])); {
 			case other == nil:
 				dst = append(dst, node[name:value+Size(node[value:])]...)
 			case KindOf(other) == Null:
@@ -146,11 +148,11 @@ func (p *patch) apply(dst, node []byte) []byte {
 		})
 	}
 	dst, added := p.appendAdditions(dst)
-	end(dst, from, count+added)
+	endContainer(dst, from, count+added)
 	return dst
 }
 
-// splice applies the patch, which is an object, to the node at an offset.
+// splice records in s the splices that apply the patch, which must be an object, to the node at offset at.
 func (p *patch) splice(s *splicer, at int) {
 	head := s.tree.Head(at)
 	last := at + Size(head)
@@ -158,10 +160,10 @@ func (p *patch) splice(s *splicer, at int) {
 		s.replace(at, last, p.apply(s.scratch, nil))
 		return
 	}
-	p.begin()
+	p.beginRound()
 	header, count, unmatched := s.beginHeader(at), 0, Len(p.node)
-	s.tree.children(at, func(name, value int) bool {
-		slot, other := p.match(s.tree.name(name, value))
+	s.tree.forEachChild(at, func(name, value int) bool {
+		slot, other := p.match(s.tree.memberName(name, value))
 		switch {
 		case other == nil:
 			return p.budget.Err() == nil
@@ -183,8 +185,8 @@ func (p *patch) splice(s *splicer, at int) {
 	s.endHeader(header, count)
 }
 
-// Merge appends what a node becomes by a merge patch (RFC 7396): members of the patch replace those of the object, null removes them, and values
-// other than objects are replaced whole. node is nil where there is none yet.
+// Merge appends to dst the result of applying a merge patch (RFC 7396) to node. Members of the patch are merged into those of the
+// object, null removes a member, and a patch that is not an object replaces the node. node is nil if there is no target.
 func Merge(dst, node, mergePatch []byte) []byte {
 	p := patch{node: mergePatch, budget: &Budget{Legacy: true}}
 	return p.apply(dst, node)

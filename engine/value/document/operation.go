@@ -5,33 +5,34 @@ import (
 	"slices"
 )
 
-// An Operation is a change that Tree.Edit makes at each of some places. It has two forms with the same result: change, for a node in memory, and
-// splice, for a node that is not loaded.
+// An Operation is an edit that Tree.Edit applies to each of its target nodes. It has two implementations with the same result:
+// change, for a node in memory, and splice, for a node that is not loaded.
 type Operation struct {
 	change Change
 	splice func(s *splicer, i, at int)
 
-	payload   []byte // inserted at every place
-	allowance int    // size of an argument that is copied instead
-	depth     int    // levels of containers that the new parts need, from the place on
+	payload   []byte // inserted at every target, without being copied
+	allowance int    // size of an argument that is copied instead; that many new bytes are not charged
+	depth     int    // nesting depth of the new content, counted from the target
 
 	overwrites     bool // the result does not depend on the node's children
-	removes        bool
-	removesMembers bool
+	removes        bool // removes every target
+	removesMembers bool // removes the targets that are members of an object
 }
 
-// editInMemory applies the operation to a node that so many containers are around. first is the number of the first place.
-func (op *Operation) editInMemory(b *Budget, node []byte, places []int, first, level int) ([]byte, error) {
+// editInMemory returns a copy of node with the operation applied at the given offsets within it. firstIndex is the index of
+// offsets[0] among all targets of the edit, and level is the number of containers that enclose node.
+func (op *Operation) editInMemory(b *Budget, node []byte, offsets []int, firstIndex, level int) ([]byte, error) {
 	var members []bool
 	if op.removesMembers {
-		members = Members(node, places)
+		members = Members(node, offsets)
 	}
-	e := editor{doc: node, places: places, depth: func([]byte) int { return op.depth }}
+	e := editor{doc: node, offsets: offsets, depthOf: func([]byte) int { return op.depth }}
 	e.change = func(i int, dst []byte, from int) ([]byte, bool) {
 		if members != nil && members[i] {
 			return Remove(i, dst, from)
 		}
-		return op.change(first+i, dst, from)
+		return op.change(firstIndex+i, dst, from)
 	}
 	edited, err := e.run(level)
 	if e.tooDeep && !b.Legacy {
@@ -40,17 +41,17 @@ func (op *Operation) editInMemory(b *Budget, node []byte, places []int, first, l
 	return edited, err
 }
 
-// Replacing replaces nodes with another one.
+// Replacing returns an Operation that replaces each target with node.
 func Replacing(node []byte) Operation {
 	return Operation{
 		change:  Replace(node),
 		splice:  func(s *splicer, _, at int) { s.insertPayload(at, at+s.tree.nodeSize(at)) },
-		payload: node, depth: depth(node), overwrites: true,
+		payload: node, depth: nestingDepth(node), overwrites: true,
 	}
 }
 
-// Rewriting replaces nodes with scalars or empty containers, which rewrite appends to dst. rewrite gets the number of the place, and the node's head,
-// which may be the memory behind dst.
+// Rewriting returns an Operation that replaces each target with the scalar or empty container that rewrite appends to dst. rewrite
+// receives the target's index and its head, which may alias the spare capacity of dst.
 func Rewriting(rewrite func(dst []byte, i int, head []byte) []byte) Operation {
 	return Operation{
 		change: func(i int, dst []byte, from int) ([]byte, bool) { return rewrite(dst[:from], i, dst[from:]), true },
@@ -62,29 +63,29 @@ func Rewriting(rewrite func(dst []byte, i int, head []byte) []byte) Operation {
 	}
 }
 
-// Clearing empties containers, and sets numbers to 0.
+// Clearing returns an Operation that empties containers, and sets numbers to 0.
 func Clearing() Operation {
 	return Rewriting(func(dst []byte, _ int, head []byte) []byte { return Cleared(append(dst, head[0]), len(dst)) })
 }
 
-// Removing removes nodes.
+// Removing returns an Operation that removes each target.
 func Removing() Operation { return Operation{change: Remove, removes: true} }
 
-// Adding appends a member to objects that lack it.
+// Adding returns an Operation that appends a member to each target, which must be an object without a member of that name.
 func Adding(name, node []byte) Operation {
 	return Operation{
 		change: func(_ int, dst []byte, from int) ([]byte, bool) { return Add(dst, from, name, node), true },
 		splice: func(s *splicer, _, at int) {
 			header, last := s.beginHeader(at), at+s.tree.nodeSize(at)
-			s.replace(last, last, appendWord(s.scratch, name))
+			s.replace(last, last, appendLengthPrefixed(s.scratch, name))
 			s.insertPayload(last, last)
 			s.endHeader(header, 1)
 		},
-		payload: node, depth: 1 + depth(node),
+		payload: node, depth: 1 + nestingDepth(node),
 	}
 }
 
-// Extending appends text to strings.
+// Extending returns an Operation that appends text to each target, which must be a string.
 func Extending(text []byte) Operation {
 	return Operation{
 		change: func(_ int, dst []byte, from int) ([]byte, bool) {
@@ -100,7 +101,8 @@ func Extending(text []byte) Operation {
 	}
 }
 
-// spendOnArray counts going through an array up to an index, and moving its bytes.
+// spendOnArray charges the work of scanning array up to index and of moving its bytes, and reports whether the command may
+// continue. An index at the end of the array is free.
 func (b *Budget) spendOnArray(array []byte, index int) bool {
 	if index == Len(array) {
 		return true
@@ -108,11 +110,12 @@ func (b *Budget) spendOnArray(array []byte, index int) bool {
 	return b.Spend(index/16 + Size(array)/512)
 }
 
-// Inserting inserts elements, so many nodes one after the other, into arrays. index returns the position for an array of a length.
+// Inserting returns an Operation that inserts elements into each target array. nodes holds count concatenated nodes, and index maps
+// an array's length to the position of the insertion.
 func Inserting(b *Budget, nodes []byte, count int, index func(length int) int) Operation {
 	levels := 0
 	for at := 0; at < len(nodes); at += Size(nodes[at:]) {
-		levels = max(levels, depth(nodes[at:]))
+		levels = max(levels, nestingDepth(nodes[at:]))
 	}
 	return Operation{
 		change: func(_ int, dst []byte, from int) ([]byte, bool) {
@@ -131,7 +134,8 @@ func Inserting(b *Budget, nodes []byte, count int, index func(length int) int) O
 	}
 }
 
-// Trimming keeps the elements from <= i < to of arrays. bounds returns these for an array of a length.
+// Trimming returns an Operation that trims each target array to the elements in the range [from, to). bounds maps an array's length
+// to that range.
 func Trimming(b *Budget, bounds func(length int) (from, to int)) Operation {
 	return Operation{
 		change: func(_ int, dst []byte, at int) ([]byte, bool) {
@@ -150,14 +154,14 @@ func Trimming(b *Budget, bounds func(length int) (from, to int)) Operation {
 	}
 }
 
-// A Ref is a node of a Tree.
+// A Ref identifies a node of a Tree.
 type Ref struct {
 	Tree   *Tree
 	Offset int
 }
 
-// Popping removes one element of arrays that are not empty, and stores it in popped, by the number of the place. index returns the element's position
-// for an array of a length.
+// Popping returns an Operation that removes one element from each target, which must be a non-empty array. It stores the element of
+// target i in popped[i]. index maps an array's length to the position of the element.
 func Popping(b *Budget, popped []Ref, index func(length int) int) Operation {
 	return Operation{
 		change: func(i int, dst []byte, from int) ([]byte, bool) {
@@ -181,7 +185,8 @@ func Popping(b *Budget, popped []Ref, index func(length int) int) Operation {
 	}
 }
 
-// Merging applies a merge patch, as Merge does. A null patch removes members, and replaces other nodes.
+// Merging returns an Operation that applies a merge patch to each target, as Merge does. A null patch removes the targets that are
+// members of an object, and replaces the others with null.
 func Merging(b *Budget, mergePatch []byte) Operation {
 	if KindOf(mergePatch) != Object {
 		op := Replacing(mergePatch)
@@ -199,6 +204,6 @@ func Merging(b *Budget, mergePatch []byte) Operation {
 			return append(dst[:from], merged...), true
 		},
 		splice:    func(s *splicer, _, at int) { p.splice(s, at) },
-		allowance: len(mergePatch), depth: depth(mergePatch),
+		allowance: len(mergePatch), depth: nestingDepth(mergePatch),
 	}
 }

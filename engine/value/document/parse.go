@@ -11,7 +11,7 @@ import (
 	"unicode/utf8"
 )
 
-// A SyntaxError says what is wrong with a JSON text, and where.
+// A SyntaxError describes an error in a JSON text, and its position.
 type SyntaxError struct {
 	What         string
 	Line, Column int
@@ -21,220 +21,233 @@ func (e *SyntaxError) Error() string {
 	return fmt.Sprintf("%s at line %d column %d", e.What, e.Line, e.Column)
 }
 
-// Parse appends the tree of a JSON text to dst.
+// Parse parses a JSON text, and appends the encoded document to dst.
 func Parse(dst, text []byte) ([]byte, error) {
-	p := parser{text: text, dst: slices.Grow(dst, min(len(text), MostBytes)), most: len(dst) + MostBytes}
-	if !p.value(MostDepth) {
-		return dst, p.failed()
+	p := parser{text: text, dst: slices.Grow(dst, min(len(text), MostBytes)), maxSize: len(dst) + MostBytes}
+	if !p.parseValue(MostDepth) {
+		return dst, p.syntaxError()
 	}
-	if p.space(); p.at < len(text) {
+	if p.skipSpace(); p.pos < len(text) {
 		p.fail("trailing characters")
-		return dst, p.failed()
+		return dst, p.syntaxError()
 	}
-	if len(p.dst) > p.most {
+	if len(p.dst) > p.maxSize {
 		p.fail("the document is too large")
-		return dst, p.failed()
+		return dst, p.syntaxError()
 	}
 	return p.dst, nil
 }
 
+// parser converts JSON text to nodes, which it appends to dst. Its parse methods advance pos. On an error they set message and
+// return false.
 type parser struct {
-	text []byte
-	at   int
-	dst  []byte
-	most int
-	what string
+	text    []byte
+	pos     int
+	dst     []byte
+	maxSize int // limit for len(dst)
+	message string
 
 	decimal *decimalParser
 }
 
-func (p *parser) failed() error {
-	before := p.text[:min(p.at, len(p.text))]
-	column := p.at - bytes.LastIndexByte(before, '\n')
-	if p.at >= len(p.text) && column > 0 && strings.HasPrefix(p.what, "EOF") { // there is no byte
+// syntaxError returns the recorded error, with the line and column of the current position.
+func (p *parser) syntaxError() error {
+	before := p.text[:min(p.pos, len(p.text))]
+	column := p.pos - bytes.LastIndexByte(before, '\n')
+	if p.pos >= len(p.text) && column > 0 && strings.HasPrefix(p.message, "EOF") { // point at the last byte of the input
 		column--
 	}
-	return &SyntaxError{What: p.what, Line: 1 + bytes.Count(before, []byte("\n")), Column: column}
+	return &SyntaxError{What: p.message, Line: 1 + bytes.Count(before, []byte("\n")), Column: column}
 }
 
-func (p *parser) fail(what string) bool {
-	p.what = what
+// fail records an error message, and returns false.
+func (p *parser) fail(message string) bool {
+	p.message = message
 	return false
 }
 
-func (p *parser) space() {
-	for p.at < len(p.text) {
-		switch p.text[p.at] {
+func (p *parser) skipSpace() {
+	for p.pos < len(p.text) {
+		switch p.text[p.pos] {
 		case ' ', '\t', '\n', '\r':
-			p.at++
+			p.pos++
 		default:
 			return
 		}
 	}
 }
 
-// next skips spaces and returns the next byte; 0 at the end, and for a zero byte, which fits nowhere.
-func (p *parser) next() byte {
-	if p.space(); p.at < len(p.text) {
-		return p.text[p.at]
+// peek skips white space, and returns the next byte without consuming it. It returns 0 at the end of the input, which needs no
+// distinction from a zero byte because that is never valid.
+func (p *parser) peek() byte {
+	if p.skipSpace(); p.pos < len(p.text) {
+		return p.text[p.pos]
 	}
 	return 0
 }
 
-func (p *parser) ended(in string) bool { return p.fail("EOF while parsing " + in) }
+// failAtEOF records that the input ended within the construct that context names, and returns false.
+func (p *parser) failAtEOF(context string) bool { return p.fail("EOF while parsing " + context) }
 
-func (p *parser) value(depth int) bool {
-	c := p.next()
-	if len(p.dst) > p.most {
+// parseValue parses any value with at most depth levels of containers.
+func (p *parser) parseValue(depth int) bool {
+	c := p.peek()
+	if len(p.dst) > p.maxSize {
 		return p.fail("the document is too large")
 	}
 	switch {
-	case p.at == len(p.text):
-		return p.ended("a value")
+	case p.pos == len(p.text):
+		return p.failAtEOF("a value")
 	case c == '{' || c == '[':
 		if depth == 0 {
 			return p.fail("recursion limit exceeded")
 		}
-		if p.at++; c == '{' {
-			return p.object(depth - 1)
+		if p.pos++; c == '{' {
+			return p.parseObject(depth - 1)
 		}
-		return p.array(depth - 1)
+		return p.parseArray(depth - 1)
 	case c == '"':
 		p.dst = append(p.dst, byte(String))
-		return p.str()
+		return p.parseString()
 	case c == '-' || c >= '0' && c <= '9':
-		return p.number()
+		return p.parseNumber()
 	case c == 'n':
-		return p.ident("null", Null)
+		return p.parseKeyword("null", Null)
 	case c == 't':
-		return p.ident("true", True)
+		return p.parseKeyword("true", True)
 	case c == 'f':
-		return p.ident("false", False)
+		return p.parseKeyword("false", False)
 	}
 	return p.fail("expected value")
 }
 
-func (p *parser) ident(name string, k Kind) bool {
+// parseKeyword parses the literal name, and appends a node of kind k.
+func (p *parser) parseKeyword(name string, k Kind) bool {
 	for i := range len(name) {
-		if p.at == len(p.text) {
-			return p.ended("a value")
+		if p.pos == len(p.text) {
+			return p.failAtEOF("a value")
 		}
-		if p.text[p.at] != name[i] {
+		if p.text[p.pos] != name[i] {
 			return p.fail("expected ident")
 		}
-		p.at++
+		p.pos++
 	}
 	p.dst = append(p.dst, byte(k))
 	return true
 }
 
-func (p *parser) array(depth int) bool {
+// parseArray parses an array after its opening bracket. depth limits the nesting of its elements.
+func (p *parser) parseArray(depth int) bool {
 	from, count := len(p.dst), 0
-	p.dst = begin(p.dst, Array)
-	if p.next() == ']' {
-		p.at++
+	p.dst = beginContainer(p.dst, Array)
+	if p.peek() == ']' {
+		p.pos++
 		return true
 	}
 	for {
-		if !p.value(depth) {
+		if !p.parseValue(depth) {
 			return false
 		}
 		count++
-		switch c := p.next(); {
-		case p.at == len(p.text):
-			return p.ended("a list")
+		switch c := p.peek(); {
+		case p.pos == len(p.text):
+			return p.failAtEOF("a list")
 		case c == ']':
-			p.at++
-			end(p.dst, from, count)
+			p.pos++
+			endContainer(p.dst, from, count)
 			return true
 		case c != ',':
 			return p.fail("expected `,` or `]`")
 		}
-		if p.at++; p.next() == ']' {
+		if p.pos++; p.peek() == ']' {
 			return p.fail("trailing comma")
 		}
 	}
 }
 
-// member is where a member's name and value stand in the tree.
-type member struct{ name, value, end int }
+// memberSpan holds the offsets in the parser's output at which a member's name and value start, and at which the member ends.
+type memberSpan struct{ name, value, end int }
 
-func (p *parser) object(depth int) bool {
+// parseObject parses an object after its opening brace. depth limits the nesting of its values.
+func (p *parser) parseObject(depth int) bool {
 	from := len(p.dst)
-	p.dst = begin(p.dst, Object)
-	var room [8]member
-	names := names{list: room[:0], dst: &p.dst}
-	if p.next() == '}' {
-		p.at++
+	p.dst = beginContainer(p.dst, Object)
+	var buf [8]memberSpan
+	members := memberSet{list: buf[:0], dst: &p.dst}
+	if p.peek() == '}' {
+		p.pos++
 		return true
 	}
 	for {
-		switch c := p.next(); {
-		case p.at == len(p.text):
-			return p.ended("an object")
+		switch c := p.peek(); {
+		case p.pos == len(p.text):
+			return p.failAtEOF("an object")
 		case c != '"':
 			return p.fail("key must be a string")
 		}
-		m := member{name: len(p.dst)}
-		if !p.str() {
+		m := memberSpan{name: len(p.dst)}
+		if !p.parseString() {
 			return false
 		}
-		switch c := p.next(); {
-		case p.at == len(p.text):
-			return p.ended("an object")
+		switch c := p.peek(); {
+		case p.pos == len(p.text):
+			return p.failAtEOF("an object")
 		case c != ':':
 			return p.fail("expected `:`")
 		}
-		p.at++
+		p.pos++
 		m.value = len(p.dst)
-		if !p.value(depth) {
+		if !p.parseValue(depth) {
 			return false
 		}
 		m.end = len(p.dst)
-		names.add(m)
-		switch c := p.next(); {
-		case p.at == len(p.text):
-			return p.ended("an object")
+		members.add(m)
+		switch c := p.peek(); {
+		case p.pos == len(p.text):
+			return p.failAtEOF("an object")
 		case c == '}':
-			p.at++
-			names.settle(from)
-			end(p.dst, from, len(names.list))
+			p.pos++
+			members.removeDuplicates(from)
+			endContainer(p.dst, from, len(members.list))
 			return true
 		case c != ',':
 			return p.fail("expected `,` or `}`")
 		}
-		if p.at++; p.next() == '}' {
+		if p.pos++; p.peek() == '}' {
 			return p.fail("trailing comma")
 		}
 	}
 }
 
-// names finds members of the same name: the last value counts, at the place of the first.
-type names struct {
-	dst     *[]byte
-	list    []member
-	byName  map[string]int // into list, once there are more than few
-	doubles bool
+// memberSet collects the members of an object, and detects duplicate names. For a duplicate, the last value is kept, at the
+// position of the first.
+type memberSet struct {
+	dst           *[]byte
+	list          []memberSpan
+	byName        map[string]int // indexes into list; built once that has smallObjectLen members
+	hasDuplicates bool
 }
 
-const few = 16
+// smallObjectLen is the number of members up to which an object is not worth a lasting index.
+const smallObjectLen = 16
 
-func (n *names) text(m member) []byte { return word((*n.dst)[m.name:]) }
+func (n *memberSet) nameOf(m memberSpan) []byte { return readLengthPrefixed((*n.dst)[m.name:]) }
 
-func (n *names) add(m member) {
-	name, at := n.text(m), -1
-	if len(n.list) < few {
+// add appends m to the list, or replaces an earlier member with the same name.
+func (n *memberSet) add(m memberSpan) {
+	name, at := n.nameOf(m), -1
+	if len(n.list) < smallObjectLen {
 		for i := range n.list {
-			if bytes.Equal(n.text(n.list[i]), name) {
+			if bytes.Equal(n.nameOf(n.list[i]), name) {
 				at = i
 				break
 			}
 		}
 	} else {
 		if n.byName == nil {
-			n.byName = make(map[string]int, 4*few)
+			n.byName = make(map[string]int, 4*smallObjectLen)
 			for i, m := range n.list {
-				n.byName[string(n.text(m))] = i
+				n.byName[string(n.nameOf(m))] = i
 			}
 		}
 		if i, ok := n.byName[string(name)]; ok {
@@ -247,12 +260,13 @@ func (n *names) add(m member) {
 		n.list = append(n.list, m)
 		return
 	}
-	n.doubles, n.list[at] = true, m
+	n.hasDuplicates, n.list[at] = true, m
 }
 
-// settle writes the members anew, each once.
-func (n *names) settle(from int) {
-	if !n.doubles {
+// removeDuplicates rewrites the object that starts at offset from with only the members in n.list. It does nothing if no name was
+// repeated.
+func (n *memberSet) removeDuplicates(from int) {
+	if !n.hasDuplicates {
 		return
 	}
 	old := bytes.Clone((*n.dst)[from:])
@@ -260,43 +274,43 @@ func (n *names) settle(from int) {
 	for i, m := range n.list {
 		at := len(dst)
 		dst = append(dst, old[m.name-from:m.end-from]...)
-		n.list[i] = member{name: at, value: at + m.value - m.name, end: len(dst)}
+		n.list[i] = memberSpan{name: at, value: at + m.value - m.name, end: len(dst)}
 	}
 	*n.dst = dst
 }
 
-// str reads a string, whose first quotation mark is next, and appends its length and bytes.
-func (p *parser) str() bool {
-	p.at++
-	rest := p.text[p.at:]
+// parseString parses a string, starting at its opening quote, and appends its length and bytes but no kind.
+func (p *parser) parseString() bool {
+	p.pos++
+	rest := p.text[p.pos:]
 	n := 0
 	for n < len(rest) && rest[n] != '"' && rest[n] != '\\' && rest[n] >= ' ' {
 		n++
 	}
-	if n < len(rest) && rest[n] == '"' { // most often
+	if n < len(rest) && rest[n] == '"' { // fast path: no escapes
 		if !utf8.Valid(rest[:n]) {
 			return p.fail("invalid unicode code point")
 		}
-		p.dst = appendWord(p.dst, rest[:n])
-		p.at += n + 1
+		p.dst = appendLengthPrefixed(p.dst, rest[:n])
+		p.pos += n + 1
 		return true
 	}
-	text, ok := p.escaped(nil)
+	text, ok := p.parseEscaped(nil)
 	if !ok {
 		return false
 	}
 	if !utf8.Valid(text) {
 		return p.fail("invalid unicode code point")
 	}
-	p.dst = appendWord(p.dst, text)
+	p.dst = appendLengthPrefixed(p.dst, text)
 	return true
 }
 
-// escaped reads the rest of a string that has escapes.
-func (p *parser) escaped(text []byte) ([]byte, bool) {
-	for p.at < len(p.text) {
-		c := p.text[p.at]
-		p.at++
+// parseEscaped parses the rest of a string up to and including its closing quote, and appends the unescaped bytes to text.
+func (p *parser) parseEscaped(text []byte) ([]byte, bool) {
+	for p.pos < len(p.text) {
+		c := p.text[p.pos]
+		p.pos++
 		switch {
 		case c == '"':
 			return text, true
@@ -305,11 +319,11 @@ func (p *parser) escaped(text []byte) ([]byte, bool) {
 		case c != '\\':
 			text = append(text, c)
 			continue
-		case p.at == len(p.text):
-			return nil, p.ended("a string")
+		case p.pos == len(p.text):
+			return nil, p.failAtEOF("a string")
 		}
-		c = p.text[p.at]
-		p.at++
+		c = p.text[p.pos]
+		p.pos++
 		switch c {
 		case '"', '\\', '/':
 			text = append(text, c)
@@ -324,7 +338,7 @@ func (p *parser) escaped(text []byte) ([]byte, bool) {
 		case 't':
 			text = append(text, '\t')
 		case 'u':
-			r, ok := p.codePoint()
+			r, ok := p.parseCodePoint()
 			if !ok {
 				return nil, false
 			}
@@ -333,12 +347,12 @@ func (p *parser) escaped(text []byte) ([]byte, bool) {
 			return nil, p.fail("invalid escape")
 		}
 	}
-	return nil, p.ended("a string")
+	return nil, p.failAtEOF("a string")
 }
 
-// codePoint reads what follows \u, and the second half of a pair.
-func (p *parser) codePoint() (rune, bool) {
-	r, ok := p.hex()
+// parseCodePoint parses the digits after \u and, for a high surrogate, the escape of the low surrogate that must follow.
+func (p *parser) parseCodePoint() (rune, bool) {
+	r, ok := p.parseHex4()
 	switch {
 	case !ok:
 		return 0, false
@@ -346,11 +360,11 @@ func (p *parser) codePoint() (rune, bool) {
 		return r, true
 	case r >= 0xdc00:
 		return 0, p.fail("lone leading surrogate in hex escape")
-	case !bytes.HasPrefix(p.text[p.at:], []byte(`\u`)):
+	case !bytes.HasPrefix(p.text[p.pos:], []byte(`\u`)):
 		return 0, p.fail("unexpected end of hex escape")
 	}
-	p.at += 2
-	low, ok := p.hex()
+	p.pos += 2
+	low, ok := p.parseHex4()
 	if !ok {
 		return 0, false
 	}
@@ -360,14 +374,15 @@ func (p *parser) codePoint() (rune, bool) {
 	return r, true
 }
 
-func (p *parser) hex() (rune, bool) {
-	if len(p.text)-p.at < 4 {
-		p.at = len(p.text)
-		return 0, p.ended("a string")
+// parseHex4 parses four hexadecimal digits.
+func (p *parser) parseHex4() (rune, bool) {
+	if len(p.text)-p.pos < 4 {
+		p.pos = len(p.text)
+		return 0, p.failAtEOF("a string")
 	}
 	n := rune(0)
 	for range 4 {
-		c := p.text[p.at]
+		c := p.text[p.pos]
 		switch {
 		case c >= '0' && c <= '9':
 			n = n<<4 + rune(c-'0')
@@ -376,67 +391,68 @@ func (p *parser) hex() (rune, bool) {
 		default:
 			return 0, p.fail("invalid escape")
 		}
-		p.at++
+		p.pos++
 	}
 	return n, true
 }
 
-// digits passes digits, and says whether there was one.
-func (p *parser) digits() bool {
-	from := p.at
-	for p.at < len(p.text) && p.text[p.at] >= '0' && p.text[p.at] <= '9' {
-		p.at++
+// skipDigits advances over decimal digits, and fails if there are none.
+func (p *parser) skipDigits() bool {
+	from := p.pos
+	for p.pos < len(p.text) && p.text[p.pos] >= '0' && p.text[p.pos] <= '9' {
+		p.pos++
 	}
-	if p.at == from {
+	if p.pos == from {
 		return p.fail("invalid number")
 	}
 	return true
 }
 
-func (p *parser) is(c byte) bool { return p.at < len(p.text) && p.text[p.at] == c }
+func (p *parser) nextIs(c byte) bool { return p.pos < len(p.text) && p.text[p.pos] == c }
 
-func (p *parser) number() bool {
-	from, whole := p.at, true
-	if p.is('-') {
-		p.at++
+// parseNumber parses a number. It appends an Integer or a Large for an integer that fits, other than -0, and a Number otherwise.
+func (p *parser) parseNumber() bool {
+	from, isInteger := p.pos, true
+	if p.nextIs('-') {
+		p.pos++
 	}
-	if p.is('0') {
-		if p.at++; p.at < len(p.text) && p.text[p.at] >= '0' && p.text[p.at] <= '9' {
+	if p.nextIs('0') {
+		if p.pos++; p.pos < len(p.text) && p.text[p.pos] >= '0' && p.text[p.pos] <= '9' {
 			return p.fail("invalid number")
 		}
-	} else if !p.digits() {
+	} else if !p.skipDigits() {
 		return false
 	}
-	if p.is('.') {
-		p.at++
-		if whole = false; !p.digits() {
+	if p.nextIs('.') {
+		p.pos++
+		if isInteger = false; !p.skipDigits() {
 			return false
 		}
 	}
-	if p.is('e') || p.is('E') {
-		p.at++
-		if p.is('+') || p.is('-') {
-			p.at++
+	if p.nextIs('e') || p.nextIs('E') {
+		p.pos++
+		if p.nextIs('+') || p.nextIs('-') {
+			p.pos++
 		}
-		if whole = false; !p.digits() {
+		if isInteger = false; !p.skipDigits() {
 			return false
 		}
 	}
-	text := string(p.text[from:p.at])
-	if whole && text != "-0" {
+	text := string(p.text[from:p.pos])
+	if isInteger && text != "-0" {
 		if n, err := strconv.ParseInt(text, 10, 64); err == nil {
-			p.dst = appendBits(p.dst, Integer, uint64(n))
+			p.dst = appendNumberBits(p.dst, Integer, uint64(n))
 			return true
 		}
 		if n, err := strconv.ParseUint(text, 10, 64); err == nil {
-			p.dst = appendBits(p.dst, Large, n)
+			p.dst = appendNumberBits(p.dst, Large, n)
 			return true
 		}
 	}
-	f, ok := p.float(text)
+	f, ok := p.parseFloat(text)
 	if !ok {
 		return p.fail("number out of range")
 	}
-	p.dst = appendBits(p.dst, Number, math.Float64bits(f))
+	p.dst = appendNumberBits(p.dst, Number, math.Float64bits(f))
 	return true
 }

@@ -8,41 +8,41 @@ import (
 	"unicode/utf8"
 )
 
-// A Path selects places of a document. JSONPath begins with $, and selects any number of places. An older path begins with a dot or a name, and
-// commands answer with one place alone.
+// A Path selects nodes of a document. A JSONPath begins with $, and selects any number of nodes. A legacy path, for which Old is
+// set, begins with a dot or a name, and commands reply with only one of its matches.
 type Path struct {
 	Old        bool
 	steps      []step
-	projection *expression // instead of steps; see ParseQuery
+	projection *expression // set instead of steps; see ParseQuery
 }
 
-// step selects some of a container's children.
+// step is a segment of a path. It selects some of a container's children.
 type step struct {
-	deep  bool // of all containers below, too
-	kind  stepKind
-	names [][]byte
-	index []int
-	slice slice
-	test  *condition
+	recursive bool // also applies to all descendants, as in $..a
+	kind      stepKind
+	names     [][]byte
+	indexes   []int
+	slice     sliceSelector
+	test      *condition
 }
 
 type stepKind uint8
 
 const (
-	byName stepKind = iota
-	byIndex
-	bySlice
-	all
-	byTest
+	stepNames stepKind = iota
+	stepIndexes
+	stepSlice
+	stepWildcard
+	stepFilter
 )
 
-// slice is from:to:by; has says which of them are there.
-type slice struct {
-	from, to, by int
-	hasTo        bool
+// sliceSelector is an array slice, [from:to:stride]. If hasTo is false, it extends to the end of the array.
+type sliceSelector struct {
+	from, to, stride int
+	hasTo            bool
 }
 
-// A PathError says what is wrong with a path, and where.
+// A PathError describes an error in a path, and its byte offset.
 type PathError struct {
 	What string
 	At   int
@@ -52,17 +52,17 @@ func (e *PathError) Error() string { return fmt.Sprintf("path error: %s at byte 
 
 // Limits of a path.
 const (
-	mostPath  = 64 << 10 // bytes
-	mostTests = 64       // conditions and parentheses within one another
+	maxPathBytes   = 64 << 10 // bytes
+	maxPathNesting = 64       // levels of conditions, parentheses and lists
 )
 
-// ErrProjection says that a path computes values where it has to select places.
+// ErrProjection is returned for a projection where a path must select nodes.
 var ErrProjection = errors.New("only JSON.GET, JSON.MGET and JSON.RESP take a path that computes values")
 
-// ParsePath reads a path that selects places.
+// ParsePath parses a path that selects nodes, under the legacy rules of a Budget. It rejects projections.
 func ParsePath(text []byte) (*Path, error) { return (&Budget{Legacy: true}).ParsePath(text) }
 
-// ParsePath is the function ParsePath within a budget.
+// ParsePath is like the function ParsePath, but follows the rules of b and charges its work to b.
 func (b *Budget) ParsePath(text []byte) (*Path, error) {
 	path, err := b.ParseQuery(text)
 	if err == nil && path.IsProjection() {
@@ -71,18 +71,18 @@ func (b *Budget) ParsePath(text []byte) (*Path, error) {
 	return path, err
 }
 
-// ParseQuery reads a path that may also be a projection: an expression such as "$.a + 1", which computes values.
+// ParseQuery is like ParsePath, but also accepts a projection: an expression such as "$.a + 1", which computes values.
 func ParseQuery(text []byte) (*Path, error) { return (&Budget{Legacy: true}).ParseQuery(text) }
 
-// ParseQuery is the function ParseQuery within a budget.
+// ParseQuery is like the function ParseQuery, but follows the rules of b and charges its work to b.
 func (b *Budget) ParseQuery(text []byte) (*Path, error) {
 	p := pathParser{text: text, budget: b}
 	path := &Path{Old: len(text) == 0 || text[0] != '$'}
 	switch {
 	case len(text) == 0:
 		return nil, &PathError{"the path is empty", 0}
-	case len(text) > mostPath:
-		return nil, &PathError{"the path is too long", mostPath}
+	case len(text) > maxPathBytes:
+		return nil, &PathError{"the path is too long", maxPathBytes}
 	case !utf8.Valid(text):
 		return nil, &PathError{"the path is not UTF-8", 0}
 	}
@@ -94,32 +94,33 @@ func (b *Budget) ParseQuery(text []byte) (*Path, error) {
 	}
 	switch {
 	case !path.Old:
-		p.at = 1
+		p.pos = 1
 	case text[0] != '.' && text[0] != '[':
-		if !p.name(&path.steps, false) {
+		if !p.parseName(&path.steps, false) {
 			return nil, p.err
 		}
 	}
 	if path.Old && len(text) == 1 && text[0] == '.' {
 		return path, nil
 	}
-	if !p.steps(&path.steps) {
+	if !p.parseSteps(&path.steps) {
 		return nil, p.err
 	}
-	if p.at < len(text) {
-		return nil, &PathError{"unexpected character", p.at}
+	if p.pos < len(text) {
+		return nil, &PathError{"unexpected character", p.pos}
 	}
 	return path, nil
 }
 
-// parseProjection returns nil if the text is not an expression. It may still be a path then, in which names have blanks or operators.
+// parseProjection parses text as an expression, and returns nil if it is not one. The text may then still be a path whose names
+// contain blanks or operators. An expression that is only a path, such as "($.a)", yields an ordinary Path.
 func parseProjection(text []byte, b *Budget) *Path {
 	if !bytes.ContainsAny(text, " (~") && text[0] != '-' || bytes.IndexByte(text, '$') < 0 {
 		return nil
 	}
-	p := pathParser{text: text, budget: b, inside: true}
-	switch e := p.expression(); {
-	case e == nil || p.at < len(text) || e.literal != nil || e.here:
+	p := pathParser{text: text, budget: b, inExpression: true}
+	switch e := p.parseExpression(); {
+	case e == nil || p.pos < len(text) || e.literal != nil || e.relative:
 		return nil
 	case e.call == nil && e.test == nil:
 		return &Path{steps: e.steps}
@@ -128,7 +129,8 @@ func parseProjection(text []byte, b *Budget) *Path {
 	}
 }
 
-// MayHaveCondition reports whether a path has the beginning of a condition, without parsing it. That may also be part of a quoted name.
+// MayHaveCondition reports whether text contains the start of a filter, "[?", without parsing it. The match may be inside a quoted
+// name.
 func MayHaveCondition(text []byte) bool {
 	for {
 		var found bool
@@ -141,62 +143,66 @@ func MayHaveCondition(text []byte) bool {
 	}
 }
 
-// IsProjection says whether the path computes values. Then Project takes the place of Find.
+// IsProjection reports whether the path computes values. Such a path is evaluated with Project instead of Find.
 func (p *Path) IsProjection() bool { return p.projection != nil }
 
-// IsRoot says whether the path is the whole document.
+// IsRoot reports whether the path selects the whole document.
 func (p *Path) IsRoot() bool { return len(p.steps) == 0 && p.projection == nil }
 
+// pathParser parses paths, conditions and expressions. Its parse methods advance pos. On an error they set err, and return false or
+// nil.
 type pathParser struct {
-	text   []byte
-	budget *Budget
-	at     int
-	nested int
-	work   int // of compiling regular expressions
-	err    error
-	inside bool // of a condition or projection, where blanks and operators end a name
+	text         []byte
+	budget       *Budget
+	pos          int
+	nesting      int
+	work         int // spent on compiling regular expressions
+	err          error
+	inExpression bool // in a condition or projection, blanks and operators end a name
 }
 
-func (p *pathParser) fail(what string) bool {
+// fail records an error at the current position, unless there already is one, and returns false.
+func (p *pathParser) fail(message string) bool {
 	if p.err == nil {
-		p.err = &PathError{what, p.at}
+		p.err = &PathError{message, p.pos}
 	}
 	return false
 }
 
-func (p *pathParser) is(c byte) bool { return p.at < len(p.text) && p.text[p.at] == c }
+func (p *pathParser) nextIs(c byte) bool { return p.pos < len(p.text) && p.text[p.pos] == c }
 
-func (p *pathParser) take(c byte) bool {
-	if !p.is(c) {
+// accept consumes the next byte if it is c, and reports whether it was.
+func (p *pathParser) accept(c byte) bool {
+	if !p.nextIs(c) {
 		return false
 	}
-	p.at++
+	p.pos++
 	return true
 }
 
-func (p *pathParser) blanks() {
-	for p.is(' ') || p.is('\t') {
-		p.at++
+func (p *pathParser) skipBlanks() {
+	for p.nextIs(' ') || p.nextIs('\t') {
+		p.pos++
 	}
 }
 
-// steps reads steps until something else comes.
-func (p *pathParser) steps(list *[]step) bool {
+// parseSteps appends steps to *list until the input does not continue the path.
+func (p *pathParser) parseSteps(list *[]step) bool {
 	for {
 		switch {
-		case p.is('['):
-			if !p.bracket(list, false) {
+		case p.nextIs('['):
+			if !p.parseBracket(list, false) {
 				return false
 			}
-		case p.inside && p.is('.') && p.functionAt(p.at+1) != "":
+		case p.inExpression && p.nextIs('.') && p.functionNameAt(p.pos+1) != "":
 			return true
-		case p.take('.'):
-			deep := p.take('.')
-			if p.is('[') {
-				if !p.bracket(list, deep) {
+		case p.accept('.'):
+			recursive := p.accept('.')
+			if p.nextIs('[') {
+				if !p.parseBracket(list, recursive) {
 					return false
 				}
-			} else if !p.name(list, deep) {
+			} else if !p.parseName(list, recursive) {
 				return false
 			}
 		default:
@@ -205,155 +211,157 @@ func (p *pathParser) steps(list *[]step) bool {
 	}
 }
 
-// name reads a name without quotation marks, or *.
-func (p *pathParser) name(list *[]step, deep bool) bool {
-	if p.take('*') {
-		*list = append(*list, step{deep: deep, kind: all})
+// parseName parses an unquoted name or *, and appends the step to *list.
+func (p *pathParser) parseName(list *[]step, recursive bool) bool {
+	if p.accept('*') {
+		*list = append(*list, step{recursive: recursive, kind: stepWildcard})
 		return true
 	}
-	ends := ".["
-	if p.inside {
-		ends = ".[])( \t=!<>&|,~*"
+	delimiters := ".["
+	if p.inExpression {
+		delimiters = ".[])( \t=!<>&|,~*"
 	}
-	n := bytes.IndexAny(p.text[p.at:], ends)
+	n := bytes.IndexAny(p.text[p.pos:], delimiters)
 	if n < 0 {
-		n = len(p.text) - p.at
+		n = len(p.text) - p.pos
 	}
 	if n == 0 {
 		return p.fail("a name is missing")
 	}
-	*list = append(*list, step{deep: deep, kind: byName, names: [][]byte{p.text[p.at : p.at+n]}})
-	p.at += n
+	*list = append(*list, step{recursive: recursive, kind: stepNames, names: [][]byte{p.text[p.pos : p.pos+n]}})
+	p.pos += n
 	return true
 }
 
-// bracket reads [*], [?(…)], ['a','b'], [1,2] and [1:2:3].
-func (p *pathParser) bracket(list *[]step, deep bool) bool {
-	p.at++
-	s := step{deep: deep}
-	switch p.blanks(); {
-	case p.take('*'):
-		s.kind = all
-	case p.take('?'):
-		s.kind = byTest
-		if s.test = p.condition(); s.test == nil {
+// parseBracket parses a step of the form [*], [?(…)], ['a','b'], [1,2] or [1:2:3], and appends it to *list.
+func (p *pathParser) parseBracket(list *[]step, recursive bool) bool {
+	p.pos++
+	s := step{recursive: recursive}
+	switch p.skipBlanks(); {
+	case p.accept('*'):
+		s.kind = stepWildcard
+	case p.accept('?'):
+		s.kind = stepFilter
+		if s.test = p.parseCondition(); s.test == nil {
 			return false
 		}
-	case p.is('\'') || p.is('"'):
+	case p.nextIs('\'') || p.nextIs('"'):
 		for {
-			name, ok := p.quoted()
+			name, ok := p.parseQuoted()
 			if !ok {
 				return false
 			}
 			s.names = append(s.names, name)
-			if p.blanks(); !p.take(',') {
+			if p.skipBlanks(); !p.accept(',') {
 				break
 			}
-			p.blanks()
+			p.skipBlanks()
 		}
 	default:
-		if !p.numbers(&s) {
+		if !p.parseIndexesOrSlice(&s) {
 			return false
 		}
 	}
-	if p.blanks(); !p.take(']') {
+	if p.skipBlanks(); !p.accept(']') {
 		return p.fail("expected ]")
 	}
 	*list = append(*list, s)
 	return true
 }
 
-func (p *pathParser) numbers(s *step) bool {
+// parseIndexesOrSlice parses a list of indexes, such as 1,2, or a slice, such as 1:2:3, into s.
+func (p *pathParser) parseIndexesOrSlice(s *step) bool {
 	n, ok := 0, false
-	if !p.is(':') {
-		if n, ok = p.integer(); !ok {
+	if !p.nextIs(':') {
+		if n, ok = p.parseInt(); !ok {
 			return false
 		}
 	}
-	if p.blanks(); !p.take(':') {
-		s.kind, s.index = byIndex, []int{n}
-		for p.take(',') {
-			p.blanks()
-			if n, ok = p.integer(); !ok {
+	if p.skipBlanks(); !p.accept(':') {
+		s.kind, s.indexes = stepIndexes, []int{n}
+		for p.accept(',') {
+			p.skipBlanks()
+			if n, ok = p.parseInt(); !ok {
 				return false
 			}
-			s.index = append(s.index, n)
-			p.blanks()
+			s.indexes = append(s.indexes, n)
+			p.skipBlanks()
 		}
 		return true
 	}
-	s.kind, s.slice = bySlice, slice{from: n, by: 1}
-	if p.blanks(); !p.is(':') && !p.is(']') {
-		if s.slice.to, ok = p.integer(); !ok {
+	s.kind, s.slice = stepSlice, sliceSelector{from: n, stride: 1}
+	if p.skipBlanks(); !p.nextIs(':') && !p.nextIs(']') {
+		if s.slice.to, ok = p.parseInt(); !ok {
 			return false
 		}
 		s.slice.hasTo = true
 	}
-	if p.blanks(); p.take(':') {
-		if p.blanks(); !p.is(']') {
-			if s.slice.by, ok = p.integer(); !ok {
+	if p.skipBlanks(); p.accept(':') {
+		if p.skipBlanks(); !p.nextIs(']') {
+			if s.slice.stride, ok = p.parseInt(); !ok {
 				return false
 			}
 		}
 	}
-	if s.slice.by <= 0 {
+	if s.slice.stride <= 0 {
 		return p.fail("the step of a slice has to be positive")
 	}
 	return true
 }
 
-func (p *pathParser) integer() (int, bool) {
-	from := p.at
-	if p.is('-') {
-		p.at++
+func (p *pathParser) parseInt() (int, bool) {
+	from := p.pos
+	if p.nextIs('-') {
+		p.pos++
 	}
-	for p.at < len(p.text) && p.text[p.at] >= '0' && p.text[p.at] <= '9' {
-		p.at++
+	for p.pos < len(p.text) && p.text[p.pos] >= '0' && p.text[p.pos] <= '9' {
+		p.pos++
 	}
-	n, err := strconv.Atoi(string(p.text[from:p.at]))
+	n, err := strconv.Atoi(string(p.text[from:p.pos]))
 	if err != nil {
 		return 0, p.fail("expected an integer")
 	}
 	return n, true
 }
 
-// quoted reads a string between quotation marks of either kind, with the escapes of JSON.
-func (p *pathParser) quoted() ([]byte, bool) {
-	mark := p.text[p.at]
-	from := p.at + 1
-	for p.at++; p.at < len(p.text); p.at++ {
-		switch p.text[p.at] {
+// parseQuoted parses a string in single or double quotes, with the escapes of JSON, and returns its contents.
+func (p *pathParser) parseQuoted() ([]byte, bool) {
+	quote := p.text[p.pos]
+	from := p.pos + 1
+	for p.pos++; p.pos < len(p.text); p.pos++ {
+		switch p.text[p.pos] {
 		case '\\':
-			p.at++
-		case mark:
-			text := p.text[from:p.at]
-			p.at++
+			p.pos++
+		case quote:
+			text := p.text[from:p.pos]
+			p.pos++
 			if bytes.IndexByte(text, '\\') < 0 {
 				return text, true
 			}
-			return p.unescaped(text)
+			return p.unescape(text)
 		}
 	}
 	return nil, p.fail("a string does not end")
 }
 
-func (p *pathParser) unescaped(text []byte) ([]byte, bool) {
-	in := parser{text: make([]byte, 0, 2*len(text)+1)}
-	for i := 0; i < len(text); i++ { // JSON has quotation marks of one kind, and no escape for the other
+// unescape decodes the escapes in the contents of a quoted string.
+func (p *pathParser) unescape(text []byte) ([]byte, bool) {
+	jsonParser := parser{text: make([]byte, 0, 2*len(text)+1)}
+	for i := 0; i < len(text); i++ { // convert to JSON, which has only double quotes and no escape for single quotes
 		switch c := text[i]; {
 		case c == '\\' && text[i+1] == '\'':
 		case c == '\\':
-			in.text = append(in.text, c, text[i+1])
+			jsonParser.text = append(jsonParser.text, c, text[i+1])
 			i++
 		case c == '"':
-			in.text = append(in.text, '\\', c)
+			jsonParser.text = append(jsonParser.text, '\\', c)
 		default:
-			in.text = append(in.text, c)
+			jsonParser.text = append(jsonParser.text, c)
 		}
 	}
-	in.text = append(in.text, '"')
-	out, ok := in.escaped(nil)
-	if !ok || in.at < len(in.text) {
+	jsonParser.text = append(jsonParser.text, '"')
+	out, ok := jsonParser.parseEscaped(nil)
+	if !ok || jsonParser.pos < len(jsonParser.text) {
 		return nil, p.fail("a string has a wrong escape")
 	}
 	return out, true

@@ -8,23 +8,25 @@ import (
 	"strings"
 )
 
-// A pattern is the regular expression of a condition. A command that writes may have one, and replicas with another version of Go's library have to
-// find the same values. So patterns have only what has one meaning in all versions: neither classes of Unicode nor named groups.
+// A pattern is a regular expression in a condition. A write command may contain one, and replicas built with different versions of
+// Go must select the same values. Patterns are therefore limited to syntax that means the same in all versions, which excludes
+// Unicode classes and named groups.
 type pattern struct {
 	text []byte
-	re   *regexp.Regexp // nil: it is wrong
-	size int            // instructions
+	re   *regexp.Regexp // nil if the pattern is invalid, unsupported or too large
+	size int            // number of instructions
 }
 
 const (
-	mostPattern      = 1000 // bytes
-	mostInstructions = 1000
-	workOfCompiling  = 16 // for each byte and each instruction
+	maxPatternBytes   = 1000 // bytes
+	maxInstructions   = 1000
+	compileWorkFactor = 16 // work per byte and per instruction
 )
 
+// newPattern compiles text. It never returns nil: a rejected pattern has a nil re, and matches nothing.
 func newPattern(text []byte) *pattern {
 	p := &pattern{text: text}
-	if len(text) > mostPattern || !isStable(text) {
+	if len(text) > maxPatternBytes || !isStable(text) {
 		return p
 	}
 	tree, err := syntax.Parse(string(text), syntax.Perl)
@@ -35,51 +37,54 @@ func newPattern(text []byte) *pattern {
 	if err != nil {
 		return p
 	}
-	if p.size = len(program.Inst); p.size <= mostInstructions {
-		p.re, _ = regexp.Compile(string(text)) // it has been parsed
+	if p.size = len(program.Inst); p.size <= maxInstructions {
+		p.re, _ = regexp.Compile(string(text)) // cannot fail, since the text has been parsed
 	}
 	return p
 }
 
-// work is what it took to compile the pattern, or to find it wrong, in values that a path looks at.
-func (p *pattern) work() int { return workOfCompiling * (4 + min(len(p.text), mostPattern) + p.size) }
+// compileWork returns the cost of compiling or rejecting the pattern, in the units of Budget.Work.
+func (p *pattern) compileWork() int {
+	return compileWorkFactor * (4 + min(len(p.text), maxPatternBytes) + p.size)
+}
 
-// pattern compiles a literal of a path. It returns nil if the path's literals are too large together.
-func (p *pathParser) pattern(text []byte) *pattern {
-	if !p.budget.Spend(workOfFolding(text)) {
+// compilePattern compiles a literal pattern of a path. It fails and returns nil if the path's patterns together are too expensive
+// to compile.
+func (p *pathParser) compilePattern(text []byte) *pattern {
+	if !p.budget.Spend(caseFoldingWork(text)) {
 		p.fail("the regular expressions are too large")
 		return nil
 	}
 	compiled := newPattern(text)
-	if p.work += compiled.work(); p.work > mostWork/10 || !p.budget.Spend(compiled.work()) {
+	if p.work += compiled.compileWork(); p.work > maxWork/10 || !p.budget.Spend(compiled.compileWork()) {
 		p.fail("the regular expressions are too large")
 		return nil
 	}
 	return compiled
 }
 
-// workOfFolding estimates the work of compiling case-insensitive ranges, which the library goes through character by character. Such a pattern
-// is ASCII, so a range can be long only if it ends with an escape \x{…}.
-func workOfFolding(text []byte) (work int) {
-	if folds, stable := scanPattern(text); !folds || !stable || len(text) > mostPattern {
+// caseFoldingWork estimates the cost of compiling case-insensitive ranges, which package regexp expands character by character. A
+// case-insensitive pattern must be ASCII, so a range can be long only if it ends with an escape \x{…}.
+func caseFoldingWork(text []byte) (work int) {
+	if folds, stable := scanPattern(text); !folds || !stable || len(text) > maxPatternBytes {
 		return 0
 	}
 	const lastFolded = 0x1e943 // no later character has another case
 	for _, rest := range bytes.Split(text, []byte(`-\x{`))[1:] {
 		digits, _, _ := bytes.Cut(rest, []byte("}"))
-		last, _ := strconv.ParseUint(string(digits), 16, 32) // a wrong number is an error of the pattern
+		last, _ := strconv.ParseUint(string(digits), 16, 32) // an invalid number fails when the pattern is compiled
 		work += 2 * int(min(last, lastFolded))
 	}
 	return work
 }
 
-// isStable says whether all versions of the library read the pattern alike.
+// isStable reports whether all versions of package regexp interpret the pattern in the same way.
 func isStable(text []byte) bool {
 	_, stable := scanPattern(text)
 	return stable
 }
 
-// scanPattern reports whether a pattern has the flag i, and whether it is stable.
+// scanPattern reports whether a pattern has the flag i, and whether it is stable in the sense of isStable.
 func scanPattern(text []byte) (folds, stable bool) {
 	ascii := true
 	for i := 0; i < len(text); i++ {
@@ -105,21 +110,21 @@ func scanPattern(text []byte) (folds, stable bool) {
 	return folds, ascii || !folds
 }
 
-// pattern compiles a text, or returns the last one.
-func (f *finder) pattern(text []byte) *pattern {
+// compileCached compiles a pattern that is computed during evaluation. It reuses the previous pattern if the text is the same.
+func (f *finder) compileCached(text []byte) *pattern {
 	f.Spend(len(text) / 256)
-	if f.last == nil || !bytes.Equal(f.last.text, text) {
-		if !f.Spend(workOfFolding(text)) {
+	if f.lastPattern == nil || !bytes.Equal(f.lastPattern.text, text) {
+		if !f.Spend(caseFoldingWork(text)) {
 			return &pattern{}
 		}
-		f.last = newPattern(text)
-		f.Work += f.last.work()
+		f.lastPattern = newPattern(text)
+		f.Work += f.lastPattern.compileWork()
 	}
-	return f.last
+	return f.lastPattern
 }
 
-// matches says whether the pattern matches a text.
+// matches charges the work of matching text against p, and reports whether it matches.
 func (f *finder) matches(p *pattern, text []byte) bool {
 	f.Work += 1 + len(text)*p.size/16
-	return p.re != nil && f.Work <= mostWork && p.re.Match(text)
+	return p.re != nil && f.Work <= maxWork && p.re.Match(text)
 }

@@ -1,22 +1,22 @@
 package document
 
-// A Printer writes JSON text part by part, so that the text of a large document need not be in memory at once.
+// A Printer writes JSON text incrementally, so that the text of a large document need not be in memory at once.
 type Printer struct {
 	Layout
 	// Text is the text that has not been flushed.
 	Text []byte
-	// Flush takes Text when that has FlushSize bytes or more. It must not keep the slice.
+	// Flush is called with Text when that has reached FlushSize bytes. It must not retain the slice.
 	Flush     func(part []byte)
 	FlushSize int
 
 	flushed int
 }
 
-// Len returns the length of the text so far. A Printer stops soon after MostText.
+// Len returns the length of the text written so far. A Printer stops soon after that exceeds MostText.
 func (p *Printer) Len() int { return p.flushed + len(p.Text) }
 
-// room flushes the text if it is long enough, and reports whether more may be written.
-func (p *Printer) room() bool {
+// maybeFlush flushes the text if it has reached FlushSize, and reports whether more may be written.
+func (p *Printer) maybeFlush() bool {
 	if len(p.Text) >= p.FlushSize {
 		p.Flush(p.Text)
 		p.flushed += len(p.Text)
@@ -25,63 +25,65 @@ func (p *Printer) room() bool {
 	return p.Len() <= MostText
 }
 
-// Byte writes a bracket.
+// Byte writes a single byte, such as a bracket.
 func (p *Printer) Byte(c byte) { p.Text = append(p.Text, c) }
 
-// Next begins an element or member at a level, and reports whether more may be written.
+// Next writes the comma, unless first is set, and the line break that precede a child at the given nesting level. It reports
+// whether more may be written.
 func (p *Printer) Next(first bool, level int) bool {
 	if !first {
 		p.Byte(',')
 	}
 	p.Line(level)
-	return p.room()
+	return p.maybeFlush()
 }
 
-// Line begins a line at a level.
+// Line writes a line break, and the indentation for the given nesting level.
 func (p *Printer) Line(level int) {
 	p.Text = append(p.Text, p.Newline...)
-	for ; level > 0 && p.Indent != "" && p.room(); level-- {
+	for ; level > 0 && p.Indent != "" && p.maybeFlush(); level-- {
 		p.Text = append(p.Text, p.Indent...)
 	}
 }
 
-// Name writes the name of a member.
+// Name writes the quoted name of a member, and the colon after it.
 func (p *Printer) Name(name []byte) {
 	p.Byte('"')
-	p.escape(name)
+	p.writeEscaped(name)
 	p.Text = append(append(p.Text, '"', ':'), p.Space...)
 }
 
-func (p *Printer) escape(text []byte) {
-	for len(text) > 0 && p.room() {
+// writeEscaped writes text with JSON escapes and without quotes, and flushes as needed.
+func (p *Printer) writeEscaped(text []byte) {
+	for len(text) > 0 && p.maybeFlush() {
 		n := min(len(text), 16<<10)
 		p.Text, text = appendEscaped(p.Text, text[:n]), text[n:]
 	}
 }
 
-// Value writes the node at an offset, so many levels deep.
+// Value writes the node of t at offset at, indented for the given nesting level.
 func (p *Printer) Value(t *Tree, at, level int) {
 	head := t.Head(at)
 	switch kind := KindOf(head); kind {
 	case String:
 		last := at + Size(head)
 		p.Byte('"')
-		t.parts(last-Len(head), last, p.escape)
+		t.forEachPart(last-Len(head), last, p.writeEscaped)
 		p.Byte('"')
 	case Array, Object:
-		open, shut := byte('['), byte(']')
+		opening, closing := byte('['), byte(']')
 		if kind == Object {
-			open, shut = '{', '}'
+			opening, closing = '{', '}'
 		}
-		p.Byte(open)
+		p.Byte(opening)
 		first := true
-		t.children(at, func(name, value int) bool {
+		t.forEachChild(at, func(name, value int) bool {
 			if !p.Next(first, level+1) {
 				return false
 			}
 			first = false
 			if name >= 0 {
-				p.Name(t.name(name, value))
+				p.Name(t.memberName(name, value))
 			}
 			p.Value(t, value, level+1)
 			return true
@@ -89,7 +91,7 @@ func (p *Printer) Value(t *Tree, at, level int) {
 		if !first {
 			p.Line(level)
 		}
-		p.Byte(shut)
+		p.Byte(closing)
 	default:
 		p.Text = AppendText(p.Text, head)
 	}

@@ -5,40 +5,40 @@ import (
 	"slices"
 )
 
-// Edit returns the document with an operation applied to the nodes at the given offsets, which are sorted and distinct. A node within another one
-// is changed first. The root must not be removed. t stays as it is.
-func (t *Tree) Edit(places []int, op Operation) (*Tree, error) {
-	if t.flat != nil && (t.budget.Legacy || len(places) == 1 && !t.avoidsCopies) {
-		doc, err := op.editInMemory(t.budget, t.flat, places, 0, 0)
+// Edit returns the document with op applied to the nodes at the given offsets, called targets. The offsets must be sorted and
+// distinct. A nested target is changed before the target that contains it. op must not remove the root. t is not modified.
+func (t *Tree) Edit(offsets []int, op Operation) (*Tree, error) {
+	if t.flat != nil && (t.budget.Legacy || len(offsets) == 1 && !t.avoidsCopies) {
+		doc, err := op.editInMemory(t.budget, t.flat, offsets, 0, 0)
 		if err == nil && !t.budget.Legacy {
 			err = t.budget.Err()
 		}
 		return New(doc, t.budget), err
 	}
-	s := splicer{tree: t, op: &op, places: places, allowance: op.allowance}
-	s.splices = make([]splice, 0, min(len(places), maxMemory/spliceMemory)+4)
-	s.node(0, 0, false)
+	s := splicer{tree: t, op: &op, offsets: offsets, allowance: op.allowance}
+	s.splices = make([]splice, 0, min(len(offsets), maxMemory/spliceMemory)+4)
+	s.visit(0, 0, false)
 	if err := t.budget.Err(); err != nil {
 		return nil, err
 	}
-	edited := s.result()
+	edited := s.buildTree()
 	return edited, t.budget.Err()
 }
 
-// A splicer finds the ranges of bytes that an operation changes, without copying the document.
+// A splicer computes the byte ranges that an operation changes, without copying the document.
 type splicer struct {
-	tree   *Tree
-	op     *Operation
-	places []int
-	next   int // index of the first place that has not been visited
+	tree    *Tree
+	op      *Operation
+	offsets []int
+	next    int // index of the first offset that has not been visited
 
-	splices   []splice // in the order of the document
+	splices   []splice // in document order
 	scratch   []byte   // new bytes, other than the operation's payload
-	growth    int      // of the document so far, in bytes
-	allowance int      // bytes of scratch that are not counted, since they are copies of an argument
+	growth    int      // net change of the document's size so far, in bytes
+	allowance int      // bytes of scratch that are not charged, since they are copies of an argument
 }
 
-// A splice replaces the bytes from <= i < to with n bytes of the scratch buffer from an offset on, or with the payload.
+// A splice replaces the bytes in the range [from, to) with the n bytes at offset in the scratch buffer, or with the payload.
 type splice struct {
 	from, to  int32
 	offset, n int32
@@ -51,13 +51,14 @@ const (
 	spliceMemory = 40
 )
 
+// add records a splice, and charges its memory.
 func (s *splicer) add(x splice) {
 	s.tree.budget.Hold(spliceMemory)
 	s.splices = append(s.splices, x)
 	s.growth += int(x.n - (x.to - x.from))
 }
 
-// replace replaces a range with the bytes that have been appended to s.scratch.
+// replace replaces the range [from, to) with new bytes. scratch must be s.scratch with those bytes appended.
 func (s *splicer) replace(from, to int, scratch []byte) {
 	n := len(scratch) - len(s.scratch)
 	free := min(n, s.allowance)
@@ -67,11 +68,12 @@ func (s *splicer) replace(from, to int, scratch []byte) {
 	s.scratch = scratch
 }
 
-// insertPayload replaces a range with the operation's payload.
+// insertPayload replaces the range [from, to) with the operation's payload.
 func (s *splicer) insertPayload(from, to int) {
 	s.add(splice{int32(from), int32(to), payloadOffset, int32(len(s.op.payload))})
 }
 
+// remove deletes the range [from, to).
 func (s *splicer) remove(from, to int) {
 	if from < to {
 		s.add(splice{from: int32(from), to: int32(to)})
@@ -90,7 +92,8 @@ func (s *splicer) beginHeader(at int) pendingHeader {
 	return pendingHeader{at, len(s.splices) - 1, s.growth, [headerSize]byte(s.tree.Head(at))}
 }
 
-// endHeader updates a header for the splices since beginHeader, which have added so many children.
+// endHeader fills in the reserved splice with the container's new size and number of children, or drops it if neither has changed.
+// added is the net number of children added since beginHeader.
 func (s *splicer) endHeader(h pendingHeader, added int) {
 	if s.growth == h.growth && added == 0 {
 		s.splices = slices.Delete(s.splices, h.index, h.index+1)
@@ -103,38 +106,42 @@ func (s *splicer) endHeader(h pendingHeader, added int) {
 	s.scratch = binary.LittleEndian.AppendUint32(s.scratch, uint32(Len(h.header[:])+added))
 }
 
-func (s *splicer) hasPlaceBefore(end int) bool {
-	return s.next < len(s.places) && s.places[s.next] < end && s.tree.budget.Work <= mostWork
+// hasTargetBefore reports whether the next unvisited target starts before offset end. It returns false once the budget is
+// exhausted.
+func (s *splicer) hasTargetBefore(end int) bool {
+	return s.next < len(s.offsets) && s.offsets[s.next] < end && s.tree.budget.Work <= maxWork
 }
 
-// node changes the places within the node at an offset, which so many containers are around. It returns false if the node is to be removed.
-func (s *splicer) node(at, level int, isMember bool) (keep bool) {
+// visit edits the targets in the node at offset at, which must be or contain the next target. level is the number of containers
+// that enclose the node. It returns false if the node is to be removed.
+func (s *splicer) visit(at, level int, isMember bool) (keep bool) {
 	last := at + s.tree.nodeSize(at)
-	if s.places[s.next] == at {
-		return s.place(at, last, level, isMember)
+	if s.offsets[s.next] == at {
+		return s.editTarget(at, last, level, isMember)
 	}
 	header, removed, visited := s.beginHeader(at), 0, 0
-	s.tree.children(at, func(name, value int) bool {
+	s.tree.forEachChild(at, func(name, value int) bool {
 		visited++
-		if end := value + s.tree.nodeSize(value); s.hasPlaceBefore(end) && !s.node(value, level+1, name >= 0) {
+		if end := value + s.tree.nodeSize(value); s.hasTargetBefore(end) && !s.visit(value, level+1, name >= 0) {
 			if name >= 0 {
 				value = name
 			}
 			s.remove(value, end)
 			removed++
 		}
-		return s.hasPlaceBefore(last)
+		return s.hasTargetBefore(last)
 	})
 	s.tree.budget.Spend(visited / 16)
 	s.endHeader(header, -removed)
 	return true
 }
 
-// place changes the node from at to last, which is the next place.
-func (s *splicer) place(at, last, level int, isMember bool) (keep bool) {
-	first := s.next
+// editTarget edits the next target, which occupies the range [at, last), and the targets nested in it. It returns false if the node
+// is to be removed.
+func (s *splicer) editTarget(at, last, level int, isMember bool) (keep bool) {
+	firstIndex := s.next
 	s.next++
-	for s.hasPlaceBefore(last) {
+	for s.hasTargetBefore(last) {
 		s.next++
 	}
 	switch {
@@ -142,23 +149,24 @@ func (s *splicer) place(at, last, level int, isMember bool) (keep bool) {
 		return false
 	case level+s.op.depth > MostDepth:
 		s.tree.budget.fail(ErrTooDeep)
-	case s.next-first == 1 || s.op.overwrites:
-		s.op.splice(s, first, at)
+	case s.next-firstIndex == 1 || s.op.overwrites:
+		s.op.splice(s, firstIndex, at)
 	default:
-		s.nested(first, at, last, level)
+		s.editNested(firstIndex, at, last, level)
 	}
-	if s.growth > 2*MostBytes { // later splices cannot make up for that
+	if s.growth > 2*MostBytes { // later splices cannot remove that much
 		s.tree.budget.fail(ErrTooLarge)
 	}
 	return true
 }
 
-// nested changes a node that has further places within it. The outer change depends on the inner ones, so the node is edited in memory.
-func (s *splicer) nested(first, at, last, level int) {
+// editNested edits a target that contains other targets. The outer change depends on the inner ones, so the node is edited in
+// memory.
+func (s *splicer) editNested(firstIndex, at, last, level int) {
 	budget := s.tree.budget
-	inner := make([]int, s.next-first)
+	inner := make([]int, s.next-firstIndex)
 	for i := range inner {
-		inner[i] = s.places[first+i] - at
+		inner[i] = s.offsets[firstIndex+i] - at
 	}
 	held := 2*(last-at) + len(inner)*(offsetSize+len(s.op.payload)+s.op.allowance)
 	if !budget.Hold(held) {
@@ -168,7 +176,7 @@ func (s *splicer) nested(first, at, last, level int) {
 	if budget.Err() != nil {
 		return
 	}
-	node, err := s.op.editInMemory(budget, node, inner, first, level)
+	node, err := s.op.editInMemory(budget, node, inner, firstIndex, level)
 	if err != nil {
 		budget.fail(err)
 		return
@@ -177,8 +185,8 @@ func (s *splicer) nested(first, at, last, level int) {
 	s.replace(at, last, append(s.scratch, node...))
 }
 
-// result builds the edited Tree.
-func (s *splicer) result() *Tree {
+// buildTree returns the Tree that results from the recorded splices. If that is too large, it fails the budget and returns nil.
+func (s *splicer) buildTree() *Tree {
 	t := s.tree
 	edited := &Tree{budget: t.budget, size: t.size + s.growth, base: t.base, source: t.source, recent: t.recent, detached: t.detached}
 	if edited.size > MostBytes {
@@ -206,13 +214,13 @@ func (s *splicer) result() *Tree {
 	return edited
 }
 
-// appendSpans appends the spans of the bytes from <= i < to, moved to another start.
+// appendSpans appends the spans that cover the range [from, to) of t, shifted so that they begin at offset start.
 func (t *Tree) appendSpans(spans []span, start, from, to int32) []span {
 	if from >= to {
 		return spans
 	}
 	if t.spans == nil {
-		return append(spans, span{start, stored, from})
+		return append(spans, span{start, storedBuffer, from})
 	}
 	for _, x := range t.spans[t.spanAt(int(from)):] {
 		if x.start >= to {

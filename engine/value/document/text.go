@@ -6,16 +6,17 @@ import (
 	"strconv"
 )
 
-// Layout is how a document is written: what stands before each level, after each line, and after each colon.
+// Layout holds the white space of formatted JSON: Indent is written once per nesting level, Newline at the end of each line, and
+// Space after each colon.
 type Layout struct{ Indent, Newline, Space string }
 
-// MostText is how long a text may become: Append stops soon after.
+// MostText is the limit on the length of formatted JSON. Append stops soon after exceeding it.
 const MostText = 512 << 20
 
-// AppendText appends a node as JSON.
+// AppendText appends node as compact JSON.
 func AppendText(dst, node []byte) []byte { return Layout{}.Append(dst, node, 0) }
 
-// Append appends a node as JSON, so many levels deep.
+// Append appends node as JSON, indented for the given nesting level.
 func (l Layout) Append(dst, node []byte, level int) []byte {
 	switch k := KindOf(node); k {
 	case Null:
@@ -27,23 +28,23 @@ func (l Layout) Append(dst, node []byte, level int) []byte {
 	case Integer:
 		return strconv.AppendInt(dst, Int(node), 10)
 	case Large:
-		return strconv.AppendUint(dst, bitsOf(node), 10)
+		return strconv.AppendUint(dst, numberBits(node), 10)
 	case Number:
-		return appendNumber(dst, math.Float64frombits(bitsOf(node)))
+		return appendFloatText(dst, math.Float64frombits(numberBits(node)))
 	case String:
 		return AppendQuoted(dst, Text(node))
 	case Array, Object:
-		open, shut := byte('['), byte(']')
+		opening, closing := byte('['), byte(']')
 		if k == Object {
-			open, shut = '{', '}'
+			opening, closing = '{', '}'
 		}
-		dst = append(dst, open)
+		dst = append(dst, opening)
 		first := true
-		children(node, 0, func(name, value int) bool {
+		forEachChild(node, 0, func(name, value int) bool {
 			dst = l.Element(dst, first, level+1)
 			first = false
 			if name >= 0 {
-				dst = append(append(AppendQuoted(dst, word(node[name:])), ':'), l.Space...)
+				dst = append(append(AppendQuoted(dst, readLengthPrefixed(node[name:])), ':'), l.Space...)
 			}
 			dst = l.Append(dst, node[value:], level+1)
 			return len(dst) <= MostText
@@ -51,12 +52,12 @@ func (l Layout) Append(dst, node []byte, level int) []byte {
 		if !first {
 			dst = l.End(dst, level)
 		}
-		return append(dst, shut)
+		return append(dst, closing)
 	}
 	return dst
 }
 
-// Element begins an element or member at a level.
+// Element appends the comma, unless first is set, and the line break that precede a child at the given nesting level.
 func (l Layout) Element(dst []byte, first bool, level int) []byte {
 	if !first {
 		dst = append(dst, ',')
@@ -64,7 +65,7 @@ func (l Layout) Element(dst []byte, first bool, level int) []byte {
 	return l.End(dst, level)
 }
 
-// End begins the line that ends a list of elements at a level.
+// End appends a line break and the indentation for the given nesting level, as before a closing bracket.
 func (l Layout) End(dst []byte, level int) []byte {
 	dst = append(dst, l.Newline...)
 	for range level {
@@ -73,7 +74,7 @@ func (l Layout) End(dst []byte, level int) []byte {
 	return dst
 }
 
-// AppendQuoted appends a string as JSON, with no more escapes than JSON requires.
+// AppendQuoted appends text as a JSON string, with only the escapes that JSON requires.
 func AppendQuoted(dst, text []byte) []byte { return append(appendEscaped(append(dst, '"'), text), '"') }
 
 func appendEscaped(dst, text []byte) []byte {
@@ -94,32 +95,32 @@ func appendEscaped(dst, text []byte) []byte {
 	return append(dst, text[from:]...)
 }
 
-// appendNumber writes the shortest digits that lead back to the number: 1.0, 0.00001, 1.5e20.
-func appendNumber(dst []byte, f float64) []byte {
-	var room [32]byte
-	text := strconv.AppendFloat(room[:0], f, 'e', -1, 64)
+// appendFloatText appends the shortest decimal text that parses back to f, in the style of 1.0, 0.00001 and 1.5e20.
+func appendFloatText(dst []byte, f float64) []byte {
+	var buf [32]byte
+	text := strconv.AppendFloat(buf[:0], f, 'e', -1, 64)
 	if text[0] == '-' {
 		dst, text = append(dst, '-'), text[1:]
 	}
 	at := bytes.IndexByte(text, 'e')
-	exponent, _ := strconv.Atoi(string(text[at+1:])) // it is a number
-	digits := append(room[:0:0], text[0])
+	exponent, _ := strconv.Atoi(string(text[at+1:])) // cannot fail on the output of AppendFloat
+	digits := append(buf[:0:0], text[0])
 	if at > 2 {
 		digits = append(digits, text[2:at]...)
 	}
-	const mostWhole, leastPart = 16, -5 // digits before the point, and zeros after it
+	const maxPoint, minPoint = 16, -5 // positions of the decimal point beyond which an exponent is used
 	switch point := exponent + 1; {
 	case f == 0:
 		return append(dst, "0.0"...)
-	case len(digits) <= point && point <= mostWhole:
+	case len(digits) <= point && point <= maxPoint:
 		dst = append(dst, digits...)
 		for range point - len(digits) {
 			dst = append(dst, '0')
 		}
 		return append(dst, ".0"...)
-	case 0 < point && point <= mostWhole:
+	case 0 < point && point <= maxPoint:
 		return append(append(append(dst, digits[:point]...), '.'), digits[point:]...)
-	case leastPart < point && point <= 0:
+	case minPoint < point && point <= 0:
 		dst = append(dst, "0."...)
 		for range -point {
 			dst = append(dst, '0')

@@ -17,11 +17,11 @@ type Source interface {
 	Piece(at int) (start int, piece []byte)
 }
 
-// A Tree gives access to a document by the offsets of its nodes, and reads only the pieces that are needed. A Tree that Edit has returned is a list
-// of spans of the stored document and of new bytes; nothing is stored before Commit.
+// A Tree gives access to a document by the offsets of its nodes, and reads only the pieces that are needed. A Tree that Edit
+// returns may be a list of spans of the stored document and of new bytes. Nothing is stored before Commit.
 //
-// A document in pieces is not validated when it is loaded, so a Tree checks the nodes that it reads.
-// After a failure, which the Budget reports, every node reads as null.
+// A document in pieces is not validated when it is loaded, so a Tree checks the nodes that it reads. After a failure, which the
+// Budget reports, every node reads as null.
 type Tree struct {
 	budget *Budget
 	size   int
@@ -29,40 +29,42 @@ type Tree struct {
 
 	base         []byte // the stored document, unless source has it
 	source       Source
-	spans        []span // nil: the document is the stored one
-	buffers      [][]byte
+	spans        []span   // nil unless Edit has spliced the document
+	buffers      [][]byte // new bytes that spans refer to
 	avoidsCopies bool
 	detached     bool // base is not the stored document
 
-	window window     // the bytes that were read last
-	recent *[8]window // pieces of source
-	oldest int        // index into recent
+	window window     // the most recently read bytes
+	recent *[8]window // cache of pieces of source
+	oldest int        // index of the entry of recent to replace next
 }
 
 // A span is a part of an edited document. It ends where the next one starts.
 type span struct {
 	start  int32 // offset in the edited document
-	buffer int32 // index into Tree.buffers, or stored
+	buffer int32 // index into Tree.buffers, or storedBuffer
 	from   int32 // offset in the buffer
 }
 
-const stored = -1
+// storedBuffer is the buffer index of a span that refers to the stored document.
+const storedBuffer = -1
 
+// window is a contiguous range of a document's bytes, which begins at offset start.
 type window struct {
 	start int
 	bytes []byte
 }
 
 const (
-	// maxHead is the size of the longest node header, or length of a name.
-	maxHead = 1 + binary.MaxVarintLen64
-	// workOfPiece is the work of fetching a piece.
-	workOfPiece = 64
+	// maxHeadSize is the maximum size of a node's header, and of the length prefix of a name.
+	maxHeadSize = 1 + binary.MaxVarintLen64
+	// workPerPiece is the work that is charged for fetching a piece.
+	workPerPiece = 64
 )
 
 var (
 	errUnreadable = errors.New("a part of the document cannot be read")
-	nullHead      [maxHead]byte
+	nullHead      [maxHeadSize]byte
 )
 
 // Open returns the Tree of a valid document in memory.
@@ -70,18 +72,18 @@ func Open(doc []byte, budget *Budget) *Tree {
 	return &Tree{budget: budget, size: len(doc), flat: doc, base: doc, window: window{0, doc}}
 }
 
-// New is Open for a document that is not the stored one.
+// New is like Open, for a document that differs from the stored one and must therefore be stored whole.
 func New(doc []byte, budget *Budget) *Tree {
 	t := Open(doc, budget)
 	t.detached = true
 	return t
 }
 
-// OpenPieces returns the Tree of a document in pieces.
+// OpenPieces returns the Tree of a document that is stored in pieces.
 func OpenPieces(source Source, budget *Budget) *Tree {
 	t := &Tree{budget: budget, size: source.Len(), source: source, recent: new([8]window)}
 	if t.size > MostBytes || t.nodeSize(0) != t.size {
-		budget.fail(errDamaged)
+		budget.fail(errMalformed)
 	}
 	return t
 }
@@ -89,13 +91,13 @@ func OpenPieces(source Source, budget *Budget) *Tree {
 // Size returns the size of the document in bytes.
 func (t *Tree) Size() int { return t.size }
 
-// seek makes the window contain an offset, and reports whether that was possible.
+// seek moves the window so that it contains offset at, and reports whether it succeeded.
 func (t *Tree) seek(at int) bool {
 	if uint(at-t.window.start) < uint(len(t.window.bytes)) {
 		return true
 	}
 	if at < 0 || at >= t.size {
-		t.budget.fail(errDamaged)
+		t.budget.fail(errMalformed)
 		return false
 	}
 	if t.spans == nil {
@@ -105,7 +107,7 @@ func (t *Tree) seek(at int) bool {
 	i := t.spanAt(at)
 	s := t.spans[i]
 	start, from, n := int(s.start), int(s.from), t.spanEnd(i)-int(s.start)
-	if s.buffer != stored {
+	if s.buffer != storedBuffer {
 		t.window = window{start, t.buffers[s.buffer][from : from+n]}
 		return true
 	}
@@ -130,7 +132,7 @@ func (t *Tree) spanEnd(i int) int {
 	return int(t.spans[i+1].start)
 }
 
-// storedWindow returns the bytes around an offset of the stored document, or none after a failure.
+// storedWindow returns the piece of the stored document that contains offset at, or an empty window on failure.
 func (t *Tree) storedWindow(at int) window {
 	if t.source == nil {
 		return window{0, t.base}
@@ -140,7 +142,7 @@ func (t *Tree) storedWindow(at int) window {
 			return w
 		}
 	}
-	if !t.budget.Spend(workOfPiece) {
+	if !t.budget.Spend(workPerPiece) {
 		return window{}
 	}
 	var w window
@@ -153,8 +155,8 @@ func (t *Tree) storedWindow(at int) window {
 	return w
 }
 
-// parts calls yield with the bytes from <= i < to, part by part.
-func (t *Tree) parts(from, to int, yield func(part []byte)) {
+// forEachPart calls yield with the contiguous parts of the range [from, to), in order.
+func (t *Tree) forEachPart(from, to int, yield func(part []byte)) {
 	for from < to && t.seek(from) {
 		part := t.window.bytes[from-t.window.start:]
 		part = part[:min(len(part), to-from)]
@@ -163,34 +165,35 @@ func (t *Tree) parts(from, to int, yield func(part []byte)) {
 	}
 }
 
-// bytes returns the bytes from <= i < to, which must not be changed. After a failure, the missing ones are zero.
-func (t *Tree) bytes(from, to int) []byte {
+// readRange returns the bytes in the range [from, to), which must not be modified. It copies them only if they are not contiguous.
+// After a failure, the missing bytes are zero.
+func (t *Tree) readRange(from, to int) []byte {
 	if from < to && t.seek(from) && to-t.window.start <= len(t.window.bytes) {
 		return t.window.bytes[from-t.window.start : to-t.window.start]
 	}
 	t.budget.Spend((to - from) / 256)
 	b := make([]byte, 0, to-from)
-	t.parts(from, to, func(part []byte) { b = append(b, part...) })
+	t.forEachPart(from, to, func(part []byte) { b = append(b, part...) })
 	return b[:cap(b)]
 }
 
 // Bytes returns the whole document, which must not be changed.
-func (t *Tree) Bytes() []byte { return t.bytes(0, t.size) }
+func (t *Tree) Bytes() []byte { return t.readRange(0, t.size) }
 
-// peek returns at least maxHead bytes from an offset on.
+// peek returns at least maxHeadSize bytes from offset at, padded with zeros at the end of the document.
 func (t *Tree) peek(at int) []byte {
-	if i := at - t.window.start; i >= 0 && i+maxHead <= len(t.window.bytes) {
+	if i := at - t.window.start; i >= 0 && i+maxHeadSize <= len(t.window.bytes) {
 		return t.window.bytes[i:]
 	}
 	if !t.seek(at) {
 		return nullHead[:]
 	}
-	if rest := t.window.bytes[at-t.window.start:]; len(rest) >= maxHead {
+	if rest := t.window.bytes[at-t.window.start:]; len(rest) >= maxHeadSize {
 		return rest
 	}
-	b := make([]byte, 0, maxHead)
-	t.parts(at, min(at+maxHead, t.size), func(part []byte) { b = append(b, part...) })
-	return b[:maxHead]
+	b := make([]byte, 0, maxHeadSize)
+	t.forEachPart(at, min(at+maxHeadSize, t.size), func(part []byte) { b = append(b, part...) })
+	return b[:maxHeadSize]
 }
 
 // Head returns the beginning of the node at an offset: enough for KindOf, Size, Len, and the value of a number.
@@ -200,7 +203,7 @@ func (t *Tree) Head(at int) []byte {
 	}
 	head := t.peek(at)
 	if n := Size(head); KindOf(head) > Object || n < 1 || n > t.size-at {
-		t.budget.fail(errDamaged)
+		t.budget.fail(errMalformed)
 		return nullHead[:]
 	}
 	return head
@@ -213,21 +216,22 @@ func (t *Tree) Node(at int) []byte {
 	if t.flat != nil {
 		return t.flat[at : at+Size(t.flat[at:])]
 	}
-	node := t.bytes(at, at+t.nodeSize(at))
+	node := t.readRange(at, at+t.nodeSize(at))
 	if isContainer(KindOf(node)) {
 		t.budget.Spend(len(node) / 16)
 	}
 	if Check(node) != nil {
-		t.budget.fail(errDamaged)
+		t.budget.fail(errMalformed)
 		return nullHead[:]
 	}
 	return node
 }
 
-// children is the function children for a Tree.
-func (t *Tree) children(at int, yield func(name, value int) bool) {
+// forEachChild is like the function forEachChild, for the container at offset at. In a document in pieces it checks the children's
+// bounds, and stops when the budget is exhausted.
+func (t *Tree) forEachChild(at int, yield func(name, value int) bool) {
 	if t.flat != nil {
-		children(t.flat, at, yield)
+		forEachChild(t.flat, at, yield)
 		return
 	}
 	head := t.Head(at)
@@ -236,43 +240,44 @@ func (t *Tree) children(at int, yield func(name, value int) bool) {
 		name := -1
 		if object {
 			name = p
-			p += wordSize(t.peek(p))
+			p += lengthPrefixedSize(t.peek(p))
 		}
 		next := p + t.nodeSize(p)
 		if p <= name || next > last {
-			t.budget.fail(errDamaged)
+			t.budget.fail(errMalformed)
 		}
-		if t.budget.Work > mostWork || !yield(name, p) {
+		if t.budget.Work > maxWork || !yield(name, p) {
 			return
 		}
 		p = next
 	}
 }
 
-// name returns the name of a member, given the offsets of the name and of the value.
-func (t *Tree) name(name, value int) []byte {
+// memberName returns the name of a member, given the offsets of its name and value.
+func (t *Tree) memberName(name, value int) []byte {
 	if t.flat != nil {
-		return word(t.flat[name:])
+		return readLengthPrefixed(t.flat[name:])
 	}
 	_, width := binary.Uvarint(t.peek(name))
-	return t.bytes(min(name+max(width, 0), value), value)
+	return t.readRange(min(name+max(width, 0), value), value)
 }
 
-// Text returns the bytes of the String at an offset, part by part.
+// Text iterates over the contents of the String at offset at, in contiguous parts.
 func (t *Tree) Text(at int) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		head, more := t.Head(at), true
-		t.parts(at+Size(head)-Len(head), at+Size(head), func(part []byte) { more = more && yield(part) })
+		t.forEachPart(at+Size(head)-Len(head), at+Size(head), func(part []byte) { more = more && yield(part) })
 	}
 }
 
-// Each calls yield with each element of the array at an offset, or each member of the object: its name, or nil, and the offset of its value.
+// Each calls yield for each child of the container at offset at, with the child's name (nil in an array) and the offset of its
+// value.
 func (t *Tree) Each(at int, yield func(name []byte, value int)) {
-	t.children(at, func(name, value int) bool {
+	t.forEachChild(at, func(name, value int) bool {
 		if name < 0 {
 			yield(nil, value)
 		} else {
-			yield(t.name(name, value), value)
+			yield(t.memberName(name, value), value)
 		}
 		return true
 	})
@@ -281,11 +286,11 @@ func (t *Tree) Each(at int, yield func(name []byte, value int)) {
 // member returns the offset of the value of an object's member, or -1.
 func (t *Tree) member(at int, wanted []byte) int {
 	if t.flat != nil {
-		return memberOf(t.flat, at, wanted)
+		return memberOffset(t.flat, at, wanted)
 	}
 	found := -1
-	t.children(at, func(name, value int) bool {
-		if n := value - name - len(wanted); n > 0 && n < maxHead && bytes.Equal(t.name(name, value), wanted) {
+	t.forEachChild(at, func(name, value int) bool {
+		if n := value - name - len(wanted); n > 0 && n < maxHeadSize && bytes.Equal(t.memberName(name, value), wanted) {
 			found = value
 		}
 		return found < 0
@@ -296,7 +301,7 @@ func (t *Tree) member(at int, wanted []byte) int {
 // Element returns the offset of the i-th element of the array at an offset. For i equal to the array's length, it returns the array's end.
 func (t *Tree) Element(at, i int) int {
 	if t.flat != nil {
-		return nth(t.flat, at, i)
+		return elementOffset(t.flat, at, i)
 	}
 	head := t.Head(at)
 	last := at + Size(head)
@@ -310,13 +315,13 @@ func (t *Tree) Element(at, i int) int {
 	return min(p, last)
 }
 
-// Index returns the index of the first element of the array at an offset that equals a node, from <= i < to, or -1.
+// Index returns the index of the first element in the range [from, to) of the array at offset at that equals node, or -1.
 func (t *Tree) Index(at int, node []byte, from, to int) int {
 	if from >= to {
 		return -1
 	}
 	i, found := 0, -1
-	t.children(at, func(_, value int) bool {
+	t.forEachChild(at, func(_, value int) bool {
 		if i >= from && t.equals(value, node) {
 			found = i
 			return false
@@ -327,7 +332,7 @@ func (t *Tree) Index(at int, node []byte, from, to int) int {
 	return found
 }
 
-// equals reports whether the node at an offset has the kind and the value of another node.
+// equals reports whether the node at offset at has the same kind and value as node.
 func (t *Tree) equals(at int, node []byte) bool {
 	head, kind := t.Head(at), KindOf(node)
 	switch {
@@ -341,10 +346,10 @@ func (t *Tree) equals(at int, node []byte) bool {
 	return Size(head) == Size(node) && t.budget.equal(t.Node(at), node) // all kinds of numbers have the same size
 }
 
-// Outermost leaves out the sorted offsets that lie within others. It reuses the slice.
-func (t *Tree) Outermost(places []int) []int {
-	list, last := places[:0], 0
-	for _, at := range places {
+// Outermost returns those of the sorted offsets whose nodes are not nested in the node at another of them. It reuses the slice.
+func (t *Tree) Outermost(offsets []int) []int {
+	list, last := offsets[:0], 0
+	for _, at := range offsets {
 		if at >= last {
 			list = append(list, at)
 			last = at + t.nodeSize(at)
@@ -359,26 +364,27 @@ type Store interface {
 	Move(to, from, n int)
 	// Write overwrites bytes. The document may grow.
 	Write(at int, part []byte)
-	// Truncate drops the bytes from an offset on, if there are any.
+	// Truncate shortens the document to size bytes if it is longer.
 	Truncate(size int)
 }
 
-// Commit turns the stored document into the edited one, in place. It writes only bytes that have changed or moved. Neither t nor the Trees that it
-// was made from may be used afterwards.
+// Commit turns the stored document into the edited one, in place. It writes only bytes that have changed or moved. Neither t nor
+// the Trees that it was derived from may be used afterwards.
 func (t *Tree) Commit(s Store) {
-	// Stored spans keep their order, so in this order none overwrites another that has yet to move.
+	// Stored spans keep their relative order. Moving those that shift left from first to last, and those that shift right from last
+	// to first, therefore never overwrites a span that has yet to move.
 	for i, x := range t.spans {
-		if x.buffer == stored && x.start < x.from {
+		if x.buffer == storedBuffer && x.start < x.from {
 			s.Move(int(x.start), int(x.from), t.spanEnd(i)-int(x.start))
 		}
 	}
 	for i := len(t.spans) - 1; i >= 0; i-- {
-		if x := t.spans[i]; x.buffer == stored && x.start > x.from {
+		if x := t.spans[i]; x.buffer == storedBuffer && x.start > x.from {
 			s.Move(int(x.start), int(x.from), t.spanEnd(i)-int(x.start))
 		}
 	}
 	for i, x := range t.spans {
-		if x.buffer != stored {
+		if x.buffer != storedBuffer {
 			s.Write(int(x.start), t.buffers[x.buffer][x.from:][:t.spanEnd(i)-int(x.start)])
 		}
 	}
@@ -391,7 +397,7 @@ func (t *Tree) CanCommit() bool { return t.spans != nil && !t.detached }
 // HasSpans reports whether t is the result of an Edit that has not copied the document.
 func (t *Tree) HasSpans() bool { return t.spans != nil }
 
-// AvoidCopies keeps Edit from copying the document, unless it is small.
+// AvoidCopies prevents Edit from copying the document, unless it is small.
 func (t *Tree) AvoidCopies() { t.avoidsCopies = t.size > 1<<10 }
 
 // Rebase makes an edited Tree read the stored document through another Tree, which was opened later.

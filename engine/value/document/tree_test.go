@@ -205,18 +205,18 @@ func TestAllWorkIsCounted(t *testing.T) {
 			t.Fatal(err)
 		}
 		doc := parsed(t, c.doc)
-		if _, err := Open(doc, &Budget{Work: mostWork - left}).Find(path); err != ErrWork {
+		if _, err := Open(doc, &Budget{Work: maxWork - left}).Find(path); err != ErrWork {
 			t.Errorf("%.40s: got %v, want %v", c.path, err, ErrWork)
 		}
-		if _, err := Open(doc, &Budget{Work: mostWork - left, Legacy: true}).Find(path); err != nil {
+		if _, err := Open(doc, &Budget{Work: maxWork - left, Legacy: true}).Find(path); err != nil {
 			t.Errorf("%.40s: got %v by the legacy rules", c.path, err)
 		}
 	}
-	budget := &Budget{Work: mostWork - left}
+	budget := &Budget{Work: maxWork - left}
 	if _, err := budget.ParsePath([]byte(`$[?@ =~ '(?i)[B-\\x{1e900}]']`)); err == nil {
 		t.Error("compiling a long case-insensitive range is not counted")
 	}
-	budget = &Budget{Work: mostWork - left}
+	budget = &Budget{Work: maxWork - left}
 	if Open(parsed(t, repeated("0", 4*left+8)), budget).Index(0, parsed(t, "1"), 0, math.MaxInt32); budget.Err() != ErrWork {
 		t.Errorf("Index: got %v, want %v", budget.Err(), ErrWork)
 	}
@@ -272,7 +272,7 @@ func TestSlowDecimals(t *testing.T) {
 	var p parser
 	for _, text := range texts {
 		want, err := strconv.ParseFloat(text, 64)
-		if got, ok := p.float(text); ok != (err == nil) || math.Float64bits(got) != math.Float64bits(want) {
+		if got, ok := p.parseFloat(text); ok != (err == nil) || math.Float64bits(got) != math.Float64bits(want) {
 			t.Errorf("%s: got %v, %v, want %v, %v", text, got, ok, want, err)
 		}
 	}
